@@ -37,6 +37,7 @@ func TestAsk(t *testing.T) {
 			if !scope.HasCase(t, kind == meshtest.Symmetric && inUse) {
 				continue
 			}
+
 			t.Run(fmt.Sprintf("router %d, in use %v", kind, inUse), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					net := newNetwork(t, lan)
@@ -49,6 +50,7 @@ func TestAsk(t *testing.T) {
 					}
 					a, b := start("a"), start("b")
 					net.WaitFor(10*time.Second, "all to see all alive", allAlive(hub, a, b))
+
 					session := func() {}
 					if inUse {
 						say(t, a, b)
@@ -58,6 +60,7 @@ func TestAsk(t *testing.T) {
 						}
 						session = func() { conn.Close() }
 					}
+
 					for _, idle := range []time.Duration{0, time.Second, 6 * time.Minute, 11 * time.Minute} {
 						time.Sleep(idle)
 						silent, took := ask(a, hub, b)
@@ -66,10 +69,12 @@ func TestAsk(t *testing.T) {
 							t.Errorf("after being idle for %v, these members did not respond: %v", idle, silent)
 						}
 					}
+
 					session()
 					if _, took := ask(a, hub, b); kind == meshtest.NoNAT && took > 25*time.Millisecond {
 						t.Errorf("members on the same LAN responded after %v, want at most 25ms", took)
 					}
+
 					b.Crash()
 					time.Sleep(50 * time.Millisecond) // a datagram that is still in flight would count as a response
 					silent, took := ask(a, hub, b)

@@ -17,10 +17,12 @@ func TestBadNATEntryExpires(t *testing.T) {
 		server := net.Start("server", o)
 		o.Join, o.NAT = []*meshtest.Node{server}, meshtest.NAT{Kind: meshtest.Cone}
 		shed := net.Start("shed", o)
+
 		time.Sleep(12 * time.Minute)
 		if idle := shed.Silence(server); idle >= time.Minute {
 			t.Fatalf("a working flow was idle for %v", idle)
 		}
+
 		net.Cut([]*meshtest.Node{shed}, []*meshtest.Node{server})
 		took := until(t, 12*time.Minute, "the entry to expire", func() string {
 			if shed.Silence(server) < time.Minute {
@@ -31,6 +33,7 @@ func TestBadNATEntryExpires(t *testing.T) {
 		if took < 10*time.Minute {
 			t.Errorf("the retries paused after %v, want at least 10m", took)
 		}
+
 		net.Heal([]*meshtest.Node{shed}, []*meshtest.Node{server})
 		// The idle time includes the gap before the pause, so most of the pause may still be ahead.
 		const pause, longestRetryGap = 75 * time.Second, 37500 * time.Millisecond

@@ -22,6 +22,7 @@ func BenchmarkIdle(b *testing.B) {
 			ctx, cancel := context.WithCancel(context.Background())
 			done := make(chan error, members)
 			nodes := loopback(b, ctx, members, done)
+
 			for range b.N {
 				time.Sleep(time.Minute)
 				before, start := processorTime(b), time.Now()
@@ -30,6 +31,7 @@ func BenchmarkIdle(b *testing.B) {
 				share := used.Seconds() / time.Since(start).Seconds() / float64(members)
 				b.ReportMetric(100*share, "%cpu/member")
 			}
+
 			cancel()
 			for range nodes {
 				if err := <-done; err != nil {
@@ -47,6 +49,7 @@ func loopback(b *testing.B, ctx context.Context, members int, done chan<- error)
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	var join []string
 	for i := range members {
 		store, err := mesh.OpenStore(b.TempDir(), fmt.Sprint("machine ", i))
@@ -64,6 +67,7 @@ func loopback(b *testing.B, ctx context.Context, members int, done chan<- error)
 		if err != nil {
 			b.Fatal(err)
 		}
+
 		go func() {
 			err := m.Run(ctx)
 			socket.Close()
@@ -73,6 +77,7 @@ func loopback(b *testing.B, ctx context.Context, members int, done chan<- error)
 		nodes = append(nodes, m)
 		join = []string{nodes[0].Status().Listen.String()}
 	}
+
 	for _, n := range nodes {
 		wait.Until(b, "all members to be alive", func() bool {
 			alive := 0

@@ -141,6 +141,7 @@ func TestCopiesYieldToTheMachineThatRuns(t *testing.T) {
 		if !scope.HasCase(t, router == meshtest.Cone) {
 			continue
 		}
+
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCloning(t, newNetwork(t, lan), router)
@@ -149,6 +150,7 @@ func TestCopiesYieldToTheMachineThatRuns(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer conn.Close()
+
 				one, two := c.boot(c.disk(), false), c.boot(c.disk(), false)
 				for range 300 {
 					if got := answerer(conn); got != markOf(c.shed) {
@@ -156,6 +158,7 @@ func TestCopiesYieldToTheMachineThatRuns(t *testing.T) {
 					}
 					time.Sleep(200 * time.Millisecond)
 				}
+
 				if !named([]*meshtest.Node{c.cloud, c.server, c.shed}, one, two)() || !one.Status().Duplicate || !c.shed.Status().Duplicate {
 					t.Errorf("the server lists the clones %v and the original lists %v; want both clones listed everywhere, and Duplicate set", c.server.Copies(), c.shed.Copies())
 				}
@@ -179,6 +182,7 @@ func TestCopiesYieldToTheMachineThatRuns(t *testing.T) {
 
 				two.Crash()
 				wait.InVirtualTime(t, 15*time.Second, "the second copy to be forgotten", named([]*meshtest.Node{c.cloud, c.server, c.shed}, one))
+
 				c.shed.Crash()
 				took := c.net.WaitFor(25*time.Second, "the copy to take over", c.reaches(one))
 				t.Logf("the copy answers %v after the original's end", took)
@@ -201,6 +205,7 @@ func TestCopyGivesTheIdentityBack(t *testing.T) {
 		if !scope.HasCase(t, router == meshtest.Symmetric) {
 			continue
 		}
+
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCloning(t, newNetwork(t, lan), router)
@@ -211,6 +216,7 @@ func TestCopyGivesTheIdentityBack(t *testing.T) {
 					other = c.serve(other.Restart())
 				}
 				c.net.WaitFor(5*time.Second, "the other board to answer", c.reaches(other))
+
 				time.Sleep(time.Minute)
 				c.shed = c.serve(c.shed.Restart())
 				c.net.WaitFor(2*time.Second, "the recorded board to answer", c.reaches(c.shed))
@@ -224,6 +230,7 @@ func TestCopyGivesTheIdentityBack(t *testing.T) {
 					c.net.Cut([]*meshtest.Node{c.shed}, rest)
 					c.net.WaitFor(time.Minute, "the copy to take over", c.reaches(other))
 					time.Sleep(time.Minute)
+
 					c.net.Heal([]*meshtest.Node{c.shed}, rest)
 					c.net.WaitFor(45*time.Second, "the original to be back", c.reaches(c.shed))
 					wait.InVirtualTime(t, 20*time.Second, "the copy to yield", func() bool { return yielded(other) })
@@ -260,6 +267,7 @@ func TestOneOfManyCopiesWins(t *testing.T) {
 			link := meshtest.Link{Delay: time.Duration(1+random.IntN(100)) * time.Millisecond, Loss: 0.05 * random.Float64()}
 			c := newCloning(t, meshtest.NewSeeded(t, link, seed), meshtest.NATKind(random.IntN(3)))
 			c.shed.Crash()
+
 			var all, recorded []*meshtest.Node
 			for range 2 + random.IntN(3) {
 				otherBoard := random.IntN(3) == 0
@@ -269,11 +277,13 @@ func TestOneOfManyCopiesWins(t *testing.T) {
 				}
 				time.Sleep(time.Duration(random.IntN(2)*random.IntN(3000)) * time.Millisecond)
 			}
+
 			time.Sleep(time.Minute)
 			holders := slices.DeleteFunc(slices.Clone(all), yielded)
 			if len(holders) != 1 || len(recorded) > 0 && !slices.Contains(recorded, holders[0]) {
 				t.Fatalf("%d of %d hosts hold the identity; want 1, on the original hardware if any has it", len(holders), len(all))
 			}
+
 			epoch := holders[0].Status().Epoch
 			time.Sleep(time.Minute)
 			c.net.WaitFor(10*time.Second, "the winner to answer", c.reaches(holders[0]))
@@ -303,6 +313,7 @@ func TestStartWaitsOnlyForAProcessThatMayRun(t *testing.T) {
 			if !scope.HasCase(t, router == meshtest.NoNAT) {
 				continue
 			}
+
 			t.Run(row.what+", "+name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					c := newCloning(t, newNetwork(t, lan), router)
@@ -313,6 +324,7 @@ func TestStartWaitsOnlyForAProcessThatMayRun(t *testing.T) {
 						c.shed = c.serve(c.shed.Restart())
 						c.net.WaitFor(5*time.Second, "the machine to answer", c.reaches(c.shed))
 					}
+
 					time.Sleep(5 * time.Second)
 					if row.crash {
 						c.shed.Crash()
@@ -325,6 +337,7 @@ func TestStartWaitsOnlyForAProcessThatMayRun(t *testing.T) {
 						o.Addr = netip.AddrPort{}
 					}
 					time.Sleep(row.off)
+
 					again := c.net.Start("shed", o)
 					took := c.net.WaitFor(row.limit, "the machine to be a member", func() bool {
 						m, _ := c.cloud.Member(again)

@@ -26,12 +26,14 @@ func TestEphemeralMemberPassesNoSecretOn(t *testing.T) {
 		nodes := start(net, meshtest.Options{}, "cloud", "retired")
 		cloud, retired := nodes[0], nodes[1]
 		job := startJob(net, cloud, retired)
+
 		job.Crash()
 		if _, err := cloud.Remove(retired.Self(), "retired"); err != nil {
 			t.Fatal(err)
 		}
 		wait.InVirtualTime(t, 2*time.Minute, "the job to be unlisted", out(job, cloud))
 		rotate(t, net, cloud, mesh.RotateOptions{})
+
 		job = net.Start("job", meshtest.Options{Ephemeral: true, StateDir: job.Dir, Secret: cloud.Secret(), Join: nodes})
 		time.Sleep(5 * time.Minute)
 		if m, _ := job.Member(retired); m.Heard < 0 || cloud.State(job) != mesh.Alive {
@@ -54,12 +56,14 @@ func TestEphemeralIdentityCannotTradeOldSecret(t *testing.T) {
 		if !scope.HasCase(t, name == "unlisted" || name == "replayed, drops the flag") {
 			continue
 		}
+
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				net := newNetwork(t, lan)
 				cloud := net.Start("cloud", meshtest.Options{})
 				job := startJob(net, cloud)
 				record := cloud.RecordOf(job.Self())
+
 				job.Stop()
 				rotate(t, net, cloud, mesh.RotateOptions{})
 				if row.isForgotten {
@@ -68,6 +72,7 @@ func TestEphemeralIdentityCannotTradeOldSecret(t *testing.T) {
 				if row.isReplayed {
 					cloud.Hear(record)
 				}
+
 				job = net.Start("job", meshtest.Options{Ephemeral: row.keepsFlag, StateDir: job.Dir, Addr: job.Addr, Join: []*meshtest.Node{cloud}})
 				time.Sleep(time.Minute)
 				if told := problems(job); job.Secret() == cloud.Secret() || !strings.Contains(told, "copy the secret file") {
@@ -93,6 +98,7 @@ func TestRunningJobOutlivesOutages(t *testing.T) {
 		nodes := start(net, meshtest.Options{}, "cloud", "shed")
 		job := startJob(net, nodes[0])
 		net.WaitFor(time.Second, "the job to get a new secret", onKey(rotate(t, net, nodes[0], mesh.RotateOptions{}), job))
+
 		for _, outage := range []time.Duration{2 * time.Minute, 12 * time.Minute} {
 			net.Cut([]*meshtest.Node{job}, nodes)
 			time.Sleep(outage)
@@ -102,6 +108,7 @@ func TestRunningJobOutlivesOutages(t *testing.T) {
 			net.Heal([]*meshtest.Node{job}, nodes)
 			net.WaitFor(time.Minute, "the job to be back", allAlive(append(nodes, job)...))
 		}
+
 		nodes[0].Stop()
 		cloud := nodes[0].Restart()
 		if !cloud.RecordOf(job.Self()).IsZero() {

@@ -19,10 +19,12 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	ctx, stop := context.WithCancel(context.Background())
 	var nodes sync.WaitGroup
 	defer nodes.Wait()
 	defer stop()
+
 	start := func(name string, join ...string) (*mesh.Mesh, mesh.Socket) {
 		dir, err := os.MkdirTemp("", name)
 		if err != nil {
@@ -36,12 +38,14 @@ func Example() {
 		if err != nil {
 			log.Fatal(err)
 		}
+
 		m, err := mesh.New(mesh.Config{
 			Store: store, Secret: secret, Name: name, Socket: socket, Join: join, Protocols: []string{"greeting/1"},
 		})
 		if err != nil {
 			log.Fatal(err)
 		}
+
 		nodes.Go(func() {
 			if err := m.Run(ctx); err != nil {
 				log.Print(err)
@@ -69,11 +73,13 @@ func Example() {
 	for !knows(shed, garage.Self()) {
 		<-changes
 	}
+
 	conn, err := shed.Dial(ctx, garage.Self(), "greeting/1")
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer conn.Close()
+
 	text, err := io.ReadAll(conn)
 	if err != nil {
 		log.Fatal(err)

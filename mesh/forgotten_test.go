@@ -28,6 +28,7 @@ func cutOffSite(t *testing.T, hosts int, meanwhile func(*meshtest.Network, *mesh
 		site = append(site, n)
 	}
 	net.WaitFor(30*time.Second, "the site to join", allAlive(append(site, cloud)...))
+
 	time.Sleep(time.Minute)
 	for _, n := range site {
 		n.SetJoin(nil)
@@ -37,6 +38,7 @@ func cutOffSite(t *testing.T, hosts int, meanwhile func(*meshtest.Network, *mesh
 	if meanwhile != nil {
 		meanwhile(net, cloud)
 	}
+
 	wait.InVirtualTime(t, 8*day+time.Minute, "both sides to forget", func() bool { return out(cloud, site...)() && len(cloud.Members()) == 1 })
 	if !allAlive(site...)() {
 		t.Fatal("the hosts of the site have lost each other")
@@ -59,6 +61,7 @@ func TestSiteFindsItsWayBack(t *testing.T) {
 		if !scope.HasCase(t, row.rotatesEarly) {
 			continue
 		}
+
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				net, cloud, site := cutOffSite(t, row.hosts, func(net *meshtest.Network, cloud *meshtest.Node) {
@@ -71,6 +74,7 @@ func TestSiteFindsItsWayBack(t *testing.T) {
 					site[0] = site[0].Restart()
 					time.Sleep(10 * time.Second)
 				}
+
 				net.Heal(site, []*meshtest.Node{cloud})
 				wait.InVirtualTime(t, row.within, "the site to be back", allAlive(append(site, cloud)...))
 				net.WaitFor(time.Minute, "the site to be up to date", func() bool {

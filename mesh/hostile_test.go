@@ -20,6 +20,7 @@ func TestPathOutweighsGossip(t *testing.T) {
 		hub := net.Start("hub", meshtest.Options{ForgetAfter: time.Minute})
 		edge := net.Start("edge", meshtest.Options{Join: []*meshtest.Node{hub}})
 		net.WaitFor(2*time.Second, "both to see both alive", allAlive(hub, edge))
+
 		if err := edge.Misunderstand(); err != nil {
 			t.Fatal(err)
 		}
@@ -32,6 +33,7 @@ func TestPathOutweighsGossip(t *testing.T) {
 		if !hub.DeadInGossip(edge.Self()) {
 			t.Fatal("gossip still considers the edge alive, so the test proves nothing")
 		}
+
 		net.Cut([]*meshtest.Node{hub}, []*meshtest.Node{edge})
 		took := net.WaitFor(30*time.Second, "the edge to be dead", func() bool { return hub.State(edge) == mesh.Dead })
 		t.Logf("dead %v after the cut", took)
@@ -58,6 +60,7 @@ func TestInventedMakeRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
 		hub := net.Start("hub", meshtest.Options{})
+
 		for i := range roster.MaxRecords {
 			signed := invent(t, net.Secret().Cluster, i)
 			hub.HearAlive(signed)
@@ -68,6 +71,7 @@ func TestInventedMakeRoom(t *testing.T) {
 		if peers := hub.Status().Peers; peers < 10 || peers > 20 {
 			t.Errorf("%d fake members are WireGuard peers, want 10 to 20", peers)
 		}
+
 		join := meshtest.Options{Join: []*meshtest.Node{hub}}
 		edge, consumer := net.Start("edge", join), net.Start("consumer", join)
 		time.Sleep(5 * time.Second) // sleep, because polling this many members is slow

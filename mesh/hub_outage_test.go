@@ -72,6 +72,7 @@ func TestHubGivenUp(t *testing.T) {
 				giveUp(s)
 				s.wantMutual(time.Minute, isNear, s.all()...)
 				s.wantMutual(time.Minute, func(m mesh.Member) bool { return m.Path == "via hub" }, s.sites...)
+
 				s.sites[3].Crash()
 				s.want(time.Minute, s.sites[3], isDead, s.all()...)
 			})
@@ -122,6 +123,7 @@ func TestHubRepeatsMissedNews(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			inStar(t, meshtest.Symmetric, func(t *testing.T, s *star) {
 				absent, gone := s.sites[0], s.sites[1]
+
 				reconnect := s.disconnect(absent)
 				row.end(gone)
 				s.want(time.Minute, gone, row.check, s.sites[2:]...)
@@ -129,6 +131,7 @@ func TestHubRepeatsMissedNews(t *testing.T) {
 				if state := absent.State(gone); state != mesh.Alive {
 					t.Fatalf("the disconnected site already has the state %v", state)
 				}
+
 				reconnect()
 				throughout(90*time.Second, func() { s.want(0, gone, row.check, s.hub, s.sites[2]) })
 				s.want(0, gone, row.check, absent)
@@ -188,6 +191,7 @@ func TestHubKeepsManySitesInformed(t *testing.T) {
 		if scope.IsFullSize(t) {
 			sites = 30
 		}
+
 		var heard atomic.Int32
 		o := joining(s.hub)
 		o.OnBroadcast = func([]byte) { heard.Add(1) }
@@ -195,6 +199,7 @@ func TestHubKeepsManySitesInformed(t *testing.T) {
 			s.sites = append(s.sites, s.startSite(fmt.Sprint("more", i), o))
 		}
 		time.Sleep(15 * time.Second)
+
 		for i := range messages {
 			s.hub.Broadcast(fmt.Sprint(i), fmt.Appendf(nil, "%900d", i))
 		}
@@ -212,6 +217,7 @@ func TestHubKeepsManySitesInformed(t *testing.T) {
 			s.SetDirection(s.hub, site, lan)
 		}
 		s.want(0, late, isUnlisted, s.sites...)
+
 		time.Sleep(40 * time.Second)
 		s.want(0, late, isAlive, s.sites...)
 	})

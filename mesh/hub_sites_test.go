@@ -21,6 +21,7 @@ func TestHubWithSeveralHostsPerSite(t *testing.T) {
 		b := s.startSite("b", o)
 		o.Join = []*meshtest.Node{a}
 		inner := s.startSite("inner", o, s.all()...)
+
 		s.awaitAgreement(time.Minute, s.all(a, b, inner)...)
 		throughout(2*time.Minute, func() { s.want(0, inner, isDistant, s.sites...) })
 		s.wantMutual(0, isNear, a, b, inner)
@@ -64,6 +65,7 @@ func TestHubOverWebSocket(t *testing.T) {
 		s := newStar(t, meshtest.Symmetric, meshtest.Options{WebSocket: mesh.WebSocket{Listener: p.listen(), URL: hubURL}})
 		o := meshtest.Options{JoinAddress: []string{hubURL}, WebSocket: mesh.WebSocket{Dial: p.dial}}
 		a, b := s.startSite("a", o, s.all()...), s.startSite("b", o, s.all()...)
+
 		s.wantFollowers(10*time.Second, s.hub, a, b, s.sites[0])
 		throughout(2*time.Minute, func() { s.wantFollowers(0, s.hub, a, b, s.sites[0]) })
 		s.want(0, s.hub, func(m mesh.Member) bool { return m.Path == "websocket" }, a, b)
@@ -92,12 +94,14 @@ func TestHubWithClone(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer conn.Close()
+
 				wantOriginal := func() {
 					if got := answerer(conn); got != markOf(c.shed) {
 						t.Fatalf("host %d responds, want %d", got, markOf(c.shed))
 					}
 				}
 				throughout(10*time.Second, wantOriginal)
+
 				if outage > 0 {
 					s.hub.Crash()
 				}
@@ -108,10 +112,12 @@ func TestHubWithClone(t *testing.T) {
 					throughout(outage, wantOriginal)
 					s.hub = s.hub.Restart()
 				}
+
 				throughout(time.Minute, wantOriginal)
 				if !yielded(clone) || yielded(c.shed) || !named(s.all(), clone)() {
 					t.Fatalf("yielded: clone %v, original %v; a site lists the clones %v; want only the clone to yield, and to be listed everywhere", yielded(clone), yielded(c.shed), s.sites[3].Copies())
 				}
+
 				c.shed.Crash()
 				// The clone sees the last response up to 4 s late, waits 20 s, probes for 1.5 s, and then joins.
 				s.WaitFor(27*time.Second, "the copy to take over", c.reaches(clone))
@@ -128,12 +134,14 @@ func TestHubWithUnreachableStrangers(t *testing.T) {
 		o.NAT.LAN = "plant"
 		o.Join = []*meshtest.Node{s.startSite("a", o)}
 		s.startSite("inner", o, s.all()...)
+
 		records := func() (sum uint64) {
 			for _, site := range s.sites {
 				sum += site.Status().Sequence
 			}
 			return sum
 		}
+
 		time.Sleep(time.Minute)
 		const length, pingInterval = 3 * time.Minute, 5 * time.Second
 		before := records()

@@ -142,6 +142,7 @@ func TestHubDownDuringRotation(t *testing.T) {
 		s.sites[1].Stop()
 		s.sites[2].Stop()
 		admin, reconnect := s.sites[0], s.disconnect(s.hub)
+
 		if _, err := admin.Rotate(mesh.RotateOptions{}); err != nil {
 			t.Fatal(err)
 		}
@@ -149,6 +150,7 @@ func TestHubDownDuringRotation(t *testing.T) {
 		if r := admin.Keys().Rotation; r.Phase != mesh.PhaseDone || len(r.Has) > 0 {
 			t.Fatalf("without the hub, the rotation is %+v; want it done, with no other member holding the secret", r)
 		}
+
 		reconnect()
 		s.sites[1].Restart()
 		s.sites[2].Restart()

@@ -39,9 +39,11 @@ func measure(nodes []*meshtest.Node, during time.Duration) traffic {
 		}
 		return sum
 	}
+
 	before := total()
 	time.Sleep(during)
 	after := total()
+
 	var all traffic
 	var text []string
 	per := 1 / (during.Seconds() * float64(len(nodes)))
@@ -101,6 +103,7 @@ func TestTrafficToTheDead(t *testing.T) {
 		if !scope.HasCase(t, members == 4) {
 			continue
 		}
+
 		t.Run(fmt.Sprintf("%d members", members), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				net := newNetwork(t, lan)
@@ -109,10 +112,12 @@ func TestTrafficToTheDead(t *testing.T) {
 					n.Crash()
 				}
 				nodes = nodes[members/2:]
+
 				first := measure(nodes, 10*time.Minute)
 				t.Logf("first 10 minutes: %.0f bytes/s, %.2f datagrams/s per member (%s)", first.bytes, first.datagrams, first.kinds)
 				then := measure(nodes, 10*time.Minute)
 				t.Logf("then: %.0f bytes/s, %.2f datagrams/s per member (%s)", then.bytes, then.datagrams, then.kinds)
+
 				// Each dead member gets a 1,200-byte join message twice a minute, and at most eight members are
 				// retried at a time.
 				if most := idleMost + float64(min(members/2, 8))*(1200+overhead)*2/60*1.25; then.bytes > most {

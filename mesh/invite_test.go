@@ -33,14 +33,17 @@ func TestInvite(t *testing.T) {
 			}
 			return i
 		}
+
 		i := invite()
 		i.Addrs = append([]netip.AddrPort{netip.MustParseAddrPort("192.0.2.99:51821")}, i.Addrs...) // the first address is unreachable
 		if given, from, err := ask(i); err != nil || given != net.Secret() || from != hub.Addr {
 			t.Errorf("AskSecret = %v from %v, %v; want %v from %v", given, from, err, net.Secret(), hub.Addr)
 		}
+
 		if given, _, err := ask(i); !errors.Is(err, mesh.ErrInvitationUsed) || given != (identity.Secret{}) {
 			t.Errorf("second AskSecret = %v, %v; want no secret and ErrInvitationUsed", given, err)
 		}
+
 		late := invite()
 		time.Sleep(mesh.InvitationLifetime)
 		if given, _, err := ask(late); !errors.Is(err, mesh.ErrNoAnswer) || given != (identity.Secret{}) {

@@ -42,6 +42,7 @@ func TestWhatEndsAKeptConnection(t *testing.T) {
 					desk.SeeNewKey(shed.Self())
 				}
 				time.Sleep(90 * time.Second)
+
 				// Dialing takes no virtual time if the connection still exists.
 				began := time.Now()
 				conn, err := desk.DialUnchecked(t.Context(), shed.Self(), "chat/1")
@@ -64,12 +65,14 @@ func TestKeptConnectionDeliversNothingAfterACut(t *testing.T) {
 			net, desk, shed := connected(t, meshtest.Options{})
 			desk.RemoveIdlePeers() // without keys, WireGuard holds packets back
 			net.SetLink(desk, shed, meshtest.Link{Loss: 1})
+
 			conn, err := desk.Dial(t.Context(), shed.Self(), "chat/1")
 			if err != nil {
 				t.Fatal(err)
 			}
 			_, _ = conn.Write([]byte("unlock"))
 			conn.Close()
+
 			time.Sleep(cut)
 			net.SetLink(desk, shed, distant)
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

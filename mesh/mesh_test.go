@@ -54,6 +54,7 @@ func say(t *testing.T, from, to *meshtest.Node) time.Duration {
 	arrived := make(chan time.Duration, 1)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
+
 	go func() {
 		conn, who, err := to.Accept(ctx, "chat/1")
 		if err != nil {
@@ -67,6 +68,7 @@ func say(t *testing.T, from, to *meshtest.Node) time.Duration {
 		}
 		arrived <- time.Since(start)
 	}()
+
 	conn, err := from.Dial(ctx, to.Self(), "chat/1")
 	for err != nil && ctx.Err() == nil { // retry as real callers do; the retries count towards the result
 		conn, err = from.Dial(ctx, to.Self(), "chat/1")
@@ -142,6 +144,7 @@ func TestCrashedNodeComesBack(t *testing.T) {
 			m, _ := consumer.Member(edge)
 			return m.Epoch > before.Epoch
 		})
+
 		first := say(t, consumer, edge)
 		if first > 300*time.Millisecond {
 			t.Errorf("the first byte to the restarted node took %v, want at most 300ms", first)
@@ -214,6 +217,7 @@ func TestWrongSecretGetsNoAnswerAndLeavesNoState(t *testing.T) {
 		other := identity.SecretOf(net.Secret().Cluster, 1, [32]byte{1, 2, 3})
 		stranger := net.Start("stranger", meshtest.Options{Join: []*meshtest.Node{hub}, Secret: other})
 		time.Sleep(time.Minute)
+
 		if members := hub.Members(); len(members) != 1 {
 			t.Errorf("the hub knows %d members; want itself", len(members))
 		}
@@ -234,6 +238,7 @@ func TestJunkIsCountedAndNeverAnswered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
 		hub := net.Start("hub", meshtest.Options{})
+
 		source := rand.New(rand.NewPCG(1, 2))
 		var junk [][]byte
 		for i := range 10000 {
@@ -247,11 +252,13 @@ func TestJunkIsCountedAndNeverAnswered(t *testing.T) {
 			}
 			junk = append(junk, d)
 		}
+
 		before := hub.Status()
 		answers := net.Inject(netip.MustParseAddrPort("203.0.113.66:6666"), hub, junk, 10*time.Second)
 		if answers != 0 {
 			t.Errorf("the hub sent %d responses to junk, want 0", answers)
 		}
+
 		after := hub.Status()
 		counted := after.Joins.Junk - before.Joins.Junk + after.Joins.Limited - before.Joins.Limited + after.Joins.Stray - before.Joins.Stray +
 			after.Strangers - before.Strangers + after.Dropped - before.Dropped
@@ -274,10 +281,12 @@ func TestBroadcastReachesAll(t *testing.T) {
 				got[name] = string(m)
 			}}
 		}
+
 		a := net.Start("a", options("a"))
 		b := net.Start("b", options("b", a))
 		c := net.Start("c", options("c", a))
 		net.WaitFor(2*time.Second, "all to see all alive", allAlive(a, b, c))
+
 		b.Broadcast(strings.Repeat("a long name ", 10), []byte("news"))
 		net.WaitFor(5*time.Second, "a and c to have the news", func() bool {
 			mu.Lock()
@@ -344,11 +353,13 @@ func TestRestoredStateDirectoryJumpsAhead(t *testing.T) {
 			edge = edge.Restart()
 		}
 		net.WaitFor(20*time.Second, "both to see each other", allAlive(hub, edge))
+
 		before, _ := hub.Member(edge)
 		edge.Crash()
 		if err := os.WriteFile(filepath.Join(edge.Dir, "epoch"), []byte("1\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
+
 		edge = edge.Restart()
 		net.WaitFor(10*time.Second, "the hub to know the later epoch", func() bool {
 			m, _ := hub.Member(edge)
@@ -367,6 +378,7 @@ func TestIdlePeersAreRemovedAndComeBack(t *testing.T) {
 		chat.Join = []*meshtest.Node{a}
 		b := net.Start("b", chat)
 		net.WaitFor(2*time.Second, "both to see each other", allAlive(a, b))
+
 		for _, pair := range [][2]*meshtest.Node{{a, b}, {b, a}, {a, b}, {b, a}} {
 			synctest.Wait() // both must close the last stream: a peer with an open stream is not idle
 			a.RemoveIdlePeers()
@@ -396,6 +408,7 @@ func TestClockGoesBack(t *testing.T) {
 					}
 					return time.Now()
 				}
+
 				chat := map[string]meshtest.Options{}
 				for _, name := range []string{"a", "b"} {
 					o := meshtest.Options{Protocols: []string{"chat/1"}}
@@ -410,14 +423,17 @@ func TestClockGoesBack(t *testing.T) {
 				b := net.Start("b", o)
 				net.WaitFor(2*time.Second, "both to see each other", allAlive(a, b))
 				time.Sleep(5 * time.Minute) // let WireGuard rekey a few times
+
 				stepped := map[string]*meshtest.Node{"a": a, "b": b}[who]
 				before := stepped.Status()
 				back.Store(true)
 				time.Sleep(10 * time.Minute)
+
 				if first := say(t, a, b); first > 300*time.Millisecond {
 					t.Errorf("ten minutes after the clock change, the first byte took %v, want at most 300ms", first)
 				}
 				say(t, b, a)
+
 				other := a
 				if who == "a" {
 					other = b
@@ -482,9 +498,11 @@ func TestKeyOfAnotherCannotBeClaimed(t *testing.T) {
 			}
 			hub.Hear(signed)
 		}
+
 		if !hub.RecordOf(thief.ID()).IsZero() {
 			t.Error("the hub accepted the thief's record")
 		}
+
 		time.Sleep(10 * time.Minute)
 		if hub.State(victim) != mesh.Alive {
 			t.Errorf("the victim is %v, want alive", hub.State(victim))
@@ -552,17 +570,20 @@ func TestGoneMemberIsForgotten(t *testing.T) {
 		brief.Join = []*meshtest.Node{a}
 		b, c := net.Start("b", brief), net.Start("c", brief)
 		net.WaitFor(5*time.Second, "all to see all alive", allAlive(a, b, c))
+
 		c.Crash()
 		knows := func(n *meshtest.Node) func() bool { return func() bool { _, ok := n.Member(c); return ok } }
 		time.Sleep(50 * time.Minute)
 		if !knows(a)() || !knows(b)() {
 			t.Error("the crashed member was forgotten within 50 minutes, want an hour")
 		}
+
 		wait.InVirtualTime(t, 15*time.Minute, "a and b to forget c", func() bool { return !knows(a)() && !knows(b)() })
 		time.Sleep(10 * time.Minute)
 		if knows(a)() || knows(b)() {
 			t.Error("the forgotten member is listed again")
 		}
+
 		c = c.Restart()
 		net.WaitFor(time.Minute, "c to be back", allAlive(a, b, c))
 	})

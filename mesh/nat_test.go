@@ -32,6 +32,7 @@ func TestNATKinds(t *testing.T) {
 			if !scope.HasCase(t, c.a == cone && c.b == cone) {
 				continue
 			}
+
 			t.Run(fmt.Sprintf("%s, %v", c.name, timeout), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					net := newNetwork(t, lan)
@@ -44,6 +45,7 @@ func TestNATKinds(t *testing.T) {
 					}
 					a, b := start("a", c.a), start("b", c.b)
 					net.WaitFor(10*time.Second, "all to see all alive", allAlive(hub, a, b))
+
 					nodes := []*meshtest.Node{a, b}
 					for round, idle := range []time.Duration{0, 6 * time.Minute, 11 * time.Minute} {
 						time.Sleep(idle)
@@ -60,6 +62,7 @@ func TestNATKinds(t *testing.T) {
 							t.Errorf("after being idle for %v, the first byte took %v, want at most %v", idle, first, bound)
 						}
 					}
+
 					settled := func() bool {
 						if forgets && path(a, b) == "via hub" && path(b, a) == "via hub" {
 							return true // hole punching needs simultaneous probes, but each side probes only once a minute
@@ -95,9 +98,11 @@ func TestNATIsKeptOpen(t *testing.T) {
 		for i := range members {
 			all = append(all, net.Start(fmt.Sprintf("m%d", i), o))
 		}
+
 		o.NAT = meshtest.NAT{Kind: meshtest.Symmetric, Timeout: 30 * time.Second}
 		edge := net.Start("edge", o)
 		until(t, time.Minute, "one membership", func() string { return disagreement(append(all, edge)) })
+
 		for _, n := range all[1 : 1+callers] {
 			time.Sleep(5 * time.Minute)
 			first := say(t, n, edge)
@@ -106,6 +111,7 @@ func TestNATIsKeptOpen(t *testing.T) {
 				t.Errorf("the first byte took %v, want at most 1s", first)
 			}
 		}
+
 		// For comparison, a member without a NAT sends only when it has gossip for the hub.
 		kept, other := edge.Silence(hub), all[1].Silence(hub)
 		t.Logf("the edge was silent to the hub for %v, a member without a router for %v", kept, other)

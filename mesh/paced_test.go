@@ -79,6 +79,7 @@ func TestPacedRequests(t *testing.T) {
 		if !scope.HasCase(t, c.name == "5 %") {
 			continue
 		}
+
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				link := meshtest.Link{Delay: 500 * time.Microsecond}
@@ -88,6 +89,7 @@ func TestPacedRequests(t *testing.T) {
 				world.WaitFor(time.Minute, "both to be alive", allAlive(edge, consumer))
 				conn := echoing(t, consumer, edge)
 				request(t, conn, 1000) // start with a long loss-free history
+
 				bad := link
 				bad.Loss = c.loss
 				world.SetLink(edge, consumer, bad)
@@ -110,6 +112,7 @@ func TestPacedRequests(t *testing.T) {
 					}()
 				}
 				request(t, conn, 400) // let the nodes measure the loss
+
 				const n = 2000
 				before, _ := edge.Traffic()
 				took := request(t, conn, n)
@@ -119,6 +122,7 @@ func TestPacedRequests(t *testing.T) {
 				if took[n*99/100] > c.p99 || each > c.most {
 					t.Errorf("p99 is %v with %.1f datagrams, want %v with %.1f", took[n*99/100], each, c.p99, c.most)
 				}
+
 				member, _ := consumer.Member(edge)
 				for way, lost := range map[string]float64{"to": member.Lost.To, "from": member.Lost.From} {
 					// A link with 1 % loss measures as clean in 2 of 100 runs.
@@ -144,10 +148,12 @@ func TestPacedRequestsThroughRelay(t *testing.T) {
 		world := newNetwork(t, link)
 		r1, r2, consumer, edge := relayed(t, world)
 		conn := echoing(t, consumer, edge)
+
 		link.Loss = 0.05
 		world.SetLink(r1, edge, link)
 		world.SetLink(r2, edge, link)
 		request(t, conn, 400) // let the nodes measure the loss
+
 		passed := func() uint64 { return r1.Status().RelayPassed + r2.Status().RelayPassed }
 		const n = 2000
 		before := passed()

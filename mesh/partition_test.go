@@ -59,6 +59,7 @@ func partition(t *testing.T, seed uint64, size int) time.Duration {
 	if scope.IsFullSize(t) {
 		beforeCut, beforeChanges, beforeHeal = 8*time.Minute, 10*time.Minute, 50*time.Minute
 	}
+
 	// The member that dies first is forgotten three minutes before the partition ends.
 	o := meshtest.Options{ForgetAfter: beforeCut + beforeChanges + beforeHeal - 3*time.Minute}
 	var halves [2][]*meshtest.Node
@@ -70,6 +71,7 @@ func partition(t *testing.T, seed uint64, size int) time.Duration {
 		halves[half] = append(halves[half], n)
 		return n
 	}
+
 	for half := range halves {
 		for i := range size {
 			start(half, fmt.Sprintf("%c%d", 'a'+half, i))
@@ -81,6 +83,7 @@ func partition(t *testing.T, seed uint64, size int) time.Duration {
 	}
 	all := append(append([]*meshtest.Node{}, halves[0]...), halves[1]...)
 	until(t, time.Minute, "the first membership", func() string { return disagreement(all) })
+
 	g.forgotten.Crash()
 	time.Sleep(beforeCut)
 
@@ -96,6 +99,7 @@ func partition(t *testing.T, seed uint64, size int) time.Duration {
 		halves[half][i] = halves[half][i].Restart()
 		g.restarted[halves[half][i]] = true
 	}
+
 	time.Sleep(beforeHeal)
 	for half, one := range halves {
 		requireHealthy(t, fmt.Sprintf("half %d at the end of the partition", half), one)
@@ -113,6 +117,7 @@ func partition(t *testing.T, seed uint64, size int) time.Duration {
 	net.Heal(halves[0], halves[1])
 	all = append(append([]*meshtest.Node{}, halves[0]...), halves[1]...)
 	took := until(t, time.Minute, "one membership again", func() string { return disagreement(all) })
+
 	for range 6 {
 		if p := g.problem(all); p != "" {
 			t.Errorf("after the partition healed: %s", p)

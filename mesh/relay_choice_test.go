@@ -21,6 +21,7 @@ func TestRelaysOfALargeMesh(t *testing.T) {
 		if scope.IsFullSize(t) {
 			members, relays, rounds = 30, 12, 4
 		}
+
 		o := meshtest.Options{Protocols: []string{"chat/1"}, Relay: mesh.RelayOn, PassThrough: true}
 		all := []*meshtest.Node{net.Start("r0", o)}
 		o.Join = all[:1:1]
@@ -36,6 +37,7 @@ func TestRelaysOfALargeMesh(t *testing.T) {
 		}
 		a, b := all[members-2], all[members-1]
 		until(t, time.Minute, "one membership", func() string { return disagreement(all) })
+
 		for round := range rounds {
 			time.Sleep(75 * time.Second) // the home relays in a record may change once a minute
 			if round%2 == 1 {
@@ -43,6 +45,7 @@ func TestRelaysOfALargeMesh(t *testing.T) {
 				a = a.Restart()
 				until(t, time.Minute, "a and b to know each other", func() string { return disagreement([]*meshtest.Node{a, b}) })
 			}
+
 			// In a mesh of hundreds, gossip would be too infrequent to keep the other NAT mappings alive.
 			b.ForgetFlows(doors(t, b, all[:relays])...)
 			first := say(t, a, b)
@@ -50,6 +53,7 @@ func TestRelaysOfALargeMesh(t *testing.T) {
 			worst = max(worst, first)
 			a, b = b, a
 		}
+
 		if worst > time.Second {
 			t.Errorf("the slowest first byte took %v, want at most 1s", worst)
 		}

@@ -40,6 +40,7 @@ func TestRelayThenDirect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
 		r1, _, a, b := relayed(t, net)
+
 		first := say(t, a, b)
 		if first > 500*time.Millisecond {
 			t.Errorf("the first byte through a relay took %v, want at most 500ms", first)
@@ -51,6 +52,7 @@ func TestRelayThenDirect(t *testing.T) {
 		if again := say(t, b, a); again > 30*time.Millisecond {
 			t.Errorf("the first byte on the open connection took %v, want at most 30ms", again)
 		}
+
 		_ = r1
 		net.Heal([]*meshtest.Node{a}, []*meshtest.Node{b})
 		took := net.WaitFor(2*time.Minute, "the straight path to be taken", func() bool {
@@ -72,6 +74,7 @@ func pump(t *testing.T, from, to *meshtest.Node, during func()) (pause time.Dura
 		t.Fatal(err)
 	}
 	defer conn.Close()
+
 	done := make(chan struct{})
 	sent, arrived := 0, 0
 	go func() {
@@ -94,6 +97,7 @@ func pump(t *testing.T, from, to *meshtest.Node, during func()) (pause time.Dura
 			pause = max(pause, time.Since(last))
 		}
 	}()
+
 	sending := make(chan struct{})
 	go func() {
 		defer close(sending)
@@ -106,9 +110,11 @@ func pump(t *testing.T, from, to *meshtest.Node, during func()) (pause time.Dura
 			time.Sleep(10 * time.Millisecond)
 		}
 	}()
+
 	time.Sleep(time.Second)
 	during()
 	time.Sleep(3 * time.Second)
+
 	cancel()
 	<-sending
 	time.Sleep(time.Second)
@@ -170,6 +176,7 @@ func TestRelayOffRefuses(t *testing.T) {
 		net.CutAddrs(o.Addr, p.Addr)
 		a, b := net.Start("a", o), net.Start("b", p)
 		net.WaitFor(10*time.Second, "both to know each other", func() bool { return a.State(b) == mesh.Alive && b.State(a) == mesh.Alive })
+
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		if conn, err := a.Dial(ctx, b.Self(), "chat/1"); err == nil {
@@ -193,6 +200,7 @@ func TestShortSilence(t *testing.T) {
 			a := net.Start("a", meshtest.Options{Protocols: []string{"chat/1"}})
 			b := net.Start("b", meshtest.Options{Protocols: []string{"chat/1"}, Join: []*meshtest.Node{a}})
 			net.WaitFor(10*time.Second, "both to see both alive", allAlive(a, b))
+
 			conn, err := a.Dial(t.Context(), b.Self(), "chat/1")
 			if err != nil {
 				t.Fatal(err)
@@ -203,6 +211,7 @@ func TestShortSilence(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer far.Close()
+
 			hear := func() {
 				if _, err := io.ReadFull(far, make([]byte, 1)); err != nil {
 					t.Error(err)
@@ -211,6 +220,7 @@ func TestShortSilence(t *testing.T) {
 			tell(t, conn)
 			hear()
 			time.Sleep(time.Second)
+
 			one, other := []*meshtest.Node{a}, []*meshtest.Node{b}
 			net.Cut(one, other)
 			tell(t, conn) // write only once, like a client that waits for a response
@@ -221,6 +231,7 @@ func TestShortSilence(t *testing.T) {
 			waits = append(waits, time.Since(mended))
 		})
 	}
+
 	slices.Sort(waits)
 	worst := waits[len(waits)-1]
 	t.Logf("after the silence: median %v, worst %v", waits[len(waits)/2], worst)

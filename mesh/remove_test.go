@@ -37,6 +37,7 @@ func TestRemove(t *testing.T) {
 		nodes := start(network, o, "admin", "b", "c", "lost")
 		rest, lost := nodes[:3], nodes[3]
 		admin = rest[0].Self()
+
 		streams := make(chan net.Conn, 1)
 		go func() {
 			conn, _, _ := rest[1].Accept(t.Context(), "chat/1")
@@ -56,6 +57,7 @@ func TestRemove(t *testing.T) {
 		}
 		took := network.WaitFor(3*time.Second, "all to part with it", out(lost, rest...))
 		t.Logf("out everywhere after %v", took)
+
 		conn.SetReadDeadline(time.Now().Add(time.Second))
 		if _, err := conn.Read(make([]byte, 1)); err == nil || !strings.Contains(err.Error(), "the peer has removed this host") {
 			t.Errorf("the removed host's stream ended with %v, want an error that mentions the removal", err)
@@ -65,6 +67,7 @@ func TestRemove(t *testing.T) {
 				t.Errorf("%s: dialing the removed host returned %v, want ErrRemoved", n.Name, err)
 			}
 		}
+
 		time.Sleep(5 * time.Minute) // the removed host keeps sending joins, gossip and probes
 		if !out(lost, rest...)() {
 			t.Fatal("the removed host is a member again")
@@ -72,6 +75,7 @@ func TestRemove(t *testing.T) {
 		if !strings.Contains(problems(lost), "removed from the cluster") {
 			t.Errorf("the removed host reports %q, want it to mention the removal", problems(lost))
 		}
+
 		for i := range rest {
 			rest[i].Stop()
 		}
@@ -84,6 +88,7 @@ func TestRemove(t *testing.T) {
 		if !out(lost, rest...)() || !allAlive(rest...)() {
 			t.Errorf("after the restarts, the removed host is unlisted: %v, the others are alive: %v; want both true", out(lost, rest...)(), allAlive(rest...)())
 		}
+
 		all := rest[2].Removals()
 		if len(all) != 1 {
 			t.Errorf("Removals = %+v, want one", all)
@@ -107,6 +112,7 @@ func TestRemoveReachesTheOtherHalf(t *testing.T) {
 		o := meshtest.Options{Admins: func() []identity.NodeID { return []identity.NodeID{admin} }}
 		nodes := start(network, o, "admin", "b", "far", "lost")
 		admin = nodes[0].Self()
+
 		network.Cut(nodes[:2], nodes[2:])
 		time.Sleep(5 * time.Minute)
 		if _, err := nodes[0].Remove(nodes[3].Self(), "lost"); err != nil {
@@ -116,6 +122,7 @@ func TestRemoveReachesTheOtherHalf(t *testing.T) {
 		if out(nodes[3], nodes[2])() {
 			t.Fatal("the removal reached the other half during the partition")
 		}
+
 		nodes[0].Stop() // so the removal must come from b, not from its issuer
 		network.Heal(nodes[:2], nodes[2:])
 		took := network.WaitFor(time.Minute, "the other half to part with it", out(nodes[3], nodes[1:3]...))
@@ -131,6 +138,7 @@ func TestRemoveByAnother(t *testing.T) {
 		var admins []identity.NodeID
 		o := meshtest.Options{Admins: func() []identity.NodeID { return admins }}
 		nodes := start(network, o, "a", "b", "c")
+
 		if _, err := nodes[1].Remove(nodes[2].Self(), "c"); err != nil {
 			t.Fatal(err)
 		}
@@ -142,9 +150,11 @@ func TestRemoveByAnother(t *testing.T) {
 		if all := nodes[0].Removals(); len(all) != 1 || all[0].Honoured {
 			t.Errorf("a knows of %+v, want a removal that is not honoured", all)
 		}
+
 		if _, err := nodes[1].Remove(nodes[1].Self(), ""); !errors.Is(err, mesh.ErrRemoveSelf) {
 			t.Errorf("removing itself returned %v, want ErrRemoveSelf", err)
 		}
+
 		// Once b becomes an administrator, its earlier removal is honoured.
 		admins = []identity.NodeID{nodes[1].Self()}
 		nodes[0].AdminsChanged()
@@ -173,6 +183,7 @@ func TestRemovedGetsNoNewSecret(t *testing.T) {
 						listed[n.Self()] = true
 					}
 				}
+
 				lost := nodes[2]
 				if _, err := nodes[0].Remove(lost.Self(), "lost"); err != nil {
 					t.Fatal(err)
@@ -180,6 +191,7 @@ func TestRemovedGetsNoNewSecret(t *testing.T) {
 				rotate(t, network, nodes[0], mesh.RotateOptions{})
 				again := network.Start("lost", meshtest.Options{Join: nodes[:2]})
 				time.Sleep(5 * time.Minute)
+
 				if !onKey(2, nodes[:2]...)() || lost.Secret().KeyNumber != 1 || again.Secret().KeyNumber != 1 {
 					t.Errorf("the removed host has key %d and its new identity key %d; want 1 for both, and 2 on the members", lost.Secret().KeyNumber, again.Secret().KeyNumber)
 				}
@@ -196,6 +208,7 @@ func TestStreamSurvivesRotation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := newNetwork(t, lan)
 		nodes := start(network, meshtest.Options{Protocols: []string{"chat/1"}}, "a", "b", "c")
+
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		go func() {
@@ -210,6 +223,7 @@ func TestStreamSurvivesRotation(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
+
 		slowest := time.Duration(0)
 		for i := range 300 {
 			if i == 50 || i == 150 {
@@ -217,6 +231,7 @@ func TestStreamSurvivesRotation(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			began := time.Now()
 			if _, err := conn.Write([]byte{byte(i)}); err != nil {
 				t.Fatal(err)
@@ -227,6 +242,7 @@ func TestStreamSurvivesRotation(t *testing.T) {
 			}
 			slowest = max(slowest, time.Since(began))
 		}
+
 		if slowest > 25*time.Millisecond {
 			t.Errorf("the slowest round trip during two rotations took %v, want at most 25ms", slowest)
 		}

@@ -21,12 +21,14 @@ func TestOnlyAnOutageEndsStreams(t *testing.T) {
 			n.WaitFor(20*time.Second, "all to see all alive", allAlive(shed, desk))
 			conn := echoStream(t, desk, shed)
 			rest(t, conn, 100*time.Millisecond, 5*time.Second)
+
 			queue := meshtest.Link{Delay: 700 * time.Millisecond}
 			n.SetLink(desk, shed, queue)
 			if cut > 0 {
 				n.SetLink(desk, shed, meshtest.Link{Loss: 1})
 				time.AfterFunc(cut, func() { n.SetLink(desk, shed, queue) })
 			}
+
 			command := []byte("unlock")
 			if _, err := conn.Write(command); err != nil {
 				t.Fatal(err)

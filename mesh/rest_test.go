@@ -121,12 +121,14 @@ func TestTrafficAtRest(t *testing.T) {
 		if !scope.HasCase(t, c.way == "via hub" && c.metered) {
 			continue
 		}
+
 		t.Run(fmt.Sprintf("%s, metered %v", c.way, c.metered), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newSites(t, wan, ways[c.way], meshtest.Options{Metered: c.metered})
 				ping := map[bool]time.Duration{false: 10 * time.Second, true: 25 * time.Second}[c.metered]
 				conn := echoStream(t, s.consumer, s.edge)
 				rest(t, conn, ping, 10*time.Minute)
+
 				before, began := s.edge.Status().Traffic, time.Now()
 				rest(t, conn, ping, 120*ping)
 				after := s.edge.Status().Traffic
@@ -135,6 +137,7 @@ func TestTrafficAtRest(t *testing.T) {
 				if perDay > c.most {
 					t.Errorf("%.1f MB a day, want at most %v", perDay, c.most)
 				}
+
 				if _, sent := s.edge.Traffic(); sent != after.Sent {
 					t.Errorf("the node has counted %d bytes sent, the network %d", after.Sent, sent)
 				}
@@ -174,6 +177,7 @@ func TestFirstAnswerAfterSilentDeath(t *testing.T) {
 				conn := echoStream(t, s.consumer, s.edge)
 				rest(t, conn, 10*time.Second, 6*time.Minute)
 				s.wantWay(t, "direct")
+
 				c.die(s)
 				took := roundTrip(t, conn, 20)
 				t.Logf("answer after %v, %s", took, path(s.consumer, s.edge))
@@ -213,6 +217,7 @@ func TestRelayWatchesMeteredNodeForOthers(t *testing.T) {
 		roundTrip(t, conn, 1)
 		conn.Close()
 		time.Sleep(3 * time.Minute)
+
 		passed := func() uint64 { return s.hub.Status().RelayPassed }
 		before := passed()
 		time.Sleep(8 * time.Minute)
@@ -221,6 +226,7 @@ func TestRelayWatchesMeteredNodeForOthers(t *testing.T) {
 		} else {
 			t.Logf("%d datagrams passed the relay", n)
 		}
+
 		s.edge.Crash()
 		took := s.WaitFor(5*time.Minute, "the consumer to miss the edge", func() bool {
 			time.Sleep(time.Second)
@@ -261,6 +267,7 @@ func TestRelayGetsNewAddress(t *testing.T) {
 				})
 				conn := echoStream(t, s.consumer, s.edge)
 				rest(t, conn, 10*time.Second, time.Minute)
+
 				s.hub.Crash()
 				hub := s.Start("hub", meshtest.Options{Relay: mesh.RelayOn, StateDir: s.hub.Dir})
 				time.AfterFunc(lag, func() { at.Store(new(hub.Addr.Addr())) })
@@ -282,6 +289,7 @@ func TestLossCostsOnlyWhileBusy(t *testing.T) {
 			s := newSites(t, wan, meshtest.Cone, meshtest.Options{Metered: metered})
 			conn := echoStream(t, s.consumer, s.edge)
 			rest(t, conn, 10*time.Second, 30*time.Second)
+
 			s.SetLink(s.consumer, s.edge, meshtest.Link{Delay: wan.Delay, Loss: 0.05})
 			const requests = 600
 			before := s.consumer.Sent()
@@ -292,6 +300,7 @@ func TestLossCostsOnlyWhileBusy(t *testing.T) {
 			if each := float64(busy[data].Datagrams-before[data].Datagrams) / requests; each > 2.2 == metered {
 				t.Errorf("metered %v: %.1f datagrams per request, want more than 2.2 only if not metered", metered, each)
 			}
+
 			rest(t, conn, 10*time.Second, 100*time.Second)
 			if n := s.consumer.Sent()[probe].Datagrams - busy[probe].Datagrams; n > 50 {
 				t.Errorf("metered %v: %d probes in 100s of idling, want at most 50", metered, n)

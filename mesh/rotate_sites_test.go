@@ -159,6 +159,7 @@ func TestRemovedIssuerExcludesNobody(t *testing.T) {
 		net := newNetwork(t, lan)
 		nodes := start(net, meshtest.Options{PassThrough: true}, "a", "b", "stolen")
 		a, b, stolen := nodes[0], nodes[1], nodes[2]
+
 		rotate(t, net, stolen, mesh.RotateOptions{})
 		for _, pair := range [][2]*meshtest.Node{{stolen, b}, {a, stolen}, {b, stolen}} {
 			if _, err := pair[0].Remove(pair[1].Self(), ""); err != nil {
@@ -169,6 +170,7 @@ func TestRemovedIssuerExcludesNobody(t *testing.T) {
 		if !slices.ContainsFunc(a.Removals(), func(r mesh.Removal) bool { return r.ID == b.Self() }) {
 			t.Fatal("the stolen host's removal has not arrived, so the test shows nothing")
 		}
+
 		rotate(t, net, a, mesh.RotateOptions{})
 		if !onKey(3, a, b)() {
 			t.Errorf("b has key %d, want 3", b.Secret().KeyNumber)
@@ -179,10 +181,12 @@ func TestRemovedIssuerExcludesNobody(t *testing.T) {
 func TestHubKeepsOfflineSites(t *testing.T) {
 	inEstate(t, func(t *testing.T, e *estate) {
 		cabin, barn, shed := e.addSite("cabin", true), e.addSite("barn", true), e.addSite("shed", true)
+
 		time.Sleep(15 * time.Second)
 		cabin.Crash()
 		barn.Stop()
 		time.Sleep(overAWeek)
+
 		wantDormant := func() {
 			t.Helper()
 			for site, state := range map[*meshtest.Node]mesh.State{cabin: mesh.Dead, barn: mesh.Left} {
@@ -195,6 +199,7 @@ func TestHubKeepsOfflineSites(t *testing.T) {
 			}
 		}
 		wantDormant()
+
 		e.admin.Stop()
 		e.admin = e.admin.Restart()
 		e.awaitJoined(time.Minute, shed)
@@ -202,6 +207,7 @@ func TestHubKeepsOfflineSites(t *testing.T) {
 
 		e.remove(e.admin, barn)
 		e.WaitFor(5*time.Second, "the removed site to be unlisted", out(barn, e.admin))
+
 		shed.Stop()
 		time.Sleep(overAWeek)
 		began := time.Now()
@@ -243,6 +249,7 @@ func TestRestoredHubCatchesUp(t *testing.T) {
 		shed := e.addSite("shed", true)
 		time.Sleep(15 * time.Second)
 		backup := backUp(t, e.admin.Dir)
+
 		e.rotate(4, mesh.RotateOptions{})
 		later := e.addSite("later", true)
 		e.rotate(4, mesh.RotateOptions{})
@@ -252,6 +259,7 @@ func TestRestoredHubCatchesUp(t *testing.T) {
 			Hub: true, PassThrough: true, StateDir: backup, Addr: e.admin.Addr,
 			Admins: func() []identity.NodeID { return []identity.NodeID{e.adminID} },
 		})
+
 		e.awaitJoined(6*time.Minute, shed, later)
 		if k := e.admin.Keys(); k.Number != 9 || k.Oldest != 1 || len(k.Problems) > 0 {
 			t.Errorf("the restored hub has %+v, want keys 1 to 9 and no problem", k)
@@ -273,6 +281,7 @@ func TestOldKeysThroughWebSocket(t *testing.T) {
 				stick := w.startBlocked("stick")
 				time.Sleep(15 * time.Second)
 				backup := backUp(t, w.hub.Dir)
+
 				if !row.isHubBehind {
 					stick.Stop()
 				}
@@ -286,6 +295,7 @@ func TestOldKeysThroughWebSocket(t *testing.T) {
 				} else {
 					stick = stick.Restart()
 				}
+
 				time.Sleep(5 * time.Minute)
 				if rejoined := onKey(uint32(1+row.rotations), w.hub, stick)(); rejoined != row.rejoins {
 					t.Errorf("the hub has key %d and the site key %d, want rejoined = %v", w.hub.Secret().KeyNumber, stick.Secret().KeyNumber, row.rejoins)
@@ -328,6 +338,7 @@ func TestSitesOverAYear(t *testing.T) {
 				for range 4 {
 					r.install()
 				}
+
 				steps := []func(){r.fail, r.fail, r.fail, r.comeBack, r.comeBack, r.retire, r.rotateSome, r.rotateSome, r.waitAWeek, r.restartHub}
 				length := 8
 				if scope.IsFullSize(t) {
@@ -337,6 +348,7 @@ func TestSitesOverAYear(t *testing.T) {
 					steps[r.random.IntN(len(steps))]()
 					r.check()
 				}
+
 				for len(r.offline) > 0 {
 					r.comeBack()
 					r.check()

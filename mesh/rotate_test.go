@@ -65,6 +65,7 @@ func TestRotateWhileOneIsAway(t *testing.T) {
 		if !scope.HasCase(t, rotations == 1 || rotations == 9) {
 			continue
 		}
+
 		t.Run(fmt.Sprint(rotations), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				net := newNetwork(t, lan)
@@ -72,6 +73,7 @@ func TestRotateWhileOneIsAway(t *testing.T) {
 				there, away := nodes[:4], nodes[4]
 				away.Stop()
 				net.WaitFor(5*time.Second, "its farewell", func() bool { return there[1].State(away) != mesh.Alive })
+
 				for i := range rotations {
 					on := there[i%2]
 					began := time.Now()
@@ -88,6 +90,7 @@ func TestRotateWhileOneIsAway(t *testing.T) {
 				if !allAlive(there...)() {
 					t.Error("members lost each other over rotations")
 				}
+
 				before := there[0].Status()
 				away = away.Restart()
 				switch {
@@ -118,6 +121,7 @@ func TestRotateWhileOneIsAway(t *testing.T) {
 						t.Errorf("the returning member reports %q, want \"no response\"", problems(away))
 					}
 				}
+
 				if rotations > keyring.AcceptedAge && away.Secret().KeyNumber != 1 {
 					t.Errorf("the refused member has key %d, want 1", away.Secret().KeyNumber)
 				}
@@ -137,6 +141,7 @@ func TestOldSecretMakesNoNewMembers(t *testing.T) {
 		away := nodes[2]
 		away.Stop()
 		rotate(t, net, nodes[0], mesh.RotateOptions{})
+
 		thief := net.Start("thief", meshtest.Options{Join: nodes[:1]})
 		net.WaitFor(5*time.Second, "the newcomer to be told", func() bool {
 			return strings.Contains(problems(thief), "this member's secret is 1 rotation old") && strings.Contains(problems(thief), "only admits existing members")
@@ -144,6 +149,7 @@ func TestOldSecretMakesNoNewMembers(t *testing.T) {
 		if thief.Secret().KeyNumber != 1 || nodes[0].State(thief) == mesh.Alive {
 			t.Error("a newcomer with an old secret was let in")
 		}
+
 		rotate(t, net, nodes[1], mesh.RotateOptions{DropOld: true})
 		away = away.Restart()
 		net.WaitFor(5*time.Second, "the former member to be told", func() bool {
@@ -159,6 +165,7 @@ func TestRotateDuringPartition(t *testing.T) {
 		if !scope.HasCase(t, turns == [2]int{1, 1}) {
 			continue
 		}
+
 		t.Run(fmt.Sprint(turns), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				net := newNetwork(t, lan)
@@ -169,11 +176,13 @@ func TestRotateDuringPartition(t *testing.T) {
 					return one[0].State(other[0]) == mesh.Dead && one[0].State(other[1]) == mesh.Dead &&
 						other[0].State(one[0]) == mesh.Dead && other[1].State(one[0]) == mesh.Dead
 				})
+
 				for i, half := range [][]*meshtest.Node{one, other} {
 					for range turns[i] {
 						rotate(t, net, half[1], mesh.RotateOptions{})
 					}
 				}
+
 				net.Heal(one, other)
 				took := net.WaitFor(time.Minute, "one secret everywhere", onKey(uint32(1+max(turns[0], turns[1])), nodes...))
 				t.Logf("one secret %v after the halves met", took)
@@ -210,16 +219,19 @@ func TestRotationSurvivesACrash(t *testing.T) {
 		if !scope.HasCase(t, after == 35 || after == 75) {
 			continue
 		}
+
 		t.Run(fmt.Sprint(after), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				net := newNetwork(t, lan)
 				nodes := start(net, meshtest.Options{}, "a", "b", "c")
+
 				if _, err := nodes[1].Rotate(mesh.RotateOptions{}); err != nil {
 					t.Fatal(err)
 				}
 				time.Sleep(after * time.Millisecond)
 				nodes[1].Crash()
 				time.Sleep(time.Minute)
+
 				nodes[1] = nodes[1].Restart()
 				net.WaitFor(time.Minute, "one secret everywhere", onKey(2, nodes...))
 				net.WaitFor(time.Minute, "all to see all alive", allAlive(nodes...))
@@ -240,9 +252,11 @@ func TestRotateByAdminsOnly(t *testing.T) {
 		open := net.Start("open", meshtest.Options{Join: nodes[:1]})
 		net.WaitFor(10*time.Second, "all to see all alive", allAlive(append(nodes, open)...))
 		admins = []identity.NodeID{nodes[0].Self()}
+
 		if _, err := nodes[1].Rotate(mesh.RotateOptions{}); !errors.Is(err, mesh.ErrNotAdmin) {
 			t.Errorf("Rotate on a non-administrator = %v, want ErrNotAdmin", err)
 		}
+
 		rotate(t, net, open, mesh.RotateOptions{}) // its own configuration has no administrators
 		if onKey(2, nodes...)() || !strings.Contains(problems(nodes[1]), "not in cluster.admins on this host") {
 			t.Errorf("b has key %d and reports %q, want the non-administrator's secret refused and reported", nodes[1].Secret().KeyNumber, problems(nodes[1]))
@@ -250,6 +264,7 @@ func TestRotateByAdminsOnly(t *testing.T) {
 		if text := open.Keys().Rotation.Missing[nodes[1].Self()]; !strings.Contains(text, "refused") {
 			t.Errorf("the rotating node reports %q for b, want \"refused\"", text)
 		}
+
 		rotate(t, net, nodes[0], mesh.RotateOptions{})
 		if !onKey(2, nodes...)() {
 			t.Error("the administrator's secret was not accepted")
@@ -275,12 +290,14 @@ func TestHandedOutBeforeUse(t *testing.T) {
 				}
 			}
 		}}
+
 		nodes = start(net, o, "a", "b", "c", "d", "e")
 		for i, n := range nodes {
 			for _, other := range nodes[:i] {
 				net.SetLink(n, other, meshtest.Link{Delay: 10 * time.Millisecond, Loss: 0.2})
 			}
 		}
+
 		began := time.Now()
 		rotate(t, net, nodes[3], mesh.RotateOptions{})
 		t.Logf("with 20 %% loss the rotation took %v", time.Since(began))

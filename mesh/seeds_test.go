@@ -48,6 +48,7 @@ func overSeeds(t *testing.T, few int, what string, f func(t *testing.T, seed uin
 			})
 		})
 	}
+
 	if len(took) > 0 {
 		slices.Sort(took)
 		t.Logf("%s: median %v, worst %v over %d seeds (in %v)", what, took[len(took)/2].Round(time.Millisecond),

@@ -51,6 +51,7 @@ func TestPathSize(t *testing.T) {
 				test.there.Delay, test.back.Delay = delay, delay
 				net.SetDirection(a, b, test.there)
 				net.SetDirection(b, a, test.back)
+
 				have, took := trySize(t, a, b)
 				test.want.Path, test.want.Endpoint, test.want.Headers = "direct", b.Addr.String(), 28
 				test.want.Data, test.want.Full = fullSize, fullSize
@@ -70,11 +71,13 @@ func TestPathSizeThroughRelay(t *testing.T) {
 		net := newNetwork(t, lan)
 		r1, r2, a, b := relayed(t, net)
 		say(t, a, b)
+
 		const uncut = 1024 - 16 // minus the NodeID in the relay header
 		whole := mesh.PathSize{Path: path(a, b), Data: uncut, Full: uncut, There: uncut, Back: uncut}
 		if have, _ := trySize(t, a, b); have != whole {
 			t.Errorf("TryPathSize = %+v, want %+v", have, whole)
 		}
+
 		const (
 			uplink  = 600 // MTU from the relays to b; too small even for a split message
 			largest = 495 // plus 16 bytes of NodeID, 49 of headers and 32 for WireGuard makes 592
@@ -85,6 +88,7 @@ func TestPathSizeThroughRelay(t *testing.T) {
 		if have, _ := trySize(t, a, b); have.There != largest || have.Headers != 0 {
 			t.Errorf("with an MTU of %d on one leg, TryPathSize = %+v; want There %d and Headers 0", uplink, have, largest)
 		}
+
 		want := mesh.PathSize{Path: "direct", Endpoint: b.Addr.String(), Data: fullSize, Full: fullSize, There: uplink, Headers: 28}
 		want.Seen = r1.Addr
 		if have, _ := trySize(t, r1, b); have != want {
@@ -123,6 +127,7 @@ func TestSeen(t *testing.T) {
 				net.WaitFor(10*time.Second, "all to see each other", func() bool {
 					return allAlive(a, b, c)() && path(c, a) == "direct" && path(c, b) == "direct"
 				})
+
 				first, _ := trySize(t, c, a)
 				second, _ := trySize(t, c, b)
 				if !first.Seen.IsValid() {

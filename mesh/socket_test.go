@@ -29,6 +29,7 @@ func TestLockedGoroutineReadsTheSocketAfterRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	m, err := mesh.New(mesh.Config{
 		Store: store, Secret: secret, Name: "a", Socket: socket,
 		Addresses: func() ([]netip.Addr, error) { return nil, nil },

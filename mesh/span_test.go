@@ -36,6 +36,7 @@ func TestKubeSpan(t *testing.T) {
 					if pause > time.Second {
 						t.Errorf("the stream paused for %v when KubeSpan failed, want at most 1s", pause)
 					}
+
 					time.Sleep(time.Duration(w.random.Int64N(int64(10 * time.Minute))))
 					w.span.Revive()
 					t.Logf("pause %v; all on the KubeSpan %v after it was back", pause, w.settle(t, "kubespan", 30*time.Second))
@@ -76,6 +77,7 @@ func newSpanWorld(t *testing.T, seed uint64, unprivileged bool) *spanWorld {
 	net := meshtest.NewSeeded(t, link, seed)
 	w := &spanWorld{net: net, span: net.KubeSpan(), random: random}
 	w.span.Unprivileged = unprivileged
+
 	o := meshtest.Options{Protocols: []string{"chat/1"}}
 	all := []*meshtest.Node{net.Start("p0", o)}
 	o.Join = all[:1:1]
@@ -104,6 +106,7 @@ func (w *spanWorld) reach(t *testing.T, a, b *meshtest.Node) time.Duration {
 	start := time.Now()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
+
 	arrived := make(chan struct{})
 	go func() {
 		defer close(arrived)
@@ -117,6 +120,7 @@ func (w *spanWorld) reach(t *testing.T, a, b *meshtest.Node) time.Duration {
 			}
 		}
 	}()
+
 	for {
 		conn, err := a.Dial(ctx, b.Self(), "chat/1")
 		if err != nil {

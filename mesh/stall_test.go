@@ -32,6 +32,7 @@ func TestStallsFollowTheSeed(t *testing.T) {
 		})
 		return all
 	}
+
 	first := lengths(1, 0)
 	if !slices.Equal(first, lengths(1, 3)) {
 		t.Error("one seed gives different stalls")
@@ -39,6 +40,7 @@ func TestStallsFollowTheSeed(t *testing.T) {
 	if slices.Equal(first, lengths(2, 0)) {
 		t.Error("two seeds give the same stalls")
 	}
+
 	least, most := slices.Min(first), slices.Max(first)
 	if least < 100*time.Millisecond || least > 200*time.Millisecond {
 		t.Errorf("the shortest stall lasts %v, want 100ms to 200ms", least)
@@ -88,6 +90,7 @@ func (f flow) check(t *testing.T, name string, due func(sent time.Duration) time
 			}
 		}
 	}()
+
 	b := make([]byte, 4)
 	for i := range flowPackets {
 		err := f.receive(b)
@@ -124,6 +127,7 @@ func TestStallHoldsPackets(t *testing.T) {
 					}
 					return max(at, ends[addr])
 				}
+
 				var running sync.WaitGroup
 				run := func(name string, f flow, from, to netip.AddrPort) {
 					running.Go(func() {
@@ -135,6 +139,7 @@ func TestStallHoldsPackets(t *testing.T) {
 				run("between others", datagramFlow(peer, other), peer.LocalAddr(), other.LocalAddr())
 				run("TCP from the host", segmentFlow(near, far), gateway, peer.LocalAddr())
 				run("TCP to the host", segmentFlow(far, near), peer.LocalAddr(), gateway)
+
 				time.Sleep(begin)
 				mu.Lock()
 				for range stalls {

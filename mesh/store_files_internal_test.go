@@ -69,11 +69,13 @@ func TestDamagedIdentity(t *testing.T) {
 	for name, damage := range damages {
 		all[name] = damage
 	}
+
 	for name, damage := range all {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			path := filepath.Join(dir, identityFile)
 			before, _ := startStore(t, dir)
+
 			changeFile(t, path, damage)
 			wantOne(t, CheckStateDir(dir, identity.ClusterID{}), path, "start the agent, which restores it")
 			for range 2 { // the notice must persist across restarts
@@ -114,14 +116,17 @@ func TestIdentityByPerson(t *testing.T) {
 	if err = errors.Join(err, os.Remove(path)); err != nil {
 		t.Fatal(err)
 	}
+
 	second, problems := startStore(t, dir)
 	if second == first || len(problems) > 0 {
 		t.Fatalf("without the file, the NodeID is %s (was %s) with the problems %q; want a new ID and none", second, first, problems)
 	}
+
 	changeFile(t, path, damages["NULs"])
 	if id, _ := startStore(t, dir); id != second {
 		t.Errorf("the new node became %s, want %s", id, second)
 	}
+
 	changeFile(t, path, func([]byte) []byte { return backup })
 	startStore(t, dir)
 	changeFile(t, path, damages["NULs"])
@@ -141,6 +146,7 @@ func TestCopiesAfterDowngrade(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	startOlder(t, dir)
 	changeFile(t, filepath.Join(dir, "damaged"), damages["NULs"])
 	changeFile(t, filepath.Join(dir, "rewritten"), func([]byte) []byte { return []byte("new\n") })
@@ -150,6 +156,7 @@ func TestCopiesAfterDowngrade(t *testing.T) {
 	if _, err := OpenStore(dir, "this machine"); err == nil || !strings.Contains(err.Error(), "copy identity.copy over it") {
 		t.Fatalf("with a damaged identity, OpenStore = %v, want advice to restore identity.copy", err)
 	}
+
 	second, err := os.ReadFile(path + copySuffix)
 	if err != nil {
 		t.Fatal(err)
@@ -195,6 +202,7 @@ func TestCopyIsNeverOlder(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantOne(t, f.Problems(), "file has no second copy")
+
 	if err := os.RemoveAll(f.path(copySuffix)); err != nil {
 		t.Fatal(err)
 	}

@@ -22,6 +22,7 @@ func TestLockExcludesOlderAgents(t *testing.T) {
 	if runtime.GOOS != "windows" {
 		older[dir] = os.O_RDONLY
 	}
+
 	for path, flag := range older {
 		s, err := OpenStore(dir, "")
 		if err != nil {
@@ -31,6 +32,7 @@ func TestLockExcludesOlderAgents(t *testing.T) {
 			t.Errorf("locking %s while the store is open = %v, want ErrLocked", path, err)
 		}
 		s.Close()
+
 		held, err := openLocked(path, flag)
 		if err != nil {
 			t.Fatal(err)

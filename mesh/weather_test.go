@@ -33,6 +33,7 @@ func TestTimeToMember(t *testing.T) {
 			if !scope.HasCase(t, c.loss == 0.05) {
 				continue
 			}
+
 			t.Run(fmt.Sprintf("loss %.0f %%, %s", 100*c.loss, name), func(t *testing.T) {
 				overSeeds(t, 5, "member", func(t *testing.T, seed uint64) time.Duration {
 					net := meshtest.NewSeeded(t, link, seed)
@@ -42,6 +43,7 @@ func TestTimeToMember(t *testing.T) {
 					edge := net.Start("edge", meshtest.Options{
 						Join: nodes[:1], Wall: func() time.Time { return time.Now().AddDate(-int(years.Load()), 0, 0) },
 					})
+
 					if again {
 						for range 3 { // raise the epoch, so that the restored one is outdated
 							until(t, 3*time.Minute, "the edge to be in", func() string { return disagreement(append(nodes, edge)) })
@@ -58,6 +60,7 @@ func TestTimeToMember(t *testing.T) {
 						start = time.Now()
 						edge = edge.Restart()
 					}
+
 					until(t, c.bound, "the edge to be a member", func() string { return disagreement(append(nodes, edge)) })
 					return time.Since(start)
 				})
@@ -104,8 +107,10 @@ func weather(t *testing.T, seed uint64, members int, loss float64, settle time.D
 		}
 		nodes = append(nodes, net.Start(fmt.Sprintf("m%d", i), o))
 	}
+
 	first := until(t, 2*settle, "the first membership", func() string { return disagreement(nodes) })
 	t.Logf("first membership after %v", first)
+
 	deaths, longest := 0, time.Duration(0)
 	for range 2 {
 		// One clock jumps forward or back by up to three years, and one member restarts.
@@ -117,6 +122,7 @@ func weather(t *testing.T, seed uint64, members int, loss float64, settle time.D
 		n, how := falseDeaths(nodes, 90*time.Second)
 		deaths, longest = deaths+n, max(longest, how)
 	}
+
 	t.Logf("%d times a living member was taken for dead by another, for %v at most", deaths, longest)
 	if longest > 30*time.Second {
 		t.Errorf("a live member was listed as dead for %v, want at most 30s", longest)

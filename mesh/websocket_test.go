@@ -63,6 +63,7 @@ func (p *proxy) dial(context.Context, string, string) (net.Conn, error) {
 	p.dials++
 	down := p.down
 	p.mu.Unlock()
+
 	client, front := net.Pipe()
 	back, server := net.Pipe()
 	select {
@@ -70,9 +71,11 @@ func (p *proxy) dial(context.Context, string, string) (net.Conn, error) {
 	case <-down:
 		return nil, errors.New("connection refused")
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.open[front] = true
+
 	pass := func(to, from net.Conn) {
 		for buf := make([]byte, 32<<10); ; {
 			_ = from.SetReadDeadline(time.Now().Add(time.Minute))
@@ -93,6 +96,7 @@ func (p *proxy) dial(context.Context, string, string) (net.Conn, error) {
 			}
 		}
 	}
+
 	go pass(front, back)
 	go pass(back, front)
 	return client, nil
@@ -217,6 +221,7 @@ func TestLearnedURL(t *testing.T) {
 		stick := w.start("stick", meshtest.Options{Join: []*meshtest.Node{w.server}})
 		w.WaitFor(10*time.Second, "the stick to join", allAlive(w.hub, w.server, stick))
 		one, hub, server := []*meshtest.Node{stick}, []*meshtest.Node{w.hub}, []*meshtest.Node{w.server}
+
 		w.Cut(one, hub)
 		answersWithin(t, 2*time.Second, stick, w.hub, "no direct path")
 		w.waitPath(time.Minute, stick, w.hub, "via server")
@@ -224,9 +229,11 @@ func TestLearnedURL(t *testing.T) {
 		if dials, _ := w.proxy.counts(); dials != 0 {
 			t.Errorf("%d WebSocket dials while a relay works, want 0", dials)
 		}
+
 		w.Cut(one, server)
 		answersWithin(t, 4*time.Second, stick, w.hub, "no UDP")
 		w.waitPath(time.Second, stick, w.hub, "websocket")
+
 		w.Heal(one, server)
 		w.waitPath(2*time.Minute, stick, w.hub, "via server")
 		time.Sleep(time.Minute)
@@ -297,6 +304,7 @@ func TestWebSocketComesBack(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		w.proxy.each(func(c net.Conn) { c.Close() })
 		answersWithin(t, 200*time.Millisecond, stick, w.hub, "connection closed")
+
 		time.Sleep(15 * time.Second)
 		w.proxy.each(func(c net.Conn) { w.proxy.open[c] = false })
 		answersWithin(t, 7*time.Second, stick, w.hub, "connection silent")
@@ -313,6 +321,7 @@ func TestWebSocketComesBack(t *testing.T) {
 				t.Errorf("error %v, want the URL, the cause and a next step", err)
 			}
 		}
+
 		w.hub = w.start("hub", meshtest.Options{StateDir: w.hub.Dir, Addr: w.hub.Addr, WebSocket: mesh.WebSocket{Listener: w.proxy.listen(), URL: hubURL}})
 		wait.InVirtualTime(t, 40*time.Second, "the hub to be back", allAlive(w.hub, w.server, stick))
 		say(t, stick, w.server)
@@ -365,11 +374,13 @@ func TestUnansweredMember(t *testing.T) {
 		stick := n.Start("stick", meshtest.Options{})
 		hub, gone := n.Start("hub", meshtest.Options{Join: []*meshtest.Node{stick}}), n.Start("gone", meshtest.Options{Join: []*meshtest.Node{stick}})
 		n.WaitFor(10*time.Second, "all to join", allAlive(stick, hub, gone))
+
 		gone.Stop()
 		time.Sleep(5 * time.Second)
 		stick.Stop()
 		n.CutAddrs(stick.Addr, hub.Addr)
 		stick = stick.Restart()
+
 		unanswered := func(other *meshtest.Node) []netip.AddrPort { m, _ := stick.Member(other); return m.Unanswered }
 		if addrs := unanswered(hub); len(addrs) > 0 {
 			t.Errorf("Unanswered right after the start = %v, want none", addrs)
@@ -378,6 +389,7 @@ func TestUnansweredMember(t *testing.T) {
 		if !slices.Equal(unanswered(hub), []netip.AddrPort{hub.Addr}) || len(unanswered(gone)) > 0 {
 			t.Errorf("Unanswered = %v for the blocked member and %v for the stopped one, want [%v] and none", unanswered(hub), unanswered(gone), hub.Addr)
 		}
+
 		n.Heal([]*meshtest.Node{stick}, []*meshtest.Node{hub})
 		n.WaitFor(10*time.Second, "the hub to answer", func() bool { return len(unanswered(hub)) == 0 })
 	})

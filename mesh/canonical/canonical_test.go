@@ -22,6 +22,7 @@ func TestDecoderRefuses(t *testing.T) {
 			t.Errorf("%s: decoded as %v, want an error", name, v)
 		}
 	}
+
 	for name, wire := range map[string][]byte{
 		"16 elements": append([]byte{0x90}, make([]byte, 16)...),
 		"16 pairs":    append([]byte{0xb0}, pairs(16)...),
@@ -52,15 +53,18 @@ func TestEncoderSortsKeys(t *testing.T) {
 func FuzzDecoder(f *testing.F) {
 	f.Add([]byte{0xa2, 1, 0x61, 'x', 2, 0x82, 1, 2})
 	encoder, decoder := canonical.Encoder(), canonical.Decoder(canonical.Limits{Levels: 4, Elements: 16, Pairs: 16})
+
 	f.Fuzz(func(t *testing.T, wire []byte) {
 		var v any
 		if decoder.Unmarshal(wire, &v) != nil {
 			return
 		}
+
 		once, err := encoder.Marshal(v)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var again any
 		if err := decoder.Unmarshal(once, &again); err != nil {
 			t.Fatalf("decode the re-encoded value % x: %v", once, err)

@@ -78,6 +78,7 @@ func TestCopiedStateDirectory(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(copied, "identity"), original, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	second := load(t, copied, "m2", identity.Replaced)
 	if second.ID() == first.ID() {
 		t.Fatal("the copy has the same identity")
@@ -85,12 +86,14 @@ func TestCopiedStateDirectory(t *testing.T) {
 	if aside := read(t, filepath.Join(copied, "identity.from-another-machine")); !bytes.Equal(aside, original) {
 		t.Error("the old key was not set aside")
 	}
+
 	if again := load(t, copied, "m2", identity.Kept); again.ID() != second.ID() {
 		t.Error("the new identity is not kept")
 	}
 	if again := load(t, home, "m1", identity.Kept); again.ID() != first.ID() {
 		t.Error("the original changed")
 	}
+
 	// A copy of the copy also gets a new identity.
 	if third := load(t, copied, "m3", identity.Replaced); third.ID() == second.ID() || third.ID() == first.ID() {
 		t.Error("the copy of the copy reuses an earlier identity")
@@ -123,6 +126,7 @@ func TestLoadRefuses(t *testing.T) {
 			if err := os.Chmod(path, row.mode); err != nil { // override the umask
 				t.Fatal(err)
 			}
+
 			id, _, err := identity.Load(filepath.Dir(path), "m1")
 			if err == nil {
 				t.Fatal("Load succeeded, want an error")
@@ -141,11 +145,13 @@ func TestLoadRefuses(t *testing.T) {
 			}
 		})
 	}
+
 	t.Run("no directory", func(t *testing.T) {
 		if _, _, err := identity.Load(filepath.Join(t.TempDir(), "none"), ""); !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("Load = %v, want fs.ErrNotExist", err)
 		}
 	})
+
 	t.Run("a directory in its place", func(t *testing.T) {
 		dir := t.TempDir()
 		if err := os.Mkdir(filepath.Join(dir, "identity"), 0o700); err != nil {
@@ -155,6 +161,7 @@ func TestLoadRefuses(t *testing.T) {
 			t.Error("Load succeeded, want an error")
 		}
 	})
+
 	t.Run("a FIFO in its place", func(t *testing.T) { // Load must not block waiting for a writer
 		dir := t.TempDir()
 		if err := syscall.Mkfifo(filepath.Join(dir, "identity"), 0o600); err != nil {
@@ -179,6 +186,7 @@ func TestSecretFile(t *testing.T) {
 	if err != nil || info.Mode() != 0o600 {
 		t.Errorf("mode %v, %v; want 0600", info.Mode(), err)
 	}
+
 	if err := identity.WriteSecretFile(path, newSecret(t)); !errors.Is(err, fs.ErrExist) {
 		t.Errorf("overwriting the file returned %v, want fs.ErrExist", err)
 	}
@@ -188,6 +196,7 @@ func TestSecretFile(t *testing.T) {
 	if entries, err := os.ReadDir(filepath.Dir(path)); err != nil || len(entries) != 1 {
 		t.Errorf("the directory contains %v, %v; want only the secret file", entries, err)
 	}
+
 	if err := os.Chmod(path, 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -195,9 +204,11 @@ func TestSecretFile(t *testing.T) {
 	if !errors.Is(err, identity.ErrExposed) || !strings.Contains(err.Error(), "chmod 600 ") {
 		t.Errorf("reading a world-readable file returned %v, want ErrExposed with a chmod hint", err)
 	}
+
 	if _, err := identity.ReadSecretFile(path + "x"); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("reading a missing file returned %v, want fs.ErrNotExist", err)
 	}
+
 	bad := filepath.Join(t.TempDir(), "bad.secret")
 	if err := os.WriteFile(bad, []byte(s.Text()[:80]), 0o600); err != nil {
 		t.Fatal(err)

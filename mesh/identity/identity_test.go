@@ -40,12 +40,14 @@ func TestVectors(t *testing.T) {
 	if got := hex.EncodeToString(id.Public()); got != rfc8032Public {
 		t.Errorf("public key %s, want that of RFC 8032", got)
 	}
+
 	var raw [16]byte
 	copy(raw[:], unhex(t, "000102030405060708090a0b0c0d0e0f"))
 	cluster := identity.ClusterID(raw)
 	secret := identity.SecretOf(cluster, 7, [32]byte(bytes.Repeat([]byte{0xa5}, 32)))
 	join, gossip, beacon := secret.JoinKey(), secret.GossipKey(), secret.BeaconKey()
 	handOver, hash := secret.HandOverKey(), secret.Hash()
+
 	for _, row := range []struct{ name, got, want string }{
 		{"NodeID", id.ID().String(), goldenNodeID},
 		{"short", id.ID().Short(), goldenNodeID[:8]},
@@ -65,6 +67,7 @@ func TestVectors(t *testing.T) {
 			t.Errorf("%s: %s, want %s", row.name, row.got, row.want)
 		}
 	}
+
 	if !cluster.Prefix().Contains(cluster.Address(id.ID())) || !cluster.Prefix().Addr().IsPrivate() {
 		t.Error("the mesh address is not within a unique local prefix")
 	}
@@ -77,6 +80,7 @@ func TestParseNodeID(t *testing.T) {
 			t.Errorf("ParseNodeID(%q) = %v, %v; want %v", text, got, err, id)
 		}
 	}
+
 	s := id.String()
 	for name, text := range map[string]string{
 		"empty": "", "short": s[1:], "long": s + "a", "digit 1": "1" + s[1:], "space": " " + s[1:],
@@ -122,6 +126,7 @@ func TestNodeIDOrder(t *testing.T) {
 func TestVerify(t *testing.T) {
 	id := vector(t)
 	signature := id.Sign("context", []byte("message"))
+
 	for _, row := range []struct {
 		name      string
 		key       ed25519.PublicKey
@@ -154,6 +159,7 @@ func TestWireGuardKeys(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	public := alice.Public()
 	if got := hex.EncodeToString(public[:]); got != "8520f0098930a754748b7ddcb43ef75a0dbf3a0d26381af4eba4a98eaa9b4e6a" {
 		t.Errorf("public key = %s, want Alice's key from RFC 7748", got)
@@ -161,6 +167,7 @@ func TestWireGuardKeys(t *testing.T) {
 	if alice.Bytes() != private {
 		t.Error("Bytes does not return the private key that was passed in")
 	}
+
 	bob := identity.WireGuardKey(unhex(t, "de9edb7d7b7dc1b4d35b61c2ece435373f8343c85b78674dadfc7e146f882b4f"))
 	shared, err := alice.SharedSecret(bob)
 	if err != nil || hex.EncodeToString(shared[:]) != "4a5d9d5ba4ce2de1728e3bf480350f25e07e21c947d19e3376f09b3c1e161742" {
@@ -172,6 +179,7 @@ func TestWireGuardKeys(t *testing.T) {
 	if got := bob.String(); got != "3p7bfXt9wbTTW2HC7OQ1Nz+DQ8hbeGdNrfx+FG+IK08=" {
 		t.Errorf("text form %s, want that of wg(8)", got)
 	}
+
 	a, errA := identity.NewWireGuardPrivate()
 	b, errB := identity.NewWireGuardPrivate()
 	if errA != nil || errB != nil {

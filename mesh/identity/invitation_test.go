@@ -29,6 +29,7 @@ func newInvitation(t testing.TB, addrs ...string) identity.Invitation {
 func TestInvitationForgives(t *testing.T) {
 	i := newInvitation(t, "192.168.1.5:51821", "203.0.113.7:4000", "[2001:db8::1]:51821")
 	text := i.Text()
+
 	for name, pasted := range map[string]string{
 		"as printed":               text,
 		"in upper case":            strings.ToUpper(text),
@@ -44,6 +45,7 @@ func TestInvitationForgives(t *testing.T) {
 			t.Errorf("%s: ParseInvitation = %v, %v; want %v", name, have, err, i)
 		}
 	}
+
 	if short := newInvitation(t, "192.168.1.5:51821", "10.0.0.7:51821").Text(); len(short) > 56 {
 		t.Errorf("the invitation has %d characters, want at most 56 so that the command fits in 80 columns", len(short))
 	}
@@ -54,6 +56,7 @@ func TestInvitationForgives(t *testing.T) {
 func TestInvitationTyped(t *testing.T) {
 	i := newInvitation(t, "192.168.1.5:51821")
 	text := i.Text()
+
 	for at := range text {
 		for name, wrong := range map[string]string{
 			"another letter": text[:at] + string("ab"[min(1, strings.Count(text[at:at+1], "a"))]) + text[at+1:],
@@ -62,6 +65,7 @@ func TestInvitationTyped(t *testing.T) {
 			if wrong == text {
 				continue
 			}
+
 			have, err := identity.ParseInvitation(wrong)
 			if err == nil && at == len(text)-1 && reflect.DeepEqual(have, i) {
 				continue
@@ -78,6 +82,7 @@ func TestInvitationGolden(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	joinKey := i.Key.JoinKey()
 	if got := i.Text(); got != goldenInvitation {
 		t.Errorf("text = %s, want %s", got, goldenInvitation)

@@ -19,6 +19,7 @@ func secretOf(number uint32, which byte) identity.Secret {
 func TestReplaceSecretFile(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "cluster.secret")
+
 	for n := uint32(1); n <= 3; n++ {
 		if err := identity.ReplaceSecretFile(path, secretOf(n, 0)); err != nil {
 			t.Fatal(err)
@@ -33,6 +34,7 @@ func TestReplaceSecretFile(t *testing.T) {
 			}
 		}
 	}
+
 	link := filepath.Join(t.TempDir(), "link")
 	if err := os.Symlink(path, link); err != nil {
 		t.Fatal(err)
@@ -46,6 +48,7 @@ func TestReplaceSecretFile(t *testing.T) {
 	if info, err := os.Lstat(link); err != nil || info.Mode()&fs.ModeSymlink == 0 {
 		t.Errorf("the symlink was not preserved (error: %v)", err)
 	}
+
 	names := func() (all []string) {
 		entries, _ := os.ReadDir(dir)
 		for _, e := range entries {
@@ -56,6 +59,7 @@ func TestReplaceSecretFile(t *testing.T) {
 	if have := names(); len(have) != 2 {
 		t.Errorf("the directory contains %v, want only the secret and its backup", have)
 	}
+
 	// Put a directory at the backup's path, so that writing the backup fails.
 	if err := os.Remove(path + identity.PreviousSuffix); err != nil {
 		t.Fatal(err)
@@ -69,6 +73,7 @@ func TestReplaceSecretFile(t *testing.T) {
 	if have, err := identity.ReadSecretFile(path); err != nil || have.KeyNumber != 4 || len(names()) != 2 {
 		t.Errorf("after the failure, the secret is %v, %v and the files are %v; want secret 4 and two files", have, err, names())
 	}
+
 	if err := identity.ReplaceSecretFile(filepath.Join(dir, "no", "such"), secretOf(1, 0)); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("replacing in a missing directory returned %v, want fs.ErrNotExist", err)
 	}
@@ -82,6 +87,7 @@ func TestSecretOrder(t *testing.T) {
 	if secretOf(8, 1).Compare(one) <= 0 || secretOf(8, 1).Compare(other) <= 0 {
 		t.Error("a secret with a higher key number does not compare as newer")
 	}
+
 	next, err := one.Renewed(8)
 	if err != nil {
 		t.Errorf("Renewed: %v", err)

@@ -46,6 +46,7 @@ func TestSecretsDiffer(t *testing.T) {
 	if s.JoinKey() == s.GossipKey() {
 		t.Error("join key and gossip key are the same")
 	}
+
 	for name, other := range map[string]identity.Secret{
 		"cluster":    identity.SecretOf(identity.ClusterID{2}, 1, key),
 		"key number": identity.SecretOf(identity.ClusterID{1}, 2, key),
@@ -58,6 +59,7 @@ func TestSecretsDiffer(t *testing.T) {
 			t.Errorf("secrets with a different %s derive the same keys", name)
 		}
 	}
+
 	var zero identity.Secret
 	if got, err := identity.ParseSecret(zero.Text()); err != nil || got.Text() != zero.Text() {
 		t.Errorf("the zero secret does not survive a round trip (error: %v)", err)
@@ -72,6 +74,7 @@ func TestParseSecretRefuses(t *testing.T) {
 		i++
 	}
 	swapped[i], swapped[i+1] = swapped[i+1], swapped[i]
+
 	for name, bad := range map[string]string{
 		"empty":             "",
 		"prefix only":       "ssp1",
@@ -97,6 +100,7 @@ func TestParseSecretRefuses(t *testing.T) {
 			}
 		})
 	}
+
 	for i := range len(text) {
 		for _, c := range "a7" {
 			bad := text[:i] + string(c) + text[i+1:]
@@ -120,6 +124,7 @@ func TestNeverPrinted(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	type holder struct {
 		Open   identity.Secret
 		hidden identity.Secret
@@ -132,6 +137,7 @@ func TestNeverPrinted(t *testing.T) {
 		any    any
 	}
 	h := holder{secret, secret, &secret, &secret, id, *id, wireGuard, wireGuard, secret}
+
 	leaks := []string{
 		"211 211", "211, 211", "uint8=211", "d3d3", "D3D3", "d3 d3", "d3, 0xd3", "323 323", "11010011 11010011",
 		`\xd3\xd3`, "\xd3\xd3", "Ó Ó", "09PT0", secret.Text()[40:50],
@@ -144,6 +150,7 @@ func TestNeverPrinted(t *testing.T) {
 			}
 		}
 	}
+
 	for _, v := range []any{
 		secret, &secret, id, *id, wireGuard, &wireGuard, h, &h, []identity.Secret{secret}, []any{secret, id, wireGuard},
 		map[string]identity.Secret{"a": secret}, struct{ s []holder }{[]holder{h}},
@@ -160,6 +167,7 @@ func TestNeverPrinted(t *testing.T) {
 		slog.New(slog.NewJSONHandler(&log, nil)).Info("json", "v", v)
 		check(fmt.Sprintf("slog of %T", v), log.String())
 	}
+
 	if got := secret.String(); !strings.Contains(got, secret.Fingerprint()) {
 		t.Errorf("String = %q, want it to contain the fingerprint", got)
 	}
@@ -189,6 +197,7 @@ func FuzzParseSecret(f *testing.F) {
 	f.Add(s.Text())
 	f.Add(" " + strings.ToUpper(s.Text()) + "\n")
 	f.Add("ssp1" + strings.Repeat("\n", 90))
+
 	f.Fuzz(func(t *testing.T, text string) {
 		s, err := identity.ParseSecret(text)
 		if err != nil {
@@ -197,6 +206,7 @@ func FuzzParseSecret(f *testing.F) {
 			}
 			return
 		}
+
 		letters := strings.Map(func(r rune) rune {
 			if 'a' <= r && r <= 'z' || '0' <= r && r <= '9' {
 				return r

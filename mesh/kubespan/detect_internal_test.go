@@ -10,6 +10,7 @@ func TestDetect(t *testing.T) {
 	const ula = "fd7f:175a:b97c:5602:2c1a:b6ff:fe53:8169/64"
 	good := link{index: 9, name: "kubespan", kind: "wireguard", mtu: 1280}
 	with := func(edit func(*link)) link { l := good; edit(&l); return l }
+
 	for name, row := range map[string]struct {
 		link  link
 		addrs []string
@@ -37,6 +38,7 @@ func TestDetect(t *testing.T) {
 				n := map[string]int{"64": 64, "128": 128, "24": 24}[bits]
 				addrs = append(addrs, netip.PrefixFrom(netip.MustParseAddr(addr), n))
 			}
+
 			s := detect(row.link, wireGuardKind, addrs)
 			if s.Present != (row.why == "") || !strings.Contains(s.Why, row.why) || (s.Why == "") != s.Present {
 				t.Errorf("detect = %+v, want Why to contain %q, and Present only if that is empty", s, row.why)

@@ -86,6 +86,7 @@ func TestKernelLinks(t *testing.T) {
 	why := func(text string) func(State) bool {
 		return func(s State) bool { return !s.Present && strings.Contains(s.Why, text) }
 	}
+
 	await(t, r, "before", why("no link named kubespan"))
 	n.ip("link add kubespan type veth peer name other")
 	n.ip("link set other up")
@@ -93,6 +94,7 @@ func TestKernelLinks(t *testing.T) {
 	await(t, strict, "added", why("of kind veth, not wireguard"))
 	n.ip("link set kubespan mtu 1420 up")
 	await(t, r, "up", why("no address"))
+
 	n.ip("-6 rule add pref 32500 fwmark 0x40/0x60 lookup 180 protocol static")
 	n.ip("-6 addr add " + ourULA + "/64 dev kubespan nodad")
 	s := await(t, r, "address", func(s State) bool { return s.Present })
@@ -105,6 +107,7 @@ func TestKernelLinks(t *testing.T) {
 	if !s.Rule || s.Forced {
 		t.Errorf("Rule = %v, Forced = %v; want true, false", s.Rule, s.Forced)
 	}
+
 	// Adding a route sends no notification, so change the MTU as well.
 	n.ip("-4 rule add pref 32500 fwmark 0x40/0x60 lookup 180 protocol static")
 	n.ip("-4 route add default dev kubespan table 180 metric 1")
@@ -114,22 +117,26 @@ func TestKernelLinks(t *testing.T) {
 		t.Errorf("state = %+v, want it unprivileged, without peers, and with a reason", s)
 	}
 	await(t, strict, "address", why("of kind veth, not wireguard"))
+
 	n.ip("link set kubespan mtu 1280")
 	await(t, r, "another MTU", func(s State) bool { return s.Present && s.MTU == 1280 })
 	n.ip("-6 addr del " + ourULA + "/64 dev kubespan")
 	await(t, r, "address removed", why("no address"))
 	n.ip("-6 addr add fd7f:175a:b97c:5602::2/64 dev kubespan nodad")
 	await(t, r, "another address", func(s State) bool { return s.Address.String() == "fd7f:175a:b97c:5602::2" })
+
 	n.ip("link set other down") // the other end loses its carrier
 	await(t, r, "no carrier", why("not up"))
 	n.ip("link set other up")
 	await(t, r, "carrier", func(s State) bool { return s.Present })
+
 	n.ip("link set kubespan down")
 	n.ip("link set kubespan name former")
 	await(t, r, "renamed", why("no link named kubespan"))
 	n.ip("link set former name kubespan up")
 	n.ip("-6 addr replace " + ourULA + "/64 dev kubespan nodad")
 	await(t, r, "named back", func(s State) bool { return s.Present })
+
 	n.ip("link del kubespan")
 	await(t, r, "removed", why("no link named kubespan"))
 	n.ip("link add real type veth peer name other")
@@ -158,12 +165,14 @@ func serve(t *testing.T, name string, handle func(net.Conn)) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		t.Skipf("needs %s: %v", dir, err)
 	}
+
 	path := filepath.Join(dir, name+".sock")
 	_ = os.Remove(path) // may be left over from a killed test run
 	l, err := net.Listen("unix", path)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var wait sync.WaitGroup
 	wait.Go(func() {
 		for {
@@ -207,6 +216,7 @@ func TestUserspaceDevice(t *testing.T) {
 	if err := n.do(func() (err error) { tunnel, err = tun.CreateTUN(name, 1420); return err }); err != nil {
 		t.Skipf("needs TUN: %v", err)
 	}
+
 	_, port := newDevice(t, tuntest.NewChannelTUN().TUN(), peer, fmt.Sprintf(
 		"public_key=%x\npreshared_key=%x\npersistent_keepalive_interval=1\nallowed_ip=%s/128\n", us.public[:], psk[:], ourULA))
 	d, _ := newDevice(t, tunnel, us, fmt.Sprintf(
@@ -224,6 +234,7 @@ func TestUserspaceDevice(t *testing.T) {
 	ctx, stop := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- n.do(func() error { return r.Run(ctx) }) }()
+
 	n.start(strict)
 	await(t, strict, "a TUN", func(s State) bool {
 		return s.Link != 0 && !s.Present && strings.Contains(s.Why, "of kind tun, not wireguard")
@@ -246,6 +257,7 @@ func TestUserspaceDevice(t *testing.T) {
 	if p.RxBytes == 0 || p.TxBytes == 0 {
 		t.Errorf("RxBytes = %d, TxBytes = %d; want both above 0", p.RxBytes, p.TxBytes)
 	}
+
 	stop()
 	if err := <-done; err != nil {
 		t.Error(err)
@@ -260,6 +272,7 @@ func TestAnswersThatMakeNoSense(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root for /var/run/wireguard")
 	}
+
 	us := newKeys(t)
 	text := hex.EncodeToString(us.private[:])
 	for i, answer := range []string{
@@ -272,6 +285,7 @@ func TestAnswersThatMakeNoSense(t *testing.T) {
 			_, _ = io.ReadFull(c, make([]byte, len("get=1\n\n")))
 			_, _ = io.WriteString(c, answer)
 		})
+
 		var w wireGuard
 		samples, err := w.peers(name)
 		w.close()
@@ -280,6 +294,7 @@ func TestAnswersThatMakeNoSense(t *testing.T) {
 		}
 		wantNoKeysIn(t, fmt.Sprint(err, whyNoPeers(name, err)), us.private)
 	}
+
 	var w wireGuard
 	defer w.close()
 	if _, err := w.peers("none-such"); !errors.Is(err, os.ErrNotExist) {
@@ -365,6 +380,7 @@ func TestTunnel(t *testing.T) {
 		"rule add pref 100 fwmark 0x20 to 203.0.113.0/24 lookup 7", "route add default dev vpn table 7"} {
 		n.ip(args)
 	}
+
 	for to, want := range map[string]string{"192.0.2.7": "", "198.51.100.7": "vpn", "203.0.113.7": "vpn", "10.0.0.1": "", "2001:db8::1": ""} {
 		var name string
 		err := n.do(func() (err error) {

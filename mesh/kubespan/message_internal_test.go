@@ -39,6 +39,7 @@ func TestParseGolden(t *testing.T) {
 	if binary.NativeEndian.Uint16([]byte{1, 0}) != 1 {
 		t.Skip("the bytes are of a little-endian machine")
 	}
+
 	var links []link
 	var addresses []string
 	var rules []bool
@@ -64,6 +65,7 @@ func TestParseGolden(t *testing.T) {
 			}
 		}
 	}
+
 	for _, row := range []struct{ got, want any }{
 		{links, []link{{index: links[0].index, name: "kubespan", kind: "veth", mtu: 1420, oper: operUp}}},
 		{addresses, []string{"2001:db8::1/128", "fd7f:175a:b97c:5602:2c1a:b6ff:fe53:8169/64"}},
@@ -98,6 +100,7 @@ func FuzzParse(f *testing.F) {
 			f.Add(m.Data)
 		}
 	}
+
 	f.Fuzz(func(t *testing.T, data []byte) {
 		l, err := parseLink(data)
 		if err != nil && l != (link{}) {

@@ -128,11 +128,13 @@ func TestLivenessIsJudgedFromChanges(t *testing.T) {
 						t.Errorf("%s: liveness = %v, want %v", when, got, want)
 					}
 				}
+
 				alive(Unknown, "at first sight")
 				time.Sleep(silentAfter - 10*time.Second)
 				alive(Unknown, "before 275 s")
 				time.Sleep(15 * time.Second)
 				alive(Silent, "after 275 s without a change")
+
 				f.set(func() { f.samples[0].rx++ })
 				time.Sleep(defaultInterval)
 				alive(Alive, "received a byte")
@@ -140,9 +142,11 @@ func TestLivenessIsJudgedFromChanges(t *testing.T) {
 				alive(Alive, "275 s less 10 s later")
 				time.Sleep(15 * time.Second)
 				alive(Silent, "275 s later")
+
 				f.set(func() { f.samples[0].handshake = handshake - 1e9 }) // the clock went backwards
 				time.Sleep(defaultInterval)
 				alive(Alive, "another handshake")
+
 				f.set(func() { f.samples[0].rx, f.samples[0].handshake = 0, 0 })
 				time.Sleep(defaultInterval)
 				alive(Unknown, "set up again")
@@ -158,11 +162,13 @@ func TestChangesTellOfMoreThanCounters(t *testing.T) {
 		if !changed(r) {
 			t.Fatal("no change was reported after the first read")
 		}
+
 		f.set(func() { f.samples[0].rx = 2 })
 		time.Sleep(defaultInterval + time.Second)
 		if !changed(r) {
 			t.Error("alive: no change was reported")
 		}
+
 		f.set(func() { f.samples[0].rx, f.samples[0].tx = 3, 4 })
 		time.Sleep(defaultInterval)
 		synctest.Wait()
@@ -172,6 +178,7 @@ func TestChangesTellOfMoreThanCounters(t *testing.T) {
 		if p := r.State().Peers[0]; p.RxBytes != 3 || p.TxBytes != 4 {
 			t.Errorf("peer = %+v, want RxBytes 3 and TxBytes 4", p)
 		}
+
 		for _, row := range []struct {
 			name   string
 			change func()
@@ -195,10 +202,12 @@ func TestAppearsChangesAndVanishes(t *testing.T) {
 	f.samples = []sample{{key: identity.WireGuardKey{1}, rx: 5, allowed: []netip.Prefix{
 		netip.MustParsePrefix("2001:db8::7/128"), netip.MustParsePrefix("192.0.2.7/32"),
 		netip.MustParsePrefix("fd7f:175a:b97c:5602::7/128")}}}
+
 	run(t, f, func(r *Reader) {
 		if s := r.State(); s.Present || s.Why != "no link named kubespan" || s.Link != 0 {
 			t.Fatalf("initial state = %+v, want no link", s)
 		}
+
 		soon := func(change func()) State {
 			f.edit(change)
 			time.Sleep(settle + time.Millisecond)
@@ -218,9 +227,11 @@ func TestAppearsChangesAndVanishes(t *testing.T) {
 		if p.Address.String() != "fd7f:175a:b97c:5602::7" || len(p.NodeAddresses) != 2 || p.NodeAddresses[0].String() != "192.0.2.7/32" {
 			t.Errorf("peer = %+v, want address fd7f:175a:b97c:5602::7 and two node addresses, 192.0.2.7/32 first", p)
 		}
+
 		if s = soon(func() { f.addrs = []netip.Prefix{netip.MustParsePrefix("fd7f:175a:b97c:5602::2/64")} }); s.Address.String() != "fd7f:175a:b97c:5602::2" {
 			t.Errorf("after the change, the address is %v, want fd7f:175a:b97c:5602::2", s.Address)
 		}
+
 		s = soon(func() { f.err = syscall.EPERM })
 		if !s.Present || s.Privileged || s.Peers != nil {
 			t.Errorf("after EPERM, state = %+v; want present, unprivileged and without peers", s)
@@ -231,6 +242,7 @@ func TestAppearsChangesAndVanishes(t *testing.T) {
 		if s = soon(func() { f.err = errResponse }); !s.Present || s.Privileged || !strings.Contains(s.Why, errResponse.Error()) {
 			t.Errorf("after a malformed response, state = %+v; want present, unprivileged and with the error in Why", s)
 		}
+
 		s = soon(func() { f.err = nil })
 		if !s.Present || !s.Privileged || s.Why != "" {
 			t.Errorf("after the error cleared, state = %+v; want present, privileged and no reason", s)
@@ -238,6 +250,7 @@ func TestAppearsChangesAndVanishes(t *testing.T) {
 		if len(s.Peers) != 1 {
 			t.Errorf("after the error cleared, there are %d peers, want 1", len(s.Peers))
 		}
+
 		if s = soon(func() { f.err = errResponse }); !s.Privileged || len(s.Peers) != 1 || !strings.Contains(s.Why, errResponse.Error()) {
 			t.Errorf("after a transient error, state = %+v, want the previous state with the error in Why", s)
 		}
@@ -246,6 +259,7 @@ func TestAppearsChangesAndVanishes(t *testing.T) {
 			t.Errorf("after EMFILE, state = %+v, want the previous state with the error in Why", s)
 		}
 		f.set(func() { f.linkErr = nil })
+
 		if s = soon(func() { f.err, f.addrs = nil, nil }); s.Present || s.Peers != nil || s.Link != 9 {
 			t.Errorf("without an address, state = %+v, want link 9 but not present and no peers", s)
 		}

@@ -59,6 +59,7 @@ func TestKernelWireGuard(t *testing.T) {
 	if !*kernelHasWireGuard {
 		return // a VM test runs this with -kernel, in a guest that has WireGuard
 	}
+
 	here, there := newNamespace(t), newNamespace(t)
 	us, peer, psk := newKeys(t), newKeys(t), newKeys(t).private
 	here.addKubeSpan(us, ourULA, peerConfig(peer.public, psk, "192.0.2.7:51820", "192.0.2.7/32", "2001:db8::7/128", "10.244.3.0/24", peerULA+"/128"))
@@ -110,6 +111,7 @@ func TestKernelWireGuard(t *testing.T) {
 	if !strings.Contains(s.Why, "NET_ADMIN") {
 		t.Errorf("without privileges, Why = %q, want it to mention NET_ADMIN", s.Why)
 	}
+
 	// Remove the peer's device, and then our own.
 	there.ip("link del kubespan")
 	here.ip("link set kubespan down")

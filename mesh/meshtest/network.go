@@ -129,6 +129,7 @@ func (n *Network) Inject(from netip.AddrPort, to *Node, datagrams [][]byte, wait
 			time.Sleep(100 * time.Microsecond) // virtual time; it keeps the receiver's queue from overflowing
 		}
 	}
+
 	stranger.SetReadDeadline(time.Now().Add(wait))
 	buf := make([]byte, 2048)
 	for {

@@ -99,9 +99,11 @@ func (n *Network) Start(name string, o Options) *Node {
 	if !o.Addr.IsValid() {
 		o.Addr = n.nextAddr()
 	}
+
 	store, err := mesh.OpenStore(o.StateDir, "machine of "+name)
 	n.fatal(err, "start %s", name)
 	node := &Node{Name: name, Addr: o.Addr, Dir: o.StateDir, net: n, options: o, socket: n.socket(o), store: store, done: make(chan error, 1)}
+
 	join := o.JoinAddress
 	for _, other := range o.Join {
 		join = append(join, other.Addr.String())
@@ -115,6 +117,7 @@ func (n *Network) Start(name string, o Options) *Node {
 	if o.PassThrough {
 		newDevice = memwg.New
 	}
+
 	node.Mesh, err = mesh.New(mesh.Config{
 		Hub: o.Hub, Ephemeral: o.Ephemeral,
 		Store: store, Secret: o.Secret, Name: name, Socket: node.socket, Join: join, OtherBoard: o.OtherBoard, Metered: o.Metered, Resolve: o.Resolve,
@@ -125,6 +128,7 @@ func (n *Network) Start(name string, o Options) *Node {
 	if o.Prepare != nil {
 		o.Prepare(node.Mesh, node.Identity(), o.Secret.Cluster)
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	node.cancel = cancel
 	go func() {

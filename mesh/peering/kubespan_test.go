@@ -105,6 +105,7 @@ func TestKubeSpanThatIsGoneIsLeftAtOnce(t *testing.T) {
 	if len(w.log) != 2 {
 		t.Errorf("paths: %v; want down, up", w.log)
 	}
+
 	// The member returns to KubeSpan with a different address.
 	w.answers[ula2] = true
 	w.do(w.SetKubeSpan(w.now, peer, []netip.AddrPort{ula2}))
@@ -237,6 +238,7 @@ func TestSlowFirstAnswer(t *testing.T) {
 	w.do(w.SetKubeSpan(w.now, peer, []netip.AddrPort{ula}))
 	w.do(w.Want(w.now, peer))
 	w.run(5 * time.Second)
+
 	w.rtt = 20 * ms
 	w.do(w.SetInUse(w.now, peer, true))
 	w.heardAlways = true
@@ -244,6 +246,7 @@ func TestSlowFirstAnswer(t *testing.T) {
 	if w.path.Remote != ula {
 		t.Fatalf("the path is %v, want KubeSpan", w.path)
 	}
+
 	w.die(time.Second)
 	if w.path.Remote != home {
 		t.Errorf("a second after KubeSpan failed, the path is %v, want %v (events: %v)", w.path, home, w.log)

@@ -77,6 +77,7 @@ func TestPathOutlivesRandomLoss(t *testing.T) {
 				d.heard = d.now
 			}
 			d.run(710 * ms)
+
 			if d.lostPath != c.isLost {
 				t.Errorf("path lost within a second: %v, want %v", d.lostPath, c.isLost)
 			}

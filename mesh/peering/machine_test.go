@@ -120,6 +120,7 @@ func TestSearchSchedule(t *testing.T) {
 	w := newWorld(home, away)
 	w.answers = nil
 	w.do(w.Want(w.now, peer))
+
 	var rounds []time.Duration
 	for range 70000 {
 		before := w.requests
@@ -128,6 +129,7 @@ func TestSearchSchedule(t *testing.T) {
 			rounds = append(rounds, w.now-ms-time.Second)
 		}
 	}
+
 	// Want itself sent the first round. The search ends a minute later.
 	want := []time.Duration{100, 300, 700, 1500, 3100, 6300, 12700, 25500, 50500}
 	for i := range want {
@@ -136,10 +138,12 @@ func TestSearchSchedule(t *testing.T) {
 	if !slices.Equal(rounds, want) {
 		t.Errorf("rounds at %v; want %v", rounds, want)
 	}
+
 	// Both candidates get a join handshake with the second round, and then at most one every 2 s.
 	if len(w.introduced) < 4 || w.introduced[0]-time.Second != 100*ms || w.introduced[2]-time.Second != 3100*ms {
 		t.Errorf("sent joins at %v, want the first with the second round, and then at least 2s apart", w.introduced)
 	}
+
 	before := w.requests
 	w.do(w.Want(w.now, peer))
 	if w.requests != before+2 {
@@ -166,6 +170,7 @@ func TestKeepalive(t *testing.T) {
 	w := newWorld(home)
 	w.do(w.Want(w.now, peer))
 	w.run(time.Second)
+
 	w.SetKeepalive([]identity.NodeID{peer})
 	before := w.requests
 	w.run(10 * time.Minute)
@@ -175,6 +180,7 @@ func TestKeepalive(t *testing.T) {
 	if len(w.log) != 1 {
 		t.Errorf("path events = %v, want only the first", w.log)
 	}
+
 	for range 20 {
 		w.sent, w.heard = w.now, w.now // simulate traffic in both directions
 		w.run(20 * time.Second)
@@ -182,6 +188,7 @@ func TestKeepalive(t *testing.T) {
 	if n := w.requests - before; n > 25 {
 		t.Errorf("sent %d probes in total, want at most 25 since a busy path needs none", n)
 	}
+
 	w.SetKeepalive(nil)
 	before = w.requests
 	w.run(10 * time.Minute)
@@ -206,6 +213,7 @@ func TestWantDirectAsksNoRelays(t *testing.T) {
 	if w.requests < 5 || w.requests > 12 || len(w.introduced) != 0 {
 		t.Errorf("sent %d probes, and joins at %v; want 5 to 12 probes and no joins", w.requests, w.introduced)
 	}
+
 	w.do(w.Want(w.now, peer))
 	w.run(time.Second)
 	if !slices.ContainsFunc(w.lastRequests, func(e peering.Effect) bool { return e.Route.IsRelay() }) {
@@ -243,6 +251,7 @@ func TestSessionNoticesDeadPathWithinASecondAndReturns(t *testing.T) {
 	if len(w.log) != 3 {
 		t.Fatalf("paths: %v; want up, down, up", w.log)
 	}
+
 	at := func(line string) time.Duration {
 		d, err := time.ParseDuration(strings.Fields(line)[0])
 		if err != nil {
@@ -372,6 +381,7 @@ func TestRequestIsAnsweredWhereItCameFromAndAskedBack(t *testing.T) {
 	if want := []peering.EffectKind{peering.SendAnswer, peering.Initiate, peering.SendRequest, peering.ReplyRoute}; !slices.Equal(kinds, want) {
 		t.Errorf("effects %v; want %v", kinds, want)
 	}
+
 	// Our own probe gets no response, so the temporary reply route expires after a second.
 	w.now += 900 * ms
 	if effects, _ := w.Tick(w.now, w.activity); slices.ContainsFunc(effects, isReplyRoute) {
@@ -382,6 +392,7 @@ func TestRequestIsAnsweredWhereItCameFromAndAskedBack(t *testing.T) {
 	if i := slices.IndexFunc(effects, isReplyRoute); i < 0 || !effects[i].Route.IsZero() {
 		t.Errorf("after 1s, the effects are %+v, want a ReplyRoute that clears the route", effects)
 	}
+
 	for _, e := range w.Request(w.now, other, peering.Route{Remote: ula, KubeSpan: true}, 43, false) {
 		if e.Kind == peering.ReplyRoute {
 			t.Errorf("got %+v, want no ReplyRoute through an unverified KubeSpan", e)

@@ -86,6 +86,7 @@ func (p *two) run(d time.Duration) {
 				p.do(l.to, p.side[l.to].Request(p.now, p.id[1-l.to], from, l.token, false))
 			}
 		}
+
 		for i := range 2 {
 			other := p.path[1-i]
 			if !other.IsZero() && !p.cut[map[bool]int{false: 0, true: 1}[other.Remote.Addr().Is6()]] {
@@ -107,6 +108,7 @@ func TestTwoAddressesDoNotStorm(t *testing.T) {
 					p.do(i, p.side[i].Want(p.now, p.id[1-i]))
 					p.do(i, p.side[i].SetInUse(p.now, p.id[1-i], inUse))
 				}
+
 				for range 5 {
 					p.run(5 * time.Second)
 					p.cut = [2]bool{true, true} // an 800 ms outage
@@ -114,6 +116,7 @@ func TestTwoAddressesDoNotStorm(t *testing.T) {
 					p.cut = [2]bool{}
 				}
 				p.run(2 * time.Second)
+
 				before, changed := p.probes, p.changes
 				p.run(10 * time.Second)
 				if n := p.probes - before; n > 10*20 {

@@ -87,6 +87,7 @@ func (p *relayed) run(d time.Duration) {
 				p.do(l.to, p.side[l.to].Request(p.now, p.id[1-l.to], from, l.token, false))
 			}
 		}
+
 		for i := range 2 {
 			effects, _ := p.side[i].Tick(p.now, func(identity.NodeID) (time.Duration, time.Duration) { return p.now, p.now })
 			p.do(i, effects)
@@ -106,6 +107,7 @@ func TestGoodRelaysAreKept(t *testing.T) {
 			p := newRelayed(c.delays...)
 			p.random = rand.New(rand.NewPCG(seed, 2))
 			p.run(time.Minute)
+
 			p.loss = c.loss
 			requests, moves := p.requests, p.moves
 			p.run(time.Hour)

@@ -50,6 +50,7 @@ func TestFasterRelayIsTaken(t *testing.T) {
 			w.run(10 * time.Minute)
 			log := []string{fmt.Sprintf("%v up via %s", 100*ms+c.theirs, theirs.Short())}
 			w.want(t, log...) // without a session, the path stays on the first relay
+
 			w.do(w.SetInUse(w.now, peer, true))
 			used := w.now
 			w.run(10 * time.Minute)
@@ -75,6 +76,7 @@ func TestMemberOnAnotherRelayIsFollowed(t *testing.T) {
 			w.SetRelays(w.now, []identity.NodeID{ours, theirs})
 			w.do(w.Want(w.now, peer))
 			w.run(10 * time.Second)
+
 			w.vias[theirs] = 45 * ms
 			if !works {
 				delete(w.vias, ours)
@@ -82,6 +84,7 @@ func TestMemberOnAnotherRelayIsFollowed(t *testing.T) {
 			w.do(w.Request(w.now, peer, peering.Route{Via: theirs}, 99, false))
 			asked, before := w.now, w.requests
 			w.run(time.Second)
+
 			s := w.Status(peer)
 			if !works {
 				if s.Route.Via != theirs || s.Since-asked > 650*ms {
@@ -131,6 +134,7 @@ func TestRefreshNAT(t *testing.T) {
 		w.do(w.RefreshNAT(w.now, peer))
 		return w.requests - before
 	}
+
 	if n := refresh(); n != 0 {
 		t.Errorf("sent %d probes on a recently probed path, want 0", n)
 	}
@@ -138,6 +142,7 @@ func TestRefreshNAT(t *testing.T) {
 	if first, second := refresh(), refresh(); first != 1 || second != 0 {
 		t.Errorf("two calls sent %d and %d probes, want 1 and 0", first, second)
 	}
+
 	relayed := newWorld()
 	relayed.vias = map[identity.NodeID]time.Duration{ours: 50 * ms}
 	relayed.SetRelays(relayed.now, []identity.NodeID{ours})
@@ -162,6 +167,7 @@ func TestDeadRelayIsLeftThoughTheMemberIsHeard(t *testing.T) {
 			w.Answer(w.now, ours, e.Route, e.Token) // the relay responds only to this first round
 		}
 	}
+
 	w.SetRelays(w.now, []identity.NodeID{ours, theirs})
 	w.SetPace(peer, peering.Resting)
 	w.do(w.SetInUse(w.now, peer, true))
@@ -169,6 +175,7 @@ func TestDeadRelayIsLeftThoughTheMemberIsHeard(t *testing.T) {
 	if w.Status(peer).Route.Via != ours || w.Status(ours).Route.IsZero() {
 		t.Fatalf("the paths to the member and the relay are %v and %v, want both up and the first via the relay", w.Status(peer).Route, w.Status(ours).Route)
 	}
+
 	delete(w.vias, ours)
 	w.sent = w.now
 	w.Unanswered(peer, w.now)

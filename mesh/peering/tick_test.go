@@ -18,6 +18,7 @@ func TestTickLooksOnlyAtMembersConcerned(t *testing.T) {
 	addr := func(i int) netip.AddrPort {
 		return netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, byte(i >> 8), byte(i)}), 51821)
 	}
+
 	now := time.Second
 	for i := range members { // give every member a path
 		m.SetCandidates(id(i), []netip.AddrPort{addr(i)})
@@ -25,6 +26,7 @@ func TestTickLooksOnlyAtMembersConcerned(t *testing.T) {
 			m.Answer(now, id(i), e.Route, e.Token)
 		}
 	}
+
 	asked := 0
 	var sent time.Duration // when something was sent to the last member, which stays silent
 	activity := func(one identity.NodeID) (time.Duration, time.Duration) {
@@ -34,6 +36,7 @@ func TestTickLooksOnlyAtMembersConcerned(t *testing.T) {
 		}
 		return 0, 0
 	}
+
 	m.Tick(now, activity)
 	answered := now
 	asked, sent = 0, now+ms
@@ -48,6 +51,7 @@ func TestTickLooksOnlyAtMembersConcerned(t *testing.T) {
 			}
 		}
 	}
+
 	if asked > 2000+5*members+100 {
 		t.Errorf("Tick called activity %d times for %d members, want at most %d", asked, members, 2000+5*members+100)
 	}

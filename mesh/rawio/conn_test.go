@@ -60,6 +60,7 @@ func TestConnDeadlinesAndClose(t *testing.T) {
 			}
 		}
 	}
+
 	_ = c.SetDeadline(time.Time{})
 	results := make(chan error)
 	for _, call := range calls {

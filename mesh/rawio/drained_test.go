@@ -111,6 +111,7 @@ func TestNoBurstIsLeftWaiting(t *testing.T) {
 					}
 				}
 			}()
+
 			for got := 0; got < pieces; {
 				text, err := r.read()
 				if got += len(text); err != nil {
@@ -169,6 +170,7 @@ func TestCloseOfADedicatedFile(t *testing.T) {
 		r := newPipeReader(t)
 		r.send("a")
 		r.want("a")
+
 		ended := make(chan error, 1)
 		read := func() {
 			_, err := r.read()
@@ -178,12 +180,14 @@ func TestCloseOfADedicatedFile(t *testing.T) {
 			go read()
 			time.Sleep(10 * time.Millisecond)
 		}
+
 		runtime.LockOSThread() // unlike Read, Close may be called on a locked thread
 		err := r.Close()
 		runtime.UnlockOSThread()
 		if !isWaiting {
 			read()
 		}
+
 		if readErr := <-ended; err != nil || !errors.Is(readErr, rawio.ErrClosed) {
 			t.Errorf("reader waiting %v: Close = %v, Read = %v; want nil and ErrClosed", isWaiting, err, readErr)
 		}

@@ -58,6 +58,7 @@ func TestReadersWaitForDataOnly(t *testing.T) {
 		}
 		done <- nil
 	}()
+
 	buf := make([]byte, 16)
 	for range rounds {
 		select {
@@ -77,6 +78,7 @@ func TestReadersWaitForDataOnly(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if err := <-done; err != nil {
 		t.Fatal(err)
 	}
@@ -102,6 +104,7 @@ func TestWriteWaitsForRoom(t *testing.T) {
 			return err == nil
 		})
 	}
+
 	for range 2 { // the second round checks that the wait can be re-armed
 		fill()
 		if err := f.SetWriteDeadline(time.Now().Add(-time.Second)); err != nil {
@@ -110,6 +113,7 @@ func TestWriteWaitsForRoom(t *testing.T) {
 		if err := write(); !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Fatalf("Write to a full socket past the deadline = %v, want os.ErrDeadlineExceeded", err)
 		}
+
 		if err := f.SetWriteDeadline(time.Time{}); err != nil {
 			t.Fatal(err)
 		}
@@ -135,6 +139,7 @@ func TestCloseEndsWaiters(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
+
 	ended := make(chan error, 2)
 	parked := make(chan struct{}, 2)
 	never := func(uintptr) bool {
@@ -148,6 +153,7 @@ func TestCloseEndsWaiters(t *testing.T) {
 	<-parked
 	go func() { ended <- f.Write(never) }()
 	<-parked
+
 	if err := f.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -156,6 +162,7 @@ func TestCloseEndsWaiters(t *testing.T) {
 			t.Errorf("waiter got %v; want ErrClosed", err)
 		}
 	}
+
 	for name, err := range map[string]error{
 		"Close":            f.Close(),
 		"Control":          f.Control(func(uintptr) { t.Error("Control ran after Close") }),

@@ -16,10 +16,12 @@ func TestReadWrite(t *testing.T) {
 	}
 	r, w := uintptr(p[0]), uintptr(p[1])
 	defer unix.Close(p[0])
+
 	buf := make([]byte, 10)
 	if n, err := rawio.Read(r, buf); n != 0 || err != unix.EAGAIN {
 		t.Errorf("read of an empty pipe: %d, %v; want EAGAIN", n, err)
 	}
+
 	if n, err := rawio.Write(w, []byte("four")); n != 4 || err != nil {
 		t.Errorf("Write = %d, %v; want 4, nil", n, err)
 	}
@@ -29,6 +31,7 @@ func TestReadWrite(t *testing.T) {
 	if n, err := rawio.Read(r, nil); n != 0 || err != nil {
 		t.Errorf("read into nothing: %d, %v; want 0 and no error", n, err)
 	}
+
 	full := make([]byte, 1<<20)
 	if n, err := rawio.Write(w, full); n <= 0 || n >= len(full) || err != nil {
 		t.Errorf("write of more than fits: %d, %v; want what fitted", n, err)
@@ -36,6 +39,7 @@ func TestReadWrite(t *testing.T) {
 	if n, err := rawio.Write(w, full); n != 0 || err != unix.EAGAIN {
 		t.Errorf("write to a full pipe: %d, %v; want EAGAIN", n, err)
 	}
+
 	if err := unix.Close(p[1]); err != nil {
 		t.Fatal(err)
 	}

@@ -21,15 +21,18 @@ func FuzzParse(f *testing.F) {
 	f.Add(bytes.Replace(later[:len(later)-64], []byte("\x0e\x58\x19\x07"), []byte("\x0e\x58\x19\x0f"), 1))
 	f.Add([]byte{})
 	f.Add(canonical(f, map[uint64]any{1: "a", 20: []any{1, "x"}}))
+
 	f.Fuzz(func(t *testing.T, body []byte) {
 		if _, err := roster.Parse(cluster, body); err == nil {
 			t.Fatal("a record without a signature was accepted")
 		}
+
 		wire := forge(t, node(1), body)
 		s, err := roster.Parse(cluster, wire)
 		if err != nil {
 			return
 		}
+
 		r := s.Record()
 		if !bytes.Equal(s.Wire(), wire) {
 			t.Fatalf("Wire = %x, want the input %x", s.Wire(), wire)
@@ -46,6 +49,7 @@ func FuzzParse(f *testing.F) {
 		if s.ID() != node(1).ID() {
 			t.Fatalf("ID = %v, want %v", s.ID(), node(1).ID())
 		}
+
 		again, err := roster.Sign(node(1), cluster, r)
 		if err != nil {
 			t.Fatalf("a parsed record cannot be signed: %v", err)

@@ -48,6 +48,7 @@ func TestUnmarshalDamaged(t *testing.T) {
 	altered[len(header)+record+40] ^= 1
 	length := slices.Clone(sound)
 	binary.BigEndian.PutUint16(length[len(header)+record:], 60000)
+
 	for _, row := range []struct {
 		name string
 		data []byte
@@ -69,12 +70,14 @@ func TestUnmarshalDamaged(t *testing.T) {
 			}
 		})
 	}
+
 	t.Run("another cluster", func(t *testing.T) {
 		records, err := roster.Unmarshal([16]byte{7}, sound)
 		if !errors.Is(err, roster.ErrMembers) || len(records) != 0 {
 			t.Errorf("Unmarshal = %d records, %v; want 0 and ErrMembers", len(records), err)
 		}
 	})
+
 	t.Run("too many", func(t *testing.T) {
 		junk := append([]byte(header), make([]byte, 2*(roster.MaxRecords+1))...) // records of length 0
 		if _, err := roster.Unmarshal(cluster, junk); !errors.Is(err, roster.ErrMembers) {
@@ -95,6 +98,7 @@ func TestRosterIsBounded(t *testing.T) {
 			t.Fatalf("Merge of record %d = %s, want added", i, got)
 		}
 	}
+
 	if got := r.Merge(sign(t, node(1<<20), plain(1, 1, 1))); got != roster.Full {
 		t.Errorf("one too many: %s, want full", got)
 	}
@@ -104,6 +108,7 @@ func TestRosterIsBounded(t *testing.T) {
 	if got := r.Merge(first); got != roster.Older {
 		t.Errorf("older of a known node: %s, want older", got)
 	}
+
 	if n := len(r.Marshal()); n > roster.MaxMembers {
 		t.Errorf("the full list has %d bytes, want at most %d", n, roster.MaxMembers)
 	}

@@ -16,6 +16,7 @@ func TestOwnEpoch(t *testing.T) {
 		want       roster.Verdict
 		epoch      uint64
 	}
+
 	for name, steps := range map[string][]step{
 		"nothing held":              {{rec(us, 5, 1), roster.Signed{}, roster.Fine, 0}},
 		"nothing ours":              {{roster.Signed{}, rec(other, 5, 1), roster.Fine, 0}},
@@ -61,6 +62,7 @@ func TestTwoMachinesFindOut(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			var judges [2]roster.OwnEpoch
 			ours := [2]roster.Signed{sign(t, node(1), plain(1, row.epochs[0], 1)), sign(t, node(1), plain(2, row.epochs[1], 1))}
+
 			for turn := range 8 {
 				i := (row.first + turn) % 2
 				switch verdict, epoch := judges[i].Decide(ours[i], ours[1-i]); verdict {

@@ -73,6 +73,7 @@ func TestRecordRoundTrip(t *testing.T) {
 		netip.MustParseAddrPort("127.0.0.1:1"),
 	}
 	mixed.Version = "v1.2.3"
+
 	for name, r := range map[string]roster.Record{"plain": plain(1, 1, 0), "mixed": mixed, "full": full()} {
 		t.Run(name, func(t *testing.T) {
 			signed := sign(t, node(1), r)
@@ -80,6 +81,7 @@ func TestRecordRoundTrip(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			got, want := parsed.Record(), r
 			want.Key = node(1).Public()
 			for _, field := range []struct {
@@ -104,6 +106,7 @@ func TestRecordRoundTrip(t *testing.T) {
 					t.Errorf("%s differs: parsed %+v, want %+v", field.name, got, want)
 				}
 			}
+
 			if parsed.ID() != node(1).ID() || parsed.Hash() != sha256.Sum256(signed.Wire()) {
 				t.Errorf("got ID %v and hash %x, want %v and %x", parsed.ID(), parsed.Hash(), node(1).ID(), sha256.Sum256(signed.Wire()))
 			}
@@ -112,6 +115,7 @@ func TestRecordRoundTrip(t *testing.T) {
 			}
 		})
 	}
+
 	if n := len(sign(t, node(1), full()).Wire()); n != 480 {
 		t.Errorf("the largest record has %d bytes, doc.go says 480", n)
 	}
@@ -123,6 +127,7 @@ func TestRecordGolden(t *testing.T) {
 	r.KubeSpan, r.Version = netip.MustParseAddr("fd12::1"), "v0.1.0"
 	r.Relay, r.HomeRelays = true, []roster.RelayHint{roster.HintOf(node(2).ID())}
 	got := hex.EncodeToString(sign(t, node(1), r).Wire()) + "\n"
+
 	path := filepath.Join("testdata", "record.hex")
 	if *update {
 		if err := os.WriteFile(path, []byte(got), 0o644); err != nil {
@@ -161,6 +166,7 @@ func TestSignedIsImmutable(t *testing.T) {
 	if !bytes.Equal(s.Wire(), want) || !s.Record().Endpoints[0].IsValid() || !s.Record().Key.Equal(node(1).Public()) {
 		t.Error("a caller changed the record")
 	}
+
 	wire := s.Wire()
 	parsed, err := roster.Parse(cluster, wire)
 	if err != nil {
@@ -253,10 +259,12 @@ func TestParseRefuses(t *testing.T) {
 		delete(f, key)
 		return canonical(t, f)
 	}
+
 	sound := canonical(t, fields())
 	if _, err := roster.Parse(cluster, forge(t, node(1), sound)); err != nil {
 		t.Fatalf("Parse of the valid body: %v", err)
 	}
+
 	for name, body := range map[string][]byte{
 		"empty map":           {0xa0},
 		"not a map":           {0x80},
@@ -306,6 +314,7 @@ func TestParseRefuses(t *testing.T) {
 			}
 		})
 	}
+
 	t.Run("too long", func(t *testing.T) {
 		if _, err := roster.Parse(cluster, forge(t, node(1), with(20, make([]byte, 400)))); !errors.Is(err, roster.ErrRecord) {
 			t.Errorf("Parse: %v, want ErrRecord", err)
@@ -327,6 +336,7 @@ func TestParseSignature(t *testing.T) {
 	if _, err := roster.Parse(cluster, forge(t, node(2), canonical(t, fields()))); !errors.Is(err, roster.ErrSignature) {
 		t.Errorf("signed by another node: %v, want ErrSignature", err)
 	}
+
 	for i := range wire {
 		bad := slices.Clone(wire)
 		bad[i] ^= 0x40
@@ -348,6 +358,7 @@ func TestLaterVersion(t *testing.T) {
 	f[13], f[100], f[200] = roster.Level+1, strings.Repeat("x", 256), []any{1, map[int]bool{2: true}}
 	f[100] = strings.Repeat("x", 256+roster.MaxWire-len(forge(t, node(1), canonical(t, f))))
 	wire := forge(t, node(1), canonical(t, f))
+
 	s, err := roster.Parse(cluster, wire)
 	if err != nil || len(wire) != roster.MaxWire {
 		t.Fatalf("Parse of a record of %d bytes = %v, want %d bytes and no error", len(wire), err, roster.MaxWire)
@@ -358,6 +369,7 @@ func TestLaterVersion(t *testing.T) {
 	if !bytes.Equal(s.Wire(), wire) {
 		t.Error("the wire form changed")
 	}
+
 	r := roster.New(roster.Signed{})
 	r.Merge(s)
 	kept, err := roster.Unmarshal(cluster, r.Marshal())

@@ -18,6 +18,7 @@ func TestCompare(t *testing.T) {
 	if bytes.Compare(ha[:], hb[:]) > 0 {
 		a, b = b, a
 	}
+
 	for _, row := range []struct {
 		name         string
 		older, newer roster.Signed
@@ -43,6 +44,7 @@ func TestMergeOutcomes(t *testing.T) {
 	self := sign(t, node(1), plain(1, 5, 5))
 	first, newer := sign(t, node(2), plain(1, 1, 1)), sign(t, node(2), plain(1, 1, 2))
 	r := roster.New(self)
+
 	for _, row := range []struct {
 		name string
 		give roster.Signed
@@ -63,6 +65,7 @@ func TestMergeOutcomes(t *testing.T) {
 			t.Errorf("%s: Merge = %s, want %s", row.name, got, row.want)
 		}
 	}
+
 	if got, _ := r.Get(node(1).ID()); roster.Compare(got, self) != 0 {
 		t.Error("our own record was replaced")
 	}
@@ -72,6 +75,7 @@ func TestMergeOutcomes(t *testing.T) {
 	if len(r.All()) != 2 {
 		t.Errorf("%d records, want 2", len(r.All()))
 	}
+
 	if !r.Remove(node(2).ID()) || r.Remove(node(2).ID()) || r.Remove(node(1).ID()) {
 		t.Error("Remove must return true once for another node, and false for our own")
 	}
@@ -89,6 +93,7 @@ func TestMergeConverges(t *testing.T) {
 			}
 		}
 	}
+
 	rapid.Check(t, func(t *rapid.T) {
 		some := rapid.SliceOf(rapid.SampledFrom(pool)).Draw(t, "records")
 		shuffled := rapid.Permutation(some).Draw(t, "order")

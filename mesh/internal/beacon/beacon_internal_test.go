@@ -133,6 +133,7 @@ func start(t *testing.T, h medium, port uint16, log *slog.Logger, keys ...byte) 
 	}
 	b.medium = h
 	a.Beacon = b
+
 	ctx, stop := context.WithCancel(context.Background())
 	a.stop = stop
 	go func() { a.done <- b.Run(ctx) }()
@@ -170,13 +171,16 @@ func TestAgentsFindEachOther(t *testing.T) {
 		if got := a.peers() + ", " + b.peers(); got != "192.0.2.2:51821, 192.0.2.1:51821" && got != "192.0.2.2:51821, " && got != ", 192.0.2.1:51821" {
 			t.Errorf("after 1ms, the agents found %q, want at least one to have found the other", got)
 		}
+
 		time.Sleep(2 * time.Second)
 		if lan.count() > 8 {
 			t.Errorf("two agents sent %d beacons in 2s, want at most 8", lan.count())
 		}
+
 		time.Sleep(time.Minute)
 		a.peers()
 		b.peers()
+
 		// A third agent starts later, on a different port. The others find it immediately. It finds them when they
 		// respond, which can take longer than responseGap.
 		c := start(t, lan.add("192.0.2.3/24"), 7000, nil, 1)
@@ -187,6 +191,7 @@ func TestAgentsFindEachOther(t *testing.T) {
 		if got := c.peers(); got != "192.0.2.1:51821 192.0.2.2:51821" {
 			t.Errorf("the third agent found %q, want both other agents", got)
 		}
+
 		// In the steady state, each agent sends one beacon every 30 s.
 		time.Sleep(time.Minute)
 		before := lan.count()
@@ -194,6 +199,7 @@ func TestAgentsFindEachOther(t *testing.T) {
 		if n := lan.count() - before; n < 330 || n > 390 {
 			t.Errorf("%d beacons of three agents in an hour, want about 360", n)
 		}
+
 		for _, a := range []*agent{a, b, c} {
 			a.end(t)
 		}
@@ -210,6 +216,7 @@ func TestStrangers(t *testing.T) {
 			t.Errorf("agents with different secrets found %q, want nothing", got)
 		}
 		b.end(t)
+
 		// A valid beacon is ignored if its source address is not on the local link.
 		datagram, err := Seal([32]byte{1}, Hello{Port: 51821, Start: Start{9}})
 		if err != nil {
@@ -225,6 +232,7 @@ func TestStrangers(t *testing.T) {
 				t.Errorf("from %s: found %q, want %q", from, got, want)
 			}
 		}
+
 		a.end(t)
 	})
 }
@@ -240,6 +248,7 @@ func TestRecorded(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		own := lan.count()
 		from := netip.MustParseAddr("192.0.2.2")
 		for i := range 60 * 50 {
@@ -250,6 +259,7 @@ func TestRecorded(t *testing.T) {
 			from = from.Next()
 			time.Sleep(20 * time.Millisecond)
 		}
+
 		a.mu.Lock()
 		suggested := len(a.told)
 		a.mu.Unlock()
@@ -259,6 +269,7 @@ func TestRecorded(t *testing.T) {
 		if sent := lan.count() - own - 60*50; sent > 6 {
 			t.Errorf("the agent sent %d beacons during the replay, want at most 6", sent)
 		}
+
 		a.end(t)
 	})
 }
@@ -294,11 +305,13 @@ func TestLinksComeAndGo(t *testing.T) {
 		if got := a.peers() + b.peers(); got != "" {
 			t.Fatalf("without a link, the agents found %q, want nothing", got)
 		}
+
 		eth0.set(func() { eth0.all = wired })
 		time.Sleep(pollEvery + settleTime + responseGap + responseMin + responseSpread)
 		if got := a.peers() + " " + b.peers(); got != "192.0.2.2:51821 192.0.2.1:51821" {
 			t.Errorf("after the link came up, the agents found %q, want each other", got)
 		}
+
 		// A new address counts as a link change, so the agent announces itself again.
 		moved := []link{{index: 2, name: "eth0", v6: true, prefixes: []netip.Prefix{netip.MustParsePrefix("192.0.2.77/24")}}}
 		eth0.set(func() { eth0.all = moved })
@@ -306,6 +319,7 @@ func TestLinksComeAndGo(t *testing.T) {
 		if got := b.peers(); !strings.Contains(got, "192.0.2.77:51821") {
 			t.Errorf("after the address changed, the other agent found %q, want 192.0.2.77:51821", got)
 		}
+
 		var before, after int
 		eth0.set(func() { before = eth0.joins })
 		time.Sleep(10 * time.Minute)
@@ -313,12 +327,14 @@ func TestLinksComeAndGo(t *testing.T) {
 		if n := after - before; n != 5 {
 			t.Errorf("joined the group %d times in 10 minutes, want 5", n)
 		}
+
 		eth0.set(func() { eth0.all = nil })
 		time.Sleep(pollEvery)
 		synctest.Wait()
 		if len(eth0.joined) != 0 {
 			t.Errorf("after the link went down, the joined links are %v, want none", eth0.joined)
 		}
+
 		a.end(t)
 		b.end(t)
 	})

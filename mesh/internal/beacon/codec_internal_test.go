@@ -60,14 +60,17 @@ func TestOpenRefuses(t *testing.T) {
 			t.Fatalf("byte %d changed: %v, want ErrForeign", i, err)
 		}
 	}
+
 	if _, err := Open([32]byte{1}, datagram); !errors.Is(err, ErrForeign) {
 		t.Errorf("another key: %v, want ErrForeign", err)
 	}
+
 	for _, bad := range [][]byte{nil, datagram[1:], append(bytes.Clone(datagram), 0)} {
 		if _, err := Open(key, bad); !errors.Is(err, ErrMalformed) {
 			t.Errorf("%d bytes: %v, want ErrMalformed", len(bad), err)
 		}
 	}
+
 	noPort, err := Seal(key, Hello{Start: h.Start})
 	if err != nil {
 		t.Fatal(err)
@@ -122,6 +125,7 @@ func FuzzOpen(f *testing.F) {
 	f.Add(datagram, false)
 	f.Add(datagram[24:56], true)
 	f.Add([]byte{1, 0, 0, 1}, true)
+
 	f.Fuzz(func(t *testing.T, b []byte, inside bool) {
 		if inside { // use b as the plaintext of a correctly encrypted beacon
 			var body [bodyLen]byte
@@ -135,6 +139,7 @@ func FuzzOpen(f *testing.F) {
 			}
 			return
 		}
+
 		if h, err := Open(key, b); err == nil && !bytes.Equal(b, datagram) {
 			t.Fatalf("Open(%x) = %+v, want an error", b, h)
 		}

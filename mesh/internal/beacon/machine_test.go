@@ -65,6 +65,7 @@ func hello(start byte) beacon.Hello {
 
 func TestHeard(t *testing.T) {
 	const s = time.Second
+
 	for name, row := range map[string]struct {
 		at    []time.Duration
 		start []byte // the Start value of each beacon
@@ -121,6 +122,7 @@ func TestReplayer(t *testing.T) {
 	m := newMachine()
 	told, sent := 0, 0
 	addr := netip.MustParseAddr("10.0.0.0")
+
 	for i := range 100_000 {
 		now := time.Duration(i) * time.Millisecond
 		for m.Next() <= now {
@@ -132,6 +134,7 @@ func TestReplayer(t *testing.T) {
 			told++
 		}
 	}
+
 	if told > 32+8*100 || told < 700 {
 		t.Errorf("%d suggestions in 100 s, want about 832", told)
 	}

@@ -94,6 +94,7 @@ func (n *namespace) found(cfg Config) <-chan netip.AddrPort {
 	if err != nil {
 		n.t.Fatal(err)
 	}
+
 	ctx, stop := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- n.do(func() error { return b.Run(ctx) }) }()
@@ -142,6 +143,7 @@ func TestTwoHosts(t *testing.T) {
 			for _, addr := range row.b {
 				b.ip("address add " + addr + " dev lan")
 			}
+
 			toldA := a.found(Config{Port: 51821})
 			toldB := b.found(Config{Port: 7000})
 			if strings.Contains(row.a[0], ".") {
@@ -216,6 +218,7 @@ func TestOnlyGroupsAreHeard(t *testing.T) {
 	a.ip("address add 2001:db8::1/64 dev lan nodad")
 	b.ip("address add 192.0.2.2/24 dev lan")
 	b.ip("address add 2001:db8::2/64 dev lan nodad")
+
 	told := a.found(Config{Port: 51821})
 	datagram := func(port uint16) []byte {
 		d, err := Seal([32]byte{1}, Hello{Port: port})
@@ -224,6 +227,7 @@ func TestOnlyGroupsAreHeard(t *testing.T) {
 		}
 		return d
 	}
+
 	s := &sockets{}
 	if err := b.do(func() error {
 		if err := s.open(func(received) {}); err != nil {
@@ -244,6 +248,7 @@ func TestOnlyGroupsAreHeard(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.close()
+
 	// A multicast beacon is received as soon as the other side has joined the group.
 	l := link{index: b.index("lan"), name: "lan", prefixes: []netip.Prefix{netip.MustParsePrefix("192.0.2.2/24")}}
 	wait.Until(t, "a beacon to be heard", func() bool {
@@ -286,6 +291,7 @@ func TestLinksLeftOut(t *testing.T) {
 	a.ip("tuntap add dev tunnel mode tun")
 	a.ip("address add 203.0.113.1/24 dev tunnel")
 	a.ip("link set tunnel up")
+
 	var links []link
 	wait.For(t, "the carrier, which comes a moment after the link is up", func() error {
 		if err := a.do(func() (err error) { links, err = new(sockets).links(); return err }); err != nil {
@@ -296,6 +302,7 @@ func TestLinksLeftOut(t *testing.T) {
 		}
 		return nil
 	})
+
 	l := links[0]
 	if len(links) != 1 || l.name != "lan" {
 		t.Errorf("links = %+v, want only lan", links)

@@ -38,6 +38,7 @@ func (l *line) run(d, roundTrip, jitter time.Duration, loss float64) {
 			l.sample.Received++
 			l.sample.RoundTrip = roundTrip + time.Duration(l.random.Int64N(int64(jitter)))
 		}
+
 		var found congestion.Finding
 		l.gap, found = l.Observe(l.now, l.sample)
 		switch found {
@@ -165,6 +166,7 @@ func TestOnlyAShortQueueGetsARate(t *testing.T) {
 		if l.Rate() > 0 != test.hasRate {
 			t.Errorf("%s: the rate is %d, want a rate: %v", test.name, l.Rate(), test.hasRate)
 		}
+
 		if l.run(time.Minute, 200*ms, ms, 0); l.Rate() != 0 {
 			t.Errorf("%s: after the congestion ended, the rate is %d, want 0", test.name, l.Rate())
 		}

@@ -11,6 +11,7 @@ func TestPolicer(t *testing.T) {
 		lasts time.Duration
 		loss  float64
 	}
+
 	for name, c := range map[string]struct {
 		spells    []spell
 		isPoliced bool
@@ -26,6 +27,7 @@ func TestPolicer(t *testing.T) {
 		for _, spell := range c.spells {
 			l.run(spell.lasts, 200*ms, ms, spell.loss)
 		}
+
 		if rate := l.Rate(); (rate > 0) != c.isPoliced || c.isPoliced && l.fulls == 0 {
 			t.Errorf("%s: the rate is %d with %d Full findings, want a policer detected: %v", name, rate, l.fulls, c.isPoliced)
 		}

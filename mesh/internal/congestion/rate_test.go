@@ -33,6 +33,7 @@ func (l *line) bulk(d time.Duration, carries int, dropped uint64) (highest int, 
 		l.sample.Passed += 1000
 		l.sample.Dropped += dropped
 		l.sample.Lost += dropped
+
 		if room = min(room+float64(carries)/float64(rate), 2); room < 1 {
 			l.sample.Lost++
 			lost++
@@ -41,6 +42,7 @@ func (l *line) bulk(d time.Duration, carries int, dropped uint64) (highest int, 
 			l.sample.Received++
 			l.sample.RoundTrip = 1100*ms + time.Duration(l.random.Int64N(int64(ms)))
 		}
+
 		l.gap, _ = l.Observe(l.now, l.sample)
 	}
 	return highest, lost / sent
@@ -100,12 +102,14 @@ func TestOutageIsNoShortQueue(t *testing.T) {
 			l.sample.RoundTrip = roundTrip + time.Duration(l.random.Int64N(int64(ms)))
 			l.Observe(l.now, l.sample)
 		}
+
 		for range 3 {
 			count(time.Second, ms, test.packets, 0, test.packets/2)
 		}
 		for range test.outages {
 			count(600*ms, 95*ms, 26, 19, 1)
 		}
+
 		if rate := l.Rate(); rate > 0 {
 			t.Errorf("%s: the rate is %d bytes/s, want 0", name, rate)
 		}

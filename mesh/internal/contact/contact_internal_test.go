@@ -38,6 +38,7 @@ func TestSeeds(t *testing.T) {
 			return []netip.Addr{netip.MustParseAddr(names[host])}, nil
 		},
 	})
+
 	targets := func(want ...string) {
 		t.Helper()
 		var got []string
@@ -48,6 +49,7 @@ func TestSeeds(t *testing.T) {
 			t.Errorf("targets %v, want %v", got, want)
 		}
 	}
+
 	cloud, shed := "192.0.2.1:51821", "192.0.2.2:7"
 	targets(cloud, shed, "[2001:db8::1]:8")
 
@@ -73,6 +75,7 @@ func TestSeeds(t *testing.T) {
 	if s := c.Seeds()[0]; s.Node != member || s.Err != nil {
 		t.Errorf("the status of cloud is %+v, want node %v and no error", s, member)
 	}
+
 	c.handleRefusal(&join.RefusedError{Addr: netip.MustParseAddrPort(shed), Err: join.ErrSelf})
 	targets()
 }

@@ -91,6 +91,7 @@ func (c *cluster) start(index int, version byte, change func(*gossip.Config)) *n
 		identity: id, id: id.ID(), ended: make(chan struct{}), meta: record(id, version),
 		messages: make(map[string]int), records: make(map[identity.NodeID][]byte),
 	}
+
 	packets, quicPackets := c.packets.Conn(memnet.AddrOf(n.id)), c.streams.Conn(memnet.AddrOf(n.id))
 	q, err := quicnet.New(quicnet.Config{Identity: id, PacketConn: quicPackets, Addr: memnet.AddrOf, NodeOf: memnet.NodeOf})
 	if err != nil {
@@ -99,6 +100,7 @@ func (c *cluster) start(index int, version byte, change func(*gossip.Config)) *n
 	if err := q.Listen("gossip"); err != nil {
 		c.t.Fatal(err)
 	}
+
 	cfg := gossip.Config{
 		Self: n.id, Address: meshAddress, Label: "cluster-one", Key: [32]byte{1, 2, 3},
 		Meta: n.ownMeta,
@@ -130,11 +132,13 @@ func (c *cluster) start(index int, version byte, change func(*gossip.Config)) *n
 	if change != nil {
 		change(&cfg)
 	}
+
 	g, err := gossip.New(cfg)
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	n.Gossip = g
+
 	ctx, cancel := context.WithCancel(context.Background())
 	n.cancel = cancel
 	go func() {
@@ -154,6 +158,7 @@ func (c *cluster) start(index int, version byte, change func(*gossip.Config)) *n
 		_ = packets.Close()
 		_ = quicPackets.Close()
 	}()
+
 	c.t.Cleanup(n.stop)
 	c.nodes = append(c.nodes, n)
 	return n

@@ -61,6 +61,7 @@ func TestDeltaUpdates(t *testing.T) {
 			g.members[vetAlive].diedAt = time.Now()
 			g.ensureMember(c.peer).state, g.ensureMember(c.peer).diedAt = Dead, time.Now()
 		}
+
 		r := bytes.NewReader(delta{gossip: g, peer: c.peer}.appendUpdates(nil, c.theirs))
 		count, _ := readCount(r, maxExchanged)
 		var got []byte
@@ -71,6 +72,7 @@ func TestDeltaUpdates(t *testing.T) {
 			}
 			got = append(got, update[0])
 		}
+
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%s: sent messages of types %v, want %v", name, got, c.want)
 		}

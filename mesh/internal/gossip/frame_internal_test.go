@@ -77,6 +77,7 @@ func TestSeenIsBoundedAndRemembers(t *testing.T) {
 	var s seen
 	now := time.Now()
 	name := func(i int) string { return strconv.Itoa(i) }
+
 	for i := range 3 * seenLimit {
 		if !s.add(now, name(i), nil) {
 			t.Fatalf("frame %d is not new", i)
@@ -88,6 +89,7 @@ func TestSeenIsBoundedAndRemembers(t *testing.T) {
 	if n := len(s.current) + len(s.previous); n > 2*seenLimit {
 		t.Errorf("%d frames are remembered, want at most %d", n, 2*seenLimit)
 	}
+
 	last := name(3*seenLimit - 1)
 	if s.add(now.Add(seenFor), last, nil) {
 		t.Error("a message was forgotten too early")
@@ -101,6 +103,7 @@ func TestOlderMessageDoesNotReplaceNewer(t *testing.T) {
 	g := &Gossip{cfg: Config{Known: knowsNothing}, members: make(map[identity.NodeID]*member), newestCounter: make(map[string]uint32), wake: make(chan struct{}, 1), floodWake: make(chan struct{}, 1)}
 	g.queue.NumNodes = g.clusterSize
 	g.queue.RetransmitMult = repeats
+
 	for _, counter := range []uint32{2, 1} {
 		frame, err := message{counter: counter, name: "n", body: []byte{byte(counter)}}.encode()
 		if err != nil {
@@ -108,6 +111,7 @@ func TestOlderMessageDoesNotReplaceNewer(t *testing.T) {
 		}
 		g.receive(identity.NodeID{1}, append([]byte{typeUser}, frame...))
 	}
+
 	if len(g.pending.messages) != 2 {
 		t.Errorf("%d messages are pending delivery, want 2", len(g.pending.messages))
 	}

@@ -26,11 +26,13 @@ func TestClusterForms(t *testing.T) {
 						t.Errorf("got %d records of other members and %d changes, want %d records and some changes", len(n.records), n.changes, row.count-1)
 					}
 					n.mu.Unlock()
+
 					members := n.Members()
 					if len(members) != row.count || !slices.IsSortedFunc(members, func(a, b gossip.Member) int { return a.ID.Compare(b.ID) }) {
 						t.Errorf("Members = %v, want %d members sorted by ID", members, row.count)
 					}
 				}
+
 				if s := c.packets.Stats(); s.Largest > gossip.MaxPacket {
 					t.Errorf("the largest packet has %d bytes, want at most %d", s.Largest, gossip.MaxPacket)
 				}
@@ -43,6 +45,7 @@ func TestCrashIsDeadAndLeaveIsLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := grown(t, 5, lan)
 		crashed, left, rest := c.nodes[1], c.nodes[3], []*node{c.nodes[0], c.nodes[2], c.nodes[4]}
+
 		if err := left.Leave(5 * time.Second); err != nil {
 			t.Errorf("Leave: %v", err)
 		}
@@ -54,6 +57,7 @@ func TestCrashIsDeadAndLeaveIsLeft(t *testing.T) {
 			return !slices.ContainsFunc(rest, func(n *node) bool { return n.state(left.id) != gossip.Left })
 		})
 		t.Logf("left after %v", took)
+
 		crashed.stop()
 		took = within(t, time.Minute, "dead", func() bool {
 			return !slices.ContainsFunc(rest, func(n *node) bool { return n.state(crashed.id) != gossip.Dead })
@@ -79,6 +83,7 @@ func TestCrashIsDeadAndLeaveIsLeft(t *testing.T) {
 		if s := rest[2].state(rest[1].id); s != gossip.Alive {
 			t.Errorf("a member that a different node forgot is %v here, want alive", s)
 		}
+
 		rest[1].setMeta(record(rest[1].identity, 2))
 		within(t, time.Second, "back with a newer record", allAlive(rest))
 	})
@@ -145,6 +150,7 @@ func TestNewRecordIsSentOnce(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			return float64(c.packets.Stats().Sent-before) / 30
 		}
+
 		quiet := during(func() {})
 		want := record(c.nodes[3].identity, 2)
 		told := during(func() {
@@ -153,6 +159,7 @@ func TestNewRecordIsSentOnce(t *testing.T) {
 				return !slices.ContainsFunc(c.nodes, func(o *node) bool { return o.metaOf(c.nodes[3].id) != string(want) })
 			})
 		})
+
 		// Each member sends the record at most once to each of its 6 neighbours. It also sends digests more often
 		// for a while.
 		if more := told - quiet; more < 1 || more > 6+4 {
@@ -178,6 +185,7 @@ func TestBroadcastReachesAll(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
+
 				took := within(t, 5*time.Second, "messages", func() bool {
 					for i, n := range c.nodes {
 						if i != 4 && n.got(big) == 0 {
@@ -190,6 +198,7 @@ func TestBroadcastReachesAll(t *testing.T) {
 					return true
 				})
 				t.Logf("after %v", took)
+
 				time.Sleep(20 * time.Second) // let the retransmissions finish
 				for _, n := range c.nodes {
 					if n.got(big) > 1 || n.got("version 4") > 1 {
@@ -205,6 +214,7 @@ func TestBroadcastReachesAll(t *testing.T) {
 				if s := c.packets.Stats(); s.Largest > gossip.MaxPacket {
 					t.Errorf("largest packet has %d bytes, limit %d", s.Largest, gossip.MaxPacket)
 				}
+
 				before := c.packets.Stats().Sent
 				time.Sleep(time.Minute)
 				perNode := float64(c.packets.Stats().Sent-before) / 20 / 60
@@ -235,12 +245,14 @@ func TestKnownIsNotPassedOn(t *testing.T) {
 			}
 			within(t, 20*time.Second, "everybody knows everybody", allAlive(c.nodes))
 			time.Sleep(time.Minute)
+
 			before := c.packets.Stats().Sent
 			if err := c.nodes[0].Broadcast("news", []byte("of yesterday")); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(200 * time.Millisecond)
 			packets = uint64(c.packets.Stats().Sent - before)
+
 			for i, n := range c.nodes {
 				got := n.got("of yesterday")
 				alreadyKnows := i == 0 || (known && i%10 != 0)
@@ -254,6 +266,7 @@ func TestKnownIsNotPassedOn(t *testing.T) {
 		})
 		return packets
 	}
+
 	flooded, stopped := sentBy(false), sentBy(true)
 	t.Logf("%d packets, %d where it is known", flooded, stopped)
 	if stopped > flooded/4 {

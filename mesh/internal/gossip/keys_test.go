@@ -20,6 +20,7 @@ func TestKeyRotation(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		said := 0
 		say := func() {
 			for _, n := range nodes {
@@ -30,6 +31,7 @@ func TestKeyRotation(t *testing.T) {
 				time.Sleep(500 * time.Millisecond)
 			}
 		}
+
 		before, after := [32]byte{1, 2, 3}, [32]byte{4, 5, 6}
 		last := nodes[2]
 		for step, keys := range [][][32]byte{{before, after}, {after, before}, {after}} {
@@ -45,6 +47,7 @@ func TestKeyRotation(t *testing.T) {
 				}
 			}
 		}
+
 		heard := 0
 		for _, n := range nodes {
 			n.mu.Lock()
@@ -54,6 +57,7 @@ func TestKeyRotation(t *testing.T) {
 		if want := said * (len(nodes) - 1); heard != want {
 			t.Errorf("%d of %d messages arrived while the key changed", heard, want)
 		}
+
 		// The last member reverts to only the old key, so the others cannot decrypt its packets.
 		if err := last.SetKeys([][32]byte{before}); err != nil {
 			t.Fatal(err)
@@ -61,6 +65,7 @@ func TestKeyRotation(t *testing.T) {
 		if err := last.Join(t.Context(), nodes[0].id); err == nil {
 			t.Error("Join succeeded with a key that the others have dropped")
 		}
+
 		if err := last.SetKeys(nil); err == nil {
 			t.Error("SetKeys accepted an empty key list")
 		}
@@ -78,10 +83,12 @@ func TestExpel(t *testing.T) {
 			}
 		}
 		time.Sleep(time.Second)
+
 		nodes[0].Expel(nodes[2].id)
 		nodes[0].mu.Lock()
 		delete(nodes[0].records, nodes[2].id)
 		nodes[0].mu.Unlock()
+
 		listed := func() bool {
 			for _, m := range nodes[0].Members() {
 				if m.ID == nodes[2].id {
@@ -96,6 +103,7 @@ func TestExpel(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 		}
+
 		if err := nodes[0].Join(t.Context(), nodes[1].id); err != nil {
 			t.Fatal(err)
 		}
@@ -108,6 +116,7 @@ func TestExpel(t *testing.T) {
 			t.Error("the expelled member's record was applied")
 		}
 		nodes[0].mu.Unlock()
+
 		if state := func() gossip.State {
 			for _, m := range nodes[0].Members() {
 				if m.ID == nodes[1].id {

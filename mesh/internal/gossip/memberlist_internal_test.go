@@ -109,6 +109,7 @@ func TestRealMessages(t *testing.T) {
 		list := w.start(t, a)
 		w.start(t, b)
 		silentList := w.start(t, silent)
+
 		full := func(id identity.NodeID) memberlist.Address {
 			return memberlist.Address{Name: id.String(), Addr: netip.AddrPortFrom(tappedAddress(id), port).String()}
 		}
@@ -120,6 +121,7 @@ func TestRealMessages(t *testing.T) {
 		if err := list.SendToAddress(full(b), []byte("frame")); err != nil {
 			t.Fatal(err)
 		}
+
 		time.Sleep(time.Minute)
 		if err := silentList.Shutdown(); err != nil { // simulate a crash by not calling Leave
 			t.Fatal(err)
@@ -136,6 +138,7 @@ func TestRealMessages(t *testing.T) {
 		if _, err := readExchange(bufio.NewReader(bytes.NewReader(answer))); err == nil || len(answer) == 0 || answer[0] != typeError {
 			t.Errorf("the response is %x and readExchange returned %v, want an error message and an error", answer, err)
 		}
+
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.checkPackets(t, a, b, silent)
@@ -151,6 +154,7 @@ func (w *wiretap) checkPackets(t *testing.T, a, b, silent identity.NodeID) {
 			seen[typeChecked], inner = true, packet[checkedHeader:]
 		}
 		seen[inner[0]] = true
+
 		all := messagesIn(packet)
 		if len(all) == 0 {
 			t.Errorf("no message is found in %x", packet)
@@ -163,10 +167,12 @@ func (w *wiretap) checkPackets(t *testing.T, a, b, silent identity.NodeID) {
 				}
 				continue
 			}
+
 			s, err := readStatement(m)
 			if err != nil {
 				t.Errorf("readStatement(%x): %v", m, err)
 			}
+
 			var again []byte
 			switch s.kind {
 			case typeAlive:
@@ -179,12 +185,14 @@ func (w *wiretap) checkPackets(t *testing.T, a, b, silent identity.NodeID) {
 					t.Errorf("parsed a ping as %+v, want two different known members", s)
 				}
 			}
+
 			// Rumours are deduplicated by their bytes, so our encoding must match memberlist's exactly.
 			if isRumour(m) && !bytes.Equal(m, again) {
 				t.Errorf("we encode the rumour as %x, want memberlist's %x", again, m)
 			}
 		}
 	}
+
 	for _, kind := range []byte{
 		typePing, typeIndirectPing, typeAck, typeSuspect, typeAlive, typeDead, typeCompound, typeUser, typeNack, typeChecked,
 	} {
@@ -203,6 +211,7 @@ func (w *wiretap) checkStreams(t *testing.T, all ...identity.NodeID) {
 		if err != nil || !e.join {
 			t.Fatalf("readExchange(%x) = %+v, %v; want a join", sent.Bytes(), e, err)
 		}
+
 		again := e.append(nil)
 		for range e.count {
 			s, err := readMember(r)
@@ -222,6 +231,7 @@ func (w *wiretap) checkStreams(t *testing.T, all ...identity.NodeID) {
 		}
 		most = max(most, int(e.count))
 	}
+
 	if most < 2 {
 		t.Error("no exchange has several members")
 	}
@@ -248,6 +258,7 @@ func TestPackets(t *testing.T) {
 		"one fills it": {messages(packetBudget, 10, 10), 2},
 		"many small":   {messages(slices.Repeat([]int{1}, 300)...), 2},
 	}
+
 	for name, row := range rows {
 		all := packets(row.messages)
 		var again [][]byte
@@ -268,10 +279,12 @@ func FuzzMessagesIn(f *testing.F) {
 	f.Add(packets(messages(3, 4))[0])
 	f.Add([]byte{typeChecked, 0, 0, 0, 0, typeAlive, 1})
 	f.Add([]byte{typeCompound, 2, 0, 1, 0})
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if len(b) > MaxPacket {
 			return
 		}
+
 		all := messagesIn(b)
 		var again [][]byte
 		for _, p := range packets(all) {
@@ -282,6 +295,7 @@ func FuzzMessagesIn(f *testing.F) {
 				again = append(again, messagesIn(p)...)
 			}
 		}
+
 		if len(all) < maxCompound && !slices.EqualFunc(again, all, bytes.Equal) {
 			t.Errorf("packet %x: the repacked messages are %x, want %x", b, again, all)
 		}

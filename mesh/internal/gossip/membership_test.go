@@ -22,6 +22,7 @@ func TestRestartWithNewerRecord(t *testing.T) {
 				if err := fresh.Join(t.Context(), c.nodes[0].id); err != nil {
 					t.Fatal(err)
 				}
+
 				nodes := []*node{c.nodes[0], c.nodes[1], fresh, c.nodes[3], c.nodes[4]}
 				want := string(record(fresh.identity, 2))
 				took := within(t, 20*time.Second, "new record", func() bool {
@@ -30,6 +31,7 @@ func TestRestartWithNewerRecord(t *testing.T) {
 					})
 				})
 				t.Logf("after %v", took)
+
 				time.Sleep(2 * time.Minute)
 				if !allAlive(nodes)() {
 					t.Error("not all members are alive two minutes after the restart")
@@ -50,6 +52,7 @@ func TestInvalidRecordIsVetoed(t *testing.T) {
 		{"nothing", func([]byte) []byte { return nil }},
 		{"too long", func([]byte) []byte { return make([]byte, gossip.MaxMeta+1) }},
 	}
+
 	for _, row := range rows {
 		t.Run(row.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -69,6 +72,7 @@ func TestInvalidRecordIsVetoed(t *testing.T) {
 				}
 				good := bad.meta
 				within(t, 5*time.Second, "known", func() bool { return c.nodes[2].metaOf(bad.id) == string(good) })
+
 				bad.setMeta(row.meta(slices.Clone(good)))
 				time.Sleep(30 * time.Second)
 				for _, n := range c.nodes[:3] {
@@ -99,10 +103,12 @@ func TestPartitionHealsByJoin(t *testing.T) {
 			}
 			return true
 		})
+
 		time.Sleep(5 * time.Minute)
 		if err := one[0].Join(t.Context(), other[0].id); err == nil {
 			t.Error("Join over a cut succeeded")
 		}
+
 		c.cut(one, other, false)
 		if err := one[0].Join(t.Context(), other[1].id); err != nil {
 			t.Fatal(err)
@@ -120,6 +126,7 @@ func TestMissedNewsIsRepaired(t *testing.T) {
 		for _, n := range c.nodes[:3] {
 			c.packets.SetDirection(memnet.AddrOf(n.id), memnet.AddrOf(deaf.id), memnet.Link{Down: true})
 		}
+
 		late := c.start(20, 1, nil)
 		c.packets.SetDirection(memnet.AddrOf(late.id), memnet.AddrOf(deaf.id), memnet.Link{Down: true})
 		if err := late.Join(t.Context(), c.nodes[0].id); err != nil {
@@ -129,11 +136,13 @@ func TestMissedNewsIsRepaired(t *testing.T) {
 		if deaf.state(late.id) != 0 {
 			t.Fatal("the disconnected node already knows the new member, so the test proves nothing")
 		}
+
 		for _, n := range append(c.nodes[:3:3], late) {
 			c.packets.SetDirection(memnet.AddrOf(n.id), memnet.AddrOf(deaf.id), lan)
 		}
 		took := within(t, 30*time.Second, "the deaf node knows", func() bool { return deaf.state(late.id) == gossip.Alive })
 		t.Logf("after %v", took)
+
 		time.Sleep(2 * time.Minute) // let the QUIC connections expire
 		before := c.streams.Stats().Sent
 		time.Sleep(10 * time.Minute)

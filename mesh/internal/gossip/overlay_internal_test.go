@@ -18,6 +18,7 @@ func TestOverlay(t *testing.T) {
 			sum := sha256.Sum256(binary.BigEndian.AppendUint32(nil, uint32(i)))
 			all = append(all, identity.NodeID(sum[:identity.NodeIDLen]))
 		}
+
 		edges := make(map[identity.NodeID][]identity.NodeID)
 		for _, id := range all {
 			edges[id] = neighbours(id, all)
@@ -25,6 +26,7 @@ func TestOverlay(t *testing.T) {
 				t.Errorf("%d members: a member has %d neighbours, want %d to %d", row.members, n, min(2, row.members-1), 2*rings)
 			}
 		}
+
 		for id, near := range edges {
 			for _, other := range near {
 				if !slices.Contains(edges[other], id) {
@@ -32,6 +34,7 @@ func TestOverlay(t *testing.T) {
 				}
 			}
 		}
+
 		hops, reached := 0, map[identity.NodeID]bool{all[0]: true}
 		for front := []identity.NodeID{all[0]}; ; hops++ {
 			var next []identity.NodeID

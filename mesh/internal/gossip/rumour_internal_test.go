@@ -19,12 +19,14 @@ func TestRumoursAreRememberedForAWhile(t *testing.T) {
 	if r.get(now.Add(10*rumourFor), []byte("a")).sent {
 		t.Error("a rumour was remembered too long")
 	}
+
 	for i := range 3 * rumourLimit {
 		r.get(now.Add(10*rumourFor), []byte{byte(i), byte(i >> 8), byte(i >> 16)})
 	}
 	if n := len(r.current) + len(r.previous); n > 2*rumourLimit {
 		t.Errorf("%d rumours are remembered, want at most %d", n, 2*rumourLimit)
 	}
+
 	r.expire(now.Add(20 * rumourFor))
 	if r.current != nil || r.previous != nil {
 		t.Error("expire did not free the idle rumour cache")
@@ -37,6 +39,7 @@ func TestDivert(t *testing.T) {
 	alive, ping := []byte{typeAlive, 1}, []byte{0, 2}
 	both := packets([][]byte{ping, alive})[0]
 	id := func(i int) identity.NodeID { return identity.NodeID{byte(i), 4: byte(3 * i), 8: byte(7 * i)} }
+
 	for name, row := range map[string]struct {
 		members int
 		to      State
@@ -55,6 +58,7 @@ func TestDivert(t *testing.T) {
 		if row.to == Alive {
 			other = id(1)
 		}
+
 		near := g.neighbourhood()
 		g.noteSender(near[0], alive)
 		for range 2 {
@@ -62,6 +66,7 @@ func TestDivert(t *testing.T) {
 				t.Errorf("%s: %x is left, want %x", name, rest, row.want)
 			}
 		}
+
 		flood := g.drainFloodQueue(time.Now())
 		if len(flood) != len(near)-1 || flood[near[0]] != nil {
 			t.Errorf("%s: sent to %d of %d neighbours, want all but the one that has sent it", name, len(flood), len(near))

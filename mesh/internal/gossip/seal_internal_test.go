@@ -30,6 +30,7 @@ func TestSealPacket(t *testing.T) {
 	if len(sealed) != len(plain)+sealOverhead {
 		t.Errorf("sealing added %d bytes, want %d", len(sealed)-len(plain), sealOverhead)
 	}
+
 	for name, row := range map[string]struct {
 		s     *sealer
 		opens bool
@@ -44,6 +45,7 @@ func TestSealPacket(t *testing.T) {
 			t.Errorf("%s: open = %q, %v; want the plaintext: %v", name, got, err, row.opens)
 		}
 	}
+
 	for i := range sealed {
 		changed := bytes.Clone(sealed)
 		changed[i] ^= 1
@@ -51,6 +53,7 @@ func TestSealPacket(t *testing.T) {
 			t.Errorf("open accepted a packet with byte %d changed", i)
 		}
 	}
+
 	// The nonce is random, so decrypt the golden packet instead of comparing bytes.
 	text, err := os.ReadFile(filepath.Join("testdata", "sealed.hex"))
 	if err != nil {
@@ -63,6 +66,7 @@ func TestSealPacket(t *testing.T) {
 	if got, err := newSealer(t, "one", 1).open(wire, []byte("one")); err != nil || !bytes.Equal(got, plain) {
 		t.Errorf("open of the golden packet = %q, %v; want %q", got, err, plain)
 	}
+
 	if err := (&sealer{}).set(nil); err == nil {
 		t.Error("set accepted an empty key list")
 	}
@@ -106,6 +110,7 @@ func TestSealStream(t *testing.T) {
 	if got, err := readStream(s, all); err != nil || !bytes.Equal(got, append([]byte("first"), big...)) {
 		t.Fatalf("%d bytes arrived, want %d: %v", len(got), 5+len(big), err)
 	}
+
 	first := all[:4+5+sealOverhead]
 	rest := all[len(first):]
 	for name, chunks := range map[string][]byte{

@@ -42,6 +42,7 @@ func TestStopDuringJoinAndLeave(t *testing.T) {
 		done := make(chan error, 2)
 		go func() { done <- a.Join(t.Context(), silent) }()
 		time.Sleep(time.Second)
+
 		begin := time.Now()
 		a.stop()
 		if err := <-done; err == nil {
@@ -50,6 +51,7 @@ func TestStopDuringJoinAndLeave(t *testing.T) {
 		if d := time.Since(begin); d > 100*time.Millisecond {
 			t.Errorf("Run and Join returned after %v, want at most 100ms", d)
 		}
+
 		if err := a.Join(t.Context(), silent); !errors.Is(err, gossip.ErrNotRunning) {
 			t.Errorf("Join after Run = %v, want ErrNotRunning", err)
 		}
@@ -116,6 +118,7 @@ func TestLogsGoThroughSlogAtDebug(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(10 * time.Minute)
+
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		if h.records == 0 || h.records > 20 {

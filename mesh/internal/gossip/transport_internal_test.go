@@ -24,6 +24,7 @@ func TestServedStreams(t *testing.T) {
 			defer g.transport.mu.Unlock()
 			return len(g.transport.open)
 		}
+
 		for from := range byte(maxServed / maxServedMember) {
 			for range maxServedMember {
 				if open(from) == nil {
@@ -37,6 +38,7 @@ func TestServedStreams(t *testing.T) {
 		if open(99) != nil {
 			t.Errorf("more than %d streams are open", maxServed)
 		}
+
 		time.Sleep(minServeTime)
 		if open(99) == nil {
 			t.Errorf("a new member was still refused a stream after %v", minServeTime)
@@ -44,6 +46,7 @@ func TestServedStreams(t *testing.T) {
 		if n := count(); n != maxServed {
 			t.Errorf("%d streams are open, want %d", n, maxServed)
 		}
+
 		time.Sleep(2 * streamTimeout)
 		synctest.Wait()
 		if n := count(); n > 0 {

@@ -27,6 +27,7 @@ func TestInventedMembersWithHub(t *testing.T) {
 			n := c.start(i, 1, func(config *gossip.Config) { config.Hubs = &views[i] })
 			existing[n.id] = topology.Member{IsVerified: true, HasPath: true}
 		}
+
 		hubs := []identity.NodeID{c.nodes[1].id}
 		views[1].Store(&topology.View{IsHub: true, Members: existing})
 		for _, i := range []int{0, 2, 3, 4} {
@@ -58,6 +59,7 @@ func checkInvented(t *testing.T, c *cluster) {
 	if err := c.nodes[0].Announce(c.nodes[1].id, records); err != nil {
 		t.Fatal(err)
 	}
+
 	count := func(n *node) (alive int) {
 		for _, m := range n.Members() {
 			if m.State == gossip.Alive {
@@ -67,11 +69,13 @@ func checkInvented(t *testing.T, c *cluster) {
 		return alive
 	}
 	within(t, 5*time.Second, "all are told", func() bool { return count(c.nodes[4]) == invented+len(c.nodes) })
+
 	began, said, worst := time.Now(), 0, time.Duration(0)
 	for count(c.nodes[4]) > len(c.nodes) {
 		if time.Since(began) > 20*time.Minute {
 			t.Fatalf("%d members are alive after %v, want %d", count(c.nodes[4]), time.Since(began), len(c.nodes))
 		}
+
 		said++
 		news := fmt.Sprint("news ", said)
 		if err := c.nodes[said%5].Broadcast("news", []byte(news)); err != nil {
@@ -85,6 +89,7 @@ func checkInvented(t *testing.T, c *cluster) {
 			}
 			return true
 		}))
+
 		if !allAlive(c.nodes)() {
 			t.Fatalf("a real member is no longer alive after %v", time.Since(began))
 		}

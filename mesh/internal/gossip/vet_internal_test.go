@@ -69,6 +69,7 @@ func TestVetPacket(t *testing.T) {
 	ping := func(from identity.NodeID) []byte {
 		return said(typePing, text("Node", vetSelf.String()), number("SeqNo", 1), text("SourceNode", from.String()))
 	}
+
 	for name, row := range map[string]struct {
 		said []byte
 		want [][]byte
@@ -158,6 +159,7 @@ func TestVetExchange(t *testing.T) {
 		if err != nil {
 			continue
 		}
+
 		r := bytes.NewReader(passed[1:])
 		header, err := readFields(r)
 		if err != nil {
@@ -171,6 +173,7 @@ func TestVetExchange(t *testing.T) {
 			}
 			have = append(have, got{f.get("State").number, f.get("Incarnation").number})
 		}
+
 		if !slices.Equal(have, row.want) || r.Len() > 0 {
 			t.Errorf("%s: memberlist gets %v and %d bytes more, want %v", name, have, r.Len(), row.want)
 		}
@@ -244,6 +247,7 @@ func TestTooManyRecords(t *testing.T) {
 		g := newVetted(t)
 		looked, honest := 0, g.cfg.Verify
 		g.cfg.Verify = func(meta []byte) (Record, error) { looked++; return honest(meta) }
+
 		// tell sends forged records, and returns how many of them were passed to Verify.
 		tell := func(from identity.NodeID, records int) int {
 			before := looked
@@ -253,12 +257,14 @@ func TestTooManyRecords(t *testing.T) {
 			}
 			return looked - before
 		}
+
 		if got := tell(vetSender, updateBurst+100); got != updateBurst {
 			t.Errorf("%d records were verified, want %d", got, updateBurst)
 		}
 		if tell(vetAlive, 1) != 1 {
 			t.Error("a record from a different member was not verified")
 		}
+
 		time.Sleep(time.Second)
 		if got := tell(vetSender, 100); got != updateRate {
 			t.Errorf("%d records were verified a second later, want %d", got, updateRate)
@@ -274,6 +280,7 @@ func TestListIsFull(t *testing.T) {
 		id := identity.NodeID{5, byte(number), byte(number >> 8)}
 		return len(g.vetPacket(from, saidAlive(id, 1, testRecord(id, 1, 0))))
 	}
+
 	passed := 0
 	for i := range roster.MaxRecords {
 		passed += told(vetSender, i)
@@ -281,6 +288,7 @@ func TestListIsFull(t *testing.T) {
 	if len(g.members) != maxUnmet || passed < maxUnmet-3 {
 		t.Errorf("%d members are listed and memberlist got %d, want %d and at least %d", len(g.members), passed, maxUnmet, maxUnmet-3)
 	}
+
 	newcomer := identity.NodeID{5, 255, 255}
 	g.markMet(newcomer)
 	if told(newcomer, 1<<16-1) != 1 {

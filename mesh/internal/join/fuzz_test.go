@@ -19,6 +19,7 @@ func FuzzRaw(f *testing.F) {
 	for _, datagram := range [][]byte{first, second, third, {}, {5}, {6}, {7}, {8}} {
 		f.Add(datagram)
 	}
+
 	f.Fuzz(func(t *testing.T, datagram []byte) {
 		// Both sides use the same deterministic random source as above, so the recorded datagrams are valid for
 		// these machines.
@@ -31,11 +32,13 @@ func FuzzRaw(f *testing.F) {
 				t.Fatalf("member: reply %v, done %v, refused %v; want the datagram ignored", r.Reply, r.Done, r.Refused)
 			}
 		}
+
 		answered := newPeer(t, secret, 2, 1)
 		reply := answered.answer(t, 0, joinerAddr, begun)
 		if r := answered.Handle(0, joinerAddr, datagram); r.Reply != nil || r.Done != nil && !bytes.Equal(datagram, third) {
 			t.Fatalf("waiting member: reply %v, done %v; want the datagram ignored", r.Reply, r.Done)
 		}
+
 		// The handshake IDs are not encrypted, so the comparison skips them. The joiner only copies the member's
 		// ID into message 3.
 		if r := joiner.Handle(0, memberAddr, datagram); hasEffect(r) {
@@ -43,6 +46,7 @@ func FuzzRaw(f *testing.F) {
 				t.Fatalf("joiner: reply %v, done %v, refused %v; want the datagram ignored", r.Reply, r.Done, r.Refused)
 			}
 		}
+
 		if bytes.Equal(datagram[min(9, len(datagram)):], second[9:]) {
 			return
 		}
@@ -58,10 +62,12 @@ func FuzzFirst(f *testing.F) {
 	f.Add(encode(f, map[uint64]any{1: 1, 2: record}))
 	f.Add(encode(f, map[uint64]any{1: 2}))
 	f.Add(encode(f, map[uint64]any{1: 1, 2: "x", 9: []any{1}}))
+
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		if len(payload) > 1147 {
 			return
 		}
+
 		member := newPeer(t, secret, 2, 1)
 		r := member.Handle(0, joinerAddr, newNoisePeer(t, secret, wireGuard(t, 1, 1), true).first(payload))
 		if r.Done != nil {
@@ -86,10 +92,12 @@ func FuzzSecond(f *testing.F) {
 	f.Add(encode(f, map[uint64]any{1: 1, 2: record, 3: []byte{1, 2, 3, 4, 5, 6}, 4: held}))
 	f.Add(encode(f, map[uint64]any{1: 1, 5: 2}))
 	f.Add(encode(f, map[uint64]any{1: 3, 5: 1}))
+
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		if len(payload) > 1000 {
 			return
 		}
+
 		joiner := newPeer(t, secret, 1, 1)
 		raw := newNoisePeer(t, secret, wireGuard(t, 2, 1), false)
 		r := joiner.Handle(0, memberAddr, raw.second(joiner.begin(t, 0, memberAddr), payload))

@@ -19,9 +19,11 @@ func TestGolden(t *testing.T) {
 	first := joiner.begin(t, 0, memberAddr)
 	second := member.answer(t, 0, joinerAddr, first)
 	third := joiner.answer(t, 0, memberAddr, second)
+
 	member.Invite(0, oneTime)
 	_, shown := guest(t, oneTime, 100)
 	given := member.answer(t, 0, joinerAddr, shown)
+
 	var text strings.Builder
 	for _, datagram := range [][]byte{first, second, third, shown, given} {
 		text.WriteString(hex.EncodeToString(datagram) + "\n")
@@ -32,6 +34,7 @@ func TestGolden(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	want, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

@@ -17,6 +17,7 @@ func TestWrongSecret(t *testing.T) {
 	otherKey := identity.SecretOf(secret.Cluster, secret.KeyNumber, [32]byte{4, 5, 7})
 	otherNumber.KeyNumber++
 	otherCluster.Cluster[0] ^= 1
+
 	for _, row := range []struct {
 		name   string
 		secret identity.Secret
@@ -34,6 +35,7 @@ func TestWrongSecret(t *testing.T) {
 				member.answer(t, 0, joinerAddr, first)
 				return
 			}
+
 			for range 3 {
 				member.silent(t, 0, joinerAddr, first)
 			}
@@ -71,6 +73,7 @@ func TestLostAndRepeatedThird(t *testing.T) {
 	joiner, member := newPeer(t, secret, 1, 1), newPeer(t, secret, 2, 1)
 	second := member.answer(t, 0, joinerAddr, joiner.begin(t, 0, memberAddr))
 	lost := joiner.answer(t, 0, memberAddr, second)
+
 	repeat := joiner.Handle(0, memberAddr, second) // a duplicate of message 2
 	if !slices.Equal(repeat.Reply, lost) || repeat.Done != nil {
 		t.Fatal("a duplicate message 2 must resend the same message 3, without completing the handshake again")
@@ -79,6 +82,7 @@ func TestLostAndRepeatedThird(t *testing.T) {
 	if r := member.Handle(0, joinerAddr, repeat.Reply); r.Done == nil {
 		t.Fatal("the resent message 3 did not complete the handshake")
 	}
+
 	for range 3 {
 		member.silent(t, 0, joinerAddr, lost)
 	}
@@ -89,9 +93,11 @@ func TestLostAndRepeatedThird(t *testing.T) {
 	if s.Stray != 0 || s.Junk != 0 {
 		t.Errorf("stats = %+v, want no stray or junk datagrams", s)
 	}
+
 	altered := slices.Clone(lost)
 	altered[20] ^= 1
 	member.silent(t, 0, joinerAddr, altered)
+
 	// If every message 3 is lost, the joiner starts over. That handshake must complete on both sides.
 	handshake(t, time.Second, joiner, member)
 }
@@ -109,6 +115,7 @@ func TestStrayInputEndsNothing(t *testing.T) {
 		out[at] ^= 1
 		return out
 	}
+
 	damage := map[string]func(d []byte, head int) []byte{
 		"first key byte":  func(d []byte, head int) []byte { return flip(d, head) },
 		"low order key":   zeroKey,
@@ -120,6 +127,7 @@ func TestStrayInputEndsNothing(t *testing.T) {
 		"only the type":   func(d []byte, _ int) []byte { return d[:1] },
 		"another id":      func(d []byte, _ int) []byte { return flip(d, 2) },
 	}
+
 	for name, breakIt := range damage {
 		t.Run(name, func(t *testing.T) {
 			joiner, member := newPeer(t, secret, 1, 1), newPeer(t, secret, 2, 1)
@@ -131,6 +139,7 @@ func TestStrayInputEndsNothing(t *testing.T) {
 			if r.Done == nil {
 				t.Fatal("the joiner no longer accepts the genuine message 2")
 			}
+
 			for range 5 {
 				member.silent(t, 0, joinerAddr, breakIt(r.Reply, 5))
 			}
@@ -139,6 +148,7 @@ func TestStrayInputEndsNothing(t *testing.T) {
 			}
 		})
 	}
+
 	t.Run("given up after many", func(t *testing.T) {
 		joiner, member := newPeer(t, secret, 1, 1), newPeer(t, secret, 2, 1)
 		second := member.answer(t, 0, joinerAddr, joiner.begin(t, 0, memberAddr))
@@ -156,6 +166,7 @@ func TestJunkIsNotAnswered(t *testing.T) {
 	waiting := newPeer(t, secret, 1, 1)
 	member.answer(t, 0, joinerAddr, waiting.begin(t, 0, memberAddr))
 	member.begin(t, 0, joinerAddr)
+
 	random := rand.New(rand.NewPCG(1, 2))
 	const packets = 10_000
 	lengths := []int{0, 1, 5, 9, 50, 69, 120, 148, 1199, 1200, 1201, 1500}
@@ -170,6 +181,7 @@ func TestJunkIsNotAnswered(t *testing.T) {
 		from := netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, byte(random.UintN(256)), byte(random.UintN(256)), 1}), 1)
 		member.silent(t, time.Duration(i)*10*time.Microsecond, from, datagram)
 	}
+
 	s := member.Stats()
 	if dropped := s.Junk + s.Stray + s.Limited; dropped != packets {
 		t.Errorf("dropped %d packets, want %d: %+v", dropped, packets, s)
@@ -183,6 +195,7 @@ func TestJunkIsNotAnswered(t *testing.T) {
 	if !slices.IsSortedFunc(s.Sources, func(a, b join.SourceJunk) int { return int(b.Junk) - int(a.Junk) }) {
 		t.Error("sources are not sorted by junk")
 	}
+
 	handshake(t, time.Second, newPeer(t, secret, 3, 1), member)
 }
 
@@ -214,12 +227,14 @@ func TestFloodOfGenuine(t *testing.T) {
 				t.Fatalf("a dropped message was reported: done %v, refused %v", r.Done, r.Refused)
 			}
 		}
+
 		s := member.Stats()
 		if int(s.Answered+s.Limited) != n || s.Junk != 0 {
 			t.Errorf("stats = %+v, want all %d messages answered or limited, and no junk", s, n)
 		}
 		return int(s.Answered)
 	}
+
 	site := netip.MustParseAddr("2001:db8:1:2::").As16()
 	for _, row := range []struct {
 		name string
@@ -242,6 +257,7 @@ func TestFloodOfGenuine(t *testing.T) {
 			}
 		})
 	}
+
 	t.Run("for ten seconds", func(t *testing.T) {
 		joiner, member := newPeer(t, secret, 1, 1), newPeer(t, secret, 2, 1)
 		for i := range 800 { // 80 a second

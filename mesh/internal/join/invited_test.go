@@ -35,10 +35,12 @@ func TestInvitation(t *testing.T) {
 	if r.Guest != "shed" || len(r.Reply) == 0 || len(r.Reply) >= len(shown)/4 {
 		t.Fatalf("got guest %q and a reply of %d bytes, want shed and a reply shorter than %d bytes", r.Guest, len(r.Reply), len(shown)/4)
 	}
+
 	again := member.Handle(time.Minute, joinerAddr, shown)
 	if again.Guest != "" || !bytes.Equal(again.Reply, r.Reply) {
 		t.Errorf("a retransmission gave guest %q and %d bytes, want no guest and the same reply", again.Guest, len(again.Reply))
 	}
+
 	if _, err := first.Open(memberAddr, []byte("junk")); !errors.Is(err, join.ErrStray) {
 		t.Errorf("Open of junk = %v, want ErrStray", err)
 	}
@@ -76,9 +78,11 @@ func TestInvitationExpires(t *testing.T) {
 			t.Errorf("%s: got %+v, want the invitation ignored", what, r)
 		}
 	}
+
 	silent("before there is one", show(0, oneTime, 100))
 	member.Invite(0, oneTime)
 	silent("expired", show(join.InvitationLifetime, oneTime, 200))
+
 	member.Invite(time.Hour, oneTime)
 	for n := range byte(4) {
 		member.Invite(time.Hour, identity.SecretOf(identity.ClusterID{n}, 1, [32]byte{n, 1}))
@@ -126,11 +130,13 @@ func FuzzGuest(f *testing.F) {
 		if len(payload) > 1147 {
 			return
 		}
+
 		member := newPeer(t, secret, 2, 1)
 		member.Invite(0, oneTime)
 		visitor := newNoisePeer(t, oneTime, wireGuard(t, 1, 1), true)
 		visitor.id = oneTime.Cluster[:4]
 		r := member.Handle(0, joinerAddr, visitor.first(payload))
+
 		if r.Done != nil {
 			t.Fatalf("an invitation completed a join handshake: %v", r.Done)
 		}

@@ -44,6 +44,7 @@ func TestOlderSecrets(t *testing.T) {
 			joiner, member := newPeer(t, of(row.number), 1, 1), newPeer(t, of(5), 2, 1)
 			member.SetKeys(ring)
 			member.known = func(id identity.NodeID) bool { return row.known && id == joiner.id.ID() }
+
 			first := joiner.begin(t, 0, memberAddr)
 			switch {
 			case row.stray:
@@ -82,12 +83,14 @@ func TestBeginWith(t *testing.T) {
 		if n := joiner.KeyCount(); n != 2 {
 			t.Fatalf("KeyCount = %d, want 2", n)
 		}
+
 		member.silent(t, 0, joinerAddr, joiner.begin(t, 0, memberAddr))
 		for _, none := range []int{2, 3} {
 			if first, err := joiner.BeginWith(0, memberAddr, none); first != nil || err != nil {
 				t.Errorf("BeginWith(key %d) = %d bytes, %v; want nil, nil", none, len(first), err)
 			}
 		}
+
 		first, err := joiner.BeginWith(0, memberAddr, 1)
 		if err != nil {
 			t.Fatal(err)

@@ -17,6 +17,7 @@ func refused(t *testing.T, p *peer, from netip.AddrPort, datagram []byte, want e
 	t.Helper()
 	before := p.Stats().Refused
 	r := p.Handle(0, from, datagram)
+
 	var err *join.RefusedError
 	if !errors.As(r.Refused, &err) || !errors.Is(err, want) {
 		t.Fatalf("Refused = %v, want a RefusedError for %v", r.Refused, want)
@@ -41,6 +42,7 @@ func TestNotAdmitted(t *testing.T) {
 		if err.Node != joiner.id.ID() || err.Addr != joinerAddr {
 			t.Errorf("the member refused %v at %v, want %v at %v", err.Node, err.Addr, joiner.id.ID(), joinerAddr)
 		}
+
 		err, last := refused(t, joiner, memberAddr, reply, join.ErrNotAdmitted, join.There)
 		if last != nil || err.Addr != memberAddr {
 			t.Errorf("the joiner's error names %v and its reply has %d bytes, want %v and no reply", err.Addr, len(last), memberAddr)
@@ -49,6 +51,7 @@ func TestNotAdmitted(t *testing.T) {
 			t.Errorf("Expire = %v, want nil because a refusal counts as a response", got)
 		}
 	})
+
 	t.Run("member by joiner", func(t *testing.T) {
 		joiner, member := newPeer(t, secret, 1, 1), newPeer(t, secret, 2, 1)
 		joiner.admit = func(id identity.NodeID) bool { return false }
@@ -57,6 +60,7 @@ func TestNotAdmitted(t *testing.T) {
 			t.Error("the joiner sent message 3, want no reply")
 		}
 	})
+
 	t.Run("says nothing of the member", func(t *testing.T) {
 		member := newPeer(t, secret, 2, 1)
 		member.admit = func(identity.NodeID) bool { return false }
@@ -82,6 +86,7 @@ func TestVersionMismatch(t *testing.T) {
 			t.Errorf("payload = %v, want only version 1 and refusal code 1", m)
 		}
 	})
+
 	for _, row := range []struct {
 		name    string
 		payload map[uint64]any
@@ -110,6 +115,7 @@ func TestVersionMismatch(t *testing.T) {
 // A host cannot join with another host's record, because it lacks the matching WireGuard private key.
 func TestWrongKey(t *testing.T) {
 	victim := newPeer(t, secret, 3, 1)
+
 	t.Run("joiner", func(t *testing.T) {
 		member := newPeer(t, secret, 2, 1)
 		raw := newNoisePeer(t, secret, wireGuard(t, 1, 1), true)
@@ -120,6 +126,7 @@ func TestWrongKey(t *testing.T) {
 		}
 		member.silent(t, 0, joinerAddr, third)
 	})
+
 	t.Run("member", func(t *testing.T) {
 		joiner := newPeer(t, secret, 1, 1)
 		raw := newNoisePeer(t, secret, wireGuard(t, 2, 1), false)
@@ -154,6 +161,7 @@ func TestBadRecord(t *testing.T) {
 			if err.Done != nil || err.Refused == nil {
 				t.Errorf("member: done %v, refused %v; want only a refusal", err.Done, err.Refused)
 			}
+
 			joiner := newPeer(t, secret, 1, 1)
 			raw = newNoisePeer(t, secret, wireGuard(t, 2, 1), false)
 			r := joiner.Handle(0, memberAddr, raw.second(joiner.begin(t, 0, memberAddr), payload))
@@ -162,6 +170,7 @@ func TestBadRecord(t *testing.T) {
 			}
 		})
 	}
+
 	t.Run("message 3 without a map", func(t *testing.T) {
 		member := newPeer(t, secret, 3, 1)
 		raw := newNoisePeer(t, secret, wireGuard(t, 2, 1), true)
@@ -223,6 +232,7 @@ func TestDuplicateIdentity(t *testing.T) {
 	if reply != nil || roster.Compare(err.DuplicateRecord, b.record) != 0 {
 		t.Errorf("the initiator got %+v and replied with %d bytes, want the other host's record and no reply", err, len(reply))
 	}
+
 	raw := newNoisePeer(t, secret, wireGuard(t, 1, 2), true)
 	second = a.answer(t, 0, joinerAddr, raw.first(encode(t, map[uint64]any{1: 1, 2: b.record.Wire()})))
 	err, _ = refused(t, a, joinerAddr, raw.third(second, encode(t, map[uint64]any{})), join.ErrDuplicateIdentity, join.Here)

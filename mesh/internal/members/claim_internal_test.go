@@ -75,6 +75,7 @@ func TestMembersThatPassNothingOn(t *testing.T) {
 		if clone.passes(2 * time.Second); clone.state != active || clone.mayServe(clone.now) || clone.own.Epoch <= original.own.Epoch {
 			t.Fatalf("clone: state %d, serving %v, epoch %d; want active, not serving, and an epoch above %d", clone.state, clone.mayServe(clone.now), clone.own.Epoch, original.own.Epoch)
 		}
+
 		original.sees(sighting{record: clone.own, isHeld: true})
 		clone.sees(sighting{record: original.own, isHeld: true})
 		clone.passes(patience - time.Second)
@@ -110,6 +111,7 @@ func TestEqualAgesAreDecided(t *testing.T) {
 			one.noteMemberMet(0)
 			two.noteMemberMet(0)
 			one.now, two.now = time.Minute+lead, time.Minute
+
 			for range 12 { // both send their records at the same time
 				ofOne, ofTwo := one.own, two.own
 				one.passes(delay)
@@ -117,6 +119,7 @@ func TestEqualAgesAreDecided(t *testing.T) {
 				one.sees(sighting{record: ofTwo, isHeld: true})
 				two.sees(sighting{record: ofOne, isHeld: true})
 			}
+
 			if (one.state == waiting) == (two.state == waiting) || lead.Abs() > delay && (two.state == waiting) != (lead > 0) {
 				t.Errorf("lead %v, delay %v: the states are %d and %d; want exactly one waiting, the younger if the lead exceeds the delay", lead, delay, one.state, two.state)
 			}
@@ -131,6 +134,7 @@ func TestHadSameAddress(t *testing.T) {
 		}
 		return r
 	}
+
 	const home, other, router = "192.168.1.10:51821", "192.168.1.30:51821", "203.0.113.1:51821"
 	for _, row := range []struct {
 		what         string

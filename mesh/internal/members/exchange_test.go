@@ -25,12 +25,14 @@ func TestExchangesTakeTurns(t *testing.T) {
 		w := newWorld(t)
 		m, stop := w.start()
 		defer stop()
+
 		var halves [2][]gossip.Member
 		halfOf := map[identity.NodeID]byte{}
 		for i := range byte(20) {
 			id := w.reached(1 + i).Record.ID()
 			halves[i/10], halfOf[id] = append(halves[i/10], gossip.Member{ID: id, State: gossip.Alive}), i/10
 		}
+
 		var all, whole atomic.Int32
 		w.exchange = func(_ context.Context, id identity.NodeID, together bool) error {
 			all.Add(1)
@@ -41,6 +43,7 @@ func TestExchangesTakeTurns(t *testing.T) {
 			}
 			return nil
 		}
+
 		for i := range byte(20) {
 			m.HandleJoined(w.reached(1 + i))
 		}
@@ -56,6 +59,7 @@ func TestSilentMembersDoNotBlockExchanges(t *testing.T) {
 		w := newWorld(t)
 		m, stop := w.start()
 		defer stop()
+
 		healthy, done := w.reached(9), make(chan struct{})
 		w.exchange = func(ctx context.Context, id identity.NodeID, _ bool) error {
 			if id == healthy.Record.ID() {
@@ -65,10 +69,12 @@ func TestSilentMembersDoNotBlockExchanges(t *testing.T) {
 			<-ctx.Done()
 			return ctx.Err()
 		}
+
 		for i := range byte(3) {
 			m.HandleJoined(w.reached(1 + i))
 		}
 		synctest.Wait()
+
 		m.HandleJoined(healthy)
 		select {
 		case <-done:
@@ -85,6 +91,7 @@ func TestOneExchangePerMember(t *testing.T) {
 			w := newWorld(t)
 			m, stop := w.start()
 			defer stop()
+
 			var begun atomic.Int32
 			results := make(chan error)
 			defer close(results)
@@ -99,10 +106,12 @@ func TestOneExchangePerMember(t *testing.T) {
 					t.Fatalf("first result %v: %d exchanges have begun, want %d", first, begun.Load(), n)
 				}
 			}
+
 			for range 3 {
 				m.HandleJoined(w.reached(1))
 				want(1)
 			}
+
 			results <- first
 			want(2)
 			results <- nil

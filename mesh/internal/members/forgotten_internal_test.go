@@ -26,11 +26,13 @@ func TestForgottenKeepsTheMostPromising(t *testing.T) {
 	has := func(name string) bool {
 		return slices.ContainsFunc(list, func(f forgottenMember) bool { return f.Record().Name == name })
 	}
+
 	add(0, "laptop", "192.168.1.2:1", roster.Record{})
 	add(0, "job", "192.0.2.1:1", roster.Record{Ephemeral: true})
 	if len(list) > 0 {
 		t.Errorf("%s was kept, want no private or ephemeral members", list[0].Record().Name)
 	}
+
 	add(0, "hub", "10.0.0.1:1", roster.Record{Hub: true, Relay: true})
 	add(0, "server", "192.0.2.2:1", roster.Record{})
 	for range 30 {
@@ -39,6 +41,7 @@ func TestForgottenKeepsTheMostPromising(t *testing.T) {
 	if len(list) != 8 || !has("hub") || !has("server") {
 		t.Errorf("after one outage, %d members are kept (hub: %v, server: %v); want 8, including both", len(list), has("hub"), has("server"))
 	}
+
 	for range 8 {
 		add(7*24*time.Hour, "newer", "192.0.2.4:1", roster.Record{})
 	}

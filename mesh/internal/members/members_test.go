@@ -148,6 +148,7 @@ func (w *world) start() (m *members.Members, stop func()) {
 	if err != nil {
 		w.t.Fatal(err)
 	}
+
 	m.Load()
 	ctx, cancel := context.WithCancel(w.t.Context())
 	done := make(chan error)
@@ -179,6 +180,7 @@ func TestKeys(t *testing.T) {
 		w := newWorld(t)
 		m, stop := w.start()
 		defer stop()
+
 		first, second := w.sign(1, 10, 1), w.sign(2, 10, 1)
 		m.HandleRecord(first)
 		m.HandleRecord(second)
@@ -186,6 +188,7 @@ func TestKeys(t *testing.T) {
 		if all := w.roster.All(); len(all) != 2 {
 			t.Fatalf("%d records after two claims of keys that others have, want ours and the first", len(all))
 		}
+
 		m.HandleJoined(&join.Peer{Record: second, Initiator: true})
 		if _, known := w.roster.Get(first.ID()); known {
 			t.Error("the member that only claimed the key is still known")
@@ -193,6 +196,7 @@ func TestKeys(t *testing.T) {
 		if _, known := w.roster.Get(second.ID()); !known {
 			t.Error("the member that has the key is not known")
 		}
+
 		time.Sleep(time.Second)
 		synctest.Wait()
 		if want := []identity.NodeID{second.ID(), second.ID()}; !slices.Equal(w.exchanged, want) {
@@ -214,6 +218,7 @@ func TestRefute(t *testing.T) {
 			}
 			return is.Order
 		}
+
 		was := order()
 		m.Suspected(was - 1)
 		time.Sleep(2 * time.Second)
@@ -221,6 +226,7 @@ func TestRefute(t *testing.T) {
 		if order() != was {
 			t.Error("a suspicion of an older record was refuted, want it ignored")
 		}
+
 		m.Suspected(was)
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
@@ -237,6 +243,7 @@ func TestLiveness(t *testing.T) {
 		w := newWorld(t)
 		m, stop := w.start()
 		defer stop()
+
 		one, two := w.sign(1, 10, 1), w.sign(2, 20, 1)
 		for _, s := range []roster.Signed{one, two} {
 			m.HandleJoined(&join.Peer{Record: s})
@@ -246,6 +253,7 @@ func TestLiveness(t *testing.T) {
 		if got := m.Alive(); len(got) != 2 {
 			t.Fatalf("Alive = %v, want both members", got)
 		}
+
 		w.answers[one.ID()] = true
 		m.HandleLiveness([]gossip.Member{{ID: one.ID(), State: gossip.Dead}})
 		time.Sleep(2 * time.Hour)
@@ -253,6 +261,7 @@ func TestLiveness(t *testing.T) {
 		if got := m.AliveByPath(); !slices.Equal(got, []identity.NodeID{one.ID()}) {
 			t.Fatalf("AliveByPath = %v, want only the first member", got)
 		}
+
 		w.answers[one.ID()] = false
 		m.PathLost(one.ID())
 		time.Sleep(2 * time.Hour)
@@ -260,6 +269,7 @@ func TestLiveness(t *testing.T) {
 		if _, known := w.roster.Get(one.ID()); known || len(m.AliveByPath()) != 0 {
 			t.Error("a member that was gone for two hours is still known")
 		}
+
 		stop()
 		_, stop = w.start()
 		defer stop()

@@ -27,6 +27,7 @@ func TestListIsSavedSoon(t *testing.T) {
 			}
 			w.writes = 0
 		}
+
 		for i := range byte(20) {
 			peer := w.reached(1 + i)
 			w.Verify(peer.Record.ID())
@@ -34,6 +35,7 @@ func TestListIsSavedSoon(t *testing.T) {
 			time.Sleep(150 * time.Millisecond)
 		}
 		want("20 joins", 20, 2)
+
 		m.HandleRecord(w.sign(30, 40, 1))
 		want("an unverified member", 20, 0)
 		m.HandleRecord(w.sign(1, 50, 2))
@@ -42,6 +44,7 @@ func TestListIsSavedSoon(t *testing.T) {
 		want("a removal", 19, 1)
 		time.Sleep(30 * time.Minute)
 		want("half an hour of idling", 19, 0)
+
 		stop()
 		m, stop = w.start()
 		defer stop()

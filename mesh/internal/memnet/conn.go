@@ -75,6 +75,7 @@ func (c *Conn) receive() (datagram, error) {
 		if chans.IsClosed(c.closed) {
 			return datagram{}, c.opError("read", net.ErrClosed)
 		}
+
 		now, stallEnd := time.Now(), c.hub.stallEnd(c.addr)
 		c.mu.Lock()
 		deadline, reset := c.deadline, c.reset
@@ -82,6 +83,7 @@ func (c *Conn) receive() (datagram, error) {
 			c.mu.Unlock()
 			return datagram{}, c.opError("read", os.ErrDeadlineExceeded)
 		}
+
 		var next time.Time
 		if len(c.queue) > 0 {
 			next = c.queue[0].at
@@ -104,6 +106,7 @@ func (c *Conn) receive() (datagram, error) {
 			}
 		}
 		c.mu.Unlock()
+
 		c.wait(now, next, deadline, reset)
 	}
 }

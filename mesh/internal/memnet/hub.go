@@ -202,6 +202,7 @@ func (h *Hub) transmit(w delivery, to net.Addr, p []byte) {
 		h.stats.Oversize++
 		return
 	}
+
 	l := h.link(w.direction)
 	lineDelay, arrives := h.throughLines(w.direction, len(p))
 	l.Delay += lineDelay
@@ -215,6 +216,7 @@ func (h *Hub) transmit(w delivery, to net.Addr, p []byte) {
 		h.stats.NoReceiver++
 		return
 	}
+
 	h.deliver(w, to, l, p)
 	if l.Twice > 0 && h.rand.Float64() < l.Twice {
 		h.deliver(w, to, l, p)

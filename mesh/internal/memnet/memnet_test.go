@@ -27,6 +27,7 @@ func TestDelayAndOrder(t *testing.T) {
 		from, to := hub.Conn(a), hub.Conn(b)
 		defer from.Close()
 		defer to.Close()
+
 		begin := time.Now()
 		p := []byte{0}
 		for i := range 100 {
@@ -35,6 +36,7 @@ func TestDelayAndOrder(t *testing.T) {
 				t.Fatalf("WriteTo = %d, %v; want 1, nil", n, err)
 			}
 		}
+
 		buf := make([]byte, 10)
 		for i := range 100 {
 			n, sender, err := to.ReadFrom(buf)
@@ -62,6 +64,7 @@ func TestLossCutAndLimits(t *testing.T) {
 				_, _ = from.WriteTo(make([]byte, size), b)
 			}
 		}
+
 		hub.SetDirection(a, b, memnet.Link{Loss: 0.5})
 		send(200, 10)
 		s := hub.Stats()
@@ -71,6 +74,7 @@ func TestLossCutAndLimits(t *testing.T) {
 		if s.Lost < 60 || s.Lost > 140 {
 			t.Errorf("lost %d of 200 datagrams, want 60 to 140", s.Lost)
 		}
+
 		hub.SetLink(a, b, memnet.Link{})
 		hub.Cut([]net.Addr{a}, []net.Addr{b})
 		send(10, 10)
@@ -78,6 +82,7 @@ func TestLossCutAndLimits(t *testing.T) {
 		send(5, 101)
 		send(2000, 100)
 		_, _ = from.WriteTo([]byte{1}, memnet.AddrOf(identity.NodeID{9}))
+
 		got := hub.Stats()
 		want := memnet.Stats{
 			Sent: 2216, Delivered: 1000, Lost: s.Lost + 10, NoReceiver: 1,
@@ -94,6 +99,7 @@ func TestDeadlineAndClose(t *testing.T) {
 		hub := memnet.New(memnet.Config{})
 		c := hub.Conn(a)
 		buf := make([]byte, 1)
+
 		begin := time.Now()
 		_ = c.SetReadDeadline(begin.Add(time.Second))
 		_, _, err := c.ReadFrom(buf)
@@ -104,6 +110,7 @@ func TestDeadlineAndClose(t *testing.T) {
 		if took := time.Since(begin); took != time.Second {
 			t.Errorf("ReadFrom returned after %v, want 1s", took)
 		}
+
 		_ = c.SetReadDeadline(time.Time{})
 		go func() {
 			time.Sleep(time.Second)
@@ -112,6 +119,7 @@ func TestDeadlineAndClose(t *testing.T) {
 		if _, _, err := c.ReadFrom(buf); !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("ReadFrom with a deadline set while blocked = %v, want os.ErrDeadlineExceeded", err)
 		}
+
 		_ = c.SetDeadline(time.Time{})
 		go func() {
 			time.Sleep(time.Second)
@@ -120,6 +128,7 @@ func TestDeadlineAndClose(t *testing.T) {
 		if _, _, err := c.ReadFrom(buf); !errors.Is(err, net.ErrClosed) {
 			t.Errorf("ReadFrom closed while blocked = %v, want net.ErrClosed", err)
 		}
+
 		if _, err := c.WriteTo(buf, b); !errors.Is(err, net.ErrClosed) {
 			t.Errorf("WriteTo after Close = %v, want net.ErrClosed", err)
 		}
@@ -161,6 +170,7 @@ func TestNAT(t *testing.T) {
 			for _, u := range []*memnet.UDP{in, a, b} {
 				defer u.Close()
 			}
+
 			got := func(u *memnet.UDP) netip.AddrPort {
 				_ = u.SetReadDeadline(time.Now().Add(time.Millisecond))
 				_, from, _, _, _ := u.ReadFrom(make([]byte, 10))
@@ -171,16 +181,19 @@ func TestNAT(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			send(in, one)
 			seen := got(a)
 			send(in, other)
 			if same := got(b) == seen; seen.Addr() != outside || same == symmetric {
 				t.Errorf("symmetric %v: mapped to %v, same mapping for both destinations %v; want address %v and %v", symmetric, seen, same, outside, !symmetric)
 			}
+
 			send(a, seen)
 			if got(in) != one {
 				t.Error("the NAT did not forward a response")
 			}
+
 			send(a, inside)
 			if got(in).IsValid() {
 				t.Error("a datagram reached the address behind the router")
@@ -191,6 +204,7 @@ func TestNAT(t *testing.T) {
 					t.Error("the NAT forwarded a datagram from a host that the mapping is not for")
 				}
 			}
+
 			time.Sleep(10 * time.Second)
 			send(a, seen)
 			if got(in).IsValid() {

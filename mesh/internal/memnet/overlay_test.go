@@ -20,12 +20,14 @@ func TestOverlay(t *testing.T) {
 		plain[i] = netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 1)}), 7)
 		inner[i] = netip.AddrPortFrom(netip.AddrFrom16([16]byte{0xfd, 7: 2, 15: byte(i + 1)}), 7)
 	}
+
 	const overlay, outside = memnet.OverlayLink, 0
 	type seen struct {
 		from  netip.AddrPort
 		local netip.Addr
 		link  int
 	}
+
 	for _, c := range []struct {
 		name         string
 		from         int
@@ -59,6 +61,7 @@ func TestOverlay(t *testing.T) {
 				}
 				ends[0].SetOverlay(inner[0].Addr())
 				ends[1].SetOverlay(inner[1].Addr())
+
 				if c.left {
 					ends[0].SetOverlay(netip.Addr{})
 				}
@@ -73,9 +76,11 @@ func TestOverlay(t *testing.T) {
 						t.Errorf("SetMark = %v, want a permission error: %v", err, c.unprivileged)
 					}
 				}
+
 				if err := ends[c.from].WriteTo([]byte("x"), c.to, netip.Addr{}); err != nil {
 					t.Fatal(err)
 				}
+
 				var got seen
 				var err error
 				buf := make([]byte, 8)
@@ -84,6 +89,7 @@ func TestOverlay(t *testing.T) {
 				if (err != nil) != (c.want == seen{}) || got != c.want {
 					t.Errorf("arrived %v, %v; want %v", got, err, c.want)
 				}
+
 				if err := ends[c.from].WriteFrom([]byte("x"), c.to, inner[0].Addr()); !errors.Is(err, c.fromOverlay) {
 					t.Errorf("sent from the overlay's address: %v, want %v", err, c.fromOverlay)
 				}

@@ -30,6 +30,7 @@ func (l *Line) TCP() (near, far net.Conn) {
 		_ = nearInside.Close()
 		_ = farInside.Close()
 	})
+
 	for way, ends := range [][2]net.Conn{up: {nearInside, farInside}, down: {farInside, nearInside}} {
 		segments := make(chan segment, maxSegments)
 		go l.sendSegments(way, ends[0], segments, closed)
@@ -67,6 +68,7 @@ func (l *Line) sendSegments(way int, from net.Conn, to chan<- segment, closed <-
 		if way == up {
 			l.sleepWhileStalled()
 		}
+
 		var late time.Duration
 		for repeats := 0; ; repeats++ {
 			wait, roundTrip := l.room(way)
@@ -79,6 +81,7 @@ func (l *Line) sendSegments(way int, from net.Conn, to chan<- segment, closed <-
 			late += max(delay+roundTrip/2, minRetransmitTimeout)
 		}
 		l.carry(1-way, tcpHeaders)
+
 		select {
 		case to <- segment{time.Now().Add(late), append([]byte(nil), buf[:n]...)}:
 		case <-closed:

@@ -154,6 +154,7 @@ func (h *Hub) throughOverlay(u *UDP, to netip.AddrPort) (delivery, bool) {
 	if !ok {
 		return delivery{}, false
 	}
+
 	network := netip.PrefixFrom(own.Addr(), 64).Masked()
 	for other, addr := range h.overlay {
 		w := delivery{receiver: other, in: OverlayLink, direction: direction{UDPAddr(own), UDPAddr(addr)}}
@@ -167,6 +168,7 @@ func (h *Hub) throughOverlay(u *UDP, to netip.AddrPort) (delivery, bool) {
 			return w, true
 		}
 	}
+
 	// No endpoint has this address. If it is in the overlay's range, drop the datagram, as WireGuard does.
 	return delivery{}, network.Contains(to.Addr())
 }

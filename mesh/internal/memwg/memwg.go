@@ -170,6 +170,7 @@ func (d *Device) Up() error {
 	if err != nil {
 		return err
 	}
+
 	for _, receive := range receivers {
 		d.running.Go(func() {
 			bufs := [][]byte{make([]byte, maxMessage)}
@@ -183,6 +184,7 @@ func (d *Device) Up() error {
 			}
 		})
 	}
+
 	d.running.Go(func() {
 		bufs, sizes := [][]byte{make([]byte, tunnel.MTU)}, make([]int, 1)
 		for {
@@ -282,6 +284,7 @@ func (d *Device) receive(m []byte) {
 func (d *Device) open(m []byte) []byte {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	from := m[12:24]
 	if m[0] == typeData {
 		from = m[4:16]
@@ -290,6 +293,7 @@ func (d *Device) open(m []byte) []byte {
 	if p == nil {
 		return nil
 	}
+
 	switch m[0] {
 	case typeInitiation:
 		p.responded = true

@@ -43,6 +43,7 @@ func observe(t *testing.T, newDevice tunnel.NewDevice, steps []step) (seen []str
 			ended   = make(chan error, 2)
 		)
 		ctx, cancel := context.WithCancel(t.Context())
+
 		draw := func() identity.WireGuardPrivate {
 			private, err := identity.NewWireGuardPrivate()
 			if err != nil {
@@ -55,6 +56,7 @@ func observe(t *testing.T, newDevice tunnel.NewDevice, steps []step) (seen []str
 				t.Error(err)
 			}
 		}
+
 		keys := [2]identity.WireGuardPrivate{draw(), draw()}
 		addr := func(i int) netip.AddrPort {
 			return netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, 2, byte(i)}), 51821)
@@ -70,12 +72,14 @@ func observe(t *testing.T, newDevice tunnel.NewDevice, steps []step) (seen []str
 			go func() { ended <- tunnels[i].Run(ctx) }()
 		}
 		synctest.Wait()
+
 		for i := range ids {
 			meet(i, keys[i].Public())
 		}
 		for i := range ids {
 			tunnels[i].SetRoute(ids[1-i], peering.Route{Remote: addr(1 - i)})
 		}
+
 		for _, s := range steps {
 			var err error
 			switch {
@@ -91,6 +95,7 @@ func observe(t *testing.T, newDevice tunnel.NewDevice, steps []step) (seen []str
 			if err != nil {
 				t.Error(err)
 			}
+
 			time.Sleep(s.pause)
 			synctest.Wait()
 			for len(arrived) > 0 {
@@ -98,6 +103,7 @@ func observe(t *testing.T, newDevice tunnel.NewDevice, steps []step) (seen []str
 			}
 			seen = append(seen, fmt.Sprintf("sent after %v: %v and %v", time.Since(start), sockets[0].SentByType(), sockets[1].SentByType()))
 		}
+
 		cancel()
 		for range ids {
 			if err := <-ended; err != nil {

@@ -19,12 +19,14 @@ func TestBudget(t *testing.T) {
 		}
 		return n
 	}
+
 	if n := sent(0, first); n != perAddrBurst/size {
 		t.Errorf("%d datagrams to one address, want %d", n, perAddrBurst/size)
 	}
 	if n := sent(time.Minute, first); n != 1 && n != 2 {
 		t.Errorf("%d more datagrams were allowed after a minute, want 1 or 2", n)
 	}
+
 	all, to := 0, first
 	for range 100 {
 		to = to.Next()
@@ -33,6 +35,7 @@ func TestBudget(t *testing.T) {
 	if all > totalBurst/size || all < totalBurst/size-10 {
 		t.Errorf("%d datagrams to a hundred others, want about %d", all, totalBurst/size)
 	}
+
 	for range 2 * maxBudgetAddrs {
 		to = to.Next()
 		b.allow(time.Minute, to, size)
@@ -40,6 +43,7 @@ func TestBudget(t *testing.T) {
 	if len(b.byAddr) > maxBudgetAddrs {
 		t.Errorf("%d addresses are tracked, want at most %d", len(b.byAddr), maxBudgetAddrs)
 	}
+
 	if n := sent(time.Hour, first); n != perAddrBurst/size {
 		t.Errorf("%d datagrams were allowed an hour later, want %d", n, perAddrBurst/size)
 	}

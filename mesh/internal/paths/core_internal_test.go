@@ -22,6 +22,7 @@ func TestWhoGetsHalves(t *testing.T) {
 		c.peers[updated].noteNear(at(addr), true)
 	}
 	c.peers[updated].noteNear(at("192.168.1.9:1"), false) // this address turns out to be the member's router
+
 	for route, want := range map[peering.Route]bool{
 		at("192.168.1.8:1"): false, at("[fe80::8%eth0]:1"): false, at("192.168.2.8:1"): true, at("192.168.1.9:1"): true, {Via: old}: true,
 	} {

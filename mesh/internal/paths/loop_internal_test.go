@@ -32,12 +32,14 @@ func TestJoinBacklog(t *testing.T) {
 				time.Sleep(300 * time.Millisecond)
 			},
 		})
+
 		for _, kind := range append(slices.Repeat([]byte{join.TypeFirst}, maxQueued), join.TypeSecond, join.TypeThird) {
 			p.receive([]byte{kind}, netip.MustParseAddrPort("10.0.0.2:51821"), netip.Addr{}, 0)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), join.Lifetime)
 		defer cancel()
 		p.loop(ctx)
+
 		if want := []byte{join.TypeSecond, join.TypeThird, join.TypeFirst, join.TypeFirst}; !slices.Equal(handled, want) {
 			t.Errorf("handled messages of the types %v, want %v", handled, want)
 		}

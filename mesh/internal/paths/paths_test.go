@@ -73,6 +73,7 @@ func start(t *testing.T, hub *memnet.Hub, n int) []*node {
 		})
 		nodes = append(nodes, one)
 	}
+
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	t.Cleanup(func() { cancel(); running.Wait() })
@@ -156,6 +157,7 @@ func TestPath(t *testing.T) {
 		nodes := start(t, hub, 2)
 		a, b := nodes[0], nodes[1]
 		member := b.id.ID()
+
 		if !a.sends(b, time.Second) {
 			t.Fatal("no datagram arrived within 1s")
 		}
@@ -179,11 +181,13 @@ func TestPath(t *testing.T) {
 		if c := a.takeChanges(); len(c) > 0 {
 			t.Errorf("changes = %+v, want none while the session is idle", c)
 		}
+
 		a.Wrote(member)
 		time.Sleep(3 * time.Second)
 		if c := a.takeChanges(); len(c) != 1 || c[0].Event != paths.Lost {
 			t.Errorf("changes = %+v, want one Lost event", c)
 		}
+
 		if silent := a.Ask(t.Context(), nil); len(silent) > 0 {
 			t.Errorf("Ask without members = %v, want none", silent)
 		}
@@ -192,6 +196,7 @@ func TestPath(t *testing.T) {
 		if silent := a.Ask(ctx, []identity.NodeID{member}); len(silent) != 1 {
 			t.Errorf("%v are silent; want the member", silent)
 		}
+
 		hub.Heal(at(a), at(b))
 		if silent := a.Ask(t.Context(), []identity.NodeID{member}); len(silent) > 0 {
 			t.Errorf("Ask after the outage = %v, want no silent members", silent)
@@ -211,6 +216,7 @@ func TestPath(t *testing.T) {
 		if c := a.takeChanges(); !slices.ContainsFunc(c, func(c paths.Change) bool { return c.Event == paths.Rekeyed }) {
 			t.Errorf("changes = %+v, want a Rekeyed event", c)
 		}
+
 		a.Quality.Observe(member, congestion.Sample{})
 		a.Forget(member)
 		if n := a.Quality.Gauges(); n != 0 {
@@ -230,6 +236,7 @@ func TestRelay(t *testing.T) {
 		nodes := start(t, hub, 3)
 		a, b, relay := nodes[0], nodes[1], nodes[2]
 		hub.Cut([]net.Addr{memnet.UDPAddr(a.socket.LocalAddr())}, []net.Addr{memnet.UDPAddr(b.socket.LocalAddr())})
+
 		if !a.sends(relay, time.Second) || !b.sends(relay, time.Second) {
 			t.Fatal("the relay is not reached")
 		}

@@ -38,11 +38,13 @@ func TestPauses(t *testing.T) {
 			if second > 0 && second < c.idleUntil {
 				continue
 			}
+
 			wasPaused := len(edges)%2 == 1
 			if p.allow(now, c.to) == wasPaused {
 				edges = append(edges, second)
 			}
 		}
+
 		if !slices.Equal(edges, c.want) {
 			t.Errorf("%s: pauses begin and end at %v, want %v", name, edges, c.want)
 		}

@@ -27,6 +27,7 @@ func TestOnlyWildcardSocketsSetASource(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		control, err := conn.controlFor(netip.MustParseAddr(row.local))
 		if (control != nil) != row.hasSource || (err != nil) != row.fails {
 			t.Errorf("controlFor = %x, %v; want %+v", control, err, row)

@@ -44,6 +44,7 @@ func TestEarlyRepeatsOfAHandshakeAreDropped(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			p.SetNumbered(to, true)
 			p.SetRoundTrip(to, c.roundTrip)
 			for i := range 100 {
@@ -51,6 +52,7 @@ func TestEarlyRepeatsOfAHandshakeAreDropped(t *testing.T) {
 					p.Deliver(to, plane.Gossip|plane.Kind(1+i%31)<<3, nil)
 				}
 			}
+
 			send("first", initial(1))
 			for i := range 5 {
 				time.Sleep(200 * ms << i)
@@ -63,6 +65,7 @@ func TestEarlyRepeatsOfAHandshakeAreDropped(t *testing.T) {
 			p.Deliver(to, plane.QUIC, initial(3))
 			send("answer", initial(1))
 			send("twin", initial(1))
+
 			if got := strings.Join(left, " "); got != c.want {
 				t.Errorf("%s link with a round trip of %v: sent %s\nwant: %s", c.line, c.roundTrip, got, c.want)
 			}
@@ -80,6 +83,7 @@ func TestRepeatDoesNotDisplaceTheAnswer(t *testing.T) {
 	hello, padded := initial("\x00\x44\x00", 1024), append(initial("\x00\x44\x00", 1024), 0)
 	finished := append([]byte("\xe0"+start+"\x41\x00"), make([]byte, 256)...)
 	answers := [][]byte{finished, slices.Concat(initial("\x00\x42\x01", 513), finished), slices.Concat(initial("\x03abc\x20", 32), finished)}
+
 	synctest.Test(t, func(t *testing.T) {
 		var left []int
 		to := identity.NodeID{2}
@@ -89,6 +93,7 @@ func TestRepeatDoesNotDisplaceTheAnswer(t *testing.T) {
 		}, IsSlow: func(identity.NodeID) bool { return true }})
 		p.SetNumbered(to, true)
 		p.SetRoundTrip(to, 3*time.Second)
+
 		for i, answer := range slices.Repeat(answers, 2) { // more handshakes than the plane remembers
 			send := func(packets [][]byte, want ...int) {
 				t.Helper()
@@ -103,10 +108,12 @@ func TestRepeatDoesNotDisplaceTheAnswer(t *testing.T) {
 					t.Errorf("handshake %d: sent datagrams of %v bytes, want %v", i, left, want)
 				}
 			}
+
 			send([][]byte{hello}, len(hello))
 			time.Sleep(3 * time.Second)
 			p.Deliver(to, plane.QUIC, hello)
 			send([][]byte{hello, padded, answer, answer}, len(hello), len(answer))
+
 			time.Sleep(5 * time.Second) // the response was lost, and both sides retransmit at the same time
 			p.Deliver(to, plane.QUIC, hello)
 			send([][]byte{hello, hello, finished, finished}, len(hello), len(finished))

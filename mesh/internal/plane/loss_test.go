@@ -62,6 +62,7 @@ func TestLossIsSeen(t *testing.T) {
 		if got, _ := b.Loss(identity.NodeID{1}); got < c.from || got > c.to {
 			t.Errorf("%s: the measured loss is %.3f, want %.3f to %.3f", c.name, got, c.from, c.to)
 		}
+
 		a.SetNumbered(identity.NodeID{2}, false)
 		a.SetNumbered(identity.NodeID{2}, true)
 		before, _ := b.Loss(identity.NodeID{1})
@@ -86,6 +87,7 @@ func TestLossIsSeen(t *testing.T) {
 	}})
 	a.SetNumbered(identity.NodeID{2}, true)
 	b.SetNumbered(identity.NodeID{1}, true)
+
 	for range 3000 {
 		write(t, a, 10)
 	}
@@ -114,17 +116,20 @@ func TestRepeats(t *testing.T) {
 				t.Errorf("%s: sent %d times, want %d", what, is, want)
 			}
 		}
+
 		want("nothing is known", each(100), 1)
 		a.SetLoss(other, 0.005)
 		want("0.5 %", each(100), 1)
 		a.SetLoss(other, 0.02)
 		want("2 %", each(100), 4)
+
 		before := sent.Load()
 		write(t, a, 100)
 		time.Sleep(20 * time.Millisecond)
 		a.Deliver(other, plane.QUIC, nil)
 		time.Sleep(30 * time.Millisecond)
 		want("2 %, and there is an answer", sent.Load()-before, 3)
+
 		want("a large packet", each(301), 1)
 		want("an acknowledgement", each(40), 1)
 		a.SetLoss(other, 0.005)
@@ -141,6 +146,7 @@ func TestRepeats(t *testing.T) {
 		if repeats := sent.Load() - before - 1000; repeats > 16<<10/300 || repeats < 50 {
 			t.Errorf("%d repeats of 1,000 packets at once, want 16 kB", repeats)
 		}
+
 		time.Sleep(11 * time.Second)
 		want("nobody has said anything for long", each(100), 1)
 

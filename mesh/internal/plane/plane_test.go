@@ -88,6 +88,7 @@ func TestDeadlines(t *testing.T) {
 		if _, _, err := c.ReadFrom(buf); !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(start) != time.Second {
 			t.Errorf("ReadFrom = %v after %v, want os.ErrDeadlineExceeded after 1s", err, time.Since(start))
 		}
+
 		c.SetReadDeadline(time.Time{})
 		result := make(chan error, 1)
 		go func() {
@@ -99,6 +100,7 @@ func TestDeadlines(t *testing.T) {
 		if err := <-result; !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("the blocked ReadFrom = %v, want os.ErrDeadlineExceeded", err)
 		}
+
 		c.Close()
 		if _, _, err := c.ReadFrom(buf); !errors.Is(err, net.ErrClosed) {
 			t.Errorf("ReadFrom after Close = %v, want net.ErrClosed", err)
@@ -118,11 +120,13 @@ func TestPassedOnMessages(t *testing.T) {
 		}
 	}
 	p := plane.New(plane.Config{Relay: note(&relay), Relayed: note(&relayed)})
+
 	a, c := identity.NodeID{1}, identity.NodeID{3}
 	p.Deliver(a, plane.Relay, append(c[:], "to c"...))
 	p.Deliver(a, plane.Relayed, append(c[:], "from c"...))
 	p.Deliver(a, plane.Relay, c[:])    // empty message
 	p.Deliver(a, plane.Relayed, c[:5]) // truncated NodeID
+
 	if want := (call{a, c, "to c"}); len(relay) != 1 || relay[0] != want {
 		t.Errorf("Relay calls = %v, want only %v", relay, want)
 	}

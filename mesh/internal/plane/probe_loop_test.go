@@ -31,6 +31,7 @@ func TestProbeLoopIsSilenced(t *testing.T) {
 				}
 			}
 			p.SetNumbered(to, true)
+
 			for range 10 {
 				test.between(p, to)
 				send()
@@ -41,6 +42,7 @@ func TestProbeLoopIsSilenced(t *testing.T) {
 			if left != test.left {
 				t.Errorf("%s: %d packets were sent, want %d", name, left, test.left)
 			}
+
 			p.StreamMoved(to, 1)
 			if send(); left != test.left+1 {
 				t.Errorf("%s: the packet after a stream write was not sent", name)

@@ -31,6 +31,7 @@ func listen(t testing.TB) (*plane.Plane, func() []heard) {
 		}
 	}
 	p := plane.New(plane.Config{Relay: note(plane.Relay), Relayed: note(plane.Relayed)})
+
 	return p, func() []heard {
 		all := passed
 		passed = nil
@@ -77,6 +78,7 @@ func TestGolden(t *testing.T) {
 		write(sender.QUIC(), "first")
 		return write(sender.QUIC(), "second")
 	}
+
 	rows := []struct {
 		name     string
 		datagram []byte
@@ -88,6 +90,7 @@ func TestGolden(t *testing.T) {
 		{"relay", append(append([]byte{3}, third[:]...), "to third"...), heard{plane.Relay, member, third, "to third"}},
 		{"relayed", append(append([]byte{4}, third[:]...), "of third"...), heard{plane.Relayed, member, third, "of third"}},
 	}
+
 	var text strings.Builder
 	for _, row := range rows {
 		text.WriteString(hex.EncodeToString(row.datagram) + "\n")
@@ -98,6 +101,7 @@ func TestGolden(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	golden, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -105,6 +109,7 @@ func TestGolden(t *testing.T) {
 	if text.String() != string(golden) {
 		t.Errorf("datagrams differ from %s:\n%s", file, text.String())
 	}
+
 	receiver, out := listen(t)
 	for i, line := range strings.Fields(string(golden)) {
 		datagram, err := hex.DecodeString(line)
@@ -127,11 +132,13 @@ func FuzzDeliver(f *testing.F) {
 	f.Add(byte(plane.Relayed), make([]byte, identity.NodeIDLen+1))
 	f.Add(byte(5), []byte{})
 	f.Add(byte(plane.QUIC)|31<<3, []byte("numbered"))
+
 	member := identity.NodeID{7}
 	f.Fuzz(func(t *testing.T, kind byte, payload []byte) {
 		p, out := listen(t)
 		p.SetNumbered(member, true)
 		p.Deliver(member, plane.Kind(kind), payload)
+
 		slow, unknown := p.Dropped()
 		got := out()
 		if slow+unknown+uint64(len(got)) != 1 {
@@ -140,6 +147,7 @@ func FuzzDeliver(f *testing.F) {
 		if len(got) == 0 {
 			return
 		}
+
 		whole := got[0].payload
 		if k := got[0].kind; k == plane.Relay || k == plane.Relayed {
 			whole = string(got[0].other[:]) + whole

@@ -23,12 +23,14 @@ func TestAllFlags(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	datagram := from.Seal(Probe{Kind: Request, Token: 3})
 	header := datagram[:headerLen:headerLen]
 	body, err := to.open.Open(nil, nonce(header[9:]), datagram[headerLen:], header)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	body[1] = 0xff
 	want := Probe{Kind: Request, Token: 3, Initiate: true, SameSize: true, Numbers: true, Halves: true, Rests: true, Unheard: true, Near: true, Stamps: true}
 	if got, err := to.Open(from.seal.Seal(header, nonce(header[9:]), body, header)); err != nil || got != want {

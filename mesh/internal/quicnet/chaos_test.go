@@ -36,6 +36,7 @@ func trouble(t *testing.T, rng *rand.Rand) {
 		nodes[i] = start(t, hub, ids[i], ids[i].ID(), nil)
 	}
 	one, other := []net.Addr{memnet.AddrOf(nodes[0].id)}, []net.Addr{memnet.AddrOf(nodes[1].id)}
+
 	var wg sync.WaitGroup
 	for range 20 {
 		i := rng.IntN(2)
@@ -52,6 +53,7 @@ func trouble(t *testing.T, rng *rand.Rand) {
 			nodes[i].stop()
 			nodes[i] = start(t, hub, ids[i], ids[i].ID(), nil)
 		}
+
 		for i, n := range nodes {
 			to := nodes[1-i].id
 			wg.Go(func() {
@@ -66,6 +68,7 @@ func trouble(t *testing.T, rng *rand.Rand) {
 		}
 		time.Sleep(time.Duration(rng.Int64N(int64(8 * oneWay))))
 	}
+
 	hub.Heal(one, other)
 	begin := time.Now()
 	var calm sync.WaitGroup
@@ -92,6 +95,7 @@ func trouble(t *testing.T, rng *rand.Rand) {
 	if d := time.Since(begin); d > 12*oneWay {
 		t.Errorf("data after %v, want at most six round trips", d)
 	}
+
 	wg.Wait()
 	time.Sleep(15 * time.Second)
 	a, b := nodes[0].Connections(), nodes[1].Connections()

@@ -90,6 +90,7 @@ func TestParseRoundName(t *testing.T) {
 	if round != 255 || floor != 16 || acceptor != (tag{1, 2, 3, 10}) {
 		t.Errorf("got round %d, floor %d, tag %x; want 255, 16, 0102030a", round, floor, acceptor)
 	}
+
 	for _, s := range []string{
 		"", "1-0", "1-2-00000000", "01-1-00000000", "A-1-00000000", "+1-1-00000000",
 		"1-1-1", "1-1-0000000A", "1-1-0000000g", "g-1-00000000", "1-1-00000000-1",
@@ -112,6 +113,7 @@ func TestCertificateKnowsNoClock(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, year := range []int{1970, 2016, 2100, 9999} {
 		at := time.Date(year, 2, 3, 0, 0, 0, 0, time.UTC)
 		if at.Before(parsed.NotBefore) || at.After(parsed.NotAfter) {
@@ -121,6 +123,7 @@ func TestCertificateKnowsNoClock(t *testing.T) {
 	if instanceOf(parsed) != own {
 		t.Errorf("the certificate's instance is %x, want %x", instanceOf(parsed), own)
 	}
+
 	a, b := baseTLS(c).Time(), baseTLS(c).Time()
 	if !a.Equal(b) || a.Equal(time.Now()) {
 		t.Errorf("the TLS clock returned %v and %v, want a fixed time", a, b)
@@ -144,10 +147,12 @@ func TestVerifyPeer(t *testing.T) {
 		}
 		return parsed
 	}
+
 	dated := leaf(mine)
 	dated.NotBefore, dated.NotAfter = time.Date(2090, 1, 1, 0, 0, 0, 0, time.UTC), time.Date(2001, 1, 1, 0, 0, 0, 0, time.UTC)
 	keyless := leaf(mine)
 	keyless.PublicKey = nil
+
 	rows := []struct {
 		name  string
 		certs []*x509.Certificate
@@ -161,6 +166,7 @@ func TestVerifyPeer(t *testing.T) {
 		{"no Ed25519 key", []*x509.Certificate{keyless}, false},
 		{"none", nil, false},
 	}
+
 	for _, row := range rows {
 		t.Run(row.name, func(t *testing.T) {
 			err := verifyPeer(tls.ConnectionState{PeerCertificates: row.certs}, mine.ID())

@@ -33,12 +33,14 @@ func TestConfigDefaults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	v := reflect.ValueOf(full)
 	for i := range v.NumField() {
 		if name := v.Type().Field(i).Name; name != "KeptProtocols" && v.Field(i).IsZero() {
 			t.Errorf("%s has no default", name)
 		}
 	}
+
 	for i := range v.NumField() {
 		c := required
 		field := reflect.ValueOf(&c).Elem().Field(i)
@@ -65,6 +67,7 @@ func TestHandshakeIgnoresDatesAndClocks(t *testing.T) {
 		{"not yet valid, clock in 1970", year(2090), year(2091), year(1970)},
 		{"not yet valid, clock in 2100", year(2190), year(2191), year(2100)},
 	}
+
 	for _, row := range rows {
 		t.Run(row.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -79,6 +82,7 @@ func TestHandshakeIgnoresDatesAndClocks(t *testing.T) {
 					}
 					nets = append(nets, n)
 				}
+
 				odd := nets[0]
 				template := &x509.Certificate{SerialNumber: big.NewInt(7), NotBefore: row.from, NotAfter: row.until}
 				id := odd.cfg.Identity
@@ -94,6 +98,7 @@ func TestHandshakeIgnoresDatesAndClocks(t *testing.T) {
 				for _, n := range nets {
 					wg.Go(func() { _ = n.Run(ctx) })
 				}
+
 				for i, n := range nets { // the modified node is first the client, then the server
 					if err := nets[1-i].Listen("x"); err != nil {
 						t.Fatal(err)
@@ -105,6 +110,7 @@ func TestHandshakeIgnoresDatesAndClocks(t *testing.T) {
 					if _, err := c.Write([]byte("y")); err != nil {
 						t.Fatal(err)
 					}
+
 					s, _, err := nets[1-i].Accept(ctx, "x")
 					if err != nil {
 						t.Fatal(err)
@@ -112,10 +118,12 @@ func TestHandshakeIgnoresDatesAndClocks(t *testing.T) {
 					if _, err := io.ReadFull(s, make([]byte, 1)); err != nil {
 						t.Errorf("read: %v", err)
 					}
+
 					_, _ = c.Close(), s.Close()
 					n.Renew(nets[1-i].self)
 					time.Sleep(time.Second) // let both sides see the connection close
 				}
+
 				cancel()
 				wg.Wait()
 			})

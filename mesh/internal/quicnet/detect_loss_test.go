@@ -28,6 +28,7 @@ func TestDetectLoss(t *testing.T) {
 			defer c.Close()
 			a.DetectLoss(ids[1].ID(), "no such \x00 protocol") // an invalid protocol name is ignored
 			roundTrip(t, c, "before")
+
 			one, other := []net.Addr{memnet.AddrOf(a.id)}, []net.Addr{memnet.AddrOf(b.id)}
 			hub.Cut(one, other)
 			go func() {
@@ -37,12 +38,14 @@ func TestDetectLoss(t *testing.T) {
 					a.DetectLoss(b.id, "sink")
 				}
 			}()
+
 			begin := time.Now()
 			roundTrip(t, c, "during")
 			took = time.Since(begin) - 520*time.Millisecond
 		})
 		return took
 	}
+
 	alone, nudged := after(false), after(true)
 	t.Logf("back %v after a cut of 520 ms, %v when nudged", alone, nudged)
 	if nudged > 6*oneWay || nudged >= alone {
@@ -60,6 +63,7 @@ func TestDetectLossOnBothConnections(t *testing.T) {
 		wg.Go(func() { streams[0] = dial(t, a, b) })
 		wg.Go(func() { streams[1] = dial(t, b, a) })
 		wg.Wait()
+
 		for _, s := range streams {
 			defer s.Close()
 			roundTrip(t, s, "before")
@@ -67,6 +71,7 @@ func TestDetectLossOnBothConnections(t *testing.T) {
 		if c := b.Connections(); len(c) != 1 || c[0].Draining != 1 {
 			t.Fatalf("connections = %+v, want one current and one draining", c)
 		}
+
 		const cut = 520 * time.Millisecond
 		one, other := []net.Addr{memnet.AddrOf(a.id)}, []net.Addr{memnet.AddrOf(b.id)}
 		hub.Cut(one, other)
@@ -75,6 +80,7 @@ func TestDetectLossOnBothConnections(t *testing.T) {
 			a.DetectLoss(b.id, "sink")
 			b.DetectLoss(a.id, "sink")
 		})
+
 		begin := time.Now()
 		for i, s := range streams {
 			wg.Go(func() {
@@ -113,6 +119,7 @@ func TestDetectLossDuringDial(t *testing.T) {
 			hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: oneWay}})
 			ids := identities(t, 2)
 			a, b := start(t, hub, ids[0], ids[0].ID(), nil), start(t, hub, ids[1], ids[1].ID(), nil)
+
 			one, other := []net.Addr{memnet.AddrOf(a.id)}, []net.Addr{memnet.AddrOf(b.id)}
 			hub.Cut(one, other)
 			go func() {
@@ -122,12 +129,14 @@ func TestDetectLossDuringDial(t *testing.T) {
 					a.DetectLoss(b.id, "sink")
 				}
 			}()
+
 			begin := time.Now()
 			c, err := a.Dial(t.Context(), b.id, "echo")
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer c.Close()
+
 			took := time.Since(begin) - cut
 			t.Logf("connected %v after the cut, nudged: %v", took, nudge)
 			if nudge && took > 4*oneWay {

@@ -30,14 +30,17 @@ func TestDialErrors(t *testing.T) {
 		if d := time.Since(begin); d != 5*time.Second {
 			t.Errorf("Dial timed out after %v, want 5s", d)
 		}
+
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := a.Dial(ctx, b.id, "echo"); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("Dial with a deadline = %v, want context.DeadlineExceeded", err)
 		}
+
 		if _, err := a.Dial(t.Context(), a.id, "echo"); err == nil {
 			t.Error("dialing the node's own ID succeeded, want an error")
 		}
+
 		go func() {
 			time.Sleep(time.Second)
 			a.stop()
@@ -45,6 +48,7 @@ func TestDialErrors(t *testing.T) {
 		if _, err := a.Dial(t.Context(), b.id, "echo"); !errors.Is(err, net.ErrClosed) {
 			t.Errorf("dial while Run ends: %v, want net.ErrClosed", err)
 		}
+
 		if _, err := a.Dial(t.Context(), b.id, "echo"); !errors.Is(err, net.ErrClosed) {
 			t.Errorf("dial after Run: %v, want net.ErrClosed", err)
 		}
@@ -63,6 +67,7 @@ func TestIdleTimeoutIsALoss(t *testing.T) {
 		c := dial(t, a, b)
 		defer c.Close()
 		roundTrip(t, c, "hello")
+
 		hub.Cut([]net.Addr{memnet.AddrOf(a.id)}, []net.Addr{memnet.AddrOf(b.id)})
 		_, err := c.Read(make([]byte, 1))
 		var lost *quicnet.LostError
@@ -85,6 +90,7 @@ func TestLossyNetwork(t *testing.T) {
 		for _, id := range ids {
 			nodes = append(nodes, start(t, hub, id, id.ID(), nil))
 		}
+
 		want := bytes.Repeat([]byte("0123456789abcdef"), 8<<10)
 		var wg sync.WaitGroup
 		for _, from := range nodes {
@@ -143,9 +149,11 @@ func TestWriteErrorIsALostDatagram(t *testing.T) {
 			c.PacketConn = f
 		})
 		b := start(t, hub, ids[1], ids[1].ID(), nil)
+
 		c := dial(t, a, b)
 		defer c.Close()
 		roundTrip(t, c, "before")
+
 		f.set(true)
 		go func() {
 			time.Sleep(2 * time.Second)

@@ -40,6 +40,7 @@ func (n *Net) Connections() []Connection {
 		})
 	}
 	n.mu.Unlock()
+
 	for i, c := range links {
 		s := c.conn.ConnectionStats()
 		out[i].RTT, out[i].Sent, out[i].Received = s.SmoothedRTT, s.BytesSent, s.BytesReceived

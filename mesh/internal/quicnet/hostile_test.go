@@ -45,6 +45,7 @@ func firstPacket(t *testing.T, frames []byte) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	expand := func(secret []byte, label string, size int) []byte {
 		label = "tls13 " + label
 		info := string([]byte{0, byte(size), byte(len(label))}) + label + "\x00"
@@ -61,6 +62,7 @@ func firstPacket(t *testing.T, frames []byte) []byte {
 		}
 		return b
 	}
+
 	client := expand(secret, "client in", 32)
 	aead, err := cipher.NewGCM(block(expand(client, "quic key", 16)))
 	if err != nil {
@@ -97,6 +99,7 @@ func TestStreamsWithoutEnd(t *testing.T) {
 		for _, id := range ids {
 			all = append(all, start(t, hub, id, id.ID(), nil))
 		}
+
 		began, opened := time.Now(), 0
 		for time.Since(began) < 10*time.Second {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -112,6 +115,7 @@ func TestStreamsWithoutEnd(t *testing.T) {
 			}
 			time.Sleep(time.Millisecond)
 		}
+
 		if opened > 3000 {
 			t.Errorf("%d streams were opened in 10s, want at most 3000", opened)
 		}

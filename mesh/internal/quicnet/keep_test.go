@@ -63,11 +63,13 @@ func TestWhichConnectionsAreKept(t *testing.T) {
 						n.BeOld()
 					}
 				})
+
 				echoTime(t, a, b)
 				time.Sleep(5 * time.Second)
 				sent := hub.Stats().Sent // an idle connection sends nothing, even when it expires
 				time.Sleep(29 * time.Second)
 				wantConnections(t, test.connections, a, b)
+
 				if test.isOld || test.connections > 0 {
 					_ = a.Connect(t.Context(), b.id)
 					a.DetectLoss(b.id, "sink")
@@ -76,6 +78,7 @@ func TestWhichConnectionsAreKept(t *testing.T) {
 				if n := hub.Stats().Sent - sent; n > 0 || a.RoundTrip(b.id) != 0 {
 					t.Errorf("while idle, %d packets were sent and RoundTrip = %v; want 0 for both", n, a.RoundTrip(b.id))
 				}
+
 				if took, want := echoTime(t, b, a), time.Duration(4-2*test.connections)*oneWay; took != want {
 					t.Errorf("an echo takes %v, want %v", took, want)
 				}
@@ -132,6 +135,7 @@ func TestHeldUpStreamIsRefused(t *testing.T) {
 			}
 			_, _ = c.Write([]byte("reset"))
 			c.Close()
+
 			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 			defer cancel()
 			late, _, err := b.Accept(ctx, "sink")

@@ -34,6 +34,7 @@ func TestPairAdopt(t *testing.T) {
 		{"restart with lower round", []arrival{{"a", connectionKey{old, 9, 1, small}}, {"b", connectionKey{fresh, 1, 1, large}}}, "b", []string{"b"}},
 		{"restart ends draining too", []arrival{{"a", connectionKey{old, 9, 1, small}}, {"b", connectionKey{old, 9, 1, large}}, {"c", connectionKey{fresh, 1, 1, small}}}, "c", []string{"c"}},
 	}
+
 	for _, row := range rows {
 		t.Run(row.name, func(t *testing.T) {
 			var p pair[string]
@@ -43,6 +44,7 @@ func TestPairAdopt(t *testing.T) {
 					gone[l] = true
 				}
 			}
+
 			var left []string
 			for _, e := range p.connections {
 				left = append(left, e.connection)
@@ -55,6 +57,7 @@ func TestPairAdopt(t *testing.T) {
 					t.Errorf("connection %q: closed = %v, remaining = %v; want it either closed or remaining", a.name, gone[a.name], left)
 				}
 			}
+
 			p.remove(row.current)
 			if current, ok := p.current(); ok != (len(left) > 1) || current == row.current {
 				t.Errorf("after removing %q, current = %q, %v; want the other connection of %v, if any", row.current, current, ok, left)
@@ -98,6 +101,7 @@ func TestPairsAgree(t *testing.T) {
 				keys = append(keys, k)
 			}
 		}
+
 		choose := func() connectionKey {
 			var p pair[int]
 			for _, i := range rng.Perm(len(keys)) {

@@ -30,6 +30,7 @@ func TestSimultaneousDial(t *testing.T) {
 				wg.Go(func() { dialAt(0, a, b, max(0, skew)) })
 				wg.Go(func() { dialAt(1, b, a, max(0, -skew)) })
 				wg.Wait()
+
 				time.Sleep(time.Minute / 4) // less than the idle timeout
 				roundTrip(t, streams[0], "still")
 				roundTrip(t, streams[1], "here")
@@ -42,6 +43,7 @@ func TestSimultaneousDial(t *testing.T) {
 						t.Error("the connection dialed by the larger NodeID won, want the smaller")
 					}
 				}
+
 				for _, s := range streams {
 					_ = s.Close()
 				}
@@ -69,6 +71,7 @@ func TestPeerRestart(t *testing.T) {
 		{"crashed, survivor dials", true, func(a, b *node) (*node, *node) { return a, b }},
 		{"crashed, restarted dials", true, func(a, b *node) (*node, *node) { return b, a }},
 	}
+
 	for _, row := range rows {
 		for _, restarted := range []int{0, 1} {
 			t.Run(row.name+", node "+string(rune('0'+restarted)), func(t *testing.T) {
@@ -82,6 +85,7 @@ func TestPeerRestart(t *testing.T) {
 					roundTrip(t, c, "before")
 					ended := endOf(c)
 					time.Sleep(time.Second)
+
 					one, other := []net.Addr{memnet.AddrOf(survivor.id)}, []net.Addr{memnet.AddrOf(old.id)}
 					if row.crash {
 						hub.Cut(one, other)
@@ -105,6 +109,7 @@ func TestPeerRestart(t *testing.T) {
 							t.Fatalf("a stream to the restarted peer failed with %v, want a LostError", err)
 						}
 					}
+
 					if d := time.Since(begin); d > 8*oneWay {
 						t.Errorf("data after %v, want at most four round trips", d)
 					}
@@ -144,12 +149,14 @@ func TestRenewIsSeenThoughItsCloseIsLost(t *testing.T) {
 				}
 				roundTrip(t, c, "before")
 				ended := endOf(c)
+
 				one, other := []net.Addr{memnet.AddrOf(a.id)}, []net.Addr{memnet.AddrOf(b.id)}
 				time.Sleep(time.Second)
 				hub.Cut(one, other)
 				a.Renew(b.id)
 				time.Sleep(5 * time.Second)
 				hub.Heal(one, other)
+
 				begin := time.Now()
 				s := dial(t, a, b)
 				roundTrip(t, s, "after")
@@ -174,6 +181,7 @@ func TestRenewAfterOutage(t *testing.T) {
 					hub, a, b := two(t)
 					c := dial(t, a, b)
 					roundTrip(t, c, "before")
+
 					one, other := []net.Addr{memnet.AddrOf(a.id)}, []net.Addr{memnet.AddrOf(b.id)}
 					hub.Cut(one, other)
 					go func() { // fills the window, as a session does
@@ -185,6 +193,7 @@ func TestRenewAfterOutage(t *testing.T) {
 						}
 					}()
 					time.Sleep(outage)
+
 					hub.Heal(one, other)
 					begin := time.Now()
 					a.Renew(b.id)
@@ -194,6 +203,7 @@ func TestRenewAfterOutage(t *testing.T) {
 					if _, err := c.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
 						t.Errorf("stream of the old connection: %v, want net.ErrClosed", err)
 					}
+
 					var wg sync.WaitGroup
 					for _, pair := range [][2]*node{{a, b}, {b, a}} {
 						wg.Go(func() {
@@ -236,6 +246,7 @@ func TestRenewRestartsWaitingDial(t *testing.T) {
 				done <- time.Now()
 				_ = c.Close()
 			}()
+
 			time.Sleep(early)
 			hub.Heal(one, other)
 			begin := time.Now()
@@ -252,12 +263,14 @@ func TestForget(t *testing.T) {
 		hub, a, b := two(t)
 		c := dial(t, a, b)
 		roundTrip(t, c, "hello")
+
 		a.Forget(b.id)
 		var lost *quicnet.LostError
 		if _, err := c.Read(make([]byte, 1)); !errors.As(err, &lost) {
 			t.Errorf("stream to a forgotten peer: %v, want a LostError", err)
 		}
 		_ = c.Close()
+
 		again := dial(t, a, b) // a forgotten peer can be dialed again
 		roundTrip(t, again, "hello")
 		_ = again.Close()

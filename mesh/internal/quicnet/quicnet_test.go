@@ -60,12 +60,14 @@ func startPrepared(t *testing.T, hub *memnet.Hub, id *identity.Identity, addr id
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	prepare(n)
 	for _, p := range []string{"echo", "sink"} {
 		if err := n.Listen(p); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -74,6 +76,7 @@ func startPrepared(t *testing.T, hub *memnet.Hub, id *identity.Identity, addr id
 		}
 	})
 	running.Go(func() { echo(ctx, n, &running) })
+
 	var once sync.Once
 	stop := func() {
 		once.Do(func() {
@@ -155,6 +158,7 @@ func TestFirstBytesAfterOneRoundTrip(t *testing.T) {
 		if d := time.Since(begin); d != 4*oneWay {
 			t.Errorf("answer after %v, want two round trips, %v", d, 4*oneWay)
 		}
+
 		begin = time.Now()
 		again := dial(t, a, b)
 		if d := time.Since(begin); d != 0 {
@@ -166,6 +170,7 @@ func TestFirstBytesAfterOneRoundTrip(t *testing.T) {
 		for _, s := range []net.Conn{c, again, back} {
 			_ = s.Close()
 		}
+
 		if s := hub.Stats(); s.Largest > 1200 {
 			t.Errorf("largest datagram has %d bytes, want at most 1200", s.Largest)
 		}
@@ -212,6 +217,7 @@ func TestWrongIdentityIsRefused(t *testing.T) {
 		if !errors.As(err, &refused) || refused.Remote || refused.Node != impostor.id {
 			t.Errorf("dialing an impostor returned %v, want a local IdentityError", err)
 		}
+
 		// The dialing side learns of the refusal with its first read.
 		c, err := impostor.Dial(t.Context(), a.id, "echo")
 		if err == nil {

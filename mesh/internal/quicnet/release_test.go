@@ -37,6 +37,7 @@ func TestReleasedJobReturns(t *testing.T) {
 				if err := from.Connect(t.Context(), to.id); err != nil {
 					t.Fatal(err)
 				}
+
 				suspend := func() {
 					time.Sleep(time.Minute)
 					hub.Cut(addrsOf(host), addrsOf(job))

@@ -30,10 +30,12 @@ func TestSimultaneousDialAfterRestart(t *testing.T) {
 						survivor.Renew(old.id)
 						time.Sleep(time.Second)
 					}
+
 					old.stop()
 					time.Sleep(time.Second)
 					fresh := start(t, hub, ids[restarted], ids[restarted].ID(), nil)
 					survivor.Renew(fresh.id)
+
 					var wg sync.WaitGroup
 					for i, pair := range [][2]*node{{survivor, fresh}, {fresh, survivor}} {
 						wg.Go(func() {

@@ -25,6 +25,7 @@ func TestUnknownProtocol(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
+
 		if _, err := c.Read(make([]byte, 1)); !errors.Is(err, quicnet.ErrUnknownProtocol) {
 			t.Errorf("Read: %v, want ErrUnknownProtocol", err)
 		}
@@ -32,6 +33,7 @@ func TestUnknownProtocol(t *testing.T) {
 		if _, err := c.Write([]byte("x")); !errors.Is(err, quicnet.ErrUnknownProtocol) || !errors.Is(err, net.ErrClosed) {
 			t.Errorf("Write: %v, want ErrUnknownProtocol and net.ErrClosed", err)
 		}
+
 		for _, bad := range []string{"", "has space", string(make([]byte, 32)), "a name that is longer than thirty-one"} {
 			if _, err := a.Dial(t.Context(), b.id, bad); err == nil {
 				t.Errorf("Dial accepted the invalid protocol name %q", bad)
@@ -47,6 +49,7 @@ func TestBusy(t *testing.T) {
 		ids := identities(t, 2)
 		a := start(t, hub, ids[0], ids[0].ID(), nil)
 		b := start(t, hub, ids[1], ids[1].ID(), func(c *quicnet.Config) { c.Backlog = 2 })
+
 		var refused int
 		for range 3 { // nobody accepts "sink"
 			c, err := a.Dial(t.Context(), b.id, "sink")
@@ -96,16 +99,19 @@ func TestCloseUnblocks(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		errs := make(chan error, 2)
 		go func() { _, err := c.Read(make([]byte, 1)); errs <- err }()
 		go func() { _, err := c.Write(make([]byte, 4<<20)); errs <- err }()
 		time.Sleep(time.Second) // let both calls block, since the peer neither reads nor writes
+
 		_ = c.Close()
 		for range 2 {
 			if err := <-errs; !errors.Is(err, net.ErrClosed) {
 				t.Errorf("blocked call: %v, want net.ErrClosed", err)
 			}
 		}
+
 		if _, err := io.Copy(io.Discard, s); !errors.Is(err, quicnet.ErrAborted) {
 			t.Errorf("peer read %v, want ErrAborted: the write was cut", err)
 		}
@@ -114,6 +120,7 @@ func TestCloseUnblocks(t *testing.T) {
 			t.Errorf("peer wrote: %v, want net.ErrClosed", err)
 		}
 		_ = s.Close()
+
 		if _, err := c.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
 			t.Errorf("Read after Close = %v, want net.ErrClosed", err)
 		}
@@ -134,6 +141,7 @@ func TestCloseDeliversWhatWasWritten(t *testing.T) {
 			t.Fatal(err)
 		}
 		_ = c.Close()
+
 		s, _, err := b.Accept(t.Context(), "sink")
 		if err != nil {
 			t.Fatal(err)
@@ -162,6 +170,7 @@ func TestCloseDeliversOnOldConnection(t *testing.T) {
 		}
 		wg.Wait()
 		time.Sleep(5 * time.Second) // now only its stream keeps the draining connection open
+
 		for i, to := range []*node{b, a} {
 			s, _, err := to.Accept(t.Context(), "sink")
 			if err != nil {
@@ -176,6 +185,7 @@ func TestCloseDeliversOnOldConnection(t *testing.T) {
 			}
 			_ = s.Close()
 		}
+
 		time.Sleep(5 * time.Second)
 		if c := a.Connections(); len(c) != 1 || c[0].Draining != 0 {
 			t.Errorf("connections: %+v, want one", c)
@@ -191,6 +201,7 @@ func TestDeadlines(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
+
 		for name, call := range map[string]func() error{
 			"read":  func() error { _, err := c.Read(make([]byte, 1)); return err },
 			"write": func() error { _, err := c.Write(make([]byte, 4<<20)); return err },
@@ -207,6 +218,7 @@ func TestDeadlines(t *testing.T) {
 			}
 			_ = c.SetDeadline(time.Time{})
 		}
+
 		go func() {
 			time.Sleep(time.Second)
 			_ = c.SetReadDeadline(time.Now()) // unblocks the Read below
@@ -226,6 +238,7 @@ func TestStreamsAreGivenBack(t *testing.T) {
 		few := func(c *quicnet.Config) { c.MaxIncomingStreams = 4 }
 		a := start(t, hub, ids[0], ids[0].ID(), few)
 		b := start(t, hub, ids[1], ids[1].ID(), few)
+
 		for range 50 {
 			c := dial(t, a, b)
 			roundTrip(t, c, "hello")
@@ -236,12 +249,14 @@ func TestStreamsAreGivenBack(t *testing.T) {
 			}
 			_ = c.Close() // the refusal may or may not have arrived yet
 		}
+
 		time.Sleep(time.Second)
 		for _, n := range []*node{a, b} {
 			if got := n.Connections(); len(got) != 1 || got[0].Streams != 0 {
 				t.Errorf("connections: %+v, want one without streams", got)
 			}
 		}
+
 		var open []net.Conn
 		for range 4 {
 			open = append(open, dial(t, a, b))

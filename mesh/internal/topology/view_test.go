@@ -31,6 +31,7 @@ func TestDistant(t *testing.T) {
 				t.Errorf("uplink %d: the hub is distant", uplink)
 			}
 		}
+
 		for _, v := range []topology.View{{}, {IsHub: true, Members: members}} {
 			if v.IsDistant(id) || v.IsUncertain(id) {
 				t.Errorf("%s: distant for a host that follows no hub", name)

@@ -99,6 +99,7 @@ func (c *cluster) start(prepare func(*node)) *node {
 	if prepare != nil {
 		prepare(n)
 	}
+
 	step := func(what string) func(identity.NodeID) {
 		return func(identity.NodeID) {
 			c.mu.Lock()
@@ -106,6 +107,7 @@ func (c *cluster) start(prepare func(*node)) *node {
 			n.steps = append(n.steps, what)
 		}
 	}
+
 	var err error
 	n.Trust, err = trust.New(trust.Config{
 		Identity: identified, Secret: n.secret, Files: &n.files, Logger: slog.New(slog.DiscardHandler),
@@ -138,9 +140,11 @@ func (c *cluster) start(prepare func(*node)) *node {
 	if err != nil {
 		c.t.Fatal(err)
 	}
+
 	c.mu.Lock()
 	c.nodes = append(c.nodes, n)
 	c.mu.Unlock()
+
 	ctx, cancel := context.WithCancel(c.t.Context())
 	done := make(chan error)
 	go func() { done <- n.Run(ctx) }()
@@ -197,6 +201,7 @@ func TestRotation(t *testing.T) {
 		c := newCluster(t)
 		a, b, late := c.start(nil), c.start(nil), c.start(nil)
 		late.away.Store(true)
+
 		number, err := a.Rotate(trust.RotateOptions{})
 		if err != nil || number != 2 {
 			t.Fatalf("Rotate = %d, %v; want key 2", number, err)
@@ -208,6 +213,7 @@ func TestRotation(t *testing.T) {
 		if r := a.Keys().Rotation; r.Phase != trust.PhaseDone || !slices.Equal(r.Has, []identity.NodeID{b.id}) || len(r.Missing) != 1 {
 			t.Errorf("rotation = %+v, want it done, with b updated and one member missing", r)
 		}
+
 		late.away.Store(false)
 		a.PathBack(late.id, time.Minute)
 		time.Sleep(5 * time.Second)
@@ -227,12 +233,14 @@ func TestMeteredComparisonsAreEven(t *testing.T) {
 		for range 20 {
 			c.start(func(n *node) { n.metered = true })
 		}
+
 		time.Sleep(2*time.Hour - time.Second)
 		for _, n := range c.nodes {
 			if dials := n.dials.Load(); dials != 0 {
 				t.Errorf("%d comparisons within two hours, want 0", dials)
 			}
 		}
+
 		time.Sleep(4 * time.Hour)
 		for _, n := range c.nodes {
 			if dials := n.dials.Load(); dials < 1 || dials > 2 {
@@ -250,12 +258,14 @@ func TestRemoval(t *testing.T) {
 		a := c.start(nil)
 		honours := func(n *node) { n.admins = []identity.NodeID{a.id} }
 		b, other, gone := c.start(honours), c.start(nil), c.start(nil)
+
 		if _, err := a.Remove(a.id, "a"); !errors.Is(err, trust.ErrRemoveSelf) {
 			t.Errorf("removing itself returned %v, want ErrRemoveSelf", err)
 		}
 		if r, err := a.Remove(gone.id, "gone"); err != nil || !r.Honoured || r.By != a.id {
 			t.Fatalf("Remove = %+v, %v; want an honoured removal by %v", r, err, a.id)
 		}
+
 		time.Sleep(10 * time.Second)
 		if !b.IsRemoved(gone.id) || other.IsRemoved(gone.id) || len(other.Removals()) != 1 {
 			t.Errorf("IsRemoved = %v with the admin and %v without, %d removals known; want true, false and 1", b.IsRemoved(gone.id), other.IsRemoved(gone.id), len(other.Removals()))
@@ -265,6 +275,7 @@ func TestRemoval(t *testing.T) {
 				t.Errorf("steps = %q, want end sessions, disconnect, forget", got)
 			}
 		}
+
 		if err := b.Compare(t.Context(), gone.id); err == nil {
 			t.Error("a member compares secrets with a removed node")
 		}
@@ -282,6 +293,7 @@ func TestDisk(t *testing.T) {
 		if p := fmt.Sprint(damaged.Keys().Problems); !strings.Contains(p, "not older keys") || !strings.Contains(p, "other members will send it again") {
 			t.Errorf("with damaged files, the problems are %s, want one for the keys and one for the removals", p)
 		}
+
 		if _, err := a.Rotate(trust.RotateOptions{}); err != nil {
 			t.Fatal(err)
 		}
@@ -292,6 +304,7 @@ func TestDisk(t *testing.T) {
 		if p := fmt.Sprint(full.Keys().Problems); !strings.Contains(p, "no space left on device; free up space or repair the disk") {
 			t.Errorf("with a full disk, the problems are %s, want the write error and advice", p)
 		}
+
 		again := c.start(func(n *node) { n.files.all = a.files.all })
 		if again.Secret() != a.Secret() {
 			t.Error("the next start does not use the saved secret")
@@ -349,6 +362,7 @@ func TestNewcomerGetsTheRotationsStatement(t *testing.T) {
 		if _, err := admin.Remove(barn.id, "barn"); err != nil {
 			t.Fatal(err)
 		}
+
 		rotateAndJoin := func(rotations int) *node {
 			admin.away.Store(false)
 			for range rotations {
@@ -357,6 +371,7 @@ func TestNewcomerGetsTheRotationsStatement(t *testing.T) {
 				}
 				time.Sleep(time.Minute)
 			}
+
 			admin.away.Store(true)
 			secret := admin.Secret()
 			newcomer := c.start(func(n *node) { n.secret = secret })
@@ -365,6 +380,7 @@ func TestNewcomerGetsTheRotationsStatement(t *testing.T) {
 			}
 			return newcomer
 		}
+
 		if err := rotateAndJoin(1).Compare(t.Context(), barn.id); err != nil || barn.Secret().KeyNumber != 1 {
 			t.Errorf("the removed host has key %d after the comparison (%v), want 1", barn.Secret().KeyNumber, err)
 		}

@@ -18,14 +18,17 @@ func TestBacklog(t *testing.T) {
 			}
 			return time.Since(began)
 		}
+
 		b.done() // done is also called for handshakes, which must not create extra room
 		if took := adding(maxBacklog); took != 0 {
 			t.Errorf("adding %d messages took %v, want 0", maxBacklog, took)
 		}
+
 		time.AfterFunc(time.Millisecond, b.done)
 		if took := adding(1); took != time.Millisecond {
 			t.Errorf("adding to a full backlog took %v, want 1ms", took)
 		}
+
 		if took := adding(bypassCount); took != backlogTimeout {
 			t.Errorf("a flood waited %v, want %v", took, backlogTimeout)
 		}

@@ -33,6 +33,7 @@ func newBareNode(t *testing.T, n byte) *bareNode {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	b := &bareNode{socket: socket, at: netip.AddrPortFrom(netip.IPv6Loopback(), socket.LocalAddr().Port()), got: make(chan string, 100)}
 	private, err := identity.NewWireGuardPrivate()
 	if err != nil {
@@ -45,6 +46,7 @@ func newBareNode(t *testing.T, n byte) *bareNode {
 		},
 		Control: func([]byte, netip.AddrPort, netip.Addr, int) { b.got <- "control" },
 	})
+
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- b.Run(ctx) }()
@@ -65,6 +67,7 @@ func TestBare(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	us, other := newBareNode(t, 1), newBareNode(t, 2)
 	member := identity.NodeID{2}
 	key, err := identity.NewWireGuardPrivate()
@@ -76,6 +79,7 @@ func TestBare(t *testing.T) {
 	}
 	other.SetKubeSpan(lo.Index, netip.IPv6Loopback())
 	other.SetRoute(identity.NodeID{1}, peering.Route{Remote: us.at, KubeSpan: true})
+
 	for _, row := range []struct {
 		name             string
 		link             int
@@ -96,6 +100,7 @@ func TestBare(t *testing.T) {
 			if !row.known {
 				us.RemoveKubeSpanAddr(member)
 			}
+
 			refused, unknown := us.Stats().BareRefused.Load(), us.Stats().BareUnknown.Load()
 			if err := other.Send(identity.NodeID{1}, 2, []byte("hello")); err != nil {
 				t.Fatal(err)
@@ -104,6 +109,7 @@ func TestBare(t *testing.T) {
 			if err := other.socket.WriteTo([]byte{99}, us.at, netip.Addr{}); err != nil {
 				t.Fatal(err)
 			}
+
 			if text := wait.Receive(t, "a datagram", us.got); text == "control" {
 				if row.refused+row.unknown == 0 {
 					t.Error("the datagram was dropped, want it delivered")
@@ -111,6 +117,7 @@ func TestBare(t *testing.T) {
 			} else if text != "2 2 hello" || row.refused+row.unknown > 0 || wait.Receive(t, "a datagram", us.got) != "control" {
 				t.Errorf("delivered %q, want \"2 2 hello\" once if the datagram is valid, and otherwise nothing", text)
 			}
+
 			refused, unknown = us.Stats().BareRefused.Load()-refused, us.Stats().BareUnknown.Load()-unknown
 			if refused != row.refused || unknown != row.unknown {
 				t.Errorf("counted %d refused, %d unknown; want %d and %d", refused, unknown, row.refused, row.unknown)
@@ -127,6 +134,7 @@ func TestBareGolden(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer other.Close()
+
 	key, err := identity.NewWireGuardPrivate()
 	if err != nil {
 		t.Fatal(err)
@@ -137,9 +145,11 @@ func TestBareGolden(t *testing.T) {
 	}
 	us.SetKubeSpan(1, netip.IPv6Loopback())
 	us.SetRoute(member, peering.Route{Remote: other.LocalAddr(), KubeSpan: true})
+
 	if err := us.Send(member, 2, []byte("hello")); err != nil {
 		t.Fatal(err)
 	}
+
 	other.SetReadDeadline(time.Now().Add(wait.Limit))
 	buf := make([]byte, 100)
 	n, from, _, _, err := other.ReadFrom(buf)
@@ -147,6 +157,7 @@ func TestBareGolden(t *testing.T) {
 	if err != nil || from != us.at || fmt.Sprintf("%x\n", buf[:n]) != string(want) {
 		t.Errorf("read %x from %v, %v; want %s from %v", buf[:n], from, err, want, us.at)
 	}
+
 	if err := us.Send(member, 2, make([]byte, tunnel.MaxPayload+1)); !errors.Is(err, tunnel.ErrTooLong) {
 		t.Errorf("Send of an oversized payload = %v, want ErrTooLong", err)
 	}

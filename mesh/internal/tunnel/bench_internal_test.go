@@ -50,6 +50,7 @@ func newParts(tb testing.TB, self, peer byte, size int) *parts {
 	if err != nil {
 		tb.Fatal(err)
 	}
+
 	message := append([]byte{messageTransport, 0, 0, 0}, make([]byte, MTU-4)...)[:(16+innerHeader+1+size+15)/16*16+16]
 	p := &parts{peer: identity.NodeID{peer}, bufs: [][]byte{make([]byte, 2048)}, sizes: make([]int, 1), eps: make([]conn.Endpoint, 1)}
 	p.t = New(Config{
@@ -61,6 +62,7 @@ func newParts(tb testing.TB, self, peer byte, size int) *parts {
 		tb.Fatal(err)
 	}
 	p.t.SetRoute(p.peer, peering.Route{Remote: remote})
+
 	p.device, p.bind, p.endpoint = p.t.ep, p.t.bind, p.t.peer(p.peer)
 	receivers, _, err := p.bind.Open(0)
 	if err != nil {
@@ -83,6 +85,7 @@ func steps(tb testing.TB, size int) map[string]func() bool {
 	}
 	arrived := [][]byte{bytes.Clone(other.bufs[0][:other.sizes[0]])}
 	message := [][]byte{bytes.Clone(p.t.cfg.Socket.(*still).datagram)}
+
 	return map[string]func() bool{
 		"EndpointSend": func() bool {
 			if p.t.Send(p.peer, 2, payload) != nil {

@@ -25,6 +25,7 @@ func loopback(b *testing.B, n byte) (t *tunnel.Tunnel, key identity.WireGuardKey
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	got = make(chan int, 1024)
 	t = tunnel.New(tunnel.Config{
 		Self: identity.NodeID{n}, Private: private, Socket: socket,
@@ -36,6 +37,7 @@ func loopback(b *testing.B, n byte) (t *tunnel.Tunnel, key identity.WireGuardKey
 		},
 		Control: func([]byte, netip.AddrPort, netip.Addr, int) {},
 	})
+
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- t.Run(ctx) }()
@@ -63,6 +65,7 @@ func BenchmarkPingPong(b *testing.B) {
 			}
 			one.SetRoute(identity.NodeID{2}, peering.Route{Remote: otherAt})
 			other.SetRoute(identity.NodeID{1}, peering.Route{Remote: oneAt})
+
 			payload := make([]byte, size)
 			late := time.NewTimer(wait.Limit)
 			defer late.Stop()
@@ -73,6 +76,7 @@ func BenchmarkPingPong(b *testing.B) {
 					b.Fatal(err)
 				}
 			}
+
 			hello := payload[:1] // a distinct size, so that a late hello is not counted as a response
 			send(one, 2, hello)
 			for waiting := true; waiting; {
@@ -85,6 +89,7 @@ func BenchmarkPingPong(b *testing.B) {
 					b.Fatal("timed out waiting for the handshake")
 				}
 			}
+
 			trip := func() {
 				for _, way := range []struct {
 					from *tunnel.Tunnel
@@ -101,6 +106,7 @@ func BenchmarkPingPong(b *testing.B) {
 					}
 				}
 			}
+
 			b.ReportAllocs()
 			for b.Loop() {
 				trip()

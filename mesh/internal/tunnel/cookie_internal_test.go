@@ -41,6 +41,7 @@ func startMember(t *testing.T, hub *memnet.Hub, n byte) *member {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	m := &member{id: identity.NodeID{n}, private: private, got: make(chan identity.NodeID, 64)}
 	m.addr = netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, 2, n}), 51821)
 	socket := hub.UDP(m.addr)
@@ -58,6 +59,7 @@ func startMember(t *testing.T, hub *memnet.Hub, n byte) *member {
 		},
 		Control: func([]byte, netip.AddrPort, netip.Addr, int) {},
 	})
+
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- m.Run(ctx) }()
@@ -99,6 +101,7 @@ func TestCookiesUnderLoad(t *testing.T) {
 		hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: cookieDelay}})
 		a, b := startMember(t, hub, 1), startMember(t, hub, 2)
 		meet(t, a, b)
+
 		loadedLongAgo(b)
 		load := time.NewTicker(loadWindow / handshakesSeen / 2)
 		defer load.Stop()
@@ -108,6 +111,7 @@ func TestCookiesUnderLoad(t *testing.T) {
 		for range handshakesSeen {
 			others()
 		}
+
 		began := time.Now()
 		if err := a.Send(b.id, kindData, []byte("x")); err != nil {
 			t.Fatal(err)
@@ -120,6 +124,7 @@ func TestCookiesUnderLoad(t *testing.T) {
 				waiting = false
 			}
 		}
+
 		if took := time.Since(began); took < 5*time.Second || took > 6*time.Second {
 			t.Errorf("the first data arrived after %v, want 5s to 6s", took)
 		}
@@ -162,16 +167,19 @@ func TestNobodyIsLockedOutByALoadOfAnotherTime(t *testing.T) {
 					a.SetRoute(b.id, peering.Route{Via: relay.id})
 					b.SetRoute(a.id, peering.Route{Via: relay.id})
 				}
+
 				if row.initiator {
 					loadedLongAgo(a)
 				}
 				if row.answers {
 					loadedLongAgo(b)
 				}
+
 				began := time.Now()
 				if err := a.Send(b.id, kindData, []byte("x")); err != nil {
 					t.Fatal(err)
 				}
+
 				most := 3 * cookieDelay // initiation, response, data
 				if row.relayed {
 					most *= 2

@@ -69,6 +69,7 @@ func TestDeadSocketEndsTheTunnel(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
+
 				socket.err.Store(&c.err)
 				tell() // wakes the blocked read
 				if c.lasts > 0 {
@@ -78,6 +79,7 @@ func TestDeadSocketEndsTheTunnel(t *testing.T) {
 				time.Sleep(15 * time.Second)
 				tell()
 				time.Sleep(time.Second)
+
 				select {
 				case err := <-done:
 					if c.lasts > 0 || !errors.Is(err, c.err) {

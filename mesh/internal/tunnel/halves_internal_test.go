@@ -41,6 +41,7 @@ func TestJoin(t *testing.T) {
 		}
 		return all
 	}
+
 	first, second := halfOf(firstHalf, 7, "ab"), halfOf(secondHalf, 7, "cd")
 	for name, arrivals := range map[string][]arrival{
 		"in order":        {{0, first, ""}, {0, second, "abcd"}, {0, second, ""}},

@@ -16,6 +16,7 @@ func TestFailoverFromKubeSpanNeedsNoHandshake(t *testing.T) {
 		l.peer(a, b)
 		a.SetRoute(b.id, peering.Route{Remote: b.addr, KubeSpan: true})
 		b.SetRoute(a.id, peering.Route{Remote: a.addr, KubeSpan: true})
+
 		for range 60 {
 			a.KeepKeys(b.id)
 			b.KeepKeys(a.id)
@@ -24,6 +25,7 @@ func TestFailoverFromKubeSpanNeedsNoHandshake(t *testing.T) {
 		if sent := l.hub.Stats().Sent; sent != 5*3 {
 			t.Errorf("sent %d datagrams in ten minutes, want 15 for five handshakes", sent)
 		}
+
 		l.routes(a, b)
 		sent := time.Since(l.start)
 		b.send(t, a, "x")

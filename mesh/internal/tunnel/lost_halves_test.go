@@ -22,6 +22,7 @@ func TestOnlyALostHalfIsSentAgain(t *testing.T) {
 			a.SetHalves(b.id, true)
 			a.send(t, b, "handshake")
 			b.wait(t, time.Second)
+
 			l.hub.Line(memnet.UDPAddr(a.addr)).Set(memnet.Shape{Rate: 16000, Queue: queue})
 			before, text := l.hub.Stats().Sent, strings.Repeat("1234567", 171)
 			a.send(t, b, text)
@@ -32,12 +33,14 @@ func TestOnlyALostHalfIsSentAgain(t *testing.T) {
 			if sent := l.hub.Stats().Sent - before; sent != want || len(b.got) > 0 {
 				t.Errorf("queue %v: sent %d packets, want %d; received %d extra datagrams, want 0", queue, sent, want, len(b.got))
 			}
+
 			first := b.HalvesApart(a.id)
 			a.send(t, b, text)
 			b.wait(t, 1500*time.Millisecond)
 			if second := b.HalvesApart(a.id); (first == 0) != (queue < time.Second) || second < 350*time.Millisecond {
 				t.Errorf("queue %v: HalvesApart = %v and then %v; want the first 0 only with a short queue, and the second at least 350ms", queue, first, second)
 			}
+
 			time.Sleep(5 * time.Minute)
 			if old := b.HalvesApart(a.id); old != 0 {
 				t.Errorf("queue %v: after five minutes, HalvesApart = %v, want 0", queue, old)

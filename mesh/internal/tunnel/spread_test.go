@@ -23,6 +23,7 @@ func TestLongPacketsAreSpread(t *testing.T) {
 			}
 			return (<-b.got).at - sent
 		}
+
 		takes(1) // complete the handshake
 		a.SetRate(b.id, 2000)
 		if got := takes(1200) - oneWay; got < 350*time.Millisecond || got > 400*time.Millisecond {
@@ -31,6 +32,7 @@ func TestLongPacketsAreSpread(t *testing.T) {
 		if got := takes(800); got != oneWay {
 			t.Errorf("a packet on the idle link took %v, want %v", got, oneWay)
 		}
+
 		time.Sleep(30 * time.Second)
 		if got := takes(1200); got != oneWay {
 			t.Errorf("after the rate expired, a full packet took %v, want %v", got, oneWay)
@@ -52,9 +54,11 @@ func TestPacketsThatWaitFollowTheRate(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			time.Sleep(time.Second)
 			send(1) // complete the handshake
 			<-b.got
+
 			a.SetRate(b.id, 2000)
 			sent := time.Since(l.start)
 			for range 10 {
@@ -62,6 +66,7 @@ func TestPacketsThatWaitFollowTheRate(t *testing.T) {
 			}
 			a.SetRate(b.id, rate)
 			time.Sleep(time.Minute)
+
 			passed, dropped := a.Spread(b.id)
 			if dropped != 5 || len(b.got) != 5 {
 				t.Fatalf("rate %d: %d packets arrived and %d were dropped, want 5 and 5", rate, len(b.got), dropped)

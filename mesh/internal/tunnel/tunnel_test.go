@@ -64,6 +64,7 @@ func (l *lab) node(n byte) *node {
 	if err != nil {
 		l.t.Fatal(err)
 	}
+
 	nd := &node{id: identity.NodeID{n}, key: private, got: make(chan arrival, 4096)}
 	nd.addr = netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, 2, n}), 51821)
 	nd.sock = l.hub.UDP(nd.addr)
@@ -73,6 +74,7 @@ func (l *lab) node(n byte) *node {
 		default:
 		}
 	}
+
 	nd.Tunnel = tunnel.New(tunnel.Config{
 		Self: nd.id, Private: private, Socket: nd.sock,
 		Deliver:    func(from identity.NodeID, kind byte, payload []byte) { nd.deliver(from, kind, payload) },
@@ -84,6 +86,7 @@ func (l *lab) node(n byte) *node {
 			}
 		},
 	})
+
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- nd.Run(ctx) }()
@@ -151,6 +154,7 @@ func TestFirstData(t *testing.T) {
 				synctest.Wait()
 				l.peer(a, b)
 				l.routes(a, b)
+
 				a.send(t, b, "hello")
 				if row.from > row.to {
 					<-asked
@@ -218,11 +222,13 @@ func TestHandshakeAfterAnOutage(t *testing.T) {
 				smaller, larger := l.node(1), l.node(2)
 				synctest.Wait()
 				l.peer(smaller, larger)
+
 				larger.send(t, smaller, "from the larger")
 				if row.smallerSends {
 					smaller.send(t, larger, "from the smaller")
 				}
 				time.Sleep(3 * time.Second)
+
 				larger.SetRoundTrip(smaller.id, 2*oneWay)
 				l.routes(smaller, larger)
 				larger.SetRoundTrip(smaller.id, 2*oneWay) // this happens after every probe response
@@ -264,6 +270,7 @@ func TestHandshakeOnTwoPaths(t *testing.T) {
 				l.hub.SetDirection(memnet.UDPAddr(way[0].addr), memnet.UDPAddr(way[1].addr), memnet.Link{Delay: oneWay, Twice: 1})
 			}
 			l.routes(a, b)
+
 			a.send(t, b, "from a")
 			if got := b.wait(t, time.Second); got.at > 3*oneWay {
 				t.Errorf("a's data took %v, want at most %v", got.at, 3*oneWay)
@@ -288,6 +295,7 @@ func TestConfirmationLost(t *testing.T) {
 		cut := func(down bool) {
 			l.hub.SetDirection(memnet.UDPAddr(a.addr), memnet.UDPAddr(b.addr), memnet.Link{Delay: oneWay, Down: down})
 		}
+
 		b.send(t, a, "hello")
 		synctest.Wait()
 		a.Initiate(b.id)
@@ -298,6 +306,7 @@ func TestConfirmationLost(t *testing.T) {
 		if lost := l.hub.Stats().Lost; lost != 1 || len(a.got) > 0 {
 			t.Fatalf("%d packets were lost and %d arrived, want the keepalive lost and no data", lost, len(a.got))
 		}
+
 		a.Initiate(b.id)
 		if got := a.wait(t, 3*oneWay); got.payload != "hello" {
 			t.Errorf("got %q, want \"hello\"", got.payload)
@@ -334,10 +343,12 @@ func TestHandshakePacketsLost(t *testing.T) {
 					synctest.Wait()
 					l.peer(a, b)
 					l.routes(a, b)
+
 					row.lose(l, a, b, true)
 					a.send(t, b, "hello")
 					time.Sleep(lostFor)
 					row.lose(l, a, b, false)
+
 					got := b.wait(t, 4*time.Second)
 					if most := 4*lostFor + 200*time.Millisecond; got.at > most {
 						t.Errorf("first data after %v; want within %v", got.at, most)
@@ -362,6 +373,7 @@ func TestReplayedInitiationIsNotAnsweredToTheStranger(t *testing.T) {
 		l.peer(a, b)
 		b.SetRoute(a.id, route(a))
 		a.SetRoute(b.id, peering.Route{Remote: tapped.LocalAddr()}) // let the attacker capture the initiation
+
 		a.send(t, b, "hello")
 		buf := make([]byte, 2000)
 		n, _, _, _, err := tapped.ReadFrom(buf)
@@ -369,12 +381,14 @@ func TestReplayedInitiationIsNotAnsweredToTheStranger(t *testing.T) {
 			t.Fatal(err)
 		}
 		recorded := bytes.Clone(buf[:n])
+
 		for range 10 {
 			if err := tapped.WriteTo(recorded, b.addr, netip.Addr{}); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
+
 		tapped.SetReadDeadline(time.Now().Add(time.Second))
 		for {
 			n, from, _, _, err := tapped.ReadFrom(buf)
@@ -408,6 +422,7 @@ func TestNewKeyReplacesTheOld(t *testing.T) {
 			t.Fatal(err)
 		}
 		restarted.SetRoute(b.id, route(b))
+
 		begin := time.Since(l.start)
 		restarted.send(t, b, "after")
 		if got := b.wait(t, time.Second); got.payload != "after" || got.at-begin > 3*oneWay {
@@ -423,6 +438,7 @@ func TestPeerComesAndGoes(t *testing.T) {
 		l := newLab(t)
 		a, b := l.node(1), l.node(2)
 		synctest.Wait()
+
 		for range 10 {
 			l.peer(a, b)
 			a.send(t, b, "hello")
@@ -432,6 +448,7 @@ func TestPeerComesAndGoes(t *testing.T) {
 		if n := a.newKeys.Load(); n > 0 {
 			t.Errorf("the tunnel asked for %d new keys, want 0", n)
 		}
+
 		l.peer(a, b)
 		l.routes(a, b)
 		a.send(t, b, "there")
@@ -450,6 +467,7 @@ func TestRelayShapedLoadDoesNotBlock(t *testing.T) {
 		l.peer(relay, c)
 		l.routes(a, relay)
 		l.routes(relay, c)
+
 		var forwarded atomic.Int64
 		relay.deliver = func(from identity.NodeID, kind byte, payload []byte) {
 			// Send many copies in both directions to keep the queue full.
@@ -459,6 +477,7 @@ func TestRelayShapedLoadDoesNotBlock(t *testing.T) {
 			}
 			forwarded.Add(1)
 		}
+
 		payload := bytes.Repeat([]byte("x"), tunnel.MaxPayload)
 		for range 5000 {
 			if err := a.Send(relay.id, 3, payload); err != nil {
@@ -470,6 +489,7 @@ func TestRelayShapedLoadDoesNotBlock(t *testing.T) {
 		if forwarded.Load() == 0 {
 			t.Fatal("the relay forwarded nothing")
 		}
+
 		// The tunnel still works: a datagram gets through in a round trip.
 		relay.deliver = func(from identity.NodeID, kind byte, payload []byte) { relay.TrySend(c.id, kind, payload) }
 		for len(c.got) > 0 {
@@ -493,6 +513,7 @@ func TestSendErrors(t *testing.T) {
 		if err := a.Send(b.id, 1, nil); err != tunnel.ErrNoPeer {
 			t.Errorf("Send to an unknown peer = %v, want ErrNoPeer", err)
 		}
+
 		l.peer(a, b)
 		if err := a.Send(b.id, 1, make([]byte, tunnel.MaxPayload+1)); err != tunnel.ErrTooLong {
 			t.Errorf("Send of an oversized payload = %v, want ErrTooLong", err)
@@ -500,6 +521,7 @@ func TestSendErrors(t *testing.T) {
 		if err := a.SetPeer(identity.NodeID{2, 0, 0, 0, 0, 0, 0, 0, 1}, b.key.Public()); err == nil {
 			t.Error("two members with one mesh address were accepted")
 		}
+
 		a.RemovePeer(b.id)
 		if err := a.Send(b.id, 1, nil); err != tunnel.ErrNoPeer {
 			t.Errorf("Send to a removed peer = %v, want ErrNoPeer", err)

@@ -18,12 +18,14 @@ func TestDedicatedSocketReadsBursts(t *testing.T) {
 		from  netip.AddrPort
 		local netip.Addr
 	}
+
 	server := open(t, ":0")
 	server.Dedicate()
 	clients := []*underlay.Socket{open(t, "127.0.0.1:0"), open(t, "127.0.0.1:0")}
 	targets := []netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.MustParseAddr("127.7.7.7")}
 	text := func(i int) string { return strings.Repeat(string(rune('a'+i)), 3*i) } // datagram 0 is empty
 	buf := make([]byte, 8)
+
 	for _, burst := range []int{1, 2, 1, 3, 6, 1} {
 		for i := range burst {
 			to := netip.AddrPortFrom(targets[i%2], server.LocalAddr().Port())
@@ -31,6 +33,7 @@ func TestDedicatedSocketReadsBursts(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		if err := server.SetReadDeadline(time.Now().Add(wait.Limit)); err != nil {
 			t.Fatal(err)
 		}

@@ -36,6 +36,7 @@ func TestReplyLeavesFromTheSameAddress(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, listen := range []string{":0", "0.0.0.0:0"} {
 		t.Run(listen, func(t *testing.T) {
 			server := open(t, listen)
@@ -45,6 +46,7 @@ func TestReplyLeavesFromTheSameAddress(t *testing.T) {
 				if err := client.WriteTo([]byte("hello"), to, netip.Addr{}); err != nil {
 					t.Fatal(err)
 				}
+
 				buf := make([]byte, 100)
 				n, from, local, link, err := server.ReadFrom(buf)
 				if err != nil || string(buf[:n]) != "hello" {
@@ -56,6 +58,7 @@ func TestReplyLeavesFromTheSameAddress(t *testing.T) {
 				if local.String() != target || link != loopback.Index {
 					t.Fatalf("received at %v on interface %d, want %v on %d", local, link, target, loopback.Index)
 				}
+
 				if err := server.WriteTo([]byte("answer"), from, local); err != nil {
 					t.Fatal(err)
 				}
@@ -136,6 +139,7 @@ func TestPathMTU(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s := open(t, ":0")
 	const longest = 1<<16 - 1 // maximum size of an IPv4 packet
 	for to, want := range map[string]int{
@@ -150,6 +154,7 @@ func TestPathMTU(t *testing.T) {
 			}
 		})
 	}
+
 	if have, err := s.PathMTU(netip.MustParseAddrPort("255.255.255.255:9")); err == nil {
 		t.Errorf("PathMTU of the broadcast address = %d, want an error", have)
 	}

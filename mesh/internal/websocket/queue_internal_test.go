@@ -37,6 +37,7 @@ func TestFullLineDropsOldDatagrams(t *testing.T) {
 		listener := oneConn{conns: make(chan net.Conn, 1)}
 		listener.closed, listener.close = context.WithCancel(t.Context())
 		t.Cleanup(func() { time.Sleep(time.Minute) })
+
 		hub, atHub := run(t, Config{Listener: listener})
 		node, _ := run(t, Config{Dial: func(context.Context, string, string) (net.Conn, error) {
 			near, far := line.TCP()
@@ -53,6 +54,7 @@ func TestFullLineDropsOldDatagrams(t *testing.T) {
 		}
 		time.Sleep(2 * maxWait)
 		node.Send([]byte("last"), AddrOf(url))
+
 		sent, before := time.Now(), 0
 		for next(t, atHub).datagram != "last" {
 			before++

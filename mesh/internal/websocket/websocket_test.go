@@ -116,6 +116,7 @@ func TestProxy(t *testing.T) {
 		io.Copy(front, back)
 		front.Close()
 	})}
+
 	file, _ := proxyListener.(*net.TCPListener).File() // duplicate the listener, so that the test can run more than once
 	defer file.Close()
 	listener, err := net.FileListener(file)
@@ -124,6 +125,7 @@ func TestProxy(t *testing.T) {
 	}
 	go proxy.Serve(listener)
 	defer proxy.Close()
+
 	roundTrip(t, hub, arrivals, "wss://hub.test/serialspan")
 	if got := <-asked; got != "CONNECT hub.test:443 Basic bWU6c2VjcmV0" {
 		t.Errorf("the proxy got %q, want an authenticated CONNECT to hub.test:443", got)
@@ -144,6 +146,7 @@ func TestStrangersGet404(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			body, _ := io.ReadAll(answer.Body)
 			answer.Body.Close()
 			if answer.StatusCode != 404 || string(body) != "404 page not found\n" || !answer.Close {
@@ -232,6 +235,7 @@ func TestStrangersAreFewSmallAndShort(t *testing.T) {
 			conn, _ := h.pipes.dial(t.Context(), "", "")
 			conns = append(conns, conn)
 		}
+
 		isOpen := func(conn net.Conn) bool {
 			synctest.Wait()
 			return conn.SetDeadline(time.Time{}) == nil // SetDeadline fails once either end of a pipe is closed
@@ -241,12 +245,14 @@ func TestStrangersAreFewSmallAndShort(t *testing.T) {
 				t.Errorf("connection %d: open = %v, want only the two oldest closed", i, isOpen(conn))
 			}
 		}
+
 		go conns[2].Write([]byte("GET / HTTP/1.1\r\nHost: " + strings.Repeat("x", 9<<10)))
 		status := make([]byte, len("HTTP/1.1 431"))
 		if io.ReadFull(conns[2], status); string(status) != "HTTP/1.1 431" {
 			t.Errorf("an oversized header got %q, want HTTP/1.1 431", status)
 		}
 		conns[2].Close()
+
 		time.Sleep(requestWithin + time.Second)
 		if isOpen(conns[3]) || !h.has(upgraded) {
 			t.Errorf("after the timeout, the silent connection is open: %v, the upgraded one: %v; want false and true", isOpen(conns[3]), h.has(upgraded))
@@ -258,6 +264,7 @@ func TestUnprovenAreFewSmallAndShort(t *testing.T) {
 	inBubble(t, func(t *testing.T, h bubbleHub) {
 		_, proven := h.upgrade(t)
 		h.Prove(proven, identity.NodeID{1})
+
 		var conns []*ws.Conn
 		var addrs []netip.AddrPort
 		for range maxUnproven + 1 {
@@ -267,6 +274,7 @@ func TestUnprovenAreFewSmallAndShort(t *testing.T) {
 		if h.has(addrs[0]) || !h.has(addrs[1]) {
 			t.Errorf("the two oldest unproven links are open: %v, %v; want only the oldest evicted", h.has(addrs[0]), h.has(addrs[1]))
 		}
+
 		conns[1].CloseRead(t.Context())
 		conns[1].Write(t.Context(), ws.MessageBinary, make([]byte, maxDatagram+1))
 		for range maxUnprovenDatagrams {
@@ -275,6 +283,7 @@ func TestUnprovenAreFewSmallAndShort(t *testing.T) {
 		if h.has(addrs[1]) || h.has(addrs[2]) || !h.has(addrs[3]) {
 			t.Errorf("open links: oversized %v, flooding %v, quiet %v; want only the quiet one", h.has(addrs[1]), h.has(addrs[2]), h.has(addrs[3]))
 		}
+
 		time.Sleep(proveWithin)
 		if h.has(addrs[3]) || !h.has(proven) {
 			t.Errorf("after %v, the unproven link is open: %v, the proven one: %v; want false and true", proveWithin, h.has(addrs[3]), h.has(proven))
@@ -350,6 +359,7 @@ func TestMeteredLinkNeedsNoPings(t *testing.T) {
 		addr := next(t, h.arrivals).from
 		h.Prove(addr, identity.NodeID{1})
 		node.Prove(AddrOf(url), identity.NodeID{2})
+
 		writes.Store(0)
 		for range rounds {
 			time.Sleep(25 * time.Second)
@@ -357,6 +367,7 @@ func TestMeteredLinkNeedsNoPings(t *testing.T) {
 			time.Sleep(time.Second)
 			h.Send([]byte{5}, addr)
 		}
+
 		if n := writes.Load() - rounds; n != 0 || !h.has(addr) {
 			t.Errorf("sent %d pings, link open: %v; want 0 and true", n, h.has(addr))
 		}

@@ -68,6 +68,7 @@ func TestStranger(t *testing.T) {
 	of := func(owner string, more ...winrights.Entry) winrights.Access {
 		return winrights.Access{Owner: owner, Entries: append([]winrights.Entry{allow(system, full), allow(admins, full)}, more...)}
 	}
+
 	for name, c := range map[string]struct {
 		token  winrights.Token
 		access winrights.Access

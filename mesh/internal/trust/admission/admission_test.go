@@ -61,6 +61,7 @@ func frames(t testing.TB) map[string][]byte {
 		}
 		out[name] = frame
 	}
+
 	frame, err := admission.Append(nil, hello(t, key(t, 3, 0, false), key(t, 2, 0, true)))
 	put("hello", frame, err)
 	frame, err = admission.Append(nil, transcript().Prove(key(t, 2, 0, true).Secret, admission.Dialer))
@@ -100,6 +101,7 @@ func TestRoundTrip(t *testing.T) {
 		}
 		return frame
 	}
+
 	h, err := admission.Parse[admission.Hello](read("hello"))
 	if err != nil || !reflect.DeepEqual(h, hello(t, key(t, 3, 0, false), key(t, 2, 0, true))) {
 		t.Errorf("parsed Hello = %+v, %v; want the original", h, err)
@@ -107,10 +109,12 @@ func TestRoundTrip(t *testing.T) {
 	if h.Newest() != 2 {
 		t.Errorf("newest in use: %d, want 2", h.Newest())
 	}
+
 	p, err := admission.Parse[admission.Proof](read("proof"))
 	if err != nil || p != transcript().Prove(key(t, 2, 0, true).Secret, admission.Dialer) {
 		t.Errorf("the parsed Proof differs from the original (error: %v)", err)
 	}
+
 	g, err := admission.Parse[admission.KeyUpdate](read("gift"))
 	if err != nil || len(g.Keys) != 2 || len(g.Removals) != 1 {
 		t.Fatalf("parsed KeyUpdate = %v, %v; want 2 keys and 1 removal", g, err)
@@ -124,6 +128,7 @@ func TestRoundTrip(t *testing.T) {
 	if _, err := admission.Parse[admission.KeyUpdate](read("hello")); !errors.Is(err, admission.ErrMessage) {
 		t.Errorf("parsing a Hello as a KeyUpdate = %v, want ErrMessage", err)
 	}
+
 	r, err := admission.ParseBroadcast(cluster, all["hint"])
 	if err != nil || r.Hint == nil || *r.Hint != (admission.Hint{From: identity.NodeID{7}, Digest: [8]byte{8}, Number: 3}) {
 		t.Errorf("parsed hint = %+v, %v; want the original", r, err)
@@ -147,6 +152,7 @@ func TestVersions(t *testing.T) {
 		}
 		return append([]byte{byte(admission.TypeHello)}, data...)
 	}
+
 	if _, err := admission.Parse[admission.Hello](encode(map[int]any{1: 2, 3: "something else"})); !errors.Is(err, admission.ErrVersion) {
 		t.Errorf("Parse of version 2 = %v, want ErrVersion", err)
 	}
@@ -178,6 +184,7 @@ func TestWhatIsMissing(t *testing.T) {
 		if ok != (row.common > 0) || ok && secret.KeyNumber != row.common {
 			t.Errorf("%s: Common = %v, %v; want key %d (0 means none)", name, secret, ok, row.common)
 		}
+
 		gift := ""
 		for _, g := range admission.Missing(ours, theirs) {
 			k, err := g.Key(cluster)
@@ -202,6 +209,7 @@ func TestProof(t *testing.T) {
 	if transcript().Verify(secret, admission.Accepter, p) || transcript().Verify(other, admission.Dialer, p) {
 		t.Error("Verify accepted the proof for the wrong side or the wrong secret")
 	}
+
 	for i, change := range []func(*admission.Transcript){
 		func(x *admission.Transcript) { x.Dialer[0]++ },
 		func(x *admission.Transcript) { x.Accepter[0]++ },
@@ -255,11 +263,13 @@ func fuzz[M admission.Hello | admission.Proof | admission.KeyUpdate](t *testing.
 		}
 		return
 	}
+
 	if g, ok := any(m).(admission.KeyUpdate); ok {
 		for _, k := range g.Keys {
 			k.Key(cluster)
 		}
 	}
+
 	wire, err := admission.Append(nil, m)
 	if err != nil {
 		return // the canonical encoding exceeds the size limit
@@ -267,6 +277,7 @@ func fuzz[M admission.Hello | admission.Proof | admission.KeyUpdate](t *testing.
 	if n := binary.BigEndian.Uint32(wire); int(n) != len(wire)-4 {
 		t.Errorf("the length prefix is %d, want %d", n, len(wire)-4)
 	}
+
 	again, err := admission.Parse[M](wire[4:])
 	if err != nil || fmt.Sprintf("%#v", again) != fmt.Sprintf("%#v", m) {
 		t.Errorf("round trip = %#v, %v; want %#v", again, err, m)

@@ -58,6 +58,7 @@ func TestRotations(t *testing.T) {
 		if next, ok := r.Next(); !ok || next.Secret.KeyNumber != n || r.Current().Secret.KeyNumber != n-1 {
 			t.Fatalf("after offering key %d: has next %v, current %d; want that key next and %d current", n, ok, r.Current().Secret.KeyNumber, n-1)
 		}
+
 		if changed, err := r.Add(inUse(made(t, n, 0, 1, 0))); !changed || err != nil {
 			t.Fatalf("Add of key %d in use = %v, %v; want true, nil", n, changed, err)
 		}
@@ -71,6 +72,7 @@ func TestRotations(t *testing.T) {
 			t.Errorf("with key %d in use, WasMember of a member under key 1 = %v, want %v", n, knows, n <= 3)
 		}
 	}
+
 	if have := numbers(r); !slices.Equal(have, []uint32{7, 6, 5}) || r.Oldest() != 5 {
 		t.Errorf("the accepted keys are %v and the oldest is %d, want [7 6 5] and 5", have, r.Oldest())
 	}
@@ -178,6 +180,7 @@ func TestRefused(t *testing.T) {
 	other.Secret = identity.SecretOf(identity.ClusterID{9}, 6, [32]byte{6})
 	wrong := made(t, 6, 0, 1, 0)
 	wrong.Statement = made(t, 6, 1, 1, 0).Statement
+
 	for name, row := range map[string]struct {
 		key  keyring.Key
 		want error
@@ -196,6 +199,7 @@ func TestRefused(t *testing.T) {
 			t.Errorf("%s: Add = %v, want %v", name, err, row.want)
 		}
 	}
+
 	if changed, _ := r.Add(made(t, 4, 0, 1, 0)); changed {
 		t.Error("an offered key that is older than the current one was kept")
 	}
@@ -210,6 +214,7 @@ func TestMergeDoesNotDependOnOrder(t *testing.T) {
 			keys = append(keys, k, inUse(k))
 		}
 	}
+
 	seen := map[string]bool{}
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 1))
@@ -219,12 +224,14 @@ func TestMergeDoesNotDependOnOrder(t *testing.T) {
 				r.Add(keys[i])
 			}
 		}
+
 		text := fmt.Sprint(r.Current().Secret.Fingerprint(), numbers(r), r.Oldest())
 		for _, k := range r.Keys() {
 			text += k.Secret.Fingerprint()
 		}
 		seen[text] = true
 	}
+
 	if len(seen) != 1 {
 		t.Errorf("%d different rings, want one: %v", len(seen), seen)
 	}
@@ -239,12 +246,14 @@ func TestFile(t *testing.T) {
 		}
 	}
 	r.RememberMembers([]identity.NodeID{{2}, {3}})
+
 	text := r.Marshal()
 	golden(t, "ring.txt", text)
 	back, err := keyring.Unmarshal(text)
 	if err != nil || !bytes.Equal(back.Marshal(), text) || back.Cluster() != cluster {
 		t.Fatalf("the ring does not survive a round trip (error: %v)", err)
 	}
+
 	secret := made(t, 3, 0, 1, 0).Secret.Text()
 	for name, text := range map[string]string{
 		"nothing":               "",
@@ -268,6 +277,7 @@ func TestStatement(t *testing.T) {
 	k := made(t, 4, 0, 1, 2)
 	wire := k.Statement.Wire()
 	golden(t, "statement.hex", []byte(hex.EncodeToString(wire)+"\n"))
+
 	back, err := keyring.ParseStatement(cluster, wire)
 	if err != nil || back != k.Statement {
 		t.Fatalf("ParseStatement = %+v, %v; want %+v", back, err, k.Statement)
@@ -278,12 +288,14 @@ func TestStatement(t *testing.T) {
 	if want := identity.FromSeed([32]byte{1}).ID(); back.Issuer() != want {
 		t.Fatalf("Issuer = %v, want %v", back.Issuer(), want)
 	}
+
 	if back.Matches(made(t, 4, 1, 1, 2).Secret) || (keyring.Statement{}).Matches(identity.Secret{}) {
 		t.Error("a statement matches a secret that it was not signed for")
 	}
 	if _, err := keyring.ParseStatement(identity.ClusterID{9}, wire); !errors.Is(err, keyring.ErrStatement) {
 		t.Errorf("ParseStatement for a different cluster = %v, want ErrStatement", err)
 	}
+
 	for i := range wire {
 		bad := bytes.Clone(wire)
 		bad[i] ^= 1
@@ -340,6 +352,7 @@ func FuzzUnmarshal(f *testing.F) {
 	r.RememberMembers([]identity.NodeID{{1}})
 	r.Add(inUse(made(f, 6, 0, 2, 0)))
 	f.Add(r.Marshal())
+
 	f.Fuzz(func(t *testing.T, text []byte) {
 		r, err := keyring.Unmarshal(text)
 		if err != nil {

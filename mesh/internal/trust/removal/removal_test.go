@@ -36,6 +36,7 @@ func TestStatement(t *testing.T) {
 	if err != nil || hex.EncodeToString(s.Wire()) != strings.TrimSpace(string(want)) {
 		t.Errorf("Wire = %x, want %s from testdata/statement.hex (read error: %v)", s.Wire(), want, err)
 	}
+
 	back, err := removal.Parse(cluster, s.Wire())
 	if err != nil || back != s {
 		t.Fatalf("Parse = %+v, %v; want %+v", back, err, s)
@@ -46,6 +47,7 @@ func TestStatement(t *testing.T) {
 	if s.Node() != node(2).ID() || s.Issuer() != node(1).ID() {
 		t.Fatalf("Node = %v, Issuer = %v; want %v, %v", s.Node(), s.Issuer(), node(2).ID(), node(1).ID())
 	}
+
 	if _, err := removal.Parse(identity.ClusterID{9}, s.Wire()); !errors.Is(err, removal.ErrStatement) {
 		t.Errorf("Parse for a different cluster = %v, want ErrStatement", err)
 	}
@@ -56,6 +58,7 @@ func TestStatement(t *testing.T) {
 			t.Fatalf("Parse with byte %d changed = %v, want ErrStatement", i, err)
 		}
 	}
+
 	if _, err := removal.Sign(node(1), cluster, node(1).ID(), ""); !errors.Is(err, removal.ErrStatement) {
 		t.Errorf("signing the issuer's own removal = %v, want ErrStatement", err)
 	}
@@ -87,12 +90,14 @@ func TestSetGrowsInAnyOrder(t *testing.T) {
 				}
 			}
 		}
+
 		if seed == 0 {
 			want = s.Digest()
 		}
 		if s.Digest() != want || len(s.All()) != 4 {
 			t.Fatalf("seed %d: digest %x with %d statements, want %x with 4", seed, s.Digest(), len(s.All()), want)
 		}
+
 		var back removal.Set
 		if err := back.Unmarshal(cluster, s.Marshal(), everybody); err != nil || back.Digest() != want {
 			t.Fatalf("the set does not survive a round trip (error: %v)", err)
@@ -135,9 +140,11 @@ func TestSetIsBounded(t *testing.T) {
 	if !errors.Is(full, removal.ErrFull) || len(s.All()) > 256 {
 		t.Errorf("the set has %d untrusted statements and Add = %v, want at most 256 and ErrFull", len(s.All()), full)
 	}
+
 	if added, err := s.Add(says(t, 1, 2, ""), everybody); !added || err != nil {
 		t.Errorf("Add of a trusted statement = %v, %v; want true, nil", added, err)
 	}
+
 	damaged := bytes.Replace(s.Marshal(), []byte("a4"), []byte("a5"), 1)
 	var back removal.Set
 	if err := back.Unmarshal(cluster, damaged, everybody); !errors.Is(err, removal.ErrStatement) || len(back.All()) < 250 {
