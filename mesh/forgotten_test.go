@@ -134,7 +134,7 @@ func TestRemovedMemberIsNotTried(t *testing.T) {
 	})
 }
 
-func TestWayBackThroughWebSocket(t *testing.T) {
+func TestForgottenSiteRejoinsThroughWebSocket(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWebWorld(t)
 		w.server.Stop()

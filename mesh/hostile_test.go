@@ -56,7 +56,7 @@ func invent(t *testing.T, cluster identity.ClusterID, number int) roster.Signed 
 
 // A node's roster is filled with fake members that gossip reports as alive. Real members must still be able to
 // join, and only a few of the fake ones may become WireGuard peers.
-func TestInventedMakeRoom(t *testing.T) {
+func TestFakeMembersDoNotBlockJoins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
 		hub := net.Start("hub", meshtest.Options{})

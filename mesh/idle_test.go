@@ -97,8 +97,8 @@ func TestIdleTraffic(t *testing.T) {
 
 func TestIdleTrafficAtFullSize(t *testing.T) { TestIdleTraffic(t) }
 
-// TestTrafficToTheDead crashes half of the members, and checks that the survivors' retry traffic stays bounded.
-func TestTrafficToTheDead(t *testing.T) {
+// TestTrafficToDeadMembers crashes half of the members, and checks that the survivors' retry traffic stays bounded.
+func TestTrafficToDeadMembers(t *testing.T) {
 	for _, members := range sizes(t, []int{4, 12}, 20) {
 		if !scope.HasCase(t, members == 4) {
 			continue
@@ -128,4 +128,4 @@ func TestTrafficToTheDead(t *testing.T) {
 	}
 }
 
-func TestTrafficToTheDeadAtFullSize(t *testing.T) { TestTrafficToTheDead(t) }
+func TestTrafficToDeadMembersAtFullSize(t *testing.T) { TestTrafficToDeadMembers(t) }

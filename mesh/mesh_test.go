@@ -154,7 +154,7 @@ func TestCrashedNodeComesBack(t *testing.T) {
 	})
 }
 
-func TestLeavingIsToldFromCrashing(t *testing.T) {
+func TestStoppedMemberIsLeftAndCrashedMemberIsDead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
 		hub := net.Start("hub", meshtest.Options{})

@@ -132,7 +132,7 @@ func TestRemoveReachesTheOtherHalf(t *testing.T) {
 }
 
 // A removal by a host that is not an administrator takes effect only on that host.
-func TestRemoveByAnother(t *testing.T) {
+func TestRemoveByNonAdmin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := newNetwork(t, lan)
 		var admins []identity.NodeID

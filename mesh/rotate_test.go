@@ -273,7 +273,7 @@ func TestRotateByAdminsOnly(t *testing.T) {
 }
 
 // No member uses the new secret before all reachable members have it, even on lossy links.
-func TestHandedOutBeforeUse(t *testing.T) {
+func TestNewSecretIsDistributedBeforeUse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
 		var nodes []*meshtest.Node

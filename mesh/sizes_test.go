@@ -55,7 +55,7 @@ func TestPathSize(t *testing.T) {
 				have, took := trySize(t, a, b)
 				test.want.Path, test.want.Endpoint, test.want.Headers = "direct", b.Addr.String(), 28
 				test.want.Data, test.want.Full = fullSize, fullSize
-				test.want.Seen = have.Seen // covered by TestSeen
+				test.want.Seen = have.Seen // covered by TestObservedAddressRevealsNATKind
 				if have != test.want || took > test.within+time.Millisecond {
 					t.Errorf("TryPathSize = %+v after %v; want %+v within %v", have, took, test.want, test.within)
 				}
@@ -108,7 +108,7 @@ func TestPathSizeWithoutPath(t *testing.T) {
 }
 
 // The addresses at which two public members see a node reveal which kind of NAT it is behind.
-func TestSeen(t *testing.T) {
+func TestObservedAddressRevealsNATKind(t *testing.T) {
 	for _, test := range []struct {
 		name             string
 		nat              meshtest.NAT

@@ -108,7 +108,7 @@ func TestDamagedIdentity(t *testing.T) {
 }
 
 // If a user deletes the identity file or restores it from a backup, the second copy is updated to match.
-func TestIdentityByPerson(t *testing.T) {
+func TestIdentityDeletedOrRestoredByUser(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, identityFile)
 	first, _ := startStore(t, dir)

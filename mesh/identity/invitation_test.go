@@ -26,7 +26,7 @@ func newInvitation(t testing.TB, addrs ...string) identity.Invitation {
 }
 
 // An invitation still parses after the changes that retyping, pasting and mail programs typically make.
-func TestInvitationForgives(t *testing.T) {
+func TestInvitationToleratesFormatting(t *testing.T) {
 	i := newInvitation(t, "192.168.1.5:51821", "203.0.113.7:4000", "[2001:db8::1]:51821")
 	text := i.Text()
 
@@ -53,7 +53,7 @@ func TestInvitationForgives(t *testing.T) {
 
 // Every single-character typo is either detected or harmless. A typo in the last character can be harmless,
 // because some of its bits are unused.
-func TestInvitationTyped(t *testing.T) {
+func TestInvitationTyposAreDetected(t *testing.T) {
 	i := newInvitation(t, "192.168.1.5:51821")
 	text := i.Text()
 

@@ -116,7 +116,7 @@ func TestParseSecretRefuses(t *testing.T) {
 
 // Types that hold a secret key must not reveal it through fmt, JSON or slog, even when they are nested in other
 // values.
-func TestNeverPrinted(t *testing.T) {
+func TestSecretKeysAreNeverPrinted(t *testing.T) {
 	key := [32]byte(bytes.Repeat([]byte{0xd3}, 32)) // 0xd3 is 211 in decimal and 323 in octal
 	secret := identity.SecretOf(identity.ClusterID{1}, 1, key)
 	id := identity.FromSeed(key)

@@ -268,7 +268,7 @@ func TestUserspaceDevice(t *testing.T) {
 
 // wgctrl quotes malformed responses in its errors, and those may contain a key. Our errors must not include that
 // text.
-func TestAnswersThatMakeNoSense(t *testing.T) {
+func TestMalformedResponsesLeakNoKeys(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root for /var/run/wireguard")
 	}

@@ -155,7 +155,7 @@ func TestLivenessIsJudgedFromChanges(t *testing.T) {
 	}
 }
 
-func TestChangesTellOfMoreThanCounters(t *testing.T) {
+func TestChangesIgnoresCounters(t *testing.T) {
 	f := newFake()
 	f.samples = []sample{{key: identity.WireGuardKey{1}, rx: 1}}
 	run(t, f, func(r *Reader) {

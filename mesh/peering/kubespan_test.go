@@ -15,170 +15,170 @@ var (
 	ula2 = netip.MustParseAddrPort("[fd7f:175a:b97c:5602::8]:51821")
 )
 
-// spanned returns a world with an open session on a KubeSpan path.
-func spanned(t *testing.T) *world {
+// newKubeSpanFixture returns a fixture with an open session on a KubeSpan path.
+func newKubeSpanFixture(t *testing.T) *fixture {
 	t.Helper()
-	w := newWorld(home)
-	w.answers[ula] = true
-	w.do(w.SetKubeSpan(w.now, peer, []netip.AddrPort{ula}))
-	w.do(w.Want(w.now, peer))
-	w.do(w.SetInUse(w.now, peer, true))
-	w.heardAlways = true
-	w.run(time.Second)
-	if w.path.Remote != ula || !w.path.KubeSpan || len(w.log) > 2 {
-		t.Fatalf("the path is %v after the events %v, want KubeSpan", w.path, w.log)
+	f := newFixture(home)
+	f.answers[ula] = true
+	f.do(f.SetKubeSpan(f.now, peer, []netip.AddrPort{ula}))
+	f.do(f.Want(f.now, peer))
+	f.do(f.SetInUse(f.now, peer, true))
+	f.heardAlways = true
+	f.run(time.Second)
+	if f.path.Remote != ula || !f.path.KubeSpan || len(f.log) > 2 {
+		t.Fatalf("the path is %v after the events %v, want KubeSpan", f.path, f.log)
 	}
-	w.log = nil
-	return w
+	f.log = nil
+	return f
 }
 
-// die makes KubeSpan drop all packets, and advances the time by d.
-func (w *world) die(d time.Duration) {
-	w.answers[ula], w.heardAlways = false, false
-	w.run(d)
-	w.heardAlways = true
+// failKubeSpan makes KubeSpan drop all packets, and advances the time by d.
+func (f *fixture) failKubeSpan(d time.Duration) {
+	f.answers[ula], f.heardAlways = false, false
+	f.run(d)
+	f.heardAlways = true
 }
 
 func TestKubeSpanIsPreferredToDirect(t *testing.T) {
-	w := newWorld(home)
-	w.do(w.Want(w.now, peer))
-	w.run(time.Second)
-	w.answers[ula] = true
-	w.do(w.SetKubeSpan(w.now, peer, []netip.AddrPort{ula}))
-	w.run(time.Second)
-	w.want(t, "20ms up 192.0.2.1:51821", "1.02s moved "+ula.String())
+	f := newFixture(home)
+	f.do(f.Want(f.now, peer))
+	f.run(time.Second)
+	f.answers[ula] = true
+	f.do(f.SetKubeSpan(f.now, peer, []netip.AddrPort{ula}))
+	f.run(time.Second)
+	f.want(t, "20ms up 192.0.2.1:51821", "1.02s moved "+ula.String())
 }
 
 func TestKubeSpanIsPreferredToRelay(t *testing.T) {
-	w := newWorld()
+	f := newFixture()
 	relay := identity.NodeID{9}
-	w.do(w.SetRelays(w.now, []identity.NodeID{relay}))
-	w.do(w.Want(w.now, peer))
-	w.run(200 * ms)
-	w.answers[ula] = true
-	w.vias = map[identity.NodeID]time.Duration{relay: w.rtt}
-	w.run(2 * time.Second)
-	if !w.path.IsRelay() {
-		t.Fatalf("the path is %v, want the relay", w.path)
+	f.do(f.SetRelays(f.now, []identity.NodeID{relay}))
+	f.do(f.Want(f.now, peer))
+	f.run(200 * ms)
+	f.answers[ula] = true
+	f.vias = map[identity.NodeID]time.Duration{relay: f.rtt}
+	f.run(2 * time.Second)
+	if !f.path.IsRelay() {
+		t.Fatalf("the path is %v, want the relay", f.path)
 	}
-	w.do(w.SetKubeSpan(w.now, peer, []netip.AddrPort{ula}))
-	w.run(100 * ms)
-	if !w.path.KubeSpan {
-		t.Errorf("the path is %v, want KubeSpan", w.path)
+	f.do(f.SetKubeSpan(f.now, peer, []netip.AddrPort{ula}))
+	f.run(100 * ms)
+	if !f.path.KubeSpan {
+		t.Errorf("the path is %v, want KubeSpan", f.path)
 	}
 }
 
 func TestDeadKubeSpanIsLeftWithinASecond(t *testing.T) {
-	w := spanned(t)
-	died := w.now
-	w.die(time.Second)
-	if w.path.Remote != home || len(w.log) != 1 {
-		t.Fatalf("%v after KubeSpan failed, the path events are %v, want one move to %v", w.now-died, w.log, home)
+	f := newKubeSpanFixture(t)
+	died := f.now
+	f.failKubeSpan(time.Second)
+	if f.path.Remote != home || len(f.log) != 1 {
+		t.Fatalf("%v after KubeSpan failed, the path events are %v, want one move to %v", f.now-died, f.log, home)
 	}
-	w.run(30 * time.Second)
-	if len(w.log) != 1 {
-		t.Errorf("path events = %v, want no further change", w.log)
+	f.run(30 * time.Second)
+	if len(f.log) != 1 {
+		t.Errorf("path events = %v, want no further change", f.log)
 	}
 }
 
 func TestLostProbeDoesNotDelayTheMoveToARelay(t *testing.T) {
-	w := spanned(t)
+	f := newKubeSpanFixture(t)
 	relay := identity.NodeID{9}
-	w.do(w.SetRelays(w.now, []identity.NodeID{relay}))
-	w.answers[home], w.vias = false, map[identity.NodeID]time.Duration{relay: w.rtt}
-	w.die(510 * ms)
-	w.pending = w.pending[1:] // drop the first response through the relay
-	w.die(w.rtt)
-	if !w.path.IsRelay() {
-		t.Errorf("the path is %v, want the relay", w.path)
+	f.do(f.SetRelays(f.now, []identity.NodeID{relay}))
+	f.answers[home], f.vias = false, map[identity.NodeID]time.Duration{relay: f.rtt}
+	f.failKubeSpan(510 * ms)
+	f.pending = f.pending[1:] // drop the first response through the relay
+	f.failKubeSpan(f.rtt)
+	if !f.path.IsRelay() {
+		t.Errorf("the path is %v, want the relay", f.path)
 	}
 }
 
 func TestKubeSpanThatIsGoneIsLeftAtOnce(t *testing.T) {
-	w := spanned(t)
-	w.do(w.SetKubeSpan(w.now, peer, nil))
-	w.run(21 * ms)
-	if w.path.Remote != home {
-		t.Errorf("the path is %v, want %v (events: %v)", w.path, home, w.log)
+	f := newKubeSpanFixture(t)
+	f.do(f.SetKubeSpan(f.now, peer, nil))
+	f.run(21 * ms)
+	if f.path.Remote != home {
+		t.Errorf("the path is %v, want %v (events: %v)", f.path, home, f.log)
 	}
-	w.run(time.Minute)
-	if len(w.log) != 2 {
-		t.Errorf("paths: %v; want down, up", w.log)
+	f.run(time.Minute)
+	if len(f.log) != 2 {
+		t.Errorf("paths: %v; want down, up", f.log)
 	}
 
 	// The member returns to KubeSpan with a different address.
-	w.answers[ula2] = true
-	w.do(w.SetKubeSpan(w.now, peer, []netip.AddrPort{ula2}))
-	w.run(5 * time.Second)
-	if w.path.Remote != ula2 {
-		t.Errorf("the path is %v, want %v (events: %v)", w.path, ula2, w.log)
+	f.answers[ula2] = true
+	f.do(f.SetKubeSpan(f.now, peer, []netip.AddrPort{ula2}))
+	f.run(5 * time.Second)
+	if f.path.Remote != ula2 {
+		t.Errorf("the path is %v, want %v (events: %v)", f.path, ula2, f.log)
 	}
 }
 
 func TestKubeSpanHasToBeSteadyBeforeItIsUsedAgain(t *testing.T) {
-	w := spanned(t)
-	w.die(20 * time.Second)
-	w.log = nil
-	w.answers[ula] = true
-	before := w.requests
+	f := newKubeSpanFixture(t)
+	f.failKubeSpan(20 * time.Second)
+	f.log = nil
+	f.answers[ula] = true
+	before := f.requests
 	var first time.Duration
-	for w.path.Remote != ula && len(w.log) == 0 {
-		w.run(ms)
-		if first == 0 && w.requests > before {
-			first = w.now
+	for f.path.Remote != ula && len(f.log) == 0 {
+		f.run(ms)
+		if first == 0 && f.requests > before {
+			first = f.now
 		}
-		if w.now-first > time.Minute && first > 0 {
+		if f.now-first > time.Minute && first > 0 {
 			t.Fatal("the path did not return to KubeSpan within a minute")
 		}
 	}
-	if took := w.now - first; took < 2*time.Second || took > 3*time.Second {
+	if took := f.now - first; took < 2*time.Second || took > 3*time.Second {
 		t.Errorf("the path returned %v after the first successful probe, want 2s to 3s for three probes", took)
 	}
 }
 
 // A KubeSpan that keeps flapping, eight seconds up and two down, is soon avoided.
 func TestKubeSpanThatFlaps(t *testing.T) {
-	w := spanned(t)
+	f := newKubeSpanFixture(t)
 	for range 60 {
-		w.answers[ula] = true
-		w.run(8 * time.Second)
-		if w.path.Remote == ula {
-			w.die(2 * time.Second)
+		f.answers[ula] = true
+		f.run(8 * time.Second)
+		if f.path.Remote == ula {
+			f.failKubeSpan(2 * time.Second)
 		} else {
-			w.answers[ula] = false
-			w.run(2 * time.Second)
+			f.answers[ula] = false
+			f.run(2 * time.Second)
 		}
-		if w.path.IsZero() {
+		if f.path.IsZero() {
 			t.Fatal("the member has no path while KubeSpan flaps")
 		}
 	}
-	if n := len(w.log); n > 6 {
-		t.Errorf("%d path changes in ten minutes, want at most 6: %s", n, strings.Join(w.log, ", "))
+	if n := len(f.log); n > 6 {
+		t.Errorf("%d path changes in ten minutes, want at most 6: %s", n, strings.Join(f.log, ", "))
 	}
 }
 
-func TestRestartIsNoDeathOfTheKubeSpan(t *testing.T) {
-	w := spanned(t)
-	w.do(w.Reset(w.now, peer))
-	w.do(w.Want(w.now, peer))
-	w.run(100 * ms)
-	if w.path.Remote != ula {
-		t.Errorf("the path is %v after the events %v, want KubeSpan", w.path, w.log)
+func TestRestartDoesNotCountAsKubeSpanFailure(t *testing.T) {
+	f := newKubeSpanFixture(t)
+	f.do(f.Reset(f.now, peer))
+	f.do(f.Want(f.now, peer))
+	f.run(100 * ms)
+	if f.path.Remote != ula {
+		t.Errorf("the path is %v after the events %v, want KubeSpan", f.path, f.log)
 	}
 }
 
 // Two members that are both waiting for KubeSpan to stabilise must not trigger each other's probes in a loop.
 func TestRequestsByAKubeSpanThatIsNotSteady(t *testing.T) {
-	w := spanned(t)
-	w.die(time.Second)
+	f := newKubeSpanFixture(t)
+	f.failKubeSpan(time.Second)
 	back := 0
 	for i := range 100 {
-		for _, e := range w.Request(w.now, peer, peering.Route{Remote: ula, KubeSpan: true}, uint64(i), false) {
+		for _, e := range f.Request(f.now, peer, peering.Route{Remote: ula, KubeSpan: true}, uint64(i), false) {
 			if e.Kind == peering.SendRequest {
 				back++
 			}
 		}
-		w.now += 5 * ms
+		f.now += 5 * ms
 	}
 	if back != 1 {
 		t.Errorf("sent %d probes in return within 500ms, want 1", back)
@@ -188,38 +188,38 @@ func TestRequestsByAKubeSpanThatIsNotSteady(t *testing.T) {
 // ProbeBack is rate-limited, whether or not its probes get a response.
 func TestProbeBackIsLimited(t *testing.T) {
 	for _, answered := range []bool{false, true} {
-		w := spanned(t)
-		w.answers[ula] = answered
-		before := w.requests
+		f := newKubeSpanFixture(t)
+		f.answers[ula] = answered
+		before := f.requests
 		for range 100 {
-			w.do(w.ProbeBack(w.now, peer, w.path))
-			w.run(10 * ms)
+			f.do(f.ProbeBack(f.now, peer, f.path))
+			f.run(10 * ms)
 		}
-		if n := w.requests - before; n != 5 {
+		if n := f.requests - before; n != 5 {
 			t.Errorf("answered %v: %d probes in a second, want 5", answered, n)
 		}
 	}
 }
 
 func TestProbeBackWaitsForAProbeUnderWay(t *testing.T) {
-	w := spanned(t)
-	w.do(w.ProbeOnce(w.now, peer))
-	if effects := w.ProbeBack(w.now, peer, w.path); len(effects) > 0 {
+	f := newKubeSpanFixture(t)
+	f.do(f.ProbeOnce(f.now, peer))
+	if effects := f.ProbeBack(f.now, peer, f.path); len(effects) > 0 {
 		t.Errorf("ProbeBack = %+v, want no effects while a probe is in flight", effects)
 	}
 }
 
 // New endpoints in a member's record do not replace its KubeSpan address.
 func TestSetCandidatesKeepsTheKubeSpan(t *testing.T) {
-	w := spanned(t)
-	w.SetCandidates(peer, []netip.AddrPort{away})
-	w.run(time.Second)
-	if w.path.Remote != ula || len(w.log) != 0 {
-		t.Errorf("the path is %v after the events %v, want KubeSpan and no events", w.path, w.log)
+	f := newKubeSpanFixture(t)
+	f.SetCandidates(peer, []netip.AddrPort{away})
+	f.run(time.Second)
+	if f.path.Remote != ula || len(f.log) != 0 {
+		t.Errorf("the path is %v after the events %v, want KubeSpan and no events", f.path, f.log)
 	}
 	routes := 0
-	w.do(w.Reset(w.now, peer))
-	for _, r := range w.Routes(peer) {
+	f.do(f.Reset(f.now, peer))
+	for _, r := range f.Routes(peer) {
 		if r.KubeSpan {
 			routes++
 		}
@@ -232,23 +232,23 @@ func TestSetCandidatesKeepsTheKubeSpan(t *testing.T) {
 // The first probe on a path gets a slow response, as can happen during start-up. That must not inflate the timeout
 // of later probes.
 func TestSlowFirstAnswer(t *testing.T) {
-	w := newWorld(home)
-	w.rtt = 2 * time.Second
-	w.answers[ula] = true
-	w.do(w.SetKubeSpan(w.now, peer, []netip.AddrPort{ula}))
-	w.do(w.Want(w.now, peer))
-	w.run(5 * time.Second)
+	f := newFixture(home)
+	f.rtt = 2 * time.Second
+	f.answers[ula] = true
+	f.do(f.SetKubeSpan(f.now, peer, []netip.AddrPort{ula}))
+	f.do(f.Want(f.now, peer))
+	f.run(5 * time.Second)
 
-	w.rtt = 20 * ms
-	w.do(w.SetInUse(w.now, peer, true))
-	w.heardAlways = true
-	w.run(time.Second)
-	if w.path.Remote != ula {
-		t.Fatalf("the path is %v, want KubeSpan", w.path)
+	f.rtt = 20 * ms
+	f.do(f.SetInUse(f.now, peer, true))
+	f.heardAlways = true
+	f.run(time.Second)
+	if f.path.Remote != ula {
+		t.Fatalf("the path is %v, want KubeSpan", f.path)
 	}
 
-	w.die(time.Second)
-	if w.path.Remote != home {
-		t.Errorf("a second after KubeSpan failed, the path is %v, want %v (events: %v)", w.path, home, w.log)
+	f.failKubeSpan(time.Second)
+	if f.path.Remote != home {
+		t.Errorf("a second after KubeSpan failed, the path is %v, want %v (events: %v)", f.path, home, f.log)
 	}
 }

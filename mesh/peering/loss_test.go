@@ -10,9 +10,9 @@ import (
 	"github.com/serialspan/serialspan/mesh/peering"
 )
 
-// doubted is a machine with a session through the relay named ours. It has just sent data that was not
+// suspectPath is a machine with a session through the relay named ours. It has just sent data that was not
 // acknowledged.
-type doubted struct {
+type suspectPath struct {
 	*peering.Machine
 	now      time.Duration
 	toLose   map[identity.NodeID]int // number of upcoming probes to drop, by member
@@ -20,9 +20,9 @@ type doubted struct {
 	lostPath bool
 }
 
-func newDoubted(t *testing.T) *doubted {
+func newSuspectPath(t *testing.T) *suspectPath {
 	var tokens uint64
-	d := &doubted{Machine: peering.New(func() uint64 { tokens++; return tokens }), now: time.Second}
+	d := &suspectPath{Machine: peering.New(func() uint64 { tokens++; return tokens }), now: time.Second}
 	d.SetCandidates(ours, []netip.AddrPort{home})
 	d.do(d.Want(d.now, ours))
 	d.SetRelays(d.now, []identity.NodeID{ours})
@@ -36,7 +36,7 @@ func newDoubted(t *testing.T) *doubted {
 	return d
 }
 
-func (d *doubted) do(effects []peering.Effect) {
+func (d *suspectPath) do(effects []peering.Effect) {
 	d.lostPath = d.lostPath || slices.ContainsFunc(effects, func(e peering.Effect) bool { return e.Kind == peering.PathDown })
 	for _, e := range effects {
 		switch {
@@ -50,7 +50,7 @@ func (d *doubted) do(effects []peering.Effect) {
 	}
 }
 
-func (d *doubted) run(span time.Duration) {
+func (d *suspectPath) run(span time.Duration) {
 	for end := d.now + span; d.now < end; d.now += ms {
 		effects, _ := d.Tick(d.now, func(identity.NodeID) (sent, heard time.Duration) { return 0, d.heard })
 		d.do(effects)
@@ -70,7 +70,7 @@ func TestPathOutlivesRandomLoss(t *testing.T) {
 		{name: "dead relay, and data comes by another", toMember: all, toRelay: all, isHeard: true, isLost: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			d := newDoubted(t)
+			d := newSuspectPath(t)
 			d.toLose = map[identity.NodeID]int{peer: c.toMember, ours: c.toRelay}
 			d.run(300 * ms)
 			if c.isHeard {
@@ -89,7 +89,7 @@ func TestPathOutlivesRandomLoss(t *testing.T) {
 func TestOnlyAFastPathGetsMoreProbes(t *testing.T) {
 	const all = 1000
 	for roundTrip, want := range map[time.Duration]int{20 * ms: 5, 200 * ms: 3} {
-		d := newDoubted(t)
+		d := newSuspectPath(t)
 		d.Measured(peer, roundTrip)
 		d.toLose = map[identity.NodeID]int{peer: all}
 		d.run(990 * ms)

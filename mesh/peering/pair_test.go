@@ -10,22 +10,22 @@ import (
 	"github.com/serialspan/serialspan/mesh/peering"
 )
 
-// two connects two machines. Each has an IPv4 and an IPv6 address, and each address family has its own delay.
-type two struct {
-	now     time.Duration
-	side    [2]*peering.Machine
-	id      [2]identity.NodeID
-	addrs   [2][2]netip.AddrPort // indexed by side, then by address family
-	delay   [2]time.Duration     // one-way delay, by address family
-	cut     [2]bool              // whether each address family is down
-	post    []letter
-	probes  int
-	changes [2]int
-	heard   [2]time.Duration
-	path    [2]peering.Route
+// directPair connects two machines. Each has an IPv4 and an IPv6 address, and each address family has its own delay.
+type directPair struct {
+	now      time.Duration
+	side     [2]*peering.Machine
+	id       [2]identity.NodeID
+	addrs    [2][2]netip.AddrPort // indexed by side, then by address family
+	delay    [2]time.Duration     // one-way delay, by address family
+	cut      [2]bool              // whether each address family is down
+	inFlight []probePacket
+	probes   int
+	changes  [2]int
+	heard    [2]time.Duration
+	path     [2]peering.Route
 }
 
-type letter struct {
+type probePacket struct {
 	at     time.Duration
 	to     int
 	family int
@@ -33,8 +33,8 @@ type letter struct {
 	token  uint64
 }
 
-func newTwo(delay4, delay6 time.Duration) *two {
-	p := &two{now: time.Second, delay: [2]time.Duration{delay4, delay6}}
+func newDirectPair(delay4, delay6 time.Duration) *directPair {
+	p := &directPair{now: time.Second, delay: [2]time.Duration{delay4, delay6}}
 	var tokens uint64
 	for i := range 2 {
 		p.id[i] = identity.NodeID{byte(i + 1)}
@@ -50,7 +50,7 @@ func newTwo(delay4, delay6 time.Duration) *two {
 	return p
 }
 
-func (p *two) do(side int, effects []peering.Effect) {
+func (p *directPair) do(side int, effects []peering.Effect) {
 	for _, e := range effects {
 		family := 0
 		if e.Route.Remote.Addr().Is6() {
@@ -60,7 +60,7 @@ func (p *two) do(side int, effects []peering.Effect) {
 		case peering.SendRequest, peering.SendAnswer:
 			p.probes++
 			if !p.cut[family] {
-				p.post = append(p.post, letter{p.now + p.delay[family], 1 - side, family, e.Kind == peering.SendAnswer, e.Token})
+				p.inFlight = append(p.inFlight, probePacket{p.now + p.delay[family], 1 - side, family, e.Kind == peering.SendAnswer, e.Token})
 			}
 		case peering.PathUp, peering.PathMoved, peering.PathDown:
 			p.changes[side]++
@@ -70,13 +70,13 @@ func (p *two) do(side int, effects []peering.Effect) {
 }
 
 // run advances the time by d. Both sides send data continuously, which arrives unless the sender's path is down.
-func (p *two) run(d time.Duration) {
+func (p *directPair) run(d time.Duration) {
 	for end := p.now + d; p.now < end; p.now += ms {
-		post := p.post
-		p.post = nil
-		for _, l := range post {
+		inFlight := p.inFlight
+		p.inFlight = nil
+		for _, l := range inFlight {
 			if l.at > p.now {
-				p.post = append(p.post, l)
+				p.inFlight = append(p.inFlight, l)
 				continue
 			}
 			from := peering.Route{Remote: p.addrs[1-l.to][l.family]}
@@ -103,7 +103,7 @@ func TestTwoAddressesDoNotStorm(t *testing.T) {
 	for _, delays := range [][2]time.Duration{{ms, ms}, {10 * ms, 25 * ms}, {25 * ms, 10 * ms}, {100 * ms, 150 * ms}} {
 		for _, inUse := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%v in use %v", delays, inUse), func(t *testing.T) {
-				p := newTwo(delays[0], delays[1])
+				p := newDirectPair(delays[0], delays[1])
 				for i := range 2 {
 					p.do(i, p.side[i].Want(p.now, p.id[1-i]))
 					p.do(i, p.side[i].SetInUse(p.now, p.id[1-i], inUse))
@@ -136,7 +136,7 @@ func TestTwoAddressesDoNotStorm(t *testing.T) {
 // If one address family fails permanently, both sides switch to the other.
 func TestOtherFamilyTakesOver(t *testing.T) {
 	for family := range 2 {
-		p := newTwo(10*ms, 15*ms)
+		p := newDirectPair(10*ms, 15*ms)
 		for i := range 2 {
 			p.do(i, p.side[i].SetInUse(p.now, p.id[1-i], true))
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/peering"
 )
 
-// relayed connects two machines through relays only. Each receives the other's data continuously.
-type relayed struct {
+// relayedPair connects two machines through relays only. Each receives the other's data continuously.
+type relayedPair struct {
 	now      time.Duration
 	side     [2]*peering.Machine
 	id       [2]identity.NodeID
@@ -18,13 +18,13 @@ type relayed struct {
 	deaf     [2]map[identity.NodeID]bool       // for each side, the relays that can no longer reach it
 	loss     float64
 	random   *rand.Rand
-	post     []relayedLetter
+	inFlight []relayedProbePacket
 	requests int
 	moves    int
 	path     [2]peering.Route
 }
 
-type relayedLetter struct {
+type relayedProbePacket struct {
 	at     time.Duration
 	to     int
 	via    identity.NodeID
@@ -32,8 +32,8 @@ type relayedLetter struct {
 	token  uint64
 }
 
-func newRelayed(delays ...time.Duration) *relayed {
-	p := &relayed{
+func newRelayedPair(delays ...time.Duration) *relayedPair {
+	p := &relayedPair{
 		now: time.Second, id: [2]identity.NodeID{{1}, {2}}, delay: make(map[identity.NodeID]time.Duration),
 		deaf: [2]map[identity.NodeID]bool{{}, {}}, random: rand.New(rand.NewPCG(0, 0)),
 	}
@@ -54,7 +54,7 @@ func newRelayed(delays ...time.Duration) *relayed {
 	return p
 }
 
-func (p *relayed) do(side int, effects []peering.Effect) {
+func (p *relayedPair) do(side int, effects []peering.Effect) {
 	for _, e := range effects {
 		switch e.Kind {
 		case peering.SendRequest, peering.SendAnswer:
@@ -62,7 +62,7 @@ func (p *relayed) do(side int, effects []peering.Effect) {
 				p.requests++
 			}
 			if via := e.Route.Via; !p.deaf[1-side][via] && p.random.Float64() >= p.loss {
-				p.post = append(p.post, relayedLetter{p.now + p.delay[via], 1 - side, via, e.Kind == peering.SendAnswer, e.Token})
+				p.inFlight = append(p.inFlight, relayedProbePacket{p.now + p.delay[via], 1 - side, via, e.Kind == peering.SendAnswer, e.Token})
 			}
 		case peering.PathUp, peering.PathMoved, peering.PathDown:
 			p.moves++
@@ -71,16 +71,16 @@ func (p *relayed) do(side int, effects []peering.Effect) {
 	}
 }
 
-func (p *relayed) run(d time.Duration) {
+func (p *relayedPair) run(d time.Duration) {
 	const step = 5 * ms
 	for end := p.now + d; p.now < end; p.now += step {
-		post := p.post
-		p.post = nil
-		for _, l := range post {
+		inFlight := p.inFlight
+		p.inFlight = nil
+		for _, l := range inFlight {
 			from := peering.Route{Via: l.via}
 			switch {
 			case l.at > p.now:
-				p.post = append(p.post, l)
+				p.inFlight = append(p.inFlight, l)
 			case l.answer:
 				p.do(l.to, p.side[l.to].Answer(p.now, p.id[1-l.to], from, l.token))
 			default:
@@ -104,7 +104,7 @@ func TestGoodRelaysAreKept(t *testing.T) {
 		delays []time.Duration
 	}{{0.05, []time.Duration{40 * ms, 42 * ms, 45 * ms}}, {0.02, []time.Duration{200 * ms, 210 * ms, 190 * ms}}} {
 		for seed := range uint64(6) {
-			p := newRelayed(c.delays...)
+			p := newRelayedPair(c.delays...)
 			p.random = rand.New(rand.NewPCG(seed, 2))
 			p.run(time.Minute)
 
@@ -125,7 +125,7 @@ func TestGoodRelaysAreKept(t *testing.T) {
 // data, but must switch too.
 func TestRelayThatReachesOneSideOnly(t *testing.T) {
 	for _, delays := range [][]time.Duration{{20 * ms, 30 * ms}, {200 * ms, 250 * ms}} {
-		p := newRelayed(delays...)
+		p := newRelayedPair(delays...)
 		p.run(10 * time.Second)
 		first := p.path[0].Via
 		if first.IsZero() || p.path[1].Via != first {

@@ -71,7 +71,7 @@ func (r *pipeReader) want(text string) {
 	}
 }
 
-func TestDrainedSavesTheEmptyTry(t *testing.T) {
+func TestDrainedSkipsTheEmptyRead(t *testing.T) {
 	r := newPipeReader(t)
 	const rounds = 50
 	for range rounds {

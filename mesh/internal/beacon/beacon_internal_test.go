@@ -239,7 +239,7 @@ func TestStrangers(t *testing.T) {
 
 // A captured beacon is replayed for a minute from many addresses on the link. It must be accepted at most
 // maxCopies times.
-func TestRecorded(t *testing.T) {
+func TestReplayedBeaconIsLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var lan segment
 		a := start(t, lan.add("192.0.2.1/24"), 51821, nil, 1)
@@ -379,7 +379,7 @@ func TestTooManyLinks(t *testing.T) {
 	})
 }
 
-func TestNewWantsItsFields(t *testing.T) {
+func TestNewRejectsIncompleteConfig(t *testing.T) {
 	keys, onPeer := func() [][32]byte { return nil }, func(netip.AddrPort) {}
 	for name, cfg := range map[string]Config{
 		"nothing": {}, "no keys": {Port: 1, OnPeer: onPeer}, "no port": {Keys: keys, OnPeer: onPeer}, "no OnPeer": {Keys: keys, Port: 1},

@@ -96,7 +96,7 @@ func TestHeard(t *testing.T) {
 	}
 }
 
-func TestAnswerToWhoIsNew(t *testing.T) {
+func TestNewPeerGetsAResponse(t *testing.T) {
 	m := newMachine()
 	sends(m, 20*time.Second) // the next beacon is due at 26.75 s
 	m.Heard(20*time.Second, lan, hello(2))

@@ -83,9 +83,9 @@ func cable(t *testing.T, a, b *namespace) {
 	b.ip("link set lan up")
 }
 
-// found runs a Beacon in the namespace until the test ends, and returns a channel of the addresses that it
+// startBeacon runs a Beacon in the namespace until the test ends, and returns a channel of the addresses that it
 // discovers.
-func (n *namespace) found(cfg Config) <-chan netip.AddrPort {
+func (n *namespace) startBeacon(cfg Config) <-chan netip.AddrPort {
 	n.t.Helper()
 	told := make(chan netip.AddrPort, 100)
 	cfg.OnPeer = func(p netip.AddrPort) { told <- p }
@@ -144,8 +144,8 @@ func TestTwoHosts(t *testing.T) {
 				b.ip("address add " + addr + " dev lan")
 			}
 
-			toldA := a.found(Config{Port: 51821})
-			toldB := b.found(Config{Port: 7000})
+			toldA := a.startBeacon(Config{Port: 51821})
+			toldB := b.startBeacon(Config{Port: 7000})
 			if strings.Contains(row.a[0], ".") {
 				await(t, toldA, "192.0.2.2:7000")
 				await(t, toldB, "192.0.2.1:51821")
@@ -184,8 +184,8 @@ func TestTwoAgentsOfOneHost(t *testing.T) {
 	a, b := newNamespace(t), newNamespace(t)
 	cable(t, a, b)
 	a.ip("address add 192.0.2.1/24 dev lan")
-	toldFirst := a.found(Config{Port: 51821})
-	toldSecond := a.found(Config{Port: 7000})
+	toldFirst := a.startBeacon(Config{Port: 51821})
+	toldSecond := a.startBeacon(Config{Port: 7000})
 	await(t, toldFirst, "192.0.2.1:7000")
 	await(t, toldSecond, "192.0.2.1:51821")
 }
@@ -211,7 +211,7 @@ func TestPortIsTaken(t *testing.T) {
 }
 
 // Only multicast beacons are accepted. A beacon sent to the host's unicast address is ignored.
-func TestOnlyGroupsAreHeard(t *testing.T) {
+func TestUnicastBeaconsAreIgnored(t *testing.T) {
 	a, b := newNamespace(t), newNamespace(t)
 	cable(t, a, b)
 	a.ip("address add 192.0.2.1/24 dev lan")
@@ -219,7 +219,7 @@ func TestOnlyGroupsAreHeard(t *testing.T) {
 	b.ip("address add 192.0.2.2/24 dev lan")
 	b.ip("address add 2001:db8::2/64 dev lan nodad")
 
-	told := a.found(Config{Port: 51821})
+	told := a.startBeacon(Config{Port: 51821})
 	datagram := func(port uint16) []byte {
 		d, err := Seal([32]byte{1}, Hello{Port: port})
 		if err != nil {
@@ -278,7 +278,7 @@ func (n *namespace) index(name string) (index int) {
 
 // A host has loopback, tunnel, link-local-only and disabled interfaces besides its LAN. Only the LAN interface
 // must be used.
-func TestLinksLeftOut(t *testing.T) {
+func TestUnusableInterfacesAreSkipped(t *testing.T) {
 	a, b := newNamespace(t), newNamespace(t)
 	cable(t, a, b)
 	a.ip("link set lo up")

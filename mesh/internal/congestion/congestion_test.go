@@ -51,7 +51,7 @@ func (l *line) run(d, roundTrip, jitter time.Duration, loss float64) {
 	}
 }
 
-func TestFreeLines(t *testing.T) {
+func TestUncongestedLinksGetNoGap(t *testing.T) {
 	for name, play := range map[string]func(*line){
 		"jitter":      func(l *line) { l.run(10*time.Minute, 200*ms, 200*ms, 0) },
 		"random loss": func(l *line) { l.run(10*time.Minute, 200*ms, ms, 0.1) },
@@ -99,7 +99,7 @@ func TestConnectionWithoutARoundTripKeepsTheGap(t *testing.T) {
 	}
 }
 
-func TestLongerRouteIsNoQueue(t *testing.T) {
+func TestLongerRouteIsNotMistakenForAQueue(t *testing.T) {
 	for _, before := range []time.Duration{ms, 200 * ms} {
 		for _, step := range []time.Duration{160 * ms, 200 * ms, 600 * ms} {
 			for _, jitter := range []time.Duration{ms, 80 * ms} {
@@ -116,7 +116,7 @@ func TestLongerRouteIsNoQueue(t *testing.T) {
 	}
 }
 
-func TestQueueIsNoLongerRoute(t *testing.T) {
+func TestQueueIsNotMistakenForALongerRoute(t *testing.T) {
 	for name, play := range map[string]func(*line){
 		"it grows":     func(l *line) { l.run(10*time.Second, 1200*ms, ms, 0) },
 		"it drains":    func(l *line) { l.run(10*time.Second, 400*ms, ms, 0) },
@@ -130,7 +130,7 @@ func TestQueueIsNoLongerRoute(t *testing.T) {
 	}
 }
 
-func TestRouteThatGrowsOnAFullLineIsNoQueueForLong(t *testing.T) {
+func TestGapEndsAfterRouteChangeDuringCongestion(t *testing.T) {
 	l := newLine()
 	l.run(500*ms, time.Second, ms, 0)
 	if l.run(80*time.Second, 500*ms, ms, 0); l.gap != 0 {

@@ -66,7 +66,7 @@ func TestPolicerIsRefutedOnlyOnce(t *testing.T) {
 
 // A policer is removed, and pacing stops. Then a short queue sets a new pacing rate, which must stay when the
 // gauge forgets the policer.
-func TestEndOfASuspicionKeepsTheRateOfAQueue(t *testing.T) {
+func TestForgettingAPolicerKeepsTheRateOfAQueue(t *testing.T) {
 	l := newLine()
 	l.run(5*time.Second, 200*ms, ms, 0.7)
 	if l.run(50*time.Second, 200*ms, ms, 0); l.Rate() > 0 {

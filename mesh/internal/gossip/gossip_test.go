@@ -228,7 +228,7 @@ func TestBroadcastReachesAll(t *testing.T) {
 
 // A member does not forward a message that it already knows. If most members know it, flooding it costs far fewer
 // packets.
-func TestKnownIsNotPassedOn(t *testing.T) {
+func TestKnownMessageIsNotForwarded(t *testing.T) {
 	sentBy := func(known bool) (packets uint64) {
 		synctest.Test(t, func(t *testing.T) {
 			const members = 30

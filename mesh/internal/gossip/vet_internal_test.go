@@ -190,7 +190,7 @@ func allocated(f func()) uint64 {
 }
 
 // A huge length prefix must not cause a large allocation if the data does not follow.
-func TestAnnouncedTakesNothing(t *testing.T) {
+func TestHugeLengthPrefixAllocatesLittle(t *testing.T) {
 	g := newVetted(t)
 	huge := []byte{typeAlive, 0x81, 0xa4, 'M', 'e', 't', 'a', 0xdb, 0x7f, 0xff, 0xff, 0xff, 1, 2, 3}
 	stream := append(saidExchange(maxExchanged, 0), huge[1:]...)

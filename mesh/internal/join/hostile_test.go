@@ -104,7 +104,7 @@ func TestLostAndRepeatedThird(t *testing.T) {
 
 // Corrupted, truncated and forged messages must not abort a handshake in progress. The genuine message still
 // completes it afterwards.
-func TestStrayInputEndsNothing(t *testing.T) {
+func TestCorruptMessagesDoNotAbortHandshake(t *testing.T) {
 	zeroKey := func(d []byte, at int) []byte { // a low-order point, which makes X25519 fail
 		out := slices.Clone(d)
 		clear(out[at : at+32])
@@ -218,7 +218,7 @@ func TestJunkFromOneSource(t *testing.T) {
 }
 
 // Responses are rate-limited, even for valid messages from a host that has the secret.
-func TestFloodOfGenuine(t *testing.T) {
+func TestValidHandshakesAreRateLimited(t *testing.T) {
 	answered := func(n int, from func(int) netip.AddrPort) int {
 		joiner, member := newPeer(t, secret, 1, 1), newPeer(t, secret, 2, 1)
 		for i := range n {

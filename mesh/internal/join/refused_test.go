@@ -242,7 +242,7 @@ func TestDuplicateIdentity(t *testing.T) {
 }
 
 // A replayed message 1 from this host's previous run must not be mistaken for a clone.
-func TestOldFirstAfterRestart(t *testing.T) {
+func TestOwnReplayedMessageIsNotAClone(t *testing.T) {
 	recorded := newPeer(t, secret, 1, 1).begin(t, 0, memberAddr)
 	restarted := newPeer(t, secret, 1, 2)
 	if r := restarted.Handle(0, joinerAddr, recorded); r.Refused != nil || r.Done != nil {

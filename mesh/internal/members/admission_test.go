@@ -12,17 +12,17 @@ import (
 // the roster nor get a path.
 func TestForwardedRecordNeedsAdmission(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		admitted, refused := w.sign(1, 10, 1), w.sign(2, 20, 1)
-		w.refused = refused.ID()
-		m, stop := w.start()
+		f := newFixture(t)
+		admitted, refused := f.sign(1, 10, 1), f.sign(2, 20, 1)
+		f.refused = refused.ID()
+		m, stop := f.start()
 		defer stop()
 
 		for signed, want := range map[roster.Signed]bool{admitted: true, refused: false} {
 			m.HandleRecord(signed)
 
-			_, isInRoster := w.roster.Get(signed.ID())
-			_, hasPath := w.HolderOf(signed.Record().WireGuard)
+			_, isInRoster := f.roster.Get(signed.ID())
+			_, hasPath := f.HolderOf(signed.Record().WireGuard)
 			if isInRoster != want || hasPath != want {
 				t.Errorf("the host is in the roster: %v, has a path: %v; want %v for both", isInRoster, hasPath, want)
 			}
@@ -33,21 +33,21 @@ func TestForwardedRecordNeedsAdmission(t *testing.T) {
 // A member is taken off the allowlist while the agent is stopped. The saved list of members must not bring it back.
 func TestSavedRecordNeedsAdmission(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		admitted, refused := w.sign(1, 10, 1), w.sign(2, 20, 1)
-		m, stop := w.start()
+		f := newFixture(t)
+		admitted, refused := f.sign(1, 10, 1), f.sign(2, 20, 1)
+		m, stop := f.start()
 		for _, signed := range []roster.Signed{admitted, refused} {
-			w.Verify(signed.ID()) // only verified members are saved
+			f.Verify(signed.ID()) // only verified members are saved
 			m.HandleJoined(&join.Peer{Record: signed})
 		}
 		stop()
 
-		w.refused = refused.ID()
-		_, stop = w.start()
+		f.refused = refused.ID()
+		_, stop = f.start()
 		defer stop()
 
 		for signed, want := range map[roster.Signed]bool{admitted: true, refused: false} {
-			if _, got := w.roster.Get(signed.ID()); got != want {
+			if _, got := f.roster.Get(signed.ID()); got != want {
 				t.Errorf("after the restart, the host is in the roster: %v, want %v", got, want)
 			}
 		}

@@ -40,7 +40,7 @@ func (p *process) passes(d time.Duration) {
 
 // A malicious member can replay a host's old records and lie about them. That may delay the host's start by a few
 // seconds at most. Replaying a winning record must not keep the host waiting for longer than winnerTimeout.
-func TestOldRecordsSilenceNobody(t *testing.T) {
+func TestReplayedRecordsDoNotBlockAHost(t *testing.T) {
 	p := newProcess(1, 200)
 	for i := range 100 {
 		old := newProcess(byte(100+i), uint64(100+i)).own
@@ -64,7 +64,7 @@ func TestOldRecordsSilenceNobody(t *testing.T) {
 // Members running 0.1.0 do not forward challenges. A clone that cannot reach the original therefore takes over,
 // but must not serve streams before the original has had time to reclaim the identity. The clone retries with
 // exponential backoff.
-func TestMembersThatPassNothingOn(t *testing.T) {
+func TestCloneWithoutForwardedChallenges(t *testing.T) {
 	original, clone := newProcess(1, 5), newProcess(2, 6)
 	original.noteMemberMet(0)
 	original.passes(time.Hour)

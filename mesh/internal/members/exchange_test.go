@@ -14,27 +14,27 @@ import (
 )
 
 // reached returns the result of a completed handshake that this host initiated with the given node.
-func (w *world) reached(node byte) *join.Peer {
-	return &join.Peer{Record: w.sign(node, 10+node, 1), Initiator: true}
+func (f *fixture) reached(node byte) *join.Peer {
+	return &join.Peer{Record: f.sign(node, 10+node, 1), Initiator: true}
 }
 
 // A host reaches both halves of a partitioned LAN at the same time. It must fetch the full member list from only a
 // few members, but still compare secrets with all of them.
 func TestExchangesTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		m, stop := w.start()
+		f := newFixture(t)
+		m, stop := f.start()
 		defer stop()
 
 		var halves [2][]gossip.Member
 		halfOf := map[identity.NodeID]byte{}
 		for i := range byte(20) {
-			id := w.reached(1 + i).Record.ID()
+			id := f.reached(1 + i).Record.ID()
 			halves[i/10], halfOf[id] = append(halves[i/10], gossip.Member{ID: id, State: gossip.Alive}), i/10
 		}
 
 		var all, whole atomic.Int32
-		w.exchange = func(_ context.Context, id identity.NodeID, together bool) error {
+		f.exchange = func(_ context.Context, id identity.NodeID, together bool) error {
 			all.Add(1)
 			time.Sleep(10 * time.Millisecond)
 			if !together {
@@ -45,7 +45,7 @@ func TestExchangesTakeTurns(t *testing.T) {
 		}
 
 		for i := range byte(20) {
-			m.HandleJoined(w.reached(1 + i))
+			m.HandleJoined(f.reached(1 + i))
 		}
 		time.Sleep(time.Second)
 		if all.Load() != 20 || whole.Load() > 4 || len(m.Alive()) != 20 {
@@ -56,12 +56,12 @@ func TestExchangesTakeTurns(t *testing.T) {
 
 func TestSilentMembersDoNotBlockExchanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		m, stop := w.start()
+		f := newFixture(t)
+		m, stop := f.start()
 		defer stop()
 
-		healthy, done := w.reached(9), make(chan struct{})
-		w.exchange = func(ctx context.Context, id identity.NodeID, _ bool) error {
+		healthy, done := f.reached(9), make(chan struct{})
+		f.exchange = func(ctx context.Context, id identity.NodeID, _ bool) error {
 			if id == healthy.Record.ID() {
 				close(done)
 				return nil
@@ -71,7 +71,7 @@ func TestSilentMembersDoNotBlockExchanges(t *testing.T) {
 		}
 
 		for i := range byte(3) {
-			m.HandleJoined(w.reached(1 + i))
+			m.HandleJoined(f.reached(1 + i))
 		}
 		synctest.Wait()
 
@@ -88,14 +88,14 @@ func TestSilentMembersDoNotBlockExchanges(t *testing.T) {
 func TestOneExchangePerMember(t *testing.T) {
 	for _, first := range []error{nil, errors.New("the member has restarted")} {
 		synctest.Test(t, func(t *testing.T) {
-			w := newWorld(t)
-			m, stop := w.start()
+			f := newFixture(t)
+			m, stop := f.start()
 			defer stop()
 
 			var begun atomic.Int32
 			results := make(chan error)
 			defer close(results)
-			w.exchange = func(context.Context, identity.NodeID, bool) error {
+			f.exchange = func(context.Context, identity.NodeID, bool) error {
 				begun.Add(1)
 				return <-results
 			}
@@ -108,7 +108,7 @@ func TestOneExchangePerMember(t *testing.T) {
 			}
 
 			for range 3 {
-				m.HandleJoined(w.reached(1))
+				m.HandleJoined(f.reached(1))
 				want(1)
 			}
 

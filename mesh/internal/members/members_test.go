@@ -25,8 +25,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// world fakes the store and the paths that Members depends on, and records its callbacks.
-type world struct {
+// fixture fakes the store and the paths that Members depends on, and records its callbacks.
+type fixture struct {
 	t       *testing.T
 	cluster identity.ClusterID
 	files   map[string]string
@@ -47,128 +47,128 @@ type world struct {
 	writes    int
 }
 
-func newWorld(t *testing.T) *world {
-	return &world{
+func newFixture(t *testing.T) *fixture {
+	return &fixture{
 		t: t, cluster: identity.ClusterID{1}, files: map[string]string{}, answers: map[identity.NodeID]bool{}, epoch: 5,
 		keys: map[identity.WireGuardKey]identity.NodeID{}, verified: map[identity.NodeID]bool{},
 	}
 }
 
-func (w *world) Epoch() uint64 { return w.epoch }
+func (f *fixture) Epoch() uint64 { return f.epoch }
 
-func (w *world) SetEpoch(epoch uint64) {
-	time.Sleep(w.delay)
-	w.epoch = epoch
+func (f *fixture) SetEpoch(epoch uint64) {
+	time.Sleep(f.delay)
+	f.epoch = epoch
 }
 
-func (w *world) Read(name string) ([]byte, error) {
-	text, ok := w.files[name]
+func (f *fixture) Read(name string) ([]byte, error) {
+	text, ok := f.files[name]
 	if !ok {
 		return nil, fs.ErrNotExist
 	}
 	return []byte(text), nil
 }
 
-func (w *world) Write(name, text string) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.writes++
-	w.files[name] = text
+func (f *fixture) Write(name, text string) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.writes++
+	f.files[name] = text
 	return nil
 }
 
-func (w *world) Own() paths.Own { return paths.Own{} }
+func (f *fixture) Own() paths.Own { return paths.Own{} }
 
-func (w *world) Status(id identity.NodeID) paths.Status {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return paths.Status{Verified: w.verified[id], Heard: -1}
+func (f *fixture) Status(id identity.NodeID) paths.Status {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return paths.Status{Verified: f.verified[id], Heard: -1}
 }
 
-func (w *world) HolderOf(key identity.WireGuardKey) (id identity.NodeID, known bool) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	id, known = w.keys[key]
+func (f *fixture) HolderOf(key identity.WireGuardKey) (id identity.NodeID, known bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	id, known = f.keys[key]
 	return id, known
 }
 
-func (w *world) Follow(id identity.NodeID, r roster.Record) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.keys[r.WireGuard] = id
+func (f *fixture) Follow(id identity.NodeID, r roster.Record) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.keys[r.WireGuard] = id
 }
 
-func (w *world) Verify(id identity.NodeID) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.verified[id] = true
+func (f *fixture) Verify(id identity.NodeID) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.verified[id] = true
 }
 
-func (w *world) SetDead(identity.NodeID, bool) {}
+func (f *fixture) SetDead(identity.NodeID, bool) {}
 
-func (w *world) Check(id identity.NodeID) bool { return w.answers[id] }
+func (f *fixture) Check(id identity.NodeID) bool { return f.answers[id] }
 
-func (w *world) Forget(id identity.NodeID) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	delete(w.verified, id)
-	maps.DeleteFunc(w.keys, func(_ identity.WireGuardKey, holder identity.NodeID) bool { return holder == id })
+func (f *fixture) Forget(id identity.NodeID) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	delete(f.verified, id)
+	maps.DeleteFunc(f.keys, func(_ identity.WireGuardKey, holder identity.NodeID) bool { return holder == id })
 }
 
 // start runs Members as node 0, until the test ends or stop is called.
-func (w *world) start() (m *members.Members, stop func()) {
-	w.t.Helper()
-	w.roster = roster.New(roster.Signed{})
+func (f *fixture) start() (m *members.Members, stop func()) {
+	f.t.Helper()
+	f.roster = roster.New(roster.Signed{})
 	m, err := members.New(members.Config{
-		Identity: identity.FromSeed([32]byte{}), Cluster: w.cluster, Roster: w.roster, Store: w, Paths: w, OwnAddresses: w.Own,
+		Identity: identity.FromSeed([32]byte{}), Cluster: f.cluster, Roster: f.roster, Store: f, Paths: f, OwnAddresses: f.Own,
 		Own:         roster.Record{Name: "self", WireGuard: identity.WireGuardKey{1}},
-		Admits:      func(id identity.NodeID) bool { return id != w.refused },
+		Admits:      func(id identity.NodeID) bool { return id != f.refused },
 		ForgetAfter: time.Hour, Logger: slog.New(slog.DiscardHandler),
 		Exchange: func(ctx context.Context, id identity.NodeID, together bool) error {
-			if w.exchange != nil {
-				return w.exchange(ctx, id, together)
+			if f.exchange != nil {
+				return f.exchange(ctx, id, together)
 			}
-			w.mu.Lock()
-			defer w.mu.Unlock()
-			w.exchanged = append(w.exchanged, id)
-			if len(w.exchanged) == 1 {
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			f.exchanged = append(f.exchanged, id)
+			if len(f.exchanged) == 1 {
 				return errors.New("no answer")
 			}
 			return nil
 		},
-		GossipRecord: func() { w.mu.Lock(); defer w.mu.Unlock(); w.spread++ },
+		GossipRecord: func() { f.mu.Lock(); defer f.mu.Unlock(); f.spread++ },
 		Forget:       func(identity.NodeID) {},
 		Release:      func(identity.NodeID) {},
 		Broadcast:    func(string, []byte) {},
 		SendRecord:   func([]netip.AddrPort) {},
 		Rekey:        func() {},
-		OnOutdated:   func() { w.outdated++ },
+		OnOutdated:   func() { f.outdated++ },
 		OnChange:     func() {},
 	})
 	if err != nil {
-		w.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 
 	m.Load()
-	ctx, cancel := context.WithCancel(w.t.Context())
+	ctx, cancel := context.WithCancel(f.t.Context())
 	done := make(chan error)
 	go func() { done <- m.Run(ctx) }()
 	return m, sync.OnceFunc(func() {
 		cancel()
 		if err := <-done; err != nil {
-			w.t.Error(err)
+			f.t.Error(err)
 		}
 	})
 }
 
 // sign returns a signed record for the given node. key is the first byte of its WireGuard key.
-func (w *world) sign(node, key byte, epoch uint64) roster.Signed {
-	w.t.Helper()
-	signed, err := roster.Sign(identity.FromSeed([32]byte{node}), w.cluster, roster.Record{
+func (f *fixture) sign(node, key byte, epoch uint64) roster.Signed {
+	f.t.Helper()
+	signed, err := roster.Sign(identity.FromSeed([32]byte{node}), f.cluster, roster.Record{
 		Name: "other", WireGuard: identity.WireGuardKey{key}, Start: roster.Start{node, byte(epoch)}, Epoch: epoch, Sequence: 1,
 	})
 	if err != nil {
-		w.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	return signed
 }
@@ -177,30 +177,30 @@ func (w *world) sign(node, key byte, epoch uint64) roster.Signed {
 // holds the key.
 func TestKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		m, stop := w.start()
+		f := newFixture(t)
+		m, stop := f.start()
 		defer stop()
 
-		first, second := w.sign(1, 10, 1), w.sign(2, 10, 1)
+		first, second := f.sign(1, 10, 1), f.sign(2, 10, 1)
 		m.HandleRecord(first)
 		m.HandleRecord(second)
-		m.HandleRecord(w.sign(3, 1, 1)) // our own key
-		if all := w.roster.All(); len(all) != 2 {
+		m.HandleRecord(f.sign(3, 1, 1)) // our own key
+		if all := f.roster.All(); len(all) != 2 {
 			t.Fatalf("%d records after two claims of keys that others have, want ours and the first", len(all))
 		}
 
 		m.HandleJoined(&join.Peer{Record: second, Initiator: true})
-		if _, known := w.roster.Get(first.ID()); known {
+		if _, known := f.roster.Get(first.ID()); known {
 			t.Error("the member that only claimed the key is still known")
 		}
-		if _, known := w.roster.Get(second.ID()); !known {
+		if _, known := f.roster.Get(second.ID()); !known {
 			t.Error("the member that has the key is not known")
 		}
 
 		time.Sleep(time.Second)
 		synctest.Wait()
-		if want := []identity.NodeID{second.ID(), second.ID()}; !slices.Equal(w.exchanged, want) {
-			t.Errorf("memberships were exchanged with %v, want a second try with the new member", w.exchanged)
+		if want := []identity.NodeID{second.ID(), second.ID()}; !slices.Equal(f.exchanged, want) {
+			t.Errorf("memberships were exchanged with %v, want a second try with the new member", f.exchanged)
 		}
 	})
 }
@@ -208,11 +208,11 @@ func TestKeys(t *testing.T) {
 // A host that is suspected of being dead refutes the suspicion by publishing a newer record.
 func TestRefute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		m, stop := w.start()
+		f := newFixture(t)
+		m, stop := f.start()
 		defer stop()
 		order := func() uint32 {
-			is, err := m.ReadMeta(w.roster.Self().Wire())
+			is, err := m.ReadMeta(f.roster.Self().Wire())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -230,8 +230,8 @@ func TestRefute(t *testing.T) {
 		m.Suspected(was)
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
-		if order() <= was || w.spread != 1 {
-			t.Errorf("the order is %d, want more than %d; the record was gossiped %d times, want once", order(), was, w.spread)
+		if order() <= was || f.spread != 1 {
+			t.Errorf("the order is %d, want more than %d; the record was gossiped %d times, want once", order(), was, f.spread)
 		}
 	})
 }
@@ -240,21 +240,21 @@ func TestRefute(t *testing.T) {
 // member is eventually forgotten. The remaining members are remembered across a restart.
 func TestLiveness(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
-		m, stop := w.start()
+		f := newFixture(t)
+		m, stop := f.start()
 		defer stop()
 
-		one, two := w.sign(1, 10, 1), w.sign(2, 20, 1)
+		one, two := f.sign(1, 10, 1), f.sign(2, 20, 1)
 		for _, s := range []roster.Signed{one, two} {
 			m.HandleJoined(&join.Peer{Record: s})
-			w.Verify(s.ID())
+			f.Verify(s.ID())
 		}
 		m.HandleLiveness([]gossip.Member{{ID: one.ID(), State: gossip.Alive}, {ID: two.ID(), State: gossip.Alive}})
 		if got := m.Alive(); len(got) != 2 {
 			t.Fatalf("Alive = %v, want both members", got)
 		}
 
-		w.answers[one.ID()] = true
+		f.answers[one.ID()] = true
 		m.HandleLiveness([]gossip.Member{{ID: one.ID(), State: gossip.Dead}})
 		time.Sleep(2 * time.Hour)
 		synctest.Wait()
@@ -262,19 +262,19 @@ func TestLiveness(t *testing.T) {
 			t.Fatalf("AliveByPath = %v, want only the first member", got)
 		}
 
-		w.answers[one.ID()] = false
+		f.answers[one.ID()] = false
 		m.PathLost(one.ID())
 		time.Sleep(2 * time.Hour)
 		synctest.Wait()
-		if _, known := w.roster.Get(one.ID()); known || len(m.AliveByPath()) != 0 {
+		if _, known := f.roster.Get(one.ID()); known || len(m.AliveByPath()) != 0 {
 			t.Error("a member that was gone for two hours is still known")
 		}
 
 		stop()
-		_, stop = w.start()
+		_, stop = f.start()
 		defer stop()
-		if _, known := w.roster.Get(two.ID()); !known || len(w.roster.All()) != 2 {
-			t.Errorf("%d are known after a restart, want this node and the member that was alive", len(w.roster.All()))
+		if _, known := f.roster.Get(two.ID()); !known || len(f.roster.All()) != 2 {
+			t.Errorf("%d are known after a restart, want this node and the member that was alive", len(f.roster.All()))
 		}
 	})
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/peering"
 )
 
-func TestWhoGetsHalves(t *testing.T) {
+func TestShouldSplit(t *testing.T) {
 	updated, old := identity.NodeID{1}, identity.NodeID{2}
 	c := &core{
 		peers: map[identity.NodeID]*peer{updated: {supportsHalves: true}, old: {}},

@@ -19,16 +19,16 @@ import (
 // Both sides dial during a random sequence of outages, restarts, and calls to Renew and Forget. Then the network
 // recovers, and both call Renew, as the mesh does. Data must flow within a few round trips, and both sides must
 // settle on the same connection.
-func TestAfterAnyTrouble(t *testing.T) {
+func TestRecoveryAfterRandomFaults(t *testing.T) {
 	for seed := range seeds.Few(t, 25) {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
 			cryptotest.SetGlobalRandom(t, seed)
-			synctest.Test(t, func(t *testing.T) { trouble(t, rand.New(rand.NewPCG(seed, 1))) })
+			synctest.Test(t, func(t *testing.T) { runRandomFaults(t, rand.New(rand.NewPCG(seed, 1))) })
 		})
 	}
 }
 
-func trouble(t *testing.T, rng *rand.Rand) {
+func runRandomFaults(t *testing.T, rng *rand.Rand) {
 	hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: oneWay, Jitter: oneWay / 2}, Seed: rng.Uint64()})
 	ids := identities(t, 2)
 	var nodes [2]*node

@@ -103,7 +103,7 @@ func TestParseRoundName(t *testing.T) {
 
 // Certificates must not depend on the system clock. They are valid at any date, and crypto/tls is never given the
 // real time.
-func TestCertificateKnowsNoClock(t *testing.T) {
+func TestCertificateIsIndependentOfTheClock(t *testing.T) {
 	own := newInstance()
 	c, err := certificate(identity.FromSeed([32]byte{1}), own)
 	if err != nil {

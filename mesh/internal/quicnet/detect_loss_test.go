@@ -57,7 +57,7 @@ func TestDetectLoss(t *testing.T) {
 // is draining.
 func TestDetectLossOnBothConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		hub, a, b := two(t)
+		hub, a, b := startPair(t)
 		var streams [2]net.Conn
 		var wg sync.WaitGroup
 		wg.Go(func() { streams[0] = dial(t, a, b) })

@@ -19,7 +19,7 @@ import (
 
 func TestDialErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		hub, a, b := two(t)
+		hub, a, b := startPair(t)
 		hub.Cut([]net.Addr{memnet.AddrOf(a.id)}, []net.Addr{memnet.AddrOf(b.id)})
 		begin := time.Now()
 		_, err := a.Dial(t.Context(), b.id, "echo")
@@ -63,7 +63,7 @@ func TestDialErrors(t *testing.T) {
 
 func TestIdleTimeoutIsALoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		hub, a, b := two(t)
+		hub, a, b := startPair(t)
 		c := dial(t, a, b)
 		defer c.Close()
 		roundTrip(t, c, "hello")

@@ -21,7 +21,7 @@ import (
 // keys of an Initial packet are public.
 func TestConnectionCloseWithHugeReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		hub, a, b := two(t)
+		hub, a, b := startPair(t)
 		hostile := hub.Conn(memnet.AddrOf(identities(t, 3)[2].ID()))
 		defer hostile.Close()
 		frame := []byte{0x1c, 0, 0} // CONNECTION_CLOSE with error code 0 and frame type 0
@@ -90,7 +90,7 @@ func firstPacket(t *testing.T, frames []byte) []byte {
 }
 
 // A peer that keeps opening streams is throttled, while other peers are still served.
-func TestStreamsWithoutEnd(t *testing.T) {
+func TestStreamFloodIsThrottled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cryptotest.SetGlobalRandom(t, seeds.One(t))
 		hub := memnet.New(memnet.Config{})

@@ -15,7 +15,7 @@ import (
 // keptPair starts two nodes whose kept connection has been idle for ten minutes.
 func keptPair(t *testing.T) (*memnet.Hub, *node, *node) {
 	t.Helper()
-	hub, a, b := two(t)
+	hub, a, b := startPair(t)
 	if err := a.Connect(t.Context(), b.id); err != nil {
 		t.Fatal(err)
 	}
@@ -151,7 +151,7 @@ func TestHeldUpStreamIsRefused(t *testing.T) {
 
 func TestConnectTriesOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		hub, a, b := two(t)
+		hub, a, b := startPair(t)
 		one, other := []net.Addr{memnet.AddrOf(a.id)}, []net.Addr{memnet.AddrOf(b.id)}
 		hub.Cut(one, other)
 		if _, is := errors.AsType[*quicnet.HandshakeError](a.Connect(t.Context(), b.id)); !is {

@@ -92,7 +92,7 @@ func TestAcknowledgementsAreSmall(t *testing.T) {
 // Dial and DetectLoss each write a header to a new stream, and must still return immediately.
 func TestFirstWriteDoesNotBlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		hub, a, b := two(t)
+		hub, a, b := startPair(t)
 		bulk := dial(t, a, b)
 		defer bulk.Close()
 		roundTrip(t, bulk, "hello")

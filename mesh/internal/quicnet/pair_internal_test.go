@@ -66,7 +66,7 @@ func TestPairAdopt(t *testing.T) {
 	}
 }
 
-func TestPairNextGivesUpWhatCameAbout(t *testing.T) {
+func TestPairNextRoundAndFloor(t *testing.T) {
 	var p pair[string]
 	check := func(when string, wantRound, wantFloor uint64, wantAcceptor instance) {
 		t.Helper()

@@ -19,7 +19,7 @@ func TestSimultaneousDial(t *testing.T) {
 	for _, skew := range []time.Duration{-2 * oneWay, -oneWay, -time.Millisecond, 0, time.Millisecond, oneWay, 2 * oneWay} {
 		t.Run(skew.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				_, a, b := two(t)
+				_, a, b := startPair(t)
 				var wg sync.WaitGroup
 				streams := make([]net.Conn, 2)
 				dialAt := func(i int, from, to *node, at time.Duration) {
@@ -139,7 +139,7 @@ func TestRenewIsSeenThoughItsCloseIsLost(t *testing.T) {
 	for _, row := range []string{"dialed by the renewer", "dialed by the other"} {
 		t.Run(row, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				hub, a, b := two(t)
+				hub, a, b := startPair(t)
 				if row == "dialed by the renewer" {
 					roundTrip(t, dial(t, a, b), "first")
 				}
@@ -178,7 +178,7 @@ func TestRenewAfterOutage(t *testing.T) {
 		}{{"one side renews", false}, {"both sides renew", true}} {
 			t.Run(outage.String()+" "+row.name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					hub, a, b := two(t)
+					hub, a, b := startPair(t)
 					c := dial(t, a, b)
 					roundTrip(t, c, "before")
 
@@ -235,7 +235,7 @@ func TestRenewRestartsWaitingDial(t *testing.T) {
 	const outage = 4 * time.Second
 	for _, early := range []time.Duration{outage, oneWay} {
 		synctest.Test(t, func(t *testing.T) {
-			hub, a, b := two(t)
+			hub, a, b := startPair(t)
 			one, other := []net.Addr{memnet.AddrOf(a.id)}, []net.Addr{memnet.AddrOf(b.id)}
 			hub.Cut(one, other)
 			done := make(chan time.Time, 1)
@@ -260,7 +260,7 @@ func TestRenewRestartsWaitingDial(t *testing.T) {
 
 func TestForget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		hub, a, b := two(t)
+		hub, a, b := startPair(t)
 		c := dial(t, a, b)
 		roundTrip(t, c, "hello")
 

@@ -135,8 +135,8 @@ func dial(t *testing.T, from, to *node) net.Conn {
 	return c
 }
 
-// two starts two nodes; the first has the smaller NodeID.
-func two(t *testing.T) (*memnet.Hub, *node, *node) {
+// startPair starts two nodes; the first has the smaller NodeID.
+func startPair(t *testing.T) (*memnet.Hub, *node, *node) {
 	t.Helper()
 	cryptotest.SetGlobalRandom(t, seeds.One(t))
 	hub := memnet.New(memnet.Config{Link: memnet.Link{Delay: oneWay}})
@@ -148,7 +148,7 @@ func two(t *testing.T) (*memnet.Hub, *node, *node) {
 
 func TestFirstBytesAfterOneRoundTrip(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		hub, a, b := two(t)
+		hub, a, b := startPair(t)
 		begin := time.Now()
 		c := dial(t, a, b)
 		if d := time.Since(begin); d != 2*oneWay {
@@ -187,7 +187,7 @@ func TestFirstBytesAfterOneRoundTrip(t *testing.T) {
 
 func TestAcceptNamesThePeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, a, b := two(t)
+		_, a, b := startPair(t)
 		c, err := a.Dial(t.Context(), b.id, "sink")
 		if err != nil {
 			t.Fatal(err)

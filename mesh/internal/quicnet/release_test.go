@@ -28,7 +28,7 @@ func TestReleasedJobReturns(t *testing.T) {
 	for _, dialer := range []string{"host", "job"} {
 		t.Run("old connection dialed by the "+dialer, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				hub, host, job := two(t)
+				hub, host, job := startPair(t)
 				from, to := host, job
 				if dialer == "job" {
 					from, to = job, host
@@ -63,7 +63,7 @@ func TestReleasedJobReturns(t *testing.T) {
 // A handshake that completes after Release must not create the member's state again.
 func TestReleaseDuringDial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, host, job := two(t)
+		_, host, job := startPair(t)
 		time.AfterFunc(oneWay, func() { host.Release(job.id) })
 
 		if _, err := host.Dial(t.Context(), job.id, "echo"); !errors.Is(err, net.ErrClosed) {

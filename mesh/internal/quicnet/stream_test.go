@@ -19,7 +19,7 @@ import (
 
 func TestUnknownProtocol(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, a, b := two(t)
+		_, a, b := startPair(t)
 		c, err := a.Dial(t.Context(), b.id, "nonsense")
 		if err != nil {
 			t.Fatal(err)
@@ -70,7 +70,7 @@ func TestBusy(t *testing.T) {
 
 func TestHalfClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, a, b := two(t)
+		_, a, b := startPair(t)
 		c := dial(t, a, b)
 		defer c.Close()
 		want := bytes.Repeat([]byte("0123456789abcdef"), 64<<10) // 1 MiB
@@ -90,7 +90,7 @@ func TestHalfClose(t *testing.T) {
 
 func TestCloseUnblocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, a, b := two(t)
+		_, a, b := startPair(t)
 		c, err := a.Dial(t.Context(), b.id, "sink")
 		if err != nil {
 			t.Fatal(err)
@@ -132,7 +132,7 @@ func TestCloseUnblocks(t *testing.T) {
 
 func TestCloseDeliversWhatWasWritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, a, b := two(t)
+		_, a, b := startPair(t)
 		c, err := a.Dial(t.Context(), b.id, "sink")
 		if err != nil {
 			t.Fatal(err)
@@ -157,7 +157,7 @@ func TestCloseDeliversWhatWasWritten(t *testing.T) {
 // closed, the final bytes must still arrive.
 func TestCloseDeliversOnOldConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, a, b := two(t)
+		_, a, b := startPair(t)
 		var streams [2]net.Conn
 		var wg sync.WaitGroup
 		for i, from := range []*node{a, b} {
@@ -195,7 +195,7 @@ func TestCloseDeliversOnOldConnection(t *testing.T) {
 
 func TestDeadlines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, a, b := two(t)
+		_, a, b := startPair(t)
 		c, err := a.Dial(t.Context(), b.id, "sink")
 		if err != nil {
 			t.Fatal(err)

@@ -17,17 +17,17 @@ import (
 // sizes are two typical payload sizes: a serial frame in QUIC, and a full QUIC packet.
 var sizes = []int{64, 1200}
 
-// still is a socket that always receives the same datagram, and drops what is sent.
-type still struct{ datagram []byte }
+// constantSocket is a socket that always receives the same datagram, and drops what is sent.
+type constantSocket struct{ datagram []byte }
 
 var remote = netip.MustParseAddrPort("192.0.2.1:51821")
 
-func (s *still) ReadFrom(b []byte) (int, netip.AddrPort, netip.Addr, int, error) {
+func (s *constantSocket) ReadFrom(b []byte) (int, netip.AddrPort, netip.Addr, int, error) {
 	return copy(b, s.datagram), remote, netip.Addr{}, 0, nil
 }
-func (s *still) WriteTo([]byte, netip.AddrPort, netip.Addr) error   { return nil }
-func (s *still) WriteFrom([]byte, netip.AddrPort, netip.Addr) error { return nil }
-func (s *still) SetReadDeadline(time.Time) error                    { return nil }
+func (s *constantSocket) WriteTo([]byte, netip.AddrPort, netip.Addr) error   { return nil }
+func (s *constantSocket) WriteFrom([]byte, netip.AddrPort, netip.Addr) error { return nil }
+func (s *constantSocket) SetReadDeadline(time.Time) error                    { return nil }
 
 // parts holds a tunnel's endpoint and Bind without wireguard-go between them. Tests call them directly, as
 // wireguard-go would.
@@ -54,7 +54,7 @@ func newParts(tb testing.TB, self, peer byte, size int) *parts {
 	message := append([]byte{messageTransport, 0, 0, 0}, make([]byte, MTU-4)...)[:(16+innerHeader+1+size+15)/16*16+16]
 	p := &parts{peer: identity.NodeID{peer}, bufs: [][]byte{make([]byte, 2048)}, sizes: make([]int, 1), eps: make([]conn.Endpoint, 1)}
 	p.t = New(Config{
-		Self: identity.NodeID{self}, Private: private, Socket: &still{message},
+		Self: identity.NodeID{self}, Private: private, Socket: &constantSocket{message},
 		Deliver: func(identity.NodeID, byte, []byte) { p.got++ },
 		Control: func([]byte, netip.AddrPort, netip.Addr, int) {},
 	})
@@ -84,7 +84,7 @@ func steps(tb testing.TB, size int) map[string]func() bool {
 		tb.Fatalf("Read = %d, %v; want 1, nil", n, err)
 	}
 	arrived := [][]byte{bytes.Clone(other.bufs[0][:other.sizes[0]])}
-	message := [][]byte{bytes.Clone(p.t.cfg.Socket.(*still).datagram)}
+	message := [][]byte{bytes.Clone(p.t.cfg.Socket.(*constantSocket).datagram)}
 
 	return map[string]func() bool{
 		"EndpointSend": func() bool {

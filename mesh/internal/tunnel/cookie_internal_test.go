@@ -84,9 +84,9 @@ func meet(t *testing.T, a, b *member) {
 	}
 }
 
-// loadedLongAgo simulates the wall clock jumping back ten years just after wireguard-go was under load. It then
+// stepClockBackAfterLoad simulates the wall clock jumping back ten years just after wireguard-go was under load. It then
 // demands cookies until the clock catches up.
-func loadedLongAgo(m *member) {
+func stepClockBackAfterLoad(m *member) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	until := reflect.ValueOf(m.device.(wireGuard).Device).Elem().FieldByName("rate").FieldByName("underLoadUntil")
@@ -102,7 +102,7 @@ func TestCookiesUnderLoad(t *testing.T) {
 		a, b := startMember(t, hub, 1), startMember(t, hub, 2)
 		meet(t, a, b)
 
-		loadedLongAgo(b)
+		stepClockBackAfterLoad(b)
 		load := time.NewTicker(loadWindow / handshakesSeen / 2)
 		defer load.Stop()
 		others := func() {
@@ -169,10 +169,10 @@ func TestNobodyIsLockedOutByALoadOfAnotherTime(t *testing.T) {
 				}
 
 				if row.initiator {
-					loadedLongAgo(a)
+					stepClockBackAfterLoad(a)
 				}
 				if row.answers {
-					loadedLongAgo(b)
+					stepClockBackAfterLoad(b)
 				}
 
 				began := time.Now()

@@ -45,13 +45,13 @@ func TestDeadSocketEndsTheTunnel(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l := newLab(t)
+				f := newFixture(t)
 				private, err := identity.NewWireGuardPrivate()
 				if err != nil {
 					t.Fatal(err)
 				}
 				addr := netip.MustParseAddrPort("192.0.2.9:51821")
-				socket := &failing{UDP: l.hub.UDP(addr)}
+				socket := &failing{UDP: f.hub.UDP(addr)}
 				defer socket.Close()
 				var heard atomic.Int64
 				tun := tunnel.New(tunnel.Config{
@@ -62,7 +62,7 @@ func TestDeadSocketEndsTheTunnel(t *testing.T) {
 				go func() { done <- tun.Run(t.Context()) }()
 				synctest.Wait()
 
-				other := l.hub.UDP(netip.MustParseAddrPort("192.0.2.8:51821"))
+				other := f.hub.UDP(netip.MustParseAddrPort("192.0.2.8:51821"))
 				defer other.Close()
 				tell := func() {
 					if err := other.WriteTo([]byte{8}, addr, netip.Addr{}); err != nil {

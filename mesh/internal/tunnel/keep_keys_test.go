@@ -10,10 +10,10 @@ import (
 
 func TestFailoverFromKubeSpanNeedsNoHandshake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
-		a, b := l.node(1), l.node(2)
+		f := newFixture(t)
+		a, b := f.node(1), f.node(2)
 		synctest.Wait()
-		l.peer(a, b)
+		f.peer(a, b)
 		a.SetRoute(b.id, peering.Route{Remote: b.addr, KubeSpan: true})
 		b.SetRoute(a.id, peering.Route{Remote: a.addr, KubeSpan: true})
 
@@ -22,12 +22,12 @@ func TestFailoverFromKubeSpanNeedsNoHandshake(t *testing.T) {
 			b.KeepKeys(a.id)
 			time.Sleep(10 * time.Second)
 		}
-		if sent := l.hub.Stats().Sent; sent != 5*3 {
+		if sent := f.hub.Stats().Sent; sent != 5*3 {
 			t.Errorf("sent %d datagrams in ten minutes, want 15 for five handshakes", sent)
 		}
 
-		l.routes(a, b)
-		sent := time.Since(l.start)
+		f.routes(a, b)
+		sent := time.Since(f.start)
 		b.send(t, a, "x")
 		if took := a.wait(t, time.Minute).at - sent; took != oneWay {
 			t.Errorf("the first datagram after the failover took %v, want %v", took, oneWay)

@@ -30,13 +30,13 @@ func TestQueuedMessagesUse64KiB(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const messages = 100 // wireguard-go holds up to 128 for a handshake
 
-		l := newLab(t)
-		sender, receiver := l.node(1), l.node(2)
+		f := newFixture(t)
+		sender, receiver := f.node(1), f.node(2)
 		delivered := make(chan struct{})
 		receiver.deliver = func(identity.NodeID, byte, []byte) { delivered <- struct{}{} }
 		synctest.Wait()
-		l.peer(sender, receiver)
-		l.routes(sender, receiver)
+		f.peer(sender, receiver)
+		f.routes(sender, receiver)
 
 		before := liveHeap()
 		checkMemory := func(where string) {

@@ -14,23 +14,23 @@ import (
 func TestOnlyALostHalfIsSentAgain(t *testing.T) {
 	for queue, want := range map[time.Duration]uint64{100 * time.Millisecond: 4, time.Second: 2} {
 		synctest.Test(t, func(t *testing.T) {
-			l := newLab(t)
-			a, b := l.node(1), l.node(2)
+			f := newFixture(t)
+			a, b := f.node(1), f.node(2)
 			synctest.Wait()
-			l.peer(a, b)
-			l.routes(a, b)
+			f.peer(a, b)
+			f.routes(a, b)
 			a.SetHalves(b.id, true)
 			a.send(t, b, "handshake")
 			b.wait(t, time.Second)
 
-			l.hub.Line(memnet.UDPAddr(a.addr)).Set(memnet.Shape{Rate: 16000, Queue: queue})
-			before, text := l.hub.Stats().Sent, strings.Repeat("1234567", 171)
+			f.hub.Line(memnet.UDPAddr(a.addr)).Set(memnet.Shape{Rate: 16000, Queue: queue})
+			before, text := f.hub.Stats().Sent, strings.Repeat("1234567", 171)
 			a.send(t, b, text)
 			if got := b.wait(t, 1500*time.Millisecond); got.payload != text {
 				t.Errorf("queue %v: received %q, want the text that was sent", queue, got.payload)
 			}
 			time.Sleep(5 * time.Second)
-			if sent := l.hub.Stats().Sent - before; sent != want || len(b.got) > 0 {
+			if sent := f.hub.Stats().Sent - before; sent != want || len(b.got) > 0 {
 				t.Errorf("queue %v: sent %d packets, want %d; received %d extra datagrams, want 0", queue, sent, want, len(b.got))
 			}
 

@@ -47,30 +47,30 @@ type node struct {
 	deliver func(identity.NodeID, byte, []byte)
 }
 
-type lab struct {
+type fixture struct {
 	t     *testing.T
 	hub   *memnet.Hub
 	start time.Time
 }
 
-func newLab(t *testing.T) *lab {
+func newFixture(t *testing.T) *fixture {
 	cryptotest.SetGlobalRandom(t, seeds.One(t))
-	return &lab{t: t, start: time.Now(), hub: memnet.New(memnet.Config{Link: memnet.Link{Delay: oneWay}})}
+	return &fixture{t: t, start: time.Now(), hub: memnet.New(memnet.Config{Link: memnet.Link{Delay: oneWay}})}
 }
 
 // node starts node number n. A higher n gives a larger NodeID.
-func (l *lab) node(n byte) *node {
+func (f *fixture) node(n byte) *node {
 	private, err := identity.NewWireGuardPrivate()
 	if err != nil {
-		l.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 
 	nd := &node{id: identity.NodeID{n}, key: private, got: make(chan arrival, 4096)}
 	nd.addr = netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, 2, n}), 51821)
-	nd.sock = l.hub.UDP(nd.addr)
+	nd.sock = f.hub.UDP(nd.addr)
 	nd.deliver = func(from identity.NodeID, _ byte, payload []byte) {
 		select {
-		case nd.got <- arrival{from, string(payload), time.Since(l.start)}:
+		case nd.got <- arrival{from, string(payload), time.Since(f.start)}:
 		default:
 		}
 	}
@@ -90,28 +90,28 @@ func (l *lab) node(n byte) *node {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- nd.Run(ctx) }()
-	l.t.Cleanup(func() {
+	f.t.Cleanup(func() {
 		cancel()
 		// A node's socket is closed if a new node takes over its address.
 		if err := <-done; err != nil && !errors.Is(err, net.ErrClosed) {
-			l.t.Error(err)
+			f.t.Error(err)
 		}
 		nd.sock.Close()
 	})
 	return nd
 }
 
-func (l *lab) peer(a, b *node) {
+func (f *fixture) peer(a, b *node) {
 	for _, p := range [][2]*node{{a, b}, {b, a}} {
 		if err := p[0].SetPeer(p[1].id, p[1].key.Public()); err != nil {
-			l.t.Fatal(err)
+			f.t.Fatal(err)
 		}
 	}
 }
 
 func route(n *node) peering.Route { return peering.Route{Remote: n.addr} }
 
-func (l *lab) routes(a, b *node) {
+func (f *fixture) routes(a, b *node) {
 	a.SetRoute(b.id, route(b))
 	b.SetRoute(a.id, route(a))
 }
@@ -146,14 +146,14 @@ func TestFirstData(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l := newLab(t)
-				nodes := map[byte]*node{1: l.node(1), 2: l.node(2)}
+				f := newFixture(t)
+				nodes := map[byte]*node{1: f.node(1), 2: f.node(2)}
 				a, b := nodes[row.from], nodes[row.to]
 				asked := make(chan struct{}, 10)
 				a.onWant = func(identity.NodeID) { asked <- struct{}{} }
 				synctest.Wait()
-				l.peer(a, b)
-				l.routes(a, b)
+				f.peer(a, b)
+				f.routes(a, b)
 
 				a.send(t, b, "hello")
 				if row.from > row.to {
@@ -169,13 +169,13 @@ func TestFirstData(t *testing.T) {
 	}
 }
 
-func TestDataWithoutAskingWaitsForTheSmallerThenGoesAnyway(t *testing.T) {
+func TestLargerNodeIDInitiatesAfterTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
-		a, b := l.node(1), l.node(2)
+		f := newFixture(t)
+		a, b := f.node(1), f.node(2)
 		synctest.Wait()
-		l.peer(a, b)
-		l.routes(a, b)
+		f.peer(a, b)
+		f.routes(a, b)
 		b.send(t, a, "hello")
 		if got := a.wait(t, 4*time.Second); got.at < 2*time.Second || got.at > 2100*time.Millisecond {
 			t.Errorf("first data after %v; want just after 2 s", got.at)
@@ -188,10 +188,10 @@ func TestDataWithoutAskingWaitsForTheSmallerThenGoesAnyway(t *testing.T) {
 func TestInitiationsDoNotCrossOnASlowPath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const oneWay = 1500 * time.Millisecond
-		l := newLab(t)
-		smaller, larger := l.node(1), l.node(2)
+		f := newFixture(t)
+		smaller, larger := f.node(1), f.node(2)
 		synctest.Wait()
-		l.peer(smaller, larger)
+		f.peer(smaller, larger)
 		larger.send(t, smaller, "first")
 		time.Sleep(3 * time.Second)
 		larger.SetRoute(smaller.id, route(smaller))
@@ -218,10 +218,10 @@ func TestHandshakeAfterAnOutage(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l := newLab(t)
-				smaller, larger := l.node(1), l.node(2)
+				f := newFixture(t)
+				smaller, larger := f.node(1), f.node(2)
 				synctest.Wait()
-				l.peer(smaller, larger)
+				f.peer(smaller, larger)
 
 				larger.send(t, smaller, "from the larger")
 				if row.smallerSends {
@@ -230,7 +230,7 @@ func TestHandshakeAfterAnOutage(t *testing.T) {
 				time.Sleep(3 * time.Second)
 
 				larger.SetRoundTrip(smaller.id, 2*oneWay)
-				l.routes(smaller, larger)
+				f.routes(smaller, larger)
 				larger.SetRoundTrip(smaller.id, 2*oneWay) // this happens after every probe response
 				smaller.wait(t, row.most)
 			})
@@ -240,12 +240,12 @@ func TestHandshakeAfterAnOutage(t *testing.T) {
 
 func TestBothSendAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
-		a, b := l.node(1), l.node(2)
+		f := newFixture(t)
+		a, b := f.node(1), f.node(2)
 		b.onWant = func(identity.NodeID) {}
 		synctest.Wait()
-		l.peer(a, b)
-		l.routes(a, b)
+		f.peer(a, b)
+		f.routes(a, b)
 		a.send(t, b, "from a")
 		b.send(t, a, "from b")
 		if got := b.wait(t, time.Second); got.at > 3*oneWay {
@@ -262,14 +262,14 @@ func TestBothSendAtOnce(t *testing.T) {
 func TestHandshakeOnTwoPaths(t *testing.T) {
 	for range 200 {
 		synctest.Test(t, func(t *testing.T) {
-			l := newLab(t)
-			a, b := l.node(1), l.node(2)
+			f := newFixture(t)
+			a, b := f.node(1), f.node(2)
 			synctest.Wait()
-			l.peer(a, b)
+			f.peer(a, b)
 			for _, way := range [][2]*node{{a, b}, {b, a}} {
-				l.hub.SetDirection(memnet.UDPAddr(way[0].addr), memnet.UDPAddr(way[1].addr), memnet.Link{Delay: oneWay, Twice: 1})
+				f.hub.SetDirection(memnet.UDPAddr(way[0].addr), memnet.UDPAddr(way[1].addr), memnet.Link{Delay: oneWay, Twice: 1})
 			}
-			l.routes(a, b)
+			f.routes(a, b)
 
 			a.send(t, b, "from a")
 			if got := b.wait(t, time.Second); got.at > 3*oneWay {
@@ -287,13 +287,13 @@ func TestHandshakeOnTwoPaths(t *testing.T) {
 // next handshake request must resend it, instead of waiting 5 s for a new handshake.
 func TestConfirmationLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
-		a, b := l.node(1), l.node(2)
+		f := newFixture(t)
+		a, b := f.node(1), f.node(2)
 		synctest.Wait()
-		l.peer(a, b)
-		l.routes(a, b)
+		f.peer(a, b)
+		f.routes(a, b)
 		cut := func(down bool) {
-			l.hub.SetDirection(memnet.UDPAddr(a.addr), memnet.UDPAddr(b.addr), memnet.Link{Delay: oneWay, Down: down})
+			f.hub.SetDirection(memnet.UDPAddr(a.addr), memnet.UDPAddr(b.addr), memnet.Link{Delay: oneWay, Down: down})
 		}
 
 		b.send(t, a, "hello")
@@ -303,7 +303,7 @@ func TestConfirmationLost(t *testing.T) {
 		cut(true)
 		time.Sleep(200 * time.Millisecond)
 		cut(false)
-		if lost := l.hub.Stats().Lost; lost != 1 || len(a.got) > 0 {
+		if lost := f.hub.Stats().Lost; lost != 1 || len(a.got) > 0 {
 			t.Fatalf("%d packets were lost and %d arrived, want the keepalive lost and no data", lost, len(a.got))
 		}
 
@@ -319,15 +319,15 @@ func TestConfirmationLost(t *testing.T) {
 func TestHandshakePacketsLost(t *testing.T) {
 	for _, row := range []struct {
 		name string
-		lose func(l *lab, a, b *node, down bool)
+		lose func(f *fixture, a, b *node, down bool)
 	}{
-		{"initiation", func(l *lab, a, b *node, down bool) {
-			l.hub.SetDirection(memnet.UDPAddr(a.addr), memnet.UDPAddr(b.addr), memnet.Link{Delay: oneWay, Down: down})
+		{"initiation", func(f *fixture, a, b *node, down bool) {
+			f.hub.SetDirection(memnet.UDPAddr(a.addr), memnet.UDPAddr(b.addr), memnet.Link{Delay: oneWay, Down: down})
 		}},
-		{"response", func(l *lab, a, b *node, down bool) {
-			l.hub.SetDirection(memnet.UDPAddr(b.addr), memnet.UDPAddr(a.addr), memnet.Link{Delay: oneWay, Down: down})
+		{"response", func(f *fixture, a, b *node, down bool) {
+			f.hub.SetDirection(memnet.UDPAddr(b.addr), memnet.UDPAddr(a.addr), memnet.Link{Delay: oneWay, Down: down})
 		}},
-		{"route is late", func(l *lab, a, b *node, down bool) {
+		{"route is late", func(f *fixture, a, b *node, down bool) {
 			if down {
 				a.SetRoute(b.id, peering.Route{})
 			} else {
@@ -338,16 +338,16 @@ func TestHandshakePacketsLost(t *testing.T) {
 		for _, lostFor := range []time.Duration{50 * time.Millisecond, 350 * time.Millisecond, 1200 * time.Millisecond} {
 			t.Run(fmt.Sprintf("%s for %v", row.name, lostFor), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					l := newLab(t)
-					a, b := l.node(1), l.node(2)
+					f := newFixture(t)
+					a, b := f.node(1), f.node(2)
 					synctest.Wait()
-					l.peer(a, b)
-					l.routes(a, b)
+					f.peer(a, b)
+					f.routes(a, b)
 
-					row.lose(l, a, b, true)
+					row.lose(f, a, b, true)
 					a.send(t, b, "hello")
 					time.Sleep(lostFor)
-					row.lose(l, a, b, false)
+					row.lose(f, a, b, false)
 
 					got := b.wait(t, 4*time.Second)
 					if most := 4*lostFor + 200*time.Millisecond; got.at > most {
@@ -365,12 +365,12 @@ func TestHandshakePacketsLost(t *testing.T) {
 // An attacker who captures and replays an initiation gets no response.
 func TestReplayedInitiationIsNotAnsweredToTheStranger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
-		a, b := l.node(1), l.node(2)
-		tapped := l.hub.UDP(netip.MustParseAddrPort("203.0.113.9:9"))
+		f := newFixture(t)
+		a, b := f.node(1), f.node(2)
+		tapped := f.hub.UDP(netip.MustParseAddrPort("203.0.113.9:9"))
 		defer tapped.Close()
 		synctest.Wait()
-		l.peer(a, b)
+		f.peer(a, b)
 		b.SetRoute(a.id, route(a))
 		a.SetRoute(b.id, peering.Route{Remote: tapped.LocalAddr()}) // let the attacker capture the initiation
 
@@ -404,15 +404,15 @@ func TestReplayedInitiationIsNotAnsweredToTheStranger(t *testing.T) {
 
 func TestNewKeyReplacesTheOld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
-		a, b := l.node(1), l.node(2)
+		f := newFixture(t)
+		a, b := f.node(1), f.node(2)
 		synctest.Wait()
-		l.peer(a, b)
-		l.routes(a, b)
+		f.peer(a, b)
+		f.routes(a, b)
 		a.send(t, b, "before")
 		b.wait(t, time.Second)
 
-		restarted := l.node(1) // same NodeID and address, new WireGuard key
+		restarted := f.node(1) // same NodeID and address, new WireGuard key
 		synctest.Wait()
 		restarted.onWant = func(identity.NodeID) {}
 		if err := b.SetPeer(restarted.id, restarted.key.Public()); err != nil {
@@ -423,7 +423,7 @@ func TestNewKeyReplacesTheOld(t *testing.T) {
 		}
 		restarted.SetRoute(b.id, route(b))
 
-		begin := time.Since(l.start)
+		begin := time.Since(f.start)
 		restarted.send(t, b, "after")
 		if got := b.wait(t, time.Second); got.payload != "after" || got.at-begin > 3*oneWay {
 			t.Errorf("got %q after %v, want \"after\" within %v", got.payload, got.at-begin, 3*oneWay)
@@ -435,12 +435,12 @@ func TestNewKeyReplacesTheOld(t *testing.T) {
 // not mistake this for a clock that went backwards, because a new key would end the sessions with all other peers.
 func TestPeerComesAndGoes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
-		a, b := l.node(1), l.node(2)
+		f := newFixture(t)
+		a, b := f.node(1), f.node(2)
 		synctest.Wait()
 
 		for range 10 {
-			l.peer(a, b)
+			f.peer(a, b)
 			a.send(t, b, "hello")
 			synctest.Wait()
 			a.RemovePeer(b.id)
@@ -449,8 +449,8 @@ func TestPeerComesAndGoes(t *testing.T) {
 			t.Errorf("the tunnel asked for %d new keys, want 0", n)
 		}
 
-		l.peer(a, b)
-		l.routes(a, b)
+		f.peer(a, b)
+		f.routes(a, b)
 		a.send(t, b, "there")
 		b.wait(t, 10*time.Second)
 	})
@@ -460,13 +460,13 @@ func TestPeerComesAndGoes(t *testing.T) {
 // wireguard-go's goroutines would deadlock.
 func TestRelayShapedLoadDoesNotBlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
-		a, relay, c := l.node(1), l.node(2), l.node(3)
+		f := newFixture(t)
+		a, relay, c := f.node(1), f.node(2), f.node(3)
 		synctest.Wait()
-		l.peer(a, relay)
-		l.peer(relay, c)
-		l.routes(a, relay)
-		l.routes(relay, c)
+		f.peer(a, relay)
+		f.peer(relay, c)
+		f.routes(a, relay)
+		f.routes(relay, c)
 
 		var forwarded atomic.Int64
 		relay.deliver = func(from identity.NodeID, kind byte, payload []byte) {
@@ -507,14 +507,14 @@ func TestRelayShapedLoadDoesNotBlock(t *testing.T) {
 
 func TestSendErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
-		a, b := l.node(1), l.node(2)
+		f := newFixture(t)
+		a, b := f.node(1), f.node(2)
 		synctest.Wait()
 		if err := a.Send(b.id, 1, nil); err != tunnel.ErrNoPeer {
 			t.Errorf("Send to an unknown peer = %v, want ErrNoPeer", err)
 		}
 
-		l.peer(a, b)
+		f.peer(a, b)
 		if err := a.Send(b.id, 1, make([]byte, tunnel.MaxPayload+1)); err != tunnel.ErrTooLong {
 			t.Errorf("Send of an oversized payload = %v, want ErrTooLong", err)
 		}
@@ -533,14 +533,14 @@ func TestSendErrors(t *testing.T) {
 func TestWireSize(t *testing.T) {
 	for _, payload := range []int{200, 1200, 1312, tunnel.MaxPayload} {
 		synctest.Test(t, func(t *testing.T) {
-			l := newLab(t)
-			a, b := l.node(1), l.node(2)
+			f := newFixture(t)
+			a, b := f.node(1), f.node(2)
 			synctest.Wait()
-			l.peer(a, b)
-			l.routes(a, b)
+			f.peer(a, b)
+			f.routes(a, b)
 			a.send(t, b, strings.Repeat("x", payload))
 			b.wait(t, time.Second)
-			if have, want := l.hub.Stats().Largest, tunnel.WireSize(payload); have != want {
+			if have, want := f.hub.Stats().Largest, tunnel.WireSize(payload); have != want {
 				t.Errorf("a payload of %d bytes was sent as %d bytes, want %d", payload, have, want)
 			}
 		})

@@ -227,7 +227,7 @@ func (h bubbleHub) has(addr netip.AddrPort) bool {
 	return h.byAddr[addr] != nil
 }
 
-func TestStrangersAreFewSmallAndShort(t *testing.T) {
+func TestUnauthenticatedConnectionLimits(t *testing.T) {
 	inBubble(t, func(t *testing.T, h bubbleHub) {
 		_, upgraded := h.upgrade(t)
 		var conns []net.Conn
@@ -260,7 +260,7 @@ func TestStrangersAreFewSmallAndShort(t *testing.T) {
 	})
 }
 
-func TestUnprovenAreFewSmallAndShort(t *testing.T) {
+func TestUnprovenLinkLimits(t *testing.T) {
 	inBubble(t, func(t *testing.T, h bubbleHub) {
 		_, proven := h.upgrade(t)
 		h.Prove(proven, identity.NodeID{1})
@@ -331,7 +331,7 @@ func TestIdleLinkPings(t *testing.T) {
 		const url = "ws://hub.test"
 		node, _ := run(t, Config{Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			conn, err := h.pipes.dial(ctx, "", "")
-			return impatient{conn}, err
+			return readTimeoutConn{conn}, err
 		}})
 		node.Dial(url)
 		node.Send([]byte{5}, AddrOf(url))
@@ -385,10 +385,10 @@ func (c counted) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// impatient is a connection whose reads time out after a minute, like those of a proxy.
-type impatient struct{ net.Conn }
+// readTimeoutConn is a connection whose reads time out after a minute, like those of a proxy.
+type readTimeoutConn struct{ net.Conn }
 
-func (c impatient) Read(b []byte) (int, error) {
+func (c readTimeoutConn) Read(b []byte) (int, error) {
 	c.SetReadDeadline(time.Now().Add(time.Minute))
 	return c.Conn.Read(b)
 }

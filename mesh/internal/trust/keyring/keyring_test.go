@@ -21,8 +21,8 @@ var update = flag.Bool("update", false, "write testdata")
 
 var cluster = identity.ClusterID{1, 2, 3}
 
-// made returns a key with the given number, signed by node n. which distinguishes keys that have the same number.
-func made(t testing.TB, number uint32, which, n byte, oldest uint32) keyring.Key {
+// newKey returns a key with the given number, signed by node n. which distinguishes keys that have the same number.
+func newKey(t testing.TB, number uint32, which, n byte, oldest uint32) keyring.Key {
 	t.Helper()
 	secret := identity.SecretOf(cluster, number, [32]byte{byte(number), which})
 	statement, err := keyring.SignStatement(identity.FromSeed([32]byte{n}), secret, oldest)
@@ -46,23 +46,23 @@ func numbers(r *keyring.Ring) (all []uint32) {
 
 // Statements from 0.6.0 do not specify the oldest accepted key, so the ring accepts the two previous keys.
 func TestRotations(t *testing.T) {
-	r := keyring.New(made(t, 1, 0, 1, 0))
+	r := keyring.New(newKey(t, 1, 0, 1, 0))
 	member := identity.NodeID{7}
 	for n := uint32(2); n <= 7; n++ {
 		if n == 2 {
 			r.RememberMembers([]identity.NodeID{member})
 		}
-		if changed, err := r.Add(made(t, n, 0, 1, 0)); !changed || err != nil {
+		if changed, err := r.Add(newKey(t, n, 0, 1, 0)); !changed || err != nil {
 			t.Fatalf("Add of offered key %d = %v, %v; want true, nil", n, changed, err)
 		}
 		if next, ok := r.Next(); !ok || next.Secret.KeyNumber != n || r.Current().Secret.KeyNumber != n-1 {
 			t.Fatalf("after offering key %d: has next %v, current %d; want that key next and %d current", n, ok, r.Current().Secret.KeyNumber, n-1)
 		}
 
-		if changed, err := r.Add(inUse(made(t, n, 0, 1, 0))); !changed || err != nil {
+		if changed, err := r.Add(inUse(newKey(t, n, 0, 1, 0))); !changed || err != nil {
 			t.Fatalf("Add of key %d in use = %v, %v; want true, nil", n, changed, err)
 		}
-		if changed, _ := r.Add(made(t, n, 0, 1, 0)); changed {
+		if changed, _ := r.Add(newKey(t, n, 0, 1, 0)); changed {
 			t.Errorf("offering key %d again changed the ring, although it is in use", n)
 		}
 		if _, ok := r.Next(); ok || r.Current().Secret.KeyNumber != n {
@@ -79,7 +79,7 @@ func TestRotations(t *testing.T) {
 	var tooOld []uint32
 	for _, n := range r.TooOld() {
 		tooOld = append(tooOld, n.Number)
-		if n.JoinKey != made(t, n.Number, 0, 1, 0).Secret.JoinKey() {
+		if n.JoinKey != newKey(t, n.Number, 0, 1, 0).Secret.JoinKey() {
 			t.Errorf("too-old key %d has the wrong join key", n.Number)
 		}
 	}
@@ -92,7 +92,7 @@ func TestRotations(t *testing.T) {
 func rotate(t *testing.T, r *keyring.Ring) {
 	t.Helper()
 	number := r.Current().Secret.KeyNumber + 1
-	mustAdd(t, r, inUse(made(t, number, 0, 1, r.OldestAfter(number))))
+	mustAdd(t, r, inUse(newKey(t, number, 0, 1, r.OldestAfter(number))))
 }
 
 func mustAdd(t *testing.T, r *keyring.Ring, k keyring.Key) {
@@ -103,7 +103,7 @@ func mustAdd(t *testing.T, r *keyring.Ring, k keyring.Key) {
 }
 
 func TestEightOldKeysAreAccepted(t *testing.T) {
-	r := keyring.New(made(t, 1, 0, 1, 0))
+	r := keyring.New(newKey(t, 1, 0, 1, 0))
 	for number := 2; number <= 20; number++ {
 		rotate(t, r)
 		oldest := max(1, number-8)
@@ -114,7 +114,7 @@ func TestEightOldKeysAreAccepted(t *testing.T) {
 }
 
 func TestStatementCannotAcceptMoreThanEight(t *testing.T) {
-	r := keyring.New(made(t, 20, 0, 1, 1))
+	r := keyring.New(newKey(t, 20, 0, 1, 1))
 	if r.Oldest() != 12 {
 		t.Errorf("oldest is %d, want 12", r.Oldest())
 	}
@@ -123,13 +123,13 @@ func TestStatementCannotAcceptMoreThanEight(t *testing.T) {
 func TestDroppedKeyStaysDropped(t *testing.T) {
 	for name, oldest := range map[string]uint32{"by age in 0.6.0": 0, "by request": 4} {
 		t.Run(name, func(t *testing.T) {
-			r := keyring.New(made(t, 1, 0, 1, 0))
-			mustAdd(t, r, inUse(made(t, 4, 0, 1, oldest)))
+			r := keyring.New(newKey(t, 1, 0, 1, 0))
+			mustAdd(t, r, inUse(newKey(t, 4, 0, 1, oldest)))
 			for range 10 {
 				rotate(t, r)
 				newcomer := keyring.New(r.Current()) // it has only the latest statement
 				for _, ring := range []*keyring.Ring{r, newcomer} {
-					if _, err := ring.Add(inUse(made(t, 1, 0, 1, 0))); !errors.Is(err, keyring.ErrOld) {
+					if _, err := ring.Add(inUse(newKey(t, 1, 0, 1, 0))); !errors.Is(err, keyring.ErrOld) {
 						t.Fatalf("with keys %v, adding key 1 gives %v, want ErrOld", numbers(ring), err)
 					}
 				}
@@ -142,11 +142,11 @@ func TestDroppedKeyStaysDropped(t *testing.T) {
 // whether it is more or less strict, and is never replaced itself.
 func TestRotationsStatementReplacesOwn(t *testing.T) {
 	for _, oldest := range []uint32{1, 6} {
-		r := keyring.New(made(t, 5, 0, 2, 0))
-		own, original := inUse(made(t, 6, 0, 2, 0)), inUse(made(t, 6, 0, 1, oldest))
+		r := keyring.New(newKey(t, 5, 0, 2, 0))
+		own, original := inUse(newKey(t, 6, 0, 2, 0)), inUse(newKey(t, 6, 0, 1, oldest))
 		mustAdd(t, r, own)
 		mustAdd(t, r, original)
-		for _, other := range []keyring.Key{own, inUse(made(t, 6, 0, 3, 2))} {
+		for _, other := range []keyring.Key{own, inUse(newKey(t, 6, 0, 3, 2))} {
 			if changed, _ := r.Add(other); changed || r.Current() != original {
 				t.Errorf("oldest %d: the rotation's statement was replaced", oldest)
 			}
@@ -158,8 +158,8 @@ func TestRotationsStatementReplacesOwn(t *testing.T) {
 }
 
 func TestStatementDropsOldKeys(t *testing.T) {
-	r := keyring.New(made(t, 1, 0, 1, 0))
-	strict := made(t, 2, 0, 1, 2)
+	r := keyring.New(newKey(t, 1, 0, 1, 0))
+	strict := newKey(t, 2, 0, 1, 2)
 	if _, err := r.Add(strict); err != nil || r.Oldest() != 0 {
 		t.Fatalf("after the offer: error %v, oldest %d; want nil and 0", err, r.Oldest())
 	}
@@ -169,17 +169,17 @@ func TestStatementDropsOldKeys(t *testing.T) {
 	if r.Oldest() != 2 || len(r.Keys()) != 1 || len(r.TooOld()) != 1 {
 		t.Errorf("oldest %d, accepted %v, %d too old; want 2, one key and 1", r.Oldest(), numbers(r), len(r.TooOld()))
 	}
-	if _, err := r.Add(made(t, 1, 0, 1, 0)); !errors.Is(err, keyring.ErrOld) {
+	if _, err := r.Add(newKey(t, 1, 0, 1, 0)); !errors.Is(err, keyring.ErrOld) {
 		t.Errorf("Add of the dropped key = %v, want ErrOld", err)
 	}
 }
 
 func TestRefused(t *testing.T) {
-	r := keyring.New(made(t, 5, 0, 1, 0))
-	other := made(t, 6, 0, 1, 0)
+	r := keyring.New(newKey(t, 5, 0, 1, 0))
+	other := newKey(t, 6, 0, 1, 0)
 	other.Secret = identity.SecretOf(identity.ClusterID{9}, 6, [32]byte{6})
-	wrong := made(t, 6, 0, 1, 0)
-	wrong.Statement = made(t, 6, 1, 1, 0).Statement
+	wrong := newKey(t, 6, 0, 1, 0)
+	wrong.Statement = newKey(t, 6, 1, 1, 0).Statement
 
 	for name, row := range map[string]struct {
 		key  keyring.Key
@@ -187,20 +187,20 @@ func TestRefused(t *testing.T) {
 	}{
 		"another cluster":        {other, keyring.ErrCluster},
 		"statement of another":   {wrong, keyring.ErrStatement},
-		"no statement":           {keyring.Key{Secret: made(t, 6, 0, 1, 0).Secret}, keyring.ErrStatement},
-		"too old":                {made(t, 2, 0, 1, 0), keyring.ErrOld},
-		"far ahead":              {made(t, 14, 0, 1, 0), keyring.ErrAhead},
-		"the last number of all": {made(t, 1<<32-1, 0, 1, 0), keyring.ErrAhead},
-		"as far as can be":       {made(t, 13, 0, 1, 0), nil},
-		"as old as can be":       {inUse(made(t, 3, 0, 1, 0)), nil},
-		"offered, and older":     {made(t, 4, 0, 1, 0), nil},
+		"no statement":           {keyring.Key{Secret: newKey(t, 6, 0, 1, 0).Secret}, keyring.ErrStatement},
+		"too old":                {newKey(t, 2, 0, 1, 0), keyring.ErrOld},
+		"far ahead":              {newKey(t, 14, 0, 1, 0), keyring.ErrAhead},
+		"the last number of all": {newKey(t, 1<<32-1, 0, 1, 0), keyring.ErrAhead},
+		"as far as can be":       {newKey(t, 13, 0, 1, 0), nil},
+		"as old as can be":       {inUse(newKey(t, 3, 0, 1, 0)), nil},
+		"offered, and older":     {newKey(t, 4, 0, 1, 0), nil},
 	} {
 		if _, err := r.Clone().Add(row.key); !errors.Is(err, row.want) {
 			t.Errorf("%s: Add = %v, want %v", name, err, row.want)
 		}
 	}
 
-	if changed, _ := r.Add(made(t, 4, 0, 1, 0)); changed {
+	if changed, _ := r.Add(newKey(t, 4, 0, 1, 0)); changed {
 		t.Error("an offered key that is older than the current one was kept")
 	}
 }
@@ -210,7 +210,7 @@ func TestMergeDoesNotDependOnOrder(t *testing.T) {
 	var keys []keyring.Key
 	for n := uint32(2); n <= 5; n++ {
 		for which := byte(0); which < 2; which++ {
-			k := made(t, n, which, which+1, 0)
+			k := newKey(t, n, which, which+1, 0)
 			keys = append(keys, k, inUse(k))
 		}
 	}
@@ -218,7 +218,7 @@ func TestMergeDoesNotDependOnOrder(t *testing.T) {
 	seen := map[string]bool{}
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 1))
-		r := keyring.New(made(t, 1, 0, 1, 0))
+		r := keyring.New(newKey(t, 1, 0, 1, 0))
 		for range 3 {
 			for _, i := range random.Perm(len(keys)) {
 				r.Add(keys[i])
@@ -238,9 +238,9 @@ func TestMergeDoesNotDependOnOrder(t *testing.T) {
 }
 
 func TestFile(t *testing.T) {
-	r := keyring.New(made(t, 3, 0, 1, 0))
+	r := keyring.New(newKey(t, 3, 0, 1, 0))
 	r.RememberMembers([]identity.NodeID{{1}, {2}})
-	for _, k := range []keyring.Key{inUse(made(t, 6, 0, 2, 0)), made(t, 7, 1, 1, 7)} {
+	for _, k := range []keyring.Key{inUse(newKey(t, 6, 0, 2, 0)), newKey(t, 7, 1, 1, 7)} {
 		if _, err := r.Add(k); err != nil {
 			t.Fatal(err)
 		}
@@ -254,13 +254,13 @@ func TestFile(t *testing.T) {
 		t.Fatalf("the ring does not survive a round trip (error: %v)", err)
 	}
 
-	secret := made(t, 3, 0, 1, 0).Secret.Text()
+	secret := newKey(t, 3, 0, 1, 0).Secret.Text()
 	for name, text := range map[string]string{
 		"nothing":               "",
 		"a secret alone":        secret,
 		"nothing in use":        strings.ReplaceAll(string(text), "in-use", "offered"),
 		"an unknown word":       "key maybe " + secret + " 00\n",
-		"a statement of others": string(text) + "key offered " + secret + " " + hex.EncodeToString(made(t, 6, 0, 2, 0).Statement.Wire()),
+		"a statement of others": string(text) + "key offered " + secret + " " + hex.EncodeToString(newKey(t, 6, 0, 2, 0).Statement.Wire()),
 		"too much":              strings.Repeat("#\n", keyring.MaxFile),
 	} {
 		_, err := keyring.Unmarshal([]byte(text))
@@ -274,7 +274,7 @@ func TestFile(t *testing.T) {
 }
 
 func TestStatement(t *testing.T) {
-	k := made(t, 4, 0, 1, 2)
+	k := newKey(t, 4, 0, 1, 2)
 	wire := k.Statement.Wire()
 	golden(t, "statement.hex", []byte(hex.EncodeToString(wire)+"\n"))
 
@@ -289,7 +289,7 @@ func TestStatement(t *testing.T) {
 		t.Fatalf("Issuer = %v, want %v", back.Issuer(), want)
 	}
 
-	if back.Matches(made(t, 4, 1, 1, 2).Secret) || (keyring.Statement{}).Matches(identity.Secret{}) {
+	if back.Matches(newKey(t, 4, 1, 1, 2).Secret) || (keyring.Statement{}).Matches(identity.Secret{}) {
 		t.Error("a statement matches a secret that it was not signed for")
 	}
 	if _, err := keyring.ParseStatement(identity.ClusterID{9}, wire); !errors.Is(err, keyring.ErrStatement) {
@@ -307,7 +307,7 @@ func TestStatement(t *testing.T) {
 
 // A statement with unknown fields from a newer release is valid, and its bytes are preserved for forwarding.
 func TestLaterVersion(t *testing.T) {
-	k := made(t, 4, 0, 1, 2)
+	k := newKey(t, 4, 0, 1, 2)
 	wire := k.Statement.Wire()
 	text := append(wire[:len(wire)-ed25519.SignatureSize], 0x18, 99, 0xf5) // append the CBOR map entry 99: true
 	text[0]++
@@ -335,7 +335,7 @@ func golden(t *testing.T, name string, have []byte) {
 }
 
 func FuzzParseStatement(f *testing.F) {
-	f.Add(made(f, 4, 0, 1, 2).Statement.Wire())
+	f.Add(newKey(f, 4, 0, 1, 2).Statement.Wire())
 	f.Fuzz(func(t *testing.T, wire []byte) {
 		s, err := keyring.ParseStatement(cluster, wire)
 		if err == nil && !bytes.Equal(s.Wire(), wire) {
@@ -348,9 +348,9 @@ func FuzzParseStatement(f *testing.F) {
 }
 
 func FuzzUnmarshal(f *testing.F) {
-	r := keyring.New(made(f, 3, 0, 1, 0))
+	r := keyring.New(newKey(f, 3, 0, 1, 0))
 	r.RememberMembers([]identity.NodeID{{1}})
-	r.Add(inUse(made(f, 6, 0, 2, 0)))
+	r.Add(inUse(newKey(f, 6, 0, 2, 0)))
 	f.Add(r.Marshal())
 
 	f.Fuzz(func(t *testing.T, text []byte) {

@@ -18,7 +18,7 @@ var cluster = identity.ClusterID{1, 2, 3}
 
 func node(n byte) *identity.Identity { return identity.FromSeed([32]byte{n}) }
 
-func says(t testing.TB, issuer, about byte, name string) removal.Statement {
+func signRemoval(t testing.TB, issuer, about byte, name string) removal.Statement {
 	t.Helper()
 	s, err := removal.Sign(node(issuer), cluster, node(about).ID(), name)
 	if err != nil {
@@ -31,7 +31,7 @@ func everybody(identity.NodeID) bool { return true }
 func nobody(identity.NodeID) bool    { return false }
 
 func TestStatement(t *testing.T) {
-	s := says(t, 1, 2, "garage")
+	s := signRemoval(t, 1, 2, "garage")
 	want, err := os.ReadFile("testdata/statement.hex")
 	if err != nil || hex.EncodeToString(s.Wire()) != strings.TrimSpace(string(want)) {
 		t.Errorf("Wire = %x, want %s from testdata/statement.hex (read error: %v)", s.Wire(), want, err)
@@ -62,14 +62,14 @@ func TestStatement(t *testing.T) {
 	if _, err := removal.Sign(node(1), cluster, node(1).ID(), ""); !errors.Is(err, removal.ErrStatement) {
 		t.Errorf("signing the issuer's own removal = %v, want ErrStatement", err)
 	}
-	if long := says(t, 1, 2, strings.Repeat("x", 64)); long.Name() != "" || len(long.Wire()) > removal.MaxWire {
+	if long := signRemoval(t, 1, 2, strings.Repeat("x", 64)); long.Name() != "" || len(long.Wire()) > removal.MaxWire {
 		t.Errorf("an overlong name gave %q in %d bytes, want no name and at most %d bytes", long.Name(), len(long.Wire()), removal.MaxWire)
 	}
 }
 
 // A statement with unknown fields from a newer release is valid, and its bytes are preserved for forwarding.
 func TestLaterVersion(t *testing.T) {
-	wire := says(t, 1, 2, "garage").Wire()
+	wire := signRemoval(t, 1, 2, "garage").Wire()
 	text := append(wire[:len(wire)-ed25519.SignatureSize], 0x18, 99, 0xf5) // append the CBOR map entry 99: true
 	text[0]++
 	wire = append(text, node(1).Sign("serialspan removal v1", append(cluster[:], text...))...)
@@ -79,7 +79,7 @@ func TestLaterVersion(t *testing.T) {
 }
 
 func TestSetGrowsInAnyOrder(t *testing.T) {
-	all := []removal.Statement{says(t, 1, 2, "a"), says(t, 1, 2, "b"), says(t, 1, 3, ""), says(t, 4, 2, "c"), says(t, 2, 1, "")}
+	all := []removal.Statement{signRemoval(t, 1, 2, "a"), signRemoval(t, 1, 2, "b"), signRemoval(t, 1, 3, ""), signRemoval(t, 4, 2, "c"), signRemoval(t, 2, 1, "")}
 	var want [32]byte
 	for seed := range uint64(50) {
 		var s removal.Set
@@ -105,10 +105,10 @@ func TestSetGrowsInAnyOrder(t *testing.T) {
 	}
 }
 
-func TestWhoseWordCounts(t *testing.T) {
+func TestFindHonoursOnlyTrustedIssuers(t *testing.T) {
 	var s removal.Set
-	s.Add(says(t, 1, 3, "x"), everybody)
-	s.Add(says(t, 2, 3, "y"), everybody)
+	s.Add(signRemoval(t, 1, 3, "x"), everybody)
+	s.Add(signRemoval(t, 2, 3, "y"), everybody)
 	for i, want := range map[byte]string{1: "x", 2: "y"} {
 		only := func(id identity.NodeID) bool { return id == node(i).ID() }
 		if found, ok := s.Find(node(3).ID(), only); !ok || found.Name() != want {
@@ -141,7 +141,7 @@ func TestSetIsBounded(t *testing.T) {
 		t.Errorf("the set has %d untrusted statements and Add = %v, want at most 256 and ErrFull", len(s.All()), full)
 	}
 
-	if added, err := s.Add(says(t, 1, 2, ""), everybody); !added || err != nil {
+	if added, err := s.Add(signRemoval(t, 1, 2, ""), everybody); !added || err != nil {
 		t.Errorf("Add of a trusted statement = %v, %v; want true, nil", added, err)
 	}
 
@@ -153,8 +153,8 @@ func TestSetIsBounded(t *testing.T) {
 }
 
 func FuzzParse(f *testing.F) {
-	f.Add(says(f, 1, 2, "garage").Wire())
-	f.Add(says(f, 1, 2, "").Wire())
+	f.Add(signRemoval(f, 1, 2, "garage").Wire())
+	f.Add(signRemoval(f, 1, 2, "").Wire())
 	f.Fuzz(func(t *testing.T, wire []byte) {
 		s, err := removal.Parse(cluster, wire)
 		if err == nil && !bytes.Equal(s.Wire(), wire) {
@@ -168,7 +168,7 @@ func FuzzParse(f *testing.F) {
 
 func FuzzUnmarshal(f *testing.F) {
 	var s removal.Set
-	s.Add(says(f, 1, 2, "garage"), everybody)
+	s.Add(signRemoval(f, 1, 2, "garage"), everybody)
 	f.Add(s.Marshal())
 	f.Fuzz(func(t *testing.T, text []byte) {
 		var s, back removal.Set

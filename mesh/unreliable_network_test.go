@@ -73,7 +73,7 @@ func TestTimeToMemberAtFullSize(t *testing.T) { TestTimeToMember(t) }
 
 // The network drops, duplicates and reorders datagrams, while clocks jump and members restart. All members must
 // converge on the newest records, and a member that is wrongly marked as dead must recover within 30 s.
-func TestBadWeather(t *testing.T) {
+func TestUnreliableNetwork(t *testing.T) {
 	for _, c := range []struct {
 		loss   float64
 		settle time.Duration // time allowed for the membership to converge
@@ -92,7 +92,7 @@ func TestBadWeather(t *testing.T) {
 	}
 }
 
-func TestBadWeatherAtFullSize(t *testing.T) { TestBadWeather(t) }
+func TestUnreliableNetworkAtFullSize(t *testing.T) { TestUnreliableNetwork(t) }
 
 func weather(t *testing.T, seed uint64, members int, loss float64, settle time.Duration) (worst time.Duration) {
 	random := rand.New(rand.NewPCG(seed, 1))

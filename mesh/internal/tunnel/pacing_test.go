@@ -8,16 +8,16 @@ import (
 
 // At a pacing rate of 2000 bytes/s, the second half of a full packet waits 0.37 s, which is the time for the first
 // half and its headers.
-func TestLongPacketsAreSpread(t *testing.T) {
+func TestLongPacketsArePaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLab(t)
-		a, b := l.node(1), l.node(2)
-		l.peer(a, b)
-		l.routes(a, b)
+		f := newFixture(t)
+		a, b := f.node(1), f.node(2)
+		f.peer(a, b)
+		f.routes(a, b)
 		a.SetHalves(b.id, true)
 		takes := func(size int) time.Duration {
 			time.Sleep(time.Second)
-			sent := time.Since(l.start)
+			sent := time.Since(f.start)
 			if err := a.Send(b.id, 1, make([]byte, size)); err != nil {
 				t.Fatal(err)
 			}
@@ -45,10 +45,10 @@ func TestLongPacketsAreSpread(t *testing.T) {
 func TestPacketsThatWaitFollowTheRate(t *testing.T) {
 	for rate, within := range map[int]time.Duration{0: 0, 20000: 700 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
-			l := newLab(t)
-			a, b := l.node(1), l.node(2)
-			l.peer(a, b)
-			l.routes(a, b)
+			f := newFixture(t)
+			a, b := f.node(1), f.node(2)
+			f.peer(a, b)
+			f.routes(a, b)
 			send := func(size int) {
 				if err := a.Send(b.id, 1, make([]byte, size)); err != nil {
 					t.Fatal(err)
@@ -60,7 +60,7 @@ func TestPacketsThatWaitFollowTheRate(t *testing.T) {
 			<-b.got
 
 			a.SetRate(b.id, 2000)
-			sent := time.Since(l.start)
+			sent := time.Since(f.start)
 			for range 10 {
 				send(800)
 			}

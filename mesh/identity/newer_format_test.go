@@ -9,7 +9,7 @@ import (
 )
 
 // A secret or an invitation in the format of a newer release is rejected with ErrLater.
-func TestLaterForm(t *testing.T) {
+func TestNewerFormatIsRejected(t *testing.T) {
 	letters := strings.Repeat("abcd2345", 8)
 	for text, later := range map[string]bool{
 		"ssp2" + letters: true, "SSP3" + letters: true, "ssp1" + letters: false, "ssi2" + letters: false, "garage": false, "": false,

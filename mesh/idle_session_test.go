@@ -93,7 +93,7 @@ func (s sites) wantWay(t *testing.T, way string) {
 	}
 }
 
-func TestLeastMTUCarriesAll(t *testing.T) {
+func TestAllSizesPassAtMinimumMTU(t *testing.T) {
 	for way, nat := range ways {
 		t.Run(way, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -154,7 +154,7 @@ func TestTrafficAtRestAtFullSize(t *testing.T) { TestTrafficAtRest(t) }
 
 // The direct path of an idle session fails silently. The next request must still get its response within a second,
 // because Z-Wave waits only 1.6 s.
-func TestFirstAnswerAfterSilentDeath(t *testing.T) {
+func TestFirstResponseAfterSilentPathFailure(t *testing.T) {
 	for name, c := range map[string]struct {
 		metered bool
 		die     func(s sites)
