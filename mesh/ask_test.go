@@ -53,7 +53,7 @@ func TestAsk(t *testing.T) {
 
 					session := func() {}
 					if inUse {
-						say(t, a, b)
+						timeFirstByte(t, a, b)
 						conn, err := a.Dial(t.Context(), b.Self(), "chat/1")
 						if err != nil {
 							t.Fatal(err)

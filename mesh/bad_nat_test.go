@@ -38,6 +38,6 @@ func TestBadNATEntryExpires(t *testing.T) {
 		// The idle time includes the gap before the pause, so most of the pause may still be ahead.
 		const pause, longestRetryGap = 75 * time.Second, 37500 * time.Millisecond
 		until(t, pause+longestRetryGap, "one membership", func() string { return disagreement([]*meshtest.Node{shed, server}) })
-		say(t, server, shed)
+		timeFirstByte(t, server, shed)
 	})
 }

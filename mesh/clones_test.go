@@ -21,8 +21,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// cloning is a cluster in which tests clone the disk of shed. The server opens streams to shed.
-type cloning struct {
+// cloneFixture is a cluster in which tests clone the disk of shed. The server opens streams to shed.
+type cloneFixture struct {
 	t                   *testing.T
 	net                 *meshtest.Network
 	options             meshtest.Options // used to start shed and its clones
@@ -31,8 +31,8 @@ type cloning struct {
 
 var routers = map[string]meshtest.NATKind{"one network": meshtest.NoNAT, "routers": meshtest.Cone, "symmetric routers": meshtest.Symmetric}
 
-func newCloning(t *testing.T, net *meshtest.Network, router meshtest.NATKind) *cloning {
-	c := &cloning{t: t, net: net, cloud: net.Start("cloud", meshtest.Options{Relay: mesh.RelayOn})}
+func newCloneFixture(t *testing.T, net *meshtest.Network, router meshtest.NATKind) *cloneFixture {
+	c := &cloneFixture{t: t, net: net, cloud: net.Start("cloud", meshtest.Options{Relay: mesh.RelayOn})}
 	c.options = meshtest.Options{Protocols: []string{"chat/1"}, Join: []*meshtest.Node{c.cloud}, NAT: meshtest.NAT{Kind: router}}
 	c.server = net.Start("server", c.options)
 	c.shed = c.serve(net.Start("shed", c.options))
@@ -41,7 +41,7 @@ func newCloning(t *testing.T, net *meshtest.Network, router meshtest.NATKind) *c
 }
 
 // disk returns a copy of shed's state directory.
-func (c *cloning) disk() string {
+func (c *cloneFixture) disk() string {
 	dir := c.t.TempDir()
 	files, err := os.ReadDir(c.shed.Dir)
 	for _, f := range files {
@@ -57,7 +57,7 @@ func (c *cloning) disk() string {
 }
 
 // boot starts a new host from a copied state directory.
-func (c *cloning) boot(disk string, otherBoard bool) *meshtest.Node {
+func (c *cloneFixture) boot(disk string, otherBoard bool) *meshtest.Node {
 	o := c.options
 	o.StateDir, o.OtherBoard = disk, otherBoard
 	return c.serve(c.net.Start("shed", o))
@@ -65,7 +65,7 @@ func (c *cloning) boot(disk string, otherBoard bool) *meshtest.Node {
 
 // serve makes a host respond to each byte on a stream with the last byte of its IP address, so that tests can tell
 // clones apart.
-func (c *cloning) serve(n *meshtest.Node) *meshtest.Node {
+func (c *cloneFixture) serve(n *meshtest.Node) *meshtest.Node {
 	go func() {
 		for {
 			conn, _, err := n.Accept(context.Background(), "chat/1")
@@ -87,8 +87,8 @@ func (c *cloning) serve(n *meshtest.Node) *meshtest.Node {
 
 func markOf(n *meshtest.Node) byte { return n.Addr.Addr().As4()[3] }
 
-// answerer returns the last address byte of the host that responds on conn, or 0 if there is no response.
-func answerer(conn net.Conn) byte {
+// responder returns the last address byte of the host that responds on conn, or 0 if there is no response.
+func responder(conn net.Conn) byte {
 	conn.SetDeadline(time.Now().Add(5 * time.Second))
 	b := make([]byte, 1)
 	if _, err := conn.Write(b); err == nil {
@@ -98,7 +98,7 @@ func answerer(conn net.Conn) byte {
 }
 
 // reaches returns a condition that holds when the server dials n's NodeID and n itself responds.
-func (c *cloning) reaches(n *meshtest.Node) func() bool {
+func (c *cloneFixture) reaches(n *meshtest.Node) func() bool {
 	return func() bool {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
@@ -107,7 +107,7 @@ func (c *cloning) reaches(n *meshtest.Node) func() bool {
 			return false
 		}
 		defer conn.Close()
-		return answerer(conn) == markOf(n)
+		return responder(conn) == markOf(n)
 	}
 }
 
@@ -116,8 +116,8 @@ func yielded(n *meshtest.Node) bool {
 	return is
 }
 
-// named returns a condition that holds when each of the nodes lists exactly the given clones.
-func named(nodes []*meshtest.Node, copies ...*meshtest.Node) func() bool {
+// listClones returns a condition that holds when each of the nodes lists exactly the given clones.
+func listClones(nodes []*meshtest.Node, copies ...*meshtest.Node) func() bool {
 	return func() bool {
 		for _, n := range nodes {
 			known := n.Copies()
@@ -144,7 +144,7 @@ func TestCopiesYieldToTheMachineThatRuns(t *testing.T) {
 
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCloning(t, newNetwork(t, lan), router)
+				c := newCloneFixture(t, newNetwork(t, lan), router)
 				conn, err := c.server.Dial(t.Context(), c.shed.Self(), "chat/1")
 				if err != nil {
 					t.Fatal(err)
@@ -153,13 +153,13 @@ func TestCopiesYieldToTheMachineThatRuns(t *testing.T) {
 
 				one, two := c.boot(c.disk(), false), c.boot(c.disk(), false)
 				for range 300 {
-					if got := answerer(conn); got != markOf(c.shed) {
+					if got := responder(conn); got != markOf(c.shed) {
 						t.Fatalf("host %d responded on the open stream, want %d", got, markOf(c.shed))
 					}
 					time.Sleep(200 * time.Millisecond)
 				}
 
-				if !named([]*meshtest.Node{c.cloud, c.server, c.shed}, one, two)() || !one.Status().Duplicate || !c.shed.Status().Duplicate {
+				if !listClones([]*meshtest.Node{c.cloud, c.server, c.shed}, one, two)() || !one.Status().Duplicate || !c.shed.Status().Duplicate {
 					t.Errorf("the server lists the clones %v and the original lists %v; want both clones listed everywhere, and Duplicate set", c.server.Copies(), c.shed.Copies())
 				}
 				if at, is := one.YieldedTo(); !is || at[0] != c.shed.Addr.Addr() || c.shed.Status().Epoch != 1 {
@@ -176,12 +176,12 @@ func TestCopiesYieldToTheMachineThatRuns(t *testing.T) {
 				if !c.reaches(c.shed)() {
 					t.Error("the server cannot reach the restarted original")
 				}
-				if !named([]*meshtest.Node{c.server}, one, two)() {
+				if !listClones([]*meshtest.Node{c.server}, one, two)() {
 					t.Errorf("after the original restarted, the server lists the clones %v, want both", c.server.Copies())
 				}
 
 				two.Crash()
-				wait.InVirtualTime(t, 15*time.Second, "the second copy to be forgotten", named([]*meshtest.Node{c.cloud, c.server, c.shed}, one))
+				wait.InVirtualTime(t, 15*time.Second, "the second copy to be forgotten", listClones([]*meshtest.Node{c.cloud, c.server, c.shed}, one))
 
 				c.shed.Crash()
 				took := c.net.WaitFor(25*time.Second, "the copy to take over", c.reaches(one))
@@ -208,7 +208,7 @@ func TestCopyGivesTheIdentityBack(t *testing.T) {
 
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newCloning(t, newNetwork(t, lan), router)
+				c := newCloneFixture(t, newNetwork(t, lan), router)
 				c.shed.Stop()
 				other := c.boot(c.disk(), true)
 				for range 3 { // give the clone a higher epoch than the original
@@ -220,7 +220,7 @@ func TestCopyGivesTheIdentityBack(t *testing.T) {
 				time.Sleep(time.Minute)
 				c.shed = c.serve(c.shed.Restart())
 				c.net.WaitFor(2*time.Second, "the recorded board to answer", c.reaches(c.shed))
-				wait.InVirtualTime(t, 20*time.Second, "the other board to yield", named([]*meshtest.Node{c.cloud, c.server, c.shed}, other))
+				wait.InVirtualTime(t, 20*time.Second, "the other board to yield", listClones([]*meshtest.Node{c.cloud, c.server, c.shed}, other))
 				if !c.server.Copies()[0].OtherBoard {
 					t.Errorf("the server lists the clones %v, want OtherBoard set", c.server.Copies())
 				}
@@ -247,12 +247,12 @@ func TestCopyGivesTheIdentityBackAtFullSize(t *testing.T) { TestCopyGivesTheIden
 func TestCopyOfTheOnlyMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
-		c := &cloning{t: t, net: net, shed: net.Start("shed", meshtest.Options{})}
+		c := &cloneFixture{t: t, net: net, shed: net.Start("shed", meshtest.Options{})}
 		time.Sleep(time.Second)
 		c.options.Join = []*meshtest.Node{c.shed}
 		other := c.boot(c.disk(), false)
 		time.Sleep(time.Minute)
-		if !yielded(other) || !named([]*meshtest.Node{c.shed}, other)() {
+		if !yielded(other) || !listClones([]*meshtest.Node{c.shed}, other)() {
 			t.Errorf("clone yielded = %v, and the original lists %v; want true, and the clone listed", yielded(other), c.shed.Copies())
 		}
 	})
@@ -265,7 +265,7 @@ func TestOneOfManyCopiesWins(t *testing.T) {
 			cryptotest.SetGlobalRandom(t, seed)
 			random := rand.New(rand.NewPCG(seed, 0))
 			link := meshtest.Link{Delay: time.Duration(1+random.IntN(100)) * time.Millisecond, Loss: 0.05 * random.Float64()}
-			c := newCloning(t, meshtest.NewSeeded(t, link, seed), meshtest.NATKind(random.IntN(3)))
+			c := newCloneFixture(t, meshtest.NewSeeded(t, link, seed), meshtest.NATKind(random.IntN(3)))
 			c.shed.Crash()
 
 			var all, recorded []*meshtest.Node
@@ -316,7 +316,7 @@ func TestStartWaitsOnlyForAProcessThatMayRun(t *testing.T) {
 
 			t.Run(row.what+", "+name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					c := newCloning(t, newNetwork(t, lan), router)
+					c := newCloneFixture(t, newNetwork(t, lan), router)
 					o := c.options
 					o.StateDir, o.Addr = c.disk(), c.shed.Addr
 					for range 2 {

@@ -31,7 +31,7 @@ func TestEphemeralMemberPassesNoSecretOn(t *testing.T) {
 		if _, err := cloud.Remove(retired.Self(), "retired"); err != nil {
 			t.Fatal(err)
 		}
-		wait.InVirtualTime(t, 2*time.Minute, "the job to be unlisted", out(job, cloud))
+		wait.InVirtualTime(t, 2*time.Minute, "the job to be unlisted", unlisted(job, cloud))
 		rotate(t, net, cloud, mesh.RotateOptions{})
 
 		job = net.Start("job", meshtest.Options{Ephemeral: true, StateDir: job.Dir, Secret: cloud.Secret(), Join: nodes})
@@ -78,7 +78,7 @@ func TestEphemeralIdentityCannotTradeOldSecret(t *testing.T) {
 				if told := problems(job); job.Secret() == cloud.Secret() || !strings.Contains(told, "copy the secret file") {
 					t.Errorf("the job has key %d and reports %q, want the old key and advice to copy the secret file", job.Secret().KeyNumber, told)
 				}
-				if !out(job, cloud)() || len(cloud.Forgotten()) > 0 {
+				if !unlisted(job, cloud)() || len(cloud.Forgotten()) > 0 {
 					t.Errorf("members = %+v, forgotten = %+v; want the job unlisted and nobody forgotten", cloud.Members(), cloud.Forgotten())
 				}
 			})
@@ -102,7 +102,7 @@ func TestRunningJobOutlivesOutages(t *testing.T) {
 		for _, outage := range []time.Duration{2 * time.Minute, 12 * time.Minute} {
 			net.Cut([]*meshtest.Node{job}, nodes)
 			time.Sleep(outage)
-			if !out(job, nodes...)() {
+			if !unlisted(job, nodes...)() {
 				t.Errorf("the job is still listed after %v", outage)
 			}
 			net.Heal([]*meshtest.Node{job}, nodes)

@@ -20,9 +20,9 @@ func TestStreamAtTheEndOfAnUnusedConnection(t *testing.T) {
 			b := net.Start("b", o)
 			net.WaitFor(10*time.Second, "all to see all alive", allAlive(a, b))
 			time.Sleep(2 * time.Minute) // let the connection from the join expire
-			say(t, b, a)
+			timeFirstByte(t, b, a)
 			time.Sleep(pause)
-			if first := say(t, a, b); first > time.Second {
+			if first := timeFirstByte(t, a, b); first > time.Second {
 				t.Errorf("after a pause of %v, the first byte took %v, want at most 1s", pause, first)
 			}
 		})

@@ -39,7 +39,7 @@ func cutOffSite(t *testing.T, hosts int, meanwhile func(*meshtest.Network, *mesh
 		meanwhile(net, cloud)
 	}
 
-	wait.InVirtualTime(t, 8*day+time.Minute, "both sides to forget", func() bool { return out(cloud, site...)() && len(cloud.Members()) == 1 })
+	wait.InVirtualTime(t, 8*day+time.Minute, "both sides to forget", func() bool { return unlisted(cloud, site...)() && len(cloud.Members()) == 1 })
 	if !allAlive(site...)() {
 		t.Fatal("the hosts of the site have lost each other")
 	}
@@ -97,7 +97,7 @@ func TestFollowerFindsItsWayBack(t *testing.T) {
 		net.Cut([]*meshtest.Node{shed}, []*meshtest.Node{hub, other})
 		wait.InVirtualTime(t, 8*day+2*time.Minute, "the site to forget, and the hub to stop looking", func() bool {
 			m, _ := hub.Member(shed)
-			return m.Dormant && out(hub, shed)() && out(shed, other)()
+			return m.Dormant && unlisted(hub, shed)() && unlisted(shed, other)()
 		})
 		net.Heal([]*meshtest.Node{shed}, []*meshtest.Node{hub, other})
 		wait.InVirtualTime(t, 2*time.Minute, "the site to be back", allAlive(hub, shed, other))
@@ -136,14 +136,14 @@ func TestRemovedMemberIsNotTried(t *testing.T) {
 
 func TestForgottenSiteRejoinsThroughWebSocket(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWebWorld(t)
+		w := newWebSocketFixture(t)
 		w.server.Stop()
 		shed := w.start("shed", meshtest.Options{ForgetAfter: 7 * day}, w.hub, w.server)
 		shed.SetJoin([]string{hubURL})
 		w.WaitFor(30*time.Second, "the site to join", allAlive(w.hub, shed))
 		shed.SetJoin(nil)
 		w.hub.Crash()
-		wait.InVirtualTime(t, 8*day+time.Minute, "the site to forget", out(w.hub, shed))
+		wait.InVirtualTime(t, 8*day+time.Minute, "the site to forget", unlisted(w.hub, shed))
 		time.Sleep(time.Minute)
 		back := w.start("hub", meshtest.Options{StateDir: w.hub.Dir, Addr: w.hub.Addr, WebSocket: mesh.WebSocket{Listener: w.proxy.listen(), URL: hubURL}})
 		wait.InVirtualTime(t, 3*time.Minute, "the site to be back", allAlive(back, shed))

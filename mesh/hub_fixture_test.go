@@ -129,7 +129,7 @@ func (s *star) wantFollowers(limit time.Duration, hub *meshtest.Node, sites ...*
 // wantStream checks that a new stream delivers its first byte promptly.
 func (s *star) wantStream(from, to *meshtest.Node) {
 	s.t.Helper()
-	if took := say(s.t, from, to); took > 5*time.Second {
+	if took := timeFirstByte(s.t, from, to); took > 5*time.Second {
 		s.t.Errorf("the first byte from %s to %s took %v, want at most 5s", from.Name, to.Name, took)
 	}
 }

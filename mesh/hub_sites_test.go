@@ -88,7 +88,7 @@ func TestHubWithClone(t *testing.T) {
 	for name, outage := range map[string]time.Duration{"hub on": 0, "hub off at first": time.Minute} {
 		t.Run(name, func(t *testing.T) {
 			inStar(t, meshtest.Cone, func(t *testing.T, s *star) {
-				c := &cloning{t: t, server: s.sites[0], shed: s.sites[1]}
+				c := &cloneFixture{t: t, server: s.sites[0], shed: s.sites[1]}
 				conn, err := c.server.Dial(t.Context(), c.serve(c.shed).Self(), "chat/1")
 				if err != nil {
 					t.Fatal(err)
@@ -96,7 +96,7 @@ func TestHubWithClone(t *testing.T) {
 				defer conn.Close()
 
 				wantOriginal := func() {
-					if got := answerer(conn); got != markOf(c.shed) {
+					if got := responder(conn); got != markOf(c.shed) {
 						t.Fatalf("host %d responds, want %d", got, markOf(c.shed))
 					}
 				}
@@ -114,7 +114,7 @@ func TestHubWithClone(t *testing.T) {
 				}
 
 				throughout(time.Minute, wantOriginal)
-				if !yielded(clone) || yielded(c.shed) || !named(s.all(), clone)() {
+				if !yielded(clone) || yielded(c.shed) || !listClones(s.all(), clone)() {
 					t.Fatalf("yielded: clone %v, original %v; a site lists the clones %v; want only the clone to yield, and to be listed everywhere", yielded(clone), yielded(c.shed), s.sites[3].Copies())
 				}
 

@@ -75,8 +75,8 @@ func roundTrip(t *testing.T, conn net.Conn, size int) time.Duration {
 	return time.Since(began)
 }
 
-// rest simulates an idle session for the given length of time, by exchanging a small frame at each ping interval.
-func rest(t *testing.T, conn net.Conn, ping, length time.Duration) {
+// idleSession simulates an idle session for the given length of time, by exchanging a small frame at each ping interval.
+func idleSession(t *testing.T, conn net.Conn, ping, length time.Duration) {
 	t.Helper()
 	const pingFrame = 11
 	for began := time.Now(); time.Since(began) < length; time.Sleep(ping) {
@@ -99,7 +99,7 @@ func TestAllSizesPassAtMinimumMTU(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newSites(t, meshtest.Link{Delay: wan.Delay, Jitter: time.Millisecond, MTU: 1280 - 48}, nat, meshtest.Options{})
 				conn := echoStream(t, s.consumer, s.edge)
-				rest(t, conn, 10*time.Second, 30*time.Second)
+				idleSession(t, conn, 10*time.Second, 30*time.Second)
 				for size := 960; size < 1210; size += 3 {
 					roundTrip(t, conn, size)
 				}
@@ -127,10 +127,10 @@ func TestTrafficAtRest(t *testing.T) {
 				s := newSites(t, wan, ways[c.way], meshtest.Options{Metered: c.metered})
 				ping := map[bool]time.Duration{false: 10 * time.Second, true: 25 * time.Second}[c.metered]
 				conn := echoStream(t, s.consumer, s.edge)
-				rest(t, conn, ping, 10*time.Minute)
+				idleSession(t, conn, ping, 10*time.Minute)
 
 				before, began := s.edge.Status().Traffic, time.Now()
-				rest(t, conn, ping, 120*ping)
+				idleSession(t, conn, ping, 120*ping)
 				after := s.edge.Status().Traffic
 				perDay := float64(after.Sent+after.Received-before.Sent-before.Received) / 1e6 * 24 / time.Since(began).Hours()
 				t.Logf("%.1f MB a day", perDay)
@@ -175,7 +175,7 @@ func TestFirstResponseAfterSilentPathFailure(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newSites(t, wan, meshtest.Cone, meshtest.Options{Metered: c.metered})
 				conn := echoStream(t, s.consumer, s.edge)
-				rest(t, conn, 10*time.Second, 6*time.Minute)
+				idleSession(t, conn, 10*time.Second, 6*time.Minute)
 				s.wantWay(t, "direct")
 
 				c.die(s)
@@ -266,7 +266,7 @@ func TestRelayGetsNewAddress(t *testing.T) {
 					Resolve:     func(context.Context, string) ([]netip.Addr, error) { return []netip.Addr{*at.Load()}, nil },
 				})
 				conn := echoStream(t, s.consumer, s.edge)
-				rest(t, conn, 10*time.Second, time.Minute)
+				idleSession(t, conn, 10*time.Second, time.Minute)
 
 				s.hub.Crash()
 				hub := s.Start("hub", meshtest.Options{Relay: mesh.RelayOn, StateDir: s.hub.Dir})
@@ -275,7 +275,7 @@ func TestRelayGetsNewAddress(t *testing.T) {
 				time.Sleep(2 * time.Second)
 				took := s.WaitFor(lag+12*time.Second, "a path", func() bool { return strings.HasPrefix(path(s.consumer, s.edge), "via") })
 				t.Logf("a path after %v", took+2*time.Second)
-				say(t, s.consumer, s.edge)
+				timeFirstByte(t, s.consumer, s.edge)
 			})
 		})
 	}
@@ -288,7 +288,7 @@ func TestLossCostsOnlyWhileBusy(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s := newSites(t, wan, meshtest.Cone, meshtest.Options{Metered: metered})
 			conn := echoStream(t, s.consumer, s.edge)
-			rest(t, conn, 10*time.Second, 30*time.Second)
+			idleSession(t, conn, 10*time.Second, 30*time.Second)
 
 			s.SetLink(s.consumer, s.edge, meshtest.Link{Delay: wan.Delay, Loss: 0.05})
 			const requests = 600
@@ -301,7 +301,7 @@ func TestLossCostsOnlyWhileBusy(t *testing.T) {
 				t.Errorf("metered %v: %.1f datagrams per request, want more than 2.2 only if not metered", metered, each)
 			}
 
-			rest(t, conn, 10*time.Second, 100*time.Second)
+			idleSession(t, conn, 10*time.Second, 100*time.Second)
 			if n := s.consumer.Sent()[probe].Datagrams - busy[probe].Datagrams; n > 50 {
 				t.Errorf("metered %v: %d probes in 100s of idling, want at most 50", metered, n)
 			}

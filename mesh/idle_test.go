@@ -58,8 +58,8 @@ func measure(nodes []*meshtest.Node, during time.Duration) traffic {
 	return all
 }
 
-// crowd starts n nodes that join through the first one, and waits until they agree on the membership.
-func crowd(t *testing.T, net *meshtest.Network, n int, o meshtest.Options) []*meshtest.Node {
+// startCluster starts n nodes that join through the first one, and waits until they agree on the membership.
+func startCluster(t *testing.T, net *meshtest.Network, n int, o meshtest.Options) []*meshtest.Node {
 	t.Helper()
 	nodes := []*meshtest.Node{net.Start("m0", o)}
 	o.Join = nodes[:1:1]
@@ -70,11 +70,11 @@ func crowd(t *testing.T, net *meshtest.Network, n int, o meshtest.Options) []*me
 	return nodes
 }
 
-// idleMost is the most that an idle member may send, in bytes per second. It is a fifth of the 2 kB/s budget for a
+// maxIdleTraffic is the most that an idle member may send, in bytes per second. It is a fifth of the 2 kB/s budget for a
 // cluster of 1,000 members.
-const idleMost = 400
+const maxIdleTraffic = 400
 
-// TestIdleTraffic checks that idle members send no more than idleMost.
+// TestIdleTraffic checks that idle members send no more than maxIdleTraffic.
 func TestIdleTraffic(t *testing.T) {
 	for _, members := range sizes(t, []int{3, 10}, 50) {
 		if !scope.HasCase(t, members == 3) {
@@ -83,12 +83,12 @@ func TestIdleTraffic(t *testing.T) {
 		t.Run(fmt.Sprintf("%d members", members), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				net := newNetwork(t, lan)
-				nodes := crowd(t, net, members, meshtest.Options{})
+				nodes := startCluster(t, net, members, meshtest.Options{})
 				time.Sleep(10 * time.Minute)
 				got := measure(nodes, 10*time.Minute)
 				t.Logf("%.0f bytes/s, %.2f datagrams/s per member (%s)", got.bytes, got.datagrams, got.kinds)
-				if got.bytes > idleMost {
-					t.Errorf("each member sends %.0f bytes/s, want at most %d", got.bytes, idleMost)
+				if got.bytes > maxIdleTraffic {
+					t.Errorf("each member sends %.0f bytes/s, want at most %d", got.bytes, maxIdleTraffic)
 				}
 			})
 		})
@@ -107,7 +107,7 @@ func TestTrafficToDeadMembers(t *testing.T) {
 		t.Run(fmt.Sprintf("%d members", members), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				net := newNetwork(t, lan)
-				nodes := crowd(t, net, members, meshtest.Options{})
+				nodes := startCluster(t, net, members, meshtest.Options{})
 				for _, n := range nodes[:members/2] {
 					n.Crash()
 				}
@@ -120,7 +120,7 @@ func TestTrafficToDeadMembers(t *testing.T) {
 
 				// Each dead member gets a 1,200-byte join message twice a minute, and at most eight members are
 				// retried at a time.
-				if most := idleMost + float64(min(members/2, 8))*(1200+overhead)*2/60*1.25; then.bytes > most {
+				if most := maxIdleTraffic + float64(min(members/2, 8))*(1200+overhead)*2/60*1.25; then.bytes > most {
 					t.Errorf("each member sends %.0f bytes/s, want at most %.0f", then.bytes, most)
 				}
 			})

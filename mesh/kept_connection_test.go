@@ -81,7 +81,7 @@ func TestKeptConnectionDeliversNothingAfterACut(t *testing.T) {
 				late.Close()
 				t.Errorf("the stream has arrived after a cut of %v", cut)
 			}
-			say(t, desk, shed)
+			timeFirstByte(t, desk, shed)
 		})
 	}
 }

@@ -24,7 +24,7 @@ func TestKubeSpan(t *testing.T) {
 	}{{"may mark", false, "direct"}, {"may not mark", true, "via p"}} {
 		t.Run(c.name, func(t *testing.T) {
 			overSeeds(t, 1, "longest pause when the KubeSpan dies", func(t *testing.T, seed uint64) (worst time.Duration) {
-				w := newSpanWorld(t, seed, c.unprivileged)
+				w := newKubeSpanFixture(t, seed, c.unprivileged)
 				w.settle(t, "kubespan", time.Minute)
 				for range 2 {
 					a, b := w.pair()
@@ -61,21 +61,21 @@ func TestKubeSpan(t *testing.T) {
 	}
 }
 
-// spanWorld is a mesh of KubeSpan nodes and plain ones.
-type spanWorld struct {
+// kubeSpanFixture is a mesh of KubeSpan nodes and plain ones.
+type kubeSpanFixture struct {
 	net    *meshtest.Network
 	span   *meshtest.KubeSpan
 	random *rand.Rand
 	nodes  []*meshtest.Node // the KubeSpan nodes
 }
 
-// newSpanWorld starts two plain nodes and three KubeSpan nodes. If the KubeSpan nodes are privileged, only the
+// newKubeSpanFixture starts two plain nodes and three KubeSpan nodes. If the KubeSpan nodes are privileged, only the
 // first gets a join address, and the others find the cluster through KubeSpan's peer list.
-func newSpanWorld(t *testing.T, seed uint64, unprivileged bool) *spanWorld {
+func newKubeSpanFixture(t *testing.T, seed uint64, unprivileged bool) *kubeSpanFixture {
 	random := rand.New(rand.NewPCG(seed, 2))
 	link := meshtest.Link{Delay: time.Duration(1+random.IntN(30)) * time.Millisecond, Loss: 0.01 * random.Float64()}
 	net := meshtest.NewSeeded(t, link, seed)
-	w := &spanWorld{net: net, span: net.KubeSpan(), random: random}
+	w := &kubeSpanFixture{net: net, span: net.KubeSpan(), random: random}
 	w.span.Unprivileged = unprivileged
 
 	o := meshtest.Options{Protocols: []string{"chat/1"}}
@@ -94,14 +94,14 @@ func newSpanWorld(t *testing.T, seed uint64, unprivileged bool) *spanWorld {
 }
 
 // pair returns two random KubeSpan nodes.
-func (w *spanWorld) pair() (a, b *meshtest.Node) {
+func (w *kubeSpanFixture) pair() (a, b *meshtest.Node) {
 	i := w.random.Perm(len(w.nodes))
 	return w.nodes[i[0]], w.nodes[i[1]]
 }
 
 // reach sends one byte from a to b, and returns how long that took. It retries on new streams, because a stream
 // ends if its path is down for more than 300 ms.
-func (w *spanWorld) reach(t *testing.T, a, b *meshtest.Node) time.Duration {
+func (w *kubeSpanFixture) reach(t *testing.T, a, b *meshtest.Node) time.Duration {
 	t.Helper()
 	start := time.Now()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -139,7 +139,7 @@ func (w *spanWorld) reach(t *testing.T, a, b *meshtest.Node) time.Duration {
 }
 
 // settle waits until all KubeSpan nodes use the given path to each other, and returns how long that took.
-func (w *spanWorld) settle(t *testing.T, want string, limit time.Duration) time.Duration {
+func (w *kubeSpanFixture) settle(t *testing.T, want string, limit time.Duration) time.Duration {
 	t.Helper()
 	return until(t, limit, "path "+want, func() string {
 		for _, a := range w.nodes {

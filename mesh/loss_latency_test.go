@@ -83,16 +83,16 @@ func TestPacedRequests(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				link := meshtest.Link{Delay: 500 * time.Microsecond}
-				world := newNetwork(t, link)
-				edge := world.Start("edge", meshtest.Options{Protocols: []string{"chat/1"}})
-				consumer := world.Start("consumer", meshtest.Options{Join: []*meshtest.Node{edge}})
-				world.WaitFor(time.Minute, "both to be alive", allAlive(edge, consumer))
+				network := newNetwork(t, link)
+				edge := network.Start("edge", meshtest.Options{Protocols: []string{"chat/1"}})
+				consumer := network.Start("consumer", meshtest.Options{Join: []*meshtest.Node{edge}})
+				network.WaitFor(time.Minute, "both to be alive", allAlive(edge, consumer))
 				conn := echoing(t, consumer, edge)
 				request(t, conn, 1000) // start with a long loss-free history
 
 				bad := link
 				bad.Loss = c.loss
-				world.SetLink(edge, consumer, bad)
+				network.SetLink(edge, consumer, bad)
 				if c.bursts > 0 {
 					random := rand.New(rand.NewPCG(seeds.One(t), 0))
 					stop, stopped := make(chan struct{}), make(chan struct{})
@@ -105,9 +105,9 @@ func TestPacedRequests(t *testing.T) {
 								return
 							case <-time.After(time.Duration(random.Int64N(int64(2 * c.bursts)))):
 							}
-							world.SetLink(edge, consumer, meshtest.Link{Loss: 1})
+							network.SetLink(edge, consumer, meshtest.Link{Loss: 1})
 							time.Sleep(20 * time.Millisecond)
-							world.SetLink(edge, consumer, link)
+							network.SetLink(edge, consumer, link)
 						}
 					}()
 				}
@@ -145,13 +145,13 @@ func TestPacedRequestsAtFullSize(t *testing.T) { TestPacedRequests(t) }
 func TestPacedRequestsThroughRelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		link := meshtest.Link{Delay: 500 * time.Microsecond}
-		world := newNetwork(t, link)
-		r1, r2, consumer, edge := relayed(t, world)
+		network := newNetwork(t, link)
+		r1, r2, consumer, edge := relayed(t, network)
 		conn := echoing(t, consumer, edge)
 
 		link.Loss = 0.05
-		world.SetLink(r1, edge, link)
-		world.SetLink(r2, edge, link)
+		network.SetLink(r1, edge, link)
+		network.SetLink(r2, edge, link)
 		request(t, conn, 400) // let the nodes measure the loss
 
 		passed := func() uint64 { return r1.Status().RelayPassed + r2.Status().RelayPassed }

@@ -47,8 +47,8 @@ func allAlive(nodes ...*meshtest.Node) func() bool {
 	}
 }
 
-// say opens a stream from one node to another, and returns how long the first byte took to arrive.
-func say(t *testing.T, from, to *meshtest.Node) time.Duration {
+// timeFirstByte opens a stream from one node to another, and returns how long the first byte took to arrive.
+func timeFirstByte(t *testing.T, from, to *meshtest.Node) time.Duration {
 	t.Helper()
 	start := time.Now()
 	arrived := make(chan time.Duration, 1)
@@ -96,11 +96,11 @@ func TestThreeNodesJoinAndTalk(t *testing.T) {
 		took := net.WaitFor(2*time.Second, "all to see all alive", allAlive(hub, edge, consumer))
 		t.Logf("three nodes see each other after %v", took)
 
-		first := say(t, consumer, edge)
+		first := timeFirstByte(t, consumer, edge)
 		if first > 200*time.Millisecond {
 			t.Errorf("first byte between two nodes that never spoke after %v; want under 200 ms", first)
 		}
-		again := say(t, consumer, edge)
+		again := timeFirstByte(t, consumer, edge)
 		if again > 15*time.Millisecond {
 			t.Errorf("first byte on the open connection after %v; want one way", again)
 		}
@@ -135,7 +135,7 @@ func TestCrashedNodeComesBack(t *testing.T) {
 		edge := net.Start("edge", chat)
 		consumer := net.Start("consumer", chat)
 		net.WaitFor(2*time.Second, "all to see all alive", allAlive(hub, edge, consumer))
-		say(t, consumer, edge)
+		timeFirstByte(t, consumer, edge)
 		before, _ := consumer.Member(edge)
 
 		edge.Crash()
@@ -145,7 +145,7 @@ func TestCrashedNodeComesBack(t *testing.T) {
 			return m.Epoch > before.Epoch
 		})
 
-		first := say(t, consumer, edge)
+		first := timeFirstByte(t, consumer, edge)
 		if first > 300*time.Millisecond {
 			t.Errorf("the first byte to the restarted node took %v, want at most 300ms", first)
 		}
@@ -305,7 +305,7 @@ func TestJoinOverLossyLink(t *testing.T) {
 		chat.Join = []*meshtest.Node{hub}
 		edge := net.Start("edge", chat)
 		took := net.WaitFor(30*time.Second, "both to see each other", allAlive(hub, edge))
-		first := say(t, hub, edge)
+		first := timeFirstByte(t, hub, edge)
 		t.Logf("joined after %v, first byte after %v more, with 20 %% loss", took, first)
 	})
 }
@@ -386,7 +386,7 @@ func TestIdlePeersAreRemovedAndComeBack(t *testing.T) {
 			if left := a.Status().Peers + b.Status().Peers; left > 0 {
 				t.Fatalf("%d peers were not removed", left)
 			}
-			if first := say(t, pair[0], pair[1]); first > 250*time.Millisecond {
+			if first := timeFirstByte(t, pair[0], pair[1]); first > 250*time.Millisecond {
 				t.Errorf("after the peers were removed, the first byte from %s took %v, want at most 250ms", pair[0].Name, first)
 			}
 		}
@@ -429,10 +429,10 @@ func TestClockGoesBack(t *testing.T) {
 				back.Store(true)
 				time.Sleep(10 * time.Minute)
 
-				if first := say(t, a, b); first > 300*time.Millisecond {
+				if first := timeFirstByte(t, a, b); first > 300*time.Millisecond {
 					t.Errorf("ten minutes after the clock change, the first byte took %v, want at most 300ms", first)
 				}
-				say(t, b, a)
+				timeFirstByte(t, b, a)
 
 				other := a
 				if who == "a" {
@@ -481,7 +481,7 @@ func TestKeyOfAnotherCannotBeClaimed(t *testing.T) {
 		chat.Join = []*meshtest.Node{hub}
 		victim := net.Start("victim", chat)
 		net.WaitFor(2*time.Second, "both to see each other", allAlive(hub, victim))
-		say(t, hub, victim)
+		timeFirstByte(t, hub, victim)
 
 		thief, err := identity.Generate()
 		if err != nil {
@@ -507,7 +507,7 @@ func TestKeyOfAnotherCannotBeClaimed(t *testing.T) {
 		if hub.State(victim) != mesh.Alive {
 			t.Errorf("the victim is %v, want alive", hub.State(victim))
 		}
-		say(t, hub, victim)
+		timeFirstByte(t, hub, victim)
 	})
 }
 

@@ -50,7 +50,7 @@ func TestNATKinds(t *testing.T) {
 					for round, idle := range []time.Duration{0, 6 * time.Minute, 11 * time.Minute} {
 						time.Sleep(idle)
 						from, to := nodes[round%2], nodes[(round+1)%2]
-						first := say(t, from, to)
+						first := timeFirstByte(t, from, to)
 						t.Logf("idle for %v: first byte %s to %s after %v, %q", idle, from.Name, to.Name, first, path(from, to))
 						bound := time.Second
 						if forgets {
@@ -105,7 +105,7 @@ func TestNATIsKeptOpen(t *testing.T) {
 
 		for _, n := range all[1 : 1+callers] {
 			time.Sleep(5 * time.Minute)
-			first := say(t, n, edge)
+			first := timeFirstByte(t, n, edge)
 			t.Logf("%s to the edge: first byte after %v, %q", n.Name, first, path(n, edge))
 			if first > time.Second {
 				t.Errorf("the first byte took %v, want at most 1s", first)

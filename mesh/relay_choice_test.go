@@ -47,8 +47,8 @@ func TestRelaysOfALargeMesh(t *testing.T) {
 			}
 
 			// In a mesh of hundreds, gossip would be too infrequent to keep the other NAT mappings alive.
-			b.ForgetFlows(doors(t, b, all[:relays])...)
-			first := say(t, a, b)
+			b.ForgetFlows(homeRelays(t, b, all[:relays])...)
+			first := timeFirstByte(t, a, b)
 			t.Logf("first byte after %v, %q and %q", first, path(a, b), path(b, a))
 			worst = max(worst, first)
 			a, b = b, a
@@ -63,17 +63,17 @@ func TestRelaysOfALargeMesh(t *testing.T) {
 
 func TestRelaysOfALargeMeshAtFullSize(t *testing.T) { TestRelaysOfALargeMesh(t) }
 
-// doors returns the home relays in a member's record, and checks that there are MaxHomeRelays of them.
-func doors(t *testing.T, n *meshtest.Node, relays []*meshtest.Node) (doors []*meshtest.Node) {
+// homeRelays returns the home relays in a member's record, and checks that there are MaxHomeRelays of them.
+func homeRelays(t *testing.T, n *meshtest.Node, relays []*meshtest.Node) (homeRelays []*meshtest.Node) {
 	t.Helper()
 	through := n.RecordOf(n.Self()).Record().HomeRelays
 	for _, r := range relays {
 		if slices.Contains(through, roster.HintOf(r.Self())) {
-			doors = append(doors, r)
+			homeRelays = append(homeRelays, r)
 		}
 	}
-	if len(doors) < roster.MaxHomeRelays {
-		t.Errorf("%s has %d home relays, want %d", n.Name, len(doors), roster.MaxHomeRelays)
+	if len(homeRelays) < roster.MaxHomeRelays {
+		t.Errorf("%s has %d home relays, want %d", n.Name, len(homeRelays), roster.MaxHomeRelays)
 	}
-	return doors
+	return homeRelays
 }

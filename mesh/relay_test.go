@@ -41,7 +41,7 @@ func TestRelayThenDirect(t *testing.T) {
 		net := newNetwork(t, lan)
 		r1, _, a, b := relayed(t, net)
 
-		first := say(t, a, b)
+		first := timeFirstByte(t, a, b)
 		if first > 500*time.Millisecond {
 			t.Errorf("the first byte through a relay took %v, want at most 500ms", first)
 		}
@@ -49,7 +49,7 @@ func TestRelayThenDirect(t *testing.T) {
 		if !strings.HasPrefix(path(a, b), "via relay") || !strings.HasPrefix(path(b, a), "via relay") {
 			t.Errorf("paths %q and %q; want through a relay", path(a, b), path(b, a))
 		}
-		if again := say(t, b, a); again > 30*time.Millisecond {
+		if again := timeFirstByte(t, b, a); again > 30*time.Millisecond {
 			t.Errorf("the first byte on the open connection took %v, want at most 30ms", again)
 		}
 
@@ -59,7 +59,7 @@ func TestRelayThenDirect(t *testing.T) {
 			return path(a, b) == "direct" && path(b, a) == "direct"
 		})
 		t.Logf("straight again after %v", took)
-		say(t, a, b)
+		timeFirstByte(t, a, b)
 	})
 }
 
@@ -132,7 +132,7 @@ func TestDirectToRelay(t *testing.T) {
 		net := newNetwork(t, lan)
 		_, _, a, b := relayed(t, net)
 		net.Heal([]*meshtest.Node{a}, []*meshtest.Node{b})
-		say(t, a, b)
+		timeFirstByte(t, a, b)
 		net.WaitFor(2*time.Minute, "the straight path", func() bool { return path(a, b) == "direct" && path(b, a) == "direct" })
 		pause := pump(t, a, b, func() { net.Cut([]*meshtest.Node{a}, []*meshtest.Node{b}) })
 		t.Logf("longest pause %v, then %q", pause, path(a, b))
@@ -150,7 +150,7 @@ func TestRelayDies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
 		r1, r2, a, b := relayed(t, net)
-		say(t, a, b)
+		timeFirstByte(t, a, b)
 		pause := pump(t, a, b, func() {
 			dead := map[string]*meshtest.Node{"via relay1": r1, "via relay2": r2}[path(a, b)]
 			if dead == nil {
@@ -226,9 +226,9 @@ func TestShortSilence(t *testing.T) {
 			tell(t, conn) // write only once, like a client that waits for a response
 			time.Sleep(length)
 			net.Heal(one, other)
-			mended := time.Now()
+			outageEnd := time.Now()
 			hear()
-			waits = append(waits, time.Since(mended))
+			waits = append(waits, time.Since(outageEnd))
 		})
 	}
 

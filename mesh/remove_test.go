@@ -15,8 +15,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )
 
-// out returns a condition that holds when none of the nodes lists removed as a member.
-func out(removed *meshtest.Node, nodes ...*meshtest.Node) func() bool {
+// unlisted returns a condition that holds when none of the nodes lists removed as a member.
+func unlisted(removed *meshtest.Node, nodes ...*meshtest.Node) func() bool {
 	return func() bool {
 		for _, n := range nodes {
 			if _, known := n.Member(removed); known {
@@ -55,7 +55,7 @@ func TestRemove(t *testing.T) {
 		if err != nil || !removed.Honoured {
 			t.Fatalf("Remove = %+v, %v; want an honoured removal", removed, err)
 		}
-		took := network.WaitFor(3*time.Second, "all to part with it", out(lost, rest...))
+		took := network.WaitFor(3*time.Second, "all to part with it", unlisted(lost, rest...))
 		t.Logf("out everywhere after %v", took)
 
 		conn.SetReadDeadline(time.Now().Add(time.Second))
@@ -69,7 +69,7 @@ func TestRemove(t *testing.T) {
 		}
 
 		time.Sleep(5 * time.Minute) // the removed host keeps sending joins, gossip and probes
-		if !out(lost, rest...)() {
+		if !unlisted(lost, rest...)() {
 			t.Fatal("the removed host is a member again")
 		}
 		if !strings.Contains(problems(lost), "removed from the cluster") {
@@ -85,8 +85,8 @@ func TestRemove(t *testing.T) {
 		lost.Stop()
 		lost = lost.Restart()
 		time.Sleep(5 * time.Minute)
-		if !out(lost, rest...)() || !allAlive(rest...)() {
-			t.Errorf("after the restarts, the removed host is unlisted: %v, the others are alive: %v; want both true", out(lost, rest...)(), allAlive(rest...)())
+		if !unlisted(lost, rest...)() || !allAlive(rest...)() {
+			t.Errorf("after the restarts, the removed host is unlisted: %v, the others are alive: %v; want both true", unlisted(lost, rest...)(), allAlive(rest...)())
 		}
 
 		all := rest[2].Removals()
@@ -119,13 +119,13 @@ func TestRemoveReachesTheOtherHalf(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
-		if out(nodes[3], nodes[2])() {
+		if unlisted(nodes[3], nodes[2])() {
 			t.Fatal("the removal reached the other half during the partition")
 		}
 
 		nodes[0].Stop() // so the removal must come from b, not from its issuer
 		network.Heal(nodes[:2], nodes[2:])
-		took := network.WaitFor(time.Minute, "the other half to part with it", out(nodes[3], nodes[1:3]...))
+		took := network.WaitFor(time.Minute, "the other half to part with it", unlisted(nodes[3], nodes[1:3]...))
 		t.Logf("out in the other half %v after the halves met", took)
 		network.WaitFor(time.Minute, "the halves to be one", allAlive(nodes[1:3]...))
 	})
@@ -142,10 +142,10 @@ func TestRemoveByNonAdmin(t *testing.T) {
 		if _, err := nodes[1].Remove(nodes[2].Self(), "c"); err != nil {
 			t.Fatal(err)
 		}
-		network.WaitFor(3*time.Second, "b to part with c", out(nodes[2], nodes[1]))
+		network.WaitFor(3*time.Second, "b to part with c", unlisted(nodes[2], nodes[1]))
 		time.Sleep(5 * time.Minute)
-		if nodes[0].State(nodes[2]) != mesh.Alive || nodes[0].State(nodes[1]) != mesh.Alive || !out(nodes[2], nodes[1])() {
-			t.Errorf("a lists c as %v and b as %v, b has dropped c: %v; want alive, alive and true", nodes[0].State(nodes[2]), nodes[0].State(nodes[1]), out(nodes[2], nodes[1])())
+		if nodes[0].State(nodes[2]) != mesh.Alive || nodes[0].State(nodes[1]) != mesh.Alive || !unlisted(nodes[2], nodes[1])() {
+			t.Errorf("a lists c as %v and b as %v, b has dropped c: %v; want alive, alive and true", nodes[0].State(nodes[2]), nodes[0].State(nodes[1]), unlisted(nodes[2], nodes[1])())
 		}
 		if all := nodes[0].Removals(); len(all) != 1 || all[0].Honoured {
 			t.Errorf("a knows of %+v, want a removal that is not honoured", all)
@@ -158,7 +158,7 @@ func TestRemoveByNonAdmin(t *testing.T) {
 		// Once b becomes an administrator, its earlier removal is honoured.
 		admins = []identity.NodeID{nodes[1].Self()}
 		nodes[0].AdminsChanged()
-		network.WaitFor(3*time.Second, "a to part with c", out(nodes[2], nodes[0]))
+		network.WaitFor(3*time.Second, "a to part with c", unlisted(nodes[2], nodes[0]))
 	})
 }
 
@@ -195,7 +195,7 @@ func TestRemovedGetsNoNewSecret(t *testing.T) {
 				if !onKey(2, nodes[:2]...)() || lost.Secret().KeyNumber != 1 || again.Secret().KeyNumber != 1 {
 					t.Errorf("the removed host has key %d and its new identity key %d; want 1 for both, and 2 on the members", lost.Secret().KeyNumber, again.Secret().KeyNumber)
 				}
-				if !out(lost, nodes[:2]...)() || !out(again, nodes[:2]...)() {
+				if !unlisted(lost, nodes[:2]...)() || !unlisted(again, nodes[:2]...)() {
 					t.Error("the removed host or its new identity is listed as a member")
 				}
 			})

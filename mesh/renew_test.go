@@ -20,7 +20,7 @@ func TestOnlyAnOutageEndsStreams(t *testing.T) {
 			desk := n.Start("desk", meshtest.Options{Join: []*meshtest.Node{shed}})
 			n.WaitFor(20*time.Second, "all to see all alive", allAlive(shed, desk))
 			conn := echoStream(t, desk, shed)
-			rest(t, conn, 100*time.Millisecond, 5*time.Second)
+			idleSession(t, conn, 100*time.Millisecond, 5*time.Second)
 
 			queue := meshtest.Link{Delay: 700 * time.Millisecond}
 			n.SetLink(desk, shed, queue)

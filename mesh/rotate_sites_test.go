@@ -19,8 +19,8 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// estate is a cluster whose first hub is the admin. Its sites are behind NAT, and join through all hubs.
-type estate struct {
+// sitesFixture is a cluster whose first hub is the admin. Its sites are behind NAT, and join through all hubs.
+type sitesFixture struct {
 	*meshtest.Network
 	t       *testing.T
 	admin   *meshtest.Node
@@ -32,8 +32,8 @@ type estate struct {
 // overAWeek is long enough for a failed host to be noticed and then forgotten.
 const overAWeek = 8*day + time.Minute
 
-func newEstate(t *testing.T, net *meshtest.Network) *estate {
-	e := &estate{Network: net, t: t}
+func newSitesFixture(t *testing.T, net *meshtest.Network) *sitesFixture {
+	e := &sitesFixture{Network: net, t: t}
 	o := e.options(true)
 	o.Hub = true
 	o.Prepare = func(m *mesh.Mesh, _ *identity.Identity, _ identity.ClusterID) {
@@ -47,7 +47,7 @@ func newEstate(t *testing.T, net *meshtest.Network) *estate {
 }
 
 // options returns the options for a new host with the current secret.
-func (e *estate) options(listsAdmin bool) meshtest.Options {
+func (e *sitesFixture) options(listsAdmin bool) meshtest.Options {
 	o := meshtest.Options{ForgetAfter: 7 * day, PassThrough: true, JoinAddress: slices.Clone(e.hubs)}
 	if e.admin != nil {
 		o.Secret = e.admin.Secret()
@@ -58,7 +58,7 @@ func (e *estate) options(listsAdmin bool) meshtest.Options {
 	return o
 }
 
-func (e *estate) addHub(listsAdmin bool) *meshtest.Node {
+func (e *sitesFixture) addHub(listsAdmin bool) *meshtest.Node {
 	o := e.options(listsAdmin)
 	o.Hub = true
 	hub := e.Start("second-hub", o)
@@ -67,7 +67,7 @@ func (e *estate) addHub(listsAdmin bool) *meshtest.Node {
 	return hub
 }
 
-func (e *estate) siteOptions(listsAdmin bool) meshtest.Options {
+func (e *sitesFixture) siteOptions(listsAdmin bool) meshtest.Options {
 	e.hosts++
 	o := e.options(listsAdmin)
 	o.Addr = netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, e.hosts}), mesh.DefaultPort)
@@ -75,14 +75,14 @@ func (e *estate) siteOptions(listsAdmin bool) meshtest.Options {
 	return o
 }
 
-func (e *estate) addSite(name string, listsAdmin bool) *meshtest.Node {
+func (e *sitesFixture) addSite(name string, listsAdmin bool) *meshtest.Node {
 	site := e.Start(name, e.siteOptions(listsAdmin))
 	e.awaitJoined(time.Minute, site)
 	return site
 }
 
 // awaitJoined waits until the hosts are online, and use the admin's secret.
-func (e *estate) awaitJoined(limit time.Duration, hosts ...*meshtest.Node) {
+func (e *sitesFixture) awaitJoined(limit time.Duration, hosts ...*meshtest.Node) {
 	e.t.Helper()
 	until(e.t, limit, "hosts to join", func() string {
 		for _, n := range hosts {
@@ -94,7 +94,7 @@ func (e *estate) awaitJoined(limit time.Duration, hosts ...*meshtest.Node) {
 	})
 }
 
-func (e *estate) rotate(times int, o mesh.RotateOptions) {
+func (e *sitesFixture) rotate(times int, o mesh.RotateOptions) {
 	e.t.Helper()
 	for range times {
 		if _, err := e.admin.Rotate(o); err != nil {
@@ -109,15 +109,15 @@ func (e *estate) rotate(times int, o mesh.RotateOptions) {
 	}
 }
 
-func (e *estate) remove(on, host *meshtest.Node) {
+func (e *sitesFixture) remove(on, host *meshtest.Node) {
 	e.t.Helper()
 	if _, err := on.Remove(host.Self(), host.Name); err != nil {
 		e.t.Fatal(err)
 	}
 }
 
-func inEstate(t *testing.T, test func(*testing.T, *estate)) {
-	synctest.Test(t, func(t *testing.T) { test(t, newEstate(t, newNetwork(t, lan))) })
+func withSitesFixture(t *testing.T, test func(*testing.T, *sitesFixture)) {
+	synctest.Test(t, func(t *testing.T) { test(t, newSitesFixture(t, newNetwork(t, lan))) })
 }
 
 // wantNoKeyAfter fails if a host has or is offered a key after the given one.
@@ -129,7 +129,7 @@ func wantNoKeyAfter(t *testing.T, host *meshtest.Node, last uint32) {
 }
 
 func TestRetiredSiteGetsNoSecretFromMembersWithoutAdmins(t *testing.T) {
-	inEstate(t, func(t *testing.T, e *estate) {
+	withSitesFixture(t, func(t *testing.T, e *sitesFixture) {
 		second := e.addHub(false)
 		barn := e.addSite("barn", true)
 		e.remove(e.admin, barn)
@@ -179,7 +179,7 @@ func TestRemovedIssuerExcludesNobody(t *testing.T) {
 }
 
 func TestHubKeepsOfflineSites(t *testing.T) {
-	inEstate(t, func(t *testing.T, e *estate) {
+	withSitesFixture(t, func(t *testing.T, e *sitesFixture) {
 		cabin, barn, shed := e.addSite("cabin", true), e.addSite("barn", true), e.addSite("shed", true)
 
 		time.Sleep(15 * time.Second)
@@ -193,7 +193,7 @@ func TestHubKeepsOfflineSites(t *testing.T) {
 				if m, _ := e.admin.Member(site); !m.Dormant || m.State != state || m.Name != site.Name {
 					t.Fatalf("the hub has %+v, want %s as dormant and %v", m, site.Name, state)
 				}
-				if !out(site, shed)() {
+				if !unlisted(site, shed)() {
 					t.Fatalf("another site still hears of %s", site.Name)
 				}
 			}
@@ -206,7 +206,7 @@ func TestHubKeepsOfflineSites(t *testing.T) {
 		wantDormant()
 
 		e.remove(e.admin, barn)
-		e.WaitFor(5*time.Second, "the removed site to be unlisted", out(barn, e.admin))
+		e.WaitFor(5*time.Second, "the removed site to be unlisted", unlisted(barn, e.admin))
 
 		shed.Stop()
 		time.Sleep(overAWeek)
@@ -222,7 +222,7 @@ func TestHubKeepsOfflineSites(t *testing.T) {
 		cabin.Stop()
 		e.admin.Stop()
 		e.admin = e.admin.Restart()
-		if m, isListed := e.admin.Member(cabin); !isListed || m.Dormant || !out(barn, e.admin)() {
+		if m, isListed := e.admin.Member(cabin); !isListed || m.Dormant || !unlisted(barn, e.admin)() {
 			t.Errorf("after a restart the hub has %+v, want cabin as an ordinary member, and no barn", e.admin.Members())
 		}
 	})
@@ -245,7 +245,7 @@ func backUp(t *testing.T, dir string) string {
 }
 
 func TestRestoredHubCatchesUp(t *testing.T) {
-	inEstate(t, func(t *testing.T, e *estate) {
+	withSitesFixture(t, func(t *testing.T, e *sitesFixture) {
 		shed := e.addSite("shed", true)
 		time.Sleep(15 * time.Second)
 		backup := backUp(t, e.admin.Dir)
@@ -277,7 +277,7 @@ func TestOldKeysThroughWebSocket(t *testing.T) {
 	}{{"site", 8, false, true}, {"hub", 3, true, true}, {"hub too far", 4, true, false}} {
 		t.Run(row.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newWebWorld(t)
+				w := newWebSocketFixture(t)
 				stick := w.startBlocked("stick")
 				time.Sleep(15 * time.Second)
 				backup := backUp(t, w.hub.Dir)
@@ -308,7 +308,7 @@ func TestOldKeysThroughWebSocket(t *testing.T) {
 // routine performs random maintenance operations on a cluster with two hubs, and tracks what the manual guarantees
 // after each.
 type routine struct {
-	*estate
+	*sitesFixture
 	random  *rand.Rand
 	second  *meshtest.Node
 	online  []*routineSite
@@ -331,7 +331,7 @@ func TestSitesOverAYear(t *testing.T) {
 			cryptotest.SetGlobalRandom(t, seed)
 			synctest.Test(t, func(t *testing.T) {
 				r := &routine{
-					estate: newEstate(t, meshtest.NewSeeded(t, lan, seed)), random: rand.New(rand.NewPCG(seed, 0)),
+					sitesFixture: newSitesFixture(t, meshtest.NewSeeded(t, lan, seed)), random: rand.New(rand.NewPCG(seed, 0)),
 					retired: map[*meshtest.Node]uint32{}, oldest: 1,
 				}
 				r.second = r.addHub(seed%4 == 0)

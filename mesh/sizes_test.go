@@ -70,7 +70,7 @@ func TestPathSizeThroughRelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := newNetwork(t, lan)
 		r1, r2, a, b := relayed(t, net)
-		say(t, a, b)
+		timeFirstByte(t, a, b)
 
 		const uncut = 1024 - 16 // minus the NodeID in the relay header
 		whole := mesh.PathSize{Path: path(a, b), Data: uncut, Full: uncut, There: uncut, Back: uncut}

@@ -37,7 +37,7 @@ func TestTimeToMember(t *testing.T) {
 			t.Run(fmt.Sprintf("loss %.0f %%, %s", 100*c.loss, name), func(t *testing.T) {
 				overSeeds(t, 5, "member", func(t *testing.T, seed uint64) time.Duration {
 					net := meshtest.NewSeeded(t, link, seed)
-					nodes := crowd(t, net, 3, meshtest.Options{})
+					nodes := startCluster(t, net, 3, meshtest.Options{})
 					var years atomic.Int32
 					start := time.Now()
 					edge := net.Start("edge", meshtest.Options{
@@ -85,7 +85,7 @@ func TestUnreliableNetwork(t *testing.T) {
 			}
 			t.Run(fmt.Sprintf("%d members, loss %.0f %%", members, 100*c.loss), func(t *testing.T) {
 				overSeeds(t, 1, "records everywhere", func(t *testing.T, seed uint64) time.Duration {
-					return weather(t, seed, members, c.loss, c.settle)
+					return runUnreliableNetwork(t, seed, members, c.loss, c.settle)
 				})
 			})
 		}
@@ -94,7 +94,7 @@ func TestUnreliableNetwork(t *testing.T) {
 
 func TestUnreliableNetworkAtFullSize(t *testing.T) { TestUnreliableNetwork(t) }
 
-func weather(t *testing.T, seed uint64, members int, loss float64, settle time.Duration) (worst time.Duration) {
+func runUnreliableNetwork(t *testing.T, seed uint64, members int, loss float64, settle time.Duration) (worst time.Duration) {
 	random := rand.New(rand.NewPCG(seed, 1))
 	link := meshtest.Link{Delay: 10 * time.Millisecond, Jitter: 30 * time.Millisecond, Loss: loss, Twice: 0.05}
 	net := meshtest.NewSeeded(t, link, seed)

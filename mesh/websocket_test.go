@@ -119,15 +119,15 @@ func (p *proxy) each(f func(net.Conn)) {
 	}
 }
 
-// webWorld has a hub that accepts WebSockets, and a server that reaches the hub over UDP.
-type webWorld struct {
+// webSocketFixture has a hub that accepts WebSockets, and a server that reaches the hub over UDP.
+type webSocketFixture struct {
 	*meshtest.Network
 	proxy       *proxy
 	hub, server *meshtest.Node
 }
 
-func newWebWorld(t *testing.T) *webWorld {
-	w := &webWorld{Network: newNetwork(t, lan), proxy: &proxy{accepted: make(chan net.Conn), open: map[net.Conn]bool{}}}
+func newWebSocketFixture(t *testing.T) *webSocketFixture {
+	w := &webSocketFixture{Network: newNetwork(t, lan), proxy: &proxy{accepted: make(chan net.Conn), open: map[net.Conn]bool{}}}
 	w.hub = w.start("hub", meshtest.Options{WebSocket: mesh.WebSocket{Listener: w.proxy.listen(), URL: hubURL}})
 	w.server = w.start("server", meshtest.Options{Join: []*meshtest.Node{w.hub}})
 	w.WaitFor(5*time.Second, "the server to join", allAlive(w.hub, w.server))
@@ -135,7 +135,7 @@ func newWebWorld(t *testing.T) *webWorld {
 }
 
 // start runs a node whose UDP traffic to and from the blocked nodes is dropped.
-func (w *webWorld) start(name string, o meshtest.Options, blocked ...*meshtest.Node) *meshtest.Node {
+func (w *webSocketFixture) start(name string, o meshtest.Options, blocked ...*meshtest.Node) *meshtest.Node {
 	o.Protocols, o.WebSocket.Dial = []string{"chat/1"}, w.proxy.dial
 	if !o.Addr.IsValid() {
 		o.Addr = w.Addr()
@@ -147,13 +147,13 @@ func (w *webWorld) start(name string, o meshtest.Options, blocked ...*meshtest.N
 }
 
 // startBlocked runs a node that cannot use UDP, and joins it through the hub's WebSocket URL.
-func (w *webWorld) startBlocked(name string) *meshtest.Node {
+func (w *webSocketFixture) startBlocked(name string) *meshtest.Node {
 	n := w.start(name, meshtest.Options{JoinAddress: []string{hubURL}}, w.hub, w.server)
 	w.WaitFor(10*time.Second, name+" to join", allAlive(w.hub, w.server, n))
 	return n
 }
 
-func (w *webWorld) waitPath(limit time.Duration, a, b *meshtest.Node, want string) time.Duration {
+func (w *webSocketFixture) waitPath(limit time.Duration, a, b *meshtest.Node, want string) time.Duration {
 	return w.WaitFor(limit, a.Name+" and "+b.Name+" to have the path "+want, func() bool { return path(a, b) == want && path(b, a) == want })
 }
 
@@ -171,9 +171,9 @@ func answersWithin(t *testing.T, limit time.Duration, from, to *meshtest.Node, w
 
 func TestWebSocketThenDirect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWebWorld(t)
+		w := newWebSocketFixture(t)
 		stick := w.startBlocked("stick")
-		say(t, w.server, stick)
+		timeFirstByte(t, w.server, stick)
 		w.waitPath(time.Second, stick, w.hub, "websocket")
 		w.waitPath(time.Second, stick, w.server, "via hub")
 		if m, _ := stick.Member(w.hub); m.Endpoint != hubURL || m.WebSocket != hubURL || stick.Joins()[0].Err != nil {
@@ -217,7 +217,7 @@ func TestWebSocketThenDirect(t *testing.T) {
 // A WebSocket URL from a member's record is used only if neither a direct path nor a relay works.
 func TestLearnedURL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWebWorld(t)
+		w := newWebSocketFixture(t)
 		stick := w.start("stick", meshtest.Options{Join: []*meshtest.Node{w.server}})
 		w.WaitFor(10*time.Second, "the stick to join", allAlive(w.hub, w.server, stick))
 		one, hub, server := []*meshtest.Node{stick}, []*meshtest.Node{w.hub}, []*meshtest.Node{w.server}
@@ -246,7 +246,7 @@ func TestLearnedURL(t *testing.T) {
 		w.Cut(one, server)
 		stick = stick.Restart()
 		t.Logf("back after a crash in %v", w.WaitFor(10*time.Second, "the stick to be back", allAlive(w.hub, w.server, stick)))
-		say(t, w.server, stick)
+		timeFirstByte(t, w.server, stick)
 	})
 }
 
@@ -255,11 +255,11 @@ func TestLearnedURL(t *testing.T) {
 func TestUDPEndsInSession(t *testing.T) {
 	for _, offset := range []time.Duration{0, 3 * time.Second, 7 * time.Second} { // vary the timing relative to gossip's pings
 		synctest.Test(t, func(t *testing.T) {
-			w := newWebWorld(t)
+			w := newWebSocketFixture(t)
 			stick := w.start("stick", meshtest.Options{Join: []*meshtest.Node{w.hub}})
 			w.WaitFor(10*time.Second, "the stick to join", allAlive(w.hub, w.server, stick))
 			conn := echoStream(t, stick, w.server)
-			rest(t, conn, 10*time.Second, 90*time.Second)
+			idleSession(t, conn, 10*time.Second, 90*time.Second)
 			time.Sleep(offset)
 			w.Cut([]*meshtest.Node{stick}, []*meshtest.Node{w.hub, w.server})
 			_, _ = conn.Write([]byte("ping"))
@@ -272,11 +272,11 @@ func TestUDPEndsInSession(t *testing.T) {
 // hub.
 func TestWebSocketsOfNeighbours(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWebWorld(t)
+		w := newWebSocketFixture(t)
 		first := w.startBlocked("first")
 		second := w.start("second", meshtest.Options{Join: []*meshtest.Node{first}}, w.hub, w.server)
 		w.WaitFor(30*time.Second, "all to see each other", allAlive(w.hub, w.server, first, second))
-		say(t, w.server, second)
+		timeFirstByte(t, w.server, second)
 		time.Sleep(5 * time.Minute)
 		if dials, open := w.proxy.counts(); dials != 2 || open != 2 || path(first, second) != "direct" {
 			t.Errorf("got %d dials, %d open connections and the path %q; want 2, 2 and direct", dials, open, path(first, second))
@@ -287,19 +287,19 @@ func TestWebSocketsOfNeighbours(t *testing.T) {
 // A node that reaches the hub only through a relay needs a WebSocket to reach those behind the hub.
 func TestWebSocketToUseHubAsRelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWebWorld(t)
+		w := newWebSocketFixture(t)
 		outside := w.start("outside", meshtest.Options{Join: []*meshtest.Node{w.server}}, w.hub)
 		w.WaitFor(10*time.Second, "the node to join", allAlive(w.hub, w.server, outside))
 		stick := w.start("stick", meshtest.Options{JoinAddress: []string{hubURL}}, w.hub, w.server, outside)
 		w.WaitFor(30*time.Second, "all to see each other", allAlive(w.hub, w.server, outside, stick))
-		t.Logf("first byte after %v", say(t, stick, outside))
+		t.Logf("first byte after %v", timeFirstByte(t, stick, outside))
 		w.waitPath(time.Minute, stick, outside, "via hub")
 	})
 }
 
 func TestWebSocketComesBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWebWorld(t)
+		w := newWebSocketFixture(t)
 		stick := w.startBlocked("stick")
 		time.Sleep(15 * time.Second)
 		w.proxy.each(func(c net.Conn) { c.Close() })
@@ -324,14 +324,14 @@ func TestWebSocketComesBack(t *testing.T) {
 
 		w.hub = w.start("hub", meshtest.Options{StateDir: w.hub.Dir, Addr: w.hub.Addr, WebSocket: mesh.WebSocket{Listener: w.proxy.listen(), URL: hubURL}})
 		wait.InVirtualTime(t, 40*time.Second, "the hub to be back", allAlive(w.hub, w.server, stick))
-		say(t, stick, w.server)
+		timeFirstByte(t, stick, w.server)
 	})
 }
 
 // A node that has missed a rotation of the secret still gets a WebSocket, and the new secret.
 func TestWebSocketAfterRotation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWebWorld(t)
+		w := newWebSocketFixture(t)
 		stick := w.startBlocked("stick")
 		stick.Stop()
 		number := rotate(t, w.Network, w.hub, mesh.RotateOptions{})
@@ -342,7 +342,7 @@ func TestWebSocketAfterRotation(t *testing.T) {
 // A hub may have its own URL among its seeds, as in a configuration that all nodes share.
 func TestOwnURLAsSeed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWebWorld(t)
+		w := newWebSocketFixture(t)
 		w.hub.SetJoin([]string{hubURL})
 		time.Sleep(5 * time.Minute)
 		if dials, open := w.proxy.counts(); dials != 1 || open != 0 || w.hub.Joins()[0].Err != nil {
@@ -355,7 +355,7 @@ func TestOwnURLAsSeed(t *testing.T) {
 // works.
 func TestBlockedSeedBesideURL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWebWorld(t)
+		w := newWebSocketFixture(t)
 		stick := w.start("stick", meshtest.Options{JoinAddress: []string{hubURL}, Join: []*meshtest.Node{w.hub}}, w.hub, w.server)
 		time.Sleep(10 * time.Second)
 		for _, j := range stick.Joins() {
@@ -397,7 +397,7 @@ func TestUnansweredMember(t *testing.T) {
 
 func TestRemovedNodeLosesWebSocket(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWebWorld(t)
+		w := newWebSocketFixture(t)
 		stick := w.startBlocked("stick")
 		if _, err := w.hub.Remove(stick.Self(), "stick"); err != nil {
 			t.Fatal(err)
@@ -409,7 +409,7 @@ func TestRemovedNodeLosesWebSocket(t *testing.T) {
 // Packet loss normally triggers duplicate packets, but not on a path that includes a WebSocket.
 func TestNoRepeatsInWebSocket(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWebWorld(t)
+		w := newWebSocketFixture(t)
 		stick := w.startBlocked("stick")
 		echo := echoing(t, w.server, stick)
 		request(t, echo, 1)

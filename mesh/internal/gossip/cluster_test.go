@@ -257,8 +257,8 @@ func allAlive(nodes []*node) func() bool {
 	}
 }
 
-// grown starts count nodes, each joining through the previous one, and waits until all are alive.
-func grown(t *testing.T, count int, link memnet.Link) *cluster {
+// startCluster starts count nodes, each joining through the previous one, and waits until all are alive.
+func startCluster(t *testing.T, count int, link memnet.Link) *cluster {
 	t.Helper()
 	c := newCluster(t, link)
 	for i := range count {

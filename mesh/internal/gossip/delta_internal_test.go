@@ -89,7 +89,7 @@ func TestFollowerSuspectsNoDistantMember(t *testing.T) {
 	}
 	g.notePingRequest(vetAlive)
 	for i, want := range []bool{true, false} {
-		if isSent := g.ackLocally(vetAlive, said(typePing, number("SeqNo", 1))) != nil; isSent != want {
+		if isSent := g.ackLocally(vetAlive, encodeMessage(typePing, number("SeqNo", 1))) != nil; isSent != want {
 			t.Errorf("after one request, ping %d sent = %v, want %v", i+1, isSent, want)
 		}
 	}

@@ -18,7 +18,7 @@ func TestClusterForms(t *testing.T) {
 	}{{3, lan}, {3, memnet.Link{Delay: 40 * time.Millisecond, Jitter: 20 * time.Millisecond, Loss: 0.1}}, {8, lan}, {20, lan}} {
 		t.Run(fmt.Sprintf("%d nodes, loss %v", row.count, row.link.Loss), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := grown(t, row.count, row.link)
+				c := startCluster(t, row.count, row.link)
 				for _, n := range c.nodes {
 					n.mu.Lock()
 					delete(n.records, n.id)
@@ -43,7 +43,7 @@ func TestClusterForms(t *testing.T) {
 
 func TestCrashIsDeadAndLeaveIsLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := grown(t, 5, lan)
+		c := startCluster(t, 5, lan)
 		crashed, left, rest := c.nodes[1], c.nodes[3], []*node{c.nodes[0], c.nodes[2], c.nodes[4]}
 
 		if err := left.Leave(5 * time.Second); err != nil {
@@ -92,7 +92,7 @@ func TestCrashIsDeadAndLeaveIsLeft(t *testing.T) {
 // A record changes just before Leave, so two goroutines send records concurrently. The leaving record must win.
 func TestLeaveWithNewRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := grown(t, 8, lan)
+		c := startCluster(t, 8, lan)
 		for _, n := range c.nodes[1:] {
 			n.setMeta(record(n.identity, 2))
 			if err := n.Leave(5 * time.Second); err != nil {
@@ -107,7 +107,7 @@ func TestLeaveWithNewRecord(t *testing.T) {
 // A member that was disconnected while another one left learns of the departure when it calls Join.
 func TestMissedLeave(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := grown(t, 4, lan)
+		c := startCluster(t, 4, lan)
 		alone, leaver, rest := c.nodes[0], c.nodes[1], c.nodes[2:]
 		c.cut(c.nodes[:1], c.nodes[1:], true)
 		if err := leaver.Leave(5 * time.Second); err != nil {
@@ -125,7 +125,7 @@ func TestMissedLeave(t *testing.T) {
 
 func TestMetaUpdateReachesAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := grown(t, 8, lan)
+		c := startCluster(t, 8, lan)
 		n := c.nodes[2]
 		for version := byte(2); version < 5; version++ {
 			want := record(n.identity, version)
@@ -142,7 +142,7 @@ func TestMetaUpdateReachesAll(t *testing.T) {
 // would send to random members are suppressed.
 func TestNewRecordIsSentOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := grown(t, 30, lan)
+		c := startCluster(t, 30, lan)
 		time.Sleep(time.Minute) // let the start-up traffic die down
 		during := func(what func()) float64 {
 			before := c.packets.Stats().Sent
@@ -175,7 +175,7 @@ func TestBroadcastReachesAll(t *testing.T) {
 	}{{"lan", lan}, {"lossy", memnet.Link{Delay: 20 * time.Millisecond, Loss: 0.1}}} {
 		t.Run(row.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := grown(t, 20, row.link)
+				c := startCluster(t, 20, row.link)
 				big := string(make([]byte, gossip.MaxMessage))
 				if err := c.nodes[4].Broadcast("a name as long as names may be", []byte(big)); err != nil {
 					t.Fatal(err)

@@ -15,7 +15,7 @@ func TestRestartWithNewerRecord(t *testing.T) {
 	for _, pause := range []time.Duration{0, 2 * time.Second, 2 * time.Minute} {
 		t.Run(pause.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := grown(t, 5, lan)
+				c := startCluster(t, 5, lan)
 				c.nodes[2].stop()
 				time.Sleep(pause)
 				fresh := c.start(2, 2, nil)
@@ -56,7 +56,7 @@ func TestInvalidRecordIsVetoed(t *testing.T) {
 	for _, row := range rows {
 		t.Run(row.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := grown(t, 3, lan)
+				c := startCluster(t, 3, lan)
 				// This member accepts its own invalid record. The others do not.
 				bad := c.start(50, 1, func(cfg *gossip.Config) {
 					honest := cfg.Verify
@@ -90,7 +90,7 @@ func TestInvalidRecordIsVetoed(t *testing.T) {
 
 func TestPartitionHealsByJoin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := grown(t, 6, lan)
+		c := startCluster(t, 6, lan)
 		one, other := c.nodes[:3], c.nodes[3:]
 		c.cut(one, other, true)
 		within(t, 3*time.Minute, "halves are dead to each other", func() bool {
@@ -121,7 +121,7 @@ func TestPartitionHealsByJoin(t *testing.T) {
 // opened while all members agree.
 func TestMissedNewsIsRepaired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := grown(t, 4, lan)
+		c := startCluster(t, 4, lan)
 		deaf := c.nodes[3]
 		for _, n := range c.nodes[:3] {
 			c.packets.SetDirection(memnet.AddrOf(n.id), memnet.AddrOf(deaf.id), memnet.Link{Down: true})

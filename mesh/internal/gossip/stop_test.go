@@ -19,7 +19,7 @@ func TestStopIsQuick(t *testing.T) {
 	for _, wait := range []time.Duration{0, 5 * time.Second, 11 * time.Second, 17 * time.Second} {
 		t.Run(wait.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := grown(t, 6, lan)
+				c := startCluster(t, 6, lan)
 				c.cut(c.nodes[:3], c.nodes[3:], true)
 				time.Sleep(wait + 1234*time.Millisecond)
 				for _, n := range c.nodes {
@@ -94,7 +94,7 @@ func TestOtherKeyOrLabelStaysOut(t *testing.T) {
 	for name, change := range rows {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := grown(t, 2, lan)
+				c := startCluster(t, 2, lan)
 				stranger := c.start(8, 1, change)
 				if err := stranger.Join(t.Context(), c.nodes[0].id); err == nil {
 					t.Error("Join succeeded, want an error")

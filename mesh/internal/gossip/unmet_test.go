@@ -15,7 +15,7 @@ import (
 // A node announces far more fake members than there are real ones. Broadcasts must still reach the real members,
 // which stay alive, and the fake ones must expire within minutes.
 func TestInventedMembers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { checkInvented(t, grown(t, 5, lan)) })
+	synctest.Test(t, func(t *testing.T) { checkInvented(t, startCluster(t, 5, lan)) })
 }
 
 // This is like TestInventedMembers, but a follower announces the fake members to its hub.

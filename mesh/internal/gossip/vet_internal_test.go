@@ -46,16 +46,16 @@ func newVetted(t testing.TB) *Gossip {
 	return g
 }
 
-// said encodes a memberlist message with the given type and fields.
-func said(kind byte, f ...field) []byte { return fields(f).append([]byte{kind}) }
+// encodeMessage encodes a memberlist message with the given type and fields.
+func encodeMessage(kind byte, f ...field) []byte { return fields(f).append([]byte{kind}) }
 
-func saidAlive(id identity.NodeID, incarnation uint64, meta []byte) []byte {
-	return said(typeAlive, text("Addr", "\x01\x02\x03\x04"), number("Incarnation", incarnation), text("Meta", meta),
+func encodeAlive(id identity.NodeID, incarnation uint64, meta []byte) []byte {
+	return encodeMessage(typeAlive, text("Addr", "\x01\x02\x03\x04"), number("Incarnation", incarnation), text("Meta", meta),
 		text("Node", id.String()), number("Port", 1), text("Vsn", []byte{5, 5, 5, 5, 5, 5}))
 }
 
-func saidGone(kind byte, id, from identity.NodeID, incarnation uint64) []byte {
-	return said(kind, text("From", from.String()), number("Incarnation", incarnation), text("Node", id.String()))
+func encodeGone(kind byte, id, from identity.NodeID, incarnation uint64) []byte {
+	return encodeMessage(kind, text("From", from.String()), number("Incarnation", incarnation), text("Node", id.String()))
 }
 
 // TestVetPacket checks which incoming messages are passed to memberlist, and how they are rewritten.
@@ -65,38 +65,38 @@ func TestVetPacket(t *testing.T) {
 		r := Record{ID: id, Order: uint32(order)}
 		return aliveMessage(r, testRecord(id, order, leaving), g.cfg.Address(id))
 	}
-	suspect := saidGone(typeSuspect, vetAlive, vetSender, 5)
+	suspect := encodeGone(typeSuspect, vetAlive, vetSender, 5)
 	ping := func(from identity.NodeID) []byte {
-		return said(typePing, text("Node", vetSelf.String()), number("SeqNo", 1), text("SourceNode", from.String()))
+		return encodeMessage(typePing, text("Node", vetSelf.String()), number("SeqNo", 1), text("SourceNode", from.String()))
 	}
 
 	for name, row := range map[string]struct {
 		said []byte
 		want [][]byte
 	}{
-		"new member, absurd incarnation": {saidAlive(vetUnknown, math.MaxUint32, testRecord(vetUnknown, 1, 0)), [][]byte{alive(vetUnknown, 1, 0)}},
-		"newer record":                   {saidAlive(vetAlive, 0, testRecord(vetAlive, 6, 0)), [][]byte{alive(vetAlive, 6, 0)}},
-		"known record":                   {saidAlive(vetAlive, math.MaxUint32, testRecord(vetAlive, 5, 0)), nil},
-		"older record":                   {saidAlive(vetAlive, math.MaxUint32, testRecord(vetAlive, 4, 0)), nil},
-		"last record":                    {saidAlive(vetAlive, 0, testRecord(vetAlive, 6, 1)), [][]byte{alive(vetAlive, 6, 1)}},
-		"record of another":              {saidAlive(vetAlive, 9, testRecord(vetUnknown, 9, 0)), nil},
-		"invalid record":                 {saidAlive(vetAlive, 9, []byte("no")), nil},
+		"new member, absurd incarnation": {encodeAlive(vetUnknown, math.MaxUint32, testRecord(vetUnknown, 1, 0)), [][]byte{alive(vetUnknown, 1, 0)}},
+		"newer record":                   {encodeAlive(vetAlive, 0, testRecord(vetAlive, 6, 0)), [][]byte{alive(vetAlive, 6, 0)}},
+		"known record":                   {encodeAlive(vetAlive, math.MaxUint32, testRecord(vetAlive, 5, 0)), nil},
+		"older record":                   {encodeAlive(vetAlive, math.MaxUint32, testRecord(vetAlive, 4, 0)), nil},
+		"last record":                    {encodeAlive(vetAlive, 0, testRecord(vetAlive, 6, 1)), [][]byte{alive(vetAlive, 6, 1)}},
+		"record of another":              {encodeAlive(vetAlive, 9, testRecord(vetUnknown, 9, 0)), nil},
+		"invalid record":                 {encodeAlive(vetAlive, 9, []byte("no")), nil},
 
 		"suspect":                  {suspect, [][]byte{suspect}},
-		"suspect, older record":    {saidGone(typeSuspect, vetAlive, vetSender, 4), nil},
-		"suspect, absurd":          {saidGone(typeSuspect, vetAlive, vetSender, math.MaxUint32), nil},
-		"dead is a suspicion":      {saidGone(typeDead, vetAlive, vetSender, 5), [][]byte{suspect}},
-		"left, as others say":      {saidGone(typeDead, vetAlive, vetAlive, 5), [][]byte{saidGone(typeSuspect, vetAlive, vetAlive, 5)}},
-		"dead, who is not known":   {saidGone(typeDead, vetUnknown, vetSender, 5), nil},
-		"dead, who is no member":   {said(typeDead, number("Incarnation", 5), text("Node", "x")), nil},
-		"this node is dead":        {saidGone(typeDead, vetSelf, vetSender, 7), nil},
+		"suspect, older record":    {encodeGone(typeSuspect, vetAlive, vetSender, 4), nil},
+		"suspect, absurd":          {encodeGone(typeSuspect, vetAlive, vetSender, math.MaxUint32), nil},
+		"dead is a suspicion":      {encodeGone(typeDead, vetAlive, vetSender, 5), [][]byte{suspect}},
+		"left, as others say":      {encodeGone(typeDead, vetAlive, vetAlive, 5), [][]byte{encodeGone(typeSuspect, vetAlive, vetAlive, 5)}},
+		"dead, who is not known":   {encodeGone(typeDead, vetUnknown, vetSender, 5), nil},
+		"dead, who is no member":   {encodeMessage(typeDead, number("Incarnation", 5), text("Node", "x")), nil},
+		"this node is dead":        {encodeGone(typeDead, vetSelf, vetSender, 7), nil},
 		"ping":                     {ping(vetSender), [][]byte{ping(vetSender)}},
 		"ping to be answered else": {ping(vetAlive), nil},
-		"acknowledgement":          {said(typeAck, field{name: "Payload"}, number("SeqNo", 1)), [][]byte{said(typeAck, field{name: "Payload"}, number("SeqNo", 1))}},
+		"acknowledgement":          {encodeMessage(typeAck, field{name: "Payload"}, number("SeqNo", 1)), [][]byte{encodeMessage(typeAck, field{name: "Payload"}, number("SeqNo", 1))}},
 
-		"compressed":   {said(9, number("Algo", 0), text("Buf", "x")), nil},
-		"encrypted":    {said(10, text("x", "x")), nil},
-		"exchange":     {said(typeExchange, number("Nodes", 1)), nil},
+		"compressed":   {encodeMessage(9, number("Algo", 0), text("Buf", "x")), nil},
+		"encrypted":    {encodeMessage(10, text("x", "x")), nil},
+		"exchange":     {encodeMessage(typeExchange, number("Nodes", 1)), nil},
 		"labelled":     {append([]byte{244, 1, 'x'}, suspect...), nil},
 		"nested":       {packets([][]byte{packets([][]byte{suspect, suspect})[0], ping(vetSender)})[0], [][]byte{ping(vetSender)}},
 		"checked once": {append([]byte{typeChecked, 0, 0, 0, 0}, suspect...), [][]byte{suspect}},
@@ -113,16 +113,16 @@ func TestVetPacket(t *testing.T) {
 
 const exchangedLeft = 3 // this state is never passed on to memberlist
 
-// saidExchange encodes a state exchange, which is a header followed by the members' states.
-func saidExchange(nodes, users uint64, states ...fields) []byte {
-	b := said(typeExchange, field{name: "Join", kind: isBool, number: 1}, number("Nodes", nodes), number("UserStateLen", users))
+// encodeExchange encodes a state exchange, which is a header followed by the members' states.
+func encodeExchange(nodes, users uint64, states ...fields) []byte {
+	b := encodeMessage(typeExchange, field{name: "Join", kind: isBool, number: 1}, number("Nodes", nodes), number("UserStateLen", users))
 	for _, s := range states {
 		b = s.append(b)
 	}
 	return b
 }
 
-func saidState(id identity.NodeID, incarnation, state uint64, meta []byte) fields {
+func memberState(id identity.NodeID, incarnation, state uint64, meta []byte) fields {
 	return fields{
 		text("Addr", "x"), number("Incarnation", incarnation), text("Meta", meta), text("Name", id.String()),
 		number("Port", 1), number("State", state), text("Vsn", []byte{5, 5, 5, 5, 5, 5}),
@@ -137,20 +137,20 @@ func TestVetExchange(t *testing.T) {
 		want  []got
 		fails bool
 	}{
-		"nobody":                      {said: saidExchange(0, 0)},
-		"a million members":           {said: saidExchange(1<<20, 0), fails: true},
-		"a state for users":           {said: saidExchange(0, 20<<20), fails: true},
-		"a message for users":         {said: said(typeUser, number("UserMsgLen", 20<<20)), fails: true},
-		"a ping":                      {said: said(typePing, number("SeqNo", 1)), fails: true},
-		"compressed":                  {said: said(9, number("Algo", 0), text("Buf", "x")), fails: true},
-		"fewer than announced":        {said: saidExchange(2, 0, saidState(vetUnknown, 1, exchangedAlive, testRecord(vetUnknown, 1, 0))), fails: true},
-		"a new member":                {said: saidExchange(1, 0, saidState(vetUnknown, math.MaxUint32, exchangedAlive, testRecord(vetUnknown, 3, 0))), want: []got{{exchangedAlive, 3}}},
-		"an invalid one":              {said: saidExchange(1, 0, saidState(vetUnknown, 1, exchangedAlive, []byte("no")))},
-		"one that is known":           {said: saidExchange(1, 0, saidState(vetAlive, 9, exchangedAlive, testRecord(vetAlive, 5, 0)))},
-		"one left, as others say":     {said: saidExchange(1, 0, saidState(vetAlive, 5, exchangedLeft, testRecord(vetAlive, 5, 0))), want: []got{{exchangedSuspect, 5}}},
-		"the same, absurd":            {said: saidExchange(1, 0, saidState(vetAlive, math.MaxUint32, exchangedLeft, nil))},
-		"one left, as it says itself": {said: saidExchange(1, 0, saidState(vetAlive, 6, exchangedLeft, testRecord(vetAlive, 6, 1))), want: []got{{exchangedAlive, 6}}},
-		"one gone that is not known":  {said: saidExchange(1, 0, saidState(vetUnknown, 6, exchangedLeft, testRecord(vetUnknown, 6, 1)))},
+		"nobody":                      {said: encodeExchange(0, 0)},
+		"a million members":           {said: encodeExchange(1<<20, 0), fails: true},
+		"a state for users":           {said: encodeExchange(0, 20<<20), fails: true},
+		"a message for users":         {said: encodeMessage(typeUser, number("UserMsgLen", 20<<20)), fails: true},
+		"a ping":                      {said: encodeMessage(typePing, number("SeqNo", 1)), fails: true},
+		"compressed":                  {said: encodeMessage(9, number("Algo", 0), text("Buf", "x")), fails: true},
+		"fewer than announced":        {said: encodeExchange(2, 0, memberState(vetUnknown, 1, exchangedAlive, testRecord(vetUnknown, 1, 0))), fails: true},
+		"a new member":                {said: encodeExchange(1, 0, memberState(vetUnknown, math.MaxUint32, exchangedAlive, testRecord(vetUnknown, 3, 0))), want: []got{{exchangedAlive, 3}}},
+		"an invalid one":              {said: encodeExchange(1, 0, memberState(vetUnknown, 1, exchangedAlive, []byte("no")))},
+		"one that is known":           {said: encodeExchange(1, 0, memberState(vetAlive, 9, exchangedAlive, testRecord(vetAlive, 5, 0)))},
+		"one left, as others say":     {said: encodeExchange(1, 0, memberState(vetAlive, 5, exchangedLeft, testRecord(vetAlive, 5, 0))), want: []got{{exchangedSuspect, 5}}},
+		"the same, absurd":            {said: encodeExchange(1, 0, memberState(vetAlive, math.MaxUint32, exchangedLeft, nil))},
+		"one left, as it says itself": {said: encodeExchange(1, 0, memberState(vetAlive, 6, exchangedLeft, testRecord(vetAlive, 6, 1))), want: []got{{exchangedAlive, 6}}},
+		"one gone that is not known":  {said: encodeExchange(1, 0, memberState(vetUnknown, 6, exchangedLeft, testRecord(vetUnknown, 6, 1)))},
 	} {
 		passed, err := newVetted(t).vetExchange(vetSender, bufio.NewReader(bytes.NewReader(row.said)))
 		if (err != nil) != row.fails {
@@ -193,7 +193,7 @@ func allocated(f func()) uint64 {
 func TestHugeLengthPrefixAllocatesLittle(t *testing.T) {
 	g := newVetted(t)
 	huge := []byte{typeAlive, 0x81, 0xa4, 'M', 'e', 't', 'a', 0xdb, 0x7f, 0xff, 0xff, 0xff, 1, 2, 3}
-	stream := append(saidExchange(maxExchanged, 0), huge[1:]...)
+	stream := append(encodeExchange(maxExchanged, 0), huge[1:]...)
 	took := allocated(func() {
 		g.vetPacket(vetSender, huge)
 		_, _ = g.vetExchange(vetSender, bufio.NewReader(bytes.NewReader(stream)))
@@ -205,9 +205,9 @@ func TestHugeLengthPrefixAllocatesLittle(t *testing.T) {
 
 // FuzzVetPacket checks that only well-formed messages of the allowed types reach memberlist.
 func FuzzVetPacket(f *testing.F) {
-	f.Add(saidAlive(vetUnknown, 1, testRecord(vetUnknown, 1, 1)))
-	f.Add(saidGone(typeDead, vetAlive, vetSender, 5))
-	f.Add(packets([][]byte{saidGone(typeSuspect, vetAlive, vetSender, 5), {typeUser, frameMessage}})[0])
+	f.Add(encodeAlive(vetUnknown, 1, testRecord(vetUnknown, 1, 1)))
+	f.Add(encodeGone(typeDead, vetAlive, vetSender, 5))
+	f.Add(packets([][]byte{encodeGone(typeSuspect, vetAlive, vetSender, 5), {typeUser, frameMessage}})[0])
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if len(b) > MaxPacket {
 			return
@@ -226,8 +226,8 @@ func FuzzVetPacket(f *testing.F) {
 
 // FuzzVetExchange checks that arbitrary stream input produces bounded output and a bounded member list.
 func FuzzVetExchange(f *testing.F) {
-	f.Add(saidExchange(2, 0, saidState(vetUnknown, 1, exchangedAlive, testRecord(vetUnknown, 1, 0)), saidState(vetAlive, 5, exchangedLeft, testRecord(vetAlive, 6, 1))))
-	f.Add(said(typeError, text("Error", "why")))
+	f.Add(encodeExchange(2, 0, memberState(vetUnknown, 1, exchangedAlive, testRecord(vetUnknown, 1, 0)), memberState(vetAlive, 5, exchangedLeft, testRecord(vetAlive, 6, 1))))
+	f.Add(encodeMessage(typeError, text("Error", "why")))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		g := newVetted(t)
 		passed, err := g.vetExchange(vetSender, bufio.NewReader(bytes.NewReader(b)))
@@ -253,7 +253,7 @@ func TestTooManyRecords(t *testing.T) {
 			before := looked
 			for i := range records {
 				id := identity.NodeID{5, byte(i), byte(i >> 8)}
-				g.vetPacket(from, saidAlive(id, 1, []byte("forged")))
+				g.vetPacket(from, encodeAlive(id, 1, []byte("forged")))
 			}
 			return looked - before
 		}
@@ -278,7 +278,7 @@ func TestListIsFull(t *testing.T) {
 	g := newVetted(t)
 	told := func(from identity.NodeID, number int) int {
 		id := identity.NodeID{5, byte(number), byte(number >> 8)}
-		return len(g.vetPacket(from, saidAlive(id, 1, testRecord(id, 1, 0))))
+		return len(g.vetPacket(from, encodeAlive(id, 1, testRecord(id, 1, 0))))
 	}
 
 	passed := 0
