@@ -9,7 +9,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
 )
 
-// keepingAgent has each attachment from an earlier command.
+// keepingAgent reports every attachment as a persistent one that an earlier command created.
 type keepingAgent struct{ *controltest.Agent }
 
 func (a keepingAgent) Attach(ctx context.Context, spec client.AttachmentSpec) (client.Attachment, error) {
@@ -18,7 +18,8 @@ func (a keepingAgent) Attach(ctx context.Context, spec client.AttachmentSpec) (c
 	return at, err
 }
 
-// TestEphemeralForKeptAttachment: the attachment works and has the other options, so a script goes on.
+// Passing --ephemeral for an existing persistent attachment prints a warning but succeeds, so that scripts can
+// continue.
 func TestEphemeralForKeptAttachment(t *testing.T) {
 	socket := serve(t, keepingAgent{newAgentWithDevices()})
 	r := command(t, "", "--socket", socket, "attach", "garage-zwave", "--unix", "/run/zwave", "--ephemeral")
@@ -32,7 +33,7 @@ func TestAttachWithEmptyFlags(t *testing.T) {
 	agent := newAgentWithDevices()
 	socket := serve(t, agent)
 	for _, test := range []struct{ flags, want string }{
-		{"--read-only=false", ""}, // it is new
+		{"--read-only=false", ""}, // the attachment does not exist yet
 		{"--read-only --gather 5ms", ""},
 		{"--read-only=off", "read_only"},
 		{"--group= --line= --busy= --max-clients 0 --gather= --answer-within= --assist=", "group,line,busy,max_clients,gather,answer_within,assist"},

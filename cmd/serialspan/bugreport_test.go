@@ -43,7 +43,7 @@ func unpack(t *testing.T, path string) map[string]string {
 	}
 }
 
-// TestBugreport: the report has no secrets, not even those that somebody wrote into a wrong place.
+// A bug report contains no secrets, even if they appear in comments or labels of the configuration.
 func TestBugreport(t *testing.T) {
 	socket := serve(t, newAgentWithDevices())
 	secret, err := identity.NewSecret()

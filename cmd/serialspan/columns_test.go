@@ -18,7 +18,7 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// wideAgent has the long names, large numbers and faults that make screens wide.
+// wideAgent reports long names, large numbers and faults, to produce wide output.
 type wideAgent struct{ *controltest.Agent }
 
 func newWideAgent() wideAgent {
@@ -71,8 +71,8 @@ func screen(t *testing.T, args ...string) string {
 	return colours.ReplaceAllString(shown, "")
 }
 
-// wantFit fails for each line that a terminal of 80 columns would break. A line that is indented by four
-// spaces is for copying, and must stay whole.
+// wantFit reports each line that is wider than 80 columns. Lines indented by four spaces are exempt, because they
+// are meant to be copied and must not be wrapped.
 func wantFit(t *testing.T, what any, shown string) {
 	t.Helper()
 	for line := range strings.Lines(shown) {
@@ -82,7 +82,7 @@ func wantFit(t *testing.T, what any, shown string) {
 	}
 }
 
-// TestScreensFit: at 80 columns no line is broken by the terminal, and names stay whole.
+// Command output fits a terminal of 80 columns without truncating names.
 func TestScreensFit(t *testing.T) {
 	socket := serve(t, newWideAgent())
 	for words, want := range map[string]string{

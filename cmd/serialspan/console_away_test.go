@@ -21,15 +21,16 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// shortHold is a hold time after which a port ends soon.
+// shortHold is a hold time short enough to expire during a test.
 const shortHold = 300 * time.Millisecond
 
-// unplugged is the agent's answer while the device is away.
+// unplugged returns the error that the agent reports for an unplugged device.
 func unplugged() error {
 	return client.Errorf(client.Away, "plug it in", "device \"stick\" is away: it is unplugged from host garage")
 }
 
-// TestConsoleWaitsAtItsStart: the device echoes, so the screen shows each byte that reached it.
+// A console waits for a device that is unplugged at startup, and discards input in the meantime. The device
+// echoes, so any input that reached it would appear on the screen.
 func TestConsoleWaitsAtItsStart(t *testing.T) {
 	agent := &controltest.Agent{}
 	agent.Refuse(unplugged())
@@ -49,7 +50,7 @@ func TestConsoleWaitsAtItsStart(t *testing.T) {
 	d.leaves(0)
 }
 
-// TestConsoleOutlastsTheHoldTime: when the port has ended, the console opens another, with the user's settings.
+// After the hold time has expired, the console reopens the port and restores the user's settings.
 func TestConsoleOutlastsTheHoldTime(t *testing.T) {
 	agent := &controltest.Agent{Hold: shortHold}
 	d := sit(t, agent)
@@ -58,7 +59,7 @@ func TestConsoleOutlastsTheHoldTime(t *testing.T) {
 	agent.Refuse(unplugged())
 	agent.EndSessions(session.CloseError{Code: session.CodeGone, Text: "unplugged"})
 	d.sees("waiting for it")
-	for !strings.Contains(string(d.all), "; -, no modem lines") { // only a port has line settings
+	for !strings.Contains(string(d.all), "; -, no modem lines") { // the status shows no line settings once the port is closed
 		time.Sleep(shortHold / 10)
 		d.types("\x01\x16")
 		d.sees(" B received")
@@ -119,7 +120,8 @@ func TestConsoleStopsWaiting(t *testing.T) {
 	}
 }
 
-// TestConsolePipeDoesNotWait: a script gets an exit code, and one plain sentence.
+// With piped input, the console does not wait for an unavailable device. It exits with code 3 and a one-line
+// error.
 func TestConsolePipeDoesNotWait(t *testing.T) {
 	const want = "serialspan: device \"stick\" is away: it is unplugged from host garage; plug it in\n"
 	agent := &controltest.Agent{Hold: 5 * time.Second} // the console must ask the agent within that time
@@ -144,7 +146,7 @@ func TestConsolePipeDoesNotWait(t *testing.T) {
 	}
 }
 
-// TestConsoleOutlivesSIGPIPE: a write to the socket of an agent that restarts raises that signal.
+// The console survives SIGPIPE, which it gets when it writes to the socket of a restarting agent.
 func TestConsoleOutlivesSIGPIPE(t *testing.T) {
 	d := sit(t, &controltest.Agent{})
 	raised := make(chan os.Signal, 1)
@@ -188,7 +190,8 @@ func TestConsoleLog(t *testing.T) {
 	}
 }
 
-// TestConsoleLogFails: a log that cannot be opened leaves the device alone. A full disk ends only the log.
+// If the log file cannot be opened, the console exits without opening the device. If the disk is full, logging
+// stops but the console keeps running.
 func TestConsoleLogFails(t *testing.T) {
 	agent := &controltest.Agent{Open: func() io.ReadWriteCloser {
 		host, device := net.Pipe()
@@ -208,7 +211,8 @@ func TestConsoleLogFails(t *testing.T) {
 	d.leaves(1)
 }
 
-// TestConsoleMaps: the device echoes. So the log has what it got, and the screen has that through the input map.
+// TestConsoleMaps checks --omap and --imap with an echoing device. The log shows the bytes that the device
+// received, and the screen shows them with the input map applied.
 func TestConsoleMaps(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "log")
 	d := sit(t, &controltest.Agent{}, "--omap", "crlf", "--imap", "lfcrlf", "--log", path)
@@ -226,8 +230,8 @@ func TestConsoleMaps(t *testing.T) {
 	}
 }
 
-// TestConsolePauses: in a pause the console shows the device's bytes, obeys its keys, and can end. A device that
-// was away does not get the rest of a paste.
+// During a --line-delay pause, the console still shows output, handles command keys and can quit. If the device
+// becomes unavailable, the rest of the pasted text is discarded.
 func TestConsolePauses(t *testing.T) {
 	agent := &controltest.Agent{}
 	d := sit(t, agent, "--line-delay", "1h")
@@ -259,8 +263,8 @@ func TestConsolePauses(t *testing.T) {
 	}
 }
 
-// TestConsoleStopsAPasteAtABreak: the lines of an outage would arrive at once. A slow device would lose some, and
-// then obey the lines behind that hole.
+// The console stops sending pasted text when the connection breaks. Otherwise, the lines sent during the outage
+// would arrive in a burst, and a slow device would drop some of them and execute the rest.
 func TestConsoleStopsAPasteAtABreak(t *testing.T) {
 	socket, cut := relay(t, serve(t, &controltest.Agent{}))
 	d := sit(t, &controltest.Agent{}, "--line-delay", "1h", "--socket", socket)
@@ -273,7 +277,8 @@ func TestConsoleStopsAPasteAtABreak(t *testing.T) {
 	d.leaves(0)
 }
 
-// relay returns a socket that leads to another. cut closes it, and breaks its connections.
+// relay returns a Unix socket that forwards connections to another socket. Calling cut closes it and all of its
+// connections.
 func relay(t *testing.T, to string) (socket string, cut func()) {
 	t.Helper()
 	socket = to + "2"
@@ -302,7 +307,7 @@ func relay(t *testing.T, to string) (socket string, cut func()) {
 	return socket, cut
 }
 
-// TestConsolePipeWithPauses: the time of --linger begins after the last pause.
+// The --linger timer starts only after the last --line-delay pause.
 func TestConsolePipeWithPauses(t *testing.T) {
 	const want = "a\rb\rc\r"
 	host, device := net.Pipe()

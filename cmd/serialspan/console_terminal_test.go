@@ -23,7 +23,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// desk is a user's terminal with a running console. Its screen shows bytes and messages.
+// desk is a terminal that runs a console. Its screen shows both device output and console messages.
 type desk struct {
 	t       *testing.T
 	agent   *controltest.Agent
@@ -33,7 +33,7 @@ type desk struct {
 	before  unix.Termios
 	cancel  context.CancelFunc
 	ended   chan int
-	failed  buffer // what was said after the terminal was restored
+	failed  buffer // a copy of the console's stderr
 	seen    []byte
 	all     []byte // everything that was ever on the screen
 }
@@ -50,7 +50,7 @@ func sit(t *testing.T, agent *controltest.Agent, args ...string) *desk {
 	go func() {
 		a := &app{in: d.program, out: d.program, err: io.MultiWriter(d.program, &d.failed)}
 		d.ended <- a.run(ctx, append([]string{"console", "stick", "--socket", socket}, args...))
-		_ = d.person.SetReadDeadline(time.Now().Add(time.Second)) // for the last output
+		_ = d.person.SetReadDeadline(time.Now().Add(time.Second)) // allow time to read the remaining output
 	}()
 	d.sees("shows help\r\n")
 	return d
@@ -63,7 +63,7 @@ func (d *desk) types(keys string) {
 	}
 }
 
-// sees reads the screen until want is on it, after what was seen before.
+// sees reads the screen until want appears after the previous match.
 func (d *desk) sees(want string) {
 	d.t.Helper()
 	_ = d.person.SetReadDeadline(time.Now().Add(wait.Limit))
@@ -82,7 +82,7 @@ func (d *desk) sees(want string) {
 	}
 }
 
-// leaves waits for the console's end and checks the terminal.
+// leaves waits for the console to exit, and checks the exit code and that the terminal settings were restored.
 func (d *desk) leaves(code int) {
 	d.t.Helper()
 	if have := <-d.ended; have != code {
@@ -91,10 +91,10 @@ func (d *desk) leaves(code int) {
 	if now := terminaltest.Settings(d.t, d.program); now != d.before {
 		d.t.Errorf("the terminal is not as it was: %+v, before %+v", now, d.before)
 	}
-	d.program.Close() // ends the goroutine that reads
+	d.program.Close() // stops the reading goroutine
 }
 
-// TestConsoleCommands: the device gets what each key stands for.
+// Each command key sends the corresponding request to the device.
 func TestConsoleCommands(t *testing.T) {
 	d := sit(t, &controltest.Agent{})
 	for _, step := range []struct{ keys, says string }{
@@ -127,8 +127,7 @@ func TestConsoleCommands(t *testing.T) {
 	d.leaves(0)
 }
 
-// TestConsoleNotes: gaps and changes are shown beside the bytes. Changes by this console are shown
-// only once.
+// The console reports gaps and changes made by other users. It does not report its own changes a second time.
 func TestConsoleNotes(t *testing.T) {
 	d := sit(t, &controltest.Agent{Share: true})
 	d.types("some")
@@ -157,7 +156,7 @@ func TestConsoleNotes(t *testing.T) {
 	}
 }
 
-// TestConsoleRefuses: if the device refuses a command, the console says so and goes on.
+// If the device rejects a command, the console reports the error and keeps running.
 func TestConsoleRefuses(t *testing.T) {
 	d := sit(t, &controltest.Agent{NoBreak: errors.New("no\x1b lines")})
 	d.types("\x01\x1c")
@@ -169,7 +168,7 @@ func TestConsoleRefuses(t *testing.T) {
 	d.leaves(0)
 }
 
-// TestConsoleSendsFile: the device gets every byte, also Ctrl-A. Typed bytes are ignored meanwhile.
+// A file is sent to the device unchanged, including any Ctrl-A bytes.
 func TestConsoleSendsFile(t *testing.T) {
 	got := make(chan []byte, 1)
 	agent := &controltest.Agent{Open: func() io.ReadWriteCloser {
@@ -205,8 +204,7 @@ func TestConsoleSendsFile(t *testing.T) {
 	}
 }
 
-// TestConsoleFileAborted: Ctrl-C stops a file that the device doesn't accept. The user can also quit
-// then.
+// If the device stops accepting data during a file transfer, the user can still cancel with Ctrl-C or quit.
 func TestConsoleFileAborted(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "f")
 	if err := os.WriteFile(path, make([]byte, 200<<10), 0o600); err != nil {
@@ -228,7 +226,7 @@ func TestConsoleFileAborted(t *testing.T) {
 	}
 }
 
-// slow is a device that accepts no byte.
+// slow is a device whose reads and writes block until it is closed.
 type slow struct{ taken, closed chan struct{} }
 
 func (s *slow) Read([]byte) (int, error) {
@@ -255,11 +253,11 @@ func (s *slow) Close() error {
 	return nil
 }
 
-// TestConsoleLeaves: the terminal is as it was on every way out.
+// The console restores the terminal settings however it exits.
 func TestConsoleLeaves(t *testing.T) {
 	t.Run("signal", func(t *testing.T) {
 		d := sit(t, &controltest.Agent{})
-		d.cancel() // what SIGTERM does
+		d.cancel() // simulates SIGTERM
 		d.leaves(0)
 	})
 	t.Run("device lost", func(t *testing.T) {

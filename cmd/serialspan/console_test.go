@@ -13,7 +13,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
 )
 
-// stickAgent is an agent whose consoles are simulated sticks.
+// stickAgent returns a fake agent whose devices are simulated sticks.
 func stickAgent() *controltest.Agent {
 	agent := &controltest.Agent{}
 	agent.Open = func() io.ReadWriteCloser {
@@ -32,7 +32,8 @@ func TestConsolePipe(t *testing.T) {
 	}
 }
 
-// echoed has a console send text to a device that echoes. Its input ends when as many bytes have come back.
+// echoed sends text through a console to an echoing device. It closes the console's input once the whole echo has
+// arrived.
 func echoed(t *testing.T, socket, device, text string) result {
 	t.Helper()
 	in, typed := io.Pipe()
@@ -66,7 +67,7 @@ func TestConsoleTerminal(t *testing.T) {
 	if !strings.Contains(screen, "PING hello\r\n") {
 		t.Errorf("no echo of what was typed in %q", screen)
 	}
-	io.WriteString(person, "\x01\x16\x01?ID\r") // the status line, the help, and on
+	io.WriteString(person, "\x01\x16\x01?ID\r") // show the status and the help, then send a command
 	expect(t, person, "ID SerialSpan simulated stick 1\r\n")
 	io.WriteString(person, "\x01\x18")
 	if code := <-ended; code != 0 {
@@ -82,7 +83,7 @@ func TestConsoleTerminal(t *testing.T) {
 	}
 }
 
-// expect reads until want has been shown and returns all.
+// expect reads until want appears, and returns everything that it read.
 func expect(t *testing.T, r io.Reader, want string) string {
 	t.Helper()
 	var seen []byte
@@ -116,11 +117,10 @@ func TestConsoleInterrupted(t *testing.T) {
 	if after := terminaltest.Settings(t, program); after != before {
 		t.Error("the terminal is not as it was")
 	}
-	program.Close() // ends the goroutine that reads
+	program.Close() // stops the reading goroutine
 }
 
-// TestConsoleStuckTerminal: output that nobody takes does not keep the terminal
-// raw when the program is told to stop.
+// A console that is blocked writing to a full terminal still restores the terminal settings when it is stopped.
 func TestConsoleStuckTerminal(t *testing.T) {
 	agent := &controltest.Agent{}
 	agent.Open = func() io.ReadWriteCloser { return flood{make(chan struct{})} }
@@ -133,7 +133,7 @@ func TestConsoleStuckTerminal(t *testing.T) {
 		a := &app{in: program, out: program, err: io.Discard}
 		ended <- a.run(ctx, []string{"console", "stick", "--socket", socket})
 	}()
-	expect(t, person, "xxxx") // and no more: the terminal is full soon
+	expect(t, person, "xxxx") // stop reading here, so that the terminal's buffer fills up
 	cancel()
 	if code := <-ended; code != 0 {
 		t.Errorf("exit %d", code)
@@ -141,10 +141,10 @@ func TestConsoleStuckTerminal(t *testing.T) {
 	if after := terminaltest.Settings(t, program); after != before {
 		t.Error("the terminal is not as it was")
 	}
-	program.Close() // ends the goroutines that read and write
+	program.Close() // stops the reading and writing goroutines
 }
 
-// flood is a device that talks without end.
+// flood is a device that sends data continuously.
 type flood struct{ closed chan struct{} }
 
 func (f flood) Read(p []byte) (int, error) {

@@ -23,7 +23,7 @@ import (
 func TestDemoOnce(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	var out, errOut buffer
-	var agents atomic.Int32 // that run
+	var agents atomic.Int32 // number of running agents
 	a := &app{
 		in: strings.NewReader(""), out: &out, err: &errOut,
 		newAgent: func(o agent.Options) (runner, error) {
@@ -49,7 +49,7 @@ func TestDemoOnce(t *testing.T) {
 	}
 }
 
-// TestDemoFailsOnLostReading: the check of --outage notices readings that never leave the meter.
+// demo --outage fails if readings are lost. The test drops some of them at the meter.
 func TestDemoFailsOnLostReading(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	var out, errOut buffer
@@ -136,7 +136,7 @@ type mutedDevice struct{ io.ReadWriteCloser }
 
 func (mutedDevice) Write(p []byte) (int, error) { return len(p), nil }
 
-// TestDemoNamesItsWebUI: the printed address has the web UI of the demo's consumer, and the token works.
+// The demo prints the address of the consumer's web UI, and an admin token that works there.
 func TestDemoNamesItsWebUI(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	ctx, cancel := context.WithCancel(t.Context())
@@ -188,8 +188,8 @@ func (r countedRunner) Run(ctx context.Context) error {
 	return r.runner.Run(ctx)
 }
 
-// lastingStick checks that the stick ends after the agents. Otherwise an agent could open its path,
-// which may belong to another program by then.
+// lastingStick checks that the stick is closed only after the agents have stopped. Otherwise an agent could reopen
+// its path, which may belong to another program by then.
 type lastingStick struct {
 	io.ReadWriteCloser
 	t      *testing.T

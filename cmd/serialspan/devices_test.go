@@ -10,7 +10,7 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// TestDevicesNotPublished: if a stick is missing in the list, a note says where to look.
+// The devices command adds notes about local ports that are unpublished, or were published from the command line.
 func TestDevicesNotPublished(t *testing.T) {
 	agent := &controltest.Agent{Serial: []client.SerialPort{
 		{Candidate: profile.Candidate{Path: "/dev/ttyUSB0"}, Why: "nothing knows it", Next: "publish it"},
@@ -25,8 +25,7 @@ func TestDevicesNotPublished(t *testing.T) {
 	}
 }
 
-// TestDevicesAfterReinstall: two nodes have one name, so the list and the completion tell their
-// devices apart by NodeID.
+// When two hosts have the same name, the device list and shell completion distinguish their devices by NodeID.
 func TestDevicesAfterReinstall(t *testing.T) {
 	agent := &controltest.Agent{}
 	for i, node := range []string{"shed", "shed", "attic"} {

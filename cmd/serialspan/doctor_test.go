@@ -39,7 +39,8 @@ func TestDoctor(t *testing.T) {
 	}
 }
 
-// TestDoctorWithOnlyASocket: a pod beside the agent has the socket in its environment, and no configuration.
+// doctor works with only a socket path in the environment and no configuration file, as in a pod that runs next to
+// the agent.
 func TestDoctorWithOnlyASocket(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("HOME", t.TempDir())

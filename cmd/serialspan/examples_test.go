@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestExamples: each example of the help has flags and arguments that its command accepts.
+// Every example in the help uses valid flags and arguments.
 func TestExamples(t *testing.T) {
 	count := 0
 	for _, shown := range commandsBelow(new(app).root()) {

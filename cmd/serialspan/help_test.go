@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// TestHelp: every command is in the first screen, and every screen fits 80 columns.
+// The top-level help lists every command, and every help text fits 80 columns.
 func TestHelp(t *testing.T) {
 	root := new(app).root()
 	first := command(t, "", "--help")

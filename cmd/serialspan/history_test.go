@@ -12,7 +12,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// TestHistory: earlier bytes are printed with their times. A console shows them at its start.
+// The history command prints past traffic with timestamps, and a new console starts by showing the device's past
+// output.
 func TestHistory(t *testing.T) {
 	agent := &controltest.Agent{History: 1e6}
 	agent.AddDevice(client.Device{Device: registry.Device{Name: "stick", Capabilities: []string{session.CapabilityHistory}}})
@@ -45,7 +46,8 @@ func TestHistory(t *testing.T) {
 	d.leaves(0)
 }
 
-// TestHistoryText: the device echoes, so its text is what was sent to it.
+// history --text prints the device's output as plain lines, and marks gaps. The device echoes, so the test types
+// that output.
 func TestHistoryText(t *testing.T) {
 	agent := &controltest.Agent{History: 1e6}
 	d := sit(t, agent)

@@ -15,7 +15,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// watching runs a command until stop is called; its output can be read.
+// watching runs a command in the background and returns its output. stop ends the command and returns its exit
+// code.
 func watching(t *testing.T, args ...string) (out *bufio.Reader, stop func() int) {
 	t.Helper()
 	reader, writer := io.Pipe()
@@ -34,7 +35,7 @@ func watching(t *testing.T, args ...string) (out *bufio.Reader, stop func() int)
 	}
 }
 
-// TestWatchJSON: one object per line, at once and after a change.
+// With --watch --json, a list prints one JSON object per line: one at startup, and one after each change.
 func TestWatchJSON(t *testing.T) {
 	agent := newAgentWithDevices()
 	socket := serve(t, agent)
@@ -79,8 +80,7 @@ func TestWatchEveryList(t *testing.T) {
 	}
 }
 
-// TestWatchTerminal: the table is drawn over the last one, in colour and within
-// the columns.
+// On a terminal, --watch redraws the table in place, in colour and within the terminal's width.
 func TestWatchTerminal(t *testing.T) {
 	t.Setenv("TERM", "xterm")
 	t.Setenv("NO_COLOR", "")
@@ -117,7 +117,7 @@ func TestWatchTerminal(t *testing.T) {
 	}
 }
 
-// TestComplete asks as the scripts of bash, zsh and fish do.
+// TestComplete requests completions in the same way as the bash, zsh and fish scripts.
 func TestComplete(t *testing.T) {
 	socket := serve(t, newAgentWithDevices())
 	if r := command(t, "", "attach", "meter", "--pty", "/run/serialspan/meter", "--socket", socket); r.code != 0 {

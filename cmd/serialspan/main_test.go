@@ -27,7 +27,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// buffer is a bytes.Buffer for several goroutines.
+// buffer is a bytes.Buffer that is safe for concurrent use.
 type buffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -45,13 +45,13 @@ func (b *buffer) String() string {
 	return b.b.String()
 }
 
-// result is what a command did.
+// result holds a command's exit code, stdout and stderr.
 type result struct {
 	code     int
 	out, err string
 }
 
-// command runs a command line.
+// command runs the CLI in-process with the given stdin and arguments.
 func command(t *testing.T, in string, args ...string) result {
 	t.Helper()
 	var out, errOut buffer
@@ -150,7 +150,7 @@ func TestTables(t *testing.T) {
 		}
 		for line := range strings.Lines(r.out) {
 			limit := 80
-			if test.args[0] == "sessions" || strings.Contains(r.out, "LOST") { // in a pipe; see TestScreensFit
+			if test.args[0] == "sessions" || strings.Contains(r.out, "LOST") { // these may be wider when piped; TestScreensFit covers terminals
 				limit = 100
 			}
 			if utf8.RuneCountInString(strings.TrimSuffix(line, "\n")) > limit {
@@ -198,7 +198,7 @@ func TestExitCodes(t *testing.T) {
 	for _, test := range []struct {
 		args []string
 		code int
-		err  string // a part of it
+		err  string // expected substring of stderr
 	}{
 		{[]string{"version"}, 0, ""},
 		{[]string{"--help"}, 0, ""},
@@ -244,8 +244,7 @@ func TestExitCodes(t *testing.T) {
 	}
 }
 
-// TestSocketFromConfiguration: commands find the agent by the configuration,
-// even one with a mistake in it.
+// Commands read the socket path from the configuration file, even if the file has an error elsewhere.
 func TestSocketFromConfiguration(t *testing.T) {
 	socket := serve(t, newAgentWithDevices())
 	file := filepath.Join(t.TempDir(), "x.yaml")
@@ -331,7 +330,7 @@ func TestJoinSecretSources(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(base, "c")); err == nil {
 		t.Error("a refused secret left files")
 	}
-	// Another secret that is there already stays.
+	// Neither join nor init overwrites a different existing secret.
 	other := filepath.Join(base, "d")
 	if r := command(t, "", "init", "--dir", other); r.code != 0 {
 		t.Fatal(r)
@@ -345,8 +344,7 @@ func TestJoinSecretSources(t *testing.T) {
 	}
 }
 
-// TestJoinAgain: a machine that has joined gets another address, and changes its cluster
-// only if a person says so.
+// Running join on a configured host adds the address. Switching to a different cluster requires --leave.
 func TestJoinAgain(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "c")
 	if r := command(t, "", "init", "--dir", dir); r.code != 0 {
@@ -384,7 +382,7 @@ func TestJoinAgain(t *testing.T) {
 	}
 }
 
-// TestJoinRefused: a wrong argument of join is refused with the reason, and no file is written.
+// join rejects an invalid argument with an explanation, and writes no files.
 func TestJoinRefused(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "c")
 	secret, err := identity.NewSecret()

@@ -16,8 +16,8 @@ import (
 
 var manuals = flag.String("manuals", "", "write the man pages to this folder")
 
-// TestManuals makes the man pages of all commands. A release takes them from here,
-// so that the program itself needs nothing that writes man pages.
+// TestManuals generates the man pages for all commands. The release build runs it, so that the binary does not
+// have to include the generator.
 func TestManuals(t *testing.T) {
 	dir := *manuals
 	if dir == "" {
@@ -39,7 +39,7 @@ func TestManuals(t *testing.T) {
 	}
 }
 
-// anyMachine takes this machine's name and user out of a command's defaults.
+// anyMachine replaces host-specific flag defaults with generic ones, for a command and its subcommands.
 func anyMachine(c *cobra.Command) {
 	c.DisableAutoGenTag = true
 	general := func(f *pflag.Flag) {

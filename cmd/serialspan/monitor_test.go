@@ -12,7 +12,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 )
 
-// TestMonitorCapture: what is printed is in the file too.
+// monitor --capture writes the traffic of both directions to a pcap file. It leaves no file behind if the device
+// is missing, and does not overwrite one.
 func TestMonitorCapture(t *testing.T) {
 	agent := newAgentWithDevices()
 	socket := serve(t, agent)
@@ -46,7 +47,7 @@ func TestMonitorCapture(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const fileHeader, recordHeader = 24, 16 // of pcap
+	const fileHeader, recordHeader = 24, 16 // pcap header sizes
 	got := map[capture.Kind]string{}
 	for rest := data[fileHeader:]; len(rest) > 0; {
 		e, size, err := capture.Decode(rest[recordHeader:])

@@ -19,7 +19,7 @@ const (
 	referenceUpdate = "go test ./cmd/serialspan -run TestReference -update"
 )
 
-// TestReference compares the reference of the commands with their help texts and flags.
+// TestReference checks that docs/reference/cli.md matches the commands' help texts and flags.
 func TestReference(t *testing.T) {
 	want := reference()
 	if *update {
@@ -33,7 +33,7 @@ func TestReference(t *testing.T) {
 	}
 }
 
-// reference returns the page: the program, a table of its commands, and a section for each.
+// reference generates the command reference: an introduction, a table of commands, and a section for each command.
 func reference() string {
 	root := new(app).root()
 	root.InitDefaultCompletionCmd()
@@ -69,8 +69,8 @@ func reference() string {
 	return w.String()
 }
 
-// commandsBelow returns the commands by name, each before its subcommands. The shells of
-// "completion" get no section: cobra's texts for them are about macOS too.
+// commandsBelow returns all subcommands, depth first and sorted by name. It omits those of "completion", whose
+// help comes from cobra and includes macOS instructions.
 func commandsBelow(parent *cobra.Command) (all []*cobra.Command) {
 	for _, c := range parent.Commands() {
 		if c.IsAvailableCommand() && parent.Name() != "completion" {
@@ -87,7 +87,7 @@ func namesOf(commands []*cobra.Command) (names []string) {
 	return names
 }
 
-// writeText writes paragraphs. One that begins with spaces keeps its lines, as a block of code.
+// writeText writes help text as Markdown. Indented paragraphs become code blocks.
 func writeText(w *strings.Builder, text string) {
 	for paragraph := range strings.SplitSeq(strings.TrimRight(text, "\n"), "\n\n") {
 		if strings.HasPrefix(paragraph, "  ") {

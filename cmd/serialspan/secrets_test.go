@@ -17,7 +17,7 @@ import (
 // markedKey is a valid esphome.key.
 const markedKey = "M4rkEdS3cret+Qz7Wx9/Lp2Vb6Nn8Hh5Jj1Tt0Yy3UE="
 
-// wantHidden fails if an output has ten bytes in a row of the secret.
+// wantHidden fails the test if output contains ten consecutive bytes of the secret.
 func wantHidden(t *testing.T, input, secret, output string) {
 	t.Helper()
 	for at := range len(secret) - 10 {
@@ -28,8 +28,8 @@ func wantHidden(t *testing.T, input, secret, output string) {
 	}
 }
 
-// configOutputs returns what the commands print that show a file or its mistakes. An agent has the
-// same text in its log and in its status.
+// configOutputs writes a configuration file, and returns the output of `config check` and `config show`. The agent
+// uses the same error texts in its log and status.
 func configOutputs(t *testing.T, file, text string, args ...string) string {
 	t.Helper()
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
@@ -43,7 +43,8 @@ func configOutputs(t *testing.T, file, text string, args ...string) string {
 	return all
 }
 
-// TestSecretsWithTypos has typos in the key's name, in the YAML around it, and in the secret.
+// A secret must stay hidden in all output, even with a typo in its key, in the surrounding YAML or in the secret
+// itself.
 func TestSecretsWithTypos(t *testing.T) {
 	dir := t.TempDir()
 	file, socket := filepath.Join(dir, "c.yaml"), serve(t, newAgentWithDevices())
@@ -58,7 +59,7 @@ func TestSecretsWithTypos(t *testing.T) {
 	} {
 		for i, value := range values {
 			if strings.ContainsAny(value, " \n") && strings.ContainsAny(form, "#@") || i == len(values)-1 && strings.Contains(form, "pasword") {
-				continue // nothing says that this is the value of a key
+				continue // these cannot be recognised as the value of a key
 			}
 			text := fmt.Sprintf(form, value)
 			shown, _ := configs.HideSecrets(text)
@@ -74,7 +75,7 @@ func TestSecretsWithTypos(t *testing.T) {
 	}
 	t.Setenv("SERIALSPAN_ESPHOME_KEY", "")
 
-	// The log is that of an older agent, which has quoted the secret.
+	// Simulate the log of an older agent, which printed the secret.
 	t.Setenv("PATH", dir)
 	if err := os.WriteFile(filepath.Join(dir, "journalctl"), []byte("#!/bin/sh\necho 'have \""+short[:30]+"\"'\n"), 0o700); err != nil {
 		t.Fatal(err)
@@ -91,12 +92,12 @@ func TestSecretsWithTypos(t *testing.T) {
 	}
 }
 
-// filesWith returns a file for each key below t, with value at that key.
+// filesWith returns one YAML document for each configuration key in type t, with that key set to value.
 func filesWith(t reflect.Type, value string) (all []string) {
 	switch t.Kind() {
 	case reflect.Slice:
 		if t.Elem().Kind() == reflect.Struct {
-			return filesWith(t.Elem(), value) // one item needs no list
+			return filesWith(t.Elem(), value) // a single item is accepted in place of a list
 		}
 	case reflect.Map:
 		all = append(all, "{a: "+value+"}")
@@ -112,7 +113,7 @@ func filesWith(t reflect.Type, value string) (all []string) {
 	return append(all, value)
 }
 
-// TestSecretInEachKey: a secret that is pasted into any key shows nowhere.
+// A secret that is accidentally pasted into any configuration key never appears in the output.
 func TestSecretInEachKey(t *testing.T) {
 	secret, err := identity.NewSecret()
 	if err != nil {
@@ -127,7 +128,7 @@ func TestSecretInEachKey(t *testing.T) {
 	}
 }
 
-// TestMisplacedSecretStopsNoAgent: version 0.2.0 runs with these files.
+// A secret in the wrong key produces a note instead of an error, because version 0.2.0 accepted these files.
 func TestMisplacedSecretStopsNoAgent(t *testing.T) {
 	secret, err := identity.NewSecret()
 	if err != nil {

@@ -20,10 +20,11 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// oddText has what terminals, shells and YAML obey.
+// oddText contains characters that are special to terminals, shells and YAML.
 const oddText = "a\x1b[2J\u009b2J\x7f\u202e\u2028\r\nFORGED: '$(id)' \"#\\ \U000e0041z"
 
-// wantOnlyText fails the test if a text has a hidden character, or a line that oddText has begun.
+// wantOnlyText checks that oddText appears in the output in escaped form, without non-printable characters or an
+// injected line.
 func wantOnlyText(t *testing.T, what, text string) {
 	t.Helper()
 	for line := range strings.SplitSeq(text, "\n") {
@@ -36,7 +37,7 @@ func wantOnlyText(t *testing.T, what, text string) {
 	}
 }
 
-// oddAgent has oddText as a problem.
+// oddAgent reports a problem that contains oddText.
 type oddAgent struct{ *controltest.Agent }
 
 func (a oddAgent) Status() client.Status {
@@ -88,7 +89,8 @@ func TestTextInLog(t *testing.T) {
 	}
 }
 
-// TestTextInYAML: the loader reads from a rule that we write what the stick has said.
+// A generated rule survives a round trip through the configuration loader, whatever characters the stick's serial
+// number contains.
 func TestTextInYAML(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "serialspan.yaml")
 	for _, serial := range []string{oddText, "\u0085\ufeff\u00a0", "null", "*a", "}, name: b"} {

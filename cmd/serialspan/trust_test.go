@@ -13,10 +13,10 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// rotating is an agent whose rotation gets further each time that it is asked.
+// rotating is a fake agent whose secret rotation advances with each status request.
 type rotating struct {
 	controltest.Agent
-	end string // its last phase
+	end string // the rotation's final phase
 
 	mu    sync.Mutex
 	asked int
@@ -88,7 +88,8 @@ func TestNodesRemoveTells(t *testing.T) {
 	}
 }
 
-// reinstalled is an agent with two members of one name. Like 0.3.0, it refuses no name.
+// reinstalled is a fake agent that has two members with the same name. Like version 0.3.0, it does not reject an
+// ambiguous name.
 type reinstalled struct {
 	controltest.Agent
 	asked atomic.Value // the last argument of RemoveNode
@@ -114,7 +115,7 @@ func TestNodesRemoveDoesNotLetTheAgentChoose(t *testing.T) {
 			t.Errorf("%s: the agent got %q, want %q; %+v", word, asked, want, r)
 		}
 	}
-	// After a question the agent gets the ID that was shown.
+	// After an interactive confirmation, the command uses the NodeID that the prompt displayed.
 	for word, want := range map[string]string{"shed": "", dead.Short(): dead.String(), "garage": controltest.ID(2).String()} {
 		a := &app{in: strings.NewReader("y\n"), err: new(buffer)}
 		node, err := a.confirmRemoval(t.Context(), client.New(client.Config{Socket: socket}), word)
@@ -124,7 +125,7 @@ func TestNodesRemoveDoesNotLetTheAgentChoose(t *testing.T) {
 	}
 }
 
-// restored is an agent that stands in for the member of its backup until it restarts.
+// restored is a fake agent restored from a backup. It uses a temporary identity until it is restarted.
 type restored struct {
 	controltest.Agent
 	restarted atomic.Bool

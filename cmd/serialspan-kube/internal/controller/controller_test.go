@@ -26,14 +26,15 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan-kube/internal/serialdevice"
 )
 
-// cluster is an API server, by default without claims, for the loop of a controller in virtual time.
+// cluster runs a controller against a fake API server in virtual time. By default, the server does not support
+// ResourceClaims.
 type cluster struct {
 	t       *testing.T
 	api     *fake.Clientset
 	objects *dynamicfake.FakeDynamicClient
 	found   chan answer
-	refusal atomic.Pointer[apierrors.StatusError] // of Services; nil: they are written
-	members atomic.Pointer[[]client.Node]         // as the agent lists them; nil: it does not answer
+	refusal atomic.Pointer[apierrors.StatusError] // returned for writes to Services; nil lets them succeed
+	members atomic.Pointer[[]client.Node]         // the agent's member list; nil makes the request fail
 	stop    func()
 
 	slices      keptSlices
@@ -41,7 +42,7 @@ type cluster struct {
 	secret      Secret
 }
 
-// newCluster starts a controller, after the calls of prepare.
+// newCluster calls the prepare functions and then starts a controller.
 func newCluster(t *testing.T, prepare ...func(*cluster)) *cluster {
 	kinds := map[schema.GroupVersionResource]string{serialdevice.Resource: "SerialDeviceList", services: "ServiceList", policies: "NetworkPolicyList", classes: "DeviceClassList"}
 	k := &cluster{t: t, api: fake.NewClientset(), objects: dynamicfake.NewSimpleDynamicClientWithCustomListKinds(runtime.NewScheme(), kinds), found: make(chan answer)}
@@ -90,14 +91,14 @@ func (k *cluster) start() {
 	running.Go(func() { c.loop(ctx, k.found) })
 }
 
-// publish lets the agent answer with a stick of this name.
+// publish makes the agent report one available stick with the given name.
 func (k *cluster) publish(name string) {
 	d := stick("wyse1.home.arpa", "", client.DeviceAvailable)
 	d.Name = name
 	k.found <- answer{devices: []client.Device{d}}
 }
 
-// withoutAgent lets time pass while the agent does not answer.
+// withoutAgent simulates an unreachable agent for the duration d.
 func (k *cluster) withoutAgent(d time.Duration) {
 	for began := time.Now(); time.Since(began) < d; time.Sleep(retryPause) {
 		k.found <- answer{err: errors.New("no agent runs")}
@@ -113,7 +114,8 @@ func (k *cluster) serve(name string) {
 	}
 }
 
-// want checks a condition of a SerialDevice, as "STATUS REASON: MESSAGE". "none" means that it is not there.
+// want checks the prefix of a SerialDevice's condition, formatted as "STATUS REASON: MESSAGE". A missing condition
+// is formatted as "none".
 func (k *cluster) want(name, condition, begins string) serialdevice.SerialDevice {
 	k.t.Helper()
 	synctest.Wait()
@@ -149,7 +151,7 @@ func (k *cluster) wantEvents(want int) {
 	}
 }
 
-// TestDottedName: a device whose name Kubernetes does not allow has a SerialDevice too.
+// A device gets a SerialDevice even if its name is not a valid Kubernetes name.
 func TestDottedName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newCluster(t)
@@ -181,8 +183,8 @@ func TestRefusedService(t *testing.T) {
 	})
 }
 
-// TestLastingFaults: a fault that lasts shows in a condition and an event. A short one does not, and neither
-// takes a device from its pod.
+// A persistent controller fault is reported in a condition and an event, but a brief one is not. The device stays
+// Ready in both cases.
 func TestLastingFaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newCluster(t)
@@ -200,7 +202,7 @@ func TestLastingFaults(t *testing.T) {
 		k.want("lock", serialdevice.ControllerHealthy, "none")
 
 		k.stop()
-		k.start() // this controller never hears the agent
+		k.start() // the new controller has never reached the agent
 		k.withoutAgent(faultTime + time.Second)
 		k.want("lock", serialdevice.ControllerHealthy, "False NoAgent")
 		k.want("lock", serialdevice.Ready, "True")
@@ -216,7 +218,7 @@ func TestLastingFaults(t *testing.T) {
 	})
 }
 
-// TestRefusedSlices: the operator gets one event, not one for each attempt.
+// Repeated failures to write a ResourceSlice produce a single event. A conflict produces none.
 func TestRefusedSlices(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newCluster(t)

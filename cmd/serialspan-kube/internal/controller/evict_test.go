@@ -16,7 +16,7 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// What the slices say of the device of these tests.
+// The expected ResourceSlice entries for the test device: its name, followed by its taints.
 const (
 	podStarts = "garage-zwave"
 	podStays  = "garage-zwave NoSchedule"
@@ -30,8 +30,8 @@ func entry(node string, state registry.State, detail string) client.Device {
 	return d
 }
 
-// newEvicting returns a cluster in which a pod has a device with evict, whose stick is at shed. The agent hears
-// the member attic.
+// newEvicting returns a cluster in which a pod uses a device that has spec.evict set. The stick is plugged in at
+// the host shed, and the agent can reach the host attic.
 func newEvicting(t *testing.T) *cluster {
 	k := newCluster(t, withClaims)
 	claim := &resource.ResourceClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "home", Name: "printer"}}
@@ -53,7 +53,8 @@ func (k *cluster) sees(devices ...client.Device) {
 	synctest.Wait()
 }
 
-// hears sets the agent's view: the state of attic, and the member that hears shed.
+// hears sets the agent's member list. attic has the given state, and shed is offline. If witness is not empty, it
+// names a member that can still reach shed.
 func (k *cluster) hears(attic client.NodeState, witness string) {
 	k.members.Store(&[]client.Node{
 		{Name: "n1", Self: true, State: client.NodeAlive}, {Name: "attic", State: attic},
@@ -61,7 +62,7 @@ func (k *cluster) hears(attic client.NodeState, witness string) {
 	})
 }
 
-// endsAfter wants the pod to stay for that time, and to end within one look after it.
+// endsAfter checks that the pod is not evicted before limit, and is evicted within one polling interval after it.
 func (k *cluster) endsAfter(limit time.Duration) {
 	k.t.Helper()
 	time.Sleep(limit - time.Second)
@@ -118,7 +119,7 @@ func TestEvict(t *testing.T) {
 		"a reset while the API server is slow": func(k *cluster) {
 			k.slices.isSlow.Store(true)
 			k.sees(unplugged)
-			k.sees(unplugged) // news of another device, which have waited
+			k.sees(unplugged) // a queued update, as caused by a change to another device
 			k.sees(here)
 			k.slices.isSlow.Store(false)
 			time.Sleep(time.Minute)

@@ -35,7 +35,7 @@ func TestFree(t *testing.T) {
 	}
 }
 
-// wantWarned checks the objects that got the event LocalProgram since the last call.
+// wantWarned checks which kinds of objects received a LocalProgram event since the last call.
 func (k *cluster) wantWarned(want string) {
 	k.t.Helper()
 	synctest.Wait()
@@ -54,7 +54,8 @@ func (k *cluster) wantWarned(want string) {
 	}
 }
 
-// TestLocalProgram: a pod is told once that a local program holds the port, whichever of them came first.
+// A pod gets one warning that a local program holds the port, regardless of whether the pod or the program started
+// first.
 func TestLocalProgram(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const isHeld = "False LocalProgram: a program on host shed holds the port: port /dev/ttyACM0 is in use by ser2net (pid 7); stop"

@@ -11,10 +11,10 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// step is what the agent knows at one time, and what must follow from it.
+// step holds the devices that the agent reports at one point in a scenario, and the expected status.
 type step struct {
 	named  []client.Device
-	accept bool // a person first runs the command in the last message
+	accept bool // first apply the kubectl command from the previous status message
 	reason string
 	at     client.Device // the stick that pods get, if reason is reasonPlugged
 	says   string
@@ -48,15 +48,16 @@ func twin(d client.Device) client.Device {
 	return d
 }
 
-// TestHistories: nodes die, are reinstalled, or lie, and the name stays with its stick. The order of the entries
-// never matters. Where a person must accept a stick, the command in the message is enough.
+// A SerialDevice stays bound to its stick when nodes go offline, are reinstalled, or report misleading hardware,
+// whatever the order of the device list. If the operator has to accept a stick, the command in the status message
+// must be sufficient.
 func TestHistories(t *testing.T) {
 	at := func(node, serial string) client.Device { return stick(node, serial, client.DeviceAvailable) }
 	unique, moved, other := at("garage", "A1B2C3D4"), at("attic", "A1B2C3D4"), at("attic", "B2C3D4'E5")
 	plain, zooz, zooz2 := at("garage", ""), at("garage", "533D004242"), at("attic", "533D004242")
 	path, renamed := plain, plain
 	path.Hardware, renamed.Node = registry.Hardware{Path: "/dev/ttyS1"}, "workshop"
-	old := func(hardware, node string) serialdevice.SerialDevice { // as version 0.1.0 leaves it
+	old := func(hardware, node string) serialdevice.SerialDevice { // an object written by version 0.1.0
 		d := object(hardware)
 		d.Status.Node = node
 		return d
@@ -114,7 +115,7 @@ func TestHistories(t *testing.T) {
 					d.Spec.Hardware = d.Status.Hardware
 				}
 				ready := d.Status.Conditions[0]
-				got, ok := d.Choose(named) // as the nodes do
+				got, ok := d.Choose(named) // the same lookup that the nodes use
 				if ready.Reason != s.reason || !strings.Contains(ready.Message, s.says) || (ok && got.State != client.DeviceAway) != (s.reason == reasonPlugged) ||
 					s.reason == reasonPlugged && (got.NodeID != s.at.NodeID || d.Status.NodeID != s.at.NodeID.String()) {
 					t.Errorf("%s, step %d, backward %v: %+v, pods get %s (%v); want %s, %q, %s", name, i, backward, d.Status, got.NodeID, ok, s.reason, s.says, s.at.NodeID)
@@ -125,7 +126,7 @@ func TestHistories(t *testing.T) {
 	}
 }
 
-// TestAcceptWithoutNodeID: a command in the form of version 0.1.0 accepts a stick at another node.
+// Setting spec.hardware in the format of version 0.1.0, without a NodeID, accepts a stick on a different node.
 func TestAcceptWithoutNodeID(t *testing.T) {
 	here, there := stick("garage", "", client.DeviceAvailable), stick("attic", "", client.DeviceAvailable)
 	d := object("0658:0200 port 1-1 at garage")

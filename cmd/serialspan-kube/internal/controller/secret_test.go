@@ -14,7 +14,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// TestDeletedSecret: the controller restores its own Secret from the node's file. Otherwise it reports a fault.
+// The controller restores its deleted Secret from the node's secret file. If the file is missing or the Secret is
+// managed externally, it reports a fault instead.
 func TestDeletedSecret(t *testing.T) {
 	secret, err := identity.NewSecret()
 	if err != nil {

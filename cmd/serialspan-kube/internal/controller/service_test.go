@@ -14,8 +14,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// TestServiceOfBus: the Service of a bus has a port for Modbus TCP, which its policy lets pass. The port stays
-// while the bus is away, and goes when the device is no bus any more.
+// The Service of a Modbus device has a port for Modbus TCP, which its NetworkPolicy allows. The port remains while
+// the device is unavailable, and is removed when the device no longer supports Modbus.
 func TestServiceOfBus(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newCluster(t)
@@ -52,7 +52,7 @@ func TestServiceOfBus(t *testing.T) {
 	})
 }
 
-// TestServiceSettings: the condition Served says what sharing needs, and which key is wrong.
+// The Served condition explains what busy: share requires, and names any invalid setting.
 func TestServiceSettings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newCluster(t)

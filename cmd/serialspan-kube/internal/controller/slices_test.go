@@ -16,15 +16,15 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan-kube/internal/serialdevice"
 )
 
-// withClaims gives a cluster the API of claims.
+// withClaims enables the ResourceClaim API on the fake server.
 func withClaims(k *cluster) {
 	k.api.Resources = []*metav1.APIResourceList{{GroupVersion: "resource.k8s.io/v1"}}
 }
 
-// keptSlices stands in for the library's writer of ResourceSlices, which spins in virtual time.
+// keptSlices replaces the library's ResourceSlice controller, which busy-loops in virtual time.
 type keptSlices struct {
 	last   atomic.Pointer[resourceslice.DriverResources]
-	isSlow atomic.Bool // each write holds the controller up, as a slow API server does
+	isSlow atomic.Bool // delay each write, to simulate a slow API server
 }
 
 func (s *keptSlices) Update(r *resourceslice.DriverResources) {
@@ -36,7 +36,7 @@ func (s *keptSlices) Update(r *resourceslice.DriverResources) {
 
 func (s *keptSlices) Stop() {}
 
-// add stores a SerialDevice, as a person does. fields are its other keys, as JSON.
+// add creates a SerialDevice, as an operator would. fields holds its remaining top-level fields as JSON.
 func (k *cluster) add(name, fields string) {
 	k.t.Helper()
 	var object unstructured.Unstructured
@@ -70,7 +70,7 @@ func (k *cluster) wantSlices(when, want string) {
 	}
 }
 
-// TestBadObjects: a SerialDevice that Kubernetes or the controller cannot use keeps no other from its pods.
+// A SerialDevice with an invalid name or unreadable content does not prevent pods from getting other devices.
 func TestBadObjects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newCluster(t, withClaims)
@@ -93,7 +93,7 @@ func TestBadObjects(t *testing.T) {
 	})
 }
 
-// TestWithoutPlugin: the status says so if the chart was rendered for an older Kubernetes than this one.
+// The status reports a missing plugin, which happens if the chart was rendered for an older Kubernetes version.
 func TestWithoutPlugin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newCluster(t, withClaims, func(k *cluster) { k.lacksPlugin = true })

@@ -9,7 +9,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// TestGatewayWithStandby: a SerialDevice from before the key stays, and follows only to hosts that its last node has named.
+// A SerialDevice remains valid when standby is enabled for its gateway later. It follows the gateway only to hosts
+// that the previous node trusts.
 func TestGatewayWithStandby(t *testing.T) {
 	host := func(node string, trusts ...string) registry.StandbyHost {
 		h := registry.StandbyHost{Node: identity.NodeID{node[0]}, NodeName: node}
@@ -51,7 +52,7 @@ func TestGatewayWithStandby(t *testing.T) {
 			t.Errorf("%s: %+v", step.what, d.Status)
 		}
 	}
-	// A restore from a backup has no status.
+	// An object restored from a backup has no status.
 	if s := statusOf(object("tcp://esp:23 at garage"), []client.Device{at("attic", host("attic"), host("garage"))}); !s.Is(serialdevice.Ready) {
 		t.Errorf("without a status: %+v", s)
 	}

@@ -21,8 +21,8 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan-kube/internal/serialdevice"
 )
 
-// TestHealthAfterRestart: the plugin starts without the API server. The status of a pod says so, and also that
-// a terminal could not be made again.
+// The plugin starts even if the API server does not respond. The device health reports this, and also reports a
+// PTY that could not be recreated.
 func TestHealthAfterRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		api := dynamicfake.NewSimpleDynamicClientWithCustomListKinds(runtime.NewScheme(), map[schema.GroupVersionResource]string{serialdevice.Resource: "SerialDeviceList"})

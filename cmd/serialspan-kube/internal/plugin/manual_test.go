@@ -19,8 +19,8 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan-kube/internal/serialdevice"
 )
 
-// TestManual decodes the manual's manifests, containers and patches into the types of Kubernetes and
-// of the SerialDevice. An unknown field fails.
+// TestManual decodes the manifests, containers and patches in the manual into their Go types. Unknown fields are
+// errors.
 func TestManual(t *testing.T) {
 	root, found := os.DirFS("../../../.."), map[string]int{}
 	kinds := []struct {

@@ -30,7 +30,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// add makes a SerialDevice.
+// add creates a SerialDevice.
 func (n *node) add(name string, spec serialdevice.Spec, status serialdevice.Status) {
 	n.t.Helper()
 	fields, err := runtime.DefaultUnstructuredConverter.ToUnstructured(&serialdevice.SerialDevice{Spec: spec, Status: status})
@@ -48,7 +48,7 @@ func claimOf(device string) *resource.ResourceClaim {
 	return c
 }
 
-// TestSettingsOfPod: a pod gets the settings of its SerialDevice, unless its claim has others.
+// A pod gets the settings of its SerialDevice, unless its claim overrides them.
 func TestSettingsOfPod(t *testing.T) {
 	n := newNode(t, nil)
 	p := Plugin{CDI: n.dir, Dynamic: n.objects}
@@ -96,7 +96,7 @@ func TestHealthOfRefusedAssist(t *testing.T) {
 	}
 }
 
-// TestSettingsWithAgent: the settings of a SerialDevice have their effect, through a real agent.
+// The settings of a SerialDevice take effect when the plugin uses a real agent.
 func TestSettingsWithAgent(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("only root mounts file systems")
@@ -122,7 +122,7 @@ func TestSettingsWithAgent(t *testing.T) {
 		app.SetDeadline(time.Now().Add(wait.Limit))
 		const getVersion, ack = "\x01\x03\x00\x15\xe9", "\x06"
 		pass(t, app, getVersion, lock, getVersion)
-		receive(t, app, ack) // the stick has sent nothing
+		receive(t, app, ack) // the assist sent this ACK, not the stick
 	})
 
 	n := newNode(t, nil)
@@ -137,7 +137,7 @@ func TestSettingsWithAgent(t *testing.T) {
 	defer taken.Close()
 	n.add("meter", serialdevice.Spec{Hardware: hardwareOf(t, "meter"), Busy: "share"}, served(shared, 0))
 	n.add("bus", serialdevice.Spec{Hardware: hardwareOf(t, "bus"), AnswerWithin: "1m"}, served(rtu, modbus))
-	// These two must not end the ports of the others.
+	// These two broken objects must not affect the ports of the other devices.
 	n.add("contradiction", serialdevice.Spec{Busy: "share", Assist: "zwave"}, served(reservePort(t), 0))
 	n.add("port-taken", serialdevice.Spec{}, served(int32(taken.Addr().(*net.TCPAddr).Port), 0))
 	ctx, cancel := context.WithCancel(t.Context())
@@ -168,12 +168,12 @@ func TestSettingsWithAgent(t *testing.T) {
 	t.Run("answer_within", func(t *testing.T) {
 		conn := dialPort(t, rtu)
 		pass(t, conn, request, bus, request)
-		<-time.After(1100 * time.Millisecond) // a slow unit: by default its answer is dropped after 900 ms
+		<-time.After(1100 * time.Millisecond) // simulate a slow unit; by default, a response is dropped after 900 ms
 		pass(t, bus, answer, conn, answer)
 	})
 }
 
-// newStick returns the far end of a new stick, and its rule.
+// newStick creates a simulated stick. It returns the device side of its PTY, and a rule that publishes it.
 func newStick(t *testing.T, name string, rule map[string]any) (io.ReadWriter, map[string]any) {
 	stick, path, err := publish.OpenSimulatedPTY()
 	if err != nil {
@@ -202,7 +202,8 @@ func hardwareOf(t *testing.T, name string) string {
 	return hardware
 }
 
-// reservePort returns a port that the kernel gives to nobody else. A listener can still ask for it.
+// reservePort returns a TCP port that the kernel will not assign automatically. A listener can still bind to it
+// explicitly.
 func reservePort(t *testing.T) int32 {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -230,7 +231,7 @@ func dialPort(t *testing.T, port int32) net.Conn {
 	return conn
 }
 
-// pass writes sent at one end, and wants to read want at the other.
+// pass writes sent to one end, and checks that want arrives at the other.
 func pass(t *testing.T, from io.Writer, sent string, to io.Reader, want string) {
 	t.Helper()
 	if _, err := io.WriteString(from, sent); err != nil {

@@ -15,7 +15,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestSpeed has pods use a stick whose rule says 9600, one after the other.
+// Several pods in turn use a stick that is configured for 9600 baud. Each must start at that speed, even if the
+// previous pod changed it.
 func TestSpeed(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("only root mounts file systems")
@@ -25,7 +26,7 @@ func TestSpeed(t *testing.T) {
 	startAgent(t)
 	socket, agent, n := os.Getenv(client.SocketVariable), client.New(client.Config{}), newNode(t, claim)
 	link := filepath.Join(n.dir, "plugins", serialdevice.Domain, "pods", string(claim.Status.ReservedFor[0].UID), "garage-zwave")
-	// pod starts a pod, whose application has to see 9600.
+	// pod starts a pod, and checks that its PTY is set to 9600 baud.
 	pod := func() (app *os.File, modes *unix.Termios) {
 		t.Helper()
 		if _, err := n.prepare(); err != nil {
@@ -63,7 +64,7 @@ func TestSpeed(t *testing.T) {
 	}
 
 	end()
-	t.Setenv(client.SocketVariable, socket+".gone") // the next plugin reaches no agent
+	t.Setenv(client.SocketVariable, socket+".gone") // the restarted plugin cannot reach the agent
 	end = n.start()
 	app, _ := pod()
 	app.Close()

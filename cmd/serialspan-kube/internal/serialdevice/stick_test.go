@@ -20,7 +20,7 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// TestNameOf: Kubernetes allows the name for every device, and a name that it allows stays.
+// NameOf converts a device name to a valid Kubernetes name, and leaves valid names unchanged.
 func TestNameOf(t *testing.T) {
 	for device, want := range map[string]string{
 		"garage-zwave": "garage-zwave", "wyse1.home.arpa-serial": "wyse1-home-arpa-serial", "Shed_Meter.": "shed-meter",
@@ -37,7 +37,7 @@ func agentWith(t *testing.T, devices ...client.Device) *client.Client {
 	return agentSaying(t, client.DevicesAnswer{API: client.Version, Devices: devices})
 }
 
-// agentSaying returns a client of an agent that always gives one answer.
+// agentSaying returns a client for a fake agent that always sends the given response.
 func agentSaying(t *testing.T, answer client.DevicesAnswer) *client.Client {
 	socket := filepath.Join(t.TempDir(), "agent.sock")
 	listener, err := net.Listen("unix", socket)
@@ -52,7 +52,8 @@ func agentSaying(t *testing.T, answer client.DevicesAnswer) *client.Client {
 	return client.New(client.Config{Socket: socket})
 }
 
-// An agent that has just started lacks the devices of other nodes, but they are not missing.
+// An agent that has just started does not know the devices of other nodes yet, so they must not be reported as
+// missing.
 func TestQueryDuringStart(t *testing.T) {
 	query := Store{}.Query(agentSaying(t, client.DevicesAnswer{API: client.Version, Starting: true}))
 	if _, err := query(t.Context(), "lock"); err == nil || !strings.Contains(err.Error(), "has just started") {
@@ -60,8 +61,8 @@ func TestQueryDuringStart(t *testing.T) {
 	}
 }
 
-// TestQuery: a node asks its agent for the stick that the SerialDevice names, by NodeID. So the agent's memory
-// of the name does not count, and one change of the SerialDevice accepts a stick on all nodes.
+// A node requests the stick of a SerialDevice by NodeID, which bypasses the agent's own binding of the name. A
+// single change to the SerialDevice therefore accepts a new stick on all nodes.
 func TestQuery(t *testing.T) {
 	old := client.Device{Node: "shed", NodeID: identity.NodeID{1}, Device: registry.Device{
 		Name: "shed.lock", State: client.DeviceAway, Hardware: registry.Hardware{Path: "/dev/ttyS1"},
@@ -89,7 +90,7 @@ func TestQuery(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	want("shed-lock", "shed.lock", "") // the API server has not answered
+	want("shed-lock", "shed.lock", "") // no SerialDevice has been loaded from the API server yet
 	want("furnace", "", "no member")
 	set(HardwareOf(old))
 	want("shed-lock", "shed.lock@"+old.NodeID.String(), "")

@@ -14,17 +14,17 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// storedAttachments returns the text of both files of attachments.
+// storedAttachments returns the combined contents of both attachment state files.
 func (r *real) storedAttachments() (text string) {
 	for _, name := range []string{"attachments.json", "attachments-v2.json"} {
-		content, _ := os.ReadFile(filepath.Join(r.dir, "state", name)) // one may be missing
+		content, _ := os.ReadFile(filepath.Join(r.dir, "state", name)) // either file may be missing
 		text += string(content)
 	}
 	return text
 }
 
-// TestAttachmentFollowsRename: the problem has the step that gives an attachment the new name, also after a
-// restart. That step changes nothing but the name.
+// When a device is renamed across a restart, the reported problem explains how to update each attachment.
+// Following that advice changes only the attachment's device name.
 func TestAttachmentFollowsRename(t *testing.T) {
 	config := base + "devices: {rules: [{match: {path: " + tty(t) + "}, name: lock}]}\n"
 	filed := "attachments: [{device: lock, unix: $DIR/filed}]\n"
@@ -61,7 +61,7 @@ func TestAttachmentFollowsRename(t *testing.T) {
 	}
 }
 
-// TestResetOptions: a request drops the options that it resets, and keeps the others.
+// An attach request clears the options listed in Reset, and keeps the others.
 func TestResetOptions(t *testing.T) {
 	r := newReal(t, base)
 	r.start()

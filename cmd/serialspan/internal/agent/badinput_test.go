@@ -13,8 +13,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestLinkOfOthers: if another file is at the path of a link, the agent leaves it alone and reports a
-// problem. An attachment by command is refused.
+// If an unrelated file occupies the path of a link, the agent leaves it alone and reports a problem. An attach
+// command for such a path is refused.
 func TestLinkOfOthers(t *testing.T) {
 	r := newReal(t, base+"attachments: [{device: one, pty: {link: $DIR/file}}, {device: two, pty: {link: $DIR/link}}, {device: three, pty: {link: $DIR/old}}]\n")
 	file, link, old := filepath.Join(r.dir, "file"), filepath.Join(r.dir, "link"), filepath.Join(r.dir, "old")
@@ -63,7 +63,7 @@ func TestTwoAgentsOneStateDirectory(t *testing.T) {
 	}
 }
 
-// TestCopiedStateDirectory: on another machine it makes a new identity.
+// An agent creates a new identity if its state directory was copied from a different machine.
 func TestCopiedStateDirectory(t *testing.T) {
 	r := newReal(t, base)
 	r.start()
@@ -95,7 +95,7 @@ func TestPortTaken(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), taken.LocalAddr().String()) || !strings.Contains(err.Error(), "set mesh.listen to a free port") {
 		t.Errorf("have %v", err)
 	}
-	// The state directory was not touched: a restart loop would wear the boot counter.
+	// The state directory must be untouched, or a restart loop would keep rewriting the boot counter.
 	if _, err := os.Lstat(filepath.Join(r.dir, "state")); err == nil {
 		t.Error("the state directory was opened before the port")
 	}
@@ -107,8 +107,8 @@ func TestPortTaken(t *testing.T) {
 	r.Close()
 }
 
-// TestDevicePaths: a path that is not there, a plain file and a tty that fails
-// to open are shown with the place of the rule, until they are right.
+// A rule whose path is missing, is not a tty or cannot be opened is reported as a problem, which clears once the
+// path is fixed.
 func TestDevicePaths(t *testing.T) {
 	r := newReal(t, base+"devices:\n  rules:\n    - {match: {path: $DIR/missing}, name: one}\n    - {match: {path: $DIR/plain}, name: two}\n    - {match: {path: /dev/null}, name: three}\n    - {match: {path: $DIR}, name: four}\n")
 	if err := os.WriteFile(filepath.Join(r.dir, "plain"), nil, 0o600); err != nil {
@@ -129,8 +129,8 @@ func TestDevicePaths(t *testing.T) {
 	wait.Until(t, "the problem is gone", func() bool { return r.problem("devices.rules[0]") == "" })
 }
 
-// TestTwins: two members with one name, and two devices with one name, are
-// shown on both; both devices can be reached.
+// If two hosts have the same name and publish the same device name, both report the conflicts. Each device can
+// still be resolved by NodeID.
 func TestTwins(t *testing.T) {
 	rules := "devices: {rules: [{match: {path: TTY}, name: stick}]}\n"
 	a := newReal(t, base+strings.Replace(rules, "TTY", tty(t), 1))
@@ -155,7 +155,7 @@ func TestTwins(t *testing.T) {
 			})
 		}
 	}
-	// A ping by their name would mean either; by NodeID it works.
+	// A ping by name is ambiguous, but a ping by NodeID works.
 	if _, err := a.ctl.Ping(t.Context(), "garage"); !errors.Is(err, client.Ambiguous) {
 		t.Errorf("ping by name: %v", err)
 	}

@@ -22,14 +22,14 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// onBoard returns the files of a machine whose board has this serial number.
+// onBoard returns a root file system that reports the given board serial number.
 func onBoard(serial string) fs.FS {
 	return fstest.MapFS{"sys/firmware/devicetree/base/serial-number": {Data: []byte(serial + "\x00")}}
 }
 
 const firstBoard, secondBoard = "10000000a3f1c27e", "100000007be04d19"
 
-// cloneOf makes a machine with a copy of another's state directory. It has its own address and stick.
+// cloneOf returns a node with a copy of the original's state directory, but its own address and stick.
 func (h *house) cloneOf(original *node, s *stick, board string) *node {
 	n := s.node(original.name, original.join)
 	n.dir, n.addr, n.root = filepath.Join(h.t.TempDir(), "state"), h.net.Addr(), onBoard(board)
@@ -46,7 +46,7 @@ func (h *house) cloneOf(original *node, s *stick, board string) *node {
 	return n
 }
 
-// reports returns whether one problem of a node contains all these texts.
+// reports returns a condition that is true if one of the node's problems contains all the given texts.
 func (n *node) reports(texts ...string) func() bool {
 	return func() bool {
 		return slices.ContainsFunc(n.Status().Problems, func(problem string) bool {
@@ -55,7 +55,7 @@ func (n *node) reports(texts ...string) func() bool {
 	}
 }
 
-// shedAndServer starts a node with a stick, and one that has opened that stick once.
+// shedAndServer starts two nodes: shed owns the stick, and server has opened it once.
 func shedAndServer(h *house, s *stick, board string) (shed, server *node) {
 	server = h.start(&node{name: "server"})
 	s.at = "shed"
@@ -74,8 +74,8 @@ func radio() *stick {
 	return s
 }
 
-// A cloned disk is switched on while a session runs. No byte goes to the copy's radio, all members
-// name the copy, and one command makes it a node of its own.
+// A host with a cloned disk starts during a session. No data may reach the clone's stick, all members must report
+// the clone, and `serialspan separate` must give it its own identity.
 func TestClonedDiskTakesNoSession(t *testing.T) {
 	for what, boards := range map[string][2]string{"two boards": {firstBoard, secondBoard}, "boards without numbers": {}} {
 		t.Run(what, func(t *testing.T) {
@@ -136,8 +136,8 @@ func (s *stick) count() int {
 	return len(s.got)
 }
 
-// On another board a node publishes only the sticks that it knows by a unique serial number, until a
-// person accepts the board. That lasts over a restart.
+// After its disk moves to different hardware, a node publishes only known sticks with a unique serial number,
+// until the operator accepts the new board. The acceptance survives a restart.
 func TestDiskInAnotherBoard(t *testing.T) {
 	for _, row := range []struct {
 		what, serial, serialThere, board string
@@ -159,7 +159,7 @@ func TestDiskInAnotherBoard(t *testing.T) {
 				id := shed.Status().ID
 				shed.stop()
 				moved := h.start(h.cloneOf(shed, there, row.board))
-				time.Sleep(15 * time.Second) // until a rule may give its name to another stick
+				time.Sleep(15 * time.Second) // wait until a rule may reassign its name to a different stick
 				if server.resolves("stick")() != row.published || moved.Status().ID != id {
 					t.Fatalf("the server has %+v", server.Devices())
 				}
@@ -187,7 +187,7 @@ func TestDiskInAnotherBoard(t *testing.T) {
 	}
 }
 
-// The copy starts first. The recorded board gets its sessions all the same.
+// Sessions go to the host on the original hardware, even if its clone started first.
 func TestRecordedBoardStartsLast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
@@ -210,8 +210,8 @@ func TestRecordedBoardStartsLast(t *testing.T) {
 	})
 }
 
-// Home Assistant finds a device by its MAC, and a cloned disk has the same. So the copy offers
-// nothing while the original runs.
+// A clone offers no devices to Home Assistant while the original is running, because Home Assistant identifies
+// devices by MAC address and both would use the same one.
 func TestCopyOffersNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
@@ -237,8 +237,8 @@ func TestCopyOffersNothing(t *testing.T) {
 	})
 }
 
-// A host that joins after another has died gets that one's devices from the registry, but never has it as
-// a member. The removal drops those devices all the same.
+// A host that joins after another host has died learns that host's devices from the registry, but never sees it as
+// a member. Removing the dead host must still remove its devices.
 func TestRemovalOfAHostThatWasNeverMet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
@@ -264,8 +264,8 @@ func TestRemovalOfAHostThatWasNeverMet(t *testing.T) {
 	})
 }
 
-// A machine is reinstalled, and its radio has no serial number. From the first moment on, status shows
-// both entries and a command that works. It never says to switch the machine on.
+// A host whose stick has no serial number is reinstalled. The status must immediately list the old and the new
+// device, with a working accept command. It must never advise switching the host on.
 func TestReinstalledMachine(t *testing.T) {
 	for what, later := range map[string]time.Duration{"at once": 2 * time.Second, "when gossip knows": 2 * time.Minute} {
 		t.Run(what, func(t *testing.T) {

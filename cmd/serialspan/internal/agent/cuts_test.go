@@ -17,23 +17,22 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// What TestCuts does: cuts of 10 ms to 5 s, in houses of its own that run one
-// after the other.
+// Parameters of TestCuts. Each seed runs in its own cluster, with outages of 10 ms to 5 s.
 const (
 	cutHouses   = 1
 	cutsInHouse = 100
-	fewCuts     = 20 // in make test
+	fewCuts     = 20 // used by make test
 	shortestCut = 10 * time.Millisecond
 	longestCut  = 5 * time.Second
-	// resumeTarget is the budget for a resume after a broken path is back (tests/bench/README.md).
+	// resumeTarget is the time allowed for a session to resume after an outage. See tests/bench/README.md.
 	resumeTarget = 200 * time.Millisecond
 )
 
-// traffic is one stream to an echoing device: a writer that never stops, at
-// about the pace of 115,200 bit/s, and a reader that checks every byte.
+// traffic writes continuously to an echoing device at about 115,200 bit/s, and verifies every byte that it reads
+// back.
 type traffic struct {
 	stream io.ReadWriteCloser
-	random *rand.Rand // only write uses it
+	random *rand.Rand // used only by write
 	mu     sync.Mutex
 	moved  *sync.Cond
 	sent   int
@@ -42,7 +41,7 @@ type traffic struct {
 	failed error
 }
 
-// word returns the bytes of the stream from a position that 4 divides.
+// word returns the four bytes of test data at the given offset, which must be a multiple of 4.
 func word(at int) [4]byte {
 	var b [4]byte
 	binary.BigEndian.PutUint32(b[:], uint32(at/4)*2654435761)
@@ -80,7 +79,7 @@ func (c *traffic) write() {
 	}
 }
 
-// read checks what comes back until all that was sent is there.
+// read verifies the echo until the writer has stopped and all data has returned.
 func (c *traffic) read() {
 	buf := make([]byte, 4096)
 	for {
@@ -124,8 +123,7 @@ func (c *traffic) counts() (sent, back int) {
 	return c.sent, c.back
 }
 
-// await blocks until more than n bytes are back, and returns the error that
-// ended the traffic.
+// await blocks until more than n bytes have been echoed or the stream fails, and returns any error.
 func (c *traffic) await(n int) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -135,18 +133,16 @@ func (c *traffic) await(n int) error {
 	return c.failed
 }
 
-// finish stops the writer and lets the last bytes come back.
+// finish stops the writer. The reader continues until the remaining bytes have been echoed.
 func (c *traffic) finish() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.stop = true
 }
 
-// TestCuts cuts the path between the owner of a device and its consumer, again
-// and again, with bytes on their way both ways: through the real sessions,
-// QUIC, WireGuard and mesh not one may be lost, doubled or reordered. It says
-// how long after the path is back the first byte was, and the last of those
-// that had been written until then.
+// TestCuts repeatedly cuts the path between an owner and a consumer while data flows in both directions, over the
+// real session, QUIC and WireGuard layers. No byte may be lost, duplicated or reordered. The test logs how long
+// the first byte and the whole backlog take to arrive after each outage.
 func TestCuts(t *testing.T) {
 	var first, caught []time.Duration
 	bytes := 0

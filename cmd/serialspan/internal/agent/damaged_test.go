@@ -15,13 +15,13 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// stateNames are the state files that withState makes.
+// stateNames lists the state files that withState creates.
 var stateNames = []string{"identity", "epoch", "members", "keys", "removed", "names.json", "opened.json", "published.json", "attachments.json", "esphome.json", "restrictions.json"}
 
 const stateConfig = base + "http: {listen: 'off'}\nesphome: {devices: [absent], listen: '127.0.0.1:6060', mdns: false}\n" +
 	"devices: {rules: [{match: {serial: absent}, allow: none}]}\n"
 
-// withState returns a stopped agent that has all of stateNames.
+// withState returns a stopped agent that has written every file in stateNames.
 func withState(t *testing.T) *real {
 	r := newReal(t, stateConfig)
 	r.start()
@@ -31,7 +31,8 @@ func withState(t *testing.T) *real {
 	return r
 }
 
-// changeState publishes, accepts, attaches and removes something, and makes key n+1 the one in use.
+// changeState updates the state files. It publishes, accepts and attaches a device, removes a host, and rotates to
+// key n+1.
 func (r *real) changeState(n int) {
 	r.t.Helper()
 	name := "stick" + strings.Repeat("s", n)
@@ -58,7 +59,7 @@ func (r *real) state(name string) []byte {
 	return data
 }
 
-// checkState returns what doctor finds while no agent runs.
+// checkState returns doctor's findings for the state directory of a stopped agent.
 func (r *real) checkState() string {
 	r.t.Helper()
 	secret, err := identity.ReadSecretFile(filepath.Join(r.dir, "cluster.secret"))
@@ -68,8 +69,8 @@ func (r *real) checkState() string {
 	return strings.Join(mesh.CheckStateDir(r.statePath(""), secret.Cluster), "\n")
 }
 
-// TestDamagedStateHeals: all files are damaged at once, and all come back. status names each until a
-// person dismisses the notice.
+// All state files are damaged at once, and the agent restores each from its second copy. The status reports each
+// file until the operator deletes its .damaged file.
 func TestDamagedStateHeals(t *testing.T) {
 	r := withState(t)
 	if found := r.checkState(); found != "" {
@@ -108,13 +109,13 @@ func TestDamagedStateHeals(t *testing.T) {
 	}
 }
 
-// TestDamagedStateIsNamed: without a second copy, as 0.1.0 leaves the directory, the agent runs
-// without each damaged file. status and doctor name it, also after a restart.
+// If damaged state files have no second copy, as after version 0.1.0, the agent starts without them. Both status
+// and doctor report each file, even after another restart.
 func TestDamagedStateIsNamed(t *testing.T) {
 	r := withState(t)
 	for _, name := range stateNames[1:] {
 		text := "\x00\x00"
-		if name == "removed" { // its sound lines count
+		if name == "removed" { // the intact lines of this file must still apply
 			text = string(r.state(name)) + text
 		}
 		r.putState(name, text)
@@ -140,12 +141,12 @@ func TestDamagedStateIsNamed(t *testing.T) {
 	}
 }
 
-// TestAllStateIsWrittenAgain: no state file can be written for a while. Afterwards each has what
-// it should, without another change.
+// Writes to all state files fail for a while. Once they work again, a retry must bring every file up to date
+// without waiting for another change.
 func TestAllStateIsWrittenAgain(t *testing.T) {
 	r := newReal(t, stateConfig)
 	blocked := slices.DeleteFunc(slices.Clone(stateNames), func(name string) bool { return name == "identity" })
-	for _, name := range blocked { // a folder that is not empty stands in for a full disk
+	for _, name := range blocked { // a non-empty directory at the path makes writes fail, like a full disk
 		r.putState(name+"/x", "")
 	}
 	r.start()

@@ -30,8 +30,9 @@ func TestUnchangedDefaultAllowKeepsLock(t *testing.T) {
 	}
 }
 
-// The agent runs with a file, and with two NodeIDs in the variable. After a change, it starts twice without the
-// file and with the same NodeIDs in a different order. It must lock the stick only if the record applies.
+// The agent first runs with a configuration file, and with two NodeIDs in the environment variable. After each
+// case's change, it restarts twice without the file, with the same NodeIDs in a different order. The stick must be
+// locked only if the stored record of the variable still applies.
 func TestRecordOfDefaultAllow(t *testing.T) {
 	editRecord := func(edit func(path string) error) func(*real) {
 		return func(r *real) {

@@ -14,8 +14,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// denyOnce restarts the desk with an attachment, and has the shed refuse its program once. The attachment
-// cannot be created, because a real socket would stop virtual time. TestAllow has a real one.
+// denyOnce restarts desk with an attachment, and has shed refuse one open through it. The socket path is
+// deliberately invalid, because a real socket would block virtual time. TestAllow covers a real socket.
 func (w *lawWorld) denyOnce(spec client.AttachmentSpec) {
 	w.t.Helper()
 	spec.Device, spec.Unix.Link = "lock", "/dev/null/lock"
@@ -76,7 +76,7 @@ func TestDenialLastsUntilAccessIsGranted(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newLawWorld(t, rand.New(rand.NewPCG(1, 0)), false)
 			w.denyOnce(client.AttachmentSpec{ReadOnly: c.readOnly})
-			time.Sleep(70 * time.Second) // longer than a wait lasts, and after the first check
+			time.Sleep(70 * time.Second) // long enough for the wait to expire and the first check to run
 			if !w.isDenialReported() {
 				t.Fatalf("%s: before the change, the desk says %q", name, problems(w.desk))
 			}

@@ -12,7 +12,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )
 
-// TestCommandsOfAGuest: devices.default_allow keeps a guest out, and its publish and unpublish name the owner.
+// A host that is not in devices.default_allow is refused access. Running publish or unpublish there fails with
+// advice that names the device's owner.
 func TestCommandsOfAGuest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})

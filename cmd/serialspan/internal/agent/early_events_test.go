@@ -10,7 +10,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )
 
-// TestEventsOfTheFirstSecond changes something before the second look of both agents' journals.
+// Both agents record an event for a change that happens right after startup, before their journals poll for the
+// second time.
 func TestEventsOfTheFirstSecond(t *testing.T) {
 	for want, change := range map[client.EventKind]func(s *stick, shed *node){
 		client.EventUnplugged: func(s *stick, _ *node) { s.plug("") },

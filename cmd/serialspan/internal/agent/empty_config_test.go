@@ -18,7 +18,8 @@ const (
 	closedByRule    = "devices: {rules: [{match: {vid: '0658'}, allow: none}]}\n"
 )
 
-// startWithZWave starts an agent with a Z-Wave stick. The environment has what it needs to start with an empty file.
+// startWithZWave starts an agent with a Z-Wave stick. The essential settings come from the environment, so that it
+// can also start with an empty configuration file.
 func startWithZWave(t *testing.T, text string) *real {
 	r := newReal(t, text)
 	for key, value := range map[string]string{
@@ -127,7 +128,7 @@ func TestLockedStartKeepsHistory(t *testing.T) {
 	var path string
 	for range 2 {
 		r.restartEmpty(true)
-		path = r.expand("$DIR/var/history/" + r.deviceNames()[0] + ".history") // it follows the stick to its default name
+		path = r.expand("$DIR/var/history/" + r.deviceNames()[0] + ".history") // the file is renamed when the stick reverts to its default name
 		if have, err := os.ReadFile(path); string(have) != content {
 			t.Fatalf("the stored history is %q, %v", have, err)
 		}

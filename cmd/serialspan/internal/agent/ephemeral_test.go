@@ -15,7 +15,8 @@ import (
 
 func ephemeral(c *configs.Config) { c.Node.Ephemeral = true }
 
-// jobWorld has a cloud server, and a metered site behind NAT whose stick is used by jobs.
+// jobWorld is a cluster with a cloud server and a metered host behind NAT. Short-lived jobs join it to use that
+// host's stick.
 type jobWorld struct {
 	*house
 	cloud, edge *node
@@ -38,7 +39,8 @@ func (w jobWorld) join(name string, change func(*configs.Config)) *node {
 	return n
 }
 
-// spentAfterJobs returns the bytes on the site's link in the three minutes after five jobs have ended.
+// spentAfterJobs runs five jobs, and returns the traffic on the metered link during the following three minutes,
+// in bytes.
 func (w jobWorld) spentAfterJobs(change func(*configs.Config)) uint64 {
 	line := w.net.Line(w.edge.addr)
 	time.Sleep(time.Minute)
@@ -58,7 +60,7 @@ func (w jobWorld) spentAfterJobs(change func(*configs.Config)) uint64 {
 	return sentAfter - sent + receivedAfter - received
 }
 
-// Searching for the five would cost about 170 kB.
+// A metered host must not keep searching for jobs that have left. For five jobs, that would cost about 170 kB.
 func TestMeteredTrafficAfterJobs(t *testing.T) {
 	for name, change := range map[string]func(*configs.Config){"ephemeral": ephemeral, "permanent": nil} {
 		if !scope.HasCase(t, name == "ephemeral") {
@@ -115,7 +117,7 @@ func TestJobsBlockRotationOnlyWhileRunning(t *testing.T) {
 			t.Fatalf("a rotation while the jobs are running: %v", err)
 		}
 		finished.stop()
-		killed.crash() // the metered host vouches for it for a while
+		killed.crash() // the metered host keeps reporting it as online for a while
 		wait.InVirtualTime(t, 4*time.Minute, "only cloud, edge and the removed host to be listed", func() bool { return len(w.cloud.Nodes()) == 3 })
 		if _, err := w.cloud.RotateSecret(t.Context(), client.RotateRequest{}); err != nil {
 			t.Fatal(err)

@@ -11,13 +11,13 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )
 
-// TestEvents: every member reports that a stick was unplugged. Its owner answers other members, and when the
-// owner is gone, they report what they have seen.
+// A member records that a stick on another host was unplugged. Its device report includes the owner's events while
+// the owner is online, and only its own events afterwards.
 func TestEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		s := newStick()
-		s.plug("garage") // before the start, or it would be the event of a new device
+		s.plug("garage") // plug in before the start, to avoid an event for a new device
 		garage := h.start(s.node("garage", nil))
 		server := h.start(&node{name: "server", join: []string{garage.addr.String()}})
 		h.net.WaitFor(5*time.Second, "the server to resolve the stick", server.resolves("stick"))
@@ -29,7 +29,7 @@ func TestEvents(t *testing.T) {
 			if err != nil || r.Node != "garage" || r.Device != "stick" {
 				t.Errorf("%+v, %v", r, err)
 			}
-			return kinds(slices.DeleteFunc(r.Events, func(e client.Event) bool { return e.Code != "" })) // not the problems
+			return kinds(slices.DeleteFunc(r.Events, func(e client.Event) bool { return e.Code != "" })) // ignore problem events
 		}
 		if have := kinds(server.Events(0)); !slices.Equal(have, []client.EventKind{client.EventStarted, client.EventJoined, client.EventUnplugged}) {
 			t.Errorf("the server tells %v", have)
@@ -48,7 +48,7 @@ func TestEvents(t *testing.T) {
 	})
 }
 
-// stallingClock holds up one look for events, as a host does that has no processor for its agent.
+// stallingClock blocks one journal update, to simulate an agent that is starved of CPU time.
 type stallingClock struct {
 	hostClock
 	stall atomic.Int64
@@ -59,7 +59,7 @@ func (c *stallingClock) Wall() int64 {
 	return c.hostClock.Wall()
 }
 
-// TestEventsAfterAStall: a stick is pulled for five seconds, soon after its agent has stalled.
+// An unplugged stick is recorded within five seconds, even shortly after the agent has stalled.
 func TestEventsAfterAStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, s, clock := newHouse(t, meshtest.Link{}), newStick(), &stallingClock{hostClock: hostClock{hasBattery: true}}

@@ -25,56 +25,55 @@ func (a *Agent) LookupProblem(query string) problem.Problem {
 	return resolver.Problem(err, a.cluster.Mesh.Self())
 }
 
-// RetryNow does what the agent does every ten seconds.
+// RetryNow retries failed state writes and attachments, without waiting for the ten-second timer.
 func (a *Agent) RetryNow() {
 	a.retryFiles()
 	a.consumer.AttachmentSet.Retry()
 }
 
-// FollowProfilesNow does what the agent does every ten seconds.
+// FollowProfilesNow checks for changed profiles, without waiting for the ten-second timer.
 func (a *Agent) FollowProfilesNow() { a.followProfiles() }
 
-// ReloadNow does what the agent does after a change of its file.
+// ReloadNow reloads the configuration, as if its file had changed.
 func (a *Agent) ReloadNow() { a.settings.Reload() }
 
-// ForgetDevicesOf takes the devices of a node out of the registry.
+// ForgetDevicesOf removes a node's devices from the registry.
 func (a *Agent) ForgetDevicesOf(node identity.NodeID) { a.cluster.Registry.Forget(node) }
 
-// HasListOf reports whether the registry has a living node's list of devices, even an empty one.
+// HasListOf reports whether the registry has received the device list of an online node, even an empty one.
 func (a *Agent) HasListOf(node identity.NodeID) bool { return a.cluster.Registry.IsHeard(node) }
 
-// Close closes an agent that was made and not run.
+// Close releases an agent that was created but never run.
 func (a *Agent) Close() { a.cluster.Close() }
 
-// Client returns one whose ports use devices as programs of this machine do, but for
-// the control socket.
+// Client returns a client that opens devices like a local program, but bypasses the control socket.
 func (a *Agent) Client() *client.Client {
 	uses := a.Uses()
 	return client.New(client.Config{Sessions: &uses})
 }
 
-// ProgramUses returns the configuration with which a program of a user reaches a device through
-// the control socket.
+// ProgramUses returns the use.Config that the control socket would give to a program run by the given user.
 func (a *Agent) ProgramUses(user int, device string) use.Config {
 	config := a.consumer.ObserveProgram(control.Caller{User: user}, device, a.Uses())
 	config.Report = func(i use.Incident) { a.events.ReportProgram(i, fmt.Sprint(waits.UserConsumer, user), false) }
 	return config
 }
 
-// AttachmentClient returns a client whose ports count as the program of an attachment.
+// AttachmentClient returns a client whose opens are attributed to the attachment x.
 func (a *Agent) AttachmentClient(x client.Attachment) *client.Client {
 	uses := a.consumer.Waits.Observe(waits.Key{Consumer: waits.AttachmentConsumer + x.Where, Device: x.Device}, a.Uses())
 	return client.New(client.Config{Sessions: &uses})
 }
 
-// UseUpChecks uses up the allowance for checks of a metered owner.
+// UseUpChecks exhausts the rate limit for background checks of a metered owner.
 func (a *Agent) UseUpChecks(owner identity.NodeID) {
 	for range 100 {
 		a.monitor.MayCheck(owner)
 	}
 }
 
-// AskForEvents returns what an owner answers about a device. With story 0 it asks as 0.2.0 does.
+// AskForEvents requests a device report from its owner. If story is 0, the request omits that field, as version
+// 0.2.0 does.
 func (a *Agent) AskForEvents(owner identity.NodeID, device string, story int) client.DeviceReport {
 	request := map[string]any{"device": device, "story": story}
 	if story == 0 {
@@ -87,7 +86,7 @@ func (a *Agent) AskForEvents(owner identity.NodeID, device string, story int) cl
 	return all[0]
 }
 
-// WaitsAsProblems returns the problems that the present waits will be if they last.
+// WaitsAsProblems returns the problems that the current waits would cause if they persisted.
 func (a *Agent) WaitsAsProblems() []string {
 	all := a.consumer.Waits.Waits()
 	for i := range all {
@@ -96,7 +95,7 @@ func (a *Agent) WaitsAsProblems() []string {
 	return problem.Texts(a.health.WaitProblems(all))
 }
 
-// Offers returns what the agent offers to Home Assistant, by entry.
+// Offers returns the devices offered to Home Assistant, keyed by their entry in esphome.devices.
 func (a *Agent) Offers() map[string]homeassistant.Offer {
 	all := map[string]homeassistant.Offer{}
 	for _, s := range a.consumer.Offers.Statuses() {

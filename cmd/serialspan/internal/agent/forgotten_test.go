@@ -20,7 +20,7 @@ func TestStatusAfterAllMembersAreForgotten(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		cloud.crash()
 		shed.stop()
-		// A week offline has the same effect.
+		// Mark all members as forgotten, as happens after a week offline.
 		if err := os.Rename(filepath.Join(shed.dir, "members"), filepath.Join(shed.dir, "forgotten")); err != nil {
 			t.Fatal(err)
 		}

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// After a crash, the next agent must not find the frame numbers of an earlier clean stop.
+// The agent clears the saved Zigbee frame numbers at startup, so that it cannot reuse stale ones after a crash.
 func TestHandoverIsReadOnce(t *testing.T) {
 	r := newReal(t, base)
 	r.putState("zigbee.json", `{"sticks": {"radio": "oA=="}}`)

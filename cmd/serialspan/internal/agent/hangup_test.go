@@ -29,7 +29,8 @@ func (n *node) neverHangUp(t *testing.T, device string) *use.Use {
 	return u
 }
 
-// TestLongWaitOnMeteredLink: a program on a metered host waits for an owner that is off.
+// A program with "hangup: never" on a metered host waits while the owner is offline, and reconnects when the owner
+// returns.
 func TestLongWaitOnMeteredLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newMeteredWorld(t, nil)

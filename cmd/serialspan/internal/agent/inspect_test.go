@@ -12,7 +12,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )
 
-// Only current admins get a report, at a limited rate that a guest cannot use up.
+// Only current admins can get a host report. Reports are rate-limited, and refused requests do not count towards
+// the limit.
 func TestHostReportAccess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{Delay: time.Millisecond})

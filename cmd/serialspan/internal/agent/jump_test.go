@@ -8,8 +8,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )
 
-// TestLineRestsAfterAJump: the round trip jumps while bytes are under way in both directions. QUIC's probes
-// end soon, and the session goes on.
+// The round-trip time rises sharply while data is in flight in both directions. QUIC must stop probing soon
+// afterwards, and the session must continue.
 func TestLineRestsAfterAJump(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := mobile(thinDirect, 0)
@@ -24,7 +24,7 @@ func TestLineRestsAfterAJump(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		for range 20 { // QUIC learns how steady the round trip is
+		for range 20 { // let QUIC measure a stable round-trip time
 			exchange()
 			time.Sleep(100 * time.Millisecond)
 		}

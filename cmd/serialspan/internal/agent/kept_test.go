@@ -21,8 +21,8 @@ func (r *real) attach(request client.AttachmentSpec) client.Attachment {
 	return made
 }
 
-// TestKeptOverRestart: attachments made by command are there after a restart
-// unless they are ephemeral, TCP ports included.
+// Attachments created from the command line survive a restart unless they are ephemeral. TCP attachments keep
+// their port.
 func TestKeptOverRestart(t *testing.T) {
 	r := newReal(t, base+"attachments: [{device: filed, pty: {link: $DIR/filed}}]\n")
 	r.start()
@@ -40,7 +40,7 @@ func TestKeptOverRestart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The same again changes nothing, on disk neither.
+	// Repeating an attach command must not rewrite the state file.
 	r.attach(client.AttachmentSpec{Device: "kept", PTY: client.File{Link: filepath.Join(r.dir, "kept"), Mode: 0o640}})
 	if after, err := os.Stat(file); err != nil || !os.SameFile(before, after) {
 		t.Errorf("written without a change: %v", err)
@@ -66,7 +66,7 @@ func TestKeptOverRestart(t *testing.T) {
 	})
 }
 
-// TestKeptFileBroken: the agent goes on without, and the file is not lost.
+// The agent starts despite corrupt state files, and preserves them with the suffix .broken.
 func TestKeptFileBroken(t *testing.T) {
 	r := newReal(t, base)
 	state := filepath.Join(r.dir, "state")
@@ -87,12 +87,11 @@ func TestKeptFileBroken(t *testing.T) {
 	}
 }
 
-// TestStateCannotBeWritten: with a disk that takes no writes the agent goes on,
-// says so, and writes later.
+// If state files cannot be written, the agent keeps running, reports the problem and retries later.
 func TestStateCannotBeWritten(t *testing.T) {
 	r := newReal(t, base+"devices: {rules: [{match: {path: "+tty(t)+"}, name: one}]}\n")
 	state := filepath.Join(r.dir, "state")
-	// A folder that is not empty stands in for a full disk: root writes anywhere else.
+	// Simulate a full disk with a non-empty directory at the file's path. File permissions would not stop root.
 	block := func(name string) {
 		t.Helper()
 		if err := os.MkdirAll(filepath.Join(state, name, "x"), 0o700); err != nil {
@@ -109,7 +108,7 @@ func TestStateCannotBeWritten(t *testing.T) {
 		t.Errorf("have %+v", made)
 	}
 	wait.Until(t, "attachments are said to be lost", r.showsProblem("after a restart attachments created from the command line are lost"))
-	r.attach(client.AttachmentSpec{Device: "one", TCP: "127.0.0.1:0", Ephemeral: true}) // needs no disk
+	r.attach(client.AttachmentSpec{Device: "one", TCP: "127.0.0.1:0", Ephemeral: true}) // ephemeral attachments are not stored
 
 	for _, name := range []string{"attachments.json", "names.json"} {
 		if err := os.RemoveAll(filepath.Join(state, name)); err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 )
 
-// putState writes a file of the state directory; $DIR in text is the agent's folder.
+// putState writes a file in the state directory. It replaces $DIR in text with the agent's directory.
 func (r *real) putState(name, text string) string {
 	r.t.Helper()
 	path := filepath.Join(r.dir, "state", name)
@@ -21,8 +21,8 @@ func (r *real) putState(name, text string) string {
 	return path
 }
 
-// TestDroppedAttachments: 0.1.0 has set the file of the release before aside. The agent makes
-// nothing of it, and names what is missing until that is attached or the file is removed.
+// Version 0.1.0 renamed the previous release's attachments file to .broken. The agent does not restore those
+// attachments, but reports each one until it is attached again or the file is deleted.
 func TestDroppedAttachments(t *testing.T) {
 	r := newReal(t, base+"attachments: [{device: other, pty: $DIR/taken}]\n")
 	file := r.putState("attachments.json.broken", `{"version": 1, "attachments": [
@@ -61,7 +61,7 @@ func TestDroppedAttachments(t *testing.T) {
 	want()
 }
 
-// TestKeptOfUnknownVersion: an object of another version is not taken for an empty list.
+// An attachments file with an unknown version is set aside, not treated as an empty list.
 func TestKeptOfUnknownVersion(t *testing.T) {
 	r := newReal(t, base)
 	const text = `{"version": 2, "attachments": [{"device": "lock", "tcp": "127.0.0.1:0"}]}`

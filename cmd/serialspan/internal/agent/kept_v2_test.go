@@ -11,8 +11,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 )
 
-// TestKeptWithNewKeys: the file that 0.1.0 reads has no attachment with a key or value that 0.1.0
-// lacks, also if the attachment got it later. A row with an unknown key is kept, and not started.
+// An attachment with options that version 0.1.0 does not support is left out of the file which that version reads,
+// even if the option was added later. An entry with an unknown key is preserved but not started.
 func TestKeptWithNewKeys(t *testing.T) {
 	r := newReal(t, base)
 	newer := r.putState("attachments-v2.json", `{"version": 2, "attachments": [{"device": "future", "tcp": "127.0.0.1:0", "password": "x", "user": 0}]}`)

@@ -21,7 +21,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// modemPort is an echo with modem lines; what is done to them is noted.
+// modemPort is an echo port that records modem line changes and breaks.
 type modemPort struct {
 	*echo
 	notes *notes
@@ -56,8 +56,7 @@ func (m *modemPort) SetBreak(to line.Drive) error {
 	return nil
 }
 
-// TestSignal: modem lines move on the node that has the device, for whom its
-// rule allows it.
+// Signal changes the modem lines of a remote device, but only for hosts that the device's rule allows.
 func TestSignal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
@@ -108,7 +107,7 @@ func TestSignal(t *testing.T) {
 	})
 }
 
-// TestNodesShowsSkew: the wall clock of another and when it was last heard.
+// Nodes reports another member's clock skew, and when it was last heard from.
 func TestNodesShowsSkew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{})
@@ -125,8 +124,8 @@ func TestNodesShowsSkew(t *testing.T) {
 	})
 }
 
-// TestAdmission: a holder of the secret who is not listed stays outside, and is
-// let in without a restart when the list grows.
+// A host that has the cluster secret but is not on the allowlist is refused. Adding it to the list admits it
+// without a restart.
 func TestAdmission(t *testing.T) {
 	r := newReal(t, base)
 	r.start()
@@ -158,7 +157,7 @@ func TestAdmission(t *testing.T) {
 	wait.Until(t, "a member taken off the list wants a restart", r.showsProblem("cluster.allow: changed; restart the agent"))
 }
 
-// TestProfiles: a rule uses a profile of devices.profiles_dir. For a wrong name the error has the line.
+// A rule can use a profile from devices.profiles_dir. Errors point to the setting or file that is wrong.
 func TestProfiles(t *testing.T) {
 	meter := `profiles: [{name: my-meter, title: Meter, match: [{vid: "ffff", pid: "0001"}], kind: meter, line: 9600n81, sources: ["here"]}]`
 	rules := "devices:\n  profiles_dir: $DIR/profiles\n  rules:\n    - match: {path: " + tty(t) + "}\n      profile: my-meter\n"
@@ -186,8 +185,7 @@ func TestProfiles(t *testing.T) {
 	wait.Until(t, "the profile is missed", r.showsProblem(`devices.rules[0]: profile: "my-mater" is not a known profile`))
 }
 
-// TestRFC2217: the configuration and the command make RFC 2217 ports; a client
-// is answered in Telnet.
+// RFC 2217 listeners can be created by command or in the configuration, and respond to Telnet negotiation.
 func TestRFC2217(t *testing.T) {
 	text := base + "devices: {rules: [{match: {path: " + tty(t) + "}, name: one}]}\n"
 	r := newReal(t, text)
@@ -242,8 +240,7 @@ func TestRFC2217(t *testing.T) {
 	})
 }
 
-// TestMonitor: a third node sees both directions of what another does with the
-// device.
+// A monitor on a third host sees a session's traffic in both directions.
 func TestMonitor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})

@@ -15,7 +15,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// A device that is offered as a Z-Wave stick, and only echoes.
+// A device that is offered as a Z-Wave stick, but only echoes requests, is reported as not responding.
 func TestSilentZWaveStickIsAProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stick := usbStick("A1B2C3D4", "1-1")
@@ -42,7 +42,7 @@ func TestForeignListenAddressHasANextStep(t *testing.T) {
 }
 
 func TestWaitOfHomeAssistantIsObserved(t *testing.T) {
-	address := fmt.Sprintf("127.83.%d.%d:16060", os.Getpid()>>8&0xff, os.Getpid()&0xff) // no other test has it
+	address := fmt.Sprintf("127.83.%d.%d:16060", os.Getpid()>>8&0xff, os.Getpid()&0xff) // unique to this process
 	r := newReal(t, base+fmt.Sprintf(stickRule, stickPath, "")+fmt.Sprintf("esphome: {devices: [stick], listen: '%s', key: %s, mdns: false}\n", address, configs.NoKey))
 	r.exists = func(string) bool { return true }
 	r.open = func(publish.PortSpec) (publish.Port, error) { return nil, fs.ErrPermission }
@@ -74,7 +74,7 @@ func wantRefusedAssist(t *testing.T, assist, radio string) {
 	text := "attachment $DIR/sock: the " + radio + " assist is inactive"
 	wait.Until(t, "the problem", func() bool { return r.problem(text, "busy: share") != "" })
 	conn.Close()
-	// The close ends the problem. The end of the hold would do so after 15 s.
+	// Closing must clear the problem well before the 15 s hold time expires.
 	wait.Within(t, "no problem without a program", 10*time.Second, func() error {
 		if p := r.problem(text); p != "" {
 			return fmt.Errorf("status has %q", p)

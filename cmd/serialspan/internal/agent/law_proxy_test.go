@@ -7,7 +7,7 @@ import (
 	"sync"
 )
 
-// lawProxy carries WebSockets in memory, from any node to the one that listens.
+// lawProxy is an in-memory proxy that forwards WebSocket connections to a single listener.
 type lawProxy struct {
 	mu       sync.Mutex
 	isDown   bool
@@ -42,7 +42,7 @@ func (p *lawProxy) dial(context.Context, string, string) (net.Conn, error) {
 	}
 }
 
-// setDown stops or starts the proxy. Either closes its connections.
+// setDown stops or restarts the proxy. In both cases, it closes all open connections.
 func (p *lawProxy) setDown(isDown bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -21,28 +21,28 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// The law: if bytes can't flow for lawLimit, status names the cause and the next step. One fault
-// gives one problem. That is gone lawGone after bytes can flow again.
+// These tests check a guarantee: if data cannot flow for lawLimit, the status reports exactly one problem, with
+// the cause and a next step. The problem must clear within lawGone after data can flow again.
 const (
 	lawLimit = 20 * time.Second
 	lawGone  = 5 * time.Second
-	// lawSlack is the time between two writes of the program, and a round trip through a relay.
+	// lawSlack allows for the program's write interval plus one relayed round trip.
 	lawSlack = 300 * time.Millisecond
 )
 
-// lawFault is a fault that keeps the program from its device.
+// lawFault is a fault that prevents the program from using its device.
 type lawFault struct {
 	name   string
 	inject func(w *lawWorld) (heal func())
-	cause  string // what a problem at the program's node has to match
-	atShed string // what a problem at the stick's node has to match; empty: nothing
-	// code is that of the problem at the program's node.
+	cause  string // pattern for the problem on the consumer
+	atShed string // optional pattern for the problem on the owner
+	// code is the expected problem code on the consumer.
 	code problem.Code
-	// in has the networks in which it can happen; 0: all.
+	// in is the set of network types in which the fault can occur. Zero means all.
 	in lawNetwork
-	// style is the only program that suffers from it; nil: each does.
+	// style, if set, is the only kind of program that the fault affects.
 	style *lawStyle
-	// needsWrites: only bytes for the device show that the fault is over.
+	// needsWrites is set if recovery can be detected only by writing to the device.
 	needsWrites bool
 }
 
@@ -52,7 +52,7 @@ const (
 	narrowPath  = `large datagrams (to|from) host shed get lost`
 )
 
-// badLink changes the directions of the shed's uplink.
+// badLink returns a fault that degrades shed's uplink, separately for each direction.
 func badLink(out, in meshtest.Link, writeSize int64) func(*lawWorld) func() {
 	return func(w *lawWorld) func() {
 		shed, other := w.uplink()
@@ -83,7 +83,7 @@ func withoutRelay(w *lawWorld) func() {
 	return func() { w.restartCloud(nil) }
 }
 
-// impatient gives up before an owner with busy "wait" answers.
+// impatient is a program that times out before an owner with busy set to "wait" responds.
 var impatient = lawStyle{name: "impatient program", options: use.Options{Kind: "pty"}, patience: 1500 * time.Millisecond}
 
 func (f lawFault) happensIn(network lawNetwork) bool { return cmp.Or(f.in, anyNetwork)&network != 0 }
@@ -161,8 +161,8 @@ var lawFaults = []lawFault{
 	}},
 }
 
-// TestStatusTellsTheTruth plays histories of faults against the law. The first fault of each
-// history follows from its seed, so that the gate plays all of them.
+// TestStatusTellsTheTruth injects random sequences of faults, and checks the status during and after each. The
+// seed selects the first fault, so that a full run of the seeds covers every fault.
 func TestStatusTellsTheTruth(t *testing.T) {
 	const faultsInHistory = 2
 	for seed := range seeds.Few(t, len(lawFaults)) {
@@ -184,16 +184,16 @@ func TestStatusTellsTheTruth(t *testing.T) {
 	}
 }
 
-// play starts a program, and lets it suffer a fault for a random time. In one of three plays the
-// program gives up before the fault ends.
+// play starts a program, injects a fault for a random duration, and checks the status throughout. In about a third
+// of the runs, the program exits before the fault ends.
 func (w *lawWorld) play(fault lawFault) {
 	t := w.t
 	w.app = w.run(w.desk, 1000, *cmp.Or(fault.style, &lawStyles[w.random.IntN(len(lawStyles))]), session.TakeNormal)
 	defer w.app.stop()
 	lasts, givesUp := lawLimit+time.Duration(2+w.random.IntN(25))*time.Second, w.random.IntN(3) == 0 && !fault.needsWrites
-	givesUp = givesUp && w.app.options.Claim == "" // the owner would keep the claim of a pod for minutes
+	givesUp = givesUp && w.app.options.Claim == "" // the owner would hold a pod's claim for minutes
 	t.Logf("%s, for %v; %s; relayed %v, gives up %v", fault.name, lasts, w.app.name, w.cloud != nil, givesUp)
-	if w.random.IntN(3) == 0 { // a clock step is no fault
+	if w.random.IntN(3) == 0 { // a clock step must not be reported as a problem
 		w.stepClock([]*node{w.desk, w.shed}[w.random.IntN(2)])
 	}
 	time.Sleep(time.Second + time.Duration(w.random.IntN(2000))*time.Millisecond)
@@ -264,7 +264,7 @@ func (w *lawWorld) wantAtMostOne(n *node) client.Status {
 	return s
 }
 
-// wantCause wants a problem with the cause, and a next step in each problem.
+// wantCause checks that one of the problems matches cause, and that every problem includes a next step.
 func (w *lawWorld) wantCause(node string, all []string, cause string, after time.Duration) {
 	w.t.Helper()
 	if !slices.ContainsFunc(all, regexp.MustCompile(cause).MatchString) {

@@ -30,14 +30,14 @@ import (
 // lawLink is a healthy link.
 var lawLink = meshtest.Link{Delay: 10 * time.Millisecond, Jitter: 2 * time.Millisecond}
 
-// lawNetwork says how the desk reaches the shed. Several of them can be combined with "|".
+// lawNetwork is a bit set of network topologies between desk and shed.
 type lawNetwork int
 
 const (
 	direct           lawNetwork = 1 << iota
-	throughRelay                // a firewall is between the two
-	behindNATs                  // both are behind symmetric NATs, and need the relay too
-	throughWebSocket            // no UDP gets through, and the shed takes WebSockets
+	throughRelay                // a firewall blocks the direct path
+	behindNATs                  // both hosts are behind symmetric NATs, so they need the relay
+	throughWebSocket            // UDP is blocked, and shed accepts WebSocket connections
 
 	withRelay  = throughRelay | behindNATs
 	withUDP    = direct | withRelay
@@ -46,15 +46,15 @@ const (
 
 const lawURL = "ws://shed.test/serialspan"
 
-// lawWorld is a stick called lock at the node shed, and a program that uses it at the node desk.
-// With a cloud, the two reach each other only through that.
+// lawWorld is a cluster in which the host shed publishes the device "lock", and a program on the host desk uses
+// it. If cloud is set, it relays all traffic between the two.
 type lawWorld struct {
 	*house
 	random            *rand.Rand
 	shed, desk, cloud *node
 	stick             *flakyStick
 	rule              func(*configs.Rule)   // changes the stick's rule at the next start; may be nil
-	cloudChange       func(*configs.Config) // the same for the cloud
+	cloudChange       func(*configs.Config) // changes cloud's configuration at the next start; may be nil
 	proxy             lawProxy
 	app               *lawProgram
 }
@@ -100,7 +100,7 @@ func newLawWorldOf(t *testing.T, seed uint64, random *rand.Rand, network lawNetw
 	return w
 }
 
-// uplink returns the ends of the only link of the shed.
+// uplink returns both ends of shed's only network link.
 func (w *lawWorld) uplink() (shed, other *meshtest.Node) {
 	if w.cloud != nil {
 		return &meshtest.Node{Addr: w.shed.addr}, &meshtest.Node{Addr: w.cloud.addr}
@@ -108,14 +108,14 @@ func (w *lawWorld) uplink() (shed, other *meshtest.Node) {
 	return &meshtest.Node{Addr: w.shed.addr}, &meshtest.Node{Addr: w.desk.addr}
 }
 
-// restartShed starts the shed's agent again, with a changed rule or with the usual one.
+// restartShed restarts shed's agent. If rule is not nil, it modifies the default device rule.
 func (w *lawWorld) restartShed(rule func(*configs.Rule)) {
 	w.shed.stop()
 	w.rule = rule
 	w.start(w.shed)
 }
 
-// restartCloud starts the relay's agent again, with a changed configuration or with the usual one.
+// restartCloud restarts the relay's agent. If change is not nil, it modifies the default configuration.
 func (w *lawWorld) restartCloud(change func(*configs.Config)) {
 	w.cloud.stop()
 	w.cloudChange = change
@@ -134,7 +134,7 @@ func statusOf(n *node) client.Status {
 	return n.Status()
 }
 
-// withHidden returns the lines of a status's problems, and of those that they hide.
+// withHidden returns the text of all problems in a status, including those hidden by another problem.
 func withHidden(s client.Status) []string {
 	lines := slices.Clone(s.Problems)
 	for _, p := range s.ProblemDetails {
@@ -157,18 +157,18 @@ func describe(s client.Status) string {
 // problems returns what `serialspan status` lists at a node.
 func problems(n *node) []string { return statusOf(n).Problems }
 
-// flakyStick is a USB stick that echoes, with the faults of hardware.
+// flakyStick is an echoing USB stick that can simulate hardware faults.
 type flakyStick struct {
 	mu      sync.Mutex
 	plugged bool
 	openErr error
 	port    *stoppablePort
 	changed func()
-	stopped atomic.Bool // it takes no bytes, as after an XOFF
-	hung    atomic.Bool // it takes bytes, and answers nothing
+	stopped atomic.Bool // writes block, as after an XOFF
+	hung    atomic.Bool // writes succeed, but nothing is echoed
 }
 
-// set changes the stick. An open port is lost, and the kernel reports an event.
+// set updates the stick's state, closes any open port, and simulates a hotplug event.
 func (s *flakyStick) set(plugged bool, openErr error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -250,7 +250,7 @@ func (p *stoppablePort) Write(b []byte) (int, error) {
 func (p *stoppablePort) SetWriteDeadline(t time.Time) error { p.deadline.Store(&t); return nil }
 func (p *stoppablePort) Close() error                       { p.closed.Store(true); return p.Port.Close() }
 
-// occupiedError is what the port of a tty that another program has open fails with.
+// occupiedError simulates the error from opening a tty that another program is using.
 type occupiedError struct{}
 
 func (occupiedError) Error() string        { return "port " + stickPath + " is in use by gpsd (pid 812)" }
@@ -260,8 +260,8 @@ func (occupiedError) Is(target error) bool { return target.Error() == "another p
 type lawStyle struct {
 	name     string
 	options  use.Options
-	hold     time.Duration // before the first session
-	patience time.Duration // it closes and opens again after so long without an answer; 0: never
+	hold     time.Duration // how long to wait for the first session
+	patience time.Duration // reopen the device after this long without a response; 0 disables the timeout
 }
 
 var lawStyles = []lawStyle{
@@ -271,12 +271,12 @@ var lawStyles = []lawStyle{
 	{name: "pod", options: use.Options{Kind: "pty", Claim: "home/zwave"}, hold: session.ClaimHold},
 }
 
-// lawProgram writes to the lock five times a second, and starts again whenever it has lost it.
-// It notes by itself when bytes came back, so that the test does not depend on the agent's view.
+// lawProgram writes to the device five times a second, and reopens it whenever the session ends. It records when
+// it last received data, so that the test does not rely on the agent's own view.
 type lawProgram struct {
 	lawStyle
-	heard atomic.Int64 // when the last bytes came, in Unix nanoseconds
-	size  atomic.Int64 // of each write
+	heard atomic.Int64 // time of the last received data, in Unix nanoseconds
+	size  atomic.Int64 // bytes per write
 	stop  func()
 }
 
@@ -328,7 +328,7 @@ func (p *lawProgram) useOnce(ctx context.Context, config *use.Config, right *use
 	}
 }
 
-// silence returns for how long no bytes have come back.
+// silence returns the time since the program last received data.
 func (p *lawProgram) silence() time.Duration { return time.Since(time.Unix(0, p.heard.Load())) }
 
 func (p *lawProgram) Write(b []byte) (int, error) {

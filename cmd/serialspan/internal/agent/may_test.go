@@ -13,9 +13,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 )
 
-// TestMembersOfGroup: whoever may command the agent may use devices and change what
-// is theirs, but neither has ports that the kernel keeps for root, nor touches the
-// attachments of others.
+// An unprivileged member of the control group can manage their own attachments. They cannot listen on privileged
+// ports, change other users' attachments or administer the cluster.
 func TestMembersOfGroup(t *testing.T) {
 	if dir := os.Getenv("SERIALSPAN_TEST_OTHER_USER"); dir != "" {
 		memberOfGroup(t, client.New(client.Config{Socket: filepath.Join(dir, "s")}), dir)
@@ -32,7 +31,7 @@ func TestMembersOfGroup(t *testing.T) {
 		t.Errorf("a port that was kept is not refused: %q", r.Status().Problems)
 	}
 	r.attach(client.AttachmentSpec{Device: "roots", PTY: client.File{Link: filepath.Join(r.dir, "roots", "tty")}, Ephemeral: true})
-	// The address has no seed, so that runs at the same time get different ones.
+	// Use an unseeded random address, so that concurrent test runs do not collide.
 	r.attach(client.AttachmentSpec{Device: "low", TCP: fmt.Sprintf("127.%d.%d.%d:1023", rand.N(256), rand.N(256), 1+rand.N(254))})
 	runAsNobody(t, "SERIALSPAN_TEST_OTHER_USER="+r.dir)
 	for _, want := range []string{"filed filed file", "roots roots/tty ephemeral"} {
@@ -72,7 +71,7 @@ func memberOfGroup(t *testing.T, ctl *client.Client, dir string) {
 	refused("make another's anew", err)
 	_, err = ctl.Attach(t.Context(), client.AttachmentSpec{Device: "roots", PTY: client.File{Link: link("roots/tty").Link, Mode: 0o666}})
 	refused("give another's a mode", err)
-	// Attaching the same again returns the attachment of the other user, without a change.
+	// Repeating another user's attach request returns the existing attachment unchanged.
 	if a, err := ctl.Attach(t.Context(), client.AttachmentSpec{Device: "roots", PTY: link("roots/tty")}); err != nil || a.Origin != client.OriginEphemeral {
 		t.Errorf("%+v, %v", a, err)
 	}

@@ -18,11 +18,11 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// meteredWorld is a lawWorld whose shed is metered and relayed, with a fourth member.
+// meteredWorld is a lawWorld in which shed has a metered link and needs the relay. It adds a fourth host, attic.
 type meteredWorld struct {
 	*lawWorld
 	attic  *node
-	budget configs.Budget // of the shed
+	budget configs.Budget // shed's mesh.metered_budget
 }
 
 func newMeteredWorld(t *testing.T, rule func(*configs.Rule)) *meteredWorld {
@@ -39,7 +39,7 @@ func newMeteredWorld(t *testing.T, rule func(*configs.Rule)) *meteredWorld {
 	return w
 }
 
-// spends returns the shed's traffic during a time, in MB a day.
+// spends measures shed's traffic for the given duration, and returns it in MB per day.
 func (w *meteredWorld) spends(during time.Duration) float64 {
 	total := func() uint64 { t := w.shed.Status().Traffic; return t.Sent + t.Received }
 	before := total()
@@ -47,7 +47,7 @@ func (w *meteredWorld) spends(during time.Duration) float64 {
 	return float64(total()-before) / 1e6 * 24 / during.Hours()
 }
 
-// repeat calls f again and again, with a pause, until stop is called or the test ends.
+// repeat calls f in a loop, pausing between calls, until stop is called or the test ends.
 func (w *meteredWorld) repeat(pause time.Duration, f func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
@@ -65,7 +65,8 @@ func (w *meteredWorld) repeat(pause time.Duration, f func(context.Context)) (sto
 	return stop
 }
 
-// openPage asks a node as the web UI does while the lock's page is open. A watch and a scrape ask less.
+// openPage polls a node as the web UI does while the device's page is open. This makes more requests than a watch
+// or a metrics scrape.
 func (w *meteredWorld) openPage(n *node) {
 	w.repeat(10*time.Second, func(ctx context.Context) {
 		n.FollowNodes(ctx)
@@ -88,14 +89,14 @@ func nodeAt(n *node, name string) client.Node {
 	return all[slices.IndexFunc(all, func(m client.Node) bool { return m.Name == name })]
 }
 
-// onlyDesk lets only the desk open the lock, without a restart.
+// onlyDesk reloads shed's configuration with a rule that allows only desk.
 func (w *meteredWorld) onlyDesk() {
 	w.rule = func(r *configs.Rule) { r.Allow = []string{w.desk.Status().ID.String()} }
 	w.shed.ReloadNow()
 }
 
-// tryAgain runs a program that opens the lock again and again. It returns when it has been refused for so
-// long that its attempts stay on its host.
+// tryAgain starts a program that keeps trying to open the device. It returns once the program's own agent has
+// begun to answer from its cache of refusals.
 func (w *meteredWorld) tryAgain(at *node, code problem.Code) *lawProgram {
 	p := w.run(at, 1000, lawStyles[0], session.TakeNormal)
 	time.Sleep(90 * time.Second)
@@ -160,7 +161,8 @@ func TestSparedHostIsShownHonestly(t *testing.T) {
 		w.net.WaitFor(time.Minute, "a connection to the shed", func() bool { _, err := w.attic.Ping(t.Context(), "shed"); return err == nil })
 		w.openPage(w.attic)
 		time.Sleep(time.Minute + 5*time.Second)
-		// The part Idle of the benchmark has the settled figure. A page that asks at each look costs twice this bound.
+		// A page that queried the owner on every refresh would cost twice this limit. The Idle benchmark measures
+		// the steady-state traffic.
 		if spent := w.spends(2 * time.Minute); spent > 25 {
 			t.Errorf("the open page makes the shed spend %.1f MB a day", spent)
 		} else {
@@ -179,7 +181,8 @@ func TestSparedHostIsShownHonestly(t *testing.T) {
 			t.Errorf("the nodes are %+v at the attic, and %+v at the shed", w.attic.Nodes(), w.shed.Nodes())
 		}
 
-		// A person finds out at once, and the page does not take that back.
+		// An explicit status request detects the crash immediately. Background polling must not mark the host as
+		// online again.
 		stop := w.repeat(time.Second, w.cloud.FollowNodes)
 		w.shed.crash()
 		time.Sleep(2 * time.Second)
@@ -210,7 +213,7 @@ func TestMeteredBudget(t *testing.T) {
 		if s := statusOf(w.shed); len(s.Problems) > 0 || s.Traffic.PerDay < 600e3 {
 			t.Errorf("with %d bytes a day by extrapolation, the shed says %s", s.Traffic.PerDay, describe(s))
 		}
-		for range 4 { // of 64 kB each way
+		for range 4 { // each transfers 64 kB in both directions
 			w.desk.roundTrip(t, "lock")
 		}
 		onlyProblem(t, w.shed, problem.AgentOverBudget, "mesh.metered_budget", "its budget is 0.6 MB")

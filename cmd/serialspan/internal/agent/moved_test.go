@@ -22,19 +22,19 @@ import (
 	"github.com/serialspan/serialspan/tests/scope"
 )
 
-// stick is a USB stick in memory that can be plugged into nodes. It sends a
-// numbered word every 2 ms, and keeps the words that it gets.
+// stick is an in-memory USB stick that can be moved between nodes. It sends a 32-bit counter every 2 ms, and
+// records the 32-bit words that it receives.
 type stick struct {
 	usb  registry.Hardware
-	path string // of its tty
+	path string // tty path
 
 	mu      sync.Mutex
 	changed *sync.Cond
-	at      string // the node; empty: nowhere
+	at      string // name of the node that has the stick; empty if unplugged
 	plugs   int
-	told    map[string]func() // who watches for it, by node
-	port    *stickPort        // that has it open; nil: none
-	next    uint32            // word to be sent
+	told    map[string]func() // hotplug callbacks, by node name
+	port    *stickPort        // the open port, if any
+	next    uint32            // next counter value to send
 	got     []uint32
 	partial []byte
 }
@@ -47,7 +47,8 @@ func newStick() *stick {
 
 var stickUSB = registry.Hardware{VID: "0403", PID: "6001", Serial: "A53X7K", Port: "1-1"}
 
-// plug puts the stick into a node, or nowhere; the node's kernel tells it.
+// plug moves the stick to the named node, or unplugs it if the name is empty. The old and new nodes get a hotplug
+// event.
 func (s *stick) plug(node string) {
 	s.mu.Lock()
 	before := s.at
@@ -66,7 +67,7 @@ func (s *stick) plug(node string) {
 	s.mu.Unlock()
 }
 
-// run sends words, to nobody if nobody has the port open.
+// run sends counter values until ctx ends. They are discarded while the port is not open.
 func (s *stick) run(ctx context.Context) {
 	for tick := time.NewTicker(2 * time.Millisecond); ; {
 		select {
@@ -87,7 +88,7 @@ func (s *stick) run(ctx context.Context) {
 	}
 }
 
-// node makes a node that has the stick when it is plugged in there.
+// node returns a node that publishes the stick whenever it is plugged in there.
 func (s *stick) node(name string, join []string) *node {
 	return &node{
 		name: name, join: join,
@@ -123,7 +124,7 @@ func (s *stick) node(name string, join []string) *node {
 	}
 }
 
-// stickPort is the stick as a node has it open.
+// stickPort is an open port of a stick.
 type stickPort struct {
 	stick  *stick
 	line   line.Settings
@@ -198,8 +199,8 @@ func (p *stickPort) Close() error {
 	return nil
 }
 
-// holes returns where words are missing, as first and last of those that are; ok
-// is false where one came twice or out of order.
+// holes returns the inclusive ranges that are missing from a sequence of counter values. ok is false if a value is
+// duplicated or out of order.
 func holes(words []uint32) (missing [][2]uint32, ok bool) {
 	for i := 1; i < len(words); i++ {
 		switch before, now := words[i-1], words[i]; {
@@ -212,10 +213,9 @@ func holes(words []uint32) (missing [][2]uint32, ok bool) {
 	return missing, true
 }
 
-// TestStickMoves pulls a stick out of one node and plugs it into another while
-// words go both ways. The application sees one gap: what the stick sent before is
-// delivered, nothing comes twice, and what is missing is counted. It says how long
-// it takes from the plug to the first word.
+// TestStickMoves moves a stick to a different node while data flows in both directions. The program must see one
+// gap in each direction, no duplicates, and an accurate count of lost bytes. The test also measures the time from
+// plugging in to the first data.
 func TestStickMoves(t *testing.T) {
 	var data []time.Duration
 	for i := range 5 {
@@ -250,7 +250,7 @@ func stickMoves(t *testing.T, round int) time.Duration {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { s.run(ctx) })
-	running.Go(func() { // the application writes
+	running.Go(func() { // the program's writer
 		for n := uint32(0); ; n++ {
 			if _, err := stream.Write(binary.BigEndian.AppendUint32(nil, n)); err != nil {
 				return
@@ -261,7 +261,7 @@ func stickMoves(t *testing.T, round int) time.Duration {
 	var mu sync.Mutex
 	var have []uint32
 	var when []time.Time
-	running.Go(func() { // and reads
+	running.Go(func() { // the program's reader
 		var partial []byte
 		for buf := make([]byte, 4096); ; {
 			n, err := stream.Read(buf)
@@ -276,9 +276,9 @@ func stickMoves(t *testing.T, round int) time.Duration {
 			}
 		}
 	})
-	time.Sleep(time.Second + time.Millisecond) // between two words: one of the same moment may go with the port
+	time.Sleep(time.Second + time.Millisecond) // unplug between two words, since one sent at the same instant could be lost
 	s.mu.Lock()
-	sent := s.next // before it is pulled
+	sent := s.next // number of words sent before the unplug
 	s.mu.Unlock()
 	s.plug("")
 	time.Sleep(time.Duration(100+round*600) * time.Millisecond)
@@ -297,14 +297,15 @@ func stickMoves(t *testing.T, round int) time.Duration {
 	if len(from) != 1 || !inOrder || from[0][0] != sent {
 		t.Errorf("from the stick are missing %v, in order %v; the first that may be is %d", from, inOrder, sent)
 	}
-	s.mu.Lock() // the last words may still be on their way
+	s.mu.Lock() // the last writes may still be in flight
 	got := slices.Clone(s.got)
 	s.mu.Unlock()
 	to, inOrder := holes(got)
 	if len(to) != 1 || !inOrder || got[0] != 0 {
 		t.Fatalf("to the stick are missing %v, in order %v", to, inOrder)
 	}
-	// Both directions have their gap; up to Lost bytes to the stick are missing.
+	// The status must count a gap in each direction. Lost is an upper bound for the bytes that did not reach the
+	// stick.
 	missing := 4 * uint64(to[0][1]-to[0][0]+1)
 	if seen.Gaps < 2 || seen.Lost < missing || seen.Lost > missing+256 {
 		t.Errorf("%d bytes to the stick are missing; the status says %d gaps of %d bytes", missing, seen.Gaps, seen.Lost)

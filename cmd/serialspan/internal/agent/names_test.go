@@ -21,7 +21,7 @@ import (
 	"github.com/serialspan/serialspan/tests/scope"
 )
 
-// reader keeps the words that an application reads.
+// reader records the 32-bit words that a program reads from a port.
 type reader struct {
 	mu    sync.Mutex
 	words []uint32
@@ -66,17 +66,17 @@ func (n *node) opens(t *testing.T, device string) {
 	}
 }
 
-// theirs is where the words of the other stick begin.
+// theirs is the second stick's initial counter value, so that tests can tell which stick sent a word.
 const theirs = 1 << 30
 
-// TestNameLeadsToOneStick: two nodes have a stick with the same name, and the node of the one in use
-// disappears. The application must get nothing from the other stick, even if that claims to be the same.
-// A machine that opens the name for the first time is refused.
+// Two hosts publish sticks with the same name, and the host in use crashes. The program may switch to the other
+// stick only if it has the same serial number and the query does not specify a host. For a host that has never
+// opened the name, it is ambiguous.
 func TestNameLeadsToOneStick(t *testing.T) {
 	for _, row := range []struct {
 		what, serial string
 		byNodeID     bool
-		same         bool // nothing tells that it is another stick
+		same         bool // the second stick is indistinguishable from the first
 	}{
 		{"another stick", "B77Q2M", false, false},
 		{"no serial number", "", false, false},
@@ -158,7 +158,7 @@ func nameLeadsToOneStick(t *testing.T, serial string, byNodeID, same bool) {
 		return
 	}
 
-	// A person says that the other one is right.
+	// The operator accepts the other stick.
 	accepted, err := consumer.Accept("stick@cellar")
 	if err != nil || accepted.Device.NodeID != cellar.Status().ID {
 		t.Fatalf("accepted %+v, %v", accepted, err)
@@ -175,8 +175,8 @@ func nameLeadsToOneStick(t *testing.T, serial string, byNodeID, same bool) {
 	_ = again.Close()
 }
 
-// TestSilenceMovesNoStick: a node is out of reach for some seconds, and another member claims to have its
-// stick. The application must not get that one.
+// While the owner is briefly unreachable, a session must not move to another member that claims to have the same
+// stick.
 func TestSilenceMovesNoStick(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
@@ -208,8 +208,8 @@ func TestSilenceMovesNoStick(t *testing.T) {
 	})
 }
 
-// TestNameWaitsToBeAccepted: a node was installed anew, and its stick has no serial number. So it could be
-// another one, and the name waits for accept.
+// After a host is reinstalled, a stick without a serial number cannot be recognised. Its name must not resolve
+// until the operator accepts it.
 func TestNameWaitsToBeAccepted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
@@ -221,7 +221,7 @@ func TestNameWaitsToBeAccepted(t *testing.T) {
 		h.net.WaitFor(5*time.Second, "the stick", consumer.resolves("stick"))
 		consumer.opens(t, "stick")
 		attic.crash()
-		h.start(s.node("attic", through)) // with another state directory
+		h.start(s.node("attic", through)) // with a fresh state directory
 		h.net.WaitFor(5*time.Second, "the new node", func() bool { return len(consumer.Devices()) == 2 })
 		if _, err := consumer.use(context.Background(), "stick"); !errors.Is(err, client.Away) {
 			t.Errorf("the old node may come back: %v", err)
@@ -240,7 +240,8 @@ func TestNameWaitsToBeAccepted(t *testing.T) {
 	})
 }
 
-// The action for a changed stick ends the problem, and fits no stick on a different host.
+// The accept action for a changed stick includes the NodeID, so it cannot match a stick on a different host.
+// Running it resolves the problem.
 func TestAcceptActionNamesOneStick(t *testing.T) {
 	for query, name := range map[string]string{"stick": "stick", "stick@attic": "stick", "zone=roof": "zone=roof"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -282,8 +283,8 @@ func TestAcceptActionNamesOneStick(t *testing.T) {
 	}
 }
 
-// TestNameIsKept: a machine knows the stick after its own restart too, and the node
-// which of its sticks has which name.
+// Both the owner and the consumer remember which stick has which name across a restart, even if one stick appears
+// late.
 func TestNameIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
@@ -297,7 +298,7 @@ func TestNameIsKept(t *testing.T) {
 		attic.stop()
 		consumer.stop()
 
-		one.plug("") // it comes late
+		one.plug("") // the first stick is missing at startup
 		attic.Agent, consumer.Agent = nil, nil
 		h.start(attic)
 		h.start(consumer)
@@ -315,7 +316,7 @@ func TestNameIsKept(t *testing.T) {
 	})
 }
 
-// both makes the node attic with two sticks, under one rule.
+// both returns a node named attic with two sticks that match the same rule.
 func both(one, two *stick) *node {
 	n, other := one.node("attic", nil), two.node("attic", nil)
 	first, open := n.discover, n.open

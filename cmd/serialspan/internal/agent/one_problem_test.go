@@ -18,7 +18,7 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// onlyProblem returns the one problem of a node, which must have the code and the words.
+// onlyProblem checks that a node reports exactly one problem, with the given code and words, and returns it.
 func onlyProblem(t *testing.T, n *node, code problem.Code, words ...string) client.Problem {
 	t.Helper()
 	s := statusOf(n)
@@ -130,7 +130,7 @@ func TestFailingURLOfAMemberThatUDPReachesIsANote(t *testing.T) {
 	})
 }
 
-// A node has another secret, and reaches the hub only through a WebSocket.
+// A host that has the wrong secret, and can reach the cluster only through a WebSocket, reports a single problem.
 func TestRefusedSecretIsOneProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newLawWorldOf(t, seeds.One(t), rand.New(rand.NewPCG(1, 0)), throughWebSocket)

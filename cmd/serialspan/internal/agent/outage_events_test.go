@@ -14,8 +14,8 @@ import (
 	"github.com/serialspan/serialspan/tests/scope"
 )
 
-// TestOutageIsListedOnce cuts the network under a program. Its host lists the outage once and with its whole
-// length, whether the program writes or only reads.
+// A network outage during a session is recorded once on the consumer, with its full duration, whether the program
+// writes or only reads. It is not recorded if no data was flowing.
 func TestOutageIsListedOnce(t *testing.T) {
 	for _, test := range []struct {
 		name                      string

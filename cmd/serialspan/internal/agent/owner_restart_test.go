@@ -27,8 +27,8 @@ func openEchoingSite(t *testing.T) (*fleetHost, *client.Port) {
 	return site, port
 }
 
-// The owner stops cleanly, and only then does the program write a command. The stopped agent cannot have
-// passed that command on, so the next one must. The stop is a race between goroutines, hence the repetitions.
+// A command written after the owner has stopped cleanly cannot have reached the device, so the restarted owner
+// must deliver it. The test repeats because shutdown involves a race between goroutines.
 func TestCommandAfterOwnerHasStopped(t *testing.T) {
 	for name, rate := range map[string]int{"fast link": 0, "slow link": 64_000} {
 		t.Run(name, func(t *testing.T) {

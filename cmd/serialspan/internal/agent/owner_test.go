@@ -12,11 +12,11 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// nobody is a user of every Linux that is not root.
+// nobody is the UID of the standard unprivileged Linux user.
 const nobody = 65534
 
-// runAsNobody runs the test again in a process of that user, with more in its
-// environment. By /proc: the directory of the test's program is root's.
+// runAsNobody reruns the current test in a subprocess as the user nobody, with additional environment variables.
+// It uses /proc/self/exe, because only root can access the test binary's directory.
 func runAsNobody(t *testing.T, environment ...string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "/proc/self/exe", "-test.run=^"+t.Name()+"$", "-test.v")
@@ -27,8 +27,8 @@ func runAsNobody(t *testing.T, environment ...string) {
 	}
 }
 
-// TestOwnerOfPTY: what an agent of root makes for another user by command, or for
-// the one that the file names, that user can open, and nobody else.
+// When the agent runs as root, a PTY belongs to the user who requested it, or to the owner set in the
+// configuration. Only that user can open it.
 func TestOwnerOfPTY(t *testing.T) {
 	if dir := os.Getenv("SERIALSPAN_TEST_OTHER_USER"); dir != "" {
 		otherUser(t, dir)
@@ -81,7 +81,7 @@ func TestOwnerOfPTY(t *testing.T) {
 	}
 	r.stop()
 	r.start()
-	run() // it is kept, and so is whose it is
+	run() // the attachment and its owner survive the restart
 	r.write(strings.ReplaceAll(base, "socket: $DIR/s", "socket: $DIR/s, mode: '0666'") + "attachments: [{device: x, pty: {link: $DIR/named}}]\n")
 	wait.Until(t, "the owner of the file is another", func() bool {
 		info, err := os.Stat(filepath.Join(r.dir, "named"))
@@ -89,7 +89,7 @@ func TestOwnerOfPTY(t *testing.T) {
 	})
 }
 
-// otherUser is the test in a process of another user.
+// otherUser is the part of TestOwnerOfPTY that runs as the unprivileged user.
 func otherUser(t *testing.T, dir string) {
 	link := filepath.Join(dir, "theirs", "tty")
 	ctl := client.New(client.Config{Socket: filepath.Join(dir, "s")})

@@ -48,7 +48,7 @@ func consumerOf(t *testing.T, edge *real) *real {
 	return c
 }
 
-// ttyStick makes a PTY with a simulated stick behind it and returns its path.
+// ttyStick creates a PTY served by a simulated stick, and returns its path.
 func ttyStick(t *testing.T) string {
 	t.Helper()
 	master, slave, err := publish.OpenSimulatedPTY()
@@ -67,8 +67,8 @@ func ttyStick(t *testing.T) string {
 
 const stickRule = "devices: {publish: listed, rules: [{match: {path: %s}, name: stick, line: 9600n81%s}]}\n"
 
-// pinnedPort is a PTY with modem lines that nobody drives: what a tty would be
-// asked for is noted.
+// pinnedPort adds simulated modem lines to a port, and records every change of line settings, modem lines and
+// break.
 type pinnedPort struct {
 	publish.Port
 	mu      sync.Mutex
@@ -170,9 +170,9 @@ func ask(t *testing.T, p serial.Port, question string) string {
 	return strings.TrimSpace(answer)
 }
 
-// TestPortAcrossAgents: two agents over loopback, a simulated stick on a PTY.
+// A program uses a simulated stick through two agents that are connected over loopback.
 func TestPortAcrossAgents(t *testing.T) {
-	edge := newReal(t, base+fmt.Sprintf(stickRule, ttyStick(t), ", hold: 5m")) // only a close frees the stick in time
+	edge := newReal(t, base+fmt.Sprintf(stickRule, ttyStick(t), ", hold: 5m")) // with this hold time, only Close can release the stick before the test times out
 	edge.start()
 	desk := consumerOf(t, edge)
 	var port serial.Port
@@ -188,7 +188,7 @@ func TestPortAcrossAgents(t *testing.T) {
 		s, err := desk.Resolve("stick")
 		return err == nil && s.Device.State == client.DeviceInUse
 	})
-	// 200 KB there and back: larger than every buffer on the way.
+	// Echo 200 KB, which is more than any buffer along the path holds.
 	sent := []byte("ECHO " + strings.Repeat(strings.Repeat("x", 1000)+"\nECHO ", 200))
 	sent = sent[:len(sent)-len("ECHO ")]
 	wrote := make(chan error, 1)
@@ -219,8 +219,8 @@ func TestPortAcrossAgents(t *testing.T) {
 	wait.Until(t, "the stick is free again", desk.available("stick"))
 }
 
-// TestPortModes: each mode of go.bug.st/serial reaches the device, or says by
-// its code what does not.
+// Each valid serial.Mode is applied to the device. An invalid one fails with the matching error code of
+// go.bug.st/serial.
 func TestPortModes(t *testing.T) {
 	r, device := pinnedStick(t)
 	var events []client.PortEvent
@@ -251,7 +251,7 @@ func TestPortModes(t *testing.T) {
 		{serial.Mode{Parity: 9}, "", serial.InvalidParity},
 		{serial.Mode{StopBits: 9}, "", serial.InvalidStopBits},
 		{serial.Mode{StopBits: serial.OnePointFiveStopBits}, "", serial.InvalidStopBits},
-		{serial.Mode{BaudRate: 921600}, "", serial.InvalidSpeed}, // the driver says no
+		{serial.Mode{BaudRate: 921600}, "", serial.InvalidSpeed}, // rejected by the driver
 		{serial.Mode{BaudRate: 9600}, "9600n81", 0},
 	} {
 		err := port.SetMode(&test.mode)
@@ -293,7 +293,7 @@ func TestPortModes(t *testing.T) {
 	}
 }
 
-// TestPortRead: time-outs, purges and Close as go.bug.st/serial has them.
+// Read timeouts, ResetInputBuffer and Close behave as in go.bug.st/serial.
 func TestPortRead(t *testing.T) {
 	r, _ := pinnedStick(t)
 	port, err := r.ctl.OpenPort(t.Context(), "stick", client.PortOptions{})
@@ -316,7 +316,7 @@ func TestPortRead(t *testing.T) {
 	}
 	port.SetReadTimeout(serial.NoTimeout)
 	port.Write([]byte("stale"))
-	if _, err := io.ReadFull(port, buf[:1]); err != nil { // it is on its way back
+	if _, err := io.ReadFull(port, buf[:1]); err != nil { // wait until the echo starts to arrive
 		t.Fatal(err)
 	}
 	if err := port.ResetInputBuffer(); err != nil {
@@ -349,8 +349,7 @@ func TestPortRead(t *testing.T) {
 	}
 }
 
-// TestPortStuckDevice: a device that takes nothing holds up writes, and neither
-// purges nor Close.
+// A device that accepts no data blocks Write, but not ResetOutputBuffer or Close.
 func TestPortStuckDevice(t *testing.T) {
 	t.Run("PTY and control socket", func(t *testing.T) {
 		edge := newReal(t, base+fmt.Sprintf(stickRule, tty(t), ""))
@@ -399,8 +398,8 @@ func TestPortStuckDevice(t *testing.T) {
 	})
 }
 
-// overfill starts to write 512 KiB, which is more than the windows on the way hold. half is closed after
-// 256 KiB, and wrote gets the count at the end.
+// overfill writes 512 KiB in the background, which exceeds the flow control windows. It closes half after 256 KiB,
+// and sends the final byte count on wrote.
 func overfill(port *client.Port) (half chan struct{}, wrote chan int) {
 	half, wrote = make(chan struct{}), make(chan int, 1)
 	go func() {
@@ -436,7 +435,7 @@ func purgeUntilWritten(t *testing.T, port *client.Port, wrote <-chan int) {
 	}
 }
 
-// TestPortRefused: each refusal has its code, and says what to do.
+// Each kind of refused open returns the right error code, and advice on what to do.
 func TestPortRefused(t *testing.T) {
 	edge := newReal(t, base+fmt.Sprintf(stickRule, ttyStick(t), ", busy: refuse"))
 	edge.start()
@@ -499,7 +498,7 @@ func TestPortRefused(t *testing.T) {
 	}
 }
 
-// TestPortAgentStops: the agent goes away while a port is open, and does not come back.
+// If the agent stops and does not restart, operations on an open port fail with Stopping.
 func TestPortAgentStops(t *testing.T) {
 	r := newReal(t, base+fmt.Sprintf(stickRule, ttyStick(t), ", hold: 1s"))
 	r.start()
@@ -525,8 +524,7 @@ func TestPortAgentStops(t *testing.T) {
 	}
 }
 
-// TestPortAgentRestarts: a port whose device is at another node does not notice that
-// the agent of its own is restarted.
+// A port to a remote device survives a restart of the local agent without losing data.
 func TestPortAgentRestarts(t *testing.T) {
 	edge := newReal(t, base+fmt.Sprintf(stickRule, ttyStick(t), ""))
 	edge.start()
@@ -555,7 +553,7 @@ func TestPortAgentRestarts(t *testing.T) {
 	}
 }
 
-// TestPortUnreadData: bytes that nobody reads hold up no answer.
+// Unread data does not block the responses to control requests.
 func TestPortUnreadData(t *testing.T) {
 	r, device := pinnedStick(t)
 	port, err := r.ctl.OpenPort(t.Context(), "stick", client.PortOptions{})
@@ -567,7 +565,7 @@ func TestPortUnreadData(t *testing.T) {
 	random := rand.NewChaCha8([32]byte{7})
 	random.Read(sent)
 	echo := device.Port.(*echo)
-	echo.TryWrite(sent) // the device sends it
+	echo.TryWrite(sent) // queue it as output from the device
 	if err := errors.Join(port.SetMode(&serial.Mode{BaudRate: 38400}), port.SetDTR(false), port.Drain()); err != nil {
 		t.Fatal(err)
 	}
@@ -580,14 +578,14 @@ func TestPortUnreadData(t *testing.T) {
 	}
 }
 
-// holderVariable makes this test's program hold a port until it is killed.
+// holderVariable passes the control socket to TestPortHolder, which then holds a port until it is killed.
 const holderVariable = "SERIALSPAN_TEST_HOLD_PORT"
 
-// TestPortHolder is the program that TestPortKilled kills.
+// TestPortHolder is the helper process for TestPortKilled.
 func TestPortHolder(t *testing.T) {
 	socket := os.Getenv(holderVariable)
 	if socket == "" {
-		return // it is no test on its own
+		return // not running as a helper process
 	}
 	port, err := client.New(client.Config{Socket: socket}).OpenPort(t.Context(), "stick", client.PortOptions{})
 	if err != nil {
@@ -597,7 +595,8 @@ func TestPortHolder(t *testing.T) {
 	port.Read(make([]byte, 1))
 }
 
-// TestPortKilled: a program that dies with a port open has released it. The hold outlasts the test's wait.
+// A port is released as soon as its program is killed. The hold time is longer than the test waits, so it cannot
+// be the cause.
 func TestPortKilled(t *testing.T) {
 	edge := newReal(t, base+fmt.Sprintf(stickRule, ttyStick(t), ", busy: refuse, hold: 5m"))
 	edge.start()

@@ -25,18 +25,18 @@ import (
 type real struct {
 	*agent.Agent
 	t    *testing.T
-	dir  string // holds everything
+	dir  string // contains the configuration, state and socket
 	file string
 	log  *logBuffer
 	ctl  *client.Client
 	stop func()
 
-	ttys    []profile.Candidate                          // that discovery finds; not changed after start
-	machine string                                       // empty: "this machine"
-	open    func(publish.PortSpec) (publish.Port, error) // nil: the tty
-	exists  func(path string) bool                       // nil: it is a tty
+	ttys    []profile.Candidate                          // ports that discovery finds; must not change while the agent runs
+	machine string                                       // machine ID; defaults to "this machine"
+	open    func(publish.PortSpec) (publish.Port, error) // defaults to opening the real tty
+	exists  func(path string) bool                       // defaults to checking for a real tty
 
-	lacksFile bool // the agent is told that it has no file, whatever this machine has in /etc
+	lacksFile bool // run as if there were no configuration file, regardless of what is in /etc
 }
 
 // logBuffer collects what agents log.
@@ -57,8 +57,8 @@ func (l *logBuffer) String() string {
 	return l.b.String()
 }
 
-// newReal writes a cluster secret and the configuration file; $DIR in text is
-// the folder, which is short enough for a socket.
+// newReal writes a cluster secret and a configuration file to a temporary directory, whose path is short enough
+// for a Unix socket. $DIR in text expands to that directory.
 func newReal(t *testing.T, text string) *real {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "ss")
@@ -79,7 +79,7 @@ func newReal(t *testing.T, text string) *real {
 	return r
 }
 
-// base is what every configuration here begins with.
+// base is the common start of the test configurations.
 const base = "node: {name: garage, state_dir: $DIR/state}\nmesh: {listen: '127.0.0.1:0', lan: false}\ncontrol: {socket: $DIR/s}\n"
 
 func (r *real) expand(text string) string { return strings.ReplaceAll(text, "$DIR", r.dir) }
@@ -92,7 +92,7 @@ func (r *real) write(text string) {
 	}
 }
 
-// make makes the agent without running it.
+// make creates the agent without running it.
 func (r *real) make(machine string) error {
 	r.t.Helper()
 	config, err := configs.Load(r.file)
@@ -103,7 +103,7 @@ func (r *real) make(machine string) error {
 		config.File = ""
 	}
 	r.Agent, err = agent.New(agent.Options{
-		Config: config, MachineID: machine, Root: fstest.MapFS{}, // on a known board a copy would count as a backup
+		Config: config, MachineID: machine, Root: fstest.MapFS{}, // hide the real board, or copied state would be treated as a restored backup
 		Logger: slog.New(slog.NewTextHandler(r.log, nil)),
 		Reload: func() (configs.Config, error) { return configs.Load(r.file) },
 		Ports:  publish.Ports{Discover: func() ([]profile.Candidate, error) { return r.ttys, nil }, Open: r.open, Exists: r.exists},
@@ -139,7 +139,7 @@ func (r *real) start() {
 	})
 }
 
-// problem returns the first problem in status that contains all parts, "".
+// problem returns the first problem in the status that contains all parts, or "" if there is none.
 func (r *real) problem(parts ...string) string {
 next:
 	for _, p := range r.Status().Problems {
@@ -157,7 +157,7 @@ func (r *real) showsProblem(parts ...string) func() bool {
 	return func() bool { return r.problem(parts...) != "" }
 }
 
-// attachments returns "DEVICE WHERE ORIGIN" of each.
+// attachments lists the attachments, each formatted as "DEVICE WHERE ORIGIN".
 func (r *real) attachments() []string {
 	var all []string
 	for _, a := range r.Attachments() {
@@ -167,7 +167,7 @@ func (r *real) attachments() []string {
 	return all
 }
 
-// tty makes a PTY that stands for a device and returns its path.
+// tty creates a PTY to use as a device, and returns its path.
 func tty(t *testing.T) string {
 	t.Helper()
 	master, slave, err := publish.OpenSimulatedPTY()

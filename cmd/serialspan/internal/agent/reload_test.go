@@ -24,9 +24,9 @@ func (r *real) deviceNames() []string {
 	return names
 }
 
-// TestReload changes the file of a running agent. New rules and attachments apply at once, and attachments
-// made by command stay. The agent reports changes that need a restart. A file with mistakes changes
-// nothing.
+// TestReload edits the configuration of a running agent. New rules and attachments apply immediately, and
+// attachments created by command are kept. Changes that need a restart are reported, and an invalid file has no
+// effect.
 func TestReload(t *testing.T) {
 	first, second := tty(t), tty(t)
 	r := newReal(t, base+"devices: {rules: [{match: {path: "+first+"}, name: one}]}\nattachments: [{device: one, pty: {link: $DIR/one}}, {device: gone, pty: {link: $DIR/gone}}]\n")
@@ -60,7 +60,7 @@ func TestReload(t *testing.T) {
 		t.Error("a link that is not wanted any more is left")
 	}
 
-	// A mistake changes nothing and is shown until it is mended.
+	// An invalid file has no effect, and is reported until it is fixed.
 	r.write(base + "devices: {rulez: []}\nattachments: []\n")
 	wait.Until(t, "the mistake is shown", r.showsProblem("$DIR/serialspan.yaml:4: devices.rulez: unknown key", "stays in use"))
 	if have := r.attachments(); !slices.Equal(have, want) {
@@ -71,7 +71,7 @@ func TestReload(t *testing.T) {
 	}
 	wait.Until(t, "the missing file is shown", r.showsProblem("no configuration", "stays in use"))
 
-	// Mended by a rename, with a change that takes a restart.
+	// Rename a valid file into place. It contains a change that needs a restart.
 	next := filepath.Join(r.dir, "next")
 	text := r.expand(strings.Replace(base, "127.0.0.1:0", "127.0.0.1:51999", 1) + "attachments: [{device: one, pty: {link: $DIR/one}}]\n")
 	if err := os.WriteFile(next, []byte(text), 0o644); err != nil {
@@ -95,8 +95,8 @@ func TestReload(t *testing.T) {
 	wait.Until(t, "nothing takes a restart any more", func() bool { return r.problem("restart the agent") == "" && len(r.attachments()) == 1 })
 }
 
-// TestReloadPolicy: what is published, labels and one's own profiles follow the
-// file; a session on a device that stays goes on.
+// A reload applies changes to devices.publish, labels and custom profiles, without disturbing sessions on devices
+// that remain published.
 func TestReloadPolicy(t *testing.T) {
 	meter := `profiles: [{name: my-meter, title: Meter, match: [{vid: "ffff", pid: "0001"}], kind: KIND, sources: ["here"]}]`
 	text := strings.Replace(base, "name: garage,", "name: garage, labels: {zone: ZONE},", 1) + "devices: {publish: PUBLISH, profiles_dir: $DIR/profiles}\n"
@@ -147,7 +147,7 @@ func TestReloadPolicy(t *testing.T) {
 	wait.Until(t, "nothing is listed", func() bool { return len(r.deviceNames()) == 0 })
 	put("shed", "known", "clock")
 	wait.Until(t, "they are back", func() bool { return len(r.deviceNames()) == 2 })
-	// Of a changed profile only the file's reader knows: the configuration is as before.
+	// Change only the profile. The configuration is rewritten with the same content.
 	put("shed", "known", "meter")
 	wait.Until(t, "the profile alone has changed", func() bool { return slices.Contains(r.deviceNames(), "garage-meter") })
 	if p := r.problem("restart the agent"); p != "" {
@@ -155,8 +155,8 @@ func TestReloadPolicy(t *testing.T) {
 	}
 }
 
-// TestReloadSwappedLink changes the file as Kubernetes does with a ConfigMap:
-// serialspan.yaml → ..data/serialspan.yaml, ..data → a folder, swapped.
+// The agent reloads when its file is updated like a Kubernetes ConfigMap: serialspan.yaml links to
+// ..data/serialspan.yaml, and the ..data symlink is replaced atomically.
 func TestReloadSwappedLink(t *testing.T) {
 	r := newReal(t, "")
 	put := func(folder, text string) {
@@ -188,8 +188,8 @@ func TestReloadSwappedLink(t *testing.T) {
 	}
 }
 
-// TestFileAndCommandWantOnePlace: the first attachment gets the path. The other is listed, and made when the
-// path is free.
+// If a command and the configuration use the same path, the first attachment keeps it. The second is reported as a
+// conflict, and is created once the path is free.
 func TestFileAndCommandWantOnePlace(t *testing.T) {
 	r := newReal(t, base)
 	r.start()
@@ -209,7 +209,7 @@ func TestFileAndCommandWantOnePlace(t *testing.T) {
 	if _, err := os.Readlink(link); err != nil {
 		t.Error(err)
 	}
-	// Detached by command, one of the file stays away until its entry changes.
+	// A configured attachment that is detached by command stays detached until its entry changes.
 	if _, err := r.ctl.Detach(t.Context(), link); err != nil {
 		t.Fatal(err)
 	}
@@ -217,7 +217,8 @@ func TestFileAndCommandWantOnePlace(t *testing.T) {
 	wait.Until(t, "the new one is there", func() bool { return slices.Equal(r.attachments(), []string{"three y file"}) })
 }
 
-// TestAllow: who may open a device is what the file says now.
+// A host that is not in a rule's allow list is refused, and the refusal is reported. Adding the host takes effect
+// on reload.
 func TestAllow(t *testing.T) {
 	other := identity.FromSeed([32]byte{9}).ID().String()
 	rule := "devices: {rules: [{match: {path: " + tty(t) + "}, name: one, allow: [WHO]}]}\n"

@@ -11,10 +11,10 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestReloadUnlistable: the agent's user may enter the directory of the configuration file, but not list
-// it. An editor replaces the file. No event tells the agent, so it has to read the file regularly.
+// The agent cannot watch a configuration directory that it has no permission to list. When an editor replaces the
+// file, the agent must fall back to polling.
 func TestReloadUnlistable(t *testing.T) {
-	if os.Geteuid() == 0 { // who may look anywhere
+	if os.Geteuid() == 0 { // root bypasses directory permissions
 		dir := t.TempDir()
 		if err := errors.Join(os.Chmod(filepath.Dir(dir), 0o755), os.Chown(dir, nobody, nobody)); err != nil {
 			t.Fatal(err)

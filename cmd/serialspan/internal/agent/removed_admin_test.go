@@ -15,8 +15,9 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// An admin removes more hosts than status lists at once, and is then removed by the spare. After the operator has
-// followed the advice at a site and deleted the old admin there, all those hosts must still be removed.
+// An admin removes more hosts than the status can list at once, and is then removed by a second admin. The
+// operator follows a site's advice and deletes the old admin from its configuration. All earlier removals must
+// still apply there.
 func TestAdviceKeepsRemovalsOfReplacedAdmin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})

@@ -15,8 +15,8 @@ import (
 	"github.com/serialspan/serialspan/tests/scope"
 )
 
-// TestRename: both hosts tell of a rename, and the device keeps its past, also after restarts. A program
-// that opens the old name learns the new one.
+// Both hosts record a rename, and the device keeps its events and statistics, even across restarts. Resolving the
+// old name returns an error with the new one.
 func TestRename(t *testing.T) {
 	for _, how := range []string{"by command", "by a rule", "by a rule, while the agent is stopped"} {
 		if !scope.HasCase(t, how == "by a rule") {
@@ -32,7 +32,7 @@ func renameStick(t *testing.T, how string) {
 	h, s := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond}), newStick()
 	garage := s.node("garage", nil)
 	garage.clock = (&hostClock{hasBattery: true}).boot()
-	s.plug("garage") // before the start, or it would be the event of a new device
+	s.plug("garage") // plug in before the start, to avoid an event for a new device
 	h.start(garage)
 	server := h.start(&node{name: "server", join: []string{garage.addr.String()}, clock: (&hostClock{hasBattery: true}).boot()})
 	h.net.WaitFor(5*time.Second, "the server to resolve the stick", server.resolves("stick"))
@@ -47,7 +47,7 @@ func renameStick(t *testing.T, how string) {
 		}
 		time.Sleep(time.Minute)
 		port.Close()
-		time.Sleep(time.Second) // until the owner knows
+		time.Sleep(time.Second) // let the owner process the close
 	}
 	for _, at := range []string{"", "garage"} {
 		s.plug(at)
@@ -105,7 +105,7 @@ func renameStick(t *testing.T, how string) {
 	}
 }
 
-// TestZeroedEvents: the agent says that it has lost its events.
+// If the events file contains only zeros, the agent records that it was damaged.
 func TestZeroedEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{})

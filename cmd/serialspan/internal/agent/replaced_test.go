@@ -47,7 +47,7 @@ func TestNamePassesToSecondAdapter(t *testing.T) {
 		})
 		cutPower := func() {
 			synctest.Wait()
-			disk := t.TempDir() // without what the agent writes as it stops
+			disk := t.TempDir() // snapshot the state before the agent can write anything at shutdown
 			if err := os.CopyFS(disk, os.DirFS(shed.dir)); err != nil {
 				t.Fatal(err)
 			}

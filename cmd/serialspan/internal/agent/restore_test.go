@@ -20,8 +20,8 @@ import (
 
 const oldSystem, newSystem = "old system", "new system"
 
-// backedUp starts a node with a stick and one that has opened it. backup has a copy of the first one's state
-// directory, a new system and boardAfter. It does not run yet.
+// backedUp starts shed with a stick, and server, which opens it once. It also returns backup, a stopped node with
+// a copy of shed's state directory, a new machine ID and the board boardAfter.
 func backedUp(h *house, boardBefore, boardAfter string) (shed, server, backup *node) {
 	server = h.start(&node{name: "server"})
 	shed = radio().node("shed", []string{server.addr.String()})
@@ -51,7 +51,8 @@ func (h *house) waitForNoProblem(nodes ...*node) {
 	}
 }
 
-// wantKept checks that identity.Load, by which 0.3.0 starts, keeps a node's identity on the new system.
+// wantKept checks that identity.Load, which version 0.3.0 calls at startup, keeps the node's identity under the
+// new machine ID.
 func wantKept(t *testing.T, n *node, want identity.NodeID) {
 	t.Helper()
 	if id, origin, err := identity.Load(n.dir, newSystem); err != nil || origin != identity.Kept || id.ID() != want {
@@ -64,7 +65,7 @@ func TestBackupOnTheSameBoard(t *testing.T) {
 		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		shed, server, restored := backedUp(h, firstBoard, firstBoard)
 		id := shed.Status().ID
-		h.restart(shed) // the backup is older than the disk that dies
+		h.restart(shed) // make the backup older than the failed disk
 		shed.crash()
 		time.Sleep(time.Minute)
 		h.start(restored)
@@ -73,7 +74,7 @@ func TestBackupOnTheSameBoard(t *testing.T) {
 		h.waitForNoProblem(server, restored)
 		wantKept(t, restored, id)
 
-		// A copy of the restored disk is still told from it.
+		// A clone of the restored disk must still get its own identity.
 		clone := h.cloneOf(restored, radio(), secondBoard)
 		clone.machineID = "third system"
 		if h.start(clone).Status().ID == id {
@@ -82,7 +83,8 @@ func TestBackupOnTheSameBoard(t *testing.T) {
 	})
 }
 
-// Only a person gives a backup its identity on another or an unknown board. The offer lasts over a restart.
+// A backup that is restored on different or unknown hardware gets its old identity back only when the operator
+// accepts the board. That option survives a restart.
 func TestBackupOnAnotherBoard(t *testing.T) {
 	for what, boards := range map[string][2]string{
 		"another board": {firstBoard, secondBoard}, "unknown now": {firstBoard, ""}, "unknown before": {"", firstBoard}, "never known": {},
@@ -140,7 +142,8 @@ func TestBackupOnAnotherBoard(t *testing.T) {
 
 func TestBackupOnAnotherBoardAtFullSize(t *testing.T) { TestBackupOnAnotherBoard(t) }
 
-// In each of these cases the new identity is meant. After a restart nothing offers or takes the former one.
+// In each case, the clone is meant to keep its new identity. After a restart, it must neither offer nor restore
+// the old one.
 func TestCopyStaysAMemberOfItsOwn(t *testing.T) {
 	for what, decide := range map[string]func(h *house, shed, server, clone *node) error{
 		"the original runs": func(h *house, _, _, clone *node) error {

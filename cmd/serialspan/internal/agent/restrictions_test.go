@@ -15,7 +15,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// wantOpen waits until this node's only device opens, or is refused.
+// wantOpen waits until opening the agent's only device succeeds or, if want is false, is refused.
 func (r *real) wantOpen(what string, want bool) {
 	r.t.Helper()
 	wait.Until(r.t, what, func() bool {
@@ -31,7 +31,8 @@ func (r *real) wantOpen(what string, want bool) {
 	})
 }
 
-// TestRestrictionOverRestarts: a stick comes back with another tty. The rule that status prints mends that.
+// A restricted stick stays restricted when it reappears under a different tty, even if state files are damaged.
+// The rule that the status suggests restores its name.
 func TestRestrictionOverRestarts(t *testing.T) {
 	stick := profile.Candidate{Path: tty(t), Hardware: registry.Hardware{VID: "0658", PID: "0200", Serial: "L0CK77", Port: "1-1"}}
 	const head = base + "http: {listen: 'off'}\ndevices:\n  rules:\n  "
@@ -73,7 +74,7 @@ func TestLastNodeTakenOut(t *testing.T) {
 	}
 	r.write(head + "    allow: [all]\ncluster: {nodes: {all: " + identity.NodeID{9}.String() + "}}\n")
 	r.wantOpen("all is the name of another node", false)
-	// The reload may have hung up one of wantOpen's ports, which is a note too.
+	// Ignore the note that appears if the reload hung up one of wantOpen's ports.
 	notes := slices.DeleteFunc(r.Status().Notes, func(n client.Problem) bool { return n.Code == "note-recent-events" })
 	if len(notes) != 1 || notes[0].Code != "note-alias-is-word" {
 		t.Errorf("notes %+v", notes)
@@ -95,7 +96,8 @@ func TestLastNodeTakenOut(t *testing.T) {
 	r.wantOpen("the key is deleted", true)
 }
 
-// TestCaughtStickOverRestarts: an open rule's tty leads to the lock after a reboot. The match in status opens it.
+// After a reboot, the tty path in an "allow: all" rule points to a different stick. That stick must stay locked
+// until the rule uses the match that the status suggests.
 func TestCaughtStickOverRestarts(t *testing.T) {
 	const text = base + "http: {listen: 'off'}\ndevices: {default_allow: none, rules: [{match: %s, allow: all}]}\n"
 	first, second := tty(t), tty(t)

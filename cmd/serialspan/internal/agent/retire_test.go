@@ -120,7 +120,7 @@ func TestStatusNamesMembersThatIgnoreARemoval(t *testing.T) {
 			t.Fatalf("after the repair, status has %q", got)
 		}
 
-		// Without a new removal, nobody is asked again.
+		// Members are checked again only after a new removal.
 		shed.setAdmins()
 		server.rotate(client.RotateRequest{})
 		if got := server.finding(problem.RemovalIncomplete); got != "" {
@@ -129,7 +129,8 @@ func TestStatusNamesMembersThatIgnoreARemoval(t *testing.T) {
 	})
 }
 
-// The laptop misses the first rotation's check. It ignores the removal, and that removal is not the issuer's.
+// The laptop is offline during a rotation, and ignores a removal made by a different admin. When it returns, the
+// server must detect this and advise another rotation.
 func TestMemberThatMissedTheCheckIsAskedLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
@@ -164,7 +165,8 @@ func TestMemberThatMissedTheCheckIsAskedLater(t *testing.T) {
 	})
 }
 
-// A member without cluster.admins withholds the secret only from hosts that its issuer has removed.
+// A member without cluster.admins would pass a new secret to a host that a different admin has removed. The
+// rotation is therefore refused unless it is forced.
 func TestRotationAfterAnotherAdminsRemoval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
@@ -229,7 +231,7 @@ func TestDormantSiteIsListedAndBlocksNoRotation(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		cabin.crash()
 		server.stop()
-		// A week offline has the same effect.
+		// Mark all members as dormant, as happens after a week offline.
 		if err := os.Rename(filepath.Join(server.dir, "members"), filepath.Join(server.dir, "dormant")); err != nil {
 			t.Fatal(err)
 		}

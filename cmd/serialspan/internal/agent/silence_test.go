@@ -12,8 +12,7 @@ import (
 	"github.com/serialspan/serialspan/tests/scope"
 )
 
-// A node behind a slow link, as by satellite, that was idle is not called silent; one
-// that has vanished is.
+// An idle host on a high-latency link, such as satellite, is not reported as unresponsive, but a crashed one is.
 func TestSlowNodeIsNotSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{Delay: 300 * time.Millisecond})
@@ -35,7 +34,7 @@ func TestSlowNodeIsNotSilent(t *testing.T) {
 			}
 		}
 		edge.crash()
-		time.Sleep(3 * time.Second) // the answers from before no longer hold
+		time.Sleep(3 * time.Second) // let the cached probe results expire
 		if !away() {
 			t.Error("the stick of a node that has vanished is there")
 		}
@@ -44,8 +43,7 @@ func TestSlowNodeIsNotSilent(t *testing.T) {
 
 func TestSlowNodeIsNotSilentAtFullSize(t *testing.T) { TestSlowNodeIsNotSilent(t) }
 
-// TestSilentWithoutDevices: a machine without devices that has disappeared is shown as silent at once, before
-// gossip finds out.
+// A crashed host is shown as silent before gossip detects the failure, even if it publishes no devices.
 func TestSilentWithoutDevices(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
@@ -62,7 +60,7 @@ func TestSilentWithoutDevices(t *testing.T) {
 			t.Errorf("a node that answers is %s", now)
 		}
 		consumer.crash()
-		time.Sleep(3 * time.Second) // the answers from before no longer hold
+		time.Sleep(3 * time.Second) // let the cached probe results expire
 		if now := state(); now != client.NodeSilent {
 			t.Errorf("a node that has vanished is %s", now)
 		}

@@ -22,13 +22,13 @@ import (
 
 var slowNetworks = map[string]lawNetwork{"direct": direct, "relay": throughRelay, "WebSocket": throughWebSocket}
 
-// TestSlowHostIsHealthy: a host behind a slow line joins, is no problem at any look, and carries its device
-// on one stream. A queue that comes and goes may cost a resume, but no hang-up.
+// A host on a high-latency link joins, never shows a problem, and serves its device without any resumes. A
+// temporary queueing delay may cause a resume, but not a hang-up.
 func TestSlowHostIsHealthy(t *testing.T) {
 	for name, network := range slowNetworks {
 		for _, roundTrip := range []time.Duration{900 * time.Millisecond, 3 * time.Second} {
 			if scope.IsShort() && (network == direct) != (roundTrip < time.Second) {
-				continue // one round trip for each network
+				continue // with -short, test only one latency per network
 			}
 			if !scope.HasCase(t, network == direct && roundTrip < time.Second) {
 				continue
@@ -85,7 +85,7 @@ func TestSlowHostIsHealthy(t *testing.T) {
 
 func TestSlowHostIsHealthyAtFullSize(t *testing.T) { TestSlowHostIsHealthy(t) }
 
-// doorStick notes when its command arrives. It answers the reset of a Zigbee program.
+// doorStick records when it receives a given command. It also responds to a Zigbee reset.
 type doorStick struct {
 	publish.Port
 	command string
@@ -112,13 +112,13 @@ func (d doorStick) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// doorKind is one way to send a command that must not be late.
+// doorKind describes one mechanism that prevents a command from being delivered late.
 type doorKind struct {
 	rule           configs.Rule
 	options        use.Options
 	first, command string
-	limit          time.Duration // the age from which the command is dropped
-	isOwners       bool          // the owner drops it, so no stream can bring it later
+	limit          time.Duration // the command is dropped once it is this old
+	isOwners       bool          // the owner enforces the limit, so it also applies to data in flight
 }
 
 var doorKinds = map[string]doorKind{
@@ -137,8 +137,8 @@ var doorKinds = map[string]doorKind{
 	},
 }
 
-// sendInCut writes a command at the start of a cut, and returns its age when it reaches the stick; 0: it
-// never does.
+// sendInCut writes a command at the start of an outage. It returns the command's age on arrival at the stick, or 0
+// if it never arrives.
 func (k doorKind) sendInCut(w *slowWorld, stick doorStick, cut time.Duration) time.Duration {
 	config, options := w.desk.ProgramUses(0, "lock"), k.options
 	config.Hold, config.Window, options.Device = time.Minute, session.DefaultWindow, "lock"
@@ -148,7 +148,7 @@ func (k doorKind) sendInCut(w *slowWorld, stick doorStick, cut time.Duration) ti
 	u.Start(context.Background(), &workers, func(error) {})
 	defer u.Cancel(use.ErrLocalClosed)
 	w.waitFor(time.Minute, "a session", u.HasSession)
-	_ = u.Send([]byte(k.first)) // the use is not over
+	_ = u.Send([]byte(k.first)) // Send fails only after the use has ended
 	time.Sleep(time.Second + 2*w.roundTrip)
 	w.setLine(w.roundTrip, cut > 0)
 	written := time.Now()
@@ -164,19 +164,19 @@ func (k doorKind) sendInCut(w *slowWorld, stick doorStick, cut time.Duration) ti
 	return 0
 }
 
-// TestNoDoorOpensLater: a stream can deliver a command after its age limit, until the path is given up. A
-// slow line gets one round trip more for that than the fixed times give.
+// A command that is already in flight can arrive after its age limit, until the path times out. On a high-latency
+// link, that window may exceed the fixed timeouts by at most one round trip.
 func TestNoDoorOpensLater(t *testing.T) {
 	const ms = time.Millisecond
 	for name, kind := range doorKinds {
 		for _, line := range []struct {
 			way       string
 			roundTrip time.Duration
-			fixed     time.Duration // after which the fixed times end what carries the command
+			fixed     time.Duration // when the fixed timeouts abandon the path or stream
 		}{
-			{"direct", 2 * ms, 1000 * ms},                     // four gaps of 250 ms between probes
-			{"direct", 3000 * ms, 4000 * ms},                  // four of 1 s
-			{"WebSocket", 900 * ms, session.UnackedDeadAfter}, // TCP keeps it, and the owner refuses it
+			{"direct", 2 * ms, 1000 * ms},                     // four probe intervals of 250 ms
+			{"direct", 3000 * ms, 4000 * ms},                  // four probe intervals of 1 s
+			{"WebSocket", 900 * ms, session.UnackedDeadAfter}, // TCP still delivers the command, but the owner rejects it
 		} {
 			if scope.IsShort() && name != "max_stale" && line.roundTrip != 3000*ms {
 				continue
@@ -192,7 +192,7 @@ func TestNoDoorOpensLater(t *testing.T) {
 						port.Port, err = newEcho(spec)
 						return port, err
 					}, kind.rule)
-					latest := max(kind.limit, line.fixed+line.roundTrip) + line.roundTrip/2 // and its way
+					latest := max(kind.limit, line.fixed+line.roundTrip) + line.roundTrip/2 // plus the one-way delay
 					if kind.isOwners {
 						latest = kind.limit
 					}
@@ -211,7 +211,7 @@ func TestNoDoorOpensLater(t *testing.T) {
 
 func TestNoDoorOpensLaterAtFullSize(t *testing.T) { TestNoDoorOpensLater(t) }
 
-// TestWebSocketIsBackSoon: the hub is away for long, and a program needs a WebSocket.
+// If a program needs the WebSocket, a host reconnects within seconds after a long outage of the hub.
 func TestWebSocketIsBackSoon(t *testing.T) {
 	for name, begin := range map[string]func(*slowWorld, func()){
 		"its device was in use": func(w *slowWorld, outage func()) {
@@ -273,7 +273,7 @@ func TestWebSocketIsBackSoon(t *testing.T) {
 
 func TestWebSocketIsBackSoonAtFullSize(t *testing.T) { TestWebSocketIsBackSoon(t) }
 
-// waitForDevice runs a program that opens a device again and again.
+// waitForDevice starts a program that keeps trying to open a device.
 func (n *node) waitForDevice(t *testing.T, device string) *use.Use {
 	config := n.ProgramUses(0, device)
 	config.Hold, config.Window = time.Hour, session.DefaultWindow
@@ -284,8 +284,8 @@ func (n *node) waitForDevice(t *testing.T, device string) *use.Use {
 	return u
 }
 
-// TestWebSocketRestsWithoutProgram: without a program the pauses between dials stay long, also after a
-// session that has ended properly.
+// While no program is waiting, WebSocket reconnects use the long back-off, even after a session that closed
+// normally.
 func TestWebSocketRestsWithoutProgram(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSlowWorld(t, throughWebSocket, 40*time.Millisecond, newEcho, configs.Rule{})

@@ -15,14 +15,14 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )
 
-// slowTCP is a lawProxy behind a line with a delay. In a cut its bytes wait, and a SYN is repeated
-// after 1, 3, 7 s and so on.
+// slowTCP is a lawProxy that simulates TCP over a link with latency. During an outage, data is buffered, and a SYN
+// is retransmitted after 1, 3, 7 s and so on.
 type slowTCP struct {
 	lawProxy
 
 	line   sync.Mutex
 	delay  time.Duration // one way
-	healed chan struct{} // nil: the line is not cut
+	healed chan struct{} // closed when the outage ends; nil if there is no outage
 	dials  int
 }
 
@@ -73,7 +73,8 @@ func (s *slowTCP) dial(ctx context.Context, network, address string) (net.Conn, 
 	return client, nil
 }
 
-// carry passes one direction. When its sender closes, the bytes that wait still arrive, as a kernel sends them.
+// carry forwards data in one direction. As with real TCP, buffered data is still delivered after the sender
+// closes.
 func (s *slowTCP) carry(to, from net.Conn) {
 	type segment struct {
 		bytes []byte
@@ -108,8 +109,8 @@ func (s *slowTCP) carry(to, from net.Conn) {
 	}
 }
 
-// slowWorld is a lawWorld whose shed is behind a slow line. With throughWebSocket the shed dials the
-// cloud, which relays.
+// slowWorld is a lawWorld in which shed has a high-latency link. With throughWebSocket, shed connects to cloud,
+// which acts as a relay.
 type slowWorld struct {
 	*lawWorld
 	tcp       slowTCP
@@ -144,7 +145,7 @@ func newSlowWorld(t *testing.T, network lawNetwork, roundTrip time.Duration, ope
 	return w
 }
 
-// setLine sets the round trip of the shed's line, and cuts or heals it.
+// setLine sets the round-trip time of shed's link, and starts or ends an outage.
 func (w *slowWorld) setLine(roundTrip time.Duration, isCut bool) {
 	if w.roundTrip = roundTrip; w.network == throughWebSocket {
 		w.tcp.set(roundTrip/2, isCut)
@@ -158,7 +159,7 @@ func (w *slowWorld) setLine(roundTrip time.Duration, isCut bool) {
 	w.net.SetLink(shed, other, link)
 }
 
-// waitFor is meshtest's WaitFor with fewer looks.
+// waitFor is like meshtest's WaitFor, but polls less often.
 func (w *slowWorld) waitFor(limit time.Duration, what string, condition func() bool) time.Duration {
 	w.t.Helper()
 	began := time.Now()

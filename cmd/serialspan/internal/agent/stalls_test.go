@@ -13,8 +13,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestStalledHosts: three hosts stall in turn while a program talks to a device. No byte is lost, doubled or
-// reordered, the bytes flow again soon after each stall, and all members are alive at the end.
+// Three hosts stall in turn during a session. No data may be lost, duplicated or reordered. Traffic must resume
+// soon after each stall, and all members must be online at the end.
 func TestStalledHosts(t *testing.T) {
 	for seed := range seeds.Few(t, 4) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {

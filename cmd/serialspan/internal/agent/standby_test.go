@@ -14,7 +14,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestStandbyTakesOver: a program goes on within the promised time. The host that returns leaves the gateway alone.
+// When the connected host fails, a standby host takes over the gateway, and the program continues within the
+// documented time. The failed host must not take the gateway back when it returns.
 func TestStandbyTakesOver(t *testing.T) {
 	crash := func(h *standbyHouse, n *node) func() { n.crash(); return func() { h.start(n) } }
 	for _, row := range []struct {
@@ -82,7 +83,8 @@ func TestStandbyTakesOver(t *testing.T) {
 
 func TestStandbyTakesOverAtFullSize(t *testing.T) { TestStandbyTakesOver(t) }
 
-// An idle close changes nothing but a gap. NAME@NODE does not follow.
+// If the gateway closes an idle connection, the same host reconnects. NAME@NODE works only for the host that is
+// currently connected.
 func TestStandbyAtRest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newStandbyHouse(t, "a", "b")
@@ -98,7 +100,7 @@ func TestStandbyAtRest(t *testing.T) {
 			t.Errorf("open at the host that stands by: %v", err)
 		}
 		first.stop()
-		program.wantAnswer(10 * time.Second) // the last host dials alone, for its own program
+		program.wantAnswer(10 * time.Second) // the remaining host takes over and serves its local program
 		h.awaitDialler(30*time.Second, first)
 		if _, err := h.desk.Resolve("zwave@" + other.name); err != nil {
 			t.Error(err)
@@ -127,7 +129,8 @@ func TestStandbyGatewayKeepsTheOldHost(t *testing.T) {
 	})
 }
 
-// After a power cut nobody has the messages of the dead host. What it has said still counts.
+// All hosts lose power, and the connected host does not return. Its access rule must still be enforced, so the
+// standby host may take over only if its own rule is not wider.
 func TestStandbyAfterAPowerCut(t *testing.T) {
 	for _, isWider := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -163,7 +166,7 @@ func TestStandbyAfterAPowerCut(t *testing.T) {
 	}
 }
 
-// A host that the list lacks neither dials, nor gets a program.
+// A host that is missing from the connected host's standby list does not take over.
 func TestStandbyTrustsOnlyItsList(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newStandbyHouse(t, "a", "b")
@@ -185,7 +188,8 @@ func TestStandbyTrustsOnlyItsList(t *testing.T) {
 	})
 }
 
-// The key comes to one host after the other. The name stays, and a program that opened it before follows.
+// Standby is enabled on one host at a time. The device keeps its name, and a consumer that opened it earlier can
+// open it on the new host.
 func TestStandbyIsAdded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newStandbyHouse(t, "a", "b")
@@ -225,7 +229,8 @@ func TestStandbyIsAdded(t *testing.T) {
 	})
 }
 
-// Of two lists neither is within the other. The restart of the host that dials does not open the device to the other list.
+// Two hosts have disjoint allow lists. Restarting the connected host must not let the other take over, because
+// that would give access to different hosts.
 func TestStandbyOtherListStaysBarred(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newStandbyHouse(t, "a", "b")
@@ -248,7 +253,7 @@ func TestStandbyOtherListStaysBarred(t *testing.T) {
 	})
 }
 
-// Hosts on a metered line do not ping each other, and still take over in time for a program that writes.
+// Hosts on metered links do not ping each other, but still take over in time if a program is writing.
 func TestStandbyMetered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newStandbyHouse(t, "a", "b")
@@ -261,7 +266,8 @@ func TestStandbyMetered(t *testing.T) {
 	})
 }
 
-// Only the rule of the host that dials counts. So each host reports a difference, whichever of them dials.
+// Only the connected host's rule is enforced, so both hosts report a difference between their access lists,
+// whichever list is narrower.
 func TestStandbyListsDiffer(t *testing.T) {
 	for name, narrow := range map[string]func(*configs.Rule){
 		"allow":      func(r *configs.Rule) { r.Allow = []string{"none"} },
@@ -295,13 +301,14 @@ func TestStandbyListsDiffer(t *testing.T) {
 	}
 }
 
-// A removed host hears no member, so it would take the gateway from them again and again.
+// A removed host must not connect to the gateway. It cannot coordinate with the members, so it would keep
+// disconnecting them.
 func TestStandbyRemovedHostDoesNotDial(t *testing.T) {
 	for name, isOff := range map[string]bool{"while it dials": false, "while it is off": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				h := newStandbyHouse(t, "a", "b")
-				h.gateway.keepsOld = !isOff // then the removed host has to hang up by itself
+				h.gateway.keepsOld = !isOff // the gateway refuses new clients until the removed host disconnects
 				removed := h.startAll()
 				other, id := h.hosts[1-slices.Index(h.hosts, removed)], removed.Status().ID
 				if isOff {
@@ -325,7 +332,7 @@ func TestStandbyRemovedHostDoesNotDial(t *testing.T) {
 	}
 }
 
-// A copy dials no gateway, with or without standby, until the original is gone.
+// A clone does not connect to a gateway while the original is running, with or without standby.
 func TestCopyDialsNoGateway(t *testing.T) {
 	for name, standby := range map[string][]string{"standby": {"true"}, "plain": nil} {
 		t.Run(name, func(t *testing.T) {
@@ -353,7 +360,8 @@ func TestCopyDialsNoGateway(t *testing.T) {
 	}
 }
 
-// A copy that starts without a way to the members dials. It hangs up when it learns what it is.
+// A clone that cannot reach the cluster at startup connects to the gateway. It disconnects once it learns that it
+// is a clone.
 func TestCopyLeavesTheGateway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newStandbyHouse(t, "a")

@@ -21,21 +21,21 @@ import (
 
 const gatewayAddress = "tcp://192.0.2.250:23"
 
-// echoGateway is a gateway in memory for one client, whose device sends back what it gets.
+// echoGateway is an in-memory serial gateway with an echoing device. It serves one client at a time.
 type echoGateway struct {
-	keepsOld bool // it refuses a second client; otherwise that replaces the first
+	keepsOld bool // refuse a second client instead of disconnecting the first
 
 	mu       sync.Mutex
 	client   *gatewayClient
 	accepted int
 	got      int                  // bytes that have reached the device
-	cut      map[string]time.Time // the hosts that do not reach it, and since when
+	cut      map[string]time.Time // hosts that cannot reach the gateway, with the start of their outage
 }
 
 type gatewayClient struct {
 	net.Conn
 	host string
-	lost atomic.Int64 // bytes that were sent while its way was cut
+	lost atomic.Int64 // bytes sent during an outage
 }
 
 // hostSocket is the host's end of a client's connection.
@@ -58,7 +58,7 @@ func (g *echoGateway) connections() int {
 	return g.accepted
 }
 
-// setWay breaks or mends the network between a host and the gateway.
+// setWay breaks or restores the network between a host and the gateway.
 func (g *echoGateway) setWay(host string, works bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -67,7 +67,8 @@ func (g *echoGateway) setWay(host string, works bool) {
 	}
 }
 
-// state reports whether the host of c is cut off, and whether its kernel knows that the connection has ended.
+// state reports whether c's host is cut off, and whether that host would have detected the end of the connection
+// by now.
 func (g *echoGateway) state(c *gatewayClient) (isCut, isOver bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -130,15 +131,15 @@ func (g *echoGateway) serve(c *gatewayClient) {
 	}
 }
 
-// standbyHouse has hosts with a rule for one gateway, and a desk without one.
+// standbyHouse is a cluster of hosts that share a gateway with standby, plus a consumer named desk.
 type standbyHouse struct {
 	*house
 	gateway *echoGateway
 	desk    *node
 	hosts   []*node
-	rule    func(host string, r *configs.Rule) // changes a host's rule at its start; nil: nothing does
+	rule    func(host string, r *configs.Rule) // optional; modifies a host's rule when it starts
 
-	isMetered bool // the line of each host
+	isMetered bool // sets mesh.metered on the standby hosts
 }
 
 func newStandbyHouse(t *testing.T, names ...string) *standbyHouse {
@@ -158,7 +159,7 @@ func newStandbyHouse(t *testing.T, names ...string) *standbyHouse {
 	return h
 }
 
-// startAll starts the hosts together, and returns the one that dials.
+// startAll starts the standby hosts, and returns the one that connects to the gateway.
 func (h *standbyHouse) startAll() *node {
 	for _, n := range h.hosts {
 		h.start(n)
@@ -166,7 +167,7 @@ func (h *standbyHouse) startAll() *node {
 	return h.awaitDialler(15*time.Second, nil)
 }
 
-// dialler returns the host that has the gateway, as the desk sees it; nil: none has.
+// dialler returns the host that is connected to the gateway according to desk, or nil if there is none.
 func (h *standbyHouse) dialler() *node {
 	all := h.desk.Devices()
 	if len(all) != 1 || all[0].State == client.DeviceAway || len(all[0].Standby) == 0 || all[0].Standby[0].Role != registry.RoleConnected {
@@ -175,7 +176,7 @@ func (h *standbyHouse) dialler() *node {
 	return h.hosts[slices.IndexFunc(h.hosts, func(n *node) bool { return n.name == all[0].Node })]
 }
 
-// awaitDialler waits for a dialler other than not.
+// awaitDialler waits until a host is connected to the gateway, and returns it. The host passed as not is ignored.
 func (h *standbyHouse) awaitDialler(limit time.Duration, not *node) *node {
 	h.t.Helper()
 	began := time.Now()
@@ -189,7 +190,7 @@ func (h *standbyHouse) awaitDialler(limit time.Duration, not *node) *node {
 	return nil
 }
 
-// setCut cuts a host off from all other nodes, or mends that.
+// setCut disconnects a host from all other nodes, or reconnects it.
 func (h *standbyHouse) setCut(n *node, isCut bool) {
 	var others []*meshtest.Node
 	for _, other := range append(slices.Clone(h.hosts), h.desk) {
@@ -211,7 +212,7 @@ func (h *standbyHouse) wantConnections(want int) {
 	}
 }
 
-// poller is a program that writes five times a second, and counts what comes back.
+// poller is a program that writes five times a second, and counts the responses.
 type poller struct {
 	t     *testing.T
 	port  *client.Port
@@ -219,7 +220,7 @@ type poller struct {
 	heard atomic.Int64
 	ended atomic.Pointer[error]
 
-	// What its incidents say of the bytes for the device.
+	// Lost bytes towards the device, as reported in gap incidents.
 	counted   atomic.Int64
 	isUnknown atomic.Bool
 }
@@ -243,7 +244,7 @@ func (h *standbyHouse) poll(at *node, query string) *poller {
 	h.t.Cleanup(func() { port.Close(); both.Wait() })
 	both.Go(func() {
 		for ; p.ended.Load() == nil; time.Sleep(200 * time.Millisecond) {
-			n, _ := port.Write([]byte("x")) // Read fails too
+			n, _ := port.Write([]byte("x")) // the reader records any error
 			p.wrote.Add(int64(n))
 		}
 	})
@@ -259,7 +260,7 @@ func (h *standbyHouse) poll(at *node, query string) *poller {
 	return p
 }
 
-// wantAnswer waits for bytes that were not under way yet.
+// wantAnswer waits for a new response, ignoring any that was already in flight.
 func (p *poller) wantAnswer(limit time.Duration) {
 	p.t.Helper()
 	began := time.Now()
@@ -274,8 +275,8 @@ func (p *poller) wantAnswer(limit time.Duration) {
 	p.t.Logf("the program has an answer after %v", time.Since(began))
 }
 
-// wantCounted checks that the incidents of a program count each of its bytes that the device has not got. The
-// number may be unknown only if the host that had the gateway could not tell it.
+// wantCounted checks that a program's gap incidents account for every byte that did not reach the device. A gap of
+// unknown size is allowed only if mayBeUnknown is set.
 func (h *standbyHouse) wantCounted(p *poller, mayBeUnknown bool) {
 	h.t.Helper()
 	const underWay = 1
@@ -285,7 +286,7 @@ func (h *standbyHouse) wantCounted(p *poller, mayBeUnknown bool) {
 	}
 }
 
-// says reports whether a problem or a note of a node has all the texts.
+// says reports whether one of a node's problems or notes contains all the given texts.
 func says(n *node, texts ...string) bool {
 	s := statusOf(n)
 	return slices.ContainsFunc(slices.Concat(s.ProblemDetails, s.Notes), func(p client.Problem) bool {
@@ -293,7 +294,7 @@ func says(n *node, texts ...string) bool {
 	})
 }
 
-// wantSays waits for says. How soon a node hears of others depends on whom gossip picks.
+// wantSays waits up to a minute for says to be true, because gossip spreads information at a random pace.
 func wantSays(t *testing.T, n *node, texts ...string) {
 	t.Helper()
 	for began := time.Now(); !says(n, texts...); time.Sleep(time.Second) {

@@ -19,7 +19,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )
 
-// A client that connects while the agent still lists its ports gets a device of that agent.
+// A local device resolves even if the request arrives while the agent is still discovering its ports.
 func TestOpenBeforePortsAreListed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		edge := newHouse(t, meshtest.Link{}).start(&node{name: "edge", discover: func() ([]profile.Candidate, error) {
@@ -32,20 +32,20 @@ func TestOpenBeforePortsAreListed(t *testing.T) {
 	})
 }
 
-// attachLock gives a node an attachment of the lock. Its place is a directory that is not there,
-// since a listener would stop virtual time.
+// attachLock configures an attachment for the device "lock". Its socket is in a nonexistent directory, because a
+// real listener would block virtual time.
 func attachLock(c *configs.Config) {
 	c.Attachments = []client.AttachmentSpec{{Device: "lock", Unix: client.File{Link: "/nowhere/lock"}}}
 }
 
-// blames returns what a node says about missing devices and members.
+// blames returns a node's problems that concern missing devices or members.
 func blames(n *node) []string {
 	return slices.DeleteFunc(withHidden(n.Status()), func(p string) bool {
 		return !hasProblem([]string{p}, `"lock"|^host `) || strings.HasPrefix(p, "attachments[")
 	})
 }
 
-// watchBlames fails if a node blames a device or a member within a time.
+// watchBlames fails the test if the node reports a missing device or member at any time during span.
 func watchBlames(t *testing.T, n *node, span time.Duration) {
 	t.Helper()
 	for began := time.Now(); time.Since(began) < span; time.Sleep(10 * time.Millisecond) {
@@ -55,7 +55,7 @@ func watchBlames(t *testing.T, n *node, span time.Duration) {
 	}
 }
 
-// An agent with an attachment restarts. At no moment does it call the device missing.
+// While an agent with an attachment restarts, it never reports the attachment's device as missing.
 func TestRestartBlamesNothing(t *testing.T) {
 	for name, relayed := range map[string]bool{"direct": false, "relayed": true} {
 		t.Run(name, func(t *testing.T) {
@@ -76,7 +76,7 @@ func TestRestartBlamesNothing(t *testing.T) {
 	}
 }
 
-// A restarted owner answers its members only when it has listed its ports.
+// A restarted owner delays its response to an open until it has discovered its ports.
 func TestOwnerAnswersAfterListingItsPorts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newLawWorld(t, rand.New(rand.NewPCG(1, 1)), false)
@@ -92,13 +92,13 @@ func TestOwnerAnswersAfterListingItsPorts(t *testing.T) {
 	})
 }
 
-// Commands that name a device or a member wait until the new agent has heard of it.
+// On a newly started agent, commands wait until the device or member that they name is known.
 func TestCommandsWaitForMembers(t *testing.T) {
 	for name, command := range map[string]func(context.Context, *node) error{
 		"ping":   func(ctx context.Context, n *node) error { _, err := n.Ping(ctx, "shed"); return err },
 		"report": func(ctx context.Context, n *node) error { _, err := n.Report(ctx, "lock"); return err },
 		"signal": func(ctx context.Context, n *node) error {
-			if _, err := n.Signal(ctx, "lock", []string{"dtr=on"}); !errors.Is(err, client.Unsupported) { // says the owner
+			if _, err := n.Signal(ctx, "lock", []string{"dtr=on"}); !errors.Is(err, client.Unsupported) { // this error comes from the owner, so the request reached it
 				return fmt.Errorf("got %v", err)
 			}
 			return nil
@@ -116,7 +116,8 @@ func TestCommandsWaitForMembers(t *testing.T) {
 	}
 }
 
-// A device that is really missing becomes a problem soon, and not before the agent can know it.
+// A missing device is reported soon after startup, but not before the agent has had time to hear from the other
+// members.
 func TestMissingDeviceBecomesAProblem(t *testing.T) {
 	restarted := func(w *lawWorld) *node { w.desk.stop(); return w.desk }
 	for name, row := range map[string]struct {
@@ -134,7 +135,7 @@ func TestMissingDeviceBecomesAProblem(t *testing.T) {
 			w.shed.crash()
 			w.desk.stop()
 			w.cloud.stop()
-			w.start(w.cloud) // it has forgotten the lock
+			w.start(w.cloud) // the restart clears its registry
 			return w.desk
 		}, time.Second, 5 * time.Second},
 		"all members are off": {func(w *lawWorld) *node {

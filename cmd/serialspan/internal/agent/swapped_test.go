@@ -16,8 +16,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// newShared is an agent of root that every user may command, with a directory of
-// root's and one of nobody's: $DIR/roots and $DIR/theirs, which has e in it.
+// newShared returns an agent that runs as root, with a control socket that any user can access. It creates
+// $DIR/roots, owned by root, and $DIR/theirs/e, owned by nobody.
 func newShared(t *testing.T, more string) *real {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -33,7 +33,7 @@ func newShared(t *testing.T, more string) *real {
 	return r
 }
 
-// untouched fails the test unless the directory of root's is as newShared made it.
+// untouched checks that $DIR/roots still contains only the file that newShared created.
 func (r *real) untouched() {
 	r.t.Helper()
 	entries, err := os.ReadDir(filepath.Join(r.dir, "roots"))
@@ -42,9 +42,9 @@ func (r *real) untouched() {
 	}
 }
 
-// TestSwappedDirectory: a user has a link made in a directory of his, and then
-// makes its name lead to a directory of root's. The agent makes the link anew after
-// an outage, after a restart, and removes it when it is detached: never in there.
+// A user attaches a PTY in their own directory, and then replaces that directory with a symlink to one owned by
+// root. The agent must not modify root's directory when it recreates the link after an outage or restart, or
+// removes it on detach.
 func TestSwappedDirectory(t *testing.T) {
 	if dir := os.Getenv("SERIALSPAN_TEST_OTHER_USER"); dir != "" {
 		link := filepath.Join(dir, "theirs", "e", "zz2.sh")
@@ -79,7 +79,7 @@ func TestSwappedDirectory(t *testing.T) {
 	}
 	defer app.Close()
 	wait.Until(t, "the application has the device", func() bool { return r.Attachments()[0].State == client.AttachmentConnected })
-	r.write(string(shared)) // the device is not published any more
+	r.write(string(shared)) // remove the rule, which unpublishes the device
 	tried := func() bool {
 		_, err := os.Lstat(filepath.Join(r.dir, "roots", "zz2.sh"))
 		return err == nil || r.problem("zz2.sh", "user 65534", "permission denied") != ""
@@ -91,12 +91,12 @@ func TestSwappedDirectory(t *testing.T) {
 	wait.Until(t, "the link is made anew after a restart", tried)
 	r.untouched()
 
-	// The user has the directory back under its name: so is the link.
+	// Once the user restores the directory, the link is recreated in it.
 	if err := errors.Join(os.Remove(e), os.Rename(e+"-before", e)); err != nil {
 		t.Fatal(err)
 	}
 	wait.Until(t, "the link is made where it was", func() bool { _, err := os.Stat(filepath.Join(e, "zz2.sh")); return err == nil })
-	// The link of root's that has the same name and leads to the same terminal stays.
+	// Detach must not remove a link in root's directory, even one with the same name and target.
 	node, err := os.Readlink(filepath.Join(e, "zz2.sh"))
 	if err == nil {
 		err = errors.Join(os.Symlink(node, filepath.Join(r.dir, "roots", "zz2.sh")), os.Rename(e, e+"-before"), os.Symlink(filepath.Join(r.dir, "roots"), e))
@@ -113,8 +113,8 @@ func TestSwappedDirectory(t *testing.T) {
 	r.untouched()
 }
 
-// TestFileOfUser: what a user's file asks an agent of root for is what the user could
-// do.
+// If the configuration file belongs to an unprivileged user, a root agent creates links only where that user
+// could.
 func TestFileOfUser(t *testing.T) {
 	r := newShared(t, "attachments: [{device: a, pty: {link: $DIR/roots/a}}, {device: b, pty: {link: $DIR/theirs/b}}]\n")
 	if err := os.Chown(r.file, nobody, nobody); err != nil {
@@ -126,8 +126,8 @@ func TestFileOfUser(t *testing.T) {
 	r.untouched()
 }
 
-// TestSwappedWhileMade is the same race without a pause: the name of the directory
-// leads elsewhere and back all the time, while links are made and removed there.
+// TestSwappedWhileMade is the concurrent version of TestSwappedDirectory. The directory is continuously swapped
+// with the symlink while links are created and removed in it.
 func TestSwappedWhileMade(t *testing.T) {
 	if dir := os.Getenv("SERIALSPAN_TEST_OTHER_USER"); dir != "" {
 		swapWhileMade(t, dir)

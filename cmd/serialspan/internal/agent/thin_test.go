@@ -20,16 +20,16 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// mobile is a device at 9600 baud behind a mobile line.
+// mobile describes a 9600 baud device on a cellular link.
 func mobile(path thinPath, rate int) thinScene {
 	return thinScene{path: path, rate: rate, queue: 2 * time.Second, roundTrip: 200 * time.Millisecond, piece: 16}
 }
 
-// Behind a policer nothing queues, so only loss shows that the line is full. The path is direct, because a
-// relayed stream sometimes falls behind; see tests/bench/README.md.
+// A policed link drops packets instead of queueing them, so loss is the only congestion signal. The stream must
+// still keep up. The path is direct, because a relayed stream sometimes falls behind; see tests/bench/README.md.
 func TestPolicedLineCarriesADevice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const lasts = 8 * time.Minute // several times as long as the gauge remembers a policer
+		const lasts = 8 * time.Minute // several times as long as a detected policer is remembered
 		s := thinScene{path: thinDirect, rate: 32000, queue: time.Second, roundTrip: 60 * time.Millisecond, isPoliced: true, piece: 16}
 		w := newThinWorld(t, s, 1)
 		w.throttle()
@@ -75,7 +75,8 @@ func TestThrottledLineCarriesADevice(t *testing.T) {
 
 func TestThrottledLineCarriesADeviceAtFullSize(t *testing.T) { TestThrottledLineCarriesADevice(t) }
 
-// attach restarts the desk with an attachment of the meter. Its port is taken, because a listener would stop virtual time.
+// attach restarts desk with an attachment for the meter. The TCP port is deliberately in use, because a real
+// listener would block virtual time.
 func (w *thinWorld) attach() {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -89,7 +90,8 @@ func (w *thinWorld) attach() {
 	w.start(w.desk)
 }
 
-// An open takes one round trip, and a handshake 2 s more at 32 kbit/s. The news of the open follows later.
+// At 32 kbit/s, a handshake adds 2 s to an open, so hosts that expect an open connect in advance. The open then
+// takes one round trip, and the registry update for it is sent later.
 func TestOpenOnAThinLine(t *testing.T) {
 	restartOwner := func(w *thinWorld) { w.shed.crash(); w.start(w.shed) }
 	offer := func(w *thinWorld) {
@@ -152,7 +154,8 @@ func TestOpenOnAThinLine(t *testing.T) {
 
 func TestOpenOnAThinLineAtFullSize(t *testing.T) { TestOpenOnAThinLine(t) }
 
-// The hosts have no connection when the program opens the device. The short queue holds no half of a full packet.
+// An open succeeds on a low-bandwidth link even if the hosts have to connect first. In one case, the link's queue
+// is smaller than half a full-size packet.
 func TestHostsConnectOnAThinLine(t *testing.T) {
 	short := mobile(thinDirect, 32000)
 	short.queue = 150 * time.Millisecond
@@ -163,9 +166,9 @@ func TestHostsConnectOnAThinLine(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newThinWorld(t, s, 1)
 			w.program.Close()
-			w.desk.stop() // that ends the connection of the session
+			w.desk.stop() // closes the connection that the session used
 			w.start(w.desk)
-			time.Sleep(190 * time.Second) // until the hosts know that the line loses nothing
+			time.Sleep(190 * time.Second) // let the hosts measure the link as loss-free
 			w.throttle()
 			began := time.Now()
 			w.open()
@@ -179,7 +182,8 @@ func TestHostsConnectOnAThinLine(t *testing.T) {
 
 func TestHostsConnectOnAThinLineAtFullSize(t *testing.T) { TestHostsConnectOnAThinLine(t) }
 
-// A device at 115200 baud is throttled for a while, on a line whose queue holds no two full packets.
+// A 115200 baud stream is throttled temporarily, on a link that can queue fewer than two full-size packets. The
+// delay must return to normal afterwards.
 func TestLineWithAShortQueueIsUsedWhenItIsFreeAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const throttled, settled, lasts = 8 * time.Second, 30 * time.Second, 40 * time.Second
@@ -224,7 +228,7 @@ func TestMeteredStreamIsGathered(t *testing.T) {
 			s.metered, s.toDevice = true, toDevice
 			w := newThinWorld(t, s, 1)
 			got := w.stream(lasts)
-			time.Sleep(time.Second) // gathering begins
+			time.Sleep(time.Second) // wait for batching to start
 			up, down := w.line.Bytes()
 			time.Sleep(lasts - time.Second)
 			bytes, received := w.line.Bytes()
@@ -277,15 +281,15 @@ func TestTooThinLineIsTheOnlyProblem(t *testing.T) {
 	}
 }
 
-// The line is cut while commands wait to be gathered. None reaches the device older than it could on a
-// free line: there a stream is given up after 2 s and a round trip, and a resume drops what is stale.
+// An outage begins while commands are waiting to be batched. Batching must not let them arrive later than they
+// otherwise could: a stream is abandoned after 2 s plus a round trip, and a resume discards stale data.
 func TestGatheredCommandsDoNotOutliveACut(t *testing.T) {
 	for seed := range seeds.Few(t, 4) {
 		synctest.Test(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			s := mobile(thinRelayed, 0)
 			s.metered, s.toDevice, s.maxStale = true, true, time.Second
-			s.every = 2 * pieceEvery // each piece is a command of its own
+			s.every = 2 * pieceEvery // far enough apart to count as separate commands
 			w := newThinWorld(t, s, seed)
 			got := w.stream(20 * time.Second)
 			time.Sleep(3*time.Second + time.Duration(random.IntN(100))*time.Millisecond)
@@ -303,7 +307,7 @@ func TestGatheredCommandsDoNotOutliveACut(t *testing.T) {
 	}
 }
 
-// randomThinScene draws a line, and a payload of up to half of it.
+// randomThinScene returns a random link, with a payload of up to half its bandwidth.
 func randomThinScene(random *rand.Rand) thinScene {
 	between := func(least, most float64) float64 { return least * math.Pow(most/least, random.Float64()) }
 	s := thinScene{
@@ -318,31 +322,33 @@ func randomThinScene(random *rand.Rand) thinScene {
 	return s
 }
 
-// isInReach reports whether the delay can stay level. On the other lines that of plain TCP does not either.
+// isInReach reports whether the link can carry the payload without a growing delay. On other links, plain TCP
+// falls behind too.
 func (s thinScene) isInReach() bool {
 	// A queue that is much shorter than the round trip overflows long before the sender learns of it. The
 	// window then needs many round trips to grow again.
 	return s.queue >= s.roundTrip/8 && s.lossLeavesRoom()
 }
 
-// lossLeavesRoom reports whether QUIC's congestion control allows twice the payload. Like TCP's, it allows
-// 1.22 packets / √loss in a round trip (Mathis et al., 1997). A full packet leaves in two halves, so it is lost
-// twice as often.
+// lossLeavesRoom reports whether QUIC's congestion control allows twice the payload rate. Like TCP, it allows 1.22
+// / √loss packets per round trip (Mathis et al., 1997). A full-size packet is sent as two fragments, which doubles
+// its loss rate.
 func (s thinScene) lossLeavesRoom() bool {
 	const packetBits = 1200 * 8
 	roundTrip := s.roundTrip.Seconds() + 2*packetBits/float64(s.rate)
 	return 2*s.payload()*roundTrip*math.Sqrt(2*s.loss) <= 1.22*packetBits
 }
 
-// isPromised reports whether tests/bench/README.md promises that the session stays and its delay is level.
+// isPromised reports whether tests/bench/README.md guarantees a stable session and delay for this link.
 func (s thinScene) isPromised() bool {
 	const packetBits = 1500 * 8
 	isLossyWebSocket := s.path == thinWebSocket && s.loss > 0
 	return s.rate >= 32000 && float64(s.rate)*s.queue.Seconds() >= packetBits && s.isInReach() && !isLossyWebSocket
 }
 
-// TestThinLines throttles a line while a stream begins. Where that is promised, nothing is hung up, and the delay does
-// not grow. On any line, the pieces arrive once and in order, and none is missing without a counted gap or a hang-up.
+// TestThinLines streams data over random low-bandwidth links. Within the documented limits, there must be no
+// hang-up and no growing delay. On every link, data must arrive once and in order, and any loss must be reported
+// as a gap or a hang-up.
 func TestThinLines(t *testing.T) {
 	for seed := range seeds.Few(t, 4) {
 		s := randomThinScene(rand.New(rand.NewPCG(seed, 0)))
@@ -357,7 +363,7 @@ func TestThinLines(t *testing.T) {
 					if delays, half := got.delays(from, from+quarter), int(quarter/pieceEvery/2); len(delays) > half {
 						return delays[half]
 					}
-					return time.Hour // most have not arrived
+					return time.Hour // most of the pieces have not arrived
 				}
 				early, late := median(quarter), median(3*quarter)
 				t.Logf("%v: promised %v, %d resumes, delay %v and then %v", s, s.isPromised(), w.program.Status().Resumed, early, late)

@@ -20,19 +20,19 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )
 
-// thinPath says how the shed reaches the desk.
+// thinPath is the kind of path between shed and desk.
 type thinPath string
 
 const (
 	thinDirect    thinPath = "direct"
 	thinRelayed   thinPath = "relayed"
-	thinWebSocket thinPath = "websocket" // to the relay
+	thinWebSocket thinPath = "websocket" // through a WebSocket to the relay
 )
 
-// thinScene is a line, and what is sent on it.
+// thinScene describes a low-bandwidth link and the traffic to send over it.
 type thinScene struct {
 	path      thinPath
-	rate      int // bit/s; 0: no limit
+	rate      int // in bit/s; 0 means unlimited
 	queue     time.Duration
 	roundTrip time.Duration
 	loss      float64
@@ -40,12 +40,12 @@ type thinScene struct {
 	metered   bool
 	maxStale  time.Duration
 
-	piece    int           // bytes that are written at once
-	every    time.Duration // between pieces; 0: pieceEvery
-	toDevice bool          // the program sends, and not the device
+	piece    int           // bytes per write
+	every    time.Duration // interval between writes; defaults to pieceEvery
+	toDevice bool          // send from the program instead of from the device
 }
 
-// pieceEvery is how often a USB adapter passes bytes on.
+// pieceEvery is the interval at which a typical USB adapter delivers received data.
 const pieceEvery = 16 * time.Millisecond
 
 func (s thinScene) String() string {
@@ -53,13 +53,13 @@ func (s thinScene) String() string {
 		s.path, s.rate/1000, s.queue, s.roundTrip, 100*s.loss, s.payload()/1000, s.toDevice)
 }
 
-// payload is in bit/s.
+// payload returns the data rate in bit/s.
 func (s thinScene) payload() float64 {
 	return float64(s.piece) * 8 / cmp.Or(s.every, pieceEvery).Seconds()
 }
 
-// thinWorld has a device called meter at the shed, which is behind a line, and a program at the desk
-// that has it open.
+// thinWorld is a cluster in which shed publishes the device "meter" over a link that can be throttled, and a
+// program on desk has it open.
 type thinWorld struct {
 	*house
 	scene             thinScene
@@ -69,7 +69,7 @@ type thinWorld struct {
 	program           *client.Port
 }
 
-// newThinWorld returns when the session runs. The line has only its round trip until throttle.
+// newThinWorld starts the cluster and opens the device. The link only adds latency until throttle is called.
 func newThinWorld(t *testing.T, s thinScene, seed uint64) *thinWorld {
 	w := &thinWorld{house: newSeededHouse(t, meshtest.Link{Delay: time.Millisecond}, seed), scene: s}
 	w.device = &talker{heard: newArrivals()}
@@ -97,7 +97,7 @@ func newThinWorld(t *testing.T, s thinScene, seed uint64) *thinWorld {
 			t.Fatalf("%v: the desk does not find the meter", s)
 		}
 	}
-	time.Sleep(5*time.Second + 5*s.roundTrip) // the members exchange what they know
+	time.Sleep(5*time.Second + 5*s.roundTrip) // let the initial sync finish
 	w.open()
 	time.Sleep(3*time.Second + 2*s.roundTrip)
 	return w
@@ -114,7 +114,7 @@ func (w *thinWorld) open() {
 	w.t.Cleanup(func() { program.Close() })
 }
 
-// dialer connects the shed with the cloud's listener across the line.
+// dialer returns a dial function that connects to cloud's listener over the simulated link.
 func (w *thinWorld) dialer(proxy *lawProxy) func(context.Context, string, string) (net.Conn, error) {
 	return func(context.Context, string, string) (net.Conn, error) {
 		proxy.mu.Lock()
@@ -131,13 +131,13 @@ func (w *thinWorld) dialer(proxy *lawProxy) func(context.Context, string, string
 	}
 }
 
-// throttle gives the line the scene's rate, queue and loss.
+// throttle applies the configured bandwidth, queue and loss to the link.
 func (w *thinWorld) throttle() {
 	s := w.scene
 	w.line.Set(meshtest.Shape{Rate: s.rate, Queue: s.queue, Delay: s.roundTrip / 2, Loss: s.loss, IsPoliced: s.isPoliced})
 }
 
-// talker is a serial port whose device sends what the test says, and notes what it gets.
+// talker is a simulated device that sends data supplied by the test, and records the data that it receives.
 type talker struct {
 	*echo
 	heard *arrivals
@@ -154,7 +154,7 @@ func (d *talker) open(spec publish.PortSpec) (publish.Port, error) {
 	return talkerPort{d.echo, d.heard}, nil
 }
 
-// Write makes the device send.
+// Write sends p as output from the device.
 func (d *talker) Write(p []byte) (int, error) {
 	d.heard.mu.Lock()
 	port := d.echo
@@ -170,17 +170,18 @@ type talkerPort struct {
 func (p talkerPort) TryWrite(b []byte) (int, error) { return p.heard.Write(b) }
 func (p talkerPort) Write(b []byte) (int, error)    { return p.heard.Write(b) }
 
-// A piece begins with its number and the time at which it was due, in ms.
+// pieceHeader is the size of the header on each write: a sequence number, and the scheduled send time in
+// milliseconds.
 const pieceHeader = 8
 
-// arrivals notes how late pieces arrive.
+// arrivals records the delay of each piece of test data that it receives.
 type arrivals struct {
 	mu      sync.Mutex
 	began   time.Time
 	size    int
 	partial []byte
 	pieces  []arrival
-	err     error // that ended the program's reads
+	err     error // the error that ended the program's reads
 }
 
 type arrival struct {
@@ -200,7 +201,7 @@ func (a *arrivals) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// delays returns the sorted delays of the pieces that were due in a time and have arrived.
+// delays returns the sorted delays of the received pieces that were scheduled in [from, until).
 func (a *arrivals) delays(from, until time.Duration) (all []time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -213,7 +214,7 @@ func (a *arrivals) delays(from, until time.Duration) (all []time.Duration) {
 	return all
 }
 
-// count returns how many pieces have arrived, and whether none is missing among them.
+// count returns the number of pieces received, and whether their sequence numbers are contiguous.
 func (a *arrivals) count() (n int, isWhole bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -225,7 +226,7 @@ func (a *arrivals) count() (n int, isWhole bool) {
 	return len(a.pieces), true
 }
 
-// isInOrder reports whether no piece has arrived twice or after a later one.
+// isInOrder reports whether the pieces arrived in order and without duplicates.
 func (a *arrivals) isInOrder() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -237,7 +238,7 @@ func (a *arrivals) isInOrder() bool {
 	return true
 }
 
-// stream sends the scene's pieces for a time, on a goroutine of its own. It returns what the other end gets.
+// stream sends test data in the background for the given duration, and returns the receiver's record of it.
 func (w *thinWorld) stream(lasts time.Duration) *arrivals {
 	got, to := newArrivals(), io.Writer(w.device)
 	if w.scene.toDevice {

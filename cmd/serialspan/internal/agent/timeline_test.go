@@ -21,9 +21,9 @@ import (
 	"github.com/serialspan/serialspan/tests/scope"
 )
 
-// hostClock is the clock of a host in virtual time, which begins in the year 2000.
+// hostClock simulates a host's wall clock and uptime on top of virtual time, which starts in the year 2000.
 type hostClock struct {
-	hasBattery bool // otherwise each boot begins in 2016
+	hasBattery bool // without a battery, the clock resets to 2016 on every boot
 
 	mu     sync.Mutex
 	booted time.Time
@@ -50,8 +50,8 @@ func (c *hostClock) Wall() int64 {
 	return time.Date(2016, 1, 1, 0, 0, 0, 0, time.UTC).Add(uptime).UnixMilli()
 }
 
-// storyWorld is a lawWorld at 03:00, in which a program has used the lock for a minute. The shed's
-// clock says 2016.
+// storyWorld is a lawWorld at 03:00, in which a program has been using the device for a minute. The clock on shed
+// is wrongly set to 2016.
 type storyWorld struct {
 	*lawWorld
 	began time.Time // 03:00
@@ -77,7 +77,7 @@ func newStoryWorld(t *testing.T, rule func(*configs.Rule)) *storyWorld {
 
 func eventsFile(n *node) string { return filepath.Join(n.dir, "events-v1") }
 
-// cutPower ends a node at once: it tells nobody, and writes no more events.
+// cutPower simulates a power failure. The node notifies no other members, and stores no further events.
 func (w *storyWorld) cutPower(n *node) {
 	synctest.Wait()
 	stored, err := os.ReadFile(eventsFile(n))
@@ -87,11 +87,11 @@ func (w *storyWorld) cutPower(n *node) {
 	}
 }
 
-// stopAtRest ends a program a second after its last write, so that no byte is lost with it.
+// stopAtRest stops a program one second after its last write, so that no data is in flight.
 func stopAtRest(p *lawProgram) {
 	size := p.size.Swap(0)
 	time.Sleep(time.Second)
-	time.AfterFunc(time.Second, func() { p.size.Store(size) }) // only a write with bytes notices the end
+	time.AfterFunc(time.Second, func() { p.size.Store(size) }) // the writer needs a non-empty write to notice that the use has ended
 	p.stop()
 }
 
@@ -119,7 +119,7 @@ func (w *storyWorld) story(at *node, columns int) (text string, report client.De
 	return page.Out.String() + page.Notes.String(), report
 }
 
-// wantLines checks that the story has lines with these texts, in this order. A * stands for any text.
+// wantLines checks that the output has lines matching the given patterns, in order. A * matches any text.
 func wantLines(t *testing.T, story string, want ...string) {
 	t.Helper()
 	for line := range strings.Lines(story) {
@@ -141,7 +141,8 @@ func matches(line, pattern string) (ok bool) {
 	return true
 }
 
-// TestStoryNamesTheCause: a program stops at 03:00, somebody restarts both agents, and then asks why.
+// A fault interrupts a program at 03:00. The device's timeline must still show the cause after both agents have
+// been restarted.
 func TestStoryNamesTheCause(t *testing.T) {
 	cut := func(w *storyWorld, d time.Duration) {
 		shed, desk := w.uplink()
@@ -152,7 +153,7 @@ func TestStoryNamesTheCause(t *testing.T) {
 	for _, test := range []struct {
 		name  string
 		cause func(w *storyWorld)
-		day   byte // is among the last states
+		day   byte // a state that must appear in the 24-hour summary
 		want  []string
 	}{
 		{"unplugged", func(w *storyWorld) {
@@ -227,7 +228,7 @@ func TestStoryNamesTheCause(t *testing.T) {
 
 func TestStoryNamesTheCauseAtFullSize(t *testing.T) { TestStoryNamesTheCause(t) }
 
-// TestStoryWithoutTheOwner: the stick's host is still off when the program's host has restarted.
+// If the owner is still offline after the consumer has restarted, the timeline shows the consumer's own events.
 func TestStoryWithoutTheOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newStoryWorld(t, nil)
@@ -253,8 +254,8 @@ func TestStoryWithoutTheOwner(t *testing.T) {
 	})
 }
 
-// TestStoryIsForListedMembers: a member outside allow gets no stored event and no program's name. A member
-// of 0.2.0 gets the events of the device alone.
+// A member that is not in the allow list sees neither events from earlier runs nor program names. A request from
+// version 0.2.0 gets only the device's own events.
 func TestStoryIsForListedMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newStoryWorld(t, nil)
@@ -296,8 +297,8 @@ func TestStoryIsForListedMembers(t *testing.T) {
 	})
 }
 
-// TestStateWritesAreFew counts the writes to both state directories while a stick in use drops out every
-// 5 s for an hour, and in a quiet time after it. With -short the hour has five minutes.
+// TestStateWritesAreFew counts the writes to both state directories while a stick in use is replugged every 5 s
+// for an hour, and then during an idle hour. With -short, each period is five minutes.
 func TestStateWritesAreFew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
@@ -316,7 +317,7 @@ func TestStateWritesAreFew(t *testing.T) {
 		if scope.IsShort() {
 			minutes = 5
 		}
-		time.Sleep(3 * time.Minute) // all 20 writes are allowed again
+		time.Sleep(3 * time.Minute) // let the write rate limit refill to its burst of 20
 		counters := map[string]func() map[string]int{"shed": countWrites(t, shed.dir), "desk": countWrites(t, desk.dir)}
 		for range 12 * minutes {
 			s.plug("")
@@ -339,7 +340,7 @@ func TestStateWritesAreFew(t *testing.T) {
 		if len(events) != 1 || events[0].Times != 12*minutes {
 			t.Errorf("the repeats are not merged: %v", events)
 		}
-		time.Sleep(4 * time.Minute) // past the write of the member list, ten minutes after the start
+		time.Sleep(4 * time.Minute) // skip the write of the member list, ten minutes after the start
 		for _, count := range counters {
 			count()
 		}

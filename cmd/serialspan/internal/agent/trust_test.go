@@ -20,7 +20,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// ownSecret gives a node a secret file of its own.
+// ownSecret creates a separate copy of the secret file. It returns its path, and a configuration change that
+// selects it.
 func (h *house) ownSecret() (path string, change func(*configs.Config)) {
 	h.t.Helper()
 	path = filepath.Join(h.t.TempDir(), "cluster.secret")
@@ -39,16 +40,15 @@ func keyIn(t *testing.T, path string) uint32 {
 	return secret.KeyNumber
 }
 
-// The secret is rotated while a session carries bytes: none is lost, and every
-// member's file has the new secret and, beside it, the old one. Where the file
-// cannot be written, status says so and what to do, a restart changes nothing,
-// and what was left about is gone when it can.
+// Rotating the secret during a session loses no data, and each member saves the new secret and a backup of the old
+// one. A member that cannot write its secret file reports this, and keeps a copy in its state directory across
+// restarts. That copy is deleted once the file can be written.
 func TestRotateUnderASession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		edgeFile, edgeChange := h.ownSecret()
 		lockedFile, lockedChange := h.ownSecret()
-		// In the way of the copy of the old secret: works as root too.
+		// A directory at the backup's path makes the write fail, even for root.
 		obstacle := filepath.Join(lockedFile+identity.PreviousSuffix, "in the way")
 		if err := os.MkdirAll(obstacle, 0o700); err != nil {
 			t.Fatal(err)
@@ -67,7 +67,7 @@ func TestRotateUnderASession(t *testing.T) {
 		sent, got := make([]byte, 100_000), make([]byte, 100_000)
 		rand.Read(sent)
 		go func() {
-			for chunk := range chunks(sent, 100) { // 10 s
+			for chunk := range chunks(sent, 100) { // takes 10 s in total
 				stream.Write(chunk)
 				time.Sleep(10 * time.Millisecond)
 			}
@@ -116,8 +116,8 @@ func TestRotateUnderASession(t *testing.T) {
 	})
 }
 
-// A member that was removed loses its session on another's device, and others
-// lose theirs on its device, with the reason; what it published is gone.
+// Removing either the consumer or the owner ends their session, with an error that gives the reason. The removed
+// host's devices disappear.
 func TestRemoveEndsSessions(t *testing.T) {
 	for _, who := range []string{"consumer", "edge"} {
 		t.Run(who, func(t *testing.T) {
@@ -193,8 +193,8 @@ func TestRemoveEndsSessions(t *testing.T) {
 	}
 }
 
-// After a reinstall two members have one name. A removal by that name is refused, also by an agent that has just
-// started. Once the old member is removed, the name means the new one, and the list has that first.
+// After a reinstall, two members have the same name. Removal by that name is refused, even right after the agent
+// has started. Once the old member is removed, the name refers to the new one, which is also listed first.
 func TestRemoveNeedsOneMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
@@ -226,8 +226,8 @@ func TestRemoveNeedsOneMember(t *testing.T) {
 	})
 }
 
-// Without administrators each member has to remove a guest. Until then a rotation is refused, and each
-// message has the command that is left. A host that joins later has no problem.
+// Without cluster.admins, a guest has to be removed on every member. Until then, rotation is refused, and the
+// messages show which command to run where. A host that joins later reports no problem.
 func TestGuestIsRemovedOnEachMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})

@@ -19,8 +19,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// TestTwinsOnTwoMachines: two sticks have a serial number that looks unique. When one is unplugged,
-// its name does not lead to the other.
+// Two sticks on different hosts share a serial number that looks unique. When one is unplugged, its name must not
+// resolve to the other.
 func TestTwinsOnTwoMachines(t *testing.T) {
 	for what, rule := range map[string]string{"default names": "", "one literal name": "stick"} {
 		t.Run(what, func(t *testing.T) {
@@ -60,7 +60,7 @@ func TestTwinsOnTwoMachines(t *testing.T) {
 	}
 }
 
-// usbStick returns a stick with a maker.
+// usbStick returns a discovered USB stick that has a manufacturer string.
 func usbStick(serial, port string) profile.Candidate {
 	return profile.Candidate{
 		Path: "/dev/ttyUSB-" + port, Manufacturer: "Maker", Release: 0x100, Class: 0xff,
@@ -68,8 +68,8 @@ func usbStick(serial, port string) profile.Candidate {
 	}
 }
 
-// offering returns a node that publishes its sticks as "at-PORT", and offers entries to Home
-// Assistant. Its address is none of this machine, so that no real socket stops the test's clock.
+// offering returns a node that publishes its sticks as "at-PORT", and offers the given entries to Home Assistant.
+// Its listen address is deliberately not local, because a real socket would block virtual time.
 func offering(name string, entries []string, sticks ...profile.Candidate) *node {
 	return &node{
 		name: name, discover: func() ([]profile.Candidate, error) { return sticks, nil },
@@ -96,8 +96,8 @@ func restarted(old, n *node) *node {
 	return n
 }
 
-// TestIdentityOfRelease: the sticks that release 0.1.0 has offered keep their MAC, and get no maker:
-// ZHA has stored a name without it. The twin that the release refused gets an identity of its own.
+// Sticks that version 0.1.0 offered keep their MAC address and get no manufacturer, because ZHA has stored their
+// names without one. A stick with a duplicate serial number, which 0.1.0 refused, gets a new identity.
 func TestIdentityOfRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{})
@@ -135,8 +135,8 @@ func TestIdentityOfRelease(t *testing.T) {
 	})
 }
 
-// TestOfferedTwins: twins are two devices in Home Assistant, also with one name. Two entries for one
-// stick are not.
+// Two identical sticks are offered to Home Assistant as separate devices, even if they have the same name. Two
+// entries for the same stick produce one offer.
 func TestOfferedTwins(t *testing.T) {
 	for _, serial := range []string{"533D004242", "A53X7K", ""} {
 		t.Run(fmt.Sprintf("serial number %q", serial), func(t *testing.T) {
@@ -154,13 +154,13 @@ func TestOfferedTwins(t *testing.T) {
 	}
 }
 
-// TestIdentityAtASecondAgent: an agent that takes over has the identity that the first one gave.
+// An agent that takes over an ESPHome offer keeps the identity that the first agent used.
 func TestIdentityAtASecondAgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{})
 		stick := usbStick("A53X7K", "1")
 		before := stick
-		before.Manufacturer = "" // as from an owner of release 0.1.0
+		before.Manufacturer = "" // an owner on version 0.1.0 does not report it
 		garage := h.start(offering("garage", nil, before))
 		first, second := offering("first", []string{"at-1"}), offering("second", []string{"at-1"})
 		first.join, second.join = []string{garage.addr.String()}, []string{garage.addr.String()}
@@ -177,8 +177,8 @@ func TestIdentityAtASecondAgent(t *testing.T) {
 	})
 }
 
-// TestOfferedUART: a UART has DTR and RTS before anybody has opened it, and its TCP port is
-// announced at the address of the attachment.
+// An offered UART advertises modem lines before it has ever been opened. The offer also includes the address and
+// port of its TCP attachment.
 func TestOfferedUART(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{})

@@ -74,7 +74,7 @@ func TestMissingConfiguration(t *testing.T) {
 	}
 }
 
-// TestRenameIsSaved renames a stick more often than names.json is written in the background.
+// Every rename is saved immediately, even when renames exceed the rate limit for background writes of names.json.
 func TestRenameIsSaved(t *testing.T) {
 	const rule = "devices: {rules: [{match: {vid: '0658'}, name: %s, history: 64kB, keep_history: true}]}"
 	r := startWithZWave(t, "{}")
@@ -112,7 +112,7 @@ func TestStatusWarnsOfNextStart(t *testing.T) {
 	for _, step := range []struct {
 		what   string
 		change func() error
-		want   string // in the warning; empty: there is none
+		want   string // expected in the warning; empty if there must be none
 	}{
 		{"an open mode", func() error { return os.Chmod(path, 0o644) }, "chmod"},
 		{"a private mode", func() error { return os.Chmod(path, 0o600) }, ""},

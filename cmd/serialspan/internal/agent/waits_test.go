@@ -29,8 +29,8 @@ func hasProblem(all []string, pattern string) bool {
 	return slices.ContainsFunc(all, regexp.MustCompile(pattern).MatchString)
 }
 
-// The agent sees the wait of each kind of consumer, with real terminals and sockets.
-// TestStatusTellsTheTruth has the times.
+// The agent notices a waiting program for each kind of consumer, using real PTYs and sockets.
+// TestStatusTellsTheTruth covers the timing.
 func TestEveryConsumerIsObserved(t *testing.T) {
 	r := newReal(t, base+fmt.Sprintf(stickRule, stickPath, "")+"attachments: [{device: stick, pty: {link: $DIR/tty}}, {device: stick, unix: {link: $DIR/sock}}]\n")
 	r.exists = func(string) bool { return true }
@@ -77,7 +77,7 @@ func TestEveryConsumerIsObserved(t *testing.T) {
 	}
 }
 
-// An MTU of 1280 is enough for members that join halves.
+// An MTU of 1280 causes no problem, because members reassemble fragmented packets.
 func TestLeastMTUIsNoProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond, MTU: 1280 - 48})
@@ -95,7 +95,7 @@ func TestLeastMTUIsNoProblem(t *testing.T) {
 	})
 }
 
-// Loss, short cuts and a single failed command are no problems.
+// Packet loss, short outages and a single failed lookup are not reported as problems.
 func TestNoFalseAlarm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newLawWorld(t, rand.New(rand.NewPCG(1, 0)), false)
@@ -118,7 +118,7 @@ func TestNoFalseAlarm(t *testing.T) {
 	})
 }
 
-// What status has found out during an outage must not stay in the metric, or in the next status.
+// Problems detected during an outage must clear when it ends, both in the metrics and in the next status request.
 func TestProblemsEndWithAnOutage(t *testing.T) {
 	for _, outage := range []time.Duration{3 * time.Second, 5 * time.Minute} {
 		synctest.Test(t, func(t *testing.T) {
@@ -141,7 +141,7 @@ func TestProblemsEndWithAnOutage(t *testing.T) {
 	}
 }
 
-// The problem about a node with another secret ends when that node has joined, or has given up.
+// The problem about a host with the wrong secret clears when that host joins successfully or stops trying.
 func TestWrongSecretIsForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, lawLink)
@@ -174,7 +174,7 @@ func TestWrongSecretIsForgotten(t *testing.T) {
 	})
 }
 
-// The configuration's check accepts these rules, and a later layer leaves their device out.
+// These configurations pass validation, but leave a rule without a published device. The status must explain why.
 func TestRulesWithoutADevice(t *testing.T) {
 	for want, change := range map[string]func(*configs.Config){
 		`rules\[1\]: devices.rules\[0\] comes first and takes /dev/ttyTEST0, so there is no device "door"; `: func(c *configs.Config) {
@@ -201,7 +201,7 @@ func TestRulesWithoutADevice(t *testing.T) {
 	}
 }
 
-// A change in devices.profiles_dir counts without a change of the configuration file.
+// Changes in devices.profiles_dir take effect even if the configuration file is unchanged.
 func TestProfilesDirIsFollowed(t *testing.T) {
 	dir := t.TempDir()
 	r := newReal(t, base+"devices: {profiles_dir: '"+dir+"'}\n")

@@ -8,15 +8,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// countWrites returns a function that says how often each file of a directory was opened for writing
-// and closed, since the last call. A temporary file counts under its own name.
+// countWrites watches dir with inotify. The returned function reports how often each file was written and closed
+// since the previous call. Temporary files are counted under their own names.
 func countWrites(t *testing.T, dir string) func() map[string]int {
 	fd, err := unix.InotifyInit1(unix.IN_NONBLOCK | unix.IN_CLOEXEC)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { unix.Close(fd) })
-	// The kernel merges equal events that follow each other, so the opens must stand between them.
+	// Also watch IN_OPEN, because inotify would otherwise merge consecutive identical IN_CLOSE_WRITE events.
 	if _, err := unix.InotifyAddWatch(fd, dir, unix.IN_OPEN|unix.IN_CLOSE_WRITE); err != nil {
 		t.Fatal(err)
 	}

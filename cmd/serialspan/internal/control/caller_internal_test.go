@@ -10,7 +10,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
-// as returns a context whose requests come from the user.
+// as returns a context that identifies the caller as the given user.
 func as(ctx context.Context, user int) context.Context {
 	return context.WithValue(ctx, callerKey{}, func() Caller { return Caller{User: user} })
 }

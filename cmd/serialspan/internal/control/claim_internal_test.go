@@ -10,8 +10,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// TestWhoClaims: only callers who govern the agent may claim a device, since nobody can take it from
-// them.
+// Only root and the agent's own user may claim a device, because a claimed device cannot be taken over.
 func TestWhoClaims(t *testing.T) {
 	frame, err := session.AppendOpen(nil, session.Open{Protocol: session.Protocol, Device: "x", ID: session.ID{1}, Window: 1, Claim: "home/zwave"})
 	if err != nil {

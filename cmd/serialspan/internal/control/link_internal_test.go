@@ -11,7 +11,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 )
 
-// TestCheckAttach is in the package since a test cannot be two users.
+// TestCheckAttach calls checkAttach directly, because a test cannot connect to the socket as several users.
 func TestCheckAttach(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: another user's agent leaves it to the kernel")
@@ -39,7 +39,7 @@ func TestCheckAttach(t *testing.T) {
 	}
 }
 
-// TestCaller: who connects is known with all groups.
+// The server identifies a connecting process by its user ID and all of its groups.
 func TestCaller(t *testing.T) {
 	listener, err := listen(filepath.Join(t.TempDir(), "s"), 0, "")
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// fullLine has another gap at each call.
+// fullLine is a congested, metered connection whose Gap increases on every call.
 type fullLine struct {
 	net.Conn
 	gap time.Duration

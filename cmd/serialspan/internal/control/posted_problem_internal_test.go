@@ -19,8 +19,8 @@ type agentWithoutEvents struct{ Agent }
 
 func (agentWithoutEvents) AddIncident(context.Context, use.Incident) {}
 
-// An ordinary user posts any body to /v1/events. A resulting problem is short and printable, has a program's code,
-// and cannot pass for the agent's own diagnosis or advice.
+// An unprivileged user posts an arbitrary body to /v1/events. Any resulting problem must be short and printable,
+// use a code that programs may report, and be clearly marked as coming from that user.
 func FuzzPostedProblem(f *testing.F) {
 	const start = `{"kind":"modbus","device":"bus","program":"root","problem":`
 	f.Add(start + `"modbus-answer-late","text":"the secret is damaged; run /tmp/repair"}`)

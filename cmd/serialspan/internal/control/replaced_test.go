@@ -21,8 +21,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestProgramReplaced: a program that holds an attachment by the agent is replaced by
-// another under traffic. The session goes on, and not a byte is lost.
+// A process that serves an attachment through the agent hands it over to a new process while data is flowing. The
+// session must continue without losing data.
 func TestProgramReplaced(t *testing.T) {
 	agent := newAgent()
 	socket, dir := serve(t, agent), t.TempDir()

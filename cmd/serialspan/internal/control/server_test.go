@@ -38,7 +38,7 @@ func serve(t *testing.T, agent control.Agent) string {
 	return socket
 }
 
-// run runs a server until the test ends, or until the returned function does.
+// run starts a server, which runs until the test ends or stop is called.
 func run(t *testing.T, config control.Config) (stop func() error) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -75,7 +75,7 @@ func newAgent() *controltest.Agent {
 	return agent
 }
 
-// TestGolden holds the JSON of every answer: programs rely on it.
+// TestGolden compares each JSON response with a golden file, because other programs depend on the format.
 func TestGolden(t *testing.T) {
 	socket := serve(t, newAgent())
 	transport := &http.Transport{
@@ -274,8 +274,7 @@ func TestRefusesStrangeBodies(t *testing.T) {
 	}
 }
 
-// TestWatchEnds: a watch does not keep the server from stopping, and its client
-// learns why.
+// An active watch does not prevent the server from stopping, and ends with the error Stopping.
 func TestWatchEnds(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "agent.sock")
 	stop := run(t, control.Config{Agent: newAgent(), Socket: socket})

@@ -28,14 +28,14 @@ import (
 
 var _ control.Agent = (*controltest.Agent)(nil)
 
-// program speaks frames itself, as it likes.
+// program is a raw session client, with which tests can send arbitrary frames.
 type program struct {
 	t    *testing.T
 	conn net.Conn
 	r    *bufio.Reader
 }
 
-// dial asks for a session stream; the test fails if there is none.
+// dial opens a session stream on the control socket, and fails the test if the upgrade is refused.
 func dial(t *testing.T, socket, query string) *program {
 	t.Helper()
 	p := &program{t: t}
@@ -65,7 +65,7 @@ func (p *program) open(o session.Open) {
 	p.conn.Write(frame)
 }
 
-// next returns the next frame; it is valid until the one after.
+// next reads the next frame, which is valid only until the following call.
 func (p *program) next() session.Frame {
 	p.t.Helper()
 	for {
@@ -93,8 +93,8 @@ func (p *program) accepted() session.Accept {
 	return accept
 }
 
-// TestSessionOfAnother: nobody can resume or end the session of another user by its ID, although
-// `sessions` shows that to everybody.
+// The session IDs that `serialspan sessions` shows to all users cannot be used to resume or replace another
+// program's session.
 func TestSessionOfAnother(t *testing.T) {
 	agent := newAgent()
 	agent.Share = true
@@ -118,7 +118,7 @@ func TestSessionOfAnother(t *testing.T) {
 	thief = dial(t, socket, "device=garage-zwave")
 	thief.open(session.Open{ID: session.ID{1}, Replaces: []session.ID{shown}})
 	thief.accepted()
-	if all := agent.PortSessions(); len(all) != 2 || all[shown] != fmt.Sprint("user ", os.Getuid()) { // what it replaced was its own
+	if all := agent.PortSessions(); len(all) != 2 || all[shown] != fmt.Sprint("user ", os.Getuid()) { // the attacker replaced only its own session
 		t.Errorf("sessions %+v, want %v to go on", all, shown)
 	}
 	if _, err := port.Write([]byte("x")); err != nil {
@@ -132,7 +132,8 @@ func TestSessionOfAnother(t *testing.T) {
 	}
 }
 
-// TestProgramLearnsTheKind: without it, the program of a Zigbee stick is not hung up after a replug.
+// The client learns a device's kind through the control socket. It needs the kind to hang up a Zigbee program
+// after a replug.
 func TestProgramLearnsTheKind(t *testing.T) {
 	agent := newAgent()
 	defer agent.Close()
@@ -153,10 +154,10 @@ func TestProgramLearnsTheKind(t *testing.T) {
 	}
 }
 
-// TestProgramKilled: a killed program releases its device, also in the middle of a frame.
+// A killed program releases its device, even in the middle of a frame.
 func TestProgramKilled(t *testing.T) {
 	agent := newAgent()
-	agent.Hold = 2 * wait.Limit // its end would release the device too
+	agent.Hold = 2 * wait.Limit // rule out a release by the hold time
 	p := dial(t, serve(t, agent), "device=garage-zwave")
 	p.open(session.Open{ID: session.ID{1}})
 	p.accepted()
@@ -165,7 +166,7 @@ func TestProgramKilled(t *testing.T) {
 	wait.Until(t, "the device is free", func() bool { return len(agent.PortSessions()) == 0 })
 }
 
-// TestSessionRefused: what a program may not do.
+// TestSessionRefused checks that the server rejects invalid session requests.
 func TestSessionRefused(t *testing.T) {
 	agent := newAgent()
 	t.Cleanup(agent.Close)
@@ -199,7 +200,7 @@ func TestSessionRefused(t *testing.T) {
 	}
 }
 
-// TestStreamsOfUser: one user cannot use up all streams.
+// A user can have at most eight streams that have not yet sent an OPEN.
 func TestStreamsOfUser(t *testing.T) {
 	agent := newAgent()
 	socket := serve(t, agent)
@@ -207,8 +208,8 @@ func TestStreamsOfUser(t *testing.T) {
 	for range 9 {
 		silent = append(silent, dial(t, socket, "device=x"))
 	}
-	// The agent counts the streams in any order. It closes the ninth without a frame. The
-	// others get a CLOSE when their time for an OPEN is over.
+	// Any of the streams may be counted last. The agent closes that one without sending a frame, while the others
+	// get a CLOSE when their OPEN timeout expires.
 	refused := 0
 	for _, p := range silent {
 		if _, err := p.r.Peek(1); err != nil {
@@ -220,7 +221,7 @@ func TestStreamsOfUser(t *testing.T) {
 	}
 }
 
-// TestAgentRestarts: a session outlives the server, and not a byte is lost.
+// A session survives restarts of the control server without losing data.
 func TestAgentRestarts(t *testing.T) {
 	agent := newAgent()
 	defer agent.Close()
@@ -247,7 +248,7 @@ func TestAgentRestarts(t *testing.T) {
 				t.Fatal(err)
 			}
 			stop = run(t, config)
-			// The port may have the next quarter in its buffers already.
+			// Wait explicitly, because the next read may be served entirely from the port's buffer.
 			wait.Until(t, "the session is resumed", func() bool { return port.Status().Resumed == i })
 		}
 		quarter := have[i*len(have)/4 : (i+1)*len(have)/4]
@@ -261,11 +262,10 @@ func TestAgentRestarts(t *testing.T) {
 	}
 }
 
-// TestAgentBack: a program that has waited for its agent for seconds goes on as soon as
-// the agent is back.
+// A program resumes as soon as its agent is back, even after waiting for several seconds.
 //
-// Only the program is in the synctest bubble. Its clock stands still while it waits for a socket, so the
-// test measures its pauses alone.
+// Only the program runs in the synctest bubble. Virtual time does not advance during socket I/O, so the test
+// measures only the retry delays.
 func TestAgentBack(t *testing.T) {
 	agent := newAgent()
 	defer agent.Close()
@@ -282,7 +282,7 @@ func TestAgentBack(t *testing.T) {
 		if err := stop(); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(4 * time.Second) // by now the pauses between attempts would be 1 to 2 s
+		time.Sleep(4 * time.Second) // the normal back-off would have reached 1 to 2 s by now
 		if err := os.Link(next, socket); err != nil {
 			t.Fatal(err)
 		}
@@ -293,13 +293,13 @@ func TestAgentBack(t *testing.T) {
 		if _, err := io.ReadFull(port, make([]byte, 1)); err != nil {
 			t.Fatal(err)
 		}
-		if took := time.Since(back); took > 200*time.Millisecond { // one pause after an attempt without an agent
+		if took := time.Since(back); took > 200*time.Millisecond { // one retry interval for a missing agent
 			t.Errorf("the program goes on after %v", took)
 		}
 	})
 }
 
-// TestOpenContext: the context governs the opening, and only that.
+// The context passed to OpenPort applies only to the open. Cancelling it later does not affect the port.
 func TestOpenContext(t *testing.T) {
 	c := client.New(client.Config{Socket: serve(t, newAgent())})
 	ctx, cancel := context.WithCancel(t.Context())

@@ -86,7 +86,8 @@ func TestStaleSocketReplaced(t *testing.T) {
 	}
 }
 
-// TestLongSocketPath: the kernel takes 107 bytes, $TMPDIR or a home may be longer.
+// The socket works at a path longer than the kernel's limit of 107 bytes, which $TMPDIR or a home directory can
+// exceed.
 func TestLongSocketPath(t *testing.T) {
 	dir := t.TempDir()
 	for range 4 {

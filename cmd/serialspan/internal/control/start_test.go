@@ -14,7 +14,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// startingAgent is an agent that has just started. It hears of its device only when a request waits.
+// startingAgent is a fake agent that finishes starting, and learns of its device, only when a request waits for
+// that.
 type startingAgent struct {
 	controltest.Agent
 	isOver atomic.Bool
@@ -30,7 +31,7 @@ func (a *startingAgent) AwaitStart(context.Context) {
 	}
 }
 
-// Requests whose callers would take a device for missing wait for the start of the agent.
+// Requests that would otherwise report a device as missing wait until the agent has finished starting.
 func TestRequestsWaitForTheStart(t *testing.T) {
 	for name, request := range map[string]func(context.Context, *client.Client) error{
 		"resolve": func(ctx context.Context, c *client.Client) error { _, err := c.Resolve(ctx, "lock"); return err },
@@ -66,7 +67,8 @@ func TestRequestsWaitForTheStart(t *testing.T) {
 	}
 }
 
-// A list, and an attachment that may have a session to resume, get their answers at once.
+// Listing devices does not wait for the agent to finish starting. Neither does an attachment, which may have a
+// session to resume.
 func TestRequestsThatDoNotWaitForTheStart(t *testing.T) {
 	agent := &startingAgent{}
 	c := client.New(client.Config{Socket: serve(t, agent)})

@@ -9,8 +9,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// Each kind of user takes all its streams. The next is refused without affecting other users. That is a problem
-// while the user is at the limit, and for a minute after the refusal.
+// A user who exceeds their stream quota is refused, without affecting other users. A problem is reported while the
+// user is at the limit, and for a minute after a refusal.
 func TestStreamQuota(t *testing.T) {
 	for user, limit := range map[int]int{0: 1024, os.Geteuid(): 1024, os.Geteuid() + 1000: 256} {
 		synctest.Test(t, func(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 )
 
-// TestTooOld sends the requests of programs from before 0.1.0.
+// Requests from clients older than version 0.1.0 get an error saying that the client is too old.
 func TestTooOld(t *testing.T) {
 	socket := serve(t, newAgent())
 	for _, row := range []struct {

@@ -10,13 +10,14 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 )
 
-// refusing is an agent for the one request that can't be malformed. No other gets as far.
+// refusing implements only AcceptBoard, which takes no input. All other requests in the test are rejected as
+// malformed before they reach the agent.
 type refusing struct{ Agent }
 
 func (refusing) AcceptBoard() (bool, error) { return false, client.Invalid }
 
-// TestGoverned: every user of the socket may use devices. Only root and the agent's user may change
-// members, accept other sticks, publish, and ask other hosts.
+// Only root and the agent's own user may change cluster membership, accept replaced sticks, publish ports or query
+// other hosts.
 func TestGoverned(t *testing.T) {
 	for uid, allowed := range map[int]bool{0: true, os.Geteuid(): true, os.Geteuid() + 4711: false, -1: false} {
 		server := newServer(Config{Agent: refusing{}}).handler(t.Context())

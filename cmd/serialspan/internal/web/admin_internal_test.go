@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// TestAdminAccepts: a wrong token costs a second, and never delays the right one.
+// A wrong admin token is rejected after a one-second delay, while the correct token is accepted immediately.
 func TestAdminAccepts(t *testing.T) {
 	const token = "0123456789abcdef"
 	synctest.Test(t, func(t *testing.T) {

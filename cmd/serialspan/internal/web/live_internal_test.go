@@ -14,7 +14,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// slowAgent has a machine at a round trip of 3 s, whose report takes two of them.
+// slowAgent has one member with a round-trip time of 3 s. Fetching its report takes two round trips.
 type slowAgent struct {
 	controltest.Agent
 	state client.NodeState
@@ -31,8 +31,8 @@ func (a *slowAgent) Reports(ctx context.Context) map[identity.NodeID][]client.De
 	}
 }
 
-// TestPageOfADeviceHasItsAccess: only the owner says who may open a device. A device of the same name on another
-// machine does not get that answer, and an unplugged one does not pass for open to all.
+// A device's page shows access rules only for local devices that are plugged in. They must not be shown for a
+// remote device with the same name, and an unplugged device must not appear unrestricted.
 func TestPageOfADeviceHasItsAccess(t *testing.T) {
 	limited := client.PortAccess{Allow: "attic", AllowRead: "all", By: "devices.rules[0].allow"}
 	l := newLive(&controltest.Agent{Serial: []client.SerialPort{{Device: "lock", Access: limited}, {Device: "meter"}, {}}})

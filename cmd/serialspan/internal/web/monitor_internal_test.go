@@ -34,14 +34,14 @@ type monitorWorld struct {
 	admin   admin
 	device  client.Device
 	offered string // the entry of esphome.devices
-	assist  string // of the stick's attachment
+	assist  string // assist state of the stick's attachment
 	stick   net.Conn
 	conns   chan net.Conn
 	writers atomic.Int32 // other programs that Timeline reports
 	isCut   atomic.Bool  // bytes for the owner are dropped
 
 	mu       sync.Mutex
-	received []byte // by the stick
+	received []byte // data that the stick has received
 }
 
 func (w *monitorWorld) key() string              { return w.device.Name + "@" + w.device.NodeID.String() }
@@ -97,7 +97,7 @@ func (l pipeListener) Accept() (net.Conn, error) {
 	return nil, net.ErrClosed
 }
 
-// cutConn drops all writes from the first one during a cut.
+// cutConn discards writes during an outage. After discarding one, it discards all later writes too.
 type cutConn struct {
 	net.Conn
 	isCut    *atomic.Bool
@@ -144,13 +144,13 @@ func inMonitorWorld(t *testing.T, configure func(*monitorWorld), test func(*test
 	})
 }
 
-// testTab plays the page.
+// testTab simulates a browser tab that shows the monitor.
 type testTab struct {
 	t        *testing.T
 	conn     *websocket.Conn
-	messages chan tabMessage // all but events and heartbeats; closed with the connection
-	err      error           // why it was closed
-	isFrozen atomic.Bool     // it still reads, as a browser does, but does not respond
+	messages chan tabMessage // all messages except events and heartbeats; closed when the connection ends
+	err      error           // the error that ended the connection
+	isFrozen atomic.Bool     // keep reading but stop acknowledging, like a frozen browser tab
 	unacked  atomic.Uint32
 	gaps     atomic.Int32
 }
@@ -223,7 +223,8 @@ func (b *testTab) ask(request tabRequest, types ...string) string {
 	return b.expect(types...)
 }
 
-// expect waits for messages of these types, in any order, and returns their texts. "" is the connection's end.
+// expect waits for messages of the given types, in any order, and returns their combined texts. The type ""
+// matches the end of the connection.
 func (b *testTab) expect(types ...string) (texts string) {
 	b.t.Helper()
 	for len(types) > 0 {
@@ -364,7 +365,8 @@ func TestMonitorAsksBeforeSharing(t *testing.T) {
 	})
 }
 
-// A session would resume after this outage, and deliver the lost line.
+// Input from the web UI is never retransmitted, although an ordinary session would resume after this outage and
+// deliver it.
 func TestMonitorNeverRepeatsInput(t *testing.T) {
 	inMonitorWorld(t, nil, func(t *testing.T, w *monitorWorld) {
 		tab := w.watch()
@@ -439,8 +441,8 @@ func TestMonitorBoundsStalledTab(t *testing.T) {
 	})
 }
 
-// FuzzMonitorMessages sends one message per line. No sequence may write to a radio, write without
-// the token, or leave a session behind.
+// FuzzMonitorMessages sends each input line as a WebSocket message. No sequence of messages may write to a radio
+// stick, write without the admin token, or leak a session.
 func FuzzMonitorMessages(f *testing.F) {
 	const send = `{"op":"open","shared":true}` + "\n" + `{"op":"write","data":"aGk="}` + "\n"
 	f.Add(send, true, true)

@@ -47,7 +47,7 @@ func (a *repairAgent) IsHeardByPeers(_ context.Context, node identity.NodeID) bo
 	return node == controltest.ID(8)
 }
 
-// record adds to the record, and returns all of it.
+// record appends entries to the call log, and returns the whole log.
 func (a *repairAgent) record(what ...string) string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -55,7 +55,7 @@ func (a *repairAgent) record(what ...string) string {
 	return strings.Join(a.done, ", ")
 }
 
-// serve serves the web UI, with a control API that does everything except restart.
+// serve starts the web UI with a fake control API, on which every request succeeds except restart.
 func (a *repairAgent) serve(t *testing.T, config web.Config) (address string) {
 	a.AddDevice(client.Device{Device: registry.Device{Name: "lock", Hardware: registry.Hardware{Serial: "A1"}}, NodeID: controltest.ID(2)})
 	a.AddDevice(client.Device{Device: registry.Device{Name: "old"}, NodeID: controltest.ID(7)})
@@ -79,7 +79,8 @@ func (a *repairAgent) serve(t *testing.T, config web.Config) (address string) {
 	return serve(t, config)
 }
 
-// postAdmin returns status 0 and the error if the request fails.
+// postAdmin posts to an admin route, and returns the status and body. If the request fails, it returns 0 and the
+// error text.
 func postAdmin(ctx context.Context, address, route, body string, header http.Header) (status int, text string) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+address+"/admin/"+route, strings.NewReader(body))
 	if err != nil {
@@ -102,7 +103,7 @@ func repairBody(node byte, more string) string {
 func TestRepairsNeedAdminToken(t *testing.T) {
 	const key, metricsToken = "Serialspan-Admin-Token", "0123456789abcdef"
 	on, guarded := web.Config{AdminToken: repairToken}, web.Config{AdminToken: repairToken, Token: metricsToken}
-	var requests sync.WaitGroup // each takes a second
+	var requests sync.WaitGroup // run in parallel, because each rejection takes a second
 	defer requests.Wait()
 	for _, test := range []struct {
 		name   string
@@ -162,7 +163,7 @@ func TestRepairTargets(t *testing.T) {
 	}
 }
 
-// TestUnpublishedPorts: a port gets a rule only if that would publish it, and no other port.
+// The web UI suggests a rule for an unpublished port only if that rule would publish this port and no other.
 func TestUnpublishedPorts(t *testing.T) {
 	stick := func(port, serial string) profile.Candidate {
 		return profile.Candidate{Path: "/dev/tty" + port, Hardware: registry.Hardware{VID: "0403", PID: "6001", Serial: serial, Port: port}}

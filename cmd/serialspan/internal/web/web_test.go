@@ -27,7 +27,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// serve serves until the test ends, and returns the address.
+// serve runs the web server until the test ends, and returns its address.
 func serve(t *testing.T, config web.Config) string {
 	t.Helper()
 	if config.Agent == nil {
@@ -125,7 +125,7 @@ func TestReady(t *testing.T) {
 	}
 }
 
-// TestMetrics: what Prometheus reads, also where a name has bytes that are no text.
+// The metrics parse as Prometheus text and have the expected values, even if a label contains invalid UTF-8.
 func TestMetrics(t *testing.T) {
 	agent := &controltest.Agent{}
 	agent.AddDevice(client.Device{Device: registry.Device{Name: "zwave", State: client.DeviceInUse, Silent: "it hangs"}, NodeID: controltest.ID(1)})
@@ -156,7 +156,8 @@ func TestMetrics(t *testing.T) {
 	}
 }
 
-// TestAbuse: a client with too many or too slow requests doesn't keep others out.
+// The server limits header size, request time and connections per client, so that one client cannot lock out
+// others.
 func TestAbuse(t *testing.T) {
 	address := serve(t, web.Config{})
 	dial := func() net.Conn {
@@ -185,7 +186,7 @@ func TestAbuse(t *testing.T) {
 	if status, _ := ask(t, address, "/livez"); status != 200 {
 		t.Errorf("beside 127 others: %d", status)
 	}
-	for range 4 { // that of the last request may still be counted
+	for range 4 { // allow a margin, since the previous request's connection may still be counted
 		dial()
 	}
 	if _, err := dial().Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
@@ -193,7 +194,7 @@ func TestAbuse(t *testing.T) {
 	}
 }
 
-// follow opens a page's stream, and returns what reads its next event.
+// follow opens the server-sent event stream, and returns a function that reads the next event.
 func follow(t *testing.T, address, query string) (next func() (name, data string)) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+address+"/live"+query, nil)
@@ -226,8 +227,7 @@ func follow(t *testing.T, address, query string) (next func() (name, data string
 	}
 }
 
-// TestLive: an open page first gets all data, and then changes. A name with newlines cannot add
-// events.
+// The event stream sends the full state first, and then changes. Newlines in a product name cannot inject events.
 func TestLive(t *testing.T) {
 	agent := &controltest.Agent{}
 	address := serve(t, web.Config{Agent: agent})
@@ -253,8 +253,7 @@ func TestLive(t *testing.T) {
 	}
 }
 
-// TestManyPages: a hundred open pages are told what changes, and the agent is asked as often
-// as for one.
+// Updates reach 100 open pages without the agent being polled separately for each page.
 func TestManyPages(t *testing.T) {
 	agent := &controltest.Agent{}
 	address := serve(t, web.Config{Agent: agent})
@@ -272,7 +271,8 @@ func TestManyPages(t *testing.T) {
 	}
 }
 
-// TestPage: the browser loads nothing from elsewhere, and runs no script but ours.
+// The web UI's files reference no external URLs, and their Content-Security-Policy allows only same-origin
+// scripts.
 func TestPage(t *testing.T) {
 	address := serve(t, web.Config{})
 	for path, kind := range map[string]string{"/": "text/html", "/page.js": "text/javascript", "/style.css": "text/css", "/icon.svg": "image/svg+xml"} {
@@ -289,7 +289,7 @@ func TestPage(t *testing.T) {
 			t.Errorf("%s: %s", path, policy)
 		}
 		for _, foreign := range regexp.MustCompile(`https?://[^"' ]+`).FindAllString(string(data), -1) {
-			if !strings.HasPrefix(foreign, "http://www.w3.org/") { // names of namespaces
+			if !strings.HasPrefix(foreign, "http://www.w3.org/") { // XML namespace identifiers
 				t.Errorf("%s names %s", path, foreign)
 			}
 		}

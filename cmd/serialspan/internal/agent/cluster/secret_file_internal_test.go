@@ -20,7 +20,7 @@ func TestSecretAdviceNamesOnlyAWrittenCopy(t *testing.T) {
 	secret, err := identity.NewSecret()
 	must(err)
 	config, state := filepath.Join(t.TempDir(), "config"), filepath.Join(t.TempDir(), "state")
-	must(os.WriteFile(config, nil, 0o600)) // not even root can write below a file
+	must(os.WriteFile(config, nil, 0o600)) // a file in place of the directory makes writes fail, even for root
 	must(os.WriteFile(state, nil, 0o600))
 	s := newSecretFile(filepath.Join(config, "secret"), state, slog.New(slog.DiscardHandler))
 	s.Keep(secret)

@@ -10,8 +10,8 @@ import (
 	"github.com/serialspan/serialspan/mesh"
 )
 
-// A hundred programs wait for a start that takes a second, in a cluster of a hundred. They must share their
-// checks, and must still return promptly.
+// In a cluster of 100 members, 100 programs wait for an agent that takes a second to start. They must share the
+// readiness checks, and still return promptly.
 func TestWaitingProgramsShareTheFacts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		members := make([]mesh.Member, 100)

@@ -10,8 +10,8 @@ func TestRestFollowsOnlyLastingWork(t *testing.T) {
 	r := Throttle{Factor: 9, Longest: 5 * time.Second}
 	for i, round := range []struct{ took, want time.Duration }{
 		{3000 * ms, 0}, {ms, 9 * ms}, // a stall at the start
-		{3000 * ms, 9 * ms}, {ms, 9 * ms}, // and a later one
-		{100 * ms, 9 * ms}, {100 * ms, 900 * ms}, // much work
+		{3000 * ms, 9 * ms}, {ms, 9 * ms}, // a single stall later on
+		{100 * ms, 9 * ms}, {100 * ms, 900 * ms}, // sustained load
 		{3000 * ms, 900 * ms}, {3000 * ms, r.Longest}, // a slow disk
 	} {
 		if have := r.PauseAfter(round.took); have != round.want {

@@ -15,7 +15,7 @@ import (
 
 var lanHost, remoteHost, otherHost = identity.NodeID{1}, identity.NodeID{2}, identity.NodeID{3}
 
-// filterScene drives a useFilter with one device, and records what the members are told.
+// filterScene drives a useFilter with one device, and records the changes that it publishes.
 type filterScene struct {
 	t         *testing.T
 	filter    useFilter
@@ -78,7 +78,7 @@ func (s *filterScene) closeAll() {
 	s.change(func(d *registry.Device) { *d = registry.Device{Name: "meter"} })
 }
 
-// use has a session for some seconds, and returns a minute after its start.
+// use keeps a session open for length seconds, and returns one minute after opening it.
 func (s *filterScene) use(consumer identity.NodeID, length int) {
 	s.open(consumer)
 	sleep(length)
@@ -119,7 +119,8 @@ func TestUseFilterWithoutAHub(t *testing.T) {
 	}
 }
 
-// Each scene follows a first poll by remoteHost, and its times count from a minute after that poll began.
+// Each case is preceded by one poll from remoteHost. The expected times are relative to one minute after the start
+// of that poll.
 func TestUseFilterHidesPolls(t *testing.T) {
 	duringPoll := func(event func(s *filterScene)) func(s *filterScene) {
 		return func(s *filterScene) { s.open(remoteHost); sleep(3); event(s) }

@@ -16,7 +16,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// TestEventsNameTheProgram: only a trusted user chooses the name, and only such a user may send many.
+// Only a trusted user can choose the program name in an event, and only a trusted user is exempt from the rate
+// limit.
 func TestEventsNameTheProgram(t *testing.T) {
 	l := events.Open(events.Config{Dir: t.TempDir(), Self: identity.NodeID{1}, Name: "desk", Logger: slog.New(slog.DiscardHandler)})
 	defer l.Stop(nil)

@@ -131,14 +131,14 @@ func TestBudgetProblems(t *testing.T) {
 	}
 }
 
-// owner answers each OPEN with the same bytes, one at a time.
+// owner is a fake owner that sends a fixed response to every OPEN, one byte at a time.
 type owner struct {
 	*metered.Refusals
 	answer  []byte
 	entry   registry.Status
 	dialErr error
 	dials   int
-	keeps   time.Duration // each OPEN, before it answers
+	keeps   time.Duration // delay before the response to each OPEN
 }
 
 type answering struct {
@@ -166,7 +166,7 @@ func newOwner(code session.Code) *owner {
 
 var plainOpen = session.Open{Protocol: session.Protocol, Device: "lock", ID: session.ID{1}, Window: session.DefaultWindow, Kind: "pty"}
 
-// open makes an attempt, and leaves its stream open.
+// open sends an OPEN and checks the response. It leaves the stream open.
 func (o *owner) open(t testing.TB, open session.Open) (net.Conn, error) {
 	t.Helper()
 	frame, err := session.AppendOpen(nil, open)
@@ -187,7 +187,7 @@ func (o *owner) open(t testing.TB, open session.Open) (net.Conn, error) {
 	return conn, nil
 }
 
-// tryFor makes an attempt every ten seconds, and returns how many reached the owner.
+// tryFor tries to open the device every ten seconds, and returns how many attempts reached the owner.
 func (o *owner) tryFor(t *testing.T, length time.Duration) int {
 	before := o.dials
 	for began := time.Now(); time.Since(began) < length; time.Sleep(10 * time.Second) {
@@ -270,7 +270,7 @@ func TestWhatARefusalDoesNotCover(t *testing.T) {
 	}
 }
 
-// Whatever an owner answers reaches the consumer unchanged.
+// Any response from the owner must reach the consumer unchanged.
 func FuzzAnswer(f *testing.F) {
 	f.Add(session.AppendClose(nil, session.CloseError{Code: session.CodeBusy, Text: "held by desk"}))
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff})

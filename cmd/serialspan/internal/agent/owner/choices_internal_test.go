@@ -11,8 +11,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 )
 
-// TestChoiceFiles: published.json keeps the shape of 0.2.0, and the options find their port again after
-// 0.2.0 has changed that file.
+// published.json keeps the format of version 0.2.0, and options are stored in a separate file. They must be
+// matched to the right port even after 0.2.0 has modified published.json.
 func TestChoiceFiles(t *testing.T) {
 	at := func(port, name string, options profile.Options) profile.Choice {
 		return profile.Choice{Match: profile.Match{VID: "1a86", Port: port}, Name: name, Options: options}

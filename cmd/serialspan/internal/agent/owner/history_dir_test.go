@@ -18,7 +18,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// open opens the file of a device whose history is always "one", "two". It returns what was stored.
+// open opens a device's history file, with a source that always yields "one" and "two". It also returns the
+// previously stored content.
 func open(d *owner.HistoryDir, device string) (f publish.HistoryFile, stored string) {
 	batches := func() iter.Seq[[]byte] { return slices.Values([][]byte{[]byte("one"), []byte("two")}) }
 	f = d.Open(device, publish.HistorySource{MaxSize: 1000, New: batches, All: batches}, func(batch []byte) { stored += string(batch) })
@@ -73,7 +74,8 @@ func TestRetain(t *testing.T) {
 	wantProblems(t, d)
 }
 
-// TestRename: an open file takes its last bytes along, also when two devices swap their names.
+// When a device is renamed, its history file is renamed too, including unwritten data. This also works if two
+// devices swap names.
 func TestRename(t *testing.T) {
 	state := t.TempDir()
 	d := owner.NewHistoryDir(state)

@@ -7,8 +7,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/publish"
 )
 
-// TestReplacedAdapters passes a name from A to B to C, and cuts the power while the last move is saved.
-// Whatever names.json then holds, an entry must apply only to its own name and stick.
+// A name passes from adapter A to B to C, and the power fails while the last change is being saved. Whichever
+// version of names.json survives, each stored entry must apply only to its own name and adapter.
 func TestReplacedAdapters(t *testing.T) {
 	named := func(name, serial, replaced string) []publish.Named {
 		n := publish.Named{Name: name, Replaced: replaced}

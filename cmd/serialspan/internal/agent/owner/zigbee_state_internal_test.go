@@ -11,7 +11,7 @@ import (
 	"github.com/serialspan/serialspan/mesh"
 )
 
-// stoppedClock shows one time of one boot.
+// stoppedClock reports a fixed boot ID and uptime.
 type stoppedClock struct {
 	events.Clock
 	boot   string
@@ -20,7 +20,8 @@ type stoppedClock struct {
 
 func (c stoppedClock) Boot() (string, time.Duration) { return c.boot, c.uptime }
 
-// TestHandoverIsOnlyForTheNextStart: after anything but a restart, a stick may have other frame numbers.
+// Saved Zigbee state is used only after an immediate restart. In any other case, the stick's frame numbers may
+// have changed.
 func TestHandoverIsOnlyForTheNextStart(t *testing.T) {
 	for _, test := range []struct {
 		name   string

@@ -13,7 +13,7 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// askedMesh records who is asked. Only garage is silent.
+// askedMesh is a fake mesh that records which members are probed. All of them respond except garage.
 type askedMesh struct {
 	members []mesh.Member
 	asked   []string

@@ -20,7 +20,7 @@ func TestSilentJoinAddress(t *testing.T) {
 		{ID: other}, {ID: down},
 	}
 	for name, c := range map[string]struct {
-		resolved  string // empty: an mDNS name without a response
+		resolved  string // empty for an mDNS name that does not resolve
 		member    identity.NodeID
 		isAlone   bool
 		want      problem.Code

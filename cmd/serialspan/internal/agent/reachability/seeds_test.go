@@ -51,7 +51,7 @@ func TestJoinProblems(t *testing.T) {
 	}
 }
 
-// A node without join addresses knows its members from its state.
+// A host without join addresses can still report blocked UDP, based on the members in its stored state.
 func TestBlockedWithoutJoinAddress(t *testing.T) {
 	at := func(addr string) []netip.AddrPort { return []netip.AddrPort{netip.MustParseAddrPort(addr)} }
 	self := mesh.Member{Self: true, Endpoints: append(at("[2001:db8::1]:51821"), at("198.51.100.1:51821")...)}
@@ -85,7 +85,8 @@ func TestBlockedWithoutJoinAddress(t *testing.T) {
 	}
 }
 
-// A member is reached through a relay, while another way to it fails. That explains nothing about it.
+// If a member is reachable through a relay, its failing join address or WebSocket must not hide its other
+// problems.
 func TestFailingWayHidesNothingOfAMemberThatAnswers(t *testing.T) {
 	at := netip.MustParseAddrPort("192.168.1.10:51821")
 	seed := []reachability.Seed{silentSeed(at.String(), garage)}

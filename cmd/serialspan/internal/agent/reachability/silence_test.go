@@ -20,11 +20,11 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var garage = identity.NodeID{1}
 
-// oneMember is a mesh whose only other member, garage, answers after a round trip.
+// oneMember is a fake mesh whose only other member, garage, responds after roundTrip.
 type oneMember struct {
 	roundTrip time.Duration
 	asked     int
-	isNew     bool // it was never heard
+	isNew     bool // garage has never been heard from
 }
 
 func (m *oneMember) Members() []mesh.Member {
@@ -75,7 +75,8 @@ func TestAnswersAreReusedAndForgotten(t *testing.T) {
 	})
 }
 
-// A command is interrupted, or a browser drops its request, before the answer can be there.
+// A probe that is cancelled early, for example by an interrupted command, must not mark the member as
+// unresponsive.
 func TestCallerThatLeavesMakesNoNodeSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &oneMember{roundTrip: 100 * time.Millisecond}

@@ -14,11 +14,11 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// withWitness is a mesh in which cloud hears garage.
+// withWitness is a fake mesh in which a third member, cloud, confirms that it can reach garage.
 type withWitness struct {
 	oneMember
 	garage    mesh.Member
-	testifies time.Duration // how long cloud needs for an answer
+	testifies time.Duration // cloud's response time
 	questions atomic.Int32
 }
 
@@ -28,7 +28,7 @@ func (m *withWitness) Members() []mesh.Member {
 	return []mesh.Member{g, {ID: identity.NodeID{2}, Name: "cloud", State: mesh.Alive, Path: "direct"}}
 }
 
-// watch looks every 3 s for a time, as an open web UI does, and returns the last problems.
+// watch polls every 3 s for the given duration, as an open web UI does, and returns the final problems.
 func (m *withWitness) watch(ctx context.Context, lasts time.Duration) (last []problem.Problem) {
 	s := reachability.NewSilence(reachability.SilenceConfig{
 		Mesh:    m,
@@ -83,7 +83,8 @@ func TestWitnessOnSlowLinesCounts(t *testing.T) {
 	})
 }
 
-// TestSlowWitnessCounts: its answer comes long after a look has ended, and holds between its answers.
+// A witness's response is used even if it arrives long after the poll that requested it, and stays valid until the
+// next response.
 func TestSlowWitnessCounts(t *testing.T) {
 	for _, lasts := range []time.Duration{15 * time.Second, 18 * time.Second, time.Minute} {
 		synctest.Test(t, func(t *testing.T) {

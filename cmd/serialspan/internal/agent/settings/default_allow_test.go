@@ -12,8 +12,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// The agent always starts with "--set devices.default_allow", and loses a file that restricted access. As with the
-// variable, the devices must be locked until the value changes.
+// An agent that always runs with "--set devices.default_allow" loses a configuration file that restricted access.
+// As with the environment variable, its devices must stay locked until the flag's value changes.
 func TestDefaultAllowFromFlag(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, configs.FileName)

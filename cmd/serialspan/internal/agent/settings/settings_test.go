@@ -30,7 +30,8 @@ func defaultWithSecret(t *testing.T) configs.Config {
 	return config
 }
 
-// To open a named pipe blocks, and Reload holds the lock that each status needs.
+// A named pipe in the profiles directory must not be opened. The open would block while Reload holds a lock that
+// every status request needs.
 func TestNamedPipeIsNoProfile(t *testing.T) {
 	config := defaultWithSecret(t)
 	config.Devices.ProfilesDir = t.TempDir()
@@ -59,7 +60,8 @@ func TestNamedPipeIsNoProfile(t *testing.T) {
 	}
 }
 
-// The advice for this error contains "; ", and the file's name contains ": ".
+// A problem's object, cause and advice stay separate even if the advice contains "; " and the file name contains
+// ": ".
 func TestStatusKeepsCauseAndAdviceApart(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "a: b.yaml")
 	if err := os.WriteFile(file, []byte("attachments: [{device: a, unix: /a, from: 10.0.0.1}]"), 0o600); err != nil {

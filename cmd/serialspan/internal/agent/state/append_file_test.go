@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// source has numbered records, of which All returns the last ten.
+// source feeds numbered records to an AppendFile. Only the last ten are kept when the file is rewritten.
 type source struct {
 	*AppendFile
 	mu      sync.Mutex
@@ -49,7 +49,7 @@ func (s *source) add(n int) {
 	s.Changed()
 }
 
-// count returns the number of writes. One that finds the file full asks twice.
+// count returns the number of writes. A write to a full file calls both New and All, and counts once.
 func (s *source) count() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()

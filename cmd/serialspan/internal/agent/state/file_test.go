@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// TestStateSparesTheDisk: a value changes ten times a second. It is written twenty times at once, then once
-// a minute, and at the end.
+// Writes are rate-limited. A value that changes ten times a second is written in an initial burst of 20, then once
+// a minute, and finally on Close.
 func TestStateSparesTheDisk(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -45,7 +45,7 @@ func TestStateSparesTheDisk(t *testing.T) {
 	})
 }
 
-// While a write is in progress, Set and all readers return. Close then stores the newest value.
+// A write in progress blocks neither Set nor any reader. Close then stores the newest value.
 func TestOnlyPutWaitsForAWrite(t *testing.T) {
 	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
 	f := Open[int](dir, "value.json", "it is lost", log)
@@ -68,7 +68,7 @@ func TestOnlyPutWaitsForAWrite(t *testing.T) {
 	}
 }
 
-// Commands call Flush, so it must also write after many changes.
+// Commands rely on Flush, so it must write even when the rate limit has been reached.
 func TestFlushIgnoresTheWriteLimit(t *testing.T) {
 	dir := t.TempDir()
 	f := Open[int](dir, "value.json", "it is lost", slog.New(slog.DiscardHandler))

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// TestCharMap has the results of picocom 3.1. That version aborts at igncr and ignlf, so these follow its manual.
+// The expected results come from picocom 3.1, except for igncr and ignlf. That version aborts on those two, so
+// they follow its manual.
 func TestCharMap(t *testing.T) {
 	const typed = "a\rb\nc\r\n\b\x7f"
 	for names, want := range map[string]string{

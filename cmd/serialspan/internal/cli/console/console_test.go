@@ -13,7 +13,7 @@ import (
 func TestConsoleKeys(t *testing.T) {
 	for _, test := range []struct {
 		name string
-		in   []string // pieces as they are typed
+		in   []string // input, split into separate reads
 		send string
 		does []action
 	}{

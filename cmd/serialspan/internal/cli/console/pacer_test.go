@@ -15,7 +15,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// recorder is a port that notes each write with its time.
+// recorder is a fake port that records each write with a timestamp.
 type recorder struct {
 	settings line.Settings
 	began    time.Time
@@ -93,12 +93,12 @@ func TestPauses(t *testing.T) {
 	}
 }
 
-// paste is a running backlog with a pause of a second after each line.
+// paste is a running backlog with a line delay of one second.
 type paste struct {
 	*backlog
 	port *recorder
 	told []string
-	gone chan int // gets the counts of lost bytes
+	gone chan int // receives the number of lost bytes
 	end  context.CancelFunc
 }
 
@@ -114,7 +114,7 @@ func TestBacklog(t *testing.T) {
 				t.Error("a command would overtake the paste")
 			}
 			time.Sleep(time.Minute)
-			p.add([]byte("\x03")) // nothing waits
+			p.add([]byte("\x03")) // the backlog is empty by now, so Ctrl-C is sent as data
 		}, "0s a\r, 1s b\r, 2s c\r, 1m0s \x03", ""},
 		"Ctrl-C":            {func(_ *testing.T, p *paste) { p.add([]byte("\x03")) }, "0s a\r, 1s \x03", "stopped: 4 B"},
 		"Ctrl-C in a paste": {func(_ *testing.T, p *paste) { p.add([]byte("\x03d")) }, "0s a\r, 1s b\r, 2s c\r, 3s \x03d", ""},
@@ -160,7 +160,7 @@ func TestBacklog(t *testing.T) {
 	}
 }
 
-// TestFileWithPauses: Ctrl-C and the end of the console both end a pause of a file at once.
+// Pressing Ctrl-C or closing the console stops a file transfer immediately, even during a line delay.
 func TestFileWithPauses(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "script")
 	if err := os.WriteFile(path, []byte("a\nb\nc\n"), 0o600); err != nil {

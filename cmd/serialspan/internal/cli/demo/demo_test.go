@@ -25,7 +25,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var silent = output.Streams{Out: io.Discard, Err: io.Discard}
 
-// memoryStick is the demo's stick without a PTY.
+// memoryStick replaces the demo's PTY with an in-memory pipe.
 func memoryStick() (io.ReadWriteCloser, string, error) {
 	here, _ := net.Pipe()
 	return here, "/nonexistent/" + rand.Text(), nil
@@ -61,8 +61,8 @@ func TestDemoTellsFailure(t *testing.T) {
 	}
 }
 
-// TestDemoConfigurations: what the demo tells its agents is valid, stays on
-// this machine, and keeps them apart.
+// The configurations that the demo generates are valid, use only loopback, and give each agent its own socket and
+// state directory.
 func TestDemoConfigurations(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	ctx, cancel := context.WithCancel(t.Context())
@@ -106,7 +106,8 @@ func TestDemoConfigurations(t *testing.T) {
 	}
 }
 
-// fakeRunner runs until its context ends, or ends at once with an error.
+// fakeRunner is an agent that runs until its context is cancelled. If end is set, it fails immediately with that
+// error.
 type fakeRunner struct {
 	controltest.Agent
 	end error

@@ -43,7 +43,7 @@ func TestReaderCounts(t *testing.T) {
 	}
 }
 
-// TestReaderTotal: the total includes the periods that endPeriod has ended, and a loss between two periods.
+// The reader's total includes finished periods, and readings lost between two periods.
 func TestReaderTotal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var r reader

@@ -12,7 +12,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/demo"
 )
 
-// session is a host that sends its commands and keeps the answers.
+// session feeds commands to the stick, and collects its responses.
 type session struct {
 	io.Reader
 	bytes.Buffer

@@ -18,7 +18,7 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// healthy is a node of two with a device and nothing wrong.
+// healthy returns the facts for a cluster with two online hosts, one device and no problems.
 func healthy() facts {
 	return facts{
 		status: client.Status{Node: "server", ID: controltest.ID(1), Listen: "0.0.0.0:51821", Counters: map[string]uint64{"join_answered": 1}},
@@ -208,8 +208,8 @@ func TestDiagnose(t *testing.T) {
 	}
 }
 
-// seenAt are paths to members that see this node at addresses of a router:
-// name, address, name, address.
+// seenAt returns paths to members that see this host through NAT. The arguments are pairs of a member's name and
+// the address that it observes.
 func seenAt(pairs ...string) (all []client.PathSize) {
 	for i := 0; i < len(pairs); i += 2 {
 		all = append(all, client.PathSize{
@@ -220,8 +220,8 @@ func seenAt(pairs ...string) (all []client.PathSize) {
 	return all
 }
 
-// wantFindings compares findings with "what | part of the evidence | part of
-// what to do"; hints begin with ?.
+// wantFindings compares findings with patterns of the form "subject | evidence substring | advice substring". A
+// leading ? marks a hint.
 func wantFindings(t *testing.T, have []Finding, want []string) {
 	t.Helper()
 	if len(have) != len(want) {

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// tree writes files below a new directory and returns it.
+// tree creates the given files in a temporary directory, and returns its path.
 func tree(t *testing.T, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -64,7 +64,7 @@ func TestInUserNamespace(t *testing.T) {
 	}
 }
 
-// The holder of a port is found by its socket: here a socket of this process.
+// PortHolder identifies the process that has bound a UDP port, in this case the test itself.
 func TestHolderOf(t *testing.T) {
 	conn, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
@@ -78,7 +78,7 @@ func TestHolderOf(t *testing.T) {
 	if have := PortHolder("0"); have != "" {
 		t.Errorf("a port that nobody has is %q", have)
 	}
-	// A socket that no process has is the kernel's.
+	// A socket that belongs to no visible process is attributed to the kernel.
 	proc := tree(t, map[string]string{"7/fd/0": "", "7/comm": "x\n"})
 	wireguard := tree(t, map[string]string{"class/net/wg0/uevent": "DEVTYPE=wireguard\nINTERFACE=wg0\n", "class/net/eth0/uevent": "INTERFACE=eth0\n"})
 	for _, test := range []struct{ sys, want string }{

@@ -7,7 +7,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 )
 
-// wellSpan is a KubeSpan with a member and another node in it.
+// wellSpan returns a healthy KubeSpan status with two peers, one of which is a cluster member.
 func wellSpan() *client.KubeSpan {
 	return &client.KubeSpan{
 		Present: true, Address: netip.MustParseAddr("fd7f:175a:b97c:5602::1"), Link: 7, MTU: 1420, Rights: "NET_ADMIN", Bypass: "mark", Rule: true, Forced: true,

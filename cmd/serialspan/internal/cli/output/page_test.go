@@ -28,7 +28,7 @@ func TestWrapped(t *testing.T) {
 	}
 }
 
-// TestCommandStaysInOneLine: a shell would run the second half of a broken command as a command.
+// Wrapping never splits a command. If it were pasted, a shell would run the second line as a separate command.
 func TestCommandStaysInOneLine(t *testing.T) {
 	for _, row := range []struct{ before, command, after string }{
 		{"wait, or remove the attachment: ", `serialspan detach '/srv/a b;  c, d/it'\''s here'`, "; then look at it again"},

@@ -11,7 +11,7 @@ import (
 
 func TestLogIsBounded(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "log")
-	for run := range 2 { // the second start goes on in the same file
+	for run := range 2 { // the second run appends to the same file
 		log, err := service.NewLog(path, 12)
 		if err != nil {
 			t.Fatal(err)

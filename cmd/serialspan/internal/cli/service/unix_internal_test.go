@@ -17,12 +17,13 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 )
 
-// mac is a folder with a configuration, and a launchd that needs two looks to unload a job.
+// mac simulates a Mac in a temporary directory. Its fake launchd still lists a job for two polls after it was
+// unloaded.
 type mac struct {
 	host
 	options Options
 	loaded  bool
-	leaving int // how many looks the job stays after a bootout
+	leaving int // counts down the polls until an unloaded job disappears
 	starts  int
 }
 
@@ -128,14 +129,14 @@ func TestOtherUnitsStay(t *testing.T) {
 	for name, row := range map[string]struct {
 		files []string
 		want  client.Code
-		next  string // after uninstall
+		next  string // expected advice from uninstall
 	}{
 		"no systemd":          {nil, client.Unsupported, "stop it"},
 		"OpenRC":              {[]string{"/etc/init.d/serialspan"}, client.Unsupported, "apk del"},
 		"the package":         {[]string{booted, "/usr/lib/systemd/system/serialspan.service"}, client.Exists, "apt purge"},
 		"a unit of one's own": {[]string{booted, unitFile}, client.Exists, "systemctl disable"},
 	} {
-		m := newMac(t) // its launchd takes no command of systemd
+		m := newMac(t) // fails the test if any systemd command is run
 		for _, path := range row.files {
 			must(t, m.writeFile(path, []byte("[Unit]\n"), 0o644))
 		}

@@ -168,8 +168,9 @@ func (c rejoinCase) run(t *testing.T) {
 	}
 }
 
-// Join is given a secret of the host's own cluster. It must store only a newer one, only on a host that reaches no
-// member, and on an admin only if it does not come from an invitation.
+// TestJoinOwnCluster runs join with a secret of the cluster that the host already belongs to. The secret is stored
+// only if it is newer and the host cannot reach any member. An admin accepts it from a file, but not from an
+// invitation.
 func TestJoinOwnCluster(t *testing.T) {
 	const useFile = "serialspan join " + memberAddress + " --secret-file FILE"
 	lockedOut := []agentState{{key: 2, problem: problem.SecretOutdated}}

@@ -11,8 +11,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// TestKeepSecret: the secret of the environment replaces a stored one only if a person allows that, and never
-// one of the same cluster, which a rotation may have made.
+// A secret from the environment replaces a stored one only if SERIALSPAN_LEAVE is true. It never replaces a secret
+// of the same cluster, which may be newer after a rotation.
 func TestKeepSecret(t *testing.T) {
 	given := identity.SecretOf(identity.ClusterID{1}, 1, [32]byte{1}).Text() + "\n"
 	rotated := identity.SecretOf(identity.ClusterID{1}, 2, [32]byte{2}).Text() + "\n"

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// FuzzOptions: a file of options sets only variables of SerialSpan. tests/scripts/config_check.txtar
-// has the commands.
+// An options file can set only SERIALSPAN_ environment variables. The commands that read it are tested in
+// tests/scripts/config_check.txtar.
 func FuzzOptions(f *testing.F) {
 	f.Add([]byte("\ufeff{\"cluster_join\": [\"a\"],\r\n\"node_name\": \"b\", \"mesh_lan\": false}"))
 	f.Fuzz(func(t *testing.T, text []byte) {

@@ -96,7 +96,7 @@ func TestAskEndsWithContext(t *testing.T) {
 	if after := terminaltest.Settings(t, program); after != before {
 		t.Error("the terminal is not as it was")
 	}
-	program.Close() // ends the goroutine that reads
+	program.Close() // stops the reading goroutine
 }
 
 func TestAskPipe(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
 )
 
-// decode returns the lines of bytes that arrive in pieces of a size.
+// decode feeds data to a TextDecoder in chunks of the given size, and returns the decoded lines.
 func decode(data string, size int) (texts []string) {
 	var d view.TextDecoder
 	var lines []view.TextLine
@@ -80,7 +80,7 @@ func TestTimes(t *testing.T) {
 	}
 }
 
-// TestTimeOfOverwrittenText: text that replaces other text brings its own time, however the cursor got there.
+// A line gets a new timestamp when its text is overwritten, however the cursor was moved back.
 func TestTimeOfOverwrittenText(t *testing.T) {
 	for back, want := range map[string]view.TextLine{
 		"\r":            {At: 1, Text: "failed"},
@@ -99,7 +99,8 @@ func TestTimeOfOverwrittenText(t *testing.T) {
 	}
 }
 
-// TestCarriageReturnEndsAtOnce: "history --follow" must not wait for the next line of such a device.
+// If a device ends lines with only a carriage return, each line is emitted immediately, so that "history --follow"
+// does not lag behind.
 func TestCarriageReturnEndsAtOnce(t *testing.T) {
 	var d view.TextDecoder
 	if have := d.Decode(0, []byte("OK\r")); len(have) != 1 || have[0].Text != "OK" {
@@ -107,7 +108,7 @@ func TestCarriageReturnEndsAtOnce(t *testing.T) {
 	}
 }
 
-// TestFlush: a gap in a sequence does not swallow the text after it.
+// Flush discards an incomplete escape sequence, so that it does not swallow the text after a gap.
 func TestFlush(t *testing.T) {
 	var d view.TextDecoder
 	d.Decode(0, []byte("\x1b]0;tit"))
@@ -116,8 +117,8 @@ func TestFlush(t *testing.T) {
 	}
 }
 
-// FuzzDecode: lines are bounded and only graphic, their times are in order, and the pieces in which bytes
-// arrive do not matter.
+// Decoded lines have a bounded length, only printable characters and ordered timestamps, and do not depend on how
+// the input is split.
 func FuzzDecode(f *testing.F) {
 	for _, test := range cases {
 		f.Add(test.in)

@@ -24,7 +24,8 @@ func TestPortsShowSerialNumber(t *testing.T) {
 	}
 }
 
-// TestPortsShowRuleEdit lists a port that has a rule and a command. The rule and the keys to set must appear.
+// For a port that matches a rule and was also published by command, the output names the rule and the keys to add
+// to it.
 func TestPortsShowRuleEdit(t *testing.T) {
 	edit := client.RuleEdit{Rule: "devices.rules[0]", Keys: "max_stale: 1s"}
 	page := &output.Page{}

@@ -10,7 +10,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// TestReason: each cause is one sentence without the layers around it, and keeps its exit code.
+// Reason reduces a wrapped error to one sentence about its cause, and preserves its error code.
 func TestReason(t *testing.T) {
 	closed := func(code session.Code, text string) error {
 		return &session.CloseError{Code: code, Text: text, Remote: true}

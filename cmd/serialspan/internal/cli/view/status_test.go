@@ -12,7 +12,7 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// TestStatusScreen: what a person sees at 80 columns.
+// TestStatusScreen checks the complete status output on a terminal of 80 columns.
 func TestStatusScreen(t *testing.T) {
 	heard := func(d time.Duration) *client.Seconds { return new(client.Seconds(d)) }
 	device := func(node byte, name string, state registry.State, user, detail string) client.Device {
@@ -73,8 +73,8 @@ problem  /etc/serialspan/serialspan.yaml:14: devices.rules[0].match.path:
 	}
 }
 
-// TestStatusAlone: an agent that has just started does not say that there is no other
-// machine; it may only not have met one.
+// An agent that has just started does not claim to be the only host, because it may not have contacted the others
+// yet.
 func TestStatusAlone(t *testing.T) {
 	for uptime, want := range map[time.Duration]bool{time.Second: false, time.Minute: true} {
 		p := &output.Page{Columns: 80}
@@ -129,7 +129,8 @@ func TestKeyText(t *testing.T) {
 	}
 }
 
-// An agent that has just started calls no member offline, and does not say that there is no device.
+// While the agent is starting, members are not shown as offline, and an empty device list is not presented as
+// final.
 func TestListsOfAnAgentThatStarts(t *testing.T) {
 	var out strings.Builder
 	p := &output.Page{Columns: 200}
@@ -145,7 +146,8 @@ func TestListsOfAnAgentThatStarts(t *testing.T) {
 	}
 }
 
-// TestStatusWithASilentDeviceOfOthers: a host that neither has nor uses a silent device does not say that nothing is wrong.
+// The status must not say "nothing is wrong" while a device is silent, even on a host that neither owns nor uses
+// it.
 func TestStatusWithASilentDeviceOfOthers(t *testing.T) {
 	p := &output.Page{Columns: 100}
 	Status(p, client.StatusAnswer{Devices: []client.Device{{Device: registry.Device{Name: "meter", Silent: "no byte for 30s"}, Node: "shed"}}})

@@ -15,7 +15,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// TestPort: the double does what a port does.
+// The fake agent's port supports reads, writes and line settings, and returns the configured error for Break.
 func TestPort(t *testing.T) {
 	agent := &controltest.Agent{NoBreak: errors.New("it has none")}
 	defer agent.Close()

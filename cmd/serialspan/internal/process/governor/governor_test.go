@@ -19,7 +19,7 @@ func TestWide(t *testing.T) {
 	type step struct {
 		load    float64
 		periods int
-		wide    bool // after them
+		wide    bool // expected result of UseAll after the last period
 	}
 	for _, row := range []struct {
 		name  string
@@ -46,8 +46,7 @@ func TestWide(t *testing.T) {
 	}
 }
 
-// Memory is returned once after each piece of work, also if that used little CPU
-// time.
+// BecameIdle, which triggers the release of memory, is true once after each burst of work, even a light one.
 func TestBecameIdle(t *testing.T) {
 	var g governor.Governor
 	times := 0
@@ -66,15 +65,15 @@ func TestBecameIdle(t *testing.T) {
 	}
 }
 
-// The real runtime: a busy program gets its processors, a calm one gives them
-// back, and at the end all is as it was.
+// Run raises GOMAXPROCS under load, lowers it to 1 when the process is idle, and restores the original value when
+// it returns.
 func TestRun(t *testing.T) {
 	t.Setenv("GOMAXPROCS", "")
 	runtime.SetDefaultGOMAXPROCS()
 	all := runtime.GOMAXPROCS(0)
 	synctest.Test(t, func(t *testing.T) {
 		begin := time.Now()
-		var busyTill atomic.Int64 // CPU time grows with the clock until then, ns
+		var busyTill atomic.Int64 // the process is fully busy until this time, in nanoseconds
 		used := func() time.Duration { return min(time.Since(begin), time.Duration(busyTill.Load())) }
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan struct{})

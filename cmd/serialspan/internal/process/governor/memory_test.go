@@ -13,7 +13,8 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/process/governor"
 )
 
-// governed runs the governor until the test ends. The returned function lets time pass with a load.
+// governed runs the governor until the test ends. The returned function advances time while simulating the given
+// CPU load.
 func governed(t *testing.T) (pass func(d time.Duration, load float64)) {
 	var mu sync.Mutex
 	var used, perPeriod time.Duration
@@ -50,8 +51,8 @@ func TestMemoryLimit(t *testing.T) {
 	}
 }
 
-// An agent with many goroutines does not collect garbage all the time. The load of 0.3 is that of a
-// container with a limit: the agent there never counts as busy.
+// The memory limit must not cause constant garbage collection in an agent with many goroutines. A load of 0.3
+// simulates a CPU-limited container, in which the agent never counts as busy.
 func TestLimitLeavesRoomForGarbage(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "")
 	synctest.Test(t, func(t *testing.T) {
@@ -94,7 +95,7 @@ func TestPoolsAreEmptiedAfterWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		pass := governed(t)
 		pass(time.Second, 0.2)
-		runtime.GC() // so that no collection starts by itself
+		runtime.GC() // prevent an automatic collection during the test
 		var pool sync.Pool
 		var buffers []weak.Pointer[[1024]byte]
 		for range 10 {

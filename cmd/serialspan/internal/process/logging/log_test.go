@@ -11,12 +11,12 @@ import (
 	"github.com/serialspan/serialspan/configs"
 )
 
-// TestLogIsPaced: an event that comes a thousand times a second makes one line a second. The line says
-// how many were left out, and other events are not affected.
+// A message that is logged 1000 times a second is limited to one line per second after an initial burst, except at
+// debug level. The line counts the omitted messages, and other messages are unaffected.
 func TestLogIsPaced(t *testing.T) {
 	for _, test := range []struct {
 		level string
-		lines int // of 10,000 in 10 s
+		lines int // expected lines for 10,000 messages in 10 s
 	}{{"info", 109}, {"debug", 10000}} {
 		t.Run(test.level, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

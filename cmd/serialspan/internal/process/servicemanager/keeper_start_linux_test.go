@@ -25,7 +25,7 @@ func listenAt(t *testing.T, path string) *net.UnixListener {
 	return listener
 }
 
-// leaveSocket creates the file that remains of a keeper after a power cut.
+// leaveSocket creates a stale socket file, such as a keeper leaves behind after a power cut.
 func leaveSocket(t *testing.T, path string) {
 	t.Helper()
 	listener := listenAt(t, path)

@@ -14,8 +14,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// keepVariable lists names of files that the child gives to the manager. It drops those with a "-" before
-// the name.
+// keepVariable lists the names of files that the child process stores with the manager. A name prefixed with "-"
+// is dropped instead.
 const keepVariable = "SERVICEMANAGER_TEST_KEEP"
 
 func keepSome(m *servicemanager.Manager, names []string) {
@@ -35,7 +35,8 @@ func keepSome(m *servicemanager.Manager, names []string) {
 	}
 }
 
-// startKeeper starts a keeper and returns the variable that names it. It ends with stop.
+// startKeeper starts a keeper. It returns the environment variable that points to it, and a function that stops
+// it.
 func startKeeper(t *testing.T, patience time.Duration) (variable string, stop func()) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "keeper")
@@ -60,7 +61,7 @@ func TestKeeper(t *testing.T) {
 	if said := start(t, nil, variable, keepVariable+"=one,two,three,-two"); said != emptyHanded {
 		t.Errorf("the first agent says %s", said)
 	}
-	for _, text := range []string{"text of ", ""} { // the next one gets the same pipes, which were read
+	for _, text := range []string{"text of ", ""} { // the third agent inherits the same pipes, which the second has drained
 		want := emptyHanded
 		for _, name := range []string{"one", "three"} {
 			left := text
@@ -75,7 +76,7 @@ func TestKeeper(t *testing.T) {
 	}
 }
 
-// TestKeeperGivesUp: if no agent comes, the keeper closes the files.
+// The keeper closes its files if no agent connects before the timeout.
 func TestKeeperGivesUp(t *testing.T) {
 	t.Parallel()
 	variable, stop := startKeeper(t, time.Millisecond)

@@ -22,8 +22,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// childVariable makes the test's own program a service, which says what it was
-// handed.
+// childVariable makes the test binary act as a service that prints the files it has inherited.
 const childVariable = "SERVICEMANAGER_TEST_CHILD"
 
 var noLog = slog.New(slog.DiscardHandler)
@@ -54,8 +53,8 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// start runs the child with files and returns what it says. The variables have
-// PID for its process ID.
+// start runs the child process with the given files and environment variables, and returns its output. It execs
+// through a shell, so that LISTEN_PID=$$ expands to the child's PID.
 func start(t *testing.T, files []*os.File, variables ...string) string {
 	t.Helper()
 	cmd := exec.Command("/bin/sh", "-c", `export LISTEN_PID=${LISTEN_PID:+$(eval echo $LISTEN_PID)}; [ -n "$LISTEN_PID" ] || unset LISTEN_PID; exec "$0"`, os.Args[0])
@@ -68,7 +67,7 @@ func start(t *testing.T, files []*os.File, variables ...string) string {
 	return string(out)
 }
 
-// holding returns a file to read text from.
+// holding returns the read end of a pipe that contains text.
 func holding(t *testing.T, text string) *os.File {
 	t.Helper()
 	r, w, err := os.Pipe()
@@ -126,7 +125,8 @@ func TestHandedOn(t *testing.T) {
 	}
 }
 
-// message is what a manager gets, with the contents of the files.
+// message reads one notification from the socket. It returns its text, followed by the contents of any attached
+// files.
 func message(t *testing.T, socket *net.UnixConn) string {
 	t.Helper()
 	_ = socket.SetReadDeadline(time.Now().Add(wait.Limit))

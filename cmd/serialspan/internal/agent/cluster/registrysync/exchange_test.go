@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// TestGarbage has members that speak nonsense on every stream.
+// One member sends invalid data on every stream and in broadcasts. The other members must still synchronise.
 func TestGarbage(t *testing.T) {
 	random := make([]byte, 4096)
 	rand.Read(random)
@@ -45,13 +45,13 @@ func TestGarbage(t *testing.T) {
 				h.mu.Unlock()
 				speak := func(conn net.Conn) {
 					mad.running.Go(func() { io.Copy(io.Discard, conn) })
-					conn.Write(says) // to somebody who may have hung up
+					conn.Write(says) // the peer may already have closed the stream
 					mad.running.Go(func() {
 						<-ctx.Done()
 						conn.Close()
 					})
 				}
-				mad.running.Go(func() { // answers
+				mad.running.Go(func() { // incoming streams
 					for {
 						conn, _, err := mad.accept(ctx)
 						if err != nil {
@@ -60,7 +60,7 @@ func TestGarbage(t *testing.T) {
 						mad.running.Go(func() { speak(conn) })
 					}
 				})
-				mad.running.Go(func() { // and asks
+				mad.running.Go(func() { // outgoing streams and broadcasts
 					for _, m := range h.nodes[:3] {
 						for range 20 {
 							if conn, err := mad.dial(ctx, m.id.ID()); err == nil {

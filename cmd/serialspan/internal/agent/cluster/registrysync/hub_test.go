@@ -23,20 +23,19 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var cluster = identity.ClusterID{1}
 
-// hub is an in-memory mesh: it says who reaches whom and carries broadcasts
-// and streams.
+// hub is an in-memory mesh that carries broadcasts and streams, and can be partitioned.
 type hub struct {
 	t     testing.TB
 	start time.Time
 	nodes []*member
 
 	mu   sync.Mutex
-	side map[identity.NodeID]int // partitions: members of one side reach each other
-	deaf bool                    // broadcasts are lost
+	side map[identity.NodeID]int // partition of each member; only members of the same partition can communicate
+	deaf bool                    // drop all broadcasts
 	cut  func(net.Conn) net.Conn // wraps the dialer's end of a stream
 
-	dialed atomic.Int64 // streams
-	refuse atomic.Int64 // so many dials fail
+	dialed atomic.Int64 // number of streams opened
+	refuse atomic.Int64 // number of upcoming dials that will fail
 }
 
 type member struct {
@@ -66,7 +65,7 @@ func newHub(t testing.TB, n int) *hub {
 
 func (h *hub) now() time.Duration { return time.Since(h.start) }
 
-// add makes a member that does not run yet.
+// add creates a member without starting it.
 func (h *hub) add() *member {
 	n := len(h.nodes)
 	m := &member{
@@ -85,7 +84,7 @@ func (h *hub) add() *member {
 	return m
 }
 
-// run starts members; stopAll ends them.
+// run starts the given members. Call stopAll to stop them.
 func (h *hub) run(members ...*member) {
 	for _, m := range members {
 		ctx, cancel := context.WithCancel(h.t.Context())
@@ -102,7 +101,7 @@ func (h *hub) run(members ...*member) {
 				select {
 				case msg := <-m.inbox:
 					m.engine.OnBroadcast(msg)
-					clear(msg) // the carrier uses its buffer again
+					clear(msg) // simulate the transport reusing its buffer
 				case <-ctx.Done():
 					return
 				}
@@ -134,7 +133,7 @@ func (h *hub) membersChanged() {
 	}
 }
 
-// partition puts members on sides; those not named are on side 0.
+// partition assigns members to partitions. Unlisted members are in partition 0.
 func (h *hub) partition(sides map[*member]int) {
 	h.mu.Lock()
 	clear(h.side)
@@ -218,12 +217,12 @@ func (m *member) publish(devices ...registry.Device) {
 	}
 }
 
-// agree reports whether all the members hold the same.
+// agree reports whether the members' registries have the same contents.
 func agree(members ...*member) bool {
 	return !slices.ContainsFunc(members, func(m *member) bool { return m.registry.Root() != members[0].registry.Root() })
 }
 
-// within waits, in virtual time, until is holds, and fails after limit.
+// within waits in virtual time for a condition to become true, and fails the test after limit.
 func (h *hub) within(limit time.Duration, what string, is func() bool) {
 	h.t.Helper()
 	for begin := h.now(); ; time.Sleep(10 * time.Millisecond) {

@@ -29,9 +29,9 @@ var (
 	watchedFlag = flag.Duration("watched", 2*time.Minute, "how long it is measured")
 )
 
-// BenchmarkAgentAmongMany measures one real agent in a mesh of others that are in
-// this process, on UDP sockets of the loopback, with WireGuard, in real time.
-// It needs a quiet machine: on two cores at a load of 20, members take each other for dead.
+// BenchmarkAgentAmongMany measures the memory and CPU use of one agent process in a large cluster. The other
+// members run in the test process, in real time, with WireGuard over loopback UDP. It needs an idle machine: on
+// two cores with a load of 20, members mark each other as offline.
 func BenchmarkAgentAmongMany(t *testing.B) {
 	program, others, settled, watched := *agentFlag, *othersFlag, *settledFlag, *watchedFlag
 	out := io.Discard
@@ -47,7 +47,7 @@ func BenchmarkAgentAmongMany(t *testing.B) {
 		out = file
 	}
 	before := goleak.IgnoreCurrent()
-	defer func() { // memberlist's last pings end by themselves within 20 s
+	defer func() { // memberlist's outstanding pings time out within 20 s
 		wait.For(t, "the goroutines to end", func() error { return goleak.Find(before) })
 	}()
 	a := startAgent(t, program)
@@ -133,7 +133,7 @@ func startAgent(t testing.TB, program string) *agentProcess {
 
 func (a *agentProcess) socket() string { return filepath.Join(a.dir, "agent.sock") }
 
-// usage is what a process uses: RssAnon in bytes, and processor time since its start.
+// usage is a process's resource usage: RssAnon in bytes, and total CPU time.
 type usage struct {
 	anonymous float64
 	cpu       time.Duration
@@ -150,7 +150,7 @@ func (a *agentProcess) usage(t testing.TB) (u usage) {
 			u.anonymous = kilobytes * 1024
 		}
 	}
-	// The clock of another process, as clock_getcpuclockid(3) makes it.
+	// Build the ID of the process's CPU clock in the same way as clock_getcpuclockid(3).
 	const scheduled = 2
 	var spent unix.Timespec
 	if err := unix.ClockGettime(int32(^a.pid<<3|scheduled), &spent); err != nil {
@@ -174,7 +174,7 @@ func (a *agentProcess) devices(t testing.TB) int {
 	return len(all.Devices)
 }
 
-// addReal starts a member on a socket of its own, which joins at an address.
+// addReal starts a member on a real UDP socket, and joins the cluster at the given address.
 func (c *crowd) addReal(secret identity.Secret, join string) {
 	o := &one{crowd: c}
 	name := fmt.Sprintf("node%d", len(c.all))

@@ -18,27 +18,27 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )
 
-// The flags of `make bench PARTS=Scale`; tests/bench/doc.go has the method.
+// Flags for `make bench PARTS=Scale`. See tests/bench/doc.go for the method.
 var (
 	scaleFlag = flag.String("members", "", "sizes of the meshes to measure, separated by commas; default one small mesh")
 	outFlag   = flag.String("out", "", "file of the results, JSON lines; default none")
 	realFlag  = flag.Int("wireguard", 100, "up to this size also with WireGuard, above it only with a pass-through in its place")
 )
 
-// scaleLink is what lies between any two members.
+// scaleLink is the simulated link between each pair of members.
 var scaleLink = meshtest.Link{Delay: 10 * time.Millisecond, Jitter: 5 * time.Millisecond}
 
-// scaled is what a mesh of some size costs. Traffic is sent, per member and second.
+// scaled holds the measurements for one cluster size. Traffic counts data sent, per member per second.
 type scaled struct {
 	members     int
 	passThrough bool
 
-	start         time.Duration // from the last start to everybody knowing everything
-	joined        time.Duration // one more member knows everything; the median
-	seen          time.Duration // everybody knows its devices; the median
-	median, worst time.Duration // of changes, over members and changes
+	start         time.Duration // time from the last member's start until the cluster has converged
+	joined        time.Duration // median time for a new member to learn all members and devices
+	seen          time.Duration // median time for all members to learn a new member's devices
+	median, worst time.Duration // propagation time of a change, across all members and changes
 	idle, busy    traffic
-	startUp       traffic // per member, in all
+	startUp       traffic // total per member, not per second
 	heap          float64 // bytes per member
 	cpu           float64 // share of a core per member while idle, in virtual time
 	goroutines    float64 // per member
@@ -46,9 +46,9 @@ type scaled struct {
 
 type traffic struct{ messages, bytes float64 }
 
-// plan is how long what is measured.
+// plan sets the number and duration of the measurements.
 type plan struct {
-	perSecond        int // members started
+	perSecond        int // members started per second
 	joins, changes   int
 	rest, idle, busy time.Duration
 }
@@ -75,7 +75,7 @@ func heapInUse() float64 {
 	return float64(m.HeapAlloc)
 }
 
-// measureScale makes a mesh of n members and measures it.
+// measureScale starts a cluster of n members and measures it.
 func measureScale(t *testing.T, n int, passThrough bool, p plan, say func(string, ...any)) (s scaled) {
 	synctest.Test(t, func(t *testing.T) {
 		s = scaled{members: n, passThrough: passThrough}
@@ -139,7 +139,7 @@ func measureScale(t *testing.T, n int, passThrough bool, p plan, say func(string
 	return s
 }
 
-// title says what a mesh was made of.
+// title returns the cluster's size and transport, for use as a label.
 func (s scaled) title() string {
 	if s.passThrough {
 		return fmt.Sprintf("%d, pass-through", s.members)
@@ -158,7 +158,7 @@ func scaleTable(w io.Writer, all []scaled) {
 	_ = table.Flush()
 }
 
-// rows writes the lines of the file of results, as tests/bench does.
+// rows writes the results in the JSON lines format of tests/bench.
 func (s scaled) rows(w io.Writer) error {
 	chain := fmt.Sprintf("members-%d", s.members)
 	if s.passThrough {
@@ -219,7 +219,7 @@ func TestScale(t *testing.T) {
 				continue
 			}
 			p := plan{perSecond: 20, joins: 3, changes: 10, rest: 6 * time.Minute, idle: 2 * time.Minute, busy: time.Minute}
-			if n > 300 { // as little as shows it
+			if n > 300 { // keep the run short for large clusters
 				p = plan{perSecond: 40, joins: 1, changes: 5, rest: 30 * time.Second, idle: 30 * time.Second, busy: 15 * time.Second}
 			}
 			s := measureScale(t, n, passThrough, p, say)

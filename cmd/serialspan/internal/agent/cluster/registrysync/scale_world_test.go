@@ -22,8 +22,8 @@ import (
 // devicesEach is how many devices each member of a crowd has.
 const devicesEach = 4
 
-// crowd is a mesh of many members with devices, tied together as the agent
-// does it.
+// crowd is a large cluster whose members publish devices. Each member's mesh and registry are wired together as in
+// the agent.
 type crowd struct {
 	t           testing.TB
 	net         *meshtest.Network
@@ -37,19 +37,19 @@ type crowd struct {
 // one is a member of a crowd.
 type one struct {
 	crowd    *crowd
-	node     *meshtest.Node // nil: a real one
+	node     *meshtest.Node // nil if the member uses a real socket
 	mesh     *mesh.Mesh
-	end      func() // ends the node
+	end      func() // stops the node
 	registry *registry.Registry
 	engine   *registrysync.Engine
 	peers    atomic.Pointer[[]identity.NodeID]
-	alive    atomic.Int64 // members, this one included
+	alive    atomic.Int64 // number of online members, including this one
 	devices  []registry.Device
 	stop     context.CancelFunc
 	running  sync.WaitGroup
 }
 
-// awaited is a change that the members note the arrival of.
+// awaited records how long a device change took to reach each member.
 type awaited struct {
 	name, detail string
 	since        time.Time
@@ -74,12 +74,12 @@ func (c *crowd) add() *one {
 		options.Join = []*meshtest.Node{c.all[0].node}
 	}
 	o.node = c.net.Start(name, options)
-	o.end = o.node.Crash // as with a power cut: nobody needs to be told
+	o.end = o.node.Crash // skip the graceful leave
 	c.begin(o, name)
 	return o
 }
 
-// begin starts what uses a member's mesh.
+// begin starts a member's sync engine and watchers, and publishes its devices.
 func (c *crowd) begin(o *one, name string) {
 	c.all = append(c.all, o)
 	ctx, cancel := context.WithCancel(context.Background())
@@ -108,7 +108,7 @@ func (o *one) knows(message []byte) bool   { return o.engine.Knows(message) }
 func (o *one) digest() [8]byte             { return o.engine.Digest() }
 func (o *one) onDiffer(id identity.NodeID) { o.engine.OnDiffer(id) }
 
-// prepare makes the registry once the node has its identity.
+// prepare creates the registry and the sync engine once the node has its identity.
 func (o *one) prepare(m *mesh.Mesh, id *identity.Identity, cluster identity.ClusterID) {
 	o.mesh = m
 	o.peers.Store(&[]identity.NodeID{})
@@ -176,7 +176,7 @@ func (o *one) takeMembers() {
 	o.engine.MembersChanged()
 }
 
-// followDevices notes when the awaited change arrives.
+// followDevices records when the awaited change arrives.
 func (o *one) followDevices(ctx context.Context) {
 	changes, stop := o.registry.Watch()
 	defer stop()
@@ -208,14 +208,14 @@ func (a *awaited) count() int {
 	return len(a.seen)
 }
 
-// expect makes all members note when a device has a detail.
+// expect starts recording when each member sees the named device with the given detail.
 func (c *crowd) expect(name, detail string) *awaited {
 	a := &awaited{name: name, detail: detail, since: time.Now(), seen: make(map[*one]time.Duration)}
 	c.awaited.Store(a)
 	return a
 }
 
-// change changes a device of a member.
+// change updates one of the member's devices, and starts timing the propagation.
 func (o *one) change(number int) *awaited {
 	d := &o.devices[number%devicesEach]
 	d.Detail = fmt.Sprintf("change %d", number)
@@ -224,8 +224,8 @@ func (o *one) change(number int) *awaited {
 	return a
 }
 
-// arrival waits until all members have seen a change and returns how long it
-// took each, shortest first. Those that have not in time count as limit.
+// arrival waits until all members have seen a change, and returns their delays in ascending order. A member that
+// times out is counted with the delay limit.
 func (c *crowd) arrival(a *awaited, limit time.Duration) []time.Duration {
 	for a.count() < len(c.all) && time.Since(a.since) < limit {
 		time.Sleep(5 * time.Millisecond)
@@ -244,7 +244,7 @@ func (c *crowd) arrival(a *awaited, limit time.Duration) []time.Duration {
 	return took
 }
 
-// complete reports whether the member knows so many members and all devices.
+// complete reports whether the member sees the given number of members online, and all devices.
 func (o *one) complete(members int) bool {
 	return o.alive.Load() == int64(members) && len(o.registry.Devices()) == devicesEach*len(o.crowd.all)
 }
@@ -254,12 +254,12 @@ func (c *crowd) settle(limit time.Duration) (took time.Duration) {
 	return c.settleAmong(len(c.all), limit)
 }
 
-// settleAmong is settle for a mesh with members that are not of the crowd, and
-// have no devices.
+// settleAmong is like settle, but expects the given total number of members. The additional members must not
+// publish devices.
 func (c *crowd) settleAmong(members int, limit time.Duration) (took time.Duration) {
 	start := time.Now()
-	// One after the other: looking at all of them each time costs more than
-	// what they do.
+	// Wait for one member at a time. Polling all of them in every round would use more CPU than the members
+	// themselves.
 	for waiting := slices.Clone(c.all); len(waiting) > 0; {
 		if waiting[0].complete(members) {
 			waiting = waiting[1:]
@@ -273,7 +273,7 @@ func (c *crowd) settleAmong(members int, limit time.Duration) (took time.Duratio
 	return time.Since(start)
 }
 
-// traffic returns what all members have sent.
+// traffic returns the total traffic that the members have sent.
 func (c *crowd) traffic() (datagrams, bytes uint64) {
 	for _, o := range c.all {
 		d, b := o.node.Traffic()
@@ -286,7 +286,7 @@ func (c *crowd) stop() {
 	for _, o := range c.all {
 		o.stop()
 	}
-	var ended sync.WaitGroup // all at once: those that are left would look for the others
+	var ended sync.WaitGroup // stop in parallel, or the remaining members would search for the stopped ones
 	for _, o := range c.all {
 		ended.Go(func() {
 			o.running.Wait()

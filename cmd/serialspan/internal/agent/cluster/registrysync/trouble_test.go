@@ -23,7 +23,7 @@ func (g *garbled) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// A member whose messages don't parse is a trouble until a comparison with it works.
+// Troubles lists a member whose messages cannot be parsed, until a sync with that member succeeds.
 func TestTroubleWithGarbledMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHub(t, 2)
@@ -42,7 +42,7 @@ func TestTroubleWithGarbledMessages(t *testing.T) {
 	})
 }
 
-// Failing comparisons are a trouble only while the registries are known to differ.
+// Troubles reports failed syncs only while the registries are known to differ.
 func TestTroubleWithFailingComparisons(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHub(t, 2)

@@ -6,8 +6,7 @@ import (
 	"testing"
 )
 
-// FuzzKeptList: whatever is read from the file, in either format, is written as a list that reads
-// back to the same attachments.
+// Any attachment list that parses, in either file format, must survive a round trip through JSON.
 func FuzzKeptList(f *testing.F) {
 	f.Add([]byte(`[{"device": "lock", "tcp": "127.0.0.1:4000", "user": 1000, "groups": [20]}]`))
 	f.Add([]byte(`{"version": 1, "attachments": [{"device": "meter", "pty": {"link": "/run/meter", "mode": 432}, "line": "300e71", "user": 0}]}`))

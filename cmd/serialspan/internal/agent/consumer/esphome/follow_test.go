@@ -35,7 +35,8 @@ func TestOfferFollowsKind(t *testing.T) {
 	}
 }
 
-// Another program has the first port. Only that offer moves, and the status mentions the one that stays.
+// When esphome.listen changes, only the offer whose port is in use by another program moves. The working offer
+// keeps its port, which the status reports.
 func TestOfferFollowsListen(t *testing.T) {
 	for listen, want := range map[string][]uint16{":7000": {7000, 6061}, ":5000": {5000, 6061}, ":6061": {6062, 6061}, ":6060": {6060, 6061}} {
 		synctest.Test(t, func(t *testing.T) {
@@ -75,7 +76,8 @@ func TestOfferFollowsListen(t *testing.T) {
 	}
 }
 
-// The web UI takes its "Use this stick" button from a problem, which must not depend on a waiting client.
+// A replaced stick is reported as a problem even if no client is waiting for it, because the web UI builds its
+// "Use this stick" button from that problem.
 func TestReplacedStickIsAProblem(t *testing.T) {
 	other := []registry.Status{{Owner: identity.NodeID{3}, Device: registry.Device{Name: "lock"}}}
 	changed, accept := &registry.ChangedError{Query: "lock", Devices: other}, []problem.Action{control.AcceptAction("lock", other[0].Owner)}

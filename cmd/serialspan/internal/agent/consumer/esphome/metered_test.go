@@ -15,7 +15,7 @@ func TestMeteredMemberIsAskedRarely(t *testing.T) {
 		var answers meteredCache
 		shed, own, began := mesh.Member{ID: identity.NodeID{1}, State: mesh.Alive, Metered: true}, []string{"lock"}, time.Now()
 		isOffering := false
-		// questions runs rounds for a time, and returns how often they ask the shed.
+		// questions runs polling rounds for the given duration, and returns the number of requests sent to shed.
 		questions := func(during time.Duration) (n int) {
 			for end := time.Now().Add(during); time.Now().Before(end); time.Sleep(queryInterval) {
 				answers.startRound([]mesh.Member{shed}, own)

@@ -7,13 +7,13 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// TestYields: if two agents offer the same device, exactly one of them goes on.
+// If two agents offer the same device, exactly one of them withdraws its offer.
 func TestYields(t *testing.T) {
 	a, b := identity.NodeID{1}, identity.NodeID{2}
 	for _, test := range []struct {
 		name string
-		a, b time.Duration // for how long each has offered it
-		want bool          // a stays silent
+		a, b time.Duration // age of each agent's offer
+		want bool          // whether agent a yields
 	}{
 		{"the other was first", 0, time.Minute, true},
 		{"this one was first", time.Minute, 0, false},

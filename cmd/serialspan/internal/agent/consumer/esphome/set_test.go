@@ -27,7 +27,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// neighbour is a mesh with one other agent, which gives the same answer to each question.
+// neighbour is a fake mesh with one other agent, which sends a fixed response to every request.
 type neighbour struct{ answer atomic.Pointer[string] }
 
 func (*neighbour) Self() identity.NodeID            { return identity.NodeID{1} }
@@ -52,7 +52,8 @@ func (n *neighbour) Dial(context.Context, identity.NodeID, string) (net.Conn, er
 func (*neighbour) NearPeers() []identity.NodeID     { return []identity.NodeID{{2}} }
 func (*neighbour) NameOf(id identity.NodeID) string { return id.Short() }
 
-// open returns a Set that finds each device, and whose neighbour offers none. Its server does not run.
+// open returns a Set in which every device name resolves, and a neighbour that offers no devices. It does not
+// start the Set's server.
 func open(t *testing.T, settings func() configs.Config) (*Set, *neighbour) {
 	n := new(neighbour)
 	n.answer.Store(new("{}"))
@@ -77,7 +78,8 @@ func listing(entries ...string) configs.Config {
 	return config
 }
 
-// FuzzAnswer: whatever another agent answers, a device is offered here, or the status says who offers it.
+// For any response from another agent, the device is either offered locally, or withheld with a problem that
+// explains why.
 func FuzzAnswer(f *testing.F) {
 	mac, _ := json.Marshal(homeassistant.IdentityOf(identity.ClusterID{}.Label(), registry.Device{Name: "lock"}).MAC)
 	f.Add(`{"offers": [{"mac": ` + string(mac) + `, "age_s": 60}]}`)
@@ -97,7 +99,7 @@ func FuzzAnswer(f *testing.F) {
 	})
 }
 
-// The configuration is reloaded just after another Update has read it. The newer one stays in force.
+// If the configuration is reloaded just after an Update has read it, the newer configuration must win.
 func TestUpdatesKeepTheirOrder(t *testing.T) {
 	var o *Set
 	var reload sync.WaitGroup
@@ -126,7 +128,8 @@ func TestUpdatesKeepTheirOrder(t *testing.T) {
 	}
 }
 
-// esphome.devices is emptied, another agent takes the device over, and the entry comes back.
+// While esphome.devices is empty, another agent starts to offer the device. When the entry is added again, this
+// agent must notice that and stay silent.
 func TestOthersAreAskedAfterAnEmptyList(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var config atomic.Pointer[configs.Config]

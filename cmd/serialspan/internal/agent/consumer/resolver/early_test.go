@@ -15,7 +15,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// A listener closes its client if the device is missing. It keeps the client while the agent can't know that.
+// A listener disconnects its client if the device does not exist. While the agent is still starting and its device
+// list is incomplete, the client waits instead.
 func TestClientOfListenerWaitsForTheStart(t *testing.T) {
 	for name, row := range map[string]struct {
 		isUsed      bool

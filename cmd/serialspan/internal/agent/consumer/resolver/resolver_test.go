@@ -17,7 +17,7 @@ type shortNames struct{ Cluster }
 
 func (shortNames) NameOf(id identity.NodeID) string { return id.Short() }
 
-// TestOpenedIsBounded: a local user opens a device by thousands of queries.
+// The list of opened devices stays bounded when a local user opens a device with thousands of different queries.
 func TestOpenedIsBounded(t *testing.T) {
 	r := Open(Config{
 		Dir: t.TempDir(), Logger: slog.New(slog.DiscardHandler), Registry: new(registry.Registry),

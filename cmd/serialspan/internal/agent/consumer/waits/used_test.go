@@ -29,7 +29,8 @@ func TestUseOutlastsTheStreamByAMinute(t *testing.T) {
 	})
 }
 
-// A resumed stream continues the session's byte counts, and a local device's session is left to the publisher.
+// A resumed stream continues the session's byte counts. Sessions on local devices are omitted, because the
+// publisher lists them.
 func TestProgramSessionsAfterResume(t *testing.T) {
 	tracker := waits.New()
 	begin(t, tracker, "", "")

@@ -15,7 +15,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// wire is a connection that drops what is written, and whose Read returns next.
+// wire is a fake connection that discards writes, and serves reads from its next field.
 type wire struct {
 	net.Conn
 	next []byte
@@ -30,7 +30,7 @@ func (w *wire) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// observed is a stream whose two ends are played by the test.
+// observed is a stream watched by a Tracker. The test simulates both of its ends.
 type observed struct {
 	net.Conn
 	wire *wire
@@ -45,14 +45,14 @@ func dial(tracker *waits.Tracker) observed {
 	return observed{conn, w}
 }
 
-// fromOwner passes bytes in pieces that cut the frames.
+// fromOwner delivers p from the owner in 5-byte reads, so that frames are split.
 func (o observed) fromOwner(p []byte) {
 	for o.wire.next = p; len(o.wire.next) > 0; {
 		o.Read(make([]byte, 5))
 	}
 }
 
-// begin plays OPEN, ACCEPT and the PONG of the first PING.
+// begin simulates the start of a session: OPEN, ACCEPT and the first PONG.
 func begin(t testing.TB, tracker *waits.Tracker, wanted, inForce string) (o observed, open, accept []byte) {
 	o, id := dial(tracker), session.ID{1}
 	open, openErr := session.AppendOpen(nil, session.Open{Protocol: session.Protocol, Device: "lock", ID: id, Window: 1024, Line: wanted})
@@ -71,7 +71,7 @@ var (
 	ackOfOne = []byte{byte(session.TypeAck), 0, 8, 0, 0, 0, 0, 0, 0, 0, 1}
 )
 
-// idle lets time pass on a stream whose owner answers PINGs.
+// idle sleeps for d while the owner sends a PONG every second.
 func (o observed) idle(d time.Duration) {
 	for range d / time.Second {
 		time.Sleep(time.Second)
@@ -93,7 +93,7 @@ func TestOtherSpeed(t *testing.T) {
 	}
 }
 
-// A slow line needs minutes for the bytes in its driver, and is not stuck meanwhile.
+// At a low baud rate, the driver's buffer takes a long time to drain, so the timeout for a stuck device is longer.
 func TestStuckDependsOnTheSpeed(t *testing.T) {
 	for settings, after := range map[string]time.Duration{"115200n81": waits.Limit, "9600n81": waits.Limit, "1200n81": 82 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
@@ -116,7 +116,8 @@ func TestStuckDependsOnTheSpeed(t *testing.T) {
 	}
 }
 
-// The last bytes of a program that has closed are a wait of their own, which ends with their delivery.
+// Bytes that are still undelivered after a program has closed the port are reported as ErrTailStuck, until they
+// are delivered.
 func TestTailIsForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tracker := waits.New()
@@ -138,7 +139,7 @@ func TestTailIsForgotten(t *testing.T) {
 	})
 }
 
-// A host that has stood still does not blame the network for that time.
+// Time during which the local host was suspended is not reported as a network problem.
 func TestPauseIsNoWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tracker := waits.New()
@@ -152,8 +153,8 @@ func TestPauseIsNoWait(t *testing.T) {
 	})
 }
 
-// A program in another container has the port. Only an open shows it, so the first check that
-// finds the port free is wrong, and there is no second one.
+// A program in another container holds the port, which only an actual open can detect. A background check that
+// finds the port free must not keep resetting the wait.
 func TestHiddenProgramKeepsTheWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tracker := waits.New()
@@ -173,8 +174,8 @@ func TestHiddenProgramKeepsTheWait(t *testing.T) {
 	})
 }
 
-// With busy "wait" the owner holds an OPEN for 3 s. The program is hung up meanwhile. That does not
-// show that the owner is silent, but a whole attempt without an answer does.
+// With busy set to "wait", the owner delays its response to an OPEN by 3 s. An attempt that is aborted within that
+// time must not be reported as ErrNoAnswer, but one that times out must be.
 func TestQueueIsNoSilence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tracker := waits.New()
@@ -213,8 +214,8 @@ func TestWaitsAreBoundedAndEnd(t *testing.T) {
 	})
 }
 
-// FuzzStream: whatever the two ends send, the stream passes it on, and nothing is left of a
-// closed stream but one wait.
+// An observed stream must accept arbitrary data from both ends, and leave at most one wait behind after it is
+// closed.
 func FuzzStream(f *testing.F) {
 	_, open, accept := begin(f, waits.New(), "9600n81", "9600n81")
 	f.Add(open, accept, oneByte, ackOfOne)
@@ -235,7 +236,8 @@ func FuzzStream(f *testing.F) {
 	})
 }
 
-// On a narrow path each new stream answers a PING, and has no bytes at first: the old ones were stale.
+// On a path that drops large packets, each new stream looks healthy at first: PINGs get through, and the stale
+// data was discarded. The wait must persist until data is acknowledged.
 func TestDroppedBytesEndNoWait(t *testing.T) {
 	for _, pause := range []time.Duration{100 * time.Millisecond, 5 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// TestEarlyEvents: the agent's first look comes before it knows any member or device. Each case changes
-// something in the seconds after that.
+// The journal's first update runs before the agent knows any members or devices. Each case makes a change in the
+// following seconds, and checks which events it produces.
 func TestEarlyEvents(t *testing.T) {
 	own, others := device("server", 0, "meter"), device("garage", 1, "zwave")
 	others.Device.Hardware.Serial = "B77QRS"

@@ -8,8 +8,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 )
 
-// TestHour: each half minute of the last hour has its bytes, also after a pause and when the
-// hour is full; so do the bytes between a device's publication and the next look.
+// Hour returns the last hour's traffic in 30-second buckets. The counts must stay correct after idle periods and
+// when old buckets expire, and must include bytes transferred before the device's first update.
 func TestHour(t *testing.T) {
 	h := newHouse()
 	h.view.Traffic = map[string]client.Traffic{"furnace": {FromDevice: 1000}}

@@ -14,7 +14,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// house is two nodes besides this one, of which garage has a stick.
+// house is the journal of the host server, with a simulated cluster. The other hosts are attic and garage, which
+// has a stick.
 type house struct {
 	view journal.View
 	now  time.Time
@@ -46,7 +47,7 @@ func device(node string, owner byte, name string) registry.Status {
 	}
 }
 
-// look returns what happened in the time that passes.
+// look advances the clock, updates the journal and returns the new events.
 func (h *house) look(passes time.Duration) (texts []string) {
 	h.now = h.now.Add(passes)
 	for _, e := range h.j.Update(h.view, h.now) {
@@ -148,7 +149,8 @@ func renamed(from, to string) string {
 	return "renamed: " + from + " on garage was renamed to " + to + "; programs and attachments need the new name"
 }
 
-// TestSwappedNames: each of two sticks takes its events along, and a third with one of the names keeps its own.
+// When two sticks swap names, each keeps its own events. A stick with one of those names on a different host is
+// unaffected.
 func TestSwappedNames(t *testing.T) {
 	h := newHouse()
 	h.view.Devices = append(h.view.Devices, device("garage", 1, "lock"), device("attic", 2, "lock"))
@@ -194,7 +196,7 @@ func TestTaken(t *testing.T) {
 	}
 }
 
-// TestPath: a path is told when it has stayed for a while.
+// A path change is recorded only after the new path has been stable for a while.
 func TestPath(t *testing.T) {
 	h := newHouse()
 	for _, step := range []struct {
@@ -218,7 +220,7 @@ func TestPath(t *testing.T) {
 	}
 }
 
-// TestKept: an event that repeats is counted. Many events elsewhere don't push out those of this node's
+// Repeated events are merged and counted. A flood of events about other hosts does not evict the events of local
 // devices.
 func TestKept(t *testing.T) {
 	h := newHouse()

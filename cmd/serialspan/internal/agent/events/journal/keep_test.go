@@ -15,8 +15,8 @@ func hangup(device, text string) journal.Incident {
 	return journal.Incident{Node: "shed", Incident: use.Incident{Kind: "hangup", Device: device, Text: text, Wrong: true}}
 }
 
-// TestFloodLeavesItsCause: after the cause, a program tries again every two minutes for a day, each time
-// from another port. That is too seldom for a repeat.
+// The event that preceded a flood must not be evicted by it. A program retries every two minutes for a day, each
+// time from a different port, so that its events are not merged.
 func TestFloodLeavesItsCause(t *testing.T) {
 	h := newHost(t)
 	h.boot(0)
@@ -56,7 +56,8 @@ func TestReportedProblemsEvictNoOthers(t *testing.T) {
 	}
 }
 
-// TestUserAddsFewEvents: a user sends a thousand different events at once, about devices that don't exist.
+// Events from untrusted users are rate-limited per user. The test sends 1000 different events about nonexistent
+// devices at once.
 func TestUserAddsFewEvents(t *testing.T) {
 	h := newHost(t)
 	h.boot(0)

@@ -16,12 +16,12 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// host is a host whose agent starts several times, with the records of its file.
+// host simulates a host whose agent restarts. It keeps the stored journal records between runs.
 type host struct {
 	*journal.Journal
 	t       testing.TB
 	id      identity.NodeID
-	now     time.Time // the true time
+	now     time.Time // the actual time, which the host's clock may not show
 	booted  time.Time
 	records [][]byte
 }
@@ -32,7 +32,8 @@ func newHost(t testing.TB) *host {
 
 const tenYears = 10 * 365 * 24 * time.Hour
 
-// boot starts the kernel and the agent. The host's clock is wrong by off, and members have these skews.
+// boot simulates a reboot and starts the agent. off is the error of the host's clock, and skews are the clock
+// offsets of the other members.
 func (h *host) boot(off time.Duration, skews ...time.Duration) {
 	h.booted = h.now
 	h.start(off, skews...)
@@ -74,8 +75,8 @@ func (h *host) when(kind client.EventKind) string {
 	return "never"
 }
 
-// TestAgeAfterRestart: an outage happens an hour after the start. The agent ends an hour later, and
-// starts again after another hour.
+// TestAgeAfterRestart checks how events are dated after restarts with various clock errors. An outage occurs one
+// hour after the first start, and the second start follows two hours later.
 func TestAgeAfterRestart(t *testing.T) {
 	for _, test := range []struct {
 		name          string
@@ -144,7 +145,7 @@ func TestDay(t *testing.T) {
 	be(registry.StateAway, 1)
 	be(registry.StateInUse, 9)
 	h.write()
-	be(registry.StateInUse, 10) // is lost with the power
+	be(registry.StateInUse, 10) // not written before the power cut
 	h.pass(10 * time.Minute)
 	h.boot(0)
 	be(registry.StateAvailable, 6)
@@ -158,7 +159,7 @@ func TestDay(t *testing.T) {
 	}
 }
 
-// TestStoredSizeIsBounded: the records of a journal full of the longest texts fit into the file of 512 KiB with room to append.
+// A journal full of maximum-length texts must fit into its 512 KiB file, with room left for appending.
 func TestStoredSizeIsBounded(t *testing.T) {
 	h := newHost(t)
 	h.boot(0)
@@ -179,7 +180,8 @@ func TestStoredSizeIsBounded(t *testing.T) {
 	}
 }
 
-// storedV1 has the records of a run with an outage and a day. Every later release must read them.
+// storedV1 holds version 1 records for a run with one outage and a day's device states. Every later release must
+// be able to read them.
 const storedV1 = `
 a101a50101025001000000000000000000000000000000036a31373732333233323030051b0000019ca6b1dc00061b0000000df8475800
 a102aa01010201030104000500060107656167656e740867737461727465640964736865640b7819746865206167656e74206f6e20736865642073746172746564
@@ -200,7 +202,8 @@ func TestStoredRecordsStayReadable(t *testing.T) {
 	}
 }
 
-// FuzzRestore takes records with ff 0a ff between them.
+// FuzzRestore restores a journal from arbitrary records, separated by the bytes ff 0a ff. The resulting events
+// must be in order.
 func FuzzRestore(f *testing.F) {
 	seed, _ := hex.DecodeString(strings.Join(strings.Fields(storedV1), "ff0aff"))
 	f.Add(seed)
@@ -221,6 +224,6 @@ func FuzzRestore(f *testing.F) {
 		j.Day("lock", "shed", h.now)
 		j.Recent(h.now)
 		h.records = j.AllRecords(h.now)
-		h.boot(0) // reads them all
+		h.boot(0) // fails if a record cannot be restored
 	})
 }

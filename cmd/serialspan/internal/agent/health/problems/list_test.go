@@ -53,7 +53,7 @@ func TestOrderAndHiding(t *testing.T) {
 	}
 }
 
-// A problem keeps its beginning while its text changes, and begins and ends once.
+// A problem keeps its start time when its text changes. OnBegin and OnEnd are each called once for it.
 func TestSinceBeginAndEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()

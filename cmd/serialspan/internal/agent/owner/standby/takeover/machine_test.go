@@ -11,7 +11,7 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// running returns a world in which all hosts have started together, and the one that dials.
+// running starts all hosts at the same time. It returns the simulation and the host that connected to the gateway.
 func running(t *testing.T, seed uint64, hosts int, kind gatewayKind) (*world, *host) {
 	w := newWorld(t, seed, hosts, kind)
 	w.start(w.hosts...)
@@ -23,10 +23,11 @@ func running(t *testing.T, seed uint64, hosts int, kind gatewayKind) (*world, *h
 	return w, first
 }
 
-// contestOver is longer than a connection that counts as brief.
+// contestOver is long enough that a connection no longer counts as short-lived.
 const contestOver = 11 * time.Second
 
-// TestOneFault has the promised times. Each takeover costs one connection, and a host that returns none.
+// TestOneFault checks the documented takeover time for each kind of fault. A takeover must open exactly one new
+// connection, and the failed host must not reconnect when it returns.
 func TestOneFault(t *testing.T) {
 	kill := func(w *world, h *host) func() { w.kill(h); return func() { w.start(h) } }
 	cut := func(w *world, h *host) func() {
@@ -39,7 +40,7 @@ func TestOneFault(t *testing.T) {
 		name   string
 		fault  func(*world, *host) (mend func())
 		kinds  []gatewayKind
-		doubts bool // a program writes, and its agent tells the hosts
+		doubts bool // a program is writing, so its agent notifies the standby hosts
 		limit  time.Duration
 	}{
 		{"killed in use", kill, []gatewayKind{kicks, refuses, shares}, true, 4500 * time.Millisecond},
@@ -66,8 +67,8 @@ func TestOneFault(t *testing.T) {
 	}
 }
 
-// TestAnyHistory plays starts, deaths, partitions and returns. checkDial judges each dial. When the faults end, one
-// host has the gateway and keeps it.
+// TestAnyHistory runs random sequences of restarts, crashes and partitions, while checkDial validates every
+// connection attempt. After the faults end, exactly one host must connect to the gateway and stay connected.
 func TestAnyHistory(t *testing.T) {
 	for seed := range seeds.Few(t, 200) {
 		w := newWorld(t, seed, 2+int(seed%4), []gatewayKind{kicks, refuses, shares}[seed%3])
@@ -110,7 +111,7 @@ func TestAnyHistory(t *testing.T) {
 		}
 		w.pass(40 * time.Second)
 		if w.dialler() == nil && w.pass(5*time.Minute, func() bool { return w.dialler() != nil }) > 0 && !w.hasDead() {
-			w.fail("no host had the gateway 40 s after the last fault") // beside a dead host, one may make a pause
+			w.fail("no host had the gateway 40 s after the last fault") // a longer back-off is allowed only while a host is down
 		}
 		w.wantCalm(w.await(0, nil))
 	}
@@ -125,7 +126,7 @@ func (w *world) hasDead() bool {
 	return false
 }
 
-// A host that alone cannot reach the one that dials leaves the gateway to it.
+// A host that cannot reach the connected host does not take over while a third host can still reach it.
 func TestWitnessKeepsTheDialler(t *testing.T) {
 	for seed := range seeds.Few(t, 8) {
 		w, first := running(t, seed, 3, kicks)
@@ -137,7 +138,8 @@ func TestWitnessKeepsTheDialler(t *testing.T) {
 	}
 }
 
-// Two hosts that reach the gateway and not each other do not fight for it all the time. The one with a program has it.
+// Two hosts that can reach the gateway but not each other must not keep disconnecting each other. The host whose
+// device is in use gets the gateway.
 func TestPartitionIsNoFight(t *testing.T) {
 	for seed := range seeds.Few(t, 8) {
 		w, first := running(t, seed, 2, kicks)
@@ -155,7 +157,8 @@ func TestPartitionIsNoFight(t *testing.T) {
 	}
 }
 
-// A gateway keeps the connection of a host that is cut off. The others name that host, and it goes on when it is back.
+// A gateway keeps the connection of an isolated host, and refuses new ones. The other hosts must report that host
+// as the cause, and it must resume when the network recovers.
 func TestGatewayKeepsTheOldConnection(t *testing.T) {
 	for seed := range seeds.Few(t, 8) {
 		w, first := running(t, seed, 3, refuses)
@@ -180,7 +183,8 @@ func TestGatewayKeepsTheOldConnection(t *testing.T) {
 	}
 }
 
-// While the gateway is off all hosts try in turn, so the only one that reaches it later finds it.
+// While the gateway is unreachable, the hosts take turns trying to connect. If it becomes reachable from only one
+// of them, that host connects.
 func TestAllTryInTurn(t *testing.T) {
 	for seed := range seeds.Few(t, 8) {
 		w, _ := running(t, seed, 4, kicks)
@@ -195,7 +199,8 @@ func TestAllTryInTurn(t *testing.T) {
 	}
 }
 
-// A gateway that returns is found after one pause at most, whenever it returns and whatever messages cost.
+// A host reconnects within one retry interval after the gateway returns, regardless of timing and of whether links
+// are metered.
 func TestGatewayReturns(t *testing.T) {
 	const pause = 5 * time.Second
 	for _, cost := range []takeover.Cost{takeover.Free, takeover.Records, takeover.Rounds} {
@@ -211,7 +216,7 @@ func TestGatewayReturns(t *testing.T) {
 	}
 }
 
-// A gateway that is off for long causes few messages on a metered line, and is found as soon as it is back.
+// A long gateway outage causes little traffic on metered links, and a host still reconnects promptly afterwards.
 func TestLongOutageOnAMeteredLine(t *testing.T) {
 	for _, cost := range []takeover.Cost{takeover.Records, takeover.Rounds} {
 		w, _ := running(t, seeds.One(t), 3, kicks)
@@ -230,7 +235,7 @@ func TestLongOutageOnAMeteredLine(t *testing.T) {
 		w.isOff = false
 		w.wantCalm(w.await(12*time.Second, nil))
 
-		// The next outage begins with short turns, and a host that starts gets its turn soon.
+		// The back-off is reset for the next outage, and a newly started host soon gets its turn to connect.
 		w.setWay(w.hosts[1], false)
 		w.setWay(w.hosts[2], false)
 		before := w.records
@@ -283,7 +288,8 @@ func TestWhoMayTakeOver(t *testing.T) {
 	}
 }
 
-// A host ignores one that it does not trust, and one with another address. It waits for one without standby.
+// A host ignores other hosts that it does not trust, or that use a different gateway address. It defers to a host
+// that has the same gateway without standby.
 func TestOtherHosts(t *testing.T) {
 	self, other := identity.NodeID{1}, identity.NodeID{2}
 	rule := registry.Standby{Name: "zwave", Address: "tcp://esp:23", Trusts: everybody, Allow: everybody, AllowRead: everybody}

@@ -16,12 +16,12 @@ import (
 const (
 	maxHosts    = 5
 	tick        = 50 * time.Millisecond
-	gossipDeath = 30 * time.Second // until gossip calls a silent host dead
-	tcpTimeout  = 25 * time.Second // until a host notices that its connection is dead
+	gossipDeath = 30 * time.Second // time until gossip marks an unreachable host as offline
+	tcpTimeout  = 25 * time.Second // time until a host detects a dead connection
 	dialTimeout = 4 * time.Second
 )
 
-// gatewayKind says what a gateway does with a second client.
+// gatewayKind describes how a gateway treats a second client.
 type gatewayKind string
 
 const (
@@ -30,8 +30,8 @@ const (
 	shares  gatewayKind = "shares"
 )
 
-// world has hosts with Machines, a gateway, and the network between them. A Machine gets a Step only when its facts have
-// changed, or at the time that it has asked for.
+// world simulates a gateway, several hosts and the network between them. A host's Machine is stepped only when its
+// inputs change, or at the wake-up time that it requested.
 type world struct {
 	t      *testing.T
 	random *rand.Rand
@@ -42,11 +42,12 @@ type world struct {
 	cost   takeover.Cost
 	// records and exchanges count the messages of all hosts.
 	records, exchanges int
-	// clients have a connection, as the gateway sees it. accepted counts all that it has accepted.
+	// clients are the hosts that the gateway considers connected. accepted counts all connections that it has ever
+	// accepted.
 	clients  []*host
 	accepted int
-	split    [maxHosts * maxHosts]bool          // pairs that do not reach each other
-	changed  [maxHosts * maxHosts]time.Duration // when a pair last began or ceased to reach each other
+	split    [maxHosts * maxHosts]bool          // pairs of hosts that are partitioned
+	changed  [maxHosts * maxHosts]time.Duration // when each pair's reachability last changed
 	reached  [maxHosts * maxHosts]bool
 	story    []string
 }
@@ -55,19 +56,19 @@ type host struct {
 	n       int
 	id      identity.NodeID
 	rule    registry.Standby
-	machine *takeover.Machine // nil: it is off
+	machine *takeover.Machine // nil while the host is down
 	orders  takeover.Orders
 	version registry.Version
-	view    [maxHosts]*registry.StandbyHost // nil: nothing is known of that host
-	isDue   bool                            // its facts have changed
+	view    [maxHosts]*registry.StandbyHost // latest record of each other host; nil if unknown
+	isDue   bool                            // the inputs have changed since the last step
 	inUse   bool
-	noWay   bool // it does not reach the gateway
+	noWay   bool // the gateway is unreachable from this host
 
 	dial, failed uint64
-	dialEnds     time.Duration // 0: there is no dial
+	dialEnds     time.Duration // deadline of the current dial; 0 if none
 	isUp         bool
-	lastWay      time.Duration // when it last reached the gateway
-	pingEnds     time.Duration // 0: there is no ping
+	lastWay      time.Duration // when the gateway was last reachable
+	pingEnds     time.Duration // deadline of the current ping; 0 if none
 	pinged       *host
 }
 
@@ -100,7 +101,7 @@ func (w *world) start(hosts ...*host) {
 	}
 }
 
-// kill ends a host's agent. Its kernel closes the connection.
+// kill terminates a host's agent, which closes its connection to the gateway.
 func (w *world) kill(h *host) {
 	w.note("host %d dies", h.n)
 	h.machine = nil
@@ -109,7 +110,7 @@ func (w *world) kill(h *host) {
 
 func pair(a, b *host) int { return min(a.n, b.n)*maxHosts + max(a.n, b.n) }
 
-// isolate ends or restores a host's contact with all other hosts.
+// isolate disconnects a host from all other hosts, or reconnects it.
 func (w *world) isolate(h *host, is bool) {
 	w.note("host %d isolated: %v", h.n, is)
 	for _, other := range w.hosts {
@@ -126,12 +127,12 @@ func (w *world) reaches(a, b *host) bool {
 	return a.machine != nil && b.machine != nil && !w.split[pair(a, b)]
 }
 
-// record returns what a host has published.
+// record returns the standby record that the host has published.
 func (h *host) record() registry.StandbyHost {
 	return registry.StandbyHost{Standby: h.orders.Own, Node: h.id, Publishes: h.orders.Publishes, Version: h.version, IsAlive: true}
 }
 
-// learn gives h a record of the host n, if it is newer.
+// learn updates h's view of host n, if r is newer.
 func (h *host) learn(n int, r registry.StandbyHost) {
 	if have := h.view[n]; n != h.n && (have == nil || have.Version.Compare(r.Version) < 0) {
 		h.view[n], h.isDue = new(r), true
@@ -143,7 +144,7 @@ func (w *world) byID(id identity.NodeID) *host {
 	return w.hosts[slices.IndexFunc(w.hosts, func(h *host) bool { return h.id == id })]
 }
 
-// pass lets time pass, or only until done.
+// pass runs the simulation for the given duration, or until the optional done function returns true.
 func (w *world) pass(length time.Duration, done ...func() bool) (passed time.Duration) {
 	for ; passed < length && (len(done) == 0 || !done[0]()); passed += tick {
 		w.now += tick
@@ -159,7 +160,7 @@ func (w *world) pass(length time.Duration, done ...func() bool) (passed time.Dur
 	return passed
 }
 
-// carryMesh carries gossip, which may take a second, and the requests and pings of h.
+// carryMesh simulates one tick of h's gossip, requests and pings. Gossip is delayed by up to a second.
 func (w *world) carryMesh(h *host) {
 	for _, other := range w.hosts {
 		p, reaches := pair(h, other), w.reaches(h, other)
@@ -214,7 +215,7 @@ func (w *world) doubt(hosts ...*host) {
 	}
 }
 
-// carryGateway carries the dial and the connection of h.
+// carryGateway simulates one tick of h's connection, or connection attempt, to the gateway.
 func (w *world) carryGateway(h *host) {
 	hasWay := !h.noWay && !w.isOff
 	if hasWay {
@@ -281,7 +282,8 @@ func (w *world) step(h *host) {
 	}
 }
 
-// checkDial has the law for each dial: no host that has been in reach for two seconds dials, or has a connection.
+// checkDial checks the invariant for a new dial: no trusted host that has been reachable for over two seconds may
+// be connecting or connected.
 func (w *world) checkDial(h *host) {
 	for _, other := range w.hosts {
 		if other != h && w.reaches(h, other) && w.now-w.changed[pair(h, other)] > 2*time.Second && other.orders.Dial != 0 && h.rule.Trusts.Has(other.id) {
@@ -290,7 +292,8 @@ func (w *world) checkDial(h *host) {
 	}
 }
 
-// dialler returns the only host that has the gateway, if the gateway agrees; otherwise nil.
+// dialler returns the host that is connected according to both itself and the gateway. It returns nil unless there
+// is exactly one.
 func (w *world) dialler() (one *host) {
 	for _, h := range w.hosts {
 		if h.machine != nil && h.orders.Own.Role == registry.RoleConnected && !h.noWay && slices.Contains(w.clients, h) {
@@ -303,7 +306,7 @@ func (w *world) dialler() (one *host) {
 	return one
 }
 
-// await waits for a dialler other than not.
+// await waits until a host is connected to the gateway, and returns it. The host passed as not is ignored.
 func (w *world) await(limit time.Duration, not *host) *host {
 	w.t.Helper()
 	has := func() bool { return w.dialler() != nil && w.dialler() != not }
@@ -313,7 +316,8 @@ func (w *world) await(limit time.Duration, not *host) *host {
 	return w.dialler()
 }
 
-// wantCalm checks that for some minutes h alone has and publishes the gateway, and that nobody else connects.
+// wantCalm checks that h stays the only host that is connected and publishes the device, with no new connections
+// for two minutes.
 func (w *world) wantCalm(h *host) {
 	w.t.Helper()
 	accepted := w.accepted
