@@ -24,7 +24,7 @@ func TestEphemeralForKeptAttachment(t *testing.T) {
 	socket := serve(t, keepingAgent{newAgentWithDevices()})
 	r := command(t, "", "--socket", socket, "attach", "garage-zwave", "--unix", "/run/zwave", "--ephemeral")
 	if r.code != 0 || !strings.Contains(r.err, "--ephemeral has no effect") {
-		t.Errorf("%+v", r)
+		t.Errorf("attach --ephemeral: got %+v, want exit 0 and a warning that the flag has no effect", r)
 	}
 }
 
@@ -42,7 +42,7 @@ func TestAttachWithEmptyFlags(t *testing.T) {
 		r := command(t, "", args...)
 		last := agent.Requests()[len(agent.Requests())-1]
 		if r.code != 0 || last.Reset != test.want {
-			t.Errorf("%s resets %q: %+v", test.flags, last.Reset, r)
+			t.Errorf("%s resets %q, want %q and exit 0; result: %+v", test.flags, last.Reset, test.want, r)
 		}
 	}
 }

@@ -65,13 +65,13 @@ func TestBugreport(t *testing.T) {
 	path := filepath.Join(dir, "report.tar.gz")
 	args := []string{"bugreport", path, "--config", filepath.Join(dir, "c.yaml"), "--socket", socket}
 	if r := command(t, "", args...); r.code != 0 || !strings.Contains(r.out, "wrote "+path) {
-		t.Fatalf("%+v", r)
+		t.Fatalf("bugreport: got %+v, want exit 0 and the path of the report", r)
 	}
 	if r := command(t, "", args...); r.code != 1 {
-		t.Errorf("it was overwritten: %+v", r)
+		t.Errorf("bugreport to an existing file: got %+v, want exit 1", r)
 	}
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("mode %v, %v", info, err)
+		t.Errorf("stat the report: got %v, %v; want mode 0600", info, err)
 	}
 	files := unpack(t, path)
 	for name, want := range map[string]string{
@@ -87,7 +87,7 @@ func TestBugreport(t *testing.T) {
 		text = strings.ToLower(text)
 		for _, hidden := range []string{secret.Text()[4:20], secret.Text()[60:80], invitation.Text()[4:20], "hunter2", "sesame", "k3y+", "8.8.4.4", "2a00:1450"} {
 			if strings.Contains(text, hidden) {
-				t.Errorf("%s has %q:\n%s", name, hidden, text)
+				t.Errorf("%s leaks %q:\n%s", name, hidden, text)
 			}
 		}
 	}

@@ -44,7 +44,7 @@ func TestConsoleWaitsAtItsStart(t *testing.T) {
 	d.types("after")
 	d.sees("after")
 	if strings.Contains(string(d.all), "reboot") || len(agent.Opened()[0].Requests()) > 0 {
-		t.Errorf("the device was asked for %v, and the screen has %q", agent.Opened()[0].Requests(), d.all)
+		t.Errorf("the device got the requests %v and the screen shows %q, want no requests and no echo of discarded input", agent.Opened()[0].Requests(), d.all)
 	}
 	d.types("\x01\x18")
 	d.leaves(0)
@@ -71,7 +71,7 @@ func TestConsoleOutlastsTheHoldTime(t *testing.T) {
 	d.types("after\x01\x16")
 	d.sees("9600e71, DTR off, RTS on")
 	if regexp.MustCompile("reboot|session closed|settings changed").Match(d.all) {
-		t.Errorf("the screen has %q", d.all)
+		t.Errorf("the screen shows %q, want no discarded input and no notice of a closed session or changed settings", d.all)
 	}
 	d.types("\x01\x18")
 	d.leaves(0)
@@ -139,10 +139,10 @@ func TestConsolePipeDoesNotWait(t *testing.T) {
 	agent.Refuse(unplugged())
 	agent.EndSessions(session.CloseError{Code: session.CodeGone, Text: "unplugged"})
 	if code := <-ended; code != 3 || !strings.HasSuffix(said.String(), want) {
-		t.Errorf("while it runs: exit %d, %q", code, said.String())
+		t.Errorf("unplugged while running: got exit %d and %q, want 3 and %q", code, said.String(), want)
 	}
 	if r := command(t, "", "console", "stick", "--socket", socket); r != (result{3, "", want}) {
-		t.Errorf("at its start: %+v", r)
+		t.Errorf("unplugged at startup: got %+v, want exit 3 and %q", r, want)
 	}
 }
 
@@ -174,7 +174,7 @@ func TestConsoleLog(t *testing.T) {
 	d.types("one\r\ntwo")
 	d.sees("two")
 	if !regexp.MustCompile(`shows help\r\n\[\d\d:\d\d:\d\d\.\d{3}\] one\r\n\[[\d:.]+\] two$`).Match(d.all) {
-		t.Errorf("the screen has %q", d.all)
+		t.Errorf("the screen shows %q, want a timestamp on each line", d.all)
 	}
 	agent.Opened()[0].Lose()
 	d.sees("*** gap")
@@ -183,10 +183,10 @@ func TestConsoleLog(t *testing.T) {
 	const at = `\[\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3}\] `
 	log, err := os.ReadFile(path)
 	if want := "^\x1b\\[1mraw\r\n" + at + "one\r\n" + at + "two\r\n(.*\n)*" + at + `\*\*\* gap: `; err != nil || !regexp.MustCompile(want).Match(log) {
-		t.Errorf("the log has %q, %v", log, err)
+		t.Errorf("read the log: got %q, %v; want a match for %q", log, err, want)
 	}
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("the log is %v, %v", info, err)
+		t.Errorf("stat the log: got %v, %v; want mode 0600", info, err)
 	}
 }
 
@@ -200,7 +200,7 @@ func TestConsoleLogFails(t *testing.T) {
 	}}
 	r := command(t, "", "console", "stick", "--log", t.TempDir(), "--socket", serve(t, agent))
 	if r.code != 1 || !strings.Contains(r.err, "is a directory; pass a writable file to --log") || len(agent.Opened()) > 0 {
-		t.Errorf("%+v, and %d opens", r, len(agent.Opened()))
+		t.Errorf("--log with a directory: got %+v and %d opens, want exit 1 with advice and no opens", r, len(agent.Opened()))
 	}
 	d := sit(t, agent, "--log", "/dev/full")
 	d.types("one")
@@ -221,11 +221,11 @@ func TestConsoleMaps(t *testing.T) {
 	d.types("\x01\x18")
 	d.leaves(0)
 	if log, err := os.ReadFile(path); string(log) != "one\ntwo" {
-		t.Errorf("the log has %q, %v", log, err)
+		t.Errorf("read the log: got %q, %v; want %q", log, err, "one\ntwo")
 	}
 	for _, wrong := range []string{"--imap=crhex", "--omap=crlf,igncr", "--char-delay=-1ms", "--line-delay=-1s", "--line-delay=5"} {
 		if r := command(t, "", "console", "stick", wrong); r.code != 2 {
-			t.Errorf("%s: %+v", wrong, r)
+			t.Errorf("%s: got %+v, want exit 2", wrong, r)
 		}
 	}
 }
@@ -259,7 +259,7 @@ func TestConsolePauses(t *testing.T) {
 	d.sees("stopped: 4 B that you typed were not sent")
 	d.leaves(0)
 	if strings.Contains(string(d.all), "late") || len(agent.Opened()[0].Requests()) > 0 {
-		t.Errorf("the device was asked for %v, and the screen has %q", agent.Opened()[0].Requests(), d.all)
+		t.Errorf("the device got the requests %v and the screen shows %q, want no requests and no echo of discarded input", agent.Opened()[0].Requests(), d.all)
 	}
 }
 
@@ -320,14 +320,14 @@ func TestConsolePipeWithPauses(t *testing.T) {
 	r := command(t, "a\nb\nc\n", "console", "stick", "--omap=lfcr", "--line-delay=30ms", "--linger=1ms", "--socket", socket)
 	_ = device.SetReadDeadline(time.Now().Add(wait.Limit))
 	if data := <-got; r.code != 0 || string(data) != want {
-		t.Errorf("the device got %q; %+v", data, r)
+		t.Errorf("the device got %q, want %q and exit 0; result: %+v", data, want, r)
 	}
 }
 
 func TestConsoleEscape(t *testing.T) {
 	d := sit(t, &controltest.Agent{}, "--escape", "ctrl-t")
 	if !strings.Contains(string(d.all), "Ctrl-T Ctrl-X quits, Ctrl-T Ctrl-H shows help") {
-		t.Errorf("the screen has %q", d.all)
+		t.Errorf("the screen shows %q, want a banner that names Ctrl-T", d.all)
 	}
 	for _, step := range []struct{ keys, says string }{
 		{"\x01\x18\x14\x14", "\x01\x18\x14"},
@@ -342,7 +342,7 @@ func TestConsoleEscape(t *testing.T) {
 	d.leaves(0)
 	for _, wrong := range []string{"", "ctrl-", "ctrl-m", "^c", "ctrl-1", "alt-a", "ab", "ä"} {
 		if r := command(t, "", "console", "stick", "--escape", wrong); r.code != 2 || !strings.Contains(r.err, "such as ctrl-t") {
-			t.Errorf("--escape %q: %+v", wrong, r)
+			t.Errorf("--escape %q: got %+v, want exit 2 and an example", wrong, r)
 		}
 	}
 }

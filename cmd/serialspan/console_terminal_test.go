@@ -89,7 +89,7 @@ func (d *desk) leaves(code int) {
 		d.t.Errorf("exit %d, want %d", have, code)
 	}
 	if now := terminaltest.Settings(d.t, d.program); now != d.before {
-		d.t.Errorf("the terminal is not as it was: %+v, before %+v", now, d.before)
+		d.t.Errorf("terminal settings were not restored: got %+v, want %+v", now, d.before)
 	}
 	d.program.Close() // stops the reading goroutine
 }
@@ -121,7 +121,7 @@ func TestConsoleCommands(t *testing.T) {
 	}
 	if have, want := strings.Join(d.agent.Opened()[0].Requests(), " "),
 		"230400n81 115200n81 57600n81 57600o81 57600o71 57600o72 57600o72/rtscts 9600e71 modem modem modem break break"; have != want {
-		t.Errorf("the device was asked for %q", have)
+		t.Errorf("the device got the requests %q, want %q", have, want)
 	}
 	d.types("\x01\x18")
 	d.leaves(0)
@@ -152,7 +152,7 @@ func TestConsoleNotes(t *testing.T) {
 	d.types("\x01\x18")
 	d.leaves(0)
 	if said := d.failed.String(); strings.Contains(said, "to 600n81") {
-		t.Errorf("what was asked for here was said as a change: %q", said)
+		t.Errorf("the console reported its own change as an external one: %q", said)
 	}
 }
 
@@ -267,7 +267,7 @@ func TestConsoleLeaves(t *testing.T) {
 		d.agent.EndSessions(session.CloseError{Code: session.CodeRemoved, Text: "attic"})
 		d.leaves(4)
 		if want := "serialspan: device \"stick\": host was removed from the cluster: attic\n"; !strings.HasSuffix(d.failed.String(), want) {
-			t.Errorf("said %q", d.failed.String())
+			t.Errorf("stderr is %q, want the suffix %q", d.failed.String(), want)
 		}
 	})
 	t.Run("question open", func(t *testing.T) {

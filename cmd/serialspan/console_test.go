@@ -28,7 +28,7 @@ func TestConsolePipe(t *testing.T) {
 	socket := serve(t, stickAgent())
 	r := command(t, "PING 1\nECHO \x01\x18x\nID\n", "console", "stick", "--linger", "5s", "--socket", socket)
 	if want := "PONG 1\r\n\x01\x18x\r\nID SerialSpan simulated stick 1\r\n"; r.code != 0 || r.out != want {
-		t.Errorf("have %+v, want %q", r, want)
+		t.Errorf("console: got %+v, want exit 0 and the output %q", r, want)
 	}
 }
 
@@ -71,14 +71,14 @@ func TestConsoleTerminal(t *testing.T) {
 	expect(t, person, "ID SerialSpan simulated stick 1\r\n")
 	io.WriteString(person, "\x01\x18")
 	if code := <-ended; code != 0 {
-		t.Errorf("exit %d", code)
+		t.Errorf("exit code is %d, want 0", code)
 	}
 	if after := terminaltest.Settings(t, program); after != before {
-		t.Error("the terminal is not as it was")
+		t.Error("the terminal settings were not restored")
 	}
 	for _, want := range []string{"Ctrl-A Ctrl-X quits", "*** stick: resolve", "11 B sent", "115200n81, DTR on, RTS on, CTS on", "***   Ctrl-A Ctrl-S   send"} {
 		if !strings.Contains(out.String(), want) {
-			t.Errorf("no %q in what it said: %q", want, out.String())
+			t.Errorf("stderr lacks %q: %q", want, out.String())
 		}
 	}
 }
@@ -91,7 +91,7 @@ func expect(t *testing.T, r io.Reader, want string) string {
 	for !bytes.Contains(seen, []byte(want)) {
 		n, err := r.Read(buf)
 		if err != nil {
-			t.Fatalf("read %q, then %v", seen, err)
+			t.Fatalf("read %q, then %v; want %q", seen, err, want)
 		}
 		seen = append(seen, buf[:n]...)
 	}
@@ -112,10 +112,10 @@ func TestConsoleInterrupted(t *testing.T) {
 	expect(t, person, "PONG\r\n")
 	cancel()
 	if code := <-ended; code != 0 {
-		t.Errorf("exit %d", code)
+		t.Errorf("exit code is %d, want 0", code)
 	}
 	if after := terminaltest.Settings(t, program); after != before {
-		t.Error("the terminal is not as it was")
+		t.Error("the terminal settings were not restored")
 	}
 	program.Close() // stops the reading goroutine
 }
@@ -136,10 +136,10 @@ func TestConsoleStuckTerminal(t *testing.T) {
 	expect(t, person, "xxxx") // stop reading here, so that the terminal's buffer fills up
 	cancel()
 	if code := <-ended; code != 0 {
-		t.Errorf("exit %d", code)
+		t.Errorf("exit code is %d, want 0", code)
 	}
 	if after := terminaltest.Settings(t, program); after != before {
-		t.Error("the terminal is not as it was")
+		t.Error("the terminal settings were not restored")
 	}
 	program.Close() // stops the reading and writing goroutines
 }

@@ -173,7 +173,7 @@ func TestDemoNamesItsWebUI(t *testing.T) {
 	cancel()
 	_, _ = io.Copy(io.Discard, shown) // the totals
 	if code := <-ended; code != 0 {
-		t.Errorf("exit %d: %s", code, errOut.String())
+		t.Errorf("exit code is %d, want 0; stderr: %s", code, errOut.String())
 	}
 }
 
@@ -198,7 +198,7 @@ type lastingStick struct {
 
 func (s lastingStick) Close() error {
 	if n := s.agents.Load(); n > 0 {
-		s.t.Errorf("the stick ends before %d agents", n)
+		s.t.Errorf("the stick was closed while %d agents were still running", n)
 	}
 	return s.ReadWriteCloser.Close()
 }

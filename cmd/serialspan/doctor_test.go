@@ -22,11 +22,11 @@ func TestDoctor(t *testing.T) {
 	socket := serve(t, agent)
 	args := []string{"doctor", "--config", file, "--socket", socket}
 	if r := command(t, "", args...); r.code != 0 || strings.Contains(r.out, "to do") && !strings.Contains(r.out, "(hint)") {
-		t.Errorf("healthy: %+v", r)
+		t.Errorf("doctor on a healthy host: got %+v, want exit 0 and at most hints", r)
 	}
 	agent.AddDevice(client.Device{Device: registry.Device{Name: "meter", State: client.DeviceFault, Detail: "permission denied"}, Node: "shed"})
 	if r := command(t, "", args...); r.code != 1 || !strings.Contains(r.out, "device meter\n  evidence  permission denied, on shed\n  to do     ") {
-		t.Errorf("with a fault: %+v", r)
+		t.Errorf("doctor with a faulty device: got %+v, want exit 1 and a finding for the device", r)
 	}
 	r := command(t, "", append(args, "--json")...)
 	var answer doctor.Answer
@@ -35,7 +35,7 @@ func TestDoctor(t *testing.T) {
 	}
 	r = command(t, "", "doctor", "--config", file, "--socket", socket+"-none")
 	if r.code != 1 || !strings.Contains(r.out, "agent\n  evidence  no agent at ") || !strings.Contains(r.out, "cluster secret\n") {
-		t.Errorf("without an agent: %+v", r)
+		t.Errorf("doctor without an agent: got %+v, want exit 1 and findings for the agent and the secret", r)
 	}
 }
 
@@ -46,6 +46,6 @@ func TestDoctorWithOnlyASocket(t *testing.T) {
 	t.Setenv("HOME", t.TempDir())
 	t.Setenv(client.SocketVariable, serve(t, &controltest.Agent{}))
 	if r := command(t, "", "doctor"); r.code != 0 {
-		t.Errorf("%+v", r)
+		t.Errorf("doctor: got %+v, want exit 0", r)
 	}
 }

@@ -19,11 +19,11 @@ func TestExamples(t *testing.T) {
 				err = c.ValidateArgs(c.Flags().Args())
 			}
 			if err != nil {
-				t.Errorf("%s: %v", strings.TrimSpace(line), err)
+				t.Errorf("invalid example %q: %v", strings.TrimSpace(line), err)
 			}
 		}
 	}
 	if count < 30 {
-		t.Errorf("the help has only %d examples", count)
+		t.Errorf("the help has %d examples, want at least 30", count)
 	}
 }

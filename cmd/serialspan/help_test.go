@@ -22,7 +22,7 @@ func TestHelp(t *testing.T) {
 		words := append(strings.Fields(c.CommandPath())[1:], "--help")
 		r := command(t, "", words...)
 		if r.code != 0 || r.err != "" || !strings.Contains(r.out, "\n  "+c.CommandPath()) {
-			t.Errorf("%v: %+v", words, r)
+			t.Errorf("%v: got %+v, want exit 0, a usage line and empty stderr", words, r)
 		}
 		for line := range strings.Lines(r.out) {
 			if utf8.RuneCountInString(strings.TrimRight(line, "\n")) > 80 && strings.Count(strings.TrimSpace(line), " ") > 1 {
@@ -40,7 +40,7 @@ func TestHelp(t *testing.T) {
 func TestLineFlagMentionsBaud(t *testing.T) {
 	for _, c := range new(app).root().Commands() {
 		if f := c.Flags().Lookup("line"); f != nil && !strings.Contains(f.Usage, "baud") {
-			t.Errorf("%s --line: %s", c.Name(), f.Usage)
+			t.Errorf("help for %s --line is %q, want it to mention baud", c.Name(), f.Usage)
 		}
 	}
 }

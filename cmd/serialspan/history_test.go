@@ -19,7 +19,7 @@ func TestHistory(t *testing.T) {
 	agent.AddDevice(client.Device{Device: registry.Device{Name: "stick", Capabilities: []string{session.CapabilityHistory}}})
 	socket := serve(t, agent)
 	if r := echoed(t, socket, "stick", "PING\r\n"); r.code != 0 || r.out != "PING\r\n" {
-		t.Errorf("console: %+v", r)
+		t.Errorf("console: got %+v, want exit 0 and the echo", r)
 	}
 	today := regexp.QuoteMeta(time.Now().Format("Jan _2"))
 	at := `(?m)^` + today + ` \d\d:\d\d:\d\d\.\d{3} `
@@ -30,17 +30,17 @@ func TestHistory(t *testing.T) {
 		}
 	}
 	if r := command(t, "", "history", "stick", "--since", "1ns", "--socket", socket); r.code != 0 || strings.Contains(r.out, "PING") {
-		t.Errorf("since now: %+v", r)
+		t.Errorf("history --since 1ns: got %+v, want exit 0 and no traffic", r)
 	}
 	for ago, has := range map[time.Duration]bool{time.Hour: true, 0: false} {
 		at := time.Now().Add(-ago).Format(time.RFC3339Nano)
 		if r := command(t, "", "history", "stick", "--since", at, "--socket", socket); r.code != 0 || strings.Contains(r.out, "PING") != has {
-			t.Errorf("since %s: %+v", at, r)
+			t.Errorf("history --since %s: got %+v, want exit 0 and traffic shown = %v", at, r, has)
 		}
 	}
 	d := sit(t, agent)
 	if !strings.HasPrefix(string(d.all), "PING\r\nconnected to") {
-		t.Errorf("a console begins with %q", d.all)
+		t.Errorf("the console starts with %q, want the history before the banner", d.all)
 	}
 	d.types("\x01\x18")
 	d.leaves(0)
@@ -64,15 +64,15 @@ func TestHistoryText(t *testing.T) {
 	want := "^" + at + `\[OK\] 99%\n` + at + `half a li\n` + at + `\*\*\* device unavailable.*\n` + at + `\*\*\* gap in data from the device: size unknown\n` +
 		at + `\*\*\* device available\n` + at + "login:\n$"
 	if r.code != 0 || !regexp.MustCompile(want).MatchString(r.out) {
-		t.Errorf("%+v", r)
+		t.Errorf("history --text: got %+v, want exit 0 and a match for %q", r, want)
 	}
 	if r := command(t, "", "history", "stick", "--text", "--hex", "--socket", d.socket); r.code != 2 {
-		t.Errorf("with --hex: %+v", r)
+		t.Errorf("history --text --hex: got %+v, want exit 2", r)
 	}
 }
 
 func TestHistoryThatIsNotKept(t *testing.T) {
 	if r := command(t, "", "history", "stick", "--socket", serve(t, &controltest.Agent{})); r.code == 0 || !regexp.MustCompile(`history: 1MB.*serialspan publish stick --history 1MB`).MatchString(r.err) {
-		t.Errorf("%+v", r)
+		t.Errorf("history: got %+v, want a failure that explains how to enable it", r)
 	}
 }

@@ -36,7 +36,7 @@ func TestImportGivesEachTTYItsOwnMatch(t *testing.T) {
 		{os.DevNull, "{path: " + strconv.Quote(link) + "}"},
 	} {
 		if have := match(row[0]); have != row[1] {
-			t.Errorf("%s: have %s, want %s", row[0], have, row[1])
+			t.Errorf("the match for %s is %s, want %s", row[0], have, row[1])
 		}
 	}
 }
@@ -61,7 +61,7 @@ func TestImportKeepsOldRulesInForce(t *testing.T) {
 		config.Node.Name, config.Devices.Rules = "garage", []configs.Rule{row.rule}
 		imported := ser2net.Import{Moves: []ser2net.Move{{Path: row.path, Device: "garage-door", Now: "tcp [::]:1"}}}
 		if err := checkOldRules(config, ports, &imported); (err != nil) != row.refused || len(imported.Differences) != row.differences {
-			t.Errorf("%s: %v, %q", name, err, imported.Differences)
+			t.Errorf("%s: got error %v and differences %q, want refused=%v and %d differences", name, err, imported.Differences, row.refused, row.differences)
 		}
 	}
 }

@@ -47,12 +47,12 @@ func TestWatchJSON(t *testing.T) {
 		}
 		var answer client.DevicesAnswer
 		if err := json.Unmarshal([]byte(line), &answer); err != nil || answer.API != client.Version || len(answer.Devices) != want {
-			t.Errorf("%d devices wanted: %v in %s", want, err, line)
+			t.Errorf("got %s (decode error: %v), want a response with %d devices", line, err, want)
 		}
 		agent.AddDevice(client.Device{Device: registry.Device{Name: "new"}, Node: "attic"})
 	}
 	if code := stop(); code != 0 {
-		t.Errorf("exit %d", code)
+		t.Errorf("exit code is %d, want 0", code)
 	}
 }
 
@@ -62,21 +62,21 @@ func TestWatchEveryList(t *testing.T) {
 		out, stop := watching(t, name, "--watch", "--socket", socket)
 		line, err := out.ReadString('\n')
 		if err != nil || !strings.HasPrefix(line, map[string]string{"status": "server ", "nodes": "NAME", "devices": "NAME", "attachments": "DEVICE", "sessions": "ID"}[name]) {
-			t.Errorf("%s: %q, %v", name, line, err)
+			t.Errorf("%s --watch: read %q, %v; want the first line of its table", name, line, err)
 		}
 		if code := stop(); code != 0 {
-			t.Errorf("%s: exit %d", name, code)
+			t.Errorf("%s --watch: exit code is %d, want 0", name, code)
 		}
 	}
 	out, stop := watching(t, "events", "--follow", "--json", "--socket", socket)
 	if line, err := out.ReadString('\n'); err != nil || !strings.Contains(line, `"number":1`) || !strings.Contains(line, `"number":2`) {
-		t.Errorf("events: %q, %v", line, err)
+		t.Errorf("events --follow: read %q, %v; want events 1 and 2", line, err)
 	}
 	if code := stop(); code != 0 {
-		t.Errorf("events: exit %d", code)
+		t.Errorf("events --follow: exit code is %d, want 0", code)
 	}
 	if r := command(t, "", "nodes", "--watch", "--socket", socket+"-none"); r.code != 5 {
-		t.Errorf("without an agent: %+v", r)
+		t.Errorf("nodes --watch without an agent: got %+v, want exit 5", r)
 	}
 }
 
@@ -96,12 +96,12 @@ func TestWatchTerminal(t *testing.T) {
 	}()
 	first := expect(t, person, "\x1b[J")
 	if !strings.HasPrefix(first, "\x1b[2J\x1b[H") || !strings.Contains(first, "\x1b[33min-use") {
-		t.Errorf("drew %q", first)
+		t.Errorf("the first frame is %q, want a cleared screen and in-use in yellow", first)
 	}
 	agent.AddDevice(client.Device{Device: registry.Device{Name: "new", State: client.DeviceAvailable}, Node: "attic"})
 	second := expect(t, person, "\x1b[J")
 	if strings.Contains(second, "\x1b[2J") || !strings.HasPrefix(second, "\x1b[H") || !strings.Contains(second, "\x1b[32mavaila") {
-		t.Errorf("drew over it %q", second)
+		t.Errorf("the second frame is %q, want a redraw without clearing, and available in green", second)
 	}
 	for line := range strings.Lines(second) {
 		for _, escape := range []string{"\x1b[H", "\x1b[K", "\x1b[J", "\x1b[32m", "\x1b[33m", "\x1b[31m", "\x1b[0m"} {
@@ -113,7 +113,7 @@ func TestWatchTerminal(t *testing.T) {
 	}
 	cancel()
 	if code := <-ended; code != 0 {
-		t.Errorf("exit %d", code)
+		t.Errorf("exit code is %d, want 0", code)
 	}
 }
 
@@ -121,7 +121,7 @@ func TestWatchTerminal(t *testing.T) {
 func TestComplete(t *testing.T) {
 	socket := serve(t, newAgentWithDevices())
 	if r := command(t, "", "attach", "meter", "--pty", "/run/serialspan/meter", "--socket", socket); r.code != 0 {
-		t.Fatal(r)
+		t.Fatalf("attach: got %+v, want exit 0", r)
 	}
 	for _, test := range []struct {
 		args []string
@@ -136,15 +136,15 @@ func TestComplete(t *testing.T) {
 	} {
 		r := command(t, "", append([]string{"__complete", "--socket", socket}, test.args...)...)
 		if r.code != 0 || r.out != test.want {
-			t.Errorf("%v: %+v, want %q", test.args, r, test.want)
+			t.Errorf("complete %v: got %+v, want %q", test.args, r, test.want)
 		}
 	}
 	if r := command(t, "", "__complete", "--socket", socket+"-none", "console", ""); r.code != 0 || r.out != ":4\n" {
-		t.Errorf("without an agent: %+v", r)
+		t.Errorf("complete without an agent: got %+v, want exit 0 and no suggestions", r)
 	}
 	for _, shell := range []string{"bash", "zsh", "fish"} {
 		if r := command(t, "", "completion", shell); r.code != 0 || !strings.Contains(r.out, "__complete") {
-			t.Errorf("%s: exit %d, %s", shell, r.code, r.err)
+			t.Errorf("completion %s: got exit %d and stderr %q, want 0 and a script that calls __complete", shell, r.code, r.err)
 		}
 	}
 }
@@ -160,7 +160,7 @@ func TestPing(t *testing.T) {
 		{[]string{"nothing"}, result{3, "", "serialspan: ping \"nothing\": no such member; \"serialspan nodes\" lists them\n"}},
 	} {
 		if r := command(t, "", append([]string{"ping", "--socket", socket}, test.args...)...); r != test.want {
-			t.Errorf("%v:\nhave %+v\nwant %+v", test.args, r, test.want)
+			t.Errorf("ping %v:\ngot  %+v\nwant %+v", test.args, r, test.want)
 		}
 	}
 }
@@ -176,7 +176,7 @@ func TestSettingsFlags(t *testing.T) {
 	} {
 		t.Setenv("SERIALSPAN_CLUSTER_SECRET_FILE", "/nowhere")
 		if r := command(t, "", append([]string{"agent"}, test.args...)...); r.code != test.code || !strings.Contains(r.err, test.err) {
-			t.Errorf("%v: %+v", test.args, r)
+			t.Errorf("agent %v: got %+v, want exit %d and %q", test.args, r, test.code, test.err)
 		}
 	}
 }

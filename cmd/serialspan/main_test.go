@@ -97,14 +97,14 @@ func newAgentWithDevices() *controltest.Agent {
 func TestAttachWhatIsNotThere(t *testing.T) {
 	socket := serve(t, newAgentWithDevices())
 	if r := command(t, "", "attach", "garage-zwav", "--pty", "/run/serialspan/zwav", "--socket", socket); r.code != 0 || !strings.Contains(r.err, "; the attachment will wait for it. To remove the attachment: serialspan detach /run/serialspan/zwav") {
-		t.Errorf("attach what is not there: %+v", r)
+		t.Errorf("attach an unknown device: got %+v, want exit 0 and a note that the attachment will wait", r)
 	}
 }
 
 func TestTables(t *testing.T) {
 	socket := serve(t, newAgentWithDevices())
 	if r := command(t, "", "attach", "garage-zwave", "--pty", "/run/serialspan/zwave", "--socket", socket); r.code != 0 || r.out != "attached garage-zwave at /run/serialspan/zwave\n" {
-		t.Errorf("attach: %+v", r)
+		t.Errorf("attach: got %+v, want exit 0 and a confirmation", r)
 	}
 	for _, test := range []struct {
 		args []string
@@ -160,11 +160,11 @@ func TestTables(t *testing.T) {
 		r = command(t, "", append(test.args, "--json", "--socket", socket)...)
 		var answer struct{ API string }
 		if err := json.Unmarshal([]byte(r.out), &answer); err != nil || answer.API != client.Version {
-			t.Errorf("%v --json: %v\n%s", test.args, err, r.out)
+			t.Errorf("%v --json: decode error %v, want JSON with the API version:\n%s", test.args, err, r.out)
 		}
 	}
 	if r := command(t, "", "detach", "/run/serialspan/zwave", "--socket", socket); r.code != 0 || r.out != "detached garage-zwave from /run/serialspan/zwave\n" {
-		t.Errorf("detach: %+v", r)
+		t.Errorf("detach: got %+v, want exit 0 and a confirmation", r)
 	}
 }
 
@@ -179,7 +179,7 @@ func TestAttachRequests(t *testing.T) {
 		{"attach", "a", "--rfc2217", "127.0.0.1:2", "--line", "9600e71", "--busy", "wait"},
 	} {
 		if r := command(t, "", append(args, "--socket", socket)...); r.code != 0 {
-			t.Errorf("%v: %+v", args, r)
+			t.Errorf("%v: got %+v, want exit 0", args, r)
 		}
 	}
 	requests := agent.Requests()
@@ -252,11 +252,11 @@ func TestSocketFromConfiguration(t *testing.T) {
 		t.Fatal(err)
 	}
 	if r := command(t, "", "status", "--config", file); r.code != 0 {
-		t.Errorf("--config: %+v", r)
+		t.Errorf("status with --config: got %+v, want exit 0", r)
 	}
 	t.Setenv("SERIALSPAN_CONFIG", file)
 	if r := command(t, "", "status"); r.code != 0 {
-		t.Errorf("SERIALSPAN_CONFIG: %+v", r)
+		t.Errorf("status with SERIALSPAN_CONFIG: got %+v, want exit 0", r)
 	}
 }
 
@@ -271,7 +271,7 @@ func TestInitJoin(t *testing.T) {
 	}
 	info, err := os.Stat(filepath.Join(first, "cluster.secret"))
 	if err != nil || info.Mode().Perm() != 0o600 {
-		t.Fatalf("secret: %v, %v", info, err)
+		t.Fatalf("stat the secret: got %v, %v; want mode 0600", info, err)
 	}
 	secret, err := os.ReadFile(filepath.Join(first, "cluster.secret"))
 	if err != nil {
@@ -282,18 +282,18 @@ func TestInitJoin(t *testing.T) {
 	}
 	config, err := configs.Load(filepath.Join(first, "serialspan.yaml"))
 	if err != nil || config.Node.Name != "garage" || config.Node.StateDir != filepath.Join(first, "state") {
-		t.Errorf("init wrote %+v, %v", config, err)
+		t.Errorf("load the configuration from init: got %+v, %v; want the name garage and a state directory next to it", config, err)
 	}
 	before, _ := os.ReadFile(filepath.Join(first, "serialspan.yaml"))
 	if r := command(t, "", "init", "--dir", first); r.code != 4 {
-		t.Errorf("second init: %+v", r)
+		t.Errorf("second init: got %+v, want exit 4", r)
 	}
 	if after, _ := os.ReadFile(filepath.Join(first, "serialspan.yaml")); !bytes.Equal(before, after) {
 		t.Error("init overwrote the configuration")
 	}
 	r = command(t, string(secret), "join", "garage.lan", "--dir", second, "--name", "server")
 	if r.code != 0 || !strings.Contains(r.out, "serialspan agent --config "+second) {
-		t.Errorf("join: %+v", r)
+		t.Errorf("join: got %+v, want exit 0 and the command to start the agent", r)
 	}
 	config, err = configs.Load(filepath.Join(second, "serialspan.yaml"))
 	if err != nil || config.Node.Name != "server" || len(config.Cluster.Join) != 1 || config.Cluster.Join[0] != "garage.lan:51821" {
@@ -302,7 +302,7 @@ func TestInitJoin(t *testing.T) {
 	one := command(t, "", "secret", "id", filepath.Join(first, "cluster.secret"))
 	two := command(t, "", "secret", "id", "--config", filepath.Join(second, "serialspan.yaml"))
 	if one.code != 0 || one != two {
-		t.Errorf("fingerprints %+v and %+v", one, two)
+		t.Errorf("secret id: got %+v and %+v, want exit 0 and equal fingerprints", one, two)
 	}
 }
 
@@ -317,15 +317,15 @@ func TestJoinSecretSources(t *testing.T) {
 		t.Fatal(err)
 	}
 	if r := command(t, "", "join", "h", "--dir", filepath.Join(base, "a"), "--secret-file", file); r.code != 0 {
-		t.Errorf("file: %+v", r)
+		t.Errorf("join with --secret-file: got %+v, want exit 0", r)
 	}
 	t.Setenv("SERIALSPAN_SECRET", secret.Text())
 	if r := command(t, "", "join", "h", "--dir", filepath.Join(base, "b")); r.code != 0 {
-		t.Errorf("environment: %+v", r)
+		t.Errorf("join with SERIALSPAN_SECRET: got %+v, want exit 0", r)
 	}
 	t.Setenv("SERIALSPAN_SECRET", "")
 	if r := command(t, "rubbish\n", "join", "h", "--dir", filepath.Join(base, "c")); r.code != 1 || strings.Contains(r.err, "rubbish") {
-		t.Errorf("rubbish: %+v", r)
+		t.Errorf("join with an invalid secret: got %+v, want exit 1 without echoing the input", r)
 	}
 	if _, err := os.Stat(filepath.Join(base, "c")); err == nil {
 		t.Error("a refused secret left files")
@@ -333,14 +333,14 @@ func TestJoinSecretSources(t *testing.T) {
 	// Neither join nor init overwrites a different existing secret.
 	other := filepath.Join(base, "d")
 	if r := command(t, "", "init", "--dir", other); r.code != 0 {
-		t.Fatal(r)
+		t.Fatalf("init: got %+v, want exit 0", r)
 	}
 	os.Remove(filepath.Join(other, "serialspan.yaml"))
 	if r := command(t, secret.Text(), "join", "h", "--dir", other); r.code != 4 || !strings.Contains(r.err, "contains a different secret") {
-		t.Errorf("other secret: %+v", r)
+		t.Errorf("join over a different secret: got %+v, want exit 4 and the reason", r)
 	}
 	if r := command(t, "", "init", "--dir", other); r.code != 4 {
-		t.Errorf("init over a secret: %+v", r)
+		t.Errorf("init over an existing secret: got %+v, want exit 4", r)
 	}
 }
 
@@ -348,18 +348,18 @@ func TestJoinSecretSources(t *testing.T) {
 func TestJoinAgain(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "c")
 	if r := command(t, "", "init", "--dir", dir); r.code != 0 {
-		t.Fatal(r)
+		t.Fatalf("init: got %+v, want exit 0", r)
 	}
 	joins := func(want ...string) {
 		t.Helper()
 		config, err := configs.Load(filepath.Join(dir, "serialspan.yaml"))
 		if err != nil || !slices.Equal(config.Cluster.Join, want) {
-			t.Errorf("joins through %v, %v", config.Cluster.Join, err)
+			t.Errorf("load cluster.join: got %v, %v; want %v", config.Cluster.Join, err, want)
 		}
 	}
 	for range 2 {
 		if r := command(t, "", "join", "cloud.lan", "--dir", dir); r.code != 0 || !strings.Contains(r.out, "joins through cloud.lan:51821 too") {
-			t.Errorf("another address: %+v", r)
+			t.Errorf("join with an additional address: got %+v, want exit 0 and a confirmation", r)
 		}
 	}
 	joins("cloud.lan:51821")
@@ -370,15 +370,15 @@ func TestJoinAgain(t *testing.T) {
 	}
 	t.Setenv("SERIALSPAN_SECRET", other.Text())
 	if r := command(t, "", "join", "shed.lan", "--dir", dir); r.code != 4 || !strings.Contains(r.err, "is in a different cluster") || !strings.Contains(r.err, "add --leave") {
-		t.Errorf("another cluster: %+v", r)
+		t.Errorf("join a different cluster: got %+v, want exit 4 and advice to add --leave", r)
 	}
 	joins("cloud.lan:51821")
 	if r := command(t, "", "join", "shed.lan", "--dir", dir, "--leave"); r.code != 0 || !strings.Contains(r.out, "has left its previous cluster") || !strings.Contains(r.err, "previous cluster's addresses: cloud.lan:51821") {
-		t.Errorf("leaving: %+v", r)
+		t.Errorf("join --leave: got %+v, want exit 0 and a note about the old addresses", r)
 	}
 	joins("shed.lan:51821", "cloud.lan:51821")
 	if have, err := identity.ReadSecretFile(filepath.Join(dir, "cluster.secret")); err != nil || have != other {
-		t.Errorf("has %v, %v", have, err)
+		t.Errorf("read the secret: got %v, %v; want that of the new cluster", have, err)
 	}
 }
 
@@ -404,7 +404,7 @@ func TestJoinRefused(t *testing.T) {
 		{"garage:51820", "KubeSpan"},
 	} {
 		if r := command(t, "", "join", test.to, "--dir", dir); r.code != 2 || !strings.Contains(r.err, test.err) || strings.Contains(r.err, secret.Text()[10:30]) {
-			t.Errorf("%.10s: %+v", test.to, r)
+			t.Errorf("join %.10s: got %+v, want exit 2 and %q, without the secret", test.to, r, test.err)
 		}
 	}
 	if _, err := os.Stat(dir); err == nil {
@@ -415,11 +415,11 @@ func TestJoinRefused(t *testing.T) {
 func TestSecretNew(t *testing.T) {
 	r := command(t, "", "secret", "new")
 	if _, err := identity.ParseSecret(r.out); r.code != 0 || err != nil {
-		t.Errorf("%+v, %v", r, err)
+		t.Errorf("secret new: got %+v (parse error: %v), want exit 0 and a valid secret", r, err)
 	}
 	file := filepath.Join(t.TempDir(), "s")
 	if r := command(t, "", "secret", "new", file); r.code != 0 || r.out != "" {
-		t.Errorf("%+v", r)
+		t.Errorf("secret new FILE: got %+v, want exit 0 and no output", r)
 	}
 	if _, err := identity.ReadSecretFile(file); err != nil {
 		t.Error(err)
@@ -431,6 +431,6 @@ func TestSecretNew(t *testing.T) {
 
 func TestExitCodeOfWrapped(t *testing.T) {
 	if code := exitCode(errors.Join(errors.New("a"), client.Errorf(client.Away, "", "b"))); code != 3 {
-		t.Errorf("have %d", code)
+		t.Errorf("exit code is %d, want 3", code)
 	}
 }

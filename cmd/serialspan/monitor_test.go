@@ -20,7 +20,7 @@ func TestMonitorCapture(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "stick.pcap")
 	agent.Refuse(client.Errorf(client.NotFound, "", "no such device"))
 	if r := command(t, "", "monitor", "nothing", "--capture", file, "--socket", socket); r.code != 3 {
-		t.Errorf("no such device: %+v", r)
+		t.Errorf("monitor an unknown device: got %+v, want exit 3", r)
 	}
 	if _, err := os.Lstat(file); err == nil {
 		t.Error("an empty capture is left")
@@ -37,11 +37,11 @@ func TestMonitorCapture(t *testing.T) {
 	expect(t, shown, "line 115200n81")
 	go io.Copy(io.Discard, shown)
 	if r := echoed(t, socket, "garage-zwave", "PING"); r.code != 0 || r.out != "PING" {
-		t.Errorf("console: %+v", r)
+		t.Errorf("console: got %+v, want exit 0 and the echo", r)
 	}
 	cancel()
 	if code := <-ended; code != 0 {
-		t.Errorf("exit %d", code)
+		t.Errorf("exit code is %d, want 0", code)
 	}
 	data, err := os.ReadFile(file)
 	if err != nil {
@@ -52,15 +52,15 @@ func TestMonitorCapture(t *testing.T) {
 	for rest := data[fileHeader:]; len(rest) > 0; {
 		e, size, err := capture.Decode(rest[recordHeader:])
 		if err != nil || size == 0 {
-			t.Fatalf("in the file %x, %v", rest, err)
+			t.Fatalf("cannot decode the record at %x: %v", rest, err)
 		}
 		got[e.Kind] += string(e.Data)
 		rest = rest[recordHeader+size:]
 	}
 	if got[capture.ToDevice] != "PING" || got[capture.FromDevice] != "PING" {
-		t.Errorf("in the file %q", got)
+		t.Errorf("the capture contains %q, want PING in both directions", got)
 	}
 	if r := command(t, "", "monitor", "garage-zwave", "--capture", file, "--socket", socket); r.code != 4 {
-		t.Errorf("a file that is there: %+v", r)
+		t.Errorf("capture to an existing file: got %+v, want exit 4", r)
 	}
 }

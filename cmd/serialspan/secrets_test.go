@@ -88,7 +88,7 @@ func TestSecretsWithTypos(t *testing.T) {
 	}
 	files := unpack(t, report)
 	if wantHidden(t, text, markedKey, all+fmt.Sprint(files)); files["log.txt"] != "have \"(secret)\"\n" || !strings.Contains(all, "c.yaml:2: esphome: expected a mapping") {
-		t.Errorf("the report's log is %q, and the commands print:\n%s", files["log.txt"], all)
+		t.Errorf("the report's log is %q, want the secret redacted and the syntax error reported; output:\n%s", files["log.txt"], all)
 	}
 }
 
@@ -146,15 +146,15 @@ func TestMisplacedSecretStopsNoAgent(t *testing.T) {
 		}
 		config, err := configs.Load(file)
 		if err != nil {
-			t.Errorf("%s: %v", form, err)
+			t.Errorf("load %s: %v", form, err)
 			continue
 		}
 		notes := settings.Notes(config)
 		if wantHidden(t, form, value, fmt.Sprint(notes, config.Cluster, config.HTTP)); len(notes) != 1 || notes[0].Code != problem.NoteMisplacedSecret {
-			t.Errorf("%s: the notes are %v", form, notes)
+			t.Errorf("%s: the notes are %v, want one about a misplaced secret", form, notes)
 		}
 		if strings.Contains(form, "serial") && config.Devices.Rules[0].Match.Serial != value {
-			t.Errorf("the rule has lost its stick: %+v", config.Devices.Rules[0].Match)
+			t.Errorf("the rule's match is %+v, want its serial number unchanged", config.Devices.Rules[0].Match)
 		}
 	}
 }

@@ -29,7 +29,7 @@ func wantOnlyText(t *testing.T, what, text string) {
 	t.Helper()
 	for line := range strings.SplitSeq(text, "\n") {
 		if strings.ContainsFunc(line, func(r rune) bool { return !unicode.IsGraphic(r) }) || strings.HasPrefix(strings.TrimPrefix(line, "serialspan: "), "FORGED") {
-			t.Errorf("%s prints %q", what, line)
+			t.Errorf("%s printed the unescaped line %q", what, line)
 		}
 	}
 	if !strings.Contains(text, "FORGED") {
@@ -99,7 +99,7 @@ func TestTextInYAML(t *testing.T) {
 			t.Fatal(err)
 		}
 		if config, err := configs.Load(file); err != nil || config.Devices.Rules[0].Match.Serial != serial {
-			t.Errorf("%s is read as %+v, %v", rule, config.Devices.Rules, err)
+			t.Errorf("%s is read as %+v, %v; want the serial number %q", rule, config.Devices.Rules, err, serial)
 		}
 	}
 }

@@ -72,19 +72,19 @@ func TestNodesRemoveTells(t *testing.T) {
 	socket := serve(t, &controltest.Agent{})
 	r := command(t, "", "nodes", "remove", "garage", "--yes", "--socket", socket)
 	if r.code != 0 || !strings.Contains(r.out, "removed garage ("+controltest.ID(2).String()+")") || !strings.Contains(r.err, "rotate the secret") {
-		t.Errorf("%+v", r)
+		t.Errorf("nodes remove: got %+v, want exit 0, a confirmation and advice to rotate the secret", r)
 	}
 	if r = command(t, "", "nodes", "remove", "garage", "--yes", "--json", "--socket", socket); r.code != 0 || !strings.Contains(r.out, `"everywhere": false`) {
-		t.Errorf("%+v", r)
+		t.Errorf("nodes remove --json: got %+v, want exit 0 and everywhere set to false", r)
 	}
 	if r = command(t, "", "nodes", "remove", "nobody", "--yes", "--socket", socket); r.code != 3 {
-		t.Errorf("%+v", r)
+		t.Errorf("remove an unknown host: got %+v, want exit 3", r)
 	}
 	if r = command(t, "", "nodes", "remove", "--socket", socket); r.code != 2 {
-		t.Errorf("%+v", r)
+		t.Errorf("nodes remove without an argument: got %+v, want exit 2", r)
 	}
 	if r = command(t, "y\n", "nodes", "remove", "garage", "--socket", socket); r.code != 2 || !strings.Contains(r.err, "add --yes") {
-		t.Errorf("a script that does not say --yes: %+v", r)
+		t.Errorf("nodes remove with piped input: got %+v, want exit 2 and advice to add --yes", r)
 	}
 }
 
@@ -120,7 +120,7 @@ func TestNodesRemoveDoesNotLetTheAgentChoose(t *testing.T) {
 		a := &app{in: strings.NewReader("y\n"), err: new(buffer)}
 		node, err := a.confirmRemoval(t.Context(), client.New(client.Config{Socket: socket}), word)
 		if errors.Is(err, client.Ambiguous) != (want == "") || want != "" && node != want {
-			t.Errorf("%s: %q, %v; want %q", word, node, err, want)
+			t.Errorf("confirmRemoval(%s) returned %q, %v; want %q, or Ambiguous if that is empty", word, node, err, want)
 		}
 	}
 }
@@ -148,6 +148,6 @@ func (r *restored) Status() client.Status {
 func TestAcceptBoardNamesTheStandIn(t *testing.T) {
 	r := command(t, "", "accept", "--board", "--socket", serve(t, &restored{}))
 	if r.code != 0 || !strings.Contains(r.out, controltest.ID(5).String()) || !strings.Contains(r.err, "serialspan nodes remove "+controltest.ID(1).String()) {
-		t.Errorf("%+v", r)
+		t.Errorf("accept --board: got %+v, want exit 0, the restored NodeID and advice to remove the temporary one", r)
 	}
 }

@@ -62,7 +62,7 @@ func TestSecretShowWarnsOfOldFile(t *testing.T) {
 	for inUse, warns := range map[uint32]bool{1: false, 2: false, 3: true} {
 		r := command(t, "", "secret", "show", "--socket", serve(t, &faultyAgent{status: client.Status{Key: &client.Key{Number: inUse}}}))
 		if r.code != 0 || r.out != secret.Text()+"\n" || strings.Contains(r.err, "is outdated") != warns {
-			t.Errorf("key %d in use: %+v", inUse, r)
+			t.Errorf("secret show with key %d in use: got %+v, want the secret and a warning = %v", inUse, r, warns)
 		}
 	}
 }

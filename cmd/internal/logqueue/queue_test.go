@@ -37,11 +37,11 @@ func TestStalledReader(t *testing.T) {
 		lines := strings.SplitN(string(text), "\n", 513)
 		for i, line := range lines[:512] {
 			if strings.TrimSpace(line) != fmt.Sprint(i) {
-				t.Fatalf("line %d is %q", i, line)
+				t.Fatalf("line %d is %q, want its own number", i, line)
 			}
 		}
 		if !strings.HasSuffix(lines[512], " omitted=88\n") || q.Dropped() != 0 {
-			t.Errorf("the log ends with %q, and %d lines are unreported", lines[512], q.Dropped())
+			t.Errorf("the log ends with %q, and %d lines are unreported; want omitted=88 and 0", lines[512], q.Dropped())
 		}
 	})
 }

@@ -158,7 +158,7 @@ func TestDottedName(t *testing.T) {
 		k.publish("wyse1.home.arpa-serial")
 		d := k.want("wyse1-home-arpa-serial", serialdevice.Ready, "True Plugged: plugged in at wyse1.home.arpa, published as wyse1.home.arpa-serial")
 		if d.Spec.Hardware != "0658:0200 port 1-1 at wyse1.home.arpa" || d.Status.NodeID != stick("wyse1", "", 0).NodeID.String() {
-			t.Errorf("%+v, %+v; want the stick and its NodeID", d.Spec, d.Status)
+			t.Errorf("got spec %+v and status %+v, want the stick's hardware and NodeID", d.Spec, d.Status)
 		}
 	})
 }
@@ -174,7 +174,7 @@ func TestRefusedService(t *testing.T) {
 		k.refusal.Store(apierrors.NewConflict(services.GroupResource(), "3d-printer", errors.New("another program manages it")))
 		time.Sleep(time.Minute)
 		if d := k.want("3d-printer", serialdevice.Served, "False Refused: fix the cause"); !d.Status.IsListening() {
-			t.Error("the nodes have stopped to listen, though an earlier Service may work")
+			t.Error("the nodes stopped listening, although an earlier Service may still work")
 		}
 		k.want("3d-printer", serialdevice.ControllerHealthy, "none")
 		k.refusal.Store(nil)

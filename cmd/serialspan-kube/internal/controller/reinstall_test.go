@@ -107,7 +107,7 @@ func TestHistories(t *testing.T) {
 				if s.accept {
 					_, patch, _ := strings.Cut(d.Status.Conditions[0].Message, "kubectl patch serialdevice garage-zwave --type=merge -p ")
 					if err := json.Unmarshal([]byte(strings.Trim(patch, "'")), &d); err != nil {
-						t.Fatalf("%s, step %d: %q: %v", name, i, patch, err)
+						t.Fatalf("%s, step %d: parse the suggested patch %q: %v", name, i, patch, err)
 					}
 				}
 				d.Status = statusOf(d, named)
@@ -133,6 +133,6 @@ func TestAcceptWithoutNodeID(t *testing.T) {
 	d.Status = statusOf(d, []client.Device{here})
 	d.Spec.Hardware = "0658:0200 port 1-1 at attic"
 	if s := statusOf(d, []client.Device{here, there}); !s.Is(serialdevice.Ready) || s.NodeID != there.NodeID.String() {
-		t.Errorf("%+v, want the stick at attic", s)
+		t.Errorf("status is %+v, want Ready with the stick at attic", s)
 	}
 }

@@ -49,11 +49,11 @@ func TestGatewayWithStandby(t *testing.T) {
 			node = step.device.Node
 		}
 		if d.Status.Is(serialdevice.Ready) != step.isOurs || d.Status.Node != node || d.Spec.Hardware != "tcp://esp:23 at garage" {
-			t.Errorf("%s: %+v", step.what, d.Status)
+			t.Errorf("%s: status is %+v, want Ready=%v, node %s and unchanged hardware", step.what, d.Status, step.isOurs, node)
 		}
 	}
 	// An object restored from a backup has no status.
 	if s := statusOf(object("tcp://esp:23 at garage"), []client.Device{at("attic", host("attic"), host("garage"))}); !s.Is(serialdevice.Ready) {
-		t.Errorf("without a status: %+v", s)
+		t.Errorf("restored object: status is %+v, want Ready", s)
 	}
 }

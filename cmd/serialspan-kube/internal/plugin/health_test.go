@@ -34,7 +34,7 @@ func TestHealthAfterRestart(t *testing.T) {
 		p := Plugin{Kubelet: dir, CDI: dir, Dynamic: api, Log: slog.New(slog.DiscardHandler), attacher: attach.New(attach.Config{})}
 		began := time.Now()
 		if err := p.watchDevices(t.Context()); err != nil || time.Since(began) != listTime {
-			t.Fatalf("%v after %v", err, time.Since(began))
+			t.Fatalf("watchDevices returned %v after %v, want nil after %v", err, time.Since(began), listTime)
 		}
 		noFolder := filepath.Join(dir, "pod")
 		lost := terminal{AttachmentSpec: client.AttachmentSpec{Device: "lock", PTY: client.File{Link: filepath.Join(noFolder, "lock")}}}

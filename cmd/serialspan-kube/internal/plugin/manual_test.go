@@ -51,7 +51,7 @@ func TestManual(t *testing.T) {
 				for _, m := range regexp.MustCompile(kind.pattern).FindAllStringSubmatch(string(text), -1) {
 					found[kind.name]++
 					if err := kind.check(m[1]); err != nil {
-						t.Errorf("%s: %s: %v", name, kind.name, err)
+						t.Errorf("%s: invalid %s: %v", name, kind.name, err)
 					}
 				}
 			}
@@ -62,10 +62,10 @@ func TestManual(t *testing.T) {
 		}
 	}
 	if len(found) != len(kinds) {
-		t.Errorf("found only %v", found)
+		t.Errorf("found %v, want at least one of each of the %d kinds", found, len(kinds))
 	}
 	if checkManifest("{apiVersion: v1, kind: Service, spec: {port: 1}}") == nil {
-		t.Error("an unknown field passes")
+		t.Error("checkManifest accepted an unknown field")
 	}
 }
 

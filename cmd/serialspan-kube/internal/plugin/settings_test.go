@@ -92,7 +92,7 @@ func TestSettingsOfPod(t *testing.T) {
 func TestHealthOfRefusedAssist(t *testing.T) {
 	have := healthOf([]use.Status{{Device: "lamp", State: use.Connected, Assist: use.AssistRefused, AssistReason: "it is shared"}}).Devices[0]
 	if have.Health != kubeletplugin.HealthStatusHealthy || have.Message != "the device is working without assist: it is shared" {
-		t.Errorf("%+v", have)
+		t.Errorf("health is %+v, want healthy with the reason why the assist is off", have)
 	}
 }
 

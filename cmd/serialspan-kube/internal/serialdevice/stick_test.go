@@ -57,7 +57,7 @@ func agentSaying(t *testing.T, answer client.DevicesAnswer) *client.Client {
 func TestQueryDuringStart(t *testing.T) {
 	query := Store{}.Query(agentSaying(t, client.DevicesAnswer{API: client.Version, Starting: true}))
 	if _, err := query(t.Context(), "lock"); err == nil || !strings.Contains(err.Error(), "has just started") {
-		t.Errorf("got %v", err)
+		t.Errorf("query returned %v, want an error saying that the agent has just started", err)
 	}
 }
 

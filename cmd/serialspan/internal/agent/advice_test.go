@@ -24,7 +24,7 @@ func TestTCPPortInUseGetsAdvice(t *testing.T) {
 	for _, spec := range []client.AttachmentSpec{{TCP: address}, {RFC2217: address}, {Modbus: address}} {
 		spec.Device = "stick"
 		if _, err := r.ctl.Attach(t.Context(), spec); err == nil || !strings.Contains(err.Error(), "; stop the program") {
-			t.Fatalf("attach as %s: %v", spec.Kind(), err)
+			t.Fatalf("attach as %s: got %v, want advice to stop the other program", spec.Kind(), err)
 		}
 	}
 	wait.Until(t, "advice for http.listen", r.showsProblem(address, "; set http.listen to a free port"))

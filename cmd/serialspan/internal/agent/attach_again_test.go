@@ -50,14 +50,14 @@ func TestAttachmentFollowsRename(t *testing.T) {
 	} {
 		_, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: refused.device, Unix: client.File{Link: r.expand(refused.link)}})
 		if !errors.Is(err, client.Exists) || !strings.Contains(err.Error(), r.expand(refused.next)) {
-			t.Errorf("%s at %s: %v", refused.device, refused.link, err)
+			t.Errorf("attach %s at %s: got %v, want Exists with the advice %q", refused.device, refused.link, err, refused.next)
 		}
 	}
 	r.write(config + strings.Replace(filed, "lock", "door", 1))
 	wait.Until(t, "the problem has the command", r.showsProblem(`renamed to "door"`, "serialspan attach door --unix $DIR/kept"))
 	r.attach(client.AttachmentSpec{Device: "door", Unix: socket})
 	if have := r.storedAttachments(); have != strings.Replace(before, `"lock"`, `"door"`, 1) || r.problem("renamed") != "" {
-		t.Errorf("stored before: %s\nnow: %s\n%s", before, have, r.problem("renamed"))
+		t.Errorf("want only the device name changed, and no problem\nstored before: %s\nstored now: %s\nproblem: %s", before, have, r.problem("renamed"))
 	}
 }
 
@@ -78,12 +78,12 @@ func TestResetOptions(t *testing.T) {
 		}
 		for key, want := range left {
 			if text := r.storedAttachments(); strings.Contains(text, `"`+key+`"`) != want {
-				t.Errorf("after a reset of %s, %s is wrong in %s", plain.Reset, key, text)
+				t.Errorf("after resetting %s, want %s present = %v in %s", plain.Reset, key, want, text)
 			}
 		}
 	}
 	plain.Reset = "device"
 	if _, err := r.ctl.Attach(t.Context(), plain); !errors.Is(err, client.Invalid) {
-		t.Errorf("an unknown key: %v", err)
+		t.Errorf("reset of an unknown key: got %v, want Invalid", err)
 	}
 }

@@ -36,17 +36,17 @@ func TestLinkOfOthers(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "four", PTY: client.File{Link: filepath.Join(r.dir, "other")}}); err == nil || !strings.Contains(err.Error(), "choose a different path") {
-		t.Errorf("by command: %v", err)
+		t.Errorf("attach over an existing file: got %v, want advice to choose a different path", err)
 	}
 	r.stop()
 	if data, err := os.ReadFile(file); err != nil || string(data) != "mine" {
-		t.Errorf("the file: %q, %v", data, err)
+		t.Errorf("read the existing file: got %q, %v; want it unchanged", data, err)
 	}
 	if target, err := os.Readlink(link); err != nil || target != "/etc/hostname" {
-		t.Errorf("the link: %q, %v", target, err)
+		t.Errorf("read the existing link: got %q, %v; want it unchanged", target, err)
 	}
 	if _, err := os.Lstat(old); err == nil {
-		t.Error("our link is left")
+		t.Error("the agent did not remove its own link")
 	}
 }
 
@@ -56,10 +56,10 @@ func TestTwoAgentsOneStateDirectory(t *testing.T) {
 	second := *r
 	err := second.make("this machine")
 	if !errors.Is(err, mesh.ErrStoreInUse) || !strings.Contains(err.Error(), r.expand("$DIR/state")) || !strings.Contains(err.Error(), "give this agent a different node.state_dir") {
-		t.Errorf("have %v", err)
+		t.Errorf("start a second agent: got %v, want ErrStoreInUse with the directory and advice", err)
 	}
 	if _, err := r.ctl.Status(t.Context()); err != nil {
-		t.Errorf("the first agent: %v", err)
+		t.Errorf("status of the first agent: %v", err)
 	}
 }
 
@@ -69,7 +69,7 @@ func TestCopiedStateDirectory(t *testing.T) {
 	r.start()
 	id := r.Status().ID
 	if p := r.problem("identity"); p != "" {
-		t.Errorf("on the first machine: %s", p)
+		t.Errorf("unexpected problem on the first machine: %s", p)
 	}
 	r.stop()
 	if err := r.make("another machine"); err != nil {
@@ -80,7 +80,7 @@ func TestCopiedStateDirectory(t *testing.T) {
 		t.Error("the copy has the identity of the original")
 	}
 	if r.problem("the state directory came from another host", r.Status().ID.String()) == "" || !strings.Contains(r.log.String(), "copied from another host") {
-		t.Errorf("not said: %v\n%s", r.Status().Problems, r.log)
+		t.Errorf("want the copy reported in both status and log; problems: %v\nlog: %s", r.Status().Problems, r.log)
 	}
 }
 
@@ -93,7 +93,7 @@ func TestPortTaken(t *testing.T) {
 	r := newReal(t, strings.Replace(base, "127.0.0.1:0", taken.LocalAddr().String(), 1))
 	err = r.make("")
 	if err == nil || !strings.Contains(err.Error(), taken.LocalAddr().String()) || !strings.Contains(err.Error(), "set mesh.listen to a free port") {
-		t.Errorf("have %v", err)
+		t.Errorf("start on a port in use: got %v, want the address and advice to change mesh.listen", err)
 	}
 	// The state directory must be untouched, or a restart loop would keep rewriting the boot counter.
 	if _, err := os.Lstat(filepath.Join(r.dir, "state")); err == nil {
@@ -157,10 +157,10 @@ func TestTwins(t *testing.T) {
 	}
 	// A ping by name is ambiguous, but a ping by NodeID works.
 	if _, err := a.ctl.Ping(t.Context(), "garage"); !errors.Is(err, client.Ambiguous) {
-		t.Errorf("ping by name: %v", err)
+		t.Errorf("ping by name: got %v, want Ambiguous", err)
 	}
 	if _, err := a.ctl.Ping(t.Context(), "nobody"); !errors.Is(err, client.NotFound) {
-		t.Errorf("ping of nobody: %v", err)
+		t.Errorf("ping an unknown host: got %v, want NotFound", err)
 	}
 	pong, err := a.ctl.Ping(t.Context(), b.Status().ID.String())
 	if err != nil || pong.ID != b.Status().ID || pong.RTT <= 0 || pong.Path != "direct" {

@@ -96,25 +96,25 @@ func TestClonedDiskTakesNoSession(t *testing.T) {
 					time.Sleep(200 * time.Millisecond)
 				}
 				if got, astray := ours.count(), other.count(); got != words || astray > 0 {
-					t.Errorf("of %d words the radio got %d, that of the copy %d", words, got, astray)
+					t.Errorf("of %d writes, the original's stick got %d and the clone's got %d; want all and none", words, got, astray)
 				}
 				for _, n := range []*node{server, shed} {
 					if !n.reports("host shed: a copy at "+clone.addr.Addr().String(), "identity", "serialspan separate")() {
-						t.Errorf("%s reports %q", n.name, n.Status().Problems)
+						t.Errorf("%s reports %q, want a problem about the clone", n.name, n.Status().Problems)
 					}
 				}
 				if problems := clone.Status().Problems; len(problems) != 1 || !clone.reports("another host at "+shed.addr.Addr().String(), "serialspan separate")() {
-					t.Errorf("the copy reports %q", problems)
+					t.Errorf("the clone reports %q, want one problem that names the original", problems)
 				}
 				if _, err := shed.Separate(client.SeparateRequest{}); !errors.Is(err, client.Refused) {
-					t.Errorf("separate on the original: %v", err)
+					t.Errorf("Separate on the original: got %v, want Refused", err)
 				}
 				if changed, err := clone.AcceptBoard(); changed || errors.Is(err, client.Refused) != (boards[1] != "") {
-					t.Errorf("accept on the copy while the original runs: %v, %v", changed, err)
+					t.Errorf("AcceptBoard on the clone: got %v, %v; want no change, and Refused if the board has a serial number", changed, err)
 				}
 
 				if _, err := clone.Separate(client.SeparateRequest{Name: "shed"}); !errors.Is(err, client.Refused) {
-					t.Errorf("separate with the original's name: %v", err)
+					t.Errorf("Separate with the original's name: got %v, want Refused", err)
 				}
 				if _, err := clone.Separate(client.SeparateRequest{}); err != nil {
 					t.Fatal(err)
@@ -123,7 +123,7 @@ func TestClonedDiskTakesNoSession(t *testing.T) {
 				h.start(clone)
 				wait.InVirtualTime(t, 20*time.Second, "a third node, and no copy", func() bool { return len(server.Devices()) == 2 && !server.reports("a copy")() })
 				if found, err := server.Resolve("stick"); err != nil || found.Device.NodeID != shed.Status().ID || clone.reports("board")() {
-					t.Errorf("the name leads to %+v, %v; the new node reports %q", found.Device, err, clone.Status().Problems)
+					t.Errorf("stick resolves to %+v, %v, and the new node reports %q; want the original's stick and no problem about the board", found.Device, err, clone.Status().Problems)
 				}
 			})
 		})
@@ -161,18 +161,18 @@ func TestDiskInAnotherBoard(t *testing.T) {
 				moved := h.start(h.cloneOf(shed, there, row.board))
 				time.Sleep(15 * time.Second) // wait until a rule may reassign its name to a different stick
 				if server.resolves("stick")() != row.published || moved.Status().ID != id {
-					t.Fatalf("the server has %+v", server.Devices())
+					t.Fatalf("the server lists %+v, want published=%v and an unchanged NodeID", server.Devices(), row.published)
 				}
 				for _, n := range []*node{server, moved} {
 					if n.reports("another board", "serialspan accept --board")() != (row.board == secondBoard) {
-						t.Errorf("%s reports %q", n.name, n.Status().Problems)
+						t.Errorf("%s reports %q, want a problem about the board only if it differs", n.name, n.Status().Problems)
 					}
 				}
 				if port := moved.Ports()[0]; strings.Contains(port.Next, "accept --board") == row.published {
-					t.Errorf("the port is %+v", port)
+					t.Errorf("the port is %+v, want advice to accept the board only if it is unpublished", port)
 				}
 				if changed, err := moved.AcceptBoard(); err != nil || changed != (row.board == secondBoard) {
-					t.Fatalf("accept: %v, %v", changed, err)
+					t.Fatalf("AcceptBoard returned %v, %v; want a change only if the board differs", changed, err)
 				}
 				for range 2 {
 					h.net.WaitFor(2*time.Second, "the stick, and no problem", func() bool {
@@ -219,18 +219,18 @@ func TestCopyOffersNothing(t *testing.T) {
 		shed := offering("shed", []string{"at-1"}, found)
 		shed.join = []string{h.start(&node{name: "server"}).addr.String()}
 		if offers := h.offersOf(shed); len(offers) != 1 {
-			t.Fatalf("the original offers %v", offers)
+			t.Fatalf("the original offers %v, want one device", offers)
 		}
 		clone := h.cloneOf(shed, radio(), "")
 		clone.change, clone.discover = shed.change, shed.discover
 		h.start(clone)
 		for range 150 {
 			if time.Sleep(100 * time.Millisecond); len(clone.Offers()) > 0 {
-				t.Fatalf("the copy offers %v", clone.Offers())
+				t.Fatalf("the clone offers %v, want nothing", clone.Offers())
 			}
 		}
 		if !clone.reports("not offered to Home Assistant", "serialspan separate")() || len(shed.Offers()) != 1 {
-			t.Errorf("the copy reports %q; the original offers %v", clone.Status().Problems, shed.Offers())
+			t.Errorf("the clone reports %q and the original offers %v; want advice to separate, and one offer", clone.Status().Problems, shed.Offers())
 		}
 		shed.crash()
 		wait.InVirtualTime(t, 30*time.Second, "the copy to take over", func() bool { return len(clone.Offers()) == 1 })
@@ -253,7 +253,7 @@ func TestRemovalOfAHostThatWasNeverMet(t *testing.T) {
 		}
 		wait.InVirtualTime(t, time.Minute, "the old member's device", hasOld)
 		if slices.ContainsFunc(again.Nodes(), func(n client.Node) bool { return n.ID == old }) {
-			t.Fatal("the new host knows the old member, so this scene shows nothing")
+			t.Fatal("invalid setup: the new host knows the old member")
 		}
 		for _, host := range []*node{server, again} {
 			if _, err := host.RemoveNode(t.Context(), old.String()); err != nil {
@@ -289,14 +289,14 @@ func TestReinstalledMachine(t *testing.T) {
 					}
 				}
 				if later > time.Minute && (!errors.Is(opening, client.Away) || !strings.Contains(opening.Error(), advice)) {
-					t.Errorf("an open: %v", opening)
+					t.Errorf("open: got %v, want Away with the advice %q", opening, advice)
 				}
 				if wrong := regexp.MustCompile(`switch that|check that it is on|set node.name|stick@shed`).FindString(status); wrong != "" {
-					t.Errorf("status says %q:\n%s", wrong, status)
+					t.Errorf("status contains the misleading advice %q:\n%s", wrong, status)
 				}
 				for _, bare := range []string{"stick", "stick@shed"} {
 					if _, err := server.Accept(bare); !errors.Is(err, client.Ambiguous) || later > time.Minute && !strings.HasSuffix(err.Error(), "serialspan accept stick@"+again) {
-						t.Errorf("accept %s: %v", bare, err)
+						t.Errorf("accept %s: got %v, want Ambiguous, with the full command once the old host is offline", bare, err)
 					}
 				}
 
@@ -307,7 +307,7 @@ func TestReinstalledMachine(t *testing.T) {
 				server.opens(t, "stick")
 				server.opens(t, "stick@shed")
 				if server.reports("accept stick")() || !server.reports("serialspan nodes remove "+old)() {
-					t.Errorf("after accept: %q", server.Status().Problems)
+					t.Errorf("problems after accept are %q, want advice to remove the old host and none to accept", server.Status().Problems)
 				}
 				if _, err := server.RemoveNode(t.Context(), old); err != nil {
 					t.Fatal(err)

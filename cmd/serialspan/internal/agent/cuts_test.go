@@ -161,7 +161,7 @@ func TestCuts(t *testing.T) {
 	t.Logf("%d cuts, %d bytes there and back: lost, doubled, reordered 0, 0, 0; first byte after the path is back: median %v, p99 %v, most %v; all caught up: median %v, p99 %v, most %v",
 		len(first), bytes, rank(first, 0.5), rank(first, 0.99), first[len(first)-1], rank(caught, 0.5), rank(caught, 0.99), caught[len(caught)-1])
 	if m := rank(first, 0.5); m > resumeTarget {
-		t.Errorf("the first byte comes %v after the path is back, want %v", m, resumeTarget)
+		t.Errorf("median time to the first byte after an outage is %v, want at most %v", m, resumeTarget)
 	}
 }
 

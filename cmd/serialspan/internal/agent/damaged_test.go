@@ -74,7 +74,7 @@ func (r *real) checkState() string {
 func TestDamagedStateHeals(t *testing.T) {
 	r := withState(t)
 	if found := r.checkState(); found != "" {
-		t.Errorf("in a sound directory doctor finds: %s", found)
+		t.Errorf("doctor reports problems in an intact directory: %s", found)
 	}
 	for kind, damage := range map[string]func([]byte) []byte{
 		"empty":  func([]byte) []byte { return nil },
@@ -90,13 +90,13 @@ func TestDamagedStateHeals(t *testing.T) {
 		r.start()
 		for _, name := range stateNames {
 			if !strings.Contains(found, r.statePath(name)+" is damaged") {
-				t.Errorf("%s %s: doctor finds only:\n%s", kind, name, found)
+				t.Errorf("%s %s: doctor does not report the damage:\n%s", kind, name, found)
 			}
 			if have := r.state(name); name != "epoch" && !bytes.Equal(have, sound[name]) {
 				t.Errorf("%s %s: has %q, want %q", kind, name, have, sound[name])
 			}
 			if r.problem("state file "+name+": ", "nothing was lost", r.statePath(name)+".damaged") == "" {
-				t.Errorf("%s %s: problems are %q", kind, name, r.Status().Problems)
+				t.Errorf("%s %s: problems are %q, want a notice that the file was restored", kind, name, r.Status().Problems)
 			}
 			if err := os.Remove(r.statePath(name) + ".damaged"); err != nil {
 				t.Error(err)
@@ -128,10 +128,10 @@ func TestDamagedStateIsNamed(t *testing.T) {
 		r.start()
 		for _, name := range stateNames[1:] {
 			if !strings.Contains(found, r.statePath(name)) {
-				t.Errorf("%s: doctor finds only:\n%s", name, found)
+				t.Errorf("doctor does not report %s:\n%s", name, found)
 			}
 			if r.problem("state file "+name+": ", "no usable second copy", r.statePath(name)+".broken") == "" {
-				t.Errorf("%s: problems are %q", name, r.Status().Problems)
+				t.Errorf("%s: problems are %q, want one about the missing second copy", name, r.Status().Problems)
 			}
 		}
 		if !slices.ContainsFunc(r.Nodes(), func(n client.Node) bool { return n.State == client.NodeRemoved }) {
@@ -162,14 +162,14 @@ func TestAllStateIsWrittenAgain(t *testing.T) {
 	}
 	r.RetryNow()
 	if p := r.problem("state "); p != "" {
-		t.Errorf("still shown: %s", p)
+		t.Errorf("problem remains after the retry: %s", p)
 	}
 	for name, part := range map[string]string{
 		"epoch": "1\n", "members": "members", "keys": "in-use", "removed": "\n", "names.json": "sticks", "opened.json": "sticks",
 		"published.json": "sticks", "attachments.json": "sticks", "esphome.json": "key", "restrictions.json": "absent",
 	} {
 		if have := r.state(name); !bytes.Contains(have, []byte(part)) || !bytes.HasSuffix(r.state(name+".copy"), have) {
-			t.Errorf("%s has %q, its copy %q", name, have, r.state(name+".copy"))
+			t.Errorf("%s contains %q and its copy %q, want both to match and contain %q", name, have, r.state(name+".copy"), part)
 		}
 	}
 }

@@ -25,7 +25,7 @@ func (w *lawWorld) denyOnce(spec client.AttachmentSpec) {
 	w.reloadRule(func(r *configs.Rule) { r.Allow = []string{identity.NodeID{1}.String()} })
 	w.until("the lock", w.desk.resolves("lock"))
 	if err := w.openAttachment(); !errors.Is(err, client.Refused) {
-		w.t.Fatalf("the open returned %v", err)
+		w.t.Fatalf("open returned %v, want Refused", err)
 	}
 }
 
@@ -78,11 +78,11 @@ func TestDenialLastsUntilAccessIsGranted(t *testing.T) {
 			w.denyOnce(client.AttachmentSpec{ReadOnly: c.readOnly})
 			time.Sleep(70 * time.Second) // long enough for the wait to expire and the first check to run
 			if !w.isDenialReported() {
-				t.Fatalf("%s: before the change, the desk says %q", name, problems(w.desk))
+				t.Fatalf("%s: before the change, desk reports %q; want the denial", name, problems(w.desk))
 			}
 			c.change(w)
 			if w.isDenialReported() != c.stays {
-				t.Errorf("%s: after the change, the desk says %q", name, problems(w.desk))
+				t.Errorf("%s: after the change, desk reports %q; want denial reported = %v", name, problems(w.desk), c.stays)
 			}
 		})
 	}

@@ -23,7 +23,7 @@ func TestCommandsOfAGuest(t *testing.T) {
 		}})
 		h.net.WaitFor(5*time.Second, "the stick to resolve", cloud.resolves("edge-stick"))
 		if _, err := cloud.Signal(t.Context(), "edge-stick", []string{"dtr=on"}); !errors.Is(err, client.Refused) {
-			t.Errorf("a signal: %v", err)
+			t.Errorf("Signal returned %v, want Refused", err)
 		}
 		if have, want := edge.Ports()[0].Access, (client.PortAccess{Allow: "server", By: "devices.default_allow"}); have != want {
 			t.Errorf("ports shows %+v, want %+v", have, want)
@@ -32,7 +32,7 @@ func TestCommandsOfAGuest(t *testing.T) {
 		_, unpublishErr := cloud.Unpublish(t.Context(), "edge-stick@edge")
 		for _, err := range []error{publishErr, unpublishErr} {
 			if wrong, ok := errors.AsType[*client.Error](err); !ok || wrong.Code != client.NotFound || !strings.Contains(wrong.Next, "host edge") {
-				t.Errorf("on the wrong host: %v", err)
+				t.Errorf("publish or unpublish on the wrong host: got %v, want NotFound with advice that names host edge", err)
 			}
 		}
 	})

@@ -67,7 +67,7 @@ func TestEmptiedConfiguration(t *testing.T) {
 			r.write("{}\n")
 			r.wantOpen("{} is deliberate", true)
 			if p := r.problem("the file is empty"); p != "" {
-				t.Errorf("still shown: %s", p)
+				t.Errorf("problem remains after writing {}: %s", p)
 			}
 			r.restartEmpty(false)
 			r.write(text)
@@ -130,7 +130,7 @@ func TestLockedStartKeepsHistory(t *testing.T) {
 		r.restartEmpty(true)
 		path = r.expand("$DIR/var/history/" + r.deviceNames()[0] + ".history") // the file is renamed when the stick reverts to its default name
 		if have, err := os.ReadFile(path); string(have) != content {
-			t.Fatalf("the stored history is %q, %v", have, err)
+			t.Fatalf("read the stored history: got %q, %v; want %q", have, err, content)
 		}
 	}
 	r.write("{}\n")

@@ -71,7 +71,7 @@ func TestMeteredTrafficAfterJobs(t *testing.T) {
 				spent := newJobWorld(t).spentAfterJobs(change)
 				t.Logf("%d bytes", spent)
 				if spent > 30_000 {
-					t.Error("want at most 30 kB")
+					t.Errorf("%d bytes after five jobs, want at most 30 kB", spent)
 				}
 			})
 		})
@@ -103,7 +103,7 @@ func TestJobsBlockRotationOnlyWhileRunning(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		for _, n := range []*node{w.cloud, finished} {
 			if problems := n.Status().Problems; len(problems) > 0 {
-				t.Errorf("with two jobs of one name, %s reports %v", n.name, problems)
+				t.Errorf("with two jobs of the same name, %s reports %v; want no problems", n.name, problems)
 			}
 		}
 		retired.stop()
@@ -114,7 +114,7 @@ func TestJobsBlockRotationOnlyWhileRunning(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		if _, err := w.cloud.RotateSecret(t.Context(), client.RotateRequest{}); err == nil || !strings.Contains(err.Error(), "on worker, worker") {
-			t.Fatalf("a rotation while the jobs are running: %v", err)
+			t.Fatalf("rotate while the jobs are running: got %v, want an error that names them", err)
 		}
 		finished.stop()
 		killed.crash() // the metered host keeps reporting it as online for a while
@@ -124,7 +124,7 @@ func TestJobsBlockRotationOnlyWhileRunning(t *testing.T) {
 		}
 		time.Sleep(10 * time.Second)
 		if r := w.cloud.Status().Key.Rotation; r.Phase != "done" || len(r.Missing) > 0 {
-			t.Errorf("the rotation is %+v", r)
+			t.Errorf("the rotation is %+v, want it done with no hosts missing", r)
 		}
 	})
 }
@@ -142,7 +142,7 @@ func TestEphemeralHostPublishesNothing(t *testing.T) {
 		_, inviteErr := job.Invite()
 		for command, err := range map[string]error{"publish": publishErr, "rotate": rotateErr, "invite": inviteErr} {
 			if err == nil || !strings.Contains(err.Error(), "node.ephemeral") {
-				t.Errorf("%s: %v", command, err)
+				t.Errorf("%s on an ephemeral host: got %v, want an error that names node.ephemeral", command, err)
 			}
 		}
 

@@ -27,23 +27,23 @@ func TestEvents(t *testing.T) {
 		report := func() []client.EventKind {
 			r, err := server.Report(t.Context(), "stick")
 			if err != nil || r.Node != "garage" || r.Device != "stick" {
-				t.Errorf("%+v, %v", r, err)
+				t.Errorf("Report returned %+v, %v; want the report of stick on garage", r, err)
 			}
 			return kinds(slices.DeleteFunc(r.Events, func(e client.Event) bool { return e.Code != "" })) // ignore problem events
 		}
 		if have := kinds(server.Events(0)); !slices.Equal(have, []client.EventKind{client.EventStarted, client.EventJoined, client.EventUnplugged}) {
-			t.Errorf("the server tells %v", have)
+			t.Errorf("the server's events are %v, want started, joined, unplugged", have)
 		}
 		if have := report(); !slices.Equal(have, []client.EventKind{client.EventStarted, client.EventStarted, client.EventJoined, client.EventUnplugged}) {
-			t.Errorf("with the owner: %v", have)
+			t.Errorf("the report with the owner online has %v, want started, started, joined, unplugged", have)
 		}
 		if all := server.Reports(t.Context()); len(all) != 1 || len(all[garage.Status().ID]) != 1 || all[garage.Status().ID][0].Hour == nil {
-			t.Errorf("of all devices the nodes tell %+v", all)
+			t.Errorf("Reports returned %+v, want one device on garage with its hourly traffic", all)
 		}
 		garage.crash()
 		time.Sleep(2 * time.Minute)
 		if have := report(); !slices.Equal(have, []client.EventKind{client.EventStarted, client.EventJoined, client.EventUnplugged, client.EventLost}) {
-			t.Errorf("without the owner: %v", have)
+			t.Errorf("the report with the owner offline has %v, want started, joined, unplugged, lost", have)
 		}
 	})
 }
@@ -76,7 +76,7 @@ func TestEventsAfterAStall(t *testing.T) {
 		s.plug("")
 		time.Sleep(5 * time.Second)
 		if have := kinds(garage.Events(0)); !slices.Contains(have, client.EventUnplugged) {
-			t.Errorf("the events are %v", have)
+			t.Errorf("the events are %v, want unplugged among them", have)
 		}
 	})
 }

@@ -12,7 +12,7 @@ func TestHandoverIsReadOnce(t *testing.T) {
 	r.start()
 	for _, name := range []string{"zigbee.json", "zigbee.json.copy"} {
 		if content := r.state(name); bytes.Contains(content, []byte("radio")) {
-			t.Errorf("%s still has %q", name, content)
+			t.Errorf("%s contains %q, want the stick's entry removed", name, content)
 		}
 	}
 }

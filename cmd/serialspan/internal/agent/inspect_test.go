@@ -26,7 +26,7 @@ func TestHostReportAccess(t *testing.T) {
 		wantReport := func(from *node) {
 			t.Helper()
 			if r, err := from.HostReport(t.Context(), "edge"); err != nil || len(r.Ports) != 1 || r.Ports[0].Device != "edge-stick" {
-				t.Fatalf("%s got %+v, %v", from.name, r, err)
+				t.Fatalf("HostReport from %s returned %+v, %v; want the port of edge-stick", from.name, r, err)
 			}
 		}
 		wantError := func(from *node, code client.Code, text string) {

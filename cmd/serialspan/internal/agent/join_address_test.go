@@ -27,7 +27,7 @@ func TestJoinAddressOfRemovedMemberIsANote(t *testing.T) {
 			s := statusOf(desk)
 			hasNote := len(s.Notes) > 0 && s.Notes[0].Code == problem.NoteJoinAddress && strings.Contains(s.Notes[0].Next, "cluster.join")
 			if len(s.Problems) > 0 || !hasNote {
-				t.Errorf("%s, the desk says %s, and notes %+v", when, describe(s), s.Notes)
+				t.Errorf("%s, desk reports the problems %s and notes %+v; want only a note about cluster.join", when, describe(s), s.Notes)
 			}
 		}
 		wantNote("while the hub is running")

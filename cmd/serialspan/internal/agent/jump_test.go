@@ -35,7 +35,7 @@ func TestLineRestsAfterAJump(t *testing.T) {
 		up, down := w.line.Bytes()
 		time.Sleep(20 * time.Second)
 		if nowUp, nowDown := w.line.Bytes(); nowUp-up+nowDown-down > 40_000 {
-			t.Errorf("20 s at rest have cost %d bytes up and %d down", nowUp-up, nowDown-down)
+			t.Errorf("20s of idle time cost %d bytes up and %d down, want at most 40 kB in total", nowUp-up, nowDown-down)
 		}
 		exchange()
 		time.Sleep(5 * time.Second)

@@ -43,22 +43,22 @@ func TestKeptOverRestart(t *testing.T) {
 	// Repeating an attach command must not rewrite the state file.
 	r.attach(client.AttachmentSpec{Device: "kept", PTY: client.File{Link: filepath.Join(r.dir, "kept"), Mode: 0o640}})
 	if after, err := os.Stat(file); err != nil || !os.SameFile(before, after) {
-		t.Errorf("written without a change: %v", err)
+		t.Errorf("the state file was rewritten although nothing changed (stat error: %v)", err)
 	}
 	r.stop()
 	if text, err := os.ReadFile(file); err != nil || strings.Contains(string(text), "force") {
-		t.Errorf("the force of --take is kept: %s, %v", text, err)
+		t.Errorf("read the state file: got %s, %v; want --take not to be stored", text, err)
 	}
 	r.start()
 	var have []string
 	for _, a := range r.Attachments() {
 		have = append(have, a.Device+" "+string(a.Origin))
 		if a.Device == "port" && a.Where != port {
-			t.Errorf("port %s, before %s", a.Where, port)
+			t.Errorf("the address after the restart is %s, want %s", a.Where, port)
 		}
 	}
 	if want := []string{"filed file", "kept command", "port command", "turned command"}; !slices.Equal(have, want) {
-		t.Errorf("have %v, want %v", have, want)
+		t.Errorf("the attachments are %v, want %v", have, want)
 	}
 	wait.Until(t, "the link is there", func() bool {
 		info, err := os.Stat(filepath.Join(r.dir, "kept"))
@@ -77,7 +77,7 @@ func TestKeptFileBroken(t *testing.T) {
 	r.start()
 	for _, name := range []string{"attachments.json", "names.json"} {
 		if data, err := os.ReadFile(filepath.Join(state, name+".broken")); err != nil || string(data) != "{" {
-			t.Errorf("%s: %q, %v", name, data, err)
+			t.Errorf("read %s.broken: got %q, %v; want the original content", name, data, err)
 		}
 	}
 	for _, want := range []string{"attachments created from the command line are lost", "the names of this host's sticks may change"} {
@@ -105,7 +105,7 @@ func TestStateCannotBeWritten(t *testing.T) {
 	wait.Until(t, "names are said to be lost", r.showsProblem("the names of this host's sticks may change", "names.json"))
 	made := r.attach(client.AttachmentSpec{Device: "one", PTY: client.File{Link: filepath.Join(r.dir, "x")}})
 	if made.State == client.AttachmentFailed || !strings.Contains(made.Error, "will be lost when the agent restarts") {
-		t.Errorf("have %+v", made)
+		t.Errorf("the attachment is %+v, want it working, with a warning that it is not stored", made)
 	}
 	wait.Until(t, "attachments are said to be lost", r.showsProblem("after a restart attachments created from the command line are lost"))
 	r.attach(client.AttachmentSpec{Device: "one", TCP: "127.0.0.1:0", Ephemeral: true}) // ephemeral attachments are not stored
@@ -117,7 +117,7 @@ func TestStateCannotBeWritten(t *testing.T) {
 	}
 	r.RetryNow()
 	if p := r.problem("state directory"); p != "" {
-		t.Errorf("still shown: %s", p)
+		t.Errorf("problem remains after the retry: %s", p)
 	}
 	for _, name := range []string{"attachments.json", "names.json"} {
 		if _, err := os.Stat(filepath.Join(state, name)); err != nil {

@@ -32,7 +32,7 @@ func TestDroppedAttachments(t *testing.T) {
 		{"device": "kind=modem", "tcp": "[::]:7", "expose": true, "user": 0}]}`)
 	r.start()
 	if have := r.attachments(); !slices.Equal(have, []string{"other taken file"}) {
-		t.Errorf("attachments: %q", have)
+		t.Errorf("the attachments are %q, want only the configured one", have)
 	}
 	want := func(steps ...string) {
 		t.Helper()
@@ -43,7 +43,7 @@ func TestDroppedAttachments(t *testing.T) {
 			}
 		}
 		if !slices.Equal(have, steps) {
-			t.Errorf("have %q\nwant %q", have, steps)
+			t.Errorf("wrong advice for dropped attachments:\ngot  %q\nwant %q", have, steps)
 		}
 	}
 	steps := []string{
@@ -68,6 +68,6 @@ func TestKeptOfUnknownVersion(t *testing.T) {
 	file := r.putState("attachments.json", text)
 	r.start()
 	if kept, err := os.ReadFile(file + ".broken"); err != nil || string(kept) != text || len(r.Attachments()) != 0 {
-		t.Errorf("kept %q, %v; attachments %v", kept, err, r.Attachments())
+		t.Errorf("the .broken file has %q, %v, and the attachments are %v; want the original text and none", kept, err, r.Attachments())
 	}
 }

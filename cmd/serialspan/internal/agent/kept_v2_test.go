@@ -36,7 +36,7 @@ func TestKeptWithNewKeys(t *testing.T) {
 	for _, step := range []string{"restart", "crash between the two writes"} {
 		r.stop()
 		if text := read(older); strings.Count(text, `"device"`) != 1 || !strings.Contains(text, `"plain"`) {
-			t.Errorf("0.1.0 would start: %s", text)
+			t.Errorf("the file for 0.1.0 contains %s, want only the plain attachment", text)
 		}
 		if step != "restart" {
 			if err := os.WriteFile(older, []byte(unrestricted), 0o600); err != nil {
@@ -47,17 +47,17 @@ func TestKeptWithNewKeys(t *testing.T) {
 		var have []string
 		for _, a := range r.Attachments() {
 			if have = append(have, a.Device); a.ReadOnly != (a.Device == "meter") {
-				t.Errorf("after a %s: %+v", step, a)
+				t.Errorf("after a %s: attachment is %+v, want only meter to be read-only", step, a)
 			}
 		}
 		if slices.Sort(have); !slices.Equal(have, []string{"guarded", "meter", "plain", "shared"}) {
-			t.Errorf("after a %s: %v", step, have)
+			t.Errorf("after a %s: the attachments are %v, want guarded, meter, plain and shared", step, have)
 		}
 	}
 	if text := read(newer); !strings.Contains(text, "password") || !strings.Contains(text, "127.0.0.9") {
-		t.Errorf("lost a key: %s", text)
+		t.Errorf("the version 2 file contains %s, want the password and from keys preserved", text)
 	}
 	if problems := strings.Join(r.Status().Problems, "\n"); !strings.Contains(problems, `attachment of "future": it was not started`) {
-		t.Errorf("problems: %s", problems)
+		t.Errorf("the problems are %s, want one about the attachment that was not started", problems)
 	}
 }

@@ -78,7 +78,7 @@ func TestSignal(t *testing.T) {
 			t.Fatal(err)
 		}
 		if took := time.Since(start); took < 250*time.Millisecond || took > time.Second {
-			t.Errorf("it took %v", took)
+			t.Errorf("Signal took %v, want 250ms to 1s", took)
 		}
 		if have, want := noted.String(), "dtr+rts=rts break=on break=off"; have != want {
 			t.Errorf("the port saw %s, want %s", have, want)
@@ -97,12 +97,12 @@ func TestSignal(t *testing.T) {
 			{"no such recipe", friend, "edge-stick", []string{"reset=bootloader"}, client.NotFound},
 		} {
 			if _, err := test.node.Signal(t.Context(), test.device, test.words); !errors.Is(err, test.code) {
-				t.Errorf("%s: have %v, want %v", test.name, err, test.code)
+				t.Errorf("%s: Signal returned %v, want %v", test.name, err, test.code)
 			}
 		}
 		edge.crash()
 		if _, err := friend.Signal(t.Context(), "edge-stick", []string{"dtr=on"}); !errors.Is(err, client.Away) {
-			t.Errorf("of a dead node: %v", err)
+			t.Errorf("Signal with the owner offline: got %v, want Away", err)
 		}
 	})
 }
@@ -146,12 +146,12 @@ func TestAdmission(t *testing.T) {
 	outside.start()
 	wait.Until(t, "it is refused", outside.showsProblem("not admitted"))
 	if n := r.Status().Members; n != 1 {
-		t.Errorf("%d members", n)
+		t.Errorf("the cluster has %d members, want 1", n)
 	}
 	r.write(strings.Replace(listed, other, other+", "+outside.Status().ID.String(), 1))
 	wait.Until(t, "it is admitted", func() bool { return r.Status().Members == 2 })
 	if p := r.problem("restart the agent"); p != "" {
-		t.Error(p)
+		t.Errorf("adding a host to the list must not need a restart, but status reports: %s", p)
 	}
 	r.write(strings.Replace(listed, "["+other+"]", "["+outside.Status().ID.String()+"]", 1))
 	wait.Until(t, "a member taken off the list wants a restart", r.showsProblem("cluster.allow: changed; restart the agent"))
@@ -165,13 +165,13 @@ func TestProfiles(t *testing.T) {
 	dir := filepath.Join(r.dir, "profiles")
 	file := filepath.Join(dir, "meter.yaml")
 	if err := r.make(""); err == nil || !strings.Contains(err.Error(), r.expand("serialspan.yaml:5: devices.profiles_dir: ")) {
-		t.Errorf("no folder: %v", err)
+		t.Errorf("missing directory: got %v, want an error at devices.profiles_dir", err)
 	}
 	if err := errors.Join(os.Mkdir(dir, 0o755), os.WriteFile(file, []byte("profiles: [{nam: x}]"), 0o644)); err != nil {
 		t.Fatal(err)
 	}
 	if err := r.make(""); err == nil || !strings.Contains(err.Error(), file+":1: ") {
-		t.Errorf("a wrong file: %v", err)
+		t.Errorf("invalid profile: got %v, want an error with the file and line", err)
 	}
 	if err := os.WriteFile(file, []byte(meter), 0o644); err != nil {
 		t.Fatal(err)
@@ -192,14 +192,14 @@ func TestRFC2217(t *testing.T) {
 	r.start()
 	made, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "one", RFC2217: "127.0.0.1:0", Line: line.Settings{Baud: 9600, DataBits: 7, Parity: line.ParityEven}})
 	if err != nil || made.Kind != client.KindRFC2217 {
-		t.Fatalf("have %+v, %v", made, err)
+		t.Fatalf("Attach returned %+v, %v; want an RFC 2217 attachment", made, err)
 	}
 	if _, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "one", TCP: made.Where}); !errors.Is(err, client.Exists) {
-		t.Errorf("raw TCP at the same address: %v", err)
+		t.Errorf("raw TCP at the same address: got %v, want Exists", err)
 	}
 	again, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "one", RFC2217: made.Where, Line: line.Settings{Baud: 300, DataBits: 8}})
 	if err != nil || again.Where != made.Where {
-		t.Errorf("with another line: %+v, %v", again, err)
+		t.Errorf("attach with different line settings: got %+v, %v; want the same address", again, err)
 	}
 	wait.Until(t, "the device can be had", func() bool {
 		found, err := r.Resolve("one")
@@ -220,7 +220,7 @@ func TestRFC2217(t *testing.T) {
 		buf := make([]byte, 256)
 		n, err := conn.Read(buf)
 		if err != nil {
-			t.Fatalf("after %v: %v", got, err)
+			t.Fatalf("read %v, then %v; want DO COM-PORT-OPTION", got, err)
 		}
 		got = append(got, buf[:n]...)
 	}
@@ -252,7 +252,7 @@ func TestMonitor(t *testing.T) {
 			return user.resolves("edge-stick")() && cloud.resolves("edge-stick")()
 		})
 		if _, err := cloud.Client().OpenMonitor(t.Context(), "edge-stone"); !errors.Is(err, client.NotFound) {
-			t.Errorf("no such device: %v", err)
+			t.Errorf("monitor an unknown device: got %v, want NotFound", err)
 		}
 		monitor, err := cloud.Client().OpenMonitor(t.Context(), "edge-stick")
 		if err != nil {
@@ -266,13 +266,13 @@ func TestMonitor(t *testing.T) {
 				t.Fatal(err)
 			}
 			if e.Kind == capture.Gap {
-				t.Fatalf("a gap: %+v", e)
+				t.Fatalf("unexpected gap: %+v", e)
 			}
 			seen[e.Kind] += len(e.Data)
 		}
 		monitor.Close()
 		if _, err := monitor.Next(); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("after Close: %v", err)
+			t.Errorf("Next after Close: got %v, want ErrClosed", err)
 		}
 	})
 }

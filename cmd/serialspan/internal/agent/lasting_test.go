@@ -26,7 +26,7 @@ func TestSilentZWaveStickIsAProblem(t *testing.T) {
 		newHouse(t, lawLink).start(n)
 		time.Sleep(lawLimit)
 		if all := problems(n); !hasProblem(all, `^device at-1-1: it is not responding to Z-Wave requests.*; .*: serialspan replug at-1-1$`) {
-			t.Errorf("problems %q", all)
+			t.Errorf("the problems are %q, want one about unanswered Z-Wave requests", all)
 		}
 	})
 }
@@ -36,7 +36,7 @@ func TestForeignListenAddressHasANextStep(t *testing.T) {
 		n := offering("shed", []string{"at-1-1"}, usbStick("A1B2C3D4", "1-1"))
 		newHouse(t, lawLink).offersOf(n)
 		if all := problems(n); !hasProblem(all, `is not offered to Home Assistant here: .*; set esphome.listen `) {
-			t.Errorf("problems %q", all)
+			t.Errorf("the problems are %q, want advice to set esphome.listen", all)
 		}
 	})
 }

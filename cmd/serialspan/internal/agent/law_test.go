@@ -212,7 +212,7 @@ func (w *lawWorld) play(fault lawFault) {
 				t.Fatalf("after %v the desk says %s, want %s", silence, describe(status), fault.code)
 			}
 		} else if w.app.silence() < lawLimit-lawGone && slices.ContainsFunc(here, func(p string) bool { return strings.Contains(p, "has waited") }) {
-			t.Fatalf("after only %v without bytes: %q", w.app.silence(), here)
+			t.Fatalf("a wait is reported too early, after %v without data: %q", w.app.silence(), here)
 		}
 		if fault.atShed != "" && broken >= lawLimit+lawSlack {
 			w.wantCause("shed", w.wantAtMostOne(w.shed).Problems, fault.atShed, broken)
@@ -241,7 +241,7 @@ func (w *lawWorld) until(what string, is func() bool) {
 	w.t.Helper()
 	for began := time.Now(); !is(); time.Sleep(50 * time.Millisecond) {
 		if time.Since(began) > 3*time.Minute {
-			w.t.Fatalf("waited for %s; the desk says %q", what, problems(w.desk))
+			w.t.Fatalf("timed out waiting for %s; desk reports %q", what, problems(w.desk))
 		}
 	}
 }
@@ -250,7 +250,7 @@ func (w *lawWorld) wantNothing(when string) {
 	w.t.Helper()
 	for _, n := range []*node{w.desk, w.shed} {
 		if all := problems(n); len(all) > 0 {
-			w.t.Fatalf("%s, the %s says %q", when, n.name, all)
+			w.t.Fatalf("%s, %s reports %q; want no problems", when, n.name, all)
 		}
 	}
 }
@@ -259,7 +259,7 @@ func (w *lawWorld) wantAtMostOne(n *node) client.Status {
 	w.t.Helper()
 	s := statusOf(n)
 	if len(s.Problems) > 1 {
-		w.t.Fatalf("for one fault the %s says %s", n.name, describe(s))
+		w.t.Fatalf("%s reports %s, want at most one problem for one fault", n.name, describe(s))
 	}
 	return s
 }

@@ -28,7 +28,7 @@ func TestMembersOfGroup(t *testing.T) {
 	}
 	r.start()
 	if p := r.problem("127.0.0.1:1022", "user 65534 may not listen on a port below 1024"); p == "" {
-		t.Errorf("a port that was kept is not refused: %q", r.Status().Problems)
+		t.Errorf("the problems are %q, want the stored privileged port to be refused", r.Status().Problems)
 	}
 	r.attach(client.AttachmentSpec{Device: "roots", PTY: client.File{Link: filepath.Join(r.dir, "roots", "tty")}, Ephemeral: true})
 	// Use an unseeded random address, so that concurrent test runs do not collide.
@@ -36,11 +36,11 @@ func TestMembersOfGroup(t *testing.T) {
 	runAsNobody(t, "SERIALSPAN_TEST_OTHER_USER="+r.dir)
 	for _, want := range []string{"filed filed file", "roots roots/tty ephemeral"} {
 		if have := r.attachments(); !slices.Contains(have, want) {
-			t.Errorf("have %v, want %s", have, want)
+			t.Errorf("the attachments are %v, want %s among them", have, want)
 		}
 	}
 	if _, err := r.ctl.Detach(t.Context(), "theirs"); err != nil {
-		t.Errorf("root may not detach another's: %v", err)
+		t.Errorf("detach another user's attachment as root: %v", err)
 	}
 }
 
@@ -49,7 +49,7 @@ func memberOfGroup(t *testing.T, ctl *client.Client, dir string) {
 	refused := func(what string, err error, parts ...string) {
 		t.Helper()
 		if !errors.Is(err, client.Refused) || !strings.Contains(err.Error(), "run it as root") {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: got %v, want Refused with advice to run it as root", what, err)
 		}
 		for _, part := range parts {
 			if err != nil && !strings.Contains(err.Error(), part) {
@@ -73,7 +73,7 @@ func memberOfGroup(t *testing.T, ctl *client.Client, dir string) {
 	refused("give another's a mode", err)
 	// Repeating another user's attach request returns the existing attachment unchanged.
 	if a, err := ctl.Attach(t.Context(), client.AttachmentSpec{Device: "roots", PTY: link("roots/tty")}); err != nil || a.Origin != client.OriginEphemeral {
-		t.Errorf("%+v, %v", a, err)
+		t.Errorf("repeat root's attachment: got %+v, %v; want it to stay ephemeral", a, err)
 	}
 	for _, name := range []string{"mine", "theirs"} {
 		if _, err := ctl.Attach(t.Context(), client.AttachmentSpec{Device: name, PTY: link("theirs/" + name)}); err != nil {
@@ -84,9 +84,9 @@ func memberOfGroup(t *testing.T, ctl *client.Client, dir string) {
 		t.Error(err)
 	}
 	if _, err := ctl.RotateSecret(t.Context(), client.RotateRequest{}); !errors.Is(err, client.Refused) {
-		t.Errorf("rotate the secret: %v", err)
+		t.Errorf("rotate the secret: got %v, want Refused", err)
 	}
 	if _, err := ctl.RemoveNode(t.Context(), "garage"); !errors.Is(err, client.Refused) {
-		t.Errorf("remove a node: %v", err)
+		t.Errorf("remove a node: got %v, want Refused", err)
 	}
 }

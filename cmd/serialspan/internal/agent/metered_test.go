@@ -116,7 +116,7 @@ func TestRefusalOfMeteredHostEndsWithItsCause(t *testing.T) {
 		w.onlyDesk()
 		refused := w.tryAgain(w.attic, problem.DeviceRefused)
 		if spent := w.spends(2 * time.Minute); spent > 50 {
-			t.Errorf("the refused program makes the shed spend %.1f MB a day", spent)
+			t.Errorf("with a refused program, shed uses %.1f MB a day; want at most 50", spent)
 		} else {
 			t.Logf("%.1f MB a day", spent)
 		}
@@ -148,7 +148,7 @@ func TestQueueOfMeteredHostKeepsItsOrder(t *testing.T) {
 		holder.Close()
 		w.net.WaitFor(20*time.Second, "a session", func() bool { return first.HasSession() || second.HasSession() })
 		if second.HasSession() {
-			t.Error("the program that came later has the lock")
+			t.Error("the second program in the queue got the device first")
 		}
 	})
 }
@@ -164,7 +164,7 @@ func TestSparedHostIsShownHonestly(t *testing.T) {
 		// A page that queried the owner on every refresh would cost twice this limit. The Idle benchmark measures
 		// the steady-state traffic.
 		if spent := w.spends(2 * time.Minute); spent > 25 {
-			t.Errorf("the open page makes the shed spend %.1f MB a day", spent)
+			t.Errorf("with an open page, shed uses %.1f MB a day; want at most 25", spent)
 		} else {
 			t.Logf("%.1f MB a day", spent)
 		}
@@ -172,10 +172,10 @@ func TestSparedHostIsShownHonestly(t *testing.T) {
 			t.Errorf("the open page has %+v, %v", r, err)
 		}
 		if r, err := w.attic.Report(t.Context(), "lock"); err != nil || r.Age == nil || *r.Age != 0 {
-			t.Errorf("the reloaded page has %+v, %v", r, err)
+			t.Errorf("Report on attic returned %+v, %v; want a report of age 0", r, err)
 		}
 		if r, err := w.shed.Report(t.Context(), "lock"); err != nil || r.Age != nil {
-			t.Errorf("the shed's own page has %+v, %v", r, err)
+			t.Errorf("Report on shed returned %+v, %v; want a report without an age", r, err)
 		}
 		if !nodeAt(w.attic, "shed").Metered || nodeAt(w.attic, "desk").Metered || !nodeAt(w.shed, "desk").Metered || nodeAt(w.shed, "shed").Metered {
 			t.Errorf("the nodes are %+v at the attic, and %+v at the shed", w.attic.Nodes(), w.shed.Nodes())
@@ -189,7 +189,7 @@ func TestSparedHostIsShownHonestly(t *testing.T) {
 		w.cloud.AskNodes(t.Context())
 		for range 20 {
 			if n := nodeAt(w.cloud, "shed"); n.State == client.NodeAlive {
-				t.Fatalf("the cloud has %+v", n)
+				t.Fatalf("cloud lists the crashed host as online: %+v", n)
 			}
 			time.Sleep(time.Second)
 		}
@@ -211,14 +211,14 @@ func TestMeteredBudget(t *testing.T) {
 		}
 		setBudget(600e3)
 		if s := statusOf(w.shed); len(s.Problems) > 0 || s.Traffic.PerDay < 600e3 {
-			t.Errorf("with %d bytes a day by extrapolation, the shed says %s", s.Traffic.PerDay, describe(s))
+			t.Errorf("with an extrapolated %d bytes a day, shed reports %s; want at least 600 kB and no problems", s.Traffic.PerDay, describe(s))
 		}
 		for range 4 { // each transfers 64 kB in both directions
 			w.desk.roundTrip(t, "lock")
 		}
 		onlyProblem(t, w.shed, problem.AgentOverBudget, "mesh.metered_budget", "its budget is 0.6 MB")
 		if setBudget(10e6); len(problems(w.shed)) > 0 {
-			t.Errorf("with a larger budget, the shed says %q", problems(w.shed))
+			t.Errorf("with a larger budget, shed reports %q; want no problems", problems(w.shed))
 		}
 	})
 }

@@ -227,7 +227,7 @@ func TestStickMoves(t *testing.T) {
 	slices.Sort(data)
 	t.Logf("from the plug to data: median %v, most %v", data[len(data)/2], data[len(data)-1])
 	if most := data[len(data)-1]; most > time.Second {
-		t.Errorf("data came after %v", most)
+		t.Errorf("the first data arrived after %v, want at most 1s", most)
 	}
 }
 
@@ -291,18 +291,18 @@ func stickMoves(t *testing.T, round int) time.Duration {
 	_ = stream.Close()
 	running.Wait()
 	if seen.Owner != cellar.Status().ID || seen.Line.String() != "57600e71" {
-		t.Errorf("the session is with %v, at %v", seen.Owner, seen.Line)
+		t.Errorf("the session is with %v at %v, want cellar at 57600e71", seen.Owner, seen.Line)
 	}
 	from, inOrder := holes(have)
 	if len(from) != 1 || !inOrder || from[0][0] != sent {
-		t.Errorf("from the stick are missing %v, in order %v; the first that may be is %d", from, inOrder, sent)
+		t.Errorf("data from the stick: gaps %v, in order %v; want one gap starting at %d, in order", from, inOrder, sent)
 	}
 	s.mu.Lock() // the last writes may still be in flight
 	got := slices.Clone(s.got)
 	s.mu.Unlock()
 	to, inOrder := holes(got)
 	if len(to) != 1 || !inOrder || got[0] != 0 {
-		t.Fatalf("to the stick are missing %v, in order %v", to, inOrder)
+		t.Fatalf("data to the stick: gaps %v, in order %v; want one gap, in order from word 0", to, inOrder)
 	}
 	// The status must count a gap in each direction. Lost is an upper bound for the bytes that did not reach the
 	// stick.
@@ -311,7 +311,7 @@ func stickMoves(t *testing.T, round int) time.Duration {
 		t.Errorf("%d bytes to the stick are missing; the status says %d gaps of %d bytes", missing, seen.Gaps, seen.Lost)
 	}
 	if all := attic.Devices(); slices.ContainsFunc(all, func(d client.Device) bool { return d.Node == "attic" }) {
-		t.Errorf("the old owner still has it: %+v", all)
+		t.Errorf("the old owner still lists the stick: %+v", all)
 	}
 	first := slices.IndexFunc(have, func(n uint32) bool { return n >= sent })
 	if first < 0 {

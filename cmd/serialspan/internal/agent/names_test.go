@@ -128,30 +128,30 @@ func nameLeadsToOneStick(t *testing.T, serial string, byNodeID, same bool) {
 	h.net.WaitFor(5*time.Second, "both sticks at all", func() bool { return len(consumer.Devices()) == 2 && len(late.Devices()) == 2 })
 	time.Sleep(time.Second)
 	if last := application.last(); last == 0 || last >= theirs {
-		t.Errorf("while both are here the application reads %d", last)
+		t.Errorf("with both sticks online, the program read word %d; want one from the first stick", last)
 	}
 	if _, err := late.Resolve("stick"); !errors.Is(err, client.Ambiguous) || !strings.Contains(err.Error(), "stick@attic, stick@cellar") {
-		t.Errorf("a first open finds %v", err)
+		t.Errorf("first lookup of the name: got %v, want Ambiguous with both sticks", err)
 	}
 
 	attic.crash()
 	time.Sleep(time.Minute)
 	if last := application.last(); last >= theirs && !same {
-		t.Errorf("the application reads %d", last)
+		t.Errorf("after the crash, the program read word %d from the wrong stick", last)
 	}
 	again, err := open(consumer)
 	if err == nil {
 		words := read(again)
 		time.Sleep(time.Second)
 		if last := words.last(); !same || last < theirs {
-			t.Errorf("opened again it leads to words like %d", last)
+			t.Errorf("reopening succeeded and read word %d; want success only for a moved stick, with data from its new host", last)
 		}
 		_ = again.Close()
 	} else if same {
-		t.Errorf("the stick is elsewhere, its node is dead: %v", err)
+		t.Errorf("reopen the moved stick: %v", err)
 	}
 	if _, err := late.Resolve("stick"); !same && !byNodeID && !errors.Is(err, client.Ambiguous) {
-		t.Errorf("a first open finds %v", err)
+		t.Errorf("first lookup after the crash: got %v, want Ambiguous", err)
 	}
 	_ = stream.Close()
 	if same || byNodeID {
@@ -161,7 +161,7 @@ func nameLeadsToOneStick(t *testing.T, serial string, byNodeID, same bool) {
 	// The operator accepts the other stick.
 	accepted, err := consumer.Accept("stick@cellar")
 	if err != nil || accepted.Device.NodeID != cellar.Status().ID {
-		t.Fatalf("accepted %+v, %v", accepted, err)
+		t.Fatalf("Accept returned %+v, %v; want the stick on cellar", accepted, err)
 	}
 	again, err = open(consumer)
 	if err != nil {
@@ -170,7 +170,7 @@ func nameLeadsToOneStick(t *testing.T, serial string, byNodeID, same bool) {
 	application = read(again)
 	time.Sleep(time.Second)
 	if application.last() < theirs {
-		t.Errorf("after it was accepted the application reads %d", application.last())
+		t.Errorf("after Accept, the program read word %d; want one from the second stick", application.last())
 	}
 	_ = again.Close()
 }
@@ -203,7 +203,7 @@ func TestSilenceMovesNoStick(t *testing.T) {
 		h.net.CutAddrs(attic.addr, cellar.addr)
 		time.Sleep(8 * time.Second)
 		if last := application.last(); last == 0 || last >= theirs {
-			t.Errorf("the application reads %d", last)
+			t.Errorf("the program read word %d, want one from the original stick", last)
 		}
 	})
 }
@@ -224,14 +224,14 @@ func TestNameWaitsToBeAccepted(t *testing.T) {
 		h.start(s.node("attic", through)) // with a fresh state directory
 		h.net.WaitFor(5*time.Second, "the new node", func() bool { return len(consumer.Devices()) == 2 })
 		if _, err := consumer.use(context.Background(), "stick"); !errors.Is(err, client.Away) {
-			t.Errorf("the old node may come back: %v", err)
+			t.Errorf("open before the old host is removed: got %v, want Away", err)
 		}
 		if _, err := consumer.RemoveNode(context.Background(), attic.Status().ID.String()); err != nil {
 			t.Fatal(err)
 		}
 		h.net.WaitFor(5*time.Second, "its devices to go", func() bool { return len(consumer.Devices()) == 1 })
 		if _, err := consumer.Resolve("stick"); !errors.Is(err, client.Changed) || !strings.Contains(err.Error(), "serialspan accept stick@") {
-			t.Errorf("the old node is removed: %v", err)
+			t.Errorf("resolve after the old host is removed: got %v, want Changed with the accept command", err)
 		}
 		if _, err := consumer.Accept("stick"); err != nil {
 			t.Error(err)
@@ -270,10 +270,10 @@ func TestAcceptActionNamesOneStick(t *testing.T) {
 			p := consumer.LookupProblem(query)
 			actions := p.Actions
 			if len(actions) != 1 || actions[0] != (problem.Action{Kind: "accept", Name: name + "@" + newID}) {
-				t.Fatalf("%s: the actions for %q are %v", query, p, actions)
+				t.Fatalf("%s: the actions for %q are %v, want only accept with the new NodeID", query, p, actions)
 			}
 			if _, err := consumer.Accept(name + "@" + oldID); !errors.Is(err, client.NotFound) || consumer.resolves(query)() {
-				t.Errorf("%s: accept on the wrong host: %v", query, err)
+				t.Errorf("%s: accept with the old NodeID: got %v, want NotFound and no change", query, err)
 			}
 			if _, err := consumer.Accept(actions[0].Name); err != nil {
 				t.Fatal(err)
@@ -304,14 +304,14 @@ func TestNameIsKept(t *testing.T) {
 		h.start(consumer)
 		h.net.WaitFor(10*time.Second, "the second stick", consumer.resolves("stick-2"))
 		if _, err := consumer.Resolve("stick"); !errors.Is(err, client.Away) {
-			t.Errorf("the first stick is to come, and resolved: %v", err)
+			t.Errorf("resolve the missing stick: got %v, want Away", err)
 		}
 		time.Sleep(time.Minute)
 		one.plug("attic")
 		h.net.WaitFor(5*time.Second, "the first stick", consumer.resolves("stick"))
 		found, err := consumer.Resolve("stick")
 		if err != nil || found.Device.Hardware.Serial != stickUSB.Serial {
-			t.Errorf("found %+v, %v", found, err)
+			t.Errorf("Resolve returned %+v, %v; want the first stick", found, err)
 		}
 	})
 }

@@ -53,11 +53,11 @@ func TestHostThatIsOffIsOneProblem(t *testing.T) {
 		time.Sleep(time.Minute)
 		p := onlyProblem(t, w.desk, problem.NodeOffline, "host shed: offline for 1m", "lock cannot be used", "a program of user 1000", "a console of user 1001")
 		if since := time.Duration(p.Since); since < time.Minute || since > time.Minute+5*time.Second || len(p.Hides) != 3 {
-			t.Errorf("it has lasted %v, and hides %+v", since, p.Hides)
+			t.Errorf("the problem has lasted %v and hides %+v; want about 1m and 3 hidden problems", since, p.Hides)
 		}
 		for _, one := range append(p.Hides, p) {
 			if text := one.Summary + one.Next; strings.Contains(text, "secret") || strings.Contains(text, "WebSocket") {
-				t.Errorf("advice for a member that has just answered: %q", text)
+				t.Errorf("advice %q blames the secret or WebSocket, although the member was recently reachable", text)
 			}
 		}
 
@@ -93,7 +93,7 @@ func TestHostThatOthersHearIsNotOffline(t *testing.T) {
 		time.Sleep(time.Minute)
 		onlyProblem(t, w.desk, problem.PathMissing, "host shed: it is on", "cloud does not relay", "remove mesh.metered")
 		if !slices.ContainsFunc(w.desk.Nodes(), func(n client.Node) bool { return n.Name == "shed" && n.HeardBy == "cloud" }) {
-			t.Errorf("the nodes are %+v", w.desk.Nodes())
+			t.Errorf("the nodes are %+v, want shed heard by cloud", w.desk.Nodes())
 		}
 		w.shed.crash()
 		time.Sleep(5 * time.Minute)
@@ -112,7 +112,7 @@ func TestTwoProgramsAreToldHowToShare(t *testing.T) {
 			time.Sleep(2 * lawLimit)
 			p := onlyProblem(t, w.desk, problem.DeviceBusy, "a program of user 1000 has waited", "the pod with claim home/zwave on this host is using the device")
 			if strings.Contains(p.Next, "--read-only") != mayShare || strings.Contains(p.Next, "busy: share") != mayShare {
-				t.Errorf("the advice for the kind %s is %q", kind, p.Next)
+				t.Errorf("the advice for kind %s is %q, want sharing suggested = %v", kind, p.Next, mayShare)
 			}
 		})
 	}
@@ -125,7 +125,7 @@ func TestFailingURLOfAMemberThatUDPReachesIsANote(t *testing.T) {
 		desk := h.start(&node{name: "desk", join: []string{hub.addr.String(), lawURL}, webSocket: func() mesh.WebSocket { return mesh.WebSocket{Dial: proxy.dial} }})
 		time.Sleep(time.Minute)
 		if s := statusOf(desk); len(s.Problems) > 0 || len(s.Notes) != 1 || s.Notes[0].Code != problem.NoteWebSocket {
-			t.Errorf("the desk says %s, and notes %+v", describe(s), s.Notes)
+			t.Errorf("desk reports the problems %s and notes %+v; want only a note about the WebSocket", describe(s), s.Notes)
 		}
 	})
 }

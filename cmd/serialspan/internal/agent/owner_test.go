@@ -66,18 +66,18 @@ func TestOwnerOfPTY(t *testing.T) {
 			t.Fatal(err)
 		}
 		if info.Mode().Perm() != 0o600 {
-			t.Errorf("%s has mode %v", link, info.Mode())
+			t.Errorf("%s has mode %v, want 0600", link, info.Mode())
 		}
 		return int(info.Sys().(*syscall.Stat_t).Uid)
 	}
 	if have := owner("theirs/tty"); have != nobody {
-		t.Errorf("made by command, it belongs to user %d", have)
+		t.Errorf("the PTY created by command belongs to user %d, want %d", have, nobody)
 	}
 	if have := owner("named"); have != nobody {
-		t.Errorf("made for a user of the file, it belongs to user %d", have)
+		t.Errorf("the PTY with a configured owner belongs to user %d, want %d", have, nobody)
 	}
 	if have := owner("plain"); have != 0 {
-		t.Errorf("made for nobody in particular, it belongs to user %d", have)
+		t.Errorf("the PTY without a configured owner belongs to user %d, want root", have)
 	}
 	r.stop()
 	r.start()

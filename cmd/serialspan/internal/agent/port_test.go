@@ -182,7 +182,7 @@ func TestPortAcrossAgents(t *testing.T) {
 	}
 	defer port.Close()
 	if a := ask(t, port, "PING hello"); a != "PONG hello" {
-		t.Errorf("answer %q", a)
+		t.Errorf("the response is %q, want PONG hello", a)
 	}
 	wait.Until(t, "the stick is in use", func() bool {
 		s, err := desk.Resolve("stick")
@@ -199,7 +199,7 @@ func TestPortAcrossAgents(t *testing.T) {
 	want := bytes.ReplaceAll(bytes.ReplaceAll(sent, []byte("ECHO "), nil), []byte("\n"), []byte("\r\n"))
 	have := make([]byte, len(want))
 	if _, err := io.ReadFull(port, have); err != nil || !bytes.Equal(have, want) {
-		t.Errorf("bytes changed on the way, %v", err)
+		t.Errorf("the echo differs from the data that was sent (read error: %v)", err)
 	}
 	if err := errors.Join(<-wrote, port.Drain()); err != nil {
 		t.Error(err)
@@ -208,10 +208,10 @@ func TestPortAcrossAgents(t *testing.T) {
 		t.Error(err)
 	}
 	if err := port.SetDTR(true); !errors.Is(err, client.Unsupported) {
-		t.Errorf("a PTY has DTR: %v", err)
+		t.Errorf("SetDTR on a PTY: got %v, want Unsupported", err)
 	}
 	if _, err := port.GetModemStatusBits(); !errors.Is(err, client.Unsupported) {
-		t.Errorf("a PTY has modem lines: %v", err)
+		t.Errorf("GetModemStatusBits on a PTY: got %v, want Unsupported", err)
 	}
 	if err := port.Close(); err != nil {
 		t.Error(err)
@@ -234,7 +234,7 @@ func TestPortModes(t *testing.T) {
 	}
 	defer port.Close()
 	if h := device.happened(); h != "19200e71, rts" {
-		t.Errorf("the open did %q", h)
+		t.Errorf("the open applied %q, want 19200e71 and rts", h)
 	}
 	for _, test := range []struct {
 		mode serial.Mode
@@ -258,7 +258,7 @@ func TestPortModes(t *testing.T) {
 		have := device.happened()
 		if test.want != "" {
 			if err != nil || have != test.want || port.Line().String() != test.want {
-				t.Errorf("%+v: %v, the device did %q, want %q; in force %v", test.mode, err, have, test.want, port.Line())
+				t.Errorf("SetMode(%+v) returned %v, applied %q and reports %v; want %q", test.mode, err, have, port.Line(), test.want)
 			}
 			continue
 		}
@@ -267,18 +267,18 @@ func TestPortModes(t *testing.T) {
 			Code() serial.PortErrorCode
 		}](err)
 		if !ok || e.Code() != test.code || have != "" {
-			t.Errorf("%+v: %v, the device did %q", test.mode, err, have)
+			t.Errorf("SetMode(%+v) returned %v and applied %q; want code %v and no change", test.mode, err, have, test.code)
 		}
 	}
 	if err := errors.Join(port.SetDTR(true), port.SetRTS(false), port.Break(time.Millisecond)); err != nil {
 		t.Fatal(err)
 	}
 	if h := device.happened(); h != "dtr+rts, dtr, break on, break off" {
-		t.Errorf("the device did %q", h)
+		t.Errorf("the device recorded %q, want dtr+rts, dtr, break on, break off", h)
 	}
 	bits, err := port.GetModemStatusBits()
 	if err != nil || *bits != (serial.ModemStatusBits{CTS: true}) {
-		t.Errorf("modem lines %+v, %v", bits, err)
+		t.Errorf("GetModemStatusBits returned %+v, %v; want only CTS", bits, err)
 	}
 	mu.Lock()
 	defer mu.Unlock()
@@ -289,7 +289,7 @@ func TestPortModes(t *testing.T) {
 		}
 	}
 	if lines < 5 {
-		t.Errorf("%d changes of the line settings in %+v", lines, events)
+		t.Errorf("got %d line settings events, want at least 5: %+v", lines, events)
 	}
 }
 
@@ -308,11 +308,11 @@ func TestPortRead(t *testing.T) {
 		}
 		began := time.Now()
 		if n, err := port.Read(buf); n != 0 || err != nil || time.Since(began) < timeout {
-			t.Errorf("timeout %v: %d bytes, %v after %v", timeout, n, err, time.Since(began))
+			t.Errorf("Read with timeout %v returned %d, %v after %v; want 0, nil after the timeout", timeout, n, err, time.Since(began))
 		}
 	}
 	if err := port.SetReadTimeout(-2); err == nil {
-		t.Error("-2 ns is taken for a time-out")
+		t.Error("SetReadTimeout accepted -2 ns")
 	}
 	port.SetReadTimeout(serial.NoTimeout)
 	port.Write([]byte("stale"))
@@ -324,10 +324,10 @@ func TestPortRead(t *testing.T) {
 	}
 	port.Write([]byte("fresh"))
 	if n, err := io.ReadFull(port, buf[:5]); err != nil || string(buf[:n]) != "fresh" {
-		t.Errorf("read %q, %v after the purge", buf[:n], err)
+		t.Errorf("read after the purge: got %q, %v; want fresh", buf[:n], err)
 	}
 	if n, err := port.Read(nil); n != 0 || err != nil {
-		t.Errorf("read of nothing: %d, %v", n, err)
+		t.Errorf("Read(nil) returned %d, %v; want 0, nil", n, err)
 	}
 	failed := make(chan error, 1)
 	go func() {
@@ -336,13 +336,13 @@ func TestPortRead(t *testing.T) {
 	}()
 	port.Close()
 	if err := <-failed; !errors.Is(err, net.ErrClosed) {
-		t.Errorf("the read that Close unblocked: %v", err)
+		t.Errorf("Read interrupted by Close: got %v, want ErrClosed", err)
 	}
 	if _, err := port.Write(buf); !errors.Is(err, net.ErrClosed) {
-		t.Errorf("write after Close: %v", err)
+		t.Errorf("Write after Close: got %v, want ErrClosed", err)
 	}
 	if err := port.Drain(); !errors.Is(err, net.ErrClosed) {
-		t.Errorf("drain after Close: %v", err)
+		t.Errorf("Drain after Close: got %v, want ErrClosed", err)
 	}
 	if err := port.Close(); err != nil {
 		t.Errorf("second Close: %v", err)
@@ -383,7 +383,7 @@ func TestPortStuckDevice(t *testing.T) {
 			_, wrote := overfill(port)
 			time.Sleep(time.Second)
 			if len(wrote) > 0 {
-				t.Error("the device does not hold up the writes")
+				t.Error("the writes finished although the device is stuck")
 			}
 			purgeUntilWritten(t, port, wrote)
 			if _, err := port.Write([]byte("x")); err != nil { // Close waits for this byte
@@ -431,7 +431,7 @@ func purgeUntilWritten(t *testing.T, port *client.Port, wrote <-chan int) {
 		return len(wrote) > 0
 	})
 	if written := <-wrote; written != 512<<10 {
-		t.Errorf("%d bytes were written", written)
+		t.Errorf("%d bytes were written, want 512 KiB", written)
 	}
 }
 
@@ -467,7 +467,7 @@ func TestPortRefused(t *testing.T) {
 	} {
 		err := open(test.device, test.options)
 		if !errors.Is(err, test.is) || !strings.Contains(err.Error(), test.says) || !strings.Contains(err.Error(), "; ") {
-			t.Errorf("%s: %v", test.name, err)
+			t.Errorf("%s: got %v, want %v with %q and a next step", test.name, err, test.is, test.says)
 			continue
 		}
 		if e, ok := errors.AsType[*client.PortError](err); ok && e.Code() != test.code || !ok && test.is != client.Invalid {
@@ -480,21 +480,21 @@ func TestPortRefused(t *testing.T) {
 	}
 	defer reader.Close()
 	if a := ask(t, holder, "PING both"); a != "PONG both" {
-		t.Errorf("answer %q", a)
+		t.Errorf("the response is %q, want PONG both", a)
 	}
 	if a, err := bufio.NewReader(reader).ReadString('\n'); err != nil || a != "PONG both\r\n" {
-		t.Errorf("who reads along read %q, %v", a, err)
+		t.Errorf("the read-only port read %q, %v; want PONG both", a, err)
 	}
 	for what, err := range map[string]error{
 		"write": func() error { _, err := reader.Write([]byte("x")); return err }(), "line": reader.SetMode(&serial.Mode{}),
 		"DTR": reader.SetDTR(true), "break": reader.Break(time.Second), "purge": reader.ResetOutputBuffer(),
 	} {
 		if e, ok := errors.AsType[*client.PortError](err); !ok || e.Code() != serial.PermissionDenied {
-			t.Errorf("%s of who reads along: %v", what, err)
+			t.Errorf("%s on a read-only port: got %v, want PermissionDenied", what, err)
 		}
 	}
 	if err := open("stick", client.PortOptions{Take: client.TakeForce}); err != nil {
-		t.Errorf("taken by force: %v", err)
+		t.Errorf("open with TakeForce: %v", err)
 	}
 }
 
@@ -509,7 +509,7 @@ func TestPortAgentStops(t *testing.T) {
 	}
 	defer port.Close()
 	if a := ask(t, port, "PING x"); a != "PONG x" {
-		t.Errorf("answer %q", a)
+		t.Errorf("the response is %q, want PONG x", a)
 	}
 	r.stop()
 	_, err = port.Read(make([]byte, 1))
@@ -517,10 +517,10 @@ func TestPortAgentStops(t *testing.T) {
 		t.Errorf("read: %v", err)
 	}
 	if _, err := port.Write([]byte("x")); !errors.Is(err, client.Stopping) {
-		t.Errorf("write: %v", err)
+		t.Errorf("Write returned %v, want Stopping", err)
 	}
 	if err := port.Drain(); !errors.Is(err, client.Stopping) {
-		t.Errorf("drain: %v", err)
+		t.Errorf("Drain returned %v, want Stopping", err)
 	}
 }
 
@@ -535,7 +535,7 @@ func TestPortAgentRestarts(t *testing.T) {
 	}
 	defer port.Close()
 	if a := ask(t, port, "PING before"); a != "PONG before" {
-		t.Errorf("answer %q", a)
+		t.Errorf("the response is %q, want PONG before", a)
 	}
 	for range 2 {
 		desk.stop()
@@ -545,11 +545,11 @@ func TestPortAgentRestarts(t *testing.T) {
 		desk.start()
 		have := make([]byte, len("PONG while it is away\r\n"))
 		if _, err := io.ReadFull(port, have); err != nil || string(have) != "PONG while it is away\r\n" {
-			t.Errorf("read %q, %v", have, err)
+			t.Errorf("read after the restart: got %q, %v; want the response to the PING", have, err)
 		}
 	}
 	if s := port.Status(); s.Resumed != 2 || port.Losses().Gaps > 0 {
-		t.Errorf("resumed %d times, lost %+v", s.Resumed, port.Losses())
+		t.Errorf("resumed %d times and lost %+v, want 2 and no gaps", s.Resumed, port.Losses())
 	}
 }
 
@@ -570,11 +570,11 @@ func TestPortUnreadData(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := port.SetMode(&serial.Mode{BaudRate: 921600}); err == nil {
-		t.Error("the device did not say no")
+		t.Error("SetMode accepted a baud rate that the device rejects")
 	}
 	have := make([]byte, len(sent))
 	if _, err := io.ReadFull(port, have); err != nil || !bytes.Equal(have, sent) {
-		t.Errorf("bytes changed on the way, %v", err)
+		t.Errorf("the data read differs from what the device sent (read error: %v)", err)
 	}
 }
 
@@ -613,7 +613,7 @@ func TestPortKilled(t *testing.T) {
 	for lines := bufio.NewScanner(out); lines.Scan() && lines.Text() != "HOLDS"; {
 	}
 	if _, err := edge.ctl.OpenPort(t.Context(), "stick", client.PortOptions{}); !errors.Is(err, client.Busy) {
-		t.Fatalf("it does not hold the port: %v", err)
+		t.Fatalf("open while the helper holds the port: got %v, want Busy", err)
 	}
 	// The registry still says "available" for a moment after the open.
 	wait.Until(t, "the stick is in use", func() bool { return !edge.available("stick")() })

@@ -54,17 +54,17 @@ func TestReload(t *testing.T) {
 	wait.Until(t, "the attachments are those of the new file", func() bool { return slices.Equal(r.attachments(), want) })
 	wait.Until(t, "both devices are published", func() bool { return slices.Equal(r.deviceNames(), []string{"one", "two"}) })
 	if now, _ := os.Readlink(filepath.Join(r.dir, "one")); now != kept {
-		t.Errorf("the PTY that did not change is another: %s, before %s", now, kept)
+		t.Errorf("the unchanged attachment's PTY is %s, want it to stay %s", now, kept)
 	}
 	if _, err := os.Lstat(filepath.Join(r.dir, "gone")); err == nil {
-		t.Error("a link that is not wanted any more is left")
+		t.Error("the link of a removed attachment still exists")
 	}
 
 	// An invalid file has no effect, and is reported until it is fixed.
 	r.write(base + "devices: {rulez: []}\nattachments: []\n")
 	wait.Until(t, "the mistake is shown", r.showsProblem("$DIR/serialspan.yaml:4: devices.rulez: unknown key", "stays in use"))
 	if have := r.attachments(); !slices.Equal(have, want) {
-		t.Errorf("a wrong file changed the attachments: %v", have)
+		t.Errorf("after an invalid file, the attachments are %v; want %v", have, want)
 	}
 	if err := os.Remove(r.file); err != nil {
 		t.Fatal(err)
@@ -82,14 +82,14 @@ func TestReload(t *testing.T) {
 	}
 	wait.Until(t, "what takes a restart is said", r.showsProblem("$DIR/serialspan.yaml:2: mesh.listen: changed; restart the agent to apply it"))
 	if p := r.problem("stays in use"); p != "" {
-		t.Errorf("still shown: %s", p)
+		t.Errorf("problem remains after the file was fixed: %s", p)
 	}
 	wait.Until(t, "the devices are withdrawn", func() bool { return len(r.deviceNames()) == 0 })
 	if have, want := r.attachments(), []string{"one one file", "one byhand command"}; !slices.Equal(have, want) {
-		t.Errorf("have %v, want %v", have, want)
+		t.Errorf("the attachments are %v, want %v", have, want)
 	}
 	if !strings.Contains(r.log.String(), "restart the agent to apply mesh.listen") {
-		t.Errorf("the log does not say it:\n%s", r.log)
+		t.Errorf("the log does not ask for a restart:\n%s", r.log)
 	}
 	r.write(base + "attachments: []\n")
 	wait.Until(t, "nothing takes a restart any more", func() bool { return r.problem("restart the agent") == "" && len(r.attachments()) == 1 })
@@ -151,7 +151,7 @@ func TestReloadPolicy(t *testing.T) {
 	put("shed", "known", "meter")
 	wait.Until(t, "the profile alone has changed", func() bool { return slices.Contains(r.deviceNames(), "garage-meter") })
 	if p := r.problem("restart the agent"); p != "" {
-		t.Error(p)
+		t.Errorf("these changes must not need a restart, but status reports: %s", p)
 	}
 }
 
@@ -241,7 +241,7 @@ func TestAllow(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := app.Read(make([]byte, 1)); err == nil {
-		t.Error("its application was not hung up")
+		t.Error("the refused program was not hung up")
 	}
 	_ = app.Close()
 	wait.Until(t, "the attachment says why", func() bool {
@@ -249,10 +249,10 @@ func TestAllow(t *testing.T) {
 		return len(all) == 1 && strings.Contains(all[0].Error, `"one" may not be opened by host `+r.Status().ID.String())
 	})
 	if x, all := r.Attachments()[0], r.Status().Problems; x.State == client.AttachmentReady || !hasProblem(all, "^attachment .*denied access") {
-		t.Errorf("after a refusal, the attachment is %s, and status says %q", x.State, all)
+		t.Errorf("the attachment is %s and the problems are %q; want it not ready, and the denial reported", x.State, all)
 	}
 	if !strings.Contains(r.log.String(), `level=WARN msg="open refused, access is not allowed" device=one`) {
-		t.Errorf("the owner's log does not say it:\n%s", r.log)
+		t.Errorf("the owner did not log the refusal:\n%s", r.log)
 	}
 	r.write(base + strings.Replace(rule, "WHO", r.Status().ID.String(), 1))
 	wait.Until(t, "this node may open it now", func() bool { return open() == nil })

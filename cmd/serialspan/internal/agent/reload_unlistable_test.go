@@ -44,7 +44,7 @@ func TestReloadUnlistable(t *testing.T) {
 	r.write(base + second)
 	wait.Until(t, "the new file is taken over", func() bool { return slices.Equal(r.attachments(), []string{"y y file"}) })
 	if !strings.Contains(r.log.String(), "configuration file cannot be watched, polling it instead") {
-		t.Errorf("not said in the log:\n%s", r.log)
+		t.Errorf("the log does not mention polling:\n%s", r.log)
 	}
 	r.write(base + first)
 	wait.Until(t, "it is watched again", func() bool { return slices.Equal(r.attachments(), []string{"x x file"}) })

@@ -80,21 +80,21 @@ func renameStick(t *testing.T, how string) {
 				own = slices.DeleteFunc(own, func(e client.Event) bool { return e.Kind == client.EventWithdrawn || e.Kind == client.EventPublished })
 			}
 			if want := []client.EventKind{client.EventUnplugged, client.EventBack, client.EventRenamed}; !slices.Equal(kinds(own), want) {
-				t.Errorf("%s %s has %v", when, n.name, kinds(own))
+				t.Errorf("%s: %s has the events %v, want %v", when, n.name, kinds(own), want)
 			}
 			for _, name := range []string{"door", "stick"} {
 				r, err := n.Timeline(t.Context(), name)
 				if renames := slices.DeleteFunc(r.Events, func(e client.Event) bool { return e.Former != "stick" }); err != nil || len(renames) != 1 {
-					t.Fatalf("%s %s tells of %s: %+v, %v", when, n.name, name, renames, err)
+					t.Fatalf("%s: on %s, the timeline of %s has the renames %+v, %v; want one", when, n.name, name, renames, err)
 				}
 				if hasDay := strings.ContainsRune(r.Day.States, client.DayAway); hasDay != (name == "door") {
-					t.Errorf("%s %s has for %s the day %s", when, n.name, name, r.Day.States)
+					t.Errorf("%s: on %s, %s has the states %s; want the unplugged period only under the new name", when, n.name, name, r.Day.States)
 				}
 			}
 		}
 		for _, query := range queries {
 			if _, err := server.Resolve(query); err == nil || !strings.Contains(err.Error(), `renamed to "`+strings.Replace(query, "stick", "door", 1)+`"`) {
-				t.Errorf("%s %s is: %v", when, query, err)
+				t.Errorf("%s: resolve %s: got %v, want an error with the new name", when, query, err)
 			}
 		}
 		for _, n := range []*node{garage, server} {
@@ -116,7 +116,7 @@ func TestZeroedEvents(t *testing.T) {
 			t.Fatal(err)
 		}
 		if all := h.start(edge).Events(0); !slices.ContainsFunc(all, func(e client.Event) bool { return e.Code == "state-damaged" }) {
-			t.Errorf("%+v", all)
+			t.Errorf("the events are %+v, want one with the code state-damaged", all)
 		}
 	})
 }

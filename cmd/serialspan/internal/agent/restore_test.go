@@ -45,7 +45,7 @@ func (h *house) waitForNoProblem(nodes ...*node) {
 	for _, n := range nodes {
 		for began := time.Now(); len(n.Status().Problems) > 0; time.Sleep(time.Second) {
 			if time.Since(began) > time.Minute {
-				h.t.Fatalf("%s reports %q", n.name, n.Status().Problems)
+				h.t.Fatalf("%s still reports %q after a minute, want no problems", n.name, n.Status().Problems)
 			}
 		}
 	}
@@ -78,7 +78,7 @@ func TestBackupOnTheSameBoard(t *testing.T) {
 		clone := h.cloneOf(restored, radio(), secondBoard)
 		clone.machineID = "third system"
 		if h.start(clone).Status().ID == id {
-			t.Error("a copy has the identity")
+			t.Error("the clone has the original's identity")
 		}
 	})
 }
@@ -103,22 +103,22 @@ func TestBackupOnAnotherBoard(t *testing.T) {
 				for range 2 {
 					time.Sleep(15 * time.Second)
 					if now := restored.Status(); now.ID == id || now.ID != standIn || !restored.reports("serialspan accept --board", "nodes remove "+standIn.String())() {
-						t.Fatalf("it is %v, and reports %q", now.ID, now.Problems)
+						t.Fatalf("the restored host is %v and reports %q; want the temporary identity %v and advice to accept the board", now.ID, now.Problems, standIn)
 					}
 					wantActions(t, restored, problem.Action{Kind: "accept-board"})
 					wantActions(t, server, problem.Action{Kind: "accept", Name: "stick@" + standIn.String()}, problem.Action{Kind: "remove-node", Node: id.String()})
 					removal := "serialspan nodes remove " + id.String()
 					if all := fmt.Sprint(restored.Status().ProblemDetails); strings.Contains(all, removal) {
-						t.Errorf("it advises its own removal: %s", all)
+						t.Errorf("the restored host advises removing its old identity: %s", all)
 					}
 					if !server.reports("run there: serialspan accept --board, or else", removal)() {
-						t.Errorf("the server reports %q", server.Status().Problems)
+						t.Errorf("the server reports %q, want advice to accept the board or remove the host", server.Status().Problems)
 					}
 					h.restart(restored)
 				}
 				for range 2 { // the command may be repeated if the restart fails
 					if stoodIn, err := restored.TakeIdentityBack(t.Context()); err != nil || stoodIn != standIn || !restored.reports("restart the agent")() {
-						t.Fatalf("accept: %v, %v; it reports %q", stoodIn, err, restored.Status().Problems)
+						t.Fatalf("TakeIdentityBack returned %v, %v, with the problems %q; want %v and advice to restart", stoodIn, err, restored.Status().Problems, standIn)
 					}
 				}
 				h.restart(restored)
@@ -133,7 +133,7 @@ func TestBackupOnAnotherBoard(t *testing.T) {
 				}
 				h.waitForNoProblem(server, restored)
 				if stoodIn, err := restored.TakeIdentityBack(t.Context()); err != nil || !stoodIn.IsZero() {
-					t.Errorf("accept again: %v, %v", stoodIn, err)
+					t.Errorf("TakeIdentityBack after the restore returned %v, %v; want no effect", stoodIn, err)
 				}
 			})
 		})
@@ -148,7 +148,7 @@ func TestCopyStaysAMemberOfItsOwn(t *testing.T) {
 	for what, decide := range map[string]func(h *house, shed, server, clone *node) error{
 		"the original runs": func(h *house, _, _, clone *node) error {
 			if _, err := clone.TakeIdentityBack(h.t.Context()); !errors.Is(err, client.Refused) {
-				h.t.Errorf("accept: %v", err)
+				h.t.Errorf("TakeIdentityBack while the original runs: got %v, want Refused", err)
 			}
 			return nil
 		},
@@ -179,7 +179,7 @@ func TestCopyStaysAMemberOfItsOwn(t *testing.T) {
 				h.restart(clone)
 				time.Sleep(15 * time.Second)
 				if stoodIn, err := clone.TakeIdentityBack(t.Context()); err != nil || !stoodIn.IsZero() || clone.reports("to become member")() {
-					t.Errorf("accept: %v, %v; it reports %q", stoodIn, err, clone.Status().Problems)
+					t.Errorf("TakeIdentityBack returned %v, %v, with the problems %q; want no effect and no such advice", stoodIn, err, clone.Status().Problems)
 				}
 			})
 		})

@@ -70,14 +70,14 @@ func TestLastNodeTakenOut(t *testing.T) {
 	r.start()
 	r.wantOpen("a list that was always empty", true)
 	if s := r.Status(); len(s.Problems) > 0 || len(s.Notes) != 1 || s.Notes[0].Code != "note-empty-allow" {
-		t.Errorf("problems %q, notes %+v", s.Problems, s.Notes)
+		t.Errorf("got the problems %q and notes %+v, want only note-empty-allow", s.Problems, s.Notes)
 	}
 	r.write(head + "    allow: [all]\ncluster: {nodes: {all: " + identity.NodeID{9}.String() + "}}\n")
 	r.wantOpen("all is the name of another node", false)
 	// Ignore the note that appears if the reload hung up one of wantOpen's ports.
 	notes := slices.DeleteFunc(r.Status().Notes, func(n client.Problem) bool { return n.Code == "note-recent-events" })
 	if len(notes) != 1 || notes[0].Code != "note-alias-is-word" {
-		t.Errorf("notes %+v", notes)
+		t.Errorf("the notes are %+v, want only note-alias-is-word", notes)
 	}
 	r.write(head + "    allow:\n")
 	wait.Until(t, "status says that it is closed", r.showsProblem(`devices.rules[0].allow: the list has become empty, so nobody may open "lock"`))

@@ -117,14 +117,14 @@ func TestStatusNamesMembersThatIgnoreARemoval(t *testing.T) {
 		laptop.setAdmins(server)
 		time.Sleep(time.Minute + time.Second)
 		if got := server.finding(problem.RemovalIncomplete); got != "" {
-			t.Fatalf("after the repair, status has %q", got)
+			t.Fatalf("after fixing cluster.admins, status has %q; want no problem", got)
 		}
 
 		// Members are checked again only after a new removal.
 		shed.setAdmins()
 		server.rotate(client.RotateRequest{})
 		if got := server.finding(problem.RemovalIncomplete); got != "" {
-			t.Errorf("after another rotation, status has %q", got)
+			t.Errorf("after another rotation, status has %q; want no problem", got)
 		}
 	})
 }
@@ -160,7 +160,7 @@ func TestMemberThatMissedTheCheckIsAskedLater(t *testing.T) {
 		}
 		server.rotate(client.RotateRequest{})
 		if got := server.finding(problem.RemovalIncomplete); got != "" {
-			t.Errorf("after the rotation, status has %q", got)
+			t.Errorf("after the rotation, status has %q; want no problem", got)
 		}
 	})
 }
@@ -218,7 +218,7 @@ func TestStatusNamesHostsWithAnOldSecret(t *testing.T) {
 		}
 		server.remove(stranger.Status().ID)
 		if got := server.finding(problem.NoteHostRefused); got != "" {
-			t.Errorf("after both repairs, status has %q", got)
+			t.Errorf("after both repairs, status has %q; want no note", got)
 		}
 	})
 }

@@ -32,7 +32,7 @@ func TestSessionsListsEveryConsumer(t *testing.T) {
 		s := all[0]
 		got := fmt.Sprintln(s.ID, s.Device, s.Role, s.Peer, s.State, s.Kind, s.User)
 		if want := fmt.Sprintln(edge.Sessions()[0].ID, "stick consumer garage open", kind, user); got != want {
-			t.Errorf("got %q, want %q", got, want)
+			t.Errorf("the session is %q, want %q", got, want)
 		}
 		wait.Until(t, "the byte counts", func() bool {
 			s := desk.Sessions()[0]

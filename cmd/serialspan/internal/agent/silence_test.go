@@ -30,13 +30,13 @@ func TestSlowNodeIsNotSilent(t *testing.T) {
 		for range idlePeriods {
 			time.Sleep(11*time.Minute + 700*time.Millisecond)
 			if away() {
-				t.Error("the stick of a node that answers is away")
+				t.Error("the stick is marked unavailable although its host responds")
 			}
 		}
 		edge.crash()
 		time.Sleep(3 * time.Second) // let the cached probe results expire
 		if !away() {
-			t.Error("the stick of a node that has vanished is there")
+			t.Error("the stick is still available after its host crashed")
 		}
 	})
 }
@@ -57,12 +57,12 @@ func TestSilentWithoutDevices(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		if now := state(); now != client.NodeAlive {
-			t.Errorf("a node that answers is %s", now)
+			t.Errorf("a responding host is %s, want alive", now)
 		}
 		consumer.crash()
 		time.Sleep(3 * time.Second) // let the cached probe results expire
 		if now := state(); now != client.NodeSilent {
-			t.Errorf("a node that has vanished is %s", now)
+			t.Errorf("a crashed host is %s, want silent", now)
 		}
 	})
 }

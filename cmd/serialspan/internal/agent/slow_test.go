@@ -40,7 +40,7 @@ func TestSlowHostIsHealthy(t *testing.T) {
 						t.Helper()
 						for _, n := range []*node{w.desk, w.shed} {
 							if s := statusOf(n); len(s.Problems) > 0 {
-								t.Fatalf("%s: %s has %s", when, n.name, describe(s))
+								t.Fatalf("%s: %s reports %s, want no problems", when, n.name, describe(s))
 							}
 						}
 					}
@@ -59,7 +59,7 @@ func TestSlowHostIsHealthy(t *testing.T) {
 							time.Sleep(pause)
 							echo, began := make([]byte, 1), time.Now()
 							if _, err := port.Write([]byte("x")); err != nil {
-								t.Fatal(when, err)
+								t.Fatalf("%s: write: %v", when, err)
 							}
 							if _, err := io.ReadFull(port, echo); err != nil || echo[0] != 'x' || time.Since(began) > limit {
 								t.Fatalf("%s: the echo is %q after %v, want %v at most; %v", when, echo, time.Since(began), limit, err)
@@ -69,7 +69,7 @@ func TestSlowHostIsHealthy(t *testing.T) {
 					}
 					talk("in use", roundTrip+time.Second)
 					if all := w.shed.Sessions(); len(all) != 1 || all[0].Resumed > 0 {
-						t.Errorf("the sessions are %+v", all)
+						t.Errorf("the sessions are %+v, want one that was never resumed", all)
 					}
 					w.setLine(roundTrip+2*time.Second, false)
 					talk("with a queue", 4*w.roundTrip)
@@ -260,7 +260,7 @@ func TestWebSocketIsBackSoon(t *testing.T) {
 						begin(w, func() { set(true) })
 						time.Sleep(lasts)
 						if hasPath() {
-							t.Fatal("there is a path in the outage")
+							t.Fatal("the WebSocket path is still up during the outage")
 						}
 						set(false)
 						t.Log(w.waitFor(5*time.Second, "the WebSocket", hasPath))

@@ -47,7 +47,7 @@ func stallHouse(t *testing.T, seed uint64) {
 		time.Sleep(length)
 		sent, back := c.counts()
 		if isHeld := back <= before; isHeld != (stalled != third) {
-			t.Errorf("%s stalls for %v after byte %d was sent, and %d bytes are back", stalled.name, length, before, back)
+			t.Errorf("%s stalled for %v after byte %d, and %d bytes were echoed; want the echo to pause only for the session's hosts", stalled.name, length, before, back)
 		}
 		h.net.WaitFor(2*time.Second, fmt.Sprintf("the echo after %s has stalled for %v", stalled.name, length), func() bool {
 			_, back := c.counts()

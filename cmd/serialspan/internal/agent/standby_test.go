@@ -68,13 +68,13 @@ func TestStandbyTakesOver(t *testing.T) {
 				}
 				for _, n := range append(h.hosts, h.desk) {
 					if all := problems(n); len(all) > 0 {
-						t.Errorf("%s has the problems %q", n.name, all)
+						t.Errorf("%s has the problems %q, want none", n.name, all)
 					}
 				}
 				if !slices.ContainsFunc(h.desk.Events(0), func(e client.Event) bool {
 					return e.Text == second.name+" took over the gateway for zwave from "+first.name
 				}) {
-					t.Errorf("the desk has the events %+v", h.desk.Events(0))
+					t.Errorf("desk has the events %+v, want one for the takeover", h.desk.Events(0))
 				}
 			})
 		})
@@ -97,7 +97,7 @@ func TestStandbyAtRest(t *testing.T) {
 			t.Error("another host dials after an idle close")
 		}
 		if _, err := h.desk.use(t.Context(), "zwave@"+other.name); err == nil || !strings.Contains(err.Error(), "it is on standby") {
-			t.Errorf("open at the host that stands by: %v", err)
+			t.Errorf("open on the standby host: got %v, want an error saying that it is on standby", err)
 		}
 		first.stop()
 		program.wantAnswer(10 * time.Second) // the remaining host takes over and serves its local program
@@ -124,7 +124,7 @@ func TestStandbyGatewayKeepsTheOldHost(t *testing.T) {
 		program.wantAnswer(10 * time.Second)
 		time.Sleep(8 * time.Second)
 		if h.wantConnections(1); h.dialler() != first || len(problems(other)) > 0 {
-			t.Errorf("the desk has %+v, and %s the problems %q", h.desk.Devices(), other.name, problems(other))
+			t.Errorf("desk lists %+v and %s reports %q; want the first host connected and no problems", h.desk.Devices(), other.name, problems(other))
 		}
 	})
 }
@@ -147,7 +147,7 @@ func TestStandbyAfterAPowerCut(t *testing.T) {
 			h.poll(h.desk, "zwave").port.Close()
 			time.Sleep(5 * time.Second)
 			if says(b, "gateway-no-takeover", "the rule on host a excludes") != isWider {
-				t.Errorf("wider: %v; b says %s", isWider, describe(statusOf(b)))
+				t.Errorf("b reports %s, want its takeover refused = %v", describe(statusOf(b)), isWider)
 			}
 			a.crash()
 			b.crash()
@@ -224,7 +224,7 @@ func TestStandbyIsAdded(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		h.poll(h.desk, "zwave")
 		if h.wantConnections(2); says(h.desk, "gateway-") || says(b, "gateway-") {
-			t.Errorf("the desk says %s, and b %s", describe(statusOf(h.desk)), describe(statusOf(b)))
+			t.Errorf("desk reports %s and b reports %s, want no gateway problems", describe(statusOf(h.desk)), describe(statusOf(b)))
 		}
 	})
 }

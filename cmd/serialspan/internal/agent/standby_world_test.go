@@ -186,7 +186,7 @@ func (h *standbyHouse) awaitDialler(limit time.Duration, not *node) *node {
 			return n
 		}
 	}
-	h.t.Fatalf("after %v the desk has %+v", limit, h.desk.Devices())
+	h.t.Fatalf("no new host connected to the gateway within %v; desk lists %+v", limit, h.desk.Devices())
 	return nil
 }
 

@@ -27,7 +27,7 @@ func TestOpenBeforePortsAreListed(t *testing.T) {
 			return nil, nil
 		}})
 		if target, err := edge.Uses().Resolve(t.Context(), "edge-stick"); err != nil || target.Device != "edge-stick" {
-			t.Errorf("found %+v, %v", target, err)
+			t.Errorf("Resolve returned %+v, %v; want edge-stick", target, err)
 		}
 	})
 }
@@ -50,7 +50,7 @@ func watchBlames(t *testing.T, n *node, span time.Duration) {
 	t.Helper()
 	for began := time.Now(); time.Since(began) < span; time.Sleep(10 * time.Millisecond) {
 		if all := blames(n); len(all) > 0 {
-			t.Fatalf("after %v: %q", time.Since(began), all)
+			t.Fatalf("the problems after %v are %q, want none", time.Since(began), all)
 		}
 	}
 }
@@ -65,7 +65,7 @@ func TestRestartBlamesNothing(t *testing.T) {
 				w.desk.change = attachLock
 				w.start(w.desk)
 				if !w.desk.Status().Starting {
-					t.Error("the status does not say that the agent starts")
+					t.Error("the status does not show that the agent is starting")
 				}
 				watchBlames(t, w.desk, time.Second)
 				if !w.desk.resolves("lock")() || w.desk.Status().Starting {
@@ -109,7 +109,7 @@ func TestCommandsWaitForMembers(t *testing.T) {
 				w := newLawWorld(t, rand.New(rand.NewPCG(1, 1)), false)
 				began := time.Now()
 				if err := command(t.Context(), w.start(&node{name: "new", join: w.desk.join})); err != nil || time.Since(began) > time.Second {
-					t.Errorf("after %v: %v", time.Since(began), err)
+					t.Errorf("the command returned %v after %v, want success within 1s", err, time.Since(began))
 				}
 			})
 		})
@@ -175,10 +175,10 @@ func TestUsedDeviceIsNeverMissing(t *testing.T) {
 		time.Sleep(cluster.StartLimit + time.Second)
 		w.desk.ForgetDevicesOf(w.shed.Status().ID)
 		if _, err := w.desk.Resolve("lock"); err == nil || !strings.Contains(err.Error(), "a session is active") {
-			t.Errorf("resolve says %v", err)
+			t.Errorf("Resolve returned %v, want an error that mentions the active session", err)
 		}
 		if all := blames(w.desk); len(all) > 0 || program.silence() > time.Second {
-			t.Errorf("the last bytes came %v ago, and the problems are %q", program.silence(), all)
+			t.Errorf("the last data arrived %v ago and the problems are %q; want at most 1s and none", program.silence(), all)
 		}
 	})
 }

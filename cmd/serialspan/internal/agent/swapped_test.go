@@ -38,7 +38,7 @@ func (r *real) untouched() {
 	r.t.Helper()
 	entries, err := os.ReadDir(filepath.Join(r.dir, "roots"))
 	if err != nil || len(entries) != 1 || entries[0].Name() != "precious" {
-		r.t.Errorf("root's directory has %v, %v", entries, err)
+		r.t.Errorf("root's directory contains %v, %v; want only precious", entries, err)
 	}
 }
 

@@ -37,10 +37,10 @@ func TestPolicedLineCarriesADevice(t *testing.T) {
 		time.Sleep(lasts)
 		delays, half := got.delays(0, lasts), int(lasts/pieceEvery/2)
 		if _, isWhole := got.count(); !isWhole || got.hungUp() != nil || len(delays) <= half {
-			t.Fatalf("%d pieces have arrived, whole: %v; %v", len(delays), isWhole, got.hungUp())
+			t.Fatalf("%d pieces arrived (contiguous: %v, hang-up: %v); want more than %d, contiguous, and no hang-up", len(delays), isWhole, got.hungUp(), half)
 		}
 		if t.Logf("the median delay is %v", delays[half]); delays[half] > 2*time.Second {
-			t.Error("the stream has fallen behind")
+			t.Errorf("the median delay is %v, want at most 2s", delays[half])
 		}
 	})
 }
@@ -61,13 +61,13 @@ func TestThrottledLineCarriesADevice(t *testing.T) {
 			time.Sleep(lasts)
 			n, isWhole := got.count()
 			if share := float64(n) / float64(lasts/pieceEvery); share < test.share || !isWhole || got.hungUp() != nil {
-				t.Errorf("%v: %.0f %% have arrived, whole: %v; %v", test.scene, 100*share, isWhole, got.hungUp())
+				t.Errorf("%v: %.0f %% arrived (contiguous: %v, hang-up: %v); want %.0f %%, contiguous, and no hang-up", test.scene, 100*share, isWhole, got.hungUp(), 100*test.share)
 			}
 
 			w.line.Set(meshtest.Shape{Delay: test.scene.roundTrip / 2})
 			time.Sleep(21 * time.Second)
 			if delay := slices.Max(got.delays(lasts+20*time.Second, 2*lasts)); delay > test.scene.roundTrip/2+5*time.Millisecond {
-				t.Errorf("%v: 20 s after the line is free, bytes take %v", test.scene, delay)
+				t.Errorf("%v: 20s after throttling ended, the delay is %v; want about the one-way latency", test.scene, delay)
 			}
 		})
 	}
@@ -139,12 +139,12 @@ func TestOpenOnAThinLine(t *testing.T) {
 				w.throttle()
 				began := time.Now()
 				if w.open(); time.Since(began) < time.Second != test.isReady {
-					t.Errorf("the open takes %v", time.Since(began))
+					t.Errorf("the open took %v, want under 1s = %v", time.Since(began), test.isReady)
 				}
 				time.Sleep(time.Second)
 				isFree := w.desk.resolves("meter")
 				if test.isReady && !isFree() {
-					t.Error("the news of the open has not waited")
+					t.Error("the registry update for the open was not delayed")
 				}
 				w.net.WaitFor(10*time.Second, "the news of the open", func() bool { return !isFree() })
 			})
@@ -195,13 +195,13 @@ func TestLineWithAShortQueueIsUsedWhenItIsFreeAgain(t *testing.T) {
 		w.line.Set(meshtest.Shape{Delay: s.roundTrip / 2})
 		time.Sleep(lasts - throttled + time.Second)
 		if n, isWhole := got.count(); n != int(lasts/pieceEvery) || !isWhole {
-			t.Fatalf("%d pieces have arrived, whole: %v; %v", n, isWhole, got.hungUp())
+			t.Fatalf("%d pieces arrived (contiguous: %v, hang-up: %v), want all %d", n, isWhole, got.hungUp(), int(lasts/pieceEvery))
 		}
 		if delay := slices.Max(got.delays(0, throttled)); delay < time.Second {
-			t.Errorf("the throttle has held bytes up for only %v", delay)
+			t.Errorf("the longest delay while throttled is %v, want at least 1s", delay)
 		}
 		if delay := slices.Max(got.delays(settled, lasts)); delay > s.roundTrip {
-			t.Errorf("%v after the line is free, bytes take %v", settled-throttled, delay)
+			t.Errorf("%v after throttling ended, the delay is %v; want at most %v", settled-throttled, delay, s.roundTrip)
 		}
 	})
 }
@@ -215,7 +215,7 @@ func TestLongerRouteIsNoFullLine(t *testing.T) {
 		w.line.Set(meshtest.Shape{Delay: delay})
 		time.Sleep(lasts)
 		if longest := slices.Max(got.delays(step+8*time.Second, lasts)); longest > delay+5*time.Millisecond {
-			t.Errorf("8 s after the route has grown to %v, bytes take %v", delay, longest)
+			t.Errorf("8s after the latency rose to %v, the delay is %v; want at most 5ms more", delay, longest)
 		}
 	})
 }
@@ -240,7 +240,7 @@ func TestMeteredStreamIsGathered(t *testing.T) {
 			rate, delay := float64(bytes)*8/1000/(lasts-time.Second).Seconds(), slices.Max(got.delays(0, lasts))
 			t.Logf("to the device %v: %.1f kbit/s", toDevice, rate)
 			if rate > 32 || delay > s.roundTrip/2+105*time.Millisecond || n != int(lasts/pieceEvery) {
-				t.Errorf("%v: %.1f kbit/s for %d pieces, which took up to %v", s, rate, n, delay)
+				t.Errorf("%v: %.1f kbit/s for %d pieces, delayed up to %v; want at most 32 kbit/s, all pieces, and at most 105ms of extra delay", s, rate, n, delay)
 			}
 		})
 	}
@@ -263,19 +263,19 @@ func TestTooThinLineIsTheOnlyProblem(t *testing.T) {
 			for _, n := range []*node{w.shed, w.desk} {
 				status := statusOf(n)
 				if len(status.Problems) != 1 || status.ProblemDetails[0].Code != problem.PathThin || !text.MatchString(status.Problems[0]) {
-					t.Fatalf("%v: %s says %s", s, n.name, describe(status))
+					t.Fatalf("%v: %s reports %s, want only that the link is too slow", s, n.name, describe(status))
 				}
 				rates := text.FindStringSubmatch(status.Problems[0])
 				written, _ := strconv.ParseFloat(rates[1], 64)
 				carried, _ := strconv.ParseFloat(rates[2], 64)
 				if math.Abs(written-s.payload()/1000) > 3 || carried < 8 || carried > 32 {
-					t.Errorf("%v: %s says %s", s, n.name, describe(status))
+					t.Errorf("%v: %s reports %s, want the payload rate and a link rate of 8 to 32 kbit/s", s, n.name, describe(status))
 				}
 			}
 			w.line.Set(meshtest.Shape{Delay: s.roundTrip / 2})
 			time.Sleep(30 * time.Second)
 			if _, isWhole := got.count(); !isWhole || got.hungUp() != nil || len(problems(w.shed))+len(problems(w.desk)) > 0 {
-				t.Errorf("%v: on the free line: whole %v; %v; %q; %q", s, isWhole, got.hungUp(), problems(w.shed), problems(w.desk))
+				t.Errorf("%v: after throttling: contiguous %v, hang-up %v, problems %q and %q; want contiguous data, no hang-up and no problems", s, isWhole, got.hungUp(), problems(w.shed), problems(w.desk))
 			}
 		})
 	}

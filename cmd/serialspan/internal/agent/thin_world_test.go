@@ -108,7 +108,7 @@ func (w *thinWorld) open() {
 	var err error
 	uses := w.desk.ProgramUses(1000, "meter")
 	if w.program, err = client.New(client.Config{Sessions: &uses}).OpenPort(context.Background(), "meter", client.PortOptions{}); err != nil {
-		w.t.Fatalf("%v: %v", w.scene, err)
+		w.t.Fatalf("%v: open the meter: %v", w.scene, err)
 	}
 	program := w.program
 	w.t.Cleanup(func() { program.Close() })

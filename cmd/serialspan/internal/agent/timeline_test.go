@@ -128,7 +128,7 @@ func wantLines(t *testing.T, story string, want ...string) {
 		}
 	}
 	if len(want) > 0 {
-		t.Errorf("the story lacks %q:\n%s", want[0], story)
+		t.Errorf("the timeline lacks %q:\n%s", want[0], story)
 	}
 }
 
@@ -205,16 +205,16 @@ func TestStoryNamesTheCause(t *testing.T) {
 				test.cause(w)
 				time.Sleep(40 * time.Second)
 				if _, report := w.story(w.desk, 0); strings.IndexByte(report.Day.States, test.day) < 0 {
-					t.Errorf("the day lacks %c: %s", test.day, report.Day.States)
+					t.Errorf("the 24-hour summary lacks the state %c: %s", test.day, report.Day.States)
 				}
 				w.restartBoth()
 				story, report := w.story(w.desk, 0)
 				wantLines(t, story, append(test.want, "shed  the agent on shed was stopped", "shed  the agent on shed started", "desk  the agent on desk was stopped", "desk  the agent on desk started")...)
 				if strings.Count(story, "lock was unplugged") > 1 || strings.Count(story, "the agent on shed was stopped") > 1 {
-					t.Errorf("both hosts tell the same:\n%s", story)
+					t.Errorf("an event is listed by both hosts, want it once:\n%s", story)
 				}
 				if day := report.Day.States; len(day) != 288 || strings.Trim(day[:280], "?") != "" || strings.IndexByte(day, client.DayAway) < 0 {
-					t.Errorf("the day lacks the restart of the shed: %s", day)
+					t.Errorf("the 24-hour summary is %s, want 288 states with shed's restart near the end", day)
 				}
 				if test.name == "unplugged" {
 					wantLines(t, story, "shed  problem ended after *unplugged")
@@ -244,12 +244,12 @@ func TestStoryWithoutTheOwner(t *testing.T) {
 		wantLines(t, story, "03:00:1*was hung up*shed did not respond", "desk  between Jan  1 03:0* and 05:01:00: desk lost power", "these are only the events from desk")
 		for name, exists := range map[string]bool{"lokc": false, "lock@shde": false, "lock@shed": true} {
 			if _, err := w.desk.Timeline(t.Context(), name); (err == nil) != exists {
-				t.Errorf("the story of %s: %v", name, err)
+				t.Errorf("Timeline(%s) returned %v, want success = %v", name, err, exists)
 			}
 		}
 		note := slices.IndexFunc(w.desk.Status().Notes, func(p client.Problem) bool { return p.Code == "note-recent-events" })
 		if note >= 0 {
-			t.Errorf("status still tells of it two hours later: %+v", w.desk.Status().Notes)
+			t.Errorf("the notes are %+v, want none about recent events after two hours", w.desk.Status().Notes)
 		}
 	})
 }
@@ -276,7 +276,7 @@ func TestStoryIsForListedMembers(t *testing.T) {
 		for _, story := range []int{0, 100} {
 			listed, other := w.desk.AskForEvents(w.shed.Status().ID, "lock", story), guest.AskForEvents(w.shed.Status().ID, "lock", story)
 			if have := kinds(other.Events); !slices.Equal(have, []client.EventKind{client.EventUnplugged, client.EventBack}) || other.Day != nil || strings.Contains(fmt.Sprint(other), "home/zwave") {
-				t.Errorf("the guest gets %+v", other)
+				t.Errorf("the guest got %+v, want only the latest replug, without a daily summary or program name", other)
 			}
 			text := fmt.Sprint(listed.Events)
 			if strings.Count(text, "lock was unplugged") != 2 || !strings.Contains(text, "home/zwave") || listed.Sessions[0].User == "" || strings.Contains(text, "started") != (story > 0) {
@@ -287,12 +287,12 @@ func TestStoryIsForListedMembers(t *testing.T) {
 		w.stick.set(true, occupiedError{})
 		time.Sleep(10 * time.Second)
 		if d := guest.Devices()[0]; d.State != client.DeviceInUse || strings.Contains(d.Detail, "gpsd") {
-			t.Errorf("a program on the shed has the port, and the guest sees %+v", d)
+			t.Errorf("the guest sees %+v, want it in use without the local program's name", d)
 		}
 		story, _ := w.story(guest, 0)
 		wantLines(t, story, "guest is not in the device's allow list")
 		if notes := fmt.Sprint(w.desk.Status().Notes); !strings.Contains(notes, "gaps recently see: serialspan events lock") {
-			t.Errorf("the notes of the desk: %s", notes)
+			t.Errorf("desk has the notes %s, want one about recent gaps", notes)
 		}
 	})
 }
@@ -333,7 +333,7 @@ func TestStateWritesAreFew(t *testing.T) {
 			info, _ := os.Stat(filepath.Join(map[string]*node{"shed": shed, "desk": desk}[name].dir, "events-v1"))
 			t.Logf("%s: %d writes in %d minutes: %v; events-v1 has %d bytes", name, all, minutes, writes, info.Size())
 			if n := writes["events-v1"]; n < minutes || n > 20+minutes || all > n+4 {
-				t.Errorf("%s: %v", name, writes)
+				t.Errorf("%s: the writes are %v, want %d to %d for events-v1 and at most 4 others", name, writes, minutes, 20+minutes)
 			}
 		}
 		events := slices.DeleteFunc(desk.Events(0), func(e client.Event) bool { return e.Kind != client.EventOutage })
@@ -347,7 +347,7 @@ func TestStateWritesAreFew(t *testing.T) {
 		time.Sleep(time.Duration(minutes) * time.Minute)
 		for name, count := range counters {
 			if writes := count(); len(writes) > 0 {
-				t.Errorf("%s, while nothing happens: %v", name, writes)
+				t.Errorf("%s: the writes while idle are %v, want none", name, writes)
 			}
 		}
 	})

@@ -75,14 +75,14 @@ func TestRotateUnderASession(t *testing.T) {
 		time.Sleep(time.Second)
 		number, err := cloud.RotateSecret(t.Context(), client.RotateRequest{})
 		if err != nil || number != 2 {
-			t.Fatalf("rotate: key %d, %v", number, err)
+			t.Fatalf("RotateSecret returned key %d, %v; want key 2", number, err)
 		}
 		h.net.WaitFor(5*time.Second, "the rotation", func() bool { return cloud.Status().Key.Rotation.Phase == "done" })
 		if r := cloud.Status().Key.Rotation; len(r.Has) != 2 || len(r.Missing) != 0 {
-			t.Errorf("rotation: %+v", r)
+			t.Errorf("the rotation is %+v, want 2 members updated and none missing", r)
 		}
 		if _, err := io.ReadFull(stream, got); err != nil || !bytes.Equal(got, sent) {
-			t.Errorf("bytes were lost or changed, or %v", err)
+			t.Errorf("the echo differs from the data that was sent (read error: %v)", err)
 		}
 		for _, s := range locked.Sessions() {
 			if s.Resumed > 0 || s.Gaps > 0 {
@@ -98,20 +98,20 @@ func TestRotateUnderASession(t *testing.T) {
 			return strings.Contains(strings.Join(locked.Status().Problems, "\n"), "copy "+spare+" to the file's source")
 		}
 		if keyIn(t, lockedFile) != 1 || keyIn(t, spare) != 2 || !told() {
-			t.Errorf("a secret file that cannot be written is not told of: %q", locked.Status().Problems)
+			t.Errorf("the problems are %q; want the unwritable file reported, and key 2 only in the state directory", locked.Status().Problems)
 		}
 		stream.Close()
 		locked.stop()
 		locked = h.start(&node{name: "locked", dir: locked.dir, addr: locked.addr, join: through, change: lockedChange})
 		if locked.Status().Key.Number != 2 || !told() {
-			t.Error("after a restart the old secret is in use, or the file is not told of")
+			t.Errorf("after a restart: key %d and problems %q; want key 2 and the unwritable file reported", locked.Status().Key.Number, locked.Status().Problems)
 		}
 		if err := os.RemoveAll(lockedFile + identity.PreviousSuffix); err != nil {
 			t.Fatal(err)
 		}
 		wait.InVirtualTime(t, time.Minute, "the file to be written", func() bool { return keyIn(t, lockedFile) == 2 && !told() })
 		if _, err := os.Stat(spare); !errors.Is(err, os.ErrNotExist) {
-			t.Errorf("a copy of the secret is left about: %v", err)
+			t.Errorf("stat the temporary copy of the secret: got %v, want it deleted", err)
 		}
 	})
 }
@@ -155,7 +155,7 @@ func TestRemoveEndsSessions(t *testing.T) {
 					t.Fatalf("removal: %+v, %v", removal, err)
 				}
 				if text := strings.Join(removal.Notes, "\n"); !strings.Contains(text, "secret rotate") || !strings.Contains(text, "cluster.nodes.friend") {
-					t.Errorf("notes: %q", text)
+					t.Errorf("the notes are %q, want advice about the secret and the alias", text)
 				}
 				began := time.Now()
 				for {
@@ -164,11 +164,11 @@ func TestRemoveEndsSessions(t *testing.T) {
 					}
 				}
 				if took := time.Since(began); took > 2*time.Second || !strings.Contains(err.Error(), "host was removed from the cluster") {
-					t.Errorf("the session ended after %v with %v", took, err)
+					t.Errorf("the session ended after %v with %v, want a removal error within 2s", took, err)
 				}
 				h.net.WaitFor(5*time.Second, "it to be out", func() bool { return cloud.Status().Members == 2 })
 				if who == "edge" && (len(cloud.Devices()) > 0 || len(nodes["consumer"].Devices()) > 0) {
-					t.Error("what the removed node published is still there")
+					t.Error("the removed host's devices are still listed")
 				}
 				shown := 0
 				for _, n := range nodes[map[string]string{"edge": "consumer", "consumer": "edge"}[who]].Nodes() {
@@ -185,7 +185,7 @@ func TestRemoveEndsSessions(t *testing.T) {
 				if text := strings.Join(nodes[who].Status().Problems, "\n"); !strings.Contains(text, "removed from the cluster") {
 					time.Sleep(time.Minute)
 					if text = strings.Join(nodes[who].Status().Problems, "\n"); !strings.Contains(text, "removed from the cluster") {
-						t.Errorf("the removed node does not know: %q", text)
+						t.Errorf("the removed host does not report its removal: %q", text)
 					}
 				}
 			})
@@ -208,20 +208,20 @@ func TestRemoveNeedsOneMember(t *testing.T) {
 		time.Sleep(time.Minute)
 		h.restart(server)
 		if _, err := server.RemoveNode(t.Context(), "shed"); !errors.Is(err, client.Ambiguous) || !strings.Contains(err.Error(), dead.String()+" (offline)") {
-			t.Fatalf("remove by name: %v", err)
+			t.Fatalf("remove by name: got %v, want Ambiguous with the offline member's NodeID", err)
 		}
 		for _, word := range []string{"shed", living.Short()} {
 			if pong, err := server.Ping(t.Context(), word); err != nil || pong.ID != living {
-				t.Errorf("ping %s: %v, %v", word, pong.ID, err)
+				t.Errorf("ping %s: got %v, %v; want %v", word, pong.ID, err, living)
 			}
 		}
 		if removal, err := server.RemoveNode(t.Context(), dead.Short()); err != nil || removal.ID != dead {
-			t.Fatalf("remove by short ID: %+v, %v", removal, err)
+			t.Fatalf("remove by short ID: got %+v, %v; want %v", removal, err, dead)
 		}
 		time.Sleep(time.Second)
 		first := server.Nodes()[slices.IndexFunc(server.Nodes(), func(n client.Node) bool { return n.Name == "shed" })]
 		if removal, err := server.RemoveNode(t.Context(), "shed"); err != nil || removal.ID != living || first.ID != living {
-			t.Errorf("remove by name: %+v, %v; the list begins with %v", removal, err, first.ID)
+			t.Errorf("remove by name: got %+v, %v, with %v listed first; want %v for both", removal, err, first.ID, living)
 		}
 	})
 }
@@ -251,30 +251,30 @@ func TestGuestIsRemovedOnEachMember(t *testing.T) {
 			t.Helper()
 			_, err := server.RotateSecret(t.Context(), client.RotateRequest{})
 			if !errors.Is(err, client.Refused) || !strings.Contains(err.Error(), "guest has not been removed on "+members+"; run there: "+command) {
-				t.Fatalf("rotate: %v", err)
+				t.Fatalf("rotate: got %v, want Refused with the command to run on %s", err, members)
 			}
 		}
 		if notes := remove(server); !strings.Contains(notes, "run on attic, shed: "+command) {
-			t.Errorf("notes: %q", notes)
+			t.Errorf("the notes are %q, want the command to run on attic and shed", notes)
 		}
 		wantRefusal("attic, shed")
 		remove(attic)
 		wantRefusal("shed")
 		if problems := shed.Status().Problems; len(problems) != 1 || !strings.HasSuffix(problems[0], command) {
-			t.Errorf("shed reports %q", problems)
+			t.Errorf("shed reports %q, want one problem that ends with %q", problems, command)
 		}
 		if notes := remove(shed); strings.Contains(notes, "nodes remove") {
-			t.Errorf("notes of the last one: %q", notes)
+			t.Errorf("the notes after the last removal are %q, want no further command", notes)
 		}
 		if _, err := server.RotateSecret(t.Context(), client.RotateRequest{}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
 		if guest.Status().Key.Number != 1 || shed.Status().Key.Number != 2 {
-			t.Errorf("the guest has key %d, the shed key %d", guest.Status().Key.Number, shed.Status().Key.Number)
+			t.Errorf("guest has key %d and shed has key %d, want 1 and 2", guest.Status().Key.Number, shed.Status().Key.Number)
 		}
 		if !guest.reports("removed")() || guest.reports("nodes remove")() {
-			t.Errorf("the guest reports %q", guest.Status().Problems)
+			t.Errorf("the guest reports %q, want its removal without a remove command", guest.Status().Problems)
 		}
 		guest.stop()
 		later := join("later")
@@ -282,7 +282,7 @@ func TestGuestIsRemovedOnEachMember(t *testing.T) {
 		h.waitForNoProblem(server, attic, shed, later)
 		wantRefusal("later")
 		if number, err := server.RotateSecret(t.Context(), client.RotateRequest{Force: true}); err != nil || number != 3 {
-			t.Errorf("rotate by force: key %d, %v", number, err)
+			t.Errorf("forced rotation: got key %d, %v; want key 3", number, err)
 		}
 	})
 }

@@ -53,7 +53,7 @@ func TestTwinsOnTwoMachines(t *testing.T) {
 				one.plug("garage")
 				time.Sleep(time.Second)
 				if r, err := server.Resolve(name); err != nil || r.Device.Node != "garage" || r.Device.HasUniqueSerial() {
-					t.Errorf("plugged in again: %+v, %v", r.Device, err)
+					t.Errorf("after replugging: got %+v, %v; want the stick on garage, with its serial number marked as shared", r.Device, err)
 				}
 			})
 		})
@@ -120,7 +120,7 @@ func TestIdentityOfRelease(t *testing.T) {
 		for entry, isOld := range map[string]bool{"at-1": false, "at-2": true, "at-3": true, "at-4": false} {
 			o, ok := first[entry]
 			if !ok || (o.MAC == macs[entry]) != isOld || (o.Stick.USB == registry.USB{}) != isOld {
-				t.Errorf("%s: offered: %v, MAC %x, %+v", entry, ok, o.MAC, o.Stick.USB)
+				t.Errorf("%s: offered=%v, MAC %x, USB %+v; want it offered, with the 0.1.0 identity = %v", entry, ok, o.MAC, o.Stick.USB, isOld)
 			}
 		}
 		if have, want := first["at-4"].Stick.USB, (registry.USB{Maker: "Maker", Release: 0x100, Class: 0xff}); have != want {
@@ -129,7 +129,7 @@ func TestIdentityOfRelease(t *testing.T) {
 		again := h.offersOf(restarted(n, offering("garage", []string{"at-1", "at-2", "at-3@garage", "at-4"}, sticks...)))
 		for entry, before := range map[string]string{"at-1": "at-1", "at-2": "at-2", "at-3@garage": "at-3", "at-4": "at-4"} {
 			if o := again[entry]; o.MAC != first[before].MAC || o.Stick.USB != first[before].Stick.USB {
-				t.Errorf("%s, in another order: MAC %x, %+v", entry, o.MAC, o.Stick.USB)
+				t.Errorf("%s after reordering: got MAC %x and USB %+v, want %x and %+v", entry, o.MAC, o.Stick.USB, first[before].MAC, first[before].Stick.USB)
 			}
 		}
 	})
@@ -147,7 +147,7 @@ func TestOfferedTwins(t *testing.T) {
 				garage.join = []string{shed.addr.String()}
 				all := h.offersOf(garage)
 				if len(all) != 3 || all["at-1@garage"].MAC == all["at-1@shed"].MAC || all["at-2"].Device == "" {
-					t.Errorf("%+v", all)
+					t.Errorf("the offers are %+v, want at-2 and both at-1 sticks with different MACs", all)
 				}
 			})
 		})
@@ -167,12 +167,12 @@ func TestIdentityAtASecondAgent(t *testing.T) {
 		want := h.offersOf(first)["at-1"]
 		h.offersOf(restarted(garage, offering("garage", nil, stick)))
 		if all := h.offersOf(second); len(all) > 0 {
-			t.Errorf("both offer %+v", all)
+			t.Errorf("the second agent offers %+v while the first is running, want nothing", all)
 		}
 		first.stop()
 		time.Sleep(time.Minute)
 		if have := second.Offers()["at-1"]; have.Device == "" || have.MAC != want.MAC || have.Stick.USB != want.Stick.USB {
-			t.Errorf("%+v, want %+v", have, want)
+			t.Errorf("the offer after the takeover is %+v, want %+v", have, want)
 		}
 	})
 }
@@ -194,7 +194,7 @@ func TestOfferedUART(t *testing.T) {
 		}
 		o := h.offersOf(n)["hat"]
 		if !slices.Contains(o.Stick.Capabilities, session.CapabilityModem) || o.Coordinator != 6638 || o.CoordinatorAddress.String() != "192.0.2.1" {
-			t.Errorf("%+v", o)
+			t.Errorf("the offer is %+v, want modem lines and the coordinator 192.0.2.1:6638", o)
 		}
 	})
 }

@@ -85,13 +85,13 @@ func TestRenameIsSaved(t *testing.T) {
 	for i := range 25 {
 		name := fmt.Sprint("stick", i)
 		if _, err := r.Publish(t.Context(), client.PublishRequest{Port: r.ttys[0].Path, Name: name}); err != nil || !isSaved(name) {
-			t.Fatalf("publish has returned %v, and names.json has %s: %v", err, name, isSaved(name))
+			t.Fatalf("Publish returned %v, and %s saved = %v; want nil and true", err, name, isSaved(name))
 		}
 	}
 	r.write(fmt.Sprintf(rule, "one"))
 	r.ReloadNow()
 	if _, err := r.Unpublish(t.Context(), r.ttys[0].Path); err != nil || !isSaved("one") {
-		t.Fatalf("unpublish has returned %v, and names.json has the rule's name: %v", err, isSaved("one"))
+		t.Fatalf("Unpublish returned %v, and the rule's name saved = %v; want nil and true", err, isSaved("one"))
 	}
 
 	r.write(fmt.Sprintf(rule, "two"))

@@ -73,7 +73,7 @@ func TestEveryConsumerIsObserved(t *testing.T) {
 		t.Fatal(err)
 	}
 	if all := r.WaitsAsProblems(); hasProblem(all, "/sock") {
-		t.Errorf("after detach: %q", all)
+		t.Errorf("the waits after detach are %q, want none for the socket", all)
 	}
 }
 
@@ -86,7 +86,7 @@ func TestLeastMTUIsNoProblem(t *testing.T) {
 		time.Sleep(lawLimit)
 		for _, n := range []*node{edge, desk} {
 			if all, members := problems(n), n.Status().Members; len(all) > 0 || members != 2 {
-				t.Errorf("%s has %d members, and says %q", n.name, members, all)
+				t.Errorf("%s has %d members and reports %q, want 2 and no problems", n.name, members, all)
 			}
 			if sizes := n.PathSizes(t.Context()); len(sizes) != 1 || sizes[0].TooOld || sizes[0].There != sizes[0].Full || sizes[0].Back != sizes[0].Full {
 				t.Errorf("%s measures %+v", n.name, sizes)
@@ -110,7 +110,7 @@ func TestNoFalseAlarm(t *testing.T) {
 				for range 8 {
 					time.Sleep(time.Second)
 					if all := w.desk.Status().Problems; hasProblem(all, "has waited|large datagrams") {
-						t.Fatalf("with a loss of %v: %q", loss, all)
+						t.Fatalf("false alarm at a loss rate of %v: %q", loss, all)
 					}
 				}
 			}
@@ -127,15 +127,15 @@ func TestProblemsEndWithAnOutage(t *testing.T) {
 			w.net.SetLink(shed, desk, meshtest.Link{Loss: 1})
 			time.Sleep(outage)
 			if len(problems(w.desk)) == 0 {
-				t.Errorf("nothing is wrong after %v", outage)
+				t.Errorf("no problem is reported after an outage of %v", outage)
 			}
 			w.net.SetLink(shed, desk, lawLink)
 			time.Sleep(lawGone + time.Millisecond)
 			if all := w.desk.Status().Problems; hasProblem(all, "no answer for") {
-				t.Errorf("without asking the nodes: %q", all)
+				t.Errorf("stale problems before the members are probed again: %q", all)
 			}
 			if all := problems(w.desk); len(all) > 0 {
-				t.Errorf("after an outage of %v: %q", outage, all)
+				t.Errorf("the problems after an outage of %v are %q, want none", outage, all)
 			}
 		})
 	}
@@ -158,7 +158,7 @@ func TestWrongSecretIsForgotten(t *testing.T) {
 			stranger := other.start(&node{name: "desk", join: []string{edge.addr.String()}})
 			time.Sleep(5 * time.Minute)
 			if all := problems(edge); !hasProblem(all, "a different secret") {
-				t.Errorf("while it tries: %q", all)
+				t.Errorf("the problems during the join attempts are %q, want one about a different secret", all)
 			}
 			stranger.stop()
 			if joins {
@@ -168,7 +168,7 @@ func TestWrongSecretIsForgotten(t *testing.T) {
 				time.Sleep(4 * time.Minute)
 			}
 			if all := problems(edge); len(all) > 0 {
-				t.Errorf("joined %v: %q", joins, all)
+				t.Errorf("joined=%v: the problems are %q, want none", joins, all)
 			}
 		}
 	})

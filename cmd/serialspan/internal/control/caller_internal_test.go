@@ -25,7 +25,7 @@ func TestWhoGoverns(t *testing.T) {
 		{system.UnknownUser, 0, false}, {system.UnknownUser, system.UnknownUser, false},
 	} {
 		if have := (Caller{User: c.caller}).isPrivilegedFor(c.agent); have != c.want {
-			t.Errorf("user %d governs the agent of user %d: %v, want %v", c.caller, c.agent, have, c.want)
+			t.Errorf("user %d is privileged for the agent of user %d: %v, want %v", c.caller, c.agent, have, c.want)
 		}
 	}
 }
@@ -39,7 +39,7 @@ func TestUnknownCallerHasNoRights(t *testing.T) {
 		w := httptest.NewRecorder()
 		onlyKnown(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { isServed = true })).ServeHTTP(w, httptest.NewRequestWithContext(ctx, "GET", "/v1/status", nil))
 		if isServed != want || (w.Code == http.StatusOK) != want {
-			t.Errorf("user %d is served: %v, with status %d", CallerOf(ctx).User, isServed, w.Code)
+			t.Errorf("user %d: served=%v with status %d, want served=%v", CallerOf(ctx).User, isServed, w.Code, want)
 		}
 	}
 }

@@ -34,7 +34,7 @@ func TestCheckAttach(t *testing.T) {
 		{"root names any owner", Caller{}, client.File{Link: "/x", Owner: "1000"}, nil},
 	} {
 		if err := checkAttach(test.who, client.AttachmentSpec{Device: "a", PTY: test.file}); !errors.Is(err, test.want) {
-			t.Errorf("%s: %v, want %v", test.name, err, test.want)
+			t.Errorf("%s: checkAttach returned %v, want %v", test.name, err, test.want)
 		}
 	}
 }
@@ -52,7 +52,7 @@ func TestCaller(t *testing.T) {
 	who := CallerOf(withCaller(t.Context(), server))
 	groups, err := os.Getgroups()
 	if err != nil || who.User != os.Geteuid() || !who.isInGroup(os.Getegid()) {
-		t.Fatalf("have %+v, %v", who, err)
+		t.Fatalf("the caller is %+v (Getgroups error: %v), want this process's user and group", who, err)
 	}
 	for _, gid := range groups {
 		if !slices.Contains(who.Groups, gid) {

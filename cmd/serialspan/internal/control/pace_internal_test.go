@@ -31,12 +31,12 @@ func TestPaceGoesBetweenFrames(t *testing.T) {
 			passed = append(passed, p.withPace(piece)...)
 		}
 		if want := session.AppendPace(nil, session.Pace{Gap: time.Millisecond, Metered: true}); !bytes.HasPrefix(passed, want) {
-			t.Fatalf("pieces of %d: the program gets %x first", size, passed[:len(want)])
+			t.Fatalf("chunks of %d: the output starts with %x, want the PACE frame %x", size, passed[:len(want)], want)
 		}
 		for len(passed) > 0 {
 			f, n, err := session.Decode(passed)
 			if err != nil || n == 0 {
-				t.Fatalf("pieces of %d: %d, %v", size, n, err)
+				t.Fatalf("chunks of %d: Decode returned %d, %v; want a complete frame", size, n, err)
 			}
 			if f.Type == session.TypeClose {
 				rest = append(rest, passed[:n]...)
@@ -48,6 +48,6 @@ func TestPaceGoesBetweenFrames(t *testing.T) {
 		}
 	}
 	if got := newPacer(&net.TCPConn{}).withPace(sent); !bytes.Equal(got, sent) {
-		t.Error("a stream that knows no line has got a PACE")
+		t.Error("a PACE frame was added for a connection without pacing information")
 	}
 }

@@ -76,10 +76,10 @@ func TestProgramReplaced(t *testing.T) {
 			t.Fatal(err)
 		}
 		if s := a.Statuses()[0]; s.Gaps > 0 || s.Resumed != i {
-			t.Errorf("%d gaps, resumed %d times, want %d", s.Gaps, s.Resumed, i)
+			t.Errorf("got %d gaps and %d resumes, want 0 and %d", s.Gaps, s.Resumed, i)
 		}
 	}
 	if after := agent.PortSessions(); !bytes.Equal(have, sent) || len(before) != 1 || !maps.Equal(before, after) {
-		t.Errorf("bytes were lost or changed, or the session: %v, then %v", before, after)
+		t.Errorf("echo intact = %v, sessions before %v and after %v; want true and the same single session", bytes.Equal(have, sent), before, after)
 	}
 }

@@ -138,7 +138,7 @@ func TestGolden(t *testing.T) {
 		}
 		want, err := os.ReadFile(file)
 		if err != nil || !bytes.Equal(have, want) {
-			t.Errorf("%s: %v\nhave %s\nwant %s", test.name, err, have, want)
+			t.Errorf("%s differs from its golden file (read error: %v):\ngot  %s\nwant %s", test.name, err, have, want)
 		}
 	}
 }
@@ -152,32 +152,32 @@ func TestClient(t *testing.T) {
 		t.Errorf("status %+v, %v", status, err)
 	}
 	if nodes, err := c.Nodes(ctx); err != nil || len(nodes) != 2 || nodes[0].ID != controltest.ID(2) {
-		t.Errorf("nodes %+v, %v", nodes, err)
+		t.Errorf("Nodes returned %+v, %v; want two, with garage first", nodes, err)
 	}
 	if devices, err := c.Devices(ctx); err != nil || len(devices) != 1 || devices[0].State != client.DeviceInUse {
-		t.Errorf("devices %+v, %v", devices, err)
+		t.Errorf("Devices returned %+v, %v; want one that is in use", devices, err)
 	}
 	if sessions, err := c.Sessions(ctx); err != nil || len(sessions) != 1 {
-		t.Errorf("sessions %+v, %v", sessions, err)
+		t.Errorf("Sessions returned %+v, %v; want one", sessions, err)
 	}
 	if resolution, err := c.Resolve(ctx, "garage-zwave"); err != nil || resolution.Device.Node != "garage" {
-		t.Errorf("resolution %+v, %v", resolution, err)
+		t.Errorf("Resolve returned %+v, %v; want the device on garage", resolution, err)
 	}
 	if _, err := c.Resolve(ctx, "a b&c"); !errors.Is(err, client.NotFound) || !strings.Contains(err.Error(), `"a b&c"`) {
-		t.Errorf("resolve nothing: %v", err)
+		t.Errorf("resolve an unknown name: got %v, want NotFound with that name", err)
 	}
 	made, err := c.Attach(ctx, client.AttachmentSpec{Device: "garage-zwave", TCP: "127.0.0.1:6639", Take: client.TakeForce})
 	if err != nil || made.ID != "a1" || made.Kind != client.KindTCP {
-		t.Errorf("attach %+v, %v", made, err)
+		t.Errorf("Attach returned %+v, %v; want the TCP attachment a1", made, err)
 	}
 	if requests := agent.Requests(); len(requests) != 1 || requests[0].Take != client.TakeForce {
-		t.Errorf("the agent was asked for %+v", requests)
+		t.Errorf("the agent got the requests %+v, want one with TakeForce", requests)
 	}
 	if attachments, err := c.Attachments(ctx); err != nil || len(attachments) != 1 {
-		t.Errorf("attachments %+v, %v", attachments, err)
+		t.Errorf("Attachments returned %+v, %v; want one", attachments, err)
 	}
 	if gone, err := c.Detach(ctx, "127.0.0.1:6639"); err != nil || gone.ID != "a1" {
-		t.Errorf("detach %+v, %v", gone, err)
+		t.Errorf("Detach returned %+v, %v; want a1", gone, err)
 	}
 }
 
@@ -210,7 +210,7 @@ func TestAttachRefused(t *testing.T) {
 		}
 	}
 	if len(agent.Requests()) != 4 {
-		t.Errorf("the agent got %+v", agent.Requests())
+		t.Errorf("the agent got the requests %+v, want the 4 valid ones", agent.Requests())
 	}
 }
 
@@ -259,14 +259,14 @@ func TestRefusesStrangeBodies(t *testing.T) {
 			DisableKeepAlives: true,
 		}).RoundTrip(request)
 		if err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: send the request: %v", name, err)
 			continue
 		}
 		var answer client.ErrorAnswer
 		err = json.NewDecoder(response.Body).Decode(&answer)
 		response.Body.Close()
 		if name == "unknown key" && !strings.Contains(answer.Error.Error(), "update and restart it") {
-			t.Errorf("a later command is told %v", answer.Error)
+			t.Errorf("the error for an unknown key is %v, want advice to update the agent", answer.Error)
 		}
 		if err != nil || response.StatusCode != http.StatusBadRequest || answer.Error == nil || answer.API != client.Version {
 			t.Errorf("%s: status %d, %+v, %v", name, response.StatusCode, answer, err)
@@ -287,15 +287,15 @@ func TestWatchEnds(t *testing.T) {
 		})
 	}()
 	if first := <-told; !strings.HasPrefix(first, `{"api":"serialspan/v1","version":"1.2.3",`) {
-		t.Errorf("told %s", first)
+		t.Errorf("the first update is %s, want the status", first)
 	}
 	if err := stop(); err != nil {
 		t.Error(err)
 	}
 	if err := <-ended; !errors.Is(err, client.Stopping) {
-		t.Errorf("have %v", err)
+		t.Errorf("Watch returned %v, want Stopping", err)
 	}
 	if len(told) > 0 {
-		t.Errorf("told without a change: %s", <-told)
+		t.Errorf("got an update although nothing changed: %s", <-told)
 	}
 }

@@ -49,7 +49,7 @@ func dial(t *testing.T, socket, query string) *program {
 	p.r = bufio.NewReader(p.conn)
 	for _, want := range []int{http.StatusEarlyHints, http.StatusSwitchingProtocols} {
 		if answer, err := http.ReadResponse(p.r, nil); err != nil || answer.StatusCode != want {
-			t.Fatalf("%+v, %v; want status %d", answer, err, want)
+			t.Fatalf("read the upgrade response: got %+v, %v; want status %d", answer, err, want)
 		}
 	}
 	return p
@@ -108,18 +108,18 @@ func TestSessionOfAnother(t *testing.T) {
 	for shown = range agent.PortSessions() {
 	}
 	if own := port.Status().Session; own == shown {
-		t.Errorf("the program knows the ID %v that everybody sees", own)
+		t.Errorf("the program's private session ID %v is also the public one", own)
 	}
 	thief := dial(t, socket, "device=garage-zwave")
 	thief.open(session.Open{ID: shown, Resume: true})
 	if accept := thief.accepted(); accept.Resumed {
-		t.Error("it was resumed")
+		t.Error("the session was resumed with its public ID")
 	}
 	thief = dial(t, socket, "device=garage-zwave")
 	thief.open(session.Open{ID: session.ID{1}, Replaces: []session.ID{shown}})
 	thief.accepted()
 	if all := agent.PortSessions(); len(all) != 2 || all[shown] != fmt.Sprint("user ", os.Getuid()) { // the attacker replaced only its own session
-		t.Errorf("sessions %+v, want %v to go on", all, shown)
+		t.Errorf("the sessions are %+v, want two, including %v", all, shown)
 	}
 	if _, err := port.Write([]byte("x")); err != nil {
 		t.Error(err)
@@ -128,7 +128,7 @@ func TestSessionOfAnother(t *testing.T) {
 		t.Error(err)
 	}
 	if lost := port.Losses(); lost.Gaps > 0 || port.Status().Resumed > 0 {
-		t.Errorf("its session did not go on: %+v", lost)
+		t.Errorf("the original session lost %+v and resumed %d times, want it undisturbed", lost, port.Status().Resumed)
 	}
 }
 
@@ -147,10 +147,10 @@ func TestProgramLearnsTheKind(t *testing.T) {
 	uses, leave := client.New(client.Config{Socket: config.Socket}).Attached("radio")
 	defer leave()
 	if got, err := uses.Resolve(t.Context(), "radio"); err != nil || got.Kind != want.Kind || got.Profile != want.Profile {
-		t.Errorf("Resolve: %+v, %v", got, err)
+		t.Errorf("Resolve returned %+v, %v; want %+v", got, err, want)
 	}
 	if got, err := uses.Look(t.Context(), "garage-zwave"); err != nil || got.Kind != "zwave" || got.Owner.IsZero() {
-		t.Errorf("Look: %+v, %v", got, err)
+		t.Errorf("Look returned %+v, %v; want the kind zwave and an owner", got, err)
 	}
 }
 
@@ -187,16 +187,16 @@ func TestSessionRefused(t *testing.T) {
 		p := dial(t, socket, test.query)
 		test.send(p)
 		if closed, err := session.ParseClose(p.next().Payload); err != nil || closed.Code != session.CodeProtocol {
-			t.Errorf("%s: %v, %v", test.name, closed, err)
+			t.Errorf("%s: got the CLOSE %v, %v; want CodeProtocol", test.name, closed, err)
 		}
 	}
 	agent.Refuse(client.Errorf(client.Busy, "say --take", "in use by attic"))
 	requests.Store(0)
 	if _, err := client.New(client.Config{Socket: socket}).OpenPort(t.Context(), "garage-zwave", client.PortOptions{}); !errors.Is(err, client.Busy) || err.Error() != `open "garage-zwave": in use by attic; say --take` {
-		t.Errorf("%v", err)
+		t.Errorf("OpenPort returned %v, want Busy with the agent's text and advice", err)
 	}
 	if n := requests.Load(); n != 1 {
-		t.Errorf("the program has asked %d times, but the first refusal is final", n)
+		t.Errorf("the client sent %d requests, want no retry after a refusal", n)
 	}
 }
 
@@ -258,7 +258,7 @@ func TestAgentRestarts(t *testing.T) {
 	}
 	writing.Wait()
 	if s := port.Status(); !bytes.Equal(have, sent) || s.Resumed != 3 || port.Losses().Gaps > 0 {
-		t.Errorf("bytes were lost or changed; resumed %d times, lost %+v", s.Resumed, port.Losses())
+		t.Errorf("echo intact = %v, %d resumes, losses %+v; want true, 3 and no gaps", bytes.Equal(have, sent), s.Resumed, port.Losses())
 	}
 }
 
@@ -294,7 +294,7 @@ func TestAgentBack(t *testing.T) {
 			t.Fatal(err)
 		}
 		if took := time.Since(back); took > 200*time.Millisecond { // one retry interval for a missing agent
-			t.Errorf("the program goes on after %v", took)
+			t.Errorf("the program resumed after %v, want at most 200ms", took)
 		}
 	})
 }
@@ -316,6 +316,6 @@ func TestOpenContext(t *testing.T) {
 		t.Error(err)
 	}
 	if _, err := c.OpenPort(ctx, "garage-zwave", client.PortOptions{}); !errors.Is(err, context.Canceled) {
-		t.Errorf("opened by a context that is done: %v", err)
+		t.Errorf("OpenPort with a cancelled context returned %v, want context.Canceled", err)
 	}
 }

@@ -20,7 +20,7 @@ func TestSocketMode(t *testing.T) {
 	socket := serve(t, newAgent())
 	info, err := os.Stat(socket)
 	if err != nil || info.Mode() != fs.ModeSocket|0o660 {
-		t.Errorf("socket: %v, %v", info.Mode(), err)
+		t.Errorf("stat the socket: got %v, %v; want a socket with mode 0660", info.Mode(), err)
 	}
 	info, err = os.Stat(filepath.Dir(socket))
 	want := fs.FileMode(0o700)
@@ -28,7 +28,7 @@ func TestSocketMode(t *testing.T) {
 		want = 0o755
 	}
 	if err != nil || info.Mode().Perm() != want {
-		t.Errorf("directory: %v, want %v, %v", info.Mode(), want, err)
+		t.Errorf("stat the directory: got %v, %v; want %v", info.Mode(), err, want)
 	}
 }
 
@@ -37,19 +37,19 @@ func TestSocketModeAndGroup(t *testing.T) {
 	run(t, control.Config{Agent: newAgent(), Socket: socket, Mode: 0o606, Group: strconv.Itoa(os.Getegid())})
 	info, err := os.Stat(socket)
 	if err != nil || info.Mode().Perm() != 0o606 {
-		t.Errorf("socket: %v, %v", info.Mode(), err)
+		t.Errorf("stat the socket: got %v, %v; want mode 0606", info.Mode(), err)
 	}
 	if os.Geteuid() == 0 {
 		socket := filepath.Join(t.TempDir(), "agent.sock")
 		run(t, control.Config{Agent: newAgent(), Socket: socket, Group: "12345"})
 		info, err := os.Stat(socket)
 		if err != nil || info.Sys().(*syscall.Stat_t).Gid != 12345 {
-			t.Errorf("socket: %+v, %v", info.Sys(), err)
+			t.Errorf("stat the socket: got %+v, %v; want group 12345", info.Sys(), err)
 		}
 	}
 	err = control.Run(context.Background(), control.Config{Agent: newAgent(), Socket: filepath.Join(t.TempDir(), "s"), Group: "no-such-group"})
 	if err == nil || !strings.Contains(err.Error(), `group "no-such-group" does not exist; create it, or set control.group to a different group`) {
-		t.Errorf("have %v", err)
+		t.Errorf("Run with an unknown group returned %v, want advice about control.group", err)
 	}
 }
 
@@ -64,7 +64,7 @@ func TestSocketGone(t *testing.T) {
 	}
 	_, err := client.New(client.Config{Socket: socket}).Status(t.Context())
 	if !errors.Is(err, client.ErrNoAgent) || err.Error() != "no agent at "+socket+`: start it with "serialspan agent"` {
-		t.Errorf("have %v", err)
+		t.Errorf("Status returned %v, want ErrNoAgent with advice to start the agent", err)
 	}
 }
 
@@ -78,7 +78,7 @@ func TestStaleSocketReplaced(t *testing.T) {
 	dead.Close()
 	c := client.New(client.Config{Socket: socket})
 	if _, err := c.Status(t.Context()); !errors.Is(err, client.ErrNoAgent) {
-		t.Errorf("with a stale socket: %v", err)
+		t.Errorf("Status with a stale socket returned %v, want ErrNoAgent", err)
 	}
 	run(t, control.Config{Agent: newAgent(), Socket: socket})
 	if _, err := c.Status(t.Context()); err != nil {
@@ -96,7 +96,7 @@ func TestLongSocketPath(t *testing.T) {
 	socket := filepath.Join(dir, "agent.sock")
 	c := client.New(client.Config{Socket: socket})
 	if _, err := c.Status(t.Context()); !errors.Is(err, client.ErrNoAgent) {
-		t.Errorf("without an agent: %v", err)
+		t.Errorf("Status without an agent returned %v, want ErrNoAgent", err)
 	}
 	run(t, control.Config{Agent: newAgent(), Socket: socket})
 	if _, err := c.Status(t.Context()); err != nil {
@@ -104,7 +104,7 @@ func TestLongSocketPath(t *testing.T) {
 	}
 	err := control.Run(context.Background(), control.Config{Agent: newAgent(), Socket: socket})
 	if err == nil || !strings.Contains(err.Error(), "another agent is listening on it") {
-		t.Errorf("a second agent: %v", err)
+		t.Errorf("a second server returned %v, want an error about the running agent", err)
 	}
 }
 
@@ -117,14 +117,14 @@ func TestSocketRefused(t *testing.T) {
 	for socket, want := range map[string]string{live: "another agent is listening on it", file: "is not a socket"} {
 		err := control.Run(context.Background(), control.Config{Agent: newAgent(), Socket: socket})
 		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v, want %q", socket, err, want)
+			t.Errorf("Run on %s returned %v, want %q", socket, err, want)
 		}
 	}
 	if data, err := os.ReadFile(file); err != nil || string(data) != "mine" {
-		t.Errorf("the file that was there: %q, %v", data, err)
+		t.Errorf("read the existing file: got %q, %v; want it unchanged", data, err)
 	}
 	if _, err := client.New(client.Config{Socket: live}).Status(t.Context()); err != nil {
-		t.Errorf("the live agent: %v", err)
+		t.Errorf("status of the running agent: %v", err)
 	}
 }
 
@@ -138,6 +138,6 @@ func TestSocketDirOfOthers(t *testing.T) {
 	}
 	err := control.Run(context.Background(), control.Config{Agent: newAgent(), Socket: filepath.Join(dir, "agent.sock")})
 	if err == nil || !strings.Contains(err.Error(), "belongs to user 12345") {
-		t.Errorf("have %v", err)
+		t.Errorf("Run returned %v, want an error that names the directory's owner", err)
 	}
 }

@@ -61,7 +61,7 @@ func TestRequestsWaitForTheStart(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			agent := &startingAgent{}
 			if err := request(t.Context(), client.New(client.Config{Socket: serve(t, agent)})); err != nil || agent.IsStarting() {
-				t.Errorf("it has waited: %v; error: %v", !agent.IsStarting(), err)
+				t.Errorf("the request returned %v with waited=%v, want nil and true", err, !agent.IsStarting())
 			}
 		})
 	}
@@ -78,6 +78,6 @@ func TestRequestsThatDoNotWaitForTheStart(t *testing.T) {
 		t.Errorf("the request of an attachment has waited; error: %v", err)
 	}
 	if list, err := c.DevicesAnswer(t.Context()); err != nil || !list.Starting || len(list.Devices) > 0 {
-		t.Errorf("the list is %+v, %v", list, err)
+		t.Errorf("DevicesAnswer returned %+v, %v; want an empty list marked as starting", list, err)
 	}
 }

@@ -40,7 +40,7 @@ func TestTooOld(t *testing.T) {
 			t.Fatalf("%s: no error answer: %v", row.request, err)
 		}
 		if response.StatusCode != row.status || !errors.Is(answer.Error, client.Unsupported) || !strings.Contains(answer.Error.Text, "too old") {
-			t.Errorf("%s: status %d, want %d; %v: %v", row.request, response.StatusCode, row.status, answer.Error.Code, answer.Error)
+			t.Errorf("%s: got status %d and error %v (%v), want %d and Unsupported as too old", row.request, response.StatusCode, answer.Error, answer.Error.Code, row.status)
 		}
 	}
 }

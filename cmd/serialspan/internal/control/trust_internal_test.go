@@ -27,7 +27,7 @@ func TestGoverned(t *testing.T) {
 			w := httptest.NewRecorder()
 			server.ServeHTTP(w, r)
 			if refused := w.Code == http.StatusForbidden; refused == allowed || allowed && w.Code != http.StatusBadRequest {
-				t.Errorf("user %d, %s: %d %s", uid, request, w.Code, w.Body)
+				t.Errorf("user %d, %s: got %d %s; want 400 if allowed and 403 otherwise (allowed=%v)", uid, request, w.Code, w.Body, allowed)
 			}
 		}
 	}

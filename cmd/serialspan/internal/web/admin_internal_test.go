@@ -30,7 +30,7 @@ func TestAdminAccepts(t *testing.T) {
 		} {
 			start := time.Now()
 			if have := test.admin.accepts(t.Context(), test.token); have != test.want || time.Since(start) != test.delay {
-				t.Errorf("%s: %v after %v", test.name, have, time.Since(start))
+				t.Errorf("%s: accepts returned %v after %v, want %v after %v", test.name, have, time.Since(start), test.want, test.delay)
 			}
 		}
 	})

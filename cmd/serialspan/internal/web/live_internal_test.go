@@ -40,7 +40,7 @@ func TestPageOfADeviceHasItsAccess(t *testing.T) {
 	for device, want := range map[string]*client.PortAccess{"lock" + here: &limited, "meter" + here: {}, "lock" + there: nil, "unplugged" + here: nil} {
 		page := l.devicePage(t.Context(), device, func(context.Context, string) (client.DeviceReport, error) { return client.DeviceReport{}, nil })
 		if have := page.(devicePage).Access; !reflect.DeepEqual(have, want) {
-			t.Errorf("%s: %+v, want %+v", device, have, want)
+			t.Errorf("%s: the access is %+v, want %+v", device, have, want)
 		}
 	}
 }
@@ -58,7 +58,7 @@ func TestPageGetsOfferWithoutKey(t *testing.T) {
 	var sent bytes.Buffer
 	l.writeChanges(&sent, "", 0)
 	if text := sent.String(); !strings.Contains(text, "192.0.2.7:6060") || strings.Contains(text, "SECRET") {
-		t.Error(text)
+		t.Errorf("the page received %s, want the offer's address without the key", text)
 	}
 }
 
@@ -68,7 +68,7 @@ func TestPageWaitsForASlowMachine(t *testing.T) {
 			l := newLive(&slowAgent{state: state})
 			l.refresh(t.Context(), nil, true)
 			if have := string(l.parts["reports"].text); strings.Contains(have, "lock") != want {
-				t.Errorf("the machine is %s, and the page has the reports %s", state, have)
+				t.Errorf("with the host %s, the reports are %s; want lock included = %v", state, have, want)
 			}
 		})
 	}

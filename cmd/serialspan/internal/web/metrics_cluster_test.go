@@ -58,7 +58,7 @@ func TestClusterMetrics(t *testing.T) {
 			have = append(have, m[1]+"="+m[2])
 		}
 		if strings.Join(have, " ") != row.want {
-			t.Errorf("%s: %q, want %q", row.name, have, row.want)
+			t.Errorf("%s: the metrics are %q, want %q", row.name, have, row.want)
 		}
 	}
 }

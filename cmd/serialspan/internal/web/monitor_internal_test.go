@@ -232,7 +232,7 @@ func (b *testTab) expect(types ...string) (texts string) {
 		case message := <-b.messages:
 			i := slices.Index(types, message.Type)
 			if i < 0 {
-				b.t.Fatalf("got %+v, want %q", message, types)
+				b.t.Fatalf("received the message %+v, want one of the types %q", message, types)
 			}
 			types, texts = slices.Delete(types, i, i+1), texts+message.Text
 		case <-time.After(time.Hour):
@@ -250,14 +250,14 @@ func TestMonitorNeedsAdminToken(t *testing.T) {
 			tab := w.connect()
 			reason := tab.ask(tabRequest{Token: token, Device: w.key()}, "ended", "")
 			if !strings.Contains(reason, "sign in again") || websocket.CloseStatus(tab.err) != statusForbidden {
-				t.Errorf("token %q: %v", token, tab.err)
+				t.Errorf("token %q: closed with %q and %v, want a request to sign in again and statusForbidden", token, reason, tab.err)
 			}
 		}
 		w.connect().ask(tabRequest{Token: monitorAdminToken, Device: w.key(), Data: make([]byte, maxSignIn)}, "")
 		began := time.Now()
 		w.connect().expect("")
 		if waited := time.Since(began); waited != 10*time.Second {
-			t.Errorf("a silent connection was closed after %v", waited)
+			t.Errorf("an idle connection was closed after %v, want 10s", waited)
 		}
 		w.want("", 0)
 	})
@@ -268,7 +268,7 @@ func TestMonitorIsOffByDefault(t *testing.T) {
 	m := monitors{admin: newAdmin(&Config{})}
 	m.serve(response, httptest.NewRequest(http.MethodGet, "/monitor", nil))
 	if response.Code != http.StatusForbidden {
-		t.Errorf("status %d: %s", response.Code, response.Body)
+		t.Errorf("status is %d, want 403: %s", response.Code, response.Body)
 	}
 }
 
@@ -281,7 +281,7 @@ func TestMonitorLimitsStreams(t *testing.T) {
 		}
 		reason := extra.ask(tabRequest{Token: monitorAdminToken, Device: w.key()}, "interrupted", "")
 		if !strings.Contains(reason, "too many") || websocket.CloseStatus(extra.err) != websocket.StatusTryAgainLater {
-			t.Error(extra.err)
+			t.Errorf("the extra tab was closed with %q and %v, want a message about too many monitors and StatusTryAgainLater", reason, extra.err)
 		}
 		last.conn.CloseNow()
 		time.Sleep(time.Second)
@@ -301,7 +301,7 @@ func TestMonitorSends(t *testing.T) {
 		tab.ask(tabRequest{Op: "break"})
 		tab.ask(writeRequest("during the break"), "failed", "done")
 		if got := w.Opened()[0].Requests(); !slices.Contains(got, "1200n81") || !slices.Contains(got, "break") {
-			t.Errorf("the port got %q", got)
+			t.Errorf("the port got the requests %q, want 1200n81 and break", got)
 		}
 		w.want(long, 2)
 	})
@@ -429,7 +429,7 @@ func TestMonitorBoundsStalledTab(t *testing.T) {
 		}
 		synctest.Wait()
 		if n := tab.unacked.Load(); n < 200_000 || n > 256_000 {
-			t.Errorf("%d bytes are unacknowledged", n)
+			t.Errorf("%d bytes are unacknowledged, want 200,000 to 256,000", n)
 		}
 		tab.isFrozen.Store(false)
 		time.Sleep(5 * time.Minute)

@@ -124,7 +124,7 @@ func TestRepairsNeedAdminToken(t *testing.T) {
 		for route, node := range map[string]byte{"sign-in": 1, "host-report?node=garage": 1, "accept": 2, "accept-board": 1, "remove-node": 3, "replug": 2} {
 			requests.Go(func() {
 				if status, text := postAdmin(t.Context(), address, route, repairBody(node, ""), test.header); status != test.want || agent.record() != "" {
-					t.Errorf("%s with %s: %d %s; the agent did: %s", route, test.name, status, text, agent.record())
+					t.Errorf("%s with %s: got %d %s and the calls %q, want %d and no calls", route, test.name, status, text, agent.record(), test.want)
 				}
 			})
 		}
@@ -158,7 +158,7 @@ func TestRepairTargets(t *testing.T) {
 		address := agent.serve(t, web.Config{AdminToken: repairToken})
 		status, text := postAdmin(t.Context(), address, test.route, test.body, http.Header{"Serialspan-Admin-Token": {repairToken}})
 		if done := agent.record(); done != test.wantDone || (status == 200) != (done != "") || !strings.Contains(text, test.wantText) {
-			t.Errorf("%s, %s: %d %s; the agent did: %s", test.route, test.name, status, text, done)
+			t.Errorf("%s, %s: got %d %s and the calls %q, want the text %q and the calls %q", test.route, test.name, status, text, done, test.wantText, test.wantDone)
 		}
 	}
 }
@@ -188,6 +188,6 @@ func TestUnpublishedPorts(t *testing.T) {
 		{"by command", ""}, {"console", ""},
 	}
 	if err := json.Unmarshal([]byte(data), &have); err != nil || !slices.Equal(have, want) {
-		t.Errorf("%s, %v", data, err)
+		t.Errorf("the ports are %s (decode error: %v), want %+v", data, err, want)
 	}
 }

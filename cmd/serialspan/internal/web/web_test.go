@@ -105,10 +105,10 @@ func TestWhoMayLook(t *testing.T) {
 	} {
 		address := serve(t, test.config)
 		if have, body := ask(t, address, "/metrics", test.headers...); have != test.want {
-			t.Errorf("%s: %d, want %d: %s", test.name, have, test.want, body)
+			t.Errorf("%s: /metrics returned %d, want %d: %s", test.name, have, test.want, body)
 		}
 		if have, _ := ask(t, address, "/livez", test.headers...); have != 200 {
-			t.Errorf("%s: /livez: %d", test.name, have)
+			t.Errorf("%s: /livez returned %d, want 200", test.name, have)
 		}
 	}
 }
@@ -120,7 +120,7 @@ func TestReady(t *testing.T) {
 			t.Errorf("ready: %d, want %d", have, want)
 		}
 		if have, _ := ask(t, address, "/livez"); have != 200 {
-			t.Errorf("live: %d", have)
+			t.Errorf("/livez returned %d, want 200", have)
 		}
 	}
 }
@@ -139,7 +139,7 @@ func TestMetrics(t *testing.T) {
 	parser := expfmt.NewTextParser(model.UTF8Validation)
 	families, err := parser.TextToMetricFamilies(strings.NewReader(body))
 	if status != 200 || err != nil {
-		t.Fatalf("%d, %v: %s", status, err, body)
+		t.Fatalf("/metrics returned status %d with parse error %v, want 200 and none: %s", status, err, body)
 	}
 	for _, want := range []string{
 		`serialspan_device_up{device="zwave"} 1`, `serialspan_device_silent{device="zwave"} 1`,
@@ -152,7 +152,7 @@ func TestMetrics(t *testing.T) {
 		}
 	}
 	if strings.Contains(body, `{device="elsewhere"}`) || families["process_resident_memory_bytes"] == nil {
-		t.Error(body)
+		t.Errorf("want process metrics and no local series for the remote device, got:\n%s", body)
 	}
 }
 
@@ -172,25 +172,25 @@ func TestAbuse(t *testing.T) {
 	large := dial()
 	go fmt.Fprintf(large, "GET /metrics HTTP/1.1\r\nHost: localhost\r\nX: %s\r\n\r\n", strings.Repeat("x", 1<<20))
 	if answer, err := http.ReadResponse(bufio.NewReader(large), nil); err == nil && answer.StatusCode != http.StatusRequestHeaderFieldsTooLarge {
-		t.Errorf("a large request: %d", answer.StatusCode)
+		t.Errorf("an oversized request got status %d, want 431", answer.StatusCode)
 	}
 	slow := dial()
 	fmt.Fprint(slow, "GET / HTTP/1.1\r\n")
 	began := time.Now()
 	if _, err := io.ReadAll(slow); err != nil || time.Since(began) > 15*time.Second {
-		t.Errorf("a slow request: %v after %v", err, time.Since(began))
+		t.Errorf("a slow request ended with %v after %v, want it closed within 15s", err, time.Since(began))
 	}
 	for range 127 {
 		dial()
 	}
 	if status, _ := ask(t, address, "/livez"); status != 200 {
-		t.Errorf("beside 127 others: %d", status)
+		t.Errorf("/livez with 127 other connections returned %d, want 200", status)
 	}
 	for range 4 { // allow a margin, since the previous request's connection may still be counted
 		dial()
 	}
 	if _, err := dial().Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("more than 128 connections of one machine stay: %v", err)
+		t.Errorf("read on a connection beyond the limit of 128 returned %v, want it closed", err)
 	}
 }
 
@@ -209,7 +209,7 @@ func follow(t *testing.T, address, query string) (next func() (name, data string
 	}
 	t.Cleanup(func() { answer.Body.Close() })
 	if kind := answer.Header.Get("Content-Type"); answer.StatusCode != http.StatusOK || kind != "text/event-stream" {
-		t.Fatalf("%s, %s", answer.Status, kind)
+		t.Fatalf("/live returned %s with type %q, want 200 and text/event-stream", answer.Status, kind)
 	}
 	lines := bufio.NewScanner(answer.Body)
 	lines.Buffer(nil, 1<<20)
@@ -249,7 +249,7 @@ func TestLive(t *testing.T) {
 	next = follow(t, address, "?device=gone")
 	want("device", `"error"`)
 	if status, _ := ask(t, address, "/live?device="+strings.Repeat("x", 300)); status != http.StatusBadRequest {
-		t.Errorf("a long name: %d", status)
+		t.Errorf("an overlong device name got status %d, want 400", status)
 	}
 }
 
@@ -267,7 +267,7 @@ func TestManyPages(t *testing.T) {
 		}
 	}
 	if looks := agent.Reported(); looks > 30 {
-		t.Errorf("%d looks at the agent for 100 pages", looks)
+		t.Errorf("the agent was polled %d times for 100 pages, want at most 30", looks)
 	}
 }
 
@@ -283,14 +283,14 @@ func TestPage(t *testing.T) {
 		data, err := io.ReadAll(answer.Body)
 		answer.Body.Close()
 		if err != nil || answer.StatusCode != http.StatusOK || !strings.HasPrefix(answer.Header.Get("Content-Type"), kind) {
-			t.Errorf("%s: %s, %v", path, answer.Status, answer.Header)
+			t.Errorf("%s: got %s with the headers %v (read error: %v), want 200 and %s", path, answer.Status, answer.Header, err, kind)
 		}
 		if policy := answer.Header.Get("Content-Security-Policy"); !strings.HasPrefix(policy, "default-src 'none'; script-src 'self';") || strings.Contains(policy, "unsafe") {
-			t.Errorf("%s: %s", path, policy)
+			t.Errorf("%s has the policy %q, want only same-origin scripts and nothing unsafe", path, policy)
 		}
 		for _, foreign := range regexp.MustCompile(`https?://[^"' ]+`).FindAllString(string(data), -1) {
 			if !strings.HasPrefix(foreign, "http://www.w3.org/") { // XML namespace identifiers
-				t.Errorf("%s names %s", path, foreign)
+				t.Errorf("%s references the external URL %s", path, foreign)
 			}
 		}
 	}

@@ -36,7 +36,7 @@ func TestBoardsDifferOnlyByRealNumbers(t *testing.T) {
 		{"numbers of two kinds", files{uuid: wyse}, files{tree: "10000000a3f1c27e"}, false, false},
 	} {
 		if same, known := read(row.one).compare(read(row.other)); same != row.same || known != row.known {
-			t.Errorf("%s: same %v, known %v", row.what, same, known)
+			t.Errorf("%s: got same=%v, known=%v; want %v, %v", row.what, same, known, row.same, row.known)
 		}
 	}
 	for _, text := range []string{
@@ -62,7 +62,7 @@ func TestRecordedBoardAgreesInAllNumbers(t *testing.T) {
 		{}:                                   false,
 	} {
 		if isRecordedBoard(dir, node, here, log) != want || isRecordedBoard(dir, identity.NodeID{2}, here, log) {
-			t.Errorf("%+v: want %v, and false for another node", here, want)
+			t.Errorf("isRecordedBoard(%+v): want %v for this node, and false for a different node", here, want)
 		}
 	}
 }

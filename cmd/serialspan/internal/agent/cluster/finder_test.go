@@ -44,7 +44,7 @@ func TestFinder(t *testing.T) {
 			return n.ID
 		}
 		if member, exactly := result(f.Member(word)), result(f.Exactly(word)); member != want.member || exactly != want.exactly {
-			t.Errorf("%q: %v and %v, want %v", word, member, exactly, want)
+			t.Errorf("find %q: Member returned %v and Exactly returned %v, want %v", word, member, exactly, want)
 		}
 	}
 }

@@ -25,12 +25,12 @@ func TestSecretAdviceNamesOnlyAWrittenCopy(t *testing.T) {
 	s := newSecretFile(filepath.Join(config, "secret"), state, slog.New(slog.DiscardHandler))
 	s.Keep(secret)
 	if p := s.unsaved.Load(); !strings.Contains(p.Next, "from another member") || strings.Contains(p.Cause, "\n") {
-		t.Errorf("without a copy: %+v", p)
+		t.Errorf("without a copy, the problem is %+v; want a one-line cause and advice to get the secret from another member", p)
 	}
 	must(os.Remove(state))
 	must(os.Mkdir(state, 0o700))
 	s.Retry()
 	if p := s.unsaved.Load(); !strings.Contains(p.Next, s.copyPath()) {
-		t.Errorf("with a copy: %+v", p)
+		t.Errorf("with a copy, the problem is %+v; want advice that names the copy", p)
 	}
 }

@@ -39,10 +39,10 @@ func TestLengthOfTheStart(t *testing.T) {
 				row.facts.IsHeard = func(id identity.NodeID) bool { return id == shed }
 				began, start := time.Now(), cluster.NewStart(func() cluster.StartFacts { return row.facts })
 				if start.Await(t.Context(), nil); time.Since(began) != row.want {
-					t.Errorf("it took %v, want %v", time.Since(began), row.want)
+					t.Errorf("Await took %v, want %v", time.Since(began), row.want)
 				}
 				if row.facts = (cluster.StartFacts{}); !start.IsOver() {
-					t.Error("it has begun again")
+					t.Error("IsOver became false again after the facts changed")
 				}
 			})
 		})

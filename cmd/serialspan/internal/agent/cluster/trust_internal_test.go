@@ -14,7 +14,7 @@ func TestObservedAddressIsNotPublic(t *testing.T) {
 		"198.51.100.1:51821": false, "100.64.0.1:51821": false, "10.0.0.1:51821": false, "[2001:db8::1]:51821": false,
 	} {
 		if have := isOwnPublic(at(endpoint), advertised, own); have != want {
-			t.Errorf("%s: %v, want %v", endpoint, have, want)
+			t.Errorf("isOwnPublic(%s) = %v, want %v", endpoint, have, want)
 		}
 	}
 }

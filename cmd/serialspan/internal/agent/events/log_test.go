@@ -41,13 +41,13 @@ func TestEventsNameTheProgram(t *testing.T) {
 		"lock: the pod of claim x was hung up",
 		"lock: a program of user 1000 reports: it was unplugged",
 	}; !slices.Equal(have, want) {
-		t.Errorf("have %q\nwant %q", have, want)
+		t.Errorf("wrong event texts:\ngot  %q\nwant %q", have, want)
 	}
 	for i := range 100 {
 		l.ReportProgram(hangup("", "", fmt.Sprint(text, i)), "user 0", true)
 		l.ReportProgram(hangup("", "", fmt.Sprint(text, i)), "user 1001", false)
 	}
 	if n := len(l.Own("lock", time.Now())) - len(have); n != 100+30 {
-		t.Errorf("%d events are taken, want 100 of root and 30 of the user", n)
+		t.Errorf("%d events were accepted, want 100 from root and 30 from the user", n)
 	}
 }

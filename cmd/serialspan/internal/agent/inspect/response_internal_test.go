@@ -67,10 +67,10 @@ func TestTruncate(t *testing.T) {
 		r := response{Problems: make([]finding, 3), Ports: slices.Repeat([]client.SerialPort{{Why: strings.Repeat("x", test.size)}}, test.ports)}
 		r.truncate()
 		if data, _ := json.Marshal(r); len(data) >= cluster.MaxResponse || len(r.Problems) != 3 {
-			t.Errorf("%+v: %d bytes, %d problems", test, len(data), len(r.Problems))
+			t.Errorf("%+v: got %d bytes and %d problems, want fewer than %d and 3", test, len(data), len(r.Problems), cluster.MaxResponse)
 		}
 		if len(r.Ports) != test.want || r.Truncated != (test.want < test.ports) {
-			t.Errorf("%+v: %d ports, truncated %v", test, len(r.Ports), r.Truncated)
+			t.Errorf("%+v: got %d ports and truncated=%v, want %d and %v", test, len(r.Ports), r.Truncated, test.want, test.want < test.ports)
 		}
 	}
 }
@@ -85,7 +85,7 @@ func FuzzResponse(f *testing.F) {
 		}
 		report := r.report(client.Node{Name: "site"})
 		if n := max(len(report.Ports), len(report.Problems), len(report.Notes)); n > maxItems {
-			t.Errorf("a list has %d items", n)
+			t.Errorf("a list has %d items, want at most %d", n, maxItems)
 		}
 		for _, p := range slices.Concat(report.ProblemDetails, report.Notes) {
 			if text := string(p.Code) + p.Object + p.Cause + p.Next + p.Summary; text != naming.Printable(text) {

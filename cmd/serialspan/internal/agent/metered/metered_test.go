@@ -38,7 +38,7 @@ func TestAllowance(t *testing.T) {
 				taken++
 			}
 			if taken != step.want {
-				t.Errorf("%d questions after %v, want %d", taken, step.pause, step.want)
+				t.Errorf("%d requests were allowed after %v, want %d", taken, step.pause, step.want)
 			}
 		}
 		if !a.Take(identity.NodeID{2}) {
@@ -58,7 +58,7 @@ func TestReportsOfAPageThatReconnects(t *testing.T) {
 		_, _ = reports.Follow(t.Context(), lock, ask)
 		lock.Device.State = registry.StateInUse
 		if _, _ = reports.Follow(t.Context(), lock, ask); asked != 2 {
-			t.Errorf("%d questions for two states of the device", asked)
+			t.Errorf("sent %d requests for two device states, want 2", asked)
 		}
 		var last client.DeviceReport
 		for range 30 {
@@ -66,7 +66,7 @@ func TestReportsOfAPageThatReconnects(t *testing.T) {
 			last, _ = reports.Open(t.Context(), lock, ask)
 		}
 		if asked != 11 || time.Duration(*last.Age) != 21*time.Minute {
-			t.Errorf("%d questions, and the last report is %v old", asked, time.Duration(*last.Age))
+			t.Errorf("sent %d requests, and the last report is %v old; want 11 and 21m", asked, time.Duration(*last.Age))
 		}
 	})
 }
@@ -108,7 +108,7 @@ func TestPageThatWasOpenedWhileItsHostWasOff(t *testing.T) {
 		}
 		lock.OwnerAlive = true
 		if r, _ := reports.Follow(t.Context(), lock, ask); r.Traffic == nil || asked != 2 {
-			t.Errorf("the host is back, and after %d questions the page has %+v", asked, r)
+			t.Errorf("after the host returned: sent %d requests and got %+v; want 2, and a report with traffic", asked, r)
 		}
 	})
 }
@@ -126,7 +126,7 @@ func TestBudgetProblems(t *testing.T) {
 		"during the last day": {mesh.Traffic{Sent: 9e9, PerDay: 7e6}, 6e6, 1},
 	} {
 		if have := metered.BudgetProblems(c.traffic, c.budget); len(have) != c.want {
-			t.Errorf("%s: %v", name, have)
+			t.Errorf("%s: the problems are %v, want %d", name, have, c.want)
 		}
 	}
 }
@@ -182,7 +182,7 @@ func (o *owner) open(t testing.TB, open session.Open) (net.Conn, error) {
 	}
 	time.Sleep(o.keeps)
 	if answer, err := io.ReadAll(conn); err != nil || !bytes.Equal(answer, o.answer) {
-		t.Errorf("the answer is %q, %v; the owner's is %q", answer, err, o.answer)
+		t.Errorf("read the response: got %q, %v; want %q", answer, err, o.answer)
 	}
 	return conn, nil
 }
@@ -217,7 +217,7 @@ func TestQueuedProgramGoesOnAsking(t *testing.T) {
 		o := newOwner(session.CodeBusy)
 		o.keeps = 3 * time.Second
 		if have := o.tryFor(t, 100*13*time.Second); have != 100 {
-			t.Errorf("%d of 100 attempts reach the owner", have)
+			t.Errorf("%d of 100 attempts reached the owner, want all", have)
 		}
 	})
 }
@@ -229,7 +229,7 @@ func TestProgramWithAKeptPlaceAsksRarely(t *testing.T) {
 		o.tryFor(t, time.Hour)
 		for range 4 {
 			if have := o.tryFor(t, session.PlaceKept); have < 1 || have > 2 {
-				t.Errorf("%d attempts reach the owner while it keeps the place", have)
+				t.Errorf("%d attempts reached the owner while it kept the queue position, want 1 or 2", have)
 			}
 		}
 	})
@@ -259,7 +259,7 @@ func TestWhatARefusalDoesNotCover(t *testing.T) {
 			holder, _ := o.open(t, open)
 			o.answer, open = busy, plainOpen
 			if o.tryFor(t, 10*time.Minute); o.tryFor(t, time.Second) != 0 {
-				t.Fatal("the same attempt reaches the owner")
+				t.Fatal("a repeated attempt reached the owner, want the cached refusal")
 			}
 			change(o, &open, holder)
 			o.dialErr = io.ErrNoProgress

@@ -15,7 +15,7 @@ func TestOnlyACrashWithABusCostsAWait(t *testing.T) {
 	}{{registry.Device{}, false, false}, {bus, true, false}, {bus, false, false}, {bus, true, true}, {bus, true, false}} {
 		mark, crashed := openBusMark(dir)
 		if crashed != run.findsCrash {
-			t.Errorf("start %d finds a crash: %v", i, crashed)
+			t.Errorf("start %d: crash detected = %v, want %v", i, crashed, run.findsCrash)
 		}
 		if mark.update([]registry.Device{run.device}); run.stops {
 			mark.stop(false)
@@ -25,6 +25,6 @@ func TestOnlyACrashWithABusCostsAWait(t *testing.T) {
 	mark.update([]registry.Device{bus})
 	mark.stop(true)
 	if _, crashed := openBusMark(dir); !crashed {
-		t.Error("a stop that leaves answers owed has removed the mark")
+		t.Error("stopping with outstanding responses removed the mark")
 	}
 }

@@ -32,17 +32,17 @@ func TestChoiceFiles(t *testing.T) {
 		dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
 		files := openChoiceFiles(dir, log)
 		if files.put(before[1:]); files.options.Get().Version != 0 {
-			t.Errorf("%s is written without options", optionsFile)
+			t.Errorf("%s was written although no port has options", optionsFile)
 		}
 		files.put(before)
 		if text, err := os.ReadFile(filepath.Join(dir, choicesFile)); err != nil || bytes.Contains(text, []byte("options")) {
-			t.Fatalf("%s, %v", text, err)
+			t.Fatalf("read %s: got %s, %v; want no options in it", choicesFile, text, err)
 		}
 		if err := files.plain.Put(test.written); err != nil {
 			t.Fatal(err)
 		}
 		if have := openChoiceFiles(dir, log).get(); !slices.Equal(have, test.want) {
-			t.Errorf("%s: %+v, want %+v", name, have, test.want)
+			t.Errorf("%s: the choices are %+v, want %+v", name, have, test.want)
 		}
 	}
 }

@@ -65,7 +65,7 @@ func TestRetain(t *testing.T) {
 	wantFiles("a.history", "notes")
 	f, stored := open(d, "a")
 	if stored != "onetwo" {
-		t.Errorf("stored: %q", stored)
+		t.Errorf("the stored history is %q, want onetwo", stored)
 	}
 	f.Changed()
 	d.Retain(nil)

@@ -49,7 +49,7 @@ func TestHandoverIsOnlyForTheNextStart(t *testing.T) {
 		}
 		store.SetEpoch(store.Epoch() + uint64(test.starts))
 		if sticks := openZigbeeState(store, test.next, log).consume(); len(sticks) != test.sticks {
-			t.Errorf("%s: %q", test.name, sticks)
+			t.Errorf("%s: restored %q, want %d sticks", test.name, sticks, test.sticks)
 		}
 		_ = store.Close()
 	}

@@ -53,14 +53,14 @@ func TestConfirmAsksOnlyMissedMembersAndRelays(t *testing.T) {
 					Devices: func() []registry.Status { return []registry.Status{{Owner: garage}, {Owner: bystander}} },
 				})
 				if all := s.Problems(nil); len(all) != 1 {
-					t.Fatalf("problems: %q", all)
+					t.Fatalf("the problems are %q, want one", all)
 				}
 				s.Confirm(t.Context())
 				if !slices.Equal(m.asked, row.want) {
 					t.Errorf("Confirm asked %q, want %q", m.asked, row.want)
 				}
 				if s.Ask(t.Context()); !slices.Contains(m.asked, "bystander") {
-					t.Error("a command after Confirm leaves out the bystander")
+					t.Error("Ask after Confirm did not probe the bystander")
 				}
 			})
 		})

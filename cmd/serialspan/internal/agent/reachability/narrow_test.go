@@ -37,20 +37,20 @@ func TestOnlySuspectPathsAreMeasured(t *testing.T) {
 		go paths.Run(t.Context())
 		time.Sleep(time.Hour + time.Second)
 		if n := m.trials.Load(); n != 0 {
-			t.Errorf("%d measurements, although nothing fails", n)
+			t.Errorf("a healthy path was measured %d times, want 0", n)
 		}
 		paths.Suspect(garage, time.Now())
 		synctest.Wait()
 		if all := problem.Texts(paths.Problems()); len(all) != 1 || !strings.Contains(all[0], "IP packets of 1028 bytes arrive, but SerialSpan needs 1308") {
-			t.Errorf("problems of a narrow path: %q", all)
+			t.Errorf("the problems are %q, want one with the measured and required packet sizes", all)
 		}
 		m.passes.Store(1280)
 		if paths.Check(t.Context(), func(identity.NodeID) bool { return true }); paths.Cause(garage) == "" {
-			t.Error("the path to a spared member was measured")
+			t.Error("Check measured the path to a member that it should skip")
 		}
 		paths.Check(t.Context(), func(identity.NodeID) bool { return false })
 		if cause := paths.Cause(garage); cause != "" {
-			t.Errorf("a path that is wide again: %s", cause)
+			t.Errorf("the cause is %q after the path recovered, want none", cause)
 		}
 	})
 }

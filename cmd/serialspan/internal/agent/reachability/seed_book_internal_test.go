@@ -49,7 +49,7 @@ func TestSilentJoinAddress(t *testing.T) {
 		}
 		got := JoinProblems([]Seed{s}, members, alive)
 		if len(got) != 1 || got[0].Code != c.want {
-			t.Errorf("%s: %+v, want %s", name, got, c.want)
+			t.Errorf("%s: the problems are %+v, want only %s", name, got, c.want)
 			continue
 		}
 		says := func(word string) bool { return strings.Contains(got[0].Cause+got[0].Next, word) }

@@ -46,7 +46,7 @@ func TestJoinProblems(t *testing.T) {
 		}
 		got := problem.Texts(reachability.JoinProblems(c.joins, []mesh.Member{c.member}, alive))
 		if len(got) != c.problems || strings.Contains(got[0], blocked) != c.isBlocked {
-			t.Errorf("%s: %q", name, got)
+			t.Errorf("%s: the problems are %q, want %d, with the hint about WebSockets = %v", name, got, c.problems, c.isBlocked)
 		}
 	}
 }
@@ -80,7 +80,7 @@ func TestBlockedWithoutJoinAddress(t *testing.T) {
 		}
 		seed := []reachability.Seed{silentSeed("203.0.113.9:51821", identity.NodeID{})}
 		if got := reachability.JoinProblems(seed, members, alive); len(got) != 1 {
-			t.Errorf("%s, with a silent join address: %q", name, got)
+			t.Errorf("%s, with an unresponsive join address: the problems are %q, want one", name, got)
 		}
 	}
 }
@@ -114,7 +114,7 @@ func TestFailingWayHidesNothingOfAMemberThatAnswers(t *testing.T) {
 			return append(reachability.JoinProblems(c.joins, []mesh.Member{c.member}, alive), c.fault)
 		}}).Current()
 		if !slices.EqualFunc(shown, c.want, func(p problem.Problem, code problem.Code) bool { return p.Code == code }) {
-			t.Errorf("%s: %q, want %q", name, problem.Texts(shown), c.want)
+			t.Errorf("%s: the problems are %q, want %q", name, problem.Texts(shown), c.want)
 		}
 	}
 }

@@ -62,15 +62,15 @@ func TestAnswersAreReusedAndForgotten(t *testing.T) {
 			s.Ask(t.Context(), func(context.Context) { besides++ })
 		}
 		if m.asked != 1 || besides != 1 {
-			t.Errorf("two calls at once asked %d times, and ran the other check %d times", m.asked, besides)
+			t.Errorf("two consecutive calls probed %d times and ran the extra check %d times, want 1 and 1", m.asked, besides)
 		}
 		want := []string{"host garage: no response for 4s, so lock cannot be used; check that it is on and connected to the network"}
 		if have := problem.Texts(s.Problems(nil)); !slices.Equal(have, want) {
-			t.Errorf("problems: %q", have)
+			t.Errorf("the problems are %q, want %q", have, want)
 		}
 		time.Sleep(6 * time.Second)
 		if have := s.Of(garage); have != 0 {
-			t.Errorf("silent for %v, although nobody has asked lately", have)
+			t.Errorf("garage is reported silent for %v, want 0 once the probe result has expired", have)
 		}
 	})
 }
@@ -85,10 +85,10 @@ func TestCallerThatLeavesMakesNoNodeSilent(t *testing.T) {
 		defer cancel()
 		s.Ask(ctx)
 		if all := s.Problems(nil); len(all) > 0 {
-			t.Errorf("problems: %q", all)
+			t.Errorf("the problems are %q, want none", all)
 		}
 		if s.Ask(t.Context()); m.asked != 2 {
-			t.Error("the next caller does not ask")
+			t.Error("the next call did not probe again")
 		}
 	})
 }
@@ -102,7 +102,7 @@ func TestFirstContactMayTakeTheWholeStart(t *testing.T) {
 				IsStarting: func() bool { return isStarting },
 			})
 			if s.Ask(t.Context()); (s.Of(garage) == 0) != isStarting {
-				t.Errorf("starting %v: silent for %v", isStarting, s.Of(garage))
+				t.Errorf("starting=%v: garage is silent for %v, want 0 only while starting", isStarting, s.Of(garage))
 			}
 		})
 	}

@@ -67,7 +67,7 @@ func TestWitnessesSpareSlowAndMeteredLines(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m := &withWitness{oneMember: oneMember{roundTrip: c.roundTrip}, garage: c.garage}
 				if m.watch(t.Context(), 10*time.Minute); m.questions.Load() != c.questions {
-					t.Errorf("%d questions in ten minutes, want %d", m.questions.Load(), c.questions)
+					t.Errorf("%d witness requests in ten minutes, want %d", m.questions.Load(), c.questions)
 				}
 			})
 		})
@@ -78,7 +78,7 @@ func TestWitnessOnSlowLinesCounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &withWitness{oneMember: oneMember{roundTrip: time.Hour}, garage: mesh.Member{State: mesh.Dead, Heard: -1}, testifies: 600 * time.Millisecond}
 		if all := m.watch(t.Context(), time.Minute); len(all) != 1 || all[0].Code != problem.PathMissing {
-			t.Errorf("the problems are %q", problem.Texts(all))
+			t.Errorf("the problems are %q, want only PathMissing", problem.Texts(all))
 		}
 	})
 }
@@ -90,7 +90,7 @@ func TestSlowWitnessCounts(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			m := &withWitness{oneMember: oneMember{roundTrip: time.Hour}, garage: mesh.Member{State: mesh.Dead, Heard: -1}, testifies: 6 * time.Second}
 			if all := m.watch(t.Context(), lasts); len(all) != 1 || all[0].Code != problem.PathMissing {
-				t.Errorf("after %v the problems are %q", lasts, problem.Texts(all))
+				t.Errorf("after %v, the problems are %q; want only PathMissing", lasts, problem.Texts(all))
 			}
 		})
 	}

@@ -32,12 +32,12 @@ func TestHUPCLKey(t *testing.T) {
 		config, err := configs.Load(path)
 		if tt.refusal != "" {
 			if err == nil || !strings.Contains(err.Error(), tt.refusal) {
-				t.Errorf("%s: %v, want %q", tt.rule, err, tt.refusal)
+				t.Errorf("load %s: got %v, want an error with %q", tt.rule, err, tt.refusal)
 			}
 			continue
 		}
 		if err != nil {
-			t.Fatalf("%s: %v", tt.rule, err)
+			t.Fatalf("load %s: %v", tt.rule, err)
 		}
 		if rule, err := config.BridgeRule(config.Devices.Rules[0]); err != nil || rule.HUPCL != tt.want {
 			t.Errorf("%s: hupcl is %v, %v, want %v", tt.rule, rule.HUPCL, err, tt.want)

@@ -50,13 +50,13 @@ func TestNamedPipeIsNoProfile(t *testing.T) {
 	go func() { s.FollowProfiles(); close(done) }()
 	wait.Receive(t, "the reload to end", done)
 	if all := problem.Texts(s.Problems()); len(all) != 1 || !strings.HasPrefix(all[0], pipe+": it is a named pipe") {
-		t.Errorf("problems: %q", all)
+		t.Errorf("the problems are %q, want one about the named pipe", all)
 	}
 	if err := os.Remove(pipe); err != nil {
 		t.Fatal(err)
 	}
 	if s.FollowProfiles(); len(s.Problems()) > 0 {
-		t.Errorf("problems without the pipe: %q", s.Problems())
+		t.Errorf("the problems after removing the pipe are %q, want none", s.Problems())
 	}
 }
 

@@ -26,7 +26,7 @@ func TestUnreadableStateLocksOnlyItsConfiguration(t *testing.T) {
 	for dir, want := range map[string]bool{"": false, config.Node.StateDir: true} {
 		t.Setenv("SERIALSPAN_NODE_STATE_DIR", dir)
 		if have := settings.WouldLock(config, false); have != want {
-			t.Errorf("with state directory %q in the environment: %v, want %v", dir, have, want)
+			t.Errorf("WouldLock with state directory %q in the environment = %v, want %v", dir, have, want)
 		}
 	}
 }

@@ -71,26 +71,26 @@ func TestWritesAreSparing(t *testing.T) {
 		s, _ := open(path)
 		time.Sleep(time.Hour)
 		if _, err := os.Stat(path); err == nil {
-			t.Error("a file without a change")
+			t.Error("the file was created before any change")
 		}
 		for i := range 600 {
 			s.add(i)
 			time.Sleep(time.Second)
 			if i == 30 && s.count() != 20 {
-				t.Errorf("%d writes at once", s.count())
+				t.Errorf("%d writes in the first 30s, want a burst of 20", s.count())
 			}
 			if info, err := os.Stat(path); err != nil || info.Size() > 1000 || info.Mode() != 0o600 {
-				t.Fatalf("%+v, %v", info, err)
+				t.Fatalf("stat: got %+v, %v; want at most 1000 bytes and mode 0600", info, err)
 			}
 		}
 		time.Sleep(time.Hour)
 		if s.count() != 30 {
-			t.Errorf("%d writes for ten minutes of changes", s.count())
+			t.Errorf("%d writes for ten minutes of changes, want 30", s.count())
 		}
 		s.add(9999)
 		s.Close()
 		if have := stored(t, path, nil); have[len(have)-14:] != "0598 0599 9999" {
-			t.Errorf("stored: %s", have)
+			t.Errorf("the records are %s, want them to end with 0598 0599 9999", have)
 		}
 	})
 }
@@ -114,7 +114,7 @@ func TestDamage(t *testing.T) {
 			s.add(4)
 			s.Close()
 			if have := stored(t, path, nil); have != "0001 0002 0004" || err != nil {
-				t.Errorf("cut at %d, and %d zeros: %s, %v", cut, zeros, have, err)
+				t.Errorf("truncated at %d, with %d zeros: got %s, %v; want 0001 0002 0004", cut, zeros, have, err)
 			}
 		}
 	}
@@ -123,7 +123,7 @@ func TestDamage(t *testing.T) {
 		flipped[at] ^= 4
 		write(flipped)
 		if have := stored(t, path, ErrDamaged); have != "0001 0003" {
-			t.Errorf("byte %d is flipped: %s", at, have)
+			t.Errorf("with byte %d corrupted, the records are %s; want 0001 0003", at, have)
 		}
 	}
 	for _, content := range [][]byte{make([]byte, len(whole)), bytes.Repeat([]byte(marker+"x"), 9), whole[:size-1]} {
@@ -149,14 +149,14 @@ func TestFailedWriteIsRepeated(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		if have := stored(t, path, nil); have != "0001" || s.Err() != nil {
-			t.Errorf("stored %q, %v", have, s.Err())
+			t.Errorf("after the retry: got the records %q and error %v, want 0001 and nil", have, s.Err())
 		}
 		s.add(2)
 		err := s.Remove()
 		s.add(3)
 		time.Sleep(time.Hour)
 		if left, _ := os.ReadDir(dir); len(left) > 0 || err != nil {
-			t.Errorf("after Remove: %v, %v", left, err)
+			t.Errorf("Remove left %v and returned %v, want no files and nil", left, err)
 		}
 	})
 }
@@ -168,7 +168,7 @@ func FuzzDecode(f *testing.F) {
 		var again []byte
 		skipped, _ := decode(content, func(r []byte) { again = appendRecord(again, r) })
 		if len(again)+skipped != len(content) || skipped == 0 && !bytes.Equal(again, content) {
-			t.Errorf("%x with %d skipped bytes is %x", content, skipped, again)
+			t.Errorf("decoding %x skipped %d bytes, but the rest re-encodes as %x", content, skipped, again)
 		}
 	})
 }

@@ -36,11 +36,11 @@ func TestStateSparesTheDisk(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 		}
 		if writes < writeBurst || writes > writeBurst+minutes {
-			t.Errorf("%d writes in %d minutes", writes, minutes)
+			t.Errorf("%d writes in %d minutes, want %d to %d", writes, minutes, writeBurst, writeBurst+minutes)
 		}
 		f.Close()
 		if have := Open[int](dir, "value.json", "", slog.New(slog.DiscardHandler)).Get(); have != minutes*600 {
-			t.Errorf("kept %d", have)
+			t.Errorf("the stored value is %d, want %d", have, minutes*600)
 		}
 	})
 }
@@ -59,12 +59,12 @@ func TestOnlyPutWaitsForAWrite(t *testing.T) {
 		f.Set(func(n int) (int, bool) { return n + 1, true })
 	}
 	if len(put) > 0 || f.Problem() != "" || runtime.NumGoroutine() > 100 {
-		t.Errorf("%d calls of Put have returned; problem %q; %d goroutines", len(put), f.Problem(), runtime.NumGoroutine())
+		t.Errorf("got %d finished Puts, problem %q and %d goroutines; want 0, none and at most 100", len(put), f.Problem(), runtime.NumGoroutine())
 	}
 	f.writing.Unlock()
 	f.Close()
 	if have, err := Open[int](dir, "value.json", "", log).Get(), <-put; have != 1001 || err != nil {
-		t.Errorf("kept %d, %v", have, err)
+		t.Errorf("the stored value is %d and Put returned %v, want 1001 and nil", have, err)
 	}
 }
 

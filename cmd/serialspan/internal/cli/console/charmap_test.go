@@ -26,12 +26,12 @@ func TestCharMap(t *testing.T) {
 			t.Errorf("%q is read as %q, %v", names, m, err)
 		}
 		if have := string(m.apply([]byte(typed))); have != want {
-			t.Errorf("%s: %q, want %q", names, have, want)
+			t.Errorf("map %q produced %q, want %q", names, have, want)
 		}
 	}
 	for names, want := range map[string]string{"crhex": "crlf,crcrlf,igncr,lfcr", "crlf,igncr": "crlf and igncr map the same"} {
 		if err := new(CharMap).Set(names); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v", names, err)
+			t.Errorf("Set(%q) returned %v, want an error with %q", names, err, want)
 		}
 	}
 	for _, one := range mappings {
@@ -51,7 +51,7 @@ func FuzzCharMap(f *testing.F) {
 		}
 		whole := string(m.apply([]byte(first + second)))
 		if split := string(m.apply([]byte(first))) + string(m.apply([]byte(second))); split != whole || len(whole) > 2*len(first+second) {
-			t.Errorf("%q in pieces, %q at once", split, whole)
+			t.Errorf("mapping in two parts gave %q and in one part %q; want them equal, and at most twice the input size", split, whole)
 		}
 	})
 }

@@ -47,7 +47,7 @@ func TestConsoleKeys(t *testing.T) {
 			}
 		}
 		if string(send) != test.send || !slices.Equal(does, test.does) {
-			t.Errorf("%s: sends %q, does %v", test.name, send, does)
+			t.Errorf("%s: got the data %q and actions %v, want %q and %v", test.name, send, does, test.send, test.does)
 		}
 	}
 }
@@ -87,14 +87,14 @@ func TestConsoleLine(t *testing.T) {
 		}
 	}
 	if s, err := parseLine("57600", parse("9600e71/rtscts")); err != nil || s != parse("57600e71/rtscts") {
-		t.Errorf("%v, %v", s, err)
+		t.Errorf("parse a bare baud rate: got %v, %v; want 57600e71/rtscts", s, err)
 	}
 	if s, err := parseLine("57600o72", parse("9600e71/rtscts")); err != nil || s != parse("57600o72") {
-		t.Errorf("%v, %v", s, err)
+		t.Errorf("parse full settings: got %v, %v; want 57600o72", s, err)
 	}
 	for _, wrong := range []string{"0", "fast", "9600x81", "-1"} {
 		if _, err := parseLine(wrong, line.Default()); err == nil {
-			t.Errorf("%q is taken", wrong)
+			t.Errorf("parseLine accepted %q", wrong)
 		}
 	}
 }

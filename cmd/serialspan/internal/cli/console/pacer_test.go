@@ -84,7 +84,7 @@ func TestPauses(t *testing.T) {
 				p := &pacer{port: port, charDelay: test.char, lineDelay: test.line}
 				for _, text := range test.in {
 					if n, err := p.write(t.Context(), []byte(text), time.Now()); n != len(text) || err != nil {
-						t.Fatal(n, err)
+						t.Fatalf("write returned %d, %v; want %d, nil", n, err, len(text))
 					}
 				}
 				port.want(t, test.want)
@@ -122,7 +122,7 @@ func TestBacklog(t *testing.T) {
 		"the device is away": {func(t *testing.T, p *paste) {
 			p.port.setAway(true)
 			if n := <-p.gone; n != 4 {
-				t.Errorf("%d bytes count as lost", n)
+				t.Errorf("%d bytes count as lost, want 4", n)
 			}
 			p.port.setAway(false)
 		}, "0s a\r", ""},
@@ -153,7 +153,7 @@ func TestBacklog(t *testing.T) {
 				time.Sleep(time.Hour)
 				p.port.want(t, test.want)
 				if told := strings.Join(p.told, "\n"); len(p.told) != min(len(test.told), 1) || !strings.Contains(told, test.told) || p.busy() {
-					t.Errorf("told %q, want %q; busy: %v", told, test.told, p.busy())
+					t.Errorf("got the message %q and busy=%v, want %q and false", told, p.busy(), test.told)
 				}
 			})
 		})

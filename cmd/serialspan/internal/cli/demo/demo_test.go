@@ -52,7 +52,7 @@ func TestDemoTellsFailure(t *testing.T) {
 			t.Setenv("TMPDIR", t.TempDir())
 			err := Run(t.Context(), Config{Streams: silent, Logger: slog.New(slog.DiscardHandler), Once: true, NewAgent: test.agent, OpenStick: test.stick})
 			if err == nil || err.Error() != test.want {
-				t.Errorf("have %v, want %q", err, test.want)
+				t.Errorf("Run returned %v, want %q", err, test.want)
 			}
 			if left, _ := os.ReadDir(os.TempDir()); len(left) != 0 {
 				t.Errorf("left behind: %v", left)
@@ -78,26 +78,26 @@ func TestDemoConfigurations(t *testing.T) {
 		return &fakeRunner{}, nil
 	}}
 	if err := Run(ctx, config); err != nil {
-		t.Errorf("ended by the user: %v", err)
+		t.Errorf("Run returned %v after being cancelled, want nil", err)
 	}
 	if len(all) != 3 {
-		t.Fatalf("%d agents", len(all))
+		t.Fatalf("the demo started %d agents, want 3", len(all))
 	}
 	sockets, states := map[string]bool{}, map[string]bool{}
 	for i, c := range all {
 		if err := c.Validate(); err != nil {
-			t.Errorf("%s: %v", c.Node.Name, err)
+			t.Errorf("%s has an invalid configuration: %v", c.Node.Name, err)
 		}
 		if c.Mesh.Listen != "127.0.0.1:0" || (len(c.Cluster.Join) == 1) != (i > 0) {
-			t.Errorf("%s: %+v %+v", c.Node.Name, c.Mesh, c.Cluster)
+			t.Errorf("%s listens on %s and joins %v, want loopback, and one join address unless it is the first", c.Node.Name, c.Mesh.Listen, c.Cluster.Join)
 		}
 		if c.HTTP.IsOn() {
-			t.Errorf("%s takes %s from a real agent", c.Node.Name, c.HTTP.Listen)
+			t.Errorf("%s serves HTTP on %s, which could conflict with a real agent", c.Node.Name, c.HTTP.Listen)
 		}
 		sockets[c.Control.Socket], states[c.Node.StateDir] = true, true
 		for _, path := range []string{c.Control.Socket, c.Node.StateDir, c.Cluster.SecretFile} {
 			if !strings.HasPrefix(path, filepath.Clean(os.TempDir())+"/") {
-				t.Errorf("%s uses %s", c.Node.Name, path)
+				t.Errorf("%s uses %s, want a path in the temporary directory", c.Node.Name, path)
 			}
 		}
 	}
@@ -128,7 +128,7 @@ func TestRoundTrips(t *testing.T) {
 	go func() { served <- ServeStick(t.Context(), stick) }()
 	times, err := roundTrips(host, time.Now())
 	if err != nil || len(times) != roundTripCount {
-		t.Errorf("%d round trips, %v", len(times), err)
+		t.Errorf("got %d round trips, %v; want %d", len(times), err, roundTripCount)
 	}
 	host.Close()
 	<-served
@@ -142,6 +142,6 @@ func TestRoundTrips(t *testing.T) {
 		other.Close()
 	}()
 	if _, err := roundTrips(host, time.Now()); err == nil || !strings.Contains(err.Error(), `expected "PONG 0", got "PONG 7"`) {
-		t.Errorf("a wrong answer: %v", err)
+		t.Errorf("got %v for a wrong response, want an error with both texts", err)
 	}
 }

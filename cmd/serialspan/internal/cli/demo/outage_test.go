@@ -31,13 +31,13 @@ func TestReaderCounts(t *testing.T) {
 			}
 			var r reader
 			if err := r.read(strings.NewReader(text)); !errors.Is(err, io.ErrUnexpectedEOF) {
-				t.Errorf("%s: read ended with %v", name, err)
+				t.Errorf("%s: read returned %v, want ErrUnexpectedEOF", name, err)
 			}
 			if _, ok := r.endPeriod(10); ok {
 				t.Errorf("%s: reading 10 counts as received", name)
 			}
 			if have, _ := r.endPeriod(9); have != test.want {
-				t.Errorf("%s: have %+v, want %+v", name, have, test.want)
+				t.Errorf("%s: the tally is %+v, want %+v", name, have, test.want)
 			}
 		})
 	}
@@ -55,7 +55,7 @@ func TestReaderTotal(t *testing.T) {
 		}
 		r.count(8)
 		if have, want := r.total(), (tally{received: 5, lost: 3, duplicated: 1}); have != want {
-			t.Errorf("have %+v, want %+v", have, want)
+			t.Errorf("the total is %+v, want %+v", have, want)
 		}
 	})
 }
@@ -83,7 +83,7 @@ func TestMeter(t *testing.T) {
 		ended := r.read(host)
 		have, _ := r.endPeriod(10)
 		if err := <-served; err != nil || have != (tally{received: 9, longestPause: 100 * time.Millisecond}) {
-			t.Errorf("have %+v; meter: %v; reader: %v", have, err, ended)
+			t.Errorf("the tally is %+v, want 9 readings 100ms apart (meter: %v, reader: %v)", have, err, ended)
 		}
 	})
 }
@@ -120,7 +120,7 @@ func TestFirewall(t *testing.T) {
 		}
 		f.block(test.atRead)
 		if _, _, _, _, err := f.ReadFrom(nil); (err == nil) != test.arrives {
-			t.Errorf("%+v: read gives %v", test, err)
+			t.Errorf("%+v: ReadFrom returned %v, want delivery = %v", test, err, test.arrives)
 		}
 	}
 }

@@ -46,7 +46,7 @@ func TestProtocol(t *testing.T) {
 		{"too long", "ECHO " + strings.Repeat("a", 1020) + "\nPING\n", "ERR line too long\r\nPONG\r\n"},
 	} {
 		if have := answers(t, strings.NewReader(test.in)); have != test.want {
-			t.Errorf("%s: have %q, want %q", test.name, have, test.want)
+			t.Errorf("%s: the response is %q, want %q", test.name, have, test.want)
 		}
 	}
 }
@@ -59,7 +59,7 @@ func TestServeEndsWithContext(t *testing.T) {
 	go func() { ended <- demo.ServeStick(ctx, stick) }()
 	io.WriteString(host, "PING 1\n")
 	if line, err := bufio.NewReader(host).ReadString('\n'); err != nil || line != "PONG 1\r\n" {
-		t.Errorf("have %q, %v", line, err)
+		t.Errorf("read the response: got %q, %v; want PONG 1", line, err)
 	}
 	cancel()
 	if err := <-ended; err != nil {
@@ -71,7 +71,7 @@ func TestServeTellsFailure(t *testing.T) {
 	reader, writer := io.Pipe()
 	writer.CloseWithError(io.ErrUnexpectedEOF)
 	if err := demo.ServeStick(t.Context(), &session{Reader: reader}); err == nil {
-		t.Error("no error")
+		t.Error("ServeStick returned nil after a read error")
 	}
 }
 
@@ -86,7 +86,7 @@ func FuzzProtocol(f *testing.F) {
 			t.Errorf("whole %q, in parts %q", whole, parts)
 		}
 		if whole != "" && !strings.HasSuffix(whole, "\r\n") {
-			t.Errorf("no line: %q", whole)
+			t.Errorf("the output %q does not end with CR LF", whole)
 		}
 	})
 }

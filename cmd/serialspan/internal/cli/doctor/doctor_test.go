@@ -41,7 +41,7 @@ func TestStandInAdvisesNoRemoval(t *testing.T) {
 	p.status.Node, p.status.ProblemDetails = "shed", []client.Problem{{Code: problem.IdentityReplaced}}
 	for name, want := range map[string]bool{"shed": false, "garage": true} {
 		if advice := duplicateNameAdvice(p, client.Node{Name: name}); strings.Contains(advice, "nodes remove") != want {
-			t.Errorf("for %s: %s", name, advice)
+			t.Errorf("the advice for %s is %q, want a removal suggested = %v", name, advice, want)
 		}
 	}
 }
@@ -225,7 +225,7 @@ func seenAt(pairs ...string) (all []client.PathSize) {
 func wantFindings(t *testing.T, have []Finding, want []string) {
 	t.Helper()
 	if len(have) != len(want) {
-		t.Fatalf("have %+v, want %q", have, want)
+		t.Fatalf("the findings are %+v, want %q", have, want)
 	}
 	for i, text := range want {
 		text, hint := strings.CutPrefix(text, "?")
@@ -241,26 +241,26 @@ func TestReadSockets(t *testing.T) {
 		" 1234: 00000000:CA6D 00000000:0000 07 00000000:00000000 00:00000000 00000000     0        0 25353 2 0000000000000000 17\n" +
 		" 1235: 00000000000000000000000000000000:0044 00000000000000000000000000000000:0000 07 00000000:00000000 00:00000000 00000000     0        0 1 2 0 0\n\nnonsense\n"))
 	if want := []udpSocket{{port: 51821, drops: 17, inode: 25353}, {port: 68, inode: 1}}; !reflect.DeepEqual(have, want) {
-		t.Errorf("have %v, want %v", have, want)
+		t.Errorf("readSockets returned %v, want %v", have, want)
 	}
 }
 
 func TestTooEarly(t *testing.T) {
 	now := time.Now()
 	if have := timeBeforeBuild(now, ""); have != 0 {
-		t.Errorf("now: %v", have)
+		t.Errorf("timeBeforeBuild(now) = %v, want 0", have)
 	}
 	if have := timeBeforeBuild(now.AddDate(-10, 0, 0), ""); have < 9*365*24*time.Hour {
-		t.Errorf("ten years ago: %v", have)
+		t.Errorf("timeBeforeBuild(ten years ago) = %v, want at least nine years", have)
 	}
 	if have := timeBeforeBuild(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), "2030-01-01T01:00:00Z"); have != time.Hour {
-		t.Errorf("an hour before the date of the build: %v", have)
+		t.Errorf("timeBeforeBuild(an hour before the build) = %v, want 1h", have)
 	}
 }
 
 func TestCheckKey(t *testing.T) {
 	p := facts{status: client.Status{Key: &client.Key{Number: 5, Behind: []string{"garage"}, Rotation: &client.Rotation{Number: 5, Missing: []client.Missing{{Node: "shed", Why: "away"}}}}}}
 	if all := checkKey(p); len(all) != 2 || !all[0].Hint || !strings.Contains(all[1].Evidence, "it has not received key 5: away") {
-		t.Errorf("doctor: %+v", all)
+		t.Errorf("the findings are %+v, want a hint, and a finding that shed lacks key 5", all)
 	}
 }

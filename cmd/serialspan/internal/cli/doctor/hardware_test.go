@@ -45,10 +45,10 @@ func TestHardwareClock(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			have := readHardwareClock(tree(t, test.sys), test.proc, "")
 			if early := have.early > 0; early != !have.reading.IsZero() {
-				t.Errorf("early by %v", have.early)
+				t.Errorf("the clock is early by %v, want a positive value exactly when it can be read", have.early)
 			}
 			if have.early = 0; have != test.want {
-				t.Errorf("have %+v, want %+v", have, test.want)
+				t.Errorf("readHardwareClock returned %+v, want %+v", have, test.want)
 			}
 		})
 	}
@@ -59,7 +59,7 @@ func TestInUserNamespace(t *testing.T) {
 		"         0          0 4294967295\n": false, "0 100000 65536\n": true, "0 0 1\n1 100000 65535\n": true, "": true,
 	} {
 		if have := inUserNamespace(text); have != want {
-			t.Errorf("%q: %v, want %v", text, have, want)
+			t.Errorf("inUserNamespace(%q) = %v, want %v", text, have, want)
 		}
 	}
 }
@@ -76,7 +76,7 @@ func TestHolderOf(t *testing.T) {
 		t.Errorf("port %s is %q; want this process", port, have)
 	}
 	if have := PortHolder("0"); have != "" {
-		t.Errorf("a port that nobody has is %q", have)
+		t.Errorf("the holder of an unused port is %q, want none", have)
 	}
 	// A socket that belongs to no visible process is attributed to the kernel.
 	proc := tree(t, map[string]string{"7/fd/0": "", "7/comm": "x\n"})
@@ -85,7 +85,7 @@ func TestHolderOf(t *testing.T) {
 		{wireguard, "not held by any visible process: probably by the WireGuard interface wg0"}, {t.TempDir(), "not held by any visible process: probably by the kernel or another container"},
 	} {
 		if have := holderOf(proc, test.sys, 12); have != test.want {
-			t.Errorf("have %q, want %q", have, test.want)
+			t.Errorf("holderOf returned %q, want %q", have, test.want)
 		}
 	}
 }

@@ -18,6 +18,6 @@ func TestLocalNetworkOfAMac(t *testing.T) {
 		}
 	}
 	if have := checkLocalNetwork(facts{host: hostFacts{isMac: true}}); have != nil {
-		t.Errorf("a sound Mac has %v", have)
+		t.Errorf("a healthy Mac has the findings %v, want none", have)
 	}
 }

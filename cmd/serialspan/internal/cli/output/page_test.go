@@ -23,7 +23,7 @@ func TestWrapped(t *testing.T) {
 		"a long path":      {"see /dev/serial/by-id/usb-Silicon_Labs here", []string{"see", "/dev/serial/by-id/usb-Silicon_Labs", "here"}},
 	} {
 		if have := wrapped(test.text, 20); !slices.Equal(have, test.want) {
-			t.Errorf("%s: %q", name, have)
+			t.Errorf("%s: wrapped to %q, want %q", name, have, test.want)
 		}
 	}
 }
@@ -39,7 +39,7 @@ func TestCommandStaysInOneLine(t *testing.T) {
 			text := row.before + row.command + row.after
 			lines := wrapped(text, width)
 			if !strings.Contains(strings.Join(lines, "\n"), row.command) || strings.Join(lines, " ") != text || len(lines) < 2 {
-				t.Errorf("at width %d: %q", width, lines)
+				t.Errorf("width %d: wrapped to %q, want the same text on several lines with the command intact", width, lines)
 			}
 		}
 	}
@@ -58,7 +58,7 @@ func TestNoColour(t *testing.T) {
 		t.Setenv("NO_COLOR", test.noColor)
 		t.Setenv("TERM", test.term)
 		if p := NewPage(test.w); p.colour != test.want {
-			t.Errorf("%+v: %v", test, p.colour)
+			t.Errorf("%+v: colour is %v, want %v", test, p.colour, test.want)
 		}
 	}
 }
@@ -74,7 +74,7 @@ func TestRedrawFitsRows(t *testing.T) {
 		t.Fatal(err)
 	}
 	if lines := strings.Count(out.String(), "\n"); lines != 4 || !strings.Contains(out.String(), "… 17 more lines") {
-		t.Errorf("%d lines: %q", lines, out.String())
+		t.Errorf("got %d lines, want 4 with a count of the 17 omitted: %q", lines, out.String())
 	}
 }
 
@@ -97,7 +97,7 @@ func TestTableFitsTerminal(t *testing.T) {
 	}
 	for line := range strings.Lines(all) {
 		if utf8.RuneCountInString(strings.TrimRight(line, "\r\n")) > 40 || strings.Contains(line, "\x1b") {
-			t.Errorf("line %q", line)
+			t.Errorf("line %q is wider than 40 columns or contains an escape sequence", line)
 		}
 	}
 }

@@ -18,12 +18,12 @@ func TestErrorLines(t *testing.T) {
 func TestSinceAndSize(t *testing.T) {
 	for d, want := range map[time.Duration]string{0: "0s", 59 * time.Second: "59s", time.Minute: "1m", 185 * time.Minute: "3h05m", 55 * time.Hour: "2d07h"} {
 		if have := Since(d); have != want {
-			t.Errorf("%v: %s, want %s", d, have, want)
+			t.Errorf("Since(%v) = %s, want %s", d, have, want)
 		}
 	}
 	for n, want := range map[uint64]string{0: "0 B", 999: "999 B", 1000: "1.0 kB", 9949: "9.9 kB", 999_499: "999 kB", 999_500: "1.0 MB", 20_000_000: "20 MB", 1 << 63: "9.2 EB"} {
 		if have := Size(n); have != want {
-			t.Errorf("%d: %s, want %s", n, have, want)
+			t.Errorf("Size(%d) = %s, want %s", n, have, want)
 		}
 	}
 }
@@ -34,7 +34,7 @@ func TestSignedSkew(t *testing.T) {
 		"+3h": 3 * time.Hour, "-40d": -40 * 24 * time.Hour, "-10y": -10 * 365 * 24 * time.Hour, "+1y": 366 * 24 * time.Hour,
 	} {
 		if have := SignedSkew(skew); have != want {
-			t.Errorf("%v: have %s, want %s", skew, have, want)
+			t.Errorf("SignedSkew(%v) = %s, want %s", skew, have, want)
 		}
 	}
 }

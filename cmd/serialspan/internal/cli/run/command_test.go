@@ -33,7 +33,7 @@ func TestCommand(t *testing.T) {
 		c, err := NewCommand(strings.Fields(row.names), strings.Fields(row.links), strings.Fields(row.program), client.TakeNormal)
 		if err != nil {
 			if !errors.Is(err, client.Invalid) || !strings.Contains(err.Error(), row.want) {
-				t.Errorf("%+v: %v", row, err)
+				t.Errorf("%+v: NewCommand returned %v, want %q", row, err, row.want)
 			}
 			continue
 		}
@@ -44,7 +44,7 @@ func TestCommand(t *testing.T) {
 			}
 		}
 		if got := strings.Join(c.arguments(paths), " "); got != row.want {
-			t.Errorf("%+v: the arguments are %q", row, got)
+			t.Errorf("%+v: the arguments are %q, want %q", row, got, row.want)
 		}
 	}
 }

@@ -28,7 +28,7 @@ func TestLogIsBounded(t *testing.T) {
 			t.Fatalf("%s has %q, %v; want %q", name, have, err, want)
 		}
 		if info, _ := os.Stat(name); info.Mode().Perm() != 0o600 {
-			t.Errorf("%s has the mode %v", name, info.Mode())
+			t.Errorf("%s has mode %v, want 0600", name, info.Mode())
 		}
 	}
 }

@@ -89,7 +89,7 @@ func TestDaemonIsInstalledUpgradedAndRemoved(t *testing.T) {
 			t.Error("after the removal the job or its files are there, or the configuration is not")
 		}
 		if err := m.removeDaemon(t.Context(), m.options); !errors.Is(err, client.NotFound) {
-			t.Errorf("second removal: %v", err)
+			t.Errorf("second removal: got %v, want NotFound", err)
 		}
 	})
 }
@@ -119,7 +119,7 @@ func TestDaemonIsRefused(t *testing.T) {
 		m := newMac(t)
 		must(t, spoil(m))
 		if err := m.installDaemon(t.Context(), m.options); err == nil || m.loaded || m.has(daemonProgram) {
-			t.Errorf("%s: the error is %v; loaded: %v; has a copy: %v", name, err, m.loaded, m.has(daemonProgram))
+			t.Errorf("%s: got error %v, loaded=%v, installed=%v; want an error and no changes", name, err, m.loaded, m.has(daemonProgram))
 		}
 	}
 }
@@ -144,7 +144,7 @@ func TestOtherUnitsStay(t *testing.T) {
 			t.Errorf("%s: install gives %v, want %v and no copy", name, err, row.want)
 		}
 		if err := m.removeUnit(t.Context(), m.options); !errors.Is(err, client.NotFound) || !strings.Contains(err.Error(), row.next) {
-			t.Errorf("%s: uninstall gives %v", name, err)
+			t.Errorf("%s: uninstall returned %v, want NotFound with %q", name, err, row.next)
 		}
 	}
 }

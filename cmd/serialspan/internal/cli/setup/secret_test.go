@@ -50,7 +50,7 @@ func TestKeepSecret(t *testing.T) {
 				t.Errorf("the former secret is lost: %q", previous)
 			}
 			if isReplaced != (notes.Len() > 0) {
-				t.Errorf("notes %q, though replaced is %v", notes.String(), isReplaced)
+				t.Errorf("the notes are %q, want a note = %v", notes.String(), isReplaced)
 			}
 		})
 	}

@@ -13,7 +13,7 @@ func FuzzOptions(f *testing.F) {
 		variables, _ := variablesOfOptions(text)
 		for name := range variables {
 			if !strings.HasPrefix(name, "SERIALSPAN_") {
-				t.Errorf("sets %q", name)
+				t.Errorf("the options set %q, want only SERIALSPAN_ variables", name)
 			}
 		}
 	})

@@ -21,7 +21,7 @@ func TestIs(t *testing.T) {
 	_, program := terminaltest.Open(t)
 	terminaltest.Resize(t, program, 93)
 	if columns, rows := terminal.Size(program); !terminal.Is(program) || columns != 93 || rows != 24 {
-		t.Errorf("a terminal: %v, %d columns, %d rows", terminal.Is(program), columns, rows)
+		t.Errorf("got terminal=%v with %d columns and %d rows, want true, 93 and 24", terminal.Is(program), columns, rows)
 	}
 	for _, other := range []any{&bytes.Buffer{}, nil} {
 		if columns, rows := terminal.Size(other); terminal.Is(other) || columns != 0 || rows != 0 {
@@ -43,7 +43,7 @@ func TestMakeRawRestores(t *testing.T) {
 	restore()
 	restore()
 	if after := terminaltest.Settings(t, program); after != before {
-		t.Errorf("before %+v\nafter %+v", before, after)
+		t.Errorf("the terminal settings were not restored:\ngot  %+v\nwant %+v", after, before)
 	}
 }
 
@@ -65,10 +65,10 @@ func TestAskWithoutEcho(t *testing.T) {
 	}
 	io.WriteString(person, "hush\n")
 	if a := <-got; a.text != "hush" || a.err != nil {
-		t.Errorf("have %q, %v", a.text, a.err)
+		t.Errorf("AskSecret returned %q, %v; want hush", a.text, a.err)
 	}
 	if after := terminaltest.Settings(t, program); after != before {
-		t.Error("the terminal is not as it was")
+		t.Error("the terminal settings were not restored")
 	}
 	io.WriteString(program, "end")
 	var seen []byte
@@ -81,7 +81,7 @@ func TestAskWithoutEcho(t *testing.T) {
 		seen = append(seen, buf[:n]...)
 	}
 	if bytes.Contains(seen, []byte("hush")) {
-		t.Errorf("the terminal showed %q", seen)
+		t.Errorf("the terminal echoed the secret: %q", seen)
 	}
 }
 
@@ -91,10 +91,10 @@ func TestAskEndsWithContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := terminal.AskSecret(ctx, program, io.Discard, "secret: "); !errors.Is(err, context.Canceled) {
-		t.Errorf("have %v", err)
+		t.Errorf("AskSecret returned %v, want context.Canceled", err)
 	}
 	if after := terminaltest.Settings(t, program); after != before {
-		t.Error("the terminal is not as it was")
+		t.Error("the terminal settings were not restored")
 	}
 	program.Close() // stops the reading goroutine
 }
@@ -103,10 +103,10 @@ func TestAskPipe(t *testing.T) {
 	for in, want := range map[string]string{"a\nb\n": "a", "a\r\n": "a", "a": "a"} {
 		var out bytes.Buffer
 		if have, err := terminal.Ask(t.Context(), strings.NewReader(in), &out, "secret: "); have != want || err != nil || out.Len() != 0 {
-			t.Errorf("%q: %q, %v, printed %q", in, have, err, &out)
+			t.Errorf("Ask with input %q returned %q, %v and printed %q; want %q and no prompt", in, have, err, &out, want)
 		}
 	}
 	if _, err := terminal.Ask(t.Context(), strings.NewReader(""), io.Discard, ""); !errors.Is(err, io.EOF) {
-		t.Errorf("nothing: %v", err)
+		t.Errorf("Ask with empty input returned %v, want EOF", err)
 	}
 }

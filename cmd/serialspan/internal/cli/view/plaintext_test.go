@@ -76,7 +76,7 @@ func TestTimes(t *testing.T) {
 		have = append(have, d.Decode(time.Duration(i), []byte(piece))...)
 	}
 	if want := []view.TextLine{{At: 1, Text: "ab"}, {At: 3}, {At: 5, Text: "new"}, {At: 7, Text: "c"}, {At: 8, Text: "de"}}; !slices.Equal(append(have, d.Flush()...), want) {
-		t.Errorf("have %v, want %v", have, want)
+		t.Errorf("the lines are %v, want %v", have, want)
 	}
 }
 
@@ -104,7 +104,7 @@ func TestTimeOfOverwrittenText(t *testing.T) {
 func TestCarriageReturnEndsAtOnce(t *testing.T) {
 	var d view.TextDecoder
 	if have := d.Decode(0, []byte("OK\r")); len(have) != 1 || have[0].Text != "OK" {
-		t.Errorf("have %v", have)
+		t.Errorf("the lines are %v, want only OK", have)
 	}
 }
 
@@ -113,7 +113,7 @@ func TestFlush(t *testing.T) {
 	var d view.TextDecoder
 	d.Decode(0, []byte("\x1b]0;tit"))
 	if have := append(d.Flush(), d.Decode(0, []byte("text\n"))...); len(have) != 1 || have[0].Text != "text" {
-		t.Errorf("have %v", have)
+		t.Errorf("the lines are %v, want only text", have)
 	}
 }
 
@@ -138,7 +138,7 @@ func FuzzDecode(f *testing.F) {
 		}
 		for _, line := range lines {
 			if !utf8.ValidString(line) || utf8.RuneCountInString(line) > view.MaxTextLine || strings.ContainsFunc(line, func(r rune) bool { return !unicode.IsGraphic(r) }) {
-				t.Fatalf("line %q", line)
+				t.Fatalf("line %q is invalid UTF-8, too long or not printable", line)
 			}
 		}
 	})

@@ -26,7 +26,7 @@ func TestReason(t *testing.T) {
 	} {
 		err := fmt.Errorf("read from device: device was out of reach for longer than the hold time: %w", cause)
 		if have := Reason("a", err); have.Error() != want || !errors.Is(have, client.AsError(err).Code) {
-			t.Errorf("%v: %v, want %s", err, have, want)
+			t.Errorf("Reason(%q) = %q, want %q with the same code", err, have, want)
 		}
 	}
 }

@@ -6,7 +6,7 @@ import "testing"
 func TestGaps(t *testing.T) {
 	for want, have := range map[string]string{"0": gaps(0, 0), "1 (size unknown)": gaps(1, 0), "2 (12 B)": gaps(2, 12)} {
 		if have != want {
-			t.Errorf("%q, want %q", have, want)
+			t.Errorf("gaps returned %q, want %q", have, want)
 		}
 	}
 }

@@ -20,7 +20,7 @@ func TestParse(t *testing.T) {
 		"Jan  2 08:00:00": 30 * time.Minute, "Dec 31 08:30": 2 * day,
 	} {
 		if have, err := view.ParseSince(text, now); have != want || err != nil {
-			t.Errorf("%q: %v, %v; want %v", text, have, err, want)
+			t.Errorf("ParseSince(%q) = %v, %v; want %v", text, have, err, want)
 		}
 	}
 	for text, want := range map[string]string{
@@ -28,7 +28,7 @@ func TestParse(t *testing.T) {
 		"yesterday noon": "use a duration", "99999d": "use a duration", "today 09:00": "30m0s in the future", "2027-01-01": "in the future",
 	} {
 		if _, err := view.ParseSince(text, now); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %v; want %q", text, err, want)
+			t.Errorf("ParseSince(%q) returned %v, want an error with %q", text, err, want)
 		}
 	}
 }
@@ -39,7 +39,7 @@ func FuzzParse(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		if ago, err := view.ParseSince(text, now); err == nil && ago < 0 && !strings.Contains(text, "-") {
-			t.Errorf("%q is %v ago", text, ago)
+			t.Errorf("ParseSince(%q) = %v, want a time in the past", text, ago)
 		}
 	})
 }

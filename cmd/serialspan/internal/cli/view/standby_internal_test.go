@@ -23,7 +23,7 @@ func TestStandbyText(t *testing.T) {
 		"dialled by a; standing by: no host; offline: b, off":                {a, host("b", registry.RoleConnected, 1), host("off", registry.RoleWaiting, 0)},
 	} {
 		if have := standbyText(client.Device{NodeID: a.Node, Standby: hosts}); have != want {
-			t.Errorf("%q; want %q", have, want)
+			t.Errorf("standbyText returned %q, want %q", have, want)
 		}
 	}
 }

@@ -69,7 +69,7 @@ problem  /etc/serialspan/serialspan.yaml:14: devices.rules[0].match.path:
          /dev/serial/by-id/usb-Silicon_Labs_CP2102N
 `
 	if have := p.Out.String(); have != want {
-		t.Errorf("have\n%s\nwant\n%s", have, want)
+		t.Errorf("status shows\n%s\nwant\n%s", have, want)
 	}
 }
 
@@ -83,7 +83,7 @@ func TestStatusAlone(t *testing.T) {
 			Nodes:  []client.Node{{Name: "shed", ID: controltest.ID(1), Self: true}},
 		})
 		if have := strings.Contains(p.Notes.String(), "no other host"); have != want {
-			t.Errorf("up for %v: %s", uptime, p.Notes.String())
+			t.Errorf("after %v of uptime, the notes are %q; want a note about no other host = %v", uptime, p.Notes.String(), want)
 		}
 	}
 }
@@ -124,7 +124,7 @@ func TestKeyText(t *testing.T) {
 		},
 	} {
 		if have := keyText(key); have != want {
-			t.Errorf("have %q, want %q", have, want)
+			t.Errorf("keyText returned %q, want %q", have, want)
 		}
 	}
 }
@@ -142,7 +142,7 @@ func TestListsOfAnAgentThatStarts(t *testing.T) {
 		t.Fatal(err)
 	}
 	if text := out.String(); strings.Count(text, "not seen yet") != 2 || strings.Count(text, "has just started") != 2 || strings.Contains(text, "published") {
-		t.Errorf("it says:\n%s", text)
+		t.Errorf("want both members not seen yet, two notes about the start, and none about publishing; got:\n%s", text)
 	}
 }
 
@@ -152,6 +152,6 @@ func TestStatusWithASilentDeviceOfOthers(t *testing.T) {
 	p := &output.Page{Columns: 100}
 	Status(p, client.StatusAnswer{Devices: []client.Device{{Device: registry.Device{Name: "meter", Silent: "no byte for 30s"}, Node: "shed"}}})
 	if have := p.Out.String(); strings.Contains(have, "nothing is wrong") || !strings.Contains(have, `meter is silent; run "serialspan status" on shed`) {
-		t.Error(have)
+		t.Errorf("status shows %q, want it to refer to shed for the silent meter", have)
 	}
 }

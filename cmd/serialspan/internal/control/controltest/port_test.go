@@ -32,9 +32,9 @@ func TestPort(t *testing.T) {
 		t.Error(err)
 	}
 	if err := errors.Join(port.SetMode(&serial.Mode{BaudRate: 300}), port.SetDTR(false)); err != nil || port.Line().Baud != 300 {
-		t.Errorf("%v, line settings %v", err, port.Line())
+		t.Errorf("SetMode and SetDTR returned %v with the settings %v, want nil and 300 baud", err, port.Line())
 	}
 	if err := port.Break(time.Millisecond); !errors.Is(err, client.Failed) {
-		t.Errorf("break: %v", err)
+		t.Errorf("Break returned %v, want Failed", err)
 	}
 }

@@ -39,7 +39,7 @@ func TestWide(t *testing.T) {
 					got = g.UseAll(s.load)
 				}
 				if got != s.wide {
-					t.Fatalf("step %d: wide is %v after %d periods of load %v", i, got, s.periods, s.load)
+					t.Fatalf("step %d: UseAll returned %v after %d periods of load %v, want %v", i, got, s.periods, s.load, s.wide)
 				}
 			}
 		})

@@ -46,7 +46,7 @@ func metric(name string) uint64 {
 func TestMemoryLimit(t *testing.T) {
 	for _, mb := range []struct{ heap, other, want uint64 }{{0, 0, 32}, {14, 8, 32}, {28, 15, 50}, {200, 30, 280}} {
 		if got := governor.MemoryLimit(mb.heap<<20, mb.other<<20) >> 20; uint64(got) != mb.want {
-			t.Errorf("%+v: the limit is %d MB", mb, got)
+			t.Errorf("%+v: the limit is %d MB, want %d", mb, got, mb.want)
 		}
 	}
 }
@@ -71,7 +71,7 @@ func TestLimitLeavesRoomForGarbage(t *testing.T) {
 			runtime.Gosched()
 		}
 		if n := metric("/gc/cycles/total:gc-cycles") - before; n > 5 {
-			t.Errorf("%d collections for 20 MB of garbage, with 24 MB in use", n)
+			t.Errorf("%d collections for 20 MB of garbage with 24 MB in use, want at most 5", n)
 		}
 		runtime.KeepAlive(heap)
 	})

@@ -37,7 +37,7 @@ func TestLogIsPaced(t *testing.T) {
 				time.Sleep(time.Second)
 				log.Info("session begins")
 				if have := text.String(); !strings.Contains(have, "device is away") || strings.Contains(have, "omitted=") != (test.level == "info") {
-					t.Errorf("after that: %s", have)
+					t.Errorf("the log after the flood is %q, want the warning, and an omitted count only at info level", have)
 				}
 			})
 		})

@@ -56,7 +56,7 @@ func TestLateKeeper(t *testing.T) {
 				defer listenAt(t, path).Close()
 				listening := time.Now()
 				if err, took := <-dialed, time.Since(listening); err != nil || took > redialInterval {
-					t.Errorf("%v after the keeper started, the result is %v", took, err)
+					t.Errorf("dialKeeper returned %v after the keeper had run for %v, want nil within %v", err, took, redialInterval)
 				}
 				if strings.Count(log.String(), "waiting for the keeper") != 1 {
 					t.Errorf("the log is %q, want one line about the wait", log.String())

@@ -169,7 +169,7 @@ func TestMessages(t *testing.T) {
 		t.Setenv("NOTIFY_SOCKET", path)
 		manager, err := servicemanager.FromEnvironment(t.Context(), noLog)
 		if err != nil || !manager.Listens() {
-			t.Fatal(manager, err)
+			t.Fatalf("FromEnvironment returned %v, %v; want a manager that is listening", manager, err)
 		}
 		for _, tt := range []struct {
 			do   func() error
@@ -183,7 +183,7 @@ func TestMessages(t *testing.T) {
 			if err := tt.do(); err != nil {
 				t.Error(err)
 			} else if have := message(t, socket); have != tt.want {
-				t.Errorf("told %q, want %q", have, tt.want)
+				t.Errorf("the notification is %q, want %q", have, tt.want)
 			}
 		}
 	}
@@ -206,16 +206,16 @@ func TestErrors(t *testing.T) {
 	closed := holding(t, "x")
 	_ = closed.Close()
 	if err := manager.Keep("a", closed); err == nil {
-		t.Error("Keep of a closed file works")
+		t.Error("Keep accepted a closed file")
 	}
 	if err := manager.Ready(); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("Ready without a socket = %v", err)
+		t.Errorf("Ready without a socket = %v, want ErrNotExist", err)
 	}
 	t.Setenv("NOTIFY_SOCKET", "")
 	if manager, err = servicemanager.FromEnvironment(t.Context(), noLog); err != nil || manager.Listens() {
-		t.Fatal(manager, err)
+		t.Fatalf("FromEnvironment returned %v, %v; want a manager that is not listening", manager, err)
 	}
 	if err := errors.Join(manager.Ready(), manager.Keep("a", holding(t, "x")), manager.Drop("a"), manager.Stopping()); err != nil {
-		t.Errorf("without a manager: %v", err)
+		t.Errorf("calls without a service manager returned %v, want nil", err)
 	}
 }

@@ -129,7 +129,7 @@ func TestSilentSideIsCutOff(t *testing.T) {
 		h.nodes[0].streams <- stream{far, h.nodes[1].id.ID()}
 		began := h.now()
 		if _, err := near.Read(make([]byte, 1)); err == nil {
-			t.Error("got an answer to nothing")
+			t.Error("got a response without sending a request")
 		}
 		if took := h.now() - began; took != 10*time.Second {
 			t.Errorf("cut off after %v, want 10 s", took)
@@ -160,11 +160,11 @@ func TestOneMemberCannotTakeAllPlaces(t *testing.T) {
 		}
 		open(h.nodes[2], 2)
 		if len(closed) != 2 {
-			t.Error("another member found no place")
+			t.Error("the streams of a second member were rejected")
 		}
 		time.Sleep(time.Minute)
 		if len(closed) != 6 {
-			t.Errorf("%d closed in the end", len(closed))
+			t.Errorf("%d streams are closed after a minute, want 6", len(closed))
 		}
 	})
 }

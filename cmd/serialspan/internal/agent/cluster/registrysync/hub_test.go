@@ -93,7 +93,7 @@ func (h *hub) run(members ...*member) {
 		h.mu.Unlock()
 		m.running.Go(func() {
 			if err := m.engine.Run(ctx); err != nil {
-				h.t.Errorf("%s: %v", m.name, err)
+				h.t.Errorf("run the sync engine of %s: %v", m.name, err)
 			}
 		})
 		m.running.Go(func() {
@@ -194,7 +194,7 @@ func (m *member) accept(ctx context.Context) (net.Conn, identity.NodeID, error) 
 
 func (m *member) send(_ string, msg []byte) {
 	if len(msg) > 1000 {
-		m.hub.t.Errorf("broadcast of %d bytes", len(msg))
+		m.hub.t.Errorf("broadcast has %d bytes, want at most 1000", len(msg))
 	}
 	m.hub.mu.Lock()
 	deaf := m.hub.deaf
@@ -232,7 +232,7 @@ func (h *hub) within(limit time.Duration, what string, is func() bool) {
 			return
 		}
 		if h.now()-begin > limit {
-			h.t.Fatalf("not within %v: %s", limit, what)
+			h.t.Fatalf("timed out after %v waiting for: %s", limit, what)
 		}
 	}
 }

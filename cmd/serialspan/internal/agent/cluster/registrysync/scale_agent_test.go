@@ -200,7 +200,7 @@ func (c *crowd) addReal(secret identity.Secret, join string) {
 	go func() {
 		defer close(done)
 		if err := m.Run(ctx); err != nil {
-			c.t.Errorf("%s: %v", name, err)
+			c.t.Errorf("run the mesh of %s: %v", name, err)
 		}
 		socket.Close()
 		store.Close()

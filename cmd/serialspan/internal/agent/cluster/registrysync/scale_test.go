@@ -237,10 +237,10 @@ func testSmallScale(t *testing.T) {
 	for _, passThrough := range []bool{false, true} {
 		s := measureScale(t, 12, passThrough, p, t.Logf)
 		if s.worst > 2*time.Second {
-			t.Errorf("%s: a change took %v", s.title(), s.worst)
+			t.Errorf("%s: the slowest change took %v, want at most 2s", s.title(), s.worst)
 		}
 		if s.idle.bytes > 2000 {
-			t.Errorf("%s: idle members send %.0f B/s", s.title(), s.idle.bytes)
+			t.Errorf("%s: idle members send %.0f B/s, want at most 2000", s.title(), s.idle.bytes)
 		}
 	}
 }

@@ -86,7 +86,7 @@ func (c *crowd) begin(o *one, name string) {
 	o.stop = cancel
 	o.running.Go(func() {
 		if err := o.engine.Run(ctx); err != nil {
-			c.t.Errorf("%s: %v", name, err)
+			c.t.Errorf("run the sync engine of %s: %v", name, err)
 		}
 	})
 	o.running.Go(func() { o.followMembers(ctx) })

@@ -53,11 +53,11 @@ func TestTroubleWithFailingComparisons(t *testing.T) {
 		engine := h.nodes[0].engine
 		h.within(10*interval, "many dials have failed", func() bool { return h.refuse.Load() < many-12 })
 		if all := engine.Troubles(); len(all) > 0 {
-			t.Errorf("without a difference: %v", all)
+			t.Errorf("Troubles returned %v before any known difference, want none", all)
 		}
 		engine.OnDiffer(h.nodes[1].id.ID())
 		if all := engine.Troubles(); len(all) != 1 || errors.Is(all[0].Err, registrysync.ErrNotUnderstood) {
-			t.Errorf("with a difference: %v", all)
+			t.Errorf("Troubles returned %v after a known difference, want one entry other than ErrNotUnderstood", all)
 		}
 		h.refuse.Store(0)
 		h.within(2*interval, "the trouble is over", func() bool { return len(engine.Troubles()) == 0 })

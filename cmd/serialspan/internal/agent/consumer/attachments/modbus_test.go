@@ -28,11 +28,11 @@ func TestModbusProblem(t *testing.T) {
 		{client.AttachmentSpec{Modbus: ":502"}, plain, "Modbus TCP clients get no responses"},
 	} {
 		if got, _, _ := strings.Cut(ModbusProblem(row.spec, row.device, "attic"), ","); got != row.want {
-			t.Errorf("%+v on %+v: %q, want %q", row.spec, row.device, got, row.want)
+			t.Errorf("ModbusProblem(%+v, %+v) = %q, want %q", row.spec, row.device, got, row.want)
 		}
 	}
 	plain.Hardware.Path = "tcp://inverter:502"
 	if got := ModbusProblem(client.AttachmentSpec{Modbus: ":502"}, plain, "attic"); !strings.Contains(got, "use modbus://") {
-		t.Errorf("a gateway without a protocol: %q", got)
+		t.Errorf("problem for a gateway without a protocol is %q, want advice to use modbus://", got)
 	}
 }

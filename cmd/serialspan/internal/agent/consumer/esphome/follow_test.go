@@ -70,7 +70,7 @@ func TestOfferFollowsListen(t *testing.T) {
 			}
 			problems := o.Problems()
 			if len(problems) != 1 || strings.Contains(problems[0].Cause, "port 6061") == (listen == ":6060") {
-				t.Errorf("%s: the problems are %q", listen, problems)
+				t.Errorf("%s: the problems are %q, want one, naming port 6061 only if the address changed", listen, problems)
 			}
 		})
 	}

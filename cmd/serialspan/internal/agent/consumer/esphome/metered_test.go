@@ -26,7 +26,7 @@ func TestMeteredMemberIsAskedRarely(t *testing.T) {
 					return a, nil
 				})
 				if isOffering && (len(answer.Offers) != 1 || time.Duration(answer.Offers[0].Age) != time.Since(began)) {
-					t.Fatalf("after %v the shed's offers are %+v", time.Since(began), answer.Offers)
+					t.Fatalf("after %v, the shed's offers are %+v; want one of that age", time.Since(began), answer.Offers)
 				}
 			}
 			return n
@@ -47,7 +47,7 @@ func TestMeteredMemberIsAskedRarely(t *testing.T) {
 		} {
 			step.change()
 			if have := questions(step.during); have != step.want {
-				t.Errorf("%s: %d questions, want %d", step.name, have, step.want)
+				t.Errorf("%s: sent %d requests, want %d", step.name, have, step.want)
 			}
 		}
 	})

@@ -21,7 +21,7 @@ func TestYields(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			if have := yields(test.a, test.b, a, b); have != test.want || yields(test.b, test.a, b, a) == have {
-				t.Errorf("yields: %v", have)
+				t.Errorf("yields returned %v for agent a, want %v, and the opposite for agent b", have, test.want)
 			}
 		})
 	}

@@ -93,7 +93,7 @@ func FuzzAnswer(f *testing.F) {
 			synctest.Wait()
 			d := o.Answer().Devices[0]
 			if d.State != client.ESPHomeOffered && (d.State != client.ESPHomeSilent || len(o.Problems()) != 1) {
-				t.Errorf("%+v, problems %q", d, o.Problems())
+				t.Errorf("device is %+v with the problems %q; want it offered, or silent with one problem", d, o.Problems())
 			}
 		})
 	})
@@ -124,7 +124,7 @@ func TestUpdatesKeepTheirOrder(t *testing.T) {
 		offered = append(offered, s.Offer.Device)
 	}
 	if !slices.Equal(offered, []string{"new"}) {
-		t.Errorf("offered: %q", offered)
+		t.Errorf("offered devices are %q, want only new", offered)
 	}
 }
 

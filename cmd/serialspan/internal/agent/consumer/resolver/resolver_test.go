@@ -26,11 +26,11 @@ func TestOpenedIsBounded(t *testing.T) {
 	defer r.File().Close()
 	for i := range 2 * maxOpened {
 		if all := problem.Texts(r.Problems()); (len(all) == 1 && strings.HasPrefix(all[0], "opened.json: it has 1000 names")) != (i >= maxOpened) {
-			t.Fatalf("after %d names: %q", i, all)
+			t.Fatalf("after %d names, the problems are %q; want one only once the list is full", i, all)
 		}
 		r.Remember(fmt.Sprint("kind=meter,kind=meter,n=", i), use.Target{Device: "meter"})
 	}
 	if have := len(r.opened.Get()); have != maxOpened {
-		t.Errorf("%d are remembered", have)
+		t.Errorf("%d queries are remembered, want %d", have, maxOpened)
 	}
 }

@@ -17,7 +17,7 @@ func TestUseOutlastsTheStreamByAMinute(t *testing.T) {
 			t.Helper()
 			time.Sleep(wait)
 			if used := tracker.Used(); used[waits.Device{Owner: identity.NodeID{1}, Name: "lock"}] != want {
-				t.Errorf("used: %v, want the lock: %v", used, want)
+				t.Errorf("Used returned %v, want lock included = %v", used, want)
 			}
 		}
 		after(0, false)

@@ -87,7 +87,7 @@ func TestOtherSpeed(t *testing.T) {
 			o.idle(waits.Limit)
 			all := tracker.Waits()
 			if isWrong != (len(all) == 1 && all[0].IsProblem && all[0].Cause.Error() == "the program has set 115200n81, but the device is using "+inForce) {
-				t.Errorf("with %s: %+v", inForce, all)
+				t.Errorf("device uses %s: waits are %+v, want a speed mismatch reported = %v", inForce, all, isWrong)
 			}
 		})
 	}
@@ -102,15 +102,15 @@ func TestStuckDependsOnTheSpeed(t *testing.T) {
 			o.Write(oneByte)
 			o.idle(after - time.Second)
 			if all := tracker.Waits(); len(all) > 0 {
-				t.Errorf("%s, early: %+v", settings, all)
+				t.Errorf("%s: waits before the timeout are %+v, want none", settings, all)
 			}
 			o.idle(time.Second)
 			if all := tracker.Waits(); len(all) != 1 || !errors.Is(all[0].Cause, waits.ErrStuck) {
-				t.Errorf("%s, after %v: %+v", settings, after, all)
+				t.Errorf("%s: waits after %v are %+v, want one with ErrStuck", settings, after, all)
 			}
 			o.fromOwner(ackOfOne)
 			if all := tracker.Waits(); len(all) > 0 {
-				t.Errorf("%s, after an ACK: %+v", settings, all)
+				t.Errorf("%s: waits after an ACK are %+v, want none", settings, all)
 			}
 		})
 	}
@@ -129,12 +129,12 @@ func TestTailIsForgotten(t *testing.T) {
 		o.Write(end.Output(0, nil))
 		o.idle(2 * waits.Limit)
 		if all := tracker.Waits(); len(all) != 1 || all[0].Cause != waits.ErrTailStuck || !all[0].IsProblem {
-			t.Errorf("while the device pauses: %+v", all)
+			t.Errorf("waits while the device is paused are %+v, want one problem with ErrTailStuck", all)
 		}
 		o.fromOwner(ackOfOne)
 		o.Write(session.AppendClose(nil, session.CloseError{Code: session.CodeNormal}))
 		if all := tracker.Waits(); len(all) > 0 {
-			t.Errorf("afterwards: %+v", all)
+			t.Errorf("waits after the delivery are %+v, want none", all)
 		}
 	})
 }
@@ -148,7 +148,7 @@ func TestPauseIsNoWait(t *testing.T) {
 		time.Sleep(time.Minute)
 		o.Close()
 		if all := tracker.Waits(); len(all) != 1 || all[0].IsProblem {
-			t.Errorf("waits %+v", all)
+			t.Errorf("waits are %+v, want one that is not a problem", all)
 		}
 	})
 }
@@ -169,7 +169,7 @@ func TestHiddenProgramKeepsTheWait(t *testing.T) {
 			}
 		}
 		if all := tracker.Waits(); len(all) != 1 || !all[0].IsProblem || all[0].For != 24*time.Second {
-			t.Errorf("waits %+v", all)
+			t.Errorf("waits are %+v, want one problem that has lasted 24s", all)
 		}
 	})
 }
@@ -190,7 +190,7 @@ func TestQueueIsNoSilence(t *testing.T) {
 			time.Sleep(lasts)
 			o.Close()
 			if all := tracker.Waits(); len(all) != 1 || !errors.Is(all[0].Cause, want) {
-				t.Errorf("after an attempt of %v: %+v", lasts, all)
+				t.Errorf("waits after an attempt of %v are %+v, want one caused by %v", lasts, all, want)
 			}
 		}
 	})
@@ -205,11 +205,11 @@ func TestWaitsAreBoundedAndEnd(t *testing.T) {
 			}).Resolve(t.Context(), "")
 		}
 		if n := len(tracker.Waits()); n != 1024 {
-			t.Errorf("%d waits", n)
+			t.Errorf("got %d waits, want 1024", n)
 		}
 		time.Sleep(2 * time.Minute)
 		if n := len(tracker.Waits()); n != 0 {
-			t.Errorf("%d waits of programs that have given up", n)
+			t.Errorf("got %d waits after the programs gave up, want 0", n)
 		}
 	})
 }
@@ -231,7 +231,7 @@ func FuzzStream(f *testing.F) {
 		}
 		o.Close()
 		if all := tracker.Waits(); len(all) > 1 {
-			t.Errorf("waits %+v", all)
+			t.Errorf("waits are %+v, want at most one", all)
 		}
 	})
 }
@@ -246,20 +246,20 @@ func TestDroppedBytesEndNoWait(t *testing.T) {
 				o, _, _ := begin(t, tracker, "", "115200n81")
 				time.Sleep(pause)
 				if all := tracker.Waits(); pause > session.PingAfter && len(all) > 0 {
-					t.Errorf("on a stream at rest: %+v", all)
+					t.Errorf("waits on an idle stream are %+v, want none", all)
 				}
 				o.Write(oneByte)
 				time.Sleep(session.UnackedDeadAfter)
 				o.Close()
 			}
 			if all := tracker.Waits(); len(all) != 1 || !all[0].IsProblem {
-				t.Errorf("with a pause of %v: %+v", pause, all)
+				t.Errorf("waits with a pause of %v are %+v, want one problem", pause, all)
 			}
 			o, _, _ := begin(t, tracker, "", "115200n81")
 			o.Write(oneByte)
 			o.fromOwner(ackOfOne)
 			if all := tracker.Waits(); len(all) > 0 {
-				t.Errorf("after an ACK: %+v", all)
+				t.Errorf("waits after an ACK are %+v, want none", all)
 			}
 		})
 	}

@@ -72,10 +72,10 @@ func TestEarlyEvents(t *testing.T) {
 		h.view.Starting = false
 		test.change(h)
 		if have := h.look(time.Second); !slices.Equal(have, test.want) {
-			t.Errorf("%s:\nhave %q\nwant %q", test.name, have, test.want)
+			t.Errorf("%s: wrong events:\ngot  %q\nwant %q", test.name, have, test.want)
 		}
 		if again := h.look(time.Second); len(again) > 0 {
-			t.Errorf("%s: the next look has %q, want no event", test.name, again)
+			t.Errorf("%s: the next update produced %q, want no event", test.name, again)
 		}
 	}
 }

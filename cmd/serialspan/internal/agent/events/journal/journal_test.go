@@ -113,7 +113,7 @@ func TestEvents(t *testing.T) {
 		{"renamed, and gossip brings the new name first", func(h *house) {
 			h.view.Devices = append(h.view.Devices, device("garage", 1, "lock"))
 			if early := h.look(time.Second); early != nil {
-				t.Errorf("a stick with two names: %q", early)
+				t.Errorf("got the events %q while the stick has both names, want none", early)
 			}
 			h.view.Devices = h.view.Devices[1:]
 		}, []string{renamed("zwave", "lock")}},
@@ -137,10 +137,10 @@ func TestEvents(t *testing.T) {
 		h := newHouse()
 		test.change(h)
 		if have := h.look(time.Second); !slices.Equal(have, test.want) {
-			t.Errorf("%s:\nhave %s\nwant %s", test.name, strings.Join(have, "\n     "), strings.Join(test.want, "\n     "))
+			t.Errorf("%s: wrong events:\ngot  %s\nwant %s", test.name, strings.Join(have, "\n     "), strings.Join(test.want, "\n     "))
 		}
 		if again := h.look(10 * time.Second); len(again) > 0 {
-			t.Errorf("%s: told again: %q", test.name, again)
+			t.Errorf("%s: the next update produced %q, want no event", test.name, again)
 		}
 	}
 }
@@ -173,7 +173,7 @@ func TestSwappedNames(t *testing.T) {
 		all := h.j.Timeline(journal.Subject{Device: d.Device.Name, Node: d.OwnerName, IsShared: true}, h.now)
 		gaps := slices.DeleteFunc(all, func(e client.Event) bool { return e.Kind != client.EventGap })
 		if len(gaps) != 1 || !strings.HasSuffix(gaps[0].Text, d.Device.Hardware.Serial) {
-			t.Errorf("%s on %s has %+v", d.Device.Name, d.OwnerName, gaps)
+			t.Errorf("%s on %s has the gaps %+v, want only its own", d.Device.Name, d.OwnerName, gaps)
 		}
 	}
 }
@@ -182,17 +182,17 @@ func TestTaken(t *testing.T) {
 	h := newHouse()
 	h.view.Devices[0].Device.User, h.view.Devices[0].UserName = identity.NodeID{2}, "attic"
 	if have := h.look(time.Second); have != nil {
-		t.Errorf("whoever uses a free device is news: %q", have)
+		t.Errorf("opening a free device produced %q, want no event", have)
 	}
 	h.view.Devices[0].Device.User, h.view.Devices[0].UserName = identity.NodeID{9}, "server"
 	if have := h.look(time.Second); !slices.Equal(have, []string{"taken: server took zwave from attic"}) {
-		t.Errorf("%q", have)
+		t.Errorf("a change of user produced %q, want one taken event", have)
 	}
 	h.view.Devices[0].Device.State = registry.StateAway
 	h.look(time.Second)
 	h.view.Devices[0].Device.State = registry.StateInUse
 	if have := h.look(time.Second); !slices.Equal(have, []string{"back: zwave was plugged back into garage"}) {
-		t.Errorf("%q", have)
+		t.Errorf("plugging the stick back in produced %q, want one back event", have)
 	}
 }
 
@@ -215,7 +215,7 @@ func TestPath(t *testing.T) {
 	} {
 		h.view.Nodes[1].Path = step.path
 		if have := h.look(step.passes); !slices.Equal(have, step.want) {
-			t.Errorf("%q after %v: %q", step.path, step.passes, have)
+			t.Errorf("path %q after %v: got the events %q, want %q", step.path, step.passes, have, step.want)
 		}
 	}
 }
@@ -232,10 +232,10 @@ func TestKept(t *testing.T) {
 	}
 	all := h.j.Events(0, h.now.Add(time.Hour))
 	if last := all[len(all)-1]; last.Text != "garage is online again" || last.Times != 3 || time.Duration(last.Ago) != time.Hour {
-		t.Errorf("%+v", last)
+		t.Errorf("the last event is %+v, want garage online again, 3 times, an hour ago", last)
 	}
 	if after := h.j.Events(all[len(all)-2].Number, h.now); len(after) != 1 {
-		t.Errorf("%d events after the last but one", len(after))
+		t.Errorf("got %d events after the second to last, want 1", len(after))
 	}
 	h.j.AddIncident(journal.Incident{Incident: use.Incident{Kind: "gap", Device: "meter", Text: "bytes were lost"}, Node: "server"}, h.now)
 	for i := range 2000 {
@@ -244,9 +244,9 @@ func TestKept(t *testing.T) {
 		h.look(time.Second)
 	}
 	if n := len(h.j.Events(0, h.now)); n != 500 {
-		t.Errorf("%d events are kept", n)
+		t.Errorf("the journal holds %d events, want 500", n)
 	}
 	if own := h.j.Own("meter", h.now); len(own) != 1 || own[0].Kind != client.EventGap {
-		t.Errorf("of this node's device: %+v", own)
+		t.Errorf("the local device has the events %+v, want its gap", own)
 	}
 }

@@ -29,11 +29,11 @@ func TestFloodLeavesItsCause(t *testing.T) {
 	for _, when := range []string{"before a restart", "after it"} {
 		own := h.Own("lock", h.now)
 		if len(own) < 490 || len(own) > 500 {
-			t.Fatalf("%s: %d events", when, len(own))
+			t.Fatalf("%s: got %d events, want 490 to 500", when, len(own))
 		}
 		have := []string{own[0].Text, own[1].Text, own[2].Text, own[len(own)-1].Text}
 		if want := "lock: the cause, lock: port 40000 was refused, lock: port 40030 was refused, lock: port 40719 was refused"; strings.Join(have, ", ") != want {
-			t.Errorf("%s: %q", when, have)
+			t.Errorf("%s: the first three events and the last are %q, want %q", when, have, want)
 		}
 		h.start(0)
 	}
@@ -72,12 +72,12 @@ func TestUserAddsFewEvents(t *testing.T) {
 		taken += send("user 1000", n)
 	}
 	if repeat, other := send("user 1000", 0), send("user 1001", 999); taken != 30 || repeat != 1 || other != 1 {
-		t.Errorf("taken: %d of the flood, %d repeat, %d of another user; want 30, 1 and 1", taken, repeat, other)
+		t.Errorf("accepted %d of the flood, %d repeat and %d from another user; want 30, 1 and 1", taken, repeat, other)
 	}
 	if recent := h.Recent(h.now); recent[0].Device != "lock" {
 		t.Errorf("status lacks the real device: %v", recent)
 	}
 	if h.pass(time.Minute); send("user 1000", 999) != 1 {
-		t.Error("a minute later no event is taken")
+		t.Error("the user's events are still rejected after a minute")
 	}
 }

@@ -151,11 +151,11 @@ func TestDay(t *testing.T) {
 	be(registry.StateAvailable, 6)
 	own := h.Day("lock", "shed", h.now)
 	if want := strings.Repeat("-", 276) + "uoouau????--"; own.States != want {
-		t.Errorf("have %s\nwant %s", own.States, want)
+		t.Errorf("wrong states for the day:\ngot  %s\nwant %s", own.States, want)
 	}
 	merged := journal.MergeDays(client.Day{States: "aaoo?u"}, &client.Day{States: "?uua-<"})
 	if merged.States != "aaoa-u" {
-		t.Errorf("merged: %s", merged.States)
+		t.Errorf("merged states are %s, want aaoa-u", merged.States)
 	}
 }
 
@@ -176,7 +176,7 @@ func TestStoredSizeIsBounded(t *testing.T) {
 		h.AddIncident(journal.Incident{Incident: use.Incident{Kind: "gap", Device: fmt.Sprint(i), Text: strings.Repeat("x", 9000)}}, h.now)
 	}
 	if size := len(bytes.Join(h.AllRecords(h.now), make([]byte, 10))); size > 400<<10 {
-		t.Errorf("%d bytes", size)
+		t.Errorf("the records take %d bytes, want at most 400 KiB", size)
 	}
 }
 

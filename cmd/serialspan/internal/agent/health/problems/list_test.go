@@ -48,7 +48,7 @@ func TestOrderAndHiding(t *testing.T) {
 	} {
 		shown, _ := problems.New(problems.Config{Find: func() []problem.Problem { return c.found }}).Current()
 		if have := problem.Texts(shown); !slices.Equal(have, c.want) {
-			t.Errorf("%s: %q, want %q", name, have, c.want)
+			t.Errorf("%s: the problems are %q, want %q", name, have, c.want)
 		}
 	}
 }
@@ -87,7 +87,7 @@ func TestSinceBeginAndEnd(t *testing.T) {
 		}
 		running.Wait()
 		if want := []string{"shed began at 20s", "shed lasted 40s"}; !slices.Equal(told, want) {
-			t.Errorf("told %q, want %q", told, want)
+			t.Errorf("the callbacks were %q, want %q", told, want)
 		}
 	})
 }

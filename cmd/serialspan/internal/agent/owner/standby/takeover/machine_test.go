@@ -317,7 +317,7 @@ func TestOtherHosts(t *testing.T) {
 			}
 		}
 		if dials != row.dials {
-			t.Errorf("%s: it dials: %v", name, dials)
+			t.Errorf("%s: dials = %v, want %v", name, dials, row.dials)
 		}
 	}
 }
