@@ -30,8 +30,12 @@ func TestDoctor(t *testing.T) {
 	}
 	r := command(t, "", append(args, "--json")...)
 	var answer doctor.Answer
-	if err := json.Unmarshal([]byte(r.out), &answer); err != nil || r.code != 1 || answer.API != client.Version || answer.Findings[0].What != "device meter" {
-		t.Errorf("JSON: %v, %+v", err, r)
+	if err := json.Unmarshal([]byte(r.out), &answer); err != nil {
+		t.Errorf("doctor --json: parse %q: %v", r.out, err)
+	} else if r.code != 1 || answer.API != client.Version {
+		t.Errorf("doctor --json: got %+v, want exit 1 and API version %v", r, client.Version)
+	} else if answer.Findings[0].What != "device meter" {
+		t.Errorf("doctor --json: first finding is %+v, want one for device meter", answer.Findings[0])
 	}
 	r = command(t, "", "doctor", "--config", file, "--socket", socket+"-none")
 	if r.code != 1 || !strings.Contains(r.out, "agent\n  evidence  no agent at ") || !strings.Contains(r.out, "cluster secret\n") {

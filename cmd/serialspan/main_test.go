@@ -183,10 +183,17 @@ func TestAttachRequests(t *testing.T) {
 		}
 	}
 	requests := agent.Requests()
-	if len(requests) != 3 || requests[0].PTY != (client.File{Link: filepath.Join(dir, "x"), Mode: 0o660, Group: "dialout"}) || requests[0].Take != client.TakeForce ||
-		requests[1].TCP != "0.0.0.0:1" || !requests[1].Expose || requests[1].Take != client.TakeNormal ||
-		requests[2].RFC2217 != "127.0.0.1:2" || requests[2].Line.String() != "9600e71" || requests[2].Busy != "wait" {
-		t.Errorf("asked for %+v", requests)
+	if len(requests) != 3 {
+		t.Fatalf("the agent got the requests %+v, want 3", requests)
+	}
+	if want := (client.File{Link: filepath.Join(dir, "x"), Mode: 0o660, Group: "dialout"}); requests[0].PTY != want || requests[0].Take != client.TakeForce {
+		t.Errorf("the PTY request is %+v, want %+v with TakeForce", requests[0], want)
+	}
+	if r := requests[1]; r.TCP != "0.0.0.0:1" || !r.Expose || r.Take != client.TakeNormal {
+		t.Errorf("the TCP request is %+v, want 0.0.0.0:1 with Expose and TakeNormal", r)
+	}
+	if r := requests[2]; r.RFC2217 != "127.0.0.1:2" || r.Line.String() != "9600e71" || r.Busy != "wait" {
+		t.Errorf("the RFC 2217 request is %+v, want 127.0.0.1:2 with 9600e71 and busy set to wait", r)
 	}
 }
 
@@ -238,8 +245,11 @@ func TestExitCodes(t *testing.T) {
 			args = append([]string{"--socket", socket}, args...)
 		}
 		r := command(t, "", args...)
-		if r.code != test.code || !strings.Contains(r.err, test.err) || test.code != 0 && r.out != "" {
-			t.Errorf("%v: exit %d, want %d\n%s%s", test.args, r.code, test.code, r.out, r.err)
+		if r.code != test.code || !strings.Contains(r.err, test.err) {
+			t.Errorf("%v: got exit %d and stderr %q, want %d and %q", test.args, r.code, r.err, test.code, test.err)
+		}
+		if test.code != 0 && r.out != "" {
+			t.Errorf("%v: stdout is %q, want it empty after a failure", test.args, r.out)
 		}
 	}
 }
@@ -296,8 +306,10 @@ func TestInitJoin(t *testing.T) {
 		t.Errorf("join: got %+v, want exit 0 and the command to start the agent", r)
 	}
 	config, err = configs.Load(filepath.Join(second, "serialspan.yaml"))
-	if err != nil || config.Node.Name != "server" || len(config.Cluster.Join) != 1 || config.Cluster.Join[0] != "garage.lan:51821" {
-		t.Errorf("join wrote %+v, %v", config, err)
+	if err != nil {
+		t.Errorf("load the configuration from join: %v", err)
+	} else if config.Node.Name != "server" || !slices.Equal(config.Cluster.Join, []string{"garage.lan:51821"}) {
+		t.Errorf("join wrote the name %q and addresses %q, want server and garage.lan:51821", config.Node.Name, config.Cluster.Join)
 	}
 	one := command(t, "", "secret", "id", filepath.Join(first, "cluster.secret"))
 	two := command(t, "", "secret", "id", "--config", filepath.Join(second, "serialspan.yaml"))

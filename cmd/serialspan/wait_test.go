@@ -44,8 +44,11 @@ func TestWaitNamesTheCause(t *testing.T) {
 		{noHub, "status", 0, "hosts that have not responded yet may have some"},
 	} {
 		r := command(t, "", append([]string{"--socket", test.socket}, strings.Fields(test.args)...)...)
-		if r.code != test.code || !strings.Contains(r.err, test.want) || test.socket == healthy && strings.Contains(r.err, "possible cause") {
-			t.Errorf("%s: %+v, want exit code %d and %q", test.args, r, test.code, test.want)
+		if r.code != test.code || !strings.Contains(r.err, test.want) {
+			t.Errorf("%s: got %+v, want exit code %d and %q", test.args, r, test.code, test.want)
+		}
+		if test.socket == healthy && strings.Contains(r.err, "possible cause") {
+			t.Errorf("%s: stderr is %q, want no possible cause from a healthy agent", test.args, r.err)
 		}
 	}
 	if len(agent.Opened()) > 0 {

@@ -116,9 +116,17 @@ func TestHistories(t *testing.T) {
 				}
 				ready := d.Status.Conditions[0]
 				got, ok := d.Choose(named) // the same lookup that the nodes use
-				if ready.Reason != s.reason || !strings.Contains(ready.Message, s.says) || (ok && got.State != client.DeviceAway) != (s.reason == reasonPlugged) ||
-					s.reason == reasonPlugged && (got.NodeID != s.at.NodeID || d.Status.NodeID != s.at.NodeID.String()) {
-					t.Errorf("%s, step %d, backward %v: %+v, pods get %s (%v); want %s, %q, %s", name, i, backward, d.Status, got.NodeID, ok, s.reason, s.says, s.at.NodeID)
+				if ready.Reason != s.reason || !strings.Contains(ready.Message, s.says) {
+					t.Errorf("%s, step %d, backward %v: status is %+v, want reason %s and a message with %q", name, i, backward, d.Status, s.reason, s.says)
+					break
+				}
+				isUsable, wantUsable := ok && got.State != client.DeviceAway, s.reason == reasonPlugged
+				if isUsable != wantUsable {
+					t.Errorf("%s, step %d, backward %v: pods get a usable stick: %v, want %v", name, i, backward, isUsable, wantUsable)
+					break
+				}
+				if wantUsable && (got.NodeID != s.at.NodeID || d.Status.NodeID != s.at.NodeID.String()) {
+					t.Errorf("%s, step %d, backward %v: pods get node %s and the status names %s, want %s", name, i, backward, got.NodeID, d.Status.NodeID, s.at.NodeID)
 					break
 				}
 			}

@@ -43,9 +43,17 @@ func TestHealthAfterRestart(t *testing.T) {
 			t.Fatal(err)
 		}
 		all := p.health().Devices
-		if len(all) != 2 || all[0].Message != notListed ||
-			all[1].DeviceName != "lock" || all[1].Health != kubeletplugin.HealthStatusUnhealthy || !strings.Contains(all[1].Message, "delete the pod") {
-			t.Errorf("%+v", all)
+		if len(all) != 2 {
+			t.Fatalf("health lists %+v, want 2 devices", all)
+		}
+		if all[0].Message != notListed {
+			t.Errorf("first device has the message %q, want %q", all[0].Message, notListed)
+		}
+		if all[1].DeviceName != "lock" || all[1].Health != kubeletplugin.HealthStatusUnhealthy {
+			t.Errorf("second device is %+v, want lock to be unhealthy", all[1])
+		}
+		if !strings.Contains(all[1].Message, "delete the pod") {
+			t.Errorf("second device has the message %q, want advice to delete the pod", all[1].Message)
 		}
 	})
 }

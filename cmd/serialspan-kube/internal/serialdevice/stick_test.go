@@ -74,8 +74,14 @@ func TestQuery(t *testing.T) {
 	want := func(name, want, fails string) {
 		t.Helper()
 		have, err := query(t.Context(), name)
-		if have != want || (err != nil) != (fails != "") || err != nil && !strings.Contains(err.Error(), fails) {
-			t.Errorf("%s: %q, %v; want %q, %q", name, have, err, want, fails)
+		if have != want {
+			t.Errorf("query for %s is %q, want %q", name, have, want)
+		}
+		if (err != nil) != (fails != "") {
+			t.Errorf("query for %s returned the error %v, want %q", name, err, fails)
+		}
+		if err != nil && !strings.Contains(err.Error(), fails) {
+			t.Errorf("query for %s returned the error %q, want it to contain %q", name, err, fails)
 		}
 	}
 	d := SerialDevice{Status: Status{Hardware: HardwareOf(old), Node: "shed", NodeID: old.NodeID.String()}}

@@ -163,11 +163,22 @@ func TestTwins(t *testing.T) {
 		t.Errorf("ping an unknown host: got %v, want NotFound", err)
 	}
 	pong, err := a.ctl.Ping(t.Context(), b.Status().ID.String())
-	if err != nil || pong.ID != b.Status().ID || pong.RTT <= 0 || pong.Path != "direct" {
-		t.Errorf("ping: %+v, %v", pong, err)
+	if err != nil {
+		t.Errorf("ping by NodeID: %v", err)
+	} else if pong.ID != b.Status().ID || pong.RTT <= 0 || pong.Path != "direct" {
+		t.Errorf("ping by NodeID: got %+v, want a direct response from %v with a positive RTT", pong, b.Status().ID)
 	}
 	paths, err := a.ctl.PathSizes(t.Context())
-	if err != nil || len(paths) != 1 || paths[0].ID != b.Status().ID || paths[0].There != paths[0].Full || paths[0].Back != paths[0].Full || paths[0].Translated {
-		t.Errorf("sizes on the loopback: %+v, %v; want one path on which all get through", paths, err)
+	if err != nil || len(paths) != 1 {
+		t.Fatalf("PathSizes returned %+v, %v; want one path", paths, err)
+	}
+	if paths[0].ID != b.Status().ID {
+		t.Errorf("the path leads to %v, want %v", paths[0].ID, b.Status().ID)
+	}
+	if paths[0].There != paths[0].Full || paths[0].Back != paths[0].Full {
+		t.Errorf("the path is %+v, want full-size packets in both directions", paths[0])
+	}
+	if paths[0].Translated {
+		t.Error("the loopback path is reported as translated")
 	}
 }

@@ -102,8 +102,18 @@ func TestDamagedStateHeals(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if s := r.Status(); r.problem("state ") != "" || s.Epoch != epoch+1 || s.Key.Oldest != 2 || len(r.Attachments()) != 1 {
-			t.Errorf("%s: after epoch %d status is %+v, attachments are %v", kind, epoch, s, r.Attachments())
+		s := r.Status()
+		if p := r.problem("state "); p != "" {
+			t.Errorf("%s: problem remains after deleting the .damaged files: %s", kind, p)
+		}
+		if s.Epoch != epoch+1 {
+			t.Errorf("%s: epoch is %d, want %d", kind, s.Epoch, epoch+1)
+		}
+		if s.Key.Oldest != 2 {
+			t.Errorf("%s: oldest key is %d, want 2", kind, s.Key.Oldest)
+		}
+		if all := r.Attachments(); len(all) != 1 {
+			t.Errorf("%s: attachments are %v, want one", kind, all)
 		}
 		r.stop()
 	}

@@ -168,8 +168,10 @@ func TestSparedHostIsShownHonestly(t *testing.T) {
 		} else {
 			t.Logf("%.1f MB a day", spent)
 		}
-		if r, err := w.attic.FollowReport(t.Context(), "lock"); err != nil || r.Age == nil || time.Duration(*r.Age) != 3*time.Minute || len(r.Sessions) != 1 {
-			t.Errorf("the open page has %+v, %v", r, err)
+		if r, err := w.attic.FollowReport(t.Context(), "lock"); err != nil || r.Age == nil {
+			t.Errorf("FollowReport returned %+v, %v; want a report with an age", r, err)
+		} else if time.Duration(*r.Age) != 3*time.Minute || len(r.Sessions) != 1 {
+			t.Errorf("the cached report is %v old and has %d sessions, want 3m and 1", time.Duration(*r.Age), len(r.Sessions))
 		}
 		if r, err := w.attic.Report(t.Context(), "lock"); err != nil || r.Age == nil || *r.Age != 0 {
 			t.Errorf("Report on attic returned %+v, %v; want a report of age 0", r, err)
@@ -177,8 +179,11 @@ func TestSparedHostIsShownHonestly(t *testing.T) {
 		if r, err := w.shed.Report(t.Context(), "lock"); err != nil || r.Age != nil {
 			t.Errorf("Report on shed returned %+v, %v; want a report without an age", r, err)
 		}
-		if !nodeAt(w.attic, "shed").Metered || nodeAt(w.attic, "desk").Metered || !nodeAt(w.shed, "desk").Metered || nodeAt(w.shed, "shed").Metered {
-			t.Errorf("the nodes are %+v at the attic, and %+v at the shed", w.attic.Nodes(), w.shed.Nodes())
+		if !nodeAt(w.attic, "shed").Metered || nodeAt(w.attic, "desk").Metered {
+			t.Errorf("attic lists %+v, want shed marked as metered but not desk", w.attic.Nodes())
+		}
+		if !nodeAt(w.shed, "desk").Metered || nodeAt(w.shed, "shed").Metered {
+			t.Errorf("shed lists %+v, want desk marked as metered but not shed itself", w.shed.Nodes())
 		}
 
 		// An explicit status request detects the crash immediately. Background polling must not mark the host as

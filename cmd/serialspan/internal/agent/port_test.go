@@ -470,8 +470,12 @@ func TestPortRefused(t *testing.T) {
 			t.Errorf("%s: got %v, want %v with %q and a next step", test.name, err, test.is, test.says)
 			continue
 		}
-		if e, ok := errors.AsType[*client.PortError](err); ok && e.Code() != test.code || !ok && test.is != client.Invalid {
-			t.Errorf("%s: code of %v", test.name, err)
+		e, ok := errors.AsType[*client.PortError](err)
+		if ok && e.Code() != test.code {
+			t.Errorf("%s: error %q has code %v, want %v", test.name, err, e.Code(), test.code)
+		}
+		if !ok && test.is != client.Invalid {
+			t.Errorf("%s: error %q is a %T, want a PortError", test.name, err, err)
 		}
 	}
 	reader, err := edge.ctl.OpenPort(t.Context(), "stick", client.PortOptions{ReadOnly: true})
@@ -513,8 +517,11 @@ func TestPortAgentStops(t *testing.T) {
 	}
 	r.stop()
 	_, err = port.Read(make([]byte, 1))
-	if e, ok := errors.AsType[*client.PortError](err); !ok || e.Code() != serial.PortClosed || !errors.Is(err, client.Stopping) || !strings.Contains(err.Error(), `"stick"`) {
-		t.Errorf("read: %v", err)
+	if e, ok := errors.AsType[*client.PortError](err); !ok || e.Code() != serial.PortClosed {
+		t.Errorf("Read returned %v, want a PortError with PortClosed", err)
+	}
+	if !errors.Is(err, client.Stopping) || !strings.Contains(err.Error(), `"stick"`) {
+		t.Errorf("Read returned %v, want Stopping with the device's name", err)
 	}
 	if _, err := port.Write([]byte("x")); !errors.Is(err, client.Stopping) {
 		t.Errorf("Write returned %v, want Stopping", err)

@@ -281,8 +281,14 @@ func (h *standbyHouse) wantCounted(p *poller, mayBeUnknown bool) {
 	h.t.Helper()
 	const underWay = 1
 	missing, counted, isUnknown := p.wrote.Load()-int64(h.gateway.received()), p.counted.Load(), p.isUnknown.Load()
-	if isUnknown && !mayBeUnknown || missing > counted+underWay || uint64(counted) != p.port.Losses().ToDevice {
-		h.t.Errorf("%d bytes for the device are missing; incidents count %d, unknown: %v; the port has %+v", missing, counted, isUnknown, p.port.Losses())
+	if isUnknown && !mayBeUnknown {
+		h.t.Error("a gap has an unknown size, want an exact count")
+	}
+	if missing > counted+underWay {
+		h.t.Errorf("%d bytes did not reach the device, but the incidents count only %d", missing, counted)
+	}
+	if losses := p.port.Losses(); uint64(counted) != losses.ToDevice {
+		h.t.Errorf("the port reports the losses %+v, want %d bytes to the device as in the incidents", losses, counted)
 	}
 }
 

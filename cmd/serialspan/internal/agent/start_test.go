@@ -99,7 +99,7 @@ func TestCommandsWaitForMembers(t *testing.T) {
 		"report": func(ctx context.Context, n *node) error { _, err := n.Report(ctx, "lock"); return err },
 		"signal": func(ctx context.Context, n *node) error {
 			if _, err := n.Signal(ctx, "lock", []string{"dtr=on"}); !errors.Is(err, client.Unsupported) { // this error comes from the owner, so the request reached it
-				return fmt.Errorf("got %v", err)
+				return fmt.Errorf("signal returned %v, want Unsupported", err)
 			}
 			return nil
 		},

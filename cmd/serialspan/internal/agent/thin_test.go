@@ -300,8 +300,14 @@ func TestGatheredCommandsDoNotOutliveACut(t *testing.T) {
 			time.Sleep(20 * time.Second)
 			n, _ := got.count()
 			oldest, lost := slices.Max(got.delays(0, time.Hour)), int(w.program.Status().Lost)
-			if oldest > 2*time.Second+2*s.roundTrip || n*s.piece+lost != int(20*time.Second/s.every)*s.piece || cut > 3*time.Second && lost == 0 {
-				t.Errorf("a cut of %v: %d commands have arrived, the oldest after %v; %d bytes count as lost", cut, n, oldest, lost)
+			if limit := 2*time.Second + 2*s.roundTrip; oldest > limit {
+				t.Errorf("outage of %v: the oldest command arrived after %v, want at most %v", cut, oldest, limit)
+			}
+			if sent := int(20*time.Second/s.every) * s.piece; n*s.piece+lost != sent {
+				t.Errorf("outage of %v: %d bytes arrived and %d count as lost, want %d in total", cut, n*s.piece, lost, sent)
+			}
+			if cut > 3*time.Second && lost == 0 {
+				t.Errorf("outage of %v: no bytes count as lost, want stale commands to be dropped", cut)
 			}
 		})
 	}
@@ -367,15 +373,26 @@ func TestThinLines(t *testing.T) {
 				}
 				early, late := median(quarter), median(3*quarter)
 				t.Logf("%v: promised %v, %d resumes, delay %v and then %v", s, s.isPromised(), w.program.Status().Resumed, early, late)
-				if s.isPromised() && (got.hungUp() != nil || late == time.Hour || late > early+s.queue+s.roundTrip) {
-					t.Errorf("%v: the delay goes from %v to %v; %v", s, early, late, got.hungUp())
+				if s.isPromised() {
+					if err := got.hungUp(); err != nil {
+						t.Errorf("%v: unexpected hang-up: %v", s, err)
+					}
+					if late == time.Hour || late > early+s.queue+s.roundTrip {
+						t.Errorf("%v: the median delay went from %v to %v, want it to stay stable", s, early, late)
+					}
 				}
 				w.line.Set(meshtest.Shape{})
 				time.Sleep(quarter)
 				n, isWhole := got.count()
 				hasGap, isCutShort := w.program.Status().Gaps > 0, n < int(4*quarter/pieceEvery) && got.hungUp() == nil
-				if !got.isInOrder() || hasGap && s.isPromised() || !hasGap && (!isWhole || isCutShort) {
-					t.Errorf("%v: %d pieces have arrived, in order: %v, whole: %v; a gap is counted: %v", s, n, got.isInOrder(), isWhole, hasGap)
+				if !got.isInOrder() {
+					t.Errorf("%v: pieces were duplicated or reordered", s)
+				}
+				if hasGap && s.isPromised() {
+					t.Errorf("%v: a gap was counted, want none on this link", s)
+				}
+				if !hasGap && (!isWhole || isCutShort) {
+					t.Errorf("%v: only %d pieces arrived (contiguous: %v), but no gap was counted", s, n, isWhole)
 				}
 			})
 		})

@@ -279,8 +279,14 @@ func TestStoryIsForListedMembers(t *testing.T) {
 				t.Errorf("the guest got %+v, want only the latest replug, without a daily summary or program name", other)
 			}
 			text := fmt.Sprint(listed.Events)
-			if strings.Count(text, "lock was unplugged") != 2 || !strings.Contains(text, "home/zwave") || listed.Sessions[0].User == "" || strings.Contains(text, "started") != (story > 0) {
-				t.Errorf("the desk gets %+v", listed)
+			if n := strings.Count(text, "lock was unplugged"); n != 2 {
+				t.Errorf("desk got %d unplug events, want 2: %s", n, text)
+			}
+			if !strings.Contains(text, "home/zwave") || listed.Sessions[0].User == "" {
+				t.Errorf("desk got %+v, want the program named in the events and the session", listed)
+			}
+			if strings.Contains(text, "started") != (story > 0) {
+				t.Errorf("desk got %s, want the agent's start included = %v", text, story > 0)
 			}
 		}
 		pod.stop()

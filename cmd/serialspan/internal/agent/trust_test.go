@@ -151,8 +151,14 @@ func TestRemoveEndsSessions(t *testing.T) {
 				h.net.WaitFor(5*time.Second, "all", func() bool { return cloud.Status().Members == 3 })
 
 				removal, err := cloud.RemoveNode(t.Context(), "friend")
-				if err != nil || removal.ID != lost || removal.Node != who || !removal.Everywhere || !removal.RotateSecret {
-					t.Fatalf("removal: %+v, %v", removal, err)
+				if err != nil {
+					t.Fatal(err)
+				}
+				if removal.ID != lost || removal.Node != who {
+					t.Fatalf("removed %s (%v), want %s (%v)", removal.Node, removal.ID, who, lost)
+				}
+				if !removal.Everywhere || !removal.RotateSecret {
+					t.Fatalf("the removal is %+v, want Everywhere and RotateSecret set", removal)
 				}
 				if text := strings.Join(removal.Notes, "\n"); !strings.Contains(text, "secret rotate") || !strings.Contains(text, "cluster.nodes.friend") {
 					t.Errorf("the notes are %q, want advice about the secret and the alias", text)

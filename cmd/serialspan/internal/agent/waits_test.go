@@ -88,8 +88,11 @@ func TestLeastMTUIsNoProblem(t *testing.T) {
 			if all, members := problems(n), n.Status().Members; len(all) > 0 || members != 2 {
 				t.Errorf("%s has %d members and reports %q, want 2 and no problems", n.name, members, all)
 			}
-			if sizes := n.PathSizes(t.Context()); len(sizes) != 1 || sizes[0].TooOld || sizes[0].There != sizes[0].Full || sizes[0].Back != sizes[0].Full {
-				t.Errorf("%s measures %+v", n.name, sizes)
+			sizes := n.PathSizes(t.Context())
+			if len(sizes) != 1 || sizes[0].TooOld {
+				t.Errorf("%s measured %+v, want one path without TooOld", n.name, sizes)
+			} else if sizes[0].There != sizes[0].Full || sizes[0].Back != sizes[0].Full {
+				t.Errorf("%s measured %+v, want full-size packets in both directions", n.name, sizes[0])
 			}
 		}
 	})

@@ -148,8 +148,10 @@ func TestClient(t *testing.T) {
 	c := client.New(client.Config{Socket: serve(t, agent)})
 	ctx := t.Context()
 	status, err := c.Status(ctx)
-	if err != nil || status.Node != "server" || time.Duration(status.Uptime) != 90*time.Second || status.ID != controltest.ID(1) {
-		t.Errorf("status %+v, %v", status, err)
+	if err != nil {
+		t.Errorf("Status: %v", err)
+	} else if status.Node != "server" || time.Duration(status.Uptime) != 90*time.Second || status.ID != controltest.ID(1) {
+		t.Errorf("Status returned %+v, want server (%v), up for 90s", status, controltest.ID(1))
 	}
 	if nodes, err := c.Nodes(ctx); err != nil || len(nodes) != 2 || nodes[0].ID != controltest.ID(2) {
 		t.Errorf("Nodes returned %+v, %v; want two, with garage first", nodes, err)
@@ -205,8 +207,11 @@ func TestAttachRefused(t *testing.T) {
 		{"localhost", client.AttachmentSpec{Device: "a", TCP: "localhost:1"}, 0},
 	} {
 		_, err := c.Attach(t.Context(), test.request)
-		if test.want == 0 && err != nil || test.want != 0 && !errors.Is(err, test.want) {
-			t.Errorf("%s: %v, want code %v", test.name, err, test.want)
+		if test.want == 0 && err != nil {
+			t.Errorf("%s: Attach returned %v, want success", test.name, err)
+		}
+		if test.want != 0 && !errors.Is(err, test.want) {
+			t.Errorf("%s: Attach returned %v, want code %v", test.name, err, test.want)
 		}
 	}
 	if len(agent.Requests()) != 4 {
@@ -237,8 +242,14 @@ func TestDetachWhich(t *testing.T) {
 		{"", "", client.Invalid},
 	} {
 		gone, err := c.Detach(t.Context(), test.which)
-		if gone.ID != test.id || test.code != 0 && !errors.Is(err, test.code) || test.code == 0 && err != nil {
-			t.Errorf("%q: %q, %v, want %q, %v", test.which, gone.ID, err, test.id, test.code)
+		if gone.ID != test.id {
+			t.Errorf("Detach(%q) removed %q, want %q", test.which, gone.ID, test.id)
+		}
+		if test.code != 0 && !errors.Is(err, test.code) {
+			t.Errorf("Detach(%q) returned %v, want code %v", test.which, err, test.code)
+		}
+		if test.code == 0 && err != nil {
+			t.Errorf("Detach(%q) returned %v, want success", test.which, err)
 		}
 	}
 }
@@ -268,8 +279,11 @@ func TestRefusesStrangeBodies(t *testing.T) {
 		if name == "unknown key" && !strings.Contains(answer.Error.Error(), "update and restart it") {
 			t.Errorf("the error for an unknown key is %v, want advice to update the agent", answer.Error)
 		}
-		if err != nil || response.StatusCode != http.StatusBadRequest || answer.Error == nil || answer.API != client.Version {
-			t.Errorf("%s: status %d, %+v, %v", name, response.StatusCode, answer, err)
+		if response.StatusCode != http.StatusBadRequest {
+			t.Errorf("%s: status is %d, want 400", name, response.StatusCode)
+		}
+		if err != nil || answer.Error == nil || answer.API != client.Version {
+			t.Errorf("%s: decoded %+v, %v; want an error response with the API version", name, answer, err)
 		}
 	}
 }

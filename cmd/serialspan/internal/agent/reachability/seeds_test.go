@@ -75,8 +75,11 @@ func TestBlockedWithoutJoinAddress(t *testing.T) {
 			members = append(members, mesh.Member{ID: alive[0], Endpoint: c.reached})
 		}
 		got := strings.Join(problem.Texts(reachability.JoinProblems(nil, members, alive)), "\n")
-		if (got != "") != c.isBlocked || c.isBlocked && !(strings.HasPrefix(got, "host hub: no response from "+far) && strings.Contains(got, "UDP may be blocked")) {
-			t.Errorf("%s: %q", name, got)
+		if (got != "") != c.isBlocked {
+			t.Errorf("%s: the problems are %q, want a problem = %v", name, got, c.isBlocked)
+		}
+		if c.isBlocked && (!strings.HasPrefix(got, "host hub: no response from "+far) || !strings.Contains(got, "UDP may be blocked")) {
+			t.Errorf("%s: the problems are %q, want the hub's address and a hint that UDP may be blocked", name, got)
 		}
 		seed := []reachability.Seed{silentSeed("203.0.113.9:51821", identity.NodeID{})}
 		if got := reachability.JoinProblems(seed, members, alive); len(got) != 1 {

@@ -75,7 +75,16 @@ func TestStatusKeepsCauseAndAdviceApart(t *testing.T) {
 	}
 	s.Reload()
 	all := s.Problems()
-	if len(all) != 1 || all[0].Object != file+":1: attachments[0].from" || all[0].Cause != "requires a network port" || !strings.HasPrefix(all[0].Next, "remove it; ") {
-		t.Errorf("problems: %#v", all)
+	if len(all) != 1 {
+		t.Fatalf("the problems are %#v, want one", all)
+	}
+	if want := file + ":1: attachments[0].from"; all[0].Object != want {
+		t.Errorf("the object is %q, want %q", all[0].Object, want)
+	}
+	if want := "requires a network port"; all[0].Cause != want {
+		t.Errorf("the cause is %q, want %q", all[0].Cause, want)
+	}
+	if want := "remove it; "; !strings.HasPrefix(all[0].Next, want) {
+		t.Errorf("the advice is %q, want the prefix %q", all[0].Next, want)
 	}
 }

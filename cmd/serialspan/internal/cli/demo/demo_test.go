@@ -101,8 +101,14 @@ func TestDemoConfigurations(t *testing.T) {
 			}
 		}
 	}
-	if len(sockets) != 3 || len(states) != 3 || len(all[2].Attachments) != 3 || len(all[1].Devices.Rules) != 2 {
-		t.Errorf("sockets %v, states %v", sockets, states)
+	if len(sockets) != 3 || len(states) != 3 {
+		t.Errorf("got the sockets %v and state directories %v, want 3 of each", sockets, states)
+	}
+	if n := len(all[2].Attachments); n != 3 {
+		t.Errorf("%s has %d attachments, want 3", all[2].Node.Name, n)
+	}
+	if n := len(all[1].Devices.Rules); n != 2 {
+		t.Errorf("%s has %d rules, want 2", all[1].Node.Name, n)
 	}
 }
 

@@ -230,8 +230,14 @@ func wantFindings(t *testing.T, have []Finding, want []string) {
 	for i, text := range want {
 		text, hint := strings.CutPrefix(text, "?")
 		part := strings.Split(text, " | ")
-		if have[i].What != part[0] || !strings.Contains(have[i].Evidence, part[1]) || !strings.Contains(have[i].Do, part[2]) || have[i].Hint != hint {
-			t.Errorf("have %+v, want %q", have[i], want[i])
+		if have[i].What != part[0] || have[i].Hint != hint {
+			t.Errorf("finding %d is about %q with hint=%v, want %q and %v", i, have[i].What, have[i].Hint, part[0], hint)
+		}
+		if !strings.Contains(have[i].Evidence, part[1]) {
+			t.Errorf("finding %d has the evidence %q, want it to contain %q", i, have[i].Evidence, part[1])
+		}
+		if !strings.Contains(have[i].Do, part[2]) {
+			t.Errorf("finding %d has the advice %q, want it to contain %q", i, have[i].Do, part[2])
 		}
 	}
 }

@@ -72,8 +72,11 @@ func TestDaemonIsInstalledUpgradedAndRemoved(t *testing.T) {
 			must(t, err)
 			info, err := os.Stat(m.root + daemonProgram)
 			must(t, err)
-			if string(program) != version || info.Mode() != 0o755 || !m.loaded || m.starts != i+1 {
-				t.Errorf("%s: the copy is %q with mode %v; loaded: %v, after %d starts", version, program, info.Mode(), m.loaded, m.starts)
+			if string(program) != version || info.Mode() != 0o755 {
+				t.Errorf("the installed program is %q with mode %v, want %q and 0755", program, info.Mode(), version)
+			}
+			if !m.loaded || m.starts != i+1 {
+				t.Errorf("%s: loaded=%v after %d starts, want true and %d", version, m.loaded, m.starts, i+1)
 			}
 		}
 		var job struct {
@@ -85,8 +88,14 @@ func TestDaemonIsInstalledUpgradedAndRemoved(t *testing.T) {
 			t.Errorf("launchd runs %q, want %q", job.Arguments, want)
 		}
 		must(t, m.removeDaemon(t.Context(), m.options))
-		if m.loaded || m.has(daemonFile) || m.has(daemonProgram) || !m.has(configFile) {
-			t.Error("after the removal the job or its files are there, or the configuration is not")
+		if m.loaded {
+			t.Error("the job is still loaded after the removal")
+		}
+		if m.has(daemonFile) || m.has(daemonProgram) {
+			t.Error("the job's files still exist after the removal")
+		}
+		if !m.has(configFile) {
+			t.Error("the removal deleted the configuration")
 		}
 		if err := m.removeDaemon(t.Context(), m.options); !errors.Is(err, client.NotFound) {
 			t.Errorf("second removal: got %v, want NotFound", err)

@@ -121,8 +121,15 @@ func TestRepeatsAreStoredOnce(t *testing.T) {
 		h.records = records
 		h.start(0)
 		own := h.Own("lock", h.now)
-		if len(own) != 1 || own[0].Text != "lock: a program waited 1.5 s to 12 s for 6 bytes" || own[0].Times != 3 || time.Duration(own[0].Over) != time.Minute {
-			t.Errorf("%+v", own)
+		if len(own) != 1 {
+			t.Errorf("the events are %+v, want one", own)
+			continue
+		}
+		if want := "lock: a program waited 1.5 s to 12 s for 6 bytes"; own[0].Text != want {
+			t.Errorf("the text is %q, want %q", own[0].Text, want)
+		}
+		if own[0].Times != 3 || time.Duration(own[0].Over) != time.Minute {
+			t.Errorf("the event occurred %d times over %v, want 3 times over 1m", own[0].Times, time.Duration(own[0].Over))
 		}
 	}
 }
@@ -197,8 +204,14 @@ func TestStoredRecordsStayReadable(t *testing.T) {
 	h.pass(time.Hour)
 	h.boot(0)
 	own := h.Own("lock", h.now)
-	if len(own) != 1 || own[0].Text != "lock: a program waited 3 s for 2 bytes" || h.when(client.EventOutage) != "59m0s" || strings.Trim(h.Day("lock", "shed", h.now).States, "?") != "o" {
-		t.Errorf("%+v", own)
+	if want := "lock: a program waited 3 s for 2 bytes"; len(own) != 1 || own[0].Text != want {
+		t.Errorf("the events are %+v, want only %q", own, want)
+	}
+	if age := h.when(client.EventOutage); age != "59m0s" {
+		t.Errorf("the age of the outage is %s, want 59m0s", age)
+	}
+	if states := strings.Trim(h.Day("lock", "shed", h.now).States, "?"); states != "o" {
+		t.Errorf("the known states of the day are %q, want one outage", states)
 	}
 }
 
@@ -217,8 +230,11 @@ func FuzzRestore(f *testing.F) {
 		j.SetClock(h.now.UnixMilli(), nil, h.now)
 		events := j.Events(0, h.now)
 		for i, e := range events {
-			if e.Ago < 0 || e.Within < 0 || i > 0 && (e.Ago > events[i-1].Ago || e.Number <= events[i-1].Number) {
-				t.Fatalf("event %d of %+v", i, events)
+			if e.Ago < 0 || e.Within < 0 {
+				t.Fatalf("event %d has a negative age or uncertainty: %+v", i, events)
+			}
+			if i > 0 && (e.Ago > events[i-1].Ago || e.Number <= events[i-1].Number) {
+				t.Fatalf("event %d is out of order: %+v", i, events)
 			}
 		}
 		j.Day("lock", "shed", h.now)

@@ -82,8 +82,13 @@ func TestSinceBeginAndEnd(t *testing.T) {
 		running.Go(func() { list.Run(ctx) })
 		time.Sleep(45 * time.Second)
 		shown, notes := list.Current()
-		if d := problems.Details(shown); len(d) != 1 || time.Duration(d[0].Since) != 25*time.Second || len(d[0].Hides) != 1 || len(notes) != 1 {
-			t.Errorf("after 45 s: %+v, notes %+v", d, notes)
+		if d := problems.Details(shown); len(d) != 1 {
+			t.Errorf("the problems after 45s are %+v, want one", d)
+		} else if time.Duration(d[0].Since) != 25*time.Second || len(d[0].Hides) != 1 {
+			t.Errorf("the problem after 45s is %+v, want it 25s old and hiding one other", d[0])
+		}
+		if len(notes) != 1 {
+			t.Errorf("the notes after 45s are %+v, want one", notes)
 		}
 		running.Wait()
 		if want := []string{"shed began at 20s", "shed lasted 40s"}; !slices.Equal(told, want) {

@@ -18,7 +18,7 @@ func running(t *testing.T, seed uint64, hosts int, kind gatewayKind) (*world, *h
 	first := w.await(4*time.Second, nil)
 	w.pass(contestOver + time.Duration(w.random.Int64N(int64(20*time.Second))))
 	if w.accepted != 1 {
-		w.fail("the start has made %d connections", w.accepted)
+		w.fail("startup opened %d connections, want 1", w.accepted)
 	}
 	return w, first
 }
@@ -60,7 +60,7 @@ func TestOneFault(t *testing.T) {
 				w.pass(time.Duration(w.random.Int64N(int64(time.Minute))))
 				mend()
 				if w.wantCalm(second); w.accepted != 2 {
-					w.fail("the gateway has seen %d connections", w.accepted)
+					w.fail("the gateway accepted %d connections, want 2", w.accepted)
 				}
 			}
 		})
@@ -133,7 +133,7 @@ func TestWitnessKeepsTheDialler(t *testing.T) {
 		w.split[pair(first, w.hosts[(first.n+1+int(seed%2))%3])] = true
 		w.doubt(w.hosts...)
 		if w.pass(5 * time.Minute); w.dialler() != first || w.accepted != 1 {
-			w.fail("the gateway has seen %d connections", w.accepted)
+			w.fail("the gateway accepted %d connections, want only that of the first host", w.accepted)
 		}
 	}
 }
@@ -147,7 +147,7 @@ func TestPartitionIsNoFight(t *testing.T) {
 		used.inUse = true
 		w.isolate(first, true)
 		if w.pass(10 * time.Minute); w.accepted > 14 {
-			w.fail("the gateway has seen %d connections", w.accepted)
+			w.fail("the gateway accepted %d connections, want at most 14", w.accepted)
 		}
 		if w.pass(2*time.Second, func() bool { return w.dialler() == used }); w.dialler() != used {
 			w.fail("host %d has a program, and not the gateway", used.n)
@@ -169,7 +169,7 @@ func TestGatewayKeepsTheOldConnection(t *testing.T) {
 		publishing := 0
 		for _, h := range w.hosts {
 			if h != first && h.orders.Silent != first.id {
-				w.fail("host %d blames %v", h.n, h.orders.Silent)
+				w.fail("host %d reports %v as unresponsive, want %v", h.n, h.orders.Silent, first.id)
 			}
 			if h != first && h.orders.Publishes {
 				publishing++
@@ -278,11 +278,11 @@ func TestWhoMayTakeOver(t *testing.T) {
 			w.start(second)
 			w.wantCalm(first)
 			if isBarred := second.orders.BarredBy.Node == first.id; isBarred == row.may {
-				w.fail("barred: %v", isBarred)
+				w.fail("the second host is barred = %v, want %v", isBarred, !row.may)
 			}
 			w.kill(first)
 			if w.pass(2 * time.Minute); (w.dialler() == second) != row.may || !row.may && w.accepted != 1 {
-				w.fail("the gateway has seen %d connections", w.accepted)
+				w.fail("the gateway accepted %d connections, want a takeover = %v", w.accepted, row.may)
 			}
 		})
 	}
@@ -312,8 +312,12 @@ func TestOtherHosts(t *testing.T) {
 		for now := time.Duration(0); now < time.Minute; now += tick {
 			o := m.Step(now, f)
 			m.Responded(o.Round, other)
-			if dials = o.Dial != 0; dials && now < 2*time.Second && !f.IsUp || !dials && f.IsUp {
-				t.Fatalf("%s: at %v the orders are %+v", name, now, o)
+			dials = o.Dial != 0
+			if dials && now < 2*time.Second && !f.IsUp {
+				t.Fatalf("%s: the orders at %v are %+v, want no dial in the first 2s", name, now, o)
+			}
+			if !dials && f.IsUp {
+				t.Fatalf("%s: the orders at %v are %+v, want the existing connection kept", name, now, o)
 			}
 		}
 		if dials != row.dials {

@@ -286,7 +286,11 @@ func (w *world) step(h *host) {
 // be connecting or connected.
 func (w *world) checkDial(h *host) {
 	for _, other := range w.hosts {
-		if other != h && w.reaches(h, other) && w.now-w.changed[pair(h, other)] > 2*time.Second && other.orders.Dial != 0 && h.rule.Trusts.Has(other.id) {
+		if other == h || !w.reaches(h, other) {
+			continue
+		}
+		isSettled := w.now-w.changed[pair(h, other)] > 2*time.Second
+		if isSettled && other.orders.Dial != 0 && h.rule.Trusts.Has(other.id) {
 			w.fail("host %d dials, although it reaches host %d, which is %v", h.n, other.n, other.orders.Own.Role)
 		}
 	}
@@ -326,8 +330,17 @@ func (w *world) wantCalm(h *host) {
 		w.fail("host %d has not kept the gateway, which has seen %d more connections", h.n, w.accepted-accepted)
 	}
 	for _, other := range w.hosts {
-		if w.reaches(h, other) && (other.orders.Publishes != (other == h) || len(other.orders.Ask) > 0 || other != h && other.orders.Own.Role.Dials()) {
-			w.fail("at rest host %d has the orders %+v", other.n, other.orders)
+		if !w.reaches(h, other) {
+			continue
+		}
+		if other.orders.Publishes != (other == h) {
+			w.fail("host %d publishes = %v, want only host %d to publish", other.n, other.orders.Publishes, h.n)
+		}
+		if len(other.orders.Ask) > 0 {
+			w.fail("host %d still sends requests to %v, want none", other.n, other.orders.Ask)
+		}
+		if other != h && other.orders.Own.Role.Dials() {
+			w.fail("host %d is %v, want only host %d to dial", other.n, other.orders.Own.Role, h.n)
 		}
 	}
 }
