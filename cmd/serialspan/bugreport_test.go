@@ -26,6 +26,7 @@ func unpack(t *testing.T, path string) map[string]string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	all := map[string]string{}
 	for files := tar.NewReader(packed); ; {
 		header, err := files.Next()
@@ -54,6 +55,7 @@ func TestBugreport(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	dir := t.TempDir()
 	config := "# my secret is " + strings.ToUpper(secret.Text()) + "\n# serialspan join " + invitation.Text() + "\n" +
 		"esphome: {key: " + strings.Repeat("k3y+", 10) + "AAA=}\n" +
@@ -62,6 +64,7 @@ func TestBugreport(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "c.yaml"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	path := filepath.Join(dir, "report.tar.gz")
 	args := []string{"bugreport", path, "--config", filepath.Join(dir, "c.yaml"), "--socket", socket}
 	if r := command(t, "", args...); r.code != 0 || !strings.Contains(r.out, "wrote "+path) {
@@ -73,6 +76,7 @@ func TestBugreport(t *testing.T) {
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("stat the report: got %v, %v; want mode 0600", info, err)
 	}
+
 	files := unpack(t, path)
 	for name, want := range map[string]string{
 		"system.txt": "serialspan ", "status.json": "garage-zwave", "sessions.json": "garage-zwave", "doctor.json": "findings",
@@ -83,6 +87,7 @@ func TestBugreport(t *testing.T) {
 			t.Errorf("%s lacks %q:\n%s", name, want, text)
 		}
 	}
+
 	for name, text := range files {
 		text = strings.ToLower(text)
 		for _, hidden := range []string{secret.Text()[4:20], secret.Text()[60:80], invitation.Text()[4:20], "hunter2", "sesame", "k3y+", "8.8.4.4", "2a00:1450"} {

@@ -38,6 +38,7 @@ func TestConsoleWaitsAtItsStart(t *testing.T) {
 	d.sees("*** device \"stick\" is away: it is unplugged from host garage; waiting for it, and discarding what you type\r\n")
 	d.types("reboot\r\x01\x1c")
 	d.sees("*** the device is unavailable, so nothing was done")
+
 	agent.Refuse(nil)
 	d.sees("*** connected to stick")
 	d.sees("115200n81; 7 B that you typed did not reach it\r\n")
@@ -56,6 +57,7 @@ func TestConsoleOutlastsTheHoldTime(t *testing.T) {
 	d := sit(t, agent)
 	d.types("\x01\x029600e71\r\x01\x14")
 	d.sees("DTR is off")
+
 	agent.Refuse(unplugged())
 	agent.EndSessions(session.CloseError{Code: session.CodeGone, Text: "unplugged"})
 	d.sees("waiting for it")
@@ -66,6 +68,7 @@ func TestConsoleOutlastsTheHoldTime(t *testing.T) {
 	}
 	d.types("reboot\r\x01\x16")
 	d.sees(" B received")
+
 	agent.Refuse(nil)
 	d.sees("9600e71; 7 B that you typed did not reach it\r\n")
 	d.types("after\x01\x16")
@@ -73,6 +76,7 @@ func TestConsoleOutlastsTheHoldTime(t *testing.T) {
 	if regexp.MustCompile("reboot|session closed|settings changed").Match(d.all) {
 		t.Errorf("the screen shows %q, want no discarded input and no notice of a closed session or changed settings", d.all)
 	}
+
 	d.types("\x01\x18")
 	d.leaves(0)
 }
@@ -85,10 +89,12 @@ func TestConsoleWaitsForBusyDevice(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer holder.Close()
+
 	d := sit(t, agent, "--wait")
 	d.sees("held by server")
 	d.types("reboot\r\x01\x1c")
 	d.sees("nothing was done")
+
 	holder.Close()
 	d.sees("7 B that you typed did not reach it")
 	d.types("after")
@@ -96,6 +102,7 @@ func TestConsoleWaitsForBusyDevice(t *testing.T) {
 	if strings.Contains(string(d.all), "reboot") {
 		t.Errorf("the device echoed old keys: %q", d.all)
 	}
+
 	d.types("\x01\x18")
 	d.leaves(0)
 }
@@ -134,13 +141,16 @@ func TestConsolePipeDoesNotWait(t *testing.T) {
 	go func() {
 		ended <- (&app{in: in, out: out, err: &said}).run(t.Context(), []string{"console", "stick", "--socket", socket})
 	}()
+
 	io.WriteString(typed, "here")
 	expect(t, shown, "here")
+
 	agent.Refuse(unplugged())
 	agent.EndSessions(session.CloseError{Code: session.CodeGone, Text: "unplugged"})
 	if code := <-ended; code != 3 || !strings.HasSuffix(said.String(), want) {
 		t.Errorf("unplugged while running: got exit %d and %q, want 3 and %q", code, said.String(), want)
 	}
+
 	if r := command(t, "", "console", "stick", "--socket", socket); r != (result{3, "", want}) {
 		t.Errorf("unplugged at startup: got %+v, want exit 3 and %q", r, want)
 	}
@@ -170,6 +180,7 @@ func TestConsoleLog(t *testing.T) {
 	d.sees("\x1b[1mraw\r\n")
 	d.types("\x01\x18")
 	d.leaves(0)
+
 	d = sit(t, agent, "--log", path, "--timestamps", "--take") // the owner may not have ended the last session yet
 	d.types("one\r\ntwo")
 	d.sees("two")
@@ -180,6 +191,7 @@ func TestConsoleLog(t *testing.T) {
 	d.sees("*** gap")
 	d.types("\x01\x18")
 	d.leaves(0)
+
 	const at = `\[\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3}\] `
 	log, err := os.ReadFile(path)
 	if want := "^\x1b\\[1mraw\r\n" + at + "one\r\n" + at + "two\r\n(.*\n)*" + at + `\*\*\* gap: `; err != nil || !regexp.MustCompile(want).Match(log) {
@@ -202,6 +214,7 @@ func TestConsoleLogFails(t *testing.T) {
 	if r.code != 1 || !strings.Contains(r.err, "is a directory; pass a writable file to --log") || len(agent.Opened()) > 0 {
 		t.Errorf("--log with a directory: got %+v and %d opens, want exit 1 with advice and no opens", r, len(agent.Opened()))
 	}
+
 	d := sit(t, agent, "--log", "/dev/full")
 	d.types("one")
 	d.sees("*** write log \"/dev/full\": no space left on device")
@@ -237,10 +250,12 @@ func TestConsolePauses(t *testing.T) {
 	d := sit(t, agent, "--line-delay", "1h")
 	d.types("one\r" + strings.Repeat("late\r", 2000))
 	d.sees("one\r")
+
 	d.types("\x01\x1c")
 	d.sees("what you typed is still being sent")
 	d.types("\x03")
 	d.sees("stopped: 10 kB that you typed were not sent")
+
 	d.types("late")
 	wait.For(t, "the count of sent bytes, which their echo can overtake", func() error {
 		d.types("\x01\x16")
@@ -250,11 +265,13 @@ func TestConsolePauses(t *testing.T) {
 		}
 		return nil
 	})
+
 	agent.Refuse(unplugged())
 	agent.EndSessions(session.CloseError{Code: session.CodeGone, Text: "unplugged"})
 	d.sees("waiting for it")
 	agent.Refuse(nil)
 	d.sees("5 B that you typed did not reach it")
+
 	d.types("late\x01\x18")
 	d.sees("stopped: 4 B that you typed were not sent")
 	d.leaves(0)
@@ -288,6 +305,7 @@ func relay(t *testing.T, to string) (socket string, cut func()) {
 	}
 	ctx, cut := context.WithCancel(t.Context())
 	context.AfterFunc(ctx, func() { listener.Close() })
+
 	go func() {
 		for {
 			near, err := listener.Accept()
@@ -329,6 +347,7 @@ func TestConsoleEscape(t *testing.T) {
 	if !strings.Contains(string(d.all), "Ctrl-T Ctrl-X quits, Ctrl-T Ctrl-H shows help") {
 		t.Errorf("the screen shows %q, want a banner that names Ctrl-T", d.all)
 	}
+
 	for _, step := range []struct{ keys, says string }{
 		{"\x01\x18\x14\x14", "\x01\x18\x14"},
 		{"\x14\x01", "DTR is off"},
@@ -340,6 +359,7 @@ func TestConsoleEscape(t *testing.T) {
 	}
 	d.types("\x14\x18")
 	d.leaves(0)
+
 	for _, wrong := range []string{"", "ctrl-", "ctrl-m", "^c", "ctrl-1", "alt-a", "ab", "ä"} {
 		if r := command(t, "", "console", "stick", "--escape", wrong); r.code != 2 || !strings.Contains(r.err, "such as ctrl-t") {
 			t.Errorf("--escape %q: got %+v, want exit 2 and an example", wrong, r)

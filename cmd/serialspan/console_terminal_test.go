@@ -119,10 +119,12 @@ func TestConsoleCommands(t *testing.T) {
 		d.types(step.keys)
 		d.sees(step.says)
 	}
+
 	if have, want := strings.Join(d.agent.Opened()[0].Requests(), " "),
 		"230400n81 115200n81 57600n81 57600o81 57600o71 57600o72 57600o72/rtscts 9600e71 modem modem modem break break"; have != want {
 		t.Errorf("the device got the requests %q, want %q", have, want)
 	}
+
 	d.types("\x01\x18")
 	d.leaves(0)
 }
@@ -132,6 +134,7 @@ func TestConsoleNotes(t *testing.T) {
 	d := sit(t, &controltest.Agent{Share: true})
 	d.types("some")
 	d.sees("some")
+
 	other, err := client.New(client.Config{Socket: d.socket}).OpenPort(t.Context(), "stick", client.PortOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -143,10 +146,12 @@ func TestConsoleNotes(t *testing.T) {
 	d.sees("*** line settings changed from 115200n81 to 300n81\r\n")
 	other.Close()
 	d.sees("*** the previous warning no longer applies\r\n")
+
 	d.agent.Opened()[0].Lose()
 	d.sees("\r\n*** gap: an unknown number of bytes from the device were lost, after byte 4 of its output\r\n")
 	d.types("\x01\x16")
 	d.sees("1 gaps, 0 B lost or more")
+
 	d.types("\x01\x15\x01?")
 	d.sees("Ctrl-A Ctrl-X   quit")
 	d.types("\x01\x18")
@@ -179,25 +184,30 @@ func TestConsoleSendsFile(t *testing.T) {
 		}()
 		return host
 	}}
+
 	sent := make([]byte, 100<<10)
 	rand.NewChaCha8([32]byte{3}).Read(sent)
 	path := filepath.Join(t.TempDir(), "firm ware.bin")
 	if err := os.WriteFile(path, sent, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	d := sit(t, agent)
 	d.types("\x01\x13")
 	d.sees("file to send: ")
 	d.types(path + "\r")
 	d.sees("*** sent firm ware.bin: 102 kB in ")
+
 	d.types("\x01\x13" + path + "x\r")
 	d.sees("no such file")
 	d.types("\x01\x13/dev/null\r")
 	d.sees("not a regular file")
+
 	d.types("after\x01\x16")
 	d.sees("102 kB sent")
 	d.types("\x01\x18")
 	d.leaves(0)
+
 	d.agent.Close() // closes the port
 	if data := <-got; !bytes.Equal(data, append(sent, "after"...)) {
 		t.Errorf("the device got %d bytes, not those of the file", len(data))
@@ -260,6 +270,7 @@ func TestConsoleLeaves(t *testing.T) {
 		d.cancel() // simulates SIGTERM
 		d.leaves(0)
 	})
+
 	t.Run("device lost", func(t *testing.T) {
 		d := sit(t, &controltest.Agent{})
 		d.types("so far")
@@ -270,6 +281,7 @@ func TestConsoleLeaves(t *testing.T) {
 			t.Errorf("stderr is %q, want the suffix %q", d.failed.String(), want)
 		}
 	})
+
 	t.Run("question open", func(t *testing.T) {
 		d := sit(t, &controltest.Agent{})
 		d.types("\x01\x02960")

@@ -62,13 +62,16 @@ func TestConsoleTerminal(t *testing.T) {
 		a := &app{in: program, out: program, err: &out}
 		ended <- a.run(t.Context(), []string{"console", "stick", "--echo", "--socket", socket})
 	}()
+
 	io.WriteString(person, "PING hello\r")
 	screen := expect(t, person, "PONG hello\r\n")
 	if !strings.Contains(screen, "PING hello\r\n") {
 		t.Errorf("no echo of what was typed in %q", screen)
 	}
+
 	io.WriteString(person, "\x01\x16\x01?ID\r") // show the status and the help, then send a command
 	expect(t, person, "ID SerialSpan simulated stick 1\r\n")
+
 	io.WriteString(person, "\x01\x18")
 	if code := <-ended; code != 0 {
 		t.Errorf("exit code is %d, want 0", code)
@@ -108,8 +111,10 @@ func TestConsoleInterrupted(t *testing.T) {
 		a := &app{in: program, out: program, err: io.Discard}
 		ended <- a.run(ctx, []string{"console", "stick", "--socket", socket})
 	}()
+
 	io.WriteString(person, "PING\r")
 	expect(t, person, "PONG\r\n")
+
 	cancel()
 	if code := <-ended; code != 0 {
 		t.Errorf("exit code is %d, want 0", code)
@@ -133,6 +138,7 @@ func TestConsoleStuckTerminal(t *testing.T) {
 		a := &app{in: program, out: program, err: io.Discard}
 		ended <- a.run(ctx, []string{"console", "stick", "--socket", socket})
 	}()
+
 	expect(t, person, "xxxx") // stop reading here, so that the terminal's buffer fills up
 	cancel()
 	if code := <-ended; code != 0 {

@@ -38,6 +38,7 @@ func TestDemoOnce(t *testing.T) {
 			return lastingStick{master, t, &agents}, slave, err
 		},
 	}
+
 	code := a.run(t.Context(), []string{"demo", "--once"})
 	for _, want := range []string{"edge", "cloud", "consumer", "demo-stick", "picocom -c ", "round trip through the PTY", "round trip through the TCP"} {
 		if code != 0 || !strings.Contains(out.String(), want) {
@@ -97,6 +98,7 @@ func TestDemoCountsUntilItStops(t *testing.T) {
 			return mutedDevice{master}, slave, err
 		},
 	}
+
 	ended := make(chan int, 1)
 	go func() { ended <- a.run(ctx, []string{"demo"}) }()
 	waitForText := func(b *buffer, text string) {
@@ -108,6 +110,7 @@ func TestDemoCountsUntilItStops(t *testing.T) {
 			return nil
 		})
 	}
+
 	waitForText(&out, "Press Ctrl-C")
 	_, meter := <-masters, <-masters
 	_, _, consumer := <-agents, <-agents, <-agents
@@ -120,10 +123,12 @@ func TestDemoCountsUntilItStops(t *testing.T) {
 		}
 		return nil
 	})
+
 	if _, err := io.WriteString(meter, "\r\nreading 1: 400 W\r\nreading 4: 400 W\r\nreading 4: 400 W\r\nreading 5: 400 W\r\nnoise\r\n"); err != nil {
 		t.Fatal(err)
 	}
 	waitForText(&errOut, "noise")
+
 	cancel()
 	const want = "In total: 3 readings received, 2 lost, 1 duplicated\n"
 	if code := <-ended; code != 0 || !strings.HasSuffix(out.String(), want) {
@@ -148,10 +153,12 @@ func TestDemoNamesItsWebUI(t *testing.T) {
 		defer out.Close()
 		ended <- (&app{in: strings.NewReader(""), out: out, err: &errOut, newAgent: newAgent, openStick: publish.OpenSimulatedPTY}).run(ctx, []string{"demo"})
 	}()
+
 	printed := expect(t, shown, "Press Ctrl-C to stop the demo and remove its files.\n")
 	if !strings.Contains(printed, `"Enable sending"`) {
 		t.Errorf("the demo does not say how to send:\n%s", printed)
 	}
+
 	address := regexp.MustCompile(`http://\S+`).FindString(printed)
 	browser := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	signIn, err := http.NewRequest(http.MethodPost, address+"/admin/sign-in", nil)
@@ -164,12 +171,14 @@ func TestDemoNamesItsWebUI(t *testing.T) {
 		t.Fatalf("sign in with the printed token: %v, %v", answer, err)
 	}
 	answer.Body.Close()
+
 	answer, err = browser.Get(address + "/live")
 	if err != nil {
 		t.Fatal(err)
 	}
 	expect(t, answer.Body, `"node":"consumer"`)
 	answer.Body.Close()
+
 	cancel()
 	_, _ = io.Copy(io.Discard, shown) // the totals
 	if code := <-ended; code != 0 {

@@ -21,13 +21,16 @@ func TestDoctor(t *testing.T) {
 	agent := &controltest.Agent{}
 	socket := serve(t, agent)
 	args := []string{"doctor", "--config", file, "--socket", socket}
+
 	if r := command(t, "", args...); r.code != 0 || strings.Contains(r.out, "to do") && !strings.Contains(r.out, "(hint)") {
 		t.Errorf("doctor on a healthy host: got %+v, want exit 0 and at most hints", r)
 	}
+
 	agent.AddDevice(client.Device{Device: registry.Device{Name: "meter", State: client.DeviceFault, Detail: "permission denied"}, Node: "shed"})
 	if r := command(t, "", args...); r.code != 1 || !strings.Contains(r.out, "device meter\n  evidence  permission denied, on shed\n  to do     ") {
 		t.Errorf("doctor with a faulty device: got %+v, want exit 1 and a finding for the device", r)
 	}
+
 	r := command(t, "", append(args, "--json")...)
 	var answer doctor.Answer
 	if err := json.Unmarshal([]byte(r.out), &answer); err != nil {
@@ -37,6 +40,7 @@ func TestDoctor(t *testing.T) {
 	} else if answer.Findings[0].What != "device meter" {
 		t.Errorf("doctor --json: first finding is %+v, want one for device meter", answer.Findings[0])
 	}
+
 	r = command(t, "", "doctor", "--config", file, "--socket", socket+"-none")
 	if r.code != 1 || !strings.Contains(r.out, "agent\n  evidence  no agent at ") || !strings.Contains(r.out, "cluster secret\n") {
 		t.Errorf("doctor without an agent: got %+v, want exit 1 and findings for the agent and the secret", r)

@@ -23,6 +23,7 @@ func TestExamples(t *testing.T) {
 			}
 		}
 	}
+
 	if count < 30 {
 		t.Errorf("the help has %d examples, want at least 30", count)
 	}

@@ -17,6 +17,7 @@ func TestHelp(t *testing.T) {
 			t.Errorf("%s is not in\n%s", c.Name(), first.out)
 		}
 	}
+
 	var check func(c *cobra.Command)
 	check = func(c *cobra.Command) {
 		words := append(strings.Fields(c.CommandPath())[1:], "--help")

@@ -21,6 +21,7 @@ func TestHistory(t *testing.T) {
 	if r := echoed(t, socket, "stick", "PING\r\n"); r.code != 0 || r.out != "PING\r\n" {
 		t.Errorf("console: got %+v, want exit 0 and the echo", r)
 	}
+
 	today := regexp.QuoteMeta(time.Now().Format("Jan _2"))
 	at := `(?m)^` + today + ` \d\d:\d\d:\d\d\.\d{3} `
 	r := command(t, "", "history", "stick", "--socket", socket)
@@ -29,6 +30,7 @@ func TestHistory(t *testing.T) {
 			t.Errorf("%s is missing: %+v", want, r)
 		}
 	}
+
 	if r := command(t, "", "history", "stick", "--since", "1ns", "--socket", socket); r.code != 0 || strings.Contains(r.out, "PING") {
 		t.Errorf("history --since 1ns: got %+v, want exit 0 and no traffic", r)
 	}
@@ -38,6 +40,7 @@ func TestHistory(t *testing.T) {
 			t.Errorf("history --since %s: got %+v, want exit 0 and traffic shown = %v", at, r, has)
 		}
 	}
+
 	d := sit(t, agent)
 	if !strings.HasPrefix(string(d.all), "PING\r\nconnected to") {
 		t.Errorf("the console starts with %q, want the history before the banner", d.all)
@@ -59,6 +62,7 @@ func TestHistoryText(t *testing.T) {
 	d.sees("login: ")
 	d.types("\x01\x18")
 	d.leaves(0)
+
 	r := command(t, "", "history", "stick", "--text", "--socket", d.socket)
 	const at = `[A-Z][a-z]{2} [ \d]\d \d\d:\d\d:\d\d\.\d{3} `
 	want := "^" + at + `\[OK\] 99%\n` + at + `half a li\n` + at + `\*\*\* device unavailable.*\n` + at + `\*\*\* gap in data from the device: size unknown\n` +
@@ -66,6 +70,7 @@ func TestHistoryText(t *testing.T) {
 	if r.code != 0 || !regexp.MustCompile(want).MatchString(r.out) {
 		t.Errorf("history --text: got %+v, want exit 0 and a match for %q", r, want)
 	}
+
 	if r := command(t, "", "history", "stick", "--text", "--hex", "--socket", d.socket); r.code != 2 {
 		t.Errorf("history --text --hex: got %+v, want exit 2", r)
 	}

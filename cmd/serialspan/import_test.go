@@ -28,6 +28,7 @@ func TestImportGivesEachTTYItsOwnMatch(t *testing.T) {
 		usbPort("/dev/dual0", "AB0KX7Q3", "1-4"), usbPort("/dev/dual1", "AB0KX7Q3", "1-4"),
 		{Candidate: profile.Candidate{Path: os.DevNull}},
 	})
+
 	for _, row := range [][2]string{
 		{"/dev/alone", `{vid: "0403", pid: "6001", serial: "AB0KX7Q1"}`},
 		{"/dev/twin1", `{vid: "0403", pid: "6001", port: "1-3"}`},
@@ -45,6 +46,7 @@ func TestImportKeepsOldRulesInForce(t *testing.T) {
 	ports := []client.SerialPort{usbPort(os.DevNull, "AB0KX7Q1", "1-1")}
 	lock := configs.Rule{Match: profile.Match{VID: "0403"}, Allow: []string{"server"}}
 	other := profile.Match{Path: "/dev/other"}
+
 	for name, row := range map[string]struct {
 		rule        configs.Rule
 		path        string

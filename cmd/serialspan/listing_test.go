@@ -68,6 +68,7 @@ func TestWatchEveryList(t *testing.T) {
 			t.Errorf("%s --watch: exit code is %d, want 0", name, code)
 		}
 	}
+
 	out, stop := watching(t, "events", "--follow", "--json", "--socket", socket)
 	if line, err := out.ReadString('\n'); err != nil || !strings.Contains(line, `"number":1`) || !strings.Contains(line, `"number":2`) {
 		t.Errorf("events --follow: read %q, %v; want events 1 and 2", line, err)
@@ -75,6 +76,7 @@ func TestWatchEveryList(t *testing.T) {
 	if code := stop(); code != 0 {
 		t.Errorf("events --follow: exit code is %d, want 0", code)
 	}
+
 	if r := command(t, "", "nodes", "--watch", "--socket", socket+"-none"); r.code != 5 {
 		t.Errorf("nodes --watch without an agent: got %+v, want exit 5", r)
 	}
@@ -94,10 +96,12 @@ func TestWatchTerminal(t *testing.T) {
 		a := &app{in: strings.NewReader(""), out: program, err: io.Discard}
 		ended <- a.run(ctx, []string{"devices", "--watch", "--socket", socket})
 	}()
+
 	first := expect(t, person, "\x1b[J")
 	if !strings.HasPrefix(first, "\x1b[2J\x1b[H") || !strings.Contains(first, "\x1b[33min-use") {
 		t.Errorf("the first frame is %q, want a cleared screen and in-use in yellow", first)
 	}
+
 	agent.AddDevice(client.Device{Device: registry.Device{Name: "new", State: client.DeviceAvailable}, Node: "attic"})
 	second := expect(t, person, "\x1b[J")
 	if strings.Contains(second, "\x1b[2J") || !strings.HasPrefix(second, "\x1b[H") || !strings.Contains(second, "\x1b[32mavaila") {
@@ -111,6 +115,7 @@ func TestWatchTerminal(t *testing.T) {
 			t.Errorf("too wide: %q", line)
 		}
 	}
+
 	cancel()
 	if code := <-ended; code != 0 {
 		t.Errorf("exit code is %d, want 0", code)
@@ -123,6 +128,7 @@ func TestComplete(t *testing.T) {
 	if r := command(t, "", "attach", "meter", "--pty", "/run/serialspan/meter", "--socket", socket); r.code != 0 {
 		t.Fatalf("attach: got %+v, want exit 0", r)
 	}
+
 	for _, test := range []struct {
 		args []string
 		want string
@@ -139,6 +145,7 @@ func TestComplete(t *testing.T) {
 			t.Errorf("complete %v: got %+v, want %q", test.args, r, test.want)
 		}
 	}
+
 	if r := command(t, "", "__complete", "--socket", socket+"-none", "console", ""); r.code != 0 || r.out != ":4\n" {
 		t.Errorf("complete without an agent: got %+v, want exit 0 and no suggestions", r)
 	}

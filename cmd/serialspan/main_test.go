@@ -66,6 +66,7 @@ func serve(t *testing.T, agent control.Agent) string {
 	if used, ok := agent.(interface{ Close() }); ok {
 		t.Cleanup(used.Close)
 	}
+
 	socket := filepath.Join(t.TempDir(), "agent.sock")
 	ctx, cancel := context.WithCancel(context.Background())
 	listening, ended := make(chan struct{}), make(chan error, 1)
@@ -77,6 +78,7 @@ func serve(t *testing.T, agent control.Agent) string {
 	case err := <-ended:
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		cancel()
 		if err := <-ended; err != nil {
@@ -106,6 +108,7 @@ func TestTables(t *testing.T) {
 	if r := command(t, "", "attach", "garage-zwave", "--pty", "/run/serialspan/zwave", "--socket", socket); r.code != 0 || r.out != "attached garage-zwave at /run/serialspan/zwave\n" {
 		t.Errorf("attach: got %+v, want exit 0 and a confirmation", r)
 	}
+
 	for _, test := range []struct {
 		args []string
 		want string
@@ -157,12 +160,14 @@ func TestTables(t *testing.T) {
 				t.Errorf("%v: wider than %d columns: %s", test.args, limit, line)
 			}
 		}
+
 		r = command(t, "", append(test.args, "--json", "--socket", socket)...)
 		var answer struct{ API string }
 		if err := json.Unmarshal([]byte(r.out), &answer); err != nil || answer.API != client.Version {
 			t.Errorf("%v --json: decode error %v, want JSON with the API version:\n%s", test.args, err, r.out)
 		}
 	}
+
 	if r := command(t, "", "detach", "/run/serialspan/zwave", "--socket", socket); r.code != 0 || r.out != "detached garage-zwave from /run/serialspan/zwave\n" {
 		t.Errorf("detach: got %+v, want exit 0 and a confirmation", r)
 	}
@@ -182,6 +187,7 @@ func TestAttachRequests(t *testing.T) {
 			t.Errorf("%v: got %+v, want exit 0", args, r)
 		}
 	}
+
 	requests := agent.Requests()
 	if len(requests) != 3 {
 		t.Fatalf("the agent got the requests %+v, want 3", requests)
@@ -202,6 +208,7 @@ func TestExitCodes(t *testing.T) {
 	agent.Refuse(client.Errorf(client.Busy, "take it with --take", "in use by attic"))
 	socket := serve(t, agent)
 	none := filepath.Join(t.TempDir(), "none.sock")
+
 	for _, test := range []struct {
 		args []string
 		code int
@@ -279,6 +286,7 @@ func TestInitJoin(t *testing.T) {
 			t.Errorf("init: %+v, want %q", r, want)
 		}
 	}
+
 	info, err := os.Stat(filepath.Join(first, "cluster.secret"))
 	if err != nil || info.Mode().Perm() != 0o600 {
 		t.Fatalf("stat the secret: got %v, %v; want mode 0600", info, err)
@@ -290,10 +298,12 @@ func TestInitJoin(t *testing.T) {
 	if strings.Contains(r.out, strings.TrimSpace(string(secret))) {
 		t.Error("init prints the secret")
 	}
+
 	config, err := configs.Load(filepath.Join(first, "serialspan.yaml"))
 	if err != nil || config.Node.Name != "garage" || config.Node.StateDir != filepath.Join(first, "state") {
 		t.Errorf("load the configuration from init: got %+v, %v; want the name garage and a state directory next to it", config, err)
 	}
+
 	before, _ := os.ReadFile(filepath.Join(first, "serialspan.yaml"))
 	if r := command(t, "", "init", "--dir", first); r.code != 4 {
 		t.Errorf("second init: got %+v, want exit 4", r)
@@ -301,6 +311,7 @@ func TestInitJoin(t *testing.T) {
 	if after, _ := os.ReadFile(filepath.Join(first, "serialspan.yaml")); !bytes.Equal(before, after) {
 		t.Error("init overwrote the configuration")
 	}
+
 	r = command(t, string(secret), "join", "garage.lan", "--dir", second, "--name", "server")
 	if r.code != 0 || !strings.Contains(r.out, "serialspan agent --config "+second) {
 		t.Errorf("join: got %+v, want exit 0 and the command to start the agent", r)
@@ -311,6 +322,7 @@ func TestInitJoin(t *testing.T) {
 	} else if config.Node.Name != "server" || !slices.Equal(config.Cluster.Join, []string{"garage.lan:51821"}) {
 		t.Errorf("join wrote the name %q and addresses %q, want server and garage.lan:51821", config.Node.Name, config.Cluster.Join)
 	}
+
 	one := command(t, "", "secret", "id", filepath.Join(first, "cluster.secret"))
 	two := command(t, "", "secret", "id", "--config", filepath.Join(second, "serialspan.yaml"))
 	if one.code != 0 || one != two {
@@ -328,13 +340,16 @@ func TestJoinSecretSources(t *testing.T) {
 	if err := identity.WriteSecretFile(file, secret); err != nil {
 		t.Fatal(err)
 	}
+
 	if r := command(t, "", "join", "h", "--dir", filepath.Join(base, "a"), "--secret-file", file); r.code != 0 {
 		t.Errorf("join with --secret-file: got %+v, want exit 0", r)
 	}
+
 	t.Setenv("SERIALSPAN_SECRET", secret.Text())
 	if r := command(t, "", "join", "h", "--dir", filepath.Join(base, "b")); r.code != 0 {
 		t.Errorf("join with SERIALSPAN_SECRET: got %+v, want exit 0", r)
 	}
+
 	t.Setenv("SERIALSPAN_SECRET", "")
 	if r := command(t, "rubbish\n", "join", "h", "--dir", filepath.Join(base, "c")); r.code != 1 || strings.Contains(r.err, "rubbish") {
 		t.Errorf("join with an invalid secret: got %+v, want exit 1 without echoing the input", r)
@@ -342,6 +357,7 @@ func TestJoinSecretSources(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(base, "c")); err == nil {
 		t.Error("a refused secret left files")
 	}
+
 	// Neither join nor init overwrites a different existing secret.
 	other := filepath.Join(base, "d")
 	if r := command(t, "", "init", "--dir", other); r.code != 0 {
@@ -362,6 +378,7 @@ func TestJoinAgain(t *testing.T) {
 	if r := command(t, "", "init", "--dir", dir); r.code != 0 {
 		t.Fatalf("init: got %+v, want exit 0", r)
 	}
+
 	joins := func(want ...string) {
 		t.Helper()
 		config, err := configs.Load(filepath.Join(dir, "serialspan.yaml"))
@@ -369,6 +386,7 @@ func TestJoinAgain(t *testing.T) {
 			t.Errorf("load cluster.join: got %v, %v; want %v", config.Cluster.Join, err, want)
 		}
 	}
+
 	for range 2 {
 		if r := command(t, "", "join", "cloud.lan", "--dir", dir); r.code != 0 || !strings.Contains(r.out, "joins through cloud.lan:51821 too") {
 			t.Errorf("join with an additional address: got %+v, want exit 0 and a confirmation", r)
@@ -385,6 +403,7 @@ func TestJoinAgain(t *testing.T) {
 		t.Errorf("join a different cluster: got %+v, want exit 4 and advice to add --leave", r)
 	}
 	joins("cloud.lan:51821")
+
 	if r := command(t, "", "join", "shed.lan", "--dir", dir, "--leave"); r.code != 0 || !strings.Contains(r.out, "has left its previous cluster") || !strings.Contains(r.err, "previous cluster's addresses: cloud.lan:51821") {
 		t.Errorf("join --leave: got %+v, want exit 0 and a note about the old addresses", r)
 	}
@@ -405,6 +424,7 @@ func TestJoinRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, test := range []struct {
 		to, err string
 	}{
@@ -419,6 +439,7 @@ func TestJoinRefused(t *testing.T) {
 			t.Errorf("join %.10s: got %+v, want exit 2 and %q, without the secret", test.to, r, test.err)
 		}
 	}
+
 	if _, err := os.Stat(dir); err == nil {
 		t.Error("files were written")
 	}

@@ -18,6 +18,7 @@ func TestMonitorCapture(t *testing.T) {
 	agent := newAgentWithDevices()
 	socket := serve(t, agent)
 	file := filepath.Join(t.TempDir(), "stick.pcap")
+
 	agent.Refuse(client.Errorf(client.NotFound, "", "no such device"))
 	if r := command(t, "", "monitor", "nothing", "--capture", file, "--socket", socket); r.code != 3 {
 		t.Errorf("monitor an unknown device: got %+v, want exit 3", r)
@@ -25,6 +26,7 @@ func TestMonitorCapture(t *testing.T) {
 	if _, err := os.Lstat(file); err == nil {
 		t.Error("an empty capture is left")
 	}
+
 	agent.Refuse(nil)
 	ctx, cancel := context.WithCancel(t.Context())
 	shown, out := io.Pipe()
@@ -36,6 +38,7 @@ func TestMonitorCapture(t *testing.T) {
 	}()
 	expect(t, shown, "line 115200n81")
 	go io.Copy(io.Discard, shown)
+
 	if r := echoed(t, socket, "garage-zwave", "PING"); r.code != 0 || r.out != "PING" {
 		t.Errorf("console: got %+v, want exit 0 and the echo", r)
 	}
@@ -43,6 +46,7 @@ func TestMonitorCapture(t *testing.T) {
 	if code := <-ended; code != 0 {
 		t.Errorf("exit code is %d, want 0", code)
 	}
+
 	data, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
@@ -60,6 +64,7 @@ func TestMonitorCapture(t *testing.T) {
 	if got[capture.ToDevice] != "PING" || got[capture.FromDevice] != "PING" {
 		t.Errorf("the capture contains %q, want PING in both directions", got)
 	}
+
 	if r := command(t, "", "monitor", "garage-zwave", "--capture", file, "--socket", socket); r.code != 4 {
 		t.Errorf("capture to an existing file: got %+v, want exit 4", r)
 	}

@@ -46,11 +46,13 @@ func reference() string {
 	fmt.Fprint(&w, "\nEvery command takes `--config`, `--socket` and `--help`. The keys of the configuration file are in the "+
 		"[configuration reference](../../configs/REFERENCE.md).\n")
 	writeFlags(&w, root)
+
 	fmt.Fprint(&w, "\n| command | purpose |\n|---|---|\n")
 	all := commandsBelow(root)
 	for _, c := range all {
 		fmt.Fprintf(&w, "| [`%s`](#%s) | %s |\n", strings.TrimPrefix(c.CommandPath(), "serialspan "), strings.ReplaceAll(c.CommandPath(), " ", "-"), markdown(c.Short))
 	}
+
 	for _, c := range all {
 		use := c.UseLine()
 		if !c.Runnable() {
@@ -104,6 +106,7 @@ func writeFlags(w *strings.Builder, c *cobra.Command) {
 		if f.Hidden {
 			return
 		}
+
 		value, usage := pflag.UnquoteUsage(f)
 		name := "--" + f.Name
 		if f.Shorthand != "" {
@@ -116,6 +119,7 @@ func writeFlags(w *strings.Builder, c *cobra.Command) {
 		default:
 			name += " " + value
 		}
+
 		if !slices.Contains([]string{"", "false", "0s", "[]"}, f.DefValue) && !strings.Contains(usage, "(default") {
 			usage += " (default: " + f.DefValue + ")"
 		}

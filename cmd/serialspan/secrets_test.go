@@ -50,6 +50,7 @@ func TestSecretsWithTypos(t *testing.T) {
 	file, socket := filepath.Join(dir, "c.yaml"), serve(t, newAgentWithDevices())
 	short := strings.TrimSuffix(markedKey, "=")
 	values := []string{markedKey, short, short[1:] + "=", short[:20] + " " + short[20:], short[:20] + "\n    " + short[20:], short[:9] + "-!" + short[9:30], "*" + short[:12]}
+
 	for _, form := range []string{
 		"esphome:\n  key: %s\n", "esphome:\n  key:%s\n", "esphome:\n  key:%s\n  mdns: false\n", "esphome:\n  key = %s\n", "esphome:\n  key: \"%s\n", "esphome:\n  key:\n    %s\n",
 		"esphome:\n  kye: %s\n", "esphome:\n  Key: '%s'\n", "esphome:\n  keys: [%s]\n", "esphome:\n  encryption:\n    key: %s\n", "esphome:\nkey: %s\n",
@@ -66,6 +67,7 @@ func TestSecretsWithTypos(t *testing.T) {
 			wantHidden(t, text, markedKey, configOutputs(t, file, text)+shown)
 		}
 	}
+
 	for _, value := range values {
 		for _, form := range []string{"esphome.key=%s", "esphome.key:%s", "esphome.kye=%s", "esphome=key:%s"} {
 			wantHidden(t, form, markedKey, configOutputs(t, file, "", "--set", fmt.Sprintf(form, value)))
@@ -80,12 +82,14 @@ func TestSecretsWithTypos(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "journalctl"), []byte("#!/bin/sh\necho 'have \""+short[:30]+"\"'\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	text, report := "esphome:\n  kye:"+short+"\n", filepath.Join(dir, "report.tar.gz")
 	all := configOutputs(t, file, text)
 	for _, args := range [][]string{{"agent"}, {"doctor"}, {"doctor", "--json"}, {"bugreport", report}} {
 		r := command(t, "", append(args, "--config", file, "--socket", socket)...)
 		all += r.out + r.err
 	}
+
 	files := unpack(t, report)
 	if wantHidden(t, text, markedKey, all+fmt.Sprint(files)); files["log.txt"] != "have \"(secret)\"\n" || !strings.Contains(all, "c.yaml:2: esphome: expected a mapping") {
 		t.Errorf("the report's log is %q, want the secret redacted and the syntax error reported; output:\n%s", files["log.txt"], all)
@@ -134,6 +138,7 @@ func TestMisplacedSecretStopsNoAgent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	file := filepath.Join(t.TempDir(), "c.yaml")
 	for form, value := range map[string]string{
 		"cluster: {join: [server, %s]}": secret.Text(), "node: {state_dir: %s}": secret.Text(), "http: {token_file: %s}": markedKey,
@@ -149,6 +154,7 @@ func TestMisplacedSecretStopsNoAgent(t *testing.T) {
 			t.Errorf("load %s: %v", form, err)
 			continue
 		}
+
 		notes := settings.Notes(config)
 		if wantHidden(t, form, value, fmt.Sprint(notes, config.Cluster, config.HTTP)); len(notes) != 1 || notes[0].Code != problem.NoteMisplacedSecret {
 			t.Errorf("%s: the notes are %v, want one about a misplaced secret", form, notes)

@@ -14,6 +14,7 @@ func TestSignal(t *testing.T) {
 	if have, want := agent.Signals(), [][]string{{"garage-zwave", "dtr=off", "rts=on", "break=250ms"}}; !reflect.DeepEqual(have, want) {
 		t.Errorf("the agent got the signals %q, want %q", have, want)
 	}
+
 	for _, test := range []struct {
 		name string
 		args []string

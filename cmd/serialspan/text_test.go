@@ -53,6 +53,7 @@ func TestTextStaysText(t *testing.T) {
 	agent.AddDevice(client.Device{Node: "garage", NodeID: controltest.ID(2), Device: registry.Device{
 		Name: "stick", Kind: oddText, Product: oddText, Detail: oddText, Labels: map[string]string{"zone": oddText}, Hardware: registry.Hardware{Serial: oddText},
 	}})
+
 	socket, dir := serve(t, agent), filepath.Join(t.TempDir(), oddText)
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
@@ -61,6 +62,7 @@ func TestTextStaysText(t *testing.T) {
 	if err := errors.Join(os.WriteFile(wrong, fmt.Appendf(nil, "%q: 1\n", oddText), 0o600), os.WriteFile(ser2net, []byte("2000:raw:0:/dev/ttyNONE0:9600\n"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, args := range [][]string{
 		{"status"}, {"status", "--json"}, {"devices"}, {"devices", "--json"}, {"ports"}, {"resolve", "stick"},
 		{"attach", "stick", "--pty", dir + "/link"}, {"attachments"}, {"attachments", "--json"}, {"detach", dir + "/link"},
@@ -71,6 +73,7 @@ func TestTextStaysText(t *testing.T) {
 		r := command(t, "", append(args, "--socket", socket)...)
 		wantOnlyText(t, fmt.Sprintf("%q", args), r.out+r.err)
 	}
+
 	var answer client.DevicesAnswer
 	if err := json.Unmarshal([]byte(command(t, "", "devices", "--json", "--socket", socket).out), &answer); err != nil || answer.Devices[0].Product != oddText {
 		t.Errorf("--json changes the text: %+v, %v", answer, err)

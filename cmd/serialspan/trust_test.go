@@ -115,6 +115,7 @@ func TestNodesRemoveDoesNotLetTheAgentChoose(t *testing.T) {
 			t.Errorf("%s: the agent got %q, want %q; %+v", word, asked, want, r)
 		}
 	}
+
 	// After an interactive confirmation, the command uses the NodeID that the prompt displayed.
 	for word, want := range map[string]string{"shed": "", dead.Short(): dead.String(), "garage": controltest.ID(2).String()} {
 		a := &app{in: strings.NewReader("y\n"), err: new(buffer)}

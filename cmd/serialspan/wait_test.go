@@ -26,6 +26,7 @@ func TestWaitNamesTheCause(t *testing.T) {
 	healthy := serve(t, agent)
 	outdated := serve(t, &faultyAgent{status: client.Status{Members: 1, ProblemDetails: []client.Problem{{Code: problem.SecretOutdated, Summary: "old secret", Next: "replace it"}}}})
 	noHub := serve(t, &faultyAgent{nodes: []client.Node{{Name: "cloud", Hub: true, State: client.NodeKnown}}})
+
 	for _, test := range []struct {
 		socket, args string
 		code         int
@@ -51,6 +52,7 @@ func TestWaitNamesTheCause(t *testing.T) {
 			t.Errorf("%s: stderr is %q, want no possible cause from a healthy agent", test.args, r.err)
 		}
 	}
+
 	if len(agent.Opened()) > 0 {
 		t.Error("a device was opened")
 	}

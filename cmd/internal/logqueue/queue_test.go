@@ -21,6 +21,7 @@ func TestStalledReader(t *testing.T) {
 		r, w := io.Pipe()
 		q := logqueue.New(w)
 		q.ReportTo(slog.New(slog.NewTextHandler(q, nil)))
+
 		began := time.Now()
 		for i := range 600 {
 			fmt.Fprintf(q, "%1023d\n", i)
@@ -29,11 +30,13 @@ func TestStalledReader(t *testing.T) {
 		if took := time.Since(began); took != 2*time.Second || q.Dropped() != 88 {
 			t.Errorf("writing and flushing took %v and dropped %d lines, want 2s and 88", took, q.Dropped())
 		}
+
 		go func() {
 			q.Flush()
 			w.Close()
 		}()
 		text, _ := io.ReadAll(r)
+
 		lines := strings.SplitN(string(text), "\n", 513)
 		for i, line := range lines[:512] {
 			if strings.TrimSpace(line) != fmt.Sprint(i) {

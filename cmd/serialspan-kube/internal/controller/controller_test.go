@@ -46,6 +46,7 @@ type cluster struct {
 func newCluster(t *testing.T, prepare ...func(*cluster)) *cluster {
 	kinds := map[schema.GroupVersionResource]string{serialdevice.Resource: "SerialDeviceList", services: "ServiceList", policies: "NetworkPolicyList", classes: "DeviceClassList"}
 	k := &cluster{t: t, api: fake.NewClientset(), objects: dynamicfake.NewSimpleDynamicClientWithCustomListKinds(runtime.NewScheme(), kinds), found: make(chan answer)}
+
 	k.api.PrependReactor("create", "events", func(kubetesting.Action) (bool, runtime.Object, error) { return true, nil, nil })
 	k.objects.PrependReactor("create", "serialdevices", func(a kubetesting.Action) (bool, runtime.Object, error) {
 		made := a.(kubetesting.CreateAction).GetObject().(*unstructured.Unstructured)
@@ -59,6 +60,7 @@ func newCluster(t *testing.T, prepare ...func(*cluster)) *cluster {
 		}
 		return a.GetResource() != serialdevice.Resource, &unstructured.Unstructured{}, nil
 	})
+
 	for _, change := range prepare {
 		change(k)
 	}
@@ -79,6 +81,7 @@ func (k *cluster) start() {
 		}
 		return nil, errors.New("no agent runs")
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	k.stop = func() {
@@ -127,6 +130,7 @@ func (k *cluster) want(name, condition, begins string) serialdevice.SerialDevice
 	if err != nil {
 		k.t.Fatal(err)
 	}
+
 	have := "none"
 	if c := meta.FindStatusCondition(d.Status.Conditions, condition); c != nil {
 		have = string(c.Status) + " " + c.Reason + ": " + c.Message
@@ -171,12 +175,14 @@ func TestRefusedService(t *testing.T) {
 		k.publish("3d-printer")
 		k.serve("3d-printer")
 		k.want("3d-printer", serialdevice.Served, "False Refused: before Kubernetes 1.36, a Service name must start with a letter")
+
 		k.refusal.Store(apierrors.NewConflict(services.GroupResource(), "3d-printer", errors.New("another program manages it")))
 		time.Sleep(time.Minute)
 		if d := k.want("3d-printer", serialdevice.Served, "False Refused: fix the cause"); !d.Status.IsListening() {
 			t.Error("the nodes stopped listening, although an earlier Service may still work")
 		}
 		k.want("3d-printer", serialdevice.ControllerHealthy, "none")
+
 		k.refusal.Store(nil)
 		time.Sleep(secretPause)
 		k.want("3d-printer", serialdevice.Served, "True Service: tcp://3d-printer.serialspan:6638")
@@ -192,12 +198,14 @@ func TestLastingFaults(t *testing.T) {
 		k.withoutAgent(faultTime - time.Second)
 		k.want("lock", serialdevice.ControllerHealthy, "none")
 		k.wantEvents(0)
+
 		k.withoutAgent(time.Minute)
 		k.want("lock", serialdevice.ControllerHealthy, "False NoAgent: the controller cannot reach the agent")
 		k.want("lock", serialdevice.Ready, "True")
 		k.wantEvents(1)
 		k.withoutAgent(renewPause)
 		k.wantEvents(2)
+
 		k.publish("lock")
 		k.want("lock", serialdevice.ControllerHealthy, "none")
 

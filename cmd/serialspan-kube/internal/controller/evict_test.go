@@ -89,6 +89,7 @@ func (k *cluster) wantEvictEvents(want ...string) {
 func TestEvict(t *testing.T) {
 	here, away := entry("shed", client.DeviceInUse, ""), entry("shed", client.DeviceAway, "its host has not answered for 2s")
 	unplugged := entry("shed", client.DeviceAway, "unplugged, its session is held")
+
 	for name, scene := range map[string]func(*cluster){
 		"unplugged": func(k *cluster) {
 			k.sees(unplugged)
@@ -111,6 +112,7 @@ func TestEvict(t *testing.T) {
 			if err != nil {
 				k.t.Fatal(err)
 			}
+
 			k.sees(unplugged)
 			k.endsAfter(unplugTime)
 			k.wantEvictEvents("printer: serial device garage-zwave has spec.evict, and it is unplugged, so this pod is marked for eviction; " +

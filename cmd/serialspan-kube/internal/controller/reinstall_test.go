@@ -57,6 +57,7 @@ func TestHistories(t *testing.T) {
 	plain, zooz, zooz2 := at("garage", ""), at("garage", "533D004242"), at("attic", "533D004242")
 	path, renamed := plain, plain
 	path.Hardware, renamed.Node = registry.Hardware{Path: "/dev/ttyS1"}, "workshop"
+
 	old := func(hardware, node string) serialdevice.SerialDevice { // an object written by version 0.1.0
 		d := object(hardware)
 		d.Status.Node = node
@@ -71,6 +72,7 @@ func TestHistories(t *testing.T) {
 			accepted(gets(again, dead(d))), gets(again, d), waits(reasonOther, "", dead(again), d),
 		}
 	}
+
 	for name, test := range map[string]struct {
 		start serialdevice.SerialDevice
 		steps []step
@@ -110,10 +112,12 @@ func TestHistories(t *testing.T) {
 						t.Fatalf("%s, step %d: parse the suggested patch %q: %v", name, i, patch, err)
 					}
 				}
+
 				d.Status = statusOf(d, named)
 				if d.Spec.Hardware == "" {
 					d.Spec.Hardware = d.Status.Hardware
 				}
+
 				ready := d.Status.Conditions[0]
 				got, ok := d.Choose(named) // the same lookup that the nodes use
 				if ready.Reason != s.reason || !strings.Contains(ready.Message, s.says) {

@@ -43,6 +43,7 @@ func TestInheritedNamespaces(t *testing.T) {
 	}
 	unbound := old(unique, 1, "a")
 	unbound.Spec.Hardware, unbound.Status = "", serialdevice.Status{}
+
 	for name, test := range map[string]struct {
 		known objects
 		named sticks

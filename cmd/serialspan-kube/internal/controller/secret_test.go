@@ -25,6 +25,7 @@ func TestDeletedSecret(t *testing.T) {
 	if err := identity.WriteSecretFile(file, secret); err != nil {
 		t.Fatal(err)
 	}
+
 	for name, test := range map[string]struct {
 		secret     Secret
 		isRestored bool
@@ -50,6 +51,7 @@ func TestDeletedSecret(t *testing.T) {
 			time.Sleep(secretPause + time.Second)
 			object, err := secrets.Get(t.Context(), "mesh", metav1.GetOptions{})
 			time.Sleep(faultTime)
+
 			if test.isRestored {
 				if err != nil || object.StringData[SecretKey] != secret.Text() {
 					t.Errorf("%s: %v; want a Secret with the node's secret", name, err)

@@ -37,16 +37,19 @@ func TestServiceOfBus(t *testing.T) {
 				t.Errorf("%s has the ports %q, want %q", name, have, ports)
 			}
 		}
+
 		const raw, both = "6638 to 7001, allows 7001; ", "6638 to 7001, allows 7001; 502 to 7002, allows 7002; "
 		publish(client.DeviceAvailable, session.CapabilityModbus)
 		k.serve("heating")
 		want("heating", "tcp://heating.serialspan:6638 for Modbus RTU, and port 502 for Modbus TCP", both)
 		k.serve("lock")
 		want("lock", "tcp://lock.serialspan:6638", "6638 to 7003, allows 7003; ")
+
 		publish(client.DeviceAway)
 		want("heating", "", both)
 		k.found <- answer{devices: []client.Device{other}}
 		want("heating", "", both)
+
 		publish(client.DeviceAvailable)
 		want("heating", "", raw)
 	})

@@ -25,6 +25,7 @@ func TestGatewayWithStandby(t *testing.T) {
 		d.Hardware, d.Standby = registry.Hardware{Path: "tcp://esp:23"}, hosts
 		return d
 	}
+
 	elsewhere := at("cellar", host("cellar"), host("attic"))
 	elsewhere.Hardware.Path = "tcp://esp:24"
 	d := object("")
@@ -52,6 +53,7 @@ func TestGatewayWithStandby(t *testing.T) {
 			t.Errorf("%s: status is %+v, want Ready=%v, node %s and unchanged hardware", step.what, d.Status, step.isOurs, node)
 		}
 	}
+
 	// An object restored from a backup has no status.
 	if s := statusOf(object("tcp://esp:23 at garage"), []client.Device{at("attic", host("attic"), host("garage"))}); !s.Is(serialdevice.Ready) {
 		t.Errorf("restored object: status is %+v, want Ready", s)

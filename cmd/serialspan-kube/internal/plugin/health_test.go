@@ -32,16 +32,19 @@ func TestHealthAfterRestart(t *testing.T) {
 		})
 		dir := t.TempDir()
 		p := Plugin{Kubelet: dir, CDI: dir, Dynamic: api, Log: slog.New(slog.DiscardHandler), attacher: attach.New(attach.Config{})}
+
 		began := time.Now()
 		if err := p.watchDevices(t.Context()); err != nil || time.Since(began) != listTime {
 			t.Fatalf("watchDevices returned %v after %v, want nil after %v", err, time.Since(began), listTime)
 		}
+
 		noFolder := filepath.Join(dir, "pod")
 		lost := terminal{AttachmentSpec: client.AttachmentSpec{Device: "lock", PTY: client.File{Link: filepath.Join(noFolder, "lock")}}}
 		_, err := p.attacher.Attach(client.AttachmentSpec{Device: "furnace", PTY: client.File{Link: filepath.Join(dir, "furnace")}}, attach.Requester{})
 		if err := errors.Join(err, os.WriteFile(noFolder, nil, 0o600), p.writeCDI("c1", []claimed{{terminal: lost}}), p.restore()); err != nil {
 			t.Fatal(err)
 		}
+
 		all := p.health().Devices
 		if len(all) != 2 {
 			t.Fatalf("health lists %+v, want 2 devices", all)

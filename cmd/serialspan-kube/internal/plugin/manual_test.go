@@ -38,6 +38,7 @@ func TestManual(t *testing.T) {
 			return d.Decode(new(struct{ Spec serialdevice.Spec }))
 		}},
 	}
+
 	for _, dir := range []string{"docs", "deploy/kubernetes/examples"} {
 		err := fs.WalkDir(root, dir, func(name string, d fs.DirEntry, err error) error {
 			if err != nil || d.IsDir() {
@@ -61,6 +62,7 @@ func TestManual(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if len(found) != len(kinds) {
 		t.Errorf("found %v, want at least one of each of the %d kinds", found, len(kinds))
 	}
@@ -82,6 +84,7 @@ func checkManifest(text string) error {
 			errs = append(errs, yaml.UnmarshalStrict(data, new(serialdevice.SerialDevice)))
 			continue
 		}
+
 		object, _, err := decoder.Decode(data, nil, nil)
 		errs = append(errs, err)
 		if template, ok := object.(*resource.ResourceClaimTemplate); ok {

@@ -61,6 +61,7 @@ func TestSettingsOfPod(t *testing.T) {
 		}
 		return fmt.Sprintf("assist %q within %q", all[0].terminal.Assist, all[0].terminal.AnswerWithin)
 	}
+
 	for _, test := range []struct{ device, parameters, want string }{
 		{"lock", `{}`, `assist "zwave" within "2s"`},
 		{"lock", `{"assist": "zigbee"}`, `assist "zigbee" within "2s"`},
@@ -80,6 +81,7 @@ func TestSettingsOfPod(t *testing.T) {
 	if have := settingsOf(claimOf("lock")); !strings.Contains(have, "check the API server") {
 		t.Errorf("a new pod without the API server: %s; want an error, so that the kubelet tries again", have)
 	}
+
 	running := terminal{AttachmentSpec: client.AttachmentSpec{Device: "lock", Assist: client.AssistZigbee}}
 	if err := p.writeCDI("c1", []claimed{{terminal: running}}); err != nil {
 		t.Fatal(err)
@@ -101,6 +103,7 @@ func TestSettingsWithAgent(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("only root mounts file systems")
 	}
+
 	lock, lockRule := newStick(t, "lock", map[string]any{"kind": "zwave"})
 	meter, meterRule := newStick(t, "meter", map[string]any{})
 	bus, busRule := newStick(t, "bus", map[string]any{"protocol": "modbus", "modbus": map[string]any{"timeout": "10s"}})
@@ -114,12 +117,14 @@ func TestSettingsWithAgent(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer n.unprepare()
+
 		app, err := os.OpenFile(filepath.Join(n.dir, "plugins", serialdevice.Domain, "pods", "p1", "lock"), os.O_RDWR|unix.O_NOCTTY|unix.O_NONBLOCK, 0)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer app.Close()
 		app.SetDeadline(time.Now().Add(wait.Limit))
+
 		const getVersion, ack = "\x01\x03\x00\x15\xe9", "\x06"
 		pass(t, app, getVersion, lock, getVersion)
 		receive(t, app, ack) // the assist sent this ACK, not the stick
@@ -135,11 +140,13 @@ func TestSettingsWithAgent(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer taken.Close()
+
 	n.add("meter", serialdevice.Spec{Hardware: hardwareOf(t, "meter"), Busy: "share"}, served(shared, 0))
 	n.add("bus", serialdevice.Spec{Hardware: hardwareOf(t, "bus"), AnswerWithin: "1m"}, served(rtu, modbus))
 	// These two broken objects must not affect the ports of the other devices.
 	n.add("contradiction", serialdevice.Spec{Busy: "share", Assist: "zwave"}, served(reservePort(t), 0))
 	n.add("port-taken", serialdevice.Spec{}, served(int32(taken.Addr().(*net.TCPAddr).Port), 0))
+
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- service.Run(ctx, n.objects, slog.New(slog.NewTextHandler(t.Output(), nil))) }()
@@ -157,6 +164,7 @@ func TestSettingsWithAgent(t *testing.T) {
 		pass(t, meter, "42 kWh", first, "42 kWh")
 		receive(t, second, "42 kWh")
 	})
+
 	const request, answer = "\x01\x03\x00\x00\x00\x01\x84\x0a", "\x01\x03\x02\x00\x2a\x39\x9b" // register 0 of unit 1 holds 42
 	t.Run("Modbus TCP", func(t *testing.T) {
 		clients := map[string]net.Conn{"\x00\x07": dialPort(t, modbus), "\x00\x08": dialPort(t, modbus)}
@@ -165,6 +173,7 @@ func TestSettingsWithAgent(t *testing.T) {
 			pass(t, bus, answer, conn, transaction+"\x00\x00\x00\x05"+answer[:5])
 		}
 	})
+
 	t.Run("answer_within", func(t *testing.T) {
 		conn := dialPort(t, rtu)
 		pass(t, conn, request, bus, request)

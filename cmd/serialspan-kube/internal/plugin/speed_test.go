@@ -21,11 +21,13 @@ func TestSpeed(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("only root mounts file systems")
 	}
+
 	claim := claimFor(1, resource.DeviceRequestAllocationResult{Request: "stick", Driver: serialdevice.Domain, Pool: "serialspan", Device: "garage-zwave"})
 	claim.ObjectMeta = metav1.ObjectMeta{Namespace: "home", Name: "stick", UID: "c1"}
 	startAgent(t)
 	socket, agent, n := os.Getenv(client.SocketVariable), client.New(client.Config{}), newNode(t, claim)
 	link := filepath.Join(n.dir, "plugins", serialdevice.Domain, "pods", string(claim.Status.ReservedFor[0].UID), "garage-zwave")
+
 	// pod starts a pod, and checks that its PTY is set to 9600 baud.
 	pod := func() (app *os.File, modes *unix.Termios) {
 		t.Helper()
@@ -46,6 +48,7 @@ func TestSpeed(t *testing.T) {
 	wait.Until(t, "the agent has the stick", func() bool { _, err := agent.Resolve(t.Context(), "garage.zwave"); return err == nil })
 	end := n.start()
 	defer func() { end() }()
+
 	for range 2 {
 		app, modes := pod()
 		modes.Cflag = modes.Cflag&^unix.CBAUD | unix.B57600

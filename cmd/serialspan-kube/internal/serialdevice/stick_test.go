@@ -71,6 +71,7 @@ func TestQuery(t *testing.T) {
 	again.NodeID, again.State = identity.NodeID{2}, client.DeviceAvailable
 	store := Store{cache.NewSharedIndexInformer(nil, &unstructured.Unstructured{}, 0, nil)}
 	query := store.Query(agentWith(t, old, again))
+
 	want := func(name, want, fails string) {
 		t.Helper()
 		have, err := query(t.Context(), name)
@@ -84,6 +85,7 @@ func TestQuery(t *testing.T) {
 			t.Errorf("query for %s returned the error %q, want it to contain %q", name, err, fails)
 		}
 	}
+
 	d := SerialDevice{Status: Status{Hardware: HardwareOf(old), Node: "shed", NodeID: old.NodeID.String()}}
 	d.Name = "shed-lock"
 	set := func(hardware string) {
@@ -96,6 +98,7 @@ func TestQuery(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	want("shed-lock", "shed.lock", "") // no SerialDevice has been loaded from the API server yet
 	want("furnace", "", "no member")
 	set(HardwareOf(old))

@@ -30,6 +30,7 @@ func TestAttachmentFollowsRename(t *testing.T) {
 	filed := "attachments: [{device: lock, unix: $DIR/filed}]\n"
 	r := newReal(t, config+filed)
 	r.start()
+
 	socket := client.File{Link: filepath.Join(r.dir, "kept")}
 	r.attach(client.AttachmentSpec{Device: "lock", Unix: client.File{Link: socket.Link, Mode: 0o640}, Busy: profile.BusyShare, ReadOnly: true, Take: client.TakePolite})
 	program, err := net.Dial("unix", socket.Link)
@@ -39,11 +40,13 @@ func TestAttachmentFollowsRename(t *testing.T) {
 	defer program.Close()
 	wait.Until(t, "the program has the device", func() bool { return r.Attachments()[1].State == client.AttachmentConnected })
 	before := r.storedAttachments()
+
 	r.stop()
 	config = strings.Replace(config, "name: lock", "name: door", 1)
 	r.write(config + filed)
 	r.start()
 	wait.Until(t, "the problem has the edit", r.showsProblem(`renamed to "door"`, `set "device: door" at $DIR/serialspan.yaml:5: attachments[0]`))
+
 	for _, refused := range []struct{ device, link, next string }{
 		{"door", "$DIR/filed", `set "device: door"`},
 		{"other", "$DIR/kept", "serialspan detach " + r.Attachments()[1].ID},
@@ -53,6 +56,7 @@ func TestAttachmentFollowsRename(t *testing.T) {
 			t.Errorf("attach %s at %s: got %v, want Exists with the advice %q", refused.device, refused.link, err, refused.next)
 		}
 	}
+
 	r.write(config + strings.Replace(filed, "lock", "door", 1))
 	wait.Until(t, "the problem has the command", r.showsProblem(`renamed to "door"`, "serialspan attach door --unix $DIR/kept"))
 	r.attach(client.AttachmentSpec{Device: "door", Unix: socket})
@@ -69,6 +73,7 @@ func TestResetOptions(t *testing.T) {
 	all := plain
 	all.Busy, all.MaxClients, all.ReadOnly, all.Gather, all.Reset = profile.BusyShare, 3, true, client.Duration(time.Millisecond), "line"
 	r.attach(all)
+
 	left := map[string]bool{"busy": true, "max_clients": true, "read_only": true, "gather": true}
 	for _, drops := range [][]string{{"line"}, {"read_only"}, {"busy", "max_clients"}, {"gather"}} {
 		plain.Reset = drops[0]
@@ -82,6 +87,7 @@ func TestResetOptions(t *testing.T) {
 			}
 		}
 	}
+
 	plain.Reset = "device"
 	if _, err := r.ctl.Attach(t.Context(), plain); !errors.Is(err, client.Invalid) {
 		t.Errorf("reset of an unknown key: got %v, want Invalid", err)

@@ -21,6 +21,7 @@ func TestLinkOfOthers(t *testing.T) {
 	if err := errors.Join(os.WriteFile(file, []byte("mine"), 0o600), os.Symlink("/etc/hostname", link), os.Symlink("/dev/pts/99999", old)); err != nil {
 		t.Fatal(err)
 	}
+
 	r.start()
 	wait.Until(t, "the file is a problem", r.showsProblem("serialspan.yaml:4: attachments[0]: ", "$DIR/file", "move it or choose a different path"))
 	wait.Until(t, "the link is a problem", r.showsProblem("serialspan.yaml:4: attachments[1]: ", "$DIR/link", "/etc/hostname"))
@@ -28,6 +29,7 @@ func TestLinkOfOthers(t *testing.T) {
 		target, err := os.Readlink(old)
 		return err == nil && target != "/dev/pts/99999" && strings.HasPrefix(target, "/dev/pts/")
 	})
+
 	_, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "four", PTY: client.File{Link: file + "2"}})
 	if err != nil {
 		t.Error(err)
@@ -38,6 +40,7 @@ func TestLinkOfOthers(t *testing.T) {
 	if _, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "four", PTY: client.File{Link: filepath.Join(r.dir, "other")}}); err == nil || !strings.Contains(err.Error(), "choose a different path") {
 		t.Errorf("attach over an existing file: got %v, want advice to choose a different path", err)
 	}
+
 	r.stop()
 	if data, err := os.ReadFile(file); err != nil || string(data) != "mine" {
 		t.Errorf("read the existing file: got %q, %v; want it unchanged", data, err)
@@ -71,6 +74,7 @@ func TestCopiedStateDirectory(t *testing.T) {
 	if p := r.problem("identity"); p != "" {
 		t.Errorf("unexpected problem on the first machine: %s", p)
 	}
+
 	r.stop()
 	if err := r.make("another machine"); err != nil {
 		t.Fatal(err)
@@ -90,15 +94,18 @@ func TestPortTaken(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer taken.Close()
+
 	r := newReal(t, strings.Replace(base, "127.0.0.1:0", taken.LocalAddr().String(), 1))
 	err = r.make("")
 	if err == nil || !strings.Contains(err.Error(), taken.LocalAddr().String()) || !strings.Contains(err.Error(), "set mesh.listen to a free port") {
 		t.Errorf("start on a port in use: got %v, want the address and advice to change mesh.listen", err)
 	}
+
 	// The state directory must be untouched, or a restart loop would keep rewriting the boot counter.
 	if _, err := os.Lstat(filepath.Join(r.dir, "state")); err == nil {
 		t.Error("the state directory was opened before the port")
 	}
+
 	// The failed agent has released the state directory.
 	r.write(base)
 	if err := r.make(""); err != nil {
@@ -114,6 +121,7 @@ func TestDevicePaths(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(r.dir, "plain"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	r.start()
 	for _, want := range [][]string{
 		{"serialspan.yaml:6: devices.rules[0].match.path: ", `"$DIR/missing" does not exist; plug the device in`},
@@ -123,6 +131,7 @@ func TestDevicePaths(t *testing.T) {
 	} {
 		wait.Until(t, "the problem is shown: "+want[1], r.showsProblem(want...))
 	}
+
 	if err := os.Symlink(tty(t), filepath.Join(r.dir, "missing")); err != nil {
 		t.Fatal(err)
 	}
@@ -144,6 +153,7 @@ func TestTwins(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.start()
+
 	for _, r := range []*real{a, b} {
 		wait.Until(t, "the twin hosts are shown", r.showsProblem(`host name "garage": both`, "set node.name on one"))
 		wait.Until(t, "the twin devices are shown", r.showsProblem(`device name "stick"`, "serialspan publish NAME --name OTHER"))
@@ -155,6 +165,7 @@ func TestTwins(t *testing.T) {
 			})
 		}
 	}
+
 	// A ping by name is ambiguous, but a ping by NodeID works.
 	if _, err := a.ctl.Ping(t.Context(), "garage"); !errors.Is(err, client.Ambiguous) {
 		t.Errorf("ping by name: got %v, want Ambiguous", err)
@@ -168,6 +179,7 @@ func TestTwins(t *testing.T) {
 	} else if pong.ID != b.Status().ID || pong.RTT <= 0 || pong.Path != "direct" {
 		t.Errorf("ping by NodeID: got %+v, want a direct response from %v with a positive RTT", pong, b.Status().ID)
 	}
+
 	paths, err := a.ctl.PathSizes(t.Context())
 	if err != nil || len(paths) != 1 {
 		t.Fatalf("PathSizes returned %+v, %v; want one path", paths, err)

@@ -87,6 +87,7 @@ func TestClonedDiskTakesNoSession(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				clone := h.start(h.cloneOf(shed, other, boards[1]))
 				const words = 100
 				for range words {
@@ -98,6 +99,7 @@ func TestClonedDiskTakesNoSession(t *testing.T) {
 				if got, astray := ours.count(), other.count(); got != words || astray > 0 {
 					t.Errorf("of %d writes, the original's stick got %d and the clone's got %d; want all and none", words, got, astray)
 				}
+
 				for _, n := range []*node{server, shed} {
 					if !n.reports("host shed: a copy at "+clone.addr.Addr().String(), "identity", "serialspan separate")() {
 						t.Errorf("%s reports %q, want a problem about the clone", n.name, n.Status().Problems)
@@ -106,6 +108,7 @@ func TestClonedDiskTakesNoSession(t *testing.T) {
 				if problems := clone.Status().Problems; len(problems) != 1 || !clone.reports("another host at "+shed.addr.Addr().String(), "serialspan separate")() {
 					t.Errorf("the clone reports %q, want one problem that names the original", problems)
 				}
+
 				if _, err := shed.Separate(client.SeparateRequest{}); !errors.Is(err, client.Refused) {
 					t.Errorf("Separate on the original: got %v, want Refused", err)
 				}
@@ -116,6 +119,7 @@ func TestClonedDiskTakesNoSession(t *testing.T) {
 				if _, err := clone.Separate(client.SeparateRequest{Name: "shed"}); !errors.Is(err, client.Refused) {
 					t.Errorf("Separate with the original's name: got %v, want Refused", err)
 				}
+
 				if _, err := clone.Separate(client.SeparateRequest{}); err != nil {
 					t.Fatal(err)
 				}
@@ -157,9 +161,11 @@ func TestDiskInAnotherBoard(t *testing.T) {
 				before.usb.Serial, there.usb.Serial = row.serial, row.serialThere
 				shed, server := shedAndServer(h, before, firstBoard)
 				id := shed.Status().ID
+
 				shed.stop()
 				moved := h.start(h.cloneOf(shed, there, row.board))
 				time.Sleep(15 * time.Second) // wait until a rule may reassign its name to a different stick
+
 				if server.resolves("stick")() != row.published || moved.Status().ID != id {
 					t.Fatalf("the server lists %+v, want published=%v and an unchanged NodeID", server.Devices(), row.published)
 				}
@@ -171,6 +177,7 @@ func TestDiskInAnotherBoard(t *testing.T) {
 				if port := moved.Ports()[0]; strings.Contains(port.Next, "accept --board") == row.published {
 					t.Errorf("the port is %+v, want advice to accept the board only if it is unpublished", port)
 				}
+
 				if changed, err := moved.AcceptBoard(); err != nil || changed != (row.board == secondBoard) {
 					t.Fatalf("AcceptBoard returned %v, %v; want a change only if the board differs", changed, err)
 				}
@@ -196,6 +203,7 @@ func TestRecordedBoardStartsLast(t *testing.T) {
 		shed.stop()
 		clone := h.start(h.cloneOf(shed, other, secondBoard))
 		time.Sleep(time.Minute)
+
 		h.start(shed)
 		h.net.WaitFor(2*time.Second, "the stick", server.resolves("stick"))
 		port, err := server.use(t.Context(), "stick")
@@ -221,6 +229,7 @@ func TestCopyOffersNothing(t *testing.T) {
 		if offers := h.offersOf(shed); len(offers) != 1 {
 			t.Fatalf("the original offers %v, want one device", offers)
 		}
+
 		clone := h.cloneOf(shed, radio(), "")
 		clone.change, clone.discover = shed.change, shed.discover
 		h.start(clone)
@@ -232,6 +241,7 @@ func TestCopyOffersNothing(t *testing.T) {
 		if !clone.reports("not offered to Home Assistant", "serialspan separate")() || len(shed.Offers()) != 1 {
 			t.Errorf("the clone reports %q and the original offers %v; want advice to separate, and one offer", clone.Status().Problems, shed.Offers())
 		}
+
 		shed.crash()
 		wait.InVirtualTime(t, 30*time.Second, "the copy to take over", func() bool { return len(clone.Offers()) == 1 })
 	})
@@ -247,6 +257,7 @@ func TestRemovalOfAHostThatWasNeverMet(t *testing.T) {
 		old := shed.Status().ID
 		shed.crash()
 		time.Sleep(5 * time.Minute)
+
 		again := h.start(s.node("shed", shed.join))
 		hasOld := func() bool {
 			return slices.ContainsFunc(again.Devices(), func(d client.Device) bool { return d.NodeID == old })
@@ -255,6 +266,7 @@ func TestRemovalOfAHostThatWasNeverMet(t *testing.T) {
 		if slices.ContainsFunc(again.Nodes(), func(n client.Node) bool { return n.ID == old }) {
 			t.Fatal("invalid setup: the new host knows the old member")
 		}
+
 		for _, host := range []*node{server, again} {
 			if _, err := host.RemoveNode(t.Context(), old.String()); err != nil {
 				t.Fatal(err)
@@ -294,6 +306,7 @@ func TestReinstalledMachine(t *testing.T) {
 				if wrong := regexp.MustCompile(`switch that|check that it is on|set node.name|stick@shed`).FindString(status); wrong != "" {
 					t.Errorf("status contains the misleading advice %q:\n%s", wrong, status)
 				}
+
 				for _, bare := range []string{"stick", "stick@shed"} {
 					if _, err := server.Accept(bare); !errors.Is(err, client.Ambiguous) || later > time.Minute && !strings.HasSuffix(err.Error(), "serialspan accept stick@"+again) {
 						t.Errorf("accept %s: got %v, want Ambiguous, with the full command once the old host is offline", bare, err)
@@ -309,6 +322,7 @@ func TestReinstalledMachine(t *testing.T) {
 				if server.reports("accept stick")() || !server.reports("serialspan nodes remove "+old)() {
 					t.Errorf("problems after accept are %q, want advice to remove the old host and none to accept", server.Status().Problems)
 				}
+
 				if _, err := server.RemoveNode(t.Context(), old); err != nil {
 					t.Fatal(err)
 				}

@@ -64,6 +64,7 @@ func (c *traffic) write() {
 			chunk = append(chunk, b[:]...)
 			at += len(b)
 		}
+
 		c.mu.Lock()
 		if c.stop || c.failed != nil {
 			c.mu.Unlock()
@@ -71,6 +72,7 @@ func (c *traffic) write() {
 		}
 		c.sent = at
 		c.mu.Unlock()
+
 		if _, err := c.stream.Write(chunk); err != nil {
 			c.fail(fmt.Errorf("write at %d: %w", at, err))
 			return
@@ -90,6 +92,7 @@ func (c *traffic) read() {
 		if done {
 			return
 		}
+
 		n, err := c.stream.Read(buf)
 		for i, b := range buf[:n] {
 			if w := word((at + i) &^ 3); b != w[(at+i)&3] {
@@ -97,6 +100,7 @@ func (c *traffic) read() {
 				return
 			}
 		}
+
 		c.mu.Lock()
 		c.back += n
 		c.moved.Broadcast()
@@ -155,6 +159,7 @@ func TestCuts(t *testing.T) {
 			t.FailNow()
 		}
 	}
+
 	slices.Sort(first)
 	slices.Sort(caught)
 	rank := func(all []time.Duration, q float64) time.Duration { return all[int(q*float64(len(all)-1))] }
@@ -177,10 +182,12 @@ func cutHouse(t *testing.T, seed uint64) (first, caught []time.Duration, n int) 
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c := newTraffic(stream, seed)
 	var running sync.WaitGroup
 	running.Go(c.write)
 	running.Go(c.read)
+
 	one, other := []*meshtest.Node{{Addr: edge.addr}}, []*meshtest.Node{{Addr: consumer.addr}}
 	cuts := fewCuts
 	if scope.IsFullSize(t) {
@@ -193,6 +200,7 @@ func cutHouse(t *testing.T, seed uint64) (first, caught []time.Duration, n int) 
 		sent, back := c.counts()
 		h.net.Heal(one, other)
 		healed := time.Now()
+
 		if err := c.await(back); err != nil {
 			t.Fatal(err)
 		}
@@ -202,6 +210,7 @@ func cutHouse(t *testing.T, seed uint64) (first, caught []time.Duration, n int) 
 		}
 		caught = append(caught, time.Since(healed))
 	}
+
 	c.finish()
 	running.Wait()
 	sent, back := c.counts()

@@ -76,6 +76,7 @@ func TestDamagedStateHeals(t *testing.T) {
 	if found := r.checkState(); found != "" {
 		t.Errorf("doctor reports problems in an intact directory: %s", found)
 	}
+
 	for kind, damage := range map[string]func([]byte) []byte{
 		"empty":  func([]byte) []byte { return nil },
 		"halved": func(b []byte) []byte { return b[:(len(b)-1)/2] },
@@ -86,6 +87,7 @@ func TestDamagedStateHeals(t *testing.T) {
 			sound[name] = r.state(name)
 			r.putState(name, string(damage(sound[name])))
 		}
+
 		found := r.checkState()
 		r.start()
 		for _, name := range stateNames {
@@ -102,6 +104,7 @@ func TestDamagedStateHeals(t *testing.T) {
 				t.Error(err)
 			}
 		}
+
 		s := r.Status()
 		if p := r.problem("state "); p != "" {
 			t.Errorf("%s: problem remains after deleting the .damaged files: %s", kind, p)
@@ -133,6 +136,7 @@ func TestDamagedStateIsNamed(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for range 2 {
 		found := r.checkState()
 		r.start()
@@ -159,18 +163,21 @@ func TestAllStateIsWrittenAgain(t *testing.T) {
 	for _, name := range blocked { // a non-empty directory at the path makes writes fail, like a full disk
 		r.putState(name+"/x", "")
 	}
+
 	r.start()
 	r.changeState(1)
 	_ = r.Store().Write("members", "serialspan members 1\n") // the mesh writes it every 10 minutes
 	for _, name := range blocked {
 		wait.Until(t, "status names "+name, r.showsProblem("state directory", r.statePath(name), "or repair the disk"))
 	}
+
 	for _, name := range blocked {
 		if err := os.RemoveAll(r.statePath(name)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	r.RetryNow()
+
 	if p := r.problem("state "); p != "" {
 		t.Errorf("problem remains after the retry: %s", p)
 	}

@@ -54,6 +54,7 @@ func TestDenialLastsUntilAccessIsGranted(t *testing.T) {
 		})
 		time.Sleep(time.Minute)
 	}
+
 	for name, c := range map[string]struct {
 		readOnly, stays bool
 		change          func(*lawWorld)
@@ -80,6 +81,7 @@ func TestDenialLastsUntilAccessIsGranted(t *testing.T) {
 			if !w.isDenialReported() {
 				t.Fatalf("%s: before the change, desk reports %q; want the denial", name, problems(w.desk))
 			}
+
 			c.change(w)
 			if w.isDenialReported() != c.stays {
 				t.Errorf("%s: after the change, desk reports %q; want denial reported = %v", name, problems(w.desk), c.stays)

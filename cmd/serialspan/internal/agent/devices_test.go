@@ -22,12 +22,14 @@ func TestCommandsOfAGuest(t *testing.T) {
 			c.Cluster.Nodes, c.Devices.DefaultAllow = map[string]string{"server": strings.Repeat("a", 26)}, []string{"server"}
 		}})
 		h.net.WaitFor(5*time.Second, "the stick to resolve", cloud.resolves("edge-stick"))
+
 		if _, err := cloud.Signal(t.Context(), "edge-stick", []string{"dtr=on"}); !errors.Is(err, client.Refused) {
 			t.Errorf("Signal returned %v, want Refused", err)
 		}
 		if have, want := edge.Ports()[0].Access, (client.PortAccess{Allow: "server", By: "devices.default_allow"}); have != want {
 			t.Errorf("ports shows %+v, want %+v", have, want)
 		}
+
 		_, publishErr := cloud.Publish(t.Context(), client.PublishRequest{Port: "edge-stick", Name: "mine"})
 		_, unpublishErr := cloud.Unpublish(t.Context(), "edge-stick@edge")
 		for _, err := range []error{publishErr, unpublishErr} {

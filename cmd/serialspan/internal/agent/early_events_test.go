@@ -24,6 +24,7 @@ func TestEventsOfTheFirstSecond(t *testing.T) {
 				shed := h.start(s.node("shed", nil))
 				desk := h.start(&node{name: "desk", join: []string{shed.addr.String()}})
 				h.net.WaitFor(500*time.Millisecond, "the stick at the desk", desk.resolves("stick"))
+
 				change(s, shed)
 				time.Sleep(3 * time.Second)
 				for _, n := range []*node{shed, desk} {

@@ -90,6 +90,7 @@ func TestStartWithEmptyConfiguration(t *testing.T) {
 		must(r, os.Remove(r.expand("$DIR/var/access.json.copy")))
 	}
 	moveBeside := func(r *real) { must(r, os.Rename(r.expand("$DIR/var"), r.expand("$DIR/state"))) }
+
 	const openRules = "[{match: {vid: '0658'}, allow: all}]"
 	for name, row := range map[string]struct {
 		before   string
@@ -125,6 +126,7 @@ func TestLockedStartKeepsHistory(t *testing.T) {
 	if err := os.WriteFile(r.expand("$DIR/var/history/lock.history"), []byte(content), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	var path string
 	for range 2 {
 		r.restartEmpty(true)
@@ -133,6 +135,7 @@ func TestLockedStartKeepsHistory(t *testing.T) {
 			t.Fatalf("read the stored history: got %q, %v; want %q", have, err, content)
 		}
 	}
+
 	r.write("{}\n")
 	wait.Until(t, "{} deletes the history", func() bool { _, err := os.Stat(path); return os.IsNotExist(err) })
 }

@@ -54,6 +54,7 @@ func (w jobWorld) spentAfterJobs(change func(*configs.Config)) uint64 {
 		port.Close()
 		job.stop()
 	}
+
 	sent, received := line.Bytes()
 	time.Sleep(3 * time.Minute)
 	sentAfter, receivedAfter := line.Bytes()
@@ -106,6 +107,7 @@ func TestJobsBlockRotationOnlyWhileRunning(t *testing.T) {
 				t.Errorf("with two jobs of the same name, %s reports %v; want no problems", n.name, problems)
 			}
 		}
+
 		retired.stop()
 		for _, n := range []*node{w.cloud, w.edge} {
 			if _, err := n.RemoveNode(t.Context(), "retired"); err != nil {
@@ -116,6 +118,7 @@ func TestJobsBlockRotationOnlyWhileRunning(t *testing.T) {
 		if _, err := w.cloud.RotateSecret(t.Context(), client.RotateRequest{}); err == nil || !strings.Contains(err.Error(), "on worker, worker") {
 			t.Fatalf("rotate while the jobs are running: got %v, want an error that names them", err)
 		}
+
 		finished.stop()
 		killed.crash() // the metered host keeps reporting it as online for a while
 		wait.InVirtualTime(t, 4*time.Minute, "only cloud, edge and the removed host to be listed", func() bool { return len(w.cloud.Nodes()) == 3 })
@@ -137,6 +140,7 @@ func TestEphemeralHostPublishesNothing(t *testing.T) {
 		if w.cloud.HasListOf(job.Status().ID) || !w.cloud.HasListOf(w.edge.Status().ID) {
 			t.Error("want a list of devices from edge, and none from the job")
 		}
+
 		_, publishErr := job.Publish(t.Context(), client.PublishRequest{Port: stickPath})
 		_, rotateErr := job.RotateSecret(t.Context(), client.RotateRequest{Force: true})
 		_, inviteErr := job.Invite()

@@ -22,6 +22,7 @@ func TestEvents(t *testing.T) {
 		server := h.start(&node{name: "server", join: []string{garage.addr.String()}})
 		h.net.WaitFor(5*time.Second, "the server to resolve the stick", server.resolves("stick"))
 		time.Sleep(time.Minute)
+
 		s.plug("")
 		time.Sleep(5 * time.Second)
 		report := func() []client.EventKind {
@@ -31,6 +32,7 @@ func TestEvents(t *testing.T) {
 			}
 			return kinds(slices.DeleteFunc(r.Events, func(e client.Event) bool { return e.Code != "" })) // ignore problem events
 		}
+
 		if have := kinds(server.Events(0)); !slices.Equal(have, []client.EventKind{client.EventStarted, client.EventJoined, client.EventUnplugged}) {
 			t.Errorf("the server's events are %v, want started, joined, unplugged", have)
 		}
@@ -40,6 +42,7 @@ func TestEvents(t *testing.T) {
 		if all := server.Reports(t.Context()); len(all) != 1 || len(all[garage.Status().ID]) != 1 || all[garage.Status().ID][0].Hour == nil {
 			t.Errorf("Reports returned %+v, want one device on garage with its hourly traffic", all)
 		}
+
 		garage.crash()
 		time.Sleep(2 * time.Minute)
 		if have := report(); !slices.Equal(have, []client.EventKind{client.EventStarted, client.EventJoined, client.EventUnplugged, client.EventLost}) {
@@ -68,11 +71,13 @@ func TestEventsAfterAStall(t *testing.T) {
 		h.start(garage)
 		s.plug("garage")
 		time.Sleep(time.Minute)
+
 		clock.stall.Store(int64(3 * time.Second))
 		for clock.stall.Load() != 0 {
 			time.Sleep(time.Second)
 		}
 		time.Sleep(5 * time.Second)
+
 		s.plug("")
 		time.Sleep(5 * time.Second)
 		if have := kinds(garage.Events(0)); !slices.Contains(have, client.EventUnplugged) {

@@ -20,12 +20,14 @@ func TestStatusAfterAllMembersAreForgotten(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		cloud.crash()
 		shed.stop()
+
 		// Mark all members as forgotten, as happens after a week offline.
 		if err := os.Rename(filepath.Join(shed.dir, "members"), filepath.Join(shed.dir, "forgotten")); err != nil {
 			t.Fatal(err)
 		}
 		h.start(shed)
 		wait.InVirtualTime(t, time.Minute, "the advice", shed.reports("serialspan nodes remove "+id))
+
 		if _, err := shed.RemoveNode(t.Context(), id); err != nil {
 			t.Fatal(err)
 		}

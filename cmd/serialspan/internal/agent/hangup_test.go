@@ -53,6 +53,7 @@ func TestHangupAdvice(t *testing.T) {
 	wait.Until(t, "the device", r.available("gps"))
 	spec := client.AttachmentSpec{Device: "gps", Unix: client.File{Link: filepath.Join(r.dir, "gps")}}
 	r.attach(spec)
+
 	state := func(want client.AttachmentState) func() bool {
 		return func() bool { return r.Attachments()[0].State == want }
 	}
@@ -94,6 +95,7 @@ func TestHangupAdvice(t *testing.T) {
 	if got := advice(); strings.Contains(got, "hangup") {
 		t.Errorf("status still advises %q", got)
 	}
+
 	if _, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "gps", Unix: spec.Unix, ReadOnly: true}); !errors.Is(err, client.Busy) {
 		t.Errorf("a change of options returned %v, want a refusal to hang up the waiting program", err)
 	}

@@ -23,6 +23,7 @@ func TestHostReportAccess(t *testing.T) {
 		edge := h.start(&node{name: "edge", join: join, change: func(c *configs.Config) { c.Cluster.Admins = admins }})
 		guest := h.start(&node{name: "guest", join: join})
 		time.Sleep(15 * time.Second)
+
 		wantReport := func(from *node) {
 			t.Helper()
 			if r, err := from.HostReport(t.Context(), "edge"); err != nil || len(r.Ports) != 1 || r.Ports[0].Device != "edge-stick" {
@@ -35,6 +36,7 @@ func TestHostReportAccess(t *testing.T) {
 				t.Fatalf("%s got %v, want %v with %q", from.name, err, code, text)
 			}
 		}
+
 		for range 10 {
 			wantError(guest, client.Refused, "admins: ["+guest.Status().ID.String()+"]")
 			wantReport(cloud)

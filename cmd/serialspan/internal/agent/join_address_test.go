@@ -21,6 +21,7 @@ func TestJoinAddressOfRemovedMemberIsANote(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		wantNote := func(when string) {
 			t.Helper()
 			time.Sleep(2 * time.Minute)
@@ -30,6 +31,7 @@ func TestJoinAddressOfRemovedMemberIsANote(t *testing.T) {
 				t.Errorf("%s, desk reports the problems %s and notes %+v; want only a note about cluster.join", when, describe(s), s.Notes)
 			}
 		}
+
 		wantNote("while the hub is running")
 		hub.stop()
 		wantNote("when the hub is off")

@@ -24,19 +24,23 @@ func TestLineRestsAfterAJump(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		for range 20 { // let QUIC measure a stable round-trip time
 			exchange()
 			time.Sleep(100 * time.Millisecond)
 		}
 		time.Sleep(time.Second)
+
 		w.line.Set(meshtest.Shape{Delay: 300 * time.Millisecond})
 		exchange()
 		time.Sleep(20 * time.Second)
+
 		up, down := w.line.Bytes()
 		time.Sleep(20 * time.Second)
 		if nowUp, nowDown := w.line.Bytes(); nowUp-up+nowDown-down > 40_000 {
 			t.Errorf("20s of idle time cost %d bytes up and %d down, want at most 40 kB in total", nowUp-up, nowDown-down)
 		}
+
 		exchange()
 		time.Sleep(5 * time.Second)
 		if n, _ := w.device.heard.count(); n != 22 {

@@ -26,6 +26,7 @@ func (r *real) attach(request client.AttachmentSpec) client.Attachment {
 func TestKeptOverRestart(t *testing.T) {
 	r := newReal(t, base+"attachments: [{device: filed, pty: {link: $DIR/filed}}]\n")
 	r.start()
+
 	r.attach(client.AttachmentSpec{Device: "kept", PTY: client.File{Link: filepath.Join(r.dir, "kept"), Mode: 0o640}, Take: client.TakeForce})
 	port := r.attach(client.AttachmentSpec{Device: "port", TCP: "127.0.0.1:0"}).Where
 	r.attach(client.AttachmentSpec{Device: "brief", PTY: client.File{Link: filepath.Join(r.dir, "brief")}, Ephemeral: true})
@@ -40,15 +41,18 @@ func TestKeptOverRestart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	// Repeating an attach command must not rewrite the state file.
 	r.attach(client.AttachmentSpec{Device: "kept", PTY: client.File{Link: filepath.Join(r.dir, "kept"), Mode: 0o640}})
 	if after, err := os.Stat(file); err != nil || !os.SameFile(before, after) {
 		t.Errorf("the state file was rewritten although nothing changed (stat error: %v)", err)
 	}
+
 	r.stop()
 	if text, err := os.ReadFile(file); err != nil || strings.Contains(string(text), "force") {
 		t.Errorf("read the state file: got %s, %v; want --take not to be stored", text, err)
 	}
+
 	r.start()
 	var have []string
 	for _, a := range r.Attachments() {
@@ -98,11 +102,13 @@ func TestStateCannotBeWritten(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	block("names.json")
 	r.start()
 	block("attachments.json")
 	wait.Until(t, "the device is published", func() bool { return slices.Equal(r.deviceNames(), []string{"one"}) })
 	wait.Until(t, "names are said to be lost", r.showsProblem("the names of this host's sticks may change", "names.json"))
+
 	made := r.attach(client.AttachmentSpec{Device: "one", PTY: client.File{Link: filepath.Join(r.dir, "x")}})
 	if made.State == client.AttachmentFailed || !strings.Contains(made.Error, "will be lost when the agent restarts") {
 		t.Errorf("the attachment is %+v, want it working, with a warning that it is not stored", made)

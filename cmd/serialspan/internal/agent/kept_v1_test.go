@@ -34,6 +34,7 @@ func TestDroppedAttachments(t *testing.T) {
 	if have := r.attachments(); !slices.Equal(have, []string{"other taken file"}) {
 		t.Errorf("the attachments are %q, want only the configured one", have)
 	}
+
 	want := func(steps ...string) {
 		t.Helper()
 		var have []string
@@ -46,6 +47,7 @@ func TestDroppedAttachments(t *testing.T) {
 			t.Errorf("wrong advice for dropped attachments:\ngot  %q\nwant %q", have, steps)
 		}
 	}
+
 	steps := []string{
 		"if you still want it, run: serialspan attach meter --pty $DIR/c --group 20 --line 300e71",
 		"if you still want it, run as user 1000: serialspan attach lock --pty '$DIR/a $b' --mode 0600",
@@ -53,8 +55,10 @@ func TestDroppedAttachments(t *testing.T) {
 		"to dismiss these notices: rm $DIR/state/attachments.json.broken",
 	}
 	want(steps[1], steps[0], steps[2], steps[3])
+
 	r.attach(client.AttachmentSpec{Device: "meter", PTY: client.File{Link: filepath.Join(r.dir, "c")}})
 	want(steps[1:]...)
+
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}

@@ -18,11 +18,13 @@ func TestKeptWithNewKeys(t *testing.T) {
 	newer := r.putState("attachments-v2.json", `{"version": 2, "attachments": [{"device": "future", "tcp": "127.0.0.1:0", "password": "x", "user": 0}]}`)
 	older := filepath.Join(filepath.Dir(newer), "attachments.json")
 	r.start()
+
 	r.attach(client.AttachmentSpec{Device: "plain", TCP: "127.0.0.1:0", Busy: profile.BusyWait, Assist: client.AssistZWave})
 	r.attach(client.AttachmentSpec{Device: "shared", TCP: "127.0.0.1:0", Busy: profile.BusyShare})
 	r.attach(client.AttachmentSpec{Device: "guarded", TCP: "127.0.0.1:0", From: "127.0.0.9"})
 	meter := client.AttachmentSpec{Device: "meter", PTY: client.File{Link: filepath.Join(r.dir, "meter")}}
 	r.attach(meter)
+
 	read := func(file string) string {
 		text, err := os.ReadFile(file)
 		if err != nil {
@@ -33,6 +35,7 @@ func TestKeptWithNewKeys(t *testing.T) {
 	unrestricted := read(older)
 	meter.ReadOnly = true
 	r.attach(meter)
+
 	for _, step := range []string{"restart", "crash between the two writes"} {
 		r.stop()
 		if text := read(older); strings.Count(text, `"device"`) != 1 || !strings.Contains(text, `"plain"`) {
@@ -43,6 +46,7 @@ func TestKeptWithNewKeys(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		r.start()
 		var have []string
 		for _, a := range r.Attachments() {
@@ -54,6 +58,7 @@ func TestKeptWithNewKeys(t *testing.T) {
 			t.Errorf("after a %s: the attachments are %v, want guarded, meter, plain and shared", step, have)
 		}
 	}
+
 	if text := read(newer); !strings.Contains(text, "password") || !strings.Contains(text, "127.0.0.9") {
 		t.Errorf("the version 2 file contains %s, want the password and from keys preserved", text)
 	}

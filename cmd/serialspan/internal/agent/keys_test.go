@@ -73,6 +73,7 @@ func TestSignal(t *testing.T) {
 		h.net.WaitFor(5*time.Second, "all to resolve the stick", func() bool {
 			return friend.resolves("edge-stick")() && cloud.resolves("edge-stick")()
 		})
+
 		start := time.Now()
 		if _, err := friend.Signal(t.Context(), "edge-stick", []string{"dtr=off", "rts=on", "break=250ms"}); err != nil {
 			t.Fatal(err)
@@ -83,6 +84,7 @@ func TestSignal(t *testing.T) {
 		if have, want := noted.String(), "dtr+rts=rts break=on break=off"; have != want {
 			t.Errorf("the port saw %s, want %s", have, want)
 		}
+
 		for _, test := range []struct {
 			name   string
 			node   *node
@@ -100,6 +102,7 @@ func TestSignal(t *testing.T) {
 				t.Errorf("%s: Signal returned %v, want %v", test.name, err, test.code)
 			}
 		}
+
 		edge.crash()
 		if _, err := friend.Signal(t.Context(), "edge-stick", []string{"dtr=on"}); !errors.Is(err, client.Away) {
 			t.Errorf("Signal with the owner offline: got %v, want Away", err)
@@ -137,22 +140,26 @@ func TestAdmission(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(outside.dir, "cluster.secret"), data, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	other := identity.FromSeed([32]byte{1}).ID().String()
 	listen := r.Status().Listen
 	r.stop()
 	listed := strings.Replace(base, "127.0.0.1:0", listen, 1) + "cluster: {admission: allowlist, allow: [" + other + "]}\n"
 	r.write(listed)
 	r.start()
+
 	outside.start()
 	wait.Until(t, "it is refused", outside.showsProblem("not admitted"))
 	if n := r.Status().Members; n != 1 {
 		t.Errorf("the cluster has %d members, want 1", n)
 	}
+
 	r.write(strings.Replace(listed, other, other+", "+outside.Status().ID.String(), 1))
 	wait.Until(t, "it is admitted", func() bool { return r.Status().Members == 2 })
 	if p := r.problem("restart the agent"); p != "" {
 		t.Errorf("adding a host to the list must not need a restart, but status reports: %s", p)
 	}
+
 	r.write(strings.Replace(listed, "["+other+"]", "["+outside.Status().ID.String()+"]", 1))
 	wait.Until(t, "a member taken off the list wants a restart", r.showsProblem("cluster.allow: changed; restart the agent"))
 }
@@ -164,15 +171,18 @@ func TestProfiles(t *testing.T) {
 	r := newReal(t, base+rules)
 	dir := filepath.Join(r.dir, "profiles")
 	file := filepath.Join(dir, "meter.yaml")
+
 	if err := r.make(""); err == nil || !strings.Contains(err.Error(), r.expand("serialspan.yaml:5: devices.profiles_dir: ")) {
 		t.Errorf("missing directory: got %v, want an error at devices.profiles_dir", err)
 	}
+
 	if err := errors.Join(os.Mkdir(dir, 0o755), os.WriteFile(file, []byte("profiles: [{nam: x}]"), 0o644)); err != nil {
 		t.Fatal(err)
 	}
 	if err := r.make(""); err == nil || !strings.Contains(err.Error(), file+":1: ") {
 		t.Errorf("invalid profile: got %v, want an error with the file and line", err)
 	}
+
 	if err := os.WriteFile(file, []byte(meter), 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -181,6 +191,7 @@ func TestProfiles(t *testing.T) {
 		devices := r.Devices()
 		return len(devices) == 1 && devices[0].Name == "garage-meter" && devices[0].Kind == "meter" && devices[0].Line == "9600n81" && devices[0].Profile == "my-meter"
 	})
+
 	r.write(strings.Replace(base+rules, "my-meter", "my-mater", 1))
 	wait.Until(t, "the profile is missed", r.showsProblem(`devices.rules[0]: profile: "my-mater" is not a known profile`))
 }
@@ -190,6 +201,7 @@ func TestRFC2217(t *testing.T) {
 	text := base + "devices: {rules: [{match: {path: " + tty(t) + "}, name: one}]}\n"
 	r := newReal(t, text)
 	r.start()
+
 	made, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "one", RFC2217: "127.0.0.1:0", Line: line.Settings{Baud: 9600, DataBits: 7, Parity: line.ParityEven}})
 	if err != nil || made.Kind != client.KindRFC2217 {
 		t.Fatalf("Attach returned %+v, %v; want an RFC 2217 attachment", made, err)
@@ -201,6 +213,7 @@ func TestRFC2217(t *testing.T) {
 	if err != nil || again.Where != made.Where {
 		t.Errorf("attach with different line settings: got %+v, %v; want the same address", again, err)
 	}
+
 	wait.Until(t, "the device can be had", func() bool {
 		found, err := r.Resolve("one")
 		return err == nil && found.Device.State == client.DeviceAvailable
@@ -211,6 +224,7 @@ func TestRFC2217(t *testing.T) {
 	}
 	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(wait.Limit))
+
 	const iac, do, comPort = 255, 253, 44
 	if _, err := conn.Write([]byte{iac, 251, comPort}); err != nil {
 		t.Fatal(err)
@@ -225,8 +239,10 @@ func TestRFC2217(t *testing.T) {
 		got = append(got, buf[:n]...)
 	}
 	conn.Close()
+
 	r.write(text + "attachments: [{device: one, rfc2217: '127.0.0.1:0'}]\n")
 	wait.Until(t, "that of the file is there", func() bool { return len(r.Attachments()) == 2 })
+
 	where := made.Where
 	r.stop()
 	r.start()
@@ -251,14 +267,17 @@ func TestMonitor(t *testing.T) {
 		h.net.WaitFor(5*time.Second, "all to resolve the stick", func() bool {
 			return user.resolves("edge-stick")() && cloud.resolves("edge-stick")()
 		})
+
 		if _, err := cloud.Client().OpenMonitor(t.Context(), "edge-stone"); !errors.Is(err, client.NotFound) {
 			t.Errorf("monitor an unknown device: got %v, want NotFound", err)
 		}
+
 		monitor, err := cloud.Client().OpenMonitor(t.Context(), "edge-stick")
 		if err != nil {
 			t.Fatal(err)
 		}
 		user.roundTrip(t, "edge-stick")
+
 		seen := map[capture.Kind]int{}
 		for seen[capture.FromDevice] < 64<<10+1 || seen[capture.ToDevice] < 64<<10+1 {
 			e, err := monitor.Next()
@@ -270,6 +289,7 @@ func TestMonitor(t *testing.T) {
 			}
 			seen[e.Kind] += len(e.Data)
 		}
+
 		monitor.Close()
 		if _, err := monitor.Next(); !errors.Is(err, net.ErrClosed) {
 			t.Errorf("Next after Close: got %v, want ErrClosed", err)

@@ -173,6 +173,7 @@ func TestStatusTellsTheTruth(t *testing.T) {
 			networks = slices.DeleteFunc(networks, func(n lawNetwork) bool { return !fault.happensIn(n) })
 			network := networks[random.IntN(len(networks))]
 			t.Logf("seed %d, network %d", seed, network)
+
 			w := newLawWorldOf(t, seed, random, network)
 			for range faultsInHistory {
 				w.play(fault)
@@ -193,6 +194,7 @@ func (w *lawWorld) play(fault lawFault) {
 	lasts, givesUp := lawLimit+time.Duration(2+w.random.IntN(25))*time.Second, w.random.IntN(3) == 0 && !fault.needsWrites
 	givesUp = givesUp && w.app.options.Claim == "" // the owner would hold a pod's claim for minutes
 	t.Logf("%s, for %v; %s; relayed %v, gives up %v", fault.name, lasts, w.app.name, w.cloud != nil, givesUp)
+
 	if w.random.IntN(3) == 0 { // a clock step must not be reported as a problem
 		w.stepClock([]*node{w.desk, w.shed}[w.random.IntN(2)])
 	}
@@ -233,6 +235,7 @@ func (w *lawWorld) play(fault lawFault) {
 		time.Sleep(lawSlack)
 		w.until("bytes after the fault", func() bool { return w.app.silence() < lawSlack })
 	}
+
 	time.Sleep(lawGone)
 	w.wantNothing("after the fault")
 }

@@ -76,6 +76,7 @@ func newLawWorldOf(t *testing.T, seed uint64, random *rand.Rand, network lawNetw
 	}}
 	w.shed.dir, w.shed.addr = t.TempDir(), w.net.Addr()
 	w.desk = &node{name: "desk", join: []string{w.shed.addr.String()}, dir: t.TempDir(), addr: w.net.Addr()}
+
 	if network&withRelay != 0 {
 		w.cloud = w.start(&node{name: "cloud", change: func(c *configs.Config) {
 			if c.Mesh.Relay = "on"; w.cloudChange != nil {
@@ -84,6 +85,7 @@ func newLawWorldOf(t *testing.T, seed uint64, random *rand.Rand, network lawNetw
 		}})
 		w.shed.join, w.desk.join = []string{w.cloud.addr.String()}, []string{w.cloud.addr.String()}
 	}
+
 	switch network {
 	case throughRelay:
 		w.net.CutAddrs(w.shed.addr, w.desk.addr)
@@ -94,6 +96,7 @@ func newLawWorldOf(t *testing.T, seed uint64, random *rand.Rand, network lawNetw
 		w.shed.webSocket = func() mesh.WebSocket { return mesh.WebSocket{Listener: w.proxy.listen()} }
 		w.desk.join, w.desk.webSocket = []string{lawURL}, func() mesh.WebSocket { return mesh.WebSocket{Dial: w.proxy.dial} }
 	}
+
 	w.start(w.shed)
 	w.start(w.desk)
 	w.net.WaitFor(10*time.Second, "the lock at the desk", w.desk.resolves("lock"))
@@ -287,6 +290,7 @@ func (w *lawWorld) run(at *node, user int, style lawStyle, take session.Take) *l
 	config := at.ProgramUses(user, "lock")
 	config.Hold, config.Window = max(style.hold, session.DefaultHold), session.DefaultWindow
 	pause := time.Duration(200+w.random.IntN(7000)) * time.Millisecond
+
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	p.stop = func() { cancel(); running.Wait() }
@@ -311,11 +315,13 @@ func (p *lawProgram) useOnce(ctx context.Context, config *use.Config, right *use
 	options.Device = "lock"
 	u := use.New(config, slog.New(slog.DiscardHandler), p, right, options)
 	u.Start(ctx, &workers, func(error) { close(ended) })
+
 	workers.Go(func() {
 		for !options.ReadOnly && u.Send(bytes.Repeat([]byte{'x'}, int(p.size.Load()))) == nil {
 			time.Sleep(200 * time.Millisecond)
 		}
 	})
+
 	for {
 		select {
 		case <-ended:

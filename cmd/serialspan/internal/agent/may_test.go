@@ -20,20 +20,24 @@ func TestMembersOfGroup(t *testing.T) {
 		memberOfGroup(t, client.New(client.Config{Socket: filepath.Join(dir, "s")}), dir)
 		return
 	}
+
 	r := newShared(t, "attachments: [{device: filed, pty: {link: $DIR/filed}}]\n")
 	state := filepath.Join(r.dir, "state")
 	kept := `[{"device": "kept", "tcp": "127.0.0.1:1022", "user": 65534}]`
 	if err := errors.Join(os.Mkdir(state, 0o700), os.WriteFile(filepath.Join(state, "attachments.json"), []byte(kept), 0o600)); err != nil {
 		t.Fatal(err)
 	}
+
 	r.start()
 	if p := r.problem("127.0.0.1:1022", "user 65534 may not listen on a port below 1024"); p == "" {
 		t.Errorf("the problems are %q, want the stored privileged port to be refused", r.Status().Problems)
 	}
+
 	r.attach(client.AttachmentSpec{Device: "roots", PTY: client.File{Link: filepath.Join(r.dir, "roots", "tty")}, Ephemeral: true})
 	// Use an unseeded random address, so that concurrent test runs do not collide.
 	r.attach(client.AttachmentSpec{Device: "low", TCP: fmt.Sprintf("127.%d.%d.%d:1023", rand.N(256), rand.N(256), 1+rand.N(254))})
 	runAsNobody(t, "SERIALSPAN_TEST_OTHER_USER="+r.dir)
+
 	for _, want := range []string{"filed filed file", "roots roots/tty ephemeral"} {
 		if have := r.attachments(); !slices.Contains(have, want) {
 			t.Errorf("the attachments are %v, want %s among them", have, want)
@@ -57,12 +61,14 @@ func memberOfGroup(t *testing.T, ctl *client.Client, dir string) {
 			}
 		}
 	}
+
 	for _, request := range []client.AttachmentSpec{{Device: "x", TCP: "127.0.0.1:1021"}, {Device: "x", RFC2217: "localhost:1021"}} {
 		_, err := ctl.Attach(t.Context(), request)
 		refused("a port of root's", err, "below 1024", "1024 or higher")
 	}
 	_, err := ctl.Attach(t.Context(), client.AttachmentSpec{Device: "x", USB: link("theirs/usb")})
 	refused("a virtual USB stick", err, "only root and the agent's user")
+
 	_, err = ctl.Detach(t.Context(), "filed")
 	refused("detach what the file has", err, "serialspan.yaml:4: attachments[0]")
 	_, err = ctl.Detach(t.Context(), "roots")
@@ -71,10 +77,12 @@ func memberOfGroup(t *testing.T, ctl *client.Client, dir string) {
 	refused("make another's anew", err)
 	_, err = ctl.Attach(t.Context(), client.AttachmentSpec{Device: "roots", PTY: client.File{Link: link("roots/tty").Link, Mode: 0o666}})
 	refused("give another's a mode", err)
+
 	// Repeating another user's attach request returns the existing attachment unchanged.
 	if a, err := ctl.Attach(t.Context(), client.AttachmentSpec{Device: "roots", PTY: link("roots/tty")}); err != nil || a.Origin != client.OriginEphemeral {
 		t.Errorf("repeat root's attachment: got %+v, %v; want it to stay ephemeral", a, err)
 	}
+
 	for _, name := range []string{"mine", "theirs"} {
 		if _, err := ctl.Attach(t.Context(), client.AttachmentSpec{Device: name, PTY: link("theirs/" + name)}); err != nil {
 			t.Error(err)
@@ -83,6 +91,7 @@ func memberOfGroup(t *testing.T, ctl *client.Client, dir string) {
 	if _, err := ctl.Detach(t.Context(), "mine"); err != nil {
 		t.Error(err)
 	}
+
 	if _, err := ctl.RotateSecret(t.Context(), client.RotateRequest{}); !errors.Is(err, client.Refused) {
 		t.Errorf("rotate the secret: got %v, want Refused", err)
 	}

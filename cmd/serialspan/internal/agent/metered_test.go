@@ -113,6 +113,7 @@ func TestRefusalOfMeteredHostEndsWithItsCause(t *testing.T) {
 			wait.InVirtualTime(t, 20*time.Second, "bytes after "+after, func() bool { return p.silence() < time.Second })
 			p.stop()
 		}
+
 		w.onlyDesk()
 		refused := w.tryAgain(w.attic, problem.DeviceRefused)
 		if spent := w.spends(2 * time.Minute); spent > 50 {
@@ -159,6 +160,7 @@ func TestSparedHostIsShownHonestly(t *testing.T) {
 		w.mustUse(w.desk)
 		wait.InVirtualTime(t, time.Minute, "the attic to see the lock in use", func() bool { return w.attic.Devices()[0].State == client.DeviceInUse })
 		w.net.WaitFor(time.Minute, "a connection to the shed", func() bool { _, err := w.attic.Ping(t.Context(), "shed"); return err == nil })
+
 		w.openPage(w.attic)
 		time.Sleep(time.Minute + 5*time.Second)
 		// A page that queried the owner on every refresh would cost twice this limit. The Idle benchmark measures
@@ -168,6 +170,7 @@ func TestSparedHostIsShownHonestly(t *testing.T) {
 		} else {
 			t.Logf("%.1f MB a day", spent)
 		}
+
 		if r, err := w.attic.FollowReport(t.Context(), "lock"); err != nil || r.Age == nil {
 			t.Errorf("FollowReport returned %+v, %v; want a report with an age", r, err)
 		} else if time.Duration(*r.Age) != 3*time.Minute || len(r.Sessions) != 1 {
@@ -199,6 +202,7 @@ func TestSparedHostIsShownHonestly(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		stop()
+
 		for began := time.Now(); nodeAt(w.attic, "shed").State == client.NodeAlive; time.Sleep(time.Second) {
 			if time.Since(began) > 5*time.Minute {
 				t.Fatal("the page does not show that the shed is off")
@@ -218,6 +222,7 @@ func TestMeteredBudget(t *testing.T) {
 		if s := statusOf(w.shed); len(s.Problems) > 0 || s.Traffic.PerDay < 600e3 {
 			t.Errorf("with an extrapolated %d bytes a day, shed reports %s; want at least 600 kB and no problems", s.Traffic.PerDay, describe(s))
 		}
+
 		for range 4 { // each transfers 64 kB in both directions
 			w.desk.roundTrip(t, "lock")
 		}

@@ -247,6 +247,7 @@ func stickMoves(t *testing.T, round int) time.Duration {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { s.run(ctx) })
@@ -258,6 +259,7 @@ func stickMoves(t *testing.T, round int) time.Duration {
 			time.Sleep(3 * time.Millisecond)
 		}
 	})
+
 	var mu sync.Mutex
 	var have []uint32
 	var when []time.Time
@@ -276,6 +278,7 @@ func stickMoves(t *testing.T, round int) time.Duration {
 			}
 		}
 	})
+
 	time.Sleep(time.Second + time.Millisecond) // unplug between two words, since one sent at the same instant could be lost
 	s.mu.Lock()
 	sent := s.next // number of words sent before the unplug
@@ -290,13 +293,16 @@ func stickMoves(t *testing.T, round int) time.Duration {
 	cancel()
 	_ = stream.Close()
 	running.Wait()
+
 	if seen.Owner != cellar.Status().ID || seen.Line.String() != "57600e71" {
 		t.Errorf("the session is with %v at %v, want cellar at 57600e71", seen.Owner, seen.Line)
 	}
+
 	from, inOrder := holes(have)
 	if len(from) != 1 || !inOrder || from[0][0] != sent {
 		t.Errorf("data from the stick: gaps %v, in order %v; want one gap starting at %d, in order", from, inOrder, sent)
 	}
+
 	s.mu.Lock() // the last writes may still be in flight
 	got := slices.Clone(s.got)
 	s.mu.Unlock()
@@ -304,6 +310,7 @@ func stickMoves(t *testing.T, round int) time.Duration {
 	if len(to) != 1 || !inOrder || got[0] != 0 {
 		t.Fatalf("data to the stick: gaps %v, in order %v; want one gap, in order from word 0", to, inOrder)
 	}
+
 	// The status must count a gap in each direction. Lost is an upper bound for the bytes that did not reach the
 	// stick.
 	missing := 4 * uint64(to[0][1]-to[0][0]+1)
@@ -313,6 +320,7 @@ func stickMoves(t *testing.T, round int) time.Duration {
 	if all := attic.Devices(); slices.ContainsFunc(all, func(d client.Device) bool { return d.Node == "attic" }) {
 		t.Errorf("the old owner still lists the stick: %+v", all)
 	}
+
 	first := slices.IndexFunc(have, func(n uint32) bool { return n >= sent })
 	if first < 0 {
 		t.Fatal("no data after the move")

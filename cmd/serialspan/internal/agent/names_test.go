@@ -106,6 +106,7 @@ func nameLeadsToOneStick(t *testing.T, serial string, byNodeID, same bool) {
 	consumer := h.start(&node{name: "consumer", join: through})
 	late := h.start(&node{name: "late", join: through})
 	h.net.WaitFor(5*time.Second, "the stick at the consumer", consumer.resolves("stick"))
+
 	query := "stick"
 	if byNodeID {
 		query = "stick@" + attic.Status().ID.String()
@@ -119,11 +120,13 @@ func nameLeadsToOneStick(t *testing.T, serial string, byNodeID, same bool) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	go ours.run(ctx)
 	go other.run(ctx)
 	application := read(stream)
+
 	cellar := h.start(other.node("cellar", append(through, consumer.addr.String())))
 	h.net.WaitFor(5*time.Second, "both sticks at all", func() bool { return len(consumer.Devices()) == 2 && len(late.Devices()) == 2 })
 	time.Sleep(time.Second)
@@ -139,6 +142,7 @@ func nameLeadsToOneStick(t *testing.T, serial string, byNodeID, same bool) {
 	if last := application.last(); last >= theirs && !same {
 		t.Errorf("after the crash, the program read word %d from the wrong stick", last)
 	}
+
 	again, err := open(consumer)
 	if err == nil {
 		words := read(again)
@@ -150,6 +154,7 @@ func nameLeadsToOneStick(t *testing.T, serial string, byNodeID, same bool) {
 	} else if same {
 		t.Errorf("reopen the moved stick: %v", err)
 	}
+
 	if _, err := late.Resolve("stick"); !same && !byNodeID && !errors.Is(err, client.Ambiguous) {
 		t.Errorf("first lookup after the crash: got %v, want Ambiguous", err)
 	}
@@ -163,6 +168,7 @@ func nameLeadsToOneStick(t *testing.T, serial string, byNodeID, same bool) {
 	if err != nil || accepted.Device.NodeID != cellar.Status().ID {
 		t.Fatalf("Accept returned %+v, %v; want the stick on cellar", accepted, err)
 	}
+
 	again, err = open(consumer)
 	if err != nil {
 		t.Fatal(err)
@@ -186,6 +192,7 @@ func TestSilenceMovesNoStick(t *testing.T) {
 		through := []string{attic.addr.String()}
 		consumer := h.start(&node{name: "consumer", join: through})
 		h.net.WaitFor(5*time.Second, "the stick", consumer.resolves("stick"))
+
 		stream, err := consumer.use(context.Background(), "stick")
 		if err != nil {
 			t.Fatal(err)
@@ -196,9 +203,11 @@ func TestSilenceMovesNoStick(t *testing.T) {
 		go ours.run(ctx)
 		go copied.run(ctx)
 		application := read(stream)
+
 		cellar := h.start(copied.node("cellar", append(through, consumer.addr.String())))
 		h.net.WaitFor(5*time.Second, "both sticks", func() bool { return len(consumer.Devices()) == 2 })
 		time.Sleep(time.Second)
+
 		h.net.CutAddrs(attic.addr, consumer.addr)
 		h.net.CutAddrs(attic.addr, cellar.addr)
 		time.Sleep(8 * time.Second)
@@ -220,12 +229,14 @@ func TestNameWaitsToBeAccepted(t *testing.T) {
 		attic := h.start(s.node("attic", through))
 		h.net.WaitFor(5*time.Second, "the stick", consumer.resolves("stick"))
 		consumer.opens(t, "stick")
+
 		attic.crash()
 		h.start(s.node("attic", through)) // with a fresh state directory
 		h.net.WaitFor(5*time.Second, "the new node", func() bool { return len(consumer.Devices()) == 2 })
 		if _, err := consumer.use(context.Background(), "stick"); !errors.Is(err, client.Away) {
 			t.Errorf("open before the old host is removed: got %v, want Away", err)
 		}
+
 		if _, err := consumer.RemoveNode(context.Background(), attic.Status().ID.String()); err != nil {
 			t.Fatal(err)
 		}
@@ -233,6 +244,7 @@ func TestNameWaitsToBeAccepted(t *testing.T) {
 		if _, err := consumer.Resolve("stick"); !errors.Is(err, client.Changed) || !strings.Contains(err.Error(), "serialspan accept stick@") {
 			t.Errorf("resolve after the old host is removed: got %v, want Changed with the accept command", err)
 		}
+
 		if _, err := consumer.Accept("stick"); err != nil {
 			t.Error(err)
 		}
@@ -258,6 +270,7 @@ func TestAcceptActionNamesOneStick(t *testing.T) {
 				}
 				return h.start(n)
 			}
+
 			old := install()
 			h.net.WaitFor(5*time.Second, "the stick", consumer.resolves(query))
 			consumer.opens(t, query)
@@ -267,11 +280,13 @@ func TestAcceptActionNamesOneStick(t *testing.T) {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Minute)
+
 			p := consumer.LookupProblem(query)
 			actions := p.Actions
 			if len(actions) != 1 || actions[0] != (problem.Action{Kind: "accept", Name: name + "@" + newID}) {
 				t.Fatalf("%s: the actions for %q are %v, want only accept with the new NodeID", query, p, actions)
 			}
+
 			if _, err := consumer.Accept(name + "@" + oldID); !errors.Is(err, client.NotFound) || consumer.resolves(query)() {
 				t.Errorf("%s: accept with the old NodeID: got %v, want NotFound and no change", query, err)
 			}
@@ -306,6 +321,7 @@ func TestNameIsKept(t *testing.T) {
 		if _, err := consumer.Resolve("stick"); !errors.Is(err, client.Away) {
 			t.Errorf("resolve the missing stick: got %v, want Away", err)
 		}
+
 		time.Sleep(time.Minute)
 		one.plug("attic")
 		h.net.WaitFor(5*time.Second, "the first stick", consumer.resolves("stick"))

@@ -49,6 +49,7 @@ func TestHostThatIsOffIsOneProblem(t *testing.T) {
 		w.run(w.desk, 1000, lawStyles[0], session.TakeNormal)
 		w.run(w.desk, 1001, lawStyle{options: use.Options{Kind: "console", ReadOnly: true}}, session.TakeNormal)
 		time.Sleep(2 * time.Second)
+
 		w.shed.crash()
 		time.Sleep(time.Minute)
 		p := onlyProblem(t, w.desk, problem.NodeOffline, "host shed: offline for 1m", "lock cannot be used", "a program of user 1000", "a console of user 1001")

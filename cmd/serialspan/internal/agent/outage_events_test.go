@@ -38,11 +38,13 @@ func TestOutageIsListedOnce(t *testing.T) {
 				shed := h.start(s.node("shed", nil))
 				desk := h.start(&node{name: "desk", join: []string{shed.addr.String()}})
 				h.net.WaitFor(5*time.Second, "the stick at the desk", desk.resolves("stick"))
+
 				uses := desk.ProgramUses(1000, "stick")
 				port, err := client.New(client.Config{Sessions: &uses}).OpenPort(t.Context(), "stick", client.PortOptions{})
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				ctx, cancel := context.WithCancel(t.Context())
 				var running sync.WaitGroup
 				defer running.Wait()
@@ -59,6 +61,7 @@ func TestOutageIsListedOnce(t *testing.T) {
 					}
 				})
 				time.Sleep(time.Second)
+
 				one, other := []*meshtest.Node{{Addr: shed.addr}}, []*meshtest.Node{{Addr: desk.addr}}
 				h.net.Cut(one, other)
 				time.Sleep(test.cut)

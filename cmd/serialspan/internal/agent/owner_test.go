@@ -37,6 +37,7 @@ func TestOwnerOfPTY(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root, to make something for another user")
 	}
+
 	r := newReal(t, strings.Replace(base, "socket: $DIR/s", "socket: $DIR/s, mode: '0666'", 1)+
 		"attachments: [{device: x, pty: {link: $DIR/named, owner: nobody}}, {device: x, pty: {link: $DIR/plain}}]\n")
 	theirs := filepath.Join(r.dir, "theirs")
@@ -49,12 +50,14 @@ func TestOwnerOfPTY(t *testing.T) {
 	if err := os.Chown(theirs, nobody, nobody); err != nil {
 		t.Fatal(err)
 	}
+
 	r.start()
 	run := func() {
 		t.Helper()
 		runAsNobody(t, "SERIALSPAN_TEST_OTHER_USER="+r.dir)
 	}
 	run()
+
 	owner := func(link string) int {
 		t.Helper()
 		wait.Until(t, link+" is made", func() bool {
@@ -79,9 +82,11 @@ func TestOwnerOfPTY(t *testing.T) {
 	if have := owner("plain"); have != 0 {
 		t.Errorf("the PTY without a configured owner belongs to user %d, want root", have)
 	}
+
 	r.stop()
 	r.start()
 	run() // the attachment and its owner survive the restart
+
 	r.write(strings.ReplaceAll(base, "socket: $DIR/s", "socket: $DIR/s, mode: '0666'") + "attachments: [{device: x, pty: {link: $DIR/named}}]\n")
 	wait.Until(t, "the owner of the file is another", func() bool {
 		info, err := os.Stat(filepath.Join(r.dir, "named"))

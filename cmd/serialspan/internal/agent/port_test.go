@@ -175,6 +175,7 @@ func TestPortAcrossAgents(t *testing.T) {
 	edge := newReal(t, base+fmt.Sprintf(stickRule, ttyStick(t), ", hold: 5m")) // with this hold time, only Close can release the stick before the test times out
 	edge.start()
 	desk := consumerOf(t, edge)
+
 	var port serial.Port
 	port, err := desk.ctl.OpenPort(t.Context(), "stick", client.PortOptions{Mode: &serial.Mode{BaudRate: 57600}, Owner: "garage"})
 	if err != nil {
@@ -188,6 +189,7 @@ func TestPortAcrossAgents(t *testing.T) {
 		s, err := desk.Resolve("stick")
 		return err == nil && s.Device.State == client.DeviceInUse
 	})
+
 	// Echo 200 KB, which is more than any buffer along the path holds.
 	sent := []byte("ECHO " + strings.Repeat(strings.Repeat("x", 1000)+"\nECHO ", 200))
 	sent = sent[:len(sent)-len("ECHO ")]
@@ -204,6 +206,7 @@ func TestPortAcrossAgents(t *testing.T) {
 	if err := errors.Join(<-wrote, port.Drain()); err != nil {
 		t.Error(err)
 	}
+
 	if err := port.SetMode(&serial.Mode{BaudRate: 230400, DataBits: 8, StopBits: serial.TwoStopBits}); err != nil {
 		t.Error(err)
 	}
@@ -213,6 +216,7 @@ func TestPortAcrossAgents(t *testing.T) {
 	if _, err := port.GetModemStatusBits(); !errors.Is(err, client.Unsupported) {
 		t.Errorf("GetModemStatusBits on a PTY: got %v, want Unsupported", err)
 	}
+
 	if err := port.Close(); err != nil {
 		t.Error(err)
 	}
@@ -236,6 +240,7 @@ func TestPortModes(t *testing.T) {
 	if h := device.happened(); h != "19200e71, rts" {
 		t.Errorf("the open applied %q, want 19200e71 and rts", h)
 	}
+
 	for _, test := range []struct {
 		mode serial.Mode
 		want string
@@ -262,6 +267,7 @@ func TestPortModes(t *testing.T) {
 			}
 			continue
 		}
+
 		e, ok := errors.AsType[interface {
 			error
 			Code() serial.PortErrorCode
@@ -270,6 +276,7 @@ func TestPortModes(t *testing.T) {
 			t.Errorf("SetMode(%+v) returned %v and applied %q; want code %v and no change", test.mode, err, have, test.code)
 		}
 	}
+
 	if err := errors.Join(port.SetDTR(true), port.SetRTS(false), port.Break(time.Millisecond)); err != nil {
 		t.Fatal(err)
 	}
@@ -280,6 +287,7 @@ func TestPortModes(t *testing.T) {
 	if err != nil || *bits != (serial.ModemStatusBits{CTS: true}) {
 		t.Errorf("GetModemStatusBits returned %+v, %v; want only CTS", bits, err)
 	}
+
 	mu.Lock()
 	defer mu.Unlock()
 	lines := 0
@@ -301,6 +309,7 @@ func TestPortRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer port.Close()
+
 	buf := make([]byte, 100)
 	for _, timeout := range []time.Duration{0, 20 * time.Millisecond} {
 		if err := port.SetReadTimeout(timeout); err != nil {
@@ -314,6 +323,7 @@ func TestPortRead(t *testing.T) {
 	if err := port.SetReadTimeout(-2); err == nil {
 		t.Error("SetReadTimeout accepted -2 ns")
 	}
+
 	port.SetReadTimeout(serial.NoTimeout)
 	port.Write([]byte("stale"))
 	if _, err := io.ReadFull(port, buf[:1]); err != nil { // wait until the echo starts to arrive
@@ -329,6 +339,7 @@ func TestPortRead(t *testing.T) {
 	if n, err := port.Read(nil); n != 0 || err != nil {
 		t.Errorf("Read(nil) returned %d, %v; want 0, nil", n, err)
 	}
+
 	failed := make(chan error, 1)
 	go func() {
 		_, err := port.Read(buf)
@@ -359,6 +370,7 @@ func TestPortStuckDevice(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		half, wrote := overfill(port)
 		wait.Receive(t, "half of the bytes to be written", half)
 		purgeUntilWritten(t, port, wrote)
@@ -366,6 +378,7 @@ func TestPortStuckDevice(t *testing.T) {
 		go func() { closed <- port.Close() }()
 		wait.Receive(t, "Close to return", closed)
 	})
+
 	t.Run("virtual time", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			h := newHouse(t, meshtest.Link{})
@@ -380,6 +393,7 @@ func TestPortStuckDevice(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			_, wrote := overfill(port)
 			time.Sleep(time.Second)
 			if len(wrote) > 0 {
@@ -389,6 +403,7 @@ func TestPortStuckDevice(t *testing.T) {
 			if _, err := port.Write([]byte("x")); err != nil { // Close waits for this byte
 				t.Fatal(err)
 			}
+
 			began := time.Now()
 			port.Close()
 			if took := time.Since(began); took > 2*time.Second {
@@ -447,11 +462,13 @@ func TestPortRefused(t *testing.T) {
 		}
 		return err
 	}
+
 	holder, err := edge.ctl.OpenPort(t.Context(), "stick", client.PortOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer holder.Close()
+
 	for _, test := range []struct {
 		name, device string
 		options      client.PortOptions
@@ -478,6 +495,7 @@ func TestPortRefused(t *testing.T) {
 			t.Errorf("%s: error %q is a %T, want a PortError", test.name, err, err)
 		}
 	}
+
 	reader, err := edge.ctl.OpenPort(t.Context(), "stick", client.PortOptions{ReadOnly: true})
 	if err != nil {
 		t.Fatal(err)
@@ -489,6 +507,7 @@ func TestPortRefused(t *testing.T) {
 	if a, err := bufio.NewReader(reader).ReadString('\n'); err != nil || a != "PONG both\r\n" {
 		t.Errorf("the read-only port read %q, %v; want PONG both", a, err)
 	}
+
 	for what, err := range map[string]error{
 		"write": func() error { _, err := reader.Write([]byte("x")); return err }(), "line": reader.SetMode(&serial.Mode{}),
 		"DTR": reader.SetDTR(true), "break": reader.Break(time.Second), "purge": reader.ResetOutputBuffer(),
@@ -497,6 +516,7 @@ func TestPortRefused(t *testing.T) {
 			t.Errorf("%s on a read-only port: got %v, want PermissionDenied", what, err)
 		}
 	}
+
 	if err := open("stick", client.PortOptions{Take: client.TakeForce}); err != nil {
 		t.Errorf("open with TakeForce: %v", err)
 	}
@@ -515,6 +535,7 @@ func TestPortAgentStops(t *testing.T) {
 	if a := ask(t, port, "PING x"); a != "PONG x" {
 		t.Errorf("the response is %q, want PONG x", a)
 	}
+
 	r.stop()
 	_, err = port.Read(make([]byte, 1))
 	if e, ok := errors.AsType[*client.PortError](err); !ok || e.Code() != serial.PortClosed {
@@ -544,6 +565,7 @@ func TestPortAgentRestarts(t *testing.T) {
 	if a := ask(t, port, "PING before"); a != "PONG before" {
 		t.Errorf("the response is %q, want PONG before", a)
 	}
+
 	for range 2 {
 		desk.stop()
 		if _, err := io.WriteString(port, "PING while it is away\n"); err != nil {
@@ -555,6 +577,7 @@ func TestPortAgentRestarts(t *testing.T) {
 			t.Errorf("read after the restart: got %q, %v; want the response to the PING", have, err)
 		}
 	}
+
 	if s := port.Status(); s.Resumed != 2 || port.Losses().Gaps > 0 {
 		t.Errorf("resumed %d times and lost %+v, want 2 and no gaps", s.Resumed, port.Losses())
 	}
@@ -568,17 +591,20 @@ func TestPortUnreadData(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer port.Close()
+
 	sent := make([]byte, 1<<20)
 	random := rand.NewChaCha8([32]byte{7})
 	random.Read(sent)
 	echo := device.Port.(*echo)
 	echo.TryWrite(sent) // queue it as output from the device
+
 	if err := errors.Join(port.SetMode(&serial.Mode{BaudRate: 38400}), port.SetDTR(false), port.Drain()); err != nil {
 		t.Fatal(err)
 	}
 	if err := port.SetMode(&serial.Mode{BaudRate: 921600}); err == nil {
 		t.Error("SetMode accepted a baud rate that the device rejects")
 	}
+
 	have := make([]byte, len(sent))
 	if _, err := io.ReadFull(port, have); err != nil || !bytes.Equal(have, sent) {
 		t.Errorf("the data read differs from what the device sent (read error: %v)", err)
@@ -608,6 +634,7 @@ func TestPortKilled(t *testing.T) {
 	edge := newReal(t, base+fmt.Sprintf(stickRule, ttyStick(t), ", busy: refuse, hold: 5m"))
 	edge.start()
 	wait.Until(t, "the stick is published", edge.available("stick"))
+
 	program := exec.Command(os.Args[0], "-test.run=^TestPortHolder$", "-test.v")
 	program.Env = append(os.Environ(), holderVariable+"="+filepath.Join(edge.dir, "s"))
 	out, err := program.StdoutPipe()
@@ -619,11 +646,13 @@ func TestPortKilled(t *testing.T) {
 	}
 	for lines := bufio.NewScanner(out); lines.Scan() && lines.Text() != "HOLDS"; {
 	}
+
 	if _, err := edge.ctl.OpenPort(t.Context(), "stick", client.PortOptions{}); !errors.Is(err, client.Busy) {
 		t.Fatalf("open while the helper holds the port: got %v, want Busy", err)
 	}
 	// The registry still says "available" for a moment after the open.
 	wait.Until(t, "the stick is in use", func() bool { return !edge.available("stick")() })
+
 	program.Process.Kill()
 	program.Wait()
 	wait.Until(t, "the port is released", edge.available("stick"))

@@ -117,6 +117,7 @@ func (r *real) start() {
 	if err := r.make(cmp.Or(r.machine, "this machine")); err != nil {
 		r.t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	running := r.Agent
@@ -133,6 +134,7 @@ func (r *real) start() {
 			r.t.Logf("problems: %s\nlog:\n%s", strings.Join(running.Status().Problems, "\n  "), r.log)
 		}
 	})
+
 	wait.Until(r.t, "the control socket answers", func() bool {
 		_, err := r.ctl.Status(context.Background())
 		return err == nil

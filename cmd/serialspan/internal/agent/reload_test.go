@@ -35,6 +35,7 @@ func TestReload(t *testing.T) {
 	if _, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "one", PTY: client.File{Link: filepath.Join(r.dir, "byhand")}}); err != nil {
 		t.Fatal(err)
 	}
+
 	wait.Until(t, "the links are there", func() bool {
 		for _, name := range []string{"one", "gone", "byhand"} {
 			if _, err := os.Stat(filepath.Join(r.dir, name)); err != nil {
@@ -91,6 +92,7 @@ func TestReload(t *testing.T) {
 	if !strings.Contains(r.log.String(), "restart the agent to apply mesh.listen") {
 		t.Errorf("the log does not ask for a restart:\n%s", r.log)
 	}
+
 	r.write(base + "attachments: []\n")
 	wait.Until(t, "nothing takes a restart any more", func() bool { return r.problem("restart the agent") == "" && len(r.attachments()) == 1 })
 }
@@ -108,6 +110,7 @@ func TestReloadPolicy(t *testing.T) {
 		}
 		r.write(strings.NewReplacer("ZONE", zone, "PUBLISH", publish).Replace(text))
 	}
+
 	if err := os.Mkdir(filepath.Join(r.dir, "profiles"), 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -122,6 +125,7 @@ func TestReloadPolicy(t *testing.T) {
 		return slices.Equal(r.deviceNames(), []string{"garage-meter", "garage-serial", "garage-zwave"})
 	})
 	wait.Until(t, "its port is open", r.available("garage-zwave"))
+
 	raw, err := r.ctl.OpenPort(t.Context(), "zone=garage,kind=zwave", client.PortOptions{})
 	if err != nil {
 		t.Fatal(err)
@@ -143,10 +147,12 @@ func TestReloadPolicy(t *testing.T) {
 	if !same() {
 		t.Errorf("the session was disturbed: %+v", r.Sessions())
 	}
+
 	put("shed", "listed", "clock")
 	wait.Until(t, "nothing is listed", func() bool { return len(r.deviceNames()) == 0 })
 	put("shed", "known", "clock")
 	wait.Until(t, "they are back", func() bool { return len(r.deviceNames()) == 2 })
+
 	// Change only the profile. The configuration is rewritten with the same content.
 	put("shed", "known", "meter")
 	wait.Until(t, "the profile alone has changed", func() bool { return slices.Contains(r.deviceNames(), "garage-meter") })
@@ -174,6 +180,7 @@ func TestReloadSwappedLink(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	put("..1", "cluster: {secret_file: $DIR/cluster.secret}\nattachments: [{device: a, pty: {link: $DIR/a}}]\n")
 	if err := os.Remove(r.file); err != nil {
 		t.Fatal(err)
@@ -182,6 +189,7 @@ func TestReloadSwappedLink(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.start()
+
 	for i, name := range []string{"b", "c"} {
 		put([]string{"..2", "..3"}[i], "cluster: {secret_file: $DIR/cluster.secret}\nattachments: [{device: "+name+", pty: {link: $DIR/"+name+"}}]\n")
 		wait.Until(t, "attachment "+name+" is there", func() bool { return slices.Equal(r.attachments(), []string{name + " " + name + " file"}) })
@@ -198,8 +206,10 @@ func TestFileAndCommandWantOnePlace(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r.write(base + "attachments: [{device: two, pty: {link: $DIR/x}}]\n")
 	wait.Until(t, "the conflict is shown", r.showsProblem("$DIR/serialspan.yaml:4: attachments[0]: ", `for "one", created from the command line`))
+
 	if _, err := r.ctl.Detach(t.Context(), "one"); err != nil {
 		t.Fatal(err)
 	}
@@ -209,6 +219,7 @@ func TestFileAndCommandWantOnePlace(t *testing.T) {
 	if _, err := os.Readlink(link); err != nil {
 		t.Error(err)
 	}
+
 	// A configured attachment that is detached by command stays detached until its entry changes.
 	if _, err := r.ctl.Detach(t.Context(), link); err != nil {
 		t.Fatal(err)
@@ -225,6 +236,7 @@ func TestAllow(t *testing.T) {
 	r := newReal(t, base+"cluster: {nodes: {friend: "+other+"}}\n"+strings.Replace(rule, "WHO", "friend", 1))
 	r.start()
 	wait.Until(t, "the device is published", func() bool { return slices.Equal(r.deviceNames(), []string{"one"}) })
+
 	open := func() error {
 		raw, err := r.ctl.OpenPort(t.Context(), "one", client.PortOptions{})
 		if err == nil {
@@ -233,6 +245,7 @@ func TestAllow(t *testing.T) {
 		return err
 	}
 	wait.Until(t, "a stranger is refused", func() bool { return errors.Is(open(), client.Refused) })
+
 	if _, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "one", PTY: client.File{Link: filepath.Join(r.dir, "one")}}); err != nil {
 		t.Fatal(err)
 	}
@@ -244,6 +257,7 @@ func TestAllow(t *testing.T) {
 		t.Error("the refused program was not hung up")
 	}
 	_ = app.Close()
+
 	wait.Until(t, "the attachment says why", func() bool {
 		all := r.Attachments()
 		return len(all) == 1 && strings.Contains(all[0].Error, `"one" may not be opened by host `+r.Status().ID.String())
@@ -254,6 +268,7 @@ func TestAllow(t *testing.T) {
 	if !strings.Contains(r.log.String(), `level=WARN msg="open refused, access is not allowed" device=one`) {
 		t.Errorf("the owner did not log the refusal:\n%s", r.log)
 	}
+
 	r.write(base + strings.Replace(rule, "WHO", r.Status().ID.String(), 1))
 	wait.Until(t, "this node may open it now", func() bool { return open() == nil })
 }

@@ -22,6 +22,7 @@ func TestReloadUnlistable(t *testing.T) {
 		runAsNobody(t, "TMPDIR="+dir)
 		return
 	}
+
 	r := newReal(t, base)
 	closed := filepath.Join(r.dir, "closed")
 	if err := os.Mkdir(closed, 0o300); err != nil {
@@ -34,9 +35,11 @@ func TestReloadUnlistable(t *testing.T) {
 	}
 	r.write(base)
 	r.start()
+
 	first, second := "attachments: [{device: x, pty: {link: $DIR/x}}]\n", "attachments: [{device: y, pty: {link: $DIR/y}}]\n"
 	r.write(base + first)
 	wait.Until(t, "what was written is taken over", func() bool { return slices.Equal(r.attachments(), []string{"x x file"}) })
+
 	if err := os.Rename(r.file, r.file+"~"); err != nil {
 		t.Fatal(err)
 	}
@@ -46,6 +49,7 @@ func TestReloadUnlistable(t *testing.T) {
 	if !strings.Contains(r.log.String(), "configuration file cannot be watched, polling it instead") {
 		t.Errorf("the log does not mention polling:\n%s", r.log)
 	}
+
 	r.write(base + first)
 	wait.Until(t, "it is watched again", func() bool { return slices.Equal(r.attachments(), []string{"x x file"}) })
 }

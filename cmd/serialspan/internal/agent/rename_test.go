@@ -36,6 +36,7 @@ func renameStick(t *testing.T, how string) {
 	h.start(garage)
 	server := h.start(&node{name: "server", join: []string{garage.addr.String()}, clock: (&hostClock{hasBattery: true}).boot()})
 	h.net.WaitFor(5*time.Second, "the server to resolve the stick", server.resolves("stick"))
+
 	queries := []string{"stick", "stick@garage", "stick@" + garage.Status().ID.String()}
 	for _, query := range queries {
 		port, err := server.use(t.Context(), query)
@@ -70,9 +71,11 @@ func renameStick(t *testing.T, how string) {
 		h.start(garage)
 	}
 	time.Sleep(time.Minute)
+
 	if r, err := server.Timeline(t.Context(), "door"); err != nil || !strings.HasSuffix(how, "stopped") && slices.Max(r.Hour.ToDevice) == 0 {
 		t.Errorf("the last hour has no traffic: %+v, %v", r.Hour, err)
 	}
+
 	for _, when := range []string{"at once", "after a restart"} {
 		for _, n := range []*node{garage, server} {
 			own := slices.DeleteFunc(n.Events(0), func(e client.Event) bool { return e.Device != "door" || e.Code != "" })
@@ -92,11 +95,13 @@ func renameStick(t *testing.T, how string) {
 				}
 			}
 		}
+
 		for _, query := range queries {
 			if _, err := server.Resolve(query); err == nil || !strings.Contains(err.Error(), `renamed to "`+strings.Replace(query, "stick", "door", 1)+`"`) {
 				t.Errorf("%s: resolve %s: got %v, want an error with the new name", when, query, err)
 			}
 		}
+
 		for _, n := range []*node{garage, server} {
 			n.stop()
 			h.start(n)

@@ -45,6 +45,7 @@ func TestNamePassesToSecondAdapter(t *testing.T) {
 				c.Devices.Rules = []configs.Rule{{Match: profile.Match{VID: "0403"}, Name: "{{.Node}}-meter"}}
 			},
 		})
+
 		cutPower := func() {
 			synctest.Wait()
 			disk := t.TempDir() // snapshot the state before the agent can write anything at shutdown

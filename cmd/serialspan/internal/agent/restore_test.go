@@ -68,6 +68,7 @@ func TestBackupOnTheSameBoard(t *testing.T) {
 		h.restart(shed) // make the backup older than the failed disk
 		shed.crash()
 		time.Sleep(time.Minute)
+
 		h.start(restored)
 		h.net.WaitFor(10*time.Second, "the stick", server.resolves("stick"))
 		server.opens(t, "stick")
@@ -99,6 +100,7 @@ func TestBackupOnAnotherBoard(t *testing.T) {
 				id := shed.Status().ID
 				shed.crash()
 				time.Sleep(time.Minute)
+
 				standIn := h.start(restored).Status().ID
 				for range 2 {
 					time.Sleep(15 * time.Second)
@@ -116,6 +118,7 @@ func TestBackupOnAnotherBoard(t *testing.T) {
 					}
 					h.restart(restored)
 				}
+
 				for range 2 { // the command may be repeated if the restart fails
 					if stoodIn, err := restored.TakeIdentityBack(t.Context()); err != nil || stoodIn != standIn || !restored.reports("restart the agent")() {
 						t.Fatalf("TakeIdentityBack returned %v, %v, with the problems %q; want %v and advice to restart", stoodIn, err, restored.Status().Problems, standIn)
@@ -125,6 +128,7 @@ func TestBackupOnAnotherBoard(t *testing.T) {
 				h.net.WaitFor(10*time.Second, "the stick", server.resolves("stick"))
 				server.opens(t, "stick")
 				wantKept(t, restored, id)
+
 				wait.InVirtualTime(t, time.Minute, "the advice", server.reports("serialspan nodes remove "+standIn.String()))
 				for _, n := range []*node{restored, server} {
 					if _, err := n.RemoveNode(t.Context(), standIn.Short()); err != nil {
@@ -174,6 +178,7 @@ func TestCopyStaysAMemberOfItsOwn(t *testing.T) {
 				if err := decide(h, shed, server, h.start(clone)); err != nil {
 					t.Fatal(err)
 				}
+
 				time.Sleep(15 * time.Second)
 				shed.stop()
 				h.restart(clone)

@@ -58,6 +58,7 @@ func TestRestrictionOverRestarts(t *testing.T) {
 	if also := r.problem("match.path"); also != "" {
 		t.Errorf("the same cause gives a second problem: %s", also)
 	}
+
 	_, rule, _ := strings.Cut(r.problem("restricted this stick"), "put this rule first: ")
 	r.write(head + rule + "\n")
 	wait.Until(t, "the stick has its name", func() bool { return slices.Equal(r.deviceNames(), []string{"lock"}) && r.problem("rules[") == "" })
@@ -72,6 +73,7 @@ func TestLastNodeTakenOut(t *testing.T) {
 	if s := r.Status(); len(s.Problems) > 0 || len(s.Notes) != 1 || s.Notes[0].Code != "note-empty-allow" {
 		t.Errorf("got the problems %q and notes %+v, want only note-empty-allow", s.Problems, s.Notes)
 	}
+
 	r.write(head + "    allow: [all]\ncluster: {nodes: {all: " + identity.NodeID{9}.String() + "}}\n")
 	r.wantOpen("all is the name of another node", false)
 	// Ignore the note that appears if the reload hung up one of wantOpen's ports.
@@ -79,6 +81,7 @@ func TestLastNodeTakenOut(t *testing.T) {
 	if len(notes) != 1 || notes[0].Code != "note-alias-is-word" {
 		t.Errorf("the notes are %+v, want only note-alias-is-word", notes)
 	}
+
 	r.write(head + "    allow:\n")
 	wait.Until(t, "status says that it is closed", r.showsProblem(`devices.rules[0].allow: the list has become empty, so nobody may open "lock"`))
 	r.stop()
@@ -92,6 +95,7 @@ func TestLastNodeTakenOut(t *testing.T) {
 	if all := fmt.Sprint(r.Status(), r.Events(0), r.log); strings.Contains(all, secret[:10]) {
 		t.Errorf("the secret shows in %s", all)
 	}
+
 	r.write(head)
 	r.wantOpen("the key is deleted", true)
 }
@@ -106,6 +110,7 @@ func TestCaughtStickOverRestarts(t *testing.T) {
 	r.ttys = []profile.Candidate{{Path: first, Hardware: cable}, {Path: second, Hardware: lock}}
 	r.start()
 	r.wantOpen("the cable is open", true)
+
 	for _, damaged := range [][]string{nil, nil, {"tty-rules.json"}, {"tty-rules.json", "tty-rules.json.copy"}, nil} {
 		r.stop()
 		for _, name := range damaged {
@@ -115,6 +120,7 @@ func TestCaughtStickOverRestarts(t *testing.T) {
 		r.start()
 		r.wantOpen("the lock is closed", false)
 	}
+
 	advice := r.problem("has pointed to different sticks")
 	r.write(fmt.Sprintf(text, advice[strings.LastIndex(advice, "{"):strings.LastIndex(advice, "}")+1]))
 	r.wantOpen("the printed match opens the lock", true)

@@ -93,6 +93,7 @@ func TestStatusNamesMembersThatIgnoreARemoval(t *testing.T) {
 			host.setAdmins(server)
 		}
 		time.Sleep(15 * time.Second)
+
 		wantNamed := func(hosts string) {
 			t.Helper()
 			want := "removed hosts: the removal of barn is ignored on " + hosts + ", where cluster.admins does not list this host; " +
@@ -101,6 +102,7 @@ func TestStatusNamesMembersThatIgnoreARemoval(t *testing.T) {
 				t.Fatalf("status has %q, want %q", got, want)
 			}
 		}
+
 		server.remove(barn.Status().ID)
 		server.rotate(client.RotateRequest{})
 		wantNamed("desk, laptop")
@@ -139,12 +141,14 @@ func TestMemberThatMissedTheCheckIsAskedLater(t *testing.T) {
 		server.setAdmins(server, office)
 		office.setAdmins(server, office)
 		time.Sleep(15 * time.Second)
+
 		office.remove(barn.Status().ID)
 		laptop.crash()
 		server.rotate(client.RotateRequest{})
 		h.restart(server.node)
 		h.start(laptop.node)
 		time.Sleep(2 * time.Minute)
+
 		got := server.finding(problem.RemovalIncomplete)
 		if !strings.Contains(got, "ignored on laptop") || !strings.Contains(got, "rotate the secret again") {
 			t.Errorf("status has %q, want the laptop and the advice to rotate again", got)
@@ -177,12 +181,14 @@ func TestRotationAfterAnotherAdminsRemoval(t *testing.T) {
 		office.setAdmins(server, office)
 		time.Sleep(15 * time.Second)
 		office.remove(barn.Status().ID)
+
 		for range 2 {
 			_, err := server.RotateSecret(t.Context(), client.RotateRequest{})
 			if !errors.Is(err, client.Refused) || !strings.Contains(err.Error(), "the removal of barn is ignored on laptop") {
 				t.Fatalf("rotate: %v, want a refusal that names laptop", err)
 			}
 		}
+
 		server.rotate(client.RotateRequest{Force: true})
 		if server.Status().Key.Number != 2 || server.finding(problem.RemovalIncomplete) == "" {
 			t.Errorf("after --force, key %d and problems %q; want key 2 and the same problem", server.Status().Key.Number, server.Status().Problems)
@@ -216,6 +222,7 @@ func TestStatusNamesHostsWithAnOldSecret(t *testing.T) {
 		if got := server.finding(problem.NoteHostRefused); !strings.HasSuffix(got, "serialspan nodes remove "+stranger.Status().ID.String()) {
 			t.Fatalf("status has %q, want the advice to remove the stranger", got)
 		}
+
 		server.remove(stranger.Status().ID)
 		if got := server.finding(problem.NoteHostRefused); got != "" {
 			t.Errorf("after both repairs, status has %q; want no note", got)
@@ -231,6 +238,7 @@ func TestDormantSiteIsListedAndBlocksNoRotation(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		cabin.crash()
 		server.stop()
+
 		// Mark all members as dormant, as happens after a week offline.
 		if err := os.Rename(filepath.Join(server.dir, "members"), filepath.Join(server.dir, "dormant")); err != nil {
 			t.Fatal(err)
@@ -242,6 +250,7 @@ func TestDormantSiteIsListedAndBlocksNoRotation(t *testing.T) {
 		if !slices.ContainsFunc(server.Nodes(), isOffline) {
 			t.Fatalf("the hub lists %+v, want cabin as offline", server.Nodes())
 		}
+
 		server.remove(guest.Status().ID)
 		server.rotate(client.RotateRequest{})
 		h.start(cabin.node)

@@ -17,6 +17,7 @@ func TestSessionsListsEveryConsumer(t *testing.T) {
 	edge := newReal(t, base+fmt.Sprintf(stickRule, ttyStick(t), ""))
 	edge.start()
 	desk := consumerOf(t, edge)
+
 	check := func(port io.ReadWriteCloser, kind client.Kind, user string) {
 		t.Helper()
 		defer port.Close()
@@ -25,6 +26,7 @@ func TestSessionsListsEveryConsumer(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		all := desk.Sessions()
 		if len(all) != 1 {
 			t.Fatalf("%s: sessions are %+v, want one", kind, all)
@@ -38,9 +40,11 @@ func TestSessionsListsEveryConsumer(t *testing.T) {
 			s := desk.Sessions()[0]
 			return s.Sent == uint64(sent) && s.Received == uint64(len(response))
 		})
+
 		port.Close()
 		wait.Until(t, "the session to end", func() bool { return len(desk.Sessions())+len(edge.Sessions()) == 0 })
 	}
+
 	for _, kind := range []client.Kind{client.KindConsole, client.KindPort} {
 		port, err := desk.ctl.OpenPort(t.Context(), "stick", client.PortOptions{Kind: kind})
 		if err != nil {
@@ -48,6 +52,7 @@ func TestSessionsListsEveryConsumer(t *testing.T) {
 		}
 		check(port, kind, fmt.Sprint("user ", os.Geteuid()))
 	}
+
 	attached, err := desk.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "stick", TCP: "127.0.0.1:0"})
 	if err != nil {
 		t.Fatal(err)

@@ -23,6 +23,7 @@ func TestSlowNodeIsNotSilent(t *testing.T) {
 			consumer.AskNodes(t.Context())
 			return slices.ContainsFunc(consumer.Devices(), func(d client.Device) bool { return d.State == registry.StateAway })
 		}
+
 		idlePeriods := 1
 		if scope.IsFullSize(t) {
 			idlePeriods = 5
@@ -33,6 +34,7 @@ func TestSlowNodeIsNotSilent(t *testing.T) {
 				t.Error("the stick is marked unavailable although its host responds")
 			}
 		}
+
 		edge.crash()
 		time.Sleep(3 * time.Second) // let the cached probe results expire
 		if !away() {
@@ -55,10 +57,12 @@ func TestSilentWithoutDevices(t *testing.T) {
 			nodes := edge.Nodes()
 			return nodes[slices.IndexFunc(nodes, func(n client.Node) bool { return n.Name == "consumer" })].State
 		}
+
 		time.Sleep(time.Minute)
 		if now := state(); now != client.NodeAlive {
 			t.Errorf("a responding host is %s, want alive", now)
 		}
+
 		consumer.crash()
 		time.Sleep(3 * time.Second) // let the cached probe results expire
 		if now := state(); now != client.NodeSilent {

@@ -44,11 +44,13 @@ func TestSlowHostIsHealthy(t *testing.T) {
 							}
 						}
 					}
+
 					time.Sleep(30 * time.Second)
 					for range 6 {
 						look("idle")
 						time.Sleep(11 * time.Second)
 					}
+
 					port, err := w.desk.use(t.Context(), "lock")
 					if err != nil {
 						t.Fatal(err)
@@ -67,14 +69,17 @@ func TestSlowHostIsHealthy(t *testing.T) {
 							look(when)
 						}
 					}
+
 					talk("in use", roundTrip+time.Second)
 					if all := w.shed.Sessions(); len(all) != 1 || all[0].Resumed > 0 {
 						t.Errorf("the sessions are %+v, want one that was never resumed", all)
 					}
+
 					w.setLine(roundTrip+2*time.Second, false)
 					talk("with a queue", 4*w.roundTrip)
 					w.setLine(roundTrip, false)
 					talk("after a queue", 4*w.roundTrip)
+
 					w.shed.crash()
 					w.waitFor(5*time.Second+3*roundTrip, "a problem", func() bool { return len(problems(w.desk)) > 0 })
 				})
@@ -150,12 +155,14 @@ func (k doorKind) sendInCut(w *slowWorld, stick doorStick, cut time.Duration) ti
 	w.waitFor(time.Minute, "a session", u.HasSession)
 	_ = u.Send([]byte(k.first)) // Send fails only after the use has ended
 	time.Sleep(time.Second + 2*w.roundTrip)
+
 	w.setLine(w.roundTrip, cut > 0)
 	written := time.Now()
 	_ = u.Send([]byte(k.command))
 	time.Sleep(cut)
 	w.setLine(w.roundTrip, false)
 	time.Sleep(5*time.Second + 6*w.roundTrip)
+
 	stick.mu.Lock()
 	defer stick.mu.Unlock()
 	if at := slices.IndexFunc(*stick.opened, written.Before); at >= 0 {
@@ -184,6 +191,7 @@ func TestNoDoorOpensLater(t *testing.T) {
 			if !scope.HasCase(t, name == "max_stale" && line.roundTrip == 2*ms) {
 				continue
 			}
+
 			t.Run(fmt.Sprint(name, " ", line.way, " ", line.roundTrip), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					stick := doorStick{command: kind.command, mu: new(sync.Mutex), opened: new([]time.Time)}
@@ -196,6 +204,7 @@ func TestNoDoorOpensLater(t *testing.T) {
 					if kind.isOwners {
 						latest = kind.limit
 					}
+
 					var ages []time.Duration
 					for _, cut := range []time.Duration{0, 800 * ms, 2500 * ms, 4500 * ms, 6500 * ms, 9500 * ms, 18000 * ms} {
 						ages = append(ages, kind.sendInCut(w, stick, cut))
@@ -243,6 +252,7 @@ func TestWebSocketIsBackSoon(t *testing.T) {
 			if !scope.HasCase(t, name == "its device was in use") {
 				continue
 			}
+
 			t.Run(fmt.Sprint(name, ", silent ", isSilent), func(t *testing.T) {
 				for _, lasts := range durations {
 					synctest.Test(t, func(t *testing.T) {
@@ -257,11 +267,13 @@ func TestWebSocketIsBackSoon(t *testing.T) {
 						hasPath := func() bool {
 							return slices.ContainsFunc(w.shed.Nodes(), func(n client.Node) bool { return n.Path == "websocket" })
 						}
+
 						begin(w, func() { set(true) })
 						time.Sleep(lasts)
 						if hasPath() {
 							t.Fatal("the WebSocket path is still up during the outage")
 						}
+
 						set(false)
 						t.Log(w.waitFor(5*time.Second, "the WebSocket", hasPath))
 					})

@@ -63,6 +63,7 @@ func (s *slowTCP) dial(ctx context.Context, network, address string) (net.Conn, 
 			return nil, ctx.Err()
 		}
 	}
+
 	back, err := s.lawProxy.dial(ctx, network, address)
 	if err != nil {
 		return nil, err
@@ -80,6 +81,7 @@ func (s *slowTCP) carry(to, from net.Conn) {
 		bytes []byte
 		due   time.Time
 	}
+
 	segments := make(chan segment, 4096)
 	go func() {
 		defer to.Close()
@@ -89,6 +91,7 @@ func (s *slowTCP) carry(to, from net.Conn) {
 		}
 	}()
 	defer close(segments)
+
 	waiting := make(chan []byte, 4096)
 	go func() {
 		defer close(waiting)
@@ -100,6 +103,7 @@ func (s *slowTCP) carry(to, from net.Conn) {
 			waiting <- append([]byte(nil), buf[:n]...)
 		}
 	}()
+
 	for bytes := range waiting {
 		delay, healed := s.state()
 		if healed != nil {
@@ -124,6 +128,7 @@ func newSlowWorld(t *testing.T, network lawNetwork, roundTrip time.Duration, ope
 	w.shed = &node{name: "shed", open: open, dir: t.TempDir(), addr: w.net.Addr(), change: func(c *configs.Config) { c.Devices.Rules = []configs.Rule{rule} }}
 	w.desk = &node{name: "desk", dir: t.TempDir(), addr: w.net.Addr()}
 	w.shed.join = []string{w.desk.addr.String()}
+
 	if network != direct {
 		w.cloud = &node{name: "cloud", dir: t.TempDir(), addr: w.net.Addr(), change: func(c *configs.Config) { c.Mesh.Relay = "on" }}
 		w.shed.join, w.desk.join = []string{w.cloud.addr.String()}, []string{w.cloud.addr.String()}
@@ -134,6 +139,7 @@ func newSlowWorld(t *testing.T, network lawNetwork, roundTrip time.Duration, ope
 		w.cloud.webSocket = func() mesh.WebSocket { return mesh.WebSocket{Listener: w.tcp.listen(), URL: lawURL} }
 		w.shed.join, w.shed.webSocket = []string{lawURL}, func() mesh.WebSocket { return mesh.WebSocket{Dial: w.tcp.dial} }
 	}
+
 	w.setLine(roundTrip, false)
 	if w.cloud != nil {
 		w.start(w.cloud)

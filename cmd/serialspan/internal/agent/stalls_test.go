@@ -31,6 +31,7 @@ func stallHouse(t *testing.T, seed uint64) {
 	consumer, third := h.start(&node{name: "consumer", join: join}), h.start(&node{name: "third", join: join})
 	nodes := []*node{edge, consumer, third}
 	h.net.WaitFor(5*time.Second, "the device at the consumer", consumer.resolves("edge-stick"))
+
 	stream, err := consumer.use(t.Context(), "edge-stick")
 	if err != nil {
 		t.Fatal(err)
@@ -39,6 +40,7 @@ func stallHouse(t *testing.T, seed uint64) {
 	var running sync.WaitGroup
 	running.Go(c.write)
 	running.Go(c.read)
+
 	for round := range 3 * len(nodes) {
 		time.Sleep(time.Duration(random.Int64N(int64(500 * time.Millisecond))))
 		stalled := nodes[round%len(nodes)]
@@ -54,6 +56,7 @@ func stallHouse(t *testing.T, seed uint64) {
 			return back >= sent
 		})
 	}
+
 	c.finish()
 	running.Wait()
 	if sent, back := c.counts(); c.failed != nil || sent != back {

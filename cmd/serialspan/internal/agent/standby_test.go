@@ -48,6 +48,7 @@ func TestStandbyTakesOver(t *testing.T) {
 				if time.Sleep(time.Second); !row.atRest {
 					program = h.poll(h.desk, "zwave")
 				}
+
 				mend := row.fault(h, first)
 				if row.atRest {
 					h.awaitDialler(row.limit, first)
@@ -58,6 +59,7 @@ func TestStandbyTakesOver(t *testing.T) {
 				if gaps := program.port.Losses().Gaps; !row.atRest && gaps == 0 {
 					t.Error("no gap is counted")
 				}
+
 				time.Sleep(2 * time.Second)
 				mend()
 				time.Sleep(15 * time.Second)
@@ -66,6 +68,7 @@ func TestStandbyTakesOver(t *testing.T) {
 				if h.wantConnections(2); h.dialler() != second {
 					t.Errorf("%s has not kept the gateway: %+v", second.name, h.desk.Devices())
 				}
+
 				for _, n := range append(h.hosts, h.desk) {
 					if all := problems(n); len(all) > 0 {
 						t.Errorf("%s has the problems %q, want none", n.name, all)
@@ -91,6 +94,7 @@ func TestStandbyAtRest(t *testing.T) {
 		first := h.startAll()
 		other := h.hosts[1-slices.Index(h.hosts, first)]
 		program := h.poll(other, "zwave")
+
 		h.gateway.closeIdle()
 		program.wantAnswer(time.Second)
 		if h.wantConnections(2); h.awaitDialler(30*time.Second, nil) != first {
@@ -99,6 +103,7 @@ func TestStandbyAtRest(t *testing.T) {
 		if _, err := h.desk.use(t.Context(), "zwave@"+other.name); err == nil || !strings.Contains(err.Error(), "it is on standby") {
 			t.Errorf("open on the standby host: got %v, want an error saying that it is on standby", err)
 		}
+
 		first.stop()
 		program.wantAnswer(10 * time.Second) // the remaining host takes over and serves its local program
 		h.awaitDialler(30*time.Second, first)
@@ -115,10 +120,12 @@ func TestStandbyGatewayKeepsTheOldHost(t *testing.T) {
 		first := h.startAll()
 		other := h.hosts[1-slices.Index(h.hosts, first)]
 		program := h.poll(h.desk, "zwave")
+
 		h.setCut(first, true)
 		h.gateway.setWay(first.name, false)
 		time.Sleep(12 * time.Second)
 		wantSays(t, other, "gateway-kept", "still holding the connection from host "+first.name, "kickolduser")
+
 		h.setCut(first, false)
 		h.gateway.setWay(first.name, true)
 		program.wantAnswer(10 * time.Second)
@@ -141,6 +148,7 @@ func TestStandbyAfterAPowerCut(t *testing.T) {
 					r.Allow = []string{desk}
 				}
 			}
+
 			h.start(a)
 			h.awaitDialler(15*time.Second, nil)
 			h.start(b)
@@ -149,6 +157,7 @@ func TestStandbyAfterAPowerCut(t *testing.T) {
 			if says(b, "gateway-no-takeover", "the rule on host a excludes") != isWider {
 				t.Errorf("b reports %s, want its takeover refused = %v", describe(statusOf(b)), isWider)
 			}
+
 			a.crash()
 			b.crash()
 			h.desk.crash()
@@ -176,11 +185,13 @@ func TestStandbyTrustsOnlyItsList(t *testing.T) {
 				r.Standby = []string{h.desk.Status().ID.String()}
 			}
 		}
+
 		h.start(a)
 		h.awaitDialler(15*time.Second, nil)
 		h.start(b)
 		time.Sleep(5 * time.Second)
 		h.poll(h.desk, "zwave")
+
 		a.crash()
 		time.Sleep(15 * time.Second)
 		h.wantConnections(1)
@@ -201,6 +212,7 @@ func TestStandbyIsAdded(t *testing.T) {
 			}
 		}
 		h.gateway.keepsOld = true
+
 		h.start(a)
 		h.net.WaitFor(5*time.Second, "the gateway", h.desk.resolves("zwave"))
 		time.Sleep(time.Second)
@@ -240,10 +252,12 @@ func TestStandbyOtherListStaysBarred(t *testing.T) {
 				r.Allow = []string{a.Status().ID.String()}
 			}
 		}
+
 		h.start(a)
 		h.awaitDialler(30*time.Second, nil)
 		h.start(b)
 		wait.InVirtualTime(t, time.Minute, "b to be barred", func() bool { return says(b, "gateway-no-takeover") })
+
 		a.stop()
 		h.gateway.setWay("a", false)
 		h.start(a)
@@ -284,6 +298,7 @@ func TestStandbyListsDiffer(t *testing.T) {
 							narrow(r)
 						}
 					}
+
 					h.start(a)
 					h.awaitDialler(30*time.Second, nil)
 					h.start(b)
@@ -314,12 +329,14 @@ func TestStandbyRemovedHostDoesNotDial(t *testing.T) {
 				if isOff {
 					removed.stop()
 				}
+
 				for _, n := range []*node{h.desk, other} {
 					if _, err := n.RemoveNode(t.Context(), id.String()); err != nil {
 						t.Fatal(err)
 					}
 				}
 				h.awaitDialler(time.Minute, removed)
+
 				if isOff {
 					h.start(removed)
 				}
@@ -343,6 +360,7 @@ func TestCopyDialsNoGateway(t *testing.T) {
 				h.net.WaitFor(15*time.Second, "the gateway", h.desk.resolves("zwave"))
 				time.Sleep(time.Second)
 				program := h.poll(h.desk, "zwave")
+
 				clone := h.cloneOf(original, radio(), "")
 				clone.change, clone.dial = original.change, h.gateway.dialFrom("copy")
 				h.start(clone)
@@ -353,6 +371,7 @@ func TestCopyDialsNoGateway(t *testing.T) {
 				if standby == nil {
 					wantSays(t, clone, "gateway-away", "treated as a copy", "fix the identity problem first")
 				}
+
 				original.crash()
 				wait.InVirtualTime(t, time.Minute, "the copy to dial", func() bool { return h.gateway.connections() == 2 })
 			})
@@ -370,11 +389,13 @@ func TestCopyLeavesTheGateway(t *testing.T) {
 		h.gateway.setWay("a", false)
 		original := h.start(h.hosts[0])
 		h.net.WaitFor(15*time.Second, "the device", func() bool { return len(h.desk.Devices()) == 1 })
+
 		clone := h.cloneOf(original, radio(), "")
 		clone.change, clone.dial = original.change, h.gateway.dialFrom("copy")
 		h.setCut(clone, true)
 		h.start(clone)
 		h.net.WaitFor(5*time.Second, "the copy to dial", func() bool { return h.gateway.connections() == 1 })
+
 		h.gateway.setWay("a", true)
 		h.setCut(clone, false)
 		wantSays(t, clone, "identity-is-copy")

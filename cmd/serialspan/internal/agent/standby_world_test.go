@@ -113,6 +113,7 @@ func (g *echoGateway) serve(c *gatewayClient) {
 		if isCut {
 			c.lost.Add(int64(n))
 		}
+
 		if isOver || err == io.EOF || err == io.ErrClosedPipe {
 			g.mu.Lock()
 			defer g.mu.Unlock()
@@ -121,6 +122,7 @@ func (g *echoGateway) serve(c *gatewayClient) {
 			}
 			return
 		}
+
 		if n > 0 && !isCut {
 			g.mu.Lock()
 			g.got += n
@@ -240,6 +242,7 @@ func (h *standbyHouse) poll(at *node, query string) *poller {
 		h.t.Fatal(err)
 	}
 	p.port = port
+
 	var both sync.WaitGroup
 	h.t.Cleanup(func() { port.Close(); both.Wait() })
 	both.Go(func() {
@@ -256,6 +259,7 @@ func (h *standbyHouse) poll(at *node, query string) *poller {
 			}
 		}
 	})
+
 	p.wantAnswer(time.Second)
 	return p
 }

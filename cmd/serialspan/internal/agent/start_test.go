@@ -107,6 +107,7 @@ func TestCommandsWaitForMembers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newLawWorld(t, rand.New(rand.NewPCG(1, 1)), false)
+
 				began := time.Now()
 				if err := command(t.Context(), w.start(&node{name: "new", join: w.desk.join})); err != nil || time.Since(began) > time.Second {
 					t.Errorf("the command returned %v after %v, want success within 1s", err, time.Since(began))
@@ -150,6 +151,7 @@ func TestMissingDeviceBecomesAProblem(t *testing.T) {
 				n := row.prepare(w)
 				n.change = attachLock
 				w.start(n)
+
 				began := time.Now()
 				for len(blames(n)) == 0 && time.Since(began) <= row.most {
 					time.Sleep(100 * time.Millisecond)

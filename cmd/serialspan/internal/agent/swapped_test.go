@@ -58,6 +58,7 @@ func TestSwappedDirectory(t *testing.T) {
 		}
 		return
 	}
+
 	stick, path, err := publish.OpenSimulatedPTY()
 	if err != nil {
 		t.Fatal(err)
@@ -71,6 +72,7 @@ func TestSwappedDirectory(t *testing.T) {
 	r.write(string(shared) + "devices: {rules: [{match: {path: " + path + "}, name: stick, hold: 50ms}]}\n")
 	r.start()
 	wait.Until(t, "the device is there", func() bool { _, err := r.Resolve("stick"); return err == nil })
+
 	runAsNobody(t, "SERIALSPAN_TEST_OTHER_USER="+r.dir)
 	e := filepath.Join(r.dir, "theirs", "e")
 	app, err := os.OpenFile(filepath.Join(e+"-before", "zz2.sh"), os.O_RDWR|syscall.O_NOCTTY, 0)
@@ -79,6 +81,7 @@ func TestSwappedDirectory(t *testing.T) {
 	}
 	defer app.Close()
 	wait.Until(t, "the application has the device", func() bool { return r.Attachments()[0].State == client.AttachmentConnected })
+
 	r.write(string(shared)) // remove the rule, which unpublishes the device
 	tried := func() bool {
 		_, err := os.Lstat(filepath.Join(r.dir, "roots", "zz2.sh"))
@@ -86,6 +89,7 @@ func TestSwappedDirectory(t *testing.T) {
 	}
 	wait.Until(t, "the link is made anew after an outage", tried)
 	r.untouched()
+
 	r.stop()
 	r.start()
 	wait.Until(t, "the link is made anew after a restart", tried)
@@ -96,6 +100,7 @@ func TestSwappedDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	wait.Until(t, "the link is made where it was", func() bool { _, err := os.Stat(filepath.Join(e, "zz2.sh")); return err == nil })
+
 	// Detach must not remove a link in root's directory, even one with the same name and target.
 	node, err := os.Readlink(filepath.Join(e, "zz2.sh"))
 	if err == nil {
@@ -104,6 +109,7 @@ func TestSwappedDirectory(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if _, err := r.ctl.Detach(t.Context(), "stick"); err != nil {
 		t.Fatal(err)
 	}
@@ -144,6 +150,7 @@ func swapWhileMade(t *testing.T, dir string) {
 	if err := os.Symlink(filepath.Join(dir, "roots"), e+"2"); err != nil {
 		t.Fatal(err)
 	}
+
 	stop, stopped := make(chan struct{}), make(chan error)
 	go func() {
 		for {
@@ -159,6 +166,7 @@ func swapWhileMade(t *testing.T, dir string) {
 			}
 		}
 	}()
+
 	ctl := client.New(client.Config{Socket: filepath.Join(dir, "s")})
 	made := 0
 	for began := time.Now(); time.Since(began) < 2*time.Second; {
@@ -173,6 +181,7 @@ func swapWhileMade(t *testing.T, dir string) {
 			}
 		}
 	}
+
 	close(stop)
 	if err := <-stopped; err != nil {
 		t.Error(err)

@@ -110,6 +110,7 @@ func TestOpenOnAThinLine(t *testing.T) {
 		time.Sleep(time.Minute)
 		w.line.Set(meshtest.Shape{Delay: w.scene.roundTrip / 2})
 	}
+
 	for name, test := range map[string]struct {
 		metered, isReady bool
 		steps            []func(*thinWorld)
@@ -136,11 +137,13 @@ func TestOpenOnAThinLine(t *testing.T) {
 					step(w)
 				}
 				time.Sleep(100 * time.Second)
+
 				w.throttle()
 				began := time.Now()
 				if w.open(); time.Since(began) < time.Second != test.isReady {
 					t.Errorf("the open took %v, want under 1s = %v", time.Since(began), test.isReady)
 				}
+
 				time.Sleep(time.Second)
 				isFree := w.desk.resolves("meter")
 				if test.isReady && !isFree() {
@@ -169,6 +172,7 @@ func TestHostsConnectOnAThinLine(t *testing.T) {
 			w.desk.stop() // closes the connection that the session used
 			w.start(w.desk)
 			time.Sleep(190 * time.Second) // let the hosts measure the link as loss-free
+
 			w.throttle()
 			began := time.Now()
 			w.open()
@@ -194,6 +198,7 @@ func TestLineWithAShortQueueIsUsedWhenItIsFreeAgain(t *testing.T) {
 		time.Sleep(throttled)
 		w.line.Set(meshtest.Shape{Delay: s.roundTrip / 2})
 		time.Sleep(lasts - throttled + time.Second)
+
 		if n, isWhole := got.count(); n != int(lasts/pieceEvery) || !isWhole {
 			t.Fatalf("%d pieces arrived (contiguous: %v, hang-up: %v), want all %d", n, isWhole, got.hungUp(), int(lasts/pieceEvery))
 		}
@@ -229,6 +234,7 @@ func TestMeteredStreamIsGathered(t *testing.T) {
 			w := newThinWorld(t, s, 1)
 			got := w.stream(lasts)
 			time.Sleep(time.Second) // wait for batching to start
+
 			up, down := w.line.Bytes()
 			time.Sleep(lasts - time.Second)
 			bytes, received := w.line.Bytes()
@@ -236,6 +242,7 @@ func TestMeteredStreamIsGathered(t *testing.T) {
 				bytes = received - down
 			}
 			time.Sleep(time.Second)
+
 			n, _ := got.count()
 			rate, delay := float64(bytes)*8/1000/(lasts-time.Second).Seconds(), slices.Max(got.delays(0, lasts))
 			t.Logf("to the device %v: %.1f kbit/s", toDevice, rate)
@@ -258,6 +265,7 @@ func TestTooThinLineIsTheOnlyProblem(t *testing.T) {
 			w.throttle()
 			got := w.stream(90 * time.Second)
 			time.Sleep(50 * time.Second)
+
 			who := map[bool]string{false: "the device sends", true: "the program writes"}[toDevice]
 			text := regexp.MustCompile(`^device meter: the link to host \w+ is too slow: ` + who + ` ([\d.]+) kbit/s, but the link carries only ([\d.]+) kbit/s`)
 			for _, n := range []*node{w.shed, w.desk} {
@@ -272,6 +280,7 @@ func TestTooThinLineIsTheOnlyProblem(t *testing.T) {
 					t.Errorf("%v: %s reports %s, want the payload rate and a link rate of 8 to 32 kbit/s", s, n.name, describe(status))
 				}
 			}
+
 			w.line.Set(meshtest.Shape{Delay: s.roundTrip / 2})
 			time.Sleep(30 * time.Second)
 			if _, isWhole := got.count(); !isWhole || got.hungUp() != nil || len(problems(w.shed))+len(problems(w.desk)) > 0 {
@@ -293,11 +302,13 @@ func TestGatheredCommandsDoNotOutliveACut(t *testing.T) {
 			w := newThinWorld(t, s, seed)
 			got := w.stream(20 * time.Second)
 			time.Sleep(3*time.Second + time.Duration(random.IntN(100))*time.Millisecond)
+
 			cut := time.Second + time.Duration(random.IntN(5000))*time.Millisecond
 			w.line.Set(meshtest.Shape{Loss: 1})
 			time.Sleep(cut)
 			w.line.Set(meshtest.Shape{Delay: s.roundTrip / 2})
 			time.Sleep(20 * time.Second)
+
 			n, _ := got.count()
 			oldest, lost := slices.Max(got.delays(0, time.Hour)), int(w.program.Status().Lost)
 			if limit := 2*time.Second + 2*s.roundTrip; oldest > limit {
@@ -365,6 +376,7 @@ func TestThinLines(t *testing.T) {
 				w.throttle()
 				got := w.stream(4 * quarter)
 				time.Sleep(5 * quarter)
+
 				median := func(from time.Duration) time.Duration {
 					if delays, half := got.delays(from, from+quarter), int(quarter/pieceEvery/2); len(delays) > half {
 						return delays[half]
@@ -381,6 +393,7 @@ func TestThinLines(t *testing.T) {
 						t.Errorf("%v: the median delay went from %v to %v, want it to stay stable", s, early, late)
 					}
 				}
+
 				w.line.Set(meshtest.Shape{})
 				time.Sleep(quarter)
 				n, isWhole := got.count()

@@ -82,6 +82,7 @@ func newThinWorld(t *testing.T, s thinScene, seed uint64) *thinWorld {
 		c.Mesh.Metered = s.metered
 		c.Devices.Rules = []configs.Rule{{Match: profile.Match{Path: stickPath}, Name: "meter", MaxStale: configs.Age(s.maxStale)}}
 	}}
+
 	w.line = w.net.Line(w.shed.addr)
 	w.line.Set(meshtest.Shape{Delay: s.roundTrip / 2})
 	if s.path != thinDirect {
@@ -91,12 +92,14 @@ func newThinWorld(t *testing.T, s thinScene, seed uint64) *thinWorld {
 		w.net.CutAddrs(w.shed.addr, w.cloud.addr)
 		w.shed.join, w.shed.webSocket = []string{lawURL}, func() mesh.WebSocket { return mesh.WebSocket{Dial: w.dialer(&proxy)} }
 	}
+
 	w.start(w.shed)
 	for began := time.Now(); !w.desk.resolves("meter")(); time.Sleep(100 * time.Millisecond) {
 		if time.Since(began) > 2*time.Minute {
 			t.Fatalf("%v: the desk does not find the meter", s)
 		}
 	}
+
 	time.Sleep(5*time.Second + 5*s.roundTrip) // let the initial sync finish
 	w.open()
 	time.Sleep(3*time.Second + 2*s.roundTrip)
@@ -247,6 +250,7 @@ func (w *thinWorld) stream(lasts time.Duration) *arrivals {
 	got.mu.Lock()
 	got.began, got.size = time.Now(), w.scene.piece
 	got.mu.Unlock()
+
 	ctx, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	w.t.Cleanup(func() { stop(); w.program.Close(); running.Wait() })
@@ -256,6 +260,7 @@ func (w *thinWorld) stream(lasts time.Duration) *arrivals {
 		defer got.mu.Unlock()
 		got.err = fmt.Errorf("the program's read has ended after %v: %v", time.Since(got.began), err)
 	})
+
 	running.Go(func() {
 		piece, every := make([]byte, w.scene.piece), cmp.Or(w.scene.every, pieceEvery)
 		for n := 0; time.Duration(n)*every < lasts && ctx.Err() == nil; n++ {

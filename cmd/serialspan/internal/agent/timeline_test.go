@@ -150,6 +150,7 @@ func TestStoryNamesTheCause(t *testing.T) {
 		time.Sleep(d)
 		w.net.Heal([]*meshtest.Node{shed}, []*meshtest.Node{desk})
 	}
+
 	for _, test := range []struct {
 		name  string
 		cause func(w *storyWorld)
@@ -207,6 +208,7 @@ func TestStoryNamesTheCause(t *testing.T) {
 				if _, report := w.story(w.desk, 0); strings.IndexByte(report.Day.States, test.day) < 0 {
 					t.Errorf("the 24-hour summary lacks the state %c: %s", test.day, report.Day.States)
 				}
+
 				w.restartBoth()
 				story, report := w.story(w.desk, 0)
 				wantLines(t, story, append(test.want, "shed  the agent on shed was stopped", "shed  the agent on shed started", "desk  the agent on desk was stopped", "desk  the agent on desk started")...)
@@ -219,6 +221,7 @@ func TestStoryNamesTheCause(t *testing.T) {
 				if test.name == "unplugged" {
 					wantLines(t, story, "shed  problem ended after *unplugged")
 				}
+
 				story, _ = w.story(w.desk, 80)
 				t.Logf("serialspan events lock --since 03:00\n%s", story)
 			})
@@ -240,6 +243,7 @@ func TestStoryWithoutTheOwner(t *testing.T) {
 		time.Sleep(time.Until(w.began.Add(2*time.Hour + time.Minute)))
 		w.desk.clock.(*hostClock).boot()
 		w.start(w.desk)
+
 		story, _ := w.story(w.desk, 0)
 		wantLines(t, story, "03:00:1*was hung up*shed did not respond", "desk  between Jan  1 03:0* and 05:01:00: desk lost power", "these are only the events from desk")
 		for name, exists := range map[string]bool{"lokc": false, "lock@shde": false, "lock@shed": true} {
@@ -247,6 +251,7 @@ func TestStoryWithoutTheOwner(t *testing.T) {
 				t.Errorf("Timeline(%s) returned %v, want success = %v", name, err, exists)
 			}
 		}
+
 		note := slices.IndexFunc(w.desk.Status().Notes, func(p client.Problem) bool { return p.Code == "note-recent-events" })
 		if note >= 0 {
 			t.Errorf("the notes are %+v, want none about recent events after two hours", w.desk.Status().Notes)
@@ -266,6 +271,7 @@ func TestStoryIsForListedMembers(t *testing.T) {
 			w.stick.set(true, nil)
 			time.Sleep(3 * time.Second)
 		}
+
 		replug()
 		w.app.stop()
 		w.restartShed(func(r *configs.Rule) { r.Allow = []string{w.desk.Status().ID.String()} })
@@ -273,6 +279,7 @@ func TestStoryIsForListedMembers(t *testing.T) {
 		pod := w.run(w.desk, 0, lawStyles[3], session.TakeNormal)
 		time.Sleep(10 * time.Second)
 		replug()
+
 		for _, story := range []int{0, 100} {
 			listed, other := w.desk.AskForEvents(w.shed.Status().ID, "lock", story), guest.AskForEvents(w.shed.Status().ID, "lock", story)
 			if have := kinds(other.Events); !slices.Equal(have, []client.EventKind{client.EventUnplugged, client.EventBack}) || other.Day != nil || strings.Contains(fmt.Sprint(other), "home/zwave") {
@@ -289,12 +296,14 @@ func TestStoryIsForListedMembers(t *testing.T) {
 				t.Errorf("desk got %s, want the agent's start included = %v", text, story > 0)
 			}
 		}
+
 		pod.stop()
 		w.stick.set(true, occupiedError{})
 		time.Sleep(10 * time.Second)
 		if d := guest.Devices()[0]; d.State != client.DeviceInUse || strings.Contains(d.Detail, "gpsd") {
 			t.Errorf("the guest sees %+v, want it in use without the local program's name", d)
 		}
+
 		story, _ := w.story(guest, 0)
 		wantLines(t, story, "guest is not in the device's allow list")
 		if notes := fmt.Sprint(w.desk.Status().Notes); !strings.Contains(notes, "gaps recently see: serialspan events lock") {
@@ -319,6 +328,7 @@ func TestStateWritesAreFew(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer port.Close()
+
 		minutes := 60
 		if scope.IsShort() {
 			minutes = 5
@@ -331,6 +341,7 @@ func TestStateWritesAreFew(t *testing.T) {
 			s.plug("shed")
 			time.Sleep(3 * time.Second)
 		}
+
 		for name, count := range counters {
 			writes, all := count(), 0
 			for _, n := range writes {
@@ -346,6 +357,7 @@ func TestStateWritesAreFew(t *testing.T) {
 		if len(events) != 1 || events[0].Times != 12*minutes {
 			t.Errorf("the repeats are not merged: %v", events)
 		}
+
 		time.Sleep(4 * time.Minute) // skip the write of the member list, ten minutes after the start
 		for _, count := range counters {
 			count()

@@ -53,6 +53,7 @@ func TestRotateUnderASession(t *testing.T) {
 		if err := os.MkdirAll(obstacle, 0o700); err != nil {
 			t.Fatal(err)
 		}
+
 		cloud := h.start(&node{name: "cloud"})
 		through := []string{cloud.addr.String()}
 		h.start(&node{name: "edge", join: through, change: edgeChange})
@@ -73,6 +74,7 @@ func TestRotateUnderASession(t *testing.T) {
 			}
 		}()
 		time.Sleep(time.Second)
+
 		number, err := cloud.RotateSecret(t.Context(), client.RotateRequest{})
 		if err != nil || number != 2 {
 			t.Fatalf("RotateSecret returned key %d, %v; want key 2", number, err)
@@ -81,6 +83,7 @@ func TestRotateUnderASession(t *testing.T) {
 		if r := cloud.Status().Key.Rotation; len(r.Has) != 2 || len(r.Missing) != 0 {
 			t.Errorf("the rotation is %+v, want 2 members updated and none missing", r)
 		}
+
 		if _, err := io.ReadFull(stream, got); err != nil || !bytes.Equal(got, sent) {
 			t.Errorf("the echo differs from the data that was sent (read error: %v)", err)
 		}
@@ -100,12 +103,14 @@ func TestRotateUnderASession(t *testing.T) {
 		if keyIn(t, lockedFile) != 1 || keyIn(t, spare) != 2 || !told() {
 			t.Errorf("the problems are %q; want the unwritable file reported, and key 2 only in the state directory", locked.Status().Problems)
 		}
+
 		stream.Close()
 		locked.stop()
 		locked = h.start(&node{name: "locked", dir: locked.dir, addr: locked.addr, join: through, change: lockedChange})
 		if locked.Status().Key.Number != 2 || !told() {
 			t.Errorf("after a restart: key %d and problems %q; want key 2 and the unwritable file reported", locked.Status().Key.Number, locked.Status().Problems)
 		}
+
 		if err := os.RemoveAll(lockedFile + identity.PreviousSuffix); err != nil {
 			t.Fatal(err)
 		}
@@ -142,6 +147,7 @@ func TestRemoveEndsSessions(t *testing.T) {
 					rules(c)
 					c.Cluster.Nodes = map[string]string{"friend": lost.String()}
 				}})
+
 				h.net.WaitFor(5*time.Second, "the stick", nodes["consumer"].resolves("edge-stick"))
 				stream, err := nodes["consumer"].use(t.Context(), "edge-stick")
 				if err != nil {
@@ -163,6 +169,7 @@ func TestRemoveEndsSessions(t *testing.T) {
 				if text := strings.Join(removal.Notes, "\n"); !strings.Contains(text, "secret rotate") || !strings.Contains(text, "cluster.nodes.friend") {
 					t.Errorf("the notes are %q, want advice about the secret and the alias", text)
 				}
+
 				began := time.Now()
 				for {
 					if _, err = stream.Read(make([]byte, 100)); err != nil {
@@ -172,6 +179,7 @@ func TestRemoveEndsSessions(t *testing.T) {
 				if took := time.Since(began); took > 2*time.Second || !strings.Contains(err.Error(), "host was removed from the cluster") {
 					t.Errorf("the session ended after %v with %v, want a removal error within 2s", took, err)
 				}
+
 				h.net.WaitFor(5*time.Second, "it to be out", func() bool { return cloud.Status().Members == 2 })
 				if who == "edge" && (len(cloud.Devices()) > 0 || len(nodes["consumer"].Devices()) > 0) {
 					t.Error("the removed host's devices are still listed")
@@ -185,6 +193,7 @@ func TestRemoveEndsSessions(t *testing.T) {
 				if shown != 1 {
 					t.Errorf("shown as removed %d times, want once", shown)
 				}
+
 				if text := strings.Join(cloud.Status().Problems, "\n"); !strings.Contains(text, "cluster.nodes.friend: refers to the removed host") {
 					t.Errorf("status does not name the alias: %q", text)
 				}
@@ -213,6 +222,7 @@ func TestRemoveNeedsOneMember(t *testing.T) {
 		sheds[0].crash()
 		time.Sleep(time.Minute)
 		h.restart(server)
+
 		if _, err := server.RemoveNode(t.Context(), "shed"); !errors.Is(err, client.Ambiguous) || !strings.Contains(err.Error(), dead.String()+" (offline)") {
 			t.Fatalf("remove by name: got %v, want Ambiguous with the offline member's NodeID", err)
 		}
@@ -221,6 +231,7 @@ func TestRemoveNeedsOneMember(t *testing.T) {
 				t.Errorf("ping %s: got %v, %v; want %v", word, pong.ID, err, living)
 			}
 		}
+
 		if removal, err := server.RemoveNode(t.Context(), dead.Short()); err != nil || removal.ID != dead {
 			t.Fatalf("remove by short ID: got %+v, %v; want %v", removal, err, dead)
 		}
@@ -243,6 +254,7 @@ func TestGuestIsRemovedOnEachMember(t *testing.T) {
 		attic, shed := join("attic"), join("shed")
 		guest := h.start(&node{name: "guest", join: attic.join, change: ownSecret})
 		time.Sleep(15 * time.Second)
+
 		command := "serialspan nodes remove " + guest.Status().ID.String()
 		remove := func(n *node) string {
 			t.Helper()
@@ -260,6 +272,7 @@ func TestGuestIsRemovedOnEachMember(t *testing.T) {
 				t.Fatalf("rotate: got %v, want Refused with the command to run on %s", err, members)
 			}
 		}
+
 		if notes := remove(server); !strings.Contains(notes, "run on attic, shed: "+command) {
 			t.Errorf("the notes are %q, want the command to run on attic and shed", notes)
 		}
@@ -272,6 +285,7 @@ func TestGuestIsRemovedOnEachMember(t *testing.T) {
 		if notes := remove(shed); strings.Contains(notes, "nodes remove") {
 			t.Errorf("the notes after the last removal are %q, want no further command", notes)
 		}
+
 		if _, err := server.RotateSecret(t.Context(), client.RotateRequest{}); err != nil {
 			t.Fatal(err)
 		}
@@ -282,6 +296,7 @@ func TestGuestIsRemovedOnEachMember(t *testing.T) {
 		if !guest.reports("removed")() || guest.reports("nodes remove")() {
 			t.Errorf("the guest reports %q, want its removal without a remove command", guest.Status().Problems)
 		}
+
 		guest.stop()
 		later := join("later")
 		time.Sleep(15 * time.Second)

@@ -36,6 +36,7 @@ func TestTwinsOnTwoMachines(t *testing.T) {
 					time.Sleep(10 * time.Second)
 					return n
 				}
+
 				one, name := newStick(), map[string]string{"": "garage-serial", "stick": "stick"}[rule]
 				garage := start(one, "garage", nil)
 				join := []string{garage.addr.String()}
@@ -44,12 +45,14 @@ func TestTwinsOnTwoMachines(t *testing.T) {
 				if _, err := server.Accept(name); err != nil {
 					t.Fatal(err)
 				}
+
 				start(newStick(), "shed", join)
 				one.plug("")
 				time.Sleep(time.Minute)
 				if r, err := server.Resolve(name); err == nil {
 					t.Errorf("%s leads to the stick of %s", name, r.Device.Node)
 				}
+
 				one.plug("garage")
 				time.Sleep(time.Second)
 				if r, err := server.Resolve(name); err != nil || r.Device.Node != "garage" || r.Device.HasUniqueSerial() {
@@ -107,6 +110,7 @@ func TestIdentityOfRelease(t *testing.T) {
 			d := registry.Device{Name: "at-" + s.Hardware.Port, Kind: "serial", Hardware: s.Hardware}
 			stored[d.Name], macs[d.Name] = map[string]any{"port": 6060 + i, "stick": d}, homeassistant.IdentityOf("", d).MAC
 		}
+
 		n := h.start(offering("garage", nil))
 		n = restarted(n, offering("garage", []string{"at-2", "at-1", "at-3", "at-4"}, sticks...))
 		data, err := json.Marshal(map[string]any{"devices": stored})
@@ -116,6 +120,7 @@ func TestIdentityOfRelease(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		first := h.offersOf(n)
 		for entry, isOld := range map[string]bool{"at-1": false, "at-2": true, "at-3": true, "at-4": false} {
 			o, ok := first[entry]
@@ -126,6 +131,7 @@ func TestIdentityOfRelease(t *testing.T) {
 		if have, want := first["at-4"].Stick.USB, (registry.USB{Maker: "Maker", Release: 0x100, Class: 0xff}); have != want {
 			t.Errorf("a new stick has %+v, want %+v", have, want)
 		}
+
 		again := h.offersOf(restarted(n, offering("garage", []string{"at-1", "at-2", "at-3@garage", "at-4"}, sticks...)))
 		for entry, before := range map[string]string{"at-1": "at-1", "at-2": "at-2", "at-3@garage": "at-3", "at-4": "at-4"} {
 			if o := again[entry]; o.MAC != first[before].MAC || o.Stick.USB != first[before].Stick.USB {
@@ -165,10 +171,12 @@ func TestIdentityAtASecondAgent(t *testing.T) {
 		first, second := offering("first", []string{"at-1"}), offering("second", []string{"at-1"})
 		first.join, second.join = []string{garage.addr.String()}, []string{garage.addr.String()}
 		want := h.offersOf(first)["at-1"]
+
 		h.offersOf(restarted(garage, offering("garage", nil, stick)))
 		if all := h.offersOf(second); len(all) > 0 {
 			t.Errorf("the second agent offers %+v while the first is running, want nothing", all)
 		}
+
 		first.stop()
 		time.Sleep(time.Minute)
 		if have := second.Offers()["at-1"]; have.Device == "" || have.MAC != want.MAC || have.Stick.USB != want.Stick.USB {
@@ -192,6 +200,7 @@ func TestOfferedUART(t *testing.T) {
 			c.Devices.Rules = []configs.Rule{{Match: profile.Match{Path: stickPath}, Name: "hat"}}
 			c.Attachments = []client.AttachmentSpec{{Device: "hat", TCP: "192.0.2.1:6638", Expose: true}}
 		}
+
 		o := h.offersOf(n)["hat"]
 		if !slices.Contains(o.Stick.Capabilities, session.CapabilityModem) || o.Coordinator != 6638 || o.CoordinatorAddress.String() != "192.0.2.1" {
 			t.Errorf("the offer is %+v, want modem lines and the coordinator 192.0.2.1:6638", o)

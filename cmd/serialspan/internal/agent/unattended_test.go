@@ -45,6 +45,7 @@ func TestMissingConfiguration(t *testing.T) {
 		}
 	}
 	nothing := func(*real) {}
+
 	for name, row := range map[string]struct {
 		before   string
 		change   func(*real)
@@ -82,12 +83,14 @@ func TestRenameIsSaved(t *testing.T) {
 		saved, _ := os.ReadFile(r.expand("$DIR/var/names.json"))
 		return strings.Contains(string(saved), `"`+name+`"`)
 	}
+
 	for i := range 25 {
 		name := fmt.Sprint("stick", i)
 		if _, err := r.Publish(t.Context(), client.PublishRequest{Port: r.ttys[0].Path, Name: name}); err != nil || !isSaved(name) {
 			t.Fatalf("Publish returned %v, and %s saved = %v; want nil and true", err, name, isSaved(name))
 		}
 	}
+
 	r.write(fmt.Sprintf(rule, "one"))
 	r.ReloadNow()
 	if _, err := r.Unpublish(t.Context(), r.ttys[0].Path); err != nil || !isSaved("one") {
@@ -109,6 +112,7 @@ func TestStatusWarnsOfNextStart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, step := range []struct {
 		what   string
 		change func() error

@@ -36,6 +36,7 @@ func TestEveryConsumerIsObserved(t *testing.T) {
 	r.exists = func(string) bool { return true }
 	r.open = func(publish.PortSpec) (publish.Port, error) { return nil, fs.ErrPermission }
 	r.start()
+
 	want := func(who string) {
 		t.Helper()
 		wait.Until(t, "a wait of "+who, func() bool {
@@ -107,6 +108,7 @@ func TestNoFalseAlarm(t *testing.T) {
 		if _, err := uses.Resolve(t.Context(), "lokc"); err == nil {
 			t.Fatal("a typo was resolved")
 		}
+
 		for range 4 {
 			for _, loss := range []float64{0.2, 1, 0} {
 				badLink(meshtest.Link{Loss: loss}, meshtest.Link{Loss: loss}, 3000)(w)
@@ -132,6 +134,7 @@ func TestProblemsEndWithAnOutage(t *testing.T) {
 			if len(problems(w.desk)) == 0 {
 				t.Errorf("no problem is reported after an outage of %v", outage)
 			}
+
 			w.net.SetLink(shed, desk, lawLink)
 			time.Sleep(lawGone + time.Millisecond)
 			if all := w.desk.Status().Problems; hasProblem(all, "no answer for") {
@@ -157,12 +160,14 @@ func TestWrongSecretIsForgotten(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for _, joins := range []bool{false, true} {
 			stranger := other.start(&node{name: "desk", join: []string{edge.addr.String()}})
 			time.Sleep(5 * time.Minute)
 			if all := problems(edge); !hasProblem(all, "a different secret") {
 				t.Errorf("the problems during the join attempts are %q, want one about a different secret", all)
 			}
+
 			stranger.stop()
 			if joins {
 				h.start(&node{name: "desk", join: stranger.join, addr: stranger.addr, dir: t.TempDir()})
@@ -196,6 +201,7 @@ func TestRulesWithoutADevice(t *testing.T) {
 				c.Devices.Rules = []configs.Rule{{Match: profile.Match{VID: "0658"}, Name: "lock"}}
 				change(c)
 			}})
+
 			time.Sleep(lawLimit)
 			if all := problems(n); len(all) != 1 || !hasProblem(all, want) {
 				t.Errorf("problems %q, want %s", all, want)

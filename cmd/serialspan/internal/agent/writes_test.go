@@ -16,10 +16,12 @@ func countWrites(t *testing.T, dir string) func() map[string]int {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { unix.Close(fd) })
+
 	// Also watch IN_OPEN, because inotify would otherwise merge consecutive identical IN_CLOSE_WRITE events.
 	if _, err := unix.InotifyAddWatch(fd, dir, unix.IN_OPEN|unix.IN_CLOSE_WRITE); err != nil {
 		t.Fatal(err)
 	}
+
 	return func() map[string]int {
 		writes, buf := map[string]int{}, make([]byte, 64<<10)
 		for n, _ := unix.Read(fd, buf); n > 0; n, _ = unix.Read(fd, buf) {

@@ -16,6 +16,7 @@ func TestCheckAttach(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: another user's agent leaves it to the kernel")
 	}
+
 	for _, test := range []struct {
 		name string
 		who  Caller
@@ -49,6 +50,7 @@ func TestCaller(t *testing.T) {
 	client, server := connect(t, listener)
 	defer client.Close()
 	defer server.Close()
+
 	who := CallerOf(withCaller(t.Context(), server))
 	groups, err := os.Getgroups()
 	if err != nil || who.User != os.Geteuid() || !who.isInGroup(os.Getegid()) {

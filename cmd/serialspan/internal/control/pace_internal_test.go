@@ -24,6 +24,7 @@ func TestPaceGoesBetweenFrames(t *testing.T) {
 	for _, text := range []string{"", "one", string(bytes.Repeat([]byte("long"), 70)), "last"} {
 		sent = session.AppendClose(sent, session.CloseError{Code: session.CodeNormal, Text: text})
 	}
+
 	for size := 1; size <= len(sent); size++ {
 		var passed, rest []byte
 		p := newPacer(&fullLine{})
@@ -33,6 +34,7 @@ func TestPaceGoesBetweenFrames(t *testing.T) {
 		if want := session.AppendPace(nil, session.Pace{Gap: time.Millisecond, Metered: true}); !bytes.HasPrefix(passed, want) {
 			t.Fatalf("chunks of %d: the output starts with %x, want the PACE frame %x", size, passed[:len(want)], want)
 		}
+
 		for len(passed) > 0 {
 			f, n, err := session.Decode(passed)
 			if err != nil || n == 0 {
@@ -47,6 +49,7 @@ func TestPaceGoesBetweenFrames(t *testing.T) {
 			t.Fatalf("pieces of %d: the owner's frames have changed", size)
 		}
 	}
+
 	if got := newPacer(&net.TCPConn{}).withPace(sent); !bytes.Equal(got, sent) {
 		t.Error("a PACE frame was added for a connection without pacing information")
 	}

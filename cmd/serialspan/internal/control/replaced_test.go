@@ -31,6 +31,7 @@ func TestProgramReplaced(t *testing.T) {
 	var programs sync.WaitGroup
 	defer programs.Wait()
 	defer cancel()
+
 	start := func() *attach.Attacher {
 		store, err := handover.Open(ctx, filepath.Join(dir, "hand.sock"), slog.New(slog.DiscardHandler))
 		if err != nil {
@@ -50,6 +51,7 @@ func TestProgramReplaced(t *testing.T) {
 		}
 		return a
 	}
+
 	start()
 	app, err := os.OpenFile(spec.PTY.Link, os.O_RDWR|unix.O_NOCTTY|unix.O_NONBLOCK, 0)
 	if err != nil {
@@ -57,6 +59,7 @@ func TestProgramReplaced(t *testing.T) {
 	}
 	defer app.Close()
 	app.SetDeadline(time.Now().Add(wait.Limit))
+
 	sent := make([]byte, 1<<19)
 	rand.NewChaCha8([32]byte{1}).Read(sent)
 	programs.Go(func() {
@@ -69,6 +72,7 @@ func TestProgramReplaced(t *testing.T) {
 	if _, err := io.ReadFull(app, have[:quarter]); err != nil {
 		t.Fatal(err)
 	}
+
 	before := agent.PortSessions()
 	for i := 1; i < 4; i++ {
 		a := start()
@@ -79,6 +83,7 @@ func TestProgramReplaced(t *testing.T) {
 			t.Errorf("got %d gaps and %d resumes, want 0 and %d", s.Gaps, s.Resumed, i)
 		}
 	}
+
 	if after := agent.PortSessions(); !bytes.Equal(have, sent) || len(before) != 1 || !maps.Equal(before, after) {
 		t.Errorf("echo intact = %v, sessions before %v and after %v; want true and the same single session", bytes.Equal(have, sent), before, after)
 	}

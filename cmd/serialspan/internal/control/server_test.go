@@ -52,12 +52,14 @@ func run(t *testing.T, config control.Config) (stop func() error) {
 		stopped = true
 		return <-ended
 	}
+
 	select {
 	case <-listening:
 	case err := <-ended:
 		cancel()
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		if stopped {
 			return
@@ -84,6 +86,7 @@ func TestGolden(t *testing.T) {
 		},
 		DisableKeepAlives: true,
 	}
+
 	for _, test := range []struct {
 		name, method, path, body string
 		status                   int
@@ -130,6 +133,7 @@ func TestGolden(t *testing.T) {
 		if err != nil || response.StatusCode != test.status {
 			t.Errorf("%s: status %d, want %d, %v", test.name, response.StatusCode, test.status, err)
 		}
+
 		file := filepath.Join("testdata", test.name+".json")
 		if *update {
 			if err := os.WriteFile(file, have, 0o644); err != nil {
@@ -147,6 +151,7 @@ func TestClient(t *testing.T) {
 	agent := newAgent()
 	c := client.New(client.Config{Socket: serve(t, agent)})
 	ctx := t.Context()
+
 	status, err := c.Status(ctx)
 	if err != nil {
 		t.Errorf("Status: %v", err)
@@ -162,12 +167,14 @@ func TestClient(t *testing.T) {
 	if sessions, err := c.Sessions(ctx); err != nil || len(sessions) != 1 {
 		t.Errorf("Sessions returned %+v, %v; want one", sessions, err)
 	}
+
 	if resolution, err := c.Resolve(ctx, "garage-zwave"); err != nil || resolution.Device.Node != "garage" {
 		t.Errorf("Resolve returned %+v, %v; want the device on garage", resolution, err)
 	}
 	if _, err := c.Resolve(ctx, "a b&c"); !errors.Is(err, client.NotFound) || !strings.Contains(err.Error(), `"a b&c"`) {
 		t.Errorf("resolve an unknown name: got %v, want NotFound with that name", err)
 	}
+
 	made, err := c.Attach(ctx, client.AttachmentSpec{Device: "garage-zwave", TCP: "127.0.0.1:6639", Take: client.TakeForce})
 	if err != nil || made.ID != "a1" || made.Kind != client.KindTCP {
 		t.Errorf("Attach returned %+v, %v; want the TCP attachment a1", made, err)
@@ -214,6 +221,7 @@ func TestAttachRefused(t *testing.T) {
 			t.Errorf("%s: Attach returned %v, want code %v", test.name, err, test.want)
 		}
 	}
+
 	if len(agent.Requests()) != 4 {
 		t.Errorf("the agent got the requests %+v, want the 4 valid ones", agent.Requests())
 	}
@@ -229,6 +237,7 @@ func TestDetachWhich(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for _, test := range []struct {
 		which string
 		id    string
@@ -273,6 +282,7 @@ func TestRefusesStrangeBodies(t *testing.T) {
 			t.Errorf("%s: send the request: %v", name, err)
 			continue
 		}
+
 		var answer client.ErrorAnswer
 		err = json.NewDecoder(response.Body).Decode(&answer)
 		response.Body.Close()
@@ -300,9 +310,11 @@ func TestWatchEnds(t *testing.T) {
 			return nil
 		})
 	}()
+
 	if first := <-told; !strings.HasPrefix(first, `{"api":"serialspan/v1","version":"1.2.3",`) {
 		t.Errorf("the first update is %s, want the status", first)
 	}
+
 	if err := stop(); err != nil {
 		t.Error(err)
 	}

@@ -104,23 +104,27 @@ func TestSessionOfAnother(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer port.Close()
+
 	var shown session.ID
 	for shown = range agent.PortSessions() {
 	}
 	if own := port.Status().Session; own == shown {
 		t.Errorf("the program's private session ID %v is also the public one", own)
 	}
+
 	thief := dial(t, socket, "device=garage-zwave")
 	thief.open(session.Open{ID: shown, Resume: true})
 	if accept := thief.accepted(); accept.Resumed {
 		t.Error("the session was resumed with its public ID")
 	}
+
 	thief = dial(t, socket, "device=garage-zwave")
 	thief.open(session.Open{ID: session.ID{1}, Replaces: []session.ID{shown}})
 	thief.accepted()
 	if all := agent.PortSessions(); len(all) != 2 || all[shown] != fmt.Sprint("user ", os.Getuid()) { // the attacker replaced only its own session
 		t.Errorf("the sessions are %+v, want two, including %v", all, shown)
 	}
+
 	if _, err := port.Write([]byte("x")); err != nil {
 		t.Error(err)
 	}
@@ -176,6 +180,7 @@ func TestSessionRefused(t *testing.T) {
 		requests.Add(1)
 		return uses
 	}})
+
 	for _, test := range []struct {
 		name, query string
 		send        func(p *program)
@@ -190,6 +195,7 @@ func TestSessionRefused(t *testing.T) {
 			t.Errorf("%s: got the CLOSE %v, %v; want CodeProtocol", test.name, closed, err)
 		}
 	}
+
 	agent.Refuse(client.Errorf(client.Busy, "say --take", "in use by attic"))
 	requests.Store(0)
 	if _, err := client.New(client.Config{Socket: socket}).OpenPort(t.Context(), "garage-zwave", client.PortOptions{}); !errors.Is(err, client.Busy) || err.Error() != `open "garage-zwave": in use by attic; say --take` {
@@ -208,6 +214,7 @@ func TestStreamsOfUser(t *testing.T) {
 	for range 9 {
 		silent = append(silent, dial(t, socket, "device=x"))
 	}
+
 	// Any of the streams may be counted last. The agent closes that one without sending a frame, while the others
 	// get a CLOSE when their OPEN timeout expires.
 	refused := 0
@@ -233,6 +240,7 @@ func TestAgentRestarts(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer port.Close()
+
 	sent := make([]byte, 1<<20)
 	rand.NewChaCha8([32]byte{1}).Read(sent)
 	var writing sync.WaitGroup
@@ -241,6 +249,7 @@ func TestAgentRestarts(t *testing.T) {
 			t.Error(err)
 		}
 	})
+
 	have := make([]byte, len(sent))
 	for i := range 4 {
 		if i > 0 {
@@ -256,6 +265,7 @@ func TestAgentRestarts(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	writing.Wait()
 	if s := port.Status(); !bytes.Equal(have, sent) || s.Resumed != 3 || port.Losses().Gaps > 0 {
 		t.Errorf("echo intact = %v, %d resumes, losses %+v; want true, 3 and no gaps", bytes.Equal(have, sent), s.Resumed, port.Losses())
@@ -273,12 +283,14 @@ func TestAgentBack(t *testing.T) {
 	socket, next := filepath.Join(dir, "agent.sock"), filepath.Join(dir, "next.sock")
 	stop := run(t, control.Config{Agent: agent, Socket: socket})
 	run(t, control.Config{Agent: agent, Socket: next})
+
 	synctest.Test(t, func(t *testing.T) {
 		port, err := client.New(client.Config{Socket: socket}).OpenPort(t.Context(), "garage-zwave", client.PortOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer port.Close()
+
 		if err := stop(); err != nil {
 			t.Fatal(err)
 		}
@@ -286,6 +298,7 @@ func TestAgentBack(t *testing.T) {
 		if err := os.Link(next, socket); err != nil {
 			t.Fatal(err)
 		}
+
 		back := time.Now()
 		if _, err := port.Write([]byte("x")); err != nil {
 			t.Fatal(err)

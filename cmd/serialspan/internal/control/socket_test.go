@@ -39,6 +39,7 @@ func TestSocketModeAndGroup(t *testing.T) {
 	if err != nil || info.Mode().Perm() != 0o606 {
 		t.Errorf("stat the socket: got %v, %v; want mode 0606", info.Mode(), err)
 	}
+
 	if os.Geteuid() == 0 {
 		socket := filepath.Join(t.TempDir(), "agent.sock")
 		run(t, control.Config{Agent: newAgent(), Socket: socket, Group: "12345"})
@@ -47,6 +48,7 @@ func TestSocketModeAndGroup(t *testing.T) {
 			t.Errorf("stat the socket: got %+v, %v; want group 12345", info.Sys(), err)
 		}
 	}
+
 	err = control.Run(context.Background(), control.Config{Agent: newAgent(), Socket: filepath.Join(t.TempDir(), "s"), Group: "no-such-group"})
 	if err == nil || !strings.Contains(err.Error(), `group "no-such-group" does not exist; create it, or set control.group to a different group`) {
 		t.Errorf("Run with an unknown group returned %v, want advice about control.group", err)

@@ -30,11 +30,13 @@ func TestTooOld(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
+
 		fmt.Fprintf(conn, "%s HTTP/1.1\r\nHost: agent\r\nUpgrade: %s\r\n\r\n", row.request, row.upgrade)
 		response, err := http.ReadResponse(bufio.NewReader(conn), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var answer client.ErrorAnswer
 		if err := json.NewDecoder(response.Body).Decode(&answer); err != nil || answer.Error == nil {
 			t.Fatalf("%s: no error answer: %v", row.request, err)

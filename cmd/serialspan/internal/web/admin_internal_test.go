@@ -15,6 +15,7 @@ func TestAdminAccepts(t *testing.T) {
 	const token = "0123456789abcdef"
 	synctest.Test(t, func(t *testing.T) {
 		on := newAdmin(&Config{AdminToken: token, ControlSocket: "unused"})
+
 		for _, test := range []struct {
 			name  string
 			admin *admin

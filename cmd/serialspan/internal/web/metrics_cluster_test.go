@@ -44,12 +44,14 @@ func TestClusterMetrics(t *testing.T) {
 		{"ephemeral", client.Node{State: client.NodeAlive, Ephemeral: true}, free, ""},
 		{"removed", client.Node{State: client.NodeRemoved}, free, ""},
 	}
+
 	agent := &clusterAgent{}
 	for i, row := range rows {
 		row.node.Name, row.node.ID, row.device.Name = "site", controltest.ID(byte(i+1)), "meter"
 		agent.nodes = append(agent.nodes, row.node)
 		agent.AddDevice(client.Device{Device: row.device, NodeID: row.node.ID})
 	}
+
 	_, body := ask(t, serve(t, web.Config{Agent: agent}), "/metrics")
 	for i, row := range rows {
 		series := fmt.Sprintf(`serialspan_cluster_\w+_(\w+)\{(?:device="meter",)?member="site",node_id="%s"\} (\d)`, agent.nodes[i].ID)

@@ -123,6 +123,7 @@ func inMonitorWorld(t *testing.T, configure func(*monitorWorld), test func(*test
 		if configure != nil {
 			configure(w)
 		}
+
 		go io.Copy(w, stick)
 		sessions := w.Uses()
 		defer w.Close()
@@ -132,6 +133,7 @@ func inMonitorWorld(t *testing.T, configure func(*monitorWorld), test func(*test
 			return &cutConn{Conn: conn, isCut: &w.isCut}, err
 		}
 		w.admin.control = client.New(client.Config{Socket: "unused", Sessions: &sessions})
+
 		m := &monitors{admin: &w.admin, agent: w, slots: make(chan struct{}, maxMonitors)}
 		defer m.wait()
 		ctx, cancel := context.WithCancel(t.Context())
@@ -140,6 +142,7 @@ func inMonitorWorld(t *testing.T, configure func(*monitorWorld), test func(*test
 		server := http.Server{Handler: config.guard(http.HandlerFunc(m.serve)), BaseContext: func(net.Listener) context.Context { return ctx }}
 		go server.Serve(pipeListener(w.conns))
 		defer server.Close()
+
 		test(t, w)
 	})
 }
@@ -201,6 +204,7 @@ func (b *testTab) read() {
 		if err := json.Unmarshal(text, &message); err != nil {
 			b.t.Error(err)
 		}
+
 		if message.Kind == "gap" {
 			b.gaps.Add(1)
 		}
@@ -404,6 +408,7 @@ func TestMonitorReleasesDevice(t *testing.T) {
 				tab.ask(tabRequest{Op: "open"}, "opened", "done")
 				time.Sleep(4 * time.Minute)
 				tab.ask(writeRequest("x"), "done")
+
 				test.act(tab)
 				if test.after > 0 {
 					time.Sleep(test.after - time.Second)
@@ -420,6 +425,7 @@ func TestMonitorBoundsStalledTab(t *testing.T) {
 	inMonitorWorld(t, nil, func(t *testing.T, w *monitorWorld) {
 		program, tab := w.openProgram(), w.watch()
 		defer program.Close()
+
 		tab.isFrozen.Store(true)
 		flood := bytes.Repeat([]byte("0123456789"), 200_000)
 		go w.stick.Write(flood)
@@ -431,6 +437,7 @@ func TestMonitorBoundsStalledTab(t *testing.T) {
 		if n := tab.unacked.Load(); n < 200_000 || n > 256_000 {
 			t.Errorf("%d bytes are unacknowledged, want 200,000 to 256,000", n)
 		}
+
 		tab.isFrozen.Store(false)
 		time.Sleep(5 * time.Minute)
 		io.WriteString(w.stick, "more")
@@ -449,6 +456,7 @@ func FuzzMonitorMessages(f *testing.F) {
 	f.Add(send, false, false)
 	f.Add(send+`{"op":"baud","baud":4294967295}`+"\n"+`{"op":"break"}`+"\n"+`{"op":"release"}`, true, false)
 	f.Add(`{"op":"ack","bytes":4294967295}`+"\nnull\n[", true, false)
+
 	f.Fuzz(func(t *testing.T, script string, isSignedIn, isRadio bool) {
 		kind := map[bool]string{true: "zwave", false: "serial"}[isRadio]
 		inMonitorWorld(t, func(w *monitorWorld) { w.device.Kind = kind }, func(t *testing.T, w *monitorWorld) {
@@ -460,6 +468,7 @@ func FuzzMonitorMessages(f *testing.F) {
 				_ = tab.conn.Write(t.Context(), websocket.MessageText, []byte(message)) // the agent may have hung up
 				time.Sleep(200 * time.Millisecond)
 			}
+
 			tab.conn.CloseNow()
 			time.Sleep(time.Minute)
 			if isRadio || !isSignedIn {

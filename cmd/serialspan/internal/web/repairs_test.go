@@ -60,6 +60,7 @@ func (a *repairAgent) serve(t *testing.T, config web.Config) (address string) {
 	a.AddDevice(client.Device{Device: registry.Device{Name: "lock", Hardware: registry.Hardware{Serial: "A1"}}, NodeID: controltest.ID(2)})
 	a.AddDevice(client.Device{Device: registry.Device{Name: "old"}, NodeID: controltest.ID(7)})
 	a.AddDevice(client.Device{Device: registry.Device{Name: "far"}, NodeID: controltest.ID(8)})
+
 	config.Agent, config.ControlSocket = a, filepath.Join(t.TempDir(), "s")
 	listener, err := net.Listen("unix", config.ControlSocket)
 	if err != nil {
@@ -105,6 +106,7 @@ func TestRepairsNeedAdminToken(t *testing.T) {
 	on, guarded := web.Config{AdminToken: repairToken}, web.Config{AdminToken: repairToken, Token: metricsToken}
 	var requests sync.WaitGroup // run in parallel, because each rejection takes a second
 	defer requests.Wait()
+
 	for _, test := range []struct {
 		name   string
 		config web.Config
@@ -156,6 +158,7 @@ func TestRepairTargets(t *testing.T) {
 	} {
 		agent := &repairAgent{isStarting: test.name == "starting"}
 		address := agent.serve(t, web.Config{AdminToken: repairToken})
+
 		status, text := postAdmin(t.Context(), address, test.route, test.body, http.Header{"Serialspan-Admin-Token": {repairToken}})
 		if done := agent.record(); done != test.wantDone || (status == 200) != (done != "") || !strings.Contains(text, test.wantText) {
 			t.Errorf("%s, %s: got %d %s and the calls %q, want the text %q and the calls %q", test.route, test.name, status, text, done, test.wantText, test.wantDone)
@@ -176,11 +179,13 @@ func TestUnpublishedPorts(t *testing.T) {
 		{Candidate: profile.Candidate{Path: "/dev/ttyS0", Skip: "console"}, Why: "console", Next: "free it"},
 		{Candidate: profile.Candidate{Path: "/dev/ttyS1", Skip: "no hardware"}, Why: "placeholder"},
 	}}
+
 	next := follow(t, serve(t, web.Config{Agent: agent}), "")
 	name, data := next()
 	for name != "ports" {
 		name, data = next()
 	}
+
 	var have []struct{ Why, Rule string }
 	want := []struct{ Why, Rule string }{
 		{"unknown", `- {match: {vid: "0403", pid: "6001", serial: "K7Q2M9XA"}}`},

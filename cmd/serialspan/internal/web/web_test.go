@@ -63,6 +63,7 @@ func ask(t *testing.T, address, path string, headers ...string) (status int, bod
 			r.Host = value
 		}
 	}
+
 	answer, err := http.DefaultClient.Do(r)
 	if err != nil {
 		t.Fatal(err)
@@ -82,6 +83,7 @@ func TestWhoMayLook(t *testing.T) {
 	local := web.Config{Hosts: []string{"garage"}}
 	guarded := web.Config{Token: token}
 	proxied := web.Config{Proxies: []netip.Addr{netip.MustParseAddr("192.0.2.1")}}
+
 	for _, test := range []struct {
 		name    string
 		config  web.Config
@@ -135,12 +137,14 @@ func TestMetrics(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	status, body := ask(t, serve(t, web.Config{Agent: agent}), "/metrics")
 	parser := expfmt.NewTextParser(model.UTF8Validation)
 	families, err := parser.TextToMetricFamilies(strings.NewReader(body))
 	if status != 200 || err != nil {
 		t.Fatalf("/metrics returned status %d with parse error %v, want 200 and none: %s", status, err, body)
 	}
+
 	for _, want := range []string{
 		`serialspan_device_up{device="zwave"} 1`, `serialspan_device_silent{device="zwave"} 1`,
 		`serialspan_device_received_bytes_total{device="zwave"} 3456`, `serialspan_device_gaps_total{device="zwave"} 1`,
@@ -169,17 +173,20 @@ func TestAbuse(t *testing.T) {
 		conn.SetDeadline(time.Now().Add(20 * time.Second))
 		return conn
 	}
+
 	large := dial()
 	go fmt.Fprintf(large, "GET /metrics HTTP/1.1\r\nHost: localhost\r\nX: %s\r\n\r\n", strings.Repeat("x", 1<<20))
 	if answer, err := http.ReadResponse(bufio.NewReader(large), nil); err == nil && answer.StatusCode != http.StatusRequestHeaderFieldsTooLarge {
 		t.Errorf("an oversized request got status %d, want 431", answer.StatusCode)
 	}
+
 	slow := dial()
 	fmt.Fprint(slow, "GET / HTTP/1.1\r\n")
 	began := time.Now()
 	if _, err := io.ReadAll(slow); err != nil || time.Since(began) > 15*time.Second {
 		t.Errorf("a slow request ended with %v after %v, want it closed within 15s", err, time.Since(began))
 	}
+
 	for range 127 {
 		dial()
 	}
@@ -201,6 +208,7 @@ func follow(t *testing.T, address, query string) (next func() (name, data string
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	transport := &http.Transport{}
 	t.Cleanup(transport.CloseIdleConnections)
 	answer, err := transport.RoundTrip(r)
@@ -211,6 +219,7 @@ func follow(t *testing.T, address, query string) (next func() (name, data string
 	if kind := answer.Header.Get("Content-Type"); answer.StatusCode != http.StatusOK || kind != "text/event-stream" {
 		t.Fatalf("/live returned %s with type %q, want 200 and text/event-stream", answer.Status, kind)
 	}
+
 	lines := bufio.NewScanner(answer.Body)
 	lines.Buffer(nil, 1<<20)
 	return func() (name, data string) {
@@ -240,10 +249,12 @@ func TestLive(t *testing.T) {
 			}
 		}
 	}
+
 	want("about", `"node":"server"`)
 	want("events", "garage-zwave was unplugged")
 	agent.AddDevice(client.Device{Device: registry.Device{Name: "zwave", Product: "\n\nevent: about\ndata: </script>\x00\u202e\u009b"}, NodeID: controltest.ID(1)})
 	want("devices", `"product":"\n\nevent: about\ndata: \u003c/script\u003e\u0000??"`)
+
 	next = follow(t, address, "?device=zwave")
 	want("device", `"device":"zwave"`)
 	next = follow(t, address, "?device=gone")
@@ -282,6 +293,7 @@ func TestPage(t *testing.T) {
 		}
 		data, err := io.ReadAll(answer.Body)
 		answer.Body.Close()
+
 		if err != nil || answer.StatusCode != http.StatusOK || !strings.HasPrefix(answer.Header.Get("Content-Type"), kind) {
 			t.Errorf("%s: got %s with the headers %v (read error: %v), want 200 and %s", path, answer.Status, answer.Header, err, kind)
 		}

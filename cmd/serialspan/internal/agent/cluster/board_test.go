@@ -22,6 +22,7 @@ func TestBoardsDifferOnlyByRealNumbers(t *testing.T) {
 		}
 		return readBoard(root)
 	}
+
 	for _, row := range []struct {
 		what        string
 		one, other  files
@@ -39,6 +40,7 @@ func TestBoardsDifferOnlyByRealNumbers(t *testing.T) {
 			t.Errorf("%s: got same=%v, known=%v; want %v, %v", row.what, same, known, row.same, row.known)
 		}
 	}
+
 	for _, text := range []string{
 		"", "0000000000000000", "00000000-0000-0000-0000-000000000000", "FFFFFFFF-FFFF-FFFF-FFFF-FFFFFFFFFFFF", "fefefefe-fefe-fefe-fefe-fefefefefefe",
 		"03000200-0400-0500-0006-000700080009", "00020003-0004-0005-0006-000700080009", "12345678-1234-5678-90ab-cddeefaabbcc",

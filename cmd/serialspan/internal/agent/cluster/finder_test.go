@@ -21,6 +21,7 @@ func TestFinder(t *testing.T) {
 		},
 		Aliases: map[string]string{"roof": attic.String(), "attic": attic.String(), "shed": living.String(), "friend": stranger.String(), dead.String(): living.String()},
 	}
+
 	for word, want := range map[string]struct{ member, exactly any }{ // a NodeID or a client.Code
 		"attic":                       {attic, attic},
 		"roof":                        {attic, attic},

@@ -17,6 +17,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func TestLengthOfTheStart(t *testing.T) {
 	shed, attic := identity.NodeID{1}, identity.NodeID{2}
 	alive := mesh.Member{ID: shed, State: mesh.Alive}
+
 	for name, row := range map[string]struct {
 		facts cluster.StartFacts
 		want  time.Duration

@@ -130,6 +130,7 @@ func TestUseFilterHidesPolls(t *testing.T) {
 			s.change(func(d *registry.Device) { *d = registry.Device{Name: "meter", State: state} })
 		})
 	}
+
 	for name, test := range map[string]struct {
 		play func(s *filterScene)
 		want []string
@@ -169,6 +170,7 @@ func TestUseFilterHidesPolls(t *testing.T) {
 			s.use(remoteHost, 3)
 			s.began = time.Now()
 			s.changes = nil
+
 			test.play(s)
 			sleep(60)
 			if !slices.Equal(s.changes, test.want) {

@@ -24,12 +24,14 @@ func TestEventsNameTheProgram(t *testing.T) {
 	hangup := func(way, program, text string) use.Incident {
 		return use.Incident{Kind: "hangup", Device: "lock", Way: way, Program: program, Text: text}
 	}
+
 	const text = "{program} was hung up"
 	l.ReportConsumer(hangup("esphome", "", "{program} lost its session"))
 	l.ReportProgram(hangup("console", "", text), "user 1000", false)
 	l.ReportProgram(hangup("run", "the pod of claim x", text), "user 1000", false)
 	l.ReportProgram(hangup("pty", "the pod of claim x", text), "user 0", true)
 	l.ReportProgram(hangup("", "", "it was unplugged"), "user 1000", false)
+
 	var have []string
 	for _, e := range l.Own("lock", time.Now()) {
 		have = append(have, e.Text)
@@ -43,6 +45,7 @@ func TestEventsNameTheProgram(t *testing.T) {
 	}; !slices.Equal(have, want) {
 		t.Errorf("wrong event texts:\ngot  %q\nwant %q", have, want)
 	}
+
 	for i := range 100 {
 		l.ReportProgram(hangup("", "", fmt.Sprint(text, i)), "user 0", true)
 		l.ReportProgram(hangup("", "", fmt.Sprint(text, i)), "user 1001", false)

@@ -16,6 +16,7 @@ import (
 func TestRedact(t *testing.T) {
 	t.Setenv("HTTPS_PROXY", "http://user:proxy-hunter2@proxy.test")
 	secret, key := "ssp1"+strings.Repeat("hunter2", 10), strings.Repeat("hunter2", 6)+"A="
+
 	for _, test := range []struct {
 		code       problem.Code
 		line, want string
@@ -56,6 +57,7 @@ func TestAdviceNamesTheRightHost(t *testing.T) {
 		if err != nil || json.Unmarshal(sent, &received) != nil {
 			t.Fatalf("cannot encode and decode %s: %v", sent, err)
 		}
+
 		if have := received.report(client.Node{Name: "shed"}).ProblemDetails[0].Next; have != test.want {
 			t.Errorf("%s about %q: the advice is %q, want %q", test.code, test.subject, have, test.want)
 		}
@@ -83,6 +85,7 @@ func FuzzResponse(f *testing.F) {
 		if json.Unmarshal([]byte(data), &r) != nil {
 			return
 		}
+
 		report := r.report(client.Node{Name: "site"})
 		if n := max(len(report.Ports), len(report.Problems), len(report.Notes)); n > maxItems {
 			t.Errorf("a list has %d items, want at most %d", n, maxItems)

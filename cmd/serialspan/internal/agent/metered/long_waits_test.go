@@ -39,11 +39,13 @@ func TestLongWaits(t *testing.T) {
 			Watch: func() (<-chan struct{}, func()) { return nil, func() {} },
 			Hold:  session.DefaultHold,
 		}
+
 		var workers sync.WaitGroup
 		defer workers.Wait()
 		u := use.New(&config, slog.New(slog.DiscardHandler), nil, use.NewRight(session.TakeNormal), use.Options{Hangup: use.HangupNever})
 		u.Start(t.Context(), &workers, func(error) {})
 		defer u.Cancel(use.ErrLocalClosed)
+
 		count := func(during time.Duration) (int, int, int) {
 			time.Sleep(during)
 			mu.Lock()
@@ -59,6 +61,7 @@ func TestLongWaits(t *testing.T) {
 		if !limits.MayPing(t.Context(), meteredOwner) || !limits.MayDial(t.Context(), meteredOwner) {
 			t.Error("the long wait has used up the attempts of other programs")
 		}
+
 		limits.Reached(meteredOwner)
 		if _, dials, _ := count(3 * time.Second); dials == 0 {
 			t.Error("no dial followed after the owner was reached")

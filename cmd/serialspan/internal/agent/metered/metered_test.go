@@ -41,6 +41,7 @@ func TestAllowance(t *testing.T) {
 				t.Errorf("%d requests were allowed after %v, want %d", taken, step.pause, step.want)
 			}
 		}
+
 		if !a.Take(identity.NodeID{2}) {
 			t.Error("another member shares the allowance")
 		}
@@ -54,12 +55,14 @@ func TestReportsOfAPageThatReconnects(t *testing.T) {
 			asked++
 			return client.DeviceReport{Traffic: new(client.Traffic)}, nil
 		}
+
 		lock := registry.Status{Owner: shed, OwnerAlive: true, Device: registry.Device{Name: "lock", State: registry.StateAvailable}}
 		_, _ = reports.Follow(t.Context(), lock, ask)
 		lock.Device.State = registry.StateInUse
 		if _, _ = reports.Follow(t.Context(), lock, ask); asked != 2 {
 			t.Errorf("sent %d requests for two device states, want 2", asked)
 		}
+
 		var last client.DeviceReport
 		for range 30 {
 			time.Sleep(time.Minute)
@@ -106,6 +109,7 @@ func TestPageThatWasOpenedWhileItsHostWasOff(t *testing.T) {
 			time.Sleep(time.Minute)
 			_, _ = reports.Follow(t.Context(), lock, ask)
 		}
+
 		lock.OwnerAlive = true
 		if r, _ := reports.Follow(t.Context(), lock, ask); r.Traffic == nil || asked != 2 {
 			t.Errorf("after the host returned: sent %d requests and got %+v; want 2, and a report with traffic", asked, r)
@@ -240,6 +244,7 @@ func TestWhatARefusalDoesNotCover(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, change := range map[string]func(*owner, *session.Open, net.Conn){
 		"another device":        func(_ *owner, o *session.Open, _ net.Conn) { o.Device = "meter" },
 		"take":                  func(_ *owner, o *session.Open, _ net.Conn) { o.Take = session.TakeForce },
@@ -261,6 +266,7 @@ func TestWhatARefusalDoesNotCover(t *testing.T) {
 			if o.tryFor(t, 10*time.Minute); o.tryFor(t, time.Second) != 0 {
 				t.Fatal("a repeated attempt reached the owner, want the cached refusal")
 			}
+
 			change(o, &open, holder)
 			o.dialErr = io.ErrNoProgress
 			if _, err := o.open(t, open); !errors.Is(err, o.dialErr) {

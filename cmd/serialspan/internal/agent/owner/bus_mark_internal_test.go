@@ -21,6 +21,7 @@ func TestOnlyACrashWithABusCostsAWait(t *testing.T) {
 			mark.stop(false)
 		}
 	}
+
 	mark, _ := openBusMark(dir)
 	mark.update([]registry.Device{bus})
 	mark.stop(true)

@@ -21,6 +21,7 @@ func TestChoiceFiles(t *testing.T) {
 	bus := profile.Options{Protocol: profile.ProtocolModbus}
 	before := []profile.Choice{at("1-1", "", bus), at("1-2", "", none)}
 	unpublished := profile.Choice{Match: before[0].Match, Unpublished: true}
+
 	for name, test := range map[string]struct{ written, want []profile.Choice }{
 		"unchanged":                {[]profile.Choice{at("1-1", "", none), before[1]}, before},
 		"renamed":                  {[]profile.Choice{at("1-1", "pump", none)}, []profile.Choice{at("1-1", "pump", bus)}},
@@ -34,10 +35,12 @@ func TestChoiceFiles(t *testing.T) {
 		if files.put(before[1:]); files.options.Get().Version != 0 {
 			t.Errorf("%s was written although no port has options", optionsFile)
 		}
+
 		files.put(before)
 		if text, err := os.ReadFile(filepath.Join(dir, choicesFile)); err != nil || bytes.Contains(text, []byte("options")) {
 			t.Fatalf("read %s: got %s, %v; want no options in it", choicesFile, text, err)
 		}
+
 		if err := files.plain.Put(test.written); err != nil {
 			t.Fatal(err)
 		}

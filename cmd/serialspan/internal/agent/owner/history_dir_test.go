@@ -57,9 +57,11 @@ func TestRetain(t *testing.T) {
 			t.Errorf("files are %v, want %v", have, want)
 		}
 	}
+
 	store(owner.NewHistoryDir(state), "a", "b")
 	must(t, os.WriteFile(filepath.Join(state, "history", "a.history.new"), nil, 0o600))
 	must(t, os.WriteFile(filepath.Join(state, "history", "notes"), nil, 0o600))
+
 	d := owner.NewHistoryDir(state)
 	d.Retain(map[string]string{"a": "a"})
 	wantFiles("a.history", "notes")
@@ -67,6 +69,7 @@ func TestRetain(t *testing.T) {
 	if stored != "onetwo" {
 		t.Errorf("the stored history is %q, want onetwo", stored)
 	}
+
 	f.Changed()
 	d.Retain(nil)
 	f.Close()
@@ -103,6 +106,7 @@ func TestProblems(t *testing.T) {
 		f.Changed()
 		time.Sleep(time.Second)
 		wantProblems(t, d, problem.StateNotWritten)
+
 		must(t, os.Remove(dir))
 		d.Retry()
 		d.Close()

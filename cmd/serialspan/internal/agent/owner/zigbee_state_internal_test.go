@@ -40,6 +40,7 @@ func TestHandoverIsOnlyForTheNextStart(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		log := slog.New(slog.DiscardHandler)
 		openZigbeeState(store, stoppedClock{boot: "a", uptime: time.Minute}, log).put(map[string][]byte{"radio": []byte("key")})
 		for _, name := range []string{zigbeeFile, zigbeeFile + ".copy"} {
@@ -47,6 +48,7 @@ func TestHandoverIsOnlyForTheNextStart(t *testing.T) {
 				t.Errorf("%s is not private: %v, %v", name, info, err)
 			}
 		}
+
 		store.SetEpoch(store.Epoch() + uint64(test.starts))
 		if sticks := openZigbeeState(store, test.next, log).consume(); len(sticks) != test.sticks {
 			t.Errorf("%s: restored %q, want %d sticks", test.name, sticks, test.sticks)

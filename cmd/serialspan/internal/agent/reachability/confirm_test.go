@@ -55,6 +55,7 @@ func TestConfirmAsksOnlyMissedMembersAndRelays(t *testing.T) {
 				if all := s.Problems(nil); len(all) != 1 {
 					t.Fatalf("the problems are %q, want one", all)
 				}
+
 				s.Confirm(t.Context())
 				if !slices.Equal(m.asked, row.want) {
 					t.Errorf("Confirm asked %q, want %q", m.asked, row.want)

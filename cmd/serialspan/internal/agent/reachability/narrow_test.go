@@ -39,11 +39,13 @@ func TestOnlySuspectPathsAreMeasured(t *testing.T) {
 		if n := m.trials.Load(); n != 0 {
 			t.Errorf("a healthy path was measured %d times, want 0", n)
 		}
+
 		paths.Suspect(garage, time.Now())
 		synctest.Wait()
 		if all := problem.Texts(paths.Problems()); len(all) != 1 || !strings.Contains(all[0], "IP packets of 1028 bytes arrive, but SerialSpan needs 1308") {
 			t.Errorf("the problems are %q, want one with the measured and required packet sizes", all)
 		}
+
 		m.passes.Store(1280)
 		if paths.Check(t.Context(), func(identity.NodeID) bool { return true }); paths.Cause(garage) == "" {
 			t.Error("Check measured the path to a member that it should skip")

@@ -19,6 +19,7 @@ func TestSilentJoinAddress(t *testing.T) {
 		{ID: identity.NodeID{9}, Self: true, Endpoints: []netip.AddrPort{at("192.168.1.5:51821"), at("198.51.100.1:1024")}},
 		{ID: other}, {ID: down},
 	}
+
 	for name, c := range map[string]struct {
 		resolved  string // empty for an mDNS name that does not resolve
 		member    identity.NodeID
@@ -47,6 +48,7 @@ func TestSilentJoinAddress(t *testing.T) {
 		if c.isAlone {
 			alive = nil
 		}
+
 		got := JoinProblems([]Seed{s}, members, alive)
 		if len(got) != 1 || got[0].Code != c.want {
 			t.Errorf("%s: the problems are %+v, want only %s", name, got, c.want)

@@ -27,6 +27,7 @@ func TestJoinProblems(t *testing.T) {
 	silent := silentSeed("203.0.113.9:51821", identity.NodeID{})
 	refused := errors.New("WebSocket " + url + ": refused; check it")
 	other := identity.NodeID{1}
+
 	for name, c := range map[string]struct {
 		joins     []reachability.Seed
 		member    mesh.Member
@@ -56,6 +57,7 @@ func TestBlockedWithoutJoinAddress(t *testing.T) {
 	at := func(addr string) []netip.AddrPort { return []netip.AddrPort{netip.MustParseAddrPort(addr)} }
 	self := mesh.Member{Self: true, Endpoints: append(at("[2001:db8::1]:51821"), at("198.51.100.1:51821")...)}
 	const far = "192.0.2.1:51821"
+
 	for name, c := range map[string]struct {
 		silent, url, reached string
 		isBlocked            bool
@@ -74,6 +76,7 @@ func TestBlockedWithoutJoinAddress(t *testing.T) {
 			alive = []identity.NodeID{{2}}
 			members = append(members, mesh.Member{ID: alive[0], Endpoint: c.reached})
 		}
+
 		got := strings.Join(problem.Texts(reachability.JoinProblems(nil, members, alive)), "\n")
 		if (got != "") != c.isBlocked {
 			t.Errorf("%s: the problems are %q, want a problem = %v", name, got, c.isBlocked)
@@ -81,6 +84,7 @@ func TestBlockedWithoutJoinAddress(t *testing.T) {
 		if c.isBlocked && (!strings.HasPrefix(got, "host hub: no response from "+far) || !strings.Contains(got, "UDP may be blocked")) {
 			t.Errorf("%s: the problems are %q, want the hub's address and a hint that UDP may be blocked", name, got)
 		}
+
 		seed := []reachability.Seed{silentSeed("203.0.113.9:51821", identity.NodeID{})}
 		if got := reachability.JoinProblems(seed, members, alive); len(got) != 1 {
 			t.Errorf("%s, with an unresponsive join address: the problems are %q, want one", name, got)
@@ -99,6 +103,7 @@ func TestFailingWayHidesNothingOfAMemberThatAnswers(t *testing.T) {
 	off.State, off.Path, off.Heard = mesh.Dead, "", time.Minute
 	unplugged := problem.New(problem.DeviceUnplugged, "device lock", "unplugged; plug it in").HiddenBy(problem.OfNode(garage))
 	offline := problem.New(problem.NodeOffline, "host garage", "offline; switch it on").About(problem.OfNode(garage))
+
 	for name, c := range map[string]struct {
 		joins  []reachability.Seed
 		member mesh.Member

@@ -64,10 +64,12 @@ func TestAnswersAreReusedAndForgotten(t *testing.T) {
 		if m.asked != 1 || besides != 1 {
 			t.Errorf("two consecutive calls probed %d times and ran the extra check %d times, want 1 and 1", m.asked, besides)
 		}
+
 		want := []string{"host garage: no response for 4s, so lock cannot be used; check that it is on and connected to the network"}
 		if have := problem.Texts(s.Problems(nil)); !slices.Equal(have, want) {
 			t.Errorf("the problems are %q, want %q", have, want)
 		}
+
 		time.Sleep(6 * time.Second)
 		if have := s.Of(garage); have != 0 {
 			t.Errorf("garage is reported silent for %v, want 0 once the probe result has expired", have)

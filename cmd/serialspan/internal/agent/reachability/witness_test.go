@@ -43,6 +43,7 @@ func (m *withWitness) watch(ctx context.Context, lasts time.Duration) (last []pr
 			}
 		},
 	})
+
 	for began := time.Now(); time.Since(began) < lasts; time.Sleep(3 * time.Second) {
 		s.Ask(ctx)
 		last = s.Problems(nil)

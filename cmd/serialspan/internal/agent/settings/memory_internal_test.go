@@ -26,6 +26,7 @@ func TestHistoryWarning(t *testing.T) {
 		for file, text := range test.files {
 			root[file] = &fstest.MapFile{Data: []byte(text)}
 		}
+
 		if have := historyWarning(test.histories, memoryLimits(root, test.unit)); !strings.Contains(have, test.want) || test.want == "" && have != "" {
 			t.Errorf("%s: the warning is %q, want %q", name, have, test.want)
 		}

@@ -29,6 +29,7 @@ func TestHUPCLKey(t *testing.T) {
 		if err := os.WriteFile(path, []byte("devices: {rules: [{name: lab, "+tt.rule+"}]}\n"), 0o600); err != nil {
 			t.Fatal(err)
 		}
+
 		config, err := configs.Load(path)
 		if tt.refusal != "" {
 			if err == nil || !strings.Contains(err.Error(), tt.refusal) {
@@ -39,6 +40,7 @@ func TestHUPCLKey(t *testing.T) {
 		if err != nil {
 			t.Fatalf("load %s: %v", tt.rule, err)
 		}
+
 		if rule, err := config.BridgeRule(config.Devices.Rules[0]); err != nil || rule.HUPCL != tt.want {
 			t.Errorf("%s: hupcl is %v, %v, want %v", tt.rule, rule.HUPCL, err, tt.want)
 		}

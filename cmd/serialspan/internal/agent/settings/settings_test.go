@@ -42,6 +42,7 @@ func TestNamedPipeIsNoProfile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	pipe := filepath.Join(config.Devices.ProfilesDir, "pipe.yaml")
 	if err := unix.Mkfifo(pipe, 0o600); err != nil {
 		t.Fatal(err)
@@ -52,6 +53,7 @@ func TestNamedPipeIsNoProfile(t *testing.T) {
 	if all := problem.Texts(s.Problems()); len(all) != 1 || !strings.HasPrefix(all[0], pipe+": it is a named pipe") {
 		t.Errorf("the problems are %q, want one about the named pipe", all)
 	}
+
 	if err := os.Remove(pipe); err != nil {
 		t.Fatal(err)
 	}
@@ -73,6 +75,7 @@ func TestStatusKeepsCauseAndAdviceApart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s.Reload()
 	all := s.Problems()
 	if len(all) != 1 {

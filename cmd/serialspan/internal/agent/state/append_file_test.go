@@ -73,6 +73,7 @@ func TestWritesAreSparing(t *testing.T) {
 		if _, err := os.Stat(path); err == nil {
 			t.Error("the file was created before any change")
 		}
+
 		for i := range 600 {
 			s.add(i)
 			time.Sleep(time.Second)
@@ -87,6 +88,7 @@ func TestWritesAreSparing(t *testing.T) {
 		if s.count() != 30 {
 			t.Errorf("%d writes for ten minutes of changes, want 30", s.count())
 		}
+
 		s.add(9999)
 		s.Close()
 		if have := stored(t, path, nil); have[len(have)-14:] != "0598 0599 9999" {
@@ -106,6 +108,7 @@ func TestDamage(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	size := len(whole) / 3
 	for cut := 2 * size; cut < len(whole); cut++ {
 		for _, zeros := range []int{0, 100} {
@@ -118,6 +121,7 @@ func TestDamage(t *testing.T) {
 			}
 		}
 	}
+
 	for at := size; at < 2*size; at++ {
 		flipped := slices.Clone(whole)
 		flipped[at] ^= 4
@@ -126,6 +130,7 @@ func TestDamage(t *testing.T) {
 			t.Errorf("with byte %d corrupted, the records are %s; want 0001 0003", at, have)
 		}
 	}
+
 	for _, content := range [][]byte{make([]byte, len(whole)), bytes.Repeat([]byte(marker+"x"), 9), whole[:size-1]} {
 		write(content)
 		stored(t, path, ErrDamaged)
@@ -144,6 +149,7 @@ func TestFailedWriteIsRepeated(t *testing.T) {
 		if s.Err() == nil {
 			t.Error("no error without the directory")
 		}
+
 		if err := os.Mkdir(dir, 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -151,6 +157,7 @@ func TestFailedWriteIsRepeated(t *testing.T) {
 		if have := stored(t, path, nil); have != "0001" || s.Err() != nil {
 			t.Errorf("after the retry: got the records %q and error %v, want 0001 and nil", have, s.Err())
 		}
+
 		s.add(2)
 		err := s.Remove()
 		s.add(3)

@@ -28,6 +28,7 @@ func TestStateSparesTheDisk(t *testing.T) {
 			}
 			before = after
 		}
+
 		const minutes = 10
 		for i := range minutes * 600 {
 			f.Set(func(int) (int, bool) { return i + 1, true })
@@ -38,6 +39,7 @@ func TestStateSparesTheDisk(t *testing.T) {
 		if writes < writeBurst || writes > writeBurst+minutes {
 			t.Errorf("%d writes in %d minutes, want %d to %d", writes, minutes, writeBurst, writeBurst+minutes)
 		}
+
 		f.Close()
 		if have := Open[int](dir, "value.json", "", slog.New(slog.DiscardHandler)).Get(); have != minutes*600 {
 			t.Errorf("the stored value is %d, want %d", have, minutes*600)
@@ -55,12 +57,14 @@ func TestOnlyPutWaitsForAWrite(t *testing.T) {
 	for f.Get() != 1 {
 		runtime.Gosched()
 	}
+
 	for range 1000 {
 		f.Set(func(n int) (int, bool) { return n + 1, true })
 	}
 	if len(put) > 0 || f.Problem() != "" || runtime.NumGoroutine() > 100 {
 		t.Errorf("got %d finished Puts, problem %q and %d goroutines; want 0, none and at most 100", len(put), f.Problem(), runtime.NumGoroutine())
 	}
+
 	f.writing.Unlock()
 	f.Close()
 	if have, err := Open[int](dir, "value.json", "", log).Get(), <-put; have != 1001 || err != nil {

@@ -29,11 +29,13 @@ func TestCharMap(t *testing.T) {
 			t.Errorf("map %q produced %q, want %q", names, have, want)
 		}
 	}
+
 	for names, want := range map[string]string{"crhex": "crlf,crcrlf,igncr,lfcr", "crlf,igncr": "crlf and igncr map the same"} {
 		if err := new(CharMap).Set(names); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("Set(%q) returned %v, want an error with %q", names, err, want)
 		}
 	}
+
 	for _, one := range mappings {
 		if !strings.Contains(Mappings, " "+one.name+" ") {
 			t.Errorf("the help lacks %s", one.name)

@@ -46,6 +46,7 @@ func TestConsoleKeys(t *testing.T) {
 				}
 			}
 		}
+
 		if string(send) != test.send || !slices.Equal(does, test.does) {
 			t.Errorf("%s: got the data %q and actions %v, want %q and %v", test.name, send, does, test.send, test.does)
 		}
@@ -60,6 +61,7 @@ func TestConsoleLine(t *testing.T) {
 		}
 		return s
 	}
+
 	for _, test := range []struct {
 		from string
 		key  action
@@ -86,6 +88,7 @@ func TestConsoleLine(t *testing.T) {
 			t.Errorf("%s, key %#x: %v, want %s", test.from, test.key, have, test.want)
 		}
 	}
+
 	if s, err := parseLine("57600", parse("9600e71/rtscts")); err != nil || s != parse("57600e71/rtscts") {
 		t.Errorf("parse a bare baud rate: got %v, %v; want 57600e71/rtscts", s, err)
 	}

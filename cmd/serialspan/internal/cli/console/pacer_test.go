@@ -63,6 +63,7 @@ func (r *recorder) want(t *testing.T, writes string) {
 func TestPauses(t *testing.T) {
 	const ms = time.Millisecond
 	long := strings.Repeat("x", pacedPiece)
+
 	for name, test := range map[string]struct {
 		char, line time.Duration
 		settings   line.Settings
@@ -147,10 +148,12 @@ func TestBacklog(t *testing.T) {
 				ctx, end := context.WithCancel(t.Context())
 				p.end = end
 				go p.run(ctx)
+
 				p.add([]byte("a\rb\rc\r"))
 				synctest.Wait()
 				test.scene(t, p)
 				time.Sleep(time.Hour)
+
 				p.port.want(t, test.want)
 				if told := strings.Join(p.told, "\n"); len(p.told) != min(len(test.told), 1) || !strings.Contains(told, test.told) || p.busy() {
 					t.Errorf("got the message %q and busy=%v, want %q and false", told, p.busy(), test.told)
@@ -166,6 +169,7 @@ func TestFileWithPauses(t *testing.T) {
 	if err := os.WriteFile(path, []byte("a\nb\nc\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, stop := range []func(*consoleFile){(*consoleFile).abort, func(f *consoleFile) { f.join(time.Millisecond) }} {
 		synctest.Test(t, func(t *testing.T) {
 			port := &recorder{began: time.Now()}
@@ -173,6 +177,7 @@ func TestFileWithPauses(t *testing.T) {
 			if err := f.start(path); err != nil {
 				t.Fatal(err)
 			}
+
 			time.Sleep(90 * time.Second)
 			stop(f)
 			synctest.Wait()

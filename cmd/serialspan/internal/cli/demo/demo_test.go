@@ -54,6 +54,7 @@ func TestDemoTellsFailure(t *testing.T) {
 			if err == nil || err.Error() != test.want {
 				t.Errorf("Run returned %v, want %q", err, test.want)
 			}
+
 			if left, _ := os.ReadDir(os.TempDir()); len(left) != 0 {
 				t.Errorf("left behind: %v", left)
 			}
@@ -77,12 +78,14 @@ func TestDemoConfigurations(t *testing.T) {
 		}
 		return &fakeRunner{}, nil
 	}}
+
 	if err := Run(ctx, config); err != nil {
 		t.Errorf("Run returned %v after being cancelled, want nil", err)
 	}
 	if len(all) != 3 {
 		t.Fatalf("the demo started %d agents, want 3", len(all))
 	}
+
 	sockets, states := map[string]bool{}, map[string]bool{}
 	for i, c := range all {
 		if err := c.Validate(); err != nil {
@@ -101,6 +104,7 @@ func TestDemoConfigurations(t *testing.T) {
 			}
 		}
 	}
+
 	if len(sockets) != 3 || len(states) != 3 {
 		t.Errorf("got the sockets %v and state directories %v, want 3 of each", sockets, states)
 	}

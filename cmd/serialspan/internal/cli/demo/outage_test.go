@@ -29,6 +29,7 @@ func TestReaderCounts(t *testing.T) {
 			for _, number := range test.numbers {
 				text += fmt.Sprintf("reading %d: 400 W\r\n", number)
 			}
+
 			var r reader
 			if err := r.read(strings.NewReader(text)); !errors.Is(err, io.ErrUnexpectedEOF) {
 				t.Errorf("%s: read returned %v, want ErrUnexpectedEOF", name, err)

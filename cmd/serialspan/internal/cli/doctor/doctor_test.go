@@ -227,6 +227,7 @@ func wantFindings(t *testing.T, have []Finding, want []string) {
 	if len(have) != len(want) {
 		t.Fatalf("the findings are %+v, want %q", have, want)
 	}
+
 	for i, text := range want {
 		text, hint := strings.CutPrefix(text, "?")
 		part := strings.Split(text, " | ")

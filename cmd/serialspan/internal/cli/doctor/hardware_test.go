@@ -30,6 +30,7 @@ func TestHardwareClock(t *testing.T) {
 	shows := time.Unix(1451606400, 0).UTC()
 	proc := tree(t, map[string]string{"cpuinfo": "flags : fpu vme\n"})
 	virtual := tree(t, map[string]string{"cpuinfo": "flags : fpu hypervisor lahf_lm\n"})
+
 	for _, test := range []struct {
 		name, proc string
 		sys        map[string]string
@@ -71,6 +72,7 @@ func TestHolderOf(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
+
 	_, port, _ := net.SplitHostPort(conn.LocalAddr().String())
 	if have := PortHolder(port); !strings.HasPrefix(have, "taken by process ") {
 		t.Errorf("port %s is %q; want this process", port, have)
@@ -78,6 +80,7 @@ func TestHolderOf(t *testing.T) {
 	if have := PortHolder("0"); have != "" {
 		t.Errorf("the holder of an unused port is %q, want none", have)
 	}
+
 	// A socket that belongs to no visible process is attributed to the kernel.
 	proc := tree(t, map[string]string{"7/fd/0": "", "7/comm": "x\n"})
 	wireguard := tree(t, map[string]string{"class/net/wg0/uevent": "DEVTYPE=wireguard\nINTERFACE=wg0\n", "class/net/eth0/uevent": "INTERFACE=eth0\n"})

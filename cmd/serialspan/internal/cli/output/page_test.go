@@ -86,6 +86,7 @@ func TestTableFitsTerminal(t *testing.T) {
 	shown := NewPage(program)
 	table.Write(shown)
 	shown.Write(program, io.Discard)
+
 	seen := make([]byte, 1000)
 	var all string
 	for strings.Count(all, "\n") < 2 {
@@ -95,6 +96,7 @@ func TestTableFitsTerminal(t *testing.T) {
 		}
 		all += string(seen[:n])
 	}
+
 	for line := range strings.Lines(all) {
 		if utf8.RuneCountInString(strings.TrimRight(line, "\r\n")) > 40 || strings.Contains(line, "\x1b") {
 			t.Errorf("line %q is wider than 40 columns or contains an escape sequence", line)

@@ -37,6 +37,7 @@ func TestCommand(t *testing.T) {
 			}
 			continue
 		}
+
 		paths := []string{"/0", "/1"}[:len(c.Devices)]
 		for i, d := range c.Devices {
 			if d.Link != "" {

@@ -22,6 +22,7 @@ func TestLogIsBounded(t *testing.T) {
 			}
 		}
 	}
+
 	for name, want := range map[string]string{path + ".1": "0.3\n1.0\n1.1\n", path: "1.2\n1.3\n"} {
 		have, err := os.ReadFile(name)
 		if err != nil || string(have) != want {

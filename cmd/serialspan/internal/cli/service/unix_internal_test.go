@@ -32,6 +32,7 @@ func newMac(t *testing.T) *mac {
 	must(t, os.Chmod(m.root, 0o755))
 	must(t, m.writeFile(configFile, nil, 0o644))
 	must(t, os.WriteFile(m.options.Program, []byte("first"), 0o777))
+
 	m.run = func(_ context.Context, command ...string) error {
 		switch strings.Join(command[1:], " ") {
 		case "print " + daemonTarget:
@@ -79,6 +80,7 @@ func TestDaemonIsInstalledUpgradedAndRemoved(t *testing.T) {
 				t.Errorf("%s: loaded=%v after %d starts, want true and %d", version, m.loaded, m.starts, i+1)
 			}
 		}
+
 		var job struct {
 			Arguments []string `xml:"dict>array>string"`
 		}
@@ -87,6 +89,7 @@ func TestDaemonIsInstalledUpgradedAndRemoved(t *testing.T) {
 		if want := []string{daemonProgram, "agent", "--config", configFile}; !slices.Equal(job.Arguments, want) {
 			t.Errorf("launchd runs %q, want %q", job.Arguments, want)
 		}
+
 		must(t, m.removeDaemon(t.Context(), m.options))
 		if m.loaded {
 			t.Error("the job is still loaded after the removal")
@@ -149,6 +152,7 @@ func TestOtherUnitsStay(t *testing.T) {
 		for _, path := range row.files {
 			must(t, m.writeFile(path, []byte("[Unit]\n"), 0o644))
 		}
+
 		if err := m.installUnit(t.Context(), m.options); !errors.Is(err, row.want) || m.has(unitProgram) {
 			t.Errorf("%s: install gives %v, want %v and no copy", name, err, row.want)
 		}

@@ -17,6 +17,7 @@ func TestKeepSecret(t *testing.T) {
 	given := identity.SecretOf(identity.ClusterID{1}, 1, [32]byte{1}).Text() + "\n"
 	rotated := identity.SecretOf(identity.ClusterID{1}, 2, [32]byte{2}).Text() + "\n"
 	other := identity.SecretOf(identity.ClusterID{2}, 1, [32]byte{3}).Text() + "\n"
+
 	for name, test := range map[string]struct{ stored, leave, want, refusal string }{
 		"first start":         {want: given},
 		"rotated":             {stored: rotated, leave: "true", want: rotated},
@@ -37,11 +38,13 @@ func TestKeepSecret(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			var notes strings.Builder
 			err := setup.KeepEnvironmentSecret(configs.Config{}, &notes)
 			if (err != nil) != (test.refusal != "") || err != nil && !strings.Contains(err.Error(), test.refusal) {
 				t.Errorf("error %v, want %q", err, test.refusal)
 			}
+
 			if now, err := os.ReadFile(file); string(now) != test.want {
 				t.Errorf("the file has %q, %v; want %q", now, err, test.want)
 			}

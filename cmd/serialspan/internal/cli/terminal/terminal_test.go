@@ -59,6 +59,7 @@ func TestAskWithoutEcho(t *testing.T) {
 		text, err := terminal.AskSecret(t.Context(), program, program, "secret: ")
 		got <- answer{text, err}
 	}()
+
 	shown := make([]byte, len("secret: "))
 	if _, err := io.ReadFull(person, shown); err != nil {
 		t.Fatal(err)
@@ -70,6 +71,7 @@ func TestAskWithoutEcho(t *testing.T) {
 	if after := terminaltest.Settings(t, program); after != before {
 		t.Error("the terminal settings were not restored")
 	}
+
 	io.WriteString(program, "end")
 	var seen []byte
 	buf := make([]byte, 100)

@@ -35,6 +35,7 @@ func TestMonitor(t *testing.T) {
 		"    5.000000 - device unavailable: unplugged\n" +
 		"    6.000000 - device available\n" +
 		"123456.000000 - in use by: \\x1b[31mserver\n"
+
 	for _, test := range []struct {
 		hex  bool
 		want string

@@ -123,11 +123,13 @@ func FuzzDecode(f *testing.F) {
 	for _, test := range cases {
 		f.Add(test.in)
 	}
+
 	f.Fuzz(func(t *testing.T, in string) {
 		lines := decode(in, len(in)+1)
 		if len(lines) > len(in) || !slices.Equal(lines, decode(in, 1)) {
 			t.Fatalf("%q in one piece, %q byte by byte", lines, decode(in, 1))
 		}
+
 		var d view.TextDecoder
 		var timed []view.TextLine
 		for i := range len(in) {
@@ -136,6 +138,7 @@ func FuzzDecode(f *testing.F) {
 		if timed = append(timed, d.Flush()...); !slices.IsSortedFunc(timed, func(a, b view.TextLine) int { return cmp.Compare(a.At, b.At) }) {
 			t.Fatalf("times go back: %v", timed)
 		}
+
 		for _, line := range lines {
 			if !utf8.ValidString(line) || utf8.RuneCountInString(line) > view.MaxTextLine || strings.ContainsFunc(line, func(r rune) bool { return !unicode.IsGraphic(r) }) {
 				t.Fatalf("line %q is invalid UTF-8, too long or not printable", line)

@@ -23,6 +23,7 @@ func TestParse(t *testing.T) {
 			t.Errorf("ParseSince(%q) = %v, %v; want %v", text, have, err, want)
 		}
 	}
+
 	for text, want := range map[string]string{
 		"": "use a duration", "3": "use a duration", "25:00": "use a duration", "soon": "use a duration", "2d-1h": "use a duration",
 		"yesterday noon": "use a duration", "99999d": "use a duration", "today 09:00": "30m0s in the future", "2027-01-01": "in the future",

@@ -42,6 +42,7 @@ func TestStatusScreen(t *testing.T) {
 			device(1, "server-ups", registry.StateAway, "", "unplugged"),
 		},
 	}
+
 	p := &output.Page{Columns: 80}
 	Status(p, answer)
 	want := `server            this host
@@ -103,6 +104,7 @@ func TestPrintKubeSpan(t *testing.T) {
 				Peers: []client.KubeSpanPeer{{State: "alive"}, {State: "alive"}},
 			}
 			test.edit(k)
+
 			var p output.Page
 			Agent(&p, client.Status{KubeSpan: k})
 			for _, want := range test.want {

@@ -25,12 +25,14 @@ func TestPort(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer port.Close()
+
 	if _, err := port.Write([]byte("x")); err != nil {
 		t.Error(err)
 	}
 	if _, err := io.ReadFull(port, make([]byte, 1)); err != nil {
 		t.Error(err)
 	}
+
 	if err := errors.Join(port.SetMode(&serial.Mode{BaudRate: 300}), port.SetDTR(false)); err != nil || port.Line().Baud != 300 {
 		t.Errorf("SetMode and SetDTR returned %v with the settings %v, want nil and 300 baud", err, port.Line())
 	}

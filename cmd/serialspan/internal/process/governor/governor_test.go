@@ -21,6 +21,7 @@ func TestWide(t *testing.T) {
 		periods int
 		wide    bool // expected result of UseAll after the last period
 	}
+
 	for _, row := range []struct {
 		name  string
 		steps []step
@@ -81,6 +82,7 @@ func TestRun(t *testing.T) {
 			defer close(done)
 			governor.Run(ctx, used)
 		}()
+
 		want := func(when string, n int) {
 			t.Helper()
 			synctest.Wait()
@@ -88,12 +90,14 @@ func TestRun(t *testing.T) {
 				t.Errorf("%s: GOMAXPROCS is %d; want %d", when, got, n)
 			}
 		}
+
 		want("at the start", 1)
 		busyTill.Store(int64(10 * time.Second))
 		time.Sleep(governor.Period)
 		want("after a busy period", all)
 		time.Sleep(20 * time.Second)
 		want("after ten calm seconds", 1)
+
 		cancel()
 		<-done
 		want("at the end", all)
@@ -112,6 +116,7 @@ func TestRunLeavesTheUsersChoice(t *testing.T) {
 			defer close(done)
 			governor.Run(ctx, func() time.Duration { return 0 })
 		}()
+
 		for _, when := range []string{"at the start", "at rest"} {
 			if got := runtime.GOMAXPROCS(0); got != 2 {
 				t.Errorf("%s: GOMAXPROCS is %d; want 2 as before", when, got)

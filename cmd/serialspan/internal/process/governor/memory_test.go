@@ -28,6 +28,7 @@ func governed(t *testing.T) (pass func(d time.Duration, load float64)) {
 			return used
 		})
 	})
+
 	return func(d time.Duration, load float64) {
 		mu.Lock()
 		perPeriod = time.Duration(load * float64(governor.Period))

@@ -25,6 +25,7 @@ func TestLogIsPaced(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				for i := range 10000 {
 					log.With("device", "lock").Info("session begins", "session", i)
 					time.Sleep(time.Millisecond)
@@ -32,6 +33,7 @@ func TestLogIsPaced(t *testing.T) {
 				if n := strings.Count(text.String(), "\n"); n != test.lines {
 					t.Errorf("%d lines, want %d", n, test.lines)
 				}
+
 				text.Reset()
 				log.Warn("device is away")
 				time.Sleep(time.Second)

@@ -52,6 +52,7 @@ func TestLateKeeper(t *testing.T) {
 					}
 					dialed <- err
 				}()
+
 				time.Sleep(9 * time.Second)
 				defer listenAt(t, path).Close()
 				listening := time.Now()
@@ -85,6 +86,7 @@ func TestNoKeeper(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), tt.stopAfter)
 				defer cancel()
+
 				began := time.Now()
 				manager, err := FromEnvironment(ctx, slog.New(slog.DiscardHandler))
 				if _, ok := errors.AsType[*KeeperError](err); !ok || !errors.Is(err, tt.want) {

@@ -61,6 +61,7 @@ func TestKeeper(t *testing.T) {
 	if said := start(t, nil, variable, keepVariable+"=one,two,three,-two"); said != emptyHanded {
 		t.Errorf("the first agent printed %q, want %q", said, emptyHanded)
 	}
+
 	for _, text := range []string{"text of ", ""} { // the third agent inherits the same pipes, which the second has drained
 		want := emptyHanded
 		for _, name := range []string{"one", "three"} {

@@ -32,6 +32,7 @@ func TestMain(m *testing.M) {
 		goleak.VerifyTestMain(m)
 		return
 	}
+
 	manager, err := servicemanager.FromEnvironment(context.Background(), noLog)
 	fmt.Printf("listens %v\nerr %v\n", manager.Listens(), err)
 	for _, name := range manager.Names() {
@@ -43,9 +44,11 @@ func TestMain(m *testing.M) {
 		}
 		fmt.Printf("%q again %d\n", name, len(manager.Take(name)))
 	}
+
 	if list := os.Getenv(keepVariable); list != "" {
 		keepSome(manager, strings.Split(list, ","))
 	}
+
 	for _, key := range []string{"NOTIFY_SOCKET", "LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES"} {
 		if value, ok := os.LookupEnv(key); ok {
 			fmt.Printf("%s=%s is left\n", key, value)
@@ -117,6 +120,7 @@ func TestHandedOn(t *testing.T) {
 			for _, text := range tt.files {
 				files = append(files, holding(t, text))
 			}
+
 			have := strings.Split(strings.TrimSpace(start(t, files, tt.variables...)), "\n")
 			if !slices.Equal(have, tt.want) {
 				t.Errorf("the service says %q\nwant %q", have, tt.want)
@@ -135,6 +139,7 @@ func message(t *testing.T, socket *net.UnixConn) string {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	said := string(text[:n])
 	messages, err := unix.ParseSocketControlMessage(rights[:size])
 	if err != nil {
@@ -171,6 +176,7 @@ func TestMessages(t *testing.T) {
 		if err != nil || !manager.Listens() {
 			t.Fatalf("FromEnvironment returned %v, %v; want a manager that is listening", manager, err)
 		}
+
 		for _, tt := range []struct {
 			do   func() error
 			want string
@@ -195,6 +201,7 @@ func TestErrors(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, name := range []string{"", "a:b", "a\nb", "ä", strings.Repeat("x", 256)} {
 		if err := manager.Keep(name, holding(t, "x")); !errors.Is(err, servicemanager.ErrName) {
 			t.Errorf("Keep as %q = %v, want ErrName", name, err)
@@ -203,6 +210,7 @@ func TestErrors(t *testing.T) {
 			t.Errorf("Drop of %q = %v, want ErrName", name, err)
 		}
 	}
+
 	closed := holding(t, "x")
 	_ = closed.Close()
 	if err := manager.Keep("a", closed); err == nil {
@@ -211,6 +219,7 @@ func TestErrors(t *testing.T) {
 	if err := manager.Ready(); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("Ready without a socket = %v, want ErrNotExist", err)
 	}
+
 	t.Setenv("NOTIFY_SOCKET", "")
 	if manager, err = servicemanager.FromEnvironment(t.Context(), noLog); err != nil || manager.Listens() {
 		t.Fatalf("FromEnvironment returned %v, %v; want a manager that is not listening", manager, err)

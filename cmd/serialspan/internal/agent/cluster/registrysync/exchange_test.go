@@ -19,6 +19,7 @@ func TestGarbage(t *testing.T) {
 	frame := func(kind byte, size uint32, payload ...byte) []byte {
 		return append(binary.BigEndian.AppendUint32([]byte{kind}, size), payload...)
 	}
+
 	for what, says := range map[string][]byte{
 		"random bytes":              random,
 		"nothing":                   nil,
@@ -37,6 +38,7 @@ func TestGarbage(t *testing.T) {
 				for _, m := range h.nodes {
 					m.publish(m.devices(2)...)
 				}
+
 				mad := h.nodes[3]
 				h.run(h.nodes[:3]...)
 				ctx, stop := context.WithCancel(t.Context())
@@ -51,6 +53,7 @@ func TestGarbage(t *testing.T) {
 						conn.Close()
 					})
 				}
+
 				mad.running.Go(func() { // incoming streams
 					for {
 						conn, _, err := mad.accept(ctx)
@@ -71,11 +74,13 @@ func TestGarbage(t *testing.T) {
 						m.inbox <- append([]byte(nil), says...)
 					}
 				})
+
 				h.membersChanged()
 				h.within(10*interval, "the sane ones hold the same", func() bool { return agree(h.nodes[:3]...) })
 				if got := len(h.nodes[0].registry.Devices()); got != 6 {
 					t.Errorf("%d devices, want 6", got)
 				}
+
 				h.nodes[1].publish()
 				h.within(0, "and go on", func() bool { return agree(h.nodes[:3]...) })
 			})
@@ -154,14 +159,17 @@ func TestOneMemberCannotTakeAllPlaces(t *testing.T) {
 			}
 			synctest.Wait()
 		}
+
 		open(h.nodes[1], 4)
 		if len(closed) != 2 {
 			t.Errorf("%d of 4 streams of one member closed, want 2", len(closed))
 		}
+
 		open(h.nodes[2], 2)
 		if len(closed) != 2 {
 			t.Error("the streams of a second member were rejected")
 		}
+
 		time.Sleep(time.Minute)
 		if len(closed) != 6 {
 			t.Errorf("%d streams are closed after a minute, want 6", len(closed))

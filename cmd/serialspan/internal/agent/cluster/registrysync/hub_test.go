@@ -91,6 +91,7 @@ func (h *hub) run(members ...*member) {
 		h.mu.Lock()
 		m.stop = cancel
 		h.mu.Unlock()
+
 		m.running.Go(func() {
 			if err := m.engine.Run(ctx); err != nil {
 				h.t.Errorf("run the sync engine of %s: %v", m.name, err)
@@ -108,6 +109,7 @@ func (h *hub) run(members ...*member) {
 			}
 		})
 	}
+
 	h.membersChanged()
 }
 
@@ -168,12 +170,14 @@ func (m *member) dial(ctx context.Context, to identity.NodeID) (net.Conn, error)
 	if m.hub.refuse.Add(-1) >= 0 {
 		return nil, errors.New("no path yet")
 	}
+
 	near, far := net.Pipe()
 	select {
 	case m.hub.nodes[i].streams <- stream{far, m.id.ID()}:
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+
 	m.hub.dialed.Add(1)
 	m.hub.mu.Lock()
 	defer m.hub.mu.Unlock()

@@ -38,6 +38,7 @@ func BenchmarkAgentAmongMany(t *testing.B) {
 	if program == "" {
 		t.Skip("make bench PARTS=Agent runs this")
 	}
+
 	if *outFlag != "" {
 		file, err := os.OpenFile(*outFlag, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 		if err != nil {
@@ -46,10 +47,12 @@ func BenchmarkAgentAmongMany(t *testing.B) {
 		defer file.Close()
 		out = file
 	}
+
 	before := goleak.IgnoreCurrent()
 	defer func() { // memberlist's outstanding pings time out within 20 s
 		wait.For(t, "the goroutines to end", func() error { return goleak.Find(before) })
 	}()
+
 	a := startAgent(t, program)
 	c := &crowd{t: t, start: time.Now()}
 	defer c.stop()
@@ -59,6 +62,7 @@ func BenchmarkAgentAmongMany(t *testing.B) {
 	}
 	took := c.settleAmong(others+1, 10*time.Minute)
 	fmt.Fprintf(os.Stderr, "scale: %d members and the agent know each other after %v\n", others, took.Round(time.Millisecond))
+
 	began := a.usage(t)
 	fmt.Fprintf(os.Stderr, "scale: agent then: %.1f MB of anonymous memory, %.1f s of processor time\n", began.anonymous/1e6, began.cpu.Seconds())
 	time.Sleep(settled)
@@ -69,6 +73,7 @@ func BenchmarkAgentAmongMany(t *testing.B) {
 	if n := a.devices(t); n != others*devicesEach {
 		t.Errorf("the agent knows %d devices, want %d", n, others*devicesEach)
 	}
+
 	share := (after.cpu - idle.cpu).Seconds() / time.Since(from).Seconds()
 	fmt.Printf("agent among %d: %.1f MB of anonymous memory (budget among 100: 32), %.2f %% of a core while idle\n", others, after.anonymous/1e6, 100*share)
 	chain := fmt.Sprintf("agent-among-%d", others)
@@ -102,6 +107,7 @@ func startAgent(t testing.TB, program string) *agentProcess {
 	if a.secret, err = identity.ParseSecret(strings.TrimSpace(string(text))); err != nil {
 		t.Fatal(err)
 	}
+
 	settings, err := json.Marshal(map[string]any{
 		"node":    map[string]any{"name": "agent", "state_dir": filepath.Join(a.dir, "state")},
 		"cluster": map[string]any{"secret_file": filepath.Join(a.dir, "cluster.secret")},
@@ -116,6 +122,7 @@ func startAgent(t testing.TB, program string) *agentProcess {
 	if err := os.WriteFile(config, settings, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	agent := exec.Command(program, "agent", "--config", config)
 	agent.Stderr = os.Stderr
 	if err := agent.Start(); err != nil {
@@ -150,6 +157,7 @@ func (a *agentProcess) usage(t testing.TB) (u usage) {
 			u.anonymous = kilobytes * 1024
 		}
 	}
+
 	// Build the ID of the process's CPU clock in the same way as clock_getcpuclockid(3).
 	const scheduled = 2
 	var spent unix.Timespec
@@ -186,6 +194,7 @@ func (c *crowd) addReal(secret identity.Secret, join string) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
+
 	m, err := mesh.New(mesh.Config{
 		Store: store, Secret: secret, Name: name, Socket: socket, Join: []string{join}, Protocols: protocols,
 		OnBroadcast: o.onBroadcast, Known: o.knows, Digest: o.digest, OnDiffer: o.onDiffer,
@@ -195,6 +204,7 @@ func (c *crowd) addReal(secret identity.Secret, join string) {
 	}
 	id, _ := store.Identity()
 	o.prepare(m, id, secret.Cluster)
+
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() {
@@ -209,5 +219,6 @@ func (c *crowd) addReal(secret identity.Secret, join string) {
 		cancel()
 		<-done
 	}
+
 	c.begin(o, name)
 }

@@ -88,6 +88,7 @@ func measureScale(t *testing.T, n int, passThrough bool, p plan, say func(string
 				time.Sleep(time.Second)
 			}
 		}
+
 		s.start = c.settle(10 * time.Minute)
 		say("%d members know each other after %v", n, s.start)
 		messages, bytes := c.traffic()
@@ -104,6 +105,7 @@ func measureScale(t *testing.T, n int, passThrough bool, p plan, say func(string
 		slices.Sort(all)
 		s.median, s.worst = all[len(all)/2], all[len(all)-1]
 		say("changes: median %v, worst %v", s.median, s.worst)
+
 		s.busy = c.rate(p.busy, func() {
 			for i := range int(p.busy / time.Second) {
 				c.all[(i*11+3)%n].change(100 + i)
@@ -111,6 +113,7 @@ func measureScale(t *testing.T, n int, passThrough bool, p plan, say func(string
 			}
 		})
 		say("busy %.1f messages/s, %.0f B/s", s.busy.messages, s.busy.bytes)
+
 		time.Sleep(p.rest)
 		spent := cpuTime()
 		s.idle = c.rate(p.idle, func() { time.Sleep(p.idle) })
@@ -164,6 +167,7 @@ func (s scaled) rows(w io.Writer) error {
 	if s.passThrough {
 		chain += "-passthrough"
 	}
+
 	for _, row := range []struct {
 		measure string
 		value   float64
@@ -198,6 +202,7 @@ func TestScale(t *testing.T) {
 		testSmallScale(t)
 		return
 	}
+
 	out := io.Discard
 	if *outFlag != "" {
 		file, err := os.OpenFile(*outFlag, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
@@ -207,6 +212,7 @@ func TestScale(t *testing.T) {
 		defer file.Close()
 		out = file
 	}
+
 	say := func(format string, args ...any) { fmt.Fprintf(os.Stderr, "scale: "+format+"\n", args...) }
 	var all []scaled
 	for size := range strings.SplitSeq(*scaleFlag, ",") {
@@ -229,6 +235,7 @@ func TestScale(t *testing.T) {
 			all = append(all, s)
 		}
 	}
+
 	scaleTable(os.Stdout, all)
 }
 

@@ -91,6 +91,7 @@ func (c *crowd) begin(o *one, name string) {
 	})
 	o.running.Go(func() { o.followMembers(ctx) })
 	o.running.Go(func() { o.followDevices(ctx) })
+
 	for i := range devicesEach {
 		o.devices = append(o.devices, registry.Device{
 			Name: fmt.Sprintf("%s-port%d", name, i), Kind: "serial", Profile: "ftdi", Line: "115200n81",

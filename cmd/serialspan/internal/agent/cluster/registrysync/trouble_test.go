@@ -35,6 +35,7 @@ func TestTroubleWithGarbledMessages(t *testing.T) {
 			all := engine.Troubles()
 			return len(all) == 1 && all[0].Peer == h.nodes[1].id.ID() && errors.Is(all[0].Err, registrysync.ErrNotUnderstood)
 		})
+
 		h.mu.Lock()
 		h.cut = nil
 		h.mu.Unlock()
@@ -55,10 +56,12 @@ func TestTroubleWithFailingComparisons(t *testing.T) {
 		if all := engine.Troubles(); len(all) > 0 {
 			t.Errorf("Troubles returned %v before any known difference, want none", all)
 		}
+
 		engine.OnDiffer(h.nodes[1].id.ID())
 		if all := engine.Troubles(); len(all) != 1 || errors.Is(all[0].Err, registrysync.ErrNotUnderstood) {
 			t.Errorf("Troubles returned %v after a known difference, want one entry other than ErrNotUnderstood", all)
 		}
+
 		h.refuse.Store(0)
 		h.within(2*interval, "the trouble is over", func() bool { return len(engine.Troubles()) == 0 })
 	})

@@ -16,6 +16,7 @@ func FuzzKeptList(f *testing.F) {
 		if json.Unmarshal(text, &read) != nil {
 			return
 		}
+
 		written, err := json.Marshal(read)
 		if err == nil {
 			err = json.Unmarshal(written, &again)

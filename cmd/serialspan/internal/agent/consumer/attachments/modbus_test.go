@@ -15,6 +15,7 @@ func TestModbusProblem(t *testing.T) {
 	bus := plain
 	bus.Capabilities = []string{session.CapabilityModbus}
 	slow := client.AttachmentSpec{Line: line.Settings{Baud: 9600, DataBits: 8}}
+
 	for _, row := range []struct {
 		spec   client.AttachmentSpec
 		device registry.Device
@@ -31,6 +32,7 @@ func TestModbusProblem(t *testing.T) {
 			t.Errorf("ModbusProblem(%+v, %+v) = %q, want %q", row.spec, row.device, got, row.want)
 		}
 	}
+
 	plain.Hardware.Path = "tcp://inverter:502"
 	if got := ModbusProblem(client.AttachmentSpec{Modbus: ":502"}, plain, "attic"); !strings.Contains(got, "use modbus://") {
 		t.Errorf("problem for a gateway without a protocol is %q, want advice to use modbus://", got)

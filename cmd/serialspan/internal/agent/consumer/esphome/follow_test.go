@@ -56,11 +56,13 @@ func TestOfferFollowsListen(t *testing.T) {
 			go o.server.Run(t.Context())
 			o.Update()
 			synctest.Wait()
+
 			config.ESPHome.Listen = listen
 			for range 2 {
 				o.Update()
 				synctest.Wait()
 			}
+
 			offers, stored := o.Statuses(), o.state.Get().Devices
 			if have := []uint16{offers[0].Offer.Port, offers[1].Offer.Port}; !slices.Equal(have, want) {
 				t.Errorf("%s: the ports are %v, want %v", listen, have, want)
@@ -97,6 +99,7 @@ func TestReplacedStickIsAProblem(t *testing.T) {
 		if !c.isNewEntry {
 			o.Update()
 		}
+
 		o.config.Resolve = func(string) (registry.Status, error) { return registry.Status{}, c.err }
 		o.Update()
 		if have := o.Problems(); len(have) != len(c.want) || len(have) > 0 && !slices.Equal(have[0].Actions, c.want) {

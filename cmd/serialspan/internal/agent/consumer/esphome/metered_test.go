@@ -15,6 +15,7 @@ func TestMeteredMemberIsAskedRarely(t *testing.T) {
 		var answers meteredCache
 		shed, own, began := mesh.Member{ID: identity.NodeID{1}, State: mesh.Alive, Metered: true}, []string{"lock"}, time.Now()
 		isOffering := false
+
 		// questions runs polling rounds for the given duration, and returns the number of requests sent to shed.
 		questions := func(during time.Duration) (n int) {
 			for end := time.Now().Add(during); time.Now().Before(end); time.Sleep(queryInterval) {
@@ -31,6 +32,7 @@ func TestMeteredMemberIsAskedRarely(t *testing.T) {
 			}
 			return n
 		}
+
 		for _, step := range []struct {
 			name   string
 			change func()

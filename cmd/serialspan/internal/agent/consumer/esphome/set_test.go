@@ -116,9 +116,11 @@ func TestUpdatesKeepTheirOrder(t *testing.T) {
 		}
 		return listing("old")
 	})
+
 	o.hasQueried = true
 	o.Update()
 	reload.Wait()
+
 	var offered []string
 	for _, s := range o.Statuses() {
 		offered = append(offered, s.Offer.Device)
@@ -143,6 +145,7 @@ func TestOthersAreAskedAfterAnEmptyList(t *testing.T) {
 			o.Update()
 			time.Sleep(time.Minute + time.Second)
 		}
+
 		reload()
 		n.answer.Store(new(`{"offers": [{"mac": ` + string(mac) + `, "age_s": 60}]}`))
 		reload("lock")

@@ -38,6 +38,7 @@ func TestClientOfListenerWaitsForTheStart(t *testing.T) {
 					Watch: func() (<-chan struct{}, func()) { return nil, func() {} },
 					Hold:  session.DefaultHold, Window: session.DefaultWindow,
 				}
+
 				var workers sync.WaitGroup
 				var ended error
 				u := use.New(&config, slog.New(slog.DiscardHandler), nil, use.NewRight(session.TakeNormal), use.Options{Device: "lock", FailFast: true})

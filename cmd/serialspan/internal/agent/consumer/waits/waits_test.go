@@ -104,10 +104,12 @@ func TestStuckDependsOnTheSpeed(t *testing.T) {
 			if all := tracker.Waits(); len(all) > 0 {
 				t.Errorf("%s: waits before the timeout are %+v, want none", settings, all)
 			}
+
 			o.idle(time.Second)
 			if all := tracker.Waits(); len(all) != 1 || !errors.Is(all[0].Cause, waits.ErrStuck) {
 				t.Errorf("%s: waits after %v are %+v, want one with ErrStuck", settings, after, all)
 			}
+
 			o.fromOwner(ackOfOne)
 			if all := tracker.Waits(); len(all) > 0 {
 				t.Errorf("%s: waits after an ACK are %+v, want none", settings, all)
@@ -127,10 +129,12 @@ func TestTailIsForgotten(t *testing.T) {
 		_ = end.Connect(0, 0, session.DefaultWindow)
 		_, _ = end.Control(session.Control{Kind: session.KindDone})
 		o.Write(end.Output(0, nil))
+
 		o.idle(2 * waits.Limit)
 		if all := tracker.Waits(); len(all) != 1 || all[0].Cause != waits.ErrTailStuck || !all[0].IsProblem {
 			t.Errorf("waits while the device is paused are %+v, want one problem with ErrTailStuck", all)
 		}
+
 		o.fromOwner(ackOfOne)
 		o.Write(session.AppendClose(nil, session.CloseError{Code: session.CodeNormal}))
 		if all := tracker.Waits(); len(all) > 0 {
@@ -184,6 +188,7 @@ func TestQueueIsNoSilence(t *testing.T) {
 		o.Write(open)
 		time.Sleep(3 * time.Second)
 		o.fromOwner(session.AppendClose(nil, session.CloseError{Code: session.CodeBusy}))
+
 		for i, want := range []error{session.CodeBusy, use.ErrNoAnswer} {
 			o, lasts := dial(tracker), []time.Duration{2900 * time.Millisecond, 5 * time.Second}[i]
 			o.Write(open)
@@ -255,6 +260,7 @@ func TestDroppedBytesEndNoWait(t *testing.T) {
 			if all := tracker.Waits(); len(all) != 1 || !all[0].IsProblem {
 				t.Errorf("waits with a pause of %v are %+v, want one problem", pause, all)
 			}
+
 			o, _, _ := begin(t, tracker, "", "115200n81")
 			o.Write(oneByte)
 			o.fromOwner(ackOfOne)

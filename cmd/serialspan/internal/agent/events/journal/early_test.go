@@ -24,6 +24,7 @@ func TestEarlyEvents(t *testing.T) {
 		n.State, n.Heard = client.NodeLeft, heard
 		h.view.Nodes = append(h.view.Nodes, n)
 	}
+
 	for _, test := range []struct {
 		name   string
 		change func(h *house)
@@ -70,6 +71,7 @@ func TestEarlyEvents(t *testing.T) {
 		h.j.Start()
 		h.look(0)
 		h.view.Starting = false
+
 		test.change(h)
 		if have := h.look(time.Second); !slices.Equal(have, test.want) {
 			t.Errorf("%s: wrong events:\ngot  %q\nwant %q", test.name, have, test.want)

@@ -136,6 +136,7 @@ func TestEvents(t *testing.T) {
 	} {
 		h := newHouse()
 		test.change(h)
+
 		if have := h.look(time.Second); !slices.Equal(have, test.want) {
 			t.Errorf("%s: wrong events:\ngot  %s\nwant %s", test.name, strings.Join(have, "\n     "), strings.Join(test.want, "\n     "))
 		}
@@ -159,6 +160,7 @@ func TestSwappedNames(t *testing.T) {
 	for _, d := range h.view.Devices {
 		h.j.AddIncident(journal.Incident{Incident: use.Incident{Kind: "gap", Device: d.Device.Name, Text: d.Device.Hardware.Serial}, Node: d.OwnerName}, h.now)
 	}
+
 	h.view.Devices[0].Device.Name, h.view.Devices[1].Device.Name = "lock", "zwave"
 	want := []string{
 		"renamed: lock on garage was renamed to zwave",
@@ -169,6 +171,7 @@ func TestSwappedNames(t *testing.T) {
 	if have := h.look(time.Second); !slices.Equal(have, want) {
 		t.Errorf("the events of a swap are %q, want %q", have, want)
 	}
+
 	for _, d := range h.view.Devices {
 		all := h.j.Timeline(journal.Subject{Device: d.Device.Name, Node: d.OwnerName, IsShared: true}, h.now)
 		gaps := slices.DeleteFunc(all, func(e client.Event) bool { return e.Kind != client.EventGap })
@@ -230,6 +233,7 @@ func TestKept(t *testing.T) {
 		h.view.Nodes[1].State = client.NodeAlive
 		h.look(time.Second)
 	}
+
 	all := h.j.Events(0, h.now.Add(time.Hour))
 	if last := all[len(all)-1]; last.Text != "garage is online again" || last.Times != 3 || time.Duration(last.Ago) != time.Hour {
 		t.Errorf("the last event is %+v, want garage online again, 3 times, an hour ago", last)
@@ -237,12 +241,14 @@ func TestKept(t *testing.T) {
 	if after := h.j.Events(all[len(all)-2].Number, h.now); len(after) != 1 {
 		t.Errorf("got %d events after the second to last, want 1", len(after))
 	}
+
 	h.j.AddIncident(journal.Incident{Incident: use.Incident{Kind: "gap", Device: "meter", Text: "bytes were lost"}, Node: "server"}, h.now)
 	for i := range 2000 {
 		h.view.Nodes[2].Name = fmt.Sprint("x", i)
 		h.view.Nodes[2].State = map[bool]client.NodeState{true: client.NodeDead, false: client.NodeAlive}[i%2 == 0]
 		h.look(time.Second)
 	}
+
 	if n := len(h.j.Events(0, h.now)); n != 500 {
 		t.Errorf("the journal holds %d events, want 500", n)
 	}

@@ -26,6 +26,7 @@ func TestFloodLeavesItsCause(t *testing.T) {
 		h.AddIncident(hangup("lock", fmt.Sprintf("port %d was refused", 40000+i)), h.now)
 		h.write()
 	}
+
 	for _, when := range []string{"before a restart", "after it"} {
 		own := h.Own("lock", h.now)
 		if len(own) < 490 || len(own) > 500 {
@@ -67,6 +68,7 @@ func TestUserAddsFewEvents(t *testing.T) {
 		i.Reporter, i.IsUntrusted = user, true
 		return len(h.AddIncident(i, h.now))
 	}
+
 	taken := 0
 	for n := range 1000 {
 		taken += send("user 1000", n)
@@ -77,6 +79,7 @@ func TestUserAddsFewEvents(t *testing.T) {
 	if recent := h.Recent(h.now); recent[0].Device != "lock" {
 		t.Errorf("status lacks the real device: %v", recent)
 	}
+
 	if h.pass(time.Minute); send("user 1000", 999) != 1 {
 		t.Error("the user's events are still rejected after a minute")
 	}

@@ -101,6 +101,7 @@ func TestAgeAfterRestart(t *testing.T) {
 		h.outage(time.Second)
 		h.pass(2 * time.Hour)
 		test.second(h)
+
 		if outage, crash := h.when(client.EventOutage), h.when(client.EventCrashed); outage != test.outage || crash != test.crash {
 			t.Errorf("%s: the outage was %s ago, the crash %s; want %s and %s", test.name, outage, crash, test.outage, test.crash)
 		}
@@ -117,6 +118,7 @@ func TestRepeatsAreStoredOnce(t *testing.T) {
 		h.pass(30 * time.Second)
 		h.outage(lasted)
 	}
+
 	for _, records := range [][][]byte{h.records, h.AllRecords(h.now)} {
 		h.records = records
 		h.start(0)
@@ -145,6 +147,7 @@ func TestDay(t *testing.T) {
 			h.pass(time.Minute)
 		}
 	}
+
 	be(registry.StateAvailable, 30*60)
 	be(registry.StateInUse, 14)
 	h.outage(5 * time.Minute)
@@ -156,10 +159,12 @@ func TestDay(t *testing.T) {
 	h.pass(10 * time.Minute)
 	h.boot(0)
 	be(registry.StateAvailable, 6)
+
 	own := h.Day("lock", "shed", h.now)
 	if want := strings.Repeat("-", 276) + "uoouau????--"; own.States != want {
 		t.Errorf("wrong states for the day:\ngot  %s\nwant %s", own.States, want)
 	}
+
 	merged := journal.MergeDays(client.Day{States: "aaoo?u"}, &client.Day{States: "?uua-<"})
 	if merged.States != "aaoa-u" {
 		t.Errorf("merged states are %s, want aaoa-u", merged.States)
@@ -203,6 +208,7 @@ func TestStoredRecordsStayReadable(t *testing.T) {
 	}
 	h.pass(time.Hour)
 	h.boot(0)
+
 	own := h.Own("lock", h.now)
 	if want := "lock: a program waited 3 s for 2 bytes"; len(own) != 1 || own[0].Text != want {
 		t.Errorf("the events are %+v, want only %q", own, want)
@@ -228,6 +234,7 @@ func FuzzRestore(f *testing.F) {
 		}
 		j.Start()
 		j.SetClock(h.now.UnixMilli(), nil, h.now)
+
 		events := j.Events(0, h.now)
 		for i, e := range events {
 			if e.Ago < 0 || e.Within < 0 {
@@ -237,6 +244,7 @@ func FuzzRestore(f *testing.F) {
 				t.Fatalf("event %d is out of order: %+v", i, events)
 			}
 		}
+
 		j.Day("lock", "shed", h.now)
 		j.Recent(h.now)
 		h.records = j.AllRecords(h.now)

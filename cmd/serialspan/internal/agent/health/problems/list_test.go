@@ -21,6 +21,7 @@ func TestOrderAndHiding(t *testing.T) {
 	of := func(code problem.Code, object string, subject problem.Subject, by ...problem.Subject) problem.Problem {
 		return problem.Problem{Code: code, Object: object, Cause: "bad", Subject: subject, DependsOn: by, Affects: object}
 	}
+
 	for name, c := range map[string]struct {
 		found []problem.Problem
 		want  []string
@@ -76,10 +77,12 @@ func TestSinceBeginAndEnd(t *testing.T) {
 				told = append(told, fmt.Sprintf("%s lasted %v", p.Object, lasted))
 			},
 		})
+
 		ctx, cancel := context.WithTimeout(t.Context(), 95*time.Second)
 		defer cancel()
 		var running sync.WaitGroup
 		running.Go(func() { list.Run(ctx) })
+
 		time.Sleep(45 * time.Second)
 		shown, notes := list.Current()
 		if d := problems.Details(shown); len(d) != 1 {
@@ -90,6 +93,7 @@ func TestSinceBeginAndEnd(t *testing.T) {
 		if len(notes) != 1 {
 			t.Errorf("the notes after 45s are %+v, want one", notes)
 		}
+
 		running.Wait()
 		if want := []string{"shed began at 20s", "shed lasted 40s"}; !slices.Equal(told, want) {
 			t.Errorf("the callbacks were %q, want %q", told, want)

@@ -36,6 +36,7 @@ func TestOneFault(t *testing.T) {
 		return func() { w.isolate(h, false); w.pass(4 * tick); w.setWay(h, true) }
 	}
 	noWay := func(w *world, h *host) func() { w.setWay(h, false); return func() { w.setWay(h, true) } }
+
 	for _, row := range []struct {
 		name   string
 		fault  func(*world, *host) (mend func())
@@ -57,6 +58,7 @@ func TestOneFault(t *testing.T) {
 					w.doubt(w.hosts...)
 				}
 				second := w.await(row.limit, first)
+
 				w.pass(time.Duration(w.random.Int64N(int64(time.Minute))))
 				mend()
 				if w.wantCalm(second); w.accepted != 2 {
@@ -99,6 +101,7 @@ func TestAnyHistory(t *testing.T) {
 			}
 			w.pass(time.Duration(w.random.Int64N(int64(50*time.Millisecond) << w.random.IntN(11))))
 		}
+
 		clear(w.split[:])
 		w.isOff = false
 		w.note("the network works")
@@ -109,6 +112,7 @@ func TestAnyHistory(t *testing.T) {
 				w.hangUp(h)
 			}
 		}
+
 		w.pass(40 * time.Second)
 		if w.dialler() == nil && w.pass(5*time.Minute, func() bool { return w.dialler() != nil }) > 0 && !w.hasDead() {
 			w.fail("no host had the gateway 40 s after the last fault") // a longer back-off is allowed only while a host is down
@@ -166,6 +170,7 @@ func TestGatewayKeepsTheOldConnection(t *testing.T) {
 		w.setWay(first, false)
 		w.doubt(w.hosts...)
 		w.pass(15 * time.Second)
+
 		publishing := 0
 		for _, h := range w.hosts {
 			if h != first && h.orders.Silent != first.id {
@@ -175,6 +180,7 @@ func TestGatewayKeepsTheOldConnection(t *testing.T) {
 				publishing++
 			}
 		}
+
 		w.isolate(first, false)
 		w.setWay(first, true)
 		if w.wantCalm(first); publishing != 1 || w.accepted != 1 {
@@ -224,6 +230,7 @@ func TestLongOutageOnAMeteredLine(t *testing.T) {
 		w.pass(2 * time.Hour)
 		w.kill(w.hosts[0])
 		w.pass(10 * time.Minute)
+
 		w.records, w.exchanges = 0, 0
 		w.pass(time.Hour)
 		if w.records > 20 || cost == takeover.Rounds && w.exchanges > 50 {
@@ -232,6 +239,7 @@ func TestLongOutageOnAMeteredLine(t *testing.T) {
 		if w.pass(10*time.Second, func() bool { return !w.asks() }); cost == takeover.Rounds && w.asks() {
 			w.fail("the dead host is still asked")
 		}
+
 		w.isOff = false
 		w.wantCalm(w.await(12*time.Second, nil))
 
@@ -256,6 +264,7 @@ func TestWhoMayTakeOver(t *testing.T) {
 	only := func(ids ...identity.NodeID) registry.Nodes { return registry.Nodes{IDs: ids} }
 	x, y := identity.NodeID{100}, identity.NodeID{101}
 	allow := func(h *host, ids ...identity.NodeID) { h.rule.Allow, h.rule.AllowRead = only(ids...), only(ids...) }
+
 	for name, row := range map[string]struct {
 		rules func(first, second *host)
 		may   bool
@@ -280,6 +289,7 @@ func TestWhoMayTakeOver(t *testing.T) {
 			if isBarred := second.orders.BarredBy.Node == first.id; isBarred == row.may {
 				w.fail("the second host is barred = %v, want %v", isBarred, !row.may)
 			}
+
 			w.kill(first)
 			if w.pass(2 * time.Minute); (w.dialler() == second) != row.may || !row.may && w.accepted != 1 {
 				w.fail("the gateway accepted %d connections, want a takeover = %v", w.accepted, row.may)
@@ -308,6 +318,7 @@ func TestOtherHosts(t *testing.T) {
 		f := takeover.Facts{Rule: rule, Hosts: []registry.StandbyHost{{Standby: rule, Node: other, IsAlive: true}}}
 		f.Hosts[0].Role, f.Hosts[0].Term = registry.RoleConnected, 7
 		row.change(&f)
+
 		m, dials := takeover.New(self, 0), false
 		for now := time.Duration(0); now < time.Minute; now += tick {
 			o := m.Step(now, f)

@@ -170,6 +170,7 @@ func (w *world) carryMesh(h *host) {
 		if other == h || h.machine == nil {
 			continue
 		}
+
 		if r := h.view[other.n]; reaches && (r == nil || r.Version != other.version) && (w.random.IntN(6) == 0 || w.now%time.Second == 0) {
 			h.learn(other.n, other.record())
 		}
@@ -180,6 +181,7 @@ func (w *world) carryMesh(h *host) {
 			w.exchange(h, other)
 		}
 	}
+
 	if h.machine != nil && h.pingEnds > 0 {
 		if w.reaches(h, h.pinged) {
 			h.pingEnds = 0
@@ -221,6 +223,7 @@ func (w *world) carryGateway(h *host) {
 	if hasWay {
 		h.lastWay = w.now
 	}
+
 	isClient := slices.Contains(w.clients, h)
 	end := func() { h.dialEnds, h.isUp, h.failed, h.isDue = 0, false, h.dial, true }
 	switch {
@@ -257,6 +260,7 @@ func (w *world) step(h *host) {
 			f.Hosts = append(f.Hosts, *r)
 		}
 	}
+
 	before, o := h.orders, h.machine.Step(w.now, f)
 	h.orders, h.isDue = o, false
 	if o.Wake <= w.now {
@@ -267,6 +271,7 @@ func (w *world) step(h *host) {
 		w.records++
 		w.note("host %d is %v, term %d, turn %d, publishes %v", h.n, b.Role, b.Term, b.Turn, o.Publishes)
 	}
+
 	if !o.Ping.IsZero() {
 		h.pinged, h.pingEnds = w.byID(o.Ping), w.now+2*time.Second
 	}
