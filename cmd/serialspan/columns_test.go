@@ -115,7 +115,7 @@ func TestHelpFits(t *testing.T) {
 func TestConsoleFits(t *testing.T) {
 	agent := &controltest.Agent{}
 	agent.Refuse(unplugged())
-	d := sit(t, agent)
+	d := startConsole(t, agent)
 	d.sees("you type\r\n")
 	terminaltest.Resize(t, d.program, 80)
 	d.all = nil
@@ -127,5 +127,5 @@ func TestConsoleFits(t *testing.T) {
 	d.sees("ignored.\r\n")
 	wantFit(t, "console", string(d.all))
 	d.types("\x01\x18")
-	d.leaves(0)
+	d.wantExit(0)
 }

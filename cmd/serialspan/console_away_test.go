@@ -34,7 +34,7 @@ func unplugged() error {
 func TestConsoleWaitsAtItsStart(t *testing.T) {
 	agent := &controltest.Agent{}
 	agent.Refuse(unplugged())
-	d := sit(t, agent)
+	d := startConsole(t, agent)
 	d.sees("*** device \"stick\" is away: it is unplugged from host garage; waiting for it, and discarding what you type\r\n")
 	d.types("reboot\r\x01\x1c")
 	d.sees("*** the device is unavailable, so nothing was done")
@@ -48,13 +48,13 @@ func TestConsoleWaitsAtItsStart(t *testing.T) {
 		t.Errorf("the device got the requests %v and the screen shows %q, want no requests and no echo of discarded input", agent.Opened()[0].Requests(), d.all)
 	}
 	d.types("\x01\x18")
-	d.leaves(0)
+	d.wantExit(0)
 }
 
 // After the hold time has expired, the console reopens the port and restores the user's settings.
 func TestConsoleOutlastsTheHoldTime(t *testing.T) {
 	agent := &controltest.Agent{Hold: shortHold}
-	d := sit(t, agent)
+	d := startConsole(t, agent)
 	d.types("\x01\x029600e71\r\x01\x14")
 	d.sees("DTR is off")
 
@@ -78,7 +78,7 @@ func TestConsoleOutlastsTheHoldTime(t *testing.T) {
 	}
 
 	d.types("\x01\x18")
-	d.leaves(0)
+	d.wantExit(0)
 }
 
 func TestConsoleWaitsForBusyDevice(t *testing.T) {
@@ -90,7 +90,7 @@ func TestConsoleWaitsForBusyDevice(t *testing.T) {
 	}
 	defer holder.Close()
 
-	d := sit(t, agent, "--wait")
+	d := startConsole(t, agent, "--wait")
 	d.sees("held by server")
 	d.types("reboot\r\x01\x1c")
 	d.sees("nothing was done")
@@ -104,25 +104,25 @@ func TestConsoleWaitsForBusyDevice(t *testing.T) {
 	}
 
 	d.types("\x01\x18")
-	d.leaves(0)
+	d.wantExit(0)
 }
 
 func TestConsoleStopsWaiting(t *testing.T) {
 	for name, test := range map[string]struct {
-		end  func(*desk)
+		end  func(*consoleFixture)
 		code int
 	}{
-		"quit":    {func(d *desk) { d.types("\x01\x18") }, 0},
-		"signal":  {func(d *desk) { d.cancel() }, 0},
-		"refused": {func(d *desk) { d.agent.Refuse(client.Errorf(client.Refused, "", "not for you")) }, 4},
+		"quit":    {func(d *consoleFixture) { d.types("\x01\x18") }, 0},
+		"signal":  {func(d *consoleFixture) { d.cancel() }, 0},
+		"refused": {func(d *consoleFixture) { d.agent.Refuse(client.Errorf(client.Refused, "", "not for you")) }, 4},
 	} {
 		t.Run(name, func(t *testing.T) {
 			agent := &controltest.Agent{}
 			agent.Refuse(unplugged())
-			d := sit(t, agent)
+			d := startConsole(t, agent)
 			d.sees("waiting for it")
 			test.end(d)
-			d.leaves(test.code)
+			d.wantExit(test.code)
 		})
 	}
 }
@@ -158,7 +158,7 @@ func TestConsolePipeDoesNotWait(t *testing.T) {
 
 // The console survives SIGPIPE, which it gets when it writes to the socket of a restarting agent.
 func TestConsoleOutlivesSIGPIPE(t *testing.T) {
-	d := sit(t, &controltest.Agent{})
+	d := startConsole(t, &controltest.Agent{})
 	raised := make(chan os.Signal, 1)
 	signal.Notify(raised, syscall.SIGPIPE)
 	defer signal.Stop(raised)
@@ -169,19 +169,19 @@ func TestConsoleOutlivesSIGPIPE(t *testing.T) {
 	d.types("\x01\x1c")
 	d.sees("break sent")
 	d.types("\x01\x18")
-	d.leaves(0)
+	d.wantExit(0)
 }
 
 func TestConsoleLog(t *testing.T) {
 	agent := &controltest.Agent{}
 	path := filepath.Join(t.TempDir(), "log")
-	d := sit(t, agent, "--log", path)
+	d := startConsole(t, agent, "--log", path)
 	d.types("\x1b[1mraw\r\n")
 	d.sees("\x1b[1mraw\r\n")
 	d.types("\x01\x18")
-	d.leaves(0)
+	d.wantExit(0)
 
-	d = sit(t, agent, "--log", path, "--timestamps", "--take") // the owner may not have ended the last session yet
+	d = startConsole(t, agent, "--log", path, "--timestamps", "--take") // the owner may not have ended the last session yet
 	d.types("one\r\ntwo")
 	d.sees("two")
 	if !regexp.MustCompile(`shows help\r\n\[\d\d:\d\d:\d\d\.\d{3}\] one\r\n\[[\d:.]+\] two$`).Match(d.all) {
@@ -190,7 +190,7 @@ func TestConsoleLog(t *testing.T) {
 	agent.Opened()[0].Lose()
 	d.sees("*** gap")
 	d.types("\x01\x18")
-	d.leaves(0)
+	d.wantExit(0)
 
 	const at = `\[\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3}\] `
 	log, err := os.ReadFile(path)
@@ -215,24 +215,24 @@ func TestConsoleLogFails(t *testing.T) {
 		t.Errorf("--log with a directory: got %+v and %d opens, want exit 1 with advice and no opens", r, len(agent.Opened()))
 	}
 
-	d := sit(t, agent, "--log", "/dev/full")
+	d := startConsole(t, agent, "--log", "/dev/full")
 	d.types("one")
 	d.sees("*** write log \"/dev/full\": no space left on device")
 	d.types("two")
 	d.sees("two")
 	d.types("\x01\x18")
-	d.leaves(1)
+	d.wantExit(1)
 }
 
 // TestConsoleMaps checks --omap and --imap with an echoing device. The log shows the bytes that the device
 // received, and the screen shows them with the input map applied.
 func TestConsoleMaps(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "log")
-	d := sit(t, &controltest.Agent{}, "--omap", "crlf", "--imap", "lfcrlf", "--log", path)
+	d := startConsole(t, &controltest.Agent{}, "--omap", "crlf", "--imap", "lfcrlf", "--log", path)
 	d.types("one\rtwo")
 	d.sees("one\r\ntwo")
 	d.types("\x01\x18")
-	d.leaves(0)
+	d.wantExit(0)
 	if log, err := os.ReadFile(path); string(log) != "one\ntwo" {
 		t.Errorf("read the log: got %q, %v; want %q", log, err, "one\ntwo")
 	}
@@ -247,7 +247,7 @@ func TestConsoleMaps(t *testing.T) {
 // becomes unavailable, the rest of the pasted text is discarded.
 func TestConsolePauses(t *testing.T) {
 	agent := &controltest.Agent{}
-	d := sit(t, agent, "--line-delay", "1h")
+	d := startConsole(t, agent, "--line-delay", "1h")
 	d.types("one\r" + strings.Repeat("late\r", 2000))
 	d.sees("one\r")
 
@@ -274,7 +274,7 @@ func TestConsolePauses(t *testing.T) {
 
 	d.types("late\x01\x18")
 	d.sees("stopped: 4 B that you typed were not sent")
-	d.leaves(0)
+	d.wantExit(0)
 	if strings.Contains(string(d.all), "late") || len(agent.Opened()[0].Requests()) > 0 {
 		t.Errorf("the device got the requests %v and the screen shows %q, want no requests and no echo of discarded input", agent.Opened()[0].Requests(), d.all)
 	}
@@ -284,14 +284,14 @@ func TestConsolePauses(t *testing.T) {
 // would arrive in a burst, and a slow device would drop some of them and execute the rest.
 func TestConsoleStopsAPasteAtABreak(t *testing.T) {
 	socket, cut := relay(t, serve(t, &controltest.Agent{}))
-	d := sit(t, &controltest.Agent{}, "--line-delay", "1h", "--socket", socket)
+	d := startConsole(t, &controltest.Agent{}, "--line-delay", "1h", "--socket", socket)
 	d.types("one\rlate\r")
 	d.sees("one\r")
 	cut()
 	d.sees("the connection to the device is broken")
 	d.sees("stopped: 5 B that you typed were not sent")
 	d.types("\x01\x18")
-	d.leaves(0)
+	d.wantExit(0)
 }
 
 // relay returns a Unix socket that forwards connections to another socket. Calling cut closes it and all of its
@@ -343,7 +343,7 @@ func TestConsolePipeWithPauses(t *testing.T) {
 }
 
 func TestConsoleEscape(t *testing.T) {
-	d := sit(t, &controltest.Agent{}, "--escape", "ctrl-t")
+	d := startConsole(t, &controltest.Agent{}, "--escape", "ctrl-t")
 	if !strings.Contains(string(d.all), "Ctrl-T Ctrl-X quits, Ctrl-T Ctrl-H shows help") {
 		t.Errorf("the screen shows %q, want a banner that names Ctrl-T", d.all)
 	}
@@ -358,7 +358,7 @@ func TestConsoleEscape(t *testing.T) {
 		d.sees(step.says)
 	}
 	d.types("\x14\x18")
-	d.leaves(0)
+	d.wantExit(0)
 
 	for _, wrong := range []string{"", "ctrl-", "ctrl-m", "^c", "ctrl-1", "alt-a", "ab", "ä"} {
 		if r := command(t, "", "console", "stick", "--escape", wrong); r.code != 2 || !strings.Contains(r.err, "such as ctrl-t") {

@@ -23,8 +23,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// desk is a terminal that runs a console. Its screen shows both device output and console messages.
-type desk struct {
+// consoleFixture is a terminal that runs a console. Its screen shows both device output and console messages.
+type consoleFixture struct {
 	t       *testing.T
 	agent   *controltest.Agent
 	socket  string
@@ -38,11 +38,11 @@ type desk struct {
 	all     []byte // everything that was ever on the screen
 }
 
-// sit starts a console on a real terminal.
-func sit(t *testing.T, agent *controltest.Agent, args ...string) *desk {
+// startConsole starts a console on a real terminal.
+func startConsole(t *testing.T, agent *controltest.Agent, args ...string) *consoleFixture {
 	t.Helper()
 	socket := serve(t, agent)
-	d := &desk{t: t, agent: agent, socket: socket, ended: make(chan int, 1)}
+	d := &consoleFixture{t: t, agent: agent, socket: socket, ended: make(chan int, 1)}
 	d.person, d.program = terminaltest.Open(t)
 	d.before = terminaltest.Settings(t, d.program)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -56,7 +56,7 @@ func sit(t *testing.T, agent *controltest.Agent, args ...string) *desk {
 	return d
 }
 
-func (d *desk) types(keys string) {
+func (d *consoleFixture) types(keys string) {
 	d.t.Helper()
 	if _, err := io.WriteString(d.person, keys); err != nil {
 		d.t.Fatal(err)
@@ -64,7 +64,7 @@ func (d *desk) types(keys string) {
 }
 
 // sees reads the screen until want appears after the previous match.
-func (d *desk) sees(want string) {
+func (d *consoleFixture) sees(want string) {
 	d.t.Helper()
 	_ = d.person.SetReadDeadline(time.Now().Add(wait.Limit))
 	buf := make([]byte, 1000)
@@ -82,8 +82,8 @@ func (d *desk) sees(want string) {
 	}
 }
 
-// leaves waits for the console to exit, and checks the exit code and that the terminal settings were restored.
-func (d *desk) leaves(code int) {
+// wantExit waits for the console to exit, and checks the exit code and that the terminal settings were restored.
+func (d *consoleFixture) wantExit(code int) {
 	d.t.Helper()
 	if have := <-d.ended; have != code {
 		d.t.Errorf("exit %d, want %d", have, code)
@@ -96,7 +96,7 @@ func (d *desk) leaves(code int) {
 
 // Each command key sends the corresponding request to the device.
 func TestConsoleCommands(t *testing.T) {
-	d := sit(t, &controltest.Agent{})
+	d := startConsole(t, &controltest.Agent{})
 	for _, step := range []struct{ keys, says string }{
 		{"\x01\x15", "line settings are 230400n81"},
 		{"\x01\x04\x01\x04", "line settings are 57600n81"},
@@ -126,12 +126,12 @@ func TestConsoleCommands(t *testing.T) {
 	}
 
 	d.types("\x01\x18")
-	d.leaves(0)
+	d.wantExit(0)
 }
 
 // The console reports gaps and changes made by other users. It does not report its own changes a second time.
 func TestConsoleNotes(t *testing.T) {
-	d := sit(t, &controltest.Agent{Share: true})
+	d := startConsole(t, &controltest.Agent{Share: true})
 	d.types("some")
 	d.sees("some")
 
@@ -155,7 +155,7 @@ func TestConsoleNotes(t *testing.T) {
 	d.types("\x01\x15\x01?")
 	d.sees("Ctrl-A Ctrl-X   quit")
 	d.types("\x01\x18")
-	d.leaves(0)
+	d.wantExit(0)
 	if said := d.failed.String(); strings.Contains(said, "to 600n81") {
 		t.Errorf("the console reported its own change as an external one: %q", said)
 	}
@@ -163,14 +163,14 @@ func TestConsoleNotes(t *testing.T) {
 
 // If the device rejects a command, the console reports the error and keeps running.
 func TestConsoleRefuses(t *testing.T) {
-	d := sit(t, &controltest.Agent{NoBreak: errors.New("no\x1b lines")})
+	d := startConsole(t, &controltest.Agent{NoBreak: errors.New("no\x1b lines")})
 	d.types("\x01\x1c")
 	d.sees("*** send break to device \"stick\": the device did not apply the request: ")
 	d.sees("no  lines")
 	d.types("more")
 	d.sees("more")
 	d.types("\x01\x18")
-	d.leaves(0)
+	d.wantExit(0)
 }
 
 // A file is sent to the device unchanged, including any Ctrl-A bytes.
@@ -192,7 +192,7 @@ func TestConsoleSendsFile(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	d := sit(t, agent)
+	d := startConsole(t, agent)
 	d.types("\x01\x13")
 	d.sees("file to send: ")
 	d.types(path + "\r")
@@ -206,7 +206,7 @@ func TestConsoleSendsFile(t *testing.T) {
 	d.types("after\x01\x16")
 	d.sees("102 kB sent")
 	d.types("\x01\x18")
-	d.leaves(0)
+	d.wantExit(0)
 
 	d.agent.Close() // closes the port
 	if data := <-got; !bytes.Equal(data, append(sent, "after"...)) {
@@ -222,7 +222,7 @@ func TestConsoleFileAborted(t *testing.T) {
 	}
 	for _, quits := range []bool{false, true} {
 		device := &slow{taken: make(chan struct{}), closed: make(chan struct{})}
-		d := sit(t, &controltest.Agent{Open: func() io.ReadWriteCloser { return device }})
+		d := startConsole(t, &controltest.Agent{Open: func() io.ReadWriteCloser { return device }})
 		d.types("\x01\x13" + path + "\r")
 		<-device.taken
 		d.types("\x01\x1cx")
@@ -232,7 +232,7 @@ func TestConsoleFileAborted(t *testing.T) {
 			d.sees("*** stopped: ")
 		}
 		d.types("\x01\x18")
-		d.leaves(0)
+		d.wantExit(0)
 	}
 }
 
@@ -264,29 +264,29 @@ func (s *slow) Close() error {
 }
 
 // The console restores the terminal settings however it exits.
-func TestConsoleLeaves(t *testing.T) {
+func TestConsoleRestoresTerminal(t *testing.T) {
 	t.Run("signal", func(t *testing.T) {
-		d := sit(t, &controltest.Agent{})
+		d := startConsole(t, &controltest.Agent{})
 		d.cancel() // simulates SIGTERM
-		d.leaves(0)
+		d.wantExit(0)
 	})
 
 	t.Run("device lost", func(t *testing.T) {
-		d := sit(t, &controltest.Agent{})
+		d := startConsole(t, &controltest.Agent{})
 		d.types("so far")
 		d.sees("so far")
 		d.agent.EndSessions(session.CloseError{Code: session.CodeRemoved, Text: "attic"})
-		d.leaves(4)
+		d.wantExit(4)
 		if want := "serialspan: device \"stick\": host was removed from the cluster: attic\n"; !strings.HasSuffix(d.failed.String(), want) {
 			t.Errorf("stderr is %q, want the suffix %q", d.failed.String(), want)
 		}
 	})
 
 	t.Run("question open", func(t *testing.T) {
-		d := sit(t, &controltest.Agent{})
+		d := startConsole(t, &controltest.Agent{})
 		d.types("\x01\x02960")
 		d.sees("960")
 		d.types("\x01\x18")
-		d.leaves(0)
+		d.wantExit(0)
 	})
 }

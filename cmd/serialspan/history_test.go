@@ -41,19 +41,19 @@ func TestHistory(t *testing.T) {
 		}
 	}
 
-	d := sit(t, agent)
+	d := startConsole(t, agent)
 	if !strings.HasPrefix(string(d.all), "PING\r\nconnected to") {
 		t.Errorf("the console starts with %q, want the history before the banner", d.all)
 	}
 	d.types("\x01\x18")
-	d.leaves(0)
+	d.wantExit(0)
 }
 
 // history --text prints the device's output as plain lines, and marks gaps. The device echoes, so the test types
 // that output.
 func TestHistoryText(t *testing.T) {
 	agent := &controltest.Agent{History: 1e6}
-	d := sit(t, agent)
+	d := startConsole(t, agent)
 	d.types("[\x1b[32mOK\x1b[0m] 10%\b\b\b99%\r\nhalf a li")
 	d.sees("half a li")
 	agent.Opened()[0].Lose()
@@ -61,7 +61,7 @@ func TestHistoryText(t *testing.T) {
 	d.types("login: ")
 	d.sees("login: ")
 	d.types("\x01\x18")
-	d.leaves(0)
+	d.wantExit(0)
 
 	r := command(t, "", "history", "stick", "--text", "--socket", d.socket)
 	const at = `[A-Z][a-z]{2} [ \d]\d \d\d:\d\d:\d\d\.\d{3} `

@@ -96,7 +96,7 @@ func newAgentWithDevices() *controltest.Agent {
 	return agent
 }
 
-func TestAttachWhatIsNotThere(t *testing.T) {
+func TestAttachUnknownDevice(t *testing.T) {
 	socket := serve(t, newAgentWithDevices())
 	if r := command(t, "", "attach", "garage-zwav", "--pty", "/run/serialspan/zwav", "--socket", socket); r.code != 0 || !strings.Contains(r.err, "; the attachment will wait for it. To remove the attachment: serialspan detach /run/serialspan/zwav") {
 		t.Errorf("attach an unknown device: got %+v, want exit 0 and a note that the attachment will wait", r)

@@ -46,7 +46,7 @@ func (a oddAgent) Status() client.Status {
 	return status
 }
 
-func TestTextStaysText(t *testing.T) {
+func TestOutputIsEscaped(t *testing.T) {
 	agent := oddAgent{&controltest.Agent{Serial: []client.SerialPort{
 		{Candidate: profile.Candidate{Path: "/dev/" + oddText, Product: oddText}, Why: oddText, Next: oddText, Rule: oddText},
 	}}}

@@ -46,7 +46,7 @@ func (r *rotating) RotateSecret(_ context.Context, request client.RotateRequest)
 	return 2, nil
 }
 
-func TestSecretRotateTells(t *testing.T) {
+func TestSecretRotateOutput(t *testing.T) {
 	for _, row := range []struct {
 		name, end string
 		args      []string
@@ -68,7 +68,7 @@ func TestSecretRotateTells(t *testing.T) {
 	}
 }
 
-func TestNodesRemoveTells(t *testing.T) {
+func TestNodesRemoveOutput(t *testing.T) {
 	socket := serve(t, &controltest.Agent{})
 	r := command(t, "", "nodes", "remove", "garage", "--yes", "--socket", socket)
 	if r.code != 0 || !strings.Contains(r.out, "removed garage ("+controltest.ID(2).String()+")") || !strings.Contains(r.err, "rotate the secret") {

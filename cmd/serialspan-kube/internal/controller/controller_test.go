@@ -191,7 +191,7 @@ func TestRefusedService(t *testing.T) {
 
 // A persistent controller fault is reported in a condition and an event, but a brief one is not. The device stays
 // Ready in both cases.
-func TestLastingFaults(t *testing.T) {
+func TestPersistentFaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k := newCluster(t)
 		k.publish("lock")

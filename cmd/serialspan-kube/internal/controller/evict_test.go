@@ -90,7 +90,7 @@ func TestEvict(t *testing.T) {
 	here, away := entry("shed", client.DeviceInUse, ""), entry("shed", client.DeviceAway, "its host has not answered for 2s")
 	unplugged := entry("shed", client.DeviceAway, "unplugged, its session is held")
 
-	for name, scene := range map[string]func(*cluster){
+	for name, scenario := range map[string]func(*cluster){
 		"unplugged": func(k *cluster) {
 			k.sees(unplugged)
 			time.Sleep(unplugTime - time.Millisecond)
@@ -203,7 +203,7 @@ func TestEvict(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { scene(newEvicting(t)) })
+			synctest.Test(t, func(t *testing.T) { scenario(newEvicting(t)) })
 		})
 	}
 }

@@ -15,7 +15,7 @@ import (
 
 // If an unrelated file occupies the path of a link, the agent leaves it alone and reports a problem. An attach
 // command for such a path is refused.
-func TestLinkOfOthers(t *testing.T) {
+func TestLinkPathOccupied(t *testing.T) {
 	r := newReal(t, base+"attachments: [{device: one, pty: {link: $DIR/file}}, {device: two, pty: {link: $DIR/link}}, {device: three, pty: {link: $DIR/old}}]\n")
 	file, link, old := filepath.Join(r.dir, "file"), filepath.Join(r.dir, "link"), filepath.Join(r.dir, "old")
 	if err := errors.Join(os.WriteFile(file, []byte("mine"), 0o600), os.Symlink("/etc/hostname", link), os.Symlink("/dev/pts/99999", old)); err != nil {

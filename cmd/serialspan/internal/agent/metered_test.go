@@ -154,7 +154,7 @@ func TestQueueOfMeteredHostKeepsItsOrder(t *testing.T) {
 	})
 }
 
-func TestSparedHostIsShownHonestly(t *testing.T) {
+func TestStatusOfMeteredHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newMeteredWorld(t, nil)
 		w.mustUse(w.desk)

@@ -183,7 +183,7 @@ func nameLeadsToOneStick(t *testing.T, serial string, byNodeID, same bool) {
 
 // While the owner is briefly unreachable, a session must not move to another member that claims to have the same
 // stick.
-func TestSilenceMovesNoStick(t *testing.T) {
+func TestOutageDoesNotMoveSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		ours, copied := newStick(), newStick()

@@ -198,7 +198,7 @@ func TestReloadSwappedLink(t *testing.T) {
 
 // If a command and the configuration use the same path, the first attachment keeps it. The second is reported as a
 // conflict, and is created once the path is free.
-func TestFileAndCommandWantOnePlace(t *testing.T) {
+func TestAttachmentPathConflict(t *testing.T) {
 	r := newReal(t, base)
 	r.start()
 	link := filepath.Join(r.dir, "x")

@@ -65,7 +65,7 @@ func TestRestrictionOverRestarts(t *testing.T) {
 	r.wantOpen("the printed rule refuses this node too", false)
 }
 
-func TestLastNodeTakenOut(t *testing.T) {
+func TestAllowListBecomesEmpty(t *testing.T) {
 	head := base + "http: {listen: 'off'}\ndevices:\n  rules:\n  - name: lock\n    match: {path: " + tty(t) + "}\n"
 	r := newReal(t, head+"    allow: []\n")
 	r.start()
@@ -102,7 +102,7 @@ func TestLastNodeTakenOut(t *testing.T) {
 
 // After a reboot, the tty path in an "allow: all" rule points to a different stick. That stick must stay locked
 // until the rule uses the match that the status suggests.
-func TestCaughtStickOverRestarts(t *testing.T) {
+func TestSwappedTTYStaysLocked(t *testing.T) {
 	const text = base + "http: {listen: 'off'}\ndevices: {default_allow: none, rules: [{match: %s, allow: all}]}\n"
 	first, second := tty(t), tty(t)
 	cable, lock := registry.Hardware{VID: "ffff", PID: "0001", Port: "1-1"}, registry.Hardware{VID: "ffff", PID: "0002", Serial: "L0CK77", Port: "1-2"}

@@ -56,7 +56,7 @@ func watchBlames(t *testing.T, n *node, span time.Duration) {
 }
 
 // While an agent with an attachment restarts, it never reports the attachment's device as missing.
-func TestRestartBlamesNothing(t *testing.T) {
+func TestRestartReportsNoMissingDevice(t *testing.T) {
 	for name, relayed := range map[string]bool{"direct": false, "relayed": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -143,7 +143,7 @@ func matches(line, pattern string) (ok bool) {
 
 // A fault interrupts a program at 03:00. The device's timeline must still show the cause after both agents have
 // been restarted.
-func TestStoryNamesTheCause(t *testing.T) {
+func TestTimelineShowsCause(t *testing.T) {
 	cut := func(w *storyWorld, d time.Duration) {
 		shed, desk := w.uplink()
 		w.net.Cut([]*meshtest.Node{shed}, []*meshtest.Node{desk})
@@ -229,10 +229,10 @@ func TestStoryNamesTheCause(t *testing.T) {
 	}
 }
 
-func TestStoryNamesTheCauseAtFullSize(t *testing.T) { TestStoryNamesTheCause(t) }
+func TestTimelineShowsCauseAtFullSize(t *testing.T) { TestTimelineShowsCause(t) }
 
 // If the owner is still offline after the consumer has restarted, the timeline shows the consumer's own events.
-func TestStoryWithoutTheOwner(t *testing.T) {
+func TestTimelineWithOwnerOffline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newStoryWorld(t, nil)
 		w.cutPower(w.shed)
@@ -261,7 +261,7 @@ func TestStoryWithoutTheOwner(t *testing.T) {
 
 // A member that is not in the allow list sees neither events from earlier runs nor program names. A request from
 // version 0.2.0 gets only the device's own events.
-func TestStoryIsForListedMembers(t *testing.T) {
+func TestTimelineRespectsAllowList(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newStoryWorld(t, nil)
 		guest := w.start(&node{name: "guest", join: w.desk.join})

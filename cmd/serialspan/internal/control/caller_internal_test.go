@@ -15,7 +15,7 @@ func as(ctx context.Context, user int) context.Context {
 	return context.WithValue(ctx, callerKey{}, func() Caller { return Caller{User: user} })
 }
 
-func TestWhoGoverns(t *testing.T) {
+func TestPrivilegedCallers(t *testing.T) {
 	for _, c := range []struct {
 		caller, agent int
 		want          bool

@@ -11,7 +11,7 @@ import (
 )
 
 // Only root and the agent's own user may claim a device, because a claimed device cannot be taken over.
-func TestWhoClaims(t *testing.T) {
+func TestClaimNeedsPrivileges(t *testing.T) {
 	frame, err := session.AppendOpen(nil, session.Open{Protocol: session.Protocol, Device: "x", ID: session.ID{1}, Window: 1, Claim: "home/zwave"})
 	if err != nil {
 		t.Fatal(err)

@@ -27,8 +27,8 @@ import (
 
 const monitorAdminToken, monitorMetricsToken = "admin-0123456789abcdef", "metrics-0123456789abcdef"
 
-// monitorWorld is a web server and a real device owner, connected by pipes so that they run in virtual time.
-type monitorWorld struct {
+// monitorFixture is a web server and a real device owner, connected by pipes so that they run in virtual time.
+type monitorFixture struct {
 	controltest.Agent
 	t       *testing.T
 	admin   admin
@@ -44,30 +44,30 @@ type monitorWorld struct {
 	received []byte // data that the stick has received
 }
 
-func (w *monitorWorld) key() string              { return w.device.Name + "@" + w.device.NodeID.String() }
-func (w *monitorWorld) Devices() []client.Device { return []client.Device{w.device} }
+func (w *monitorFixture) key() string              { return w.device.Name + "@" + w.device.NodeID.String() }
+func (w *monitorFixture) Devices() []client.Device { return []client.Device{w.device} }
 
-func (w *monitorWorld) ESPHome() client.ESPHomeAnswer {
+func (w *monitorFixture) ESPHome() client.ESPHomeAnswer {
 	return client.ESPHomeAnswer{Devices: []client.ESPHomeDevice{{Device: w.offered}}}
 }
 
-func (w *monitorWorld) Attachments() []client.Attachment {
+func (w *monitorFixture) Attachments() []client.Attachment {
 	return []client.Attachment{{Device: "other", Assist: "on"}, {Device: "stick@garage", Assist: w.assist}}
 }
 
-func (w *monitorWorld) Resolve(name string) (client.Resolution, error) {
+func (w *monitorFixture) Resolve(name string) (client.Resolution, error) {
 	if name != "stick@garage" {
 		return client.Resolution{}, client.NotFound
 	}
 	return client.Resolution{Device: w.device}, nil
 }
 
-func (w *monitorWorld) Timeline(context.Context, string) (client.DeviceReport, error) {
+func (w *monitorFixture) Timeline(context.Context, string) (client.DeviceReport, error) {
 	return client.DeviceReport{Sessions: append(make([]client.Session, 1+w.writers.Load()), client.Session{ReadOnly: true})}, nil
 }
 
 // Write records what the stick receives.
-func (w *monitorWorld) Write(p []byte) (int, error) {
+func (w *monitorFixture) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.received = append(w.received, p...)
@@ -75,7 +75,7 @@ func (w *monitorWorld) Write(p []byte) (int, error) {
 }
 
 // want checks all that the stick has received, and the number of its sessions.
-func (w *monitorWorld) want(received string, sessions int) {
+func (w *monitorFixture) want(received string, sessions int) {
 	w.t.Helper()
 	synctest.Wait()
 	w.mu.Lock()
@@ -112,12 +112,12 @@ func (c *cutConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// inMonitorWorld runs test in virtual time. configure may be nil.
-func inMonitorWorld(t *testing.T, configure func(*monitorWorld), test func(*testing.T, *monitorWorld)) {
+// inMonitorFixture runs test in virtual time. configure may be nil.
+func inMonitorFixture(t *testing.T, configure func(*monitorFixture), test func(*testing.T, *monitorFixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		port, stick := net.Pipe()
 		defer stick.Close()
-		w := &monitorWorld{t: t, stick: stick, conns: make(chan net.Conn), admin: admin{token: monitorAdminToken}}
+		w := &monitorFixture{t: t, stick: stick, conns: make(chan net.Conn), admin: admin{token: monitorAdminToken}}
 		w.device = client.Device{Device: registry.Device{Name: "stick", Kind: "serial"}, NodeID: controltest.ID(2)}
 		w.Open = func() io.ReadWriteCloser { return port }
 		if configure != nil {
@@ -158,7 +158,7 @@ type testTab struct {
 	gaps     atomic.Int32
 }
 
-func (w *monitorWorld) connect() *testTab {
+func (w *monitorFixture) connect() *testTab {
 	transport := &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
 		near, far := net.Pipe()
 		w.conns <- far
@@ -176,14 +176,14 @@ func (w *monitorWorld) connect() *testTab {
 	return tab
 }
 
-func (w *monitorWorld) watch() *testTab {
+func (w *monitorFixture) watch() *testTab {
 	w.t.Helper()
 	tab := w.connect()
 	tab.ask(tabRequest{Token: monitorAdminToken, Device: w.key()}, "watching")
 	return tab
 }
 
-func (w *monitorWorld) openProgram() *client.Port {
+func (w *monitorFixture) openProgram() *client.Port {
 	w.t.Helper()
 	port, err := w.admin.control.OpenPort(w.t.Context(), "stick", client.PortOptions{})
 	if err != nil {
@@ -249,7 +249,7 @@ func (b *testTab) expect(types ...string) (texts string) {
 func writeRequest(text string) tabRequest { return tabRequest{Op: "write", Data: []byte(text)} }
 
 func TestMonitorNeedsAdminToken(t *testing.T) {
-	inMonitorWorld(t, nil, func(t *testing.T, w *monitorWorld) {
+	inMonitorFixture(t, nil, func(t *testing.T, w *monitorFixture) {
 		for _, token := range []string{"", monitorAdminToken + "0", monitorMetricsToken} {
 			tab := w.connect()
 			reason := tab.ask(tabRequest{Token: token, Device: w.key()}, "ended", "")
@@ -277,7 +277,7 @@ func TestMonitorIsOffByDefault(t *testing.T) {
 }
 
 func TestMonitorLimitsStreams(t *testing.T) {
-	inMonitorWorld(t, nil, func(t *testing.T, w *monitorWorld) {
+	inMonitorFixture(t, nil, func(t *testing.T, w *monitorFixture) {
 		extra := w.connect() // takes no slot until it signs in
 		var last *testTab
 		for range 16 {
@@ -294,7 +294,7 @@ func TestMonitorLimitsStreams(t *testing.T) {
 }
 
 func TestMonitorSends(t *testing.T) {
-	inMonitorWorld(t, nil, func(t *testing.T, w *monitorWorld) {
+	inMonitorFixture(t, nil, func(t *testing.T, w *monitorFixture) {
 		tab := w.watch()
 		tab.ask(writeRequest("too early"), "failed")
 		tab.ask(tabRequest{Op: "open"}, "opened", "done")
@@ -312,19 +312,19 @@ func TestMonitorSends(t *testing.T) {
 }
 
 func TestMonitorRefusesToSend(t *testing.T) {
-	for name, configure := range map[string]func(*monitorWorld){
-		"zwave":           func(w *monitorWorld) { w.device.Kind = "zwave" },
-		"zigbee":          func(w *monitorWorld) { w.device.Kind = "zigbee" },
-		"thread":          func(w *monitorWorld) { w.device.Kind = "thread" },
-		"misspelled kind": func(w *monitorWorld) { w.device.Kind = "Z-Wave" },
-		"assist":          func(w *monitorWorld) { w.assist = "on" },
-		"modbus":          func(w *monitorWorld) { w.device.Capabilities = []string{session.CapabilityModbus} },
-		"modbus by kind":  func(w *monitorWorld) { w.device.Kind = "modbus" },
-		"esphome by name": func(w *monitorWorld) { w.offered = "stick" },
-		"esphome by host": func(w *monitorWorld) { w.offered = "stick@garage" },
+	for name, configure := range map[string]func(*monitorFixture){
+		"zwave":           func(w *monitorFixture) { w.device.Kind = "zwave" },
+		"zigbee":          func(w *monitorFixture) { w.device.Kind = "zigbee" },
+		"thread":          func(w *monitorFixture) { w.device.Kind = "thread" },
+		"misspelled kind": func(w *monitorFixture) { w.device.Kind = "Z-Wave" },
+		"assist":          func(w *monitorFixture) { w.assist = "on" },
+		"modbus":          func(w *monitorFixture) { w.device.Capabilities = []string{session.CapabilityModbus} },
+		"modbus by kind":  func(w *monitorFixture) { w.device.Kind = "modbus" },
+		"esphome by name": func(w *monitorFixture) { w.offered = "stick" },
+		"esphome by host": func(w *monitorFixture) { w.offered = "stick@garage" },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inMonitorWorld(t, configure, func(t *testing.T, w *monitorWorld) {
+			inMonitorFixture(t, configure, func(t *testing.T, w *monitorFixture) {
 				for _, device := range []string{w.key(), "stick", " " + w.key()} {
 					tab := w.connect()
 					tab.ask(tabRequest{Token: monitorAdminToken, Device: device}, "watching")
@@ -339,7 +339,7 @@ func TestMonitorRefusesToSend(t *testing.T) {
 }
 
 func TestMonitorYieldsToPrograms(t *testing.T) {
-	inMonitorWorld(t, nil, func(t *testing.T, w *monitorWorld) {
+	inMonitorFixture(t, nil, func(t *testing.T, w *monitorFixture) {
 		tab := w.watch()
 		tab.ask(tabRequest{Op: "open"}, "opened", "done")
 		program := w.openProgram()
@@ -354,7 +354,7 @@ func TestMonitorYieldsToPrograms(t *testing.T) {
 }
 
 func TestMonitorAsksBeforeSharing(t *testing.T) {
-	inMonitorWorld(t, func(w *monitorWorld) { w.Share = true }, func(t *testing.T, w *monitorWorld) {
+	inMonitorFixture(t, func(w *monitorFixture) { w.Share = true }, func(t *testing.T, w *monitorFixture) {
 		tab := w.watch()
 		tab.ask(tabRequest{Op: "open"}, "opened", "done")
 		tab.ask(writeRequest("alone,"), "done")
@@ -372,7 +372,7 @@ func TestMonitorAsksBeforeSharing(t *testing.T) {
 // Input from the web UI is never retransmitted, although an ordinary session would resume after this outage and
 // deliver it.
 func TestMonitorNeverRepeatsInput(t *testing.T) {
-	inMonitorWorld(t, nil, func(t *testing.T, w *monitorWorld) {
+	inMonitorFixture(t, nil, func(t *testing.T, w *monitorFixture) {
 		tab := w.watch()
 		tab.ask(tabRequest{Op: "open"}, "opened", "done")
 		tab.ask(writeRequest("before,"), "done")
@@ -403,7 +403,7 @@ func TestMonitorReleasesDevice(t *testing.T) {
 		{"frozen tab", func(b *testTab) { b.isFrozen.Store(true) }, 20 * time.Second, 0},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			inMonitorWorld(t, nil, func(t *testing.T, w *monitorWorld) {
+			inMonitorFixture(t, nil, func(t *testing.T, w *monitorFixture) {
 				tab := w.watch()
 				tab.ask(tabRequest{Op: "open"}, "opened", "done")
 				time.Sleep(4 * time.Minute)
@@ -422,7 +422,7 @@ func TestMonitorReleasesDevice(t *testing.T) {
 }
 
 func TestMonitorBoundsStalledTab(t *testing.T) {
-	inMonitorWorld(t, nil, func(t *testing.T, w *monitorWorld) {
+	inMonitorFixture(t, nil, func(t *testing.T, w *monitorFixture) {
 		program, tab := w.openProgram(), w.watch()
 		defer program.Close()
 
@@ -459,7 +459,7 @@ func FuzzMonitorMessages(f *testing.F) {
 
 	f.Fuzz(func(t *testing.T, script string, isSignedIn, isRadio bool) {
 		kind := map[bool]string{true: "zwave", false: "serial"}[isRadio]
-		inMonitorWorld(t, func(w *monitorWorld) { w.device.Kind = kind }, func(t *testing.T, w *monitorWorld) {
+		inMonitorFixture(t, func(w *monitorFixture) { w.device.Kind = kind }, func(t *testing.T, w *monitorFixture) {
 			tab := w.connect()
 			if isSignedIn {
 				tab.ask(tabRequest{Token: monitorAdminToken, Device: w.key()}, "watching")

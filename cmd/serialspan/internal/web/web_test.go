@@ -76,9 +76,9 @@ func ask(t *testing.T, address, path string, headers ...string) (status int, bod
 	return answer.StatusCode, string(data)
 }
 
-// TestWhoMayLook: requests with a foreign host name, from another web site or without the token are
+// TestAccessControl: requests with a foreign host name, from another web site or without the token are
 // refused.
-func TestWhoMayLook(t *testing.T) {
+func TestAccessControl(t *testing.T) {
 	const token = "0123456789abcdef"
 	local := web.Config{Hosts: []string{"garage"}}
 	guarded := web.Config{Token: token}

@@ -12,7 +12,7 @@ import (
 
 // In a cluster of 100 members, 100 programs wait for an agent that takes a second to start. They must share the
 // readiness checks, and still return promptly.
-func TestWaitingProgramsShareTheFacts(t *testing.T) {
+func TestWaitingProgramsShareChecks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		members := make([]mesh.Member, 100)
 		for i := range members {

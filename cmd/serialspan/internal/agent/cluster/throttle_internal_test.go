@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestRestFollowsOnlyLastingWork(t *testing.T) {
+func TestThrottleIgnoresSingleStall(t *testing.T) {
 	const ms = time.Millisecond
 	r := Throttle{Factor: 9, Longest: 5 * time.Second}
 	for i, round := range []struct{ took, want time.Duration }{

@@ -15,8 +15,8 @@ import (
 
 var lanHost, remoteHost, otherHost = identity.NodeID{1}, identity.NodeID{2}, identity.NodeID{3}
 
-// filterScene drives a useFilter with one device, and records the changes that it publishes.
-type filterScene struct {
+// filterFixture drives a useFilter with one device, and records the changes that it publishes.
+type filterFixture struct {
 	t         *testing.T
 	filter    useFilter
 	began     time.Time
@@ -27,8 +27,8 @@ type filterScene struct {
 	changes   []string
 }
 
-func newFilterScene(t *testing.T, hasHub bool) *filterScene {
-	s := &filterScene{t: t, began: time.Now(), device: registry.Device{Name: "meter"}}
+func newFilterFixture(t *testing.T, hasHub bool) *filterFixture {
+	s := &filterFixture{t: t, began: time.Now(), device: registry.Device{Name: "meter"}}
 	s.published = s.device
 	s.filter.hasHub = func() bool { return hasHub }
 	s.filter.roundTrip = func(id identity.NodeID) time.Duration {
@@ -39,7 +39,7 @@ func newFilterScene(t *testing.T, hasHub bool) *filterScene {
 	return s
 }
 
-func (s *filterScene) record(published, unpublished []registry.Device) {
+func (s *filterFixture) record(published, unpublished []registry.Device) {
 	if own := slices.Concat(unpublished, published)[0]; !reflect.DeepEqual(own, s.filter.latest[0]) {
 		s.t.Errorf("the owner sees %+v, want %+v", own, s.filter.latest[0])
 	}
@@ -49,18 +49,18 @@ func (s *filterScene) record(published, unpublished []registry.Device) {
 	}
 }
 
-func (s *filterScene) change(edit func(*registry.Device)) {
+func (s *filterFixture) change(edit func(*registry.Device)) {
 	edit(&s.device)
 	s.filter.set([]registry.Device{s.device}, map[string][]Session{"meter": slices.Clone(s.sessions)})
 }
 
-func (s *filterScene) add(consumer identity.NodeID) {
+func (s *filterFixture) add(consumer identity.NodeID) {
 	s.opens++
 	s.sessions = append(s.sessions, Session{ID: session.ID{s.opens}, Consumer: consumer, Began: time.Now()})
 }
 
 // open replaces all sessions with a writer that sets its own line settings.
-func (s *filterScene) open(consumer identity.NodeID) {
+func (s *filterFixture) open(consumer identity.NodeID) {
 	s.sessions = nil
 	s.add(consumer)
 	s.change(func(d *registry.Device) {
@@ -68,18 +68,18 @@ func (s *filterScene) open(consumer identity.NodeID) {
 	})
 }
 
-func (s *filterScene) read(consumer identity.NodeID) {
+func (s *filterFixture) read(consumer identity.NodeID) {
 	s.add(consumer)
 	s.change(func(d *registry.Device) { d.Detail = fmt.Sprint(", sessions: ", len(s.sessions)) })
 }
 
-func (s *filterScene) closeAll() {
+func (s *filterFixture) closeAll() {
 	s.sessions = nil
 	s.change(func(d *registry.Device) { *d = registry.Device{Name: "meter"} })
 }
 
 // use keeps a session open for length seconds, and returns one minute after opening it.
-func (s *filterScene) use(consumer identity.NodeID, length int) {
+func (s *filterFixture) use(consumer identity.NodeID, length int) {
 	s.open(consumer)
 	sleep(length)
 	s.closeAll()
@@ -93,23 +93,23 @@ func sleep(seconds int) {
 
 func TestUseFilterWithoutAHub(t *testing.T) {
 	for name, test := range map[string]struct {
-		play func(s *filterScene)
+		play func(s *filterFixture)
 		want []string
 	}{
-		"a long remote session":  {func(s *filterScene) { s.use(remoteHost, 3) }, []string{"2s in-use", "3s available"}},
-		"a short remote session": {func(s *filterScene) { s.use(remoteHost, 1) }, nil},
+		"a long remote session":  {func(s *filterFixture) { s.use(remoteHost, 3) }, []string{"2s in-use", "3s available"}},
+		"a short remote session": {func(s *filterFixture) { s.use(remoteHost, 1) }, nil},
 		"polls from the LAN": {
-			func(s *filterScene) { s.use(lanHost, 1); s.use(lanHost, 1) },
+			func(s *filterFixture) { s.use(lanHost, 1); s.use(lanHost, 1) },
 			[]string{"0s in-use", "1s available", "1m0s in-use", "1m1s available"},
 		},
-		"unplugged": {func(s *filterScene) {
+		"unplugged": {func(s *filterFixture) {
 			s.open(remoteHost)
 			sleep(1)
 			s.change(func(d *registry.Device) { *d = registry.Device{Name: "meter", State: registry.StateAway} })
 		}, []string{"1s away"}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			s := newFilterScene(t, false)
+			s := newFilterFixture(t, false)
 			test.play(s)
 			sleep(60)
 			if !slices.Equal(s.changes, test.want) {
@@ -122,51 +122,51 @@ func TestUseFilterWithoutAHub(t *testing.T) {
 // Each case is preceded by one poll from remoteHost. The expected times are relative to one minute after the start
 // of that poll.
 func TestUseFilterHidesPolls(t *testing.T) {
-	duringPoll := func(event func(s *filterScene)) func(s *filterScene) {
-		return func(s *filterScene) { s.open(remoteHost); sleep(3); event(s) }
+	duringPoll := func(event func(s *filterFixture)) func(s *filterFixture) {
+		return func(s *filterFixture) { s.open(remoteHost); sleep(3); event(s) }
 	}
-	becomes := func(state registry.State) func(s *filterScene) {
-		return duringPoll(func(s *filterScene) {
+	becomes := func(state registry.State) func(s *filterFixture) {
+		return duringPoll(func(s *filterFixture) {
 			s.change(func(d *registry.Device) { *d = registry.Device{Name: "meter", State: state} })
 		})
 	}
 
 	for name, test := range map[string]struct {
-		play func(s *filterScene)
+		play func(s *filterFixture)
 		want []string
 	}{
-		"further polls": {func(s *filterScene) { s.use(remoteHost, 3); s.use(remoteHost, 9) }, nil},
-		"a reader":      {func(s *filterScene) { s.read(remoteHost); sleep(3); s.closeAll() }, nil},
+		"further polls": {func(s *filterFixture) { s.use(remoteHost, 3); s.use(remoteHost, 9) }, nil},
+		"a reader":      {func(s *filterFixture) { s.read(remoteHost); sleep(3); s.closeAll() }, nil},
 		"a long session, and the poll after it": {
-			func(s *filterScene) { s.use(remoteHost, 11); s.use(remoteHost, 3); s.use(remoteHost, 3) },
+			func(s *filterFixture) { s.use(remoteHost, 11); s.use(remoteHost, 3); s.use(remoteHost, 3) },
 			[]string{"10s in-use", "11s available", "1m2s in-use", "1m3s available"},
 		},
 		"a different host, and then both in turns": {
-			func(s *filterScene) { s.use(otherHost, 3); s.use(remoteHost, 3); s.use(otherHost, 3) },
+			func(s *filterFixture) { s.use(otherHost, 3); s.use(remoteHost, 3); s.use(otherHost, 3) },
 			[]string{"0s in-use", "3s available"},
 		},
-		"19 minutes later": {func(s *filterScene) { sleep(19 * 60); s.use(remoteHost, 3) }, nil},
-		"20 minutes later": {func(s *filterScene) { sleep(20 * 60); s.use(remoteHost, 3) }, []string{"20m2s in-use", "20m3s available"}},
-		"beside a permanent reader": {func(s *filterScene) {
+		"19 minutes later": {func(s *filterFixture) { sleep(19 * 60); s.use(remoteHost, 3) }, nil},
+		"20 minutes later": {func(s *filterFixture) { sleep(20 * 60); s.use(remoteHost, 3) }, []string{"20m2s in-use", "20m3s available"}},
+		"beside a permanent reader": {func(s *filterFixture) {
 			s.read(otherHost)
 			s.read(remoteHost)
 			sleep(3)
 			s.sessions = s.sessions[:1]
 			s.change(func(d *registry.Device) { d.Detail = ", sessions: 1" })
 		}, []string{"0s available, sessions: 1"}},
-		"a new reader during a poll": {duringPoll(func(s *filterScene) { s.read(otherHost) }), []string{"3s in-use, sessions: 2"}},
-		"taken":                      {duringPoll(func(s *filterScene) { s.open(otherHost) }), []string{"3s in-use"}},
-		"a consumer is refused":      {duringPoll(func(s *filterScene) { s.filter.revealPolls() }), []string{"3s in-use"}},
+		"a new reader during a poll": {duringPoll(func(s *filterFixture) { s.read(otherHost) }), []string{"3s in-use, sessions: 2"}},
+		"taken":                      {duringPoll(func(s *filterFixture) { s.open(otherHost) }), []string{"3s in-use"}},
+		"a consumer is refused":      {duringPoll(func(s *filterFixture) { s.filter.revealPolls() }), []string{"3s in-use"}},
 		"unplugged":                  {becomes(registry.StateAway), []string{"3s away"}},
 		"faulty":                     {becomes(registry.StateFault), []string{"3s fault"}},
 		"held by a local program":    {becomes(registry.StateInUse), []string{"3s in-use"}},
-		"silent": {duringPoll(func(s *filterScene) {
+		"silent": {duringPoll(func(s *filterFixture) {
 			s.change(func(d *registry.Device) { d.Silent = ", silent" })
 		}), []string{"3s in-use, silent"}},
-		"the agent stops": {duringPoll(func(s *filterScene) { s.filter.close() }), nil},
+		"the agent stops": {duringPoll(func(s *filterFixture) { s.filter.close() }), nil},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			s := newFilterScene(t, true)
+			s := newFilterFixture(t, true)
 			s.use(remoteHost, 3)
 			s.began = time.Now()
 			s.changes = nil

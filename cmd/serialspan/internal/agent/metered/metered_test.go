@@ -74,7 +74,7 @@ func TestReportsOfAPageThatReconnects(t *testing.T) {
 	})
 }
 
-func TestReportOutlastsAQuestionWithoutAnswer(t *testing.T) {
+func TestCachedReportSurvivesFailedRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reports, lock := metered.NewReports(), registry.Status{Owner: shed, OwnerAlive: true}
 		for _, step := range []struct {
@@ -239,7 +239,7 @@ func TestProgramWithAKeptPlaceAsksRarely(t *testing.T) {
 	})
 }
 
-func TestWhatARefusalDoesNotCover(t *testing.T) {
+func TestRefusalCacheMisses(t *testing.T) {
 	accept, err := session.AppendAccept(nil, session.Accept{Protocol: session.Protocol, ID: session.ID{2}, Window: session.DefaultWindow})
 	if err != nil {
 		t.Fatal(err)

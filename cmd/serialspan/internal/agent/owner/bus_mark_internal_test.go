@@ -7,7 +7,7 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-func TestOnlyACrashWithABusCostsAWait(t *testing.T) {
+func TestBusMarkDetectsCrash(t *testing.T) {
 	dir, bus := t.TempDir(), registry.Device{Capabilities: []string{session.CapabilityModbus}}
 	for i, run := range []struct {
 		device            registry.Device

@@ -94,7 +94,7 @@ func TestBlockedWithoutJoinAddress(t *testing.T) {
 
 // If a member is reachable through a relay, its failing join address or WebSocket must not hide its other
 // problems.
-func TestFailingWayHidesNothingOfAMemberThatAnswers(t *testing.T) {
+func TestFailingPathHidesNoOtherProblem(t *testing.T) {
 	at := netip.MustParseAddrPort("192.168.1.10:51821")
 	seed := []reachability.Seed{silentSeed(at.String(), garage)}
 	relayed := mesh.Member{ID: garage, Name: "garage", State: mesh.Alive, Path: "via cloud", Endpoints: []netip.AddrPort{at}}

@@ -79,7 +79,7 @@ func TestAnswersAreReusedAndForgotten(t *testing.T) {
 
 // A probe that is cancelled early, for example by an interrupted command, must not mark the member as
 // unresponsive.
-func TestCallerThatLeavesMakesNoNodeSilent(t *testing.T) {
+func TestCancelledProbeIsIgnored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &oneMember{roundTrip: 100 * time.Millisecond}
 		s := newTracker(m)

@@ -107,7 +107,7 @@ func (p *paste) add(typed []byte) { p.backlog.add(typed, time.Now()) }
 
 func TestBacklog(t *testing.T) {
 	for name, test := range map[string]struct {
-		scene      func(*testing.T, *paste)
+		scenario   func(*testing.T, *paste)
 		want, told string
 	}{
 		"a paste": {func(t *testing.T, p *paste) {
@@ -151,7 +151,7 @@ func TestBacklog(t *testing.T) {
 
 				p.add([]byte("a\rb\rc\r"))
 				synctest.Wait()
-				test.scene(t, p)
+				test.scenario(t, p)
 				time.Sleep(time.Hour)
 
 				p.port.want(t, test.want)

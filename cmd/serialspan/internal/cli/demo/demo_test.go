@@ -31,7 +31,7 @@ func memoryStick() (io.ReadWriteCloser, string, error) {
 	return here, "/nonexistent/" + rand.Text(), nil
 }
 
-func TestDemoTellsFailure(t *testing.T) {
+func TestDemoReportsFailure(t *testing.T) {
 	broken := errors.New("broken")
 	for _, test := range []struct {
 		name  string

@@ -67,7 +67,7 @@ func TestServeEndsWithContext(t *testing.T) {
 	}
 }
 
-func TestServeTellsFailure(t *testing.T) {
+func TestServeReturnsReadError(t *testing.T) {
 	reader, writer := io.Pipe()
 	writer.CloseWithError(io.ErrUnexpectedEOF)
 	if err := demo.ServeStick(t.Context(), &session{Reader: reader}); err == nil {

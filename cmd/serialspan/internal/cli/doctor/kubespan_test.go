@@ -7,8 +7,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 )
 
-// wellSpan returns a healthy KubeSpan status with two peers, one of which is a cluster member.
-func wellSpan() *client.KubeSpan {
+// healthyKubeSpan returns a healthy KubeSpan status with two peers, one of which is a cluster member.
+func healthyKubeSpan() *client.KubeSpan {
 	return &client.KubeSpan{
 		Present: true, Address: netip.MustParseAddr("fd7f:175a:b97c:5602::1"), Link: 7, MTU: 1420, Rights: "NET_ADMIN", Bypass: "mark", Rule: true, Forced: true,
 		Peers: []client.KubeSpanPeer{
@@ -43,7 +43,7 @@ func TestDiagnoseKubeSpan(t *testing.T) {
 		"another KubeSpan":   {func(p *facts, _ *client.KubeSpan) { p.nodes[0].KubeSpan = netip.MustParseAddr("fd00::2:0:0:0:2") }, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p, k := healthy(), wellSpan()
+			p, k := healthy(), healthyKubeSpan()
 			p.status.KubeSpan, p.host.kubeSpan = k, true
 			test.sick(&p, k)
 			wantFindings(t, diagnose(p), test.want)

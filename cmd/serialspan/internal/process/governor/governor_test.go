@@ -15,7 +15,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestWide(t *testing.T) {
+func TestUseAll(t *testing.T) {
 	type step struct {
 		load    float64
 		periods int

@@ -17,21 +17,21 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// keeperBench runs keepers and agents in the test's process, on one socket.
-type keeperBench struct {
+// keeperFixture runs keepers and agents in the test's process, on one socket.
+type keeperFixture struct {
 	t    *testing.T
 	path string
 	log  *slog.Logger
 }
 
-func newKeeperBench(t *testing.T) keeperBench {
+func newKeeperFixture(t *testing.T) keeperFixture {
 	path := filepath.Join(t.TempDir(), "keeper")
 	t.Setenv(KeeperVariable, path)
-	return keeperBench{t, path, slog.New(slog.DiscardHandler)}
+	return keeperFixture{t, path, slog.New(slog.DiscardHandler)}
 }
 
 // background calls run in a goroutine. stop, or the end of the test, cancels it and waits for it.
-func (b keeperBench) background(run func(context.Context)) (stop func()) {
+func (b keeperFixture) background(run func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(b.t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { run(ctx) })
@@ -43,7 +43,7 @@ func (b keeperBench) background(run func(context.Context)) (stop func()) {
 	}
 }
 
-func (b keeperBench) startKeeper() (stop func()) {
+func (b keeperFixture) startKeeper() (stop func()) {
 	return b.background(func(ctx context.Context) {
 		if err := Keep(ctx, b.path, time.Hour, b.log); err != nil {
 			b.t.Errorf("the keeper failed: %v", err)
@@ -52,7 +52,7 @@ func (b keeperBench) startKeeper() (stop func()) {
 }
 
 // connect returns the Manager of a new agent, which is not running yet.
-func (b keeperBench) connect() *Manager {
+func (b keeperFixture) connect() *Manager {
 	b.t.Helper()
 	m, err := FromEnvironment(b.t.Context(), b.log)
 	if err != nil {
@@ -62,7 +62,7 @@ func (b keeperBench) connect() *Manager {
 }
 
 // keepPipe gives the manager the writing end of a pipe, and returns the reading end.
-func (b keeperBench) keepPipe(m *Manager, name string) *os.File {
+func (b keeperFixture) keepPipe(m *Manager, name string) *os.File {
 	b.t.Helper()
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -77,7 +77,7 @@ func (b keeperBench) keepPipe(m *Manager, name string) *os.File {
 }
 
 // wantHandedOver runs m until it has a keeper. The next agent must then inherit one file for each name.
-func (b keeperBench) wantHandedOver(m *Manager, names ...string) (next *Manager) {
+func (b keeperFixture) wantHandedOver(m *Manager, names ...string) (next *Manager) {
 	b.t.Helper()
 	if err := m.Ready(); err != nil {
 		b.t.Fatal(err)
@@ -104,7 +104,7 @@ func (b keeperBench) wantHandedOver(m *Manager, names ...string) (next *Manager)
 }
 
 // wantClosed checks that the writing end of a pipe is no longer open anywhere.
-func (b keeperBench) wantClosed(r *os.File) {
+func (b keeperFixture) wantClosed(r *os.File) {
 	b.t.Helper()
 	_ = r.SetReadDeadline(time.Now().Add(wait.Limit))
 	if _, err := r.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
@@ -115,7 +115,7 @@ func (b keeperBench) wantClosed(r *os.File) {
 // The agent adds and drops files while the keeper is absent. The next keeper must get exactly the current
 // files. The keeper after that must get them too, from an agent that has only inherited them.
 func TestRestartedKeeperGetsFiles(t *testing.T) {
-	b := newKeeperBench(t)
+	b := newKeeperFixture(t)
 	stopKeeper := b.startKeeper()
 	m := b.connect()
 	b.keepPipe(m, "early")
@@ -139,7 +139,7 @@ func TestRestartedKeeperGetsFiles(t *testing.T) {
 // The connection fails, but the keeper survives with its files. It must end up without the file that was
 // dropped meanwhile, and with the other one only once.
 func TestKeeperMissesMessages(t *testing.T) {
-	b := newKeeperBench(t)
+	b := newKeeperFixture(t)
 	b.startKeeper()
 	m := b.connect()
 	b.keepPipe(m, "kept")
@@ -156,7 +156,7 @@ func TestKeeperMissesMessages(t *testing.T) {
 
 // The first keeper starts after the agent has stopped waiting for it. It must still get the files.
 func TestKeeperAfterTheWait(t *testing.T) {
-	b := newKeeperBench(t)
+	b := newKeeperFixture(t)
 	expired, cancel := context.WithCancel(t.Context())
 	cancel()
 	m, err := FromEnvironment(expired, b.log)
@@ -171,7 +171,7 @@ func TestKeeperAfterTheWait(t *testing.T) {
 
 // A new keeper starts before the old one exits. The old one must leave the new one's socket alone.
 func TestKeepersOverlap(t *testing.T) {
-	b := newKeeperBench(t)
+	b := newKeeperFixture(t)
 	stopOld := b.startKeeper()
 	m := b.connect()
 	b.keepPipe(m, "kept")
@@ -192,7 +192,7 @@ func TestKeepersOverlap(t *testing.T) {
 
 // The keeper stops while the agent has nothing to send. The agent must notice both that and its return.
 func TestIdleAgentNoticesKeeper(t *testing.T) {
-	b := newKeeperBench(t)
+	b := newKeeperFixture(t)
 	stopKeeper := b.startKeeper()
 	m := b.connect()
 	b.background(m.Run)

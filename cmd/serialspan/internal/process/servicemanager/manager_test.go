@@ -85,7 +85,7 @@ func holding(t *testing.T, text string) *os.File {
 	return r
 }
 
-func TestHandedOn(t *testing.T) {
+func TestInheritedFiles(t *testing.T) {
 	for _, tt := range []struct {
 		name      string
 		files     []string

@@ -142,7 +142,7 @@ func TestSilentSideIsCutOff(t *testing.T) {
 	})
 }
 
-func TestOneMemberCannotTakeAllPlaces(t *testing.T) {
+func TestStreamLimitPerMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHub(t, 3)
 		defer h.stopAll()

@@ -54,7 +54,7 @@ func BenchmarkAgentAmongMany(t *testing.B) {
 	}()
 
 	a := startAgent(t, program)
-	c := &crowd{t: t, start: time.Now()}
+	c := &scaleFixture{t: t, start: time.Now()}
 	defer c.stop()
 	for range others {
 		c.addReal(a.secret, a.listen)
@@ -183,8 +183,8 @@ func (a *agentProcess) devices(t testing.TB) int {
 }
 
 // addReal starts a member on a real UDP socket, and joins the cluster at the given address.
-func (c *crowd) addReal(secret identity.Secret, join string) {
-	o := &one{crowd: c}
+func (c *scaleFixture) addReal(secret identity.Secret, join string) {
+	o := &scaleMember{fixture: c}
 	name := fmt.Sprintf("node%d", len(c.all))
 	store, err := mesh.OpenStore(c.t.TempDir(), "machine of "+name)
 	if err != nil {

@@ -53,7 +53,7 @@ type plan struct {
 	rest, idle, busy time.Duration
 }
 
-func (c *crowd) rate(d time.Duration, during func()) traffic {
+func (c *scaleFixture) rate(d time.Duration, during func()) traffic {
 	messages, bytes := c.traffic()
 	during()
 	messagesAfter, bytesAfter := c.traffic()
@@ -80,7 +80,7 @@ func measureScale(t *testing.T, n int, passThrough bool, p plan, say func(string
 	synctest.Test(t, func(t *testing.T) {
 		s = scaled{members: n, passThrough: passThrough}
 		before := heapInUse()
-		c := newCrowd(t, scaleLink, passThrough)
+		c := newScaleFixture(t, scaleLink, passThrough)
 		defer c.stop()
 		for i := range n {
 			c.add()

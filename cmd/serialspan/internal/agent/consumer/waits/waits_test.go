@@ -144,7 +144,7 @@ func TestTailIsForgotten(t *testing.T) {
 }
 
 // Time during which the local host was suspended is not reported as a network problem.
-func TestPauseIsNoWait(t *testing.T) {
+func TestSuspendIsNotAProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tracker := waits.New()
 		o, _, _ := begin(t, tracker, "", "")
@@ -180,7 +180,7 @@ func TestHiddenProgramKeepsTheWait(t *testing.T) {
 
 // With busy set to "wait", the owner delays its response to an OPEN by 3 s. An attempt that is aborted within that
 // time must not be reported as ErrNoAnswer, but one that times out must be.
-func TestQueueIsNoSilence(t *testing.T) {
+func TestQueuedOpenIsNotATimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tracker := waits.New()
 		_, open, _ := begin(t, waits.New(), "", "")
@@ -243,7 +243,7 @@ func FuzzStream(f *testing.F) {
 
 // On a path that drops large packets, each new stream looks healthy at first: PINGs get through, and the stale
 // data was discarded. The wait must persist until data is acknowledged.
-func TestDroppedBytesEndNoWait(t *testing.T) {
+func TestWaitPersistsAfterStaleDrop(t *testing.T) {
 	for _, pause := range []time.Duration{100 * time.Millisecond, 5 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			tracker := waits.New()

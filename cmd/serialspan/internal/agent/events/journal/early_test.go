@@ -19,7 +19,7 @@ func TestEarlyEvents(t *testing.T) {
 		d.Device.State, d.Device.Detail = state, "permission denied"
 		return []registry.Status{d}
 	}
-	addStopped := func(h *house, heard *client.Seconds) {
+	addStopped := func(h *fixture, heard *client.Seconds) {
 		n := h.node("garage", 1)
 		n.State, n.Heard = client.NodeLeft, heard
 		h.view.Nodes = append(h.view.Nodes, n)
@@ -27,46 +27,46 @@ func TestEarlyEvents(t *testing.T) {
 
 	for _, test := range []struct {
 		name   string
-		change func(h *house)
+		change func(h *fixture)
 		want   []string
 	}{
-		{"the first devices", func(h *house) { h.view.Devices = []registry.Status{own, others} }, nil},
-		{"a stick is missing from the start", func(h *house) { h.view.Devices = failed(own, registry.StateAway) }, nil},
-		{"a stick is unplugged", func(h *house) {
+		{"the first devices", func(h *fixture) { h.view.Devices = []registry.Status{own, others} }, nil},
+		{"a stick is missing from the start", func(h *fixture) { h.view.Devices = failed(own, registry.StateAway) }, nil},
+		{"a stick is unplugged", func(h *fixture) {
 			h.view.Devices, h.view.LastUsable = failed(own, registry.StateAway), []registry.Status{own}
 		}, []string{"unplugged: meter was unplugged from server; plug it back in, or into another host"}},
-		{"a member's stick fails", func(h *house) {
+		{"a member's stick fails", func(h *fixture) {
 			h.view.Devices, h.view.LastUsable = failed(others, registry.StateFault), []registry.Status{others}
 		}, []string{"fault: zwave on garage cannot be used: permission denied"}},
-		{"a gateway is left to another host", func(h *house) {
+		{"a gateway is left to another host", func(h *fixture) {
 			gateway := own
 			gateway.Standby = &registry.Standby{Name: "meter"}
 			h.view.Devices, h.view.LastUsable = failed(gateway, registry.StateAway), []registry.Status{gateway}
 		}, nil},
-		{"this host publishes a device", func(h *house) {
+		{"this host publishes a device", func(h *fixture) {
 			h.look(time.Second)
 			h.view.Devices = []registry.Status{own}
 		}, []string{"published: server has a new device, meter"}},
-		{"this host withdraws a device", func(h *house) {
+		{"this host withdraws a device", func(h *fixture) {
 			h.view.Devices = []registry.Status{own}
 			h.look(time.Second)
 			h.view.Devices = nil
 		}, []string{"withdrawn: server no longer publishes meter"}},
-		{"a member's devices arrive late", func(h *house) {
+		{"a member's devices arrive late", func(h *fixture) {
 			h.view.Nodes = append(h.view.Nodes, h.node("garage", 1))
 			h.look(time.Second)
 			h.view.Devices = []registry.Status{others}
 		}, nil},
-		{"a member stops", func(h *house) { addStopped(h, new(client.Seconds)) },
+		{"a member stops", func(h *fixture) { addStopped(h, new(client.Seconds)) },
 			[]string{"stopped: the agent on garage was stopped; check that it is on and connected to the network"}},
-		{"a member had stopped before the start", func(h *house) { addStopped(h, nil) }, nil},
-		{"a stopped member begins to send again", func(h *house) {
+		{"a member had stopped before the start", func(h *fixture) { addStopped(h, nil) }, nil},
+		{"a stopped member begins to send again", func(h *fixture) {
 			addStopped(h, nil)
 			h.look(time.Second)
 			h.view.Nodes[0].Heard = new(client.Seconds)
 		}, nil},
 	} {
-		h := &house{now: time.Now(), view: journal.View{Starting: true}}
+		h := &fixture{now: time.Now(), view: journal.View{Starting: true}}
 		h.j = journal.New(journal.Host{Name: "server"}, h.now)
 		h.j.Start()
 		h.look(0)

@@ -11,7 +11,7 @@ import (
 // Hour returns the last hour's traffic in 30-second buckets. The counts must stay correct after idle periods and
 // when old buckets expire, and must include bytes transferred before the device's first update.
 func TestHour(t *testing.T) {
-	h := newHouse()
+	h := newFixture()
 	h.view.Traffic = map[string]client.Traffic{"furnace": {FromDevice: 1000}}
 	h.look(0)
 	carry := func(from, to uint64, passes time.Duration) {

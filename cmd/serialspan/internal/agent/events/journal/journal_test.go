@@ -14,16 +14,16 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// house is the journal of the host server, with a simulated cluster. The other hosts are attic and garage, which
+// fixture is the journal of the host server, with a simulated cluster. The other hosts are attic and garage, which
 // has a stick.
-type house struct {
+type fixture struct {
 	view journal.View
 	now  time.Time
 	j    *journal.Journal
 }
 
-func newHouse() *house {
-	h := &house{now: time.Now()}
+func newFixture() *fixture {
+	h := &fixture{now: time.Now()}
 	h.j = journal.New(journal.Host{Name: "server"}, h.now)
 	h.j.Start()
 	h.view = journal.View{
@@ -36,7 +36,7 @@ func newHouse() *house {
 	return h
 }
 
-func (h *house) node(name string, id byte) client.Node {
+func (h *fixture) node(name string, id byte) client.Node {
 	return client.Node{Name: name, ID: identity.NodeID{id}, State: client.NodeAlive, Path: "direct"}
 }
 
@@ -48,7 +48,7 @@ func device(node string, owner byte, name string) registry.Status {
 }
 
 // look advances the clock, updates the journal and returns the new events.
-func (h *house) look(passes time.Duration) (texts []string) {
+func (h *fixture) look(passes time.Duration) (texts []string) {
 	h.now = h.now.Add(passes)
 	for _, e := range h.j.Update(h.view, h.now) {
 		texts = append(texts, string(e.Kind)+": "+e.Text)
@@ -59,74 +59,74 @@ func (h *house) look(passes time.Duration) (texts []string) {
 func TestEvents(t *testing.T) {
 	for _, test := range []struct {
 		name   string
-		change func(h *house)
+		change func(h *fixture)
 		want   []string
 	}{
-		{"nothing", func(*house) {}, nil},
-		{"a node vanishes with its stick", func(h *house) {
+		{"nothing", func(*fixture) {}, nil},
+		{"a node vanishes with its stick", func(h *fixture) {
 			h.view.Nodes[1].State = client.NodeDead
 			h.view.Devices[0].OwnerAlive, h.view.Devices[0].Device.State = false, registry.StateAway
 		}, []string{"lost: garage stopped responding, so zwave cannot be used; check that it is on and connected to the network"}},
-		{"a stick falls silent", func(h *house) { h.view.Devices[0].Device.Silent = "it has not responded to several writes" },
+		{"a stick falls silent", func(h *fixture) { h.view.Devices[0].Device.Silent = "it has not responded to several writes" },
 			[]string{"silent: zwave on garage is silent: it has not responded to several writes; check its power and cable, or try: serialspan replug zwave"}},
-		{"a stick sends again", func(h *house) {
+		{"a stick sends again", func(h *fixture) {
 			h.view.Devices[0].Device.Silent = "it has not responded to several writes"
 			h.look(time.Second)
 			h.view.Devices[0].Device.Silent = ""
 		}, []string{"back: zwave on garage is no longer silent"}},
-		{"a node says goodbye", func(h *house) { h.view.Nodes[2].State = client.NodeLeft },
+		{"a node says goodbye", func(h *fixture) { h.view.Nodes[2].State = client.NodeLeft },
 			[]string{"stopped: the agent on attic was stopped; check that it is on and connected to the network"}},
-		{"a node is removed", func(h *house) { h.view.Nodes[2].State, h.view.Nodes[2].RemovedBy = client.NodeRemoved, "server" },
+		{"a node is removed", func(h *fixture) { h.view.Nodes[2].State, h.view.Nodes[2].RemovedBy = client.NodeRemoved, "server" },
 			[]string{"removed: attic was removed from the cluster by server"}},
-		{"a node comes", func(h *house) { h.view.Nodes = append(h.view.Nodes, h.node("shed", 3)) }, []string{"joined: shed is online"}},
-		{"many nodes come", func(h *house) {
+		{"a node comes", func(h *fixture) { h.view.Nodes = append(h.view.Nodes, h.node("shed", 3)) }, []string{"joined: shed is online"}},
+		{"many nodes come", func(h *fixture) {
 			for i := range byte(9) {
 				h.view.Nodes = append(h.view.Nodes, h.node(fmt.Sprint("n", i), 10+i))
 			}
 		}, []string{"joined: 9 hosts are online: n0, n1, n2, n3 and 5 more"}},
-		{"unplugged", func(h *house) { h.view.Devices[0].Device.State = registry.StateAway },
+		{"unplugged", func(h *fixture) { h.view.Devices[0].Device.State = registry.StateAway },
 			[]string{"unplugged: zwave was unplugged from garage; plug it back in, or into another host"}},
-		{"a gateway is away", func(h *house) {
+		{"a gateway is away", func(h *fixture) {
 			d := &h.view.Devices[0].Device
 			d.State, d.Detail, d.Hardware.Path = registry.StateAway, "the gateway refused the connection", "tcp://192.0.2.1:4196"
 		}, []string{"unplugged: zwave on garage has lost its gateway: the gateway refused the connection; check the gateway's power and network"}},
-		{"moved", func(h *house) {
+		{"moved", func(h *fixture) {
 			h.view.Devices[0].Device.State = registry.StateAway
 			h.view.Devices = append(h.view.Devices, device("attic", 2, "zwave"))
 		}, []string{"unplugged: zwave was unplugged from garage; plug it back in, or into another host", "moved: zwave was moved from garage to attic"}},
-		{"a fault", func(h *house) {
+		{"a fault", func(h *fixture) {
 			h.view.Devices[0].Device.State, h.view.Devices[0].Device.Detail = registry.StateFault, "permission denied"
 		}, []string{"fault: zwave on garage cannot be used: permission denied"}},
-		{"the old fault of a stick that is back", func(h *house) {
+		{"the old fault of a stick that is back", func(h *fixture) {
 			for _, state := range []registry.State{registry.StateAway, registry.StateFault} {
 				h.view.Devices[0].Device.State = state
 				h.look(time.Second)
 			}
 			h.view.Devices[0].Device.State = registry.StateAvailable
 		}, []string{"back: zwave was plugged back into garage"}},
-		{"a new stick", func(h *house) {
+		{"a new stick", func(h *fixture) {
 			d := device("attic", 2, "meter2")
 			d.Device.Hardware.Serial = "B77"
 			h.view.Devices = append(h.view.Devices, d)
 		}, []string{"published: attic has a new device, meter2"}},
-		{"renamed", func(h *house) { h.view.Devices[0].Device.Name = "lock" }, []string{renamed("zwave", "lock")}},
-		{"renamed, and gossip brings the new name first", func(h *house) {
+		{"renamed", func(h *fixture) { h.view.Devices[0].Device.Name = "lock" }, []string{renamed("zwave", "lock")}},
+		{"renamed, and gossip brings the new name first", func(h *fixture) {
 			h.view.Devices = append(h.view.Devices, device("garage", 1, "lock"))
 			if early := h.look(time.Second); early != nil {
 				t.Errorf("got the events %q while the stick has both names, want none", early)
 			}
 			h.view.Devices = h.view.Devices[1:]
 		}, []string{renamed("zwave", "lock")}},
-		{"renamed, and gossip withdraws the old name first", func(h *house) {
+		{"renamed, and gossip withdraws the old name first", func(h *fixture) {
 			h.view.Devices = nil
 			h.look(time.Second)
 			h.view.Devices = []registry.Status{device("garage", 1, "lock")}
 		}, []string{renamed("zwave", "lock"), "published: garage has a new device, lock"}},
-		{"another stick under another name", func(h *house) {
+		{"another stick under another name", func(h *fixture) {
 			h.view.Devices[0].Device.Name, h.view.Devices[0].Device.Hardware.Serial = "lock", "C99XYZ"
 		}, []string{"published: garage has a new device, lock", "withdrawn: garage no longer publishes zwave"}},
-		{"withdrawn", func(h *house) { h.view.Devices = nil }, []string{"withdrawn: garage no longer publishes zwave"}},
-		{"one name for two", func(h *house) {
+		{"withdrawn", func(h *fixture) { h.view.Devices = nil }, []string{"withdrawn: garage no longer publishes zwave"}},
+		{"one name for two", func(h *fixture) {
 			other := device("attic", 2, "zwave")
 			other.Device.Hardware.Serial = "C99XYZ"
 			h.view.Devices = append(h.view.Devices, other)
@@ -134,7 +134,7 @@ func TestEvents(t *testing.T) {
 		}, []string{"published: attic has a new device, zwave",
 			"conflict: 2 devices have the name zwave, on garage and attic; rename one on its host: serialspan publish zwave --name OTHER"}},
 	} {
-		h := newHouse()
+		h := newFixture()
 		test.change(h)
 
 		if have := h.look(time.Second); !slices.Equal(have, test.want) {
@@ -153,7 +153,7 @@ func renamed(from, to string) string {
 // When two sticks swap names, each keeps its own events. A stick with one of those names on a different host is
 // unaffected.
 func TestSwappedNames(t *testing.T) {
-	h := newHouse()
+	h := newFixture()
 	h.view.Devices = append(h.view.Devices, device("garage", 1, "lock"), device("attic", 2, "lock"))
 	h.view.Devices[1].Device.Hardware.Serial, h.view.Devices[2].Device.Hardware.Serial = "B77QRS", "C99XYZ"
 	h.look(time.Second)
@@ -182,7 +182,7 @@ func TestSwappedNames(t *testing.T) {
 }
 
 func TestTaken(t *testing.T) {
-	h := newHouse()
+	h := newFixture()
 	h.view.Devices[0].Device.User, h.view.Devices[0].UserName = identity.NodeID{2}, "attic"
 	if have := h.look(time.Second); have != nil {
 		t.Errorf("opening a free device produced %q, want no event", have)
@@ -201,7 +201,7 @@ func TestTaken(t *testing.T) {
 
 // A path change is recorded only after the new path has been stable for a while.
 func TestPath(t *testing.T) {
-	h := newHouse()
+	h := newFixture()
 	for _, step := range []struct {
 		path   string
 		passes time.Duration
@@ -226,7 +226,7 @@ func TestPath(t *testing.T) {
 // Repeated events are merged and counted. A flood of events about other hosts does not evict the events of local
 // devices.
 func TestKept(t *testing.T) {
-	h := newHouse()
+	h := newFixture()
 	for range 3 {
 		h.view.Nodes[1].State = client.NodeDead
 		h.look(time.Second)

@@ -17,7 +17,7 @@ func hangup(device, text string) journal.Incident {
 
 // The event that preceded a flood must not be evicted by it. A program retries every two minutes for a day, each
 // time from a different port, so that its events are not merged.
-func TestFloodLeavesItsCause(t *testing.T) {
+func TestFloodKeepsEarlierEvent(t *testing.T) {
 	h := newHost(t)
 	h.boot(0)
 	h.AddIncident(hangup("lock", "the cause"), h.now)

@@ -12,8 +12,8 @@ import (
 )
 
 // running starts all hosts at the same time. It returns the simulation and the host that connected to the gateway.
-func running(t *testing.T, seed uint64, hosts int, kind gatewayKind) (*world, *host) {
-	w := newWorld(t, seed, hosts, kind)
+func running(t *testing.T, seed uint64, hosts int, kind gatewayKind) (*fixture, *host) {
+	w := newFixture(t, seed, hosts, kind)
 	w.start(w.hosts...)
 	first := w.await(4*time.Second, nil)
 	w.pass(contestOver + time.Duration(w.random.Int64N(int64(20*time.Second))))
@@ -29,17 +29,20 @@ const contestOver = 11 * time.Second
 // TestOneFault checks the documented takeover time for each kind of fault. A takeover must open exactly one new
 // connection, and the failed host must not reconnect when it returns.
 func TestOneFault(t *testing.T) {
-	kill := func(w *world, h *host) func() { w.kill(h); return func() { w.start(h) } }
-	cut := func(w *world, h *host) func() {
+	kill := func(w *fixture, h *host) func() { w.kill(h); return func() { w.start(h) } }
+	cut := func(w *fixture, h *host) func() {
 		w.isolate(h, true)
-		w.setWay(h, false)
-		return func() { w.isolate(h, false); w.pass(4 * tick); w.setWay(h, true) }
+		w.setGatewayReachable(h, false)
+		return func() { w.isolate(h, false); w.pass(4 * tick); w.setGatewayReachable(h, true) }
 	}
-	noWay := func(w *world, h *host) func() { w.setWay(h, false); return func() { w.setWay(h, true) } }
+	noWay := func(w *fixture, h *host) func() {
+		w.setGatewayReachable(h, false)
+		return func() { w.setGatewayReachable(h, true) }
+	}
 
 	for _, row := range []struct {
 		name   string
-		fault  func(*world, *host) (mend func())
+		fault  func(*fixture, *host) (heal func())
 		kinds  []gatewayKind
 		doubts bool // a program is writing, so its agent notifies the standby hosts
 		limit  time.Duration
@@ -53,14 +56,14 @@ func TestOneFault(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			for seed := range seeds.Few(t, 24) {
 				w, first := running(t, seed, 2+int(seed%4), row.kinds[seed%uint64(len(row.kinds))])
-				mend := row.fault(w, first)
+				heal := row.fault(w, first)
 				if row.doubts {
 					w.doubt(w.hosts...)
 				}
 				second := w.await(row.limit, first)
 
 				w.pass(time.Duration(w.random.Int64N(int64(time.Minute))))
-				mend()
+				heal()
 				if w.wantCalm(second); w.accepted != 2 {
 					w.fail("the gateway accepted %d connections, want 2", w.accepted)
 				}
@@ -73,7 +76,7 @@ func TestOneFault(t *testing.T) {
 // connection attempt. After the faults end, exactly one host must connect to the gateway and stay connected.
 func TestAnyHistory(t *testing.T) {
 	for seed := range seeds.Few(t, 200) {
-		w := newWorld(t, seed, 2+int(seed%4), []gatewayKind{kicks, refuses, shares}[seed%3])
+		w := newFixture(t, seed, 2+int(seed%4), []gatewayKind{kicks, refuses, shares}[seed%3])
 		for range 25 {
 			h, other := w.hosts[w.random.IntN(len(w.hosts))], w.hosts[w.random.IntN(len(w.hosts))]
 			switch is := w.random.IntN(2) == 0; w.random.IntN(10) {
@@ -86,12 +89,12 @@ func TestAnyHistory(t *testing.T) {
 				w.isolate(h, is)
 			case 5:
 				w.isolate(h, is)
-				w.setWay(h, !is)
+				w.setGatewayReachable(h, !is)
 			case 6:
 				w.note("hosts %d and %d split: %v", h.n, other.n, is)
 				w.split[pair(h, other)] = is
 			case 7:
-				w.setWay(h, is)
+				w.setGatewayReachable(h, is)
 			case 8:
 				w.note("gateway off: %v", is)
 				w.isOff, w.clients = is, nil
@@ -121,7 +124,7 @@ func TestAnyHistory(t *testing.T) {
 	}
 }
 
-func (w *world) hasDead() bool {
+func (w *fixture) hasDead() bool {
 	for _, h := range w.hosts {
 		if h.machine == nil {
 			return true
@@ -144,7 +147,7 @@ func TestWitnessKeepsTheDialler(t *testing.T) {
 
 // Two hosts that can reach the gateway but not each other must not keep disconnecting each other. The host whose
 // device is in use gets the gateway.
-func TestPartitionIsNoFight(t *testing.T) {
+func TestPartitionDoesNotFlap(t *testing.T) {
 	for seed := range seeds.Few(t, 8) {
 		w, first := running(t, seed, 2, kicks)
 		used := w.hosts[seed%2]
@@ -167,7 +170,7 @@ func TestGatewayKeepsTheOldConnection(t *testing.T) {
 	for seed := range seeds.Few(t, 8) {
 		w, first := running(t, seed, 3, refuses)
 		w.isolate(first, true)
-		w.setWay(first, false)
+		w.setGatewayReachable(first, false)
 		w.doubt(w.hosts...)
 		w.pass(15 * time.Second)
 
@@ -182,7 +185,7 @@ func TestGatewayKeepsTheOldConnection(t *testing.T) {
 		}
 
 		w.isolate(first, false)
-		w.setWay(first, true)
+		w.setGatewayReachable(first, true)
 		if w.wantCalm(first); publishing != 1 || w.accepted != 1 {
 			w.fail("%d other hosts published the device, and the gateway has accepted %d connections", publishing, w.accepted)
 		}
@@ -195,11 +198,11 @@ func TestAllTryInTurn(t *testing.T) {
 	for seed := range seeds.Few(t, 8) {
 		w, _ := running(t, seed, 4, kicks)
 		for _, h := range w.hosts {
-			w.setWay(h, false)
+			w.setGatewayReachable(h, false)
 		}
 		w.pass(5 * time.Minute)
 		lucky := w.hosts[seed%4]
-		w.setWay(lucky, true)
+		w.setGatewayReachable(lucky, true)
 		w.await(2*time.Minute, nil)
 		w.wantCalm(lucky)
 	}
@@ -244,8 +247,8 @@ func TestLongOutageOnAMeteredLine(t *testing.T) {
 		w.wantCalm(w.await(12*time.Second, nil))
 
 		// The back-off is reset for the next outage, and a newly started host soon gets its turn to connect.
-		w.setWay(w.hosts[1], false)
-		w.setWay(w.hosts[2], false)
+		w.setGatewayReachable(w.hosts[1], false)
+		w.setGatewayReachable(w.hosts[2], false)
 		before := w.records
 		if w.pass(3 * time.Minute); w.records-before < 12 {
 			w.fail("only %d records in the first minutes", w.records-before)
@@ -256,7 +259,7 @@ func TestLongOutageOnAMeteredLine(t *testing.T) {
 	}
 }
 
-func (w *world) asks() bool {
+func (w *fixture) asks() bool {
 	return slices.ContainsFunc(w.hosts, func(h *host) bool { return h.machine != nil && len(h.orders.Ask) > 0 })
 }
 
@@ -279,7 +282,7 @@ func TestWhoMayTakeOver(t *testing.T) {
 		"not listed":       {func(a, b *host) { a.rule.Trusts = only(x) }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t, seeds.One(t), 2, kicks)
+			w := newFixture(t, seeds.One(t), 2, kicks)
 			first, second := w.hosts[0], w.hosts[1]
 			row.rules(first, second)
 			w.start(first)

@@ -19,24 +19,24 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// devicesEach is how many devices each member of a crowd has.
+// devicesEach is how many devices each member of a scaleFixture has.
 const devicesEach = 4
 
-// crowd is a large cluster whose members publish devices. Each member's mesh and registry are wired together as in
+// scaleFixture is a large cluster whose members publish devices. Each member's mesh and registry are wired together as in
 // the agent.
-type crowd struct {
+type scaleFixture struct {
 	t           testing.TB
 	net         *meshtest.Network
 	start       time.Time
 	passThrough bool
-	all         []*one
+	all         []*scaleMember
 
 	awaited atomic.Pointer[awaited]
 }
 
-// one is a member of a crowd.
-type one struct {
-	crowd    *crowd
+// scaleMember is a member of a scaleFixture.
+type scaleMember struct {
+	fixture  *scaleFixture
 	node     *meshtest.Node // nil if the member uses a real socket
 	mesh     *mesh.Mesh
 	end      func() // stops the node
@@ -54,17 +54,17 @@ type awaited struct {
 	name, detail string
 	since        time.Time
 	mu           sync.Mutex
-	seen         map[*one]time.Duration
+	seen         map[*scaleMember]time.Duration
 }
 
-func newCrowd(t *testing.T, link meshtest.Link, passThrough bool) *crowd {
+func newScaleFixture(t *testing.T, link meshtest.Link, passThrough bool) *scaleFixture {
 	cryptotest.SetGlobalRandom(t, seeds.One(t))
-	return &crowd{t: t, net: meshtest.New(t, link), start: time.Now(), passThrough: passThrough}
+	return &scaleFixture{t: t, net: meshtest.New(t, link), start: time.Now(), passThrough: passThrough}
 }
 
 // add starts a member that joins through the first one.
-func (c *crowd) add() *one {
-	o := &one{crowd: c}
+func (c *scaleFixture) add() *scaleMember {
+	o := &scaleMember{fixture: c}
 	name := fmt.Sprintf("node%d", len(c.all))
 	options := meshtest.Options{
 		Protocols: protocols, PassThrough: c.passThrough,
@@ -80,7 +80,7 @@ func (c *crowd) add() *one {
 }
 
 // begin starts a member's sync engine and watchers, and publishes its devices.
-func (c *crowd) begin(o *one, name string) {
+func (c *scaleFixture) begin(o *scaleMember, name string) {
 	c.all = append(c.all, o)
 	ctx, cancel := context.WithCancel(context.Background())
 	o.stop = cancel
@@ -104,13 +104,13 @@ func (c *crowd) begin(o *one, name string) {
 
 var protocols = []string{registrysync.Protocol}
 
-func (o *one) onBroadcast(message []byte)  { o.engine.OnBroadcast(message) }
-func (o *one) knows(message []byte) bool   { return o.engine.Knows(message) }
-func (o *one) digest() [8]byte             { return o.engine.Digest() }
-func (o *one) onDiffer(id identity.NodeID) { o.engine.OnDiffer(id) }
+func (o *scaleMember) onBroadcast(message []byte)  { o.engine.OnBroadcast(message) }
+func (o *scaleMember) knows(message []byte) bool   { return o.engine.Knows(message) }
+func (o *scaleMember) digest() [8]byte             { return o.engine.Digest() }
+func (o *scaleMember) onDiffer(id identity.NodeID) { o.engine.OnDiffer(id) }
 
 // prepare creates the registry and the sync engine once the node has its identity.
-func (o *one) prepare(m *mesh.Mesh, id *identity.Identity, cluster identity.ClusterID) {
+func (o *scaleMember) prepare(m *mesh.Mesh, id *identity.Identity, cluster identity.ClusterID) {
 	o.mesh = m
 	o.peers.Store(&[]identity.NodeID{})
 	o.registry = registry.New(registry.Config{Identity: id, Cluster: cluster, NodeName: m.Status().Name})
@@ -125,18 +125,18 @@ func (o *one) prepare(m *mesh.Mesh, id *identity.Identity, cluster identity.Clus
 		},
 	})
 	if err := o.engine.SetEpoch(m.Status().Epoch); err != nil {
-		o.crowd.t.Error(err)
+		o.fixture.t.Error(err)
 	}
 }
 
-func (o *one) publish() {
+func (o *scaleMember) publish() {
 	if err := o.engine.Publish(o.devices); err != nil {
-		o.crowd.t.Error(err)
+		o.fixture.t.Error(err)
 	}
 }
 
 // followMembers does what the agent's Cluster.watchMembers does.
-func (o *one) followMembers(ctx context.Context) {
+func (o *scaleMember) followMembers(ctx context.Context) {
 	changes, stop := o.mesh.Watch()
 	defer stop()
 	for seen := uint64(1 << 63); ; {
@@ -158,7 +158,7 @@ func (o *one) followMembers(ctx context.Context) {
 	}
 }
 
-func (o *one) takeMembers() {
+func (o *scaleMember) takeMembers() {
 	views := make(map[identity.NodeID]registry.MemberView)
 	var peers []identity.NodeID
 	alive := int64(0)
@@ -178,7 +178,7 @@ func (o *one) takeMembers() {
 }
 
 // followDevices records when the awaited change arrives.
-func (o *one) followDevices(ctx context.Context) {
+func (o *scaleMember) followDevices(ctx context.Context) {
 	changes, stop := o.registry.Watch()
 	defer stop()
 	for {
@@ -187,7 +187,7 @@ func (o *one) followDevices(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if a := o.crowd.awaited.Load(); a != nil {
+		if a := o.fixture.awaited.Load(); a != nil {
 			if s, err := o.registry.Resolve(a.name, nil); err == nil && s.Device.Detail == a.detail {
 				a.note(o)
 			}
@@ -195,7 +195,7 @@ func (o *one) followDevices(ctx context.Context) {
 	}
 }
 
-func (a *awaited) note(o *one) {
+func (a *awaited) note(o *scaleMember) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if _, ok := a.seen[o]; !ok {
@@ -210,24 +210,24 @@ func (a *awaited) count() int {
 }
 
 // expect starts recording when each member sees the named device with the given detail.
-func (c *crowd) expect(name, detail string) *awaited {
-	a := &awaited{name: name, detail: detail, since: time.Now(), seen: make(map[*one]time.Duration)}
+func (c *scaleFixture) expect(name, detail string) *awaited {
+	a := &awaited{name: name, detail: detail, since: time.Now(), seen: make(map[*scaleMember]time.Duration)}
 	c.awaited.Store(a)
 	return a
 }
 
 // change updates one of the member's devices, and starts timing the propagation.
-func (o *one) change(number int) *awaited {
+func (o *scaleMember) change(number int) *awaited {
 	d := &o.devices[number%devicesEach]
 	d.Detail = fmt.Sprintf("change %d", number)
-	a := o.crowd.expect(d.Name, d.Detail)
+	a := o.fixture.expect(d.Name, d.Detail)
 	o.publish()
 	return a
 }
 
 // arrival waits until all members have seen a change, and returns their delays in ascending order. A member that
 // times out is counted with the delay limit.
-func (c *crowd) arrival(a *awaited, limit time.Duration) []time.Duration {
+func (c *scaleFixture) arrival(a *awaited, limit time.Duration) []time.Duration {
 	for a.count() < len(c.all) && time.Since(a.since) < limit {
 		time.Sleep(5 * time.Millisecond)
 	}
@@ -246,18 +246,18 @@ func (c *crowd) arrival(a *awaited, limit time.Duration) []time.Duration {
 }
 
 // complete reports whether the member sees the given number of members online, and all devices.
-func (o *one) complete(members int) bool {
-	return o.alive.Load() == int64(members) && len(o.registry.Devices()) == devicesEach*len(o.crowd.all)
+func (o *scaleMember) complete(members int) bool {
+	return o.alive.Load() == int64(members) && len(o.registry.Devices()) == devicesEach*len(o.fixture.all)
 }
 
 // settle waits until all members know all others and all devices.
-func (c *crowd) settle(limit time.Duration) (took time.Duration) {
+func (c *scaleFixture) settle(limit time.Duration) (took time.Duration) {
 	return c.settleAmong(len(c.all), limit)
 }
 
 // settleAmong is like settle, but expects the given total number of members. The additional members must not
 // publish devices.
-func (c *crowd) settleAmong(members int, limit time.Duration) (took time.Duration) {
+func (c *scaleFixture) settleAmong(members int, limit time.Duration) (took time.Duration) {
 	start := time.Now()
 	// Wait for one member at a time. Polling all of them in every round would use more CPU than the members
 	// themselves.
@@ -275,7 +275,7 @@ func (c *crowd) settleAmong(members int, limit time.Duration) (took time.Duratio
 }
 
 // traffic returns the total traffic that the members have sent.
-func (c *crowd) traffic() (datagrams, bytes uint64) {
+func (c *scaleFixture) traffic() (datagrams, bytes uint64) {
 	for _, o := range c.all {
 		d, b := o.node.Traffic()
 		datagrams, bytes = datagrams+d, bytes+b
@@ -283,7 +283,7 @@ func (c *crowd) traffic() (datagrams, bytes uint64) {
 	return datagrams, bytes
 }
 
-func (c *crowd) stop() {
+func (c *scaleFixture) stop() {
 	for _, o := range c.all {
 		o.stop()
 	}

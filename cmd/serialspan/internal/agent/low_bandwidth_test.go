@@ -211,7 +211,7 @@ func TestLineWithAShortQueueIsUsedWhenItIsFreeAgain(t *testing.T) {
 	})
 }
 
-func TestLongerRouteIsNoFullLine(t *testing.T) {
+func TestHigherLatencyIsNotCongestion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const step, lasts, delay = time.Second, 12 * time.Second, 250 * time.Millisecond
 		w := newThinWorld(t, mobile(thinDirect, 0), 1)

@@ -173,7 +173,7 @@ func (k doorKind) sendInCut(w *slowWorld, stick doorStick, cut time.Duration) ti
 
 // A command that is already in flight can arrive after its age limit, until the path times out. On a high-latency
 // link, that window may exceed the fixed timeouts by at most one round trip.
-func TestNoDoorOpensLater(t *testing.T) {
+func TestStaleCommandsOnSlowLink(t *testing.T) {
 	const ms = time.Millisecond
 	for name, kind := range doorKinds {
 		for _, line := range []struct {
@@ -218,7 +218,7 @@ func TestNoDoorOpensLater(t *testing.T) {
 	}
 }
 
-func TestNoDoorOpensLaterAtFullSize(t *testing.T) { TestNoDoorOpensLater(t) }
+func TestStaleCommandsOnSlowLinkAtFullSize(t *testing.T) { TestStaleCommandsOnSlowLink(t) }
 
 // If a program needs the WebSocket, a host reconnects within seconds after a long outage of the hub.
 func TestWebSocketIsBackSoon(t *testing.T) {

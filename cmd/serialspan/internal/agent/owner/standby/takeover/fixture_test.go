@@ -30,9 +30,9 @@ const (
 	shares  gatewayKind = "shares"
 )
 
-// world simulates a gateway, several hosts and the network between them. A host's Machine is stepped only when its
+// fixture simulates a gateway, several hosts and the network between them. A host's Machine is stepped only when its
 // inputs change, or at the wake-up time that it requested.
-type world struct {
+type fixture struct {
 	t      *testing.T
 	random *rand.Rand
 	now    time.Duration
@@ -49,7 +49,7 @@ type world struct {
 	split    [maxHosts * maxHosts]bool          // pairs of hosts that are partitioned
 	changed  [maxHosts * maxHosts]time.Duration // when each pair's reachability last changed
 	reached  [maxHosts * maxHosts]bool
-	story    []string
+	trace    []string
 }
 
 type host struct {
@@ -74,8 +74,8 @@ type host struct {
 
 var everybody = registry.Nodes{All: true}
 
-func newWorld(t *testing.T, seed uint64, hosts int, kind gatewayKind) *world {
-	w := &world{t: t, random: rand.New(rand.NewPCG(seed, 0)), kind: kind}
+func newFixture(t *testing.T, seed uint64, hosts int, kind gatewayKind) *fixture {
+	w := &fixture{t: t, random: rand.New(rand.NewPCG(seed, 0)), kind: kind}
 	for n, order := range w.random.Perm(hosts) {
 		rule := registry.Standby{Name: "zwave", Address: "tcp://esp:23", Trusts: everybody, Allow: everybody, AllowRead: everybody}
 		w.hosts = append(w.hosts, &host{n: n, id: identity.NodeID{byte(order + 1)}, rule: rule})
@@ -83,16 +83,16 @@ func newWorld(t *testing.T, seed uint64, hosts int, kind gatewayKind) *world {
 	return w
 }
 
-func (w *world) note(format string, args ...any) {
-	w.story = append(w.story, fmt.Sprintf("%v: ", w.now)+fmt.Sprintf(format, args...))
+func (w *fixture) note(format string, args ...any) {
+	w.trace = append(w.trace, fmt.Sprintf("%v: ", w.now)+fmt.Sprintf(format, args...))
 }
 
-func (w *world) fail(format string, args ...any) {
+func (w *fixture) fail(format string, args ...any) {
 	w.t.Helper()
-	w.t.Fatalf("%s\na gateway that %s, %d hosts:\n%s", fmt.Sprintf(format, args...), w.kind, len(w.hosts), strings.Join(w.story[max(0, len(w.story)-60):], "\n"))
+	w.t.Fatalf("%s\na gateway that %s, %d hosts:\n%s", fmt.Sprintf(format, args...), w.kind, len(w.hosts), strings.Join(w.trace[max(0, len(w.trace)-60):], "\n"))
 }
 
-func (w *world) start(hosts ...*host) {
+func (w *fixture) start(hosts ...*host) {
 	for _, h := range hosts {
 		w.note("host %d starts", h.n)
 		*h = host{n: h.n, id: h.id, rule: h.rule, noWay: h.noWay, inUse: h.inUse, version: registry.Version{Epoch: h.version.Epoch + 1}, isDue: true}
@@ -102,7 +102,7 @@ func (w *world) start(hosts ...*host) {
 }
 
 // kill terminates a host's agent, which closes its connection to the gateway.
-func (w *world) kill(h *host) {
+func (w *fixture) kill(h *host) {
 	w.note("host %d dies", h.n)
 	h.machine = nil
 	w.hangUp(h)
@@ -111,19 +111,19 @@ func (w *world) kill(h *host) {
 func pair(a, b *host) int { return min(a.n, b.n)*maxHosts + max(a.n, b.n) }
 
 // isolate disconnects a host from all other hosts, or reconnects it.
-func (w *world) isolate(h *host, is bool) {
+func (w *fixture) isolate(h *host, is bool) {
 	w.note("host %d isolated: %v", h.n, is)
 	for _, other := range w.hosts {
 		w.split[pair(h, other)] = is
 	}
 }
 
-func (w *world) setWay(h *host, works bool) {
+func (w *fixture) setGatewayReachable(h *host, works bool) {
 	w.note("host %d reaches the gateway: %v", h.n, works)
 	h.noWay = !works
 }
 
-func (w *world) reaches(a, b *host) bool {
+func (w *fixture) reaches(a, b *host) bool {
 	return a.machine != nil && b.machine != nil && !w.split[pair(a, b)]
 }
 
@@ -140,12 +140,12 @@ func (h *host) learn(n int, r registry.StandbyHost) {
 	}
 }
 
-func (w *world) byID(id identity.NodeID) *host {
+func (w *fixture) byID(id identity.NodeID) *host {
 	return w.hosts[slices.IndexFunc(w.hosts, func(h *host) bool { return h.id == id })]
 }
 
 // pass runs the simulation for the given duration, or until the optional done function returns true.
-func (w *world) pass(length time.Duration, done ...func() bool) (passed time.Duration) {
+func (w *fixture) pass(length time.Duration, done ...func() bool) (passed time.Duration) {
 	for ; passed < length && (len(done) == 0 || !done[0]()); passed += tick {
 		w.now += tick
 		for _, h := range w.hosts {
@@ -161,7 +161,7 @@ func (w *world) pass(length time.Duration, done ...func() bool) (passed time.Dur
 }
 
 // carryMesh simulates one tick of h's gossip, requests and pings. Gossip is delayed by up to a second.
-func (w *world) carryMesh(h *host) {
+func (w *fixture) carryMesh(h *host) {
 	for _, other := range w.hosts {
 		p, reaches := pair(h, other), w.reaches(h, other)
 		if w.reached[p] != reaches {
@@ -192,7 +192,7 @@ func (w *world) carryMesh(h *host) {
 	}
 }
 
-func (w *world) exchange(h, other *host) {
+func (w *fixture) exchange(h, other *host) {
 	w.exchanges++
 	other.learn(h.n, h.record())
 	if h.orders.Own.Role == registry.RoleReady {
@@ -208,7 +208,7 @@ func (w *world) exchange(h, other *host) {
 	h.isDue = true
 }
 
-func (w *world) doubt(hosts ...*host) {
+func (w *fixture) doubt(hosts ...*host) {
 	for _, h := range hosts {
 		if h.machine != nil {
 			h.machine.SuspectDialler()
@@ -218,7 +218,7 @@ func (w *world) doubt(hosts ...*host) {
 }
 
 // carryGateway simulates one tick of h's connection, or connection attempt, to the gateway.
-func (w *world) carryGateway(h *host) {
+func (w *fixture) carryGateway(h *host) {
 	hasWay := !h.noWay && !w.isOff
 	if hasWay {
 		h.lastWay = w.now
@@ -247,13 +247,13 @@ func (w *world) carryGateway(h *host) {
 	}
 }
 
-func (w *world) hangUp(h *host) {
+func (w *fixture) hangUp(h *host) {
 	if h.isUp, h.dialEnds = false, 0; !h.noWay {
 		w.clients = slices.DeleteFunc(w.clients, func(c *host) bool { return c == h })
 	}
 }
 
-func (w *world) step(h *host) {
+func (w *fixture) step(h *host) {
 	f := takeover.Facts{Rule: h.rule, Failed: h.failed, IsUp: h.isUp, InUse: h.inUse, Cost: w.cost}
 	for _, other := range w.hosts {
 		if r := h.view[other.n]; r != nil {
@@ -289,7 +289,7 @@ func (w *world) step(h *host) {
 
 // checkDial checks the invariant for a new dial: no trusted host that has been reachable for over two seconds may
 // be connecting or connected.
-func (w *world) checkDial(h *host) {
+func (w *fixture) checkDial(h *host) {
 	for _, other := range w.hosts {
 		if other == h || !w.reaches(h, other) {
 			continue
@@ -303,7 +303,7 @@ func (w *world) checkDial(h *host) {
 
 // dialler returns the host that is connected according to both itself and the gateway. It returns nil unless there
 // is exactly one.
-func (w *world) dialler() (one *host) {
+func (w *fixture) dialler() (one *host) {
 	for _, h := range w.hosts {
 		if h.machine != nil && h.orders.Own.Role == registry.RoleConnected && !h.noWay && slices.Contains(w.clients, h) {
 			if one != nil {
@@ -316,7 +316,7 @@ func (w *world) dialler() (one *host) {
 }
 
 // await waits until a host is connected to the gateway, and returns it. The host passed as not is ignored.
-func (w *world) await(limit time.Duration, not *host) *host {
+func (w *fixture) await(limit time.Duration, not *host) *host {
 	w.t.Helper()
 	has := func() bool { return w.dialler() != nil && w.dialler() != not }
 	if w.pass(limit, has); !has() {
@@ -327,7 +327,7 @@ func (w *world) await(limit time.Duration, not *host) *host {
 
 // wantCalm checks that h stays the only host that is connected and publishes the device, with no new connections
 // for two minutes.
-func (w *world) wantCalm(h *host) {
+func (w *fixture) wantCalm(h *host) {
 	w.t.Helper()
 	accepted := w.accepted
 	w.pass(2 * time.Minute)
