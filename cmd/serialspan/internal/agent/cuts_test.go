@@ -19,8 +19,8 @@ import (
 
 // Parameters of TestCuts. Each seed runs in its own cluster, with outages of 10 ms to 5 s.
 const (
-	cutHouses   = 1
-	cutsInHouse = 100
+	cutSeeds    = 1
+	cutsPerSeed = 100
 	fewCuts     = 20 // used by make test
 	shortestCut = 10 * time.Millisecond
 	longestCut  = 5 * time.Second
@@ -150,9 +150,9 @@ func (c *traffic) finish() {
 func TestCuts(t *testing.T) {
 	var first, caught []time.Duration
 	bytes := 0
-	for seed := range seeds.Few(t, cutHouses) {
+	for seed := range seeds.Few(t, cutSeeds) {
 		synctest.Test(t, func(t *testing.T) {
-			f, c, n := cutHouse(t, seed)
+			f, c, n := runCuts(t, seed)
 			first, caught, bytes = append(first, f...), append(caught, c...), bytes+n
 		})
 		if t.Failed() {
@@ -172,7 +172,7 @@ func TestCuts(t *testing.T) {
 
 func TestCutsAtFullSize(t *testing.T) { TestCuts(t) }
 
-func cutHouse(t *testing.T, seed uint64) (first, caught []time.Duration, n int) {
+func runCuts(t *testing.T, seed uint64) (first, caught []time.Duration, n int) {
 	random := rand.New(rand.NewPCG(seed, 0))
 	h := newSeededHouse(t, meshtest.Link{Delay: 10 * time.Millisecond, Jitter: 2 * time.Millisecond}, seed)
 	edge := h.start(&node{name: "edge"})
@@ -191,7 +191,7 @@ func cutHouse(t *testing.T, seed uint64) (first, caught []time.Duration, n int) 
 	one, other := []*meshtest.Node{{Addr: edge.addr}}, []*meshtest.Node{{Addr: consumer.addr}}
 	cuts := fewCuts
 	if scope.IsFullSize(t) {
-		cuts = cutsInHouse
+		cuts = cutsPerSeed
 	}
 	for range cuts {
 		time.Sleep(time.Duration(random.Int64N(int64(time.Second))))

@@ -16,7 +16,7 @@ import (
 
 // denyOnce restarts desk with an attachment, and has shed refuse one open through it. The socket path is
 // deliberately invalid, because a real socket would block virtual time. TestAllow covers a real socket.
-func (w *lawWorld) denyOnce(spec client.AttachmentSpec) {
+func (w *faultFixture) denyOnce(spec client.AttachmentSpec) {
 	w.t.Helper()
 	spec.Device, spec.Unix.Link = "lock", "/dev/null/lock"
 	w.desk.stop()
@@ -29,13 +29,13 @@ func (w *lawWorld) denyOnce(spec client.AttachmentSpec) {
 	}
 }
 
-func (w *lawWorld) reloadRule(rule func(*configs.Rule)) {
+func (w *faultFixture) reloadRule(rule func(*configs.Rule)) {
 	w.rule = rule
 	w.shed.ReloadNow()
 	time.Sleep(2 * time.Second)
 }
 
-func (w *lawWorld) openAttachment() error {
+func (w *faultFixture) openAttachment() error {
 	port, err := w.desk.AttachmentClient(w.desk.Attachments()[0]).OpenPort(w.t.Context(), "lock", client.PortOptions{})
 	if err != nil {
 		return err
@@ -43,12 +43,12 @@ func (w *lawWorld) openAttachment() error {
 	return port.Close()
 }
 
-func (w *lawWorld) isDenialReported() bool {
+func (w *faultFixture) isDenialReported() bool {
 	return slices.ContainsFunc(w.desk.Status().ProblemDetails, func(p client.Problem) bool { return p.Code == problem.DeviceRefused })
 }
 
 func TestDenialLastsUntilAccessIsGranted(t *testing.T) {
-	allowRead := func(w *lawWorld) {
+	allowRead := func(w *faultFixture) {
 		w.reloadRule(func(r *configs.Rule) {
 			r.Allow, r.AllowRead = []string{identity.NodeID{1}.String()}, []string{w.desk.Status().ID.String()}
 		})
@@ -57,13 +57,16 @@ func TestDenialLastsUntilAccessIsGranted(t *testing.T) {
 
 	for name, c := range map[string]struct {
 		readOnly, stays bool
-		change          func(*lawWorld)
+		change          func(*faultFixture)
 	}{
-		"allowed":         {change: func(w *lawWorld) { w.reloadRule(nil); time.Sleep(time.Minute) }},
+		"allowed":         {change: func(w *faultFixture) { w.reloadRule(nil); time.Sleep(time.Minute) }},
 		"reader may read": {change: allowRead, readOnly: true},
 		"writer may read": {change: allowRead, stays: true},
-		"detached":        {change: func(w *lawWorld) { w.desk.change = func(c *configs.Config) { c.Attachments = nil }; w.desk.ReloadNow() }},
-		"opened": {change: func(w *lawWorld) {
+		"detached": {change: func(w *faultFixture) {
+			w.desk.change = func(c *configs.Config) { c.Attachments = nil }
+			w.desk.ReloadNow()
+		}},
+		"opened": {change: func(w *faultFixture) {
 			w.reloadRule(nil)
 			time.Sleep(20 * time.Second)
 			if !w.isDenialReported() {
@@ -75,7 +78,7 @@ func TestDenialLastsUntilAccessIsGranted(t *testing.T) {
 		}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			w := newLawWorld(t, rand.New(rand.NewPCG(1, 0)), false)
+			w := newFaultFixture(t, rand.New(rand.NewPCG(1, 0)), false)
 			w.denyOnce(client.AttachmentSpec{ReadOnly: c.readOnly})
 			time.Sleep(70 * time.Second) // long enough for the wait to expire and the first check to run
 			if !w.isDenialReported() {
@@ -92,7 +95,7 @@ func TestDenialLastsUntilAccessIsGranted(t *testing.T) {
 
 func TestDenialKeepsTheMeteredAllowance(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newMeteredWorld(t, nil)
+		w := newMeteredFixture(t, nil)
 		w.denyOnce(client.AttachmentSpec{})
 		w.desk.UseUpChecks(w.shed.Status().ID)
 		w.reloadRule(nil)

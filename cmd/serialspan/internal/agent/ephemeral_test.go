@@ -15,25 +15,25 @@ import (
 
 func ephemeral(c *configs.Config) { c.Node.Ephemeral = true }
 
-// jobWorld is a cluster with a cloud server and a metered host behind NAT. Short-lived jobs join it to use that
+// jobFixture is a cluster with a cloud server and a metered host behind NAT. Short-lived jobs join it to use that
 // host's stick.
-type jobWorld struct {
+type jobFixture struct {
 	*house
 	cloud, edge *node
 }
 
-func newJobWorld(t *testing.T) jobWorld {
-	return newJobWorldWith(t, func(c *configs.Config) { c.Mesh.Relay = "on" })
+func newJobFixture(t *testing.T) jobFixture {
+	return newJobFixtureWith(t, func(c *configs.Config) { c.Mesh.Relay = "on" })
 }
 
-func newJobWorldWith(t *testing.T, cloud func(*configs.Config)) jobWorld {
-	w := jobWorld{house: newHouse(t, meshtest.Link{Delay: 20 * time.Millisecond})}
+func newJobFixtureWith(t *testing.T, cloud func(*configs.Config)) jobFixture {
+	w := jobFixture{house: newHouse(t, meshtest.Link{Delay: 20 * time.Millisecond})}
 	w.cloud = w.start(&node{name: "cloud", change: cloud})
 	w.edge = w.join("edge", func(c *configs.Config) { c.Mesh.Metered = true })
 	return w
 }
 
-func (w jobWorld) join(name string, change func(*configs.Config)) *node {
+func (w jobFixture) join(name string, change func(*configs.Config)) *node {
 	n := w.start(&node{name: name, dir: w.t.TempDir(), addr: w.net.Addr(), nat: meshtest.NAT{Kind: meshtest.Symmetric}, join: []string{w.cloud.addr.String()}, change: change})
 	w.net.WaitFor(30*time.Second, name+" to see the stick", n.resolves("edge-stick"))
 	return n
@@ -41,7 +41,7 @@ func (w jobWorld) join(name string, change func(*configs.Config)) *node {
 
 // spentAfterJobs runs five jobs, and returns the traffic on the metered link during the following three minutes,
 // in bytes.
-func (w jobWorld) spentAfterJobs(change func(*configs.Config)) uint64 {
+func (w jobFixture) spentAfterJobs(change func(*configs.Config)) uint64 {
 	line := w.net.Line(w.edge.addr)
 	time.Sleep(time.Minute)
 	for range 5 {
@@ -69,7 +69,7 @@ func TestMeteredTrafficAfterJobs(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				spent := newJobWorld(t).spentAfterJobs(change)
+				spent := newJobFixture(t).spentAfterJobs(change)
 				t.Logf("%d bytes", spent)
 				if spent > 30_000 {
 					t.Errorf("%d bytes after five jobs, want at most 30 kB", spent)
@@ -83,7 +83,7 @@ func TestMeteredTrafficAfterJobsAtFullSize(t *testing.T) { TestMeteredTrafficAft
 
 func TestJobsBehindHub(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newJobWorldWith(t, func(c *configs.Config) { c.Mesh.Hub = true })
+		w := newJobFixtureWith(t, func(c *configs.Config) { c.Mesh.Hub = true })
 		if spent := w.spentAfterJobs(ephemeral); spent > 30_000 {
 			t.Errorf("%d bytes after five jobs, want at most 30 kB", spent)
 		}
@@ -99,7 +99,7 @@ func TestJobsBehindHub(t *testing.T) {
 
 func TestJobsBlockRotationOnlyWhileRunning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newJobWorld(t)
+		w := newJobFixture(t)
 		retired, finished, killed := w.join("retired", nil), w.join("worker", ephemeral), w.join("worker", ephemeral)
 		time.Sleep(10 * time.Second)
 		for _, n := range []*node{w.cloud, finished} {
@@ -134,7 +134,7 @@ func TestJobsBlockRotationOnlyWhileRunning(t *testing.T) {
 
 func TestEphemeralHostPublishesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newJobWorld(t)
+		w := newJobFixture(t)
 		job := w.join("worker", ephemeral)
 		time.Sleep(5 * time.Second)
 		if w.cloud.HasListOf(job.Status().ID) || !w.cloud.HasListOf(w.edge.Status().ID) {

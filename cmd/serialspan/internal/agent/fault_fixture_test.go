@@ -27,47 +27,47 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// lawLink is a healthy link.
-var lawLink = meshtest.Link{Delay: 10 * time.Millisecond, Jitter: 2 * time.Millisecond}
+// healthyLink is a healthy link.
+var healthyLink = meshtest.Link{Delay: 10 * time.Millisecond, Jitter: 2 * time.Millisecond}
 
-// lawNetwork is a bit set of network topologies between desk and shed.
-type lawNetwork int
+// networkKind is a bit set of network topologies between desk and shed.
+type networkKind int
 
 const (
-	direct           lawNetwork = 1 << iota
-	throughRelay                // a firewall blocks the direct path
-	behindNATs                  // both hosts are behind symmetric NATs, so they need the relay
-	throughWebSocket            // UDP is blocked, and shed accepts WebSocket connections
+	direct           networkKind = 1 << iota
+	throughRelay                 // a firewall blocks the direct path
+	behindNATs                   // both hosts are behind symmetric NATs, so they need the relay
+	throughWebSocket             // UDP is blocked, and shed accepts WebSocket connections
 
 	withRelay  = throughRelay | behindNATs
 	withUDP    = direct | withRelay
 	anyNetwork = withUDP | throughWebSocket
 )
 
-const lawURL = "ws://shed.test/serialspan"
+const webSocketURL = "ws://shed.test/serialspan"
 
-// lawWorld is a cluster in which the host shed publishes the device "lock", and a program on the host desk uses
+// faultFixture is a cluster in which the host shed publishes the device "lock", and a program on the host desk uses
 // it. If cloud is set, it relays all traffic between the two.
-type lawWorld struct {
+type faultFixture struct {
 	*house
 	random            *rand.Rand
 	shed, desk, cloud *node
 	stick             *flakyStick
 	rule              func(*configs.Rule)   // changes the stick's rule at the next start; may be nil
 	cloudChange       func(*configs.Config) // changes cloud's configuration at the next start; may be nil
-	proxy             lawProxy
-	app               *lawProgram
+	proxy             webSocketProxy
+	app               *testProgram
 }
 
-func newLawWorld(t *testing.T, random *rand.Rand, relayed bool) *lawWorld {
+func newFaultFixture(t *testing.T, random *rand.Rand, relayed bool) *faultFixture {
 	if relayed {
-		return newLawWorldOf(t, seeds.One(t), random, throughRelay)
+		return newFaultFixtureOf(t, seeds.One(t), random, throughRelay)
 	}
-	return newLawWorldOf(t, seeds.One(t), random, direct)
+	return newFaultFixtureOf(t, seeds.One(t), random, direct)
 }
 
-func newLawWorldOf(t *testing.T, seed uint64, random *rand.Rand, network lawNetwork) *lawWorld {
-	w := &lawWorld{house: newSeededHouse(t, lawLink, seed), random: random, stick: &flakyStick{plugged: true}}
+func newFaultFixtureOf(t *testing.T, seed uint64, random *rand.Rand, network networkKind) *faultFixture {
+	w := &faultFixture{house: newSeededHouse(t, healthyLink, seed), random: random, stick: &flakyStick{plugged: true}}
 	w.shed = &node{name: "shed", open: w.stick.open, discover: w.stick.discover, watch: w.stick.watch, look: w.stick.look, change: func(c *configs.Config) {
 		c.Devices.Rules = []configs.Rule{{Match: profile.Match{VID: "0658"}, Name: "lock", Line: "115200n81"}}
 		if w.rule != nil {
@@ -94,7 +94,7 @@ func newLawWorldOf(t *testing.T, seed uint64, random *rand.Rand, network lawNetw
 	case throughWebSocket:
 		w.net.CutAddrs(w.shed.addr, w.desk.addr)
 		w.shed.webSocket = func() mesh.WebSocket { return mesh.WebSocket{Listener: w.proxy.listen()} }
-		w.desk.join, w.desk.webSocket = []string{lawURL}, func() mesh.WebSocket { return mesh.WebSocket{Dial: w.proxy.dial} }
+		w.desk.join, w.desk.webSocket = []string{webSocketURL}, func() mesh.WebSocket { return mesh.WebSocket{Dial: w.proxy.dial} }
 	}
 
 	w.start(w.shed)
@@ -104,7 +104,7 @@ func newLawWorldOf(t *testing.T, seed uint64, random *rand.Rand, network lawNetw
 }
 
 // uplink returns both ends of shed's only network link.
-func (w *lawWorld) uplink() (shed, other *meshtest.Node) {
+func (w *faultFixture) uplink() (shed, other *meshtest.Node) {
 	if w.cloud != nil {
 		return &meshtest.Node{Addr: w.shed.addr}, &meshtest.Node{Addr: w.cloud.addr}
 	}
@@ -112,21 +112,21 @@ func (w *lawWorld) uplink() (shed, other *meshtest.Node) {
 }
 
 // restartShed restarts shed's agent. If rule is not nil, it modifies the default device rule.
-func (w *lawWorld) restartShed(rule func(*configs.Rule)) {
+func (w *faultFixture) restartShed(rule func(*configs.Rule)) {
 	w.shed.stop()
 	w.rule = rule
 	w.start(w.shed)
 }
 
 // restartCloud restarts the relay's agent. If change is not nil, it modifies the default configuration.
-func (w *lawWorld) restartCloud(change func(*configs.Config)) {
+func (w *faultFixture) restartCloud(change func(*configs.Config)) {
 	w.cloud.stop()
 	w.cloudChange = change
 	w.start(w.cloud)
 }
 
 // stepClock sets a node's wall clock up to ten years ahead or back.
-func (w *lawWorld) stepClock(n *node) {
+func (w *faultFixture) stepClock(n *node) {
 	const decade = int64(10 * 365 * 24 * time.Hour)
 	n.clockAhead.Store(w.random.Int64N(2*decade) - decade)
 }
@@ -259,32 +259,32 @@ type occupiedError struct{}
 func (occupiedError) Error() string        { return "port " + stickPath + " is in use by gpsd (pid 812)" }
 func (occupiedError) Is(target error) bool { return target.Error() == "another program is using it" }
 
-// lawStyle is how a program behaves when it does not get its device.
-type lawStyle struct {
+// programStyle is how a program behaves when it does not get its device.
+type programStyle struct {
 	name     string
 	options  use.Options
 	hold     time.Duration // how long to wait for the first session
 	patience time.Duration // reopen the device after this long without a response; 0 disables the timeout
 }
 
-var lawStyles = []lawStyle{
+var programStyles = []programStyle{
 	{name: "program on a PTY", options: use.Options{Kind: "pty"}},
 	{name: "program on a PTY with a timeout", options: use.Options{Kind: "pty"}, patience: 6 * time.Second},
 	{name: "Go program", options: use.Options{Kind: "port", FailFast: true}},
 	{name: "pod", options: use.Options{Kind: "pty", Claim: "home/zwave"}, hold: session.ClaimHold},
 }
 
-// lawProgram writes to the device five times a second, and reopens it whenever the session ends. It records when
+// testProgram writes to the device five times a second, and reopens it whenever the session ends. It records when
 // it last received data, so that the test does not rely on the agent's own view.
-type lawProgram struct {
-	lawStyle
+type testProgram struct {
+	programStyle
 	heard atomic.Int64 // time of the last received data, in Unix nanoseconds
 	size  atomic.Int64 // bytes per write
 	stop  func()
 }
 
-func (w *lawWorld) run(at *node, user int, style lawStyle, take session.Take) *lawProgram {
-	p := &lawProgram{lawStyle: style}
+func (w *faultFixture) run(at *node, user int, style programStyle, take session.Take) *testProgram {
+	p := &testProgram{programStyle: style}
 	p.size.Store(8)
 	p.heard.Store(time.Now().UnixNano())
 	config := at.ProgramUses(user, "lock")
@@ -308,7 +308,7 @@ func (w *lawWorld) run(at *node, user int, style lawStyle, take session.Take) *l
 	return p
 }
 
-func (p *lawProgram) useOnce(ctx context.Context, config *use.Config, right *use.Right) {
+func (p *testProgram) useOnce(ctx context.Context, config *use.Config, right *use.Right) {
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	options, ended, began := p.options, make(chan struct{}), time.Now()
@@ -335,16 +335,16 @@ func (p *lawProgram) useOnce(ctx context.Context, config *use.Config, right *use
 }
 
 // silence returns the time since the program last received data.
-func (p *lawProgram) silence() time.Duration { return time.Since(time.Unix(0, p.heard.Load())) }
+func (p *testProgram) silence() time.Duration { return time.Since(time.Unix(0, p.heard.Load())) }
 
-func (p *lawProgram) Write(b []byte) (int, error) {
+func (p *testProgram) Write(b []byte) (int, error) {
 	p.heard.Store(time.Now().UnixNano())
 	return len(b), nil
 }
 
-func (p *lawProgram) TryWrite(b []byte) (int, error)         { return p.Write(b) }
-func (p *lawProgram) SetWriteDeadline(time.Time) error       { return nil }
-func (p *lawProgram) Apply(context.Context, session.Control) {}
-func (p *lawProgram) Purge(uint64)                           {}
+func (p *testProgram) TryWrite(b []byte) (int, error)         { return p.Write(b) }
+func (p *testProgram) SetWriteDeadline(time.Time) error       { return nil }
+func (p *testProgram) Apply(context.Context, session.Control) {}
+func (p *testProgram) Purge(uint64)                           {}
 
 var errNoPermission = errors.New("open port: permission denied")

@@ -22,7 +22,7 @@ import (
 func (n *node) neverHangUp(t *testing.T, device string) *use.Use {
 	config := n.ProgramUses(0, device)
 	config.Hold, config.Window = session.DefaultHold, session.DefaultWindow
-	u := use.New(&config, slog.New(slog.DiscardHandler), new(lawProgram), use.NewRight(session.TakeNormal), use.Options{Device: device, Hangup: use.HangupNever})
+	u := use.New(&config, slog.New(slog.DiscardHandler), new(testProgram), use.NewRight(session.TakeNormal), use.Options{Device: device, Hangup: use.HangupNever})
 	var workers sync.WaitGroup
 	u.Start(t.Context(), &workers, func(error) {})
 	t.Cleanup(workers.Wait)
@@ -33,7 +33,7 @@ func (n *node) neverHangUp(t *testing.T, device string) *use.Use {
 // returns.
 func TestLongWaitOnMeteredLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newMeteredWorld(t, nil)
+		w := newMeteredFixture(t, nil)
 		edge := w.start(&node{name: "edge", join: w.desk.join})
 		w.net.WaitFor(time.Minute, "the stick", w.shed.resolves("edge-stick"))
 		program := w.shed.neverHangUp(t, "edge-stick")

@@ -15,10 +15,10 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )
 
-// slowTCP is a lawProxy that simulates TCP over a link with latency. During an outage, data is buffered, and a SYN
+// slowTCP is a webSocketProxy that simulates TCP over a link with latency. During an outage, data is buffered, and a SYN
 // is retransmitted after 1, 3, 7 s and so on.
 type slowTCP struct {
-	lawProxy
+	webSocketProxy
 
 	line   sync.Mutex
 	delay  time.Duration // one way
@@ -64,7 +64,7 @@ func (s *slowTCP) dial(ctx context.Context, network, address string) (net.Conn, 
 		}
 	}
 
-	back, err := s.lawProxy.dial(ctx, network, address)
+	back, err := s.webSocketProxy.dial(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
@@ -113,17 +113,17 @@ func (s *slowTCP) carry(to, from net.Conn) {
 	}
 }
 
-// slowWorld is a lawWorld in which shed has a high-latency link. With throughWebSocket, shed connects to cloud,
+// latencyFixture is a faultFixture in which shed has a high-latency link. With throughWebSocket, shed connects to cloud,
 // which acts as a relay.
-type slowWorld struct {
-	*lawWorld
+type latencyFixture struct {
+	*faultFixture
 	tcp       slowTCP
-	network   lawNetwork
+	network   networkKind
 	roundTrip time.Duration
 }
 
-func newSlowWorld(t *testing.T, network lawNetwork, roundTrip time.Duration, open func(publish.PortSpec) (publish.Port, error), rule configs.Rule) *slowWorld {
-	w := &slowWorld{lawWorld: &lawWorld{house: newHouse(t, meshtest.Link{Delay: 100 * time.Microsecond}), random: rand.New(rand.NewPCG(1, 1))}, network: network}
+func newLatencyFixture(t *testing.T, network networkKind, roundTrip time.Duration, open func(publish.PortSpec) (publish.Port, error), rule configs.Rule) *latencyFixture {
+	w := &latencyFixture{faultFixture: &faultFixture{house: newHouse(t, meshtest.Link{Delay: 100 * time.Microsecond}), random: rand.New(rand.NewPCG(1, 1))}, network: network}
 	rule.Match, rule.Name = profile.Match{Path: stickPath}, "lock"
 	w.shed = &node{name: "shed", open: open, dir: t.TempDir(), addr: w.net.Addr(), change: func(c *configs.Config) { c.Devices.Rules = []configs.Rule{rule} }}
 	w.desk = &node{name: "desk", dir: t.TempDir(), addr: w.net.Addr()}
@@ -136,8 +136,8 @@ func newSlowWorld(t *testing.T, network lawNetwork, roundTrip time.Duration, ope
 	}
 	if network == throughWebSocket {
 		w.net.CutAddrs(w.shed.addr, w.cloud.addr)
-		w.cloud.webSocket = func() mesh.WebSocket { return mesh.WebSocket{Listener: w.tcp.listen(), URL: lawURL} }
-		w.shed.join, w.shed.webSocket = []string{lawURL}, func() mesh.WebSocket { return mesh.WebSocket{Dial: w.tcp.dial} }
+		w.cloud.webSocket = func() mesh.WebSocket { return mesh.WebSocket{Listener: w.tcp.listen(), URL: webSocketURL} }
+		w.shed.join, w.shed.webSocket = []string{webSocketURL}, func() mesh.WebSocket { return mesh.WebSocket{Dial: w.tcp.dial} }
 	}
 
 	w.setLine(roundTrip, false)
@@ -152,7 +152,7 @@ func newSlowWorld(t *testing.T, network lawNetwork, roundTrip time.Duration, ope
 }
 
 // setLine sets the round-trip time of shed's link, and starts or ends an outage.
-func (w *slowWorld) setLine(roundTrip time.Duration, isCut bool) {
+func (w *latencyFixture) setLine(roundTrip time.Duration, isCut bool) {
 	if w.roundTrip = roundTrip; w.network == throughWebSocket {
 		w.tcp.set(roundTrip/2, isCut)
 		return
@@ -166,7 +166,7 @@ func (w *slowWorld) setLine(roundTrip time.Duration, isCut bool) {
 }
 
 // waitFor is like meshtest's WaitFor, but polls less often.
-func (w *slowWorld) waitFor(limit time.Duration, what string, condition func() bool) time.Duration {
+func (w *latencyFixture) waitFor(limit time.Duration, what string, condition func() bool) time.Duration {
 	w.t.Helper()
 	began := time.Now()
 	for ; !condition(); time.Sleep(100 * time.Millisecond) {

@@ -20,7 +20,7 @@ import (
 	"github.com/serialspan/serialspan/tests/scope"
 )
 
-var slowNetworks = map[string]lawNetwork{"direct": direct, "relay": throughRelay, "WebSocket": throughWebSocket}
+var slowNetworks = map[string]networkKind{"direct": direct, "relay": throughRelay, "WebSocket": throughWebSocket}
 
 // A host on a high-latency link joins, never shows a problem, and serves its device without any resumes. A
 // temporary queueing delay may cause a resume, but not a hang-up.
@@ -35,7 +35,7 @@ func TestSlowHostIsHealthy(t *testing.T) {
 			}
 			t.Run(fmt.Sprint(name, " ", roundTrip), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					w := newSlowWorld(t, network, roundTrip, newEcho, configs.Rule{})
+					w := newLatencyFixture(t, network, roundTrip, newEcho, configs.Rule{})
 					look := func(when string) {
 						t.Helper()
 						for _, n := range []*node{w.desk, w.shed} {
@@ -144,10 +144,10 @@ var doorKinds = map[string]doorKind{
 
 // sendInCut writes a command at the start of an outage. It returns the command's age on arrival at the stick, or 0
 // if it never arrives.
-func (k doorKind) sendInCut(w *slowWorld, stick doorStick, cut time.Duration) time.Duration {
+func (k doorKind) sendInCut(w *latencyFixture, stick doorStick, cut time.Duration) time.Duration {
 	config, options := w.desk.ProgramUses(0, "lock"), k.options
 	config.Hold, config.Window, options.Device = time.Minute, session.DefaultWindow, "lock"
-	u := use.New(&config, slog.New(slog.DiscardHandler), new(lawProgram), use.NewRight(session.TakeForce), options)
+	u := use.New(&config, slog.New(slog.DiscardHandler), new(testProgram), use.NewRight(session.TakeForce), options)
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	u.Start(context.Background(), &workers, func(error) {})
@@ -195,7 +195,7 @@ func TestStaleCommandsOnSlowLink(t *testing.T) {
 			t.Run(fmt.Sprint(name, " ", line.way, " ", line.roundTrip), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					stick := doorStick{command: kind.command, mu: new(sync.Mutex), opened: new([]time.Time)}
-					w := newSlowWorld(t, slowNetworks[line.way], line.roundTrip, func(spec publish.PortSpec) (_ publish.Port, err error) {
+					w := newLatencyFixture(t, slowNetworks[line.way], line.roundTrip, func(spec publish.PortSpec) (_ publish.Port, err error) {
 						port := stick
 						port.Port, err = newEcho(spec)
 						return port, err
@@ -222,20 +222,20 @@ func TestStaleCommandsOnSlowLinkAtFullSize(t *testing.T) { TestStaleCommandsOnSl
 
 // If a program needs the WebSocket, a host reconnects within seconds after a long outage of the hub.
 func TestWebSocketIsBackSoon(t *testing.T) {
-	for name, begin := range map[string]func(*slowWorld, func()){
-		"its device was in use": func(w *slowWorld, outage func()) {
+	for name, begin := range map[string]func(*latencyFixture, func()){
+		"its device was in use": func(w *latencyFixture, outage func()) {
 			if _, err := w.desk.use(w.t.Context(), "lock"); err != nil {
 				w.t.Fatal(err)
 			}
 			time.Sleep(15 * time.Second)
 			outage()
 		},
-		"a program waits there": func(w *slowWorld, outage func()) {
+		"a program waits there": func(w *latencyFixture, outage func()) {
 			outage()
 			time.Sleep(2 * time.Minute)
 			w.shed.waitForDevice(w.t, "meter")
 		},
-		"a program waits there since the start": func(w *slowWorld, outage func()) {
+		"a program waits there since the start": func(w *latencyFixture, outage func()) {
 			outage()
 			w.shed.stop()
 			w.shed.dir = w.t.TempDir()
@@ -256,7 +256,7 @@ func TestWebSocketIsBackSoon(t *testing.T) {
 			t.Run(fmt.Sprint(name, ", silent ", isSilent), func(t *testing.T) {
 				for _, lasts := range durations {
 					synctest.Test(t, func(t *testing.T) {
-						w := newSlowWorld(t, throughWebSocket, 40*time.Millisecond, newEcho, configs.Rule{})
+						w := newLatencyFixture(t, throughWebSocket, 40*time.Millisecond, newEcho, configs.Rule{})
 						set := func(isAway bool) {
 							if isSilent {
 								w.setLine(w.roundTrip, isAway)
@@ -289,7 +289,7 @@ func TestWebSocketIsBackSoonAtFullSize(t *testing.T) { TestWebSocketIsBackSoon(t
 func (n *node) waitForDevice(t *testing.T, device string) *use.Use {
 	config := n.ProgramUses(0, device)
 	config.Hold, config.Window = time.Hour, session.DefaultWindow
-	u := use.New(&config, slog.New(slog.DiscardHandler), new(lawProgram), use.NewRight(session.TakeNormal), use.Options{Device: device})
+	u := use.New(&config, slog.New(slog.DiscardHandler), new(testProgram), use.NewRight(session.TakeNormal), use.Options{Device: device})
 	var workers sync.WaitGroup
 	u.Start(t.Context(), &workers, func(error) {})
 	t.Cleanup(workers.Wait)
@@ -300,7 +300,7 @@ func (n *node) waitForDevice(t *testing.T, device string) *use.Use {
 // normally.
 func TestWebSocketRestsWithoutProgram(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newSlowWorld(t, throughWebSocket, 40*time.Millisecond, newEcho, configs.Rule{})
+		w := newLatencyFixture(t, throughWebSocket, 40*time.Millisecond, newEcho, configs.Rule{})
 		w.desk.roundTrip(t, "lock")
 		time.Sleep(time.Second)
 		w.tcp.setDown(true)

@@ -14,7 +14,7 @@ func TestLineRestsAfterAJump(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := mobile(thinDirect, 0)
 		s.roundTrip = 20 * time.Millisecond
-		w := newThinWorld(t, s, 1)
+		w := newBandwidthFixture(t, s, 1)
 		exchange := func() {
 			piece := make([]byte, pieceHeader)
 			if _, err := w.program.Write(piece); err != nil {

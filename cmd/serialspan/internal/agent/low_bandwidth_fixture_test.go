@@ -29,8 +29,8 @@ const (
 	thinWebSocket thinPath = "websocket" // through a WebSocket to the relay
 )
 
-// thinScene describes a low-bandwidth link and the traffic to send over it.
-type thinScene struct {
+// bandwidthSpec describes a low-bandwidth link and the traffic to send over it.
+type bandwidthSpec struct {
 	path      thinPath
 	rate      int // in bit/s; 0 means unlimited
 	queue     time.Duration
@@ -48,32 +48,32 @@ type thinScene struct {
 // pieceEvery is the interval at which a typical USB adapter delivers received data.
 const pieceEvery = 16 * time.Millisecond
 
-func (s thinScene) String() string {
+func (s bandwidthSpec) String() string {
 	return fmt.Sprintf("%s, %d kbit/s, queue %v, round trip %v, loss %.0f %%, payload %.1f kbit/s, to the device %v",
 		s.path, s.rate/1000, s.queue, s.roundTrip, 100*s.loss, s.payload()/1000, s.toDevice)
 }
 
 // payload returns the data rate in bit/s.
-func (s thinScene) payload() float64 {
+func (s bandwidthSpec) payload() float64 {
 	return float64(s.piece) * 8 / cmp.Or(s.every, pieceEvery).Seconds()
 }
 
-// thinWorld is a cluster in which shed publishes the device "meter" over a link that can be throttled, and a
+// bandwidthFixture is a cluster in which shed publishes the device "meter" over a link that can be throttled, and a
 // program on desk has it open.
-type thinWorld struct {
+type bandwidthFixture struct {
 	*house
-	scene             thinScene
+	spec              bandwidthSpec
 	line              meshtest.Line
 	shed, desk, cloud *node
 	device            *talker
 	program           *client.Port
 }
 
-// newThinWorld starts the cluster and opens the device. The link only adds latency until throttle is called.
-func newThinWorld(t *testing.T, s thinScene, seed uint64) *thinWorld {
-	w := &thinWorld{house: newSeededHouse(t, meshtest.Link{Delay: time.Millisecond}, seed), scene: s}
+// newBandwidthFixture starts the cluster and opens the device. The link only adds latency until throttle is called.
+func newBandwidthFixture(t *testing.T, s bandwidthSpec, seed uint64) *bandwidthFixture {
+	w := &bandwidthFixture{house: newSeededHouse(t, meshtest.Link{Delay: time.Millisecond}, seed), spec: s}
 	w.device = &talker{heard: newArrivals()}
-	var proxy lawProxy
+	var proxy webSocketProxy
 	w.cloud = w.start(&node{name: "cloud", webSocket: func() mesh.WebSocket { return mesh.WebSocket{Listener: proxy.listen()} },
 		change: func(c *configs.Config) { c.Mesh.Relay = "on" }})
 	seedAddress := []string{w.cloud.addr.String()}
@@ -90,7 +90,7 @@ func newThinWorld(t *testing.T, s thinScene, seed uint64) *thinWorld {
 	}
 	if s.path == thinWebSocket {
 		w.net.CutAddrs(w.shed.addr, w.cloud.addr)
-		w.shed.join, w.shed.webSocket = []string{lawURL}, func() mesh.WebSocket { return mesh.WebSocket{Dial: w.dialer(&proxy)} }
+		w.shed.join, w.shed.webSocket = []string{webSocketURL}, func() mesh.WebSocket { return mesh.WebSocket{Dial: w.dialer(&proxy)} }
 	}
 
 	w.start(w.shed)
@@ -107,18 +107,18 @@ func newThinWorld(t *testing.T, s thinScene, seed uint64) *thinWorld {
 }
 
 // open makes the program open the device.
-func (w *thinWorld) open() {
+func (w *bandwidthFixture) open() {
 	var err error
 	uses := w.desk.ProgramUses(1000, "meter")
 	if w.program, err = client.New(client.Config{Sessions: &uses}).OpenPort(context.Background(), "meter", client.PortOptions{}); err != nil {
-		w.t.Fatalf("%v: open the meter: %v", w.scene, err)
+		w.t.Fatalf("%v: open the meter: %v", w.spec, err)
 	}
 	program := w.program
 	w.t.Cleanup(func() { program.Close() })
 }
 
 // dialer returns a dial function that connects to cloud's listener over the simulated link.
-func (w *thinWorld) dialer(proxy *lawProxy) func(context.Context, string, string) (net.Conn, error) {
+func (w *bandwidthFixture) dialer(proxy *webSocketProxy) func(context.Context, string, string) (net.Conn, error) {
 	return func(context.Context, string, string) (net.Conn, error) {
 		proxy.mu.Lock()
 		l := proxy.listener
@@ -135,8 +135,8 @@ func (w *thinWorld) dialer(proxy *lawProxy) func(context.Context, string, string
 }
 
 // throttle applies the configured bandwidth, queue and loss to the link.
-func (w *thinWorld) throttle() {
-	s := w.scene
+func (w *bandwidthFixture) throttle() {
+	s := w.spec
 	w.line.Set(meshtest.Shape{Rate: s.rate, Queue: s.queue, Delay: s.roundTrip / 2, Loss: s.loss, IsPoliced: s.isPoliced})
 }
 
@@ -242,13 +242,13 @@ func (a *arrivals) isInOrder() bool {
 }
 
 // stream sends test data in the background for the given duration, and returns the receiver's record of it.
-func (w *thinWorld) stream(lasts time.Duration) *arrivals {
+func (w *bandwidthFixture) stream(lasts time.Duration) *arrivals {
 	got, to := newArrivals(), io.Writer(w.device)
-	if w.scene.toDevice {
+	if w.spec.toDevice {
 		got, to = w.device.heard, w.program
 	}
 	got.mu.Lock()
-	got.began, got.size = time.Now(), w.scene.piece
+	got.began, got.size = time.Now(), w.spec.piece
 	got.mu.Unlock()
 
 	ctx, stop := context.WithCancel(context.Background())
@@ -262,7 +262,7 @@ func (w *thinWorld) stream(lasts time.Duration) *arrivals {
 	})
 
 	running.Go(func() {
-		piece, every := make([]byte, w.scene.piece), cmp.Or(w.scene.every, pieceEvery)
+		piece, every := make([]byte, w.spec.piece), cmp.Or(w.spec.every, pieceEvery)
 		for n := 0; time.Duration(n)*every < lasts && ctx.Err() == nil; n++ {
 			due := time.Duration(n) * every
 			time.Sleep(due - time.Since(got.began))

@@ -21,8 +21,8 @@ import (
 )
 
 // mobile describes a 9600 baud device on a cellular link.
-func mobile(path thinPath, rate int) thinScene {
-	return thinScene{path: path, rate: rate, queue: 2 * time.Second, roundTrip: 200 * time.Millisecond, piece: 16}
+func mobile(path thinPath, rate int) bandwidthSpec {
+	return bandwidthSpec{path: path, rate: rate, queue: 2 * time.Second, roundTrip: 200 * time.Millisecond, piece: 16}
 }
 
 // A policed link drops packets instead of queueing them, so loss is the only congestion signal. The stream must
@@ -30,8 +30,8 @@ func mobile(path thinPath, rate int) thinScene {
 func TestPolicedLineCarriesADevice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const lasts = 8 * time.Minute // several times as long as a detected policer is remembered
-		s := thinScene{path: thinDirect, rate: 32000, queue: time.Second, roundTrip: 60 * time.Millisecond, isPoliced: true, piece: 16}
-		w := newThinWorld(t, s, 1)
+		s := bandwidthSpec{path: thinDirect, rate: 32000, queue: time.Second, roundTrip: 60 * time.Millisecond, isPoliced: true, piece: 16}
+		w := newBandwidthFixture(t, s, 1)
 		w.throttle()
 		got := w.stream(lasts)
 		time.Sleep(lasts)
@@ -47,27 +47,27 @@ func TestPolicedLineCarriesADevice(t *testing.T) {
 
 func TestThrottledLineCarriesADevice(t *testing.T) {
 	for _, test := range []struct {
-		scene thinScene
+		spec  bandwidthSpec
 		share float64
 	}{{mobile(thinRelayed, 32000), 0.95}, {mobile(thinWebSocket, 64000), 0.95}} {
-		if !scope.HasCase(t, test.scene.path == thinRelayed) {
+		if !scope.HasCase(t, test.spec.path == thinRelayed) {
 			continue
 		}
 		synctest.Test(t, func(t *testing.T) {
 			const lasts = 40 * time.Second
-			w := newThinWorld(t, test.scene, 1)
+			w := newBandwidthFixture(t, test.spec, 1)
 			w.throttle()
 			got := w.stream(2 * lasts)
 			time.Sleep(lasts)
 			n, isWhole := got.count()
 			if share := float64(n) / float64(lasts/pieceEvery); share < test.share || !isWhole || got.hungUp() != nil {
-				t.Errorf("%v: %.0f %% arrived (contiguous: %v, hang-up: %v); want %.0f %%, contiguous, and no hang-up", test.scene, 100*share, isWhole, got.hungUp(), 100*test.share)
+				t.Errorf("%v: %.0f %% arrived (contiguous: %v, hang-up: %v); want %.0f %%, contiguous, and no hang-up", test.spec, 100*share, isWhole, got.hungUp(), 100*test.share)
 			}
 
-			w.line.Set(meshtest.Shape{Delay: test.scene.roundTrip / 2})
+			w.line.Set(meshtest.Shape{Delay: test.spec.roundTrip / 2})
 			time.Sleep(21 * time.Second)
-			if delay := slices.Max(got.delays(lasts+20*time.Second, 2*lasts)); delay > test.scene.roundTrip/2+5*time.Millisecond {
-				t.Errorf("%v: 20s after throttling ended, the delay is %v; want about the one-way latency", test.scene, delay)
+			if delay := slices.Max(got.delays(lasts+20*time.Second, 2*lasts)); delay > test.spec.roundTrip/2+5*time.Millisecond {
+				t.Errorf("%v: 20s after throttling ended, the delay is %v; want about the one-way latency", test.spec, delay)
 			}
 		})
 	}
@@ -77,7 +77,7 @@ func TestThrottledLineCarriesADeviceAtFullSize(t *testing.T) { TestThrottledLine
 
 // attach restarts desk with an attachment for the meter. The TCP port is deliberately in use, because a real
 // listener would block virtual time.
-func (w *thinWorld) attach() {
+func (w *bandwidthFixture) attach() {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		w.t.Fatal(err)
@@ -93,35 +93,35 @@ func (w *thinWorld) attach() {
 // At 32 kbit/s, a handshake adds 2 s to an open, so hosts that expect an open connect in advance. The open then
 // takes one round trip, and the registry update for it is sent later.
 func TestOpenOnAThinLine(t *testing.T) {
-	restartOwner := func(w *thinWorld) { w.shed.crash(); w.start(w.shed) }
-	offer := func(w *thinWorld) {
+	restartOwner := func(w *bandwidthFixture) { w.shed.crash(); w.start(w.shed) }
+	offer := func(w *bandwidthFixture) {
 		w.desk.change = offering("desk", []string{"meter"}).change
 		w.restart(w.desk)
 	}
-	claim := func(w *thinWorld) { // as the plugin does for a pod
+	claim := func(w *bandwidthFixture) { // as the plugin does for a pod
 		w.restart(w.desk)
 		time.Sleep(time.Minute)
 		if err := w.desk.Connect(w.t.Context(), w.shed.Status().ID.String()); err != nil {
 			w.t.Error(err)
 		}
 	}
-	cut := func(w *thinWorld) {
+	cut := func(w *bandwidthFixture) {
 		w.line.Set(meshtest.Shape{Loss: 1})
 		time.Sleep(time.Minute)
-		w.line.Set(meshtest.Shape{Delay: w.scene.roundTrip / 2})
+		w.line.Set(meshtest.Shape{Delay: w.spec.roundTrip / 2})
 	}
 
 	for name, test := range map[string]struct {
 		metered, isReady bool
-		steps            []func(*thinWorld)
+		steps            []func(*bandwidthFixture)
 	}{
-		"attached":                  {false, true, []func(*thinWorld){(*thinWorld).attach}},
-		"offered":                   {false, true, []func(*thinWorld){offer}},
-		"claimed":                   {false, true, []func(*thinWorld){claim}},
-		"the owner has restarted":   {false, true, []func(*thinWorld){(*thinWorld).attach, restartOwner}},
-		"after a cut":               {false, true, []func(*thinWorld){(*thinWorld).attach, cut}},
+		"attached":                  {false, true, []func(*bandwidthFixture){(*bandwidthFixture).attach}},
+		"offered":                   {false, true, []func(*bandwidthFixture){offer}},
+		"claimed":                   {false, true, []func(*bandwidthFixture){claim}},
+		"the owner has restarted":   {false, true, []func(*bandwidthFixture){(*bandwidthFixture).attach, restartOwner}},
+		"after a cut":               {false, true, []func(*bandwidthFixture){(*bandwidthFixture).attach, cut}},
 		"metered and opened before": {true, true, nil},
-		"metered and only attached": {true, false, []func(*thinWorld){(*thinWorld).attach}},
+		"metered and only attached": {true, false, []func(*bandwidthFixture){(*bandwidthFixture).attach}},
 	} {
 		if !scope.HasCase(t, name == "attached" || name == "claimed") {
 			continue
@@ -130,7 +130,7 @@ func TestOpenOnAThinLine(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := mobile(thinDirect, 32000)
 				s.metered = test.metered
-				w := newThinWorld(t, s, 1)
+				w := newBandwidthFixture(t, s, 1)
 				w.program.Close()
 				for _, step := range test.steps {
 					time.Sleep(time.Minute)
@@ -162,12 +162,12 @@ func TestOpenOnAThinLineAtFullSize(t *testing.T) { TestOpenOnAThinLine(t) }
 func TestHostsConnectOnAThinLine(t *testing.T) {
 	short := mobile(thinDirect, 32000)
 	short.queue = 150 * time.Millisecond
-	for s, within := range map[thinScene]time.Duration{mobile(thinRelayed, 16000): 8 * time.Second, short: 12 * time.Second} {
+	for s, within := range map[bandwidthSpec]time.Duration{mobile(thinRelayed, 16000): 8 * time.Second, short: 12 * time.Second} {
 		if !scope.HasCase(t, s == short) {
 			continue
 		}
 		synctest.Test(t, func(t *testing.T) {
-			w := newThinWorld(t, s, 1)
+			w := newBandwidthFixture(t, s, 1)
 			w.program.Close()
 			w.desk.stop() // closes the connection that the session used
 			w.start(w.desk)
@@ -191,8 +191,8 @@ func TestHostsConnectOnAThinLineAtFullSize(t *testing.T) { TestHostsConnectOnATh
 func TestLineWithAShortQueueIsUsedWhenItIsFreeAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const throttled, settled, lasts = 8 * time.Second, 30 * time.Second, 40 * time.Second
-		s := thinScene{path: thinDirect, rate: 64000, queue: 200 * time.Millisecond, roundTrip: 200 * time.Millisecond, piece: 184}
-		w := newThinWorld(t, s, 1)
+		s := bandwidthSpec{path: thinDirect, rate: 64000, queue: 200 * time.Millisecond, roundTrip: 200 * time.Millisecond, piece: 184}
+		w := newBandwidthFixture(t, s, 1)
 		w.throttle()
 		got := w.stream(lasts)
 		time.Sleep(throttled)
@@ -214,7 +214,7 @@ func TestLineWithAShortQueueIsUsedWhenItIsFreeAgain(t *testing.T) {
 func TestHigherLatencyIsNotCongestion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const step, lasts, delay = time.Second, 12 * time.Second, 250 * time.Millisecond
-		w := newThinWorld(t, mobile(thinDirect, 0), 1)
+		w := newBandwidthFixture(t, mobile(thinDirect, 0), 1)
 		got := w.stream(lasts)
 		time.Sleep(step)
 		w.line.Set(meshtest.Shape{Delay: delay})
@@ -231,7 +231,7 @@ func TestMeteredStreamIsGathered(t *testing.T) {
 			const lasts = 20 * time.Second
 			s := mobile(thinRelayed, 0)
 			s.metered, s.toDevice = true, toDevice
-			w := newThinWorld(t, s, 1)
+			w := newBandwidthFixture(t, s, 1)
 			got := w.stream(lasts)
 			time.Sleep(time.Second) // wait for batching to start
 
@@ -261,7 +261,7 @@ func TestTooThinLineIsTheOnlyProblem(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s := mobile(thinRelayed, 32000)
 			s.piece, s.toDevice, s.queue = 64, toDevice, 5*time.Second
-			w := newThinWorld(t, s, 1)
+			w := newBandwidthFixture(t, s, 1)
 			w.throttle()
 			got := w.stream(90 * time.Second)
 			time.Sleep(50 * time.Second)
@@ -299,7 +299,7 @@ func TestGatheredCommandsDoNotOutliveACut(t *testing.T) {
 			s := mobile(thinRelayed, 0)
 			s.metered, s.toDevice, s.maxStale = true, true, time.Second
 			s.every = 2 * pieceEvery // far enough apart to count as separate commands
-			w := newThinWorld(t, s, seed)
+			w := newBandwidthFixture(t, s, seed)
 			got := w.stream(20 * time.Second)
 			time.Sleep(3*time.Second + time.Duration(random.IntN(100))*time.Millisecond)
 
@@ -324,10 +324,10 @@ func TestGatheredCommandsDoNotOutliveACut(t *testing.T) {
 	}
 }
 
-// randomThinScene returns a random link, with a payload of up to half its bandwidth.
-func randomThinScene(random *rand.Rand) thinScene {
+// randomBandwidthSpec returns a random link, with a payload of up to half its bandwidth.
+func randomBandwidthSpec(random *rand.Rand) bandwidthSpec {
 	between := func(least, most float64) float64 { return least * math.Pow(most/least, random.Float64()) }
-	s := thinScene{
+	s := bandwidthSpec{
 		path:      []thinPath{thinDirect, thinRelayed, thinWebSocket}[random.IntN(3)],
 		rate:      1000 * int(between(16, 256)),
 		queue:     time.Duration(between(100, 2000)) * time.Millisecond,
@@ -341,7 +341,7 @@ func randomThinScene(random *rand.Rand) thinScene {
 
 // isInReach reports whether the link can carry the payload without a growing delay. On other links, plain TCP
 // falls behind too.
-func (s thinScene) isInReach() bool {
+func (s bandwidthSpec) isInReach() bool {
 	// A queue that is much shorter than the round trip overflows long before the sender learns of it. The
 	// window then needs many round trips to grow again.
 	return s.queue >= s.roundTrip/8 && s.lossLeavesRoom()
@@ -350,14 +350,14 @@ func (s thinScene) isInReach() bool {
 // lossLeavesRoom reports whether QUIC's congestion control allows twice the payload rate. Like TCP, it allows 1.22
 // / √loss packets per round trip (Mathis et al., 1997). A full-size packet is sent as two fragments, which doubles
 // its loss rate.
-func (s thinScene) lossLeavesRoom() bool {
+func (s bandwidthSpec) lossLeavesRoom() bool {
 	const packetBits = 1200 * 8
 	roundTrip := s.roundTrip.Seconds() + 2*packetBits/float64(s.rate)
 	return 2*s.payload()*roundTrip*math.Sqrt(2*s.loss) <= 1.22*packetBits
 }
 
 // isPromised reports whether tests/bench/README.md guarantees a stable session and delay for this link.
-func (s thinScene) isPromised() bool {
+func (s bandwidthSpec) isPromised() bool {
 	const packetBits = 1500 * 8
 	isLossyWebSocket := s.path == thinWebSocket && s.loss > 0
 	return s.rate >= 32000 && float64(s.rate)*s.queue.Seconds() >= packetBits && s.isInReach() && !isLossyWebSocket
@@ -368,11 +368,11 @@ func (s thinScene) isPromised() bool {
 // as a gap or a hang-up.
 func TestThinLines(t *testing.T) {
 	for seed := range seeds.Few(t, 4) {
-		s := randomThinScene(rand.New(rand.NewPCG(seed, 0)))
+		s := randomBandwidthSpec(rand.New(rand.NewPCG(seed, 0)))
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				const quarter = 30 * time.Second
-				w := newThinWorld(t, s, seed)
+				w := newBandwidthFixture(t, s, seed)
 				w.throttle()
 				got := w.stream(4 * quarter)
 				time.Sleep(5 * quarter)

@@ -18,15 +18,15 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// meteredWorld is a lawWorld in which shed has a metered link and needs the relay. It adds a fourth host, attic.
-type meteredWorld struct {
-	*lawWorld
+// meteredFixture is a faultFixture in which shed has a metered link and needs the relay. It adds a fourth host, attic.
+type meteredFixture struct {
+	*faultFixture
 	attic  *node
 	budget configs.Budget // shed's mesh.metered_budget
 }
 
-func newMeteredWorld(t *testing.T, rule func(*configs.Rule)) *meteredWorld {
-	w := &meteredWorld{lawWorld: newLawWorldOf(t, seeds.One(t), rand.New(rand.NewPCG(1, 0)), behindNATs)}
+func newMeteredFixture(t *testing.T, rule func(*configs.Rule)) *meteredFixture {
+	w := &meteredFixture{faultFixture: newFaultFixtureOf(t, seeds.One(t), rand.New(rand.NewPCG(1, 0)), behindNATs)}
 	change := w.shed.change
 	w.shed.change = func(c *configs.Config) {
 		change(c)
@@ -40,7 +40,7 @@ func newMeteredWorld(t *testing.T, rule func(*configs.Rule)) *meteredWorld {
 }
 
 // spends measures shed's traffic for the given duration, and returns it in MB per day.
-func (w *meteredWorld) spends(during time.Duration) float64 {
+func (w *meteredFixture) spends(during time.Duration) float64 {
 	total := func() uint64 { t := w.shed.Status().Traffic; return t.Sent + t.Received }
 	before := total()
 	time.Sleep(during)
@@ -48,7 +48,7 @@ func (w *meteredWorld) spends(during time.Duration) float64 {
 }
 
 // repeat calls f in a loop, pausing between calls, until stop is called or the test ends.
-func (w *meteredWorld) repeat(pause time.Duration, f func(context.Context)) (stop func()) {
+func (w *meteredFixture) repeat(pause time.Duration, f func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -67,7 +67,7 @@ func (w *meteredWorld) repeat(pause time.Duration, f func(context.Context)) (sto
 
 // openPage polls a node as the web UI does while the device's page is open. This makes more requests than a watch
 // or a metrics scrape.
-func (w *meteredWorld) openPage(n *node) {
+func (w *meteredFixture) openPage(n *node) {
 	w.repeat(10*time.Second, func(ctx context.Context) {
 		n.FollowNodes(ctx)
 		n.Reports(ctx)
@@ -75,7 +75,7 @@ func (w *meteredWorld) openPage(n *node) {
 	})
 }
 
-func (w *meteredWorld) mustUse(n *node) *client.Port {
+func (w *meteredFixture) mustUse(n *node) *client.Port {
 	w.t.Helper()
 	port, err := n.use(context.Background(), "lock")
 	if err != nil {
@@ -90,15 +90,15 @@ func nodeAt(n *node, name string) client.Node {
 }
 
 // onlyDesk reloads shed's configuration with a rule that allows only desk.
-func (w *meteredWorld) onlyDesk() {
+func (w *meteredFixture) onlyDesk() {
 	w.rule = func(r *configs.Rule) { r.Allow = []string{w.desk.Status().ID.String()} }
 	w.shed.ReloadNow()
 }
 
 // tryAgain starts a program that keeps trying to open the device. It returns once the program's own agent has
 // begun to answer from its cache of refusals.
-func (w *meteredWorld) tryAgain(at *node, code problem.Code) *lawProgram {
-	p := w.run(at, 1000, lawStyles[0], session.TakeNormal)
+func (w *meteredFixture) tryAgain(at *node, code problem.Code) *testProgram {
+	p := w.run(at, 1000, programStyles[0], session.TakeNormal)
 	time.Sleep(90 * time.Second)
 	onlyProblem(w.t, at, code)
 	return p
@@ -106,8 +106,8 @@ func (w *meteredWorld) tryAgain(at *node, code problem.Code) *lawProgram {
 
 func TestRefusalOfMeteredHostEndsWithItsCause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newMeteredWorld(t, nil)
-		flows := func(p *lawProgram, after string) {
+		w := newMeteredFixture(t, nil)
+		flows := func(p *testProgram, after string) {
 			t.Helper()
 			// The program pauses for up to 7 s after a refusal.
 			wait.InVirtualTime(t, 20*time.Second, "bytes after "+after, func() bool { return p.silence() < time.Second })
@@ -134,13 +134,13 @@ func TestRefusalOfMeteredHostEndsWithItsCause(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		w.mustUse(w.desk)
 		w.tryAgain(w.attic, problem.DeviceBusy)
-		flows(w.run(w.attic, 1000, lawStyles[0], session.TakeForce), "--take")
+		flows(w.run(w.attic, 1000, programStyles[0], session.TakeForce), "--take")
 	})
 }
 
 func TestQueueOfMeteredHostKeepsItsOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newMeteredWorld(t, func(r *configs.Rule) { r.Busy = "wait" })
+		w := newMeteredFixture(t, func(r *configs.Rule) { r.Busy = "wait" })
 		holder := w.mustUse(w.desk)
 		first := w.attic.waitForDevice(t, "lock")
 		time.Sleep(100 * time.Second)
@@ -156,7 +156,7 @@ func TestQueueOfMeteredHostKeepsItsOrder(t *testing.T) {
 
 func TestStatusOfMeteredHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newMeteredWorld(t, nil)
+		w := newMeteredFixture(t, nil)
 		w.mustUse(w.desk)
 		wait.InVirtualTime(t, time.Minute, "the attic to see the lock in use", func() bool { return w.attic.Devices()[0].State == client.DeviceInUse })
 		w.net.WaitFor(time.Minute, "a connection to the shed", func() bool { _, err := w.attic.Ping(t.Context(), "shed"); return err == nil })
@@ -213,7 +213,7 @@ func TestStatusOfMeteredHost(t *testing.T) {
 
 func TestMeteredBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newMeteredWorld(t, nil)
+		w := newMeteredFixture(t, nil)
 		setBudget := func(b configs.Budget) {
 			w.budget = b
 			w.shed.ReloadNow()

@@ -45,9 +45,9 @@ func wantActions(t *testing.T, n *node, want ...problem.Action) {
 
 func TestHostThatIsOffIsOneProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newLawWorld(t, rand.New(rand.NewPCG(1, 0)), false)
-		w.run(w.desk, 1000, lawStyles[0], session.TakeNormal)
-		w.run(w.desk, 1001, lawStyle{options: use.Options{Kind: "console", ReadOnly: true}}, session.TakeNormal)
+		w := newFaultFixture(t, rand.New(rand.NewPCG(1, 0)), false)
+		w.run(w.desk, 1000, programStyles[0], session.TakeNormal)
+		w.run(w.desk, 1001, programStyle{options: use.Options{Kind: "console", ReadOnly: true}}, session.TakeNormal)
 		time.Sleep(2 * time.Second)
 
 		w.shed.crash()
@@ -65,7 +65,7 @@ func TestHostThatIsOffIsOneProblem(t *testing.T) {
 		// After a restart the member is still known.
 		w.desk.stop()
 		w.start(w.desk)
-		w.run(w.desk, 1000, lawStyles[0], session.TakeNormal)
+		w.run(w.desk, 1000, programStyles[0], session.TakeNormal)
 		time.Sleep(time.Minute)
 		p = onlyProblem(t, w.desk, problem.NodeOffline, "host shed: offline", "a program of user 1000")
 		if strings.Contains(p.Summary+p.Next, "secret") {
@@ -76,10 +76,10 @@ func TestHostThatIsOffIsOneProblem(t *testing.T) {
 
 func TestOwnNetworkIsOneProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, lawLink)
+		h := newHouse(t, healthyLink)
 		edge, attic := h.start(&node{name: "edge"}), h.start(&node{name: "attic"})
 		desk := h.start(&node{name: "desk", join: []string{edge.addr.String(), attic.addr.String()}})
-		time.Sleep(lawLimit)
+		time.Sleep(reportWithin)
 		h.net.CutAddrs(desk.addr, edge.addr)
 		h.net.CutAddrs(desk.addr, attic.addr)
 		time.Sleep(2 * time.Minute)
@@ -89,7 +89,7 @@ func TestOwnNetworkIsOneProblem(t *testing.T) {
 
 func TestHostThatOthersHearIsNotOffline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newLawWorldOf(t, seeds.One(t), rand.New(rand.NewPCG(1, 0)), behindNATs)
+		w := newFaultFixtureOf(t, seeds.One(t), rand.New(rand.NewPCG(1, 0)), behindNATs)
 		w.restartCloud(func(c *configs.Config) { c.Mesh.Metered = true })
 		time.Sleep(time.Minute)
 		onlyProblem(t, w.desk, problem.PathMissing, "host shed: it is on", "cloud does not relay", "remove mesh.metered")
@@ -105,12 +105,12 @@ func TestHostThatOthersHearIsNotOffline(t *testing.T) {
 func TestTwoProgramsAreToldHowToShare(t *testing.T) {
 	for kind, mayShare := range map[string]bool{"serial": true, "zwave": false} {
 		synctest.Test(t, func(t *testing.T) {
-			w := newLawWorld(t, rand.New(rand.NewPCG(1, 0)), false)
+			w := newFaultFixture(t, rand.New(rand.NewPCG(1, 0)), false)
 			w.restartShed(func(r *configs.Rule) { r.Kind = kind })
-			w.run(w.desk, 1000, lawStyles[0], session.TakeNormal)
+			w.run(w.desk, 1000, programStyles[0], session.TakeNormal)
 			time.Sleep(5 * time.Second)
-			w.run(w.desk, 1001, lawStyles[3], session.TakeForce)
-			time.Sleep(2 * lawLimit)
+			w.run(w.desk, 1001, programStyles[3], session.TakeForce)
+			time.Sleep(2 * reportWithin)
 			p := onlyProblem(t, w.desk, problem.DeviceBusy, "a program of user 1000 has waited", "the pod with claim home/zwave on this host is using the device")
 			if strings.Contains(p.Next, "--read-only") != mayShare || strings.Contains(p.Next, "busy: share") != mayShare {
 				t.Errorf("the advice for kind %s is %q, want sharing suggested = %v", kind, p.Next, mayShare)
@@ -121,9 +121,9 @@ func TestTwoProgramsAreToldHowToShare(t *testing.T) {
 
 func TestFailingURLOfAMemberThatUDPReachesIsANote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, proxy := newHouse(t, lawLink), &lawProxy{isDown: true}
-		hub := h.start(&node{name: "hub", change: func(c *configs.Config) { c.Mesh.WebSocket.URL = lawURL }})
-		desk := h.start(&node{name: "desk", join: []string{hub.addr.String(), lawURL}, webSocket: func() mesh.WebSocket { return mesh.WebSocket{Dial: proxy.dial} }})
+		h, proxy := newHouse(t, healthyLink), &webSocketProxy{isDown: true}
+		hub := h.start(&node{name: "hub", change: func(c *configs.Config) { c.Mesh.WebSocket.URL = webSocketURL }})
+		desk := h.start(&node{name: "desk", join: []string{hub.addr.String(), webSocketURL}, webSocket: func() mesh.WebSocket { return mesh.WebSocket{Dial: proxy.dial} }})
 		time.Sleep(time.Minute)
 		if s := statusOf(desk); len(s.Problems) > 0 || len(s.Notes) != 1 || s.Notes[0].Code != problem.NoteWebSocket {
 			t.Errorf("desk reports the problems %s and notes %+v; want only a note about the WebSocket", describe(s), s.Notes)
@@ -134,13 +134,13 @@ func TestFailingURLOfAMemberThatUDPReachesIsANote(t *testing.T) {
 // A host that has the wrong secret, and can reach the cluster only through a WebSocket, reports a single problem.
 func TestRefusedSecretIsOneProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newLawWorldOf(t, seeds.One(t), rand.New(rand.NewPCG(1, 0)), throughWebSocket)
+		w := newFaultFixtureOf(t, seeds.One(t), rand.New(rand.NewPCG(1, 0)), throughWebSocket)
 		w.desk.stop()
 		other := newHouse(t, meshtest.Link{})
 		w.secret = other.secret
 		w.desk.dir, w.desk.join = t.TempDir(), append(w.desk.join, w.shed.addr.String())
 		w.start(w.desk)
-		w.run(w.desk, 1000, lawStyles[0], session.TakeNormal)
+		w.run(w.desk, 1000, programStyles[0], session.TakeNormal)
 		time.Sleep(time.Minute)
 		onlyProblem(t, w.desk, problem.JoinWebSocket, "404", "serialspan secret id")
 	})

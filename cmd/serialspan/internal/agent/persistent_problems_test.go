@@ -23,8 +23,8 @@ func TestSilentZWaveStickIsAProblem(t *testing.T) {
 		n := offering("shed", []string{"at-1-1"}, stick)
 		offer := n.change
 		n.change = func(c *configs.Config) { offer(c); c.Devices.Rules[0].Kind = "zwave" }
-		newHouse(t, lawLink).start(n)
-		time.Sleep(lawLimit)
+		newHouse(t, healthyLink).start(n)
+		time.Sleep(reportWithin)
 		if all := problems(n); !hasProblem(all, `^device at-1-1: it is not responding to Z-Wave requests.*; .*: serialspan replug at-1-1$`) {
 			t.Errorf("the problems are %q, want one about unanswered Z-Wave requests", all)
 		}
@@ -34,7 +34,7 @@ func TestSilentZWaveStickIsAProblem(t *testing.T) {
 func TestForeignListenAddressHasANextStep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := offering("shed", []string{"at-1-1"}, usbStick("A1B2C3D4", "1-1"))
-		newHouse(t, lawLink).offersOf(n)
+		newHouse(t, healthyLink).offersOf(n)
 		if all := problems(n); !hasProblem(all, `is not offered to Home Assistant here: .*; set esphome.listen `) {
 			t.Errorf("the problems are %q, want advice to set esphome.listen", all)
 		}

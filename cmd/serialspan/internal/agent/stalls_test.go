@@ -18,12 +18,12 @@ import (
 func TestStalledHosts(t *testing.T) {
 	for seed := range seeds.Few(t, 4) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { stallHouse(t, seed) })
+			synctest.Test(t, func(t *testing.T) { runStalls(t, seed) })
 		})
 	}
 }
 
-func stallHouse(t *testing.T, seed uint64) {
+func runStalls(t *testing.T, seed uint64) {
 	random := rand.New(rand.NewPCG(seed, 0))
 	h := newSeededHouse(t, meshtest.Link{Delay: 10 * time.Millisecond}, seed)
 	edge := h.start(&node{name: "edge"})

@@ -20,7 +20,7 @@ func TestStandbyTakesOver(t *testing.T) {
 	crash := func(h *standbyHouse, n *node) func() { n.crash(); return func() { h.start(n) } }
 	for _, row := range []struct {
 		name   string
-		fault  func(*standbyHouse, *node) (mend func())
+		fault  func(*standbyHouse, *node) (heal func())
 		atRest bool
 		limit  time.Duration
 	}{
@@ -49,7 +49,7 @@ func TestStandbyTakesOver(t *testing.T) {
 					program = h.poll(h.desk, "zwave")
 				}
 
-				mend := row.fault(h, first)
+				heal := row.fault(h, first)
 				if row.atRest {
 					h.awaitDialler(row.limit, first)
 					program = h.poll(h.desk, "zwave")
@@ -61,7 +61,7 @@ func TestStandbyTakesOver(t *testing.T) {
 				}
 
 				time.Sleep(2 * time.Second)
-				mend()
+				heal()
 				time.Sleep(15 * time.Second)
 				program.wantAnswer(time.Second)
 				h.wantCounted(program, row.name != "no way to the gateway")
@@ -306,9 +306,9 @@ func TestStandbyListsDiffer(t *testing.T) {
 					wantSays(t, b, codeOfB, "host a", "use the same allow and allow_read")
 
 					differs = false
-					mended := map[string]*node{"a": a, "b": b}[narrower]
-					mended.stop()
-					h.start(mended)
+					corrected := map[string]*node{"a": a, "b": b}[narrower]
+					corrected.stop()
+					h.start(corrected)
 					wait.InVirtualTime(t, time.Minute, "the problems to end", func() bool { return !says(a, "gateway-") && !says(b, "gateway-") })
 				})
 			})

@@ -38,18 +38,18 @@ func attachLock(c *configs.Config) {
 	c.Attachments = []client.AttachmentSpec{{Device: "lock", Unix: client.File{Link: "/nowhere/lock"}}}
 }
 
-// blames returns a node's problems that concern missing devices or members.
-func blames(n *node) []string {
+// missingProblems returns a node's problems that concern missing devices or members.
+func missingProblems(n *node) []string {
 	return slices.DeleteFunc(withHidden(n.Status()), func(p string) bool {
 		return !hasProblem([]string{p}, `"lock"|^host `) || strings.HasPrefix(p, "attachments[")
 	})
 }
 
-// watchBlames fails the test if the node reports a missing device or member at any time during span.
-func watchBlames(t *testing.T, n *node, span time.Duration) {
+// wantNothingMissing fails the test if the node reports a missing device or member at any time during span.
+func wantNothingMissing(t *testing.T, n *node, span time.Duration) {
 	t.Helper()
 	for began := time.Now(); time.Since(began) < span; time.Sleep(10 * time.Millisecond) {
-		if all := blames(n); len(all) > 0 {
+		if all := missingProblems(n); len(all) > 0 {
 			t.Fatalf("the problems after %v are %q, want none", time.Since(began), all)
 		}
 	}
@@ -60,14 +60,14 @@ func TestRestartReportsNoMissingDevice(t *testing.T) {
 	for name, relayed := range map[string]bool{"direct": false, "relayed": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newLawWorld(t, rand.New(rand.NewPCG(1, 1)), relayed)
+				w := newFaultFixture(t, rand.New(rand.NewPCG(1, 1)), relayed)
 				w.desk.stop()
 				w.desk.change = attachLock
 				w.start(w.desk)
 				if !w.desk.Status().Starting {
 					t.Error("the status does not show that the agent is starting")
 				}
-				watchBlames(t, w.desk, time.Second)
+				wantNothingMissing(t, w.desk, time.Second)
 				if !w.desk.resolves("lock")() || w.desk.Status().Starting {
 					t.Error("the lock is not found, or the start is not over")
 				}
@@ -79,7 +79,7 @@ func TestRestartReportsNoMissingDevice(t *testing.T) {
 // A restarted owner delays its response to an open until it has discovered its ports.
 func TestOwnerAnswersAfterListingItsPorts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newLawWorld(t, rand.New(rand.NewPCG(1, 1)), false)
+		w := newFaultFixture(t, rand.New(rand.NewPCG(1, 1)), false)
 		w.shed.crash()
 		w.shed.discover = func() ([]profile.Candidate, error) {
 			time.Sleep(2 * time.Second)
@@ -106,7 +106,7 @@ func TestCommandsWaitForMembers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newLawWorld(t, rand.New(rand.NewPCG(1, 1)), false)
+				w := newFaultFixture(t, rand.New(rand.NewPCG(1, 1)), false)
 
 				began := time.Now()
 				if err := command(t.Context(), w.start(&node{name: "new", join: w.desk.join})); err != nil || time.Since(began) > time.Second {
@@ -120,26 +120,26 @@ func TestCommandsWaitForMembers(t *testing.T) {
 // A missing device is reported soon after startup, but not before the agent has had time to hear from the other
 // members.
 func TestMissingDeviceBecomesAProblem(t *testing.T) {
-	restarted := func(w *lawWorld) *node { w.desk.stop(); return w.desk }
+	restarted := func(w *faultFixture) *node { w.desk.stop(); return w.desk }
 	for name, row := range map[string]struct {
-		prepare     func(*lawWorld) *node
+		prepare     func(*faultFixture) *node
 		least, most time.Duration
 	}{
-		"alone":       {func(*lawWorld) *node { return &node{name: "new"} }, 0, 100 * time.Millisecond},
-		"silent seed": {func(w *lawWorld) *node { return &node{name: "new", join: []string{w.net.Addr().String()}} }, 4 * time.Second, 7 * time.Second},
-		"all members answer": {func(w *lawWorld) *node {
+		"alone":       {func(*faultFixture) *node { return &node{name: "new"} }, 0, 100 * time.Millisecond},
+		"silent seed": {func(w *faultFixture) *node { return &node{name: "new", join: []string{w.net.Addr().String()}} }, 4 * time.Second, 7 * time.Second},
+		"all members answer": {func(w *faultFixture) *node {
 			w.restartShed(func(r *configs.Rule) { r.Name = "door" })
 			time.Sleep(time.Second)
 			return restarted(w)
 		}, time.Second, 3 * time.Second},
-		"one member is off": {func(w *lawWorld) *node {
+		"one member is off": {func(w *faultFixture) *node {
 			w.shed.crash()
 			w.desk.stop()
 			w.cloud.stop()
 			w.start(w.cloud) // the restart clears its registry
 			return w.desk
 		}, time.Second, 5 * time.Second},
-		"all members are off": {func(w *lawWorld) *node {
+		"all members are off": {func(w *faultFixture) *node {
 			w.shed.stop()
 			w.cloud.stop()
 			return restarted(w)
@@ -147,18 +147,18 @@ func TestMissingDeviceBecomesAProblem(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newLawWorld(t, rand.New(rand.NewPCG(1, 1)), true)
+				w := newFaultFixture(t, rand.New(rand.NewPCG(1, 1)), true)
 				n := row.prepare(w)
 				n.change = attachLock
 				w.start(n)
 
 				began := time.Now()
-				for len(blames(n)) == 0 && time.Since(began) <= row.most {
+				for len(missingProblems(n)) == 0 && time.Since(began) <= row.most {
 					time.Sleep(100 * time.Millisecond)
 				}
 				took := time.Since(began)
 				t.Logf("after %v", took)
-				if all := blames(n); took < row.least || took > row.most || !hasProblem(all, `no device named "lock".*serialspan detach`) {
+				if all := missingProblems(n); took < row.least || took > row.most || !hasProblem(all, `no device named "lock".*serialspan detach`) {
 					t.Errorf("the problems are %q; want the lock after %v to %v", all, row.least, row.most)
 				}
 			})
@@ -169,17 +169,17 @@ func TestMissingDeviceBecomesAProblem(t *testing.T) {
 // A device with a running session is not missing, even if the registry never gets it.
 func TestUsedDeviceIsNeverMissing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newLawWorld(t, rand.New(rand.NewPCG(1, 1)), false)
+		w := newFaultFixture(t, rand.New(rand.NewPCG(1, 1)), false)
 		w.desk.stop()
 		w.desk.change = attachLock
 		w.start(w.desk)
-		program := w.run(w.desk, 1000, lawStyles[0], session.TakeNormal)
+		program := w.run(w.desk, 1000, programStyles[0], session.TakeNormal)
 		time.Sleep(cluster.StartLimit + time.Second)
 		w.desk.ForgetDevicesOf(w.shed.Status().ID)
 		if _, err := w.desk.Resolve("lock"); err == nil || !strings.Contains(err.Error(), "a session is active") {
 			t.Errorf("Resolve returned %v, want an error that mentions the active session", err)
 		}
-		if all := blames(w.desk); len(all) > 0 || program.silence() > time.Second {
+		if all := missingProblems(w.desk); len(all) > 0 || program.silence() > time.Second {
 			t.Errorf("the last data arrived %v ago and the problems are %q; want at most 1s and none", program.silence(), all)
 		}
 	})

@@ -21,27 +21,27 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// These tests check a guarantee: if data cannot flow for lawLimit, the status reports exactly one problem, with
-// the cause and a next step. The problem must clear within lawGone after data can flow again.
+// These tests check a guarantee: if data cannot flow for reportWithin, the status reports exactly one problem, with
+// the cause and a next step. The problem must clear within clearWithin after data can flow again.
 const (
-	lawLimit = 20 * time.Second
-	lawGone  = 5 * time.Second
-	// lawSlack allows for the program's write interval plus one relayed round trip.
-	lawSlack = 300 * time.Millisecond
+	reportWithin = 20 * time.Second
+	clearWithin  = 5 * time.Second
+	// echoSlack allows for the program's write interval plus one relayed round trip.
+	echoSlack = 300 * time.Millisecond
 )
 
-// lawFault is a fault that prevents the program from using its device.
-type lawFault struct {
+// faultCase is a fault that prevents the program from using its device.
+type faultCase struct {
 	name   string
-	inject func(w *lawWorld) (heal func())
+	inject func(w *faultFixture) (heal func())
 	cause  string // pattern for the problem on the consumer
 	atShed string // optional pattern for the problem on the owner
 	// code is the expected problem code on the consumer.
 	code problem.Code
 	// in is the set of network types in which the fault can occur. Zero means all.
-	in lawNetwork
+	in networkKind
 	// style, if set, is the only kind of program that the fault affects.
-	style *lawStyle
+	style *programStyle
 	// needsWrites is set if recovery can be detected only by writing to the device.
 	needsWrites bool
 }
@@ -53,42 +53,42 @@ const (
 )
 
 // badLink returns a fault that degrades shed's uplink, separately for each direction.
-func badLink(out, in meshtest.Link, writeSize int64) func(*lawWorld) func() {
-	return func(w *lawWorld) func() {
+func badLink(out, in meshtest.Link, writeSize int64) func(*faultFixture) func() {
+	return func(w *faultFixture) func() {
 		shed, other := w.uplink()
-		out.Delay, in.Delay = lawLink.Delay, lawLink.Delay
+		out.Delay, in.Delay = healthyLink.Delay, healthyLink.Delay
 		w.net.SetDirection(shed, other, out)
 		w.net.SetDirection(other, shed, in)
 		before := w.app.size.Swap(writeSize)
-		return func() { w.net.SetLink(shed, other, lawLink); w.app.size.Store(before) }
+		return func() { w.net.SetLink(shed, other, healthyLink); w.app.size.Store(before) }
 	}
 }
 
-func badStick(plugged bool, openErr error) func(*lawWorld) func() {
-	return func(w *lawWorld) func() {
+func badStick(plugged bool, openErr error) func(*faultFixture) func() {
+	return func(w *faultFixture) func() {
 		w.stick.set(plugged, openErr)
 		return func() { w.stick.set(true, nil) }
 	}
 }
 
-func badRule(change func(*configs.Rule)) func(*lawWorld) func() {
-	return func(w *lawWorld) func() {
+func badRule(change func(*configs.Rule)) func(*faultFixture) func() {
+	return func(w *faultFixture) func() {
 		w.restartShed(change)
 		return func() { w.restartShed(nil) }
 	}
 }
 
-func withoutRelay(w *lawWorld) func() {
+func withoutRelay(w *faultFixture) func() {
 	w.restartCloud(func(c *configs.Config) { c.Mesh.Relay = "off" })
 	return func() { w.restartCloud(nil) }
 }
 
 // impatient is a program that times out before an owner with busy set to "wait" responds.
-var impatient = lawStyle{name: "impatient program", options: use.Options{Kind: "pty"}, patience: 1500 * time.Millisecond}
+var impatient = programStyle{name: "impatient program", options: use.Options{Kind: "pty"}, patience: 1500 * time.Millisecond}
 
-func (f lawFault) happensIn(network lawNetwork) bool { return cmp.Or(f.in, anyNetwork)&network != 0 }
+func (f faultCase) happensIn(network networkKind) bool { return cmp.Or(f.in, anyNetwork)&network != 0 }
 
-var lawFaults = []lawFault{
+var faultCases = []faultCase{
 	{name: "link cut", code: problem.NodeOffline, in: withUDP, inject: badLink(meshtest.Link{Loss: 1}, meshtest.Link{Loss: 1}, 8), cause: unreachable},
 	{name: "nothing leaves the shed", code: problem.NodeOffline, in: withUDP, inject: badLink(meshtest.Link{Loss: 1}, meshtest.Link{}, 8), cause: unreachable},
 	{name: "nothing reaches the shed", code: problem.NodeOffline, in: withUDP, inject: badLink(meshtest.Link{}, meshtest.Link{Loss: 1}, 8), cause: unreachable},
@@ -96,20 +96,20 @@ var lawFaults = []lawFault{
 	{name: "narrow path from the shed", code: problem.PathNarrow, in: withUDP, inject: badLink(meshtest.Link{MTU: 600}, meshtest.Link{}, 3000), cause: narrowPath},
 	{name: "narrow path to the shed", code: problem.PathNarrow, in: withUDP, inject: badLink(meshtest.Link{}, meshtest.Link{MTU: 600}, 3000), cause: narrowPath},
 	{name: "too narrow for a relay", code: problem.PathNarrow, inject: badLink(meshtest.Link{MTU: 750}, meshtest.Link{MTU: 750}, 3000), cause: narrowPath, in: withRelay},
-	{name: "shed crashes", code: problem.NodeOffline, in: withUDP, cause: unreachable, inject: func(w *lawWorld) func() {
+	{name: "shed crashes", code: problem.NodeOffline, in: withUDP, cause: unreachable, inject: func(w *faultFixture) func() {
 		w.shed.crash()
 		return func() { w.start(w.shed) }
 	}},
-	{name: "shed's agent stops", code: problem.NodeOffline, in: withUDP, cause: unreachable, inject: func(w *lawWorld) func() {
+	{name: "shed's agent stops", code: problem.NodeOffline, in: withUDP, cause: unreachable, inject: func(w *faultFixture) func() {
 		w.shed.stop()
 		return func() { w.start(w.shed) }
 	}},
-	{name: "relay crashes", code: problem.NodeOffline, cause: `^host cloud: (no response|offline).*host shed`, in: withRelay, inject: func(w *lawWorld) func() {
+	{name: "relay crashes", code: problem.NodeOffline, cause: `^host cloud: (no response|offline).*host shed`, in: withRelay, inject: func(w *faultFixture) func() {
 		w.cloud.crash()
 		return func() { w.start(w.cloud) }
 	}},
 	{name: "unplugged", code: problem.DeviceUnplugged, inject: badStick(false, nil), cause: `unplugged from host shed`, atShed: `device lock: unplugged`},
-	{name: "loose contact, then unplugged", code: problem.DeviceUnplugged, cause: `unplugged from host shed`, atShed: `device lock: unplugged`, inject: func(w *lawWorld) func() {
+	{name: "loose contact, then unplugged", code: problem.DeviceUnplugged, cause: `unplugged from host shed`, atShed: `device lock: unplugged`, inject: func(w *faultFixture) func() {
 		for range 40 {
 			w.stick.set(false, nil)
 			time.Sleep(50 * time.Millisecond)
@@ -120,42 +120,42 @@ var lawFaults = []lawFault{
 	}},
 	{name: "no permission", code: problem.DeviceUnusable, inject: badStick(true, errNoPermission), cause: `permission denied`, atShed: `device lock: .*permission denied`},
 	{name: "gpsd has the port", code: problem.DeviceOccupied, inject: badStick(true, occupiedError{}), cause: `in use by gpsd`},
-	{name: "stick takes no bytes", code: problem.DeviceStuck, cause: `is not accepting`, needsWrites: true, inject: func(w *lawWorld) func() {
+	{name: "stick takes no bytes", code: problem.DeviceStuck, cause: `is not accepting`, needsWrites: true, inject: func(w *faultFixture) func() {
 		w.stick.stopped.Store(true)
 		return func() { w.stick.stopped.Store(false) }
 	}},
-	{name: "stick hangs", code: problem.DeviceSilent, cause: `device lock: silent: .*the network to shed is fine`, atShed: `device lock: silent: it has not responded to`, needsWrites: true, inject: func(w *lawWorld) func() {
+	{name: "stick hangs", code: problem.DeviceSilent, cause: `device lock: silent: .*the network to shed is fine`, atShed: `device lock: silent: it has not responded to`, needsWrites: true, inject: func(w *faultFixture) func() {
 		w.stick.hung.Store(true)
 		return func() { w.stick.hung.Store(false) }
 	}},
-	{name: "another program takes it", code: problem.DeviceBusy, cause: `another program is using the device: it is (held|taken) by shed`, inject: func(w *lawWorld) func() {
-		return w.run(w.shed, 1001, lawStyles[3], session.TakeForce).stop
+	{name: "another program takes it", code: problem.DeviceBusy, cause: `another program is using the device: it is (held|taken) by shed`, inject: func(w *faultFixture) func() {
+		return w.run(w.shed, 1001, programStyles[3], session.TakeForce).stop
 	}},
 	{name: "not allowed", code: problem.DeviceRefused, inject: badRule(func(r *configs.Rule) { r.Allow = []string{identity.NodeID{1}.String()} }), cause: `may not be opened by host`},
 	{name: "renamed", code: problem.DeviceNotFound, inject: badRule(func(r *configs.Rule) { r.Name = "door" }), cause: `"lock" on host shed was renamed to "door"`},
 	{name: "rule with a typo", code: problem.DeviceNotFound, inject: badRule(func(r *configs.Rule) { r.Match.VID = "0685" }), cause: `no device named "lock"`, atShed: `no serial port matches`},
 	{name: "registry refuses it", code: problem.DeviceNotFound, inject: badRule(func(r *configs.Rule) { r.Kind = strings.Repeat("k", 40) }), cause: `no device named "lock"`, atShed: `kind has 40 bytes`},
-	{name: "relay's agent stops", code: problem.NodeOffline, cause: `^host cloud: (no response|offline).*host shed`, in: withRelay, inject: func(w *lawWorld) func() {
+	{name: "relay's agent stops", code: problem.NodeOffline, cause: `^host cloud: (no response|offline).*host shed`, in: withRelay, inject: func(w *faultFixture) func() {
 		w.cloud.stop()
 		return func() { w.start(w.cloud) }
 	}},
 	{name: "no relay", code: problem.PathMissing, cause: noRelay, in: throughRelay, inject: withoutRelay},
 	{name: "symmetric NATs and no relay", code: problem.PathMissing, cause: noRelay, in: behindNATs, inject: withoutRelay},
-	{name: "shed crashes, and its clock is wrong then", code: problem.NodeOffline, cause: unreachable, in: withUDP, inject: func(w *lawWorld) func() {
+	{name: "shed crashes, and its clock is wrong then", code: problem.NodeOffline, cause: unreachable, in: withUDP, inject: func(w *faultFixture) func() {
 		w.shed.crash()
 		w.stepClock(w.desk)
 		return func() { w.stepClock(w.shed); w.start(w.shed) }
 	}},
-	{name: "queued behind another program", code: problem.DeviceBusy, cause: `another program is using the device: it is (held|taken) by shed`, style: &impatient, inject: func(w *lawWorld) func() {
+	{name: "queued behind another program", code: problem.DeviceBusy, cause: `another program is using the device: it is (held|taken) by shed`, style: &impatient, inject: func(w *faultFixture) func() {
 		w.restartShed(func(r *configs.Rule) { r.Busy = "wait" })
-		other := w.run(w.shed, 1001, lawStyles[0], session.TakeForce)
+		other := w.run(w.shed, 1001, programStyles[0], session.TakeForce)
 		return func() { other.stop(); w.restartShed(nil) }
 	}},
-	{name: "proxy is down", code: problem.JoinWebSocket, cause: `^WebSocket ws://shed.test/serialspan: .*refused.*host shed`, in: throughWebSocket, inject: func(w *lawWorld) func() {
+	{name: "proxy is down", code: problem.JoinWebSocket, cause: `^WebSocket ws://shed.test/serialspan: .*refused.*host shed`, in: throughWebSocket, inject: func(w *faultFixture) func() {
 		w.proxy.setDown(true)
 		return func() { w.proxy.setDown(false) }
 	}},
-	{name: "shed crashes behind its proxy", code: problem.JoinWebSocket, cause: `^WebSocket ws://shed.test/serialspan: .*host shed`, in: throughWebSocket, inject: func(w *lawWorld) func() {
+	{name: "shed crashes behind its proxy", code: problem.JoinWebSocket, cause: `^WebSocket ws://shed.test/serialspan: .*host shed`, in: throughWebSocket, inject: func(w *faultFixture) func() {
 		w.shed.crash()
 		return func() { w.start(w.shed) }
 	}},
@@ -165,20 +165,20 @@ var lawFaults = []lawFault{
 // seed selects the first fault, so that a full run of the seeds covers every fault.
 func TestStatusTellsTheTruth(t *testing.T) {
 	const faultsInHistory = 2
-	for seed := range seeds.Few(t, len(lawFaults)) {
+	for seed := range seeds.Few(t, len(faultCases)) {
 		synctest.Test(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
-			fault := lawFaults[seed%uint64(len(lawFaults))]
-			networks := []lawNetwork{direct, direct, direct, direct, throughRelay, behindNATs, throughWebSocket}
-			networks = slices.DeleteFunc(networks, func(n lawNetwork) bool { return !fault.happensIn(n) })
+			fault := faultCases[seed%uint64(len(faultCases))]
+			networks := []networkKind{direct, direct, direct, direct, throughRelay, behindNATs, throughWebSocket}
+			networks = slices.DeleteFunc(networks, func(n networkKind) bool { return !fault.happensIn(n) })
 			network := networks[random.IntN(len(networks))]
 			t.Logf("seed %d, network %d", seed, network)
 
-			w := newLawWorldOf(t, seed, random, network)
+			w := newFaultFixtureOf(t, seed, random, network)
 			for range faultsInHistory {
 				w.play(fault)
-				for fault = lawFaults[random.IntN(len(lawFaults))]; !fault.happensIn(network); {
-					fault = lawFaults[random.IntN(len(lawFaults))]
+				for fault = faultCases[random.IntN(len(faultCases))]; !fault.happensIn(network); {
+					fault = faultCases[random.IntN(len(faultCases))]
 				}
 			}
 		})
@@ -187,11 +187,11 @@ func TestStatusTellsTheTruth(t *testing.T) {
 
 // play starts a program, injects a fault for a random duration, and checks the status throughout. In about a third
 // of the runs, the program exits before the fault ends.
-func (w *lawWorld) play(fault lawFault) {
+func (w *faultFixture) play(fault faultCase) {
 	t := w.t
-	w.app = w.run(w.desk, 1000, *cmp.Or(fault.style, &lawStyles[w.random.IntN(len(lawStyles))]), session.TakeNormal)
+	w.app = w.run(w.desk, 1000, *cmp.Or(fault.style, &programStyles[w.random.IntN(len(programStyles))]), session.TakeNormal)
 	defer w.app.stop()
-	lasts, givesUp := lawLimit+time.Duration(2+w.random.IntN(25))*time.Second, w.random.IntN(3) == 0 && !fault.needsWrites
+	lasts, givesUp := reportWithin+time.Duration(2+w.random.IntN(25))*time.Second, w.random.IntN(3) == 0 && !fault.needsWrites
 	givesUp = givesUp && w.app.options.Claim == "" // the owner would hold a pod's claim for minutes
 	t.Logf("%s, for %v; %s; relayed %v, gives up %v", fault.name, lasts, w.app.name, w.cloud != nil, givesUp)
 
@@ -199,7 +199,7 @@ func (w *lawWorld) play(fault lawFault) {
 		w.stepClock([]*node{w.desk, w.shed}[w.random.IntN(2)])
 	}
 	time.Sleep(time.Second + time.Duration(w.random.IntN(2000))*time.Millisecond)
-	w.until("bytes before the fault", func() bool { return w.app.silence() < lawSlack })
+	w.until("bytes before the fault", func() bool { return w.app.silence() < echoSlack })
 	w.wantNothing("before the fault")
 
 	heal, began := fault.inject(w), time.Now()
@@ -208,15 +208,15 @@ func (w *lawWorld) play(fault lawFault) {
 		silence, broken := w.app.silence(), time.Since(began)
 		status := w.wantAtMostOne(w.desk)
 		here := status.Problems
-		if silence >= lawLimit+lawSlack {
+		if silence >= reportWithin+echoSlack {
 			w.wantCause("desk", here, fault.cause, silence)
 			if status.ProblemDetails[0].Code != fault.code {
 				t.Fatalf("after %v the desk says %s, want %s", silence, describe(status), fault.code)
 			}
-		} else if w.app.silence() < lawLimit-lawGone && slices.ContainsFunc(here, func(p string) bool { return strings.Contains(p, "has waited") }) {
+		} else if w.app.silence() < reportWithin-clearWithin && slices.ContainsFunc(here, func(p string) bool { return strings.Contains(p, "has waited") }) {
 			t.Fatalf("a wait is reported too early, after %v without data: %q", w.app.silence(), here)
 		}
-		if fault.atShed != "" && broken >= lawLimit+lawSlack {
+		if fault.atShed != "" && broken >= reportWithin+echoSlack {
 			w.wantCause("shed", w.wantAtMostOne(w.shed).Problems, fault.atShed, broken)
 		}
 	}
@@ -232,15 +232,15 @@ func (w *lawWorld) play(fault lawFault) {
 		})
 	} else {
 		heal()
-		time.Sleep(lawSlack)
-		w.until("bytes after the fault", func() bool { return w.app.silence() < lawSlack })
+		time.Sleep(echoSlack)
+		w.until("bytes after the fault", func() bool { return w.app.silence() < echoSlack })
 	}
 
-	time.Sleep(lawGone)
+	time.Sleep(clearWithin)
 	w.wantNothing("after the fault")
 }
 
-func (w *lawWorld) until(what string, is func() bool) {
+func (w *faultFixture) until(what string, is func() bool) {
 	w.t.Helper()
 	for began := time.Now(); !is(); time.Sleep(50 * time.Millisecond) {
 		if time.Since(began) > 3*time.Minute {
@@ -249,7 +249,7 @@ func (w *lawWorld) until(what string, is func() bool) {
 	}
 }
 
-func (w *lawWorld) wantNothing(when string) {
+func (w *faultFixture) wantNothing(when string) {
 	w.t.Helper()
 	for _, n := range []*node{w.desk, w.shed} {
 		if all := problems(n); len(all) > 0 {
@@ -258,7 +258,7 @@ func (w *lawWorld) wantNothing(when string) {
 	}
 }
 
-func (w *lawWorld) wantAtMostOne(n *node) client.Status {
+func (w *faultFixture) wantAtMostOne(n *node) client.Status {
 	w.t.Helper()
 	s := statusOf(n)
 	if len(s.Problems) > 1 {
@@ -268,7 +268,7 @@ func (w *lawWorld) wantAtMostOne(n *node) client.Status {
 }
 
 // wantCause checks that one of the problems matches cause, and that every problem includes a next step.
-func (w *lawWorld) wantCause(node string, all []string, cause string, after time.Duration) {
+func (w *faultFixture) wantCause(node string, all []string, cause string, after time.Duration) {
 	w.t.Helper()
 	if !slices.ContainsFunc(all, regexp.MustCompile(cause).MatchString) {
 		w.t.Fatalf("after %v the %s says %q, want %s", after, node, all, cause)

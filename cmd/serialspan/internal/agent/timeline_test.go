@@ -50,16 +50,16 @@ func (c *hostClock) Wall() int64 {
 	return time.Date(2016, 1, 1, 0, 0, 0, 0, time.UTC).Add(uptime).UnixMilli()
 }
 
-// storyWorld is a lawWorld at 03:00, in which a program has been using the device for a minute. The clock on shed
+// timelineFixture is a faultFixture at 03:00, in which a program has been using the device for a minute. The clock on shed
 // is wrongly set to 2016.
-type storyWorld struct {
-	*lawWorld
+type timelineFixture struct {
+	*faultFixture
 	began time.Time // 03:00
 }
 
-func newStoryWorld(t *testing.T, rule func(*configs.Rule)) *storyWorld {
+func newTimelineFixture(t *testing.T, rule func(*configs.Rule)) *timelineFixture {
 	time.Sleep(2*time.Hour + 58*time.Minute)
-	w := &storyWorld{lawWorld: newLawWorld(t, rand.New(rand.NewPCG(1, 1)), false), began: time.Now().Truncate(time.Hour).Add(time.Hour)}
+	w := &timelineFixture{faultFixture: newFaultFixture(t, rand.New(rand.NewPCG(1, 1)), false), began: time.Now().Truncate(time.Hour).Add(time.Hour)}
 	w.rule = rule
 	w.shed.clock, w.desk.clock = (&hostClock{}).boot(), (&hostClock{hasBattery: true}).boot()
 	for _, n := range []*node{w.shed, w.desk} {
@@ -70,7 +70,7 @@ func newStoryWorld(t *testing.T, rule func(*configs.Rule)) *storyWorld {
 		w.start(n)
 	}
 	time.Sleep(time.Minute)
-	w.app = w.run(w.desk, 1000, lawStyles[0], session.TakeNormal)
+	w.app = w.run(w.desk, 1000, programStyles[0], session.TakeNormal)
 	time.Sleep(time.Until(w.began))
 	return w
 }
@@ -78,7 +78,7 @@ func newStoryWorld(t *testing.T, rule func(*configs.Rule)) *storyWorld {
 func eventsFile(n *node) string { return filepath.Join(n.dir, "events-v1") }
 
 // cutPower simulates a power failure. The node notifies no other members, and stores no further events.
-func (w *storyWorld) cutPower(n *node) {
+func (w *timelineFixture) cutPower(n *node) {
 	synctest.Wait()
 	stored, err := os.ReadFile(eventsFile(n))
 	n.crash()
@@ -88,7 +88,7 @@ func (w *storyWorld) cutPower(n *node) {
 }
 
 // stopAtRest stops a program one second after its last write, so that no data is in flight.
-func stopAtRest(p *lawProgram) {
+func stopAtRest(p *testProgram) {
 	size := p.size.Swap(0)
 	time.Sleep(time.Second)
 	time.AfterFunc(time.Second, func() { p.size.Store(size) }) // the writer needs a non-empty write to notice that the use has ended
@@ -96,7 +96,7 @@ func stopAtRest(p *lawProgram) {
 }
 
 // restartBoth ends the program, and restarts both agents.
-func (w *storyWorld) restartBoth() {
+func (w *timelineFixture) restartBoth() {
 	stopAtRest(w.app)
 	for _, n := range []*node{w.shed, w.desk} {
 		time.Sleep(20 * time.Second)
@@ -107,8 +107,8 @@ func (w *storyWorld) restartBoth() {
 	time.Sleep(20 * time.Second)
 }
 
-// story returns what `serialspan events lock --since 03:00` prints at a node.
-func (w *storyWorld) story(at *node, columns int) (text string, report client.DeviceReport) {
+// timeline returns what `serialspan events lock --since 03:00` prints at a node.
+func (w *timelineFixture) timeline(at *node, columns int) (text string, report client.DeviceReport) {
 	report, err := at.Timeline(w.t.Context(), "lock")
 	if err != nil {
 		w.t.Fatal(err)
@@ -144,7 +144,7 @@ func matches(line, pattern string) (ok bool) {
 // A fault interrupts a program at 03:00. The device's timeline must still show the cause after both agents have
 // been restarted.
 func TestTimelineShowsCause(t *testing.T) {
-	cut := func(w *storyWorld, d time.Duration) {
+	cut := func(w *timelineFixture, d time.Duration) {
 		shed, desk := w.uplink()
 		w.net.Cut([]*meshtest.Node{shed}, []*meshtest.Node{desk})
 		time.Sleep(d)
@@ -153,11 +153,11 @@ func TestTimelineShowsCause(t *testing.T) {
 
 	for _, test := range []struct {
 		name  string
-		cause func(w *storyWorld)
+		cause func(w *timelineFixture)
 		day   byte // a state that must appear in the 24-hour summary
 		want  []string
 	}{
-		{"unplugged", func(w *storyWorld) {
+		{"unplugged", func(w *timelineFixture) {
 			w.stick.set(false, nil)
 			time.Sleep(40 * time.Second)
 			w.stick.set(true, nil)
@@ -167,11 +167,11 @@ func TestTimelineShowsCause(t *testing.T) {
 			"03:00:3*desk  lock: a program of user 1000 was hung up after an outage of 30 s: the device on shed was unplugged",
 			"03:00:4*shed  lock was plugged back into shed",
 		}},
-		{"silent stick", func(w *storyWorld) { w.stick.hung.Store(true) }, client.DayOutage, []string{
+		{"silent stick", func(w *timelineFixture) { w.stick.hung.Store(true) }, client.DayOutage, []string{
 			"03:00:*shed  lock on shed is silent: it has not responded to several writes",
 			"shed  problem: *lock*silent",
 		}},
-		{"host off", func(w *storyWorld) {
+		{"host off", func(w *timelineFixture) {
 			w.cutPower(w.shed)
 			time.Sleep(2 * time.Minute)
 			w.shed.clock.(*hostClock).boot()
@@ -181,15 +181,15 @@ func TestTimelineShowsCause(t *testing.T) {
 			"shed  before Jan  1 03:02:00: shed lost power, crashed or was reset",
 			"03:02:00  shed  the agent on shed started",
 		}},
-		{"hang-up after an outage", func(w *storyWorld) { cut(w, 21*time.Second) }, client.DayOutage, []string{
+		{"hang-up after an outage", func(w *timelineFixture) { cut(w, 21*time.Second) }, client.DayOutage, []string{
 			"03:00:1*desk  lock: a program of user 1000 was hung up after an outage of 17 s: shed did not respond",
 		}},
-		{"bridged outage", func(w *storyWorld) { cut(w, 5*time.Second) }, client.DayOutage, []string{
+		{"bridged outage", func(w *timelineFixture) { cut(w, 5*time.Second) }, client.DayOutage, []string{
 			"03:00:0*desk  lock: a program of user 1000 had an outage of *, and its session resumed: shed did not respond",
 			"desk  lock: up to * bytes from a program of user 1000 to the device were lost: they were too old",
 		}},
-		{"takeover", func(w *storyWorld) {
-			thief := w.run(w.desk, 1001, lawStyles[2], session.TakeForce)
+		{"takeover", func(w *timelineFixture) {
+			thief := w.run(w.desk, 1001, programStyles[2], session.TakeForce)
 			time.Sleep(15 * time.Second)
 			stopAtRest(thief)
 		}, client.DayOutage, []string{
@@ -202,15 +202,15 @@ func TestTimelineShowsCause(t *testing.T) {
 		}
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newStoryWorld(t, func(r *configs.Rule) { r.MaxStale = configs.Age(2 * time.Second) })
+				w := newTimelineFixture(t, func(r *configs.Rule) { r.MaxStale = configs.Age(2 * time.Second) })
 				test.cause(w)
 				time.Sleep(40 * time.Second)
-				if _, report := w.story(w.desk, 0); strings.IndexByte(report.Day.States, test.day) < 0 {
+				if _, report := w.timeline(w.desk, 0); strings.IndexByte(report.Day.States, test.day) < 0 {
 					t.Errorf("the 24-hour summary lacks the state %c: %s", test.day, report.Day.States)
 				}
 
 				w.restartBoth()
-				story, report := w.story(w.desk, 0)
+				story, report := w.timeline(w.desk, 0)
 				wantLines(t, story, append(test.want, "shed  the agent on shed was stopped", "shed  the agent on shed started", "desk  the agent on desk was stopped", "desk  the agent on desk started")...)
 				if strings.Count(story, "lock was unplugged") > 1 || strings.Count(story, "the agent on shed was stopped") > 1 {
 					t.Errorf("an event is listed by both hosts, want it once:\n%s", story)
@@ -222,7 +222,7 @@ func TestTimelineShowsCause(t *testing.T) {
 					wantLines(t, story, "shed  problem ended after *unplugged")
 				}
 
-				story, _ = w.story(w.desk, 80)
+				story, _ = w.timeline(w.desk, 80)
 				t.Logf("serialspan events lock --since 03:00\n%s", story)
 			})
 		})
@@ -234,7 +234,7 @@ func TestTimelineShowsCauseAtFullSize(t *testing.T) { TestTimelineShowsCause(t) 
 // If the owner is still offline after the consumer has restarted, the timeline shows the consumer's own events.
 func TestTimelineWithOwnerOffline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newStoryWorld(t, nil)
+		w := newTimelineFixture(t, nil)
 		w.cutPower(w.shed)
 		time.Sleep(time.Minute)
 		w.app.stop()
@@ -244,7 +244,7 @@ func TestTimelineWithOwnerOffline(t *testing.T) {
 		w.desk.clock.(*hostClock).boot()
 		w.start(w.desk)
 
-		story, _ := w.story(w.desk, 0)
+		story, _ := w.timeline(w.desk, 0)
 		wantLines(t, story, "03:00:1*was hung up*shed did not respond", "desk  between Jan  1 03:0* and 05:01:00: desk lost power", "these are only the events from desk")
 		for name, exists := range map[string]bool{"lokc": false, "lock@shde": false, "lock@shed": true} {
 			if _, err := w.desk.Timeline(t.Context(), name); (err == nil) != exists {
@@ -263,7 +263,7 @@ func TestTimelineWithOwnerOffline(t *testing.T) {
 // version 0.2.0 gets only the device's own events.
 func TestTimelineRespectsAllowList(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newStoryWorld(t, nil)
+		w := newTimelineFixture(t, nil)
 		guest := w.start(&node{name: "guest", join: w.desk.join})
 		replug := func() {
 			w.stick.set(false, nil)
@@ -276,7 +276,7 @@ func TestTimelineRespectsAllowList(t *testing.T) {
 		w.app.stop()
 		w.restartShed(func(r *configs.Rule) { r.Allow = []string{w.desk.Status().ID.String()} })
 		time.Sleep(10 * time.Second)
-		pod := w.run(w.desk, 0, lawStyles[3], session.TakeNormal)
+		pod := w.run(w.desk, 0, programStyles[3], session.TakeNormal)
 		time.Sleep(10 * time.Second)
 		replug()
 
@@ -304,7 +304,7 @@ func TestTimelineRespectsAllowList(t *testing.T) {
 			t.Errorf("the guest sees %+v, want it in use without the local program's name", d)
 		}
 
-		story, _ := w.story(guest, 0)
+		story, _ := w.timeline(guest, 0)
 		wantLines(t, story, "guest is not in the device's allow list")
 		if notes := fmt.Sprint(w.desk.Status().Notes); !strings.Contains(notes, "gaps recently see: serialspan events lock") {
 			t.Errorf("desk has the notes %s, want one about recent gaps", notes)

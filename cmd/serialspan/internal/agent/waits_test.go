@@ -84,7 +84,7 @@ func TestLeastMTUIsNoProblem(t *testing.T) {
 		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond, MTU: 1280 - 48})
 		edge := h.start(&node{name: "edge"})
 		desk := h.start(&node{name: "desk", join: []string{edge.addr.String()}})
-		time.Sleep(lawLimit)
+		time.Sleep(reportWithin)
 		for _, n := range []*node{edge, desk} {
 			if all, members := problems(n), n.Status().Members; len(all) > 0 || members != 2 {
 				t.Errorf("%s has %d members and reports %q, want 2 and no problems", n.name, members, all)
@@ -102,8 +102,8 @@ func TestLeastMTUIsNoProblem(t *testing.T) {
 // Packet loss, short outages and a single failed lookup are not reported as problems.
 func TestNoFalseAlarm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newLawWorld(t, rand.New(rand.NewPCG(1, 0)), false)
-		w.app = w.run(w.desk, 1000, lawStyles[0], session.TakeNormal)
+		w := newFaultFixture(t, rand.New(rand.NewPCG(1, 0)), false)
+		w.app = w.run(w.desk, 1000, programStyles[0], session.TakeNormal)
 		uses := w.desk.ProgramUses(1000, "lokc")
 		if _, err := uses.Resolve(t.Context(), "lokc"); err == nil {
 			t.Fatal("a typo was resolved")
@@ -127,7 +127,7 @@ func TestNoFalseAlarm(t *testing.T) {
 func TestProblemsEndWithAnOutage(t *testing.T) {
 	for _, outage := range []time.Duration{3 * time.Second, 5 * time.Minute} {
 		synctest.Test(t, func(t *testing.T) {
-			w := newLawWorld(t, rand.New(rand.NewPCG(1, 0)), false)
+			w := newFaultFixture(t, rand.New(rand.NewPCG(1, 0)), false)
 			shed, desk := w.uplink()
 			w.net.SetLink(shed, desk, meshtest.Link{Loss: 1})
 			time.Sleep(outage)
@@ -135,8 +135,8 @@ func TestProblemsEndWithAnOutage(t *testing.T) {
 				t.Errorf("no problem is reported after an outage of %v", outage)
 			}
 
-			w.net.SetLink(shed, desk, lawLink)
-			time.Sleep(lawGone + time.Millisecond)
+			w.net.SetLink(shed, desk, healthyLink)
+			time.Sleep(clearWithin + time.Millisecond)
 			if all := w.desk.Status().Problems; hasProblem(all, "no answer for") {
 				t.Errorf("stale problems before the members are probed again: %q", all)
 			}
@@ -150,7 +150,7 @@ func TestProblemsEndWithAnOutage(t *testing.T) {
 // The problem about a host with the wrong secret clears when that host joins successfully or stops trying.
 func TestWrongSecretIsForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, lawLink)
+		h := newHouse(t, healthyLink)
 		edge := h.start(&node{name: "edge"})
 		other := &house{t: t, net: h.net, secret: filepath.Join(t.TempDir(), "cluster.secret")}
 		secret, err := identity.NewSecret()
@@ -171,7 +171,7 @@ func TestWrongSecretIsForgotten(t *testing.T) {
 			stranger.stop()
 			if joins {
 				h.start(&node{name: "desk", join: stranger.join, addr: stranger.addr, dir: t.TempDir()})
-				time.Sleep(lawGone)
+				time.Sleep(clearWithin)
 			} else {
 				time.Sleep(4 * time.Minute)
 			}
@@ -197,12 +197,12 @@ func TestRulesWithoutADevice(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			stick := &flakyStick{plugged: true}
-			n := newHouse(t, lawLink).start(&node{name: "shed", discover: stick.discover, change: func(c *configs.Config) {
+			n := newHouse(t, healthyLink).start(&node{name: "shed", discover: stick.discover, change: func(c *configs.Config) {
 				c.Devices.Rules = []configs.Rule{{Match: profile.Match{VID: "0658"}, Name: "lock"}}
 				change(c)
 			}})
 
-			time.Sleep(lawLimit)
+			time.Sleep(reportWithin)
 			if all := problems(n); len(all) != 1 || !hasProblem(all, want) {
 				t.Errorf("problems %q, want %s", all, want)
 			}

@@ -7,15 +7,15 @@ import (
 	"sync"
 )
 
-// lawProxy is an in-memory proxy that forwards WebSocket connections to a single listener.
-type lawProxy struct {
+// webSocketProxy is an in-memory proxy that forwards WebSocket connections to a single listener.
+type webSocketProxy struct {
 	mu       sync.Mutex
 	isDown   bool
 	listener *pipeListener
 	open     []net.Conn
 }
 
-func (p *lawProxy) listen() net.Listener {
+func (p *webSocketProxy) listen() net.Listener {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	l := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
@@ -24,7 +24,7 @@ func (p *lawProxy) listen() net.Listener {
 	return l
 }
 
-func (p *lawProxy) dial(context.Context, string, string) (net.Conn, error) {
+func (p *webSocketProxy) dial(context.Context, string, string) (net.Conn, error) {
 	refused := errors.New("connection refused")
 	p.mu.Lock()
 	l, isDown := p.listener, p.isDown
@@ -43,7 +43,7 @@ func (p *lawProxy) dial(context.Context, string, string) (net.Conn, error) {
 }
 
 // setDown stops or restarts the proxy. In both cases, it closes all open connections.
-func (p *lawProxy) setDown(isDown bool) {
+func (p *webSocketProxy) setDown(isDown bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, conn := range p.open {
