@@ -10,13 +10,13 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// roughness holds the choices of a rough history, in which faults overlap and programs reopen their ports. The zero
-// value is for all other histories.
+// roughness configures a rough run, in which faults overlap and programs reopen their ports. The zero value
+// disables that.
 type roughness struct {
 	isRough bool
-	hangup  use.Hangup    // of the terminal
-	timeout time.Duration // a program reopens its port if the device is silent for this long; 0: never
-	writes  int           // a program exits after this many writes, and starts again; 0: never
+	hangup  use.Hangup    // hangup setting of the simulated PTY
+	timeout time.Duration // if set, a program reopens its port when the device is silent for this long
+	writes  int           // if set, a program restarts after this many writes
 }
 
 func newRoughness(rng *rand.Rand) roughness {
@@ -33,14 +33,16 @@ func newRoughness(rng *rand.Rand) roughness {
 
 func (r roughness) keepsPortOpen() bool { return r.timeout == 0 && r.writes == 0 }
 
-// closesPort reports whether a program closes its port after so many writes, and so much silence of the device.
+// closesPort reports whether a program should close its port, given its number of writes and how long the device
+// has been silent.
 func (r roughness) closesPort(writes int, silence time.Duration) bool {
 	hasTimedOut := r.timeout > 0 && silence > r.timeout
 	isDone := r.writes > 0 && writes >= r.writes
 	return hasTimedOut || isDone
 }
 
-// beginLastingFault may cut the network or unplug the stick for a time, while the next steps happen.
+// beginLastingFault randomly starts an outage or unplugs the device. The fault continues during the following
+// steps.
 func (h *history) beginLastingFault() {
 	length := time.Duration(1+h.rng.IntN(7000)) * time.Millisecond
 	until := time.Now().Add(length)
@@ -67,7 +69,8 @@ func (h *history) beginLastingFault() {
 	}
 }
 
-// checkRecovery checks that new words of app 0 reach the device after the last fault, and that its status agrees.
+// checkRecovery checks that app 0 is connected again after the last fault, and that its new data reaches the
+// device.
 func (h *history) checkRecovery() error {
 	h.note("the faults are over")
 	a, rival := h.apps[0], h.apps[1]
@@ -135,7 +138,8 @@ func (a *app) checkAges() error {
 		}
 		arrived, hasArrived := a.h.stick.arrivals[wordID{a.who, number}]
 		if !hasArrived {
-			// The word may have reached the owner, and been lost there. That does not excuse the rest of a blocked write.
+			// The word may have reached the owner and been lost there, so the rest of its burst may still arrive.
+			// This exemption does not cover the rest of a blocked write.
 			wasBlocked := a.times[i].until.After(written)
 			writeContinues := i+1 < len(a.times) && a.times[i+1] == a.times[i]
 			if a.h.hides && (!wasBlocked || !writeContinues) {
@@ -155,7 +159,7 @@ func (a *app) checkAges() error {
 	return nil
 }
 
-// writesAround lists the writes within half a second of a time, each with the fate of its first word.
+// writesAround lists the writes within half a second of at, and whether each one's first word arrived.
 func (a *app) writesAround(at time.Time) string {
 	var text strings.Builder
 	for i, write := range a.times {

@@ -32,31 +32,30 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// TestHistories compares the whole stack, owner and consumers, with a simple model:
-// which words were written, which arrived, and how many bytes the gaps count. Streams
-// are cut, frozen and lost, the owner restarts, the stick is unplugged, consumers take
-// the device from each other, and each side sometimes reads slowly. The stick may be behind
-// a gateway, whose way is cut too. A consumer's agent stands still, or restarts. In every history:
+// TestHistories runs an owner and two consumers through random sequences of faults, called histories. Both sides
+// send numbered 8-byte words, and the test compares what arrives with what was sent and with the reported gaps.
+//
+// The faults are broken and stalled streams, owner restarts, replugs, competing consumers, slow readers, outages of
+// the link to a gateway, and pauses and restarts of a consumer's agent. In every history:
 //
 //   - no byte arrives twice or out of order, in either direction;
-//   - in each direction the gaps count at least as many bytes as are missing;
-//   - a gap has an unknown size only after an event that hides it from both agents;
+//   - in each direction, the gaps count at least as many bytes as are missing;
+//   - a gap has an unknown size only if neither agent could have counted it;
 //   - no byte that the device sent before an open is delivered;
-//   - with a stale limit, no word is later than the manual allows, measured from the start of its write;
-//   - no stale word waits for the end of a cut to the gateway, or of a pause of its agent;
-//   - such a cut and such a pause are reported as what they are, and a pause hangs nobody up;
-//   - after a restart the owner still has its name, and a Zigbee stick that returns still hangs up.
+//   - with max_stale, no word is later than the manual allows, measured from the start of its write;
+//   - no stale word is delivered after a gateway outage or an agent pause;
+//   - gateway outages and pauses are reported as such, and a pause hangs up no program;
+//   - a restarted agent still knows the owner's name, and still hangs up when a Zigbee stick is replugged.
 //
-// In a lossless history, where streams and the way to the gateway are only cut for less than hold,
-// no byte is missing and none is reported.
+// In a lossless history, all outages are shorter than the hold time. No byte may be missing or reported as lost.
 //
-// In a rough history, long cuts and replugs overlap with the other faults, a restart takes time, and the owner
+// In a rough history, long outages and replugs overlap with the other faults, restarts take time, and the owner
 // may crash. Programs time out, exit and reopen their ports, with each value of hangup. Afterwards data must flow
 // again, and the status must say so. TestGuarantees in ./tests does the same with real agents, PTYs and sockets.
 func TestHistories(t *testing.T) {
 	all := slices.Collect(seeds.Few(t, 1000))
 	first, n := all[0], len(all)
-	// One share per core, at most four.
+	// Split the seeds across up to four cores.
 	shares := min(runtime.GOMAXPROCS(0), 4, n)
 	for share := range shares {
 		t.Run(strconv.Itoa(share), func(t *testing.T) {
@@ -66,16 +65,15 @@ func TestHistories(t *testing.T) {
 	}
 }
 
-// TestLossWithoutNextSession plays a history in which the owner restarts before it can tell of a loss, and the
-// program is hung up before it gets another session. About half of the orders of its goroutines lead there.
+// With this seed, the owner restarts before it can report a loss, and the program is hung up before it gets
+// another session. That depends on goroutine scheduling, and happens in about half of the runs.
 func TestLossWithoutNextSession(t *testing.T) {
 	for range 20 {
 		runHistories(t, 184952036830827, 0, 1)
 	}
 }
 
-// runHistories runs the histories from number from up to number to, 50 in one synctest
-// bubble.
+// runHistories runs the seeds in [first+from, first+to), 50 per synctest bubble.
 func runHistories(t *testing.T, first uint64, from, to int) {
 	lossless := 0
 	for begin := from; begin < to && !t.Failed(); begin += 50 {
@@ -142,23 +140,23 @@ type stick struct {
 	changed *sync.Cond
 	words   words
 	got     [4][]uint16 // numbers of received words, by writer
-	budget  int         // how many bytes it takes now
+	budget  int         // number of bytes that the device will still accept
 	sent    uint16
-	port    *stickPort // plugged in and open
+	port    *stickPort // nil unless the device is plugged in and open
 	absent  bool
 
 	wordBegan time.Time            // when the first byte of the current word arrived
-	arrivals  map[wordID]time.Time // the same for each complete word
+	arrivals  map[wordID]time.Time // arrival time of the first byte of each complete word
 
-	sentAtCut uint16    // sent, when the way to the gateway was last cut
-	cutUntil  time.Time // the end of that cut
+	sentAtCut uint16    // value of sent at the start of the last gateway outage
+	cutUntil  time.Time // end of that outage
 }
 
 type stickPort struct {
 	*stick
 	out      []byte // sent by the device, not read yet
 	err      error
-	deadline time.Time // of writes; zero: none
+	deadline time.Time // write deadline, or zero for none
 }
 
 func (s *stick) open(publish.PortSpec) (publish.Port, error) {
@@ -287,10 +285,10 @@ func (p *stickPort) PurgeOutput() error          { return nil }
 // historyHold is the hold time of owner and consumers.
 const historyHold = 5 * time.Second
 
-// historyStale is the stale limit, if there is one.
+// historyStale is the max_stale of the histories that set one.
 const historyStale = 300 * time.Millisecond
 
-// span is a time in a history.
+// span is a time interval.
 type span struct{ from, until time.Time }
 
 // history is one random sequence of events.
@@ -303,19 +301,19 @@ type history struct {
 	log      []string
 
 	isGateway bool    // the stick is behind a gateway
-	way       barrier // to the gateway
+	way       barrier // the link to the gateway
 	isZigbee  bool
-	restarts  bool // app 0 has a terminal, whose agent may restart
+	restarts  bool // app 0 uses a simulated PTY, and its agent may restart
 	roughness
 
-	// What the steps have done, and so what the model allows and demands.
-	hides     bool      // bytes may be lost that no agent can count
-	hasRival  bool      // app 1 has wanted the device
-	wayCuts   []span    // of the way to the gateway
-	pauses    []span    // of the agent of app 0
-	slowTimes []span    // when the device accepted few bytes
-	wantsTold []string  // texts that incidents must have
-	restarted time.Time // when the agent of app 0 last did; guarded by mu
+	// Faults injected so far. They determine what the final checks expect.
+	hides     bool      // gaps of unknown size are allowed
+	hasRival  bool      // app 1 has competed for the device
+	wayCuts   []span    // gateway outages
+	pauses    []span    // pauses of app 0's agent
+	slowTimes []span    // periods in which the device was slow
+	wantsTold []string  // texts that must appear in incidents
+	restarted time.Time // last restart of app 0's agent; guarded by mu
 
 	atOwner gaps // guarded by mu
 
@@ -334,7 +332,7 @@ type history struct {
 	owner     sync.WaitGroup
 	streams   []*bridgetest.Stream
 	down      bool
-	downUntil time.Time // the end of a cut that outlasts its step
+	downUntil time.Time // end of the outage started by beginLastingFault
 }
 
 func newHistory(seed uint64) *history {
@@ -412,7 +410,7 @@ func (h *history) startOwner() {
 	h.mu.Unlock()
 }
 
-// dialGateway connects to a gateway that gives the stick each byte at once.
+// dialGateway connects to a fake gateway, which forwards data to the device without buffering.
 func (h *history) dialGateway(ctx context.Context, _, _ string) (net.Conn, error) {
 	if !h.way.passOr(ctx.Done()) {
 		return nil, ctx.Err()
@@ -438,12 +436,12 @@ func (h *history) dialGateway(ctx context.Context, _, _ string) (net.Conn, error
 	return newSocket(near, &h.way), nil
 }
 
-// gaps are what the incidents of one host say of lost bytes.
+// gaps sums up the data loss reported in one host's incidents.
 type gaps struct {
 	toDevice, fromDevice tally
 }
 
-// tally has the gaps of one direction.
+// tally counts the gaps in one direction.
 type tally struct{ bytes, counted, unknown int }
 
 func (g *gaps) add(i incident.Incident) {
@@ -458,7 +456,8 @@ func (g *gaps) add(i incident.Incident) {
 	}
 }
 
-// covers reports whether the gaps have room for so many words. Of the word at each end of a gap, one byte is enough.
+// covers reports whether the gaps account for the given number of missing words. A word at either edge of a gap
+// may have lost only one byte.
 func (t tally) covers(words int) bool { return t.unknown > 0 || 8*words <= t.bytes+2*7*t.counted }
 
 func (h *history) dial(_ context.Context, from identity.NodeID) (net.Conn, error) {
@@ -474,7 +473,7 @@ func (h *history) dial(_ context.Context, from identity.NodeID) (net.Conn, error
 	return a, nil
 }
 
-// heal lets dials through and signals the change, as the mesh does.
+// heal ends an outage and notifies the consumers, as the mesh would.
 func (h *history) heal() {
 	h.mu.Lock()
 	h.down = false
@@ -496,30 +495,30 @@ func (h *history) each(f func(*bridgetest.Stream)) {
 	}
 }
 
-// app is a program that uses the device, again and again.
+// app is a simulated program that repeatedly opens and uses the device.
 type app struct {
 	who    uint8
 	h      *history
 	rng    *rand.Rand
 	config use.Config
-	agent  barrier // shut while it stands still
+	agent  barrier // shut while the app's agent is paused
 
 	mu      sync.Mutex
 	changed *sync.Cond
-	wanted  bool // it uses the device
-	quiet   bool // it writes nothing
-	paused  bool // it does not read
+	wanted  bool // the app should have the device open
+	quiet   bool // the app stops writing
+	paused  bool // the app stops reading
 	number  uint16
 	written []uint16  // words whose Write succeeded
-	times   []span    // of each one's Write
-	port    port      // nil: it has none
-	heard   time.Time // when it last opened its port, or read from it
+	times   []span    // start and end of each word's Write call
+	port    port      // nil while closed
+	heard   time.Time // time of the last open or read
 	told    gaps
-	stopped time.Time // when its agent last began to stand still
-	lost    uint64    // in the gaps of all its uses
+	stopped time.Time // start of the agent's last pause
+	lost    uint64    // total bytes reported as lost
 	gaps    int
 	uses    int
-	missed  int // words of the device
+	missed  int // words from the device that never arrived
 	err     error
 }
 
@@ -538,7 +537,7 @@ func (a *app) fail(format string, args ...any) {
 	})
 }
 
-// run uses the device whenever it is wanted.
+// run opens and uses the device whenever a.wanted is set.
 func (a *app) run(ctx context.Context) {
 	for {
 		a.mu.Lock()
@@ -555,8 +554,7 @@ func (a *app) run(ctx context.Context) {
 			before = a.h.stick.sentAtCut
 		}
 		a.h.stick.mu.Unlock()
-		// In virtual time, a word sent and an open can have the same time. Then the
-		// word may count as sent before or after the open. The pause avoids that.
+		// Advance virtual time, so that it is clear whether a word was sent before or after the open.
 		time.Sleep(time.Microsecond)
 		stream, err := a.open(standstill.WithHold(ctx, a.agent.pass))
 		if err != nil {
@@ -575,7 +573,7 @@ func (a *app) open(ctx context.Context) (port, error) {
 	return terminalPort{t}, err
 }
 
-// report takes an incident of the app's agent.
+// report records and checks an incident from the app's agent.
 func (a *app) report(i incident.Incident) {
 	a.h.note("app %d: %s (%d)", a.who, i.Text, i.Count)
 	a.set(func() { a.told.add(i) })
@@ -583,14 +581,14 @@ func (a *app) report(i incident.Incident) {
 		a.fail("an incident lacks the owner's name: %s", i.Text)
 	}
 	a.mu.Lock()
-	stood := time.Since(a.stopped) // the timers of a played pause run on, so its begin does not count
+	stood := time.Since(a.stopped) // timers keep running in a simulated pause, so ignore its first moments
 	a.mu.Unlock()
 	if a.agent.isShut() && stood > standstill.MinPause && strings.Contains(i.Text, "was hung up after an outage") {
 		a.fail("it is hung up while its agent stands still")
 	}
 }
 
-// resolve finds nothing in the first second after a restart.
+// resolve looks up the device. For a second after a restart it fails, as if the registry were still empty.
 func (a *app) resolve(context.Context, string) (use.Target, error) {
 	h := a.h
 	h.mu.Lock()
@@ -696,7 +694,7 @@ func (a *app) read(stream io.Reader, before uint16) (missing int) {
 	}
 }
 
-// live runs the history. The error says what the model does not allow.
+// live runs the history, and returns an error if a guarantee was violated.
 func (h *history) live() error {
 	h.startOwner()
 	for i := range h.apps {
@@ -731,7 +729,7 @@ func (h *history) live() error {
 	return err
 }
 
-// step makes one random event happen.
+// step injects one random fault.
 func (h *history) step() {
 	ms := func(n int) time.Duration { return time.Duration(1+h.rng.IntN(n)) * time.Millisecond }
 	h.stick.send(h.rng.IntN(40))
@@ -749,7 +747,7 @@ func (h *history) step() {
 		kinds = 12
 	}
 	switch k := h.rng.IntN(kinds); k {
-	case 0, 1: // the path is cut, at once or after it went dead
+	case 0, 1: // break the streams, either immediately or after a stall
 		h.note("cut")
 		if k == 1 {
 			h.each(func(s *bridgetest.Stream) { s.In.Freeze(); s.Out.Freeze() })
@@ -762,14 +760,14 @@ func (h *history) step() {
 		h.stick.send(h.rng.IntN(10))
 		time.Sleep(ms(1000))
 		h.heal()
-	case 2: // frames end in the middle
+	case 2: // break the streams in mid-frame
 		h.note("fragile streams")
 		h.each(func(s *bridgetest.Stream) {
 			for _, q := range []*bridgetest.Queue{s.In, s.Out} {
 				q.BreakAfter(1 + h.rng.IntN(300))
 			}
 		})
-	case 3: // nothing comes through, and no stream reports an error
+	case 3: // stall the streams without an error
 		h.note("silence")
 		h.each(func(s *bridgetest.Stream) { s.In.Freeze(); s.Out.Freeze() })
 		time.Sleep(ms(3000))
@@ -829,7 +827,7 @@ func (h *history) step() {
 	}
 }
 
-// cutWay cuts the way to the gateway for a time, while the next steps happen.
+// cutWay starts a gateway outage of length d, which continues during the following steps.
 func (h *history) cutWay(d time.Duration) {
 	h.note("the way to the gateway is cut for %v", d)
 	synctest.Wait()
@@ -840,7 +838,8 @@ func (h *history) cutWay(d time.Duration) {
 	time.AfterFunc(d, h.way.open)
 }
 
-// restartAgent restarts the agent of app 0. Half of the records are those of 0.3.0.
+// restartAgent restarts app 0's agent. Except in rough runs, half of the restarts simulate an upgrade from version
+// 0.3.0.
 func (h *history) restartAgent() {
 	a, isOld := h.apps[0], h.rng.IntN(2) == 0
 	a.mu.Lock()
@@ -859,16 +858,16 @@ func (h *history) restartAgent() {
 	h.restarted = time.Now().Add(downtime)
 	h.mu.Unlock()
 	p.restart(downtime, func(s *use.Saved) {
-		if isOld && s.Past != nil && !s.Past.WasOff { // 0.3.0 puts no hang-up off
+		if isOld && s.Past != nil && !s.Past.WasOff { // 0.3.0 never defers a hang-up
 			s.Past = nil
 		}
 	})
 	if isOld {
-		time.Sleep(3 * time.Second) // until the registry has told the names
+		time.Sleep(3 * time.Second) // wait until the names are available from the registry
 	}
 }
 
-// pauseAgent makes the agent of app 0 stand still. Its program goes on writing.
+// pauseAgent pauses app 0's agent for d, while the program keeps writing.
 func (h *history) pauseAgent(d time.Duration) {
 	h.note("the agent of app 0 stands still for %v", d)
 	a := h.apps[0]
@@ -891,7 +890,7 @@ func (h *history) pauseAgent(d time.Duration) {
 	synctest.Wait()
 }
 
-// settle heals everything, lets what is on its way arrive, and compares.
+// settle ends all faults, waits for data in flight, and runs the final checks.
 func (h *history) settle() error {
 	h.lasting.Wait()
 	h.heal()
@@ -905,7 +904,7 @@ func (h *history) settle() error {
 		a.set(func() { a.quiet = true })
 	}
 	time.Sleep(2*historyHold + 3*time.Second)
-	h.stick.send(1) // a word shows what is missing before it
+	h.stick.send(1) // a final word reveals any missing ones before it
 	time.Sleep(time.Second)
 	a := h.apps[0]
 	a.mu.Lock()
@@ -939,8 +938,8 @@ func (h *history) settle() error {
 	return nil
 }
 
-// isLate reports whether a word that was written at that time has waited out a cut or a pause, if it has arrived.
-// A word right after the begin may belong to a burst that has begun to arrive.
+// isLate reports whether a word written at the given time must have become stale in a gateway outage or a pause.
+// Words written just after the start are exempt, since they may belong to a partly delivered burst.
 func (a *app) isLate(written span) bool {
 	waits := a.h.wayCuts
 	if a.who == 0 {
@@ -951,7 +950,8 @@ func (a *app) isLate(written span) bool {
 	})
 }
 
-// compare checks what the device has got. knowsAll: the app was there to learn of each loss.
+// compare checks the words that the device received from the app. knowsAll means that the app had a single
+// session, and so was notified of every loss.
 func (a *app) compare(got []uint16, knowsAll bool) error {
 	lossless := a.h.lossless
 	a.mu.Lock()

@@ -14,10 +14,10 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// barrier holds goroutines up while it is shut.
+// barrier blocks goroutines while it is shut.
 type barrier struct {
 	mu     sync.Mutex
-	opened chan struct{} // nil: it is open
+	opened chan struct{} // nil while the barrier is open
 }
 
 func (b *barrier) shut() {
@@ -39,7 +39,7 @@ func (b *barrier) isShut() bool {
 	return b.opened != nil
 }
 
-// passOr waits until the barrier is open, and reports whether that came before the end of instead.
+// passOr waits until the barrier is open. It returns false if instead is closed first.
 func (b *barrier) passOr(instead <-chan struct{}) bool {
 	b.mu.Lock()
 	opened := b.opened
@@ -57,8 +57,8 @@ func (b *barrier) passOr(instead <-chan struct{}) bool {
 
 func (b *barrier) pass() { b.passOr(nil) }
 
-// socket is a TCP connection whose way can be cut. As a kernel does, it keeps what was written meanwhile, and
-// delivers that later even after a close, unless its linger time is 0.
+// socket simulates a TCP connection on a link that can fail. Like the kernel, it buffers writes during an outage
+// and delivers them later, even after Close, unless the linger time is 0.
 type socket struct {
 	net.Conn
 	way    *barrier
@@ -100,7 +100,7 @@ func (s *socket) deliverLater() {
 	s.way.pass()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if _, err := s.Conn.Write(s.kept); err == nil { // the stream has room for all
+	if _, err := s.Conn.Write(s.kept); err == nil { // the stream's buffer is large enough that this never blocks
 		s.kept = nil
 	}
 	if s.isClosed {
@@ -135,20 +135,20 @@ func (s *socket) Close() error {
 	return s.Conn.Close()
 }
 
-// terminal is a port that outlives its agent, as a PTY does. It is the Sink of its uses.
+// terminal simulates a PTY, which stays open while its agent restarts. It implements link.Sink.
 type terminal struct {
 	net.Conn                 // the agent's end of a pipe
 	program  net.Conn        // the other end
-	ctx      context.Context // of the agents
+	ctx      context.Context // shared by all runs of the agent
 	config   use.Config
 	rough    roughness
 	workers  sync.WaitGroup
-	turn     chan struct{} // held while the program's bytes are read, and while there is no agent
-	isBack   atomic.Bool   // the device was away, and has returned
+	turn     chan struct{} // held during a write by the program, and during a restart
+	isBack   atomic.Bool   // set once the device has been replugged
 
 	mu     sync.Mutex
 	use    *use.Use
-	before use.Totals // of earlier agents
+	before use.Totals // totals from before the last restart
 }
 
 // openTerminal waits for the first session, except in a rough history. There the program can write at once, as on a PTY.
@@ -190,7 +190,7 @@ func (t *terminal) current() *use.Use {
 	return t.use
 }
 
-// restart stops the agent in good order, and starts the next after downtime. change may alter the record.
+// restart stops the agent cleanly, and starts it again after downtime. change may modify the saved state.
 func (t *terminal) restart(downtime time.Duration, change func(*use.Saved)) {
 	u := t.current()
 	u.Cancel(use.ErrShutdown)
@@ -206,7 +206,7 @@ func (t *terminal) restart(downtime time.Duration, change func(*use.Saved)) {
 	saved := u.Save()
 	change(saved)
 	time.Sleep(downtime)
-	saved.Born -= downtime // it refers to the time since boot, which is not virtual
+	saved.Born -= downtime // Born is based on the real time since boot, which synctest does not advance
 	_ = t.SetWriteDeadline(time.Time{})
 	t.start(saved)
 }
@@ -226,7 +226,7 @@ func (t *terminal) Apply(_ context.Context, c session.Control) {
 	}
 }
 
-// port is what a program has of a client.Port or a terminal.
+// port is the common interface of client.Port and terminalPort.
 type port interface {
 	io.ReadWriteCloser
 	Status() use.Status
@@ -248,7 +248,7 @@ func (p terminalPort) Close() error {
 		u := p.current()
 		u.Finish(2*time.Second, nil)
 		if isOver = !u.IsSuspended(); !isOver {
-			time.Sleep(time.Millisecond) // the next agent goes on
+			time.Sleep(time.Millisecond) // retry with the restarted agent
 		}
 	}
 	return nil

@@ -20,13 +20,13 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// scene is one device, named "stick", and the incidents of both hosts.
+// scene publishes one device named "stick", and collects the incidents of the owner and the consumer.
 type scene struct {
 	*bridgetest.World
-	way       barrier // to the gateway
-	agent     barrier // of the consumer
+	way       barrier // the link to the gateway
+	agent     barrier // pauses the consumer's agent
 	conns     []*bridgetest.Stream
-	socket    *socket // the owner's end of the last of conns
+	socket    *socket // the owner's end of the latest gateway connection
 	incidents []incident.Incident
 	isGateway bool
 }
@@ -37,7 +37,7 @@ func playScene(t *testing.T, rule profile.Rule, play func(*testing.T, *scene)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &scene{isGateway: rule.Match.Path == gatewayPath}
 		config := publish.Config{Ports: publish.Ports{Dial: s.dial}}
-		var mu sync.Mutex // the world may report before NewWorld has returned
+		var mu sync.Mutex // Report may be called before NewWorld returns
 		config.Report = func(i incident.Incident) {
 			mu.Lock()
 			defer mu.Unlock()
@@ -70,7 +70,7 @@ func (s *scene) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	return socket, nil
 }
 
-// atGateway returns what the gateway has got, and on how many connections.
+// atGateway returns the data that the gateway has received, and its total number of connections.
 func (s *scene) atGateway() (got string, connections int) {
 	synctest.Wait()
 	s.Set(func() {
@@ -94,7 +94,7 @@ func (s *scene) told() (all string) {
 	return all
 }
 
-// open starts a use whose program reads nothing.
+// open opens the device for a program that never reads.
 func (s *scene) open(o use.Options) *use.Use {
 	config := s.Uses(1, session.DefaultHold)
 	config.Report = s.note
@@ -121,7 +121,8 @@ func wantTold(t *testing.T, s *scene, has, lacks string) {
 	}
 }
 
-// TestWayToGatewayIsCut: a command with a limit never arrives late. Nothing else resets the connection.
+// During a gateway outage, the owner resets the TCP connection so that a stale command cannot be delivered late.
+// It does not reset the connection in any other case.
 func TestWayToGatewayIsCut(t *testing.T) {
 	const limit = 1500 * time.Millisecond
 	for name, c := range map[string]struct {
@@ -164,7 +165,8 @@ func TestWayToGatewayIsCut(t *testing.T) {
 	}
 }
 
-// TestModbusWriteEndsWithItsAgent: the kernel does not deliver a write that waits in the socket of a killed agent.
+// A socket with a pending Modbus write has a linger time of 0, so that the kernel drops the write if the agent is
+// killed.
 func TestModbusWriteEndsWithItsAgent(t *testing.T) {
 	playScene(t, profile.Rule{Match: profile.Match{Path: gatewayPath}, Protocol: "modbus"}, func(t *testing.T, s *scene) {
 		u := s.open(use.Options{})
@@ -184,7 +186,7 @@ func TestModbusWriteEndsWithItsAgent(t *testing.T) {
 	})
 }
 
-// TestCommandForAbsentStick: a command does not wait for an unplugged stick for longer than its limit.
+// A command for an unplugged stick is dropped after max_stale.
 func TestCommandForAbsentStick(t *testing.T) {
 	playScene(t, profile.Rule{MaxStale: time.Second}, func(t *testing.T, s *scene) {
 		u := s.open(use.Options{})
@@ -200,7 +202,7 @@ func TestCommandForAbsentStick(t *testing.T) {
 	})
 }
 
-// TestLossOfStickThatStaysAway: the consumer has the count although its session does not see the next port.
+// The consumer learns how many bytes were lost in an unplug, even if the stick never comes back.
 func TestLossOfStickThatStaysAway(t *testing.T) {
 	playScene(t, profile.Rule{}, func(t *testing.T, s *scene) {
 		u := s.open(use.Options{})
@@ -213,7 +215,7 @@ func TestLossOfStickThatStaysAway(t *testing.T) {
 	})
 }
 
-// TestCountBetweenSessions: the owner also counts what the device has sent after the end of the session.
+// The gap that the owner reports includes data that the device sent after the old session had expired.
 func TestCountBetweenSessions(t *testing.T) {
 	playScene(t, profile.Rule{}, func(t *testing.T, s *scene) {
 		open := session.Open{Device: "stick", ID: session.ID{1}, Attempt: 1}
@@ -233,8 +235,8 @@ func TestCountBetweenSessions(t *testing.T) {
 	})
 }
 
-// TestCountOfReplacedSession: a program that was hung up in an outage opens the device again, while the owner still
-// holds its session.
+// A program is hung up during an outage, and reopens the device while the owner still holds its old session. The
+// owner must report the exact size of the loss.
 func TestCountOfReplacedSession(t *testing.T) {
 	playScene(t, profile.Rule{}, func(t *testing.T, s *scene) {
 		s.DialOwner(session.Open{Device: "stick", ID: session.ID{1}})
@@ -247,7 +249,7 @@ func TestCountOfReplacedSession(t *testing.T) {
 	})
 }
 
-// TestReplugOfZigbeeStickIsNotBridged: its program is hung up.
+// Replugging a Zigbee stick hangs up its program instead of resuming the session.
 func TestReplugOfZigbeeStickIsNotBridged(t *testing.T) {
 	playScene(t, profile.Rule{}, func(t *testing.T, s *scene) {
 		s.Kind = "zigbee"
@@ -260,7 +262,8 @@ func TestReplugOfZigbeeStickIsNotBridged(t *testing.T) {
 	})
 }
 
-// TestConsumerStandsStill: it names itself as the cause, and its hold time begins anew.
+// When the consumer's host is suspended, its incidents blame the suspension instead of the owner, and the hold
+// time starts again afterwards.
 func TestConsumerStandsStill(t *testing.T) {
 	playScene(t, profile.Rule{MaxStale: time.Second}, func(t *testing.T, s *scene) {
 		u := s.open(use.Options{})
@@ -269,7 +272,7 @@ func TestConsumerStandsStill(t *testing.T) {
 		s.Cut()
 		time.Sleep(22 * time.Second)
 		s.agent.open()
-		_ = u.Send([]byte("open")) // it has waited in the program's port
+		_ = u.Send([]byte("open")) // stands for data that the program wrote during the pause
 		time.Sleep(3 * time.Second)
 		s.Set(func() { s.Down = false })
 		time.Sleep(3 * time.Second)
@@ -284,7 +287,7 @@ func TestConsumerStandsStill(t *testing.T) {
 	})
 }
 
-// TestOwnerStandsStill: it keeps the session for the hold time after the pause, and no longer.
+// After the owner's host has been suspended, it keeps a session for exactly one more hold time.
 func TestOwnerStandsStill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var agent barrier
@@ -311,7 +314,8 @@ func TestOwnerStandsStill(t *testing.T) {
 	})
 }
 
-// TestOnlyAProgramThatIsHungUpIsCalledSo: clients of ESPHome and Modbus TCP stay connected.
+// ESPHome and Modbus TCP clients stay connected when they lose their session, so their incidents must not report a
+// hang-up.
 func TestOnlyAProgramThatIsHungUpIsCalledSo(t *testing.T) {
 	for kind, told := range map[string][2]string{
 		"pty":              {"hangup: {program} was hung up", "lost its session"},
@@ -327,7 +331,8 @@ func TestOnlyAProgramThatIsHungUpIsCalledSo(t *testing.T) {
 	}
 }
 
-// TestTailOfPrintJob: the printer pauses for a minute after the program has closed.
+// A printer stalls for a minute after the program has closed the port. The rest of the job is still delivered,
+// unless there is a max_stale, a waiting program or a long outage.
 func TestTailOfPrintJob(t *testing.T) {
 	const job = 60000
 	for name, c := range map[string]struct {

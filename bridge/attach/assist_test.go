@@ -7,15 +7,15 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// Frames and answers of the Z-Wave Serial API.
+// A request, its response and the ACK of the Z-Wave Serial API.
 const (
 	zwaveAsk  = "\x01\x03\x00\x20\xdc"
 	zwaveHome = "\x01\x08\x01\x20\xc0\xff\xee\x01\x01\x07"
 	zwaveACK  = "\x06"
 )
 
-// TestAssistOverRestart: the next process continues the assist of a PTY. After a kill it does not
-// know whether a firmware update is under way, so all bytes pass unchanged.
+// A PTY's Z-Wave assist continues across a clean restart of the agent. After a crash, the agent cannot know
+// whether a firmware update is in progress, so the assist stays off until the program reopens the PTY.
 func TestAssistOverRestart(t *testing.T) {
 	r := newRestartBench(t)
 	r.end()

@@ -36,7 +36,7 @@ func TestAttach(t *testing.T) {
 	tests := []struct {
 		name string
 		spec client.AttachmentSpec
-		want error // nil: any
+		want error // nil accepts any error
 	}{
 		{"no device", client.AttachmentSpec{TCP: "127.0.0.1:0"}, nil},
 		{"neither PTY nor TCP", client.AttachmentSpec{Device: "lab"}, nil},
@@ -71,7 +71,7 @@ func TestAttach(t *testing.T) {
 	}
 }
 
-// TestAttachBeforeRun: Run sets up the attachments that were made before it.
+// Run sets up the attachments that were added before it started.
 func TestAttachBeforeRun(t *testing.T) {
 	a := attach.New(attach.Config{})
 	link := filepath.Join(t.TempDir(), "tty")
@@ -100,7 +100,7 @@ func TestAttachBeforeRun(t *testing.T) {
 	}
 }
 
-// TestStarted: after Started, Attach returns the port that the system chose.
+// Once the Started channel is closed, Attach returns the actual port number for a listener on port 0.
 func TestStarted(t *testing.T) {
 	for range 100 {
 		a := attach.New(attach.Config{})

@@ -21,7 +21,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// listen attaches the device and returns the address.
+// listen attaches the device to a TCP port and returns the port's address.
 func (b *bench) listen(busy profile.Busy) string {
 	b.t.Helper()
 	s, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", TCP: "127.0.0.1:0", Busy: busy}, attach.Requester{})
@@ -31,7 +31,7 @@ func (b *bench) listen(busy profile.Busy) string {
 	return s.Where
 }
 
-// dial connects a client whose calls fail after wait.Limit.
+// dial connects a client, with a deadline of wait.Limit.
 func (b *bench) dial(address string) net.Conn {
 	b.t.Helper()
 	conn, err := net.Dial("tcp", address)
@@ -56,7 +56,7 @@ func (b *bench) says(conn io.Writer, text string) {
 	}
 }
 
-// isClosed fails the test unless the client's connection closes without a byte.
+// isClosed checks that the agent closes conn without sending any data.
 func (b *bench) isClosed(who string, conn net.Conn) {
 	b.t.Helper()
 	if n, err := conn.Read(make([]byte, 1)); n != 0 || !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) {
@@ -64,9 +64,8 @@ func (b *bench) isClosed(who string, conn net.Conn) {
 	}
 }
 
-// TestSecondClientTakesOver: a second client takes the device when it sends its first bytes, or
-// after 2 s without any. None of its bytes is lost. A client that only connects and closes does
-// not take the device.
+// A second client takes over the device as soon as it sends data, or after 2 s if it stays silent. None of its
+// data is lost. A client that only connects and closes does not take over.
 func TestSecondClientTakesOver(t *testing.T) {
 	onVirtualBench(t, anyTCPPort, func(t *testing.T, b *virtualBench) {
 		first := b.connect()
@@ -98,8 +97,8 @@ func TestSecondClientTakesOver(t *testing.T) {
 	})
 }
 
-// TestProbeOfFreePort: a client that only connects and closes does not take the device from a user
-// of another attachment.
+// Port probes and browser requests to an idle listener must not take the device from a program that uses it
+// through the Go client.
 func TestProbeOfFreePort(t *testing.T) {
 	onVirtualBench(t, anyTCPPort, func(t *testing.T, b *virtualBench) {
 		user, err := b.client.OpenPort(t.Context(), "lab", client.PortOptions{})
@@ -108,7 +107,7 @@ func TestProbeOfFreePort(t *testing.T) {
 		}
 		defer user.Close()
 		for i := range 20 {
-			b.probe(time.Duration(i) * 5 * time.Millisecond) // a client that is silent for 100 ms asks for the device
+			b.probe(time.Duration(i) * 5 * time.Millisecond) // stay under 100 ms, after which a silent client opens the device
 		}
 		if _, err := io.WriteString(b.connect(), "GET / HTTP/1.1\r\n"); err != nil {
 			t.Fatal(err)
@@ -126,8 +125,8 @@ func TestProbeOfFreePort(t *testing.T) {
 	})
 }
 
-// TestClientComesBackInOutage: a client writes during an outage, and another client takes the device.
-// The first client's bytes do not reach the device any more, and the second does not wait for them.
+// A client writes during an outage, and then a second client takes over. The first client's pending data is
+// dropped, and does not delay the second client.
 func TestClientComesBackInOutage(t *testing.T) {
 	b := newBench(t, 0)
 	address := b.listen("")
@@ -181,7 +180,7 @@ func TestBusyOfListener(t *testing.T) {
 	t.Run("wait", func(t *testing.T) {
 		spec := anyTCPPort
 		spec.Busy = profile.BusyWait
-		// Only in virtual time is it certain that the agent sees the others while the first client is still there.
+		// Virtual time guarantees that the agent accepts the other clients while the first is still connected.
 		onVirtualBench(t, spec, func(t *testing.T, b *virtualBench) {
 			first := b.connect()
 			b.says(first, "first")
@@ -209,8 +208,8 @@ func TestBusyOfListener(t *testing.T) {
 	}
 }
 
-// TestRefusedClientIsNoGap: bytes of a client that got no device do not count as a gap. The client
-// notices by its closed connection, and may connect again every second.
+// Data from a refused client does not count as a gap. The closed connection already tells the client, which may
+// well retry every second.
 func TestRefusedClientIsNoGap(t *testing.T) {
 	b := newBenchOf(t, 0, profile.Rule{Busy: profile.BusyRefuse})
 	address := b.listen("")
@@ -231,8 +230,8 @@ func TestRefusedClientIsNoGap(t *testing.T) {
 	}
 }
 
-// TestWebPage: requests that a web page makes a browser send reach no device, and do not disturb
-// another client.
+// HTTP and HTTPS requests, such as a web page can trigger in a browser, never reach the device and do not disturb
+// a connected client.
 func TestWebPage(t *testing.T) {
 	for _, listener := range []string{"tcp", "rfc2217"} {
 		t.Run(listener, func(t *testing.T) {

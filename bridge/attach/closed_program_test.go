@@ -11,13 +11,13 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// beginOutage makes the network drop everything in silence.
+// beginOutage makes the network silently drop all traffic.
 func (b *virtualBench) beginOutage() {
 	b.world.Set(func() { b.world.Silent = true })
 	b.world.Freeze()
 }
 
-// endOutage repairs the network. The streams from before do not recover.
+// endOutage restores the network. Streams that were opened earlier stay broken.
 func (b *virtualBench) endOutage() {
 	b.world.Set(func() { b.world.Silent = false })
 	b.world.Cut()
@@ -38,11 +38,12 @@ func (b *virtualBench) atDevice() string {
 	return string(got)
 }
 
-// TestNextProgramAfterOutage: a program writes "a" in an outage and closes, and the next one writes "b".
+// A program writes "a" during an outage and closes, and the next program writes "b". The "a" is dropped only if
+// the first program waited long enough to have timed out.
 func TestNextProgramAfterOutage(t *testing.T) {
 	for name, c := range map[string]struct {
-		hasSession bool          // the first program has connected before the outage
-		waits      time.Duration // from its write to its close
+		hasSession bool          // the first program connects before the outage
+		waits      time.Duration // time between the first program's write and its close
 		want       string
 		wantLost   uint64
 	}{
@@ -77,7 +78,8 @@ func TestNextProgramAfterOutage(t *testing.T) {
 	}
 }
 
-// TestTimeoutsInARow: the end of one program must not delay the next, or its wait would seem shorter than it was.
+// Several programs in a row time out during an outage, and all their requests are dropped. Closing one program
+// must not delay serving the next, or the agent would underestimate how long the next one waited.
 func TestTimeoutsInARow(t *testing.T) {
 	onVirtualBench(t, anyTCPPort, func(t *testing.T, b *virtualBench) {
 		b.beginOutage()
@@ -100,7 +102,8 @@ func TestTimeoutsInARow(t *testing.T) {
 	})
 }
 
-// TestOwnSessionDoesNotBlockAfterManyTimeouts: the owner still holds the first program's session.
+// After many programs have timed out in an outage, the owner still holds the first one's session. That session
+// must not cause the latest program to be refused as busy.
 func TestOwnSessionDoesNotBlockAfterManyTimeouts(t *testing.T) {
 	onVirtualBenchWith(t, profile.Rule{Busy: profile.BusyRefuse, Hold: time.Minute}, anyTCPPort, func(t *testing.T, b *virtualBench) {
 		program := b.connectForLong()
@@ -112,7 +115,7 @@ func TestOwnSessionDoesNotBlockAfterManyTimeouts(t *testing.T) {
 			program = b.connect()
 		}
 		defer program.Close()
-		time.Sleep(time.Second) // a silent client gets the device only after a moment
+		time.Sleep(time.Second) // a client that sends nothing opens the device after a short delay
 		b.endOutage()
 		time.Sleep(time.Second)
 		b.wantFlow(program)
@@ -159,7 +162,7 @@ func TestRequestOfLastProgramIsDeliveredIfNoOtherFollows(t *testing.T) {
 
 func TestRestOfUploadIsNotDroppedForNextProgram(t *testing.T) {
 	onVirtualBench(t, anyTCPPort, func(t *testing.T, b *virtualBench) {
-		upload := bridgetest.Noise(1, 100_000) // more than the device accepts while nobody reads it
+		upload := bridgetest.Noise(1, 100_000) // more than the device can buffer
 		first := b.connect()
 		_, _ = first.Write(upload)
 		time.Sleep(time.Second)

@@ -7,10 +7,10 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// USBSocket is a chip's connection to the kernel.
+// USBSocket is the emulated USB chip's connection to the kernel.
 type USBSocket = usbport.Socket
 
-// PlayKernel lets the tests of virtual sticks compile. The portable back end has no such sticks.
+// PlayKernel is a stub that lets the USB tests compile. The portable build has no virtual USB sticks.
 func (a *Attacher) PlayKernel(func() (USBSocket, error), func(line.Settings)) {
 	panic("no virtual sticks")
 }

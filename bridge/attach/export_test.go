@@ -11,8 +11,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// WantedLine returns the line settings that an application has set on a PTY, as far as the Attacher
-// has noticed.
+// WantedLine returns the latest line settings that the Attacher has seen a program set on a PTY.
 func (a *Attacher) WantedLine(id string) line.Settings {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -25,14 +24,14 @@ func (a *Attacher) ListenOn(id string, l net.Listener) {
 	t.side = streamport.New(t.Attachment, func(context.Context) (net.Listener, error) { return l, nil }, &a.browsers)
 }
 
-// IsRunning reports whether Run has begun and not ended.
+// IsRunning reports whether Run is in progress.
 func (a *Attacher) IsRunning() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.newContext != nil
 }
 
-// RecordedBaud returns the baud rate in the record: the one that an application has set.
+// RecordedBaud returns the baud rate that the program requested, as stored in the handover record.
 func RecordedBaud(memory *os.File) uint32 {
 	r, _ := record.Read(memory)
 	return r.Wanted.Baud

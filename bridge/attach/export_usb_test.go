@@ -10,10 +10,10 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// USBSocket is a chip's connection to the kernel.
+// USBSocket is the emulated USB chip's connection to the kernel.
 type USBSocket = usbport.Socket
 
-// PlayKernel replaces the kernel's side of virtual sticks. Call it before Run.
+// PlayKernel replaces the kernel's side of virtual USB sticks with the given fakes. Call it before Run.
 func (a *Attacher) PlayKernel(plug func() (USBSocket, error), preset func(line.Settings)) {
 	a.system.usb.Plug = func() (USBSocket, int, error) {
 		socket, err := plug()

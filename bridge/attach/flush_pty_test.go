@@ -23,9 +23,9 @@ func flushInput(t *testing.T, app *os.File) {
 	}
 }
 
-// becomesReadable reports whether poll reports bytes within 50 ms.
+// becomesReadable reports whether app becomes readable within 50 ms.
 func becomesReadable(app *os.File) (is bool) {
-	raw, _ := app.SyscallConn() // flushInput has checked it
+	raw, _ := app.SyscallConn() // flushInput has already checked this error
 	_ = raw.Control(func(fd uintptr) {
 		n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 50)
 		is = n > 0
@@ -33,7 +33,8 @@ func becomesReadable(app *os.File) (is bool) {
 	return is
 }
 
-// TestFlushCutsNoHole: the device answers after the flush, but before its owner could learn of that.
+// The device sends data after the program has flushed its input, but before the owner can know about the flush.
+// The program must receive all of that data.
 func TestFlushCutsNoHole(t *testing.T) {
 	b := newLinesBench(t, profile.Rule{})
 	b.reach(true)
@@ -43,15 +44,15 @@ func TestFlushCutsNoHole(t *testing.T) {
 	flushInput(t, app)
 	mustWrite(t, b.port.FromDevice, []byte("one "))
 	wait.Receive(t, "the owner's read", taken)
-	mustWrite(t, b.port.FromDevice, []byte("two ")) // stays in the driver
+	mustWrite(t, b.port.FromDevice, []byte("two ")) // stays in the driver's buffer
 	b.reach(true)
-	b.writes(app) // the agents have dealt with the flush
+	b.writes(app) // ensures that both agents have handled the flush
 	close(letGo)
 	mustWrite(t, b.port.FromDevice, []byte("end "))
 	wantRead(t, app, []byte("one two "))
 }
 
-// TestFlushDropsBacklog: no byte that the application has left unread comes after its flush.
+// An input flush discards all unread data, including data that is still queued in the agent.
 func TestFlushDropsBacklog(t *testing.T) {
 	b := newLinesBench(t, profile.Rule{})
 	b.reach(true)
@@ -61,13 +62,13 @@ func TestFlushDropsBacklog(t *testing.T) {
 		mustWrite(t, b.port.FromDevice, bytes.Repeat([]byte("o"), size))
 		wait.Until(t, "the old bytes arrive", func() bool { return b.status().Received == all })
 		b.reach(false)
-		b.becomes(use.Holding) // the stream's reader has passed on its last frame
+		b.becomes(use.Holding) // ensures that the stream reader has delivered its last frame
 		flushInput(t, app)
 		if becomesReadable(app) {
 			t.Errorf("%d bytes: some have moved up into the emptied PTY", size)
 		}
 		b.reach(true)
-		b.writes(app) // the agents have dealt with the flush
+		b.writes(app) // ensures that both agents have handled the flush
 		mustWrite(t, b.port.FromDevice, []byte("new"))
 		wantRead(t, app, []byte("new"))
 	}

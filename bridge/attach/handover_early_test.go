@@ -22,7 +22,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// stampedPort is a device that accepts all bytes at once, and notes the line settings for each.
+// stampedPort is a fake port that never blocks writes. It records the line settings in effect for each byte.
 type stampedPort struct {
 	*bridgetest.Port
 	mu  sync.Mutex
@@ -48,14 +48,15 @@ func (p *stampedPort) TryWrite(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// all returns the bytes so far.
+// all returns the data written so far, grouped by line settings.
 func (p *stampedPort) all() []stamped {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Clone(p.got)
 }
 
-// newRestartBenchAt is newReborn for a device with a rule. The device is out of reach at first.
+// newRestartBenchAt is like newRestartBench, but publishes a stampedPort with the given rule. The owner starts out
+// unreachable.
 func newRestartBenchAt(t *testing.T, one profile.Rule) (*restartBench, *stampedPort) {
 	r, port := newRestartBench(t), &stampedPort{Port: bridgetest.NewPort()}
 	r.reach(false)
@@ -88,8 +89,8 @@ func newRestartBenchAt(t *testing.T, one profile.Rule) (*restartBench, *stampedP
 	return r, port
 }
 
-// isRead waits until the agent has read the written bytes. If bytes still wait in the kernel when
-// the settings change, nobody can tell which of them were written before the change.
+// isRead waits until the agent has read everything from the PTY. If data is still in the kernel when the settings
+// change, the agent cannot tell which part was written before the change.
 func (r *restartBench) isRead() {
 	r.t.Helper()
 	raw, err := r.files.master().SyscallConn()
@@ -112,8 +113,8 @@ func (r *restartBench) isRead() {
 	})
 }
 
-// setBaud sets the baud rate and waits until the agent has noticed: bytes written earlier count as
-// written before the change.
+// setBaud sets the baud rate and waits until the agent has seen the change. Data written before that point would
+// be sent at the old rate.
 func (r *restartBench) setBaud(app *os.File, baud uint32) {
 	r.t.Helper()
 	setBaud(r.t, app, baud)
@@ -122,9 +123,9 @@ func (r *restartBench) setBaud(app *os.File, baud uint32) {
 	})
 }
 
-// An application writes and sets the baud rate before the first session, partly with one process
-// and partly with the next. The device gets the bytes in order, each at the rate of that time, and
-// all with the device's own framing, which a terminal cannot express.
+// A program writes and changes the baud rate before the first session opens, while the agent restarts several
+// times. The device must get the data in order, each part at the rate at which it was written. The rule's parity
+// and data bits, which a PTY cannot represent, apply throughout.
 func TestRestartBeforeSession(t *testing.T) {
 	for _, closes := range []bool{false, true} {
 		name := "open"
@@ -173,7 +174,7 @@ func TestRestartBeforeSession(t *testing.T) {
 	}
 }
 
-// The next application has the baud rate that the previous one set, and still the device's framing.
+// A second program inherits the baud rate that the first one set, and keeps the rule's parity and data bits.
 func TestFramingOfNextApplication(t *testing.T) {
 	framed, err := line.Parse("9600e71")
 	if err != nil {
@@ -199,8 +200,7 @@ func TestFramingOfNextApplication(t *testing.T) {
 	}
 }
 
-// Bytes that wait for the first session are dropped at the age of max_stale, as those that wait for a
-// resume.
+// max_stale also applies to data that is queued before the first session opens.
 func TestStaleBeforeSession(t *testing.T) {
 	r, port := newRestartBenchAt(t, profile.Rule{MaxStale: 50 * time.Millisecond})
 	app := r.open()
@@ -221,7 +221,7 @@ func TestStaleBeforeSession(t *testing.T) {
 	}
 }
 
-// An application that writes single bytes makes a long list of writes in the record.
+// Single-byte writes each get an entry in the handover record. Thousands of them must survive a restart.
 func TestRestartBeforeSessionWithSingleBytes(t *testing.T) {
 	r, port := newRestartBenchAt(t, profile.Rule{})
 	app := r.open()
@@ -241,8 +241,8 @@ func TestRestartBeforeSessionWithSingleBytes(t *testing.T) {
 	}
 }
 
-// A process ends between OPEN and ACCEPT, so the owner has a session that nobody uses. The next
-// process still gets the device, even with busy "refuse".
+// The agent stops between OPEN and ACCEPT, which leaves an orphaned session at the owner. The restarted agent must
+// still get the device, even with busy "refuse".
 func TestRestartBetweenOpenAndAccept(t *testing.T) {
 	r, port := newRestartBenchAt(t, profile.Rule{Busy: profile.BusyRefuse})
 	app := r.open()

@@ -17,8 +17,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// While the owner is out of reach, the application's bytes wait in the session, in the reader and in
-// the kernel. All arrive once after the restart, with the changed settings at their place.
+// While the owner is unreachable, the program's data fills the session, the agent's read buffer and the kernel.
+// After several restarts, every byte must arrive exactly once, and the baud rate change must be applied.
 func TestRestartWithFullSession(t *testing.T) {
 	r := newRestartBench(t)
 	app := r.open()
@@ -34,7 +34,7 @@ func TestRestartWithFullSession(t *testing.T) {
 		}
 		written <- err
 	}()
-	wait.Until(r.t, "the session is full", func() bool { return r.status().Sent > 262144-4096-128 }) // the next piece does not fit: some room is reserved for controls
+	wait.Until(r.t, "the session is full", func() bool { return r.status().Sent > 262144-4096-128 }) // full means no room for another read plus the reserve for control frames
 	for range 3 {
 		r.restart()
 		r.becomes(use.Holding)
@@ -54,7 +54,7 @@ func TestRestartWithFullSession(t *testing.T) {
 	}
 }
 
-// Bytes that the application has not read stay at the owner or in the terminal.
+// Data that the program has not read yet survives restarts, either at the owner or in the PTY.
 func TestRestartWithSlowApplication(t *testing.T) {
 	r := newRestartBench(t)
 	app := r.open()
@@ -75,7 +75,7 @@ func TestRestartWithSlowApplication(t *testing.T) {
 	}
 }
 
-// The next process delivers what an application wrote before it closed.
+// A restarted agent delivers the data that a program wrote before it closed the PTY.
 func TestRestartAfterClose(t *testing.T) {
 	r := newRestartBench(t)
 	app := r.open()
@@ -90,15 +90,15 @@ func TestRestartAfterClose(t *testing.T) {
 	wantRead(t, r.stick, []byte("last words"))
 	r.released()
 	r.await(registry.StateAvailable)
-	// The next application gets a new use.
+	// The next program gets a new session.
 	app = r.open()
 	r.becomes(use.Connected)
 	mustWrite(t, r.stick, []byte("fresh"))
 	wantRead(t, app, []byte("fresh"))
 }
 
-// An application opens while the last bytes of the previous one still wait. The next process delivers
-// those first, and then serves the application.
+// A program opens the PTY while the previous program's data is still queued. The restarted agent delivers that
+// data first, and then serves the new program.
 func TestRestartWithNextApplication(t *testing.T) {
 	r := newRestartBench(t)
 	app := r.open()
@@ -120,7 +120,8 @@ func TestRestartWithNextApplication(t *testing.T) {
 	}
 }
 
-// While no agent runs, applications open, set and close the terminal.
+// Programs open the PTY, write and change the baud rate while the agent is stopped. The agent must pick all of
+// that up when it starts.
 func TestRestartSeesWhatHappenedMeanwhile(t *testing.T) {
 	r := newRestartBench(t)
 	app := r.open()
@@ -156,8 +157,8 @@ func (r *restartBench) wantBaud(want uint32) {
 	})
 }
 
-// After a crash nobody knows which bytes were delivered. None are sent again, both ends count a gap,
-// and the application keeps its terminal.
+// After a crash, the agent cannot know which bytes were delivered. It resends nothing, both ends count a gap, and
+// the program keeps its PTY.
 func TestCrash(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
@@ -206,7 +207,7 @@ func TestCrash(t *testing.T) {
 			if !strings.Contains(r.log.String(), "terminal taken over from a process that was killed") {
 				t.Error("the log does not mention it")
 			}
-			// The next restart is without a crash, and loses nothing.
+			// A subsequent clean restart loses nothing.
 			r.restart()
 			mustWrite(t, app, []byte("whole"))
 			wantRead(t, r.stick, []byte("whole"))
@@ -237,8 +238,8 @@ func TestRestartThenCrash(t *testing.T) {
 	}
 }
 
-// If the configuration has another device at the same path, the application is hung up: it must not
-// continue with that device.
+// If the agent restarts with a different device at the same path, it hangs up the program instead of silently
+// connecting it to the new device.
 func TestRestartWithAnotherDevice(t *testing.T) {
 	r := newRestartBench(t)
 	app := r.open()
@@ -256,7 +257,7 @@ func TestRestartWithAnotherDevice(t *testing.T) {
 	wantRead(t, r.stick, []byte("new"))
 }
 
-// A terminal in the store is hung up too when the hold time is over.
+// Detach hangs up a PTY even though the file store holds a copy of it. It also removes the copy and the link.
 func TestHangUpOfKeptTerminal(t *testing.T) {
 	r := newRestartBench(t)
 	app := r.open()
@@ -276,7 +277,7 @@ func TestHangUpOfKeptTerminal(t *testing.T) {
 	}
 }
 
-// A kicked attachment does not kick back after a restart.
+// An attachment that lost its device to another client does not take it back after a restart.
 func TestRestartWhileKicked(t *testing.T) {
 	r := newRestartBench(t)
 	app := r.open()
@@ -318,7 +319,7 @@ func TestRestartWithSpoiledFiles(t *testing.T) {
 			r.becomes(use.Connected)
 			mustWrite(t, again, []byte("new"))
 			wantRead(t, r.stick, []byte("new"))
-			r.restart() // the new one is kept as the old was
+			r.restart() // the replacement PTY must survive a restart too
 			mustWrite(t, r.stick, []byte("kept"))
 			wantRead(t, again, []byte("kept"))
 			if s := r.status(); s.Resumed != 1 || s.Gaps != 0 {
@@ -328,7 +329,7 @@ func TestRestartWithSpoiledFiles(t *testing.T) {
 	}
 }
 
-// lockNode makes each further open of a terminal fail.
+// lockNode locks a PTY so that further opens fail.
 func lockNode(master *os.File) {
 	raw, err := master.SyscallConn()
 	if err == nil {
@@ -336,7 +337,8 @@ func lockNode(master *os.File) {
 	}
 }
 
-// The keeper disappears while a program uses the PTY. A stop then closes the PTY, so it must free the device.
+// If the keeper process is gone, stopping the agent closes the PTY. The agent must then end the session to free
+// the device.
 func TestStopWithoutKeeperEndsSession(t *testing.T) {
 	r := newRestartBench(t)
 	r.open()

@@ -38,7 +38,7 @@ func (b *virtualBench) connectForLong() net.Conn {
 	return conn
 }
 
-// isHungUp reads what a client has received, and reports whether its connection has ended.
+// isHungUp drains conn and reports whether the agent has closed it.
 func isHungUp(conn net.Conn) bool {
 	_ = conn.SetReadDeadline(time.Now().Add(time.Millisecond))
 	defer conn.SetReadDeadline(time.Time{})
@@ -46,7 +46,7 @@ func isHungUp(conn net.Conn) bool {
 	return !errors.Is(err, os.ErrDeadlineExceeded)
 }
 
-// wantFlow checks that bytes pass in both directions, and that the device gets no others.
+// wantFlow checks that data flows in both directions, and that the device receives nothing extra.
 func (b *virtualBench) wantFlow(conn net.Conn) {
 	b.t.Helper()
 	_, _ = conn.Write([]byte("down"))
@@ -116,7 +116,7 @@ func TestHangupValues(t *testing.T) {
 	for _, c := range []struct {
 		fault   string
 		happen  func(*virtualBench)
-		hangsUp string // the values that do
+		hangsUp string // the hangup settings under which the program is hung up
 	}{
 		{"an outage of 8 s", outage(8 * time.Second), ""},
 		{"an outage of 10 minutes", outage(10 * time.Minute), "outage replug"},
@@ -167,7 +167,8 @@ func TestReplugHangsUpOnce(t *testing.T) {
 	})
 }
 
-// TestNeverDeliversNoLateCommand: a program writes a numbered command each second, through an outage of any length.
+// With hangup "never", a program writes a numbered command every second during outages of various lengths. Each
+// command must either arrive in time or be counted as lost.
 func TestNeverDeliversNoLateCommand(t *testing.T) {
 	// A consumer notices the outage 2 s after its first write, and then the hold time begins.
 	const latest = session.UnackedDeadAfter + session.DefaultHold
@@ -265,12 +266,12 @@ func TestLongWaitEndsWithItsProgram(t *testing.T) {
 	})
 }
 
-// TestQueuedClientsShareOneHoldTime: scripts write and close in an outage. If each waited for a hold time of its
-// own behind the others, the last one's command would arrive minutes late.
+// Several scripts each write a command and close during an outage. Their hold times must run concurrently, or the
+// last command would arrive minutes late.
 func TestQueuedClientsShareOneHoldTime(t *testing.T) {
 	const (
 		pause  = 2 * time.Second
-		latest = session.DefaultHold + time.Second // the last second is for this test's own steps
+		latest = session.DefaultHold + time.Second // one second of slack for the test itself
 	)
 	rfc2217 := client.AttachmentSpec{Device: "lab", RFC2217: "127.0.0.1:0", Hangup: client.HangupNever}
 	for _, spec := range []client.AttachmentSpec{tcpPortWith(client.HangupNever), rfc2217} {
@@ -297,7 +298,8 @@ func TestQueuedClientsShareOneHoldTime(t *testing.T) {
 	}
 }
 
-// TestNeverRestoresSettings: an RFC 2217 client changes its settings during a long wait.
+// With hangup "never", an RFC 2217 client changes its settings during a long outage. Afterwards the device gets
+// the final settings, but none of the data, pulses or breaks from the outage.
 func TestNeverRestoresSettings(t *testing.T) {
 	const (
 		negotiate = "\xff\xfb\x2c"
@@ -377,7 +379,8 @@ func TestSuggestedHangup(t *testing.T) {
 	})
 }
 
-// TestLongWaitOfPTYSurvivesRestart: the next process neither takes the device nor delivers what was written meanwhile.
+// A PTY with hangup "never" is still waiting after its hold time when the agent restarts. The new agent must not
+// take the device from another client, or deliver data written during the wait.
 func TestLongWaitOfPTYSurvivesRestart(t *testing.T) {
 	for name, restart := range map[string]func(*restartBench){
 		"restart": (*restartBench).restart,

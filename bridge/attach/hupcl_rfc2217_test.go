@@ -15,7 +15,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// TestHUPCLOfRFC2217: a written hupcl acts at the orderly close of a client that has negotiated, and at nothing else.
+// With hupcl set explicitly in the rule, DTR and RTS drop when a client that negotiated RFC 2217 closes normally.
+// They must not drop in any other case.
 func TestHUPCLOfRFC2217(t *testing.T) {
 	written, twice := profile.Rule{HUPCL: line.DriveOn}, []string{"none", "dtr+rts", "none"}
 	for name, c := range map[string]struct {

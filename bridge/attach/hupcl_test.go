@@ -17,7 +17,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// linesBench is a restartBench whose stick has modem lines. The stick is out of reach at first.
+// linesBench is a restartBench whose device has modem lines. The owner starts out unreachable.
 type linesBench struct {
 	*restartBench
 	port *stampedPort
@@ -53,12 +53,12 @@ func (b linesBench) writes(app *os.File) {
 func (b linesBench) closes(app *os.File) {
 	b.t.Helper()
 	_ = app.Close()
-	// A consumer gives up its last bytes after 15 s, and is ready then too.
+	// The limit must be under 15 s: at that point the consumer drops undelivered data and becomes ready anyway.
 	wait.Within(b.t, "the attachment to be ready", 10*time.Second, returns(use.Ready, func() use.State { return b.status().State }))
 	b.released()
 }
 
-// wantLines expects these changes of the outputs since the port's open.
+// wantLines checks the sequence of DTR and RTS changes since the port was opened.
 func (b linesBench) wantLines(when string, want ...string) {
 	b.t.Helper()
 	var have []string
@@ -119,7 +119,7 @@ func TestHUPCLOnlyAtAClose(t *testing.T) {
 		t.Fatalf("the application read %d bytes, %v; want a hang-up", n, err)
 	}
 	b.closes(app)
-	b.restart() // so that the new PTY is there
+	b.restart() // ensures that the replacement PTY exists
 	app = b.use()
 	b.wantLines("after a hang-up")
 	if err := b.attacher.Detach(b.status().ID); err != nil {
@@ -130,8 +130,8 @@ func TestHUPCLOnlyAtAClose(t *testing.T) {
 	b.wantLines("after a detach")
 }
 
-// TestHUPCLBeforeTheAnswer: the touch at 1200 baud has closed before the consumer knows the
-// device's capabilities.
+// A program opens the PTY at 1200 baud and closes it (the Arduino reset) before the consumer has learned the
+// device's capabilities. The modem lines must still drop.
 func TestHUPCLBeforeTheAnswer(t *testing.T) {
 	for name, meanwhile := range map[string]func(linesBench){"at once": func(linesBench) {}, "after a restart": linesBench.restart} {
 		t.Run(name, func(t *testing.T) {
@@ -152,7 +152,8 @@ func TestHUPCLBeforeTheAnswer(t *testing.T) {
 	}
 }
 
-// TestHUPCLOfAnApplication: picocom sets HUPCL itself. That moves no line that the rule fixes.
+// Some programs, such as picocom, set HUPCL themselves. This must not change modem lines that the rule sets to a
+// fixed state.
 func TestHUPCLOfAnApplication(t *testing.T) {
 	b := newLinesBench(t, profile.Rule{DTR: line.DriveOn, RTS: line.DriveOn})
 	b.reach(true)

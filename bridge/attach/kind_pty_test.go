@@ -12,8 +12,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// TestKindOfRule: a radio has no USB IDs, but its rule names its kind. So stale commands are dropped
-// after an outage: the application has repeated them or given up.
+// A radio without USB IDs gets its profile through the kind in its rule. The profile's max_stale must then drop
+// old commands after an outage.
 func TestKindOfRule(t *testing.T) {
 	const stale = 50 * time.Millisecond
 	b := newBenchOf(t, 0, profile.Rule{Kind: "zwave"}, profile.Profile{Name: "zwave", Kind: "zwave", MaxStale: stale})
@@ -26,7 +26,7 @@ func TestKindOfRule(t *testing.T) {
 	b.await(registry.StateInUse)
 	exchange(t, app, b.stick, []byte("to"), []byte("fro"), func() {})
 	b.reach(false, true)
-	<-time.After(2 * stale) // otherwise it would join the burst written before
+	<-time.After(2 * stale) // keeps this write out of the previous burst
 	if _, err := app.Write([]byte("old ")); err != nil {
 		t.Fatal(err)
 	}

@@ -17,14 +17,14 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestLineHistories plays random histories with two consumers, and checks after each step:
+// TestLineHistories runs random sequences of operations on two consumers, and checks after each step:
 //
-//   - An untouched PTY shows the attachment's line, else the rule's. A touched one shows what was set.
-//   - Each byte reaches the stick with the settings that were in force when it was written.
-//   - On a shared device these are the last setter's. The open of a PTY with settings of its own sets them.
+//   - A PTY reports the settings that a program last set, or else the attachment's, or else the rule's.
+//   - Each byte reaches the device with the settings that were in effect when it was written.
+//   - On a shared device, the latest change wins. Opening a PTY that has its own settings counts as a change.
 func TestLineHistories(t *testing.T) {
 	var playing sync.WaitGroup
-	turns := make(chan struct{}, 16) // a history mostly waits
+	turns := make(chan struct{}, 16) // 16 at a time, since each run mostly waits
 	for seed := range seeds.Few(t, 64) {
 		turns <- struct{}{}
 		playing.Go(func() {
@@ -35,16 +35,16 @@ func TestLineHistories(t *testing.T) {
 	playing.Wait()
 }
 
-// history is a lineWorld with what the rules say about it.
+// history combines a lineWorld with a model of the expected line settings.
 type history struct {
 	*lineWorld
 	random  *rand.Rand
-	frame   line.Settings // has the data bits and the parity of the stick
+	frame   line.Settings // the device's data bits and parity
 	all     []*consumer
-	set     map[*consumer]line.Settings // by the last tcsetattr; zero: untouched
-	now     line.Settings               // of the stick, while it is in use
-	chosen  bool                        // now comes from a consumer, not from the rule
-	written []line.Settings             // for the bytes that are on their way
+	set     map[*consumer]line.Settings // from the last tcsetattr, or zero if there was none
+	now     line.Settings               // the device's settings while it is in use
+	chosen  bool                        // whether the now field came from a consumer rather than the rule
+	written []line.Settings             // expected settings of each byte in flight
 	told    []string
 }
 
@@ -74,7 +74,7 @@ func (h *history) tell(format string, args ...any) {
 	h.logger("test").Info(h.told[len(h.told)-1])
 }
 
-// anyLine has few results, so that equal settings are frequent.
+// anyLine returns random settings from a small set, so that repeats are common.
 func (h *history) anyLine() line.Settings {
 	s, _ := line.Parse(pick(h, "115200n81", "115200n81", "9600n81", "9600n82", "57600n81", "57600n81/rtscts", "250000n81/xonxoff"))
 	return s.WithFrameOf(h.frame)
@@ -84,7 +84,7 @@ func (h *history) anySpecLine() line.Settings {
 	return pick(h, line.Settings{}, line.Settings{}, h.anyLine())
 }
 
-// own returns the settings that go with an open; zero: none.
+// own returns the settings that c requests when it opens the device, or zero if it requests none.
 func (h *history) own(c *consumer) line.Settings { return cmp.Or(h.set[c], c.spec.Line) }
 
 func (h *history) open() []*consumer {
@@ -142,7 +142,7 @@ func (h *history) check() {
 	}
 }
 
-// tcsetattr sets other settings, or writes back what the PTY shows.
+// tcsetattr applies either random settings or the PTY's current ones.
 func (h *history) tcsetattr(c *consumer) {
 	s := pick(h, h.anyLine(), c.shown().WithFrameOf(h.frame))
 	h.tell("%d sets %v", c.id[0], s)
@@ -156,7 +156,7 @@ func (h *history) setAndWait(c *consumer) {
 	h.write(c)
 }
 
-// begin opens the PTY as cat, a program or stty does.
+// begin opens the PTY in one of three ways: without settings like cat, with settings, or only briefly like stty.
 func (h *history) begin(c *consumer) {
 	if h.rule.Busy != profile.BusyShare {
 		for _, other := range h.open() {
@@ -192,14 +192,14 @@ func (h *history) close(c *consumer) {
 	c.awaitNoSession()
 }
 
-// losePTY notes that the consumer's PTY was replaced by an untouched one.
+// losePTY updates the model after the consumer's PTY has been replaced by a fresh one.
 func (h *history) losePTY(c *consumer) {
 	c.forget()
 	delete(h.set, c)
 }
 
 func (h *history) attachAgain(c *consumer) {
-	if !h.old { // else its first look at the registry might find what a session has left
+	if !h.old { // an old owner may publish a past session's settings instead of the rule's
 		c.spec.Line = h.anySpecLine()
 	}
 	h.tell("%d detaches, and attaches with the line %q", c.id[0], c.spec.Line)
@@ -243,7 +243,8 @@ func (h *history) restart(c *consumer) {
 	}
 }
 
-// startAlone starts an agent that reaches nobody at first. A new PTY has the right line at once.
+// startAlone starts the consumer's agent during an outage, and checks that a new PTY has the correct settings
+// anyway.
 func (h *history) startAlone(c *consumer) {
 	h.change(func() { h.cut = true })
 	c.start()
@@ -253,7 +254,7 @@ func (h *history) startAlone(c *consumer) {
 	h.change(func() { h.cut = false })
 }
 
-// meanwhile writes and sets while no byte can reach the stick.
+// meanwhile writes data and changes settings. Call it while the device is unreachable.
 func (h *history) meanwhile(c *consumer) {
 	if c.app == nil {
 		return
@@ -271,7 +272,7 @@ func (h *history) restartOwner(c *consumer) {
 	for _, c := range open {
 		wait.For(h.t, "connected", returns(false, func() bool { return c.status().State == use.Connected }))
 	}
-	// The new owner knows only what the open PTYs tell it.
+	// The restarted owner can only learn settings from the PTYs that are open.
 	possible := []line.Settings{h.now}
 	if !slices.ContainsFunc(open, func(c *consumer) bool { return h.own(c) == h.now }) {
 		possible = nil
@@ -281,7 +282,7 @@ func (h *history) restartOwner(c *consumer) {
 	}
 	if len(open) == 1 {
 		h.now, h.chosen = possible[0], !h.own(open[0]).IsZero()
-		if c.app != nil && pick(h, true, false) { // bytes would be lost with the session
+		if c.app != nil && pick(h, true, false) { // no writes here, since they would be lost with the session
 			h.tcsetattr(c)
 			c.awaitNoticed(h.set[c])
 		}
@@ -293,7 +294,7 @@ func (h *history) restartOwner(c *consumer) {
 	for _, c := range open {
 		c.awaitState(use.Connected)
 	}
-	for _, c := range open { // then the owner has all that they sent before
+	for _, c := range open { // ensures that the owner has received all earlier settings
 		c.write()
 		h.now = h.take(1)[0]
 	}
@@ -317,7 +318,7 @@ func (h *history) outage(c *consumer) {
 	h.setCut(false)
 }
 
-// hangUp makes the agent replace the PTY, as after the hold time.
+// hangUp makes the agent replace the PTY, as it does when the hold time expires.
 func (h *history) hangUp(c *consumer) {
 	if c.app == nil {
 		return
@@ -333,7 +334,7 @@ func (h *history) hangUp(c *consumer) {
 
 func (h *history) changeRule(*consumer) {
 	next := h.anyLine()
-	if h.old || next == h.rule.Line || len(h.open()) > 1 { // two may have come back in any order
+	if h.old || next == h.rule.Line || len(h.open()) > 1 { // two consumers may have reconnected in either order
 		return
 	}
 	h.tell("the rule has %v now", next)

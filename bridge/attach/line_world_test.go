@@ -28,26 +28,26 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// lineWorld has an owner with one stick, a registry, and consumers with real PTYs. The stick notes
-// the line settings of each byte. It runs in real time, since synctest cannot wait for a PTY.
+// lineWorld has an owner with one device, a registry, and consumers with real PTYs. The device records the line
+// settings of each byte. It runs in real time, since synctest cannot wait for a PTY.
 type lineWorld struct {
 	t       *testing.T
 	log     lockedBuffer
 	rule    profile.Rule
-	old     bool // the registry has no RuleLine, as with an owner of 0.1.0
+	old     bool // omit RuleLine from the registry, like a version 0.1.0 owner
 	rescan  chan struct{}
-	endNode func() // ends the owner
+	endNode func() // stops the owner
 
 	mu        sync.Mutex
-	publisher *publish.Publisher // nil: the owner is down
+	publisher *publish.Publisher // nil while the owner is down
 	serve     func(net.Conn, identity.NodeID)
-	cut       bool // consumers reach neither owner nor registry
+	cut       bool // the owner and the registry are unreachable
 	streams   []*bridgetest.Stream
 	entry     registry.Device
 	watchers  map[chan struct{}]bool
 	unplugged bool
-	slowOpen  func()     // called during each open of the port; nil: none
-	port      *stickPort // the last one that was opened
+	slowOpen  func()     // if set, called each time the port is opened
+	port      *stickPort // the most recently opened port
 	got       []line.Settings
 }
 
@@ -68,7 +68,7 @@ func (w *lineWorld) logger(node string) *slog.Logger {
 	return slog.New(slog.NewTextHandler(&w.log, nil)).With("at", node)
 }
 
-// change calls f with the world locked, and signals the consumers.
+// change calls f with w.mu held, and notifies the consumers.
 func (w *lineWorld) change(f func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -85,14 +85,14 @@ func signal(c chan struct{}) {
 	}
 }
 
-// look returns the result of f, which runs with the world locked.
+// look calls f with w.mu held and returns its result.
 func look[T any](w *lineWorld, f func() T) T {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return f()
 }
 
-// returns is a check for wait.For that f returns want.
+// returns builds a condition for wait.For that is met when f returns want.
 func returns[T comparable](want T, f func() T) func() error {
 	return func() error {
 		if have := f(); have != want {
@@ -102,7 +102,7 @@ func returns[T comparable](want T, f func() T) func() error {
 	}
 }
 
-// stickPort is one open of the stick.
+// stickPort is a fake port that records the line settings of each byte. Every open creates a new one.
 type stickPort struct {
 	*bridgetest.Port
 	w *lineWorld
@@ -204,19 +204,19 @@ func (w *lineWorld) setUnplugged(unplugged bool) {
 	signal(w.rescan)
 }
 
-// consumer is a machine with one PTY attachment, and at most one application.
+// consumer is a host with one PTY attachment and at most one program.
 type consumer struct {
 	w      *lineWorld
 	id     identity.NodeID
 	spec   client.AttachmentSpec
-	files  *memFiles // nil: it has no keeper
-	stored []byte    // its attach.Memory; guarded by w.mu
-	begun  int       // sessions; guarded by w.mu
+	files  *memFiles // nil if there is no keeper
+	stored []byte    // attach.Memory as JSON; guarded by w.mu
+	begun  int       // number of sessions opened; guarded by w.mu
 
 	attacher *attach.Attacher
 	end      func()
-	app      *os.File // nil: closed
-	master   int      // the descriptor at which shown last found the PTY
+	app      *os.File // nil while closed
+	master   int      // cached file descriptor of the PTY master
 }
 
 func (w *lineWorld) consumer(n byte, settings line.Settings, keeper bool) *consumer {
@@ -244,7 +244,7 @@ func (c *consumer) config() attach.Config {
 		Hold: longHold, Logger: w.logger(fmt.Sprint("consumer ", c.id[0])),
 		Resolve: func(context.Context, string) (use.Target, error) {
 			owner := look(w, func() *publish.Publisher { return w.publisher })
-			inUse := owner != nil && len(owner.Sessions()) > 0 // the entry lags in such quick histories
+			inUse := owner != nil && len(owner.Sessions()) > 0 // the registry entry updates too slowly for these tests
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			if w.cut || owner == nil {
@@ -318,9 +318,9 @@ func (c *consumer) attach() {
 	c.must(err)
 }
 
-// kill ends an agent that has a keeper, and leaves the record of a running one.
+// kill simulates a crash: it stops the agent, then restores the record from before the stop. It requires a keeper.
 func (c *consumer) kill() {
-	wait.For(c.w.t, "the keeper has a PTY", returns(true, func() bool { // a new PTY has its link before that
+	wait.For(c.w.t, "the keeper has a PTY", returns(true, func() bool { // a new PTY's link appears before the keeper has the PTY
 		c.files.mu.Lock()
 		defer c.files.mu.Unlock()
 		return len(c.files.kept) > 0
@@ -333,7 +333,7 @@ func (c *consumer) kill() {
 	c.must(err)
 }
 
-// forget closes the application without waiting for the agent.
+// forget closes the program's file without waiting for the agent to notice.
 func (c *consumer) forget() {
 	if c.app != nil {
 		_ = c.app.Close()
@@ -348,7 +348,7 @@ func (c *consumer) awaitState(want use.State) {
 	wait.For(c.w.t, "state of the attachment", returns(want, func() use.State { return c.status().State }))
 }
 
-// awaitNoSession waits until neither end has a session of the consumer.
+// awaitNoSession waits until the consumer's session has ended on both sides.
 func (c *consumer) awaitNoSession() {
 	c.w.t.Helper()
 	c.awaitState(use.Ready)
@@ -362,8 +362,9 @@ func (c *consumer) awaitNoSession() {
 	}))
 }
 
-// shown returns what the PTY shows, without opening it: it asks the master, which this process has. It
-// searches for that only once. A search holds each file for a moment, and so can put off the close of a slave.
+// shown returns the PTY's settings without opening it, by finding its master among this process's file
+// descriptors. It caches the descriptor, because the search briefly references every file and can delay the close
+// of a slave.
 func (c *consumer) shown() line.Settings {
 	node, err := os.Readlink(c.spec.PTY.Link)
 	if err != nil {
@@ -425,7 +426,7 @@ func (c *consumer) tcsetattr(s line.Settings) {
 	})
 }
 
-// plain returns the settings as a PTY can show them.
+// plain returns s with the only framing that a PTY supports: 8 data bits and no parity.
 func plain(s line.Settings) line.Settings {
 	return cmp.Or(s, line.Default()).WithFrameOf(line.Default())
 }
@@ -435,8 +436,8 @@ func (c *consumer) awaitShown(want line.Settings) {
 	wait.For(c.w.t, "the PTY shows", returns(plain(want), c.shown))
 }
 
-// awaitNoticed waits until the agent has noticed the application's settings. Bytes that are written
-// earlier may count as written before them.
+// awaitNoticed waits until the agent has seen the program's settings. Data written before that point may be sent
+// with the old settings.
 func (c *consumer) awaitNoticed(want line.Settings) {
 	c.w.t.Helper()
 	wait.For(c.w.t, "the agent has noticed", returns(plain(want), func() line.Settings {
@@ -455,7 +456,7 @@ func (c *consumer) write() {
 	wait.For(c.w.t, "the agent has read the byte", returns(true, func() bool { return c.status().Sent > before }))
 }
 
-// take waits for n bytes at the stick, and returns the line settings of all that it has got.
+// take waits until the device has received n bytes, then returns and clears the settings recorded for each byte.
 func (w *lineWorld) take(n int) []line.Settings {
 	w.t.Helper()
 	wait.For(w.t, "the bytes have reached the stick", returns(true, func() bool { return look(w, func() bool { return len(w.got) >= n }) }))

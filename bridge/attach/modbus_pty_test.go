@@ -40,12 +40,13 @@ func unreadBytes(tty *os.File) (n uint32) {
 	return n
 }
 
-// A program that never flushes has given up on a slow answer. Its next read gets the right one.
+// A program that never flushes its input times out on a slow response. After its next request, it must read the
+// new response and not the late one.
 func TestModbusSlowAnswerOnAPTY(t *testing.T) {
 	b := newModbusBench(t, 20*time.Second)
 	app := openTTY(t, b.modbusPTY())
 	b.passes(app, readOf(1), b.stick, readOf(1))
-	<-time.After(time.Second) // longer than programs without a PTY get
+	<-time.After(time.Second) // longer than the response time allowed on other attachment kinds
 	b.passes(b.stick, valueOf(1), nil, nil)
 	wait.Until(b.t, "the answer begins", func() bool { return unreadBytes(app) > 0 })
 	if n := unreadBytes(app); n != 1 {
@@ -64,7 +65,7 @@ func TestModbusTwoProgramsOnAPTY(t *testing.T) {
 	for i := range 6 {
 		request := modbus.Seal([]byte{byte(1 + i), 3, 0, 0, 0, 1})
 		b.passes(programs[i%2], request, nil, nil)
-		wait.Until(b.t, "the request ends", func() bool { c := b.status().Modbus; return c.Unanswered+c.Unsent == uint64(1+i) }) // so none overlap
+		wait.Until(b.t, "the request ends", func() bool { c := b.status().Modbus; return c.Unanswered+c.Unsent == uint64(1+i) }) // keeps the requests from overlapping
 	}
 	b.hasProblem(problem.ModbusTwoPrograms)
 }
@@ -78,7 +79,7 @@ func TestModbusMixedUp(t *testing.T) {
 		b.isClosed("a client that speaks RTU", conn)
 		b.hasProblem(problem.ModbusMixedUp)
 		conn = b.dial(address)
-		b.passes(conn, modbus.TCP(1, readOf(1)), b.stick, readOf(1)) // and nothing before it
+		b.passes(conn, modbus.TCP(1, readOf(1)), b.stick, readOf(1)) // the rejected request must not arrive first
 		b.passes(b.stick, valueOf(1), conn, modbus.TCP(1, valueOf(1)))
 	})
 	t.Run("Modbus TCP at a port for RTU", func(t *testing.T) {

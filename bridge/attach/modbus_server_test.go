@@ -12,7 +12,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// While a Modbus TCP server works on a read, three clients time out. One retries, and two disconnect.
+// While a Modbus TCP server is busy with a read, three clients' writes time out. One client retries and two
+// disconnect. Only the retry may reach the server.
 func TestModbusServerGetsNoAbandonedWrite(t *testing.T) {
 	listener, err := net.Listen("tcp", anyPort)
 	if err != nil {
@@ -60,5 +61,5 @@ func TestModbusServerGetsNoAbandonedWrite(t *testing.T) {
 	})
 
 	b.passes(server, modbus.TCP(slowRead, valueOf(1)), reader, modbus.TCP(1, valueOf(1)))
-	b.passes(server, modbus.TCP(receives(writeOf(3)), writeOf(3)), retrier, modbus.TCP(7, writeOf(3))) // and no exception before it
+	b.passes(server, modbus.TCP(receives(writeOf(3)), writeOf(3)), retrier, modbus.TCP(7, writeOf(3))) // no exception may precede the response
 }

@@ -21,7 +21,7 @@ func newModbusBench(t *testing.T, timeout time.Duration) *bench {
 	return newBenchOf(t, 0, profile.Rule{Protocol: profile.ProtocolModbus, Modbus: profile.Modbus{Timeout: timeout}})
 }
 
-// patient makes an attachment whose answers may take as long as a loaded machine needs.
+// patient attaches the device with an answer_within that is long enough for a heavily loaded test machine.
 func (b *bench) patient(spec client.AttachmentSpec) string {
 	b.t.Helper()
 	spec.Device, spec.AnswerWithin = "lab", client.Duration(9*time.Second)
@@ -32,6 +32,7 @@ func (b *bench) patient(spec client.AttachmentSpec) string {
 	return s.Where
 }
 
+// passes writes sent to one end, and checks that want can be read from the other.
 func (b *bench) passes(to io.Writer, sent []byte, from io.Reader, want []byte) {
 	b.t.Helper()
 	if _, err := to.Write(sent); err != nil {
@@ -108,14 +109,15 @@ func TestModbusOnASharedPort(t *testing.T) {
 	b.passes(io.Discard, nil, one, valueOf(1))
 }
 
-// pyserial gives up if the server names another baud rate than it has set.
+// A Modbus bus keeps its own baud rate, but the RFC 2217 server must still confirm the requested one, or pyserial
+// fails.
 func TestModbusOverRFC2217(t *testing.T) {
 	b := newModbusBench(t, 9*time.Second)
 	conn := b.dial(b.patient(client.AttachmentSpec{RFC2217: anyPort}))
 	offer, setBaud := []byte{255, 251, 44}, []byte{255, 250, 44, 1, 0, 0, 0x25, 0x80, 255, 240}
 	b.passes(conn, slices.Concat(offer, setBaud, readOf(1)), b.stick, readOf(1))
 	var got []byte
-	for address := byte(1); address <= 2; address++ { // the owner's refusal comes before the second answer
+	for address := byte(1); address <= 2; address++ { // by the second response, the owner has rejected the baud rate
 		b.passes(b.stick, valueOf(address), nil, nil)
 		for !bytes.Contains(got, valueOf(address)) {
 			more, err := bridgetest.ReadExactly(conn, 1)

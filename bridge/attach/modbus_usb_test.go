@@ -15,7 +15,8 @@ func onUSBBus(t *testing.T, test func(*testing.T, *usbWorld)) {
 	inUSBWorld(t, profile.Rule{Protocol: profile.ProtocolModbus, Hold: time.Minute}, bridgetest.Pinned, test)
 }
 
-// polls checks that the unit's next bytes are a request of the program, and that the answer arrives.
+// polls sends a read request, checks that it is the next thing the device receives, and checks that the response
+// arrives.
 func (w *usbWorld) polls(t *testing.T, address byte) {
 	t.Helper()
 	mustWrite(t, w.tty(), readOf(address))
@@ -24,7 +25,8 @@ func (w *usbWorld) polls(t *testing.T, address byte) {
 	wantRead(t, w.tty(), valueOf(address))
 }
 
-// The program sets another line than the rule, and switches RTS for each request, also in an outage.
+// A program sets line settings that differ from the rule's, and toggles RTS around each request during an outage.
+// The bus must keep its settings and modem lines, and get none of the old requests.
 func TestModbusOverUSB(t *testing.T) {
 	onUSBBus(t, func(t *testing.T, w *usbWorld) {
 		tty := w.tty()
@@ -50,7 +52,8 @@ func TestModbusOverUSB(t *testing.T) {
 	})
 }
 
-// In an outage, the second program's request waits until the first one's bytes are delivered.
+// During an outage, a second program's request is queued behind the data of one that has closed. Neither request
+// may reach the device late.
 func TestModbusRequestBehindAClosedProgram(t *testing.T) {
 	onUSBBus(t, func(t *testing.T, w *usbWorld) {
 		tty := w.tty()

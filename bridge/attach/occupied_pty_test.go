@@ -19,9 +19,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestPortInUse: another program on the device's machine has the tty open, and keeps it. Clients of a
-// port are refused at once. An application on a PTY gets the device when that program ends. The
-// attachment's status says why it waits.
+// Another program on the owner has locked the tty. TCP and RFC 2217 clients are refused immediately, while a
+// program on a PTY waits and gets the device once it is free. The attachment's status gives the reason.
 func TestPortInUse(t *testing.T) {
 	b := newBench(t, 0)
 	first := openTTY(t, b.path)

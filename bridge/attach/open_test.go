@@ -12,8 +12,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestReopenedWhileAway: an application closes and opens again while the owner is out of reach. Its
-// old session does not make the device busy.
+// A program closes and reopens the PTY while the owner is unreachable. Its own old session must not cause it to be
+// refused as busy.
 func TestReopenedWhileAway(t *testing.T) {
 	b := newBench(t, 0)
 	b.publisher.Update(profile.Policy{Rules: []profile.Rule{{Match: profile.Match{Path: b.path}, Name: "lab", Busy: profile.BusyRefuse}}})
@@ -23,7 +23,7 @@ func TestReopenedWhileAway(t *testing.T) {
 	}
 	app := openTTY(t, link)
 	b.await(registry.StateInUse)
-	exchange(t, app, b.stick, nil, []byte("fro"), func() {}) // a close waits for what it wrote
+	exchange(t, app, b.stick, nil, []byte("fro"), func() {}) // write nothing, or the close would wait for delivery
 	b.reach(false, true)
 	_ = app.Close()
 	state := func() use.State { return b.attacher.Statuses()[0].State }

@@ -22,7 +22,8 @@ func (c *consumer) wantByteAt(want line.Settings) {
 	}
 }
 
-// TestGuessedLine: at the very first start the PTY is there before the device is known.
+// On the first start, a PTY exists before the device is known, so it has default settings. It later switches to
+// the rule's settings, unless a program has set its own.
 func TestGuessedLine(t *testing.T) {
 	rule := mustParse(t, "9600n81")
 	w := newLineWorld(t, profile.Rule{Line: rule, Busy: profile.BusyShare})
@@ -39,8 +40,8 @@ func TestGuessedLine(t *testing.T) {
 	}
 }
 
-// TestRuleOfOldOwner: an owner of 0.1.0 publishes what the last session has left. The first session
-// without settings tells the rule's line.
+// A version 0.1.0 owner publishes the last session's settings instead of the rule's. The consumer learns the
+// rule's settings from its first session that requests none.
 func TestRuleOfOldOwner(t *testing.T) {
 	rule, left := mustParse(t, "9600n81"), mustParse(t, "57600n81")
 	w := newLineWorld(t, profile.Rule{Line: rule})
@@ -60,7 +61,7 @@ func TestRuleOfOldOwner(t *testing.T) {
 	c.awaitShown(rule)
 }
 
-// TestManyEqualSettings: settings that an application repeats during an outage do not fill the session.
+// Applying the same settings repeatedly during an outage must not fill the session's control queue.
 func TestManyEqualSettings(t *testing.T) {
 	w := newLineWorld(t, profile.Rule{})
 	c, set := w.consumer(1, line.Settings{}, false), mustParse(t, "1200n81")
@@ -77,8 +78,8 @@ func TestManyEqualSettings(t *testing.T) {
 	}
 }
 
-// TestSetBeforeHangUp: stty sets the PTY while the agent still delivers the bytes of the application
-// before, and then the agent replaces the PTY.
+// A program changes the PTY's settings while the previous program's data is still queued. The agent then hangs up
+// and replaces the PTY, which must keep the new settings.
 func TestSetBeforeHangUp(t *testing.T) {
 	w := newLineWorld(t, profile.Rule{})
 	c, set := w.consumer(1, line.Settings{}, false), mustParse(t, "1200n81")
@@ -101,7 +102,7 @@ func TestSetBeforeHangUp(t *testing.T) {
 	c.wantByteAt(set)
 }
 
-// TestSetWhilePortOpens: an application sets the line while the owner opens the replugged stick.
+// Settings that a program changes while the owner is reopening a replugged device must still be applied.
 func TestSetWhilePortOpens(t *testing.T) {
 	w := newLineWorld(t, profile.Rule{})
 	c, set := w.consumer(1, line.Settings{}, false), mustParse(t, "1200n81")
@@ -124,8 +125,7 @@ func TestSetWhilePortOpens(t *testing.T) {
 	c.wantByteAt(set)
 }
 
-// TestParityOfAnotherConsumer: on a shared device the last setter wins, also with the parity that a PTY
-// has from the rule.
+// On a shared device, the latest settings win. That includes the parity, which a PTY takes from the rule.
 func TestParityOfAnotherConsumer(t *testing.T) {
 	rule, even := mustParse(t, "9600n81"), mustParse(t, "9600e71")
 	w := newLineWorld(t, profile.Rule{Line: rule, Busy: profile.BusyShare})

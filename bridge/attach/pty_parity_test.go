@@ -12,7 +12,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// setsParity makes the application set the bits that are left of parity, and use the device.
+// setsParity sets the parity flags that a PTY preserves (INPCK and PARODD), and then writes a byte.
 func (c *consumer) setsParity(iflag, cflag uint32) {
 	c.w.t.Helper()
 	editTTY(c.w.t, c.app, func(s *unix.Termios) { s.Iflag, s.Cflag = iflag, s.Cflag&^unix.PARODD|cflag })
@@ -45,7 +45,8 @@ func TestParityProblem(t *testing.T) {
 	}
 }
 
-// TestParityProblemOutlivesTheProgram: mbpoll restores the modes and ends, and then a person asks.
+// mbpoll restores the terminal settings before it exits. The parity problem must stay visible after that, until
+// the next program uses the PTY.
 func TestParityProblemOutlivesTheProgram(t *testing.T) {
 	w := newLineWorld(t, profile.Rule{})
 	c := w.consumer(1, line.Settings{}, false)

@@ -29,32 +29,31 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// bench is a simulated stick on a real PTY, published as "lab", and an
-// Attacher, in real time.
+// bench has an Attacher and a simulated device on a real PTY, published as "lab". It runs in real time.
 type bench struct {
 	t         testing.TB
 	stick     io.ReadWriteCloser
-	path      string // of the device
+	path      string // path of the device's tty
 	publisher *publish.Publisher
 	attacher  *attach.Attacher
-	client    *client.Client // for programs; it dials as the Attacher does
+	client    *client.Client // uses the same dialer as the Attacher
 	states    chan registry.State
 
 	mu      sync.Mutex
 	streams []*bridgetest.Stream
 	down    bool
-	late    bool // the next stream reaches the owner late
+	late    bool // delay the next stream by 20 ms
 	dialed  int
 }
 
-// longHold outlasts each wait of a test. So the end of the hold time cannot end a session or a
-// client that something else should have ended.
+// longHold is longer than any wait in these tests, so an expiring hold time cannot hide a session or client that
+// failed to close.
 const longHold = 2 * wait.Limit
 
-// newBench returns a bench with a hold time; 0: longHold.
+// newBench returns a fixture with the given hold time, or longHold if it is 0.
 func newBench(t testing.TB, hold time.Duration) *bench { return newBenchOf(t, hold, profile.Rule{}) }
 
-// newBenchOf publishes the stick by a rule, whose Match and Name it sets.
+// newBenchOf is like newBench, but publishes the device with the rule r. It overwrites r.Match and r.Name.
 func newBenchOf(t testing.TB, hold time.Duration, r profile.Rule, known ...profile.Profile) *bench {
 	stick, path, err := publish.OpenSimulatedPTY()
 	if err != nil {
@@ -106,7 +105,7 @@ func newBenchOf(t testing.TB, hold time.Duration, r profile.Rule, known ...profi
 	return b
 }
 
-// run runs both sides until the test ends, and returns when they are ready.
+// run starts the Publisher and the Attacher, and waits until they are ready. They stop when the test ends.
 func (b *bench) run(ctx context.Context, cancel context.CancelFunc, running *sync.WaitGroup) {
 	b.t.Helper()
 	for _, run := range []func(context.Context) error{b.publisher.Run, b.attacher.Run} {
@@ -124,8 +123,8 @@ func (b *bench) run(ctx context.Context, cancel context.CancelFunc, running *syn
 	wait.Until(b.t, "attacher runs", b.attacher.IsRunning)
 }
 
-// released waits until the owner has no session. The limit is below the 15 s after which a consumer
-// gives up its last bytes, because that would end the session too.
+// released waits until the owner has no session. The limit must be under 15 s: at that point the consumer drops
+// undelivered data and ends the session anyway.
 func (b *bench) released() {
 	b.t.Helper()
 	wait.Within(b.t, "the owner's sessions to end", 10*time.Second, returns(0, func() int { return len(b.publisher.Sessions()) }))
@@ -140,7 +139,7 @@ func (b *bench) await(want registry.State) {
 
 func (b *bench) cut() { b.reach(true, true) }
 
-// reach lets dials succeed or fail, and can break the streams.
+// reach sets whether the owner is reachable. If cut is true, it also breaks the open streams.
 func (b *bench) reach(up, cut bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -154,18 +153,18 @@ func (b *bench) reach(up, cut bool) {
 	b.streams = nil
 }
 
-// openTTY opens a tty as an application does. It need not set raw mode: the PTY has it.
+// openTTY opens a tty as a program would. The PTY is already in raw mode.
 func openTTY(t testing.TB, path string) *os.File {
 	t.Helper()
 	f, err := os.OpenFile(path, os.O_RDWR|syscall.O_NOCTTY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { runtime.KeepAlive(f) }) // the collector would close it after its last use, which ends the session
+	t.Cleanup(func() { runtime.KeepAlive(f) }) // otherwise the garbage collector could close f and end the session
 	return f
 }
 
-// everyByte is n bytes in random order in which each value occurs often.
+// everyByte returns n pseudo-random bytes that include all 256 values.
 func everyByte(seed uint64, n int) []byte {
 	b := bridgetest.Noise(seed, n)
 	for i := range 256 {
@@ -174,7 +173,7 @@ func everyByte(seed uint64, n int) []byte {
 	return b
 }
 
-// exchange sends both ways at once and compares.
+// exchange sends data in both directions concurrently, and checks that it arrives intact.
 func exchange(t *testing.T, a, b io.ReadWriter, fromA, fromB []byte, while func()) {
 	t.Helper()
 	var all sync.WaitGroup
@@ -222,7 +221,7 @@ func TestPTYBothWays(t *testing.T) {
 	}
 	b.released()
 	b.await(registry.StateAvailable)
-	// Nobody has it open, so the next application must not get these bytes.
+	// Data sent while the PTY is closed must not reach the next program.
 	if _, err := b.stick.Write([]byte("stale")); err != nil {
 		t.Fatal(err)
 	}
@@ -288,8 +287,7 @@ func TestTCPBothWays(t *testing.T) {
 	b.await(registry.StateAvailable)
 }
 
-// TestPTYHangUp: after hold the application is hung up; the link leads to a
-// new terminal that works.
+// When the hold time expires, the program is hung up, and the link points to a new, working PTY.
 func TestPTYHangUp(t *testing.T) {
 	b := newBench(t, 200*time.Millisecond)
 	link := filepath.Join(t.TempDir(), "tty")
@@ -315,8 +313,8 @@ func TestPTYHangUp(t *testing.T) {
 	_ = app.Close()
 }
 
-// TestPTYLineSettings: the device's tty gets the settings of the application's terminal, after the
-// bytes written before. A later session begins with them.
+// Settings that a program applies to the PTY are forwarded to the device. The next session starts with the same
+// settings.
 func TestPTYLineSettings(t *testing.T) {
 	b := newBench(t, 0)
 	link := filepath.Join(t.TempDir(), "tty")
@@ -384,8 +382,7 @@ func BenchmarkPTYPingPong(bench *testing.B) {
 	_ = app.Close()
 }
 
-// TestPTYBeforeSession: an application sets and writes before there is a session. The device gets
-// it in the same order.
+// Data and settings from before the session opens reach the device in their original order.
 func TestPTYBeforeSession(t *testing.T) {
 	b := newBench(t, 0)
 	link := filepath.Join(t.TempDir(), "tty")
@@ -397,8 +394,8 @@ func TestPTYBeforeSession(t *testing.T) {
 	if err := app.SetWriteDeadline(time.Now().Add(wait.Limit)); err != nil {
 		t.Fatal(err)
 	}
-	// The blocks are larger than the kernel's buffers. So a write only succeeds if the agent reads
-	// it, and a block cannot reach the stick's buffers before the stick reads.
+	// Each block is larger than the kernel's buffers. A write therefore completes only if the agent reads it, and
+	// delivery completes only once the test reads from the device.
 	const block = 30000
 	for i, baud := range []uint32{1200, 2400} {
 		setBaud(t, app, baud)
@@ -424,8 +421,7 @@ func TestPTYBeforeSession(t *testing.T) {
 	_ = app.Close()
 }
 
-// TestPTYSetAtOnce: settings count even if the application sets them before the agent has noticed
-// its open.
+// Settings take effect even if the program applies them before the agent has noticed that the PTY is open.
 func TestPTYSetAtOnce(t *testing.T) {
 	b := newBench(t, 0)
 	link := filepath.Join(t.TempDir(), "tty")

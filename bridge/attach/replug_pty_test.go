@@ -20,7 +20,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestReplugPTY: a real tty disappears during a session and comes back under another path.
+// A real tty disappears during a session and comes back under a different path. The same session must continue.
 func TestReplugPTY(t *testing.T) {
 	link := filepath.Join(t.TempDir(), "stick")
 	plug := func() io.ReadWriteCloser {
@@ -91,7 +91,7 @@ func TestReplugPTY(t *testing.T) {
 		t.Fatalf("%q, %v", have, err)
 	}
 	exchange("", "dos")
-	// The owner cannot know whether bytes written just before the loss have arrived.
+	// The owner cannot know whether the 3 bytes written just before the unplug arrived, so they may count as lost.
 	if after := publisher.Sessions(); len(before) != 1 || len(after) != 1 || after[0].ID != before[0].ID || after[0].Resumed != 0 || after[0].Lost > 3 {
 		t.Errorf("before %+v, after %+v", before, after)
 	}

@@ -29,12 +29,12 @@ import (
 // memFiles is a FileStore that keeps duplicates of files, as a service manager does.
 type memFiles struct {
 	t        *testing.T
-	isAbsent atomic.Bool // as a keeper can be
+	isAbsent atomic.Bool // simulates a missing keeper
 
 	mu        sync.Mutex
 	kept      map[string][]*os.File
 	inherited map[string][]*os.File
-	spoil     func(master, memory *os.File) []*os.File // returns the files that Take returns; nil: both
+	spoil     func(master, memory *os.File) []*os.File // if set, replaces the files that the next process inherits
 }
 
 func (m *memFiles) duplicate(c syscall.Conn) *os.File {
@@ -114,23 +114,23 @@ func (m *memFiles) file(i int) *os.File {
 	return nil
 }
 
-// restartBench is a consumer that can be restarted, with an attachment to the bench's stick.
+// restartBench adds a consumer that can be restarted, and that has one attachment to the device.
 type restartBench struct {
 	*bench
 	t     *testing.T
 	files *memFiles
 	spec  client.AttachmentSpec
 	log   *lockedBuffer
-	hold  time.Duration // before the first session
+	hold  time.Duration // hold time until the first session opens
 
-	prepare  func(*attach.Attacher) // is called before Run; may be nil
+	prepare  func(*attach.Attacher) // if set, called before Run
 	attacher *attach.Attacher
 	end      func()
 
 	mu      sync.Mutex
 	streams []*bridgetest.Stream
 	down    bool
-	mute    bool // the owner's answers do not arrive
+	mute    bool // block all data from the owner
 	serving sync.WaitGroup
 	owning  context.Context
 }
@@ -176,7 +176,7 @@ func newRestartBenchOf(t *testing.T, rule profile.Rule) *restartBench {
 	return r
 }
 
-// start starts a process with the attachment r.spec.
+// start runs a new Attacher with the attachment r.spec, as a new agent process would.
 func (r *restartBench) start() {
 	r.t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -219,14 +219,14 @@ func (r *restartBench) start() {
 	wait.Until(r.t, "the attachment stands", func() bool { return a.WaitSetUp(ctx) == nil })
 }
 
-// restart ends the process in good order and starts the next.
+// restart stops the agent cleanly and starts it again.
 func (r *restartBench) restart() {
 	r.t.Helper()
 	r.end()
 	r.start()
 }
 
-// crash is a restart after a kill: the record stays as it was before the process ended.
+// crash simulates a restart after a kill. The new agent gets the record from before the stop, modified by change.
 func (r *restartBench) crash(change func([]byte) []byte) {
 	r.t.Helper()
 	memory := r.files.memory()
@@ -282,7 +282,7 @@ func (r *restartBench) becomes(want use.State) {
 	wait.Until(r.t, "attachment is "+want.String(), func() bool { return r.status().State == want })
 }
 
-// wantRead reads exactly want, and fails after a while.
+// wantRead checks that the next bytes read are exactly want.
 func wantRead(t *testing.T, from io.Reader, want []byte) {
 	t.Helper()
 	have, err := bridgetest.ReadExactly(from, len(want))

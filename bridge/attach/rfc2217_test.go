@@ -32,11 +32,11 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// pinBench is a device with modem lines, which echoes its data, and an Attacher, in real time.
+// pinBench is a real-time fixture whose device has modem lines and echoes its input.
 type pinBench struct {
 	*bench
 	port *bridgetest.Port
-	gate chan struct{} // if set, a stream to the owner carries only its OPEN until gate is closed; mu guards it
+	gate chan struct{} // if set, everything after OPEN is blocked until gate is closed; guarded by mu
 }
 
 func newPinBench(t *testing.T, one profile.Rule, roundTrip time.Duration) *pinBench {
@@ -115,7 +115,7 @@ func echo(port *bridgetest.Port) {
 	}
 }
 
-// late copies with a delay, as a long path does.
+// late copies data with a fixed delay, to simulate network latency.
 func late(to io.WriteCloser, from io.Reader, by time.Duration) {
 	type piece struct {
 		at time.Time
@@ -142,7 +142,7 @@ func late(to io.WriteCloser, from io.Reader, by time.Duration) {
 	_ = to.Close()
 }
 
-// gated passes its first write at once, and the others when gate is closed or nil.
+// gated lets the first write through, and blocks later ones until gate is closed. A nil gate never blocks.
 type gated struct {
 	io.WriteCloser
 	gate       <-chan struct{}
@@ -194,8 +194,8 @@ assert s.read(3) == b"end"
 s.close()
 `
 
-// TestRFC2217 runs python3-serial, which esptool and others use. Its open costs one round trip to the
-// owner, that of the session's OPEN: the owner gets nothing else until pyserial has opened the port.
+// TestRFC2217 runs pyserial, which esptool and others use. Opening the port must take only one round trip to the
+// owner, so the test blocks everything after OPEN until pyserial reports success.
 func TestRFC2217(t *testing.T) {
 	interpreter := python(t)
 	for _, test := range []struct {
@@ -216,8 +216,8 @@ func TestRFC2217(t *testing.T) {
 			b.mu.Unlock()
 			ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 			defer cancel()
-			// An agent that waits for the owner gives up after session.DefaultHold, and would answer then.
-			// So pyserial waits only 10 s for each answer.
+			// An agent that wrongly waited for the owner would still respond after session.DefaultHold. To catch
+			// that, pyserial waits only 10 s for each response.
 			cmd := exec.CommandContext(ctx, interpreter, "-c", pyserial, "rfc2217://"+s.Where+"?timeout=10", fmt.Sprint(wait.Limit.Seconds()))
 			var complaints strings.Builder
 			cmd.Stderr = &complaints
@@ -259,7 +259,7 @@ func TestRFC2217(t *testing.T) {
 	}
 }
 
-// TestRFC2217AnswersAtOnce: no request of pyserial's open waits for the owner or for a timer.
+// The requests that pyserial sends on open are all answered locally, without waiting for the owner or a timer.
 func TestRFC2217AnswersAtOnce(t *testing.T) {
 	onVirtualBench(t, client.AttachmentSpec{Device: "lab", RFC2217: "127.0.0.1:0"}, func(t *testing.T, b *virtualBench) {
 		began, conn := time.Now(), b.connect()
@@ -289,7 +289,7 @@ func TestRFC2217AnswersAtOnce(t *testing.T) {
 
 func tail(s []string, n int) []string { return s[max(0, len(s)-n):] }
 
-// dialed returns the bytes that a client gets until it is closed, or until none come for a moment.
+// dialed connects to address and returns the result of the first read.
 func dialed(t *testing.T, address string) (conn net.Conn, first []byte, err error) {
 	t.Helper()
 	conn, err = net.Dial("tcp", address)
@@ -303,8 +303,7 @@ func dialed(t *testing.T, address string) (conn net.Conn, first []byte, err erro
 	return conn, buf[:n], err
 }
 
-// TestRFC2217Refuses: if the device is unknown, away, or in use with busy "refuse", the client's
-// connection closes without a byte.
+// The connection is closed without any data if the device is unknown, or if it is in use and busy is "refuse".
 func TestRFC2217Refuses(t *testing.T) {
 	b := newPinBench(t, profile.Rule{Busy: profile.BusyRefuse}, 0)
 	for _, name := range []string{"lab", "nowhere"} {
@@ -341,7 +340,7 @@ func TestRFC2217Refuses(t *testing.T) {
 	_ = first.Close()
 }
 
-// TestPTYSignals: modem lines and purges of a program's terminal reach the device.
+// Terminal settings on a PTY reach the device, and B0 and HUPCL drop its DTR and RTS.
 func TestPTYSignals(t *testing.T) {
 	b := newPinBench(t, profile.Rule{}, 0)
 	link := filepath.Join(t.TempDir(), "tty")
@@ -400,8 +399,7 @@ func editTTY(t testing.TB, tty *os.File, change func(*unix.Termios)) {
 	}
 }
 
-// TestPTYBackPressure: if the device takes no bytes, the program's write blocks. No written byte is
-// lost.
+// If the device stops reading, the program's write blocks, and no data is lost.
 func TestPTYBackPressure(t *testing.T) {
 	b := newBench(t, 0)
 	link := filepath.Join(t.TempDir(), "tty")
@@ -435,7 +433,7 @@ func TestRFC2217Outputs(t *testing.T) {
 		t.Fatal(err)
 	}
 	history := b.port.Happened
-	// IAC WILL COM-PORT-OPTION, and an answered query: the client is served.
+	// Send IAC WILL COM-PORT-OPTION and a baud rate query. The response shows that the client is being served.
 	if _, err := conn.Write([]byte("\xff\xfb\x2c\xff\xfa\x2c\x01\x00\x00\x00\x00\xff\xf0")); err != nil {
 		t.Fatal(err)
 	}

@@ -21,7 +21,8 @@ const (
 	breakOn     = "\xff\xfa\x2c\x05\x05\xff\xf0"
 )
 
-// TestShareLines: a client's setting changes the line in force, whichever client has set that.
+// On a shared RFC 2217 port, each client's change is applied on top of the current settings, whichever client set
+// them.
 func TestShareLines(t *testing.T) {
 	b := newPinBench(t, profile.Rule{}, 0)
 	_, dial := b.place(client.KindRFC2217, shared)
@@ -40,7 +41,7 @@ func TestShareLines(t *testing.T) {
 	}
 }
 
-// TestShareEndsBreak: the break of a client that has left does not block the line for the others.
+// If a client disconnects during a break, the break ends, so that the other clients can keep using the device.
 func TestShareEndsBreak(t *testing.T) {
 	b := newPinBench(t, profile.Rule{}, 0)
 	_, dial := b.place(client.KindRFC2217, shared)

@@ -56,8 +56,8 @@ func (b *bench) place(kind client.Kind, spec client.AttachmentSpec) (where strin
 
 func (b *bench) status() use.Status { return b.attacher.Statuses()[0] }
 
-// hears makes the device send text, and checks that each client gets it. It skips what an RFC 2217
-// port sends before.
+// hears makes the device send text, and checks that each client receives it. Earlier data, such as RFC 2217
+// negotiation, is skipped.
 func (b *bench) hears(text string, clients ...io.Reader) {
 	b.t.Helper()
 	if _, err := io.WriteString(b.stick, text); err != nil {
@@ -87,8 +87,8 @@ var (
 	shared    = client.AttachmentSpec{Busy: profile.BusyShare}
 )
 
-// TestTenReadersAndAStoppedOne: ten clients get all bytes of a meter, in one session, while an
-// eleventh reads nothing. That one gets a beginning of them, and is closed and counted.
+// Eleven clients share one session. Ten of them receive all the data, although the eleventh never reads. The
+// stalled client gets an intact prefix, and is then disconnected and counted as dropped.
 func TestTenReadersAndAStoppedOne(t *testing.T) {
 	b := newBench(t, 0)
 	// The owner flushes the port when it opens it. Until a Read of the stick sees that, each Write waits for 0.5 s.
@@ -99,7 +99,7 @@ func TestTenReadersAndAStoppedOne(t *testing.T) {
 		all = append(all, dial())
 	}
 	wait.Until(b.t, "a session", func() bool { return b.status().State == use.Connected })
-	for i, c := range all { // an answer shows that the client has joined
+	for i, c := range all { // receiving a byte shows that the client has joined
 		wait.Until(b.t, fmt.Sprint("client ", i), func() bool {
 			_, _ = b.stick.Write([]byte{0})
 			_ = c.SetReadDeadline(time.Now().Add(10 * time.Millisecond))
@@ -136,7 +136,7 @@ func TestTenReadersAndAStoppedOne(t *testing.T) {
 	}
 }
 
-// ofThisSystem leaves out UNIX sockets with the portable back end, which refuses them.
+// ofThisSystem returns the kinds that this build supports. The portable build has no UNIX sockets.
 func ofThisSystem(kinds ...client.Kind) []client.Kind {
 	return slices.DeleteFunc(kinds, func(k client.Kind) bool { return k == client.KindUnix && !attach.HasPTYs })
 }
@@ -148,7 +148,7 @@ func readers(conns []net.Conn) (all []io.Reader) {
 	return all
 }
 
-// TestShare: all clients write and read, up to max_clients. The session ends with the last.
+// Up to max_clients clients can read and write a shared port. The session ends when the last one closes.
 func TestShare(t *testing.T) {
 	for _, kind := range listeners {
 		t.Run(string(kind), func(t *testing.T) {
@@ -172,7 +172,7 @@ func TestShare(t *testing.T) {
 	}
 }
 
-// TestShareKeepsWritesWhole: the writes of several clients are not mixed.
+// Each write from concurrent clients reaches the device in one piece.
 func TestShareKeepsWritesWhole(t *testing.T) {
 	b := newBench(t, 0)
 	_, dial := b.place(client.KindUnix, shared)
@@ -194,8 +194,8 @@ func TestShareKeepsWritesWhole(t *testing.T) {
 	}
 }
 
-// TestReadOnly: an attachment of any kind reads along with allow_read only. Its bytes and settings
-// reach neither the device nor its owner.
+// A read-only attachment of any kind needs only allow_read. The program's data and settings are never sent to the
+// owner.
 func TestReadOnly(t *testing.T) {
 	rule := profile.Rule{Allow: []identity.NodeID{{7}}, AllowRead: []identity.NodeID{bridgetest.Owner}}
 	for _, kind := range append([]client.Kind{client.KindPTY}, listeners...) {
@@ -229,7 +229,7 @@ func TestReadOnly(t *testing.T) {
 	}
 }
 
-// TestReadOnlyLeavesTheWriter: the writer keeps the device, also with busy "kick".
+// A read-only client does not displace the writer, even with busy "kick".
 func TestReadOnlyLeavesTheWriter(t *testing.T) {
 	b := newBench(t, 0)
 	writer := b.dial(b.listen(""))
@@ -242,7 +242,7 @@ func TestReadOnlyLeavesTheWriter(t *testing.T) {
 	b.says(writer, "still mine")
 }
 
-// TestFrom: another address is closed, and takes the device from nobody.
+// A client whose address is not in the "from" list is disconnected, and does not displace the current client.
 func TestFrom(t *testing.T) {
 	b := newBench(t, 0)
 	where, dial := b.place(client.KindTCP, client.AttachmentSpec{From: "10.0.0.0/8,127.0.0.1"})
@@ -258,7 +258,8 @@ func TestFrom(t *testing.T) {
 	b.says(known, "still known")
 }
 
-// TestWildcards: only 0.0.0.0 is for IPv4 alone. Go shows a dual-stack listener as [::].
+// 0.0.0.0 listens on IPv4 only, while the other wildcards are dual-stack. Go reports a dual-stack listener as
+// [::].
 func TestWildcards(t *testing.T) {
 	b := newBench(t, 0)
 	dualStack, err := net.Listen("tcp", ":0") // 0.0.0.0 on a host without IPv6
@@ -279,7 +280,7 @@ func TestWildcards(t *testing.T) {
 	}
 }
 
-// TestHalfClose: a client that closes its sending side gets the reply, and is closed after a silence.
+// A client that half-closes still gets the reply, and is disconnected once the device goes quiet.
 func TestHalfClose(t *testing.T) {
 	for _, kind := range listeners {
 		for _, busy := range []profile.Busy{profile.BusyKick, profile.BusyShare} {
@@ -304,14 +305,14 @@ func TestHalfClose(t *testing.T) {
 	}
 }
 
-// TestHalfCloseOfChatteringDevice: a device that is never silent keeps such a client for 5 s only.
+// A half-closed client is disconnected after 5 s even if the device never goes quiet.
 func TestHalfCloseOfChatteringDevice(t *testing.T) {
 	t.Parallel()
 	b := newBench(t, 0)
 	conn := b.dial(b.listen(""))
 	b.says(conn, "AT\n")
 	closeWrite(t, conn)
-	_ = conn.SetDeadline(time.Now().Add(10 * time.Second)) // twice the time that is promised
+	_ = conn.SetDeadline(time.Now().Add(10 * time.Second)) // twice the 5 s limit
 	for tick := time.Tick(50 * time.Millisecond); ; <-tick {
 		_, _ = b.stick.Write([]byte("."))
 		if _, err := conn.Read(make([]byte, 100)); errors.Is(err, os.ErrDeadlineExceeded) {
@@ -322,8 +323,8 @@ func TestHalfCloseOfChatteringDevice(t *testing.T) {
 	}
 }
 
-// TestShortConnections: many more connections than a port has room for reach the device in their
-// order. Each has closed before the next one comes, and none waits out the time for its reply.
+// Far more clients than a port allows at once each write and half-close in turn. Their data must reach the device
+// in order, without a wait for a reply between clients.
 func TestShortConnections(t *testing.T) {
 	for _, busy := range []profile.Busy{profile.BusyKick, profile.BusyRefuse, profile.BusyWait, profile.BusyShare} {
 		for _, kind := range []client.Kind{client.KindTCP, client.KindRFC2217} {
@@ -348,7 +349,7 @@ func TestShortConnections(t *testing.T) {
 	}
 }
 
-// TestTelnetSynch: whichever byte of IAC DM is urgent, the device gets neither.
+// A Telnet Synch (IAC DM) never reaches the device, whichever of its two bytes is sent as TCP urgent data.
 func TestTelnetSynch(t *testing.T) {
 	b := newBench(t, 0)
 	_, dial := b.place(client.KindRFC2217, client.AttachmentSpec{})
@@ -368,7 +369,7 @@ func TestTelnetSynch(t *testing.T) {
 	}
 }
 
-// TestGatherOfEachKind: a reply waits for the silence.
+// With gather set, every kind of attachment holds a reply back until the device has been quiet for that long.
 func TestGatherOfEachKind(t *testing.T) {
 	for _, kind := range append([]client.Kind{client.KindPTY}, listeners...) {
 		t.Run(string(kind), func(t *testing.T) {
@@ -393,7 +394,7 @@ func TestGatherOfEachKind(t *testing.T) {
 	}
 }
 
-// TestSilentClientGetsTheFirstReply: two clients connect, and one sends at once.
+// Two clients connect to a shared port, and one immediately sends a request. Both must get the reply.
 func TestSilentClientGetsTheFirstReply(t *testing.T) {
 	for _, kind := range ofThisSystem(client.KindTCP, client.KindUnix) {
 		b := newBench(t, 0)

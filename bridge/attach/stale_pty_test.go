@@ -15,7 +15,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// A PTY needs real time. So these tests use a limit that they either clearly exceed, or never reach.
+// PTY tests must run in real time, so they use a max_stale that they either clearly exceed or never reach.
 const (
 	shortLimit = 300 * time.Millisecond
 	longLimit  = time.Hour
@@ -64,7 +64,8 @@ func (r *restartBench) reopenInOutage() *os.File {
 	return second
 }
 
-// A program reopens its PTY in an outage. Its command keeps its age, also through restarts.
+// A program reopens its PTY during an outage. The age of its command counts from the write, even across agent
+// restarts.
 func TestStaleCommandAfterReopenOfPTY(t *testing.T) {
 	for name, c := range map[string]struct {
 		limit    time.Duration
@@ -116,7 +117,8 @@ func TestBacklogInDowngrade(t *testing.T) {
 	r.wantCommands(program, "first,unlock", "first,")
 }
 
-// A program writes to its PTY while no agent runs.
+// A program writes to its PTY while the agent is stopped. With max_stale, the command is dropped after a long stop
+// or a crash.
 func TestCommandWhileAgentIsDown(t *testing.T) {
 	keepRecord := func(*os.File) error { return nil }
 	loseRecord := func(memory *os.File) error { return memory.Truncate(0) }

@@ -18,7 +18,7 @@ import (
 // lockRule is the rule of a device that must not get late commands.
 var lockRule = profile.Rule{MaxStale: time.Second, Hold: 2 * time.Minute}
 
-// onEachListener runs a test for each way in which a listener serves its clients.
+// onEachListener runs test against each kind of listener: plain TCP, hangup "never", shared and RFC 2217.
 func onEachListener(t *testing.T, rule profile.Rule, test func(*testing.T, *virtualBench)) {
 	for name, spec := range map[string]client.AttachmentSpec{
 		"tcp":     anyTCPPort,
@@ -152,7 +152,8 @@ func TestStaleClientStillLowersRTS(t *testing.T) {
 	})
 }
 
-// A command is written byte by byte, and waits. Wherever the limit falls, it arrives whole or not at all.
+// A command is written byte by byte during an outage that lasts about as long as max_stale. It must arrive whole
+// or not at all.
 func TestWaitingCommandIsNotCut(t *testing.T) {
 	results := map[string]int{}
 	for rest := 700 * time.Millisecond; rest < 1100*time.Millisecond; rest += 20 * time.Millisecond {
@@ -176,7 +177,8 @@ func TestWaitingCommandIsNotCut(t *testing.T) {
 	}
 }
 
-// A program writes more than the session buffers. The rest ages in an outage, but not behind a slow device.
+// A program writes more than the session can buffer. The excess becomes stale during an outage, but not while it
+// waits for a slow device.
 func TestAgeBehindFullSendBuffer(t *testing.T) {
 	upload := string(bytes.Repeat([]byte("x"), session.DefaultWindow+50_000))
 
@@ -299,7 +301,8 @@ func TestStaleWriteOfGoPort(t *testing.T) {
 	})
 }
 
-// A program on a shared port reconnects while the agent has not read all of its first connection.
+// A program reconnects to a shared port before the agent has read all the data of its first connection. The data
+// must stay in order.
 func TestOrderAcrossReconnectOnSharedPort(t *testing.T) {
 	spec := anyTCPPort
 	spec.Busy = profile.BusyShare

@@ -28,7 +28,7 @@ const (
 	told9600 = "\xff\xfa\x2c\x65\x00\x00\x25\x80\xff\xf0"
 )
 
-// hears reads until a client is told want, and returns what came before.
+// hears reads from conn until it receives want, and returns the data before it.
 func hears(t *testing.T, conn net.Conn, want string) string {
 	t.Helper()
 	var got []byte
@@ -40,7 +40,8 @@ func hears(t *testing.T, conn net.Conn, want string) string {
 	return string(got[:len(got)-len(want)])
 }
 
-// A client learns the line that another consumer sets. That of its own group it learns only by a query.
+// An RFC 2217 client is notified when a different attachment changes the line settings. It sees changes by other
+// clients of the same port only if it queries them.
 func TestRFC2217LearnsTheLine(t *testing.T) {
 	b := newPinBench(t, profile.Rule{Busy: profile.BusyShare}, 0)
 	_, dial := b.place(client.KindRFC2217, shared)
@@ -59,8 +60,8 @@ func TestRFC2217LearnsTheLine(t *testing.T) {
 	hears(t, one, told9600)
 }
 
-// wantOutputsAfterALostSession ends the session at the owner. The next one must set the outputs to want,
-// and to nothing else.
+// wantOutputsAfterALostSession ends the session at the owner, and checks that the next session sets DTR and RTS
+// directly to want.
 func (b linesBench) wantOutputsAfterALostSession(want string) {
 	b.t.Helper()
 	b.becomes(use.Connected)
@@ -90,7 +91,7 @@ func TestRFC2217OutputsOutliveALostSession(t *testing.T) {
 	b.wantOutputsAfterALostSession("dtr")
 }
 
-// restartFrom020 restarts with a record that lacks what 0.2.0 does not write and does not read.
+// restartFrom020 simulates an upgrade from version 0.2.0, whose record has no UART state.
 func (b linesBench) restartFrom020() {
 	b.t.Helper()
 	b.prepare = func(prepare func(*attach.Attacher)) func(*attach.Attacher) {

@@ -18,8 +18,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestUnix: a UNIX socket serves one client at a time with raw bytes, as a TCP port does. Bytes
-// that look like a browser's pass, because no web page can reach a UNIX socket.
+// Like a TCP port, a UNIX socket passes raw bytes for one client at a time. HTTP requests are not filtered,
+// because a web page cannot reach a UNIX socket.
 func TestUnix(t *testing.T) {
 	b := newBench(t, 0)
 	path := filepath.Join(t.TempDir(), "zwave.sock")
@@ -61,7 +61,7 @@ func TestUnix(t *testing.T) {
 	}
 }
 
-// TestUnixPlace: an existing file is only replaced if it is the socket of a dead program.
+// Attach replaces an existing file only if it is a stale socket.
 func TestUnixPlace(t *testing.T) {
 	b := newBench(t, 0)
 	for _, test := range []struct {
@@ -119,8 +119,8 @@ func TestUnixPlace(t *testing.T) {
 	}
 }
 
-// TestUnixRights: an agent that runs as root makes a socket only where the requester may make one. A
-// symbolic link of the requester to another directory does not change that.
+// An agent running as root creates a socket only where the requesting user could, even if the path goes through
+// that user's symlink.
 func TestUnixRights(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: another user's agent has its own rights only")

@@ -31,8 +31,8 @@ func (b *bench) sent(bytes uint64) bool {
 	return s.State == use.Connected && s.Sent == bytes
 }
 
-// TestUnreadPTY: an application closes, but the device does not take its bytes. The next
-// application waits only a moment for them; then they are dropped, as a counted gap.
+// A program closes while the device is not reading its data. The next program is delayed only briefly: the old
+// data is dropped and counted as lost.
 func TestUnreadPTY(t *testing.T) {
 	b := newBench(t, 0)
 	link := attachPTY(b)
@@ -83,7 +83,7 @@ func TestUnreadPTY(t *testing.T) {
 	}
 }
 
-// TestLastBytesPTY: `echo AT >tty; cat tty` does not lose the AT, even while the path is cut.
+// `echo AT >tty; cat tty` must deliver the AT, even during an outage.
 func TestLastBytesPTY(t *testing.T) {
 	b := newBench(t, 0)
 	link := attachPTY(b)

@@ -9,7 +9,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// usbDriver sends what vhci-hcd and ftdi_sio of Linux 6.1 send. It shares no code with the chip.
+// usbDriver imitates the vhci-hcd and ftdi_sio drivers of Linux 6.1. It shares no code with the emulated chip
+// under test.
 type usbDriver struct {
 	conn io.ReadWriteCloser
 	gone chan struct{} // closed when the stick is unplugged
@@ -17,14 +18,14 @@ type usbDriver struct {
 	mu        sync.Mutex
 	changed   *sync.Cond
 	number    uint32
-	waiting   map[uint32]chan []byte // by the number of a command; nil is a stall
+	waiting   map[uint32]chan []byte // replies by sequence number; a nil reply means a USB stall
 	isIn      map[uint32]bool
-	reads     []uint32 // the bulk-IN URBs at the chip
+	reads     []uint32 // sequence numbers of the pending bulk-IN URBs
 	isOpen    bool
 	throttled bool
 	unplugged bool
 	received  []byte
-	statuses  []byte // the modem status of packets, after each change
+	statuses  []byte // modem status values received, without repeats
 	set       line.Settings
 }
 
@@ -68,7 +69,7 @@ func (d *usbDriver) receive() {
 func (d *usbDriver) completeLocked(number uint32, data []byte) {
 	at := slices.Index(d.reads, number)
 	if at < 0 {
-		d.waiting[number] <- data // blocks for ever if the chip has answered twice
+		d.waiting[number] <- data // blocks forever on a duplicate reply
 		delete(d.waiting, number)
 		return
 	}
@@ -89,7 +90,7 @@ func (d *usbDriver) submitReadsLocked() {
 	}
 }
 
-// sendLocked sends a command. tail begins at its setup packet.
+// sendLocked sends a USB/IP command. tail holds the setup packet and any data.
 func (d *usbDriver) sendLocked(tail []byte, kind, direction, endpoint, target, length uint32) <-chan []byte {
 	d.number++
 	reply := make(chan []byte, 1)
@@ -117,7 +118,7 @@ func (d *usbDriver) call(tail []byte, kind, direction, endpoint, target, length 
 	}
 }
 
-// request sends one of FTDI's requests.
+// request sends an FTDI vendor control request.
 func (d *usbDriver) request(request byte, value, index uint16) {
 	d.call([]byte{0x40, request, byte(value), byte(value >> 8), byte(index), byte(index >> 8), 0, 0}, 1, 0, 0, 0, 0)
 }
@@ -150,7 +151,7 @@ func (d *usbDriver) tcsetattr(s line.Settings) {
 	d.sendFlow()
 }
 
-// close is the last close, with HUPCL.
+// close sends what the kernel sends on the last close of a tty with HUPCL set.
 func (d *usbDriver) close() {
 	d.request(2, 0, 0)
 	d.request(1, 0x0300, 0)
@@ -169,7 +170,7 @@ func (d *usbDriver) locked(f func()) {
 	d.submitReadsLocked()
 }
 
-// inputs is TIOCMGET: CTS, DSR, RI and DCD from bit 0 on.
+// inputs reads the modem status like TIOCMGET. Bits 0 to 3 are CTS, DSR, RI and DCD.
 func (d *usbDriver) inputs() byte {
 	return d.call([]byte{0xc0, 5, 0, 0, 0, 0, 2, 0}, 1, 1, 0, 0, 2)[0] >> 4
 }
@@ -204,7 +205,7 @@ func (d *usbDriver) isUnplugged() bool {
 	return d.unplugged
 }
 
-// preset is what the agent does with a new tty.
+// preset applies initial settings, as the agent does for a new tty.
 func (d *usbDriver) preset(s line.Settings) {
 	d.open()
 	d.tcsetattr(s)

@@ -20,12 +20,13 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// newUSBRestartBench returns a bench with a virtual stick, and a function for the latest stick's driver.
+// newUSBRestartBench returns a fixture with a virtual USB stick, and a function that returns the current stick's
+// driver.
 func newUSBRestartBench(t *testing.T) (*restartBench, func() *usbDriver) {
 	return withStick(t, func() *restartBench { return newRestartBench(t) })
 }
 
-// withStick replaces the PTY of a new bench by a virtual stick.
+// withStick creates a fixture and replaces its PTY with a virtual USB stick.
 func withStick(t *testing.T, newBench func() *restartBench) (*restartBench, func() *usbDriver) {
 	var mu sync.Mutex
 	var drivers []*usbDriver
@@ -63,7 +64,8 @@ func withStick(t *testing.T, newBench func() *restartBench) (*restartBench, func
 	return r, latest
 }
 
-// Bytes wait in the session, in the chip and in the socket, in both directions.
+// The agent restarts while data in both directions is queued in the session, the emulated chip and the socket.
+// None may be lost.
 func TestUSBRestartLosesNothing(t *testing.T) {
 	r, latest := newUSBRestartBench(t)
 	tty := latest()
@@ -122,7 +124,7 @@ func TestUSBRestartAfterClose(t *testing.T) {
 	r.await(registry.StateAvailable)
 }
 
-// A UPS takes RTS for the order to switch off, so its program keeps that line off.
+// RTS must stay off across a restart and a new session. Some UPS models treat it as the command to switch off.
 func TestUSBOutputsOutliveARestartAndALostSession(t *testing.T) {
 	var b linesBench
 	r, latest := withStick(t, func() *restartBench {

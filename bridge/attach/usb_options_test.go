@@ -28,7 +28,7 @@ func (w *usbWorld) reattach(spec client.AttachmentSpec) *usbDriver {
 	return w.tty()
 }
 
-// TestUSBReadOnly: nothing that the program does reaches the device or disturbs its writer.
+// A program on a read-only USB stick cannot affect the device or disturb its writer.
 func TestUSBReadOnly(t *testing.T) {
 	inUSBWorld(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbWorld) {
 		writer := w.OpenRaw(w.Consumer(2, time.Minute), "lab", session.TakeNormal)
@@ -51,7 +51,7 @@ func TestUSBReadOnly(t *testing.T) {
 	})
 }
 
-// TestUSBGather: a reply that needs several transfers comes soon after the silence.
+// With gather set, a reply that spans several USB transfers is delayed by only about one gather interval.
 func TestUSBGather(t *testing.T) {
 	inUSBWorld(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbWorld) {
 		const silence = 20 * time.Millisecond

@@ -32,7 +32,7 @@ type usbWorld struct {
 	link     string
 
 	mu      sync.Mutex
-	drivers []*usbDriver // of all sticks so far
+	drivers []*usbDriver // one for each stick plugged in so far
 	missing bool         // the registry lacks the device
 }
 
@@ -82,7 +82,7 @@ func (w *usbWorld) tty() *usbDriver {
 
 func (w *usbWorld) port() *bridgetest.Port { return w.Port(bridgetest.Pinned.Path) }
 
-// wantOutputs compares the states that the outputs have had, from the first change on.
+// wantOutputs checks the sequence of DTR, RTS and break states, ignoring repeats.
 func (w *usbWorld) wantOutputs(want ...string) {
 	w.T.Helper()
 	var have []string
@@ -133,7 +133,8 @@ func TestUSBSessionFollowsOpenAndClose(t *testing.T) {
 	})
 }
 
-// The device gets the settings of a tcsetattr in one step, and none from the kernel's open and close.
+// One tcsetattr call reaches the device as a single change. The requests that the kernel sends on open and close
+// change nothing.
 func TestUSBSetsLine(t *testing.T) {
 	inUSBWorld(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbWorld) {
 		tty, meter := w.tty(), line.Settings{Baud: 115200, DataBits: 7, Parity: line.ParityEven, Flow: line.FlowRTSCTS}
@@ -177,7 +178,8 @@ func TestUSBFixedLinesIgnoreOpenAndClose(t *testing.T) {
 		}
 		<-time.After(time.Minute)
 		w.wantOutputs("dtr")
-		// A program's own calls count, although the kernel sends the same at a close.
+		// Explicit changes by the program do apply, although they look like the requests that the kernel sends on
+		// close.
 		tty.tcsetattr(tty.set)
 		tty.request(1, 0x0300, 0)
 		<-time.After(2 * time.Second)
@@ -229,7 +231,8 @@ func TestUSBRefusalIsAProblem(t *testing.T) {
 	})
 }
 
-// The program has closed before the owner has said that the device has no modem lines.
+// A program closes before the consumer learns that the device has no modem lines. The kernel's attempt to drop
+// them must not be reported as a problem.
 func TestUSBCloseIsNoProblem(t *testing.T) {
 	inUSBWorld(t, profile.Rule{}, bridgetest.Zwave, func(t *testing.T, w *usbWorld) {
 		w.Set(func() { w.Down = true })
@@ -279,7 +282,7 @@ func TestUSBIsUnpluggedAfterHold(t *testing.T) {
 					w.Cut()
 					w.mu.Lock()
 					defer w.mu.Unlock()
-					w.missing = is && !isOpen // in use, the registry has not noticed
+					w.missing = is && !isOpen // in the "in use" case, the registry still lists the device
 				}
 				if isOpen {
 					first.open()

@@ -14,8 +14,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/publish"
 )
 
-// virtualBench is a bench with one listening attachment, in virtual time. Its tests wait with
-// synctest.Wait and time.Sleep, not with package wait.
+// virtualBench is a fixture with one listening attachment, in virtual time. Its tests must wait with synctest.Wait
+// and time.Sleep instead of package wait.
 type virtualBench struct {
 	*bench
 	world    *bridgetest.World
@@ -56,7 +56,7 @@ func onVirtualBenchWith(t *testing.T, rule profile.Rule, spec client.AttachmentS
 	})
 }
 
-// virtualTimeout ends a call of a client or of the stick that hangs. It is shorter than the hold time.
+// virtualTimeout is the I/O timeout for clients and the fake device. It is shorter than the hold time.
 const virtualTimeout = 10 * time.Second
 
 // connect connects a client, and returns when the agent has reacted.
@@ -71,7 +71,7 @@ func (b *virtualBench) connect() net.Conn {
 	return conn
 }
 
-// probe connects a client that is silent for a time and then closes.
+// probe connects, sends nothing for the given time, and closes.
 func (b *virtualBench) probe(silent time.Duration) {
 	b.t.Helper()
 	conn := b.connect()
@@ -80,7 +80,7 @@ func (b *virtualBench) probe(silent time.Duration) {
 	synctest.Wait()
 }
 
-// virtualStick is the device's end of the port that the owner has opened last.
+// virtualStick is the device's end of the most recently opened port.
 type virtualStick struct{ world *bridgetest.World }
 
 func (s virtualStick) port() (p *bridgetest.Port) {

@@ -14,16 +14,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// virtualListener plays a TCP listener in a synctest bubble. Virtual time stands still while a goroutine
-// waits in Go's poller, and a listening attachment needs descriptors, since it asks the kernel about its
-// clients. So each connection is a socket pair whose calls wait for a condition variable instead.
+// virtualListener is a fake TCP listener for synctest. Virtual time does not advance while a goroutine waits in
+// Go's network poller, but attachments need real file descriptors to query the kernel about their clients. Each
+// connection is therefore a non-blocking socket pair that waits on a condition variable.
 type virtualListener struct {
 	clients chan net.Conn
 	closed  chan struct{}
 	closing sync.Once
 
 	mu      sync.Mutex // guards all sockets
-	changed *sync.Cond // signals that a call of a socket may succeed now
+	changed *sync.Cond // signalled when a blocked socket operation should retry
 }
 
 func newVirtualListener() *virtualListener {
@@ -32,7 +32,7 @@ func newVirtualListener() *virtualListener {
 	return l
 }
 
-// dial returns the client's end of a new connection. Its descriptors last until the test ends.
+// dial returns the client's end of a new connection. The file descriptors stay open until the test ends.
 func (l *virtualListener) dial(t testing.TB) (net.Conn, error) {
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -64,7 +64,7 @@ type virtualSocket struct {
 	listener              *virtualListener
 	fd                    int
 	isClosed              bool
-	readUntil, writeUntil time.Time // zero: no deadline
+	readUntil, writeUntil time.Time // zero means no deadline
 }
 
 // try calls f until it returns true, the deadline passes or the socket is closed.
@@ -114,7 +114,7 @@ func (s *virtualSocket) Write(p []byte) (done int, err error) {
 	return done, err
 }
 
-// Close shuts down only the sending side, since the peer of a TCP connection sees no more than that.
+// Close shuts down only the sending side, which is how a TCP close looks to the peer.
 func (s *virtualSocket) Close() error {
 	return s.control(func(uintptr) {
 		s.isClosed = true

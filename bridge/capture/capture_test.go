@@ -49,7 +49,8 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// TestLaterKind: a kind of a later version is passed over.
+// A record of an unknown kind, as a newer version may write, decodes without its payload so that it can be
+// skipped.
 func TestLaterKind(t *testing.T) {
 	record := capture.Append(nil, all[0])
 	record[0] = 99

@@ -15,8 +15,8 @@ func TestAttachmentSpec(t *testing.T) {
 		name, json string
 		kind       client.Kind
 		where      string
-		want       client.Code // 0: no error
-		text       string      // a part of the error
+		want       client.Code // 0 means no error
+		text       string      // substring of the error
 	}{
 		{"PTY", `{"device": "a@b", "pty": {"link": "/run//x/", "mode": "0660", "owner": "0", "group": "dialout"}, "line": "9600e71"}`, client.KindPTY, "/run/x", 0, ""},
 		{"TCP", `{"device": "a", "tcp": "localhost:1", "busy": "wait", "take": "force", "ephemeral": true}`, client.KindTCP, "localhost:1", 0, ""},
@@ -52,7 +52,7 @@ func TestAttachmentSpec(t *testing.T) {
 	}
 }
 
-// TestAttachmentKinds: each kind has its own field.
+// Each attachment kind maps to its own field of AttachmentSpec.
 func TestAttachmentKinds(t *testing.T) {
 	for _, k := range client.AttachmentKinds() {
 		s := client.AttachmentSpec{Device: "a", Line: line.Default()}

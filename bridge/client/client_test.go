@@ -23,7 +23,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// agent answers requests on a UNIX socket and returns its path.
+// agent starts a fake agent that serves handler on a UNIX socket, and returns the socket's path.
 func agent(t *testing.T, handler http.HandlerFunc) string {
 	t.Helper()
 	socket := filepath.Join(t.TempDir(), "agent.sock")

@@ -18,7 +18,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/publish"
 )
 
-// dialed is a connection to the device "lock", whose max_stale is 2 s. The test plays the device.
+// dialed is a connection to the fake device "lock", whose max_stale is 2 s.
 type dialed struct {
 	*bridgetest.World
 	conn   net.Conn
@@ -79,7 +79,7 @@ func (d *dialed) received() (all []byte) {
 	}
 }
 
-// writeUntilTimeout writes more than the session can hold, and returns the bytes that Write has counted.
+// writeUntilTimeout writes more than the session can hold, and returns the bytes that Write reported as written.
 func (d *dialed) writeUntilTimeout() []byte {
 	d.T.Helper()
 	all := bridgetest.Noise(1, 400_000)
@@ -95,7 +95,7 @@ func (d *dialed) writeUntilTimeout() []byte {
 	return bytes.Clone(all[:n])
 }
 
-// wantGapAfter checks that Read returns exactly the earlier bytes, and that both calls then keep failing.
+// wantGapAfter checks that Read returns exactly the earlier bytes, and that Read and Write then fail with ErrGap.
 func (d *dialed) wantGapAfter(earlier []byte) {
 	d.T.Helper()
 	_ = d.conn.SetDeadline(time.Now().Add(time.Minute))
@@ -109,7 +109,7 @@ func (d *dialed) wantGapAfter(earlier []byte) {
 	}
 }
 
-// A device is replugged. The program reads only the bytes from before, and still gets the event.
+// After a replug, Read returns only the data from before the gap. The gap is also reported as an event.
 func TestDialGapFromDevice(t *testing.T) {
 	withDialed(t, func(t *testing.T, d *dialed) {
 		_, _ = d.device.FromDevice.Write([]byte("before"))
@@ -125,7 +125,8 @@ func TestDialGapFromDevice(t *testing.T) {
 	})
 }
 
-// A command becomes stale in an outage. It is never sent, and the program reads all earlier bytes, however many.
+// A command becomes stale during an outage and is never sent. The program can still read all the data received
+// before that.
 func TestDialGapToDevice(t *testing.T) {
 	for _, unread := range []int{0, 6, 100_000} {
 		withDialed(t, func(t *testing.T, d *dialed) {
@@ -161,8 +162,8 @@ func TestDialLosslessOutage(t *testing.T) {
 	})
 }
 
-// Two writes time out, behind a blocked device or a blocked stream. The device gets exactly the counted bytes, and
-// then the next write.
+// Two writes time out because the device or the stream is blocked. The device gets exactly the bytes that Write
+// reported as written, followed by the next write.
 func TestDialSendsOnlyCountedBytes(t *testing.T) {
 	for _, isStreamBlocked := range []bool{false, true} {
 		withDialed(t, func(t *testing.T, d *dialed) {
@@ -188,8 +189,8 @@ func TestDialSendsOnlyCountedBytes(t *testing.T) {
 	}
 }
 
-// The session is full of bytes that the owner already has, so an outage drops none of those. The bytes that wait in
-// the connection must age all the same, and never reach the device.
+// The session is full of data that the owner has already received, so an outage drops none of it. Data still
+// buffered in the net.Conn must become stale regardless, and never reach the device.
 func TestDialAgeCountsFromWrite(t *testing.T) {
 	withDialed(t, func(t *testing.T, d *dialed) {
 		counted := d.writeUntilTimeout()
@@ -203,7 +204,7 @@ func TestDialAgeCountsFromWrite(t *testing.T) {
 	})
 }
 
-// Concurrent writes of several pieces each do not interleave.
+// Large concurrent writes do not interleave.
 func TestDialConcurrentWrites(t *testing.T) {
 	withDialed(t, func(t *testing.T, d *dialed) {
 		a, b := bridgetest.Noise(1, 100_000), bridgetest.Noise(2, 100_000)
@@ -218,7 +219,7 @@ func TestDialConcurrentWrites(t *testing.T) {
 	})
 }
 
-// Close delivers the counted bytes of a timed-out Write.
+// Close delivers the bytes that a timed-out Write reported as written.
 func TestDialCloseDelivers(t *testing.T) {
 	withDialed(t, func(t *testing.T, d *dialed) {
 		want := d.writeUntilTimeout()
@@ -232,7 +233,7 @@ func TestDialCloseDelivers(t *testing.T) {
 	})
 }
 
-// In an outage, Close gives up after 2 s. The events cover every byte that Write has counted.
+// During an outage, Close gives up after 2 s, and gap events account for every byte that Write accepted.
 func TestDialCloseInOutage(t *testing.T) {
 	withDialed(t, func(t *testing.T, d *dialed) {
 		d.Set(func() { d.Down = true })
@@ -254,8 +255,8 @@ func TestDialCloseInOutage(t *testing.T) {
 	})
 }
 
-// Dial follows the options of OpenPort: a polite one is refused, a read-only one cannot write, and any other takes
-// the device.
+// Dial honours the same options as OpenPort. On a busy device, TakePolite is refused, ReadOnly cannot write, and
+// the default takes the device over.
 func TestDialTakesLikeOpenPort(t *testing.T) {
 	withDialed(t, func(t *testing.T, d *dialed) {
 		polite, err := d.Consumer(2, 0).Client.Dial(t.Context(), "lock", client.PortOptions{Take: client.TakePolite})

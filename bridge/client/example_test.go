@@ -13,9 +13,10 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 )
 
-// A program that uses go.bug.st/serial opens a device of another machine as a serial.Port. An empty
-// Config means the agent of this machine.
+// This example opens a device on any host in the cluster, sends it a command and prints the one-line response. The
+// port implements serial.Port from go.bug.st/serial, so it works with existing code for local serial ports.
 func ExampleClient_OpenPort() {
+	// The context applies only to opening the port.
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	opened, err := client.New(client.Config{}).OpenPort(ctx, "shed-generator", client.PortOptions{
@@ -33,9 +34,9 @@ func ExampleClient_OpenPort() {
 	case errors.Is(err, client.Busy):
 		log.Fatal("somebody else has the device")
 	case err != nil:
-		log.Fatal(err) // it says what to do
+		log.Fatal(err)
 	}
-	var port serial.Port = opened // use it as any other port
+	var port serial.Port = opened
 	defer port.Close()
 
 	if err := port.SetReadTimeout(5 * time.Second); err != nil {
@@ -44,10 +45,11 @@ func ExampleClient_OpenPort() {
 	if _, err := port.Write([]byte("version?\n")); err != nil {
 		log.Fatal(err)
 	}
-	if err := port.Drain(); err != nil { // wait until the device has it
+	if err := port.Drain(); err != nil { // wait until the command has been sent to the device
 		log.Fatal(err)
 	}
-	// Read returns 0 bytes on a timeout. Avoid bufio here: it would retry 100 times.
+	// Read returns 0 bytes and no error on a timeout. Don't use bufio here: it retries an empty read 100 times
+	// before it gives up.
 	var answer []byte
 	buf := make([]byte, 256)
 	for !bytes.Contains(answer, []byte("\n")) {
@@ -63,15 +65,16 @@ func ExampleClient_OpenPort() {
 	fmt.Printf("%s", answer)
 }
 
-// A program makes a PTY for another program that does not know SerialSpan. That one opens the link as
-// it would open a tty.
+// This example makes a remote device available as a local PTY. Members of the dialout group can then open
+// /run/serialspan/zwave like an ordinary serial port, with any program.
 func ExampleClient_Attach() {
 	agent := client.New(client.Config{})
+	// Attach succeeds even if the device is not available yet.
 	attachment, err := agent.Attach(context.Background(), client.AttachmentSpec{
 		Device: "garage-zwave", PTY: client.File{Link: "/run/serialspan/zwave", Mode: 0o660, Group: "dialout"},
 	})
 	if err != nil {
-		log.Fatal(err) // it says what to do
+		log.Fatal(err)
 	}
 	fmt.Println(attachment.Where, attachment.State)
 }

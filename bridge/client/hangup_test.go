@@ -13,7 +13,7 @@ func TestHangupIsChecked(t *testing.T) {
 	file := client.File{Link: t.TempDir()}
 	for _, c := range []struct {
 		spec client.AttachmentSpec
-		want string // in the error; empty: there is none
+		want string // substring of the error, or empty for no error
 	}{
 		{client.AttachmentSpec{PTY: file, Hangup: "never"}, ""},
 		{client.AttachmentSpec{TCP: address, Hangup: " Replug"}, ""},

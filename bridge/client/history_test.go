@@ -20,7 +20,8 @@ func keeping(size int) publish.Config {
 	return publish.Config{Policy: profile.Policy{Rules: []profile.Rule{{Match: profile.Match{Path: bridgetest.Zwave.Path}, Name: "furnace", History: size}}}}
 }
 
-// events reads until the new events begin and until has been seen.
+// events reads until the replay has ended and the data contains until. It returns the data in each direction, and
+// the times of the device's events.
 func events(t *testing.T, m *client.Monitor, until string) (from, to []byte, at []time.Duration) {
 	t.Helper()
 	isLive := false
@@ -44,9 +45,8 @@ func events(t *testing.T, m *client.Monitor, until string) (from, to []byte, at 
 	return from, to, at
 }
 
-// TestHistory: OpenHistory returns what a device sent before its first use, and the data of both
-// directions since then, with their times. It continues without a gap after an outage that is
-// longer than the hold time of other sessions.
+// OpenHistory replays timestamped data in both directions, including what the device sent before anyone opened it.
+// It continues without a gap after an outage longer than the normal hold time.
 func TestHistory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, keeping(1e6), bridgetest.Zwave)
@@ -139,7 +139,7 @@ func TestHistoryIsBounded(t *testing.T) {
 	})
 }
 
-// TestNoHistory: without a history, the error says how to get one.
+// If the device keeps no history, OpenHistory fails with advice on what to do.
 func TestNoHistory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)

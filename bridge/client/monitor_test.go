@@ -15,8 +15,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// TestMonitor reads along while another consumer uses the device: it gets both directions with
-// their times, the line settings, and a gap where streams were lost.
+// A monitor watches while another consumer uses the device. It gets the line settings and timestamped data in both
+// directions, survives a broken stream, and reports a gap when the owner restarts.
 func TestMonitor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
@@ -73,7 +73,7 @@ func TestMonitor(t *testing.T) {
 				t.Fatalf("after the last user left: %+v, %v", e, err)
 			}
 		}
-		// A restarted owner: there is a gap, and its times begin at 0 again.
+		// Restarting the owner causes a gap of unknown size.
 		w.Set(func() { w.Down = true })
 		w.RestartOwner(publish.Config{})
 		w.Set(func() { w.Down = false })
@@ -97,8 +97,7 @@ func TestMonitor(t *testing.T) {
 	})
 }
 
-// TestMonitorThatDoesNotRead: a monitor that does not read loses events, which are counted, and
-// delays nobody.
+// A monitor that stops reading does not slow down the device's user. The data that it misses is reported as a gap.
 func TestMonitorThatDoesNotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{Window: 4096}, bridgetest.Zwave)
@@ -142,7 +141,7 @@ func TestMonitorThatDoesNotRead(t *testing.T) {
 				mu.Unlock()
 			}
 		})
-		for range 10 { // the gap comes with the next event
+		for range 10 { // a gap is only reported along with the next event
 			time.Sleep(time.Second)
 			send()
 		}
@@ -156,7 +155,7 @@ func TestMonitorThatDoesNotRead(t *testing.T) {
 	})
 }
 
-// TestMonitorOfLostSession: between a lost session and the next there is a gap.
+// A monitor reports a gap when its session is lost and replaced.
 func TestMonitorOfLostSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)

@@ -19,7 +19,7 @@ func readRegister(address byte) []byte { return modbus.Seal([]byte{1, 3, 0, addr
 
 func registerValue(address byte) []byte { return modbus.Seal([]byte{1, 3, 2, 0, address}) }
 
-// newSlowBus returns a world with the Modbus bus "bus", whose unit takes 1 s to respond.
+// newSlowBus publishes a Modbus device named "bus", whose unit takes 1 s to respond.
 func newSlowBus(t *testing.T) *bridgetest.World {
 	rule := profile.Rule{Match: profile.Match{VID: "0658"}, Name: "bus", Protocol: profile.ProtocolModbus}
 	rule.Modbus.Timeout = 3 * time.Second
@@ -39,7 +39,7 @@ func newSlowBus(t *testing.T) *bridgetest.World {
 	return w
 }
 
-// A unit takes 1 s. A port gets its response only with a longer AnswerWithin, and counts the request either way.
+// A Modbus response that takes 1 s is delivered only if AnswerWithin is raised. The request is counted either way.
 func TestAnswerWithin(t *testing.T) {
 	for within, want := range map[time.Duration][]byte{0: nil, 2 * time.Second: registerValue(7)} {
 		synctest.Test(t, func(t *testing.T) {

@@ -107,7 +107,7 @@ func TestOpenPort(t *testing.T) {
 	})
 }
 
-// TestPortGapInPlace: the offset of a gap is where the bytes are missing.
+// A gap event's Offset is the position in the stream at which data is missing.
 func TestPortGapInPlace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
@@ -136,8 +136,7 @@ func TestPortGapInPlace(t *testing.T) {
 	})
 }
 
-// TestPortPurgeStuck: while a device takes no bytes, a purge still works, and bytes written after
-// it reach the device.
+// ResetOutputBuffer works while the device is not reading, and data written afterwards is delivered.
 func TestPortPurgeStuck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
@@ -155,7 +154,7 @@ func TestPortPurgeStuck(t *testing.T) {
 		default:
 		}
 		began := time.Now()
-		for written := false; !written; { // a Write goes on with the rest of its bytes
+		for written := false; !written; { // the blocked Write refills the buffer after each purge
 			if err := p.ResetOutputBuffer(); err != nil {
 				t.Fatal(err)
 			}
@@ -168,7 +167,7 @@ func TestPortPurgeStuck(t *testing.T) {
 			default:
 			}
 		}
-		if err := p.ResetOutputBuffer(); err != nil || time.Since(began) > 0 { // no purge waits for a timer
+		if err := p.ResetOutputBuffer(); err != nil || time.Since(began) > 0 { // purging must not wait for any timer
 			t.Errorf("purged: %v after %v", err, time.Since(began))
 		}
 		if _, err := p.Write([]byte("after")); err != nil {
@@ -184,7 +183,7 @@ func TestPortPurgeStuck(t *testing.T) {
 	})
 }
 
-// TestPortReadOnly: a read-only port cannot change anything, and delays nobody.
+// A read-only port receives data, but refuses writes and every change to the device.
 func TestPortReadOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Publish: profile.PublishAll}}, bridgetest.Pinned)
@@ -244,8 +243,7 @@ func TestPortOutlivesCut(t *testing.T) {
 	})
 }
 
-// TestPortFailureInTime: if the device does not carry out a request, the request returns the error,
-// every time.
+// If the device rejects a request, that same call returns the error, even when the request is repeated.
 func TestPortFailureInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Publish: profile.PublishAll}}, bridgetest.Pinned)
@@ -263,7 +261,7 @@ func TestPortFailureInTime(t *testing.T) {
 	})
 }
 
-// TestPortAnsweredAtOnce: a request takes one round trip, not longer.
+// Requests wait only for the round trip to the owner, never for a timer.
 func TestPortAnsweredAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Publish: profile.PublishAll}}, bridgetest.Pinned)
@@ -284,8 +282,7 @@ func TestPortAnsweredAtOnce(t *testing.T) {
 	})
 }
 
-// TestPortGapOfLostSession: bytes that are lost with a session are reported where the next session
-// begins.
+// When a session is lost, the port reports the lost data as gaps at the start of the next session.
 func TestPortGapOfLostSession(t *testing.T) {
 	for _, test := range []struct {
 		name string
@@ -409,7 +406,7 @@ func TestPortClosedInWrite(t *testing.T) {
 		closed := make(chan struct{})
 		before <- func() {
 			go func() { _ = p.Close(); close(closed) }()
-			_, _ = p.Read(make([]byte, 1)) // until it is closed
+			_, _ = p.Read(make([]byte, 1)) // blocks until the port is closed
 		}
 		if n, err := p.Write([]byte{1}); n != 1 || err != nil {
 			t.Errorf("wrote %d, %v", n, err)
@@ -418,7 +415,7 @@ func TestPortClosedInWrite(t *testing.T) {
 	})
 }
 
-// TestPortTakenByAnother: the zero Take displaces the holder, whose error names that cause.
+// By default, opening a device displaces its current user, who gets an error that says so.
 func TestPortTakenByAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)

@@ -39,7 +39,7 @@ func TestPortOutputsOutliveTheOwner(t *testing.T) {
 		if err := errors.Join(p.SetDTR(true), p.SetRTS(false)); err != nil {
 			t.Fatal(err)
 		}
-		_ = w.Port(bridgetest.Pinned.Path).SetModem(line.ModemOutputs, line.ModemOutputs) // as the next open of the tty does
+		_ = w.Port(bridgetest.Pinned.Path).SetModem(line.ModemOutputs, line.ModemOutputs) // reopening a real tty raises both lines
 		w.RestartOwner(sharedBoard)
 		time.Sleep(5 * time.Second)
 		if _, on := p.Modem(); on&line.ModemOutputs != line.DTR {
@@ -81,7 +81,8 @@ func TestPortTakesSettingsWhileAway(t *testing.T) {
 	})
 }
 
-// An owner of 0.2.0 reports the rate of a CP2102N as it is.
+// A version 0.2.0 owner reports a CP2102N's actual, rounded baud rate. The client must accept that as the
+// requested rate.
 func TestPortTakesARoundedRateOfAnOlderOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, sharedBoard, bridgetest.Pinned)
@@ -99,7 +100,7 @@ func TestPortTakesARoundedRateOfAnOlderOwner(t *testing.T) {
 	})
 }
 
-// roundingOwner begins at 115384 baud, and answers all line settings with 57553n81.
+// roundingOwner is a fake owner that starts at 115384 baud, and reports 57553n81 after every settings change.
 func roundingOwner(conn net.Conn) {
 	defer conn.Close()
 	frames := link.NewFrameReader(conn)
@@ -119,7 +120,7 @@ func roundingOwner(conn net.Conn) {
 }
 
 type roundingChip struct {
-	link.Sink // it gets no bytes
+	link.Sink // nil, since no data is sent
 	link      *link.Link
 }
 

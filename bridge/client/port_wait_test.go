@@ -34,7 +34,7 @@ func withBusyBoard(t *testing.T, busy profile.Busy, test func(*testing.T, *bridg
 	})
 }
 
-// waitingJob is an OpenPort with Wait. Its other fields are valid once done has been received from.
+// waitingJob is a background call to OpenPort with Wait set. Receive from done before reading the other fields.
 type waitingJob struct {
 	done    chan error
 	port    *client.Port
@@ -162,12 +162,13 @@ func TestJobEndsWhenItLosesItsTurn(t *testing.T) {
 	}
 }
 
-// unheardClose is an owner's stream whose end does not reach the consumer, as in an outage.
+// unheardClose wraps the owner's end of a stream so that the consumer never sees it close, as in an outage.
 type unheardClose struct{ net.Conn }
 
 func (c unheardClose) Close() error { return c.SetDeadline(time.Unix(1, 0)) }
 
-// The other job has finished before the first one hears from the owner again, so no refusal shows that it was there.
+// A job whose session has expired must fail even if the device is free, because another job may have used the
+// device in the meantime.
 func TestJobGetsNoSessionAfterItsOwnHasExpired(t *testing.T) {
 	for cause, interrupt := range map[string]func(*bridgetest.World) (end func()){
 		"outage": func(w *bridgetest.World) func() {
@@ -266,7 +267,8 @@ func TestWaitEnds(t *testing.T) {
 	})
 }
 
-// An attachment's hold time may expire at any point while the owner has its OPEN in the queue.
+// If an attachment's hold time expires while it is queued for the device, the error is always CodeBusy, whatever
+// the timing.
 func TestWaitingInVainIsBusy(t *testing.T) {
 	withBusyBoard(t, profile.BusyWait, func(t *testing.T, w *bridgetest.World, _ *client.Port) {
 		for hold := 12 * time.Second; hold < 18*time.Second; hold += time.Second / 2 {
@@ -283,7 +285,8 @@ func TestWaitingInVainIsBusy(t *testing.T) {
 	})
 }
 
-// The restarted owner has given the device to another program, and queues the first one's resume.
+// A restarted owner gives the device to a second program, and the first has to wait. Data that the first writes
+// while waiting must be dropped.
 func TestWriteDuringAnotherTurnIsNotDeliveredLate(t *testing.T) {
 	withBusyBoard(t, profile.BusyWait, func(t *testing.T, w *bridgetest.World, first *client.Port) {
 		w.Set(func() { w.Down = true })

@@ -11,14 +11,14 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 )
 
-// An agent sends two lists, and the watch then ends in various ways. The program can keep each list, and learns why
-// the watch has ended.
+// The agent sends two device lists, and the watch then ends in various ways. The callback may retain each list,
+// and WatchDevices returns the reason why it ended.
 func TestWatchDevices(t *testing.T) {
 	const lists = `{"devices": [{"name": "a"}]}` + "\n" + `{"devices": [{"name": "b"}], "newer": 1}` + "\n"
 	isStopping := func(err error) bool { return errors.Is(err, client.Stopping) }
 	for _, test := range []struct {
 		name, rest string
-		result     error // of the callback
+		result     error // returned by the callback
 		want       []string
 		isReason   func(error) bool
 	}{

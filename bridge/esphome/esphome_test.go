@@ -41,7 +41,7 @@ func stick() esphome.Device {
 	return esphome.Device{Name: "garage-zwave", MAC: [6]byte{2, 1, 1, 1, 1, 1}, Title: "Z-Wave", Maker: "Aeotec", Model: "Z-Stick 7", IsZWave: true}
 }
 
-// text is an unencrypted message. fields is its body in hexadecimal digits.
+// text builds an unencrypted message of the given type. fields is its protobuf body in hex.
 func text(t testing.TB, number int, fields string) []byte {
 	t.Helper()
 	body, err := hex.DecodeString(strings.ReplaceAll(fields, " ", ""))
@@ -52,7 +52,7 @@ func text(t testing.TB, number int, fields string) []byte {
 	return append(binary.AppendUvarint(out, uint64(number)), body...)
 }
 
-// kinds returns the kinds of requests.
+// kinds returns the Kind of each request.
 func kinds(requests []esphome.Request) (out []esphome.Kind) {
 	for _, r := range requests {
 		out = append(out, r.Kind)
@@ -75,8 +75,7 @@ func wantOutput(t testing.TB, c *esphome.Client, want ...[]byte) {
 	}
 }
 
-// TestGolden: the description of a device does not change, because Home Assistant's entries depend
-// on it.
+// The device description must not change, because Home Assistant's stored entries depend on it.
 func TestGolden(t *testing.T) {
 	s := esphome.NewServer(meter(), nil)
 	s.SetState("connected", true)
@@ -111,8 +110,7 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// TestOwner: one client at a time has the port. When it gets the answer to its close, the next
-// client can open the port.
+// Only one client can have the port open. The next one can open it as soon as the first has disconnected.
 func TestOwner(t *testing.T) {
 	s := esphome.NewServer(meter(), nil)
 	a, b := s.Connect("10.0.0.1"), s.Connect("10.0.0.2")
@@ -125,7 +123,7 @@ func TestOwner(t *testing.T) {
 	if requests[0].Line != line.Default() {
 		t.Errorf("opened with %v", requests[0].Line)
 	}
-	wantOutput(t, a) // the answer comes when the device is open
+	wantOutput(t, a) // no response until the device is open
 	s.Answer(esphome.KindOpen, esphome.StatusDone, "")
 	wantOutput(t, a, text(t, 147, "08 00 10 00 18 00"))
 	if requests = a.Input(write); len(requests) != 1 || string(requests[0].Data) != "hi" {
@@ -134,12 +132,12 @@ func TestOwner(t *testing.T) {
 	s.Data([]byte("ho"))
 	wantOutput(t, a, text(t, 139, "08 00 12 02 686f"))
 
-	const inUse = "18 05 22 15 " // status, and the text "in use by A (10.0.0.1)" of 0x15+1 bytes
+	const inUse = "18 05 22 15 " // the "in use" status, followed by the header of the error text
 	wantKinds(t, b.Input(subscribe))
 	if out := b.Output(); !bytes.Contains(out, []byte("in use by A (10.0.0.1)")) || !bytes.Contains(out, []byte{0x18, 0x05}) {
 		t.Errorf("the second client is told %x, want %s…", out, inUse)
 	}
-	wantKinds(t, b.Input(write)) // it has no answer, and does not reach the device
+	wantKinds(t, b.Input(write)) // ignored without a response
 	wantOutput(t, b)
 
 	wantKinds(t, a.Input(text(t, 5, "")), esphome.KindClose, esphome.KindEnd)
@@ -156,8 +154,8 @@ func TestOwner(t *testing.T) {
 	wantKinds(t, s.Connect("c").Input(subscribe), esphome.KindOpen)
 }
 
-// TestSettings: settings sent before an open apply to the next client that opens the port. Equal
-// settings do not reach the device, and impossible ones are refused.
+// Settings sent before the port is open are used to open it. Unchanged settings are not forwarded to the device,
+// and invalid ones are rejected.
 func TestSettings(t *testing.T) {
 	s := esphome.NewServer(meter(), nil)
 	c := s.Connect("")
@@ -202,8 +200,8 @@ func TestSettings(t *testing.T) {
 	}
 }
 
-// TestZWave: each message has one frame. A second Z-Wave JS is disconnected, because it ignores
-// refusals. A hidden stick is not shown to Home Assistant.
+// The Z-Wave proxy carries one frame per message. A second Z-Wave JS client is disconnected, because it would
+// ignore a refusal. A hidden stick is not advertised to Home Assistant.
 func TestZWave(t *testing.T) {
 	s := esphome.NewServer(stick(), nil)
 	a, b, home := s.Connect("10.0.0.1"), s.Connect("10.0.0.2"), s.Connect("10.0.0.3")
@@ -228,13 +226,13 @@ func TestZWave(t *testing.T) {
 	}
 	s.SetHome(0x01020304)
 	wantOutput(t, home, text(t, 129, "08 02 12 04 01 02 03 04"))
-	wantOutput(t, a) // it has not asked what the device is
+	wantOutput(t, a) // this client never requested the device info
 	s.SetHidden(true)
 	home.Input(text(t, 149, ""))
 	wantOutput(t, home, text(t, 150, ""))
 }
 
-// peer is a client that encrypts.
+// peer is the client's side of an encrypted connection.
 type peer struct {
 	send, receive *noise.CipherState
 	hello         string
@@ -253,7 +251,7 @@ func unframe(t testing.TB, out []byte) (body, rest []byte) {
 	return out[3:end], out[end:]
 }
 
-// shake does a client's handshake. It returns the server's reason as an error.
+// shake performs the client's Noise handshake. If the server rejects it, the error holds the server's reason.
 func shake(t testing.TB, c *esphome.Client, key []byte) (*peer, error) {
 	t.Helper()
 	h, err := noise.NewHandshakeState(noise.Config{
@@ -267,7 +265,7 @@ func shake(t testing.TB, c *esphome.Client, key []byte) (*peer, error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.Input(append(frame(nil), frame(first)...)) // as Home Assistant does, in one piece
+	c.Input(append(frame(nil), frame(first)...)) // Home Assistant also sends both frames in one write
 	hello, rest := unframe(t, c.Output())
 	answer, _ := unframe(t, rest)
 	if answer[0] != 0 {
@@ -332,7 +330,8 @@ func TestEncrypted(t *testing.T) {
 	wantKinds(t, c.Input(broken), esphome.KindClose, esphome.KindEnd)
 }
 
-// TestRefused: these answers make Home Assistant ask its user for the key.
+// A client with the wrong key or protocol is disconnected. Home Assistant relies on the exact error texts to
+// prompt for the key.
 func TestRefused(t *testing.T) {
 	keyed := meter()
 	keyed.Key = key
@@ -353,7 +352,7 @@ func TestRefused(t *testing.T) {
 	wantKinds(t, c.Input([]byte{0, 0xff, 0xff, 0xff, 0xff, 1}), esphome.KindEnd)
 }
 
-// session is an example of the unencrypted messages of a client.
+// session returns a sample sequence of unencrypted client messages.
 func session(t testing.TB) []byte {
 	return bytes.Join([][]byte{
 		text(t, 1, "0a 04 74657374"), text(t, 9, ""), text(t, 11, ""), text(t, 149, ""), text(t, 20, ""), text(t, 154, ""), text(t, 9999, "0a 00"), text(t, 7, ""),
@@ -362,7 +361,8 @@ func session(t testing.TB) []byte {
 	}, nil)
 }
 
-// play passes a session to a server in pieces, and returns all requests and output.
+// play feeds data to a new server in chunks of the given size, and returns the resulting requests and output as
+// text.
 func play(d esphome.Device, data []byte, size int) string {
 	s := esphome.NewServer(d, nil)
 	c := s.Connect("x")

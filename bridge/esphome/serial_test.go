@@ -9,7 +9,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// opened returns a server whose port a client has open.
+// opened returns a server, and a client that has opened its port.
 func opened(t *testing.T, d esphome.Device) (*esphome.Server, *esphome.Client) {
 	s := esphome.NewServer(d, nil)
 	c := s.Connect("")
@@ -19,7 +19,7 @@ func opened(t *testing.T, d esphome.Device) (*esphome.Server, *esphome.Client) {
 	return s, c
 }
 
-// TestAnswerNamesThePort: a client waits 10 s for an answer with the instance of its request.
+// An error response must echo the request's port number, or the client ignores it and waits 10 s.
 func TestAnswerNamesThePort(t *testing.T) {
 	_, c := opened(t, meter())
 	for number, ask := range map[int]string{144: "00", 138: "03", 141: "04", 152: "05"} {
@@ -28,8 +28,7 @@ func TestAnswerNamesThePort(t *testing.T) {
 	}
 }
 
-// TestFailedSettings: settings that the device has refused are neither confirmed later, nor used for
-// the next open.
+// Settings that the device rejected are not treated as current, and are not used for the next open.
 func TestFailedSettings(t *testing.T) {
 	s, c := opened(t, meter())
 	slow, usual := text(t, 138, "10 80 4b 28 01 30 08"), text(t, 138, "10 80 84 07 28 01 30 08")
@@ -45,14 +44,14 @@ func TestFailedSettings(t *testing.T) {
 		t.Errorf("the next open: %+v", r)
 	}
 	s.Answer(esphome.KindOpen, esphome.StatusDone, "")
-	wantKinds(t, c.Input(usual), esphome.KindLine) // the request that timed out may have had its effect
+	wantKinds(t, c.Input(usual), esphome.KindLine) // forwarded, since the request that timed out may have taken effect
 	s.Answer(esphome.KindLine, esphome.StatusDone, "")
 	wantKinds(t, c.Input(usual))
 	s.DoubtLine()
 	wantKinds(t, c.Input(usual), esphome.KindLine)
 }
 
-// TestPins: a client reads the outputs as they are, since it sends all of them to change one.
+// The server must report the actual DTR and RTS state, because a client changes one line by writing back both.
 func TestPins(t *testing.T) {
 	s, c := opened(t, meter())
 	wantPins := func(bits string) {
@@ -78,8 +77,8 @@ func TestPins(t *testing.T) {
 	wantKinds(t, c.Input(text(t, 141, "10 01")), esphome.KindOutputs)
 }
 
-// TestNoNetworkYet: Home Assistant is told of a stick that was never used, also after the request
-// with which it begins to listen.
+// Home Assistant is notified of a stick that has no Z-Wave network yet, both when it requests the device info and
+// when it subscribes to states.
 func TestNoNetworkYet(t *testing.T) {
 	s := esphome.NewServer(stick(), nil)
 	none := text(t, 129, "08 02 12 04 00000000")

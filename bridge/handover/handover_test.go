@@ -38,8 +38,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// programVariable makes the test binary run as a program with attachments. Its value is the program's
-// directory.
+// If this environment variable is set, the test binary runs program with the given directory instead of the tests.
 const programVariable = "HANDOVER_TEST_PROGRAM"
 
 func TestMain(m *testing.M) {
@@ -83,13 +82,13 @@ func program(dir string) error {
 	return store.Run(ctx, a.Run)
 }
 
-// bench is the owner of a device. Programs connect to it by a socket.
+// bench publishes a simulated device, and serves it to subprocesses over a UNIX socket.
 type bench struct {
 	t         *testing.T
 	dir       string
 	stick     io.ReadWriteCloser
 	publisher *publish.Publisher
-	log       bytes.Buffer // of all programs, one after another
+	log       bytes.Buffer // concatenated logs of all subprocesses
 }
 
 func newBench(t *testing.T) *bench {
@@ -130,10 +129,10 @@ func newBench(t *testing.T) *bench {
 	return b
 }
 
-// running is a started program.
+// running is a subprocess that runs program.
 type running struct {
 	*exec.Cmd
-	ready chan bool // its attachments are ready; false: it ended before that
+	ready chan bool // receives true when the attachment is ready, or false on an early exit
 	log   bytes.Buffer
 }
 
@@ -186,7 +185,7 @@ func (b *bench) open() *os.File {
 	return app
 }
 
-// flow sends random bytes until end is called. end waits until all have been read.
+// flow streams random data until end is called. end waits for all of it to arrive, and verifies it.
 func flow(t *testing.T, way string, to io.Writer, from io.Reader) (read func() int, end func()) {
 	var wrote, have bytes.Buffer
 	var mu sync.Mutex
@@ -240,8 +239,8 @@ func flow(t *testing.T, way string, to io.Writer, from io.Reader) (read func() i
 	}
 }
 
-// TestReplaced replaces a program by two others in turn, while an application reads and writes.
-// Before that, some successors die before they have the terminals.
+// A process hands its PTY over to a successor twice, while data flows in both directions. Before each handover,
+// three other successors die partway through. No data may be lost.
 func TestReplaced(t *testing.T) {
 	b := newBench(t)
 	program := b.startAndWait()
@@ -262,7 +261,7 @@ func TestReplaced(t *testing.T) {
 	}
 	moves()
 	for range 2 {
-		for packets := range 3 { // one of the terminal, one of the socket
+		for packets := range 3 { // a handover has one packet for the PTY and one for the socket
 			b.dies(packets)
 			moves()
 		}
@@ -285,7 +284,7 @@ func TestReplaced(t *testing.T) {
 	}
 }
 
-// TestStranger: a program of another user gets no terminal, and disturbs none.
+// A handover request from a different user is rejected, and does not stop the attachments.
 func TestStranger(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root to be another user")
@@ -310,7 +309,7 @@ func TestStranger(t *testing.T) {
 	}()
 	asked := make(chan error)
 	go func() {
-		runtime.LockOSThread() // without unlocking: the thread ends with the goroutine
+		runtime.LockOSThread() // never unlocked, so that the thread exits with the goroutine
 		if _, _, failed := syscall.RawSyscall(unix.SYS_SETRESUID, 65534, 65534, 65534); failed != 0 {
 			asked <- failed
 			return
@@ -336,7 +335,7 @@ func TestStranger(t *testing.T) {
 	}
 }
 
-// dies asks for the terminals, and dies after that many packets.
+// dies imitates a successor that requests a handover and dies after the given number of packets.
 func (b *bench) dies(packets int) {
 	b.t.Helper()
 	conn, err := net.Dial("unixpacket", filepath.Join(b.dir, "hand.sock"))
@@ -352,12 +351,11 @@ func (b *bench) dies(packets int) {
 	}
 }
 
-// TestPredecessorKilled kills a program at a random moment of its replacement. Either the next
-// program takes over the terminal, or the application is hung up and opens a new one. No byte
-// arrives twice.
+// A process is killed at a random point during its handover. Either the successor takes over the PTY, or the
+// application is hung up and opens a new one. No data may arrive twice.
 func TestPredecessorKilled(t *testing.T) {
 	b := newBench(t)
-	var last atomic.Int64 // number that the device has received
+	var last atomic.Int64 // the latest number that the device received
 	var reading sync.WaitGroup
 	reading.Go(func() {
 		lines := bufio.NewReader(b.stick)
@@ -368,7 +366,7 @@ func TestPredecessorKilled(t *testing.T) {
 			}
 			n, err := strconv.ParseInt(strings.TrimSpace(line), 10, 64)
 			if err != nil || len(line) != 8 {
-				continue // a gap has cut the number
+				continue // a gap damaged this line
 			}
 			if before := last.Swap(n); n <= before {
 				t.Errorf("%d comes after %d", n, before)

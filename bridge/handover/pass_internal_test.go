@@ -10,7 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// FuzzReceive: for any packets, receive leaks no descriptor and closes no foreign one.
+// FuzzReceive checks that receive neither leaks file descriptors nor closes unrelated ones, whatever packets it
+// gets.
 func FuzzReceive(f *testing.F) {
 	f.Add([]byte("pty-1"), uint8(2), []byte("."), uint8(1))
 	f.Add([]byte("pty-1"), uint8(maxFiles+1), []byte{}, uint8(0))

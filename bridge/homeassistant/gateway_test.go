@@ -13,8 +13,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/publish"
 )
 
-// TestGateway: a client uses a radio behind a gateway, also right after the gateway has closed the
-// connection.
+// A client can use a radio behind a gateway, even right after the gateway has dropped the connection.
 func TestGateway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dialled := make(chan net.Conn, 2)
@@ -38,7 +37,7 @@ func TestGateway(t *testing.T) {
 			}
 		}
 		radio := <-dialled
-		if first, err := bridgetest.ReadExactly(radio, 1); string(first) != "\x15" { // a NAK begins the question for its network
+		if first, err := bridgetest.ReadExactly(radio, 1); string(first) != "\x15" { // the home ID query starts with a NAK
 			t.Fatalf("the radio got %x, %v", first, err)
 		}
 		answer(radio)

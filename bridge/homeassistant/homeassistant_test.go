@@ -15,8 +15,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// TestSerial: a client sets the port, writes and reads. Another client is told who has the port, and
-// gets it when the first closes it.
+// A client configures the port, writes and reads. A second client is told who has the port, and can open it after
+// the first disconnects.
 func TestSerial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newBench(t, publish.Config{}, "serial")
@@ -75,7 +75,7 @@ func TestInUse(t *testing.T) {
 		if err := console.Close(); err != nil {
 			t.Fatal(err)
 		}
-		synctest.Wait() // until the owner has heard of it
+		synctest.Wait() // let the owner see the close
 		a.send(144, nil)
 		if have := a.receive(147); string(have) != opened {
 			t.Errorf("open of a free device: %x", have)
@@ -83,9 +83,9 @@ func TestInUse(t *testing.T) {
 	})
 }
 
-// TestZWave: the network's ID is known before a client asks. Each message has one frame, and the
-// stick gets its ACKs without the client. If another program uses the stick, Home Assistant is
-// disconnected and does not see the stick when it connects again; Z-Wave JS still does.
+// The server reads the home ID before any client connects. Each message carries one frame, and the agent
+// acknowledges the stick's frames itself. If another program uses the stick, Home Assistant is disconnected and no
+// longer sees it, but Z-Wave JS still does.
 func TestZWave(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newBench(t, publish.Config{}, "zwave")
@@ -126,7 +126,7 @@ func TestZWave(t *testing.T) {
 	})
 }
 
-// TestOutage: a client stays connected during an outage that ends its session, and goes on after it.
+// A client stays connected through an outage longer than the hold time, and can use the device afterwards.
 func TestOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newBench(t, publish.Config{}, "zwave")
@@ -156,7 +156,7 @@ func TestEntities(t *testing.T) {
 		h := newBench(t, publish.Config{}, "zwave")
 		defer h.Close()
 		frames := h.stick()
-		time.Sleep(time.Second) // until the network's ID is known, the stick is hidden
+		time.Sleep(time.Second) // the stick is hidden until its home ID is known
 		ha := h.connect("Home Assistant 2026.11")
 		ha.send(11, nil)
 		var ids []string
@@ -164,7 +164,7 @@ func TestEntities(t *testing.T) {
 		for _, number := range []uint64{12, 18, 18, 16, 12, 61} {
 			body := ha.receive(number)
 			ids = append(ids, string(body[2:2+body[1]]))
-			button = body[2+body[1]:][:5] // its key, field 2
+			button = body[2+body[1]:][:5] // field 2 is the entity's key; the button comes last
 		}
 		ha.receive(19)
 		if want := []string{"connected", "in_use_by", "link", "round_trip", "silent", "reset"}; !slices.Equal(ids, want) {
@@ -183,7 +183,7 @@ func TestEntities(t *testing.T) {
 		if have := string(ha.receive(21)); !strings.HasSuffix(have, "\x10\x01") { // field 2 is true
 			t.Errorf("silent %q", have)
 		}
-		button[0] = 0x0d // field 1 has the same value
+		button[0] = 0x0d // the button command has the key in field 1
 		ha.send(62, button)
 		time.Sleep(time.Second)
 		if all := frames(); !slices.Contains(all, softReset) {
@@ -192,8 +192,8 @@ func TestEntities(t *testing.T) {
 	})
 }
 
-// TestStrangers: a client that does not speak the protocol is disconnected. Many of them keep other
-// clients out only for a short time.
+// Connections that never send a hello time out, so they cannot lock out real clients for long. A client that did
+// send one may stay idle.
 func TestStrangers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newBench(t, publish.Config{}, "serial")
@@ -210,8 +210,7 @@ func TestStrangers(t *testing.T) {
 	})
 }
 
-// TestIdentity: the identity of a stick with a serial number does not depend on its name; that of
-// other sticks does.
+// A stick's identity is derived from its serial number, or from its name and cluster if it has none.
 func TestIdentity(t *testing.T) {
 	stick := func(name, serial string) registry.Device {
 		return registry.Device{Name: name, Hardware: registry.Hardware{VID: "0403", PID: "6001", Serial: serial, Port: name}}

@@ -26,20 +26,20 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// bench is an owner with a device, and a node that offers the device to Home Assistant.
+// bench has an owner with one device, and a server that offers the device to Home Assistant.
 type bench struct {
 	*bridgetest.World
 	server  *homeassistant.Server
 	changes chan struct{}
-	conns   chan net.Conn // new connections to the offered device; nil makes one accept fail
+	conns   chan net.Conn // incoming connections; sending nil makes Accept fail once
 
 	mu     sync.Mutex
 	seen   homeassistant.DeviceState
 	resets []string
-	path   string // of the device, as the registry has it
+	path   string // the device's path in the registry
 }
 
-// newBench offers one device of the kind.
+// newBench starts a server that offers one device of the given kind.
 func newBench(t *testing.T, config publish.Config, kind string) *bench {
 	h := &bench{
 		World: bridgetest.NewWorld(t, config, bridgetest.Zwave), changes: make(chan struct{}, 1), conns: make(chan net.Conn),
@@ -93,7 +93,7 @@ func (h *bench) setState(seen homeassistant.DeviceState) {
 	synctest.Wait()
 }
 
-// listener is a net.Listener in memory.
+// listener is an in-memory net.Listener.
 type listener struct {
 	conns  chan net.Conn
 	closed chan struct{}
@@ -125,7 +125,7 @@ type testClient struct {
 	conn *bridgetest.Stream
 }
 
-// connect connects a client, which says hello with its name.
+// connect connects a client and sends a hello with the given name.
 func (h *bench) connect(name string) *testClient {
 	a, b := bridgetest.NewStreams(1 << 20)
 	h.conns <- b
@@ -145,7 +145,7 @@ func (g *testClient) send(number int, body []byte) {
 	synctest.Wait()
 }
 
-// receive returns the body of the next message, which must have this number.
+// receive checks that the next message has the given type, and returns its body.
 func (g *testClient) receive(number uint64) []byte {
 	g.t.Helper()
 	_ = g.conn.SetReadDeadline(time.Now().Add(20 * time.Second))
@@ -177,8 +177,8 @@ func (r oneByOne) ReadByte() (byte, error) {
 	return one[0], err
 }
 
-// stick answers as a Z-Wave stick until the test ends: with an ACK for each frame, and with its
-// network when asked. frames returns the received frames.
+// stick simulates a Z-Wave stick, which acknowledges each frame and responds to home ID requests. frames returns
+// what it has received.
 func (h *bench) stick() (frames func() []string) {
 	port := h.Port(bridgetest.Zwave.Path)
 	var mu sync.Mutex
@@ -208,10 +208,10 @@ func (h *bench) stick() (frames func() []string) {
 	}
 }
 
-// opened is the answer to a successful open.
+// opened is the response to a successful open.
 const opened = "\x08\x00\x10\x00\x18\x00"
 
-// Frames and answers of the Z-Wave Serial API.
+// Frames of the Z-Wave Serial API.
 const (
 	askHome   = "\x01\x03\x00\x20\xdc"
 	home      = "\x01\x08\x01\x20\xc0\xff\xee\x01\x01\x07"

@@ -17,7 +17,7 @@ import (
 
 const nak, can = "\x15", "\x18"
 
-// expect fails the test unless the stick gets want, and then lets it answer.
+// expect checks that the stick receives want, and then makes it send answer.
 func (h *bench) expect(want, answer string) {
 	h.T.Helper()
 	port := h.Port(bridgetest.Zwave.Path)
@@ -30,7 +30,7 @@ func (h *bench) expect(want, answer string) {
 	synctest.Wait()
 }
 
-// offer changes the offer of the device.
+// offer applies change to the server's only Offer.
 func (h *bench) offer(change func(*homeassistant.Offer)) {
 	o := h.server.Statuses()[0].Offer
 	change(&o)
@@ -38,8 +38,8 @@ func (h *bench) offer(change func(*homeassistant.Offer)) {
 	synctest.Wait()
 }
 
-// TestNewStick: a stick fresh from the box has the network ID 0. It is offered, also if it refuses
-// the first questions.
+// A factory-new stick has the home ID 0. It is offered anyway, even if it rejects the first requests with NAK and
+// CAN.
 func TestNewStick(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newBench(t, publish.Config{}, "zwave")
@@ -64,7 +64,7 @@ func TestNewStick(t *testing.T) {
 	})
 }
 
-// TestSilentStick: the status says why a stick is hidden, until it answers.
+// A stick that does not respond is hidden and reported as silent until it does.
 func TestSilentStick(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newBench(t, publish.Config{}, "zwave")
@@ -81,8 +81,8 @@ func TestSilentStick(t *testing.T) {
 	})
 }
 
-// TestCoordinator: a TCP port is announced only at its own address. The stick keeps its USB
-// identity, by which Home Assistant may have stored it.
+// A Zigbee coordinator's TCP port is announced only on the address where it listens. The stick keeps its USB
+// identity, which Home Assistant may have stored.
 func TestCoordinator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newBench(t, publish.Config{}, "zigbee")
@@ -142,7 +142,7 @@ func TestFailedAcceptKeepsTheListener(t *testing.T) {
 	})
 }
 
-// TestReplug: ZHA closes a port that is not connected, so it is not told of a short replug.
+// ZHA closes a port that is reported as disconnected, so an unplug is reported only after 15 s.
 func TestReplug(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newBench(t, publish.Config{}, "zigbee")
@@ -161,7 +161,7 @@ func TestReplug(t *testing.T) {
 		h.setState(plugged)
 		time.Sleep(time.Minute)
 		zha.send(7, nil)
-		zha.receive(8) // and nothing before it
+		zha.receive(8) // no disconnect may arrive before the ping response
 		h.setState(unplugged)
 		if began := time.Now(); isConnected() || time.Since(began) != 15*time.Second {
 			t.Errorf("told after %v", time.Since(began))
@@ -169,7 +169,8 @@ func TestReplug(t *testing.T) {
 	})
 }
 
-// TestOutputsLearnedLater: only the first open shows that a port without USB IDs has DTR and RTS.
+// Whether a port without USB IDs has DTR and RTS is known only after its first open. They must be offered from
+// then on.
 func TestOutputsLearnedLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newBench(t, publish.Config{}, "serial")
@@ -188,7 +189,7 @@ func TestOutputsLearnedLater(t *testing.T) {
 	})
 }
 
-// TestOutputsBeforeOpen: outputs that a client sets before its open get one answer, not two.
+// A client that sets DTR and RTS before opening the port gets only one response to that request.
 func TestOutputsBeforeOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newBench(t, publish.Config{}, "serial")

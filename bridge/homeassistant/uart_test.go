@@ -45,7 +45,7 @@ func TestLineOfAnotherFailsNoRequest(t *testing.T) {
 	})
 }
 
-// The client stays connected, also after the hold time of its use.
+// A client's DTR and RTS are restored after the owner restarts, even if that takes longer than the hold time.
 func TestOutputsOutliveTheOwner(t *testing.T) {
 	for _, outage := range []time.Duration{0, time.Minute} {
 		synctest.Test(t, func(t *testing.T) {
@@ -57,7 +57,7 @@ func TestOutputsOutliveTheOwner(t *testing.T) {
 			want, _ := port.Modem()
 			h.Set(func() { h.Down = true })
 			h.RestartOwner(sharedBoard)
-			_ = port.SetModem(line.ModemOutputs, line.ModemOutputs) // as the next open of the tty does
+			_ = port.SetModem(line.ModemOutputs, line.ModemOutputs) // reopening a real tty raises both lines
 			time.Sleep(outage)
 			h.Set(func() { h.Down = false })
 			time.Sleep(4 * time.Second)

@@ -19,8 +19,8 @@ import (
 // Frames of ASH, the serial protocol of Silicon Labs sticks.
 const rst, rstack, failed = "\x1a\xc0\x38\xbc\x7e", "\x1a\xc1\x02\x0b\x0a\x52\x7e", "\x1a\xc2\x02\x51\xa8\xbd\x7e"
 
-// TestZigbeeAssist: this node acknowledges a command in an outage. The client stays connected after the
-// hold time, and must not go on with its frame numbers then.
+// During an outage, the Zigbee assist acknowledges commands locally. After the hold time, the client stays
+// connected but gets an ASH error, so that it resets its frame numbers.
 func TestZigbeeAssist(t *testing.T) {
 	const version, ack1 = "\x00\x42\x21\xa8\x5c\x2c\xa0\x7e", "\x81\x60\x59\x7e"
 	synctest.Test(t, func(t *testing.T) {
@@ -49,7 +49,7 @@ func TestZigbeeAssist(t *testing.T) {
 		want(ack1)
 		for range session.AssistHold/(10*time.Second) + 1 {
 			time.Sleep(10 * time.Second)
-			zha.send(7, nil) // a ping keeps the connection
+			zha.send(7, nil) // ping to keep the connection alive
 			zha.receive(8)
 		}
 		write(version)
@@ -57,7 +57,7 @@ func TestZigbeeAssist(t *testing.T) {
 	})
 }
 
-// staysConnected pings for about that long, and reports whether the server has kept the connection.
+// staysConnected pings for about length, and reports whether the connection stayed open.
 func (g *testClient) staysConnected(length time.Duration) bool {
 	for end := time.Now().Add(length); time.Now().Before(end); {
 		if _, err := g.conn.Write([]byte{0, 0, 7}); err != nil || g.isClosed() {
@@ -67,7 +67,7 @@ func (g *testClient) staysConnected(length time.Duration) bool {
 	return true
 }
 
-// TestZigbeeStickLosesPower checks that the client is disconnected when such a stick returns, and not before.
+// If a Zigbee stick may have lost power, its client is disconnected when the stick returns, and not before.
 func TestZigbeeStickLosesPower(t *testing.T) {
 	const hold = 30 * time.Second
 	stick := bridgetest.USB("/dev/ttyACM1", "1209", "0001", "K7Q2M9XA", "1-2")
@@ -92,7 +92,7 @@ func TestZigbeeStickLosesPower(t *testing.T) {
 		"unplug for many holds":           {fault: unplug, length: 5 * hold, isClosed: true},
 		"short unplug beyond hold":        {fault: unplug, hold: 4 * time.Second, length: 5 * time.Second, isClosed: true},
 		"outage within hold":              {fault: cut, length: 20 * time.Second},
-		"outage beyond hold":              {fault: cut, length: 3 * hold, isClosed: true}, // it looks like a power cut
+		"outage beyond hold":              {fault: cut, length: 3 * hold, isClosed: true}, // indistinguishable from a power cut
 		"short unplug with the assist":    {assist: session.AssistZigbee, fault: unplug, length: 3 * time.Second},
 		"short unplug of another device":  {kind: "serial", fault: unplug, length: 3 * time.Second},
 		"long unplug of another device":   {kind: "serial", fault: unplug, length: 5 * hold},
@@ -123,7 +123,7 @@ func TestZigbeeStickLosesPower(t *testing.T) {
 					return zha
 				}
 				zha := open()
-				if c.assist == session.AssistZigbee { // a reset switches it on
+				if c.assist == session.AssistZigbee { // the assist starts with an ASH reset
 					zha.send(140, append([]byte{0x12, byte(len(rst))}, rst...))
 					_, _ = h.Port(stick.Path).FromDevice.Write([]byte(rstack))
 					synctest.Wait()
@@ -140,7 +140,7 @@ func TestZigbeeStickLosesPower(t *testing.T) {
 				if c.isClosed && !open().staysConnected(2*hold) {
 					t.Error("the client was disconnected again after it had reconnected")
 				}
-				h.Only() // the client has a session
+				h.Only() // fails unless there is exactly one session
 			})
 		})
 	}

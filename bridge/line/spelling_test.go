@@ -7,7 +7,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-// spellings has the text form for each spelling, "" for one that is refused.
+// spellings maps user input to its canonical form, or to "" if it is invalid.
 var spellings = map[string]string{
 	"9600": "9600n81", " 9600 8N1 ": "9600n81", "9600,8,N,1": "9600n81", "115200-8-N-1": "115200n81", "9600 7E1": "9600e71",
 	"9600,e,7,2": "9600e72", "9600 7 2 odd": "9600o72", "7M1 300 bps": "300m71", "50 5N1.5": "50n51.5", "115k2": "115200n81",
@@ -25,7 +25,7 @@ func TestSpellings(t *testing.T) {
 	}
 }
 
-// FuzzSpellings: each spelling gives possible settings, and the text form keeps its meaning.
+// FuzzSpellings checks that UnmarshalText returns only valid settings, and agrees with Parse on canonical input.
 func FuzzSpellings(f *testing.F) {
 	for text := range spellings {
 		f.Add(text)

@@ -12,7 +12,8 @@ var coordinator = Service{
 	Type: "_slzb-06._tcp", Name: "Shed Radio", Host: "shed", Port: 6638, Text: []string{"radio_type=znp"}, Address: netip.MustParseAddr("192.0.2.7"),
 }
 
-// TestBrowseAsksForWhatIsMissing has a responder that sends only the record that was asked for.
+// If a responder sends only the requested record each time, the browser queries for the missing ones until the
+// service is complete.
 func TestBrowseAsksForWhatIsMissing(t *testing.T) {
 	var all dnsmessage.Message
 	if err := all.Unpack(pack([]Service{coordinator}, coordinator.Address, lifetime, query{})); err != nil {

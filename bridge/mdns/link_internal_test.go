@@ -17,8 +17,8 @@ func linkAt(index int, name string, prefixes ...string) link {
 	return l
 }
 
-// TestLocalAddress: programs of this machine hear each service with one address, and a service is
-// announced only where it listens.
+// Programs on this host see each service with a single address, and a service is announced only on the interfaces
+// where it listens.
 func TestLocalAddress(t *testing.T) {
 	links := []link{
 		linkAt(2, "docker0", "172.17.0.1/16"), linkAt(3, "eth0", "192.0.2.5/24", "192.0.2.6/24"),
@@ -45,7 +45,7 @@ func TestLocalAddress(t *testing.T) {
 	}
 }
 
-// TestKnownInstance: a sender that knows an instance still gets its port, text and address.
+// A query that lists an instance as a known answer still gets its SRV, TXT and A records.
 func TestKnownInstance(t *testing.T) {
 	const instance = "b._zwave._tcp.local."
 	for kind, name := range map[dnsmessage.Type]string{dnsmessage.TypeSRV: instance, dnsmessage.TypeTXT: instance, dnsmessage.TypeA: "b.local."} {

@@ -22,7 +22,7 @@ var (
 	}
 )
 
-// ask makes a query. known is the name of an instance that its sender knows.
+// ask builds a query. If known is set, the query lists that instance as a known answer.
 func ask(t testing.TB, name string, kind dnsmessage.Type, known string) []byte {
 	t.Helper()
 	m := dnsmessage.Message{Header: dnsmessage.Header{ID: 7}, Questions: []dnsmessage.Question{{Name: dnsmessage.MustNewName(name), Type: kind, Class: dnsmessage.ClassINET}}}
@@ -39,7 +39,7 @@ func ask(t testing.TB, name string, kind dnsmessage.Type, known string) []byte {
 	return message
 }
 
-// said lists the answers of a message, with their lifetimes in seconds.
+// said formats the answer records of a message, with their TTLs in seconds.
 func said(t *testing.T, message []byte) (lines []string) {
 	t.Helper()
 	var m dnsmessage.Message
@@ -96,7 +96,7 @@ func TestAnswer(t *testing.T) {
 	}
 }
 
-// TestLegacy: the answer to a plain DNS client repeats its question and ID.
+// A legacy unicast response repeats the query's question and ID.
 func TestLegacy(t *testing.T) {
 	q, _ := parse(ask(t, "a.local.", dnsmessage.TypeA, ""))
 	var m dnsmessage.Message
@@ -108,8 +108,7 @@ func TestLegacy(t *testing.T) {
 	}
 }
 
-// TestGoodbye: removing a service revokes its records, but not its type, which other services may
-// have.
+// A goodbye message revokes a service's records, but not its service type, which other services may share.
 func TestGoodbye(t *testing.T) {
 	want := []string{"_esphomelib._tcp 0 PTR a._esphomelib._tcp", "a._esphomelib._tcp 0 SRV a.local.6060", "a._esphomelib._tcp 0 TXT mac=02", "a 0 A 192.0.2.5"}
 	if have := said(t, messages(all[:1], here, 0, query{})[0]); !slices.Equal(have, want) {

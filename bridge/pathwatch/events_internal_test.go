@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// event is struct inotify_event of watch 1.
+// event encodes a struct inotify_event for watch descriptor 1.
 func event(mask uint32, name string) []byte {
 	b := binary.NativeEndian.AppendUint32(nil, 1)
 	b = binary.NativeEndian.AppendUint32(b, mask)
@@ -18,7 +18,7 @@ func event(mask uint32, name string) []byte {
 	return append(b, name...)
 }
 
-// FuzzEvents: no bytes make matters panic, and it finds an important event among others.
+// FuzzEvents checks that watch.matters never panics, and finds a relevant event after irrelevant ones.
 func FuzzEvents(f *testing.F) {
 	w := &watch{steps: map[int]map[string]bool{1: {"ttyUSB0": true}}}
 	matters := event(unix.IN_CREATE, "ttyUSB0\x00\x00\x00\x00\x00\x00\x00\x00\x00")

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// TestTrail: every name on the way to a file is watched, also behind links.
+// Every component of a path is watched, including those of symlink targets.
 func TestTrail(t *testing.T) {
 	dir, err := filepath.EvalSymlinks(t.TempDir())
 	if err != nil {

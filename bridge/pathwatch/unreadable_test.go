@@ -17,13 +17,13 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestUnreadableDirectory runs its second part in a process without root's rights. asNobody
-// is the environment variable that gives this process the directory.
+// When run as root, TestUnreadableDirectory re-executes itself as the user nobody. This environment variable
+// passes it the test directory.
 const asNobody = "PATHWATCH_UNREADABLE"
 
-// TestUnreadableDirectory: a directory can be entered, but not listed, as is possible for
-// /etc/serialspan. A tty below it can't be watched, and the error names the directory. A
-// file below it can be watched for writes until it is removed.
+// A directory can be entered but not listed, which is possible for /etc/serialspan. Watching for a file's
+// existence there fails with an error that names the directory. An existing file can still be watched for writes,
+// until it is removed.
 func TestUnreadableDirectory(t *testing.T) {
 	dir := os.Getenv(asNobody)
 	if dir == "" && os.Geteuid() == 0 {
@@ -58,11 +58,11 @@ func TestUnreadableDirectory(t *testing.T) {
 	do(t, os.WriteFile(file+".new", []byte("newer"), 0o600))
 	do(t, os.Rename(file+".new", file))
 	w.once("another file in its place")
-	for range 20 { // more than there can be events
+	for range 20 { // enough to use up any leftover notifications
 		do(t, os.WriteFile(file, []byte("newest"), 0o600))
 		w.once("what was written to that")
 	}
-	// After the removal no watch would report its return, so Watch fails.
+	// Once the file is gone, Watch must fail, since it could not detect the file's return.
 	do(t, os.Rename(file, file+"~"))
 	select {
 	case err = <-w.ended:

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestNeighbours: other programs write to files in a directory on the way, for example a
-// log beside the configuration file. The kernel does not send events for that.
+// Writes to other files in the watched directories, such as a log next to the configuration file, must not
+// generate inotify events.
 func TestNeighbours(t *testing.T) {
 	dir := t.TempDir()
 	in := func(name string) string { return filepath.Join(dir, name) }
@@ -50,8 +50,8 @@ func TestNeighbours(t *testing.T) {
 	}
 }
 
-// writings counts the events for writes. Other events may come from programs that use the
-// directories above.
+// writings counts the pending write events. It ignores other events, which unrelated programs may cause in parent
+// directories.
 func writings(t *testing.T, fd int) (n int) {
 	t.Helper()
 	buf := make([]byte, 64<<10)

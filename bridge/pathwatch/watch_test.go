@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// watching counts the reported changes.
+// watching collects the notifications of a running Watch.
 type watching struct {
 	t     *testing.T
 	told  chan struct{}
@@ -41,7 +41,7 @@ func watch(t *testing.T, of pathwatch.Of, paths ...string) *watching {
 	return w
 }
 
-// once waits for a report. One step may give several.
+// once waits for one notification. A single change may cause several.
 func (w *watching) once(what string) {
 	w.t.Helper()
 	select {
@@ -61,7 +61,8 @@ func do(t *testing.T, err error) {
 	}
 }
 
-// TestExistence: a tty appears, and before it the links and directories on the way, as with udev.
+// Each step is reported when directories, a symlink and finally the tty appear, as with udev, and when they
+// disappear again.
 func TestExistence(t *testing.T) {
 	dir := t.TempDir()
 	in := func(name string) string { return filepath.Join(dir, name) }
@@ -117,7 +118,7 @@ func TestWhatIsWritten(t *testing.T) {
 		contents.once("a write")
 	}
 	do(t, file.Close())
-	do(t, os.WriteFile(path+"2", nil, 0o600)) // beside it
+	do(t, os.WriteFile(path+"2", nil, 0o600)) // an unrelated file in the same directory
 	do(t, os.Remove(path))
 	existence.once("that it is away")
 	if told := len(existence.told); told > writes/2 {
@@ -125,7 +126,7 @@ func TestWhatIsWritten(t *testing.T) {
 	}
 }
 
-// TestSwap: Kubernetes replaces a link in the middle of the path.
+// The watch follows when a symlink in the middle of the path is replaced, as Kubernetes does for a ConfigMap.
 func TestSwap(t *testing.T) {
 	dir := t.TempDir()
 	in := func(name string) string { return filepath.Join(dir, name) }
@@ -136,7 +137,7 @@ func TestSwap(t *testing.T) {
 	do(t, os.Symlink("2", in("new")))
 	do(t, os.Rename(in("new"), in("data")))
 	w.once("the swap")
-	for range 20 { // more than there can be reports of the swap
+	for range 20 { // enough to use up any leftover notifications of the swap
 		do(t, os.WriteFile(in("2/config"), []byte("new"), 0o600))
 		w.once("the new file")
 	}

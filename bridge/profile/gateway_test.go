@@ -7,7 +7,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 )
 
-// gatewayTexts has what people type, and its clean form or a part of its error.
+// gatewayTexts maps user input to its canonical form, or to a substring of the expected error.
 var gatewayTexts = map[string]string{
 	"tcp://192.168.1.23:23":                      "tcp://192.168.1.23:23",
 	" TCP://SLZB-06.local:06638/":                "tcp://slzb-06.local:6638",

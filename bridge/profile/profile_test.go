@@ -48,8 +48,7 @@ func TestMatch(t *testing.T) {
 	}
 }
 
-// TestFind: in each row the first match is more specific than the second. It wins in any
-// order of the profiles.
+// Find picks the more specific match, regardless of the order of the profiles.
 func TestFind(t *testing.T) {
 	device := profile.Candidate{Hardware: registry.Hardware{VID: "10c4", PID: "ea60", Interface: "01"}, Product: "Dongle Plus V2", Manufacturer: "ITead", Driver: "cp210x"}
 	for _, tt := range []struct {
@@ -123,7 +122,7 @@ func TestCheck(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		change func(*profile.Profile)
-		want   string // "": fine
+		want   string // substring of the error, or empty for no error
 	}{
 		{"fine", func(*profile.Profile) {}, ""},
 		{"all given", func(p *profile.Profile) {

@@ -37,7 +37,8 @@ func TestRuleCheck(t *testing.T) {
 	}
 }
 
-// TestKinds: a rule and a command accept the same kinds, except that a rule with a long one still loads.
+// Rules and the publish command accept the same kinds, except that only rules accept one longer than 32
+// characters.
 func TestKinds(t *testing.T) {
 	for kind, want := range map[string][2]int{
 		"heat_meter": {0, 0}, "Meter.2": {0, 0}, "heat meter": {1, 1}, "-x": {1, 1},
@@ -69,7 +70,7 @@ func TestRuleCheckWrapsParserErrors(t *testing.T) {
 	}
 }
 
-// TestShortStaleLimit: a limit below the protocol's unit must not become 0, which means no limit.
+// A max_stale below the protocol's resolution of 1 ms must not be rounded to 0, which means no limit.
 func TestShortStaleLimit(t *testing.T) {
 	rule := profile.Rule{MaxStale: 500 * time.Microsecond}
 	if got := rule.StaleLimitToDevice(); got != time.Millisecond {

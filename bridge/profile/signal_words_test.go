@@ -16,7 +16,7 @@ func TestParseSignal(t *testing.T) {
 	broken := func(d time.Duration) steps { return steps{{Break: line.DriveOn, Wait: d}, {Break: line.DriveOff}} }
 	for _, test := range []struct {
 		words  string
-		steps  steps // nil: refused, unless there is a recipe
+		steps  steps // if both steps and recipe are empty, parsing must fail
 		recipe string
 	}{
 		{words: "dtr=off", steps: steps{{DTR: line.DriveOff}}},

@@ -18,8 +18,8 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// guarded is a node that publishes all its sticks, and is restarted with what it has saved. Its members
-// are 1, 2 and 3.
+// guarded simulates a host that publishes all its sticks and can restart from its saved state. The cluster's
+// members are numbered 1, 2 and 3.
 type guarded struct {
 	t *testing.T
 	*inventory
@@ -46,7 +46,7 @@ func throughJSON[T any](t *testing.T, value T) (read T) {
 	return read
 }
 
-// restart starts a new process. change may alter what it finds on the disk.
+// restart creates a new inventory from the saved state, which change may modify first.
 func (g *guarded) restart(change ...func(*Config)) {
 	config := g.config
 	config.Policy, config.Names, config.Restrictions = g.policy, throughJSON(g.t, g.names()), throughJSON(g.t, g.restrictions.saved())
@@ -58,7 +58,7 @@ func (g *guarded) restart(change ...func(*Config)) {
 		f(&config)
 	}
 	g.inventory = newInventory(config)
-	g.began = g.began.Add(-time.Hour) // no stick waits for its name
+	g.began = g.began.Add(-time.Hour) // skip the start-up delay before sticks are named
 }
 
 // access returns who may use each stick that is plugged in: "12" if members 1 and 2 may open it, "1r3"
@@ -150,7 +150,7 @@ func TestRestrictionFollowsTheStick(t *testing.T) {
 	g.edit(other, allowing(byTTY(7), "gate", 1)).want("and is written again", "123")
 }
 
-// The meter was at the lock's tty for one boot. The advice must not give it the lock's name.
+// The meter and the lock swap ttys for one boot. The rule suggested for the meter must not use the lock's name.
 func TestAdviceGivesNoOtherSticksName(t *testing.T) {
 	g := newGuarded(t, allowing(byTTY(0), "lock", 1))
 	g.plug(lockAt(0), meterAt(1)).access()
@@ -233,12 +233,13 @@ func TestRestrictedTTYOfMultiport(t *testing.T) {
 	for tty, want := range []string{"1 123 123", "123 1 123", "123 123 1"} {
 		g := newGuarded(t, allowing(byTTY(tty), "lock", 1))
 		g.plug(ttys(0)...).want("at first", want)
-		g.restart(func(c *Config) { c.Names, c.Policy.Choices = nil, nil }) // another tty becomes the main one
+		g.restart(func(c *Config) { c.Names, c.Policy.Choices = nil, nil }) // a different tty becomes the adapter's main tty
 		g.plug(ttys(8)...).want("other numbers", want, lost)
 	}
 }
 
-// An upgrade comes with a reboot, so the first start sees only the new tty.
+// An upgrade may come with a reboot that renumbers the ttys. The restriction must then be recovered from the saved
+// names.
 func TestRestrictionFromSavedNames(t *testing.T) {
 	g := newGuarded(t, allowing(byTTY(0), "lock", 1))
 	g.plug(lockAt(0), meterAt(1)).access()
@@ -268,8 +269,8 @@ func TestBenchForgetsOldBoards(t *testing.T) {
 	}
 }
 
-// TestRestrictionNeverLapses plays accidents and harmless edits. No stick is ever open to a member that
-// is missing in the present list of a rule that it has had.
+// TestRestrictionNeverLapses runs random restarts, replugs and rule edits. Once a rule has matched a stick, only
+// members in that rule's current allow list may open the stick.
 func TestRestrictionNeverLapses(t *testing.T) {
 	for seed := range seeds.Few(t, 40) {
 		random := rand.New(rand.NewPCG(seed, 0))

@@ -25,7 +25,7 @@ func TestBootloaderStandsIn(t *testing.T) {
 		steps   []plugged
 		restart bool
 		ownRule bool
-		want    string // the path that the device opens; empty: none
+		want    string // the path that must be opened, or empty if the open must fail
 	}{
 		"at once":                  {steps: []plugged{{loader}}, want: loader.Path},
 		"after a pause":            {steps: []plugged{nil, {loader}}, want: loader.Path},
@@ -70,7 +70,8 @@ func TestBootloaderStandsIn(t *testing.T) {
 				if (err == nil) != (scene.want != "") || err == nil && w.Port(scene.want) == nil {
 					t.Errorf("open: %v, want %q; published %q", err, scene.want, w.Published())
 				}
-				// The kernel's side refuses to replug a USB device with other IDs.
+				// Replug must use the USB IDs of the device that is plugged in, since the real implementation
+				// checks them.
 				if ids := map[string]string{loader.Path: "2341:0036", board.Path: "2341:8036"}[scene.want]; ids != "" {
 					if _, err := w.Publisher.Replug("leo"); err != nil || replugged != ids {
 						t.Errorf("replugged %q, want %q: %v", replugged, ids, err)

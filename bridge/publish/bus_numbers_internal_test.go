@@ -6,7 +6,8 @@ import (
 )
 
 func TestBusNumbers(t *testing.T) {
-	// Each letter of a boot is a root hub, in the kernel's order. A capital is the USB 3 hub of the same controller.
+	// Each string in boots lists the root hubs in the kernel's order. A letter names a controller: lower case for
+	// its USB 2 hub, and upper case for its USB 3 hub.
 	for name, test := range map[string]struct {
 		stored []USBBus
 		boots  []string

@@ -12,7 +12,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// TestProfileOfKind: which profile a device has if its rule gives the kind.
+// TestProfileOfKind checks which profile and max_stale a device gets when its rule sets a kind.
 func TestProfileOfKind(t *testing.T) {
 	radio := profile.Profile{Name: "zwave", Kind: "zwave", MaxStale: 1500 * time.Millisecond}
 	off := profile.Profile{Name: "zwave", Disabled: true}

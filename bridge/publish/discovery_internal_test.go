@@ -81,7 +81,7 @@ func (h *fakeHost) tty(parent string, minor int) {
 	h.link("dev/char/"+number, dir)
 }
 
-// node creates a node for ttyUSB<minor>, and returns its path.
+// node creates a device node for ttyUSB<minor>, and returns its path.
 func (h *fakeHost) node(name string, minor uint32) string {
 	path := filepath.Join(h.Dev, name)
 	h.must(os.MkdirAll(filepath.Dir(path), 0o700))
@@ -120,7 +120,8 @@ func (h *fakeHost) has(want ...string) {
 	h.config.Names = h.p.inventory.names()
 }
 
-// newContainer sees a Zigbee stick as ttyUSB0 and a Z-Wave stick as ttyUSB1 in sysfs, and has no nodes yet.
+// newContainer returns a host with an empty /dev. Its sysfs lists a Zigbee stick as ttyUSB0 and a Z-Wave stick as
+// ttyUSB1.
 func newContainer(t *testing.T) *fakeHost {
 	h := newFakeHost(t)
 	h.tty(h.usb("a", 1, zigbeeVID), 0)
@@ -177,7 +178,7 @@ func TestPortStoredByPathStays(t *testing.T) {
 	h.has(unchanged)
 	_, err := h.p.inventory.decide("radio", profile.Choice{Unpublished: true})
 	h.must(err)
-	h.has() // its profile must not publish it
+	h.has() // the stick must not be republished through its profile
 
 	h.config.Policy.Choices = nil
 	for _, rules := range [][]profile.Rule{{byPath}, {byHardware, byPath}} {
@@ -192,7 +193,7 @@ func TestPortStoredByPathStays(t *testing.T) {
 	h.has("radio stick 10c4@1-1 460800")
 }
 
-// Publish finds its port again by comparing candidates, so its choice must not change them.
+// Publishing a port must not change its Candidate, because Publish uses that to look the port up again.
 func TestRenamedUARTStaysTheSameWhenPublished(t *testing.T) {
 	h := newFakeHost(t)
 	h.tty("devices/uart", 0)

@@ -18,8 +18,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// TestGatewayAssist: a command that comes during the dial after an idle close is sent, once. One that
-// comes while the gateway is away fails, and is not sent later.
+// With the Z-Wave assist, a command written while the owner reconnects to a gateway is sent exactly once. A
+// command written while the gateway is unreachable fails, and is never sent.
 func TestGatewayAssist(t *testing.T) {
 	const (
 		sendData = "\x01\x09\x00\x13\x02\x02\x25\x02\x25\x07\xe0"
@@ -55,7 +55,8 @@ func TestGatewayAssist(t *testing.T) {
 	})
 }
 
-// TestGatewayClaimAndTake: consumers change on one connection, and a claim keeps the device over a dial.
+// A takeover reuses the connection to the gateway, and a claim still protects the device while the owner
+// reconnects.
 func TestGatewayClaimAndTake(t *testing.T) {
 	withGateway(t, "tcp://esp:23", profile.Rule{Busy: profile.BusyRefuse}, nil, func(t *testing.T, g *fakeGateway) {
 		first := g.DialOwner(session.Open{Device: "radio"})
@@ -79,7 +80,7 @@ func TestGatewayClaimAndTake(t *testing.T) {
 	})
 }
 
-// TestGatewayHistory: the history has what came while nobody listened, and a gap for each dial.
+// A gateway's history includes data received without any consumer, and a gap for each reconnect.
 func TestGatewayHistory(t *testing.T) {
 	withGateway(t, "unix:/run/vm.sock", profile.Rule{History: 1 << 16}, nil, func(t *testing.T, g *fakeGateway) {
 		conn, _ := g.latest()
@@ -108,7 +109,7 @@ func TestGatewayHistory(t *testing.T) {
 	})
 }
 
-// TestGatewayReload: a changed rule acts on a gateway that is published.
+// Rule changes take effect on a gateway that is already published.
 func TestGatewayReload(t *testing.T) {
 	withGateway(t, "tcp://esp:23", profile.Rule{CloseUnused: true}, nil, func(t *testing.T, g *fakeGateway) {
 		reload := func(address string, rule profile.Rule, wantDials int, wantProblem string) {
@@ -125,7 +126,7 @@ func TestGatewayReload(t *testing.T) {
 		reload("tcp://esp:23", profile.Rule{}, 1, "")
 		reload("tcp://esp:23", profile.Rule{Expect: expect}, 1, "silent")
 		reload("tcp://esp:23", profile.Rule{Expect: expect, WhenSilent: profile.Replug}, 3, "silent")
-		reload("tcp://esp:23", profile.Rule{Expect: expect, CloseUnused: true}, 3, "") // a closed port is not silent
+		reload("tcp://esp:23", profile.Rule{Expect: expect, CloseUnused: true}, 3, "") // no silence is reported while the port is closed
 		reload("tcp://esp:23", profile.Rule{}, 4, "")
 		old, _ := g.latest()
 		reload("tcp://other:23", profile.Rule{}, 5, "")
@@ -135,7 +136,7 @@ func TestGatewayReload(t *testing.T) {
 	})
 }
 
-// TestRFC2217GatewayThatWasLate: one late answer does not keep programs from learning of a refusal.
+// Rejected settings are still reported to the program if the gateway's first response was late.
 func TestRFC2217GatewayThatWasLate(t *testing.T) {
 	var server comPortServer
 	late := func(ctx context.Context, far net.Conn) error {
@@ -150,8 +151,8 @@ func TestRFC2217GatewayThatWasLate(t *testing.T) {
 	})
 }
 
-// TestUnsteadyGateway: a gateway that keeps closing busy connections is a problem until one lasts.
-// Idle closes are none.
+// A gateway that keeps closing active connections is reported as a problem, until a connection stays up. Closing
+// idle connections is not a problem.
 func TestUnsteadyGateway(t *testing.T) {
 	withGateway(t, "tcp://esp:23", profile.Rule{}, nil, func(t *testing.T, g *fakeGateway) {
 		for _, idle := range []time.Duration{time.Second, 0} {

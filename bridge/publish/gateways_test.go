@@ -23,15 +23,15 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// fakeGateway is the far end of a Publisher's dials.
+// fakeGateway accepts the Publisher's gateway connections.
 type fakeGateway struct {
 	*bridgetest.World
 	mu     sync.Mutex
-	answer func(ctx context.Context, far net.Conn) error // nil: it accepts
+	answer func(ctx context.Context, far net.Conn) error // handles each new connection; nil simply accepts it
 	conns  []net.Conn
 }
 
-// withGateway runs a test with a device "radio" at the address.
+// withGateway runs test with a gateway at address, published as "radio".
 func withGateway(t *testing.T, address string, rule profile.Rule, answer func(context.Context, net.Conn) error, test func(*testing.T, *fakeGateway)) {
 	synctest.Test(t, func(t *testing.T) {
 		g := &fakeGateway{answer: answer}
@@ -65,7 +65,7 @@ func (g *fakeGateway) pass(d time.Duration) {
 	synctest.Wait()
 }
 
-// latest returns the newest connection, and how many dials there were.
+// latest returns the newest connection and the total number of dials.
 func (g *fakeGateway) latest() (net.Conn, int) {
 	synctest.Wait()
 	g.mu.Lock()
@@ -73,7 +73,7 @@ func (g *fakeGateway) latest() (net.Conn, int) {
 	return g.conns[len(g.conns)-1], len(g.conns)
 }
 
-// hangUp closes the connection, and answers later dials so.
+// hangUp closes the current connection, and installs answer as the handler for later ones.
 func (g *fakeGateway) hangUp(answer func(context.Context, net.Conn) error) {
 	conn, _ := g.latest()
 	g.setAnswer(answer)
@@ -105,7 +105,7 @@ func TestGatewayIdleClose(t *testing.T) {
 		app, noise := g.open(), bridgetest.Noise(1, 100_000)
 		first, _ := g.latest()
 		_, _ = app.Write(noise)
-		wantRead(t, first, string(noise)) // and nothing of our own before it
+		wantRead(t, first, string(noise)) // the owner must not send any negotiation first
 		_, _ = first.Write([]byte("last"))
 		g.hangUp(nil)
 		_, _ = app.Write([]byte("held"))
@@ -168,7 +168,7 @@ func TestGatewayAway(t *testing.T) {
 				g.pass(10 * time.Second)
 				conn, _ := g.latest()
 				_, _ = conn.Write([]byte("back"))
-				wantRead(t, app, "back") // without the excuses of a full gateway
+				wantRead(t, app, "back") // a busy gateway's error message must not reach the program
 
 				g.hangUp(answer)
 				if _, err := app.Read(make([]byte, 1)); err == nil || !strings.Contains(err.Error(), "gateway") {
@@ -224,8 +224,8 @@ func TestRawGatewayHasOnlyBytes(t *testing.T) {
 	})
 }
 
-// comPortServer is a gateway with RFC 2217 whose device echoes. It has no mark parity, and rounds
-// 115200 baud.
+// comPortServer is a fake RFC 2217 gateway that echoes data. It rejects mark parity, and rounds 115200 baud to
+// 115384.
 type comPortServer struct {
 	mu      sync.Mutex
 	machine *rfc2217.Machine
@@ -315,7 +315,7 @@ func TestRFC2217GatewayRoundsTheRate(t *testing.T) {
 	})
 }
 
-// TestOutputsSetDuringAnOpen: the dial has begun with the outputs from before.
+// A DTR change that arrives while the owner is connecting to the gateway must still be applied.
 func TestOutputsSetDuringAnOpen(t *testing.T) {
 	var server comPortServer
 	withGateway(t, "rfc2217://nport:4001", profile.Rule{}, server.answer, func(t *testing.T, g *fakeGateway) {
@@ -336,7 +336,7 @@ func TestRFC2217GatewayWithoutAnswers(t *testing.T) {
 	for says, want := range map[string]string{
 		"":             "is not responding to RFC 2217",
 		"\xff\xfe\x2c": "refuses RFC 2217",
-		"\xff\xfd\x2c": "", // esp-link agrees, and confirms no setting
+		"\xff\xfd\x2c": "", // esp-link accepts the option, but never confirms a setting
 	} {
 		answer := func(_ context.Context, far net.Conn) error { _, err := far.Write([]byte(says)); return err }
 		withGateway(t, "rfc2217://esp:23", profile.Rule{}, answer, func(t *testing.T, g *fakeGateway) {

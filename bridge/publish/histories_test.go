@@ -17,7 +17,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// disk is a publish.HistoryFiles in memory. It writes a file only when that is closed.
+// disk is an in-memory publish.HistoryFiles. It stores new data only when a file is closed.
 type disk struct {
 	mu    sync.Mutex
 	files map[string]*diskFile
@@ -86,7 +86,7 @@ func (d *disk) content() (all []byte) {
 	return all
 }
 
-// keeping is an owner that has the device "lock", with keep_history.
+// keeping is an owner that publishes the device "lock" with keep_history.
 type keeping struct {
 	*bridgetest.World
 	disk *disk
@@ -144,7 +144,7 @@ func (w keeping) wantHistory(since time.Duration, want string) {
 	}
 }
 
-// TestHistorySurvivesRestarts: only the device's bytes do, with their times.
+// Data from the device survives restarts with its timestamps. Data sent to the device is not stored.
 func TestHistorySurvivesRestarts(t *testing.T) {
 	withKeptHistory(t, func(t *testing.T, w keeping) {
 		program := w.DialOwner(session.Open{Device: "lock"})
@@ -191,7 +191,7 @@ func TestHistoryKeptByCommand(t *testing.T) {
 	})
 }
 
-// TestHistoryOfAnUnpluggedStick: its last words are what people look for.
+// A stored history stays readable after a restart, even if the stick is unplugged.
 func TestHistoryOfAnUnpluggedStick(t *testing.T) {
 	withKeptHistory(t, func(t *testing.T, w keeping) {
 		w.says("last words")
@@ -214,7 +214,8 @@ func TestStoredHistoryIsBounded(t *testing.T) {
 	})
 }
 
-// TestStoredHistoryGoes: no file is left that no rule wants, and no stick gets the bytes of another.
+// A stored history is deleted when keep_history or its rule is removed, or when the rule matches a different
+// stick.
 func TestStoredHistoryGoes(t *testing.T) {
 	for name, change := range map[string]func(*profile.Rule){
 		"without the key":  func(r *profile.Rule) { r.KeepHistory = false },
@@ -239,7 +240,7 @@ func TestStoredHistoryGoes(t *testing.T) {
 	}
 }
 
-// TestStoredHistoryStays: only the person who removes the key means to lose it.
+// A stored history survives a rename, a typo in the rule's match, and the loss of the saved names.
 func TestStoredHistoryStays(t *testing.T) {
 	for name, scene := range map[string]func(w keeping, apply func(profile.Rule)){
 		"another name": func(w keeping, apply func(profile.Rule)) {
@@ -282,7 +283,8 @@ func TestStoredHistoryStays(t *testing.T) {
 	}
 }
 
-// TestStoredHistoryInAnotherPort: a stick without a serial number is a new one there, but it is what people try.
+// A stick without a serial number keeps its history when it is moved to a different USB port, although it counts
+// as a new stick there. People often try that when troubleshooting.
 func TestStoredHistoryInAnotherPort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		before, after := bridgetest.USB(bridgetest.Zwave.Path, "1a86", "7523", "", "1-2"), bridgetest.USB(bridgetest.Zwave.Path, "1a86", "7523", "", "1-3")
@@ -299,7 +301,7 @@ func TestStoredHistoryInAnotherPort(t *testing.T) {
 	})
 }
 
-// TestKeepHistoryIsAdded: the file begins with what the history has in memory.
+// When keep_history is turned on, the existing in-memory history is stored too.
 func TestKeepHistoryIsAdded(t *testing.T) {
 	withKeptHistory(t, func(t *testing.T, w keeping) {
 		without := w.rule
@@ -316,7 +318,7 @@ func TestKeepHistoryIsAdded(t *testing.T) {
 	})
 }
 
-// TestRenameKeepsHistory: the history follows a rename, in memory and in its file, and has each byte once.
+// The history follows a rename, both in memory and on disk, without duplicating data.
 func TestRenameKeepsHistory(t *testing.T) {
 	for _, isKept := range []bool{false, true} {
 		withKeptHistory(t, func(t *testing.T, w keeping) {

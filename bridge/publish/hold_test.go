@@ -11,8 +11,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/publish"
 )
 
-// TestEntryForEviction: the controller for Kubernetes learns from a device's entry that its hold is long, and
-// that it is unplugged.
+// A device's registry entry shows a long hold time and whether the device is unplugged. The Kubernetes controller
+// needs both for pod eviction.
 func TestEntryForEviction(t *testing.T) {
 	for hold, want := range map[time.Duration]uint32{0: 0, 5 * time.Minute: 0, time.Hour: 3600} {
 		synctest.Test(t, func(t *testing.T) {

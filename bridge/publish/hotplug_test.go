@@ -18,7 +18,7 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// TestWatch: after an event the ports are listed at once. Without events they are listed seldom.
+// A hotplug event triggers an immediate rescan. Without events, the ports are rescanned only about every 30 s.
 func TestWatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		events := make(chan func(), 1)
@@ -52,8 +52,8 @@ func TestWatch(t *testing.T) {
 	})
 }
 
-// TestBackDuringListing: a stick comes back while the ports are listed. That list lacks the stick,
-// and must not close its port.
+// A stick returns in the middle of a scan, which therefore misses it. The outdated result must not mark the device
+// as away.
 func TestBackDuringListing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		events, meanwhile := make(chan func(), 1), make(chan func(), 1)
@@ -94,8 +94,7 @@ func TestBackDuringListing(t *testing.T) {
 	})
 }
 
-// TestBrokenWatch: when the watch has failed, ports are listed every second, and the watch
-// is started again.
+// If the hotplug watch fails, the Publisher polls every second, and retries the watch periodically.
 func TestBrokenWatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tries := 0
@@ -122,8 +121,8 @@ func TestBrokenWatch(t *testing.T) {
 	})
 }
 
-// TestWatchPaths: the path of a rule is checked after an event. Only while the path can't
-// be watched, it is checked every second.
+// A rule's path is checked when its watch reports a change. It is polled every second only while the watch is
+// broken.
 func TestWatchPaths(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const path = "/dev/gps"
@@ -184,7 +183,8 @@ func TestWatchPaths(t *testing.T) {
 	})
 }
 
-// TestMoved: the stick is moved to another owner.
+// When an unplugged stick appears on another host under the same name, its sessions here end with CodeMoved, and
+// it is withdrawn until it returns.
 func TestMoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stick := bridgetest.USB("/dev/ttyUSB0", "10c4", "ea60", "abc123", "1-3")

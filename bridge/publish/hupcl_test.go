@@ -34,7 +34,7 @@ func openPTY(w *bridgetest.World) *bridgetest.Peer {
 	return w.DialOwner(session.Open{Device: "lab", Kind: "pty", HUPCL: true})
 }
 
-// TestSharedHUPCL: only the close of the last program moves the lines, and the next open raises them.
+// On a shared device, DTR and RTS drop only when the last program closes, and the next open raises them.
 func TestSharedHUPCL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, port := megaWorld(t, profile.Rule{Busy: profile.BusyShare})
@@ -49,7 +49,7 @@ func TestSharedHUPCL(t *testing.T) {
 		}{
 			{func() { first.Control(closeOfProgram) }, nil},
 			{func() { second.Control(closeOfProgram) }, []string{"0s none"}},
-			{func() { openPTY(w) }, []string{"0s none", "0s dtr+rts"}}, // before the sessions of the others have ended
+			{func() { openPTY(w) }, []string{"0s none", "0s dtr+rts"}}, // while the other two sessions still exist
 		} {
 			step.do()
 			synctest.Wait()
@@ -76,7 +76,7 @@ func TestHUPCLOfOldConsumer(t *testing.T) {
 	})
 }
 
-// An older consumer of RFC 2217 misses only a hupcl that the rule has.
+// An RFC 2217 consumer without hupcl support is a problem only if the rule sets hupcl explicitly.
 func TestHUPCLOfOldRFC2217Consumer(t *testing.T) {
 	for hupcl, want := range map[line.Drive]int{line.DriveUnchanged: 0, line.DriveOn: 1} {
 		synctest.Test(t, func(t *testing.T) {
@@ -91,7 +91,7 @@ func TestHUPCLOfOldRFC2217Consumer(t *testing.T) {
 	}
 }
 
-// A board that becomes a Modbus unit gets its lines back, and keeps them.
+// When a board's rule changes to Modbus, DTR and RTS are raised again, and hupcl is turned off.
 func TestNoHUPCLOnAModbusBus(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, port := megaWorld(t, profile.Rule{})
@@ -100,7 +100,7 @@ func TestNoHUPCLOnAModbusBus(t *testing.T) {
 		synctest.Wait()
 		w.Update(profile.Policy{Rules: []profile.Rule{{
 			Match: profile.Match{Path: bridgetest.Pinned.Path}, Name: "lab", Kind: "board", Protocol: profile.ProtocolModbus,
-			Line: port.Line(), // another line would open the port again
+			Line: port.Line(), // different settings would reopen the port
 		}}})
 		synctest.Wait()
 		c := openPTY(w)
@@ -110,7 +110,8 @@ func TestNoHUPCLOnAModbusBus(t *testing.T) {
 	})
 }
 
-// TestPrinter: the controller of a printer is a board until a rule says otherwise.
+// With the printer profile, an Arduino Mega is not reset on close, and gets a long hold time without max_stale.
+// Only a rule can select that profile.
 func TestPrinter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, port := megaWorld(t, profile.Rule{Profile: "printer"})

@@ -16,8 +16,7 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// TestTwins: two sticks with the same serial number are recognised by their ports, also
-// when one of them is unplugged.
+// Two sticks with the same serial number are told apart by their USB ports, even while one of them is unplugged.
 func TestTwins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := bridgetest.USB("/dev/ttyUSB0", "10c4", "ea60", "0001", "1-1"), bridgetest.USB("/dev/ttyUSB1", "10c4", "ea60", "0001", "1-2")
@@ -41,7 +40,7 @@ func TestTwins(t *testing.T) {
 	})
 }
 
-// TestSameStick: when a stick without a serial number counts as the same one.
+// A stick without a serial number keeps its name in the same USB port, or if it moves to a different port quickly.
 func TestSameStick(t *testing.T) {
 	stick := func(n, port string) profile.Candidate {
 		return bridgetest.USB("/dev/ttyACM"+n, "0658", "0200", "", port)
@@ -81,7 +80,7 @@ func TestSameStick(t *testing.T) {
 	})
 }
 
-// TestLeftAlone: ports that must not be opened are not, and the reason is shown.
+// The system console and ports without hardware are never opened, and the reason is reported.
 func TestLeftAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		console := profile.Candidate{Path: "/dev/ttyS0", Skip: "console"}

@@ -14,11 +14,11 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// TestOthersTakeNoNames: while the sticks of this node are away for a moment, another
-// member claims to have them under other names. They keep their names here.
+// While two sticks are briefly unplugged, another member claims to have them under different names. They keep
+// their names on this host.
 func TestOthersTakeNoNames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		// The order of the ports is not that of the serial numbers.
+		// The ports and the serial numbers sort in opposite orders.
 		one, two := adapter("B77Q2M", "1-1"), adapter("A53X7K", "1-2")
 		m := &machine{t: t, policy: profile.Policy{Publish: profile.PublishAll}}
 		m.start()
@@ -44,7 +44,7 @@ func TestOthersTakeNoNames(t *testing.T) {
 	})
 }
 
-// TestBroughtOnce: a stick gets its name from another node only once.
+// A stick adopts a name from another host only once.
 func TestBroughtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stick := adapter("A53X7K", "1-1")
@@ -58,7 +58,7 @@ func TestBroughtOnce(t *testing.T) {
 	})
 }
 
-// TestNewBase: the node has another name for a while.
+// When the name template changes and changes back, each stick keeps its numeric suffix.
 func TestNewBase(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		one, two := adapter("B77Q2M", "1-1"), adapter("A53X7K", "1-2")
@@ -74,7 +74,7 @@ func TestNewBase(t *testing.T) {
 	})
 }
 
-// TestSwappedRules: a person swaps the names of two sticks in the rules.
+// Swapping two sticks' names in the rules swaps the names of their devices.
 func TestSwappedRules(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		one, two := adapter("A53X7K", "1-1"), adapter("B77Q2M", "1-2")
@@ -91,8 +91,8 @@ func TestSwappedRules(t *testing.T) {
 	})
 }
 
-// TestManySticks: hundreds of boards are plugged in one after another for a test. The node
-// can still publish the next one, and a device that people use keeps its name.
+// Hundreds of boards are plugged in one after another. The number of devices stays bounded, and a device that has
+// been opened keeps its name.
 func TestManySticks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &machine{t: t, policy: profile.Policy{Publish: profile.PublishAll}}
@@ -111,7 +111,7 @@ func TestManySticks(t *testing.T) {
 	})
 }
 
-// TestEditedNames: a person has edited the saved names.
+// Duplicate and invalid saved names, as from a manual edit, are replaced with valid ones.
 func TestEditedNames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &machine{t: t, policy: profile.Policy{Publish: profile.PublishAll}}
@@ -122,7 +122,7 @@ func TestEditedNames(t *testing.T) {
 	})
 }
 
-// TestNamedByLink: a rule selects a stick by the link that udev makes for it.
+// A stick that a rule selects by its udev symlink keeps its name while it is unplugged, even across a restart.
 func TestNamedByLink(t *testing.T) {
 	dir := t.TempDir()
 	tty, link := filepath.Join(dir, "ttyUSB0"), filepath.Join(dir, "by-id")

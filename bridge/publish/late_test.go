@@ -12,7 +12,7 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// slowDisk holds the Publisher in its next report, as a disk does that takes seconds to save.
+// slowDisk blocks the Publisher's next OnDevices call, to simulate a slow disk.
 type slowDisk struct {
 	isSlow atomic.Bool
 	done   chan struct{}
@@ -24,8 +24,8 @@ func (s *slowDisk) onDevices([]registry.Device) {
 	}
 }
 
-// TestAnotherStickTakesThePath: while the list of ports is late, a stick that gets the path of an unplugged one
-// is not opened in its place, and the bytes wait for the right one.
+// A different stick takes an unplugged stick's path before the Publisher has rescanned. It must not be opened by
+// mistake, and pending data must go to the original stick.
 func TestAnotherStickTakesThePath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := &slowDisk{done: make(chan struct{})}
@@ -54,8 +54,8 @@ func TestAnotherStickTakesThePath(t *testing.T) {
 	})
 }
 
-// TestShortOpenIsSaved: an open counts although it has ended before the Publisher has looked, and the
-// agent stops at once.
+// A brief open is recorded in the saved names, even if it ends while the Publisher is busy and the agent then
+// stops.
 func TestShortOpenIsSaved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var saved []publish.Named

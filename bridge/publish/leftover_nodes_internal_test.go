@@ -13,7 +13,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/chans"
 )
 
-// An unprivileged container keeps the node of an unplugged stick, and gets no uevent when the stick returns.
+// An unprivileged container keeps the device node of an unplugged stick, and gets no uevent when the stick
+// returns. The Publisher must poll for it.
 func TestStickReturnsWithoutUevent(t *testing.T) {
 	h := newContainer(t)
 	node := h.node("radio", 0)

@@ -10,7 +10,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 )
 
-// udevHost is a machine whose ttys are files. Its rule names the stick behind a link "lock".
+// udevHost is a host whose ttys are regular files. Its rule matches a symlink, and names that stick "lock".
 type udevHost struct {
 	machine
 	dir, link string

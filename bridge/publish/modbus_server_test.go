@@ -21,9 +21,9 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// modbusServer is a gateway that calls react with the bytes of each write.
+// modbusServer is a fake gateway that calls react for each request.
 type modbusServer struct {
-	react func(conn net.Conn, age time.Duration, p []byte) // age is that of the connection
+	react func(conn net.Conn, age time.Duration, p []byte) // age is the time since the connection was opened
 	mu    sync.Mutex
 	got   [][]byte
 }
@@ -55,7 +55,7 @@ func (s *modbusServer) requests() int {
 func readRegister(unit, address byte) []byte { return modbus.Seal([]byte{unit, 3, 0, address, 0, 1}) }
 func registerValue(unit, value byte) []byte  { return modbus.Seal([]byte{unit, 3, 2, 0, value}) }
 
-// answerTCP answers a Modbus TCP request after a while. Each register holds its address.
+// answerTCP responds to a Modbus TCP request after a delay. Each register's value is its address.
 func answerTCP(conn net.Conn, p []byte, after time.Duration) {
 	number, answer, _, _ := modbus.ParseTCP(p)
 	if answer[1] == 3 {
@@ -66,7 +66,7 @@ func answerTCP(conn net.Conn, p []byte, after time.Duration) {
 
 func answersAtOnce(conn net.Conn, _ time.Duration, p []byte) { answerTCP(conn, p, 0) }
 
-// program opens the device as an RTU program.
+// program opens the device for a program that speaks Modbus RTU.
 func (g *fakeGateway) program() *client.Port {
 	g.T.Helper()
 	p, err := g.Consumer(1, time.Minute).Open("radio", client.PortOptions{})
@@ -77,7 +77,7 @@ func (g *fakeGateway) program() *client.Port {
 	return p
 }
 
-// ask sends a request, and returns what the program has got after a while.
+// ask sends a request, waits, and returns whatever the program has received.
 func (g *fakeGateway) ask(program io.ReadWriter, request []byte, wait time.Duration) []byte {
 	_, _ = program.Write(request)
 	g.pass(wait)
@@ -139,7 +139,8 @@ func TestModbusServer(t *testing.T) {
 	})
 }
 
-// TestModbusServerAnswersLate: the answer to the first read comes while the second is under way, and has its size.
+// A late response arrives while the next request is pending. It must not be mistaken for that request's response,
+// although it has the same size.
 func TestModbusServerAnswersLate(t *testing.T) {
 	server := &modbusServer{react: func(conn net.Conn, _ time.Duration, p []byte) {
 		answerTCP(conn, p, map[byte]time.Duration{1: 10300 * time.Millisecond, 2: 400 * time.Millisecond}[p[9]])
@@ -182,12 +183,12 @@ func TestModbusServerConnectPause(t *testing.T) {
 		}
 		g.hangUp(server.accept)
 		g.pass(5 * time.Second)
-		g.wantValue(program, 1, 2, soon) // the pause has passed without a request
+		g.wantValue(program, 1, 2, soon) // the pause has already elapsed while idle
 	})
 }
 
-// TestModbusServerLosesItsConnection: a server closes while a request is under way, and later stops
-// answering on a connection that stays open.
+// The agent reconnects when a server closes the connection during a request, and when it stops responding on an
+// open connection.
 func TestModbusServerLosesItsConnection(t *testing.T) {
 	var deaf net.Conn
 	var mu sync.Mutex
@@ -213,19 +214,19 @@ func TestModbusServerLosesItsConnection(t *testing.T) {
 		}
 		g.wantValue(program, 1, 1, soon)
 		g.pass(time.Second)
-		g.ask(program, readRegister(1, 100), time.Second) // it is sent twice
-		g.wantValue(program, 1, 2, 5*soon)                // without a wait for the timeout
+		g.ask(program, readRegister(1, 100), time.Second) // the agent retries this read once
+		g.wantValue(program, 1, 2, 5*soon)                // must not wait for the previous request's timeout
 		wantDials(3)
 		g.ask(program, readRegister(1, 101), 11*time.Second)
 		wantDials(3)
 		g.ask(program, readRegister(1, 3), 11*time.Second)
 		g.wantValue(program, 1, 4, 5*soon)
-		wantDials(5)   // once for the silence, and once for a response with two rivals
-		for range 20 { // a server that stays silent gets a new connection after each 20 s
+		wantDials(5)   // one reconnect for the silence, and one because two unanswered requests make a response ambiguous
+		for range 20 { // a silent server is reconnected every 20 s
 			g.ask(program, readRegister(1, 101), 11*time.Second)
 		}
 		wantDials(15)
-		g.pass(time.Hour) // but only while it is asked
+		g.pass(time.Hour) // no reconnects without requests
 		wantDials(15)
 	})
 }
@@ -264,7 +265,7 @@ func TestModbusServerRefusesTheRedial(t *testing.T) {
 	})
 }
 
-// TestModbusServerIsRenamed: the new device waits for the answer that the old one has left behind.
+// After a rename, the device sends no request while a response to one from before the rename may still arrive.
 func TestModbusServerIsRenamed(t *testing.T) {
 	server := &modbusServer{react: func(net.Conn, time.Duration, []byte) {}}
 	withGateway(t, "modbus://inverter:502", profile.Rule{}, server.accept, func(t *testing.T, g *fakeGateway) {
@@ -274,7 +275,7 @@ func TestModbusServerIsRenamed(t *testing.T) {
 		program := g.DialOwner(session.Open{Device: "roof"})
 		defer program.Close()
 		program.Write(readRegister(1, 1))
-		for i, wait := range []time.Duration{9 * time.Second, 2 * time.Second} { // only the last request follows the wait
+		for i, wait := range []time.Duration{9 * time.Second, 2 * time.Second} { // only the last request comes after that wait
 			g.pass(wait)
 			program.Write(readRegister(1, 1))
 			if g.pass(100 * time.Millisecond); server.requests() != 1+i {
@@ -284,7 +285,7 @@ func TestModbusServerIsRenamed(t *testing.T) {
 	})
 }
 
-// TestModbusServerThatCloses: a close is a gap for nobody, and a problem only if it costs a request.
+// A server that closes connections causes no gaps. It is reported as a problem only once a request is lost.
 func TestModbusServerThatCloses(t *testing.T) {
 	server := &modbusServer{react: func(conn net.Conn, age time.Duration, p []byte) {
 		if age > time.Second || p[7] == 6 {
@@ -311,7 +312,7 @@ func TestModbusServerThatCloses(t *testing.T) {
 	})
 }
 
-// TestModbusServerAnswerThatDoesNotCount: status shows the answer, and does not advise another mode.
+// A response from the wrong unit is dropped. The only problem reported quotes that response and names the unit.
 func TestModbusServerAnswerThatDoesNotCount(t *testing.T) {
 	server := &modbusServer{react: func(conn net.Conn, _ time.Duration, _ []byte) { _, _ = conn.Write(modbus.TCP(0, registerValue(7, 42))) }}
 	withGateway(t, "modbus://inverter:502", profile.Rule{}, server.accept, func(t *testing.T, g *fakeGateway) {
@@ -327,7 +328,8 @@ func TestModbusServerAnswerThatDoesNotCount(t *testing.T) {
 	})
 }
 
-// TestModbusWriteThatWaitsInTheSocket has a gateway that takes no bytes for a while.
+// A gateway stops reading while a write is pending. After a short stall the write is delivered. After a long one,
+// the connection is replaced and the write is never sent.
 func TestModbusWriteThatWaitsInTheSocket(t *testing.T) {
 	for _, address := range []string{"modbus://inverter:502", "tcp://inverter:502"} {
 		for stall, isSent := range map[time.Duration]bool{800 * time.Millisecond: true, time.Second: false} {

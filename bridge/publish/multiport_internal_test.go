@@ -13,7 +13,7 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// quad returns the four ttys of an adapter with one interface, from /dev/ttyUSB<first> on.
+// quad returns the four ttys of a single-interface adapter, starting at /dev/ttyUSB<first>.
 func quad(serial, port string, first int) (ttys []profile.Candidate) {
 	for n := range 4 {
 		ttys = append(ttys, profile.Candidate{
@@ -33,7 +33,8 @@ func asReleased(ttys []profile.Candidate) []profile.Candidate {
 	return ttys
 }
 
-// restart starts the machine again from its saved form. With rollback it drops the keys that 0.2.0 lacks.
+// restart recreates the inventory from its saved state. With rollback, it drops the fields that version 0.2.0 does
+// not know.
 func (m *machine) restart(rollback bool) {
 	m.t.Helper()
 	saved, err := json.Marshal(m.kept)
@@ -47,7 +48,7 @@ func (m *machine) restart(rollback bool) {
 	}
 	m.policy.Choices = m.found.savedChoices()
 	m.start()
-	if !rollback { // 0.2.0 reads a fence as any other choice
+	if !rollback { // 0.2.0 treats a fence (see identity.go) as an ordinary choice
 		config := m.found.config
 		config.Policy = m.policy
 		m.found = newInventory(config)
@@ -56,7 +57,8 @@ func (m *machine) restart(rollback bool) {
 	time.Sleep(settleTime)
 }
 
-// serves checks the devices that are plugged in, each as NAME=N for /dev/ttyUSBN. It returns their Hardware.
+// serves checks which devices are plugged in, written as NAME=N for /dev/ttyUSBN. It returns their registry
+// entries.
 func (m *machine) serves(what string, there []profile.Candidate, want string) map[string]registry.Device {
 	m.t.Helper()
 	m.found.policy = m.policy
@@ -133,7 +135,8 @@ func TestMultiportNameOfRelease(t *testing.T) {
 	}
 }
 
-// TestRollbackWithOtherPaths: 0.2.0 takes another tty than the main one, since ttyUSB9 sorts last.
+// After the ttys are renumbered, version 0.2.0 would pick the wrong one, because ttyUSB9 sorts last. A rollback
+// must then publish nothing, and the next upgrade must restore all names.
 func TestRollbackWithOtherPaths(t *testing.T) {
 	withMultiport(t, allOfModel, func(m *machine, serial string) {
 		const all = "a-2=8 a-3=9 a-4=10 door=11"
@@ -159,7 +162,7 @@ func TestRollbackWithOtherPaths(t *testing.T) {
 	})
 }
 
-// TestRollbackServesNoOtherTTY: 0.2.0 would give ttyUSB9 the rule or the name of the main tty.
+// After a rollback, version 0.2.0 must not publish ttyUSB9 under the main tty's rule or name.
 func TestRollbackServesNoOtherTTY(t *testing.T) {
 	for match, all := range map[profile.Match]string{
 		{VID: "9710", Interface: "00"}: "door=11 pump=9",
@@ -191,7 +194,8 @@ func TestRollbackServesNoOtherTTY(t *testing.T) {
 	}
 }
 
-// TestUnusualMainTTY: the plain interface means another tty here than at other nodes.
+// If an adapter's main tty is not its last one, other hosts may use the same Hardware for a different tty. Its
+// serial number must then not count as unique.
 func TestUnusualMainTTY(t *testing.T) {
 	withMultiport(t, allOfModel, func(m *machine, serial string) {
 		if main := m.serves("at first", quad(serial, "1-2", 8), "a-2=8 a-3=10 a-4=11 a=9")["a"]; main.HasUniqueSerial() {
@@ -210,7 +214,7 @@ func TestMultiportByRulesAndChoices(t *testing.T) {
 	}
 	withMultiport(t, rules, func(m *machine, serial string) {
 		ttys := quad(serial, "1-2", 0)
-		for n := range 3 { // a listing may come before the driver has added all
+		for n := range 3 { // a scan may run before the driver has created all the ttys
 			m.found.policy = m.policy
 			m.found.wanted(ttys[:n+1])
 		}
@@ -233,7 +237,7 @@ func TestMultiportByRulesAndChoices(t *testing.T) {
 	})
 }
 
-// TestMissingTTYKeepsItsName: a container has lost one tty of the adapter from its /dev.
+// When one of an adapter's ttys disappears from a container's /dev, its name must not pass to another tty.
 func TestMissingTTYKeepsItsName(t *testing.T) {
 	withMultiport(t, allOfModel, func(m *machine, serial string) {
 		ttys := quad(serial, "1-2", 0)

@@ -13,7 +13,7 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// machine is a node that is restarted with its saved names.
+// machine simulates a host's inventory. Each start restores the saved names.
 type machine struct {
 	t      *testing.T
 	policy profile.Policy
@@ -57,7 +57,7 @@ func adapter(serial, port string) profile.Candidate {
 	return profile.Candidate{Path: "/dev/ttyUSB-" + port, Hardware: registry.Hardware{VID: "0403", PID: "6001", Serial: serial, Port: port}}
 }
 
-// elsewhere returns a device of another node. plugged: it is plugged in there.
+// elsewhere returns the registry entry of a device on another host, either plugged in or away.
 func elsewhere(name string, stick registry.Hardware, plugged bool) registry.Status {
 	state := registry.StateAway
 	if plugged {
@@ -66,8 +66,8 @@ func elsewhere(name string, stick registry.Hardware, plugged bool) registry.Stat
 	return registry.Status{Device: registry.Device{Name: name, Hardware: stick, State: state}}
 }
 
-// TestNamesStay: each stick keeps its name over restarts, also if some appear late, and
-// whether it is recognised by its serial number or by its port.
+// Each stick keeps its name across restarts, even if it appears late, whether it is identified by serial number or
+// by USB port.
 func TestNamesStay(t *testing.T) {
 	for what, sticks := range map[string][]profile.Candidate{
 		"serial numbers":              {adapter("A53X7K", "1-1"), adapter("B77Q2M", "1-2")},
@@ -99,7 +99,7 @@ func TestNamesStay(t *testing.T) {
 	}
 }
 
-// TestReplaced: a stick is replaced by another one. The cases say which of them has the name then.
+// TestReplaced checks which stick gets the name when one stick is replaced by another.
 func TestReplaced(t *testing.T) {
 	old, fresh := adapter("A53X7K", "1-1"), adapter("B77Q2M", "1-1")
 	start := func(t *testing.T, name string) *machine {
@@ -151,8 +151,8 @@ func TestReplaced(t *testing.T) {
 	})
 }
 
-// TestOtherPort: a stick without a serial number is recognised by its port. At another port
-// it counts as the same stick only soon after it was pulled out.
+// A stick without a serial number is identified by its USB port. It keeps its name in a different port only if it
+// is moved there quickly.
 func TestOtherPort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &machine{t: t, policy: profile.Policy{Publish: profile.PublishAll}}
@@ -169,8 +169,8 @@ func TestOtherPort(t *testing.T) {
 	})
 }
 
-// TestBroughtName: a stick with a serial number of its own brings its name along from
-// another node, unless somebody has opened it here under another name.
+// A stick with a unique serial number keeps the name that it had on another host, unless a rule names it or it has
+// already been opened here.
 func TestBroughtName(t *testing.T) {
 	stick := adapter("A53X7K", "1-1")
 	there := func(name string, here bool) []registry.Status {
@@ -194,7 +194,7 @@ func TestBroughtName(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m := &machine{t: t, policy: profile.Policy{Rules: []profile.Rule{{Match: profile.Match{VID: "0403"}, Name: row.rule}}}}
 				m.start()
-				if !row.opened { // this node has heard of it before it came
+				if !row.opened { // first try with the other host's entry known before the stick is plugged in
 					m.found.updateOthers(row.foreign)
 					m.has("at once", list(stick), row.want)
 					m.kept = nil
@@ -221,7 +221,7 @@ func TestBroughtName(t *testing.T) {
 	}
 }
 
-// TestNamesAreWhole: the names that OnNames gets are complete: a new Publisher continues with them.
+// Saved names come back unchanged from a new inventory that was started with them.
 func TestNamesAreWhole(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		want := []Named{

@@ -18,13 +18,13 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// allOptions has a value in each field.
+// allOptions sets every field to a nonzero value.
 var allOptions = profile.Options{
 	Profile: profile.ProfileNone, Protocol: profile.ProtocolModbus, Busy: profile.BusyShare,
 	Hold: 2 * time.Minute, History: 1e6, KeepHistory: true, Expect: 30 * time.Second, Standby: true, MaxStale: time.Second,
 }
 
-// TestNoOptionIsForgotten: each option reaches the rule, the rule's text, and the next choice.
+// Every field of Options is handled by Choice.Over, Rule.Settings and Options.Or.
 func TestNoOptionIsForgotten(t *testing.T) {
 	options, rule := reflect.ValueOf(allOptions), profile.Choice{Options: allOptions}.Over(profile.Rule{})
 	for field, value := range options.Fields() {
@@ -40,7 +40,8 @@ func TestNoOptionIsForgotten(t *testing.T) {
 	}
 }
 
-// TestPublishOptions: options have their effect, and add up. A rule with the same settings replaces the choice.
+// The options of successive publish commands take effect and accumulate. They are dropped from the saved choices
+// once a rule has the same settings.
 func TestPublishOptions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var kept []profile.Choice
@@ -78,12 +79,13 @@ func TestPublishOptions(t *testing.T) {
 	})
 }
 
-// TestPublishRefusesOptions: what the configuration refuses in one rule, publish refuses together with the port's rule.
+// Publish validates its options together with the port's rule, and rejects the same combinations as the
+// configuration does.
 func TestPublishRefusesOptions(t *testing.T) {
 	for _, test := range []struct {
 		rule    profile.Rule
 		options profile.Options
-		want    string // "": it is accepted
+		want    string // substring of the error, or empty for no error
 	}{
 		{profile.Rule{}, profile.Options{Profile: "modbus"}, `--profile: "modbus" is not a known profile; add it to devices.profiles_dir, or use one of: a-zigbee-stick, a-zwave-stick, none`},
 		{profile.Rule{}, profile.Options{Protocol: profile.ProtocolModbus, Busy: profile.BusyKick}, "--busy share"},

@@ -12,7 +12,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/publish"
 )
 
-// TestSettingsHaveOrigins: each setting names its layer, and each key of a choice has its place in the answer.
+// Publish reports every setting along with its source: default, profile, rule or command.
 func TestSettingsHaveOrigins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		match := profile.Match{VID: "0658"}
@@ -39,16 +39,16 @@ func TestSettingsHaveOrigins(t *testing.T) {
 	})
 }
 
-// TestCommandAgainstRule: a rule is written after a command. The command wins, and the problem names a
-// command that ends it and loses no other setting.
+// A rule is added that conflicts with an earlier publish command. The command wins, and the reported problem
+// suggests a command that resolves the conflict without losing other settings.
 func TestCommandAgainstRule(t *testing.T) {
 	const overrides = `"serialspan publish" overrides devices.rules[0], so `
 	wait := profile.Options{Busy: profile.BusyWait}
 	for name, test := range map[string]struct {
 		first profile.Choice
 		rule  profile.Rule
-		want  string         // "": no problem
-		ends  profile.Choice // as the problem says
+		want  string         // suffix of the problem, or empty for none
+		ends  profile.Choice // the command that the problem suggests
 	}{
 		"other keys":     {first: profile.Choice{Name: "lock"}, rule: profile.Rule{Busy: profile.BusyRefuse}},
 		"the same value": {first: profile.Choice{Name: "a-zwave", Kind: "zwave"}, rule: profile.Rule{Name: "a-{{.Kind}}"}},

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// A stick with a loose contact is reported at each plug and unplug, without waiting. The report
-// that it works again must not pay for all of those.
+// Plug and unplug reports bypass the rate limit, so a loose stick can cause many. However many there were, the
+// next report is delayed by at most paceGap.
 func TestPaceKeepsNoDebt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var p pace

@@ -8,7 +8,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// TestDisplacedHere uses the ports of the machine that runs the test. It opens none.
+// isDisplaced is true only if a different port has a stick's path. The test lists this machine's real ports, but
+// opens none.
 func TestDisplacedHere(t *testing.T) {
 	system := newDiscovery(port.ThisHost(), Config{})
 	here, err := system.list()

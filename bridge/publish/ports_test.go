@@ -15,8 +15,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// TestPublishKeepsAllow: a lock gets another name by "serialspan publish". Still only the
-// nodes in its rule may open it.
+// Renaming a device with "serialspan publish" keeps its rule's allow list.
 func TestPublishKeepsAllow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		friend := identity.NodeID{1}
@@ -49,9 +48,8 @@ func TestPublishKeepsAllow(t *testing.T) {
 	})
 }
 
-// TestPublishedStick: choices belong to the hardware. Several for the same stick add up.
-// They stay while it is unplugged, and follow it to another port if it is recognised by its
-// port.
+// Settings from publish commands belong to the stick, and accumulate. They persist while it is unplugged, and
+// follow it to a different USB port.
 func TestPublishedStick(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		at := func(tty, port string) profile.Candidate { return bridgetest.USB(tty, "10c4", "ea60", "0001", port) }
@@ -78,6 +76,6 @@ func TestPublishedStick(t *testing.T) {
 			t.Errorf("the name of another stick that is here: %v", err)
 		}
 		w.Plug(at("/dev/ttyUSB0", "1-1"))
-		say("ttyUSB0", profile.Choice{Name: "gate"}, "gate zigbee 1-1 available") // the kind passes with the name
+		say("ttyUSB0", profile.Choice{Name: "gate"}, "gate zigbee 1-1 available") // the new stick inherits the kind along with the name
 	})
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// restrictedSite is a meterSite with a further rule, which restricts each adapter that has been in USB port 3.
+// restrictedSite is a meterSite with an extra rule, which restricts every adapter that has been in USB port 3.
 type restrictedSite struct {
 	meterSite
 	restrictions []publish.Restriction
@@ -45,7 +45,8 @@ func (s *restrictedSite) config() publish.Config {
 	return config
 }
 
-// wantRestricted checks that a name leads to an adapter with the lists of restrictingRule, before and after a restart.
+// wantRestricted checks that name refers to the given adapter and has restrictingRule's allow lists, before and
+// after a restart.
 func (s *restrictedSite) wantRestricted(name, serial string) {
 	s.T.Helper()
 	allow, allowRead := restrictingRule.Allow[0].String(), restrictingRule.AllowRead[0].String()
@@ -67,8 +68,8 @@ func (s *restrictedSite) wantRestricted(name, serial string) {
 	check("after a restart")
 }
 
-// TestRestrictionsStayWithName moves a name whose restriction comes from an earlier rule of its adapter.
-// The lists allow and allow_read must apply to the name's next adapter too.
+// An adapter is restricted by a rule that matched it in the past. When its name passes to a different adapter,
+// allow and allow_read must apply to that one too.
 func TestRestrictionsStayWithName(t *testing.T) {
 	byPort := profile.Rule{Match: profile.Match{Port: "1-1"}, Name: meterName}
 	for title, before := range map[string][]string{"at once": {firstSerial}, "the old one first": {"", firstSerial}, "the new one first": {secondSerial}} {

@@ -87,7 +87,7 @@ func (s *meterSite) problems() []problem.Problem {
 	return slices.DeleteFunc(s.Publisher.Diagnose(), func(p problem.Problem) bool { return p.Code != problem.DeviceReplaced })
 }
 
-// choose runs the command that the problem gives for an adapter.
+// choose runs the publish command that the reported problem suggests for the given adapter.
 func (s *meterSite) choose(serial string) client.SerialPort {
 	s.T.Helper()
 	command := regexp.MustCompile(serial + ", run `serialspan publish (\\S+) --name (\\S+)`").FindStringSubmatch(fmt.Sprint(s.problems()))
@@ -112,8 +112,8 @@ func (s *meterSite) want(serial, predecessor string) {
 	}
 }
 
-// TestEitherAdapterCanBeChosen mixes two adapters up. The name must stay with the new one until the user
-// runs a command from the problem. That ends the problem for good, and both adapters stay published.
+// A replaced adapter is plugged in again next to its replacement. The new one keeps the name until the user runs
+// one of the suggested commands. That clears the problem permanently, and both adapters stay published.
 func TestEitherAdapterCanBeChosen(t *testing.T) {
 	for _, name := range []string{meterRule.Name, meterName} {
 		for chosen, other := range map[string]string{firstSerial: secondSerial, secondSerial: firstSerial} {
@@ -140,7 +140,7 @@ func TestEitherAdapterCanBeChosen(t *testing.T) {
 	}
 }
 
-// TestPredecessorIsReported: other ways to mix adapters up must raise the problem too, and its advice must work.
+// The DeviceReplaced problem is also reported in less common cases, and following its advice resolves it.
 func TestPredecessorIsReported(t *testing.T) {
 	atMeterSite(t, "after many adapters were tried", meterRule, func(s *meterSite) {
 		for i := range 12 {
@@ -232,8 +232,8 @@ func (s *meterSite) wantLimit(name, want string) client.SerialPort {
 	return ports[at]
 }
 
-// TestOptionMovesIntoRule adds an option to a port that has a rule. The advice must be to edit that rule,
-// and a second, shadowed rule must not end the option.
+// When publish adds an option to a port that has a rule, it advises editing that rule. Putting the option in a
+// second, shadowed rule must not remove it from the device.
 func TestOptionMovesIntoRule(t *testing.T) {
 	atMeterSite(t, "max_stale", meterRule, func(s *meterSite) {
 		port := s.publish(meterName, staleAfter(time.Second))

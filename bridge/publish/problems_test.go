@@ -24,7 +24,8 @@ func wantProblems(t *testing.T, p *publish.Publisher, want string) {
 	}
 }
 
-// An unplugged stick is a problem after 20 s if somebody misses it, until it is back or given up.
+// An unplugged stick that has a rule or has been used is reported after 20 s. The problem clears when the stick
+// returns or is unpublished.
 func TestUnpluggedStickIsAProblem(t *testing.T) {
 	rule := profile.Policy{Rules: []profile.Rule{{Match: profile.Match{VID: "0658"}}}}
 	for name, row := range map[string]struct {
@@ -98,7 +99,7 @@ func TestPortsThatCannotBePublished(t *testing.T) {
 	}
 }
 
-// A command that gets no list of the ports says whether listing fails or is slow, and works when it is repeated.
+// If listing the ports fails or is slow, Publish says which of the two happened. A retry succeeds.
 func TestPublishWithoutList(t *testing.T) {
 	for want, trouble := range map[string]func() error{
 		"serial ports: no sysfs; check that":            func() error { return errors.New("no sysfs") },
@@ -145,8 +146,8 @@ func TestPublishOnStalledDisk(t *testing.T) {
 	})
 }
 
-// An edit counts while the ports cannot be listed. A tty that appears meanwhile stays unpublished, since it
-// may be a restricted stick.
+// Policy changes take effect even while the ports cannot be listed. A tty that appears in that time stays
+// unpublished, since it may be a restricted stick.
 func TestPolicyCountsWithoutList(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server, guest := identity.NodeID{1}, identity.NodeID{2}
@@ -189,7 +190,7 @@ func TestPolicyCountsWithoutList(t *testing.T) {
 	})
 }
 
-// A silent radio is told its reset recipe, and that recipe runs.
+// The advice for a silent radio includes its reset recipe if it has one, and that recipe works.
 func TestSilenceAdviceNamesReset(t *testing.T) {
 	run := []profile.Recipe{{Name: "run", Steps: []profile.Step{{RTS: line.DriveOn}, {RTS: line.DriveOff}}}}
 	for name, row := range map[string]struct {

@@ -61,8 +61,7 @@ func TestWhatIsPublished(t *testing.T) {
 	}
 }
 
-// TestReplug: a stick is unplugged, and plugged in again as another tty before the hold
-// time is over. Its session waits, and the application goes on.
+// A stick is unplugged, and returns as a different tty within the hold time. Its session continues.
 func TestReplug(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
@@ -151,7 +150,7 @@ func TestUpdate(t *testing.T) {
 	})
 }
 
-// TestUpdatePolicy: a session goes on while labels, profiles and the choice of devices change.
+// A session survives changes to labels, profiles and the publish mode, until its own device is withdrawn.
 func TestUpdatePolicy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lab := bridgetest.USB("/dev/ttyUSB0", "10c4", "ea60", "abc", "1-3")
@@ -196,8 +195,7 @@ func TestUpdatePolicy(t *testing.T) {
 	})
 }
 
-// TestQuickSessions: there are a thousand short sessions. The cluster gets only some of the
-// changes, but soon the last one.
+// State updates from a thousand short sessions are rate-limited, but the final state is published within a second.
 func TestQuickSessions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		told := 0

@@ -21,9 +21,9 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// TestRepairSequences plays random commands, edits, replugs and restarts. Access and settings change only as
-// a command or an edit says, and a command that succeeds has done what its flags say. The expectations are those of
-// docs/security.md and docs/devices.md, and use no code of the publisher.
+// TestRepairSequences runs random commands, rule edits, replugs and restarts. Access and settings may change only
+// as a command or an edit requests, and a successful command must apply all its flags. The model follows
+// docs/security.md and docs/devices.md, and shares no code with the Publisher.
 func TestRepairSequences(t *testing.T) {
 	played := map[string]int{}
 	for seed := range seeds.Few(t, 100) {
@@ -53,10 +53,11 @@ func (s hosts) nodes() (all []identity.NodeID) {
 	return all
 }
 
-// allowKey is an allow as a person writes it. Its form is "" without the key, else "list", "all", "none" or "empty".
+// allowKey models the allow key in the configuration. form is "list", "all", "none" or "empty", or "" if the key
+// is absent.
 type allowKey struct {
 	form  string
-	hosts hosts // of a list
+	hosts hosts // set if form is "list"
 }
 
 func (k allowKey) access() profile.Access {
@@ -74,7 +75,7 @@ func (f flags) or(o flags) flags {
 	return flags{cmp.Or(f.name, o.name), cmp.Or(f.line, o.line), cmp.Or(f.expect, o.expect)}
 }
 
-// writtenRule is a rule. It stays the same one when it is edited.
+// writtenRule models a rule in the configuration. Its pointer identifies it across edits.
 type writtenRule struct {
 	match profile.Match
 	flags
@@ -87,21 +88,21 @@ func (r *writtenRule) restricts() bool {
 	return r.allow.form == "list" || r.allow.form == "none" || r.allow.form == "empty" && r.hadItem
 }
 
-// ownedStick is a stick, and what the manual says about it.
+// ownedStick is a stick together with its expected state.
 type ownedStick struct {
 	profile.Candidate
 	isPlugged, isUnpublished bool
 	isKnown                  bool   // the owner remembers its name, even if it is not published
-	hadPathRule              bool   // when it was last plugged in
-	given                    flags  // by commands
-	name, lastName           string // of its device now, and the last one that it had
-	// must has the rules that restrict it. may also has those that have matched it while the owner
-	// need not have known it.
+	hadPathRule              bool   // a path rule matched it when it was last plugged in
+	given                    flags  // settings from publish commands
+	name, lastName           string // current device name, and the most recent non-empty one
+	// must holds the rules that have to restrict the stick. may adds those that matched it at a time when the
+	// owner might not have noticed.
 	must, may map[*writtenRule]bool
 	ttys      []string // all paths that it has had
 }
 
-// household is an owner with its disk and its sticks.
+// household is an owner with its saved state, and a model of its sticks and rules.
 type household struct {
 	*bridgetest.World
 	random  *rand.Rand
@@ -114,7 +115,7 @@ type household struct {
 	sticks         []*ownedStick
 	rules, deleted []*writtenRule
 	defaultAllow   allowKey
-	hasRestarted   bool // the owner has learnt of the last step by a restart
+	hasRestarted   bool // the last change was applied through a restart
 }
 
 func newHousehold(t *testing.T, seed uint64, played map[string]int) *household {
@@ -131,7 +132,7 @@ func newHousehold(t *testing.T, seed uint64, played map[string]int) *household {
 		OnTTYRules:     func(all publish.TTYRules) { store(h, &h.disk.TTYRules, all) },
 	}
 	h.World = bridgetest.NewWorld(t, h.config())
-	time.Sleep(11 * time.Second) // until no stick waits for its name
+	time.Sleep(11 * time.Second) // wait out the 10 s start-up delay for naming sticks
 	return h
 }
 
@@ -190,7 +191,7 @@ func (h *household) someAllow() allowKey {
 
 func (h *household) someTTY() string { return fmt.Sprint("/dev/tty-test", h.random.IntN(6)) }
 
-// someMatch returns a match that no rule has, and no deleted one.
+// someMatch returns a random match that no current or deleted rule uses.
 func (h *household) someMatch() profile.Match {
 	s := oneOf(h, h.sticks...).Hardware
 	m := oneOf(h, profile.Match{Serial: s.Serial}, profile.Match{Serial: s.Serial}, profile.Match{Port: s.Port}, profile.Match{VID: s.VID}, profile.Match{Path: h.someTTY()})
@@ -200,12 +201,12 @@ func (h *household) someMatch() profile.Match {
 	return m
 }
 
-// ruleOf returns the first rule that matches s, or a rule without keys. isSure is false if s is unplugged
-// and a rule has its last tty, of which the manual says nothing.
+// ruleOf returns the first rule that matches s, or an empty rule. isSure is false if s is unplugged and a rule
+// matches its last tty, a case that the manual leaves unspecified.
 func (h *household) ruleOf(s *ownedStick) (r *writtenRule, isSure bool) {
 	isSure = s.isPlugged || !slices.ContainsFunc(h.rules, func(r *writtenRule) bool { return r.match.Path == s.Path })
 	seen := s.Candidate
-	if !s.isPlugged && !s.hadPathRule { // a rule for its last tty came after it had left
+	if !s.isPlugged && !s.hadPathRule { // ignore path rules that were added after the stick was unplugged
 		seen.Path = "/dev/tty-without-rule"
 	}
 	if at := slices.IndexFunc(h.rules, func(r *writtenRule) bool { return r.match.Matches(seen) }); at >= 0 {
@@ -221,7 +222,7 @@ func (h *household) step() {
 		h.replug(s)
 	case n < 10:
 		h.command(s)
-		mayRename = s.name == "" // its rule names it, maybe as an unplugged stick
+		mayRename = s.name == "" // its rule may give it the name of an unplugged stick
 	case n < 11:
 		h.unpublish(s)
 	case n < 13:
@@ -375,8 +376,8 @@ func (h *household) unpublish(s *ownedStick) {
 	}
 }
 
-// followNames reads the names of the devices. If a rule has given the name of an unplugged stick to another
-// one, that has its restrictions and what commands have set.
+// followNames copies the published names into the model. A stick that a rule gave an unplugged stick's name
+// inherits that stick's restrictions and command settings.
 func (h *household) followNames(mayRename bool) {
 	names := map[*ownedStick]string{}
 	for _, text := range h.Published() {
@@ -401,7 +402,7 @@ func (h *household) followNames(mayRename bool) {
 			}
 			h.tell("replace by rule", old.Hardware.Serial, s.Hardware.Serial)
 			maps.Copy(s.must, old.must)
-			isByTTY := r.match.Path != "" && (s.isPlugged || s.hadPathRule) // then a known stick is no replacement
+			isByTTY := r.match.Path != "" && (s.isPlugged || s.hadPathRule) // under a tty rule, a known stick does not count as a replacement
 			if !isByTTY || !s.isKnown {
 				s.given = s.given.or(flags{line: old.given.line, expect: old.given.expect})
 			}
@@ -413,7 +414,7 @@ func (h *household) followNames(mayRename bool) {
 	}
 }
 
-// remember applies "Restrictions stay".
+// remember updates the expected restrictions, following "Restrictions stay" in the manual.
 func (h *household) remember() {
 	for _, s := range h.sticks {
 		own, isSure := h.ruleOf(s)
@@ -426,13 +427,13 @@ func (h *household) remember() {
 				continue
 			}
 			if isSure && r != own {
-				// A start sees each stick without its tty first.
+				// At start-up, the owner first matches each stick without its tty.
 				if r.restricts() && h.hasRestarted && own.match.Path != "" {
 					s.may[r] = true
 				}
 				continue
 			}
-			if r.match.Serial != "" && (r.restricts() || r.allow.form == "all") { // a rule of its own
+			if r.match.Serial != "" && (r.restricts() || r.allow.form == "all") { // a rule for this stick alone replaces other restrictions
 				isOther := func(o *writtenRule, _ bool) bool { return o != r }
 				if maps.DeleteFunc(s.must, isOther); s.isPlugged {
 					maps.DeleteFunc(s.may, isOther)
@@ -447,7 +448,8 @@ func (h *household) remember() {
 	}
 }
 
-// allowed applies "Who may open a device" to a stick that these rules have restricted.
+// allowed returns who may open and read a stick with the given rule and remembered restrictions, following "Who
+// may open a device" in the manual.
 func (h *household) allowed(own *writtenRule, remembered map[*writtenRule]bool) (open, read hosts) {
 	switch {
 	case own.restricts():
@@ -479,7 +481,7 @@ func (h *household) hasSettings(s *ownedStick, want flags) bool {
 	return have.Line.Value == cmp.Or(want.line, line.Default()).String() && have.Expect.Value == expect
 }
 
-// wantSettings checks the settings that want has.
+// wantSettings checks the port against the line and expect settings that are nonzero in want.
 func wantSettings(h *household, port client.SerialPort, want flags) {
 	if have := port.Settings; !want.line.IsZero() && have.Line.Value != want.line.String() || want.expect > 0 && have.Expect.Value != want.expect.String() {
 		h.fail("%s has %+v, want %+v", port.Device, have, want)
@@ -515,7 +517,7 @@ func (h *household) check(s *ownedStick) {
 	// A rule may also have matched a stick before its match was changed to a tty.
 	wasMatched := func(o *ownedStick) bool { return o != s && (slices.Contains(o.ttys, own.match.Path) || o.may[own]) }
 	if own.match.Path != "" && slices.ContainsFunc(h.sticks, wasMatched) {
-		// The rule's first stick may be that other one. Then the rule can only narrow the access.
+		// The rule may have matched a different stick first, in which case it can only narrow this one's access.
 		elsewhere := *s
 		elsewhere.Path = "/dev/tty-without-rule"
 		next, _ := h.ruleOf(&elsewhere)

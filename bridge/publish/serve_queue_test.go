@@ -16,7 +16,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// newQueueWorld has the device board, for which jobs wait, and the free device meter. The result's session has board.
+// newQueueWorld publishes "board" with busy "wait", and "meter". It also returns a session that holds the board.
 func newQueueWorld(t *testing.T) (*bridgetest.World, *bridgetest.Peer) {
 	meter := bridgetest.USB("/dev/ttyUSB0", "0403", "6001", "A53X7K", "1-2")
 	w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{
@@ -26,8 +26,8 @@ func newQueueWorld(t *testing.T) (*bridgetest.World, *bridgetest.Peer) {
 	return w, w.DialOwner(session.Open{Device: "board", Take: session.TakeNormal})
 }
 
-// TestManyWaitingJobs: 40 jobs of one host wait for a board. They get it in the order of their arrival, and
-// meanwhile that host opens another device at once.
+// Forty jobs from one host wait for a board, and get it in order of arrival. They must not delay that host's opens
+// of a different device.
 func TestManyWaitingJobs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, holder := newQueueWorld(t)
@@ -72,8 +72,8 @@ func TestManyWaitingJobs(t *testing.T) {
 	})
 }
 
-// TestQueueIsBounded: the owner keeps 128 OPENs of a host waiting, and refuses further ones at once. A device's
-// queue has 256 places for each host, and 1024 in all.
+// The owner keeps at most 128 OPENs per host pending, and refuses further ones immediately. A device's queue holds
+// 256 entries per host, and 1024 in total.
 func TestQueueIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, _ := newQueueWorld(t)
@@ -101,7 +101,7 @@ func TestQueueIsBounded(t *testing.T) {
 			}
 		}
 		want("the first host", ask(2, 0, 256), 128)
-		asking.Wait() // the places last longer than the OPENs
+		asking.Wait() // queue entries outlive their OPENs
 		want("a host that has all its places", ask(2, 256, 1), 0)
 		want("a session that has a place", ask(2, 255, 1), 1)
 		for node := byte(3); node <= 5; node++ {

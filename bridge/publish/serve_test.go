@@ -78,8 +78,8 @@ func TestServeRefusesJunk(t *testing.T) {
 	}
 }
 
-// TestServeSilentStreams: a node opens many streams without sending an OPEN. Only a few are
-// handled at a time, so they delay only that node's own streams.
+// A host opens many streams without sending OPEN. Handshakes are limited per host, so this delays only its own
+// streams.
 func TestServeSilentStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)

@@ -14,7 +14,7 @@ import (
 
 const caught = problem.RuleCaughtStick
 
-// withGuest returns a node whose default admits members 1 and 2. Member 3 is the guest.
+// withGuest returns a host whose default_allow lists members 1 and 2. Member 3 is the guest.
 func withGuest(t *testing.T, rules ...profile.Rule) *guarded {
 	g := newGuarded(t, rules...)
 	g.policy.DefaultAllow = []identity.NodeID{{1}, {2}}
@@ -112,7 +112,8 @@ func TestTTYRuleForgetsOnlyOldBoards(t *testing.T) {
 	}
 }
 
-// TestGuestGetsOnlyItsCable renumbers, unplugs and restarts at random.
+// A rule for a tty lets a guest use one cable. After any random renumbering, unplugging and restarting, the guest
+// can open only that cable, and only on that tty.
 func TestGuestGetsOnlyItsCable(t *testing.T) {
 	for seed := range seeds.Few(t, 40) {
 		random := rand.New(rand.NewPCG(seed, 0))
@@ -137,7 +138,8 @@ func TestGuestGetsOnlyItsCable(t *testing.T) {
 	}
 }
 
-// TestMovedCableSurvivesAGlitch: a cable without a serial number changes its USB port, and once gets a different tty.
+// A cable without a serial number moves to a different USB port, and briefly gets a different tty. The guest keeps
+// access, unless there is a sign that it may be a second cable.
 func TestMovedCableSurvivesAGlitch(t *testing.T) {
 	moved := func(tty int) profile.Candidate { return stickAt("", tty, "1-6") }
 	type listings [][]profile.Candidate
@@ -169,7 +171,8 @@ func TestMovedCableSurvivesAGlitch(t *testing.T) {
 	}
 }
 
-// TestTwinWithOwnSettingsIsNoMovedCable: the guest stays out, even after those settings are removed.
+// An identical adapter that has its own settings is not mistaken for the guest's cable, even after those settings
+// are removed.
 func TestTwinWithOwnSettingsIsNoMovedCable(t *testing.T) {
 	twin := func(tty int) profile.Candidate { return stickAt("", tty, "1-6") }
 	rule, match := allowing(byTTY(0), "switch", 1, 3), profile.MatchOf(twin(0), true)

@@ -18,14 +18,14 @@ func zooz(port string) profile.Candidate {
 	}
 }
 
-// atAttic returns the devices of another node that is alive.
+// atAttic returns the registry entry of a device on another host that is online.
 func atAttic(name string, stick profile.Candidate, plugged bool) []registry.Status {
 	s := elsewhere(name, stick.Hardware, plugged)
 	s.Owner, s.OwnerAlive = identity.NodeID{1}, true
 	return []registry.Status{s}
 }
 
-// TestListedSerial: a stick with a listed serial number takes no name from another one.
+// A stick whose serial number is known not to be unique never takes the name of another stick with that number.
 func TestListedSerial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &machine{t: t, policy: profile.Policy{Publish: profile.PublishAll}}
@@ -43,8 +43,8 @@ func TestListedSerial(t *testing.T) {
 	})
 }
 
-// TestNamesSurviveAnUpdate: release 0.1.0 had no profile for the Zooz stick, and took its serial
-// number for unique.
+// Version 0.1.0 had no profile for the Zooz stick, and treated its serial number as unique. The names that it
+// saved must survive an upgrade.
 func TestNamesSurviveAnUpdate(t *testing.T) {
 	profiles := []profile.Profile{{Name: "zooz", Kind: "zwave", Matches: []profile.Match{{VID: "1a86"}}}}
 	bySerial := profile.MatchOf(zooz("1-1"), false)
@@ -93,7 +93,7 @@ func TestNamesSurviveAnUpdate(t *testing.T) {
 	})
 }
 
-// TestLocalTwinsAreRemembered: also those that are not published.
+// A host remembers across restarts that two sticks share a serial number, even if neither was published.
 func TestLocalTwinsAreRemembered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		one, two := adapter("A53X7K", "1-1"), adapter("A53X7K", "1-2")
@@ -110,7 +110,8 @@ func TestLocalTwinsAreRemembered(t *testing.T) {
 	})
 }
 
-// TestTwinAtAnotherNode: it counts while that node is alive, also if one of the two is unplugged.
+// A stick with the same serial number on another host counts as a twin while that host is online, even if either
+// stick is unplugged.
 func TestTwinAtAnotherNode(t *testing.T) {
 	stick := adapter("A53X7K", "1-1")
 	start := func(t *testing.T, name string) *machine {

@@ -65,7 +65,7 @@ func TestCloseUnusedGateway(t *testing.T) {
 	})
 }
 
-// TestOneTTYUnderTwoPaths has two links to a PTY. An earlier agent has given a name to each.
+// Two rules reach one PTY through different paths, and each has a saved name. Only one device may be published.
 func TestOneTTYUnderTwoPaths(t *testing.T) {
 	master, tty, err := publish.OpenSimulatedPTY()
 	if err != nil {

@@ -14,7 +14,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// TestOnlyAsked: the app, which sees no program of its host, leaves alone the sticks that nobody has asked for.
+// The Home Assistant app cannot see which ports other programs on its host use. With OnlyAsked, it publishes only
+// sticks that were requested or have been opened before.
 func TestOnlyAsked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		zigbee, why := bridgetest.USB("/dev/ttyACM1", "1cf1", "0030", "DE2477", "1-2"), "it is blind"

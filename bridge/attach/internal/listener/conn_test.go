@@ -52,12 +52,12 @@ func TestCloseBehindUnreadBytes(t *testing.T) {
 	}
 	_ = client.Close()
 	wait.Until(t, "writes show that the client is gone", func() bool {
-		_, _ = served.Write([]byte("x")) // the first one makes the client's system send a reset
+		_, _ = served.Write([]byte("x")) // the first write triggers a TCP reset from the client
 		return served.IsGone()
 	})
 }
 
-// The client sends far more than any buffer holds, while questions come between the reads.
+// Calling HasClosed between reads must not consume data. The client sends far more than any buffer holds.
 func TestQuestionsTakeNoBytes(t *testing.T) {
 	client, served := connect(t)
 	sent := make([]byte, 4<<20)
@@ -65,7 +65,7 @@ func TestQuestionsTakeNoBytes(t *testing.T) {
 	var sending sync.WaitGroup
 	defer sending.Wait()
 	sending.Go(func() {
-		_, _ = client.Write(sent) // a failure shows in what is read
+		_, _ = client.Write(sent) // the comparison below catches a failed write
 		_ = client.CloseWrite()
 	})
 	var got bytes.Buffer

@@ -32,7 +32,8 @@ func (f *failing) Accept() (net.Conn, error) {
 	return f.Listener.Accept()
 }
 
-// A client stays connected while an accept fails, or the whole listener. It and later clients are served.
+// Accept fails with a temporary or a permanent error while a client is connected. Both that client and later ones
+// must be served.
 func TestPortServesAfterAFailedAccept(t *testing.T) {
 	for _, failure := range []error{syscall.EMFILE, syscall.EINVAL} {
 		path := filepath.Join(t.TempDir(), "s")
@@ -79,7 +80,7 @@ func TestPortServesAfterAFailedAccept(t *testing.T) {
 	}
 }
 
-// An agent that wakes only after the time is over still sees what the client did within it.
+// Even if its deadline has already passed, as after a stall, Await takes into account what the client has sent.
 func TestAwaitAfterAStall(t *testing.T) {
 	server, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

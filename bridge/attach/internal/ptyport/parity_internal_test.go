@@ -38,7 +38,7 @@ func TestParityWishThatIsTakenBack(t *testing.T) {
 	}
 }
 
-// If the rule already has the parity, setting it again cannot help.
+// If the rule already sets the parity, the problem must suggest different hardware instead of a rule change.
 func TestParityThatTheDriverIgnores(t *testing.T) {
 	even := line.Settings{Baud: 9600, DataBits: 8, Parity: line.ParityEven}
 	none := line.Settings{Baud: 9600, DataBits: 8}

@@ -18,7 +18,7 @@ func someInputs(count int) []Input {
 	return inputs
 }
 
-// A full backlog survives in a record, and leaves the other fields as they were.
+// A full backlog survives encoding and decoding, and does not affect the record's other fields.
 func TestBacklogRoundTrip(t *testing.T) {
 	want := someInputs(age.MaxQueuedReads)
 	saved := records()["rest"]

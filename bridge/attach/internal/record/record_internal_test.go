@@ -22,7 +22,7 @@ import (
 
 var update = flag.Bool("update", false, "write testdata")
 
-// records use every field.
+// records returns sample records for a running agent and for one that stopped cleanly.
 func records() map[string]Record {
 	running := Record{
 		Device: "garage-zwave", Link: "/run/serialspan/zwave", InUse: true, Kicked: true,
@@ -50,7 +50,7 @@ func encoded(t testing.TB, r Record) []byte {
 	return b
 }
 
-// TestRecordGolden: the format does not change, because the next process may have another version.
+// The record format must not change, because the process that reads it may be a different version.
 func TestRecordGolden(t *testing.T) {
 	for name, r := range records() {
 		t.Run(name, func(t *testing.T) {
@@ -93,7 +93,7 @@ func TestRecordUnknown(t *testing.T) {
 	}
 }
 
-// TestRecordLater: the record of a later version may have more in it.
+// Unknown fields, such as a newer version may add to the record, are ignored.
 func TestRecordLater(t *testing.T) {
 	want := records()["rest"]
 	b := append(encoded(t, want), "\x65later\xf5"...) // "later": true
@@ -125,8 +125,8 @@ func TestRecordFile(t *testing.T) {
 	}
 }
 
-// FuzzRecord: no panic, and a parsed record encodes to the same value. The test corrects the
-// checksum of each input; otherwise nearly all would be refused.
+// FuzzRecord checks that parseRecord never panics and that parsed records round-trip. It fixes up each input's
+// length and checksum, since almost all inputs would otherwise be rejected.
 func FuzzRecord(f *testing.F) {
 	for _, r := range records() {
 		f.Add(encoded(f, r))

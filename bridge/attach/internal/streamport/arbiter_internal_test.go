@@ -12,8 +12,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 )
 
-// TestRivals: two programs connect again each time that they lose the device. The log says so,
-// and what to do.
+// Clients take the device from each other in quick succession. The first takeover is logged as such, and the
+// second as a conflict between programs.
 func TestRivals(t *testing.T) {
 	server, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

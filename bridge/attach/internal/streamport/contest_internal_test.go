@@ -21,7 +21,8 @@ type remoteConn struct{ *net.TCPConn }
 
 func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 7} }
 
-// Clients that compete for 20 s are a problem, until the device is free or they stop.
+// When clients compete for the device for 20 s, a problem is reported. It clears when the device is free or the
+// clients stop competing.
 func TestContestIsAProblem(t *testing.T) {
 	for want, rivals := range map[string]bool{"client 192.0.2.1:7 has waited 20s": false, "two clients keep taking": true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -49,7 +50,8 @@ func TestContestIsAProblem(t *testing.T) {
 	}
 }
 
-// A client that has tried each second gives up. The other one keeps the device.
+// A client retries every second and then gives up. The problem must clear within 5 s, although the device is still
+// in use.
 func TestContestEndsSoon(t *testing.T) {
 	for _, rivals := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -69,7 +71,7 @@ func TestContestEndsSoon(t *testing.T) {
 	}
 }
 
-// With busy "refuse", a health check connects and closes while a client has the device.
+// With busy "refuse", a health check that connects and closes does not count as competing for the device.
 func TestHealthCheckIsNoContest(t *testing.T) {
 	server, err := net.Listen("unix", filepath.Join(t.TempDir(), "sock"))
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// TestRFC2217DeafClient: if a client does not read, the owner's reports wait at the owner, not here.
+// If a client stops reading, Apply blocks instead of queuing modem line notifications without limit.
 func TestRFC2217DeafClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		conn, far := net.Pipe()

@@ -11,7 +11,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/readable"
 )
 
-// A client that is not accepted yet must be visible. Otherwise its bytes would count as fresh after a pause.
+// A connection in the accept queue must make the listener readable. Otherwise its data would count as fresh after
+// the agent was paused.
 func TestWaitingClientIsVisible(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	listener, err := unixsocket.Listen(pty.Link{Path: path}, &client.File{Link: path})

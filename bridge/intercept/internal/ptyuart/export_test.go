@@ -2,10 +2,10 @@ package ptyuart
 
 import "golang.org/x/sys/unix"
 
-// CatchUp does what the port does when any terminal of the host is opened or closed.
+// CatchUp processes pending events, as the port does whenever any PTY on the host is opened or closed.
 func (p *Port) CatchUp() { p.current().inOrder(nil) }
 
-// WriteUnseen writes through a file whose open the port has not seen, as a program does through /dev/tty.
+// WriteUnseen writes to the PTY without a visible open, like a program that uses /dev/tty.
 func (p *Port) WriteUnseen(text string) (err error) {
 	_ = p.current().tty.Slave.Control(func(fd uintptr) { _, err = unix.Write(int(fd), []byte(text)) })
 	return err

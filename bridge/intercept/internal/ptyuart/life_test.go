@@ -15,7 +15,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// isHungUp waits at most that many milliseconds for a hang-up of the program's file.
+// isHungUp reports whether the program's file is hung up within the given time.
 func (r *rig) isHungUp(milliseconds int) bool {
 	for {
 		fds := []unix.PollFd{{Fd: int32(r.fd)}}
@@ -44,7 +44,7 @@ func (r *rig) wantNote(part string) {
 func TestPathWorksAgainAfterALoss(t *testing.T) {
 	r := newRig(t, session.CapabilityModem)
 	result := r.newThread(false).begin(unix.TIOCMIWAIT, unix.TIOCM_CTS)
-	r.must(r.main.try(unix.TCSBRK, 0)) // nothing is on its way any more
+	r.must(r.main.try(unix.TCSBRK, 0)) // ensures that nothing is still in flight
 	r.want("break 0 250ms")
 	r.link.Close(session.CloseError{Code: session.CodeRefused})
 	if err := <-result; err != unix.EIO {
@@ -73,7 +73,7 @@ func TestPathWorksAgainAfterALoss(t *testing.T) {
 
 func TestPathStaysHungUpAfterALostTurn(t *testing.T) {
 	r := newRigWith(t, func(string) {}, session.CapabilityModem)
-	r.must(r.main.try(unix.TCSBRK, 0)) // nothing is on its way any more
+	r.must(r.main.try(unix.TCSBRK, 0)) // ensures that nothing is still in flight
 	r.want("break 0 250ms")
 	r.dials <- struct{}{} // the device is free again at once
 	r.link.Close(session.CloseError{Code: session.CodeKicked})
@@ -85,8 +85,8 @@ func TestPathStaysHungUpAfterALostTurn(t *testing.T) {
 	}
 }
 
-// TestFirstBytesFollowTheOpen: a device gets a program's bytes after its DTR, also if the program opens and
-// writes while the port is catching up.
+// DTR must reach the device before a program's first bytes, even if the program opens and writes while the port is
+// processing events.
 func TestFirstBytesFollowTheOpen(t *testing.T) {
 	r := newRig(t, session.CapabilityModem)
 	ctx, stop := context.WithCancel(t.Context())
@@ -120,7 +120,7 @@ func TestBytesWithoutAnOpen(t *testing.T) {
 func TestCarrier(t *testing.T) {
 	r := newRig(t, session.CapabilityModem)
 	r.setInputs(line.DCD)
-	r.setInputs(0) // the terminal begins with CLOCAL
+	r.setInputs(0) // no hang-up, since CLOCAL is initially set
 	const cflag = unix.B1200 | unix.CS7 | unix.PARENB | unix.HUPCL
 	r.must(r.setModes(unix.TCSETS, cflag))
 	r.setInputs(line.DCD)
@@ -151,7 +151,7 @@ func TestCustomDivisor(t *testing.T) {
 			t.Errorf("%v reads back as %v", info, back)
 		}
 	}
-	set(0x30, info[base]/250000) // it counts only at 38400 baud
+	set(0x30, info[base]/250000) // a custom divisor applies only at 38400 baud
 	r.must(r.setModes(unix.TCSETS, unix.B38400|unix.CS8))
 	if got := r.modes().Cflag & unix.CBAUD; got != unix.B38400 {
 		t.Errorf("the rate reads back as %#o", got)

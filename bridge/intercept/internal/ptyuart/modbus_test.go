@@ -22,7 +22,8 @@ func TestModbusBusFailsNoSetting(t *testing.T) {
 	r.want()
 }
 
-// The answer may come before the owner has acknowledged the request.
+// After an input flush, a Modbus response must be delivered even if it arrives before the owner has acknowledged
+// the request.
 func TestModbusRequestAfterAFlush(t *testing.T) {
 	r := newRig(t, session.CapabilityModbus)
 	r.must(r.main.try(unix.TCFLSH, unix.TCIFLUSH))

@@ -35,18 +35,18 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// longTime outlasts each wait of a test, so that no timer of the port ends one.
+// longTime is longer than any wait in these tests, so that the port's own timeouts cannot make a test pass.
 const longTime = 2 * wait.Limit
 
-// owner is the far end of the session. It has no driver that takes mark parity.
+// owner is a fake device owner that records what it receives. It rejects mark parity.
 type owner struct {
 	link *link.Link
 
 	mu      sync.Mutex
 	changed *sync.Cond
-	saw     []string // bytes in quotes, and controls
+	saw     []string // controls, and data prefixed with an apostrophe
 	line    string
-	stalled bool // it takes no bytes and carries out no controls
+	stalled bool // blocks all data and controls
 	late    bool // the write deadline has passed
 }
 
@@ -93,7 +93,7 @@ func (o *owner) Apply(_ context.Context, c session.Control) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	switch {
-	case c.AtOpen && c.Mask == 0: // an owner of 0.2.0 has nothing to do
+	case c.AtOpen && c.Mask == 0: // a no-op for a version 0.2.0 owner
 		return
 	case c.Kind == session.KindLine && strings.Contains(c.Line, "m"):
 		o.link.OfferControl(session.Control{Kind: session.KindFailed, Line: o.line})
@@ -101,11 +101,11 @@ func (o *owner) Apply(_ context.Context, c session.Control) {
 	case c.Kind == session.KindLine:
 		o.line = c.Line
 		o.note(c.Line)
-	case c.Kind == session.KindModem && c.AtClose && c.Mask == 0: // an owner of 0.1.0 would drop the lines in Mask
+	case c.Kind == session.KindModem && c.AtClose && c.Mask == 0: // Mask must be empty, or a version 0.1.0 owner would drop those lines
 		o.note("close")
 	case c.Kind == session.KindModem && c.Mask != 0:
 		o.note(fmt.Sprintf("%v of %v", line.ModemLines(c.Bits), line.ModemLines(c.Mask)))
-	case c.Kind == session.KindRequest: // the unit repeats it
+	case c.Kind == session.KindRequest: // echo the Modbus request as its response
 		o.link.OfferControl(session.Control{Kind: session.KindAnswer, Number: c.Number, Frame: c.Frame})
 		o.link.Flush()
 	case c.Kind == session.KindBreak:
@@ -127,8 +127,8 @@ func (o *owner) setInputs(on line.ModemLines) {
 	_ = o.link.Ask(context.Background(), session.Control{Kind: session.KindModem, Mask: 0x3f, Bits: uint64(on | line.ModemOutputs)})
 }
 
-// serve serves one stream. A new session needs a value of grants. A session outlasts its stream, which
-// breaks if the test stalls for two seconds.
+// serve handles one stream. It accepts a new session only if it can receive from grants. It also resumes sessions,
+// because the stream times out if the test stalls for two seconds.
 func (o *owner) serve(conn net.Conn, can []string, grants <-chan struct{}, ready chan<- struct{}) {
 	frames := link.NewFrameReader(conn)
 	f, err := frames.Next()
@@ -166,7 +166,7 @@ func (o *owner) serve(conn net.Conn, can []string, grants <-chan struct{}, ready
 	l.Wait()
 }
 
-// rig is a Port between an owner and threads of the test, which play the program.
+// rig connects a Port to a fake owner. Threads of the test process act as the program.
 type rig struct {
 	*testing.T
 	*owner
@@ -174,13 +174,13 @@ type rig struct {
 	fd    int
 	main  *thread
 	notes chan string
-	dials chan struct{} // has a value for each session that the owner grants
-	ready chan struct{} // gets a value when one has begun
+	dials chan struct{} // each value sent allows one new session
+	ready chan struct{} // receives a value when a session has started
 }
 
 func newRig(t *testing.T, can ...string) *rig { return newRigWith(t, nil, can...) }
 
-// newRigWith also takes use.Options.OnBusy.
+// newRigWith is like newRig, but also sets use.Options.OnBusy.
 func newRigWith(t *testing.T, onBusy func(string), can ...string) *rig {
 	r := &rig{T: t, owner: &owner{line: "9600e71"}, notes: make(chan string, 100), dials: make(chan struct{}, 1), ready: make(chan struct{}, 1)}
 	r.changed = sync.NewCond(&r.mu)
@@ -203,7 +203,8 @@ func newRigWith(t *testing.T, onBusy func(string), can ...string) *rig {
 	r.port, err = ptyuart.Open(t.Context(), ptyuart.Config{
 		Uses:    func() (use.Config, func()) { return uses, func() {} },
 		Options: use.Options{Device: "dev", AnswerWithin: longTime, OnBusy: onBusy}, Note: func(err error) { r.notes <- err.Error() },
-		// With a link the PTY gets a high number. Agents of other tests try to open the low ones that they have lost.
+		// A link gives the PTY a high number. That keeps it away from agents in other tests, which try to reopen
+		// low-numbered PTYs that they have lost.
 		Terminal: pty.BareConfig{Link: pty.Link{Path: filepath.Join(t.TempDir(), "tty")}, Mode: 0o640},
 	})
 	if err != nil {
@@ -219,7 +220,7 @@ func newRigWith(t *testing.T, onBusy func(string), can ...string) *rig {
 	})
 	r.main = r.newThread(false)
 	if slices.Equal(can, []string{session.CapabilityModem}) {
-		r.want("close") // this owner has raised the lines for the session
+		r.want("close") // the port drops the lines that this owner raised for the session
 		r.open()
 		r.want("dtr+rts of dtr+rts")
 	} else {
@@ -242,7 +243,7 @@ func (r *rig) write(text string) {
 	}
 }
 
-// read returns the next n bytes for the program.
+// read reads n bytes from the PTY.
 func (r *rig) read(n int) string {
 	b := make([]byte, n)
 	if _, err := io.ReadFull(bridgetest.ReadFunc(func(b []byte) (int, error) {
@@ -257,7 +258,7 @@ func (r *rig) read(n int) string {
 	return string(b)
 }
 
-// want waits until the owner has seen as many events, and compares them.
+// want waits for the owner to receive exactly the given events, and then clears them.
 func (r *rig) want(events ...string) {
 	r.Helper()
 	wait.For(r, "the owner's events", func() error {
@@ -276,12 +277,12 @@ func (r *rig) want(events ...string) {
 	r.saw = nil
 }
 
-// thread is a thread with the filter.
+// thread is an OS thread whose ioctls are intercepted by the seccomp filter.
 type thread struct {
 	*seccomp.Listener
 	rig   *rig
 	id    int
-	calls chan struct{} // has a value for each call that was served
+	calls chan struct{} // signalled after an intercepted call has been passed to the port
 }
 
 func (r *rig) newThread(interruptible bool) *thread {
@@ -310,13 +311,13 @@ func (r *rig) newThread(interruptible bool) *thread {
 	return t
 }
 
-// try makes an ioctl with a number.
+// try calls an ioctl with an integer argument.
 func (t *thread) try(request uint, argument int) (err error) {
 	t.Do(func() { err = unix.IoctlSetInt(t.rig.fd, request, argument) })
 	return err
 }
 
-// tryAt makes an ioctl with an address.
+// tryAt calls an ioctl with a pointer argument.
 func tryAt[T any](t *thread, request uint, argument *T) (err error) {
 	t.Do(func() {
 		if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(t.rig.fd), uintptr(request), uintptr(unsafe.Pointer(argument))); errno != 0 {
@@ -326,7 +327,7 @@ func tryAt[T any](t *thread, request uint, argument *T) (err error) {
 	return err
 }
 
-// begin starts a call, and returns when it waits.
+// begin starts an ioctl in the background, and returns once the port has received it.
 func (t *thread) begin(request uint, argument int) <-chan error {
 	result := make(chan error, 1)
 	go func() { result <- t.try(request, argument) }()
@@ -334,7 +335,7 @@ func (t *thread) begin(request uint, argument int) <-chan error {
 	return result
 }
 
-// interrupt sends the thread a signal, and waits until the kernel has repeated the call.
+// interrupt sends the thread a signal, and waits until the kernel has restarted its system call.
 func (t *thread) interrupt() {
 	handled := make(chan os.Signal, 1)
 	signal.Notify(handled, unix.SIGUSR1)
@@ -356,7 +357,7 @@ func (r *rig) modes() (modes unix.Termios) {
 	return modes
 }
 
-// setModes replaces c_cflag, and sets a rate that has no constant.
+// setModes replaces c_cflag. It also sets c_ospeed to 250000, which is used with BOTHER.
 func (r *rig) setModes(request uint, cflag uint32) error {
 	modes := r.modes()
 	modes.Cflag, modes.Ospeed = cflag|unix.CREAD, 250000
@@ -388,7 +389,7 @@ func TestLineSettings(t *testing.T) {
 	} {
 		r.write("a")
 		r.must(r.setModes(row.request, row.cflag))
-		r.must(r.setModes(row.request, row.cflag)) // the same again is no control
+		r.must(r.setModes(row.request, row.cflag)) // repeating the settings must send nothing
 		r.write("b")
 		r.want("'a", row.want, "'b")
 		if got := r.modes().Cflag & shown; got != row.cflag {
@@ -397,7 +398,7 @@ func TestLineSettings(t *testing.T) {
 	}
 }
 
-// TestOldStructures also checks that no answer is longer than its structure.
+// The legacy termio ioctls work, and no ioctl writes past the end of its structure.
 func TestOldStructures(t *testing.T) {
 	r := newRig(t)
 	for request, size := range map[uint]int{unix.TCGETA: 18, unix.TCGETS: 36, unix.TCGETS2: 44, unix.TIOCGSERIAL: 48 + 3*int(unsafe.Sizeof(uintptr(0)))} {
@@ -517,7 +518,7 @@ func TestWaitForInputs(t *testing.T) {
 			t.Errorf("the lines are %#x, and %d waits have ended", got, len(result))
 		}
 		r.setInputs(line.CTS | line.DCD)
-		r.setInputs(line.CTS) // a pulse counts
+		r.setInputs(line.CTS) // even a short DCD pulse must end the wait
 		r.must(<-result)
 		var counts [20]int32
 		if r.must(tryAt(r.main, unix.TIOCGICOUNT, &counts)); counts != [20]int32{0: 1, 3: 2, 5: 1} {
@@ -542,7 +543,7 @@ func TestDrainWaitsForTheDevice(t *testing.T) {
 
 func TestFlushInput(t *testing.T) {
 	r := newRig(t)
-	r.must(r.main.try(unix.TCSBRK, 1))                      // the Port has seen the open
+	r.must(r.main.try(unix.TCSBRK, 1))                      // ensures that the Port has seen the open
 	_, _ = r.link.Send(bytes.Repeat([]byte("old"), 50_000)) // more than the PTY holds
 	r.read(1)
 	r.must(r.main.try(unix.TCFLSH, unix.TCIFLUSH))
@@ -568,7 +569,7 @@ func TestCloseThatGivesUpStillDropsTheLines(t *testing.T) {
 	r := newRig(t, session.CapabilityModem)
 	r.stall(true)
 	r.write("x")
-	r.lines() // the byte has left
+	r.lines() // ensures that the port has read the byte
 	late, cancel := context.WithCancel(t.Context())
 	cancel()
 	var closing sync.WaitGroup

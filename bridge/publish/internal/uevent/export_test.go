@@ -1,4 +1,4 @@
 package uevent
 
-// Listen is Watch on a socket of the test.
+// Listen is like Watch, but reads from a socket that the test supplies.
 var Listen = listen

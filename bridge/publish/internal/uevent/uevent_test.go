@@ -113,8 +113,7 @@ func TestWatcher(t *testing.T) {
 	}
 	send(golden(t, "tty_add.bin"))
 	wait.Receive(t, "a new tty", changes)
-	// Events of other devices, and other messages, are ignored. So the next change is
-	// that of the tty behind them.
+	// Events for other devices and udev's own messages are ignored, so only the tty event causes a notification.
 	send(golden(t, "usb_bind.bin"))
 	send([]byte("libudev\x00"))
 	send(golden(t, "tty_remove.bin"))
@@ -130,8 +129,7 @@ func TestWatcher(t *testing.T) {
 	}
 }
 
-// TestKernelSocket: Run gets a socket from the kernel without privileges, and ends with its
-// context.
+// Watch opens the kernel's uevent socket without privileges, and returns when its context is cancelled.
 func TestKernelSocket(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -145,8 +143,7 @@ func TestKernelSocket(t *testing.T) {
 	}
 }
 
-// TestKernelEvent: the kernel sends an event on request, and Run reports it. The test needs
-// root and a writable sysfs.
+// Watch reports a real kernel uevent, triggered through sysfs. The test needs root and a writable sysfs.
 func TestKernelEvent(t *testing.T) {
 	const file = "/sys/class/tty/tty/uevent" // /dev/tty is on every host, and is not a serial port
 	if f, err := os.OpenFile(file, os.O_WRONLY, 0); err != nil {
