@@ -151,13 +151,13 @@ func TestWayToGatewayIsCut(t *testing.T) {
 				}
 				problems := strings.Join(s.Publisher.Problems(), "\n")
 				if strings.Contains(problems, "silent") || strings.Contains(problems, "gateway") != (c.cut > 2*time.Second) {
-					t.Errorf("problems %q", problems)
+					t.Errorf("problems = %q, want none about silence, and one about the gateway only after 2 s", problems)
 				}
 				s.way.open()
 				time.Sleep(6 * time.Second)
 				got, connections := s.atGateway()
 				if lost := int(u.Status().Lost); got != c.want || lost != len(written)-len(got) || (connections > 1) != (lost > 0) {
-					t.Errorf("the gateway has got %q of %q on %d connections, and %d bytes are counted", got, written, connections, lost)
+					t.Errorf("the gateway got %q of %q on %d connections with %d bytes lost, want %q, the rest lost, and a reconnect only after a loss", got, written, connections, lost, c.want)
 				}
 				wantTold(t, s, c.told, "unplugged")
 			})
@@ -181,7 +181,7 @@ func TestModbusWriteEndsWithItsAgent(t *testing.T) {
 		socket.mu.Lock()
 		defer socket.mu.Unlock()
 		if len(socket.kept) != len(write) || !socket.isAbortive {
-			t.Errorf("the socket keeps % x; a close drops that: %v", socket.kept, socket.isAbortive)
+			t.Errorf("socket buffer = % x, zero linger = %v, want the write and true", socket.kept, socket.isAbortive)
 		}
 	})
 }
@@ -197,7 +197,7 @@ func TestCommandForAbsentStick(t *testing.T) {
 		s.Plug(bridgetest.Zwave)
 		time.Sleep(6 * time.Second)
 		if n := s.Port(bridgetest.Zwave.Path).ToDevice.Len(); n != 0 || u.Status().Lost != 4 {
-			t.Errorf("the stick has got %d bytes: %+v", n, u.Status())
+			t.Errorf("the stick got %d bytes with status %+v, want none delivered and 4 lost", n, u.Status())
 		}
 	})
 }
@@ -210,7 +210,7 @@ func TestLossOfStickThatStaysAway(t *testing.T) {
 		time.Sleep(time.Second)
 		s.Unplug()
 		if u.Wait(); u.Status().Lost != 1000 {
-			t.Errorf("status %+v", u.Status())
+			t.Errorf("status = %+v, want 1000 bytes lost", u.Status())
 		}
 	})
 }
@@ -277,7 +277,7 @@ func TestConsumerStandsStill(t *testing.T) {
 		s.Set(func() { s.Down = false })
 		time.Sleep(3 * time.Second)
 		if status := u.Status(); status.State != use.Connected || status.Lost != 4 {
-			t.Errorf("status %+v", status)
+			t.Errorf("status = %+v, want connected with 4 bytes lost", status)
 		}
 		if n := s.Port(bridgetest.Zwave.Path).ToDevice.Len(); n != 0 {
 			t.Errorf("the stick got %d bytes, want none", n)
@@ -307,7 +307,7 @@ func TestOwnerStandsStill(t *testing.T) {
 		before := len(h.publisher.Sessions())
 		time.Sleep(2 * time.Second)
 		if after := len(h.publisher.Sessions()); before != 1 || after != 0 || !strings.Contains(h.story(), "the device's host was suspended") {
-			t.Errorf("%d sessions before the end of the hold time, and %d after it:\n%s", before, after, h.story())
+			t.Errorf("%d sessions before the hold time expired and %d after, want 1 and 0, and an incident about the suspension:\n%s", before, after, h.story())
 		}
 		h.stop()
 		h.owner.Wait()
@@ -356,7 +356,7 @@ func TestTailOfPrintJob(t *testing.T) {
 				}
 				time.Sleep(30 * time.Second)
 				if u.View().Over == c.isWhole {
-					t.Errorf("after a minute: %+v", u.View())
+					t.Errorf("view after a minute = %+v, want Over = %v", u.View(), !c.isWhole)
 				}
 				printed := 0
 				for to := s.Port(bridgetest.Zwave.Path).ToDevice; to.Len() > 0; time.Sleep(time.Second) {

@@ -32,7 +32,7 @@ func TestAssistOverRestart(t *testing.T) {
 	wantRead(t, r.stick, []byte(zwaveACK))
 	wantRead(t, app, []byte(zwaveHome))
 	if s := r.status(); s.Assist != use.AssistOn {
-		t.Errorf("assist is %v", s.Assist)
+		t.Errorf("assist after a restart is %v, want on", s.Assist)
 	}
 
 	r.crash(same)
@@ -43,7 +43,7 @@ func TestAssistOverRestart(t *testing.T) {
 		mustWrite(t, r.stick, []byte(zwaveACK+zwaveHome))
 		wantRead(t, app, []byte(zwaveACK+zwaveHome))
 		if s := r.status(); s.Assist != use.AssistOff {
-			t.Errorf("assist is %v", s.Assist)
+			t.Errorf("assist after a crash is %v, want off", s.Assist)
 		}
 		r.restart()
 		r.becomes(use.Connected)

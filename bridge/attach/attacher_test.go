@@ -30,7 +30,7 @@ func TestAttach(t *testing.T) {
 	first := client.AttachmentSpec{Device: "lab", PTY: client.File{Link: ours}}
 	for range 2 { // attaching it again changes nothing
 		if s, err := b.attacher.Attach(first, attach.Requester{}); err != nil || s.ID != ours || s.State != use.Ready {
-			t.Fatalf("%+v, %v", s, err)
+			t.Fatalf("Attach = %+v, %v, want a ready attachment with ID %q", s, err, ours)
 		}
 	}
 	tests := []struct {
@@ -53,18 +53,18 @@ func TestAttach(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			s, err := b.attacher.Attach(test.spec, attach.Requester{})
 			if err == nil || test.want != nil && !errors.Is(err, test.want) {
-				t.Errorf("%+v, %v, want %v", s, err, test.want)
+				t.Errorf("Attach = %+v, %v, want the error %v (any error if nil)", s, err, test.want)
 			}
 			if n := len(b.attacher.Statuses()); n != 1 {
-				t.Errorf("%d attachments", n)
+				t.Errorf("got %d attachments, want 1", n)
 			}
 		})
 	}
 	if text, err := os.ReadFile(file); err != nil || string(text) != "precious" {
-		t.Errorf("the file has %q, %v", text, err)
+		t.Errorf("the existing file contains %q (error %v), want it unchanged", text, err)
 	}
 	if err := b.attacher.Detach("two"); !errors.Is(err, attach.ErrNoAttachment) {
-		t.Errorf("%v", err)
+		t.Errorf("Detach of an unknown ID = %v, want ErrNoAttachment", err)
 	}
 	if err := b.attacher.Detach(ours); err != nil {
 		t.Error(err)
@@ -80,7 +80,7 @@ func TestAttachBeforeRun(t *testing.T) {
 		{Device: "lab", PTY: client.File{Link: link + "/impossible"}},
 	} {
 		if s, err := a.Attach(s, attach.Requester{}); err != nil || s.State != use.Ready || !s.IsStarting {
-			t.Fatalf("%+v, %v", s, err)
+			t.Fatalf("Attach before Run = %+v, %v, want a ready attachment that is still starting", s, err)
 		}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -109,7 +109,7 @@ func TestStarted(t *testing.T) {
 		go func() { done <- a.Run(ctx) }()
 		<-a.Started()
 		if s, err := a.Attach(client.AttachmentSpec{Device: "lab", TCP: "127.0.0.1:0"}, attach.Requester{}); err != nil || s.Where == "127.0.0.1:0" {
-			t.Errorf("%+v, %v", s, err)
+			t.Errorf("Attach = %+v, %v, want a nonzero port", s, err)
 		}
 		cancel()
 		if err := <-done; err != nil {

@@ -79,7 +79,7 @@ func TestSecondClientTakesOver(t *testing.T) {
 		b.says(second, "second")
 		b.isClosed("the first client", first)
 		if took := time.Since(began); took > time.Second {
-			t.Errorf("a client that sends takes over after %v", took)
+			t.Errorf("a sending client took over after %v, want at most 1s", took)
 		}
 		exchange(t, second, b.stick, everyByte(3, 65536), everyByte(4, 65536), func() {})
 
@@ -87,12 +87,12 @@ func TestSecondClientTakesOver(t *testing.T) {
 		silent := b.connect()
 		b.isClosed("the second client", second)
 		if took := time.Since(began); took != 2*time.Second {
-			t.Errorf("a client that says nothing takes over after %v", took)
+			t.Errorf("a silent client took over after %v, want 2s", took)
 		}
 		b.says(silent, "third")
 		exchange(t, silent, b.stick, []byte("to"), []byte("fro"), func() {})
 		if s := b.attacher.Statuses()[0]; s.Gaps != 0 || s.Lost != 0 {
-			t.Errorf("%+v", s)
+			t.Errorf("status = %+v, want no gaps or lost bytes", s)
 		}
 	})
 }
@@ -118,7 +118,7 @@ func TestProbeOfFreePort(t *testing.T) {
 		}
 		b.world.Set(func() {
 			if n := len(b.world.Streams); n != 1 {
-				t.Errorf("the device was opened %d times", n)
+				t.Errorf("the device was opened %d times, want once", n)
 			}
 		})
 		b.says(user, "still here")
@@ -145,11 +145,11 @@ func TestClientComesBackInOutage(t *testing.T) {
 	wait.Until(b.t, "what it wrote is given up", func() bool { return b.attacher.Statuses()[0].Gaps == 1 })
 	b.reach(true, false)
 	if have, err := bridgetest.ReadExactly(b.stick, 5); err != nil || string(have) != "again" {
-		t.Errorf("the device got %q, %v", have, err)
+		t.Errorf("the device got %q, %v, want again", have, err)
 	}
 	exchange(t, again, b.stick, []byte("to"), []byte("fro"), func() {})
 	if s := b.attacher.Statuses()[0]; s.Gaps != 1 || s.Lost < uint64(len("in vain")) {
-		t.Errorf("what was lost is not counted: %+v", s)
+		t.Errorf("status = %+v, want one gap that includes the first client's pending data", s)
 	}
 	b.reach(false, true)
 	_ = again.Close()
@@ -159,7 +159,7 @@ func TestClientComesBackInOutage(t *testing.T) {
 	}
 	b.reach(true, false)
 	if have, err := bridgetest.ReadExactly(b.stick, 5); err != nil || string(have) != "third" {
-		t.Errorf("after one that closed the device got %q, %v", have, err)
+		t.Errorf("after the previous client closed, the device got %q, %v, want third", have, err)
 	}
 }
 
@@ -195,7 +195,7 @@ func TestBusyOfListener(t *testing.T) {
 			exchange(t, first, b.stick, everyByte(1, 65536), everyByte(2, 65536), func() {})
 			_ = first.Close()
 			if have, err := bridgetest.ReadExactly(b.stick, 6); err != nil || string(have) != "second" {
-				t.Errorf("the device got %q, %v", have, err)
+				t.Errorf("the device got %q, %v, want second", have, err)
 			}
 		})
 	})
@@ -203,7 +203,7 @@ func TestBusyOfListener(t *testing.T) {
 		{Device: "lab", TCP: "127.0.0.1:0", Busy: "stay"}, {Device: "lab", PTY: client.File{Link: "/x"}, Busy: profile.BusyWait},
 	} {
 		if _, err := attach.New(attach.Config{}).Attach(spec, attach.Requester{}); err == nil {
-			t.Errorf("%+v is attached", spec)
+			t.Errorf("Attach(%+v) succeeded, want an error", spec)
 		}
 	}
 }
@@ -226,7 +226,7 @@ func TestRefusedClientIsNoGap(t *testing.T) {
 		b.isClosed("a client of a device in use", conn)
 	}
 	if s := b.attacher.Statuses()[0]; s.Gaps != 0 || s.Sent != 0 {
-		t.Errorf("%+v", s)
+		t.Errorf("status = %+v, want no gaps and nothing sent", s)
 	}
 }
 
@@ -250,10 +250,10 @@ func TestWebPage(t *testing.T) {
 				answer, err := browser.Post(url, "text/plain", strings.NewReader("\x01\x03\x00\x15\xe9\nreboot\n"))
 				if err == nil {
 					_ = answer.Body.Close()
-					t.Errorf("%s: %s", url, answer.Status)
+					t.Errorf("POST %s returned %s, want a closed connection", url, answer.Status)
 				}
 				if os.IsTimeout(err) {
-					t.Errorf("%s is not closed: %v", url, err)
+					t.Errorf("POST %s: %v, want a closed connection instead of a timeout", url, err)
 				}
 			}
 			urls := []string{"http://" + s.Where + "/", "https://" + s.Where + "/", "http://" + s.Where + "/" + strings.Repeat("a", 1<<20)}
@@ -261,7 +261,7 @@ func TestWebPage(t *testing.T) {
 				request(url)
 			}
 			if n := b.publisher.Sessions(); len(n) != 0 {
-				t.Errorf("there are sessions: %+v", n)
+				t.Errorf("sessions = %+v, want none", n)
 			}
 			client := b.dial(s.Where)
 			b.says(client, "client")
@@ -270,7 +270,7 @@ func TestWebPage(t *testing.T) {
 			}
 			b.says(client, "still client")
 			if n := b.attacher.Browsers(); n < 6 {
-				t.Errorf("%d are counted", n)
+				t.Errorf("%d browser requests were counted, want at least 6", n)
 			}
 			// A browser may connect long before it sends.
 			_ = client.Close()

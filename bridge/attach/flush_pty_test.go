@@ -65,7 +65,7 @@ func TestFlushDropsBacklog(t *testing.T) {
 		b.becomes(use.Holding) // ensures that the stream reader has delivered its last frame
 		flushInput(t, app)
 		if becomesReadable(app) {
-			t.Errorf("%d bytes: some have moved up into the emptied PTY", size)
+			t.Errorf("backlog of %d bytes: the PTY is readable after the flush, want it empty", size)
 		}
 		b.reach(true)
 		b.writes(app) // ensures that both agents have handled the flush

@@ -168,7 +168,7 @@ func TestRestartBeforeSession(t *testing.T) {
 				}
 			}
 			if s := r.status(); s.Gaps != 0 || s.Lost != 0 {
-				t.Errorf("%+v", s)
+				t.Errorf("status = %+v, want no gaps or lost bytes", s)
 			}
 		})
 	}
@@ -196,7 +196,7 @@ func TestFramingOfNextApplication(t *testing.T) {
 		return n == 6
 	})
 	if all := port.all(); len(all) != 1 || all[0].line != "1200e71" {
-		t.Errorf("written are %q", all)
+		t.Errorf("the device got %q, want everything at 1200e71", all)
 	}
 }
 
@@ -214,10 +214,10 @@ func TestStaleBeforeSession(t *testing.T) {
 	mustWrite(t, app, []byte("close it"))
 	wait.Until(r.t, "the new words are written", func() bool { return len(port.all()) > 0 })
 	if got := port.all(); string(got[0].bytes) != "close it" {
-		t.Errorf("the device has %q", got[0].bytes)
+		t.Errorf("the device got %q, want only the new command", got[0].bytes)
 	}
 	if s := r.status(); s.Gaps != 1 || s.Lost != 13 {
-		t.Errorf("%+v, want a gap of 13 bytes", s)
+		t.Errorf("status = %+v, want a gap of 13 bytes", s)
 	}
 }
 
@@ -237,7 +237,7 @@ func TestRestartBeforeSessionWithSingleBytes(t *testing.T) {
 		return len(got) == 1 && bytes.Equal(got[0].bytes, data)
 	})
 	if s := r.status(); s.Gaps != 0 || s.Sent != 6000 {
-		t.Errorf("%+v", s)
+		t.Errorf("status = %+v, want 6000 bytes sent and no gaps", s)
 	}
 }
 
@@ -262,6 +262,6 @@ func TestRestartBetweenOpenAndAccept(t *testing.T) {
 		return len(got) == 1 && string(got[0].bytes) == "early"
 	})
 	if s := r.status(); s.Gaps != 0 {
-		t.Errorf("%+v", s)
+		t.Errorf("status = %+v, want no gaps", s)
 	}
 }

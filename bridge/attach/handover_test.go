@@ -50,7 +50,7 @@ func TestRestartWithFullSession(t *testing.T) {
 		return len(s) == 1 && s[0].Line.Baud == 9600
 	})
 	if s := r.status(); s.Gaps != 0 || s.Lost != 0 || s.Sent != 305_000 {
-		t.Errorf("%+v", s)
+		t.Errorf("status = %+v, want 305000 bytes sent without loss", s)
 	}
 }
 
@@ -116,7 +116,7 @@ func TestRestartWithNextApplication(t *testing.T) {
 	mustWrite(t, r.stick, []byte("answer"))
 	wantRead(t, next, []byte("answer"))
 	if s := r.status(); s.Gaps != 0 {
-		t.Errorf("%+v", s)
+		t.Errorf("status = %+v, want no gaps", s)
 	}
 }
 
@@ -145,7 +145,7 @@ func TestRestartSeesWhatHappenedMeanwhile(t *testing.T) {
 	wantRead(t, r.stick, []byte("another"))
 	r.wantBaud(38400)
 	if s := r.status(); s.Gaps != 0 {
-		t.Errorf("%+v", s)
+		t.Errorf("status = %+v, want no gaps", s)
 	}
 }
 
@@ -195,7 +195,7 @@ func TestCrash(t *testing.T) {
 				t.Errorf("the link points to %q, %v, want %q", now, err, node)
 			}
 			if s := r.status(); s.Gaps != 1 {
-				t.Errorf("%+v, want a gap", s)
+				t.Errorf("status = %+v, want one gap", s)
 			}
 			wait.Until(r.t, "the owner counts a gap", func() bool {
 				s := r.publisher.Sessions()
@@ -205,14 +205,14 @@ func TestCrash(t *testing.T) {
 				r.wantBaud(19200)
 			}
 			if !strings.Contains(r.log.String(), "terminal taken over from a process that was killed") {
-				t.Error("the log does not mention it")
+				t.Error("the log does not mention the takeover from a killed process")
 			}
 			// A subsequent clean restart loses nothing.
 			r.restart()
 			mustWrite(t, app, []byte("whole"))
 			wantRead(t, r.stick, []byte("whole"))
 			if s := r.status(); s.Gaps != 1 || s.Resumed != 1 {
-				t.Errorf("%+v, want one gap and one resume", s)
+				t.Errorf("status = %+v, want one gap and one resume", s)
 			}
 		})
 	}
@@ -234,7 +234,7 @@ func TestRestartThenCrash(t *testing.T) {
 	mustWrite(t, app, []byte("more"))
 	wantRead(t, r.stick, []byte("more"))
 	if s := r.status(); s.Gaps != 1 || s.Resumed != 0 {
-		t.Errorf("%+v, want a gap and no resume: the record was used", s)
+		t.Errorf("status = %+v, want one gap and no resume, since the record was already used", s)
 	}
 }
 
@@ -270,7 +270,7 @@ func TestHangUpOfKeptTerminal(t *testing.T) {
 		t.Errorf("the application reads %d bytes, %v, want to be hung up", n, err)
 	}
 	if len(r.files.kept) != 0 {
-		t.Errorf("kept are %v", r.files.kept)
+		t.Errorf("stored files = %v, want none", r.files.kept)
 	}
 	if _, err := os.Lstat(r.spec.PTY.Link); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the link is still there: %v", err)
@@ -323,7 +323,7 @@ func TestRestartWithSpoiledFiles(t *testing.T) {
 			mustWrite(t, r.stick, []byte("kept"))
 			wantRead(t, again, []byte("kept"))
 			if s := r.status(); s.Resumed != 1 || s.Gaps != 0 {
-				t.Errorf("%+v, want one resume", s)
+				t.Errorf("status = %+v, want one resume and no gaps", s)
 			}
 		})
 	}

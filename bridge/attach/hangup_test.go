@@ -242,7 +242,7 @@ func TestNeverWaitsPolitely(t *testing.T) {
 			t.Fatalf("the status is %+v, want a wait for the other program", s)
 		}
 		if n := strings.Count(b.world.Logs(), "level=INFO"); n > 30 {
-			t.Errorf("the wait has logged %d lines", n)
+			t.Errorf("logged %d lines while waiting, want at most 30", n)
 		}
 		other.Close()
 		time.Sleep(5 * time.Second)

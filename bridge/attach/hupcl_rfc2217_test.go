@@ -69,7 +69,7 @@ func TestHUPCLOfRFC2217(t *testing.T) {
 					synctest.Wait()
 				}
 				if problems := b.publisher.Problems(); len(problems) > 0 {
-					t.Errorf("problems: %q", problems)
+					t.Errorf("problems = %q, want none", problems)
 				}
 				var have []string
 				for _, happened := range (virtualStick{b.world}).port().Happened() {

@@ -94,7 +94,7 @@ func TestHUPCL(t *testing.T) {
 			b.closes(b.use())
 			b.wantLines("after two uses", tt.want...)
 			if problems := b.publisher.Problems(); len(problems) > 0 {
-				t.Errorf("problems: %q", problems)
+				t.Errorf("problems = %q, want none", problems)
 			}
 		})
 	}
@@ -146,7 +146,7 @@ func TestHUPCLBeforeTheAnswer(t *testing.T) {
 			b.closes(app)
 			b.wantLines("after the touch", "none")
 			if have := b.port.Line().Baud; have != 1200 {
-				t.Errorf("the stick has %d baud", have)
+				t.Errorf("baud rate = %d, want 1200", have)
 			}
 		})
 	}

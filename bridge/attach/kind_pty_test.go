@@ -37,6 +37,6 @@ func TestKindOfRule(t *testing.T) {
 		t.Fatal(err)
 	}
 	if have, err := bridgetest.ReadExactly(b.stick, 4); err != nil || string(have) != "new " {
-		t.Errorf("after the outage the radio got %q, %v", have, err)
+		t.Errorf("after the outage the radio got %q, %v, want only the new command", have, err)
 	}
 }

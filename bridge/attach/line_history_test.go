@@ -326,7 +326,7 @@ func (h *history) hangUp(c *consumer) {
 	h.tell("%d is hung up", c.id[0])
 	h.publisher.EndPeer(c.id, session.CloseError{Code: session.CodeRemoved})
 	if n, err := c.app.Read(make([]byte, 1)); n != 0 || err == nil {
-		h.t.Fatalf("the application read %d bytes, %v", n, err)
+		h.t.Fatalf("Read = %d, %v, want a hang-up", n, err)
 	}
 	c.forget()
 	c.awaitNoSession()

@@ -50,7 +50,7 @@ func TestModbusSlowAnswerOnAPTY(t *testing.T) {
 	b.passes(b.stick, valueOf(1), nil, nil)
 	wait.Until(b.t, "the answer begins", func() bool { return unreadBytes(app) > 0 })
 	if n := unreadBytes(app); n != 1 {
-		t.Fatalf("the program finds %d bytes of a slow answer before it has read one", n)
+		t.Fatalf("%d bytes of the slow response are readable before the first read, want 1", n)
 	}
 	b.passes(app, readOf(2), b.stick, readOf(2))
 	b.passes(b.stick, valueOf(2), app, valueOf(2))

@@ -39,7 +39,7 @@ func (b *bench) passes(to io.Writer, sent []byte, from io.Reader, want []byte) {
 		b.t.Fatal(err)
 	}
 	if got, err := bridgetest.ReadExactly(from, len(want)); err != nil || !bytes.Equal(got, want) {
-		b.t.Fatalf("% x, %v, want % x", got, err, want)
+		b.t.Fatalf("read % x, %v, want % x", got, err, want)
 	}
 }
 
@@ -122,7 +122,7 @@ func TestModbusOverRFC2217(t *testing.T) {
 		for !bytes.Contains(got, valueOf(address)) {
 			more, err := bridgetest.ReadExactly(conn, 1)
 			if got = append(got, more...); err != nil {
-				t.Fatalf("% x, %v", got, err)
+				t.Fatalf("read the response: %v, after % x", err, got)
 			}
 		}
 		b.passes(conn, readOf(address+1), b.stick, readOf(address+1))
@@ -138,7 +138,7 @@ func TestModbusOptionsRefused(t *testing.T) {
 	} {
 		spec.Device, spec.Modbus = "lab", anyPort
 		if all := spec.Check(); len(all) != 1 || all[0].Key != key {
-			t.Errorf("%s: %v", key, all)
+			t.Errorf("Check = %v, want one error for the key %s", all, key)
 		}
 	}
 }

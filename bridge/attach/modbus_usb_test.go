@@ -47,7 +47,7 @@ func TestModbusOverUSB(t *testing.T) {
 		w.polls(t, 2)
 		w.wantOutputs()
 		if all := w.attacher.Problems(); len(all) != 1 || !strings.Contains(all[0], "the Modbus bus keeps 19200n81") {
-			t.Errorf("problems are %q", all)
+			t.Errorf("problems = %q, want one saying that the bus keeps 19200n81", all)
 		}
 	})
 }

@@ -25,7 +25,7 @@ func TestPortInUse(t *testing.T) {
 	b := newBench(t, 0)
 	first := openTTY(t, b.path)
 	if err := unix.Flock(int(first.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		t.Fatalf("the agent has the port, though nobody asked for it: %v", err)
+		t.Fatalf("lock the port, which the agent should not have opened yet: %v", err)
 	}
 	saysWhy := func(s use.Status) bool {
 		return errors.Is(s.Err, session.CodeOccupied) && strings.Contains(s.Err.Error(), "port "+b.path+" is in use by another program")
@@ -41,7 +41,7 @@ func TestPortInUse(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n, err := client.Read(make([]byte, 1)); n != 0 || !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) {
-			t.Errorf("the client got %d bytes, %v", n, err)
+			t.Errorf("Read = %d, %v, want a closed connection", n, err)
 		}
 		t.Logf("%s: turned away after %v", s.Kind, time.Since(began))
 		_ = client.Close()

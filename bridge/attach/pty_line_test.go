@@ -36,7 +36,7 @@ func TestGuessedLine(t *testing.T) {
 	setter.wantByteAt(line.Default())
 	idle.awaitShown(rule)
 	if s := idle.status(); s.State != use.Ready || look(w, func() int { return idle.begun }) > 0 {
-		t.Errorf("showing the rule's line has used the device: %+v", s)
+		t.Errorf("status of the idle consumer = %+v, want ready without ever opening a session", s)
 	}
 }
 
@@ -92,7 +92,7 @@ func TestSetBeforeHangUp(t *testing.T) {
 	c.tcsetattr(set)
 	w.publisher.EndPeer(c.id, session.CloseError{Code: session.CodeRemoved})
 	if n, err := c.app.Read(make([]byte, 1)); n != 0 || err == nil {
-		t.Fatalf("the application read %d bytes, %v", n, err)
+		t.Fatalf("Read = %d, %v, want a hang-up", n, err)
 	}
 	c.forget()
 	w.setUnplugged(false)

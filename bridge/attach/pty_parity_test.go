@@ -40,7 +40,7 @@ func TestParityProblem(t *testing.T) {
 		c.app = openTTY(t, c.spec.PTY.Link)
 		c.setsParity(tt.iflag, tt.cflag)
 		if have := c.problems(); !strings.Contains(have, tt.want) || (have == "") != (tt.want == "") {
-			t.Errorf("%+v: the problems are %q", tt, have)
+			t.Errorf("%+v: problems = %q, want %q", tt, have, tt.want)
 		}
 	}
 }
@@ -63,6 +63,6 @@ func TestParityProblemOutlivesTheProgram(t *testing.T) {
 	c.app = openTTY(t, c.spec.PTY.Link)
 	c.setsParity(0, 0)
 	if have := c.problems(); have != "" {
-		t.Errorf("with the next program the problems are %q", have)
+		t.Errorf("problems with the next program = %q, want none", have)
 	}
 }

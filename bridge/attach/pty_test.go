@@ -185,7 +185,7 @@ func exchange(t *testing.T, a, b io.ReadWriter, fromA, fromB []byte, while func(
 	receive := func(who string, from io.Reader, want []byte) {
 		have, err := bridgetest.ReadExactly(from, len(want))
 		if err != nil || !bytes.Equal(have, want) {
-			t.Errorf("%s: differs from the %d bytes sent: %v", who, len(want), err)
+			t.Errorf("data received by %s differs from the %d bytes sent (error %v)", who, len(want), err)
 		}
 	}
 	all.Go(func() { send(a, fromA) })
@@ -201,7 +201,7 @@ func TestPTYBothWays(t *testing.T) {
 	link := filepath.Join(t.TempDir(), "tty")
 	s, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: link}}, attach.Requester{})
 	if err != nil || s.Where != link {
-		t.Fatal(s, err)
+		t.Fatalf("Attach = %+v, %v, want an attachment at %s", s, err, link)
 	}
 	node, err := os.Readlink(link)
 	if err != nil {
@@ -226,7 +226,7 @@ func TestPTYBothWays(t *testing.T) {
 		t.Fatal(err)
 	}
 	if now, err := os.Readlink(link); err != nil || now != node {
-		t.Errorf("link was %s and is %s, %v", node, now, err)
+		t.Errorf("link target = %s, %v, want it to stay %s", now, err, node)
 	}
 	app = openTTY(t, link)
 	b.await(registry.StateInUse)
@@ -268,7 +268,7 @@ func TestTCPBothWays(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n, err := second.Read(make([]byte, 1)); n != 0 || !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) {
-		t.Errorf("a second client got %d bytes, %v", n, err)
+		t.Errorf("Read by a second client = %d, %v, want a closed connection", n, err)
 	}
 	_ = second.Close()
 	exchange(t, app, b.stick, everyByte(3, 262144), everyByte(4, 262144), func() {
@@ -281,7 +281,7 @@ func TestTCPBothWays(t *testing.T) {
 	}
 	_ = app.Close()
 	if have, err := bridgetest.ReadExactly(b.stick, 7); err != nil || string(have) != "goodbye" {
-		t.Errorf("%q, %v", have, err)
+		t.Errorf("the device got %q, %v, want goodbye", have, err)
 	}
 	b.released()
 	b.await(registry.StateAvailable)
@@ -299,7 +299,7 @@ func TestPTYHangUp(t *testing.T) {
 	exchange(t, app, b.stick, []byte("to"), []byte("fro"), func() {})
 	b.reach(false, true)
 	if n, err := app.Read(make([]byte, 1)); n != 0 || err == nil {
-		t.Errorf("after hold the application read %d bytes, %v", n, err)
+		t.Errorf("Read after the hold time = %d, %v, want a hang-up", n, err)
 	}
 	_ = app.Close()
 	b.reach(true, false)
@@ -400,7 +400,7 @@ func TestPTYBeforeSession(t *testing.T) {
 	for i, baud := range []uint32{1200, 2400} {
 		setBaud(t, app, baud)
 		if _, err := app.Write(bytes.Repeat([]byte{byte(i)}, block)); err != nil {
-			t.Fatalf("block %d: %v", i, err)
+			t.Fatalf("write block %d: %v", i, err)
 		}
 	}
 	b.reach(true, false)
@@ -415,7 +415,7 @@ func TestPTYBeforeSession(t *testing.T) {
 	got := make([]byte, 2*block)
 	want := append(make([]byte, block), bytes.Repeat([]byte{1}, block)...)
 	if _, err := io.ReadFull(b.stick, got); err != nil || !bytes.Equal(got, want) {
-		t.Errorf("the stick got what was not written: %v", err)
+		t.Errorf("the device's data differs from what was written (error %v)", err)
 	}
 	inForce("2400n81")
 	_ = app.Close()

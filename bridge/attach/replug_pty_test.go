@@ -70,7 +70,7 @@ func TestReplugPTY(t *testing.T) {
 			want string
 		}{{stick, down}, {r, up}} {
 			if have, err := bridgetest.ReadExactly(x.from, len(x.want)); err != nil || string(have) != x.want {
-				t.Fatalf("%q, %v; want %q", have, err, x.want)
+				t.Fatalf("read %q, %v, want %q", have, err, x.want)
 			}
 		}
 	}
@@ -88,7 +88,7 @@ func TestReplugPTY(t *testing.T) {
 	stick = plug()
 	defer func() { _ = stick.Close() }()
 	if have, err := bridgetest.ReadExactly(stick, 3); err != nil || string(have) != "two" {
-		t.Fatalf("%q, %v", have, err)
+		t.Fatalf("the replugged device got %q, %v, want two", have, err)
 	}
 	exchange("", "dos")
 	// The owner cannot know whether the 3 bytes written just before the unplug arrived, so they may count as lost.

@@ -272,7 +272,7 @@ func (r *restartBench) status() use.Status {
 	r.t.Helper()
 	all := r.attacher.Statuses()
 	if len(all) != 1 {
-		r.t.Fatalf("attachments are %+v", all)
+		r.t.Fatalf("attachments = %+v, want one", all)
 	}
 	return all[0]
 }
@@ -287,7 +287,7 @@ func wantRead(t *testing.T, from io.Reader, want []byte) {
 	t.Helper()
 	have, err := bridgetest.ReadExactly(from, len(want))
 	if err != nil || !bytes.Equal(have, want) {
-		t.Fatalf("%d bytes differ from the %d wanted, %v", len(have), len(want), err)
+		t.Fatalf("read %d bytes that differ from the %d wanted (error %v)", len(have), len(want), err)
 	}
 }
 

@@ -233,7 +233,7 @@ func TestRFC2217(t *testing.T) {
 			}
 			openGate()
 			if err := cmd.Wait(); err != nil {
-				t.Fatalf("%v\n%s", err, &complaints)
+				t.Fatalf("pyserial failed: %v\n%s", err, &complaints)
 			}
 			b.released()
 			var bauds []uint32
@@ -274,7 +274,7 @@ func TestRFC2217AnswersAtOnce(t *testing.T) {
 				got = append(got, c)
 			}
 			if took := time.Since(began); err != nil || took > 0 {
-				t.Fatalf("%q: the client has %q after %v, %v", request, got, took, err)
+				t.Fatalf("request %q: got %q after %v (error %v), want %q immediately", request, got, took, err, answer)
 			}
 		}
 		ask(willComPort, "\xff\xfd\x2c")
@@ -315,7 +315,7 @@ func TestRFC2217Refuses(t *testing.T) {
 	refused := func(why, address string) {
 		t.Helper()
 		if _, got, err := dialed(t, address); len(got) > 0 || !errors.Is(err, io.EOF) && !errors.Is(err, unix.ECONNRESET) {
-			t.Errorf("%s: the client got %x, %v", why, got, err)
+			t.Errorf("%s: read %x, %v, want a closed connection", why, got, err)
 		}
 	}
 	refused("unknown", all[1].Where)
@@ -412,11 +412,11 @@ func TestPTYBackPressure(t *testing.T) {
 	_ = app.SetWriteDeadline(time.Now().Add(500 * time.Millisecond))
 	n, err := app.Write(data)
 	if !errors.Is(err, os.ErrDeadlineExceeded) || n == 0 || n > 512<<10 {
-		t.Fatalf("the program wrote %d bytes, %v, to a device that reads none", n, err)
+		t.Fatalf("Write to a stalled device = %d, %v, want a timeout after 1 byte to 512 KiB", n, err)
 	}
 	have, err := bridgetest.ReadExactly(b.stick, n)
 	if err != nil || !slices.Equal(have, data[:n]) {
-		t.Errorf("the device got something else than the %d bytes, %v", n, err)
+		t.Errorf("the device's data differs from the %d bytes written (error %v)", n, err)
 	}
 }
 
@@ -442,18 +442,18 @@ func TestRFC2217Outputs(t *testing.T) {
 	for !strings.Contains(string(got), "\xff\xfa\x2c\x65") {
 		n, err := conn.Read(buf)
 		if err != nil {
-			t.Fatalf("%q, %v", got, err)
+			t.Fatalf("read the response to the query: %v, after %q", err, got)
 		}
 		got = append(got, buf[:n]...)
 	}
 	if pins := history(); len(pins) > 0 {
-		t.Errorf("a connect has set %q", pins)
+		t.Errorf("connecting set the outputs to %q, want no change", pins)
 	}
 	if _, err := conn.Write([]byte("\xff\xfa\x2c\x05\x0b\xff\xf0")); err != nil { // RTS on
 		t.Fatal(err)
 	}
 	wait.Until(b.t, "RTS is set", func() bool { return len(history()) > 0 })
 	if _, what, _ := strings.Cut(history()[0], " "); what != "rts" {
-		t.Errorf("a client that sets RTS sets %q", what)
+		t.Errorf("outputs after setting RTS = %q, want rts", what)
 	}
 }

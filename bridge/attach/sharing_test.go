@@ -127,7 +127,7 @@ func TestTenReadersAndAStoppedOne(t *testing.T) {
 	}
 	have, err := io.ReadAll(all[10])
 	if err != nil || len(have) >= len(sent) || !bytes.HasPrefix(sent, have) {
-		t.Errorf("the stopped client got %d of %d bytes, or wrong ones: %v", len(have), len(sent), err)
+		t.Errorf("the stalled client got %d of %d bytes (error %v), want an intact, shorter prefix", len(have), len(sent), err)
 	}
 	wait.Until(b.t, "ten are left", func() bool { return b.status().Clients == 10 })
 	sessions, s := b.publisher.Sessions(), b.status()
@@ -189,7 +189,7 @@ func TestShareKeepsWritesWhole(t *testing.T) {
 	}
 	for range 4 * writes {
 		if have, err := bridgetest.ReadExactly(b.stick, size); err != nil || bytes.Count(have, have[:1]) != size {
-			t.Fatalf("%q, %v", have, err)
+			t.Fatalf("the device got %q, %v, want %d identical bytes", have, err, size)
 		}
 	}
 }
@@ -293,11 +293,11 @@ func TestHalfClose(t *testing.T) {
 				began := time.Now()
 				closeWrite(t, conn)
 				if have, err := bridgetest.ReadExactly(b.stick, 3); err != nil || string(have) != "AT\n" {
-					t.Fatalf("%q, %v", have, err)
+					t.Fatalf("the device got %q, %v, want the AT command", have, err)
 				}
 				b.hears("OK\r\n", conn)
 				if _, err := io.ReadAll(conn); err != nil || time.Since(began) < time.Second {
-					t.Errorf("closed after %v: %v", time.Since(began), err)
+					t.Errorf("closed after %v with error %v, want a clean close after at least 1s", time.Since(began), err)
 				}
 				b.released()
 			})
@@ -316,7 +316,7 @@ func TestHalfCloseOfChatteringDevice(t *testing.T) {
 	for tick := time.Tick(50 * time.Millisecond); ; <-tick {
 		_, _ = b.stick.Write([]byte("."))
 		if _, err := conn.Read(make([]byte, 100)); errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Fatal("it is not closed")
+			t.Fatal("the connection is still open after 10 s")
 		} else if err != nil {
 			return
 		}
@@ -342,7 +342,7 @@ func TestShortConnections(t *testing.T) {
 				watchdog := time.AfterFunc(40*time.Second, func() { _ = b.stick.Close() })
 				defer watchdog.Stop()
 				if have, err := bridgetest.ReadExactly(b.stick, len(want)); string(have) != want {
-					t.Errorf("after %v the device has %q, %v", time.Since(began), have, err)
+					t.Errorf("after %v the device got %q, %v, want %q", time.Since(began), have, err, want)
 				}
 			})
 		}
@@ -388,7 +388,7 @@ func TestGatherOfEachKind(t *testing.T) {
 			b.says(app, "ask")
 			began := time.Now()
 			if b.hears("reply", app); time.Since(began) < client.MaxGather {
-				t.Errorf("the reply came after %v", time.Since(began))
+				t.Errorf("the reply arrived after %v, want at least %v", time.Since(began), client.MaxGather)
 			}
 		})
 	}

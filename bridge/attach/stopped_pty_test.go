@@ -54,6 +54,6 @@ func TestStoppedPort(t *testing.T) {
 		got <- string(have)
 	}()
 	if have := wait.Receive(t, "the next program's bytes", got); have != "hello" {
-		t.Errorf("the device got %q", have)
+		t.Errorf("the device got %q, want hello", have)
 	}
 }

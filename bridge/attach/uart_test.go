@@ -50,7 +50,7 @@ func TestRFC2217LearnsTheLine(t *testing.T) {
 	hears(t, one, told9600)
 	_, _ = io.WriteString(two, willComPort+baud1200+"x")
 	if before := hears(t, one, "x"); strings.Contains(before, told1200) { // the device echoes
-		t.Errorf("a member was told %q", before)
+		t.Errorf("the other client of the port got %q, want no baud rate notification", before)
 	}
 	_, _ = io.WriteString(one, askBaud)
 	hears(t, one, told1200)

@@ -26,10 +26,10 @@ func TestUnix(t *testing.T) {
 	spec := client.AttachmentSpec{Device: "lab", Unix: client.File{Link: path, Mode: 0o620}, Busy: profile.BusyRefuse}
 	s, err := b.attacher.Attach(spec, attach.Requester{})
 	if err != nil || s.Where != path || s.Kind != "unix" {
-		t.Fatalf("%+v, %v", s, err)
+		t.Fatalf("Attach = %+v, %v, want a UNIX socket at %s", s, err, path)
 	}
 	if info, err := os.Lstat(path); err != nil || info.Mode() != fs.ModeSocket|0o620 {
-		t.Errorf("%v, %v", info.Mode(), err)
+		t.Errorf("mode = %v (error %v), want a socket with permissions 0620", info.Mode(), err)
 	}
 	dial := func() net.Conn {
 		conn, err := net.Dial("unix", path)
@@ -48,7 +48,7 @@ func TestUnix(t *testing.T) {
 		t.Fatal(err)
 	}
 	if have, err := bridgetest.ReadExactly(first, 6); err != nil || string(have) != "answer" {
-		t.Errorf("the client got %q, %v", have, err)
+		t.Errorf("the client got %q, %v, want the device's response", have, err)
 	}
 	b.isClosed("a second client", dial())
 	_ = first.Close()
@@ -57,7 +57,7 @@ func TestUnix(t *testing.T) {
 		t.Error(err)
 	}
 	if left, err := os.ReadDir(filepath.Dir(path)); err != nil || len(left) > 0 {
-		t.Errorf("%v is left, %v", left, err)
+		t.Errorf("the directory contains %v after Detach (error %v), want it empty", left, err)
 	}
 }
 
@@ -104,11 +104,11 @@ func TestUnixPlace(t *testing.T) {
 				t.Fatal(err)
 			}
 			if _, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", Unix: client.File{Link: path}}, attach.Requester{}); !errors.Is(err, test.want) {
-				t.Errorf("%v, want %v", err, test.want)
+				t.Errorf("Attach = %v, want %v", err, test.want)
 			}
 			after, err := os.Lstat(path)
 			if err != nil || os.SameFile(before, after) != (test.want != nil) {
-				t.Errorf("%v is there, %v", after, err)
+				t.Errorf("file after Attach = %v, %v, want it replaced: %v", after, err, test.want == nil)
 			}
 			if test.want == nil {
 				if err := b.attacher.Detach(path); err != nil {
@@ -145,7 +145,7 @@ func TestUnixRights(t *testing.T) {
 		test.file.Link = test.path
 		_, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", Unix: test.file}, by)
 		if !errors.Is(err, test.want) {
-			t.Errorf("%s: %v, want %v", test.name, err, test.want)
+			t.Errorf("%s: Attach = %v, want %v", test.name, err, test.want)
 		}
 	}
 	info, err := os.Lstat(filepath.Join(theirs, "s"))
@@ -153,11 +153,11 @@ func TestUnixRights(t *testing.T) {
 		t.Fatal(err)
 	}
 	if owner := info.Sys().(*syscall.Stat_t); owner.Uid != user || owner.Gid != group || info.Mode().Perm() != 0o660 {
-		t.Errorf("it belongs to %d:%d with mode %v", owner.Uid, owner.Gid, info.Mode())
+		t.Errorf("the socket has owner %d:%d and mode %v, want %d:%d and 0660", owner.Uid, owner.Gid, info.Mode(), user, group)
 	}
 	for dir, want := range map[string]int{roots: 0, theirs: 2} {
 		if left, err := os.ReadDir(dir); err != nil || len(left) != want {
-			t.Errorf("%s has %v, %v", dir, left, err)
+			t.Errorf("%s contains %v (error %v), want %d entries", dir, left, err, want)
 		}
 	}
 }

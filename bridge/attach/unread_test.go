@@ -79,7 +79,7 @@ func TestUnreadPTY(t *testing.T) {
 		taken += n
 	}
 	if lost == 0 || taken+lost != wrote {
-		t.Errorf("the device took %d bytes of %d, %d are counted as lost", taken, wrote, lost)
+		t.Errorf("the device got %d of %d bytes and %d count as lost, want some loss and a matching sum", taken, wrote, lost)
 	}
 }
 
@@ -111,7 +111,7 @@ func TestLastBytesPTY(t *testing.T) {
 		_ = next.Close()
 	}
 	if s := b.attacher.Statuses()[0]; s.Lost > 0 {
-		t.Errorf("%d bytes are lost", s.Lost)
+		t.Errorf("lost %d bytes, want 0", s.Lost)
 	}
 }
 

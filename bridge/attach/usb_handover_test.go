@@ -99,7 +99,7 @@ func TestUSBRestartLosesNothing(t *testing.T) {
 		return len(s) == 1 && s[0].Line.Baud == 1200
 	})
 	if s := r.status(); s.Gaps != 0 || s.Sent != 300_000 || latest() != tty {
-		t.Errorf("another stick, or %+v", s)
+		t.Errorf("same stick: %v, status %+v, want the same stick, 300000 bytes sent and no gaps", latest() == tty, s)
 	}
 }
 
@@ -152,7 +152,7 @@ func TestUSBProblemOutlivesARestart(t *testing.T) {
 	r.restart()
 	r.becomes(use.Connected)
 	if all := r.attacher.Problems(); len(all) != 1 {
-		t.Errorf("problems are %q", all)
+		t.Errorf("problems after the restart = %q, want one", all)
 	}
 }
 
@@ -167,7 +167,7 @@ func TestUSBIsReplacedAfterAKill(t *testing.T) {
 	mustWrite(t, latest(), []byte("again"))
 	wantRead(t, r.stick, []byte("again"))
 	if s := r.status(); s.Gaps != 1 {
-		t.Errorf("%+v", s)
+		t.Errorf("status = %+v, want one gap", s)
 	}
 }
 

@@ -46,7 +46,7 @@ func TestUSBReadOnly(t *testing.T) {
 		mustWrite(t, writer, []byte("mine"))
 		wantRead(t, w.port().ToDevice, []byte("mine"))
 		if happened, set := w.port().Happened(), w.port().Settings(); len(happened)+len(set) != before {
-			t.Errorf("the device got %q and %v", happened, set)
+			t.Errorf("the device got the modem line changes %q and the settings %v, want none from the read-only program", happened, set)
 		}
 	})
 }
@@ -60,7 +60,7 @@ func TestUSBGather(t *testing.T) {
 		mustWrite(t, w.port().FromDevice, reply)
 		wantRead(t, tty, reply)
 		if took := time.Since(began); took < silence || took > 2*silence {
-			t.Errorf("the reply took %v", took)
+			t.Errorf("the reply took %v, want %v to %v", took, silence, 2*silence)
 		}
 	})
 }

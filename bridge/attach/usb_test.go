@@ -98,10 +98,10 @@ func (w *usbWorld) wantOutputs(want ...string) {
 func TestUSBSessionFollowsOpenAndClose(t *testing.T) {
 	inUSBWorld(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbWorld) {
 		if target, _ := os.Readlink(w.link); !regexp.MustCompile(`^/dev/serial/by-id/usb-SerialSpan_lab_[0-9A-F]{8}-if00-port0$`).MatchString(target) {
-			t.Errorf("the link leads to %q", target)
+			t.Errorf("link target = %q, want the stick's /dev/serial/by-id path", target)
 		}
 		if w.port().WasOpened() || w.tty().set.Baud != 19200 {
-			t.Fatalf("a new stick has opened the device, or has the line %v", w.tty().set)
+			t.Fatalf("new stick: device opened %v, settings %v, want it unopened at 19200 baud", w.port().WasOpened(), w.tty().set)
 		}
 		for _, throttled := range []bool{false, true} { // a throttled driver submits no more URBs
 			tty, data := w.tty(), bridgetest.Noise(1, 50_000)
@@ -112,7 +112,7 @@ func TestUSBSessionFollowsOpenAndClose(t *testing.T) {
 			wantRead(t, tty, data)
 			wantRead(t, port.ToDevice, data)
 			if s := w.Only(); s.Kind != "usb" || s.Line.String() != "19200n81" {
-				t.Errorf("%+v", s)
+				t.Errorf("session = %+v, want kind usb at 19200n81", s)
 			}
 			tty.locked(func() { tty.throttled = throttled })
 			mustWrite(t, port.FromDevice, data[:4000])
@@ -120,7 +120,7 @@ func TestUSBSessionFollowsOpenAndClose(t *testing.T) {
 			tty.close()
 			<-time.After(time.Second)
 			if all := w.Publisher.Sessions(); len(all) != 0 {
-				t.Fatalf("sessions after the close: %+v", all)
+				t.Fatalf("sessions after the close = %+v, want none", all)
 			}
 		}
 		if err := w.attacher.Detach(w.link); err != nil {
@@ -143,11 +143,11 @@ func TestUSBSetsLine(t *testing.T) {
 		tty.close()
 		<-time.After(time.Minute)
 		if have := w.port().Settings(); !slices.Equal(have, []line.Settings{meter}) {
-			t.Errorf("the device got %v", have)
+			t.Errorf("the device got the settings %v, want only %v", have, meter)
 		}
 		tty.open()
 		if have := w.Only().Line; have != meter {
-			t.Errorf("the next session has %v", have)
+			t.Errorf("settings of the next session = %v, want %v", have, meter)
 		}
 	})
 }
@@ -196,7 +196,7 @@ func TestUSBInputs(t *testing.T) {
 		time.AfterFunc(200*time.Millisecond, func() { w.Set(func() { w.Down = false }) })
 		tty.open()
 		if have := tty.inputs(); have != cts {
-			t.Errorf("the inputs right after the open are %04b", have)
+			t.Errorf("inputs right after the open = %04b, want %04b", have, cts)
 		}
 		synctest.Wait()
 		tty.locked(func() { tty.throttled = true })
@@ -205,7 +205,7 @@ func TestUSBInputs(t *testing.T) {
 			synctest.Wait()
 		}
 		if have := tty.inputs(); have != cts|dcd {
-			t.Errorf("the inputs of a throttled tty are %04b", have)
+			t.Errorf("inputs of a throttled tty = %04b, want %04b", have, cts|dcd)
 		}
 		tty.locked(func() { tty.throttled = false })
 		synctest.Wait()
@@ -221,12 +221,12 @@ func TestUSBRefusalIsAProblem(t *testing.T) {
 		tty.open()
 		tty.inputs()
 		if all := w.attacher.Problems(); len(all) != 0 || time.Since(began) != 0 {
-			t.Errorf("after an open of %v: %q", time.Since(began), all)
+			t.Errorf("open took %v with the problems %q, want no delay and no problems", time.Since(began), all)
 		}
 		tty.request(1, 0x0100, 0)
 		synctest.Wait()
 		if all := w.attacher.Problems(); len(all) != 1 || !strings.Contains(all[0], line.ErrNoSignals.Error()) {
-			t.Errorf("problems are %q", all)
+			t.Errorf("problems = %q, want one with %q", all, line.ErrNoSignals)
 		}
 	})
 }
@@ -242,7 +242,7 @@ func TestUSBCloseIsNoProblem(t *testing.T) {
 		w.Set(func() { w.Down = false })
 		<-time.After(5 * time.Second)
 		if all := w.attacher.Problems(); len(all) != 0 || !strings.Contains(w.Logs(), "session started") {
-			t.Errorf("no session, or the problems %q", all)
+			t.Errorf("problems = %q, want none, and a session in the log", all)
 		}
 	})
 }
@@ -260,13 +260,13 @@ func TestUSBLivesThroughAnOutage(t *testing.T) {
 		began := time.Now()
 		tty.request(1, 0x0100, 0) // the session is full
 		if tty.inputs(); time.Since(began) != 0 {
-			t.Errorf("control requests took %v", time.Since(began))
+			t.Errorf("control requests took %v, want no delay", time.Since(began))
 		}
 		w.Set(func() { w.Down = false })
 		wantRead(t, port.ToDevice, data)
 		wantRead(t, tty, []byte("meanwhile"))
 		if s := w.attacher.Statuses()[0]; s.Gaps != 0 || s.Resumed != 1 {
-			t.Errorf("%+v", s)
+			t.Errorf("status = %+v, want one resume and no gaps", s)
 		}
 	})
 }
@@ -294,16 +294,16 @@ func TestUSBIsUnpluggedAfterHold(t *testing.T) {
 					t.Fatal("unplugged within the hold time")
 				}
 				if <-time.After(5 * time.Second); !first.isUnplugged() {
-					t.Fatal("still plugged in")
+					t.Fatal("the stick is still plugged in after the hold time")
 				}
 				<-time.After(time.Hour)
 				if err := w.attacher.Statuses()[0].Err; w.tty() != first || err == nil || !strings.Contains(err.Error(), "unplugged until") {
-					t.Fatalf("plugged in without the device, or the status has %v", err)
+					t.Fatalf("new stick: %v, status error: %v, want the stick to stay unplugged and the status to say so", w.tty() != first, err)
 				}
 				away(false)
 				<-time.After(3 * time.Second)
 				if now, _ := os.Readlink(w.link); w.tty() == first || now != target {
-					t.Fatalf("not plugged in again, or the link leads to %q", now)
+					t.Fatalf("new stick: %v, link target %q, want a new stick at %q", w.tty() != first, now, target)
 				}
 				w.tty().open()
 				mustWrite(t, w.tty(), []byte("back"))
@@ -324,7 +324,7 @@ func TestUSBComesBackAfterTheKernelHasDisconnectedIt(t *testing.T) {
 		_ = first.conn.Close()
 		<-time.After(2 * time.Second)
 		if all := w.Publisher.Sessions(); len(all) != 0 || w.tty() == first {
-			t.Errorf("no new stick, or sessions %+v", all)
+			t.Errorf("new stick: %v, sessions %+v, want a new stick and no sessions", w.tty() != first, all)
 		}
 	})
 }

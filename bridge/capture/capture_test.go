@@ -45,7 +45,7 @@ func TestGolden(t *testing.T) {
 	}
 	want, err := hex.DecodeString(string(bytes.TrimSpace(text)))
 	if err != nil || !bytes.Equal(file.Bytes(), want) {
-		t.Fatalf("have %x\nwant %x, %v", file.Bytes(), want, err)
+		t.Fatalf("capture file:\ngot  %x\nwant %x (error %v)", file.Bytes(), want, err)
 	}
 }
 
@@ -55,7 +55,7 @@ func TestLaterKind(t *testing.T) {
 	record := capture.Append(nil, all[0])
 	record[0] = 99
 	if e, size, err := capture.Decode(record); err != nil || size != len(record) || !reflect.DeepEqual(e, capture.Event{At: all[0].At, Kind: 99}) {
-		t.Errorf("%+v of %d bytes, %v", e, size, err)
+		t.Errorf("Decode = %+v, %d, %v, want an empty event of kind 99 and size %d", e, size, err, len(record))
 	}
 }
 
@@ -76,7 +76,7 @@ func FuzzDecode(f *testing.F) {
 		}
 		again, _, err := capture.Decode(capture.Append(nil, e))
 		if err != nil || !reflect.DeepEqual(again, e) {
-			t.Fatalf("%+v, %v, want %+v", again, err, e)
+			t.Fatalf("round trip = %+v, %v, want %+v", again, err, e)
 		}
 	})
 }

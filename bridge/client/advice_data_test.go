@@ -20,6 +20,6 @@ func TestRelayOf(t *testing.T) {
 func TestBusyAdviceNamesTheDevice(t *testing.T) {
 	err := fmt.Errorf("open: %w", &session.CloseError{Code: session.CodeBusy, Device: "zone=back yard"})
 	if next := client.AsError(err).Next; !strings.HasSuffix(next, "serialspan monitor 'zone=back yard'") {
-		t.Errorf("the advice is %q", next)
+		t.Errorf("advice = %q, want a monitor command with the quoted device name", next)
 	}
 }

@@ -24,7 +24,7 @@ func TestSources(t *testing.T) {
 		{"10.0.0.7,nas", "10.0.0.7", false},
 	} {
 		if have := c.from.Allows(netip.MustParseAddr(c.addr)); have != c.want {
-			t.Errorf("from %q allows %s: %v", c.from, c.addr, have)
+			t.Errorf("Sources(%q).Allows(%s) = %v, want %v", c.from, c.addr, have, c.want)
 		}
 	}
 }

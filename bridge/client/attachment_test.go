@@ -35,7 +35,7 @@ func TestAttachmentSpec(t *testing.T) {
 				t.Fatal(err)
 			}
 			if s.Kind() != test.kind || s.Where() != test.where {
-				t.Errorf("it is %q at %q", s.Kind(), s.Where())
+				t.Errorf("Kind, Where = %q, %q, want %q, %q", s.Kind(), s.Where(), test.kind, test.where)
 			}
 			err := s.Err()
 			if test.want == 0 && err != nil || test.want != 0 && (!errors.Is(err, test.want) || !strings.Contains(err.Error(), test.text)) {
@@ -46,7 +46,7 @@ func TestAttachmentSpec(t *testing.T) {
 				err = json.Unmarshal(text, &again)
 			}
 			if err != nil || again != s {
-				t.Errorf("%s became %+v, %v", text, again, err)
+				t.Errorf("JSON %s decodes to %+v, %v, want %+v", text, again, err, s)
 			}
 		})
 	}
@@ -58,13 +58,13 @@ func TestAttachmentKinds(t *testing.T) {
 		s := client.AttachmentSpec{Device: "a", Line: line.Default()}
 		*k.Where(&s) = "/x:0"
 		if s.Kind() != k.Kind || s.Where() != "/x:0" || s.HasFreePort() != (s.File() == nil) {
-			t.Errorf("%s: have %+v", k.Kind, s)
+			t.Errorf("Kind, Where, HasFreePort = %s, %q, %v, want %s, /x:0, %v", s.Kind(), s.Where(), s.HasFreePort(), k.Kind, s.File() == nil)
 		}
 		if s.SetWhere("/y"); *k.Where(&s) != "/y" {
-			t.Errorf("%s: have %+v", k.Kind, s)
+			t.Errorf("%s: spec after SetWhere = %+v, want /y in the kind's field", k.Kind, s)
 		}
 		if !strings.Contains(k.Usage, "`") {
-			t.Errorf("%s: the usage names no value", k.Kind)
+			t.Errorf("%s: usage = %q, want a value name in backquotes", k.Kind, k.Usage)
 		}
 	}
 }

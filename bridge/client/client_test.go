@@ -54,19 +54,19 @@ func TestCodes(t *testing.T) {
 		}
 		var back client.Error
 		if err := json.Unmarshal(text, &back); err != nil || back.Code != code || !errors.Is(&back, code) {
-			t.Errorf("%d: %s comes back as %+v, %v", code, text, back, err)
+			t.Errorf("code %d: %s decodes to %+v, %v, want the same code", code, text, back, err)
 		}
 		if code.ExitCode() != exits[code] || code.HTTPStatus() < 400 || words[code.String()] {
-			t.Errorf("%v: exit code %d, HTTP status %d", code, code.ExitCode(), code.HTTPStatus())
+			t.Errorf("%v: exit code %d, HTTP status %d, want exit code %d, an error status and a unique name", code, code.ExitCode(), code.HTTPStatus(), exits[code])
 		}
 		words[code.String()] = true
 	}
 	var newer client.Code
 	if err := newer.UnmarshalText([]byte("from-the-future")); err != nil || newer != client.Failed {
-		t.Errorf("unknown word: %v, %v", newer, err)
+		t.Errorf("an unknown code decodes to %v, %v, want Failed", newer, err)
 	}
 	if client.Code(99).ExitCode() != 1 {
-		t.Error("unknown code is no failure")
+		t.Errorf("ExitCode of an unknown code = %d, want 1", client.Code(99).ExitCode())
 	}
 }
 
@@ -82,14 +82,14 @@ func TestAsError(t *testing.T) {
 		{io.ErrUnexpectedEOF, client.Error{Code: client.Failed, Text: "unexpected EOF"}},
 	} {
 		if have := client.AsError(test.err); *have != test.want {
-			t.Errorf("%v: have %+v", test.err, *have)
+			t.Errorf("AsError(%v) = %+v, want %+v", test.err, *have, test.want)
 		}
 	}
 	if client.AsError(nil) != nil {
-		t.Error("nil became an error")
+		t.Error("AsError(nil) is not nil")
 	}
 	if have := busy.Error(); have != `open "a": in use; wait` {
-		t.Errorf("have %q", have)
+		t.Errorf("Error = %q, want the text, a semicolon and the next step", have)
 	}
 }
 
@@ -101,24 +101,24 @@ func TestValues(t *testing.T) {
 			err = json.Unmarshal(text, &back)
 		}
 		if err != nil || time.Duration(back) != d {
-			t.Errorf("%v: %s, %v, %v", d, text, time.Duration(back), err)
+			t.Errorf("JSON %s decodes to %v, %v, want %v", text, time.Duration(back), err, d)
 		}
 	}
 	if json.Unmarshal([]byte(`"x"`), new(client.Seconds)) == nil {
-		t.Error("text became seconds")
+		t.Error("decoding a string as Seconds succeeded, want an error")
 	}
 	for _, take := range []client.Take{client.TakeNormal, client.TakePolite, client.TakeForce} {
 		var back client.Take
 		if text, _ := take.MarshalText(); back.UnmarshalText(text) != nil || back != take {
-			t.Errorf("%v comes back as %v", take, back)
+			t.Errorf("round trip = %v, want %v", back, take)
 		}
 	}
 	take := client.TakeForce
 	if err := take.UnmarshalText(nil); err != nil || take != client.TakeNormal {
-		t.Errorf("no text: %v, %v", take, err)
+		t.Errorf("empty text decodes to %v, %v, want TakeNormal", take, err)
 	}
 	if take.UnmarshalText([]byte("all")) == nil || client.Take(7).String() != "take 7" {
-		t.Error("unknown take was taken")
+		t.Errorf("an unknown Take was accepted, or %q is not \"take 7\"", client.Take(7).String())
 	}
 }
 
@@ -154,10 +154,10 @@ func TestStrangeAnswers(t *testing.T) {
 		})
 		c := client.New(client.Config{Socket: socket})
 		if _, err := c.Status(t.Context()); err == nil || !strings.Contains(err.Error(), "update and restart it") {
-			t.Errorf("%s: %v", test.name, err)
+			t.Errorf("%s: Status = %v, want advice to update the agent", test.name, err)
 		}
 		if _, err := c.OpenPort(t.Context(), "a", client.PortOptions{}); err == nil {
-			t.Errorf("%s: opened", test.name)
+			t.Errorf("%s: OpenPort succeeded, want an error", test.name)
 		}
 	}
 }
@@ -168,7 +168,7 @@ func TestUnknownKeysIgnored(t *testing.T) {
 	})
 	status, err := client.New(client.Config{Socket: socket}).Status(t.Context())
 	if err != nil || status.Node != "a" {
-		t.Errorf("%+v, %v", status, err)
+		t.Errorf("Status = %+v, %v, want node a", status, err)
 	}
 }
 
@@ -189,7 +189,7 @@ func TestCallContext(t *testing.T) {
 			cancel()
 		}()
 		if err := call(ctx); !errors.Is(err, context.Canceled) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want context.Canceled", name, err)
 		}
 	}
 }
@@ -201,11 +201,11 @@ func TestFindSocket(t *testing.T) {
 		want = "/run/serialspan/agent.sock"
 	}
 	if have := client.DefaultSocket(); have != want {
-		t.Errorf("default %q, want %q", have, want)
+		t.Errorf("DefaultSocket = %q, want %q", have, want)
 	}
 	t.Setenv("SERIALSPAN_CONTROL_SOCKET", "/x/y.sock")
 	if have := client.New(client.Config{}).Socket(); have != "/x/y.sock" {
-		t.Errorf("from the environment %q", have)
+		t.Errorf("Socket = %q, want /x/y.sock from the environment", have)
 	}
 }
 
@@ -223,7 +223,7 @@ func TestFieldsHaveKeys(t *testing.T) {
 			}
 			key, _, _ := strings.Cut(field.Tag.Get("json"), ",")
 			if key == "" || key != strings.ToLower(key) || seen[key] {
-				t.Errorf("%T.%s has key %q", v, field.Name, key)
+				t.Errorf("%T.%s has the JSON key %q, want a unique lower-case key", v, field.Name, key)
 			}
 			seen[key] = true
 		}

@@ -28,7 +28,7 @@ func events(t *testing.T, m *client.Monitor, until string) (from, to []byte, at 
 	for !isLive || !bytes.Contains(append(from, to...), []byte(until)) {
 		e, err := m.Next()
 		if err != nil {
-			t.Fatalf("%v, after %q and %q", err, from, to)
+			t.Fatalf("Next: %v, after %q from the device and %q to it", err, from, to)
 		}
 		switch e.Kind {
 		case capture.FromDevice:
@@ -37,7 +37,7 @@ func events(t *testing.T, m *client.Monitor, until string) (from, to []byte, at 
 		case capture.ToDevice:
 			to = append(to, e.Data...)
 		case capture.Gap:
-			t.Errorf("%+v", e)
+			t.Errorf("unexpected gap: %+v", e)
 		case capture.Live:
 			isLive = true
 		}
@@ -77,10 +77,10 @@ func TestHistory(t *testing.T) {
 		defer m.Close()
 		from, to, at := events(t, m, "")
 		if string(from) != "boot\nwarm\nstill warm\n" || string(to) != "status\n" {
-			t.Errorf("%q and %q", from, to)
+			t.Errorf("got %q from the device and %q to it, want its three lines and the status command", from, to)
 		}
 		if len(at) != 3 || at[0] != time.Hour-4*time.Second || at[2] != time.Hour-time.Second {
-			t.Errorf("times %v", at)
+			t.Errorf("event times = %v, want three, from 59m56s to 59m59s", at)
 		}
 		w.Set(func() { w.Down = true })
 		w.Cut()
@@ -97,12 +97,12 @@ func TestHistory(t *testing.T) {
 		for len(have) < len(want) {
 			e, err := m.Next()
 			if err != nil || e.Kind == capture.Gap {
-				t.Fatalf("%+v, %v, after %q", e, err, have)
+				t.Fatalf("Next = %+v, %v after %q, want no gap or error", e, err, have)
 			}
 			have = append(have, e.Data...)
 		}
 		if !bytes.Equal(have, want) {
-			t.Errorf("after the cut: %q", have)
+			t.Errorf("data after the outage = %q, want %q", have, want)
 		}
 		recent, err := later.Client.OpenHistory(context.Background(), "furnace", 10500*time.Millisecond)
 		if err != nil {
@@ -110,7 +110,7 @@ func TestHistory(t *testing.T) {
 		}
 		defer recent.Close()
 		if from, _, _ := events(t, recent, ""); !bytes.HasPrefix(from, []byte("line 11")) || bytes.Count(from, []byte("\n")) > 10 {
-			t.Errorf("of the last seconds: %q", from)
+			t.Errorf("history of the last 10.5 s = %q, want at most the last 10 lines", from)
 		}
 	})
 }
@@ -134,7 +134,7 @@ func TestHistoryIsBounded(t *testing.T) {
 		defer m.Close()
 		from, _, _ := events(t, m, "")
 		if n := bytes.Count(from, []byte("\n")); n < 100 || n > 400 || !bytes.HasSuffix(from, []byte("000000999\n")) {
-			t.Errorf("%d lines are kept, the last %q", n, from[max(0, len(from)-10):])
+			t.Errorf("kept %d lines ending in %q, want 100 to 400 ending in line 999", n, from[max(0, len(from)-10):])
 		}
 	})
 }
@@ -146,7 +146,7 @@ func TestNoHistory(t *testing.T) {
 		defer w.Close()
 		synctest.Wait()
 		if _, err := w.Consumer(1, 0).Client.OpenHistory(context.Background(), "garage-zwave", 0); client.AsError(err).Code != client.Failed || client.AsError(err).Next == "" {
-			t.Errorf("%v", err)
+			t.Errorf("OpenHistory = %v, want Failed with a next step", err)
 		}
 	})
 }

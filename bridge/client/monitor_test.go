@@ -62,15 +62,15 @@ func TestMonitor(t *testing.T) {
 		}
 		next(capture.Event{Kind: capture.FromDevice, Data: []byte("again"), At: 5 * time.Second})
 		if s := m.Status(); s.Resumed != 1 || s.Kind != "monitor" || s.Gaps != 0 {
-			t.Errorf("%+v", s)
+			t.Errorf("status = %+v, want kind monitor, one resume and no gaps", s)
 		}
 		if s := w.Publisher.Sessions(); len(s) != 2 {
-			t.Errorf("%+v", s)
+			t.Errorf("sessions = %+v, want two", s)
 		}
 		_ = r.Close()
 		for e := (capture.Event{}); e.Text != "in use by: nobody"; {
 			if e, err = m.Next(); err != nil || e.Text == "in use by: " {
-				t.Fatalf("after the last user left: %+v, %v", e, err)
+				t.Fatalf("after the last user left: Next = %+v, %v, want the note \"in use by: nobody\"", e, err)
 			}
 		}
 		// Restarting the owner causes a gap of unknown size.
@@ -85,14 +85,14 @@ func TestMonitor(t *testing.T) {
 			}
 			if e.Kind == capture.Gap {
 				if !e.Unknown {
-					t.Errorf("%+v", e)
+					t.Errorf("gap = %+v, want Unknown set", e)
 				}
 				break
 			}
 		}
 		_ = m.Close()
 		if _, err := m.Next(); err == nil {
-			t.Error("Next after Close gives an event")
+			t.Error("Next after Close succeeded, want an error")
 		}
 	})
 }
@@ -149,7 +149,7 @@ func TestMonitorThatDoesNotRead(t *testing.T) {
 		_ = m.Close()
 		reader.Wait()
 		if lost == 0 || seen == 0 || seen+lost != total {
-			t.Errorf("%d bytes seen, %d lost, of %d", seen, lost, total)
+			t.Errorf("the monitor saw %d bytes and lost %d, want some of each, adding up to %d", seen, lost, total)
 		}
 		_ = r.Close()
 	})
@@ -171,11 +171,11 @@ func TestMonitorOfLostSession(t *testing.T) {
 		for {
 			e, err := m.Next()
 			if err != nil {
-				t.Fatalf("no gap: %v", err)
+				t.Fatalf("Next = %v, want a gap", err)
 			}
 			if e.Kind == capture.Gap {
 				if !e.Unknown || e.Direction != capture.FromDevice {
-					t.Errorf("%+v", e)
+					t.Errorf("gap = %+v, want one of unknown size from the device", e)
 				}
 				return
 			}

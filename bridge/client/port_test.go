@@ -68,7 +68,7 @@ func TestOpenPort(t *testing.T) {
 		p := openPort(w, w.Device("garage-serial").Name, client.PortOptions{Mode: &serial.Mode{BaudRate: 9600}})
 		port := w.Port(bridgetest.Pinned.Path)
 		if port.Line().Baud != 9600 {
-			t.Errorf("opened with %v", port.Line())
+			t.Errorf("settings after the open = %v, want 9600 baud", port.Line())
 		}
 		synctest.Wait()
 		if known, on := p.Modem(); known == 0 || !on.Has(line.CTS) || on.Has(line.DSR) || p.Line().Baud != 9600 {
@@ -78,13 +78,13 @@ func TestOpenPort(t *testing.T) {
 			t.Fatal(err)
 		}
 		if port.Line().Baud != 57600 {
-			t.Errorf("SetMode returned with %v at the device", port.Line())
+			t.Errorf("settings after SetMode = %v, want 57600 baud", port.Line())
 		}
 		if _, err := p.Write([]byte("x")); err != nil {
 			t.Fatal(err)
 		}
 		if err := p.Drain(); err != nil || port.ToDevice.Len() != 1 || port.Line().Baud != 57600 {
-			t.Errorf("drained: %v, the device has %d bytes at %v", err, port.ToDevice.Len(), port.Line())
+			t.Errorf("Drain = %v, and the device has %d bytes at %v, want 1 byte at 57600 baud", err, port.ToDevice.Len(), port.Line())
 		}
 		_, _ = port.FromDevice.Write([]byte("old"))
 		synctest.Wait()
@@ -93,16 +93,16 @@ func TestOpenPort(t *testing.T) {
 		}
 		_, _ = port.FromDevice.Write([]byte("new"))
 		if b, err := bridgetest.ReadExactly(p, 3); err != nil || string(b) != "new" {
-			t.Errorf("%q, %v", b, err)
+			t.Errorf("read %q, %v after ResetInputBuffer, want new", b, err)
 		}
 		if err := p.Close(); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := p.Write([]byte("x")); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("write after Close: %v", err)
+			t.Errorf("Write after Close = %v, want net.ErrClosed", err)
 		}
 		if err := p.Drain(); !errors.Is(err, net.ErrClosed) {
-			t.Errorf("drain after Close: %v", err)
+			t.Errorf("Drain after Close = %v, want net.ErrClosed", err)
 		}
 	})
 }
@@ -119,18 +119,18 @@ func TestPortGapInPlace(t *testing.T) {
 		w.Unplug()
 		time.Sleep(time.Second)
 		if note := p.Note(); note == "" {
-			t.Error("nothing is said of a device that is away")
+			t.Error("Note is empty while the device is unplugged")
 		}
 		w.Plug(bridgetest.Zwave)
 		time.Sleep(3 * time.Second)
 		_, _ = w.Port(bridgetest.Zwave.Path).FromDevice.Write([]byte("after"))
 		synctest.Wait()
 		if note := p.Note(); note != "" {
-			t.Errorf("the device is back, and it says %q", note)
+			t.Errorf("Note = %q after the replug, want it empty", note)
 		}
 		told.want(t, client.PortEvent{Offset: 6, Unknown: true})
 		if have, err := bridgetest.ReadExactly(p, 11); err != nil || string(have) != "beforeafter" {
-			t.Errorf("read %q, %v", have, err)
+			t.Errorf("read %q, %v, want beforeafter", have, err)
 		}
 		_ = p.Close()
 	})
@@ -150,7 +150,7 @@ func TestPortPurgeStuck(t *testing.T) {
 		time.Sleep(time.Second) // until all acknowledgements have arrived
 		select {
 		case err := <-wrote:
-			t.Fatalf("all was taken by a device that takes nothing: %v", err)
+			t.Fatalf("Write to a stalled device returned %v, want it to block", err)
 		default:
 		}
 		began := time.Now()
@@ -162,13 +162,13 @@ func TestPortPurgeStuck(t *testing.T) {
 			select {
 			case err := <-wrote:
 				if written = true; err != nil {
-					t.Errorf("the write that waited: %v", err)
+					t.Errorf("blocked Write = %v, want nil", err)
 				}
 			default:
 			}
 		}
 		if err := p.ResetOutputBuffer(); err != nil || time.Since(began) > 0 { // purging must not wait for any timer
-			t.Errorf("purged: %v after %v", err, time.Since(began))
+			t.Errorf("ResetOutputBuffer = %v after %v, want nil without delay", err, time.Since(began))
 		}
 		if _, err := p.Write([]byte("after")); err != nil {
 			t.Fatal(err)
@@ -177,7 +177,7 @@ func TestPortPurgeStuck(t *testing.T) {
 			t.Errorf("drain: %v", err)
 		}
 		if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(w.Port(bridgetest.Zwave.Path).ToDevice.Read), 5); err != nil || string(have) != "after" {
-			t.Errorf("the device got %q, %v", have, err)
+			t.Errorf("the device got %q, %v, want only the data written after the purge", have, err)
 		}
 		_ = p.Close()
 	})
@@ -196,21 +196,21 @@ func TestPortReadOnly(t *testing.T) {
 			"break": p.Break(time.Second), "purge": p.ResetOutputBuffer(),
 		} {
 			if !errors.Is(err, client.Refused) {
-				t.Errorf("%s: %v", what, err)
+				t.Errorf("%s: got %v, want Refused", what, err)
 			}
 		}
 		port := w.Port(bridgetest.Pinned.Path)
 		_, _ = port.FromDevice.Write([]byte("hello"))
 		if have, err := bridgetest.ReadExactly(p, 5); err != nil || string(have) != "hello" {
-			t.Errorf("read %q, %v", have, err)
+			t.Errorf("read %q, %v, want hello", have, err)
 		}
 		if s := w.Only(); !s.ReadOnly || port.ToDevice.Len() != 0 {
-			t.Errorf("session %+v, the device got %d bytes", s, port.ToDevice.Len())
+			t.Errorf("session = %+v and the device got %d bytes, want a read-only session and none", s, port.ToDevice.Len())
 		}
 		_ = p.Close()
 		_, err := w.Consumer(2, 0).Open(name, client.PortOptions{ReadOnly: true, Mode: &serial.Mode{}})
 		if !errors.Is(err, client.Invalid) {
-			t.Errorf("opened to read along with line settings: %v", err)
+			t.Errorf("open with ReadOnly and a Mode = %v, want Invalid", err)
 		}
 	})
 }
@@ -227,17 +227,17 @@ func TestPortOutlivesCut(t *testing.T) {
 		w.Running.Go(func() { done <- p.SetLine(line.Settings{Baud: 300, DataBits: 8}) })
 		time.Sleep(2 * time.Second)
 		if note := p.Note(); note == "" {
-			t.Error("nothing is said of a way that is broken")
+			t.Error("Note is empty during an outage")
 		}
 		select {
 		case err := <-done:
-			t.Fatalf("done without a way to the device: %v", err)
+			t.Fatalf("SetLine returned %v during the outage, want it to block", err)
 		default:
 		}
 		w.Set(func() { w.Down = false })
 		w.Changed()
 		if err := <-done; err != nil || w.Port(bridgetest.Pinned.Path).Line().Baud != 300 {
-			t.Errorf("%v, line settings %v", err, w.Port(bridgetest.Pinned.Path).Line())
+			t.Errorf("SetLine = %v with the device at %v, want nil and 300 baud", err, w.Port(bridgetest.Pinned.Path).Line())
 		}
 		_ = p.Close()
 	})
@@ -251,10 +251,10 @@ func TestPortFailureInTime(t *testing.T) {
 		p := openPort(w, w.Device("garage-serial").Name, client.PortOptions{})
 		for i := range 300 {
 			if err := p.Reset("none"); !errors.Is(err, client.Failed) {
-				t.Fatalf("reset %d by a recipe that is not there: %v", i, err)
+				t.Fatalf("Reset %d with an unknown recipe = %v, want Failed", i, err)
 			}
 			if err := p.SetDTR(false); err != nil {
-				t.Fatalf("after reset %d: %v", i, err)
+				t.Fatalf("SetDTR after failed reset %d: %v", i, err)
 			}
 		}
 		_ = p.Close()
@@ -276,7 +276,7 @@ func TestPortAnsweredAtOnce(t *testing.T) {
 			}
 		}
 		if took := time.Since(began); took > 0 {
-			t.Errorf("the requests took %v where streams take no time", took)
+			t.Errorf("the requests took %v, want no time on a network without latency", took)
 		}
 		_ = p.Close()
 	})
@@ -330,7 +330,7 @@ func TestPortNoteOfCut(t *testing.T) {
 		w.Set(func() { w.Down = true })
 		w.Cut()
 		if note := <-notes; note == "" {
-			t.Error("nothing is said of a cut")
+			t.Error("the note about the outage is empty")
 		}
 	})
 }
@@ -359,10 +359,10 @@ func TestPortManyGaps(t *testing.T) {
 		}
 		owner.Write([]byte("after"))
 		if have, err := bridgetest.ReadExactly(p, 5); err != nil || string(have) != "after" {
-			t.Errorf("read %q, %v", have, err)
+			t.Errorf("read %q, %v, want the data after the gaps", have, err)
 		}
 		if lost := p.Losses(); lost != (client.Losses{Gaps: 1000, FromDevice: 1500, Unknown: true}) {
-			t.Errorf("%+v", lost)
+			t.Errorf("Losses = %+v, want 1000 gaps, 1500 bytes from the device and Unknown set", lost)
 		}
 	})
 }
@@ -409,7 +409,7 @@ func TestPortClosedInWrite(t *testing.T) {
 			_, _ = p.Read(make([]byte, 1)) // blocks until the port is closed
 		}
 		if n, err := p.Write([]byte{1}); n != 1 || err != nil {
-			t.Errorf("wrote %d, %v", n, err)
+			t.Errorf("Write = %d, %v, want 1, nil", n, err)
 		}
 		<-closed
 	})
@@ -429,7 +429,7 @@ func TestPortTakenByAnother(t *testing.T) {
 		defer second.Close()
 		_, err = first.Read(make([]byte, 1))
 		if !errors.Is(err, client.Busy) || !strings.Contains(err.Error(), "another program took it") || strings.Contains(err.Error(), "out of reach") {
-			t.Errorf("the displaced program got: %v", err)
+			t.Errorf("Read by the displaced program = %v, want a Busy error that blames another program, not an outage", err)
 		}
 	})
 }

@@ -43,7 +43,7 @@ func TestPortOutputsOutliveTheOwner(t *testing.T) {
 		w.RestartOwner(sharedBoard)
 		time.Sleep(5 * time.Second)
 		if _, on := p.Modem(); on&line.ModemOutputs != line.DTR {
-			t.Errorf("%v are on", on)
+			t.Errorf("modem lines = %v, want DTR on and RTS off", on)
 		}
 	})
 }
@@ -53,7 +53,7 @@ func TestPortIgnoresTheLineOfAnother(t *testing.T) {
 		other := w.DialOwner(session.Open{Device: "board"})
 		time.AfterFunc(time.Second, func() { other.Control(session.Control{Kind: session.KindLine, Line: "300n81"}) })
 		if err := p.Break(2 * time.Second); err != nil || p.Line().Baud != 300 {
-			t.Errorf("the break returns %v, and the line is %v", err, p.Line())
+			t.Errorf("Break = %v with Line = %v, want nil and 300 baud", err, p.Line())
 		}
 		late, err := w.Consumer(2, 0).Open("board", client.PortOptions{Mode: &serial.Mode{BaudRate: 57600}})
 		if err != nil {
@@ -61,7 +61,7 @@ func TestPortIgnoresTheLineOfAnother(t *testing.T) {
 		}
 		defer late.Close()
 		if got := w.Port(bridgetest.Pinned.Path).Line(); got.Baud != 57600 {
-			t.Errorf("the next open leaves %v", got)
+			t.Errorf("settings after the next open = %v, want 57600 baud", got)
 		}
 	})
 }
@@ -76,7 +76,7 @@ func TestPortTakesSettingsWhileAway(t *testing.T) {
 		w.Plug(bridgetest.Pinned)
 		time.Sleep(5 * time.Second)
 		if spec := w.Port(bridgetest.Pinned.Path).Spec(); spec.DTR != line.DriveOff || spec.Line.Baud != 1200 {
-			t.Errorf("the port is opened again with %+v", spec)
+			t.Errorf("the port was reopened with %+v, want DTR off and 1200 baud", spec)
 		}
 	})
 }
@@ -91,11 +91,11 @@ func TestPortTakesARoundedRateOfAnOlderOwner(t *testing.T) {
 		p := openPort(w, w.Device("board").Name, client.PortOptions{Mode: &serial.Mode{BaudRate: 115200}})
 		defer p.Close()
 		if err := p.SetMode(&serial.Mode{BaudRate: 57600}); err != nil || p.Line().Baud != 57600 {
-			t.Errorf("%v, and the line is %v", err, p.Line())
+			t.Errorf("SetMode = %v with Line = %v, want nil and 57600 baud", err, p.Line())
 		}
 		err := p.SetMode(&serial.Mode{BaudRate: 57600, Parity: serial.MarkParity})
 		if e, ok := errors.AsType[*client.PortError](err); !ok || e.Code() != serial.InvalidParity || !errors.Is(err, client.Failed) {
-			t.Errorf("mark parity: %v", err)
+			t.Errorf("SetMode with mark parity = %v, want InvalidParity and Failed", err)
 		}
 	})
 }

@@ -66,10 +66,10 @@ func TestWaitNeverTakes(t *testing.T) {
 			holder.Close()
 			freed := time.Now()
 			if err := <-job.done; err != nil || time.Since(freed) > 2*time.Second {
-				t.Errorf("%s: %v after %v", busy, err, time.Since(freed))
+				t.Errorf("%s: open = %v after %v, want success within 2s", busy, err, time.Since(freed))
 			}
 			if len(job.reasons) != 1 || !strings.Contains(job.reasons[0], "held by ") {
-				t.Errorf("%s: reasons %q", busy, job.reasons)
+				t.Errorf("%s: reasons for waiting = %q, want one that names the holder", busy, job.reasons)
 			}
 		})
 	}
@@ -106,7 +106,7 @@ func TestWaitOutlastsOnlyShortOutages(t *testing.T) {
 		}
 		w.Unplug()
 		if err := <-job.done; !errors.Is(err, client.Away) {
-			t.Errorf("unplugged for good: %v", err)
+			t.Errorf("open after a permanent unplug = %v, want Away", err)
 		}
 	})
 }
@@ -155,7 +155,7 @@ func TestJobEndsWhenItLosesItsTurn(t *testing.T) {
 				time.Sleep(5 * time.Second)
 				other.Close()
 				if _, err := job.port.Write([]byte("late")); !errors.Is(err, client.Busy) && !errors.Is(err, client.Kicked) {
-					t.Errorf("%s, %s: write after another job's turn: %v", busy, cause, err)
+					t.Errorf("%s, %s: Write after another job's turn = %v, want Busy or Kicked", busy, cause, err)
 				}
 			})
 		}
@@ -236,7 +236,7 @@ func TestLoneJobSurvivesShortInterruptions(t *testing.T) {
 				w.Set(func() { w.Down = false })
 				time.Sleep(5 * time.Second)
 				if _, err := job.port.Write([]byte("next")); err != nil || job.port.Status().Session == (session.ID{}) {
-					t.Errorf("%s after %v of idling: the write returned %v, and the status is %+v", cause, idle, err, job.port.Status())
+					t.Errorf("%s after %v of idling: Write = %v with status %+v, want success and a session", cause, idle, err, job.port.Status())
 				}
 			})
 		}
@@ -261,7 +261,7 @@ func TestWaitEnds(t *testing.T) {
 			_, err := w.Consumer(2, 0).Client.OpenPort(ctx, test.device, test.options)
 			cancel()
 			if !errors.Is(err, test.want) || time.Since(began).Round(time.Second) != test.after {
-				t.Errorf("%+v: %v after %v", test, err, time.Since(began))
+				t.Errorf("OpenPort(%q, %+v) = %v after %v, want %v after %v", test.device, test.options, err, time.Since(began), test.want, test.after)
 			}
 		}
 	})
@@ -277,7 +277,7 @@ func TestWaitingInVainIsBusy(t *testing.T) {
 			var workers sync.WaitGroup
 			u.Start(t.Context(), &workers, func(err error) {
 				if !errors.Is(err, session.CodeBusy) {
-					t.Errorf("hold %v: %v", hold, err)
+					t.Errorf("hold %v: got %v, want CodeBusy", hold, err)
 				}
 			})
 			workers.Wait()
@@ -305,7 +305,7 @@ func TestWriteDuringAnotherTurnIsNotDeliveredLate(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, err := bridgetest.ReadExactly(w.Port(bridgetest.Pinned.Path).ToDevice, 4); string(got) != "next" {
-			t.Errorf("the device received %q first: %v", got, err)
+			t.Errorf("the device got %q, %v, want next", got, err)
 		}
 	})
 }

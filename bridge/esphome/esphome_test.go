@@ -121,13 +121,13 @@ func TestOwner(t *testing.T) {
 	requests := a.Input(subscribe)
 	wantKinds(t, requests, esphome.KindOpen)
 	if requests[0].Line != line.Default() {
-		t.Errorf("opened with %v", requests[0].Line)
+		t.Errorf("opened with %v, want the default settings", requests[0].Line)
 	}
 	wantOutput(t, a) // no response until the device is open
 	s.Answer(esphome.KindOpen, esphome.StatusDone, "")
 	wantOutput(t, a, text(t, 147, "08 00 10 00 18 00"))
 	if requests = a.Input(write); len(requests) != 1 || string(requests[0].Data) != "hi" {
-		t.Errorf("write: %+v", requests)
+		t.Errorf("requests = %+v, want one write of hi", requests)
 	}
 	s.Data([]byte("ho"))
 	wantOutput(t, a, text(t, 139, "08 00 12 02 686f"))
@@ -135,7 +135,7 @@ func TestOwner(t *testing.T) {
 	const inUse = "18 05 22 15 " // the "in use" status, followed by the header of the error text
 	wantKinds(t, b.Input(subscribe))
 	if out := b.Output(); !bytes.Contains(out, []byte("in use by A (10.0.0.1)")) || !bytes.Contains(out, []byte{0x18, 0x05}) {
-		t.Errorf("the second client is told %x, want %s…", out, inUse)
+		t.Errorf("response to the second client = %x, want %s…", out, inUse)
 	}
 	wantKinds(t, b.Input(write)) // ignored without a response
 	wantOutput(t, b)
@@ -145,11 +145,11 @@ func TestOwner(t *testing.T) {
 	wantKinds(t, b.Input(subscribe), esphome.KindOpen)
 	s.Answer(esphome.KindOpen, esphome.StatusInUse, "in use by a console on server")
 	if out := b.Output(); !bytes.Contains(out, []byte("in use by a console on server")) {
-		t.Errorf("refused with %x", out)
+		t.Errorf("refusal = %x, want it to name the console", out)
 	}
 	wantKinds(t, b.Input(subscribe), esphome.KindOpen) // b may open again
 	if !b.Close() {
-		t.Error("a client whose connection is gone kept the device")
+		t.Error("Close = false, want true because the client had the device")
 	}
 	wantKinds(t, s.Connect("c").Input(subscribe), esphome.KindOpen)
 }
@@ -168,7 +168,7 @@ func TestSettings(t *testing.T) {
 	requests := c.Input(text(t, 144, ""))
 	wantKinds(t, requests, esphome.KindOpen)
 	if r := requests[0]; r.Line.String() != "9600e71" || r.Mask != line.ModemOutputs || r.Outputs != line.RTS {
-		t.Errorf("opened with %+v", r)
+		t.Errorf("open request = %+v, want 9600e71 with RTS on and DTR off", r)
 	}
 	s.Answer(esphome.KindOpen, esphome.StatusDone, "")
 	c.Output()
@@ -177,14 +177,14 @@ func TestSettings(t *testing.T) {
 	requests = c.Input(configure("10 80 96 01 18 01 28 02 30 08"))
 	wantKinds(t, requests, esphome.KindLine)
 	if have := requests[0].Line.String(); have != "19200n82/rtscts" {
-		t.Errorf("line %s", have)
+		t.Errorf("settings = %s, want 19200n82/rtscts", have)
 	}
 	s.Answer(esphome.KindLine, esphome.StatusDone, "")
 	wantOutput(t, c, text(t, 147, "08 00 10 03 18 00"))
 	for _, wrong := range []string{"", "10 80 4b 20 03 28 01 30 08", "10 80 4b 28 03 30 08", "10 80 4b 28 01 30 09", "10 80 80 80 80 10 28 01 30 08"} {
 		wantKinds(t, c.Input(configure(wrong)))
 		if out := c.Output(); !bytes.Contains(out, []byte{0x10, 0x03, 0x18, 0x06}) {
-			t.Errorf("%q: %x", wrong, out)
+			t.Errorf("response to the invalid settings %q = %x, want status 6", wrong, out)
 		}
 	}
 	wantKinds(t, c.Input(text(t, 144, "10 02")), esphome.KindFlush)
@@ -196,7 +196,7 @@ func TestSettings(t *testing.T) {
 	wantOutput(t, c, text(t, 147, "08 00 10 05 18 04"))
 	wantKinds(t, c.Input(text(t, 144, "08 01"))) // an unknown port
 	if out := c.Output(); !bytes.Contains(out, []byte{0x18, 0x06}) {
-		t.Errorf("port 1: %x", out)
+		t.Errorf("response for unknown port 1 = %x, want status 6", out)
 	}
 }
 
@@ -209,20 +209,20 @@ func TestZWave(t *testing.T) {
 	home.Input(text(t, 1, hex.EncodeToString(append([]byte{10, 21}, "Home Assistant 2026.1"...))))
 	home.Input(text(t, 9, ""))
 	if out := home.Output(); !bytes.Contains(out, []byte{0xb8, 1, 1}) {
-		t.Errorf("Home Assistant is not told of Z-Wave: %x", out)
+		t.Errorf("device info = %x, want the Z-Wave feature flag", out)
 	}
 	a.Output()
 	wantKinds(t, a.Input(text(t, 129, "")), esphome.KindOpen)
 	s.Answer(esphome.KindOpen, esphome.StatusDone, "")
 	wantOutput(t, a, text(t, 151, "08 00 10 00"))
 	if requests := a.Input(text(t, 128, "0a 05 01 03 00 20 dc")); len(requests) != 1 || !bytes.Equal(requests[0].Data, []byte{1, 3, 0, 0x20, 0xdc}) {
-		t.Errorf("frame: %+v", requests)
+		t.Errorf("requests = %+v, want one with the Z-Wave frame", requests)
 	}
 	s.Data([]byte{6})
 	wantOutput(t, a, text(t, 128, "0a 01 06"))
 	wantKinds(t, b.Input(text(t, 129, "")), esphome.KindEnd)
 	if !b.IsEnded() {
-		t.Error("the second client waits for ever")
+		t.Error("the second client was not disconnected")
 	}
 	s.SetHome(0x01020304)
 	wantOutput(t, home, text(t, 129, "08 02 12 04 01 02 03 04"))
@@ -245,7 +245,7 @@ func frame(body []byte) []byte {
 func unframe(t testing.TB, out []byte) (body, rest []byte) {
 	t.Helper()
 	if len(out) < 3 || out[0] != 1 || len(out) < 3+int(binary.BigEndian.Uint16(out[1:])) {
-		t.Fatalf("no frame: %x", out)
+		t.Fatalf("output = %x, want a complete frame", out)
 	}
 	end := 3 + int(binary.BigEndian.Uint16(out[1:]))
 	return out[3:end], out[end:]
@@ -299,17 +299,17 @@ func TestEncrypted(t *testing.T) {
 		t.Fatal(err)
 	}
 	if p.hello != "\x01garage-meter\x0002abcd010203\x00" {
-		t.Errorf("hello %q", p.hello)
+		t.Errorf("server hello = %q, want the device's name and MAC address", p.hello)
 	}
 	c.Input(p.seal(t, 144, nil))
 	s.Answer(esphome.KindOpen, esphome.StatusDone, "")
 	sealed, _ := unframe(t, c.Output())
 	if plain, err := p.receive.Decrypt(nil, nil, sealed); err != nil || !bytes.Equal(plain, []byte{0, 147, 0, 6, 8, 0, 16, 0, 24, 0}) {
-		t.Errorf("answer %x, %v", plain, err)
+		t.Errorf("decrypted response = %x, %v, want a successful open", plain, err)
 	}
 	most := bytes.Repeat([]byte("x"), 65000)
 	if requests := c.Input(p.seal(t, 140, append([]byte{0x12, 0xe8, 0xfb, 3}, most...))); len(requests) != 1 || !bytes.Equal(requests[0].Data, most) {
-		t.Errorf("%d requests for the largest message", len(requests))
+		t.Errorf("got %d requests for a 65000-byte write, want one with all the data", len(requests))
 	}
 	s.Data(bytes.Repeat([]byte("y"), 100_000))
 	total := 0
@@ -323,7 +323,7 @@ func TestEncrypted(t *testing.T) {
 		total += bytes.Count(plain[4:], []byte("y"))
 	}
 	if total != 100_000 {
-		t.Errorf("%d bytes arrived", total)
+		t.Errorf("received %d bytes, want 100000", total)
 	}
 	broken := p.seal(t, 7, nil)
 	broken[5] ^= 1
@@ -337,7 +337,7 @@ func TestRefused(t *testing.T) {
 	keyed.Key = key
 	c := esphome.NewServer(keyed, nil).Connect("")
 	if p, err := shake(t, c, make([]byte, 32)); err == nil || err.Error() != "Handshake MAC failure" || !strings.Contains(p.hello, "02abcd010203") {
-		t.Errorf("wrong key: %v after %q", err, p.hello)
+		t.Errorf("handshake with the wrong key = %v after hello %q, want a MAC failure after a hello with the MAC address", err, p.hello)
 	}
 	c = esphome.NewServer(keyed, nil).Connect("")
 	wantKinds(t, c.Input(text(t, 1, "")), esphome.KindEnd)
@@ -384,7 +384,7 @@ func TestPieces(t *testing.T) {
 		whole := play(d, session(t), 1<<20)
 		for size := 1; size < 40; size++ {
 			if have := play(d, session(t), size); have != whole {
-				t.Fatalf("in pieces of %d bytes\n%s\nwant\n%s", size, have, whole)
+				t.Fatalf("result with chunks of %d bytes:\n%s\nwant\n%s", size, have, whole)
 			}
 		}
 	}
@@ -399,7 +399,7 @@ func FuzzInput(f *testing.F) {
 				d.Key = key
 			}
 			if have, want := play(d, data, int(size)+1), play(d, data, 1<<20); !encrypted && have != want {
-				t.Errorf("in pieces\n%s\nwhole\n%s", have, want)
+				t.Errorf("result with chunked input:\n%s\nwant\n%s", have, want)
 			}
 		}
 	})

@@ -41,7 +41,7 @@ func TestFailedSettings(t *testing.T) {
 	}
 	c.Input(text(t, 144, "10 01"))
 	if r := c.Input(text(t, 144, "")); len(r) != 1 || r[0].Line != line.Default() {
-		t.Errorf("the next open: %+v", r)
+		t.Errorf("requests for the next open = %+v, want one with the default settings", r)
 	}
 	s.Answer(esphome.KindOpen, esphome.StatusDone, "")
 	wantKinds(t, c.Input(usual), esphome.KindLine) // forwarded, since the request that timed out may have taken effect
@@ -93,22 +93,22 @@ func TestNoNetworkYet(t *testing.T) {
 		return bytes.HasSuffix(c.Output(), none)
 	}
 	if isTold("Home Assistant", 20) {
-		t.Error("told before the stick has answered")
+		t.Error("Home Assistant was notified before the home ID was known")
 	}
 	s.SetHome(0)
 	if !isTold("Home Assistant", 9) || !isTold("Home Assistant", 20) || isTold("zwave-js", 9) {
-		t.Error("the wrong clients are told")
+		t.Error("the wrong clients were notified; want Home Assistant after both requests, and not zwave-js")
 	}
 	s.SetHidden(true)
 	if isTold("Home Assistant", 20) {
-		t.Error("told of a hidden stick")
+		t.Error("Home Assistant was notified of a hidden stick")
 	}
 }
 
 func TestProjectOf(t *testing.T) {
 	for model, want := range map[string]string{"": "SerialSpan.serial", "ZBT-2": "SerialSpan.ZBT-2", "SkyConnect v1.0": "SerialSpan.SkyConnect v1_0"} {
 		if have := esphome.ProjectOf(model); have != want {
-			t.Errorf("%q: %q, want %q", model, have, want)
+			t.Errorf("ProjectOf(%q) = %q, want %q", model, have, want)
 		}
 	}
 }

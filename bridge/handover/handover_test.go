@@ -161,7 +161,7 @@ func (b *bench) startAndWait() *running {
 	p := b.start()
 	if !<-p.ready {
 		b.end(p)
-		b.t.Fatal("the program does not stand")
+		b.t.Fatal("the subprocess exited before its attachment was ready")
 	}
 	return p
 }
@@ -203,7 +203,7 @@ func flow(t *testing.T, way string, to io.Writer, from io.Reader) (read func() i
 			done = last
 			mu.Unlock()
 			if _, err := to.Write(piece); err != nil {
-				t.Errorf("%s: %v", way, err)
+				t.Errorf("write %s: %v", way, err)
 				return
 			}
 		}
@@ -217,7 +217,7 @@ func flow(t *testing.T, way string, to io.Writer, from io.Reader) (read func() i
 			all = last && have.Len() >= wrote.Len()
 			mu.Unlock()
 			if err != nil {
-				t.Errorf("%s: %v", way, err)
+				t.Errorf("read the data sent %s: %v", way, err)
 				return
 			}
 		}
@@ -267,7 +267,7 @@ func TestReplaced(t *testing.T) {
 		}
 		next := b.startAndWait()
 		if err := b.end(program); err != nil {
-			t.Errorf("the program before ends with %v", err)
+			t.Errorf("the replaced process exited with %v, want success", err)
 		}
 		program = next
 		moves()
@@ -322,11 +322,11 @@ func TestStranger(t *testing.T) {
 		asked <- err
 	}()
 	if err := <-asked; !errors.Is(err, io.EOF) {
-		t.Errorf("a stranger's question ends with %v", err)
+		t.Errorf("handover request by a different user = %v, want EOF", err)
 	}
 	select {
 	case err := <-ended:
-		t.Errorf("the attachments were ended for a stranger: %v", err)
+		t.Errorf("Run returned %v after a different user's request, want it to keep running", err)
 	default:
 	}
 	stop()
@@ -369,7 +369,7 @@ func TestPredecessorKilled(t *testing.T) {
 				continue // a gap damaged this line
 			}
 			if before := last.Swap(n); n <= before {
-				t.Errorf("%d comes after %d", n, before)
+				t.Errorf("the device got %d after %d, want increasing numbers", n, before)
 			}
 		}
 	})
@@ -393,14 +393,14 @@ func TestPredecessorKilled(t *testing.T) {
 				killed = nil
 			default:
 				if says() != nil {
-					t.Fatal("hung up by a program that lives")
+					t.Fatal("the application was hung up before the process was killed")
 				}
 			}
 		}
 		_ = program.Process.Kill()
 		_ = b.end(program)
 		if !<-successor.ready {
-			t.Fatal("the successor does not stand")
+			t.Fatal("the successor exited before its attachment was ready")
 		}
 		program = successor
 		if says() == nil {
@@ -415,7 +415,7 @@ func TestPredecessorKilled(t *testing.T) {
 				return true
 			}
 			if err := says(); err != nil {
-				t.Fatalf("the next program's terminal: %v", err)
+				t.Fatalf("write to the successor's PTY: %v", err)
 			}
 			return false
 		})

@@ -34,16 +34,16 @@ func FuzzReceive(f *testing.F) {
 		_ = to.Close()
 		s := &Store{log: slog.New(slog.DiscardHandler), files: map[string][]int{}, available: map[string]bool{}}
 		if err := s.receive(t.Context(), from); err == nil || s.socket != nil {
-			t.Error("taken over from one that does not say so")
+			t.Errorf("receive = %v with socket %v, want an error and no socket for an incomplete handover", err, s.socket)
 		}
 		for _, fds := range s.files {
 			if len(fds) == 0 || len(fds) > 2*maxFiles {
-				t.Errorf("%d files of a name", len(fds))
+				t.Errorf("got %d files for one name, want 1 to %d", len(fds), 2*maxFiles)
 			}
 		}
 		s.close()
 		if now := open(t); now != before {
-			t.Errorf("%d descriptors are open, there were %d", now, before)
+			t.Errorf("%d descriptors are open, want %d as before", now, before)
 		}
 	})
 }

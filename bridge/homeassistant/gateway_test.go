@@ -38,12 +38,12 @@ func TestGateway(t *testing.T) {
 		}
 		radio := <-dialled
 		if first, err := bridgetest.ReadExactly(radio, 1); string(first) != "\x15" { // the home ID query starts with a NAK
-			t.Fatalf("the radio got %x, %v", first, err)
+			t.Fatalf("the radio got %x, %v, want a NAK", first, err)
 		}
 		answer(radio)
 		<-time.After(time.Second)
 		if status := h.server.Statuses()[0]; status.HomeID != 0xc0ffee01 {
-			t.Fatalf("%+v", status)
+			t.Fatalf("status = %+v, want home ID 0xc0ffee01", status)
 		}
 		js := h.connect("zwave-js")
 		js.send(129, nil)

@@ -25,38 +25,38 @@ func TestSerial(t *testing.T) {
 		a, b := h.connect("Home Assistant 2026.11"), h.connect("ZHA")
 		a.send(144, nil)
 		if have := a.receive(147); string(have) != opened {
-			t.Fatalf("open: %x", have)
+			t.Fatalf("response to open = %x, want %x", have, opened)
 		}
 		a.send(138, []byte{0x10, 0x80, 0x4b, 0x28, 1, 0x30, 8}) // 9600n81
 		if have := a.receive(147); !bytes.Equal(have, []byte{8, 0, 0x10, 3, 0x18, 0}) || port.Line().String() != "9600n81" {
-			t.Errorf("settings: %x, the port has %v", have, port.Line())
+			t.Errorf("response to configure = %x with the port at %v, want success and 9600n81", have, port.Line())
 		}
 		a.send(140, []byte("\x12\x02hi"))
 		if have, err := bridgetest.ReadExactly(port.ToDevice, 2); err != nil || string(have) != "hi" {
-			t.Errorf("the device got %q, %v", have, err)
+			t.Errorf("the device got %q, %v, want hi", have, err)
 		}
 		if _, err := port.FromDevice.Write([]byte("ho")); err != nil {
 			t.Fatal(err)
 		}
 		if have := a.receive(139); string(have) != "\x08\x00\x12\x02ho" {
-			t.Errorf("the client got %q", have)
+			t.Errorf("the client got %q, want a data message with ho", have)
 		}
 		a.send(144, []byte{0x10, 2})
 		if have := a.receive(147); !bytes.Equal(have, []byte{8, 0, 0x10, 2, 0x18, 1}) {
-			t.Errorf("flush: %x", have)
+			t.Errorf("response to flush = %x, want status 1 (assumed success)", have)
 		}
 		b.send(144, nil)
 		if have := string(b.receive(147)); !strings.Contains(have, "in use by Home Assistant 2026.11 (memory)") {
-			t.Errorf("the second client is told %q", have)
+			t.Errorf("response to the second client = %q, want it to name the first", have)
 		}
 		a.send(5, nil)
 		a.receive(6)
 		b.send(144, nil)
 		if have := b.receive(147); string(have) != opened {
-			t.Errorf("open after a goodbye: %x", have)
+			t.Errorf("response to open after the first client left = %x, want %x", have, opened)
 		}
 		if !a.isClosed() {
-			t.Error("the connection stays after a goodbye")
+			t.Error("the connection is still open after a disconnect request")
 		}
 	})
 }
@@ -70,7 +70,7 @@ func TestInUse(t *testing.T) {
 		a := h.connect("ZHA")
 		a.send(144, nil)
 		if have := string(a.receive(147)); !strings.Contains(have, "in use: held by ") || !strings.Contains(have, "\x18\x05") {
-			t.Errorf("the client is told %q", have)
+			t.Errorf("response to open = %q, want the status \"in use\" and the holder", have)
 		}
 		if err := console.Close(); err != nil {
 			t.Fatal(err)
@@ -78,7 +78,7 @@ func TestInUse(t *testing.T) {
 		synctest.Wait() // let the owner see the close
 		a.send(144, nil)
 		if have := a.receive(147); string(have) != opened {
-			t.Errorf("open of a free device: %x", have)
+			t.Errorf("response to opening a free device = %x, want %x", have, opened)
 		}
 	})
 }
@@ -93,11 +93,11 @@ func TestZWave(t *testing.T) {
 		frames := h.stick()
 		time.Sleep(time.Second)
 		if status := h.server.Statuses()[0]; status.HomeID != 0xc0ffee01 || status.Hidden {
-			t.Fatalf("%+v", status)
+			t.Fatalf("status = %+v, want a visible stick with home ID 0xc0ffee01", status)
 		}
 		js, ha := h.connect("zwave-js"), h.connect("Home Assistant 2026.11")
 		if !ha.isShown() || !js.isShown() {
-			t.Error("the stick is hidden")
+			t.Error("the stick is hidden, want it visible to both clients")
 		}
 		js.send(129, nil)
 		js.receive(151)
@@ -108,20 +108,20 @@ func TestZWave(t *testing.T) {
 			}
 		}
 		if all := frames(); all[len(all)-1] != ack {
-			t.Errorf("the stick got %q last", all[len(all)-1])
+			t.Errorf("last data at the stick = %q, want an ACK", all[len(all)-1])
 		}
 		second := h.connect("zwave-js")
 		second.send(129, nil)
 		second.receive(151)
 		if !second.isClosed() {
-			t.Error("a second Z-Wave JS waits for ever")
+			t.Error("a second Z-Wave JS client was not disconnected")
 		}
 		js.conn.Cut()
 		synctest.Wait()
 		h.setState(homeassistant.DeviceState{Connected: true, User: "server", Link: homeassistant.Direct})
 		time.Sleep(11 * time.Second)
 		if !ha.isClosed() || h.connect("Home Assistant 2026.11").isShown() || !h.connect("zwave-js").isShown() {
-			t.Error("who sees a stick that another program uses is not as it should be")
+			t.Error("while another program uses the stick, want Home Assistant disconnected and the stick visible only to Z-Wave JS")
 		}
 	})
 }
@@ -145,7 +145,7 @@ func TestOutage(t *testing.T) {
 		js.send(128, []byte("\x0a\x05"+askHome))
 		js.receive(128)
 		if have := string(js.receive(128)); have != "\x0a\x0a"+home || len(frames()) != before+2 {
-			t.Errorf("after the outage %x, the stick got %q", have, frames()[before:])
+			t.Errorf("after the outage, the client got %x and the stick %q, want the home ID, and the request and an ACK", have, frames()[before:])
 		}
 	})
 }
@@ -176,18 +176,18 @@ func TestEntities(t *testing.T) {
 		}
 		h.setState(homeassistant.DeviceState{Connected: true, Link: homeassistant.Relayed, RoundTrip: 1234 * time.Microsecond})
 		if have := string(ha.receive(27)); !strings.HasSuffix(have, "relayed") {
-			t.Errorf("link %q", have)
+			t.Errorf("state of the link entity = %q, want relayed", have)
 		}
 		time.Sleep(time.Second)
 		h.setState(homeassistant.DeviceState{Connected: true, Link: homeassistant.Relayed, RoundTrip: 1234 * time.Microsecond, IsSilent: true})
 		if have := string(ha.receive(21)); !strings.HasSuffix(have, "\x10\x01") { // field 2 is true
-			t.Errorf("silent %q", have)
+			t.Errorf("state of the silent entity = %q, want true", have)
 		}
 		button[0] = 0x0d // the button command has the key in field 1
 		ha.send(62, button)
 		time.Sleep(time.Second)
 		if all := frames(); !slices.Contains(all, softReset) {
-			t.Errorf("the stick got %q", all)
+			t.Errorf("the stick got %q, want a soft reset", all)
 		}
 	})
 }
@@ -218,12 +218,12 @@ func TestIdentity(t *testing.T) {
 	id := homeassistant.IdentityOf
 	a := id("a", stick("garage-meter", "A5069RR4"))
 	if a != id("b", stick("attic-meter", "A5069RR4")) || a == id("a", stick("garage-meter", "A5069RR5")) {
-		t.Error("a serial number does not decide")
+		t.Error("the identity of a stick with a serial number should depend on that number, and not on its name or cluster")
 	}
 	if b := id("a", stick("garage-meter", "")); b == id("b", stick("garage-meter", "")) || b == id("a", stick("attic-meter", "")) {
-		t.Error("name and cluster do not decide")
+		t.Error("the identity of a stick without a serial number should depend on its name and cluster")
 	}
 	if a.MAC[0]&3 != 2 || a.Host() != "serialspan-"+strings.ToLower(a.Host()[11:]) || len(a.Host()) != 17 {
-		t.Errorf("%x, %s", a.MAC, a.Host())
+		t.Errorf("MAC = %x and host = %s, want a local unicast address, and serialspan- with 6 lower-case characters", a.MAC, a.Host())
 	}
 }

@@ -151,13 +151,13 @@ func (g *testClient) receive(number uint64) []byte {
 	_ = g.conn.SetReadDeadline(time.Now().Add(20 * time.Second))
 	r := oneByOne{g.conn}
 	if first, err := r.ReadByte(); err != nil || first != 0 {
-		g.t.Fatalf("message %d: have %x, %v", number, first, err)
+		g.t.Fatalf("first byte of message %d = %x, %v, want 0", number, first, err)
 	}
 	length, _ := binary.ReadUvarint(r)
 	have, err := binary.ReadUvarint(r)
 	body := make([]byte, length)
 	if _, e := io.ReadFull(r, body); err != nil || e != nil || have != number {
-		g.t.Fatalf("message %d %x, want %d, %v", have, body, number, err)
+		g.t.Fatalf("got message %d with body %x (errors %v, %v), want message %d", have, body, err, e, number)
 	}
 	return body
 }

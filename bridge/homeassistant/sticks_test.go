@@ -49,17 +49,17 @@ func TestNewStick(t *testing.T) {
 		h.expect(askHome, can)
 		h.expect(askHome, ack+"\x01\x08\x01\x20\x00\x00\x00\x00\x01\xd7")
 		if status := h.server.Statuses()[0]; status.Hidden || status.Silent || time.Since(began) > 2*time.Second {
-			t.Fatalf("after %v: %+v", time.Since(began), status)
+			t.Fatalf("status after %v = %+v, want neither hidden nor silent within 2s", time.Since(began), status)
 		}
 		ha := h.connect("Home Assistant 2026.11")
 		ha.send(9, nil)
 		if !bytes.Contains(ha.receive(10), []byte{0xb8, 1, 1}) || string(ha.receive(129)) != "\x08\x02\x12\x04\x00\x00\x00\x00" {
-			t.Error("Home Assistant is not told of the stick")
+			t.Error("Home Assistant did not get the Z-Wave feature flag and home ID 0")
 		}
 		h.expect(ack, "")
 		time.Sleep(time.Hour)
 		if n := h.Port(bridgetest.Zwave.Path).ToDevice.Len(); n > 0 {
-			t.Errorf("the stick is asked again: %d bytes", n)
+			t.Errorf("the stick got %d more bytes, want no further requests", n)
 		}
 	})
 }
@@ -72,11 +72,11 @@ func TestSilentStick(t *testing.T) {
 		h.expect(nak+askHome+askHome, "")
 		time.Sleep(5 * time.Second)
 		if status := h.server.Statuses()[0]; !status.Hidden || !status.Silent {
-			t.Errorf("%+v", status)
+			t.Errorf("status = %+v, want hidden and silent", status)
 		}
 		h.expect(nak+askHome, ack+home)
 		if status := h.server.Statuses()[0]; status.Hidden || status.Silent {
-			t.Errorf("%+v", status)
+			t.Errorf("status after a response = %+v, want neither hidden nor silent", status)
 		}
 	})
 }
@@ -94,12 +94,12 @@ func TestCoordinator(t *testing.T) {
 			o.Stick.USB = registry.USB{Maker: "Nabu Casa", Release: 0x7f, Class: 0xff, Port: 1}
 		})
 		if all := h.server.Statuses()[0].Records; len(all) != 1 || all[0].Address != at || all[0].Port != 6638 {
-			t.Errorf("records %+v", all)
+			t.Errorf("mDNS records = %+v, want one for %v port 6638", all, at)
 		}
 		ha := h.connect("Home Assistant 2026.11")
 		ha.send(154, nil)
 		if have := ha.receive(155); !bytes.Contains(have, []byte("\x22\x09Nabu Casa\x32\x06A53X7K")) || !bytes.HasSuffix(have, []byte{0x18, 0x7f, 0x28, 0xff, 1, 0x30, 1}) {
-			t.Errorf("identity %x", have)
+			t.Errorf("USB identity = %x, want the stick's maker, serial number, release, class and port", have)
 		}
 	})
 }
@@ -132,12 +132,12 @@ func TestFailedAcceptKeepsTheListener(t *testing.T) {
 		h.conns <- nil
 		synctest.Wait()
 		if s := h.server.Statuses()[0]; s.Err != nil || !strings.Contains(s.Problem, "too many open files") {
-			t.Errorf("the error is %v, the problem %q", s.Err, s.Problem)
+			t.Errorf("error = %v and problem = %q, want only a problem about too many open files", s.Err, s.Problem)
 		}
 		began := time.Now()
 		h.connect("ZHA")
 		if s := h.server.Statuses()[0]; s.Problem != "" || time.Since(began) > 100*time.Millisecond {
-			t.Errorf("after %v the problem is %q", time.Since(began), s.Problem)
+			t.Errorf("problem after %v = %q, want none within 100ms", time.Since(began), s.Problem)
 		}
 	})
 }
@@ -152,7 +152,7 @@ func TestReplug(t *testing.T) {
 		isConnected := func() bool { return bytes.Contains(zha.receive(155), []byte{0x18, 1}) }
 		zha.send(154, nil)
 		if !isConnected() {
-			t.Error("not connected at first")
+			t.Error("the stick is initially reported as disconnected")
 		}
 		zha.send(144, nil)
 		zha.receive(147)
@@ -164,7 +164,7 @@ func TestReplug(t *testing.T) {
 		zha.receive(8) // no disconnect may arrive before the ping response
 		h.setState(unplugged)
 		if began := time.Now(); isConnected() || time.Since(began) != 15*time.Second {
-			t.Errorf("told after %v", time.Since(began))
+			t.Errorf("got a USB state after %v, want a disconnect after 15s", time.Since(began))
 		}
 	})
 }
@@ -184,7 +184,7 @@ func TestOutputsLearnedLater(t *testing.T) {
 			offered = append(offered, bytes.HasSuffix(ha.receive(150), []byte{0x18, 3}))
 		}
 		if !slices.Equal(offered, []bool{false, true}) {
-			t.Errorf("DTR and RTS are offered: %v", offered)
+			t.Errorf("DTR and RTS offered = %v, want [false true]", offered)
 		}
 	})
 }

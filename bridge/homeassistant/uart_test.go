@@ -27,7 +27,7 @@ func openBoard(t *testing.T) (*bench, *testClient) {
 	zha := h.connect("ZHA")
 	zha.send(144, nil)
 	if have := zha.receive(147); string(have) != opened {
-		t.Fatalf("open: %x", have)
+		t.Fatalf("response to open = %x, want %x", have, opened)
 	}
 	return h, zha
 }
@@ -40,7 +40,7 @@ func TestLineOfAnotherFailsNoRequest(t *testing.T) {
 		synctest.Wait()
 		zha.send(138, []byte{0x10, 0x80, 0x4b, 0x28, 1, 0x30, 8}) // 9600n81
 		if have := zha.receive(147); !bytes.Equal(have, []byte{8, 0, 0x10, 3, 0x18, 0}) {
-			t.Errorf("the answer is %q", have)
+			t.Errorf("response to configure = %q, want success", have)
 		}
 	})
 }

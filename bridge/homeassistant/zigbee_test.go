@@ -118,7 +118,7 @@ func TestZigbeeStickLosesPower(t *testing.T) {
 					zha := h.connect("ZHA")
 					zha.send(144, nil)
 					if have := zha.receive(147); string(have) != opened {
-						t.Fatalf("open: %x", have)
+						t.Fatalf("response to open = %x, want %x", have, opened)
 					}
 					return zha
 				}

@@ -35,7 +35,7 @@ func TestOnlyCallsAboutAPortAreAnswered(t *testing.T) {
 	uses, link := w.Uses(1, 0), filepath.Join(t.TempDir(), "tty")
 	agent, note := client.New(client.Config{Sessions: &uses}), func(err error) { t.Error(err) }
 	if _, err := intercept.Open(t.Context(), agent, []intercept.Device{{Name: "dev", Link: link}, {Name: "other"}}, note); !errors.Is(err, client.NotFound) {
-		t.Errorf("a missing device: %v", err)
+		t.Errorf("Open with a missing device = %v, want NotFound", err)
 	}
 	if _, err := os.Lstat(link); err == nil {
 		t.Error("the failed open has left a link")
@@ -54,7 +54,7 @@ func TestOnlyCallsAboutAPortAreAnswered(t *testing.T) {
 		if want == nil {
 			w.Set(func() {
 				if on, _ := w.Ports[bridgetest.Pinned.Path].Modem(); on&line.ModemOutputs != line.RTS {
-					t.Errorf("the device has %v when the call returns", on)
+					t.Errorf("modem lines after TIOCMSET = %v, want RTS on and DTR off", on)
 				}
 			})
 		}

@@ -22,7 +22,7 @@ func TestOnlyLeftDirectoriesAreRemoved(t *testing.T) {
 	removeLeftDirs(parent)
 	for _, dir := range []*os.File{living, killed, fresh, foreign} {
 		if _, err := os.Stat(dir.Name()); (err != nil) != (dir == killed) {
-			t.Errorf("%s: %v", dir.Name(), err)
+			t.Errorf("Stat(%s) = %v, want removed: %v", dir.Name(), err, dir == killed)
 		}
 	}
 }
@@ -35,7 +35,7 @@ func TestLinksAreWhereNoLogoutRemovesThem(t *testing.T) {
 		want      string
 	}{{0, true, "/dev/shm"}, {999, true, "/dev/shm"}, {1000, true, "/var/tmp"}, {1000, false, "/dev/shm"}} {
 		if got := linkParents(row.user, row.hasLogind); len(got) != 2 || got[0] != row.want {
-			t.Errorf("%+v: the places are %q", row, got)
+			t.Errorf("linkParents(%d, %v) = %q, want two directories starting with %s", row.user, row.hasLogind, got, row.want)
 		}
 	}
 }

@@ -65,7 +65,7 @@ func TestSettingsInvalidPrintsUnparsable(t *testing.T) {
 			t.Errorf("Check(%+v) = %v, want ErrSettings", s, err)
 		}
 		if _, err := line.Parse(s.String()); err == nil {
-			t.Errorf("Parse(%q) of invalid settings works", s)
+			t.Errorf("Parse(%q) succeeded, want an error", s)
 		}
 		if _, err := s.MarshalText(); !errors.Is(err, line.ErrSettings) {
 			t.Errorf("MarshalText(%+v) = %v, want ErrSettings", s, err)
@@ -80,11 +80,11 @@ func TestSettingsJSON(t *testing.T) {
 	}
 	text, err := json.Marshal(holder{Line: line.Default()})
 	if err != nil || string(text) != `{"Line":"115200n81","None":""}` {
-		t.Fatalf("Marshal = %s, %v", text, err)
+		t.Fatalf("Marshal = %s, %v, want 115200n81 and an empty string", text, err)
 	}
 	back := holder{None: line.Default()}
 	if err := json.Unmarshal(text, &back); err != nil || back != (holder{Line: line.Default()}) {
-		t.Fatalf("Unmarshal = %+v, %v", back, err)
+		t.Fatalf("Unmarshal = %+v, %v, want the default Line and a zero None", back, err)
 	}
 	if err := json.Unmarshal([]byte(`{"Line":"fast"}`), &back); !errors.Is(err, line.ErrSettings) {
 		t.Fatalf("Unmarshal of nonsense = %v, want ErrSettings", err)
@@ -107,18 +107,18 @@ func TestModemLines(t *testing.T) {
 		}
 	}
 	if !(line.DTR | line.CTS).Has(line.DTR) || line.DTR.Has(line.ModemOutputs) {
-		t.Error("Has is wrong")
+		t.Error("Has must be true only if all the given lines are set")
 	}
 }
 
 func TestParseDrive(t *testing.T) {
 	for _, drive := range []line.Drive{line.DriveUnchanged, line.DriveOn, line.DriveOff} {
 		if got, err := line.ParseDrive(drive.String()); err != nil || got != drive {
-			t.Errorf("ParseDrive(%q) = %v, %v", drive, got, err)
+			t.Errorf("ParseDrive(%q) = %v, %v, want %v", drive, got, err, drive)
 		}
 	}
 	if got, err := line.ParseDrive(""); err != nil || got != line.DriveUnchanged {
-		t.Errorf("ParseDrive of nothing = %v, %v", got, err)
+		t.Errorf("ParseDrive(\"\") = %v, %v, want DriveUnchanged", got, err)
 	}
 	for _, text := range []string{"On", "true", "invalid(7)"} {
 		if _, err := line.ParseDrive(text); !errors.Is(err, line.ErrDrive) {
@@ -126,7 +126,7 @@ func TestParseDrive(t *testing.T) {
 		}
 	}
 	if got := line.Drive(7).String(); got != "invalid(7)" {
-		t.Errorf("String of an unknown drive = %q", got)
+		t.Errorf("Drive(7).String() = %q, want invalid(7)", got)
 	}
 }
 
@@ -143,7 +143,7 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		if s.String() != strings.ToLower(text) {
-			t.Fatalf("Parse(%q).String() = %q", text, s)
+			t.Fatalf("Parse(%q).String() = %q, want the input in lower case", text, s)
 		}
 		again, err := line.Parse(s.String())
 		if err != nil || again != s {

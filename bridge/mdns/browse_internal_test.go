@@ -34,7 +34,7 @@ func TestBrowseAsksForWhatIsMissing(t *testing.T) {
 		}
 	}
 	if got := h.services(types); !reflect.DeepEqual(got, []Service{coordinator}) {
-		t.Errorf("found %+v", got)
+		t.Errorf("services = %+v, want %+v", got, coordinator)
 	}
 	gone := newRecordSet()
 	if gone.add(pack([]Service{coordinator}, coordinator.Address, 0, query{})); gone.services(types) != nil {
@@ -48,14 +48,14 @@ func FuzzHeard(f *testing.F) {
 		h, types := newRecordSet(), []string{coordinator.Type}
 		h.add(message)
 		if n := max(len(h.instances), len(h.locations), len(h.texts), len(h.hosts)); n > maxRecords {
-			t.Errorf("%d names are kept", n)
+			t.Errorf("kept %d names, want at most %d", n, maxRecords)
 		}
 		for _, q := range h.missing(types) {
 			q.pack()
 		}
 		for _, s := range h.services(types) {
 			if !s.Address.Is4() || s.Port == 0 {
-				t.Errorf("service %+v", s)
+				t.Errorf("service = %+v, want an IPv4 address and a port", s)
 			}
 		}
 	})

@@ -26,7 +26,7 @@ func TestLocalAddress(t *testing.T) {
 	}
 	services := []Service{{Name: "any"}, {Name: "app", Address: netip.MustParseAddr("172.30.32.1")}, {Name: "second", Address: netip.MustParseAddr("192.0.2.6")}}
 	if have := mainLink(links, "wlan0").name; have != "wlan0" {
-		t.Errorf("with a default route: %s", have)
+		t.Errorf("main link = %s, want wlan0, which has the default route", have)
 	}
 	var have []string
 	for _, l := range links {
@@ -41,7 +41,7 @@ func TestLocalAddress(t *testing.T) {
 		"wlan0 any 192.0.2.5 false", "hassio any 172.30.32.1 false", "hassio app 172.30.32.1 true",
 	}
 	if !slices.Equal(have, want) {
-		t.Errorf("%q, want %q", have, want)
+		t.Errorf("announcements = %q, want %q", have, want)
 	}
 }
 
@@ -51,7 +51,7 @@ func TestKnownInstance(t *testing.T) {
 	for kind, name := range map[dnsmessage.Type]string{dnsmessage.TypeSRV: instance, dnsmessage.TypeTXT: instance, dnsmessage.TypeA: "b.local."} {
 		q, _ := parse(ask(t, name, kind, instance))
 		if have := q.wanted(all); len(have) != 1 || have[0].Name != "b" {
-			t.Errorf("%v: %+v", kind, have)
+			t.Errorf("services for a %v query = %+v, want only b", kind, have)
 		}
 	}
 }
@@ -59,6 +59,6 @@ func TestKnownInstance(t *testing.T) {
 func TestOpenWrtBridgeIsLAN(t *testing.T) {
 	links := []link{linkAt(2, "br-3f9a0c17be42", "172.18.0.1/16"), linkAt(3, "br-lan", "192.168.1.1/24")}
 	if have := mainLink(links, "").name; have != "br-lan" {
-		t.Errorf("the main link is %s", have)
+		t.Errorf("main link = %s, want br-lan", have)
 	}
 }

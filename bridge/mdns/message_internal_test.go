@@ -112,7 +112,7 @@ func TestLegacy(t *testing.T) {
 func TestGoodbye(t *testing.T) {
 	want := []string{"_esphomelib._tcp 0 PTR a._esphomelib._tcp", "a._esphomelib._tcp 0 SRV a.local.6060", "a._esphomelib._tcp 0 TXT mac=02", "a 0 A 192.0.2.5"}
 	if have := said(t, messages(all[:1], here, 0, query{})[0]); !slices.Equal(have, want) {
-		t.Errorf("%q", have)
+		t.Errorf("goodbye records = %q, want %q", have, want)
 	}
 }
 
@@ -121,10 +121,10 @@ func TestOneAddress(t *testing.T) {
 	s := all[0]
 	s.Address = here
 	if n := len(messages([]Service{s}, here, lifetimeOther, query{})); n != 1 {
-		t.Errorf("%d messages on its link", n)
+		t.Errorf("got %d messages on the service's link, want 1", n)
 	}
 	if n := len(messages([]Service{s}, here.Next(), lifetimeOther, query{})); n != 0 {
-		t.Errorf("%d messages on another link", n)
+		t.Errorf("got %d messages on a different link, want 0", n)
 	}
 }
 
@@ -138,11 +138,11 @@ func TestMany(t *testing.T) {
 	for _, message := range messages(many, here, lifetimeOther, query{}) {
 		n += len(said(t, message))
 		if len(message) > maxMessage {
-			t.Errorf("message of %d bytes", len(message))
+			t.Errorf("message size = %d, want at most %d", len(message), maxMessage)
 		}
 	}
 	if n != 5*len(many) {
-		t.Errorf("%d records", n)
+		t.Errorf("got %d records, want %d", n, 5*len(many))
 	}
 }
 

@@ -30,10 +30,10 @@ func FuzzEvents(f *testing.F) {
 		_ = w.matters(events)
 		other := event(unix.IN_CREATE, "other\x00\x00\x00")
 		if !w.matters(append(other, matters...)) || w.matters(other) {
-			t.Error("an event is told from another wrongly")
+			t.Error("matters must be true only if the events include the watched name")
 		}
 		if !w.matters(append(event(unix.IN_MODIFY, string(events)), matters...)) {
-			t.Errorf("an event after one with the name %q does not matter", events)
+			t.Errorf("matters missed a relevant event after one with the name %q", events)
 		}
 	})
 }

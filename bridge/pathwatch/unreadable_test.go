@@ -44,7 +44,7 @@ func TestUnreadableDirectory(t *testing.T) {
 	defer cancel()
 	err := pathwatch.Watch(ctx, pathwatch.Existence, func() { t.Error("told of what cannot be watched") }, file)
 	if !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), closed) {
-		t.Errorf("watch %s: %v; want that %s may not be read", file, err, closed)
+		t.Errorf("Watch(%s) = %v, want a permission error for %s", file, err, closed)
 	}
 	below := filepath.Join(closed, "open", "file") // its own directory can be watched
 	do(t, os.Mkdir(filepath.Dir(below), 0o700))
@@ -68,10 +68,10 @@ func TestUnreadableDirectory(t *testing.T) {
 	case err = <-w.ended:
 		w.ended <- nil // the cleanup reads it again
 	case <-ctx.Done():
-		t.Fatal("the watch of a file that went away goes on")
+		t.Fatal("Watch is still running after the file was removed, want an error")
 	}
 	if !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), closed) {
-		t.Errorf("watch of a file that went away: %v; want that %s may not be read", err, closed)
+		t.Errorf("Watch after the removal = %v, want a permission error for %s", err, closed)
 	}
 }
 

@@ -38,13 +38,13 @@ func TestNeighbours(t *testing.T) {
 				t.Fatal(err)
 			}
 			if n := writings(t, fd); n != 0 {
-				t.Errorf("%d events of what the neighbours wrote", n)
+				t.Errorf("got %d write events for other files, want 0", n)
 			}
 			if err := os.WriteFile(in("etc/config"), []byte("new"), 0o600); err != nil {
 				t.Fatal(err)
 			}
 			if n := writings(t, fd); n > 0 != (of == Contents) {
-				t.Errorf("%d events of what was written to the file itself", n)
+				t.Errorf("got %d write events for the watched file, want some only with Contents", n)
 			}
 		})
 	}

@@ -48,9 +48,9 @@ func (w *watching) once(what string) {
 	case <-w.told:
 	case err := <-w.ended:
 		w.ended <- nil
-		w.t.Fatalf("watch ended at %s: %v", what, err)
+		w.t.Fatalf("Watch returned %v, want a notification of %s", err, what)
 	case <-time.After(wait.Limit):
-		w.t.Fatalf("%s was not told", what)
+		w.t.Fatalf("no notification of %s", what)
 	}
 }
 
@@ -122,7 +122,7 @@ func TestWhatIsWritten(t *testing.T) {
 	do(t, os.Remove(path))
 	existence.once("that it is away")
 	if told := len(existence.told); told > writes/2 {
-		t.Errorf("told of existence %d times more while only bytes changed", told)
+		t.Errorf("got %d extra Existence notifications for %d writes, want at most %d", told, writes, writes/2)
 	}
 }
 

@@ -53,7 +53,7 @@ func FuzzParseGateway(f *testing.F) {
 			return
 		}
 		if again, err := profile.ParseGateway(g.String()); again != g || !profile.IsGateway(g.String()) || len(g.String()) > 128 {
-			t.Errorf("%q became %q, and that %q, %v", text, g, again, err)
+			t.Errorf("ParseGateway(%q) = %q, which parses as %q, %v; want the same gateway, at most 128 bytes long", text, g, again, err)
 		}
 	})
 }

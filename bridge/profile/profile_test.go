@@ -40,7 +40,7 @@ func TestMatch(t *testing.T) {
 		{"a text is no pattern", profile.Match{VID: "10c4", Product: "son.ff"}, false},
 	} {
 		if got := tt.match.Matches(device); got != tt.want {
-			t.Errorf("%s: Matches = %v", tt.name, got)
+			t.Errorf("%s: Matches = %v, want %v", tt.name, got, tt.want)
 		}
 	}
 	if (profile.Match{VID: "10c4"}).Matches(profile.Candidate{}) {
@@ -69,7 +69,7 @@ func TestFind(t *testing.T) {
 			all := []profile.Profile{named("less", tt.less), named("more", tt.more)}
 			for range 2 {
 				if got, ok := profile.Find(all, device); !ok || got.Name != "more" {
-					t.Errorf("Find = %q, %v", got.Name, ok)
+					t.Errorf("Find = %q, %v, want the more specific profile", got.Name, ok)
 				}
 				slices.Reverse(all)
 			}
@@ -78,13 +78,13 @@ func TestFind(t *testing.T) {
 	t.Run("equal", func(t *testing.T) {
 		all := []profile.Profile{named("first", profile.Match{VID: "10c4"}), named("second", profile.Match{VID: "10C4"})}
 		if got, _ := profile.Find(all, device); got.Name != "first" {
-			t.Errorf("Find = %q", got.Name)
+			t.Errorf("Find = %q, want \"first\"", got.Name)
 		}
 	})
 	t.Run("the best of several matches", func(t *testing.T) {
 		all := []profile.Profile{named("a", profile.Match{VID: "10c4", PID: "ea60"}), named("b", profile.Match{VID: "10c4"}, profile.Match{VID: "10c4", Product: "plus"})}
 		if got, _ := profile.Find(all, device); got.Name != "b" {
-			t.Errorf("Find = %q", got.Name)
+			t.Errorf("Find = %q, want \"b\"", got.Name)
 		}
 	})
 	t.Run("disabled", func(t *testing.T) {
@@ -92,11 +92,11 @@ func TestFind(t *testing.T) {
 		wrong.Disabled = true
 		all := []profile.Profile{wrong, named("chip", profile.Match{VID: "10c4", PID: "ea60"})}
 		if got, _ := profile.Find(all, device); got.Name != "chip" {
-			t.Errorf("Find = %q", got.Name)
+			t.Errorf("Find = %q, want \"chip\"", got.Name)
 		}
 	})
 	if got, ok := profile.Find(nil, device); ok || got.Name != "" {
-		t.Errorf("Find in nothing = %q", got.Name)
+		t.Errorf("Find without profiles = %q, %v, want no match", got.Name, ok)
 	}
 }
 
@@ -108,11 +108,11 @@ func TestOverlay(t *testing.T) {
 	rival := named("c", profile.Match{VID: "0002"})
 	all := profile.Overlay(base, []profile.Profile{mine, rival})
 	if len(all) != 3 || len(base) != 2 {
-		t.Fatalf("Overlay = %+v", all)
+		t.Fatalf("Overlay = %+v, want 3 profiles and an unchanged base", all)
 	}
 	for vid, want := range map[string]string{"0001": "", "0002": "c", "0003": "a"} {
 		if got, _ := profile.Find(all, profile.Candidate{Hardware: registry.Hardware{VID: vid}}); got.Name != want {
-			t.Errorf("%s: %q, want %q", vid, got.Name, want)
+			t.Errorf("profile for VID %s = %q, want %q", vid, got.Name, want)
 		}
 	}
 }
@@ -173,7 +173,7 @@ func TestCheckSet(t *testing.T) {
 	}
 	for name, all := range map[string][]profile.Profile{"same match": {a, b}, "same name": {a, named("a", profile.Match{VID: "0001"})}, "invalid": {{Name: "x"}}} {
 		if err := profile.CheckSet(all); !errors.Is(err, profile.ErrProfile) {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: CheckSet = %v, want ErrProfile", name, err)
 		}
 	}
 }
@@ -202,10 +202,10 @@ func TestRecipeCheck(t *testing.T) {
 	} {
 		err := profile.Recipe{Name: "run", Steps: tt.steps}.Check()
 		if tt.fine != (err == nil) || err != nil && !errors.Is(err, profile.ErrProfile) {
-			t.Errorf("%s: Check = %v", tt.name, err)
+			t.Errorf("%s: Check = %v, want valid: %v, and otherwise ErrProfile", tt.name, err, tt.fine)
 		}
 	}
 	if err := (profile.Recipe{Name: "a b", Steps: []profile.Step{on}}).Check(); !errors.Is(err, profile.ErrProfile) {
-		t.Errorf("name: Check = %v", err)
+		t.Errorf("Check with an invalid name = %v, want ErrProfile", err)
 	}
 }

@@ -31,7 +31,7 @@ func TestRuleCheck(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			if err := test.rule.Check(); (err == nil) != test.ok {
-				t.Fatal(err)
+				t.Fatalf("Check = %v, want valid: %v", err, test.ok)
 			}
 		})
 	}
@@ -47,7 +47,7 @@ func TestKinds(t *testing.T) {
 		choice := profile.Choice{Match: profile.Match{Path: "/dev/ttyS0"}, Kind: kind}
 		ofRule, ofChoice := choice.Over(profile.Rule{}).Problems("shed"), choice.Problems()
 		if [2]int{len(ofRule), len(ofChoice)} != want {
-			t.Errorf("kind %q: rule %v, command %v", kind, ofRule, ofChoice)
+			t.Errorf("kind %q: problems are %v for a rule and %v for a command, want %d and %d", kind, ofRule, ofChoice, want[0], want[1])
 		}
 	}
 }
@@ -65,7 +65,7 @@ func TestRuleCheckWrapsParserErrors(t *testing.T) {
 		line.ErrSettings: {Match: path, Line: line.Settings{Baud: 9600}}, naming.ErrTemplate: {Match: path, Name: "{{"},
 	} {
 		if err := rule.Check(); !errors.Is(err, want) {
-			t.Errorf("got %v, want %v", err, want)
+			t.Errorf("Check = %v, want %v", err, want)
 		}
 	}
 }

@@ -45,9 +45,9 @@ func FuzzParseSignal(f *testing.F) {
 		case err != nil && !errors.Is(err, profile.ErrProfile):
 			t.Error(err)
 		case err == nil && (recipe == "") == (steps == nil):
-			t.Errorf("%q: %+v and %q", text, steps, recipe)
+			t.Errorf("%q: got steps %+v and recipe %q, want exactly one of them", text, steps, recipe)
 		case err == nil && steps != nil && (profile.Recipe{Name: "x", Steps: steps}).Check() != nil:
-			t.Errorf("%q: steps that cannot run", text)
+			t.Errorf("%q: steps = %+v, want a valid recipe", text, steps)
 		}
 	})
 }

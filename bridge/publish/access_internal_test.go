@@ -51,7 +51,7 @@ func (g *guarded) restart(change ...func(*Config)) {
 	config := g.config
 	config.Policy, config.Names, config.Restrictions = g.policy, throughJSON(g.t, g.names()), throughJSON(g.t, g.restrictions.saved())
 	if config.Policy.Choices = g.savedChoices(); !reflect.DeepEqual(config.Restrictions, g.restrictions.saved()) {
-		g.t.Errorf("each start would write the restrictions again: %+v", config.Restrictions)
+		g.t.Errorf("restrictions after a JSON round trip = %+v, want them unchanged, or every start would rewrite them", config.Restrictions)
 	}
 	config.TTYRules, config.TTYRulesLost = throughJSON(g.t, g.ttyGuard.saved()), false
 	for _, f := range change {
@@ -132,7 +132,7 @@ func TestRestrictionFollowsTheStick(t *testing.T) {
 	g.plug(lockAt(2), meterAt(1)).want("another tty", "1 123", lost)
 	want := `- {match: {vid: "0403", pid: "6001", interface: "00", serial: "L0CK77"}, name: "lock", allow: [` + identity.NodeID{1}.String() + `]}`
 	if text := g.accessProblems()[0].String(); !strings.HasSuffix(text, want) {
-		t.Errorf("%s\nlacks %s", text, want)
+		t.Errorf("problem = %s\nwant the suffix %s", text, want)
 	}
 	g.plug(stickAt("L0CK77", 3, "2-1")).want("another USB port", "1", lost)
 	g.edit(other, rule).want("another order", "1", lost)
@@ -157,7 +157,7 @@ func TestAdviceGivesNoOtherSticksName(t *testing.T) {
 	g.plug(lockAt(1), meterAt(0)).access()
 	g.plug(lockAt(0), meterAt(1)).want("swapped back", "1 1", lost)
 	if next := g.accessProblems()[0].Next; !strings.Contains(next, `"METER7"}, allow: `) {
-		t.Errorf("the advice is %s", next)
+		t.Errorf("advice = %s, want a rule for METER7 without a name", next)
 	}
 }
 
@@ -265,7 +265,7 @@ func TestBenchForgetsOldBoards(t *testing.T) {
 		m.add(1, stickAt(fmt.Sprint("BOARD", n), 0, "1-1"))
 	}
 	if m.locate(nil, nil); len(m.all[0].Sticks) != 2*maxSticks || len(m.all[1].Sticks) != 3*maxSticks {
-		t.Errorf("the rules have %d and %d sticks", len(m.all[0].Sticks), len(m.all[1].Sticks))
+		t.Errorf("the rules remember %d and %d sticks, want %d and %d", len(m.all[0].Sticks), len(m.all[1].Sticks), 2*maxSticks, 3*maxSticks)
 	}
 }
 
@@ -333,7 +333,7 @@ func TestPathRuleCatchesRadio(t *testing.T) {
 				t.Errorf("%+v: %v, want %q", rule, found, want)
 			}
 			if g.plug(lockAt(0)).access(); len(g.accessProblems()) > 0 {
-				t.Errorf("%+v, with an adapter: %v", rule, g.accessProblems())
+				t.Errorf("%+v: problems with a plain adapter = %v, want none", rule, g.accessProblems())
 			}
 		}
 	}

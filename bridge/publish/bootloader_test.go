@@ -61,14 +61,14 @@ func TestBootloaderStandsIn(t *testing.T) {
 					w.RestartOwnerWith(func() publish.Config { return config })
 				}
 				if w.Publisher.Allows("leo", identity.NodeID{2}) || w.Device("leo").Hardware.PID != "8036" {
-					t.Errorf("the device is open to all, or is another stick: %+v", w.Device("leo"))
+					t.Errorf("device = %+v, want PID 8036 and no access for member 2", w.Device("leo"))
 				}
 				p, err := w.TryOwner(identity.NodeID{1}, session.Open{Device: "leo"})
 				if err == nil {
 					defer p.Close()
 				}
 				if (err == nil) != (scene.want != "") || err == nil && w.Port(scene.want) == nil {
-					t.Errorf("open: %v, want %q; published %q", err, scene.want, w.Published())
+					t.Errorf("open = %v with %q published, want the port %q (an error if empty)", err, w.Published(), scene.want)
 				}
 				// Replug must use the USB IDs of the device that is plugged in, since the real implementation
 				// checks them.

@@ -47,7 +47,7 @@ func TestProfileOfKind(t *testing.T) {
 				}
 				c := w.DialOwner(session.Open{Device: "radio", Take: session.TakeNormal})
 				if have := time.Duration(c.Accept.StaleMillis) * time.Millisecond; have != test.stale {
-					t.Errorf("bytes may be %v old, want %v", have, test.stale)
+					t.Errorf("max_stale = %v, want %v", have, test.stale)
 				}
 				c.Close()
 			})

@@ -15,7 +15,7 @@ func TestConfigDefaults(t *testing.T) {
 		for i := range v.NumField() {
 			name := v.Type().Field(i).Name
 			if v.Field(i).IsZero() != slices.Contains(zeroIsDefault, name) {
-				t.Errorf("%s: zero %v after defaults", name, v.Field(i).IsZero())
+				t.Errorf("field %s: IsZero = %v after withDefaults, want true only for %v", name, v.Field(i).IsZero(), zeroIsDefault)
 			}
 		}
 	}

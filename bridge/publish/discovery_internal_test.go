@@ -110,7 +110,7 @@ func (h *fakeHost) has(want ...string) {
 		}
 		have = append(have, fmt.Sprintf("%s %s %s@%s %d", name, strings.TrimPrefix(c.Path, h.Dev+"/"), c.Hardware.VID, c.Hardware.Port, w.Rule.Line.Baud))
 		if h.p.deviceConfig.IsDisplaced(c) {
-			h.t.Errorf("%s is displaced from its own node", name)
+			h.t.Errorf("IsDisplaced(%s) = true, want false", name)
 		}
 	}
 	slices.Sort(have)
@@ -142,7 +142,7 @@ func TestRenamedNode(t *testing.T) {
 			h.has("node-zigbee " + name + " 10c4@1-1 460800")
 			for _, what := range []string{path, filepath.Base(path)} {
 				if c, err := h.p.inventory.portNamed(what, true); err != nil || c.Hardware.VID != zigbeeVID {
-					t.Errorf("publish %s means %+v, %v", what, c, err)
+					t.Errorf("portNamed(%s) = %+v, %v, want the Zigbee stick", what, c, err)
 				}
 			}
 			for _, one := range h.p.Ports() {
@@ -205,7 +205,7 @@ func TestRenamedUARTStaysTheSameWhenPublished(t *testing.T) {
 	h.must(err)
 	h.has("radio hat @ 0")
 	if one := portOf(h.p.Ports(), c); one.Device != "radio" {
-		t.Errorf("the published port is %+v", one)
+		t.Errorf("published port = %+v, want the device radio", one)
 	}
 }
 
@@ -269,7 +269,7 @@ func TestSticksWithoutTTY(t *testing.T) {
 	for _, one := range h.p.Ports() {
 		advice, isWanted := want[one.Hardware.Port]
 		if (one.Skip == SkipNoTTY) != isWanted || !strings.Contains(one.Next, advice) {
-			t.Errorf("%+v, want advice %q", one, advice)
+			t.Errorf("port = %+v, want SkipNoTTY: %v, and the advice %q", one, isWanted, advice)
 		}
 		delete(want, one.Hardware.Port)
 	}

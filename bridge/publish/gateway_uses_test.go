@@ -31,14 +31,14 @@ func TestGatewayAssist(t *testing.T) {
 		g.hangUp(nil)
 		app.Write([]byte(sendData))
 		if g.pass(time.Second); app.Got() != "" {
-			t.Fatalf("the owner has answered for the radio: %x", app.Got())
+			t.Fatalf("the program got %x before the radio responded, want nothing", app.Got())
 		}
 		conn, _ := g.latest()
 		wantRead(t, conn, sendData)
 		_, _ = io.WriteString(conn, ack+accepted)
 		wantRead(t, conn, ack)
 		if g.pass(time.Minute); app.Got() != accepted {
-			t.Errorf("the program has %x", app.Got())
+			t.Errorf("the program got %x, want %x", app.Got(), accepted)
 		}
 
 		g.hangUp(func(context.Context, net.Conn) error { return syscall.ECONNREFUSED })
@@ -65,11 +65,11 @@ func TestGatewayClaimAndTake(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := <-first.Ended; !errors.Is(err, session.CodeKicked) {
-			t.Errorf("the first consumer ends with %v", err)
+			t.Errorf("the first session ended with %v, want CodeKicked", err)
 		}
 		g.hangUp(nil)
 		if _, err := g.TryOwner(identity.NodeID{3}, session.Open{Device: "radio", Take: session.TakeForce}); !errors.Is(err, session.CodeBusy) {
-			t.Errorf("take from a claim: %v", err)
+			t.Errorf("forced open of a claimed device = %v, want CodeBusy", err)
 		}
 		pod.Write([]byte("mine"))
 		conn, dials := g.latest()
@@ -95,7 +95,7 @@ func TestGatewayHistory(t *testing.T) {
 		for records := []byte(monitor.Got()); len(records) > 0; {
 			e, size, err := capture.Decode(records)
 			if records = records[size:]; err != nil || size == 0 {
-				t.Fatalf("%x: %v", records, err)
+				t.Fatalf("decode the records %x: %v", records, err)
 			} else if e.Kind == capture.FromDevice {
 				have = append(have, string(e.Data))
 			} else if e.Kind == capture.Gap {
@@ -164,11 +164,11 @@ func TestUnsteadyGateway(t *testing.T) {
 				g.hangUp(nil)
 			}
 			if got := g.problems(); strings.Contains(got, "keeps closing the connection") != (idle == 0) {
-				t.Errorf("closed after %v of silence: problems %q", idle, got)
+				t.Errorf("closes after %v of silence: problems = %q, want \"keeps closing\" only without silence", idle, got)
 			}
 		}
 		if g.pass(2 * time.Minute); g.problems() != "" {
-			t.Errorf("after a connection has lasted: problems %q", g.problems())
+			t.Errorf("problems after a stable connection = %q, want none", g.problems())
 		}
 	})
 }

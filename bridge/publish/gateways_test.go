@@ -110,7 +110,7 @@ func TestGatewayIdleClose(t *testing.T) {
 		g.hangUp(nil)
 		_, _ = app.Write([]byte("held"))
 		if d := g.Device("radio"); d.State != registry.StateInUse || app.Status().Err != nil {
-			t.Errorf("during the dial: %+v, %v", d, app.Status().Err)
+			t.Errorf("while reconnecting: device = %+v and error = %v, want in use and nil", d, app.Status().Err)
 		}
 		second, dials := g.latest()
 		began := time.Now()
@@ -155,12 +155,12 @@ func TestGatewayAway(t *testing.T) {
 				app := g.open()
 				g.hangUp(answer)
 				if g.pass(1900 * time.Millisecond); g.Device("radio").State != registry.StateInUse {
-					t.Errorf("within 2 s: %+v", g.Device("radio"))
+					t.Errorf("device after 1.9 s = %+v, want it still in use", g.Device("radio"))
 				}
 				g.pass(1100 * time.Millisecond)
 				for range 20 {
 					if d := g.Device("radio"); d.State != registry.StateAway || !strings.HasPrefix(g.problems(), "device radio at tcp://esp:23: "+cause+"; ") {
-						t.Fatalf("device %+v, problems %q", d, g.problems())
+						t.Fatalf("device = %+v with problems %q, want away because %s", d, g.problems(), cause)
 					}
 					g.pass(time.Second)
 				}
@@ -172,13 +172,13 @@ func TestGatewayAway(t *testing.T) {
 
 				g.hangUp(answer)
 				if _, err := app.Read(make([]byte, 1)); err == nil || !strings.Contains(err.Error(), "gateway") {
-					t.Errorf("after the hold time the program reads %v", err)
+					t.Errorf("Read after the hold time = %v, want an error that mentions the gateway", err)
 				}
 				_ = app.Close()
 				g.pass(10 * time.Minute)
 				g.setAnswer(nil)
 				if g.pass(10 * time.Second); g.Device("radio").State != registry.StateAvailable || g.problems() != "" {
-					t.Errorf("back after ten minutes: %+v, problems %q", g.Device("radio"), g.problems())
+					t.Errorf("device after the gateway returned = %+v with problems %q, want available and none", g.Device("radio"), g.problems())
 				}
 			})
 		})
@@ -189,37 +189,37 @@ func TestRawGatewayHasOnlyBytes(t *testing.T) {
 	withGateway(t, "", profile.Rule{}, nil, func(t *testing.T, g *fakeGateway) {
 		slow, _ := line.Parse("9600n81")
 		if _, err := g.Publisher.Publish(g.Ctx, "tcp://esp:23", profile.Choice{Line: slow}); !errors.Is(err, client.Unsupported) {
-			t.Errorf("publish with line settings: %v", err)
+			t.Errorf("Publish with line settings = %v, want Unsupported", err)
 		}
 		port, err := g.Publisher.Publish(g.Ctx, "socket://ESP:23", profile.Choice{Name: "radio"})
 		if err != nil || port.Device != "radio" || port.Why != "" || port.Rule != `- {connect: "tcp://esp:23", name: "radio"}` {
 			t.Fatalf("publish: %+v, %v", port, err)
 		}
 		if _, err := g.Publisher.Publish(g.Ctx, "rfc2217://esp:23", profile.Choice{}); !errors.Is(err, client.Exists) {
-			t.Errorf("publish under a second scheme: %v", err)
+			t.Errorf("Publish under a second scheme = %v, want Exists", err)
 		}
 		app := g.open()
 		if err := app.SetLine(slow); err != nil {
-			t.Errorf("a program's line settings: %v", err)
+			t.Errorf("SetLine = %v, want nil", err)
 		}
 		if d := g.Device("radio"); d.Line != "" || !strings.Contains(d.Detail, "9600n81 is not applied") {
-			t.Errorf("device %+v", d)
+			t.Errorf("device = %+v, want no line settings, and a detail that 9600n81 is not applied", d)
 		}
 		for _, err := range []error{app.SetDTR(false), g.Publisher.Signal(g.Ctx, "radio", []profile.Step{{Break: line.DriveOn}, {Break: line.DriveOff}})} {
 			if err == nil || !strings.Contains(err.Error(), line.ErrNoSignals.Error()) {
-				t.Errorf("signal: %v", err)
+				t.Errorf("setting DTR or a break = %v, want %v", err, line.ErrNoSignals)
 			}
 		}
 		if _, err := g.Publisher.Unpublish(g.Ctx, "radio"); err != nil || len(g.Published()) > 0 {
-			t.Errorf("unpublish: %v; there are %v", err, g.Published())
+			t.Errorf("Unpublish = %v with %v still published, want nil and nothing", err, g.Published())
 		}
 		conn, _ := g.latest()
 		if got, _ := io.ReadAll(conn); len(got) > 0 {
-			t.Errorf("the gateway got % x", got)
+			t.Errorf("the gateway got % x, want nothing", got)
 		}
 		g.setAnswer(func(context.Context, net.Conn) error { return syscall.ECONNREFUSED })
 		if port, err := g.Publisher.Publish(g.Ctx, "tcp://esp:24", profile.Choice{Name: "radio"}); err != nil || port.Device != "radio" || !strings.Contains(port.Why, "refused") {
-			t.Errorf("publish at a wrong port: %+v, %v", port, err)
+			t.Errorf("Publish of a closed port = %+v, %v, want the device radio with the reason \"refused\"", port, err)
 		}
 	})
 }
@@ -275,7 +275,7 @@ func TestRFC2217Gateway(t *testing.T) {
 	ruled, _ := line.Parse("9600e71")
 	withGateway(t, "rfc2217://nport:4001", profile.Rule{Line: ruled, RTS: line.DriveOff}, server.answer, func(t *testing.T, g *fakeGateway) {
 		if got := server.state(); got != (rfc2217.State{Line: ruled, Outputs: line.DTR}) {
-			t.Errorf("after the dial the gateway has %+v", got)
+			t.Errorf("gateway state after connecting = %+v, want %v and only DTR", got, ruled)
 		}
 		app, noise := g.open(), append(bridgetest.Noise(2, 50_000), bytes.Repeat([]byte{0xff}, 9000)...)
 		_, _ = app.Write(noise)
@@ -287,14 +287,14 @@ func TestRFC2217Gateway(t *testing.T) {
 		g.hangUp(server.answer)
 		g.pass(time.Second)
 		if _, on := app.Modem(); server.state() != (rfc2217.State{Line: fast}) || on != line.CTS || g.problems() != "" {
-			t.Errorf("after the next dial the gateway has %+v, the program sees %v; problems %q", server.state(), on, g.problems())
+			t.Errorf("after reconnecting: gateway state %+v, modem lines %v, problems %q; want %v without outputs, CTS and none", server.state(), on, g.problems(), fast)
 		}
 		mark, _ := line.Parse("57600m82")
 		if err := app.SetLine(mark); err == nil || app.Line() != fast || !strings.Contains(g.problems(), "has set 57600n82 instead of 57600m82") {
-			t.Errorf("mark parity: %v, in force %v; problems %q", err, app.Line(), g.problems())
+			t.Errorf("SetLine with mark parity = %v, Line = %v, problems %q; want an error, %v and a problem", err, app.Line(), g.problems(), fast)
 		}
 		if _ = app.Close(); g.Device("radio").State != registry.StateAvailable || g.problems() != "" {
-			t.Errorf("after the program has ended: %+v, problems %q", g.Device("radio"), g.problems())
+			t.Errorf("device after the close = %+v with problems %q, want available and none", g.Device("radio"), g.problems())
 		}
 	})
 }
@@ -306,11 +306,11 @@ func TestRFC2217GatewayRoundsTheRate(t *testing.T) {
 		for _, text := range []string{"9600n81", "115200e81"} {
 			asked, _ := line.Parse(text)
 			if err := app.SetLine(asked); err != nil || g.Device("radio").Line != text || g.problems() != "" {
-				t.Errorf("%s: %v, in force %v; problems %q", text, err, g.Device("radio").Line, g.problems())
+				t.Errorf("SetLine = %v, settings %v, problems %q; want nil, %s and none", err, g.Device("radio").Line, g.problems(), text)
 			}
 		}
 		if has := server.state().Line; has.Baud != 115384 || strings.Contains(g.Logs(), "not applied") {
-			t.Errorf("the gateway has %v, or the log has a refusal", has)
+			t.Errorf("gateway settings = %v, want 115384 baud and no \"not applied\" in the log", has)
 		}
 	})
 }
@@ -327,7 +327,7 @@ func TestOutputsSetDuringAnOpen(t *testing.T) {
 		})
 		g.pass(time.Second)
 		if _, dials := g.latest(); dials != 2 || server.state().Outputs != line.RTS {
-			t.Errorf("after %d dials the gateway has %+v", dials, server.state())
+			t.Errorf("got %d dials and the gateway state %+v, want 2 and only RTS", dials, server.state())
 		}
 	})
 }
@@ -348,7 +348,7 @@ func TestRFC2217GatewayWithoutAnswers(t *testing.T) {
 				t.Errorf("%q: problems %q after %d dials, want %q", says, got, dials, want)
 			}
 			if d := g.Device("radio"); want == "" && !strings.Contains(d.Detail, "has not confirmed") {
-				t.Errorf("device %+v", d)
+				t.Errorf("device = %+v, want a detail about unconfirmed settings", d)
 			}
 		})
 	}

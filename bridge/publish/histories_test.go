@@ -123,7 +123,7 @@ func (w keeping) history(since time.Duration) string {
 	for records := []byte(monitor.Got()); len(records) > 0; {
 		e, n, err := capture.Decode(records)
 		if n == 0 || err != nil {
-			w.T.Fatalf("records % x: %v", records, err)
+			w.T.Fatalf("decode the records % x: %v", records, err)
 		}
 		records = records[n:]
 		text := map[capture.Kind]string{capture.FromDevice: "<", capture.ToDevice: ">", capture.Gap: "gap"}[e.Kind] + string(e.Data)
@@ -208,7 +208,7 @@ func TestStoredHistoryIsBounded(t *testing.T) {
 			w.restart(w.rule)
 			size, have := len(w.disk.content()), w.history(time.Hour)
 			if size > w.rule.History || !strings.Contains(have, fmt.Sprintf("%01000d", i)) || strings.Count(have, "<") < min(i+1, 3) {
-				t.Fatalf("after %d kB the file has %d bytes, with %d pieces", i+1, size, strings.Count(have, "<"))
+				t.Fatalf("after %d kB: the file has %d bytes and %d writes, want at most %d bytes and at least the latest %d writes", i+1, size, strings.Count(have, "<"), w.rule.History, min(i+1, 3))
 			}
 		}
 	})
@@ -233,7 +233,7 @@ func TestStoredHistoryGoes(t *testing.T) {
 					w.restart(w.rule)
 				}
 				if left := w.disk.content(); len(left) > 0 {
-					t.Errorf("%s, changed while stopped: %v; the disk has %q", name, whileStopped, left)
+					t.Errorf("%s, changed while stopped: %v; the disk has %q, want nothing", name, whileStopped, left)
 				}
 			})
 		}
@@ -276,7 +276,7 @@ func TestStoredHistoryStays(t *testing.T) {
 				scene(w, apply)
 				apply(w.rule)
 				if have := w.history(time.Hour); !strings.Contains(have, "<last words") {
-					t.Errorf("after %s, changed while stopped: %v; the history is %q", name, whileStopped, have)
+					t.Errorf("after %s, changed while stopped: %v; history = %q, want the earlier data", name, whileStopped, have)
 				}
 			})
 		}
@@ -328,7 +328,7 @@ func TestRenameKeepsHistory(t *testing.T) {
 				w.says("before-" + name)
 				port, err := w.Publisher.Publish(t.Context(), bridgetest.Zwave.Path, profile.Choice{Name: name})
 				if err != nil || port.Changes.OldName == "" || port.Changes.HistoryDeleted {
-					t.Fatalf("%+v, %v", port.Changes, err)
+					t.Fatalf("Publish = %+v, %v, want a rename that keeps the history", port.Changes, err)
 				}
 				time.Sleep(time.Minute)
 			}

@@ -25,7 +25,7 @@ func TestEntryForEviction(t *testing.T) {
 			w.Plug()
 			<-time.After(time.Minute)
 			if detail := w.Device("stick").Detail; !strings.HasPrefix(detail, "unplugged") {
-				t.Errorf("without the stick the detail is %q", detail)
+				t.Errorf("detail without the stick = %q, want the prefix \"unplugged\"", detail)
 			}
 		})
 	}

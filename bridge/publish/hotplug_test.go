@@ -42,12 +42,12 @@ func TestWatch(t *testing.T) {
 		}
 		changed()
 		if have := w.Published(); !reflect.DeepEqual(have, []string{"garage-zwave zwave 1-1 available"}) {
-			t.Errorf("published %q", have)
+			t.Errorf("published after the event = %q, want garage-zwave available", have)
 		}
 		w.Plug()
 		time.Sleep(31 * time.Second)
 		if have := w.Published(); !reflect.DeepEqual(have, []string{"garage-zwave zwave 1-1 away"}) {
-			t.Errorf("an event that was lost: %q", have)
+			t.Errorf("published after a missed event = %q, want garage-zwave away", have)
 		}
 	})
 }
@@ -89,7 +89,7 @@ func TestBackDuringListing(t *testing.T) {
 		}
 		changed()
 		if have := w.Published(); away.Load() || len(meanwhile) > 0 || !reflect.DeepEqual(have, []string{"garage-zwave zwave 1-1 available"}) {
-			t.Errorf("published %q; it was away meanwhile: %v", have, away.Load())
+			t.Errorf("published = %q, was away: %v, scan skipped: %v; want garage-zwave available throughout", have, away.Load(), len(meanwhile) > 0)
 		}
 	})
 }
@@ -111,12 +111,12 @@ func TestBrokenWatch(t *testing.T) {
 		w.Plug(bridgetest.Zwave)
 		time.Sleep(1500 * time.Millisecond)
 		if have := w.Published(); len(have) != 1 {
-			t.Errorf("published %q", have)
+			t.Errorf("published = %q, want one device", have)
 		}
 		time.Sleep(5 * time.Minute)
 		synctest.Wait()
 		if tries < 4 || tries > 7 {
-			t.Errorf("%d tries in five minutes", tries)
+			t.Errorf("the watch was started %d times in five minutes, want 4 to 7", tries)
 		}
 	})
 }
@@ -135,7 +135,7 @@ func TestWatchPaths(t *testing.T) {
 				Watch:  func(ctx context.Context, changed func()) error { changed(); <-ctx.Done(); return nil },
 				WatchPaths: func(ctx context.Context, paths []string, changed func()) error {
 					if !reflect.DeepEqual(paths, []string{path}) {
-						t.Errorf("watches %q", paths)
+						t.Errorf("watched paths = %q, want only %s", paths, path)
 					}
 					changed()
 					events <- changed
@@ -164,7 +164,7 @@ func TestWatchPaths(t *testing.T) {
 		looks.Store(0)
 		time.Sleep(20 * time.Second)
 		if is(""); looks.Load() > 0 {
-			t.Errorf("looked %d times without being told", looks.Load())
+			t.Errorf("the path was checked %d times without an event, want 0", looks.Load())
 		}
 		changed()
 		is("gps serial /dev/gps available")
@@ -206,7 +206,7 @@ func TestMoved(t *testing.T) {
 		stays := func(what string) {
 			t.Helper()
 			if have := w.Published(); len(have) != 1 || len(c.Ended) > 0 {
-				t.Errorf("%s: it is gone: %q", what, have)
+				t.Errorf("%s: published = %q, session ended: %v; want the device and its session to remain", what, have, len(c.Ended) > 0)
 			}
 		}
 		seen("lab", "abc123", registry.StateAvailable)
@@ -221,18 +221,18 @@ func TestMoved(t *testing.T) {
 		seen("lab", "abc123", registry.StateInUse)
 		err := <-c.Ended
 		if !errors.Is(err, session.CodeMoved) || !strings.Contains(err.Error(), there.Short()) {
-			t.Errorf("ended with %v", err)
+			t.Errorf("the session ended with %v, want CodeMoved naming %s", err, there.Short())
 		}
 		if have := c.Got(); have != "last words" {
-			t.Errorf("delivered %q", have)
+			t.Errorf("the consumer got %q, want the stick's last data", have)
 		}
 		if have := w.Published(); have != nil {
-			t.Errorf("published %q", have)
+			t.Errorf("published after the move = %q, want nothing", have)
 		}
 		w.Plug(stick)
 		time.Sleep(1500 * time.Millisecond)
 		if have := w.Published(); len(have) != 1 {
-			t.Errorf("after it came back: published %q", have)
+			t.Errorf("published after the stick returned = %q, want one device", have)
 		}
 		c.Close()
 		_ = w.OpenRaw(w.Consumer(1, 0), "lab", session.TakeNormal).Close()

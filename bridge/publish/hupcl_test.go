@@ -40,7 +40,7 @@ func TestSharedHUPCL(t *testing.T) {
 		w, port := megaWorld(t, profile.Rule{Busy: profile.BusyShare})
 		defer w.Close()
 		if can := w.Device("lab").Capabilities; !slices.Contains(can, session.CapabilityHUPCL) {
-			t.Errorf("a board has the capabilities %q", can)
+			t.Errorf("capabilities = %q, want %s among them", can, session.CapabilityHUPCL)
 		}
 		first, second := openPTY(w), openPTY(w)
 		for _, step := range []struct {
@@ -67,11 +67,11 @@ func TestHUPCLOfOldConsumer(t *testing.T) {
 		w.DialOwner(session.Open{Device: "lab", Kind: "pty"}).Close()
 		synctest.Wait()
 		if have := w.Publisher.Problems(); len(have) != 1 || !strings.Contains(have[0], "does not support hupcl; update it") {
-			t.Errorf("problems: %q", have)
+			t.Errorf("problems = %q, want one that says to update the consumer", have)
 		}
 		openPTY(w)
 		if have := w.Publisher.Problems(); len(have) != 0 {
-			t.Errorf("problems after the update: %q", have)
+			t.Errorf("problems after the update = %q, want none", have)
 		}
 	})
 }
@@ -85,7 +85,7 @@ func TestHUPCLOfOldRFC2217Consumer(t *testing.T) {
 			w.DialOwner(session.Open{Device: "lab", Kind: "rfc2217"}).Close()
 			synctest.Wait()
 			if have := w.Publisher.Problems(); len(have) != want {
-				t.Errorf("problems with hupcl %v: %q", hupcl, have)
+				t.Errorf("problems with hupcl %v = %q, want %d", hupcl, have, want)
 			}
 		})
 	}
@@ -105,7 +105,7 @@ func TestNoHUPCLOnAModbusBus(t *testing.T) {
 		synctest.Wait()
 		c := openPTY(w)
 		if have := port.Happened(); !slices.Equal(have, []string{"0s none", "0s dtr+rts"}) || slices.Contains(c.Accept.Capabilities, session.CapabilityHUPCL) {
-			t.Errorf("the outputs were set to %q, and the capabilities are %q", have, c.Accept.Capabilities)
+			t.Errorf("outputs = %q and capabilities = %q, want one drop, one raise and no hupcl", have, c.Accept.Capabilities)
 		}
 	})
 }
@@ -118,7 +118,7 @@ func TestPrinter(t *testing.T) {
 		defer w.Close()
 		d := w.Device("lab")
 		if d.Kind != "printer" || slices.Contains(d.Capabilities, session.CapabilityHUPCL) {
-			t.Errorf("the device is %+v", d)
+			t.Errorf("device = %+v, want kind printer without hupcl", d)
 		}
 		for range 2 {
 			c := openPTY(w)
@@ -131,7 +131,7 @@ func TestPrinter(t *testing.T) {
 			synctest.Wait()
 		}
 		if moved := port.Happened(); len(moved) > 0 || port.Spec().DTR != line.DriveOn || w.Opens != 1 {
-			t.Errorf("after %d opens with %+v the outputs were set to %q", w.Opens, port.Spec(), moved)
+			t.Errorf("got %d opens with %+v and the output changes %q, want one open with DTR on and no changes", w.Opens, port.Spec(), moved)
 		}
 	})
 	known, err := profiles.Embedded()

@@ -90,11 +90,11 @@ func TestLeftAlone(t *testing.T) {
 		defer w.Close()
 		d := w.Device("con")
 		if d.State != registry.StateFault || d.Detail != publish.DetailConsole {
-			t.Errorf("%v, %q", d.State, d.Detail)
+			t.Errorf("state, detail = %v, %q, want fault, %q", d.State, d.Detail, publish.DetailConsole)
 		}
 		time.Sleep(time.Minute)
 		if have := w.Published(); len(have) != 1 || w.Opens != 0 {
-			t.Errorf("published %q, %d opens", have, w.Opens)
+			t.Errorf("published = %q with %d opens, want one device and no opens", have, w.Opens)
 		}
 		problems := w.Publisher.Diagnose()
 		if len(problems) != 1 || problems[0].Object != "device con" || !strings.Contains(problems[0].Next, "console=ttyS0") {
@@ -113,7 +113,7 @@ func TestLeftAlone(t *testing.T) {
 			t.Errorf("ports %+v, want %+v", have, want)
 		}
 		if _, err := w.Consumer(1, 0).Open("con", client.PortOptions{Take: client.TakeForce}); !errors.Is(err, session.CodeGone) {
-			t.Error(err)
+			t.Errorf("open of the console = %v, want CodeGone", err)
 		}
 	})
 }

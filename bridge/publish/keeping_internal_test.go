@@ -106,7 +106,7 @@ func TestManySticks(t *testing.T) {
 			wanted, _ = m.found.wanted(list(adapter(fmt.Sprintf("A%05dX", i), "1-1")))
 		}
 		if w := wanted["garage-serial"]; len(wanted) > 200 || w.Candidate.Hardware != lock.Hardware {
-			t.Errorf("%d devices, the lock's name has %+v", len(wanted), w.Candidate)
+			t.Errorf("got %d devices and garage-serial is %+v, want at most 200 and the lock", len(wanted), w.Candidate)
 		}
 	})
 }

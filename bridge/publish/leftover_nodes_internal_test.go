@@ -45,7 +45,7 @@ func TestStickReturnsWithoutUevent(t *testing.T) {
 		h.must(os.Rename(class, aside), os.Remove(node))
 		wantAway(pollWatched, 1)
 		if !h.p.checkDue().IsZero() {
-			t.Error("an unplugged stick without a node is polled for")
+			t.Error("a poll is scheduled for an unplugged stick without a device node, want none")
 		}
 	})
 }

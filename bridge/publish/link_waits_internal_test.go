@@ -76,7 +76,7 @@ func TestReturningStickWaitsForItsLink(t *testing.T) {
 				h.must(os.Symlink(both[0].Path, h.link))
 				h.has("with the link", both, "garage-serial 1-2", "lock "+row.port)
 				if h.again != 0 {
-					t.Errorf("the ports are listed again in %v", h.again)
+					t.Errorf("a rescan is scheduled in %v, want none", h.again)
 				}
 			})
 		})
@@ -104,7 +104,7 @@ func TestWaitForLinkEnds(t *testing.T) {
 			_, h.again = h.found.wanted(lock)
 		}
 		if waited := time.Since(began); waited != 5*time.Second {
-			t.Errorf("waited %v", waited)
+			t.Errorf("waited %v for the link, want 5s", waited)
 		}
 		h.has("the link never comes", lock, "garage-serial 1-1")
 

@@ -100,25 +100,25 @@ func TestModbusServer(t *testing.T) {
 	withGateway(t, "", profile.Rule{}, server.accept, func(t *testing.T, g *fakeGateway) {
 		slow, _ := line.Parse("9600e71")
 		if _, err := g.Publisher.Publish(g.Ctx, "modbus://inverter", profile.Choice{Line: slow}); !errors.Is(err, client.Unsupported) {
-			t.Errorf("publish with line settings: %v", err)
+			t.Errorf("Publish with line settings = %v, want Unsupported", err)
 		}
 		port, err := g.Publisher.Publish(g.Ctx, "modbus://inverter", profile.Choice{Name: "radio"})
 		if err != nil || port.Why != "" || port.Rule != `- {connect: "modbus://inverter:502", name: "radio"}` {
-			t.Fatalf("publish: %+v, %v", port, err)
+			t.Fatalf("Publish = %+v, %v, want a working port with a rule for modbus://inverter:502", port, err)
 		}
 		if _, err := g.Publisher.Publish(g.Ctx, "tcp://inverter:502", profile.Choice{}); !errors.Is(err, client.Exists) {
-			t.Errorf("publish under a second scheme: %v", err)
+			t.Errorf("Publish under a second scheme = %v, want Exists", err)
 		}
 		program, reader := g.program(), g.DialOwner(session.Open{Device: "radio", ReadOnly: true})
 		var read []byte
 		if err := program.SetLine(slow); err != nil {
-			t.Errorf("a program's line settings: %v", err)
+			t.Errorf("SetLine = %v, want nil", err)
 		}
 		for _, unit := range []byte{0, 1, 255} {
 			g.wantValue(program, unit, 7, soon)
 			write := modbus.Seal([]byte{unit, 6, 0, 1, 0, 2})
 			if got := g.ask(program, write, soon); !bytes.Equal(got, write) {
-				t.Errorf("a write to unit %d gets % x", unit, got)
+				t.Errorf("response to a write to unit %d = % x, want % x", unit, got, write)
 			}
 			reader.Write(append(write, readRegister(unit, 8)...))
 			g.pass(soon)
@@ -150,16 +150,16 @@ func TestModbusServerAnswersLate(t *testing.T) {
 		g.wantValue(first, 1, 0, soon)
 		g.ask(first, readRegister(1, 1), 9900*time.Millisecond)
 		if g.ask(second, readRegister(1, 2), 90*time.Millisecond); server.requests() != 2 {
-			t.Errorf("the server has %d requests within the timeout of the second", server.requests())
+			t.Errorf("the server got %d requests before the slow one timed out, want 2", server.requests())
 		}
 		if got := g.ask(second, nil, 420*time.Millisecond); !bytes.Equal(got, registerValue(1, 2)) {
-			t.Errorf("right after the timeout, the next read gets % x", got)
+			t.Errorf("response to the next read = % x, want % x", got, registerValue(1, 2))
 		}
 		if got, u := g.ask(first, nil, 0), g.Publisher.ModbusUnits()[0]; len(got) > 0 || u.Timeouts != 1 || u.Late != 1 {
-			t.Errorf("the first program got % x; counts %+v", got, u)
+			t.Errorf("the first program got % x with the counts %+v, want nothing, one timeout and one late response", got, u)
 		}
 		if !strings.Contains(g.problems(), "it responded after 10.3s, but the timeout is 10s") {
-			t.Errorf("problems %q", g.problems())
+			t.Errorf("problems = %q, want one about the response after 10.3s", g.problems())
 		}
 	})
 }
@@ -167,7 +167,7 @@ func TestModbusServerAnswersLate(t *testing.T) {
 func TestModbusServerConnectPause(t *testing.T) {
 	server := &modbusServer{react: func(conn net.Conn, age time.Duration, p []byte) {
 		if age < 4*time.Second {
-			t.Errorf("a request comes %v after the connect", age)
+			t.Errorf("a request arrived %v after connecting, want at least 4s", age)
 		}
 		answerTCP(conn, p, 0)
 	}}
@@ -179,7 +179,7 @@ func TestModbusServerConnectPause(t *testing.T) {
 		g.hangUp(server.accept)
 		write := modbus.Seal([]byte{1, 6, 0, 1, 0, 2})
 		if got := g.ask(program, write, time.Minute); len(got) > 0 || server.requests() != 1 {
-			t.Errorf("a write in the pause gets % x, and the server has %d requests", got, server.requests())
+			t.Errorf("a write during the pause got % x and the server has %d requests, want nothing and 1", got, server.requests())
 		}
 		g.hangUp(server.accept)
 		g.pass(5 * time.Second)
@@ -236,7 +236,7 @@ func TestModbusServerLosesItsConnection(t *testing.T) {
 func TestModbusServerRefusesTheRedial(t *testing.T) {
 	server := &modbusServer{react: func(conn net.Conn, _ time.Duration, p []byte) {
 		if p[7] != 3 {
-			t.Errorf("the server gets % x", p)
+			t.Errorf("the server got % x, want only reads", p)
 		}
 		if p[9] < 100 {
 			answerTCP(conn, p, 0)
@@ -260,7 +260,7 @@ func TestModbusServerRefusesTheRedial(t *testing.T) {
 			g.wantValue(program, 1, address, time.Second)
 		}
 		if _, now := g.latest(); now != dials || g.Publisher.Sessions()[0].ID != before || g.problems() != "" {
-			t.Errorf("%d more dials, sessions %+v, problems %q", now-dials, g.Publisher.Sessions(), g.problems())
+			t.Errorf("got %d more dials, sessions %+v and problems %q; want no dials, the same session and no problems", now-dials, g.Publisher.Sessions(), g.problems())
 		}
 	})
 }
@@ -302,12 +302,12 @@ func TestModbusServerThatCloses(t *testing.T) {
 		}
 		gaps := append(other.Told(session.KindGap), other.Told(session.KindLoss)...)
 		if _, dials := g.latest(); dials < 8 || len(gaps) > 0 || g.problems() != "" {
-			t.Errorf("%d dials, gaps %+v, problems %q", dials, gaps, g.problems())
+			t.Errorf("got %d dials, gaps %+v and problems %q; want at least 8 dials, no gaps and no problems", dials, gaps, g.problems())
 		}
 		g.pass(200 * time.Millisecond)
 		g.ask(program, modbus.Seal([]byte{1, 6, 0, 1, 0, 2}), time.Second)
 		if !strings.Contains(g.problems(), "keeps closing") {
-			t.Errorf("after a lost write: problems %q", g.problems())
+			t.Errorf("problems after a lost write = %q, want \"keeps closing\"", g.problems())
 		}
 	})
 }
@@ -319,11 +319,11 @@ func TestModbusServerAnswerThatDoesNotCount(t *testing.T) {
 		program := g.program()
 		for range 12 {
 			if got := g.ask(program, readRegister(1, 0), 11*time.Second); len(got) > 0 {
-				t.Fatalf("the program got % x", got)
+				t.Fatalf("the program got % x, want nothing", got)
 			}
 		}
 		if got := g.problems(); !strings.Contains(got, `"00 00 00 00 00 05 07 03 02 00 2a"`) || !strings.Contains(got, "has the address of unit 7") || strings.Contains(got, "\n") {
-			t.Errorf("problems %q", got)
+			t.Errorf("problems = %q, want only one that quotes the response from unit 7", got)
 		}
 	})
 }
@@ -344,7 +344,7 @@ func TestModbusWriteThatWaitsInTheSocket(t *testing.T) {
 				got, _ := bridgetest.ReadExactly(socket, socket.Len())
 				latest, _ := g.latest()
 				if bytes.Contains(got, write[:6]) != isSent || (latest == conn) != isSent {
-					t.Errorf("%s, after a stall of %v: it got % x, and the connection was kept: %t", address, stall, got, latest == conn)
+					t.Errorf("%s, after a stall of %v: the gateway got % x, connection kept: %t; want delivered and kept: %t", address, stall, got, latest == conn, isSent)
 				}
 				if n := latest.(*bridgetest.Stream).In.Len(); n > 0 {
 					t.Errorf("%s, after a stall of %v: %d bytes were sent again", address, stall, n)
@@ -390,7 +390,7 @@ func TestGatewayInTheWrongModbusMode(t *testing.T) {
 				t.Errorf("%s after %d requests: problems %q, want one with %q and %q", test.address, test.requests, got, test.cause, test.next)
 			}
 			if g.pass(61 * time.Second); g.problems() != "" {
-				t.Errorf("%s a minute later: %q", test.address, g.problems())
+				t.Errorf("%s: problems a minute later = %q, want none", test.address, g.problems())
 			}
 		})
 	}

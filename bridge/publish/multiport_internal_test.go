@@ -39,7 +39,7 @@ func (m *machine) restart(rollback bool) {
 	m.t.Helper()
 	saved, err := json.Marshal(m.kept)
 	if m.kept = nil; err != nil || json.Unmarshal(saved, &m.kept) != nil {
-		m.t.Fatal(string(saved), err)
+		m.t.Fatalf("JSON round trip of the names %s failed (encoding error: %v)", saved, err)
 	}
 	for i := range m.kept {
 		if rollback {
@@ -72,7 +72,7 @@ func (m *machine) serves(what string, there []profile.Candidate, want string) ma
 		}
 	}
 	if slices.Sort(have); strings.Join(have, " ") != want {
-		m.t.Errorf("%s: %q, want %s", what, have, want)
+		m.t.Errorf("%s: devices = %q, want %s", what, have, want)
 	}
 	m.kept, m.policy = m.found.names(), m.found.policy
 	return devices
@@ -125,7 +125,7 @@ func TestMultiportNameOfRelease(t *testing.T) {
 			before := m.serves("0.2.0", asReleased(quad(serial, "1-2", test.stored)), test.before)["a"]
 			m.restart(false)
 			if after := m.serves("after the update", quad(serial, "1-2", test.now), test.after)["a"]; after.Hardware != before.Hardware {
-				m.t.Errorf("other members know %+v, and get %+v", before, after)
+				m.t.Errorf("hardware after the update = %+v, want %+v as before", after.Hardware, before.Hardware)
 			}
 			m.restart(true)
 			m.serves("after a rollback", asReleased(quad(serial, "1-2", test.now)), test.back)
@@ -149,7 +149,7 @@ func TestRollbackWithOtherPaths(t *testing.T) {
 		door := m.serves("with other paths", ttys, all)["door"]
 		m.restart(false)
 		if again := m.serves("after a restart", ttys, all)["door"]; again.Hardware != door.Hardware || door.Hardware.Interface != "00" {
-			m.t.Errorf("the main tty was %+v, and is %+v", door, again)
+			m.t.Errorf("main tty after a restart = %+v, want %+v with interface 00", again, door)
 		}
 		m.serves("half pulled out", ttys[2:], "a-4=10 door=11")
 		m.serves("pulled out", nil, "")
@@ -181,7 +181,7 @@ func TestRollbackServesNoOtherTTY(t *testing.T) {
 			m.serves("after a rollback", asReleased(ttys), "")
 			m.restart(false)
 			if again := m.serves("after the next update", ttys, all)["door"]; again.Hardware != door.Hardware {
-				m.t.Errorf("the main tty was %+v, and is %+v", door, again)
+				m.t.Errorf("main tty after the update = %+v, want %+v", again, door)
 			}
 			m.found.wanted(quad(serial, "1-2", 0))
 			m.kept = m.found.names()
@@ -199,7 +199,7 @@ func TestRollbackServesNoOtherTTY(t *testing.T) {
 func TestUnusualMainTTY(t *testing.T) {
 	withMultiport(t, allOfModel, func(m *machine, serial string) {
 		if main := m.serves("at first", quad(serial, "1-2", 8), "a-2=8 a-3=10 a-4=11 a=9")["a"]; main.HasUniqueSerial() {
-			m.t.Errorf("its name may follow the serial number: %+v", main)
+			m.t.Errorf("HasUniqueSerial of %+v = true, want false", main)
 		}
 		m.restart(false)
 		m.serves("with other paths", quad(serial, "1-2", 0), "a-2=0 a-3=2 a-4=3 a=1")
@@ -220,7 +220,7 @@ func TestMultiportByRulesAndChoices(t *testing.T) {
 		}
 		m.serves("by rules", ttys, "path=0 plain=3 second=1")
 		if here, _ := m.found.ports(); len(here) != 4 {
-			m.t.Errorf("ports: %+v", here)
+			m.t.Errorf("ports = %+v, want 4", here)
 		}
 		if _, err := m.found.decide("ttyUSB2", profile.Choice{Name: "chosen"}); err != nil {
 			m.t.Fatal(err)

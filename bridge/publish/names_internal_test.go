@@ -46,7 +46,7 @@ func (m *machine) has(what string, there []profile.Candidate, want ...string) {
 	}
 	slices.Sort(have)
 	if !slices.Equal(have, want) {
-		m.t.Errorf("%s: %q, want %q", what, have, want)
+		m.t.Errorf("%s: devices = %q, want %q", what, have, want)
 	}
 	m.kept = m.found.names()
 }
@@ -131,7 +131,7 @@ func TestReplaced(t *testing.T) {
 			m.start()
 			m.has("the new one", list(fresh), "door away")
 			if m.again != 10*time.Second {
-				t.Errorf("look again after %v", m.again)
+				t.Errorf("rescan delay = %v, want 10s", m.again)
 			}
 			time.Sleep(m.again)
 			m.has("it has waited", list(fresh), "door 1-1")
@@ -211,7 +211,7 @@ func TestBroughtName(t *testing.T) {
 				_, renames := m.found.updateOthers(row.foreign)
 				m.has("after", list(stick), row.want)
 				if renames != (row.want != before) {
-					t.Errorf("renames: %v", renames)
+					t.Errorf("updateOthers reports a rename: %v, want %v", renames, row.want != before)
 				}
 				m.found.updateOthers(nil)
 				m.start()

@@ -58,21 +58,21 @@ func TestPublishOptions(t *testing.T) {
 		say(profile.Choice{Name: "meter", Options: profile.Options{Busy: profile.BusyRefuse}})
 		port := say(profile.Choice{Options: profile.Options{History: 64e3, Hold: time.Minute}})
 		if want := `name: "meter", busy: refuse, hold: 1m0s, history: 64kB}`; !strings.HasSuffix(port.Rule, want) {
-			t.Errorf("its rule is %s, want %s", port.Rule, want)
+			t.Errorf("suggested rule = %s, want the suffix %s", port.Rule, want)
 		}
 		open := session.Open{Device: "meter", Take: session.TakeNormal}
 		if _, err := w.TryOwner(identity.NodeID{1}, open); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := w.TryOwner(identity.NodeID{2}, open); !errors.Is(err, session.CodeBusy) {
-			t.Errorf("a second program: %v", err)
+			t.Errorf("open by a second program = %v, want CodeBusy", err)
 		}
 		rule := profile.Rule{Match: kept[0].Match, Name: "meter", Busy: profile.BusyRefuse, Hold: time.Minute}
 		for _, want := range []int{1, 0} {
 			w.Publisher.Update(profile.Policy{Rules: []profile.Rule{rule}})
 			synctest.Wait()
 			if len(kept) != want {
-				t.Errorf("with a rule whose history is %d, the choices are %+v", rule.History, kept)
+				t.Errorf("choices with history %d in the rule = %+v, want %d", rule.History, kept, want)
 			}
 			rule.History = 64e3
 		}
@@ -107,7 +107,7 @@ func TestPublishRefusesOptions(t *testing.T) {
 				t.Errorf("%+v: %v, want %q", test.options, err, test.want)
 			}
 			if by := w.Publisher.Ports()[0].By; (by == client.ByCommand) != (err == nil) {
-				t.Errorf("%+v: after %v the port is published by %s", test.options, err, by)
+				t.Errorf("Publish(%+v) = %v and By = %s, want %s only after success", test.options, err, by, client.ByCommand)
 			}
 		})
 	}

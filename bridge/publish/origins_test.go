@@ -29,11 +29,11 @@ func TestSettingsHaveOrigins(t *testing.T) {
 		const want = "name{lock devices.rules[0] } kind{zwave profile } profile{stick devices.rules[0] } line{115200n81 default } protocol{  } busy{kick default } " +
 			"hold{1m0s profile } history{64kB command 1MB} keep_history{true command } expect{1h0m0s devices.rules[0] } standby{  } max_stale{off default } max_stale_to_device{  }"
 		if err != nil || strings.Join(have, " ") != want {
-			t.Errorf("%v, %v; want\n%s", have, err, want)
+			t.Errorf("settings = %v (error %v), want\n%s", have, err, want)
 		}
 		for i, s := range (profile.Rule{}).Settings() {
 			if i >= len(keys) || keys[i] != s.Key {
-				t.Errorf("the answer has the keys %v, and lacks %s", keys, s.Key)
+				t.Errorf("keys = %v, want %s at index %d", keys, s.Key, i)
 			}
 		}
 	})
@@ -78,7 +78,7 @@ func TestCommandAgainstRule(t *testing.T) {
 					_, err = w.Publisher.Publish(t.Context(), bridgetest.Zwave.Path, choice)
 				}
 				if err != nil {
-					t.Fatalf("%s: %v", name, err)
+					t.Fatalf("%s: run the command: %v", name, err)
 				}
 			}
 			say(test.first)
@@ -86,11 +86,11 @@ func TestCommandAgainstRule(t *testing.T) {
 			w.Publisher.Update(profile.Policy{Rules: []profile.Rule{test.rule}})
 			synctest.Wait()
 			if have := strings.Join(w.Publisher.Problems(), "\n"); !strings.HasSuffix(have, test.want) || test.want == "" && have != "" {
-				t.Errorf("%s: %q, want %q", name, have, test.want)
+				t.Errorf("%s: problems = %q, want %q", name, have, test.want)
 			}
 			say(test.ends)
 			if have := w.Publisher.Problems(); len(have) != 0 || len(w.Published()) != 1 {
-				t.Errorf("%s: after the command: %q, %q", name, have, w.Published())
+				t.Errorf("%s: after the suggested command, problems = %q and published = %q, want none and one device", name, have, w.Published())
 			}
 		})
 	}

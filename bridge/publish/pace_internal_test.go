@@ -14,12 +14,12 @@ func TestPaceKeepsNoDebt(t *testing.T) {
 		for n := 1; n <= 10*paceBurst; n++ {
 			p.record()
 			if wait := p.wait(); wait > paceGap || (wait > 0) != (n >= paceBurst) {
-				t.Fatalf("after %d reports the next waits %v", n, wait)
+				t.Fatalf("delay after %d reports = %v, want none before %d reports and then up to %v", n, wait, paceBurst, paceGap)
 			}
 		}
 		time.Sleep(paceGap)
 		if wait := p.wait(); wait > 0 {
-			t.Errorf("after a pause of %v the next report waits %v more", paceGap, wait)
+			t.Errorf("delay after a pause of %v = %v, want none", paceGap, wait)
 		}
 	})
 }

@@ -19,7 +19,7 @@ func TestDisplacedHere(t *testing.T) {
 	var ports Ports
 	stick := profile.Candidate{Path: "/dev/ttyNone", Hardware: registry.Hardware{VID: "1209", PID: "0001", Serial: "ELSEWHERE"}}
 	if ports.isDisplaced(system, stick) {
-		t.Error("a stick is displaced from a path without a port")
+		t.Error("isDisplaced = true for a path without a port, want false")
 	}
 	for _, present := range here {
 		if stick.Path = present.Path; !ports.isDisplaced(system, stick) || ports.isDisplaced(system, present) {

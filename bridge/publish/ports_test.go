@@ -27,23 +27,23 @@ func TestPublishKeepsAllow(t *testing.T) {
 		defer w.Close()
 		port, err := w.Publisher.Publish(t.Context(), "lock", profile.Choice{Name: "door"})
 		if err != nil || port.Device != "door" || port.By != client.ByCommand {
-			t.Fatalf("published %+v, %v", port, err)
+			t.Fatalf("Publish = %+v, %v, want the device door, published by command", port, err)
 		}
 		open := session.Open{Device: "door", Take: session.TakeNormal}
 		if _, err := w.TryOwner(identity.NodeID{2}, open); !errors.Is(err, session.CodeRefused) {
-			t.Errorf("a stranger: %v", err)
+			t.Errorf("open by a host that is not allowed = %v, want CodeRefused", err)
 		}
 		if _, err := w.TryOwner(friend, open); err != nil {
-			t.Errorf("the friend: %v", err)
+			t.Errorf("open by an allowed host = %v, want nil", err)
 		}
 		if want := []profile.Choice{{Match: profile.MatchOf(bridgetest.Zwave, true), Name: "door"}}; !reflect.DeepEqual(kept, want) {
 			t.Errorf("kept %+v, want %+v", kept, want)
 		}
 		if port, err = w.Publisher.Unpublish(t.Context(), "door"); err != nil || port.Device != "lock" || port.By != "devices.rules[0]" {
-			t.Errorf("what the rule publishes: %+v, %v", port, err)
+			t.Errorf("Unpublish = %+v, %v, want the device lock from devices.rules[0]", port, err)
 		}
 		if _, err = w.Publisher.Unpublish(t.Context(), "lock"); !errors.Is(err, client.Refused) {
-			t.Errorf("unpublish what a rule publishes: %v", err)
+			t.Errorf("Unpublish of a device from a rule = %v, want Refused", err)
 		}
 	})
 }
@@ -73,7 +73,7 @@ func TestPublishedStick(t *testing.T) {
 		say("ttyUSB1", profile.Choice{}, "gate zigbee 1-2 available")
 		w.Plug(at("/dev/ttyUSB1", "1-2"), at("/dev/ttyUSB0", "1-1"))
 		if _, err := w.Publisher.Publish(t.Context(), "ttyUSB0", profile.Choice{Name: "gate"}); !errors.Is(err, client.Exists) {
-			t.Errorf("the name of another stick that is here: %v", err)
+			t.Errorf("Publish under a plugged-in stick's name = %v, want Exists", err)
 		}
 		w.Plug(at("/dev/ttyUSB0", "1-1"))
 		say("ttyUSB0", profile.Choice{Name: "gate"}, "gate zigbee 1-1 available") // the new stick inherits the kind along with the name

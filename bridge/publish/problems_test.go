@@ -121,7 +121,7 @@ func TestPublishWithoutList(t *testing.T) {
 				t.Errorf("publish: %v, want %q", err, want)
 			}
 			if have, err := p.Publish(t.Context(), bridgetest.Zwave.Path, lock); err != nil || have.Device != "lock" {
-				t.Errorf("publish again: device %q, %v", have.Device, err)
+				t.Errorf("second Publish = %q, %v, want the device lock", have.Device, err)
 			}
 		})
 	}
@@ -135,13 +135,13 @@ func TestPublishOnStalledDisk(t *testing.T) {
 		})
 		go p.Run(t.Context())
 		if _, err := p.Publish(t.Context(), bridgetest.Zwave.Path, profile.Choice{Name: "lock"}); err == nil || !strings.Contains(err.Error(), "was accepted") {
-			t.Errorf("the command that meets the stall: %v", err)
+			t.Errorf("Publish on a stalled disk = %v, want an error with \"was accepted\"", err)
 		}
 		if _, err := p.Unpublish(t.Context(), "lock"); err == nil || !strings.Contains(err.Error(), "nothing was changed") {
-			t.Errorf("the next command: %v", err)
+			t.Errorf("Unpublish during the stall = %v, want an error with \"nothing was changed\"", err)
 		}
 		if have := p.Ports()[0].Device; have != "lock" {
-			t.Errorf("the device is %q", have)
+			t.Errorf("device = %q, want lock", have)
 		}
 	})
 }
@@ -184,7 +184,7 @@ func TestPolicyCountsWithoutList(t *testing.T) {
 			p.Update(step.policy)
 			wantProblems(t, p, "serial ports: they cannot be listed")
 			if p.Allows("lock", server) != step.server || p.Allows("lock", guest) != step.guest || p.Allows("spare", guest) {
-				t.Errorf("step %d: server %v, guest %v, spare %v", i, p.Allows("lock", server), p.Allows("lock", guest), p.Allows("spare", guest))
+				t.Errorf("step %d: access for server, guest and spare = %v, %v, %v, want %v, %v, false", i, p.Allows("lock", server), p.Allows("lock", guest), p.Allows("spare", guest), step.server, step.guest)
 			}
 		}
 	})

@@ -71,20 +71,20 @@ func TestReplug(t *testing.T) {
 		w.Port(bridgetest.Zwave.Path).Unplug(errors.New("input/output error"))
 		time.Sleep(2 * time.Second)
 		if d := w.Device("garage-zwave"); d.State != registry.StateAway {
-			t.Errorf("unplugged, yet %v", d.State)
+			t.Errorf("state after the unplug = %v, want away", d.State)
 		}
 		moved := bridgetest.Zwave
 		moved.Path = "/dev/ttyACM7"
 		w.Set(func() { w.Present = []profile.Candidate{moved} })
 		time.Sleep(5 * time.Second)
 		if d := w.Device("garage-zwave"); d.State != registry.StateInUse {
-			t.Errorf("plugged in again, yet %v", d.State)
+			t.Errorf("state after the replug = %v, want in use", d.State)
 		}
 		if _, err := r.Write([]byte("hello")); err != nil {
 			t.Fatal(err)
 		}
 		if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(w.Port(moved.Path).ToDevice.Read), 5); err != nil || string(have) != "hello" {
-			t.Errorf("%q, %v", have, err)
+			t.Errorf("the device got %q, %v, want hello", have, err)
 		}
 		_ = r.Close()
 	})
@@ -101,15 +101,15 @@ func TestFault(t *testing.T) {
 		time.Sleep(time.Minute)
 		d := w.Device("garage-zwave")
 		if d.State != registry.StateFault || !strings.Contains(d.Detail, "permission denied") {
-			t.Errorf("%v, %q", d.State, d.Detail)
+			t.Errorf("state, detail = %v, %q, want a fault with \"permission denied\"", d.State, d.Detail)
 		}
 		if w.Opens > 30 {
-			t.Errorf("%d opens in a minute", w.Opens)
+			t.Errorf("got %d opens in a minute, want at most 30", w.Opens)
 		}
 		w.Set(func() { w.Broken = nil })
 		time.Sleep(10 * time.Second)
 		if d := w.Device("garage-zwave"); d.State != registry.StateAvailable || d.Detail != "" {
-			t.Errorf("%v, %q", d.State, d.Detail)
+			t.Errorf("state, detail after the repair = %v, %q, want available without a detail", d.State, d.Detail)
 		}
 	})
 }
@@ -130,12 +130,12 @@ func TestUpdate(t *testing.T) {
 		rules[0].Name = "lab-2"
 		w.Update(profile.Policy{Rules: rules})
 		if have := w.Published(); len(have) != 2 || have[1] != "lab-2 serial 1-3 available" {
-			t.Errorf("published %q", have)
+			t.Errorf("published = %q, want two devices, with lab-2 available", have)
 		}
 		rules[0].Name = "lab"
 		w.Update(profile.Policy{Rules: rules})
 		if have := w.Published(); len(have) != 2 || have[1] != "lab serial 1-3 available" {
-			t.Errorf("published %q", have)
+			t.Errorf("published = %q, want two devices, with lab available", have)
 		}
 		rules[0].Name = "bench"
 		w.Update(profile.Policy{Rules: rules})
@@ -162,7 +162,7 @@ func TestUpdatePolicy(t *testing.T) {
 			t.Errorf("published %q, want %q", have, before)
 		}
 		if d := w.Device("garage-board"); d.Labels["zone"] != "garage" {
-			t.Errorf("a device that no rule names has labels %v", d.Labels)
+			t.Errorf("labels of a device without a rule = %v, want zone=garage", d.Labels)
 		}
 		known := bridgetest.Boards[0]
 		known.Recipes = append(slices.Clone(known.Recipes), profile.Recipe{Name: "run", Steps: []profile.Step{{DTR: line.DriveOn}}})
@@ -172,24 +172,24 @@ func TestUpdatePolicy(t *testing.T) {
 		}
 		d := w.Device("garage-board")
 		if d.Labels["zone"] != "shed" || !slices.Contains(d.Capabilities, "reset:run") {
-			t.Errorf("labels %v, capabilities %v", d.Labels, d.Capabilities)
+			t.Errorf("labels = %v and capabilities = %v, want zone=shed and reset:run", d.Labels, d.Capabilities)
 		}
 		if w.Opens != 1 {
-			t.Errorf("%d opens, want 1: nothing that changed is of the port", w.Opens)
+			t.Errorf("got %d opens, want 1, since no port setting changed", w.Opens)
 		}
 		if _, err := r.Write([]byte("on")); err != nil {
 			t.Fatal(err)
 		}
 		if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(w.Port(bridgetest.Pinned.Path).ToDevice.Read), 2); err != nil || string(have) != "on" {
-			t.Errorf("the session: %q, %v", have, err)
+			t.Errorf("the device got %q, %v, want \"on\"", have, err)
 		}
 		w.Update(profile.Policy{Publish: profile.PublishListed})
 		synctest.Wait()
 		if s := r.(interface{ Status() use.Status }).Status(); !errors.Is(s.Err, session.CodeWithdrawn) {
-			t.Errorf("the consumer is told %v", s.Err)
+			t.Errorf("the consumer's error = %v, want CodeWithdrawn", s.Err)
 		}
 		if _, err := r.Read(make([]byte, 1)); err == nil || len(w.Published()) != 0 {
-			t.Errorf("withdrawn: %v, published %q", err, w.Published())
+			t.Errorf("after the withdrawal: Read = %v and published = %q, want an error and nothing", err, w.Published())
 		}
 		_ = r.Close()
 	})
@@ -209,12 +209,12 @@ func TestQuickSessions(t *testing.T) {
 		}
 		synctest.Wait()
 		if told < 20 || told > 30 {
-			t.Errorf("told %d times in 5 s", told)
+			t.Errorf("OnDevices was called %d times in 5 s, want 20 to 30", told)
 		}
 		last := w.DialOwner(open)
 		time.Sleep(time.Second)
 		if d := w.Device("garage-zwave"); d.State != registry.StateInUse {
-			t.Errorf("a second later the device is %v", d.State)
+			t.Errorf("state a second later = %v, want in use", d.State)
 		}
 		last.Close()
 	})

@@ -22,7 +22,7 @@ func TestRadioKindKeepsWiring(t *testing.T) {
 	thread.Line, thread.DTR, thread.RTS, thread.Recipes = detected.Line, line.DriveOff, line.DriveOn, detected.Recipes
 	for kind, want := range map[string]profile.Profile{"thread": thread, "zigbee": detected, "": detected} {
 		if have, _ := v.profileFor(profile.Rule{Kind: kind}, adapter("", "1-1")); !reflect.DeepEqual(have, want) {
-			t.Errorf("kind %q: %+v, want %+v", kind, have, want)
+			t.Errorf("profile for kind %q = %+v, want %+v", kind, have, want)
 		}
 	}
 }
@@ -34,7 +34,7 @@ func TestConsoleAdvice(t *testing.T) {
 			t.Fatal(err)
 		}
 		if have := consoleAdvice(profile.Candidate{Path: "/dev/ttyS0"}, file); !strings.HasPrefix(have, want) {
-			t.Errorf("on %q: %s", model, have)
+			t.Errorf("advice on %q = %q, want the prefix %q", model, have, want)
 		}
 	}
 }

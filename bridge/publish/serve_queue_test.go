@@ -40,7 +40,7 @@ func TestManyWaitingJobs(t *testing.T) {
 			jobs.Go(func() {
 				port, err := runner.Open("board", client.PortOptions{Wait: true})
 				if err != nil {
-					t.Errorf("job %d: %v", i, err)
+					t.Errorf("open for job %d: %v", i, err)
 					return
 				}
 				turns <- i
@@ -67,7 +67,7 @@ func TestManyWaitingJobs(t *testing.T) {
 			order = append(order, i)
 		}
 		if !slices.IsSorted(order) {
-			t.Errorf("the jobs ran in the order %v", order)
+			t.Errorf("the jobs ran in the order %v, want ascending", order)
 		}
 	})
 }

@@ -49,14 +49,14 @@ func TestServeRefusesJunk(t *testing.T) {
 					t.Fatal(err)
 				}
 				if err := <-served; err == nil {
-					t.Error("served without an error")
+					t.Error("Serve = nil, want an error")
 				}
 				all, _ := io.ReadAll(a)
 				var closed *session.CloseError
 				for len(all) > 0 {
 					f, n, err := session.Decode(all)
 					if err != nil || n == 0 {
-						t.Fatalf("%x, %v", all, err)
+						t.Fatalf("decode the owner's response %x: %v", all, err)
 					}
 					if all = all[n:]; f.Type == session.TypeClose {
 						if closed, err = session.ParseClose(f.Payload); err != nil {
@@ -65,13 +65,13 @@ func TestServeRefusesJunk(t *testing.T) {
 					}
 				}
 				if !errors.Is(closed, test.want) {
-					t.Errorf("told %v, want %v", closed, test.want)
+					t.Errorf("CLOSE = %v, want %v", closed, test.want)
 				}
 				if n := port.ToDevice.Len(); n != 0 {
-					t.Errorf("%d bytes reached the device", n)
+					t.Errorf("%d bytes reached the device, want 0", n)
 				}
 				if d := w.Device("garage-zwave"); d.State != registry.StateAvailable {
-					t.Errorf("the device is %v", d.State)
+					t.Errorf("state = %v, want available", d.State)
 				}
 			})
 		})

@@ -33,7 +33,7 @@ func TestTTYRuleOnlyNarrowsACaughtStick(t *testing.T) {
 	g.plug(cableAt(1), lockAt(0)).want("swapped", "1 1", caught, lost)
 	cable, lock := profile.MatchOf(cableAt(1), true), profile.MatchOf(lockAt(0), false)
 	if next := g.accessProblems()[0].Next; !strings.Contains(next, cable.YAML()+" for its first stick, or with "+lock.YAML()) {
-		t.Errorf("the advice is %s", next)
+		t.Errorf("advice = %s, want matches for both the cable and the lock", next)
 	}
 	g.plug(cableAt(0), lockAt(1)).want("swapped back", "13 1", lost)
 	g.plug(cableAt(1), lockAt(0)).edit(allowing(cable, "switch", 1, 3)).want("the first advice", "13 1", lost)
@@ -108,7 +108,7 @@ func TestTTYRuleForgetsOnlyOldBoards(t *testing.T) {
 	g.plug(cableAt(0)).access()
 	g.plug(cableAt(1), lockAt(0)).want("swapped", "12 12", caught)
 	if n := len(g.ttyGuard.saved().Sticks); n != 2*maxSticks {
-		t.Errorf("%d sticks are stored", n)
+		t.Errorf("%d sticks are stored, want %d", n, 2*maxSticks)
 	}
 }
 
@@ -131,7 +131,7 @@ func TestGuestGetsOnlyItsCable(t *testing.T) {
 			}
 			for i, access := range g.access() {
 				if strings.Contains(access, "3") != (g.here[i] == cableAt(0)) {
-					t.Fatalf("seed %d, step %d: %q may open %+v", seed, step, access, g.here[i])
+					t.Fatalf("seed %d, step %d: members %q may open %+v, want member 3 only for the cable on tty 0", seed, step, access, g.here[i])
 				}
 			}
 		}
@@ -195,7 +195,7 @@ func TestTwinWithOwnSettingsIsNoMovedCable(t *testing.T) {
 			g.policy.Choices = nil
 			have = append(have, g.edit(rule).access()...)
 			if strings.Contains(strings.Join(have, " "), "3") {
-				t.Errorf("%s after ttys %v: %q may open the twin", name, ttys, have)
+				t.Errorf("%s after ttys %v: members %q may open the twin, want member 3 excluded", name, ttys, have)
 			}
 		}
 	}

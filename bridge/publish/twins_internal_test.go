@@ -35,7 +35,7 @@ func TestListedSerial(t *testing.T) {
 		m.start()
 		m.has("one at another port", list(zooz("1-2")), "garage-serial away", "garage-serial-2 1-2")
 		if moved, _ := m.found.updateOthers(atAttic("garage-serial", zooz("1-1"), true)); len(moved) > 0 {
-			t.Error("the unplugged one counts as moved to a node that has its name")
+			t.Error("the unplugged stick counts as moved to another host, although its serial number is not unique")
 		}
 		other := zooz("1-1")
 		other.Hardware.Serial = "0001"
@@ -87,7 +87,7 @@ func TestNamesSurviveAnUpdate(t *testing.T) {
 			m.has("not here", nil, "garage-serial away")
 			m.start()
 			if moved, _ := m.found.updateOthers(atAttic("garage-serial", zooz("3-2"), true)); len(moved) != 1 {
-				t.Errorf("moved: %v", moved)
+				t.Errorf("moved sticks = %v, want one", moved)
 			}
 		})
 	})
@@ -105,7 +105,7 @@ func TestLocalTwinsAreRemembered(t *testing.T) {
 		m.found.updateOthers(atAttic("attic-meter", one, false))
 		m.has("one is left", list(one), "garage-serial 1-1")
 		if !m.found.namesOfTwins()["garage-serial"] {
-			t.Error("the registry is not told of the twin")
+			t.Error("namesOfTwins lacks garage-serial")
 		}
 	})
 }
@@ -119,7 +119,7 @@ func TestTwinAtAnotherNode(t *testing.T) {
 		m.start()
 		m.has("alone", list(stick), "garage-serial 1-1")
 		if _, due := m.found.updateOthers(atAttic(name, stick, true)); !due {
-			t.Error("the twin makes nobody look again")
+			t.Error("updateOthers requested no rescan for a new twin")
 		}
 		m.has("both are plugged in", list(stick), "garage-serial 1-1")
 		return m
@@ -128,7 +128,7 @@ func TestTwinAtAnotherNode(t *testing.T) {
 		time.Sleep(m.again)
 		m.has("for some seconds", list(stick), "garage-serial 1-1")
 		if !m.found.namesOfTwins()["garage-serial"] || m.again != 0 {
-			m.t.Errorf("twins: %v; look again after %v", m.found.namesOfTwins(), m.again)
+			m.t.Errorf("twins = %v with a rescan in %v, want garage-serial and no rescan", m.found.namesOfTwins(), m.again)
 		}
 	}
 	for what, play := range map[string]func(t *testing.T){
@@ -146,7 +146,7 @@ func TestTwinAtAnotherNode(t *testing.T) {
 			wait(m)
 			m.has("unplugged here", nil, "garage-serial away")
 			if moved, _ := m.found.updateOthers(atAttic("garage-serial", stick, true)); len(moved) > 0 {
-				t.Error("it counts as moved")
+				t.Error("the unplugged stick counts as moved, although the other host has its twin")
 			}
 		},
 		"the other node had lost its power": func(t *testing.T) {
@@ -157,7 +157,7 @@ func TestTwinAtAnotherNode(t *testing.T) {
 			m.found.updateOthers(dead)
 			m.has("it is one stick", list(stick), "attic-serial 1-1")
 			if len(m.found.namesOfTwins()) > 0 || slices.ContainsFunc(m.kept, func(n Named) bool { return n.ByPort }) {
-				t.Errorf("twins: %v; saved: %+v", m.found.namesOfTwins(), m.kept)
+				t.Errorf("twins = %v and saved names = %+v, want no twins and nothing identified by port", m.found.namesOfTwins(), m.kept)
 			}
 		},
 		"the other node has just started, or is dead": func(t *testing.T) {

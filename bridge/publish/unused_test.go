@@ -58,7 +58,7 @@ func TestCloseUnusedGateway(t *testing.T) {
 			_ = app.Close()
 			wantRead(t, conn, "bye")
 			if _, err := conn.Read(make([]byte, 1)); err == nil || dials != want {
-				t.Errorf("use %d: %d dials, then %v", want, dials, err)
+				t.Errorf("got %d dials and the read error %v, want %d dials and a closed connection", dials, err, want)
 			}
 			g.pass(time.Minute)
 		}
@@ -91,7 +91,7 @@ func TestOneTTYUnderTwoPaths(t *testing.T) {
 				t.Errorf("%v: published %q, want %q", paths, got, want)
 			}
 			if _, err := w.Publisher.Publish(w.Ctx, paths[1], profile.Choice{Name: "third"}); err != nil || !slices.Equal(w.Published(), []string{"third serial " + paths[0] + " available"}) {
-				t.Errorf("%v: publish by the other path: %v, %q", paths, err, w.Published())
+				t.Errorf("%v: Publish by the second path = %v with %q published, want the one device renamed to third", paths, err, w.Published())
 			}
 		})
 	}

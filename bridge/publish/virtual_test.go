@@ -26,11 +26,11 @@ func TestVirtualStickIsNeverPublished(t *testing.T) {
 		}, stick)
 		defer w.Close()
 		if _, err := w.Publisher.Publish(t.Context(), stick.Path, profile.Choice{Name: "by-command"}); !errors.Is(err, client.Refused) {
-			t.Errorf("publish: %v", err)
+			t.Errorf("Publish = %v, want Refused", err)
 		}
 		explains := func(p client.SerialPort) bool { return strings.Contains(p.Why, "virtual stick") }
 		if all, ports := w.Published(), w.Publisher.Ports(); len(all) != 0 || !slices.ContainsFunc(ports, explains) {
-			t.Errorf("published %q, ports %+v", all, ports)
+			t.Errorf("published = %q and ports = %+v, want nothing published, and the virtual stick as the reason", all, ports)
 		}
 	})
 }

@@ -43,7 +43,7 @@ func TestOnlyAsked(t *testing.T) {
 		want("the app", "garage-zwave")
 		port := w.Publisher.Ports()[1]
 		if port.Unseen != why || port.Device != "" || !strings.HasSuffix(port.Next, `- {match: '{vid: "1cf1", pid: "0030", serial: "DE2477"}'}`) {
-			t.Errorf("ports has %+v", port)
+			t.Errorf("port = %+v, want it unpublished, with the reason and a suggested rule", port)
 		}
 		w.Publisher.UpdateOthers([]registry.Status{{
 			Owner: identity.NodeID{9}, OwnerAlive: true, Device: registry.Device{Name: "attic-zigbee", Hardware: zigbee.Hardware, State: registry.StateAway},
@@ -62,7 +62,7 @@ func TestOnlyAsked(t *testing.T) {
 		why = ""
 		w.RestartOwner(config)
 		if have := w.Published(); len(have) != 2 || w.Publisher.Ports()[1].Unseen != "" {
-			t.Errorf("an app that sees all programs: %q, %+v", have, w.Publisher.Ports())
+			t.Errorf("with all programs visible: published = %q and ports = %+v, want two devices and no Unseen", have, w.Publisher.Ports())
 		}
 	})
 }

@@ -58,7 +58,7 @@ func TestBrowserCheck(t *testing.T) {
 	}
 	for name, first := range browsers {
 		if !new(browserCheck).detect(first) {
-			t.Errorf("%s: not noticed: %.40q", name, first)
+			t.Errorf("%s: not detected as a browser: %.40q", name, first)
 		}
 		var pieces browserCheck
 		found := false
@@ -66,7 +66,7 @@ func TestBrowserCheck(t *testing.T) {
 			found = found || pieces.detect(first[i:i+1])
 		}
 		if !found {
-			t.Errorf("%s: not noticed byte by byte", name)
+			t.Errorf("%s: not detected as a browser when fed byte by byte", name)
 		}
 	}
 	for name, first := range map[string][]byte{
@@ -87,7 +87,7 @@ func TestBrowserCheck(t *testing.T) {
 		"a request that is no first":   []byte("\r\nGET / HTTP/1.1\r\n\r\n"),
 	} {
 		if new(browserCheck).detect(first) {
-			t.Errorf("%s is taken for a browser", name)
+			t.Errorf("%s: wrongly detected as a browser", name)
 		}
 	}
 }
@@ -102,10 +102,10 @@ func FuzzBrowserCheck(f *testing.F) {
 		at = max(0, min(at, len(first)))
 		var whole, pieces browserCheck
 		if a, b := whole.detect(first), pieces.detect(first[:at]) || pieces.detect(first[at:]); a != b {
-			t.Errorf("%t, in two pieces %t", a, b)
+			t.Errorf("detect = %t for the whole input, but %t for two pieces", a, b)
 		}
 		if len(whole.head) > helloSize {
-			t.Errorf("%d bytes are kept", len(whole.head))
+			t.Errorf("buffered %d bytes, want at most %d", len(whole.head), helloSize)
 		}
 	})
 }

@@ -38,17 +38,17 @@ func connect(t *testing.T) (client *net.TCPConn, served *listener.Conn) {
 func TestCloseBehindUnreadBytes(t *testing.T) {
 	client, served := connect(t)
 	if _, err := client.Write([]byte("last words")); err != nil || served.HasClosed() {
-		t.Fatalf("write: %v; has closed: %v", err, served.HasClosed())
+		t.Fatalf("Write = %v and HasClosed = %v, want nil and false", err, served.HasClosed())
 	}
 	if err := client.CloseWrite(); err != nil {
 		t.Fatal(err)
 	}
 	wait.Until(t, "the close is seen", served.HasClosed)
 	if served.IsGone() {
-		t.Error("a client that still reads counts as gone")
+		t.Error("IsGone = true after a half-close, want false")
 	}
 	if all, err := io.ReadAll(served); string(all) != "last words" || err != nil {
-		t.Errorf("read %q, %v", all, err)
+		t.Errorf("read %q, %v, want the data sent before the close", all, err)
 	}
 	_ = client.Close()
 	wait.Until(t, "writes show that the client is gone", func() bool {
@@ -81,11 +81,11 @@ func TestDeadlineAndCloseEndARead(t *testing.T) {
 	_, served := connect(t)
 	_ = served.SetReadDeadline(time.Now().Add(10 * time.Millisecond))
 	if _, err := served.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("read until the deadline: %v", err)
+		t.Errorf("Read past the deadline = %v, want ErrDeadlineExceeded", err)
 	}
 	_ = served.SetReadDeadline(time.Time{})
 	time.AfterFunc(10*time.Millisecond, func() { _ = served.Close() })
 	if _, err := served.Read(make([]byte, 1)); !errors.Is(err, net.ErrClosed) {
-		t.Errorf("read until the close: %v", err)
+		t.Errorf("Read during Close = %v, want net.ErrClosed", err)
 	}
 }

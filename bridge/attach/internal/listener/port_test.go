@@ -64,7 +64,7 @@ func TestPortServesAfterAFailedAccept(t *testing.T) {
 			}
 			c, err := net.Dial("unix", path)
 			if err != nil {
-				t.Fatalf("%v: %v", failure, err)
+				t.Fatalf("dial with the accept error %v: %v", failure, err)
 			}
 			t.Cleanup(func() { _ = c.Close() })
 			clients = append(clients, c)
@@ -73,7 +73,7 @@ func TestPortServesAfterAFailedAccept(t *testing.T) {
 			_ = c.SetDeadline(time.Now().Add(wait.Limit))
 			_, _ = c.Write([]byte{1})
 			if _, err := c.Read(make([]byte, 1)); err != nil {
-				t.Errorf("%v: client %d: %v", failure, i, err)
+				t.Errorf("with the accept error %v, client %d got no echo: %v", failure, i, err)
 			}
 		}
 		cancel()
@@ -101,7 +101,7 @@ func TestAwaitAfterAStall(t *testing.T) {
 		c := listener.NewConn(conn)
 		wait.Until(t, "the close is seen", c.HasClosed)
 		if err := c.Await(-time.Second); (err == nil) != isAdmitted || (isAdmitted && !c.HasSentData()) {
-			t.Errorf("after %q and a close: Await = %v, has spoken: %v", sent, err, c.HasSentData())
+			t.Errorf("after %q and a close: Await = %v, HasSentData = %v, want admitted: %v", sent, err, c.HasSentData(), isAdmitted)
 		}
 		_ = c.Close()
 	}

@@ -32,14 +32,14 @@ func TestTurnedAwayClientIsAProblem(t *testing.T) {
 			}
 			p := turned.problem()
 			if p.IsZero() == c.isProblem || len(turned.clients) > maxRefusedClients {
-				t.Errorf("%s: %q, with %d clients remembered", name, p, len(turned.clients))
+				t.Errorf("%s: problem %q with %d tracked clients, want a problem: %v, and at most %d clients", name, p, len(turned.clients), c.isProblem, maxRefusedClients)
 			}
 			if c.isProblem && (p.Code != problem.ClientTurnedAway || !strings.HasPrefix(p.Cause, "a client at 192.0.2.1 has waited") || !strings.Contains(p.Next, "max_clients")) {
 				t.Errorf("%s: %s %q", name, p.Code, p)
 			}
 			time.Sleep(min(max(2*c.pause, retryQuiet), refusalGap) + time.Millisecond)
 			if p := turned.problem(); !p.IsZero() {
-				t.Errorf("%s, after the last attempt: %q", name, p)
+				t.Errorf("%s: problem %q after the attempts stopped, want none", name, p)
 			}
 		})
 	}

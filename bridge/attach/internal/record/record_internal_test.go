@@ -66,10 +66,10 @@ func TestRecordGolden(t *testing.T) {
 			}
 			want, err := hex.DecodeString(strings.TrimSpace(string(text)))
 			if err != nil || !bytes.Equal(have, want) {
-				t.Fatalf("have %x\nwant %x (%v)", have, want, err)
+				t.Fatalf("encoded record:\ngot  %x\nwant %x (error %v)", have, want, err)
 			}
 			if back, err := parseRecord(want); err != nil || !reflect.DeepEqual(back, r) {
-				t.Fatalf("read back as %+v, %v", back, err)
+				t.Fatalf("parseRecord = %+v, %v, want %+v", back, err, r)
 			}
 		})
 	}
@@ -88,7 +88,7 @@ func TestRecordUnknown(t *testing.T) {
 		"torn: the head of one, the rest of another": append(encoded(t, records()["running"])[:64], good[64:]...),
 	} {
 		if r, err := parseRecord(b); !errors.Is(err, errUnknown) {
-			t.Errorf("%s: %+v, %v, want errUnknown", name, r, err)
+			t.Errorf("%s: parseRecord = %+v, %v, want errUnknown", name, r, err)
 		}
 	}
 }
@@ -102,7 +102,7 @@ func TestRecordLater(t *testing.T) {
 	binary.BigEndian.PutUint32(b[5:], uint32(len(body)))
 	binary.BigEndian.PutUint32(b[9:], crc32.Checksum(body, castagnoli))
 	if r, err := parseRecord(b); err != nil || !reflect.DeepEqual(r, want) {
-		t.Errorf("%+v, %v", r, err)
+		t.Errorf("parseRecord = %+v, %v, want %+v", r, err, want)
 	}
 }
 
@@ -113,14 +113,14 @@ func TestRecordFile(t *testing.T) {
 	}
 	defer func() { _ = f.Close() }()
 	if _, err := Read(f); !errors.Is(err, errUnknown) {
-		t.Errorf("an empty file: %v", err)
+		t.Errorf("Read of an empty file = %v, want errUnknown", err)
 	}
 	for _, name := range []string{"running", "rest", "running"} {
 		if err := records()[name].Write(f); err != nil {
 			t.Fatal(err)
 		}
 		if r, err := Read(f); err != nil || !reflect.DeepEqual(r, records()[name]) {
-			t.Errorf("%s: %+v, %v", name, r, err)
+			t.Errorf("%s: Read = %+v, %v, want the record just written", name, r, err)
 		}
 	}
 }
@@ -145,7 +145,7 @@ func FuzzRecord(f *testing.F) {
 		}
 		again := encoded(t, r)
 		if back, err := parseRecord(again); err != nil || !bytes.Equal(encoded(t, back), again) {
-			t.Fatalf("%+v became %+v, %v", r, back, err)
+			t.Fatalf("round trip changed %+v to %+v (error %v)", r, back, err)
 		}
 	})
 }

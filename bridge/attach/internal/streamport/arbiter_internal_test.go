@@ -43,13 +43,13 @@ func TestRivals(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !strings.Contains(log.String(), want) || want == "" && log.Len() > 0 {
-			t.Errorf("client %d: the log has %q", i, log.String())
+			t.Errorf("client %d: log = %q, want %q", i, log.String(), want)
 		}
 		if i == 2 {
 			_ = c.Close()
 		}
 	}
 	if want := "a new client (from 127.0.0.1) took the device from {program} (from 127.0.0.1)"; len(reported) != 2 || reported[0] != want || reported[1] != want {
-		t.Errorf("the incidents are %q", reported)
+		t.Errorf("incidents = %q, want %q twice", reported, want)
 	}
 }

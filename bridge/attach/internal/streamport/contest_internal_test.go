@@ -31,20 +31,20 @@ func TestContestIsAProblem(t *testing.T) {
 			a := port.arbiter
 			for range 4 {
 				if all := problem.Texts(port.Problems()); len(all) > 0 {
-					t.Fatalf("early: %q", all)
+					t.Fatalf("problems before 20 s = %q, want none", all)
 				}
 				a.noteContest(&clientConn{Conn: listener.NewConn(remoteConn{})}, rivals)
 				time.Sleep(5 * time.Second)
 			}
 			if all := problem.Texts(port.Problems()); len(all) != 1 || !strings.HasPrefix(all[0], "attachment 127.0.0.1:2000: "+want) {
-				t.Errorf("after 20 s: %q", all)
+				t.Errorf("problems after 20 s = %q, want one with %q", all, want)
 			}
 			a.turn <- struct{}{}
 			if a.release(); rivals {
 				time.Sleep(contestGap)
 			}
 			if all := problem.Texts(port.Problems()); len(all) > 0 {
-				t.Errorf("afterwards: %q", all)
+				t.Errorf("problems after the release = %q, want none", all)
 			}
 		})
 	}
@@ -65,7 +65,7 @@ func TestContestEndsSoon(t *testing.T) {
 			}
 			time.Sleep(5 * time.Second)
 			if text := c.problem(); text != "" {
-				t.Errorf("5 s after the last attempt: %s", text)
+				t.Errorf("problem 5 s after the last attempt = %q, want none", text)
 			}
 		})
 	}
@@ -98,7 +98,7 @@ func TestHealthCheckIsNoContest(t *testing.T) {
 			there.Close()
 		}
 		if err := a.acquire(t.Context(), c); err != errTaken || (a.contest == contest{}) != isCheck {
-			t.Errorf("health check %v: %v, %+v", isCheck, err, a.contest)
+			t.Errorf("health check %v: acquire = %v with contest %+v, want errTaken, and a contest only for a real client", isCheck, err, a.contest)
 		}
 	}
 }

@@ -36,7 +36,7 @@ func TestRFC2217DeafClient(t *testing.T) {
 		c.mu.Unlock()
 		cancel()
 		if n := <-told; n == 1e6 || waiting < rfcMaxResponses || waiting > rfcMaxResponses+100 {
-			t.Errorf("%d changes were told, %d bytes wait for the client", n, waiting)
+			t.Errorf("applied %d changes and queued %d bytes, want Apply to block at about %d bytes", n, waiting, rfcMaxResponses)
 		}
 	})
 }

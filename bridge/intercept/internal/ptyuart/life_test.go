@@ -56,7 +56,7 @@ func TestPathWorksAgainAfterALoss(t *testing.T) {
 		t.Errorf("an open without the device: %v, want EIO", err)
 	}
 	if pty.CheckLink(pty.Link{Path: r.port.Path()}) == nil {
-		t.Error("another run could take the path")
+		t.Error("CheckLink succeeded, want the path to stay reserved")
 	}
 	r.dials <- struct{}{}
 	<-r.ready
@@ -67,7 +67,7 @@ func TestPathWorksAgainAfterALoss(t *testing.T) {
 	r.want("close", "dtr+rts of dtr+rts", "'x", "1200e71")
 	_, _ = r.link.Send([]byte("y"))
 	if info, err := os.Stat(r.port.Path()); r.read(1) != "y" || err != nil || info.Mode().Perm() != 0o640 {
-		t.Errorf("the new terminal is %v, %v", info, err)
+		t.Errorf("new PTY: Stat = %v, %v, want mode 0640 and the device's data", info, err)
 	}
 }
 
@@ -132,7 +132,7 @@ func TestCarrier(t *testing.T) {
 	r.awaitHangUp()
 	r.open()
 	if got := r.modes().Cflag &^ unix.CIBAUD; got != cflag|unix.CREAD {
-		t.Errorf("the next open finds %#o", got)
+		t.Errorf("c_cflag after reopening = %#o, want %#o", got, cflag|unix.CREAD)
 	}
 	r.write("x")
 	r.want("1200e71", "break 1 0ms", "break 0 0ms", "close", "dtr+rts of dtr+rts", "'x")
@@ -148,13 +148,13 @@ func TestCustomDivisor(t *testing.T) {
 		r.must(tryAt(r.main, unix.TIOCSSERIAL, &info))
 		var back [18]int32
 		if r.must(tryAt(r.main, unix.TIOCGSERIAL, &back)); back != info {
-			t.Errorf("%v reads back as %v", info, back)
+			t.Errorf("TIOCGSERIAL = %v, want %v", back, info)
 		}
 	}
 	set(0x30, info[base]/250000) // a custom divisor applies only at 38400 baud
 	r.must(r.setModes(unix.TCSETS, unix.B38400|unix.CS8))
 	if got := r.modes().Cflag & unix.CBAUD; got != unix.B38400 {
-		t.Errorf("the rate reads back as %#o", got)
+		t.Errorf("baud rate bits = %#o, want B38400", got)
 	}
 	set(0x30, info[base]/100000)
 	set(0x20, 0)
@@ -172,7 +172,7 @@ func TestCallsDoNotHangBehindStuckBytes(t *testing.T) {
 	r.must(r.drive(unix.TIOCMBIC, unix.TIOCM_DTR))
 	r.must(r.setModes(unix.TCSETS, unix.B1200|unix.CS8|unix.PARENB|unix.PARODD|unix.CMSPAR))
 	if len(drain) > 0 || r.lines() != unix.TIOCM_RTS {
-		t.Errorf("%d drains have ended, and the lines are %#x", len(drain), r.lines())
+		t.Errorf("%d drains have ended and the modem lines are %#x, want 0 and only RTS", len(drain), r.lines())
 	}
 	r.stall(false)
 	r.must(<-drain)

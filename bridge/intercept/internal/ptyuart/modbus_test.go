@@ -16,7 +16,7 @@ func TestModbusBusFailsNoSetting(t *testing.T) {
 		r.must(r.setModes(unix.TCSETS, unix.B1200|unix.CS8|unix.PARENB|unix.PARODD|unix.CMSPAR))
 	}
 	if len(r.notes) != 1 || !strings.Contains(<-r.notes, "has set 1200m81, but the Modbus bus keeps 9600e71") {
-		t.Error("want one note about the line")
+		t.Error("want exactly one note, saying that the Modbus bus keeps 9600e71")
 	}
 	r.must(r.drive(unix.TIOCMBIC, unix.TIOCM_RTS))
 	r.want()
@@ -31,6 +31,6 @@ func TestModbusRequestAfterAFlush(t *testing.T) {
 	request := string(modbus.Seal([]byte{1, 6, 0, 1, 0, 2}))
 	r.write(request)
 	if got := r.read(len(request)); got != request {
-		t.Errorf("the answer is % x", got)
+		t.Errorf("response = % x, want % x", got, request)
 	}
 }

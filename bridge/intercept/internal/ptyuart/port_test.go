@@ -239,7 +239,7 @@ func (r *rig) open() {
 
 func (r *rig) write(text string) {
 	if n, err := unix.Write(r.fd, []byte(text)); n != len(text) {
-		r.Fatalf("write: %d, %v", n, err)
+		r.Fatalf("Write = %d, %v, want %d", n, err, len(text))
 	}
 }
 
@@ -375,7 +375,7 @@ func TestLineSettings(t *testing.T) {
 	r := newRig(t)
 	const shown = unix.CBAUD | unix.CSIZE | unix.PARENB | unix.PARODD | unix.CMSPAR | unix.CSTOPB | unix.CRTSCTS
 	if got := r.modes().Cflag & shown; got != unix.B9600|unix.CS7|unix.PARENB {
-		t.Errorf("the terminal starts with %#o, not with the device's 9600e71", got)
+		t.Errorf("initial c_cflag = %#o, want the device's 9600e71", got)
 	}
 	for _, row := range []struct {
 		request uint
@@ -425,7 +425,7 @@ func TestRefusedSettingsFailTheCall(t *testing.T) {
 		t.Errorf("the modes are %+v, want the earlier %+v", now, before)
 	}
 	if note := <-r.notes; !strings.Contains(note, "refused the line settings 1200m81 and is using 9600e71") {
-		t.Errorf("the note is %q", note)
+		t.Errorf("note = %q, want it to name the rejected and the current settings", note)
 	}
 	r.must(r.setModes(unix.TCSETS, unix.B1200|unix.CS8))
 	r.want("9600e71", "1200n81")
@@ -444,7 +444,7 @@ func TestWrongCalls(t *testing.T) {
 		"low latency":               {tryAt(r.main, unix.TIOCSSERIAL, &[18]int32{4: 0x2000}), nil},
 	} {
 		if row.got != row.want {
-			t.Errorf("%s: %v, want %v", name, row.got, row.want)
+			t.Errorf("%s: ioctl = %v, want %v", name, row.got, row.want)
 		}
 	}
 }
@@ -474,7 +474,7 @@ func TestOpenAndClose(t *testing.T) {
 	r.must(unix.Close(r.fd))
 	r.open()
 	if got := r.lines(); got != unix.TIOCM_DTR|unix.TIOCM_RTS {
-		t.Errorf("the lines are %#x after the open", got)
+		t.Errorf("modem lines after the open = %#x, want DTR and RTS", got)
 	}
 	r.want("'bye", "break 0 0ms", "close", "dtr+rts of dtr+rts")
 
@@ -515,14 +515,14 @@ func TestWaitForInputs(t *testing.T) {
 		r.want("'x", "none of dtr")
 		r.setInputs(line.CTS)
 		if got := r.lines(); got != unix.TIOCM_RTS|unix.TIOCM_CTS || len(result) > 0 {
-			t.Errorf("the lines are %#x, and %d waits have ended", got, len(result))
+			t.Errorf("modem lines = %#x and %d waits have ended, want RTS and CTS, and 0", got, len(result))
 		}
 		r.setInputs(line.CTS | line.DCD)
 		r.setInputs(line.CTS) // even a short DCD pulse must end the wait
 		r.must(<-result)
 		var counts [20]int32
 		if r.must(tryAt(r.main, unix.TIOCGICOUNT, &counts)); counts != [20]int32{0: 1, 3: 2, 5: 1} {
-			t.Errorf("the counts are %v", counts)
+			t.Errorf("TIOCGICOUNT = %v, want 1 CTS change, 2 DCD changes and 1 byte sent", counts)
 		}
 	}
 }
@@ -551,7 +551,7 @@ func TestFlushInput(t *testing.T) {
 	r.want("purge 1", "'?")
 	_, _ = r.link.Send([]byte("new"))
 	if got := r.read(3); got != "new" {
-		t.Errorf("the program reads %q after the flush", got)
+		t.Errorf("read %q after the flush, want new", got)
 	}
 }
 
@@ -578,6 +578,6 @@ func TestCloseThatGivesUpStillDropsTheLines(t *testing.T) {
 	r.want("purge 2", "close")
 	r.stall(false)
 	if note := <-r.notes; !strings.Contains(note, "dropped") {
-		t.Errorf("the note is %q", note)
+		t.Errorf("note = %q, want it to mention dropped data", note)
 	}
 }

@@ -39,7 +39,7 @@ func TestParseGolden(t *testing.T) {
 		t.Run(test.file, func(t *testing.T) {
 			have, err := uevent.Parse(golden(t, test.file))
 			if err != nil || have != test.want || have.IsTTY() != test.isTTY {
-				t.Errorf("%+v, tty %v, %v", have, have.IsTTY(), err)
+				t.Errorf("Parse = %+v, %v with IsTTY %v, want %+v with IsTTY %v", have, err, have.IsTTY(), test.want, test.isTTY)
 			}
 		})
 	}
@@ -58,7 +58,7 @@ func TestParseRefuses(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			if e, err := uevent.Parse([]byte(test.message)); !errors.Is(err, uevent.ErrMessage) || e != (uevent.Event{}) {
-				t.Errorf("%+v, %v", e, err)
+				t.Errorf("Parse = %+v, %v, want a zero Event and ErrMessage", e, err)
 			}
 		})
 	}
@@ -72,11 +72,11 @@ func FuzzParse(f *testing.F) {
 		e, err := uevent.Parse(message)
 		switch {
 		case err == nil && (e.Action == "" || e.Path == ""):
-			t.Errorf("taken without an action or a path: %+v", e)
+			t.Errorf("Parse = %+v, want an action and a path", e)
 		case err != nil && !errors.Is(err, uevent.ErrMessage):
-			t.Errorf("%v", err)
+			t.Errorf("Parse = %v, want nil or ErrMessage", err)
 		case len(e.Action)+len(e.Path)+len(e.Subsystem)+len(e.Name) > len(message):
-			t.Errorf("%d bytes became %+v", len(message), e)
+			t.Errorf("Parse = %+v, which is larger than the input of %d bytes", e, len(message))
 		}
 	})
 }
@@ -120,7 +120,7 @@ func TestWatcher(t *testing.T) {
 	wait.Receive(t, "a tty that went", changes)
 	select {
 	case <-changes:
-		t.Error("told of something that is no tty")
+		t.Error("got a notification for an event that is not about a tty")
 	default:
 	}
 	cancel()
