@@ -584,7 +584,7 @@ func (a *app) report(i incident.Incident) {
 	stood := time.Since(a.stopped) // timers keep running in a simulated pause, so ignore its first moments
 	a.mu.Unlock()
 	if a.agent.isShut() && stood > standstill.MinPause && strings.Contains(i.Text, "was hung up after an outage") {
-		a.fail("it is hung up while its agent stands still")
+		a.fail("hung up while its agent was paused")
 	}
 }
 
@@ -912,8 +912,10 @@ func (h *history) settle() error {
 	// With HangupNever, a port that stays open may still have lost its session.
 	hadOneSession := a.uses == 0 && h.hangup != use.HangupNever
 	a.mu.Unlock()
-	if isTerminal && h.isZigbee && !h.isGateway && p.isBack.Load() && !p.current().View().Over {
-		a.fail("its Zigbee stick has returned, and it is not hung up")
+	if isTerminal && h.isZigbee && !h.isGateway {
+		if p.isBack.Load() && !p.current().View().Over {
+			a.fail("still connected after its Zigbee stick was replugged, want a hang-up")
+		}
 	}
 	for _, a := range h.apps {
 		a.set(func() { a.wanted = false })
@@ -985,16 +987,24 @@ func (a *app) compare(got []uint16, knowsAll bool) error {
 		toDevice.bytes, toDevice.counted, lost = toDevice.bytes+atOwner.bytes, toDevice.counted+atOwner.counted, lost+uint64(atOwner.bytes)
 	}
 	switch {
-	case lossless && (missing > 0 || a.gaps > 0 || a.lost > 0 || a.h.atOwner != gaps{}):
-		return fmt.Errorf("app %d: %d of %d words are missing, %d gaps, %d bytes", a.who, missing, len(a.written), a.gaps, a.lost)
-	case uint64(missing) > lost && (!a.h.isGateway || toDevice.unknown == 0), !toDevice.covers(missing):
-		return fmt.Errorf("app %d: %d words are missing, the gaps admit %d bytes: %+v", a.who, missing, lost, toDevice)
+	case lossless && missing > 0:
+		return fmt.Errorf("app %d: %d of %d words are missing in a lossless history", a.who, missing, len(a.written))
+	case lossless && (a.gaps > 0 || a.lost > 0):
+		return fmt.Errorf("app %d: %d gaps and %d lost bytes are reported in a lossless history", a.who, a.gaps, a.lost)
+	case lossless && a.h.atOwner != gaps{}:
+		return fmt.Errorf("the owner reports the gaps %+v in a lossless history", a.h.atOwner)
+	case uint64(missing) > lost && (!a.h.isGateway || toDevice.unknown == 0):
+		return fmt.Errorf("app %d: %d words are missing, but only %d bytes count as lost: %+v", a.who, missing, lost, toDevice)
+	case !toDevice.covers(missing):
+		return fmt.Errorf("app %d: %d words are missing, but the gaps cover only %+v", a.who, missing, toDevice)
 	case !a.told.fromDevice.covers(a.missed):
-		return fmt.Errorf("app %d: %d words of the device are missing, the gaps admit %+v", a.who, a.missed, a.told.fromDevice)
+		return fmt.Errorf("app %d: %d words from the device are missing, but the gaps cover only %+v", a.who, a.missed, a.told.fromDevice)
 	case !a.h.hides && a.told.fromDevice.unknown+toDevice.unknown > 0:
 		return fmt.Errorf("app %d: a gap has an unknown size, although the agents could count it", a.who)
-	case lossless && a.who == 0 && (a.uses != 1 || len(a.written) == 0):
-		return fmt.Errorf("app %d used the device %d times and wrote %d words", a.who, a.uses, len(a.written))
+	case lossless && a.who == 0 && a.uses != 1:
+		return fmt.Errorf("app 0 opened the device %d times in a lossless history, want once", a.uses)
+	case lossless && a.who == 0 && len(a.written) == 0:
+		return errors.New("app 0 wrote nothing in a lossless history")
 	}
 	return nil
 }

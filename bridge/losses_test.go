@@ -363,8 +363,15 @@ func TestTailOfPrintJob(t *testing.T) {
 					b, _ := bridgetest.ReadExactly(to, to.Len())
 					printed += len(b)
 				}
-				if u.Wait(); (printed == job) != c.isWhole || printed+int(u.Status().Lost) < job || c.isWhole && u.Status().Gaps > 0 {
-					t.Errorf("%d bytes are printed: %+v", printed, u.Status())
+				u.Wait()
+				if (printed == job) != c.isWhole {
+					t.Errorf("printed %d of %d bytes, want the whole job: %v", printed, job, c.isWhole)
+				}
+				if lost := int(u.Status().Lost); printed+lost < job {
+					t.Errorf("printed %d bytes and lost %d, want at least %d in total", printed, lost, job)
+				}
+				if c.isWhole && u.Status().Gaps > 0 {
+					t.Errorf("got %d gaps, want none", u.Status().Gaps)
 				}
 				wantTold(t, s, "", "hung up")
 			})

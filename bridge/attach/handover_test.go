@@ -70,8 +70,15 @@ func TestRestartWithSlowApplication(t *testing.T) {
 	}
 	wantRead(t, app, data[30_000:])
 	all.Wait()
-	if s := r.status(); s.Gaps != 0 || s.Lost != 0 || s.Resumed != 3 || s.Received != 200_000 {
-		t.Errorf("%+v", s)
+	s := r.status()
+	if s.Gaps != 0 || s.Lost != 0 {
+		t.Errorf("got %d gaps and %d lost bytes, want none", s.Gaps, s.Lost)
+	}
+	if s.Resumed != 3 {
+		t.Errorf("resumed %d times, want 3", s.Resumed)
+	}
+	if s.Received != 200_000 {
+		t.Errorf("received %d bytes, want 200000", s.Received)
 	}
 }
 

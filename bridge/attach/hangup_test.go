@@ -220,8 +220,15 @@ func TestNeverDoesNotBlockAfterHold(t *testing.T) {
 		}
 		_ = program.SetWriteDeadline(time.Time{})
 		synctest.Wait()
-		if s := b.status(); s.State != use.Waiting || s.Err == nil || s.Lost != size || s.Gaps != 2 {
-			t.Errorf("the status is %+v, want a wait with a cause, and %d bytes lost in the queue and after it", s, size)
+		s := b.status()
+		if s.State != use.Waiting || s.Err == nil {
+			t.Errorf("state = %v with error %v, want waiting with a cause", s.State, s.Err)
+		}
+		if s.Lost != size {
+			t.Errorf("lost %d bytes, want %d", s.Lost, size)
+		}
+		if s.Gaps != 2 {
+			t.Errorf("got %d gaps, want 2: one for the queued data and one for later writes", s.Gaps)
 		}
 		b.endOutage()
 		time.Sleep(5 * time.Second)

@@ -96,7 +96,7 @@ func look[T any](w *lineWorld, f func() T) T {
 func returns[T comparable](want T, f func() T) func() error {
 	return func() error {
 		if have := f(); have != want {
-			return fmt.Errorf("%v, want %v", have, want)
+			return fmt.Errorf("got %v, want %v", have, want)
 		}
 		return nil
 	}

@@ -232,8 +232,15 @@ func TestPTYBothWays(t *testing.T) {
 	b.await(registry.StateInUse)
 	exchange(t, app, b.stick, []byte("again"), []byte("fresh"), func() {})
 	_ = app.Close()
-	if all := b.attacher.Statuses(); len(all) != 1 || all[0].Lost != 0 || all[0].Gaps != 0 || all[0].Sent != 65536+262144+5 {
-		t.Errorf("%+v", all)
+	if all := b.attacher.Statuses(); len(all) != 1 {
+		t.Errorf("got %d attachments, want 1", len(all))
+	} else {
+		if all[0].Lost != 0 || all[0].Gaps != 0 {
+			t.Errorf("got %d lost bytes and %d gaps, want none", all[0].Lost, all[0].Gaps)
+		}
+		if want := uint64(65536 + 262144 + 5); all[0].Sent != want {
+			t.Errorf("sent %d bytes, want %d", all[0].Sent, want)
+		}
 	}
 	if err := b.attacher.Detach(s.ID); err != nil {
 		t.Error(err)

@@ -92,8 +92,18 @@ func TestReplugPTY(t *testing.T) {
 	}
 	exchange("", "dos")
 	// The owner cannot know whether the 3 bytes written just before the unplug arrived, so they may count as lost.
-	if after := publisher.Sessions(); len(before) != 1 || len(after) != 1 || after[0].ID != before[0].ID || after[0].Resumed != 0 || after[0].Lost > 3 {
-		t.Errorf("before %+v, after %+v", before, after)
+	if after := publisher.Sessions(); len(before) != 1 || len(after) != 1 {
+		t.Errorf("got %d sessions before the replug and %d after it, want 1 each", len(before), len(after))
+	} else {
+		if after[0].ID != before[0].ID {
+			t.Errorf("session ID = %v, want it to stay %v", after[0].ID, before[0].ID)
+		}
+		if after[0].Resumed != 0 {
+			t.Errorf("resumed %d times, want 0", after[0].Resumed)
+		}
+		if after[0].Lost > 3 {
+			t.Errorf("lost %d bytes, want at most 3", after[0].Lost)
+		}
 	}
 	_ = r.Close()
 }

@@ -131,8 +131,17 @@ func TestTenReadersAndAStoppedOne(t *testing.T) {
 	}
 	wait.Until(b.t, "ten are left", func() bool { return b.status().Clients == 10 })
 	sessions, s := b.publisher.Sessions(), b.status()
-	if len(sessions) != 1 || sessions[0].Sent != s.Received || s.Received > uint64(len(sent))*11/10 || s.ClientsDropped != 1 || s.Gaps != 0 {
-		t.Errorf("for %d bytes: %+v, %+v", len(sent), sessions, s)
+	if len(sessions) != 1 || sessions[0].Sent != s.Received {
+		t.Errorf("sessions = %+v, want one that has sent %d bytes", sessions, s.Received)
+	}
+	if limit := uint64(len(sent)) * 11 / 10; s.Received > limit {
+		t.Errorf("received %d bytes, want at most %d", s.Received, limit)
+	}
+	if s.ClientsDropped != 1 {
+		t.Errorf("dropped %d clients, want 1", s.ClientsDropped)
+	}
+	if s.Gaps != 0 {
+		t.Errorf("got %d gaps, want none", s.Gaps)
 	}
 }
 
@@ -222,8 +231,21 @@ func TestReadOnly(t *testing.T) {
 			}
 			wait.Until(b.t, "a session", func() bool { return b.status().State == use.Connected })
 			b.hears("telegram", app)
-			if s := b.publisher.Sessions(); len(s) != 1 || !s[0].ReadOnly || s[0].Received != 0 || s[0].Line.Baud == 1200 || b.status().Sent != 0 {
-				t.Errorf("%+v, %+v", s, b.status())
+			if s := b.publisher.Sessions(); len(s) != 1 {
+				t.Errorf("got %d sessions, want 1", len(s))
+			} else {
+				if !s[0].ReadOnly {
+					t.Error("the session is not read-only")
+				}
+				if s[0].Received != 0 {
+					t.Errorf("the owner received %d bytes, want 0", s[0].Received)
+				}
+				if s[0].Line.Baud == 1200 {
+					t.Error("the program changed the baud rate to 1200, want it unchanged")
+				}
+			}
+			if sent := b.status().Sent; sent != 0 {
+				t.Errorf("the consumer sent %d bytes, want 0", sent)
 			}
 		})
 	}

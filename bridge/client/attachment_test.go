@@ -38,8 +38,15 @@ func TestAttachmentSpec(t *testing.T) {
 				t.Errorf("Kind, Where = %q, %q, want %q, %q", s.Kind(), s.Where(), test.kind, test.where)
 			}
 			err := s.Err()
-			if test.want == 0 && err != nil || test.want != 0 && (!errors.Is(err, test.want) || !strings.Contains(err.Error(), test.text)) {
-				t.Errorf("%v, want %v with %q", err, test.want, test.text)
+			switch {
+			case test.want == 0:
+				if err != nil {
+					t.Errorf("Err = %v, want nil", err)
+				}
+			case !errors.Is(err, test.want):
+				t.Errorf("Err = %v, want %v", err, test.want)
+			case !strings.Contains(err.Error(), test.text):
+				t.Errorf("Err = %q, want it to contain %q", err, test.text)
 			}
 			text, err := json.Marshal(s)
 			if err == nil {

@@ -134,8 +134,15 @@ func TestNoAgent(t *testing.T) {
 		_, openErr := c.OpenPort(t.Context(), "a", client.PortOptions{})
 		for _, err := range []error{callErr, openErr} {
 			typed, ok := errors.AsType[*client.NoAgentError](err)
-			if !errors.Is(err, client.ErrNoAgent) || !ok || typed.Socket != socket || err.Error() != "no agent at "+socket+`: start it with "serialspan agent"` {
-				t.Errorf("%s: %v", socket, err)
+			if !errors.Is(err, client.ErrNoAgent) || !ok {
+				t.Errorf("%s: got %v, want a *NoAgentError that matches ErrNoAgent", socket, err)
+				continue
+			}
+			if typed.Socket != socket {
+				t.Errorf("Socket = %q, want %q", typed.Socket, socket)
+			}
+			if want := "no agent at " + socket + `: start it with "serialspan agent"`; err.Error() != want {
+				t.Errorf("error = %q, want %q", err, want)
 			}
 		}
 	}

@@ -19,20 +19,21 @@ func ExampleClient_OpenPort() {
 	// The context applies only to opening the port.
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
+	// An empty Config connects to the agent on this host.
 	opened, err := client.New(client.Config{}).OpenPort(ctx, "shed-generator", client.PortOptions{
 		Mode: &serial.Mode{BaudRate: 9600, DataBits: 7, Parity: serial.EvenParity},
-		Take: client.TakePolite,
+		Take: client.TakePolite, // never take the device from another program
 		Event: func(e client.PortEvent) {
 			if e.Kind == client.PortGap {
-				log.Printf("%d bytes were lost after byte %d", e.Lost, e.Offset)
+				log.Printf("data was lost after %d bytes had been received", e.Offset)
 			}
 		},
 	})
 	switch {
 	case errors.Is(err, client.ErrNoAgent):
-		log.Fatal("start it with `serialspan agent`")
+		log.Fatal("the agent is not running; start it with `serialspan agent`")
 	case errors.Is(err, client.Busy):
-		log.Fatal("somebody else has the device")
+		log.Fatal("another program is using the device")
 	case err != nil:
 		log.Fatal(err)
 	}

@@ -37,8 +37,17 @@ func TestMonitor(t *testing.T) {
 				if e.Kind == capture.Note || e.Kind == capture.Modem {
 					continue
 				}
-				if e.Kind != want.Kind || !bytes.Equal(e.Data, want.Data) || e.Text != want.Text || e.At != want.At {
-					t.Errorf("%+v, want %+v", e, want)
+				if e.Kind != want.Kind {
+					t.Errorf("event kind = %v, want %v", e.Kind, want.Kind)
+				}
+				if !bytes.Equal(e.Data, want.Data) {
+					t.Errorf("event data = %q, want %q", e.Data, want.Data)
+				}
+				if e.Text != want.Text {
+					t.Errorf("event text = %q, want %q", e.Text, want.Text)
+				}
+				if e.At != want.At {
+					t.Errorf("event time = %v, want %v", e.At, want.At)
 				}
 				return
 			}

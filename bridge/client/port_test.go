@@ -71,8 +71,15 @@ func TestOpenPort(t *testing.T) {
 			t.Errorf("settings after the open = %v, want 9600 baud", port.Line())
 		}
 		synctest.Wait()
-		if known, on := p.Modem(); known == 0 || !on.Has(line.CTS) || on.Has(line.DSR) || p.Line().Baud != 9600 {
-			t.Errorf("modem lines %v of %v, line settings %v", on, known, p.Line())
+		known, on := p.Modem()
+		if known == 0 {
+			t.Error("Modem reports no known lines")
+		}
+		if !on.Has(line.CTS) || on.Has(line.DSR) {
+			t.Errorf("modem lines = %v, want CTS on and DSR off", on)
+		}
+		if got := p.Line(); got.Baud != 9600 {
+			t.Errorf("Line = %v, want 9600 baud", got)
 		}
 		if err := errors.Join(p.SetMode(&serial.Mode{BaudRate: 57600}), p.SetDTR(false), p.SetRTS(true), p.Break(250*time.Millisecond)); err != nil {
 			t.Fatal(err)

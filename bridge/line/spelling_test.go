@@ -36,8 +36,11 @@ func FuzzSpellings(f *testing.F) {
 		if strict, notStrict := line.Parse(text); notStrict == nil && s != strict {
 			t.Fatalf("%q: have %v, %v, want %v", text, s, err, strict)
 		}
-		if err != nil && !errors.Is(err, line.ErrSettings) || err == nil && text != "" && s.Check() != nil {
-			t.Fatalf("%q: %+v, %v", text, s, err)
+		if err != nil && !errors.Is(err, line.ErrSettings) {
+			t.Fatalf("UnmarshalText(%q) = %v, want nil or ErrSettings", text, err)
+		}
+		if err == nil && text != "" && s.Check() != nil {
+			t.Fatalf("UnmarshalText(%q) gave %+v, want valid settings", text, s)
 		}
 	})
 }

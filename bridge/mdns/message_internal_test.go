@@ -103,8 +103,17 @@ func TestLegacy(t *testing.T) {
 	if err := m.Unpack(q.responses(all, here, true)[0]); err != nil {
 		t.Fatal(err)
 	}
-	if m.ID != 7 || len(m.Questions) != 1 || m.Answers[0].Header.TTL != lifetimeLegacy || m.Answers[1].Header.Class != dnsmessage.ClassINET {
-		t.Errorf("%+v", m)
+	if m.ID != 7 {
+		t.Errorf("ID = %d, want 7", m.ID)
+	}
+	if len(m.Questions) != 1 {
+		t.Errorf("got %d questions, want 1", len(m.Questions))
+	}
+	if ttl := m.Answers[0].Header.TTL; ttl != lifetimeLegacy {
+		t.Errorf("TTL = %d, want %d", ttl, lifetimeLegacy)
+	}
+	if class := m.Answers[1].Header.Class; class != dnsmessage.ClassINET {
+		t.Errorf("class = %v, want ClassINET without the cache-flush bit", class)
 	}
 }
 

@@ -42,7 +42,7 @@ func TestUnreadableDirectory(t *testing.T) {
 
 	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 	defer cancel()
-	err := pathwatch.Watch(ctx, pathwatch.Existence, func() { t.Error("told of what cannot be watched") }, file)
+	err := pathwatch.Watch(ctx, pathwatch.Existence, func() { t.Error("got a notification for a path that cannot be watched") }, file)
 	if !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), closed) {
 		t.Errorf("Watch(%s) = %v, want a permission error for %s", file, err, closed)
 	}

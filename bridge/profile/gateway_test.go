@@ -37,8 +37,15 @@ var gatewayTexts = map[string]string{
 func TestParseGateway(t *testing.T) {
 	for text, want := range gatewayTexts {
 		g, err := profile.ParseGateway(text)
-		if err == nil && g.String() != want || err != nil && (!strings.Contains(err.Error(), want) || profile.IsGateway(want)) {
-			t.Errorf("%q: %v, %v; want %q", text, g, err, want)
+		switch {
+		case err == nil:
+			if g.String() != want {
+				t.Errorf("ParseGateway(%q) = %q, want %q", text, g, want)
+			}
+		case profile.IsGateway(want):
+			t.Errorf("ParseGateway(%q) failed with %v, want %q", text, err, want)
+		case !strings.Contains(err.Error(), want):
+			t.Errorf("ParseGateway(%q) failed with %q, want an error containing %q", text, err, want)
 		}
 	}
 }

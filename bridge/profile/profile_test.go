@@ -159,8 +159,15 @@ func TestCheck(t *testing.T) {
 			p := named("a", profile.Match{VID: "0658", PID: "0200"})
 			tt.change(&p)
 			err := p.Check()
-			if tt.want == "" && err != nil || tt.want != "" && (!errors.Is(err, profile.ErrProfile) || !strings.Contains(err.Error(), tt.want)) {
-				t.Errorf("Check = %v, want %q", err, tt.want)
+			switch {
+			case tt.want == "":
+				if err != nil {
+					t.Errorf("Check = %v, want nil", err)
+				}
+			case !errors.Is(err, profile.ErrProfile):
+				t.Errorf("Check = %v, want ErrProfile", err)
+			case !strings.Contains(err.Error(), tt.want):
+				t.Errorf("Check = %q, want it to contain %q", err, tt.want)
 			}
 		})
 	}

@@ -54,8 +54,17 @@ func TestKinds(t *testing.T) {
 
 func TestNameProblemQuotesWholeCharacter(t *testing.T) {
 	all := profile.Choice{Name: "Küche"}.Problems()
-	if len(all) != 1 || all[0].Object != "name" || !strings.Contains(all[0].Cause, "'ü'") || !strings.HasPrefix(all[0].Next, "use ASCII") {
-		t.Errorf("problems: %#v", all)
+	if len(all) != 1 {
+		t.Fatalf("problems = %#v, want one", all)
+	}
+	if all[0].Object != "name" {
+		t.Errorf("object = %q, want name", all[0].Object)
+	}
+	if !strings.Contains(all[0].Cause, "'ü'") {
+		t.Errorf("cause = %q, want it to quote 'ü'", all[0].Cause)
+	}
+	if !strings.HasPrefix(all[0].Next, "use ASCII") {
+		t.Errorf("next step = %q, want advice to use ASCII", all[0].Next)
 	}
 }
 

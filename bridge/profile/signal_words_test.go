@@ -30,8 +30,17 @@ func TestParseSignal(t *testing.T) {
 	} {
 		have, recipe, err := profile.ParseSignal(strings.Fields(test.words))
 		refused := test.steps == nil && test.recipe == ""
-		if !reflect.DeepEqual(have, test.steps) || recipe != test.recipe || refused != errors.Is(err, profile.ErrProfile) || !refused && err != nil {
-			t.Errorf("%q: %+v, %q, %v", test.words, have, recipe, err)
+		if !reflect.DeepEqual(have, test.steps) {
+			t.Errorf("%q: steps = %+v, want %+v", test.words, have, test.steps)
+		}
+		if recipe != test.recipe {
+			t.Errorf("%q: recipe = %q, want %q", test.words, recipe, test.recipe)
+		}
+		if refused && !errors.Is(err, profile.ErrProfile) {
+			t.Errorf("%q: error = %v, want ErrProfile", test.words, err)
+		}
+		if !refused && err != nil {
+			t.Errorf("%q: error = %v, want nil", test.words, err)
 		}
 	}
 }

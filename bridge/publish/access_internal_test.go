@@ -329,8 +329,17 @@ func TestPathRuleCatchesRadio(t *testing.T) {
 			g := newGuarded(t, rule)
 			g.plug(dongle).access()
 			found := g.accessProblems()
-			if want == "" && len(found) > 0 || want != "" && (len(found) != 1 || found[0].Code != problem.RuleWrongKind || !strings.Contains(found[0].Cause, want)) {
-				t.Errorf("%+v: %v, want %q", rule, found, want)
+			switch {
+			case want == "":
+				if len(found) > 0 {
+					t.Errorf("%+v: problems = %v, want none", rule, found)
+				}
+			case len(found) != 1:
+				t.Errorf("%+v: problems = %v, want one", rule, found)
+			case found[0].Code != problem.RuleWrongKind:
+				t.Errorf("%+v: code = %v, want %v", rule, found[0].Code, problem.RuleWrongKind)
+			case !strings.Contains(found[0].Cause, want):
+				t.Errorf("%+v: cause = %q, want it to contain %q", rule, found[0].Cause, want)
 			}
 			if g.plug(lockAt(0)).access(); len(g.accessProblems()) > 0 {
 				t.Errorf("%+v: problems with a plain adapter = %v, want none", rule, g.accessProblems())

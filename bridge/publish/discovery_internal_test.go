@@ -146,8 +146,11 @@ func TestRenamedNode(t *testing.T) {
 				}
 			}
 			for _, one := range h.p.Ports() {
-				if one.Device == "" && one.Path == path || one.Hardware.VID == zwaveVID && one.Skip != SkipNotInDev {
-					t.Errorf("a port without a node is listed as %+v", one)
+				if one.Device == "" && one.Path == path {
+					t.Errorf("the unpublished port %+v has the path of the Zigbee stick's device node", one)
+				}
+				if one.Hardware.VID == zwaveVID && one.Skip != SkipNotInDev {
+					t.Errorf("Skip of the Z-Wave stick = %q, want %q", one.Skip, SkipNotInDev)
 				}
 			}
 		})

@@ -118,8 +118,15 @@ func TestGatewayReload(t *testing.T) {
 			g.Update(profile.Policy{Rules: []profile.Rule{rule}})
 			g.pass(40 * time.Second)
 			_, dials := g.latest()
-			if got := g.problems(); dials != wantDials || g.Device("radio").Hardware.Path != address || !strings.Contains(got, wantProblem) || (got == "") != (wantProblem == "") {
-				t.Errorf("%+v: %d dials, problems %q, %+v", rule, dials, got, g.Device("radio"))
+			got := g.problems()
+			if dials != wantDials {
+				t.Errorf("%+v: got %d dials, want %d", rule, dials, wantDials)
+			}
+			if path := g.Device("radio").Hardware.Path; path != address {
+				t.Errorf("%+v: path = %q, want %q", rule, path, address)
+			}
+			if !strings.Contains(got, wantProblem) || (got == "") != (wantProblem == "") {
+				t.Errorf("%+v: problems = %q, want %q", rule, got, wantProblem)
 			}
 		}
 		const expect = 30 * time.Second

@@ -117,8 +117,17 @@ func TestGatewayIdleClose(t *testing.T) {
 		wantRead(t, second, "held")
 		_, _ = second.Write([]byte("next"))
 		wantRead(t, app, "lastnext")
-		if s := g.Only(); dials != 2 || s.Gaps != 1 || time.Since(began) > 100*time.Millisecond || g.problems() != "" {
-			t.Errorf("%d dials, %d gaps, after %v; problems %q", dials, s.Gaps, time.Since(began), g.problems())
+		if s := g.Only(); s.Gaps != 1 {
+			t.Errorf("got %d gaps, want 1", s.Gaps)
+		}
+		if dials != 2 {
+			t.Errorf("got %d dials, want 2", dials)
+		}
+		if took := time.Since(began); took > 100*time.Millisecond {
+			t.Errorf("the exchange after the reconnect took %v, want at most 100ms", took)
+		}
+		if got := g.problems(); got != "" {
+			t.Errorf("problems = %q, want none", got)
 		}
 		if _, err := g.Publisher.Replug("radio"); err != nil {
 			t.Fatal(err)
@@ -192,8 +201,14 @@ func TestRawGatewayHasOnlyBytes(t *testing.T) {
 			t.Errorf("Publish with line settings = %v, want Unsupported", err)
 		}
 		port, err := g.Publisher.Publish(g.Ctx, "socket://ESP:23", profile.Choice{Name: "radio"})
-		if err != nil || port.Device != "radio" || port.Why != "" || port.Rule != `- {connect: "tcp://esp:23", name: "radio"}` {
-			t.Fatalf("publish: %+v, %v", port, err)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if port.Device != "radio" || port.Why != "" {
+			t.Fatalf("Publish = %+v, want the device radio and an empty Why", port)
+		}
+		if want := `- {connect: "tcp://esp:23", name: "radio"}`; port.Rule != want {
+			t.Fatalf("rule = %s, want %s", port.Rule, want)
 		}
 		if _, err := g.Publisher.Publish(g.Ctx, "rfc2217://esp:23", profile.Choice{}); !errors.Is(err, client.Exists) {
 			t.Errorf("Publish under a second scheme = %v, want Exists", err)

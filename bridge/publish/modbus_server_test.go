@@ -130,11 +130,23 @@ func TestModbusServer(t *testing.T) {
 		reader.Close()
 		g.pass(time.Minute)
 		d, units := g.Device("radio"), g.Publisher.ModbusUnits()
-		if d.Line != "" || d.RuleLine != "" || strings.Join(d.Capabilities, " ") != session.CapabilityModbus || g.problems() != "" {
-			t.Errorf("device %+v, problems %q", d, g.problems())
+		if d.Line != "" || d.RuleLine != "" {
+			t.Errorf("Line, RuleLine = %q, %q, want both empty", d.Line, d.RuleLine)
 		}
-		if _, dials := g.latest(); dials != 1 || server.requests() != 9 || len(units) != 3 || units[0].Answers != 3 || units[2].Answers != 3 {
-			t.Errorf("%d dials, %d requests; counts %+v", dials, server.requests(), units)
+		if strings.Join(d.Capabilities, " ") != session.CapabilityModbus {
+			t.Errorf("capabilities = %q, want only %s", d.Capabilities, session.CapabilityModbus)
+		}
+		if got := g.problems(); got != "" {
+			t.Errorf("problems = %q, want none", got)
+		}
+		if _, dials := g.latest(); dials != 1 {
+			t.Errorf("got %d dials, want 1", dials)
+		}
+		if n := server.requests(); n != 9 {
+			t.Errorf("the server got %d requests, want 9", n)
+		}
+		if len(units) != 3 || units[0].Answers != 3 || units[2].Answers != 3 {
+			t.Errorf("units = %+v, want three, with 3 responses each from the first and the last", units)
 		}
 	})
 }
@@ -386,8 +398,14 @@ func TestGatewayInTheWrongModbusMode(t *testing.T) {
 				g.ask(program, readRegister(1, 0), wait)
 			}
 			got := g.problems()
-			if !strings.Contains(got, test.cause) || !strings.Contains(got, test.next) || strings.Contains(got, "\n") || (got == "") != (test.cause == "") {
-				t.Errorf("%s after %d requests: problems %q, want one with %q and %q", test.address, test.requests, got, test.cause, test.next)
+			if !strings.Contains(got, test.cause) || !strings.Contains(got, test.next) {
+				t.Errorf("%s after %d requests: problems = %q, want %q and %q", test.address, test.requests, got, test.cause, test.next)
+			}
+			if strings.Contains(got, "\n") {
+				t.Errorf("%s after %d requests: problems = %q, want at most one", test.address, test.requests, got)
+			}
+			if (got == "") != (test.cause == "") {
+				t.Errorf("%s after %d requests: problems = %q, want a problem: %v", test.address, test.requests, got, test.cause != "")
 			}
 			if g.pass(61 * time.Second); g.problems() != "" {
 				t.Errorf("%s: problems a minute later = %q, want none", test.address, g.problems())

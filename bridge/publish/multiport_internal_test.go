@@ -97,8 +97,11 @@ func TestEachTTYIsADevice(t *testing.T) {
 		devices := m.serves("at first", quad(serial, "1-2", 0), "a-2=0 a-3=1 a-4=2 a=3")
 		for one, a := range devices {
 			for other, b := range devices {
-				if one != other && (a.Hardware == b.Hardware || a.Hardware.IsSameStick(b.Hardware)) || a.HasTwin {
-					m.t.Errorf("a member may take %s for %s: %+v, %+v", one, other, a, b)
+				if one != other && (a.Hardware == b.Hardware || a.Hardware.IsSameStick(b.Hardware)) {
+					m.t.Errorf("%s and %s have the hardware %+v and %+v, want them distinguishable", one, other, a.Hardware, b.Hardware)
+				}
+				if a.HasTwin {
+					m.t.Errorf("%s: HasTwin = true, want false", one)
 				}
 			}
 		}

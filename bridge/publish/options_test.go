@@ -103,8 +103,15 @@ func TestPublishRefusesOptions(t *testing.T) {
 			w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{test.rule}}}, bridgetest.Zwave)
 			defer w.Close()
 			_, err := w.Publisher.Publish(t.Context(), bridgetest.Zwave.Path, profile.Choice{Options: test.options})
-			if test.want == "" && err != nil || test.want != "" && (!errors.Is(err, client.Invalid) || !strings.Contains(err.Error(), test.want)) {
-				t.Errorf("%+v: %v, want %q", test.options, err, test.want)
+			switch {
+			case test.want == "":
+				if err != nil {
+					t.Errorf("Publish(%+v) = %v, want nil", test.options, err)
+				}
+			case !errors.Is(err, client.Invalid):
+				t.Errorf("Publish(%+v) = %v, want Invalid", test.options, err)
+			case !strings.Contains(err.Error(), test.want):
+				t.Errorf("Publish(%+v) = %q, want it to contain %q", test.options, err, test.want)
 			}
 			if by := w.Publisher.Ports()[0].By; (by == client.ByCommand) != (err == nil) {
 				t.Errorf("Publish(%+v) = %v and By = %s, want %s only after success", test.options, err, by, client.ByCommand)

@@ -321,16 +321,24 @@ func (h *household) command(s *ownedStick) {
 	if err != nil {
 		h.tell("refused", s.Hardware.Serial, said, err)
 		if old == nil {
-			h.fail("no other stick has the name")
+			h.fail("Publish failed with %v, want success, since no other stick has the name", err)
 		}
-		if r, isSure := h.ruleOf(old); !old.isPlugged && isSure && (r.flags == flags{} || !strings.Contains(err.(*client.Error).Next, s.Hardware.Serial)) {
-			h.fail("the old stick has nothing from a rule, or the refusal lacks the new match")
+		if r, isSure := h.ruleOf(old); !old.isPlugged && isSure {
+			if r.flags == (flags{}) {
+				h.fail("Publish failed with %v, want success, since the old stick has no settings from a rule", err)
+			}
+			if next := err.(*client.Error).Next; !strings.Contains(next, s.Hardware.Serial) {
+				h.fail("advice = %q, want a match for %s", next, s.Hardware.Serial)
+			}
 		}
 		return
 	}
 	h.tell("publish", s.Hardware.Serial, said)
-	if port.Device == "" || said.name != "" && port.Device != said.name || said.name == "" && s.name != "" && port.Device != s.name {
-		h.fail("the device is %q, and was %q", port.Device, s.name)
+	if port.Device == "" {
+		h.fail("Publish succeeded, but the port has no device name")
+	}
+	if want := cmp.Or(said.name, s.name); want != "" && port.Device != want {
+		h.fail("device = %q, want %q", port.Device, want)
 	}
 	if s.name != "" && s.name != port.Device {
 		h.tell("rename")
@@ -341,7 +349,7 @@ func (h *household) command(s *ownedStick) {
 	if old != nil {
 		h.tell("replace", old.Hardware.Serial)
 		if old.isPlugged || !port.Changes.Replaced {
-			h.fail("a plugged-in stick has lost its name, or the answer is silent: %+v", port.Changes)
+			h.fail("old stick plugged in: %v, changes: %+v; want it unplugged, and Replaced set", old.isPlugged, port.Changes)
 		}
 		if r, isSure := h.ruleOf(old); isSure {
 			wantSettings(h, port, said.or(old.given).or(s.given).or(r.flags))
@@ -368,8 +376,11 @@ func (h *household) unpublish(s *ownedStick) {
 	}
 	port, err := h.Publisher.Unpublish(h.T.Context(), what)
 	h.tell("unpublish", s.Hardware.Serial, err)
-	if err != nil && !hasRule || port.Device != "" && (!hasRule || s.name == "") {
-		h.fail("the port is published as %q", port.Device)
+	if err != nil && !hasRule {
+		h.fail("Unpublish of a port without a rule = %v, want nil", err)
+	}
+	if port.Device != "" && (!hasRule || s.name == "") {
+		h.fail("device after Unpublish = %q, want none", port.Device)
 	}
 	if err == nil {
 		s.given, s.isUnpublished = flags{}, s.isUnpublished || !hasRule
@@ -389,7 +400,7 @@ func (h *household) followNames(mayRename bool) {
 			continue
 		}
 		if !mayRename {
-			h.fail("%s was %q, and is %q", s.Hardware.Serial, s.name, names[s])
+			h.fail("%s was renamed from %q to %q, want no rename", s.Hardware.Serial, s.name, names[s])
 		}
 		r, _ := h.ruleOf(s)
 		for _, old := range h.sticks {
@@ -483,8 +494,12 @@ func (h *household) hasSettings(s *ownedStick, want flags) bool {
 
 // wantSettings checks the port against the line and expect settings that are nonzero in want.
 func wantSettings(h *household, port client.SerialPort, want flags) {
-	if have := port.Settings; !want.line.IsZero() && have.Line.Value != want.line.String() || want.expect > 0 && have.Expect.Value != want.expect.String() {
-		h.fail("%s has %+v, want %+v", port.Device, have, want)
+	have := port.Settings
+	if !want.line.IsZero() && have.Line.Value != want.line.String() {
+		h.fail("%s: line = %s, want %v", port.Device, have.Line.Value, want.line)
+	}
+	if want.expect > 0 && have.Expect.Value != want.expect.String() {
+		h.fail("%s: expect = %s, want %v", port.Device, have.Expect.Value, want.expect)
 	}
 }
 
@@ -494,8 +509,11 @@ func (h *household) check(s *ownedStick) {
 	}
 	own, _ := h.ruleOf(s)
 	isWanted := h.publish == profile.PublishAll || own.match != profile.Match{} || s.given != flags{}
-	if s.isUnpublished && s.name != "" || !s.isUnpublished && isWanted && s.name == "" {
-		h.fail("%s is published as %q", s.Hardware.Serial, s.name)
+	if s.isUnpublished && s.name != "" {
+		h.fail("%s is published as %q, want it unpublished", s.Hardware.Serial, s.name)
+	}
+	if !s.isUnpublished && isWanted && s.name == "" {
+		h.fail("%s is unpublished, want it published", s.Hardware.Serial)
 	}
 	if s.name == "" {
 		return

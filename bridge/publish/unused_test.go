@@ -43,8 +43,18 @@ func TestCloseUnused(t *testing.T) {
 		<-time.After(time.Second)
 		_ = app.Close()
 		<-time.After(time.Minute)
-		if d := w.Device("stick"); isOpen() || w.Opens != 2 || d.State != registry.StateAvailable || w.Publisher.Totals()["stick"].Gaps > 0 {
-			t.Errorf("after the last consumer: open %v, %d opens, %+v, %+v", isOpen(), w.Opens, d, w.Publisher.Totals())
+		d := w.Device("stick")
+		if isOpen() {
+			t.Error("the port is still open after the last consumer closed")
+		}
+		if w.Opens != 2 {
+			t.Errorf("got %d opens, want 2", w.Opens)
+		}
+		if d.State != registry.StateAvailable {
+			t.Errorf("state = %v, want available", d.State)
+		}
+		if gaps := w.Publisher.Totals()["stick"].Gaps; gaps > 0 {
+			t.Errorf("got %d gaps, want none", gaps)
 		}
 	})
 }

@@ -34,8 +34,16 @@ func TestTurnedAwayClientIsAProblem(t *testing.T) {
 			if p.IsZero() == c.isProblem || len(turned.clients) > maxRefusedClients {
 				t.Errorf("%s: problem %q with %d tracked clients, want a problem: %v, and at most %d clients", name, p, len(turned.clients), c.isProblem, maxRefusedClients)
 			}
-			if c.isProblem && (p.Code != problem.ClientTurnedAway || !strings.HasPrefix(p.Cause, "a client at 192.0.2.1 has waited") || !strings.Contains(p.Next, "max_clients")) {
-				t.Errorf("%s: %s %q", name, p.Code, p)
+			if c.isProblem {
+				if p.Code != problem.ClientTurnedAway {
+					t.Errorf("%s: code = %s, want %s", name, p.Code, problem.ClientTurnedAway)
+				}
+				if want := "a client at 192.0.2.1 has waited"; !strings.HasPrefix(p.Cause, want) {
+					t.Errorf("%s: cause = %q, want the prefix %q", name, p.Cause, want)
+				}
+				if !strings.Contains(p.Next, "max_clients") {
+					t.Errorf("%s: next step = %q, want it to mention max_clients", name, p.Next)
+				}
 			}
 			time.Sleep(min(max(2*c.pause, retryQuiet), refusalGap) + time.Millisecond)
 			if p := turned.problem(); !p.IsZero() {
