@@ -378,6 +378,7 @@ func (h *history) startOwner() {
 	if h.isGateway {
 		one.Match = profile.Match{Path: gatewayPath}
 	}
+
 	p := publish.New(publish.Config{
 		Policy: profile.Policy{Rules: []profile.Rule{one}},
 		Ports: publish.Ports{
@@ -402,6 +403,7 @@ func (h *history) startOwner() {
 		Window:       h.window,
 		PollInterval: 400 * time.Millisecond,
 	})
+
 	h.ownerCtx, h.ownerStop = context.WithCancel(h.ctx)
 	ctx := h.ownerCtx
 	h.owner.Go(func() { _ = p.Run(ctx) })
@@ -419,6 +421,7 @@ func (h *history) dialGateway(ctx context.Context, _, _ string) (net.Conn, error
 	if err != nil {
 		return nil, err
 	}
+
 	near, far := bridgetest.NewStreams(1 << 20)
 	h.running.Go(func() {
 		_, _ = io.Copy(far, tty)
@@ -548,12 +551,14 @@ func (a *app) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
+
 		a.h.stick.mu.Lock()
 		before := a.h.stick.sent
 		if !time.Now().After(a.h.stick.cutUntil) { // later words are still on their way from the gateway
 			before = a.h.stick.sentAtCut
 		}
 		a.h.stick.mu.Unlock()
+
 		// Advance virtual time, so that it is clear whether a word was sent before or after the open.
 		time.Sleep(time.Microsecond)
 		stream, err := a.open(standstill.WithHold(ctx, a.agent.pass))
@@ -611,6 +616,7 @@ func (a *app) use(stream port, before uint16) {
 	var reader sync.WaitGroup
 	missing := 0
 	reader.Go(func() { missing = a.read(stream, before) })
+
 	for writes := 0; ; writes++ {
 		a.mu.Lock()
 		on, quiet, silence := a.wanted, a.quiet, time.Since(a.heard)
@@ -625,6 +631,7 @@ func (a *app) use(stream port, before uint16) {
 		if a.h.closesPort(writes, silence) {
 			break
 		}
+
 		if t, ok := stream.(terminalPort); ok {
 			t.awaitAgent()
 		}
@@ -638,6 +645,7 @@ func (a *app) use(stream port, before uint16) {
 		if _, err := stream.Write(chunk); err != nil {
 			break
 		}
+
 		a.set(func() {
 			for n := first + 1; n <= a.number; n++ {
 				a.written, a.times = append(a.written, n), append(a.times, span{began, time.Now()})
@@ -645,9 +653,11 @@ func (a *app) use(stream port, before uint16) {
 		})
 		time.Sleep(time.Duration(a.rng.IntN(150)) * time.Millisecond)
 	}
+
 	_ = stream.Close()
 	a.set(func() { a.paused, a.port = false, nil })
 	reader.Wait()
+
 	s := stream.Status()
 	if missing > 0 && s.Gaps == 0 {
 		a.fail("%d words of the device are missing without a gap", missing)
@@ -673,6 +683,7 @@ func (a *app) read(stream io.Reader, before uint16) (missing int) {
 			a.changed.Wait()
 		}
 		a.mu.Unlock()
+
 		n, err := stream.Read(buf)
 		a.set(func() { a.heard = time.Now() })
 		for _, c := range buf[:n] {
@@ -713,12 +724,14 @@ func (h *history) live() error {
 		h.apps[i] = a
 		h.running.Go(func() { a.run(h.ctx) })
 	}
+
 	h.apps[0].set(func() { h.apps[0].wanted = true })
 	time.Sleep(300 * time.Millisecond)
 	for range 3 + h.rng.IntN(10) {
 		h.step()
 		time.Sleep(time.Duration(h.rng.IntN(400)) * time.Millisecond)
 	}
+
 	err := h.settle()
 	h.stop()
 	for _, a := range h.apps {
@@ -742,6 +755,7 @@ func (h *history) step() {
 	if h.isRough {
 		h.beginLastingFault()
 	}
+
 	kinds := 6
 	if !h.lossless {
 		kinds = 12
@@ -848,6 +862,7 @@ func (h *history) restartAgent() {
 	if !ok {
 		return
 	}
+
 	var downtime time.Duration
 	if h.isRough {
 		isOld = false
@@ -857,6 +872,7 @@ func (h *history) restartAgent() {
 	h.mu.Lock()
 	h.restarted = time.Now().Add(downtime)
 	h.mu.Unlock()
+
 	p.restart(downtime, func(s *use.Saved) {
 		if isOld && s.Past != nil && !s.Past.WasOff { // 0.3.0 never defers a hang-up
 			s.Past = nil
@@ -875,10 +891,12 @@ func (h *history) pauseAgent(d time.Duration) {
 	a.agent.shut()
 	h.each(func(s *bridgetest.Stream) { s.In.Freeze(); s.Out.Freeze() })
 	h.pauses = append(h.pauses, span{time.Now(), time.Now().Add(d)})
+
 	for range 4 {
 		time.Sleep(d / 4)
 		h.stick.send(h.rng.IntN(10))
 	}
+
 	a.mu.Lock()
 	p := a.port
 	a.mu.Unlock()
@@ -886,6 +904,7 @@ func (h *history) pauseAgent(d time.Duration) {
 	if keepsPort && d > standstill.MinPause && p.Status().State == use.Holding {
 		h.wantsTold = append(h.wantsTold, "app 0: the host of {program} was suspended")
 	}
+
 	a.agent.open()
 	synctest.Wait()
 }
@@ -900,12 +919,14 @@ func (h *history) settle() error {
 			h.apps[0].fail("%v", err)
 		}
 	}
+
 	for _, a := range h.apps {
 		a.set(func() { a.quiet = true })
 	}
 	time.Sleep(2*historyHold + 3*time.Second)
 	h.stick.send(1) // a final word reveals any missing ones before it
 	time.Sleep(time.Second)
+
 	a := h.apps[0]
 	a.mu.Lock()
 	p, isTerminal := a.port.(terminalPort)
@@ -917,11 +938,13 @@ func (h *history) settle() error {
 			a.fail("still connected after its Zigbee stick was replugged, want a hang-up")
 		}
 	}
+
 	for _, a := range h.apps {
 		a.set(func() { a.wanted = false })
 	}
 	time.Sleep(historyHold + 3*time.Second)
 	synctest.Wait()
+
 	h.stick.mu.Lock()
 	defer h.stick.mu.Unlock()
 	for _, a := range h.apps {
@@ -929,6 +952,7 @@ func (h *history) settle() error {
 			return err
 		}
 	}
+
 	for _, text := range h.wantsTold {
 		if !strings.Contains(h.story(), text) {
 			return fmt.Errorf("no incident says %q", text)
@@ -964,6 +988,7 @@ func (a *app) compare(got []uint16, knowsAll bool) error {
 	if err := a.checkAges(); err != nil {
 		return err
 	}
+
 	there := map[uint16]bool{}
 	for i, n := range got {
 		if i > 0 && n <= got[i-1] {
@@ -971,6 +996,7 @@ func (a *app) compare(got []uint16, knowsAll bool) error {
 		}
 		there[n] = true
 	}
+
 	missing := 0
 	for i, n := range a.written {
 		if !there[n] {
@@ -979,6 +1005,7 @@ func (a *app) compare(got []uint16, knowsAll bool) error {
 			return fmt.Errorf("the device got word %d of app %d, which was written at %v", n, a.who, a.times[i].from.Sub(a.h.began))
 		}
 	}
+
 	// A gateway's socket may lose the bytes of a program that has left. Then only the owner can count them.
 	// The same applies to an unplugged stick, if the program closes just as its stream breaks.
 	mayMissReport := a.h.isGateway || (a.h.hides && !a.h.keepsPortOpen())
@@ -986,6 +1013,7 @@ func (a *app) compare(got []uint16, knowsAll bool) error {
 	if atOwner := a.h.atOwner.toDevice; mayMissReport && !knowsAll {
 		toDevice.bytes, toDevice.counted, lost = toDevice.bytes+atOwner.bytes, toDevice.counted+atOwner.counted, lost+uint64(atOwner.bytes)
 	}
+
 	switch {
 	case lossless && missing > 0:
 		return fmt.Errorf("app %d: %d of %d words are missing in a lossless history", a.who, missing, len(a.written))

@@ -47,12 +47,14 @@ func playScene(t *testing.T, rule profile.Rule, play func(*testing.T, *scene)) {
 			rule.Match.VID = "0658"
 		}
 		config.Policy.Rules = []profile.Rule{rule}
+
 		s.way.shut()
 		mu.Lock()
 		s.World = bridgetest.NewWorld(t, config, bridgetest.Zwave)
 		mu.Unlock()
 		s.way.open()
 		defer s.Close()
+
 		time.Sleep(time.Second)
 		play(t, s)
 	})
@@ -149,10 +151,12 @@ func TestWayToGatewayIsCut(t *testing.T) {
 					_ = u.Send([]byte(c.write))
 					time.Sleep(min(left, 5*time.Second))
 				}
+
 				problems := strings.Join(s.Publisher.Problems(), "\n")
 				if strings.Contains(problems, "silent") || strings.Contains(problems, "gateway") != (c.cut > 2*time.Second) {
 					t.Errorf("problems = %q, want none about silence, and one about the gateway only after 2 s", problems)
 				}
+
 				s.way.open()
 				time.Sleep(6 * time.Second)
 				got, connections := s.atGateway()
@@ -271,11 +275,13 @@ func TestConsumerStandsStill(t *testing.T) {
 		s.Set(func() { s.Down = true })
 		s.Cut()
 		time.Sleep(22 * time.Second)
+
 		s.agent.open()
 		_ = u.Send([]byte("open")) // stands for data that the program wrote during the pause
 		time.Sleep(3 * time.Second)
 		s.Set(func() { s.Down = false })
 		time.Sleep(3 * time.Second)
+
 		if status := u.Status(); status.State != use.Connected || status.Lost != 4 {
 			t.Errorf("status = %+v, want connected with 4 bytes lost", status)
 		}
@@ -299,16 +305,19 @@ func TestOwnerStandsStill(t *testing.T) {
 		open, _ := session.AppendOpen(nil, session.Open{Protocol: session.Protocol, Device: "stick", ID: session.ID{1}, Window: 1000})
 		_, _ = conn.Write(open)
 		synctest.Wait()
+
 		agent.shut()
 		h.each((*bridgetest.Stream).Cut)
 		time.Sleep(22 * time.Second)
 		agent.open()
+
 		time.Sleep(historyHold - time.Second)
 		before := len(h.publisher.Sessions())
 		time.Sleep(2 * time.Second)
 		if after := len(h.publisher.Sessions()); before != 1 || after != 0 || !strings.Contains(h.story(), "the device's host was suspended") {
 			t.Errorf("%d sessions before the hold time expired and %d after, want 1 and 0, and an incident about the suspension:\n%s", before, after, h.story())
 		}
+
 		h.stop()
 		h.owner.Wait()
 	})
@@ -351,6 +360,7 @@ func TestTailOfPrintJob(t *testing.T) {
 				u, next := s.open(use.Options{IsUnhurried: true}), make(chan struct{})
 				_ = u.Send(make([]byte, job))
 				s.Running.Go(func() { u.Finish(u.HoldTime(), next) })
+
 				if time.Sleep(30 * time.Second); c.meanwhile != nil {
 					c.meanwhile(s, next)
 				}
@@ -358,11 +368,13 @@ func TestTailOfPrintJob(t *testing.T) {
 				if u.View().Over == c.isWhole {
 					t.Errorf("view after a minute = %+v, want Over = %v", u.View(), !c.isWhole)
 				}
+
 				printed := 0
 				for to := s.Port(bridgetest.Zwave.Path).ToDevice; to.Len() > 0; time.Sleep(time.Second) {
 					b, _ := bridgetest.ReadExactly(to, to.Len())
 					printed += len(b)
 				}
+
 				u.Wait()
 				if (printed == job) != c.isWhole {
 					t.Errorf("printed %d of %d bytes, want the whole job: %v", printed, job, c.isWhole)

@@ -23,11 +23,13 @@ func TestAssistOverRestart(t *testing.T) {
 	r.start()
 	app := r.open()
 	r.becomes(use.Connected)
+
 	mustWrite(t, app, []byte(zwaveAsk[:2]))
 	r.restart()
 	mustWrite(t, app, []byte(zwaveAsk[2:]))
 	wantRead(t, app, []byte(zwaveACK))
 	wantRead(t, r.stick, []byte(zwaveAsk))
+
 	mustWrite(t, r.stick, []byte(zwaveACK+zwaveHome))
 	wantRead(t, r.stick, []byte(zwaveACK))
 	wantRead(t, app, []byte(zwaveHome))

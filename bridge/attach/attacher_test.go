@@ -27,12 +27,14 @@ func TestAttach(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer taken.Close()
+
 	first := client.AttachmentSpec{Device: "lab", PTY: client.File{Link: ours}}
 	for range 2 { // attaching it again changes nothing
 		if s, err := b.attacher.Attach(first, attach.Requester{}); err != nil || s.ID != ours || s.State != use.Ready {
 			t.Fatalf("Attach = %+v, %v, want a ready attachment with ID %q", s, err, ours)
 		}
 	}
+
 	tests := []struct {
 		name string
 		spec client.AttachmentSpec
@@ -60,9 +62,11 @@ func TestAttach(t *testing.T) {
 			}
 		})
 	}
+
 	if text, err := os.ReadFile(file); err != nil || string(text) != "precious" {
 		t.Errorf("the existing file contains %q (error %v), want it unchanged", text, err)
 	}
+
 	if err := b.attacher.Detach("two"); !errors.Is(err, attach.ErrNoAttachment) {
 		t.Errorf("Detach of an unknown ID = %v, want ErrNoAttachment", err)
 	}
@@ -83,6 +87,7 @@ func TestAttachBeforeRun(t *testing.T) {
 			t.Fatalf("Attach before Run = %+v, %v, want a ready attachment that is still starting", s, err)
 		}
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)
 	go func() { done <- a.Run(ctx) }()
@@ -91,6 +96,7 @@ func TestAttachBeforeRun(t *testing.T) {
 		_, err := os.Lstat(link)
 		return err == nil && !a.Statuses()[0].IsStarting && a.Statuses()[1].State == use.Failed
 	})
+
 	cancel()
 	if err := <-done; err != nil {
 		t.Error(err)

@@ -75,6 +75,7 @@ func TestSecondClientTakesOver(t *testing.T) {
 		}
 		second := b.connect()
 		exchange(t, first, b.stick, everyByte(1, 65536), everyByte(2, 65536), func() {})
+
 		began := time.Now()
 		b.says(second, "second")
 		b.isClosed("the first client", first)
@@ -106,6 +107,7 @@ func TestProbeOfFreePort(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer user.Close()
+
 		for i := range 20 {
 			b.probe(time.Duration(i) * 5 * time.Millisecond) // stay under 100 ms, after which a silent client opens the device
 		}
@@ -113,6 +115,7 @@ func TestProbeOfFreePort(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second)
+
 		if n := b.attacher.Browsers(); n != 1 {
 			t.Errorf("%d browsers were refused, want 1", n)
 		}
@@ -132,17 +135,20 @@ func TestClientComesBackInOutage(t *testing.T) {
 	address := b.listen("")
 	before := b.dial(address)
 	b.says(before, "before")
+
 	b.reach(false, true)
 	if _, err := before.Write([]byte("in vain")); err != nil {
 		t.Fatal(err)
 	}
 	wait.Until(b.t, "the agent has taken it", func() bool { return b.attacher.Statuses()[0].Sent == uint64(len("before"+"in vain")) })
+
 	again := b.dial(address)
 	if _, err := again.Write([]byte("again")); err != nil {
 		t.Fatal(err)
 	}
 	b.isClosed("the client before", before)
 	wait.Until(b.t, "what it wrote is given up", func() bool { return b.attacher.Statuses()[0].Gaps == 1 })
+
 	b.reach(true, false)
 	if have, err := bridgetest.ReadExactly(b.stick, 5); err != nil || string(have) != "again" {
 		t.Errorf("the device got %q, %v, want again", have, err)
@@ -151,6 +157,7 @@ func TestClientComesBackInOutage(t *testing.T) {
 	if s := b.attacher.Statuses()[0]; s.Gaps != 1 || s.Lost < uint64(len("in vain")) {
 		t.Errorf("status = %+v, want one gap that includes the first client's pending data", s)
 	}
+
 	b.reach(false, true)
 	_ = again.Close()
 	third := b.dial(address)
@@ -177,6 +184,7 @@ func TestBusyOfListener(t *testing.T) {
 		_ = first.Close()
 		b.says(b.dial(address), "next")
 	})
+
 	t.Run("wait", func(t *testing.T) {
 		spec := anyTCPPort
 		spec.Busy = profile.BusyWait
@@ -184,6 +192,7 @@ func TestBusyOfListener(t *testing.T) {
 		onVirtualBench(t, spec, func(t *testing.T, b *virtualBench) {
 			first := b.connect()
 			b.says(first, "first")
+
 			left, second := b.connect(), b.connect()
 			for conn, text := range map[net.Conn]string{left: "left", second: "second"} {
 				if _, err := conn.Write([]byte(text)); err != nil {
@@ -192,6 +201,7 @@ func TestBusyOfListener(t *testing.T) {
 			}
 			synctest.Wait()
 			_ = left.Close()
+
 			exchange(t, first, b.stick, everyByte(1, 65536), everyByte(2, 65536), func() {})
 			_ = first.Close()
 			if have, err := bridgetest.ReadExactly(b.stick, 6); err != nil || string(have) != "second" {
@@ -199,6 +209,7 @@ func TestBusyOfListener(t *testing.T) {
 			}
 		})
 	})
+
 	for _, spec := range []client.AttachmentSpec{
 		{Device: "lab", TCP: "127.0.0.1:0", Busy: "stay"}, {Device: "lab", PTY: client.File{Link: "/x"}, Busy: profile.BusyWait},
 	} {
@@ -244,6 +255,7 @@ func TestWebPage(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			browser := http.Client{Timeout: wait.Limit, Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 			request := func(url string) {
 				t.Helper()
@@ -256,6 +268,7 @@ func TestWebPage(t *testing.T) {
 					t.Errorf("POST %s: %v, want a closed connection instead of a timeout", url, err)
 				}
 			}
+
 			urls := []string{"http://" + s.Where + "/", "https://" + s.Where + "/", "http://" + s.Where + "/" + strings.Repeat("a", 1<<20)}
 			for _, url := range urls {
 				request(url)
@@ -263,6 +276,7 @@ func TestWebPage(t *testing.T) {
 			if n := b.publisher.Sessions(); len(n) != 0 {
 				t.Errorf("sessions = %+v, want none", n)
 			}
+
 			client := b.dial(s.Where)
 			b.says(client, "client")
 			for _, url := range urls {
@@ -272,6 +286,7 @@ func TestWebPage(t *testing.T) {
 			if n := b.attacher.Browsers(); n < 6 {
 				t.Errorf("%d browser requests were counted, want at least 6", n)
 			}
+
 			// A browser may connect long before it sends.
 			_ = client.Close()
 			b.released()

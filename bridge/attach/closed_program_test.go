@@ -60,14 +60,17 @@ func TestNextProgramAfterOutage(t *testing.T) {
 				first := b.connect()
 				time.Sleep(time.Second)
 				b.beginOutage()
+
 				_, _ = first.Write([]byte("a"))
 				time.Sleep(c.waits)
 				_ = first.Close()
 				time.Sleep(3 * time.Second)
+
 				second := b.connect()
 				defer second.Close()
 				_, _ = second.Write([]byte("b"))
 				time.Sleep(500 * time.Millisecond)
+
 				b.endOutage()
 				time.Sleep(5 * time.Second)
 				if got, lost := b.atDevice(), b.attacher.Statuses()[0].Lost; got != c.want || lost != c.wantLost {
@@ -90,6 +93,7 @@ func TestTimeoutsInARow(t *testing.T) {
 			_ = program.Close()
 			time.Sleep(200 * time.Millisecond)
 		}
+
 		last := b.connect()
 		defer last.Close()
 		_, _ = last.Write([]byte("d"))
@@ -168,6 +172,7 @@ func TestRestOfUploadIsNotDroppedForNextProgram(t *testing.T) {
 		time.Sleep(time.Second)
 		got := []byte(b.atDevice())
 		time.Sleep(time.Second)
+
 		b.beginOutage()
 		time.Sleep(4 * time.Second)
 		_ = first.Close()
@@ -178,6 +183,7 @@ func TestRestOfUploadIsNotDroppedForNextProgram(t *testing.T) {
 		if len(got) == 0 || len(got) == len(upload) {
 			t.Fatalf("the device got %d of %d bytes before the outage, want a part", len(got), len(upload))
 		}
+
 		b.endOutage()
 		for range 500 {
 			time.Sleep(10 * time.Millisecond)

@@ -61,12 +61,14 @@ func TestFlushDropsBacklog(t *testing.T) {
 		all := b.status().Received + uint64(size)
 		mustWrite(t, b.port.FromDevice, bytes.Repeat([]byte("o"), size))
 		wait.Until(t, "the old bytes arrive", func() bool { return b.status().Received == all })
+
 		b.reach(false)
 		b.becomes(use.Holding) // ensures that the stream reader has delivered its last frame
 		flushInput(t, app)
 		if becomesReadable(app) {
 			t.Errorf("backlog of %d bytes: the PTY is readable after the flush, want it empty", size)
 		}
+
 		b.reach(true)
 		b.writes(app) // ensures that both agents have handled the flush
 		mustWrite(t, b.port.FromDevice, []byte("new"))

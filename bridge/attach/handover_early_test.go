@@ -60,6 +60,7 @@ func (p *stampedPort) all() []stamped {
 func newRestartBenchAt(t *testing.T, one profile.Rule) (*restartBench, *stampedPort) {
 	r, port := newRestartBench(t), &stampedPort{Port: bridgetest.NewPort()}
 	r.reach(false)
+
 	one.Match, one.Name = profile.Match{VID: bridgetest.Pinned.Hardware.VID}, "lab"
 	p := publish.New(publish.Config{
 		Policy: profile.Policy{Rules: []profile.Rule{one}},
@@ -76,6 +77,7 @@ func newRestartBenchAt(t *testing.T, one profile.Rule) (*restartBench, *stampedP
 			}
 		},
 	})
+
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { _ = p.Run(ctx) })
@@ -84,6 +86,7 @@ func newRestartBenchAt(t *testing.T, one profile.Rule) (*restartBench, *stampedP
 		cancel()
 		running.Wait()
 	})
+
 	r.await(registry.StateAvailable)
 	r.bench.publisher = p
 	return r, port
@@ -97,6 +100,7 @@ func (r *restartBench) isRead() {
 	if err != nil {
 		r.t.Fatal(err)
 	}
+
 	wait.Until(r.t, "the agent reads", func() bool {
 		master, waiting := []unix.PollFd{{Events: unix.POLLIN}}, 0
 		closed := raw.Control(func(fd uintptr) {
@@ -142,12 +146,14 @@ func TestRestartBeforeSession(t *testing.T) {
 			if err := app.SetWriteDeadline(time.Now().Add(wait.Limit)); err != nil {
 				t.Fatal(err)
 			}
+
 			blocks := [][]byte{[]byte("before any change"), bytes.Repeat([]byte{1}, 30000), bytes.Repeat([]byte{2}, 30000)}
 			mustWrite(t, app, blocks[0])
 			r.isRead()
 			r.setBaud(app, 1200)
 			mustWrite(t, app, blocks[1])
 			r.isRead()
+
 			r.restart()
 			r.setBaud(app, 2400)
 			mustWrite(t, app, blocks[2])
@@ -156,8 +162,10 @@ func TestRestartBeforeSession(t *testing.T) {
 			if closes {
 				_ = app.Close()
 			}
+
 			r.restart()
 			r.reach(true)
+
 			want := []stamped{{"9600e71", blocks[0]}, {"1200e71", blocks[1]}, {"2400e71", append(blocks[2], "last"...)}}
 			wait.Until(r.t, "all is written, each at its rate", func() bool {
 				return slices.EqualFunc(port.all(), want, func(a, b stamped) bool { return a.line == b.line && bytes.Equal(a.bytes, b.bytes) })
@@ -182,12 +190,14 @@ func TestFramingOfNextApplication(t *testing.T) {
 	}
 	r, port := newRestartBenchAt(t, profile.Rule{Line: framed})
 	r.reach(true)
+
 	app := r.open()
 	r.setBaud(app, 1200)
 	mustWrite(t, app, []byte("one"))
 	_ = app.Close()
 	r.released()
 	mustWrite(t, r.open(), []byte("two"))
+
 	wait.Until(r.t, "both are written", func() bool {
 		n := 0
 		for _, s := range port.all() {
@@ -247,15 +257,18 @@ func TestRestartBetweenOpenAndAccept(t *testing.T) {
 	r, port := newRestartBenchAt(t, profile.Rule{Busy: profile.BusyRefuse})
 	app := r.open()
 	mustWrite(t, app, []byte("early"))
+
 	r.mu.Lock()
 	r.mute, r.down = true, false
 	r.mu.Unlock()
 	wait.Until(r.t, "the owner has a session", func() bool { return len(r.publisher.Sessions()) == 1 })
+
 	r.end()
 	r.mu.Lock()
 	r.mute = false
 	r.mu.Unlock()
 	r.start()
+
 	r.becomes(use.Connected)
 	wait.Until(r.t, "it is written", func() bool {
 		got := port.all()

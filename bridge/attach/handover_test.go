@@ -24,6 +24,7 @@ func TestRestartWithFullSession(t *testing.T) {
 	app := r.open()
 	r.becomes(use.Connected)
 	r.reach(false)
+
 	first, second := everyByte(1, 300_000), everyByte(2, 5000)
 	written := make(chan error)
 	go func() {
@@ -35,10 +36,12 @@ func TestRestartWithFullSession(t *testing.T) {
 		written <- err
 	}()
 	wait.Until(r.t, "the session is full", func() bool { return r.status().Sent > 262144-4096-128 }) // full means no room for another read plus the reserve for control frames
+
 	for range 3 {
 		r.restart()
 		r.becomes(use.Holding)
 	}
+
 	r.reach(true)
 	wantRead(t, r.stick, append(first, second...))
 	if err := <-written; err != nil {
@@ -59,10 +62,12 @@ func TestRestartWithSlowApplication(t *testing.T) {
 	r := newRestartBench(t)
 	app := r.open()
 	r.becomes(use.Connected)
+
 	data := everyByte(3, 200_000)
 	var all sync.WaitGroup
 	all.Go(func() { mustWrite(t, r.stick, data) })
 	wait.Until(r.t, "the queue is full", func() bool { return r.status().Received >= 100_000 })
+
 	for at := 0; at < 30_000; at += 10_000 {
 		r.restart()
 		r.becomes(use.Connected)
@@ -70,6 +75,7 @@ func TestRestartWithSlowApplication(t *testing.T) {
 	}
 	wantRead(t, app, data[30_000:])
 	all.Wait()
+
 	s := r.status()
 	if s.Gaps != 0 || s.Lost != 0 {
 		t.Errorf("got %d gaps and %d lost bytes, want none", s.Gaps, s.Lost)
@@ -91,12 +97,14 @@ func TestRestartAfterClose(t *testing.T) {
 	mustWrite(t, app, []byte("last words"))
 	wait.Until(r.t, "the session has it", func() bool { return r.status().Sent == 10 })
 	_ = app.Close()
+
 	r.restart()
 	r.restart()
 	r.reach(true)
 	wantRead(t, r.stick, []byte("last words"))
 	r.released()
 	r.await(registry.StateAvailable)
+
 	// The next program gets a new session.
 	app = r.open()
 	r.becomes(use.Connected)
@@ -110,13 +118,16 @@ func TestRestartWithNextApplication(t *testing.T) {
 	r := newRestartBench(t)
 	app := r.open()
 	r.becomes(use.Connected)
+
 	r.reach(false)
 	mustWrite(t, app, []byte("last words,"))
 	wait.Until(r.t, "the session has it", func() bool { return r.status().Sent == 11 })
 	_ = app.Close()
 	<-time.After(20 * time.Millisecond) // otherwise the open would continue the old session
+
 	next := r.open()
 	mustWrite(t, next, []byte("first words"))
+
 	r.restart()
 	r.reach(true)
 	wantRead(t, r.stick, []byte("last words,first words"))
@@ -133,6 +144,7 @@ func TestRestartSeesWhatHappenedMeanwhile(t *testing.T) {
 	r := newRestartBench(t)
 	app := r.open()
 	r.becomes(use.Connected)
+
 	r.end()
 	mustWrite(t, app, []byte("before"))
 	setBaud(t, app, 19200)
@@ -184,6 +196,7 @@ func TestCrash(t *testing.T) {
 			r.wantBaud(19200)
 			mustWrite(t, app, []byte("hello"))
 			wantRead(t, r.stick, []byte("hello"))
+
 			r.reach(false)
 			mustWrite(t, app, []byte("lost"))
 			wait.Until(r.t, "the session has it", func() bool { return r.status().Sent == 9 })
@@ -191,6 +204,7 @@ func TestCrash(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			r.crash(tt.change)
 			r.reach(true)
 			r.becomes(use.Connected)
@@ -198,6 +212,7 @@ func TestCrash(t *testing.T) {
 			wantRead(t, r.stick, []byte("again"))
 			mustWrite(t, r.stick, []byte("answer"))
 			wantRead(t, app, []byte("answer"))
+
 			if now, err := os.Readlink(r.spec.PTY.Link); err != nil || now != node {
 				t.Errorf("the link points to %q, %v, want %q", now, err, node)
 			}
@@ -214,6 +229,7 @@ func TestCrash(t *testing.T) {
 			if !strings.Contains(r.log.String(), "terminal taken over from a process that was killed") {
 				t.Error("the log does not mention the takeover from a killed process")
 			}
+
 			// A subsequent clean restart loses nothing.
 			r.restart()
 			mustWrite(t, app, []byte("whole"))
@@ -315,17 +331,21 @@ func TestRestartWithSpoiledFiles(t *testing.T) {
 			r := newRestartBench(t)
 			app := r.open()
 			r.becomes(use.Connected)
+
 			r.files.spoil = spoil
 			r.restart()
 			r.files.spoil = nil
+
 			_ = app.SetReadDeadline(time.Now().Add(5 * time.Second))
 			if n, err := app.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 				t.Errorf("the application reads %d bytes, %v, want to be hung up", n, err)
 			}
+
 			again := r.open()
 			r.becomes(use.Connected)
 			mustWrite(t, again, []byte("new"))
 			wantRead(t, r.stick, []byte("new"))
+
 			r.restart() // the replacement PTY must survive a restart too
 			mustWrite(t, r.stick, []byte("kept"))
 			wantRead(t, again, []byte("kept"))

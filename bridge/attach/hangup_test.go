@@ -74,6 +74,7 @@ func TestHangupValues(t *testing.T) {
 			b.endOutage()
 		}
 	}
+
 	replug := func(length time.Duration) func(*virtualBench) {
 		return func(b *virtualBench) {
 			b.world.Unplug()
@@ -81,6 +82,7 @@ func TestHangupValues(t *testing.T) {
 			b.world.Plug(bridgetest.Pinned)
 		}
 	}
+
 	restart := func(length time.Duration) func(*virtualBench) {
 		return func(b *virtualBench) {
 			b.world.Set(func() { b.world.Down = true })
@@ -89,6 +91,7 @@ func TestHangupValues(t *testing.T) {
 			b.world.Set(func() { b.world.Down = false })
 		}
 	}
+
 	powerCut := func(b *virtualBench) {
 		b.beginOutage()
 		time.Sleep(11 * time.Second)
@@ -98,21 +101,25 @@ func TestHangupValues(t *testing.T) {
 		b.world.Set(func() { b.world.Down = false })
 		b.endOutage()
 	}
+
 	restartWithoutClose := func(b *virtualBench) {
 		time.Sleep(8 * time.Second) // the next PING is due in a second
 		b.world.Set(func() { b.world.Down = true })
 		b.world.Cut()
 		restart(3 * time.Second)(b)
 	}
+
 	remove := func(b *virtualBench) {
 		b.world.Publisher.EndPeer(identity.NodeID{1}, session.CloseError{Code: session.CodeRemoved})
 	}
+
 	deny := func(b *virtualBench) {
 		b.beginOutage()
 		time.Sleep(time.Minute)
 		b.world.Update(labOwner(profile.Rule{Allow: []identity.NodeID{{9}}}).Policy)
 		b.endOutage()
 	}
+
 	for _, c := range []struct {
 		fault   string
 		happen  func(*virtualBench)
@@ -135,8 +142,10 @@ func TestHangupValues(t *testing.T) {
 				onVirtualBench(t, tcpPortWith(value), func(t *testing.T, b *virtualBench) {
 					program := b.connectForLong()
 					defer program.Close()
+
 					c.happen(b)
 					time.Sleep(10 * time.Second)
+
 					want := strings.Contains(c.hangsUp, string(value))
 					if got := isHungUp(program); got != want {
 						t.Fatalf("hung up: %v, want %v", got, want)
@@ -181,6 +190,7 @@ func TestNeverDeliversNoLateCommand(t *testing.T) {
 				program := b.connectForLong()
 				defer program.Close()
 				b.beginOutage()
+
 				const seconds = 60
 				var got []byte
 				for second := range byte(seconds) {
@@ -196,6 +206,7 @@ func TestNeverDeliversNoLateCommand(t *testing.T) {
 						got = append(got, command)
 					}
 				}
+
 				lost := int(b.status().Lost)
 				if len(got)+lost != seconds || !slices.IsSorted(got) || got[len(got)-1] != seconds-1 {
 					t.Errorf("outage of %d s: the device got %v and %d count as lost, want each of %d commands once", length, got, lost, seconds)
@@ -212,6 +223,7 @@ func TestNeverDoesNotBlockAfterHold(t *testing.T) {
 	onVirtualBench(t, tcpPortWith(client.HangupNever), func(t *testing.T, b *virtualBench) {
 		program := b.connectForLong()
 		defer program.Close()
+
 		b.beginOutage()
 		const size = 8 * session.DefaultWindow
 		_ = program.SetWriteDeadline(time.Now().Add(20 * time.Second))
@@ -219,6 +231,7 @@ func TestNeverDoesNotBlockAfterHold(t *testing.T) {
 			t.Fatalf("wrote %d of %d bytes: %v", n, size, err)
 		}
 		_ = program.SetWriteDeadline(time.Time{})
+
 		synctest.Wait()
 		s := b.status()
 		if s.State != use.Waiting || s.Err == nil {
@@ -230,6 +243,7 @@ func TestNeverDoesNotBlockAfterHold(t *testing.T) {
 		if s.Gaps != 2 {
 			t.Errorf("got %d gaps, want 2: one for the queued data and one for later writes", s.Gaps)
 		}
+
 		b.endOutage()
 		time.Sleep(5 * time.Second)
 		b.wantFlow(program)
@@ -291,8 +305,10 @@ func TestQueuedClientsShareOneHoldTime(t *testing.T) {
 					_ = script.Close()
 					time.Sleep(pause)
 				}
+
 				b.endOutage()
 				time.Sleep(time.Minute)
+
 				got := b.atDevice()
 				if got == "" {
 					t.Fatalf("%s, %d scripts: the device got nothing, want at least the last command", spec.Kind(), scripts)
@@ -328,6 +344,7 @@ func TestNeverRestoresSettings(t *testing.T) {
 			go func() { _, _ = io.Copy(io.Discard, program) }()
 			_, _ = program.Write([]byte(negotiate + "early"))
 			b.atDevice()
+
 			b.beginOutage()
 			time.Sleep(time.Minute)
 			for range 2 * session.MaxControls {
@@ -335,6 +352,7 @@ func TestNeverRestoresSettings(t *testing.T) {
 			}
 			_, _ = program.Write([]byte(baud115k))
 			time.Sleep(time.Second)
+
 			b.endOutage()
 			time.Sleep(5 * time.Second)
 			_, _ = program.Write([]byte("next"))
@@ -366,6 +384,7 @@ func TestSuggestedHangup(t *testing.T) {
 			time.Sleep(3 * time.Second)
 			b.world.Plug(bridgetest.Pinned)
 		}
+
 		program := b.connectForLong()
 		replug()
 		want("after a replug of a device that never sent anything", use.HangupOutage)
@@ -399,6 +418,7 @@ func TestLongWaitOfPTYSurvivesRestart(t *testing.T) {
 			r.hold = 100 * time.Millisecond
 			r.reach(false)
 			r.restart()
+
 			app := r.open()
 			setBaud(t, app, 19200)
 			mustWrite(t, app, []byte("queued"))

@@ -68,9 +68,11 @@ func TestHUPCLOfRFC2217(t *testing.T) {
 					}
 					synctest.Wait()
 				}
+
 				if problems := b.publisher.Problems(); len(problems) > 0 {
 					t.Errorf("problems = %q, want none", problems)
 				}
+
 				var have []string
 				for _, happened := range (virtualStick{b.world}).port().Happened() {
 					_, what, _ := strings.Cut(happened, " ")

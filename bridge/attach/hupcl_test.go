@@ -86,10 +86,12 @@ func TestHUPCL(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			b := newLinesBench(t, tt.rule)
 			b.reach(true)
+
 			first, second := b.use(), b.use()
 			_ = first.Close()
 			b.writes(second)
 			b.wantLines("while one application is left")
+
 			b.closes(second)
 			b.closes(b.use())
 			b.wantLines("after two uses", tt.want...)
@@ -105,6 +107,7 @@ func TestHUPCLOnlyAtAClose(t *testing.T) {
 	b := newLinesBench(t, profile.Rule{Kind: "board"})
 	b.reach(true)
 	app := b.use()
+
 	for name, disturb := range map[string]func(){
 		"an outage": func() { b.reach(false); b.becomes(use.Holding); b.reach(true) },
 		"a restart": b.restart,
@@ -114,6 +117,7 @@ func TestHUPCLOnlyAtAClose(t *testing.T) {
 		b.writes(app)
 		b.wantLines("after " + name)
 	}
+
 	b.publisher.EndPeer(identity.NodeID{7}, session.CloseError{Code: session.CodeRemoved})
 	if n, err := app.Read(make([]byte, 1)); n != 0 || err == nil {
 		t.Fatalf("the application read %d bytes, %v; want a hang-up", n, err)
@@ -122,6 +126,7 @@ func TestHUPCLOnlyAtAClose(t *testing.T) {
 	b.restart() // ensures that the replacement PTY exists
 	app = b.use()
 	b.wantLines("after a hang-up")
+
 	if err := b.attacher.Detach(b.status().ID); err != nil {
 		t.Fatal(err)
 	}

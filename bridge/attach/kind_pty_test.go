@@ -21,16 +21,19 @@ func TestKindOfRule(t *testing.T) {
 	if _, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: link}}, attach.Requester{}); err != nil {
 		t.Fatal(err)
 	}
+
 	app := openTTY(t, link)
 	defer func() { _ = app.Close() }()
 	b.await(registry.StateInUse)
 	exchange(t, app, b.stick, []byte("to"), []byte("fro"), func() {})
+
 	b.reach(false, true)
 	<-time.After(2 * stale) // keeps this write out of the previous burst
 	if _, err := app.Write([]byte("old ")); err != nil {
 		t.Fatal(err)
 	}
 	<-time.After(2 * stale)
+
 	b.reach(true, false)
 	b.resumed()
 	if _, err := app.Write([]byte("new ")); err != nil {

@@ -163,10 +163,12 @@ func (h *history) begin(c *consumer) {
 			h.close(other)
 		}
 	}
+
 	h.tell("%d opens", c.id[0])
 	if own := h.own(c); !own.IsZero() || len(h.open()) == 0 {
 		h.now, h.chosen = cmp.Or(own, h.rule.Line), !own.IsZero()
 	}
+
 	begun := func() int { return look(h.lineWorld, func() int { return c.begun }) }
 	before := begun()
 	c.app = openTTY(h.t, c.spec.PTY.Link)
@@ -217,6 +219,7 @@ func (h *history) restart(c *consumer) {
 	} else {
 		c.end()
 	}
+
 	sets := false
 	switch {
 	case c.files == nil:
@@ -234,6 +237,7 @@ func (h *history) restart(c *consumer) {
 			h.tcsetattr(c)
 		}
 	}
+
 	h.startAlone(c)
 	if sets {
 		c.awaitNoticed(h.set[c])
@@ -272,6 +276,7 @@ func (h *history) restartOwner(c *consumer) {
 	for _, c := range open {
 		wait.For(h.t, "connected", returns(false, func() bool { return c.status().State == use.Connected }))
 	}
+
 	// The restarted owner can only learn settings from the PTYs that are open.
 	possible := []line.Settings{h.now}
 	if !slices.ContainsFunc(open, func(c *consumer) bool { return h.own(c) == h.now }) {
@@ -280,6 +285,7 @@ func (h *history) restartOwner(c *consumer) {
 			possible = append(possible, cmp.Or(h.own(c), h.rule.Line))
 		}
 	}
+
 	if len(open) == 1 {
 		h.now, h.chosen = possible[0], !h.own(open[0]).IsZero()
 		if c.app != nil && pick(h, true, false) { // no writes here, since they would be lost with the session
@@ -287,10 +293,12 @@ func (h *history) restartOwner(c *consumer) {
 			c.awaitNoticed(h.set[c])
 		}
 	}
+
 	h.startOwner()
 	if len(open) < 2 {
 		return
 	}
+
 	for _, c := range open {
 		c.awaitState(use.Connected)
 	}
@@ -298,6 +306,7 @@ func (h *history) restartOwner(c *consumer) {
 		c.write()
 		h.now = h.take(1)[0]
 	}
+
 	if !slices.Contains(possible, h.now) {
 		h.t.Fatalf("the stick has %v, want one of %v", h.now, possible)
 	}
@@ -337,17 +346,20 @@ func (h *history) changeRule(*consumer) {
 	if h.old || next == h.rule.Line || len(h.open()) > 1 { // two consumers may have reconnected in either order
 		return
 	}
+
 	h.tell("the rule has %v now", next)
 	port := func() *stickPort { return look(h.lineWorld, func() *stickPort { return h.port }) }
 	before := port()
 	h.rule.Line = next
 	h.publisher.Update(profile.Policy{Rules: []profile.Rule{h.rule}})
+
 	if len(h.open()) > 0 {
 		wait.For(h.t, "the port was opened again", returns(true, func() bool { return port() != before }))
 	}
 	wait.For(h.t, "line of the rule in the registry", returns(next.String(), func() string {
 		return look(h.lineWorld, func() string { return h.entry.RuleLine })
 	}))
+
 	if !h.chosen {
 		h.now = next
 	}

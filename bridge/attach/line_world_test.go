@@ -143,6 +143,7 @@ func (w *lineWorld) ports() publish.Ports {
 			if delay := look(w, func() func() { return w.slowOpen }); delay != nil {
 				delay()
 			}
+
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			if w.unplugged {
@@ -166,10 +167,12 @@ func (w *lineWorld) startOwner() {
 			}
 		},
 	})
+
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { _ = p.Run(ctx) })
 	<-published
+
 	w.change(func() {
 		w.publisher, w.port = p, nil
 		w.serve = func(conn net.Conn, from identity.NodeID) { running.Go(func() { _ = p.Serve(ctx, conn, from) }) }
@@ -245,11 +248,13 @@ func (c *consumer) config() attach.Config {
 		Resolve: func(context.Context, string) (use.Target, error) {
 			owner := look(w, func() *publish.Publisher { return w.publisher })
 			inUse := owner != nil && len(owner.Sessions()) > 0 // the registry entry updates too slowly for these tests
+
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			if w.cut || owner == nil {
 				return use.Target{}, registry.ErrNotFound
 			}
+
 			t := use.Target{Owner: bridgetest.Owner, Device: "lab", InUse: inUse}
 			t.Line, _ = line.Parse(w.entry.Line)
 			if !w.old {
@@ -268,6 +273,7 @@ func (c *consumer) config() attach.Config {
 			if w.cut || w.publisher == nil {
 				return nil, bridgetest.ErrCut
 			}
+
 			x, y := bridgetest.NewStreams(65536)
 			w.streams = append(w.streams, x)
 			w.serve(y, c.id)

@@ -20,6 +20,7 @@ func TestModbusServerGetsNoAbandonedWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
+
 	b := newBench(t, 0)
 	b.publisher.Update(profile.Policy{Rules: []profile.Rule{{
 		Match: profile.Match{Path: "modbus://" + listener.Addr().String()}, Name: "lab", Modbus: profile.Modbus{Timeout: 20 * time.Second},
@@ -29,6 +30,7 @@ func TestModbusServerGetsNoAbandonedWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer server.Close()
+
 	receives := func(want []byte) (transaction uint16) {
 		t.Helper()
 		p, err := bridgetest.ReadExactly(server, 12)
@@ -45,6 +47,7 @@ func TestModbusServerGetsNoAbandonedWrite(t *testing.T) {
 	rtuLeaver := b.dial(b.patient(client.AttachmentSpec{TCP: anyPort}))
 	b.passes(reader, modbus.TCP(1, readOf(1)), nil, nil)
 	slowRead := receives(readOf(1))
+
 	b.passes(leaver, modbus.TCP(1, writeOf(1)), nil, nil)
 	b.passes(rtuLeaver, writeOf(2), nil, nil)
 	b.passes(retrier, modbus.TCP(7, writeOf(3)), nil, nil)
@@ -52,6 +55,7 @@ func TestModbusServerGetsNoAbandonedWrite(t *testing.T) {
 		all := b.attacher.Statuses()
 		return all[0].Sent+all[1].Sent >= uint64(len(readOf(1))+3*len(writeOf(1)))
 	})
+
 	<-time.After(2 * modbus.MinClientTimeout)
 	b.passes(retrier, modbus.TCP(7, writeOf(3)), nil, nil)
 	_, _ = leaver.Close(), rtuLeaver.Close()

@@ -70,6 +70,7 @@ func TestModbusTCPExceptions(t *testing.T) {
 	gets := func(b *bench, conn net.Conn, request []byte, code byte) {
 		b.passes(conn, modbus.TCP(1, request), conn, modbus.TCP(1, modbus.Exception(request, code)))
 	}
+
 	t.Run("silent unit, and read_only", func(t *testing.T) {
 		b := newModbusBench(t, 10*time.Millisecond)
 		conn := b.dial(b.patient(client.AttachmentSpec{Modbus: anyPort, ReadOnly: true}))
@@ -77,6 +78,7 @@ func TestModbusTCPExceptions(t *testing.T) {
 		gets(b, conn, readOf(1), modbus.NoAnswer)
 		b.passes(io.Discard, nil, b.stick, readOf(1))
 	})
+
 	t.Run("owner away", func(t *testing.T) {
 		b := newModbusBench(t, 0)
 		b.mu.Lock()
@@ -85,6 +87,7 @@ func TestModbusTCPExceptions(t *testing.T) {
 		s, _ := b.attacher.Attach(client.AttachmentSpec{Device: "lab", Modbus: anyPort, AnswerWithin: client.Duration(50 * time.Millisecond)}, attach.Requester{})
 		gets(b, b.dial(s.Where), readOf(1), modbus.PathUnavailable)
 	})
+
 	t.Run("no bus", func(t *testing.T) {
 		b := newBench(t, 0)
 		holder := b.dial(b.listen(""))

@@ -33,6 +33,7 @@ func TestModbusOverUSB(t *testing.T) {
 		tty.open()
 		tty.tcsetattr(line.Settings{Baud: 9600, DataBits: 8})
 		w.polls(t, 1)
+
 		w.Set(func() { w.Down = true })
 		w.Cut()
 		for range 200 {
@@ -42,6 +43,7 @@ func TestModbusOverUSB(t *testing.T) {
 			<-time.After(100 * time.Millisecond)
 		}
 		<-time.After(time.Second)
+
 		w.Set(func() { w.Down = false })
 		<-time.After(5 * time.Second)
 		w.polls(t, 2)

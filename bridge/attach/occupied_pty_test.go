@@ -30,11 +30,13 @@ func TestPortInUse(t *testing.T) {
 	saysWhy := func(s use.Status) bool {
 		return errors.Is(s.Err, session.CodeOccupied) && strings.Contains(s.Err.Error(), "port "+b.path+" is in use by another program")
 	}
+
 	for _, spec := range []client.AttachmentSpec{{Device: "lab", TCP: "127.0.0.1:0"}, {Device: "lab", RFC2217: "127.0.0.1:0"}} {
 		s, err := b.attacher.Attach(spec, attach.Requester{})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		began := time.Now()
 		client, err := net.Dial("tcp", s.Where)
 		if err != nil {
@@ -45,17 +47,20 @@ func TestPortInUse(t *testing.T) {
 		}
 		t.Logf("%s: turned away after %v", s.Kind, time.Since(began))
 		_ = client.Close()
+
 		wait.Until(b.t, "the reason is shown", func() bool { return saysWhy(b.attacher.Statuses()[0]) })
 		if err := b.attacher.Detach(s.ID); err != nil {
 			t.Error(err)
 		}
 	}
+
 	link := filepath.Join(t.TempDir(), "tty")
 	if _, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: link}}, attach.Requester{}); err != nil {
 		t.Fatal(err)
 	}
 	app := openTTY(t, link)
 	wait.Until(b.t, "the reason is shown", func() bool { return saysWhy(b.attacher.Statuses()[0]) })
+
 	_ = first.Close()
 	wait.Until(b.t, "the application has the device", func() bool { return b.attacher.Statuses()[0].State == use.Connected })
 	exchange(t, app, b.stick, []byte("to"), []byte("fro"), func() {})

@@ -21,9 +21,11 @@ func TestReopenedWhileAway(t *testing.T) {
 	if _, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: link}}, attach.Requester{}); err != nil {
 		t.Fatal(err)
 	}
+
 	app := openTTY(t, link)
 	b.await(registry.StateInUse)
 	exchange(t, app, b.stick, nil, []byte("fro"), func() {}) // write nothing, or the close would wait for delivery
+
 	b.reach(false, true)
 	_ = app.Close()
 	state := func() use.State { return b.attacher.Statuses()[0].State }
@@ -32,6 +34,7 @@ func TestReopenedWhileAway(t *testing.T) {
 		held := b.publisher.Sessions()
 		return len(held) == 1 && !held[0].Connected
 	})
+
 	app = openTTY(t, link)
 	b.reach(true, false)
 	wait.Until(b.t, "session is on", func() bool { return state() == use.Connected })

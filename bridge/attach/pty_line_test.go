@@ -85,15 +85,18 @@ func TestSetBeforeHangUp(t *testing.T) {
 	c, set := w.consumer(1, line.Settings{}, false), mustParse(t, "1200n81")
 	c.app = openTTY(t, c.spec.PTY.Link)
 	c.wantByteAt(line.Default())
+
 	w.setUnplugged(true)
 	c.write()
 	c.forget()
 	c.app = openTTY(t, c.spec.PTY.Link)
 	c.tcsetattr(set)
+
 	w.publisher.EndPeer(c.id, session.CloseError{Code: session.CodeRemoved})
 	if n, err := c.app.Read(make([]byte, 1)); n != 0 || err == nil {
 		t.Fatalf("Read = %d, %v, want a hang-up", n, err)
 	}
+
 	c.forget()
 	w.setUnplugged(false)
 	c.awaitShown(set)
@@ -108,6 +111,7 @@ func TestSetWhilePortOpens(t *testing.T) {
 	c, set := w.consumer(1, line.Settings{}, false), mustParse(t, "1200n81")
 	c.app = openTTY(t, c.spec.PTY.Link)
 	c.wantByteAt(line.Default())
+
 	opening, goOn := make(chan struct{}, 1), make(chan struct{})
 	open := sync.OnceFunc(func() { close(goOn) })
 	defer open()
@@ -119,6 +123,7 @@ func TestSetWhilePortOpens(t *testing.T) {
 		w.port.Unplug(bridgetest.ErrUnplugged)
 	})
 	<-opening
+
 	c.tcsetattr(set)
 	wait.For(w.t, "line at the owner", returns(set, func() line.Settings { return w.publisher.Sessions()[0].Line }))
 	open()
@@ -133,12 +138,14 @@ func TestParityOfAnotherConsumer(t *testing.T) {
 	c.awaitShown(rule)
 	c.app, other.app = openTTY(t, c.spec.PTY.Link), openTTY(t, other.spec.PTY.Link)
 	c.awaitState(use.Connected)
+
 	reopen := func(line.Settings) {
 		c.forget()
 		c.awaitNoSession()
 		c.app = openTTY(t, c.spec.PTY.Link)
 		c.awaitState(use.Connected)
 	}
+
 	for _, step := range []struct {
 		call func(line.Settings)
 		want line.Settings

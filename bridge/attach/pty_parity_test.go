@@ -38,6 +38,7 @@ func TestParityProblem(t *testing.T) {
 		c := w.consumer(1, line.Settings{}, false)
 		c.awaitShown(mustParse(t, tt.rule))
 		c.app = openTTY(t, c.spec.PTY.Link)
+
 		c.setsParity(tt.iflag, tt.cflag)
 		if have := c.problems(); !strings.Contains(have, tt.want) || (have == "") != (tt.want == "") {
 			t.Errorf("%+v: problems = %q, want %q", tt, have, tt.want)

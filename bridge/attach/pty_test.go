@@ -59,6 +59,7 @@ func newBenchOf(t testing.TB, hold time.Duration, r profile.Rule, known ...profi
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	hold = cmp.Or(hold, longHold)
 	r.Match, r.Name = profile.Match{Path: path}, "lab"
 	b := &bench{t: t, stick: stick, path: path, states: make(chan registry.State, 1000)}
@@ -72,6 +73,7 @@ func newBenchOf(t testing.TB, hold time.Duration, r profile.Rule, known ...profi
 			}
 		},
 	})
+
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	config := attach.Config{
@@ -99,6 +101,7 @@ func newBenchOf(t testing.TB, hold time.Duration, r profile.Rule, known ...profi
 			return x, nil
 		},
 	}
+
 	b.attacher, b.client = attach.New(config), bridgetest.ClientOf(config)
 	t.Cleanup(func() { _ = stick.Close() })
 	b.run(ctx, cancel, &running)
@@ -188,6 +191,7 @@ func exchange(t *testing.T, a, b io.ReadWriter, fromA, fromB []byte, while func(
 			t.Errorf("data received by %s differs from the %d bytes sent (error %v)", who, len(want), err)
 		}
 	}
+
 	all.Go(func() { send(a, fromA) })
 	all.Go(func() { send(b, fromB) })
 	all.Go(func() { receive("b", b, fromA) })
@@ -207,6 +211,7 @@ func TestPTYBothWays(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	app := openTTY(t, link)
 	b.await(registry.StateInUse)
 	exchange(t, app, b.stick, everyByte(1, 65536), everyByte(2, 65536), func() {})
@@ -216,11 +221,13 @@ func TestPTYBothWays(t *testing.T) {
 			b.resumed()
 		}
 	})
+
 	if err := app.Close(); err != nil {
 		t.Fatal(err)
 	}
 	b.released()
 	b.await(registry.StateAvailable)
+
 	// Data sent while the PTY is closed must not reach the next program.
 	if _, err := b.stick.Write([]byte("stale")); err != nil {
 		t.Fatal(err)
@@ -228,10 +235,12 @@ func TestPTYBothWays(t *testing.T) {
 	if now, err := os.Readlink(link); err != nil || now != node {
 		t.Errorf("link target = %s, %v, want it to stay %s", now, err, node)
 	}
+
 	app = openTTY(t, link)
 	b.await(registry.StateInUse)
 	exchange(t, app, b.stick, []byte("again"), []byte("fresh"), func() {})
 	_ = app.Close()
+
 	if all := b.attacher.Statuses(); len(all) != 1 {
 		t.Errorf("got %d attachments, want 1", len(all))
 	} else {
@@ -242,6 +251,7 @@ func TestPTYBothWays(t *testing.T) {
 			t.Errorf("sent %d bytes, want %d", all[0].Sent, want)
 		}
 	}
+
 	if err := b.attacher.Detach(s.ID); err != nil {
 		t.Error(err)
 	}
@@ -264,12 +274,14 @@ func TestTCPBothWays(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	app, err := net.Dial("tcp", s.Where)
 	if err != nil {
 		t.Fatal(err)
 	}
 	b.await(registry.StateInUse)
 	exchange(t, app, b.stick, everyByte(1, 65536), everyByte(2, 65536), func() {})
+
 	second, err := net.Dial("tcp", s.Where)
 	if err != nil {
 		t.Fatal(err)
@@ -278,10 +290,12 @@ func TestTCPBothWays(t *testing.T) {
 		t.Errorf("Read by a second client = %d, %v, want a closed connection", n, err)
 	}
 	_ = second.Close()
+
 	exchange(t, app, b.stick, everyByte(3, 262144), everyByte(4, 262144), func() {
 		b.cut()
 		b.resumed()
 	})
+
 	// Bytes written just before the close arrive.
 	if _, err := app.Write([]byte("goodbye")); err != nil {
 		t.Fatal(err)
@@ -301,14 +315,17 @@ func TestPTYHangUp(t *testing.T) {
 	if _, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: link}}, attach.Requester{}); err != nil {
 		t.Fatal(err)
 	}
+
 	app := openTTY(t, link)
 	b.await(registry.StateInUse)
 	exchange(t, app, b.stick, []byte("to"), []byte("fro"), func() {})
+
 	b.reach(false, true)
 	if n, err := app.Read(make([]byte, 1)); n != 0 || err == nil {
 		t.Errorf("Read after the hold time = %d, %v, want a hang-up", n, err)
 	}
 	_ = app.Close()
+
 	b.reach(true, false)
 	wait.Until(b.t, "a new terminal stands", func() bool {
 		_, err := os.Stat(link)
@@ -334,12 +351,14 @@ func TestPTYLineSettings(t *testing.T) {
 		}
 		return "no session"
 	}
+
 	app := openTTY(t, link)
 	wait.Until(b.t, "the default", func() bool { return inForce() == "115200n81" })
 	setBaud(t, app, 250000)
 	wait.Until(b.t, "250000", func() bool { return inForce() == "250000n81" })
 	exchange(t, app, b.stick, everyByte(1, 5000), everyByte(2, 5000), func() { setBaud(t, app, 57600) })
 	wait.Until(b.t, "57600", func() bool { return inForce() == "57600n81" })
+
 	_ = app.Close()
 	b.released()
 	app = openTTY(t, link)
@@ -365,6 +384,7 @@ func BenchmarkPTYPingPong(bench *testing.B) {
 	}
 	app := openTTY(bench, link)
 	b.await(registry.StateInUse)
+
 	go func() {
 		buf := make([]byte, 16)
 		for {
@@ -376,6 +396,7 @@ func BenchmarkPTYPingPong(bench *testing.B) {
 			}
 		}
 	}()
+
 	buf := make([]byte, 16)
 	bench.ReportAllocs()
 	for bench.Loop() {
@@ -396,11 +417,13 @@ func TestPTYBeforeSession(t *testing.T) {
 	if _, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: link}}, attach.Requester{}); err != nil {
 		t.Fatal(err)
 	}
+
 	b.reach(false, true)
 	app := openTTY(t, link)
 	if err := app.SetWriteDeadline(time.Now().Add(wait.Limit)); err != nil {
 		t.Fatal(err)
 	}
+
 	// Each block is larger than the kernel's buffers. A write therefore completes only if the agent reads it, and
 	// delivery completes only once the test reads from the device.
 	const block = 30000
@@ -410,6 +433,7 @@ func TestPTYBeforeSession(t *testing.T) {
 			t.Fatalf("write block %d: %v", i, err)
 		}
 	}
+
 	b.reach(true, false)
 	inForce := func(want string) {
 		t.Helper()
@@ -418,6 +442,7 @@ func TestPTYBeforeSession(t *testing.T) {
 			return len(s) == 1 && s[0].Line.String() == want
 		})
 	}
+
 	inForce("1200n81")
 	got := make([]byte, 2*block)
 	want := append(make([]byte, block), bytes.Repeat([]byte{1}, block)...)
@@ -460,6 +485,7 @@ func TestPTYShortOpens(t *testing.T) {
 		defer b.mu.Unlock()
 		return b.dialed
 	}
+
 	for i := 0; i < 20 && !t.Failed(); i++ {
 		b.mu.Lock()
 		b.late = true
@@ -468,6 +494,7 @@ func TestPTYShortOpens(t *testing.T) {
 		short := openTTY(t, link)
 		wait.Until(b.t, "the short open has dialed", func() bool { return dialed() > before })
 		_ = short.Close()
+
 		app := openTTY(t, link)
 		setBaud(t, app, uint32(1000+i))
 		want := fmt.Sprintf("%dn81", 1000+i)
@@ -475,6 +502,7 @@ func TestPTYShortOpens(t *testing.T) {
 			s := b.publisher.Sessions()
 			return len(s) == 1 && s[0].Line.String() == want && b.attacher.Statuses()[0].State == use.Connected
 		})
+
 		_ = app.Close()
 		b.released()
 	}

@@ -34,6 +34,7 @@ func TestReplugPTY(t *testing.T) {
 		return stick
 	}
 	stick := plug()
+
 	publisher := publish.New(publish.Config{
 		Policy: profile.Policy{Rules: []profile.Rule{{Match: profile.Match{Path: link}, Name: "lab"}}},
 		Ports:  publish.Ports{Discover: func() ([]profile.Candidate, error) { return nil, nil }},
@@ -54,12 +55,14 @@ func TestReplugPTY(t *testing.T) {
 		},
 	})
 	running.Go(func() { _ = publisher.Run(ctx) })
+
 	var r io.ReadWriteCloser
 	for err := error(io.EOF); err != nil; {
 		if r, err = consumer.OpenPort(ctx, "lab", client.PortOptions{}); errors.Is(err, context.DeadlineExceeded) {
 			t.Fatal(err)
 		}
 	}
+
 	exchange := func(down, up string) {
 		t.Helper()
 		if _, err := stick.Write([]byte(up)); err != nil {
@@ -74,10 +77,12 @@ func TestReplugPTY(t *testing.T) {
 			}
 		}
 	}
+
 	if _, err := r.Write([]byte("one")); err != nil {
 		t.Fatal(err)
 	}
 	exchange("one", "uno")
+
 	before := publisher.Sessions()
 	if err := errors.Join(os.Remove(link), stick.Close()); err != nil {
 		t.Fatal(err)
@@ -85,12 +90,14 @@ func TestReplugPTY(t *testing.T) {
 	if _, err := r.Write([]byte("two")); err != nil {
 		t.Fatal(err)
 	}
+
 	stick = plug()
 	defer func() { _ = stick.Close() }()
 	if have, err := bridgetest.ReadExactly(stick, 3); err != nil || string(have) != "two" {
 		t.Fatalf("the replugged device got %q, %v, want two", have, err)
 	}
 	exchange("", "dos")
+
 	// The owner cannot know whether the 3 bytes written just before the unplug arrived, so they may count as lost.
 	if after := publisher.Sessions(); len(before) != 1 || len(after) != 1 {
 		t.Errorf("got %d sessions before the replug and %d after it, want 1 each", len(before), len(after))

@@ -162,6 +162,7 @@ func newRestartBenchOf(t *testing.T, rule profile.Rule) *restartBench {
 	var over context.CancelFunc
 	r.owning, over = context.WithCancel(context.Background())
 	r.start()
+
 	t.Cleanup(func() {
 		r.end()
 		over()
@@ -205,10 +206,12 @@ func (r *restartBench) start() {
 	if r.prepare != nil {
 		r.prepare(a)
 	}
+
 	r.files.nextProcess()
 	if _, err := a.Attach(r.spec, attach.Requester{}); err != nil {
 		r.t.Fatal(err)
 	}
+
 	var running sync.WaitGroup
 	running.Go(func() { _ = a.Run(ctx) })
 	r.attacher = a

@@ -74,6 +74,7 @@ func newPinBench(t *testing.T, one profile.Rule, roundTrip time.Duration) *pinBe
 			}
 		},
 	})
+
 	ctx, cancel := context.WithCancel(context.Background())
 	config := attach.Config{
 		Hold: longHold,
@@ -92,12 +93,14 @@ func newPinBench(t *testing.T, one profile.Rule, roundTrip time.Duration) *pinBe
 			if roundTrip == 0 && gate == nil {
 				return x, nil
 			}
+
 			near, far := net.Pipe()
 			running.Go(func() { late(&gated{WriteCloser: x, gate: gate}, far, roundTrip/2) })
 			running.Go(func() { late(far, x, roundTrip/2) })
 			return near, nil
 		},
 	}
+
 	b.attacher, b.client = attach.New(config), bridgetest.ClientOf(config)
 	b.run(ctx, cancel, &running)
 	return b
@@ -121,6 +124,7 @@ func late(to io.WriteCloser, from io.Reader, by time.Duration) {
 		at time.Time
 		b  []byte
 	}
+
 	pieces := make(chan piece, 4096)
 	go func() {
 		defer close(pieces)
@@ -135,6 +139,7 @@ func late(to io.WriteCloser, from io.Reader, by time.Duration) {
 			}
 		}
 	}()
+
 	for p := range pieces {
 		<-time.After(time.Until(p.at))
 		_, _ = to.Write(p.b)
@@ -208,12 +213,14 @@ func TestRFC2217(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			gate := make(chan struct{})
 			openGate := sync.OnceFunc(func() { close(gate) })
 			defer openGate()
 			b.mu.Lock()
 			b.gate = gate
 			b.mu.Unlock()
+
 			ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 			defer cancel()
 			// An agent that wrongly waited for the owner would still respond after session.DefaultHold. To catch
@@ -228,6 +235,7 @@ func TestRFC2217(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			if said, _ := bufio.NewReader(out).ReadString('\n'); said != "open\n" {
 				t.Error("pyserial does not open with one round trip")
 			}
@@ -236,6 +244,7 @@ func TestRFC2217(t *testing.T) {
 				t.Fatalf("pyserial failed: %v\n%s", err, &complaints)
 			}
 			b.released()
+
 			var bauds []uint32
 			lines := b.port.Settings()
 			for _, l := range lines {
@@ -247,6 +256,7 @@ func TestRFC2217(t *testing.T) {
 			if want := "250000e82/rtscts"; !slices.Equal(bauds, []uint32{460800, 250000}) || last.String() != want {
 				t.Errorf("the device was set to %v, the last %v, want %s", lines, last, want)
 			}
+
 			var pins []string
 			for _, p := range b.port.Happened() {
 				_, what, _ := strings.Cut(p, " ")
@@ -277,6 +287,7 @@ func TestRFC2217AnswersAtOnce(t *testing.T) {
 				t.Fatalf("request %q: got %q after %v (error %v), want %q immediately", request, got, took, err, answer)
 			}
 		}
+
 		ask(willComPort, "\xff\xfd\x2c")
 		b.world.Freeze()
 		// Baud rate, data bits, parity, stop bits, flow control, DTR, RTS and both purges. The code of an
@@ -312,12 +323,14 @@ func TestRFC2217Refuses(t *testing.T) {
 		}
 	}
 	all := b.attacher.Statuses()
+
 	refused := func(why, address string) {
 		t.Helper()
 		if _, got, err := dialed(t, address); len(got) > 0 || !errors.Is(err, io.EOF) && !errors.Is(err, unix.ECONNRESET) {
 			t.Errorf("%s: read %x, %v, want a closed connection", why, got, err)
 		}
 	}
+
 	refused("unknown", all[1].Where)
 	holder, err := b.client.OpenPort(context.Background(), "lab", client.PortOptions{})
 	if err != nil {
@@ -326,6 +339,7 @@ func TestRFC2217Refuses(t *testing.T) {
 	refused("busy", all[0].Where)
 	_ = holder.Close()
 	b.released()
+
 	var first net.Conn
 	wait.Until(b.t, "a free device has its client", func() bool { // the previous client may still hold it
 		conn, got, err := dialed(t, all[0].Where)
@@ -333,6 +347,7 @@ func TestRFC2217Refuses(t *testing.T) {
 		return len(got) > 0 && err == nil
 	})
 	refused("a second client", all[0].Where)
+
 	if _, err := first.Write([]byte("hello")); err != nil {
 		t.Fatal(err)
 	}
@@ -348,6 +363,7 @@ func TestPTYSignals(t *testing.T) {
 	if _, err := b.attacher.Attach(spec, attach.Requester{}); err != nil {
 		t.Fatal(err)
 	}
+
 	pins := func() (seen []string) {
 		for _, p := range b.port.Happened() {
 			_, what, _ := strings.Cut(p, " ")
@@ -359,10 +375,12 @@ func TestPTYSignals(t *testing.T) {
 		t.Helper()
 		editTTY(t, f, change)
 	}
+
 	app := openTTY(t, link)
 	wait.Until(b.t, "the framing of the attachment", func() bool { return b.port.Line() == spec.Line })
 	edit(app, func(s *unix.Termios) { s.Cflag |= unix.CSTOPB | unix.CRTSCTS })
 	wait.Until(b.t, "stop bits and flow control", func() bool { return b.port.Line().String() == "9600e72/rtscts" })
+
 	edit(app, func(s *unix.Termios) { s.Cflag &^= unix.CBAUD })
 	wait.Until(b.t, "B0 turns the outputs off", func() bool { return reflect.DeepEqual(tail(pins(), 1), []string{"none"}) })
 	setBaud(t, app, 19200)
@@ -371,6 +389,7 @@ func TestPTYSignals(t *testing.T) {
 	})
 	_ = app.Close()
 	b.released()
+
 	n := len(pins())
 	app = openTTY(t, link)
 	wait.Until(b.t, "in use", func() bool { return len(b.publisher.Sessions()) == 1 })
@@ -433,6 +452,7 @@ func TestRFC2217Outputs(t *testing.T) {
 		t.Fatal(err)
 	}
 	history := b.port.Happened
+
 	// Send IAC WILL COM-PORT-OPTION and a baud rate query. The response shows that the client is being served.
 	if _, err := conn.Write([]byte("\xff\xfb\x2c\xff\xfa\x2c\x01\x00\x00\x00\x00\xff\xf0")); err != nil {
 		t.Fatal(err)
@@ -449,6 +469,7 @@ func TestRFC2217Outputs(t *testing.T) {
 	if pins := history(); len(pins) > 0 {
 		t.Errorf("connecting set the outputs to %q, want no change", pins)
 	}
+
 	if _, err := conn.Write([]byte("\xff\xfa\x2c\x05\x0b\xff\xf0")); err != nil { // RTS on
 		t.Fatal(err)
 	}

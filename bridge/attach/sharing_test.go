@@ -38,10 +38,12 @@ func (b *bench) place(kind client.Kind, spec client.AttachmentSpec) (where strin
 	case client.KindUnix:
 		spec.Unix.Link, network = filepath.Join(b.t.TempDir(), "s"), "unix"
 	}
+
 	s, err := b.attacher.Attach(spec, attach.Requester{})
 	if err != nil {
 		b.t.Fatal(err)
 	}
+
 	return s.Where, func() net.Conn {
 		b.t.Helper()
 		conn, err := net.Dial(network, s.Where)
@@ -93,6 +95,7 @@ func TestTenReadersAndAStoppedOne(t *testing.T) {
 	b := newBench(t, 0)
 	// The owner flushes the port when it opens it. Until a Read of the stick sees that, each Write waits for 0.5 s.
 	go func() { _, _ = io.Copy(io.Discard, b.stick) }()
+
 	_, dial := b.place(client.KindTCP, client.AttachmentSpec{Busy: profile.BusyShare, ReadOnly: true})
 	var all []net.Conn
 	for range 11 {
@@ -109,6 +112,7 @@ func TestTenReadersAndAStoppedOne(t *testing.T) {
 		_ = c.SetReadDeadline(time.Now().Add(wait.Limit))
 	}
 	b.hears("go", readers(all)...)
+
 	var sent []byte
 	for i := uint64(0); b.status().ClientsDropped == 0 || i < 32; i++ {
 		if len(sent) > 16<<20 {
@@ -125,10 +129,12 @@ func TestTenReadersAndAStoppedOne(t *testing.T) {
 			}
 		}
 	}
+
 	have, err := io.ReadAll(all[10])
 	if err != nil || len(have) >= len(sent) || !bytes.HasPrefix(sent, have) {
 		t.Errorf("the stalled client got %d of %d bytes (error %v), want an intact, shorter prefix", len(have), len(sent), err)
 	}
+
 	wait.Until(b.t, "ten are left", func() bool { return b.status().Clients == 10 })
 	sessions, s := b.publisher.Sessions(), b.status()
 	if len(sessions) != 1 || sessions[0].Sent != s.Received {
@@ -164,16 +170,19 @@ func TestShare(t *testing.T) {
 			t.Parallel()
 			b := newBench(t, 0)
 			_, dial := b.place(kind, client.AttachmentSpec{Busy: profile.BusyShare, MaxClients: 2})
+
 			one, two := dial(), dial()
 			b.says(one, "one")
 			b.says(two, "two")
 			b.isClosed("a third client", dial())
+
 			b.cut()
 			b.hears("both", one, two)
 			_ = one.Close()
 			three := dial()
 			b.says(three, "three")
 			b.hears("again", two, three)
+
 			_, _ = two.Close(), three.Close()
 			b.released()
 			b.says(dial(), "anew")
@@ -223,6 +232,7 @@ func TestReadOnly(t *testing.T) {
 				app = dial()
 			}
 			defer app.Close()
+
 			if kind == client.KindRFC2217 {
 				text += "\xff\xfb\x2c\xff\xfa\x2c\x01\x00\x00\x04\xb0\xff\xf0" // 1200 baud
 			}
@@ -231,6 +241,7 @@ func TestReadOnly(t *testing.T) {
 			}
 			wait.Until(b.t, "a session", func() bool { return b.status().State == use.Connected })
 			b.hears("telegram", app)
+
 			if s := b.publisher.Sessions(); len(s) != 1 {
 				t.Errorf("got %d sessions, want 1", len(s))
 			} else {
@@ -310,6 +321,7 @@ func TestHalfClose(t *testing.T) {
 				t.Parallel()
 				b := newBench(t, 0)
 				_, dial := b.place(kind, client.AttachmentSpec{Busy: busy})
+
 				conn := dial()
 				_, _ = io.WriteString(conn, "AT\n")
 				began := time.Now()
@@ -317,6 +329,7 @@ func TestHalfClose(t *testing.T) {
 				if have, err := bridgetest.ReadExactly(b.stick, 3); err != nil || string(have) != "AT\n" {
 					t.Fatalf("the device got %q, %v, want the AT command", have, err)
 				}
+
 				b.hears("OK\r\n", conn)
 				if _, err := io.ReadAll(conn); err != nil || time.Since(began) < time.Second {
 					t.Errorf("closed after %v with error %v, want a clean close after at least 1s", time.Since(began), err)
@@ -354,6 +367,7 @@ func TestShortConnections(t *testing.T) {
 				t.Parallel()
 				b := newBenchOf(t, 0, profile.Rule{Busy: profile.BusyRefuse})
 				_, dial := b.place(kind, client.AttachmentSpec{Busy: busy})
+
 				began, want := time.Now(), ""
 				for i := range 80 {
 					conn, text := dial(), fmt.Sprint(i, " ")
@@ -361,6 +375,7 @@ func TestShortConnections(t *testing.T) {
 					closeWrite(t, conn)
 					want += text
 				}
+
 				watchdog := time.AfterFunc(40*time.Second, func() { _ = b.stick.Close() })
 				defer watchdog.Stop()
 				if have, err := bridgetest.ReadExactly(b.stick, len(want)); string(have) != want {
@@ -407,6 +422,7 @@ func TestGatherOfEachKind(t *testing.T) {
 				app = dial()
 			}
 			defer app.Close()
+
 			b.says(app, "ask")
 			began := time.Now()
 			if b.hears("reply", app); time.Since(began) < client.MaxGather {

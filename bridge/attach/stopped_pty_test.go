@@ -22,12 +22,14 @@ func TestStoppedPort(t *testing.T) {
 	if _, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: link}}, attach.Requester{}); err != nil {
 		t.Fatal(err)
 	}
+
 	app := openTTY(t, link)
 	editTTY(t, app, func(s *unix.Termios) { s.Iflag |= unix.IXON | unix.IXOFF })
 	wait.Until(b.t, "flow control is on", func() bool {
 		s := b.publisher.Sessions()
 		return len(s) == 1 && s[0].Line.Flow == line.FlowXONXOFF
 	})
+
 	if _, err := b.stick.Write([]byte{0x13}); err != nil {
 		t.Fatal(err)
 	}
@@ -41,6 +43,7 @@ func TestStoppedPort(t *testing.T) {
 		n, err := unix.Poll(room, 0)
 		return n == 0 && err == nil
 	})
+
 	_ = app.Close()
 	b.released()
 	app = openTTY(t, link)
@@ -48,6 +51,7 @@ func TestStoppedPort(t *testing.T) {
 	if _, err := app.Write([]byte("hello")); err != nil {
 		t.Fatal(err)
 	}
+
 	got := make(chan string, 1)
 	go func() {
 		have, _ := bridgetest.ReadExactly(b.stick, 5)

@@ -31,6 +31,7 @@ func TestUnix(t *testing.T) {
 	if info, err := os.Lstat(path); err != nil || info.Mode() != fs.ModeSocket|0o620 {
 		t.Errorf("mode = %v (error %v), want a socket with permissions 0620", info.Mode(), err)
 	}
+
 	dial := func() net.Conn {
 		conn, err := net.Dial("unix", path)
 		if err == nil {
@@ -42,6 +43,7 @@ func TestUnix(t *testing.T) {
 		t.Cleanup(func() { _ = conn.Close() })
 		return conn
 	}
+
 	first := dial()
 	b.says(first, "GET /unlock HTTP/1.1\r\n")
 	if _, err := b.stick.Write([]byte("answer")); err != nil {
@@ -50,9 +52,11 @@ func TestUnix(t *testing.T) {
 	if have, err := bridgetest.ReadExactly(first, 6); err != nil || string(have) != "answer" {
 		t.Errorf("the client got %q, %v, want the device's response", have, err)
 	}
+
 	b.isClosed("a second client", dial())
 	_ = first.Close()
 	b.says(dial(), "next")
+
 	if err := b.attacher.Detach(path); err != nil {
 		t.Error(err)
 	}
@@ -103,6 +107,7 @@ func TestUnixPlace(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			if _, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", Unix: client.File{Link: path}}, attach.Requester{}); !errors.Is(err, test.want) {
 				t.Errorf("Attach = %v, want %v", err, test.want)
 			}
@@ -110,6 +115,7 @@ func TestUnixPlace(t *testing.T) {
 			if err != nil || os.SameFile(before, after) != (test.want != nil) {
 				t.Errorf("file after Attach = %v, %v, want it replaced: %v", after, err, test.want == nil)
 			}
+
 			if test.want == nil {
 				if err := b.attacher.Detach(path); err != nil {
 					t.Error(err)
@@ -125,12 +131,14 @@ func TestUnixRights(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root: another user's agent has its own rights only")
 	}
+
 	const user, group = 12345, 12346
 	b := newBench(t, 0)
 	roots, theirs := t.TempDir(), t.TempDir()
 	if err := errors.Join(os.Chmod(filepath.Dir(theirs), 0o755), os.Chown(theirs, user, user), os.Symlink(roots, filepath.Join(theirs, "out"))); err != nil {
 		t.Fatal(err)
 	}
+
 	by := attach.Requester{User: user, Groups: []int{user, group}}
 	for _, test := range []struct {
 		name, path string
@@ -148,6 +156,7 @@ func TestUnixRights(t *testing.T) {
 			t.Errorf("%s: Attach = %v, want %v", test.name, err, test.want)
 		}
 	}
+
 	info, err := os.Lstat(filepath.Join(theirs, "s"))
 	if err != nil {
 		t.Fatal(err)

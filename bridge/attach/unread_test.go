@@ -42,6 +42,7 @@ func TestUnreadPTY(t *testing.T) {
 		t.Fatalf("%d bytes written: %v", n, err)
 	}
 	wait.Until(b.t, "all was sent", func() bool { return b.sent(wrote) })
+
 	before := b.attacher.Statuses()[0].Session
 	isServed := func() bool {
 		s := b.attacher.Statuses()[0].Session
@@ -69,6 +70,7 @@ func TestUnreadPTY(t *testing.T) {
 	if !isServed() {
 		t.Error("the next application is not served within a second")
 	}
+
 	lost := int(b.attacher.Statuses()[0].Lost)
 	taken := 0
 	for buf := make([]byte, 4096); taken+lost < wrote; {
@@ -95,6 +97,7 @@ func TestLastBytesPTY(t *testing.T) {
 			}
 		}
 		b.mu.Unlock()
+
 		want := fmt.Sprintf("AT%d\r", i)
 		app := openTTY(t, link)
 		if _, err := app.WriteString(want); err != nil {
@@ -102,6 +105,7 @@ func TestLastBytesPTY(t *testing.T) {
 		}
 		_ = app.Close()
 		next := openTTY(t, link)
+
 		b.mu.Lock()
 		b.down = false
 		b.mu.Unlock()
@@ -110,6 +114,7 @@ func TestLastBytesPTY(t *testing.T) {
 		}
 		_ = next.Close()
 	}
+
 	if s := b.attacher.Statuses()[0]; s.Lost > 0 {
 		t.Errorf("lost %d bytes, want 0", s.Lost)
 	}

@@ -42,6 +42,7 @@ func (d *usbDriver) receive() {
 		var head [48]byte
 		_, err := io.ReadFull(d.conn, head[:])
 		number, status, length := binary.BigEndian.Uint32(head[4:]), binary.BigEndian.Uint32(head[20:]), binary.BigEndian.Uint32(head[24:])
+
 		d.mu.Lock()
 		data := []byte{}
 		if d.isIn[number] {
@@ -54,6 +55,7 @@ func (d *usbDriver) receive() {
 		if status != 0 {
 			data = nil
 		}
+
 		d.mu.Lock()
 		if d.unplugged = err != nil; !d.unplugged {
 			d.completeLocked(number, data)

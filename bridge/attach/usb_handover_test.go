@@ -36,11 +36,13 @@ func withStick(t *testing.T, newBench func() *restartBench) (*restartBench, func
 			<-d.gone
 		}
 	})
+
 	latest := func() *usbDriver {
 		mu.Lock()
 		defer mu.Unlock()
 		return drivers[len(drivers)-1]
 	}
+
 	plug := func() (attach.USBSocket, error) {
 		pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 		if err != nil {
@@ -57,6 +59,7 @@ func withStick(t *testing.T, newBench func() *restartBench) (*restartBench, func
 		drivers = append(drivers, newUSBDriver(kernel))
 		return vhci.NewSocket(pair[0])
 	}
+
 	r := newBench()
 	r.spec.PTY, r.spec.USB = client.File{}, r.spec.PTY
 	r.prepare = func(a *attach.Attacher) { a.PlayKernel(plug, func(s line.Settings) { latest().preset(s) }) }
@@ -72,10 +75,12 @@ func TestUSBRestartLosesNothing(t *testing.T) {
 	r.restart()
 	tty.open()
 	r.becomes(use.Connected)
+
 	up, down := everyByte(1, 300_000), everyByte(2, 100_000)
 	tty.locked(func() { tty.throttled = true })
 	mustWrite(t, r.stick, down)
 	wait.Until(r.t, "the bytes wait for the driver", func() bool { return r.status().Received > 50_000 })
+
 	r.reach(false)
 	var writing sync.WaitGroup
 	writing.Go(func() {
@@ -83,10 +88,12 @@ func TestUSBRestartLosesNothing(t *testing.T) {
 		tty.tcsetattr(line.Settings{Baud: 1200, DataBits: 8})
 	})
 	wait.Until(r.t, "the session is full", func() bool { return r.status().Sent > 262144-4096 })
+
 	for range 3 {
 		r.restart()
 		r.becomes(use.Holding)
 	}
+
 	r.reach(true)
 	tty.locked(func() { tty.throttled = false })
 	wantRead(t, tty, down[:50_000])
@@ -94,6 +101,7 @@ func TestUSBRestartLosesNothing(t *testing.T) {
 	wantRead(t, tty, down[50_000:])
 	wantRead(t, r.stick, up)
 	writing.Wait()
+
 	wait.Until(r.t, "the line is as the application has set it", func() bool {
 		s := r.publisher.Sessions()
 		return len(s) == 1 && s[0].Line.Baud == 1200

@@ -33,16 +33,19 @@ func TestUSBReadOnly(t *testing.T) {
 	inUSBWorld(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbWorld) {
 		writer := w.OpenRaw(w.Consumer(2, time.Minute), "lab", session.TakeNormal)
 		before := len(w.port().Happened()) + len(w.port().Settings())
+
 		tty := w.reattach(client.AttachmentSpec{ReadOnly: true})
 		tty.tcsetattr(line.Settings{Baud: 1200, DataBits: 8})
 		tty.request(1, 0x0300, 0)            // DTR and RTS off
 		tty.request(4, tty.frame()|1<<14, 0) // break
 		mustWrite(t, tty, []byte("unlock"))
+
 		mustWrite(t, w.port().FromDevice, []byte("telegram"))
 		wantRead(t, tty, []byte("telegram"))
 		wantRead(t, writer, []byte("telegram"))
 		tty.close()
 		<-time.After(time.Minute)
+
 		mustWrite(t, writer, []byte("mine"))
 		wantRead(t, w.port().ToDevice, []byte("mine"))
 		if happened, set := w.port().Happened(), w.port().Settings(); len(happened)+len(set) != before {

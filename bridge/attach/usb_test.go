@@ -48,6 +48,7 @@ func inUSBWorld(t *testing.T, rule profile.Rule, device profile.Candidate, test 
 		w.World = bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, device)
 		defer w.Close()
 		w.Device("lab")
+
 		uses := w.Uses(1, 0)
 		w.attacher = attach.New(attach.Config{Dial: uses.Dial, Logger: w.Logger("consumer"), Resolve: func(context.Context, string) (use.Target, error) {
 			w.mu.Lock()
@@ -64,11 +65,13 @@ func inUSBWorld(t *testing.T, rule profile.Rule, device profile.Candidate, test 
 			w.drivers = append(w.drivers, newUSBDriver(kernel))
 			return memSocket{chip}, nil
 		}, func(s line.Settings) { w.tty().preset(s) })
+
 		w.Running.Go(func() { _ = w.attacher.Run(w.Ctx) })
 		<-w.attacher.Started()
 		if _, err := w.attacher.Attach(client.AttachmentSpec{Device: "lab", USB: client.File{Link: w.link}}, attach.Requester{}); err != nil {
 			t.Fatal(err)
 		}
+
 		test(t, w)
 	})
 }
@@ -103,6 +106,7 @@ func TestUSBSessionFollowsOpenAndClose(t *testing.T) {
 		if w.port().WasOpened() || w.tty().set.Baud != 19200 {
 			t.Fatalf("new stick: device opened %v, settings %v, want it unopened at 19200 baud", w.port().WasOpened(), w.tty().set)
 		}
+
 		for _, throttled := range []bool{false, true} { // a throttled driver submits no more URBs
 			tty, data := w.tty(), bridgetest.Noise(1, 50_000)
 			tty.open()
@@ -114,6 +118,7 @@ func TestUSBSessionFollowsOpenAndClose(t *testing.T) {
 			if s := w.Only(); s.Kind != "usb" || s.Line.String() != "19200n81" {
 				t.Errorf("session = %+v, want kind usb at 19200n81", s)
 			}
+
 			tty.locked(func() { tty.throttled = throttled })
 			mustWrite(t, port.FromDevice, data[:4000])
 			synctest.Wait()
@@ -123,6 +128,7 @@ func TestUSBSessionFollowsOpenAndClose(t *testing.T) {
 				t.Fatalf("sessions after the close = %+v, want none", all)
 			}
 		}
+
 		if err := w.attacher.Detach(w.link); err != nil {
 			t.Fatal(err)
 		}
@@ -198,6 +204,7 @@ func TestUSBInputs(t *testing.T) {
 		if have := tty.inputs(); have != cts {
 			t.Errorf("inputs right after the open = %04b, want %04b", have, cts)
 		}
+
 		synctest.Wait()
 		tty.locked(func() { tty.throttled = true })
 		for _, on := range []bool{true, false, true} {
@@ -207,6 +214,7 @@ func TestUSBInputs(t *testing.T) {
 		if have := tty.inputs(); have != cts|dcd {
 			t.Errorf("inputs of a throttled tty = %04b, want %04b", have, cts|dcd)
 		}
+
 		tty.locked(func() { tty.throttled = false })
 		synctest.Wait()
 		if want := []byte{cts, cts | dcd, cts, cts | dcd}; !slices.Equal(tty.statuses, want) {
@@ -252,16 +260,19 @@ func TestUSBLivesThroughAnOutage(t *testing.T) {
 		tty, data := w.tty(), bridgetest.Noise(2, session.DefaultWindow+50_000)
 		tty.open()
 		port := w.port()
+
 		w.Set(func() { w.Down = true })
 		w.Cut()
 		w.Running.Go(func() { _, _ = tty.Write(data) })
 		mustWrite(t, port.FromDevice, []byte("meanwhile"))
 		<-time.After(10 * time.Second)
+
 		began := time.Now()
 		tty.request(1, 0x0100, 0) // the session is full
 		if tty.inputs(); time.Since(began) != 0 {
 			t.Errorf("control requests took %v, want no delay", time.Since(began))
 		}
+
 		w.Set(func() { w.Down = false })
 		wantRead(t, port.ToDevice, data)
 		wantRead(t, tty, []byte("meanwhile"))
@@ -284,11 +295,13 @@ func TestUSBIsUnpluggedAfterHold(t *testing.T) {
 					defer w.mu.Unlock()
 					w.missing = is && !isOpen // in the "in use" case, the registry still lists the device
 				}
+
 				if isOpen {
 					first.open()
 					first.request(1, 0x0303, 0)
 					synctest.Wait()
 				}
+
 				away(true)
 				if <-time.After(session.DefaultHold - time.Second); first.isUnplugged() {
 					t.Fatal("unplugged within the hold time")
@@ -296,15 +309,18 @@ func TestUSBIsUnpluggedAfterHold(t *testing.T) {
 				if <-time.After(5 * time.Second); !first.isUnplugged() {
 					t.Fatal("the stick is still plugged in after the hold time")
 				}
+
 				<-time.After(time.Hour)
 				if err := w.attacher.Statuses()[0].Err; w.tty() != first || err == nil || !strings.Contains(err.Error(), "unplugged until") {
 					t.Fatalf("new stick: %v, status error: %v, want the stick to stay unplugged and the status to say so", w.tty() != first, err)
 				}
+
 				away(false)
 				<-time.After(3 * time.Second)
 				if now, _ := os.Readlink(w.link); w.tty() == first || now != target {
 					t.Fatalf("new stick: %v, link target %q, want a new stick at %q", w.tty() != first, now, target)
 				}
+
 				w.tty().open()
 				mustWrite(t, w.tty(), []byte("back"))
 				wantRead(t, w.port().ToDevice, []byte("back"))

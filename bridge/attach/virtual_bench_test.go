@@ -35,12 +35,14 @@ func onVirtualBenchWith(t *testing.T, rule profile.Rule, spec client.AttachmentS
 		rule.Match, rule.Name = profile.Match{VID: bridgetest.Pinned.Hardware.VID}, "lab"
 		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Pinned)
 		defer w.Close()
+
 		uses := w.Uses(1, 0)
 		config := attach.Config{Resolve: uses.Resolve, Watch: uses.Watch, Dial: uses.Dial, Logger: w.Logger("consumer")}
 		b := &virtualBench{
 			bench: &bench{t: t, stick: virtualStick{w}, publisher: w.Publisher, attacher: attach.New(config), client: bridgetest.ClientOf(config)},
 			world: w, listener: newVirtualListener(),
 		}
+
 		s, err := b.attacher.Attach(spec, attach.Requester{})
 		if err != nil {
 			t.Fatal(err)
@@ -52,6 +54,7 @@ func onVirtualBenchWith(t *testing.T, rule profile.Rule, spec client.AttachmentS
 			}
 		})
 		synctest.Wait()
+
 		test(t, b)
 	})
 }

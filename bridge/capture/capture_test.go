@@ -38,6 +38,7 @@ func TestGolden(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	const path = "testdata/all.hex"
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -63,6 +64,7 @@ func FuzzDecode(f *testing.F) {
 	for _, e := range all {
 		f.Add(capture.Append(nil, e))
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		e, size, err := capture.Decode(b)
 		if err != nil {
@@ -74,6 +76,7 @@ func FuzzDecode(f *testing.F) {
 		if size == 0 || e.Kind == 0 || e.Kind > capture.Live {
 			return
 		}
+
 		again, _, err := capture.Decode(capture.Append(nil, e))
 		if err != nil || !reflect.DeepEqual(again, e) {
 			t.Fatalf("round trip = %+v, %v, want %+v", again, err, e)

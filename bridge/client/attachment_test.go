@@ -37,6 +37,7 @@ func TestAttachmentSpec(t *testing.T) {
 			if s.Kind() != test.kind || s.Where() != test.where {
 				t.Errorf("Kind, Where = %q, %q, want %q, %q", s.Kind(), s.Where(), test.kind, test.where)
 			}
+
 			err := s.Err()
 			switch {
 			case test.want == 0:
@@ -48,6 +49,7 @@ func TestAttachmentSpec(t *testing.T) {
 			case !strings.Contains(err.Error(), test.text):
 				t.Errorf("Err = %q, want it to contain %q", err, test.text)
 			}
+
 			text, err := json.Marshal(s)
 			if err == nil {
 				err = json.Unmarshal(text, &again)

@@ -61,6 +61,7 @@ func TestCodes(t *testing.T) {
 		}
 		words[code.String()] = true
 	}
+
 	var newer client.Code
 	if err := newer.UnmarshalText([]byte("from-the-future")); err != nil || newer != client.Failed {
 		t.Errorf("an unknown code decodes to %v, %v, want Failed", newer, err)
@@ -85,6 +86,7 @@ func TestAsError(t *testing.T) {
 			t.Errorf("AsError(%v) = %+v, want %+v", test.err, *have, test.want)
 		}
 	}
+
 	if client.AsError(nil) != nil {
 		t.Error("AsError(nil) is not nil")
 	}
@@ -107,12 +109,14 @@ func TestValues(t *testing.T) {
 	if json.Unmarshal([]byte(`"x"`), new(client.Seconds)) == nil {
 		t.Error("decoding a string as Seconds succeeded, want an error")
 	}
+
 	for _, take := range []client.Take{client.TakeNormal, client.TakePolite, client.TakeForce} {
 		var back client.Take
 		if text, _ := take.MarshalText(); back.UnmarshalText(text) != nil || back != take {
 			t.Errorf("round trip = %v, want %v", back, take)
 		}
 	}
+
 	take := client.TakeForce
 	if err := take.UnmarshalText(nil); err != nil || take != client.TakeNormal {
 		t.Errorf("empty text decodes to %v, %v, want TakeNormal", take, err)
@@ -128,6 +132,7 @@ func TestNoAgent(t *testing.T) {
 	if err := os.WriteFile(file, nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, socket := range []string{filepath.Join(dir, "none"), filepath.Join(dir, "no", "dir"), file, filepath.Join(file, "x")} {
 		c := client.New(client.Config{Socket: socket})
 		_, callErr := c.Status(t.Context())
@@ -159,6 +164,7 @@ func TestStrangeAnswers(t *testing.T) {
 			w.WriteHeader(test.status)
 			io.WriteString(w, test.body)
 		})
+
 		c := client.New(client.Config{Socket: socket})
 		if _, err := c.Status(t.Context()); err == nil || !strings.Contains(err.Error(), "update and restart it") {
 			t.Errorf("%s: Status = %v, want advice to update the agent", test.name, err)
@@ -186,6 +192,7 @@ func TestCallContext(t *testing.T) {
 		<-r.Context().Done()
 	})
 	c := client.New(client.Config{Socket: socket})
+
 	for name, call := range map[string]func(context.Context) error{
 		"status": func(ctx context.Context) error { _, err := c.Status(ctx); return err },
 		"open":   func(ctx context.Context) error { _, err := c.OpenPort(ctx, "a", client.PortOptions{}); return err },

@@ -19,6 +19,7 @@ func ExampleClient_OpenPort() {
 	// The context applies only to opening the port.
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
+
 	// An empty Config connects to the agent on this host.
 	opened, err := client.New(client.Config{}).OpenPort(ctx, "shed-generator", client.PortOptions{
 		Mode: &serial.Mode{BaudRate: 9600, DataBits: 7, Parity: serial.EvenParity},
@@ -49,6 +50,7 @@ func ExampleClient_OpenPort() {
 	if err := port.Drain(); err != nil { // wait until the command has been sent to the device
 		log.Fatal(err)
 	}
+
 	// Read returns 0 bytes and no error on a timeout. Don't use bufio here: it retries an empty read 100 times
 	// before it gives up.
 	var answer []byte
@@ -63,6 +65,7 @@ func ExampleClient_OpenPort() {
 		}
 		answer = append(answer, buf[:n]...)
 	}
+
 	fmt.Printf("%s", answer)
 }
 
@@ -70,6 +73,7 @@ func ExampleClient_OpenPort() {
 // /run/serialspan/zwave like an ordinary serial port, with any program.
 func ExampleClient_Attach() {
 	agent := client.New(client.Config{})
+
 	// Attach succeeds even if the device is not available yet.
 	attachment, err := agent.Attach(context.Background(), client.AttachmentSpec{
 		Device: "garage-zwave", PTY: client.File{Link: "/run/serialspan/zwave", Mode: 0o660, Group: "dialout"},
@@ -77,5 +81,6 @@ func ExampleClient_Attach() {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	fmt.Println(attachment.Where, attachment.State)
 }

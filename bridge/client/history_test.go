@@ -61,6 +61,7 @@ func TestHistory(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 		}
+
 		say("boot\n")
 		r := w.OpenRaw(user, "furnace", session.TakeNormal)
 		if _, err := r.Write([]byte("status\n")); err != nil {
@@ -70,6 +71,7 @@ func TestHistory(t *testing.T) {
 		say("warm\n")
 		_ = r.Close()
 		say("still warm\n")
+
 		m, err := later.Client.OpenHistory(context.Background(), "furnace", time.Hour)
 		if err != nil {
 			t.Fatal(err)
@@ -82,6 +84,7 @@ func TestHistory(t *testing.T) {
 		if len(at) != 3 || at[0] != time.Hour-4*time.Second || at[2] != time.Hour-time.Second {
 			t.Errorf("event times = %v, want three, from 59m56s to 59m59s", at)
 		}
+
 		w.Set(func() { w.Down = true })
 		w.Cut()
 		for i := range 120 {
@@ -89,6 +92,7 @@ func TestHistory(t *testing.T) {
 		}
 		w.Set(func() { w.Down = false })
 		w.Changed()
+
 		var want []byte
 		for i := range 120 {
 			want = fmt.Appendln(want, "line", i)
@@ -104,6 +108,7 @@ func TestHistory(t *testing.T) {
 		if !bytes.Equal(have, want) {
 			t.Errorf("data after the outage = %q, want %q", have, want)
 		}
+
 		recent, err := later.Client.OpenHistory(context.Background(), "furnace", 10500*time.Millisecond)
 		if err != nil {
 			t.Fatal(err)
@@ -121,12 +126,14 @@ func TestHistoryIsBounded(t *testing.T) {
 		w := bridgetest.NewWorld(t, keeping(4000), bridgetest.Zwave)
 		defer w.Close()
 		synctest.Wait()
+
 		for i := range 1000 {
 			if _, err := fmt.Fprintf(w.Port(bridgetest.Zwave.Path).FromDevice, "%09d\n", i); err != nil {
 				t.Fatal(err)
 			}
 			synctest.Wait()
 		}
+
 		m, err := w.Consumer(1, 0).Client.OpenHistory(context.Background(), "furnace", 0)
 		if err != nil {
 			t.Fatal(err)

@@ -27,6 +27,7 @@ func TestMonitor(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		next := func(want capture.Event) {
 			t.Helper()
 			for {
@@ -52,18 +53,21 @@ func TestMonitor(t *testing.T) {
 				return
 			}
 		}
+
 		next(capture.Event{Kind: capture.Line, Text: "115200n81"})
 		time.Sleep(time.Second)
 		if _, err := r.Write([]byte("to")); err != nil {
 			t.Fatal(err)
 		}
 		next(capture.Event{Kind: capture.ToDevice, Data: []byte("to"), At: time.Second})
+
 		time.Sleep(time.Second)
 		port := w.Port(bridgetest.Zwave.Path)
 		if _, err := port.FromDevice.Write([]byte("fro")); err != nil {
 			t.Fatal(err)
 		}
 		next(capture.Event{Kind: capture.FromDevice, Data: []byte("fro"), At: 2 * time.Second})
+
 		w.Cut()
 		time.Sleep(3 * time.Second)
 		if _, err := port.FromDevice.Write([]byte("again")); err != nil {
@@ -76,12 +80,14 @@ func TestMonitor(t *testing.T) {
 		if s := w.Publisher.Sessions(); len(s) != 2 {
 			t.Errorf("sessions = %+v, want two", s)
 		}
+
 		_ = r.Close()
 		for e := (capture.Event{}); e.Text != "in use by: nobody"; {
 			if e, err = m.Next(); err != nil || e.Text == "in use by: " {
 				t.Fatalf("after the last user left: Next = %+v, %v, want the note \"in use by: nobody\"", e, err)
 			}
 		}
+
 		// Restarting the owner causes a gap of unknown size.
 		w.Set(func() { w.Down = true })
 		w.RestartOwner(publish.Config{})
@@ -99,6 +105,7 @@ func TestMonitor(t *testing.T) {
 				break
 			}
 		}
+
 		_ = m.Close()
 		if _, err := m.Next(); err == nil {
 			t.Error("Next after Close succeeded, want an error")
@@ -117,6 +124,7 @@ func TestMonitorThatDoesNotRead(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		port := w.Port(bridgetest.Zwave.Path)
 		total := uint64(0)
 		send := func() {
@@ -133,6 +141,7 @@ func TestMonitorThatDoesNotRead(t *testing.T) {
 		for range 400 {
 			send()
 		}
+
 		seen, lost := uint64(0), uint64(0)
 		var mu sync.Mutex
 		var reader sync.WaitGroup
@@ -150,6 +159,7 @@ func TestMonitorThatDoesNotRead(t *testing.T) {
 				mu.Unlock()
 			}
 		})
+
 		for range 10 { // a gap is only reported along with the next event
 			time.Sleep(time.Second)
 			send()
@@ -157,6 +167,7 @@ func TestMonitorThatDoesNotRead(t *testing.T) {
 		time.Sleep(time.Second)
 		_ = m.Close()
 		reader.Wait()
+
 		if lost == 0 || seen == 0 || seen+lost != total {
 			t.Errorf("the monitor saw %d bytes and lost %d, want some of each, adding up to %d", seen, lost, total)
 		}
@@ -176,6 +187,7 @@ func TestMonitorOfLostSession(t *testing.T) {
 		}
 		defer m.Close()
 		defer time.AfterFunc(time.Minute, func() { _ = m.Close() }).Stop()
+
 		w.Publisher.EndPeer(identity.NodeID{1}, session.CloseError{Code: session.CodeKicked})
 		for {
 			e, err := m.Next()

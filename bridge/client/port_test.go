@@ -81,18 +81,21 @@ func TestOpenPort(t *testing.T) {
 		if got := p.Line(); got.Baud != 9600 {
 			t.Errorf("Line = %v, want 9600 baud", got)
 		}
+
 		if err := errors.Join(p.SetMode(&serial.Mode{BaudRate: 57600}), p.SetDTR(false), p.SetRTS(true), p.Break(250*time.Millisecond)); err != nil {
 			t.Fatal(err)
 		}
 		if port.Line().Baud != 57600 {
 			t.Errorf("settings after SetMode = %v, want 57600 baud", port.Line())
 		}
+
 		if _, err := p.Write([]byte("x")); err != nil {
 			t.Fatal(err)
 		}
 		if err := p.Drain(); err != nil || port.ToDevice.Len() != 1 || port.Line().Baud != 57600 {
 			t.Errorf("Drain = %v, and the device has %d bytes at %v, want 1 byte at 57600 baud", err, port.ToDevice.Len(), port.Line())
 		}
+
 		_, _ = port.FromDevice.Write([]byte("old"))
 		synctest.Wait()
 		if err := p.ResetInputBuffer(); err != nil {
@@ -102,6 +105,7 @@ func TestOpenPort(t *testing.T) {
 		if b, err := bridgetest.ReadExactly(p, 3); err != nil || string(b) != "new" {
 			t.Errorf("read %q, %v after ResetInputBuffer, want new", b, err)
 		}
+
 		if err := p.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -123,11 +127,13 @@ func TestPortGapInPlace(t *testing.T) {
 		p := openPort(w, "garage-zwave", client.PortOptions{Event: told.tell})
 		_, _ = w.Port(bridgetest.Zwave.Path).FromDevice.Write([]byte("before"))
 		synctest.Wait()
+
 		w.Unplug()
 		time.Sleep(time.Second)
 		if note := p.Note(); note == "" {
 			t.Error("Note is empty while the device is unplugged")
 		}
+
 		w.Plug(bridgetest.Zwave)
 		time.Sleep(3 * time.Second)
 		_, _ = w.Port(bridgetest.Zwave.Path).FromDevice.Write([]byte("after"))
@@ -135,6 +141,7 @@ func TestPortGapInPlace(t *testing.T) {
 		if note := p.Note(); note != "" {
 			t.Errorf("Note = %q after the replug, want it empty", note)
 		}
+
 		told.want(t, client.PortEvent{Offset: 6, Unknown: true})
 		if have, err := bridgetest.ReadExactly(p, 11); err != nil || string(have) != "beforeafter" {
 			t.Errorf("read %q, %v, want beforeafter", have, err)
@@ -149,6 +156,7 @@ func TestPortPurgeStuck(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
 		defer w.Close()
 		p := openPort(w, "garage-zwave", client.PortOptions{})
+
 		wrote := make(chan error, 1)
 		w.Running.Go(func() {
 			_, err := p.Write(make([]byte, 2<<20)) // more than the window
@@ -160,6 +168,7 @@ func TestPortPurgeStuck(t *testing.T) {
 			t.Fatalf("Write to a stalled device returned %v, want it to block", err)
 		default:
 		}
+
 		began := time.Now()
 		for written := false; !written; { // the blocked Write refills the buffer after each purge
 			if err := p.ResetOutputBuffer(); err != nil {
@@ -177,6 +186,7 @@ func TestPortPurgeStuck(t *testing.T) {
 		if err := p.ResetOutputBuffer(); err != nil || time.Since(began) > 0 { // purging must not wait for any timer
 			t.Errorf("ResetOutputBuffer = %v after %v, want nil without delay", err, time.Since(began))
 		}
+
 		if _, err := p.Write([]byte("after")); err != nil {
 			t.Fatal(err)
 		}
@@ -197,6 +207,7 @@ func TestPortReadOnly(t *testing.T) {
 		defer w.Close()
 		name := w.Device("garage-serial").Name
 		p := openPort(w, name, client.PortOptions{ReadOnly: true})
+
 		_, writeErr := p.Write([]byte("x"))
 		for what, err := range map[string]error{
 			"write": writeErr, "line": p.SetLine(line.Default()), "modem": p.SetDTR(false),
@@ -206,6 +217,7 @@ func TestPortReadOnly(t *testing.T) {
 				t.Errorf("%s: got %v, want Refused", what, err)
 			}
 		}
+
 		port := w.Port(bridgetest.Pinned.Path)
 		_, _ = port.FromDevice.Write([]byte("hello"))
 		if have, err := bridgetest.ReadExactly(p, 5); err != nil || string(have) != "hello" {
@@ -215,6 +227,7 @@ func TestPortReadOnly(t *testing.T) {
 			t.Errorf("session = %+v and the device got %d bytes, want a read-only session and none", s, port.ToDevice.Len())
 		}
 		_ = p.Close()
+
 		_, err := w.Consumer(2, 0).Open(name, client.PortOptions{ReadOnly: true, Mode: &serial.Mode{}})
 		if !errors.Is(err, client.Invalid) {
 			t.Errorf("open with ReadOnly and a Mode = %v, want Invalid", err)
@@ -228,6 +241,7 @@ func TestPortOutlivesCut(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Publish: profile.PublishAll}}, bridgetest.Pinned)
 		defer w.Close()
 		p := openPort(w, w.Device("garage-serial").Name, client.PortOptions{})
+
 		w.Cut()
 		w.Set(func() { w.Down = true })
 		done := make(chan error, 1)
@@ -241,6 +255,7 @@ func TestPortOutlivesCut(t *testing.T) {
 			t.Fatalf("SetLine returned %v during the outage, want it to block", err)
 		default:
 		}
+
 		w.Set(func() { w.Down = false })
 		w.Changed()
 		if err := <-done; err != nil || w.Port(bridgetest.Pinned.Path).Line().Baud != 300 {
@@ -315,6 +330,7 @@ func TestPortGapOfLostSession(t *testing.T) {
 				defer w.Close()
 				var told gaps
 				p := openPort(w, "garage-zwave", client.PortOptions{Event: told.tell})
+
 				test.lose(w, p)
 				time.Sleep(5 * time.Second)
 				told.want(t, test.want...)
@@ -359,12 +375,14 @@ func TestPortManyGaps(t *testing.T) {
 		})
 		p := openPort(w, "garage-zwave", client.PortOptions{})
 		owner := <-owners
+
 		for range 500 {
 			owner.Control(session.Control{Kind: session.KindGap, Lost: 3})
 			owner.Control(session.Control{Kind: session.KindLoss, Unknown: true})
 			synctest.Wait()
 		}
 		owner.Write([]byte("after"))
+
 		if have, err := bridgetest.ReadExactly(p, 5); err != nil || string(have) != "after" {
 			t.Errorf("read %q, %v, want the data after the gaps", have, err)
 		}
@@ -410,6 +428,7 @@ func TestPortClosedInWrite(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		closed := make(chan struct{})
 		before <- func() {
 			go func() { _ = p.Close(); close(closed) }()

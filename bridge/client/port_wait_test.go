@@ -150,10 +150,12 @@ func TestJobEndsWhenItLosesItsTurn(t *testing.T) {
 				if err := <-job.done; err != nil {
 					t.Fatal(err)
 				}
+
 				happen(w)
 				other := openPort(w, "board", client.PortOptions{Take: client.TakeForce})
 				time.Sleep(5 * time.Second)
 				other.Close()
+
 				if _, err := job.port.Write([]byte("late")); !errors.Is(err, client.Busy) && !errors.Is(err, client.Kicked) {
 					t.Errorf("%s, %s: Write after another job's turn = %v, want Busy or Kicked", busy, cause, err)
 				}
@@ -194,11 +196,13 @@ func TestJobGetsNoSessionAfterItsOwnHasExpired(t *testing.T) {
 			if err := <-job.done; err != nil {
 				t.Fatal(err)
 			}
+
 			time.Sleep(time.Second)
 			end := interrupt(w)
 			time.Sleep(20 * time.Second)
 			end()
 			time.Sleep(5 * time.Second)
+
 			_, err := job.port.Write([]byte("late"))
 			if !errors.Is(err, client.Away) || !strings.Contains(err.Error(), use.ErrTurnLost.Error()) {
 				t.Errorf("%s: the write returned %v, want %v", cause, err, use.ErrTurnLost)
@@ -229,12 +233,14 @@ func TestLoneJobSurvivesShortInterruptions(t *testing.T) {
 				if err := <-job.done; err != nil {
 					t.Fatal(err)
 				}
+
 				time.Sleep(idle)
 				w.Set(func() { w.Down = true })
 				interrupt(w)
 				time.Sleep(2 * time.Second)
 				w.Set(func() { w.Down = false })
 				time.Sleep(5 * time.Second)
+
 				if _, err := job.port.Write([]byte("next")); err != nil || job.port.Status().Session == (session.ID{}) {
 					t.Errorf("%s after %v of idling: Write = %v with status %+v, want success and a session", cause, idle, err, job.port.Status())
 				}
@@ -260,6 +266,7 @@ func TestWaitEnds(t *testing.T) {
 			began := time.Now()
 			_, err := w.Consumer(2, 0).Client.OpenPort(ctx, test.device, test.options)
 			cancel()
+
 			if !errors.Is(err, test.want) || time.Since(began).Round(time.Second) != test.after {
 				t.Errorf("OpenPort(%q, %+v) = %v after %v, want %v after %v", test.device, test.options, err, time.Since(began), test.want, test.after)
 			}
@@ -293,12 +300,14 @@ func TestWriteDuringAnotherTurnIsNotDeliveredLate(t *testing.T) {
 		w.Cut()
 		w.RestartOwner(boardConfig(profile.BusyWait))
 		w.Set(func() { w.Down = false })
+
 		other := openPort(w, "board", client.PortOptions{Take: client.TakeForce})
 		time.Sleep(2 * time.Second)
 		if _, err := first.Write([]byte("late")); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(7 * time.Second)
+
 		other.Close()
 		time.Sleep(2 * time.Second)
 		if _, err := first.Write([]byte("next")); err != nil {

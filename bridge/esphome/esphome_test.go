@@ -82,6 +82,7 @@ func TestGolden(t *testing.T) {
 	s.SetState("round_trip", 1.5)
 	s.SetUSB(esphome.USB{Connected: true, Maker: "FTDI", Product: "FT232R", Serial: "A5", VID: 0x403, PID: 0x6001, Release: 0x600, Class: 0xff, Port: 1})
 	c := s.Connect("10.0.0.7")
+
 	var have strings.Builder
 	for _, ask := range []struct {
 		name   string
@@ -93,11 +94,13 @@ func TestGolden(t *testing.T) {
 		c.Input(text(t, ask.number, ask.fields))
 		fmt.Fprintf(&have, "%s\n%x\n", ask.name, c.Output())
 	}
+
 	z := esphome.NewServer(stick(), nil)
 	z.SetHome(0xc0ffee01)
 	c = z.Connect("10.0.0.7")
 	c.Input(text(t, 9, ""))
 	fmt.Fprintf(&have, "zwave\n%x\n", c.Output())
+
 	const golden = "testdata/device.txt"
 	if *update {
 		if err := os.WriteFile(golden, []byte(have.String()), 0o644); err != nil {
@@ -165,6 +168,7 @@ func TestSettings(t *testing.T) {
 	wantOutput(t, c, text(t, 147, "08 00 10 03 18 00"))
 	wantKinds(t, c.Input(text(t, 141, "10 01"))) // RTS on, DTR off
 	wantOutput(t, c, text(t, 147, "08 00 10 04 18 00"))
+
 	requests := c.Input(text(t, 144, ""))
 	wantKinds(t, requests, esphome.KindOpen)
 	if r := requests[0]; r.Line.String() != "9600e71" || r.Mask != line.ModemOutputs || r.Outputs != line.RTS {
@@ -172,6 +176,7 @@ func TestSettings(t *testing.T) {
 	}
 	s.Answer(esphome.KindOpen, esphome.StatusDone, "")
 	c.Output()
+
 	wantKinds(t, c.Input(slow))
 	wantOutput(t, c, text(t, 147, "08 00 10 03 18 00"))
 	requests = c.Input(configure("10 80 96 01 18 01 28 02 30 08"))
@@ -181,12 +186,14 @@ func TestSettings(t *testing.T) {
 	}
 	s.Answer(esphome.KindLine, esphome.StatusDone, "")
 	wantOutput(t, c, text(t, 147, "08 00 10 03 18 00"))
+
 	for _, wrong := range []string{"", "10 80 4b 20 03 28 01 30 08", "10 80 4b 28 03 30 08", "10 80 4b 28 01 30 09", "10 80 80 80 80 10 28 01 30 08"} {
 		wantKinds(t, c.Input(configure(wrong)))
 		if out := c.Output(); !bytes.Contains(out, []byte{0x10, 0x03, 0x18, 0x06}) {
 			t.Errorf("response to the invalid settings %q = %x, want status 6", wrong, out)
 		}
 	}
+
 	wantKinds(t, c.Input(text(t, 144, "10 02")), esphome.KindFlush)
 	s.Answer(esphome.KindFlush, esphome.StatusAssumed, "")
 	wantOutput(t, c, text(t, 147, "08 00 10 02 18 01"))
@@ -194,6 +201,7 @@ func TestSettings(t *testing.T) {
 	wantOutput(t, c, text(t, 143, "08 00 10 01 18 00"))
 	wantKinds(t, c.Input(text(t, 152, "10 01")))
 	wantOutput(t, c, text(t, 147, "08 00 10 05 18 04"))
+
 	wantKinds(t, c.Input(text(t, 144, "08 01"))) // an unknown port
 	if out := c.Output(); !bytes.Contains(out, []byte{0x18, 0x06}) {
 		t.Errorf("response for unknown port 1 = %x, want status 6", out)
@@ -211,6 +219,7 @@ func TestZWave(t *testing.T) {
 	if out := home.Output(); !bytes.Contains(out, []byte{0xb8, 1, 1}) {
 		t.Errorf("device info = %x, want the Z-Wave feature flag", out)
 	}
+
 	a.Output()
 	wantKinds(t, a.Input(text(t, 129, "")), esphome.KindOpen)
 	s.Answer(esphome.KindOpen, esphome.StatusDone, "")
@@ -220,10 +229,12 @@ func TestZWave(t *testing.T) {
 	}
 	s.Data([]byte{6})
 	wantOutput(t, a, text(t, 128, "0a 01 06"))
+
 	wantKinds(t, b.Input(text(t, 129, "")), esphome.KindEnd)
 	if !b.IsEnded() {
 		t.Error("the second client was not disconnected")
 	}
+
 	s.SetHome(0x01020304)
 	wantOutput(t, home, text(t, 129, "08 02 12 04 01 02 03 04"))
 	wantOutput(t, a) // this client never requested the device info
@@ -261,11 +272,13 @@ func shake(t testing.TB, c *esphome.Client, key []byte) (*peer, error) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	first, _, _, err := h.WriteMessage([]byte{0}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	c.Input(append(frame(nil), frame(first)...)) // Home Assistant also sends both frames in one write
+
 	hello, rest := unframe(t, c.Output())
 	answer, _ := unframe(t, rest)
 	if answer[0] != 0 {
@@ -301,16 +314,19 @@ func TestEncrypted(t *testing.T) {
 	if p.hello != "\x01garage-meter\x0002abcd010203\x00" {
 		t.Errorf("server hello = %q, want the device's name and MAC address", p.hello)
 	}
+
 	c.Input(p.seal(t, 144, nil))
 	s.Answer(esphome.KindOpen, esphome.StatusDone, "")
 	sealed, _ := unframe(t, c.Output())
 	if plain, err := p.receive.Decrypt(nil, nil, sealed); err != nil || !bytes.Equal(plain, []byte{0, 147, 0, 6, 8, 0, 16, 0, 24, 0}) {
 		t.Errorf("decrypted response = %x, %v, want a successful open", plain, err)
 	}
+
 	most := bytes.Repeat([]byte("x"), 65000)
 	if requests := c.Input(p.seal(t, 140, append([]byte{0x12, 0xe8, 0xfb, 3}, most...))); len(requests) != 1 || !bytes.Equal(requests[0].Data, most) {
 		t.Errorf("got %d requests for a 65000-byte write, want one with all the data", len(requests))
 	}
+
 	s.Data(bytes.Repeat([]byte("y"), 100_000))
 	total := 0
 	for out := c.Output(); len(out) > 0; {
@@ -325,6 +341,7 @@ func TestEncrypted(t *testing.T) {
 	if total != 100_000 {
 		t.Errorf("received %d bytes, want 100000", total)
 	}
+
 	broken := p.seal(t, 7, nil)
 	broken[5] ^= 1
 	wantKinds(t, c.Input(broken), esphome.KindClose, esphome.KindEnd)

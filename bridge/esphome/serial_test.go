@@ -39,11 +39,13 @@ func TestFailedSettings(t *testing.T) {
 		s.Answer(esphome.KindLine, esphome.StatusTimeout, "")
 		c.Output()
 	}
+
 	c.Input(text(t, 144, "10 01"))
 	if r := c.Input(text(t, 144, "")); len(r) != 1 || r[0].Line != line.Default() {
 		t.Errorf("requests for the next open = %+v, want one with the default settings", r)
 	}
 	s.Answer(esphome.KindOpen, esphome.StatusDone, "")
+
 	wantKinds(t, c.Input(usual), esphome.KindLine) // forwarded, since the request that timed out may have taken effect
 	s.Answer(esphome.KindLine, esphome.StatusDone, "")
 	wantKinds(t, c.Input(usual))
@@ -92,13 +94,16 @@ func TestNoNetworkYet(t *testing.T) {
 		}
 		return bytes.HasSuffix(c.Output(), none)
 	}
+
 	if isTold("Home Assistant", 20) {
 		t.Error("Home Assistant was notified before the home ID was known")
 	}
+
 	s.SetHome(0)
 	if !isTold("Home Assistant", 9) || !isTold("Home Assistant", 20) || isTold("zwave-js", 9) {
 		t.Error("the wrong clients were notified; want Home Assistant after both requests, and not zwave-js")
 	}
+
 	s.SetHidden(true)
 	if isTold("Home Assistant", 20) {
 		t.Error("Home Assistant was notified of a hidden stick")

@@ -62,6 +62,7 @@ func program(dir string) error {
 	if err != nil {
 		return err
 	}
+
 	a := attach.New(attach.Config{
 		Resolve: func(context.Context, string) (use.Target, error) {
 			return use.Target{Owner: bridgetest.Owner, Device: "lab"}, nil
@@ -74,6 +75,7 @@ func program(dir string) error {
 	if _, err := a.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: filepath.Join(dir, "tty")}}, attach.Requester{}); err != nil {
 		return err
 	}
+
 	go func() {
 		if a.WaitSetUp(ctx) == nil {
 			fmt.Println("stands")
@@ -101,6 +103,7 @@ func newBench(t *testing.T) *bench {
 		Policy: profile.Policy{Rules: []profile.Rule{{Match: profile.Match{Path: path}, Name: "lab"}}},
 		Ports:  publish.Ports{Discover: func() ([]profile.Candidate, error) { return nil, nil }},
 	})
+
 	l, err := net.Listen("unix", filepath.Join(b.dir, "owner.sock"))
 	if err != nil {
 		t.Fatal(err)
@@ -117,6 +120,7 @@ func newBench(t *testing.T) *bench {
 			running.Go(func() { _ = b.publisher.Serve(ctx, conn, identity.NodeID{7}) })
 		}
 	})
+
 	t.Cleanup(func() {
 		cancel()
 		_ = l.Close()
@@ -192,6 +196,7 @@ func flow(t *testing.T, way string, to io.Writer, from io.Reader) (read func() i
 	over, last := false, false
 	random := rand.New(rand.NewPCG(seeds.One(t), uint64(len(way))))
 	var both sync.WaitGroup
+
 	both.Go(func() {
 		source := rand.NewChaCha8([32]byte{byte(len(way))})
 		for done := false; !done; {
@@ -208,6 +213,7 @@ func flow(t *testing.T, way string, to io.Writer, from io.Reader) (read func() i
 			}
 		}
 	})
+
 	both.Go(func() {
 		buf := make([]byte, 4096)
 		for all := false; !all; {
@@ -222,6 +228,7 @@ func flow(t *testing.T, way string, to io.Writer, from io.Reader) (read func() i
 			}
 		}
 	})
+
 	read = func() int {
 		mu.Lock()
 		defer mu.Unlock()
@@ -249,6 +256,7 @@ func TestReplaced(t *testing.T) {
 	// Without a session, the device's bytes are dropped.
 	wait.Until(t, "a session", func() bool { return len(b.publisher.Sessions()) > 0 })
 	back, endBack := flow(t, "from the device", b.stick, app)
+
 	moves := func() {
 		t.Helper()
 		before := [2]int{there(), back()}
@@ -259,6 +267,7 @@ func TestReplaced(t *testing.T) {
 			return nil
 		})
 	}
+
 	moves()
 	for range 2 {
 		for packets := range 3 { // a handover has one packet for the PTY and one for the socket
@@ -272,11 +281,13 @@ func TestReplaced(t *testing.T) {
 		program = next
 		moves()
 	}
+
 	endThere()
 	endBack()
 	if s := b.publisher.Sessions(); len(s) != 1 || s[0].Resumed != 8 || s[0].Gaps != 0 {
 		t.Errorf("sessions %+v, want one that was resumed 8 times without a gap", s)
 	}
+
 	_ = app.Close()
 	_ = program.Process.Signal(syscall.SIGTERM)
 	if err := b.end(program); err != nil {
@@ -289,6 +300,7 @@ func TestStranger(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root to be another user")
 	}
+
 	path := filepath.Join(t.TempDir(), "hand.sock")
 	store, err := handover.Open(t.Context(), path, slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -299,6 +311,7 @@ func TestStranger(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error)
 	go func() {
@@ -307,6 +320,7 @@ func TestStranger(t *testing.T) {
 			return nil
 		})
 	}()
+
 	asked := make(chan error)
 	go func() {
 		runtime.LockOSThread() // never unlocked, so that the thread exits with the goroutine
@@ -321,6 +335,7 @@ func TestStranger(t *testing.T) {
 		}
 		asked <- err
 	}()
+
 	if err := <-asked; !errors.Is(err, io.EOF) {
 		t.Errorf("handover request by a different user = %v, want EOF", err)
 	}
@@ -329,6 +344,7 @@ func TestStranger(t *testing.T) {
 		t.Errorf("Run returned %v after a different user's request, want it to keep running", err)
 	default:
 	}
+
 	stop()
 	if err := <-ended; err != nil {
 		t.Error(err)
@@ -373,6 +389,7 @@ func TestPredecessorKilled(t *testing.T) {
 			}
 		}
 	})
+
 	began := time.Now()
 	program, app, next := b.startAndWait(), (*os.File)(nil), int64(1)
 	start := time.Since(began)
@@ -384,6 +401,7 @@ func TestPredecessorKilled(t *testing.T) {
 		next++
 		return err
 	}
+
 	lived, random := 0, rand.New(rand.NewPCG(seeds.One(t), 0))
 	for range 20 {
 		successor := b.start()
@@ -397,18 +415,21 @@ func TestPredecessorKilled(t *testing.T) {
 				}
 			}
 		}
+
 		_ = program.Process.Kill()
 		_ = b.end(program)
 		if !<-successor.ready {
 			t.Fatal("the successor exited before its attachment was ready")
 		}
 		program = successor
+
 		if says() == nil {
 			lived++
 		} else {
 			_ = app.Close()
 			app = nil
 		}
+
 		first := next
 		wait.Until(t, "bytes written from now on arrive", func() bool {
 			if last.Load() >= first {
@@ -420,6 +441,7 @@ func TestPredecessorKilled(t *testing.T) {
 			return false
 		})
 	}
+
 	t.Logf("the terminal lived on in %d of 20 times", lived)
 	_ = app.Close()
 	_ = program.Process.Signal(syscall.SIGTERM)

@@ -21,6 +21,7 @@ func FuzzReceive(f *testing.F) {
 		f.Fatal(err)
 	}
 	defer null.Close()
+
 	f.Fuzz(func(t *testing.T, name []byte, files uint8, another []byte, more uint8) {
 		before := open(t)
 		from, to := pair(t)
@@ -32,6 +33,7 @@ func FuzzReceive(f *testing.F) {
 			_, _, _ = to.WriteMsgUnix(packet.text, unix.UnixRights(slices.Repeat([]int{int(null.Fd())}, int(packet.files))...), nil)
 		}
 		_ = to.Close()
+
 		s := &Store{log: slog.New(slog.DiscardHandler), files: map[string][]int{}, available: map[string]bool{}}
 		if err := s.receive(t.Context(), from); err == nil || s.socket != nil {
 			t.Errorf("receive = %v with socket %v, want an error and no socket for an incomplete handover", err, s.socket)
@@ -41,6 +43,7 @@ func FuzzReceive(f *testing.F) {
 				t.Errorf("got %d files for one name, want 1 to %d", len(fds), 2*maxFiles)
 			}
 		}
+
 		s.close()
 		if now := open(t); now != before {
 			t.Errorf("%d descriptors are open, want %d as before", now, before)

@@ -27,6 +27,7 @@ func TestGateway(t *testing.T) {
 		}
 		h := newBench(t, config, "zwave")
 		defer h.Close()
+
 		answer := func(radio net.Conn) {
 			t.Helper()
 			for _, step := range [][2]string{{askHome, ack + home}, {ack, ""}} {
@@ -36,6 +37,7 @@ func TestGateway(t *testing.T) {
 				_, _ = io.WriteString(radio, step[1])
 			}
 		}
+
 		radio := <-dialled
 		if first, err := bridgetest.ReadExactly(radio, 1); string(first) != "\x15" { // the home ID query starts with a NAK
 			t.Fatalf("the radio got %x, %v, want a NAK", first, err)
@@ -45,9 +47,11 @@ func TestGateway(t *testing.T) {
 		if status := h.server.Statuses()[0]; status.HomeID != 0xc0ffee01 {
 			t.Fatalf("status = %+v, want home ID 0xc0ffee01", status)
 		}
+
 		js := h.connect("zwave-js")
 		js.send(129, nil)
 		js.receive(151)
+
 		_ = radio.Close()
 		radio = <-dialled
 		js.send(128, []byte("\x0a\x05"+askHome))

@@ -23,14 +23,17 @@ func TestSerial(t *testing.T) {
 		defer h.Close()
 		port := h.Port(bridgetest.Zwave.Path)
 		a, b := h.connect("Home Assistant 2026.11"), h.connect("ZHA")
+
 		a.send(144, nil)
 		if have := a.receive(147); string(have) != opened {
 			t.Fatalf("response to open = %x, want %x", have, opened)
 		}
+
 		a.send(138, []byte{0x10, 0x80, 0x4b, 0x28, 1, 0x30, 8}) // 9600n81
 		if have := a.receive(147); !bytes.Equal(have, []byte{8, 0, 0x10, 3, 0x18, 0}) || port.Line().String() != "9600n81" {
 			t.Errorf("response to configure = %x with the port at %v, want success and 9600n81", have, port.Line())
 		}
+
 		a.send(140, []byte("\x12\x02hi"))
 		if have, err := bridgetest.ReadExactly(port.ToDevice, 2); err != nil || string(have) != "hi" {
 			t.Errorf("the device got %q, %v, want hi", have, err)
@@ -41,14 +44,17 @@ func TestSerial(t *testing.T) {
 		if have := a.receive(139); string(have) != "\x08\x00\x12\x02ho" {
 			t.Errorf("the client got %q, want a data message with ho", have)
 		}
+
 		a.send(144, []byte{0x10, 2})
 		if have := a.receive(147); !bytes.Equal(have, []byte{8, 0, 0x10, 2, 0x18, 1}) {
 			t.Errorf("response to flush = %x, want status 1 (assumed success)", have)
 		}
+
 		b.send(144, nil)
 		if have := string(b.receive(147)); !strings.Contains(have, "in use by Home Assistant 2026.11 (memory)") {
 			t.Errorf("response to the second client = %q, want it to name the first", have)
 		}
+
 		a.send(5, nil)
 		a.receive(6)
 		b.send(144, nil)
@@ -95,10 +101,12 @@ func TestZWave(t *testing.T) {
 		if status := h.server.Statuses()[0]; status.HomeID != 0xc0ffee01 || status.Hidden {
 			t.Fatalf("status = %+v, want a visible stick with home ID 0xc0ffee01", status)
 		}
+
 		js, ha := h.connect("zwave-js"), h.connect("Home Assistant 2026.11")
 		if !ha.isShown() || !js.isShown() {
 			t.Error("the stick is hidden, want it visible to both clients")
 		}
+
 		js.send(129, nil)
 		js.receive(151)
 		js.send(128, []byte("\x0a\x05"+askHome))
@@ -110,12 +118,14 @@ func TestZWave(t *testing.T) {
 		if all := frames(); all[len(all)-1] != ack {
 			t.Errorf("last data at the stick = %q, want an ACK", all[len(all)-1])
 		}
+
 		second := h.connect("zwave-js")
 		second.send(129, nil)
 		second.receive(151)
 		if !second.isClosed() {
 			t.Error("a second Z-Wave JS client was not disconnected")
 		}
+
 		js.conn.Cut()
 		synctest.Wait()
 		h.setState(homeassistant.DeviceState{Connected: true, User: "server", Link: homeassistant.Direct})
@@ -135,12 +145,14 @@ func TestOutage(t *testing.T) {
 		js := h.connect("zwave-js")
 		js.send(129, nil)
 		js.receive(151)
+
 		h.Set(func() { h.Down = true })
 		h.Cut()
 		time.Sleep(time.Minute)
 		h.Set(func() { h.Down = false })
 		h.Changed()
 		time.Sleep(5 * time.Second)
+
 		before := len(frames())
 		js.send(128, []byte("\x0a\x05"+askHome))
 		js.receive(128)
@@ -158,6 +170,7 @@ func TestEntities(t *testing.T) {
 		frames := h.stick()
 		time.Sleep(time.Second) // the stick is hidden until its home ID is known
 		ha := h.connect("Home Assistant 2026.11")
+
 		ha.send(11, nil)
 		var ids []string
 		var button []byte
@@ -170,6 +183,7 @@ func TestEntities(t *testing.T) {
 		if want := []string{"connected", "in_use_by", "link", "round_trip", "silent", "reset"}; !slices.Equal(ids, want) {
 			t.Errorf("entities %q, want %q", ids, want)
 		}
+
 		ha.send(20, nil)
 		for _, number := range []uint64{21, 27, 27, 25, 21} {
 			ha.receive(number)
@@ -178,11 +192,13 @@ func TestEntities(t *testing.T) {
 		if have := string(ha.receive(27)); !strings.HasSuffix(have, "relayed") {
 			t.Errorf("state of the link entity = %q, want relayed", have)
 		}
+
 		time.Sleep(time.Second)
 		h.setState(homeassistant.DeviceState{Connected: true, Link: homeassistant.Relayed, RoundTrip: 1234 * time.Microsecond, IsSilent: true})
 		if have := string(ha.receive(21)); !strings.HasSuffix(have, "\x10\x01") { // field 2 is true
 			t.Errorf("state of the silent entity = %q, want true", have)
 		}
+
 		button[0] = 0x0d // the button command has the key in field 1
 		ha.send(62, button)
 		time.Sleep(time.Second)

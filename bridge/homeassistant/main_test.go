@@ -45,6 +45,7 @@ func newBench(t *testing.T, config publish.Config, kind string) *bench {
 		World: bridgetest.NewWorld(t, config, bridgetest.Zwave), changes: make(chan struct{}, 1), conns: make(chan net.Conn),
 		seen: homeassistant.DeviceState{Connected: true, Link: homeassistant.Direct, RoundTrip: 1234 * time.Microsecond},
 	}
+
 	uses := h.Uses(7, 5*time.Second)
 	resolve := uses.Resolve
 	uses.Resolve = func(ctx context.Context, query string) (use.Target, error) {
@@ -54,6 +55,7 @@ func newBench(t *testing.T, config publish.Config, kind string) *bench {
 		target.Kind, target.Stick.Path = kind, h.path
 		return target, err
 	}
+
 	h.server = homeassistant.New(homeassistant.Config{
 		Use: uses,
 		State: func(string) homeassistant.DeviceState {
@@ -73,6 +75,7 @@ func newBench(t *testing.T, config publish.Config, kind string) *bench {
 		},
 		Version: "0.0.0", Logger: h.Logger("server"),
 	})
+
 	stick := registry.Device{Name: "garage-zwave", Kind: kind, Line: "115200n81", Capabilities: []string{session.CapabilityModem, "reset:run"}}
 	h.server.Set([]homeassistant.Offer{{Device: "garage-zwave", Assist: session.AssistStick, Identity: homeassistant.IdentityOf("", stick), Stick: stick}})
 	h.Running.Go(func() {
@@ -200,6 +203,7 @@ func (h *bench) stick() (frames func() []string) {
 			}
 		}
 	})
+
 	return func() []string {
 		synctest.Wait()
 		mu.Lock()

@@ -44,6 +44,7 @@ func TestNewStick(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newBench(t, publish.Config{}, "zwave")
 		defer h.Close()
+
 		began := time.Now()
 		h.expect(nak+askHome, nak)
 		h.expect(askHome, can)
@@ -51,11 +52,13 @@ func TestNewStick(t *testing.T) {
 		if status := h.server.Statuses()[0]; status.Hidden || status.Silent || time.Since(began) > 2*time.Second {
 			t.Fatalf("status after %v = %+v, want neither hidden nor silent within 2s", time.Since(began), status)
 		}
+
 		ha := h.connect("Home Assistant 2026.11")
 		ha.send(9, nil)
 		if !bytes.Contains(ha.receive(10), []byte{0xb8, 1, 1}) || string(ha.receive(129)) != "\x08\x02\x12\x04\x00\x00\x00\x00" {
 			t.Error("Home Assistant did not get the Z-Wave feature flag and home ID 0")
 		}
+
 		h.expect(ack, "")
 		time.Sleep(time.Hour)
 		if n := h.Port(bridgetest.Zwave.Path).ToDevice.Len(); n > 0 {
@@ -154,6 +157,7 @@ func TestReplug(t *testing.T) {
 		if !isConnected() {
 			t.Error("the stick is initially reported as disconnected")
 		}
+
 		zha.send(144, nil)
 		zha.receive(147)
 		h.setState(unplugged)
@@ -162,6 +166,7 @@ func TestReplug(t *testing.T) {
 		time.Sleep(time.Minute)
 		zha.send(7, nil)
 		zha.receive(8) // no disconnect may arrive before the ping response
+
 		h.setState(unplugged)
 		if began := time.Now(); isConnected() || time.Since(began) != 15*time.Second {
 			t.Errorf("got a USB state after %v, want a disconnect after 15s", time.Since(began))

@@ -55,12 +55,14 @@ func TestOutputsOutliveTheOwner(t *testing.T) {
 			zha.send(141, []byte{0x10, 1})
 			zha.receive(147)
 			want, _ := port.Modem()
+
 			h.Set(func() { h.Down = true })
 			h.RestartOwner(sharedBoard)
 			_ = port.SetModem(line.ModemOutputs, line.ModemOutputs) // reopening a real tty raises both lines
 			time.Sleep(outage)
 			h.Set(func() { h.Down = false })
 			time.Sleep(4 * time.Second)
+
 			if on, _ := h.Port(bridgetest.Pinned.Path).Modem(); on != want || want&line.ModemOutputs != line.RTS {
 				t.Errorf("after %v, %v are on, want %v", outage, on, want)
 			}

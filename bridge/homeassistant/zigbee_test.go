@@ -32,6 +32,7 @@ func TestZigbeeAssist(t *testing.T) {
 		zha := h.connect("ZHA")
 		zha.send(144, nil)
 		zha.receive(147)
+
 		write := func(p string) { zha.send(140, append([]byte{0x12, byte(len(p))}, p...)) }
 		want := func(p string) {
 			t.Helper()
@@ -39,14 +40,17 @@ func TestZigbeeAssist(t *testing.T) {
 				t.Fatalf("the client got %x, want %x", have, p)
 			}
 		}
+
 		write(rst)
 		_, _ = h.Port("/dev/ttyACM1").FromDevice.Write([]byte(rstack))
 		want(rstack[:len(rstack)-1])
 		want(rstack[len(rstack)-1:])
+
 		h.Set(func() { h.Down = true })
 		h.Cut()
 		write(version)
 		want(ack1)
+
 		for range session.AssistHold/(10*time.Second) + 1 {
 			time.Sleep(10 * time.Second)
 			zha.send(7, nil) // ping to keep the connection alive
@@ -80,6 +84,7 @@ func TestZigbeeStickLosesPower(t *testing.T) {
 		h.Cut()
 		return func() { h.Set(func() { h.Down = false }) }
 	}
+
 	for name, c := range map[string]struct {
 		kind, path   string
 		assist       session.Assist
@@ -114,6 +119,7 @@ func TestZigbeeStickLosesPower(t *testing.T) {
 				h.Plug(stick)
 				time.Sleep(15 * time.Second)
 				h.offer(func(o *homeassistant.Offer) { o.Device, o.Assist = "radio", c.assist })
+
 				open := func() *testClient {
 					zha := h.connect("ZHA")
 					zha.send(144, nil)
@@ -133,6 +139,7 @@ func TestZigbeeStickLosesPower(t *testing.T) {
 				if !zha.staysConnected(c.length) {
 					t.Fatal("the client was disconnected before the device returned")
 				}
+
 				end()
 				if isClosed := !zha.staysConnected(10 * time.Second); isClosed != c.isClosed {
 					t.Fatalf("disconnected: %v, want %v", isClosed, c.isClosed)

@@ -32,6 +32,7 @@ func TestOnlyCallsAboutAPortAreAnswered(t *testing.T) {
 	}, bridgetest.Pinned)
 	defer w.Close()
 	<-published
+
 	uses, link := w.Uses(1, 0), filepath.Join(t.TempDir(), "tty")
 	agent, note := client.New(client.Config{Sessions: &uses}), func(err error) { t.Error(err) }
 	if _, err := intercept.Open(t.Context(), agent, []intercept.Device{{Name: "dev", Link: link}, {Name: "other"}}, note); !errors.Is(err, client.NotFound) {
@@ -40,11 +41,13 @@ func TestOnlyCallsAboutAPortAreAnswered(t *testing.T) {
 	if _, err := os.Lstat(link); err == nil {
 		t.Error("the failed open has left a link")
 	}
+
 	ports, err := intercept.Open(t.Context(), agent, []intercept.Device{{Name: "dev", Link: link}}, note)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer ports.Close(t.Context())
+
 	for path, want := range map[string]error{ports.Paths[0]: nil, "/dev/ptmx": unix.ENOTTY, "/missing": unix.EBADF} {
 		fd, _ := unix.Open(path, unix.O_RDWR|unix.O_NOCTTY|unix.O_CLOEXEC, 0)
 		defer unix.Close(fd)

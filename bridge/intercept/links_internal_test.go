@@ -19,6 +19,7 @@ func TestOnlyLeftDirectoriesAreRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, _, _ = killed.Close(), fresh.Close(), foreign.Close()
+
 	removeLeftDirs(parent)
 	for _, dir := range []*os.File{living, killed, fresh, foreign} {
 		if _, err := os.Stat(dir.Name()); (err != nil) != (dir == killed) {

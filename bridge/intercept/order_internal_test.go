@@ -28,6 +28,7 @@ func TestOpenOrderIgnoresSpelling(t *testing.T) {
 	})}
 	go server.Serve(listener)
 	defer server.Close()
+
 	for names, want := range map[string][]int{"a b": {0, 1}, "b a": {1, 0}, "b c zone=a": {2, 0, 1}, "a zone=a": nil} {
 		var devices []Device
 		for name := range strings.FieldsSeq(names) {

@@ -30,6 +30,7 @@ func TestParse(t *testing.T) {
 			if err != nil || got != tt.want {
 				t.Fatalf("Parse(%q) = %+v, %v, want %+v", tt.text, got, err, tt.want)
 			}
+
 			if tt.back == "" {
 				tt.back = tt.text
 			}
@@ -134,6 +135,7 @@ func FuzzParse(f *testing.F) {
 	for _, text := range []string{"115200n81", "9600e71/rtscts", "50o51.5/xonxoff", "1s82", "0n81", "n", "/"} {
 		f.Add(text)
 	}
+
 	f.Fuzz(func(t *testing.T, text string) {
 		s, err := line.Parse(text)
 		if err != nil {
@@ -142,6 +144,7 @@ func FuzzParse(f *testing.F) {
 			}
 			return
 		}
+
 		if s.String() != strings.ToLower(text) {
 			t.Fatalf("Parse(%q).String() = %q, want the input in lower case", text, s)
 		}

@@ -19,6 +19,7 @@ func TestBrowseAsksForWhatIsMissing(t *testing.T) {
 	if err := all.Unpack(pack([]Service{coordinator}, coordinator.Address, lifetime, query{})); err != nil {
 		t.Fatal(err)
 	}
+
 	h, types := newRecordSet(), []string{"_zwave._tcp", coordinator.Type}
 	for range queryRounds {
 		if got := h.services(types); got != nil {
@@ -36,6 +37,7 @@ func TestBrowseAsksForWhatIsMissing(t *testing.T) {
 	if got := h.services(types); !reflect.DeepEqual(got, []Service{coordinator}) {
 		t.Errorf("services = %+v, want %+v", got, coordinator)
 	}
+
 	gone := newRecordSet()
 	if gone.add(pack([]Service{coordinator}, coordinator.Address, 0, query{})); gone.services(types) != nil {
 		t.Error("a revoked service is listed")

@@ -25,9 +25,11 @@ func TestLocalAddress(t *testing.T) {
 		linkAt(4, "wlan0", "192.0.2.7/24"), linkAt(5, "hassio", "172.30.32.1/23"),
 	}
 	services := []Service{{Name: "any"}, {Name: "app", Address: netip.MustParseAddr("172.30.32.1")}, {Name: "second", Address: netip.MustParseAddr("192.0.2.6")}}
+
 	if have := mainLink(links, "wlan0").name; have != "wlan0" {
 		t.Errorf("main link = %s, want wlan0, which has the default route", have)
 	}
+
 	var have []string
 	for _, l := range links {
 		for _, b := range l.batches(services, mainLink(links, "")) {

@@ -46,6 +46,7 @@ func said(t *testing.T, message []byte) (lines []string) {
 	if err := m.Unpack(message); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, a := range m.Answers {
 		text := fmt.Sprintf("%s %d ", strings.TrimSuffix(a.Header.Name.String(), ".local."), a.Header.TTL)
 		switch body := a.Body.(type) {
@@ -70,6 +71,7 @@ func TestAnswer(t *testing.T) {
 		"_zwave._tcp 4500 PTR b._zwave._tcp", "b._zwave._tcp 120 SRV b.local.6061", "b._zwave._tcp 4500 TXT protocol=esphome",
 		"_services._dns-sd._udp 4500 PTR _zwave._tcp", "b 120 A 192.0.2.5",
 	}
+
 	for _, test := range []struct {
 		name, ask string
 		kind      dnsmessage.Type
@@ -103,6 +105,7 @@ func TestLegacy(t *testing.T) {
 	if err := m.Unpack(q.responses(all, here, true)[0]); err != nil {
 		t.Fatal(err)
 	}
+
 	if m.ID != 7 {
 		t.Errorf("ID = %d, want 7", m.ID)
 	}

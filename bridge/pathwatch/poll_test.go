@@ -19,6 +19,7 @@ func TestPolling(t *testing.T) {
 		var existence, contents atomic.Int32
 		go pathwatch.Watch(t.Context(), pathwatch.Existence, func() { existence.Add(1) }, path)
 		go pathwatch.Watch(t.Context(), pathwatch.Contents, func() { contents.Add(1) }, path)
+
 		for _, step := range []struct {
 			what                string
 			do                  func() error
@@ -39,6 +40,7 @@ func TestPolling(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 			synctest.Wait()
+
 			if e, c := existence.Swap(0), contents.Swap(0); e != step.existence || c != step.contents {
 				t.Errorf("%s: %d reports of existence and %d of contents, want %d and %d", step.what, e, c, step.existence, step.contents)
 			}

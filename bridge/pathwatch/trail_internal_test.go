@@ -22,6 +22,7 @@ func TestTrail(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	type steps = map[string][]string
 	for path, want := range map[string]steps{
 		"real/x":     {"": {"real"}, "real": {"x"}, "real/x": {end}},

@@ -33,6 +33,7 @@ func TestUnreadableDirectory(t *testing.T) {
 	if dir == "" {
 		dir = t.TempDir()
 	}
+
 	closed := filepath.Join(dir, "closed")
 	do(t, os.Mkdir(closed, 0o700))
 	file := filepath.Join(closed, "file")
@@ -46,6 +47,7 @@ func TestUnreadableDirectory(t *testing.T) {
 	if !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), closed) {
 		t.Errorf("Watch(%s) = %v, want a permission error for %s", file, err, closed)
 	}
+
 	below := filepath.Join(closed, "open", "file") // its own directory can be watched
 	do(t, os.Mkdir(filepath.Dir(below), 0o700))
 	inside := watch(t, pathwatch.Contents, below)
@@ -62,6 +64,7 @@ func TestUnreadableDirectory(t *testing.T) {
 		do(t, os.WriteFile(file, []byte("newest"), 0o600))
 		w.once("what was written to that")
 	}
+
 	// Once the file is gone, Watch must fail, since it could not detect the file's return.
 	do(t, os.Rename(file, file+"~"))
 	select {

@@ -22,6 +22,7 @@ func TestNeighbours(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer neighbour.Close()
+
 	for of, name := range map[Of]string{Existence: "existence", Contents: "contents"} {
 		t.Run(name, func(t *testing.T) {
 			fd, err := unix.InotifyInit1(unix.IN_NONBLOCK | unix.IN_CLOEXEC)
@@ -33,6 +34,7 @@ func TestNeighbours(t *testing.T) {
 			if err := w.followOn(fd); err != nil {
 				t.Fatal(err)
 			}
+
 			_, err = neighbour.WriteString("more\n")
 			if err := errors.Join(err, os.WriteFile(in("etc/log"), []byte("more\n"), 0o600)); err != nil {
 				t.Fatal(err)
@@ -40,6 +42,7 @@ func TestNeighbours(t *testing.T) {
 			if n := writings(t, fd); n != 0 {
 				t.Errorf("got %d write events for other files, want 0", n)
 			}
+
 			if err := os.WriteFile(in("etc/config"), []byte("new"), 0o600); err != nil {
 				t.Fatal(err)
 			}

@@ -67,6 +67,7 @@ func TestExistence(t *testing.T) {
 	dir := t.TempDir()
 	in := func(name string) string { return filepath.Join(dir, name) }
 	w := watch(t, pathwatch.Existence, in("serial/by-id/stick"), in("other"))
+
 	do(t, os.Mkdir(in("serial"), 0o700))
 	w.once("a directory")
 	do(t, os.Mkdir(in("serial/by-id"), 0o700))
@@ -77,6 +78,7 @@ func TestExistence(t *testing.T) {
 	w.once("what the link leads to")
 	do(t, os.Chmod(in("tty0"), 0o640))
 	w.once("who may open it")
+
 	do(t, os.Rename(in("tty0"), in("tty1")))
 	w.once("that it is away")
 	do(t, os.Remove(in("serial/by-id/stick")))
@@ -109,6 +111,7 @@ func TestWhatIsWritten(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
 	do(t, os.WriteFile(path, []byte("1"), 0o600))
 	existence, contents := watch(t, pathwatch.Existence, path), watch(t, pathwatch.Contents, path)
+
 	file, err := os.OpenFile(path, os.O_WRONLY, 0)
 	do(t, err)
 	const writes = 50
@@ -118,6 +121,7 @@ func TestWhatIsWritten(t *testing.T) {
 		contents.once("a write")
 	}
 	do(t, file.Close())
+
 	do(t, os.WriteFile(path+"2", nil, 0o600)) // an unrelated file in the same directory
 	do(t, os.Remove(path))
 	existence.once("that it is away")

@@ -43,6 +43,7 @@ func TestMatch(t *testing.T) {
 			t.Errorf("%s: Matches = %v, want %v", tt.name, got, tt.want)
 		}
 	}
+
 	if (profile.Match{VID: "10c4"}).Matches(profile.Candidate{}) {
 		t.Error("a device that is not on USB matches")
 	}
@@ -75,18 +76,21 @@ func TestFind(t *testing.T) {
 			}
 		})
 	}
+
 	t.Run("equal", func(t *testing.T) {
 		all := []profile.Profile{named("first", profile.Match{VID: "10c4"}), named("second", profile.Match{VID: "10C4"})}
 		if got, _ := profile.Find(all, device); got.Name != "first" {
 			t.Errorf("Find = %q, want \"first\"", got.Name)
 		}
 	})
+
 	t.Run("the best of several matches", func(t *testing.T) {
 		all := []profile.Profile{named("a", profile.Match{VID: "10c4", PID: "ea60"}), named("b", profile.Match{VID: "10c4"}, profile.Match{VID: "10c4", Product: "plus"})}
 		if got, _ := profile.Find(all, device); got.Name != "b" {
 			t.Errorf("Find = %q, want \"b\"", got.Name)
 		}
 	})
+
 	t.Run("disabled", func(t *testing.T) {
 		wrong := named("wrong", profile.Match{VID: "10c4", Product: "dongle"})
 		wrong.Disabled = true
@@ -95,6 +99,7 @@ func TestFind(t *testing.T) {
 			t.Errorf("Find = %q, want \"chip\"", got.Name)
 		}
 	})
+
 	if got, ok := profile.Find(nil, device); ok || got.Name != "" {
 		t.Errorf("Find without profiles = %q, %v, want no match", got.Name, ok)
 	}
@@ -158,6 +163,7 @@ func TestCheck(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			p := named("a", profile.Match{VID: "0658", PID: "0200"})
 			tt.change(&p)
+
 			err := p.Check()
 			switch {
 			case tt.want == "":
@@ -212,6 +218,7 @@ func TestRecipeCheck(t *testing.T) {
 			t.Errorf("%s: Check = %v, want valid: %v, and otherwise ErrProfile", tt.name, err, tt.fine)
 		}
 	}
+
 	if err := (profile.Recipe{Name: "a b", Steps: []profile.Step{on}}).Check(); !errors.Is(err, profile.ErrProfile) {
 		t.Errorf("Check with an invalid name = %v, want ErrProfile", err)
 	}

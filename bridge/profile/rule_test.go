@@ -28,6 +28,7 @@ func TestRuleCheck(t *testing.T) {
 		{"RS-485 delay too fine", profile.Rule{Match: path, RS485: line.RS485{On: true, AfterSend: time.Microsecond}}, false},
 		{"half line settings", profile.Rule{Match: path, Line: line.Settings{Baud: 9600}}, false},
 	}
+
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			if err := test.rule.Check(); (err == nil) != test.ok {

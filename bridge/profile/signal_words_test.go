@@ -30,6 +30,7 @@ func TestParseSignal(t *testing.T) {
 	} {
 		have, recipe, err := profile.ParseSignal(strings.Fields(test.words))
 		refused := test.steps == nil && test.recipe == ""
+
 		if !reflect.DeepEqual(have, test.steps) {
 			t.Errorf("%q: steps = %+v, want %+v", test.words, have, test.steps)
 		}

@@ -134,16 +134,19 @@ func TestRestrictionFollowsTheStick(t *testing.T) {
 	if text := g.accessProblems()[0].String(); !strings.HasSuffix(text, want) {
 		t.Errorf("problem = %s\nwant the suffix %s", text, want)
 	}
+
 	g.plug(stickAt("L0CK77", 3, "2-1")).want("another USB port", "1", lost)
 	g.edit(other, rule).want("another order", "1", lost)
 	g.edit(other, allowing(byTTY(0), "lock", 2)).want("another list", "2", lost)
 	g.edit(other, allowing(byTTY(0), "door", 2)).want("another name", "2", lost)
 	g.edit(other, allowing(profile.Match{Serial: "TYP0"}, "door", 1)).want("a wrong match", "1", lost)
 	g.edit(other, allowing(byTTY(7), "gate", 1)).want("another match and name", "1", lost)
+
 	if _, err := g.decide(g.here[0].Path, profile.Choice{Name: "mine"}); err != nil {
 		t.Fatal(err)
 	}
 	g.want("published by command", "1", lost)
+
 	g.edit(other).want("the rule is removed", "123")
 	g.edit(other, allowing(byTTY(7), "gate", 1)).want("and is back", "1", lost)
 	g.edit(other, allowing(byTTY(7), "gate")).want("the key is deleted", "123")
@@ -277,6 +280,7 @@ func TestRestrictionNeverLapses(t *testing.T) {
 		rules := []profile.Rule{allowing(byTTY(0), "a", 1), allowing(profile.Match{Port: "1-2"}, "b", 2), allowing(byTTY(2), "c"), allowing(byTTY(3), "d", 1, 3)}
 		g, had := newGuarded(t), map[string][]string{}
 		g.restart()
+
 		for step := range 25 {
 			rules = slices.Clone(rules)
 			switch r := &rules[random.IntN(len(rules))]; random.IntN(6) {
@@ -299,6 +303,7 @@ func TestRestrictionNeverLapses(t *testing.T) {
 					}
 				}
 			}
+
 			for i, access := range g.edit(rules...).access() {
 				c := g.here[i]
 				if at := slices.IndexFunc(rules, func(r profile.Rule) bool { return r.Match.Matches(c) }); at >= 0 {
@@ -328,6 +333,7 @@ func TestPathRuleCatchesRadio(t *testing.T) {
 			rule.Match.Path = dongle.Path
 			g := newGuarded(t, rule)
 			g.plug(dongle).access()
+
 			found := g.accessProblems()
 			switch {
 			case want == "":
@@ -341,6 +347,7 @@ func TestPathRuleCatchesRadio(t *testing.T) {
 			case !strings.Contains(found[0].Cause, want):
 				t.Errorf("%+v: cause = %q, want it to contain %q", rule, found[0].Cause, want)
 			}
+
 			if g.plug(lockAt(0)).access(); len(g.accessProblems()) > 0 {
 				t.Errorf("%+v: problems with a plain adapter = %v, want none", rule, g.accessProblems())
 			}

@@ -19,6 +19,7 @@ func TestBootloaderStandsIn(t *testing.T) {
 	farLoader, unlisted, movedBoard := loader, loader, board
 	farLoader.Hardware.Port, unlisted.Hardware.PID, movedBoard.Hardware.Port = "1-2", "0037", "1-3"
 	leonardo := profile.Profile{Name: "leonardo", Kind: "board", Matches: []profile.Match{{VID: "2341", PID: "8036"}}, Bootloaders: []profile.Match{{VID: "2341", PID: "0036"}}}
+
 	type plugged = []profile.Candidate
 	for name, scene := range map[string]struct {
 		match   profile.Match
@@ -51,6 +52,7 @@ func TestBootloaderStandsIn(t *testing.T) {
 				if scene.ownRule {
 					config.Policy.Rules = append(config.Policy.Rules, profile.Rule{Match: leonardo.Bootloaders[0], Name: "loader"})
 				}
+
 				w := bridgetest.NewWorld(t, config, board)
 				defer w.Close()
 				for _, here := range slices.Insert(scene.steps, 0, plugged{board}) {
@@ -60,9 +62,11 @@ func TestBootloaderStandsIn(t *testing.T) {
 				if scene.restart {
 					w.RestartOwnerWith(func() publish.Config { return config })
 				}
+
 				if w.Publisher.Allows("leo", identity.NodeID{2}) || w.Device("leo").Hardware.PID != "8036" {
 					t.Errorf("device = %+v, want PID 8036 and no access for member 2", w.Device("leo"))
 				}
+
 				p, err := w.TryOwner(identity.NodeID{1}, session.Open{Device: "leo"})
 				if err == nil {
 					defer p.Close()
@@ -70,6 +74,7 @@ func TestBootloaderStandsIn(t *testing.T) {
 				if (err == nil) != (scene.want != "") || err == nil && w.Port(scene.want) == nil {
 					t.Errorf("open = %v with %q published, want the port %q (an error if empty)", err, w.Published(), scene.want)
 				}
+
 				// Replug must use the USB IDs of the device that is plugged in, since the real implementation
 				// checks them.
 				if ids := map[string]string{loader.Path: "2341:0036", board.Path: "2341:8036"}[scene.want]; ids != "" {

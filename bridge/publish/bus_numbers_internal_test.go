@@ -37,6 +37,7 @@ func TestBusNumbers(t *testing.T) {
 				b = &busNumbers{known: test.stored, present: func() []USBBus { return hubs }, save: func(all []USBBus) { test.stored = all }}
 				b.current()
 			}
+
 			b.save = func(all []USBBus) { t.Errorf("saved %v although nothing changed", all) }
 			toStable, toKernel := b.current()
 			if !maps.Equal(toStable, test.want) {

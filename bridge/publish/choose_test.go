@@ -42,9 +42,11 @@ func TestProfileOfKind(t *testing.T) {
 				known := append(slices.Clone(bridgetest.Boards), test.kind)
 				w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{test.rule}, Profiles: known}}, test.of)
 				defer w.Close()
+
 				if have := w.Device("radio"); have.Profile != test.want || have.Product != test.of.Product {
 					t.Errorf("profile %q, product %q, want %q, %q", have.Profile, have.Product, test.want, test.of.Product)
 				}
+
 				c := w.DialOwner(session.Open{Device: "radio", Take: session.TakeNormal})
 				if have := time.Duration(c.Accept.StaleMillis) * time.Millisecond; have != test.stale {
 					t.Errorf("max_stale = %v, want %v", have, test.stale)

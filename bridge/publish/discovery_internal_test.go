@@ -101,6 +101,7 @@ func (h *fakeHost) has(want ...string) {
 	found, err := h.p.config.Ports.Discover()
 	h.must(err)
 	wanted, _ := h.p.inventory.wanted(found)
+
 	var have []string
 	for name, w := range wanted {
 		c := w.Candidate
@@ -113,10 +114,12 @@ func (h *fakeHost) has(want ...string) {
 			h.t.Errorf("IsDisplaced(%s) = true, want false", name)
 		}
 	}
+
 	slices.Sort(have)
 	if !slices.Equal(have, want) {
 		h.t.Errorf("devices %q, want %q", have, want)
 	}
+
 	h.config.Names = h.p.inventory.names()
 }
 
@@ -139,6 +142,7 @@ func TestRenamedNode(t *testing.T) {
 			path := h.node(name, 0)
 			h.config.Ports.Exists = func(p string) bool { return p == path }
 			h.start()
+
 			h.has("node-zigbee " + name + " 10c4@1-1 460800")
 			for _, what := range []string{path, filepath.Base(path)} {
 				if c, err := h.p.inventory.portNamed(what, true); err != nil || c.Hardware.VID != zigbeeVID {
@@ -189,6 +193,7 @@ func TestPortStoredByPathStays(t *testing.T) {
 		h.start()
 		h.has(unchanged)
 	}
+
 	h.config.Policy.Rules = []profile.Rule{byHardware}
 	h.p.Update(h.config.Policy)
 	h.has("radio stick 10c4@1-1 460800")
@@ -239,6 +244,7 @@ func TestSwappedBuses(t *testing.T) {
 		h.must(err)
 		return string(text) == "1"
 	}
+
 	boot("a", "b")
 	h.has("node-zwave ttyUSB0 0658@1-1 0", "node-zwave-2 ttyUSB1 0658@2-1 0")
 
@@ -266,8 +272,10 @@ func TestSticksWithoutTTY(t *testing.T) {
 	h.usb("unknown", 6, "ffff")
 	h.link(h.usb("disk", 7, zigbeeVID)+"/driver", "bus/usb/drivers/usb-storage")
 	h.tty(h.usb("has a tty", 8, zigbeeVID), 0)
+
 	h.start()
 	h.has()
+
 	want := map[string]string{"1-1": "modprobe cp210x", "2-1": "modprobe cdc_acm", "3-1": "stop that program", "4-1": "USBGuard", "5-1": "load its kernel module"}
 	for _, one := range h.p.Ports() {
 		advice, isWanted := want[one.Hardware.Port]

@@ -33,6 +33,7 @@ func TestGatewayAssist(t *testing.T) {
 		if g.pass(time.Second); app.Got() != "" {
 			t.Fatalf("the program got %x before the radio responded, want nothing", app.Got())
 		}
+
 		conn, _ := g.latest()
 		wantRead(t, conn, sendData)
 		_, _ = io.WriteString(conn, ack+accepted)
@@ -46,6 +47,7 @@ func TestGatewayAssist(t *testing.T) {
 		if g.pass(3 * time.Second); app.Got() == accepted {
 			t.Error("the program is not told that its command has failed")
 		}
+
 		g.setAnswer(nil)
 		g.pass(30 * time.Second)
 		conn, _ = g.latest()
@@ -67,10 +69,12 @@ func TestGatewayClaimAndTake(t *testing.T) {
 		if err := <-first.Ended; !errors.Is(err, session.CodeKicked) {
 			t.Errorf("the first session ended with %v, want CodeKicked", err)
 		}
+
 		g.hangUp(nil)
 		if _, err := g.TryOwner(identity.NodeID{3}, session.Open{Device: "radio", Take: session.TakeForce}); !errors.Is(err, session.CodeBusy) {
 			t.Errorf("forced open of a claimed device = %v, want CodeBusy", err)
 		}
+
 		pod.Write([]byte("mine"))
 		conn, dials := g.latest()
 		if wantRead(t, conn, "mine"); dials != 2 {
@@ -89,6 +93,7 @@ func TestGatewayHistory(t *testing.T) {
 		g.pass(time.Second)
 		conn, _ = g.latest()
 		_, _ = io.WriteString(conn, "login:")
+
 		monitor := g.DialOwner(session.Open{Device: "radio", Kind: capture.SessionKind, ReadOnly: true, SinceMillis: 60_000})
 		g.pass(time.Second)
 		var have []string
@@ -102,6 +107,7 @@ func TestGatewayHistory(t *testing.T) {
 				have = append(have, "gap")
 			}
 		}
+
 		if want := []string{"panic", "gap", "login:"}; !slices.Equal(have, want) {
 			t.Errorf("the history has %q, want %q", have, want)
 		}
@@ -117,6 +123,7 @@ func TestGatewayReload(t *testing.T) {
 			rule.Match.Path, rule.Name = address, "radio"
 			g.Update(profile.Policy{Rules: []profile.Rule{rule}})
 			g.pass(40 * time.Second)
+
 			_, dials := g.latest()
 			got := g.problems()
 			if dials != wantDials {
@@ -129,12 +136,14 @@ func TestGatewayReload(t *testing.T) {
 				t.Errorf("%+v: problems = %q, want %q", rule, got, wantProblem)
 			}
 		}
+
 		const expect = 30 * time.Second
 		reload("tcp://esp:23", profile.Rule{}, 1, "")
 		reload("tcp://esp:23", profile.Rule{Expect: expect}, 1, "silent")
 		reload("tcp://esp:23", profile.Rule{Expect: expect, WhenSilent: profile.Replug}, 3, "silent")
 		reload("tcp://esp:23", profile.Rule{Expect: expect, CloseUnused: true}, 3, "") // no silence is reported while the port is closed
 		reload("tcp://esp:23", profile.Rule{}, 4, "")
+
 		old, _ := g.latest()
 		reload("tcp://other:23", profile.Rule{}, 5, "")
 		if _, err := old.Read(make([]byte, 1)); err == nil {

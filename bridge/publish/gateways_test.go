@@ -106,12 +106,14 @@ func TestGatewayIdleClose(t *testing.T) {
 		first, _ := g.latest()
 		_, _ = app.Write(noise)
 		wantRead(t, first, string(noise)) // the owner must not send any negotiation first
+
 		_, _ = first.Write([]byte("last"))
 		g.hangUp(nil)
 		_, _ = app.Write([]byte("held"))
 		if d := g.Device("radio"); d.State != registry.StateInUse || app.Status().Err != nil {
 			t.Errorf("while reconnecting: device = %+v and error = %v, want in use and nil", d, app.Status().Err)
 		}
+
 		second, dials := g.latest()
 		began := time.Now()
 		wantRead(t, second, "held")
@@ -129,6 +131,7 @@ func TestGatewayIdleClose(t *testing.T) {
 		if got := g.problems(); got != "" {
 			t.Errorf("problems = %q, want none", got)
 		}
+
 		if _, err := g.Publisher.Replug("radio"); err != nil {
 			t.Fatal(err)
 		}
@@ -149,6 +152,7 @@ func TestGatewayAway(t *testing.T) {
 			return nil
 		}
 	}
+
 	for cause, answer := range map[string]func(context.Context, net.Conn) error{
 		"the gateway refused the connection": func(context.Context, net.Conn) error { return syscall.ECONNREFUSED },
 		"no route to the gateway":            func(context.Context, net.Conn) error { return syscall.EHOSTUNREACH },
@@ -166,6 +170,7 @@ func TestGatewayAway(t *testing.T) {
 				if g.pass(1900 * time.Millisecond); g.Device("radio").State != registry.StateInUse {
 					t.Errorf("device after 1.9 s = %+v, want it still in use", g.Device("radio"))
 				}
+
 				g.pass(1100 * time.Millisecond)
 				for range 20 {
 					if d := g.Device("radio"); d.State != registry.StateAway || !strings.HasPrefix(g.problems(), "device radio at tcp://esp:23: "+cause+"; ") {
@@ -173,6 +178,7 @@ func TestGatewayAway(t *testing.T) {
 					}
 					g.pass(time.Second)
 				}
+
 				g.setAnswer(nil)
 				g.pass(10 * time.Second)
 				conn, _ := g.latest()
@@ -183,6 +189,7 @@ func TestGatewayAway(t *testing.T) {
 				if _, err := app.Read(make([]byte, 1)); err == nil || !strings.Contains(err.Error(), "gateway") {
 					t.Errorf("Read after the hold time = %v, want an error that mentions the gateway", err)
 				}
+
 				_ = app.Close()
 				g.pass(10 * time.Minute)
 				g.setAnswer(nil)
@@ -200,6 +207,7 @@ func TestRawGatewayHasOnlyBytes(t *testing.T) {
 		if _, err := g.Publisher.Publish(g.Ctx, "tcp://esp:23", profile.Choice{Line: slow}); !errors.Is(err, client.Unsupported) {
 			t.Errorf("Publish with line settings = %v, want Unsupported", err)
 		}
+
 		port, err := g.Publisher.Publish(g.Ctx, "socket://ESP:23", profile.Choice{Name: "radio"})
 		if err != nil {
 			t.Fatal(err)
@@ -213,6 +221,7 @@ func TestRawGatewayHasOnlyBytes(t *testing.T) {
 		if _, err := g.Publisher.Publish(g.Ctx, "rfc2217://esp:23", profile.Choice{}); !errors.Is(err, client.Exists) {
 			t.Errorf("Publish under a second scheme = %v, want Exists", err)
 		}
+
 		app := g.open()
 		if err := app.SetLine(slow); err != nil {
 			t.Errorf("SetLine = %v, want nil", err)
@@ -225,6 +234,7 @@ func TestRawGatewayHasOnlyBytes(t *testing.T) {
 				t.Errorf("setting DTR or a break = %v, want %v", err, line.ErrNoSignals)
 			}
 		}
+
 		if _, err := g.Publisher.Unpublish(g.Ctx, "radio"); err != nil || len(g.Published()) > 0 {
 			t.Errorf("Unpublish = %v with %v still published, want nil and nothing", err, g.Published())
 		}
@@ -232,6 +242,7 @@ func TestRawGatewayHasOnlyBytes(t *testing.T) {
 		if got, _ := io.ReadAll(conn); len(got) > 0 {
 			t.Errorf("the gateway got % x, want nothing", got)
 		}
+
 		g.setAnswer(func(context.Context, net.Conn) error { return syscall.ECONNREFUSED })
 		if port, err := g.Publisher.Publish(g.Ctx, "tcp://esp:24", profile.Choice{Name: "radio"}); err != nil || port.Device != "radio" || !strings.Contains(port.Why, "refused") {
 			t.Errorf("Publish of a closed port = %+v, %v, want the device radio with the reason \"refused\"", port, err)
@@ -256,9 +267,11 @@ func (s *comPortServer) answer(_ context.Context, far net.Conn) error {
 		}
 		return wanted
 	}})
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.machine = m
+
 	go func() {
 		for buf := make([]byte, 512); ; {
 			n, err := far.Read(buf)
@@ -292,9 +305,11 @@ func TestRFC2217Gateway(t *testing.T) {
 		if got := server.state(); got != (rfc2217.State{Line: ruled, Outputs: line.DTR}) {
 			t.Errorf("gateway state after connecting = %+v, want %v and only DTR", got, ruled)
 		}
+
 		app, noise := g.open(), append(bridgetest.Noise(2, 50_000), bytes.Repeat([]byte{0xff}, 9000)...)
 		_, _ = app.Write(noise)
 		wantRead(t, app, string(noise))
+
 		fast, _ := line.Parse("57600n82")
 		if err := errors.Join(app.SetLine(fast), app.SetDTR(false)); err != nil {
 			t.Fatal(err)
@@ -304,10 +319,12 @@ func TestRFC2217Gateway(t *testing.T) {
 		if _, on := app.Modem(); server.state() != (rfc2217.State{Line: fast}) || on != line.CTS || g.problems() != "" {
 			t.Errorf("after reconnecting: gateway state %+v, modem lines %v, problems %q; want %v without outputs, CTS and none", server.state(), on, g.problems(), fast)
 		}
+
 		mark, _ := line.Parse("57600m82")
 		if err := app.SetLine(mark); err == nil || app.Line() != fast || !strings.Contains(g.problems(), "has set 57600n82 instead of 57600m82") {
 			t.Errorf("SetLine with mark parity = %v, Line = %v, problems %q; want an error, %v and a problem", err, app.Line(), g.problems(), fast)
 		}
+
 		if _ = app.Close(); g.Device("radio").State != registry.StateAvailable || g.problems() != "" {
 			t.Errorf("device after the close = %+v with problems %q, want available and none", g.Device("radio"), g.problems())
 		}
@@ -359,6 +376,7 @@ func TestRFC2217GatewayWithoutAnswers(t *testing.T) {
 			conn, dials := g.latest()
 			_, _ = conn.Write([]byte("data"))
 			wantRead(t, app, "data")
+
 			if got := g.problems(); !strings.Contains(got, want) || (got == "") != (want == "") || dials != 1 {
 				t.Errorf("%q: problems %q after %d dials, want %q", says, got, dials, want)
 			}

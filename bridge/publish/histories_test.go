@@ -119,6 +119,7 @@ func (w keeping) history(since time.Duration) string {
 	monitor := w.DialOwner(session.Open{Device: "lock", ReadOnly: true, Kind: capture.SessionKind, SinceMillis: uint64(since.Milliseconds())})
 	defer monitor.Close()
 	synctest.Wait()
+
 	var all []string
 	for records := []byte(monitor.Got()); len(records) > 0; {
 		e, n, err := capture.Decode(records)
@@ -179,10 +180,12 @@ func TestHistoryKeptByCommand(t *testing.T) {
 		w.World = bridgetest.NewWorld(t, config(chosen), bridgetest.Zwave)
 		defer w.Close()
 		time.Sleep(time.Minute)
+
 		w.says("last words")
 		w.RestartOwner(config(chosen))
 		time.Sleep(time.Minute)
 		w.wantHistory(time.Hour, "1m <last words, 1m gap, 1m restart")
+
 		w.RestartOwner(config(profile.Choice{Unpublished: true}))
 		time.Sleep(time.Minute)
 		if left := w.disk.content(); len(left) > 0 {
@@ -226,12 +229,14 @@ func TestStoredHistoryGoes(t *testing.T) {
 			withKeptHistory(t, func(t *testing.T, w keeping) {
 				w.says("network key")
 				w.restart(w.rule)
+
 				if change(&w.rule); !whileStopped {
 					w.Update(profile.Policy{Rules: []profile.Rule{w.rule}})
 					time.Sleep(time.Minute)
 				} else {
 					w.restart(w.rule)
 				}
+
 				if left := w.disk.content(); len(left) > 0 {
 					t.Errorf("%s, changed while stopped: %v; the disk has %q, want nothing", name, whileStopped, left)
 				}
@@ -271,10 +276,12 @@ func TestStoredHistoryStays(t *testing.T) {
 					w.Update(profile.Policy{Rules: []profile.Rule{rule}})
 					time.Sleep(time.Minute)
 				}
+
 				w.says("last words")
 				w.restart(w.rule)
 				scene(w, apply)
 				apply(w.rule)
+
 				if have := w.history(time.Hour); !strings.Contains(have, "<last words") {
 					t.Errorf("after %s, changed while stopped: %v; history = %q, want the earlier data", name, whileStopped, have)
 				}
@@ -324,6 +331,7 @@ func TestRenameKeepsHistory(t *testing.T) {
 		withKeptHistory(t, func(t *testing.T, w keeping) {
 			w.rule.KeepHistory = isKept
 			w.Update(profile.Policy{Rules: []profile.Rule{w.rule}})
+
 			for _, name := range []string{"door", "lock"} {
 				w.says("before-" + name)
 				port, err := w.Publisher.Publish(t.Context(), bridgetest.Zwave.Path, profile.Choice{Name: name})
@@ -335,6 +343,7 @@ func TestRenameKeepsHistory(t *testing.T) {
 			if w.says("after"); isKept {
 				w.restart(w.rule)
 			}
+
 			have := w.history(time.Hour)
 			for _, text := range []string{"before-door", "before-lock", "after"} {
 				if strings.Count(have, text) != 1 {

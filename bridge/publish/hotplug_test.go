@@ -35,15 +35,18 @@ func TestWatch(t *testing.T) {
 		defer w.Close()
 		changed := <-events
 		synctest.Wait()
+
 		w.Plug(bridgetest.Zwave)
 		time.Sleep(20 * time.Second)
 		if have := w.Published(); have != nil {
 			t.Errorf("published %q without an event", have)
 		}
+
 		changed()
 		if have := w.Published(); !reflect.DeepEqual(have, []string{"garage-zwave zwave 1-1 available"}) {
 			t.Errorf("published after the event = %q, want garage-zwave available", have)
 		}
+
 		w.Plug()
 		time.Sleep(31 * time.Second)
 		if have := w.Published(); !reflect.DeepEqual(have, []string{"garage-zwave zwave 1-1 away"}) {
@@ -82,12 +85,14 @@ func TestBackDuringListing(t *testing.T) {
 		defer w.Close()
 		changed := <-events
 		synctest.Wait()
+
 		w.Plug()
 		meanwhile <- func() {
 			w.Plug(bridgetest.Zwave)
 			changed()
 		}
 		changed()
+
 		if have := w.Published(); away.Load() || len(meanwhile) > 0 || !reflect.DeepEqual(have, []string{"garage-zwave zwave 1-1 available"}) {
 			t.Errorf("published = %q, was away: %v, scan skipped: %v; want garage-zwave available throughout", have, away.Load(), len(meanwhile) > 0)
 		}
@@ -108,11 +113,13 @@ func TestBrokenWatch(t *testing.T) {
 		})
 		defer w.Close()
 		synctest.Wait()
+
 		w.Plug(bridgetest.Zwave)
 		time.Sleep(1500 * time.Millisecond)
 		if have := w.Published(); len(have) != 1 {
 			t.Errorf("published = %q, want one device", have)
 		}
+
 		time.Sleep(5 * time.Minute)
 		synctest.Wait()
 		if tries < 4 || tries > 7 {
@@ -158,6 +165,7 @@ func TestWatchPaths(t *testing.T) {
 				t.Errorf("published %q, want %q", have, want)
 			}
 		}
+
 		changed := <-events
 		synctest.Wait()
 		there.Store(true)
@@ -168,16 +176,19 @@ func TestWatchPaths(t *testing.T) {
 		}
 		changed()
 		is("gps serial /dev/gps available")
+
 		there.Store(false)
 		broken <- errors.New("no more watches")
 		is("gps serial /dev/gps away")
 		there.Store(true)
 		time.Sleep(1100 * time.Millisecond)
 		is("gps serial /dev/gps available")
+
 		time.Sleep(time.Minute)
 		there.Store(false)
 		(<-events)()
 		is("gps serial /dev/gps away")
+
 		w.Update(profile.Policy{})
 		synctest.Wait() // until the watch has ended
 	})
@@ -196,6 +207,7 @@ func TestMoved(t *testing.T) {
 			t.Fatal(err)
 		}
 		synctest.Wait()
+
 		there := identity.NodeID{9}
 		seen := func(name, serial string, state registry.State) {
 			h := stick.Hardware
@@ -209,6 +221,7 @@ func TestMoved(t *testing.T) {
 				t.Errorf("%s: published = %q, session ended: %v; want the device and its session to remain", what, have, len(c.Ended) > 0)
 			}
 		}
+
 		seen("lab", "abc123", registry.StateAvailable)
 		stays("another node says that it has the stick, and it is here")
 		w.Unplug()
@@ -218,6 +231,7 @@ func TestMoved(t *testing.T) {
 		stays("another name")
 		seen("lab", "abc123", registry.StateAway)
 		stays("it is away there too")
+
 		seen("lab", "abc123", registry.StateInUse)
 		err := <-c.Ended
 		if !errors.Is(err, session.CodeMoved) || !strings.Contains(err.Error(), there.Short()) {
@@ -229,6 +243,7 @@ func TestMoved(t *testing.T) {
 		if have := w.Published(); have != nil {
 			t.Errorf("published after the move = %q, want nothing", have)
 		}
+
 		w.Plug(stick)
 		time.Sleep(1500 * time.Millisecond)
 		if have := w.Published(); len(have) != 1 {

@@ -42,6 +42,7 @@ func TestSharedHUPCL(t *testing.T) {
 		if can := w.Device("lab").Capabilities; !slices.Contains(can, session.CapabilityHUPCL) {
 			t.Errorf("capabilities = %q, want %s among them", can, session.CapabilityHUPCL)
 		}
+
 		first, second := openPTY(w), openPTY(w)
 		for _, step := range []struct {
 			do   func()
@@ -120,6 +121,7 @@ func TestPrinter(t *testing.T) {
 		if d.Kind != "printer" || slices.Contains(d.Capabilities, session.CapabilityHUPCL) {
 			t.Errorf("device = %+v, want kind printer without hupcl", d)
 		}
+
 		for range 2 {
 			c := openPTY(w)
 			if hold := time.Duration(c.Accept.HoldMillis) * time.Millisecond; hold != 10*time.Minute || c.Accept.StaleMillis != 0 {
@@ -130,10 +132,12 @@ func TestPrinter(t *testing.T) {
 			c.Close()
 			synctest.Wait()
 		}
+
 		if moved := port.Happened(); len(moved) > 0 || port.Spec().DTR != line.DriveOn || w.Opens != 1 {
 			t.Errorf("got %d opens with %+v and the output changes %q, want one open with DTR on and no changes", w.Opens, port.Spec(), moved)
 		}
 	})
+
 	known, err := profiles.Embedded()
 	if p, ok := profile.OfKind(known, "printer"); err != nil || !ok || len(p.Matches) > 0 {
 		t.Errorf("the profile is %+v, %v; want one that matches no device", p, err)

@@ -23,6 +23,7 @@ func TestTwins(t *testing.T) {
 		rules := []profile.Rule{{Match: profile.Match{VID: "10c4"}, Name: "meter"}}
 		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: rules}}, a)
 		defer w.Close()
+
 		for _, step := range []struct {
 			there []profile.Candidate
 			want  []string
@@ -45,9 +46,11 @@ func TestSameStick(t *testing.T) {
 	stick := func(n, port string) profile.Candidate {
 		return bridgetest.USB("/dev/ttyACM"+n, "0658", "0200", "", port)
 	}
+
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{})
 		defer w.Close()
+
 		for _, step := range []struct {
 			what  string
 			wait  time.Duration
@@ -88,6 +91,7 @@ func TestLeftAlone(t *testing.T) {
 		rules := []profile.Rule{{Match: profile.Match{Path: console.Path}, Name: "con"}}
 		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Publish: profile.PublishAll, Rules: rules}}, console, empty)
 		defer w.Close()
+
 		d := w.Device("con")
 		if d.State != registry.StateFault || d.Detail != publish.DetailConsole {
 			t.Errorf("state, detail = %v, %q, want fault, %q", d.State, d.Detail, publish.DetailConsole)
@@ -96,10 +100,12 @@ func TestLeftAlone(t *testing.T) {
 		if have := w.Published(); len(have) != 1 || w.Opens != 0 {
 			t.Errorf("published = %q with %d opens, want one device and no opens", have, w.Opens)
 		}
+
 		problems := w.Publisher.Diagnose()
 		if len(problems) != 1 || problems[0].Object != "device con" || !strings.Contains(problems[0].Next, "console=ttyS0") {
 			t.Fatalf("the problems are %q, want the advice to remove console=ttyS0", problems)
 		}
+
 		advice := problems[0].Next
 		want := []client.SerialPort{
 			{Candidate: console, Device: "con", By: "devices.rules[0]", Why: "skipped: console", Next: advice, Settings: client.PortSettings{
@@ -112,6 +118,7 @@ func TestLeftAlone(t *testing.T) {
 		if have := w.Publisher.Ports(); !reflect.DeepEqual(have, want) {
 			t.Errorf("ports %+v, want %+v", have, want)
 		}
+
 		if _, err := w.Consumer(1, 0).Open("con", client.PortOptions{Take: client.TakeForce}); !errors.Is(err, session.CodeGone) {
 			t.Errorf("open of the console = %v, want CodeGone", err)
 		}

@@ -26,6 +26,7 @@ func TestOthersTakeNoNames(t *testing.T) {
 		m.has("both", list(one, two), "garage-serial 1-1", "garage-serial-2 1-2")
 		m.found.markOpened("garage-serial")
 		m.found.markOpened("garage-serial-2")
+
 		claim := func(here bool, names ...string) {
 			all := []registry.Status{elsewhere(names[0], one.Hardware, here), elsewhere(names[1], two.Hardware, here)}
 			moved, _ := m.found.updateOthers(all)
@@ -33,11 +34,13 @@ func TestOthersTakeNoNames(t *testing.T) {
 				m.found.markElsewhere(stick)
 			}
 		}
+
 		m.has("the hub restarts", nil, "garage-serial away", "garage-serial-2 away")
 		claim(true, "garage-serial", "garage-serial-2")
 		m.has("they moved", nil)
 		claim(false, "furnace", "pump")
 		m.has("both are back", list(one, two), "garage-serial 1-1", "garage-serial-2 1-2")
+
 		m.start()
 		claim(true, "garage-serial", "garage-serial-2")
 		m.has("after a restart", list(one, two), "garage-serial 1-1", "garage-serial-2 1-2")
@@ -133,16 +136,19 @@ func TestNamedByLink(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	plug()
 	m := &machine{t: t, policy: profile.Policy{Publish: profile.PublishAll, Rules: []profile.Rule{{Match: profile.Match{Path: link}, Name: "door"}}}}
 	m.start()
 	m.has("here", list(stick), "door 1-1")
+
 	if err := errors.Join(os.Remove(link), os.Remove(tty)); err != nil {
 		t.Fatal(err)
 	}
 	m.has("unplugged", nil, "door away")
 	m.start()
 	m.has("after a restart", nil, "door away")
+
 	plug()
 	m.has("back", list(stick), "door 1-1")
 }

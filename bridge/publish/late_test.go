@@ -32,10 +32,12 @@ func TestAnotherStickTakesThePath(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{OnDevices: disk.onDevices}, bridgetest.Zwave)
 		defer w.Close()
 		synctest.Wait()
+
 		disk.isSlow.Store(true)
 		app := w.As(1)
 		defer app.Close()
 		synctest.Wait()
+
 		w.Unplug()
 		synctest.Wait()
 		other, back := bridgetest.USB(bridgetest.Zwave.Path, "2341", "0043", "BOARD", "1-2"), bridgetest.Zwave
@@ -46,6 +48,7 @@ func TestAnotherStickTakesThePath(t *testing.T) {
 		if w.Port(other.Path).WasOpened() {
 			t.Error("the other stick was opened")
 		}
+
 		close(disk.done)
 		time.Sleep(time.Second)
 		if n := w.Port(back.Path).ToDevice.Len(); n != len("unlock") {
@@ -71,12 +74,14 @@ func TestShortOpenIsSaved(t *testing.T) {
 		}, bridgetest.Zwave)
 		changed := <-events
 		synctest.Wait()
+
 		disk.isSlow.Store(true)
 		w.Plug(bridgetest.Zwave, bridgetest.USB("/dev/ttyACM1", "1cf1", "0030", "DE2477", "1-2"))
 		changed()
 		w.As(1).Close()
 		time.AfterFunc(time.Second, func() { close(disk.done) })
 		w.Close()
+
 		if len(saved) != 2 || saved[0].Opened || !saved[1].Opened {
 			t.Errorf("saved %+v, want garage-zwave opened", saved)
 		}

@@ -24,6 +24,7 @@ func TestStickReturnsWithoutUevent(t *testing.T) {
 		return nil
 	}
 	class, aside := filepath.Join(h.Sysfs, "class/tty/ttyUSB0"), filepath.Join(h.Sysfs, "unplugged")
+
 	synctest.Test(t, func(t *testing.T) {
 		h.start()
 		go func() { _ = h.p.Run(t.Context()) }()
@@ -35,6 +36,7 @@ func TestStickReturnsWithoutUevent(t *testing.T) {
 				t.Fatalf("after %v, %d sticks are unplugged, want %d", after, len(away), want)
 			}
 		}
+
 		wantAway(time.Minute, 0)
 		h.must(os.Rename(class, aside))
 		chans.Signal(h.p.rescan)

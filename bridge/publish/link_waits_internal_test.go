@@ -93,11 +93,13 @@ func TestWaitForLinkEnds(t *testing.T) {
 		h.has("without the link", lock, "lock away")
 		return h, lock
 	}
+
 	synctest.Test(t, func(t *testing.T) {
 		h, lock := waiting(t)
 		time.Sleep(3 * time.Second)
 		h.has("unplugged during the wait", nil, "lock away")
 		h.has("the wait starts again", lock, "lock away")
+
 		began := time.Now()
 		for h.again > 0 && time.Since(began) < time.Minute {
 			time.Sleep(h.again)

@@ -109,11 +109,13 @@ func TestModbusServer(t *testing.T) {
 		if _, err := g.Publisher.Publish(g.Ctx, "tcp://inverter:502", profile.Choice{}); !errors.Is(err, client.Exists) {
 			t.Errorf("Publish under a second scheme = %v, want Exists", err)
 		}
+
 		program, reader := g.program(), g.DialOwner(session.Open{Device: "radio", ReadOnly: true})
 		var read []byte
 		if err := program.SetLine(slow); err != nil {
 			t.Errorf("SetLine = %v, want nil", err)
 		}
+
 		for _, unit := range []byte{0, 1, 255} {
 			g.wantValue(program, unit, 7, soon)
 			write := modbus.Seal([]byte{unit, 6, 0, 1, 0, 2})
@@ -128,6 +130,7 @@ func TestModbusServer(t *testing.T) {
 			t.Errorf("with read_only: % x, want % x", got, read)
 		}
 		reader.Close()
+
 		g.pass(time.Minute)
 		d, units := g.Device("radio"), g.Publisher.ModbusUnits()
 		if d.Line != "" || d.RuleLine != "" {
@@ -157,6 +160,7 @@ func TestModbusServerAnswersLate(t *testing.T) {
 	server := &modbusServer{react: func(conn net.Conn, _ time.Duration, p []byte) {
 		answerTCP(conn, p, map[byte]time.Duration{1: 10300 * time.Millisecond, 2: 400 * time.Millisecond}[p[9]])
 	}}
+
 	withGateway(t, "modbus://inverter:502", profile.Rule{}, server.accept, func(t *testing.T, g *fakeGateway) {
 		first, second := g.program(), g.program()
 		g.wantValue(first, 1, 0, soon)
@@ -167,6 +171,7 @@ func TestModbusServerAnswersLate(t *testing.T) {
 		if got := g.ask(second, nil, 420*time.Millisecond); !bytes.Equal(got, registerValue(1, 2)) {
 			t.Errorf("response to the next read = % x, want % x", got, registerValue(1, 2))
 		}
+
 		if got, u := g.ask(first, nil, 0), g.Publisher.ModbusUnits()[0]; len(got) > 0 || u.Timeouts != 1 || u.Late != 1 {
 			t.Errorf("the first program got % x with the counts %+v, want nothing, one timeout and one late response", got, u)
 		}
@@ -183,16 +188,19 @@ func TestModbusServerConnectPause(t *testing.T) {
 		}
 		answerTCP(conn, p, 0)
 	}}
+
 	rule := profile.Rule{Modbus: profile.Modbus{ConnectPause: 4 * time.Second}}
 	withGateway(t, "modbus://inverter:502", rule, server.accept, func(t *testing.T, g *fakeGateway) {
 		program := g.program()
 		g.pass(500 * time.Millisecond) // 3.5 s after the connect
 		g.wantValue(program, 1, 1, 700*time.Millisecond)
+
 		g.hangUp(server.accept)
 		write := modbus.Seal([]byte{1, 6, 0, 1, 0, 2})
 		if got := g.ask(program, write, time.Minute); len(got) > 0 || server.requests() != 1 {
 			t.Errorf("a write during the pause got % x and the server has %d requests, want nothing and 1", got, server.requests())
 		}
+
 		g.hangUp(server.accept)
 		g.pass(5 * time.Second)
 		g.wantValue(program, 1, 2, soon) // the pause has already elapsed while idle
@@ -216,6 +224,7 @@ func TestModbusServerLosesItsConnection(t *testing.T) {
 			answerTCP(conn, p, 0)
 		}
 	}}
+
 	withGateway(t, "modbus://inverter:502", profile.Rule{}, server.accept, func(t *testing.T, g *fakeGateway) {
 		program := g.program()
 		wantDials := func(want int) {
@@ -224,16 +233,19 @@ func TestModbusServerLosesItsConnection(t *testing.T) {
 				t.Fatalf("%d dials, want %d", dials, want)
 			}
 		}
+
 		g.wantValue(program, 1, 1, soon)
 		g.pass(time.Second)
 		g.ask(program, readRegister(1, 100), time.Second) // the agent retries this read once
 		g.wantValue(program, 1, 2, 5*soon)                // must not wait for the previous request's timeout
 		wantDials(3)
+
 		g.ask(program, readRegister(1, 101), 11*time.Second)
 		wantDials(3)
 		g.ask(program, readRegister(1, 3), 11*time.Second)
 		g.wantValue(program, 1, 4, 5*soon)
-		wantDials(5)   // one reconnect for the silence, and one because two unanswered requests make a response ambiguous
+		wantDials(5) // one reconnect for the silence, and one because two unanswered requests make a response ambiguous
+
 		for range 20 { // a silent server is reconnected every 20 s
 			g.ask(program, readRegister(1, 101), 11*time.Second)
 		}
@@ -254,10 +266,12 @@ func TestModbusServerRefusesTheRedial(t *testing.T) {
 			answerTCP(conn, p, 0)
 		}
 	}}
+
 	withGateway(t, "modbus://inverter:502", profile.Rule{}, server.accept, func(t *testing.T, g *fakeGateway) {
 		program := g.program()
 		g.wantValue(program, 1, 1, soon)
 		before := g.Publisher.Sessions()[0].ID
+
 		g.ask(program, readRegister(1, 100), time.Second)
 		g.ask(program, readRegister(1, 101), 11*time.Second)
 		g.setAnswer(func(context.Context, net.Conn) error { return syscall.ECONNREFUSED })
@@ -265,6 +279,7 @@ func TestModbusServerRefusesTheRedial(t *testing.T) {
 			t.Fatalf("the old connection still delivers % x", got)
 		}
 		g.ask(program, modbus.Seal([]byte{1, 6, 0, 1, 0, 2}), 4*time.Second)
+
 		g.setAnswer(server.accept)
 		g.pass(6 * time.Second)
 		_, dials := g.latest()
@@ -306,6 +321,7 @@ func TestModbusServerThatCloses(t *testing.T) {
 			answerTCP(conn, p, 0)
 		}
 	}}
+
 	withGateway(t, "modbus://inverter:502", profile.Rule{}, server.accept, func(t *testing.T, g *fakeGateway) {
 		program, other := g.program(), g.DialOwner(session.Open{Device: "radio", Modbus: true})
 		defer other.Close()
@@ -316,6 +332,7 @@ func TestModbusServerThatCloses(t *testing.T) {
 		if _, dials := g.latest(); dials < 8 || len(gaps) > 0 || g.problems() != "" {
 			t.Errorf("got %d dials, gaps %+v and problems %q; want at least 8 dials, no gaps and no problems", dials, gaps, g.problems())
 		}
+
 		g.pass(200 * time.Millisecond)
 		g.ask(program, modbus.Seal([]byte{1, 6, 0, 1, 0, 2}), time.Second)
 		if !strings.Contains(g.problems(), "keeps closing") {
@@ -349,10 +366,12 @@ func TestModbusWriteThatWaitsInTheSocket(t *testing.T) {
 				program, write := g.program(), modbus.Seal([]byte{1, 6, 0, 1, 0, 2})
 				conn, _ := g.latest()
 				socket := conn.(*bridgetest.Stream).In
+
 				full, _ := socket.Write(make([]byte, 4096))
 				g.ask(program, write, stall)
 				_, _ = bridgetest.ReadExactly(socket, full)
 				g.pass(5 * time.Second)
+
 				got, _ := bridgetest.ReadExactly(socket, socket.Len())
 				latest, _ := g.latest()
 				if bytes.Contains(got, write[:6]) != isSent || (latest == conn) != isSent {
@@ -372,6 +391,7 @@ func TestGatewayInTheWrongModbusMode(t *testing.T) {
 	}
 	closes := func(conn net.Conn, _ time.Duration, _ []byte) { _ = conn.Close() }
 	const toTCP, toRTU = `set connect: "modbus://gw:`, `set connect: "tcp://gw:4196" and protocol: modbus`
+
 	for _, test := range []struct {
 		address     string
 		react       func(net.Conn, time.Duration, []byte)
@@ -397,6 +417,7 @@ func TestGatewayInTheWrongModbusMode(t *testing.T) {
 			for range test.requests {
 				g.ask(program, readRegister(1, 0), wait)
 			}
+
 			got := g.problems()
 			if !strings.Contains(got, test.cause) || !strings.Contains(got, test.next) {
 				t.Errorf("%s after %d requests: problems = %q, want %q and %q", test.address, test.requests, got, test.cause, test.next)
@@ -407,6 +428,7 @@ func TestGatewayInTheWrongModbusMode(t *testing.T) {
 			if (got == "") != (test.cause == "") {
 				t.Errorf("%s after %d requests: problems = %q, want a problem: %v", test.address, test.requests, got, test.cause != "")
 			}
+
 			if g.pass(61 * time.Second); g.problems() != "" {
 				t.Errorf("%s: problems a minute later = %q, want none", test.address, g.problems())
 			}

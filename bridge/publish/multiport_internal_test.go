@@ -46,6 +46,7 @@ func (m *machine) restart(rollback bool) {
 			m.kept[i].TTY, m.kept[i].TTYs = 0, 0
 		}
 	}
+
 	m.policy.Choices = m.found.savedChoices()
 	m.start()
 	if !rollback { // 0.2.0 treats a fence (see identity.go) as an ordinary choice
@@ -105,6 +106,7 @@ func TestEachTTYIsADevice(t *testing.T) {
 				}
 			}
 		}
+
 		m.serves("half pulled out", quad(serial, "1-2", 0)[:1], "a-2=0")
 		m.serves("pulled out", nil, "")
 		m.serves("at another USB port, with paths that sort otherwise", quad(serial, "1-3", 8), "a-2=8 a-3=9 a-4=10 a=11")
@@ -130,6 +132,7 @@ func TestMultiportNameOfRelease(t *testing.T) {
 			if after := m.serves("after the update", quad(serial, "1-2", test.now), test.after)["a"]; after.Hardware != before.Hardware {
 				m.t.Errorf("hardware after the update = %+v, want %+v as before", after.Hardware, before.Hardware)
 			}
+
 			m.restart(true)
 			m.serves("after a rollback", asReleased(quad(serial, "1-2", test.now)), test.back)
 			m.restart(false)
@@ -148,16 +151,19 @@ func TestRollbackWithOtherPaths(t *testing.T) {
 			m.t.Fatal(err)
 		}
 		m.policy = m.found.policy
+
 		ttys := quad(serial, "1-2", 8)
 		door := m.serves("with other paths", ttys, all)["door"]
 		m.restart(false)
 		if again := m.serves("after a restart", ttys, all)["door"]; again.Hardware != door.Hardware || door.Hardware.Interface != "00" {
 			m.t.Errorf("main tty after a restart = %+v, want %+v with interface 00", again, door)
 		}
+
 		m.serves("half pulled out", ttys[2:], "a-4=10 door=11")
 		m.serves("pulled out", nil, "")
 		m.restart(false)
 		m.serves("away at the start", nil, "")
+
 		m.restart(true)
 		m.serves("after a rollback", asReleased(ttys), "")
 		m.restart(false)
@@ -178,6 +184,7 @@ func TestRollbackServesNoOtherTTY(t *testing.T) {
 				m.t.Fatal(err)
 			}
 			m.policy = m.found.policy
+
 			ttys := quad(serial, "1-2", 8)
 			door := m.serves("with other paths", ttys, all)["door"]
 			m.restart(true)
@@ -186,6 +193,7 @@ func TestRollbackServesNoOtherTTY(t *testing.T) {
 			if again := m.serves("after the next update", ttys, all)["door"]; again.Hardware != door.Hardware {
 				m.t.Errorf("main tty after the update = %+v, want %+v", again, door)
 			}
+
 			m.found.wanted(quad(serial, "1-2", 0))
 			m.kept = m.found.names()
 			m.restart(true)
@@ -215,6 +223,7 @@ func TestMultiportByRulesAndChoices(t *testing.T) {
 		{Match: profile.Match{VID: "9710", Interface: "00.1"}, Name: "second"},
 		{Match: profile.Match{VID: "9710", Interface: "00"}, Name: "plain"},
 	}
+
 	withMultiport(t, rules, func(m *machine, serial string) {
 		ttys := quad(serial, "1-2", 0)
 		for n := range 3 { // a scan may run before the driver has created all the ttys
@@ -225,15 +234,18 @@ func TestMultiportByRulesAndChoices(t *testing.T) {
 		if here, _ := m.found.ports(); len(here) != 4 {
 			m.t.Errorf("ports = %+v, want 4", here)
 		}
+
 		if _, err := m.found.decide("ttyUSB2", profile.Choice{Name: "chosen"}); err != nil {
 			m.t.Fatal(err)
 		}
 		m.policy = m.found.policy
 		m.serves("by a choice", ttys, "chosen=2 path=0 plain=3 second=1")
+
 		m.policy.Rules = slices.Clone(rules)
 		m.policy.Rules[2].Match.Interface = "00.3"
 		m.restart(false)
 		m.serves("the main tty by its number", ttys, "chosen=2 path=0 plain=3 second=1")
+
 		m.policy.Rules = []profile.Rule{rules[0], rules[2]}
 		m.restart(true)
 		m.serves("after a rollback", asReleased(ttys), "plain=3")

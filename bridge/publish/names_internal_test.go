@@ -83,9 +83,11 @@ func TestNamesStay(t *testing.T) {
 					if base == "" {
 						base = "garage-serial"
 					}
+
 					m := &machine{t: t, policy: profile.Policy{Rules: []profile.Rule{{Match: profile.Match{VID: "0403"}, Name: name}}}}
 					m.start()
 					m.has("both", list(one, two), base+" 1-1", base+"-2 1-2")
+
 					for range 3 {
 						m.start()
 						m.has("the first comes late", list(two), base+" away", base+"-2 1-2")
@@ -107,6 +109,7 @@ func TestReplaced(t *testing.T) {
 		m.start()
 		return m
 	}
+
 	t.Run("a literal rule gives it to the new one", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			m := start(t, "door")
@@ -116,6 +119,7 @@ func TestReplaced(t *testing.T) {
 			m.has("the old one is back", list(fresh, adapter("A53X7K", "1-3")), "door 1-1", "door-2 1-3")
 		})
 	})
+
 	t.Run("a default name waits for its stick", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			m := start(t, "")
@@ -123,6 +127,7 @@ func TestReplaced(t *testing.T) {
 			m.has("the new one", list(fresh), "garage-serial away", "garage-serial-2 1-1")
 		})
 	})
+
 	t.Run("while the machine was off: only when the old one has had its time", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			m := start(t, "door")
@@ -135,12 +140,14 @@ func TestReplaced(t *testing.T) {
 			}
 			time.Sleep(m.again)
 			m.has("it has waited", list(fresh), "door 1-1")
+
 			m.kept = kept
 			m.start()
 			m.has("the new one", list(fresh), "door away")
 			m.has("and the old one, late", list(fresh, adapter("A53X7K", "1-3")), "door 1-3", "door-2 1-1")
 		})
 	})
+
 	t.Run("a rule that chooses another stick now gives it away", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			m := start(t, "door")
@@ -178,6 +185,7 @@ func TestBroughtName(t *testing.T) {
 		h.Port = "3-2"
 		return []registry.Status{elsewhere(name, h, here), elsewhere("other", registry.Hardware{VID: "0403", PID: "6001", Serial: "X"}, false)}
 	}
+
 	for _, row := range []struct {
 		what, rule string
 		foreign    []registry.Status
@@ -200,6 +208,7 @@ func TestBroughtName(t *testing.T) {
 					m.kept = nil
 					m.start()
 				}
+
 				before := "garage-serial 1-1"
 				if row.rule != "" {
 					before = row.rule + " 1-1"
@@ -208,11 +217,13 @@ func TestBroughtName(t *testing.T) {
 				if row.opened {
 					m.found.markOpened("garage-serial")
 				}
+
 				_, renames := m.found.updateOthers(row.foreign)
 				m.has("after", list(stick), row.want)
 				if renames != (row.want != before) {
 					t.Errorf("updateOthers reports a rename: %v, want %v", renames, row.want != before)
 				}
+
 				m.found.updateOthers(nil)
 				m.start()
 				m.has("after a restart", list(stick), row.want)

@@ -55,11 +55,13 @@ func TestPublishOptions(t *testing.T) {
 			}
 			return port
 		}
+
 		say(profile.Choice{Name: "meter", Options: profile.Options{Busy: profile.BusyRefuse}})
 		port := say(profile.Choice{Options: profile.Options{History: 64e3, Hold: time.Minute}})
 		if want := `name: "meter", busy: refuse, hold: 1m0s, history: 64kB}`; !strings.HasSuffix(port.Rule, want) {
 			t.Errorf("suggested rule = %s, want the suffix %s", port.Rule, want)
 		}
+
 		open := session.Open{Device: "meter", Take: session.TakeNormal}
 		if _, err := w.TryOwner(identity.NodeID{1}, open); err != nil {
 			t.Fatal(err)
@@ -67,6 +69,7 @@ func TestPublishOptions(t *testing.T) {
 		if _, err := w.TryOwner(identity.NodeID{2}, open); !errors.Is(err, session.CodeBusy) {
 			t.Errorf("open by a second program = %v, want CodeBusy", err)
 		}
+
 		rule := profile.Rule{Match: kept[0].Match, Name: "meter", Busy: profile.BusyRefuse, Hold: time.Minute}
 		for _, want := range []int{1, 0} {
 			w.Publisher.Update(profile.Policy{Rules: []profile.Rule{rule}})
@@ -102,6 +105,7 @@ func TestPublishRefusesOptions(t *testing.T) {
 			test.rule.Match = profile.Match{VID: "0658"}
 			w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{test.rule}}}, bridgetest.Zwave)
 			defer w.Close()
+
 			_, err := w.Publisher.Publish(t.Context(), bridgetest.Zwave.Path, profile.Choice{Options: test.options})
 			switch {
 			case test.want == "":
@@ -113,6 +117,7 @@ func TestPublishRefusesOptions(t *testing.T) {
 			case !strings.Contains(err.Error(), test.want):
 				t.Errorf("Publish(%+v) = %q, want it to contain %q", test.options, err, test.want)
 			}
+
 			if by := w.Publisher.Ports()[0].By; (by == client.ByCommand) != (err == nil) {
 				t.Errorf("Publish(%+v) = %v and By = %s, want %s only after success", test.options, err, by, client.ByCommand)
 			}

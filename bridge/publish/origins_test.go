@@ -21,16 +21,19 @@ func TestSettingsHaveOrigins(t *testing.T) {
 			Profiles: []profile.Profile{{Name: "stick", Kind: "zwave", Matches: []profile.Match{{VID: "1234"}}, Hold: time.Minute}},
 		}}, bridgetest.Zwave)
 		defer w.Close()
+
 		port, err := w.Publisher.Publish(t.Context(), "lock", profile.Choice{Options: profile.Options{History: 64e3, KeepHistory: true}})
 		var have, keys []string
 		for key, s := range port.AllSettings() {
 			have, keys = append(have, fmt.Sprint(key, *s)), append(keys, key)
 		}
+
 		const want = "name{lock devices.rules[0] } kind{zwave profile } profile{stick devices.rules[0] } line{115200n81 default } protocol{  } busy{kick default } " +
 			"hold{1m0s profile } history{64kB command 1MB} keep_history{true command } expect{1h0m0s devices.rules[0] } standby{  } max_stale{off default } max_stale_to_device{  }"
 		if err != nil || strings.Join(have, " ") != want {
 			t.Errorf("settings = %v (error %v), want\n%s", have, err, want)
 		}
+
 		for i, s := range (profile.Rule{}).Settings() {
 			if i >= len(keys) || keys[i] != s.Key {
 				t.Errorf("keys = %v, want %s at index %d", keys, s.Key, i)
@@ -81,6 +84,7 @@ func TestCommandAgainstRule(t *testing.T) {
 					t.Fatalf("%s: run the command: %v", name, err)
 				}
 			}
+
 			say(test.first)
 			test.rule.Match = profile.Match{VID: "0658"}
 			w.Publisher.Update(profile.Policy{Rules: []profile.Rule{test.rule}})
@@ -88,6 +92,7 @@ func TestCommandAgainstRule(t *testing.T) {
 			if have := strings.Join(w.Publisher.Problems(), "\n"); !strings.HasSuffix(have, test.want) || test.want == "" && have != "" {
 				t.Errorf("%s: problems = %q, want %q", name, have, test.want)
 			}
+
 			say(test.ends)
 			if have := w.Publisher.Problems(); len(have) != 0 || len(w.Published()) != 1 {
 				t.Errorf("%s: after the suggested command, problems = %q and published = %q, want none and one device", name, have, w.Published())

@@ -25,10 +25,12 @@ func TestPublishKeepsAllow(t *testing.T) {
 			Policy: profile.Policy{Rules: rules}, OnChoices: func(all []profile.Choice) { kept = all },
 		}, bridgetest.Zwave)
 		defer w.Close()
+
 		port, err := w.Publisher.Publish(t.Context(), "lock", profile.Choice{Name: "door"})
 		if err != nil || port.Device != "door" || port.By != client.ByCommand {
 			t.Fatalf("Publish = %+v, %v, want the device door, published by command", port, err)
 		}
+
 		open := session.Open{Device: "door", Take: session.TakeNormal}
 		if _, err := w.TryOwner(identity.NodeID{2}, open); !errors.Is(err, session.CodeRefused) {
 			t.Errorf("open by a host that is not allowed = %v, want CodeRefused", err)
@@ -39,6 +41,7 @@ func TestPublishKeepsAllow(t *testing.T) {
 		if want := []profile.Choice{{Match: profile.MatchOf(bridgetest.Zwave, true), Name: "door"}}; !reflect.DeepEqual(kept, want) {
 			t.Errorf("kept %+v, want %+v", kept, want)
 		}
+
 		if port, err = w.Publisher.Unpublish(t.Context(), "door"); err != nil || port.Device != "lock" || port.By != "devices.rules[0]" {
 			t.Errorf("Unpublish = %+v, %v, want the device lock from devices.rules[0]", port, err)
 		}
@@ -65,12 +68,14 @@ func TestPublishedStick(t *testing.T) {
 				t.Errorf("published %q, want %q", have, want)
 			}
 		}
+
 		say("ttyUSB0", profile.Choice{Name: "door"}, "door serial 1-1 available")
 		say("door", profile.Choice{Kind: "zigbee"}, "door zigbee 1-1 available")
 		w.Plug()
 		say("door", profile.Choice{Name: "gate"}, "gate zigbee 1-1 away")
 		w.Plug(at("/dev/ttyUSB1", "1-2"))
 		say("ttyUSB1", profile.Choice{}, "gate zigbee 1-2 available")
+
 		w.Plug(at("/dev/ttyUSB1", "1-2"), at("/dev/ttyUSB0", "1-1"))
 		if _, err := w.Publisher.Publish(t.Context(), "ttyUSB0", profile.Choice{Name: "gate"}); !errors.Is(err, client.Exists) {
 			t.Errorf("Publish under a plugged-in stick's name = %v, want Exists", err)

@@ -149,6 +149,7 @@ func TestPredecessorIsReported(t *testing.T) {
 		s.mixUp()
 		s.want(secondSerial, firstSerial)
 	})
+
 	atMeterSite(t, "commands that do not decide", meterRule, func(s *meterSite) {
 		s.mixUp()
 		s.publish(meterName, profile.Choice{Options: profile.Options{MaxStale: time.Second}})
@@ -191,24 +192,28 @@ func TestPredecessorIsNotReported(t *testing.T) {
 		s.plug(firstSerial, secondSerial)
 		s.want(secondSerial, "")
 	})
+
 	atMeterSite(t, "confirmed in advance", meterRule, func(s *meterSite) {
 		s.plug(secondSerial)
 		s.publish(meterName, profile.Choice{Name: meterName})
 		s.plug(secondSerial, firstSerial)
 		s.want(secondSerial, "")
 	})
+
 	atMeterSite(t, "moved by an edit", profile.Rule{Match: profile.Match{Port: "1-1"}, Name: meterName}, func(s *meterSite) {
 		s.plug(firstSerial, secondSerial)
 		s.rule.Match.Port = "1-2"
 		s.Update(profile.Policy{Rules: []profile.Rule{s.rule}})
 		s.want(secondSerial, "")
 	})
+
 	atMeterSite(t, "confirmed by an edit", meterRule, func(s *meterSite) {
 		s.mixUp()
 		s.rule.Match.Serial = secondSerial
 		s.Update(profile.Policy{Rules: []profile.Rule{s.rule}})
 		s.want(secondSerial, "")
 	})
+
 	atMeterSite(t, "a clone's serial number", meterRule, func(s *meterSite) {
 		s.plug("A50285BI")
 		s.plug("A50285BI", firstSerial)

@@ -47,6 +47,7 @@ func TestUnpluggedStickIsAProblem(t *testing.T) {
 					}
 					synctest.Wait()
 				}
+
 				want := ""
 				if row.missed {
 					want = "device garage-zwave: unplugged for 2"
@@ -64,6 +65,7 @@ func TestUnpluggedStickIsAProblem(t *testing.T) {
 					wantProblems(t, w.Publisher, "")
 					time.Sleep(3 * time.Second)
 					wantProblems(t, w.Publisher, want)
+
 					end()
 					time.Sleep(2 * time.Second)
 					wantProblems(t, w.Publisher, "")
@@ -115,6 +117,7 @@ func TestPublishWithoutList(t *testing.T) {
 			}}, PollInterval: time.Hour})
 			go p.Run(t.Context())
 			synctest.Wait()
+
 			isTroubled.Store(true)
 			lock := profile.Choice{Name: "lock"}
 			if _, err := p.Publish(t.Context(), bridgetest.Zwave.Path, lock); err == nil || !strings.Contains(err.Error(), want) {
@@ -169,6 +172,7 @@ func TestPolicyCountsWithoutList(t *testing.T) {
 		})
 		go p.Run(t.Context())
 		synctest.Wait()
+
 		isBroken.Store(true)
 		guests := lock
 		guests.Allow = []identity.NodeID{guest}
@@ -210,6 +214,7 @@ func TestSilenceAdviceNamesReset(t *testing.T) {
 				defer w.Close()
 				w.DialOwner(session.Open{Device: "stick"})
 				time.Sleep(2 * time.Second)
+
 				have := strings.Join(w.Publisher.Problems(), "\n")
 				if strings.Contains(have, "serialspan signal stick reset=run") != row.isSuggested || !strings.HasSuffix(have, "serialspan replug stick") {
 					t.Errorf("the problem is %q, want a replug, and a reset: %v", have, row.isSuggested)

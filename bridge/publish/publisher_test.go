@@ -26,6 +26,7 @@ func TestWhatIsPublished(t *testing.T) {
 	console := profile.Candidate{Path: "/dev/ttyS1", Skip: "system console"}
 	all := []profile.Candidate{stick, twin, bridgeChip, uart, console}
 	named := func(m profile.Match, name string) []profile.Rule { return []profile.Rule{{Match: m, Name: name}} }
+
 	tests := []struct {
 		name    string
 		publish profile.Publish
@@ -48,6 +49,7 @@ func TestWhatIsPublished(t *testing.T) {
 			"generator serial /dev/ttyS0 available"}},
 		{"the console is left alone", profile.PublishListed, named(profile.Match{Port: "", VID: "", Interface: "", Serial: "", PID: "", Path: ""}, "x"), all, nil},
 	}
+
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -67,12 +69,14 @@ func TestReplug(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
 		defer w.Close()
 		r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
+
 		w.Set(func() { w.Present = nil })
 		w.Port(bridgetest.Zwave.Path).Unplug(errors.New("input/output error"))
 		time.Sleep(2 * time.Second)
 		if d := w.Device("garage-zwave"); d.State != registry.StateAway {
 			t.Errorf("state after the unplug = %v, want away", d.State)
 		}
+
 		moved := bridgetest.Zwave
 		moved.Path = "/dev/ttyACM7"
 		w.Set(func() { w.Present = []profile.Candidate{moved} })
@@ -80,6 +84,7 @@ func TestReplug(t *testing.T) {
 		if d := w.Device("garage-zwave"); d.State != registry.StateInUse {
 			t.Errorf("state after the replug = %v, want in use", d.State)
 		}
+
 		if _, err := r.Write([]byte("hello")); err != nil {
 			t.Fatal(err)
 		}
@@ -96,6 +101,7 @@ func TestFault(t *testing.T) {
 		defer w.Close()
 		w.DialOwner(session.Open{Device: "garage-zwave"}).Close()
 		port := w.Port(bridgetest.Zwave.Path)
+
 		w.Set(func() { w.Broken = errors.New("open port: permission denied") })
 		port.Unplug(errors.New("input/output error"))
 		time.Sleep(time.Minute)
@@ -106,6 +112,7 @@ func TestFault(t *testing.T) {
 		if w.Opens > 30 {
 			t.Errorf("got %d opens in a minute, want at most 30", w.Opens)
 		}
+
 		w.Set(func() { w.Broken = nil })
 		time.Sleep(10 * time.Second)
 		if d := w.Device("garage-zwave"); d.State != registry.StateAvailable || d.Detail != "" {
@@ -122,27 +129,32 @@ func TestUpdate(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: rules}}, bridgetest.Zwave, lab)
 		defer w.Close()
 		r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
+
 		w.Update(profile.Policy{})
 		want := []string{"garage-zwave zwave 1-1 in-use"}
 		if have := w.Published(); !reflect.DeepEqual(have, want) {
 			t.Errorf("published %q, want %q", have, want)
 		}
+
 		rules[0].Name = "lab-2"
 		w.Update(profile.Policy{Rules: rules})
 		if have := w.Published(); len(have) != 2 || have[1] != "lab-2 serial 1-3 available" {
 			t.Errorf("published = %q, want two devices, with lab-2 available", have)
 		}
+
 		rules[0].Name = "lab"
 		w.Update(profile.Policy{Rules: rules})
 		if have := w.Published(); len(have) != 2 || have[1] != "lab serial 1-3 available" {
 			t.Errorf("published = %q, want two devices, with lab available", have)
 		}
+
 		rules[0].Name = "bench"
 		w.Update(profile.Policy{Rules: rules})
 		want = []string{"bench serial 1-3 available", want[0]}
 		if have := w.Published(); !reflect.DeepEqual(have, want) {
 			t.Errorf("published %q, want %q", have, want)
 		}
+
 		if w.Opens != 1 {
 			t.Errorf("%d opens, want 1: nobody asked for the other port", w.Opens)
 		}
@@ -164,6 +176,7 @@ func TestUpdatePolicy(t *testing.T) {
 		if d := w.Device("garage-board"); d.Labels["zone"] != "garage" {
 			t.Errorf("labels of a device without a rule = %v, want zone=garage", d.Labels)
 		}
+
 		known := bridgetest.Boards[0]
 		known.Recipes = append(slices.Clone(known.Recipes), profile.Recipe{Name: "run", Steps: []profile.Step{{DTR: line.DriveOn}}})
 		w.Update(profile.Policy{Labels: map[string]string{"zone": "shed"}, Profiles: []profile.Profile{known}})
@@ -177,12 +190,14 @@ func TestUpdatePolicy(t *testing.T) {
 		if w.Opens != 1 {
 			t.Errorf("got %d opens, want 1, since no port setting changed", w.Opens)
 		}
+
 		if _, err := r.Write([]byte("on")); err != nil {
 			t.Fatal(err)
 		}
 		if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(w.Port(bridgetest.Pinned.Path).ToDevice.Read), 2); err != nil || string(have) != "on" {
 			t.Errorf("the device got %q, %v, want \"on\"", have, err)
 		}
+
 		w.Update(profile.Policy{Publish: profile.PublishListed})
 		synctest.Wait()
 		if s := r.(interface{ Status() use.Status }).Status(); !errors.Is(s.Err, session.CodeWithdrawn) {
@@ -202,6 +217,7 @@ func TestQuickSessions(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{OnDevices: func([]registry.Device) { told++ }}, bridgetest.Zwave)
 		defer w.Close()
 		synctest.Wait()
+
 		open := session.Open{Device: "garage-zwave", Take: session.TakeNormal}
 		for range 1000 {
 			w.DialOwner(open).Close()
@@ -211,6 +227,7 @@ func TestQuickSessions(t *testing.T) {
 		if told < 20 || told > 30 {
 			t.Errorf("OnDevices was called %d times in 5 s, want 20 to 30", told)
 		}
+
 		last := w.DialOwner(open)
 		time.Sleep(time.Second)
 		if d := w.Device("garage-zwave"); d.State != registry.StateInUse {

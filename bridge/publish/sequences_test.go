@@ -236,11 +236,13 @@ func (h *household) step() {
 	default:
 		h.edit()
 	}
+
 	if h.hasRestarted = h.random.IntN(8) == 0; h.hasRestarted {
 		h.tell("restart with that")
 		h.RestartOwnerWith(h.config)
 	}
 	h.Update(h.config().Policy)
+
 	for _, wait := range []time.Duration{0, 11 * time.Second} { // after a start, a stick may wait 10 s for its name
 		time.Sleep(wait)
 		synctest.Wait()
@@ -290,6 +292,7 @@ func (h *household) edit() {
 			r.allow, r.read = h.someAllow(), oneOf(h, 0, 0, hosts(h.random.IntN(8)))
 		}
 	}
+
 	var written []string
 	for _, r := range h.rules {
 		r.hadItem = r.allow.form != "" && (r.hadItem || r.allow.form != "empty" || r.read != 0)
@@ -313,10 +316,12 @@ func (h *household) command(s *ownedStick) {
 	if !s.isPlugged {
 		return
 	}
+
 	var old *ownedStick
 	if at := slices.IndexFunc(h.sticks, func(o *ownedStick) bool { return o != s && o.name == said.name }); at >= 0 && said.name != "" {
 		old = h.sticks[at]
 	}
+
 	port, err := h.Publisher.Publish(h.T.Context(), s.Path, profile.Choice{Name: said.name, Line: said.line, Options: profile.Options{Expect: said.expect}})
 	if err != nil {
 		h.tell("refused", s.Hardware.Serial, said, err)
@@ -333,6 +338,7 @@ func (h *household) command(s *ownedStick) {
 		}
 		return
 	}
+
 	h.tell("publish", s.Hardware.Serial, said)
 	if port.Device == "" {
 		h.fail("Publish succeeded, but the port has no device name")
@@ -346,6 +352,7 @@ func (h *household) command(s *ownedStick) {
 			h.fail("the rename of %s is reported as %+v", s.name, port.Changes)
 		}
 	}
+
 	if old != nil {
 		h.tell("replace", old.Hardware.Serial)
 		if old.isPlugged || !port.Changes.Replaced {
@@ -362,6 +369,7 @@ func (h *household) command(s *ownedStick) {
 		maps.Copy(s.may, old.may)
 		old.given, old.name = flags{}, ""
 	}
+
 	s.given, s.name, s.isUnpublished = said.or(s.given), cmp.Or(said.name, s.name), false
 }
 
@@ -374,6 +382,7 @@ func (h *household) unpublish(s *ownedStick) {
 	if what == "" || !isSure {
 		return
 	}
+
 	port, err := h.Publisher.Unpublish(h.T.Context(), what)
 	h.tell("unpublish", s.Hardware.Serial, err)
 	if err != nil && !hasRule {
@@ -395,6 +404,7 @@ func (h *household) followNames(mayRename bool) {
 		words := strings.Fields(text)
 		names[h.sticks[slices.IndexFunc(h.sticks, func(s *ownedStick) bool { return s.Hardware.Port == words[2] })]] = words[0]
 	}
+
 	for _, s := range h.sticks {
 		if names[s] == s.name {
 			continue
@@ -402,6 +412,7 @@ func (h *household) followNames(mayRename bool) {
 		if !mayRename {
 			h.fail("%s was renamed from %q to %q, want no rename", s.Hardware.Serial, s.name, names[s])
 		}
+
 		r, _ := h.ruleOf(s)
 		for _, old := range h.sticks {
 			if old == s || old.isPlugged || names[s] == "" || old.lastName != names[s] {
@@ -419,6 +430,7 @@ func (h *household) followNames(mayRename bool) {
 			}
 		}
 	}
+
 	for _, s := range h.sticks {
 		s.name, s.lastName = names[s], cmp.Or(names[s], s.lastName)
 		s.isKnown = slices.ContainsFunc(h.config().Names, func(n publish.Named) bool { return n.Hardware.Serial == s.Hardware.Serial && n.Name != "" })
@@ -433,6 +445,7 @@ func (h *household) remember() {
 			s.hadPathRule = own.match.Path != ""
 		}
 		isSure = isSure && (s.isPlugged || s.name != "" && (!s.hadPathRule || own.match.Serial != ""))
+
 		for _, r := range h.rules {
 			if s.Path == "" || !r.match.Matches(s.Candidate) {
 				continue
@@ -444,6 +457,7 @@ func (h *household) remember() {
 				}
 				continue
 			}
+
 			if r.match.Serial != "" && (r.restricts() || r.allow.form == "all") { // a rule for this stick alone replaces other restrictions
 				isOther := func(o *writtenRule, _ bool) bool { return o != r }
 				if maps.DeleteFunc(s.must, isOther); s.isPlugged {
@@ -507,6 +521,7 @@ func (h *household) check(s *ownedStick) {
 	if !s.isPlugged {
 		return
 	}
+
 	own, _ := h.ruleOf(s)
 	isWanted := h.publish == profile.PublishAll || own.match != profile.Match{} || s.given != flags{}
 	if s.isUnpublished && s.name != "" {
@@ -518,9 +533,11 @@ func (h *household) check(s *ownedStick) {
 	if s.name == "" {
 		return
 	}
+
 	if want := s.given.or(own.flags); !h.hasSettings(s, want) {
 		h.fail("%s has %+v, want %+v", s.Hardware.Serial, h.portOf(s).Settings, want)
 	}
+
 	var open, read hosts
 	for n, node := range everybody.nodes() {
 		if h.Publisher.Allows(s.name, node) {
@@ -530,6 +547,7 @@ func (h *household) check(s *ownedStick) {
 			read |= 1 << n
 		}
 	}
+
 	mostOpen, mostRead := h.allowed(own, s.must)
 	leastOpen, leastRead := h.allowed(own, s.may)
 	// A rule may also have matched a stick before its match was changed to a tty.
@@ -542,9 +560,11 @@ func (h *household) check(s *ownedStick) {
 		nextOpen, nextRead := h.allowed(next, s.may)
 		leastOpen, leastRead = leastOpen&nextOpen, leastRead&nextRead
 	}
+
 	if open&^mostOpen|leastOpen&^open|read&^mostRead|leastRead&^read != 0 {
 		h.fail("%s: %03b may open it, want %03b to %03b; %03b may read, want %03b to %03b", s.Hardware.Serial, open, leastOpen, mostOpen, read, leastRead, mostRead)
 	}
+
 	h.played["checks"]++
 	if mostOpen == leastOpen && mostRead == leastRead {
 		h.played["exact checks"]++

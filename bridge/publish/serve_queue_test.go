@@ -33,6 +33,7 @@ func TestManyWaitingJobs(t *testing.T) {
 		w, holder := newQueueWorld(t)
 		defer w.Close()
 		runner := w.Consumer(2, 0)
+
 		const count = 40
 		turns := make(chan int, count)
 		var jobs sync.WaitGroup
@@ -49,6 +50,7 @@ func TestManyWaitingJobs(t *testing.T) {
 			})
 			time.Sleep(50 * time.Millisecond)
 		}
+
 		for range 10 {
 			began := time.Now()
 			port, err := runner.Open("meter", client.PortOptions{})
@@ -59,6 +61,7 @@ func TestManyWaitingJobs(t *testing.T) {
 			_ = port.Close()
 			time.Sleep(3100 * time.Millisecond)
 		}
+
 		holder.Close()
 		jobs.Wait()
 		close(turns)
@@ -78,6 +81,7 @@ func TestQueueIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, _ := newQueueWorld(t)
 		defer w.Close()
+
 		// ask sends OPENs for new sessions, and returns how many of them the owner keeps waiting.
 		var asking sync.WaitGroup
 		ask := func(node byte, from, count int) (waiting int) {
@@ -100,6 +104,7 @@ func TestQueueIsBounded(t *testing.T) {
 				t.Errorf("%s: %d OPENs wait, want %d", what, have, want)
 			}
 		}
+
 		want("the first host", ask(2, 0, 256), 128)
 		asking.Wait() // queue entries outlive their OPENs
 		want("a host that has all its places", ask(2, 256, 1), 0)
@@ -108,6 +113,7 @@ func TestQueueIsBounded(t *testing.T) {
 			want("another host", ask(node, 0, 256), 128)
 		}
 		want("a full queue", ask(6, 0, 1), 0)
+
 		time.Sleep(10 * time.Second)
 		want("after the places have expired", ask(6, 0, 1), 1)
 		asking.Wait()

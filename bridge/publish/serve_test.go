@@ -24,6 +24,7 @@ func TestServeRefusesJunk(t *testing.T) {
 		t.Fatal(err)
 	}
 	hole := append([]byte{byte(session.TypeData), 0, 9}, 0, 0, 0, 0, 0, 0, 0, 77, 'x')
+
 	tests := []struct {
 		name  string
 		bytes []byte
@@ -36,12 +37,14 @@ func TestServeRefusesJunk(t *testing.T) {
 		{"a second OPEN", append(bytes.Clone(open), open...), session.CodeProtocol},
 		{"nothing", nil, session.CodeProtocol},
 	}
+
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
 				defer w.Close()
 				port := w.Port(bridgetest.Zwave.Path)
+
 				a, b := bridgetest.NewStreams(65536)
 				served := make(chan error, 1)
 				w.Running.Go(func() { served <- w.Publisher.Serve(w.OwnerCtx, b, identity.NodeID{1}) })
@@ -51,6 +54,7 @@ func TestServeRefusesJunk(t *testing.T) {
 				if err := <-served; err == nil {
 					t.Error("Serve = nil, want an error")
 				}
+
 				all, _ := io.ReadAll(a)
 				var closed *session.CloseError
 				for len(all) > 0 {
@@ -64,6 +68,7 @@ func TestServeRefusesJunk(t *testing.T) {
 						}
 					}
 				}
+
 				if !errors.Is(closed, test.want) {
 					t.Errorf("CLOSE = %v, want %v", closed, test.want)
 				}
@@ -85,11 +90,13 @@ func TestServeSilentStreams(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
 		defer w.Close()
 		synctest.Wait()
+
 		for range 16 {
 			_, b := bridgetest.NewStreams(100)
 			w.Running.Go(func() { _ = w.Publisher.Serve(w.OwnerCtx, b, identity.NodeID{1}) })
 		}
 		synctest.Wait()
+
 		for _, test := range []struct {
 			node byte
 			want time.Duration

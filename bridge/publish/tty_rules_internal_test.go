@@ -121,6 +121,7 @@ func TestGuestGetsOnlyItsCable(t *testing.T) {
 		g.policy.Publish = []profile.Publish{profile.PublishAll, profile.PublishListed}[random.IntN(2)]
 		sticks := list(cableAt(0), lockAt(1), meterAt(2), stickAt("", 3, "1-5"))
 		g.plug(sticks...).access()
+
 		for step := range 25 {
 			if random.IntN(2) == 0 {
 				g.restart()
@@ -129,6 +130,7 @@ func TestGuestGetsOnlyItsCable(t *testing.T) {
 			for tty, i := range random.Perm(len(sticks))[:1+random.IntN(len(sticks))] {
 				g.here = append(g.here, stickAt(sticks[i].Hardware.Serial, tty, sticks[i].Hardware.Port))
 			}
+
 			for i, access := range g.access() {
 				if strings.Contains(access, "3") != (g.here[i] == cableAt(0)) {
 					t.Fatalf("seed %d, step %d: members %q may open %+v, want member 3 only for the cable on tty 0", seed, step, access, g.here[i])
@@ -165,6 +167,7 @@ func TestMovedCableSurvivesAGlitch(t *testing.T) {
 			g.plug(here...).access()
 			g.restart()
 		}
+
 		if have := g.plug(moved(0)).access()[0]; have != row.access {
 			t.Errorf("%s: %q may open the cable, want %q", name, have, row.access)
 		}
@@ -188,6 +191,7 @@ func TestTwinWithOwnSettingsIsNoMovedCable(t *testing.T) {
 			for _, tty := range ttys {
 				g.plug(twin(tty)).access()
 			}
+
 			give(g)
 			have := g.access()
 			g.restart()

@@ -54,6 +54,7 @@ func TestNamesSurviveAnUpdate(t *testing.T) {
 		m.start()
 		return m
 	}
+
 	for what, policy := range map[string]profile.Policy{
 		"publish: all": {Publish: profile.PublishAll},
 		"a rule":       {Rules: []profile.Rule{{Match: profile.Match{VID: "1a86"}}}},
@@ -71,6 +72,7 @@ func TestNamesSurviveAnUpdate(t *testing.T) {
 			})
 		})
 	}
+
 	t.Run("a chosen name does not go to a twin", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			m := start(t, "door", profile.Policy{Choices: []profile.Choice{{Match: bySerial, Name: "door"}}})
@@ -81,6 +83,7 @@ func TestNamesSurviveAnUpdate(t *testing.T) {
 			m.has("another one", list(zooz("1-2")), "door away", "garage-zwave 1-2")
 		})
 	})
+
 	t.Run("a stick that has moved stays withdrawn", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			m := start(t, "garage-serial", profile.Policy{Publish: profile.PublishAll})
@@ -124,6 +127,7 @@ func TestTwinAtAnotherNode(t *testing.T) {
 		m.has("both are plugged in", list(stick), "garage-serial 1-1")
 		return m
 	}
+
 	wait := func(m *machine) {
 		time.Sleep(m.again)
 		m.has("for some seconds", list(stick), "garage-serial 1-1")
@@ -131,6 +135,7 @@ func TestTwinAtAnotherNode(t *testing.T) {
 			m.t.Errorf("twins = %v with a rescan in %v, want garage-serial and no rescan", m.found.namesOfTwins(), m.again)
 		}
 	}
+
 	for what, play := range map[string]func(t *testing.T){
 		"the other is unplugged": func(t *testing.T) {
 			m := start(t, "attic-serial")

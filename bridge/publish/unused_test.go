@@ -25,13 +25,16 @@ func TestCloseUnused(t *testing.T) {
 			_, err := w.Port(bridgetest.Zwave.Path).TryWrite(nil)
 			return err == nil
 		}
+
 		if _ = w.OpenRaw(one, "stick", session.TakeNormal).Close(); !isOpen() {
 			t.Fatal("the port is closed without close_unused")
 		}
+
 		rule.CloseUnused = true
 		if w.Update(profile.Policy{Rules: []profile.Rule{rule}}); isOpen() {
 			t.Fatal("the port stays open after the rule has changed")
 		}
+
 		kicked := w.OpenRaw(one, "stick", session.TakeNormal)
 		app := w.OpenRaw(two, "stick", session.TakeForce)
 		_ = kicked.Close()
@@ -40,6 +43,7 @@ func TestCloseUnused(t *testing.T) {
 		if w.Cut(); !isOpen() || w.Opens != 2 {
 			t.Errorf("after a change of the consumer and a cut: %d opens, want 2 and an open port", w.Opens)
 		}
+
 		<-time.After(time.Second)
 		_ = app.Close()
 		<-time.After(time.Minute)
@@ -88,6 +92,7 @@ func TestOneTTYUnderTwoPaths(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for _, paths := range [][2]string{{a, b}, {a, tty}, {tty, a}} {
 		synctest.Test(t, func(t *testing.T) {
 			config := publish.Config{Ports: publish.Ports{Exists: func(string) bool { return true }}}
@@ -97,6 +102,7 @@ func TestOneTTYUnderTwoPaths(t *testing.T) {
 			}
 			w := bridgetest.NewWorld(t, config)
 			defer w.Close()
+
 			if got, want := w.Published(), []string{"first serial " + paths[0] + " available"}; !slices.Equal(got, want) {
 				t.Errorf("%v: published %q, want %q", paths, got, want)
 			}

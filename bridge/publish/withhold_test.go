@@ -34,6 +34,7 @@ func TestOnlyAsked(t *testing.T) {
 				t.Errorf("%s: published %q, want %q", what, have, names)
 			}
 		}
+
 		want("another container", "garage-zigbee", "garage-zwave")
 		w.As(1).Close()
 		synctest.Wait()
@@ -45,6 +46,7 @@ func TestOnlyAsked(t *testing.T) {
 		if port.Unseen != why || port.Device != "" || !strings.HasSuffix(port.Next, `- {match: '{vid: "1cf1", pid: "0030", serial: "DE2477"}'}`) {
 			t.Errorf("port = %+v, want it unpublished, with the reason and a suggested rule", port)
 		}
+
 		w.Publisher.UpdateOthers([]registry.Status{{
 			Owner: identity.NodeID{9}, OwnerAlive: true, Device: registry.Device{Name: "attic-zigbee", Hardware: zigbee.Hardware, State: registry.StateAway},
 		}})

@@ -46,6 +46,7 @@ func TestBrowserCheck(t *testing.T) {
 			_ = err // the pipe is closed after the first write
 		})
 	}
+
 	browsers := map[string][]byte{
 		"GET":            request("GET", "http://127.0.0.1:6639/"),
 		"POST":           request("POST", "http://127.0.0.1:6639/unlock?a=1"),
@@ -60,6 +61,7 @@ func TestBrowserCheck(t *testing.T) {
 		if !new(browserCheck).detect(first) {
 			t.Errorf("%s: not detected as a browser: %.40q", name, first)
 		}
+
 		var pieces browserCheck
 		found := false
 		for i := range first {
@@ -69,6 +71,7 @@ func TestBrowserCheck(t *testing.T) {
 			t.Errorf("%s: not detected as a browser when fed byte by byte", name)
 		}
 	}
+
 	for name, first := range map[string][]byte{
 		"nothing":                      nil,
 		"Z-Wave, the first of a host":  fromHex(t, "15"),

@@ -40,6 +40,7 @@ func TestCloseBehindUnreadBytes(t *testing.T) {
 	if _, err := client.Write([]byte("last words")); err != nil || served.HasClosed() {
 		t.Fatalf("Write = %v and HasClosed = %v, want nil and false", err, served.HasClosed())
 	}
+
 	if err := client.CloseWrite(); err != nil {
 		t.Fatal(err)
 	}
@@ -50,6 +51,7 @@ func TestCloseBehindUnreadBytes(t *testing.T) {
 	if all, err := io.ReadAll(served); string(all) != "last words" || err != nil {
 		t.Errorf("read %q, %v, want the data sent before the close", all, err)
 	}
+
 	_ = client.Close()
 	wait.Until(t, "writes show that the client is gone", func() bool {
 		_, _ = served.Write([]byte("x")) // the first write triggers a TCP reset from the client

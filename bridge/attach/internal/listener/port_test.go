@@ -47,6 +47,7 @@ func TestPortServesAfterAFailedAccept(t *testing.T) {
 			opened <- struct{}{}
 			return l, err
 		}
+
 		a := local.New("a", client.AttachmentSpec{Unix: client.File{Link: path}}, "", nil, slog.New(slog.DiscardHandler))
 		ctx, cancel := context.WithCancel(t.Context())
 		var workers sync.WaitGroup
@@ -57,6 +58,7 @@ func TestPortServesAfterAFailedAccept(t *testing.T) {
 				return nil
 			})
 		})
+
 		var clients []net.Conn
 		for i := range 2 {
 			if i == 0 || failure == syscall.EINVAL {
@@ -69,6 +71,7 @@ func TestPortServesAfterAFailedAccept(t *testing.T) {
 			t.Cleanup(func() { _ = c.Close() })
 			clients = append(clients, c)
 		}
+
 		for i, c := range clients {
 			_ = c.SetDeadline(time.Now().Add(wait.Limit))
 			_, _ = c.Write([]byte{1})
@@ -87,6 +90,7 @@ func TestAwaitAfterAStall(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer server.Close()
+
 	for sent, isAdmitted := range map[string]bool{"": false, "GET / HTTP/1.1\r\n": false, "bytes": true} {
 		program, err := net.Dial("tcp", server.Addr().String())
 		if err != nil {
@@ -94,12 +98,14 @@ func TestAwaitAfterAStall(t *testing.T) {
 		}
 		_, _ = io.WriteString(program, sent)
 		_ = program.Close()
+
 		conn, err := server.Accept()
 		if err != nil {
 			t.Fatal(err)
 		}
 		c := listener.NewConn(conn)
 		wait.Until(t, "the close is seen", c.HasClosed)
+
 		if err := c.Await(-time.Second); (err == nil) != isAdmitted || (isAdmitted && !c.HasSentData()) {
 			t.Errorf("after %q and a close: Await = %v, HasSentData = %v, want admitted: %v", sent, err, c.HasSentData(), isAdmitted)
 		}

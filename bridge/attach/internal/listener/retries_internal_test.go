@@ -30,6 +30,7 @@ func TestTurnedAwayClientIsAProblem(t *testing.T) {
 				time.Sleep(c.pause)
 				turned.note(&net.TCPAddr{IP: net.IPv4(192, 0, 2, byte(1+i%c.hosts)), Port: 40000 + i}, errTooMany)
 			}
+
 			p := turned.problem()
 			if p.IsZero() == c.isProblem || len(turned.clients) > maxRefusedClients {
 				t.Errorf("%s: problem %q with %d tracked clients, want a problem: %v, and at most %d clients", name, p, len(turned.clients), c.isProblem, maxRefusedClients)
@@ -45,6 +46,7 @@ func TestTurnedAwayClientIsAProblem(t *testing.T) {
 					t.Errorf("%s: next step = %q, want it to mention max_clients", name, p.Next)
 				}
 			}
+
 			time.Sleep(min(max(2*c.pause, retryQuiet), refusalGap) + time.Millisecond)
 			if p := turned.problem(); !p.IsZero() {
 				t.Errorf("%s: problem %q after the attempts stopped, want none", name, p)

@@ -25,11 +25,13 @@ func TestParityWishThatIsTakenBack(t *testing.T) {
 			if have := w.current().Parity; have != line.ParityOdd {
 				t.Errorf("%s: requested parity = %v while it is set, want odd", name, have)
 			}
+
 			w.note(pty.Event{What: pty.LineChanged, Line: line.Default()}, true)
 			time.Sleep(tt.goesOn)
 			if have := w.current(); !have.IsZero() {
 				t.Errorf("%s: requested settings = %v before the close, want none", name, have)
 			}
+
 			w.note(pty.Event{What: pty.Closed, Line: line.Default()}, false)
 			if have := w.current().Parity; have != tt.want {
 				t.Errorf("%s: requested parity = %v after the close, want %v", name, have, tt.want)

@@ -60,6 +60,7 @@ func TestRecordGolden(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+
 			text, err := os.ReadFile(path)
 			if err != nil {
 				t.Fatal(err)
@@ -68,6 +69,7 @@ func TestRecordGolden(t *testing.T) {
 			if err != nil || !bytes.Equal(have, want) {
 				t.Fatalf("encoded record:\ngot  %x\nwant %x (error %v)", have, want, err)
 			}
+
 			if back, err := parseRecord(want); err != nil || !reflect.DeepEqual(back, r) {
 				t.Fatalf("parseRecord = %+v, %v, want %+v", back, err, r)
 			}
@@ -131,11 +133,13 @@ func FuzzRecord(f *testing.F) {
 	for _, r := range records() {
 		f.Add(encoded(f, r))
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if len(b) >= recordHeader {
 			binary.BigEndian.PutUint32(b[5:], uint32(len(b)-recordHeader))
 			binary.BigEndian.PutUint32(b[9:], crc32.Checksum(b[recordHeader:], castagnoli))
 		}
+
 		r, err := parseRecord(b)
 		if err != nil {
 			if !errors.Is(err, errUnknown) {
@@ -143,6 +147,7 @@ func FuzzRecord(f *testing.F) {
 			}
 			return
 		}
+
 		again := encoded(t, r)
 		if back, err := parseRecord(again); err != nil || !bytes.Equal(encoded(t, back), again) {
 			t.Fatalf("round trip changed %+v to %+v (error %v)", r, back, err)

@@ -20,10 +20,12 @@ func TestRivals(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer server.Close()
+
 	var log bytes.Buffer
 	p := newArbiter("", slog.New(slog.NewTextHandler(&log, nil)))
 	var reported []string
 	p.report = func(i incident.Incident) { reported = append(reported, i.Text) }
+
 	for i, want := range []string{"", "took the device from another", "taking the device from each other"} {
 		program, err := net.Dial("tcp", server.Addr().String())
 		if err != nil {
@@ -37,6 +39,7 @@ func TestRivals(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		c := &clientConn{Conn: listener.NewConn(conn), end: func(error) { p.release() }}
 		log.Reset()
 		if err := p.acquire(context.Background(), c); err != nil {
@@ -49,6 +52,7 @@ func TestRivals(t *testing.T) {
 			_ = c.Close()
 		}
 	}
+
 	if want := "a new client (from 127.0.0.1) took the device from {program} (from 127.0.0.1)"; len(reported) != 2 || reported[0] != want || reported[1] != want {
 		t.Errorf("incidents = %q, want %q twice", reported, want)
 	}

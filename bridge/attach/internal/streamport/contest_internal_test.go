@@ -29,6 +29,7 @@ func TestContestIsAProblem(t *testing.T) {
 			spec := client.AttachmentSpec{TCP: "127.0.0.1:2000", Busy: profile.BusyRefuse}
 			port := New(local.New("a", spec, "", nil, slog.New(slog.DiscardHandler)), nil, nil)
 			a := port.arbiter
+
 			for range 4 {
 				if all := problem.Texts(port.Problems()); len(all) > 0 {
 					t.Fatalf("problems before 20 s = %q, want none", all)
@@ -39,6 +40,7 @@ func TestContestIsAProblem(t *testing.T) {
 			if all := problem.Texts(port.Problems()); len(all) != 1 || !strings.HasPrefix(all[0], "attachment 127.0.0.1:2000: "+want) {
 				t.Errorf("problems after 20 s = %q, want one with %q", all, want)
 			}
+
 			a.turn <- struct{}{}
 			if a.release(); rivals {
 				time.Sleep(contestGap)
@@ -78,6 +80,7 @@ func TestHealthCheckIsNoContest(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer server.Close()
+
 	connect := func() (net.Conn, *clientConn) {
 		there, err := net.Dial("unix", server.Addr().String())
 		if err != nil {
@@ -90,6 +93,7 @@ func TestHealthCheckIsNoContest(t *testing.T) {
 		t.Cleanup(func() { there.Close(); here.Close() })
 		return there, &clientConn{Conn: listener.NewConn(here)}
 	}
+
 	a := newArbiter(profile.BusyRefuse, slog.New(slog.DiscardHandler))
 	_, a.holder = connect()
 	for _, isCheck := range []bool{true, false} {

@@ -20,6 +20,7 @@ func TestRFC2217DeafClient(t *testing.T) {
 		c := &rfcClient{conn: conn, machine: rfc2217.New(rfc2217.Config{})}
 		c.changed = sync.NewCond(&c.mu)
 		c.machine.Next([]byte{255, 253, 44}) // IAC DO COM-PORT-OPTION
+
 		ctx, cancel := context.WithCancel(t.Context())
 		told := make(chan int, 1)
 		go func() {
@@ -30,6 +31,7 @@ func TestRFC2217DeafClient(t *testing.T) {
 			}
 			told <- n
 		}()
+
 		synctest.Wait()
 		c.mu.Lock()
 		waiting := len(c.responses)

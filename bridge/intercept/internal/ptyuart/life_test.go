@@ -46,6 +46,7 @@ func TestPathWorksAgainAfterALoss(t *testing.T) {
 	result := r.newThread(false).begin(unix.TIOCMIWAIT, unix.TIOCM_CTS)
 	r.must(r.main.try(unix.TCSBRK, 0)) // ensures that nothing is still in flight
 	r.want("break 0 250ms")
+
 	r.link.Close(session.CloseError{Code: session.CodeRefused})
 	if err := <-result; err != unix.EIO {
 		t.Errorf("the wait ends with %v, want EIO", err)
@@ -58,6 +59,7 @@ func TestPathWorksAgainAfterALoss(t *testing.T) {
 	if pty.CheckLink(pty.Link{Path: r.port.Path()}) == nil {
 		t.Error("CheckLink succeeded, want the path to stay reserved")
 	}
+
 	r.dials <- struct{}{}
 	<-r.ready
 	r.wantNote("is back")
@@ -151,11 +153,13 @@ func TestCustomDivisor(t *testing.T) {
 			t.Errorf("TIOCGSERIAL = %v, want %v", back, info)
 		}
 	}
+
 	set(0x30, info[base]/250000) // a custom divisor applies only at 38400 baud
 	r.must(r.setModes(unix.TCSETS, unix.B38400|unix.CS8))
 	if got := r.modes().Cflag & unix.CBAUD; got != unix.B38400 {
 		t.Errorf("baud rate bits = %#o, want B38400", got)
 	}
+
 	set(0x30, info[base]/100000)
 	set(0x20, 0)
 	set(0, 0)

@@ -111,6 +111,7 @@ func (o *owner) Apply(_ context.Context, c session.Control) {
 	case c.Kind == session.KindBreak:
 		o.note(fmt.Sprintf("break %d %dms", c.Bits, c.Millis))
 	}
+
 	for o.stalled {
 		o.changed.Wait()
 	}
@@ -135,6 +136,7 @@ func (o *owner) serve(conn net.Conn, can []string, grants <-chan struct{}, ready
 	if err != nil {
 		return
 	}
+
 	open, _ := session.ParseOpen(f.Payload)
 	if !open.Resume {
 		select {
@@ -145,6 +147,7 @@ func (o *owner) serve(conn net.Conn, can []string, grants <-chan struct{}, ready
 			return
 		}
 	}
+
 	o.mu.Lock()
 	l, inForce := o.link, o.line
 	o.mu.Unlock()
@@ -160,6 +163,7 @@ func (o *owner) serve(conn net.Conn, can []string, grants <-chan struct{}, ready
 		}
 		ready <- struct{}{}
 	}
+
 	if _, isClosed := errors.AsType[*session.CloseError](l.Serve(conn, frames)); isClosed {
 		l.Close(session.CloseError{Code: session.CodeNormal})
 	}
@@ -199,6 +203,7 @@ func newRigWith(t *testing.T, onBusy func(string), can ...string) *rig {
 		},
 		Hold: longTime, Window: session.DefaultWindow,
 	}
+
 	var err error
 	r.port, err = ptyuart.Open(t.Context(), ptyuart.Config{
 		Uses:    func() (use.Config, func()) { return uses, func() {} },
@@ -211,6 +216,7 @@ func newRigWith(t *testing.T, onBusy func(string), can ...string) *rig {
 		t.Fatal(err)
 	}
 	<-r.ready
+
 	t.Cleanup(func() {
 		r.stall(false)
 		r.port.Close(context.Background())
@@ -218,6 +224,7 @@ func newRigWith(t *testing.T, onBusy func(string), can ...string) *rig {
 		serving.Wait()
 		r.link.Wait()
 	})
+
 	r.main = r.newThread(false)
 	if slices.Equal(can, []string{session.CapabilityModem}) {
 		r.want("close") // the port drops the lines that this owner raised for the session
@@ -292,6 +299,7 @@ func (r *rig) newThread(interruptible bool) *thread {
 	}
 	t := &thread{Listener: l, rig: r, calls: make(chan struct{}, 1)}
 	l.Do(func() { t.id = unix.Gettid() })
+
 	var serving sync.WaitGroup
 	serving.Go(func() {
 		for call, err := l.Receive(); err == nil; call, err = l.Receive() {
@@ -304,6 +312,7 @@ func (r *rig) newThread(interruptible bool) *thread {
 			}
 		}
 	})
+
 	r.Cleanup(func() {
 		l.Close()
 		serving.Wait()
@@ -377,6 +386,7 @@ func TestLineSettings(t *testing.T) {
 	if got := r.modes().Cflag & shown; got != unix.B9600|unix.CS7|unix.PARENB {
 		t.Errorf("initial c_cflag = %#o, want the device's 9600e71", got)
 	}
+
 	for _, row := range []struct {
 		request uint
 		cflag   uint32
@@ -470,6 +480,7 @@ func TestOpenAndClose(t *testing.T) {
 	r.must(r.main.try(unix.TIOCSBRK, 0))
 	r.must(r.main.try(unix.TIOCEXCL, 0))
 	r.want("dtr of dtr+rts", "break 1 0ms")
+
 	r.write("bye")
 	r.must(unix.Close(r.fd))
 	r.open()
@@ -510,6 +521,7 @@ func TestWaitForInputs(t *testing.T) {
 		waiter := r.newThread(interruptible)
 		result := waiter.begin(unix.TIOCMIWAIT, unix.TIOCM_CD|unix.TIOCM_RI)
 		waiter.interrupt()
+
 		r.write("x")
 		r.must(r.drive(unix.TIOCMBIC, unix.TIOCM_DTR))
 		r.want("'x", "none of dtr")
@@ -517,6 +529,7 @@ func TestWaitForInputs(t *testing.T) {
 		if got := r.lines(); got != unix.TIOCM_RTS|unix.TIOCM_CTS || len(result) > 0 {
 			t.Errorf("modem lines = %#x and %d waits have ended, want RTS and CTS, and 0", got, len(result))
 		}
+
 		r.setInputs(line.CTS | line.DCD)
 		r.setInputs(line.CTS) // even a short DCD pulse must end the wait
 		r.must(<-result)

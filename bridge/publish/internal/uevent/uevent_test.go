@@ -111,8 +111,10 @@ func TestWatcher(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	send(golden(t, "tty_add.bin"))
 	wait.Receive(t, "a new tty", changes)
+
 	// Events for other devices and udev's own messages are ignored, so only the tty event causes a notification.
 	send(golden(t, "usb_bind.bin"))
 	send([]byte("libudev\x00"))
@@ -123,6 +125,7 @@ func TestWatcher(t *testing.T) {
 		t.Error("got a notification for an event that is not about a tty")
 	default:
 	}
+
 	cancel()
 	if err := <-ended; err != nil {
 		t.Error(err)
@@ -151,16 +154,19 @@ func TestKernelEvent(t *testing.T) {
 	} else {
 		_ = f.Close()
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	changes := make(chan struct{}, 1)
 	ended := make(chan error, 1)
 	go func() { ended <- uevent.Watch(ctx, slog.New(slog.DiscardHandler), func() { chans.Signal(changes) }) }()
 	wait.Receive(t, "the start", changes)
+
 	if err := os.WriteFile(file, []byte("change"), 0); err != nil {
 		t.Skip(err)
 	}
 	wait.Receive(t, "the kernel's event", changes)
+
 	cancel()
 	if err := <-ended; err != nil {
 		t.Error(err)
