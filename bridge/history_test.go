@@ -843,7 +843,7 @@ func (h *history) step() {
 
 // cutWay starts a gateway outage of length d, which continues during the following steps.
 func (h *history) cutWay(d time.Duration) {
-	h.note("the way to the gateway is cut for %v", d)
+	h.note("the link to the gateway is cut for %v", d)
 	synctest.Wait()
 	h.way.shut()
 	h.stick.set(func() { h.stick.sentAtCut, h.stick.cutUntil = h.stick.sent, time.Now().Add(d) })
@@ -885,7 +885,7 @@ func (h *history) restartAgent() {
 
 // pauseAgent pauses app 0's agent for d, while the program keeps writing.
 func (h *history) pauseAgent(d time.Duration) {
-	h.note("the agent of app 0 stands still for %v", d)
+	h.note("the agent of app 0 is paused for %v", d)
 	a := h.apps[0]
 	a.set(func() { a.stopped = time.Now() })
 	a.agent.shut()

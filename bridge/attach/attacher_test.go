@@ -92,7 +92,7 @@ func TestAttachBeforeRun(t *testing.T) {
 	done := make(chan error)
 	go func() { done <- a.Run(ctx) }()
 	b := &bench{t: t, states: make(chan registry.State)}
-	wait.Until(b.t, "link stands, and the other has failed", func() bool {
+	wait.Until(b.t, "the first link exists and the second attachment has failed", func() bool {
 		_, err := os.Lstat(link)
 		return err == nil && !a.Statuses()[0].IsStarting && a.Statuses()[1].State == use.Failed
 	})

@@ -140,14 +140,14 @@ func TestClientComesBackInOutage(t *testing.T) {
 	if _, err := before.Write([]byte("in vain")); err != nil {
 		t.Fatal(err)
 	}
-	wait.Until(b.t, "the agent has taken it", func() bool { return b.attacher.Statuses()[0].Sent == uint64(len("before"+"in vain")) })
+	wait.Until(b.t, "the session has the data", func() bool { return b.attacher.Statuses()[0].Sent == uint64(len("before"+"in vain")) })
 
 	again := b.dial(address)
 	if _, err := again.Write([]byte("again")); err != nil {
 		t.Fatal(err)
 	}
 	b.isClosed("the client before", before)
-	wait.Until(b.t, "what it wrote is given up", func() bool { return b.attacher.Statuses()[0].Gaps == 1 })
+	wait.Until(b.t, "the first client's data is dropped", func() bool { return b.attacher.Statuses()[0].Gaps == 1 })
 
 	b.reach(true, false)
 	if have, err := bridgetest.ReadExactly(b.stick, 5); err != nil || string(have) != "again" {

@@ -167,7 +167,7 @@ func TestRestartBeforeSession(t *testing.T) {
 			r.reach(true)
 
 			want := []stamped{{"9600e71", blocks[0]}, {"1200e71", blocks[1]}, {"2400e71", append(blocks[2], "last"...)}}
-			wait.Until(r.t, "all is written, each at its rate", func() bool {
+			wait.Until(r.t, "the device has each block at its baud rate", func() bool {
 				return slices.EqualFunc(port.all(), want, func(a, b stamped) bool { return a.line == b.line && bytes.Equal(a.bytes, b.bytes) })
 			})
 			if t.Failed() {
@@ -198,7 +198,7 @@ func TestFramingOfNextApplication(t *testing.T) {
 	r.released()
 	mustWrite(t, r.open(), []byte("two"))
 
-	wait.Until(r.t, "both are written", func() bool {
+	wait.Until(r.t, "the device has both writes", func() bool {
 		n := 0
 		for _, s := range port.all() {
 			n += len(s.bytes)
@@ -222,7 +222,7 @@ func TestStaleBeforeSession(t *testing.T) {
 	r.reach(true)
 	r.becomes(use.Connected)
 	mustWrite(t, app, []byte("close it"))
-	wait.Until(r.t, "the new words are written", func() bool { return len(port.all()) > 0 })
+	wait.Until(r.t, "the device has the new command", func() bool { return len(port.all()) > 0 })
 	if got := port.all(); string(got[0].bytes) != "close it" {
 		t.Errorf("the device got %q, want only the new command", got[0].bytes)
 	}
@@ -242,7 +242,7 @@ func TestRestartBeforeSessionWithSingleBytes(t *testing.T) {
 	}
 	r.restart()
 	r.reach(true)
-	wait.Until(r.t, "all is written", func() bool {
+	wait.Until(r.t, "the device has the data", func() bool {
 		got := port.all()
 		return len(got) == 1 && bytes.Equal(got[0].bytes, data)
 	})
@@ -270,7 +270,7 @@ func TestRestartBetweenOpenAndAccept(t *testing.T) {
 	r.start()
 
 	r.becomes(use.Connected)
-	wait.Until(r.t, "it is written", func() bool {
+	wait.Until(r.t, "the device has the data", func() bool {
 		got := port.all()
 		return len(got) == 1 && string(got[0].bytes) == "early"
 	})

@@ -95,7 +95,7 @@ func TestRestartAfterClose(t *testing.T) {
 	r.becomes(use.Connected)
 	r.reach(false)
 	mustWrite(t, app, []byte("last words"))
-	wait.Until(r.t, "the session has it", func() bool { return r.status().Sent == 10 })
+	wait.Until(r.t, "the session has the data", func() bool { return r.status().Sent == 10 })
 	_ = app.Close()
 
 	r.restart()
@@ -121,7 +121,7 @@ func TestRestartWithNextApplication(t *testing.T) {
 
 	r.reach(false)
 	mustWrite(t, app, []byte("last words,"))
-	wait.Until(r.t, "the session has it", func() bool { return r.status().Sent == 11 })
+	wait.Until(r.t, "the session has the data", func() bool { return r.status().Sent == 11 })
 	_ = app.Close()
 	<-time.After(20 * time.Millisecond) // otherwise the open would continue the old session
 
@@ -199,7 +199,7 @@ func TestCrash(t *testing.T) {
 
 			r.reach(false)
 			mustWrite(t, app, []byte("lost"))
-			wait.Until(r.t, "the session has it", func() bool { return r.status().Sent == 9 })
+			wait.Until(r.t, "the session has the data", func() bool { return r.status().Sent == 9 })
 			node, err := os.Readlink(r.spec.PTY.Link)
 			if err != nil {
 				t.Fatal(err)
@@ -248,7 +248,7 @@ func TestRestartThenCrash(t *testing.T) {
 	r.becomes(use.Connected)
 	r.reach(false)
 	mustWrite(t, app, []byte("once"))
-	wait.Until(r.t, "the session has it", func() bool { return r.status().Sent == 4 })
+	wait.Until(r.t, "the session has the data", func() bool { return r.status().Sent == 4 })
 	r.restart()
 	r.reach(true)
 	wantRead(t, r.stick, []byte("once"))

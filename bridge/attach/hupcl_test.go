@@ -147,7 +147,7 @@ func TestHUPCLBeforeTheAnswer(t *testing.T) {
 			b.becomes(use.Waiting)
 			meanwhile(b)
 			b.reach(true)
-			wait.Until(b.t, "the lines move", func() bool { return len(b.port.Happened()) > 0 })
+			wait.Until(b.t, "the modem lines change", func() bool { return len(b.port.Happened()) > 0 })
 			b.closes(app)
 			b.wantLines("after the touch", "none")
 			if have := b.port.Line().Baud; have != 1200 {

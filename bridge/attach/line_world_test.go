@@ -439,14 +439,14 @@ func plain(s line.Settings) line.Settings {
 
 func (c *consumer) awaitShown(want line.Settings) {
 	c.w.t.Helper()
-	wait.For(c.w.t, "the PTY shows", returns(plain(want), c.shown))
+	wait.For(c.w.t, "the PTY's settings", returns(plain(want), c.shown))
 }
 
 // awaitNoticed waits until the agent has seen the program's settings. Data written before that point may be sent
 // with the old settings.
 func (c *consumer) awaitNoticed(want line.Settings) {
 	c.w.t.Helper()
-	wait.For(c.w.t, "the agent has noticed", returns(plain(want), func() line.Settings {
+	wait.For(c.w.t, "the settings that the agent has seen", returns(plain(want), func() line.Settings {
 		if s := c.attacher.WantedLine(c.spec.Where()); !s.IsZero() {
 			return plain(s)
 		}

@@ -37,7 +37,7 @@ func TestReopenedWhileAway(t *testing.T) {
 
 	app = openTTY(t, link)
 	b.reach(true, false)
-	wait.Until(b.t, "session is on", func() bool { return state() == use.Connected })
+	wait.Until(b.t, "the attachment is connected", func() bool { return state() == use.Connected })
 	exchange(t, app, b.stick, []byte("to"), []byte("fro"), func() {})
 	_ = app.Close()
 }

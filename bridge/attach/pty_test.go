@@ -327,12 +327,12 @@ func TestPTYHangUp(t *testing.T) {
 	_ = app.Close()
 
 	b.reach(true, false)
-	wait.Until(b.t, "a new terminal stands", func() bool {
+	wait.Until(b.t, "a new PTY is ready", func() bool {
 		_, err := os.Stat(link)
 		return err == nil && b.attacher.Statuses()[0].State == use.Ready
 	})
 	app = openTTY(t, link)
-	wait.Until(b.t, "session is on", func() bool { return b.attacher.Statuses()[0].State == use.Connected })
+	wait.Until(b.t, "the attachment is connected", func() bool { return b.attacher.Statuses()[0].State == use.Connected })
 	exchange(t, app, b.stick, []byte("to"), []byte("fro"), func() {})
 	_ = app.Close()
 }
@@ -353,16 +353,16 @@ func TestPTYLineSettings(t *testing.T) {
 	}
 
 	app := openTTY(t, link)
-	wait.Until(b.t, "the default", func() bool { return inForce() == "115200n81" })
+	wait.Until(b.t, "the default settings", func() bool { return inForce() == "115200n81" })
 	setBaud(t, app, 250000)
-	wait.Until(b.t, "250000", func() bool { return inForce() == "250000n81" })
+	wait.Until(b.t, "250000 baud", func() bool { return inForce() == "250000n81" })
 	exchange(t, app, b.stick, everyByte(1, 5000), everyByte(2, 5000), func() { setBaud(t, app, 57600) })
-	wait.Until(b.t, "57600", func() bool { return inForce() == "57600n81" })
+	wait.Until(b.t, "57600 baud", func() bool { return inForce() == "57600n81" })
 
 	_ = app.Close()
 	b.released()
 	app = openTTY(t, link)
-	wait.Until(b.t, "57600 again", func() bool { return inForce() == "57600n81" })
+	wait.Until(b.t, "57600 baud again", func() bool { return inForce() == "57600n81" })
 	_ = app.Close()
 }
 

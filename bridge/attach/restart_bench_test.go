@@ -219,7 +219,7 @@ func (r *restartBench) start() {
 		cancel()
 		running.Wait()
 	})
-	wait.Until(r.t, "the attachment stands", func() bool { return a.WaitSetUp(ctx) == nil })
+	wait.Until(r.t, "the attachment is set up", func() bool { return a.WaitSetUp(ctx) == nil })
 }
 
 // restart stops the agent cleanly and starts it again.

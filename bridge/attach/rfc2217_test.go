@@ -341,7 +341,7 @@ func TestRFC2217Refuses(t *testing.T) {
 	b.released()
 
 	var first net.Conn
-	wait.Until(b.t, "a free device has its client", func() bool { // the previous client may still hold it
+	wait.Until(b.t, "a client gets the free device", func() bool { // the previous client may still hold it
 		conn, got, err := dialed(t, all[0].Where)
 		first = conn
 		return len(got) > 0 && err == nil

@@ -135,7 +135,7 @@ func TestTenReadersAndAStoppedOne(t *testing.T) {
 		t.Errorf("the stalled client got %d of %d bytes (error %v), want an intact, shorter prefix", len(have), len(sent), err)
 	}
 
-	wait.Until(b.t, "ten are left", func() bool { return b.status().Clients == 10 })
+	wait.Until(b.t, "ten clients remain", func() bool { return b.status().Clients == 10 })
 	sessions, s := b.publisher.Sessions(), b.status()
 	if len(sessions) != 1 || sessions[0].Sent != s.Received {
 		t.Errorf("sessions = %+v, want one that has sent %d bytes", sessions, s.Received)

@@ -67,7 +67,7 @@ func (b linesBench) wantOutputsAfterALostSession(want string) {
 	b.becomes(use.Connected)
 	before := len(b.port.Happened())
 	b.publisher.EndPeer(identity.NodeID{7}, session.CloseError{Code: session.CodeGone})
-	wait.Until(b.t, "the next session sets them again", func() bool { return len(b.port.Happened()) > before })
+	wait.Until(b.t, "the next session restores DTR and RTS", func() bool { return len(b.port.Happened()) > before })
 	b.wantLines("in the next session", slices.Repeat([]string{want}, before+1)...)
 }
 

@@ -129,7 +129,7 @@ func TestUnixPlace(t *testing.T) {
 // that user's symlink.
 func TestUnixRights(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("needs root: another user's agent has its own rights only")
+		t.Skip("needs root to create sockets for another user")
 	}
 
 	const user, group = 12345, 12346

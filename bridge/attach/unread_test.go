@@ -41,7 +41,7 @@ func TestUnreadPTY(t *testing.T) {
 	if n, err := app.Write(make([]byte, wrote)); err != nil {
 		t.Fatalf("%d bytes written: %v", n, err)
 	}
-	wait.Until(b.t, "all was sent", func() bool { return b.sent(wrote) })
+	wait.Until(b.t, "all data is sent", func() bool { return b.sent(wrote) })
 
 	before := b.attacher.Statuses()[0].Session
 	isServed := func() bool {

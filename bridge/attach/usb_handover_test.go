@@ -148,7 +148,7 @@ func TestUSBOutputsOutliveARestartAndALostSession(t *testing.T) {
 	r.restart()
 	r.becomes(use.Connected)
 	r.publisher.EndPeer(identity.NodeID{7}, session.CloseError{Code: session.CodeGone})
-	wait.Until(r.t, "the next session sets them again", func() bool { return len(b.port.Happened()) == 2 })
+	wait.Until(r.t, "the next session restores DTR and RTS", func() bool { return len(b.port.Happened()) == 2 })
 	b.wantLines("in the next session", "dtr", "dtr")
 }
 

@@ -56,13 +56,13 @@ func TestUnreadableDirectory(t *testing.T) {
 
 	w := watch(t, pathwatch.Contents, file)
 	do(t, os.WriteFile(file, []byte("new"), 0o600))
-	w.once("what was written")
+	w.once("a write")
 	do(t, os.WriteFile(file+".new", []byte("newer"), 0o600))
 	do(t, os.Rename(file+".new", file))
 	w.once("another file in its place")
 	for range 20 { // enough to use up any leftover notifications
 		do(t, os.WriteFile(file, []byte("newest"), 0o600))
-		w.once("what was written to that")
+		w.once("a write to the new file")
 	}
 
 	// Once the file is gone, Watch must fail, since it could not detect the file's return.

@@ -37,7 +37,7 @@ func watch(t *testing.T, of pathwatch.Of, paths ...string) *watching {
 			t.Errorf("watch %q: %v", paths, err)
 		}
 	})
-	w.once("the beginning")
+	w.once("the start of the watch")
 	return w
 }
 
@@ -73,16 +73,16 @@ func TestExistence(t *testing.T) {
 	do(t, os.Mkdir(in("serial/by-id"), 0o700))
 	w.once("a directory in it")
 	do(t, os.Symlink("../../tty0", in("serial/by-id/stick")))
-	w.once("a link to nothing")
+	w.once("a dangling symlink")
 	do(t, os.WriteFile(in("tty0"), nil, 0o600))
-	w.once("what the link leads to")
+	w.once("the symlink's target")
 	do(t, os.Chmod(in("tty0"), 0o640))
-	w.once("who may open it")
+	w.once("a change of permissions")
 
 	do(t, os.Rename(in("tty0"), in("tty1")))
-	w.once("that it is away")
+	w.once("the removal")
 	do(t, os.Remove(in("serial/by-id/stick")))
-	w.once("that the link is away")
+	w.once("the symlink's removal")
 	do(t, os.WriteFile(in("other"), nil, 0o600))
 	w.once("the other path")
 }
@@ -124,7 +124,7 @@ func TestWhatIsWritten(t *testing.T) {
 
 	do(t, os.WriteFile(path+"2", nil, 0o600)) // an unrelated file in the same directory
 	do(t, os.Remove(path))
-	existence.once("that it is away")
+	existence.once("the removal")
 	if told := len(existence.told); told > writes/2 {
 		t.Errorf("got %d extra Existence notifications for %d writes, want at most %d", told, writes, writes/2)
 	}
@@ -146,5 +146,5 @@ func TestSwap(t *testing.T) {
 		w.once("the new file")
 	}
 	do(t, os.RemoveAll(in("2")))
-	w.once("that it is away")
+	w.once("the removal")
 }

@@ -119,7 +119,7 @@ func TestWatcher(t *testing.T) {
 	send(golden(t, "usb_bind.bin"))
 	send([]byte("libudev\x00"))
 	send(golden(t, "tty_remove.bin"))
-	wait.Receive(t, "a tty that went", changes)
+	wait.Receive(t, "a removed tty", changes)
 	select {
 	case <-changes:
 		t.Error("got a notification for an event that is not about a tty")
