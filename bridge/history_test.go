@@ -80,8 +80,8 @@ func runHistories(t *testing.T, first uint64, from, to int) {
 		synctest.Test(t, func(t *testing.T) {
 			for i := begin; i < min(to, begin+50); i++ {
 				h := newHistory(first + uint64(i))
-				if err := h.live(); err != nil {
-					t.Fatalf("repeat with SERIALSPAN_SEED=%d: %v\n%s", first+uint64(i), err, h.story())
+				if err := h.run(); err != nil {
+					t.Fatalf("repeat with SERIALSPAN_SEED=%d: %v\n%s", first+uint64(i), err, h.logText())
 				}
 				if h.lossless {
 					lossless++
@@ -361,7 +361,7 @@ func (h *history) note(format string, args ...any) {
 	h.log = append(h.log, fmt.Sprintf("%v ", time.Since(h.began))+fmt.Sprintf(format, args...))
 }
 
-func (h *history) story() (text string) {
+func (h *history) logText() (text string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, l := range h.log {
@@ -705,8 +705,8 @@ func (a *app) read(stream io.Reader, before uint16) (missing int) {
 	}
 }
 
-// live runs the history, and returns an error if a guarantee was violated.
-func (h *history) live() error {
+// run executes the history, and returns an error if a guarantee was violated.
+func (h *history) run() error {
 	h.startOwner()
 	for i := range h.apps {
 		h.changes[i] = make(chan struct{}, 1)
@@ -750,7 +750,7 @@ func (h *history) step() {
 		h.restartAgent()
 	}
 	if h.isGateway && !h.way.isShut() && h.rng.IntN(3) == 0 {
-		h.cutWay(ms(6000))
+		h.cutGatewayLink(ms(6000))
 	}
 	if h.isRough {
 		h.beginLastingFault()
@@ -841,8 +841,8 @@ func (h *history) step() {
 	}
 }
 
-// cutWay starts a gateway outage of length d, which continues during the following steps.
-func (h *history) cutWay(d time.Duration) {
+// cutGatewayLink starts a gateway outage of length d, which continues during the following steps.
+func (h *history) cutGatewayLink(d time.Duration) {
 	h.note("the link to the gateway is cut for %v", d)
 	synctest.Wait()
 	h.way.shut()
@@ -954,11 +954,11 @@ func (h *history) settle() error {
 	}
 
 	for _, text := range h.wantsTold {
-		if !strings.Contains(h.story(), text) {
+		if !strings.Contains(h.logText(), text) {
 			return fmt.Errorf("no incident says %q", text)
 		}
 	}
-	if h.isGateway && strings.Contains(h.story(), "unplugged or had failed") && !h.restarts {
+	if h.isGateway && strings.Contains(h.logText(), "unplugged or had failed") && !h.restarts {
 		return errors.New("an incident blames the stick behind a gateway")
 	}
 	return nil

@@ -20,8 +20,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// scene publishes one device named "stick", and collects the incidents of the owner and the consumer.
-type scene struct {
+// lossFixture publishes one device named "stick", and collects the incidents of the owner and the consumer.
+type lossFixture struct {
 	*bridgetest.World
 	way       barrier // the link to the gateway
 	agent     barrier // pauses the consumer's agent
@@ -33,9 +33,9 @@ type scene struct {
 
 const gatewayPath = "tcp://gateway:23"
 
-func playScene(t *testing.T, rule profile.Rule, play func(*testing.T, *scene)) {
+func withLossFixture(t *testing.T, rule profile.Rule, play func(*testing.T, *lossFixture)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &scene{isGateway: rule.Match.Path == gatewayPath}
+		s := &lossFixture{isGateway: rule.Match.Path == gatewayPath}
 		config := publish.Config{Ports: publish.Ports{Dial: s.dial}}
 		var mu sync.Mutex // Report may be called before NewWorld returns
 		config.Report = func(i incident.Incident) {
@@ -60,9 +60,11 @@ func playScene(t *testing.T, rule profile.Rule, play func(*testing.T, *scene)) {
 	})
 }
 
-func (s *scene) note(i incident.Incident) { s.Set(func() { s.incidents = append(s.incidents, i) }) }
+func (s *lossFixture) note(i incident.Incident) {
+	s.Set(func() { s.incidents = append(s.incidents, i) })
+}
 
-func (s *scene) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+func (s *lossFixture) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	if !s.way.passOr(ctx.Done()) {
 		return nil, ctx.Err()
 	}
@@ -73,7 +75,7 @@ func (s *scene) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 }
 
 // atGateway returns the data that the gateway has received, and its total number of connections.
-func (s *scene) atGateway() (got string, connections int) {
+func (s *lossFixture) atGateway() (got string, connections int) {
 	synctest.Wait()
 	s.Set(func() {
 		for _, c := range s.conns {
@@ -85,8 +87,8 @@ func (s *scene) atGateway() (got string, connections int) {
 	return got, connections
 }
 
-// told returns the texts of all incidents.
-func (s *scene) told() (all string) {
+// incidentTexts returns the texts of all incidents.
+func (s *lossFixture) incidentTexts() (all string) {
 	synctest.Wait()
 	s.Set(func() {
 		for _, i := range s.incidents {
@@ -97,7 +99,7 @@ func (s *scene) told() (all string) {
 }
 
 // open opens the device for a program that never reads.
-func (s *scene) open(o use.Options) *use.Use {
+func (s *lossFixture) open(o use.Options) *use.Use {
 	config := s.Uses(1, session.DefaultHold)
 	config.Report = s.note
 	config.Resolve = func(context.Context, string) (use.Target, error) {
@@ -116,16 +118,16 @@ func (s *scene) open(o use.Options) *use.Use {
 	return u
 }
 
-func wantTold(t *testing.T, s *scene, has, lacks string) {
+func wantIncidents(t *testing.T, s *lossFixture, has, lacks string) {
 	t.Helper()
-	if told := s.told(); !strings.Contains(told, has) || strings.Contains(told, lacks) {
+	if told := s.incidentTexts(); !strings.Contains(told, has) || strings.Contains(told, lacks) {
 		t.Errorf("want %q and no %q in:\n%s", has, lacks, told)
 	}
 }
 
 // During a gateway outage, the owner resets the TCP connection so that a stale command cannot be delivered late.
 // It does not reset the connection in any other case.
-func TestWayToGatewayIsCut(t *testing.T) {
+func TestGatewayOutage(t *testing.T) {
 	const limit = 1500 * time.Millisecond
 	for name, c := range map[string]struct {
 		limit       time.Duration
@@ -143,7 +145,7 @@ func TestWayToGatewayIsCut(t *testing.T) {
 			if c.limit > 0 {
 				rule.Kind = "zwave"
 			}
-			playScene(t, rule, func(t *testing.T, s *scene) {
+			withLossFixture(t, rule, func(t *testing.T, s *lossFixture) {
 				u, written := s.open(use.Options{}), ""
 				s.way.shut()
 				for left := c.cut; left > 0; left -= 5 * time.Second {
@@ -163,7 +165,7 @@ func TestWayToGatewayIsCut(t *testing.T) {
 				if lost := int(u.Status().Lost); got != c.want || lost != len(written)-len(got) || (connections > 1) != (lost > 0) {
 					t.Errorf("the gateway got %q of %q on %d connections with %d bytes lost, want %q, the rest lost, and a reconnect only after a loss", got, written, connections, lost, c.want)
 				}
-				wantTold(t, s, c.told, "unplugged")
+				wantIncidents(t, s, c.told, "unplugged")
 			})
 		})
 	}
@@ -172,7 +174,7 @@ func TestWayToGatewayIsCut(t *testing.T) {
 // A socket with a pending Modbus write has a linger time of 0, so that the kernel drops the write if the agent is
 // killed.
 func TestModbusWriteEndsWithItsAgent(t *testing.T) {
-	playScene(t, profile.Rule{Match: profile.Match{Path: gatewayPath}, Protocol: "modbus"}, func(t *testing.T, s *scene) {
+	withLossFixture(t, profile.Rule{Match: profile.Match{Path: gatewayPath}, Protocol: "modbus"}, func(t *testing.T, s *lossFixture) {
 		u := s.open(use.Options{})
 		time.Sleep(10 * time.Second)
 		s.way.shut()
@@ -192,7 +194,7 @@ func TestModbusWriteEndsWithItsAgent(t *testing.T) {
 
 // A command for an unplugged stick is dropped after max_stale.
 func TestCommandForAbsentStick(t *testing.T) {
-	playScene(t, profile.Rule{MaxStale: time.Second}, func(t *testing.T, s *scene) {
+	withLossFixture(t, profile.Rule{MaxStale: time.Second}, func(t *testing.T, s *lossFixture) {
 		u := s.open(use.Options{})
 		s.Unplug()
 		synctest.Wait()
@@ -208,7 +210,7 @@ func TestCommandForAbsentStick(t *testing.T) {
 
 // The consumer learns how many bytes were lost in an unplug, even if the stick never comes back.
 func TestLossOfStickThatStaysAway(t *testing.T) {
-	playScene(t, profile.Rule{}, func(t *testing.T, s *scene) {
+	withLossFixture(t, profile.Rule{}, func(t *testing.T, s *lossFixture) {
 		u := s.open(use.Options{})
 		_ = u.Send(make([]byte, 1000))
 		time.Sleep(time.Second)
@@ -221,7 +223,7 @@ func TestLossOfStickThatStaysAway(t *testing.T) {
 
 // The gap that the owner reports includes data that the device sent after the old session had expired.
 func TestCountBetweenSessions(t *testing.T) {
-	playScene(t, profile.Rule{}, func(t *testing.T, s *scene) {
+	withLossFixture(t, profile.Rule{}, func(t *testing.T, s *lossFixture) {
 		open := session.Open{Device: "stick", ID: session.ID{1}, Attempt: 1}
 		s.DialOwner(open)
 		s.Cut()
@@ -242,34 +244,34 @@ func TestCountBetweenSessions(t *testing.T) {
 // A program is hung up during an outage, and reopens the device while the owner still holds its old session. The
 // owner must report the exact size of the loss.
 func TestCountOfReplacedSession(t *testing.T) {
-	playScene(t, profile.Rule{}, func(t *testing.T, s *scene) {
+	withLossFixture(t, profile.Rule{}, func(t *testing.T, s *lossFixture) {
 		s.DialOwner(session.Open{Device: "stick", ID: session.ID{1}})
 		s.Cut()
 		_, _ = s.Port(bridgetest.Zwave.Path).FromDevice.Write(make([]byte, 10))
 		time.Sleep(5 * time.Second)
 		again := s.DialOwner(session.Open{Device: "stick", ID: session.ID{2}, Replaces: []session.ID{{1}}})
-		wantTold(t, s, "the session ended before they were acknowledged", "unknown")
+		wantIncidents(t, s, "the session ended before they were acknowledged", "unknown")
 		again.Close()
 	})
 }
 
 // Replugging a Zigbee stick hangs up its program instead of resuming the session.
 func TestReplugOfZigbeeStickIsNotBridged(t *testing.T) {
-	playScene(t, profile.Rule{}, func(t *testing.T, s *scene) {
+	withLossFixture(t, profile.Rule{}, func(t *testing.T, s *lossFixture) {
 		s.Kind = "zigbee"
 		u := s.open(use.Options{})
 		s.Unplug()
 		time.Sleep(3 * time.Second)
 		s.Plug(bridgetest.Zwave)
 		u.Wait()
-		wantTold(t, s, "was unplugged", "its session resumed")
+		wantIncidents(t, s, "was unplugged", "its session resumed")
 	})
 }
 
 // When the consumer's host is suspended, its incidents blame the suspension instead of the owner, and the hold
 // time starts again afterwards.
-func TestConsumerStandsStill(t *testing.T) {
-	playScene(t, profile.Rule{MaxStale: time.Second}, func(t *testing.T, s *scene) {
+func TestConsumerSuspended(t *testing.T) {
+	withLossFixture(t, profile.Rule{MaxStale: time.Second}, func(t *testing.T, s *lossFixture) {
 		u := s.open(use.Options{})
 		s.agent.shut()
 		s.Set(func() { s.Down = true })
@@ -288,13 +290,13 @@ func TestConsumerStandsStill(t *testing.T) {
 		if n := s.Port(bridgetest.Zwave.Path).ToDevice.Len(); n != 0 {
 			t.Errorf("the stick got %d bytes, want none", n)
 		}
-		wantTold(t, s, "the host of {program} was suspended", "hung up")
-		wantTold(t, s, "continued with a new session: its own host was paused", "garage")
+		wantIncidents(t, s, "the host of {program} was suspended", "hung up")
+		wantIncidents(t, s, "continued with a new session: its own host was paused", "garage")
 	})
 }
 
 // After the owner's host has been suspended, it keeps a session for exactly one more hold time.
-func TestOwnerStandsStill(t *testing.T) {
+func TestOwnerSuspended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var agent barrier
 		h := newHistory(1)
@@ -314,8 +316,8 @@ func TestOwnerStandsStill(t *testing.T) {
 		time.Sleep(historyHold - time.Second)
 		before := len(h.publisher.Sessions())
 		time.Sleep(2 * time.Second)
-		if after := len(h.publisher.Sessions()); before != 1 || after != 0 || !strings.Contains(h.story(), "the device's host was suspended") {
-			t.Errorf("%d sessions before the hold time expired and %d after, want 1 and 0, and an incident about the suspension:\n%s", before, after, h.story())
+		if after := len(h.publisher.Sessions()); before != 1 || after != 0 || !strings.Contains(h.logText(), "the device's host was suspended") {
+			t.Errorf("%d sessions before the hold time expired and %d after, want 1 and 0, and an incident about the suspension:\n%s", before, after, h.logText())
 		}
 
 		h.stop()
@@ -325,17 +327,17 @@ func TestOwnerStandsStill(t *testing.T) {
 
 // ESPHome and Modbus TCP clients stay connected when they lose their session, so their incidents must not report a
 // hang-up.
-func TestOnlyAProgramThatIsHungUpIsCalledSo(t *testing.T) {
+func TestLostSessionIsNotReportedAsHangup(t *testing.T) {
 	for kind, told := range map[string][2]string{
 		"pty":              {"hangup: {program} was hung up", "lost its session"},
 		"esphome":          {"outage: {program} lost its session", "hangup: {program} was"},
 		session.ModbusKind: {"outage: {program} lost its session", "hangup: {program} was"},
 	} {
-		playScene(t, profile.Rule{Protocol: profile.ProtocolModbus}, func(t *testing.T, s *scene) {
+		withLossFixture(t, profile.Rule{Protocol: profile.ProtocolModbus}, func(t *testing.T, s *lossFixture) {
 			u := s.open(use.Options{Kind: kind})
 			s.Unplug()
 			u.Wait()
-			wantTold(t, s, told[0], told[1])
+			wantIncidents(t, s, told[0], told[1])
 		})
 	}
 }
@@ -346,17 +348,17 @@ func TestTailOfPrintJob(t *testing.T) {
 	const job = 60000
 	for name, c := range map[string]struct {
 		limit     time.Duration
-		meanwhile func(s *scene, next chan struct{})
+		meanwhile func(s *lossFixture, next chan struct{})
 		isWhole   bool
 	}{
 		"nothing else happens": {isWhole: true},
-		"a short cut":          {isWhole: true, meanwhile: func(s *scene, _ chan struct{}) { s.Cut() }},
+		"a short cut":          {isWhole: true, meanwhile: func(s *lossFixture, _ chan struct{}) { s.Cut() }},
 		"a stale limit":        {limit: time.Second},
-		"a waiting program":    {meanwhile: func(_ *scene, next chan struct{}) { close(next) }},
-		"a long cut":           {meanwhile: func(s *scene, _ chan struct{}) { s.Set(func() { s.Down = true }); s.Cut() }},
+		"a waiting program":    {meanwhile: func(_ *lossFixture, next chan struct{}) { close(next) }},
+		"a long cut":           {meanwhile: func(s *lossFixture, _ chan struct{}) { s.Set(func() { s.Down = true }); s.Cut() }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			playScene(t, profile.Rule{MaxStale: c.limit}, func(t *testing.T, s *scene) {
+			withLossFixture(t, profile.Rule{MaxStale: c.limit}, func(t *testing.T, s *lossFixture) {
 				u, next := s.open(use.Options{IsUnhurried: true}), make(chan struct{})
 				_ = u.Send(make([]byte, job))
 				s.Running.Go(func() { u.Finish(u.HoldTime(), next) })
@@ -385,7 +387,7 @@ func TestTailOfPrintJob(t *testing.T) {
 				if c.isWhole && u.Status().Gaps > 0 {
 					t.Errorf("got %d gaps, want none", u.Status().Gaps)
 				}
-				wantTold(t, s, "", "hung up")
+				wantIncidents(t, s, "", "hung up")
 			})
 		})
 	}

@@ -35,7 +35,7 @@ func becomesReadable(app *os.File) (is bool) {
 
 // The device sends data after the program has flushed its input, but before the owner can know about the flush.
 // The program must receive all of that data.
-func TestFlushCutsNoHole(t *testing.T) {
+func TestFlushKeepsLaterData(t *testing.T) {
 	b := newLinesBench(t, profile.Rule{})
 	b.reach(true)
 	app := b.use()

@@ -250,7 +250,7 @@ func TestNeverDoesNotBlockAfterHold(t *testing.T) {
 	})
 }
 
-func TestNeverWaitsPolitely(t *testing.T) {
+func TestNeverDoesNotTakeBusyDevice(t *testing.T) {
 	onVirtualBench(t, tcpPortWith(client.HangupNever), func(t *testing.T, b *virtualBench) {
 		program := b.connectForLong()
 		defer program.Close()

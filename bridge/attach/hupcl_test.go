@@ -137,7 +137,7 @@ func TestHUPCLOnlyAtAClose(t *testing.T) {
 
 // A program opens the PTY at 1200 baud and closes it (the Arduino reset) before the consumer has learned the
 // device's capabilities. The modem lines must still drop.
-func TestHUPCLBeforeTheAnswer(t *testing.T) {
+func TestHUPCLBeforeSession(t *testing.T) {
 	for name, meanwhile := range map[string]func(linesBench){"at once": func(linesBench) {}, "after a restart": linesBench.restart} {
 		t.Run(name, func(t *testing.T) {
 			b := newLinesBench(t, profile.Rule{Kind: "board"})

@@ -66,7 +66,7 @@ func TestUnix(t *testing.T) {
 }
 
 // Attach replaces an existing file only if it is a stale socket.
-func TestUnixPlace(t *testing.T) {
+func TestUnixReplacesOnlyStaleSocket(t *testing.T) {
 	b := newBench(t, 0)
 	for _, test := range []struct {
 		name string

@@ -52,7 +52,7 @@ func TestGolden(t *testing.T) {
 
 // A record of an unknown kind, as a newer version may write, decodes without its payload so that it can be
 // skipped.
-func TestLaterKind(t *testing.T) {
+func TestDecodeUnknownKind(t *testing.T) {
 	record := capture.Append(nil, all[0])
 	record[0] = 99
 	if e, size, err := capture.Decode(record); err != nil || size != len(record) || !reflect.DeepEqual(e, capture.Event{At: all[0].At, Kind: 99}) {

@@ -153,7 +153,7 @@ func TestNoAgent(t *testing.T) {
 	}
 }
 
-func TestStrangeAnswers(t *testing.T) {
+func TestMalformedResponses(t *testing.T) {
 	for _, test := range []struct {
 		name, body string
 		status     int

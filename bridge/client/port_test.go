@@ -119,7 +119,7 @@ func TestOpenPort(t *testing.T) {
 }
 
 // A gap event's Offset is the position in the stream at which data is missing.
-func TestPortGapInPlace(t *testing.T) {
+func TestPortGapOffset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
 		defer w.Close()
@@ -266,7 +266,7 @@ func TestPortOutlivesCut(t *testing.T) {
 }
 
 // If the device rejects a request, that same call returns the error, even when the request is repeated.
-func TestPortFailureInTime(t *testing.T) {
+func TestPortRequestReturnsItsError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Publish: profile.PublishAll}}, bridgetest.Pinned)
 		defer w.Close()
@@ -339,8 +339,8 @@ func TestPortGapOfLostSession(t *testing.T) {
 	}
 }
 
-// TestPortNoteOfCut: an outage causes a PortNote event.
-func TestPortNoteOfCut(t *testing.T) {
+// TestPortNoteOnOutage: an outage causes a PortNote event.
+func TestPortNoteOnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
 		defer w.Close()

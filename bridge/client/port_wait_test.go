@@ -276,7 +276,7 @@ func TestWaitEnds(t *testing.T) {
 
 // If an attachment's hold time expires while it is queued for the device, the error is always CodeBusy, whatever
 // the timing.
-func TestWaitingInVainIsBusy(t *testing.T) {
+func TestHoldExpiryInQueueIsBusy(t *testing.T) {
 	withBusyBoard(t, profile.BusyWait, func(t *testing.T, w *bridgetest.World, _ *client.Port) {
 		for hold := 12 * time.Second; hold < 18*time.Second; hold += time.Second / 2 {
 			config := w.Uses(2, hold)

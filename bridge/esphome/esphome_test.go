@@ -262,8 +262,8 @@ func unframe(t testing.TB, out []byte) (body, rest []byte) {
 	return out[3:end], out[end:]
 }
 
-// shake performs the client's Noise handshake. If the server rejects it, the error holds the server's reason.
-func shake(t testing.TB, c *esphome.Client, key []byte) (*peer, error) {
+// handshake performs the client's Noise handshake. If the server rejects it, the error holds the server's reason.
+func handshake(t testing.TB, c *esphome.Client, key []byte) (*peer, error) {
 	t.Helper()
 	h, err := noise.NewHandshakeState(noise.Config{
 		CipherSuite: noise.NewCipherSuite(noise.DH25519, noise.CipherChaChaPoly, noise.HashSHA256), Pattern: noise.HandshakeNN,
@@ -307,7 +307,7 @@ func TestEncrypted(t *testing.T) {
 	d.Key = key
 	s := esphome.NewServer(d, nil)
 	c := s.Connect("")
-	p, err := shake(t, c, key)
+	p, err := handshake(t, c, key)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -353,7 +353,7 @@ func TestRefused(t *testing.T) {
 	keyed := meter()
 	keyed.Key = key
 	c := esphome.NewServer(keyed, nil).Connect("")
-	if p, err := shake(t, c, make([]byte, 32)); err == nil || err.Error() != "Handshake MAC failure" || !strings.Contains(p.hello, "02abcd010203") {
+	if p, err := handshake(t, c, make([]byte, 32)); err == nil || err.Error() != "Handshake MAC failure" || !strings.Contains(p.hello, "02abcd010203") {
 		t.Errorf("handshake with the wrong key = %v after hello %q, want a MAC failure after a hello with the MAC address", err, p.hello)
 	}
 	c = esphome.NewServer(keyed, nil).Connect("")

@@ -84,8 +84,8 @@ func program(dir string) error {
 	return store.Run(ctx, a.Run)
 }
 
-// bench publishes a simulated device, and serves it to subprocesses over a UNIX socket.
-type bench struct {
+// fixture publishes a simulated device, and serves it to subprocesses over a UNIX socket.
+type fixture struct {
 	t         *testing.T
 	dir       string
 	stick     io.ReadWriteCloser
@@ -93,12 +93,12 @@ type bench struct {
 	log       bytes.Buffer // concatenated logs of all subprocesses
 }
 
-func newBench(t *testing.T) *bench {
+func newFixture(t *testing.T) *fixture {
 	stick, path, err := publish.OpenSimulatedPTY()
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := &bench{t: t, dir: t.TempDir(), stick: stick}
+	b := &fixture{t: t, dir: t.TempDir(), stick: stick}
 	b.publisher = publish.New(publish.Config{
 		Policy: profile.Policy{Rules: []profile.Rule{{Match: profile.Match{Path: path}, Name: "lab"}}},
 		Ports:  publish.Ports{Discover: func() ([]profile.Candidate, error) { return nil, nil }},
@@ -140,7 +140,7 @@ type running struct {
 	log   bytes.Buffer
 }
 
-func (b *bench) start() *running {
+func (b *fixture) start() *running {
 	b.t.Helper()
 	p := &running{Cmd: exec.Command(os.Args[0]), ready: make(chan bool, 1)}
 	p.Env = append(os.Environ(), programVariable+"="+b.dir)
@@ -160,7 +160,7 @@ func (b *bench) start() *running {
 }
 
 // startAndWait starts a program and waits until its attachments are ready.
-func (b *bench) startAndWait() *running {
+func (b *fixture) startAndWait() *running {
 	b.t.Helper()
 	p := b.start()
 	if !<-p.ready {
@@ -171,13 +171,13 @@ func (b *bench) startAndWait() *running {
 }
 
 // end waits until a program has ended, and returns its error.
-func (b *bench) end(p *running) error {
+func (b *fixture) end(p *running) error {
 	err := p.Wait()
 	b.log.Write(p.log.Bytes())
 	return err
 }
 
-func (b *bench) open() *os.File {
+func (b *fixture) open() *os.File {
 	b.t.Helper()
 	app, err := os.OpenFile(filepath.Join(b.dir, "tty"), os.O_RDWR|unix.O_NOCTTY|unix.O_NONBLOCK, 0)
 	if err == nil {
@@ -249,7 +249,7 @@ func flow(t *testing.T, way string, to io.Writer, from io.Reader) (read func() i
 // A process hands its PTY over to a successor twice, while data flows in both directions. Before each handover,
 // three other successors die partway through. No data may be lost.
 func TestReplaced(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	program := b.startAndWait()
 	app := b.open()
 	there, endThere := flow(t, "to the device", app, b.stick)
@@ -271,7 +271,7 @@ func TestReplaced(t *testing.T) {
 	moves()
 	for range 2 {
 		for packets := range 3 { // a handover has one packet for the PTY and one for the socket
-			b.dies(packets)
+			b.abortHandover(packets)
 			moves()
 		}
 		next := b.startAndWait()
@@ -296,7 +296,7 @@ func TestReplaced(t *testing.T) {
 }
 
 // A handover request from a different user is rejected, and does not stop the attachments.
-func TestStranger(t *testing.T) {
+func TestOtherUserIsRejected(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root to be another user")
 	}
@@ -351,8 +351,8 @@ func TestStranger(t *testing.T) {
 	}
 }
 
-// dies imitates a successor that requests a handover and dies after the given number of packets.
-func (b *bench) dies(packets int) {
+// abortHandover imitates a successor that requests a handover and dies after the given number of packets.
+func (b *fixture) abortHandover(packets int) {
 	b.t.Helper()
 	conn, err := net.Dial("unixpacket", filepath.Join(b.dir, "hand.sock"))
 	if err != nil {
@@ -370,7 +370,7 @@ func (b *bench) dies(packets int) {
 // A process is killed at a random point during its handover. Either the successor takes over the PTY, or the
 // application is hung up and opens a new one. No data may arrive twice.
 func TestPredecessorKilled(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	var last atomic.Int64 // the latest number that the device received
 	var reading sync.WaitGroup
 	reading.Go(func() {

@@ -25,7 +25,7 @@ func TestGateway(t *testing.T) {
 			dialled <- far
 			return near, nil
 		}
-		h := newBench(t, config, "zwave")
+		h := newFixture(t, config, "zwave")
 		defer h.Close()
 
 		answer := func(radio net.Conn) {

@@ -19,7 +19,7 @@ import (
 // the first disconnects.
 func TestSerial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newBench(t, publish.Config{}, "serial")
+		h := newFixture(t, publish.Config{}, "serial")
 		defer h.Close()
 		port := h.Port(bridgetest.Zwave.Path)
 		a, b := h.connect("Home Assistant 2026.11"), h.connect("ZHA")
@@ -70,7 +70,7 @@ func TestSerial(t *testing.T) {
 // TestInUse: a client never takes the device from another user, and is told who has it.
 func TestInUse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newBench(t, publish.Config{}, "serial")
+		h := newFixture(t, publish.Config{}, "serial")
 		defer h.Close()
 		console := h.OpenRaw(h.Consumer(3, 5*time.Second), "garage-zwave", session.TakeNormal)
 		a := h.connect("ZHA")
@@ -94,7 +94,7 @@ func TestInUse(t *testing.T) {
 // longer sees it, but Z-Wave JS still does.
 func TestZWave(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newBench(t, publish.Config{}, "zwave")
+		h := newFixture(t, publish.Config{}, "zwave")
 		defer h.Close()
 		frames := h.stick()
 		time.Sleep(time.Second)
@@ -139,7 +139,7 @@ func TestZWave(t *testing.T) {
 // A client stays connected through an outage longer than the hold time, and can use the device afterwards.
 func TestOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newBench(t, publish.Config{}, "zwave")
+		h := newFixture(t, publish.Config{}, "zwave")
 		defer h.Close()
 		frames := h.stick()
 		js := h.connect("zwave-js")
@@ -165,7 +165,7 @@ func TestOutage(t *testing.T) {
 // TestEntities: Home Assistant gets the device's state, and can reset the device.
 func TestEntities(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newBench(t, publish.Config{}, "zwave")
+		h := newFixture(t, publish.Config{}, "zwave")
 		defer h.Close()
 		frames := h.stick()
 		time.Sleep(time.Second) // the stick is hidden until its home ID is known
@@ -210,9 +210,9 @@ func TestEntities(t *testing.T) {
 
 // Connections that never send a hello time out, so they cannot lock out real clients for long. A client that did
 // send one may stay idle.
-func TestStrangers(t *testing.T) {
+func TestSilentConnectionsTimeOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newBench(t, publish.Config{}, "serial")
+		h := newFixture(t, publish.Config{}, "serial")
 		defer h.Close()
 		for range 30 {
 			_, b := bridgetest.NewStreams(1000)

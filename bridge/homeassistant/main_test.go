@@ -26,8 +26,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// bench has an owner with one device, and a server that offers the device to Home Assistant.
-type bench struct {
+// fixture has an owner with one device, and a server that offers the device to Home Assistant.
+type fixture struct {
 	*bridgetest.World
 	server  *homeassistant.Server
 	changes chan struct{}
@@ -39,9 +39,9 @@ type bench struct {
 	path   string // the device's path in the registry
 }
 
-// newBench starts a server that offers one device of the given kind.
-func newBench(t *testing.T, config publish.Config, kind string) *bench {
-	h := &bench{
+// newFixture starts a server that offers one device of the given kind.
+func newFixture(t *testing.T, config publish.Config, kind string) *fixture {
+	h := &fixture{
 		World: bridgetest.NewWorld(t, config, bridgetest.Zwave), changes: make(chan struct{}, 1), conns: make(chan net.Conn),
 		seen: homeassistant.DeviceState{Connected: true, Link: homeassistant.Direct, RoundTrip: 1234 * time.Microsecond},
 	}
@@ -88,7 +88,7 @@ func newBench(t *testing.T, config publish.Config, kind string) *bench {
 }
 
 // setState changes the device's state.
-func (h *bench) setState(seen homeassistant.DeviceState) {
+func (h *fixture) setState(seen homeassistant.DeviceState) {
 	h.mu.Lock()
 	h.seen = seen
 	h.mu.Unlock()
@@ -129,7 +129,7 @@ type testClient struct {
 }
 
 // connect connects a client and sends a hello with the given name.
-func (h *bench) connect(name string) *testClient {
+func (h *fixture) connect(name string) *testClient {
 	a, b := bridgetest.NewStreams(1 << 20)
 	h.conns <- b
 	g := &testClient{h.T, a}
@@ -182,7 +182,7 @@ func (r oneByOne) ReadByte() (byte, error) {
 
 // stick simulates a Z-Wave stick, which acknowledges each frame and responds to home ID requests. frames returns
 // what it has received.
-func (h *bench) stick() (frames func() []string) {
+func (h *fixture) stick() (frames func() []string) {
 	port := h.Port(bridgetest.Zwave.Path)
 	var mu sync.Mutex
 	var seen []string

@@ -15,7 +15,7 @@ func TestStaleCommandBehindRequest(t *testing.T) {
 	const configure, write, open, response = 138, 140, 144, 147 // message types of ESPHome's serial proxy
 	synctest.Test(t, func(t *testing.T) {
 		rule := profile.Rule{Match: profile.Match{VID: bridgetest.Zwave.Hardware.VID}, MaxStale: time.Second}
-		h := newBench(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, "serial")
+		h := newFixture(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, "serial")
 		defer h.Close()
 		program := h.connect("ZHA")
 		program.send(open, nil)

@@ -18,7 +18,7 @@ import (
 const nak, can = "\x15", "\x18"
 
 // expect checks that the stick receives want, and then makes it send answer.
-func (h *bench) expect(want, answer string) {
+func (h *fixture) expect(want, answer string) {
 	h.T.Helper()
 	port := h.Port(bridgetest.Zwave.Path)
 	if have, err := bridgetest.ReadExactly(port.ToDevice, len(want)); err != nil || string(have) != want {
@@ -31,7 +31,7 @@ func (h *bench) expect(want, answer string) {
 }
 
 // offer applies change to the server's only Offer.
-func (h *bench) offer(change func(*homeassistant.Offer)) {
+func (h *fixture) offer(change func(*homeassistant.Offer)) {
 	o := h.server.Statuses()[0].Offer
 	change(&o)
 	h.server.Set([]homeassistant.Offer{o})
@@ -42,7 +42,7 @@ func (h *bench) offer(change func(*homeassistant.Offer)) {
 // CAN.
 func TestNewStick(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newBench(t, publish.Config{}, "zwave")
+		h := newFixture(t, publish.Config{}, "zwave")
 		defer h.Close()
 
 		began := time.Now()
@@ -70,7 +70,7 @@ func TestNewStick(t *testing.T) {
 // A stick that does not respond is hidden and reported as silent until it does.
 func TestSilentStick(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newBench(t, publish.Config{}, "zwave")
+		h := newFixture(t, publish.Config{}, "zwave")
 		defer h.Close()
 		h.expect(nak+askHome+askHome, "")
 		time.Sleep(5 * time.Second)
@@ -88,7 +88,7 @@ func TestSilentStick(t *testing.T) {
 // identity, which Home Assistant may have stored.
 func TestCoordinator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newBench(t, publish.Config{}, "zigbee")
+		h := newFixture(t, publish.Config{}, "zigbee")
 		defer h.Close()
 		at := netip.MustParseAddr("192.0.2.1")
 		h.offer(func(o *homeassistant.Offer) {
@@ -111,7 +111,7 @@ func TestCoordinator(t *testing.T) {
 func TestTTYOfAMultiport(t *testing.T) {
 	identity := func(usbInterface string) (answer []byte) {
 		synctest.Test(t, func(t *testing.T) {
-			h := newBench(t, publish.Config{}, "zigbee")
+			h := newFixture(t, publish.Config{}, "zigbee")
 			defer h.Close()
 			h.offer(func(o *homeassistant.Offer) {
 				o.Stick.Hardware = registry.Hardware{VID: "9710", PID: "7840", Interface: usbInterface}
@@ -130,7 +130,7 @@ func TestTTYOfAMultiport(t *testing.T) {
 
 func TestFailedAcceptKeepsTheListener(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newBench(t, publish.Config{}, "zigbee")
+		h := newFixture(t, publish.Config{}, "zigbee")
 		defer h.Close()
 		h.conns <- nil
 		synctest.Wait()
@@ -148,7 +148,7 @@ func TestFailedAcceptKeepsTheListener(t *testing.T) {
 // ZHA closes a port that is reported as disconnected, so an unplug is reported only after 15 s.
 func TestReplug(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newBench(t, publish.Config{}, "zigbee")
+		h := newFixture(t, publish.Config{}, "zigbee")
 		defer h.Close()
 		plugged, unplugged := homeassistant.DeviceState{Connected: true, Link: homeassistant.Direct}, homeassistant.DeviceState{Link: homeassistant.Direct}
 		zha := h.connect("ZHA")
@@ -178,7 +178,7 @@ func TestReplug(t *testing.T) {
 // then on.
 func TestOutputsLearnedLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newBench(t, publish.Config{}, "serial")
+		h := newFixture(t, publish.Config{}, "serial")
 		defer h.Close()
 		h.offer(func(o *homeassistant.Offer) { o.Stick.Capabilities = nil })
 		ha := h.connect("Home Assistant 2026.11")
@@ -197,7 +197,7 @@ func TestOutputsLearnedLater(t *testing.T) {
 // A client that sets DTR and RTS before opening the port gets only one response to that request.
 func TestOutputsBeforeOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newBench(t, publish.Config{}, "serial")
+		h := newFixture(t, publish.Config{}, "serial")
 		defer h.Close()
 		zha := h.connect("ZHA")
 		zha.send(141, []byte{0x10, 1})

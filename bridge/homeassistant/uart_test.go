@@ -19,8 +19,8 @@ var sharedBoard = publish.Config{Policy: profile.Policy{Rules: []profile.Rule{
 }}}
 
 // openBoard returns a client that has opened a device with modem lines.
-func openBoard(t *testing.T) (*bench, *testClient) {
-	h := newBench(t, sharedBoard, "serial")
+func openBoard(t *testing.T) (*fixture, *testClient) {
+	h := newFixture(t, sharedBoard, "serial")
 	h.Plug(bridgetest.Pinned)
 	time.Sleep(5 * time.Second)
 	h.offer(func(o *homeassistant.Offer) { o.Device = "board" })
@@ -32,7 +32,7 @@ func openBoard(t *testing.T) (*bench, *testClient) {
 	return h, zha
 }
 
-func TestLineOfAnotherFailsNoRequest(t *testing.T) {
+func TestConfigureAfterChangeByOtherConsumer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, zha := openBoard(t)
 		defer h.Close()

@@ -24,7 +24,7 @@ const rst, rstack, failed = "\x1a\xc0\x38\xbc\x7e", "\x1a\xc1\x02\x0b\x0a\x52\x7
 func TestZigbeeAssist(t *testing.T) {
 	const version, ack1 = "\x00\x42\x21\xa8\x5c\x2c\xa0\x7e", "\x81\x60\x59\x7e"
 	synctest.Test(t, func(t *testing.T) {
-		h := newBench(t, sharedBoard, "zigbee")
+		h := newFixture(t, sharedBoard, "zigbee")
 		defer h.Close()
 		h.Plug(bridgetest.USB("/dev/ttyACM1", "1cf1", "0030", "", "1-2"))
 		time.Sleep(5 * time.Second)
@@ -75,11 +75,11 @@ func (g *testClient) staysConnected(length time.Duration) bool {
 func TestZigbeeStickLosesPower(t *testing.T) {
 	const hold = 30 * time.Second
 	stick := bridgetest.USB("/dev/ttyACM1", "1209", "0001", "K7Q2M9XA", "1-2")
-	unplug := func(h *bench) (end func()) {
+	unplug := func(h *fixture) (end func()) {
 		h.Unplug()
 		return func() { h.Plug(stick) }
 	}
-	cut := func(h *bench) (end func()) {
+	cut := func(h *fixture) (end func()) {
 		h.Set(func() { h.Down = true })
 		h.Cut()
 		return func() { h.Set(func() { h.Down = false }) }
@@ -88,7 +88,7 @@ func TestZigbeeStickLosesPower(t *testing.T) {
 	for name, c := range map[string]struct {
 		kind, path   string
 		assist       session.Assist
-		fault        func(*bench) func()
+		fault        func(*fixture) func()
 		hold, length time.Duration
 		isClosed     bool
 	}{
@@ -111,7 +111,7 @@ func TestZigbeeStickLosesPower(t *testing.T) {
 					near, _ := bridgetest.NewStreams(4096)
 					return near, nil
 				}
-				h := newBench(t, config, rule.Kind)
+				h := newFixture(t, config, rule.Kind)
 				defer h.Close()
 				h.mu.Lock()
 				h.path = rule.Match.Path

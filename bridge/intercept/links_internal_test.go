@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestOnlyLeftDirectoriesAreRemoved(t *testing.T) {
+func TestOnlyStaleDirectoriesAreRemoved(t *testing.T) {
 	parent := t.TempDir()
 	living, killed, fresh, foreign := makeLinkDir(parent), makeLinkDir(parent), makeLinkDir(parent), makeLinkDir(parent)
 	defer living.Close()

@@ -39,8 +39,8 @@ func ask(t testing.TB, name string, kind dnsmessage.Type, known string) []byte {
 	return message
 }
 
-// said formats the answer records of a message, with their TTLs in seconds.
-func said(t *testing.T, message []byte) (lines []string) {
+// formatAnswers formats the answer records of a message, with their TTLs in seconds.
+func formatAnswers(t *testing.T, message []byte) (lines []string) {
 	t.Helper()
 	var m dnsmessage.Message
 	if err := m.Unpack(message); err != nil {
@@ -89,7 +89,7 @@ func TestAnswer(t *testing.T) {
 			answers := q.responses(all, here, false)
 			var have []string
 			for _, one := range answers {
-				have = append(have, said(t, one)...)
+				have = append(have, formatAnswers(t, one)...)
 			}
 			if !ok || !slices.Equal(have, test.want) || len(answers) > 1 {
 				t.Errorf("%d messages\n%s\nwant\n%s", len(answers), strings.Join(have, "\n"), strings.Join(test.want, "\n"))
@@ -123,7 +123,7 @@ func TestLegacy(t *testing.T) {
 // A goodbye message revokes a service's records, but not its service type, which other services may share.
 func TestGoodbye(t *testing.T) {
 	want := []string{"_esphomelib._tcp 0 PTR a._esphomelib._tcp", "a._esphomelib._tcp 0 SRV a.local.6060", "a._esphomelib._tcp 0 TXT mac=02", "a 0 A 192.0.2.5"}
-	if have := said(t, messages(all[:1], here, 0, query{})[0]); !slices.Equal(have, want) {
+	if have := formatAnswers(t, messages(all[:1], here, 0, query{})[0]); !slices.Equal(have, want) {
 		t.Errorf("goodbye records = %q, want %q", have, want)
 	}
 }
@@ -148,7 +148,7 @@ func TestMany(t *testing.T) {
 	}
 	n := 0
 	for _, message := range messages(many, here, lifetimeOther, query{}) {
-		n += len(said(t, message))
+		n += len(formatAnswers(t, message))
 		if len(message) > maxMessage {
 			t.Errorf("message size = %d, want at most %d", len(message), maxMessage)
 		}

@@ -14,7 +14,7 @@ import (
 
 // Writes to other files in the watched directories, such as a log next to the configuration file, must not
 // generate inotify events.
-func TestNeighbours(t *testing.T) {
+func TestWritesToOtherFilesAreIgnored(t *testing.T) {
 	dir := t.TempDir()
 	in := func(name string) string { return filepath.Join(dir, name) }
 	neighbour, err := os.Create(in("log"))
@@ -39,23 +39,23 @@ func TestNeighbours(t *testing.T) {
 			if err := errors.Join(err, os.WriteFile(in("etc/log"), []byte("more\n"), 0o600)); err != nil {
 				t.Fatal(err)
 			}
-			if n := writings(t, fd); n != 0 {
+			if n := countWrites(t, fd); n != 0 {
 				t.Errorf("got %d write events for other files, want 0", n)
 			}
 
 			if err := os.WriteFile(in("etc/config"), []byte("new"), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if n := writings(t, fd); n > 0 != (of == Contents) {
+			if n := countWrites(t, fd); n > 0 != (of == Contents) {
 				t.Errorf("got %d write events for the watched file, want some only with Contents", n)
 			}
 		})
 	}
 }
 
-// writings counts the pending write events. It ignores other events, which unrelated programs may cause in parent
+// countWrites counts the pending write events. It ignores other events, which unrelated programs may cause in parent
 // directories.
-func writings(t *testing.T, fd int) (n int) {
+func countWrites(t *testing.T, fd int) (n int) {
 	t.Helper()
 	buf := make([]byte, 64<<10)
 	size, err := unix.Read(fd, buf)

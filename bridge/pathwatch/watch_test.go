@@ -105,9 +105,9 @@ func TestPTY(t *testing.T) {
 	w.once("the end of the PTY")
 }
 
-// TestWhatIsWritten: writes are reported with Contents only. With Existence a tty would
+// TestWritesAreReportedOnlyWithContents: writes are reported with Contents only. With Existence a tty would
 // give an event for each byte.
-func TestWhatIsWritten(t *testing.T) {
+func TestWritesAreReportedOnlyWithContents(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
 	do(t, os.WriteFile(path, []byte("1"), 0o600))
 	existence, contents := watch(t, pathwatch.Existence, path), watch(t, pathwatch.Contents, path)

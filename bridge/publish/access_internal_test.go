@@ -260,7 +260,7 @@ func TestLostRestrictions(t *testing.T) {
 	g.want("the worst case", "1 1 ", emptied, lost, lost)
 }
 
-func TestBenchForgetsOldBoards(t *testing.T) {
+func TestRestrictionsForgetOldBoards(t *testing.T) {
 	m := newRestrictions(nil)
 	m.updateRules([]profile.Rule{allowing(profile.Match{VID: "0403"}, "", 1), allowing(byTTY(0), "", 1)})
 	for n := range 3 * maxSticks {

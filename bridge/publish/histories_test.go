@@ -219,7 +219,7 @@ func TestStoredHistoryIsBounded(t *testing.T) {
 
 // A stored history is deleted when keep_history or its rule is removed, or when the rule matches a different
 // stick.
-func TestStoredHistoryGoes(t *testing.T) {
+func TestStoredHistoryIsDeleted(t *testing.T) {
 	for name, change := range map[string]func(*profile.Rule){
 		"without the key":  func(r *profile.Rule) { r.KeepHistory = false },
 		"without its rule": func(r *profile.Rule) { *r = profile.Rule{Match: profile.Match{VID: "ffff"}} },

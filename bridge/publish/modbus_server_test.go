@@ -342,7 +342,7 @@ func TestModbusServerThatCloses(t *testing.T) {
 }
 
 // A response from the wrong unit is dropped. The only problem reported quotes that response and names the unit.
-func TestModbusServerAnswerThatDoesNotCount(t *testing.T) {
+func TestModbusServerResponseFromWrongUnit(t *testing.T) {
 	server := &modbusServer{react: func(conn net.Conn, _ time.Duration, _ []byte) { _, _ = conn.Write(modbus.TCP(0, registerValue(7, 42))) }}
 	withGateway(t, "modbus://inverter:502", profile.Rule{}, server.accept, func(t *testing.T, g *fakeGateway) {
 		program := g.program()

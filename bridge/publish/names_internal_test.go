@@ -178,7 +178,7 @@ func TestOtherPort(t *testing.T) {
 
 // A stick with a unique serial number keeps the name that it had on another host, unless a rule names it or it has
 // already been opened here.
-func TestBroughtName(t *testing.T) {
+func TestNameFromOtherHost(t *testing.T) {
 	stick := adapter("A53X7K", "1-1")
 	there := func(name string, here bool) []registry.Status {
 		h := stick.Hardware
@@ -233,7 +233,7 @@ func TestBroughtName(t *testing.T) {
 }
 
 // Saved names come back unchanged from a new inventory that was started with them.
-func TestNamesAreWhole(t *testing.T) {
+func TestSavedNamesRoundTrip(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		want := []Named{
 			{Name: "a", Base: "a", Opened: true, ByPort: true, RulePath: "/dev/a", Candidate: adapter("A53X7K", "1-1")},

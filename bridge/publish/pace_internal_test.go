@@ -8,7 +8,7 @@ import (
 
 // Plug and unplug reports bypass the rate limit, so a loose stick can cause many. However many there were, the
 // next report is delayed by at most paceGap.
-func TestPaceKeepsNoDebt(t *testing.T) {
+func TestPaceDelayIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var p pace
 		for n := 1; n <= 10*paceBurst; n++ {

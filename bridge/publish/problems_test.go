@@ -151,7 +151,7 @@ func TestPublishOnStalledDisk(t *testing.T) {
 
 // Policy changes take effect even while the ports cannot be listed. A tty that appears in that time stays
 // unpublished, since it may be a restricted stick.
-func TestPolicyCountsWithoutList(t *testing.T) {
+func TestPolicyAppliesWhileListingFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server, guest := identity.NodeID{1}, identity.NodeID{2}
 		lock := profile.Rule{Match: profile.Match{VID: "0658"}, Name: "lock"}

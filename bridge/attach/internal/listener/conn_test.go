@@ -60,7 +60,7 @@ func TestCloseBehindUnreadBytes(t *testing.T) {
 }
 
 // Calling HasClosed between reads must not consume data. The client sends far more than any buffer holds.
-func TestQuestionsTakeNoBytes(t *testing.T) {
+func TestHasClosedConsumesNoData(t *testing.T) {
 	client, served := connect(t)
 	sent := make([]byte, 4<<20)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(sent) // never fails

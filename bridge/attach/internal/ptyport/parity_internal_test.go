@@ -11,7 +11,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
-func TestParityWishThatIsTakenBack(t *testing.T) {
+func TestParityRequestReverted(t *testing.T) {
 	for name, tt := range map[string]struct {
 		goesOn time.Duration
 		want   line.Parity

@@ -96,7 +96,7 @@ func TestRecordUnknown(t *testing.T) {
 }
 
 // Unknown fields, such as a newer version may add to the record, are ignored.
-func TestRecordLater(t *testing.T) {
+func TestRecordWithUnknownField(t *testing.T) {
 	want := records()["rest"]
 	b := append(encoded(t, want), "\x65later\xf5"...) // "later": true
 	body := b[recordHeader:]

@@ -14,7 +14,7 @@ import (
 
 // Clients take the device from each other in quick succession. The first takeover is logged as such, and the
 // second as a conflict between programs.
-func TestRivals(t *testing.T) {
+func TestTakeoversAreLogged(t *testing.T) {
 	server, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 )
 
 // If a client stops reading, Apply blocks instead of queuing modem line notifications without limit.
-func TestRFC2217DeafClient(t *testing.T) {
+func TestRFC2217ClientThatDoesNotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		conn, far := net.Pipe()
 		defer func() { _ = far.Close() }()

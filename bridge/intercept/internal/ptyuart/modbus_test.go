@@ -11,7 +11,7 @@ import (
 )
 
 func TestModbusBusFailsNoSetting(t *testing.T) {
-	r := newRig(t, session.CapabilityModem, session.CapabilityModbus)
+	r := newFixture(t, session.CapabilityModem, session.CapabilityModbus)
 	for range 2 {
 		r.must(r.setModes(unix.TCSETS, unix.B1200|unix.CS8|unix.PARENB|unix.PARODD|unix.CMSPAR))
 	}
@@ -25,7 +25,7 @@ func TestModbusBusFailsNoSetting(t *testing.T) {
 // After an input flush, a Modbus response must be delivered even if it arrives before the owner has acknowledged
 // the request.
 func TestModbusRequestAfterAFlush(t *testing.T) {
-	r := newRig(t, session.CapabilityModbus)
+	r := newFixture(t, session.CapabilityModbus)
 	r.must(r.main.try(unix.TCFLSH, unix.TCIFLUSH))
 	r.stall(true)
 	request := string(modbus.Seal([]byte{1, 6, 0, 1, 0, 2}))

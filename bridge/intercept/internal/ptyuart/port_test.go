@@ -170,8 +170,8 @@ func (o *owner) serve(conn net.Conn, can []string, grants <-chan struct{}, ready
 	l.Wait()
 }
 
-// rig connects a Port to a fake owner. Threads of the test process act as the program.
-type rig struct {
+// fixture connects a Port to a fake owner. Threads of the test process act as the program.
+type fixture struct {
 	*testing.T
 	*owner
 	port  *ptyuart.Port
@@ -182,11 +182,11 @@ type rig struct {
 	ready chan struct{} // receives a value when a session has started
 }
 
-func newRig(t *testing.T, can ...string) *rig { return newRigWith(t, nil, can...) }
+func newFixture(t *testing.T, can ...string) *fixture { return newFixtureWith(t, nil, can...) }
 
-// newRigWith is like newRig, but also sets use.Options.OnBusy.
-func newRigWith(t *testing.T, onBusy func(string), can ...string) *rig {
-	r := &rig{T: t, owner: &owner{line: "9600e71"}, notes: make(chan string, 100), dials: make(chan struct{}, 1), ready: make(chan struct{}, 1)}
+// newFixtureWith is like newFixture, but also sets use.Options.OnBusy.
+func newFixtureWith(t *testing.T, onBusy func(string), can ...string) *fixture {
+	r := &fixture{T: t, owner: &owner{line: "9600e71"}, notes: make(chan string, 100), dials: make(chan struct{}, 1), ready: make(chan struct{}, 1)}
 	r.changed = sync.NewCond(&r.mu)
 	var serving sync.WaitGroup
 	r.dials <- struct{}{}
@@ -237,21 +237,21 @@ func newRigWith(t *testing.T, onBusy func(string), can ...string) *rig {
 	return r
 }
 
-func (r *rig) open() {
+func (r *fixture) open() {
 	var err error
 	if r.fd, err = unix.Open(r.port.Path(), unix.O_RDWR|unix.O_NOCTTY|unix.O_CLOEXEC, 0); err != nil {
 		r.Fatal(err)
 	}
 }
 
-func (r *rig) write(text string) {
+func (r *fixture) write(text string) {
 	if n, err := unix.Write(r.fd, []byte(text)); n != len(text) {
 		r.Fatalf("Write = %d, %v, want %d", n, err, len(text))
 	}
 }
 
 // read reads n bytes from the PTY.
-func (r *rig) read(n int) string {
+func (r *fixture) read(n int) string {
 	b := make([]byte, n)
 	if _, err := io.ReadFull(bridgetest.ReadFunc(func(b []byte) (int, error) {
 		for {
@@ -266,7 +266,7 @@ func (r *rig) read(n int) string {
 }
 
 // want waits for the owner to receive exactly the given events, and then clears them.
-func (r *rig) want(events ...string) {
+func (r *fixture) want(events ...string) {
 	r.Helper()
 	wait.For(r, "the owner's events", func() error {
 		r.mu.Lock()
@@ -287,17 +287,17 @@ func (r *rig) want(events ...string) {
 // thread is an OS thread whose ioctls are intercepted by the seccomp filter.
 type thread struct {
 	*seccomp.Listener
-	rig   *rig
-	id    int
-	calls chan struct{} // signalled after an intercepted call has been passed to the port
+	fixture *fixture
+	id      int
+	calls   chan struct{} // signalled after an intercepted call has been passed to the port
 }
 
-func (r *rig) newThread(interruptible bool) *thread {
+func (r *fixture) newThread(interruptible bool) *thread {
 	l, err := seccomp.Listen(seccomp.Config{Requests: ptyuart.Requests(), Interruptible: interruptible})
 	if err != nil {
 		r.Fatal(err)
 	}
-	t := &thread{Listener: l, rig: r, calls: make(chan struct{}, 1)}
+	t := &thread{Listener: l, fixture: r, calls: make(chan struct{}, 1)}
 	l.Do(func() { t.id = unix.Gettid() })
 
 	var serving sync.WaitGroup
@@ -322,14 +322,14 @@ func (r *rig) newThread(interruptible bool) *thread {
 
 // try calls an ioctl with an integer argument.
 func (t *thread) try(request uint, argument int) (err error) {
-	t.Do(func() { err = unix.IoctlSetInt(t.rig.fd, request, argument) })
+	t.Do(func() { err = unix.IoctlSetInt(t.fixture.fd, request, argument) })
 	return err
 }
 
 // tryAt calls an ioctl with a pointer argument.
 func tryAt[T any](t *thread, request uint, argument *T) (err error) {
 	t.Do(func() {
-		if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(t.rig.fd), uintptr(request), uintptr(unsafe.Pointer(argument))); errno != 0 {
+		if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(t.fixture.fd), uintptr(request), uintptr(unsafe.Pointer(argument))); errno != 0 {
 			err = errno
 		}
 	})
@@ -349,39 +349,39 @@ func (t *thread) interrupt() {
 	handled := make(chan os.Signal, 1)
 	signal.Notify(handled, unix.SIGUSR1)
 	defer signal.Stop(handled)
-	t.rig.must(unix.Tgkill(os.Getpid(), t.id, unix.SIGUSR1))
-	wait.Receive(t.rig, "the signal's handler", handled)
+	t.fixture.must(unix.Tgkill(os.Getpid(), t.id, unix.SIGUSR1))
+	wait.Receive(t.fixture, "the signal's handler", handled)
 	<-t.calls
 }
 
-func (r *rig) must(err error) {
+func (r *fixture) must(err error) {
 	r.Helper()
 	if err != nil {
 		r.Fatal(err)
 	}
 }
 
-func (r *rig) modes() (modes unix.Termios) {
+func (r *fixture) modes() (modes unix.Termios) {
 	r.must(tryAt(r.main, unix.TCGETS2, &modes))
 	return modes
 }
 
 // setModes replaces c_cflag. It also sets c_ospeed to 250000, which is used with BOTHER.
-func (r *rig) setModes(request uint, cflag uint32) error {
+func (r *fixture) setModes(request uint, cflag uint32) error {
 	modes := r.modes()
 	modes.Cflag, modes.Ospeed = cflag|unix.CREAD, 250000
 	return tryAt(r.main, request, &modes)
 }
 
-func (r *rig) drive(request uint, bits int32) error { return tryAt(r.main, request, &bits) }
+func (r *fixture) drive(request uint, bits int32) error { return tryAt(r.main, request, &bits) }
 
-func (r *rig) lines() (bits int32) {
+func (r *fixture) lines() (bits int32) {
 	r.must(tryAt(r.main, unix.TIOCMGET, &bits))
 	return bits
 }
 
 func TestLineSettings(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	const shown = unix.CBAUD | unix.CSIZE | unix.PARENB | unix.PARODD | unix.CMSPAR | unix.CSTOPB | unix.CRTSCTS
 	if got := r.modes().Cflag & shown; got != unix.B9600|unix.CS7|unix.PARENB {
 		t.Errorf("initial c_cflag = %#o, want the device's 9600e71", got)
@@ -410,7 +410,7 @@ func TestLineSettings(t *testing.T) {
 
 // The legacy termio ioctls work, and no ioctl writes past the end of its structure.
 func TestOldStructures(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	for request, size := range map[uint]int{unix.TCGETA: 18, unix.TCGETS: 36, unix.TCGETS2: 44, unix.TIOCGSERIAL: 48 + 3*int(unsafe.Sizeof(uintptr(0)))} {
 		b := [100]byte(bytes.Repeat([]byte{0xa5}, 100))
 		r.must(tryAt(r.main, request, &b))
@@ -426,7 +426,7 @@ func TestOldStructures(t *testing.T) {
 }
 
 func TestRefusedSettingsFailTheCall(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	before := r.modes()
 	if err := r.setModes(unix.TCSETS, unix.B1200|unix.CS8|unix.PARENB|unix.PARODD|unix.CMSPAR); err != unix.EINVAL {
 		t.Errorf("mark parity: %v, want EINVAL", err)
@@ -442,7 +442,7 @@ func TestRefusedSettingsFailTheCall(t *testing.T) {
 }
 
 func TestWrongCalls(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	for name, row := range map[string]struct{ got, want error }{
 		"no modem lines to set":     {r.drive(unix.TIOCMBIS, unix.TIOCM_DTR), unix.ENOTTY},
 		"no modem lines to read":    {r.drive(unix.TIOCMGET, 0), unix.ENOTTY},
@@ -460,7 +460,7 @@ func TestWrongCalls(t *testing.T) {
 }
 
 func TestBytesLeaveBeforeAnIoctlActs(t *testing.T) {
-	r := newRig(t, session.CapabilityModem)
+	r := newFixture(t, session.CapabilityModem)
 	for i := range 100 {
 		text := strings.Repeat("x", 1+i*i)
 		r.write(text)
@@ -472,7 +472,7 @@ func TestBytesLeaveBeforeAnIoctlActs(t *testing.T) {
 }
 
 func TestOpenAndClose(t *testing.T) {
-	r := newRig(t, session.CapabilityModem)
+	r := newFixture(t, session.CapabilityModem)
 	first := r.fd
 	r.open()
 	r.must(unix.Close(first)) // not the last close
@@ -499,7 +499,7 @@ func TestOpenAndClose(t *testing.T) {
 
 func TestRestartedCallActsOnce(t *testing.T) {
 	for _, interruptible := range []bool{false, true} {
-		r := newRig(t, session.CapabilityModem)
+		r := newFixture(t, session.CapabilityModem)
 		thread := r.newThread(interruptible)
 		r.stall(true)
 		result := thread.begin(unix.TCSBRK, 0)
@@ -517,7 +517,7 @@ func TestRestartedCallActsOnce(t *testing.T) {
 
 func TestWaitForInputs(t *testing.T) {
 	for _, interruptible := range []bool{false, true} {
-		r := newRig(t, session.CapabilityModem)
+		r := newFixture(t, session.CapabilityModem)
 		waiter := r.newThread(interruptible)
 		result := waiter.begin(unix.TIOCMIWAIT, unix.TIOCM_CD|unix.TIOCM_RI)
 		waiter.interrupt()
@@ -541,7 +541,7 @@ func TestWaitForInputs(t *testing.T) {
 }
 
 func TestDrainWaitsForTheDevice(t *testing.T) {
-	r := newRig(t, session.CapabilityModem)
+	r := newFixture(t, session.CapabilityModem)
 	thread := r.newThread(false)
 	r.stall(true)
 	r.write("x")
@@ -555,7 +555,7 @@ func TestDrainWaitsForTheDevice(t *testing.T) {
 }
 
 func TestFlushInput(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.must(r.main.try(unix.TCSBRK, 1))                      // ensures that the Port has seen the open
 	_, _ = r.link.Send(bytes.Repeat([]byte("old"), 50_000)) // more than the PTY holds
 	r.read(1)
@@ -568,8 +568,8 @@ func TestFlushInput(t *testing.T) {
 	}
 }
 
-func TestFlushEndsAJam(t *testing.T) {
-	r := newRig(t)
+func TestFlushOutputOfStalledDevice(t *testing.T) {
+	r := newFixture(t)
 	r.stall(true)
 	r.write(strings.Repeat("x", session.DefaultWindow))
 	r.must(r.main.try(unix.TCFLSH, unix.TCOFLUSH))
@@ -579,7 +579,7 @@ func TestFlushEndsAJam(t *testing.T) {
 }
 
 func TestCloseThatGivesUpStillDropsTheLines(t *testing.T) {
-	r := newRig(t, session.CapabilityModem)
+	r := newFixture(t, session.CapabilityModem)
 	r.stall(true)
 	r.write("x")
 	r.lines() // ensures that the port has read the byte

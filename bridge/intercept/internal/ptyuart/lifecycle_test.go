@@ -16,7 +16,7 @@ import (
 )
 
 // isHungUp reports whether the program's file is hung up within the given time.
-func (r *rig) isHungUp(milliseconds int) bool {
+func (r *fixture) isHungUp(milliseconds int) bool {
 	for {
 		fds := []unix.PollFd{{Fd: int32(r.fd)}}
 		if _, err := unix.Poll(fds, milliseconds); err != unix.EINTR {
@@ -25,7 +25,7 @@ func (r *rig) isHungUp(milliseconds int) bool {
 	}
 }
 
-func (r *rig) awaitHangUp() {
+func (r *fixture) awaitHangUp() {
 	r.Helper()
 	if !r.isHungUp(int(wait.Limit.Milliseconds())) {
 		r.Fatal("the terminal is not hung up")
@@ -34,7 +34,7 @@ func (r *rig) awaitHangUp() {
 	r.fd = -1
 }
 
-func (r *rig) wantNote(part string) {
+func (r *fixture) wantNote(part string) {
 	r.Helper()
 	if note := <-r.notes; !strings.Contains(note, part) {
 		r.Fatalf("the note is %q, want %q", note, part)
@@ -42,7 +42,7 @@ func (r *rig) wantNote(part string) {
 }
 
 func TestPathWorksAgainAfterALoss(t *testing.T) {
-	r := newRig(t, session.CapabilityModem)
+	r := newFixture(t, session.CapabilityModem)
 	result := r.newThread(false).begin(unix.TIOCMIWAIT, unix.TIOCM_CTS)
 	r.must(r.main.try(unix.TCSBRK, 0)) // ensures that nothing is still in flight
 	r.want("break 0 250ms")
@@ -74,7 +74,7 @@ func TestPathWorksAgainAfterALoss(t *testing.T) {
 }
 
 func TestPathStaysHungUpAfterALostTurn(t *testing.T) {
-	r := newRigWith(t, func(string) {}, session.CapabilityModem)
+	r := newFixtureWith(t, func(string) {}, session.CapabilityModem)
 	r.must(r.main.try(unix.TCSBRK, 0)) // ensures that nothing is still in flight
 	r.want("break 0 250ms")
 	r.dials <- struct{}{} // the device is free again at once
@@ -90,7 +90,7 @@ func TestPathStaysHungUpAfterALostTurn(t *testing.T) {
 // DTR must reach the device before a program's first bytes, even if the program opens and writes while the port is
 // processing events.
 func TestFirstBytesFollowTheOpen(t *testing.T) {
-	r := newRig(t, session.CapabilityModem)
+	r := newFixture(t, session.CapabilityModem)
 	ctx, stop := context.WithCancel(t.Context())
 	var busy sync.WaitGroup
 	defer busy.Wait()
@@ -111,7 +111,7 @@ func TestFirstBytesFollowTheOpen(t *testing.T) {
 }
 
 func TestBytesWithoutAnOpen(t *testing.T) {
-	r := newRig(t, session.CapabilityModem)
+	r := newFixture(t, session.CapabilityModem)
 	r.must(unix.Close(r.fd))
 	r.fd = -1
 	r.want("close")
@@ -120,7 +120,7 @@ func TestBytesWithoutAnOpen(t *testing.T) {
 }
 
 func TestCarrier(t *testing.T) {
-	r := newRig(t, session.CapabilityModem)
+	r := newFixture(t, session.CapabilityModem)
 	r.setInputs(line.DCD)
 	r.setInputs(0) // no hang-up, since CLOCAL is initially set
 	const cflag = unix.B1200 | unix.CS7 | unix.PARENB | unix.HUPCL
@@ -141,7 +141,7 @@ func TestCarrier(t *testing.T) {
 }
 
 func TestCustomDivisor(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	const flags, divisor, base = 4, 6, 7
 	var info [18]int32
 	r.must(tryAt(r.main, unix.TIOCGSERIAL, &info))
@@ -169,7 +169,7 @@ func TestCustomDivisor(t *testing.T) {
 }
 
 func TestCallsDoNotHangBehindStuckBytes(t *testing.T) {
-	r := newRig(t, session.CapabilityModem)
+	r := newFixture(t, session.CapabilityModem)
 	r.stall(true)
 	r.write("x")
 	drain := r.newThread(false).begin(unix.TCSBRK, 1)

@@ -48,7 +48,7 @@ func TestOthersTakeNoNames(t *testing.T) {
 }
 
 // A stick adopts a name from another host only once.
-func TestBroughtOnce(t *testing.T) {
+func TestNameFromOtherHostIsAdoptedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stick := adapter("A53X7K", "1-1")
 		m := &machine{t: t, policy: profile.Policy{Publish: profile.PublishAll}}
@@ -62,7 +62,7 @@ func TestBroughtOnce(t *testing.T) {
 }
 
 // When the name template changes and changes back, each stick keeps its numeric suffix.
-func TestNewBase(t *testing.T) {
+func TestSuffixesSurviveTemplateChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		one, two := adapter("B77Q2M", "1-1"), adapter("A53X7K", "1-2")
 		rule := profile.Rule{Match: profile.Match{VID: "0403"}}
