@@ -17,7 +17,7 @@ const (
 // A PTY's Z-Wave assist continues across a clean restart of the agent. After a crash, the agent cannot know
 // whether a firmware update is in progress, so the assist stays off until the program reopens the PTY.
 func TestAssistOverRestart(t *testing.T) {
-	r := newRestartBench(t)
+	r := newRestartFixture(t)
 	r.end()
 	r.spec.Assist = client.AssistZWave
 	r.start()

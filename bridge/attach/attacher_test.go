@@ -16,7 +16,7 @@ import (
 )
 
 func TestAttach(t *testing.T) {
-	b := newBench(t, 0)
+	b := newFixture(t, 0)
 	dir := t.TempDir()
 	ours, file := filepath.Join(dir, "ours"), filepath.Join(dir, "file")
 	if err := os.WriteFile(file, []byte("precious"), 0o600); err != nil {
@@ -91,7 +91,7 @@ func TestAttachBeforeRun(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)
 	go func() { done <- a.Run(ctx) }()
-	b := &bench{t: t, states: make(chan registry.State)}
+	b := &fixture{t: t, states: make(chan registry.State)}
 	wait.Until(b.t, "the first link exists and the second attachment has failed", func() bool {
 		_, err := os.Lstat(link)
 		return err == nil && !a.Statuses()[0].IsStarting && a.Statuses()[1].State == use.Failed

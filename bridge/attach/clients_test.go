@@ -22,7 +22,7 @@ import (
 )
 
 // listen attaches the device to a TCP port and returns the port's address.
-func (b *bench) listen(busy profile.Busy) string {
+func (b *fixture) listen(busy profile.Busy) string {
 	b.t.Helper()
 	s, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", TCP: "127.0.0.1:0", Busy: busy}, attach.Requester{})
 	if err != nil {
@@ -32,7 +32,7 @@ func (b *bench) listen(busy profile.Busy) string {
 }
 
 // dial connects a client, with a deadline of wait.Limit.
-func (b *bench) dial(address string) net.Conn {
+func (b *fixture) dial(address string) net.Conn {
 	b.t.Helper()
 	conn, err := net.Dial("tcp", address)
 	if err == nil {
@@ -45,8 +45,8 @@ func (b *bench) dial(address string) net.Conn {
 	return conn
 }
 
-// says makes a client write text, and checks that the device receives exactly that.
-func (b *bench) says(conn io.Writer, text string) {
+// sendToDevice makes a client write text, and checks that the device receives exactly that.
+func (b *fixture) sendToDevice(conn io.Writer, text string) {
 	b.t.Helper()
 	if _, err := io.WriteString(conn, text); err != nil {
 		b.t.Fatal(err)
@@ -57,7 +57,7 @@ func (b *bench) says(conn io.Writer, text string) {
 }
 
 // isClosed checks that the agent closes conn without sending any data.
-func (b *bench) isClosed(who string, conn net.Conn) {
+func (b *fixture) isClosed(who string, conn net.Conn) {
 	b.t.Helper()
 	if n, err := conn.Read(make([]byte, 1)); n != 0 || !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) {
 		b.t.Errorf("%s got %d bytes, %v, want to be closed", who, n, err)
@@ -67,9 +67,9 @@ func (b *bench) isClosed(who string, conn net.Conn) {
 // A second client takes over the device as soon as it sends data, or after 2 s if it stays silent. None of its
 // data is lost. A client that only connects and closes does not take over.
 func TestSecondClientTakesOver(t *testing.T) {
-	onVirtualBench(t, anyTCPPort, func(t *testing.T, b *virtualBench) {
+	onVirtualFixture(t, anyTCPPort, func(t *testing.T, b *virtualFixture) {
 		first := b.connect()
-		b.says(first, "first")
+		b.sendToDevice(first, "first")
 		for range 20 {
 			b.probe(0)
 		}
@@ -77,7 +77,7 @@ func TestSecondClientTakesOver(t *testing.T) {
 		exchange(t, first, b.stick, everyByte(1, 65536), everyByte(2, 65536), func() {})
 
 		began := time.Now()
-		b.says(second, "second")
+		b.sendToDevice(second, "second")
 		b.isClosed("the first client", first)
 		if took := time.Since(began); took > time.Second {
 			t.Errorf("a sending client took over after %v, want at most 1s", took)
@@ -90,7 +90,7 @@ func TestSecondClientTakesOver(t *testing.T) {
 		if took := time.Since(began); took != 2*time.Second {
 			t.Errorf("a silent client took over after %v, want 2s", took)
 		}
-		b.says(silent, "third")
+		b.sendToDevice(silent, "third")
 		exchange(t, silent, b.stick, []byte("to"), []byte("fro"), func() {})
 		if s := b.attacher.Statuses()[0]; s.Gaps != 0 || s.Lost != 0 {
 			t.Errorf("status = %+v, want no gaps or lost bytes", s)
@@ -101,7 +101,7 @@ func TestSecondClientTakesOver(t *testing.T) {
 // Port probes and browser requests to an idle listener must not take the device from a program that uses it
 // through the Go client.
 func TestProbeOfFreePort(t *testing.T) {
-	onVirtualBench(t, anyTCPPort, func(t *testing.T, b *virtualBench) {
+	onVirtualFixture(t, anyTCPPort, func(t *testing.T, b *virtualFixture) {
 		user, err := b.client.OpenPort(t.Context(), "lab", client.PortOptions{})
 		if err != nil {
 			t.Fatal(err)
@@ -124,17 +124,17 @@ func TestProbeOfFreePort(t *testing.T) {
 				t.Errorf("the device was opened %d times, want once", n)
 			}
 		})
-		b.says(user, "still here")
+		b.sendToDevice(user, "still here")
 	})
 }
 
 // A client writes during an outage, and then a second client takes over. The first client's pending data is
 // dropped, and does not delay the second client.
 func TestClientComesBackInOutage(t *testing.T) {
-	b := newBench(t, 0)
+	b := newFixture(t, 0)
 	address := b.listen("")
 	before := b.dial(address)
-	b.says(before, "before")
+	b.sendToDevice(before, "before")
 
 	b.reach(false, true)
 	if _, err := before.Write([]byte("in vain")); err != nil {
@@ -174,24 +174,24 @@ func TestClientComesBackInOutage(t *testing.T) {
 // later, unless it has closed by then.
 func TestBusyOfListener(t *testing.T) {
 	t.Run("refuse", func(t *testing.T) {
-		b := newBench(t, 0)
+		b := newFixture(t, 0)
 		address := b.listen(profile.BusyRefuse)
 		first := b.dial(address)
-		b.says(first, "first")
+		b.sendToDevice(first, "first")
 		second := b.dial(address)
 		b.isClosed("the second client", second)
-		b.says(first, "still first")
+		b.sendToDevice(first, "still first")
 		_ = first.Close()
-		b.says(b.dial(address), "next")
+		b.sendToDevice(b.dial(address), "next")
 	})
 
 	t.Run("wait", func(t *testing.T) {
 		spec := anyTCPPort
 		spec.Busy = profile.BusyWait
 		// Virtual time guarantees that the agent accepts the other clients while the first is still connected.
-		onVirtualBench(t, spec, func(t *testing.T, b *virtualBench) {
+		onVirtualFixture(t, spec, func(t *testing.T, b *virtualFixture) {
 			first := b.connect()
-			b.says(first, "first")
+			b.sendToDevice(first, "first")
 
 			left, second := b.connect(), b.connect()
 			for conn, text := range map[net.Conn]string{left: "left", second: "second"} {
@@ -222,7 +222,7 @@ func TestBusyOfListener(t *testing.T) {
 // Data from a refused client does not count as a gap. The closed connection already tells the client, which may
 // well retry every second.
 func TestRefusedClientIsNoGap(t *testing.T) {
-	b := newBenchOf(t, 0, profile.Rule{Busy: profile.BusyRefuse})
+	b := newFixtureOf(t, 0, profile.Rule{Busy: profile.BusyRefuse})
 	address := b.listen("")
 	user, err := b.client.OpenPort(t.Context(), "lab", client.PortOptions{})
 	if err != nil {
@@ -246,7 +246,7 @@ func TestRefusedClientIsNoGap(t *testing.T) {
 func TestWebPage(t *testing.T) {
 	for _, listener := range []string{"tcp", "rfc2217"} {
 		t.Run(listener, func(t *testing.T) {
-			b := newBench(t, 0)
+			b := newFixture(t, 0)
 			spec := client.AttachmentSpec{Device: "lab", TCP: "127.0.0.1:0"}
 			if listener == "rfc2217" {
 				spec.TCP, spec.RFC2217 = "", spec.TCP
@@ -278,11 +278,11 @@ func TestWebPage(t *testing.T) {
 			}
 
 			client := b.dial(s.Where)
-			b.says(client, "client")
+			b.sendToDevice(client, "client")
 			for _, url := range urls {
 				request(url)
 			}
-			b.says(client, "still client")
+			b.sendToDevice(client, "still client")
 			if n := b.attacher.Browsers(); n < 6 {
 				t.Errorf("%d browser requests were counted, want at least 6", n)
 			}
@@ -299,7 +299,7 @@ func TestWebPage(t *testing.T) {
 			if _, err := io.Copy(io.Discard, early); os.IsTimeout(err) {
 				t.Error("a browser that connected early is not closed")
 			}
-			b.says(b.dial(s.Where), "next")
+			b.sendToDevice(b.dial(s.Where), "next")
 		})
 	}
 }

@@ -12,20 +12,20 @@ import (
 )
 
 // beginOutage makes the network silently drop all traffic.
-func (b *virtualBench) beginOutage() {
+func (b *virtualFixture) beginOutage() {
 	b.world.Set(func() { b.world.Silent = true })
 	b.world.Freeze()
 }
 
 // endOutage restores the network. Streams that were opened earlier stay broken.
-func (b *virtualBench) endOutage() {
+func (b *virtualFixture) endOutage() {
 	b.world.Set(func() { b.world.Silent = false })
 	b.world.Cut()
 	b.world.Changed()
 }
 
 // atDevice returns the bytes that have reached the device since the last call.
-func (b *virtualBench) atDevice() string {
+func (b *virtualFixture) atDevice() string {
 	synctest.Wait()
 	port := virtualStick{b.world}.port()
 	if port == nil {
@@ -53,7 +53,7 @@ func TestNextProgramAfterOutage(t *testing.T) {
 		"closed at once without a session": {want: "ab"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onVirtualBench(t, anyTCPPort, func(t *testing.T, b *virtualBench) {
+			onVirtualFixture(t, anyTCPPort, func(t *testing.T, b *virtualFixture) {
 				if !c.hasSession {
 					b.beginOutage()
 				}
@@ -84,7 +84,7 @@ func TestNextProgramAfterOutage(t *testing.T) {
 // Several programs in a row time out during an outage, and all their requests are dropped. Closing one program
 // must not delay serving the next, or the agent would underestimate how long the next one waited.
 func TestTimeoutsInARow(t *testing.T) {
-	onVirtualBench(t, anyTCPPort, func(t *testing.T, b *virtualBench) {
+	onVirtualFixture(t, anyTCPPort, func(t *testing.T, b *virtualFixture) {
 		b.beginOutage()
 		for _, request := range []string{"a", "b", "c"} {
 			program := b.connect()
@@ -109,7 +109,7 @@ func TestTimeoutsInARow(t *testing.T) {
 // After many programs have timed out in an outage, the owner still holds the first one's session. That session
 // must not cause the latest program to be refused as busy.
 func TestOwnSessionDoesNotBlockAfterManyTimeouts(t *testing.T) {
-	onVirtualBenchWith(t, profile.Rule{Busy: profile.BusyRefuse, Hold: time.Minute}, anyTCPPort, func(t *testing.T, b *virtualBench) {
+	onVirtualFixtureWith(t, profile.Rule{Busy: profile.BusyRefuse, Hold: time.Minute}, anyTCPPort, func(t *testing.T, b *virtualFixture) {
 		program := b.connectForLong()
 		b.beginOutage()
 		for range 2 * session.MaxReplaces {
@@ -129,7 +129,7 @@ func TestOwnSessionDoesNotBlockAfterManyTimeouts(t *testing.T) {
 func TestScriptsOnSharedPortLoseNothing(t *testing.T) {
 	shared := anyTCPPort
 	shared.Busy = profile.BusyShare
-	onVirtualBench(t, shared, func(t *testing.T, b *virtualBench) {
+	onVirtualFixture(t, shared, func(t *testing.T, b *virtualFixture) {
 		first := b.connectForLong()
 		b.beginOutage()
 		_, _ = first.Write([]byte("a"))
@@ -148,7 +148,7 @@ func TestScriptsOnSharedPortLoseNothing(t *testing.T) {
 }
 
 func TestRequestOfLastProgramIsDeliveredIfNoOtherFollows(t *testing.T) {
-	onVirtualBench(t, anyTCPPort, func(t *testing.T, b *virtualBench) {
+	onVirtualFixture(t, anyTCPPort, func(t *testing.T, b *virtualFixture) {
 		only := b.connect()
 		time.Sleep(time.Second)
 		b.beginOutage()
@@ -165,7 +165,7 @@ func TestRequestOfLastProgramIsDeliveredIfNoOtherFollows(t *testing.T) {
 }
 
 func TestRestOfUploadIsNotDroppedForNextProgram(t *testing.T) {
-	onVirtualBench(t, anyTCPPort, func(t *testing.T, b *virtualBench) {
+	onVirtualFixture(t, anyTCPPort, func(t *testing.T, b *virtualFixture) {
 		upload := bridgetest.Noise(1, 100_000) // more than the device can buffer
 		first := b.connect()
 		_, _ = first.Write(upload)

@@ -36,7 +36,7 @@ func becomesReadable(app *os.File) (is bool) {
 // The device sends data after the program has flushed its input, but before the owner can know about the flush.
 // The program must receive all of that data.
 func TestFlushKeepsLaterData(t *testing.T) {
-	b := newLinesBench(t, profile.Rule{})
+	b := newLinesFixture(t, profile.Rule{})
 	b.reach(true)
 	app := b.use()
 	taken, letGo := b.port.Slow()
@@ -54,7 +54,7 @@ func TestFlushKeepsLaterData(t *testing.T) {
 
 // An input flush discards all unread data, including data that is still queued in the agent.
 func TestFlushDropsBacklog(t *testing.T) {
-	b := newLinesBench(t, profile.Rule{})
+	b := newLinesFixture(t, profile.Rule{})
 	b.reach(true)
 	app := b.use()
 	for _, size := range []int{100, 24 << 10, 100 << 10} {

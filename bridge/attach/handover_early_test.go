@@ -55,10 +55,10 @@ func (p *stampedPort) all() []stamped {
 	return slices.Clone(p.got)
 }
 
-// newRestartBenchAt is like newRestartBench, but publishes a stampedPort with the given rule. The owner starts out
+// newRestartFixtureAt is like newRestartFixture, but publishes a stampedPort with the given rule. The owner starts out
 // unreachable.
-func newRestartBenchAt(t *testing.T, one profile.Rule) (*restartBench, *stampedPort) {
-	r, port := newRestartBench(t), &stampedPort{Port: bridgetest.NewPort()}
+func newRestartFixtureAt(t *testing.T, one profile.Rule) (*restartFixture, *stampedPort) {
+	r, port := newRestartFixture(t), &stampedPort{Port: bridgetest.NewPort()}
 	r.reach(false)
 
 	one.Match, one.Name = profile.Match{VID: bridgetest.Pinned.Hardware.VID}, "lab"
@@ -88,13 +88,13 @@ func newRestartBenchAt(t *testing.T, one profile.Rule) (*restartBench, *stampedP
 	})
 
 	r.await(registry.StateAvailable)
-	r.bench.publisher = p
+	r.fixture.publisher = p
 	return r, port
 }
 
 // isRead waits until the agent has read everything from the PTY. If data is still in the kernel when the settings
 // change, the agent cannot tell which part was written before the change.
-func (r *restartBench) isRead() {
+func (r *restartFixture) isRead() {
 	r.t.Helper()
 	raw, err := r.files.master().SyscallConn()
 	if err != nil {
@@ -119,7 +119,7 @@ func (r *restartBench) isRead() {
 
 // setBaud sets the baud rate and waits until the agent has seen the change. Data written before that point would
 // be sent at the old rate.
-func (r *restartBench) setBaud(app *os.File, baud uint32) {
+func (r *restartFixture) setBaud(app *os.File, baud uint32) {
 	r.t.Helper()
 	setBaud(r.t, app, baud)
 	wait.Until(r.t, "the agent has seen the rate", func() bool {
@@ -141,7 +141,7 @@ func TestRestartBeforeSession(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			r, port := newRestartBenchAt(t, profile.Rule{Line: framed})
+			r, port := newRestartFixtureAt(t, profile.Rule{Line: framed})
 			app := r.open()
 			if err := app.SetWriteDeadline(time.Now().Add(wait.Limit)); err != nil {
 				t.Fatal(err)
@@ -188,7 +188,7 @@ func TestFramingOfNextApplication(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, port := newRestartBenchAt(t, profile.Rule{Line: framed})
+	r, port := newRestartFixtureAt(t, profile.Rule{Line: framed})
 	r.reach(true)
 
 	app := r.open()
@@ -212,7 +212,7 @@ func TestFramingOfNextApplication(t *testing.T) {
 
 // max_stale also applies to data that is queued before the first session opens.
 func TestStaleBeforeSession(t *testing.T) {
-	r, port := newRestartBenchAt(t, profile.Rule{MaxStale: 50 * time.Millisecond})
+	r, port := newRestartFixtureAt(t, profile.Rule{MaxStale: 50 * time.Millisecond})
 	app := r.open()
 	mustWrite(t, app, []byte("open the door"))
 	r.isRead()
@@ -233,7 +233,7 @@ func TestStaleBeforeSession(t *testing.T) {
 
 // Single-byte writes each get an entry in the handover record. Thousands of them must survive a restart.
 func TestRestartBeforeSessionWithSingleBytes(t *testing.T) {
-	r, port := newRestartBenchAt(t, profile.Rule{})
+	r, port := newRestartFixtureAt(t, profile.Rule{})
 	app := r.open()
 	data := everyByte(4, 6000)
 	for i := range data {
@@ -254,7 +254,7 @@ func TestRestartBeforeSessionWithSingleBytes(t *testing.T) {
 // The agent stops between OPEN and ACCEPT, which leaves an orphaned session at the owner. The restarted agent must
 // still get the device, even with busy "refuse".
 func TestRestartBetweenOpenAndAccept(t *testing.T) {
-	r, port := newRestartBenchAt(t, profile.Rule{Busy: profile.BusyRefuse})
+	r, port := newRestartFixtureAt(t, profile.Rule{Busy: profile.BusyRefuse})
 	app := r.open()
 	mustWrite(t, app, []byte("early"))
 

@@ -20,7 +20,7 @@ import (
 // While the owner is unreachable, the program's data fills the session, the agent's read buffer and the kernel.
 // After several restarts, every byte must arrive exactly once, and the baud rate change must be applied.
 func TestRestartWithFullSession(t *testing.T) {
-	r := newRestartBench(t)
+	r := newRestartFixture(t)
 	app := r.open()
 	r.becomes(use.Connected)
 	r.reach(false)
@@ -59,7 +59,7 @@ func TestRestartWithFullSession(t *testing.T) {
 
 // Data that the program has not read yet survives restarts, either at the owner or in the PTY.
 func TestRestartWithSlowApplication(t *testing.T) {
-	r := newRestartBench(t)
+	r := newRestartFixture(t)
 	app := r.open()
 	r.becomes(use.Connected)
 
@@ -90,7 +90,7 @@ func TestRestartWithSlowApplication(t *testing.T) {
 
 // A restarted agent delivers the data that a program wrote before it closed the PTY.
 func TestRestartAfterClose(t *testing.T) {
-	r := newRestartBench(t)
+	r := newRestartFixture(t)
 	app := r.open()
 	r.becomes(use.Connected)
 	r.reach(false)
@@ -115,7 +115,7 @@ func TestRestartAfterClose(t *testing.T) {
 // A program opens the PTY while the previous program's data is still queued. The restarted agent delivers that
 // data first, and then serves the new program.
 func TestRestartWithNextApplication(t *testing.T) {
-	r := newRestartBench(t)
+	r := newRestartFixture(t)
 	app := r.open()
 	r.becomes(use.Connected)
 
@@ -141,7 +141,7 @@ func TestRestartWithNextApplication(t *testing.T) {
 // Programs open the PTY, write and change the baud rate while the agent is stopped. The agent must pick all of
 // that up when it starts.
 func TestRestartSeesWhatHappenedMeanwhile(t *testing.T) {
-	r := newRestartBench(t)
+	r := newRestartFixture(t)
 	app := r.open()
 	r.becomes(use.Connected)
 
@@ -168,7 +168,7 @@ func TestRestartSeesWhatHappenedMeanwhile(t *testing.T) {
 	}
 }
 
-func (r *restartBench) wantBaud(want uint32) {
+func (r *restartFixture) wantBaud(want uint32) {
 	r.t.Helper()
 	wait.Until(r.t, "the device has the rate", func() bool {
 		s := r.publisher.Sessions()
@@ -189,7 +189,7 @@ func TestCrash(t *testing.T) {
 		{"empty record", func([]byte) []byte { return nil }},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			r := newRestartBench(t)
+			r := newRestartFixture(t)
 			app := r.open()
 			r.becomes(use.Connected)
 			setBaud(t, app, 19200)
@@ -243,7 +243,7 @@ func TestCrash(t *testing.T) {
 
 // A saved session is resumed only once, even if the process that resumed it is killed at once.
 func TestRestartThenCrash(t *testing.T) {
-	r := newRestartBench(t)
+	r := newRestartFixture(t)
 	app := r.open()
 	r.becomes(use.Connected)
 	r.reach(false)
@@ -264,7 +264,7 @@ func TestRestartThenCrash(t *testing.T) {
 // If the agent restarts with a different device at the same path, it hangs up the program instead of silently
 // connecting it to the new device.
 func TestRestartWithAnotherDevice(t *testing.T) {
-	r := newRestartBench(t)
+	r := newRestartFixture(t)
 	app := r.open()
 	r.becomes(use.Connected)
 	r.end()
@@ -282,7 +282,7 @@ func TestRestartWithAnotherDevice(t *testing.T) {
 
 // Detach hangs up a PTY even though the file store holds a copy of it. It also removes the copy and the link.
 func TestHangUpOfKeptTerminal(t *testing.T) {
-	r := newRestartBench(t)
+	r := newRestartFixture(t)
 	app := r.open()
 	r.becomes(use.Connected)
 	if err := r.attacher.Detach(r.spec.PTY.Link); err != nil {
@@ -302,10 +302,10 @@ func TestHangUpOfKeptTerminal(t *testing.T) {
 
 // An attachment that lost its device to another client does not take it back after a restart.
 func TestRestartWhileKicked(t *testing.T) {
-	r := newRestartBench(t)
+	r := newRestartFixture(t)
 	app := r.open()
 	r.becomes(use.Connected)
-	other, err := r.bench.client.OpenPort(context.Background(), "lab", client.PortOptions{Take: client.TakeForce})
+	other, err := r.fixture.client.OpenPort(context.Background(), "lab", client.PortOptions{Take: client.TakeForce})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -328,7 +328,7 @@ func TestRestartWithSpoiledFiles(t *testing.T) {
 		"locked node": func(master, memory *os.File) []*os.File { lockNode(master); return []*os.File{master, memory} },
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRestartBench(t)
+			r := newRestartFixture(t)
 			app := r.open()
 			r.becomes(use.Connected)
 
@@ -367,7 +367,7 @@ func lockNode(master *os.File) {
 // If the keeper process is gone, stopping the agent closes the PTY. The agent must then end the session to free
 // the device.
 func TestStopWithoutKeeperEndsSession(t *testing.T) {
-	r := newRestartBench(t)
+	r := newRestartFixture(t)
 	r.open()
 	r.becomes(use.Connected)
 

@@ -28,10 +28,10 @@ func tcpPortWith(hangup client.Hangup) client.AttachmentSpec {
 	return spec
 }
 
-func (b *virtualBench) status() use.Status { return b.attacher.Statuses()[0] }
+func (b *virtualFixture) status() use.Status { return b.attacher.Statuses()[0] }
 
 // connectForLong connects a client without a deadline, and gives it time to get the device.
-func (b *virtualBench) connectForLong() net.Conn {
+func (b *virtualFixture) connectForLong() net.Conn {
 	conn := b.connect()
 	_ = conn.SetDeadline(time.Time{})
 	time.Sleep(time.Second)
@@ -47,7 +47,7 @@ func isHungUp(conn net.Conn) bool {
 }
 
 // wantFlow checks that data flows in both directions, and that the device receives nothing extra.
-func (b *virtualBench) wantFlow(conn net.Conn) {
+func (b *virtualFixture) wantFlow(conn net.Conn) {
 	b.t.Helper()
 	_, _ = conn.Write([]byte("down"))
 	time.Sleep(time.Second)
@@ -67,24 +67,24 @@ func labOwner(rule profile.Rule) publish.Config {
 }
 
 func TestHangupValues(t *testing.T) {
-	outage := func(length time.Duration) func(*virtualBench) {
-		return func(b *virtualBench) {
+	outage := func(length time.Duration) func(*virtualFixture) {
+		return func(b *virtualFixture) {
 			b.beginOutage()
 			time.Sleep(length)
 			b.endOutage()
 		}
 	}
 
-	replug := func(length time.Duration) func(*virtualBench) {
-		return func(b *virtualBench) {
+	replug := func(length time.Duration) func(*virtualFixture) {
+		return func(b *virtualFixture) {
 			b.world.Unplug()
 			time.Sleep(length)
 			b.world.Plug(bridgetest.Pinned)
 		}
 	}
 
-	restart := func(length time.Duration) func(*virtualBench) {
-		return func(b *virtualBench) {
+	restart := func(length time.Duration) func(*virtualFixture) {
+		return func(b *virtualFixture) {
 			b.world.Set(func() { b.world.Down = true })
 			b.world.RestartOwner(labOwner(profile.Rule{}))
 			time.Sleep(length)
@@ -92,7 +92,7 @@ func TestHangupValues(t *testing.T) {
 		}
 	}
 
-	powerCut := func(b *virtualBench) {
+	powerCut := func(b *virtualFixture) {
 		b.beginOutage()
 		time.Sleep(11 * time.Second)
 		b.world.Set(func() { b.world.Down = true })
@@ -102,18 +102,18 @@ func TestHangupValues(t *testing.T) {
 		b.endOutage()
 	}
 
-	restartWithoutClose := func(b *virtualBench) {
+	restartWithoutClose := func(b *virtualFixture) {
 		time.Sleep(8 * time.Second) // the next PING is due in a second
 		b.world.Set(func() { b.world.Down = true })
 		b.world.Cut()
 		restart(3 * time.Second)(b)
 	}
 
-	remove := func(b *virtualBench) {
+	remove := func(b *virtualFixture) {
 		b.world.Publisher.EndPeer(identity.NodeID{1}, session.CloseError{Code: session.CodeRemoved})
 	}
 
-	deny := func(b *virtualBench) {
+	deny := func(b *virtualFixture) {
 		b.beginOutage()
 		time.Sleep(time.Minute)
 		b.world.Update(labOwner(profile.Rule{Allow: []identity.NodeID{{9}}}).Policy)
@@ -122,7 +122,7 @@ func TestHangupValues(t *testing.T) {
 
 	for _, c := range []struct {
 		fault   string
-		happen  func(*virtualBench)
+		happen  func(*virtualFixture)
 		hangsUp string // the hangup settings under which the program is hung up
 	}{
 		{"an outage of 8 s", outage(8 * time.Second), ""},
@@ -139,7 +139,7 @@ func TestHangupValues(t *testing.T) {
 	} {
 		for _, value := range []client.Hangup{"outage", client.HangupReplug, client.HangupNever} {
 			t.Run(c.fault+" with "+string(value), func(t *testing.T) {
-				onVirtualBench(t, tcpPortWith(value), func(t *testing.T, b *virtualBench) {
+				onVirtualFixture(t, tcpPortWith(value), func(t *testing.T, b *virtualFixture) {
 					program := b.connectForLong()
 					defer program.Close()
 
@@ -160,7 +160,7 @@ func TestHangupValues(t *testing.T) {
 }
 
 func TestReplugHangsUpOnce(t *testing.T) {
-	onVirtualBench(t, tcpPortWith(client.HangupReplug), func(t *testing.T, b *virtualBench) {
+	onVirtualFixture(t, tcpPortWith(client.HangupReplug), func(t *testing.T, b *virtualFixture) {
 		first := b.connectForLong()
 		b.world.Unplug()
 		time.Sleep(3 * time.Second)
@@ -183,7 +183,7 @@ func TestNeverDeliversNoLateCommand(t *testing.T) {
 	const latest = session.UnackedDeadAfter + session.DefaultHold
 	for _, startsInOutage := range []bool{false, true} {
 		for length := 5; length <= 50; length += 5 {
-			onVirtualBench(t, tcpPortWith(client.HangupNever), func(t *testing.T, b *virtualBench) {
+			onVirtualFixture(t, tcpPortWith(client.HangupNever), func(t *testing.T, b *virtualFixture) {
 				if startsInOutage {
 					b.beginOutage()
 				}
@@ -220,7 +220,7 @@ func TestNeverDeliversNoLateCommand(t *testing.T) {
 }
 
 func TestNeverDoesNotBlockAfterHold(t *testing.T) {
-	onVirtualBench(t, tcpPortWith(client.HangupNever), func(t *testing.T, b *virtualBench) {
+	onVirtualFixture(t, tcpPortWith(client.HangupNever), func(t *testing.T, b *virtualFixture) {
 		program := b.connectForLong()
 		defer program.Close()
 
@@ -251,7 +251,7 @@ func TestNeverDoesNotBlockAfterHold(t *testing.T) {
 }
 
 func TestNeverDoesNotTakeBusyDevice(t *testing.T) {
-	onVirtualBench(t, tcpPortWith(client.HangupNever), func(t *testing.T, b *virtualBench) {
+	onVirtualFixture(t, tcpPortWith(client.HangupNever), func(t *testing.T, b *virtualFixture) {
 		program := b.connectForLong()
 		defer program.Close()
 		b.beginOutage()
@@ -272,7 +272,7 @@ func TestNeverDoesNotTakeBusyDevice(t *testing.T) {
 }
 
 func TestLongWaitEndsWithItsProgram(t *testing.T) {
-	onVirtualBench(t, tcpPortWith(client.HangupNever), func(t *testing.T, b *virtualBench) {
+	onVirtualFixture(t, tcpPortWith(client.HangupNever), func(t *testing.T, b *virtualFixture) {
 		program := b.connectForLong()
 		b.beginOutage()
 		time.Sleep(time.Minute)
@@ -297,7 +297,7 @@ func TestQueuedClientsShareOneHoldTime(t *testing.T) {
 	rfc2217 := client.AttachmentSpec{Device: "lab", RFC2217: "127.0.0.1:0", Hangup: client.HangupNever}
 	for _, spec := range []client.AttachmentSpec{tcpPortWith(client.HangupNever), rfc2217} {
 		for _, scripts := range []int{5, 12, 22, 35} {
-			onVirtualBench(t, spec, func(t *testing.T, b *virtualBench) {
+			onVirtualFixture(t, spec, func(t *testing.T, b *virtualFixture) {
 				b.beginOutage()
 				for i := range scripts {
 					script := b.connect()
@@ -335,7 +335,7 @@ func TestNeverRestoresSettings(t *testing.T) {
 	rule := profile.Rule{Line: line.Settings{Baud: 9600, DataBits: 8}}
 	spec := client.AttachmentSpec{Device: "lab", RFC2217: "127.0.0.1:0", Hangup: client.HangupNever}
 	for _, startsInOutage := range []bool{false, true} {
-		onVirtualBenchWith(t, rule, spec, func(t *testing.T, b *virtualBench) {
+		onVirtualFixtureWith(t, rule, spec, func(t *testing.T, b *virtualFixture) {
 			if startsInOutage {
 				b.beginOutage()
 			}
@@ -371,7 +371,7 @@ func TestNeverRestoresSettings(t *testing.T) {
 }
 
 func TestSuggestedHangup(t *testing.T) {
-	onVirtualBench(t, anyTCPPort, func(t *testing.T, b *virtualBench) {
+	onVirtualFixture(t, anyTCPPort, func(t *testing.T, b *virtualFixture) {
 		want := func(when string, want use.Hangup) {
 			t.Helper()
 			time.Sleep(5 * time.Second)
@@ -408,12 +408,12 @@ func TestSuggestedHangup(t *testing.T) {
 // A PTY with hangup "never" is still waiting after its hold time when the agent restarts. The new agent must not
 // take the device from another client, or deliver data written during the wait.
 func TestLongWaitOfPTYSurvivesRestart(t *testing.T) {
-	for name, restart := range map[string]func(*restartBench){
-		"restart": (*restartBench).restart,
-		"crash":   func(r *restartBench) { r.crash(same) },
+	for name, restart := range map[string]func(*restartFixture){
+		"restart": (*restartFixture).restart,
+		"crash":   func(r *restartFixture) { r.crash(same) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRestartBench(t)
+			r := newRestartFixture(t)
 			r.spec.Hangup = client.HangupNever
 			r.hold = 100 * time.Millisecond
 			r.reach(false)

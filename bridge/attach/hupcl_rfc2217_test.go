@@ -40,14 +40,14 @@ func TestHUPCLOfRFC2217(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			spec := client.AttachmentSpec{Device: "lab", RFC2217: "127.0.0.1:0", Busy: c.busy}
-			onVirtualBenchWith(t, c.rule, spec, func(t *testing.T, b *virtualBench) {
+			onVirtualFixtureWith(t, c.rule, spec, func(t *testing.T, b *virtualFixture) {
 				var conn net.Conn
 				for step := range strings.FieldsSeq(c.steps + " pause") {
 					switch step {
 					case "open":
 						conn = b.connect()
 						mustWrite(t, conn, []byte(willComPort))
-						hears(t, conn, "\xff\xfa\x2c\x6b") // NOTIFY-MODEMSTATE
+						readUntil(t, conn, "\xff\xfa\x2c\x6b") // NOTIFY-MODEMSTATE
 					case "telnet":
 						conn = b.connect()
 						mustWrite(t, conn, []byte("\xff\xfc\x2cx")) // WONT COM-PORT

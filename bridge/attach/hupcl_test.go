@@ -17,26 +17,26 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// linesBench is a restartBench whose device has modem lines. The owner starts out unreachable.
-type linesBench struct {
-	*restartBench
+// linesFixture is a restartFixture whose device has modem lines. The owner starts out unreachable.
+type linesFixture struct {
+	*restartFixture
 	port *stampedPort
 }
 
-func newLinesBench(t *testing.T, rule profile.Rule) linesBench {
-	r, port := newRestartBenchAt(t, rule)
-	return linesBench{r, port}
+func newLinesFixture(t *testing.T, rule profile.Rule) linesFixture {
+	r, port := newRestartFixtureAt(t, rule)
+	return linesFixture{r, port}
 }
 
 // use opens the PTY, and waits until a byte has reached the stick.
-func (b linesBench) use() *os.File {
+func (b linesFixture) use() *os.File {
 	b.t.Helper()
 	app := b.open()
 	b.writes(app)
 	return app
 }
 
-func (b linesBench) writes(app *os.File) {
+func (b linesFixture) writes(app *os.File) {
 	b.t.Helper()
 	arrived := func() (n int) {
 		for _, s := range b.port.all() {
@@ -50,7 +50,7 @@ func (b linesBench) writes(app *os.File) {
 }
 
 // closes closes the PTY, and waits until the session is over.
-func (b linesBench) closes(app *os.File) {
+func (b linesFixture) closes(app *os.File) {
 	b.t.Helper()
 	_ = app.Close()
 	// The limit must be under 15 s: at that point the consumer drops undelivered data and becomes ready anyway.
@@ -59,7 +59,7 @@ func (b linesBench) closes(app *os.File) {
 }
 
 // wantLines checks the sequence of DTR and RTS changes since the port was opened.
-func (b linesBench) wantLines(when string, want ...string) {
+func (b linesFixture) wantLines(when string, want ...string) {
 	b.t.Helper()
 	var have []string
 	for _, happened := range b.port.Happened() {
@@ -84,7 +84,7 @@ func TestHUPCL(t *testing.T) {
 		{"RTS fixed", profile.Rule{Kind: "board", RTS: line.DriveOff}, []string{"none", "dtr", "none"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			b := newLinesBench(t, tt.rule)
+			b := newLinesFixture(t, tt.rule)
 			b.reach(true)
 
 			first, second := b.use(), b.use()
@@ -104,7 +104,7 @@ func TestHUPCL(t *testing.T) {
 
 // TestHUPCLOnlyAtAClose: an outage, a restart, a kill, a hang-up and a detach leave the lines alone.
 func TestHUPCLOnlyAtAClose(t *testing.T) {
-	b := newLinesBench(t, profile.Rule{Kind: "board"})
+	b := newLinesFixture(t, profile.Rule{Kind: "board"})
 	b.reach(true)
 	app := b.use()
 
@@ -138,9 +138,9 @@ func TestHUPCLOnlyAtAClose(t *testing.T) {
 // A program opens the PTY at 1200 baud and closes it (the Arduino reset) before the consumer has learned the
 // device's capabilities. The modem lines must still drop.
 func TestHUPCLBeforeSession(t *testing.T) {
-	for name, meanwhile := range map[string]func(linesBench){"at once": func(linesBench) {}, "after a restart": linesBench.restart} {
+	for name, meanwhile := range map[string]func(linesFixture){"at once": func(linesFixture) {}, "after a restart": linesFixture.restart} {
 		t.Run(name, func(t *testing.T) {
-			b := newLinesBench(t, profile.Rule{Kind: "board"})
+			b := newLinesFixture(t, profile.Rule{Kind: "board"})
 			app := b.open()
 			setBaud(t, app, 1200)
 			_ = app.Close()
@@ -160,7 +160,7 @@ func TestHUPCLBeforeSession(t *testing.T) {
 // Some programs, such as picocom, set HUPCL themselves. This must not change modem lines that the rule sets to a
 // fixed state.
 func TestHUPCLOfAnApplication(t *testing.T) {
-	b := newLinesBench(t, profile.Rule{DTR: line.DriveOn, RTS: line.DriveOn})
+	b := newLinesFixture(t, profile.Rule{DTR: line.DriveOn, RTS: line.DriveOn})
 	b.reach(true)
 	app := b.use()
 	editTTY(t, app, func(s *unix.Termios) { s.Cflag |= unix.HUPCL })

@@ -16,7 +16,7 @@ import (
 // old commands after an outage.
 func TestKindOfRule(t *testing.T) {
 	const stale = 50 * time.Millisecond
-	b := newBenchOf(t, 0, profile.Rule{Kind: "zwave"}, profile.Profile{Name: "zwave", Kind: "zwave", MaxStale: stale})
+	b := newFixtureOf(t, 0, profile.Rule{Kind: "zwave"}, profile.Profile{Name: "zwave", Kind: "zwave", MaxStale: stale})
 	link := filepath.Join(t.TempDir(), "tty")
 	if _, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: link}}, attach.Requester{}); err != nil {
 		t.Fatal(err)

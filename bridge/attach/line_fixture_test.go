@@ -28,9 +28,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// lineWorld has an owner with one device, a registry, and consumers with real PTYs. The device records the line
+// lineFixture has an owner with one device, a registry, and consumers with real PTYs. The device records the line
 // settings of each byte. It runs in real time, since synctest cannot wait for a PTY.
-type lineWorld struct {
+type lineFixture struct {
 	t       *testing.T
 	log     lockedBuffer
 	rule    profile.Rule
@@ -51,9 +51,9 @@ type lineWorld struct {
 	got       []line.Settings
 }
 
-func newLineWorld(t *testing.T, rule profile.Rule) *lineWorld {
+func newLineFixture(t *testing.T, rule profile.Rule) *lineFixture {
 	rule.Match, rule.Name, rule.Hold = profile.Match{VID: bridgetest.Zwave.Hardware.VID}, "lab", longHold
-	w := &lineWorld{t: t, rule: rule, rescan: make(chan struct{}, 1), watchers: map[chan struct{}]bool{}}
+	w := &lineFixture{t: t, rule: rule, rescan: make(chan struct{}, 1), watchers: map[chan struct{}]bool{}}
 	w.startOwner()
 	t.Cleanup(func() {
 		w.stopOwner()
@@ -64,12 +64,12 @@ func newLineWorld(t *testing.T, rule profile.Rule) *lineWorld {
 	return w
 }
 
-func (w *lineWorld) logger(node string) *slog.Logger {
+func (w *lineFixture) logger(node string) *slog.Logger {
 	return slog.New(slog.NewTextHandler(&w.log, nil)).With("at", node)
 }
 
 // change calls f with w.mu held, and notifies the consumers.
-func (w *lineWorld) change(f func()) {
+func (w *lineFixture) change(f func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	f()
@@ -85,8 +85,8 @@ func signal(c chan struct{}) {
 	}
 }
 
-// look calls f with w.mu held and returns its result.
-func look[T any](w *lineWorld, f func() T) T {
+// withLock calls f with w.mu held and returns its result.
+func withLock[T any](w *lineFixture, f func() T) T {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return f()
@@ -105,7 +105,7 @@ func returns[T comparable](want T, f func() T) func() error {
 // stickPort is a fake port that records the line settings of each byte. Every open creates a new one.
 type stickPort struct {
 	*bridgetest.Port
-	w *lineWorld
+	w *lineFixture
 }
 
 func (p *stickPort) Write(b []byte) (int, error) { return p.TryWrite(b) }
@@ -122,10 +122,10 @@ func (p *stickPort) TryWrite(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (w *lineWorld) ports() publish.Ports {
+func (w *lineFixture) ports() publish.Ports {
 	return publish.Ports{
 		Discover: func() ([]profile.Candidate, error) {
-			if look(w, func() bool { return w.unplugged }) {
+			if withLock(w, func() bool { return w.unplugged }) {
 				return nil, nil
 			}
 			return []profile.Candidate{bridgetest.Zwave}, nil
@@ -140,7 +140,7 @@ func (w *lineWorld) ports() publish.Ports {
 			}
 		},
 		Open: func(spec publish.PortSpec) (publish.Port, error) {
-			if delay := look(w, func() func() { return w.slowOpen }); delay != nil {
+			if delay := withLock(w, func() func() { return w.slowOpen }); delay != nil {
 				delay()
 			}
 
@@ -156,7 +156,7 @@ func (w *lineWorld) ports() publish.Ports {
 	}
 }
 
-func (w *lineWorld) startOwner() {
+func (w *lineFixture) startOwner() {
 	published := make(chan struct{}, 1)
 	p := publish.New(publish.Config{
 		Policy: profile.Policy{Rules: []profile.Rule{w.rule}}, Ports: w.ports(), Logger: w.logger("owner"),
@@ -183,12 +183,12 @@ func (w *lineWorld) startOwner() {
 	}
 }
 
-func (w *lineWorld) stopOwner() {
+func (w *lineFixture) stopOwner() {
 	w.change(func() { w.publisher = nil })
 	w.endNode()
 }
 
-func (w *lineWorld) setCut(cut bool) {
+func (w *lineFixture) setCut(cut bool) {
 	w.change(func() {
 		w.cut = cut
 		for _, s := range w.streams {
@@ -198,7 +198,7 @@ func (w *lineWorld) setCut(cut bool) {
 	})
 }
 
-func (w *lineWorld) setUnplugged(unplugged bool) {
+func (w *lineFixture) setUnplugged(unplugged bool) {
 	w.change(func() {
 		if w.unplugged = unplugged; unplugged && w.port != nil {
 			w.port.Unplug(bridgetest.ErrUnplugged)
@@ -209,7 +209,7 @@ func (w *lineWorld) setUnplugged(unplugged bool) {
 
 // consumer is a host with one PTY attachment and at most one program.
 type consumer struct {
-	w      *lineWorld
+	w      *lineFixture
 	id     identity.NodeID
 	spec   client.AttachmentSpec
 	files  *memFiles // nil if there is no keeper
@@ -222,7 +222,7 @@ type consumer struct {
 	master   int      // cached file descriptor of the PTY master
 }
 
-func (w *lineWorld) consumer(n byte, settings line.Settings, keeper bool) *consumer {
+func (w *lineFixture) consumer(n byte, settings line.Settings, keeper bool) *consumer {
 	link := filepath.Join(w.t.TempDir(), "tty")
 	c := &consumer{w: w, id: identity.NodeID{n}, spec: client.AttachmentSpec{Device: "lab", Line: settings, PTY: client.File{Link: link}}, stored: []byte("{}")}
 	if keeper {
@@ -246,7 +246,7 @@ func (c *consumer) config() attach.Config {
 	return attach.Config{
 		Hold: longHold, Logger: w.logger(fmt.Sprint("consumer ", c.id[0])),
 		Resolve: func(context.Context, string) (use.Target, error) {
-			owner := look(w, func() *publish.Publisher { return w.publisher })
+			owner := withLock(w, func() *publish.Publisher { return w.publisher })
 			inUse := owner != nil && len(owner.Sessions()) > 0 // the registry entry updates too slowly for these tests
 
 			w.mu.Lock()
@@ -264,8 +264,8 @@ func (c *consumer) config() attach.Config {
 		},
 		Watch: func() (<-chan struct{}, func()) {
 			watcher := make(chan struct{}, 1)
-			look(w, func() any { w.watchers[watcher] = true; return nil })
-			return watcher, func() { look(w, func() any { delete(w.watchers, watcher); return nil }) }
+			withLock(w, func() any { w.watchers[watcher] = true; return nil })
+			return watcher, func() { withLock(w, func() any { delete(w.watchers, watcher); return nil }) }
 		},
 		Dial: func(context.Context, identity.NodeID) (net.Conn, error) {
 			w.mu.Lock()
@@ -279,7 +279,7 @@ func (c *consumer) config() attach.Config {
 			w.serve(y, c.id)
 			return x, nil
 		},
-		Opened: func(string, use.Target) { look(w, func() int { c.begun++; return 0 }) },
+		Opened: func(string, use.Target) { withLock(w, func() int { c.begun++; return 0 }) },
 		OnMemory: func(m attach.Memory) {
 			w.mu.Lock()
 			defer w.mu.Unlock()
@@ -463,10 +463,10 @@ func (c *consumer) write() {
 }
 
 // take waits until the device has received n bytes, then returns and clears the settings recorded for each byte.
-func (w *lineWorld) take(n int) []line.Settings {
+func (w *lineFixture) take(n int) []line.Settings {
 	w.t.Helper()
-	wait.For(w.t, "the bytes have reached the stick", returns(true, func() bool { return look(w, func() bool { return len(w.got) >= n }) }))
-	return look(w, func() (got []line.Settings) {
+	wait.For(w.t, "the bytes have reached the stick", returns(true, func() bool { return withLock(w, func() bool { return len(w.got) >= n }) }))
+	return withLock(w, func() (got []line.Settings) {
 		got, w.got = w.got, nil
 		return got
 	})

@@ -35,9 +35,9 @@ func TestLineHistories(t *testing.T) {
 	playing.Wait()
 }
 
-// history combines a lineWorld with a model of the expected line settings.
+// history combines a lineFixture with a model of the expected line settings.
 type history struct {
-	*lineWorld
+	*lineFixture
 	random  *rand.Rand
 	frame   line.Settings // the device's data bits and parity
 	all     []*consumer
@@ -51,7 +51,7 @@ type history struct {
 func newHistory(t *testing.T, seed uint64) *history {
 	h := &history{random: rand.New(rand.NewPCG(seed, 0)), set: map[*consumer]line.Settings{}}
 	h.frame = mustParse(t, pick(h, "1n81", "1n81", "1e71"))
-	h.lineWorld = newLineWorld(t, profile.Rule{Line: h.anyLine(), Busy: pick(h, profile.BusyKick, profile.BusyShare)})
+	h.lineFixture = newLineFixture(t, profile.Rule{Line: h.anyLine(), Busy: pick(h, profile.BusyKick, profile.BusyShare)})
 	h.old = h.random.IntN(3) == 0
 	h.tell("rule %v, busy %v, owner without RuleLine %v", h.rule.Line, h.rule.Busy, h.old)
 	for n := range byte(2) {
@@ -169,7 +169,7 @@ func (h *history) begin(c *consumer) {
 		h.now, h.chosen = cmp.Or(own, h.rule.Line), !own.IsZero()
 	}
 
-	begun := func() int { return look(h.lineWorld, func() int { return c.begun }) }
+	begun := func() int { return withLock(h.lineFixture, func() int { return c.begun }) }
 	before := begun()
 	c.app = openTTY(h.t, c.spec.PTY.Link)
 	switch pick(h, "cat", "program", "stty") {
@@ -348,7 +348,7 @@ func (h *history) changeRule(*consumer) {
 	}
 
 	h.tell("the rule has %v now", next)
-	port := func() *stickPort { return look(h.lineWorld, func() *stickPort { return h.port }) }
+	port := func() *stickPort { return withLock(h.lineFixture, func() *stickPort { return h.port }) }
 	before := port()
 	h.rule.Line = next
 	h.publisher.Update(profile.Policy{Rules: []profile.Rule{h.rule}})
@@ -357,7 +357,7 @@ func (h *history) changeRule(*consumer) {
 		wait.For(h.t, "the port was opened again", returns(true, func() bool { return port() != before }))
 	}
 	wait.For(h.t, "line of the rule in the registry", returns(next.String(), func() string {
-		return look(h.lineWorld, func() string { return h.entry.RuleLine })
+		return withLock(h.lineFixture, func() string { return h.entry.RuleLine })
 	}))
 
 	if !h.chosen {
@@ -366,7 +366,7 @@ func (h *history) changeRule(*consumer) {
 	for _, c := range h.all {
 		if c.spec.Line.IsZero() {
 			wait.For(h.t, "the consumer remembers the rule", returns(true, func() bool {
-				return look(h.lineWorld, func() bool { return strings.Contains(string(c.stored), `"`+next.String()+`"`) })
+				return withLock(h.lineFixture, func() bool { return strings.Contains(string(c.stored), `"`+next.String()+`"`) })
 			}))
 		}
 	}

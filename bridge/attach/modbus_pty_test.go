@@ -17,7 +17,7 @@ import (
 )
 
 // modbusPTY returns the path of a PTY with default settings.
-func (b *bench) modbusPTY() string {
+func (b *fixture) modbusPTY() string {
 	b.t.Helper()
 	s, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: filepath.Join(b.t.TempDir(), "tty")}}, attach.Requester{})
 	if err != nil {
@@ -26,7 +26,7 @@ func (b *bench) modbusPTY() string {
 	return s.Where
 }
 
-func (b *bench) hasProblem(code problem.Code) {
+func (b *fixture) hasProblem(code problem.Code) {
 	b.t.Helper()
 	wait.Until(b.t, "problem "+string(code), func() bool {
 		return slices.ContainsFunc(b.attacher.Diagnose(), func(p problem.Problem) bool { return p.Code == code })
@@ -43,7 +43,7 @@ func unreadBytes(tty *os.File) (n uint32) {
 // A program that never flushes its input times out on a slow response. After its next request, it must read the
 // new response and not the late one.
 func TestModbusSlowAnswerOnAPTY(t *testing.T) {
-	b := newModbusBench(t, 20*time.Second)
+	b := newModbusFixture(t, 20*time.Second)
 	app := openTTY(t, b.modbusPTY())
 	b.passes(app, readOf(1), b.stick, readOf(1))
 	<-time.After(time.Second) // longer than the response time allowed on other attachment kinds
@@ -59,7 +59,7 @@ func TestModbusSlowAnswerOnAPTY(t *testing.T) {
 }
 
 func TestModbusTwoProgramsOnAPTY(t *testing.T) {
-	b := newModbusBench(t, 10*time.Millisecond)
+	b := newModbusFixture(t, 10*time.Millisecond)
 	path := b.modbusPTY()
 	programs := []*os.File{openTTY(t, path), openTTY(t, path)}
 	for i := range 6 {
@@ -72,8 +72,8 @@ func TestModbusTwoProgramsOnAPTY(t *testing.T) {
 
 func TestModbusMixedUp(t *testing.T) {
 	t.Run("RTU that looks like Modbus TCP", func(t *testing.T) {
-		b := newModbusBench(t, 9*time.Second)
-		address := b.patient(client.AttachmentSpec{Modbus: anyPort})
+		b := newModbusFixture(t, 9*time.Second)
+		address := b.attachWithLongTimeout(client.AttachmentSpec{Modbus: anyPort})
 		conn := b.dial(address)
 		b.passes(conn, modbus.Seal([]byte{1, 3, 0, 0, 0, 2}), nil, nil)
 		b.isClosed("a client that speaks RTU", conn)
@@ -83,8 +83,8 @@ func TestModbusMixedUp(t *testing.T) {
 		b.passes(b.stick, valueOf(1), conn, modbus.TCP(1, valueOf(1)))
 	})
 	t.Run("Modbus TCP at a port for RTU", func(t *testing.T) {
-		b := newModbusBench(t, 9*time.Second)
-		conn := b.dial(b.patient(client.AttachmentSpec{TCP: anyPort}))
+		b := newModbusFixture(t, 9*time.Second)
+		conn := b.dial(b.attachWithLongTimeout(client.AttachmentSpec{TCP: anyPort}))
 		b.passes(conn, modbus.TCP(1, readOf(1)), nil, nil)
 		b.hasProblem(problem.ModbusMixedUp)
 	})

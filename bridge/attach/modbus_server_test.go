@@ -21,7 +21,7 @@ func TestModbusServerGetsNoAbandonedWrite(t *testing.T) {
 	}
 	defer listener.Close()
 
-	b := newBench(t, 0)
+	b := newFixture(t, 0)
 	b.publisher.Update(profile.Policy{Rules: []profile.Rule{{
 		Match: profile.Match{Path: "modbus://" + listener.Addr().String()}, Name: "lab", Modbus: profile.Modbus{Timeout: 20 * time.Second},
 	}}})
@@ -42,9 +42,9 @@ func TestModbusServerGetsNoAbandonedWrite(t *testing.T) {
 	}
 	writeOf := func(address byte) []byte { return modbus.Seal([]byte{1, 6, 0, address, 0, 1}) }
 
-	address := b.patient(client.AttachmentSpec{Modbus: anyPort})
+	address := b.attachWithLongTimeout(client.AttachmentSpec{Modbus: anyPort})
 	reader, retrier, leaver := b.dial(address), b.dial(address), b.dial(address)
-	rtuLeaver := b.dial(b.patient(client.AttachmentSpec{TCP: anyPort}))
+	rtuLeaver := b.dial(b.attachWithLongTimeout(client.AttachmentSpec{TCP: anyPort}))
 	b.passes(reader, modbus.TCP(1, readOf(1)), nil, nil)
 	slowRead := receives(readOf(1))
 

@@ -17,12 +17,12 @@ import (
 
 const anyPort = "127.0.0.1:0"
 
-func newModbusBench(t *testing.T, timeout time.Duration) *bench {
-	return newBenchOf(t, 0, profile.Rule{Protocol: profile.ProtocolModbus, Modbus: profile.Modbus{Timeout: timeout}})
+func newModbusFixture(t *testing.T, timeout time.Duration) *fixture {
+	return newFixtureOf(t, 0, profile.Rule{Protocol: profile.ProtocolModbus, Modbus: profile.Modbus{Timeout: timeout}})
 }
 
-// patient attaches the device with an answer_within that is long enough for a heavily loaded test machine.
-func (b *bench) patient(spec client.AttachmentSpec) string {
+// attachWithLongTimeout attaches the device with an answer_within that is long enough for a heavily loaded test machine.
+func (b *fixture) attachWithLongTimeout(spec client.AttachmentSpec) string {
 	b.t.Helper()
 	spec.Device, spec.AnswerWithin = "lab", client.Duration(9*time.Second)
 	s, err := b.attacher.Attach(spec, attach.Requester{})
@@ -33,7 +33,7 @@ func (b *bench) patient(spec client.AttachmentSpec) string {
 }
 
 // passes writes sent to one end, and checks that want can be read from the other.
-func (b *bench) passes(to io.Writer, sent []byte, from io.Reader, want []byte) {
+func (b *fixture) passes(to io.Writer, sent []byte, from io.Reader, want []byte) {
 	b.t.Helper()
 	if _, err := to.Write(sent); err != nil {
 		b.t.Fatal(err)
@@ -47,8 +47,8 @@ func readOf(address byte) []byte  { return modbus.Seal([]byte{1, 3, 0, address, 
 func valueOf(address byte) []byte { return modbus.Seal([]byte{1, 3, 2, 0, address}) }
 
 func TestModbusTCPClients(t *testing.T) {
-	b := newModbusBench(t, 9*time.Second)
-	address := b.patient(client.AttachmentSpec{Modbus: anyPort, MaxClients: 2})
+	b := newModbusFixture(t, 9*time.Second)
+	address := b.attachWithLongTimeout(client.AttachmentSpec{Modbus: anyPort, MaxClients: 2})
 	one, two := b.dial(address), b.dial(address)
 	b.isClosed("a client above max_clients", b.dial(address))
 
@@ -67,20 +67,20 @@ func TestModbusTCPClients(t *testing.T) {
 }
 
 func TestModbusTCPExceptions(t *testing.T) {
-	gets := func(b *bench, conn net.Conn, request []byte, code byte) {
+	gets := func(b *fixture, conn net.Conn, request []byte, code byte) {
 		b.passes(conn, modbus.TCP(1, request), conn, modbus.TCP(1, modbus.Exception(request, code)))
 	}
 
 	t.Run("silent unit, and read_only", func(t *testing.T) {
-		b := newModbusBench(t, 10*time.Millisecond)
-		conn := b.dial(b.patient(client.AttachmentSpec{Modbus: anyPort, ReadOnly: true}))
+		b := newModbusFixture(t, 10*time.Millisecond)
+		conn := b.dial(b.attachWithLongTimeout(client.AttachmentSpec{Modbus: anyPort, ReadOnly: true}))
 		gets(b, conn, modbus.Seal([]byte{1, 6, 0, 0, 0, 1}), modbus.IllegalFunction)
 		gets(b, conn, readOf(1), modbus.NoAnswer)
 		b.passes(io.Discard, nil, b.stick, readOf(1))
 	})
 
 	t.Run("owner away", func(t *testing.T) {
-		b := newModbusBench(t, 0)
+		b := newModbusFixture(t, 0)
 		b.mu.Lock()
 		b.down = true
 		b.mu.Unlock()
@@ -89,19 +89,19 @@ func TestModbusTCPExceptions(t *testing.T) {
 	})
 
 	t.Run("no bus", func(t *testing.T) {
-		b := newBench(t, 0)
+		b := newFixture(t, 0)
 		holder := b.dial(b.listen(""))
-		b.says(holder, "before")
-		conn := b.dial(b.patient(client.AttachmentSpec{Modbus: anyPort}))
+		b.sendToDevice(holder, "before")
+		conn := b.dial(b.attachWithLongTimeout(client.AttachmentSpec{Modbus: anyPort}))
 		gets(b, conn, readOf(1), modbus.PathUnavailable)
 		gets(b, conn, readOf(2), modbus.PathUnavailable)
-		b.says(holder, "after")
+		b.sendToDevice(holder, "after")
 	})
 }
 
 func TestModbusOnASharedPort(t *testing.T) {
-	b := newModbusBench(t, 9*time.Second)
-	address := b.patient(client.AttachmentSpec{TCP: anyPort, Busy: profile.BusyShare, ReadOnly: true})
+	b := newModbusFixture(t, 9*time.Second)
+	address := b.attachWithLongTimeout(client.AttachmentSpec{TCP: anyPort, Busy: profile.BusyShare, ReadOnly: true})
 	one, two := b.dial(address), b.dial(address)
 	b.passes(one, readOf(1), b.stick, readOf(1))
 	write := modbus.Seal([]byte{1, 6, 0, 0, 0, 1})
@@ -115,8 +115,8 @@ func TestModbusOnASharedPort(t *testing.T) {
 // A Modbus bus keeps its own baud rate, but the RFC 2217 server must still confirm the requested one, or pyserial
 // fails.
 func TestModbusOverRFC2217(t *testing.T) {
-	b := newModbusBench(t, 9*time.Second)
-	conn := b.dial(b.patient(client.AttachmentSpec{RFC2217: anyPort}))
+	b := newModbusFixture(t, 9*time.Second)
+	conn := b.dial(b.attachWithLongTimeout(client.AttachmentSpec{RFC2217: anyPort}))
 	offer, setBaud := []byte{255, 251, 44}, []byte{255, 250, 44, 1, 0, 0, 0x25, 0x80, 255, 240}
 	b.passes(conn, slices.Concat(offer, setBaud, readOf(1)), b.stick, readOf(1))
 	var got []byte

@@ -11,13 +11,13 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 )
 
-func onUSBBus(t *testing.T, test func(*testing.T, *usbWorld)) {
-	inUSBWorld(t, profile.Rule{Protocol: profile.ProtocolModbus, Hold: time.Minute}, bridgetest.Pinned, test)
+func onUSBBus(t *testing.T, test func(*testing.T, *usbFixture)) {
+	withUSBFixture(t, profile.Rule{Protocol: profile.ProtocolModbus, Hold: time.Minute}, bridgetest.Pinned, test)
 }
 
 // polls sends a read request, checks that it is the next thing the device receives, and checks that the response
 // arrives.
-func (w *usbWorld) polls(t *testing.T, address byte) {
+func (w *usbFixture) polls(t *testing.T, address byte) {
 	t.Helper()
 	mustWrite(t, w.tty(), readOf(address))
 	wantRead(t, w.port().ToDevice, readOf(address))
@@ -28,7 +28,7 @@ func (w *usbWorld) polls(t *testing.T, address byte) {
 // A program sets line settings that differ from the rule's, and toggles RTS around each request during an outage.
 // The bus must keep its settings and modem lines, and get none of the old requests.
 func TestModbusOverUSB(t *testing.T) {
-	onUSBBus(t, func(t *testing.T, w *usbWorld) {
+	onUSBBus(t, func(t *testing.T, w *usbFixture) {
 		tty := w.tty()
 		tty.open()
 		tty.tcsetattr(line.Settings{Baud: 9600, DataBits: 8})
@@ -57,7 +57,7 @@ func TestModbusOverUSB(t *testing.T) {
 // During an outage, a second program's request is queued behind the data of one that has closed. Neither request
 // may reach the device late.
 func TestModbusRequestBehindAClosedProgram(t *testing.T) {
-	onUSBBus(t, func(t *testing.T, w *usbWorld) {
+	onUSBBus(t, func(t *testing.T, w *usbFixture) {
 		tty := w.tty()
 		w.Set(func() { w.Down = true })
 		for i := range byte(2) {

@@ -22,7 +22,7 @@ import (
 // Another program on the owner has locked the tty. TCP and RFC 2217 clients are refused immediately, while a
 // program on a PTY waits and gets the device once it is free. The attachment's status gives the reason.
 func TestPortInUse(t *testing.T) {
-	b := newBench(t, 0)
+	b := newFixture(t, 0)
 	first := openTTY(t, b.path)
 	if err := unix.Flock(int(first.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		t.Fatalf("lock the port, which the agent should not have opened yet: %v", err)

@@ -15,7 +15,7 @@ import (
 // A program closes and reopens the PTY while the owner is unreachable. Its own old session must not cause it to be
 // refused as busy.
 func TestReopenedWhileAway(t *testing.T) {
-	b := newBench(t, 0)
+	b := newFixture(t, 0)
 	b.publisher.Update(profile.Policy{Rules: []profile.Rule{{Match: profile.Match{Path: b.path}, Name: "lab", Busy: profile.BusyRefuse}}})
 	link := filepath.Join(t.TempDir(), "tty")
 	if _, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: link}}, attach.Requester{}); err != nil {

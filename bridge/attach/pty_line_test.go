@@ -26,7 +26,7 @@ func (c *consumer) wantByteAt(want line.Settings) {
 // the rule's settings, unless a program has set its own.
 func TestGuessedLine(t *testing.T) {
 	rule := mustParse(t, "9600n81")
-	w := newLineWorld(t, profile.Rule{Line: rule, Busy: profile.BusyShare})
+	w := newLineFixture(t, profile.Rule{Line: rule, Busy: profile.BusyShare})
 	w.setCut(true)
 	setter, idle := w.consumer(1, line.Settings{}, false), w.consumer(2, line.Settings{}, false)
 	idle.awaitShown(line.Default())
@@ -35,7 +35,7 @@ func TestGuessedLine(t *testing.T) {
 	w.setCut(false)
 	setter.wantByteAt(line.Default())
 	idle.awaitShown(rule)
-	if s := idle.status(); s.State != use.Ready || look(w, func() int { return idle.begun }) > 0 {
+	if s := idle.status(); s.State != use.Ready || withLock(w, func() int { return idle.begun }) > 0 {
 		t.Errorf("status of the idle consumer = %+v, want ready without ever opening a session", s)
 	}
 }
@@ -44,14 +44,14 @@ func TestGuessedLine(t *testing.T) {
 // rule's settings from its first session that requests none.
 func TestRuleOfOldOwner(t *testing.T) {
 	rule, left := mustParse(t, "9600n81"), mustParse(t, "57600n81")
-	w := newLineWorld(t, profile.Rule{Line: rule})
+	w := newLineFixture(t, profile.Rule{Line: rule})
 	w.old = true
 	first := w.consumer(1, left, false)
 	first.app = openTTY(t, first.spec.PTY.Link)
 	first.wantByteAt(left)
 	first.forget()
 	first.awaitNoSession()
-	wait.For(w.t, "line in the registry", returns(left.String(), func() string { return look(w, func() string { return w.entry.Line }) }))
+	wait.For(w.t, "line in the registry", returns(left.String(), func() string { return withLock(w, func() string { return w.entry.Line }) }))
 
 	c := w.consumer(2, line.Settings{}, false)
 	c.awaitShown(left)
@@ -63,7 +63,7 @@ func TestRuleOfOldOwner(t *testing.T) {
 
 // Applying the same settings repeatedly during an outage must not fill the session's control queue.
 func TestManyEqualSettings(t *testing.T) {
-	w := newLineWorld(t, profile.Rule{})
+	w := newLineFixture(t, profile.Rule{})
 	c, set := w.consumer(1, line.Settings{}, false), mustParse(t, "1200n81")
 	w.setCut(true)
 	c.app = openTTY(t, c.spec.PTY.Link)
@@ -81,7 +81,7 @@ func TestManyEqualSettings(t *testing.T) {
 // A program changes the PTY's settings while the previous program's data is still queued. The agent then hangs up
 // and replaces the PTY, which must keep the new settings.
 func TestSetBeforeHangUp(t *testing.T) {
-	w := newLineWorld(t, profile.Rule{})
+	w := newLineFixture(t, profile.Rule{})
 	c, set := w.consumer(1, line.Settings{}, false), mustParse(t, "1200n81")
 	c.app = openTTY(t, c.spec.PTY.Link)
 	c.wantByteAt(line.Default())
@@ -107,7 +107,7 @@ func TestSetBeforeHangUp(t *testing.T) {
 
 // Settings that a program changes while the owner is reopening a replugged device must still be applied.
 func TestSetWhilePortOpens(t *testing.T) {
-	w := newLineWorld(t, profile.Rule{})
+	w := newLineFixture(t, profile.Rule{})
 	c, set := w.consumer(1, line.Settings{}, false), mustParse(t, "1200n81")
 	c.app = openTTY(t, c.spec.PTY.Link)
 	c.wantByteAt(line.Default())
@@ -133,7 +133,7 @@ func TestSetWhilePortOpens(t *testing.T) {
 // On a shared device, the latest settings win. That includes the parity, which a PTY takes from the rule.
 func TestParityOfAnotherConsumer(t *testing.T) {
 	rule, even := mustParse(t, "9600n81"), mustParse(t, "9600e71")
-	w := newLineWorld(t, profile.Rule{Line: rule, Busy: profile.BusyShare})
+	w := newLineFixture(t, profile.Rule{Line: rule, Busy: profile.BusyShare})
 	c, other := w.consumer(1, line.Settings{}, false), w.consumer(2, even, false)
 	c.awaitShown(rule)
 	c.app, other.app = openTTY(t, c.spec.PTY.Link), openTTY(t, other.spec.PTY.Link)

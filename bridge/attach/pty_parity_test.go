@@ -34,7 +34,7 @@ func TestParityProblem(t *testing.T) {
 		{"19200e81", 0, 0, ""},
 		{"19200n81", 0, 0, ""},
 	} {
-		w := newLineWorld(t, profile.Rule{Line: mustParse(t, tt.rule)})
+		w := newLineFixture(t, profile.Rule{Line: mustParse(t, tt.rule)})
 		c := w.consumer(1, line.Settings{}, false)
 		c.awaitShown(mustParse(t, tt.rule))
 		c.app = openTTY(t, c.spec.PTY.Link)
@@ -49,7 +49,7 @@ func TestParityProblem(t *testing.T) {
 // mbpoll restores the terminal settings before it exits. The parity problem must stay visible after that, until
 // the next program uses the PTY.
 func TestParityProblemOutlivesTheProgram(t *testing.T) {
-	w := newLineWorld(t, profile.Rule{})
+	w := newLineFixture(t, profile.Rule{})
 	c := w.consumer(1, line.Settings{}, false)
 	c.app = openTTY(t, c.spec.PTY.Link)
 	c.setsParity(unix.INPCK, 0)

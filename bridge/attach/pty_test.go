@@ -29,8 +29,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// bench has an Attacher and a simulated device on a real PTY, published as "lab". It runs in real time.
-type bench struct {
+// fixture has an Attacher and a simulated device on a real PTY, published as "lab". It runs in real time.
+type fixture struct {
 	t         testing.TB
 	stick     io.ReadWriteCloser
 	path      string // path of the device's tty
@@ -50,11 +50,13 @@ type bench struct {
 // failed to close.
 const longHold = 2 * wait.Limit
 
-// newBench returns a fixture with the given hold time, or longHold if it is 0.
-func newBench(t testing.TB, hold time.Duration) *bench { return newBenchOf(t, hold, profile.Rule{}) }
+// newFixture returns a fixture with the given hold time, or longHold if it is 0.
+func newFixture(t testing.TB, hold time.Duration) *fixture {
+	return newFixtureOf(t, hold, profile.Rule{})
+}
 
-// newBenchOf is like newBench, but publishes the device with the rule r. It overwrites r.Match and r.Name.
-func newBenchOf(t testing.TB, hold time.Duration, r profile.Rule, known ...profile.Profile) *bench {
+// newFixtureOf is like newFixture, but publishes the device with the rule r. It overwrites r.Match and r.Name.
+func newFixtureOf(t testing.TB, hold time.Duration, r profile.Rule, known ...profile.Profile) *fixture {
 	stick, path, err := publish.OpenSimulatedPTY()
 	if err != nil {
 		t.Fatal(err)
@@ -62,7 +64,7 @@ func newBenchOf(t testing.TB, hold time.Duration, r profile.Rule, known ...profi
 
 	hold = cmp.Or(hold, longHold)
 	r.Match, r.Name = profile.Match{Path: path}, "lab"
-	b := &bench{t: t, stick: stick, path: path, states: make(chan registry.State, 1000)}
+	b := &fixture{t: t, stick: stick, path: path, states: make(chan registry.State, 1000)}
 	b.publisher = publish.New(publish.Config{
 		Policy: profile.Policy{Rules: []profile.Rule{r}, Profiles: known},
 		Ports:  publish.Ports{Discover: func() ([]profile.Candidate, error) { return nil, nil }},
@@ -109,7 +111,7 @@ func newBenchOf(t testing.TB, hold time.Duration, r profile.Rule, known ...profi
 }
 
 // run starts the Publisher and the Attacher, and waits until they are ready. They stop when the test ends.
-func (b *bench) run(ctx context.Context, cancel context.CancelFunc, running *sync.WaitGroup) {
+func (b *fixture) run(ctx context.Context, cancel context.CancelFunc, running *sync.WaitGroup) {
 	b.t.Helper()
 	for _, run := range []func(context.Context) error{b.publisher.Run, b.attacher.Run} {
 		running.Go(func() {
@@ -128,22 +130,22 @@ func (b *bench) run(ctx context.Context, cancel context.CancelFunc, running *syn
 
 // released waits until the owner has no session. The limit must be under 15 s: at that point the consumer drops
 // undelivered data and ends the session anyway.
-func (b *bench) released() {
+func (b *fixture) released() {
 	b.t.Helper()
 	wait.Within(b.t, "the owner's sessions to end", 10*time.Second, returns(0, func() int { return len(b.publisher.Sessions()) }))
 }
 
 // await waits until the owner publishes the device in this state.
-func (b *bench) await(want registry.State) {
+func (b *fixture) await(want registry.State) {
 	b.t.Helper()
 	for wait.Receive(b.t, fmt.Sprint("the state ", want), b.states) != want {
 	}
 }
 
-func (b *bench) cut() { b.reach(true, true) }
+func (b *fixture) cut() { b.reach(true, true) }
 
 // reach sets whether the owner is reachable. If cut is true, it also breaks the open streams.
-func (b *bench) reach(up, cut bool) {
+func (b *fixture) reach(up, cut bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.down = !up
@@ -201,7 +203,7 @@ func exchange(t *testing.T, a, b io.ReadWriter, fromA, fromB []byte, while func(
 }
 
 func TestPTYBothWays(t *testing.T) {
-	b := newBench(t, 0)
+	b := newFixture(t, 0)
 	link := filepath.Join(t.TempDir(), "tty")
 	s, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: link}}, attach.Requester{})
 	if err != nil || s.Where != link {
@@ -261,7 +263,7 @@ func TestPTYBothWays(t *testing.T) {
 }
 
 // resumed waits until the session has a stream again.
-func (b *bench) resumed() {
+func (b *fixture) resumed() {
 	wait.Until(b.t, "session has a stream", func() bool {
 		s := b.publisher.Sessions()
 		return len(s) == 1 && s[0].Connected
@@ -269,7 +271,7 @@ func (b *bench) resumed() {
 }
 
 func TestTCPBothWays(t *testing.T) {
-	b := newBench(t, 0)
+	b := newFixture(t, 0)
 	s, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", TCP: "127.0.0.1:0", Busy: profile.BusyRefuse}, attach.Requester{})
 	if err != nil {
 		t.Fatal(err)
@@ -310,7 +312,7 @@ func TestTCPBothWays(t *testing.T) {
 
 // When the hold time expires, the program is hung up, and the link points to a new, working PTY.
 func TestPTYHangUp(t *testing.T) {
-	b := newBench(t, 200*time.Millisecond)
+	b := newFixture(t, 200*time.Millisecond)
 	link := filepath.Join(t.TempDir(), "tty")
 	if _, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: link}}, attach.Requester{}); err != nil {
 		t.Fatal(err)
@@ -340,7 +342,7 @@ func TestPTYHangUp(t *testing.T) {
 // Settings that a program applies to the PTY are forwarded to the device. The next session starts with the same
 // settings.
 func TestPTYLineSettings(t *testing.T) {
-	b := newBench(t, 0)
+	b := newFixture(t, 0)
 	link := filepath.Join(t.TempDir(), "tty")
 	if _, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: link}}, attach.Requester{}); err != nil {
 		t.Fatal(err)
@@ -377,7 +379,7 @@ func setBaud(t testing.TB, tty *os.File, baud uint32) {
 // BenchmarkPTYPingPong is a 16-byte round trip through a PTY, both ends of a
 // session on an in-memory stream, and the stick's PTY.
 func BenchmarkPTYPingPong(bench *testing.B) {
-	b := newBench(bench, 0)
+	b := newFixture(bench, 0)
 	link := filepath.Join(bench.TempDir(), "tty")
 	if _, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: link}}, attach.Requester{}); err != nil {
 		bench.Fatal(err)
@@ -412,7 +414,7 @@ func BenchmarkPTYPingPong(bench *testing.B) {
 
 // Data and settings from before the session opens reach the device in their original order.
 func TestPTYBeforeSession(t *testing.T) {
-	b := newBench(t, 0)
+	b := newFixture(t, 0)
 	link := filepath.Join(t.TempDir(), "tty")
 	if _, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: link}}, attach.Requester{}); err != nil {
 		t.Fatal(err)
@@ -455,7 +457,7 @@ func TestPTYBeforeSession(t *testing.T) {
 
 // Settings take effect even if the program applies them before the agent has noticed that the PTY is open.
 func TestPTYSetAtOnce(t *testing.T) {
-	b := newBench(t, 0)
+	b := newFixture(t, 0)
 	link := filepath.Join(t.TempDir(), "tty")
 	if _, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: link}}, attach.Requester{}); err != nil {
 		t.Fatal(err)
@@ -475,7 +477,7 @@ func TestPTYSetAtOnce(t *testing.T) {
 
 // TestPTYShortOpens: programs that open and close at once, as stty does, do not disturb the next one.
 func TestPTYShortOpens(t *testing.T) {
-	b := newBench(t, 0)
+	b := newFixture(t, 0)
 	link := filepath.Join(t.TempDir(), "tty")
 	if _, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: link}}, attach.Requester{}); err != nil {
 		t.Fatal(err)

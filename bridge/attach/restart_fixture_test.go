@@ -114,9 +114,9 @@ func (m *memFiles) file(i int) *os.File {
 	return nil
 }
 
-// restartBench adds a consumer that can be restarted, and that has one attachment to the device.
-type restartBench struct {
-	*bench
+// restartFixture adds a consumer that can be restarted, and that has one attachment to the device.
+type restartFixture struct {
+	*fixture
 	t     *testing.T
 	files *memFiles
 	spec  client.AttachmentSpec
@@ -152,11 +152,11 @@ func (l *lockedBuffer) String() string {
 	return l.b.String()
 }
 
-func newRestartBench(t *testing.T) *restartBench { return newRestartBenchOf(t, profile.Rule{}) }
+func newRestartFixture(t *testing.T) *restartFixture { return newRestartFixtureOf(t, profile.Rule{}) }
 
-func newRestartBenchOf(t *testing.T, rule profile.Rule) *restartBench {
-	r := &restartBench{
-		bench: newBenchOf(t, 0, rule), t: t, files: &memFiles{t: t, kept: map[string][]*os.File{}}, log: &lockedBuffer{}, hold: longHold,
+func newRestartFixtureOf(t *testing.T, rule profile.Rule) *restartFixture {
+	r := &restartFixture{
+		fixture: newFixtureOf(t, 0, rule), t: t, files: &memFiles{t: t, kept: map[string][]*os.File{}}, log: &lockedBuffer{}, hold: longHold,
 		spec: client.AttachmentSpec{Device: "lab", PTY: client.File{Link: filepath.Join(t.TempDir(), "tty")}},
 	}
 	var over context.CancelFunc
@@ -178,7 +178,7 @@ func newRestartBenchOf(t *testing.T, rule profile.Rule) *restartBench {
 }
 
 // start runs a new Attacher with the attachment r.spec, as a new agent process would.
-func (r *restartBench) start() {
+func (r *restartFixture) start() {
 	r.t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	a := attach.New(attach.Config{
@@ -223,14 +223,14 @@ func (r *restartBench) start() {
 }
 
 // restart stops the agent cleanly and starts it again.
-func (r *restartBench) restart() {
+func (r *restartFixture) restart() {
 	r.t.Helper()
 	r.end()
 	r.start()
 }
 
 // crash simulates a restart after a kill. The new agent gets the record from before the stop, modified by change.
-func (r *restartBench) crash(change func([]byte) []byte) {
+func (r *restartFixture) crash(change func([]byte) []byte) {
 	r.t.Helper()
 	memory := r.files.memory()
 	record := make([]byte, 1<<20)
@@ -251,7 +251,7 @@ func (r *restartBench) crash(change func([]byte) []byte) {
 
 func same(b []byte) []byte { return b }
 
-func (r *restartBench) reach(up bool) {
+func (r *restartFixture) reach(up bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.down = !up
@@ -264,14 +264,14 @@ func (r *restartBench) reach(up bool) {
 	r.streams = nil
 }
 
-func (r *restartBench) open() *os.File {
+func (r *restartFixture) open() *os.File {
 	r.t.Helper()
 	app := openTTY(r.t, r.spec.PTY.Link)
 	r.t.Cleanup(func() { _ = app.Close() })
 	return app
 }
 
-func (r *restartBench) status() use.Status {
+func (r *restartFixture) status() use.Status {
 	r.t.Helper()
 	all := r.attacher.Statuses()
 	if len(all) != 1 {
@@ -280,7 +280,7 @@ func (r *restartBench) status() use.Status {
 	return all[0]
 }
 
-func (r *restartBench) becomes(want use.State) {
+func (r *restartFixture) becomes(want use.State) {
 	r.t.Helper()
 	wait.Until(r.t, "attachment is "+want.String(), func() bool { return r.status().State == want })
 }

@@ -32,15 +32,15 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// pinBench is a real-time fixture whose device has modem lines and echoes its input.
-type pinBench struct {
-	*bench
+// pinFixture is a real-time fixture whose device has modem lines and echoes its input.
+type pinFixture struct {
+	*fixture
 	port *bridgetest.Port
 	gate chan struct{} // if set, everything after OPEN is blocked until gate is closed; guarded by mu
 }
 
-func newPinBench(t *testing.T, one profile.Rule, roundTrip time.Duration) *pinBench {
-	b := &pinBench{bench: &bench{t: t, states: make(chan registry.State, 1000)}, port: bridgetest.NewPort()}
+func newPinFixture(t *testing.T, one profile.Rule, roundTrip time.Duration) *pinFixture {
+	b := &pinFixture{fixture: &fixture{t: t, states: make(chan registry.State, 1000)}, port: bridgetest.NewPort()}
 	var running sync.WaitGroup
 	one.Match, one.Name = profile.Match{VID: bridgetest.Pinned.Hardware.VID}, "lab"
 	b.publisher = publish.New(publish.Config{
@@ -95,8 +95,8 @@ func newPinBench(t *testing.T, one profile.Rule, roundTrip time.Duration) *pinBe
 			}
 
 			near, far := net.Pipe()
-			running.Go(func() { late(&gated{WriteCloser: x, gate: gate}, far, roundTrip/2) })
-			running.Go(func() { late(far, x, roundTrip/2) })
+			running.Go(func() { copyDelayed(&gated{WriteCloser: x, gate: gate}, far, roundTrip/2) })
+			running.Go(func() { copyDelayed(far, x, roundTrip/2) })
 			return near, nil
 		},
 	}
@@ -118,8 +118,8 @@ func echo(port *bridgetest.Port) {
 	}
 }
 
-// late copies data with a fixed delay, to simulate network latency.
-func late(to io.WriteCloser, from io.Reader, by time.Duration) {
+// copyDelayed copies data with a fixed delay, to simulate network latency.
+func copyDelayed(to io.WriteCloser, from io.Reader, by time.Duration) {
 	type piece struct {
 		at time.Time
 		b  []byte
@@ -208,7 +208,7 @@ func TestRFC2217(t *testing.T) {
 		trip time.Duration
 	}{{"loopback", 0}, {"100 ms round trip", 100 * time.Millisecond}} {
 		t.Run(test.name, func(t *testing.T) {
-			b := newPinBench(t, profile.Rule{}, test.trip)
+			b := newPinFixture(t, profile.Rule{}, test.trip)
 			s, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", RFC2217: "127.0.0.1:0"}, attach.Requester{})
 			if err != nil {
 				t.Fatal(err)
@@ -271,7 +271,7 @@ func TestRFC2217(t *testing.T) {
 
 // The requests that pyserial sends on open are all answered locally, without waiting for the owner or a timer.
 func TestRFC2217AnswersAtOnce(t *testing.T) {
-	onVirtualBench(t, client.AttachmentSpec{Device: "lab", RFC2217: "127.0.0.1:0"}, func(t *testing.T, b *virtualBench) {
+	onVirtualFixture(t, client.AttachmentSpec{Device: "lab", RFC2217: "127.0.0.1:0"}, func(t *testing.T, b *virtualFixture) {
 		began, conn := time.Now(), b.connect()
 		answers := bufio.NewReader(conn)
 		ask := func(request, answer string) {
@@ -316,7 +316,7 @@ func dialed(t *testing.T, address string) (conn net.Conn, first []byte, err erro
 
 // The connection is closed without any data if the device is unknown, or if it is in use and busy is "refuse".
 func TestRFC2217Refuses(t *testing.T) {
-	b := newPinBench(t, profile.Rule{Busy: profile.BusyRefuse}, 0)
+	b := newPinFixture(t, profile.Rule{Busy: profile.BusyRefuse}, 0)
 	for _, name := range []string{"lab", "nowhere"} {
 		if _, err := b.attacher.Attach(client.AttachmentSpec{Device: name, RFC2217: "127.0.0.1:0", Busy: profile.BusyRefuse}, attach.Requester{}); err != nil {
 			t.Fatal(err)
@@ -357,7 +357,7 @@ func TestRFC2217Refuses(t *testing.T) {
 
 // Terminal settings on a PTY reach the device, and B0 and HUPCL drop its DTR and RTS.
 func TestPTYSignals(t *testing.T) {
-	b := newPinBench(t, profile.Rule{}, 0)
+	b := newPinFixture(t, profile.Rule{}, 0)
 	link := filepath.Join(t.TempDir(), "tty")
 	spec := client.AttachmentSpec{Device: "lab", PTY: client.File{Link: link}, Line: line.Settings{Baud: 9600, DataBits: 7, Parity: line.ParityEven}}
 	if _, err := b.attacher.Attach(spec, attach.Requester{}); err != nil {
@@ -420,7 +420,7 @@ func editTTY(t testing.TB, tty *os.File, change func(*unix.Termios)) {
 
 // If the device stops reading, the program's write blocks, and no data is lost.
 func TestPTYBackPressure(t *testing.T) {
-	b := newBench(t, 0)
+	b := newFixture(t, 0)
 	link := filepath.Join(t.TempDir(), "tty")
 	if _, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: link}}, attach.Requester{}); err != nil {
 		t.Fatal(err)
@@ -442,7 +442,7 @@ func TestPTYBackPressure(t *testing.T) {
 // TestRFC2217Outputs: connecting does not change DTR and RTS, and setting one of them does not
 // change the other.
 func TestRFC2217Outputs(t *testing.T) {
-	b := newPinBench(t, profile.Rule{DTR: line.DriveOff, RTS: line.DriveOff}, 0)
+	b := newPinFixture(t, profile.Rule{DTR: line.DriveOff, RTS: line.DriveOff}, 0)
 	s, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", RFC2217: "127.0.0.1:0"}, attach.Requester{})
 	if err != nil {
 		t.Fatal(err)

@@ -24,8 +24,8 @@ const (
 // On a shared RFC 2217 port, each client's change is applied on top of the current settings, whichever client set
 // them.
 func TestShareLines(t *testing.T) {
-	b := newPinBench(t, profile.Rule{}, 0)
-	_, dial := b.place(client.KindRFC2217, shared)
+	b := newPinFixture(t, profile.Rule{}, 0)
+	_, dial := b.attachAs(client.KindRFC2217, shared)
 	one, two := dial(), dial()
 	for _, step := range []struct {
 		by         net.Conn
@@ -43,8 +43,8 @@ func TestShareLines(t *testing.T) {
 
 // If a client disconnects during a break, the break ends, so that the other clients can keep using the device.
 func TestShareEndsBreak(t *testing.T) {
-	b := newPinBench(t, profile.Rule{}, 0)
-	_, dial := b.place(client.KindRFC2217, shared)
+	b := newPinFixture(t, profile.Rule{}, 0)
+	_, dial := b.attachAs(client.KindRFC2217, shared)
 	await := func(what string) {
 		wait.Until(b.t, what, func() bool {
 			b.mu.Lock()

@@ -25,8 +25,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// place attaches the device with the options of spec, and returns a function that connects a client.
-func (b *bench) place(kind client.Kind, spec client.AttachmentSpec) (where string, dial func() net.Conn) {
+// attachAs attaches the device with the options of spec, and returns a function that connects a client.
+func (b *fixture) attachAs(kind client.Kind, spec client.AttachmentSpec) (where string, dial func() net.Conn) {
 	b.t.Helper()
 	spec.Device = "lab"
 	network := "tcp"
@@ -56,11 +56,11 @@ func (b *bench) place(kind client.Kind, spec client.AttachmentSpec) (where strin
 	}
 }
 
-func (b *bench) status() use.Status { return b.attacher.Statuses()[0] }
+func (b *fixture) status() use.Status { return b.attacher.Statuses()[0] }
 
-// hears makes the device send text, and checks that each client receives it. Earlier data, such as RFC 2217
+// sendFromDevice makes the device send text, and checks that each client receives it. Earlier data, such as RFC 2217
 // negotiation, is skipped.
-func (b *bench) hears(text string, clients ...io.Reader) {
+func (b *fixture) sendFromDevice(text string, clients ...io.Reader) {
 	b.t.Helper()
 	if _, err := io.WriteString(b.stick, text); err != nil {
 		b.t.Fatal(err)
@@ -92,11 +92,11 @@ var (
 // Eleven clients share one session. Ten of them receive all the data, although the eleventh never reads. The
 // stalled client gets an intact prefix, and is then disconnected and counted as dropped.
 func TestTenReadersAndAStoppedOne(t *testing.T) {
-	b := newBench(t, 0)
+	b := newFixture(t, 0)
 	// The owner flushes the port when it opens it. Until a Read of the stick sees that, each Write waits for 0.5 s.
 	go func() { _, _ = io.Copy(io.Discard, b.stick) }()
 
-	_, dial := b.place(client.KindTCP, client.AttachmentSpec{Busy: profile.BusyShare, ReadOnly: true})
+	_, dial := b.attachAs(client.KindTCP, client.AttachmentSpec{Busy: profile.BusyShare, ReadOnly: true})
 	var all []net.Conn
 	for range 11 {
 		all = append(all, dial())
@@ -111,7 +111,7 @@ func TestTenReadersAndAStoppedOne(t *testing.T) {
 		})
 		_ = c.SetReadDeadline(time.Now().Add(wait.Limit))
 	}
-	b.hears("go", readers(all)...)
+	b.sendFromDevice("go", readers(all)...)
 
 	var sent []byte
 	for i := uint64(0); b.status().ClientsDropped == 0 || i < 32; i++ {
@@ -168,32 +168,32 @@ func TestShare(t *testing.T) {
 	for _, kind := range listeners {
 		t.Run(string(kind), func(t *testing.T) {
 			t.Parallel()
-			b := newBench(t, 0)
-			_, dial := b.place(kind, client.AttachmentSpec{Busy: profile.BusyShare, MaxClients: 2})
+			b := newFixture(t, 0)
+			_, dial := b.attachAs(kind, client.AttachmentSpec{Busy: profile.BusyShare, MaxClients: 2})
 
 			one, two := dial(), dial()
-			b.says(one, "one")
-			b.says(two, "two")
+			b.sendToDevice(one, "one")
+			b.sendToDevice(two, "two")
 			b.isClosed("a third client", dial())
 
 			b.cut()
-			b.hears("both", one, two)
+			b.sendFromDevice("both", one, two)
 			_ = one.Close()
 			three := dial()
-			b.says(three, "three")
-			b.hears("again", two, three)
+			b.sendToDevice(three, "three")
+			b.sendFromDevice("again", two, three)
 
 			_, _ = two.Close(), three.Close()
 			b.released()
-			b.says(dial(), "anew")
+			b.sendToDevice(dial(), "anew")
 		})
 	}
 }
 
 // Each write from concurrent clients reaches the device in one piece.
 func TestShareKeepsWritesWhole(t *testing.T) {
-	b := newBench(t, 0)
-	_, dial := b.place(client.KindUnix, shared)
+	b := newFixture(t, 0)
+	_, dial := b.attachAs(client.KindUnix, shared)
 	const size, writes = 100, 50
 	var writing sync.WaitGroup
 	defer writing.Wait()
@@ -219,16 +219,16 @@ func TestReadOnly(t *testing.T) {
 	for _, kind := range append([]client.Kind{client.KindPTY}, listeners...) {
 		t.Run(string(kind), func(t *testing.T) {
 			t.Parallel()
-			b := newBenchOf(t, 0, rule)
+			b := newFixtureOf(t, 0, rule)
 			var app io.ReadWriteCloser
 			text := "unlock"
 			if kind == client.KindPTY {
-				where, _ := b.place(kind, client.AttachmentSpec{ReadOnly: true, PTY: client.File{Link: filepath.Join(t.TempDir(), "pty")}})
+				where, _ := b.attachAs(kind, client.AttachmentSpec{ReadOnly: true, PTY: client.File{Link: filepath.Join(t.TempDir(), "pty")}})
 				tty := openTTY(t, where)
 				editTTY(t, tty, func(s *unix.Termios) { s.Cflag = s.Cflag&^unix.CBAUD | unix.B1200 })
 				app = tty
 			} else {
-				_, dial := b.place(kind, client.AttachmentSpec{ReadOnly: true})
+				_, dial := b.attachAs(kind, client.AttachmentSpec{ReadOnly: true})
 				app = dial()
 			}
 			defer app.Close()
@@ -240,7 +240,7 @@ func TestReadOnly(t *testing.T) {
 				t.Fatal(err)
 			}
 			wait.Until(b.t, "a session", func() bool { return b.status().State == use.Connected })
-			b.hears("telegram", app)
+			b.sendFromDevice("telegram", app)
 
 			if s := b.publisher.Sessions(); len(s) != 1 {
 				t.Errorf("got %d sessions, want 1", len(s))
@@ -264,23 +264,23 @@ func TestReadOnly(t *testing.T) {
 
 // A read-only client does not displace the writer, even with busy "kick".
 func TestReadOnlyLeavesTheWriter(t *testing.T) {
-	b := newBench(t, 0)
+	b := newFixture(t, 0)
 	writer := b.dial(b.listen(""))
-	b.says(writer, "mine")
-	_, dial := b.place(client.KindTCP, client.AttachmentSpec{ReadOnly: true})
+	b.sendToDevice(writer, "mine")
+	_, dial := b.attachAs(client.KindTCP, client.AttachmentSpec{ReadOnly: true})
 	reader := dial()
 	_, _ = io.WriteString(reader, "not yours")
 	wait.Until(b.t, "two sessions", func() bool { return len(b.publisher.Sessions()) == 2 })
-	b.hears("both", writer, reader)
-	b.says(writer, "still mine")
+	b.sendFromDevice("both", writer, reader)
+	b.sendToDevice(writer, "still mine")
 }
 
 // A client whose address is not in the "from" list is disconnected, and does not displace the current client.
 func TestFrom(t *testing.T) {
-	b := newBench(t, 0)
-	where, dial := b.place(client.KindTCP, client.AttachmentSpec{From: "10.0.0.0/8,127.0.0.1"})
+	b := newFixture(t, 0)
+	where, dial := b.attachAs(client.KindTCP, client.AttachmentSpec{From: "10.0.0.0/8,127.0.0.1"})
 	known := dial()
-	b.says(known, "known")
+	b.sendToDevice(known, "known")
 	other, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}).Dial("tcp", where)
 	if err != nil {
 		t.Fatal(err)
@@ -288,13 +288,13 @@ func TestFrom(t *testing.T) {
 	defer other.Close()
 	_, _ = io.WriteString(other, "other")
 	b.isClosed("another address", other)
-	b.says(known, "still known")
+	b.sendToDevice(known, "still known")
 }
 
 // 0.0.0.0 listens on IPv4 only, while the other wildcards are dual-stack. Go reports a dual-stack listener as
 // [::].
 func TestWildcards(t *testing.T) {
-	b := newBench(t, 0)
+	b := newFixture(t, 0)
 	dualStack, err := net.Listen("tcp", ":0") // 0.0.0.0 on a host without IPv6
 	if err != nil {
 		t.Fatal(err)
@@ -308,7 +308,7 @@ func TestWildcards(t *testing.T) {
 			t.Fatalf("%s listens on %s, %v, want %s", address, s.Where, err, want)
 		}
 		conn := b.dial("127.0.0.1:" + port)
-		b.says(conn, address)
+		b.sendToDevice(conn, address)
 		_ = conn.Close()
 	}
 }
@@ -319,8 +319,8 @@ func TestHalfClose(t *testing.T) {
 		for _, busy := range []profile.Busy{profile.BusyKick, profile.BusyShare} {
 			t.Run(fmt.Sprint(kind, " ", busy), func(t *testing.T) {
 				t.Parallel()
-				b := newBench(t, 0)
-				_, dial := b.place(kind, client.AttachmentSpec{Busy: busy})
+				b := newFixture(t, 0)
+				_, dial := b.attachAs(kind, client.AttachmentSpec{Busy: busy})
 
 				conn := dial()
 				_, _ = io.WriteString(conn, "AT\n")
@@ -330,7 +330,7 @@ func TestHalfClose(t *testing.T) {
 					t.Fatalf("the device got %q, %v, want the AT command", have, err)
 				}
 
-				b.hears("OK\r\n", conn)
+				b.sendFromDevice("OK\r\n", conn)
 				if _, err := io.ReadAll(conn); err != nil || time.Since(began) < time.Second {
 					t.Errorf("closed after %v with error %v, want a clean close after at least 1s", time.Since(began), err)
 				}
@@ -343,9 +343,9 @@ func TestHalfClose(t *testing.T) {
 // A half-closed client is disconnected after 5 s even if the device never goes quiet.
 func TestHalfCloseOfChatteringDevice(t *testing.T) {
 	t.Parallel()
-	b := newBench(t, 0)
+	b := newFixture(t, 0)
 	conn := b.dial(b.listen(""))
-	b.says(conn, "AT\n")
+	b.sendToDevice(conn, "AT\n")
 	closeWrite(t, conn)
 	_ = conn.SetDeadline(time.Now().Add(10 * time.Second)) // twice the 5 s limit
 	for tick := time.Tick(50 * time.Millisecond); ; <-tick {
@@ -365,8 +365,8 @@ func TestShortConnections(t *testing.T) {
 		for _, kind := range []client.Kind{client.KindTCP, client.KindRFC2217} {
 			t.Run(fmt.Sprint(kind, " ", busy), func(t *testing.T) {
 				t.Parallel()
-				b := newBenchOf(t, 0, profile.Rule{Busy: profile.BusyRefuse})
-				_, dial := b.place(kind, client.AttachmentSpec{Busy: busy})
+				b := newFixtureOf(t, 0, profile.Rule{Busy: profile.BusyRefuse})
+				_, dial := b.attachAs(kind, client.AttachmentSpec{Busy: busy})
 
 				began, want := time.Now(), ""
 				for i := range 80 {
@@ -388,10 +388,10 @@ func TestShortConnections(t *testing.T) {
 
 // A Telnet Synch (IAC DM) never reaches the device, whichever of its two bytes is sent as TCP urgent data.
 func TestTelnetSynch(t *testing.T) {
-	b := newBench(t, 0)
-	_, dial := b.place(client.KindRFC2217, client.AttachmentSpec{})
+	b := newFixture(t, 0)
+	_, dial := b.attachAs(client.KindRFC2217, client.AttachmentSpec{})
 	conn := dial()
-	b.says(conn, "before")
+	b.sendToDevice(conn, "before")
 	raw, err := conn.(*net.TCPConn).SyscallConn()
 	if err != nil {
 		t.Fatal(err)
@@ -402,7 +402,7 @@ func TestTelnetSynch(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, _ = io.WriteString(conn, parts[1])
-		b.says(conn, "abc")
+		b.sendToDevice(conn, "abc")
 	}
 }
 
@@ -411,21 +411,21 @@ func TestGatherOfEachKind(t *testing.T) {
 	for _, kind := range append([]client.Kind{client.KindPTY}, listeners...) {
 		t.Run(string(kind), func(t *testing.T) {
 			t.Parallel()
-			b, spec := newBench(t, 0), client.AttachmentSpec{Gather: client.Duration(client.MaxGather)}
+			b, spec := newFixture(t, 0), client.AttachmentSpec{Gather: client.Duration(client.MaxGather)}
 			var app io.ReadWriteCloser
 			if kind == client.KindPTY {
 				spec.PTY.Link = filepath.Join(t.TempDir(), "pty")
-				where, _ := b.place(kind, spec)
+				where, _ := b.attachAs(kind, spec)
 				app = openTTY(t, where)
 			} else {
-				_, dial := b.place(kind, spec)
+				_, dial := b.attachAs(kind, spec)
 				app = dial()
 			}
 			defer app.Close()
 
-			b.says(app, "ask")
+			b.sendToDevice(app, "ask")
 			began := time.Now()
-			if b.hears("reply", app); time.Since(began) < client.MaxGather {
+			if b.sendFromDevice("reply", app); time.Since(began) < client.MaxGather {
 				t.Errorf("the reply arrived after %v, want at least %v", time.Since(began), client.MaxGather)
 			}
 		})
@@ -435,12 +435,12 @@ func TestGatherOfEachKind(t *testing.T) {
 // Two clients connect to a shared port, and one immediately sends a request. Both must get the reply.
 func TestSilentClientGetsTheFirstReply(t *testing.T) {
 	for _, kind := range ofThisSystem(client.KindTCP, client.KindUnix) {
-		b := newBench(t, 0)
-		_, dial := b.place(kind, shared)
+		b := newFixture(t, 0)
+		_, dial := b.attachAs(kind, shared)
 		silent, asking := dial(), dial()
 		wait.Until(b.t, "two clients", func() bool { return b.status().Clients == 2 })
-		b.says(asking, "request")
+		b.sendToDevice(asking, "request")
 		_ = silent.SetDeadline(time.Now().Add(wait.Limit))
-		b.hears("reply", asking, silent)
+		b.sendFromDevice("reply", asking, silent)
 	}
 }

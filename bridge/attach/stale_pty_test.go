@@ -23,7 +23,7 @@ const (
 
 // wantCommands checks that the device gets the commands in want, and that the others in written count as lost. Then it
 // checks that the program's next command arrives.
-func (r *restartBench) wantCommands(program io.Writer, written, want string) {
+func (r *restartFixture) wantCommands(program io.Writer, written, want string) {
 	r.t.Helper()
 	wantRead(r.t, r.stick, []byte(want))
 	wait.Until(r.t, "the dropped commands are counted", func() bool {
@@ -38,7 +38,7 @@ func (r *restartBench) wantCommands(program io.Writer, written, want string) {
 
 // reopenInOutage begins an outage, in which a program writes "first,", reopens its PTY and writes "unlock". It
 // returns when the agent has read both.
-func (r *restartBench) reopenInOutage() *os.File {
+func (r *restartFixture) reopenInOutage() *os.File {
 	r.t.Helper()
 	first := r.open()
 	r.becomes(use.Connected)
@@ -78,7 +78,7 @@ func TestStaleCommandAfterReopenOfPTY(t *testing.T) {
 		"fresh, with restarts": {longLimit, 2, "first,unlock"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRestartBenchOf(t, profile.Rule{MaxStale: c.limit})
+			r := newRestartFixtureOf(t, profile.Rule{MaxStale: c.limit})
 			program := r.reopenInOutage()
 			time.Sleep(2 * shortLimit)
 			for range c.restarts {
@@ -93,7 +93,7 @@ func TestStaleCommandAfterReopenOfPTY(t *testing.T) {
 
 // The device sends data for a program that has closed the PTY. The next program must not read it.
 func TestNextProgramOnPTYGetsNoOldResponse(t *testing.T) {
-	r := newRestartBenchOf(t, profile.Rule{MaxStale: longLimit})
+	r := newRestartFixtureOf(t, profile.Rule{MaxStale: longLimit})
 	program := r.reopenInOutage()
 	mustWrite(t, r.stick, []byte("old"))
 	r.reach(true)
@@ -105,7 +105,7 @@ func TestNextProgramOnPTYGetsNoOldResponse(t *testing.T) {
 
 // Version 0.7.0 ignores the bytes that were read ahead. They must count as lost, and the PTY must keep working.
 func TestBacklogInDowngrade(t *testing.T) {
-	r := newRestartBenchOf(t, profile.Rule{MaxStale: longLimit})
+	r := newRestartFixtureOf(t, profile.Rule{MaxStale: longLimit})
 	program := r.reopenInOutage()
 	r.end()
 	if err := attach.RemoveNewerFields(r.files.memory()); err != nil {
@@ -134,7 +134,7 @@ func TestCommandWhileAgentIsDown(t *testing.T) {
 		"a long upgrade from 0.7.0": {2 * time.Second, attach.RemoveNewerFields, "unlock"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRestartBenchOf(t, profile.Rule{MaxStale: c.limit})
+			r := newRestartFixtureOf(t, profile.Rule{MaxStale: c.limit})
 			program := r.open()
 			r.becomes(use.Connected)
 			r.end()

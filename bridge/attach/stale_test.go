@@ -19,18 +19,18 @@ import (
 var lockRule = profile.Rule{MaxStale: time.Second, Hold: 2 * time.Minute}
 
 // onEachListener runs test against each kind of listener: plain TCP, hangup "never", shared and RFC 2217.
-func onEachListener(t *testing.T, rule profile.Rule, test func(*testing.T, *virtualBench)) {
+func onEachListener(t *testing.T, rule profile.Rule, test func(*testing.T, *virtualFixture)) {
 	for name, spec := range map[string]client.AttachmentSpec{
 		"tcp":     anyTCPPort,
 		"never":   tcpPortWith(client.HangupNever),
 		"shared":  {Device: "lab", TCP: anyTCPPort.TCP, Busy: profile.BusyShare},
 		"rfc2217": {Device: "lab", RFC2217: anyTCPPort.TCP},
 	} {
-		t.Run(name, func(t *testing.T) { onVirtualBenchWith(t, rule, spec, test) })
+		t.Run(name, func(t *testing.T) { onVirtualFixtureWith(t, rule, spec, test) })
 	}
 }
 
-func (b *virtualBench) write(program net.Conn, command string, pause time.Duration) {
+func (b *virtualFixture) write(program net.Conn, command string, pause time.Duration) {
 	b.t.Helper()
 	if _, err := program.Write([]byte(command)); err != nil {
 		b.t.Fatalf("write %.20q: %v", command, err)
@@ -39,7 +39,7 @@ func (b *virtualBench) write(program net.Conn, command string, pause time.Durati
 }
 
 // wantDelivery lets the device read for 20 s, and checks what it gets and how many bytes count as lost.
-func (b *virtualBench) wantDelivery(want string, wantLost int) {
+func (b *virtualFixture) wantDelivery(want string, wantLost int) {
 	b.t.Helper()
 	var got []byte
 	for range 400 {
@@ -60,7 +60,7 @@ func (b *virtualBench) wantDelivery(want string, wantLost int) {
 func TestStaleCommandAfterReconnect(t *testing.T) {
 	for limit, want := range map[time.Duration]string{time.Second: "fresh", 0: "first,unlock,fresh"} {
 		t.Run(fmt.Sprint("max_stale ", limit), func(t *testing.T) {
-			onEachListener(t, profile.Rule{MaxStale: limit, Hold: time.Minute}, func(t *testing.T, b *virtualBench) {
+			onEachListener(t, profile.Rule{MaxStale: limit, Hold: time.Minute}, func(t *testing.T, b *virtualFixture) {
 				first := b.connectForLong()
 				b.beginOutage()
 				b.write(first, "first,", time.Second)
@@ -83,7 +83,7 @@ func TestStaleCommandAfterReconnect(t *testing.T) {
 // and each one counts as lost.
 func TestStaleCommandsOfScript(t *testing.T) {
 	for _, commands := range []int{1, 14} {
-		onEachListener(t, lockRule, func(t *testing.T, b *virtualBench) {
+		onEachListener(t, lockRule, func(t *testing.T, b *virtualFixture) {
 			b.beginOutage()
 			for range commands {
 				script := b.connect()
@@ -101,7 +101,7 @@ func TestStaleCommandsOfScript(t *testing.T) {
 // A script's last command is fresh at the end of an outage. It must not wait while each earlier connection gets a
 // session over a slow link.
 func TestStaleConnectionsDelayNoCommand(t *testing.T) {
-	onVirtualBenchWith(t, lockRule, anyTCPPort, func(t *testing.T, b *virtualBench) {
+	onVirtualFixtureWith(t, lockRule, anyTCPPort, func(t *testing.T, b *virtualFixture) {
 		b.world.Set(func() {
 			b.world.Serve = func(conn net.Conn) {
 				time.Sleep(300 * time.Millisecond)
@@ -134,7 +134,7 @@ func TestStaleClientStillLowersRTS(t *testing.T) {
 		rtsOn     = "\xff\xfa\x2c\x05\x0b\xff\xf0"
 		rtsOff    = "\xff\xfa\x2c\x05\x0c\xff\xf0"
 	)
-	onVirtualBenchWith(t, lockRule, client.AttachmentSpec{Device: "lab", RFC2217: anyTCPPort.TCP}, func(t *testing.T, b *virtualBench) {
+	onVirtualFixtureWith(t, lockRule, client.AttachmentSpec{Device: "lab", RFC2217: anyTCPPort.TCP}, func(t *testing.T, b *virtualFixture) {
 		first := b.connectForLong()
 		b.beginOutage()
 		b.write(first, negotiate+rtsOff+rtsOn, time.Second)
@@ -157,7 +157,7 @@ func TestStaleClientStillLowersRTS(t *testing.T) {
 func TestWaitingCommandIsNotCut(t *testing.T) {
 	results := map[string]int{}
 	for rest := 700 * time.Millisecond; rest < 1100*time.Millisecond; rest += 20 * time.Millisecond {
-		onVirtualBenchWith(t, lockRule, client.AttachmentSpec{Device: "lab", RFC2217: anyTCPPort.TCP}, func(t *testing.T, b *virtualBench) {
+		onVirtualFixtureWith(t, lockRule, client.AttachmentSpec{Device: "lab", RFC2217: anyTCPPort.TCP}, func(t *testing.T, b *virtualFixture) {
 			b.beginOutage()
 			program := b.connectForLong()
 			defer program.Close()
@@ -182,7 +182,7 @@ func TestWaitingCommandIsNotCut(t *testing.T) {
 func TestAgeBehindFullSendBuffer(t *testing.T) {
 	upload := string(bytes.Repeat([]byte("x"), session.DefaultWindow+50_000))
 
-	onEachListener(t, lockRule, func(t *testing.T, b *virtualBench) {
+	onEachListener(t, lockRule, func(t *testing.T, b *virtualFixture) {
 		program := b.connectForLong()
 		defer program.Close()
 		b.write(program, upload, time.Minute)
@@ -201,7 +201,7 @@ func TestAgeBehindFullSendBuffer(t *testing.T) {
 func TestWaitForOtherClientAddsNoAge(t *testing.T) {
 	spec := anyTCPPort
 	spec.Busy = profile.BusyWait
-	onVirtualBenchWith(t, lockRule, spec, func(t *testing.T, b *virtualBench) {
+	onVirtualFixtureWith(t, lockRule, spec, func(t *testing.T, b *virtualFixture) {
 		first, second := b.connectForLong(), b.connectForLong()
 		defer second.Close()
 		b.write(second, "command", time.Minute)
@@ -217,7 +217,7 @@ func TestWaitForOtherHostAddsNoAge(t *testing.T) {
 	rule.Busy = profile.BusyWait
 	spec := client.AttachmentSpec{Device: "lab", RFC2217: anyTCPPort.TCP, Hangup: client.HangupNever}
 	for _, wait := range []time.Duration{2 * time.Second, 10 * time.Second} {
-		onVirtualBenchWith(t, rule, spec, func(t *testing.T, b *virtualBench) {
+		onVirtualFixtureWith(t, rule, spec, func(t *testing.T, b *virtualFixture) {
 			other := b.world.DialOwner(session.Open{Device: "lab", ID: session.ID{2}})
 			program := b.connect()
 			defer program.Close()
@@ -233,7 +233,7 @@ func TestWaitForOtherHostAddsNoAge(t *testing.T) {
 func TestAssistGetsNoStaleFrame(t *testing.T) {
 	spec := anyTCPPort
 	spec.Assist = client.AssistZWave
-	onVirtualBenchWith(t, lockRule, spec, func(t *testing.T, b *virtualBench) {
+	onVirtualFixtureWith(t, lockRule, spec, func(t *testing.T, b *virtualFixture) {
 		first := b.connectForLong()
 		b.beginOutage()
 		b.write(first, zwaveAsk, 8*time.Second)
@@ -254,7 +254,7 @@ func TestAssistGetsNoStaleFrame(t *testing.T) {
 
 // A program reopens a virtual USB stick in an outage. Most of its bytes wait in the driver, and are stale too.
 func TestStaleBytesInUSBDriver(t *testing.T) {
-	inUSBWorld(t, lockRule, bridgetest.Pinned, func(t *testing.T, w *usbWorld) {
+	withUSBFixture(t, lockRule, bridgetest.Pinned, func(t *testing.T, w *usbFixture) {
 		tty := w.tty()
 		tty.open()
 		time.Sleep(time.Second)
@@ -281,7 +281,7 @@ func TestStaleBytesInUSBDriver(t *testing.T) {
 
 // A Go program's Write is blocked by a full send buffer during an outage. None of its bytes may arrive.
 func TestStaleWriteOfGoPort(t *testing.T) {
-	onVirtualBenchWith(t, lockRule, anyTCPPort, func(t *testing.T, b *virtualBench) {
+	onVirtualFixtureWith(t, lockRule, anyTCPPort, func(t *testing.T, b *virtualFixture) {
 		port, err := b.client.OpenPort(t.Context(), "lab", client.PortOptions{})
 		if err != nil {
 			t.Fatal(err)
@@ -306,7 +306,7 @@ func TestStaleWriteOfGoPort(t *testing.T) {
 func TestOrderAcrossReconnectOnSharedPort(t *testing.T) {
 	spec := anyTCPPort
 	spec.Busy = profile.BusyShare
-	onVirtualBench(t, spec, func(t *testing.T, b *virtualBench) {
+	onVirtualFixture(t, spec, func(t *testing.T, b *virtualFixture) {
 		first := b.connectForLong()
 		b.write(first, "hello", time.Second)
 		b.beginOutage()

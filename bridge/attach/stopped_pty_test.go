@@ -17,7 +17,7 @@ import (
 // TestStoppedPort: an XOFF that the device sent to one program does not stop the next program,
 // which uses the same flow control.
 func TestStoppedPort(t *testing.T) {
-	b := newBench(t, 0)
+	b := newFixture(t, 0)
 	link := filepath.Join(t.TempDir(), "tty")
 	if _, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: link}}, attach.Requester{}); err != nil {
 		t.Fatal(err)

@@ -28,8 +28,8 @@ const (
 	told9600 = "\xff\xfa\x2c\x65\x00\x00\x25\x80\xff\xf0"
 )
 
-// hears reads from conn until it receives want, and returns the data before it.
-func hears(t *testing.T, conn net.Conn, want string) string {
+// readUntil reads from conn until it receives want, and returns the data before it.
+func readUntil(t *testing.T, conn net.Conn, want string) string {
 	t.Helper()
 	var got []byte
 	for one := make([]byte, 1); !bytes.HasSuffix(got, []byte(want)); got = append(got, one...) {
@@ -43,26 +43,26 @@ func hears(t *testing.T, conn net.Conn, want string) string {
 // An RFC 2217 client is notified when a different attachment changes the line settings. It sees changes by other
 // clients of the same port only if it queries them.
 func TestRFC2217LearnsTheLine(t *testing.T) {
-	b := newPinBench(t, profile.Rule{Busy: profile.BusyShare}, 0)
-	_, dial := b.place(client.KindRFC2217, shared)
+	b := newPinFixture(t, profile.Rule{Busy: profile.BusyShare}, 0)
+	_, dial := b.attachAs(client.KindRFC2217, shared)
 	one, two := dial(), dial()
 	_, _ = io.WriteString(one, willComPort+baud9600)
-	hears(t, one, told9600)
+	readUntil(t, one, told9600)
 	_, _ = io.WriteString(two, willComPort+baud1200+"x")
-	if before := hears(t, one, "x"); strings.Contains(before, told1200) { // the device echoes
+	if before := readUntil(t, one, "x"); strings.Contains(before, told1200) { // the device echoes
 		t.Errorf("the other client of the port got %q, want no baud rate notification", before)
 	}
 	_, _ = io.WriteString(one, askBaud)
-	hears(t, one, told1200)
+	readUntil(t, one, told1200)
 
-	_, dialOther := b.place(client.KindRFC2217, client.AttachmentSpec{})
+	_, dialOther := b.attachAs(client.KindRFC2217, client.AttachmentSpec{})
 	_, _ = io.WriteString(dialOther(), willComPort+baud9600)
-	hears(t, one, told9600)
+	readUntil(t, one, told9600)
 }
 
 // wantOutputsAfterALostSession ends the session at the owner, and checks that the next session sets DTR and RTS
 // directly to want.
-func (b linesBench) wantOutputsAfterALostSession(want string) {
+func (b linesFixture) wantOutputsAfterALostSession(want string) {
 	b.t.Helper()
 	b.becomes(use.Connected)
 	before := len(b.port.Happened())
@@ -71,14 +71,14 @@ func (b linesBench) wantOutputsAfterALostSession(want string) {
 	b.wantLines("in the next session", slices.Repeat([]string{want}, before+1)...)
 }
 
-func (b linesBench) awaitOutputs(want ...string) {
+func (b linesFixture) awaitOutputs(want ...string) {
 	b.t.Helper()
 	wait.Until(b.t, "the program has set the lines", func() bool { return len(b.port.Happened()) >= len(want) })
 	b.wantLines("at first", want...)
 }
 
 func TestRFC2217OutputsOutliveALostSession(t *testing.T) {
-	b := newLinesBench(t, profile.Rule{})
+	b := newLinesFixture(t, profile.Rule{})
 	b.reach(true)
 	b.spec.PTY, b.spec.RFC2217 = client.File{}, "127.0.0.1:0"
 	b.restart()
@@ -92,7 +92,7 @@ func TestRFC2217OutputsOutliveALostSession(t *testing.T) {
 }
 
 // restartFrom020 simulates an upgrade from version 0.2.0, whose record has no UART state.
-func (b linesBench) restartFrom020() {
+func (b linesFixture) restartFrom020() {
 	b.t.Helper()
 	b.prepare = func(prepare func(*attach.Attacher)) func(*attach.Attacher) {
 		return func(a *attach.Attacher) {
@@ -113,7 +113,7 @@ func (b linesBench) restartFrom020() {
 }
 
 func TestB0OutlivesAnUpdateAndALostSession(t *testing.T) {
-	b := newLinesBench(t, profile.Rule{})
+	b := newLinesFixture(t, profile.Rule{})
 	b.reach(true)
 	editTTY(t, b.use(), func(s *unix.Termios) { s.Cflag &^= unix.CBAUD })
 	b.awaitOutputs("none")
@@ -122,11 +122,11 @@ func TestB0OutlivesAnUpdateAndALostSession(t *testing.T) {
 }
 
 func TestUSBOutputsOutliveAnUpdateAndALostSession(t *testing.T) {
-	var b linesBench
-	_, latest := withStick(t, func() *restartBench {
-		b = newLinesBench(t, profile.Rule{})
+	var b linesFixture
+	_, latest := withStick(t, func() *restartFixture {
+		b = newLinesFixture(t, profile.Rule{})
 		b.reach(true)
-		return b.restartBench
+		return b.restartFixture
 	})
 	latest().open()
 	latest().request(1, 0x0301, 0)

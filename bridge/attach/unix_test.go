@@ -21,7 +21,7 @@ import (
 // Like a TCP port, a UNIX socket passes raw bytes for one client at a time. HTTP requests are not filtered,
 // because a web page cannot reach a UNIX socket.
 func TestUnix(t *testing.T) {
-	b := newBench(t, 0)
+	b := newFixture(t, 0)
 	path := filepath.Join(t.TempDir(), "zwave.sock")
 	spec := client.AttachmentSpec{Device: "lab", Unix: client.File{Link: path, Mode: 0o620}, Busy: profile.BusyRefuse}
 	s, err := b.attacher.Attach(spec, attach.Requester{})
@@ -45,7 +45,7 @@ func TestUnix(t *testing.T) {
 	}
 
 	first := dial()
-	b.says(first, "GET /unlock HTTP/1.1\r\n")
+	b.sendToDevice(first, "GET /unlock HTTP/1.1\r\n")
 	if _, err := b.stick.Write([]byte("answer")); err != nil {
 		t.Fatal(err)
 	}
@@ -55,7 +55,7 @@ func TestUnix(t *testing.T) {
 
 	b.isClosed("a second client", dial())
 	_ = first.Close()
-	b.says(dial(), "next")
+	b.sendToDevice(dial(), "next")
 
 	if err := b.attacher.Detach(path); err != nil {
 		t.Error(err)
@@ -67,7 +67,7 @@ func TestUnix(t *testing.T) {
 
 // Attach replaces an existing file only if it is a stale socket.
 func TestUnixReplacesOnlyStaleSocket(t *testing.T) {
-	b := newBench(t, 0)
+	b := newFixture(t, 0)
 	for _, test := range []struct {
 		name string
 		make func(path string) error
@@ -133,7 +133,7 @@ func TestUnixRights(t *testing.T) {
 	}
 
 	const user, group = 12345, 12346
-	b := newBench(t, 0)
+	b := newFixture(t, 0)
 	roots, theirs := t.TempDir(), t.TempDir()
 	if err := errors.Join(os.Chmod(filepath.Dir(theirs), 0o755), os.Chown(theirs, user, user), os.Symlink(roots, filepath.Join(theirs, "out"))); err != nil {
 		t.Fatal(err)

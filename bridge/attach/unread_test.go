@@ -16,7 +16,7 @@ import (
 )
 
 // attachPTY attaches the device as a PTY and returns its link.
-func attachPTY(b *bench) string {
+func attachPTY(b *fixture) string {
 	b.t.Helper()
 	link := filepath.Join(b.t.TempDir(), "tty")
 	if _, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: link}}, attach.Requester{}); err != nil {
@@ -26,7 +26,7 @@ func attachPTY(b *bench) string {
 }
 
 // sent reports whether the session has accepted that many bytes for the device.
-func (b *bench) sent(bytes uint64) bool {
+func (b *fixture) sent(bytes uint64) bool {
 	s := b.attacher.Statuses()[0]
 	return s.State == use.Connected && s.Sent == bytes
 }
@@ -34,7 +34,7 @@ func (b *bench) sent(bytes uint64) bool {
 // A program closes while the device is not reading its data. The next program is delayed only briefly: the old
 // data is dropped and counted as lost.
 func TestUnreadPTY(t *testing.T) {
-	b := newBench(t, 0)
+	b := newFixture(t, 0)
 	link := attachPTY(b)
 	app := openTTY(t, link)
 	const wrote = 100 << 10
@@ -87,7 +87,7 @@ func TestUnreadPTY(t *testing.T) {
 
 // `echo AT >tty; cat tty` must deliver the AT, even during an outage.
 func TestLastBytesPTY(t *testing.T) {
-	b := newBench(t, 0)
+	b := newFixture(t, 0)
 	link := attachPTY(b)
 	for i, cut := range []bool{false, true, false, true} {
 		b.mu.Lock()
@@ -122,7 +122,7 @@ func TestLastBytesPTY(t *testing.T) {
 
 // TestUnreadTCP is TestUnreadPTY for two clients of a listener.
 func TestUnreadTCP(t *testing.T) {
-	onVirtualBench(t, anyTCPPort, func(t *testing.T, b *virtualBench) {
+	onVirtualFixture(t, anyTCPPort, func(t *testing.T, b *virtualFixture) {
 		first := b.connect()
 		if _, err := first.Write(make([]byte, 100<<10)); err != nil {
 			t.Fatal(err)

@@ -20,14 +20,14 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// newUSBRestartBench returns a fixture with a virtual USB stick, and a function that returns the current stick's
+// newUSBRestartFixture returns a fixture with a virtual USB stick, and a function that returns the current stick's
 // driver.
-func newUSBRestartBench(t *testing.T) (*restartBench, func() *usbDriver) {
-	return withStick(t, func() *restartBench { return newRestartBench(t) })
+func newUSBRestartFixture(t *testing.T) (*restartFixture, func() *usbDriver) {
+	return withStick(t, func() *restartFixture { return newRestartFixture(t) })
 }
 
 // withStick creates a fixture and replaces its PTY with a virtual USB stick.
-func withStick(t *testing.T, newBench func() *restartBench) (*restartBench, func() *usbDriver) {
+func withStick(t *testing.T, newFixture func() *restartFixture) (*restartFixture, func() *usbDriver) {
 	var mu sync.Mutex
 	var drivers []*usbDriver
 	t.Cleanup(func() {
@@ -60,7 +60,7 @@ func withStick(t *testing.T, newBench func() *restartBench) (*restartBench, func
 		return vhci.NewSocket(pair[0])
 	}
 
-	r := newBench()
+	r := newFixture()
 	r.spec.PTY, r.spec.USB = client.File{}, r.spec.PTY
 	r.prepare = func(a *attach.Attacher) { a.PlayKernel(plug, func(s line.Settings) { latest().preset(s) }) }
 	r.restart()
@@ -70,7 +70,7 @@ func withStick(t *testing.T, newBench func() *restartBench) (*restartBench, func
 // The agent restarts while data in both directions is queued in the session, the emulated chip and the socket.
 // None may be lost.
 func TestUSBRestartLosesNothing(t *testing.T) {
-	r, latest := newUSBRestartBench(t)
+	r, latest := newUSBRestartFixture(t)
 	tty := latest()
 	r.restart()
 	tty.open()
@@ -112,7 +112,7 @@ func TestUSBRestartLosesNothing(t *testing.T) {
 }
 
 func TestUSBRestartAfterClose(t *testing.T) {
-	r, latest := newUSBRestartBench(t)
+	r, latest := newUSBRestartFixture(t)
 	tty := latest()
 	tty.open()
 	r.becomes(use.Connected)
@@ -134,11 +134,11 @@ func TestUSBRestartAfterClose(t *testing.T) {
 
 // RTS must stay off across a restart and a new session. Some UPS models treat it as the command to switch off.
 func TestUSBOutputsOutliveARestartAndALostSession(t *testing.T) {
-	var b linesBench
-	r, latest := withStick(t, func() *restartBench {
-		b = newLinesBench(t, profile.Rule{})
+	var b linesFixture
+	r, latest := withStick(t, func() *restartFixture {
+		b = newLinesFixture(t, profile.Rule{})
 		b.reach(true)
-		return b.restartBench
+		return b.restartFixture
 	})
 	tty := latest()
 	tty.open()
@@ -153,7 +153,7 @@ func TestUSBOutputsOutliveARestartAndALostSession(t *testing.T) {
 }
 
 func TestUSBProblemOutlivesARestart(t *testing.T) {
-	r, latest := newUSBRestartBench(t)
+	r, latest := newUSBRestartFixture(t)
 	latest().open()
 	latest().request(1, 0x0100, 0) // the device has no modem lines
 	wait.Until(r.t, "a problem", func() bool { return len(r.attacher.Problems()) == 1 })
@@ -165,7 +165,7 @@ func TestUSBProblemOutlivesARestart(t *testing.T) {
 }
 
 func TestUSBIsReplacedAfterAKill(t *testing.T) {
-	r, latest := newUSBRestartBench(t)
+	r, latest := newUSBRestartFixture(t)
 	old := latest()
 	old.open()
 	r.becomes(use.Connected)
@@ -180,7 +180,7 @@ func TestUSBIsReplacedAfterAKill(t *testing.T) {
 }
 
 func TestUSBOfARemovedAttachmentIsUnplugged(t *testing.T) {
-	r, latest := newUSBRestartBench(t)
+	r, latest := newUSBRestartFixture(t)
 	old, link := latest(), r.spec.USB.Link
 	r.spec.USB.Link += "2"
 	r.restart()

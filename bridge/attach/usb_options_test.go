@@ -14,7 +14,7 @@ import (
 )
 
 // reattach replaces the stick by one with the options of spec, and opens its tty.
-func (w *usbWorld) reattach(spec client.AttachmentSpec) *usbDriver {
+func (w *usbFixture) reattach(spec client.AttachmentSpec) *usbDriver {
 	w.T.Helper()
 	spec.Device, spec.USB.Link = "lab", w.link
 	if err := w.attacher.Detach(w.link); err != nil {
@@ -30,7 +30,7 @@ func (w *usbWorld) reattach(spec client.AttachmentSpec) *usbDriver {
 
 // A program on a read-only USB stick cannot affect the device or disturb its writer.
 func TestUSBReadOnly(t *testing.T) {
-	inUSBWorld(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbWorld) {
+	withUSBFixture(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbFixture) {
 		writer := w.OpenRaw(w.Consumer(2, time.Minute), "lab", session.TakeNormal)
 		before := len(w.port().Happened()) + len(w.port().Settings())
 
@@ -56,7 +56,7 @@ func TestUSBReadOnly(t *testing.T) {
 
 // With gather set, a reply that spans several USB transfers is delayed by only about one gather interval.
 func TestUSBGather(t *testing.T) {
-	inUSBWorld(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbWorld) {
+	withUSBFixture(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbFixture) {
 		const silence = 20 * time.Millisecond
 		tty := w.reattach(client.AttachmentSpec{Gather: client.Duration(silence)})
 		reply, began := bridgetest.Noise(1, 4000), time.Now()

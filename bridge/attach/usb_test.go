@@ -25,8 +25,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// usbWorld has a device with modem lines, and a virtual stick for it.
-type usbWorld struct {
+// usbFixture has a device with modem lines, and a virtual stick for it.
+type usbFixture struct {
 	*bridgetest.World
 	attacher *attach.Attacher
 	link     string
@@ -40,11 +40,11 @@ type memSocket struct{ *bridgetest.Stream }
 
 func (memSocket) SyscallConn() (syscall.RawConn, error) { return nil, errors.ErrUnsupported }
 
-// inUSBWorld runs a test in virtual time. The rule's line is 19200n81.
-func inUSBWorld(t *testing.T, rule profile.Rule, device profile.Candidate, test func(*testing.T, *usbWorld)) {
+// withUSBFixture runs a test in virtual time. The rule's line is 19200n81.
+func withUSBFixture(t *testing.T, rule profile.Rule, device profile.Candidate, test func(*testing.T, *usbFixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		rule.Match, rule.Name, rule.Line = profile.Match{VID: device.Hardware.VID}, "lab", line.Settings{Baud: 19200, DataBits: 8}
-		w := &usbWorld{link: filepath.Join(t.TempDir(), "tty")}
+		w := &usbFixture{link: filepath.Join(t.TempDir(), "tty")}
 		w.World = bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, device)
 		defer w.Close()
 		w.Device("lab")
@@ -77,16 +77,16 @@ func inUSBWorld(t *testing.T, rule profile.Rule, device profile.Candidate, test 
 }
 
 // tty returns the driver of the latest stick.
-func (w *usbWorld) tty() *usbDriver {
+func (w *usbFixture) tty() *usbDriver {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.drivers[len(w.drivers)-1]
 }
 
-func (w *usbWorld) port() *bridgetest.Port { return w.Port(bridgetest.Pinned.Path) }
+func (w *usbFixture) port() *bridgetest.Port { return w.Port(bridgetest.Pinned.Path) }
 
 // wantOutputs checks the sequence of DTR, RTS and break states, ignoring repeats.
-func (w *usbWorld) wantOutputs(want ...string) {
+func (w *usbFixture) wantOutputs(want ...string) {
 	w.T.Helper()
 	var have []string
 	for _, text := range w.port().Happened() {
@@ -99,7 +99,7 @@ func (w *usbWorld) wantOutputs(want ...string) {
 }
 
 func TestUSBSessionFollowsOpenAndClose(t *testing.T) {
-	inUSBWorld(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbWorld) {
+	withUSBFixture(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbFixture) {
 		if target, _ := os.Readlink(w.link); !regexp.MustCompile(`^/dev/serial/by-id/usb-SerialSpan_lab_[0-9A-F]{8}-if00-port0$`).MatchString(target) {
 			t.Errorf("link target = %q, want the stick's /dev/serial/by-id path", target)
 		}
@@ -142,7 +142,7 @@ func TestUSBSessionFollowsOpenAndClose(t *testing.T) {
 // One tcsetattr call reaches the device as a single change. The requests that the kernel sends on open and close
 // change nothing.
 func TestUSBSetsLine(t *testing.T) {
-	inUSBWorld(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbWorld) {
+	withUSBFixture(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbFixture) {
 		tty, meter := w.tty(), line.Settings{Baud: 115200, DataBits: 7, Parity: line.ParityEven, Flow: line.FlowRTSCTS}
 		tty.open()
 		tty.tcsetattr(meter)
@@ -159,7 +159,7 @@ func TestUSBSetsLine(t *testing.T) {
 }
 
 func TestUSBOutputs(t *testing.T) {
-	inUSBWorld(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbWorld) {
+	withUSBFixture(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbFixture) {
 		tty := w.tty()
 		tty.open()
 		tty.request(1, 0x0303, 0)
@@ -174,7 +174,7 @@ func TestUSBOutputs(t *testing.T) {
 }
 
 func TestUSBFixedLinesIgnoreOpenAndClose(t *testing.T) {
-	inUSBWorld(t, profile.Rule{DTR: line.DriveOn, RTS: line.DriveOff}, bridgetest.Pinned, func(t *testing.T, w *usbWorld) {
+	withUSBFixture(t, profile.Rule{DTR: line.DriveOn, RTS: line.DriveOff}, bridgetest.Pinned, func(t *testing.T, w *usbFixture) {
 		tty := w.tty()
 		tty.open()
 		tty.request(1, 0x0101, 0) // the simulated port begins with both off
@@ -196,7 +196,7 @@ func TestUSBFixedLinesIgnoreOpenAndClose(t *testing.T) {
 
 func TestUSBInputs(t *testing.T) {
 	const cts, dcd = 1, 8
-	inUSBWorld(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbWorld) {
+	withUSBFixture(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbFixture) {
 		tty := w.tty()
 		w.Set(func() { w.Down = true })
 		time.AfterFunc(200*time.Millisecond, func() { w.Set(func() { w.Down = false }) })
@@ -224,7 +224,7 @@ func TestUSBInputs(t *testing.T) {
 }
 
 func TestUSBRefusalIsAProblem(t *testing.T) {
-	inUSBWorld(t, profile.Rule{}, bridgetest.Zwave, func(t *testing.T, w *usbWorld) {
+	withUSBFixture(t, profile.Rule{}, bridgetest.Zwave, func(t *testing.T, w *usbFixture) {
 		tty, began := w.tty(), time.Now()
 		tty.open()
 		tty.inputs()
@@ -242,7 +242,7 @@ func TestUSBRefusalIsAProblem(t *testing.T) {
 // A program closes before the consumer learns that the device has no modem lines. The kernel's attempt to drop
 // them must not be reported as a problem.
 func TestUSBCloseIsNoProblem(t *testing.T) {
-	inUSBWorld(t, profile.Rule{}, bridgetest.Zwave, func(t *testing.T, w *usbWorld) {
+	withUSBFixture(t, profile.Rule{}, bridgetest.Zwave, func(t *testing.T, w *usbFixture) {
 		w.Set(func() { w.Down = true })
 		w.tty().open()
 		w.tty().close()
@@ -256,7 +256,7 @@ func TestUSBCloseIsNoProblem(t *testing.T) {
 }
 
 func TestUSBLivesThroughAnOutage(t *testing.T) {
-	inUSBWorld(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbWorld) {
+	withUSBFixture(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbFixture) {
 		tty, data := w.tty(), bridgetest.Noise(2, session.DefaultWindow+50_000)
 		tty.open()
 		port := w.port()
@@ -285,7 +285,7 @@ func TestUSBLivesThroughAnOutage(t *testing.T) {
 func TestUSBIsUnpluggedAfterHold(t *testing.T) {
 	for name, isOpen := range map[string]bool{"in use": true, "unused": false} {
 		t.Run(name, func(t *testing.T) {
-			inUSBWorld(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbWorld) {
+			withUSBFixture(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbFixture) {
 				first := w.tty()
 				target, _ := os.Readlink(w.link)
 				away := func(is bool) {
@@ -333,7 +333,7 @@ func TestUSBIsUnpluggedAfterHold(t *testing.T) {
 }
 
 func TestUSBComesBackAfterTheKernelHasDisconnectedIt(t *testing.T) {
-	inUSBWorld(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbWorld) {
+	withUSBFixture(t, profile.Rule{}, bridgetest.Pinned, func(t *testing.T, w *usbFixture) {
 		first := w.tty()
 		first.open()
 		synctest.Wait()

@@ -14,23 +14,23 @@ import (
 	"github.com/serialspan/serialspan/bridge/publish"
 )
 
-// virtualBench is a fixture with one listening attachment, in virtual time. Its tests must wait with synctest.Wait
+// virtualFixture is a fixture with one listening attachment, in virtual time. Its tests must wait with synctest.Wait
 // and time.Sleep instead of package wait.
-type virtualBench struct {
-	*bench
+type virtualFixture struct {
+	*fixture
 	world    *bridgetest.World
 	listener *virtualListener
 }
 
 var anyTCPPort = client.AttachmentSpec{Device: "lab", TCP: "127.0.0.1:0"}
 
-// onVirtualBench runs test in a synctest bubble. spec is a TCP or RFC 2217 attachment of "lab".
-func onVirtualBench(t *testing.T, spec client.AttachmentSpec, test func(*testing.T, *virtualBench)) {
-	onVirtualBenchWith(t, profile.Rule{}, spec, test)
+// onVirtualFixture runs test in a synctest bubble. spec is a TCP or RFC 2217 attachment of "lab".
+func onVirtualFixture(t *testing.T, spec client.AttachmentSpec, test func(*testing.T, *virtualFixture)) {
+	onVirtualFixtureWith(t, profile.Rule{}, spec, test)
 }
 
-// onVirtualBenchWith is onVirtualBench for a device with a rule.
-func onVirtualBenchWith(t *testing.T, rule profile.Rule, spec client.AttachmentSpec, test func(*testing.T, *virtualBench)) {
+// onVirtualFixtureWith is onVirtualFixture for a device with a rule.
+func onVirtualFixtureWith(t *testing.T, rule profile.Rule, spec client.AttachmentSpec, test func(*testing.T, *virtualFixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		rule.Match, rule.Name = profile.Match{VID: bridgetest.Pinned.Hardware.VID}, "lab"
 		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Pinned)
@@ -38,9 +38,9 @@ func onVirtualBenchWith(t *testing.T, rule profile.Rule, spec client.AttachmentS
 
 		uses := w.Uses(1, 0)
 		config := attach.Config{Resolve: uses.Resolve, Watch: uses.Watch, Dial: uses.Dial, Logger: w.Logger("consumer")}
-		b := &virtualBench{
-			bench: &bench{t: t, stick: virtualStick{w}, publisher: w.Publisher, attacher: attach.New(config), client: bridgetest.ClientOf(config)},
-			world: w, listener: newVirtualListener(),
+		b := &virtualFixture{
+			fixture: &fixture{t: t, stick: virtualStick{w}, publisher: w.Publisher, attacher: attach.New(config), client: bridgetest.ClientOf(config)},
+			world:   w, listener: newVirtualListener(),
 		}
 
 		s, err := b.attacher.Attach(spec, attach.Requester{})
@@ -63,7 +63,7 @@ func onVirtualBenchWith(t *testing.T, rule profile.Rule, spec client.AttachmentS
 const virtualTimeout = 10 * time.Second
 
 // connect connects a client, and returns when the agent has reacted.
-func (b *virtualBench) connect() net.Conn {
+func (b *virtualFixture) connect() net.Conn {
 	b.t.Helper()
 	conn, err := b.listener.dial(b.t)
 	if err != nil {
@@ -75,7 +75,7 @@ func (b *virtualBench) connect() net.Conn {
 }
 
 // probe connects, sends nothing for the given time, and closes.
-func (b *virtualBench) probe(silent time.Duration) {
+func (b *virtualFixture) probe(silent time.Duration) {
 	b.t.Helper()
 	conn := b.connect()
 	time.Sleep(silent)

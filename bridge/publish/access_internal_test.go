@@ -18,16 +18,16 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// guarded simulates a host that publishes all its sticks and can restart from its saved state. The cluster's
+// accessFixture simulates a host that publishes all its sticks and can restart from its saved state. The cluster's
 // members are numbered 1, 2 and 3.
-type guarded struct {
+type accessFixture struct {
 	t *testing.T
 	*inventory
 	here []profile.Candidate
 }
 
-func newGuarded(t *testing.T, rules ...profile.Rule) *guarded {
-	return &guarded{t: t, inventory: newInventory(Config{
+func newAccessFixture(t *testing.T, rules ...profile.Rule) *accessFixture {
+	return &accessFixture{t: t, inventory: newInventory(Config{
 		NodeName: "garage", Ports: Ports{Exists: func(string) bool { return false }}, Logger: slog.New(slog.DiscardHandler),
 		Policy: profile.Policy{Rules: rules, Publish: profile.PublishAll, Profiles: []profile.Profile{
 			{Name: "dongle", Title: "A dongle", Kind: "zigbee", Matches: []profile.Match{{VID: "1cf1"}}}, {Name: "zwave", Kind: "zwave"},
@@ -47,7 +47,7 @@ func throughJSON[T any](t *testing.T, value T) (read T) {
 }
 
 // restart creates a new inventory from the saved state, which change may modify first.
-func (g *guarded) restart(change ...func(*Config)) {
+func (g *accessFixture) restart(change ...func(*Config)) {
 	config := g.config
 	config.Policy, config.Names, config.Restrictions = g.policy, throughJSON(g.t, g.names()), throughJSON(g.t, g.restrictions.saved())
 	if config.Policy.Choices = g.savedChoices(); !reflect.DeepEqual(config.Restrictions, g.restrictions.saved()) {
@@ -63,7 +63,7 @@ func (g *guarded) restart(change ...func(*Config)) {
 
 // access returns who may use each stick that is plugged in: "12" if members 1 and 2 may open it, "1r3"
 // if member 3 may only read, and "-" if it is not published.
-func (g *guarded) access() []string {
+func (g *accessFixture) access() []string {
 	wanted, _ := g.wanted(g.here)
 	all := slices.Repeat([]string{"-"}, len(g.here))
 	for _, w := range wanted {
@@ -81,11 +81,11 @@ func (g *guarded) access() []string {
 	return all
 }
 
-func (g *guarded) plug(here ...profile.Candidate) *guarded { g.here = here; return g }
-func (g *guarded) edit(rules ...profile.Rule) *guarded     { g.policy.Rules = rules; return g }
+func (g *accessFixture) plug(here ...profile.Candidate) *accessFixture { g.here = here; return g }
+func (g *accessFixture) edit(rules ...profile.Rule) *accessFixture     { g.policy.Rules = rules; return g }
 
 // want checks access and the codes of the problems, before and after a restart.
-func (g *guarded) want(what, access string, codes ...problem.Code) {
+func (g *accessFixture) want(what, access string, codes ...problem.Code) {
 	g.t.Helper()
 	for _, when := range []string{"", ", after a restart"} {
 		have := strings.Join(g.access(), " ")
@@ -127,7 +127,7 @@ const (
 
 func TestRestrictionFollowsTheStick(t *testing.T) {
 	rule, other := allowing(byTTY(0), "lock", 1), allowing(profile.Match{VID: "ffff"}, "other", 3)
-	g := newGuarded(t, rule, other)
+	g := newAccessFixture(t, rule, other)
 	g.plug(lockAt(0), meterAt(1)).want("at first", "1 123")
 	g.plug(lockAt(2), meterAt(1)).want("another tty", "1 123", lost)
 	want := `- {match: {vid: "0403", pid: "6001", interface: "00", serial: "L0CK77"}, name: "lock", allow: [` + identity.NodeID{1}.String() + `]}`
@@ -155,7 +155,7 @@ func TestRestrictionFollowsTheStick(t *testing.T) {
 
 // The meter and the lock swap ttys for one boot. The rule suggested for the meter must not use the lock's name.
 func TestAdviceGivesNoOtherSticksName(t *testing.T) {
-	g := newGuarded(t, allowing(byTTY(0), "lock", 1))
+	g := newAccessFixture(t, allowing(byTTY(0), "lock", 1))
 	g.plug(lockAt(0), meterAt(1)).access()
 	g.plug(lockAt(1), meterAt(0)).access()
 	g.plug(lockAt(0), meterAt(1)).want("swapped back", "1 1", lost)
@@ -167,7 +167,7 @@ func TestAdviceGivesNoOtherSticksName(t *testing.T) {
 func TestOnlyAPersonEndsARestriction(t *testing.T) {
 	one, two := allowing(byTTY(0), "lock", 1, 2), allowing(byTTY(1), "meter", 2, 3)
 	two.AllowRead = []identity.NodeID{{1}}
-	g := newGuarded(t, one, two)
+	g := newAccessFixture(t, one, two)
 	g.plug(lockAt(0), meterAt(1)).want("at first", "12 r123")
 	g.plug(lockAt(1), meterAt(0)).want("swapped", "r12 r12", lost, lost)
 	g.plug(lockAt(2)).want("without a rule", "r12", lost)
@@ -181,7 +181,7 @@ func TestOnlyAPersonEndsARestriction(t *testing.T) {
 
 func TestEarlierRuleOpensNothing(t *testing.T) {
 	lock := allowing(profile.Match{Serial: "L0CK77"}, "lock", 1, 2)
-	g := newGuarded(t, allowing(byTTY(1), "meter"), lock)
+	g := newAccessFixture(t, allowing(byTTY(1), "meter"), lock)
 	g.plug(lockAt(0)).want("at first", "12")
 	g.plug(lockAt(1)).want("at the meter's tty", "12", lost)
 	g.edit(allowing(byTTY(1), "meter", 1), lock).want("a stricter rule", "1")
@@ -190,7 +190,7 @@ func TestEarlierRuleOpensNothing(t *testing.T) {
 func TestEmptyAllow(t *testing.T) {
 	empty, other := with(allowing(byTTY(0), ""), profile.AccessEmpty), with(allowing(byTTY(1), ""), profile.AccessEmpty)
 	const note = problem.NoteEmptyAllow
-	g := newGuarded(t, empty, other).plug(lockAt(0), meterAt(1))
+	g := newAccessFixture(t, empty, other).plug(lockAt(0), meterAt(1))
 	g.want("always empty", "123 123", note, note)
 	g.edit(allowing(byTTY(0), "", 1), other).want("a node", "1 123", note)
 	g.edit(empty, other).want("it is taken out", " 123", emptied, note)
@@ -204,7 +204,7 @@ func TestEmptyAllow(t *testing.T) {
 	empty.AllowRead = []identity.NodeID{{2}}
 	g.edit(empty).want("beside allow_read", "r2 123", emptied)
 
-	g = newGuarded(t, allowing(byTTY(0), "", 1))
+	g = newAccessFixture(t, allowing(byTTY(0), "", 1))
 	g.want("no stick yet", "")
 	g.edit(with(allowing(byTTY(0), ""), profile.AccessEmpty)).plug(lockAt(0)).want("emptied before the stick came", "", emptied)
 }
@@ -214,7 +214,7 @@ func TestRestrictedTwins(t *testing.T) {
 		t.Run("serial "+serial, func(t *testing.T) {
 			lock, twin := stickAt(serial, 0, "1-1"), stickAt(serial, 1, "1-2")
 			rule := allowing(profile.Match{Port: "1-1"}, "lock", 1)
-			g := newGuarded(t, rule)
+			g := newAccessFixture(t, rule)
 			g.plug(lock, twin).want("both", "1 123")
 			g.plug(twin).want("the twin alone", "123")
 			moved := stickAt(serial, 0, "1-3")
@@ -234,7 +234,7 @@ func TestRestrictedTTYOfMultiport(t *testing.T) {
 		return all
 	}
 	for tty, want := range []string{"1 123 123", "123 1 123", "123 123 1"} {
-		g := newGuarded(t, allowing(byTTY(tty), "lock", 1))
+		g := newAccessFixture(t, allowing(byTTY(tty), "lock", 1))
 		g.plug(ttys(0)...).want("at first", want)
 		g.restart(func(c *Config) { c.Names, c.Policy.Choices = nil, nil }) // a different tty becomes the adapter's main tty
 		g.plug(ttys(8)...).want("other numbers", want, lost)
@@ -244,7 +244,7 @@ func TestRestrictedTTYOfMultiport(t *testing.T) {
 // An upgrade may come with a reboot that renumbers the ttys. The restriction must then be recovered from the saved
 // names.
 func TestRestrictionFromSavedNames(t *testing.T) {
-	g := newGuarded(t, allowing(byTTY(0), "lock", 1))
+	g := newAccessFixture(t, allowing(byTTY(0), "lock", 1))
 	g.plug(lockAt(0), meterAt(1)).access()
 	g.restart(func(c *Config) { c.Restrictions = nil })
 	g.plug(lockAt(2), meterAt(1)).want("another tty", "1 123", lost)
@@ -253,7 +253,7 @@ func TestRestrictionFromSavedNames(t *testing.T) {
 func TestLostRestrictions(t *testing.T) {
 	dongle := profile.Candidate{Path: "/dev/tty-test5", Hardware: registry.Hardware{VID: "1cf1", PID: "0030", Port: "1-5"}}
 	lock := allowing(profile.Match{VID: "0403", Path: lockAt(0).Path}, "lock", 1)
-	g := newGuarded(t, lock, with(allowing(profile.Match{VID: "1cf1"}, ""), profile.AccessEmpty))
+	g := newAccessFixture(t, lock, with(allowing(profile.Match{VID: "1cf1"}, ""), profile.AccessEmpty))
 	g.plug(lockAt(0), meterAt(1), dongle).access()
 	g.plug(lockAt(2), meterAt(1), dongle).access()
 	g.restart(func(c *Config) { c.Restrictions, c.RestrictionsLost = nil, true })
@@ -278,7 +278,7 @@ func TestRestrictionNeverLapses(t *testing.T) {
 	for seed := range seeds.Few(t, 40) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		rules := []profile.Rule{allowing(byTTY(0), "a", 1), allowing(profile.Match{Port: "1-2"}, "b", 2), allowing(byTTY(2), "c"), allowing(byTTY(3), "d", 1, 3)}
-		g, had := newGuarded(t), map[string][]string{}
+		g, had := newAccessFixture(t), map[string][]string{}
 		g.restart()
 
 		for step := range 25 {
@@ -331,7 +331,7 @@ func TestPathRuleCatchesRadio(t *testing.T) {
 	} {
 		for _, rule := range rules {
 			rule.Match.Path = dongle.Path
-			g := newGuarded(t, rule)
+			g := newAccessFixture(t, rule)
 			g.plug(dongle).access()
 
 			found := g.accessProblems()

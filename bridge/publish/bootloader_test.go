@@ -21,7 +21,7 @@ func TestBootloaderStandsIn(t *testing.T) {
 	leonardo := profile.Profile{Name: "leonardo", Kind: "board", Matches: []profile.Match{{VID: "2341", PID: "8036"}}, Bootloaders: []profile.Match{{VID: "2341", PID: "0036"}}}
 
 	type plugged = []profile.Candidate
-	for name, scene := range map[string]struct {
+	for name, scenario := range map[string]struct {
 		match   profile.Match
 		steps   []plugged
 		restart bool
@@ -41,25 +41,25 @@ func TestBootloaderStandsIn(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				if scene.match == (profile.Match{}) {
-					scene.match = profile.Match{Serial: "HIDPC7"}
+				if scenario.match == (profile.Match{}) {
+					scenario.match = profile.Match{Serial: "HIDPC7"}
 				}
 				var config publish.Config
 				config.OnNames = func(all []publish.Named) { config.Names = all }
-				config.Policy = profile.Policy{Profiles: []profile.Profile{leonardo}, Rules: []profile.Rule{{Match: scene.match, Name: "leo", Allow: []identity.NodeID{{1}}}}}
+				config.Policy = profile.Policy{Profiles: []profile.Profile{leonardo}, Rules: []profile.Rule{{Match: scenario.match, Name: "leo", Allow: []identity.NodeID{{1}}}}}
 				var replugged string
 				config.Ports.Replug = func(_, ids string) (bool, error) { replugged = ids; return true, nil }
-				if scene.ownRule {
+				if scenario.ownRule {
 					config.Policy.Rules = append(config.Policy.Rules, profile.Rule{Match: leonardo.Bootloaders[0], Name: "loader"})
 				}
 
 				w := bridgetest.NewWorld(t, config, board)
 				defer w.Close()
-				for _, here := range slices.Insert(scene.steps, 0, plugged{board}) {
+				for _, here := range slices.Insert(scenario.steps, 0, plugged{board}) {
 					w.Plug(here...)
 					time.Sleep(3 * time.Second)
 				}
-				if scene.restart {
+				if scenario.restart {
 					w.RestartOwnerWith(func() publish.Config { return config })
 				}
 
@@ -71,13 +71,13 @@ func TestBootloaderStandsIn(t *testing.T) {
 				if err == nil {
 					defer p.Close()
 				}
-				if (err == nil) != (scene.want != "") || err == nil && w.Port(scene.want) == nil {
-					t.Errorf("open = %v with %q published, want the port %q (an error if empty)", err, w.Published(), scene.want)
+				if (err == nil) != (scenario.want != "") || err == nil && w.Port(scenario.want) == nil {
+					t.Errorf("open = %v with %q published, want the port %q (an error if empty)", err, w.Published(), scenario.want)
 				}
 
 				// Replug must use the USB IDs of the device that is plugged in, since the real implementation
 				// checks them.
-				if ids := map[string]string{loader.Path: "2341:0036", board.Path: "2341:8036"}[scene.want]; ids != "" {
+				if ids := map[string]string{loader.Path: "2341:0036", board.Path: "2341:8036"}[scenario.want]; ids != "" {
 					if _, err := w.Publisher.Replug("leo"); err != nil || replugged != ids {
 						t.Errorf("replugged %q, want %q: %v", replugged, ids, err)
 					}

@@ -86,16 +86,16 @@ func (d *disk) content() (all []byte) {
 	return all
 }
 
-// keeping is an owner that publishes the device "lock" with keep_history.
-type keeping struct {
+// historyFixture is an owner that publishes the device "lock" with keep_history.
+type historyFixture struct {
 	*bridgetest.World
 	disk *disk
 	rule profile.Rule
 }
 
-func withKeptHistory(t *testing.T, test func(t *testing.T, w keeping)) {
+func withKeptHistory(t *testing.T, test func(t *testing.T, w historyFixture)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := keeping{disk: &disk{files: map[string]*diskFile{}}, rule: profile.Rule{Match: profile.Match{VID: "0658"}, Name: "lock", History: 8192, KeepHistory: true}}
+		w := historyFixture{disk: &disk{files: map[string]*diskFile{}}, rule: profile.Rule{Match: profile.Match{VID: "0658"}, Name: "lock", History: 8192, KeepHistory: true}}
 		w.World = bridgetest.NewWorld(t, w.disk.config(w.rule), bridgetest.Zwave, bridgetest.USB("/dev/ttyACM7", "1cf1", "0030", "DE1", "1-7"))
 		defer w.Close()
 		time.Sleep(time.Minute)
@@ -103,19 +103,19 @@ func withKeptHistory(t *testing.T, test func(t *testing.T, w keeping)) {
 	})
 }
 
-func (w keeping) says(text string) {
+func (w historyFixture) says(text string) {
 	_, _ = w.Port(bridgetest.Zwave.Path).FromDevice.Write([]byte(text))
 	synctest.Wait()
 }
 
 // restart restarts the owner, and lets a minute pass.
-func (w keeping) restart(rules ...profile.Rule) {
+func (w historyFixture) restart(rules ...profile.Rule) {
 	w.RestartOwner(w.disk.config(rules...))
 	time.Sleep(time.Minute)
 }
 
 // history returns the bytes, gaps and restarts of the lock's history, with their ages.
-func (w keeping) history(since time.Duration) string {
+func (w historyFixture) history(since time.Duration) string {
 	monitor := w.DialOwner(session.Open{Device: "lock", ReadOnly: true, Kind: capture.SessionKind, SinceMillis: uint64(since.Milliseconds())})
 	defer monitor.Close()
 	synctest.Wait()
@@ -138,7 +138,7 @@ func (w keeping) history(since time.Duration) string {
 	return strings.Join(all, ", ")
 }
 
-func (w keeping) wantHistory(since time.Duration, want string) {
+func (w historyFixture) wantHistory(since time.Duration, want string) {
 	w.T.Helper()
 	if have := w.history(since); have != want {
 		w.T.Errorf("the history of %v is %q, want %q", since, have, want)
@@ -147,7 +147,7 @@ func (w keeping) wantHistory(since time.Duration, want string) {
 
 // Data from the device survives restarts with its timestamps. Data sent to the device is not stored.
 func TestHistorySurvivesRestarts(t *testing.T) {
-	withKeptHistory(t, func(t *testing.T, w keeping) {
+	withKeptHistory(t, func(t *testing.T, w historyFixture) {
 		program := w.DialOwner(session.Open{Device: "lock"})
 		program.Write([]byte("password"))
 		synctest.Wait()
@@ -169,7 +169,7 @@ func TestHistorySurvivesRestarts(t *testing.T) {
 // TestHistoryKeptByCommand: publish --keep-history needs no rule, and unpublish deletes the file.
 func TestHistoryKeptByCommand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := keeping{disk: &disk{files: map[string]*diskFile{}}}
+		w := historyFixture{disk: &disk{files: map[string]*diskFile{}}}
 		config := func(choice profile.Choice) publish.Config {
 			c := w.disk.config()
 			choice.Match = profile.Match{VID: "0658"}
@@ -196,7 +196,7 @@ func TestHistoryKeptByCommand(t *testing.T) {
 
 // A stored history stays readable after a restart, even if the stick is unplugged.
 func TestHistoryOfAnUnpluggedStick(t *testing.T) {
-	withKeptHistory(t, func(t *testing.T, w keeping) {
+	withKeptHistory(t, func(t *testing.T, w historyFixture) {
 		w.says("last words")
 		w.Unplug()
 		w.restart(w.rule)
@@ -205,7 +205,7 @@ func TestHistoryOfAnUnpluggedStick(t *testing.T) {
 }
 
 func TestStoredHistoryIsBounded(t *testing.T) {
-	withKeptHistory(t, func(t *testing.T, w keeping) {
+	withKeptHistory(t, func(t *testing.T, w historyFixture) {
 		for i := range 30 {
 			w.says(fmt.Sprintf("%01000d", i))
 			w.restart(w.rule)
@@ -226,7 +226,7 @@ func TestStoredHistoryIsDeleted(t *testing.T) {
 		"another stick":    func(r *profile.Rule) { r.Match.VID = "1cf1" },
 	} {
 		for _, whileStopped := range []bool{false, true} {
-			withKeptHistory(t, func(t *testing.T, w keeping) {
+			withKeptHistory(t, func(t *testing.T, w historyFixture) {
 				w.says("network key")
 				w.restart(w.rule)
 
@@ -247,17 +247,17 @@ func TestStoredHistoryIsDeleted(t *testing.T) {
 
 // A stored history survives a rename, a typo in the rule's match, and the loss of the saved names.
 func TestStoredHistoryStays(t *testing.T) {
-	for name, scene := range map[string]func(w keeping, apply func(profile.Rule)){
-		"another name": func(w keeping, apply func(profile.Rule)) {
+	for name, scenario := range map[string]func(w historyFixture, apply func(profile.Rule)){
+		"another name": func(w historyFixture, apply func(profile.Rule)) {
 			w.rule.Name = "door"
 			apply(w.rule)
 		},
-		"a typo in the match": func(w keeping, apply func(profile.Rule)) {
+		"a typo in the match": func(w historyFixture, apply func(profile.Rule)) {
 			w.rule.Match.VID = "0685"
 			apply(w.rule)
 			apply(w.rule)
 		},
-		"lost names, and no stick at the start": func(w keeping, _ func(profile.Rule)) {
+		"lost names, and no stick at the start": func(w historyFixture, _ func(profile.Rule)) {
 			w.Unplug()
 			config := w.disk.config(w.rule)
 			config.Names = nil
@@ -267,7 +267,7 @@ func TestStoredHistoryStays(t *testing.T) {
 		},
 	} {
 		for _, whileStopped := range []bool{false, true} {
-			withKeptHistory(t, func(t *testing.T, w keeping) {
+			withKeptHistory(t, func(t *testing.T, w historyFixture) {
 				apply := func(rule profile.Rule) {
 					if whileStopped {
 						w.restart(rule)
@@ -279,7 +279,7 @@ func TestStoredHistoryStays(t *testing.T) {
 
 				w.says("last words")
 				w.restart(w.rule)
-				scene(w, apply)
+				scenario(w, apply)
 				apply(w.rule)
 
 				if have := w.history(time.Hour); !strings.Contains(have, "<last words") {
@@ -295,7 +295,7 @@ func TestStoredHistoryStays(t *testing.T) {
 func TestStoredHistoryInAnotherPort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		before, after := bridgetest.USB(bridgetest.Zwave.Path, "1a86", "7523", "", "1-2"), bridgetest.USB(bridgetest.Zwave.Path, "1a86", "7523", "", "1-3")
-		w := keeping{disk: &disk{files: map[string]*diskFile{}}, rule: profile.Rule{Match: profile.Match{VID: "1a86"}, Name: "lock", History: 8192, KeepHistory: true}}
+		w := historyFixture{disk: &disk{files: map[string]*diskFile{}}, rule: profile.Rule{Match: profile.Match{VID: "1a86"}, Name: "lock", History: 8192, KeepHistory: true}}
 		w.World = bridgetest.NewWorld(t, w.disk.config(w.rule), before)
 		defer w.Close()
 		time.Sleep(time.Minute)
@@ -310,7 +310,7 @@ func TestStoredHistoryInAnotherPort(t *testing.T) {
 
 // When keep_history is turned on, the existing in-memory history is stored too.
 func TestKeepHistoryIsAdded(t *testing.T) {
-	withKeptHistory(t, func(t *testing.T, w keeping) {
+	withKeptHistory(t, func(t *testing.T, w historyFixture) {
 		without := w.rule
 		without.KeepHistory = false
 		w.restart(without)
@@ -328,7 +328,7 @@ func TestKeepHistoryIsAdded(t *testing.T) {
 // The history follows a rename, both in memory and on disk, without duplicating data.
 func TestRenameKeepsHistory(t *testing.T) {
 	for _, isKept := range []bool{false, true} {
-		withKeptHistory(t, func(t *testing.T, w keeping) {
+		withKeptHistory(t, func(t *testing.T, w historyFixture) {
 			w.rule.KeepHistory = isKept
 			w.Update(profile.Policy{Rules: []profile.Rule{w.rule}})
 

@@ -18,8 +18,8 @@ import (
 // closeOfProgram is what a consumer sends at a program's last close.
 var closeOfProgram = session.Control{Kind: session.KindModem, Mask: uint64(line.ModemOutputs), AtClose: true}
 
-// megaWorld publishes an Arduino Mega as "lab", with the built-in profiles.
-func megaWorld(t *testing.T, rule profile.Rule) (*bridgetest.World, *bridgetest.Port) {
+// newMegaFixture publishes an Arduino Mega as "lab", with the built-in profiles.
+func newMegaFixture(t *testing.T, rule profile.Rule) (*bridgetest.World, *bridgetest.Port) {
 	known, err := profiles.Embedded()
 	if err != nil {
 		t.Fatal(err)
@@ -37,7 +37,7 @@ func openPTY(w *bridgetest.World) *bridgetest.Peer {
 // On a shared device, DTR and RTS drop only when the last program closes, and the next open raises them.
 func TestSharedHUPCL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, port := megaWorld(t, profile.Rule{Busy: profile.BusyShare})
+		w, port := newMegaFixture(t, profile.Rule{Busy: profile.BusyShare})
 		defer w.Close()
 		if can := w.Device("lab").Capabilities; !slices.Contains(can, session.CapabilityHUPCL) {
 			t.Errorf("capabilities = %q, want %s among them", can, session.CapabilityHUPCL)
@@ -63,7 +63,7 @@ func TestSharedHUPCL(t *testing.T) {
 
 func TestHUPCLOfOldConsumer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, _ := megaWorld(t, profile.Rule{})
+		w, _ := newMegaFixture(t, profile.Rule{})
 		defer w.Close()
 		w.DialOwner(session.Open{Device: "lab", Kind: "pty"}).Close()
 		synctest.Wait()
@@ -81,7 +81,7 @@ func TestHUPCLOfOldConsumer(t *testing.T) {
 func TestHUPCLOfOldRFC2217Consumer(t *testing.T) {
 	for hupcl, want := range map[line.Drive]int{line.DriveUnchanged: 0, line.DriveOn: 1} {
 		synctest.Test(t, func(t *testing.T) {
-			w, _ := megaWorld(t, profile.Rule{HUPCL: hupcl})
+			w, _ := newMegaFixture(t, profile.Rule{HUPCL: hupcl})
 			defer w.Close()
 			w.DialOwner(session.Open{Device: "lab", Kind: "rfc2217"}).Close()
 			synctest.Wait()
@@ -95,7 +95,7 @@ func TestHUPCLOfOldRFC2217Consumer(t *testing.T) {
 // When a board's rule changes to Modbus, DTR and RTS are raised again, and hupcl is turned off.
 func TestNoHUPCLOnAModbusBus(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, port := megaWorld(t, profile.Rule{})
+		w, port := newMegaFixture(t, profile.Rule{})
 		defer w.Close()
 		openPTY(w).Control(closeOfProgram)
 		synctest.Wait()
@@ -115,7 +115,7 @@ func TestNoHUPCLOnAModbusBus(t *testing.T) {
 // Only a rule can select that profile.
 func TestPrinter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, port := megaWorld(t, profile.Rule{Profile: "printer"})
+		w, port := newMegaFixture(t, profile.Rule{Profile: "printer"})
 		defer w.Close()
 		d := w.Device("lab")
 		if d.Kind != "printer" || slices.Contains(d.Capabilities, session.CapabilityHUPCL) {

@@ -28,7 +28,7 @@ func TestRepairSequences(t *testing.T) {
 	played := map[string]int{}
 	for seed := range seeds.Few(t, 100) {
 		synctest.Test(t, func(t *testing.T) {
-			h := newHousehold(t, seed, played)
+			h := newSequenceFixture(t, seed, played)
 			defer h.Close()
 			for range 60 {
 				h.step()
@@ -102,12 +102,12 @@ type ownedStick struct {
 	ttys      []string // all paths that it has had
 }
 
-// household is an owner with its saved state, and a model of its sticks and rules.
-type household struct {
+// sequenceFixture is an owner with its saved state, and a model of its sticks and rules.
+type sequenceFixture struct {
 	*bridgetest.World
 	random  *rand.Rand
 	played  map[string]int
-	story   []string
+	steps   []string
 	diskMu  sync.Mutex // guards disk, which the publisher's timers also write
 	disk    publish.Config
 	publish profile.Publish
@@ -118,8 +118,8 @@ type household struct {
 	hasRestarted   bool // the last change was applied through a restart
 }
 
-func newHousehold(t *testing.T, seed uint64, played map[string]int) *household {
-	h := &household{random: rand.New(rand.NewPCG(seed, 0)), played: played, publish: []profile.Publish{profile.PublishAll, profile.PublishListed}[seed%2]}
+func newSequenceFixture(t *testing.T, seed uint64, played map[string]int) *sequenceFixture {
+	h := &sequenceFixture{random: rand.New(rand.NewPCG(seed, 0)), played: played, publish: []profile.Publish{profile.PublishAll, profile.PublishListed}[seed%2]}
 	for n := range 5 {
 		c := bridgetest.USB("", []string{"0403", "067b"}[n%2], "6001", fmt.Sprint("ST1CK", n), fmt.Sprint("1-", n))
 		h.sticks = append(h.sticks, &ownedStick{Candidate: c, must: map[*writtenRule]bool{}, may: map[*writtenRule]bool{}})
@@ -137,13 +137,13 @@ func newHousehold(t *testing.T, seed uint64, played map[string]int) *household {
 }
 
 // store sets a field of h.disk.
-func store[T any](h *household, field *T, value T) {
+func store[T any](h *sequenceFixture, field *T, value T) {
 	h.diskMu.Lock()
 	defer h.diskMu.Unlock()
 	*field = value
 }
 
-func (h *household) config() publish.Config {
+func (h *sequenceFixture) config() publish.Config {
 	h.diskMu.Lock()
 	config := h.disk
 	h.diskMu.Unlock()
@@ -156,19 +156,19 @@ func (h *household) config() publish.Config {
 	return config
 }
 
-func oneOf[T any](h *household, all ...T) T { return all[h.random.IntN(len(all))] }
+func oneOf[T any](h *sequenceFixture, all ...T) T { return all[h.random.IntN(len(all))] }
 
-func (h *household) tell(kind string, details ...any) {
+func (h *sequenceFixture) tell(kind string, details ...any) {
 	h.played[kind]++
-	h.story = append(h.story, fmt.Sprintf("%s %v", kind, details))
+	h.steps = append(h.steps, fmt.Sprintf("%s %v", kind, details))
 }
 
-func (h *household) fail(format string, args ...any) {
+func (h *sequenceFixture) fail(format string, args ...any) {
 	h.T.Helper()
-	h.T.Fatalf("%s\nafter:\n%s", fmt.Sprintf(format, args...), strings.Join(h.story, "\n"))
+	h.T.Fatalf("%s\nafter:\n%s", fmt.Sprintf(format, args...), strings.Join(h.steps, "\n"))
 }
 
-func (h *household) someFlags() flags {
+func (h *sequenceFixture) someFlags() flags {
 	return flags{
 		oneOf(h, "", "", "", "lock", "door", "meter"),
 		oneOf(h, line.Settings{}, line.Settings{}, lineAt(2400), lineAt(9600)),
@@ -181,7 +181,7 @@ func lineAt(baud int) line.Settings {
 	return settings
 }
 
-func (h *household) someAllow() allowKey {
+func (h *sequenceFixture) someAllow() allowKey {
 	k := allowKey{form: oneOf(h, "", "", "list", "list", "list", "all", "none", "empty")}
 	if k.form == "list" {
 		k.hosts = hosts(1 + h.random.IntN(7))
@@ -189,21 +189,21 @@ func (h *household) someAllow() allowKey {
 	return k
 }
 
-func (h *household) someTTY() string { return fmt.Sprint("/dev/tty-test", h.random.IntN(6)) }
+func (h *sequenceFixture) someTTY() string { return fmt.Sprint("/dev/tty-test", h.random.IntN(6)) }
 
 // someMatch returns a random match that no current or deleted rule uses.
-func (h *household) someMatch() profile.Match {
+func (h *sequenceFixture) someMatch() profile.Match {
 	s := oneOf(h, h.sticks...).Hardware
 	m := oneOf(h, profile.Match{Serial: s.Serial}, profile.Match{Serial: s.Serial}, profile.Match{Port: s.Port}, profile.Match{VID: s.VID}, profile.Match{Path: h.someTTY()})
 	if slices.ContainsFunc(slices.Concat(h.rules, h.deleted), func(r *writtenRule) bool { return r.match == m }) {
-		return profile.Match{Serial: fmt.Sprint("TYP0", len(h.story))}
+		return profile.Match{Serial: fmt.Sprint("TYP0", len(h.steps))}
 	}
 	return m
 }
 
 // ruleOf returns the first rule that matches s, or an empty rule. isSure is false if s is unplugged and a rule
 // matches its last tty, a case that the manual leaves unspecified.
-func (h *household) ruleOf(s *ownedStick) (r *writtenRule, isSure bool) {
+func (h *sequenceFixture) ruleOf(s *ownedStick) (r *writtenRule, isSure bool) {
 	isSure = s.isPlugged || !slices.ContainsFunc(h.rules, func(r *writtenRule) bool { return r.match.Path == s.Path })
 	seen := s.Candidate
 	if !s.isPlugged && !s.hadPathRule { // ignore path rules that were added after the stick was unplugged
@@ -215,7 +215,7 @@ func (h *household) ruleOf(s *ownedStick) (r *writtenRule, isSure bool) {
 	return &writtenRule{}, isSure
 }
 
-func (h *household) step() {
+func (h *sequenceFixture) step() {
 	s, mayRename := oneOf(h, h.sticks...), true
 	switch n := h.random.IntN(20); {
 	case n < 4:
@@ -254,7 +254,7 @@ func (h *household) step() {
 	}
 }
 
-func (h *household) replug(s *ownedStick) {
+func (h *sequenceFixture) replug(s *ownedStick) {
 	if s.isPlugged = !s.isPlugged; s.isPlugged {
 		for s.Path = h.someTTY(); slices.ContainsFunc(h.sticks, func(o *ownedStick) bool { return o != s && o.isPlugged && o.Path == s.Path }); {
 			s.Path = h.someTTY()
@@ -271,7 +271,7 @@ func (h *household) replug(s *ownedStick) {
 	h.Plug(here...)
 }
 
-func (h *household) edit() {
+func (h *sequenceFixture) edit() {
 	if len(h.rules) == 0 || len(h.rules) < 4 && h.random.IntN(3) == 0 {
 		r := &writtenRule{match: h.someMatch(), flags: oneOf(h, flags{}, h.someFlags()), allow: h.someAllow()}
 		if len(h.deleted) > 0 && h.random.IntN(3) == 0 {
@@ -308,7 +308,7 @@ func (h *household) edit() {
 }
 
 // command publishes or renames s, or lets it replace an unplugged stick.
-func (h *household) command(s *ownedStick) {
+func (h *sequenceFixture) command(s *ownedStick) {
 	said := h.someFlags()
 	if other := oneOf(h, h.sticks...); !other.isPlugged && other.name != "" {
 		said.name = other.name
@@ -373,7 +373,7 @@ func (h *household) command(s *ownedStick) {
 	s.given, s.name, s.isUnpublished = said.or(s.given), cmp.Or(said.name, s.name), false
 }
 
-func (h *household) unpublish(s *ownedStick) {
+func (h *sequenceFixture) unpublish(s *ownedStick) {
 	r, isSure := h.ruleOf(s)
 	what, hasRule := s.name, r.match != profile.Match{}
 	if s.isPlugged {
@@ -398,7 +398,7 @@ func (h *household) unpublish(s *ownedStick) {
 
 // followNames copies the published names into the model. A stick that a rule gave an unplugged stick's name
 // inherits that stick's restrictions and command settings.
-func (h *household) followNames(mayRename bool) {
+func (h *sequenceFixture) followNames(mayRename bool) {
 	names := map[*ownedStick]string{}
 	for _, text := range h.Published() {
 		words := strings.Fields(text)
@@ -438,7 +438,7 @@ func (h *household) followNames(mayRename bool) {
 }
 
 // remember updates the expected restrictions, following "Restrictions stay" in the manual.
-func (h *household) remember() {
+func (h *sequenceFixture) remember() {
 	for _, s := range h.sticks {
 		own, isSure := h.ruleOf(s)
 		if s.isPlugged {
@@ -475,7 +475,7 @@ func (h *household) remember() {
 
 // allowed returns who may open and read a stick with the given rule and remembered restrictions, following "Who
 // may open a device" in the manual.
-func (h *household) allowed(own *writtenRule, remembered map[*writtenRule]bool) (open, read hosts) {
+func (h *sequenceFixture) allowed(own *writtenRule, remembered map[*writtenRule]bool) (open, read hosts) {
 	switch {
 	case own.restricts():
 		open = own.allow.hosts
@@ -493,12 +493,12 @@ func (h *household) allowed(own *writtenRule, remembered map[*writtenRule]bool) 
 	return open, read
 }
 
-func (h *household) portOf(s *ownedStick) client.SerialPort {
+func (h *sequenceFixture) portOf(s *ownedStick) client.SerialPort {
 	ports := h.Publisher.Ports()
 	return ports[slices.IndexFunc(ports, func(p client.SerialPort) bool { return p.Path == s.Path })]
 }
 
-func (h *household) hasSettings(s *ownedStick, want flags) bool {
+func (h *sequenceFixture) hasSettings(s *ownedStick, want flags) bool {
 	have, expect := h.portOf(s).Settings, ""
 	if want.expect > 0 {
 		expect = want.expect.String()
@@ -507,7 +507,7 @@ func (h *household) hasSettings(s *ownedStick, want flags) bool {
 }
 
 // wantSettings checks the port against the line and expect settings that are nonzero in want.
-func wantSettings(h *household, port client.SerialPort, want flags) {
+func wantSettings(h *sequenceFixture, port client.SerialPort, want flags) {
 	have := port.Settings
 	if !want.line.IsZero() && have.Line.Value != want.line.String() {
 		h.fail("%s: line = %s, want %v", port.Device, have.Line.Value, want.line)
@@ -517,7 +517,7 @@ func wantSettings(h *household, port client.SerialPort, want flags) {
 	}
 }
 
-func (h *household) check(s *ownedStick) {
+func (h *sequenceFixture) check(s *ownedStick) {
 	if !s.isPlugged {
 		return
 	}

@@ -16,8 +16,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// newQueueWorld publishes "board" with busy "wait", and "meter". It also returns a session that holds the board.
-func newQueueWorld(t *testing.T) (*bridgetest.World, *bridgetest.Peer) {
+// newQueueFixture publishes "board" with busy "wait", and "meter". It also returns a session that holds the board.
+func newQueueFixture(t *testing.T) (*bridgetest.World, *bridgetest.Peer) {
 	meter := bridgetest.USB("/dev/ttyUSB0", "0403", "6001", "A53X7K", "1-2")
 	w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{
 		{Match: profile.Match{VID: "0658"}, Name: "board", Busy: profile.BusyWait},
@@ -30,7 +30,7 @@ func newQueueWorld(t *testing.T) (*bridgetest.World, *bridgetest.Peer) {
 // of a different device.
 func TestManyWaitingJobs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, holder := newQueueWorld(t)
+		w, holder := newQueueFixture(t)
 		defer w.Close()
 		runner := w.Consumer(2, 0)
 
@@ -79,7 +79,7 @@ func TestManyWaitingJobs(t *testing.T) {
 // 256 entries per host, and 1024 in total.
 func TestQueueIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, _ := newQueueWorld(t)
+		w, _ := newQueueFixture(t)
 		defer w.Close()
 
 		// ask sends OPENs for new sessions, and returns how many of them the owner keeps waiting.

@@ -15,8 +15,8 @@ import (
 const caught = problem.RuleCaughtStick
 
 // withGuest returns a host whose default_allow lists members 1 and 2. Member 3 is the guest.
-func withGuest(t *testing.T, rules ...profile.Rule) *guarded {
-	g := newGuarded(t, rules...)
+func withGuest(t *testing.T, rules ...profile.Rule) *accessFixture {
+	g := newAccessFixture(t, rules...)
 	g.policy.DefaultAllow = []identity.NodeID{{1}, {2}}
 	return g
 }
@@ -66,7 +66,7 @@ func TestTTYRuleAndNewSticks(t *testing.T) {
 
 func TestTTYRuleWithoutItsState(t *testing.T) {
 	as040 := func(c *Config) { c.TTYRules = TTYRules{} }
-	start := func(rule profile.Rule) *guarded {
+	start := func(rule profile.Rule) *accessFixture {
 		g := withGuest(t, rule)
 		g.plug(cableAt(0), lockAt(1)).want("at first", "123 12")
 		return g
@@ -179,11 +179,11 @@ func TestMovedCableSurvivesAGlitch(t *testing.T) {
 func TestTwinWithOwnSettingsIsNoMovedCable(t *testing.T) {
 	twin := func(tty int) profile.Candidate { return stickAt("", tty, "1-6") }
 	rule, match := allowing(byTTY(0), "switch", 1, 3), profile.MatchOf(twin(0), true)
-	for name, give := range map[string]func(*guarded){
-		"name":        func(g *guarded) { g.policy.Choices = []profile.Choice{{Match: match, Name: "furnace"}} },
-		"tty rule":    func(g *guarded) { g.edit(rule, profile.Rule{Match: byTTY(1), Name: "furnace"}) },
-		"unpublished": func(g *guarded) { g.policy.Choices = []profile.Choice{{Match: match, Unpublished: true}} },
-		"rule":        func(g *guarded) { g.edit(rule, profile.Rule{Match: match, Name: "furnace"}) },
+	for name, give := range map[string]func(*accessFixture){
+		"name":        func(g *accessFixture) { g.policy.Choices = []profile.Choice{{Match: match, Name: "furnace"}} },
+		"tty rule":    func(g *accessFixture) { g.edit(rule, profile.Rule{Match: byTTY(1), Name: "furnace"}) },
+		"unpublished": func(g *accessFixture) { g.policy.Choices = []profile.Choice{{Match: match, Unpublished: true}} },
+		"rule":        func(g *accessFixture) { g.edit(rule, profile.Rule{Match: match, Name: "furnace"}) },
 	} {
 		for _, ttys := range [][]int{{1}, {0, 1}, {0, 1, 0}} {
 			g := withGuest(t, rule)
