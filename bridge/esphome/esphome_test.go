@@ -135,7 +135,7 @@ func TestOwner(t *testing.T) {
 	s.Data([]byte("ho"))
 	wantOutput(t, a, text(t, 139, "08 00 12 02 686f"))
 
-	const inUse = "18 05 22 15 " // the "in use" status, followed by the header of the error text
+	const inUse = "18 05 22 15 " // the "in use" status, followed by the tag and length (0x15) of the error text
 	wantKinds(t, b.Input(subscribe))
 	if out := b.Output(); !bytes.Contains(out, []byte("in use by A (10.0.0.1)")) || !bytes.Contains(out, []byte{0x18, 0x05}) {
 		t.Errorf("response to the second client = %x, want %s…", out, inUse)

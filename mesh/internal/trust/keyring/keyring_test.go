@@ -21,7 +21,8 @@ var update = flag.Bool("update", false, "write testdata")
 
 var cluster = identity.ClusterID{1, 2, 3}
 
-// newKey returns a key with the given number, signed by node n. which distinguishes keys that have the same number.
+// newKey returns a key with the given number, signed by node n. The argument "which" distinguishes keys that have
+// the same number.
 func newKey(t testing.TB, number uint32, which, n byte, oldest uint32) keyring.Key {
 	t.Helper()
 	secret := identity.SecretOf(cluster, number, [32]byte{byte(number), which})
