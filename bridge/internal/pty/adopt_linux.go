@@ -167,7 +167,10 @@ func (p *PTY) adoptState(fd int, s *State) error {
 // the mounts of the process that opened the master. That process may have had its own mount namespace,
 // as systemd services with ProtectSystem do. Such mounts vanish some time after the process exits.
 func (p *PTY) findNode(fd int) error {
-	p.opensByPath = true
+	if _, err := p.usePath(fd); err != nil {
+		return err
+	}
+
 	peer, err := p.openPeer(fd)
 	if errors.Is(err, unix.EBUSY) {
 		return checkExclusiveNode(fd, p.path)
@@ -196,7 +199,7 @@ func checkPair(master, peer int, path string) error {
 		}
 		seen, err := unix.IoctlGetWinsize(peer, unix.TIOCGWINSZ)
 		if err == nil && *seen != marked {
-			err = errors.New("it belongs to a different devpts than the master")
+			err = ErrOtherDevpts
 		}
 		if err != nil {
 			return errors.Join(fmt.Errorf("compare %q: %w", path, err), unix.IoctlSetWinsize(master, unix.TIOCSWINSZ, size))

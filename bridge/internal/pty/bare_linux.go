@@ -54,7 +54,7 @@ func OpenBare(c BareConfig) (*Bare, error) {
 	}
 	b := &Bare{Master: p.master, Node: p.path, link: c.Link}
 	err := p.control(func(fd int) error {
-		peer, err := p.openPeer(fd)
+		peer, err := p.openNewPeer(fd)
 		if err != nil {
 			return err
 		}

@@ -43,6 +43,9 @@ type Link struct {
 	Devpts string
 }
 
+// ptmx returns the path that is opened to create a terminal.
+func (l Link) ptmx() string { return cmp.Or(l.Devpts, "/dev") + "/ptmx" }
+
 // node returns the path of the terminal with this number.
 func (l Link) node(number int) string {
 	return filepath.Join(cmp.Or(l.Devpts, "/dev/pts"), strconv.Itoa(number))

@@ -42,7 +42,8 @@ type Config struct {
 type PTY struct {
 	path         string
 	link         Link
-	opensByPath  bool // the slave is opened by its path, not with TIOCGPTPEER; see findNode
+	opensByPath  bool   // the slave is opened by its path, not with TIOCGPTPEER; see usePath
+	devpts       uint64 // the device number of the slave's devpts, if opensByPath is set
 	master       *rawio.File
 	watch        *watch
 	prepareTimer *time.Timer // runs prepareOpen; created and stopped together with watch
@@ -129,10 +130,7 @@ func Open(c Config) (*PTY, error) {
 }
 
 func (p *PTY) openMaster() error {
-	ptmx := "/dev/ptmx"
-	if p.link.Devpts != "" {
-		ptmx = p.link.Devpts + "/ptmx"
-	}
+	ptmx := p.link.ptmx()
 	var fd int
 	var err error
 	if number := p.link.wantedNumber(); number > 0 {
@@ -161,7 +159,7 @@ func (p *PTY) prepare(c Config) error {
 		// A master reports POLLHUP while its slave is not open, but only after the slave has been opened
 		// once. So open and close the slave here. From then on, POLLHUP means that no program has the
 		// terminal open.
-		peer, err := p.openPeer(fd)
+		peer, err := p.openNewPeer(fd)
 		if err != nil {
 			return err
 		}

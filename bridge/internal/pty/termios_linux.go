@@ -98,14 +98,14 @@ func isIdle(events int16) bool {
 }
 
 // openPeer opens the slave of a master for reading and writing. It avoids using the slave's path where
-// possible; see findNode.
+// possible; see findNode and openNewPeer.
 func (p *PTY) openPeer(master int) (int, error) { return p.openSlave(master, unix.O_RDWR) }
 
 // openSlave is like openPeer, but opens the slave with the given access mode: O_RDWR or O_RDONLY.
 func (p *PTY) openSlave(master, access int) (int, error) {
 	flags := access | unix.O_NOCTTY | unix.O_NONBLOCK | unix.O_CLOEXEC
 	if p.opensByPath {
-		peer, err := unix.Open(p.path, flags, 0)
+		peer, err := openInDevpts(p.devpts, p.path, flags)
 		if err != nil {
 			return -1, fmt.Errorf("open slave %q: %w", p.path, err)
 		}
