@@ -24,7 +24,7 @@ func newFreshHost(r *recipe, name string) freshHost {
 	r.t.Helper()
 	h := freshHost{r.newHost(name)}
 	h.must(`mkdir etc; cp /etc/passwd /etc/group etc; mount --bind etc /etc
-mount -t tmpfs -o mode=755 tmpfs /run; mount -t tmpfs -o mode=755 tmpfs /var/lib`)
+mount -t tmpfs -o mode=755 tmpfs /run; mkdir var-lib; mount --bind var-lib /var/lib`)
 	r.shells[name] = func(line string) *exec.Cmd { return h.command("sh", "-c", "exec "+line) }
 	return h
 }

@@ -57,7 +57,7 @@ func TestPublishOptionsWithRelease(t *testing.T) {
 	restartAs(lab.ProgramOf(t, release020))
 	want(false)
 	edge.MustRun("publish", lab.NewTTY(t).Path, "--name", "second")
-	if out, _ := edge.Run("status"); strings.Contains(out, "state directory") {
+	if out, _ := edge.Run("status"); strings.Count(out, "state directory") > strings.Count(out, "(tmpfs)") { // /tmp may be in memory
 		t.Errorf("0.2.0 reports a problem with the state directory, want none:\n%s", out)
 	}
 

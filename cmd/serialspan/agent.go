@@ -84,6 +84,8 @@ func (a *app) agentCommand() *cobra.Command {
 			Config: config, Logger: logger, Level: level, LogQueue: a.logQueue, Version: version(), Manager: manager,
 			Reload:  func() (configs.Config, error) { return configs.Load(file, settings...) },
 			Hangups: reloadRequests,
+
+			IsStateVolatile: system.IsOnTmpfs(config.Node.StateDir),
 		})
 		if errors.Is(err, system.AddressInUse) {
 			if holder := doctor.PortHolder(config.Mesh.Listen); holder != "" {

@@ -174,5 +174,6 @@ const (
 	NoteUnknownVariable Code = "note-unknown-variable"
 	NoteRecentEvents    Code = "note-recent-events"
 	NoteStateOutdated   Code = "note-state-outdated"
+	NoteStateVolatile   Code = "note-state-volatile"
 	NoteLogDropped      Code = "note-log-dropped"
 )

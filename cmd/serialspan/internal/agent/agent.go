@@ -63,6 +63,8 @@ type Options struct {
 	// MachineID distinguishes this host from another one with a copy of the same state directory. Default: the
 	// ID from machine-id(5).
 	MachineID string
+	// IsStateVolatile says that the state directory does not survive a reboot.
+	IsStateVolatile bool
 	// Root contains the /sys and /proc from which the board's serial numbers are read. Default: the host's file
 	// system.
 	Root fs.FS

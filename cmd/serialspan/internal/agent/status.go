@@ -61,6 +61,9 @@ func (a *Agent) problems() (all []problem.Problem) {
 			Next:  "after a restore, restart the agent to dismiss this, otherwise move node.state_dir and cluster.secret_file to persistent storage, or a secret rotation can lock this host out",
 		})
 	}
+	if node := a.options.Config.Node; a.options.IsStateVolatile && !node.Ephemeral {
+		all = append(all, problems.VolatileState(node.StateDir))
+	}
 	if q := a.options.LogQueue; q != nil && q.Dropped() > 0 {
 		all = append(all, problem.Newf(problem.NoteLogDropped, "log", "it cannot be written, so lines are being dropped (%d so far); check the program or disk that receives the agent's standard error, such as Docker's log driver", q.Dropped()))
 	}

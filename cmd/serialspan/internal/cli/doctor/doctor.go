@@ -16,6 +16,7 @@ import (
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/system"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -87,7 +88,7 @@ func gatherFacts(ctx context.Context, c Config) facts {
 	p := facts{host: inspectHost(c.Built)}
 	config, err := configs.Load(c.File)
 	p.configErr = err
-	if err == nil && isOnTmpfs(config.Node.StateDir) {
+	if err == nil && system.IsOnTmpfs(config.Node.StateDir) {
 		p.volatileDir = config.Node.StateDir
 	}
 	if errors.Is(err, configs.ErrNoConfig) && c.HasSocket {

@@ -1,12 +1,20 @@
 package doctor
 
-// checkStateDir returns a hint if the state directory does not survive a reboot.
+import (
+	"slices"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/health/problems"
+	"github.com/serialspan/serialspan/mesh/problem"
+)
+
+// checkStateDir returns a hint if the state directory does not survive a reboot, unless the agent reports that.
 func checkStateDir(p facts) []Finding {
-	if p.volatileDir == "" {
+	isNoted := slices.ContainsFunc(p.status.Notes, func(note client.Problem) bool { return note.Code == problem.NoteStateVolatile })
+	if p.volatileDir == "" || isNoted {
 		return nil
 	}
-	return []Finding{{
-		What: "state directory", Evidence: p.volatileDir + " is in memory (tmpfs), so this host loses its identity, device names and remembered restrictions at every boot",
-		Do: "stop the agent, move the directory to persistent storage, and set node.state_dir", Hint: true,
-	}}
+
+	note := problems.VolatileState(p.volatileDir)
+	return []Finding{{What: note.Object, Evidence: note.Cause, Do: note.Next, Code: note.Code, Hint: true}}
 }

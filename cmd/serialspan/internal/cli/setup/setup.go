@@ -86,8 +86,12 @@ func (s *setup) write(secret identity.Secret, join []string) error {
 	if err != nil {
 		return err
 	}
+
 	starter := configs.Starter{Name: s.Name, Join: join}
-	if s.Dir != configs.DefaultDir() {
+	defaultState := configs.Default().Node.StateDir
+	isDefaultDir := s.Dir == configs.DefaultDir()
+	avoidsTmpfs := isDefaultDir && shouldAvoidStateDir(defaultState, s.Dir, system.IsOnTmpfs)
+	if !isDefaultDir || avoidsTmpfs {
 		starter.StateDir = "state" // keep the state inside s.Dir too
 	}
 	if err := writeNew(s.configFile(), starter.File()); err != nil {
@@ -95,6 +99,10 @@ func (s *setup) write(secret identity.Secret, join []string) error {
 			os.Remove(s.secretFile())
 		}
 		return fmt.Errorf("create configuration: %w", err)
+	}
+
+	if avoidsTmpfs {
+		s.Note("%s is in memory (tmpfs), so this host keeps its state in %s", naming.Printable(defaultState), naming.Printable(filepath.Join(s.Dir, starter.StateDir)))
 	}
 	return nil
 }
