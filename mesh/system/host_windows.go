@@ -68,6 +68,9 @@ func knownDir(id *windows.KNOWNFOLDERID, usual string) string {
 // MachineID returns the ID of this installation of Windows; "" if it cannot be read.
 func MachineID() string { return machineValue(`SOFTWARE\Microsoft\Cryptography`, "MachineGuid") }
 
+// HasOnlyVolatileMachineID returns false, because this system keeps its ID across boots.
+func HasOnlyVolatileMachineID() bool { return false }
+
 // Installer returns the SID of the user who has installed the service; "" if it is not installed.
 func Installer() string { return machineValue(ServiceKey, InstallerValue) }
 

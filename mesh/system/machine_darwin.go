@@ -12,3 +12,6 @@ func MachineID() string {
 	id, _, _ := strings.Cut(rest, `"`)
 	return id
 }
+
+// HasOnlyVolatileMachineID returns false, because this system keeps its ID across boots.
+func HasOnlyVolatileMachineID() bool { return false }

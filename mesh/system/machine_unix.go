@@ -8,18 +8,38 @@ import (
 	"strings"
 )
 
-// MachineID returns the ID of this installation, as in machine-id(5); "" if there is none.
+const (
+	machineIDFile = "/etc/machine-id"
+	dbusIDFile    = "/var/lib/dbus/machine-id"
+)
+
+// MachineID returns the ID of this installation, as in machine-id(5); "" if there is none. It ignores the ID of
+// D-Bus if that is on tmpfs, because D-Bus then creates a new one at each boot. /etc/machine-id always counts:
+// Talos, for example, keeps a stable ID there in memory.
 func MachineID() string {
-	paths := []string{"/etc/machine-id", "/var/lib/dbus/machine-id"}
 	if runtime.GOOS == "freebsd" {
-		paths = []string{"/etc/hostid"}
+		return readMachineID("/etc/hostid")
 	}
-	for _, path := range paths {
-		if data, err := os.ReadFile(path); err == nil {
-			if id := strings.TrimSpace(string(data)); id != "" && id != "uninitialized" {
-				return id
-			}
-		}
+	if id := readMachineID(machineIDFile); id != "" {
+		return id
 	}
-	return ""
+	if IsOnTmpfs(dbusIDFile) {
+		return ""
+	}
+	return readMachineID(dbusIDFile)
+}
+
+// HasOnlyVolatileMachineID reports whether this host's only ID is one that MachineID ignores.
+func HasOnlyVolatileMachineID() bool {
+	return MachineID() == "" && IsOnTmpfs(dbusIDFile) && readMachineID(dbusIDFile) != ""
+}
+
+// readMachineID returns the ID in a file; "" if there is none.
+func readMachineID(path string) string {
+	data, err := os.ReadFile(path)
+	id := strings.TrimSpace(string(data))
+	if err != nil || id == "uninitialized" {
+		return ""
+	}
+	return id
 }

@@ -22,12 +22,16 @@ type AgentOptions struct {
 	Env []string
 }
 
-// withMachineID is a script that runs a command with $0 as its machine ID. It also sets the D-Bus machine ID,
-// which the agent falls back to in containers without /etc/machine-id.
+// withMachineID is a script that runs a command with $0 as its machine ID. A container may lack /etc/machine-id,
+// and the agent then reads that of D-Bus, which must not be on tmpfs.
 const withMachineID = `mount -t tmpfs tmpfs /var/lib
 mkdir /var/lib/dbus
-echo "$0" >/var/lib/dbus/machine-id
+id=$(mktemp -p /var/tmp)
+echo "$0" >"$id"
+touch /var/lib/dbus/machine-id
+mount --bind "$id" /var/lib/dbus/machine-id
 [ ! -e /etc/machine-id ] || mount --bind /var/lib/dbus/machine-id /etc/machine-id
+rm "$id"
 exec "$@"`
 
 // StartAgentWith is StartAgent with options.

@@ -157,6 +157,7 @@ func New(options Options) (agent *Agent, err error) {
 	if err != nil {
 		return nil, err
 	}
+	a.forgetVolatileMachineID()
 	a.events = events.Open(events.Config{
 		Dir: a.cluster.Store.Dir(), Self: a.cluster.Mesh.Self(), Name: options.Config.Node.Name, NameOf: a.cluster.NameOf, Clock: options.Clock, Logger: a.log,
 	})
