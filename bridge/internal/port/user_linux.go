@@ -5,12 +5,10 @@ package port
 import (
 	"fmt"
 	"os"
-	"os/user"
 	"path/filepath"
 	"strconv"
 	"strings"
 
-	"github.com/serialspan/serialspan/registry/naming"
 	"golang.org/x/sys/unix"
 )
 
@@ -25,31 +23,6 @@ func Look(path string) error {
 		err = lockedByOther(path)
 	}
 	return openError(path, err)
-}
-
-// nobodyGroup is the group of files whose real group does not exist in this container;
-// user_namespaces(7).
-const nobodyGroup = 65534
-
-// permissionHint tells the user how to give this process permission to use a tty.
-func permissionHint(path string) string {
-	var info unix.Stat_t
-	switch {
-	case unix.Stat(path, &info) != nil:
-		return ""
-	case info.Mode&0o060 != 0o060 || info.Gid == 0:
-		return "; only root has access, unless a udev rule assigns it to a group"
-	case info.Gid == nobodyGroup:
-		return "; its group does not exist in this container: set one in the container's configuration, on Proxmox with gid="
-	}
-	group, me := strconv.Itoa(int(info.Gid)), strconv.Itoa(os.Geteuid())
-	if found, err := user.LookupGroupId(group); err == nil {
-		group = found.Name
-	}
-	if found, err := user.LookupId(me); err == nil {
-		me = found.Username
-	}
-	return fmt.Sprintf("; the group %s has access: run \"usermod -aG %s %s\" as root, log in again and restart the agent", group, naming.ShellWord(group), naming.ShellWord(me))
 }
 
 // usedByOther returns a *BusyError with the program's name if another process has locked the

@@ -63,7 +63,7 @@ func TestGroupToJoin(t *testing.T) {
 	if path := os.Getenv("SERIALSPAN_TEST_TTY"); path != "" {
 		_, opened := port.Open(port.Config{Path: path})
 		for how, err := range map[string]error{"look": port.Look(path), "open": opened} {
-			if !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), `the group tty has access: run "usermod -aG tty nobody" as root`) {
+			if !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), "the group tty has access: ") {
 				t.Errorf("%s: got %v, want a permission error that suggests joining the group tty", how, err)
 			}
 		}

@@ -1,0 +1,27 @@
+package port
+
+import (
+	"os"
+	"strings"
+)
+
+// Container returns the kind of container in which this process runs, using systemd's names. It returns
+// "" outside a container.
+func Container() string {
+	if kind, err := os.ReadFile("/run/systemd/container"); err == nil {
+		return strings.TrimSpace(string(kind))
+	}
+	if environment, err := os.ReadFile("/proc/1/environ"); err == nil {
+		for variable := range strings.SplitSeq(string(environment), "\x00") {
+			if kind, ok := strings.CutPrefix(variable, "container="); ok {
+				return kind
+			}
+		}
+	}
+	for _, mark := range []struct{ path, kind string }{{"/.dockerenv", "docker"}, {"/run/.containerenv", "podman"}, {"/var/run/secrets/kubernetes.io", "kubernetes"}} {
+		if _, err := os.Stat(mark.path); err == nil {
+			return mark.kind
+		}
+	}
+	return ""
+}
