@@ -148,7 +148,7 @@ func (a *app) printAttached(at client.Attachment, isDefaultPlace bool, resolveEr
 	}
 	fmt.Fprintf(a.out, "attached %s at %s\n", naming.Printable(at.Device), naming.Printable(at.Where))
 	if isDefaultPlace && resolveErr == nil {
-		a.note("for an application in a container, mount %s and /dev/pts into the container", filepath.Dir(at.Where))
+		a.note("for Docker or Podman, mount %s and /dev/pts into the container; for LXC, run an agent inside it", filepath.Dir(at.Where))
 	}
 }
 
