@@ -41,7 +41,9 @@ function span(s) {
 
 function size(bytes) {
 	for (const [unit, length] of [['GB', 1e9], ['MB', 1e6], ['kB', 1e3]]) {
-		if (bytes >= length) return `${(bytes / length).toPrecision(bytes / length < 10 ? 2 : 3).replace(/e.*/, '')} ${unit}`;
+		const n = bytes / length;
+		// From 999.5, the next smaller unit would be rounded to 1000.
+		if (n >= 0.9995) return `${n >= 100 ? Math.round(n) : n.toPrecision(n < 10 ? 2 : 3)} ${unit}`;
 	}
 	return `${Math.round(bytes)} B`;
 }
