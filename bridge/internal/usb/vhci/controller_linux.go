@@ -63,7 +63,7 @@ func (c *Controller) Plug() (socket *Socket, port int, err error) {
 	attach, err := os.OpenFile(c.path(controllerDir, "attach"), os.O_WRONLY, 0)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, 0, fmt.Errorf(`%w; run "modprobe vhci-hcd" as root, and to load it at boot, run "echo vhci-hcd > /etc/modules-load.d/serialspan.conf"; if the kernel has no such module, use %s`, ErrNoModule, alternatives)
+		return nil, 0, fmt.Errorf(`%w; run "modprobe vhci-hcd" as root, and to load it at boot, run "echo vhci-hcd > /etc/modules-load.d/serialspan.conf" (if the kernel has no such module, use %s)`, ErrNoModule, alternatives)
 	case errors.Is(err, unix.EROFS):
 		return nil, 0, fmt.Errorf("%w: /sys is read-only; in a container, mount the host's /sys/devices and /dev read-write, or use %s", ErrNotPermitted, alternatives)
 	case errors.Is(err, fs.ErrPermission):
@@ -104,7 +104,7 @@ func (c *Controller) Plug() (socket *Socket, port int, err error) {
 }
 
 func errNoDriver() error {
-	return fmt.Errorf(`%w; run "modprobe ftdi_sio" as root; if the kernel has no such module, use %s`, ErrNoDriver, alternatives)
+	return fmt.Errorf(`%w; run "modprobe ftdi_sio" as root (if the kernel has no such module, use %s)`, ErrNoDriver, alternatives)
 }
 
 // portStatus is one row of the controller's status file.

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/bridge/internal/usb/vhci"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 const (
@@ -46,7 +47,11 @@ func add(t *testing.T, c *vhci.Controller, files map[string]string) {
 
 func wantError(t *testing.T, c *vhci.Controller, want error, next string) {
 	t.Helper()
-	if _, _, err := c.Plug(); !errors.Is(err, want) || !strings.Contains(err.Error(), next) || !strings.Contains(err.Error(), "serialspan run") {
+	_, _, err := c.Plug()
+	if cause := problem.Newf(problem.AttachmentFailed, "", "%v", err).Cause; strings.Contains(cause, "; ") {
+		t.Errorf("the problem's cause: got %q, want one without advice", cause)
+	}
+	if !errors.Is(err, want) || !strings.Contains(err.Error(), next) || !strings.Contains(err.Error(), "serialspan run") {
 		t.Errorf("have %v, want %v with %q", err, want, next)
 	}
 }
