@@ -122,10 +122,28 @@ func parseRecord(b []byte) (r Record, err error) {
 func NewMemory() (*os.File, error) {
 	const name = "serialspan" // the name appears in /proc/PID/fd
 	fd, err := unix.MemfdCreate(name, unix.MFD_CLOEXEC)
+	if errors.Is(err, unix.ENOSYS) {
+		return newSharedMemory()
+	}
 	if err != nil {
 		return nil, fmt.Errorf("allocate memory for a record: %w", err)
 	}
 	return os.NewFile(uintptr(fd), name), nil
+}
+
+// newSharedMemory stands in for a memfd before Linux 3.17. It returns a deleted file in /dev/shm. A record can
+// contain payload, so the temporary directory, which may be on a disk, is not suitable.
+func newSharedMemory() (*os.File, error) {
+	f, err := os.CreateTemp("/dev/shm", "serialspan")
+	if err != nil {
+		return nil, fmt.Errorf("allocate memory for a record (before Linux 3.17, /dev/shm must be writable): %w", err)
+	}
+
+	if err := os.Remove(f.Name()); err != nil {
+		_ = f.Close()
+		return nil, fmt.Errorf("hide the memory for a record: %w", err)
+	}
+	return f, nil
 }
 
 // Write replaces the record in f.
