@@ -53,7 +53,7 @@ func openError(path string, err error) error {
 		return err
 	}
 	if errors.Is(err, fs.ErrPermission) {
-		return fmt.Errorf("open port %q: %w%s", path, err, permissionHint(path))
+		return fmt.Errorf("open port %q: %w%s", path, err, permissionHint(path, err))
 	}
 	return fmt.Errorf("open port %q: %w", path, err)
 }

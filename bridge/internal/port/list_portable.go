@@ -53,6 +53,6 @@ func WhyUsersUnseen() string {
 func usedByOther(string) error   { return nil }
 func lockedByOther(string) error { return nil }
 
-func permissionHint(string) string {
+func permissionHint(string, error) string {
 	return "; run the agent as root, or let its user read and write the port"
 }

@@ -30,11 +30,17 @@ type denial struct {
 	hasSystemd bool
 }
 
-// permissionHint tells the user how to give this process permission to use a tty.
-func permissionHint(path string) string {
+// permissionHint tells the user how to give this process permission to use a tty. cause is the error
+// from opening it.
+func permissionHint(path string, cause error) string {
 	var info unix.Stat_t
 	if unix.Stat(path, &info) != nil {
 		return ""
+	}
+
+	// A file's mode causes EACCES. EPERM from open itself, which is not wrapped, comes from the device cgroup.
+	if cause == unix.EPERM {
+		return "; " + cgroupAdvice(Container(), unix.Major(uint64(info.Rdev)))
 	}
 
 	d := denial{
@@ -88,4 +94,15 @@ func (d denial) howToJoinGroup() string {
 		return fmt.Sprintf(`add SupplementaryGroups=%s under [Service] with "systemctl edit serialspan", and restart the agent`, d.group)
 	}
 	return fmt.Sprintf(`run "usermod -aG %s %s" as root, log in again and restart the agent`, naming.ShellWord(d.group), naming.ShellWord(d.user))
+}
+
+// cgroupAdvice returns the next step if the device cgroup blocks a tty with this major number.
+func cgroupAdvice(container string, major uint32) string {
+	switch container {
+	case "docker", "podman":
+		return fmt.Sprintf(`start the container with --device-cgroup-rule "c %d:* rw" (Compose: device_cgroup_rules)`, major)
+	case "lxc":
+		return fmt.Sprintf(`add "lxc.cgroup2.devices.allow: c %d:* rw" to the container's configuration (outside Proxmox, with = after the key), and restart it`, major)
+	}
+	return fmt.Sprintf("allow character devices with major number %d in the cgroup of the agent's container or service (systemd: DeviceAllow=)", major)
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
@@ -40,6 +42,26 @@ func TestPermissionAdvice(t *testing.T) {
 		}
 		if len(text) > maxDetail {
 			t.Errorf("%s: got an error of %d bytes, want at most %d", name, len(text), maxDetail)
+		}
+	}
+}
+
+// If the device cgroup blocks a port, no group helps. The advice names the setting that allows the port.
+func TestCgroupAdvice(t *testing.T) {
+	for cause, want := range map[error]bool{unix.EPERM: true, unix.EACCES: false} {
+		text := openError("/dev/null", cause).Error()
+		if got := strings.Contains(text, "cgroup"); got != want {
+			t.Errorf("%q mentions the cgroup: got %v, want %v", text, got, want)
+		}
+	}
+
+	for container, want := range map[string]string{
+		"docker": `--device-cgroup-rule "c 188:* rw"`,
+		"lxc":    "lxc.cgroup2.devices.allow: c 188:* rw",
+		"":       "DeviceAllow=",
+	} {
+		if got := cgroupAdvice(container, 188); !strings.Contains(got, want) {
+			t.Errorf("advice in container %q: got %q, want one with %q", container, got, want)
 		}
 	}
 }

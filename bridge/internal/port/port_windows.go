@@ -50,7 +50,7 @@ func Open(c Config) (*Port, error) {
 }
 
 // permissionHint has nothing to add: Windows denies access to a port only while another program has it.
-func permissionHint(string) string { return "" }
+func permissionHint(string, error) string { return "" }
 
 func open(c Config) (*Port, error) {
 	c, err := c.complete()
