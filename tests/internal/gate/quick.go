@@ -41,6 +41,7 @@ var quickTests = []string{
 	"TestChartModes", "TestChartNotesNumericIDs", "TestEmptiedConfigurationIsNotEdited", "TestPromiseExitCodes", "TestRefusalNamesTheLimit",
 	"TestBusNumbersSwapAtBoot", "TestJoinThroughPortForward", "TestJoinViaRelease", "TestPlainModbusNote", "TestPromiseHubs", "TestAilingHosts",
 	"TestPromiseWayBackFromHangup", "TestKeeperRestartsAlone",
+	"TestVolatileMachineID", "TestVolatileStateIsAvoided", "TestVolatileStateIsNoted", "TestPageByteSizes",
 }
 
 // quickRaced are the packages that run under the race detector for each change, with the packages below them.
