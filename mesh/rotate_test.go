@@ -258,7 +258,7 @@ func TestRotateByAdminsOnly(t *testing.T) {
 		}
 
 		rotate(t, net, open, mesh.RotateOptions{}) // its own configuration has no administrators
-		if onKey(2, nodes...)() || !strings.Contains(problems(nodes[1]), "not in cluster.admins on this host") {
+		if !onKey(1, nodes...)() || !strings.Contains(problems(nodes[1]), "not in cluster.admins on this host") {
 			t.Errorf("b has key %d and reports %q, want the non-administrator's secret refused and reported", nodes[1].Secret().KeyNumber, problems(nodes[1]))
 		}
 		if text := open.Keys().Rotation.Missing[nodes[1].Self()]; !strings.Contains(text, "refused") {

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"net"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -111,10 +112,13 @@ func (c *threeHosts) wantCounted(t *testing.T, where string, size uint64) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, a := range all {
-		if a.Where == where && (a.Sent != size || a.Received != size) {
-			t.Errorf("attachment %s sent %d and received %d bytes, want %d each", where, a.Sent, a.Received, size)
-		}
+
+	i := slices.IndexFunc(all, func(a client.Attachment) bool { return a.Where == where })
+	if i < 0 {
+		t.Fatalf("attachments = %+v, want one at %s", all, where)
+	}
+	if a := all[i]; a.Sent != size || a.Received != size {
+		t.Errorf("attachment %s sent %d and received %d bytes, want %d each", where, a.Sent, a.Received, size)
 	}
 }
 

@@ -2,6 +2,7 @@ package tests
 
 import (
 	"bufio"
+	"fmt"
 	"io"
 	"path/filepath"
 	"strings"
@@ -82,8 +83,11 @@ func TestSameNameElsewhere(t *testing.T) {
 	// A host that has used neither lock must treat the name as ambiguous.
 	laptop := lab.StartAgent(t, network.Host("laptop"), "laptop", secret, lab.Settings{"cluster": join})
 	wait.For(t, "the refusal of a first open", func() error {
-		_, err := laptop.Run("resolve", "lock")
-		if err == nil || !strings.Contains(err.Error(), "2 sticks have that name") {
+		out, err := laptop.Run("resolve", "lock")
+		if err == nil {
+			return fmt.Errorf("resolve succeeded: %s", out)
+		}
+		if !strings.Contains(err.Error(), "2 sticks have that name") {
 			return err
 		}
 		return nil
