@@ -127,11 +127,11 @@ func (c *Contact) handleRefusal(refused *join.RefusedError) {
 	if refused.Side == join.Here && errors.Is(refused, join.ErrRemoved) {
 		c.log.Debug("join handshake refused", "err", refused) // not a warning, because a removed host retries forever
 	} else {
-		c.log.Warn("join handshake refused", "err", refused)
+		c.log.Warn("join handshake refused", "endpoint", refused.Where, "err", refused)
 	}
 	c.editSeeds(tried, func(s *seed) {
 		s.Err = refused
-		s.logged = true
+		s.logged = failureText(refused)
 	})
 	c.cfg.OnChange()
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -43,7 +44,16 @@ type seed struct {
 	// notBefore is the earliest time for the next attempt. It is set if the seed seems to be this host's own
 	// address. Anybody who reflects our datagrams can fake that, so the seed is tried again later.
 	notBefore time.Duration
-	logged    bool // Err was logged, and has not changed since
+	logged    string // the failureText of the error that was logged last; empty after a recovery
+}
+
+// sourcePort matches the local port in a network error, as in "read udp 10.0.0.2:40312->10.0.0.1:53".
+var sourcePort = regexp.MustCompile(`:\d+->`)
+
+// failureText returns the text of err without the local port, which differs in each attempt. A net.DNSError
+// has that port only in its text.
+func failureText(err error) string {
+	return sourcePort.ReplaceAllString(err.Error(), "->")
 }
 
 // Seeds returns the status of each seed, in the configured order.
@@ -117,8 +127,7 @@ func (c *Contact) findSeed(address string) int {
 	return slices.IndexFunc(c.seeds, func(s seed) bool { return s.Address == address })
 }
 
-// editSeeds calls edit for each seed that resolves to one of addrs. If edit changes the seed's error, the new
-// error will be logged.
+// editSeeds calls edit for each seed that resolves to one of addrs.
 func (c *Contact) editSeeds(addrs []netip.AddrPort, edit func(*seed)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -127,10 +136,7 @@ func (c *Contact) editSeeds(addrs []netip.AddrPort, edit func(*seed)) {
 		if !slices.ContainsFunc(s.addrs, func(a netip.AddrPort) bool { return slices.Contains(addrs, a) }) {
 			continue
 		}
-		before, logged := fmt.Sprint(s.Err), s.logged
-		s.logged = false
 		edit(s)
-		s.logged = s.logged || (logged && fmt.Sprint(s.Err) == before)
 	}
 }
 
@@ -153,8 +159,7 @@ func (c *Contact) noteNoResponse(addrs []netip.AddrPort) {
 			return // the seed is this host, which does not respond to itself
 		}
 		if id, ok := reached[s.Address]; ok {
-			s.Node = id
-			s.Err = nil
+			c.markReached(s, id)
 		} else if !slices.Contains(alive, s.Node) {
 			s.Err = fmt.Errorf("no response from %s: %w", s.Address, ErrNoAnswer)
 			if websocket.IsURL(s.Address) {
@@ -171,11 +176,20 @@ func (c *Contact) noteResponse(id identity.NodeID, addr netip.AddrPort) {
 	delete(c.unanswered, addr)
 	for i := range c.seeds {
 		if s := &c.seeds[i]; s.Node == id || slices.Contains(s.addrs, addr) {
-			s.Node = id
-			s.Err = nil
-			s.logged = false
+			c.markReached(s, id)
 		}
 	}
+}
+
+// markReached records that a seed's member was reached, and logs that if its failure was logged. The caller
+// holds mu.
+func (c *Contact) markReached(s *seed, id identity.NodeID) {
+	if s.logged != "" {
+		c.log.Info("member of a join address was reached", "address", s.Address, "node", id.Short())
+	}
+	s.Node = id
+	s.Err = nil
+	s.logged = ""
 }
 
 // logFailures logs the error of each seed, unless the same error has been logged already.
@@ -183,9 +197,9 @@ func (c *Contact) logFailures() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range c.seeds {
-		if s := &c.seeds[i]; s.Err != nil && !s.logged {
-			s.logged = true
-			c.log.Warn("join failed, trying again", "err", s.Err)
+		if s := &c.seeds[i]; s.Err != nil && failureText(s.Err) != s.logged {
+			s.logged = failureText(s.Err)
+			c.log.Warn("join failed, trying again", "address", s.Address, "err", s.Err)
 		}
 	}
 }
@@ -223,9 +237,8 @@ func (c *Contact) resolveSeed(ctx context.Context, address string) []netip.AddrP
 	s := &c.seeds[i]
 	if err == nil {
 		s.addrs = addrs
-	} else if fmt.Sprint(s.Err) != fmt.Sprint(err) {
+	} else if s.Err == nil || failureText(s.Err) != failureText(err) {
 		s.Err = err
-		s.logged = false
 	}
 	return s.addrs
 }
