@@ -83,6 +83,7 @@ type device struct {
 	hasHomeID      bool      // the stick has reported homeID
 	homeIDAsked    time.Time // when the stick was last asked for homeID
 	isSilent       bool      // the stick did not respond to the last request for homeID
+	openError      error     // why the latest attempt of a client to open the device failed; nil if it succeeded
 }
 
 // Status is the current status of an offered device.

@@ -107,6 +107,7 @@ func (t *turn) run(ctx context.Context) {
 		d.api.AddOutputs(line.ModemOutputs)
 	}
 	t.opening = false
+	d.openError = nil
 	if d.turn == t {
 		d.api.Answer(esphome.KindOpen, esphome.StatusDone, "")
 		d.flushLocked()
@@ -322,6 +323,7 @@ func (d *device) refuse(t *turn, why error) {
 		return // the client has closed the device
 	}
 	d.turn = nil
+	d.openError = why
 	status := esphome.StatusFailed
 	text := why.Error()
 	if closed, ok := errors.AsType[*session.CloseError](why); ok && isInUse(closed) {

@@ -46,7 +46,7 @@ func (u *Use) startOver() {
 	u.mu.Unlock()
 	u.close(holdExpired, newID())
 	if isFirst {
-		u.log.Info("hold time expired; the application stays connected, and its writes are discarded until the device is back")
+		u.log.Info("hold time expired; the application stays connected, and its writes are discarded until the device is back", "err", errHoldExpired)
 	}
 	u.notifyChange()
 	u.observers.statusChanged()

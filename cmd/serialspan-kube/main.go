@@ -26,6 +26,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/internal/logqueue"
+	"github.com/serialspan/serialspan/cmd/internal/logrepeat"
 	"github.com/serialspan/serialspan/cmd/serialspan-kube/internal/controller"
 	"github.com/serialspan/serialspan/cmd/serialspan-kube/internal/plugin"
 	"github.com/serialspan/serialspan/cmd/serialspan-kube/internal/service"
@@ -48,10 +49,11 @@ func main() {
 	defer stop()
 	queue := logqueue.New(os.Stderr)
 	defer queue.Flush()
-	log := slog.New(slog.NewTextHandler(queue, nil))
+	log := slog.New(logrepeat.New(slog.NewTextHandler(queue, nil)))
 	queue.ReportTo(log)
 	klog.SetSlogLogger(log)
 	err := run(ctx, log, os.Args[1:])
+	logrepeat.Flush(log)
 	if err != nil && !errors.Is(err, flag.ErrHelp) {
 		fmt.Fprintln(queue, "serialspan-kube:", err)
 		queue.Flush()

@@ -18,6 +18,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/internal/logqueue"
+	"github.com/serialspan/serialspan/cmd/internal/logrepeat"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/doctor"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
@@ -66,6 +67,7 @@ func (a *app) agentCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		defer logrepeat.Flush(logger)
 		a.logQueue.ReportTo(logger)
 		reloadRequests := hangups(a.in) // before the wait for a keeper, so that SIGHUP does not stop the agent there
 		manager, managerErr := servicemanager.FromEnvironment(c.Context(), logger)

@@ -18,7 +18,7 @@ import (
 // where it belongs, and into docs/development/architecture.md. An entry that
 // ends in "/..." covers all below it.
 var floors = [][]string{
-	{"mesh/internal/winrights", "mesh/internal/chans", "bridge/internal/chans", "cmd/serialspan/internal/chans", "bridge/internal/kernellimit", "bridge/internal/readable", "bridge/internal/standstill", "cmd/internal/logqueue"},
+	{"mesh/internal/winrights", "mesh/internal/chans", "bridge/internal/chans", "cmd/serialspan/internal/chans", "bridge/internal/kernellimit", "bridge/internal/readable", "bridge/internal/standstill", "cmd/internal/logqueue", "cmd/internal/logrepeat"},
 	{"mesh/system", "tests/need", "tests/scope"},
 	{"mesh/sorting", "tests/seeds", "tests/wait", "mesh/spelling", "mesh/problem"},
 	{"mesh/identity", "bridge/line", "registry/naming", "mesh/rawio", "mesh/internal/pktinfo", "mesh/canonical", "mesh/internal/quota", "mesh/internal/congestion", "configs/internal/yamlfile"}, // values

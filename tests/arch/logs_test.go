@@ -62,6 +62,7 @@ var logKeys = map[string]string{
 	"members":     "members that have it, a count",
 	"missing":     "members that do not, a count",
 	"user":        "user ID of who asked for it",
+	"repeated":    "occurrences of a fault since its previous line, a count",
 	"omitted":     "events of the same text that came too often and were left out before this, a count",
 
 	"action":  "what the kernel says happened",

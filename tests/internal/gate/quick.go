@@ -27,7 +27,7 @@ var quickTests = []string{
 	"TestEventsOutliveAKill", "TestFullDisk", "TestGatewayByCommand", "TestGrafana", "TestHangup", "TestHistory",
 	"TestHostileControls", "TestHostileFarewell", "TestHostileFrames", "TestHostileIsMember", "TestHostileReport", "TestHostReport", "TestHostileSizes", "TestHostileStrand",
 	"TestImport", "TestImportDifferential", "TestJunk", "TestKeptHistory", "TestLAN", "TestLastCloseOverRestarts",
-	"TestLossyNetwork", "TestMDNSPortTaken", "TestManifest", "TestManifestExamplesNameTheirKubernetes", "TestManifestNotesRecommendStandby",
+	"TestLogMergesRepeats", "TestLossyNetwork", "TestMDNSPortTaken", "TestManifest", "TestManifestExamplesNameTheirKubernetes", "TestManifestNotesRecommendStandby",
 	"TestManifestOfGitOps", "TestManifestOfOlderKubernetes", "TestManifestWebSocket", "TestManualByTools", "TestManyPTYs",
 	"TestModbusPrograms", "TestModbusRealMasters", "TestModbusServerRealMasters",
 	"TestModbusThroughCuts", "TestNATChangesAtRest", "TestNATDirect",

@@ -126,6 +126,19 @@ func (a *Attachment) Repeat(ctx context.Context, serve func(context.Context) err
 // SetUp records that the attachment is ready for programs at this path or address.
 func (a *Attachment) SetUp(where string) { a.noteAttempt(where, nil) }
 
+// IsSetUp reports whether the latest attempt to set up the attachment has succeeded.
+func (a *Attachment) IsSetUp() bool {
+	select {
+	case <-a.ready:
+	default:
+		return false // no attempt has ended yet
+	}
+
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.setupErr == nil
+}
+
 func (a *Attachment) noteAttempt(where string, err error) {
 	a.mu.Lock()
 	a.where = where

@@ -21,6 +21,7 @@ package ptyport
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"sync/atomic"
 
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
@@ -89,8 +90,13 @@ func (p *Port) serve(ctx context.Context) error {
 	if c.Link.Devpts == "" { // a stale link into a private devpts cannot point to another program's PTY
 		t.NoteLink(c.Link, master.Node())
 	}
+
+	level := slog.LevelInfo
+	if a.IsSetUp() {
+		level = slog.LevelDebug // the PTY is replaced after each hang-up, even while the fault lasts
+	}
 	a.SetUp(master.Path())
-	a.Log.Info("attachment is ready", "path", master.Path())
+	a.Log.Log(ctx, level, "attachment is ready", "path", master.Path())
 
 	following, stop := context.WithCancel(ctx)
 	if !t.Wanted().IsZero() {

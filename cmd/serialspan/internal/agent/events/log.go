@@ -17,6 +17,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/cmd/internal/logrepeat"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/events/journal"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -86,16 +87,33 @@ func (l *Log) Stop(failure error) {
 	l.file.Close()
 }
 
-// added logs and stores events.
+// added logs and stores events that report a change. The log never merges these.
 func (l *Log) added(events ...client.Event) {
 	for _, e := range events {
-		level := slog.LevelInfo
-		if e.Wrong && e.Code == "" && !use.IncidentKind(e.Kind).IsKnown() { // problems and incidents already log their own warnings
-			level = slog.LevelWarn
+		ctx := context.Background()
+		if e.Wrong {
+			ctx = logrepeat.WithUnique(ctx)
 		}
-		l.config.Logger.Log(context.Background(), level, "event", "event", string(e.Kind), "detail", e.Text)
-		l.file.Changed()
+		l.logAndStore(ctx, e)
 	}
+}
+
+// logAndStore logs and stores an event. ctx tells package logrepeat how to treat the line.
+func (l *Log) logAndStore(ctx context.Context, e client.Event) {
+	level := slog.LevelInfo
+	if e.Wrong && e.Code == "" && !use.IncidentKind(e.Kind).IsKnown() { // problems and incidents already log their own warnings
+		level = slog.LevelWarn
+	}
+
+	var subject slog.Attr // slog omits an empty attribute
+	if e.Device != "" {
+		subject = slog.String("device", e.Device)
+	} else if e.Node != "" {
+		subject = slog.String("node", e.Node)
+	}
+
+	l.config.Logger.Log(ctx, level, "event", "event", string(e.Kind), "detail", e.Text, subject)
+	l.file.Changed()
 }
 
 // Update compares now with the view from the previous call, and adds an event for each change.
@@ -152,7 +170,17 @@ func (l *Log) ReportProgram(i use.Incident, user string, isTrusted bool) {
 func (l *Log) report(i journal.Incident) {
 	i.Node = l.nameOf(i.Owner)
 	i.ConsumerNode = l.nameOf(i.Consumer)
-	l.added(l.AddIncident(i, time.Now())...)
+
+	for _, e := range l.AddIncident(i, time.Now()) {
+		switch e.Kind {
+		case client.EventGap, client.EventHangup, client.EventAssist:
+			// These recur as long as a fault lasts. Unlike e.Text, i.Text has placeholders for the numbers that vary.
+			id := strings.Join([]string{string(e.Kind), e.Device, e.Node, e.Consumer, i.Reporter, i.Program, i.Text}, "\x00")
+			l.logAndStore(logrepeat.WithFault(context.Background(), id), e)
+		default:
+			l.added(e)
+		}
+	}
 }
 
 // nameOf returns the name of a member, or "" for the zero ID.
