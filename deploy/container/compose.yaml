@@ -1,4 +1,5 @@
 # Zigbee2MQTT with a stick that is plugged in elsewhere. docs/containers.md explains each part.
+# This file needs Docker. It does not work with Podman.
 # Beside this file, .env has four lines:
 #   SERIALSPAN_SECRET=ssp1…
 #   SERIALSPAN_CLUSTER_JOIN=garage.lan
@@ -9,6 +10,9 @@ services:
   serialspan:
     image: ghcr.io/serialspan/serialspan:0.7.0
     restart: unless-stopped
+    logging: &limited-log # Docker does not limit a log by default
+      driver: json-file
+      options: {max-size: 5m, max-file: "3"}
     network_mode: host # UDP port 51821
     read_only: true
     cap_drop: [ALL]
@@ -33,6 +37,7 @@ services:
     image: ghcr.io/serialspan/serialspan:0.7.0
     command: [keep]
     restart: unless-stopped
+    logging: *limited-log
     network_mode: none
     read_only: true
     cap_drop: [ALL]
@@ -46,6 +51,7 @@ services:
   zigbee2mqtt:
     image: koenkk/zigbee2mqtt
     restart: unless-stopped # and no depends_on: Compose would replace it with the agent
+    logging: *limited-log
     environment:
       ZIGBEE2MQTT_CONFIG_SERIAL_PORT: /dev/serialspan/zigbee
       ZIGBEE2MQTT_CONFIG_SERIAL_ADAPTER: ember # zstack, deconz or another: that of your stick
