@@ -1,0 +1,45 @@
+package events_test
+
+import (
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/cmd/internal/logrepeat"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/events"
+	"github.com/serialspan/serialspan/mesh/identity"
+)
+
+// wantLogged reports incidents of one device, and checks the lines that the log has after a normal stop.
+func wantLogged(t *testing.T, incidents []use.Incident, want ...string) {
+	t.Helper()
+	var text strings.Builder
+	logger := slog.New(logrepeat.New(slog.NewTextHandler(&text, nil)))
+	l := events.Open(events.Config{Dir: t.TempDir(), Self: identity.NodeID{1}, Name: "desk", Logger: logger})
+	for _, i := range incidents {
+		i.Device = "lock"
+		l.ReportConsumer(i)
+	}
+	l.Stop(nil)
+	logrepeat.Flush(logger)
+
+	var got []string
+	for line := range strings.Lines(text.String()) {
+		_, detail, _ := strings.Cut(strings.TrimSpace(line), `detail="lock: `)
+		got = append(got, strings.Replace(detail, `" device=lock`, "", 1))
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("logged events: got %q, want %q", got, want)
+	}
+}
+
+// TestUnresolvedOutagesAreMerged lets a program give up three times, as a Modbus master does. The log must merge
+// those events, but neither the recoveries nor the next failure.
+func TestUnresolvedOutagesAreMerged(t *testing.T) {
+	failed := use.Incident{Kind: "outage", Text: "failed", Wrong: true}
+	resumed := use.Incident{Kind: "outage", Text: "resumed"}
+	wantLogged(t, []use.Incident{failed, failed, failed, resumed, resumed, failed},
+		"failed", "failed repeated=2", "resumed", "resumed", "failed")
+}
