@@ -174,7 +174,7 @@ func (l *Log) report(i journal.Incident) {
 	for _, e := range l.AddIncident(i, time.Now()) {
 		isUnresolvedOutage := e.Kind == client.EventOutage && e.Wrong // other outage events announce a recovery
 		switch {
-		case e.Kind == client.EventGap, e.Kind == client.EventHangup, e.Kind == client.EventAssist, isUnresolvedOutage:
+		case e.Kind == client.EventGap, e.Kind == client.EventHangup, isUnresolvedOutage:
 			// These recur as long as a fault lasts. Unlike e.Text, i.Text has placeholders for the numbers that vary.
 			id := strings.Join([]string{string(e.Kind), e.Device, e.Node, e.Consumer, i.Reporter, i.Program, i.Text}, "\x00")
 			l.logAndStore(logrepeat.WithFault(context.Background(), id), e)

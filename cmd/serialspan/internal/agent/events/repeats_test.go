@@ -43,3 +43,9 @@ func TestUnresolvedOutagesAreMerged(t *testing.T) {
 	wantLogged(t, []use.Incident{failed, failed, failed, resumed, resumed, failed},
 		"failed", "failed repeated=2", "resumed", "resumed", "failed")
 }
+
+// TestEachRefusedCommandIsLogged lets an assist refuse three commands. Each must get its own line.
+func TestEachRefusedCommandIsLogged(t *testing.T) {
+	refused := use.Incident{Kind: "assist", Text: "refused", Wrong: true}
+	wantLogged(t, []use.Incident{refused, refused, refused}, "refused", "refused", "refused")
+}
