@@ -13,9 +13,9 @@ type (
 )
 
 // WithFault returns a context for logging a fault whose attributes vary between repeats. Lines with the same
-// message and id count as repeats.
-func WithFault(ctx context.Context, id string) context.Context {
-	return context.WithValue(ctx, faultKey{}, id)
+// message, id and cause count as repeats.
+func WithFault(ctx context.Context, id, cause string) context.Context {
+	return context.WithValue(ctx, faultKey{}, fault{id: id, cause: cause})
 }
 
 // WithUnique returns a context for logging a line that is neither a repeat nor a recovery.

@@ -52,8 +52,9 @@ func (h *Handler) Handle(ctx context.Context, r slog.Record) error {
 func (h *Handler) faultOf(ctx context.Context, r slog.Record) fault {
 	f := h.fault
 	f.id += "\x00" + r.Message
-	if id, ok := ctx.Value(faultKey{}).(string); ok {
-		f.id += "\x00" + id
+	if given, ok := ctx.Value(faultKey{}).(fault); ok {
+		f.id += "\x00" + given.id
+		f.cause += given.cause
 		return f
 	}
 

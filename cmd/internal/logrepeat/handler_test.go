@@ -152,7 +152,7 @@ func TestOnlyItsSubjectEndsAFault(t *testing.T) {
 func TestFaultByID(t *testing.T) {
 	withLog(t, func(t *testing.T, log *slog.Logger, out *output) {
 		for i, id := range []string{"gap", "hangup", "gap", "gap"} {
-			log.InfoContext(logrepeat.WithFault(t.Context(), id), "event", "detail", i)
+			log.InfoContext(logrepeat.WithFault(t.Context(), id, ""), "event", "detail", i)
 		}
 		logrepeat.Flush(log)
 		out.want(t, "after Flush", "event detail=0", "event detail=1", "event detail=3 repeated=2")

@@ -172,12 +172,16 @@ func (l *Log) report(i journal.Incident) {
 	i.ConsumerNode = l.nameOf(i.Consumer)
 
 	for _, e := range l.AddIncident(i, time.Now()) {
+		id := strings.Join([]string{string(e.Kind), e.Device, e.Node, e.Consumer, i.Reporter, i.Program}, "\x00")
+		cause := i.Text // unlike e.Text, it has placeholders for the numbers that vary
+
 		isUnresolvedOutage := e.Kind == client.EventOutage && e.Wrong // other outage events announce a recovery
 		switch {
-		case e.Kind == client.EventGap, e.Kind == client.EventHangup, isUnresolvedOutage:
-			// These recur as long as a fault lasts. Unlike e.Text, i.Text has placeholders for the numbers that vary.
-			id := strings.Join([]string{string(e.Kind), e.Device, e.Node, e.Consumer, i.Reporter, i.Program, i.Text}, "\x00")
-			l.logAndStore(logrepeat.WithFault(context.Background(), id), e)
+		case e.Kind == client.EventHangup, isUnresolvedOutage:
+			l.logAndStore(logrepeat.WithFault(context.Background(), id, cause), e)
+		case e.Kind == client.EventGap:
+			// One attempt can lose bytes in several ways, so each way is counted separately.
+			l.logAndStore(logrepeat.WithFault(context.Background(), id+"\x00"+cause, ""), e)
 		default:
 			l.added(e)
 		}

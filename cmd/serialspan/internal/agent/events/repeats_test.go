@@ -49,3 +49,11 @@ func TestEachRefusedCommandIsLogged(t *testing.T) {
 	refused := use.Incident{Kind: "assist", Text: "refused", Wrong: true}
 	wantLogged(t, []use.Incident{refused, refused, refused}, "refused", "refused", "refused")
 }
+
+// TestEarlierCauseIsLoggedAgain changes the cause of a hang-up, and changes it back. Both changes must be logged
+// in order, after the pending count.
+func TestEarlierCauseIsLoggedAgain(t *testing.T) {
+	refused := use.Incident{Kind: "hangup", Text: "refused", Wrong: true}
+	away := use.Incident{Kind: "hangup", Text: "away", Wrong: true}
+	wantLogged(t, []use.Incident{refused, refused, away, refused}, "refused", "refused repeated=1", "away", "refused")
+}
