@@ -31,6 +31,7 @@ type series struct {
 	latest   occurrence
 	latestAt time.Time // when the latest repeat occurred
 	repeats  int       // occurrences since the last line that was written
+	lost     lostBytes // the total of those occurrences
 	interval time.Duration
 	timer    *time.Timer // fires at the end of the interval
 }
@@ -41,10 +42,11 @@ func (s *series) writeCount() {
 		return
 	}
 
-	r := s.latest.record.Clone()
+	r := s.lost.replaceIn(s.latest.record)
 	r.AddAttrs(slog.Int("repeated", s.repeats))
 	_ = s.latest.handler.Handle(context.Background(), r) // slog.Logger ignores this error too
 	s.repeats = 0
+	s.lost = 0
 }
 
 // counter counts the repeats of all current faults.
@@ -63,6 +65,7 @@ func (c *counter) add(o occurrence) (isRepeat bool) {
 			s.latest = o
 			s.latestAt = time.Now()
 			s.repeats++
+			s.lost = s.lost.plus(o.record)
 			return true
 		}
 		c.endLocked(s)

@@ -3,6 +3,7 @@ package logrepeat_test
 import (
 	"fmt"
 	"log/slog"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -199,5 +200,25 @@ func TestMemoryIsBounded(t *testing.T) {
 		log.Warn("new")
 		log.Warn("new")
 		out.want(t, "an hour later", "new")
+	})
+}
+
+// TestLostBytesAddUp repeats a loss with different sizes. Each count must have the total of its own repeats, and
+// must not overflow.
+func TestLostBytesAddUp(t *testing.T) {
+	withLog(t, func(t *testing.T, log *slog.Logger, out *output) {
+		lose := func(sizes ...any) {
+			for _, size := range sizes {
+				log.Warn("gap", "lost", size)
+			}
+			time.Sleep(12 * time.Minute) // one interval ends in each call
+		}
+
+		lose(1, 20, uint64(300), 4)
+		out.want(t, "after the first interval", "gap lost=1", "gap lost=324 repeated=3")
+		lose(5, 6)
+		out.want(t, "after the second interval", "gap lost=11 repeated=2")
+		lose(uint64(math.MaxUint64), 2)
+		out.want(t, "after a huge loss", "gap lost=18446744073709551615 repeated=2")
 	})
 }
