@@ -94,12 +94,13 @@ func (l *Log) added(events ...client.Event) {
 		if e.Wrong {
 			ctx = logrepeat.WithUnique(ctx)
 		}
-		l.logAndStore(ctx, e)
+		l.logAndStore(ctx, e, 0)
 	}
 }
 
-// logAndStore logs and stores an event. ctx tells package logrepeat how to treat the line.
-func (l *Log) logAndStore(ctx context.Context, e client.Event) {
+// logAndStore logs and stores an event. ctx tells package logrepeat how to treat the line. lostBytes is the
+// loss of this occurrence alone, whereas e.Count includes recent repeats.
+func (l *Log) logAndStore(ctx context.Context, e client.Event, lostBytes uint64) {
 	level := slog.LevelInfo
 	if e.Wrong && e.Code == "" && !use.IncidentKind(e.Kind).IsKnown() { // problems and incidents already log their own warnings
 		level = slog.LevelWarn
@@ -112,7 +113,12 @@ func (l *Log) logAndStore(ctx context.Context, e client.Event) {
 		subject = slog.String("node", e.Node)
 	}
 
-	l.config.Logger.Log(ctx, level, "event", "event", string(e.Kind), "detail", e.Text, subject)
+	var lost slog.Attr
+	if lostBytes > 0 {
+		lost = slog.Uint64("lost", lostBytes)
+	}
+
+	l.config.Logger.Log(ctx, level, "event", "event", string(e.Kind), "detail", e.Text, subject, lost)
 	l.file.Changed()
 }
 
@@ -178,10 +184,10 @@ func (l *Log) report(i journal.Incident) {
 		isUnresolvedOutage := e.Kind == client.EventOutage && e.Wrong // other outage events announce a recovery
 		switch {
 		case e.Kind == client.EventHangup, isUnresolvedOutage:
-			l.logAndStore(logrepeat.WithFault(context.Background(), id, cause), e)
+			l.logAndStore(logrepeat.WithFault(context.Background(), id, cause), e, 0)
 		case e.Kind == client.EventGap:
 			// One attempt can lose bytes in several ways, so each way is counted separately.
-			l.logAndStore(logrepeat.WithFault(context.Background(), id+"\x00"+cause, ""), e)
+			l.logAndStore(logrepeat.WithFault(context.Background(), id+"\x00"+cause, ""), e, i.Count)
 		default:
 			l.added(e)
 		}

@@ -57,3 +57,9 @@ func TestEarlierCauseIsLoggedAgain(t *testing.T) {
 	away := use.Incident{Kind: "hangup", Text: "away", Wrong: true}
 	wantLogged(t, []use.Incident{refused, refused, away, refused}, "refused", "refused repeated=1", "away", "refused")
 }
+
+// TestMergedGapsKeepTheirBytes drops three commands. The lines must account for each byte exactly once.
+func TestMergedGapsKeepTheirBytes(t *testing.T) {
+	gap := func(n uint64) use.Incident { return use.Incident{Kind: "gap", Text: "dropped", Count: n} }
+	wantLogged(t, []use.Incident{gap(1), gap(20), gap(300)}, "dropped lost=1", "dropped lost=320 repeated=2")
+}
