@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -43,10 +45,8 @@ func TestLogMergesRepeats(t *testing.T) {
 		}
 	}
 
-	// One open of the PTY can cause more than one request. The owner logs each of them at debug level.
-	refusals := strings.Count(shed.Log(), "open refused")
-	if got := countLogged(log, "application was hung up"); got < attempts || got > refusals {
-		t.Errorf("hang-ups that the log accounts for: got %d, want %d to %d", got, attempts, refusals)
+	if got := countLogged(log, "application was hung up"); got != attempts {
+		t.Errorf("hang-ups that the log accounts for: got %d, want %d", got, attempts)
 	}
 }
 
@@ -55,7 +55,8 @@ func writeAndAwaitHangup(t *testing.T, link string) {
 	t.Helper()
 	var port *os.File
 	wait.For(t, "the PTY", func() (err error) {
-		port, err = lab.TryTTY(link)
+		// Not lab.TryTTY: the hang-up can make it fail after the open, and a retry would be an extra attempt.
+		port, err = os.OpenFile(link, os.O_RDWR|unix.O_NOCTTY|unix.O_NONBLOCK, 0)
 		return err
 	})
 	defer port.Close()
