@@ -15,10 +15,30 @@ import (
 )
 
 // TestLogMergesRepeats lets a program reopen its PTY ten times while access is refused. The log must merge
-// the repeated lines, and account for each hang-up once the agent has stopped.
+// the repeated lines, and account for each hang-up once the agent has stopped, or has restarted itself.
 func TestLogMergesRepeats(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
+	t.Run("stop", func(t *testing.T) { checkMergedRepeats(t, func(*testing.T, *lab.Agent) {}) })
+	t.Run("restart", func(t *testing.T) { checkMergedRepeats(t, restartOnRequest) })
+}
+
+// restartOnRequest asks an agent to replace its process, as the web UI does, and waits until it runs again.
+func restartOnRequest(t *testing.T, agent *lab.Agent) {
+	t.Helper()
+	if err := agent.Client().Restart(t.Context()); err != nil {
+		t.Fatalf("request a restart: %v", err)
+	}
+	wait.For(t, "the restart", func() error {
+		if got := strings.Count(agent.Log(), "agent runs"); got != 2 {
+			return fmt.Errorf("starts in the log: got %d, want 2", got)
+		}
+		return nil
+	})
+}
+
+// checkMergedRepeats causes the hang-ups, calls beforeStop with the consumer's agent, and checks that agent's log.
+func checkMergedRepeats(t *testing.T, beforeStop func(*testing.T, *lab.Agent)) {
 	const attempts = 10
 	network, secret := lab.NewNetwork(t, "shed", "server"), lab.NewSecret(t)
 	rule := lab.Settings{"match": lab.Settings{"path": lab.NewTTY(t).Path}, "name": "lock", "allow": "none"}
@@ -34,6 +54,7 @@ func TestLogMergesRepeats(t *testing.T) {
 	for range attempts {
 		writeAndAwaitHangup(t, link)
 	}
+	beforeStop(t, server)
 	server.Stop()
 	shed.Stop()
 

@@ -173,13 +173,14 @@ func newAgent(options agent.Options) (runner, error) {
 	if err != nil {
 		return nil, err
 	}
-	return restartable{a, restart, options.LogQueue}, nil
+	return restartable{a, restart, options.Logger, options.LogQueue}, nil
 }
 
 // restartable is an agent whose process restarts when the agent asks for it.
 type restartable struct {
 	runner
 	restartRequests <-chan struct{}
+	logger          *slog.Logger
 	logQueue        *logqueue.Queue
 }
 
@@ -198,6 +199,9 @@ func (r restartable) Run(ctx context.Context) error {
 	if err := <-ended; err != nil || ctx.Err() != nil {
 		return err
 	}
+
+	// startAgain replaces the process, so no deferred call will run.
+	logrepeat.Flush(r.logger)
 	r.logQueue.Flush()
 	return startAgain()
 }
