@@ -1,0 +1,246 @@
+package agent_test
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/seeds"
+)
+
+// For a baseline, copy this file and mesh/meshtest/router.go into the tree of release 0.7.0.
+
+var (
+	recoveryScenesFlag   = flag.String("recovery-scenes", "", "make TestRecoveryFigures measure these scenes, separated by commas")
+	recoveryWatchFlag    = flag.Duration("recovery-watch", 45*time.Second, "keep sending requests for this long after the hub's return")
+	recoveryPatienceFlag = flag.Duration("recovery-patience", fleetPatience, "give up waiting for a recovery after this time")
+)
+
+// recoveryScene describes a hub that fails twice, and its sites. The zero value is a hub on an unlimited link that
+// first stops and then crashes, each time for fleetDownTime. It has an idle session to each site.
+type recoveryScene struct {
+	link          meshtest.Shape // the hub's link, once the fleet has settled
+	hasDeadSites  bool           // half of the sites lose power before the first outage
+	hasWebSockets bool           // the sites cannot use UDP
+	movesSites    bool           // the sites get new public ports in each outage
+	hasSecondHub  bool
+	isRelayed     bool          // each site uses the device of the next one, and the hub uses none
+	cutsLink      bool          // the hub keeps running, but loses its link
+	heldFor       time.Duration // replaces fleetDownTime; the programs send a request as the outage begins
+}
+
+var slowHubLink = meshtest.Shape{Rate: fleetSlowRate, Queue: fleetQueue}
+
+var recoveryScenes = map[string]recoveryScene{
+	"slow":         {link: slowHubLink},
+	"slow-cut":     {link: slowHubLink, cutsLink: true, heldFor: 5 * time.Second},
+	"slow-relayed": {link: slowHubLink, isRelayed: true, heldFor: 5 * time.Second},
+	"fast":         {},
+	"far":          {link: meshtest.Shape{Delay: 300*time.Millisecond - fleetDelay}},
+	"lossy":        {link: meshtest.Shape{Loss: 0.05}},
+	"dead":         {hasDeadSites: true},
+	"websocket":    {hasWebSockets: true},
+	"moved":        {movesSites: true},
+	"second-hub":   {hasSecondHub: true},
+	"cut":          {cutsLink: true, heldFor: 14 * time.Second},
+	"relayed":      {isRelayed: true, heldFor: 13 * time.Second},
+}
+
+// recoveringFleet is the fleet of a recoveryScene.
+type recoveringFleet struct {
+	*fleet
+	scene    recoveryScene
+	hub      *fleetHost
+	living   []*fleetHost // the sites that have power
+	programs []*fleetProgram
+	proxy    lawProxy
+}
+
+// newRecoveringFleet returns a fleet whose devices all respond.
+func newRecoveringFleet(t *testing.T, seed uint64, sites int, scene recoveryScene) *recoveringFleet {
+	f := &recoveringFleet{fleet: newFleet(t, seed), scene: scene}
+	hub, site := hostSpec{isHub: true}, hostSpec{nat: meshtest.Symmetric}
+	if scene.hasWebSockets {
+		hub.prepare = f.acceptWebSockets
+		site.prepare = f.useOnlyWebSockets
+	}
+
+	f.hub = f.addServer(hub)
+	if scene.hasSecondHub {
+		f.addServer(hub)
+	}
+	f.living = f.addSites(sites, site)
+
+	if scene.hasDeadSites {
+		time.Sleep(15 * time.Second) // the sites publish their relays
+		for _, dead := range f.living[sites/2:] {
+			dead.cutPower()
+		}
+		f.living = f.living[:sites/2]
+	}
+
+	for i, owner := range f.living {
+		consumer := f.hub
+		if scene.isRelayed {
+			consumer = f.living[(i+1)%len(f.living)]
+		}
+		f.programs = append(f.programs, consumer.openDevices(owner)...)
+	}
+	f.await(time.Minute, "all devices to respond", askDevices(f.programs...))
+	time.Sleep(time.Minute + time.Duration(seed%8)*700*time.Millisecond) // the seed shifts the outage against the timers
+
+	f.hub.shape = scene.link
+	f.hub.link.Set(scene.link)
+	return f
+}
+
+func (f *recoveringFleet) acceptWebSockets(hub *node) {
+	hub.webSocket = func() mesh.WebSocket { return mesh.WebSocket{Listener: f.proxy.listen()} }
+}
+
+func (f *recoveringFleet) useOnlyWebSockets(site *node) {
+	f.net.CutAddrs(site.addr, f.hub.addr)
+	site.join = []string{lawURL}
+	site.webSocket = func() mesh.WebSocket { return mesh.WebSocket{Dial: f.proxy.dial} }
+}
+
+// recoveryFigures describes one outage. Its times count from the hub's return, and its bytes from the outage's start.
+type recoveryFigures struct {
+	back      time.Duration // until all devices have responded
+	missing   int           // the devices that have not responded within -recovery-patience
+	bytes     float64       // per site, until back
+	agreed    time.Duration // until all sites also list the hub as alive, and the same device states as the hub
+	allBytes  float64       // per site, until agreed
+	slowest   time.Duration // the slowest of the later requests, which show whether the sites stay
+	lostPorts int           // the programs that had to open their device again
+}
+
+func (r recoveryFigures) String() string {
+	return fmt.Sprintf("back %.2f s, %.0f kB, %d missing; agreed %.0f s, %.0f kB; slowest request %.2f s; %d ports lost",
+		r.back.Seconds(), r.bytes/1e3, r.missing, r.agreed.Seconds(), r.allBytes/1e3, r.slowest.Seconds(), r.lostPorts)
+}
+
+// measureOutages measures two outages in a row, and reports each one.
+func (f *recoveringFleet) measureOutages(report func(outage string, r recoveryFigures)) {
+	if !f.scene.cutsLink {
+		report("stop", f.measureOutage(f.hub.shutDown, f.hub.powerOn))
+		report("crash", f.measureOutage(f.hub.cutPower, f.hub.powerOn))
+		return
+	}
+	for _, outage := range []string{"first cut", "second cut"} {
+		report(outage, f.measureOutage(func() { f.hub.setLoss(1) }, func() { f.hub.setLoss(0) }))
+	}
+}
+
+func (f *recoveringFleet) measureOutage(begin, end func()) (r recoveryFigures) {
+	var opens []int32
+	for _, p := range f.programs {
+		opens = append(opens, p.opens.Load())
+	}
+
+	var returned time.Time
+	r.bytes = meanTraffic(f.living, func() {
+		begin()
+		haveResponded := askDevices(f.programs...)
+		if f.scene.movesSites {
+			for _, site := range f.living {
+				f.net.ResetRouter(site.socket)
+			}
+		}
+		time.Sleep(cmp.Or(f.scene.heldFor, fleetDownTime))
+		end()
+		returned = time.Now()
+		r.back, _ = timeUntil(*recoveryPatienceFlag, haveResponded)
+	})
+	for _, p := range f.programs {
+		if p.isWaiting() {
+			r.missing++
+		}
+	}
+
+	r.allBytes = r.bytes + meanTraffic(f.living, func() {
+		time.Sleep(3 * time.Second) // an owner waits before it publishes that its device is in use
+		for time.Since(returned) < *recoveryPatienceFlag {
+			if _, ok := timeUntil(10*time.Second, f.agreesWithHub()); ok {
+				return
+			}
+			r.slowest = max(r.slowest, f.timeRequests())
+		}
+	})
+	r.agreed = time.Since(returned)
+
+	for r.missing == 0 && time.Since(returned) < *recoveryWatchFlag {
+		time.Sleep(15 * time.Second)
+		r.slowest = max(r.slowest, f.timeRequests())
+	}
+	for i, p := range f.programs {
+		if p.opens.Load() > opens[i] {
+			r.lostPorts++
+		}
+	}
+	return r
+}
+
+// timeRequests returns how long all devices take to respond, at most 30 s.
+func (f *recoveringFleet) timeRequests() time.Duration {
+	took, _ := timeUntil(30*time.Second, askDevices(f.programs...))
+	return took
+}
+
+// agreesWithHub returns a condition for recoveryFigures.agreed. To save time, it skips the sites that have met it.
+func (f *recoveringFleet) agreesWithHub() func() bool {
+	remaining := f.living
+	isSame := func(a, b client.Device) bool { return a.Name == b.Name && a.State == b.State && a.Detail == b.Detail }
+	return func() bool {
+		want := f.hub.Devices()
+		for ; len(remaining) > 0; remaining = remaining[1:] {
+			site := remaining[0]
+			if !site.HasListOf(f.hub.entryOf(f.hub).ID) || !slices.EqualFunc(site.Devices(), want, isSame) {
+				return false
+			}
+		}
+		return true
+	}
+}
+
+// TestRecoveryFigures prints the figures of the scenes in -recovery-scenes, for the number of sites in -fleet-sites.
+// Without those flags, it checks the measurement itself with two sites.
+func TestRecoveryFigures(t *testing.T) {
+	if *recoveryScenesFlag == "" {
+		synctest.Test(t, checkRecoveryInstruments)
+		return
+	}
+
+	seed, sites := seeds.One(t), cmp.Or(*fleetSitesFlag, 30)
+	for name := range strings.SplitSeq(*recoveryScenesFlag, ",") {
+		scene, isKnown := recoveryScenes[name]
+		if !isKnown {
+			t.Fatalf("-recovery-scenes: there is no scene %q; see recoveryScenes", name)
+		}
+		synctest.Test(t, func(t *testing.T) {
+			newRecoveringFleet(t, seed, sites, scene).measureOutages(func(outage string, r recoveryFigures) {
+				fmt.Printf("%s, %d sites, seed %d, %s: %v\n", name, sites, seed, outage, r)
+			})
+		})
+	}
+}
+
+// checkRecoveryInstruments requires that a short cut counts no lost port, and that a restart counts all.
+func checkRecoveryInstruments(t *testing.T) {
+	f := newRecoveringFleet(t, seeds.One(t), 2, recoveryScene{heldFor: 5 * time.Second})
+	cut := f.measureOutage(func() { f.hub.setLoss(1) }, func() { f.hub.setLoss(0) })
+	if cut.lostPorts != 0 || cut.missing != 0 || cut.bytes == 0 {
+		t.Errorf("a short cut: got %v; want some traffic, and nothing missing or lost", cut)
+	}
+	if restart := f.measureOutage(f.hub.shutDown, f.hub.powerOn); restart.lostPorts != 2 {
+		t.Errorf("a restart: got %v; want 2 ports lost", restart)
+	}
+}
