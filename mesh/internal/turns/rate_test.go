@@ -1,0 +1,86 @@
+package turns_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/turns"
+)
+
+// modelLink is a hub's link with an unlimited queue. Each connection puts 5 kB into it.
+type modelLink struct {
+	bytesPerSecond time.Duration
+	roundTrip      time.Duration
+	lateMembers    byte // the first members, whose own links add half a second
+}
+
+// connectAll lets 100 members return together. It returns the time of the last turn, and the longest queue.
+func (l modelLink) connectAll() (took, longestQueue time.Duration) {
+	type arrival struct {
+		at       time.Duration
+		response turns.Response
+	}
+	var (
+		m        turns.Machine
+		inFlight []arrival
+		queue    time.Duration
+	)
+	waiting := 100
+	for i := range waiting {
+		id := identity.NodeID{byte(1 + i)}
+		m.PathLost(id, turns.Unused)
+		m.Responded(0, turns.Response{Member: id, RoundTrip: l.roundTrip})
+		m.PathUp(id)
+	}
+
+	for waiting > 0 && took < time.Minute {
+		took += turns.TickInterval
+		queue = max(0, queue-turns.TickInterval)
+		for _, a := range inFlight {
+			if a.at <= took {
+				m.Responded(took, a.response)
+			}
+		}
+		inFlight = slices.DeleteFunc(inFlight, func(a arrival) bool { return a.at <= took })
+
+		actions, _ := m.Tick(took, 100)
+		for _, action := range actions {
+			if action.Kind == turns.Connect {
+				waiting--
+				queue += 5000 * time.Second / l.bytesPerSecond
+				continue
+			}
+			roundTrip := l.roundTrip + queue
+			if action.Member[0] <= l.lateMembers {
+				roundTrip += 500 * time.Millisecond
+			}
+			inFlight = append(inFlight, arrival{took + roundTrip, turns.Response{Member: action.Member, RoundTrip: roundTrip}})
+		}
+		longestQueue = max(longestQueue, queue)
+	}
+	return took, longestQueue
+}
+
+// The rate must find the speed of the link: quickly on a fast one, and without a long queue on a slow one.
+func TestRateFollowsTheLink(t *testing.T) {
+	const ms = time.Millisecond
+	for _, row := range []struct {
+		name              string
+		link              modelLink
+		maxTime, maxQueue time.Duration
+	}{
+		{"fast", modelLink{10e6, 30 * ms, 0}, 1500 * ms, 50 * ms},
+		{"fast and far", modelLink{10e6, 600 * ms, 0}, 1500 * ms, 50 * ms},
+		{"fast, with two slow members", modelLink{10e6, 30 * ms, 2}, 1500 * ms, 50 * ms},
+		{"2 Mbit/s", modelLink{250e3, 30 * ms, 0}, 5000 * ms, 1000 * ms},
+		{"500 kbit/s", modelLink{62500, 30 * ms, 0}, 15000 * ms, 1000 * ms},
+		{"250 kbit/s", modelLink{31250, 30 * ms, 0}, 25000 * ms, 2000 * ms},
+	} {
+		took, queue := row.link.connectAll()
+		if took > row.maxTime || queue > row.maxQueue {
+			t.Errorf("%s: took %v with a queue of %v; want at most %v and %v", row.name, took, queue, row.maxTime, row.maxQueue)
+		}
+	}
+}
