@@ -16,7 +16,8 @@
 //	       4 = the sender supports sequence numbers (package plane),
 //	       8 = the sender can reassemble split datagrams (package tunnel),
 //	       16 = the sender does not probe for an idle session, and understands flag 32,
-//	       32 = a session is waiting, and the sender gets no responses on its path,
+//	       32 = in a request: a session is waiting, and the sender gets no responses on its path;
+//	            in a response: the sender is a hub, and will connect when it is the receiver's turn,
 //	       64 = this probe goes to an address on one of the sender's local links,
 //	            and that link carries long datagrams,
 //	       128 = the sender's sessions send STAMP frames, and refuse a command whose STAMP is too old
@@ -69,7 +70,8 @@ const (
 	flagNumbers  = 4
 	flagHalves   = 8
 	flagRests    = 16
-	flagUnheard  = 32
+	flagUnheard  = 32 // in a request
+	flagWait     = 32 // in a response
 	flagNear     = 64
 	flagStamps   = 128
 )
@@ -116,6 +118,7 @@ type Probe struct {
 	Halves   bool           // the sender can reassemble split datagrams; see package tunnel
 	Rests    bool           // the sender does not probe for an idle session, and understands Unheard
 	Unheard  bool           // in a request: a session is waiting, and the sender gets no responses on its path
+	Wait     bool           // in a response: the sender is a hub, and will connect when it is the receiver's turn
 	Near     bool           // the destination is on a local link of the sender, which carries long datagrams
 	Stamps   bool           // the sender's sessions send STAMP frames, and refuse a command whose STAMP is too old
 	Token    uint64         // chosen by the requester, and echoed in the response
@@ -194,6 +197,9 @@ func (p *Pair) Seal(pr Probe) []byte {
 	if pr.Unheard {
 		body[1] |= flagUnheard
 	}
+	if pr.Wait {
+		body[1] |= flagWait
+	}
 	if pr.Near {
 		body[1] |= flagNear
 	}
@@ -233,14 +239,15 @@ func (p *Pair) Open(datagram []byte) (Probe, error) {
 		Numbers:  body[1]&flagNumbers != 0,
 		Halves:   body[1]&flagHalves != 0,
 		Rests:    body[1]&flagRests != 0,
-		Unheard:  body[1]&flagUnheard != 0,
 		Near:     body[1]&flagNear != 0,
 		Stamps:   body[1]&flagStamps != 0,
 		Token:    binary.BigEndian.Uint64(body[2:10]),
 	}
 	if pr.Kind == Request {
+		pr.Unheard = body[1]&flagUnheard != 0
 		pr.Lost = body[28]
 	} else {
+		pr.Wait = body[1]&flagWait != 0
 		pr.Wall = int64(binary.BigEndian.Uint64(body[28:36]))
 	}
 	if addr := netip.AddrFrom16([16]byte(body[10:26])).Unmap(); !addr.IsUnspecified() {

@@ -129,3 +129,13 @@ func FuzzOpen(f *testing.F) {
 		t.Fatalf("opened %x that the peer never sealed", datagram)
 	})
 }
+
+// Unheard and Wait share a bit. Each must arrive as itself, and not as the other.
+func TestSharedFlag(t *testing.T) {
+	a, b := pairs(t)
+	for _, want := range []probe.Probe{{Kind: probe.Request, Unheard: true}, {Kind: probe.Response, Wait: true}} {
+		if got, err := b.Open(a.Seal(want)); err != nil || got != want {
+			t.Errorf("opened %+v, %v; want %+v", got, err, want)
+		}
+	}
+}
