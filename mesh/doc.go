@@ -22,6 +22,7 @@
 //	paths     the route to each member: direct, KubeSpan, relay or WebSocket
 //	quicnet   QUIC streams over those paths
 //	gossip    failure detection and broadcasts over those paths
+//	recovery  the pace at which a hub reconnects its members
 //
 // # Joining a cluster
 //

@@ -30,7 +30,8 @@
 // # Hubs
 //
 // On a hub and its followers (package topology), all updates travel through the hub (hubs.go). A watcher
-// replaces memberlist's pings (watcher.go), and Join exchanges only the differences (delta.go).
+// replaces memberlist's pings (watcher.go), and Join exchanges only the differences (delta.go). A hub with many
+// members paces its floods (paced.go).
 //
 // # Frames
 //

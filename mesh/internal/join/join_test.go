@@ -278,12 +278,12 @@ func TestBegunIsBounded(t *testing.T) {
 	joiner, member := newPeer(t, secret, 1, 1), newPeer(t, secret, 2, 1)
 	first := joiner.begin(t, 0, memberAddr)
 	second := joiner.begin(t, time.Millisecond, memberAddr)
-	for port := range uint16(63) {
+	for port := range uint16(255) {
 		joiner.begin(t, time.Second, netip.AddrPortFrom(memberAddr.Addr(), 1000+port))
 	}
 	joiner.silent(t, time.Second, memberAddr, member.answer(t, time.Second, joinerAddr, first))
 	if joiner.Stats().Stray != 1 {
-		t.Error("the oldest of 65 handshakes is still there")
+		t.Error("the oldest of 257 handshakes is still there")
 	}
 	joiner.answer(t, time.Second, memberAddr, member.answer(t, time.Second, joinerAddr, second))
 }

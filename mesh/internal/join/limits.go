@@ -16,8 +16,8 @@ const (
 	maxIncoming = 256
 
 	// maxOutgoing is the maximum number of handshakes that this host has started. Beyond that, a new
-	// one replaces the oldest.
-	maxOutgoing = 64
+	// one replaces the oldest. A hub on a fast link calls all its sites within one long round trip.
+	maxOutgoing = 256
 
 	// maxFailures is the number of failed decryptions after which a handshake is abandoned. Each
 	// failure costs up to three X25519 operations.

@@ -75,6 +75,9 @@ type Config struct {
 	// OnKeyBurnt is called when this host needs a new WireGuard key, because its wall clock was set
 	// back. The caller must then call Rekey.
 	OnKeyBurnt func()
+
+	// Pacer is used only if Hub is true. It may be nil.
+	Pacer Pacer
 }
 
 // Socket is this host's UDP socket.

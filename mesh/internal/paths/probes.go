@@ -7,6 +7,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/chans"
 	"github.com/serialspan/serialspan/mesh/internal/probe"
+	"github.com/serialspan/serialspan/mesh/internal/turns"
 	"github.com/serialspan/serialspan/mesh/internal/websocket"
 	"github.com/serialspan/serialspan/mesh/peering"
 )
@@ -67,6 +68,10 @@ func (p *Paths) handleResponse(id identity.NodeID, r peering.Route, response pro
 		chans.Signal(waiter)
 	}
 	member := p.core.peers[id]
+	member.asksToWait = response.Wait
+	if p.isPaced() && !r.IsRelay() && r.Remote == status.Route.Remote {
+		p.cfg.Pacer.Responded(turns.Response{Member: id, RoundTrip: status.Latest, IsMetered: member.metered})
+	}
 	if r.IsRelay() {
 		p.WebSocketHosts.handleRelayedResponse(id, r.Via, response.Seen)
 	} else if !r.KubeSpan {
@@ -108,6 +113,7 @@ func (p *Paths) recordFeatures(id identity.NodeID, route peering.Route, opened p
 	member := p.core.peers[id]
 	member.noteNear(route, opened.Near)
 	member.lastProbe = p.now()
+	member.inContactUntil = p.now() + contactFor
 	member.supportsHalves = opened.Halves
 	member.supportsResting = opened.Rests
 	member.supportsStamps = opened.Stamps

@@ -86,7 +86,11 @@ func (q *Quality) IsFull(id identity.NodeID) bool {
 func (q *Quality) hasLowBandwidth(id identity.NodeID) bool {
 	// One half of a split datagram takes this long to transmit at 140 kbit/s.
 	const slowHalfGap = 40 * time.Millisecond
-	return q.IsFull(id) || q.core.tunnel.HalvesApart(id) >= slowHalfGap
+
+	q.mu.Lock()
+	isQueueing := q.core.isCongested(id) || q.core.isReturning(id)
+	q.mu.Unlock()
+	return isQueueing || q.core.tunnel.HalvesApart(id) >= slowHalfGap
 }
 
 // Silence returns the time since the last datagram from a member arrived.

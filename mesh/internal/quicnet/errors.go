@@ -124,6 +124,9 @@ func dialError(node identity.NodeID, err error) error {
 	return &HandshakeError{Node: node, Cause: causeOf(err), timeout: ok && ne.Timeout()}
 }
 
+// TimeoutError returns the error of a dial to a member that does not respond.
+func TimeoutError(node identity.NodeID) error { return dialError(node, &quic.IdleTimeoutError{}) }
+
 // streamError translates the error of a stream operation. It returns io.EOF and
 // deadline errors as they are.
 func streamError(node identity.NodeID, err error) error {

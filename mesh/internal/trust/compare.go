@@ -131,6 +131,7 @@ func (t *Trust) compareAsDialer(conn net.Conn, id identity.NodeID) (after admiss
 	if _, after, err = receive[admission.Hello](conn); err != nil {
 		return after, err
 	}
+	t.noteShared(id, ours)
 	if out, err = admission.Append(nil, t.snapshot().hello); err == nil {
 		_, err = conn.Write(out)
 	}
@@ -186,6 +187,7 @@ func (t *Trust) compareAsAccepter(conn net.Conn, id identity.NodeID) error {
 	}
 	if _, theirs, err = receive[admission.Hello](conn); err == nil {
 		t.noteKeyNumber(id, theirs.Newest())
+		t.noteShared(id, ours)
 	}
 	return err
 }

@@ -31,6 +31,13 @@ type delivery struct {
 // recipients returns the living members that depend on this host for changes: its hubs, or on a hub all
 // verified members. It modifies alive.
 func recipients(view *topology.View, alive []identity.NodeID) []identity.NodeID {
+	if view.IsCrowdedHub() { // after its start, members have paths before gossip lists them
+		for id, member := range view.Members {
+			if member.HasPath && !slices.Contains(alive, id) {
+				alive = append(alive, id)
+			}
+		}
+	}
 	return slices.DeleteFunc(alive, func(id identity.NodeID) bool {
 		return !view.Follows(id) && !(view.IsHub && view.Members[id].IsVerified)
 	})

@@ -58,7 +58,7 @@ type Monitor struct {
 func New(s *settings.Settings, c *cluster.Cluster, log *slog.Logger) *Monitor {
 	mon := &Monitor{settings: s, cluster: c, mesh: c.Mesh, checks: metered.Allowance{Burst: checkBurst, Every: checkEvery}}
 	mon.Silence = NewSilence(SilenceConfig{Mesh: c.Mesh, Devices: c.Registry.Devices, AskWitness: mon.askWitness, IsStarting: c.IsStarting})
-	mon.Narrow = NewNarrowPaths(NarrowConfig{Mesh: c.Mesh, ShortTimeout: ResponseTimeout, NameOf: c.NameOf, OnChange: c.Changes.Notify})
+	mon.Narrow = NewNarrowPaths(NarrowConfig{Mesh: c.Mesh, ShortTimeout: ResponseTimeout, NameOf: c.NameOf, OnChange: c.Changes.Notify, IsReconnecting: c.Mesh.IsReconnecting})
 	mon.Outdated = newOutdatedMembers(c)
 	mon.Seeds = openSeedBook(c.Mesh, c.Store.Dir(), log)
 	return mon

@@ -32,12 +32,15 @@ type NarrowMesh interface {
 	TryPathSize(ctx context.Context, id identity.NodeID) (mesh.PathSize, error)
 }
 
-// NarrowConfig has the arguments of NewNarrowPaths. All are required.
+// NarrowConfig has the arguments of NewNarrowPaths. All but IsReconnecting are required.
 type NarrowConfig struct {
 	Mesh         NarrowMesh                   // measures the paths
 	ShortTimeout time.Duration                // the timeout of IsNarrow and Check
 	NameOf       func(identity.NodeID) string // returns a member's display name
 	OnChange     func()                       // called after each measurement that Run makes
+	// IsReconnecting reports whether a member is waiting for its turn at a hub. Run does not measure its path,
+	// because that would use the bandwidth for which it is waiting.
+	IsReconnecting func(identity.NodeID) bool
 }
 
 // NarrowPaths finds narrow paths, which carry small datagrams but drop large ones. Such a path looks fine,
@@ -170,6 +173,9 @@ func (n *NarrowPaths) Run(ctx context.Context) {
 				continue
 			}
 			if m.LineIsFull { // a measurement would occupy that link for seconds
+				continue
+			}
+			if n.config.IsReconnecting != nil && n.config.IsReconnecting(m.ID) {
 				continue
 			}
 			paths[m.ID] = m.Path

@@ -93,7 +93,10 @@ func (o *OutdatedMembers) Run(ctx context.Context) {
 			b := buildOf(m)
 			isNearPeer := m.State == mesh.Alive && m.Verified && !m.Distant
 			isOtherBuild := !m.Self && !current[b]
-			if isNearPeer && isOtherBuild && !o.Has(m) {
+			needsAsking := isNearPeer && isOtherBuild && !o.Has(m)
+			if needsAsking && o.cluster.Mesh.IsReconnecting(m.ID) { // otherwise all sites would ask an upgraded hub together
+				again = time.After(outdatedRetryPause)
+			} else if needsAsking {
 				switch err := o.ask(ctx, m.ID); {
 				case err == nil:
 					current[b] = true

@@ -178,7 +178,7 @@ func TestRunReportsAcceptFailure(t *testing.T) {
 // TestConfigFields: required fields are checked, the others have defaults.
 func TestConfigFields(t *testing.T) {
 	required := map[string]bool{"Registry": true, "Peers": true, "Dial": true, "Accept": true}
-	optional := map[string]bool{"Self": true, "Broadcast": true, "Interval": true, "IsMetered": true, "Logger": true}
+	optional := map[string]bool{"Self": true, "Broadcast": true, "Interval": true, "IsMetered": true, "IsReconnecting": true, "Logger": true}
 	for f := range reflect.TypeFor[registrysync.Config]().Fields() {
 		if !required[f.Name] && !optional[f.Name] {
 			t.Errorf("field %s: say here whether it is required", f.Name)

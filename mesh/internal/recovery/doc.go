@@ -1,0 +1,11 @@
+// Package recovery reconnects a hub and its many members after a restart or an outage, without overloading the
+// hub's link. It does nothing in a cluster below topology.CrowdSize.
+//
+// On the hub, Hub carries out the decisions of package turns. While a member is returning, the hub's probe
+// responses to it have the flag Wait. On a site, Follower then leaves the reconnection to the hub. A site whose hub
+// does not set the flag reconnects by itself, and so does a site that does not know the flag.
+//
+// Secrets and removals never wait: whichever side has new ones connects as soon as it has a path.
+//
+// Hub.Run owns all goroutines.
+package recovery

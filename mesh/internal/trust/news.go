@@ -1,0 +1,52 @@
+package trust
+
+import (
+	"crypto/sha256"
+	"slices"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/chans"
+)
+
+// fingerprint identifies a host's newest secret and its removals. Unlike the digest in a hint, it does not change
+// when the host begins to use a secret that it already has.
+type fingerprint [sha256.Size]byte
+
+func (s snapshot) fingerprint() fingerprint {
+	newest := s.keys[0].Secret.Hash()
+	return sha256.Sum256(slices.Concat(newest[:], s.hello.Removals[:]))
+}
+
+// noteShared records that a comparison has given a member everything in ours.
+func (t *Trust) noteShared(id identity.NodeID, ours snapshot) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.shared) >= maxPlanEntries {
+		clear(t.shared) // at worst, HasNewsFor causes some unnecessary comparisons
+	}
+	t.shared[id] = ours.fingerprint()
+}
+
+// HasNewsFor reports whether this host has learned of a secret or a removal since its last comparison with a member.
+// If there has been no comparison, a hub counts only what it has learned since its start, and any other host
+// counts everything.
+func (t *Trust) HasNewsFor(id identity.NodeID) bool {
+	current, isHub := t.snapshot().fingerprint(), t.cfg.View().IsHub
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	shared, hasCompared := t.shared[id]
+	if !hasCompared && isHub {
+		shared = t.atStart
+	}
+	return shared != current
+}
+
+// Deliver starts a comparison with a member now, and retries it while the member is alive. It does not block.
+func (t *Trust) Deliver(id identity.NodeID) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.deliveries.add(id, t.now())
+	t.plan.compare[id] = t.now()
+	chans.Signal(t.compareWake)
+}
