@@ -16,7 +16,7 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// For a baseline, copy this file and mesh/meshtest/router.go into the tree of release 0.7.0.
+// For a baseline, copy this file and mesh/internal/memnet/router_reset.go into the tree of release 0.7.0.
 
 var (
 	recoveryScenesFlag   = flag.String("recovery-scenes", "", "make TestRecoveryFigures measure these scenes, separated by commas")
@@ -152,7 +152,7 @@ func (f *recoveringFleet) measureOutage(begin, end func()) (r recoveryFigures) {
 		haveResponded := askDevices(f.programs...)
 		if f.scene.movesSites {
 			for _, site := range f.living {
-				f.net.ResetRouter(site.socket)
+				site.socket.(interface{ ResetRouter() }).ResetRouter()
 			}
 		}
 		time.Sleep(cmp.Or(f.scene.heldFor, fleetDownTime))
