@@ -20,6 +20,7 @@ import (
 
 var (
 	recoveryScenesFlag   = flag.String("recovery-scenes", "", "make TestRecoveryFigures measure these scenes, separated by commas")
+	recoveryOutageFlag   = flag.Duration("recovery-outage", 0, "replace the duration of each scene's outages")
 	recoveryWatchFlag    = flag.Duration("recovery-watch", 45*time.Second, "keep sending requests for this long after the hub's return")
 	recoveryPatienceFlag = flag.Duration("recovery-patience", fleetPatience, "give up waiting for a recovery after this time")
 )
@@ -28,6 +29,8 @@ var (
 // first stops and then crashes, each time for fleetDownTime. It has an idle session to each site.
 type recoveryScene struct {
 	link          meshtest.Shape // the hub's link, once the fleet has settled
+	siteLink      meshtest.Shape // each site's link, likewise
+	jitter        time.Duration  // the largest random delay of a packet
 	hasDeadSites  bool           // half of the sites lose power before the first outage
 	hasWebSockets bool           // the sites cannot use UDP
 	movesSites    bool           // the sites get new public ports in each outage
@@ -37,21 +40,33 @@ type recoveryScene struct {
 	heldFor       time.Duration // replaces fleetDownTime; the programs send a request as the outage begins
 }
 
-var slowHubLink = meshtest.Shape{Rate: fleetSlowRate, Queue: fleetQueue}
+const mobileJitter = 100 * time.Millisecond
+
+var (
+	slowHubLink  = meshtest.Shape{Rate: fleetSlowRate, Queue: fleetQueue}
+	farHubLink   = meshtest.Shape{Delay: 300*time.Millisecond - fleetDelay}
+	slowSiteLink = meshtest.Shape{Rate: 64_000, Queue: 2 * time.Second}
+)
 
 var recoveryScenes = map[string]recoveryScene{
-	"slow":         {link: slowHubLink},
-	"slow-cut":     {link: slowHubLink, cutsLink: true, heldFor: 5 * time.Second},
-	"slow-relayed": {link: slowHubLink, isRelayed: true, heldFor: 5 * time.Second},
-	"fast":         {},
-	"far":          {link: meshtest.Shape{Delay: 300*time.Millisecond - fleetDelay}},
-	"lossy":        {link: meshtest.Shape{Loss: 0.05}},
-	"dead":         {hasDeadSites: true},
-	"websocket":    {hasWebSockets: true},
-	"moved":        {movesSites: true},
-	"second-hub":   {hasSecondHub: true},
-	"cut":          {cutsLink: true, heldFor: 14 * time.Second},
-	"relayed":      {isRelayed: true, heldFor: 13 * time.Second},
+	"slow":           {link: slowHubLink},
+	"slow-cut":       {link: slowHubLink, cutsLink: true, heldFor: 5 * time.Second},
+	"slow-relayed":   {link: slowHubLink, isRelayed: true, heldFor: 5 * time.Second},
+	"fast":           {},
+	"far":            {link: farHubLink},
+	"lossy":          {link: meshtest.Shape{Loss: 0.05}},
+	"dead":           {hasDeadSites: true},
+	"websocket":      {hasWebSockets: true},
+	"moved":          {movesSites: true},
+	"second-hub":     {hasSecondHub: true},
+	"cut":            {cutsLink: true, heldFor: 14 * time.Second},
+	"relayed":        {isRelayed: true, heldFor: 13 * time.Second},
+	"far-cut":        {link: farHubLink, cutsLink: true, heldFor: 10 * time.Second},
+	"long-cut":       {cutsLink: true, isRelayed: true, heldFor: 90 * time.Second},
+	"jitter":         {jitter: mobileJitter},
+	"jitter-cut":     {jitter: mobileJitter, cutsLink: true, heldFor: 12 * time.Second},
+	"slow-sites":     {siteLink: slowSiteLink},
+	"slow-sites-cut": {siteLink: slowSiteLink, cutsLink: true, heldFor: 11 * time.Second},
 }
 
 // recoveringFleet is the fleet of a recoveryScene.
@@ -66,7 +81,8 @@ type recoveringFleet struct {
 
 // newRecoveringFleet returns a fleet whose devices all respond.
 func newRecoveringFleet(t *testing.T, seed uint64, sites int, scene recoveryScene) *recoveringFleet {
-	f := &recoveringFleet{fleet: newFleet(t, seed), scene: scene}
+	network := meshtest.Link{Delay: fleetDelay, Jitter: scene.jitter}
+	f := &recoveringFleet{fleet: &fleet{house: newSeededHouse(t, network, seed)}, scene: scene}
 	hub, site := hostSpec{isHub: true}, hostSpec{nat: meshtest.Symmetric}
 	if scene.hasWebSockets {
 		hub.prepare = f.acceptWebSockets
@@ -99,6 +115,9 @@ func newRecoveringFleet(t *testing.T, seed uint64, sites int, scene recoveryScen
 
 	f.hub.shape = scene.link
 	f.hub.link.Set(scene.link)
+	for _, site := range f.living {
+		site.link.Set(scene.siteLink)
+	}
 	return f
 }
 
@@ -155,7 +174,7 @@ func (f *recoveringFleet) measureOutage(begin, end func()) (r recoveryFigures) {
 				site.socket.(interface{ ResetRouter() }).ResetRouter()
 			}
 		}
-		time.Sleep(cmp.Or(f.scene.heldFor, fleetDownTime))
+		time.Sleep(cmp.Or(*recoveryOutageFlag, f.scene.heldFor, fleetDownTime))
 		end()
 		returned = time.Now()
 		r.back, _ = timeUntil(*recoveryPatienceFlag, haveResponded)
