@@ -13,7 +13,8 @@ const (
 	probeGap      = 50 * time.Millisecond
 	minReflectors = 6
 	// A probe is late if it takes maxQueueDelay longer than the member's shortest round trip plus an eighth.
-	maxQueueDelay = 50 * time.Millisecond
+	// It must exceed the jitter of mobile links, or a fast hub with such members would count as congested.
+	maxQueueDelay = 100 * time.Millisecond
 	// The link is congested if minLate of the last keptResults probes were late or lost.
 	minLate, keptResults = 3, 4
 	// resultsLifetime is how long the results are valid without a new one.
