@@ -136,6 +136,7 @@ type recoveryFigures struct {
 	back      time.Duration // until all devices have responded
 	missing   int           // the devices that have not responded within -recovery-patience
 	bytes     float64       // per site, until back
+	downBytes float64       // the part of bytes before the hub's return, which the hub cannot pace
 	agreed    time.Duration // until all sites also list the hub as alive, and the same device states as the hub
 	allBytes  float64       // per site, until agreed
 	slowest   time.Duration // the slowest of the later requests, which show whether the sites stay
@@ -143,8 +144,8 @@ type recoveryFigures struct {
 }
 
 func (r recoveryFigures) String() string {
-	return fmt.Sprintf("back %.2f s, %.0f kB, %d missing; agreed %.0f s, %.0f kB; slowest request %.2f s; %d ports lost",
-		r.back.Seconds(), r.bytes/1e3, r.missing, r.agreed.Seconds(), r.allBytes/1e3, r.slowest.Seconds(), r.lostPorts)
+	return fmt.Sprintf("back %.2f s, %.0f kB (%.0f while down), %d missing; agreed %.0f s, %.0f kB; slowest request %.2f s; %d ports lost",
+		r.back.Seconds(), r.bytes/1e3, r.downBytes/1e3, r.missing, r.agreed.Seconds(), r.allBytes/1e3, r.slowest.Seconds(), r.lostPorts)
 }
 
 // measureOutages measures two outages in a row, and reports each one.
@@ -166,15 +167,18 @@ func (f *recoveringFleet) measureOutage(begin, end func()) (r recoveryFigures) {
 	}
 
 	var returned time.Time
-	r.bytes = meanTraffic(f.living, func() {
+	var haveResponded func() bool
+	r.downBytes = meanTraffic(f.living, func() {
 		begin()
-		haveResponded := askDevices(f.programs...)
+		haveResponded = askDevices(f.programs...)
 		if f.scene.movesSites {
 			for _, site := range f.living {
 				site.socket.(interface{ ResetRouter() }).ResetRouter()
 			}
 		}
 		time.Sleep(cmp.Or(*recoveryOutageFlag, f.scene.heldFor, fleetDownTime))
+	})
+	r.bytes = r.downBytes + meanTraffic(f.living, func() {
 		end()
 		returned = time.Now()
 		r.back, _ = timeUntil(*recoveryPatienceFlag, haveResponded)
