@@ -138,6 +138,13 @@ func (g *Gossip) Lists(id identity.NodeID) bool {
 	return g.members[id] != nil && g.members[id].state != 0
 }
 
+// ListsAlive reports whether Members includes a member as alive.
+func (g *Gossip) ListsAlive(id identity.NodeID) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.members[id] != nil && g.members[id].state == Alive
+}
+
 // Introduce handles a member's record as if the member had sent it through gossip. It does not block.
 func (g *Gossip) Introduce(id identity.NodeID, meta []byte) {
 	if r, err := g.cfg.Verify(meta); err == nil {

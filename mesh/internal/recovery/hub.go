@@ -161,7 +161,7 @@ func (h *Hub) perform(ctx context.Context, action turns.Action) {
 	case turns.Fetch:
 		h.fetch(ctx, id)
 	case turns.CatchUp:
-		h.cfg.Gossip.SendDigest(ctx, id)
+		h.catchUp(ctx, id)
 	case turns.Probe:
 		h.cfg.Paths.Hubs.ProbeOnce(id)
 	}
@@ -212,4 +212,13 @@ func (h *Hub) fetch(ctx context.Context, id identity.NodeID) {
 		chans.Sleep(ctx, applyTime)
 	}
 	h.queue.change(func(m *turns.Machine) { m.Fetched(id) })
+}
+
+// catchUp lets a member fetch what it has missed. A member that was declared dead also gets the member list, so that
+// it refutes that now. A digest would start that exchange only once the list has stopped changing.
+func (h *Hub) catchUp(ctx context.Context, id identity.NodeID) {
+	if !h.cfg.Gossip.ListsAlive(id) {
+		_ = h.cfg.Gossip.Join(ctx, id) // after a failure, digests repair the list
+	}
+	h.cfg.Gossip.SendDigest(ctx, id)
 }
