@@ -30,7 +30,7 @@ func (m *Mesh) IsReconnecting(id identity.NodeID) bool {
 // isLeftToTurn reports whether a hub's turn will compare the secrets and the member lists of this host and a member.
 // On a follower, it blocks until a lost hub has a path, or ctx ends.
 func (m *Mesh) isLeftToTurn(ctx context.Context, id identity.NodeID) bool {
-	if m.returning.Stage(id) < turns.Connected {
+	if m.returning.Stage(id) != turns.Current {
 		return true
 	}
 	changes, stop := m.Watch()

@@ -27,9 +27,16 @@ type Pacer interface {
 // isPaced reports whether this host is a hub with a Pacer.
 func (b *base) isPaced() bool { return b.cfg.Hub && b.cfg.Pacer != nil }
 
-// MaySearch reports whether size bytes may be sent now in search of a member. If so, it counts them.
+// MaySearch reports whether size bytes may be sent now in search of a member. If so, it counts them. A
+// returning member that has a path needs no search, even if gossip does not list it yet.
 func (p *Paths) MaySearch(id identity.NodeID, size int) bool {
-	return !p.isPaced() || p.cfg.Pacer.TrySearch(id, size)
+	if !p.isPaced() {
+		return true
+	}
+
+	stage := p.cfg.Pacer.Stage(id)
+	isFound := stage != turns.Absent && stage != turns.Current
+	return !isFound && p.cfg.Pacer.TrySearch(id, size)
 }
 
 // exceedsSearchBudget reports whether an effect belongs to a search for which the Pacer has no room. The search
