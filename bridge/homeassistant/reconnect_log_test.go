@@ -14,7 +14,7 @@ import (
 // fault may have an error, which is how the log distinguishes a repeat from a recovery.
 func TestReconnectIsLoggedWithItsCause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newBench(t, publish.Config{}, "serial")
+		h := newFixture(t, publish.Config{}, "serial")
 		defer h.Close()
 		connectAndOpen := func(name string, wantError bool) {
 			earlier := len(h.Logs())

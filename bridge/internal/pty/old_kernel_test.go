@@ -146,7 +146,7 @@ func TestOldKernelAfterDevptsIsCovered(t *testing.T) {
 		t.Errorf("Read after the close: got %+v, want %v", result, pty.ErrOtherDevpts)
 	}
 
-	if _, err := pty.Adopt(config, another(t, r.pty), nil); !errors.Is(err, pty.ErrOtherDevpts) {
+	if _, err := pty.Adopt(config, dupMaster(t, r.pty), nil); !errors.Is(err, pty.ErrOtherDevpts) {
 		t.Errorf("Adopt: got %v, want %v", err, pty.ErrOtherDevpts)
 	}
 }

@@ -76,7 +76,7 @@ type recoveringFleet struct {
 	hub      *fleetHost
 	living   []*fleetHost // the sites that have power
 	programs []*fleetProgram
-	proxy    lawProxy
+	proxy    webSocketProxy
 }
 
 // newRecoveringFleet returns a fleet whose devices all respond.
@@ -127,7 +127,7 @@ func (f *recoveringFleet) acceptWebSockets(hub *node) {
 
 func (f *recoveringFleet) useOnlyWebSockets(site *node) {
 	f.net.CutAddrs(site.addr, f.hub.addr)
-	site.join = []string{lawURL}
+	site.join = []string{webSocketURL}
 	site.webSocket = func() mesh.WebSocket { return mesh.WebSocket{Dial: f.proxy.dial} }
 }
 
