@@ -14,6 +14,7 @@ import (
 // wallReads lists the only places that may convert between a time.Time and a wall clock reading (docs/design.md,
 // "Laws"). All other code must measure time with time.Now and time.Since, which use the monotonic clock.
 var wallReads = []exception{
+	{"cmd/internal/logrepeat/lost.go", []string{"struct field Time"}, "copies the timestamp of a log line, which is only printed"},
 	{"mesh/system/host_unix.go", []string{"unix.ClockGettime"}, "CLOCK_MONOTONIC, whose readings two processes can compare: the age of bytes goes on over a restart"},
 	{"bridge/internal/standstill/standstill.go", []string{"Time.Nanosecond"}, "when within a second all watches wake; the monotonic clock measures the pause"},
 	{"bridge/internal/standstill/sleep.go", []string{"== of times", "Time.Round"}, "has a time a monotonic reading at all; in virtual time it has none"},
