@@ -5,7 +5,8 @@
 // responses to it have the flag Wait. On a site, Follower then leaves the reconnection to the hub. A site whose hub
 // does not set the flag reconnects by itself, and so does a site that does not know the flag.
 //
-// Secrets and removals never wait: whichever side has new ones connects as soon as it has a path.
+// Whichever side has new secrets or removals connects as soon as it has a path. Those that a hub had before its
+// restart do not count as new, so a site that has missed them gets them at the start of its turn.
 //
 // Hub.Run owns all goroutines.
 package recovery
