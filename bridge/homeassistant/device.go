@@ -115,6 +115,7 @@ func newDevice(config *Config, o Offer, announcementsChanged chan<- struct{}) *d
 	d.clock = age.NewClock(config.Use.Slept)
 	d.changed = sync.NewCond(&d.mu)
 	d.hidden = d.isZWave // a Z-Wave stick is hidden until the ID of its network is known
+
 	settings, _ := line.Parse(o.Stick.Line)
 	about := esphome.Device{
 		Name: o.Host(), MAC: o.MAC, Title: o.Stick.Name, Maker: o.Stick.USB.Maker, Model: modelOf(o.Stick), Version: config.Version,
@@ -126,6 +127,7 @@ func newDevice(config *Config, o Offer, announcementsChanged chan<- struct{}) *d
 	if slices.Contains(o.Stick.Capabilities, session.CapabilityModem) {
 		about.Outputs = line.ModemOutputs
 	}
+
 	d.api = esphome.NewServer(about, nil)
 	d.api.SetHidden(d.hidden)
 	return d
@@ -184,6 +186,7 @@ func (d *device) update(ctx context.Context) (wait time.Duration) {
 	seen := d.config.State(d.offer.Device)
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	first := d.state == DeviceState{}
 	d.state = seen
 	switch isOther := seen.User != "" && !(seen.IsHere && len(d.inUse) > 0); {
@@ -195,6 +198,7 @@ func (d *device) update(ctx context.Context) (wait time.Duration) {
 			d.otherUseSince = d.otherUseSince.Add(-hideAfter)
 		}
 	}
+
 	if seen.Connected {
 		d.unpluggedSince = time.Time{}
 	} else if d.unpluggedSince.IsZero() {
@@ -202,6 +206,7 @@ func (d *device) update(ctx context.Context) (wait time.Duration) {
 	}
 	// An unplugged device has no user, so at most one of the two timeouts is running.
 	wait = max(time.Until(d.otherUseSince.Add(hideAfter)), time.Until(d.unpluggedSince.Add(replugTime)))
+
 	if d.homeID == 0 && d.isUsedElsewhereLocked() {
 		d.hasHomeID = false // the other program may create a network
 	}
@@ -209,18 +214,21 @@ func (d *device) update(ctx context.Context) (wait time.Duration) {
 		d.api.AddOutputs(line.ModemOutputs)
 	}
 	d.updateHiddenLocked()
+
 	for id, value := range d.statesLocked() {
 		d.api.SetState(id, value)
 	}
 	if !d.isZWave {
 		d.api.SetUSB(d.usbLocked())
 	}
+
 	needsHomeID := d.isZWave && !d.hasHomeID
 	isFree := seen.Connected && seen.User == ""
 	if needsHomeID && isFree && time.Since(d.homeIDAsked) >= pollInterval {
 		d.homeIDAsked = time.Now()
 		d.workers.Go(func() { d.askHomeID(ctx) })
 	}
+
 	d.flushLocked()
 	chans.Signal(d.announcementsChanged)
 	return wait
@@ -357,9 +365,11 @@ func (d *device) sendAgentFrame(ctx context.Context, frame []byte, isDone func(*
 	}
 	defer func() { <-d.inUse }()
 	defer u.Finish(finishTimeout, nil)
+
 	if err := u.Send([]byte{nak}); err != nil { // terminates a partial frame from an earlier program
 		return err
 	}
+
 	isRefused := func() bool { return t.lastAck == nak || t.lastAck == can }
 	for try := range maxTries {
 		t.waitFor(pauseFirst+time.Duration(max(try-1, 0))*pauseMore, func() bool { return false })
@@ -369,6 +379,7 @@ func (d *device) sendAgentFrame(ctx context.Context, frame []byte, isDone func(*
 		if err := u.Send(frame); err != nil {
 			return err
 		}
+
 		done, refused := false, false
 		t.waitFor(stickTimeout, func() bool {
 			done = isDone(t)
@@ -384,6 +395,7 @@ func (d *device) sendAgentFrame(ctx context.Context, frame []byte, isDone func(*
 			break
 		}
 	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return cmp.Or(t.useErr, errSilent)
@@ -426,17 +438,20 @@ func (d *device) recordsLocked() []mdns.Service {
 	if !o.Announce || d.listenError != nil || d.hidden || d.isUsedElsewhereLocked() {
 		return nil
 	}
+
 	mac := hex.EncodeToString(o.MAC[:])
 	at, _ := netip.ParseAddr(o.Listen) // an empty Listen means all addresses
 	if at.IsUnspecified() {
 		at = netip.Addr{}
 	}
+
 	if d.isCoordinator() {
 		return []mdns.Service{{
 			Type: serviceZigbee, Name: o.Stick.Name, Host: o.Host(), Port: o.Coordinator, Address: o.CoordinatorAddress,
 			Text: []string{"radio_type=" + o.Radio, "serial_number=" + cmp.Or(o.Stick.Hardware.Serial, mac)},
 		}}
 	}
+
 	text := []string{
 		"mac=" + mac, "friendly_name=" + o.Stick.Name, "version=" + esphome.Version, "network=ethernet",
 		"project_name=" + esphome.ProjectOf(modelOf(o.Stick)), "project_version=" + d.config.Version,
@@ -444,6 +459,7 @@ func (d *device) recordsLocked() []mdns.Service {
 	if o.Key != "" {
 		text = append(text, "api_encryption="+esphome.Encryption)
 	}
+
 	all := []mdns.Service{{Type: serviceESPHome, Name: o.Host(), Host: o.Host(), Port: o.Port, Text: text, Address: at}}
 	if d.isZWave {
 		all = append(all, mdns.Service{Type: serviceZWave, Name: o.Stick.Name, Host: o.Host(), Port: o.Port, Text: []string{"protocol=esphome"}, Address: at})

@@ -101,6 +101,7 @@ func (t *turn) run(ctx context.Context) {
 		return
 	}
 	defer func() { <-d.inUse }()
+
 	_, can := u.Port()
 	d.mu.Lock()
 	if slices.Contains(can, session.CapabilityModem) {
@@ -113,6 +114,7 @@ func (t *turn) run(ctx context.Context) {
 		d.flushLocked()
 	}
 	d.mu.Unlock()
+
 	for {
 		r, err := t.next()
 		switch {
@@ -157,6 +159,7 @@ func (t *turn) open(ctx context.Context) (*use.Use, error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+
 	u := t.startUse(ctx, uart.Status{})
 	ready := make(chan error, 1)
 	d.workers.Go(func() { ready <- u.Await() })
@@ -176,6 +179,7 @@ func (t *turn) open(ctx context.Context) (*use.Use, error) {
 	if err == nil {
 		return u, nil
 	}
+
 	u.Wait()
 	<-d.inUse
 	d.mu.Lock()
@@ -220,6 +224,7 @@ func (t *turn) startUse(ctx context.Context, before uart.Status) *use.Use {
 	default:
 		o.Assist = d.offer.Assist
 	}
+
 	config := d.config.Use
 	if t.client != nil && d.config.Observe != nil {
 		config = d.config.Observe(o.Device, config)
@@ -228,11 +233,13 @@ func (t *turn) startUse(ctx context.Context, before uart.Status) *use.Use {
 	if o.Assist == session.AssistZigbee && t.use != nil { // the client continues with the frame numbers of the previous use
 		u.Replace(session.ID{})
 	}
+
 	d.mu.Lock()
 	t.use = u
 	t.cancel = nil
 	t.useErr = nil
 	d.mu.Unlock()
+
 	u.Start(ctx, &d.workers, func(err error) {
 		d.mu.Lock()
 		defer d.mu.Unlock()
@@ -241,6 +248,7 @@ func (t *turn) startUse(ctx context.Context, before uart.Status) *use.Use {
 			d.changed.Broadcast()
 		}
 	})
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	t.cancel = u.Cancel
@@ -276,6 +284,7 @@ func (t *turn) next() (request, error) {
 func (t *turn) execute(ctx context.Context, u *use.Use, r request) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+
 	var err error
 	status := esphome.StatusDone
 	switch r.Kind {
@@ -292,6 +301,7 @@ func (t *turn) execute(ctx context.Context, u *use.Use, r request) {
 		status = esphome.StatusAssumed // some drivers cannot tell when their chip has sent the bytes
 		err = u.Do(ctx, uart.Drain())
 	}
+
 	d := t.device
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -304,6 +314,7 @@ func (t *turn) execute(ctx context.Context, u *use.Use, r request) {
 		status = esphome.StatusFailed
 		text = err.Error()
 	}
+
 	if r.Kind == esphome.KindLine && status == esphome.StatusDone {
 		t.line = r.Line
 	}
@@ -324,6 +335,7 @@ func (d *device) refuse(t *turn, why error) {
 	}
 	d.turn = nil
 	d.openError = why
+
 	status := esphome.StatusFailed
 	text := why.Error()
 	if closed, ok := errors.AsType[*session.CloseError](why); ok && isInUse(closed) {
@@ -332,6 +344,7 @@ func (d *device) refuse(t *turn, why error) {
 	} else if errors.Is(why, errTimeout) {
 		status = esphome.StatusTimeout
 	}
+
 	d.log.Info("client could not open the device", "client", t.client.client.Name(), "address", t.client.RemoteAddr().String(), "err", text)
 	d.api.Answer(esphome.KindOpen, status, text)
 	d.flushLocked()
@@ -353,6 +366,7 @@ func (t *turn) deliverLocked(p []byte) {
 		d.api.Data(p)
 		return
 	}
+
 	for _, piece := range t.pieces.Cut(p) {
 		if len(piece) == 1 {
 			t.lastAck = piece[0]

@@ -41,16 +41,19 @@ func (a *app) agentCommand() *cobra.Command {
 		Args: cobra.NoArgs,
 	}
 	set := setFlag(c)
+
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		queueLog(a)
 		if err := setup.ReadAppOptions(); err != nil {
 			return err
 		}
+
 		// The status shows these notes too. Print them here, because a misspelled variable may prevent the
 		// agent from starting or joining.
 		for _, note := range configs.VariableNotes() {
 			a.note("%s", note)
 		}
+
 		settings, err := a.settings(*set)
 		if err != nil {
 			return err
@@ -62,6 +65,7 @@ func (a *app) agentCommand() *cobra.Command {
 		if err := setup.KeepEnvironmentSecret(config, a.err); err != nil {
 			return err
 		}
+
 		level := new(slog.LevelVar)
 		logger, err := logging.New(a.err, config.Log, level)
 		if err != nil {
@@ -69,6 +73,7 @@ func (a *app) agentCommand() *cobra.Command {
 		}
 		defer logrepeat.Flush(logger)
 		a.logQueue.ReportTo(logger)
+
 		reloadRequests := hangups(a.in) // before the wait for a keeper, so that SIGHUP does not stop the agent there
 		manager, managerErr := servicemanager.FromEnvironment(c.Context(), logger)
 		if managerErr != nil {
@@ -77,10 +82,12 @@ func (a *app) agentCommand() *cobra.Command {
 			}
 			logger.Warn("cannot use the service manager", "err", managerErr)
 		}
+
 		if err := checkNoOtherAgent(c.Context(), config.Control.Socket); err != nil {
 			return err
 		}
 		setup.AnnounceAdminToken(config.HTTP, a.err)
+
 		file := config.File
 		instance, err := a.newAgent(agent.Options{
 			Config: config, Logger: logger, Level: level, LogQueue: a.logQueue, Version: version(), Manager: manager,
@@ -97,9 +104,11 @@ func (a *app) agentCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+
 		a.mustCleanUp.Store(true)
 		return runWithGovernor(c.Context(), instance.Run)
 	}
+
 	a.adaptAgent(c)
 	return c
 }

@@ -26,6 +26,7 @@ func (a *app) attachCommand() *cobra.Command {
 			return oneArg("NAME, NAME@NODE or LABEL=VALUE,...")(c, args)
 		},
 	}
+
 	flags := c.Flags()
 	var places []string
 	for _, kind := range client.AttachmentKinds() {
@@ -38,12 +39,14 @@ func (a *app) attachCommand() *cobra.Command {
 		}
 		places = append(places, "--"+name+value)
 	}
+
 	c.Use = "attach NAME[@NODE] [" + strings.Join(places, " | ") + "]"
 	c.Long = "attach makes a device available to applications on this host. The attachment persists across restarts.\n\n" +
 		"By default, it creates a PTY and a link to it in the first directory of control.link_dirs. Members of this host's serial port " +
 		"group, such as dialout, can use it. On Windows and macOS, it opens an RFC 2217 port on 127.0.0.1 instead and prints the URL.\n\n" +
 		"Run attach again to change options. To clear one (except --from and --mode), pass an empty value, or --read-only=false. If the " +
 		"device is renamed, run attach with the new name and the old path or address."
+
 	var file client.File
 	flags.TextVar(&file.Mode, "mode", client.FileMode(0), "permissions of PATH in `octal` (default: 0660 with the serial port group, such as dialout)")
 	flags.StringVar(&file.Group, "group", "", "group that owns PATH, by `name` or number")
@@ -51,6 +54,7 @@ func (a *app) attachCommand() *cobra.Command {
 	from := flags.StringSlice("from", nil, "accept clients only from these IP `addresses` and prefixes, such as 192.168.1.0/24,10.0.0.7 (default: all)")
 	take := flags.Bool("take", false, "take the device from its current user")
 	asJSON := jsonFlag(c)
+
 	c.RunE = func(c *cobra.Command, args []string) error {
 		spec = spec.Canonical()
 		spec.Device = args[0]
@@ -59,6 +63,7 @@ func (a *app) attachCommand() *cobra.Command {
 		if spec.From == "" && flags.Changed("from") {
 			return wrongUsage("attach %q: --from is empty; list the addresses that may connect, or omit the flag; to allow all addresses again, detach first", args[0])
 		}
+
 		isDefaultPlace := !spec.HasPlace() // without a path or address, the agent chooses one
 		if err := applyFileFlags(&spec, file); err != nil {
 			return err
@@ -66,10 +71,12 @@ func (a *app) attachCommand() *cobra.Command {
 		if err := spec.Err(); err != nil && !isDefaultPlace {
 			return err
 		}
+
 		attachment, err := attachWithResets(c, a.client(), spec)
 		if err != nil {
 			return err
 		}
+
 		if spec.Ephemeral && (attachment.Origin == client.OriginCommand || attachment.Origin == client.OriginFile) {
 			defer a.note("--ephemeral has no effect because this attachment already exists and is persistent; to remove it: serialspan detach %s", naming.ShellWord(attachment.Where))
 		}
@@ -77,6 +84,7 @@ func (a *app) attachCommand() *cobra.Command {
 		if text := attachments.ModbusProblem(spec, found.Device.Device, found.Device.Node); resolveErr == nil && text != "" {
 			defer a.note("%s", text) // deferred, so that the note follows the text or JSON output
 		}
+
 		if *asJSON {
 			return a.printJSON(client.AttachmentAnswer{API: client.Version, Attachment: attachment})
 		}
@@ -88,6 +96,7 @@ func (a *app) attachCommand() *cobra.Command {
 		}
 		return nil
 	}
+
 	return a.complete(c, deviceNames)
 }
 
@@ -124,6 +133,7 @@ func attachWithResets(c *cobra.Command, agent *client.Client, spec client.Attach
 		if err != nil {
 			return client.Attachment{}, err
 		}
+
 		// An older agent would reject Reset, so send it only if it is needed. A new attachment has nothing to
 		// reset, and neither has a hangup option that is at its default.
 		isOther := func(at client.Attachment) bool { return at.Device != spec.Device && at.Where != spec.Where() }

@@ -39,6 +39,7 @@ func usedByOther(path string) error {
 	if unix.Stat(path, &tty) != nil || tty.Mode&unix.S_IFMT != unix.S_IFCHR {
 		return nil
 	}
+
 	number := uint64(tty.Rdev) // 32 bits on some architectures
 	device := fmt.Sprintf("/sys/dev/char/%d:%d", unix.Major(number), unix.Minor(number))
 	in, err := os.Readlink(device)
@@ -51,9 +52,11 @@ func usedByOther(path string) error {
 	if strings.Contains(in, "/virtual/") {
 		return nil
 	}
+
 	if os.Geteuid() != 0 {
 		return lockedByOther(path)
 	}
+
 	processes, err := os.ReadDir("/proc")
 	if err != nil {
 		return nil

@@ -110,6 +110,7 @@ func (p *PTY) adopt(c Config, s *State) error {
 	if err != nil {
 		return err
 	}
+
 	if err := setNode(p.path, c); err != nil {
 		return err
 	}
@@ -120,6 +121,7 @@ func (p *PTY) adopt(c Config, s *State) error {
 		_ = p.closeWatch()
 		return err
 	}
+
 	if !p.reader.attached {
 		return nil
 	}
@@ -138,6 +140,7 @@ func (p *PTY) adoptState(fd int, s *State) error {
 	if err := unix.IoctlSetPointerInt(fd, unix.TIOCPKT, 1); err != nil {
 		return err
 	}
+
 	now := Event{Line: p.reader.framing} // supplies the baud rate if a program has set B0
 	if err := p.reader.snapshot(fd, &now); err != nil {
 		return fmt.Errorf("read terminal: %w", err)
@@ -148,12 +151,14 @@ func (p *PTY) adoptState(fd int, s *State) error {
 		p.reader.last.Line = s.Last.Line.WithFrameOf(p.reader.framing)
 		p.reader.last.WantedParity = now.WantedParity
 	}
+
 	if s != nil && s.Opened {
 		p.reader.attached = true
 		p.reader.noBytesYet = s.Fresh
 		p.opened.Store(true)
 		return nil
 	}
+
 	events, err := poll(fd)
 	if err == nil && events&unix.POLLHUP != 0 {
 		err = p.resetAfterClose(fd)
@@ -191,6 +196,7 @@ func checkPair(master, peer int, path string) error {
 	if err != nil {
 		return fmt.Errorf("compare %q: %w", path, err)
 	}
+
 	marked := *size
 	for try := range uint16(2) { // twice, because two terminals may have the same size by chance
 		marked.Xpixel, marked.Ypixel = ^size.Xpixel, ^size.Ypixel+try

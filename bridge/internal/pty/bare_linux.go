@@ -52,6 +52,7 @@ func OpenBare(c BareConfig) (*Bare, error) {
 	if err := p.openMaster(); err != nil {
 		return nil, fmt.Errorf("open pseudoterminal: %w", err)
 	}
+
 	b := &Bare{Master: p.master, Node: p.path, link: c.Link}
 	err := p.control(func(fd int) error {
 		peer, err := p.openNewPeer(fd)
@@ -64,6 +65,7 @@ func OpenBare(c BareConfig) (*Bare, error) {
 		if err := checkNode(peer, p.path); err != nil {
 			return err
 		}
+
 		if c.IsLocked {
 			err = unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 1)
 		}
@@ -89,11 +91,13 @@ func setBare(fd int, s line.Settings) error {
 	if err != nil {
 		return err
 	}
+
 	start, stop := t.Cc[unix.VSTART], t.Cc[unix.VSTOP]
 	makeInitial(t, s)
 	t.Cc[unix.VSTART], t.Cc[unix.VSTOP] = start, stop
 	t.Lflag &^= unix.EXTPROC
 	t.Cflag |= unix.HUPCL | unix.CLOCAL
+
 	switch s.Parity {
 	case line.ParityOdd:
 		t.Cflag |= unix.PARODD

@@ -67,6 +67,7 @@ func (l Link) In(work func(dir int, name string) error) error {
 	if !filepath.IsAbs(l.Path) {
 		return errors.New("the path must be absolute")
 	}
+
 	base := unix.AT_FDCWD
 	rest := filepath.Dir(l.Path)
 	creds := credentials{l.User, l.Groups}
@@ -78,6 +79,7 @@ func (l Link) In(work func(dir int, name string) error) error {
 		base, rest, creds, err = followAsRoot(rest, l.MakeDirs)
 		defer func() { _ = unix.Close(base) }() // base may be -1
 	}
+
 	if err == nil {
 		err = creds.use(func() error {
 			dir, err := unix.Openat(base, cmp.Or(rest, "."), unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
@@ -88,6 +90,7 @@ func (l Link) In(work func(dir int, name string) error) error {
 			return work(dir, filepath.Base(l.Path))
 		})
 	}
+
 	if creds.user != 0 && errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("user %d does not have permission: %w; choose a directory that the user can write to", creds.user, err)
 	}
@@ -146,18 +149,21 @@ func (l Link) make(node string) error {
 	if l.Path == "" {
 		return nil
 	}
+
 	node = l.target(node)
 	err := l.In(func(dir int, name string) error {
 		target, err := l.existing(dir, name)
 		if err != nil || target == node { // an adopted terminal already has the right link
 			return err
 		}
+
 		if target == "" {
 			if err = unix.Symlinkat(node, dir, name); errors.Is(err, fs.ErrExist) {
 				return ErrLinkTaken
 			}
 			return err
 		}
+
 		swap := "." + name + "." + rand.Text()
 		if err := unix.Symlinkat(node, dir, swap); err != nil {
 			return err

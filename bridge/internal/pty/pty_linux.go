@@ -115,6 +115,7 @@ func Open(c Config) (*PTY, error) {
 	if err := c.Link.check(); err != nil {
 		return nil, err
 	}
+
 	if err := p.openMaster(); err != nil {
 		return nil, fmt.Errorf("open pseudoterminal: %w", err)
 	}
@@ -122,6 +123,7 @@ func Open(c Config) (*PTY, error) {
 		_ = p.Close()
 		return nil, fmt.Errorf("open pseudoterminal: %w", err)
 	}
+
 	if err := c.Link.make(p.path); err != nil {
 		_ = p.Close()
 		return nil, err
@@ -141,6 +143,7 @@ func (p *PTY) openMaster() error {
 	if err != nil {
 		return fmt.Errorf("open %s: %w", ptmx, kernellimit.PTYs(err))
 	}
+
 	p.path, err = p.link.nodeOf(fd)
 	if err == nil {
 		err = unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0)
@@ -149,6 +152,7 @@ func (p *PTY) openMaster() error {
 		_ = unix.Close(fd)
 		return fmt.Errorf("unlock slave: %w", err)
 	}
+
 	p.master, err = rawio.NewFile(fd, ptmx)
 	return err
 }
@@ -164,6 +168,7 @@ func (p *PTY) prepare(c Config) error {
 			return err
 		}
 		defer func() { _ = unix.Close(peer) }()
+
 		if err := checkNode(peer, p.path); err != nil {
 			return err
 		}
@@ -175,6 +180,7 @@ func (p *PTY) prepare(c Config) error {
 	if err != nil {
 		return err
 	}
+
 	if err := setNode(p.path, c); err != nil {
 		return err
 	}
@@ -277,11 +283,13 @@ func (p *PTY) TryWrite(b []byte) (int, error) {
 	if !p.opened.Load() {
 		return 0, p.notOpen()
 	}
+
 	p.tryBytes = b
 	p.tryN = 0
 	p.tryErr = nil
 	err := p.master.Control(p.tryOnce)
 	p.tryBytes = nil
+
 	switch {
 	case err != nil:
 		return 0, ErrClosed
@@ -312,6 +320,7 @@ func (p *PTY) Write(b []byte) (int, error) {
 	p.writeMu.Lock()
 	defer p.writeMu.Unlock()
 	defer func() { p.writeRest = nil }()
+
 	p.flushPolls = 0
 	total := 0
 	for total < len(b) {
@@ -320,6 +329,7 @@ func (p *PTY) Write(b []byte) (int, error) {
 		p.writeErr = nil
 		err := p.master.Write(p.writePark)
 		total += p.writeN
+
 		switch {
 		case errors.Is(err, os.ErrDeadlineExceeded):
 			return total, err

@@ -42,12 +42,14 @@ func makeInitial(t *unix.Termios, s line.Settings) {
 	if hasCustomFrame(s) {
 		t.Cflag &^= unix.CLOCAL // see prepareOpen
 	}
+
 	if constant, ok := speeds[s.Baud]; ok {
 		t.Cflag |= constant
 	} else {
 		t.Cflag |= unix.BOTHER
 	}
 	t.Ispeed, t.Ospeed = s.Baud, s.Baud
+
 	if s.StopBits != line.StopOne {
 		t.Cflag |= unix.CSTOPB
 	}
@@ -58,6 +60,7 @@ func makeInitial(t *unix.Termios, s line.Settings) {
 		t.Iflag |= unix.IXON | unix.IXOFF
 	case line.FlowNone:
 	}
+
 	t.Cc[unix.VMIN] = 1
 	t.Cc[unix.VTIME] = 0
 	t.Cc[unix.VSTART], t.Cc[unix.VSTOP] = 0, 0 // these must be equal; see repaired
@@ -130,12 +133,14 @@ func (p *PTY) discardInput(master int) error {
 		return err
 	}
 	defer func() { _ = unix.Close(peer) }()
+
 	flush := func() {}
 	if t, err := unix.IoctlGetTermios(peer, unix.TCGETS2); err == nil && t.Lflag&unix.ICANON != 0 {
 		flush = func() { _ = unix.IoctlSetInt(peer, unix.TCFLSH, unix.TCIFLUSH) }
 		defer discardReport(master)
 		defer flush()
 	}
+
 	var scratch [4096]byte
 	// The kernel holds about 20 KiB. The loop is bounded in case a program opens the terminal in the
 	// meantime and turns echo on.

@@ -117,6 +117,7 @@ func (c *Contact) handleRefusal(refused *join.RefusedError) {
 		c.editSeeds(tried, func(s *seed) { s.Err = nil })
 		return
 	}
+
 	if refused.Side == join.There && !c.cfg.Trust.Refused(refused) {
 		return
 	}
@@ -124,11 +125,13 @@ func (c *Contact) handleRefusal(refused *join.RefusedError) {
 	if refused.Side == join.Here && hasOldSecret {
 		c.outdated.add(c.now(), OutdatedHost{ID: refused.Node, Name: refused.Name, Where: refused.Where, Key: refused.Key})
 	}
+
 	if refused.Side == join.Here && errors.Is(refused, join.ErrRemoved) {
 		c.log.Debug("join handshake refused", "err", refused) // not a warning, because a removed host retries forever
 	} else {
 		c.log.Warn("join handshake refused", "endpoint", refused.Where, "err", refused)
 	}
+
 	c.editSeeds(tried, func(s *seed) {
 		s.Err = refused
 		s.logged = failureText(refused)

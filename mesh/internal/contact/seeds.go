@@ -152,6 +152,7 @@ func (c *Contact) noteNoResponse(addrs []netip.AddrPort) {
 		c.unanswered[addr]++
 	}
 	c.mu.Unlock()
+
 	alive := c.cfg.Alive()
 	reached := c.seedsBehindWebSockets(alive)
 	c.editSeeds(addrs, func(s *seed) {
@@ -249,6 +250,7 @@ func (c *Contact) resolve(ctx context.Context, address string) (all []netip.Addr
 	if websocket.IsURL(address) {
 		return []netip.AddrPort{c.cfg.Paths.WebSocketHosts.DialWebSocket(address)}, nil
 	}
+
 	host, port, err := SplitAddress(address)
 	if err != nil {
 		return nil, err
@@ -256,6 +258,7 @@ func (c *Contact) resolve(ctx context.Context, address string) (all []netip.Addr
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return []netip.AddrPort{netip.AddrPortFrom(ip.Unmap(), port)}, nil
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	ips, err := c.cfg.Resolve(ctx, host)

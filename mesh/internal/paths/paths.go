@@ -163,6 +163,7 @@ func New(cfg Config) *Paths {
 		datagramPool: sync.Pool{New: func() any { return new(datagram) }},
 		askWaiters:   make(map[chan struct{}]struct{}),
 	}
+
 	p.core = &core{
 		base: b, kubeSpan: p.KubeSpan, private: cfg.Private,
 		peering:     peering.New(newToken),
@@ -176,11 +177,13 @@ func New(cfg Config) *Paths {
 	b.view.Store(&topology.View{IsHub: cfg.Hub})
 	p.relays = &relays{base: b, self: p.Self, core: p.core}
 	p.sizes = &sizes{base: b, self: p.Self, core: p.core, relays: p.relays, trials: make(map[uint64]chan<- sizeResponse)}
+
 	p.openWebSockets()
 	p.KubeSpan.state.Store(&kubespan.State{})
 	p.Self.own.Relay = cfg.Relay == RelayOn
 	p.relays.forwarder.offered.Store(p.Self.own.Relay)
 	p.Self.own.Endpoints = p.Self.findAddresses()
+
 	p.core.tunnel = tunnel.New(tunnel.Config{
 		Cluster: cfg.Cluster, Self: cfg.Self, Private: cfg.Private, Socket: p.cfg.Socket,
 		Deliver: func(from identity.NodeID, kind byte, payload []byte) {
@@ -197,6 +200,7 @@ func New(cfg Config) *Paths {
 		NewDevice:   cfg.NewDevice,
 		Logger:      cfg.Logger,
 	})
+
 	p.core.plane = plane.New(plane.Config{Self: cfg.Self, Send: p.core.send, IsSlow: p.Quality.hasLowBandwidth, Relay: p.relays.forward, Relayed: p.receiveRelayed})
 	return p
 }

@@ -22,6 +22,7 @@ func (p *Paths) handleProbe(d *datagram) (ok bool) {
 		p.junk.Add(1)
 		return false
 	}
+
 	keys := p.core.probeKeys(id)
 	if keys == nil {
 		return false
@@ -31,6 +32,7 @@ func (p *Paths) handleProbe(d *datagram) (ok bool) {
 		p.junk.Add(1)
 		return false
 	}
+
 	p.core.verify(id)
 	if !p.core.ensureTunnelPeer(id) || !p.WebSocketHosts.proveRoute(id, d.route) {
 		return true
@@ -38,6 +40,7 @@ func (p *Paths) handleProbe(d *datagram) (ok bool) {
 	p.core.plane.SetNumbered(id, opened.Numbers)
 	p.recordFeatures(id, d.route, opened)
 	p.KubeSpan.classify(id, &d.route)
+
 	switch {
 	case p.sizes.handleTrialProbe(id, d, opened):
 	case opened.Kind == probe.Request:
@@ -67,11 +70,13 @@ func (p *Paths) handleResponse(id identity.NodeID, r peering.Route, response pro
 	for waiter := range p.askWaiters {
 		chans.Signal(waiter)
 	}
+
 	member := p.core.peers[id]
 	member.asksToWait = response.Wait
 	if p.isPaced() && !r.IsRelay() && r.Remote == status.Route.Remote {
 		p.cfg.Pacer.Responded(turns.Response{Member: id, RoundTrip: status.Latest, IsMetered: member.metered})
 	}
+
 	if r.IsRelay() {
 		p.WebSocketHosts.handleRelayedResponse(id, r.Via, response.Seen)
 	} else if !r.KubeSpan {
@@ -83,6 +88,7 @@ func (p *Paths) handleResponse(id identity.NodeID, r peering.Route, response pro
 		p.relaysChanged = p.relaysChanged || across != member.isAcrossNAT
 		member.isAcrossNAT = across
 	}
+
 	member.skew = time.Duration(response.Wall-p.cfg.Wall().UnixNano()) + status.RoundTrip/2
 	member.skewKnown = true
 }

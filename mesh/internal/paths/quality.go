@@ -43,10 +43,12 @@ func (q *Quality) Observe(id identity.NodeID, s congestion.Sample) (gap time.Dur
 	gap, found := q.gauges[id].Observe(q.now(), s)
 	rate := q.gauges[id].Rate()
 	q.gaugesMu.Unlock()
+
 	q.core.tunnel.SetRate(id, rate)
 	if found == congestion.Nothing {
 		return gap
 	}
+
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if member := q.core.peers[id]; member != nil && found == congestion.Full {

@@ -206,6 +206,7 @@ func (p *Pair) Seal(pr Probe) []byte {
 	if pr.Stamps {
 		body[1] |= flagStamps
 	}
+
 	binary.BigEndian.PutUint64(body[2:10], pr.Token)
 	if pr.Seen.IsValid() {
 		a := pr.Seen.Addr().As16()
@@ -217,6 +218,7 @@ func (p *Pair) Seal(pr Probe) []byte {
 	} else {
 		binary.BigEndian.PutUint64(body[28:36], uint64(pr.Wall))
 	}
+
 	return p.seal.Seal(out, nonce(out[9:17]), body[:], out[:headerLen])
 }
 
@@ -227,11 +229,13 @@ func (p *Pair) Open(datagram []byte) (Probe, error) {
 	if !ok || sender != p.peer {
 		return Probe{}, ErrMalformed
 	}
+
 	var buf [bodyLen]byte
 	body, err := p.open.Open(buf[:0], nonce(datagram[9:17]), datagram[headerLen:], datagram[:headerLen])
 	if err != nil {
 		return Probe{}, ErrForged
 	}
+
 	pr := Probe{
 		Kind:     Kind(body[0]),
 		Initiate: body[1]&flagInitiate != 0,
@@ -253,6 +257,7 @@ func (p *Pair) Open(datagram []byte) (Probe, error) {
 	if addr := netip.AddrFrom16([16]byte(body[10:26])).Unmap(); !addr.IsUnspecified() {
 		pr.Seen = netip.AddrPortFrom(addr, binary.BigEndian.Uint16(body[26:28]))
 	}
+
 	if pr.Kind != Request && pr.Kind != Response {
 		return Probe{}, ErrMalformed
 	}
@@ -290,6 +295,7 @@ func (w *window) accept(counter uint64) bool {
 	case w.highest-counter > 63:
 		return false
 	}
+
 	bit := uint64(1) << (w.highest - counter)
 	if w.seen&bit != 0 {
 		return false

@@ -133,6 +133,7 @@ func streamError(node identity.NodeID, err error) error {
 	if err == nil || errors.Is(err, io.EOF) {
 		return err
 	}
+
 	if e, ok := errors.AsType[*quic.StreamError](err); ok {
 		if !e.Remote {
 			return net.ErrClosed
@@ -148,6 +149,7 @@ func streamError(node identity.NodeID, err error) error {
 			return ErrAborted
 		}
 	}
+
 	if errors.Is(err, quic.ErrStreamClosed) {
 		return net.ErrClosed
 	}
@@ -189,6 +191,7 @@ func causeOf(err error) string {
 			return side + " refused a stream that the network had delayed"
 		}
 	}
+
 	if errors.Is(err, quic.ErrTransportClosed) {
 		return "this host shut down"
 	}

@@ -97,6 +97,7 @@ func (t *Trust) compareAsDialer(conn net.Conn, id identity.NodeID) (after admiss
 	if _, err := conn.Write(out); err != nil {
 		return after, err
 	}
+
 	frame, theirs, err := receive[admission.Hello](conn)
 	if err != nil {
 		return after, err
@@ -105,6 +106,7 @@ func (t *Trust) compareAsDialer(conn net.Conn, id identity.NodeID) (after admiss
 	if !ok {
 		return after, t.noneInCommon(id, theirs)
 	}
+
 	transcript := admission.Transcript{Dialer: t.self, Accepter: id, DialerHello: out[4:], AccepterHello: frame}
 	_, proof, err := receive[admission.Proof](conn)
 	if err != nil {
@@ -113,6 +115,7 @@ func (t *Trust) compareAsDialer(conn net.Conn, id identity.NodeID) (after admiss
 	if !transcript.Verify(secret, admission.Accepter, proof) {
 		return after, fmt.Errorf("%w: it does not hold the secret", admission.ErrMessage)
 	}
+
 	out, err = admission.Append(nil, transcript.Prove(secret, admission.Dialer))
 	if err == nil {
 		out, err = admission.Append(out, t.keyUpdateFor(id, ours, theirs))
@@ -123,11 +126,13 @@ func (t *Trust) compareAsDialer(conn net.Conn, id identity.NodeID) (after admiss
 	if err != nil {
 		return after, err
 	}
+
 	_, update, err := receive[admission.KeyUpdate](conn)
 	if err != nil {
 		return after, err
 	}
 	t.applyKeyUpdate(id, update)
+
 	if _, after, err = receive[admission.Hello](conn); err != nil {
 		return after, err
 	}
@@ -144,6 +149,7 @@ func (t *Trust) compareAsAccepter(conn net.Conn, id identity.NodeID) error {
 	if err != nil {
 		return err
 	}
+
 	ours := t.snapshot()
 	out, err := admission.Append(nil, ours.hello)
 	if err != nil {
@@ -163,6 +169,7 @@ func (t *Trust) compareAsAccepter(conn net.Conn, id identity.NodeID) error {
 	if !ok {
 		return t.noneInCommon(id, theirs)
 	}
+
 	_, proof, err := receive[admission.Proof](conn)
 	if err != nil {
 		return err
@@ -170,11 +177,13 @@ func (t *Trust) compareAsAccepter(conn net.Conn, id identity.NodeID) error {
 	if !transcript.Verify(secret, admission.Dialer, proof) {
 		return fmt.Errorf("%w: it does not hold the secret", admission.ErrMessage)
 	}
+
 	_, update, err := receive[admission.KeyUpdate](conn)
 	if err != nil {
 		return err
 	}
 	t.applyKeyUpdate(id, update)
+
 	out, err = admission.Append(nil, t.keyUpdateFor(id, ours, theirs))
 	if err == nil {
 		out, err = admission.Append(out, t.snapshot().hello)
@@ -185,6 +194,7 @@ func (t *Trust) compareAsAccepter(conn net.Conn, id identity.NodeID) error {
 	if err != nil {
 		return err
 	}
+
 	if _, theirs, err = receive[admission.Hello](conn); err == nil {
 		t.noteKeyNumber(id, theirs.Newest())
 		t.noteShared(id, ours)
@@ -244,8 +254,10 @@ func (t *Trust) applyKeyUpdate(from identity.NodeID, update admission.KeyUpdate)
 		}
 		statements = append(statements, s)
 	}
+
 	// Add the removals first, so that the secrets issued by a removed host are refused.
 	changed := t.addRemovals(statements)
+
 	var keys, refused []keyring.Key
 	for _, entry := range update.Keys {
 		key, err := entry.Key(cluster)
@@ -258,6 +270,7 @@ func (t *Trust) applyKeyUpdate(from identity.NodeID, update admission.KeyUpdate)
 			keys = append(keys, key)
 		}
 	}
+
 	before := t.Secret()
 	if len(keys) > 0 && t.changeKeys(func(ring *keyring.Ring) bool { return t.addKeys(ring, keys) }) {
 		changed = true
@@ -265,6 +278,7 @@ func (t *Trust) applyKeyUpdate(from identity.NodeID, update admission.KeyUpdate)
 	for _, key := range refused { // this comes last, because a refusal is harmless if the update also had a newer key
 		t.refuseKey(key)
 	}
+
 	if t.Secret() != before && !t.cfg.Ephemeral {
 		t.planToPassOn()
 	}

@@ -193,6 +193,7 @@ func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, spec
 	o.ReadOnly = a.Spec.ReadOnly
 	o.Gather = time.Duration(a.Spec.Gather)
 	o.AnswerWithin = time.Duration(a.Spec.AnswerWithin)
+
 	switch a.Spec.Assist {
 	case client.AssistZWave:
 		o.Assist = session.AssistBoth
@@ -206,6 +207,7 @@ func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, spec
 		o.Hangup = use.HangupNever
 		o.Waited = a.timeAlreadyWaited(spec.Queued)
 	}
+
 	config, leave := a.Devices.useConfig(a.Spec.Device)
 	if opened := config.Opened; o.Frameless { // such a terminal displays the line settings of the device's rule
 		config.Opened = func(query string, target use.Target) {
@@ -214,17 +216,21 @@ func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, spec
 		}
 	}
 	config = a.Devices.Observe(a.Where(), a.Spec.Device, config)
+
 	u := use.New(&config, a.Log, spec.Sink, a.Right, o)
 	if spec.Prepare != nil {
 		spec.Prepare(u)
 	}
+
 	a.mu.Lock()
 	a.use = u
 	a.lastErr = nil
 	a.mu.Unlock()
+
 	u.Start(ctx, workers, func(err error) {
 		leave()
 		seen, suspended := u.View(), u.IsSuspended()
+
 		a.mu.Lock()
 		if !suspended { // the totals of a suspended Use are handed over to the next process
 			a.totals.Add(seen.Totals)
@@ -236,17 +242,20 @@ func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, spec
 		if limit, isKnown := u.StaleLimit(); isKnown {
 			a.staleLimit = limit
 		}
+
 		a.suggested = use.HangupOutage
 		// Keep only HangupNever. The other suggestion applies only while a program still has its port open.
 		if u.Status().SuggestedHangup == use.HangupNever {
 			a.suggested = use.HangupNever
 		}
+
 		a.use = nil
 		if err != use.ErrLocalClosed && ctx.Err() == nil {
 			a.lastErr = err
 			a.Log.Warn("application was hung up", "err", err)
 		}
 		a.mu.Unlock()
+
 		spec.Ended(err)
 	})
 	return u
@@ -342,12 +351,14 @@ func (a *Attachment) MayWait() bool {
 func (a *Attachment) Status() use.Status {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+
 	sum := a.totals
 	s := use.Status{Err: a.lastErr, SuggestedHangup: a.suggested}
 	if a.Spec.Assist != "" {
 		s.Assist = use.AssistOn // assist will be requested when a program next opens the port
 	}
 	s.IsStarting = !chans.IsClosed(a.ready)
+
 	switch u := a.use; {
 	case a.setupErr != nil:
 		s.State = use.Failed
@@ -356,6 +367,7 @@ func (a *Attachment) Status() use.Status {
 		s = u.Status()
 		sum.Add(use.Totals{Sent: s.Sent, Received: s.Received, Resumed: s.Resumed, Gaps: s.Gaps, Lost: s.Lost, Refusals: s.Refusals})
 	}
+
 	s.ID = a.ID
 	s.Device = a.Spec.Device
 	s.Kind = string(a.Spec.Kind())
@@ -367,6 +379,7 @@ func (a *Attachment) Status() use.Status {
 	s.Lost = sum.Lost
 	s.Refusals = sum.Refusals
 	s.Modbus = a.Modbus.Counts()
+
 	if s.State != a.state {
 		a.state = s.State
 		a.stateSince = time.Now()

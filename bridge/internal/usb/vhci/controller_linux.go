@@ -72,6 +72,7 @@ func (c *Controller) Plug() (socket *Socket, port int, err error) {
 		return nil, 0, err
 	}
 	defer func() { _ = attach.Close() }()
+
 	if c.lacksDriver.Load() && !c.exists(driverDir) {
 		return nil, 0, errNoDriver()
 	}
@@ -79,6 +80,7 @@ func (c *Controller) Plug() (socket *Socket, port int, err error) {
 	if err != nil {
 		return nil, 0, err
 	}
+
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, 0, fmt.Errorf("create socket pair: %w", err)
@@ -87,6 +89,7 @@ func (c *Controller) Plug() (socket *Socket, port int, err error) {
 	if socket, err = NewSocket(pair[0]); err != nil {
 		return nil, 0, err
 	}
+
 	for _, p := range ports {
 		if p.state != portFree {
 			continue
@@ -99,6 +102,7 @@ func (c *Controller) Plug() (socket *Socket, port int, err error) {
 			return nil, 0, errors.Join(err, socket.Close())
 		}
 	}
+
 	_ = socket.Close()
 	return nil, 0, fmt.Errorf(`%w: it has %d; detach a --usb attachment or another USB/IP device ("usbip port" lists them), or use %s`, ErrFull, len(ports), alternatives)
 }
@@ -121,6 +125,7 @@ func (c *Controller) ports() (all []portStatus, err error) {
 		if err != nil {
 			return nil, err
 		}
+
 		for row := range strings.Lines(string(text)) {
 			f := strings.Fields(row) // the columns are: hub port sta spd dev sockfd local_busid
 			if len(f) != 7 || f[0] != "hs" {
@@ -133,6 +138,7 @@ func (c *Controller) ports() (all []portStatus, err error) {
 			}
 		}
 	}
+
 	if len(all) == 0 {
 		return nil, fmt.Errorf("read the ports of vhci-hcd: %s lists none; update the kernel, or use %s", c.path(controllerDir, "status"), alternatives)
 	}

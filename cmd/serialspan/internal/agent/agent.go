@@ -213,6 +213,7 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 		}
 		return nil
 	})
+
 	users, usersCtx := errgroup.WithContext(usersCtx)
 	users.Go(func() error { return a.cluster.Run(usersCtx) })
 	users.Go(func() error { return a.monitor.Run(usersCtx) })
@@ -231,6 +232,7 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 	if m := a.options.Manager; m != nil {
 		users.Go(func() error { m.Run(usersCtx); return nil })
 	}
+
 	if path := a.options.Config.Control.Socket; path != "" {
 		users.Go(func() error {
 			select { // commands that attach a device need the attacher
@@ -245,6 +247,7 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 			})
 		})
 	}
+
 	a.log.Info("agent runs", "node", a.options.Config.Node.Name, "id", a.cluster.Mesh.Self().String(),
 		"listen", a.cluster.Socket.LocalAddr().String(), "version", a.options.Version, "path", a.options.Config.File)
 
@@ -357,6 +360,7 @@ func (a *Agent) Separate(request client.SeparateRequest) (done client.SeparateAn
 	}
 	a.forgetOriginal()
 	defer a.cluster.Changes.Notify()
+
 	if done.Node != config.Node.Name {
 		err := errors.New("the agent has no configuration file")
 		if config.File != "" {
@@ -367,6 +371,7 @@ func (a *Agent) Separate(request client.SeparateRequest) (done client.SeparateAn
 			done.Notes = append(done.Notes, fmt.Sprintf("the host keeps its old name: %v; set node.name yourself, and restart the agent", err))
 		}
 	}
+
 	if config.Cluster.Admission == "allowlist" {
 		done.Notes = append(done.Notes, "add its new NodeID to cluster.allow on the other members")
 	}

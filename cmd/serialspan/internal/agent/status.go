@@ -14,6 +14,7 @@ func (a *Agent) Status() client.Status {
 	isStarting := a.cluster.IsStarting() // read first, so that the other fields are complete if it is false
 	s := a.cluster.Mesh.Status()
 	shown, notes := a.health.List.Current()
+
 	return client.Status{
 		Version: a.options.Version, Node: s.Name, ID: s.ID, MeshAddress: s.Address,
 		Cluster: a.cluster.Mesh.Secret().Fingerprint(), Key: a.cluster.Key(), Epoch: s.Epoch, Uptime: client.Seconds(a.cluster.Uptime()),
@@ -64,10 +65,12 @@ func (a *Agent) problems() (all []problem.Problem) {
 	if node := a.options.Config.Node; a.options.IsStateVolatile && !node.Ephemeral {
 		all = append(all, problems.VolatileState(node.StateDir))
 	}
+
 	if q := a.options.LogQueue; q != nil && q.Dropped() > 0 {
 		all = append(all, problem.Newf(problem.NoteLogDropped, "log", "it cannot be written, so lines are being dropped (%d so far); check the program or disk that receives the agent's standard error, such as Docker's log driver", q.Dropped()))
 	}
 	all = append(all, a.programs.Problems()...)
+
 	if p := a.webProblem.Load(); p != nil {
 		all = append(all, *p)
 	}

@@ -220,6 +220,7 @@ func (l *Log) addProblem(p problem.Problem, text string, lasted time.Duration) {
 	if p.Code == problem.AgentStrangeJoins {
 		return // a host outside the cluster must not be able to cause disk writes
 	}
+
 	e := journal.Problem{Code: string(p.Code), Object: p.Object, Text: text, Lasted: lasted}
 	for _, subject := range slices.Concat([]problem.Subject{p.Subject}, p.DependsOn, []problem.Subject{problem.Subject(p.Object)}) {
 		words := strings.Fields(string(subject)) // a subject may end in another subject, as in "connection to node ID"
@@ -236,6 +237,7 @@ func (l *Log) addProblem(p problem.Problem, text string, lasted time.Duration) {
 			e.Node = node
 		}
 	}
+
 	l.added(l.AddProblem(e, time.Now()))
 }
 

@@ -167,6 +167,7 @@ func (n *NarrowPaths) Run(ctx context.Context) {
 		case <-n.wake:
 		case <-poll:
 		}
+
 		paths := map[identity.NodeID]string{}
 		for _, m := range n.config.Mesh.Members() {
 			if m.Self || m.Distant || m.Path == "" {
@@ -183,6 +184,7 @@ func (n *NarrowPaths) Run(ctx context.Context) {
 				n.Suspect(m.ID, time.Time{})
 			}
 		}
+
 		var measuring sync.WaitGroup
 		for _, id := range n.due(paths) {
 			measuring.Go(func() { n.recordMeasurement(id, paths[id], n.measurePath(ctx, id)); n.config.OnChange() })
@@ -200,6 +202,7 @@ func (n *NarrowPaths) measurePath(ctx context.Context, id identity.NodeID) strin
 	if !isMeasured || isWide(size) || !n.IsNarrow(ctx, id) {
 		return ""
 	}
+
 	direction, largest := "to", size.There
 	if largest >= size.Data {
 		direction, largest = "from", size.Back
@@ -209,6 +212,7 @@ func (n *NarrowPaths) measurePath(ctx context.Context, id identity.NodeID) strin
 	if size.TooOld {
 		update = "update SerialSpan on " + node + ", which then needs an MTU of only 1280, or "
 	}
+
 	if size.Headers == 0 {
 		return fmt.Sprintf("large datagrams %s host %s get lost (%s): %d bytes arrive, but SerialSpan needs %d; %sallow IP fragments in the firewalls between %s and both hosts, or forward a UDP port for a direct path, which uses smaller packets",
 			direction, node, size.Path, largest, size.Data, update, cmp.Or(client.RelayOf(size.Path), size.Path))
@@ -264,6 +268,7 @@ func (n *NarrowPaths) sizes(ctx context.Context) []client.PathSize {
 	var mu sync.Mutex // guards all
 	var trying sync.WaitGroup
 	slots := make(chan struct{}, maxParallelMeasurements)
+
 	for _, m := range n.config.Mesh.Members() {
 		if m.Self || m.State == mesh.Left || m.Path == "" {
 			continue
@@ -275,6 +280,7 @@ func (n *NarrowPaths) sizes(ctx context.Context) []client.PathSize {
 			case <-ctx.Done():
 				return
 			}
+
 			s, err := n.config.Mesh.TryPathSize(ctx, m.ID)
 			if err != nil {
 				return // the member no longer has a path
@@ -287,6 +293,7 @@ func (n *NarrowPaths) sizes(ctx context.Context) []client.PathSize {
 			})
 		})
 	}
+
 	trying.Wait()
 	slices.SortFunc(all, func(x, y client.PathSize) int { return cmp.Or(strings.Compare(x.Node, y.Node), x.ID.Compare(y.ID)) })
 	return all

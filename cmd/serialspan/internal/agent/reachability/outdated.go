@@ -87,6 +87,7 @@ func (o *OutdatedMembers) Run(ctx context.Context) {
 		case <-o.wake:
 		case <-again:
 		}
+
 		again = nil
 		inUse := map[build]bool{{version: o.cluster.Version}: true}
 		for _, m := range o.cluster.Mesh.Members() {
@@ -107,6 +108,7 @@ func (o *OutdatedMembers) Run(ctx context.Context) {
 					again = time.After(outdatedRetryPause)
 				}
 			}
+
 			if current[b] {
 				inUse[b] = true
 			}

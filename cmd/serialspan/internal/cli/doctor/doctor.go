@@ -78,6 +78,7 @@ func Print(p *output.Page, findings []Finding) {
 			p.Entry(len("  evidence"), "  code", "", string(f.Code))
 		}
 	}
+
 	if len(findings) == 0 {
 		fmt.Fprintln(&p.Out, "nothing is wrong")
 	}
@@ -94,6 +95,7 @@ func gatherFacts(ctx context.Context, c Config) facts {
 	if errors.Is(err, configs.ErrNoConfig) && c.HasSocket {
 		p.configErr = nil // the socket is enough to find the agent
 	}
+
 	agent := c.Agent
 	status, err := agent.StatusAnswer(ctx)
 	if err != nil {
@@ -112,10 +114,12 @@ func gatherFacts(ctx context.Context, c Config) facts {
 		}
 		return p
 	}
+
 	p.status = status.Status
 	p.nodes = status.Nodes
 	p.devices = status.Devices
 	p.ports = status.Ports
+
 	var sessionsErr, pathsErr error
 	p.sessions, sessionsErr = agent.Sessions(ctx)
 	p.paths, pathsErr = agent.PathSizes(ctx)

@@ -133,6 +133,7 @@ func (s *setup) run(ctx context.Context, isReady func(client.StatusAnswer) bool)
 		}
 		return nil
 	}
+
 	const what = "start the agent now and at every boot"
 	if !s.Start && terminal.Is(s.In) {
 		fmt.Fprintln(s.Err)
@@ -144,6 +145,7 @@ func (s *setup) run(ctx context.Context, isReady func(client.StatusAnswer) bool)
 		fmt.Fprintf(s.Out, "\n%s:\n\n  %s\n", what, naming.Printable(service.Enable))
 		return nil
 	}
+
 	if err := s.enable(ctx, service); err != nil {
 		return err
 	}
@@ -154,6 +156,7 @@ func (s *setup) run(ctx context.Context, isReady func(client.StatusAnswer) bool)
 func (s *setup) show(ctx context.Context, agent *client.Client, isReady func(client.StatusAnswer) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, StartTimeout)
 	defer cancel()
+
 	var status client.StatusAnswer
 	err := poll.Until(ctx, "the agent responds", func() (enough bool) {
 		now, err := agent.StatusAnswer(ctx)
@@ -168,6 +171,7 @@ func (s *setup) show(ctx context.Context, agent *client.Client, isReady func(cli
 		}
 		return fmt.Errorf("%w; see its log for the cause", err)
 	}
+
 	p := output.NewPage(s.Out)
 	fmt.Fprintln(&p.Out)
 	view.Status(p, status)
