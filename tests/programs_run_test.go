@@ -282,7 +282,10 @@ sys.exit(os.WEXITSTATUS(os.waitpid(job, 0)[1]))`}, cmd.Args...)
 	}
 
 	out, _ := cmd.StdoutPipe()
-	cmd.Path, cmd.Stdin, cmd.Stderr, cmd.SysProcAttr = systemPython, slave, cmd.Stdout, &syscall.SysProcAttr{Setsid: true, Setctty: true}
+	cmd.Path = systemPython
+	cmd.Stdin = slave
+	cmd.Stderr = cmd.Stdout
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	if err == nil {
 		err = cmd.Start()
 	}

@@ -71,7 +71,7 @@ func TestBootloaderStandsIn(t *testing.T) {
 				if err == nil {
 					defer p.Close()
 				}
-				if (err == nil) != (scenario.want != "") || err == nil && w.Port(scenario.want) == nil {
+				if (err == nil) != (scenario.want != "") || (err == nil && w.Port(scenario.want) == nil) {
 					t.Errorf("open = %v with %q published, want the port %q (an error if empty)", err, w.Published(), scenario.want)
 				}
 

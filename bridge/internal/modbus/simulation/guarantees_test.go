@@ -223,7 +223,7 @@ func (w *fixture) checkServer(t *testing.T) {
 			if bytes.Equal(try.request, w.server.metFirstClose) {
 				continue // the agent cannot foresee that close, and never repeats a write
 			}
-			recovers := w.server.Sleeps || w.server.Stalls && !w.server.IgnoresAddress && !w.server.Rests // a pause in polling postpones the refused connection
+			recovers := w.server.Sleeps || (w.server.Stalls && !w.server.IgnoresAddress && !w.server.Rests) // a pause in polling postpones the refused connection
 			isAwake := recovers && try.at.Sub(w.wire.began) > faultsEnd+time.Minute
 			if (w.server.IsServed || isAwake) && w.wire.judge(try).failed > 0 {
 				t.Errorf("a server's answer is lost: %s%s", w.describe(p, try), w.wire.before(try.at.Add(time.Second)))
@@ -317,7 +317,7 @@ func (w *fixture) checkCounts(t *testing.T) {
 
 	isHealthy := w.plan.IsCalm && !slices.ContainsFunc(w.plan.Programs, func(h programConfig) bool { return h.Timeout < time.Second || h.Sleeps }) &&
 		!slices.ContainsFunc(w.plan.Units, func(u simUnit) bool { return u.Kind == dead || u.Kind == sleeping }) &&
-		(w.server == nil || w.server.IsServed && !slices.ContainsFunc(w.plan.Programs, func(h programConfig) bool { return h.Timeout < 3*time.Second || h.Way == consumer.Stream }))
+		(w.server == nil || (w.server.IsServed && !slices.ContainsFunc(w.plan.Programs, func(h programConfig) bool { return h.Timeout < 3*time.Second || h.Way == consumer.Stream })))
 	if codes = slices.DeleteFunc(codes, func(c problem.Code) bool { return c == problem.ModbusEcho }); isHealthy && len(codes) > 0 {
 		t.Errorf("a healthy bus has the problems %v", codes)
 	}
