@@ -12,7 +12,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestPromiseWayBackFromHangup follows "Going back to 0.6.0" in docs/upgrading.md.
+// TestPromiseWayBackFromHangup follows "Going back to 0.6.0" in docs/reference/older-versions.md.
 func TestPromiseWayBackFromHangup(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
