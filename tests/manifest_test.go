@@ -30,6 +30,7 @@ func TestManifest(t *testing.T) {
 	deploy := filepath.Join(lab.Root(t), "deploy")
 	path := filepath.Join(deploy, "kubernetes", "serialspan.yaml")
 	want := manifestHead + kube.Render(t, filepath.Join(deploy, "helm", "serialspan"), "serialspan")
+	want = strings.ReplaceAll(want, "    app.kubernetes.io/managed-by: Helm\n", "")
 	if *update {
 		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
 			t.Fatal(err)

@@ -31,13 +31,13 @@ func TestManifestWebSocket(t *testing.T) {
 		return printedSpecs(t, out)
 	}
 	specs := specsOf(on + ",websocket.port=9443,websocket.ingress.className=nginx")
-	const labels = "map[serialspan.io/part:agent serialspan.io/websocket:true]"
+	const labels = "serialspan.io/part:agent serialspan.io/websocket:true]"
 	for object, wanted := range map[string][]string{
 		"Ingress/serialspan-websocket": {"host:hub.example.net", "path:/serialspan", "name:serialspan-websocket port:map[name:websocket]", "ingressClassName:nginx"},
-		"Service/serialspan-websocket": {"selector:" + labels, "name:websocket port:80 targetPort:9443"},
+		"Service/serialspan-websocket": {"selector:map[" + labels, "name:websocket port:80 targetPort:9443"},
 		"DaemonSet/agent":              {"key:metadata.name operator:NotIn values:[cloud]"},
 		"DaemonSet/agent-websocket": {
-			"labels:" + labels, "key:metadata.name operator:In values:[cloud]",
+			"app.kubernetes.io/name:serialspan " + labels, "key:metadata.name operator:In values:[cloud]",
 			"SERIALSPAN_MESH_WEBSOCKET_LISTEN value::9443", "SERIALSPAN_MESH_WEBSOCKET_URL value:wss://hub.example.net/serialspan",
 		},
 	} {
@@ -60,7 +60,7 @@ func TestManifestWebSocket(t *testing.T) {
 	for object, want := range map[string]string{
 		"HTTPRoute/serialspan-websocket": "map[hostnames:[hub.example.net] parentRefs:[map[group:gateway.networking.k8s.io kind:Gateway name:external namespace:network]] " +
 			"rules:[map[backendRefs:[map[group: kind:Service name:serialspan-websocket port:80 weight:1]] matches:[map[path:map[type:PathPrefix value:/hub]]]]]]",
-		"Service/serialspan-websocket": "map[ports:[map[appProtocol:kubernetes.io/ws name:websocket port:80 targetPort:8443]] selector:" + labels + "]",
+		"Service/serialspan-websocket": "map[ports:[map[appProtocol:kubernetes.io/ws name:websocket port:80 targetPort:8443]] publishNotReadyAddresses:true selector:map[" + labels + "]",
 		"Ingress/serialspan-websocket": "",
 	} {
 		if specs[object] != want {

@@ -10,7 +10,14 @@ metadata:
 # Nobody may connect to these pods. The policy of a SerialDevice adds the exceptions.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
-metadata: {name: serialspan-plugin, namespace: serialspan}
+metadata:
+  name: serialspan-plugin
+  namespace: serialspan
+  labels:
+    app.kubernetes.io/name: serialspan
+    app.kubernetes.io/instance: "serialspan"
+    app.kubernetes.io/component: plugin
+    app.kubernetes.io/version: "0.7.0"
 spec:
   podSelector: {matchLabels: {serialspan.io/part: plugin}}
   policyTypes: [Ingress]
@@ -18,17 +25,38 @@ spec:
 # Source: serialspan/templates/controller.yaml
 apiVersion: v1
 kind: ServiceAccount
-metadata: {name: controller, namespace: serialspan}
+metadata:
+  name: controller
+  namespace: serialspan
+  labels:
+    app.kubernetes.io/name: serialspan
+    app.kubernetes.io/instance: "serialspan"
+    app.kubernetes.io/component: controller
+    app.kubernetes.io/version: "0.7.0"
 ---
 # Source: serialspan/templates/plugin.yaml
 apiVersion: v1
 kind: ServiceAccount
-metadata: {name: plugin, namespace: serialspan}
+metadata:
+  name: plugin
+  namespace: serialspan
+  labels:
+    app.kubernetes.io/name: serialspan
+    app.kubernetes.io/instance: "serialspan"
+    app.kubernetes.io/component: plugin
+    app.kubernetes.io/version: "0.7.0"
 ---
 # Source: serialspan/templates/agent.yaml
 apiVersion: v1
 kind: ConfigMap
-metadata: {name: serialspan, namespace: serialspan}
+metadata:
+  name: serialspan
+  namespace: serialspan
+  labels:
+    app.kubernetes.io/name: serialspan
+    app.kubernetes.io/instance: "serialspan"
+    app.kubernetes.io/component: agent
+    app.kubernetes.io/version: "0.7.0"
 data:
   serialspan.yaml: |
     cluster:
@@ -39,7 +67,13 @@ data:
 # With these objects people list the devices, and say who may use them.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
-metadata: {name: serialdevices.serialspan.io}
+metadata:
+  name: serialdevices.serialspan.io
+  labels:
+    app.kubernetes.io/name: serialspan
+    app.kubernetes.io/instance: "serialspan"
+    app.kubernetes.io/component: controller
+    app.kubernetes.io/version: "0.7.0"
 spec:
   group: serialspan.io
   scope: Cluster
@@ -125,7 +159,13 @@ spec:
 # This role owns all objects of the controller, so that Kubernetes removes them with it.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
-metadata: {name: serialspan}
+metadata:
+  name: serialspan
+  labels:
+    app.kubernetes.io/name: serialspan
+    app.kubernetes.io/instance: "serialspan"
+    app.kubernetes.io/component: controller
+    app.kubernetes.io/version: "0.7.0"
 rules:
 - {apiGroups: [serialspan.io], resources: [serialdevices, serialdevices/status], verbs: [get, list, watch, create, patch]}
 - {apiGroups: [resource.k8s.io], resources: [deviceclasses], verbs: [get, list, create, patch, delete]}
@@ -138,14 +178,27 @@ rules:
 # Everybody who may view a namespace may view the devices.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
-metadata: {name: serialspan-view, labels: {rbac.authorization.k8s.io/aggregate-to-view: "true"}}
+metadata:
+  name: serialspan-view
+  labels:
+    app.kubernetes.io/name: serialspan
+    app.kubernetes.io/instance: "serialspan"
+    app.kubernetes.io/component: controller
+    app.kubernetes.io/version: "0.7.0"
+    rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
 - {apiGroups: [serialspan.io], resources: [serialdevices], verbs: [get, list, watch]}
 ---
 # Source: serialspan/templates/plugin.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
-metadata: {name: serialspan-plugin}
+metadata:
+  name: serialspan-plugin
+  labels:
+    app.kubernetes.io/name: serialspan
+    app.kubernetes.io/instance: "serialspan"
+    app.kubernetes.io/component: plugin
+    app.kubernetes.io/version: "0.7.0"
 rules:
 - {apiGroups: [resource.k8s.io], resources: [resourceclaims], verbs: [get]}
 - {apiGroups: [serialspan.io], resources: [serialdevices], verbs: [list, watch]} # which stick a name means
@@ -153,21 +206,40 @@ rules:
 # Source: serialspan/templates/controller.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
-metadata: {name: serialspan}
+metadata:
+  name: serialspan
+  labels:
+    app.kubernetes.io/name: serialspan
+    app.kubernetes.io/instance: "serialspan"
+    app.kubernetes.io/component: controller
+    app.kubernetes.io/version: "0.7.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: serialspan}
 subjects: [{kind: ServiceAccount, name: controller, namespace: serialspan}]
 ---
 # Source: serialspan/templates/plugin.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
-metadata: {name: serialspan-plugin}
+metadata:
+  name: serialspan-plugin
+  labels:
+    app.kubernetes.io/name: serialspan
+    app.kubernetes.io/instance: "serialspan"
+    app.kubernetes.io/component: plugin
+    app.kubernetes.io/version: "0.7.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: serialspan-plugin}
 subjects: [{kind: ServiceAccount, name: plugin, namespace: serialspan}]
 ---
 # Source: serialspan/templates/controller.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
-metadata: {name: controller, namespace: serialspan}
+metadata:
+  name: controller
+  namespace: serialspan
+  labels:
+    app.kubernetes.io/name: serialspan
+    app.kubernetes.io/instance: "serialspan"
+    app.kubernetes.io/component: controller
+    app.kubernetes.io/version: "0.7.0"
 rules:
 - {apiGroups: [""], resources: [services], verbs: [get, list, create, patch, delete]}
 - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [get, list, create, patch, delete]}
@@ -177,7 +249,14 @@ rules:
 # Source: serialspan/templates/controller.yaml
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
-metadata: {name: controller, namespace: serialspan}
+metadata:
+  name: controller
+  namespace: serialspan
+  labels:
+    app.kubernetes.io/name: serialspan
+    app.kubernetes.io/instance: "serialspan"
+    app.kubernetes.io/component: controller
+    app.kubernetes.io/version: "0.7.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: controller}
 subjects: [{kind: ServiceAccount, name: controller, namespace: serialspan}]
 ---
@@ -185,7 +264,14 @@ subjects: [{kind: ServiceAccount, name: controller, namespace: serialspan}]
 # Agents find each other by this name.
 apiVersion: v1
 kind: Service
-metadata: {name: serialspan-agents, namespace: serialspan}
+metadata:
+  name: serialspan-agents
+  namespace: serialspan
+  labels:
+    app.kubernetes.io/name: serialspan
+    app.kubernetes.io/instance: "serialspan"
+    app.kubernetes.io/component: agent
+    app.kubernetes.io/version: "0.7.0"
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -195,7 +281,14 @@ spec:
 # Source: serialspan/templates/agent.yaml
 apiVersion: apps/v1
 kind: DaemonSet
-metadata: {name: agent, namespace: serialspan}
+metadata:
+  name: agent
+  namespace: serialspan
+  labels:
+    app.kubernetes.io/name: serialspan
+    app.kubernetes.io/instance: "serialspan"
+    app.kubernetes.io/component: agent
+    app.kubernetes.io/version: "0.7.0"
 spec:
   selector: {matchLabels: {serialspan.io/part: agent}}
   # One node after another. Two agents can't run on a node at the same time: it has one UDP port and one identity.
@@ -203,16 +296,19 @@ spec:
   minReadySeconds: 5
   template:
     metadata:
-      labels: {serialspan.io/part: agent}
+      labels:
+        app.kubernetes.io/component: "agent"
+        app.kubernetes.io/instance: "serialspan"
+        app.kubernetes.io/name: "serialspan"
+        serialspan.io/part: "agent"
       annotations:
-        # Without the keys that the agent applies without a restart.
         serialspan.io/configuration: "160b8cffea213697"
     spec:
       hostNetwork: true # KubeSpan, and one UDP port that hosts outside can reach
       hostPID: true # to see which program of the node has a port open
       dnsPolicy: ClusterFirstWithHostNet
       automountServiceAccountToken: false
-      priorityClassName: system-node-critical
+      priorityClassName: "system-node-critical"
       terminationGracePeriodSeconds: 10
       nodeSelector:
         {}
@@ -234,6 +330,11 @@ spec:
         - {name: SERIALSPAN_NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
         - {name: SERIALSPAN_SECRET, valueFrom: {secretKeyRef: {name: serialspan, key: secret}}}
         - {name: SERIALSPAN_CLUSTER_SECRET_FILE, value: /var/lib/serialspan/secret/cluster.secret}
+        # Succeeds whenever the agent responds, regardless of its peers, devices and problems.
+        readinessProbe:
+          exec: {command: [/serialspan, nodes, --socket=/run/serialspan/agent.sock]}
+          periodSeconds: 10
+          timeoutSeconds: 5
         resources:
           limits:
             memory: 128Mi
@@ -262,15 +363,27 @@ spec:
 # Source: serialspan/templates/plugin.yaml
 apiVersion: apps/v1
 kind: DaemonSet
-metadata: {name: plugin, namespace: serialspan}
+metadata:
+  name: plugin
+  namespace: serialspan
+  labels:
+    app.kubernetes.io/name: serialspan
+    app.kubernetes.io/instance: "serialspan"
+    app.kubernetes.io/component: plugin
+    app.kubernetes.io/version: "0.7.0"
 spec:
   selector: {matchLabels: {serialspan.io/part: plugin}}
   updateStrategy: {rollingUpdate: {maxSurge: 1, maxUnavailable: 0}} # so that the next pod can take over the open terminals
   template:
-    metadata: {labels: {serialspan.io/part: plugin}}
+    metadata:
+      labels:
+        app.kubernetes.io/component: "plugin"
+        app.kubernetes.io/instance: "serialspan"
+        app.kubernetes.io/name: "serialspan"
+        serialspan.io/part: "plugin"
     spec:
       serviceAccountName: plugin
-      priorityClassName: system-node-critical
+      priorityClassName: "system-node-critical"
       terminationGracePeriodSeconds: 10
       nodeSelector:
         {}
@@ -308,14 +421,26 @@ spec:
 # Source: serialspan/templates/controller.yaml
 apiVersion: apps/v1
 kind: Deployment
-metadata: {name: controller, namespace: serialspan}
+metadata:
+  name: controller
+  namespace: serialspan
+  labels:
+    app.kubernetes.io/name: serialspan
+    app.kubernetes.io/instance: "serialspan"
+    app.kubernetes.io/component: controller
+    app.kubernetes.io/version: "0.7.0"
 spec:
   replicas: 1
   # The old pod is told to end first. Recreate would also wait for it, and for ever if its node is dead.
   strategy: {type: RollingUpdate, rollingUpdate: {maxSurge: 0, maxUnavailable: 1}}
   selector: {matchLabels: {serialspan.io/part: controller}}
   template:
-    metadata: {labels: {serialspan.io/part: controller}}
+    metadata:
+      labels:
+        app.kubernetes.io/component: "controller"
+        app.kubernetes.io/instance: "serialspan"
+        app.kubernetes.io/name: "serialspan"
+        serialspan.io/part: "controller"
     spec:
       serviceAccountName: controller
       nodeSelector:
@@ -362,7 +487,13 @@ spec:
 # checks this when the scheduler reserves a claim for a pod. Pods may always give a device back.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
-metadata: {name: serialspan.io}
+metadata:
+  name: serialspan.io
+  labels:
+    app.kubernetes.io/name: serialspan
+    app.kubernetes.io/instance: "serialspan"
+    app.kubernetes.io/component: plugin
+    app.kubernetes.io/version: "0.7.0"
 spec:
   failurePolicy: Fail
   paramKind: {apiVersion: serialspan.io/v1alpha1, kind: SerialDevice}
@@ -387,7 +518,13 @@ spec:
 # Source: serialspan/templates/policy.yaml
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
-metadata: {name: serialspan.io}
+metadata:
+  name: serialspan.io
+  labels:
+    app.kubernetes.io/name: serialspan
+    app.kubernetes.io/instance: "serialspan"
+    app.kubernetes.io/component: plugin
+    app.kubernetes.io/version: "0.7.0"
 spec:
   policyName: serialspan.io
   validationActions: [Deny]

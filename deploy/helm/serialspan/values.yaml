@@ -1,83 +1,94 @@
-# The image of all parts.
+# The container image, which all components share.
 image:
   repository: ghcr.io/serialspan/serialspan
-  tag: "" # default: the version of this chart
+  tag: "" # defaults to the chart's version
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# The nodes with SerialSpan. Only pods on these nodes can use devices, and only the sticks of these nodes are found.
+# Selects the nodes that run SerialSpan. Other nodes can neither publish their sticks nor run pods that use devices.
 nodeSelector: {}
-# The controller tolerates the taints of a control plane, and the entries here that have a key. If all nodes of a
-# nodeSelector have a taint of your own, Helm looks it up. Where it asks no cluster, as in Argo CD, add that taint:
+# Tolerations for the agent and the plugin. The controller and the Jobs use only the entries that have a key, and also
+# tolerate control plane taints. If all nodes in nodeSelector have a custom taint, Helm detects and tolerates it.
+# If Helm renders the chart without cluster access, as in Argo CD, add that taint yourself:
 # [{operator: Exists}, {key: edge, operator: Exists}]
 tolerations: [{operator: Exists}]
 
-# The agent on each node finds the sticks there, and reaches those of other hosts.
+# Extra labels and annotations for all pods, including those of the Jobs. Values must be strings. Keys that the chart
+# sets itself, and keys that begin with serialspan.io/, are ignored.
+podLabels: {}
+podAnnotations: {}
+# An existing priority class for all pods. If empty, the agent and the plugin use system-node-critical, and the other
+# pods use the cluster's default.
+priorityClassName: ""
+
+# The agent runs on each node. It publishes that node's sticks, and connects to devices on other hosts.
 agent:
-  # false: the nodes have the agent already, by the Debian package for example.
+  # Set this to false if the nodes already run an agent, for example from the Debian package.
   enabled: true
-  # Further configuration of all agents, with the keys of configs/REFERENCE.md. For example a member outside of this
-  # cluster: {cluster: {join: [cloud.example.net]}}
+  # Extra configuration for all agents; see configs/REFERENCE.md. For example, to join a host outside Kubernetes:
+  # {cluster: {join: [cloud.example.net]}}
   # Quote each serial, vid, pid and mode, because Helm turns an unquoted 0001 into 1.
   config: {}
-  # Checks config in a Job before each install and upgrade. To see its errors: kubectl logs job/config-check
+  # Validates config in a Job before each install and upgrade. To see its errors: kubectl logs job/config-check
   checkConfig: true
-  # Name of an existing Secret in this namespace, with the cluster secret of SerialSpan in the key "secret". Empty: the
-  # controller makes one at the first installation, and updates it after "serialspan secret rotate". With a name here,
-  # a node that has the secret of another cluster leaves that one.
+  # The name of an existing Secret in this namespace, with SerialSpan's cluster secret in the key "secret". If you set
+  # this, a node that belongs to a different SerialSpan cluster leaves that cluster. If empty, the controller creates a
+  # Secret during the first install, and updates it after "serialspan secret rotate".
   secretName: ""
-  # Keeps these agents off nodes that have one already. Talos gives this label to nodes with SerialSpan's system extension.
+  # The default skips Talos nodes that already run an agent through SerialSpan's system extension.
   affinity:
     nodeAffinity:
       requiredDuringSchedulingIgnoredDuringExecution:
         nodeSelectorTerms: [{matchExpressions: [{key: extensions.talos.dev/serialspan, operator: DoesNotExist}]}]
   resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {memory: 128Mi}}
 
-# Lets hosts whose network passes only HTTPS reach the agent of one node, and all members through it.
+# Accepts WebSocket connections on one node, so that hosts on HTTPS-only networks can reach all members through it.
 websocket:
-  node: "" # the node's name; empty: off
-  host: "" # with path the URL, wss://HOST/PATH, of at most 56 bytes
+  node: "" # the name of that node; leave empty to disable WebSockets
+  host: "" # the public host name; the URL wss://HOST/PATH must not exceed 56 bytes
   path: /serialspan
-  port: 8443 # a free TCP port of that node
+  port: 8443 # an unused TCP port on that node
   ingress:
-    enabled: true # false: only httpRoute, or a route of your own to the Service serialspan-websocket
+    enabled: true # set to false if you use httpRoute, or your own route to the Service serialspan-websocket
     className: ""
     annotations: {}
-    secretName: "" # of the TLS certificate; empty: the controller's default, which is good enough
+    secretName: "" # the Secret with the TLS certificate; optional, since the ingress controller's default works
   httpRoute:
-    parentRefs: [] # the Gateways that pass the URL on, such as [{name: external, namespace: network}]; empty: no HTTPRoute
+    parentRefs: [] # to create an HTTPRoute, list its Gateways, such as [{name: external, namespace: network}]
     annotations: {}
 
-# Gives devices to the pods of its node.
+# The plugin runs on each node, and provides devices to the pods there.
 plugin:
-  kubelet: /var/lib/kubelet # MicroK8s: /var/snap/microk8s/common/var/lib/kubelet; k0s: /var/lib/k0s/kubelet
+  # The kubelet's directory. MicroK8s uses /var/snap/microk8s/common/var/lib/kubelet, and k0s uses /var/lib/k0s/kubelet.
+  kubelet: /var/lib/kubelet
+  # The directory in which the container runtime looks for CDI device specifications.
   cdi: /run/cdi
   resources: {requests: {cpu: 5m, memory: 32Mi}, limits: {memory: 128Mi}}
 
-# Serves SerialDevices with "service: true" by TCP, for programs that can't open a path.
+# Serves each SerialDevice that has "service: true" over TCP, for programs that cannot open a device file.
 service:
   enabled: false
   resources: {requests: {cpu: 5m, memory: 24Mi}, limits: {memory: 96Mi}}
 
-# Tells Kubernetes which devices there are.
+# The controller registers the available devices with Kubernetes.
 controller:
   resources: {requests: {cpu: 5m, memory: 32Mi}, limits: {memory: 128Mi}}
 
-# If a node is silent for so long, its pods with a device are deleted, and new ones start on other nodes. Empty: never.
-# Kubernetes then waits until somebody marks the node as off.
+# Deletes the pods that use devices on an unresponsive node, so that their replacements can start on other nodes.
 failover:
-  after: "" # 2m, for example
+  # How long a node may be unresponsive, such as 2m. If empty, Kubernetes waits until you mark the node as out of service.
+  after: ""
 
-# Lets Prometheus read the metrics of the agents, on port 9646 of each node, with a token.
+# Exposes the agents' metrics to Prometheus on port 9646 of each node, protected by a token.
 metrics:
-  # Name of a Secret in this namespace, with a token of 16 or more characters in the key "token". Empty: only the node
-  # itself can read its metrics.
+  # The name of a Secret in this namespace, with a token of at least 16 characters in the key "token". If empty, the
+  # metrics are available only on the node itself.
   secretName: ""
-  # Makes a PodMonitor, for clusters with the Prometheus operator.
+  # Creates a PodMonitor for the Prometheus operator. Requires secretName.
   podMonitor: false
 
 # Enables sign-in to each agent's web UI, for the repair buttons and the serial monitor.
 webAdmin:
-  # Name of a Secret in this namespace, with the admin token in the key "token". The token needs at least 16 characters,
-  # and must differ from the metrics token. Restart the agents after changing it. Empty: the web UI is read-only.
+  # The name of a Secret in this namespace, with the admin token in the key "token". The token needs at least 16 characters,
+  # and must differ from the metrics token. Restart the agents after changing it. If empty, the web UI is read-only.
   secretName: ""

@@ -28,6 +28,9 @@ const (
 // and Z-Wave JS gives up on a stick whose machine gets no processor for seconds.
 const clusterTest = "TestKubernetes"
 
+// chartUpgradeTest starts its own Kubernetes, in the same lane as clusterTest.
+const chartUpgradeTest = "TestHelmUpgrade"
+
 // cableTest plays many histories at once. A virtual machine beside it would not boot in time.
 const cableTest = "TestCable"
 
@@ -135,7 +138,7 @@ func laneOf(t wholeTest) string {
 	switch {
 	case slices.Contains(building, t.name):
 		return "builds"
-	case t.name == clusterTest:
+	case t.name == clusterTest, t.name == chartUpgradeTest:
 		return "kubernetes"
 	case t.name == cableTest:
 		return "cable"

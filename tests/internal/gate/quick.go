@@ -21,7 +21,7 @@ var quickTests = []string{
 	"TestAnyVersionText", "TestBytesAreExact", "TestCableGoLibrary", "TestCableGpsd", "TestCableRowsAreMet", "TestCannotStart",
 	"TestAppWebUI", "TestAppOptions", "TestChartAdminToken", "TestChartConfigCheck", "TestChartConfigCheckOmitted", "TestChartNotesByVersion",
 	"TestChartCapabilities", "TestChartLeave", "TestChartOwnTaints", "TestChartReusedValues", "TestChartSlips",
-	"TestChartTolerations", "TestChartUninstallHook", "TestDemoOutage",
+	"TestChartLabels", "TestChartPodValues", "TestChartProbe", "TestChartTolerations", "TestChartUninstallHook", "TestDemoOutage",
 	"TestClientLost", "TestClocks", "TestClonedDisk", "TestConsoleOutlivesItsAgent", "TestConsoleSocket",
 	"TestDamagedIdentityOnFullDisk", "TestDeviceIsPlainFile", "TestESPHome", "TestESPHomeMesh",
 	"TestEventsOutliveAKill", "TestFullDisk", "TestGatewayByCommand", "TestGrafana", "TestHangup", "TestHistory",

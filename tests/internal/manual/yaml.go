@@ -64,7 +64,7 @@ func CheckValues(t *testing.T, b Block) error {
 	var values struct {
 		Agent struct{ Config map[string]any }
 	}
-	if err := errors.Join(HasKeys("agent", "websocket")(t, b), yaml.Unmarshal([]byte(b.Text), &values)); err != nil {
+	if err := errors.Join(HasKeys("agent", "podLabels", "websocket")(t, b), yaml.Unmarshal([]byte(b.Text), &values)); err != nil {
 		return err
 	}
 	text, err := yaml.Marshal(values.Agent.Config)

@@ -2,7 +2,10 @@
 {{- $config := include "serialspan.config" . }}
 apiVersion: v1
 kind: ConfigMap
-metadata: {name: serialspan, namespace: {{ .Release.Namespace }}}
+metadata:
+  name: serialspan
+  namespace: {{ .Release.Namespace }}
+  {{- include "serialspan.labels" (list $ "agent") | nindent 2 }}
 data:
   serialspan.yaml: |
     {{- $config | nindent 4 }}
@@ -10,7 +13,10 @@ data:
 # Agents find each other by this name.
 apiVersion: v1
 kind: Service
-metadata: {name: serialspan-agents, namespace: {{ .Release.Namespace }}}
+metadata:
+  name: serialspan-agents
+  namespace: {{ .Release.Namespace }}
+  {{- include "serialspan.labels" (list $ "agent") | nindent 2 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -22,24 +28,30 @@ spec:
 {{- with $ }}
 apiVersion: apps/v1
 kind: DaemonSet
-metadata: {name: agent{{ if $acceptsWebSockets }}-websocket{{ end }}, namespace: {{ .Release.Namespace }}}
+metadata:
+  name: agent{{ if $acceptsWebSockets }}-websocket{{ end }}
+  namespace: {{ .Release.Namespace }}
+  {{- include "serialspan.labels" (list $ "agent") | nindent 2 }}
 spec:
   selector: {matchLabels: {serialspan.io/part: agent{{ if $acceptsWebSockets }}, serialspan.io/websocket: "true"{{ end }}}}
   # One node after another. Two agents can't run on a node at the same time: it has one UDP port and one identity.
   updateStrategy: {rollingUpdate: {maxUnavailable: 1}}
   minReadySeconds: 5
   template:
+    {{- $labels := dict "serialspan.io/part" "agent" }}
+    {{- if $acceptsWebSockets }}
+    {{- $_ := set $labels "serialspan.io/websocket" "true" }}
+    {{- end }}
+    {{- /* A new hash restarts the agents, so it omits the keys that an agent applies without a restart. */}}
+    {{- $hash := omit (fromYaml $config) "devices" "attachments" "log" | toJson | sha256sum | trunc 16 }}
     metadata:
-      labels: {serialspan.io/part: agent{{ if $acceptsWebSockets }}, serialspan.io/websocket: "true"{{ end }}}
-      annotations:
-        # Without the keys that the agent applies without a restart.
-        serialspan.io/configuration: {{ omit (fromYaml $config) "devices" "attachments" "log" | toJson | sha256sum | trunc 16 | quote }}
+      {{- include "serialspan.podMetadata" (dict "root" $ "component" "agent" "labels" $labels "annotations" (dict "serialspan.io/configuration" $hash)) | nindent 6 }}
     spec:
       hostNetwork: true # KubeSpan, and one UDP port that hosts outside can reach
       hostPID: true # to see which program of the node has a port open
       dnsPolicy: ClusterFirstWithHostNet
       automountServiceAccountToken: false
-      priorityClassName: system-node-critical
+      priorityClassName: {{ .Values.priorityClassName | default "system-node-critical" | quote }}
       terminationGracePeriodSeconds: 10
       nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
       {{- with include "serialspan.affinity" (dict "Values" .Values "acceptsWebSockets" $acceptsWebSockets) | fromYaml }}
@@ -67,6 +79,12 @@ spec:
         - {name: SERIALSPAN_MESH_WEBSOCKET_LISTEN, value: ":{{ .Values.websocket.port | default 8443 }}"}
         - {name: SERIALSPAN_MESH_WEBSOCKET_URL, value: {{ include "serialspan.url" . | quote }}}
         {{- end }}
+        # Succeeds whenever the agent responds, regardless of its peers, devices and problems.
+        {{- /* Not "wait", which an image.tag before 0.6.0 lacks. */}}
+        readinessProbe:
+          exec: {command: [/serialspan, nodes, --socket=/run/serialspan/agent.sock]}
+          periodSeconds: 10
+          timeoutSeconds: 5
         resources: {{- toYaml .Values.agent.resources | nindent 10 }}
         securityContext:
           runAsUser: 0
@@ -104,7 +122,10 @@ spec:
 {{- if .Values.metrics.podMonitor }}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
-metadata: {name: serialspan, namespace: {{ .Release.Namespace }}}
+metadata:
+  name: serialspan
+  namespace: {{ .Release.Namespace }}
+  {{- include "serialspan.labels" (list $ "agent") | nindent 2 }}
 spec:
   selector: {matchLabels: {serialspan.io/part: agent}}
   podMetricsEndpoints:

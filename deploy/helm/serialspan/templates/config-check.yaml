@@ -6,6 +6,7 @@ kind: Job
 metadata:
   name: config-check
   namespace: {{ .Release.Namespace }}
+  {{- include "serialspan.labels" (list $ "config-check") | nindent 2 }}
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -14,13 +15,16 @@ spec:
   backoffLimit: 0
   activeDeadlineSeconds: 270 # includes the image pull; just below Helm's default timeout
   template:
+    {{- /* The pod carries the configuration, because the ConfigMap is missing or out of date while this hook runs. */}}
+    {{- $annotations := dict "serialspan.io/agent-config" (include "serialspan.config" . | printf "%s\n") }}
     metadata:
-      annotations:
-        # The ConfigMap is missing or out of date while this hook runs.
-        serialspan.io/agent-config: {{ include "serialspan.config" . | printf "%s\n" | toJson }}
+      {{- include "serialspan.podMetadata" (dict "root" $ "component" "config-check" "annotations" $annotations) | nindent 6 }}
     spec:
       restartPolicy: Never
       automountServiceAccountToken: false
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ quote . }}
+      {{- end }}
       affinity:
         nodeAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:

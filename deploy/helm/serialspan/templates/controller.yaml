@@ -4,12 +4,17 @@
 {{- end }}
 apiVersion: v1
 kind: ServiceAccount
-metadata: {name: controller, namespace: {{ .Release.Namespace }}}
+metadata:
+  name: controller
+  namespace: {{ .Release.Namespace }}
+  {{- include "serialspan.labels" (list $ "controller") | nindent 2 }}
 ---
 # This role owns all objects of the controller, so that Kubernetes removes them with it.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
-metadata: {name: serialspan}
+metadata:
+  name: serialspan
+  {{- include "serialspan.labels" (list $ "controller") | nindent 2 }}
 rules:
 - {apiGroups: [serialspan.io], resources: [serialdevices, serialdevices/status], verbs: [get, list, watch, create, patch]}
 - {apiGroups: [resource.k8s.io], resources: [deviceclasses], verbs: [get, list, create, patch, delete]}
@@ -24,13 +29,18 @@ rules:
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
-metadata: {name: serialspan}
+metadata:
+  name: serialspan
+  {{- include "serialspan.labels" (list $ "controller") | nindent 2 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: serialspan}
 subjects: [{kind: ServiceAccount, name: controller, namespace: {{ .Release.Namespace }}}]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
-metadata: {name: controller, namespace: {{ .Release.Namespace }}}
+metadata:
+  name: controller
+  namespace: {{ .Release.Namespace }}
+  {{- include "serialspan.labels" (list $ "controller") | nindent 2 }}
 rules:
 - {apiGroups: [""], resources: [services], verbs: [get, list, create, patch, delete]}
 - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [get, list, create, patch, delete]}
@@ -43,29 +53,42 @@ rules:
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
-metadata: {name: controller, namespace: {{ .Release.Namespace }}}
+metadata:
+  name: controller
+  namespace: {{ .Release.Namespace }}
+  {{- include "serialspan.labels" (list $ "controller") | nindent 2 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: controller}
 subjects: [{kind: ServiceAccount, name: controller, namespace: {{ .Release.Namespace }}}]
 ---
 # Everybody who may view a namespace may view the devices.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
-metadata: {name: serialspan-view, labels: {rbac.authorization.k8s.io/aggregate-to-view: "true"}}
+metadata:
+  name: serialspan-view
+  {{- include "serialspan.labels" (list $ "controller") | nindent 2 }}
+    rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
 - {apiGroups: [serialspan.io], resources: [serialdevices], verbs: [get, list, watch]}
 ---
 apiVersion: apps/v1
 kind: Deployment
-metadata: {name: controller, namespace: {{ .Release.Namespace }}}
+metadata:
+  name: controller
+  namespace: {{ .Release.Namespace }}
+  {{- include "serialspan.labels" (list $ "controller") | nindent 2 }}
 spec:
   replicas: 1
   # The old pod is told to end first. Recreate would also wait for it, and for ever if its node is dead.
   strategy: {type: RollingUpdate, rollingUpdate: {maxSurge: 0, maxUnavailable: 1}}
   selector: {matchLabels: {serialspan.io/part: controller}}
   template:
-    metadata: {labels: {serialspan.io/part: controller}}
+    metadata:
+      {{- include "serialspan.podMetadata" (dict "root" $ "component" "controller" "labels" (dict "serialspan.io/part" "controller")) | nindent 6 }}
     spec:
       serviceAccountName: controller
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ quote . }}
+      {{- end }}
       nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
       tolerations:
       {{- include "serialspan.tolerations" . | nindent 6 }}

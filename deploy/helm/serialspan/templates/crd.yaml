@@ -1,7 +1,9 @@
 # With these objects people list the devices, and say who may use them.
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
-metadata: {name: serialdevices.serialspan.io}
+metadata:
+  name: serialdevices.serialspan.io
+  {{- include "serialspan.labels" (list $ "controller") | nindent 2 }}
 spec:
   group: serialspan.io
   scope: Cluster

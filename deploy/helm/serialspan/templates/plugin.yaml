@@ -2,40 +2,54 @@
 {{- if or $claims .Values.service.enabled }}
 apiVersion: v1
 kind: ServiceAccount
-metadata: {name: plugin, namespace: {{ .Release.Namespace }}}
+metadata:
+  name: plugin
+  namespace: {{ .Release.Namespace }}
+  {{- include "serialspan.labels" (list $ "plugin") | nindent 2 }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
-metadata: {name: serialspan-plugin}
+metadata:
+  name: serialspan-plugin
+  {{- include "serialspan.labels" (list $ "plugin") | nindent 2 }}
 rules:
 - {apiGroups: [resource.k8s.io], resources: [resourceclaims], verbs: [get]}
 - {apiGroups: [serialspan.io], resources: [serialdevices], verbs: [list, watch]} # which stick a name means
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
-metadata: {name: serialspan-plugin}
+metadata:
+  name: serialspan-plugin
+  {{- include "serialspan.labels" (list $ "plugin") | nindent 2 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: serialspan-plugin}
 subjects: [{kind: ServiceAccount, name: plugin, namespace: {{ .Release.Namespace }}}]
 ---
 # Nobody may connect to these pods. The policy of a SerialDevice adds the exceptions.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
-metadata: {name: serialspan-plugin, namespace: {{ .Release.Namespace }}}
+metadata:
+  name: serialspan-plugin
+  namespace: {{ .Release.Namespace }}
+  {{- include "serialspan.labels" (list $ "plugin") | nindent 2 }}
 spec:
   podSelector: {matchLabels: {serialspan.io/part: plugin}}
   policyTypes: [Ingress]
 ---
 apiVersion: apps/v1
 kind: DaemonSet
-metadata: {name: plugin, namespace: {{ .Release.Namespace }}}
+metadata:
+  name: plugin
+  namespace: {{ .Release.Namespace }}
+  {{- include "serialspan.labels" (list $ "plugin") | nindent 2 }}
 spec:
   selector: {matchLabels: {serialspan.io/part: plugin}}
   updateStrategy: {rollingUpdate: {maxSurge: 1, maxUnavailable: 0}} # so that the next pod can take over the open terminals
   template:
-    metadata: {labels: {serialspan.io/part: plugin}}
+    metadata:
+      {{- include "serialspan.podMetadata" (dict "root" $ "component" "plugin" "labels" (dict "serialspan.io/part" "plugin")) | nindent 6 }}
     spec:
       serviceAccountName: plugin
-      priorityClassName: system-node-critical
+      priorityClassName: {{ .Values.priorityClassName | default "system-node-critical" | quote }}
       terminationGracePeriodSeconds: 10
       nodeSelector: {{- toYaml .Values.nodeSelector | nindent 8 }}
       tolerations: {{- toYaml .Values.tolerations | nindent 8 }}

@@ -3,7 +3,9 @@
 # checks this when the scheduler reserves a claim for a pod. Pods may always give a device back.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
-metadata: {name: serialspan.io}
+metadata:
+  name: serialspan.io
+  {{- include "serialspan.labels" (list $ "plugin") | nindent 2 }}
 spec:
   failurePolicy: Fail
   paramKind: {apiVersion: serialspan.io/v1alpha1, kind: SerialDevice}
@@ -27,7 +29,9 @@ spec:
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
-metadata: {name: serialspan.io}
+metadata:
+  name: serialspan.io
+  {{- include "serialspan.labels" (list $ "plugin") | nindent 2 }}
 spec:
   policyName: serialspan.io
   validationActions: [Deny]

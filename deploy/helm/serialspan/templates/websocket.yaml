@@ -16,8 +16,12 @@
 {{- end }}
 apiVersion: v1
 kind: Service
-metadata: {name: serialspan-websocket, namespace: {{ $.Release.Namespace }}}
+metadata:
+  name: serialspan-websocket
+  namespace: {{ $.Release.Namespace }}
+  {{- include "serialspan.labels" (list $ "agent") | nindent 2 }}
 spec:
+  publishNotReadyAddresses: true # hosts can reconnect to a restarted agent without waiting for its probe
   selector: {serialspan.io/part: agent, serialspan.io/websocket: "true"}
   {{- /* Some Gateways pass a WebSocket only with appProtocol. */}}
   ports: [{name: websocket, port: 80, targetPort: {{ .port | default 8443 }}{{ if $route.parentRefs }}, appProtocol: kubernetes.io/ws{{ end }}}]
@@ -28,6 +32,7 @@ kind: HTTPRoute
 metadata:
   name: serialspan-websocket
   namespace: {{ $.Release.Namespace }}
+  {{- include "serialspan.labels" (list $ "agent") | nindent 2 }}
   annotations: {{ toJson ($route.annotations | default dict) }}
 spec:
   {{- /* The defaults of the API are written out. Otherwise Argo CD shows them as a difference. */}}
@@ -47,6 +52,7 @@ kind: Ingress
 metadata:
   name: serialspan-websocket
   namespace: {{ $.Release.Namespace }}
+  {{- include "serialspan.labels" (list $ "agent") | nindent 2 }}
   annotations: {{ toJson ($ingress.annotations | default dict) }}
 spec:
   {{- with $ingress.className }}
