@@ -13,8 +13,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// BenchmarkKubernetes prints the memory and processor time of the chart's containers, with 200
-// devices. make bench PARTS=Kubernetes runs it.
+// BenchmarkKubernetes prints the memory and CPU usage of the chart's containers with 200 devices. Run it with
+// "make bench PARTS=Kubernetes".
 func BenchmarkKubernetes(b *testing.B) {
 	w := newKubeWorld(b)
 	defer w.explain()
@@ -25,7 +25,7 @@ func BenchmarkKubernetes(b *testing.B) {
 	w.useMany(b, sticks, func() { fmt.Printf("4 sessions, 16 bytes each way every 20 ms:\n%s", w.cost(b)) })
 }
 
-// cost returns what the containers of the installation use now, for 10 s at least.
+// cost measures the memory and CPU usage of the chart's containers for at least 10 s, and returns them as a table.
 func (w *kubeWorld) cost(t testing.TB) string {
 	t.Helper()
 	look := func(after time.Time) (all map[string]kube.Usage) {

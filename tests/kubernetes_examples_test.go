@@ -15,8 +15,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// extension gives n1 the system extension of Talos in place of the chart's agent, and the label that
-// Talos then sets. It stays so: later steps use the plugin and the Services there.
+// extension replaces the chart's agent on n1 with the Talos system extension, and labels the node as Talos would.
+// A pod on n1 must still be able to use a device. The extension keeps running, so that later steps test the plugin
+// and the Services with it.
 func (w *kubeWorld) extension(t *testing.T) {
 	e := unpackExtension(t)
 	w.MustKubectl("label", "node", "n1", "extensions.talos.dev/serialspan="+newestVersion(t))
@@ -48,14 +49,15 @@ func (w *kubeWorld) extension(t *testing.T) {
 const octoprintVolume = `{apiVersion: v1, kind: PersistentVolume, metadata: {name: octoprint},
  spec: {capacity: {storage: 2Gi}, accessModes: [ReadWriteOnce], hostPath: {path: /var/lib/octoprint, type: DirectoryOrCreate}}}`
 
-// octoprintByLimit is a patch with which OctoPrint asks by a limit instead of its claim.
+// octoprintByLimit is a JSON patch that makes OctoPrint request its device with a resource limit instead of a
+// claim.
 const octoprintByLimit = `[{"op": "remove", "path": "/spec/template/spec/resourceClaims"},
  {"op": "add", "path": "/spec/template/metadata/labels/asks", "value": "limit"},
  {"op": "replace", "path": "/spec/template/spec/containers/0/resources", "value": {"limits": {"serialspan.io/workshop-printer": "1"}}}]`
 
-// octoprint applies the manual's manifest before its printer was ever seen. The pod, with a stand-in
-// image, starts when the printer is plugged in, lives through outages, and ends when the printer is pulled.
-// In the second round it asks by a limit, which Kubernetes evicts by other code.
+// octoprint applies the manual's OctoPrint manifest, with a stand-in image, before the printer exists. The pod
+// must start when the printer is plugged in, survive outages, and be evicted when the printer is unplugged. The
+// second round uses a resource limit, because Kubernetes evicts such pods through a different code path.
 func (w *kubeWorld) octoprint(t *testing.T) {
 	w.AddPause("docker.io/octoprint/octoprint:1.11")
 	w.Apply(octoprintVolume)
@@ -100,8 +102,8 @@ func (w *kubeWorld) octoprint(t *testing.T) {
 	workshop.Stop()
 }
 
-// awayFor ends an outage when it has lasted so long, and when the controller has noticed it. It returns when
-// the device is ready again.
+// awayFor waits until the controller reports the device as not ready, and the outage has lasted for the given
+// minimum. It then calls end, and waits until the device is ready again.
 func (w *kubeWorld) awayFor(t *testing.T, least time.Duration, device string, end func()) {
 	t.Helper()
 	began := time.Now()

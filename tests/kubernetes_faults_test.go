@@ -14,8 +14,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// failover takes the power from the node of an application and of the controller. The next pod starts
-// elsewhere, and has the device although nobody said that the first one is gone.
+// failover powers off the node that runs both an application and the controller. A replacement pod must start on
+// the other node and get the device, although the first pod never released it.
 func (w *kubeWorld) failover(t *testing.T) {
 	const controlPlane = "node-role.kubernetes.io/control-plane:NoSchedule"
 	w.MustKubectl("cordon", "n1")
@@ -45,7 +45,7 @@ func (w *kubeWorld) failover(t *testing.T) {
 	w.MustKubectl("delete", "deployment", "--namespace=home", "furnace", "--cascade=foreground")
 }
 
-// waitController waits until the only pod of the controller is on that node.
+// waitController waits until the controller has exactly one pod, on the given node.
 func (w *kubeWorld) waitController(node string) {
 	w.t.Helper()
 	wait.Within(w.t, "the controller on "+node, kube.Limit, wait.Every(kube.Interval, func() error {
@@ -57,8 +57,9 @@ func (w *kubeWorld) waitController(node string) {
 	}))
 }
 
-// reinstall gives a machine a new identity under its old name. One command accepts its stick
-// for a pod on any node. Kubernetes does not allow the name of the device.
+// reinstall gives a host a new identity under its old name. After the kubectl command that the SerialDevice's
+// status suggests, a pod must be able to use the host's stick. The device's name contains a dot, so the controller
+// has to convert it for Kubernetes.
 func (w *kubeWorld) reinstall(t *testing.T) {
 	stick := lab.NewTTY(t)
 	old := w.joinAs("barn", lab.Device("barn.pump", stick.Path))
@@ -84,8 +85,8 @@ func (w *kubeWorld) reinstall(t *testing.T) {
 	again.Stop()
 }
 
-// older has the API server do without what version 1.35 did not have. The controller finds out,
-// and says to people what they can do there.
+// older makes the API server emulate Kubernetes 1.35. The controller must report in the Limits condition that
+// resource limits are unsupported, and clear that message when the emulation ends.
 func (w *kubeWorld) older(t *testing.T) {
 	says := func(want string) {
 		t.Helper()
@@ -100,22 +101,22 @@ func (w *kubeWorld) older(t *testing.T) {
 	}
 	w.StopAPI()
 	w.StartAPI("--emulated-version=1.35")
-	w.MustKubectl("delete", "deviceclasses", "--all") // in those that are there the API server leaves what it does not know
+	w.MustKubectl("delete", "deviceclasses", "--all") // the API server would keep the unsupported field in existing objects
 	says("Kubernetes before 1.36 does not support resource limits for devices")
 	w.StopAPI()
 	w.StartAPI()
 	says("")
 }
 
-// manyDevices is what a machine with more devices than a ResourceSlice may have brings.
+// manyDevices is more devices than fit in one ResourceSlice.
 const manyDevices = 200
 
-// many brings 200 devices at once, and uses some of them at the same time.
+// many publishes 200 devices at once, and uses four of them concurrently.
 func (w *kubeWorld) many(t *testing.T) {
 	w.useMany(t, w.bringMany(t), func() {})
 }
 
-// bringMany starts a machine with manyDevices, and returns when pods can get all of them.
+// bringMany starts an agent that publishes manyDevices devices, and waits until all of them are ready.
 func (w *kubeWorld) bringMany(t testing.TB) (sticks []*lab.TTY) {
 	var rules []lab.Settings
 	for i := range manyDevices {
@@ -147,7 +148,7 @@ func (w *kubeWorld) useMany(t testing.TB, sticks []*lab.TTY, meanwhile func()) {
 	const sessions = 4
 	var apps []net.Conn
 	began := time.Now()
-	for i := range sessions { // the last devices are in the last slice
+	for i := range sessions { // use the last devices, which are in the last ResourceSlice
 		apps = append(apps, w.open(fmt.Sprint("row-", i), "default", fmt.Sprintf("row-%03d", manyDevices-1-i), "kubernetes.io/hostname: n2"))
 		w.talk(apps[i], sticks[manyDevices-1-i])
 	}

@@ -11,7 +11,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// invalidInstall: a typo stops the first install, and Helm can remove the failed release.
+// invalidInstall checks that a typo in agent.config fails the first install, and that Helm can remove the failed
+// release.
 func (w *kubeWorld) invalidInstall(t *testing.T) {
 	w.wantConfigError(t, "publsh", "install", "--create-namespace", "--set=agent.config.devices.publsh=all")
 	if out, err := w.Helm("uninstall", "serialspan", "--namespace=serialspan", "--timeout="+kube.Limit.String()); err != nil {
@@ -19,8 +20,8 @@ func (w *kubeWorld) invalidInstall(t *testing.T) {
 	}
 }
 
-// missingImage: an install whose image cannot be pulled fails, and --no-hooks removes it. The second
-// attempt stays, for install to repair.
+// missingImage checks that an install fails if its image cannot be pulled, and that "helm uninstall --no-hooks"
+// removes it. It leaves a second failed release behind, which the next install must repair.
 func (w *kubeWorld) missingImage(t *testing.T) {
 	fail := func() {
 		t.Helper()
@@ -57,7 +58,8 @@ func (w *kubeWorld) cancelUninstall(t *testing.T) {
 	}
 }
 
-// invalidUpgrade: an invalid agent.config never reaches the agents, and the next valid one does.
+// invalidUpgrade checks that upgrades with an invalid agent.config leave the agents' ConfigMap unchanged, and that
+// the next valid upgrade updates it.
 func (w *kubeWorld) invalidUpgrade(t *testing.T) {
 	config := func() string {
 		return w.MustKubectl("get", "configmap", "serialspan", "--namespace=serialspan", "--output=jsonpath={.data}")
@@ -77,7 +79,8 @@ func (w *kubeWorld) invalidUpgrade(t *testing.T) {
 	}
 }
 
-// wantConfigError runs a Helm command that must fail, and reads the error as the manual describes.
+// wantConfigError runs a Helm command that must fail. The log of the config-check Job, where the manual tells
+// users to look, must contain want.
 func (w *kubeWorld) wantConfigError(t *testing.T, want, verb string, flags ...string) {
 	t.Helper()
 	out, err := w.Helm(append([]string{verb, "serialspan", kubeChart, "--plain-http", "--namespace=serialspan"}, flags...)...)
@@ -90,8 +93,8 @@ func (w *kubeWorld) wantConfigError(t *testing.T, want, verb string, flags ...st
 	}
 }
 
-// localProgram: while a program on the stick's host holds the port, the SerialDevice and the pod's events
-// say so. The pod gets the device when that program ends.
+// localProgram locks a port on the stick's host, as a local program would. The SerialDevice and the pod's events
+// must report that, and the pod must get the device once the port is closed.
 func (w *kubeWorld) localProgram(t *testing.T) {
 	waitFree := func(reason string) {
 		t.Helper()
@@ -108,7 +111,7 @@ func (w *kubeWorld) localProgram(t *testing.T) {
 	waitFree("LocalProgram")
 	w.Apply(fmt.Sprintf(kubeApp, "ups", "default", "garage-ups", ""))
 	w.waits(t, "ups", "default", "serial device garage-ups: a program on host garage holds the port")
-	waitFree("LocalProgram") // the pod's claim must not hide it
+	waitFree("LocalProgram") // the pod's claim must not change the reason
 
 	_ = program.Close()
 	waitFree("InUse")
@@ -119,7 +122,7 @@ func (w *kubeWorld) localProgram(t *testing.T) {
 	w.garage.MustRun("unpublish", "garage-ups")
 }
 
-// rename: a device stays restricted to its namespaces under a new name.
+// rename checks that a renamed device stays restricted to the same namespaces.
 func (w *kubeWorld) rename(t *testing.T) {
 	w.garage.MustRun("publish", lab.NewTTY(t).Path, "--name", "garage-lock")
 	w.waitReady("garage-lock")
@@ -129,7 +132,7 @@ func (w *kubeWorld) rename(t *testing.T) {
 
 	w.garage.MustRun("publish", "garage-lock", "--name", "front-door")
 	w.waitReady("front-door")
-	// Generation 1 means that the object never existed without the list.
+	// Generation 1 proves that the object was created with the restriction already in place.
 	if have := w.MustKubectl("get", "serialdevice", "front-door", "--output=jsonpath={.metadata.generation} {.spec.namespaces[*]}"); have != "1 home" {
 		t.Errorf("generation and namespaces of the renamed device are %q, want 1 and home", have)
 	}

@@ -12,7 +12,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// settings: the API server refuses settings that cannot work, and the Service of a bus speaks Modbus TCP.
+// settings checks that the API server rejects invalid SerialDevice settings, and that the Service of a Modbus
+// device speaks Modbus TCP.
 func (w *kubeWorld) settings(t *testing.T) {
 	w.garage.MustRun("publish", "modbus://"+startModbusServer(t, w.garage.Host(), 1502), "--name", "inverter")
 	w.waitReady("inverter")
@@ -33,7 +34,7 @@ func (w *kubeWorld) settings(t *testing.T) {
 	}
 	w.Apply(strings.NewReplacer("caller", "master", "attic-meter.serialspan:6638", "inverter.serialspan:502").Replace(fmt.Sprintf(kubeCaller, "home")))
 	w.WaitFor("the master", "rollout", "status", "--namespace=home", "deployment/master", "--timeout=5s")
-	wait.Within(t, "an answer by Modbus TCP", kube.Limit, wait.Every(kube.Interval, func() error { // rules for a new Service take a moment
+	wait.Within(t, "an answer by Modbus TCP", kube.Limit, wait.Every(kube.Interval, func() error { // a new Service is not reachable immediately
 		conn := w.connect("master", "home")
 		defer func() { _ = conn.Close() }()
 		master := lab.ModbusMaster{Conn: conn.(*net.TCPConn), TCP: true, Timeout: 4 * time.Second}

@@ -20,9 +20,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// kubeApp is an application as people write it: one line for its device, and no privilege.
-// It passes the device on to port 7000 of its pod, where the test speaks with it. /usr is
-// the node's Debian.
+// kubeApp is the manifest of a typical unprivileged application, which requests its device with a resource limit.
+// It forwards the device to port 7000 of the pod, using socat from the node's /usr. The format arguments are the
+// name, namespace, device and node selector.
 const kubeApp = `apiVersion: apps/v1
 kind: Deployment
 metadata: {name: %[1]s, namespace: %[2]s}
@@ -45,18 +45,19 @@ spec:
       volumes: [{name: usr, hostPath: {path: /usr}}]
 `
 
-// kubeWorld is a Kubernetes with the chart, and a machine outside of it.
+// kubeWorld is a Kubernetes cluster for testing the chart, together with hosts outside the cluster.
 type kubeWorld struct {
 	*kube.Cluster
 	t       testing.TB
 	network *lab.Network
 	n1      *debian.Machine
-	modules string     // of tests/clients
-	garage  *lab.Agent // outside
+	modules string     // the node_modules directory for tests/clients
+	garage  *lab.Agent // an agent outside Kubernetes
 	sticks  map[string]*lab.TTY
 }
 
-// newKubeWorld starts a Kubernetes whose nodes find the release in a registry. The chart is not installed yet.
+// newKubeWorld starts a cluster with two nodes, and pushes the release to local registries. It does not install
+// the chart.
 func newKubeWorld(t testing.TB) *kubeWorld {
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm")
@@ -76,7 +77,8 @@ func newKubeWorld(t testing.TB) *kubeWorld {
 
 var kubeSteps = flag.String("kube-steps", "", "run only the steps of TestKubernetes that match this `regexp`, after the installation")
 
-// TestKubernetes installs the chart as people do, and goes through what happens to it.
+// TestKubernetes installs the chart with Helm, and then runs a series of scenarios against it, such as upgrades,
+// access control, node failure and uninstallation.
 func TestKubernetes(t *testing.T) {
 	t.Parallel()
 	selected, err := regexp.Compile(*kubeSteps)
@@ -84,13 +86,13 @@ func TestKubernetes(t *testing.T) {
 		t.Fatalf("-kube-steps: %v", err)
 	}
 	w := newKubeWorld(t)
-	defer w.explain() // while the API server runs
+	defer w.explain() // deferred, because it needs the API server, which a cleanup stops
 
 	w.invalidInstall(t)
 	w.missingImage(t)
 	w.firstHour()
 	w.joinGarage()
-	for _, step := range []struct { // no subtests: each stands on the one before
+	for _, step := range []struct { // not subtests, because later steps depend on earlier ones
 		name string
 		do   func(*testing.T)
 	}{
@@ -111,12 +113,12 @@ func TestKubernetes(t *testing.T) {
 	}
 }
 
-// kubeRegistry is where the nodes find the image, and Helm the chart.
+// kubeRegistry is the address of the registry that serves the image and the chart.
 const kubeRegistry = "127.0.0.1:5000"
 
 const kubeChart = "oci://" + kubeRegistry + "/charts/serialspan"
 
-// pushRelease gives each host of the cluster a registry on its loopback, and pushes the release there.
+// pushRelease starts a registry on the loopback interface of each cluster host, and pushes the release to it.
 func (w *kubeWorld) pushRelease() {
 	w.t.Helper()
 	dist := w.t.TempDir()
@@ -142,7 +144,7 @@ func (w *kubeWorld) pushRelease() {
 	}
 }
 
-// explain says how everything is, if the test has failed.
+// explain logs the cluster's objects and the output of the chart's pods if the test has failed.
 func (w *kubeWorld) explain() {
 	if !w.t.Failed() {
 		return
@@ -156,7 +158,8 @@ func (w *kubeWorld) explain() {
 	}
 }
 
-// firstHour goes from nothing to the first byte in a pod.
+// firstHour installs the chart, and checks that a pod can use a device on another node. It logs the elapsed time
+// after each step.
 func (w *kubeWorld) firstHour() {
 	began := time.Now()
 	say := func(what string) { w.t.Logf("%5.1f s  %s", time.Since(began).Seconds(), what) }
@@ -180,7 +183,7 @@ func (w *kubeWorld) install() {
 	}
 }
 
-// waitReady waits until pods can get a device. After a timeout, the error has the device's status.
+// waitReady waits until a SerialDevice is Ready. On a timeout, the error includes the device's status.
 func (w *kubeWorld) waitReady(device string) {
 	w.t.Helper()
 	wait.Within(w.t, device+" to be ready", kube.Limit, wait.Every(kube.Interval, func() error {
@@ -193,13 +196,13 @@ func (w *kubeWorld) waitReady(device string) {
 	}))
 }
 
-// joinGarage lets a machine outside of the cluster in.
+// joinGarage starts the garage agent outside Kubernetes, and waits until its device is ready.
 func (w *kubeWorld) joinGarage() {
 	w.garage = w.joinAs("garage", lab.Device("garage-zwave", w.sticks["garage-zwave"].Path))
 	w.waitReady("garage-zwave")
 }
 
-// joinAs starts an agent on a machine outside of the cluster.
+// joinAs starts an agent on the named host outside Kubernetes. The agent joins through n1.
 func (w *kubeWorld) joinAs(name string, devices lab.Settings) *lab.Agent {
 	w.t.Helper()
 	return lab.StartAgent(w.t, w.network.Host(name), name, w.secretFile(), lab.Settings{
@@ -207,7 +210,7 @@ func (w *kubeWorld) joinAs(name string, devices lab.Settings) *lab.Agent {
 	})
 }
 
-// secretFile returns a file with the secret that new nodes get now.
+// secretFile copies the current cluster secret from the Kubernetes Secret to a file, and returns the file's path.
 func (w *kubeWorld) secretFile() string {
 	w.t.Helper()
 	text, err := base64.StdEncoding.DecodeString(w.secret())
@@ -226,7 +229,7 @@ func (w *kubeWorld) secret() string {
 	return w.MustKubectl("get", "secret", "--namespace=serialspan", "serialspan", "--output=jsonpath={.data.secret}")
 }
 
-// renewSecret makes a new cluster secret, outside, and waits until new nodes get it.
+// renewSecret rotates the cluster secret on the garage host, and waits until the Kubernetes Secret is updated.
 func (w *kubeWorld) renewSecret() {
 	was := w.secret()
 	w.garage.MustRun("secret", "rotate")
@@ -262,16 +265,16 @@ func (w *kubeWorld) connect(name, namespace string) (conn net.Conn) {
 	return conn
 }
 
-// talk sends a word each way.
+// talk waits until data flows in both directions between app and stick, and then discards any leftover bytes.
 func (w *kubeWorld) talk(app net.Conn, stick *lab.TTY) {
 	w.t.Helper()
-	wait.Within(w.t, "a word each way", kube.Limit, func() error { return sayBothWays(app, stick) }) // what is said before the session is nobody's
+	wait.Within(w.t, "a word each way", kube.Limit, func() error { return sayBothWays(app, stick) }) // retry, because bytes sent before the session starts are dropped
 	if err := catchUp(app, stick); err != nil {
 		w.t.Fatalf("a last word each way: %v", err)
 	}
 }
 
-// catchUp reads the words that were only late, up to a last one that it sends each way.
+// catchUp discards delayed bytes: it sends a marker in each direction, and reads until the marker arrives.
 func catchUp(app net.Conn, stick *lab.TTY) error {
 	late := time.Now().Add(kube.Limit)
 	_, _ = app.SetDeadline(late), stick.SetDeadline(late)
@@ -289,7 +292,7 @@ func catchUp(app net.Conn, stick *lab.TTY) error {
 	return nil
 }
 
-// sayBothWays sends a word each way, once.
+// sayBothWays sends and reads one byte in each direction, with a total timeout of 1 s.
 func sayBothWays(app net.Conn, stick *lab.TTY) error {
 	late := time.Now().Add(time.Second)
 	_, _ = app.SetDeadline(late), stick.SetDeadline(late)
@@ -305,8 +308,8 @@ func sayBothWays(app net.Conn, stick *lab.TTY) error {
 	return nil
 }
 
-// updates replaces one part after the other while an application uses a device of a machine
-// outside of the cluster. Then it does so where the device is.
+// updates restarts each of the chart's components and rotates the secret, while an application uses a device
+// outside Kubernetes. No data may be lost. It then tests an upgrade of the agent that owns a device.
 func (w *kubeWorld) updates(t *testing.T) {
 	w.unharmed(t, "zwave", "garage-zwave", []kubeChange{
 		{"update of the plugin", w.restart("daemonset/plugin")},
@@ -320,11 +323,12 @@ func (w *kubeWorld) updates(t *testing.T) {
 	w.upgradeAtDevice(t)
 }
 
-// upgradeAtDevice has Helm replace the plugins and the agents at once, also the agent with the stick. The
-// controller stays, so that it sees all of that. The pod lives on, although its device has evict.
+// upgradeAtDevice runs a Helm upgrade that replaces all plugins and agents, including the device's owner. The
+// controller keeps running, so it sees the outage. The application's pod must survive, although the device has
+// evict set.
 func (w *kubeWorld) upgradeAtDevice(t *testing.T) {
 	w.MustKubectl("patch", "serialdevice", "attic-meter", "--type=merge", `--patch={"spec": {"evict": true}}`)
-	// Nobody can say what of the last second has reached the device: that is a gap.
+	// Data in flight may be lost when the owner restarts, so check only for duplication and reordering.
 	there, back := w.during(t, "meter", "attic-meter", []kubeChange{{"upgrade of the plugins and of the agent at the device", func() {
 		isSame := w.samePod("default", "meter")
 		w.upgrade("--set=agent.resources.requests.cpu=11m,plugin.resources.requests.cpu=6m")
@@ -338,7 +342,7 @@ func (w *kubeWorld) upgradeAtDevice(t *testing.T) {
 	w.MustKubectl("patch", "serialdevice", "attic-meter", "--type=merge", `--patch={"spec": {"evict": false}}`)
 }
 
-// upgrade changes values of the chart, and returns when all its pods are replaced.
+// upgrade runs "helm upgrade" with the given --set flag, and waits for the rollouts to finish.
 func (w *kubeWorld) upgrade(set string) {
 	w.t.Helper()
 	if out, err := w.Helm("upgrade", "serialspan", kubeChart, "--plain-http", "--namespace=serialspan", "--reuse-values", set); err != nil {
@@ -349,8 +353,8 @@ func (w *kubeWorld) upgrade(set string) {
 	}
 }
 
-// samePod notes the pod of an application. The function that it returns ends the test if that pod
-// has ended since, or is ending.
+// samePod records an application's current pod. The returned function fails the test if that pod has since
+// stopped, been replaced or started terminating.
 func (w *kubeWorld) samePod(namespace, name string) (check func(after string)) {
 	pods := func() string {
 		return w.MustKubectl("get", "pods", "--namespace="+namespace, "--selector=app="+name,
@@ -366,7 +370,7 @@ func (w *kubeWorld) samePod(namespace, name string) (check func(after string)) {
 	}
 }
 
-// outage takes the API server away while an application uses a device.
+// outage stops the API server for 20 s while an application uses a device. No data may be lost.
 func (w *kubeWorld) outage(t *testing.T) {
 	w.unharmed(t, "zwave", "garage-zwave", []kubeChange{{"API server away for 20 s", func() {
 		w.StopAPI()
@@ -375,7 +379,8 @@ func (w *kubeWorld) outage(t *testing.T) {
 	}}})
 }
 
-// unharmed is during for changes that may not cost a byte.
+// unharmed applies the changes while an application uses the device, and checks that no data is lost, duplicated,
+// reordered or corrupted.
 func (w *kubeWorld) unharmed(t *testing.T, name, device string, changes []kubeChange) {
 	t.Helper()
 	there, back := w.during(t, name, device, changes)
@@ -386,13 +391,13 @@ func (w *kubeWorld) unharmed(t *testing.T, name, device string, changes []kubeCh
 	}
 }
 
-// kubeChange is something that happens while an application runs.
+// kubeChange is a named disruption to apply while an application is running.
 type kubeChange struct {
 	what string
 	do   func()
 }
 
-// restart returns what replaces all pods of a kind, as an update does.
+// restart returns a function that replaces all pods of a workload, as an upgrade would.
 func (w *kubeWorld) restart(what string) func() {
 	return func() {
 		w.MustKubectl("rollout", "restart", "--namespace=serialspan", what)
@@ -400,8 +405,8 @@ func (w *kubeWorld) restart(what string) func() {
 	}
 }
 
-// during starts an application on n2 and makes the changes while it uses the device without
-// a pause. Its terminal stays open.
+// during starts an application on n2, and applies the changes while data flows continuously through its open PTY.
+// It returns the traffic statistics for each direction.
 func (w *kubeWorld) during(t *testing.T, name, device string, changes []kubeChange) (there, back *numbers) {
 	t.Helper()
 	app, stick := w.open(name, "default", device, "kubernetes.io/hostname: n2"), w.sticks[device]
@@ -418,8 +423,8 @@ func (w *kubeWorld) during(t *testing.T, name, device string, changes []kubeChan
 	return there, back
 }
 
-// whoMay: one pod has a device, the next waits. Of a namespace that the device is not for,
-// none has it.
+// whoMay checks that only one pod at a time gets a device, and that pods outside the device's spec.namespaces do
+// not get it.
 func (w *kubeWorld) whoMay(t *testing.T) {
 	w.Apply(fmt.Sprintf(kubeApp, "second", "default", "garage-zwave", ""))
 	w.waits(t, "second", "default", "cannot allocate all claims")
@@ -440,7 +445,7 @@ func (w *kubeWorld) whoMay(t *testing.T) {
 	t.Log(w.MustKubectl("describe", "serialdevice", "garage-zwave"))
 }
 
-// badName: the API server refuses a SerialDevice whose name no ResourceSlice can have.
+// badName checks that the API server rejects a SerialDevice whose name would be invalid in a ResourceSlice.
 func (w *kubeWorld) badName(t *testing.T) {
 	for _, name := range []string{"garage.zwave", strings.Repeat("x", 64)} {
 		out, err := w.Kubectl("create", "--filename="+lab.WriteTemp(t, "{apiVersion: serialspan.io/v1alpha1, kind: SerialDevice, metadata: {name: "+name+"}}"))
@@ -450,8 +455,8 @@ func (w *kubeWorld) badName(t *testing.T) {
 	}
 }
 
-// userNamespace gives a device to a pod with hostUsers: false. The IDs of the node's /usr cannot be
-// mapped, so the pod gets a copy of socat and its libraries.
+// userNamespace checks that a pod with hostUsers: false can use a device. The node's /usr does not support
+// ID-mapped mounts, so the pod gets a copy of socat and its libraries.
 func (w *kubeWorld) userNamespace(t *testing.T) {
 	const copies = "/var/lib/docker/socat"
 	w.n1.MustRun("sh", "-ec", `mkdir $0; cp --parents --dereference /usr/bin/socat $(ldd /usr/bin/socat | grep -o '/[^ ]*' | sed 's,^/lib,/usr/lib,') $0`, copies)
@@ -468,7 +473,7 @@ func (w *kubeWorld) userNamespace(t *testing.T) {
 	w.MustKubectl("delete", "deployment", "mapped")
 }
 
-// kubeShared are two pods that name the same claim.
+// kubeShared is a manifest with two pods that refer to the same ResourceClaim.
 const kubeShared = `apiVersion: resource.k8s.io/v1
 kind: ResourceClaim
 metadata: {name: shared, namespace: home}
@@ -488,7 +493,7 @@ spec:
       containers: [{name: app, image: tests/pause:1, resources: {claims: [{name: stick}]}}]
 `
 
-// share: a claim that two pods name serves one of them.
+// share checks that only one of two pods with the same claim runs, and that the other reports why it is pending.
 func (w *kubeWorld) share(t *testing.T) {
 	w.Apply(kubeShared)
 	w.waits(t, "sharing", "home", "a serial device serves one pod at a time; give each pod its own claim with resourceClaimTemplateName")
@@ -502,7 +507,7 @@ func (w *kubeWorld) share(t *testing.T) {
 	w.MustKubectl("delete", "--namespace=home", "deployment/sharing", "resourceclaim/shared")
 }
 
-// waits wants a pod to wait, and its description to say why.
+// waits polls "kubectl describe pod" until it shows the given reason why the application's pod is pending.
 func (w *kubeWorld) waits(t *testing.T, name, namespace, why string) {
 	t.Helper()
 	wait.Within(t, name+" to wait", kube.Limit, wait.Every(kube.Interval, func() error {
@@ -514,7 +519,7 @@ func (w *kubeWorld) waits(t *testing.T, name, namespace, why string) {
 	}))
 }
 
-// kubeCaller is an application that reaches its device by TCP: it passes port 7000 on.
+// kubeCaller is the manifest of an application that forwards its port 7000 to the TCP Service of a device.
 const kubeCaller = `apiVersion: apps/v1
 kind: Deployment
 metadata: {name: caller, namespace: %s}
@@ -533,7 +538,8 @@ spec:
       volumes: [{name: usr, hostPath: {path: /usr}}]
 `
 
-// byTCP serves a device to the pods of one namespace, and to no others.
+// byTCP checks that a device's Service requires spec.namespaces, and that only pods in those namespaces can
+// connect to it.
 func (w *kubeWorld) byTCP(t *testing.T) {
 	w.MustKubectl("patch", "serialdevice", "attic-meter", "--type=merge", `--patch={"spec": {"service": true}}`)
 	w.WaitFor("a refusal to serve everybody", "wait", "--for=condition=Served=false", "serialdevice/attic-meter", "--timeout=1s")
@@ -543,7 +549,7 @@ func (w *kubeWorld) byTCP(t *testing.T) {
 		w.Apply(fmt.Sprintf(kubeCaller, namespace))
 		w.WaitFor("the caller", "rollout", "status", "--namespace="+namespace, "deployment/caller", "--timeout=5s")
 	}
-	wait.Within(t, "a word each way by TCP", kube.Limit, wait.Every(kube.Interval, func() error { // rules for a new Service take a moment
+	wait.Within(t, "a word each way by TCP", kube.Limit, wait.Every(kube.Interval, func() error { // a new Service is not reachable immediately
 		app := w.connect("caller", "home")
 		defer func() { _ = app.Close() }()
 		return sayBothWays(app, w.sticks["attic-meter"])
@@ -559,8 +565,8 @@ func (w *kubeWorld) byTCP(t *testing.T) {
 	w.MustKubectl("patch", "serialdevice", "attic-meter", "--type=merge", `--patch={"spec": {"service": false}}`)
 }
 
-// uninstall stops while a pod has a device, and then leaves nothing. A new installation goes
-// on with the same mesh.
+// uninstall checks that "helm uninstall" fails while a pod uses a device, and otherwise removes all of
+// SerialSpan's objects. A new installation must then rejoin the same mesh.
 func (w *kubeWorld) uninstall(t *testing.T) {
 	args := []string{"uninstall", "serialspan", "--namespace=serialspan", "--timeout=" + kube.Limit.String()}
 	out, err := w.Helm(args...)
@@ -577,7 +583,7 @@ func (w *kubeWorld) uninstall(t *testing.T) {
 		for _, kind := range strings.Fields(w.MustKubectl("api-resources", "--verbs=list", "--output=name")) {
 			out, err := w.Kubectl("get", kind, "--all-namespaces", "--output=name", "--ignore-not-found")
 			if err != nil {
-				continue // a kind that cannot be listed, or has just gone
+				continue // this kind cannot be listed, or was just deleted
 			}
 			for name := range strings.Lines(out) {
 				if strings.Contains(name, "serialspan") && !strings.HasPrefix(name, "namespace/") && !strings.HasPrefix(name, "event") {

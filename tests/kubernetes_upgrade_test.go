@@ -9,16 +9,16 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// TestHelmUpgrade upgrades from the chart of 0.7.0 in three ways, and goes back in between, while a pod uses a
-// device outside the cluster. Each "helm upgrade --wait" must succeed, and the pod must lose neither its PTY nor
-// a byte. Both charts run this tree's image.
+// TestHelmUpgrade upgrades from the 0.7.0 chart in three ways, with downgrades in between, while a pod uses a
+// device outside the cluster. Each "helm upgrade --wait" must succeed, and the pod must keep its PTY and lose no
+// data. Both charts run the image built from this tree.
 //
 // The test is not parallel, because its nodes would share their cgroups with those of TestKubernetes.
 func TestHelmUpgrade(t *testing.T) {
 	lab.NeedRoot(t)
-	oldChart := releasedChart(t, release070) // the last without the recommended labels and the probe
+	oldChart := releasedChart(t, release070) // the last release without the recommended labels and the readiness probe
 	w := newKubeWorld(t)
-	defer w.explain() // while the API server runs
+	defer w.explain() // deferred, because it needs the API server, which a cleanup stops
 
 	installOld := func() {
 		w.upgradeAndWait(oldChart, "--install", "--create-namespace", "--reset-values",
@@ -64,8 +64,8 @@ func (w *kubeWorld) upgradeAndWait(chart string, flags ...string) {
 	}
 }
 
-// wantLabelledAgents checks the agents that have the recommended labels. For each, want has the program of its
-// probe and its readiness, as PROGRAM:READY.
+// wantLabelledAgents checks the agent pods that have the recommended labels. want lists each pod's probe program
+// and readiness, as PROGRAM:READY.
 func (w *kubeWorld) wantLabelledAgents(want string) {
 	w.t.Helper()
 	got := w.MustKubectl("get", "pods", "--namespace=serialspan", "--selector=app.kubernetes.io/name=serialspan,app.kubernetes.io/component=agent",

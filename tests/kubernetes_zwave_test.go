@@ -10,7 +10,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/vm"
 )
 
-// kubeDriver is zwave_driver.cjs in a pod. /opt has what it needs.
+// kubeDriver is a Deployment that runs zwave_driver.cjs. The script and its modules come from the node's /opt.
 const kubeDriver = `apiVersion: apps/v1
 kind: Deployment
 metadata: {name: driver}
@@ -34,8 +34,8 @@ spec:
       volumes: [{name: usr, hostPath: {path: /usr}}, {name: opt, hostPath: {path: /opt}}, {name: tmp, emptyDir: {}}]
 `
 
-// zwave has Z-Wave JS in a pod use a USB stick of a machine outside of the cluster, which
-// then moves to another machine.
+// zwave runs Z-Wave JS in a pod, with a USB stick on a host outside Kubernetes, and then moves the stick to
+// another host. Writes must resume without a restart of the pod.
 func (w *kubeWorld) zwave(t *testing.T) {
 	stick := usbip.New(usbip.Config{VID: 0x0658, PID: 0x0200, Serial: "HOUSE1"})
 	t.Cleanup(func() { _ = stick.Close() })
@@ -81,7 +81,7 @@ func (w *kubeWorld) zwave(t *testing.T) {
 	w.MustKubectl("delete", "deployment", "driver", "--wait", "--cascade=foreground")
 }
 
-// follow returns a driver that runs in a pod.
+// follow returns a zwaveDriver that reads its output from the pod's log.
 func (w *kubeWorld) follow(t *testing.T, pod string) *zwaveDriver {
 	t.Helper()
 	d := &zwaveDriver{output: &lab.Buffer{}, done: make(chan error, 1)}

@@ -27,7 +27,8 @@ func chartCopy(t *testing.T) string {
 	return dir
 }
 
-// chartInCluster returns a copy of the chart whose lookups find a cluster, with the nodes in global.items.
+// chartInCluster returns a copy of the chart that renders as if Helm were connected to a cluster. Its lookup calls
+// are stubbed, and take the nodes from the value global.items.
 func chartInCluster(t *testing.T) string {
 	t.Helper()
 	chart := chartCopy(t)
@@ -52,8 +53,8 @@ func chartObjects(t *testing.T, chart string, args ...string) string {
 	return string(out)
 }
 
-// TestChartReusedValues: helm upgrade --reuse-values renders today's templates with the values.yaml of the
-// installed release. That gives the same objects as today's values.yaml.
+// TestChartReusedValues renders the current templates with each release's values.yaml, as "helm upgrade
+// --reuse-values" does. The output must be the same as with the current values.yaml.
 func TestChartReusedValues(t *testing.T) {
 	t.Parallel()
 	today := chartCopy(t)
@@ -78,8 +79,9 @@ func TestChartReusedValues(t *testing.T) {
 	})
 }
 
-// TestChartCapabilities: with each Helm the chart is complete, or says why not. The copy takes what Helm
-// knows of the cluster from its values.
+// TestChartCapabilities renders the chart for various versions of Helm and Kubernetes. It must include the plugin
+// and the admission policy, or mark the plugin as absent, or fail and ask for --kube-version. The test stubs
+// .Capabilities with values.
 func TestChartCapabilities(t *testing.T) {
 	t.Parallel()
 	chart := chartCopy(t)
@@ -93,7 +95,7 @@ func TestChartCapabilities(t *testing.T) {
 	const complete, partial, refused = "complete", "partial", "refused"
 	const cluster, claims = "apps/v1,apps/v1/Deployment", ",resource.k8s.io/v1"
 	for _, test := range []struct{ helm, kubernetes, apis, want string }{
-		{"v3.18.5", "v1.33.0", "apps/v1", refused}, // no version was given
+		{"v3.18.5", "v1.33.0", "apps/v1", refused}, // Helm's default without --kube-version
 		{"v3.16.4+g7877b45", "v1.31.0", "apps/v1", refused},
 		{"v3.18.5", "v1.36.0", "apps/v1", complete},
 		{"v3.18.5", "v1.33.1", "apps/v1", partial},
@@ -102,7 +104,7 @@ func TestChartCapabilities(t *testing.T) {
 		{"v4.2.0", "v1.33.0", "apps/v1" + claims, partial},
 		{"v3.18.5", "v1.33.0", cluster, partial},
 		{"v3.18.5", "v1.36.2", cluster + claims, complete},
-		{"v3.18.5", "v1.34.1", cluster, partial}, // the API is turned off
+		{"v3.18.5", "v1.34.1", cluster, partial}, // the resource.k8s.io API is disabled
 	} {
 		out, err := exec.Command("helm", "template", "serialspan", chart, "--set", "global.HelmVersion.Version="+test.helm+
 			",global.KubeVersion.Version="+test.kubernetes+",global.APIVersions={"+test.apis+"}").CombinedOutput()
@@ -118,7 +120,8 @@ func TestChartCapabilities(t *testing.T) {
 	}
 }
 
-// TestChartUninstallHook: Argo CD, which runs helm template, gets no pre-delete hook.
+// TestChartUninstallHook checks that the chart has a pre-delete hook only when Helm is connected to a cluster.
+// Argo CD, which runs "helm template", must not get the hook.
 func TestChartUninstallHook(t *testing.T) {
 	t.Parallel()
 	if strings.Contains(chartObjects(t, chartCopy(t)), "pre-delete") {
@@ -129,8 +132,8 @@ func TestChartUninstallHook(t *testing.T) {
 	}
 }
 
-// TestChartTolerations: the scheduler puts the controller and the Jobs on a control plane, and on a node with a
-// taint that the values name. It puts none on a node that is dead or drained.
+// TestChartTolerations checks that the controller and the Jobs tolerate control plane taints, and taints named in
+// the values. They must never tolerate the NoSchedule taints of a failed or drained node.
 func TestChartTolerations(t *testing.T) {
 	t.Parallel()
 	type toleration struct{ Key, Effect string }
@@ -171,8 +174,8 @@ func TestChartTolerations(t *testing.T) {
 	}
 }
 
-// TestChartOwnTaints: the controller and the Jobs can run if all nodes of nodeSelector have a taint that the
-// values do not name. The copy takes the nodes from its values.
+// TestChartOwnTaints checks that the controller and the Jobs tolerate a custom taint automatically if all nodes
+// that match nodeSelector have it. The taints of drained or failed nodes must not be tolerated.
 func TestChartOwnTaints(t *testing.T) {
 	t.Parallel()
 	chart := chartInCluster(t)
@@ -195,8 +198,9 @@ func TestChartOwnTaints(t *testing.T) {
 	}
 }
 
-// TestChartSlips: "config:" with nothing below it is no configuration. A misspelt sectionName is refused, since
-// the API server may drop it, and then the route is on all listeners of the Gateway.
+// TestChartSlips covers two likely mistakes in the values. An empty "config:" must behave like the default. A
+// misspelt sectionName must be rejected, because the API server may drop the field, which would attach the route
+// to all of the Gateway's listeners.
 func TestChartSlips(t *testing.T) {
 	t.Parallel()
 	chart := chartCopy(t)
@@ -210,7 +214,8 @@ func TestChartSlips(t *testing.T) {
 	}
 }
 
-// TestChartLeave: agents leave their cluster only for a Secret that a person has named. The controller never creates that one.
+// TestChartLeave checks that agents may leave their cluster only if agent.secretName is set. That Secret must be
+// marked as external, so that the controller never creates it.
 func TestChartLeave(t *testing.T) {
 	t.Parallel()
 	chart := chartCopy(t)
@@ -225,7 +230,8 @@ func TestChartLeave(t *testing.T) {
 	}
 }
 
-// TestChartAdminToken: the agents get the admin token only on request, and it does not expose their HTTP port.
+// TestChartAdminToken checks that the agents get the admin token only if webAdmin.secretName is set, and that
+// setting it does not expose their HTTP port.
 func TestChartAdminToken(t *testing.T) {
 	t.Parallel()
 	chart := chartCopy(t)

@@ -10,10 +10,11 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// someConfig is a flag of Helm with which the chart has the Job config-check.
+// someConfig is a Helm flag that sets agent.config, so that the chart includes the config-check Job.
 const someConfig = "--set=agent.config.log.level=debug"
 
-// TestChartConfigCheck: the Job carries exactly the agents' configuration, and its command finds the errors in it.
+// TestChartConfigCheck checks that the config-check Job gets the same configuration as the agents, and that its
+// command reports the errors in that configuration.
 func TestChartConfigCheck(t *testing.T) {
 	t.Parallel()
 	chart := chartCopy(t)
@@ -62,8 +63,8 @@ func TestChartConfigCheck(t *testing.T) {
 	}
 }
 
-// TestChartConfigCheckOmitted: the chart omits the Job if it is not wanted, or could fail for valid values.
-// In the second case the notes have a warning.
+// TestChartConfigCheckOmitted checks that the chart omits the config-check Job if it is disabled or unnecessary,
+// or if it could fail on valid values. In the last case, the notes must contain a warning.
 func TestChartConfigCheckOmitted(t *testing.T) {
 	t.Parallel()
 	chart := chartWithNotes(t)

@@ -16,7 +16,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// allObjects is a flag of Helm that enables each optional object of the chart.
+// allObjects is a Helm flag that enables all of the chart's optional objects.
 const allObjects = someConfig + ",service.enabled=true,metrics.secretName=token,metrics.podMonitor=true," +
 	"websocket.node=cloud,websocket.host=hub.example.net,websocket.httpRoute.parentRefs[0].name=external"
 
@@ -78,7 +78,7 @@ func TestChartLabels(t *testing.T) {
 	for name, object := range objects {
 		labels := object.Metadata.Labels
 		want := map[string]string{"app.kubernetes.io/name": "serialspan", "app.kubernetes.io/instance": "serialspan"}
-		want["app.kubernetes.io/component"] = labels["app.kubernetes.io/component"] // any, but the same for the pods
+		want["app.kubernetes.io/component"] = labels["app.kubernetes.io/component"] // any value, but the pods must have the same one
 		if pod := object.Spec.Template; pod != nil {
 			wantLabels(t, "the pods of "+name, pod.Metadata.Labels, want)
 		}

@@ -11,7 +11,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// TestChartModes: the agent gets the mode that the values spell, although Helm reads 0660 as 432.
+// TestChartModes checks that file modes reach the agent as written in the values, although Helm parses 0660 as the
+// number 432.
 func TestChartModes(t *testing.T) {
 	t.Parallel()
 	chart := chartCopy(t)
@@ -36,6 +37,8 @@ func TestChartModes(t *testing.T) {
 	}
 }
 
+// TestChartNotesNumericIDs checks that the chart's notes warn about unquoted USB IDs and serial numbers that Helm
+// has parsed as numbers.
 func TestChartNotesNumericIDs(t *testing.T) {
 	t.Parallel()
 	chart := chartWithNotes(t)

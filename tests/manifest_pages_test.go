@@ -40,8 +40,8 @@ type gitOpsObject struct {
 	}
 }
 
-// TestManifestOfGitOps renders the chart with the values of the manual's HelmRelease and Application. The agents
-// take their configuration, and read the Secret that the ExternalSecret makes.
+// TestManifestOfGitOps renders the chart with the values from the manual's Flux and Argo CD examples. The values
+// must be valid, and the agents must read the Secret that the ExternalSecret creates.
 func TestManifestOfGitOps(t *testing.T) {
 	t.Parallel()
 	lab.NeedTools(t, "helm")
@@ -104,7 +104,8 @@ func chartWithNotes(t *testing.T) string {
 	return chart
 }
 
-// TestChartNotesByVersion: the notes recommend only what works on the cluster's version.
+// TestChartNotesByVersion checks that the chart's notes recommend only the way of requesting a device that suits
+// the Kubernetes version.
 func TestChartNotesByVersion(t *testing.T) {
 	t.Parallel()
 	chart := chartWithNotes(t)
@@ -119,7 +120,8 @@ func TestChartNotesByVersion(t *testing.T) {
 	}
 }
 
-// TestManifestNotesRecommendStandby: the chart's notes name each gateway that all nodes would dial.
+// TestManifestNotesRecommendStandby checks that the chart's notes recommend standby for each gateway that the
+// agents of all nodes would connect to.
 func TestManifestNotesRecommendStandby(t *testing.T) {
 	t.Parallel()
 	chart := chartWithNotes(t)

@@ -14,7 +14,7 @@ import (
 
 var update = flag.Bool("update", false, "write deploy/kubernetes/serialspan.yaml again")
 
-// manifestHead is what Helm's user does by hand.
+// manifestHead is the start of the plain manifest. It creates the namespace, which Helm users set up themselves.
 const manifestHead = `# SerialSpan for a Kubernetes without Helm: kubectl apply -f serialspan.yaml
 # Made from deploy/helm/serialspan by: go test ./tests -run TestManifest -update
 apiVersion: v1
@@ -24,7 +24,8 @@ metadata:
   labels: {pod-security.kubernetes.io/enforce: privileged, pod-security.kubernetes.io/warn: privileged}
 `
 
-// TestManifest compares the manifest for people without Helm with the chart.
+// TestManifest checks that deploy/kubernetes/serialspan.yaml, the manifest for installing without Helm, matches
+// the rendered chart.
 func TestManifest(t *testing.T) {
 	t.Parallel()
 	deploy := filepath.Join(lab.Root(t), "deploy")
@@ -42,8 +43,8 @@ func TestManifest(t *testing.T) {
 	}
 }
 
-// TestManifestExamplesNameTheirKubernetes: each example names the oldest Kubernetes that has all that it uses.
-// The test cluster is newer, so it would hide a mistake.
+// TestManifestExamplesNameTheirKubernetes checks that each example states the minimum Kubernetes version for the
+// features that it uses. The test cluster is newer, so it would not reveal a wrong version.
 func TestManifestExamplesNameTheirKubernetes(t *testing.T) {
 	t.Parallel()
 	examples, _ := filepath.Glob("../deploy/kubernetes/examples/*.yaml")
@@ -68,8 +69,8 @@ func TestManifestExamplesNameTheirKubernetes(t *testing.T) {
 	}
 }
 
-// TestManifestOfOlderKubernetes: without a cluster Helm assumes the API of claims for every
-// version. The chart has the plugin only for versions that can use it.
+// TestManifestOfOlderKubernetes checks that the chart includes the plugin only for Kubernetes 1.34 and later.
+// Without a cluster, Helm reports the resource.k8s.io API as available for every version.
 func TestManifestOfOlderKubernetes(t *testing.T) {
 	t.Parallel()
 	lab.NeedTools(t, "helm")

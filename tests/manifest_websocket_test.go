@@ -14,8 +14,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// TestManifestWebSocket: the Ingress or HTTPRoute leads to the agent of the named node, and no other agent
-// announces the URL.
+// TestManifestWebSocket checks that the Ingress or HTTPRoute routes to the agent on websocket.node, and that no
+// other agent announces the URL. Incomplete or invalid values must be rejected.
 func TestManifestWebSocket(t *testing.T) {
 	t.Parallel()
 	lab.NeedTools(t, "helm")
@@ -96,7 +96,8 @@ func TestManifestWebSocket(t *testing.T) {
 	}
 }
 
-// printedSpecs returns the spec of each object by "KIND/NAME", as fmt prints it, which sorts the keys.
+// printedSpecs returns each object's spec, keyed by "KIND/NAME". It formats the specs with fmt.Sprint, which sorts
+// map keys.
 func printedSpecs(t *testing.T, manifest []byte) map[string]string {
 	specs := map[string]string{}
 	for d := yaml.NewDecoder(bytes.NewReader(manifest)); ; {

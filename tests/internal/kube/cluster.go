@@ -21,7 +21,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// dnsService is where pods ask for names. CoreDNS runs beside the API server, in no pod.
+// dnsService is the manifest of the cluster's DNS Service. It needs an explicit EndpointSlice, because CoreDNS
+// runs on the control plane's host, not in a pod.
 const dnsService = `{apiVersion: v1, kind: Service, metadata: {name: kube-dns, namespace: kube-system},
  spec: {clusterIP: 10.96.0.10, ports: [{name: dns, port: 53, protocol: UDP}, {name: dns-tcp, port: 53, protocol: TCP}]}}
 ---
@@ -30,7 +31,7 @@ const dnsService = `{apiVersion: v1, kind: Service, metadata: {name: kube-dns, n
  ports: [{name: dns, port: 53, protocol: UDP}, {name: dns-tcp, port: 53, protocol: TCP}]}
 `
 
-// Cluster is a running Kubernetes. It ends with the test.
+// Cluster is a running Kubernetes cluster. It stops when the test ends.
 type Cluster struct {
 	tb       testing.TB
 	programs string
@@ -41,7 +42,7 @@ type Cluster struct {
 	nodes    map[string]*node
 }
 
-// Start starts a control plane on the host of that name and returns when it answers.
+// Start starts a control plane on the named host, and waits until the API server is ready.
 func Start(tb testing.TB, network *lab.Network, control string) *Cluster {
 	tb.Helper()
 	lab.NeedRoot(tb)
@@ -73,8 +74,8 @@ func Start(tb testing.TB, network *lab.Network, control string) *Cluster {
 	return c
 }
 
-// StartAPI starts the API server, again after StopAPI, and returns when it answers. more are
-// further flags of it.
+// StartAPI starts the API server with the extra flags in more, and waits until it is ready. Use it to restart the
+// server after StopAPI.
 func (c *Cluster) StartAPI(more ...string) {
 	c.tb.Helper()
 	c.api = c.run("kube-apiserver", append(more, "--etcd-servers=http://127.0.0.1:2379", "--secure-port=443", "--advertise-address="+c.control.Addr.String(),
@@ -85,7 +86,7 @@ func (c *Cluster) StartAPI(more ...string) {
 	c.WaitFor("the API server", "get", "--raw=/readyz")
 }
 
-// StopAPI kills the API server. What runs on the nodes goes on.
+// StopAPI kills the API server. The nodes and their pods keep running.
 func (c *Cluster) StopAPI() {
 	c.tb.Helper()
 	if err := unix.Kill(c.api.PID, unix.SIGKILL); err != nil {
@@ -113,19 +114,19 @@ func (c *Cluster) run(program string, args ...string) *lab.Process {
 	return lab.Run(c.tb, c.control, filepath.Join(c.programs, program), args...)
 }
 
-// kubeconfig says how a user reaches the API server. Its name is its token.
+// kubeconfig returns a kubeconfig for user. The user's name is also the bearer token.
 func (c *Cluster) kubeconfig(user, authority string) string {
 	return fmt.Sprintf(`{apiVersion: v1, kind: Config, current-context: it, contexts: [{name: it, context: {cluster: it, user: it}}],
  clusters: [{name: it, cluster: {server: "https://%s:443", certificate-authority: %q}}], users: [{name: it, user: {token: %s}}]}
 `, c.control.Addr, authority, user)
 }
 
-// Command returns a kubectl that an administrator runs.
+// Command returns a kubectl command with the administrator's credentials.
 func (c *Cluster) Command(args ...string) *exec.Cmd {
 	return c.tool(filepath.Join(c.programs, "kubectl"), args)
 }
 
-// tool returns a command for an administrator.
+// tool returns a command that runs program on the control plane's host, with the administrator's kubeconfig.
 func (c *Cluster) tool(program string, args []string) *exec.Cmd {
 	cmd := c.control.Command(context.Background(), program, append([]string{"--kubeconfig", c.path("admin.conf")}, args...)...)
 	cmd.Env = append(os.Environ(), "HOME="+c.dir)
@@ -138,7 +139,7 @@ func (c *Cluster) Kubectl(args ...string) (string, error) { return output(c.Comm
 // Helm runs Helm as an administrator.
 func (c *Cluster) Helm(args ...string) (string, error) { return output(c.tool("helm", args), args) }
 
-// Render returns the objects that a chart makes, without a cluster.
+// Render returns the output of "helm template" for a chart, without hooks. It needs no cluster.
 func Render(tb testing.TB, chart, name string) string {
 	tb.Helper()
 	lab.NeedTools(tb, "helm")
@@ -158,7 +159,7 @@ func output(cmd *exec.Cmd, args []string) (string, error) {
 	return string(out), err
 }
 
-// MustKubectl is Kubectl for a command that has to succeed.
+// MustKubectl is like Kubectl, but fails the test on an error.
 func (c *Cluster) MustKubectl(args ...string) string {
 	c.tb.Helper()
 	out, err := c.Kubectl(args...)
@@ -168,7 +169,7 @@ func (c *Cluster) MustKubectl(args ...string) string {
 	return out
 }
 
-// Apply makes the objects of a manifest.
+// Apply passes a manifest to "kubectl apply", and fails the test on an error.
 func (c *Cluster) Apply(manifest string) {
 	c.tb.Helper()
 	args := []string{"apply", "--filename=-"}
@@ -180,10 +181,10 @@ func (c *Cluster) Apply(manifest string) {
 }
 
 const (
-	// Limit replaces wait.Limit for a step of Kubernetes or of our controller. After the API server was away,
-	// they ask it again after pauses that grow to more than a minute.
+	// Limit replaces wait.Limit when waiting for Kubernetes or our controller. After an API server outage, their
+	// retry backoff can exceed a minute.
 	Limit = 3 * time.Minute
-	// Interval suits a check that runs kubectl, since each start of it costs a fifth of a second of processor time.
+	// Interval is the polling interval for checks that run kubectl, which costs 0.2 s of CPU time per run.
 	Interval = time.Second
 )
 

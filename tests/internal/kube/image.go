@@ -13,7 +13,8 @@ import (
 	"runtime"
 )
 
-// AddImage gives all nodes an image with these programs; the first is run.
+// AddImage builds an image from the given programs, and loads it on all nodes. The first program is the
+// entrypoint.
 func (c *Cluster) AddImage(name string, programs ...string) {
 	c.tb.Helper()
 	file, err := os.Create(c.path("image.tar"))
@@ -26,10 +27,10 @@ func (c *Cluster) AddImage(name string, programs ...string) {
 	c.LoadImage(file.Name())
 }
 
-// AddPause gives all nodes an image whose program only waits, as a stand-in for an application.
+// AddPause loads a pause image with the given name on all nodes, as a stand-in for an application.
 func (c *Cluster) AddPause(name string) { c.AddImage(name, filepath.Join(c.programs, "pause")) }
 
-// LoadImage gives all nodes the image of an archive, such as a release has.
+// LoadImage imports an image archive, such as the one in a release, on all nodes.
 func (c *Cluster) LoadImage(archive string) {
 	c.tb.Helper()
 	for _, n := range c.nodes {
@@ -46,8 +47,8 @@ func (c *Cluster) LoadImage(archive string) {
 	}
 }
 
-// image writes an image as `docker save` does. It has the programs given, at its top; the
-// first is run. Containers that mount the node's /usr find Debian's programs too.
+// image writes an image in the format of `docker save`. The programs are in its root directory, and the first is
+// the entrypoint. Symlinks into /usr let a container run Debian's programs if it mounts the node's /usr.
 func image(to io.Writer, name string, programs []string) error {
 	var files bytes.Buffer
 	layer := tar.NewWriter(&files)

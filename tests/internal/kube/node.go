@@ -21,17 +21,17 @@ var nodeScript string
 type node struct {
 	*debian.Machine
 	host    *lab.Host
-	group   string // the control group of its pods
-	connect func() // ends the silence of PowerOff
+	group   string // the cgroup of the node's pods
+	connect func() // restores the network connection that PowerOff cut
 }
 
-// AddNode makes a host a node and returns when it can run pods. Nodes are called n0 to n9.
-// shown is as for debian.Start.
+// AddNode adds the named host to the cluster, and waits until it can run pods. The name must be one of n0 to n9.
+// shown maps paths on the node to local files to mount there, as in debian.Start.
 func (c *Cluster) AddNode(name string, shown map[string]string) *debian.Machine {
 	c.tb.Helper()
 	n := &node{host: c.network.Host(name), group: fmt.Sprintf("serialspan-test-%d-%s", os.Getpid(), name)}
-	c.tb.Cleanup(func() { removeGroups(n.group) })      // after the machine
-	files := map[string]string{"/dev/kmsg": os.DevNull} // the kubelet looks there for killed processes
+	c.tb.Cleanup(func() { removeGroups(n.group) })      // runs after the machine has stopped
+	files := map[string]string{"/dev/kmsg": os.DevNull} // the kubelet reads it to detect OOM kills
 	for path, file := range shown {
 		files[path] = file
 	}
@@ -56,7 +56,7 @@ func (c *Cluster) configure(n *node) {
 	subnet := netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 244, pods[2], 0}), 24)
 	c.network.Route(subnet, n.host)
 	n.MustRun("mkdir", "-p", "/etc/cni/net.d", "/var/lib/docker/containerd")
-	n.Copy(runc(c.tb), "/usr/sbin/runc") // a copy: runc starts itself from an overlay, which shows no bind mount
+	n.Copy(runc(c.tb), "/usr/sbin/runc") // copied, because runc re-executes itself from an overlay, which hides bind mounts
 	n.MustRun("chmod", "755", "/usr/sbin/runc")
 	n.Copy(c.path("certs/apiserver.crt"), "/etc/authority.crt")
 	n.Write("/etc/kubelet.conf", c.kubeconfig(n.host.Name, "/etc/authority.crt"))
@@ -98,8 +98,8 @@ resolvConf: ""
 	n.Write("/etc/pause.tar", pause.String())
 }
 
-// join starts what makes a machine a node, as long as the machine runs, and returns when it
-// can run pods.
+// join starts containerd, the kubelet and the node's other daemons, and waits until the node can run pods. The
+// daemons stop with the machine.
 func (c *Cluster) join(n *node) {
 	c.tb.Helper()
 	name := n.host.Name
@@ -121,7 +121,7 @@ func (c *Cluster) join(n *node) {
 	c.WaitFor("accounts for pods", "get", "serviceaccount", "default")
 }
 
-// PowerOff ends all processes of a node at once, and nobody is told.
+// PowerOff simulates a power failure: it cuts the node off the network, and then kills all its processes.
 func (c *Cluster) PowerOff(name string) {
 	c.tb.Helper()
 	n := c.nodes[name]
@@ -130,8 +130,7 @@ func (c *Cluster) PowerOff(name string) {
 	removeGroups(n.group)
 }
 
-// PowerOn starts a node again after PowerOff, with the files that it had, and returns when
-// it can run pods.
+// PowerOn boots a node after PowerOff, and waits until it can run pods. The node keeps its files.
 func (c *Cluster) PowerOn(name string) {
 	c.tb.Helper()
 	n := c.nodes[name]
@@ -140,7 +139,7 @@ func (c *Cluster) PowerOn(name string) {
 	c.join(n)
 }
 
-// removeGroups removes the control groups of version 1 that a node's pods had.
+// removeGroups removes the cgroup v1 directories of a node's pods.
 func removeGroups(name string) {
 	tops, _ := filepath.Glob("/sys/fs/cgroup/*/" + name)
 	for _, top := range tops {

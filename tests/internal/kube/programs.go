@@ -12,11 +12,12 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// version is that of k8s.io/kubernetes in programs/go.mod. kubectl wants to know it.
+// version must match k8s.io/kubernetes in programs/go.mod. It is linked into the programs, because kubectl needs
+// it.
 const version = "v1.37.3"
 
-// programs returns the folder with all programs. Built for the first time, they take some
-// eight minutes on two cores.
+// programs returns the cache directory that holds the Kubernetes programs, and builds them if necessary. A build
+// takes about eight minutes on two cores.
 func programs(tb testing.TB) string {
 	tb.Helper()
 	source := filepath.Join(lab.Root(tb), "tests", "internal", "kube", "programs")
@@ -29,9 +30,9 @@ func programs(tb testing.TB) string {
 		_, _ = hash.Write(text)
 	}
 	dir, err := cache.Dir(fmt.Sprintf("kubernetes-%x", hash.Sum(nil)[:6]), func(dir string) error {
-		// The lowest priority leaves the processors to tests that run meanwhile.
+		// Build at the lowest priority, to avoid slowing down concurrent tests.
 		cmd := exec.Command("nice", "-n", "19", "go", "build", "-trimpath", "-ldflags", "-s -w -X k8s.io/component-base/version.gitVersion="+version, "-o", dir+"/", ".", "./pause", "tool")
-		cmd.Dir, cmd.Env = source, append(os.Environ(), "CGO_ENABLED=0", "GOGC=400") // the compiler is a fifth quicker with more memory
+		cmd.Dir, cmd.Env = source, append(os.Environ(), "CGO_ENABLED=0", "GOGC=400") // GOGC=400 makes the compiler about 20% faster
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("build Kubernetes: %w: %s", err, out[max(0, len(out)-4096):])
 		}

@@ -16,10 +16,10 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// TestPrograms builds Kubernetes if the cache lacks it. The programs must say the version of
-// their source: the API server turns features on by it.
+// TestPrograms builds Kubernetes unless it is cached. The API server must report the version in programs/go.mod,
+// because its version determines which features it enables.
 func TestPrograms(t *testing.T) {
-	lab.NeedRoot(t) // nobody else can use them
+	lab.NeedRoot(t) // only root can run a cluster, so other users skip the build
 	modules, err := os.ReadFile("programs/go.mod")
 	if err != nil {
 		t.Fatal(err)

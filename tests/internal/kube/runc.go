@@ -11,7 +11,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// runcVersion is that of the nodes' runc. Pods with a user namespace need 1.2, and Debian 13 has 1.1.
+// runcVersion is the version of runc on the nodes. Pods with a user namespace need at least 1.2, but Debian 13 has
+// 1.1.
 const runcVersion = "1.4.1"
 
 // runc returns the path of conda-forge's runc. It uses the node's libseccomp.

@@ -7,17 +7,17 @@ import (
 	"time"
 )
 
-// Usage is what a container has used.
+// Usage is a sample of a container's resource usage.
 type Usage struct {
-	// Memory is what counts for its limit, in bytes: files that could be read again don't.
+	// Memory is the working set in bytes. It excludes inactive page cache.
 	Memory int64
-	// CPU is the time of all processors since the container started, until At.
+	// CPU is the total CPU time from the container's start until At.
 	CPU time.Duration
 	At  time.Time
 }
 
-// Usage asks the kubelets what the containers of a namespace use: by node and name of the
-// container. They look every 10 s.
+// Usage returns the resource usage of the containers in a namespace, keyed by "NODE CONTAINER". The kubelets
+// sample it every 10 s.
 func (c *Cluster) Usage(namespace string) map[string]Usage {
 	c.tb.Helper()
 	all := map[string]Usage{}
