@@ -16,7 +16,7 @@ import (
 func (w *kubeWorld) invalidInstall(t *testing.T) {
 	w.wantConfigError(t, "publsh", "install", "--create-namespace", "--set=agent.config.devices.publsh=all")
 	if out, err := w.Helm("uninstall", "serialspan", "--namespace=serialspan", "--timeout="+kube.Limit.String()); err != nil {
-		t.Fatal(out, err)
+		t.Fatalf("uninstall the failed release: %v\n%s", err, out)
 	}
 }
 
@@ -33,7 +33,7 @@ func (w *kubeWorld) missingImage(t *testing.T) {
 	}
 	fail()
 	if out, err := w.Helm("uninstall", "serialspan", "--namespace=serialspan", "--no-hooks"); err != nil {
-		t.Fatal(out, err)
+		t.Fatalf("uninstall the failed release without hooks: %v\n%s", err, out)
 	}
 	fail()
 }
@@ -44,14 +44,14 @@ func (w *kubeWorld) cancelUninstall(t *testing.T) {
 		t.Helper()
 		out, err := w.Helm("status", "serialspan", "--namespace=serialspan")
 		if err != nil {
-			t.Fatal(out, err)
+			t.Fatalf("get the release's status: %v\n%s", err, out)
 		}
 		return out
 	}
 	_, revision, _ := strings.Cut(status(), "REVISION: ")
 	revision, _, _ = strings.Cut(revision, "\n")
 	if out, err := w.Helm("rollback", "serialspan", revision, "--namespace=serialspan"); err != nil {
-		t.Fatal(out, err)
+		t.Fatalf("roll back to revision %s: %v\n%s", revision, err, out)
 	}
 	if out := status(); !strings.Contains(out, "STATUS: deployed") {
 		t.Errorf("after the rollback the release is not deployed:\n%s", out)
@@ -75,7 +75,7 @@ func (w *kubeWorld) invalidUpgrade(t *testing.T) {
 		t.Errorf("after a valid upgrade the ConfigMap is %s, want the log level in it", after)
 	}
 	if jobs := w.MustKubectl("get", "jobs", "--namespace=serialspan", "--output=name"); jobs != "" {
-		t.Errorf("a valid upgrade left %s", jobs)
+		t.Errorf("Jobs after a valid upgrade: got %q, want none", jobs)
 	}
 }
 

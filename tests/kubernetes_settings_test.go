@@ -26,11 +26,11 @@ func (w *kubeWorld) settings(t *testing.T) {
 		`{"assist": "zwave", "busy": "share"}`: "remove one of them",
 	} {
 		if out, err := patch(spec); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %s, %v; want an error with %q", spec, out, err, want)
+			t.Errorf("patch with spec %s: got %q, %v; want an error with %q", spec, out, err, want)
 		}
 	}
 	if out, err := patch(`{"service": true, "namespaces": ["home"], "busy": "share", "answer_within": "2.5s"}`); err != nil {
-		t.Fatal(out, err)
+		t.Fatalf("enable the Service with valid settings: %v\n%s", err, out)
 	}
 	w.Apply(strings.NewReplacer("caller", "master", "attic-meter.serialspan:6638", "inverter.serialspan:502").Replace(fmt.Sprintf(kubeCaller, "home")))
 	w.WaitFor("the master", "rollout", "status", "--namespace=home", "deployment/master", "--timeout=5s")
@@ -43,7 +43,7 @@ func (w *kubeWorld) settings(t *testing.T) {
 	t.Log(w.MustKubectl("get", "serialdevice", "inverter", `--output=jsonpath={.status.conditions[?(@.type=="Served")].message}`))
 	w.MustKubectl("delete", "deployment", "master", "--namespace=home")
 	if out, err := patch(`{"service": false}`); err != nil {
-		t.Fatal(out, err)
+		t.Fatalf("disable the Service: %v\n%s", err, out)
 	}
 	w.garage.MustRun("unpublish", "inverter")
 }

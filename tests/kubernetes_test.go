@@ -179,7 +179,7 @@ func (w *kubeWorld) install() {
 	w.t.Helper()
 	if out, err := w.Helm("upgrade", "--install", "--reset-values", "serialspan", kubeChart, "--plain-http", "--namespace=serialspan", "--create-namespace", "--set=service.enabled=true",
 		`--set-json=agent.config={"devices": {"rules": [{"match": {"path": "/dev/ttyS9"}, "name": "attic-meter"}]}}`); err != nil {
-		w.t.Fatal(out, err)
+		w.t.Fatalf("install the chart: %v\n%s", err, out)
 	}
 }
 
@@ -270,7 +270,7 @@ func (w *kubeWorld) talk(app net.Conn, stick *lab.TTY) {
 	w.t.Helper()
 	wait.Within(w.t, "a word each way", kube.Limit, func() error { return sayBothWays(app, stick) }) // retry, because bytes sent before the session starts are dropped
 	if err := catchUp(app, stick); err != nil {
-		w.t.Fatalf("a last word each way: %v", err)
+		w.t.Fatalf("drain leftover bytes between the application and the stick: %v", err)
 	}
 }
 
@@ -336,7 +336,7 @@ func (w *kubeWorld) upgradeAtDevice(t *testing.T) {
 		isSame("an upgrade")
 	}}})
 	if there.doubled+back.doubled+there.reordered+back.reordered != 0 {
-		t.Error("want none doubled or reordered")
+		t.Errorf("traffic during the upgrade: %s: %s; %s: %s; want nothing duplicated or reordered", there.way, there, back.way, back)
 	}
 	w.MustKubectl("delete", "deployment", "meter")
 	w.MustKubectl("patch", "serialdevice", "attic-meter", "--type=merge", `--patch={"spec": {"evict": false}}`)
@@ -346,7 +346,7 @@ func (w *kubeWorld) upgradeAtDevice(t *testing.T) {
 func (w *kubeWorld) upgrade(set string) {
 	w.t.Helper()
 	if out, err := w.Helm("upgrade", "serialspan", kubeChart, "--plain-http", "--namespace=serialspan", "--reuse-values", set); err != nil {
-		w.t.Fatal(out, err)
+		w.t.Fatalf("upgrade the chart: %v\n%s", err, out)
 	}
 	for _, part := range []string{"deployment/controller", "daemonset/plugin", "daemonset/agent"} {
 		w.MustKubectl("rollout", "status", "--namespace=serialspan", part, "--timeout="+kube.Limit.String())
@@ -431,7 +431,7 @@ func (w *kubeWorld) whoMay(t *testing.T) {
 	first := w.connect("zwave", "default")
 	w.talk(first, w.sticks["garage-zwave"])
 	if out, err := w.garage.Run("console", "garage-zwave"); err == nil || !strings.Contains(out+err.Error(), "claim default/zwave") {
-		t.Errorf("a console outside says %s, %v; want the pod that has the device", out, err)
+		t.Errorf("console on the garage host: got %q, %v; want an error that names claim default/zwave", out, err)
 	}
 	_ = first.Close()
 	w.MustKubectl("patch", "serialdevice", "garage-zwave", "--type=merge", `--patch={"spec": {"namespaces": ["home"]}}`)
@@ -450,7 +450,7 @@ func (w *kubeWorld) badName(t *testing.T) {
 	for _, name := range []string{"garage.zwave", strings.Repeat("x", 64)} {
 		out, err := w.Kubectl("create", "--filename="+lab.WriteTemp(t, "{apiVersion: serialspan.io/v1alpha1, kind: SerialDevice, metadata: {name: "+name+"}}"))
 		if err == nil || !strings.Contains(err.Error(), "use '-' for") {
-			t.Errorf("SerialDevice %s: %s, %v; want a refusal that says what to write", name, out, err)
+			t.Errorf("create SerialDevice %s: got %q, %v; want an error that explains valid names", name, out, err)
 		}
 	}
 }
@@ -467,7 +467,7 @@ func (w *kubeWorld) userNamespace(t *testing.T) {
 	w.talk(app, w.sticks["attic-meter"])
 	ids := strings.Fields(w.MustKubectl("exec", "deployment/mapped", "--", "socat", "-u", "OPEN:/proc/self/uid_map", "STDOUT"))
 	if t.Logf("a word each way in a pod with the uid_map %v", ids); len(ids) != 3 || ids[1] == "0" {
-		t.Error("the pod has the users of its node")
+		t.Errorf("uid_map of the pod: got %v, want one range that does not start at the node's UID 0", ids)
 	}
 	_ = app.Close()
 	w.MustKubectl("delete", "deployment", "mapped")
@@ -558,7 +558,7 @@ func (w *kubeWorld) byTCP(t *testing.T) {
 	defer func() { _ = refused.Close() }()
 	_ = refused.SetDeadline(time.Now().Add(20 * time.Second))
 	if n, err := refused.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
-		t.Errorf("a pod of another namespace got %d bytes, %v; want its socat to give up", n, err)
+		t.Errorf("read through a pod in a namespace that is not allowed: got %d bytes, %v; want EOF", n, err)
 	}
 	w.MustKubectl("delete", "deployment", "caller", "--namespace=home")
 	w.MustKubectl("delete", "deployment", "caller")
@@ -576,7 +576,7 @@ func (w *kubeWorld) uninstall(t *testing.T) {
 	w.cancelUninstall(t)
 	w.MustKubectl("delete", "namespace", "home")
 	if out, err := w.Helm(args...); err != nil {
-		t.Fatal(out, err)
+		t.Fatalf("uninstall the chart with no device in use: %v\n%s", err, out)
 	}
 	wait.Within(t, "nothing to be left", kube.Limit, wait.Every(kube.Interval, func() error {
 		left := ""

@@ -59,7 +59,7 @@ func (w *kubeWorld) zwave(t *testing.T) {
 	driver.await(t, 50)
 	first, _, _ := strings.Cut(driver.output.String(), "write 0")
 	if strings.Count(driver.output.String(), "failed ") != 0 || !strings.Contains(first, "ready") {
-		t.Errorf("the driver in the pod says\n%s", driver.output)
+		t.Errorf("want the driver to be ready before its first write, and no failures; got:\n%s", driver.output)
 	}
 	t.Logf("Z-Wave JS in a pod: interview complete, %d writes without a failure", strings.Count(driver.output.String(), "write "))
 
@@ -72,7 +72,7 @@ func (w *kubeWorld) zwave(t *testing.T) {
 		strings.Count(driver.output.String(), "failed ")-strings.Count(before, "failed "), strings.Count(said.String()[heard:], "host "+softReset))
 	driver.await(t, 20)
 	if restarts := w.MustKubectl("get", "pods", "--selector=app=driver", "--output=jsonpath={.items[*].status.containerStatuses[*].restartCount}"); restarts != "0" {
-		t.Errorf("the driver's pod was restarted: %s", restarts)
+		t.Errorf("restart count of the driver's pod: got %q, want 0", restarts)
 	}
 	t.Log(w.MustKubectl("get", "serialdevices", "house-zwave", "--output=wide"))
 	if out := w.MustKubectl("describe", "serialdevice", "house-zwave"); !strings.Contains(out, "now plugged in at attic, previously at shed") {

@@ -205,12 +205,12 @@ func TestChartSlips(t *testing.T) {
 	t.Parallel()
 	chart := chartCopy(t)
 	if chartObjects(t, chart, "--set=agent.config=null") != chartObjects(t, chart) {
-		t.Error("agent.config: null gives other objects than the default")
+		t.Error("the output with agent.config: null differs from the default output, want them equal")
 	}
 	out, err := exec.Command("helm", "template", "serialspan", chart, "--set=websocket.node=cloud,websocket.host=hub.example.net",
 		`--set-json=websocket.httpRoute.parentRefs=[{"name": "external", "sectioname": "https"}]`).CombinedOutput()
 	if err == nil || !bytes.Contains(out, []byte("sectioname")) {
-		t.Errorf("%v: %.300s; want a refusal that names sectioname", err, out)
+		t.Errorf("helm template with a misspelt key: got %v, %.300s; want an error that names sectioname", err, out)
 	}
 }
 
@@ -238,7 +238,7 @@ func TestChartAdminToken(t *testing.T) {
 	off, on := chartObjects(t, chart), chartObjects(t, chart, "--set=webAdmin.secretName=sign-in")
 	for _, text := range []string{"admin_token_file: /etc/serialspan-admin/token", "{name: admin, mountPath: /etc/serialspan-admin,", `{name: admin, secret: {secretName: "sign-in"`} {
 		if strings.Contains(off, text) || !strings.Contains(on, text) {
-			t.Errorf("want %q with webAdmin.secretName, and only then", text)
+			t.Errorf("chart contains %q: got %v by default and %v with webAdmin.secretName, want false and true", text, strings.Contains(off, text), strings.Contains(on, text))
 		}
 	}
 	if strings.Contains(on, "9646") {

@@ -58,7 +58,7 @@ func TestChartConfigCheck(t *testing.T) {
 		}
 		out, err := exec.Command(lab.Program(t), append(pod.Spec.Containers[0].Args, "--config="+lab.WriteTemp(t, text))...).CombinedOutput()
 		if (err != nil) != (wantError != "") || !strings.Contains(string(out), wantError) {
-			t.Errorf("%s: %v, %s; want the error %q", config, err, out, wantError)
+			t.Errorf("the Job's command with config %s: got %v, %s; want the error %q", config, err, out, wantError)
 		}
 	}
 }
@@ -85,7 +85,7 @@ func TestChartConfigCheckOmitted(t *testing.T) {
 		specs := printedSpecs(t, []byte(chartObjects(t, chart, "--values="+lab.WriteTemp(t, test.values))))
 		hasJob, hasWarning := specs["Job/config-check"] != "", strings.Contains(specs["Notes/all"], "agent.config was not checked")
 		if hasJob != (test.want == checks) || hasWarning != (test.want == warns) {
-			t.Errorf("%.100q: Job %v, warning %v; want: %s", test.values, hasJob, hasWarning, test.want)
+			t.Errorf("values %.100q: got Job %v and warning %v, want the outcome %q", test.values, hasJob, hasWarning, test.want)
 		}
 	}
 }

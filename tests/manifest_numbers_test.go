@@ -27,7 +27,7 @@ func TestChartModes(t *testing.T) {
 		}
 		config, err := configs.Load(lab.WriteTemp(t, configMap.Data["serialspan.yaml"]))
 		if err != nil {
-			t.Fatalf("mode: %s: %v", written, err)
+			t.Fatalf("load the configuration rendered with mode %s: %v", written, err)
 		}
 		for _, have := range []fmt.Stringer{config.Control.Mode, config.Attachments[0].PTY.Mode, config.Attachments[1].Unix.Mode} {
 			if have.String() != want {
@@ -52,7 +52,7 @@ func TestChartNotesNumericIDs(t *testing.T) {
 		values := lab.WriteTemp(t, "agent: {config: {devices: {rules: "+rules+"}}}")
 		notes := printedSpecs(t, []byte(chartObjects(t, chart, "--values="+values)))["Notes/all"]
 		if strings.Contains(notes, "WARNING") != (want != "") || !strings.Contains(notes, want) {
-			t.Errorf("%s: want a warning only about %q:\n%s", rules, want, notes)
+			t.Errorf("notes for rules %s: want a warning only about %q, got:\n%s", rules, want, notes)
 		}
 	}
 }

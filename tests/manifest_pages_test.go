@@ -50,18 +50,18 @@ func TestManifestOfGitOps(t *testing.T) {
 		for document := range strings.SplitSeq(b.Text, "\n---\n") {
 			var o gitOpsObject
 			if err := yaml.Unmarshal([]byte(document), &o); err != nil {
-				t.Fatalf("%s: %v", b.Where, err)
+				t.Fatalf("parse the YAML at %s: %v", b.Where, err)
 			}
 			objects[o.Kind] = o
 		}
 	}
 	namespace, secret, flux, argo := objects["Namespace"].Metadata, objects["ExternalSecret"], objects["HelmRelease"], objects["Application"].Spec
 	if namespace.Labels["pod-security.kubernetes.io/enforce"] != "privileged" || secret.Metadata.Namespace != namespace.Name || len(secret.Spec.Data) != 1 {
-		t.Fatalf("want a namespace for privileged pods, and one key of a secret in it: %+v, %+v", namespace, secret)
+		t.Fatalf("got Namespace %+v and ExternalSecret %+v; want a privileged namespace that contains the secret, with one key", namespace, secret)
 	}
 	source := objects[flux.Spec.ChartRef.Kind]
 	if source.Metadata.Name != flux.Spec.ChartRef.Name || source.Metadata.Namespace != flux.Metadata.Namespace {
-		t.Errorf("the HelmRelease names %+v, and there is %+v", flux.Spec.ChartRef, source.Metadata)
+		t.Errorf("chart source: got %+v, want %+v in the HelmRelease's namespace", source.Metadata, flux.Spec.ChartRef)
 	}
 	for tool, release := range map[string]struct {
 		chart, namespace string
@@ -78,17 +78,17 @@ func TestManifestOfGitOps(t *testing.T) {
 			err = manual.CheckValues(t, manual.Block{Text: string(values)})
 		}
 		if err != nil {
-			t.Fatalf("%s: %v", tool, err)
+			t.Fatalf("check the values of the %s example: %v", tool, err)
 		}
 		out, err := exec.Command("helm", "template", "serialspan", "../deploy/helm/serialspan", "--namespace="+release.namespace,
 			"--kube-version=1.36.0", "--api-versions=resource.k8s.io/v1", "--values="+lab.WriteTemp(t, string(values))).CombinedOutput()
 		if err != nil {
-			t.Fatalf("%s: %v\n%s", tool, err, out)
+			t.Fatalf("helm template with the values of the %s example: %v\n%s", tool, err, out)
 		}
 		specs := printedSpecs(t, out)
 		want := fmt.Sprintf("secretKeyRef:map[key:%s name:%s]", secret.Spec.Data[0].SecretKey, secret.Spec.Target.Name)
 		if !strings.Contains(specs["DaemonSet/agent"], want) || specs["DaemonSet/plugin"] == "" {
-			t.Errorf("%s: want a plugin, and agents with %s:\n%s", tool, want, out)
+			t.Errorf("%s example: want a plugin, and agents with %s; got:\n%s", tool, want, out)
 		}
 	}
 }
@@ -114,7 +114,7 @@ func TestChartNotesByVersion(t *testing.T) {
 		notes := printedSpecs(t, []byte(chartObjects(t, chart, "--kube-version="+version)))["Notes/all"]
 		for _, advice := range []string{tcp, claim, limit} {
 			if strings.Contains(notes, advice) != (advice == want) {
-				t.Errorf("Kubernetes %s: want only the advice %q:\n%s", version, want, notes)
+				t.Errorf("notes for Kubernetes %s: want only the advice %q, got:\n%s", version, want, notes)
 			}
 		}
 	}
@@ -136,13 +136,13 @@ func TestManifestNotesRecommendStandby(t *testing.T) {
 	} {
 		out, err := exec.Command("helm", "template", "serialspan", chart, "--kube-version=1.36.0", "--api-versions=resource.k8s.io/v1", "--values="+lab.WriteTemp(t, values)).CombinedOutput()
 		if err != nil {
-			t.Fatalf("%s: %v\n%s", values, err, out)
+			t.Fatalf("helm template with values %s: %v\n%s", values, err, out)
 		}
 		notes := printedSpecs(t, out)["Notes/all"]
 		_, warning, _ := strings.Cut(notes, "every node's agent connects to ")
 		dialled, advice, _ := strings.Cut(warning, ".\n")
 		if dialled != want || strings.Contains(advice, "standby: true") != (want != "") || !strings.Contains(notes, "kubectl get serialdevices") {
-			t.Errorf("%s: want a warning of %q:\n%s", values, want, notes)
+			t.Errorf("notes for values %s: want the usual instructions, and a standby warning only about %q; got:\n%s", values, want, notes)
 		}
 	}
 }

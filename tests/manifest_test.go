@@ -39,7 +39,7 @@ func TestManifest(t *testing.T) {
 	}
 	have, err := os.ReadFile(path)
 	if err != nil || string(have) != want {
-		t.Errorf("%s is not what the chart says (%v); run: go test ./tests -run TestManifest -update", path, err)
+		t.Errorf("%s differs from the rendered chart (read error: %v); run: go test ./tests -run TestManifest -update", path, err)
 	}
 }
 
@@ -49,7 +49,7 @@ func TestManifestExamplesNameTheirKubernetes(t *testing.T) {
 	t.Parallel()
 	examples, _ := filepath.Glob("../deploy/kubernetes/examples/*.yaml")
 	if len(examples) == 0 {
-		t.Fatal("no examples")
+		t.Fatal("found no YAML files in deploy/kubernetes/examples, want at least one")
 	}
 	for _, path := range examples {
 		text, err := os.ReadFile(path)
@@ -78,7 +78,7 @@ func TestManifestOfOlderKubernetes(t *testing.T) {
 	for version, want := range map[string]bool{"1.31.0": false, "1.33.4+k3s1": false, "1.34.0": true, "v1.36.1-eks-1": true} {
 		out, err := exec.Command("helm", "template", "serialspan", chart, "--kube-version="+version, "--api-versions=resource.k8s.io/v1").CombinedOutput()
 		if has := strings.Contains(string(out), "/serialspan-kube, plugin"); err != nil || has != want {
-			t.Errorf("Kubernetes %s: has the plugin %v, %v; want %v", version, has, err, want)
+			t.Errorf("chart for Kubernetes %s has the plugin: got %v (error: %v), want %v", version, has, err, want)
 		}
 	}
 }

@@ -26,7 +26,7 @@ func TestManifestWebSocket(t *testing.T) {
 	specsOf := func(values string) map[string]string {
 		out, err := render(values)
 		if err != nil {
-			t.Fatalf("%v\n%s", err, out)
+			t.Fatalf("helm template --set %s: %v\n%s", values, err, out)
 		}
 		return printedSpecs(t, out)
 	}
@@ -48,11 +48,11 @@ func TestManifestWebSocket(t *testing.T) {
 		}
 	}
 	if others := specs["DaemonSet/agent"]; strings.Contains(strings.ToLower(others), "websocket") {
-		t.Errorf("the agents of other nodes know of the WebSocket: %s", others)
+		t.Errorf("DaemonSet/agent: want no WebSocket settings, got %s", others)
 	}
 
 	if route := specs["HTTPRoute/serialspan-websocket"]; route != "" {
-		t.Errorf("an HTTPRoute without a Gateway: %s", route)
+		t.Errorf("HTTPRoute without a Gateway: got %s, want none", route)
 	}
 
 	const gateway = "websocket.httpRoute.parentRefs[0].name=external,websocket.httpRoute.parentRefs[0].namespace=network"
@@ -91,7 +91,7 @@ func TestManifestWebSocket(t *testing.T) {
 		on + ",websocket.path=/" + strings.Repeat("x", 35): "has 57 bytes",
 	} {
 		if out, err := render(values); err == nil || !strings.Contains(string(out), want) {
-			t.Errorf("%s: %v, want an error with %q", values, err, want)
+			t.Errorf("helm template --set %s: got %v, want an error with %q", values, err, want)
 		}
 	}
 }

@@ -27,6 +27,6 @@ func TestPrograms(t *testing.T) {
 	out, err := exec.Command(filepath.Join(programs(t), "kube-apiserver"), "--version").Output()
 	said := strings.TrimPrefix(strings.TrimSpace(string(out)), "Kubernetes ")
 	if err != nil || !strings.Contains(string(modules), "k8s.io/kubernetes "+said+"\n") {
-		t.Errorf("the API server says %q, %v; programs/go.mod has another version", out, err)
+		t.Errorf("kube-apiserver --version: got %q, %v; want the version in programs/go.mod", out, err)
 	}
 }
