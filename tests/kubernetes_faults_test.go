@@ -93,10 +93,16 @@ func (w *kubeWorld) older(t *testing.T) {
 		w.restart("deployment/controller")()
 		wait.Within(t, "what pods can do", kube.Limit, wait.Every(kube.Interval, func() error {
 			is, err := w.Kubectl("get", "serialdevice", "attic-meter", `--output=jsonpath={.status.conditions[?(@.type=="Limits")].message}`)
-			if err == nil && (!strings.HasPrefix(is, want) || want == "" && is != "") {
-				err = fmt.Errorf("it says %q", is)
+			if err != nil {
+				return err
 			}
-			return err
+			if !strings.HasPrefix(is, want) {
+				return fmt.Errorf("message of the Limits condition: got %q, want the prefix %q", is, want)
+			}
+			if want == "" && is != "" {
+				return fmt.Errorf("message of the Limits condition: got %q, want none", is)
+			}
+			return nil
 		}))
 	}
 	w.StopAPI()

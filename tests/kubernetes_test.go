@@ -385,8 +385,17 @@ func (w *kubeWorld) unharmed(t *testing.T, name, device string, changes []kubeCh
 	t.Helper()
 	there, back := w.during(t, name, device, changes)
 	for _, f := range []*numbers{there, back} {
-		if f.missing() != 0 || f.doubled != 0 || f.reordered != 0 || f.torn != 0 {
-			t.Errorf("%s: %s, want none", f.way, f)
+		if f.missing() != 0 {
+			t.Errorf("traffic %s: got %s, want none missing", f.way, f)
+		}
+		if f.doubled != 0 {
+			t.Errorf("traffic %s: got %s, want none duplicated", f.way, f)
+		}
+		if f.reordered != 0 {
+			t.Errorf("traffic %s: got %s, want none reordered", f.way, f)
+		}
+		if f.torn != 0 {
+			t.Errorf("traffic %s: got %s, want none torn", f.way, f)
 		}
 	}
 }

@@ -109,13 +109,25 @@ func TestChartCapabilities(t *testing.T) {
 		out, err := exec.Command("helm", "template", "serialspan", chart, "--set", "global.HelmVersion.Version="+test.helm+
 			",global.KubeVersion.Version="+test.kubernetes+",global.APIVersions={"+test.apis+"}").CombinedOutput()
 		has := func(text string) bool { return bytes.Contains(out, []byte(text)) }
-		plugin, policy, says := has("/serialspan-kube, plugin"), has("kind: ValidatingAdmissionPolicy"), has("SERIALSPAN_KUBE_PLUGIN, value: absent")
-		if is := map[string]bool{
-			complete: err == nil && plugin && policy && !says,
-			partial:  err == nil && !plugin && !policy && says,
-			refused:  err != nil && has("pass your cluster's version with --kube-version"),
-		}; !is[test.want] {
-			t.Errorf("%+v: plugin %v, policy %v, says that they are absent %v; %v: %.300s", test, plugin, policy, says, err, out)
+		if test.want == refused {
+			if err == nil || !has("pass your cluster's version with --kube-version") {
+				t.Errorf("helm template for %+v: got %v, %.300s; want an error that asks for --kube-version", test, err, out)
+			}
+			continue
+		}
+
+		if err != nil {
+			t.Errorf("helm template for %+v failed: %v: %.300s", test, err, out)
+		}
+		wantPlugin := test.want == complete
+		if got := has("/serialspan-kube, plugin"); got != wantPlugin {
+			t.Errorf("%+v: chart has the plugin: got %v, want %v", test, got, wantPlugin)
+		}
+		if got := has("kind: ValidatingAdmissionPolicy"); got != wantPlugin {
+			t.Errorf("%+v: chart has the admission policy: got %v, want %v", test, got, wantPlugin)
+		}
+		if got := has("SERIALSPAN_KUBE_PLUGIN, value: absent"); got == wantPlugin {
+			t.Errorf("%+v: chart marks the plugin as absent: got %v, want %v", test, got, !wantPlugin)
 		}
 	}
 }
