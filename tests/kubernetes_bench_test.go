@@ -40,8 +40,10 @@ func (w *kubeWorld) cost(t testing.TB) string {
 		}))
 		return all
 	}
+
 	before := look(time.Now())
 	after := look(time.Now().Add(10 * time.Second))
+
 	var table strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(after)) {
 		is, was := after[name], before[name]

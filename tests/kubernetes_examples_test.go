@@ -28,10 +28,12 @@ func (w *kubeWorld) extension(t *testing.T) {
 		}
 		return err
 	}))
+
 	const root = "/opt/extension"
 	w.n1.MustRun("mkdir", root)
 	w.n1.Copy(filepath.Join(e.dir, talosServiceRoot, e.Container.Entrypoint), filepath.Join(root, e.Container.Entrypoint))
 	w.n1.MustRun("chmod", "755", filepath.Join(root, e.Container.Entrypoint))
+
 	words := append([]string{"exec", "env", "-i"}, e.Container.Environment...)
 	for _, variable := range manualEnvironment(t, w.secretFile(), w.network.Host("n2").Addr.String(), "") {
 		words = append(words, naming.ShellWord(strings.Replace(variable, "garage-zwave", "attic-meter", 1)))
@@ -39,6 +41,7 @@ func (w *kubeWorld) extension(t *testing.T) {
 	words = append(append(words, "/usr/sbin/chroot", root, e.Container.Entrypoint), e.Container.Args...)
 	w.n1.Write("/opt/extension.sh", e.rootScript(root, "")+strings.Join(words, " ")+"\n")
 	w.n1.MustRun("systemd-run", "--unit=ext-serialspan", "unshare", "--mount", "--propagation=private", "sh", "/opt/extension.sh")
+
 	app := w.open("meter", "default", "attic-meter", "kubernetes.io/hostname: n1")
 	w.talk(app, w.sticks["attic-meter"])
 	_ = app.Close()
@@ -64,6 +67,7 @@ func (w *kubeWorld) octoprint(t *testing.T) {
 	w.MustKubectl("apply", "--filename=../deploy/kubernetes/examples/octoprint.yaml")
 	plug, printer := filepath.Join(t.TempDir(), "ttyPrinter"), lab.NewTTY(t)
 	workshop := w.joinAs("workshop", lab.Settings{"rules": []lab.Settings{{"match": lab.Settings{"path": plug}, "name": "workshop-printer", "profile": "printer"}}})
+
 	pods := func(phase, free string) {
 		t.Helper()
 		wait.Within(t, "OctoPrint to be "+phase, kube.Limit, wait.Every(kube.Interval, func() error {
@@ -75,16 +79,19 @@ func (w *kubeWorld) octoprint(t *testing.T) {
 		}))
 		w.WaitFor("Free to be "+free, "wait", "--for=condition=Free="+free, "serialdevice/workshop-printer", "--timeout=1s")
 	}
+
 	pods("Pending", "Unknown")
 	for round := range 2 {
 		if round == 1 {
 			w.MustKubectl("patch", "deployment", "octoprint", "--namespace=home", "--type=json", "--patch="+octoprintByLimit)
 			w.WaitFor("the pod with a limit", "wait", "--for=jsonpath={.status.phase}=Pending", "pods", "--namespace=home", "--selector=asks=limit", "--timeout=1s")
 		}
+
 		if err := os.Symlink(printer.Path, plug); err != nil {
 			t.Fatal(err)
 		}
 		pods("Running", "False")
+
 		if round == 0 {
 			isSame := w.samePod("home", "octoprint")
 			w.awayFor(t, 10*time.Second, "workshop-printer", w.network.Cut(t, workshop.Host(), lab.Drop))
@@ -93,11 +100,13 @@ func (w *kubeWorld) octoprint(t *testing.T) {
 			w.awayFor(t, 0, "workshop-printer", workshop.Start)
 			isSame("a restart of the printer's agent")
 		}
+
 		if err := os.Remove(plug); err != nil {
 			t.Fatal(err)
 		}
 		pods("Pending", "True")
 	}
+
 	w.MustKubectl("delete", "--filename=../deploy/kubernetes/examples/octoprint.yaml")
 	workshop.Stop()
 }

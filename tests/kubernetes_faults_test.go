@@ -23,10 +23,12 @@ func (w *kubeWorld) failover(t *testing.T) {
 	w.upgrade("--set=failover.after=10s")
 	w.waitController("n2")
 	w.MustKubectl("taint", "node", "n2", controlPlane+"-")
+
 	app := w.open("furnace", "home", "attic-meter", "")
 	w.MustKubectl("uncordon", "n1")
 	w.talk(app, w.sticks["attic-meter"])
 	_ = app.Close()
+
 	off := time.Now()
 	w.PowerOff("n2")
 	wait.Within(t, "the next pod", 4*time.Minute, wait.Every(kube.Interval, func() error {
@@ -36,10 +38,12 @@ func (w *kubeWorld) failover(t *testing.T) {
 		}
 		return err
 	}))
+
 	app = w.connect("furnace", "home")
 	w.talk(app, w.sticks["attic-meter"])
 	t.Logf("power gone at the node of the application and the controller: data %.0f s later", time.Since(off).Seconds())
 	_ = app.Close()
+
 	w.PowerOn("n2")
 	w.MustKubectl("rollout", "status", "--namespace=serialspan", "daemonset/plugin", "--timeout=120s")
 	w.MustKubectl("delete", "deployment", "--namespace=home", "furnace", "--cascade=foreground")
@@ -64,6 +68,7 @@ func (w *kubeWorld) reinstall(t *testing.T) {
 	stick := lab.NewTTY(t)
 	old := w.joinAs("barn", lab.Device("barn.pump", stick.Path))
 	w.waitReady("barn-pump")
+
 	old.Stop()
 	again := w.joinAs("barn", lab.Device("barn.pump", stick.Path))
 	var command string
@@ -75,9 +80,11 @@ func (w *kubeWorld) reinstall(t *testing.T) {
 		}
 		return err
 	}))
+
 	words, patch, _ := strings.Cut(command, "'")
 	w.MustKubectl(append(strings.Fields(words), strings.Trim(patch, "'\n"))...)
 	w.waitReady("barn-pump")
+
 	app := w.open("pump", "default", "barn-pump", "kubernetes.io/hostname: n2")
 	w.talk(app, stick)
 	_ = app.Close()
@@ -105,10 +112,12 @@ func (w *kubeWorld) older(t *testing.T) {
 			return nil
 		}))
 	}
+
 	w.StopAPI()
 	w.StartAPI("--emulated-version=1.35")
 	w.MustKubectl("delete", "deviceclasses", "--all") // the API server would keep the unsupported field in existing objects
 	says("Kubernetes before 1.36 does not support resource limits for devices")
+
 	w.StopAPI()
 	w.StartAPI()
 	says("")
@@ -129,6 +138,7 @@ func (w *kubeWorld) bringMany(t testing.TB) (sticks []*lab.TTY) {
 		sticks = append(sticks, lab.NewTTY(t))
 		rules = append(rules, lab.Settings{"match": lab.Settings{"path": sticks[i].Path}, "name": fmt.Sprintf("row-%03d", i)})
 	}
+
 	began := time.Now()
 	w.joinAs("barn", lab.Settings{"publish": "listed", "rules": rules})
 	wait.Within(t, "all devices", kube.Limit, wait.Every(kube.Interval, func() error {
@@ -159,6 +169,7 @@ func (w *kubeWorld) useMany(t testing.TB, sticks []*lab.TTY, meanwhile func()) {
 		w.talk(apps[i], sticks[manyDevices-1-i])
 	}
 	t.Logf("%d applications one after the other: %.1f s", sessions, time.Since(began).Seconds())
+
 	var all sync.WaitGroup
 	measured := make(chan struct{})
 	for i, app := range apps {
@@ -173,9 +184,11 @@ func (w *kubeWorld) useMany(t testing.TB, sticks []*lab.TTY, meanwhile func()) {
 			}
 		})
 	}
+
 	meanwhile()
 	close(measured)
 	all.Wait()
+
 	for i, app := range apps {
 		_ = app.Close()
 		w.MustKubectl("delete", "deployment", fmt.Sprint("row-", i))

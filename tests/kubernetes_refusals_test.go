@@ -101,6 +101,7 @@ func (w *kubeWorld) localProgram(t *testing.T) {
 		w.WaitFor("Free to have the reason "+reason, "wait", `--for=jsonpath={.status.conditions[?(@.type=="Free")].reason}=`+reason,
 			"serialdevice/garage-ups", "--timeout=1s")
 	}
+
 	stick := lab.NewTTY(t)
 	program := lab.OpenTTY(t, stick.Path)
 	if err := unix.Flock(int(program.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
@@ -109,6 +110,7 @@ func (w *kubeWorld) localProgram(t *testing.T) {
 	w.garage.MustRun("publish", stick.Path, "--name", "garage-ups")
 	w.waitReady("garage-ups")
 	waitFree("LocalProgram")
+
 	w.Apply(fmt.Sprintf(kubeApp, "ups", "default", "garage-ups", ""))
 	w.waits(t, "ups", "default", "serial device garage-ups: a program on host garage holds the port")
 	waitFree("LocalProgram") // the pod's claim must not change the reason

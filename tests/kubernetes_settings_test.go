@@ -20,6 +20,7 @@ func (w *kubeWorld) settings(t *testing.T) {
 	patch := func(spec string) (string, error) {
 		return w.Kubectl("patch", "serialdevice", "inverter", "--type=merge", `--patch={"spec": `+spec+`}`)
 	}
+
 	for spec, want := range map[string]string{
 		`{"assist": "yes"}`:                    "zigbee",
 		`{"answer_within": "2m"}`:              "use 10ms to 1m",
@@ -29,6 +30,7 @@ func (w *kubeWorld) settings(t *testing.T) {
 			t.Errorf("patch with spec %s: got %q, %v; want an error with %q", spec, out, err, want)
 		}
 	}
+
 	if out, err := patch(`{"service": true, "namespaces": ["home"], "busy": "share", "answer_within": "2.5s"}`); err != nil {
 		t.Fatalf("enable the Service with valid settings: %v\n%s", err, out)
 	}
@@ -41,6 +43,7 @@ func (w *kubeWorld) settings(t *testing.T) {
 		return master.Read(10, 2)
 	}))
 	t.Log(w.MustKubectl("get", "serialdevice", "inverter", `--output=jsonpath={.status.conditions[?(@.type=="Served")].message}`))
+
 	w.MustKubectl("delete", "deployment", "master", "--namespace=home")
 	if out, err := patch(`{"service": false}`); err != nil {
 		t.Fatalf("disable the Service: %v\n%s", err, out)

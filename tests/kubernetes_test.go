@@ -85,6 +85,7 @@ func TestKubernetes(t *testing.T) {
 	if err != nil {
 		t.Fatalf("-kube-steps: %v", err)
 	}
+
 	w := newKubeWorld(t)
 	defer w.explain() // deferred, because it needs the API server, which a cleanup stops
 
@@ -92,6 +93,7 @@ func TestKubernetes(t *testing.T) {
 	w.missingImage(t)
 	w.firstHour()
 	w.joinGarage()
+
 	for _, step := range []struct { // not subtests, because later steps depend on earlier ones
 		name string
 		do   func(*testing.T)
@@ -125,6 +127,7 @@ func (w *kubeWorld) pushRelease() {
 	if err := os.CopyFS(dist, os.DirFS(releaseHere(w.t, ""))); err != nil {
 		w.t.Fatal(err)
 	}
+
 	for _, name := range []string{"control", "n1", "n2"} {
 		host := w.network.Host(name)
 		lab.Run(w.t, host, registryProgram(w.t), kubeRegistry)
@@ -137,6 +140,7 @@ func (w *kubeWorld) pushRelease() {
 				return err
 			})
 		})
+
 		push := pushCommand(w.t, dist, kubeRegistry)
 		if out, err := host.Command(w.t.Context(), push.Path, push.Args[1:]...).CombinedOutput(); err != nil {
 			w.t.Fatalf("push on %s: %v\n%s", name, err, out)
@@ -443,12 +447,14 @@ func (w *kubeWorld) whoMay(t *testing.T) {
 		t.Errorf("console on the garage host: got %q, %v; want an error that names claim default/zwave", out, err)
 	}
 	_ = first.Close()
+
 	w.MustKubectl("patch", "serialdevice", "garage-zwave", "--type=merge", `--patch={"spec": {"namespaces": ["home"]}}`)
 	w.MustKubectl("delete", "deployment", "zwave")
 	w.waits(t, "second", "default", "serial device garage-zwave is not available to pods in namespace default; an administrator can add it to spec.namespaces of the SerialDevice")
 	w.MustKubectl("create", "namespace", "home")
 	w.open("third", "home", "garage-zwave", "").Close()
 	w.MustKubectl("delete", "deployment", "second")
+
 	w.share(t)
 	w.badName(t)
 	t.Log(w.MustKubectl("describe", "serialdevice", "garage-zwave"))
@@ -554,6 +560,7 @@ func (w *kubeWorld) byTCP(t *testing.T) {
 	w.WaitFor("a refusal to serve everybody", "wait", "--for=condition=Served=false", "serialdevice/attic-meter", "--timeout=1s")
 	w.MustKubectl("patch", "serialdevice", "attic-meter", "--type=merge", `--patch={"spec": {"namespaces": ["home"]}}`)
 	w.WaitFor("the Service", "wait", "--for=condition=Served", "serialdevice/attic-meter", "--timeout=1s")
+
 	for _, namespace := range []string{"home", "default"} {
 		w.Apply(fmt.Sprintf(kubeCaller, namespace))
 		w.WaitFor("the caller", "rollout", "status", "--namespace="+namespace, "deployment/caller", "--timeout=5s")
@@ -563,12 +570,14 @@ func (w *kubeWorld) byTCP(t *testing.T) {
 		defer func() { _ = app.Close() }()
 		return sayBothWays(app, w.sticks["attic-meter"])
 	}))
+
 	refused := w.connect("caller", "default")
 	defer func() { _ = refused.Close() }()
 	_ = refused.SetDeadline(time.Now().Add(20 * time.Second))
 	if n, err := refused.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 		t.Errorf("read through a pod in a namespace that is not allowed: got %d bytes, %v; want EOF", n, err)
 	}
+
 	w.MustKubectl("delete", "deployment", "caller", "--namespace=home")
 	w.MustKubectl("delete", "deployment", "caller")
 	w.MustKubectl("patch", "serialdevice", "attic-meter", "--type=merge", `--patch={"spec": {"service": false}}`)
@@ -583,6 +592,7 @@ func (w *kubeWorld) uninstall(t *testing.T) {
 		t.Fatalf("helm uninstall while a pod has a device: %s, %v; want the pod's name", out, err)
 	}
 	w.cancelUninstall(t)
+
 	w.MustKubectl("delete", "namespace", "home")
 	if out, err := w.Helm(args...); err != nil {
 		t.Fatalf("uninstall the chart with no device in use: %v\n%s", err, out)
@@ -605,6 +615,7 @@ func (w *kubeWorld) uninstall(t *testing.T) {
 		}
 		return nil
 	}))
+
 	w.install()
 	w.waitReady("garage-zwave")
 }

@@ -40,6 +40,7 @@ func (w *kubeWorld) zwave(t *testing.T) {
 	stick := usbip.New(usbip.Config{VID: 0x0658, PID: 0x0200, Serial: "HOUSE1"})
 	t.Cleanup(func() { _ = stick.Close() })
 	said := runStick(t, w.network.Host("control"), w.modules, 5555, pulledOut{stick})
+
 	var machines []*vm.VM
 	for _, name := range []string{"shed", "attic"} {
 		v := vm.Start(t, vm.Config{
@@ -51,10 +52,12 @@ func (w *kubeWorld) zwave(t *testing.T) {
 		})
 		machines = append(machines, v)
 	}
+
 	unplug := machines[0].PlugUSB(stick)
 	w.waitReady("house-zwave")
 	w.Apply(kubeDriver)
 	w.WaitFor("the driver", "rollout", "status", "deployment/driver", "--timeout=5s")
+
 	driver := w.follow(t, "deployment/driver")
 	driver.await(t, 50)
 	first, _, _ := strings.Cut(driver.output.String(), "write 0")
@@ -74,6 +77,7 @@ func (w *kubeWorld) zwave(t *testing.T) {
 	if restarts := w.MustKubectl("get", "pods", "--selector=app=driver", "--output=jsonpath={.items[*].status.containerStatuses[*].restartCount}"); restarts != "0" {
 		t.Errorf("restart count of the driver's pod: got %q, want 0", restarts)
 	}
+
 	t.Log(w.MustKubectl("get", "serialdevices", "house-zwave", "--output=wide"))
 	if out := w.MustKubectl("describe", "serialdevice", "house-zwave"); !strings.Contains(out, "now plugged in at attic, previously at shed") {
 		t.Errorf("kubectl describe does not say that the stick has moved:\n%s", out)

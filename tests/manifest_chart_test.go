@@ -64,6 +64,7 @@ func TestChartReusedValues(t *testing.T) {
 		if err := errors.Join(err, os.WriteFile(filepath.Join(reused, "values.yaml"), values, 0o644)); err != nil {
 			t.Fatal(err)
 		}
+
 		for _, set := range []string{
 			"failover.after=", "agent.config.log.level=debug", "agent.enabled=false", "websocket.node=cloud,websocket.host=hub.example.net",
 			"service.enabled=true,failover.after=2m,agent.secretName=mesh,metrics.secretName=token,metrics.podMonitor=true,webAdmin.secretName=admin",
@@ -92,6 +93,7 @@ func TestChartCapabilities(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	const complete, partial, refused = "complete", "partial", "refused"
 	const cluster, claims = "apps/v1,apps/v1/Deployment", ",resource.k8s.io/v1"
 	for _, test := range []struct{ helm, kubernetes, apis, want string }{
@@ -150,6 +152,7 @@ func TestChartTolerations(t *testing.T) {
 	t.Parallel()
 	type toleration struct{ Key, Effect string }
 	manifest := chartObjects(t, chartInCluster(t), someConfig, `--set-json=tolerations=[{"operator": "Exists"}, {"key": "edge"}, {"key": "node.kubernetes.io/unschedulable"}]`)
+
 	found := 0
 	for d := yaml.NewDecoder(strings.NewReader(manifest)); ; {
 		var object struct {
@@ -169,6 +172,7 @@ func TestChartTolerations(t *testing.T) {
 			continue
 		}
 		found++
+
 		for taint, want := range map[string]bool{
 			"node-role.kubernetes.io/control-plane": true, "node-role.kubernetes.io/master": true, "edge": true,
 			"node.kubernetes.io/unreachable": false, "node.kubernetes.io/not-ready": false, "node.kubernetes.io/unschedulable": false,
@@ -181,6 +185,7 @@ func TestChartTolerations(t *testing.T) {
 			}
 		}
 	}
+
 	if found != 3 {
 		t.Errorf("%d Deployments and Jobs, want 3", found)
 	}
@@ -197,6 +202,7 @@ func TestChartOwnTaints(t *testing.T) {
 		{"metadata": {"labels": {"os": "linux", "site": "shed"}}, "spec": {"taints": [
 			{"key": "edge", "effect": "NoExecute"}, {"key": "node.kubernetes.io/out-of-service", "effect": "NoExecute"}]}},
 		{"metadata": {"labels": {"os": "linux"}}, "spec": {"taints": [{"key": "edge", "effect": "PreferNoSchedule"}]}}]`
+
 	for selector, want := range map[string]map[string]int{"sticks=": {"NoSchedule": 3}, "site=shed": {"NoExecute": 3}, "os=linux": nil} {
 		manifest := chartObjects(t, chart, someConfig, "--set-json", nodes, "--set", "nodeSelector."+selector)
 		for _, effect := range []string{"NoSchedule", "NoExecute"} {

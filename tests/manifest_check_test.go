@@ -31,6 +31,7 @@ func TestChartConfigCheck(t *testing.T) {
 			}
 			return text
 		}
+
 		var configMap struct{ Data map[string]string }
 		var job struct {
 			Spec struct {
@@ -42,6 +43,7 @@ func TestChartConfigCheck(t *testing.T) {
 		}
 		render("agent.yaml", &configMap)
 		manifest := render("config-check.yaml", &job)
+
 		for text, want := range map[string]bool{
 			"hook: pre-install,pre-upgrade": true, "delete-policy: before-hook-creation,hook-succeeded\n": true,
 			"automountServiceAccountToken: false": true, "activeDeadlineSeconds:": true, "- name: pull": true,
@@ -51,11 +53,13 @@ func TestChartConfigCheck(t *testing.T) {
 				t.Errorf("the Job has %q: %v, want %v", text, !want, want)
 			}
 		}
+
 		pod := job.Spec.Template
 		text := pod.Metadata.Annotations["serialspan.io/agent-config"]
 		if want := configMap.Data["serialspan.yaml"]; text != want {
 			t.Errorf("the Job checks %q, but the agents get %q", text, want)
 		}
+
 		out, err := exec.Command(lab.Program(t), append(pod.Spec.Containers[0].Args, "--config="+lab.WriteTemp(t, text))...).CombinedOutput()
 		if (err != nil) != (wantError != "") || !strings.Contains(string(out), wantError) {
 			t.Errorf("the Job's command with config %s: got %v, %s; want the error %q", config, err, out, wantError)
@@ -70,6 +74,7 @@ func TestChartConfigCheckOmitted(t *testing.T) {
 	chart := chartWithNotes(t)
 	const checks, warns, silent = "checks", "warns", "silent"
 	const config = "agent: {config: {log: {level: debug}}}\n"
+
 	for _, test := range []struct{ values, want string }{
 		{"{}", silent},
 		{"agent: {enabled: false, config: {log: {level: debug}}}", silent},

@@ -185,6 +185,7 @@ func TestChartProbe(t *testing.T) {
 		}
 		return err
 	})
+
 	checkProbes := func(state string, wantReady bool) {
 		for _, name := range []string{"DaemonSet/agent", "DaemonSet/agent-websocket"} {
 			command := objects[name].Spec.Template.Spec.Containers[0].ReadinessProbe.Exec.Command

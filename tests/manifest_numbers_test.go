@@ -25,6 +25,7 @@ func TestChartModes(t *testing.T) {
 		if err := yaml.Unmarshal([]byte(chartObjects(t, chart, "--values="+lab.WriteTemp(t, values), "--show-only=templates/agent.yaml")), &configMap); err != nil {
 			t.Fatal(err)
 		}
+
 		config, err := configs.Load(lab.WriteTemp(t, configMap.Data["serialspan.yaml"]))
 		if err != nil {
 			t.Fatalf("load the configuration rendered with mode %s: %v", written, err)

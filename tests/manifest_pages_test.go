@@ -55,6 +55,7 @@ func TestManifestOfGitOps(t *testing.T) {
 			objects[o.Kind] = o
 		}
 	}
+
 	namespace, secret, flux, argo := objects["Namespace"].Metadata, objects["ExternalSecret"], objects["HelmRelease"], objects["Application"].Spec
 	if namespace.Labels["pod-security.kubernetes.io/enforce"] != "privileged" || secret.Metadata.Namespace != namespace.Name || len(secret.Spec.Data) != 1 {
 		t.Fatalf("got Namespace %+v and ExternalSecret %+v; want a privileged namespace that contains the secret, with one key", namespace, secret)
@@ -63,6 +64,7 @@ func TestManifestOfGitOps(t *testing.T) {
 	if source.Metadata.Name != flux.Spec.ChartRef.Name || source.Metadata.Namespace != flux.Metadata.Namespace {
 		t.Errorf("chart source: got %+v, want %+v in the HelmRelease's namespace", source.Metadata, flux.Spec.ChartRef)
 	}
+
 	for tool, release := range map[string]struct {
 		chart, namespace string
 		values           map[string]any
@@ -73,6 +75,7 @@ func TestManifestOfGitOps(t *testing.T) {
 		if strings.Replace(release.chart, "REGISTRY", kubeRegistry, 1) != kubeChart || release.namespace != namespace.Name {
 			t.Errorf("%s installs %s into %q; want the chart of make push in %q", tool, release.chart, release.namespace, namespace.Name)
 		}
+
 		values, err := yaml.Marshal(release.values)
 		if err == nil {
 			err = manual.CheckValues(t, manual.Block{Text: string(values)})
@@ -80,6 +83,7 @@ func TestManifestOfGitOps(t *testing.T) {
 		if err != nil {
 			t.Fatalf("check the values of the %s example: %v", tool, err)
 		}
+
 		out, err := exec.Command("helm", "template", "serialspan", "../deploy/helm/serialspan", "--namespace="+release.namespace,
 			"--kube-version=1.36.0", "--api-versions=resource.k8s.io/v1", "--values="+lab.WriteTemp(t, string(values))).CombinedOutput()
 		if err != nil {
@@ -127,6 +131,7 @@ func TestManifestNotesRecommendStandby(t *testing.T) {
 	chart := chartWithNotes(t)
 	const gateway = `{connect: "tcp://192.168.1.23:23", name: zwave}`
 	withRules := func(rules string) string { return "agent: {config: {devices: {rules: " + rules + "}}}\n" }
+
 	for values, want := range map[string]string{
 		"{}":               "",
 		withRules(gateway): "tcp://192.168.1.23:23",
@@ -138,6 +143,7 @@ func TestManifestNotesRecommendStandby(t *testing.T) {
 		if err != nil {
 			t.Fatalf("helm template with values %s: %v\n%s", values, err, out)
 		}
+
 		notes := printedSpecs(t, out)["Notes/all"]
 		_, warning, _ := strings.Cut(notes, "every node's agent connects to ")
 		dialled, advice, _ := strings.Cut(warning, ".\n")

@@ -51,6 +51,7 @@ func TestManifestExamplesNameTheirKubernetes(t *testing.T) {
 	if len(examples) == 0 {
 		t.Fatal("found no YAML files in deploy/kubernetes/examples, want at least one")
 	}
+
 	for _, path := range examples {
 		text, err := os.ReadFile(path)
 		has := func(part string) bool { return strings.Contains(string(text), part) }
@@ -63,6 +64,7 @@ func TestManifestExamplesNameTheirKubernetes(t *testing.T) {
 		case has("resourceClaims:"):
 			want = "1.34"
 		}
+
 		if !has("\n# Needs Kubernetes " + want + " or newer") {
 			t.Errorf("%s does not say that it needs Kubernetes %s (%v)", path, want, err)
 		}

@@ -30,6 +30,7 @@ func TestManifestWebSocket(t *testing.T) {
 		}
 		return printedSpecs(t, out)
 	}
+
 	specs := specsOf(on + ",websocket.port=9443,websocket.ingress.className=nginx")
 	const labels = "serialspan.io/part:agent serialspan.io/websocket:true]"
 	for object, wanted := range map[string][]string{

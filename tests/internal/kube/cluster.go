@@ -48,6 +48,7 @@ func Start(tb testing.TB, network *lab.Network, control string) *Cluster {
 	lab.NeedRoot(tb)
 	lab.NeedTools(tb, "helm")
 	c := &Cluster{tb: tb, programs: programs(tb), dir: tb.TempDir(), network: network, control: network.Host(control), nodes: map[string]*node{}}
+
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
 		tb.Fatal(err)
@@ -62,11 +63,13 @@ func Start(tb testing.TB, network *lab.Network, control string) *Cluster {
 	for _, user := range []string{"admin", "controller", "scheduler"} {
 		c.write(user+".conf", c.kubeconfig(user, filepath.Join(c.dir, "certs", "apiserver.crt")))
 	}
+
 	c.run("etcd", "--data-dir", c.path("etcd"), "--unsafe-no-fsync", "--log-level=warn")
 	c.StartAPI()
 	c.run("kube-controller-manager", "--kubeconfig="+c.path("controller.conf"), "--use-service-account-credentials", "--leader-elect=false",
 		"--service-account-private-key-file="+c.path("accounts.key"), "--root-ca-file="+c.path("certs/apiserver.crt"))
 	c.run("kube-scheduler", "--kubeconfig="+c.path("scheduler.conf"), "--leader-elect=false")
+
 	c.write("Corefile", fmt.Sprintf(".:53 {\n errors\n kubernetes cluster.local {\n  kubeconfig %s\n }\n}\n", c.path("admin.conf")))
 	c.run("coredns", "-conf", c.path("Corefile"))
 	c.write("dns.yaml", fmt.Sprintf(dnsService, c.control.Addr))

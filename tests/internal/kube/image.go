@@ -69,6 +69,7 @@ func image(to io.Writer, name string, programs []string) error {
 	if err := layer.Close(); err != nil {
 		return err
 	}
+
 	config, err := json.Marshal(map[string]any{
 		"architecture": runtime.GOARCH, "os": "linux",
 		"config": map[string]any{"Entrypoint": []string{"/" + filepath.Base(programs[0])}, "Env": []string{"PATH=/usr/bin:/"}},
@@ -81,6 +82,7 @@ func image(to io.Writer, name string, programs []string) error {
 	if err != nil {
 		return err
 	}
+
 	archive := tar.NewWriter(to)
 	for _, f := range []struct {
 		name string

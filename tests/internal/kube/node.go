@@ -30,7 +30,8 @@ type node struct {
 func (c *Cluster) AddNode(name string, shown map[string]string) *debian.Machine {
 	c.tb.Helper()
 	n := &node{host: c.network.Host(name), group: fmt.Sprintf("serialspan-test-%d-%s", os.Getpid(), name)}
-	c.tb.Cleanup(func() { removeGroups(n.group) })      // runs after the machine has stopped
+	c.tb.Cleanup(func() { removeGroups(n.group) }) // runs after the machine has stopped
+
 	files := map[string]string{"/dev/kmsg": os.DevNull} // the kubelet reads it to detect OOM kills
 	for path, file := range shown {
 		files[path] = file
@@ -42,6 +43,7 @@ func (c *Cluster) AddNode(name string, shown map[string]string) *debian.Machine 
 		}
 		files["/usr/bin/"+program] = file
 	}
+
 	n.Machine = debian.Start(c.tb, n.host, files)
 	c.nodes[name] = n
 	c.configure(n)
@@ -55,15 +57,18 @@ func (c *Cluster) configure(n *node) {
 	pods := n.host.Addr.As4()
 	subnet := netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 244, pods[2], 0}), 24)
 	c.network.Route(subnet, n.host)
+
 	n.MustRun("mkdir", "-p", "/etc/cni/net.d", "/var/lib/docker/containerd")
 	n.Copy(runc(c.tb), "/usr/sbin/runc") // copied, because runc re-executes itself from an overlay, which hides bind mounts
 	n.MustRun("chmod", "755", "/usr/sbin/runc")
+
 	n.Copy(c.path("certs/apiserver.crt"), "/etc/authority.crt")
 	n.Write("/etc/kubelet.conf", c.kubeconfig(n.host.Name, "/etc/authority.crt"))
 	n.Write("/etc/admin.conf", c.kubeconfig("admin", "/etc/authority.crt"))
 	n.Write("/etc/cni/net.d/ptp.conflist", fmt.Sprintf(`{"cniVersion": "1.0.0", "name": "pods", "plugins": [{"type": "ptp",
  "ipam": {"type": "host-local", "ranges": [[{"subnet": %q}]], "routes": [{"dst": "0.0.0.0/0"}]}}]}
 `, subnet))
+
 	n.Write("/etc/containerd.toml", `version = 3
 root = "/var/lib/docker/containerd" # an overlay cannot lie on an overlay
 disabled_plugins = ["io.containerd.nri.v1.nri", "io.containerd.tracing.processor.v1.otlp"]
@@ -75,6 +80,7 @@ restrict_oom_score_adj = true
 bin_dirs = ["/usr/bin"]
 use_internal_loopback = true
 `)
+
 	n.Write("/etc/kubelet.yaml", fmt.Sprintf(`apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
 failCgroupV1: false
@@ -90,6 +96,7 @@ imageGCHighThresholdPercent: 100 # a deleted image of the tests can't be pulled 
 failSwapOn: false
 resolvConf: ""
 `, n.group))
+
 	n.Write("/etc/node.sh", nodeScript)
 	var pause bytes.Buffer
 	if err := image(&pause, "docker.io/tests/pause:1", []string{filepath.Join(c.programs, "pause")}); err != nil {
@@ -109,6 +116,7 @@ func (c *Cluster) join(n *node) {
 	if err := n.StartInside(cmd); err != nil {
 		c.tb.Fatal(err)
 	}
+
 	c.tb.Cleanup(func() {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
@@ -117,6 +125,7 @@ func (c *Cluster) join(n *node) {
 			c.tb.Logf("node %s:\n%s", name, text[max(0, len(text)-1<<16):])
 		}
 	})
+
 	c.WaitFor("node "+name, "wait", "--for=condition=Ready", "node/"+name, "--timeout=1s")
 	c.WaitFor("accounts for pods", "get", "serviceaccount", "default")
 }

@@ -29,6 +29,7 @@ func programs(tb testing.TB) string {
 		}
 		_, _ = hash.Write(text)
 	}
+
 	dir, err := cache.Dir(fmt.Sprintf("kubernetes-%x", hash.Sum(nil)[:6]), func(dir string) error {
 		// Build at the lowest priority, to avoid slowing down concurrent tests.
 		cmd := exec.Command("nice", "-n", "19", "go", "build", "-trimpath", "-ldflags", "-s -w -X k8s.io/component-base/version.gitVersion="+version, "-o", dir+"/", ".", "./pause", "tool")
@@ -36,6 +37,7 @@ func programs(tb testing.TB) string {
 		if out, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("build Kubernetes: %w: %s", err, out[max(0, len(out)-4096):])
 		}
+
 		for _, name := range []string{"etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "coredns",
 			"kubelet", "kube-proxy", "kube-network-policies", "kubectl"} {
 			if err := os.Symlink("programs", filepath.Join(dir, name)); err != nil {

@@ -43,6 +43,7 @@ func (c *Cluster) Usage(namespace string) map[string]Usage {
 		if err != nil {
 			c.tb.Fatal(fmt.Errorf("read what node %s uses: %w: %s", node, err, text))
 		}
+
 		for _, p := range summary.Pods {
 			for _, container := range p.Containers {
 				if p.PodRef.Namespace == namespace {
