@@ -29,11 +29,11 @@ func BenchmarkKubernetes(b *testing.B) {
 func (w *kubeWorld) cost(t testing.TB) string {
 	t.Helper()
 	look := func(after time.Time) (all map[string]kube.Usage) {
-		wait.Within(t, "the kubelets to look", kube.Limit, wait.Every(kube.Interval, func() error {
+		wait.Within(t, "new usage samples from the kubelets", kube.Limit, wait.Every(kube.Interval, func() error {
 			all = w.Usage("serialspan")
 			for name, usage := range all {
 				if !usage.At.After(after) {
-					return errors.New(name + " was not looked at")
+					return errors.New(name + " has no new sample")
 				}
 			}
 			return nil

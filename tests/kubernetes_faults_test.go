@@ -31,10 +31,10 @@ func (w *kubeWorld) failover(t *testing.T) {
 
 	off := time.Now()
 	w.PowerOff("n2")
-	wait.Within(t, "the next pod", 4*time.Minute, wait.Every(kube.Interval, func() error {
+	wait.Within(t, "the replacement pod to run on n1", 4*time.Minute, wait.Every(kube.Interval, func() error {
 		out, err := w.Kubectl("get", "pods", "--namespace=home", "--selector=app=furnace", "--output=jsonpath={.items[*].spec.nodeName} {.items[*].status.phase}")
 		if err == nil && out != "n1 Running" {
-			err = errors.New("it is " + out)
+			err = errors.New("node and phase of the pods: " + out)
 		}
 		return err
 	}))
@@ -55,7 +55,7 @@ func (w *kubeWorld) waitController(node string) {
 	wait.Within(w.t, "the controller on "+node, kube.Limit, wait.Every(kube.Interval, func() error {
 		out, err := w.Kubectl("get", "pods", "--namespace=serialspan", "--selector=serialspan.io/part=controller", "--output=jsonpath={.items[*].spec.nodeName}")
 		if err == nil && out != node {
-			err = errors.New("it is on " + out)
+			err = errors.New("controller pods are on " + out)
 		}
 		return err
 	}))
@@ -76,7 +76,7 @@ func (w *kubeWorld) reinstall(t *testing.T) {
 		message, err := w.Kubectl("get", "serialdevice", "barn-pump", `--output=jsonpath={.status.conditions[?(@.type=="Ready")].message}`)
 		_, command, _ = strings.Cut(message, "Only if you reinstalled it, accept the first: kubectl ")
 		if err == nil && command == "" {
-			err = fmt.Errorf("it says %q", message)
+			err = fmt.Errorf("the Ready condition has the message %q", message)
 		}
 		return err
 	}))
@@ -98,7 +98,7 @@ func (w *kubeWorld) older(t *testing.T) {
 	says := func(want string) {
 		t.Helper()
 		w.restart("deployment/controller")()
-		wait.Within(t, "what pods can do", kube.Limit, wait.Every(kube.Interval, func() error {
+		wait.Within(t, "the Limits condition", kube.Limit, wait.Every(kube.Interval, func() error {
 			is, err := w.Kubectl("get", "serialdevice", "attic-meter", `--output=jsonpath={.status.conditions[?(@.type=="Limits")].message}`)
 			if err != nil {
 				return err

@@ -36,7 +36,7 @@ func (w *kubeWorld) settings(t *testing.T) {
 	}
 	w.Apply(strings.NewReplacer("caller", "master", "attic-meter.serialspan:6638", "inverter.serialspan:502").Replace(fmt.Sprintf(kubeCaller, "home")))
 	w.WaitFor("the master", "rollout", "status", "--namespace=home", "deployment/master", "--timeout=5s")
-	wait.Within(t, "an answer by Modbus TCP", kube.Limit, wait.Every(kube.Interval, func() error { // a new Service is not reachable immediately
+	wait.Within(t, "a Modbus TCP response", kube.Limit, wait.Every(kube.Interval, func() error { // a new Service is not reachable immediately
 		conn := w.connect("master", "home")
 		defer func() { _ = conn.Close() }()
 		master := lab.ModbusMaster{Conn: conn.(*net.TCPConn), TCP: true, Timeout: 4 * time.Second}

@@ -239,7 +239,7 @@ func (w *kubeWorld) renewSecret() {
 	w.garage.MustRun("secret", "rotate")
 	wait.Within(w.t, "the new secret in Kubernetes", kube.Limit, wait.Every(kube.Interval, func() error {
 		if w.secret() == was {
-			return errors.New("it is the old one")
+			return errors.New("the Secret is unchanged")
 		}
 		return nil
 	}))
@@ -259,7 +259,7 @@ func (w *kubeWorld) connect(name, namespace string) (conn net.Conn) {
 	wait.Within(w.t, "a connection to the application", kube.Limit, wait.Every(kube.Interval, func() error {
 		addr, err := w.Kubectl("get", "pods", "--namespace="+namespace, "--selector=app="+name, "--output=jsonpath={.items[0].status.podIP}")
 		if err != nil || addr == "" {
-			return errors.Join(errors.New("it has no address"), err)
+			return errors.Join(errors.New("the pod has no IP address"), err)
 		}
 		return w.network.Host("control").Do(func() (err error) {
 			conn, err = net.DialTimeout("tcp", net.JoinHostPort(addr, "7000"), time.Second)
@@ -272,7 +272,7 @@ func (w *kubeWorld) connect(name, namespace string) (conn net.Conn) {
 // talk waits until data flows in both directions between app and stick, and then discards any leftover bytes.
 func (w *kubeWorld) talk(app net.Conn, stick *lab.TTY) {
 	w.t.Helper()
-	wait.Within(w.t, "a word each way", kube.Limit, func() error { return sayBothWays(app, stick) }) // retry, because bytes sent before the session starts are dropped
+	wait.Within(w.t, "data in both directions", kube.Limit, func() error { return sayBothWays(app, stick) }) // retry, because bytes sent before the session starts are dropped
 	if err := catchUp(app, stick); err != nil {
 		w.t.Fatalf("drain leftover bytes between the application and the stick: %v", err)
 	}
@@ -481,7 +481,7 @@ func (w *kubeWorld) userNamespace(t *testing.T) {
 	app := w.connect("mapped", "default")
 	w.talk(app, w.sticks["attic-meter"])
 	ids := strings.Fields(w.MustKubectl("exec", "deployment/mapped", "--", "socat", "-u", "OPEN:/proc/self/uid_map", "STDOUT"))
-	if t.Logf("a word each way in a pod with the uid_map %v", ids); len(ids) != 3 || ids[1] == "0" {
+	if t.Logf("data in both directions in a pod with the uid_map %v", ids); len(ids) != 3 || ids[1] == "0" {
 		t.Errorf("uid_map of the pod: got %v, want one range that does not start at the node's UID 0", ids)
 	}
 	_ = app.Close()
@@ -557,7 +557,7 @@ spec:
 // connect to it.
 func (w *kubeWorld) byTCP(t *testing.T) {
 	w.MustKubectl("patch", "serialdevice", "attic-meter", "--type=merge", `--patch={"spec": {"service": true}}`)
-	w.WaitFor("a refusal to serve everybody", "wait", "--for=condition=Served=false", "serialdevice/attic-meter", "--timeout=1s")
+	w.WaitFor("Served to be false without spec.namespaces", "wait", "--for=condition=Served=false", "serialdevice/attic-meter", "--timeout=1s")
 	w.MustKubectl("patch", "serialdevice", "attic-meter", "--type=merge", `--patch={"spec": {"namespaces": ["home"]}}`)
 	w.WaitFor("the Service", "wait", "--for=condition=Served", "serialdevice/attic-meter", "--timeout=1s")
 
@@ -565,7 +565,7 @@ func (w *kubeWorld) byTCP(t *testing.T) {
 		w.Apply(fmt.Sprintf(kubeCaller, namespace))
 		w.WaitFor("the caller", "rollout", "status", "--namespace="+namespace, "deployment/caller", "--timeout=5s")
 	}
-	wait.Within(t, "a word each way by TCP", kube.Limit, wait.Every(kube.Interval, func() error { // a new Service is not reachable immediately
+	wait.Within(t, "data in both directions through the Service", kube.Limit, wait.Every(kube.Interval, func() error { // a new Service is not reachable immediately
 		app := w.connect("caller", "home")
 		defer func() { _ = app.Close() }()
 		return sayBothWays(app, w.sticks["attic-meter"])
@@ -597,7 +597,7 @@ func (w *kubeWorld) uninstall(t *testing.T) {
 	if out, err := w.Helm(args...); err != nil {
 		t.Fatalf("uninstall the chart with no device in use: %v\n%s", err, out)
 	}
-	wait.Within(t, "nothing to be left", kube.Limit, wait.Every(kube.Interval, func() error {
+	wait.Within(t, "all objects to be removed", kube.Limit, wait.Every(kube.Interval, func() error {
 		left := ""
 		for _, kind := range strings.Fields(w.MustKubectl("api-resources", "--verbs=list", "--output=name")) {
 			out, err := w.Kubectl("get", kind, "--all-namespaces", "--output=name", "--ignore-not-found")

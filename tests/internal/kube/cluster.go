@@ -95,9 +95,9 @@ func (c *Cluster) StopAPI() {
 	if err := unix.Kill(c.api.PID, unix.SIGKILL); err != nil {
 		c.tb.Fatalf("stop the API server: %v", err)
 	}
-	wait.For(c.tb, "the API server's end", wait.Every(Interval, func() error {
+	wait.For(c.tb, "the API server to stop", wait.Every(Interval, func() error {
 		if _, err := c.Kubectl("get", "--raw=/livez"); err == nil {
-			return errors.New("it still answers")
+			return errors.New("it still responds")
 		}
 		return nil
 	}))

@@ -127,7 +127,7 @@ func (c *Cluster) join(n *node) {
 	})
 
 	c.WaitFor("node "+name, "wait", "--for=condition=Ready", "node/"+name, "--timeout=1s")
-	c.WaitFor("accounts for pods", "get", "serviceaccount", "default")
+	c.WaitFor("the default service account", "get", "serviceaccount", "default")
 }
 
 // PowerOff simulates a power failure: it cuts the node off the network, and then kills all its processes.

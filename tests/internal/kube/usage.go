@@ -41,7 +41,7 @@ func (c *Cluster) Usage(namespace string) map[string]Usage {
 			err = errors.New("it has no pods")
 		}
 		if err != nil {
-			c.tb.Fatal(fmt.Errorf("read what node %s uses: %w: %s", node, err, text))
+			c.tb.Fatal(fmt.Errorf("read the resource usage of node %s: %w: %s", node, err, text))
 		}
 
 		for _, p := range summary.Pods {
