@@ -16,17 +16,17 @@ import (
 // BenchmarkKubernetes prints the memory and CPU usage of the chart's containers with 200 devices. Run it with
 // "make bench PARTS=Kubernetes".
 func BenchmarkKubernetes(b *testing.B) {
-	w := newKubeWorld(b)
-	defer w.explain()
+	w := newKubeFixture(b)
+	defer w.logStateOnFailure()
 	w.install()
 	w.waitReady("attic-meter")
-	sticks := w.bringMany(b)
-	fmt.Printf("idle:\n%s", w.cost(b))
-	w.useMany(b, sticks, func() { fmt.Printf("4 sessions, 16 bytes each way every 20 ms:\n%s", w.cost(b)) })
+	sticks := w.publishMany(b)
+	fmt.Printf("idle:\n%s", w.measureUsage(b))
+	w.useMany(b, sticks, func() { fmt.Printf("4 sessions, 16 bytes each way every 20 ms:\n%s", w.measureUsage(b)) })
 }
 
-// cost measures the memory and CPU usage of the chart's containers for at least 10 s, and returns them as a table.
-func (w *kubeWorld) cost(t testing.TB) string {
+// measureUsage measures the memory and CPU usage of the chart's containers for at least 10 s, and returns them as a table.
+func (w *kubeFixture) measureUsage(t testing.TB) string {
 	t.Helper()
 	look := func(after time.Time) (all map[string]kube.Usage) {
 		wait.Within(t, "new usage samples from the kubelets", kube.Limit, wait.Every(kube.Interval, func() error {

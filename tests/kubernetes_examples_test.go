@@ -18,7 +18,7 @@ import (
 // extension replaces the chart's agent on n1 with the Talos system extension, and labels the node as Talos would.
 // A pod on n1 must still be able to use a device. The extension keeps running, so that later steps test the plugin
 // and the Services with it.
-func (w *kubeWorld) extension(t *testing.T) {
+func (w *kubeFixture) extension(t *testing.T) {
 	e := unpackExtension(t)
 	w.MustKubectl("label", "node", "n1", "extensions.talos.dev/serialspan="+newestVersion(t))
 	wait.Within(t, "the chart's agent to leave n1", kube.Limit, wait.Every(kube.Interval, func() error {
@@ -61,7 +61,7 @@ const octoprintByLimit = `[{"op": "remove", "path": "/spec/template/spec/resourc
 // octoprint applies the manual's OctoPrint manifest, with a stand-in image, before the printer exists. The pod
 // must start when the printer is plugged in, survive outages, and be evicted when the printer is unplugged. The
 // second round uses a resource limit, because Kubernetes evicts such pods through a different code path.
-func (w *kubeWorld) octoprint(t *testing.T) {
+func (w *kubeFixture) octoprint(t *testing.T) {
 	w.AddPause("docker.io/octoprint/octoprint:1.11")
 	w.Apply(octoprintVolume)
 	w.MustKubectl("apply", "--filename=../deploy/kubernetes/examples/octoprint.yaml")
@@ -94,10 +94,10 @@ func (w *kubeWorld) octoprint(t *testing.T) {
 
 		if round == 0 {
 			isSame := w.samePod("home", "octoprint")
-			w.awayFor(t, 10*time.Second, "workshop-printer", w.network.Cut(t, workshop.Host(), lab.Drop))
+			w.endOutageAfter(t, 10*time.Second, "workshop-printer", w.network.Cut(t, workshop.Host(), lab.Drop))
 			isSame("a cut of 10 s")
 			workshop.Stop()
-			w.awayFor(t, 0, "workshop-printer", workshop.Start)
+			w.endOutageAfter(t, 0, "workshop-printer", workshop.Start)
 			isSame("a restart of the printer's agent")
 		}
 
@@ -111,9 +111,9 @@ func (w *kubeWorld) octoprint(t *testing.T) {
 	workshop.Stop()
 }
 
-// awayFor waits until the controller reports the device as not ready, and the outage has lasted for the given
+// endOutageAfter waits until the controller reports the device as not ready, and the outage has lasted for the given
 // minimum. It then calls end, and waits until the device is ready again.
-func (w *kubeWorld) awayFor(t *testing.T, least time.Duration, device string, end func()) {
+func (w *kubeFixture) endOutageAfter(t *testing.T, least time.Duration, device string, end func()) {
 	t.Helper()
 	began := time.Now()
 	w.WaitFor(device+" to be away", "wait", "--for=condition=Ready=False", "serialdevice/"+device, "--timeout=1s")

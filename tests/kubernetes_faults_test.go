@@ -16,7 +16,7 @@ import (
 
 // failover powers off the node that runs both an application and the controller. A replacement pod must start on
 // the other node and get the device, although the first pod never released it.
-func (w *kubeWorld) failover(t *testing.T) {
+func (w *kubeFixture) failover(t *testing.T) {
 	const controlPlane = "node-role.kubernetes.io/control-plane:NoSchedule"
 	w.MustKubectl("cordon", "n1")
 	w.MustKubectl("taint", "node", "n2", controlPlane)
@@ -50,7 +50,7 @@ func (w *kubeWorld) failover(t *testing.T) {
 }
 
 // waitController waits until the controller has exactly one pod, on the given node.
-func (w *kubeWorld) waitController(node string) {
+func (w *kubeFixture) waitController(node string) {
 	w.t.Helper()
 	wait.Within(w.t, "the controller on "+node, kube.Limit, wait.Every(kube.Interval, func() error {
 		out, err := w.Kubectl("get", "pods", "--namespace=serialspan", "--selector=serialspan.io/part=controller", "--output=jsonpath={.items[*].spec.nodeName}")
@@ -64,7 +64,7 @@ func (w *kubeWorld) waitController(node string) {
 // reinstall gives a host a new identity under its old name. After the kubectl command that the SerialDevice's
 // status suggests, a pod must be able to use the host's stick. The device's name contains a dot, so the controller
 // has to convert it for Kubernetes.
-func (w *kubeWorld) reinstall(t *testing.T) {
+func (w *kubeFixture) reinstall(t *testing.T) {
 	stick := lab.NewTTY(t)
 	old := w.joinAs("barn", lab.Device("barn.pump", stick.Path))
 	w.waitReady("barn-pump")
@@ -92,9 +92,9 @@ func (w *kubeWorld) reinstall(t *testing.T) {
 	again.Stop()
 }
 
-// older makes the API server emulate Kubernetes 1.35. The controller must report in the Limits condition that
+// olderKubernetes makes the API server emulate Kubernetes 1.35. The controller must report in the Limits condition that
 // resource limits are unsupported, and clear that message when the emulation ends.
-func (w *kubeWorld) older(t *testing.T) {
+func (w *kubeFixture) olderKubernetes(t *testing.T) {
 	says := func(want string) {
 		t.Helper()
 		w.restart("deployment/controller")()
@@ -126,13 +126,13 @@ func (w *kubeWorld) older(t *testing.T) {
 // manyDevices is more devices than fit in one ResourceSlice.
 const manyDevices = 200
 
-// many publishes 200 devices at once, and uses four of them concurrently.
-func (w *kubeWorld) many(t *testing.T) {
-	w.useMany(t, w.bringMany(t), func() {})
+// largeInventory publishes 200 devices at once, and uses four of them concurrently.
+func (w *kubeFixture) largeInventory(t *testing.T) {
+	w.useMany(t, w.publishMany(t), func() {})
 }
 
-// bringMany starts an agent that publishes manyDevices devices, and waits until all of them are ready.
-func (w *kubeWorld) bringMany(t testing.TB) (sticks []*lab.TTY) {
+// publishMany starts an agent that publishes manyDevices devices, and waits until all of them are ready.
+func (w *kubeFixture) publishMany(t testing.TB) (sticks []*lab.TTY) {
 	var rules []lab.Settings
 	for i := range manyDevices {
 		sticks = append(sticks, lab.NewTTY(t))
@@ -160,7 +160,7 @@ func (w *kubeWorld) bringMany(t testing.TB) (sticks []*lab.TTY) {
 
 // useMany starts four applications. Each sends 16 bytes each way every 20 ms, for at least a
 // second and until meanwhile returns.
-func (w *kubeWorld) useMany(t testing.TB, sticks []*lab.TTY, meanwhile func()) {
+func (w *kubeFixture) useMany(t testing.TB, sticks []*lab.TTY, meanwhile func()) {
 	const sessions = 4
 	var apps []net.Conn
 	began := time.Now()

@@ -13,7 +13,7 @@ import (
 
 // invalidInstall checks that a typo in agent.config fails the first install, and that Helm can remove the failed
 // release.
-func (w *kubeWorld) invalidInstall(t *testing.T) {
+func (w *kubeFixture) invalidInstall(t *testing.T) {
 	w.wantConfigError(t, "publsh", "install", "--create-namespace", "--set=agent.config.devices.publsh=all")
 	if out, err := w.Helm("uninstall", "serialspan", "--namespace=serialspan", "--timeout="+kube.Limit.String()); err != nil {
 		t.Fatalf("uninstall the failed release: %v\n%s", err, out)
@@ -22,7 +22,7 @@ func (w *kubeWorld) invalidInstall(t *testing.T) {
 
 // missingImage checks that an install fails if its image cannot be pulled, and that "helm uninstall --no-hooks"
 // removes it. It leaves a second failed release behind, which the next install must repair.
-func (w *kubeWorld) missingImage(t *testing.T) {
+func (w *kubeFixture) missingImage(t *testing.T) {
 	fail := func() {
 		t.Helper()
 		out, err := w.Helm("install", "serialspan", kubeChart, "--plain-http", "--namespace=serialspan", "--timeout=2s",
@@ -39,7 +39,7 @@ func (w *kubeWorld) missingImage(t *testing.T) {
 }
 
 // cancelUninstall makes the release usable again after a refused uninstall, as the manual describes.
-func (w *kubeWorld) cancelUninstall(t *testing.T) {
+func (w *kubeFixture) cancelUninstall(t *testing.T) {
 	status := func() string {
 		t.Helper()
 		out, err := w.Helm("status", "serialspan", "--namespace=serialspan")
@@ -60,7 +60,7 @@ func (w *kubeWorld) cancelUninstall(t *testing.T) {
 
 // invalidUpgrade checks that upgrades with an invalid agent.config leave the agents' ConfigMap unchanged, and that
 // the next valid upgrade updates it.
-func (w *kubeWorld) invalidUpgrade(t *testing.T) {
+func (w *kubeFixture) invalidUpgrade(t *testing.T) {
 	config := func() string {
 		return w.MustKubectl("get", "configmap", "serialspan", "--namespace=serialspan", "--output=jsonpath={.data}")
 	}
@@ -81,7 +81,7 @@ func (w *kubeWorld) invalidUpgrade(t *testing.T) {
 
 // wantConfigError runs a Helm command that must fail. The log of the config-check Job, where the manual tells
 // users to look, must contain want.
-func (w *kubeWorld) wantConfigError(t *testing.T, want, verb string, flags ...string) {
+func (w *kubeFixture) wantConfigError(t *testing.T, want, verb string, flags ...string) {
 	t.Helper()
 	out, err := w.Helm(append([]string{verb, "serialspan", kubeChart, "--plain-http", "--namespace=serialspan"}, flags...)...)
 	if err == nil {
@@ -95,7 +95,7 @@ func (w *kubeWorld) wantConfigError(t *testing.T, want, verb string, flags ...st
 
 // localProgram locks a port on the stick's host, as a local program would. The SerialDevice and the pod's events
 // must report that, and the pod must get the device once the port is closed.
-func (w *kubeWorld) localProgram(t *testing.T) {
+func (w *kubeFixture) localProgram(t *testing.T) {
 	waitFree := func(reason string) {
 		t.Helper()
 		w.WaitFor("Free to have the reason "+reason, "wait", `--for=jsonpath={.status.conditions[?(@.type=="Free")].reason}=`+reason,
@@ -112,7 +112,7 @@ func (w *kubeWorld) localProgram(t *testing.T) {
 	waitFree("LocalProgram")
 
 	w.Apply(fmt.Sprintf(kubeApp, "ups", "default", "garage-ups", ""))
-	w.waits(t, "ups", "default", "serial device garage-ups: a program on host garage holds the port")
+	w.waitPending(t, "ups", "default", "serial device garage-ups: a program on host garage holds the port")
 	waitFree("LocalProgram") // the pod's claim must not change the reason
 
 	_ = program.Close()
@@ -125,7 +125,7 @@ func (w *kubeWorld) localProgram(t *testing.T) {
 }
 
 // rename checks that a renamed device stays restricted to the same namespaces.
-func (w *kubeWorld) rename(t *testing.T) {
+func (w *kubeFixture) rename(t *testing.T) {
 	w.garage.MustRun("publish", lab.NewTTY(t).Path, "--name", "garage-lock")
 	w.waitReady("garage-lock")
 	// The condition Served shows that the controller has seen the patch.
@@ -139,7 +139,7 @@ func (w *kubeWorld) rename(t *testing.T) {
 		t.Errorf("generation and namespaces of the renamed device are %q, want 1 and home", have)
 	}
 	w.Apply(fmt.Sprintf(kubeApp, "door", "default", "front-door", ""))
-	w.waits(t, "door", "default", "serial device front-door is not available to pods in namespace default")
+	w.waitPending(t, "door", "default", "serial device front-door is not available to pods in namespace default")
 	w.MustKubectl("delete", "deployment", "door")
 	w.MustKubectl("delete", "serialdevice", "garage-lock")
 	w.garage.MustRun("unpublish", "front-door")

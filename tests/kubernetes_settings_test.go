@@ -14,7 +14,7 @@ import (
 
 // settings checks that the API server rejects invalid SerialDevice settings, and that the Service of a Modbus
 // device speaks Modbus TCP.
-func (w *kubeWorld) settings(t *testing.T) {
+func (w *kubeFixture) settings(t *testing.T) {
 	w.garage.MustRun("publish", "modbus://"+startModbusServer(t, w.garage.Host(), 1502), "--name", "inverter")
 	w.waitReady("inverter")
 	patch := func(spec string) (string, error) {

@@ -45,8 +45,8 @@ spec:
       volumes: [{name: usr, hostPath: {path: /usr}}]
 `
 
-// kubeWorld is a Kubernetes cluster for testing the chart, together with hosts outside the cluster.
-type kubeWorld struct {
+// kubeFixture is a Kubernetes cluster for testing the chart, together with hosts outside the cluster.
+type kubeFixture struct {
 	*kube.Cluster
 	t       testing.TB
 	network *lab.Network
@@ -56,12 +56,12 @@ type kubeWorld struct {
 	sticks  map[string]*lab.TTY
 }
 
-// newKubeWorld starts a cluster with two nodes, and pushes the release to local registries. It does not install
+// newKubeFixture starts a cluster with two nodes, and pushes the release to local registries. It does not install
 // the chart.
-func newKubeWorld(t testing.TB) *kubeWorld {
+func newKubeFixture(t testing.TB) *kubeFixture {
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm")
-	w := &kubeWorld{
+	w := &kubeFixture{
 		t: t, modules: nodeModules(t), sticks: map[string]*lab.TTY{},
 		network: lab.NewNetwork(t, "control", "n1", "n2", "garage", "barn", "shed", "attic", "workshop"),
 	}
@@ -86,12 +86,12 @@ func TestKubernetes(t *testing.T) {
 		t.Fatalf("-kube-steps: %v", err)
 	}
 
-	w := newKubeWorld(t)
-	defer w.explain() // deferred, because it needs the API server, which a cleanup stops
+	w := newKubeFixture(t)
+	defer w.logStateOnFailure() // deferred, because it needs the API server, which a cleanup stops
 
 	w.invalidInstall(t)
 	w.missingImage(t)
-	w.firstHour()
+	w.installAndUse()
 	w.joinGarage()
 
 	for _, step := range []struct { // not subtests, because later steps depend on earlier ones
@@ -99,12 +99,12 @@ func TestKubernetes(t *testing.T) {
 		do   func(*testing.T)
 	}{
 		{"invalid config", w.invalidUpgrade}, {"local program", w.localProgram}, {"rename", w.rename},
-		{"updates", w.updates}, {"who may", w.whoMay}, {"user namespace", w.userNamespace},
-		{"extension of Talos", w.extension}, {"by TCP", w.byTCP}, {"settings", w.settings},
+		{"updates", w.updates}, {"who may", w.accessControl}, {"user namespace", w.userNamespace},
+		{"extension of Talos", w.extension}, {"by TCP", w.tcpService}, {"settings", w.settings},
 		{"Z-Wave JS", w.zwave}, {"OctoPrint", w.octoprint},
-		{"reinstall", w.reinstall}, {"many devices", w.many}, {"failover", w.failover}, {"uninstall", w.uninstall},
+		{"reinstall", w.reinstall}, {"many devices", w.largeInventory}, {"failover", w.failover}, {"uninstall", w.uninstall},
 		// These two come last: after an outage of the API server, Kubernetes is slow for minutes.
-		{"older versions", w.older}, {"API server away", w.outage},
+		{"older versions", w.olderKubernetes}, {"API server away", w.apiOutage},
 	} {
 		if !selected.MatchString(step.name) {
 			continue
@@ -121,7 +121,7 @@ const kubeRegistry = "127.0.0.1:5000"
 const kubeChart = "oci://" + kubeRegistry + "/charts/serialspan"
 
 // pushRelease starts a registry on the loopback interface of each cluster host, and pushes the release to it.
-func (w *kubeWorld) pushRelease() {
+func (w *kubeFixture) pushRelease() {
 	w.t.Helper()
 	dist := w.t.TempDir()
 	if err := os.CopyFS(dist, os.DirFS(releaseHere(w.t, ""))); err != nil {
@@ -148,8 +148,8 @@ func (w *kubeWorld) pushRelease() {
 	}
 }
 
-// explain logs the cluster's objects and the output of the chart's pods if the test has failed.
-func (w *kubeWorld) explain() {
+// logStateOnFailure logs the cluster's objects and the output of the chart's pods if the test has failed.
+func (w *kubeFixture) logStateOnFailure() {
 	if !w.t.Failed() {
 		return
 	}
@@ -162,9 +162,9 @@ func (w *kubeWorld) explain() {
 	}
 }
 
-// firstHour installs the chart, and checks that a pod can use a device on another node. It logs the elapsed time
+// installAndUse installs the chart, and checks that a pod can use a device on another node. It logs the elapsed time
 // after each step.
-func (w *kubeWorld) firstHour() {
+func (w *kubeFixture) installAndUse() {
 	began := time.Now()
 	say := func(what string) { w.t.Logf("%5.1f s  %s", time.Since(began).Seconds(), what) }
 	w.install()
@@ -179,7 +179,7 @@ func (w *kubeWorld) firstHour() {
 }
 
 // install installs the chart, or repairs a failed install.
-func (w *kubeWorld) install() {
+func (w *kubeFixture) install() {
 	w.t.Helper()
 	if out, err := w.Helm("upgrade", "--install", "--reset-values", "serialspan", kubeChart, "--plain-http", "--namespace=serialspan", "--create-namespace", "--set=service.enabled=true",
 		`--set-json=agent.config={"devices": {"rules": [{"match": {"path": "/dev/ttyS9"}, "name": "attic-meter"}]}}`); err != nil {
@@ -188,7 +188,7 @@ func (w *kubeWorld) install() {
 }
 
 // waitReady waits until a SerialDevice is Ready. On a timeout, the error includes the device's status.
-func (w *kubeWorld) waitReady(device string) {
+func (w *kubeFixture) waitReady(device string) {
 	w.t.Helper()
 	wait.Within(w.t, device+" to be ready", kube.Limit, wait.Every(kube.Interval, func() error {
 		_, err := w.Kubectl("wait", "--for=condition=Ready", "serialdevice/"+device, "--timeout=1s")
@@ -201,13 +201,13 @@ func (w *kubeWorld) waitReady(device string) {
 }
 
 // joinGarage starts the garage agent outside Kubernetes, and waits until its device is ready.
-func (w *kubeWorld) joinGarage() {
+func (w *kubeFixture) joinGarage() {
 	w.garage = w.joinAs("garage", lab.Device("garage-zwave", w.sticks["garage-zwave"].Path))
 	w.waitReady("garage-zwave")
 }
 
 // joinAs starts an agent on the named host outside Kubernetes. The agent joins through n1.
-func (w *kubeWorld) joinAs(name string, devices lab.Settings) *lab.Agent {
+func (w *kubeFixture) joinAs(name string, devices lab.Settings) *lab.Agent {
 	w.t.Helper()
 	return lab.StartAgent(w.t, w.network.Host(name), name, w.secretFile(), lab.Settings{
 		"cluster": lab.Settings{"join": []string{w.network.Host("n1").Addr.String()}}, "devices": devices,
@@ -215,7 +215,7 @@ func (w *kubeWorld) joinAs(name string, devices lab.Settings) *lab.Agent {
 }
 
 // secretFile copies the current cluster secret from the Kubernetes Secret to a file, and returns the file's path.
-func (w *kubeWorld) secretFile() string {
+func (w *kubeFixture) secretFile() string {
 	w.t.Helper()
 	text, err := base64.StdEncoding.DecodeString(w.secret())
 	file := filepath.Join(w.t.TempDir(), "cluster.secret")
@@ -228,13 +228,13 @@ func (w *kubeWorld) secretFile() string {
 	return file
 }
 
-func (w *kubeWorld) secret() string {
+func (w *kubeFixture) secret() string {
 	w.t.Helper()
 	return w.MustKubectl("get", "secret", "--namespace=serialspan", "serialspan", "--output=jsonpath={.data.secret}")
 }
 
 // renewSecret rotates the cluster secret on the garage host, and waits until the Kubernetes Secret is updated.
-func (w *kubeWorld) renewSecret() {
+func (w *kubeFixture) renewSecret() {
 	was := w.secret()
 	w.garage.MustRun("secret", "rotate")
 	wait.Within(w.t, "the new secret in Kubernetes", kube.Limit, wait.Every(kube.Interval, func() error {
@@ -246,7 +246,7 @@ func (w *kubeWorld) renewSecret() {
 }
 
 // open starts an application and connects to it.
-func (w *kubeWorld) open(name, namespace, device, where string) net.Conn {
+func (w *kubeFixture) open(name, namespace, device, where string) net.Conn {
 	w.t.Helper()
 	w.Apply(fmt.Sprintf(kubeApp, name, namespace, device, where))
 	w.WaitFor("the application", "rollout", "status", "--namespace="+namespace, "deployment/"+name, "--timeout=5s")
@@ -254,7 +254,7 @@ func (w *kubeWorld) open(name, namespace, device, where string) net.Conn {
 }
 
 // connect connects to a running application.
-func (w *kubeWorld) connect(name, namespace string) (conn net.Conn) {
+func (w *kubeFixture) connect(name, namespace string) (conn net.Conn) {
 	w.t.Helper()
 	wait.Within(w.t, "a connection to the application", kube.Limit, wait.Every(kube.Interval, func() error {
 		addr, err := w.Kubectl("get", "pods", "--namespace="+namespace, "--selector=app="+name, "--output=jsonpath={.items[0].status.podIP}")
@@ -270,16 +270,16 @@ func (w *kubeWorld) connect(name, namespace string) (conn net.Conn) {
 }
 
 // talk waits until data flows in both directions between app and stick, and then discards any leftover bytes.
-func (w *kubeWorld) talk(app net.Conn, stick *lab.TTY) {
+func (w *kubeFixture) talk(app net.Conn, stick *lab.TTY) {
 	w.t.Helper()
-	wait.Within(w.t, "data in both directions", kube.Limit, func() error { return sayBothWays(app, stick) }) // retry, because bytes sent before the session starts are dropped
-	if err := catchUp(app, stick); err != nil {
+	wait.Within(w.t, "data in both directions", kube.Limit, func() error { return pingBothWays(app, stick) }) // retry, because bytes sent before the session starts are dropped
+	if err := drainBothWays(app, stick); err != nil {
 		w.t.Fatalf("drain leftover bytes between the application and the stick: %v", err)
 	}
 }
 
-// catchUp discards delayed bytes: it sends a marker in each direction, and reads until the marker arrives.
-func catchUp(app net.Conn, stick *lab.TTY) error {
+// drainBothWays discards delayed bytes: it sends a marker in each direction, and reads until the marker arrives.
+func drainBothWays(app net.Conn, stick *lab.TTY) error {
 	late := time.Now().Add(kube.Limit)
 	_, _ = app.SetDeadline(late), stick.SetDeadline(late)
 	for _, way := range []struct{ from, to lab.End }{{app, stick}, {stick, app}} {
@@ -296,8 +296,8 @@ func catchUp(app net.Conn, stick *lab.TTY) error {
 	return nil
 }
 
-// sayBothWays sends and reads one byte in each direction, with a total timeout of 1 s.
-func sayBothWays(app net.Conn, stick *lab.TTY) error {
+// pingBothWays sends and reads one byte in each direction, with a total timeout of 1 s.
+func pingBothWays(app net.Conn, stick *lab.TTY) error {
 	late := time.Now().Add(time.Second)
 	_, _ = app.SetDeadline(late), stick.SetDeadline(late)
 	for _, way := range []struct{ from, to lab.End }{{app, stick}, {stick, app}} {
@@ -314,8 +314,8 @@ func sayBothWays(app net.Conn, stick *lab.TTY) error {
 
 // updates restarts each of the chart's components and rotates the secret, while an application uses a device
 // outside Kubernetes. No data may be lost. It then tests an upgrade of the agent that owns a device.
-func (w *kubeWorld) updates(t *testing.T) {
-	w.unharmed(t, "zwave", "garage-zwave", []kubeChange{
+func (w *kubeFixture) updates(t *testing.T) {
+	w.wantNoDataLoss(t, "zwave", "garage-zwave", []kubeChange{
 		{"update of the plugin", w.restart("daemonset/plugin")},
 		{"update of the agents", w.restart("daemonset/agent")},
 		{"controller killed", func() {
@@ -330,10 +330,10 @@ func (w *kubeWorld) updates(t *testing.T) {
 // upgradeAtDevice runs a Helm upgrade that replaces all plugins and agents, including the device's owner. The
 // controller keeps running, so it sees the outage. The application's pod must survive, although the device has
 // evict set.
-func (w *kubeWorld) upgradeAtDevice(t *testing.T) {
+func (w *kubeFixture) upgradeAtDevice(t *testing.T) {
 	w.MustKubectl("patch", "serialdevice", "attic-meter", "--type=merge", `--patch={"spec": {"evict": true}}`)
 	// Data in flight may be lost when the owner restarts, so check only for duplication and reordering.
-	there, back := w.during(t, "meter", "attic-meter", []kubeChange{{"upgrade of the plugins and of the agent at the device", func() {
+	there, back := w.trafficDuring(t, "meter", "attic-meter", []kubeChange{{"upgrade of the plugins and of the agent at the device", func() {
 		isSame := w.samePod("default", "meter")
 		w.upgrade("--set=agent.resources.requests.cpu=11m,plugin.resources.requests.cpu=6m")
 		w.waitReady("attic-meter")
@@ -347,7 +347,7 @@ func (w *kubeWorld) upgradeAtDevice(t *testing.T) {
 }
 
 // upgrade runs "helm upgrade" with the given --set flag, and waits for the rollouts to finish.
-func (w *kubeWorld) upgrade(set string) {
+func (w *kubeFixture) upgrade(set string) {
 	w.t.Helper()
 	if out, err := w.Helm("upgrade", "serialspan", kubeChart, "--plain-http", "--namespace=serialspan", "--reuse-values", set); err != nil {
 		w.t.Fatalf("upgrade the chart: %v\n%s", err, out)
@@ -359,7 +359,7 @@ func (w *kubeWorld) upgrade(set string) {
 
 // samePod records an application's current pod. The returned function fails the test if that pod has since
 // stopped, been replaced or started terminating.
-func (w *kubeWorld) samePod(namespace, name string) (check func(after string)) {
+func (w *kubeFixture) samePod(namespace, name string) (check func(after string)) {
 	pods := func() string {
 		return w.MustKubectl("get", "pods", "--namespace="+namespace, "--selector=app="+name,
 			"--output=jsonpath={range .items[*]}{.metadata.name} {.status.phase} {.metadata.deletionTimestamp};{end}")
@@ -374,20 +374,20 @@ func (w *kubeWorld) samePod(namespace, name string) (check func(after string)) {
 	}
 }
 
-// outage stops the API server for 20 s while an application uses a device. No data may be lost.
-func (w *kubeWorld) outage(t *testing.T) {
-	w.unharmed(t, "zwave", "garage-zwave", []kubeChange{{"API server away for 20 s", func() {
+// apiOutage stops the API server for 20 s while an application uses a device. No data may be lost.
+func (w *kubeFixture) apiOutage(t *testing.T) {
+	w.wantNoDataLoss(t, "zwave", "garage-zwave", []kubeChange{{"API server away for 20 s", func() {
 		w.StopAPI()
 		lab.Pass(t, 20*time.Second)
 		w.StartAPI()
 	}}})
 }
 
-// unharmed applies the changes while an application uses the device, and checks that no data is lost, duplicated,
+// wantNoDataLoss applies the changes while an application uses the device, and checks that no data is lost, duplicated,
 // reordered or corrupted.
-func (w *kubeWorld) unharmed(t *testing.T, name, device string, changes []kubeChange) {
+func (w *kubeFixture) wantNoDataLoss(t *testing.T, name, device string, changes []kubeChange) {
 	t.Helper()
-	there, back := w.during(t, name, device, changes)
+	there, back := w.trafficDuring(t, name, device, changes)
 	for _, f := range []*numbers{there, back} {
 		if f.missing() != 0 {
 			t.Errorf("traffic %s: got %s, want none missing", f.way, f)
@@ -411,16 +411,16 @@ type kubeChange struct {
 }
 
 // restart returns a function that replaces all pods of a workload, as an upgrade would.
-func (w *kubeWorld) restart(what string) func() {
+func (w *kubeFixture) restart(what string) func() {
 	return func() {
 		w.MustKubectl("rollout", "restart", "--namespace=serialspan", what)
 		w.MustKubectl("rollout", "status", "--namespace=serialspan", what, "--timeout="+kube.Limit.String())
 	}
 }
 
-// during starts an application on n2, and applies the changes while data flows continuously through its open PTY.
+// trafficDuring starts an application on n2, and applies the changes while data flows continuously through its open PTY.
 // It returns the traffic statistics for each direction.
-func (w *kubeWorld) during(t *testing.T, name, device string, changes []kubeChange) (there, back *numbers) {
+func (w *kubeFixture) trafficDuring(t *testing.T, name, device string, changes []kubeChange) (there, back *numbers) {
 	t.Helper()
 	app, stick := w.open(name, "default", device, "kubernetes.io/hostname: n2"), w.sticks[device]
 	defer func() { _ = app.Close() }()
@@ -436,11 +436,11 @@ func (w *kubeWorld) during(t *testing.T, name, device string, changes []kubeChan
 	return there, back
 }
 
-// whoMay checks that only one pod at a time gets a device, and that pods outside the device's spec.namespaces do
+// accessControl checks that only one pod at a time gets a device, and that pods outside the device's spec.namespaces do
 // not get it.
-func (w *kubeWorld) whoMay(t *testing.T) {
+func (w *kubeFixture) accessControl(t *testing.T) {
 	w.Apply(fmt.Sprintf(kubeApp, "second", "default", "garage-zwave", ""))
-	w.waits(t, "second", "default", "cannot allocate all claims")
+	w.waitPending(t, "second", "default", "cannot allocate all claims")
 	first := w.connect("zwave", "default")
 	w.talk(first, w.sticks["garage-zwave"])
 	if out, err := w.garage.Run("console", "garage-zwave"); err == nil || !strings.Contains(out+err.Error(), "claim default/zwave") {
@@ -450,18 +450,18 @@ func (w *kubeWorld) whoMay(t *testing.T) {
 
 	w.MustKubectl("patch", "serialdevice", "garage-zwave", "--type=merge", `--patch={"spec": {"namespaces": ["home"]}}`)
 	w.MustKubectl("delete", "deployment", "zwave")
-	w.waits(t, "second", "default", "serial device garage-zwave is not available to pods in namespace default; an administrator can add it to spec.namespaces of the SerialDevice")
+	w.waitPending(t, "second", "default", "serial device garage-zwave is not available to pods in namespace default; an administrator can add it to spec.namespaces of the SerialDevice")
 	w.MustKubectl("create", "namespace", "home")
 	w.open("third", "home", "garage-zwave", "").Close()
 	w.MustKubectl("delete", "deployment", "second")
 
-	w.share(t)
+	w.sharedClaim(t)
 	w.badName(t)
 	t.Log(w.MustKubectl("describe", "serialdevice", "garage-zwave"))
 }
 
 // badName checks that the API server rejects a SerialDevice whose name would be invalid in a ResourceSlice.
-func (w *kubeWorld) badName(t *testing.T) {
+func (w *kubeFixture) badName(t *testing.T) {
 	for _, name := range []string{"garage.zwave", strings.Repeat("x", 64)} {
 		out, err := w.Kubectl("create", "--filename="+lab.WriteTemp(t, "{apiVersion: serialspan.io/v1alpha1, kind: SerialDevice, metadata: {name: "+name+"}}"))
 		if err == nil || !strings.Contains(err.Error(), "use '-' for") {
@@ -472,7 +472,7 @@ func (w *kubeWorld) badName(t *testing.T) {
 
 // userNamespace checks that a pod with hostUsers: false can use a device. The node's /usr does not support
 // ID-mapped mounts, so the pod gets a copy of socat and its libraries.
-func (w *kubeWorld) userNamespace(t *testing.T) {
+func (w *kubeFixture) userNamespace(t *testing.T) {
 	const copies = "/var/lib/docker/socat"
 	w.n1.MustRun("sh", "-ec", `mkdir $0; cp --parents --dereference /usr/bin/socat $(ldd /usr/bin/socat | grep -o '/[^ ]*' | sed 's,^/lib,/usr/lib,') $0`, copies)
 	w.Apply(strings.NewReplacer("      containers:", "      hostUsers: false\n      containers:", "{path: /usr}", "{path: "+copies+"/usr}").
@@ -508,10 +508,10 @@ spec:
       containers: [{name: app, image: tests/pause:1, resources: {claims: [{name: stick}]}}]
 `
 
-// share checks that only one of two pods with the same claim runs, and that the other reports why it is pending.
-func (w *kubeWorld) share(t *testing.T) {
+// sharedClaim checks that only one of two pods with the same claim runs, and that the other reports why it is pending.
+func (w *kubeFixture) sharedClaim(t *testing.T) {
 	w.Apply(kubeShared)
-	w.waits(t, "sharing", "home", "a serial device serves one pod at a time; give each pod its own claim with resourceClaimTemplateName")
+	w.waitPending(t, "sharing", "home", "a serial device serves one pod at a time; give each pod its own claim with resourceClaimTemplateName")
 	wait.Within(t, "the other pod to run", kube.Limit, wait.Every(kube.Interval, func() error {
 		out, err := w.Kubectl("get", "pods", "--namespace=home", "--selector=app=sharing", "--output=jsonpath={.items[*].status.phase}")
 		if err == nil && out != "Pending Running" && out != "Running Pending" {
@@ -522,8 +522,8 @@ func (w *kubeWorld) share(t *testing.T) {
 	w.MustKubectl("delete", "--namespace=home", "deployment/sharing", "resourceclaim/shared")
 }
 
-// waits polls "kubectl describe pod" until it shows the given reason why the application's pod is pending.
-func (w *kubeWorld) waits(t *testing.T, name, namespace, why string) {
+// waitPending polls "kubectl describe pod" until it shows the given reason why the application's pod is pending.
+func (w *kubeFixture) waitPending(t *testing.T, name, namespace, why string) {
 	t.Helper()
 	wait.Within(t, name+" to wait", kube.Limit, wait.Every(kube.Interval, func() error {
 		out, err := w.Kubectl("describe", "pod", "--show-events", "--namespace="+namespace, "--selector=app="+name)
@@ -553,9 +553,9 @@ spec:
       volumes: [{name: usr, hostPath: {path: /usr}}]
 `
 
-// byTCP checks that a device's Service requires spec.namespaces, and that only pods in those namespaces can
+// tcpService checks that a device's Service requires spec.namespaces, and that only pods in those namespaces can
 // connect to it.
-func (w *kubeWorld) byTCP(t *testing.T) {
+func (w *kubeFixture) tcpService(t *testing.T) {
 	w.MustKubectl("patch", "serialdevice", "attic-meter", "--type=merge", `--patch={"spec": {"service": true}}`)
 	w.WaitFor("Served to be false without spec.namespaces", "wait", "--for=condition=Served=false", "serialdevice/attic-meter", "--timeout=1s")
 	w.MustKubectl("patch", "serialdevice", "attic-meter", "--type=merge", `--patch={"spec": {"namespaces": ["home"]}}`)
@@ -568,7 +568,7 @@ func (w *kubeWorld) byTCP(t *testing.T) {
 	wait.Within(t, "data in both directions through the Service", kube.Limit, wait.Every(kube.Interval, func() error { // a new Service is not reachable immediately
 		app := w.connect("caller", "home")
 		defer func() { _ = app.Close() }()
-		return sayBothWays(app, w.sticks["attic-meter"])
+		return pingBothWays(app, w.sticks["attic-meter"])
 	}))
 
 	refused := w.connect("caller", "default")
@@ -585,7 +585,7 @@ func (w *kubeWorld) byTCP(t *testing.T) {
 
 // uninstall checks that "helm uninstall" fails while a pod uses a device, and otherwise removes all of
 // SerialSpan's objects. A new installation must then rejoin the same mesh.
-func (w *kubeWorld) uninstall(t *testing.T) {
+func (w *kubeFixture) uninstall(t *testing.T) {
 	args := []string{"uninstall", "serialspan", "--namespace=serialspan", "--timeout=" + kube.Limit.String()}
 	out, err := w.Helm(args...)
 	if err == nil || !strings.Contains(out+err.Error(), "garage-zwave  home/third") {

@@ -17,8 +17,8 @@ import (
 func TestHelmUpgrade(t *testing.T) {
 	lab.NeedRoot(t)
 	oldChart := releasedChart(t, release070) // the last release without the recommended labels and the readiness probe
-	w := newKubeWorld(t)
-	defer w.explain() // deferred, because it needs the API server, which a cleanup stops
+	w := newKubeFixture(t)
+	defer w.logStateOnFailure() // deferred, because it needs the API server, which a cleanup stops
 
 	installOld := func() {
 		w.upgradeAndWait(oldChart, "--install", "--create-namespace", "--reset-values",
@@ -37,7 +37,7 @@ func TestHelmUpgrade(t *testing.T) {
 
 	installOld()
 	w.joinGarage()
-	w.unharmed(t, "zwave", "garage-zwave", []kubeChange{
+	w.wantNoDataLoss(t, "zwave", "garage-zwave", []kubeChange{
 		{"upgrade with the default values", upgrade("--reset-values")},
 		{"first downgrade", installOld},
 		{"upgrade with --reuse-values", upgrade("--reuse-values")},
@@ -49,7 +49,7 @@ func TestHelmUpgrade(t *testing.T) {
 }
 
 // upgradeAndWait runs "helm upgrade --wait", and returns when all pods are replaced.
-func (w *kubeWorld) upgradeAndWait(chart string, flags ...string) {
+func (w *kubeFixture) upgradeAndWait(chart string, flags ...string) {
 	w.t.Helper()
 	began := time.Now()
 	args := append([]string{"upgrade", "serialspan", chart, "--plain-http", "--namespace=serialspan", "--wait"}, flags...)
@@ -66,7 +66,7 @@ func (w *kubeWorld) upgradeAndWait(chart string, flags ...string) {
 
 // wantLabelledAgents checks the agent pods that have the recommended labels. want lists each pod's probe program
 // and readiness, as PROGRAM:READY.
-func (w *kubeWorld) wantLabelledAgents(want string) {
+func (w *kubeFixture) wantLabelledAgents(want string) {
 	w.t.Helper()
 	got := w.MustKubectl("get", "pods", "--namespace=serialspan", "--selector=app.kubernetes.io/name=serialspan,app.kubernetes.io/component=agent",
 		"--output=jsonpath={range .items[*]}{.spec.containers[0].readinessProbe.exec.command[0]}:{.status.containerStatuses[0].ready} {end}")
@@ -77,7 +77,7 @@ func (w *kubeWorld) wantLabelledAgents(want string) {
 
 // brokenRollout rolls out an agent that keeps running, but does not respond on the node's control socket. The
 // rollout must stop at the first node.
-func (w *kubeWorld) brokenRollout(t *testing.T) {
+func (w *kubeFixture) brokenRollout(t *testing.T) {
 	w.MustKubectl("set", "env", "--namespace=serialspan", "daemonset/agent", "SERIALSPAN_CONTROL_SOCKET=/run/serialspan/wrong.sock")
 	w.WaitFor("the first broken agent", "wait", "--namespace=serialspan", "daemonset/agent",
 		"--for=jsonpath={.status.updatedNumberScheduled}=1", "--timeout=5s")

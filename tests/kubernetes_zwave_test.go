@@ -36,7 +36,7 @@ spec:
 
 // zwave runs Z-Wave JS in a pod, with a USB stick on a host outside Kubernetes, and then moves the stick to
 // another host. Writes must resume without a restart of the pod.
-func (w *kubeWorld) zwave(t *testing.T) {
+func (w *kubeFixture) zwave(t *testing.T) {
 	stick := usbip.New(usbip.Config{VID: 0x0658, PID: 0x0200, Serial: "HOUSE1"})
 	t.Cleanup(func() { _ = stick.Close() })
 	said := runStick(t, w.network.Host("control"), w.modules, 5555, pulledOut{stick})
@@ -86,7 +86,7 @@ func (w *kubeWorld) zwave(t *testing.T) {
 }
 
 // follow returns a zwaveDriver that reads its output from the pod's log.
-func (w *kubeWorld) follow(t *testing.T, pod string) *zwaveDriver {
+func (w *kubeFixture) follow(t *testing.T, pod string) *zwaveDriver {
 	t.Helper()
 	d := &zwaveDriver{output: &lab.Buffer{}, done: make(chan error, 1)}
 	cmd := w.Command("logs", "--follow", pod)
