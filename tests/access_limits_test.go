@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
 )
 
 // TestEmptiedConfigurationIsNotEdited empties a configuration file that restricted access. The join and import
@@ -35,13 +36,13 @@ func TestEmptiedConfigurationIsNotEdited(t *testing.T) {
 		}
 	}
 	edits := [][]string{
-		{"join", invitation.FindString(hub.MustRun("invite")), "--dir", shed.Dir},
+		{"join", observe.Invitation.FindString(hub.MustRun("invite")), "--dir", shed.Dir},
 		{"join", hub.Host().Addr.String(), "--dir", shed.Dir},
 		{"import", "--write", lab.WriteTemp(t, "connection: &meter\n  accepter: tcp,127.0.0.1,2000\n  connector: serialdev,/dev/absent,9600n81\n")},
 	}
 
 	write("")
-	waitProblem(t, shed, "the file is empty")
+	observe.WaitProblem(t, shed, "the file is empty")
 	for _, args := range edits {
 		want(4, "has become empty", t.TempDir(), args...) // only the running agent knows its state directory
 	}

@@ -1,7 +1,6 @@
 package tests
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -106,7 +106,7 @@ func newSolo(t *testing.T, prefix []string, more lab.Settings) *soloAgent {
 
 	a := &soloAgent{dir: dir, config: filepath.Join(dir, "serialspan.yaml"), prefix: prefix}
 	socket := filepath.Join(dir, "agent.sock")
-	text := agentConfig(t, "solo", lab.Settings{
+	text := lab.AgentConfig(t, "solo", lab.Settings{
 		"node":    lab.Settings{"name": "solo", "state_dir": filepath.Join(dir, "state")},
 		"cluster": lab.Settings{"secret_file": lab.NewSecret(t)},
 		"mesh":    lab.Settings{"listen": "127.0.0.1:0", "lan": false},
@@ -223,7 +223,7 @@ func TestFullDisk(t *testing.T) {
 		"devices": lab.Device("solo-stick", device.Path),
 	})
 	a.start(t)
-	waitDeviceState(t, a.Client, "solo-stick", client.DeviceAvailable)
+	observe.WaitDeviceState(t, a.Client, "solo-stick", client.DeviceAvailable)
 	before, err := a.Status(t.Context())
 	if err != nil || len(before.Problems) > 0 {
 		t.Fatalf("problems at startup = %q, %v; want none", before.Problems, err)
@@ -236,7 +236,7 @@ func TestFullDisk(t *testing.T) {
 	}
 	a.wantProblem(t, "state directory", "from the command line are lost", "no space left on device")
 	app := lab.OpenTTY(t, link)
-	waitAttachment(t, a.Client, link, client.AttachmentConnected)
+	observe.WaitAttachment(t, a.Client, link, client.AttachmentConnected)
 	lab.Exchange(t, app, device, 4<<10)
 	if err := app.Close(); err != nil {
 		t.Fatal(err)
@@ -374,8 +374,8 @@ func TestNoDescriptors(t *testing.T) {
 	a := newSolo(t, []string{"prlimit", fmt.Sprintf("--nofile=%d:%d", limit, limit), "--"},
 		lab.Settings{"devices": lab.Settings{"publish": "listed", "rules": rules}})
 	a.start(t)
-	waitDeviceState(t, a.Client, "solo-stick", client.DeviceAvailable)
-	waitDeviceState(t, a.Client, "solo-more", client.DeviceAvailable)
+	observe.WaitDeviceState(t, a.Client, "solo-stick", client.DeviceAvailable)
+	observe.WaitDeviceState(t, a.Client, "solo-more", client.DeviceAvailable)
 
 	link, other := filepath.Join(a.dir, "stick"), filepath.Join(a.dir, "more")
 	if _, err := a.Attach(t.Context(), client.AttachmentSpec{Device: "solo-stick", PTY: client.File{Link: link}}); err != nil {
@@ -455,7 +455,7 @@ func (a *soloAgent) exhaust(t *testing.T, limit int) (held []net.Conn) {
 	return held
 }
 
-// waitAttachment waits until the attachment at where has the given state and an error that contains word.
+// observe.WaitAttachment waits until the attachment at where has the given state and an error that contains word.
 func (a *soloAgent) waitAttachment(t *testing.T, where string, state client.AttachmentState, word string) {
 	t.Helper()
 	wait.For(t, fmt.Sprintf("%s to be %s", where, state), func() error {
@@ -467,81 +467,4 @@ func (a *soloAgent) waitAttachment(t *testing.T, where string, state client.Atta
 		}
 		return fmt.Errorf("attachments are %+v, %v", all, err)
 	})
-}
-
-// TestReplayAndOversize replays a valid first join message, and then sends oversized and fragmented datagrams. The
-// agent may respond to the replayed message at most once, must ignore the rest, and must still accept a real join.
-func TestReplayAndOversize(t *testing.T) {
-	t.Parallel()
-	network := lab.NewNetwork(t, "edge", "joiner", "stranger")
-	edgeHost := network.Host("edge")
-	device, secret := lab.NewTTY(t), lab.NewSecret(t)
-	edge := lab.StartAgent(t, edgeHost, "edge", secret, lab.Settings{
-		"mesh": lab.Settings{"lan": false}, "devices": lab.Device("garage-stick", device.Path),
-	})
-
-	stranger := listenUDP(t, network.Host("stranger"), meshPort)
-	joiner := lab.StartAgent(t, network.Host("joiner"), "joiner", secret, lab.Settings{
-		"mesh": lab.Settings{"lan": false}, "cluster": lab.Settings{"join": []string{network.Host("stranger").Addr.String()}},
-	})
-	_ = stranger.SetReadDeadline(time.Now().Add(wait.Limit))
-	buffer := make([]byte, 2048)
-	n, _, err := stranger.ReadFromUDPAddrPort(buffer)
-	if err != nil || n != joinFirstLen {
-		t.Fatalf("first join message: got %d bytes, %v; want %d", n, err, joinFirstLen)
-	}
-	first := bytes.Clone(buffer[:n])
-	joiner.Kill() // from here on, only the test sends datagrams
-
-	const again = 20
-	before := discardedBy(t, edge)
-	for range again {
-		sendUDP(t, stranger, edgeHost, first)
-	}
-	waitDiscarded(t, edge, before+again-1)
-	if answers := answersFrom(t, stranger, edgeHost, joinFirstLen); answers > 1 {
-		t.Errorf("got %d responses to a replayed message, want at most 1", answers)
-	}
-
-	sentBefore, memoryBefore := datagramsSent(t, edgeHost), residentMemory(t, edge)
-	before = discardedBy(t, edge)
-	sent := uint64(0)
-	for kind := range 12 {
-		for _, size := range []int{joinFirstLen + 1, 1473, 2049, 9000, 65_507} {
-			datagram := make([]byte, size)
-			copy(datagram, first)
-			datagram[0] = byte(kind)
-			sendUDP(t, stranger, edgeHost, datagram)
-			sent++
-			waitDiscarded(t, edge, before+sent)
-		}
-	}
-	wantSilence(t, edge, stranger, sentBefore)
-	if grown := residentMemory(t, edge) - memoryBefore; grown > 4<<20 {
-		t.Errorf("memory grew by %d bytes, want at most 4 MiB", grown)
-	}
-
-	consumer := lab.StartAgent(t, network.Host("joiner"), "consumer", secret, lab.Settings{
-		"cluster": lab.Settings{"join": []string{edgeHost.Addr.String()}},
-	})
-	consumer.WaitDevice("garage-stick")
-}
-
-// answersFrom counts the datagrams received from host, and fails if one is longer than most bytes.
-func answersFrom(t *testing.T, conn *net.UDPConn, host *lab.Host, most int) (answers int) {
-	t.Helper()
-	buffer := make([]byte, 2048)
-	for {
-		_ = conn.SetReadDeadline(time.Now().Add(200 * time.Millisecond))
-		n, from, err := conn.ReadFromUDPAddrPort(buffer)
-		if err != nil {
-			return answers
-		}
-		if from.Addr().Unmap() != host.Addr {
-			continue
-		}
-		if answers++; n > most {
-			t.Errorf("got a response of %d bytes, want no more than the request's %d", n, most)
-		}
-	}
 }

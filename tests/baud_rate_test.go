@@ -14,6 +14,8 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/releases"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -23,8 +25,8 @@ func TestSpeed(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
 	t.Run("this tree", func(t *testing.T) { testSpeed(t, lab.Program(t)) })
-	if isTested(release010) {
-		t.Run("0.1.0", func(t *testing.T) { testSpeed(t, lab.ProgramOf(t, release010)) })
+	if releases.IsTested(releases.V010) {
+		t.Run("0.1.0", func(t *testing.T) { testSpeed(t, lab.ProgramOf(t, releases.V010)) })
 	}
 }
 
@@ -48,7 +50,7 @@ func testSpeed(t *testing.T, owner string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if have := speedOf(t, app, sets); have != shows {
+		if have := observe.SpeedOf(t, app, sets); have != shows {
 			t.Errorf("the PTY shows %d, want %d", have, shows)
 		}
 
@@ -59,7 +61,7 @@ func testSpeed(t *testing.T, owner string) {
 		if err = errors.Join(err, device.SetDeadline(time.Now().Add(wait.Limit))); err == nil {
 			_, err = io.ReadFull(device, make([]byte, 1))
 		}
-		if have := speedOf(t, port, 0); err != nil || have != runs {
+		if have := observe.SpeedOf(t, port, 0); err != nil || have != runs {
 			t.Errorf("a program has set %d, and the device runs at %d, want %d; %v", sets, have, runs, err)
 		}
 
@@ -92,22 +94,6 @@ func testSpeed(t *testing.T, owner string) {
 	edge.Stop()
 	restart()
 	use(9600, 9600, 9600) // like gpsd, write back the settings just read, while the owner is still down
-}
-
-// speedOf returns a terminal's baud rate, and then changes it to next unless next is 0.
-func speedOf(t *testing.T, tty *os.File, next uint32) (speed uint32) {
-	t.Helper()
-	modes, err := unix.IoctlGetTermios(int(tty.Fd()), unix.TCGETS2)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if speed = modes.Ospeed; next != 0 {
-		modes.Cflag, modes.Ispeed, modes.Ospeed = modes.Cflag&^unix.CBAUD|unix.BOTHER, next, next
-		if err := unix.IoctlSetTermios(int(tty.Fd()), unix.TCSETS2, modes); err != nil {
-			t.Fatal(err)
-		}
-	}
-	return speed
 }
 
 // TestStaleLinks checks that links left by a killed agent do not point to PTYs that other programs create later.

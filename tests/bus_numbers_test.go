@@ -9,7 +9,9 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/internal/vmagent"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -58,13 +60,13 @@ func TestBusNumbersSwapAtBoot(t *testing.T) {
 func TestRenumberedBusAndDetachedDriver(t *testing.T) {
 	t.Parallel()
 	v := vm.Start(t, vm.Config{
-		Name: "garage", Files: guestFiles(t, lab.NewSecret(t)), NICs: []vm.NIC{vm.UserNet()}, USBIP: true, Disk: vm.NewDisk(t),
+		Name: "garage", Files: vmagent.Files(t, lab.NewSecret(t)), NICs: []vm.NIC{vm.UserNet()}, USBIP: true, Disk: vm.NewDisk(t),
 		Sticks: []vm.Stick{{ID: "a", Port: "2"}},
 	})
-	edge := startGuestAgent(t, v, "garage", lab.Settings{
+	edge := vmagent.Start(t, v, "garage", lab.Settings{
 		"devices": lab.Settings{"rules": []lab.Settings{{"match": lab.Settings{"port": "1-2"}, "name": "furnace"}}},
 	})
-	waitDeviceState(t, edge.Client, "furnace", client.DeviceAvailable)
+	observe.WaitDeviceState(t, edge.Client, "furnace", client.DeviceAvailable)
 
 	write := func(file, text string) {
 		t.Helper()
@@ -79,10 +81,10 @@ func TestRenumberedBusAndDetachedDriver(t *testing.T) {
 
 	write("pci/drivers/xhci_hcd/unbind", string(controller))
 	write("platform/drivers/vhci_hcd/unbind", "vhci_hcd.0")
-	waitDeviceState(t, edge.Client, "furnace", client.DeviceAway)
+	observe.WaitDeviceState(t, edge.Client, "furnace", client.DeviceAway)
 	write("platform/drivers/vhci_hcd/bind", "vhci_hcd.0")
 	write("pci/drivers/xhci_hcd/bind", string(controller))
-	waitDeviceState(t, edge.Client, "furnace", client.DeviceAvailable)
+	observe.WaitDeviceState(t, edge.Client, "furnace", client.DeviceAvailable)
 
 	const mark = "usb-serial/devices/ttyUSB0/power/control" // a new tty has "auto"
 	write(mark, "on")
@@ -95,7 +97,7 @@ func TestRenumberedBusAndDetachedDriver(t *testing.T) {
 	})
 
 	write("usb/drivers/ftdi_sio/unbind", "3-2:1.0")
-	waitDeviceState(t, edge.Client, "furnace", client.DeviceAway)
+	observe.WaitDeviceState(t, edge.Client, "furnace", client.DeviceAway)
 	ports, err := edge.Client.Ports(t.Context())
 	isExplained := func(p client.SerialPort) bool {
 		return p.Hardware.Port == "1-2" && strings.Contains(p.Next, "modprobe ftdi_sio")
@@ -103,5 +105,5 @@ func TestRenumberedBusAndDetachedDriver(t *testing.T) {
 	if err != nil || !slices.ContainsFunc(ports, isExplained) {
 		t.Errorf("ports does not explain the missing tty: %+v, %v", ports, err)
 	}
-	edge.stop(t)
+	edge.Stop(t)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/cable"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -61,7 +62,7 @@ func (c *cableHost) attach() {
 	case cable.RFC2217:
 		c.MustRun("attach", cableDevice, "--rfc2217", c.address)
 	case cable.ESPHome:
-		c.address = fmt.Sprint("127.0.0.1:", waitOffered(c.t, c.Agent).Port)
+		c.address = fmt.Sprint("127.0.0.1:", observe.WaitOffered(c.t, c.Agent).Port)
 	}
 }
 
@@ -113,7 +114,7 @@ func (c *cableHost) restart(by unix.Signal) {
 	c.Start()
 	c.WaitControl()
 	if c.way == cable.ESPHome {
-		waitOffered(c.t, c.Agent)
+		observe.WaitOffered(c.t, c.Agent)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/cable"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/internal/vmagent"
 	"github.com/serialspan/serialspan/tests/seeds"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -20,14 +21,14 @@ import (
 func playCableOnUSB(t *testing.T, v *vm.VM, secret string) {
 	cfg, rows := newCableConfig(t), cableTable(t)[cable.USB]
 	cfg.secret = secret
-	startGuestKeeper(t, v)
+	vmagent.StartKeeper(t, v)
 	count := 1
 	if seeds.IsFresh(t) {
 		count = 2 * cableSeeds
 	}
 	for name, h := range cableHistories(t, count) {
 		t.Run(name, func(t *testing.T) {
-			listen := freeUDP(t)
+			listen := lab.FreeUDP(t)
 			l := startCableOwner(t, cfg, cable.USB, h, nil, lab.Settings{"listen": listen})
 			guest := startCableGuest(t, v, strings.Replace(listen, "127.0.0.1", "10.0.2.2", 1), !h.Has("root"))
 			defer guest.end()
@@ -40,26 +41,26 @@ func playCableOnUSB(t *testing.T, v *vm.VM, secret string) {
 // cableGuest is a consumer in a virtual machine. The program opens a virtual stick.
 type cableGuest struct {
 	t *testing.T
-	*usbGuest
+	*vmagent.USBGuest
 }
 
 const cableStick = "/dev/serialspan/" + cableDevice
 
 func startCableGuest(t *testing.T, v *vm.VM, join string, asUnit bool) *cableGuest {
 	v.MustRun("rm", "-rf", "/run/state")
-	g := newUSBGuest(t, v, lab.Settings{"cluster": lab.Settings{"join": []string{join}}})
+	g := vmagent.NewUSBGuest(t, v, lab.Settings{"cluster": lab.Settings{"join": []string{join}}})
 	if !asUnit {
-		g.bounds = "+all"
+		g.Bounds = "+all"
 	}
 	c := &cableGuest{t, g}
 	c.begin()
 	return c
 }
 
-func (c *cableGuest) Client() *client.Client { return c.agent.Client }
+func (c *cableGuest) Client() *client.Client { return c.Agent.Client }
 
 func (c *cableGuest) begin() {
-	c.startAgent()
+	c.StartAgent()
 	wait.For(c.t, "the guest's agent", func() error {
 		_, err := c.Client().Status(c.t.Context())
 		return err
@@ -72,10 +73,10 @@ func (c *cableGuest) end() {
 	if _, err := c.Run("serialspan", "detach", cableStick); err != nil {
 		c.t.Errorf("detach the stick: %v", err)
 	}
-	c.agent.stop(c.t)
+	c.Agent.Stop(c.t)
 }
 
-func (c *cableGuest) attach() { c.usbGuest.attach(c.t, cableDevice) }
+func (c *cableGuest) attach() { c.USBGuest.Attach(c.t, cableDevice) }
 
 func (c *cableGuest) start() (net.Conn, func() error) {
 	wait.For(c.t, "the stick", func() error {
@@ -92,10 +93,10 @@ func (c *cableGuest) start() (net.Conn, func() error) {
 }
 
 func (c *cableGuest) restart(by unix.Signal) {
-	if err := c.agent.Signal(by); err != nil {
+	if err := c.Agent.Signal(by); err != nil {
 		c.t.Fatal(err)
 	}
-	if _, err := c.agent.Wait(); err != nil && by != unix.SIGKILL {
+	if _, err := c.Agent.Wait(); err != nil && by != unix.SIGKILL {
 		c.t.Errorf("the guest's agent: %v", err)
 	}
 	c.begin()

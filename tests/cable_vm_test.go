@@ -16,8 +16,11 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/tests/internal/cable"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/programtest"
 	"github.com/serialspan/serialspan/tests/internal/usbip"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/internal/vmagent"
 	"github.com/serialspan/serialspan/tests/seeds"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -26,9 +29,9 @@ import (
 // because the VM is emulated, and its drivers and agent would time out under load.
 func TestCableOnRealDrivers(t *testing.T) {
 	secret := lab.NewSecret(t)
-	files := guestFiles(t, secret)
+	files := vmagent.Files(t, secret)
 	files["/bin/cable-program"] = cableProgram(t)
-	ser2net := freeTCP(t)
+	ser2net := lab.FreeTCP(t)
 	v := vm.Start(t, vm.Config{Name: "bench", Memory: 512, Files: files, NICs: []vm.NIC{vm.UserNet("tcp:" + ser2net + "-:2217")}, USBIP: true, Usr: true})
 
 	control := func(name string, kind usbip.Kind, h cable.History) {
@@ -71,19 +74,19 @@ func TestCableOnRealDrivers(t *testing.T) {
 
 	t.Run("pyserial/SerialSpan", func(t *testing.T) {
 		chip := plugChip(t, v, usbip.CP2102N)
-		consumer, join := startConsumer(t, secret)
-		join["secret_file"] = guestSecret
-		owner := startGuestAgent(t, v, "bench", lab.Settings{
+		consumer, join := vmagent.StartConsumer(t, secret)
+		join["secret_file"] = vmagent.SecretFile
+		owner := vmagent.Start(t, v, "bench", lab.Settings{
 			"node": lab.Settings{"name": "bench", "state_dir": "/run/state"}, "cluster": join,
 			"devices": lab.Settings{"rules": []lab.Settings{{"match": lab.Settings{"vid": "10c4"}, "name": cableDevice, "line": "9600n81"}}},
 		})
-		defer owner.stop(t)
-		waitDeviceState(t, consumer.Client(), cableDevice, client.DeviceAvailable)
+		defer owner.Stop(t)
+		observe.WaitDeviceState(t, consumer.Client(), cableDevice, client.DeviceAvailable)
 
-		address := freeTCP(t)
+		address := lab.FreeTCP(t)
 		consumer.MustRun("attach", cableDevice, "--rfc2217", address)
 		checkPyserialRates(t, chip, address)
-		owner.wantNoFalseAlarm(t)
+		owner.WantNoFalseAlarm(t)
 	})
 }
 
@@ -104,7 +107,7 @@ func checkPyserialRates(t *testing.T, chip *usbip.Device, address string) {
 	echo.Go(func() { _, _ = io.Copy(chip, chip) })
 	defer echo.Wait()
 	defer chip.SetDeadline(time.Unix(1, 0))
-	if out, err := runHere(t, []string{pythonWithSerial(t), "-c", pyserialRates, address, "9600", "57600", "115200", "460800", "921600"}); err != nil {
+	if out, err := programtest.RunHere(t, []string{lab.PythonWithSerial(t), "-c", pyserialRates, address, "9600", "57600", "115200", "460800", "921600"}); err != nil {
 		t.Fatalf("pyserial: %v\n%s", err, out)
 	}
 	// Each byte is sent with the settings of the last change before it.

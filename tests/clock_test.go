@@ -21,6 +21,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/tests/internal/clock"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/traffic"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -65,7 +67,7 @@ func startClocked(t *testing.T, host *lab.Host, name, secretFile string, offset 
 
 	socket, config := filepath.Join(dir, "agent.sock"), filepath.Join(dir, "serialspan.yaml")
 	a := &clockedAgent{name: name, dir: dir, config: config, host: host}
-	text := agentConfig(t, name, lab.Settings{
+	text := lab.AgentConfig(t, name, lab.Settings{
 		"node":    lab.Settings{"name": name, "state_dir": filepath.Join(dir, "state")},
 		"cluster": lab.Settings{"secret_file": secretFile},
 		"mesh":    lab.Settings{"listen": "127.0.0.1:0"},
@@ -162,7 +164,7 @@ func TestClocks(t *testing.T) {
 	})
 	consumer := startClocked(t, host, "consumer", secret, in2100, lab.Settings{"cluster": join})
 
-	took := waitDeviceState(t, consumer.Client, "garage-stick", client.DeviceAvailable)
+	took := observe.WaitDeviceState(t, consumer.Client, "garage-stick", client.DeviceAvailable)
 	t.Logf("device of 2016 seen in 2100 after %v", took.Round(time.Millisecond))
 	if took > 15*time.Second { // must beat the 30 s registry sync, which would hide a dropped message
 		t.Errorf("the consumer saw the device after %v, want at most 15s", took)
@@ -176,18 +178,18 @@ func TestClocks(t *testing.T) {
 		t.Fatal(err)
 	}
 	app := lab.OpenTTY(t, link)
-	waitAttachment(t, consumer.Client, link, client.AttachmentConnected)
+	observe.WaitAttachment(t, consumer.Client, link, client.AttachmentConnected)
 	lab.Exchange(t, app, device, 64<<10)
-	session := sessionOf(t, consumer.Client, "garage-stick").ID
+	session := observe.SessionOf(t, consumer.Client, "garage-stick").ID
 
 	step := func(t *testing.T, a *clockedAgent, offset time.Duration) {
 		t.Helper()
 		if err := a.Step(offset); err != nil {
 			t.Fatal(err)
 		}
-		trips, worst := talk(t, app, device, afterStep)
+		trips, worst := traffic.Talk(t, app, device, afterStep)
 		t.Logf("%d round trips in %v, the longest took %v", trips, afterStep, worst.Round(time.Millisecond))
-		if now := sessionOf(t, consumer.Client, "garage-stick").ID; now != session {
+		if now := observe.SessionOf(t, consumer.Client, "garage-stick").ID; now != session {
 			t.Errorf("session ID after the clock jump = %s, want %s", now, session)
 		}
 	}
@@ -201,11 +203,11 @@ func TestClocks(t *testing.T) {
 	again := func(t *testing.T) { // reopens the PTY, which may have been hung up while packets were dropped
 		t.Helper()
 		_ = app.Close()
-		waitAttachment(t, consumer.Client, link, client.AttachmentReady)
+		observe.WaitAttachment(t, consumer.Client, link, client.AttachmentReady)
 		app = lab.OpenTTY(t, link)
-		waitAttachment(t, consumer.Client, link, client.AttachmentConnected)
-		session = sessionOf(t, consumer.Client, "garage-stick").ID
-		talk(t, app, device, 0)
+		observe.WaitAttachment(t, consumer.Client, link, client.AttachmentConnected)
+		session = observe.SessionOf(t, consumer.Client, "garage-stick").ID
+		traffic.Talk(t, app, device, 0)
 	}
 
 	back := t.Run("both back 20 years, the next 10 s", func(t *testing.T) {
@@ -313,21 +315,6 @@ func dropWireGuard(t *testing.T, host *lab.Host, from, to *clockedAgent, kinds .
 	}
 	nft(script + "}\n}\n")
 	return func() { nft("delete table " + table + "\n") }
-}
-
-// waitAttachment waits until the agent has exactly one attachment, at where and in the given state.
-func waitAttachment(t *testing.T, c *client.Client, where string, state client.AttachmentState) {
-	t.Helper()
-	wait.For(t, fmt.Sprintf("%s to be %s", where, state), func() error {
-		all, err := c.Attachments(t.Context())
-		if err != nil {
-			return err
-		}
-		if len(all) != 1 || all[0].Where != where || all[0].State != state {
-			return fmt.Errorf("attachments are %+v", all)
-		}
-		return nil
-	})
 }
 
 // wireguard counts WireGuard messages on a loopback interface.

@@ -9,6 +9,8 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/releases"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -18,7 +20,7 @@ import (
 func TestClonedDisk(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	before := oldestProgramSince(t, release010)
+	before := releases.OldestProgramSince(t, releases.V010)
 	network := lab.NewNetwork(t, "server", "laptop", "shed", "copy")
 	secret, radio := lab.NewSecret(t), lab.NewTTY(t)
 	server := lab.StartAgentBy(t, before, network.Host("server"), "server", secret, nil)
@@ -57,9 +59,9 @@ func TestClonedDisk(t *testing.T) {
 	if out := clone.MustRun("separate"); !strings.Contains(out, "now a separate member: shed-2") {
 		t.Errorf("separate printed %q, want it to name the new member shed-2", out)
 	}
-	waitPath(t, clone, "shed", "direct")
+	observe.WaitPath(t, clone, "shed", "direct")
 	lab.Exchange(t, app, radio, 1<<10)
-	if s := sessionOf(t, server.Client(), "lock"); s.Gaps > 0 {
+	if s := observe.SessionOf(t, server.Client(), "lock"); s.Gaps > 0 {
 		t.Errorf("the session has %d gaps, want 0", s.Gaps)
 	}
 }

@@ -9,8 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/serialspan/serialspan/tests/internal/artifacts"
 	"github.com/serialspan/serialspan/tests/internal/debian"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/restart"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -92,8 +94,8 @@ func TestContainers(t *testing.T) {
 		return nil
 	})
 
-	s := &restarted{t: t, device: stick, app: app, stop: make(chan struct{})}
-	there, back := s.traffic()
+	s := &restart.Fixture{T: t, Device: stick, App: app, StopSending: make(chan struct{})}
+	there, back := s.Traffic()
 	for _, step := range []struct {
 		what string
 		do   func()
@@ -104,23 +106,23 @@ func TestContainers(t *testing.T) {
 			up()
 		}},
 	} {
-		t.Logf("%s of the agent's container: %v without data", step.what, s.restart(step.do))
+		t.Logf("%s of the agent's container: %v without data", step.what, s.Restart(step.do))
 	}
 
-	s.finish()
-	for _, f := range []*numbers{there, back} {
-		t.Logf("%s: %s", f.way, f)
-		if f.missing() != 0 {
-			t.Errorf("%s: %s, want none missing", f.way, f)
+	s.Finish()
+	for _, f := range []*restart.Numbers{there, back} {
+		t.Logf("%s: %s", f.Way, f)
+		if f.Missing() != 0 {
+			t.Errorf("%s: %s, want none missing", f.Way, f)
 		}
-		if f.doubled != 0 {
-			t.Errorf("%s: %s, want none duplicated", f.way, f)
+		if f.Doubled != 0 {
+			t.Errorf("%s: %s, want none duplicated", f.Way, f)
 		}
-		if f.reordered != 0 {
-			t.Errorf("%s: %s, want none reordered", f.way, f)
+		if f.Reordered != 0 {
+			t.Errorf("%s: %s, want none reordered", f.Way, f)
 		}
-		if f.torn != 0 {
-			t.Errorf("%s: %s, want none torn", f.way, f)
+		if f.Torn != 0 {
+			t.Errorf("%s: %s, want none torn", f.Way, f)
 		}
 	}
 
@@ -138,14 +140,14 @@ func loadImage(t *testing.T, m *debian.Machine) string {
 	m.Write("/etc/docker/daemon.json", `{"bridge": "none", "iptables": false, "ip6tables": false}`)
 	m.MustRun("systemctl", "start", "docker")
 
-	found, err := filepath.Glob(filepath.Join(releaseHere(t, ""), "*_image.tar"))
+	found, err := filepath.Glob(filepath.Join(artifacts.Release(t, ""), "*_image.tar"))
 	if err != nil || len(found) != 1 {
 		t.Fatalf("image archives = %v, %v; want one", found, err)
 	}
 	m.Copy(found[0], "/root/image.tar")
 	loaded := m.MustRun("docker", "load", "--quiet", "--input=/root/image.tar")
 	_, name, _ := strings.Cut(strings.TrimSpace(loaded), ": ")
-	image := strings.TrimSuffix(name, "-"+debianArch())
+	image := strings.TrimSuffix(name, "-"+artifacts.DebianArch())
 	m.MustRun("docker", "tag", name, image)
 	t.Logf("the image is %s", strings.TrimSpace(m.MustRun("docker", "images", "--format={{.Size}}", image)))
 	return image
@@ -153,7 +155,7 @@ func loadImage(t *testing.T, m *debian.Machine) string {
 
 // startPipes starts cmd and returns its stdin and stdout as an application. The process is killed when the test
 // ends.
-func startPipes(t *testing.T, cmd *exec.Cmd) application {
+func startPipes(t *testing.T, cmd *exec.Cmd) restart.Application {
 	t.Helper()
 	in, err := cmd.StdinPipe()
 	if err != nil {
@@ -175,5 +177,5 @@ func startPipes(t *testing.T, cmd *exec.Cmd) application {
 			t.Logf("%s: %v: %s", cmd.Args[len(cmd.Args)-1], err, &said)
 		}
 	})
-	return pipes{in, out.(*os.File)}
+	return restart.Pipes{Writer: in, Out: out.(*os.File)}
 }

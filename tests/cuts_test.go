@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/clusters"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
 	"github.com/serialspan/serialspan/tests/seeds"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -37,16 +39,16 @@ func TestCuts(t *testing.T) {
 	seed := seeds.One(t)
 	random := rand.New(rand.NewPCG(seed, 0))
 	device := lab.NewTTY(t)
-	c := newThreeHosts(t, "garage-stick", device.Path)
+	c := clusters.NewThreeHosts(t, "garage-stick", device.Path)
 
-	link := c.attachPTY(t, "garage-stick")
+	link := c.AttachPTY(t, "garage-stick")
 	pts, err := os.Readlink(link)
 	if err != nil {
 		t.Fatal(err)
 	}
 	app := lab.OpenTTY(t, link)
-	c.consumer.WaitAttachment(link, client.AttachmentConnected)
-	before := sessionOf(t, c.consumer.Client(), "garage-stick")
+	c.Consumer.WaitAttachment(link, client.AttachmentConnected)
+	before := observe.SessionOf(t, c.Consumer.Client(), "garage-stick")
 
 	there, back := lab.NewStream("to the device", seed, cutBytes), lab.NewStream("to the application", seed+1, cutBytes)
 	transfer := startTransfer(t, app, device, there, back)
@@ -55,16 +57,16 @@ func TestCuts(t *testing.T) {
 		part := cutBytes / (cuts + 1)
 		transfer.await(t, k*part+part/2)
 		transfer.release()
-		host := c.network.Host([]string{"edge", "consumer"}[random.IntN(2)])
+		host := c.Network.Host([]string{"edge", "consumer"}[random.IntN(2)])
 		way := []lab.Cut{lab.Drop, lab.Unplug}[random.IntN(2)]
-		at := c.network.CutOff(t, host, way, length)
+		at := c.Network.CutOff(t, host, way, length)
 		outageEnds = append(outageEnds, outageEnd{what: fmt.Sprintf("%s %s for %v", host.Name, way, length.Round(time.Millisecond)), at: at})
 	}
 	transfer.end(t)
 
-	c.wantCounted(t, link, cutBytes)
-	wantLink(t, link, pts)
-	after := sessionOf(t, c.consumer.Client(), "garage-stick")
+	wantCounted(t, c, link, cutBytes)
+	observe.WantLink(t, link, pts)
+	after := observe.SessionOf(t, c.Consumer.Client(), "garage-stick")
 	if after.ID != before.ID || after.Gaps != 0 || after.Lost != 0 {
 		t.Errorf("session after the cuts = %+v, want ID %s, no gaps and no lost bytes", after, before.ID)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -118,7 +119,7 @@ func (d *runningDemo) waitForReadings(t *testing.T) {
 		}
 		return nil
 	})
-	waitDeviceState(t, consumer, "demo-meter", client.DeviceInUse)
+	observe.WaitDeviceState(t, consumer, "demo-meter", client.DeviceInUse)
 }
 
 func (d *runningDemo) interrupt(t *testing.T) {

@@ -22,9 +22,6 @@ import (
 // demoTime is the time limit for `serialspan demo --once`.
 const demoTime = 10 * time.Second
 
-// demoByTCP is what `serialspan demo --once` prints on every system.
-const demoByTCP = "round trip through the TCP port: PING answered 50 times"
-
 // TestDemoOnce checks that the demo works for an unprivileged user.
 func TestDemoOnce(t *testing.T) { demoOnce(t) }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/releases"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -69,7 +70,7 @@ func TestDoctorPacketSize(t *testing.T) {
 	network, secret := lab.NewNetwork(t, "cloud", "edge"), lab.NewSecret(t)
 	host := network.Host("cloud")
 	cloud := lab.StartAgent(t, host, "cloud", secret, nil)
-	edge := lab.StartAgentBy(t, lab.ProgramOf(t, release010), network.Host("edge"), "edge", secret, lab.Settings{"cluster": lab.Settings{"join": []string{host.Addr.String()}}})
+	edge := lab.StartAgentBy(t, lab.ProgramOf(t, releases.V010), network.Host("edge"), "edge", secret, lab.Settings{"cluster": lab.Settings{"join": []string{host.Addr.String()}}})
 	for _, a := range []*lab.Agent{cloud, edge} {
 		wait.For(t, "a path from "+a.Name, func() error {
 			nodes, err := a.Client().Nodes(t.Context())

@@ -16,7 +16,9 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
 	"github.com/serialspan/serialspan/tests/internal/sniff"
+	"github.com/serialspan/serialspan/tests/internal/traffic"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -178,8 +180,8 @@ func (c *tappedCluster) useDevice(consumer *lab.Agent, path string) {
 	program := lab.OpenTTY(c.t, link)
 	consumer.WaitAttachment(link, client.AttachmentConnected)
 
-	waitPath(c.t, consumer, c.owner.Name, path)
-	waitPath(c.t, c.owner, consumer.Name, path)
+	observe.WaitPath(c.t, consumer, c.owner.Name, path)
+	observe.WaitPath(c.t, c.owner, consumer.Name, path)
 	c.transfer(program)
 }
 
@@ -200,7 +202,7 @@ func (c *tappedCluster) transfer(program lab.End) {
 // deliver writes text to one end, and checks that the other end reads it.
 func (c *tappedCluster) deliver(from, to lab.End, text string) {
 	c.t.Helper()
-	sendText(c.t, from, text)
+	traffic.SendText(c.t, from, text)
 
 	_ = to.SetDeadline(time.Now().Add(wait.Limit))
 	got := make([]byte, len(text))

@@ -90,7 +90,7 @@ func captureWebSocket(t *testing.T) {
 func captureKubeSpan(t *testing.T) {
 	c := newTappedCluster(t, lab.NewNetwork(t, "owner", "consumer"))
 	span := c.network.AddKubeSpan(t, lab.KubeSpanDefaultMTU, c.network.Host("owner"), c.network.Host("consumer"))
-	c.network.BlockUDP(t, meshPort)
+	c.network.BlockUDP(t, lab.MeshPort)
 	inside := c.capture("owner", "kubespan")
 	c.startOwner(lab.Settings{})
 	consumer := c.start("consumer", lab.Settings{})

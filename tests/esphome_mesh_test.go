@@ -12,6 +12,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/zwave"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/nodejs"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -81,7 +82,7 @@ func TestESPHomeMesh(t *testing.T) {
 		}
 	}
 
-	cmd := node(t.Context(), network.Host("garage"), nodeModules(t), "esphome.cjs", network.Host("server").Addr.String(), "6062", answer.Key)
+	cmd := nodejs.Command(t.Context(), t, network.Host("garage"), nodejs.Modules(t), "esphome.cjs", network.Host("server").Addr.String(), "6062", answer.Key)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()

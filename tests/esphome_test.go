@@ -1,13 +1,16 @@
 package tests
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/clusters"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/nodejs"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/zwavetest"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -20,28 +23,28 @@ func TestESPHome(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm")
-	modules := nodeModules(t)
-	c := &threeHosts{
-		network: lab.NewLink(t, "edge", "consumer", "third", "second"), secret: lab.NewSecret(t),
-		rule: lab.Settings{"kind": "zwave"}, offers: lab.Settings{"devices": []string{"garage-zwave"}},
+	modules := nodejs.Modules(t)
+	c := &clusters.ThreeHosts{
+		Network: lab.NewLink(t, "edge", "consumer", "third", "second"), Secret: lab.NewSecret(t),
+		Rule: lab.Settings{"kind": "zwave"}, Offers: lab.Settings{"devices": []string{"garage-zwave"}},
 	}
-	stick := startStick(t, c.network.Host("edge"), modules, 5555)
-	c.start(t, "garage-zwave", stick.Path)
+	stick := zwavetest.StartStick(t, c.Network.Host("edge"), modules, 5555)
+	c.Start(t, "garage-zwave", stick.Path)
 
-	first := waitOffered(t, c.consumer)
-	if !strings.HasPrefix(first.URL, fmt.Sprintf("esphome://%s:6060?key=", c.consumer.Host().Addr)) {
+	first := observe.WaitOffered(t, c.Consumer)
+	if !strings.HasPrefix(first.URL, fmt.Sprintf("esphome://%s:6060?key=", c.Consumer.Host().Addr)) {
 		t.Errorf("offered URL = %s, want the consumer's address, port 6060 and a key", first.URL)
 	}
-	heard := listenMDNS(t, c.network.Host("third"), modules)
+	heard := listenMDNS(t, c.Network.Host("third"), modules)
 	heard.wait(t, "port esphome://"+first.Host+".local:6060", first.Host+"._esphomelib._tcp.local SRV ", "mac="+strings.ReplaceAll(first.MAC, ":", ""))
-	t.Run("with key", func(t *testing.T) { driveStick(t, c.network.Host("third"), modules, first.URL, 20) })
+	t.Run("with key", func(t *testing.T) { driveStick(t, c.Network.Host("third"), modules, first.URL, 20) })
 
-	second := lab.StartAgent(t, c.network.Host("second"), "second", c.secret, withOffers(
-		lab.Settings{"join": []string{c.third.Host().Addr.String()}},
+	second := lab.StartAgent(t, c.Network.Host("second"), "second", c.Secret, clusters.WithOffers(
+		lab.Settings{"join": []string{c.Third.Host().Addr.String()}},
 		lab.Settings{"devices": []string{"garage-zwave"}, "key": "none"},
 	))
 	wait.For(t, "the second agent to stay silent", func() error {
-		if d := offeredBy(t, second); d.State != client.ESPHomeSilent || !strings.Contains(d.Why, "consumer offers it") {
+		if d := observe.OfferedBy(t, second); d.State != client.ESPHomeSilent || !strings.Contains(d.Why, "consumer offers it") {
 			return fmt.Errorf("offer = %+v, want it silent because the consumer offers it", d)
 		}
 		return nil
@@ -50,13 +53,13 @@ func TestESPHome(t *testing.T) {
 		t.Errorf("status does not mention that the consumer offers the device:\n%s", status)
 	}
 
-	c.consumer.Stop()
+	c.Consumer.Stop()
 	heard.wait(t, "_esphomelib._tcp.local PTR 0 "+first.Host)
-	next := waitOffered(t, second)
+	next := observe.WaitOffered(t, second)
 	if next.MAC != first.MAC || next.Host != first.Host || strings.Contains(next.URL, "key") {
 		t.Errorf("the second agent offers %+v, want no key, and the same MAC and host as %+v", next, first)
 	}
-	t.Run("without key", func(t *testing.T) { driveStick(t, c.network.Host("third"), modules, next.URL, 20) })
+	t.Run("without key", func(t *testing.T) { driveStick(t, c.Network.Host("third"), modules, next.URL, 20) })
 }
 
 // mdnsOutput is what mdns.cjs prints.
@@ -66,7 +69,7 @@ type mdnsOutput struct{ lab.Buffer }
 func listenMDNS(t *testing.T, host *lab.Host, modules string) *mdnsOutput {
 	t.Helper()
 	host.IP("route add 224.0.0.0/4 dev eth0") // the mDNS library finds its interface through the routing table
-	cmd := node(t.Context(), host, modules, "mdns.cjs")
+	cmd := nodejs.Command(t.Context(), t, host, modules, "mdns.cjs")
 	out := &mdnsOutput{}
 	cmd.Stdout, cmd.Stderr = out, out
 	stdin, err := cmd.StdinPipe()
@@ -94,26 +97,4 @@ func (m *mdnsOutput) wait(t *testing.T, texts ...string) {
 		}
 		return nil
 	})
-}
-
-// offeredBy returns the only device that the agent is configured to offer to Home Assistant.
-func offeredBy(t *testing.T, a *lab.Agent) client.ESPHomeDevice {
-	t.Helper()
-	answer, err := a.Client().ESPHome(t.Context())
-	if err != nil || len(answer.Devices) != 1 {
-		t.Fatalf("ESPHome() = %+v, %v; want one device", answer, err)
-	}
-	return answer.Devices[0]
-}
-
-// waitOffered waits until the agent offers its device and no longer hides it from Home Assistant.
-func waitOffered(t *testing.T, a *lab.Agent) (d client.ESPHomeDevice) {
-	t.Helper()
-	wait.For(t, "the device to be offered", func() error {
-		if d = offeredBy(t, a); d.State != client.ESPHomeOffered || d.Hidden {
-			return errors.New(string(d.State) + " " + d.Why)
-		}
-		return nil
-	})
-	return d
 }

@@ -1,11 +1,9 @@
 package tests
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -18,23 +16,14 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/mdns"
+	"github.com/serialspan/serialspan/tests/internal/daemons"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/nodejs"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/releases"
+	"github.com/serialspan/serialspan/tests/internal/zwavetest"
 	"github.com/serialspan/serialspan/tests/wait"
 )
-
-// startGateway runs ser2net for a tty, and returns a function that kills it. idle is the idle timeout in seconds,
-// or 0 for none. options are additional connection options.
-func startGateway(t *testing.T, host *lab.Host, accepter, tty string, idle int, options ...string) (kill func()) {
-	t.Helper()
-	file := filepath.Join(t.TempDir(), "ser2net.yaml")
-	text := fmt.Sprintf("connection: &one\n  accepter: %s\n  timeout: %d\n  options: {%s}\n  connector: serialdev(nouucplock),%s,115200n81,local\n",
-		accepter, idle, strings.Join(append(options, "chardelay: false"), ", "), tty)
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	process := lab.Run(t, host, "ser2net", "-n", "-d", "-c", file)
-	return func() { _ = unix.Kill(process.PID, unix.SIGKILL) }
-}
 
 // waitStatusSays waits until the agent reports a problem that contains text.
 func waitStatusSays(t *testing.T, agent *lab.Agent, text string) {
@@ -56,10 +45,10 @@ func TestZWaveBehindGateway(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm", "ser2net")
-	modules, network, secret := nodeModules(t), lab.NewNetwork(t, "gateway", "edge", "consumer"), lab.NewSecret(t)
+	modules, network, secret := nodejs.Modules(t), lab.NewNetwork(t, "gateway", "edge", "consumer"), lab.NewSecret(t)
 	box := network.Host("gateway")
-	stick := startStick(t, box, modules, 5555)
-	kill := startGateway(t, box, "tcp,23", stick.Path, 2)
+	stick := zwavetest.StartStick(t, box, modules, 5555)
+	kill := daemons.StartGateway(t, box, "tcp,23", stick.Path, 2)
 
 	rule := lab.Settings{"connect": fmt.Sprintf("tcp://%s:23", box.Addr), "name": "zwave", "kind": "zwave", "hold": "2m"}
 	edge := lab.StartAgent(t, network.Host("edge"), "edge", secret, lab.Settings{"devices": lab.Settings{"publish": "listed", "rules": []lab.Settings{rule}}})
@@ -68,25 +57,25 @@ func TestZWaveBehindGateway(t *testing.T) {
 	link := filepath.Join(consumer.Dir, "zwave")
 	consumer.MustRun("attach", "zwave", "--pty", link)
 
-	driver, written := startZWaveDriver(t, consumer.Host(), modules, link, -1), 0
+	driver, written := zwavetest.StartDriver(t, consumer.Host(), modules, link, -1), 0
 	write := func(times int) {
 		for range times {
 			written++
-			driver.ask(t, []string{"off", "on"}[written%2])
+			driver.Ask(t, []string{"off", "on"}[written%2])
 		}
 		wait.For(t, fmt.Sprint(written, " writes"), func() error {
-			if strings.Count(driver.output.String(), "write ") < written {
-				return fmt.Errorf("%w; driver output: %s", driver.alive(), driver.output)
+			if strings.Count(driver.Output.String(), "write ") < written {
+				return fmt.Errorf("%w; driver output: %s", driver.Alive(), driver.Output)
 			}
 			return nil
 		})
 	}
 	write(50)
 
-	before := sessionOf(t, consumer.Client(), "zwave")
+	before := observe.SessionOf(t, consumer.Client(), "zwave")
 	waitGap := func(what string) {
 		wait.For(t, what, func() error {
-			if now := sessionOf(t, consumer.Client(), "zwave"); now.Gaps > before.Gaps {
+			if now := observe.SessionOf(t, consumer.Client(), "zwave"); now.Gaps > before.Gaps {
 				before.Gaps = now.Gaps
 				return nil
 			}
@@ -98,16 +87,16 @@ func TestZWaveBehindGateway(t *testing.T) {
 
 	kill()
 	waitStatusSays(t, edge, "the gateway refused the connection")
-	before.Gaps = sessionOf(t, consumer.Client(), "zwave").Gaps
-	startGateway(t, box, "tcp,23", stick.Path, 2)
+	before.Gaps = observe.SessionOf(t, consumer.Client(), "zwave").Gaps
+	daemons.StartGateway(t, box, "tcp,23", stick.Path, 2)
 	waitGap("the dial after the restart")
 	write(5)
-	if after := sessionOf(t, consumer.Client(), "zwave"); after.ID != before.ID {
+	if after := observe.SessionOf(t, consumer.Client(), "zwave"); after.ID != before.ID {
 		t.Errorf("the session changed from %+v to %+v", before, after)
 	}
 
-	driver.stop(t)
-	if got := driverResult(t, driver.output.String()); got.InterviewStage != "Complete" || got.Writes != written {
+	driver.Stop(t)
+	if got := zwavetest.DriverResult(t, driver.Output.String()); got.InterviewStage != "Complete" || got.Writes != written {
 		t.Errorf("the driver says %+v; want a complete interview and %d writes", got, written)
 	}
 }
@@ -120,10 +109,10 @@ func TestGatewayByCommand(t *testing.T) {
 	lab.NeedTools(t, "ser2net")
 	network, secret, tty := lab.NewNetwork(t, "edge", "consumer"), lab.NewSecret(t), lab.NewTTY(t)
 	host := network.Host("edge")
-	startGateway(t, host, "telnet(rfc2217),tcp,4001", tty.Path, 0)
-	announce(t, host, mdns.Service{Type: "_iostream._tcp", Name: "boiler", Host: "nport", Port: 4001, Text: []string{"gensiostack=telnet(rfc2217),tcp"}})
+	daemons.StartGateway(t, host, "telnet(rfc2217),tcp,4001", tty.Path, 0)
+	daemons.Announce(t, host, mdns.Service{Type: "_iostream._tcp", Name: "boiler", Host: "nport", Port: 4001, Text: []string{"gensiostack=telnet(rfc2217),tcp"}})
 	edge := lab.StartAgent(t, host, "edge", secret, lab.Settings{"mesh": lab.Settings{"lan": true}, "devices": lab.Settings{"publish": "listed"}})
-	old := lab.StartAgentBy(t, oldestProgramSince(t, release010), network.Host("consumer"), "consumer", secret, lab.Settings{"cluster": lab.Settings{"join": []string{host.Addr.String()}}})
+	old := lab.StartAgentBy(t, releases.OldestProgramSince(t, releases.V010), network.Host("consumer"), "consumer", secret, lab.Settings{"cluster": lab.Settings{"join": []string{host.Addr.String()}}})
 
 	answerToGroup(t, host)
 
@@ -232,19 +221,6 @@ func readUntilText(t *testing.T, from io.Reader, text string) {
 			t.Fatalf("read %q, then %v; want %q", got, err, text)
 		}
 	}
-}
-
-// announce announces a service on the host until the test ends.
-func announce(t *testing.T, host *lab.Host, service mdns.Service) {
-	responder, ended := mdns.New(slog.New(slog.DiscardHandler)), make(chan error)
-	responder.Set([]mdns.Service{service})
-	ctx, cancel := context.WithCancel(context.Background())
-	go func() { ended <- host.Do(func() error { responder.Run(ctx); return nil }) }()
-	t.Cleanup(func() {
-		if cancel(); <-ended != nil {
-			t.Error("the responder did not enter the host's network")
-		}
-	})
 }
 
 // answerToGroup simulates a Zigbee gateway that sends its mDNS responses to the multicast group, as Node.js

@@ -10,12 +10,10 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/traffic"
 )
 
 const (
-	// inFlight is how long a command may be in flight on a LAN: "about a second" in docs/outages.md. A connection
-	// survives a cut of one second, and then has to retransmit.
-	inFlight = 1250 * time.Millisecond
 	// resumeTime is how long the agents may take to find each other, or a device, after a fault.
 	resumeTime = 3 * time.Second
 	// hangupRace is how long a write may still succeed before a program notices that it was hung up.
@@ -37,7 +35,7 @@ type routeAudit struct {
 type trialSummary struct{ written, delayed, lost int }
 
 func (s trialSummary) String() string {
-	return fmt.Sprintf("%d commands, %d delayed by over %v, %d lost", s.written, s.delayed, inFlight, s.lost)
+	return fmt.Sprintf("%d commands, %d delayed by over %v, %d lost", s.written, s.delayed, traffic.InFlight, s.lost)
 }
 
 // check reports the first violation of each guarantee, with the route's timeline and events.
@@ -56,7 +54,7 @@ func (a *routeAudit) check(summary *trialSummary) {
 			summary.written++
 			if a.isLost(c) {
 				summary.lost++
-			} else if a.arrivals[c.id]-c.at > inFlight {
+			} else if a.arrivals[c.id]-c.at > traffic.InFlight {
 				summary.delayed++
 			}
 		}
@@ -121,7 +119,7 @@ func (a *routeAudit) checkAges(p *trialProgram) error {
 	}
 
 	for _, c := range p.commands {
-		bound := a.route.maxStale + inFlight
+		bound := a.route.maxStale + traffic.InFlight
 		if a.trial.faults.endingAfter(c.at - resumeTime).has(devicesOut) {
 			bound += a.route.maxStale
 		}
@@ -223,7 +221,7 @@ func (a *routeAudit) mayBeLost(p *trialProgram, c writtenCommand) bool {
 
 // isCalm reports whether a time was well before the first outage, or after the recovery.
 func (a *routeAudit) isCalm(at time.Duration) bool {
-	return at < a.trial.faults.outages()[0].began-inFlight || at > a.recovered
+	return at < a.trial.faults.outages()[0].began-traffic.InFlight || at > a.recovered
 }
 
 // mayExceedHold reports whether the outages together may have outlasted the hold time.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/traffic"
 )
 
 // faultKind is something that goes wrong in TestGuarantees.
@@ -189,7 +190,7 @@ func (faults trialFaults) end() (last time.Duration) {
 // earliestWrite returns the time that the programs' agent must assume for a write. If the agent was not running,
 // that is when it stopped (docs/reference/limits.md, "The age of a command").
 func (faults trialFaults) earliestWrite(written time.Duration) time.Duration {
-	for _, f := range faults.endingAfter(written - inFlight) {
+	for _, f := range faults.endingAfter(written - traffic.InFlight) {
 		if f.kind.target() == "desk" {
 			return min(written, f.began)
 		}

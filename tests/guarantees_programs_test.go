@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/traffic"
 )
 
 // programHabit says when a program of TestGuarantees closes its port. It always opens the port again.
@@ -171,7 +172,7 @@ func (p *trialProgram) timeline(arrivals map[commandID]time.Duration) (entries [
 			return "the write fails"
 		case !hasArrived:
 			return "lost"
-		case arrived-c.at < inFlight:
+		case arrived-c.at < traffic.InFlight:
 			return "on time"
 		}
 		return fmt.Sprintf("arrives at %.1fs", arrived.Seconds())

@@ -3,7 +3,6 @@ package tests
 import (
 	"cmp"
 	"context"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os/exec"
@@ -18,20 +17,10 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/releases"
 	"github.com/serialspan/serialspan/tests/seeds"
 	"github.com/serialspan/serialspan/tests/wait"
 )
-
-var otherProgram = flag.String("program", "", "run TestGuarantees and TestZWaveReopen with the binary at this absolute `path`")
-
-// programUnderTest returns the binary that -program names, or else that of this tree.
-func programUnderTest(t *testing.T) string {
-	t.Helper()
-	if *otherProgram != "" {
-		return *otherProgram
-	}
-	return lab.Program(t)
-}
 
 // TestGuarantees is a black-box test of the guarantees in docs/outages.md, with real agents and a keeper.
 //
@@ -50,7 +39,7 @@ func programUnderTest(t *testing.T) string {
 func TestGuarantees(t *testing.T) {
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "nft")
-	binary := programUnderTest(t)
+	binary := releases.ProgramUnderTest(t)
 
 	trials := 2
 	if seeds.IsFresh(t) {

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/releases"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -109,9 +110,9 @@ func TestKeptHistory(t *testing.T) {
 	wantHistory(desk, `^serialspan history .*access refused`)
 	wantHistory(edge, said)
 
-	if isTested(release020) {
+	if releases.IsTested(releases.V020) {
 		stored, today := read(path), edge.Program
-		edge.Program = lab.ProgramOf(t, release020)
+		edge.Program = lab.ProgramOf(t, releases.V020)
 		restartWith(`"keep_history": true,`, "")
 		wait.For(t, "the device of 0.2.0", func() error {
 			if out := edge.MustRun("devices"); !strings.Contains(out, "router") {

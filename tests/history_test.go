@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/clusters"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -20,11 +21,11 @@ import (
 func TestHistory(t *testing.T) {
 	t.Parallel()
 	furnace := lab.NewTTY(t)
-	c := &threeHosts{network: lab.NewNetwork(t, "edge", "consumer", "third"), secret: lab.NewSecret(t), rule: lab.Settings{"history": "1MB"}}
-	c.start(t, "furnace", furnace.Path)
-	link := c.attachPTY(t, "furnace")
+	c := &clusters.ThreeHosts{Network: lab.NewNetwork(t, "edge", "consumer", "third"), Secret: lab.NewSecret(t), Rule: lab.Settings{"history": "1MB"}}
+	c.Start(t, "furnace", furnace.Path)
+	link := c.AttachPTY(t, "furnace")
 	app := lab.OpenTTY(t, link)
-	c.consumer.WaitAttachment(link, client.AttachmentConnected)
+	c.Consumer.WaitAttachment(link, client.AttachmentConnected)
 	if _, err := io.WriteString(app, "set 21 degrees\n"); err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +50,7 @@ func TestHistory(t *testing.T) {
 		}
 	})
 
-	follower := lab.Run(t, c.consumer.Host(), lab.Program(t), "history", "furnace", "--follow", "--socket", c.consumer.Socket())
+	follower := lab.Run(t, c.Consumer.Host(), lab.Program(t), "history", "furnace", "--follow", "--socket", c.Consumer.Socket())
 	has := func(text string) func() error {
 		return func() error {
 			if !strings.Contains(follower.Output(), text) {
@@ -60,20 +61,20 @@ func TestHistory(t *testing.T) {
 	}
 	wait.For(t, "the history", has("line 10"))
 
-	c.consumer.Kill()
+	c.Consumer.Kill()
 	lab.Pass(t, 2*time.Second)
-	c.consumer.Start()
-	c.consumer.WaitControl()
+	c.Consumer.Start()
+	c.Consumer.WaitControl()
 	wait.Within(t, "the history to go on after the crash", 20*time.Second, has(`line 60\n`)) // before QUIC's idle timeout
 
-	c.network.CutOff(t, c.consumer.Host(), lab.Drop, 20*time.Second)
+	c.Network.CutOff(t, c.Consumer.Host(), lab.Drop, 20*time.Second)
 	quiet()
 	talking.Wait()
 	wait.For(t, "the history to go on after the cut", has(fmt.Sprintf(`line %d\n`, lines-1)))
 	// A session resumes without the registry, but a new one needs it. The cut may have interrupted its first sync.
-	c.consumer.WaitDevice("furnace")
+	c.Consumer.WaitDevice("furnace")
 
-	for name, text := range map[string]string{"followed": follower.Output(), "asked for in the end": c.consumer.MustRun("history", "furnace")} {
+	for name, text := range map[string]string{"followed": follower.Output(), "asked for in the end": c.Consumer.MustRun("history", "furnace")} {
 		var have strings.Builder
 		for _, record := range regexp.MustCompile(`(?m)^.{19} ([<>]) (.*)$`).FindAllStringSubmatch(text, -1) {
 			if record[1] == "<" {

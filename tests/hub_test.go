@@ -3,12 +3,12 @@ package tests
 import (
 	"fmt"
 	"net/netip"
-	"path/filepath"
 	"testing"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
-	"github.com/serialspan/serialspan/tests/wait"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/traffic"
 )
 
 // TestHubOverIPv6 checks that a cluster keeps working without the hub that all hosts joined through. After the hub
@@ -45,47 +45,16 @@ func TestHubOverIPv6(t *testing.T) {
 	plant1, plant2, farm := start("plant1"), start("plant2"), start("farm")
 
 	isDistant := func(n client.Node) bool { return n.State == client.NodeAlive && n.Distant }
-	waitMember(t, farm, plant1, "be distant", isDistant)
-	waitMember(t, plant1, farm, "be distant", isDistant)
-	waitMember(t, plant1, plant2, "be local", func(n client.Node) bool { return n.Path == "direct" && !n.Distant })
+	observe.WaitMember(t, farm, plant1, "be distant", isDistant)
+	observe.WaitMember(t, plant1, farm, "be distant", isDistant)
+	observe.WaitMember(t, plant1, plant2, "be local", func(n client.Node) bool { return n.Path == "direct" && !n.Distant })
 
-	exchange := useNewDevice(t, farm, plant2)
-	waitPath(t, farm, "plant2", "direct")
+	exchange := traffic.UseNewDevice(t, farm, plant2)
+	observe.WaitPath(t, farm, "plant2", "direct")
 	plant1.MustRun("ping", "farm")
-	waitMember(t, plant1, farm, "stay distant on a direct path", func(n client.Node) bool { return n.Path == "direct" && n.Distant })
+	observe.WaitMember(t, plant1, farm, "stay distant on a direct path", func(n client.Node) bool { return n.Path == "direct" && n.Distant })
 
 	hub.Kill()
 	exchange()
-	useNewDevice(t, plant2, plant1)
-}
-
-// waitMember waits until an agent's entry for a member passes a check.
-func waitMember(t *testing.T, viewer, member *lab.Agent, what string, check func(client.Node) bool) {
-	t.Helper()
-	viewer.WaitControl()
-	wait.For(t, fmt.Sprintf("%s to %s at %s", member.Name, what, viewer.Name), func() error {
-		if n := nodeOf(t, viewer, member.Name); !check(n) {
-			return fmt.Errorf("member = %+v", n)
-		}
-		return nil
-	})
-}
-
-// useNewDevice publishes a device, attaches it and sends data in both directions. The returned function repeats
-// the exchange.
-func useNewDevice(t *testing.T, consumer, owner *lab.Agent) (exchange func()) {
-	t.Helper()
-	device, name := lab.NewTTY(t), owner.Name+"-device"
-	owner.WaitControl()
-	owner.MustRun("publish", device.Path, "--name", name)
-	consumer.WaitDevice(name)
-	link := filepath.Join(consumer.Dir, name)
-	consumer.MustRun("attach", name, "--pty", link)
-	app := lab.OpenTTY(t, link)
-	exchange = func() {
-		consumer.WaitAttachment(link, client.AttachmentConnected)
-		lab.Exchange(t, app, device, 4<<10)
-	}
-	exchange()
-	return exchange
+	traffic.UseNewDevice(t, plant2, plant1)
 }

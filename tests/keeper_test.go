@@ -10,13 +10,15 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/releases"
+	"github.com/serialspan/serialspan/tests/internal/restart"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestAgentBeforeKeeper starts an agent whose keeper is not running yet. While it waits, SIGTERM stops it
 // cleanly, and SIGHUP does not stop it.
 func TestAgentBeforeKeeper(t *testing.T) {
-	a := lab.StartAgent(t, nil, "nas", lab.NewSecret(t), lab.Settings{"mesh": lab.Settings{"listen": freeUDP(t)}})
+	a := lab.StartAgent(t, nil, "nas", lab.NewSecret(t), lab.Settings{"mesh": lab.Settings{"listen": lab.FreeUDP(t)}})
 	a.Stop()
 	t.Setenv("SERIALSPAN_KEEPER", filepath.Join(a.Dir, "keeper.sock"))
 	startWaiting := func() (newLog func() string) {
@@ -65,24 +67,24 @@ func startKeeper(t *testing.T, program string) (stop func(unix.Signal)) {
 // The status must report the keeper while it is absent, the PTY must stay open, and no line may be lost.
 // Finally the agent stops without a keeper. The PTY then closes, so its link must go too.
 func TestKeeperRestartsAlone(t *testing.T) {
-	current, released := lab.Program(t), lab.ProgramOf(t, newestRelease().revision)
-	s := newConsumer(t, nil)
+	current, released := lab.Program(t), lab.ProgramOf(t, releases.Newest().Revision)
+	s := restart.NewUnopened(t, nil)
 	restartAgent := func() {
-		s.consumer.Stop()
-		s.consumer.Start()
-		s.consumer.WaitControl()
+		s.Consumer.Stop()
+		s.Consumer.Start()
+		s.Consumer.WaitControl()
 	}
 	reportsKeeper := func() bool {
-		out, _ := s.consumer.Run("status", "--json")
+		out, _ := s.Consumer.Run("status", "--json")
 		return strings.Contains(out, "agent-service-manager")
 	}
 
-	t.Setenv("SERIALSPAN_KEEPER", filepath.Join(s.consumer.Dir, "keeper.sock"))
+	t.Setenv("SERIALSPAN_KEEPER", filepath.Join(s.Consumer.Dir, "keeper.sock"))
 	stopKeeper := startKeeper(t, current)
 	restartAgent()
-	s.consumer.WaitDevice("stick")
-	s.open()
-	there, back := s.traffic()
+	s.Consumer.WaitDevice("stick")
+	s.Open()
+	there, back := s.Traffic()
 
 	for _, step := range []struct {
 		signal     unix.Signal
@@ -93,20 +95,20 @@ func TestKeeperRestartsAlone(t *testing.T) {
 
 		stopKeeper = startKeeper(t, step.nextKeeper)
 		wait.Until(t, "the problem to end", func() bool { return !reportsKeeper() })
-		s.restart(restartAgent)
+		s.Restart(restartAgent)
 	}
 
-	s.finish()
-	for _, f := range []*numbers{there, back} {
-		if f.missing()+f.doubled+f.reordered+f.torn != 0 {
-			t.Errorf("%s: %s, want none", f.way, f)
+	s.Finish()
+	for _, f := range []*restart.Numbers{there, back} {
+		if f.Missing()+f.Doubled+f.Reordered+f.Torn != 0 {
+			t.Errorf("%s: %s, want none", f.Way, f)
 		}
 	}
 
 	stopKeeper(unix.SIGTERM)
 	wait.Until(t, "the status to report the absent keeper", reportsKeeper)
-	s.consumer.Stop()
-	if target, err := os.Readlink(s.link); err == nil {
+	s.Consumer.Stop()
+	if target, err := os.Readlink(s.Link); err == nil {
 		t.Errorf("the link still points to %s, want no link", target)
 	}
 }

@@ -10,8 +10,10 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/registry/naming"
+	"github.com/serialspan/serialspan/tests/internal/artifacts"
 	"github.com/serialspan/serialspan/tests/internal/kube"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/talosext"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -19,8 +21,8 @@ import (
 // A pod on n1 must still be able to use a device. The extension keeps running, so that later steps test the plugin
 // and the Services with it.
 func (w *kubeFixture) extension(t *testing.T) {
-	e := unpackExtension(t)
-	w.MustKubectl("label", "node", "n1", "extensions.talos.dev/serialspan="+newestVersion(t))
+	e := talosext.Unpack(t)
+	w.MustKubectl("label", "node", "n1", "extensions.talos.dev/serialspan="+artifacts.NewestVersion(t))
 	wait.Within(t, "the chart's agent to leave n1", kube.Limit, wait.Every(kube.Interval, func() error {
 		out, err := w.Kubectl("get", "pods", "--namespace=serialspan", "--selector=serialspan.io/part=agent", "--output=jsonpath={.items[*].spec.nodeName}")
 		if err == nil && out != "n2" {
@@ -31,15 +33,15 @@ func (w *kubeFixture) extension(t *testing.T) {
 
 	const root = "/opt/extension"
 	w.n1.MustRun("mkdir", root)
-	w.n1.Copy(filepath.Join(e.dir, talosServiceRoot, e.Container.Entrypoint), filepath.Join(root, e.Container.Entrypoint))
+	w.n1.Copy(filepath.Join(e.Dir, talosext.ServiceRoot, e.Container.Entrypoint), filepath.Join(root, e.Container.Entrypoint))
 	w.n1.MustRun("chmod", "755", filepath.Join(root, e.Container.Entrypoint))
 
 	words := append([]string{"exec", "env", "-i"}, e.Container.Environment...)
-	for _, variable := range manualEnvironment(t, w.secretFile(), w.network.Host("n2").Addr.String(), "") {
+	for _, variable := range talosext.ManualEnvironment(t, w.secretFile(), w.network.Host("n2").Addr.String(), "") {
 		words = append(words, naming.ShellWord(strings.Replace(variable, "garage-zwave", "attic-meter", 1)))
 	}
 	words = append(append(words, "/usr/sbin/chroot", root, e.Container.Entrypoint), e.Container.Args...)
-	w.n1.Write("/opt/extension.sh", e.rootScript(root, "")+strings.Join(words, " ")+"\n")
+	w.n1.Write("/opt/extension.sh", e.RootScript(root, "")+strings.Join(words, " ")+"\n")
 	w.n1.MustRun("systemd-run", "--unit=ext-serialspan", "unshare", "--mount", "--propagation=private", "sh", "/opt/extension.sh")
 
 	app := w.open("meter", "default", "attic-meter", "kubernetes.io/hostname: n1")

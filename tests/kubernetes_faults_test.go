@@ -11,6 +11,7 @@ import (
 
 	"github.com/serialspan/serialspan/tests/internal/kube"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/traffic"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -175,7 +176,7 @@ func (w *kubeFixture) useMany(t testing.TB, sticks []*lab.TTY, meanwhile func())
 	for i, app := range apps {
 		all.Go(func() {
 			for open := true; open; {
-				talk(t, app, sticks[manyDevices-1-i], time.Second)
+				traffic.Talk(t, app, sticks[manyDevices-1-i], time.Second)
 				select {
 				case <-measured:
 					open = false

@@ -9,13 +9,14 @@ import (
 
 	"github.com/serialspan/serialspan/tests/internal/kube"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/modbustest"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // settings checks that the API server rejects invalid SerialDevice settings, and that the Service of a Modbus
 // device speaks Modbus TCP.
 func (w *kubeFixture) settings(t *testing.T) {
-	w.garage.MustRun("publish", "modbus://"+startModbusServer(t, w.garage.Host(), 1502), "--name", "inverter")
+	w.garage.MustRun("publish", "modbus://"+modbustest.StartServer(t, w.garage.Host(), 1502), "--name", "inverter")
 	w.waitReady("inverter")
 	patch := func(spec string) (string, error) {
 		return w.Kubectl("patch", "serialdevice", "inverter", "--type=merge", `--patch={"spec": `+spec+`}`)

@@ -14,9 +14,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/serialspan/serialspan/tests/internal/artifacts"
 	"github.com/serialspan/serialspan/tests/internal/debian"
 	"github.com/serialspan/serialspan/tests/internal/kube"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/nodejs"
+	"github.com/serialspan/serialspan/tests/internal/restart"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -62,7 +65,7 @@ func newKubeFixture(t testing.TB) *kubeFixture {
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm")
 	w := &kubeFixture{
-		t: t, modules: nodeModules(t), sticks: map[string]*lab.TTY{},
+		t: t, modules: nodejs.Modules(t), sticks: map[string]*lab.TTY{},
 		network: lab.NewNetwork(t, "control", "n1", "n2", "garage", "barn", "shed", "attic", "workshop"),
 	}
 	for _, name := range []string{"garage-zwave", "attic-meter"} {
@@ -124,13 +127,13 @@ const kubeChart = "oci://" + kubeRegistry + "/charts/serialspan"
 func (w *kubeFixture) pushRelease() {
 	w.t.Helper()
 	dist := w.t.TempDir()
-	if err := os.CopyFS(dist, os.DirFS(releaseHere(w.t, ""))); err != nil {
+	if err := os.CopyFS(dist, os.DirFS(artifacts.Release(w.t, ""))); err != nil {
 		w.t.Fatal(err)
 	}
 
 	for _, name := range []string{"control", "n1", "n2"} {
 		host := w.network.Host(name)
-		lab.Run(w.t, host, registryProgram(w.t), kubeRegistry)
+		lab.Run(w.t, host, artifacts.RegistryProgram(w.t), kubeRegistry)
 		wait.Within(w.t, "the registry", kube.Limit, func() error {
 			return host.Do(func() error {
 				conn, err := net.Dial("tcp4", kubeRegistry)
@@ -141,7 +144,7 @@ func (w *kubeFixture) pushRelease() {
 			})
 		})
 
-		push := pushCommand(w.t, dist, kubeRegistry)
+		push := artifacts.PushCommand(w.t, dist, kubeRegistry)
 		if out, err := host.Command(w.t.Context(), push.Path, push.Args[1:]...).CombinedOutput(); err != nil {
 			w.t.Fatalf("push on %s: %v\n%s", name, err, out)
 		}
@@ -339,8 +342,8 @@ func (w *kubeFixture) upgradeAtDevice(t *testing.T) {
 		w.waitReady("attic-meter")
 		isSame("an upgrade")
 	}}})
-	if there.doubled+back.doubled+there.reordered+back.reordered != 0 {
-		t.Errorf("traffic during the upgrade: %s: %s; %s: %s; want nothing duplicated or reordered", there.way, there, back.way, back)
+	if there.Doubled+back.Doubled+there.Reordered+back.Reordered != 0 {
+		t.Errorf("traffic during the upgrade: %s: %s; %s: %s; want nothing duplicated or reordered", there.Way, there, back.Way, back)
 	}
 	w.MustKubectl("delete", "deployment", "meter")
 	w.MustKubectl("patch", "serialdevice", "attic-meter", "--type=merge", `--patch={"spec": {"evict": false}}`)
@@ -388,18 +391,18 @@ func (w *kubeFixture) apiOutage(t *testing.T) {
 func (w *kubeFixture) wantNoDataLoss(t *testing.T, name, device string, changes []kubeChange) {
 	t.Helper()
 	there, back := w.trafficDuring(t, name, device, changes)
-	for _, f := range []*numbers{there, back} {
-		if f.missing() != 0 {
-			t.Errorf("traffic %s: got %s, want none missing", f.way, f)
+	for _, f := range []*restart.Numbers{there, back} {
+		if f.Missing() != 0 {
+			t.Errorf("traffic %s: got %s, want none missing", f.Way, f)
 		}
-		if f.doubled != 0 {
-			t.Errorf("traffic %s: got %s, want none duplicated", f.way, f)
+		if f.Doubled != 0 {
+			t.Errorf("traffic %s: got %s, want none duplicated", f.Way, f)
 		}
-		if f.reordered != 0 {
-			t.Errorf("traffic %s: got %s, want none reordered", f.way, f)
+		if f.Reordered != 0 {
+			t.Errorf("traffic %s: got %s, want none reordered", f.Way, f)
 		}
-		if f.torn != 0 {
-			t.Errorf("traffic %s: got %s, want none torn", f.way, f)
+		if f.Torn != 0 {
+			t.Errorf("traffic %s: got %s, want none torn", f.Way, f)
 		}
 	}
 }
@@ -420,19 +423,19 @@ func (w *kubeFixture) restart(what string) func() {
 
 // trafficDuring starts an application on n2, and applies the changes while data flows continuously through its open PTY.
 // It returns the traffic statistics for each direction.
-func (w *kubeFixture) trafficDuring(t *testing.T, name, device string, changes []kubeChange) (there, back *numbers) {
+func (w *kubeFixture) trafficDuring(t *testing.T, name, device string, changes []kubeChange) (there, back *restart.Numbers) {
 	t.Helper()
 	app, stick := w.open(name, "default", device, "kubernetes.io/hostname: n2"), w.sticks[device]
 	defer func() { _ = app.Close() }()
 	w.talk(app, stick)
-	s := &restarted{t: t, device: stick, app: app, stop: make(chan struct{})}
-	there, back = s.traffic()
+	s := &restart.Fixture{T: t, Device: stick, App: app, StopSending: make(chan struct{})}
+	there, back = s.Traffic()
 	for _, c := range changes {
-		t.Logf("%s: %v without data", c.what, s.restart(c.do))
+		t.Logf("%s: %v without data", c.what, s.Restart(c.do))
 	}
-	s.finish()
+	s.Finish()
 	_ = stick.SetDeadline(time.Time{})
-	t.Logf("%s: %s; %s: %s", there.way, there, back.way, back)
+	t.Logf("%s: %s; %s: %s", there.Way, there, back.Way, back)
 	return there, back
 }
 

@@ -5,8 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/serialspan/serialspan/tests/internal/artifacts"
 	"github.com/serialspan/serialspan/tests/internal/kube"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/releases"
 )
 
 // TestHelmUpgrade upgrades from the 0.7.0 chart in three ways, with downgrades in between, while a pod uses a
@@ -16,13 +18,13 @@ import (
 // The test is not parallel, because its nodes would share their cgroups with those of TestKubernetes.
 func TestHelmUpgrade(t *testing.T) {
 	lab.NeedRoot(t)
-	oldChart := releasedChart(t, release070) // the last release without the recommended labels and the readiness probe
+	oldChart := releasedChart(t, releases.V070) // the last release without the recommended labels and the readiness probe
 	w := newKubeFixture(t)
 	defer w.logStateOnFailure() // deferred, because it needs the API server, which a cleanup stops
 
 	installOld := func() {
 		w.upgradeAndWait(oldChart, "--install", "--create-namespace", "--reset-values",
-			"--set-string=image.repository="+kubeRegistry+"/serialspan,image.tag="+newestVersion(t))
+			"--set-string=image.repository="+kubeRegistry+"/serialspan,image.tag="+artifacts.NewestVersion(t))
 		w.wantLabelledAgents("")
 	}
 	upgrade := func(flags ...string) func() {

@@ -8,6 +8,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/usbip"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/internal/vmagent"
+	"github.com/serialspan/serialspan/tests/internal/zwavetest"
 )
 
 // kubeDriver is a Deployment that runs zwave_driver.cjs. The script and its modules come from the node's /opt.
@@ -39,14 +41,14 @@ spec:
 func (w *kubeFixture) zwave(t *testing.T) {
 	stick := usbip.New(usbip.Config{VID: 0x0658, PID: 0x0200, Serial: "HOUSE1"})
 	t.Cleanup(func() { _ = stick.Close() })
-	said := runStick(t, w.network.Host("control"), w.modules, 5555, pulledOut{stick})
+	said := zwavetest.RunStick(t, w.network.Host("control"), w.modules, 5555, zwavetest.DiscardWhileUnplugged{Device: stick})
 
 	var machines []*vm.VM
 	for _, name := range []string{"shed", "attic"} {
 		v := vm.Start(t, vm.Config{
-			Name: name, Files: guestFiles(t, w.secretFile()), NICs: []vm.NIC{vm.InPlaceOf(t, w.network.Host(name))}, USBIP: true, Disk: vm.NewDisk(t),
+			Name: name, Files: vmagent.Files(t, w.secretFile()), NICs: []vm.NIC{vm.InPlaceOf(t, w.network.Host(name))}, USBIP: true, Disk: vm.NewDisk(t),
 		})
-		startGuestAgent(t, v, name, lab.Settings{
+		vmagent.Start(t, v, name, lab.Settings{
 			"cluster": lab.Settings{"join": []string{w.network.Host("n1").Addr.String()}},
 			"devices": lab.Settings{"rules": []lab.Settings{{"match": lab.Settings{"serial": "HOUSE1"}, "name": "house-zwave"}}},
 		})
@@ -59,21 +61,21 @@ func (w *kubeFixture) zwave(t *testing.T) {
 	w.WaitFor("the driver", "rollout", "status", "deployment/driver", "--timeout=5s")
 
 	driver := w.follow(t, "deployment/driver")
-	driver.await(t, 50)
-	first, _, _ := strings.Cut(driver.output.String(), "write 0")
-	if strings.Count(driver.output.String(), "failed ") != 0 || !strings.Contains(first, "ready") {
-		t.Errorf("want the driver to be ready before its first write, and no failures; got:\n%s", driver.output)
+	driver.Await(t, 50)
+	first, _, _ := strings.Cut(driver.Output.String(), "write 0")
+	if strings.Count(driver.Output.String(), "failed ") != 0 || !strings.Contains(first, "ready") {
+		t.Errorf("want the driver to be ready before its first write, and no failures; got:\n%s", driver.Output)
 	}
-	t.Logf("Z-Wave JS in a pod: interview complete, %d writes without a failure", strings.Count(driver.output.String(), "write "))
+	t.Logf("Z-Wave JS in a pod: interview complete, %d writes without a failure", strings.Count(driver.Output.String(), "write "))
 
-	before, heard := driver.output.String(), len(said.String())
+	before, heard := driver.Output.String(), len(said.String())
 	unplug()
 	machines[1].PlugUSB(stick)
 	plugged := time.Now()
-	driver.await(t, 2)
+	driver.Await(t, 2)
 	t.Logf("stick moved to the attic: the next two writes were answered after %v; %d writes failed, %d resets of the stick", time.Since(plugged).Round(time.Millisecond),
-		strings.Count(driver.output.String(), "failed ")-strings.Count(before, "failed "), strings.Count(said.String()[heard:], "host "+softReset))
-	driver.await(t, 20)
+		strings.Count(driver.Output.String(), "failed ")-strings.Count(before, "failed "), strings.Count(said.String()[heard:], "host "+zwavetest.SoftReset))
+	driver.Await(t, 20)
 	if restarts := w.MustKubectl("get", "pods", "--selector=app=driver", "--output=jsonpath={.items[*].status.containerStatuses[*].restartCount}"); restarts != "0" {
 		t.Errorf("restart count of the driver's pod: got %q, want 0", restarts)
 	}
@@ -85,19 +87,19 @@ func (w *kubeFixture) zwave(t *testing.T) {
 	w.MustKubectl("delete", "deployment", "driver", "--wait", "--cascade=foreground")
 }
 
-// follow returns a zwaveDriver that reads its output from the pod's log.
-func (w *kubeFixture) follow(t *testing.T, pod string) *zwaveDriver {
+// follow returns a zwavetest.Driver that reads its output from the pod's log.
+func (w *kubeFixture) follow(t *testing.T, pod string) *zwavetest.Driver {
 	t.Helper()
-	d := &zwaveDriver{output: &lab.Buffer{}, done: make(chan error, 1)}
+	d := &zwavetest.Driver{Output: &lab.Buffer{}, Done: make(chan error, 1)}
 	cmd := w.Command("logs", "--follow", pod)
-	cmd.Stdout, cmd.Stderr = d.output, d.output
+	cmd.Stdout, cmd.Stderr = d.Output, d.Output
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	go func() { d.done <- cmd.Wait() }()
+	go func() { d.Done <- cmd.Wait() }()
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill()
-		<-d.done
+		<-d.Done
 	})
 	return d
 }

@@ -6,13 +6,15 @@ import (
 	"fmt"
 	"io"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/talosext"
+	"github.com/serialspan/serialspan/tests/internal/traffic"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -63,42 +65,6 @@ func newKubeSpanFixture(t *testing.T, mtu int, prepare func(*kubeSpanFixture), m
 	return s
 }
 
-// onlyIn returns the lines of a that are not in b.
-func onlyIn(a, b string) string {
-	lines := slices.Collect(strings.Lines(a))
-	return strings.Join(slices.DeleteFunc(lines, func(l string) bool { return strings.Contains(b, l) }), "")
-}
-
-// nodeOf returns the agent's entry for a member, or the zero value if there is none.
-func nodeOf(t *testing.T, a *lab.Agent, name string) client.Node {
-	t.Helper()
-	nodes, err := a.Client().Nodes(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	i := slices.IndexFunc(nodes, func(n client.Node) bool { return n.Name == name })
-	if i < 0 {
-		return client.Node{}
-	}
-	return nodes[i]
-}
-
-// waitPath waits until the agent reaches the member on the path.
-func waitPath(t *testing.T, a *lab.Agent, name, path string) time.Duration {
-	t.Helper()
-	return wait.For(t, fmt.Sprintf("%s to reach %s on path %q", a.Name, name, path), checkPath(t, a, name, path))
-}
-
-// checkPath returns the condition that waitPath polls, for use with a different timeout.
-func checkPath(t *testing.T, a *lab.Agent, name, path string) func() error {
-	return func() error {
-		if n := nodeOf(t, a, name); n.Path != path {
-			return fmt.Errorf("it is %q", n.Path)
-		}
-		return nil
-	}
-}
-
 func (s *kubeSpanFixture) open(t *testing.T) io.ReadWriteCloser {
 	t.Helper()
 	s.consumer.WaitDevice("far-stick")
@@ -118,32 +84,32 @@ func (s *kubeSpanFixture) open(t *testing.T) io.ReadWriteCloser {
 func TestKubeSpan(t *testing.T) {
 	s := newKubeSpanFixture(t, lab.KubeSpanLeastMTU, nil, nil)
 	stream := s.open(t)
-	waitPath(t, s.consumer, "edge", "kubespan")
-	waitPath(t, s.edge, "consumer", "kubespan")
-	exchange(t, stream, time.Second, 0, nil)
-	if n := nodeOf(t, s.consumer, "edge"); n.Endpoint != fmt.Sprintf("[%s]:51821", s.span.Devices[0].Address) {
+	observe.WaitPath(t, s.consumer, "edge", "kubespan")
+	observe.WaitPath(t, s.edge, "consumer", "kubespan")
+	traffic.Exchange(t, stream, time.Second, 0, nil)
+	if n := observe.NodeOf(t, s.consumer, "edge"); n.Endpoint != fmt.Sprintf("[%s]:51821", s.span.Devices[0].Address) {
 		t.Errorf("edge's endpoint = %s, want [%s]:51821", n.Endpoint, s.span.Devices[0].Address)
 	}
 
 	var heal func()
-	silent := exchange(t, stream, 3*time.Second, time.Second, func() { heal = s.net.SilenceKubeSpan(t) })
-	wait.Within(t, "the direct path", time.Second, checkPath(t, s.consumer, "edge", "direct"))
+	silent := traffic.Exchange(t, stream, 3*time.Second, time.Second, func() { heal = s.net.SilenceKubeSpan(t) })
+	wait.Within(t, "the direct path", time.Second, observe.CheckPath(t, s.consumer, "edge", "direct"))
 	heal()
-	waitPath(t, s.consumer, "edge", "kubespan")
-	waitPath(t, s.edge, "consumer", "kubespan")
-	exchange(t, stream, 500*time.Millisecond, 0, nil)
+	observe.WaitPath(t, s.consumer, "edge", "kubespan")
+	observe.WaitPath(t, s.edge, "consumer", "kubespan")
+	traffic.Exchange(t, stream, 500*time.Millisecond, 0, nil)
 
 	for _, name := range []string{"edge", "consumer"} {
 		if now := s.net.Host(name).Settings(); now != s.before[name] {
-			t.Errorf("the network settings of %s changed; before:\n%s\nafter:\n%s", name, onlyIn(s.before[name], now), onlyIn(now, s.before[name]))
+			t.Errorf("the network settings of %s changed; before:\n%s\nafter:\n%s", name, observe.OnlyIn(s.before[name], now), observe.OnlyIn(now, s.before[name]))
 		}
 	}
 
-	removed := exchange(t, stream, 3*time.Second, time.Second, func() { s.span.Remove(1) })
-	wait.Within(t, "the direct path", time.Second, checkPath(t, s.consumer, "edge", "direct"))
+	removed := traffic.Exchange(t, stream, 3*time.Second, time.Second, func() { s.span.Remove(1) })
+	wait.Within(t, "the direct path", time.Second, observe.CheckPath(t, s.consumer, "edge", "direct"))
 	s.span.Start(1)
-	waitPath(t, s.consumer, "edge", "kubespan")
-	exchange(t, stream, 500*time.Millisecond, 0, nil)
+	observe.WaitPath(t, s.consumer, "edge", "kubespan")
+	traffic.Exchange(t, stream, 500*time.Millisecond, 0, nil)
 
 	t.Logf("without data, no byte lost: peers dead %v, device removed %v", silent, removed)
 	if max(silent, removed) > time.Second {
@@ -177,14 +143,14 @@ func TestKubeSpanBehindFirewall(t *testing.T) {
 		ports []int
 		limit time.Duration
 	}{
-		{"the manual's ports", manualUDPPorts(t), time.Second},
+		{"the manual's ports", talosext.ManualUDPPorts(t), time.Second},
 		{"only 51820", []int{51820}, wait.Limit},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			s := newKubeSpanFixture(t, lab.KubeSpanDefaultMTU, func(s *kubeSpanFixture) { s.span.Firewall(0, test.ports...) }, nil)
 			stream := s.open(t)
-			waitPath(t, s.consumer, "edge", "kubespan")
-			waitPath(t, s.edge, "consumer", "kubespan")
+			observe.WaitPath(t, s.consumer, "edge", "kubespan")
+			observe.WaitPath(t, s.edge, "consumer", "kubespan")
 
 			long := strings.Repeat("datagrams of the full size ", 300)
 			if _, err := io.WriteString(stream, long); err != nil {
@@ -195,16 +161,16 @@ func TestKubeSpanBehindFirewall(t *testing.T) {
 			}
 
 			var heal func()
-			silent := exchange(t, stream, 3*time.Second, time.Second, func() { heal = s.net.SilenceKubeSpan(t) })
-			waitPath(t, s.consumer, "edge", "direct")
+			silent := traffic.Exchange(t, stream, 3*time.Second, time.Second, func() { heal = s.net.SilenceKubeSpan(t) })
+			observe.WaitPath(t, s.consumer, "edge", "direct")
 			t.Logf("without data, no byte lost: %v", silent)
 			if silent > test.limit {
 				t.Errorf("failover took %v, want at most %v", silent, test.limit)
 			}
 
 			heal()
-			waitPath(t, s.consumer, "edge", "kubespan")
-			exchange(t, stream, 500*time.Millisecond, 0, nil)
+			observe.WaitPath(t, s.consumer, "edge", "kubespan")
+			traffic.Exchange(t, stream, 500*time.Millisecond, 0, nil)
 		})
 	}
 }
@@ -232,8 +198,8 @@ func TestKubeSpanWithoutRights(t *testing.T) {
 		lab.StartAgent(t, s.net.Host("plain"), "plain", s.secret, nil)
 	}, map[string]lab.Settings{"edge": join, "consumer": join})
 	stream := s.open(t)
-	waitPath(t, s.consumer, "edge", "kubespan")
-	waitPath(t, s.edge, "consumer", "kubespan")
+	observe.WaitPath(t, s.consumer, "edge", "kubespan")
+	observe.WaitPath(t, s.edge, "consumer", "kubespan")
 
 	k := statusOf(t, s.consumer)
 	if !k.Present {
@@ -250,16 +216,16 @@ func TestKubeSpanWithoutRights(t *testing.T) {
 	}
 
 	var heal func()
-	silent := exchange(t, stream, 4*time.Second, time.Second, func() { heal = s.net.SilenceKubeSpan(t) })
-	wait.Within(t, "the relay", time.Second, checkPath(t, s.consumer, "edge", "via plain"))
+	silent := traffic.Exchange(t, stream, 4*time.Second, time.Second, func() { heal = s.net.SilenceKubeSpan(t) })
+	wait.Within(t, "the relay", time.Second, observe.CheckPath(t, s.consumer, "edge", "via plain"))
 	t.Logf("without data until the relay took over, no byte lost: %v", silent)
 	if silent > time.Second {
 		t.Errorf("failover to the relay took %v, want at most 1s", silent)
 	}
 
 	heal()
-	waitPath(t, s.consumer, "edge", "kubespan")
-	exchange(t, stream, 500*time.Millisecond, 0, nil)
+	observe.WaitPath(t, s.consumer, "edge", "kubespan")
+	traffic.Exchange(t, stream, 500*time.Millisecond, 0, nil)
 }
 
 // TestKubeSpanAddress removes, changes and restores a host's KubeSpan address during a session. The other host
@@ -267,12 +233,12 @@ func TestKubeSpanWithoutRights(t *testing.T) {
 func TestKubeSpanAddress(t *testing.T) {
 	s := newKubeSpanFixture(t, lab.KubeSpanLeastMTU, nil, nil)
 	stream := s.open(t)
-	waitPath(t, s.consumer, "edge", "kubespan")
+	observe.WaitPath(t, s.consumer, "edge", "kubespan")
 	host, address, other := s.net.Host("consumer"), s.span.Devices[1].Address, s.span.Devices[1].Address.Next()
 	waitAddress := func(want string) {
 		t.Helper()
 		wait.Within(t, "the edge to hear of address "+want, 5*time.Second, func() error {
-			if n := nodeOf(t, s.edge, "consumer"); n.KubeSpan.String() != want {
+			if n := observe.NodeOf(t, s.edge, "consumer"); n.KubeSpan.String() != want {
 				return fmt.Errorf("it is %v", n.KubeSpan)
 			}
 			return nil
@@ -280,21 +246,21 @@ func TestKubeSpanAddress(t *testing.T) {
 	}
 	waitAddress(address.String())
 
-	longest := exchange(t, stream, 2*time.Second, 500*time.Millisecond, func() { host.IP(fmt.Sprintf("-6 address del %s/64 dev kubespan", address)) })
+	longest := traffic.Exchange(t, stream, 2*time.Second, 500*time.Millisecond, func() { host.IP(fmt.Sprintf("-6 address del %s/64 dev kubespan", address)) })
 	waitAddress("invalid IP")
-	wait.Within(t, "the direct path", time.Second, checkPath(t, s.consumer, "edge", "direct"))
-	wait.Within(t, "the direct path", time.Second, checkPath(t, s.edge, "consumer", "direct"))
+	wait.Within(t, "the direct path", time.Second, observe.CheckPath(t, s.consumer, "edge", "direct"))
+	wait.Within(t, "the direct path", time.Second, observe.CheckPath(t, s.edge, "consumer", "direct"))
 
 	host.IP(fmt.Sprintf("-6 address add %s/64 dev kubespan nodad", other))
 	waitAddress(other.String())
-	exchange(t, stream, time.Second, 0, nil)
+	traffic.Exchange(t, stream, time.Second, 0, nil)
 
 	host.IP(fmt.Sprintf("-6 address del %s/64 dev kubespan", other))
 	host.IP(fmt.Sprintf("-6 address add %s/64 dev kubespan nodad", address))
 	waitAddress(address.String())
-	waitPath(t, s.consumer, "edge", "kubespan")
-	waitPath(t, s.edge, "consumer", "kubespan")
-	exchange(t, stream, time.Second, 0, nil)
+	observe.WaitPath(t, s.consumer, "edge", "kubespan")
+	observe.WaitPath(t, s.edge, "consumer", "kubespan")
+	traffic.Exchange(t, stream, time.Second, 0, nil)
 
 	t.Logf("address taken away: %v without data, no byte lost", longest)
 	if longest > time.Second {

@@ -14,6 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/releases"
 )
 
 // chartCopy returns a copy of the chart, for a test that changes it.
@@ -58,9 +59,9 @@ func chartObjects(t *testing.T, chart string, args ...string) string {
 func TestChartReusedValues(t *testing.T) {
 	t.Parallel()
 	today := chartCopy(t)
-	forReleases(t, "0.1.0", func(t *testing.T, r promisedRelease) {
+	releases.ForEach(t, "0.1.0", func(t *testing.T, r releases.Release) {
 		reused := chartCopy(t)
-		values, err := os.ReadFile(filepath.Join(promiseExport(t, r.revision), "deploy/helm/serialspan/values.yaml"))
+		values, err := os.ReadFile(filepath.Join(releases.Source(t, r.Revision), "deploy/helm/serialspan/values.yaml"))
 		if err := errors.Join(err, os.WriteFile(filepath.Join(reused, "values.yaml"), values, 0o644)); err != nil {
 			t.Fatal(err)
 		}
@@ -72,7 +73,7 @@ func TestChartReusedValues(t *testing.T) {
 			have, want := strings.Split(chartObjects(t, reused, "--set", set), "\n"), strings.Split(chartObjects(t, today, "--set", set), "\n")
 			for i := range min(len(have), len(want)) {
 				if have[i] != want[i] || i == min(len(have), len(want))-1 && len(have) != len(want) {
-					t.Errorf("values of %s with %s: line %d of %d is %q, want %q of %d", r.version, set, i+1, len(have), have[i], want[i], len(want))
+					t.Errorf("values of %s with %s: line %d of %d is %q, want %q of %d", r.Version, set, i+1, len(have), have[i], want[i], len(want))
 					break
 				}
 			}

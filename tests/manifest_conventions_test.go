@@ -12,7 +12,9 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/serialspan/serialspan/tests/internal/artifacts"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/releases"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -49,7 +51,7 @@ type renderedObject struct {
 // releasedChart returns the directory of a release's chart.
 func releasedChart(t *testing.T, revision string) string {
 	t.Helper()
-	return filepath.Join(promiseExport(t, revision), "deploy", "helm", "serialspan")
+	return filepath.Join(releases.Source(t, revision), "deploy", "helm", "serialspan")
 }
 
 // renderAll returns all objects that a chart can create, by KIND/NAME.
@@ -83,12 +85,12 @@ func TestChartLabels(t *testing.T) {
 			wantLabels(t, "the pods of "+name, pod.Metadata.Labels, want)
 		}
 
-		want["app.kubernetes.io/version"] = newestVersion(t)
+		want["app.kubernetes.io/version"] = artifacts.NewestVersion(t)
 		want["app.kubernetes.io/managed-by"] = "Helm"
 		wantLabels(t, name, labels, want)
 	}
 
-	for name, old := range renderAll(t, releasedChart(t, newestRelease().revision)) {
+	for name, old := range renderAll(t, releasedChart(t, releases.Newest().Revision)) {
 		now := objects[name]
 		got, want := []any{now.Spec.Selector, now.Spec.PodSelector}, []any{old.Spec.Selector, old.Spec.PodSelector}
 		if !reflect.DeepEqual(got, want) {
@@ -119,7 +121,7 @@ func TestChartPodValues(t *testing.T) {
 	t.Parallel()
 	chart := chartInCluster(t)
 	defaults := renderAll(t, chart)
-	oldValues, err := os.ReadFile(filepath.Join(releasedChart(t, newestRelease().revision), "values.yaml"))
+	oldValues, err := os.ReadFile(filepath.Join(releasedChart(t, releases.Newest().Revision), "values.yaml"))
 	if err == nil {
 		err = os.WriteFile(filepath.Join(chart, "values.yaml"), oldValues, 0o644)
 	}

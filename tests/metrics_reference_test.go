@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/surface"
 )
 
 const metricsIntroduction = `# Metrics
@@ -53,7 +54,7 @@ func TestArchMetricsReference(t *testing.T) {
 	label := regexp.MustCompile(`[{,](\w+)="`)
 
 	want := fmt.Sprintf(metricsIntroduction, command)
-	for _, m := range family.FindAllStringSubmatch(scrapeMetrics(t, lab.Program(t), true, true), -1) {
+	for _, m := range family.FindAllStringSubmatch(surface.ScrapeMetrics(t, lab.Program(t), true, true), -1) {
 		name, help, kind, sample := m[1], m[2], m[3], m[4]
 		if strings.Contains(help, "status -v") {
 			if help = statusCounters[strings.TrimSuffix(name, "_total")]; help == "" {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/modbustest"
 	"github.com/serialspan/serialspan/tests/seeds"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -47,7 +48,7 @@ func startMaster(t *testing.T, host *lab.Host, i int, where string) realMaster {
 	kind := masterKinds[i]
 	units := slices.Insert(slices.Repeat([]string{healthyUnit}, 30-len(kind.units)), 3+2*i, kind.units...)
 	args := append([]string{"clients/modbus_poll.py", kind.library, where, fmt.Sprint(1000 * i)}, units...)
-	return realMaster{kind.library + " " + kind.framing, kind.units, lab.Run(t, host, systemPython, args...)}
+	return realMaster{kind.library + " " + kind.framing, kind.units, lab.Run(t, host, lab.SystemPython, args...)}
 }
 
 // startMasters starts all masterKinds on a device: each RTU master on its own PTY, the others on one port.
@@ -142,7 +143,7 @@ func mastersTable(masters []realMaster) string {
 func TestModbusRealMasters(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	lab.NeedTools(t, "mbpoll", systemPython)
+	lab.NeedTools(t, "mbpoll", lab.SystemPython)
 	network, secret := lab.NewNetwork(t, "edge", "consumer"), lab.NewSecret(t)
 	newBus := func() string {
 		return lab.NewModbusBusOf(t, 38400, map[byte]time.Duration{1: 0, 2: slowUnitTakes}).Path
@@ -172,35 +173,14 @@ func TestModbusRealMasters(t *testing.T) {
 	t.Logf("together, through %d cuts:\n%s\neach alone on a cable, without cuts:\n%s", cuts, mastersTable(masters), mastersTable(cabled))
 }
 
-// startModbusServer runs pymodbus as a Modbus TCP server on a host. socat in front of it, at this
-// port, serves one connection at a time.
-func startModbusServer(t *testing.T, host *lab.Host, port int) (address string) {
-	t.Helper()
-	inner := fmt.Sprint(10_000 + port)
-	lab.Run(t, host, systemPython, "clients/modbus_server.py", "serve", inner)
-	lab.Run(t, host, "socat", fmt.Sprintf("TCP-LISTEN:%d,reuseaddr,nodelay,fork,max-children=1", port), "TCP:127.0.0.1:"+inner+",nodelay")
-	address = fmt.Sprintf("%v:%d", host.Addr, port)
-	wait.For(t, "the Modbus TCP server", wait.Every(200*time.Millisecond, func() error {
-		return host.Do(func() error {
-			conn, err := net.Dial("tcp", address)
-			if err != nil {
-				return err
-			}
-			defer conn.Close()
-			return (&lab.ModbusMaster{Conn: conn.(*net.TCPConn), TCP: true}).Read(0, 1)
-		})
-	}))
-	return address
-}
-
 // TestModbusServerRealMasters lets six real masters share a Modbus TCP server that accepts only one connection. As
 // a control, two masters connect directly to a second such server, which must serve only the first.
 func TestModbusServerRealMasters(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	lab.NeedTools(t, "mbpoll", "socat", systemPython)
+	lab.NeedTools(t, "mbpoll", "socat", lab.SystemPython)
 	network, secret := lab.NewNetwork(t, "inverter", "edge", "consumer"), lab.NewSecret(t)
-	server, other := startModbusServer(t, network.Host("inverter"), 502), startModbusServer(t, network.Host("inverter"), 503)
+	server, other := modbustest.StartServer(t, network.Host("inverter"), 502), modbustest.StartServer(t, network.Host("inverter"), 503)
 	edge := lab.StartAgent(t, network.Host("edge"), "edge", secret, nil)
 	consumer := lab.StartAgent(t, network.Host("consumer"), "consumer", secret, lab.Settings{"cluster": lab.Settings{"join": []string{network.Host("edge").Addr.String()}}})
 	edge.MustRun("publish", "modbus://"+server, "--name", "inverter")
@@ -209,7 +189,7 @@ func TestModbusServerRealMasters(t *testing.T) {
 	consumer.MustRun("attach", "inverter", "--modbus", "127.0.0.1:5021", "--answer-within", "25s")
 	consumer.MustRun("attach", "inverter", "--modbus", "127.0.0.1:5022", "--answer-within", "25s", "--read-only")
 	for want, command := range map[string][]string{
-		"all right": {systemPython, "clients/modbus_server.py", "check", "5021", "5022"},
+		"all right": {lab.SystemPython, "clients/modbus_server.py", "check", "5021", "5022"},
 		// mbpoll sets 19200e81, but line settings do not apply to a TCP server.
 		"[44]: \t44": {lab.Program(t), "--socket", consumer.Socket(), "run", "inverter", "--answer-within", "25s", "--", "mbpoll", "-m", "rtu", "-0", "-1", "-o", "10", "-r", "44", "{}"},
 	} {

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/nodejs"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -20,13 +21,13 @@ import (
 func TestModbusPrograms(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	lab.NeedTools(t, "mbpoll", "socat", systemPython, "node", "npm", "chromium")
-	modules := nodeModules(t)
+	lab.NeedTools(t, "mbpoll", "socat", lab.SystemPython, "node", "npm", "chromium")
+	modules := nodejs.Modules(t)
 	network, secret := lab.NewNetwork(t, "edge", "consumer"), lab.NewSecret(t)
 	at, dir := network.Host("edge"), t.TempDir()
 	wire, far := filepath.Join(dir, "wire"), filepath.Join(dir, "far")
 
-	lab.Run(t, at, systemPython, "clients/modbus.py", "unit", "4001")
+	lab.Run(t, at, lab.SystemPython, "clients/modbus.py", "unit", "4001")
 	lab.Run(t, at, "socat", "PTY,rawer,ignoreeof,link="+far, "PTY,rawer,ignoreeof,link="+wire)
 	wait.For(t, "the wire", func() error { _, err := filepath.EvalSymlinks(wire); return err })
 	unit := lab.Run(t, at, "env", "NODE_PATH="+modules, "node", "clients/modbus.cjs", "unit", far)
@@ -77,10 +78,10 @@ func TestModbusPrograms(t *testing.T) {
 	var running sync.WaitGroup
 	for want, commands := range map[string][]*exec.Cmd{
 		"all right": {
-			host.Command(ctx, systemPython, "clients/modbus.py", "rtu", "5021"),
-			host.Command(ctx, systemPython, "clients/modbus.py", "tcp", "5020"),
-			host.Command(ctx, systemPython, "clients/modbus.py", "rfc2217", "5023"),
-			node(ctx, host, modules, "modbus.cjs", "master", first),
+			host.Command(ctx, lab.SystemPython, "clients/modbus.py", "rtu", "5021"),
+			host.Command(ctx, lab.SystemPython, "clients/modbus.py", "tcp", "5020"),
+			host.Command(ctx, lab.SystemPython, "clients/modbus.py", "rfc2217", "5023"),
+			nodejs.Command(ctx, t, host, modules, "modbus.cjs", "master", first),
 		},
 		"[42]: \t42": {host.Command(ctx, "mbpoll", "-m", "rtu", "-b", "115200", "-P", "none", "-0", "-1", "-o", "10", "-r", "42", second)},
 		"[43]: \t43": {host.Command(ctx, "mbpoll", "-m", "tcp", "-p", "5022", "-0", "-1", "-o", "10", "-r", "43", "127.0.0.1")},
@@ -103,7 +104,7 @@ func TestModbusPrograms(t *testing.T) {
 	if out := edge.MustRun("status", "-v"); !strings.Contains(out, counts) {
 		t.Errorf("status -v lacks %q:\n%s", counts, out)
 	}
-	if out, err := node(ctx, host, modules, "page.cjs", "http://127.0.0.1:9646/", t.ArtifactDir(), "modbus", "CRC errors", "python").CombinedOutput(); err != nil {
+	if out, err := nodejs.Command(ctx, t, host, modules, "page.cjs", "http://127.0.0.1:9646/", t.ArtifactDir(), "modbus", "CRC errors", "python").CombinedOutput(); err != nil {
 		t.Errorf("the web UI: %v\n%s", err, out)
 	}
 

@@ -7,6 +7,8 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/modbustest"
+	"github.com/serialspan/serialspan/tests/internal/releases"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -16,17 +18,17 @@ import (
 func TestModbusServerWithRelease(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	lab.NeedTools(t, "socat", systemPython)
-	network, secret, before := lab.NewNetwork(t, "edge", "old"), lab.NewSecret(t), lab.ProgramOf(t, release020)
+	lab.NeedTools(t, "socat", lab.SystemPython)
+	network, secret, before := lab.NewNetwork(t, "edge", "old"), lab.NewSecret(t), lab.ProgramOf(t, releases.V020)
 	at := network.Host("edge")
-	server := startModbusServer(t, at, 502)
+	server := modbustest.StartServer(t, at, 502)
 	edge := lab.StartAgent(t, at, "edge", secret, nil)
 	old := lab.StartAgentBy(t, before, network.Host("old"), "old", secret, lab.Settings{"cluster": lab.Settings{"join": []string{at.Addr.String()}}})
 
 	edge.MustRun("publish", "modbus://"+server, "--name", "inverter")
 	edge.MustRun("publish", lab.NewTTY(t).Path, "--name", "first")
 	old.WaitDevice("inverter")
-	for i, m := range []lab.ModbusMaster{modbusMaster(t, old, "inverter", "modbus", 5020), modbusMaster(t, old, "inverter", "pty", 0)} {
+	for i, m := range []lab.ModbusMaster{modbustest.NewMaster(t, old, "inverter", "modbus", 5020), modbustest.NewMaster(t, old, "inverter", "pty", 0)} {
 		m.Unit = 255
 		wait.For(t, "a value on 0.2.0", func() error { return m.Read(uint16(100*i), 3) })
 	}
@@ -56,6 +58,6 @@ func TestModbusServerWithRelease(t *testing.T) {
 		}
 		return err
 	})
-	m := modbusMaster(t, edge, "inverter", "modbus", 5020)
+	m := modbustest.NewMaster(t, edge, "inverter", "modbus", 5020)
 	wait.For(t, "a value after the update", func() error { return m.Read(200, 3) })
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -14,6 +13,8 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/modbustest"
+	"github.com/serialspan/serialspan/tests/internal/releases"
 	"github.com/serialspan/serialspan/tests/seeds"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -46,24 +47,6 @@ func totalsOf(all []*poller) (right, wrong, failed int64) {
 		right, wrong, failed = right+p.right.Load(), wrong+p.wrong.Load(), failed+p.failed.Load()
 	}
 	return right, wrong, failed
-}
-
-// modbusMaster attaches a device as kind, and connects a master to it.
-func modbusMaster(t *testing.T, a *lab.Agent, device, kind string, port int) lab.ModbusMaster {
-	t.Helper()
-	if kind == "pty" {
-		link := filepath.Join(a.Dir, device)
-		a.MustRun("attach", device, "--pty", link)
-		return lab.ModbusMaster{Conn: lab.OpenTTY(t, link)}
-	}
-	address := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port}
-	a.MustRun("attach", device, "--"+kind, address.String())
-	var conn *net.TCPConn
-	if err := a.Host().Do(func() (err error) { conn, err = net.DialTCP("tcp", nil, address); return err }); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = conn.Close() })
-	return lab.ModbusMaster{Conn: conn, TCP: kind == "modbus"}
 }
 
 // TestModbusThroughCuts lets three masters on three hosts read registers that contain their own address, while the
@@ -99,8 +82,8 @@ func TestModbusThroughCuts(t *testing.T) {
 			_, other := a.Client().Resolve(t.Context(), "shared")
 			return errors.Join(err, other)
 		})
-		with = append(with, &poller{ModbusMaster: modbusMaster(t, a, "bus", kind, 5020)})
-		without = append(without, &poller{ModbusMaster: modbusMaster(t, a, "shared", strings.Replace(kind, "modbus", "tcp", 1), 5021)})
+		with = append(with, &poller{ModbusMaster: modbustest.NewMaster(t, a, "bus", kind, 5020)})
+		without = append(without, &poller{ModbusMaster: modbustest.NewMaster(t, a, "shared", strings.Replace(kind, "modbus", "tcp", 1), 5021)})
 	}
 
 	ctx, stop := context.WithCancel(t.Context())
@@ -159,7 +142,7 @@ func TestModbusWithRelease(t *testing.T) {
 	bus := lab.Device("bus", lab.NewModbusBus(t, 115200).Path)
 	bus["rules"].([]lab.Settings)[0]["protocol"] = "modbus"
 	now := lab.StartAgent(t, network.Host("new"), "new", secret, lab.Settings{"devices": bus})
-	old := lab.StartAgentBy(t, lab.ProgramOf(t, release010), network.Host("old"), "old", secret, lab.Settings{
+	old := lab.StartAgentBy(t, lab.ProgramOf(t, releases.V010), network.Host("old"), "old", secret, lab.Settings{
 		"cluster": lab.Settings{"join": []string{network.Host("new").Addr.String()}}, "devices": lab.Device("plain", lab.NewModbusBus(t, 115200).Path),
 	})
 	old.WaitDevice("bus")
@@ -178,7 +161,7 @@ func TestModbusWithRelease(t *testing.T) {
 		}
 	}
 
-	older, newer := modbusMaster(t, old, "bus", "pty", 0), modbusMaster(t, now, "bus", "tcp", 5020)
+	older, newer := modbustest.NewMaster(t, old, "bus", "pty", 0), modbustest.NewMaster(t, now, "bus", "tcp", 5020)
 	reads(&older, 100)
 	reads(&newer, 200)
 	if units := now.MustRun("status", "-v"); !strings.Contains(units, "bus unit 1: requests") {
@@ -186,9 +169,9 @@ func TestModbusWithRelease(t *testing.T) {
 	}
 	says("programs on host old may get late Modbus responses")
 
-	holder := modbusMaster(t, now, "plain", "pty", 0)
+	holder := modbustest.NewMaster(t, now, "plain", "pty", 0)
 	reads(&holder, 300)
-	refused := modbusMaster(t, now, "plain", "modbus", 5021)
+	refused := modbustest.NewMaster(t, now, "plain", "modbus", 5021)
 	says("Modbus TCP clients get no responses, since host old does not run plain as a Modbus bus")
 	wait.For(t, "exception 0A", func() error {
 		if err := refused.Read(0, 1); err == nil || !strings.HasSuffix(err.Error(), "01 83 0a") {

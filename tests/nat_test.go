@@ -10,6 +10,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/traffic"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -90,51 +91,22 @@ func openRaw(t *testing.T, a *lab.Agent, device string) io.ReadWriteCloser {
 	return stream
 }
 
-// exchange sends numbered messages for the given duration, checks each echo, and returns the longest round trip.
-// If then is not nil, it is called once, when at has elapsed.
-func exchange(t *testing.T, stream io.ReadWriter, during time.Duration, at time.Duration, then func()) (longest time.Duration) {
-	t.Helper()
-	start := time.Now()
-	done := false
-	for i := 0; time.Since(start) < during; i++ {
-		if !done && then != nil && time.Since(start) > at {
-			done = true
-			then()
-		}
-
-		line := fmt.Sprintf("%08d", i)
-		sent := time.Now()
-		if _, err := io.WriteString(stream, line); err != nil {
-			t.Fatalf("write %d: %v", i, err)
-		}
-		back := make([]byte, len(line))
-		if _, err := io.ReadFull(stream, back); err != nil {
-			t.Fatalf("read %d: %v", i, err)
-		}
-		if string(back) != line {
-			t.Fatalf("echo = %q, want %q", back, line)
-		}
-		longest = max(longest, time.Since(sent))
-	}
-	return longest
-}
-
 // TestNATDirect checks that two hosts behind cone NATs establish a direct path.
 func TestNATDirect(t *testing.T) {
 	t.Parallel()
 	s := newSites(t, lab.Cone)
 	stream := s.open(t)
-	exchange(t, stream, 200*time.Millisecond, 0, nil)
+	traffic.Exchange(t, stream, 200*time.Millisecond, 0, nil)
 	// One of the first hole-punching attempts must succeed. Later attempts are up to a minute apart.
 	took := wait.Within(t, "the straight path", 15*time.Second, func() error {
-		exchange(t, stream, 20*time.Millisecond, 0, nil)
+		traffic.Exchange(t, stream, 20*time.Millisecond, 0, nil)
 		if p := s.path(t); p != "direct" {
 			return fmt.Errorf("path %q", p)
 		}
 		return nil
 	})
 	t.Logf("direct through two NATs after %v with a session", took)
-	exchange(t, stream, time.Second, 0, nil)
+	traffic.Exchange(t, stream, time.Second, 0, nil)
 	_, hints := doctorOn(t, s.consumer, router)
 	wantOne(t, "consumer", hints, "router of this host", "the same mapping for all", s.hosts["consumer"].Outside.String()+":51821")
 }
@@ -144,7 +116,7 @@ func TestNATDirect(t *testing.T) {
 func TestNATRelay(t *testing.T) {
 	s := newSites(t, lab.Symmetric)
 	stream := s.open(t)
-	exchange(t, stream, time.Second, 0, nil)
+	traffic.Exchange(t, stream, time.Second, 0, nil)
 	_, hints := doctorOn(t, s.consumer, router)
 	wantOne(t, "consumer", hints, "router of this host", "a different mapping for each member", "cloud sees it at "+s.hosts["consumer"].Outside.String())
 
@@ -153,7 +125,7 @@ func TestNATRelay(t *testing.T) {
 	if relay == nil {
 		t.Fatalf("path %q; want through cloud or spare", before)
 	}
-	longest := exchange(t, stream, 6*time.Second, 2*time.Second, relay.Kill)
+	longest := traffic.Exchange(t, stream, 6*time.Second, 2*time.Second, relay.Kill)
 	after := s.path(t)
 	t.Logf("relay killed: %v without data, no byte lost; %s, then %s", longest, before, after)
 	if after == before || !strings.HasPrefix(after, "via ") {

@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/artifacts"
 	"github.com/serialspan/serialspan/tests/internal/debian"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/restart"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -27,11 +29,11 @@ func (m installedMachine) copyPackage(dist, format string) string {
 
 // joinOwner starts an agent with a stick on host, and joins the machine to it as a user would. It then attaches
 // the stick, opens the PTY and starts traffic.
-func (m installedMachine) joinOwner(host *lab.Host, enable string) *restarted {
+func (m installedMachine) joinOwner(host *lab.Host, enable string) *restart.Fixture {
 	t := m.t
 	t.Helper()
-	s, secret := &restarted{t: t, device: lab.NewTTY(t), stop: make(chan struct{})}, lab.NewSecret(t)
-	s.edge = lab.StartAgent(t, host, "edge", secret, lab.Settings{"devices": lab.Device("stick", s.device.Path)})
+	s, secret := &restart.Fixture{T: t, Device: lab.NewTTY(t), StopSending: make(chan struct{})}, lab.NewSecret(t)
+	s.Edge = lab.StartAgent(t, host, "edge", secret, lab.Settings{"devices": lab.Device("stick", s.Device.Path)})
 
 	m.Copy(secret, "/root/secret")
 	m.MustRun("chmod", "600", "/root/secret")
@@ -45,48 +47,48 @@ func (m installedMachine) joinOwner(host *lab.Host, enable string) *restarted {
 	}
 
 	wait.For(t, "the device", func() error {
-		_, err := m.client().Resolve(t.Context(), "stick")
+		_, err := m.Client().Resolve(t.Context(), "stick")
 		return err
 	})
 	m.MustRun("serialspan", "attach", "stick", "--pty", "/run/serialspan/stick")
-	s.link = m.Path("/run/serialspan/stick")
+	s.Link = m.Path("/run/serialspan/stick")
 	var err error
-	if s.node, err = os.Readlink(s.link); err != nil {
+	if s.Node, err = os.Readlink(s.Link); err != nil {
 		t.Fatal(err)
 	}
 
-	s.app = lab.OpenTTY(t, m.Path(s.node))
+	s.App = lab.OpenTTY(t, m.Path(s.Node))
 	wait.For(t, "the application's session", func() error {
-		all, err := m.client().Attachments(t.Context())
+		all, err := m.Client().Attachments(t.Context())
 		if err != nil || all[0].State != client.AttachmentConnected {
 			return fmt.Errorf("attachments are %+v, %w", all, err)
 		}
 		return nil
 	})
-	s.traffic()
+	s.Traffic()
 	return s
 }
 
 // wantUpgraded stops the traffic, and checks that no data was lost and that the new version is running.
-func (m installedMachine) wantUpgraded(s *restarted) {
+func (m installedMachine) wantUpgraded(s *restart.Fixture) {
 	m.t.Helper()
-	s.finish()
-	for _, f := range []*numbers{s.there, s.back} {
-		if f.missing() != 0 {
-			m.t.Errorf("%s: %s, want none missing", f.way, f)
+	s.Finish()
+	for _, f := range []*restart.Numbers{s.There, s.Back} {
+		if f.Missing() != 0 {
+			m.t.Errorf("%s: %s, want none missing", f.Way, f)
 		}
-		if f.doubled != 0 {
-			m.t.Errorf("%s: %s, want none duplicated", f.way, f)
+		if f.Doubled != 0 {
+			m.t.Errorf("%s: %s, want none duplicated", f.Way, f)
 		}
-		if f.reordered != 0 {
-			m.t.Errorf("%s: %s, want none reordered", f.way, f)
+		if f.Reordered != 0 {
+			m.t.Errorf("%s: %s, want none reordered", f.Way, f)
 		}
-		if f.torn != 0 {
-			m.t.Errorf("%s: %s, want none torn", f.way, f)
+		if f.Torn != 0 {
+			m.t.Errorf("%s: %s, want none torn", f.Way, f)
 		}
 	}
 
-	if status, err := m.client().StatusAnswer(m.t.Context()); err != nil || status.Version != "99.0.0" || len(status.Problems) > 0 {
+	if status, err := m.Client().StatusAnswer(m.t.Context()); err != nil || status.Version != "99.0.0" || len(status.Problems) > 0 {
 		m.t.Errorf("after the upgrade: version %q, problems %q, %v; want 99.0.0 and no problems", status.Version, status.Problems, err)
 	}
 }
@@ -96,7 +98,7 @@ func (m installedMachine) wantUpgraded(s *restarted) {
 func TestAlpinePackage(t *testing.T) {
 	t.Parallel()
 	network := lab.NewNetwork(t, "edge", "consumer")
-	first, second := releaseHere(t, ""), releaseHere(t, "99.0.0")
+	first, second := artifacts.Release(t, ""), artifacts.Release(t, "99.0.0")
 	m := installedMachine{debian.StartOpenRC(t, network.Host("consumer")), t}
 	unpack := func(dist string) {
 		m.MustRun("sh", "-ec", "rm -rf /root/apk; mkdir /root/apk; tar --ignore-zeros --warning=none -C /root/apk -xzf "+m.copyPackage(dist, "apk"))
@@ -121,22 +123,22 @@ func TestAlpinePackage(t *testing.T) {
 	s := m.joinOwner(network.Host("edge"), "rc-update add serialspan default && rc-service serialspan start")
 	m.MustRun("useradd", "--groups", "serialspan", "member")
 	m.MustRun("setpriv", "--reuid=member", "--regid=member", "--init-groups", "serialspan", "devices")
-	t.Logf("restart: %v without data", s.restart(func() { m.MustRun("rc-service", "serialspan", "restart") }))
-	s.restart(func() { m.MustRun("rc-service", "serialspan", "reload") })
+	t.Logf("restart: %v without data", s.Restart(func() { m.MustRun("rc-service", "serialspan", "restart") }))
+	s.Restart(func() { m.MustRun("rc-service", "serialspan", "reload") })
 
 	unpack(second)
-	t.Logf("upgrade: %v without data", s.restart(func() { m.MustRun("sh", "-ec", copyFiles+"; /root/apk/.post-upgrade") }))
+	t.Logf("upgrade: %v without data", s.Restart(func() { m.MustRun("sh", "-ec", copyFiles+"; /root/apk/.post-upgrade") }))
 	m.wantUpgraded(s)
 
-	_, _ = s.app.SetReadDeadline(time.Time{}), s.device.SetDeadline(time.Time{})
-	s.stop = make(chan struct{})
-	s.traffic()
-	t.Logf("crash: %v without data", s.restart(func() { m.MustRun("sh", "-c", "kill -KILL $(cat /run/openrc/options/serialspan/child_pid)") }))
-	s.finish()
+	_, _ = s.App.SetReadDeadline(time.Time{}), s.Device.SetDeadline(time.Time{})
+	s.StopSending = make(chan struct{})
+	s.Traffic()
+	t.Logf("crash: %v without data", s.Restart(func() { m.MustRun("sh", "-c", "kill -KILL $(cat /run/openrc/options/serialspan/child_pid)") }))
+	s.Finish()
 
 	m.MustRun("rc-service", "serialspan", "stop")
-	_ = s.app.SetReadDeadline(time.Now().Add(20 * time.Second))
-	if n, err := s.app.Read(make([]byte, 1)); err == nil || os.IsTimeout(err) {
+	_ = s.App.SetReadDeadline(time.Now().Add(20 * time.Second))
+	if n, err := s.App.Read(make([]byte, 1)); err == nil || os.IsTimeout(err) {
 		t.Errorf("after a stop the application reads %d bytes, %v, want to be hung up", n, err)
 	}
 	if out, err := m.Run("serialspan", "status"); err == nil || !strings.Contains(out, `"rc-service serialspan start"`) || !strings.Contains(out, `"tail /var/log/serialspan.log"`) {
@@ -169,7 +171,7 @@ func TestAlpinePackage(t *testing.T) {
 func TestRPM(t *testing.T) {
 	t.Parallel()
 	network := lab.NewNetwork(t, "edge", "consumer")
-	first, second := releaseHere(t, ""), releaseHere(t, "99.0.0")
+	first, second := artifacts.Release(t, ""), artifacts.Release(t, "99.0.0")
 	m := installedMachine{debian.Start(t, network.Host("consumer"), nil), t}
 	install := func(dist string) {
 		m.MustRun("rpm", "--upgrade", "--nodeps", m.copyPackage(dist, "rpm"))
@@ -180,7 +182,7 @@ func TestRPM(t *testing.T) {
 	}
 
 	s := m.joinOwner(network.Host("edge"), "systemctl enable --now serialspan")
-	t.Logf("upgrade: %v without data", s.restart(func() { install(second) }))
+	t.Logf("upgrade: %v without data", s.Restart(func() { install(second) }))
 	m.wantUpgraded(s)
 	m.MustRun("rpm", "--verify", "--nodeps", "serialspan")
 

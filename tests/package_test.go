@@ -14,8 +14,10 @@ import (
 	"go.bug.st/serial"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/artifacts"
 	"github.com/serialspan/serialspan/tests/internal/debian"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/restart"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -34,15 +36,11 @@ func (m installedMachine) install(dist string) time.Duration {
 	return time.Since(began)
 }
 
-func (m installedMachine) client() *client.Client {
-	return client.New(client.Config{Socket: m.Path("/run/serialspan/agent.sock")})
-}
-
 // TestPackage installs the Debian package on two machines, upgrades both while an
 // application uses a device, and removes it.
 func TestPackage(t *testing.T) {
 	network := lab.NewNetwork(t, "edge", "consumer")
-	first, second := releaseHere(t, ""), releaseHere(t, "99.0.0")
+	first, second := artifacts.Release(t, ""), artifacts.Release(t, "99.0.0")
 	stick := lab.NewTTY(t)
 	edge := installedMachine{debian.Start(t, network.Host("edge"), map[string]string{"/dev/ttyS9": stick.Path}), t}
 	consumer := installedMachine{debian.Start(t, network.Host("consumer"), nil), t}
@@ -68,7 +66,7 @@ func TestPackage(t *testing.T) {
 	consumer.MustRun("mount", "-o", "remount,bind,rw", "/sys") // /sys is writable on a real host
 	consumer.MustRun("systemctl", "start", "serialspan")
 	wait.For(t, "the device", func() error {
-		_, err := consumer.client().Resolve(t.Context(), "stick")
+		_, err := consumer.Client().Resolve(t.Context(), "stick")
 		return err
 	})
 
@@ -76,7 +74,7 @@ func TestPackage(t *testing.T) {
 	testLockedPort(t, consumer, stick)
 	testUpgrades(t, edge, consumer, stick, second)
 
-	checkProgramSize(t, edge.Path("/usr/bin/serialspan"))
+	artifacts.CheckProgramSize(t, edge.Path("/usr/bin/serialspan"))
 	score := regexp.MustCompile(`Overall exposure level for serialspan.service: (\S+)`).
 		FindStringSubmatch(edge.MustRun("systemd-analyze", "security", "--no-pager", "serialspan"))
 	if score == nil {
@@ -130,7 +128,7 @@ func testLockedPort(t *testing.T, m installedMachine, stick *lab.TTY) {
 	for _, command := range []string{"is-active", "restart", "kill --signal=KILL"} {
 		m.MustRun("systemctl", append(strings.Fields(command), "serialspan")...)
 		wait.For(t, "the session after systemctl "+command, func() error {
-			all, err := m.client().Attachments(t.Context())
+			all, err := m.Client().Attachments(t.Context())
 			if err != nil || len(all) != 1 || all[0].State != client.AttachmentConnected {
 				return fmt.Errorf("attachments are %+v, %w", all, err)
 			}
@@ -159,7 +157,7 @@ func testUpgrades(t *testing.T, edge, consumer installedMachine, stick *lab.TTY,
 	}
 	app := lab.OpenTTY(t, consumer.Path(node))
 	wait.For(t, "the application's session", func() error {
-		all, err := consumer.client().Attachments(t.Context())
+		all, err := consumer.Client().Attachments(t.Context())
 		if err != nil || all[0].State != client.AttachmentConnected {
 			return fmt.Errorf("attachments are %+v, %w", all, err)
 		}
@@ -177,14 +175,14 @@ func testUpgrades(t *testing.T, edge, consumer installedMachine, stick *lab.TTY,
 		{"crash of the consumer", func() { consumer.MustRun("systemctl", "kill", "--signal=KILL", "serialspan") }, true, 5 * time.Second}, // includes systemd's restart delay
 	} {
 		_, _ = app.SetReadDeadline(time.Time{}), stick.SetDeadline(time.Time{}) // clear the deadlines that finish set
-		s := &restarted{t: t, device: stick, app: app, link: link, node: node, stop: make(chan struct{})}
-		there, back := s.traffic()
+		s := &restart.Fixture{T: t, Device: stick, App: app, Link: link, Node: node, StopSending: make(chan struct{})}
+		there, back := s.Traffic()
 		began := time.Now()
 		var took time.Duration
-		silent := s.restart(func() { step.do(); took = time.Since(began) })
-		s.finish()
+		silent := s.Restart(func() { step.do(); took = time.Since(began) })
+		s.Finish()
 
-		all, err := consumer.client().Attachments(t.Context())
+		all, err := consumer.Client().Attachments(t.Context())
 		if err != nil || len(all) != 1 {
 			t.Fatalf("attachments = %+v, %v; want one", all, err)
 		}
@@ -195,13 +193,13 @@ func testUpgrades(t *testing.T, edge, consumer installedMachine, stick *lab.TTY,
 		if silent > step.most {
 			t.Errorf("%s: %v without data, want at most %v", step.what, silent, step.most)
 		}
-		for _, f := range []*numbers{there, back} {
-			t.Logf("%s: %s", f.way, f)
-			if f.doubled != 0 || f.reordered != 0 {
-				t.Errorf("%s: %s: %s, want none duplicated or reordered", step.what, f.way, f)
+		for _, f := range []*restart.Numbers{there, back} {
+			t.Logf("%s: %s", f.Way, f)
+			if f.Doubled != 0 || f.Reordered != 0 {
+				t.Errorf("%s: %s: %s, want none duplicated or reordered", step.what, f.Way, f)
 			}
-			if !step.lost && f.missing() != 0 {
-				t.Errorf("%s: %s: %s, want none missing", step.what, f.way, f)
+			if !step.lost && f.Missing() != 0 {
+				t.Errorf("%s: %s: %s, want none missing", step.what, f.Way, f)
 			}
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
 )
 
 // TestPageHostReport opens other hosts' port reports in the web UI. The dialog must explain an unpublished adapter
@@ -12,7 +13,7 @@ func TestPageHostReport(t *testing.T) {
 	t.Parallel()
 	s := newIngressFixture(t)
 	app := s.startApp("", lab.Settings{})
-	id, join := runningID(t, app.Client()).String(), []string{s.address("home")}
+	id, join := observe.RunningID(t, app.Client()).String(), []string{s.address("home")}
 	s.network.Host("shed").NewSysfs(t).Plug(lab.NewTTY(t), "1-2", "A1B2")
 	lab.StartAgent(t, s.network.Host("shed"), "shed", s.secret, lab.Settings{"cluster": lab.Settings{"join": join, "admins": []string{id}}})
 	lab.StartAgent(t, s.network.Host("supervisor"), "attic", s.secret, lab.Settings{"cluster": lab.Settings{"join": join}})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/nodejs"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -40,7 +41,7 @@ func TestPageMonitor(t *testing.T) {
 	}
 
 	const token = "0123456789abcdef-admin"
-	modules, dir := nodeModules(t), t.TempDir()
+	modules, dir := nodejs.Modules(t), t.TempDir()
 	must(os.WriteFile(filepath.Join(dir, "token"), []byte(token), 0o600))
 	must(os.WriteFile(filepath.Join(dir, "login"), []byte(loginScript), 0o600))
 	network, secret := lab.NewNetwork(t, "garage", "server"), lab.NewSecret(t)
@@ -157,7 +158,7 @@ func TestPageMonitor(t *testing.T) {
 		},
 	}
 
-	browser := node(t.Context(), server.Host(), modules, "page_monitor.cjs", "9646", token, t.ArtifactDir())
+	browser := nodejs.Command(t.Context(), t, server.Host(), modules, "page_monitor.cjs", "9646", token, t.ArtifactDir())
 	browser.Stderr = t.Output()
 	requests, err := browser.StdoutPipe()
 	must(err)

@@ -18,6 +18,7 @@ import (
 	"go.yaml.in/yaml/v3"
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/serialspan/serialspan/tests/internal/daemons"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/manual"
 	"github.com/serialspan/serialspan/tests/wait"
@@ -34,7 +35,7 @@ func TestPageBehindProxy(t *testing.T) {
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "nginx", "caddy")
 	examples := map[string]string{}
-	for _, b := range manual.Parse(manual.WebUIPage, pageSections(t, manual.WebUIPage)["Behind a reverse proxy"]).Blocks {
+	for _, b := range manual.Parse(manual.WebUIPage, manual.Sections(t, manual.WebUIPage)["Behind a reverse proxy"]).Blocks {
 		examples[b.Label] = b.Text
 	}
 
@@ -63,7 +64,7 @@ func TestPageBehindProxy(t *testing.T) {
 
 func startNginxWithUser(t *testing.T, host *lab.Host, example string) {
 	users := lab.WriteTemp(t, "alice:{PLAIN}"+proxyPassword+"\n")
-	startNginx(t, host, strings.ReplaceAll(example, "/etc/nginx/serialspan.users", users))
+	daemons.StartNginx(t, host, strings.ReplaceAll(example, "/etc/nginx/serialspan.users", users))
 }
 
 // startCaddy runs an example with a certificate from Caddy's own authority, which it does not install.

@@ -14,6 +14,8 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/nodejs"
+	"github.com/serialspan/serialspan/tests/internal/observe"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -28,7 +30,7 @@ type ingressFixture struct {
 func newIngressFixture(t *testing.T) ingressFixture {
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm", "chromium")
-	return ingressFixture{t, lab.NewNetwork(t, "home", "shed", "supervisor"), lab.NewSecret(t), t.TempDir(), nodeModules(t)}
+	return ingressFixture{t, lab.NewNetwork(t, "home", "shed", "supervisor"), lab.NewSecret(t), t.TempDir(), nodejs.Modules(t)}
 }
 
 func (s ingressFixture) address(host string) string { return s.network.Host(host).Addr.String() }
@@ -78,7 +80,7 @@ func (s ingressFixture) token() string {
 func (s ingressFixture) browse(steps ...string) string {
 	s.t.Helper()
 	args := append([]string{s.address("supervisor"), s.address("home"), s.t.ArtifactDir()}, steps...)
-	cmd := node(s.t.Context(), s.network.Host("supervisor"), s.modules, "ingress.cjs", args...)
+	cmd := nodejs.Command(s.t.Context(), s.t, s.network.Host("supervisor"), s.modules, "ingress.cjs", args...)
 	cmd.Stderr = s.t.Output()
 	out, err := cmd.Output()
 	if err != nil {
@@ -111,9 +113,9 @@ func TestPageRepairsReinstalledHost(t *testing.T) {
 	}
 	wantWorking()
 
-	old := runningID(t, shed.Client())
+	old := observe.RunningID(t, shed.Client())
 	shed.Kill()
-	now := runningID(t, s.startShed(devices).Client())
+	now := observe.RunningID(t, s.startShed(devices).Client())
 
 	s.browse("see node-replaced", "see Remove host", "repairs Use this stick, Remove host", "lack serialspan accept", "screenshot reinstalled", "unclip",
 		"follow free, duplicate", "see All devices", "screenshot device",
@@ -145,7 +147,7 @@ func TestPageRepairsOwnOldIdentity(t *testing.T) {
 	options := lab.Settings{"devices_rules": []lab.Settings{{"match": "{path: " + lab.NewTTY(t).Path + "}", "name": "lock"}}}
 	app := s.startApp("", options)
 	shed.WaitDevice("lock")
-	old := runningID(t, app.Client())
+	old := observe.RunningID(t, app.Client())
 	isOld := func(on *lab.Agent, state client.NodeState) bool {
 		nodes, _ := on.Client().Nodes(t.Context())
 		return slices.ContainsFunc(nodes, func(n client.Node) bool { return n.ID == old && n.State == state })
@@ -170,19 +172,19 @@ func TestPageRepairsRestoredHost(t *testing.T) {
 	s := newIngressFixture(t)
 	s.startShed(lab.Device("lock", lab.NewTTY(t).Path))
 	sys := s.network.Host("home").NewSysfs(t)
-	sys.SetBoard(firstBoard)
+	sys.SetBoard(lab.FirstBoard)
 	app := s.startApp("first system", lab.Settings{})
 	app.WaitDevice("lock")
-	original := runningID(t, app.Client())
+	original := observe.RunningID(t, app.Client())
 
 	app.Stop()
-	sys.SetBoard(secondBoard)
+	sys.SetBoard(lab.SecondBoard)
 	app = s.startApp("second system", lab.Settings{})
 
 	s.browse("press Accept this board", "enter "+s.token(), "dialog Accept this board", "see "+original.String(), "screenshot board",
 		"press Accept this board", "see is restarting", "press Close", "lack identity-replaced", "screenshot restored")
 	app.WaitControl()
-	if id := runningID(t, app.Client()); id != original {
+	if id := observe.RunningID(t, app.Client()); id != original {
 		t.Errorf("the app runs as %s, want %s", id, original)
 	}
 	if !strings.Contains(app.Log(), "event=repair") {
@@ -197,7 +199,7 @@ func TestPageRepairsDevices(t *testing.T) {
 	s := newIngressFixture(t)
 	s.network.Host("home").NewSysfs(t).Plug(lab.NewTTY(t), "1-2", "K7Q2M9XA")
 	app := s.startApp("", lab.Settings{})
-	home := runningID(t, app.Client()).String()
+	home := observe.RunningID(t, app.Client()).String()
 
 	var gateways [2]*net.TCPListener
 	for i := range gateways {

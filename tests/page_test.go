@@ -13,6 +13,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/nodejs"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -22,7 +23,7 @@ func TestPage(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm", "chromium")
-	modules := nodeModules(t)
+	modules := nodejs.Modules(t)
 	network, secret := lab.NewNetwork(t, "garage", "attic", "server"), lab.NewSecret(t)
 	stick, zigbee := lab.NewTTY(t), lab.NewTTY(t)
 	plugged := filepath.Join(t.TempDir(), "stick")
@@ -63,7 +64,7 @@ func TestPage(t *testing.T) {
 	host := server.Host() // the host whose web UI the browser opens
 	browse := func(name, text string, device ...string) {
 		t.Helper()
-		cmd := node(t.Context(), host, modules, "page.cjs", append([]string{"http://127.0.0.1:9646/", dir, name, text}, device...)...)
+		cmd := nodejs.Command(t.Context(), t, host, modules, "page.cjs", append([]string{"http://127.0.0.1:9646/", dir, name, text}, device...)...)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Errorf("check the %s page: %v\n%s", name, err, out)
 		}

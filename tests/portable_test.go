@@ -19,13 +19,14 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/mdns"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestPortable builds the portable code for Windows and macOS on Linux, and tests it against a native Linux agent.
 func TestPortable(t *testing.T) {
 	t.Parallel()
-	lab.NeedTools(t, systemPython)
+	lab.NeedTools(t, lab.SystemPython)
 	program := lab.Built(t, "serialspan-portable", func(path string) *exec.Cmd {
 		return lab.Go(t, "build", "-tags", "portable", "-o", path, "./cmd/serialspan")
 	})
@@ -35,14 +36,14 @@ func TestPortable(t *testing.T) {
 	t.Run("demo", func(t *testing.T) {
 		t.Parallel()
 		out, err := exec.CommandContext(t.Context(), program, "demo", "--outage", "--once").CombinedOutput()
-		if err != nil || !strings.Contains(string(out), demoByTCP) || strings.Contains(string(out), "PTY") {
+		if err != nil || !strings.Contains(string(out), observe.DemoByTCP) || strings.Contains(string(out), "PTY") {
 			t.Errorf("want a round trip by TCP and no PTY: %v\n%s", err, out)
 		}
 	})
 	t.Run("two agents", func(t *testing.T) { // the same script that CI runs on macOS
 		t.Parallel()
 		host := lab.NewNetwork(t, "mac").Host("mac")
-		if out, err := host.Command(t.Context(), systemPython, "clients/two_agents.py", program).CombinedOutput(); err != nil {
+		if out, err := host.Command(t.Context(), lab.SystemPython, "clients/two_agents.py", program).CombinedOutput(); err != nil {
 			t.Errorf("run two_agents.py: %v\n%s", err, out)
 		}
 	})
@@ -132,7 +133,7 @@ func portableConsumer(t *testing.T, program string) {
 	if err != nil || !strings.HasPrefix(string(again), said) || !strings.Contains(string(again), "Any user on this host can connect to it") {
 		t.Errorf("after a restart attach says %q, %v; want %q and who can reach it", again, err, said)
 	}
-	if out, err := consumer.Host().Command(t.Context(), systemPython, "clients/pyserial.py", url[1]+"?timeout=30", "1000", "115200", "460800").CombinedOutput(); err != nil {
+	if out, err := consumer.Host().Command(t.Context(), lab.SystemPython, "clients/pyserial.py", url[1]+"?timeout=30", "1000", "115200", "460800").CombinedOutput(); err != nil {
 		t.Errorf("pyserial: %v\n%s", err, out)
 	}
 

@@ -1,14 +1,14 @@
 package tests
 
 import (
-	"fmt"
 	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
-	"github.com/serialspan/serialspan/tests/wait"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/traffic"
 )
 
 // backTime is how soon after its restart a killed agent must be usable again. It equals WireGuard's handshake
@@ -33,31 +33,17 @@ func TestPowerFailure(t *testing.T) {
 	consumer.WaitAttachment(link, client.AttachmentConnected)
 
 	for i, outage := range []time.Duration{0, 3 * time.Second, 10 * time.Second} {
-		talk(t, app, device, time.Second)
+		traffic.Talk(t, app, device, time.Second)
 		edge.kill(t)
 		time.Sleep(outage)
 		started := time.Now()
 		edge.start(t, time.Until(boot).Truncate(time.Second))
-		waitResumedWithGaps(t, consumer, link, i+1)
-		talk(t, app, device, 0)
+		observe.WaitResumedWithGaps(t, consumer, link, i+1)
+		traffic.Talk(t, app, device, 0)
 		back := time.Since(started).Round(time.Millisecond)
 		t.Logf("off for %v: back %v after the start of the agent", outage, back)
 		if back > backTime {
 			t.Errorf("off for %v: back after %v, want %v at most", outage, back, backTime)
 		}
 	}
-}
-
-// waitResumedWithGaps waits until the consumer's only session is connected and has at least the given number of
-// gaps. The new gap proves that the consumer has noticed the owner's restart.
-func waitResumedWithGaps(t *testing.T, consumer *lab.Agent, link string, gaps int) {
-	t.Helper()
-	wait.For(t, "the session to resume with a gap", func() error {
-		all, err := consumer.Client().Sessions(t.Context())
-		if err == nil && (len(all) != 1 || all[0].Gaps < gaps) {
-			err = fmt.Errorf("sessions are %+v", all)
-		}
-		return err
-	})
-	consumer.WaitAttachment(link, client.AttachmentConnected)
 }

@@ -5,18 +5,20 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/serialspan/serialspan/tests/internal/programtest"
 )
 
 // TestArchManualPrograms checks that the table in docs/programs.md matches the expected outcomes of the program
 // tests.
 func TestArchManualPrograms(t *testing.T) {
-	want := fmt.Sprintf("| program | the UART sees | %s | %s | %s |\n|---|---|---|---|---|\n", wayPTY, wayUSB, wayRun)
-	for _, s := range programCases() {
-		cells := []string{s.title, s.want}
-		for _, w := range []way{wayPTY, wayUSB, wayRun} {
+	want := fmt.Sprintf("| program | the UART sees | %s | %s | %s |\n|---|---|---|---|---|\n", programtest.WayPTY, programtest.WayUSB, programtest.WayRun)
+	for _, s := range programtest.Cases() {
+		cells := []string{s.Title, s.Want}
+		for _, w := range []programtest.Way{programtest.WayPTY, programtest.WayUSB, programtest.WayRun} {
 			cell := "yes"
-			if o, fails := s.fails[w]; fails {
-				cell = "no: " + o.saw
+			if o, fails := s.Fails[w]; fails {
+				cell = "no: " + o.Saw
 			}
 			cells = append(cells, cell)
 		}

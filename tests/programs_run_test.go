@@ -18,18 +18,20 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/programtest"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func TestProgramsUnderRun(t *testing.T) {
 	t.Parallel()
 	secret := lab.NewSecret(t)
-	owner := startProgramOwner(t, secret)
+	owner := programtest.StartOwner(t, secret)
 	consumer := startProgramConsumer(t, owner, secret)
-	runProgramCases(t, owner, wayRun, func(t *testing.T, device string) programRunner {
-		wait.Within(t, "the device to be available", programTimeout, checkDeviceState(t, consumer.Client(), device, client.DeviceAvailable))
+	programtest.RunCases(t, owner, programtest.WayRun, func(t *testing.T, device string) programtest.Runner {
+		wait.Within(t, "the device to be available", programtest.Timeout, observe.CheckDeviceState(t, consumer.Client(), device, client.DeviceAvailable))
 		return func(args ...string) (string, error) {
-			return runHere(t, append([]string{consumer.Program, "--socket", consumer.Socket(), "run", device, "--"}, args...))
+			return programtest.RunHere(t, append([]string{consumer.Program, "--socket", consumer.Socket(), "run", device, "--"}, args...))
 		}
 	})
 }
@@ -46,7 +48,7 @@ type running struct {
 }
 
 func (r runner) command(t *testing.T, args ...string) *exec.Cmd {
-	ctx, cancel := context.WithTimeout(t.Context(), programTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), programtest.Timeout)
 	t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, r.Program, append([]string{"run"}, args...)...)
 	cmd.Dir, cmd.Env = r.Dir, append(os.Environ(), "SERIALSPAN_CONTROL_SOCKET="+r.Socket())
@@ -64,9 +66,9 @@ func startRunning(t *testing.T, cmd *exec.Cmd) running {
 	return running{cmd, t, in, boundedReader(out)}
 }
 
-// boundedReader returns a reader for a command's pipe that times out after programTimeout.
+// boundedReader returns a reader for a command's pipe that times out after programtest.Timeout.
 func boundedReader(pipe io.Reader) *bufio.Reader {
-	_ = pipe.(*os.File).SetReadDeadline(time.Now().Add(programTimeout))
+	_ = pipe.(*os.File).SetReadDeadline(time.Now().Add(programtest.Timeout))
 	return bufio.NewReader(pipe)
 }
 
@@ -102,7 +104,7 @@ func (r running) end(want string) {
 
 func TestRunStandsInForItsProgram(t *testing.T) {
 	t.Parallel()
-	lab.NeedTools(t, "sh", "head", "grep", "stat", "stty", "setsid", "nohup", systemPython)
+	lab.NeedTools(t, "sh", "head", "grep", "stat", "stty", "setsid", "nohup", lab.SystemPython)
 	echo := func(e lab.UARTEvent) []byte { return []byte(e.Bytes) }
 	a, b := lab.NewUART(t, 0, echo), lab.NewUART(t, 0, echo)
 	r := runner{lab.StartAgentWithUARTs(t, "desk", lab.NewSecret(t), lab.Settings{
@@ -112,8 +114,8 @@ func TestRunStandsInForItsProgram(t *testing.T) {
 			{"match": lab.Settings{"path": b.Path}, "name": "b", "dtr": "on"},
 		}},
 	}, []*lab.UART{a, b})}
-	wait.Within(t, "the device to be available", programTimeout, r.CheckDevice("a"))
-	wait.Within(t, "the device to be available", programTimeout, r.CheckDevice("b"))
+	wait.Within(t, "the device to be available", programtest.Timeout, r.CheckDevice("a"))
+	wait.Within(t, "the device to be available", programtest.Timeout, r.CheckDevice("b"))
 
 	t.Run("results", r.results)
 	t.Run("signals", r.signals)
@@ -127,7 +129,7 @@ port = serial.Serial(sys.argv[1]); port.write(b"x"); print(port.read().decode(),
 		if os.Geteuid() != 0 {
 			t.Skip("only root changes its user")
 		}
-		out, err := r.command(t, "a", "--", systemPython, "-c", open, "{}").CombinedOutput()
+		out, err := r.command(t, "a", "--", lab.SystemPython, "-c", open, "{}").CombinedOutput()
 		dir, ok := strings.CutPrefix(strings.TrimSpace(string(out)), "x 0o20660 ")
 		if _, left := os.Stat(dir); err != nil || !ok || left == nil {
 			t.Errorf("run = %q, %v; want an echo, mode 0660, and the link's directory to be removed (stat: %v)", out, err, left)
@@ -169,7 +171,7 @@ func (r runner) results(t *testing.T) {
 
 	// forbid runs its arguments under a policy that makes one system call fail.
 	forbid := func(call uintptr) []string {
-		return []string{systemPython, "-c", `import ctypes as c, os, struct, sys
+		return []string{lab.SystemPython, "-c", `import ctypes as c, os, struct, sys
 code = c.create_string_buffer(b"".join(struct.pack("HBBI", *x) for x in [(32, 0, 0, 0), (21, 0, 1, int(sys.argv[1])), (6, 0, 0, 0x50001), (6, 0, 0, 0x7FFF0000)]))
 libc = c.CDLL(None)
 assert libc.prctl(38, 1, 0, 0, 0) == libc.prctl(22, 2, struct.pack("HP", 4, c.addressof(code)), 0, 0) == 0
@@ -216,7 +218,7 @@ os.execv(sys.argv[2], sys.argv[2:])`, strconv.Itoa(int(call))}
 }
 
 func (r runner) signals(t *testing.T) {
-	p := startRunning(t, r.command(t, "a", "--", systemPython, "-uc", `import ctypes, os, signal, sys, termios
+	p := startRunning(t, r.command(t, "a", "--", lab.SystemPython, "-uc", `import ctypes, os, signal, sys, termios
 fd, libc = os.open(sys.argv[1], os.O_RDWR), ctypes.CDLL(None, use_errno=True)
 signal.signal(signal.SIGALRM, lambda *_: None)
 signal.setitimer(signal.ITIMER_REAL, .05, .05)
@@ -239,13 +241,13 @@ libc.ioctl(fd, termios.TIOCMIWAIT, termios.TIOCM_CTS)`, "{}"))
 		t.Errorf("the program printed %q after run was killed, want nothing", rest)
 	}
 	p.end("signal: killed")
-	wait.Within(t, "the device to be available", programTimeout, checkDeviceState(t, r.Client(), "a", client.DeviceAvailable))
+	wait.Within(t, "the device to be available", programtest.Timeout, observe.CheckDeviceState(t, r.Client(), "a", client.DeviceAvailable))
 }
 
 // terminal starts run as a foreground job, like a shell with job control. The program prints the source of each
 // signal it receives.
 func (r runner) terminal(t *testing.T) {
-	cmd := r.command(t, "a", "--", systemPython, "-uc", `import os, signal, termios
+	cmd := r.command(t, "a", "--", lab.SystemPython, "-uc", `import os, signal, termios
 wanted = [signal.SIGINT, signal.SIGTSTP, signal.SIGUSR1]
 signal.pthread_sigmask(signal.SIG_BLOCK, wanted)
 print(os.getppid())
@@ -258,7 +260,7 @@ while True:
         print("continued")
         exit(5)`)
 
-	cmd.Args = append([]string{systemPython, "-uc", `import os, signal, sys
+	cmd.Args = append([]string{lab.SystemPython, "-uc", `import os, signal, sys
 signal.signal(signal.SIGTTOU, signal.SIG_IGN)
 job = os.fork()
 if job == 0:
@@ -282,7 +284,7 @@ sys.exit(os.WEXITSTATUS(os.waitpid(job, 0)[1]))`}, cmd.Args...)
 	}
 
 	out, _ := cmd.StdoutPipe()
-	cmd.Path = systemPython
+	cmd.Path = lab.SystemPython
 	cmd.Stdin = slave
 	cmd.Stderr = cmd.Stdout
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
@@ -319,7 +321,7 @@ sys.exit(os.WEXITSTATUS(os.waitpid(job, 0)[1]))`}, cmd.Args...)
 }
 
 func (r runner) daemon(t *testing.T) {
-	p := startRunning(t, r.command(t, "a", "--", "setsid", "-f", systemPython, "-uc", `import os, select, serial, signal, sys
+	p := startRunning(t, r.command(t, "a", "--", "setsid", "-f", lab.SystemPython, "-uc", `import os, select, serial, signal, sys
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
 run = int(input())
 while os.getppid() != run:

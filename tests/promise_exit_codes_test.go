@@ -9,6 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/releases"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -34,7 +35,7 @@ var failingCommands = []string{
 func TestPromiseExitCodes(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	withReleases(t, newestRelease().version, func(t *testing.T, before, now string) {
+	releases.WithPrograms(t, releases.Newest().Version, func(t *testing.T, before, now string) {
 		released, current := commandRunner(t, before), commandRunner(t, now)
 		for _, command := range failingCommands {
 			want, was := released(command)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/releases"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -16,7 +17,7 @@ import (
 func TestPromiseWayBackFromHangup(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	before, host := lab.ProgramOf(t, release060), lab.NewNetwork(t, "server").Host("server")
+	before, host := lab.ProgramOf(t, releases.V060), lab.NewNetwork(t, "server").Host("server")
 	const filed, changed, plain = "127.0.0.1:2001", "127.0.0.1:2002", "127.0.0.1:2003"
 	agent := lab.StartAgentBy(t, lab.Program(t), host, "server", lab.NewSecretBy(t, before), lab.Settings{
 		"devices":     lab.Device("gps", lab.NewTTY(t).Path),

@@ -7,14 +7,17 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/releases"
+	"github.com/serialspan/serialspan/tests/internal/traffic"
 )
 
 // TestPromiseHubs mixes an older release with the current build in a cluster of one server and three sites.
 func TestPromiseHubs(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	forReleases(t, "0.5.0", func(t *testing.T, r promisedRelease) {
-		before, now := lab.ProgramOf(t, r.revision), lab.Program(t)
+	releases.ForEach(t, "0.5.0", func(t *testing.T, r releases.Release) {
+		before, now := lab.ProgramOf(t, r.Revision), lab.Program(t)
 		t.Run("as a site of a hub", func(t *testing.T) {
 			t.Parallel()
 			testMixedSites(t, now, before, lab.Settings{"hub": true})
@@ -23,7 +26,7 @@ func TestPromiseHubs(t *testing.T) {
 			t.Parallel()
 			testMixedSites(t, before, now, lab.Settings{})
 		})
-		if r.isAtLeast("0.6.0") {
+		if r.IsAtLeast("0.6.0") {
 			t.Run("as the hub", func(t *testing.T) {
 				t.Parallel()
 				testMixedSites(t, before, now, lab.Settings{"hub": true})
@@ -48,13 +51,13 @@ func testMixedSites(t *testing.T, serverProgram, siteProgram string, serverMesh 
 	}
 
 	hasHub := serverMesh["hub"] == true
-	waitMember(t, sites[1], sites[0], "be online", func(n client.Node) bool { return n.State == client.NodeAlive && n.Distant == hasHub })
-	exchanges := []func(){useNewDevice(t, sites[0], sites[1]), useNewDevice(t, sites[2], sites[0])}
+	observe.WaitMember(t, sites[1], sites[0], "be online", func(n client.Node) bool { return n.State == client.NodeAlive && n.Distant == hasHub })
+	exchanges := []func(){traffic.UseNewDevice(t, sites[0], sites[1]), traffic.UseNewDevice(t, sites[2], sites[0])}
 
 	server.Stop()
 	server.Start()
 	for _, site := range sites {
-		waitMember(t, server, site, "be back", func(n client.Node) bool { return n.State == client.NodeAlive })
+		observe.WaitMember(t, server, site, "be back", func(n client.Node) bool { return n.State == client.NodeAlive })
 	}
 	for _, exchange := range exchanges {
 		exchange()
@@ -62,7 +65,7 @@ func testMixedSites(t *testing.T, serverProgram, siteProgram string, serverMesh 
 
 	hasLeft := func(n client.Node) bool { return n.State == client.NodeLeft }
 	sites[2].Stop()
-	waitMember(t, sites[0], sites[2], "leave", hasLeft)
+	observe.WaitMember(t, sites[0], sites[2], "leave", hasLeft)
 	sites[0].Stop()
-	waitMember(t, sites[1], sites[0], "leave", hasLeft)
+	observe.WaitMember(t, sites[1], sites[0], "leave", hasLeft)
 }

@@ -5,14 +5,13 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -79,7 +78,7 @@ func testMembers030(t *testing.T, near, far string) {
 
 	// attic must confirm that edge is online. Otherwise desk would report node-offline.
 	network.Block(t, edge.Host().Addr, desk.Host().Addr)
-	waitProblemCode(t, desk, "path-missing", "edge")
+	observe.WaitProblemCode(t, desk, "path-missing", "edge")
 }
 
 // waitDialler waits until the agent sees that dialler is connected to the gateway, and that at least the given
@@ -105,23 +104,6 @@ func waitSession(t *testing.T, owner *lab.Agent, device string) {
 		all, err := owner.Client().Sessions(t.Context())
 		if err == nil && !slices.ContainsFunc(all, func(s client.Session) bool { return s.Device == device }) {
 			err = fmt.Errorf("the sessions are %+v", all)
-		}
-		return err
-	})
-}
-
-// waitProblemCode waits for a problem with the given code whose summary mentions object. It also searches the
-// problems that others hide.
-func waitProblemCode(t *testing.T, a *lab.Agent, code problem.Code, object string) {
-	t.Helper()
-	var matches func(client.Problem) bool
-	matches = func(p client.Problem) bool {
-		return p.Code == code && strings.Contains(p.Summary, object) || slices.ContainsFunc(p.Hides, matches)
-	}
-	wait.For(t, fmt.Sprintf("the problem %s of %s on %s", code, object, a.Name), func() error {
-		status, err := a.Client().StatusAnswer(t.Context())
-		if err == nil && !slices.ContainsFunc(status.ProblemDetails, matches) {
-			err = fmt.Errorf("the problems are %q", status.Problems)
 		}
 		return err
 	})

@@ -19,14 +19,14 @@ import (
 // carry the connection's age, hupcl for RFC 2217 clients, and a device's former name in events. The consumer runs
 // the binary near, and the owner runs far.
 func testMembers040(t *testing.T, near, far string) {
-	secret, address := lab.NewSecretBy(t, near), freeUDP(t)
+	secret, address := lab.NewSecretBy(t, near), lab.FreeUDP(t)
 	board := lab.NewUART(t, 0, func(e lab.UARTEvent) []byte { return []byte(e.Bytes) })
 	owner := lab.StartAgentWith(t, lab.AgentOptions{Program: far, UARTs: []*lab.UART{board}}, "owner", secret, lab.Settings{
 		"mesh":    lab.Settings{"listen": address},
 		"devices": lab.Settings{"rules": []lab.Settings{{"match": lab.Settings{"path": board.Path}, "name": "board", "hupcl": "on"}}},
 	})
 	consumer := lab.StartAgentBy(t, near, nil, "consumer", secret, lab.Settings{
-		"mesh": lab.Settings{"listen": freeUDP(t)}, "cluster": lab.Settings{"join": []string{address}},
+		"mesh": lab.Settings{"listen": lab.FreeUDP(t)}, "cluster": lab.Settings{"join": []string{address}},
 	})
 	consumer.WaitDevice("board")
 	wait.For(t, "a kept connection", func() error { return consumer.Client().Connect(t.Context(), "owner") })

@@ -10,6 +10,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/modbustest"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -33,7 +34,7 @@ func testMembers050(t *testing.T, near, far string) {
 	})
 	consumer.WaitDevice("inverter")
 
-	master := modbusMaster(t, consumer, "inverter", "modbus", 5020)
+	master := modbustest.NewMaster(t, consumer, "inverter", "modbus", 5020)
 	if err := master.Read(0, 1); err == nil {
 		t.Error("a request succeeded during the wait")
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -23,7 +24,7 @@ func testMembers060(t *testing.T, near, far string) {
 		"devices": lab.Settings{"rules": []lab.Settings{{"match": lab.Settings{"path": board.Path}, "name": "board", "busy": "wait"}}},
 	})
 	site := lab.StartAgentBy(t, far, network.Host("site"), "site", secret, lab.Settings{
-		"cluster": lab.Settings{"join": join, "admins": []string{nodeOf(t, server, "server").ID.String()}},
+		"cluster": lab.Settings{"join": join, "admins": []string{observe.NodeOf(t, server, "server").ID.String()}},
 		"devices": lab.Settings{"rules": []lab.Settings{
 			{"match": lab.Settings{"path": stick.Path}, "name": "stick"},
 			{"match": lab.Settings{"path": "/dev/ttyNONE0"}, "name": "missing"},
@@ -51,7 +52,7 @@ func testMembers060(t *testing.T, near, far string) {
 		"node": lab.Settings{"ephemeral": true}, "cluster": lab.Settings{"join": join},
 	})
 	job.MustRun("wait", "board")
-	waitMember(t, server, job, "be ephemeral", func(n client.Node) bool { return n.Ephemeral })
+	observe.WaitMember(t, server, job, "be ephemeral", func(n client.Node) bool { return n.Ephemeral })
 	port, err := job.Client().OpenPort(t.Context(), "board", client.PortOptions{Wait: true})
 	if err != nil {
 		t.Fatal(err)
@@ -63,5 +64,5 @@ func testMembers060(t *testing.T, near, far string) {
 
 	_ = port.Close()
 	job.Stop()
-	waitMember(t, server, job, "disappear", func(n client.Node) bool { return n.ID.IsZero() })
+	observe.WaitMember(t, server, job, "disappear", func(n client.Node) bool { return n.ID.IsZero() })
 }

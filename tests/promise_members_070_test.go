@@ -8,7 +8,10 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/tests/internal/clusters"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/traffic"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -19,34 +22,34 @@ import (
 // admin can rotate without --force. More than two old secrets stay valid, so cabin can rejoin through the laptop
 // after three rotations.
 func testMembers070(t *testing.T, near, far string) {
-	b := &membershipFixture{
-		t: t, network: lab.NewNetwork(t, "third", "barn", "cabin", "laptop"), dir: t.TempDir(),
-		programs: map[string]string{"third": near, "barn": far, "cabin": far, "laptop": far},
+	b := &clusters.Membership{
+		T: t, Network: lab.NewNetwork(t, "third", "barn", "cabin", "laptop"), Dir: t.TempDir(),
+		Programs: map[string]string{"third": near, "barn": far, "cabin": far, "laptop": far},
 	}
 	secret := lab.NewSecretBy(t, near)
-	admin := startAdminHub(t, b, secret)
-	b.start("barn", secret, nil)
-	cabin := b.start("cabin", secret, nil)
-	b.admins = nil
-	laptop := b.start("laptop", secret, nil)
+	admin := clusters.StartAdminHub(t, b, secret)
+	b.Start("barn", secret, nil)
+	cabin := b.Start("cabin", secret, nil)
+	b.Admins = nil
+	laptop := b.Start("laptop", secret, nil)
 	for _, a := range []*lab.Agent{admin, cabin, laptop} {
-		waitMembers(t, a, 4)
+		observe.WaitMembers(t, a, 4)
 	}
 	cabin.MustRun("ping", "laptop") // only a member that the laptop knows may use an old secret
 	cabin.Stop()
-	waitMembers(t, admin, 3)
+	observe.WaitMembers(t, admin, 3)
 
 	admin.MustRun("nodes", "remove", "barn", "--yes")
 	for number := uint32(2); number <= 4; number++ {
 		admin.MustRun("secret", "rotate")
-		waitKey(t, b, number, "laptop")
+		clusters.WaitKey(t, b, number, "laptop")
 	}
-	waitProblemCode(t, admin, problem.RemovalIncomplete, "laptop")
+	observe.WaitProblemCode(t, admin, problem.RemovalIncomplete, "laptop")
 
 	admin.Stop()
 	cabin.Start()
-	waitKey(t, b, 4, "cabin")
-	wantKey(t, b.secret("barn"), 1)
+	clusters.WaitKey(t, b, 4, "cabin")
+	observe.WantKey(t, b.Secret("barn"), 1)
 }
 
 // testReaderOutage070 cuts off a program that only reads. Since 0.7.0, the owner tells the consumer how long the
@@ -64,7 +67,7 @@ func testReaderOutage070(t *testing.T, near, far string) {
 	server.WaitDevice("meter")
 	link := filepath.Join(server.Dir, "meter")
 	server.MustRun("attach", "meter", "--pty", link)
-	app := openAttached(t, server, link)
+	app := traffic.OpenAttached(t, server, link)
 
 	mend := network.Cut(t, site.Host(), lab.Drop)
 	if _, err := meter.Write([]byte("reading")); err != nil {

@@ -10,6 +10,9 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/modbustest"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/releases"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -18,8 +21,8 @@ import (
 func TestPromiseMembers(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	forReleases(t, "0.2.0", func(t *testing.T, r promisedRelease) {
-		before, now := lab.ProgramOf(t, r.revision), lab.Program(t)
+	releases.ForEach(t, "0.2.0", func(t *testing.T, r releases.Release) {
+		before, now := lab.ProgramOf(t, r.Revision), lab.Program(t)
 		play := func(name string, scenario func(t *testing.T, near, far string), near, far string) {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
@@ -29,23 +32,23 @@ func TestPromiseMembers(t *testing.T) {
 
 		play("as hub and consumer", testMembers020, before, now)
 		play("as owner and guest", testMembers020, now, before)
-		if r.isAtLeast("0.3.0") {
+		if r.IsAtLeast("0.3.0") {
 			play("as the host that takes over", testMembers030, before, now)
 			play("as the host that stops", testMembers030, now, before)
 		}
-		if r.isAtLeast("0.4.0") {
+		if r.IsAtLeast("0.4.0") {
 			play("as the user of a board", testMembers040, before, now)
 			play("as the owner of a board", testMembers040, now, before)
 		}
-		if r.isAtLeast("0.5.0") {
+		if r.IsAtLeast("0.5.0") {
 			play("as the user of a Modbus server", testMembers050, before, now)
 			play("as the owner of a Modbus server", testMembers050, now, before)
 		}
-		if r.isAtLeast("0.6.0") {
+		if r.IsAtLeast("0.6.0") {
 			play("as the admin of a site", testMembers060, before, now)
 			play("as a site and a job", testMembers060, now, before)
 		}
-		if r.isAtLeast("0.7.0") {
+		if r.IsAtLeast("0.7.0") {
 			play("as the admin that rotates", testMembers070, before, now)
 			play("as a member without admins", testMembers070, now, before)
 			play("as the reader of a meter", testReaderOutage070, before, now)
@@ -83,17 +86,17 @@ func testMembers020(t *testing.T, near, far string) {
 	app := lab.OpenTTY(t, link)
 	consumer.WaitAttachment(link, client.AttachmentConnected)
 	lab.Exchange(t, app, stick, 16<<10)
-	first := sessionOf(t, consumer.Client(), "stick")
+	first := observe.SessionOf(t, consumer.Client(), "stick")
 
 	// Block UDP. The edge must learn the WebSocket URL from the hub's node record.
 	network.PassOnlyHTTPS(t, network.Host("edge"))
 	if _, err := stick.Write([]byte{'x'}); err != nil { // an idle session would not notice the firewall
 		t.Fatal(err)
 	}
-	waitPath(t, edge, "hub", "websocket")
+	observe.WaitPath(t, edge, "hub", "websocket")
 	wantText(t, app, "x")
 	lab.Exchange(t, app, stick, 16<<10)
-	if s := sessionOf(t, consumer.Client(), "stick"); s.ID != first.ID || s.Gaps > 0 || s.Path != "via hub" {
+	if s := observe.SessionOf(t, consumer.Client(), "stick"); s.ID != first.ID || s.Gaps > 0 || s.Path != "via hub" {
 		t.Errorf("the session is %+v; want %s via hub, without a gap", s, first.ID)
 	}
 
@@ -113,7 +116,7 @@ func testMembers020(t *testing.T, near, far string) {
 		return nil
 	})
 
-	speedOf(t, app, 57600)
+	observe.SpeedOf(t, app, 57600)
 	wait.For(t, "the rule's line beside the program's", func() error {
 		found, err := consumer.Client().Resolve(t.Context(), "stick")
 		if d := found.Device; err == nil && (d.Line != "57600n81" || d.RuleLine != "9600n81") {
@@ -131,7 +134,7 @@ func testMembers020(t *testing.T, near, far string) {
 func wantModbusBus(t *testing.T, consumer, owner *lab.Agent) {
 	t.Helper()
 	consumer.WaitDevice("bus")
-	masters := []lab.ModbusMaster{modbusMaster(t, consumer, "bus", "modbus", 5020), modbusMaster(t, consumer, "bus", "pty", 0)}
+	masters := []lab.ModbusMaster{modbustest.NewMaster(t, consumer, "bus", "modbus", 5020), modbustest.NewMaster(t, consumer, "bus", "pty", 0)}
 	for i := range 4 {
 		wait.For(t, "a value of the Modbus bus", func() error { return masters[i%2].Read(uint16(100*i), 3) })
 	}

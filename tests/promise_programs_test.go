@@ -1,50 +1,23 @@
 package tests
 
 import (
-	"bytes"
-	"encoding/json"
-	"go/importer"
 	"go/token"
 	"go/types"
 	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"golang.org/x/exp/apidiff"
 
-	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/gosource"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/releases"
+	"github.com/serialspan/serialspan/tests/internal/surface"
 )
-
-// These tests check that programs and scripts written against a release keep working.
-
-// promiseFile returns the file that lists a release's public surface. "go test ./tests -run TestPromisePrograms
-// -update" regenerates it.
-func promiseFile(version string) string { return filepath.Join("testdata", "promise", version+".txt") }
-
-// promised returns the lines of a release's promiseFile.
-func promised(t *testing.T, version string) []string {
-	t.Helper()
-	text, err := os.ReadFile(promiseFile(version))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return strings.Split(strings.TrimSpace(string(text)), "\n")
-}
-
-// missingFrom returns the lines of want that have lacks.
-func missingFrom(have, want []string) []string {
-	return slices.DeleteFunc(slices.Clone(want), func(line string) bool {
-		return slices.Contains(have, line) || slices.Contains(have, strings.TrimSuffix(line, optional))
-	})
-}
 
 // TestPromisePrograms compares the current Go API and public surface with those of each release. It also
 // regenerates each stored list from its release, so deleting a line from the list fails too.
@@ -54,63 +27,33 @@ func TestPromisePrograms(t *testing.T) {
 		t.Skip("needs the history and a second build")
 	}
 
-	today := loadTree(t, lab.Root(t))
-	surface := today.surface(t)
-	for _, release := range promisedReleases {
-		if !isTested(release.revision) {
+	today := surface.LoadTree(t, lab.Root(t))
+	current := today.Surface(t)
+	for _, release := range releases.Promised {
+		if !releases.IsTested(release.Revision) {
 			continue
 		}
-		t.Run(release.version, func(t *testing.T) {
-			released := loadTree(t, promiseExport(t, release.revision))
+		t.Run(release.Version, func(t *testing.T) {
+			released := surface.LoadTree(t, releases.Source(t, release.Revision))
 			for _, change := range incompatibleChanges(t, released, today) {
-				t.Errorf("breaks Go programs of %s: %s", release.version, change)
+				t.Errorf("breaks Go programs of %s: %s", release.Version, change)
 			}
 
-			want := released.surface(t)
+			want := released.Surface(t)
 			if *update {
-				if err := os.WriteFile(promiseFile(release.version), []byte(strings.Join(want, "\n")+"\n"), 0o644); err != nil {
+				if err := os.WriteFile(surface.File(t, release.Version), []byte(strings.Join(want, "\n")+"\n"), 0o644); err != nil {
 					t.Fatal(err)
 				}
 			}
 
-			list := promised(t, release.version)
-			for _, line := range missingFrom(list, want) {
-				t.Errorf("%s lacks this line from release %s: %s", promiseFile(release.version), release.version, line)
+			list := surface.Promised(t, release.Version)
+			for _, line := range surface.MissingFrom(list, want) {
+				t.Errorf("%s lacks this line from release %s: %s", surface.File(t, release.Version), release.Version, line)
 			}
-			for _, line := range missingFrom(surface, list) {
-				t.Errorf("removed or changed since %s: %s", release.version, line)
+			for _, line := range surface.MissingFrom(current, list) {
+				t.Errorf("removed or changed since %s: %s", release.Version, line)
 			}
 		})
-	}
-}
-
-// TestArchPromisedSource is the part of TestPromisePrograms that needs neither the Git history nor a build.
-func TestArchPromisedSource(t *testing.T) {
-	t.Parallel()
-	if text, err := json.Marshal(client.Seconds(1500 * time.Millisecond)); err != nil || string(text) != "1.500" {
-		t.Errorf("JSON for 1.5 s = %s, %v; want 1.500", text, err)
-	}
-	surface := newTree(lab.Root(t), gosource.Packages(t)).declared(t)
-	forReleases(t, "0.1.0", func(t *testing.T, release promisedRelease) {
-		for _, line := range missingFrom(surface, promised(t, release.version)) {
-			if !fromProgram.MatchString(line) {
-				t.Errorf("removed or changed since %s: %s", release.version, line)
-			}
-		}
-	})
-}
-
-// newPublicPackages lists the public packages added since the newest release. Once released, each must stay
-// compatible.
-var newPublicPackages = []string{}
-
-func TestArchPublicPackages(t *testing.T) {
-	t.Parallel()
-	list := promised(t, newestRelease().version)
-	for _, name := range newTree(lab.Root(t), gosource.Packages(t)).public() {
-		if !slices.Contains(list, "package "+name) && !slices.Contains(newPublicPackages, name) {
-			t.Errorf("%s is a new public package: move it below an internal/ folder, or add it to newPublicPackages", name)
-		}
 	}
 }
 
@@ -120,7 +63,7 @@ func TestPromiseProgramsDarwin(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs a second build")
 	}
-	goIn(t, lab.Root(t), []string{"GOOS=darwin", "GOARCH=arm64"}, "build", "./bridge/client")
+	surface.GoIn(t, lab.Root(t), []string{"GOOS=darwin", "GOARCH=arm64"}, "build", "./bridge/client")
 }
 
 // TestPromiseProgramsBeforeFirstRelease runs a client written before 0.1.0 against the current agent. Its old
@@ -131,8 +74,8 @@ func TestPromiseProgramsBeforeFirstRelease(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs the history and a second build")
 	}
-	root, export := lab.Root(t), promiseExport(t, firstRelease)
-	agent, device := promiseAgent(t, lab.Program(t))
+	root, export := lab.Root(t), releases.Source(t, releases.First)
+	agent, device := surface.StartAgent(t, lab.Program(t))
 	go io.Copy(device, device) // returns when the test closes the device
 	run := func(tree string, steps ...string) string {
 		program := lab.BuildWith(t, tree, "cmd/before", "before-0.1.0/main.go")
@@ -155,91 +98,18 @@ func TestPromiseProgramsBeforeFirstRelease(t *testing.T) {
 	}
 }
 
-// promiseExport returns the directory with a revision's source. It is shared with other tests.
-func promiseExport(t *testing.T, revision string) string {
-	t.Helper()
-	return filepath.Dir(filepath.Dir(lab.ProgramOf(t, revision)))
-}
-
-// goIn runs go in a folder, and returns its output.
-func goIn(t *testing.T, dir string, env []string, args ...string) []byte {
-	t.Helper()
-	cmd := lab.Go(t, args...)
-	var stderr bytes.Buffer
-	cmd.Dir, cmd.Env, cmd.Stderr = dir, append(cmd.Env, env...), &stderr
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("go %s in %s %s: %v\n%s", args[0], dir, strings.Join(env, " "), err, &stderr)
-	}
-	return out
-}
-
-// sourceTree is the source of one revision, with the types of its packages.
-type sourceTree struct {
-	dir      string
-	packages map[string]gosource.Listed // keyed by import path, including dependencies
-	importer types.Importer
-}
-
-func newTree(dir string, packages map[string]gosource.Listed) *sourceTree {
-	exports := func(path string) (io.ReadCloser, error) { return os.Open(packages[path].Export) }
-	return &sourceTree{dir, packages, importer.ForCompiler(token.NewFileSet(), "gc", exports)}
-}
-
-func loadTree(t *testing.T, dir string) *sourceTree {
-	t.Helper()
-	names := strings.Fields(string(goIn(t, dir, nil, "list", "./...")))
-	names = slices.DeleteFunc(names, func(path string) bool { return gosource.Below(gosource.Module+"/tests", path) })
-	out := goIn(t, dir, nil, append([]string{"list", "-pgo=off", "-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles,Module"}, names...)...)
-	packages := map[string]gosource.Listed{}
-	for d := json.NewDecoder(bytes.NewReader(out)); d.More(); {
-		var p gosource.Listed
-		if err := d.Decode(&p); err != nil {
-			t.Fatal(err)
-		}
-		packages[p.ImportPath] = p
-	}
-	return newTree(dir, packages)
-}
-
-func isInternal(path string) bool { return strings.Contains("/"+path+"/", "/internal/") }
-
-// public returns the names of the packages that other modules can import, apart from those of tests.
-func (s *sourceTree) public() (names []string) {
-	for _, p := range s.packages {
-		if p.Ours() && len(p.GoFiles) > 0 && !isInternal(p.Name()) && !gosource.Below("tests", p.Name()) && p.Name() != "cmd/serialspan" {
-			names = append(names, p.Name())
-		}
-	}
-	slices.Sort(names)
-	return names
-}
-
-// api returns what a package exports, nil if the tree has no such package.
-func (s *sourceTree) api(t *testing.T, name string) *types.Package {
-	t.Helper()
-	if _, ok := s.packages[gosource.Module+"/"+name]; !ok {
-		return nil
-	}
-	p, err := s.importer.Import(gosource.Module + "/" + name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return p
-}
-
 // incompatibleChanges returns what apidiff finds in the public packages. apidiff does not look into
 // types of other packages, but programs use internal types that a public package hands out, such
 // as mesh.Keys. So the changes of those types count too.
-func incompatibleChanges(t *testing.T, old, today *sourceTree) (changes []string) {
+func incompatibleChanges(t *testing.T, old, today *surface.Tree) (changes []string) {
 	t.Helper()
 	compare := func(name string, counts func(message string) bool) {
-		now := today.api(t, name)
+		now := today.API(t, name)
 		if now == nil {
 			changes = append(changes, name+": package removed")
 			return
 		}
-		for _, c := range apidiff.Changes(old.api(t, name), now).Changes {
+		for _, c := range apidiff.Changes(old.API(t, name), now).Changes {
 			if !c.Compatible && counts(c.Message) {
 				changes = append(changes, name+": "+c.Message)
 			}
@@ -247,9 +117,9 @@ func incompatibleChanges(t *testing.T, old, today *sourceTree) (changes []string
 	}
 
 	reached := map[*types.TypeName]bool{}
-	for _, name := range old.public() {
+	for _, name := range old.Public() {
 		compare(name, func(string) bool { return true })
-		scope := old.api(t, name).Scope()
+		scope := old.API(t, name).Scope()
 		for _, name := range scope.Names() {
 			if token.IsExported(name) {
 				reach(scope.Lookup(name).Type(), reached)
@@ -259,7 +129,7 @@ func incompatibleChanges(t *testing.T, old, today *sourceTree) (changes []string
 
 	internal := map[string][]string{}
 	for named := range reached {
-		if name := strings.TrimPrefix(named.Pkg().Path(), gosource.Module+"/"); isInternal(name) {
+		if name := strings.TrimPrefix(named.Pkg().Path(), gosource.Module+"/"); surface.IsInternal(name) {
 			internal[name] = append(internal[name], named.Name())
 		}
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -156,7 +157,7 @@ func (s *state020) wantRuleSpeed(r release) {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	if speed := speedOf(s.t, app, 0); speed != 9600 {
+	if speed := observe.SpeedOf(s.t, app, 0); speed != 9600 {
 		s.t.Errorf("%s on the state of %s: the PTY of gps shows %d, want the 9600 of terminals.json", r.name, s.maker.name, speed)
 	}
 	_ = app.Close()
@@ -241,7 +242,7 @@ func (s *state020) wantRecovery(reader release) {
 
 	home = s.startHome(reader)
 	s.wantFacts(reader, home, func(subject string) bool { return subject == "identity" || strings.HasPrefix(subject, "attachment ") })
-	waitProblem(s.t, home, "its disk comes from another board")
+	observe.WaitProblem(s.t, home, "its disk comes from another board")
 	if have := s.contents(); !reflect.DeepEqual(have, s.stored) {
 		s.t.Errorf("%s has restored %v from the copies of %s, want %v", reader.name, have, s.maker.name, s.stored)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -74,7 +75,7 @@ func makeState030(t *testing.T, maker release) *state030 {
 	s.radio.open(s.shed)
 	waitDialler(t, s.shed, "zwave", "attic", 2)
 	s.wantOpens(home, "zwave")
-	waitProblemCode(t, home, "gateway-no-takeover", "boiler")
+	observe.WaitProblemCode(t, home, "gateway-no-takeover", "boiler")
 	wait.For(t, "the open port of router", func() error { _, err := home.Run("history", "router"); return err })
 	if _, err := io.WriteString(s.router, routerSaid+"\r\n"); err != nil {
 		t.Fatal(err)
@@ -232,7 +233,7 @@ func (s *state030) wantKept(r release, home *lab.Agent) {
 
 	// attic is off, so its rule for boiler must come from standby.json, and shed's right to take over zwave from
 	// opened.json.
-	waitProblemCode(s.t, home, "gateway-no-takeover", "boiler")
+	observe.WaitProblemCode(s.t, home, "gateway-no-takeover", "boiler")
 	s.wantOpens(home, "zwave")
 	waitDialler(s.t, home, "zwave", "shed", 1)
 }

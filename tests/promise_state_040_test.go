@@ -44,7 +44,7 @@ func makeState040(t *testing.T, maker release) *state040 {
 	sysfs, broken, spare := s.network.Host("home").NewSysfs(t), lab.NewTTY(t), lab.NewTTY(t)
 
 	s.machineID = "first system"
-	sysfs.SetBoard(firstBoard)
+	sysfs.SetBoard(lab.FirstBoard)
 	sysfs.Plug(broken, "1-1", "K7Q2M9XA")
 	home := s.start(maker)
 	s.original = s.idOf(home)
@@ -53,7 +53,7 @@ func makeState040(t *testing.T, maker release) *state040 {
 	home.Stop()
 
 	s.machineID = "second system"
-	sysfs.SetBoard(secondBoard)
+	sysfs.SetBoard(lab.SecondBoard)
 	sysfs.Unplug("1-1")
 	sysfs.Plug(spare, "1-2", "R4T8W3ZB")
 	home = s.start(maker)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/tests/internal/haapp"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -26,7 +27,7 @@ import (
 type state050 struct {
 	*stateFixture
 	ruleTTY, otherTTY, boiler, pump *lab.TTY
-	app                             labApp
+	app                             haapp.App
 	token                           string
 }
 
@@ -34,7 +35,7 @@ type state050 struct {
 func makeState050(t *testing.T, maker release) *state050 {
 	s := &state050{
 		stateFixture: &stateFixture{t: t, network: lab.NewNetwork(t, "home", "gone"), dir: t.TempDir(), maker: maker},
-		ruleTTY:      lab.NewTTY(t), otherTTY: lab.NewTTY(t), boiler: lab.NewTTY(t), pump: lab.NewTTY(t), app: newLabApp(t),
+		ruleTTY:      lab.NewTTY(t), otherTTY: lab.NewTTY(t), boiler: lab.NewTTY(t), pump: lab.NewTTY(t), app: haapp.New(t),
 	}
 	secret, err := os.ReadFile(lab.NewSecretBy(t, maker.program))
 	if err != nil {
@@ -90,11 +91,11 @@ func (s *state050) start(r release, more ...lab.Settings) *lab.Agent {
 // signIn runs the app, and returns the admin token that it accepts.
 func (s *state050) signIn(r release) string {
 	s.t.Helper()
-	s.app.program = r.program
-	token, stop := s.app.start(lab.Settings{"web_admin": true})
+	s.app.Program = r.program
+	token, stop := s.app.Start(lab.Settings{"web_admin": true})
 	defer stop()
 	const supervisor = "172.30.32.2"
-	if status := s.app.status(supervisor, "POST http://172.30.32.1:9646/admin/sign-in", token); status != http.StatusNoContent {
+	if status := s.app.Status(supervisor, "POST http://172.30.32.1:9646/admin/sign-in", token); status != http.StatusNoContent {
 		s.t.Errorf("sign-in to %s returned status %d, want 204", r.name, status)
 	}
 	return token
@@ -103,7 +104,7 @@ func (s *state050) signIn(r release) string {
 func (s *state050) shapes() fileShapes {
 	const name = "web-admin.token"
 	all := s.stateFixture.shapes()
-	if data, err := os.ReadFile(filepath.Join(s.app.data, name)); err == nil {
+	if data, err := os.ReadFile(filepath.Join(s.app.Data, name)); err == nil {
 		all[name] = shapeOf(name, data)
 	}
 	return all

@@ -8,6 +8,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -47,10 +48,10 @@ func makeFollowerState(t *testing.T, maker release) followerState {
 	s := followerState{newPublicHome(t, maker, "home", "hub", "far")}
 	hub := s.startMember(maker, "hub", lab.Settings{"hub": true})
 	far := s.startMember(maker, "far", lab.Settings{}, "hub")
-	waitMember(t, hub, far, "be online", func(n client.Node) bool { return n.State == client.NodeAlive })
+	observe.WaitMember(t, hub, far, "be online", func(n client.Node) bool { return n.State == client.NodeAlive })
 	far.Kill() // if home reached it, home would store it in the file members
 	home := s.startMember(maker, "home", lab.Settings{}, "hub")
-	waitMember(t, home, far, "be distant", func(n client.Node) bool { return n.Distant })
+	observe.WaitMember(t, home, far, "be distant", func(n client.Node) bool { return n.Distant })
 	for _, name := range []string{"hubs.json", "distant"} {
 		wait.For(t, name, func() error { _, err := os.Stat(s.path("home/" + name)); return err })
 	}
@@ -66,7 +67,7 @@ func (s followerState) wantOpenedBy(other release) {
 	for _, r := range []release{other, s.maker} {
 		home := s.startMember(r, "home", lab.Settings{}, "hub")
 		wait.For(s.t, fmt.Sprintf("%s to show the state of %s", r.name, s.maker.name), func() error {
-			if far := nodeOf(s.t, home, "far"); !far.Distant {
+			if far := observe.NodeOf(s.t, home, "far"); !far.Distant {
 				return fmt.Errorf("the other site is %+v, want a distant member", far)
 			}
 			return nil
@@ -89,10 +90,10 @@ func makeForgottenState(t *testing.T, maker release) forgottenState {
 	removed := s.startMember(maker, "removed", lab.Settings{"relay": "on"})
 	home := s.startMember(maker, "home", lab.Settings{}, "kept", "removed")
 	for _, member := range []*lab.Agent{kept, removed} {
-		waitMember(t, home, member, "be online", func(n client.Node) bool { return n.State == client.NodeAlive && n.Heard != nil })
+		observe.WaitMember(t, home, member, "be online", func(n client.Node) bool { return n.State == client.NodeAlive && n.Heard != nil })
 	}
-	s.keptID = nodeOf(t, home, "kept").ID.String()
-	removedID := nodeOf(t, home, "removed").ID.String()
+	s.keptID = observe.NodeOf(t, home, "kept").ID.String()
+	removedID := observe.NodeOf(t, home, "removed").ID.String()
 	for _, a := range []*lab.Agent{home, kept, removed} {
 		a.Stop()
 	}
@@ -121,7 +122,7 @@ func (s forgottenState) wantOpenedBy(other release) {
 	s.t.Helper()
 	for _, r := range []release{other, s.maker} {
 		home := s.startMember(r, "home", lab.Settings{})
-		waitProblem(s.t, home, "serialspan nodes remove "+s.keptID)
+		observe.WaitProblem(s.t, home, "serialspan nodes remove "+s.keptID)
 		home.Stop()
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -24,7 +25,7 @@ func makeDormantState(t *testing.T, maker release) dormantState {
 	home := s.startMember(maker, "home", lab.Settings{"hub": true})
 	for _, name := range []string{"kept", "removed"} {
 		site := s.startMember(maker, name, lab.Settings{}, "home")
-		waitMember(t, home, site, "be online", func(n client.Node) bool { return n.State == client.NodeAlive && n.Heard != nil })
+		observe.WaitMember(t, home, site, "be online", func(n client.Node) bool { return n.State == client.NodeAlive && n.Heard != nil })
 		site.Stop()
 	}
 	home.Stop()
@@ -52,7 +53,7 @@ func (s dormantState) wantOpenedBy(other release) {
 	s.t.Helper()
 	for _, r := range []release{other, s.maker} {
 		home := s.startMember(r, "home", lab.Settings{"hub": true})
-		if nodeOf(s.t, home, "kept").ID.IsZero() {
+		if observe.NodeOf(s.t, home, "kept").ID.IsZero() {
 			s.t.Errorf("%s does not list the dormant member that %s has stored", r.name, s.maker.name)
 		}
 		home.Stop()
@@ -80,7 +81,7 @@ func makeAdminState(t *testing.T, maker release) adminState {
 	s.write("home.secret", secret) // a rotation rewrites the file, so home needs its own
 
 	home := s.startHome(maker)
-	s.admins = []string{nodeOf(t, home, "home").ID.String()}
+	s.admins = []string{observe.NodeOf(t, home, "home").ID.String()}
 	home.Stop()
 	home = s.startHome(maker)
 	for address, hangup := range storedHangups {
@@ -89,8 +90,8 @@ func makeAdminState(t *testing.T, maker release) adminState {
 
 	laptop := s.startMember(maker, "laptop", lab.Settings{}, "home")
 	barn := s.startMember(maker, "barn", lab.Settings{}, "home")
-	waitMembers(t, home, 3)
-	s.laptopID = nodeOf(t, home, "laptop").ID.String()
+	observe.WaitMembers(t, home, 3)
+	s.laptopID = observe.NodeOf(t, home, "laptop").ID.String()
 	barn.Stop()
 	home.MustRun("nodes", "remove", "barn", "--yes")
 	for range 3 {
@@ -129,7 +130,7 @@ func (s adminState) wantOpenedBy(other release) {
 		s.wantLockedWithoutFile(r) // first, because a start with the file writes restricting-file.json again
 
 		home := s.startHome(r)
-		waitProblemCode(s.t, home, problem.RemovalIncomplete, "laptop")
+		observe.WaitProblemCode(s.t, home, problem.RemovalIncomplete, "laptop")
 		status, err := home.Client().Status(s.t.Context())
 		if err != nil || status.Key.Oldest != 1 {
 			s.t.Errorf("%s has the keys %+v (%v), want key 1 as the oldest", r.name, status.Key, err)

@@ -13,6 +13,8 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/releases"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -24,11 +26,11 @@ func TestPromiseStoredData(t *testing.T) {
 	lab.NeedRoot(t)
 	today := release{name: "this tree", program: lab.Program(t)}
 
-	if isTested(firstRelease) {
+	if releases.IsTested(releases.First) {
 		t.Run("f90d25b", func(t *testing.T) {
 			t.Parallel()
-			next := release{name: "0.1.0", program: lab.ProgramOf(t, release010)}
-			h := makeState(t, release{name: "f90d25b", program: lab.ProgramOf(t, firstRelease), isFirst: true}, promisedRelease{})
+			next := release{name: "0.1.0", program: lab.ProgramOf(t, releases.V010)}
+			h := makeState(t, release{name: "f90d25b", program: lab.ProgramOf(t, releases.First), isFirst: true}, releases.Release{})
 			stored := h.readState("attachments.json")
 			h.wantWhole(today)
 			h.wantWhole(next)
@@ -36,9 +38,9 @@ func TestPromiseStoredData(t *testing.T) {
 		})
 	}
 
-	forReleases(t, "0.1.0", func(t *testing.T, r promisedRelease) {
-		old := release{name: r.version, program: lab.ProgramOf(t, r.revision)}
-		later := slices.DeleteFunc(slices.Clone(laterStates), func(s laterState) bool { return !r.isAtLeast(s.since) })
+	releases.ForEach(t, "0.1.0", func(t *testing.T, r releases.Release) {
+		old := release{name: r.Version, program: lab.ProgramOf(t, r.Revision)}
+		later := slices.DeleteFunc(slices.Clone(laterStates), func(s laterState) bool { return !r.IsAtLeast(s.since) })
 		// Index 0 holds the shapes from makeState, and index 1+i those from later[i].
 		released, present := make([]fileShapes, 1+len(later)), make([]fileShapes, 1+len(later))
 		t.Cleanup(func() { wantShapesKept(t, r, released, present) })
@@ -49,7 +51,7 @@ func TestPromiseStoredData(t *testing.T) {
 				h := makeState(t, maker, r)
 				shapes[0] = h.shapes()
 				h.wantOpenedBy(reader)
-				if maker == today && r.revision == release010 {
+				if maker == today && r.Revision == releases.V010 {
 					h.wantRestrictionsKept(old, today)
 					h.wantNothingRevived(old, today)
 				}
@@ -92,7 +94,7 @@ var laterStates = []laterState{
 
 // wantShapesKept checks that a release created all its expected files, and that the current build writes them with
 // the same structure.
-func wantShapesKept(t *testing.T, r promisedRelease, released, present []fileShapes) {
+func wantShapesKept(t *testing.T, r releases.Release, released, present []fileShapes) {
 	t.Helper()
 	var have []string
 	for i := range released {
@@ -102,14 +104,14 @@ func wantShapesKept(t *testing.T, r promisedRelease, released, present []fileSha
 		have = slices.AppendSeq(have, maps.Keys(released[i]))
 		for file, shape := range released[i] {
 			if now := present[i][file]; !slices.Equal(now, shape) {
-				t.Errorf("%s has gained %q and lost %q since %s; put new facts into a new file", file, notIn(shape, now), notIn(now, shape), r.version)
+				t.Errorf("%s has gained %q and lost %q since %s; put new facts into a new file", file, notIn(shape, now), notIn(now, shape), r.Version)
 			}
 		}
 	}
 	slices.Sort(have)
 	have = slices.DeleteFunc(slices.Compact(have), isSecondCopy)
-	if want := slices.Sorted(slices.Values(r.files())); !slices.Equal(have, want) {
-		t.Errorf("%s made the files %v, want %v", r.version, have, want)
+	if want := slices.Sorted(slices.Values(r.Files())); !slices.Equal(have, want) {
+		t.Errorf("%s made the files %v, want %v", r.Version, have, want)
 	}
 }
 
@@ -121,14 +123,14 @@ func notIn(other, all []string) []string {
 // release is a named serialspan binary: a released version or the current build.
 type release struct {
 	name, program string
-	// isFirst marks firstRelease, which lacks publish, accept, UNIX sockets and ESPHome, and does not store device
+	// isFirst marks releases.First, which lacks publish, accept, UNIX sockets and ESPHome, and does not store device
 	// names.
 	isFirst bool
 }
 
 // isAtLeast reports whether the program has the features of a version.
 func (r release) isAtLeast(version string) bool {
-	return r.name == "this tree" || promisedRelease{version: r.name}.isAtLeast(version)
+	return r.name == "this tree" || releases.Release{Version: r.name}.IsAtLeast(version)
 }
 
 // stateFixture is the fixture for the stored state of the host "home". maker is the release that writes the state.
@@ -144,7 +146,7 @@ type stateFixture struct {
 }
 
 // makeState uses maker to create state with the features of the given release, and stops all agents.
-func makeState(t *testing.T, maker release, features promisedRelease) *stateFixture {
+func makeState(t *testing.T, maker release, features releases.Release) *stateFixture {
 	h := &stateFixture{t: t, network: lab.NewNetwork(t, "home", "shed", "gone"), dir: t.TempDir(), maker: maker, offered: []string{"meter", "lock@home"}}
 	for range 5 {
 		h.ttys = append(h.ttys, lab.NewTTY(t))
@@ -161,7 +163,7 @@ func makeState(t *testing.T, maker release, features promisedRelease) *stateFixt
 	h.write("profiles/own.yaml", []byte(`profiles:
   - {name: own, title: Own meter, kind: serial, match: [{vid: "1234"}], line: 19200n81, hold: 20s, max_stale: 5s, sources: [its manual]}
 `))
-	if features.isAtLeast("0.2.0") {
+	if features.IsAtLeast("0.2.0") {
 		h.of020 = newState020(h)
 	}
 
@@ -301,7 +303,7 @@ func (h *stateFixture) wantBytes(home, shed *lab.Agent) {
 	home.WaitAttachment(h.path("it's shared"), client.AttachmentConnected)
 	lab.Exchange(h.t, app, h.ttys[4], 1<<10)
 	// The device is a PTY, which keeps only the speed.
-	if s := sessionOf(h.t, shed.Client(), "meter"); !strings.HasPrefix(s.Line, "4800") {
+	if s := observe.SessionOf(h.t, shed.Client(), "meter"); !strings.HasPrefix(s.Line, "4800") {
 		h.t.Errorf("the meter runs at %s, want the 4800 of its attachment", s.Line)
 	}
 }
@@ -364,7 +366,7 @@ func (h *stateFixture) wantNothingRevived(v010, today release) {
 	home.Stop()
 	h.write("home/attachments.json", make([]byte, 100))
 	home = h.startHome(today)
-	waitProblem(h.t, home, "state file attachments.json: it was damaged and had no usable second copy")
+	observe.WaitProblem(h.t, home, "state file attachments.json: it was damaged and had no usable second copy")
 	if out := home.MustRun("attachments"); strings.Contains(out, ":4000 ") {
 		h.t.Errorf("the removed attachment is back:\n%s", out)
 	}

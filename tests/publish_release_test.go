@@ -10,6 +10,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/manual"
+	"github.com/serialspan/serialspan/tests/internal/modbustest"
+	"github.com/serialspan/serialspan/tests/internal/releases"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -54,7 +56,7 @@ func TestPublishOptionsWithRelease(t *testing.T) {
 	}
 	want(true)
 
-	restartAs(lab.ProgramOf(t, release020))
+	restartAs(lab.ProgramOf(t, releases.V020))
 	want(false)
 	edge.MustRun("publish", lab.NewTTY(t).Path, "--name", "second")
 	if out, _ := edge.Run("status"); strings.Count(out, "state directory") > strings.Count(out, "(tmpfs)") { // /tmp may be in memory
@@ -71,7 +73,7 @@ func TestPublishOptionsWithRelease(t *testing.T) {
 		t.Errorf("load the rules printed by ports: %v; want valid rules including %s:\n%s", err, rule, out)
 	}
 
-	master := modbusMaster(t, edge, "heating", "modbus", 5020)
+	master := modbustest.NewMaster(t, edge, "heating", "modbus", 5020)
 	wait.For(t, "a value by Modbus TCP", func() error { return master.Read(200, 3) })
 }
 

@@ -11,25 +11,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/serialspan/serialspan/tests/internal/artifacts"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// registryProgram builds an in-memory container registry and returns its path. The binary takes IP:PORT as its
-// argument.
-func registryProgram(tb testing.TB) string {
-	return lab.Built(tb, "registry", func(path string) *exec.Cmd {
-		return lab.Go(tb, "-C", "deploy/release", "build", "-o", path, "./internal/registry")
-	})
-}
-
-// pushCommand returns the command that `make push` runs for the release in dist.
-func pushCommand(tb testing.TB, dist, registry string) *exec.Cmd {
-	return exec.Command(releaseProgram(tb), "-push", "-root", lab.Root(tb), "-out", dist, "-registry", registry)
-}
-
 // startRegistry starts a loopback registry that requires a login, and returns its address.
 func startRegistry(t *testing.T, login string) string {
-	cmd := exec.CommandContext(t.Context(), registryProgram(t), "127.0.0.1:0")
+	cmd := exec.CommandContext(t.Context(), artifacts.RegistryProgram(t), "127.0.0.1:0")
 	cmd.Env = []string{"LOGIN=" + login}
 	out, err := cmd.StdoutPipe()
 	if err == nil {
@@ -51,15 +39,15 @@ func startRegistry(t *testing.T, login string) string {
 func TestPush(t *testing.T) {
 	t.Parallel()
 	lab.NeedTools(t, "helm")
-	address, dist, version := startRegistry(t, "ci:password"), t.TempDir(), newestVersion(t)
+	address, dist, version := startRegistry(t, "ci:password"), t.TempDir(), artifacts.NewestVersion(t)
 	registry := address + "/fork"
 	push := func(dist, to, password string) (string, error) {
-		cmd := pushCommand(t, dist, to)
+		cmd := artifacts.PushCommand(t, dist, to)
 		cmd.Env = append(os.Environ(), "REGISTRY_USER=ci", "REGISTRY_PASSWORD="+password)
 		out, err := cmd.CombinedOutput()
 		return string(out), err
 	}
-	if err := os.CopyFS(dist, os.DirFS(releaseHere(t, ""))); err != nil {
+	if err := os.CopyFS(dist, os.DirFS(artifacts.Release(t, ""))); err != nil {
 		t.Fatal(err)
 	}
 
@@ -107,8 +95,8 @@ func TestPush(t *testing.T) {
 // TestReleaseOfAnotherTag: the release workflow stops if the tag is not the changelog's version.
 func TestReleaseOfAnotherTag(t *testing.T) {
 	t.Parallel()
-	out, err := exec.Command(releaseProgram(t), "-root", lab.Root(t), "-out", filepath.Join(t.TempDir(), "dist"), "-tag", "v99.0.0").CombinedOutput()
-	if want := "or tag v" + newestVersion(t); err == nil || !strings.Contains(string(out), want) {
+	out, err := exec.Command(artifacts.Tool(t), "-root", lab.Root(t), "-out", filepath.Join(t.TempDir(), "dist"), "-tag", "v99.0.0").CombinedOutput()
+	if want := "or tag v" + artifacts.NewestVersion(t); err == nil || !strings.Contains(string(out), want) {
 		t.Errorf("release says %q, %v, want a failure with %q", out, err, want)
 	}
 }

@@ -9,8 +9,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/serialspan/serialspan/tests/internal/artifacts"
 	"github.com/serialspan/serialspan/tests/internal/debian"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/recipe"
 )
 
 // plugIn is a script that fakes the sysfs entries of a Z-Wave stick at /dev/ttyACM0.
@@ -26,17 +29,10 @@ ln -s ../.. $tty/device
 ln -s $tty /stick/class/tty/ttyACM0
 mount --bind /stick/class/tty /sys/class/tty`
 
-var (
-	readmePrompt = regexp.MustCompile(`^(shed|server|garage|guest)\$ (?:sudo )?(.*)$`)
-	invitation   = regexp.MustCompile(`ssi1[a-z0-9]+`)
-	fingerprint  = regexp.MustCompile(`[0-9a-f]{4}(-[0-9a-f]{4}){3}`)
-)
-
-// step is a command from the manual, with its expected output.
-type step struct{ machine, command, output string }
+var fingerprint = regexp.MustCompile(`[0-9a-f]{4}(-[0-9a-f]{4}){3}`)
 
 // firstSteps returns the commands in docs/getting-started.md.
-func firstSteps(t *testing.T) (steps []step) {
+func firstSteps(t *testing.T) (steps []recipe.Step) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(lab.Root(t), "docs", "getting-started.md"))
 	if err != nil {
@@ -44,11 +40,11 @@ func firstSteps(t *testing.T) (steps []step) {
 	}
 	for _, block := range regexp.MustCompile("(?s)```console\n(.*?)```").FindAllStringSubmatch(string(text), -1) {
 		for line := range strings.Lines(block[1]) {
-			if m := readmePrompt.FindStringSubmatch(strings.TrimSpace(line)); m != nil {
-				steps = append(steps, step{machine: m[1], command: m[2]})
+			if m := recipe.Prompt.FindStringSubmatch(strings.TrimSpace(line)); m != nil {
+				steps = append(steps, recipe.Step{Machine: m[1], Command: m[2]})
 				continue
 			}
-			steps[len(steps)-1].output += line
+			steps[len(steps)-1].Output += line
 		}
 	}
 	if len(steps) < 4 {
@@ -70,7 +66,7 @@ func TestReadme(t *testing.T) {
 	}
 	machines["shed"].MustRun("sh", "-c", plugIn)
 
-	packages, err := filepath.Glob(filepath.Join(releaseHere(t, "0.0.1"), "*.deb"))
+	packages, err := filepath.Glob(filepath.Join(artifacts.Release(t, "0.0.1"), "*.deb"))
 	if err != nil || len(packages) != 1 {
 		t.Fatalf("Debian packages = %v, %v; want one", packages, err)
 	}
@@ -82,25 +78,25 @@ func TestReadme(t *testing.T) {
 
 	begun, word := time.Now(), ""
 	for _, s := range steps {
-		command := invitation.ReplaceAllLiteralString(s.command, word)
-		cmd := machines[s.machine].Command("script", "--quiet", "--return", "--command", "stty cols 100; cd; "+command, "/dev/null")
+		command := observe.Invitation.ReplaceAllLiteralString(s.Command, word)
+		cmd := machines[s.Machine].Command("script", "--quiet", "--return", "--command", "stty cols 100; cd; "+command, "/dev/null")
 		cmd.Stdin = strings.NewReader("\n\n\n")
 		out, err := cmd.CombinedOutput()
 		have := strings.ReplaceAll(string(out), "\r", "")
-		t.Logf("%5.1f s  %s$ %s\n%s", time.Since(begun).Seconds(), s.machine, command, have)
+		t.Logf("%5.1f s  %s$ %s\n%s", time.Since(begun).Seconds(), s.Machine, command, have)
 		if err != nil {
 			t.Fatalf("run %s: %v", command, err)
 		}
-		if found := invitation.FindString(have); found != "" {
+		if found := observe.Invitation.FindString(have); found != "" {
 			word = found
 		}
 
 		plain := func(text string) string {
 			text = strings.ReplaceAll(regexp.MustCompile(`\x1b\[[0-9;]*m`).ReplaceAllString(text, ""), " \n", "\n")
-			return strings.TrimSpace(fingerprint.ReplaceAllLiteralString(invitation.ReplaceAllLiteralString(text, "ssi1…"), "…"))
+			return strings.TrimSpace(fingerprint.ReplaceAllLiteralString(observe.Invitation.ReplaceAllLiteralString(text, "ssi1…"), "…"))
 		}
-		if s.output != "" && plain(have) != plain(s.output) {
-			t.Errorf("%s printed\n%s\nbut docs/getting-started.md shows\n%s", command, have, s.output)
+		if s.Output != "" && plain(have) != plain(s.Output) {
+			t.Errorf("%s printed\n%s\nbut docs/getting-started.md shows\n%s", command, have, s.Output)
 		}
 	}
 

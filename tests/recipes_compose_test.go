@@ -11,7 +11,11 @@ import (
 
 	"github.com/serialspan/serialspan/tests/internal/debian"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/nodejs"
+	"github.com/serialspan/serialspan/tests/internal/recipe"
 	"github.com/serialspan/serialspan/tests/internal/zigbeestick"
+	"github.com/serialspan/serialspan/tests/internal/zigbeetest"
+	"github.com/serialspan/serialspan/tests/internal/zwavetest"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -42,30 +46,30 @@ services:
 
 // playCompose runs the recipe's Compose file with Docker, on a Debian system where the agent is a systemd service.
 // zigbee-herdsman must receive a report from its stick, and Z-Wave JS must switch a device.
-func playCompose(t *testing.T, r *recipe) {
-	shed, modules := r.newHost("shed"), nodeModules(t)
-	shed.plug("ttyACM0", startStick(t, shed.host, modules, 5555).Path, "0658:0200", "")
-	shed.plug("ttyUSB0", new(zigbeeFixture).plug(t, zigbeeWay{chip: zigbeestick.SiliconLabs, rate: 1}), "10c4:ea60", "Sonoff Zigbee 3.0 USB Dongle Plus V2")
-	shed.start()
+func playCompose(t *testing.T, r *recipe.Recipe) {
+	shed, modules := r.NewHost("shed"), nodejs.Modules(t)
+	shed.Plug("ttyACM0", zwavetest.StartStick(t, shed.Namespace, modules, 5555).Path, "0658:0200", "")
+	shed.Plug("ttyUSB0", new(zigbeetest.Fixture).Plug(t, zigbeetest.Way{Chip: zigbeestick.SiliconLabs, Rate: 1}), "10c4:ea60", "Sonoff Zigbee 3.0 USB Dongle Plus V2")
+	shed.Launch()
 
-	server := debian.Start(t, r.network.Host("server"), map[string]string{
-		"/clients": filepath.Join(lab.Root(t), "tests", "clients"), "/modules/zwave/node_modules": modules, "/modules/zigbee/node_modules": zigbeeModules(t),
+	server := debian.Start(t, r.Network.Host("server"), map[string]string{
+		"/clients": filepath.Join(lab.Root(t), "tests", "clients"), "/modules/zwave/node_modules": modules, "/modules/zigbee/node_modules": nodejs.ZigbeeModules(t),
 	})
-	r.shells["server"] = func(line string) *exec.Cmd { return server.Command("sh", "-c", "cd /root; "+line) }
+	r.Shells["server"] = func(line string) *exec.Cmd { return server.Command("sh", "-c", "cd /root; "+line) }
 	server.MustRun("mkdir", "-p", "/etc/serialspan", "/etc/docker", "/usr/src/app/store") // the last one is a mount point in the Z-Wave container
 	server.Copy(lab.Program(t), "/usr/bin/serialspan")
-	server.Copy(r.secret, "/etc/serialspan/cluster.secret")
-	server.Write("/etc/serialspan/serialspan.yaml", fmt.Sprintf("node: {name: server}\ncluster: {secret_file: cluster.secret, join: [%s]}\n", shed.host.Addr))
+	server.Copy(r.Secret, "/etc/serialspan/cluster.secret")
+	server.Write("/etc/serialspan/serialspan.yaml", fmt.Sprintf("node: {name: server}\ncluster: {secret_file: cluster.secret, join: [%s]}\n", shed.Namespace.Addr))
 	server.Write("/etc/docker/daemon.json", `{"bridge": "none", "iptables": false, "ip6tables": false}`)
 	server.MustRun("sh", "-ec", `chmod 600 /etc/serialspan/cluster.secret; chmod 755 /usr/bin/serialspan; serialspan service install
 systemctl start docker; tar -C / -c bin $(cd /; ls -d lib*) | docker import - empty`)
 
-	r.await("devices")
-	r.run("attach")
-	r.run("attach")
-	server.Write("/root/compose.yaml", r.file("yaml compose", new(any)))
+	r.Await("devices")
+	r.Run("attach")
+	r.Run("attach")
+	server.Write("/root/compose.yaml", r.File("yaml compose", new(any)))
 	server.Write("/root/compose.override.yaml", standIns)
-	r.run("docker compose up")
+	r.Run("docker compose up")
 
 	for service, want := range map[string]string{"zigbee2mqtt": "0 report ", "zwave-js-ui": "write 0"} {
 		file := server.Path(strings.TrimSpace(server.MustRun("docker", "inspect", "--format={{.LogPath}}", "root-"+service+"-1")))
@@ -76,5 +80,5 @@ systemctl start docker; tar -C / -c bin $(cd /; ls -d lib*) | docker import - em
 			return nil
 		})
 	}
-	r.await("attachments")
+	r.Await("attachments")
 }

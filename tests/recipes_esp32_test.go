@@ -15,31 +15,32 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/recipe"
 )
 
 // playESP32 flashes a simulated board. Set SERIALSPAN_TEST_ESPTOOL to use a real esptool instead of
 // clients/esp_flash.py.
-func playESP32(t *testing.T, r *recipe) {
-	port, shed := lab.NewUART(t, 0, (&esp32{baud: 115200}).see), r.newHost("shed")
-	shed.plug("ttyUSB0", port.Path, "10c4:ea60", "CP2102 USB to UART Bridge Controller")
-	shed.start(port)
-	server := r.newHost("server").start()
-	server.install("esptool", cmp.Or(os.Getenv("SERIALSPAN_TEST_ESPTOOL"), "/usr/bin/python3 '"+filepath.Join(lab.Root(t), "tests/clients/esp_flash.py")+"'"))
+func playESP32(t *testing.T, r *recipe.Recipe) {
+	port, shed := lab.NewUART(t, 0, (&esp32{baud: 115200}).see), r.NewHost("shed")
+	shed.Plug("ttyUSB0", port.Path, "10c4:ea60", "CP2102 USB to UART Bridge Controller")
+	shed.Launch(port)
+	server := r.NewHost("server").Launch()
+	server.Install("esptool", cmp.Or(os.Getenv("SERIALSPAN_TEST_ESPTOOL"), "/usr/bin/python3 '"+filepath.Join(lab.Root(t), "tests/clients/esp_flash.py")+"'"))
 
 	firmware := make([]byte, 64<<10)
 	rand.Read(firmware)
 	copy(firmware, "hello from the new firmware\r\n\x00")
-	if err := os.WriteFile(filepath.Join(server.home, "firmware.bin"), firmware, 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(server.Home, "firmware.bin"), firmware, 0o644); err != nil {
 		t.Fatal(err)
 	}
 
-	r.run("publish")
+	r.Run("publish")
 	server.WaitDevice("esp32")
-	r.run("attach")
-	r.run("reset=bootloader")
-	r.run("esptool")
-	r.run("reset=run")
-	r.console("hello from the new firmware")
+	r.Run("attach")
+	r.Run("reset=bootloader")
+	r.Run("esptool")
+	r.Run("reset=run")
+	r.Console("hello from the new firmware")
 }
 
 // esp32 simulates a development board. It is held in reset while only RTS is on, and enters its bootloader if only

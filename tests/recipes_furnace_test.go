@@ -10,23 +10,24 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/recipe"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // playFurnace: a program opens its port once, and sends a frame ten times a second. One outage is shorter than
 // the hold time, and one is longer. No old frame may reach the bus, and the program must continue after both.
-func playFurnace(t *testing.T, r *recipe) {
+func playFurnace(t *testing.T, r *recipe.Recipe) {
 	// max_stale is 1 s, plus the time in flight. Without max_stale, frames would arrive 12 s late.
 	const tooOld = 6 * time.Second
-	shed, bus := r.newHost("shed"), lab.NewTTY(t)
-	shed.plugNumbered("ttyUSB0", bus.Path, ftdi, "RS-485 adapter", "A1B2C3D4")
-	shed.start()
-	r.run("publish")
-	server := r.newHost("server").start()
+	shed, bus := r.NewHost("shed"), lab.NewTTY(t)
+	shed.PlugNumbered("ttyUSB0", bus.Path, recipe.FTDI, "RS-485 adapter", "A1B2C3D4")
+	shed.Launch()
+	r.Run("publish")
+	server := r.NewHost("server").Launch()
 	server.WaitDevice("furnace")
-	r.run("attach")
-	link := r.quoted("program at `(.*?)`")[0]
-	program := server.open(link)
+	r.Run("attach")
+	link := r.Quoted("program at `(.*?)`")[0]
+	program := server.Open(link)
 
 	began := time.Now()
 	var newest atomic.Int64 // when the latest frame on the bus was written, since began
@@ -64,10 +65,10 @@ func playFurnace(t *testing.T, r *recipe) {
 	}
 
 	awaitNewFrame()
-	r.network.CutOff(t, shed.host, lab.Drop, 12*time.Second)
+	r.Network.CutOff(t, shed.Namespace, lab.Drop, 12*time.Second)
 	awaitNewFrame()
 
-	mend := r.network.Cut(t, shed.host, lab.Drop)
+	mend := r.Network.Cut(t, shed.Namespace, lab.Drop)
 	server.WaitAttachment(link, client.AttachmentWaiting) // the hold time has expired
 	mend()
 	awaitNewFrame()

@@ -8,6 +8,9 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/manual"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/recipe"
 )
 
 // TestRecipeWhyItStopped triggers each cause in the recipe's table, and checks that the events contain the quoted
@@ -15,17 +18,17 @@ import (
 func TestRecipeWhyItStopped(t *testing.T) {
 	t.Parallel()
 	lab.NeedTools(t, "nsenter")
-	r := newRecipe(t, recipeSections(t)[stoppedRecipe])
+	r := recipe.New(t, manual.RecipeSections(t)[stoppedRecipe])
 	const link, zwave = "/dev/serialspan/shed-zwave", "0658:0200"
-	shed, stick := r.newHost("shed"), lab.NewUART(t, 0, func(lab.UARTEvent) []byte { return nil })
-	shed.plug("ttyACM0", stick.Path, zwave, "")
-	shed.start()
-	server := r.newHost("server").start()
+	shed, stick := r.NewHost("shed"), lab.NewUART(t, 0, func(lab.UARTEvent) []byte { return nil })
+	shed.Plug("ttyACM0", stick.Path, zwave, "")
+	shed.Launch()
+	server := r.NewHost("server").Launch()
 	server.WaitDevice("shed-zwave")
 	server.MustRun("attach", "shed-zwave")
 
 	use := func() *os.File {
-		program := server.open(link)
+		program := server.Open(link)
 		server.WaitAttachment(link, client.AttachmentConnected)
 		return program
 	}
@@ -37,18 +40,18 @@ func TestRecipeWhyItStopped(t *testing.T) {
 	}
 
 	use()
-	shed.must("rm /sys/class/tty/ttyACM0; umount --lazy /dev/ttyACM0; rm /dev/ttyACM0")
+	shed.Must("rm /sys/class/tty/ttyACM0; umount --lazy /dev/ttyACM0; rm /dev/ttyACM0")
 	stick.Unplug()
-	r.await("status")
-	awaitPrinted(t, "the hang-up", events, "was hung up")
-	shed.plug("ttyACM0", lab.NewTTY(t).Path, zwave, "")
+	r.Await("status")
+	observe.AwaitPrinted(t, "the hang-up", events, "was hung up")
+	shed.Plug("ttyACM0", lab.NewTTY(t).Path, zwave, "")
 	// The fake stick causes no uevent, but the publish command makes the agent rescan its ports.
-	shed.MustRun(strings.Fields(r.quoted("`sudo serialspan (publish [^`]*--hold[^`]*)`")[0])...)
-	r.await("events")
+	shed.MustRun(strings.Fields(r.Quoted("`sudo serialspan (publish [^`]*--hold[^`]*)`")[0])...)
+	r.Await("events")
 
 	server.WaitDevice("shed-zwave")
 	program := use()
-	awaitPrinted(t, "the silence", func() string {
+	observe.AwaitPrinted(t, "the silence", func() string {
 		_, _ = program.Write([]byte{0x01, 0x03, 0x00, 0x15, 0xe9}) // a version request that gets no response
 		return events()
 	}, "is silent")
@@ -57,14 +60,14 @@ func TestRecipeWhyItStopped(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	awaitPrinted(t, "the takeover", events, "took the device from")
+	observe.AwaitPrinted(t, "the takeover", events, "took the device from")
 	_ = port.Close()
 
 	shed.Kill()
-	awaitPrinted(t, "the loss of the host", func() string { return server.MustRun("events") }, "stopped responding")
+	observe.AwaitPrinted(t, "the loss of the host", func() string { return server.MustRun("events") }, "stopped responding")
 	shed.Start()
 	shed.WaitControl()
-	awaitPrinted(t, "the crash", events, "crashed")
+	observe.AwaitPrinted(t, "the crash", events, "crashed")
 
 	rows := regexp.MustCompile("(?m)^\\| `(.*?)` \\|").FindAllStringSubmatch(r.Prose, -1)
 	if len(rows) == 0 {

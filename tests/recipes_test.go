@@ -7,9 +7,6 @@ import (
 	"io"
 	"maps"
 	"net"
-	"os"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -20,6 +17,9 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/manual"
+	"github.com/serialspan/serialspan/tests/internal/modbustest"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/recipe"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -29,7 +29,7 @@ func TestRecipes(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "nsenter", "node", "npm", "mbpoll", "python3")
-	players := map[string]func(*testing.T, *recipe){
+	players := map[string]func(*testing.T, *recipe.Recipe){
 		"Zigbee2MQTT and Z-Wave JS UI in Compose": playCompose,
 		"A meter for two programs":                playMeter,
 		"An inverter for evcc and Home Assistant": playInverter,
@@ -38,7 +38,7 @@ func TestRecipes(t *testing.T) {
 		"A console with last night's log":         playConsole,
 		"A cloud server":                          playCloud,
 	}
-	sections := recipeSections(t)
+	sections := manual.RecipeSections(t)
 	delete(sections, stoppedRecipe)
 	delete(sections, guestRecipe)
 	if have, want := slices.Sorted(maps.Keys(sections)), slices.Sorted(maps.Keys(players)); !slices.Equal(have, want) {
@@ -49,75 +49,23 @@ func TestRecipes(t *testing.T) {
 	for title, play := range players {
 		t.Run(title, func(t *testing.T) {
 			t.Parallel()
-			play(t, newRecipe(t, sections[title]))
+			play(t, recipe.New(t, sections[title]))
 		})
-	}
-}
-
-// TestArchRecipesHold checks that recipes for delay-tolerant programs set a hold time of at least a minute.
-// ser2net survives a 30 s outage, so they should too.
-func TestArchRecipesHold(t *testing.T) {
-	t.Parallel()
-	sections := recipeSections(t)
-	for _, title := range []string{"A meter for two programs", "Flashing an ESP32", "A console with last night's log"} {
-		var hold time.Duration
-		if m := regexp.MustCompile(`\$ sudo serialspan publish .* --hold (\S+)`).FindStringSubmatch(sections[title]); m != nil {
-			hold, _ = time.ParseDuration(m[1])
-		}
-		if hold < time.Minute {
-			t.Errorf("hold time in %q = %v, want at least 1m", title, hold)
-		}
 	}
 }
 
 // stoppedRecipe has a separate test, because it takes over a minute.
 const stoppedRecipe = "Finding out why it stopped"
 
-// recipeSections returns the sections of docs/recipes.md, keyed by title.
-func recipeSections(t *testing.T) map[string]string { return pageSections(t, manual.RecipesPage) }
-
-// pageSections returns the sections of a manual page, keyed by title.
-func pageSections(t *testing.T, path string) map[string]string {
-	page, err := os.ReadFile(filepath.Join(lab.Root(t), path))
-	if err != nil {
-		t.Fatal(err)
-	}
-	sections := map[string]string{}
-	for _, section := range strings.Split(string(page), "\n## ")[1:] {
-		title, _, _ := strings.Cut(section, "\n")
-		sections[title] = section
-	}
-	return sections
-}
-
-// TestArchRecipeOutputMismatch checks that step.compare rejects output that differs from the page.
-func TestArchRecipeOutputMismatch(t *testing.T) {
-	t.Parallel()
-	s := step{output: "Jan  1 03:00:00  shed  gone\n   for 15 s\n…\nback\n"}
-	for printed, isSame := range map[string]bool{
-		"Dec 26 23:10:11 shed gone for 2.5 s\nmore\nback\n": true,
-		"Dec 26 23:10:11 desk gone for 2.5 s\nback\n":       false,
-		"Dec 26 23:10:11 shed gone for 2.5 s\nback again\n": false,
-		"": false,
-	} {
-		if err := s.compare(printed); (err == nil) != isSame {
-			t.Errorf("compare(%q) = %v, want match = %t", printed, err, isSame)
-		}
-	}
-}
-
-// ftdi is the VID:PID of a generic USB serial adapter.
-const ftdi = "0403:6001"
-
 // playMeter reads a meter from three programs at once, two of them over TCP. Each must receive ten consecutive
 // telegrams.
-func playMeter(t *testing.T, r *recipe) {
+func playMeter(t *testing.T, r *recipe.Recipe) {
 	const telegram = "/LAB5\\meter\r\n\r\n1-0:1.8.1(%010d*kWh)\r\n1-0:1.7.0(00.424*kW)\r\n!\r\n"
-	shed, meter := r.newHost("shed"), lab.NewTTY(t)
-	shed.plug("ttyUSB0", meter.Path, ftdi, "P1 cable")
-	shed.start()
-	server := r.newHost("server").start()
-	r.run("publish")
+	shed, meter := r.NewHost("shed"), lab.NewTTY(t)
+	shed.Plug("ttyUSB0", meter.Path, recipe.FTDI, "P1 cable")
+	shed.Launch()
+	server := r.NewHost("server").Launch()
+	r.Run("publish")
 
 	var sending sync.WaitGroup
 	sending.Go(func() {
@@ -132,17 +80,17 @@ func playMeter(t *testing.T, r *recipe) {
 	})
 
 	server.WaitDevice("meter")
-	r.run("attach")
-	r.run("attach")
-	r.run("grep")
+	r.Run("attach")
+	r.Run("attach")
+	r.Run("grep")
 
-	address := r.quoted("`socket://(.*?):(.*?)`")
-	link := r.quoted("serial port \\| Use `(.*?)`")[0]
+	address := r.Quoted("`socket://(.*?):(.*?)`")
+	link := r.Quoted("serial port \\| Use `(.*?)`")[0]
 	server.WaitAttachment(link, client.AttachmentReady) // wait until the agent has noticed that grep exited
-	programs := []lab.End{server.open(link)}
+	programs := []lab.End{server.Open(link)}
 	for range 2 {
 		var conn net.Conn
-		if err := server.host.Do(func() (err error) {
+		if err := server.Namespace.Do(func() (err error) {
 			conn, err = net.Dial("tcp", net.JoinHostPort(address[0], address[1]))
 			return err
 		}); err != nil {
@@ -172,14 +120,14 @@ func playMeter(t *testing.T, r *recipe) {
 
 // playInverter polls an inverter from two clients at once: mbpoll with the recipe's evcc settings, and pymodbus
 // with its Home Assistant settings.
-func playInverter(t *testing.T, r *recipe) {
-	shed, server := r.newHost("shed").start(), r.newHost("server").start()
-	shed.must("ip address add 192.168.1.40/32 dev lo")
-	connections := serveInverter(t, shed.host, "192.168.1.40:502")
-	r.run("publish")
+func playInverter(t *testing.T, r *recipe.Recipe) {
+	shed, server := r.NewHost("shed").Launch(), r.NewHost("server").Launch()
+	shed.Must("ip address add 192.168.1.40/32 dev lo")
+	connections := serveInverter(t, shed.Namespace, "192.168.1.40:502")
+	r.Run("publish")
 	server.WaitDevice("inverter")
-	r.run("attach")
-	r.await("mbpoll") // retry, because mbpoll times out after one second
+	r.Run("attach")
+	r.Await("mbpoll") // retry, because mbpoll times out after one second
 
 	var evcc struct {
 		Meters []struct{ Host, Port, ID string }
@@ -193,17 +141,17 @@ func playInverter(t *testing.T, r *recipe) {
 			}
 		}
 	}
-	r.file("yaml evcc", &evcc)
-	r.file("yaml hass", &home)
+	r.File("yaml evcc", &evcc)
+	r.File("yaml hass", &home)
 
 	meter, hub := evcc.Meters[0], home.Modbus[0]
 	for _, program := range []*lab.Process{
-		lab.Run(t, server.host, "/usr/bin/python3", "clients/modbus_poll.py", "mbpoll", meter.Host+":"+meter.Port, "1000", meter.ID),
-		lab.Run(t, server.host, "/usr/bin/python3", "clients/modbus_poll.py", "pymodbus", hub.Host+":"+hub.Port, hub.Sensors[0].Address, hub.Sensors[0].Unit),
+		lab.Run(t, server.Namespace, "/usr/bin/python3", "clients/modbus_poll.py", "mbpoll", meter.Host+":"+meter.Port, "1000", meter.ID),
+		lab.Run(t, server.Namespace, "/usr/bin/python3", "clients/modbus_poll.py", "pymodbus", hub.Host+":"+hub.Port, hub.Sensors[0].Address, hub.Sensors[0].Unit),
 	} {
-		before := countPolls(program.Output()).right
+		before := modbustest.CountPolls(program.Output()).Right
 		wait.For(t, "five more values", func() error {
-			if have := countPolls(program.Output()); have.right < before+5 || have.wrong > 0 {
+			if have := modbustest.CountPolls(program.Output()); have.Right < before+5 || have.Wrong > 0 {
 				return fmt.Errorf("the program has %+v:\n%s", have, program.Output())
 			}
 			return nil
@@ -213,23 +161,6 @@ func playInverter(t *testing.T, r *recipe) {
 	if n := connections.Load(); n != 1 {
 		t.Errorf("the inverter accepted %d connections, want 1", n)
 	}
-}
-
-// pollCount counts the reads of modbus_poll.py from units whose registers hold their own address.
-type pollCount struct{ right, wrong, failed int }
-
-func countPolls(printed string) (c pollCount) {
-	for _, m := range regexp.MustCompile(`(?m)^\d+ (\d+) (\S+)\n`).FindAllStringSubmatch(printed, -1) {
-		switch m[2] {
-		case m[1]:
-			c.right++
-		case "-":
-			c.failed++
-		default:
-			c.wrong++
-		}
-	}
-	return c
 }
 
 // serveInverter serves one Modbus TCP connection at a time, and counts them. The registers of unit 1
@@ -285,29 +216,29 @@ func serveInverter(t *testing.T, host *lab.Host, address string) *atomic.Int32 {
 
 // playConsole checks that output printed while no client is connected is still in the history after the owner
 // restarts.
-func playConsole(t *testing.T, r *recipe) {
+func playConsole(t *testing.T, r *recipe.Recipe) {
 	port := lab.NewUART(t, 0, func(e lab.UARTEvent) []byte {
 		if e.Line.Baud != 9600 || !strings.Contains(e.Bytes, "\r") {
 			return nil
 		}
 		return []byte("\r\nswitch>")
 	})
-	shed := r.newHost("shed")
-	shed.plug("ttyUSB0", port.Path, ftdi, "Console cable")
-	shed.start(port)
-	server := r.newHost("server").start()
-	r.run("publish")
+	shed := r.NewHost("shed")
+	shed.Plug("ttyUSB0", port.Path, recipe.FTDI, "Console cable")
+	shed.Launch(port)
+	server := r.NewHost("server").Launch()
+	r.Run("publish")
 
-	awaitPrinted(t, "the open port", shed.Log, "port opened")
+	observe.AwaitPrinted(t, "the open port", shed.Log, "port opened")
 	if _, err := port.Write([]byte("port 7: link down\r\nfan 2 has failed\r\n")); err != nil {
 		t.Fatal(err)
 	}
-	awaitPrinted(t, "the history", func() string { return shed.MustRun("history", "switch", "--text") }, "fan 2 has failed")
+	observe.AwaitPrinted(t, "the history", func() string { return shed.MustRun("history", "switch", "--text") }, "fan 2 has failed")
 
 	shed.Stop()
 	shed.Start()
 	shed.WaitControl()
 	server.WaitDevice("switch")
-	r.await("history")
-	r.console("switch>")
+	r.Await("history")
+	r.Console("switch>")
 }

@@ -10,54 +10,21 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
-	"runtime"
 	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/serialspan/serialspan/tests/internal/artifacts"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
-
-// releaseHere builds a release for this architecture, and returns its directory, which tests share. An empty
-// version means the newest in the changelog.
-func releaseHere(tb testing.TB, version string) string {
-	tb.Helper()
-	return lab.Built(tb, "release"+version, func(out string) *exec.Cmd {
-		if err := os.RemoveAll(out); err != nil {
-			tb.Fatal(err)
-		}
-		return releaseCommand(tb, lab.Root(tb), out, version)
-	})
-}
-
-// releaseProgram returns the path of the release tool.
-func releaseProgram(tb testing.TB) string {
-	return lab.Built(tb, "release-tool", func(path string) *exec.Cmd { return lab.Go(tb, "-C", "deploy/release", "build", "-o", path, ".") })
-}
-
-// newestVersion returns the newest release in the changelog.
-func newestVersion(tb testing.TB) string {
-	tb.Helper()
-	text, err := os.ReadFile("../CHANGELOG.md")
-	if err != nil {
-		tb.Fatal(err)
-	}
-	return regexp.MustCompile(`(?m)^## \[(\d\S*)\]`).FindStringSubmatch(string(text))[1]
-}
-
-// releaseCommand runs the release tool on the repository at root, for this machine's architecture.
-func releaseCommand(tb testing.TB, root, out, version string) *exec.Cmd {
-	return exec.Command(releaseProgram(tb), "-root", root, "-out", out, "-version", version, "-only", debianArch())
-}
 
 // TestRelease checks that building the release from a copy of the source gives identical files. `make release`
 // checks the same for all architectures.
 func TestRelease(t *testing.T) {
 	t.Parallel()
-	first, second := releaseHere(t, ""), filepath.Join(t.TempDir(), "dist")
-	if out, err := releaseCommand(t, copySource(t), second, "").CombinedOutput(); err != nil {
+	first, second := artifacts.Release(t, ""), filepath.Join(t.TempDir(), "dist")
+	if out, err := artifacts.ReleaseCommand(t, copySource(t), second, "").CombinedOutput(); err != nil {
 		t.Fatalf("make a release: %v\n%s", err, out)
 	}
 
@@ -76,7 +43,7 @@ func TestRelease(t *testing.T) {
 	if notes := read(first, "RELEASE_NOTES.md"); strings.Contains(notes, "](docs/") {
 		t.Errorf("the notes have links that lead nowhere outside of the repository:\n%s", notes)
 	}
-	for _, name := range []string{"_" + debianArch() + ".deb", "_" + debianArch() + ".apk", "_" + debianArch() + ".rpm", "_linux_" + debianArch() + ".tar.gz", "_sbom.cdx.json", "_image.tar", "_kubernetes.yaml", ".tgz", "RELEASE_NOTES.md"} {
+	for _, name := range []string{"_" + artifacts.DebianArch() + ".deb", "_" + artifacts.DebianArch() + ".apk", "_" + artifacts.DebianArch() + ".rpm", "_linux_" + artifacts.DebianArch() + ".tar.gz", "_sbom.cdx.json", "_image.tar", "_kubernetes.yaml", ".tgz", "RELEASE_NOTES.md"} {
 		if !strings.Contains(sums, name+"\n") {
 			t.Errorf("SHA256SUMS has no file ending in %s:\n%s", name, sums)
 		}
@@ -93,7 +60,7 @@ func TestReleaseLicenses(t *testing.T) {
 	}
 	const source = "https://github.com/hashicorp/memberlist, or: go mod download github.com/hashicorp/memberlist@v"
 	for _, name := range []string{"image.tar", "talos.tar", "home-assistant.tar.gz"} {
-		archive, err := os.ReadFile(filepath.Join(releaseHere(t, ""), "serialspan_"+newestVersion(t)+"_"+name))
+		archive, err := os.ReadFile(filepath.Join(artifacts.Release(t, ""), "serialspan_"+artifacts.NewestVersion(t)+"_"+name))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -206,12 +173,4 @@ func copySource(t *testing.T) string {
 		}
 	}
 	return copied
-}
-
-// debianArch is what Debian calls this machine's architecture.
-func debianArch() string {
-	if runtime.GOARCH == "arm" {
-		return "armhf"
-	}
-	return runtime.GOARCH
 }

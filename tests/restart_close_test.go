@@ -13,49 +13,51 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/releases"
+	"github.com/serialspan/serialspan/tests/internal/restart"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// newConsumerBy is like newConsumer, but takes the consumer's options and publishes shared devices named stick0,
+// newConsumerBy is like restart.NewUnopened, but takes the consumer's options and publishes shared devices named stick0,
 // stick1 and so on.
-func newConsumerBy(t *testing.T, o lab.AgentOptions, devices ...*lab.TTY) *restarted {
+func newConsumerBy(t *testing.T, o lab.AgentOptions, devices ...*lab.TTY) *restart.Fixture {
 	t.Helper()
-	s := &restarted{t: t, device: devices[0]}
-	secret, first := lab.NewSecret(t), freeUDP(t)
+	s := &restart.Fixture{T: t, Device: devices[0]}
+	secret, first := lab.NewSecret(t), lab.FreeUDP(t)
 	var rules []lab.Settings
 	for i, d := range devices {
 		rules = append(rules, lab.Settings{"name": fmt.Sprint("stick", i), "match": lab.Settings{"path": d.Path}, "busy": "share"})
 	}
-	s.edge = lab.StartAgent(t, nil, "edge", secret, lab.Settings{"mesh": lab.Settings{"listen": first}, "devices": lab.Settings{"rules": rules}})
-	s.consumer = lab.StartAgentWith(t, o, "consumer", secret, lab.Settings{
-		"mesh": lab.Settings{"listen": freeUDP(t)}, "cluster": lab.Settings{"join": []string{first}},
+	s.Edge = lab.StartAgent(t, nil, "edge", secret, lab.Settings{"mesh": lab.Settings{"listen": first}, "devices": lab.Settings{"rules": rules}})
+	s.Consumer = lab.StartAgentWith(t, o, "consumer", secret, lab.Settings{
+		"mesh": lab.Settings{"listen": lab.FreeUDP(t)}, "cluster": lab.Settings{"join": []string{first}},
 	})
 	for i := range devices {
-		s.consumer.WaitDevice(fmt.Sprint("stick", i))
+		s.Consumer.WaitDevice(fmt.Sprint("stick", i))
 	}
-	s.link = filepath.Join(s.consumer.Dir, "tty")
+	s.Link = filepath.Join(s.Consumer.Dir, "tty")
 	return s
 }
 
-// passes sends a byte from an application to the device.
-func (s *restarted) passes(app *os.File) {
-	s.t.Helper()
+// wantDataPasses sends a byte from an application to the device.
+func wantDataPasses(s *restart.Fixture, app *os.File) {
+	s.T.Helper()
 	have := make([]byte, 1)
-	_ = s.device.SetDeadline(time.Now().Add(wait.Limit))
+	_ = s.Device.SetDeadline(time.Now().Add(wait.Limit))
 	_, err := app.WriteString("x")
 	if err == nil {
-		_, err = io.ReadFull(s.device, have)
+		_, err = io.ReadFull(s.Device, have)
 	}
 	if err != nil || have[0] != 'x' {
-		s.t.Fatalf("the device got %q, %v; want x", have, err)
+		s.T.Fatalf("the device got %q, %v; want x", have, err)
 	}
 }
 
 // wantSessions waits until the owner has that many sessions, and returns them.
-func (s *restarted) wantSessions(n int) (all []client.Session) {
-	s.t.Helper()
-	wait.For(s.t, fmt.Sprint(n, " sessions"), func() (err error) {
-		if all, err = s.edge.Client().Sessions(s.t.Context()); err != nil || len(all) != n {
+func wantSessions(s *restart.Fixture, n int) (all []client.Session) {
+	s.T.Helper()
+	wait.For(s.T, fmt.Sprint(n, " sessions"), func() (err error) {
+		if all, err = s.Edge.Client().Sessions(s.T.Context()); err != nil || len(all) != n {
 			return fmt.Errorf("there are %d, %v", len(all), err)
 		}
 		return nil
@@ -68,53 +70,53 @@ func (s *restarted) wantSessions(n int) (all []client.Session) {
 // service manager.
 func TestLastCloseOverRestarts(t *testing.T) {
 	t.Parallel()
-	withReleases(t, "0.2.0", func(t *testing.T, before, now string) {
+	releases.WithPrograms(t, "0.2.0", func(t *testing.T, before, now string) {
 		manager := lab.NewManager(t)
 		s := newConsumerBy(t, lab.AgentOptions{Program: before, Manager: manager}, lab.NewTTY(t))
-		s.consumer.MustRun("attach", "stick0", "--pty", s.link)
+		s.Consumer.MustRun("attach", "stick0", "--pty", s.Link)
 		for _, step := range []struct {
 			name, program string
 			end           func()
 		}{
-			{"update", now, s.consumer.Stop},
-			{"kill", now, s.consumer.Kill},
-			{"rollback", before, s.consumer.Stop},
-			{"update after a kill", now, s.consumer.Kill},
-			{"rollback after a kill", before, s.consumer.Kill},
+			{"update", now, s.Consumer.Stop},
+			{"kill", now, s.Consumer.Kill},
+			{"rollback", before, s.Consumer.Stop},
+			{"update after a kill", now, s.Consumer.Kill},
+			{"rollback after a kill", before, s.Consumer.Kill},
 		} {
 			t.Log(step.name)
-			first, second := lab.OpenTTY(t, s.link), lab.OpenTTY(t, s.link)
-			s.passes(first)
-			s.passes(second)
+			first, second := lab.OpenTTY(t, s.Link), lab.OpenTTY(t, s.Link)
+			wantDataPasses(s, first)
+			wantDataPasses(s, second)
 			if kept := manager.Kept(); len(kept) != 2 {
 				t.Fatalf("the service manager holds %v, want a PTY master and a record", kept)
 			}
 
 			step.end()
-			s.consumer.Program = step.program
-			s.consumer.Start()
-			s.passes(first)
-			session := s.wantSessions(1)[0].ID
+			s.Consumer.Program = step.program
+			s.Consumer.Start()
+			wantDataPasses(s, first)
+			session := wantSessions(s, 1)[0].ID
 
 			_ = first.Close()
-			s.passes(second)
-			s.passes(second)
-			if s.wantSessions(1)[0].ID != session {
+			wantDataPasses(s, second)
+			wantDataPasses(s, second)
+			if wantSessions(s, 1)[0].ID != session {
 				t.Error("the close of one of two applications has ended the session")
 			}
 			_ = second.Close()
-			s.wantSessions(0)
+			wantSessions(s, 0)
 		}
 
 		t.Log("the last close while no agent runs")
 		for _, program := range []string{now, now, before} {
-			app := lab.OpenTTY(t, s.link)
-			s.passes(app)
-			s.consumer.Stop()
+			app := lab.OpenTTY(t, s.Link)
+			wantDataPasses(s, app)
+			s.Consumer.Stop()
 			_ = app.Close()
-			s.consumer.Program = program
-			s.consumer.Start()
-			s.wantSessions(0)
+			s.Consumer.Program = program
+			s.Consumer.Start()
+			wantSessions(s, 0)
 		}
 	})
 }
@@ -130,18 +132,18 @@ func TestManyPTYs(t *testing.T) {
 		devices[i] = lab.NewTTY(t)
 	}
 	s := newConsumerBy(t, lab.AgentOptions{Manager: lab.NewManager(t)}, devices...)
-	consumer := s.consumer.Client()
+	consumer := s.Consumer.Client()
 	for i := range apps {
-		spec := client.AttachmentSpec{Device: fmt.Sprint("stick", i/perDevice), PTY: client.File{Link: fmt.Sprint(s.link, i)}}
+		spec := client.AttachmentSpec{Device: fmt.Sprint("stick", i/perDevice), PTY: client.File{Link: fmt.Sprint(s.Link, i)}}
 		if _, err := consumer.Attach(t.Context(), spec); err != nil {
 			t.Fatal(err)
 		}
-		apps[i], s.device = lab.OpenTTY(t, spec.PTY.Link), devices[i/perDevice]
-		s.passes(apps[i])
+		apps[i], s.Device = lab.OpenTTY(t, spec.PTY.Link), devices[i/perDevice]
+		wantDataPasses(s, apps[i])
 	}
 
 	last := apps[many-1]
-	resume := s.consumer.Stall()
+	resume := s.Consumer.Stall()
 	_, _ = last.WriteString("x")
 	modes, err := unix.IoctlGetTermios(int(last.Fd()), unix.TCGETS2)
 	if err == nil {
@@ -153,7 +155,7 @@ func TestManyPTYs(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	s.passes(last)
+	wantDataPasses(s, last)
 	status, err := consumer.StatusAnswer(t.Context())
 	if err != nil || len(status.Problems) != 1 || !strings.Contains(status.Problems[0], last.Name()+": bytes may have been sent at the wrong baud rate") {
 		t.Errorf("the problems are %q, %v, want one about the speed of %s", status.Problems, err, last.Name())
@@ -162,5 +164,5 @@ func TestManyPTYs(t *testing.T) {
 	for _, app := range apps {
 		_ = app.Close()
 	}
-	s.wantSessions(0)
+	wantSessions(s, 0)
 }

@@ -51,7 +51,7 @@ func TestServiceInstall(t *testing.T) {
 	app := lab.OpenTTY(t, m.Path(strings.TrimSpace(m.MustRun("readlink", "/run/serialspan/stick"))))
 	exchange := func() {
 		wait.For(t, "the session", func() error {
-			all, err := m.client().Attachments(t.Context())
+			all, err := m.Client().Attachments(t.Context())
 			if err == nil && (len(all) != 1 || all[0].State != client.AttachmentConnected) {
 				err = fmt.Errorf("the attachments are %+v", all)
 			}

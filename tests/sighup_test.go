@@ -17,7 +17,7 @@ import (
 // configuration changes.
 func TestHangup(t *testing.T) {
 	t.Parallel()
-	a := lab.StartAgent(t, nil, "garage", lab.NewSecret(t), lab.Settings{"mesh": lab.Settings{"listen": freeUDP(t)}})
+	a := lab.StartAgent(t, nil, "garage", lab.NewSecret(t), lab.Settings{"mesh": lab.Settings{"listen": lab.FreeUDP(t)}})
 	if err := unix.Kill(a.PID, unix.SIGHUP); err != nil {
 		t.Fatal(err)
 	}

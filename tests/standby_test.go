@@ -13,7 +13,11 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/internal/daemons"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/nodejs"
+	"github.com/serialspan/serialspan/tests/internal/releases"
+	"github.com/serialspan/serialspan/tests/internal/zwavetest"
 	"github.com/serialspan/serialspan/tests/seeds"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -51,11 +55,11 @@ func TestStandby(t *testing.T) {
 }
 
 func (s standbyScenario) play(t *testing.T) {
-	modules, network, secret := nodeModules(t), lab.NewNetwork(t, "gateway", "a", "b", "c", "old"), lab.NewSecret(t)
+	modules, network, secret := nodejs.Modules(t), lab.NewNetwork(t, "gateway", "a", "b", "c", "old"), lab.NewSecret(t)
 	box := network.Host("gateway")
-	stick := startStick(t, box, modules, 5555)
+	stick := zwavetest.StartStick(t, box, modules, 5555)
 	gateway := func() func() {
-		return startGateway(t, box, "tcp,23", stick.Path, 0, fmt.Sprint("kickolduser: ", s.kicks))
+		return daemons.StartGateway(t, box, "tcp,23", stick.Path, 0, fmt.Sprint("kickolduser: ", s.kicks))
 	}
 	killGateway, others := gateway(), acceptedAt(t, box)
 	connections := func() int { return acceptedAt(t, box) - others }
@@ -67,7 +71,7 @@ func (s standbyScenario) play(t *testing.T) {
 	awaitHosts(t, a, "a", 0)
 	b := lab.StartAgent(t, network.Host("b"), "b", secret, lab.Settings{"devices": devices, "cluster": join})
 	c := lab.StartAgent(t, network.Host("c"), "c", secret, lab.Settings{"devices": devices, "cluster": join})
-	old := lab.StartAgentBy(t, oldestProgramSince(t, release020), network.Host("old"), "old", secret, lab.Settings{"cluster": join})
+	old := lab.StartAgentBy(t, releases.OldestProgramSince(t, releases.V020), network.Host("old"), "old", secret, lab.Settings{"cluster": join})
 	awaitHosts(t, b, "a", 2)
 	awaitHosts(t, c, "a", 2)
 	awaitOneDevice(t, old)
@@ -81,7 +85,7 @@ func (s standbyScenario) play(t *testing.T) {
 		attach = append(attach, "--assist", "zwave")
 	}
 	c.MustRun(attach...)
-	driver := startZWaveDriver(t, c.Host(), modules, link, -1)
+	driver := zwavetest.StartDriver(t, c.Host(), modules, link, -1)
 	switchOnce(t, driver)
 	if n := connections(); n != 1 {
 		t.Errorf("the gateway accepted %d connections before the fault, want 1", n)
@@ -115,7 +119,7 @@ func (s standbyScenario) play(t *testing.T) {
 	awaitHosts(t, c, second, 2)
 	awaitOneDevice(t, old)
 	if failures := switchOnce(t, driver); failures > 0 {
-		t.Errorf("%d commands failed after host a returned, want none:\n%s", failures, driver.output)
+		t.Errorf("%d commands failed after host a returned, want none:\n%s", failures, driver.Output)
 	}
 	if after := connections(); after != before {
 		t.Errorf("the gateway has accepted %d connections after host a returned, want still %d", after, before)
@@ -139,22 +143,22 @@ func (s standbyScenario) play(t *testing.T) {
 	if strings.Contains(out, "hung up") || strings.Contains(out, "session: "+second+" did not respond") {
 		t.Errorf("want no hangup and no outage blamed on %s in the events:\n%s", second, out)
 	}
-	driver.stop(t)
+	driver.Stop(t)
 }
 
 // switchOnce retries a switch command until it succeeds, and returns the number of failed attempts.
-func switchOnce(t *testing.T, driver *zwaveDriver) (failed int) {
+func switchOnce(t *testing.T, driver *zwavetest.Driver) (failed int) {
 	t.Helper()
-	count := func(word string) int { return strings.Count("\n"+driver.output.String(), "\n"+word) }
+	count := func(word string) int { return strings.Count("\n"+driver.Output.String(), "\n"+word) }
 	written, failedBefore := count("write "), count("failed ")
 	for asked := 0; count("write ") == written; asked++ {
 		if asked == 20 {
-			t.Fatalf("20 commands in a row failed: %s", driver.output)
+			t.Fatalf("20 commands in a row failed: %s", driver.Output)
 		}
-		driver.ask(t, []string{"on", "off"}[written%2])
+		driver.Ask(t, []string{"on", "off"}[written%2])
 		wait.Within(t, "the end of a command", 3*time.Minute, func() error {
 			if failed = count("failed ") - failedBefore; count("write ") == written && failed == asked {
-				return fmt.Errorf("%w; driver output: %s", driver.alive(), driver.output)
+				return fmt.Errorf("%w; driver output: %s", driver.Alive(), driver.Output)
 			}
 			return nil
 		})

@@ -18,6 +18,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/serialspan/serialspan/tests/internal/artifacts"
 	"github.com/serialspan/serialspan/tests/internal/gosource"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
@@ -26,8 +27,8 @@ import (
 // the same way.
 func TestReleaseForWindows(t *testing.T) {
 	t.Parallel()
-	out, version := filepath.Join(t.TempDir(), "dist"), newestVersion(t)
-	if text, err := exec.Command(releaseProgram(t), "-root", lab.Root(t), "-out", out, "-only", "windows_amd64").CombinedOutput(); err != nil {
+	out, version := filepath.Join(t.TempDir(), "dist"), artifacts.NewestVersion(t)
+	if text, err := exec.Command(artifacts.Tool(t), "-root", lab.Root(t), "-out", out, "-only", "windows_amd64").CombinedOutput(); err != nil {
 		t.Fatalf("make a release: %v\n%s", err, text)
 	}
 

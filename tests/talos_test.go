@@ -2,7 +2,6 @@ package tests
 
 import (
 	"bufio"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -18,105 +17,13 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/artifacts"
 	"github.com/serialspan/serialspan/tests/internal/clock"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/manual"
+	"github.com/serialspan/serialspan/tests/internal/talosext"
+	"github.com/serialspan/serialspan/tests/internal/traffic"
 )
-
-// talosService is the part of an extension's service that says how Talos runs it.
-type talosService struct {
-	Depends []struct {
-		Service string
-		Time    bool
-	}
-	Container struct {
-		Entrypoint        string
-		Args, Environment []string
-		Mounts            []struct {
-			Source, Destination string
-			Options             []string
-		}
-	}
-}
-
-// talosExtension is the release's system extension, unpacked.
-type talosExtension struct {
-	talosService
-	dir string
-}
-
-const talosServiceRoot = "rootfs/usr/local/lib/containers/serialspan"
-
-// unpackExtension follows the image's index to its layer, and unpacks that.
-func unpackExtension(tb testing.TB) talosExtension {
-	tb.Helper()
-	layout, e := tb.TempDir(), talosExtension{dir: tb.TempDir()}
-	untar := func(file, dir string) {
-		if out, err := exec.Command("tar", "-xf", file, "-C", dir).CombinedOutput(); err != nil {
-			tb.Fatalf("unpack %s: %v: %s", file, err, out)
-		}
-	}
-
-	untar(filepath.Join(releaseHere(tb, ""), "serialspan_"+newestVersion(tb)+"_talos.tar"), layout)
-	file := filepath.Join(layout, "index.json")
-	for range 3 { // follow the layout index, the multi-arch index and the manifest
-		var list struct{ Manifests, Layers []struct{ Digest string } }
-		text, err := os.ReadFile(file)
-		if err := errors.Join(err, json.Unmarshal(text, &list)); err != nil {
-			tb.Fatal(err)
-		}
-		file = filepath.Join(layout, "blobs", strings.Replace(append(list.Manifests, list.Layers...)[0].Digest, ":", "/", 1))
-	}
-	untar(file, e.dir)
-
-	text, err := os.ReadFile(filepath.Join(e.dir, "rootfs/usr/local/etc/containers/serialspan.yaml"))
-	if err := errors.Join(err, yaml.Unmarshal(text, &e.talosService)); err != nil {
-		tb.Fatal(err)
-	}
-	return e
-}
-
-// rootScript returns a shell script that sets up the service's root file system as Talos does: read-only, with the
-// spec's mounts. Mount sources other than /dev are relative to node. The script must run in a mount namespace.
-func (s talosService) rootScript(root, node string) string {
-	script := fmt.Sprintf("set -e\nmount --bind %[1]s %[1]s\nmkdir -p %[1]s/proc %[1]s/sys\nmount -t proc proc %[1]s/proc\nmount -t sysfs -o ro sysfs %[1]s/sys\n", root)
-	for _, m := range s.Container.Mounts {
-		source, target := node+m.Source, root+m.Destination
-		if m.Source == "/dev" {
-			source = m.Source
-		}
-		script += fmt.Sprintf("[ -e %[1]s ] || (umask 077; mkdir -p %[1]s)\nmkdir -p $(dirname %[2]s)\nif [ -d %[1]s ]; then mkdir -p %[2]s; else touch %[2]s; fi\nmount -o %[3]s %[1]s %[2]s\n",
-			source, target, strings.Join(m.Options, ","))
-	}
-	return script + "mount -o remount,bind,ro " + root + "\n"
-}
-
-// manualTalosPatch returns the manual's first patch that contains text.
-func manualTalosPatch(t *testing.T, text string) string {
-	t.Helper()
-	blocks := manual.Blocks(t, "yaml talos")
-	at := slices.IndexFunc(blocks, func(b manual.Block) bool { return strings.Contains(b.Text, text) })
-	if at < 0 {
-		t.Fatalf("the manual has no patch with %q", text)
-	}
-	return blocks[at].Text
-}
-
-// manualEnvironment returns the environment that the manual's ExtensionServiceConfig gives the service.
-func manualEnvironment(t *testing.T, secretFile, join, admin string) []string {
-	t.Helper()
-	secret, err := os.ReadFile(secretFile)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var config struct{ Environment []string }
-	text := strings.NewReplacer("CLUSTER-SECRET", strings.TrimSpace(string(secret)), "192.168.1.10", join, "ADMIN-NODEID", admin,
-		"serial: A1B2C3D4", "path: /dev/ttyS9").Replace(manualTalosPatch(t, "SERIALSPAN_SECRET="))
-	if err := yaml.Unmarshal([]byte(text), &config); err != nil {
-		t.Fatal(err)
-	}
-	return config.Environment
-}
 
 // checkRemovedVariable uses Talos's patcher to check that an environment variable is removed only with "$patch:
 // delete", as the manual says.
@@ -136,7 +43,7 @@ func checkRemovedVariable(t *testing.T, program string) {
 	}
 
 	withoutAdmin := strings.NewReplacer("- "+admin+"\n", "").Replace
-	patch, deletion := manualTalosPatch(t, "SERIALSPAN_SECRET="), manualTalosPatch(t, "$patch: delete")
+	patch, deletion := talosext.ManualPatch(t, "SERIALSPAN_SECRET="), talosext.ManualPatch(t, "$patch: delete")
 	if strings.Contains(patch, "$patch") {
 		t.Error("the first patch has a deletion, which crashes the patcher of Talos 1.13")
 	}
@@ -162,7 +69,7 @@ func TestTalosValidators(t *testing.T) {
 		return strings.Join(strings.Fields(string(out)), " "), err
 	}
 
-	if out, err := check("extension", unpackExtension(t).dir); err != nil || out != "serialspan "+newestVersion(t) {
+	if out, err := check("extension", talosext.Unpack(t).Dir); err != nil || out != "serialspan "+artifacts.NewestVersion(t) {
 		t.Errorf("validate the extension: got %q, %v; want its name and version", out, err)
 	}
 	checkRemovedVariable(t, program)
@@ -188,42 +95,6 @@ func TestTalosValidators(t *testing.T) {
 	}
 }
 
-// talosRule is a NetworkRuleConfig.
-type talosRule struct {
-	Selector struct {
-		Ports    []int
-		Protocol string
-	} `yaml:"portSelector"`
-	Ingress any
-}
-
-// manualFirewall decodes each YAML document in the manual's patches as a firewall rule. Other kinds of document
-// yield a rule without ports.
-func manualFirewall(t *testing.T) (rules []talosRule) {
-	t.Helper()
-	for _, b := range manual.Blocks(t, "yaml talos") {
-		for document := range strings.SplitSeq(b.Text, "---\n") {
-			var rule talosRule
-			if err := yaml.Unmarshal([]byte(document), &rule); err != nil {
-				t.Fatalf("parse the patch at %s: %v", b.Where, err)
-			}
-			rules = append(rules, rule)
-		}
-	}
-	return rules
-}
-
-// manualUDPPorts returns the UDP ports that the manual's firewall opens.
-func manualUDPPorts(t *testing.T) (ports []int) {
-	t.Helper()
-	for _, rule := range manualFirewall(t) {
-		if rule.Selector.Protocol == "udp" {
-			ports = append(ports, rule.Selector.Ports...)
-		}
-	}
-	return ports
-}
-
 // TestTalosFirewall checks that the manual's firewall rules open the WebSocket port only to pods, and open the UDP
 // ports for KubeSpan and the tunnel.
 func TestTalosFirewall(t *testing.T) {
@@ -234,7 +105,7 @@ func TestTalosFirewall(t *testing.T) {
 		t.Fatal(err)
 	}
 	var subnets []string
-	for _, rule := range manualFirewall(t) {
+	for _, rule := range talosext.ManualFirewall(t) {
 		if slices.Contains(rule.Selector.Ports, values.Websocket.Port) {
 			subnets = append(subnets, fmt.Sprint(rule.Ingress))
 		}
@@ -242,7 +113,7 @@ func TestTalosFirewall(t *testing.T) {
 	if want := []string{"[map[subnet:10.244.0.0/16]]"}; !slices.Equal(subnets, want) {
 		t.Errorf("port %d is open to %v, want %v, the default subnet of pods", values.Websocket.Port, subnets, want)
 	}
-	if have, want := manualUDPPorts(t), []int{51820, 51821}; !slices.Equal(have, want) {
+	if have, want := talosext.ManualUDPPorts(t), []int{51820, 51821}; !slices.Equal(have, want) {
 		t.Errorf("the UDP ports %v are open, want %v", have, want)
 	}
 }
@@ -251,7 +122,7 @@ func TestTalosFirewall(t *testing.T) {
 // and the clock set to 2016. Another host must be able to use its stick.
 func TestTalosExtension(t *testing.T) {
 	t.Parallel()
-	network, e, secret := lab.NewNetwork(t, "talos", "server"), unpackExtension(t), lab.NewSecret(t)
+	network, e, secret := lab.NewNetwork(t, "talos", "server"), talosext.Unpack(t), lab.NewSecret(t)
 	for _, d := range e.Depends {
 		if d.Time || d.Service != "" && d.Service != "cri" {
 			t.Errorf("the service depends on %+v, want no dependency on time sync or on services other than cri", d)
@@ -264,9 +135,9 @@ func TestTalosExtension(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(node) })
-	root := filepath.Join(e.dir, talosServiceRoot)
+	root := filepath.Join(e.Dir, talosext.ServiceRoot)
 	holder := network.Host("talos").Command(t.Context(), "unshare", "--mount", "--propagation=private", "sh", "-c",
-		fmt.Sprintf("mkdir %[1]s/run %[1]s/etc; echo 0123456789abcdef0123456789abcdef >%[1]s/etc/machine-id\n", node)+e.rootScript(root, node)+"echo made; exec sleep infinity")
+		fmt.Sprintf("mkdir %[1]s/run %[1]s/etc; echo 0123456789abcdef0123456789abcdef >%[1]s/etc/machine-id\n", node)+e.RootScript(root, node)+"echo made; exec sleep infinity")
 	said, err := holder.StdoutPipe()
 	holder.Stderr = holder.Stdout
 	if err := errors.Join(err, holder.Start()); err != nil {
@@ -281,7 +152,7 @@ func TestTalosExtension(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	environment := manualEnvironment(t, secret, network.Host("server").Addr.String(), admin.ID.String())
+	environment := talosext.ManualEnvironment(t, secret, network.Host("server").Addr.String(), admin.ID.String())
 	environment = append(environment, "SERIALSPAN_NODE_NAME=talos", "SERIALSPAN_LOG_LEVLE=debug")
 	for i := range environment {
 		environment[i] = strings.Replace(environment[i], "/dev/ttyS9", stick.Path, 1)
@@ -315,7 +186,7 @@ func TestTalosExtension(t *testing.T) {
 	server.MustRun("attach", "garage-zwave", "--pty", link)
 	app := lab.OpenTTY(t, link)
 	server.WaitAttachment(link, client.AttachmentConnected)
-	talk(t, app, stick, 100*time.Millisecond)
+	traffic.Talk(t, app, stick, 100*time.Millisecond)
 
 	if !strings.Contains(log.String(), "time=2016-") {
 		t.Error("the service's clock is not in 2016")

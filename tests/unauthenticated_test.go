@@ -22,7 +22,6 @@ import (
 )
 
 const (
-	meshPort     = 51821
 	joinFirstLen = 1200 // size of the first join message, in bytes
 	junkPackets  = 10_000
 )
@@ -39,7 +38,7 @@ func TestWrongSecret(t *testing.T) {
 	device := lab.NewTTY(t)
 	edge := lab.StartAgent(t, edgeHost, "edge", lab.NewSecret(t), lab.Settings{"devices": lab.Device("garage-stick", device.Path)})
 	edge.WaitDevice("garage-stick") // the agent stores the name before it lists the device
-	decoy := listenUDP(t, decoyHost, meshPort)
+	decoy := listenUDP(t, decoyHost, lab.MeshPort)
 	sentBefore, stateBefore := datagramsSent(t, edgeHost), stateFiles(t, edge)
 
 	stranger := lab.StartAgent(t, network.Host("stranger"), "stranger", lab.NewSecret(t), lab.Settings{
@@ -57,7 +56,7 @@ func TestWrongSecret(t *testing.T) {
 		t.Errorf("first join message has %d bytes, want %d", len(first), joinFirstLen)
 	}
 
-	told := fmt.Sprintf("no response from %s: unreachable, or it has a different secret (compare `serialspan secret id`)", netip.AddrPortFrom(edgeHost.Addr, meshPort))
+	told := fmt.Sprintf("no response from %s: unreachable, or it has a different secret (compare `serialspan secret id`)", netip.AddrPortFrom(edgeHost.Addr, lab.MeshPort))
 	wait.For(t, "the stranger to say so", func() error {
 		out, err := stranger.Run("status")
 		if err == nil && !strings.Contains(out, told) {
@@ -268,7 +267,7 @@ func listenUDP(t *testing.T, host *lab.Host, port int) *net.UDPConn {
 
 func sendUDP(t *testing.T, conn *net.UDPConn, to *lab.Host, datagram []byte) {
 	t.Helper()
-	if _, err := conn.WriteToUDPAddrPort(datagram, netip.AddrPortFrom(to.Addr, meshPort)); err != nil {
+	if _, err := conn.WriteToUDPAddrPort(datagram, netip.AddrPortFrom(to.Addr, lab.MeshPort)); err != nil {
 		t.Fatal(err)
 	}
 }

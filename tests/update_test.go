@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/releases"
+	"github.com/serialspan/serialspan/tests/internal/restart"
 	"github.com/serialspan/serialspan/tests/seeds"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -19,7 +22,7 @@ import (
 func TestUpdateUnderTraffic(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	withReleases(t, "0.1.0", func(t *testing.T, before, now string) {
+	releases.WithPrograms(t, "0.1.0", func(t *testing.T, before, now string) {
 		for _, order := range [][]string{{"relay", "consumer", "edge"}, {"edge", "consumer", "relay"}} {
 			t.Run(strings.Join(order, ", "), func(t *testing.T) { testUpdate(t, before, now, order) })
 		}
@@ -33,21 +36,21 @@ func TestUpdateUnderTraffic(t *testing.T) {
 func testUpdate(t *testing.T, before, now string, order []string) {
 	network, secret := lab.NewNetwork(t, "relay", "edge", "consumer"), lab.NewSecretBy(t, before)
 	network.Block(t, network.Host("edge").Addr, network.Host("consumer").Addr)
-	s := &restarted{t: t, device: lab.NewTTY(t)}
+	s := &restart.Fixture{T: t, Device: lab.NewTTY(t)}
 	join := lab.Settings{"join": []string{network.Host("relay").Addr.String()}}
 	agents := map[string]*lab.Agent{}
 	for _, name := range []string{"relay", "edge", "consumer"} {
 		settings := map[string]lab.Settings{
 			"relay": {"mesh": lab.Settings{"relay": "on"}}, "consumer": {"cluster": join},
-			"edge": {"cluster": join, "devices": lab.Device("stick", s.device.Path)},
+			"edge": {"cluster": join, "devices": lab.Device("stick", s.Device.Path)},
 		}[name]
 		agents[name] = lab.NewManager(t).StartAgentBy(t, before, network.Host(name), name, secret, settings)
 	}
 
-	s.edge, s.consumer = agents["edge"], agents["consumer"]
-	s.consumer.WaitDevice("stick")
-	s.open()
-	waitPath(t, s.consumer, "edge", "via relay")
+	s.Edge, s.Consumer = agents["edge"], agents["consumer"]
+	s.Consumer.WaitDevice("stick")
+	s.Open()
+	observe.WaitPath(t, s.Consumer, "edge", "via relay")
 
 	state := map[string][]string{}
 	for name, a := range agents {
@@ -60,22 +63,22 @@ func testUpdate(t *testing.T, before, now string, order []string) {
 	}
 
 	for _, name := range order {
-		_, _ = s.app.SetReadDeadline(time.Time{}), s.device.SetDeadline(time.Time{})
-		s.stop = make(chan struct{})
-		gaps := s.attachment().Gaps
-		there, back := s.traffic() // fails if the application is hung up
+		_, _ = s.App.SetReadDeadline(time.Time{}), s.Device.SetDeadline(time.Time{})
+		s.StopSending = make(chan struct{})
+		gaps := s.Attachment().Gaps
+		there, back := s.Traffic() // fails if the application is hung up
 		agents[name].Program = now
-		silent := s.restart(agents[name].Restart)
-		s.finish()
+		silent := s.Restart(agents[name].Restart)
+		s.Finish()
 
-		gaps = s.attachment().Gaps - gaps
-		t.Logf("update of %s: %v without data, %d gaps; %s: %s; %s: %s", name, silent, gaps, there.way, there, back.way, back)
+		gaps = s.Attachment().Gaps - gaps
+		t.Logf("update of %s: %v without data, %d gaps; %s: %s; %s: %s", name, silent, gaps, there.Way, there, back.Way, back)
 		if (name == "edge") != (gaps > 0) {
 			t.Errorf("update of %s: %d gaps, want gaps if and only if edge is updated", name, gaps)
 		}
-		for _, f := range []*numbers{there, back} {
-			if f.doubled+f.reordered != 0 || name != "edge" && f.missing()+f.torn != 0 {
-				t.Errorf("update of %s: %s: %s; want none duplicated or reordered, and loss only when edge is updated", name, f.way, f)
+		for _, f := range []*restart.Numbers{there, back} {
+			if f.Doubled+f.Reordered != 0 || name != "edge" && f.Missing()+f.Torn != 0 {
+				t.Errorf("update of %s: %s: %s; want none duplicated or reordered, and loss only when edge is updated", name, f.Way, f)
 			}
 		}
 	}

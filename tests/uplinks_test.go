@@ -11,6 +11,8 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/releases"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -77,7 +79,7 @@ func (f *farStick) wantPath(t *testing.T, want string) {
 func (f *farStick) carries(t *testing.T, size int) {
 	t.Helper()
 	lab.Exchange(t, f.app, f.device, size)
-	if s := sessionOf(t, f.consumer.Client(), "far-stick"); s.Gaps > 0 {
+	if s := observe.SessionOf(t, f.consumer.Client(), "far-stick"); s.Gaps > 0 {
 		t.Errorf("the session has gaps: %+v", s)
 	}
 }
@@ -98,7 +100,7 @@ func TestSmallMTU(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
 	for _, way := range []struct{ name, path, cloud string }{
-		{"direct", "direct", ""}, {"relayed", "via cloud", ""}, {"relayed by a release", "via cloud", oldestProgramSince(t, release010)},
+		{"direct", "direct", ""}, {"relayed", "via cloud", ""}, {"relayed by a release", "via cloud", releases.OldestProgramSince(t, releases.V010)},
 	} {
 		for _, c := range []struct {
 			ipv6 bool
@@ -154,7 +156,7 @@ func TestOldSeedOnSmallMTU(t *testing.T) {
 	t.Parallel()
 	network, secret := lab.NewNetwork(t, "cloud", "edge"), lab.NewSecret(t)
 	network.Squeeze(t, network.Host("edge"), 1280)
-	lab.StartAgentBy(t, lab.ProgramOf(t, release010), network.Host("cloud"), "cloud", secret, nil)
+	lab.StartAgentBy(t, lab.ProgramOf(t, releases.V010), network.Host("cloud"), "cloud", secret, nil)
 	edge := lab.StartAgent(t, network.Host("edge"), "edge", secret, lab.Settings{"cluster": lab.Settings{"join": []string{network.Host("cloud").Addr.String()}}})
 	wait.For(t, "the advice to update", wait.Every(3*time.Second, func() error {
 		status, err := edge.Client().Status(t.Context())
@@ -251,7 +253,7 @@ func TestSilenceIsCheap(t *testing.T) {
 // TestMeteredReportsOldMembers checks that a metered host reports a 0.1.0 member, which does not limit its traffic.
 func TestMeteredReportsOldMembers(t *testing.T) {
 	t.Parallel()
-	f := openFarStick(t, behindRouters(t, lab.Symmetric), farOptions{cloud: lab.ProgramOf(t, release010), metered: true})
+	f := openFarStick(t, behindRouters(t, lab.Symmetric), farOptions{cloud: lab.ProgramOf(t, releases.V010), metered: true})
 	f.carries(t, 16<<10)
 	status, err := f.edge.Client().Status(t.Context())
 	if err != nil || !slices.ContainsFunc(status.Problems, func(p string) bool {

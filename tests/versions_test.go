@@ -12,7 +12,11 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/clusters"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/releases"
+	"github.com/serialspan/serialspan/tests/internal/restart"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -20,8 +24,8 @@ import (
 func TestVersions(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	forReleases(t, "0.1.0", func(t *testing.T, r promisedRelease) {
-		before, now := lab.ProgramOf(t, r.revision), lab.Program(t)
+	releases.ForEach(t, "0.1.0", func(t *testing.T, r releases.Release) {
+		before, now := lab.ProgramOf(t, r.Revision), lab.Program(t)
 		t.Run("owner updated first", func(t *testing.T) {
 			testMixed(t, r, map[string]string{"third": before, "edge": now, "consumer": before})
 		})
@@ -34,13 +38,13 @@ func TestVersions(t *testing.T) {
 
 // testMixed uses a device in a cluster whose hosts run the given binaries, and then upgrades all hosts to the
 // current build.
-func testMixed(t *testing.T, r promisedRelease, programs map[string]string) {
-	before, now := lab.ProgramOf(t, r.revision), lab.Program(t)
-	b := &membershipFixture{t: t, network: lab.NewNetwork(t, "third", "edge", "consumer"), dir: t.TempDir(), programs: programs}
+func testMixed(t *testing.T, r releases.Release, programs map[string]string) {
+	before, now := lab.ProgramOf(t, r.Revision), lab.Program(t)
+	b := &clusters.Membership{T: t, Network: lab.NewNetwork(t, "third", "edge", "consumer"), Dir: t.TempDir(), Programs: programs}
 	secret, device := lab.NewSecretBy(t, programs["third"]), lab.NewTTY(t)
-	third := b.start("third", secret, nil)
-	edge := b.start("edge", secret, lab.Settings{"devices": lab.Device("garage-stick", device.Path)})
-	consumer := b.start("consumer", secret, nil)
+	third := b.Start("third", secret, nil)
+	edge := b.Start("edge", secret, lab.Settings{"devices": lab.Device("garage-stick", device.Path)})
+	consumer := b.Start("consumer", secret, nil)
 	// Time out before the 30 s registry sync, which would hide a message that the other version dropped.
 	const seenWithin = 15 * time.Second
 	wait.Within(t, "the device", seenWithin, consumer.CheckDevice("garage-stick"))
@@ -52,24 +56,24 @@ func testMixed(t *testing.T, r promisedRelease, programs map[string]string) {
 	consumer.WaitAttachment(link, client.AttachmentConnected)
 	lab.Exchange(t, app, device, 64<<10)
 
-	if r.revision == release010 {
-		b.network.CutOff(t, b.network.Host("consumer"), lab.Drop, time.Second)
+	if r.Revision == releases.V010 {
+		b.Network.CutOff(t, b.Network.Host("consumer"), lab.Drop, time.Second)
 	} else {
-		cutUnderData(t, b.network, consumer, app, device)
+		cutUnderData(t, b.Network, consumer, app, device)
 	}
 	lab.Exchange(t, app, device, 64<<10)
-	if s := sessionOf(t, consumer.Client(), "garage-stick"); s.Resumed == 0 || s.Gaps > 0 {
+	if s := observe.SessionOf(t, consumer.Client(), "garage-stick"); s.Resumed == 0 || s.Gaps > 0 {
 		t.Errorf("after a cut, the session has %d resumes and %d gaps; want at least 1 and 0", s.Resumed, s.Gaps)
 	}
 
-	unblock := b.network.Block(t, b.network.Host("edge").Addr, b.network.Host("consumer").Addr)
-	waitPath(t, consumer, "edge", "via third")
+	unblock := b.Network.Block(t, b.Network.Host("edge").Addr, b.Network.Host("consumer").Addr)
+	observe.WaitPath(t, consumer, "edge", "via third")
 	lab.Exchange(t, app, device, 64<<10)
 	unblock()
 
 	third.MustRun("secret", "rotate")
 	for _, a := range agents {
-		wantKey(t, b.secret(a.Name), 2)
+		observe.WantKey(t, b.Secret(a.Name), 2)
 		other := before
 		if a.Program == before {
 			other = now
@@ -102,7 +106,7 @@ func cutUnderData(t *testing.T, network *lab.Network, consumer *lab.Agent, app, 
 	if _, err := io.WriteString(app, "x"); err != nil {
 		t.Fatal(err)
 	}
-	waitPath(t, consumer, "edge", "")
+	observe.WaitPath(t, consumer, "edge", "")
 	lab.Pass(t, time.Second)
 	mend()
 	wantText(t, device, "x")
@@ -141,34 +145,34 @@ func testCommands(t *testing.T, program string, a *lab.Agent) {
 // testTerminalOverUpdate upgrades and then downgrades the consumer's agent under traffic. The program keeps its
 // PTY open and must lose no data.
 func testTerminalOverUpdate(t *testing.T, before, now string) {
-	s := newConsumer(t, lab.NewManager(t))
-	s.consumer.Program = before
-	s.consumer.Restart()
-	s.consumer.WaitDevice("stick")
-	s.open()
+	s := restart.NewUnopened(t, lab.NewManager(t))
+	s.Consumer.Program = before
+	s.Consumer.Restart()
+	s.Consumer.WaitDevice("stick")
+	s.Open()
 
-	there, back := s.traffic()
+	there, back := s.Traffic()
 	for _, program := range []string{now, before} {
-		s.consumer.Program = program
-		t.Logf("time without data over the restart: %v", s.restart(s.consumer.Restart))
+		s.Consumer.Program = program
+		t.Logf("time without data over the restart: %v", s.Restart(s.Consumer.Restart))
 	}
-	s.finish()
+	s.Finish()
 
-	for _, f := range []*numbers{there, back} {
-		if f.missing() != 0 {
-			t.Errorf("%s: %s, want none missing", f.way, f)
+	for _, f := range []*restart.Numbers{there, back} {
+		if f.Missing() != 0 {
+			t.Errorf("%s: %s, want none missing", f.Way, f)
 		}
-		if f.doubled != 0 {
-			t.Errorf("%s: %s, want none duplicated", f.way, f)
+		if f.Doubled != 0 {
+			t.Errorf("%s: %s, want none duplicated", f.Way, f)
 		}
-		if f.reordered != 0 {
-			t.Errorf("%s: %s, want none reordered", f.way, f)
+		if f.Reordered != 0 {
+			t.Errorf("%s: %s, want none reordered", f.Way, f)
 		}
-		if f.torn != 0 {
-			t.Errorf("%s: %s, want none torn", f.way, f)
+		if f.Torn != 0 {
+			t.Errorf("%s: %s, want none torn", f.Way, f)
 		}
 	}
-	if a := s.attachment(); a.Gaps != 0 || a.Resumed != 2 {
+	if a := s.Attachment(); a.Gaps != 0 || a.Resumed != 2 {
 		t.Errorf("attachment has %d gaps and %d resumes, want 0 and 2", a.Gaps, a.Resumed)
 	}
 }
@@ -178,16 +182,16 @@ func testTerminalOverUpdate(t *testing.T, before, now string) {
 func TestOutdatedMember(t *testing.T) {
 	t.Parallel()
 	network := lab.NewNetwork(t, "third", "shed", "attic")
-	b := &membershipFixture{t: t, network: network, dir: t.TempDir(), programs: map[string]string{
-		"shed": lab.ProgramOf(t, firstRelease), "attic": lab.ProgramOf(t, release010),
+	b := &clusters.Membership{T: t, Network: network, Dir: t.TempDir(), Programs: map[string]string{
+		"shed": lab.ProgramOf(t, releases.First), "attic": lab.ProgramOf(t, releases.V010),
 	}}
 	secret := lab.NewSecret(t)
-	third := b.start("third", secret, nil)
-	b.start("attic", secret, lab.Settings{"devices": lab.Device("meter", lab.NewTTY(t).Path)})
+	third := b.Start("third", secret, nil)
+	b.Start("attic", secret, lab.Settings{"devices": lab.Device("meter", lab.NewTTY(t).Path)})
 	third.WaitDevice("meter")
 
-	shed := b.start("shed", secret, lab.Settings{"devices": lab.Device("lock", lab.NewTTY(t).Path)})
-	waitProblem(t, third, "host shed: its SerialSpan "+firstRelease[:10]+" is older than 0.1.0")
+	shed := b.Start("shed", secret, lab.Settings{"devices": lab.Device("lock", lab.NewTTY(t).Path)})
+	observe.WaitProblem(t, third, "host shed: its SerialSpan "+releases.First[:10]+" is older than 0.1.0")
 	if out := third.MustRun("status"); !strings.Contains(out, "update SerialSpan on shed") || strings.Contains(out, "host attic:") {
 		t.Errorf("want advice to update shed, and no problem for attic, got:\n%s", out)
 	}
@@ -214,8 +218,8 @@ func TestLaterVersions(t *testing.T) {
 	lab.StartAgentBy(t, later, network.Host("later"), "later", secret, nil)
 	today := lab.StartAgent(t, network.Host("today"), "today", secret, join("later"))
 	lab.StartAgentBy(t, tomorrow, network.Host("tomorrow"), "tomorrow", secret, join("today"))
-	waitProblem(t, today, "it runs a newer, incompatible version of SerialSpan; update this host")
-	waitProblem(t, today, "host tomorrow: its SerialSpan 9.0.0 cannot speak with this host's")
+	observe.WaitProblem(t, today, "it runs a newer, incompatible version of SerialSpan; update this host")
+	observe.WaitProblem(t, today, "host tomorrow: its SerialSpan 9.0.0 cannot speak with this host's")
 }
 
 // changedProgram builds the current source as version 9.0.0, with text replaced in one file.

@@ -16,8 +16,11 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/traffic"
 	"github.com/serialspan/serialspan/tests/internal/usbip"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/internal/vmagent"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -26,7 +29,7 @@ import (
 type portSelectionFixture struct {
 	consumer *lab.Agent
 	v        *vm.VM
-	edge     *guestAgent
+	edge     *vmagent.Agent
 	held     map[string]*heldPort // keyed by locking method
 	board    *usbip.Device
 	unplug   func() // unplugs the board
@@ -44,8 +47,8 @@ type heldPort struct {
 func TestPortSelection(t *testing.T) {
 	t.Parallel()
 	secret := lab.NewSecret(t)
-	consumer, join := startConsumer(t, secret)
-	files := guestFiles(t, secret)
+	consumer, join := vmagent.StartConsumer(t, secret)
+	files := vmagent.Files(t, secret)
 	maps.Copy(files, portTest(t))
 	c := &portSelectionFixture{consumer: consumer, held: map[string]*heldPort{}, board: usbip.New(usbip.Config{Serial: "BOARD"})}
 	c.v = vm.Start(t, vm.Config{
@@ -67,13 +70,13 @@ func TestPortSelection(t *testing.T) {
 		c.held[how] = c.hold(t, how, tty)
 		rules = append(rules, lab.Settings{"match": lab.Settings{"serial": how}, "name": how, "dtr": "on", "rts": "on"})
 	}
-	c.edge = startGuestAgent(t, c.v, "bench", lab.Settings{"cluster": join, "devices": lab.Settings{"rules": rules}})
+	c.edge = vmagent.Start(t, c.v, "bench", lab.Settings{"cluster": join, "devices": lab.Settings{"rules": rules}})
 
 	t.Run("left alone", c.leftAlone)
 	t.Run("held", c.heldByOthers)
 	t.Run("twins", c.twins)
 	t.Run("resets itself", c.softReset)
-	c.edge.stop(t)
+	c.edge.Stop(t)
 }
 
 // hold plugs in a device, and starts a process that locks it.
@@ -96,8 +99,8 @@ func (c *portSelectionFixture) hold(t *testing.T, how, tty string) *heldPort {
 // leftAlone checks that the consumer sees why the system console and a port without hardware are skipped.
 func (c *portSelectionFixture) leftAlone(t *testing.T) {
 	for name, why := range map[string]string{"console": "skipped: console", "phantom": "skipped: no hardware"} {
-		waitDeviceState(t, c.consumer.Client(), name, client.DeviceFault)
-		if d, err := deviceOf(t, c.consumer.Client(), name); err != nil || d.Detail != why {
+		observe.WaitDeviceState(t, c.consumer.Client(), name, client.DeviceFault)
+		if d, err := observe.DeviceOf(t, c.consumer.Client(), name); err != nil || d.Detail != why {
 			t.Errorf("%s is %+v, %v; want %q", name, d, err, why)
 		}
 	}
@@ -107,8 +110,8 @@ func (c *portSelectionFixture) leftAlone(t *testing.T) {
 // port. Once the lock is released, it must open the port only on request.
 func (c *portSelectionFixture) heldByOthers(t *testing.T) {
 	for how, h := range c.held {
-		waitDeviceState(t, c.consumer.Client(), how, client.DeviceInUse)
-		if d, err := deviceOf(t, c.consumer.Client(), how); err != nil || !strings.Contains(d.Detail, "is in use by port.test (pid ") {
+		observe.WaitDeviceState(t, c.consumer.Client(), how, client.DeviceInUse)
+		if d, err := observe.DeviceOf(t, c.consumer.Client(), how); err != nil || !strings.Contains(d.Detail, "is in use by port.test (pid ") {
 			t.Errorf("device %s = %+v, %v; want its detail to name port.test", how, d, err)
 		}
 		if _, err := c.consumer.Run("signal", how, "dtr=off"); err == nil || !strings.Contains(err.Error(), "is in use by port.test (pid ") {
@@ -123,7 +126,7 @@ func (c *portSelectionFixture) heldByOthers(t *testing.T) {
 		}
 		// The agent must notice that the process has exited. If it could not see the process, it would assume the
 		// lock for 30 s.
-		took := wait.Within(t, "the device to be available", 20*time.Second, checkDeviceState(t, c.consumer.Client(), how, client.DeviceAvailable))
+		took := wait.Within(t, "the device to be available", 20*time.Second, observe.CheckDeviceState(t, c.consumer.Client(), how, client.DeviceAvailable))
 		t.Logf("%s: available %v after the other program ended", how, took.Round(time.Millisecond))
 
 		// The process's exit drops DTR and RTS, and a new open would raise both.
@@ -145,7 +148,7 @@ func (c *portSelectionFixture) twins(t *testing.T) {
 	sticks := map[string]string{"twin": "left", "twin-2": "right"}
 	apps := map[string]lab.End{}
 	for name := range sticks {
-		waitDeviceState(t, c.consumer.Client(), name, client.DeviceAvailable)
+		observe.WaitDeviceState(t, c.consumer.Client(), name, client.DeviceAvailable)
 		link := filepath.Join(c.consumer.Dir, name)
 		c.consumer.MustRun("attach", name, "--pty", link)
 		apps[name] = lab.OpenTTY(t, link)
@@ -153,19 +156,19 @@ func (c *portSelectionFixture) twins(t *testing.T) {
 	}
 
 	for name, id := range sticks {
-		talk(t, apps[name], c.v.Stick(id), 0)
+		traffic.Talk(t, apps[name], c.v.Stick(id), 0)
 		c.v.Unplug(id)
 	}
 	for name := range sticks {
-		waitDeviceState(t, c.edge.Client, name, client.DeviceAway)
+		observe.WaitDeviceState(t, c.edge.Client, name, client.DeviceAway)
 	}
 
 	c.v.Plug("right", "2")
 	waitTTY(t, c.v, "ttyUSB0")
 	c.v.Plug("left", "1")
 	for name, id := range sticks {
-		waitDeviceState(t, c.edge.Client, name, client.DeviceInUse)
-		talk(t, apps[name], c.v.Stick(id), 0)
+		observe.WaitDeviceState(t, c.edge.Client, name, client.DeviceInUse)
+		traffic.Talk(t, apps[name], c.v.Stick(id), 0)
 	}
 
 	all, err := c.edge.Client.Devices(t.Context())
@@ -179,19 +182,19 @@ func (c *portSelectionFixture) twins(t *testing.T) {
 	}
 }
 
-// softReset replugs the board so that it gets a different tty. The session must continue, and data written in the
+// zwavetest.SoftReset replugs the board so that it gets a different tty. The session must continue, and data written in the
 // meantime must arrive exactly once.
 func (c *portSelectionFixture) softReset(t *testing.T) {
-	waitDeviceState(t, c.consumer.Client(), "board", client.DeviceAvailable)
+	observe.WaitDeviceState(t, c.consumer.Client(), "board", client.DeviceAvailable)
 	link := filepath.Join(c.consumer.Dir, "board")
 	c.consumer.MustRun("attach", "board", "--pty", link)
 	app := lab.OpenTTY(t, link)
 	c.consumer.WaitAttachment(link, client.AttachmentConnected)
-	talk(t, app, c.board, 300*time.Millisecond)
+	traffic.Talk(t, app, c.board, 300*time.Millisecond)
 	before := sessionOnly(t, c.consumer.Client(), "board")
 
 	c.unplug()
-	waitDeviceState(t, c.edge.Client, "board", client.DeviceAway)
+	observe.WaitDeviceState(t, c.edge.Client, "board", client.DeviceAway)
 	another := usbip.New(usbip.Config{Serial: "ANOTHER"})
 	c.v.PlugUSB(another)
 	waitTTY(t, c.v, "ttyACM0")
@@ -203,17 +206,17 @@ func (c *portSelectionFixture) softReset(t *testing.T) {
 	c.v.PlugUSB(c.board)
 	waitTTY(t, c.v, "ttyACM3")
 	got := make([]byte, len(text))
-	_ = c.board.SetDeadline(time.Now().Add(tripTime))
+	_ = c.board.SetDeadline(time.Now().Add(traffic.TripTime))
 	if n, err := io.ReadFull(c.board, got); err != nil || string(got) != text {
 		t.Fatalf("the board received %q, %v; want %q; the stick at its old path saw %+v", got[:n], err, text, another.History())
 	}
-	talk(t, app, c.board, 300*time.Millisecond)
+	traffic.Talk(t, app, c.board, 300*time.Millisecond)
 	if after := sessionOnly(t, c.consumer.Client(), "board"); after.ID != before.ID || after.Gaps > 2 {
 		t.Errorf("the session is %+v, it was %+v; want the same with one gap each way at most", after, before)
 	}
 }
 
-// sessionOnly returns the only session on the device. Unlike sessionOf, it allows sessions on other devices.
+// sessionOnly returns the only session on the device. Unlike observe.SessionOf, it allows sessions on other devices.
 func sessionOnly(t *testing.T, c *client.Client, device string) client.Session {
 	t.Helper()
 	all, err := c.Sessions(t.Context())

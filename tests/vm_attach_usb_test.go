@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -15,28 +14,21 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/programtest"
 	"github.com/serialspan/serialspan/tests/internal/usbip"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/internal/vmagent"
 	"github.com/serialspan/serialspan/tests/seeds"
 	"github.com/serialspan/serialspan/tests/wait"
 )
-
-// usbGuest is a VM with Debian's kernel whose agent creates virtual USB sticks. "serialspan keep" preserves them
-// across agent restarts.
-type usbGuest struct {
-	*vm.VM
-	agent  *guestAgent
-	bounds string // the capabilities of the systemd unit, for setpriv
-}
-
-const guestKeeper = "SERIALSPAN_KEEPER=/run/keeper.sock"
 
 // TestProgramsOnUSB runs all --usb checks that need real Linux drivers in a single VM. It is not parallel, because
 // the VM is emulated, and avrdude and stm32flash have short timeouts.
 func TestProgramsOnUSB(t *testing.T) {
 	secret := lab.NewSecret(t)
-	owner := startProgramOwner(t, secret)
-	join := lab.Settings{"join": []string{"127.0.0.1:" + owner.port}}
+	owner := programtest.StartOwner(t, secret)
+	join := lab.Settings{"join": []string{"127.0.0.1:" + owner.Port}}
 	furnace := lab.NewTTY(t)
 	cellar := lab.StartAgent(t, nil, "cellar", secret, lab.Settings{"mesh": lab.Settings{"listen": "127.0.0.1:0"}, "cluster": join, "devices": lab.Settings{
 		"rules": []lab.Settings{{"match": lab.Settings{"path": furnace.Path}, "name": "furnace", "hold": "3m"}},
@@ -45,15 +37,15 @@ func TestProgramsOnUSB(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	g := startUSBGuest(t, secret, "10.0.2.2:"+owner.port, strings.Replace(status.Listen, "127.0.0.1", "10.0.2.2", 1))
+	g := startUSBGuest(t, secret, "10.0.2.2:"+owner.Port, strings.Replace(status.Listen, "127.0.0.1", "10.0.2.2", 1))
 
 	t.Run("programs", func(t *testing.T) {
-		runProgramCases(t, owner, wayUSB, func(t *testing.T, device string) programRunner {
-			link := g.attach(t, device)
+		programtest.RunCases(t, owner, programtest.WayUSB, func(t *testing.T, device string) programtest.Runner {
+			link := g.Attach(t, device)
 			return func(args ...string) (string, error) {
 				args = slices.Clone(args)
 				args[slices.Index(args, "{}")] = link
-				p := g.Spawn(append([]string{"timeout", fmt.Sprint(programTimeout.Seconds())}, args...)...)
+				p := g.Spawn(append([]string{"timeout", fmt.Sprint(programtest.Timeout.Seconds())}, args...)...)
 				_, err := p.Wait()
 				stdout, stderr := p.Output()
 				return stdout + stderr, err
@@ -61,24 +53,24 @@ func TestProgramsOnUSB(t *testing.T) {
 		})
 	})
 
-	t.Run("tty", func(t *testing.T) { g.checkTTY(t) })
+	t.Run("tty", func(t *testing.T) { checkTTY(t, g) })
 	t.Run("traffic", func(t *testing.T) {
 		length := 6 * time.Second
 		if seeds.IsFresh(t) {
 			length = 10 * time.Minute
 		}
-		g.checkTraffic(t, furnace, length, seeds.One(t))
+		checkTraffic(t, g, furnace, length, seeds.One(t))
 	})
 }
 
-func startUSBGuest(t *testing.T, secret string, join ...string) *usbGuest {
-	files := guestFiles(t, secret)
+func startUSBGuest(t *testing.T, secret string, join ...string) *vmagent.USBGuest {
+	files := vmagent.Files(t, secret)
 	for _, name := range []string{"/etc/avrdude.conf", "/etc/passwd", "/etc/group"} {
 		files[name] = name
 	}
 	v := vm.Start(t, vm.Config{Name: "desk", Memory: 512, Files: files, NICs: []vm.NIC{vm.UserNet()}, USBIP: true, Usr: true})
-	startGuestKeeper(t, v)
-	g := newUSBGuest(t, v, lab.Settings{
+	vmagent.StartKeeper(t, v)
+	g := vmagent.NewUSBGuest(t, v, lab.Settings{
 		"cluster": lab.Settings{"join": join},
 		"devices": lab.Settings{"rules": []lab.Settings{
 			{"match": lab.Settings{"vid": "0403", "pid": "6001"}, "name": "adapter", "rts": "off"},
@@ -86,58 +78,8 @@ func startUSBGuest(t *testing.T, secret string, join ...string) *usbGuest {
 		}},
 		"attachments": []lab.Settings{{"device": "furnace", "usb": true}},
 	})
-	g.startAgent()
+	g.StartAgent()
 	return g
-}
-
-func startGuestKeeper(t *testing.T, v *vm.VM) {
-	v.Spawn("env", guestKeeper, "serialspan", "keep")
-	wait.Within(t, "the keeper", programTimeout, func() error {
-		_, err := v.Run("test", "-S", "/run/keeper.sock")
-		return err
-	})
-}
-
-// newUSBGuest prepares the agent of a machine that has a keeper.
-func newUSBGuest(t *testing.T, v *vm.VM, more lab.Settings) *usbGuest {
-	g := &usbGuest{VM: v}
-	config := agentConfig(t, "desk", lab.Settings{
-		"node": lab.Settings{"name": "desk", "state_dir": "/run/state"}, "control": lab.Settings{"socket": guestSocket}, "log": lab.Settings{"level": "info"},
-		"cluster": lab.Settings{"secret_file": guestSecret},
-	}, more)
-	if err := g.WriteFile(guestConfig, config, 0o600); err != nil {
-		t.Fatal(err)
-	}
-
-	g.agent = &guestAgent{name: "desk", Client: client.New(client.Config{Socket: g.Forward(guestSocket)})}
-	t.Cleanup(func() {
-		if _, log := g.agent.Output(); t.Failed() {
-			t.Logf("log of agent desk:\n%s", log[max(0, len(log)-16<<10):])
-		}
-	})
-
-	unit, err := os.ReadFile("../deploy/systemd/serialspan.service")
-	if err != nil {
-		t.Fatal(err)
-	}
-	set := regexp.MustCompile(`(?m)^CapabilityBoundingSet=(.*)`).FindStringSubmatch(string(unit))[1]
-	g.bounds = "-all" + strings.ToLower(strings.ReplaceAll(" "+set, " CAP_", ",+"))
-	return g
-}
-
-func (g *usbGuest) startAgent() {
-	g.agent.Process = g.Spawn("setpriv", "--no-new-privs", "--bounding-set", g.bounds, "env", guestKeeper, "serialspan", "agent", "--config", guestConfig)
-}
-
-// attach creates a virtual stick for a device, and returns its link.
-func (g *usbGuest) attach(t *testing.T, device string) string {
-	t.Helper()
-	wait.Within(t, "the device to be available", programTimeout, checkDeviceState(t, g.agent.Client, device, client.DeviceAvailable))
-	a, err := g.agent.Client.Attach(t.Context(), client.AttachmentSpec{Device: device, USB: client.File{Link: client.UsualLink}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return a.Where
 }
 
 // ttyScript exercises the tty features that the real programs do not use. It sends a byte after each step.
@@ -154,11 +96,11 @@ print("dsr", s.dsr, "cd", s.cd)`
 
 // checkTTY checks a virtual stick's tty. Its device is a simulated FTDI adapter, also on vhci-hcd, that the
 // guest's own agent publishes.
-func (g *usbGuest) checkTTY(t *testing.T) {
+func checkTTY(t *testing.T, g *vmagent.USBGuest) {
 	adapter := usbip.New(usbip.Config{Kind: usbip.FT232B, Manufacturer: "FTDI", Serial: "A1"})
 	adapter.SetModem(line.DSR)
 	defer g.PlugUSB(adapter)()
-	wait.Within(t, "the device to be available", programTimeout, checkDeviceState(t, g.agent.Client, "adapter", client.DeviceAvailable))
+	wait.Within(t, "the device to be available", programtest.Timeout, observe.CheckDeviceState(t, g.Agent.Client, "adapter", client.DeviceAvailable))
 	command := func(args ...string) string {
 		return g.MustRun(append([]string{"serialspan"}, args...)...)
 	}
@@ -173,7 +115,7 @@ func (g *usbGuest) checkTTY(t *testing.T) {
 	if have := g.MustRun("stty", "-F", "/tmp/tty", "-a"); !regexp.MustCompile(`(?s)speed 4800 .*\sparenb -parodd -cmspar cs7 .* -echo `).MatchString(have) {
 		t.Errorf("want a new tty to have 4800e71 and no echo, got:\n%s", have)
 	}
-	wait.Within(t, "that open and close to reach the adapter", programTimeout, func() error { // the registry may not show the open yet
+	wait.Within(t, "that open and close to reach the adapter", programtest.Timeout, func() error { // the registry may not show the open yet
 		since := adapter.History()[attached:]
 		if !slices.ContainsFunc(since, func(c usbip.Change) bool { return c.Modem == line.DTR }) || since[len(since)-1].Modem != 0 {
 			return fmt.Errorf("it has seen %+v", since)
@@ -181,7 +123,7 @@ func (g *usbGuest) checkTTY(t *testing.T) {
 		return nil
 	})
 
-	wait.Within(t, "the device to be available", programTimeout, checkDeviceState(t, g.agent.Client, "adapter", client.DeviceAvailable))
+	wait.Within(t, "the device to be available", programtest.Timeout, observe.CheckDeviceState(t, g.Agent.Client, "adapter", client.DeviceAvailable))
 	before := len(adapter.History())
 	g.MustRun("stty", "-F", "/tmp/tty")
 	wait.For(t, "an open and a close to move DTR, and not the fixed RTS", func() error {
@@ -195,8 +137,8 @@ func (g *usbGuest) checkTTY(t *testing.T) {
 		return nil
 	})
 
-	program := g.Spawn("timeout", "180", systemPython, "-c", ttyScript, "/tmp/tty")
-	_ = adapter.SetDeadline(time.Now().Add(programTimeout))
+	program := g.Spawn("timeout", "180", lab.SystemPython, "-c", ttyScript, "/tmp/tty")
+	_ = adapter.SetDeadline(time.Now().Add(programtest.Timeout))
 	for i, want := range []string{"300o72", "3000000n81/rtscts", "250000n81/rtscts"} {
 		if _, err := adapter.Read(make([]byte, 1)); err != nil || adapter.State().Line.String() != want {
 			t.Errorf("step %d: the adapter has %v, want %s; %v", i, adapter.State().Line, want, err)
@@ -205,7 +147,7 @@ func (g *usbGuest) checkTTY(t *testing.T) {
 	}
 
 	inputs := line.DSR
-	wait.Within(t, "TIOCMIWAIT to end", programTimeout, func() error {
+	wait.Within(t, "TIOCMIWAIT to end", programtest.Timeout, func() error {
 		if inputs ^= line.CTS; program.Running() {
 			adapter.SetModem(inputs)
 			return errors.New("the program waits")
@@ -216,7 +158,7 @@ func (g *usbGuest) checkTTY(t *testing.T) {
 		t.Errorf("the program printed %q, %v; want dsr True cd False", out, err)
 	}
 
-	devices, err := g.agent.Client.Devices(t.Context())
+	devices, err := g.Agent.Client.Devices(t.Context())
 	if devices = slices.DeleteFunc(devices, func(d client.Device) bool { return d.Node != "desk" }); err != nil || len(devices) != 1 {
 		t.Errorf("the guest publishes %+v, %v; want one device", devices, err)
 	}
@@ -232,17 +174,17 @@ func (g *usbGuest) checkTTY(t *testing.T) {
 
 // checkTraffic sends data from the device at 115,200 bit/s, which a program in the guest echoes. Nothing may be
 // lost while the guest's network is cut repeatedly and its agent restarts twice.
-func (g *usbGuest) checkTraffic(t *testing.T, device *lab.TTY, length time.Duration, seed uint64) {
+func checkTraffic(t *testing.T, g *vmagent.USBGuest, device *lab.TTY, length time.Duration, seed uint64) {
 	const link, tick, perTick = "/dev/serialspan/furnace", 100 * time.Millisecond, 1152
 	status := func() (client.Attachment, error) {
-		all, err := g.agent.Client.Attachments(t.Context())
+		all, err := g.Agent.Client.Attachments(t.Context())
 		if at := slices.IndexFunc(all, func(a client.Attachment) bool { return a.Where == link }); at >= 0 {
 			return all[at], nil
 		}
 		return client.Attachment{}, fmt.Errorf("attachments are %+v, %v", all, err)
 	}
 	await := func(state client.AttachmentState) {
-		wait.Within(t, "the attachment to be "+string(state), programTimeout, func() error {
+		wait.Within(t, "the attachment to be "+string(state), programtest.Timeout, func() error {
 			a, err := status()
 			if _, missing := g.Run("test", "-c", link); err == nil && (missing != nil || a.State != state) {
 				err = fmt.Errorf("attachment = %+v; check of its tty: %v", a, missing)
@@ -257,7 +199,7 @@ func (g *usbGuest) checkTraffic(t *testing.T, device *lab.TTY, length time.Durat
 
 	parts := int(length / tick)
 	stream, released, errs := lab.NewStream("the echo", seed, parts*perTick), make(chan struct{}, parts), make([]error, 2)
-	_ = device.SetDeadline(time.Now().Add(length + programTimeout))
+	_ = device.SetDeadline(time.Now().Add(length + programtest.Timeout))
 	var running sync.WaitGroup
 	running.Go(func() { errs[0] = stream.Send(device, parts, released) })
 	running.Go(func() { errs[1] = stream.Receive(device) })
@@ -269,8 +211,8 @@ func (g *usbGuest) checkTraffic(t *testing.T, device *lab.TTY, length time.Durat
 		released <- struct{}{}
 		switch <-pace.C; {
 		case part == parts/3 || part == 2*parts/3:
-			g.agent.stop(t)
-			g.startAgent()
+			g.Agent.Stop(t)
+			g.StartAgent()
 		case part%200 == 5: // cut every 20 s, for up to 8 s
 			cuts, cutUntil = cuts+1, part+5+random.IntN(min(75, parts/8))
 			g.SetLink("eth0", false)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,9 +17,13 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/nodejs"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/traffic"
 	"github.com/serialspan/serialspan/tests/internal/usbip"
 	"github.com/serialspan/serialspan/tests/internal/usbip/chip"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/internal/vmagent"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -39,13 +42,13 @@ func TestClients(t *testing.T) {
 	t.Parallel()
 	lab.NeedTools(t, "node", "npm", "picocom", "socat", "stty")
 	secret := lab.NewSecret(t)
-	consumer, join := startConsumer(t, secret)
+	consumer, join := vmagent.StartConsumer(t, secret)
 	v := vm.Start(t, vm.Config{
-		Name: "garage", Files: guestFiles(t, secret), NICs: []vm.NIC{vm.UserNet()}, USBIP: true, Disk: vm.NewDisk(t),
+		Name: "garage", Files: vmagent.Files(t, secret), NICs: []vm.NIC{vm.UserNet()}, USBIP: true, Disk: vm.NewDisk(t),
 		Sticks: []vm.Stick{{ID: "a", Serial: "LAB-A1", Port: "1"}},
 	})
 	sticks := echoingSticks(t, v)
-	edge := startGuestAgent(t, v, "garage", lab.Settings{
+	edge := vmagent.Start(t, v, "garage", lab.Settings{
 		"cluster": join,
 		"devices": lab.Settings{"rules": []lab.Settings{
 			{"match": lab.Settings{"vid": "0403"}, "name": "ftdi", "line": "9600n81"},
@@ -56,7 +59,7 @@ func TestClients(t *testing.T) {
 
 	for _, s := range sticks {
 		t.Run(s.name, func(t *testing.T) {
-			waitDeviceState(t, consumer.Client(), s.name, client.DeviceAvailable)
+			observe.WaitDeviceState(t, consumer.Client(), s.name, client.DeviceAvailable)
 			link := filepath.Join(consumer.Dir, s.name)
 			consumer.MustRun("attach", s.name, "--pty", link)
 			changeBauds(t, consumer, s, link)
@@ -67,7 +70,7 @@ func TestClients(t *testing.T) {
 		})
 	}
 
-	edge.stop(t)
+	edge.Stop(t)
 }
 
 // echoingSticks plugs in two more devices, and makes all three echo their input.
@@ -103,9 +106,9 @@ const clientBlock = 6000
 func changeBauds(t *testing.T, consumer *lab.Agent, s clientStick, link string) {
 	bauds := []string{"115200", "460800", "250000"}
 	plain := []string{"115200n81", "460800n81", "250000n81"}
-	address := freeTCP(t)
+	address := lab.FreeTCP(t)
 	consumer.MustRun("attach", s.name, "--rfc2217", address)
-	modules, interpreter := nodeModules(t), pythonWithSerial(t)
+	modules, interpreter := nodejs.Modules(t), lab.PythonWithSerial(t)
 
 	for _, c := range []struct {
 		name string
@@ -139,21 +142,10 @@ func changeBauds(t *testing.T, consumer *lab.Agent, s clientStick, link string) 
 			}
 			wantInOrder(t, history, len(before), c.want)
 			// Time out before the 15 s hold expires, to prove that the close freed the device.
-			wait.Within(t, "the device to be available", 10*time.Second, checkDeviceState(t, consumer.Client(), s.name, client.DeviceAvailable))
+			wait.Within(t, "the device to be available", 10*time.Second, observe.CheckDeviceState(t, consumer.Client(), s.name, client.DeviceAvailable))
 		})
 	}
 	consumer.MustRun("detach", address)
-}
-
-// freeTCP returns a TCP address on loopback that nobody listens on.
-func freeTCP(t *testing.T) string {
-	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = listener.Close() }()
-	return listener.Addr().String()
 }
 
 // wantInOrder checks that the device received each block at the expected line settings, and that the settings
@@ -197,19 +189,6 @@ func wantInOrder(t *testing.T, history []usbip.Change, after int, want []string)
 			return
 		}
 	}
-}
-
-// pythonWithSerial returns a Python interpreter that has pyserial. Debian installs it only for /usr/bin/python3,
-// which may not be first in PATH.
-func pythonWithSerial(t *testing.T) string {
-	t.Helper()
-	for _, name := range []string{"python3", "/usr/bin/python3"} {
-		if exec.Command(name, "-c", "import serial.rfc2217").Run() == nil {
-			return name
-		}
-	}
-	lab.Skip(t, "needs pyserial: apt-get install python3-serial")
-	return ""
 }
 
 // useTerminalPrograms runs stty, picocom and socat on the PTY, and checks that their settings reach the device.
@@ -344,10 +323,10 @@ func waitLine(t *testing.T, s clientStick, why, want string) {
 // talkEcho sends text to an echoing device, and checks that it comes back.
 func talkEcho(t *testing.T, app lab.End, text string) {
 	t.Helper()
-	if err := app.SetDeadline(time.Now().Add(tripTime)); err != nil {
+	if err := app.SetDeadline(time.Now().Add(traffic.TripTime)); err != nil {
 		t.Fatal(err)
 	}
-	if err := pass(app, app, text); err != nil {
+	if err := traffic.Pass(app, app, text); err != nil {
 		t.Errorf("echo of %q: %v", text, err)
 	}
 }

@@ -9,7 +9,10 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/traffic"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/internal/vmagent"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -23,7 +26,7 @@ const backIdleTime = 2 * time.Second
 func TestPowerFailureIn2016(t *testing.T) {
 	network, secret := lab.NewNetwork(t, "edge", "consumer"), lab.NewSecret(t)
 	machine := vm.Config{
-		Name: "edge", Time: time.Date(2016, 1, 1, 0, 0, 0, 0, time.UTC), Disk: vm.NewDisk(t), Files: guestFiles(t, secret),
+		Name: "edge", Time: time.Date(2016, 1, 1, 0, 0, 0, 0, time.UTC), Disk: vm.NewDisk(t), Files: vmagent.Files(t, secret),
 		NICs: []vm.NIC{vm.InPlaceOf(t, network.Host("edge"))}, Sticks: []vm.Stick{{ID: "stick", Serial: "Z1", Port: "1"}},
 		Programs: []string{"date"},
 	}
@@ -35,8 +38,8 @@ func TestPowerFailureIn2016(t *testing.T) {
 	}
 
 	v := vm.Start(t, machine)
-	edge := startGuestAgent(t, v, "edge", settings)
-	waitDeviceState(t, consumer.Client(), "garage-stick", client.DeviceAvailable)
+	edge := vmagent.Start(t, v, "edge", settings)
+	observe.WaitDeviceState(t, consumer.Client(), "garage-stick", client.DeviceAvailable)
 	t.Logf("device usable %v after the start of the agent", time.Since(edge.Started).Round(time.Millisecond))
 
 	link := filepath.Join(consumer.Dir, "stick")
@@ -47,16 +50,16 @@ func TestPowerFailureIn2016(t *testing.T) {
 		t.Fatal(err)
 	}
 	consumer.WaitAttachment(link, client.AttachmentConnected)
-	trips, worst := talk(t, app, v.Stick("stick"), time.Second)
+	trips, worst := traffic.Talk(t, app, v.Stick("stick"), time.Second)
 	t.Logf("%d round trips, the longest %v", trips, worst.Round(time.Millisecond))
 
 	for failure := 1; failure <= 3; failure++ {
 		v.Kill()
 		v = vm.Start(t, machine)
 		idle := v.Idle()
-		edge = spawnGuestAgent(t, v, "edge", settings)
-		waitResumedWithGaps(t, consumer, link, failure)
-		talk(t, app, v.Stick("stick"), 0)
+		edge = vmagent.Spawn(t, v, "edge", settings)
+		observe.WaitResumedWithGaps(t, consumer, link, failure)
+		traffic.Talk(t, app, v.Stick("stick"), 0)
 		back := time.Since(edge.Started)
 		idle = v.Idle() - idle
 
@@ -64,24 +67,24 @@ func TestPowerFailureIn2016(t *testing.T) {
 		if idle > backIdleTime {
 			t.Errorf("failure %d: the machine was idle for %v before it was back, want %v at most", failure, idle, backIdleTime)
 		}
-		wantLink(t, link, pts)
+		observe.WantLink(t, link, pts)
 		if status, err := edge.Client.Status(t.Context()); err != nil || status.Epoch != uint64(failure)+1 {
 			t.Errorf("failure %d: epoch = %d, %v; want %d, which shows that the state was saved", failure, status.Epoch, err, failure+1)
 		}
-		talk(t, app, v.Stick("stick"), time.Second)
+		traffic.Talk(t, app, v.Stick("stick"), time.Second)
 	}
 
 	cutAndStep(t, v, edge, consumer, app, link)
-	wantLink(t, link, pts)
-	edge.stop(t)
+	observe.WantLink(t, link, pts)
+	edge.Stop(t)
 	v.Shutdown()
 }
 
 // cutAndStep cuts the VM's network and sets its clock back by ten years. The same session must resume, and deliver
 // the data written during the cut.
-func cutAndStep(t *testing.T, v *vm.VM, edge *guestAgent, consumer *lab.Agent, app *os.File, link string) {
+func cutAndStep(t *testing.T, v *vm.VM, edge *vmagent.Agent, consumer *lab.Agent, app *os.File, link string) {
 	t.Helper()
-	before := sessionOf(t, edge.Client, "garage-stick").ID
+	before := observe.SessionOf(t, edge.Client, "garage-stick").ID
 	v.SetLink("eth0", false)
 	const there, back = "said to the device during the cut", "said by the device during the cut"
 	for to, text := range map[io.Writer]string{app: there, v.Stick("stick"): back} {
@@ -105,8 +108,8 @@ func cutAndStep(t *testing.T, v *vm.VM, edge *guestAgent, consumer *lab.Agent, a
 	}
 	t.Logf("resumed %v after the cut", time.Since(start).Round(time.Millisecond))
 
-	talk(t, app, v.Stick("stick"), time.Second)
-	if now := sessionOf(t, edge.Client, "garage-stick").ID; now != before {
+	traffic.Talk(t, app, v.Stick("stick"), time.Second)
+	if now := observe.SessionOf(t, edge.Client, "garage-stick").ID; now != before {
 		t.Errorf("session ID after the cut = %s, want %s", now, before)
 	}
 }

@@ -8,8 +8,11 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/traffic"
 	"github.com/serialspan/serialspan/tests/internal/usbip"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/internal/vmagent"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -17,7 +20,7 @@ import (
 type drivers struct {
 	consumer *lab.Agent
 	v        *vm.VM
-	edge     *guestAgent
+	edge     *vmagent.Agent
 	chips    map[string]*usbip.Device // keyed by device name
 }
 
@@ -25,13 +28,13 @@ type drivers struct {
 // the simulated chips.
 func TestUSBDrivers(t *testing.T) {
 	secret := lab.NewSecret(t)
-	consumer, join := startConsumer(t, secret)
+	consumer, join := vmagent.StartConsumer(t, secret)
 	d := &drivers{consumer: consumer, chips: map[string]*usbip.Device{
 		"ftdi":   usbip.New(usbip.Config{Kind: usbip.FT232B, Serial: "METER"}),
 		"cp210x": usbip.New(usbip.Config{Kind: usbip.CP2102}),
 		"ch9102": usbip.New(usbip.Config{VID: 0x1a86, PID: 0x55d4}), // a CDC-ACM chip used on ESP boards
 	}}
-	d.v = vm.Start(t, vm.Config{Name: "bench", Files: guestFiles(t, secret), NICs: []vm.NIC{vm.UserNet()}, USBIP: true, Disk: vm.NewDisk(t)})
+	d.v = vm.Start(t, vm.Config{Name: "bench", Files: vmagent.Files(t, secret), NICs: []vm.NIC{vm.UserNet()}, USBIP: true, Disk: vm.NewDisk(t)})
 
 	d.v.PlugUSB(d.chips["ftdi"])
 	waitTTY(t, d.v, "ttyUSB0")
@@ -45,16 +48,16 @@ func TestUSBDrivers(t *testing.T) {
 	for name, match := range map[string]lab.Settings{"ftdi": {"serial": "METER"}, "cp210x": {"vid": "10c4"}, "ch9102": {"vid": "1a86"}} {
 		rules = append(rules, lab.Settings{"match": match, "name": name, "dtr": "off", "rts": "off"})
 	}
-	d.edge = startGuestAgent(t, d.v, "bench", lab.Settings{"cluster": join, "devices": lab.Settings{"rules": rules}})
+	d.edge = vmagent.Start(t, d.v, "bench", lab.Settings{"cluster": join, "devices": lab.Settings{"rules": rules}})
 	for name := range d.chips {
-		waitDeviceState(t, consumer.Client(), name, client.DeviceAvailable)
+		observe.WaitDeviceState(t, consumer.Client(), name, client.DeviceAvailable)
 	}
 
 	t.Run("latency timer", d.latency)
 	t.Run("reset", d.recipe)
 	t.Run("break", d.breaks)
 	t.Run("framing", d.framing)
-	d.edge.stop(t)
+	d.edge.Stop(t)
 }
 
 func waitTTY(t *testing.T, v *vm.VM, name string) {
@@ -73,7 +76,7 @@ func (d *drivers) latency(t *testing.T) {
 	d.consumer.MustRun("attach", "ftdi", "--pty", link)
 	app := lab.OpenTTY(t, link)
 	d.consumer.WaitAttachment(link, client.AttachmentConnected)
-	talk(t, app, chip, 0)
+	traffic.Talk(t, app, chip, 0)
 	if timer := chip.Latency(); timer != time.Millisecond {
 		t.Errorf("the agent left the latency timer at %v, want 1 ms", timer)
 	}

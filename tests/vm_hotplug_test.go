@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -12,8 +13,11 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/traffic"
 	"github.com/serialspan/serialspan/tests/internal/usbip"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/internal/vmagent"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -21,12 +25,12 @@ import (
 // while it is unplugged must arrive exactly once, in the same session.
 func TestSessionOutlivesUnplug(t *testing.T) {
 	secret := lab.NewSecret(t)
-	consumer, join := startConsumer(t, secret)
+	consumer, join := vmagent.StartConsumer(t, secret)
 	v := vm.Start(t, vm.Config{
-		Name: "garage", Files: guestFiles(t, secret), NICs: []vm.NIC{vm.UserNet()}, Udev: true, Disk: vm.NewDisk(t),
+		Name: "garage", Files: vmagent.Files(t, secret), NICs: []vm.NIC{vm.UserNet()}, Udev: true, Disk: vm.NewDisk(t),
 		Sticks: []vm.Stick{{ID: "a", Serial: "LAB-A1", Port: "1"}},
 	})
-	edge := startGuestAgent(t, v, "garage", lab.Settings{
+	edge := vmagent.Start(t, v, "garage", lab.Settings{
 		"cluster": join,
 		"devices": lab.Settings{"publish": "known", "rules": []lab.Settings{
 			{"match": lab.Settings{"vid": "0403"}, "name": "meter", "line": "57600n81", "dtr": "off", "rts": "on"},
@@ -35,13 +39,13 @@ func TestSessionOutlivesUnplug(t *testing.T) {
 
 	meter := v.Stick("a")
 	s := &usbStick{device: "meter", modem: line.RTS, end: meter, state: meter.State}
-	waitDeviceState(t, consumer.Client(), s.device, client.DeviceAvailable)
+	observe.WaitDeviceState(t, consumer.Client(), s.device, client.DeviceAvailable)
 	link := filepath.Join(consumer.Dir, s.device)
 	consumer.MustRun("attach", s.device, "--pty", link)
 	app := lab.OpenTTY(t, link)
 	consumer.WaitAttachment(link, client.AttachmentConnected)
-	talk(t, app, meter, time.Second)
-	before := sessionOf(t, edge.Client, s.device)
+	traffic.Talk(t, app, meter, time.Second)
+	before := observe.SessionOf(t, edge.Client, s.device)
 
 	timer := "/sys/bus/usb-serial/devices/ttyUSB0/latency_timer"
 	if text, err := v.ReadFile(timer); err != nil || strings.TrimSpace(string(text)) != "1" {
@@ -55,7 +59,7 @@ func TestSessionOutlivesUnplug(t *testing.T) {
 	if median(idle) > replugIdleTime {
 		t.Errorf("idle times from plug-in to data = %v, want a median of at most %v", idle, replugIdleTime)
 	}
-	after := sessionOf(t, edge.Client, s.device)
+	after := observe.SessionOf(t, edge.Client, s.device)
 	if after.ID != before.ID {
 		t.Errorf("session after the replugs = %+v, want the same ID as %+v", after, before)
 	}
@@ -70,7 +74,7 @@ func TestSessionOutlivesUnplug(t *testing.T) {
 	}
 
 	_ = app.Close()
-	edge.stop(t)
+	edge.Stop(t)
 }
 
 // replugIdleTime is how long an emulated machine may sit idle between the plug and the data. It includes the
@@ -79,13 +83,13 @@ const replugIdleTime = time.Second
 
 // replug unplugs stick "a", writes to the program's port, and plugs the stick into the given USB port. It returns
 // the VM's idle time until the data arrived.
-func replug(t *testing.T, v *vm.VM, edge *guestAgent, app lab.End, place string) time.Duration {
+func replug(t *testing.T, v *vm.VM, edge *vmagent.Agent, app lab.End, place string) time.Duration {
 	t.Helper()
 	meter := v.Stick("a")
 	v.Unplug("a")
-	waitDeviceState(t, edge.Client, "meter", client.DeviceAway)
+	observe.WaitDeviceState(t, edge.Client, "meter", client.DeviceAway)
 	const want = "written while away"
-	if err := app.SetDeadline(time.Now().Add(tripTime)); err != nil {
+	if err := app.SetDeadline(time.Now().Add(traffic.TripTime)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := io.WriteString(app, want); err != nil {
@@ -95,7 +99,7 @@ func replug(t *testing.T, v *vm.VM, edge *guestAgent, app lab.End, place string)
 	idle, start := v.Idle(), time.Now()
 	v.Plug("a", place)
 	got := make([]byte, len(want))
-	if err := meter.SetDeadline(time.Now().Add(tripTime)); err != nil {
+	if err := meter.SetDeadline(time.Now().Add(traffic.TripTime)); err != nil {
 		t.Fatal(err)
 	}
 	if n, err := io.ReadFull(meter, got); err != nil || string(got) != want {
@@ -185,4 +189,14 @@ func TestModemLines(t *testing.T) {
 		}
 		unplug()
 	}
+}
+
+// portTest builds the test binary of package port, whose TestReal* tests use the guest's drivers, and returns it
+// as a vm.Config file.
+func portTest(t *testing.T) map[string]string {
+	t.Helper()
+	program := lab.Built(t, "port.test", func(path string) *exec.Cmd {
+		return lab.Go(t, "test", "-vet=off", "-c", "-o", path, "./bridge/internal/port")
+	})
+	return map[string]string{"/bin/port.test": program}
 }

@@ -13,8 +13,11 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/traffic"
 	"github.com/serialspan/serialspan/tests/internal/usbip"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/internal/vmagent"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -23,19 +26,19 @@ import (
 // arrive once and in order.
 func TestStickMoves(t *testing.T) {
 	secret := lab.NewSecret(t)
-	consumer, join := startConsumer(t, secret)
+	consumer, join := vmagent.StartConsumer(t, secret)
 	stick := usbip.New(usbip.Config{VID: 0x1209, PID: 0x0001, Serial: "MOVES1"})
 	devices := lab.Settings{"rules": []lab.Settings{{"match": lab.Settings{"serial": "MOVES1"}, "name": "stick"}}}
 	names := [2]string{"garage", "attic"}
 	var machines [2]*vm.VM
-	var edges [2]*guestAgent
+	var edges [2]*vmagent.Agent
 	for i, name := range names {
-		machines[i] = vm.Start(t, vm.Config{Name: name, Files: guestFiles(t, secret), NICs: []vm.NIC{vm.UserNet()}, USBIP: true, Disk: vm.NewDisk(t)})
-		edges[i] = startGuestAgent(t, machines[i], name, lab.Settings{"cluster": join, "devices": devices})
+		machines[i] = vm.Start(t, vm.Config{Name: name, Files: vmagent.Files(t, secret), NICs: []vm.NIC{vm.UserNet()}, USBIP: true, Disk: vm.NewDisk(t)})
+		edges[i] = vmagent.Start(t, machines[i], name, lab.Settings{"cluster": join, "devices": devices})
 	}
 
 	unplug := machines[0].PlugUSB(stick)
-	waitDeviceState(t, consumer.Client(), "stick", client.DeviceAvailable)
+	observe.WaitDeviceState(t, consumer.Client(), "stick", client.DeviceAvailable)
 	link := filepath.Join(consumer.Dir, "stick")
 	consumer.MustRun("attach", "stick", "--pty", link)
 	app := lab.OpenTTY(t, link)
@@ -44,7 +47,7 @@ func TestStickMoves(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	talk(t, app, stick, 300*time.Millisecond)
+	traffic.Talk(t, app, stick, 300*time.Millisecond)
 
 	there, back := startCount('>', app, stick), startCount('<', stick, app)
 	const moves = 4
@@ -53,7 +56,7 @@ func TestStickMoves(t *testing.T) {
 		from, to := (move+1)%2, move%2
 		wait.For(t, "traffic", func() error { return errors.Join(there.since(5), back.since(5)) })
 		unplug()
-		waitDeviceState(t, edges[from].Client, "stick", client.DeviceAway)
+		observe.WaitDeviceState(t, edges[from].Client, "stick", client.DeviceAway)
 
 		there.mark()
 		back.mark()
@@ -63,7 +66,7 @@ func TestStickMoves(t *testing.T) {
 		took = append(took, max(there.began().Sub(plugged), back.began().Sub(plugged)))
 		t.Logf("to %s: %s, data after %v", names[to], stages(stick.Transfers(), plugged), took[move-1].Round(time.Millisecond))
 
-		if d, err := deviceOf(t, consumer.Client(), "stick"); err != nil || d.Node != names[to] {
+		if d, err := observe.DeviceOf(t, consumer.Client(), "stick"); err != nil || d.Node != names[to] {
 			t.Errorf("the device is %+v, %v; want it at %s", d, err, names[to])
 		}
 		if all, err := edges[from].Client.Sessions(t.Context()); err != nil || len(all) != 0 {
@@ -76,13 +79,13 @@ func TestStickMoves(t *testing.T) {
 	if slices.Min(took) > movedTime { // use the minimum, since load on the test host can only add delay
 		t.Errorf("times from plug-in to data = %v, want the fastest to be at most %v", took, movedTime)
 	}
-	wantLink(t, link, leads)
+	observe.WantLink(t, link, leads)
 
 	// Each move causes one gap of unknown size from the stick, and up to two towards it: the owner reports bytes
 	// that the driver may not have sent, and the consumer those that the owner had not accepted. The stick is
 	// unplugged again right after its backlog is written, so nearly all bytes may be reported as lost, but none
 	// may be counted twice.
-	s := sessionOf(t, consumer.Client(), "stick")
+	s := observe.SessionOf(t, consumer.Client(), "stick")
 	t.Logf("%d gaps, %d of %d bytes said to be lost; %d to the stick and %d from it did not arrive", s.Gaps, s.Lost, s.Sent, lostThere, lostBack)
 	if s.Gaps < 2*moves || s.Gaps > 3*moves {
 		t.Errorf("the session counts %d gaps, want %d to %d", s.Gaps, 2*moves, 3*moves)
@@ -95,7 +98,7 @@ func TestStickMoves(t *testing.T) {
 	there.done.Wait()
 	back.done.Wait()
 	for _, e := range edges {
-		e.stop(t)
+		e.Stop(t)
 	}
 }
 

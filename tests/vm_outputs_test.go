@@ -9,6 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/tests/internal/observe"
 	"github.com/serialspan/serialspan/tests/internal/usbip"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -158,11 +159,11 @@ func (d *drivers) frame(t *testing.T, name string, chip *usbip.Device, settings,
 			return fmt.Errorf("%s was told %s, want %s", name, have, told)
 		}
 		for _, agent := range []*client.Client{c, d.edge.Client} {
-			if have := sessionOf(t, agent, name).Line; have != said {
+			if have := observe.SessionOf(t, agent, name).Line; have != said {
 				return fmt.Errorf("the session is said to have %s, want %s", have, said)
 			}
 		}
 		return nil
 	})
-	d.edge.wantNoFalseAlarm(t)
+	d.edge.WantNoFalseAlarm(t)
 }

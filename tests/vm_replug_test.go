@@ -3,13 +3,15 @@ package tests
 import (
 	"fmt"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/traffic"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/internal/vmagent"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -18,12 +20,12 @@ import (
 func TestReplug(t *testing.T) {
 	t.Parallel()
 	secret := lab.NewSecret(t)
-	consumer, join := startConsumer(t, secret)
+	consumer, join := vmagent.StartConsumer(t, secret)
 	v := vm.Start(t, vm.Config{
-		Name: "garage", Files: guestFiles(t, secret), NICs: []vm.NIC{vm.UserNet()}, Udev: true, Disk: vm.NewDisk(t), Hub: true,
+		Name: "garage", Files: vmagent.Files(t, secret), NICs: []vm.NIC{vm.UserNet()}, Udev: true, Disk: vm.NewDisk(t), Hub: true,
 		Sticks: []vm.Stick{{ID: "a", Serial: "LAB-A1", Port: "8.2"}, {ID: "b", Serial: "LAB-B1", Port: "1"}},
 	})
-	edge := startGuestAgent(t, v, "garage", lab.Settings{
+	edge := vmagent.Start(t, v, "garage", lab.Settings{
 		"cluster": join,
 		"devices": lab.Settings{"publish": "known", "rules": []lab.Settings{
 			{"match": lab.Settings{"serial": "LAB-A1"}, "name": "at-hub"},
@@ -39,21 +41,21 @@ func TestReplug(t *testing.T) {
 		{"at-machine", "b", "1-1", true},
 	} {
 		t.Run(stick.device, func(t *testing.T) {
-			waitDeviceState(t, consumer.Client(), stick.device, client.DeviceAvailable)
+			observe.WaitDeviceState(t, consumer.Client(), stick.device, client.DeviceAvailable)
 			link := filepath.Join(consumer.Dir, stick.device)
 			consumer.MustRun("attach", stick.device, "--pty", link)
 			app := lab.OpenTTY(t, link)
 			consumer.WaitAttachment(link, client.AttachmentConnected)
-			talk(t, app, v.Stick(stick.id), time.Second)
-			before := sessionOf(t, edge.Client, stick.device)
+			traffic.Talk(t, app, v.Stick(stick.id), time.Second)
+			before := observe.SessionOf(t, edge.Client, stick.device)
 
-			opened, number := edge.opened(stick.device), usbNumber(t, v, stick.place)
+			opened, number := edge.Opened(stick.device), usbNumber(t, v, stick.place)
 			note, err := consumer.Client().Replug(t.Context(), stick.device)
 			if err != nil || (note != "") != stick.powered {
 				t.Errorf("Replug() = %q, %v; want a note only if the stick keeps its power (%t)", note, err, stick.powered)
 			}
 			wait.For(t, "the agent to open the port again", func() error {
-				if now := edge.opened(stick.device); now == opened {
+				if now := edge.Opened(stick.device); now == opened {
 					return fmt.Errorf("the port was opened %d times, as before", now)
 				}
 				return nil
@@ -63,25 +65,19 @@ func TestReplug(t *testing.T) {
 			}
 
 			consumer.WaitAttachment(link, client.AttachmentConnected)
-			talk(t, app, v.Stick(stick.id), time.Second)
-			if after := sessionOf(t, edge.Client, stick.device); after.ID != before.ID {
+			traffic.Talk(t, app, v.Stick(stick.id), time.Second)
+			if after := observe.SessionOf(t, edge.Client, stick.device); after.ID != before.ID {
 				t.Errorf("session after the replug = %+v, want the same ID as %+v", after, before)
 			}
 
 			_ = app.Close()
 			consumer.MustRun("detach", link)
 			// Time out before the 15 s hold expires, to prove that the close freed the device.
-			wait.Within(t, "the device to be available", 10*time.Second, checkDeviceState(t, consumer.Client(), stick.device, client.DeviceAvailable))
+			wait.Within(t, "the device to be available", 10*time.Second, observe.CheckDeviceState(t, consumer.Client(), stick.device, client.DeviceAvailable))
 		})
 	}
 
-	edge.stop(t)
-}
-
-// opened returns how often the agent has opened the port of a device.
-func (a *guestAgent) opened(device string) int {
-	_, log := a.Output()
-	return strings.Count(log, "msg=\"port opened\" device="+device)
+	edge.Stop(t)
 }
 
 // usbNumber returns the kernel's device number for the device at a USB port. It changes each time the device is

@@ -11,7 +11,10 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/traffic"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/internal/vmagent"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -20,7 +23,7 @@ import (
 func talosGuest(t *testing.T, host *lab.Host, secret string, device lab.KubeSpanDevice, sticks ...vm.Stick) *vm.VM {
 	t.Helper()
 	v := vm.Start(t, vm.Config{
-		Name: host.Name, Disk: vm.NewDisk(t), Files: guestFiles(t, secret), NICs: []vm.NIC{vm.InPlaceOf(t, host)}, Sticks: sticks,
+		Name: host.Name, Disk: vm.NewDisk(t), Files: vmagent.Files(t, secret), NICs: []vm.NIC{vm.InPlaceOf(t, host)}, Sticks: sticks,
 		Modules: []string{"wireguard", "nf_tables"}, Programs: []string{"ip", "wg", "nft"},
 	})
 	v.MustRun("ip", "link", "set", "lo", "up")
@@ -80,11 +83,11 @@ func TestKubeSpanOfKernels(t *testing.T) {
 	})
 
 	plain := lab.Settings{"mesh": lab.Settings{"lan": false}}
-	edge := startGuestAgent(t, edgeVM, "edge", lab.Settings{
+	edge := vmagent.Start(t, edgeVM, "edge", lab.Settings{
 		"mesh": plain["mesh"], "devices": lab.Settings{"rules": []lab.Settings{{"match": lab.Settings{"serial": "Z1"}, "name": "far-stick"}}}})
-	consumer := startGuestAgent(t, consumerVM, "consumer", plain)
+	consumer := vmagent.Start(t, consumerVM, "consumer", plain)
 	beside := lab.StartAgent(t, network.Host("plain"), "plain", secret, lab.Settings{"cluster": lab.Settings{"join": []string{hosts[0].Addr.String()}}})
-	waitDeviceState(t, consumer.Client, "far-stick", client.DeviceAvailable)
+	observe.WaitDeviceState(t, consumer.Client, "far-stick", client.DeviceAvailable)
 	beside.WaitDevice("far-stick")
 
 	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
@@ -100,8 +103,8 @@ func TestKubeSpanOfKernels(t *testing.T) {
 
 	path := func(want string, deadline time.Duration) {
 		t.Helper()
-		for from, to := range map[*guestAgent]string{consumer: "edge", edge: "consumer"} {
-			wait.Within(t, fmt.Sprintf("%s to reach %s on path %q", from.name, to, want), deadline, func() error {
+		for from, to := range map[*vmagent.Agent]string{consumer: "edge", edge: "consumer"} {
+			wait.Within(t, fmt.Sprintf("%s to reach %s on path %q", from.Name, to, want), deadline, func() error {
 				nodes, err := from.Client.Nodes(t.Context())
 				for _, n := range nodes {
 					if n.Name == to && n.Path != want {
@@ -132,24 +135,24 @@ func TestKubeSpanOfKernels(t *testing.T) {
 			t.Errorf("the consumer sees %d members, want 3", status.Members)
 		}
 	}
-	exchange(t, stream, time.Second, 0, nil)
+	traffic.Exchange(t, stream, time.Second, 0, nil)
 
 	// Drop KubeSpan's packets. The agent must not change the network settings to cope.
 	var heal func()
-	silent := exchange(t, stream, 4*time.Second, time.Second, func() { heal = network.SilenceKubeSpan(t) })
+	silent := traffic.Exchange(t, stream, 4*time.Second, time.Second, func() { heal = network.SilenceKubeSpan(t) })
 	path("direct", 2*time.Second)
 	heal()
 	path("kubespan", wait.Limit)
 	if now := guestSettings(consumerVM); now != before {
-		t.Errorf("the consumer's network settings changed; before:\n%s\nafter:\n%s", onlyIn(before, now), onlyIn(now, before))
+		t.Errorf("the consumer's network settings changed; before:\n%s\nafter:\n%s", observe.OnlyIn(before, now), observe.OnlyIn(now, before))
 	}
 
 	// Delete the KubeSpan interface, and then recreate it.
-	removed := exchange(t, stream, 3*time.Second, time.Second, func() { consumerVM.MustRun("/bin/ip", "link", "del", "kubespan") })
+	removed := traffic.Exchange(t, stream, 3*time.Second, time.Second, func() { consumerVM.MustRun("/bin/ip", "link", "del", "kubespan") })
 	path("direct", 2*time.Second)
 	startGuestSpan(consumerVM, devices[1])
 	path("kubespan", wait.Limit)
-	exchange(t, stream, time.Second, 0, nil)
+	traffic.Exchange(t, stream, time.Second, 0, nil)
 
 	t.Logf("failover took %v with packets dropped, and %v with the interface deleted", silent, removed)
 	// TestKubeSpan enforces 1 s in network namespaces. Emulated VMs on a busy host are about three times slower.

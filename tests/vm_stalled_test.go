@@ -12,8 +12,11 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/traffic"
 	"github.com/serialspan/serialspan/tests/internal/usbip"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/internal/vmagent"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -23,9 +26,9 @@ import (
 // them.
 func TestStalledAdapter(t *testing.T) {
 	secret := lab.NewSecret(t)
-	consumer, join := startConsumer(t, secret)
+	consumer, join := vmagent.StartConsumer(t, secret)
 	v := vm.Start(t, vm.Config{
-		Name: "shed", Files: guestFiles(t, secret), Programs: []string{"socat"}, NICs: []vm.NIC{vm.UserNet()}, USBIP: true, Disk: vm.NewDisk(t),
+		Name: "shed", Files: vmagent.Files(t, secret), Programs: []string{"socat"}, NICs: []vm.NIC{vm.UserNet()}, USBIP: true, Disk: vm.NewDisk(t),
 	})
 	stick := usbip.New(usbip.Config{Kind: usbip.CP2102N, Manufacturer: "ITead", Product: "Sonoff Zigbee 3.0 USB Dongle Plus"})
 	v.PlugUSB(stick)
@@ -39,10 +42,10 @@ func TestStalledAdapter(t *testing.T) {
 	})
 
 	const device = "shed-zigbee"
-	edge := startGuestAgent(t, v, "shed", lab.Settings{"cluster": join, "devices": lab.Settings{"publish": "known", "rules": []lab.Settings{
+	edge := vmagent.Start(t, v, "shed", lab.Settings{"cluster": join, "devices": lab.Settings{"publish": "known", "rules": []lab.Settings{
 		{"match": lab.Settings{"serial": "meter"}, "name": "meter", "close_unused": true},
 	}}})
-	waitDeviceState(t, consumer.Client(), device, client.DeviceAvailable)
+	observe.WaitDeviceState(t, consumer.Client(), device, client.DeviceAvailable)
 	link := filepath.Join(consumer.Dir, device)
 	consumer.MustRun("attach", device, "--pty", link)
 
@@ -57,26 +60,26 @@ func TestStalledAdapter(t *testing.T) {
 				consumer.WaitAttachment(link, client.AttachmentConnected)
 				return app, func() {
 					_ = app.Close()
-					waitDeviceState(t, edge.Client, device, client.DeviceAvailable)
+					observe.WaitDeviceState(t, edge.Client, device, client.DeviceAvailable)
 				}
 			})
 		})
 	}
-	if opens := edge.opened(device); opens != 3 {
+	if opens := edge.Opened(device); opens != 3 {
 		t.Errorf("the agent opened the port %d times, want once and once more for each stall", opens)
 	}
 
 	t.Run("close_unused", func(t *testing.T) { stallWithCloseUnused(t, v, consumer, edge) })
-	edge.stop(t)
+	edge.Stop(t)
 }
 
 // stallWithCloseUnused follows the manual's advice for a device that the agent does not reopen by itself.
 // The other advice, replug, cannot be tried here: a USB/IP device does not return after its port loses power.
-func stallWithCloseUnused(t *testing.T, v *vm.VM, consumer *lab.Agent, edge *guestAgent) {
+func stallWithCloseUnused(t *testing.T, v *vm.VM, consumer *lab.Agent, edge *vmagent.Agent) {
 	const device = "meter"
 	adapter := usbip.New(usbip.Config{Kind: usbip.CP2102, Serial: device})
 	v.PlugUSB(adapter)
-	waitDeviceState(t, consumer.Client(), device, client.DeviceAvailable)
+	observe.WaitDeviceState(t, consumer.Client(), device, client.DeviceAvailable)
 	link := filepath.Join(consumer.Dir, device)
 	consumer.MustRun("attach", device, "--pty", link)
 	stallAndRestart(t, adapter, func() (lab.End, func()) {
@@ -96,13 +99,13 @@ func stallWithCloseUnused(t *testing.T, v *vm.VM, consumer *lab.Agent, edge *gue
 // program and checks that the stick works again.
 func stallAndRestart(t *testing.T, stick *usbip.Device, start func() (app lab.End, stop func())) {
 	request := func(app lab.End, response string) {
-		sendText(t, app, "request")
-		readThrough(t, stick, "request")
-		sendText(t, stick, response)
+		traffic.SendText(t, app, "request")
+		traffic.ReadThrough(t, stick, "request")
+		traffic.SendText(t, stick, response)
 	}
 
 	app, stop := start()
-	talk(t, app, stick, 0)
+	traffic.Talk(t, app, stick, 0)
 	before := stick.State()
 
 	stick.StallReads()
@@ -118,8 +121,8 @@ func stallAndRestart(t *testing.T, stick *usbip.Device, start func() (app lab.En
 	app, stop = start()
 	defer stop()
 	request(app, "revived")
-	readThrough(t, app, "revived") // the chip may still have the earlier responses
-	talk(t, app, stick, time.Second)
+	traffic.ReadThrough(t, app, "revived") // the chip may still have the earlier responses
+	traffic.Talk(t, app, stick, time.Second)
 	if after := stick.State(); after != before {
 		t.Errorf("chip settings after the restart = %+v, want %+v", after, before)
 	}

@@ -14,7 +14,10 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/clusters"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/traffic"
 	"github.com/serialspan/serialspan/tests/internal/vm"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -35,22 +38,22 @@ func TestUBootLoady(t *testing.T) {
 	}
 
 	uart := lab.NewTTY(t)
-	c := newThreeHosts(t, "board", uart.Path)
-	link := c.attachPTY(t, "board")
+	c := clusters.NewThreeHosts(t, "board", uart.Path)
+	link := c.AttachPTY(t, "board")
 	console := lab.OpenTTY(t, link)
-	c.consumer.WaitAttachment(link, client.AttachmentConnected)
-	before := sessionOf(t, c.consumer.Client(), "board")
+	c.Consumer.WaitAttachment(link, client.AttachmentConnected)
+	before := observe.SessionOf(t, c.Consumer.Client(), "board")
 
 	// The board's input pauses in the middle of the file until the outage has begun.
 	paused, proceed := context.WithCancel(t.Context())
 	defer proceed()
 	half := checkpoint{reached: make(chan struct{}), proceed: paused.Done()}
 	transcript := startUBoot(t, filepath.Join(debian, "usr/lib/u-boot/qemu-x86/u-boot.rom"), uart, io.MultiReader(io.LimitReader(uart, size/2), half, uart))
-	readThrough(t, console, "stop autoboot")
-	sendText(t, console, " ")
-	readThrough(t, console, "=> ")
-	sendText(t, console, fmt.Sprintf("loady %x\r", address))
-	readThrough(t, console, "bps...")
+	traffic.ReadThrough(t, console, "stop autoboot")
+	traffic.SendText(t, console, " ")
+	traffic.ReadThrough(t, console, "=> ")
+	traffic.SendText(t, console, fmt.Sprintf("loady %x\r", address))
+	traffic.ReadThrough(t, console, "bps...")
 
 	ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 	defer cancel()
@@ -62,7 +65,7 @@ func TestUBootLoady(t *testing.T) {
 	}
 
 	wait.Receive(t, "half of the file", half.reached)
-	mend := c.network.Cut(t, c.network.Host("edge"), lab.Drop)
+	mend := c.Network.Cut(t, c.Network.Host("edge"), lab.Drop)
 	proceed()
 	lab.Pass(t, 5*time.Second)
 	mend()
@@ -75,13 +78,13 @@ func TestUBootLoady(t *testing.T) {
 		printed, _ := os.ReadFile(transcript)
 		return bytes.HasSuffix(printed, []byte("\n=> "))
 	})
-	sendText(t, console, fmt.Sprintf("crc32 %x $filesize\r", address))
-	readThrough(t, console, "$filesize")
+	traffic.SendText(t, console, fmt.Sprintf("crc32 %x $filesize\r", address))
+	traffic.ReadThrough(t, console, "$filesize")
 	want := fmt.Sprintf("%08x ==> %08x", address+size-1, crc32.ChecksumIEEE(data))
-	if got := readThrough(t, console, "\n=> "); !strings.Contains(got, want) {
+	if got := traffic.ReadThrough(t, console, "\n=> "); !strings.Contains(got, want) {
 		t.Errorf("U-Boot printed %q, want %q", got, want)
 	}
-	if after := sessionOf(t, c.consumer.Client(), "board"); after.ID != before.ID || after.Gaps != 0 {
+	if after := observe.SessionOf(t, c.Consumer.Client(), "board"); after.ID != before.ID || after.Gaps != 0 {
 		t.Errorf("session after the outage = %+v, want ID %s and no gaps", after, before.ID)
 	}
 }

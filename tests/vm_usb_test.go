@@ -11,9 +11,12 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/traffic"
 	"github.com/serialspan/serialspan/tests/internal/usbip"
 	"github.com/serialspan/serialspan/tests/internal/usbip/chip"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/internal/vmagent"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -34,13 +37,13 @@ type usbStick struct {
 func TestUSBSticks(t *testing.T) {
 	t.Parallel()
 	secret := lab.NewSecret(t)
-	consumer, join := startConsumer(t, secret)
+	consumer, join := vmagent.StartConsumer(t, secret)
 	v := vm.Start(t, vm.Config{
-		Name: "garage", Files: guestFiles(t, secret), NICs: []vm.NIC{vm.UserNet()}, USBIP: true, Udev: true, Disk: vm.NewDisk(t),
+		Name: "garage", Files: vmagent.Files(t, secret), NICs: []vm.NIC{vm.UserNet()}, USBIP: true, Udev: true, Disk: vm.NewDisk(t),
 		Sticks: []vm.Stick{{ID: "a", Serial: "LAB-A1", Port: "1"}, {ID: "b", Port: "2"}},
 	})
 	sticks := plugSticks(t, v)
-	edge := startGuestAgent(t, v, "garage", lab.Settings{
+	edge := vmagent.Start(t, v, "garage", lab.Settings{
 		"cluster": join,
 		"devices": lab.Settings{"publish": "known", "rules": []lab.Settings{
 			{"match": lab.Settings{"vid": "0403", "pid": "6001", "serial": "LAB-A1"}, "name": "{{.Node}}-meter", "dtr": "off", "rts": "off"},
@@ -51,9 +54,9 @@ func TestUSBSticks(t *testing.T) {
 	for _, s := range sticks {
 		t.Run(s.device, func(t *testing.T) { useStick(t, consumer, s) })
 	}
-	edge.wantNoFalseAlarm(t)
+	edge.WantNoFalseAlarm(t)
 
-	edge.stop(t)
+	edge.Stop(t)
 	// DTR and RTS must be unchanged after the agent exits. Closing a port with HUPCL would drop them.
 	for _, s := range sticks {
 		wantState(t, s)
@@ -89,8 +92,8 @@ func plugSticks(t *testing.T, v *vm.VM) []*usbStick {
 
 // useStick attaches a device, and checks that it works before and after a replug.
 func useStick(t *testing.T, consumer *lab.Agent, s *usbStick) {
-	waitDeviceState(t, consumer.Client(), s.device, client.DeviceAvailable)
-	d, err := deviceOf(t, consumer.Client(), s.device)
+	observe.WaitDeviceState(t, consumer.Client(), s.device, client.DeviceAvailable)
+	d, err := observe.DeviceOf(t, consumer.Client(), s.device)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,26 +110,26 @@ func useStick(t *testing.T, consumer *lab.Agent, s *usbStick) {
 	app := lab.OpenTTY(t, link)
 	consumer.WaitAttachment(link, client.AttachmentConnected)
 	wantState(t, s)
-	trips, worst := talk(t, app, s.end, time.Second)
+	trips, worst := traffic.Talk(t, app, s.end, time.Second)
 	t.Logf("%d round trips, the longest %v", trips, worst.Round(time.Millisecond))
 	lab.Exchange(t, app, s.end, 8<<10)
 
 	s.unplug()
 	// Time out before the 30 s port scan and registry sync, to prove that the unplug is announced immediately.
-	took := wait.Within(t, "the device to be away", 10*time.Second, checkDeviceState(t, consumer.Client(), s.device, client.DeviceAway))
+	took := wait.Within(t, "the device to be away", 10*time.Second, observe.CheckDeviceState(t, consumer.Client(), s.device, client.DeviceAway))
 	t.Logf("away %v after the plug was pulled", took.Round(time.Millisecond))
 
 	start := time.Now()
 	s.plug()
 	consumer.WaitAttachment(link, client.AttachmentConnected)
 	wantState(t, s)
-	talk(t, app, s.end, time.Second)
+	traffic.Talk(t, app, s.end, time.Second)
 	t.Logf("in use again by the same application %v after it was plugged in", time.Since(start).Round(time.Millisecond)-time.Second)
 
 	_ = app.Close()
 	consumer.MustRun("detach", link)
 	// Time out before the 15 s hold expires, to prove that the close freed the device.
-	wait.Within(t, "the device to be available", 10*time.Second, checkDeviceState(t, consumer.Client(), s.device, client.DeviceAvailable))
+	wait.Within(t, "the device to be available", 10*time.Second, observe.CheckDeviceState(t, consumer.Client(), s.device, client.DeviceAvailable))
 }
 
 // wantState waits until the chip has the default line settings and the expected modem lines.

@@ -8,7 +8,10 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/traffic"
 	"github.com/serialspan/serialspan/tests/internal/vm"
+	"github.com/serialspan/serialspan/tests/internal/vmagent"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -17,16 +20,16 @@ import (
 func TestStoppedUART(t *testing.T) {
 	t.Parallel()
 	secret := lab.NewSecret(t)
-	consumer, join := startConsumer(t, secret)
+	consumer, join := vmagent.StartConsumer(t, secret)
 	v := vm.Start(t, vm.Config{
-		Name: "pi", Files: guestFiles(t, secret), NICs: []vm.NIC{vm.UserNet()}, Disk: vm.NewDisk(t),
+		Name: "pi", Files: vmagent.Files(t, secret), NICs: []vm.NIC{vm.UserNet()}, Disk: vm.NewDisk(t),
 		Sticks: []vm.Stick{{ID: "hat", UART: true}},
 	})
-	edge := startGuestAgent(t, v, "pi", lab.Settings{"cluster": join, "devices": lab.Settings{"rules": []lab.Settings{
+	edge := vmagent.Start(t, v, "pi", lab.Settings{"cluster": join, "devices": lab.Settings{"rules": []lab.Settings{
 		{"match": lab.Settings{"path": "/dev/ttyS1"}, "name": "hat", "kind": "zigbee"},
 	}}})
-	waitDeviceState(t, consumer.Client(), "hat", client.DeviceAvailable)
-	if d, err := deviceOf(t, consumer.Client(), "hat"); err != nil || d.Profile != "zigbee" {
+	observe.WaitDeviceState(t, consumer.Client(), "hat", client.DeviceAvailable)
+	if d, err := observe.DeviceOf(t, consumer.Client(), "hat"); err != nil || d.Profile != "zigbee" {
 		t.Errorf("device = %+v, %v; want the profile zigbee", d, err)
 	}
 
@@ -45,10 +48,10 @@ func TestStoppedUART(t *testing.T) {
 	}
 	say := func(from lab.End, text string, to lab.End) {
 		t.Helper()
-		if err := to.SetDeadline(time.Now().Add(tripTime)); err != nil {
+		if err := to.SetDeadline(time.Now().Add(traffic.TripTime)); err != nil {
 			t.Fatal(err)
 		}
-		if err := pass(from, to, text); err != nil {
+		if err := traffic.Pass(from, to, text); err != nil {
 			t.Fatalf("send %q: %v", text, err)
 		}
 	}
@@ -64,10 +67,10 @@ func TestStoppedUART(t *testing.T) {
 	}
 	_ = first.Close()
 	// Time out before the 15 s hold expires, to prove that the close freed the device.
-	wait.Within(t, "the device to be available", 10*time.Second, checkDeviceState(t, consumer.Client(), "hat", client.DeviceAvailable))
+	wait.Within(t, "the device to be available", 10*time.Second, observe.CheckDeviceState(t, consumer.Client(), "hat", client.DeviceAvailable))
 
 	second := begin()
 	say(second, "LOCK", radio)
 	_ = second.Close()
-	edge.stop(t)
+	edge.Stop(t)
 }

@@ -1,6 +1,8 @@
 package tests
 
-import "testing"
+import (
+	"testing"
+)
 
 // An identity is created under one machine ID, and the host then boots with different IDs. Only a change of an
 // ID that is meant to last may replace the identity.
@@ -25,12 +27,12 @@ func TestVolatileMachineID(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newVolatileHost(t)
-			h.must("serialspan init --name router")
+			h.Must("serialspan init --name router")
 
 			var ids []string
 			for _, boot := range test.boots {
 				h.reboot()
-				h.must(boot)
+				h.Must(boot)
 				ids = append(ids, h.nodeID())
 			}
 

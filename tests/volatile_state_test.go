@@ -10,14 +10,15 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	hostsystem "github.com/serialspan/serialspan/mesh/system"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/recipe"
 )
 
 // volatileHost has /etc on disk and /var/lib in memory, as an OpenWrt router does. It has no machine ID.
-type volatileHost struct{ freshHost }
+type volatileHost struct{ recipe.FreshHost }
 
 func newVolatileHost(t *testing.T) volatileHost {
 	t.Helper()
-	h := volatileHost{newFreshHost(withoutPage(t, lab.NewNetwork(t, "barn")), "barn")}
+	h := volatileHost{recipe.NewFreshHost(recipe.WithoutPage(t, lab.NewNetwork(t, "barn")), "barn")}
 
 	disk, err := os.MkdirTemp("/var/tmp", "serialspan") // /tmp may be in memory
 	if err != nil {
@@ -28,38 +29,38 @@ func newVolatileHost(t *testing.T) volatileHost {
 		lab.Skip(t, "needs /var/tmp on a disk")
 	}
 
-	h.must(`cp /etc/passwd /etc/group "$0"; mount --bind "$0" /etc`, disk)
+	h.Must(`cp /etc/passwd /etc/group "$0"; mount --bind "$0" /etc`, disk)
 	h.reboot()
 	return h
 }
 
 // reboot empties /var/lib.
-func (h volatileHost) reboot() { h.must("mount -t tmpfs tmpfs /var/lib") }
+func (h volatileHost) reboot() { h.Must("mount -t tmpfs tmpfs /var/lib") }
 
 // withAgent starts an agent with additional environment variables, runs a script, and stops the agent. It
 // returns the script's output.
 func (h volatileHost) withAgent(script string, env ...string) string {
-	h.r.t.Helper()
-	agent := h.command(slices.Concat([]string{"env"}, env, []string{lab.Program(h.r.t), "agent"})...)
+	h.Recipe.T.Helper()
+	agent := h.Command(slices.Concat([]string{"env"}, env, []string{lab.Program(h.Recipe.T), "agent"})...)
 	if err := agent.Start(); err != nil {
-		h.r.t.Fatalf("start the agent: %v", err)
+		h.Recipe.T.Fatalf("start the agent: %v", err)
 	}
 	defer func() {
 		_ = agent.Process.Signal(os.Interrupt)
 		_ = agent.Wait()
 	}()
 
-	h.awaits("serialspan nodes >/dev/null && echo is-running", "is-running")
-	return h.output(script)
+	h.Awaits("serialspan nodes >/dev/null && echo is-running", "is-running")
+	return h.Output(script)
 }
 
 // nodeID runs the agent once, and returns its NodeID.
 func (h volatileHost) nodeID() string {
-	h.r.t.Helper()
+	h.Recipe.T.Helper()
 	out := h.withAgent("serialspan status --json")
 	var answer client.StatusAnswer
 	if err := json.Unmarshal([]byte(out), &answer); err != nil || answer.ID.IsZero() {
-		h.r.t.Fatalf("status: got %q (%v), want a NodeID", out, err)
+		h.Recipe.T.Fatalf("status: got %q (%v), want a NodeID", out, err)
 	}
 	return answer.ID.String()
 }
@@ -68,7 +69,7 @@ func (h volatileHost) nodeID() string {
 func TestVolatileStateIsAvoided(t *testing.T) {
 	t.Parallel()
 	h := newVolatileHost(t)
-	h.must("serialspan init --name router")
+	h.Must("serialspan init --name router")
 	before := h.nodeID()
 
 	h.reboot()
@@ -81,7 +82,7 @@ func TestVolatileStateIsAvoided(t *testing.T) {
 func TestVolatileStateIsNoted(t *testing.T) {
 	t.Parallel()
 	h := newVolatileHost(t)
-	h.must("serialspan init --name router; sed -i /state_dir/d /etc/serialspan/serialspan.yaml")
+	h.Must("serialspan init --name router; sed -i /state_dir/d /etc/serialspan/serialspan.yaml")
 
 	for _, test := range []struct {
 		command, ephemeral string

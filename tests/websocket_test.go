@@ -1,14 +1,8 @@
 package tests
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
-	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -16,8 +10,13 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/daemons"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/manual"
+	"github.com/serialspan/serialspan/tests/internal/nodejs"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/releases"
+	"github.com/serialspan/serialspan/tests/internal/zwavetest"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -31,16 +30,16 @@ func TestZWaveThroughHTTPS(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm", "nginx")
-	modules, secret := nodeModules(t), lab.NewSecret(t)
+	modules, secret := nodejs.Modules(t), lab.NewSecret(t)
 	network := lab.NewNetwork(t, "hub", "edge", "consumer", "old")
 	hubHost, edgeHost := network.Host("hub"), network.Host("edge")
 	allowUDP := network.PassOnlyHTTPS(t, edgeHost)
 	url := "wss://" + hubHost.Addr.String() + "/serialspan"
 	hub := lab.StartAgent(t, hubHost, "hub", secret, lab.Settings{"mesh": lab.Settings{"websocket": lab.Settings{"listen": "127.0.0.1:8443", "url": url}}})
-	startNginx(t, hubHost, manual.FirstBlock(t, manual.HTTPSPage, "nginx").Text)
+	daemons.StartNginx(t, hubHost, manual.FirstBlock(t, manual.HTTPSPage, "nginx").Text)
 	byUDP := lab.Settings{"cluster": lab.Settings{"secret_file": secret, "join": []string{hubHost.Addr.String()}}}
 	consumer := lab.StartAgent(t, network.Host("consumer"), "consumer", secret, byUDP)
-	old := lab.StartAgentBy(t, oldestProgramSince(t, release010), network.Host("old"), "old", secret, byUDP)
+	old := lab.StartAgentBy(t, releases.OldestProgramSince(t, releases.V010), network.Host("old"), "old", secret, byUDP)
 
 	_, command, _ := strings.Cut(hub.MustRun("invite"), "  serialspan ")
 	command, _, _ = strings.Cut(command, "\n")
@@ -52,7 +51,7 @@ func TestZWaveThroughHTTPS(t *testing.T) {
 		t.Fatalf("join wrote no URL: %v\n%s", err, config)
 	}
 
-	stick := startStick(t, edgeHost, modules, 5555)
+	stick := zwavetest.StartStick(t, edgeHost, modules, 5555)
 	edge := startClocked(t, edgeHost, "edge", filepath.Join(dir, "cluster.secret"), time.Until(time.Date(2016, 6, 1, 0, 0, 0, 0, time.UTC)), lab.Settings{
 		"mesh": lab.Settings{"listen": ":51821"}, "cluster": lab.Settings{"join": []string{url}}, "devices": lab.Device("garage-zwave", stick.Path),
 	})
@@ -62,9 +61,9 @@ func TestZWaveThroughHTTPS(t *testing.T) {
 
 	link := filepath.Join(consumer.Dir, "zwave")
 	consumer.MustRun("attach", "garage-zwave", "--pty", link)
-	driver := startZWaveDriver(t, consumer.Host(), modules, link, writesAlways)
-	driver.await(t, 10)
-	session := sessionOf(t, consumer.Client(), "garage-zwave")
+	driver := zwavetest.StartDriver(t, consumer.Host(), modules, link, zwavetest.WritesAlways)
+	driver.Await(t, 10)
+	session := observe.SessionOf(t, consumer.Client(), "garage-zwave")
 
 	hasPaths := func(want map[string]string) error {
 		nodes, err := edge.Nodes(t.Context())
@@ -85,59 +84,19 @@ func TestZWaveThroughHTTPS(t *testing.T) {
 
 	allowUDP()
 	took := wait.Within(t, "direct paths", 3*time.Minute, wait.Every(100*time.Millisecond, func() error {
-		if path := sessionOf(t, consumer.Client(), "garage-zwave").Path; path != "direct" {
+		if path := observe.SessionOf(t, consumer.Client(), "garage-zwave").Path; path != "direct" {
 			return fmt.Errorf("the consumer's path is %q", path)
 		}
 		return hasPaths(map[string]string{"hub": "direct", "consumer": "direct"})
 	}))
 
-	driver.await(t, 5)
+	driver.Await(t, 5)
 	for _, c := range []*client.Client{consumer.Client(), edge.Client} {
-		s := sessionOf(t, c, "garage-zwave")
+		s := observe.SessionOf(t, c, "garage-zwave")
 		t.Logf("%s: direct %v after UDP was allowed; %d bytes sent, %d lost", s.Role, took.Round(100*time.Millisecond), s.Sent, s.Lost)
 		if s.ID != session.ID || s.Gaps > 0 || s.Lost > 0 {
 			t.Errorf("the session is %+v; want %s without a gap", s, session.ID)
 		}
 	}
-	driver.stop(t)
-}
-
-// startNginx runs nginx with an example from the manual. Its certificate is self-signed, has no host name and is
-// valid for one day.
-func startNginx(t *testing.T, host *lab.Host, example string) {
-	t.Helper()
-	dir := t.TempDir()
-	key, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	template := &x509.Certificate{NotBefore: time.Now(), NotAfter: time.Now().Add(24 * time.Hour)}
-	certificate, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	private, keyErr := x509.MarshalPKCS8PrivateKey(key)
-	if err := errors.Join(err, keyErr); err != nil {
-		t.Fatal(err)
-	}
-
-	config := "daemon off; master_process off; pid nginx.pid; events {}\nhttp {\naccess_log off;\n"
-	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
-		config += kind + "_temp_path " + dir + ";\n"
-	}
-	config += strings.ReplaceAll(example, "/etc/nginx", dir) + "}\n"
-	for name, text := range map[string][]byte{
-		"nginx.conf": []byte(config),
-		"cloud.crt":  pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate}),
-		"cloud.key":  pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}),
-	} {
-		if err := os.WriteFile(filepath.Join(dir, name), text, 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-
-	lab.Run(t, host, "nginx", "-p", dir, "-c", "nginx.conf", "-e", "stderr")
-	wait.For(t, "nginx", func() error {
-		return host.Do(func() error {
-			conn, err := net.Dial("tcp", "127.0.0.1:443")
-			if err == nil {
-				conn.Close()
-			}
-			return err
-		})
-	})
+	driver.Stop(t)
 }

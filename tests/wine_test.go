@@ -24,6 +24,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -54,7 +55,7 @@ func TestWindows(t *testing.T) {
 	}{
 		{"join", w.join}, {"pyserial on a COM port", w.pyserialOnCOM}, {"outage and replug", w.outageAndReplug}, {"Linux stick", w.linuxStick},
 		{"console", w.console}, {"gateway", w.gateway}, {"Modbus", w.modbus}, {"commands", w.commands}, {"LAN", w.lan}, {"service", w.service},
-		{"demo", func(t *testing.T) { w.says(t, "demo --once", demoByTCP) }},
+		{"demo", func(t *testing.T) { w.says(t, "demo --once", observe.DemoByTCP) }},
 	} {
 		if !t.Run(scenario.name, scenario.play) && scenario.name == "join" {
 			return
@@ -194,7 +195,7 @@ func (w windowsLab) pyserialOnCOM(t *testing.T) {
 	w.says(t, "devices", "identified only by COM number (no unique serial number): meter")
 
 	w.linux.MustRun("attach", "meter", "--rfc2217", "127.0.0.1:7000")
-	program := lab.Run(t, w.network.Host("linux"), pythonWithSerial(t), "-c", pyserialSteps, "rfc2217://127.0.0.1:7000")
+	program := lab.Run(t, w.network.Host("linux"), lab.PythonWithSerial(t), "-c", pyserialSteps, "rfc2217://127.0.0.1:7000")
 	wait.For(t, "pyserial to finish", func() error {
 		if strings.Contains(program.Output(), "waiting") {
 			return nil
@@ -300,7 +301,7 @@ func (w windowsLab) outageAndReplug(t *testing.T) {
 
 func (w windowsLab) linuxStick(t *testing.T) {
 	url := regexp.MustCompile(`rfc2217://127\.0\.0\.1:\d+`).FindString(w.says(t, "attach esp", "rfc2217://127.0.0.1:", "Any user on this host can connect to it"))
-	program := lab.Run(t, w.network.Host("desk"), pythonWithSerial(t), "-c", `import serial, sys
+	program := lab.Run(t, w.network.Host("desk"), lab.PythonWithSerial(t), "-c", `import serial, sys
 s = serial.serial_for_url(sys.argv[1] + "?timeout=30", 921600, timeout=60)
 s.write(b"question")
 print(s.readline())`, url)

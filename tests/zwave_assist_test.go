@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/nodejs"
+	"github.com/serialspan/serialspan/tests/internal/zwavetest"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -24,7 +26,7 @@ import (
 func TestZWaveAssist(t *testing.T) {
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm")
-	modules := nodeModules(t)
+	modules := nodejs.Modules(t)
 	cuts, times, ways := []time.Duration{20 * time.Second}, 1, zwaveWays(true)
 	if os.Getenv("SERIALSPAN_ZWAVE_TABLE") != "" {
 		cuts, times, ways = []time.Duration{time.Second, 5 * time.Second, 20 * time.Second, 30 * time.Second}, 3, append(ways, zwaveWays(false)...)
@@ -32,14 +34,14 @@ func TestZWaveAssist(t *testing.T) {
 
 	t.Setenv("STICK_SPOILS_ACK", "1")
 	network := openZWaveWays(t, modules, ways)
-	driveZWaveWays(t, modules, ways, writesAlways)
+	driveZWaveWays(t, modules, ways, zwavetest.WritesAlways)
 
 	table := make([]string, len(ways))
 	for _, length := range cuts {
 		sums := make([]zwaveCut, len(ways))
 		for range times {
 			for _, way := range ways {
-				way.driver.await(t, 2)
+				way.driver.Await(t, 2)
 			}
 			for i, got := range cutZWaveWays(t, network, ways, length) {
 				t.Logf("%v, %v: %d commands failed, %d reads late, %d resets, a good command after %v", ways[i], length, got.failed, got.late, got.resets, got.back)
@@ -62,11 +64,11 @@ func TestZWaveAssist(t *testing.T) {
 	t.Logf("%d cuts each of %v: commands failed, resets of the stick, the longest time to a good command", times, cuts)
 	for i, way := range ways {
 		t.Logf("| %v |%s", way, table[i])
-		if !strings.Contains(way.stick.output.String(), "spoiled ") {
+		if !strings.Contains(way.stick.Output.String(), "spoiled ") {
 			t.Errorf("%v: the stick has sent no ACK with a random upper half", way)
 		}
 		if way.assist {
-			way.driver.stop(t)
+			way.driver.Stop(t)
 		}
 	}
 }
@@ -76,27 +78,27 @@ func cutZWaveWays(t *testing.T, network *lab.Network, ways []*zwaveWay, length t
 	t.Helper()
 	all, seen, said := make([]zwaveCut, len(ways)), make([]int, len(ways)), make([]int, len(ways))
 	for i, way := range ways {
-		seen[i], said[i] = len(way.stick.output.String()), len(way.driver.output.String())
+		seen[i], said[i] = len(way.stick.Output.String()), len(way.driver.Output.String())
 	}
 
 	mending := network.CutOff(t, network.Host("edge"), lab.Drop, length)
 	written := make([]int, len(ways))
 	for i, way := range ways {
-		written[i] = strings.Count(way.driver.output.String(), "write ")
+		written[i] = strings.Count(way.driver.Output.String(), "write ")
 	}
 
 	wait.For(t, "a good command of each program", func() error {
 		var missing error
 		for i, way := range ways {
-			switch output := way.driver.output.String(); {
+			switch output := way.driver.Output.String(); {
 			case all[i].length != 0:
 			case strings.Count(output, "write ") == written[i]:
-				missing = fmt.Errorf("no successful write on %v: %w", way, way.driver.alive())
+				missing = fmt.Errorf("no successful write on %v: %w", way, way.driver.Alive())
 			default:
 				all[i] = zwaveCut{
 					length: length, back: time.Since(mending),
 					late:   strings.Count(output[said[i]:], "device has undefined\n"),
-					resets: strings.Count(way.stick.output.String()[seen[i]:], "host "+softReset),
+					resets: strings.Count(way.stick.Output.String()[seen[i]:], "host "+zwavetest.SoftReset),
 				}
 				all[i].failed = strings.Count(output[said[i]:], "failed ") - all[i].late
 			}

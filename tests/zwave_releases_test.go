@@ -9,6 +9,10 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/nodejs"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/releases"
+	"github.com/serialspan/serialspan/tests/internal/zwavetest"
 )
 
 // TestZWaveUpgradeAndDowngrade upgrades two hosts from the newest release, one after the other, and then downgrades
@@ -17,14 +21,14 @@ import (
 func TestZWaveUpgradeAndDowngrade(t *testing.T) {
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm")
-	modules := nodeModules(t)
-	release, current := lab.ProgramOf(t, newestRelease().revision), lab.Program(t)
+	modules := nodejs.Modules(t)
+	release, current := lab.ProgramOf(t, releases.Newest().Revision), lab.Program(t)
 	network, secret := lab.NewNetwork(t, "edge", "consumer"), lab.NewSecretBy(t, release)
 
 	ways := []*zwaveWay{{kind: client.KindPTY, device: "plain"}, {kind: client.KindPTY, device: "assisted", assist: true}}
 	var rules []lab.Settings
 	for i, way := range ways {
-		way.stick = startStick(t, network.Host("edge"), modules, 5555+i)
+		way.stick = zwavetest.StartStick(t, network.Host("edge"), modules, 5555+i)
 		rules = append(rules, lab.Settings{"match": lab.Settings{"path": way.stick.Path}, "name": way.device, "profile": "zwave-500"})
 	}
 	edge := lab.NewManager(t).StartAgentBy(t, release, network.Host("edge"), "edge", secret, lab.Settings{"devices": lab.Settings{"rules": rules}})
@@ -47,7 +51,7 @@ func TestZWaveUpgradeAndDowngrade(t *testing.T) {
 		}
 		terminals[way] = terminal
 	}
-	driveZWaveWays(t, modules, ways, writesAlways)
+	driveZWaveWays(t, modules, ways, zwavetest.WritesAlways)
 
 	// This order covers both combinations of an old and a new host.
 	for _, step := range []struct {
@@ -65,9 +69,9 @@ func TestZWaveUpgradeAndDowngrade(t *testing.T) {
 		step.agent.Restart()
 
 		for _, way := range ways {
-			way.driver.await(t, 5)
-			wantLink(t, way.path, terminals[way])
-			t.Logf("%s, %v: %d commands have failed so far", step.name, way, strings.Count(way.driver.output.String(), "failed "))
+			way.driver.Await(t, 5)
+			observe.WantLink(t, way.path, terminals[way])
+			t.Logf("%s, %v: %d commands have failed so far", step.name, way, strings.Count(way.driver.Output.String(), "failed "))
 		}
 		gaps := gapsByDevice(t, consumer)
 		if step.agent == consumer && !maps.Equal(gaps, gapsBefore) {
@@ -76,7 +80,7 @@ func TestZWaveUpgradeAndDowngrade(t *testing.T) {
 	}
 
 	for _, way := range ways {
-		way.driver.stop(t)
+		way.driver.Stop(t)
 	}
 }
 

@@ -2,15 +2,16 @@ package tests
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/nodejs"
+	"github.com/serialspan/serialspan/tests/internal/releases"
+	"github.com/serialspan/serialspan/tests/internal/traffic"
+	"github.com/serialspan/serialspan/tests/internal/zwavetest"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -21,16 +22,16 @@ func TestZWaveReopen(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm")
-	modules := nodeModules(t)
+	modules := nodejs.Modules(t)
 	ways := append(zwaveWays(true), zwaveWays(false)...)
 	for _, way := range ways {
 		way.hold = "2m"
 	}
-	network := openZWaveWaysBy(t, programUnderTest(t), modules, ways)
-	driveZWaveWays(t, modules, ways, writesWhenAsked)
+	network := openZWaveWaysBy(t, releases.ProgramUnderTest(t), modules, ways)
+	driveZWaveWays(t, modules, ways, zwavetest.WritesWhenAsked)
 	for _, way := range ways {
-		way.driver.ask(t, "off")
-		way.driver.await(t, 1)
+		way.driver.Ask(t, "off")
+		way.driver.Await(t, 1)
 	}
 
 	mend := network.Cut(t, network.Host("edge"), lab.Drop)
@@ -38,13 +39,13 @@ func TestZWaveReopen(t *testing.T) {
 	const commands = 3
 	for range commands {
 		for _, way := range ways {
-			way.driver.ask(t, "on")
+			way.driver.Ask(t, "on")
 		}
 		lab.Pass(t, time.Minute/commands)
 	}
 	seen := make([]int, len(ways))
 	for i, way := range ways {
-		seen[i] = len(way.stick.output.String())
+		seen[i] = len(way.stick.Output.String())
 	}
 	mendedAt := time.Now()
 	mend()
@@ -53,34 +54,34 @@ func TestZWaveReopen(t *testing.T) {
 		t.Run(way.String(), func(t *testing.T) {
 			// The new command arrives after all older frames.
 			awaitNewCommand(t, way.driver, 1+commands)
-			received := framesAtStick(way.stick.output.String()[seen[i]:])
-			way.driver.awaitLogged(t, received[len(received)-1], mendedAt)
+			received := framesAtStick(way.stick.Output.String()[seen[i]:])
+			way.driver.AwaitLogged(t, received[len(received)-1], mendedAt)
 
-			bound := 1500*time.Millisecond + inFlight
+			bound := 1500*time.Millisecond + traffic.InFlight
 			if way.assist {
-				bound = 40*time.Second + inFlight
+				bound = 40*time.Second + traffic.InFlight
 			}
-			checkFrameAges(t, way.driver.writtenFrames(t, cutAt), received, mendedAt, bound)
+			checkFrameAges(t, way.driver.WrittenFrames(t, cutAt), received, mendedAt, bound)
 		})
 	}
 }
 
 // awaitNewCommand waits until the driver has finished the commands that it was asked for, and then asks for more
 // until one succeeds.
-func awaitNewCommand(t *testing.T, d *zwaveDriver, asked int) {
+func awaitNewCommand(t *testing.T, d *zwavetest.Driver, asked int) {
 	t.Helper()
 	earlier := asked
 	wait.For(t, "a successful command after the outage", func() error {
-		output := d.output.String()
+		output := d.Output.String()
 		hasSucceeded := strings.Contains(output, fmt.Sprintf("write %d\n", asked-1))
 		if hasSucceeded && asked > earlier {
 			return nil
 		}
 		if hasSucceeded || strings.Contains(output, fmt.Sprintf("failed %d:", asked-1)) {
-			d.ask(t, "off")
+			d.Ask(t, "off")
 			asked++
 		}
-		return fmt.Errorf("%w; it has printed:\n%s", d.alive(), output)
+		return fmt.Errorf("%w; it has printed:\n%s", d.Alive(), output)
 	})
 }
 
@@ -92,38 +93,6 @@ func framesAtStick(output string) (frames []string) {
 		}
 	}
 	return frames
-}
-
-var loggedFrame = regexp.MustCompile(`(?m)^(\S+ \S+) SERIAL » 0x([0-9a-f]+)`)
-
-// writtenFrames returns when the driver has written each frame since a time, according to its log. A retry has
-// the same bytes, so a frame can have several times.
-func (d *zwaveDriver) writtenFrames(t *testing.T, since time.Time) map[string][]time.Time {
-	t.Helper()
-	written := map[string][]time.Time{}
-	files, _ := filepath.Glob(filepath.Join(d.dir, "driver_*-*.log"))
-	for _, file := range files {
-		log, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatalf("read the log of Z-Wave JS: %v", err)
-		}
-		for _, match := range loggedFrame.FindAllStringSubmatch(string(log), -1) {
-			at, err := time.ParseInLocation(time.DateTime, match[1], time.Local)
-			if err != nil {
-				t.Fatalf("parse a time in the log of Z-Wave JS: %v", err)
-			}
-			if at.After(since) {
-				written[match[2]] = append(written[match[2]], at)
-			}
-		}
-	}
-	return written
-}
-
-// awaitLogged waits until the driver's log, which lags behind, has a frame that was written after a time.
-func (d *zwaveDriver) awaitLogged(t *testing.T, frame string, since time.Time) {
-	t.Helper()
-	wait.Until(t, "frame "+frame+" in the log of Z-Wave JS", func() bool { return len(d.writtenFrames(t, since)[frame]) > 0 })
 }
 
 // checkFrameAges checks that each frame received after an outage matches a distinct write, which was no older than

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/nodejs"
+	"github.com/serialspan/serialspan/tests/internal/zwavetest"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -17,7 +19,7 @@ func TestZWaveUpdate(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm")
-	modules := nodeModules(t)
+	modules := nodejs.Modules(t)
 	ways := zwaveWays(true)
 	openZWaveWays(t, modules, ways)
 
@@ -26,16 +28,16 @@ func TestZWaveUpdate(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), wait.Limit)
 			defer cancel()
 			dir := t.TempDir()
-			cmd := node(ctx, way.agent.Host(), modules, "zwave_update.cjs", way.path, dir)
+			cmd := nodejs.Command(ctx, t, way.agent.Host(), modules, "zwave_update.cjs", way.path, dir)
 			var stderr bytes.Buffer
 			cmd.Stderr = &stderr
 			out, err := cmd.Output()
 			if err != nil {
-				t.Fatalf("run zwave_update.cjs: %v\n%s%s\n%s", err, out, &stderr, driverLog(dir))
+				t.Fatalf("run zwave_update.cjs: %v\n%s%s\n%s", err, out, &stderr, zwavetest.DriverLog(dir))
 			}
 
 			for _, what := range []string{"memory", "firmware"} {
-				if have, want := lineOf(string(out), what), lineOf(way.stick.output.String(), what); have != want || have == "" {
+				if have, want := lineOf(string(out), what), lineOf(way.stick.Output.String(), what); have != want || have == "" {
 					t.Errorf("%s: the program reports %q and the stick %q, want them equal and non-empty", what, have, want)
 				}
 			}

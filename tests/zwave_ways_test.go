@@ -6,7 +6,10 @@ import (
 	"testing"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/clusters"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/zwavetest"
 )
 
 // zwaveWay is one route from a Z-Wave program to a dedicated stick.
@@ -16,10 +19,10 @@ type zwaveWay struct {
 	hold   string // hold time in the stick's rule; empty means the default
 
 	device string
-	stick  *zwaveStick
+	stick  *zwavetest.Stick
 	agent  *lab.Agent // the agent on the program's host
 	path   string     // what the program opens
-	driver *zwaveDriver
+	driver *zwavetest.Driver
 }
 
 func (w *zwaveWay) String() string {
@@ -52,7 +55,7 @@ func openZWaveWaysBy(t *testing.T, program, modules string, ways []*zwaveWay) *l
 	offered := map[bool][]string{}
 	for i, way := range ways {
 		way.device = fmt.Sprint("stick-", i)
-		way.stick = startStick(t, network.Host("edge"), modules, 5555+i)
+		way.stick = zwavetest.StartStick(t, network.Host("edge"), modules, 5555+i)
 		rules = append(rules, lab.Settings{"match": lab.Settings{"path": way.stick.Path}, "name": way.device, "line": "115200n81", "profile": "zwave-500"})
 		if way.hold != "" {
 			rules[i]["hold"] = way.hold
@@ -72,13 +75,13 @@ func openZWaveWaysBy(t *testing.T, program, modules string, ways []*zwaveWay) *l
 			if way.assist {
 				name, offers["assist"] = "assisted", "zwave"
 			}
-			agents[way.assist] = lab.StartAgentBy(t, program, network.Host(name), name, secret, withOffers(join, offers))
+			agents[way.assist] = lab.StartAgentBy(t, program, network.Host(name), name, secret, clusters.WithOffers(join, offers))
 		}
 
 		way.agent = agents[way.assist]
 		way.agent.WaitDevice(way.device)
 		if way.kind == client.KindESPHome {
-			way.path = waitOffered(t, way.agent).URL
+			way.path = observe.WaitOffered(t, way.agent).URL
 			continue
 		}
 
@@ -97,10 +100,10 @@ func openZWaveWaysBy(t *testing.T, program, modules string, ways []*zwaveWay) *l
 	return network
 }
 
-// driveZWaveWays starts a driver on each route. writes is a count, writesAlways or writesWhenAsked.
+// driveZWaveWays starts a driver on each route. writes is a count, zwavetest.WritesAlways or zwavetest.WritesWhenAsked.
 func driveZWaveWays(t *testing.T, modules string, ways []*zwaveWay, writes int) {
 	t.Helper()
 	for _, way := range ways {
-		way.driver = startZWaveDriver(t, way.agent.Host(), modules, way.path, writes)
+		way.driver = zwavetest.StartDriver(t, way.agent.Host(), modules, way.path, writes)
 	}
 }

@@ -21,6 +21,10 @@ var noLeakCheck = []exception{
 	{"cmd/internal/worker", []string{"goleak"}, "an example program that runs until it is killed; TestRecipes runs it"},
 	{"tests/internal/vm/guest", []string{"goleak"}, "process 1 of a virtual machine, which never ends"},
 	{"tests/internal/hostile", []string{"goleak"}, "a program that ends with the test that started it"},
+	{"tests/internal/daemons", []string{"goleak"}, "the end-to-end tests that use it check for leaks"},
+	{"tests/internal/restart", []string{"goleak"}, "the end-to-end tests that use it check for leaks"},
+	{"tests/internal/zigbeetest", []string{"goleak"}, "the end-to-end tests that use it check for leaks"},
+	{"tests/internal/zwavetest", []string{"goleak"}, "the end-to-end tests that use it check for leaks"},
 }
 
 // unfuzzed lists the packages that decode input but have no fuzz target, with the reason.

@@ -22,6 +22,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/cache"
 	"github.com/serialspan/serialspan/tests/internal/cgroup"
 	"github.com/serialspan/serialspan/tests/internal/lab"
@@ -216,4 +217,9 @@ func (m *Machine) Write(path, text string) {
 	if err := os.WriteFile(m.Path(path), []byte(text), 0o644); err != nil {
 		m.tb.Fatalf("write on %s: %v", m.host.Name, err)
 	}
+}
+
+// Client returns a client for the agent that runs as the machine's service.
+func (m *Machine) Client() *client.Client {
+	return client.New(client.Config{Socket: m.Path("/run/serialspan/agent.sock")})
 }

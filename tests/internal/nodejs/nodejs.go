@@ -1,4 +1,5 @@
-package tests
+// Package nodejs installs the npm packages of tests/clients, and runs the scripts that use them.
+package nodejs
 
 import (
 	"context"
@@ -14,21 +15,21 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// node returns a command that runs a script of tests/clients on the host.
-func node(ctx context.Context, host *lab.Host, modules, script string, args ...string) *exec.Cmd {
-	cmd := host.Command(ctx, "node", append([]string{filepath.Join("clients", script)}, args...)...)
+// Command returns a command that runs a script of tests/clients on the host.
+func Command(ctx context.Context, t testing.TB, host *lab.Host, modules, script string, args ...string) *exec.Cmd {
+	cmd := host.Command(ctx, "node", append([]string{filepath.Join(lab.Root(t), "tests/clients", script)}, args...)...)
 	cmd.Env = append(os.Environ(), "NODE_PATH="+modules)
 	return cmd
 }
 
-// nodeModules returns the node_modules directory for the lock file in tests/clients. The installation is cached
+// Modules returns the node_modules directory for the lock file in tests/clients. The installation is cached
 // until the lock file changes.
-func nodeModules(t testing.TB) string {
+func Modules(t testing.TB) string {
 	t.Helper()
-	return lockedModules(t, "clients", makeIndex)
+	return lockedModules(t, filepath.Join(lab.Root(t), "tests/clients"), makeIndex)
 }
 
-// lockedModules is nodeModules for the lock file of a folder. prepare is JavaScript that runs once after
+// lockedModules is Modules for the lock file of a folder. prepare is JavaScript that runs once after
 // the installation.
 func lockedModules(t testing.TB, folder, prepare string) string {
 	t.Helper()
@@ -85,4 +86,10 @@ func installModules(ctx context.Context, folder, prepare, dir string) error {
 		return fmt.Errorf("prepare the packages of %s: %w\n%s", folder, err, out)
 	}
 	return nil
+}
+
+// ZigbeeModules is Modules for the lock file in clients/zigbee.
+func ZigbeeModules(t testing.TB) string {
+	t.Helper()
+	return lockedModules(t, filepath.Join(lab.Root(t), "tests/clients/zigbee"), "")
 }

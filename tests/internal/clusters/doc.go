@@ -1,0 +1,2 @@
+// Package clusters starts the small clusters of agents that many tests use.
+package clusters

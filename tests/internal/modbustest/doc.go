@@ -1,0 +1,2 @@
+// Package modbustest connects Modbus masters and servers to agents.
+package modbustest

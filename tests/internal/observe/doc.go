@@ -1,0 +1,2 @@
+// Package observe reads and waits for what agents report: devices, attachments, members, problems and output.
+package observe

@@ -1,0 +1,2 @@
+// Package vmagent runs agents in the virtual machines of package vm.
+package vmagent

@@ -1,0 +1,2 @@
+// Package zigbeetest runs zigbee-herdsman against simulated sticks, and measures the impact of faults.
+package zigbeetest
