@@ -83,14 +83,24 @@ tidy: ## update go.mod and go.sum of the modules that a release is built from
 fuzz: ## run each fuzz target for the duration FUZZ (default 30s)
 	@$(GO) run ./tests/internal/gate fuzz '$(FUZZ)'
 
+# Filters a list of packages. The exceptions are supportFolders in tests/internal/gate.
+OMIT_END_TO_END = awk '!/\/tests(\/[a-z0-9]+)?$$/ || /\/(arch|bench|need|scope|seeds|wait)$$/'
+
 cover: ## print each package's lines of code, exported names, lines of tests and test coverage
-	@{ SERIALSPAN_TEST_ALL=1 $(GO) test -cover $$($(GO) list ./... | grep -v '/tests$$') || echo FAIL; } 2>&1 | $(GO) run ./tests/internal/cover
+	@{ SERIALSPAN_TEST_ALL=1 $(GO) test -cover $$($(GO) list ./... | $(OMIT_END_TO_END)) || echo FAIL; } 2>&1 | $(GO) run ./tests/internal/cover
+
+# The Kubernetes benchmark is next to the tests whose cluster it uses.
+ifeq ($(PARTS),Kubernetes)
+BENCH = ./tests/with-tools $(GO) test -run '^$$' -bench '^BenchmarkKubernetes$$' -benchtime 1x -timeout 0 ./tests/kubernetes
+else
+BENCH = ROUNDS="$(ROUNDS)" CHAINS="$(CHAINS)" QUICK="$(QUICK)" PARTS="$(PARTS)" MEMBERS="$(MEMBERS)" ./tests/bench/run $(1)
+endif
 
 bench: ## benchmark against ser2net, socat and wireguard-go; accepts ROUNDS=5, PARTS=NAME, CHAINS=NAME and QUICK=1
-	@ROUNDS="$(ROUNDS)" CHAINS="$(CHAINS)" QUICK="$(QUICK)" PARTS="$(PARTS)" MEMBERS="$(MEMBERS)" ./tests/bench/run measure
+	@$(call BENCH,measure)
 
 bench-compare: ## benchmark this tree against BASE=REVISION, and report regressions that exceed the noise
-	@ROUNDS="$(ROUNDS)" CHAINS="$(CHAINS)" QUICK="$(QUICK)" PARTS="$(PARTS)" MEMBERS="$(MEMBERS)" ./tests/bench/run compare "$(BASE)"
+	@$(call BENCH,compare "$(BASE)")
 
 clean: ## delete bin/ and dist/
 	@rm -rf bin dist

@@ -1,7 +1,5 @@
-// Package tests contains the end-to-end tests, which run the real binary with real clients on one or more hosts.
-// README.md lists the files by subject.
+// Package tests contains the end-to-end tests that need only Go, and the other tests of the demo. They share one
+// package, so that make test builds the program and links a test binary only once.
 //
-// A test whose first statement is t.Parallel() runs alongside others on a loaded machine. Tests with time limits
-// of a few seconds omit that call and run alone. Only the tests listed in tests/internal/gate/quick.go run for
-// every change.
+// The remaining end-to-end tests are in folders by subject, which README.md lists.
 package tests

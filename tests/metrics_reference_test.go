@@ -1,6 +1,7 @@
 package tests
 
 import (
+	"flag"
 	"fmt"
 	"os"
 	"regexp"
@@ -10,6 +11,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/surface"
 )
+
+var update = flag.Bool("update", false, "regenerate docs/reference/metrics.md")
 
 const metricsIntroduction = `# Metrics
 

@@ -18,7 +18,7 @@ jobs:
       - name: two agents and a gateway
         run: python tests/clients/two_agents.py bin/serialspan.exe
       - name: the service, and a second user who is refused
-        run: tests/testdata/windows/smoke.ps1 -Program bin/serialspan.exe
+        run: tests/platforms/testdata/smoke.ps1 -Program bin/serialspan.exe
         shell: pwsh
       - if: failure()
         run: Get-Content -ErrorAction Continue $env:ProgramData/SerialSpan/serialspan.log

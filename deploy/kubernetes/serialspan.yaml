@@ -1,5 +1,5 @@
 # SerialSpan for a Kubernetes without Helm: kubectl apply -f serialspan.yaml
-# Made from deploy/helm/serialspan by: go test ./tests -run TestManifest -update
+# Made from deploy/helm/serialspan by: go test ./tests/kubernetes -run TestManifest -update
 apiVersion: v1
 kind: Namespace
 metadata:

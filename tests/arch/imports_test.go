@@ -60,7 +60,7 @@ var floors = [][]string{
 	{"cmd/serialspan/internal/cli/console", "cmd/serialspan/internal/cli/demo", "cmd/serialspan/internal/cli/doctor", "cmd/serialspan/internal/cli/run", "cmd/serialspan/internal/cli/setup"},
 	{"cmd/serialspan", "cmd/internal/worker"},
 	{"tests/internal/..."},
-	{"tests", "tests/arch", "tests/bench"},
+	{"tests", "tests/..."},
 }
 
 // walls forbid what the floors would allow: a package below from may import

@@ -16,7 +16,7 @@ import (
 )
 
 // warningsFile records, for each logged warning and error, whether status also reports the condition.
-const warningsFile = "../testdata/warnings.txt"
+const warningsFile = "testdata/warnings.txt"
 
 // Every logged warning must be listed in warningsFile. This makes the author of a new warning decide whether
 // status should report it too. The source is parsed without type checking, so that all modules are covered.

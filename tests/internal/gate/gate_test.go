@@ -4,9 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
-	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -46,6 +43,9 @@ func TestReport(t *testing.T) {
 		scripts = `{"Action":"pass","Package":"` + module + `/tests","Test":"TestScripts"}
 ` + pass + `{"Action":"pass","Package":"` + module + `/tests","Elapsed":9}
 `
+		cuts = `{"Action":"pass","Package":"` + module + `/tests/network","Test":"TestCuts"}
+{"Action":"pass","Package":"` + module + `/tests/network","Elapsed":9}
+`
 		skippedLine = "  q B: needs root: run it with sudo\n"
 	)
 
@@ -60,6 +60,7 @@ func TestReport(t *testing.T) {
 		{name: "pass", in: pass, well: true, has: "ok  \tp\t0.1s\n", hasNot: "quiet"},
 		{name: "pass, required", in: pass, require: true, well: true, has: "ok"},
 		{name: "./tests beside another package", in: scripts, well: true, has: "ok  \ttests\t9.0s\n"},
+		{name: "a subject folder", in: cuts, well: true, has: "ok  \ttests/network TestCuts\t9.0s\n"},
 		{name: "skip", in: pass + skip, well: true, has: skippedLine, hasNot: "RUN"},
 		{name: "skip, required", in: pass + skip, require: true, has: skippedLine},
 		{name: "only skips", in: skip, has: skippedLine},
@@ -147,27 +148,6 @@ func TestJobFails(t *testing.T) {
 		if g.report.failed != 1 || !strings.Contains(out.String(), "exit status 3\nno room") {
 			t.Errorf("got %d failures and the output %q, want 1 failure with the exit status and stderr", g.report.failed, out.String())
 		}
-	}
-}
-
-// The gate finds the tests in ./tests by parsing their source. It must not miss any that go test would run.
-func TestFindWholeTests(t *testing.T) {
-	dir := t.TempDir()
-	const source = `package tests
-func TestMain(m *testing.M) {}
-func TestArchImports(t *testing.T) {}
-func TestTimed(t *testing.T) { seed := seeds.One(t); t.Run("part", func(t *testing.T) { t.Parallel() }) }
-func TestReadme(t *testing.T) { t.Parallel() }
-func FuzzInput(f *testing.F) {}
-func (f *fixture) TestNothing() {}
-`
-	if err := os.WriteFile(filepath.Join(dir, "a_test.go"), []byte(source), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	got, err := findWholeTests(dir)
-	want := []wholeTest{{name: "TestReadme", parallel: true}, {name: "TestTimed", seeded: true}, {name: "FuzzInput"}}
-	if err != nil || !slices.Equal(got, want) {
-		t.Errorf("found %v, %v; want %v", got, err, want)
 	}
 }
 

@@ -38,25 +38,25 @@ const cableTest = "TestCable"
 // machine no test bounds a time while its neighbour compiles.
 const setupTest = "TestSetup"
 
-// building are the tests of ./tests that mostly compile, in their order. The first does not use the
+// building are the end-to-end tests that mostly compile, in their order. The first does not use the
 // release, so a test of another lane builds that, at its higher priority.
 var building = []string{
 	"TestBuildIsReproducible", "TestRelease", "TestGoldenBytesAreChecked", "TestPromiseProgramsDarwin", "TestTalosValidators",
 	"TestReleaseForWindows", "TestReleaseLicenses", "TestTypesOfOtherSystems",
 }
 
-// otherSystems are the tests of ./tests that run the back end of Windows and macOS.
+// otherSystems are the end-to-end tests that run the back end of Windows and macOS.
 var otherSystems = []string{"TestPortable", "TestWindows"}
 
-// sleepers are parallel tests of ./tests that wait for long with hardly any processor time.
+// sleepers are parallel end-to-end tests that wait for long with hardly any processor time.
 // They don't count for hostsAtOnce.
 var sleepers = []string{"TestNATForgets", "TestZWaveLate", "TestClocks", "TestSilenceIsCheap", "TestClientLost", "TestHistory", "TestRecipeWhyItStopped", "TestPrometheus"}
 
-// longest are the other parallel tests of ./tests that start first, so that none of them ends the lane alone.
+// longest are the other parallel end-to-end tests that start first, so that none of them ends the lane alone.
 // None boots a virtual machine, because the sleepers start at the same moment.
 var longest = []string{"TestReadme", "TestZWaveReopen", "TestZWaveUpdate", "TestZWave"}
 
-// light are the tests of ./tests that bound a time and mostly wait. They may run beside each other.
+// light are the end-to-end tests that bound a time and mostly wait. They may run beside each other.
 // The longest come first.
 var light = []string{
 	"TestNATForgetsInTime", "TestZWaveAssist", "TestZWaveCuts", "TestZigbee", guaranteesTest, "TestCuts", "TestKubeSpan", "TestNATRelay", "TestKubeSpanWithoutRights",
@@ -89,7 +89,7 @@ func (l lanes) hasJobs(lane string) bool {
 	return slices.ContainsFunc(l[lane], func(q queue) bool { return len(q.jobs) > 0 })
 }
 
-// allLanes are the lanes of make test-all. Each test of ./tests and each package is in one of them.
+// allLanes are the lanes of make test-all. Each end-to-end test and each package is in one of them.
 // arch is a result of narrowArch.
 func (g *gate) allLanes(tests []wholeTest, arch string) lanes {
 	l := g.lanesOf(tests, g.units)
@@ -108,7 +108,7 @@ func (g *gate) allLanes(tests []wholeTest, arch string) lanes {
 	return l
 }
 
-// lanesOf returns lanes that run these tests of ./tests, and these packages under the race detector.
+// lanesOf returns lanes that run these end-to-end tests, and these packages under the race detector.
 // The lanes also run all full-size tests without the race detector.
 func (g *gate) lanesOf(tests []wholeTest, units []string) lanes {
 	l := lanes{}
@@ -118,7 +118,7 @@ func (g *gate) lanesOf(tests []wholeTest, units []string) lanes {
 	l["hosts"] = []queue{{atOnce: len(sleepers)}, {atOnce: hostsAtOnce}}
 	l["timed"] = []queue{{atOnce: timedAtOnce}}
 	for _, t := range tests {
-		switch j := g.whole(t.name); {
+		switch j := g.whole(t); {
 		case t.name == setupTest:
 			l["timed"][0].first = []job{j}
 		case slices.Contains(sleepers, t.name):
@@ -133,7 +133,7 @@ func (g *gate) lanesOf(tests []wholeTest, units []string) lanes {
 	return l
 }
 
-// laneOf returns the lane of a test of ./tests.
+// laneOf returns the lane of an end-to-end test.
 func laneOf(t wholeTest) string {
 	switch {
 	case slices.Contains(building, t.name):

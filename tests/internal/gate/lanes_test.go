@@ -53,7 +53,7 @@ func countJobs(l lanes) map[string]int {
 // silently drop tests.
 func TestLanesHaveEveryTest(t *testing.T) {
 	g := repositoryGate(t)
-	tests, err := findWholeTests("tests")
+	tests, err := findWholeTests(g.endToEnd)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,6 +105,15 @@ func TestOmittedPackagesAreRestricted(t *testing.T) {
 	for _, name := range g.harness {
 		if !testsMention(name, call) {
 			t.Errorf("make test omits %s, so its TestMain must call %s", name, call)
+		}
+	}
+
+	for _, name := range g.endToEnd {
+		if name != "./tests" && !testsMention(name, call+"(scope.None)") {
+			t.Errorf("make test omits %s, so its TestMain must call %s(scope.None)", name, call)
+		}
+		if !testsMention(name, "goleak.VerifyTestMain(m)") {
+			t.Errorf("the TestMain of %s must call goleak.VerifyTestMain", name)
 		}
 	}
 

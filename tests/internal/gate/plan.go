@@ -29,7 +29,7 @@ const (
 	fewerCollections = "GOGC=200"
 )
 
-// enduring lists the tests in ./tests that take about ten minutes in a soak. They get their own queue, so that
+// enduring lists the end-to-end tests that take about ten minutes in a soak. They get their own queue, so that
 // they finish before the soak ends.
 var enduring = []string{"TestProgramsOnUSB", "TestModbusThroughCuts", "TestZigbee", "TestStandby"}
 
@@ -44,7 +44,8 @@ type gate struct {
 	env      []string // extra environment for all jobs
 	units    []string // packages whose tests need nothing but Go
 	fullSize []string // the subset of units with full-size tests
-	harness  []string // packages below tests/ whose tests start hosts and virtual machines
+	endToEnd []string // ./tests and its subject folders
+	harness  []string // other packages below tests/ whose tests start hosts and virtual machines
 	race     bool     // there is a C compiler, which the race detector needs
 	private  bool     // jobs can get their own mount namespace
 	counted  bool     // each job gets a control group, which counts its processor time
@@ -59,7 +60,9 @@ func newGate(ctx context.Context) (*gate, error) {
 	g := &gate{report: newReport(os.Stdout), env: []string{"RAPID_SEED=1", "RAPID_NOFAILFILE=true"}}
 	for name := range strings.FieldsSeq(string(out)) {
 		switch name = "." + strings.TrimPrefix(name, module); {
-		case name == "./tests", name == "./tests/arch":
+		case name == "./tests/arch":
+		case isEndToEnd(name):
+			g.endToEnd = append(g.endToEnd, name)
 		case strings.HasPrefix(name, "./tests/") && !slices.Contains([]string{"./tests/scope", "./tests/seeds", "./tests/wait", "./tests/internal/gate"}, name):
 			g.harness = append(g.harness, name)
 		default:
@@ -130,11 +133,11 @@ func (g *gate) soak(ctx context.Context, length time.Duration) {
 		for _, t := range tests {
 			switch {
 			case t.name == guaranteesTest:
-				guarantees = append(guarantees, g.whole(t.name))
+				guarantees = append(guarantees, g.whole(t))
 			case slices.Contains(enduring, t.name):
-				lasting = append(lasting, g.whole(t.name))
+				lasting = append(lasting, g.whole(t))
 			case t.seeded:
-				jobs = append(jobs, g.whole(t.name))
+				jobs = append(jobs, g.whole(t))
 			}
 		}
 
@@ -147,7 +150,7 @@ func (g *gate) soak(ctx context.Context, length time.Duration) {
 // shareBuilds lets the jobs of this run share the programs of lab.Built.
 func (g *gate) shareBuilds() { g.env = append(g.env, "SERIALSPAN_TEST_RUN="+g.dir) }
 
-// prepare compiles the tests of ./tests and returns those that make test leaves out.
+// prepare compiles the end-to-end tests and returns those that make test leaves out.
 func (g *gate) prepare(ctx context.Context) (tests []wholeTest, ok bool) {
 	g.shareBuilds()
 	_, err := runInGroup(exec.Command("true"), 0)
@@ -159,13 +162,15 @@ func (g *gate) prepare(ctx context.Context) (tests []wholeTest, ok bool) {
 		fmt.Println("gate: no C compiler, so without the race detector")
 	}
 
-	tests, err = findWholeTests("tests")
+	tests, err = findWholeTests(g.endToEnd)
 	if err != nil {
-		g.report.broken("find the tests of ./tests", err.Error())
+		g.report.broken("find the end-to-end tests", err.Error())
 		return nil, false
 	}
 
-	compile := job{name: "the tests of ./tests", args: []string{"go", "test", "-vet=off", "-c", "-o", filepath.Join(g.dir, "tests.test"), "./tests"}}
+	// Go names each binary after the last element of its package's path.
+	args := append([]string{"go", "test", "-vet=off", "-c", "-o", g.dir + "/"}, g.endToEnd...)
+	compile := job{name: "the end-to-end tests", args: args}
 	g.phase(ctx, phase{name: "compile"}, queue{jobs: []job{g.withRace(compile)}})
 	return tests, g.report.failed == 0
 }
@@ -297,9 +302,9 @@ func crossBuild(arch string) job {
 	return job{name: "build for " + arch, args: []string{"go", "build", "-o", os.DevNull, "./cmd/serialspan"}, env: []string{"GOARCH=" + arch, "GOARM=6"}}
 }
 
-// whole returns a job that runs one test from ./tests in its own process.
-func (g *gate) whole(name string) job {
-	return compiledTest(filepath.Join(g.dir, "tests.test"), testFunction{"tests", name})
+// whole returns a job that runs one end-to-end test in its own process.
+func (g *gate) whole(t wholeTest) job {
+	return compiledTest(filepath.Join(g.dir, filepath.Base(t.dir)+".test"), testFunction{t.dir, t.name})
 }
 
 // compiledTest returns a job that runs one test from a binary built by go test -c.

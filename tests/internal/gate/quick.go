@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// quickTests are the tests of ./tests that run for each change. Any other runs only in make test-all, and
+// quickTests are the end-to-end tests that run for each change. Any other runs only in make test-all, and
 // so does a new one. None of them starts a machine or builds a release. If the quick gate takes more
 // than 20 minutes with warm caches, take the slowest out. A test that needs a release before the newest stays out.
 var quickTests = []string{

@@ -12,7 +12,7 @@ import (
 // not pick up new tests automatically.
 func TestQuickPart(t *testing.T) {
 	g := repositoryGate(t)
-	all, err := findWholeTests("tests")
+	all, err := findWholeTests(g.endToEnd)
 	if err != nil {
 		t.Fatal(err)
 	}

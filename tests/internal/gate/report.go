@@ -28,7 +28,10 @@ type event struct {
 	Elapsed float64 // seconds
 }
 
-// report prints a line for each package and for each test of ./tests, and the output of failed
+// isEndToEnd reports whether the event comes from a package of end-to-end tests.
+func (e event) isEndToEnd() bool { return isEndToEnd(strings.TrimPrefix(e.Package, module+"/")) }
+
+// report prints a line for each package and for each end-to-end test, and the output of failed
 // tests. Jobs may call read, pass, broken, print and phaseEnded concurrently.
 type report struct {
 	mu      sync.Mutex
@@ -48,7 +51,7 @@ type stream struct {
 	*report
 	variant string
 	pending map[string]string // output of tests and packages that have not ended, by package and test
-	last    string            // the top-level test of ./tests that ended last
+	last    string            // the top-level end-to-end test that ended last
 }
 
 // read processes a job's events until EOF or until ctx is done, and reports whether any was a failure.
@@ -140,7 +143,7 @@ func (s *stream) testEnded(e event, text string) {
 	name := s.name(e.Package, e.Test)
 	if !strings.Contains(e.Test, "/") {
 		s.tests = append(s.tests, timed{name: name, took: time.Duration(e.Elapsed * float64(time.Second))})
-		if e.Package == module+"/tests" {
+		if e.isEndToEnd() {
 			s.last = e.Test
 		}
 	}
@@ -164,7 +167,7 @@ func (s *stream) testEnded(e event, text string) {
 
 func (s *stream) packageEnded(e event) {
 	name := s.name(e.Package, "")
-	if e.Package == module+"/tests" && !regexp.MustCompile(scope.Plain).MatchString(s.last) {
+	if e.isEndToEnd() && !regexp.MustCompile(scope.Plain).MatchString(s.last) {
 		name = s.name(e.Package, s.last) // each of these tests runs as a separate job
 	}
 

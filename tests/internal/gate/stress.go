@@ -15,7 +15,7 @@ import (
 const (
 	// stressTime is the time limit for make stress, excluding compilation.
 	stressTime = 5 * time.Minute
-	// wholeRepeats is the maximum number of runs for a test in ./tests.
+	// wholeRepeats is the maximum number of runs for an end-to-end test.
 	wholeRepeats = 10
 	// unitRepeats is the maximum number of runs for any other test.
 	unitRepeats = 100
@@ -71,7 +71,7 @@ func (g *gate) stress(ctx context.Context, tests []testFunction, length time.Dur
 	runs, slowest := make([]int, len(tests)), make([]time.Duration, len(tests))
 	for round := range unitRepeats {
 		for i, t := range tests {
-			isDone := (t.dir == "tests" && round >= wholeRepeats) || (round > 0 && time.Until(end) < slowest[i]+length/10)
+			isDone := (isEndToEnd(t.dir) && round >= wholeRepeats) || (round > 0 && time.Until(end) < slowest[i]+length/10)
 			if isDone || ctx.Err() != nil || g.report.failed > 0 || len(g.report.skipped) > 0 {
 				continue
 			}

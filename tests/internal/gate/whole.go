@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -15,36 +16,77 @@ import (
 	"github.com/serialspan/serialspan/tests/scope"
 )
 
-// wholeTest describes an end-to-end test in ./tests.
+// supportFolders are the folders in tests/ whose tests are not end-to-end tests.
+var supportFolders = []string{"arch", "bench", "need", "scope", "seeds", "wait"}
+
+// isEndToEnd reports whether dir, relative to the repository's root, is tests or one of its subject folders.
+func isEndToEnd(dir string) bool {
+	parent, name := filepath.Split(filepath.Clean(dir))
+	if parent == "" {
+		return name == "tests"
+	}
+	return parent == "tests/" && !slices.Contains(supportFolders, name)
+}
+
+// wholeTest describes an end-to-end test.
 type wholeTest struct {
+	dir      string // its package, relative to the repository's root
 	name     string
 	parallel bool // starts with t.Parallel(); other tests run alone
 	seeded   bool // uses package seeds
 }
 
-// findWholeTests parses the test files in dir, and returns the tests that make test does not run, longest first.
-func findWholeTests(dir string) ([]wholeTest, error) {
-	names, err := filepath.Glob(filepath.Join(dir, "*_test.go"))
+// findWholeTests parses the test files of the packages, and returns the tests that make test does not run, longest
+// first. Names must be unique across packages, because the lanes select tests by name.
+func findWholeTests(packages []string) ([]wholeTest, error) {
+	var all []wholeTest
+	for _, name := range packages {
+		found, err := parseTests(filepath.Clean(name))
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, found...)
+	}
+
+	plain := regexp.MustCompile(scope.Plain)
+	dirOf := map[string]string{}
+	var tests []wholeTest
+	for _, t := range all {
+		switch {
+		case dirOf[t.name] != "":
+			return nil, fmt.Errorf("%s is in both %s and %s; rename one of them", t.name, dirOf[t.name], t.dir)
+		case !plain.MatchString(t.name):
+			tests = append(tests, t)
+		case t.dir != "tests":
+			return nil, fmt.Errorf("%s matches scope.Plain, but make test omits %s; rename it, or move it to ./tests", t.name, t.dir)
+		}
+		dirOf[t.name] = t.dir
+	}
+
+	first := slices.Concat(longest, light, building)
+	rank := func(t wholeTest) uint { return uint(slices.Index(first, t.name)) } // unlisted tests (-1) sort last
+	slices.SortStableFunc(tests, func(a, b wholeTest) int { return cmp.Compare(rank(a), rank(b)) })
+	return tests, nil
+}
+
+// parseTests returns all tests of the package in dir.
+func parseTests(dir string) ([]wholeTest, error) {
+	files, err := filepath.Glob(filepath.Join(dir, "*_test.go"))
 	if err != nil {
 		return nil, err
 	}
 
-	plain := regexp.MustCompile(scope.Plain)
 	var tests []wholeTest
-	for _, name := range names {
-		err := eachFunction(name, func(f *ast.FuncDecl) {
-			if isTest(f.Name.Name) && !plain.MatchString(f.Name.Name) {
-				tests = append(tests, describe(f))
+	for _, file := range files {
+		err := eachFunction(file, func(f *ast.FuncDecl) {
+			if isTest(f.Name.Name) {
+				tests = append(tests, describe(dir, f))
 			}
 		})
 		if err != nil {
 			return nil, err
 		}
 	}
-
-	first := slices.Concat(longest, light, building)
-	rank := func(t wholeTest) uint { return uint(slices.Index(first, t.name)) } // unlisted tests (-1) sort last
-	slices.SortStableFunc(tests, func(a, b wholeTest) int { return cmp.Compare(rank(a), rank(b)) })
 	return tests, nil
 }
 
@@ -99,8 +141,8 @@ func isTest(name string) bool {
 	return name != "TestMain" && (strings.HasPrefix(name, "Test") || strings.HasPrefix(name, "Fuzz") || strings.HasPrefix(name, "Example"))
 }
 
-func describe(f *ast.FuncDecl) wholeTest {
-	t := wholeTest{name: f.Name.Name}
+func describe(dir string, f *ast.FuncDecl) wholeTest {
+	t := wholeTest{dir: dir, name: f.Name.Name}
 	if len(f.Body.List) > 0 {
 		first, ok := f.Body.List[0].(*ast.ExprStmt)
 		t.parallel = ok && types.ExprString(first.X) == "t.Parallel()"

@@ -7,7 +7,7 @@
 // To add an attack, write a function like those in gossip.go, in a file named after the component under test, and
 // add it to attacks. member.dial opens a stream to the target, member.mesh provides the rest of the mesh API, and
 // the flags set the size. The function returns when it has sent everything or ctx is done. Then add a test in
-// tests/hostile_*_test.go that starts agents with lab.StartAgent, runs lab.Attack, and checks that legitimate
+// tests/security/hostile_*_test.go that starts agents with lab.StartAgent, runs lab.Attack, and checks that legitimate
 // users are unaffected.
 package main
 

@@ -10,8 +10,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// File returns the file that lists a release's public surface. "go test ./tests -run TestPromisePrograms
-// -update" regenerates it.
+// File returns the file that lists a release's public surface.
+// "go test ./tests/compat -run TestPromisePrograms -update" regenerates it.
 func File(t *testing.T, version string) string {
 	return filepath.Join(lab.Root(t), "tests/testdata/promise", version+".txt")
 }

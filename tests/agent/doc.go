@@ -1,0 +1,2 @@
+// Package agent tests the agent as a service: restarts, stored state, logs, and faults of its host.
+package agent

@@ -1,0 +1,385 @@
+package compat
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/releases"
+	"github.com/serialspan/serialspan/tests/wait"
+)
+
+// TestPromiseStoredData checks that stored state survives upgrades and downgrades. Each release creates all the
+// state that it supports, and the current build must load all of it. The current build then creates the same
+// state, which the release must load. The files' structure must be unchanged.
+func TestPromiseStoredData(t *testing.T) {
+	t.Parallel()
+	lab.NeedRoot(t)
+	today := release{name: "this tree", program: lab.Program(t)}
+
+	if releases.IsTested(releases.First) {
+		t.Run("f90d25b", func(t *testing.T) {
+			t.Parallel()
+			next := release{name: "0.1.0", program: lab.ProgramOf(t, releases.V010)}
+			h := makeState(t, release{name: "f90d25b", program: lab.ProgramOf(t, releases.First), isFirst: true}, releases.Release{})
+			stored := h.readState("attachments.json")
+			h.wantWhole(today)
+			h.wantWhole(next)
+			h.wantCommandsForDropped(stored, next, today)
+		})
+	}
+
+	releases.ForEach(t, "0.1.0", func(t *testing.T, r releases.Release) {
+		old := release{name: r.Version, program: lab.ProgramOf(t, r.Revision)}
+		later := slices.DeleteFunc(slices.Clone(laterStates), func(s laterState) bool { return !r.IsAtLeast(s.since) })
+		// Index 0 holds the shapes from makeState, and index 1+i those from later[i].
+		released, present := make([]fileShapes, 1+len(later)), make([]fileShapes, 1+len(later))
+		t.Cleanup(func() { wantShapesKept(t, r, released, present) })
+
+		play := func(maker, reader release, name string, shapes []fileShapes) {
+			t.Run("made by "+name, func(t *testing.T) {
+				t.Parallel()
+				h := makeState(t, maker, r)
+				shapes[0] = h.shapes()
+				h.wantOpenedBy(reader)
+				if maker == today && r.Revision == releases.V010 {
+					h.wantRestrictionsKept(old, today)
+					h.wantNothingRevived(old, today)
+				}
+			})
+			for i, state := range later {
+				t.Run(state.name+" made by "+name, func(t *testing.T) {
+					t.Parallel()
+					s := state.create(t, maker)
+					shapes[1+i] = s.shapes()
+					s.wantOpenedBy(reader)
+				})
+			}
+		}
+		play(old, today, "the release", released)
+		play(today, old, "this tree", present)
+	})
+}
+
+// madeState is state that one release has written. The agent that wrote it is stopped.
+type madeState interface {
+	shapes() fileShapes
+	wantOpenedBy(other release)
+}
+
+// laterState describes state that a later release added, and that makeState does not create.
+type laterState struct {
+	since, name string
+	create      func(t *testing.T, maker release) madeState
+}
+
+var laterStates = []laterState{
+	{"0.3.0", "restrictions, standby and Zigbee", func(t *testing.T, maker release) madeState { return makeState030(t, maker) }},
+	{"0.4.0", "repairs and default_allow", func(t *testing.T, maker release) madeState { return makeState040(t, maker) }},
+	{"0.5.0", "safeguards and admin token", func(t *testing.T, maker release) madeState { return makeState050(t, maker) }},
+	{"0.6.0", "hub and distant members", func(t *testing.T, maker release) madeState { return makeFollowerState(t, maker) }},
+	{"0.6.0", "forgotten members", func(t *testing.T, maker release) madeState { return makeForgottenState(t, maker) }},
+	{"0.7.0", "dormant members", func(t *testing.T, maker release) madeState { return makeDormantState(t, maker) }},
+	{"0.7.0", "audit, old secrets and hangup", func(t *testing.T, maker release) madeState { return makeAdminState(t, maker) }},
+}
+
+// wantShapesKept checks that a release created all its expected files, and that the current build writes them with
+// the same structure.
+func wantShapesKept(t *testing.T, r releases.Release, released, present []fileShapes) {
+	t.Helper()
+	var have []string
+	for i := range released {
+		if released[i] == nil || present[i] == nil { // a subtest failed or was filtered out
+			return
+		}
+		have = slices.AppendSeq(have, maps.Keys(released[i]))
+		for file, shape := range released[i] {
+			if now := present[i][file]; !slices.Equal(now, shape) {
+				t.Errorf("%s has gained %q and lost %q since %s; put new facts into a new file", file, notIn(shape, now), notIn(now, shape), r.Version)
+			}
+		}
+	}
+	slices.Sort(have)
+	have = slices.DeleteFunc(slices.Compact(have), isSecondCopy)
+	if want := slices.Sorted(slices.Values(r.Files())); !slices.Equal(have, want) {
+		t.Errorf("%s made the files %v, want %v", r.Version, have, want)
+	}
+}
+
+// notIn returns the items of all that are not in other.
+func notIn(other, all []string) []string {
+	return slices.DeleteFunc(slices.Clone(all), func(item string) bool { return slices.Contains(other, item) })
+}
+
+// release is a named serialspan binary: a released version or the current build.
+type release struct {
+	name, program string
+	// isFirst marks releases.First, which lacks publish, accept, UNIX sockets and ESPHome, and does not store device
+	// names.
+	isFirst bool
+}
+
+// isAtLeast reports whether the program has the features of a version.
+func (r release) isAtLeast(version string) bool {
+	return r.name == "this tree" || releases.Release{Version: r.name}.IsAtLeast(version)
+}
+
+// stateFixture is the fixture for the stored state of the host "home". maker is the release that writes the state.
+type stateFixture struct {
+	t       *testing.T
+	network *lab.Network
+	dir     string
+	maker   release
+	ttys    []*lab.TTY // sorted by path: two that home publishes by command, home's lock, shed's lock and shed's meter
+	offered []string   // esphome.devices
+	made    storedFacts
+	of020   *state020 // nil for releases before 0.2.0
+}
+
+// makeState uses maker to create state with the features of the given release, and stops all agents.
+func makeState(t *testing.T, maker release, features releases.Release) *stateFixture {
+	h := &stateFixture{t: t, network: lab.NewNetwork(t, "home", "shed", "gone"), dir: t.TempDir(), maker: maker, offered: []string{"meter", "lock@home"}}
+	for range 5 {
+		h.ttys = append(h.ttys, lab.NewTTY(t))
+	}
+	slices.SortFunc(h.ttys, func(a, b *lab.TTY) int { return strings.Compare(a.Path, b.Path) })
+
+	secret, err := os.ReadFile(lab.NewSecretBy(t, maker.program))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, node := range []string{"home", "shed", "gone"} {
+		h.write(node+".secret", secret)
+	}
+	h.write("profiles/own.yaml", []byte(`profiles:
+  - {name: own, title: Own meter, kind: serial, match: [{vid: "1234"}], line: 19200n81, hold: 20s, max_stale: 5s, sources: [its manual]}
+`))
+	if features.IsAtLeast("0.2.0") {
+		h.of020 = newState020(h)
+	}
+
+	home, shed, gone := h.startHome(maker), h.startOther(maker, "shed"), h.startOther(maker, "gone")
+	wait.For(t, "three members", func() error {
+		var status struct{ Members int }
+		err := askJSON(home, &status, "status")
+		if err == nil && status.Members != 3 {
+			err = fmt.Errorf("there are %d", status.Members)
+		}
+		return err
+	})
+
+	gone.Stop()
+	remove := []string{"nodes", "remove", "gone"}
+	if !maker.isFirst {
+		remove = append(remove, "--yes")
+	}
+	home.MustRun(remove...)
+
+	rotate := []string{"secret", "rotate", "--drop-old"} // only the keys file records that key 1 is revoked
+	if maker.isAtLeast("0.4.0") {
+		rotate = append(rotate, "--force") // needed because shed has not applied the removal
+	}
+	home.MustRun(rotate...)
+	h.waitResolves(home, "meter@shed")
+
+	attach := [][]string{
+		{"meter", "--pty", h.path("plain"), "--mode", "0600"},
+		{"meter@shed", "--pty", h.path("it's shared"), "--mode", "0640", "--group", "20", "--line", "4800e71"},
+		{"meter", "--tcp", "127.0.0.1:0"},
+		{"zone=shed,kind=modem", "--rfc2217", "0.0.0.0:4000", "--expose", "--line", "2400n82"},
+	}
+	if maker.isFirst {
+		attach[0] = attach[0][:3] // 0600 is that release's default mode
+	} else {
+		attach = append(attach, []string{"lock", "--unix", h.path("socket"), "--mode", "0606", "--busy", "refuse", "--assist", "zwave"})
+		// Without names.json, the first path would get the name without a number.
+		home.MustRun("publish", h.ttys[1].Path, "--kind", "board", "--line", "57600n81")
+		home.MustRun("publish", h.ttys[0].Path, "--kind", "board")
+		h.waitResolves(home, "lock@shed")
+		home.MustRun("accept", "lock@shed") // home has a lock too
+	}
+	for _, args := range attach {
+		home.MustRun(append([]string{"attach"}, args...)...)
+	}
+	attached, more := len(attach), map[string]string{}
+	if h.of020 != nil {
+		attached, more = attached+h.of020.make(home), h.of020.wanted()
+	}
+
+	wait.For(t, "all state of "+maker.name, func() (err error) {
+		if h.made, err = h.facts(home); err == nil {
+			err = h.made.complete(maker, attached, more)
+		}
+		return err
+	})
+
+	home.Stop()
+	shed.Stop()
+	if h.of020 != nil {
+		h.of020.finish()
+	}
+	slices.Reverse(h.offered) // without esphome.json, the ports would follow this order
+	return h
+}
+
+// wantOpenedBy checks that the other release can load the state, and that the original one still can afterwards.
+func (h *stateFixture) wantOpenedBy(other release) {
+	h.t.Helper()
+	h.wantWhole(other)
+	h.wantWhole(h.maker)
+	if h.of020 != nil {
+		h.of020.wantRecovery(other)
+	}
+}
+
+// wantWhole starts a release on the stored state, and checks that it reports the same facts as the release that
+// wrote it.
+func (h *stateFixture) wantWhole(r release) {
+	h.t.Helper()
+	home := h.startHome(r)
+	// Check before starting shed, so that lost state cannot be relearned from another member.
+	h.wantFacts(r, home, func(subject string) bool { return subject != "name lock" && !strings.HasPrefix(subject, "esphome ") })
+	if h.of020 != nil {
+		h.of020.wantRuleSpeed(r)
+	}
+
+	shed := h.startOther(r, "shed")
+	h.wantFacts(r, home, func(string) bool { return true })
+	if h.of020 != nil {
+		h.of020.wantOptions(r, home)
+		h.of020.waitUnused(home, shed)
+	}
+	h.wantBytes(home, shed)
+
+	status, err := home.Client().Status(h.t.Context())
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	for _, problem := range status.Problems {
+		if regexp.MustCompile(`^(state|identity|attachment)|another board`).MatchString(problem) && !strings.Contains(problem, noUSBModule) {
+			h.t.Errorf("%s on the state of %s reports an unexpected problem: %s", r.name, h.maker.name, problem)
+		}
+	}
+
+	home.Stop()
+	shed.Stop()
+}
+
+func (h *stateFixture) wantFacts(r release, home *lab.Agent, counts func(subject string) bool) {
+	h.t.Helper()
+	wait.For(h.t, fmt.Sprintf("%s to show the state of %s", r.name, h.maker.name), func() error {
+		have, err := h.facts(home)
+		if err != nil {
+			return err
+		}
+		var wrong string
+		for _, subject := range slices.Sorted(maps.Keys(h.made)) {
+			if counts(subject) && have[subject] != h.made[subject] {
+				wrong += fmt.Sprintf("\n%s: have %q, want %q", subject, have[subject], h.made[subject])
+			}
+		}
+		if wrong != "" {
+			return fmt.Errorf("the state differs:%s", wrong)
+		}
+		return nil
+	})
+}
+
+// wantBytes sends data through the attachment that has its own line settings, and checks that they apply.
+func (h *stateFixture) wantBytes(home, shed *lab.Agent) {
+	h.t.Helper()
+	h.waitResolves(home, "meter@shed")
+	app := lab.OpenTTY(h.t, h.path("it's shared"))
+	defer app.Close()
+	home.WaitAttachment(h.path("it's shared"), client.AttachmentConnected)
+	lab.Exchange(h.t, app, h.ttys[4], 1<<10)
+	// The device is a PTY, which keeps only the speed.
+	if s := observe.SessionOf(h.t, shed.Client(), "meter"); !strings.HasPrefix(s.Line, "4800") {
+		h.t.Errorf("the meter runs at %s, want the 4800 of its attachment", s.Line)
+	}
+}
+
+// wantCommandsForDropped lets 0.1.0 drop the attachments stored by the first release. The current build must not
+// restore them by itself, but the commands that status suggests must recreate them all.
+func (h *stateFixture) wantCommandsForDropped(stored []byte, v010, today release) {
+	h.t.Helper()
+	migrated := h.attachmentRows()
+	h.write("home/attachments.json", stored)
+	h.startHome(v010).Stop()
+	home := h.startHome(today)
+	if all, err := home.Client().Attachments(h.t.Context()); err != nil || len(all) != 1 {
+		h.t.Fatalf("want only the attachment of the configuration, have %+v, %v", all, err)
+	}
+
+	commands := regexp.MustCompile(`(?m)run: serialspan (attach .*)$`).FindAllStringSubmatch(home.MustRun("status"), -1)
+	for _, command := range commands {
+		line := fmt.Sprintf(`"$0" %s --socket "$1"`, command[1])
+		if out, err := home.Host().Command(h.t.Context(), "sh", "-c", line, home.Program, home.Socket()).CombinedOutput(); err != nil {
+			h.t.Errorf("run serialspan %s: %v: %s", command[1], err, out)
+		}
+	}
+
+	h.wantFacts(today, home, func(subject string) bool { return strings.HasPrefix(subject, "attachment ") })
+	if have := h.attachmentRows(); !reflect.DeepEqual(have, migrated) {
+		h.t.Errorf("attachments after the suggested commands = %v, want %v", have, migrated)
+	}
+	if out := home.MustRun("status"); strings.Contains(out, "dropped") {
+		h.t.Errorf("all attachments are back, but status says:\n%s", out)
+	}
+}
+
+// wantRestrictionsKept creates an attachment with restrictions that 0.1.0 does not support. 0.1.0 must not start
+// it unrestricted, and must preserve it for the current build.
+func (h *stateFixture) wantRestrictionsKept(v010, today release) {
+	h.t.Helper()
+	const where = "127.0.0.1:4001" // another attachment has a random port, which may begin with these digits
+	home := h.startHome(today)
+	home.MustRun("attach", "meter", "--tcp", where, "--read-only", "--from", "127.0.0.9")
+	home.Stop()
+	home = h.startHome(v010)
+	if out := home.MustRun("attachments"); strings.Contains(out, where+" ") {
+		h.t.Errorf("%s started the restricted attachment, want it skipped:\n%s", v010.name, out)
+	}
+	home.Stop()
+	home = h.startHome(today)
+	if out := home.MustRun("attachments"); !regexp.MustCompile(where + ` .* read-only`).MatchString(out) {
+		h.t.Errorf("the read-only attachment at %s is missing after the upgrade:\n%s", where, out)
+	}
+	home.Stop()
+}
+
+// wantNothingRevived removes an exposed attachment with 0.1.0, and then corrupts attachments.json. The current
+// build must not restore the outdated backup, which still contains that attachment.
+func (h *stateFixture) wantNothingRevived(v010, today release) {
+	h.t.Helper()
+	home := h.startHome(v010)
+	home.MustRun("detach", "[::]:4000")
+	home.Stop()
+	h.write("home/attachments.json", make([]byte, 100))
+	home = h.startHome(today)
+	observe.WaitProblem(h.t, home, "state file attachments.json: it was damaged and had no usable second copy")
+	if out := home.MustRun("attachments"); strings.Contains(out, ":4000 ") {
+		h.t.Errorf("the removed attachment is back:\n%s", out)
+	}
+}
+
+// attachmentRows returns the options in attachments.json that storedFacts does not cover.
+func (h *stateFixture) attachmentRows() (rows []struct {
+	Device, Line string
+	Expose       bool
+}) {
+	h.t.Helper()
+	if err := json.Unmarshal(h.readState("attachments.json"), &rows); err != nil {
+		h.t.Fatal(err)
+	}
+	return rows
+}

@@ -1,0 +1,2 @@
+// Package guarantees injects random faults into real agents, and checks the promises of docs/outages.md.
+package guarantees

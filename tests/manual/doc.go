@@ -1,0 +1,2 @@
+// Package manual runs the commands that the manual shows, and compares their output with its pages.
+package manual

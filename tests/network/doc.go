@@ -1,0 +1,2 @@
+// Package network tests how agents join and reach each other through NAT, relays, KubeSpan and outages.
+package network

@@ -1,0 +1,44 @@
+package webui
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/serialspan/serialspan/tests/internal/lab"
+)
+
+// TestPageOfManyDevices covers the order, the filter and the scroll position, and what a device's page says about
+// an ESPHome offer and an unopened PTY.
+func TestPageOfManyDevices(t *testing.T) {
+	t.Parallel()
+	s := newIngressFixture(t)
+	var rules []lab.Settings
+	for i := 1; i <= 30; i++ {
+		rules = append(rules, lab.Settings{"name": fmt.Sprint("port", i), "match": lab.Settings{"path": lab.NewTTY(t).Path}})
+	}
+	shed := s.startShed(lab.Settings{"rules": rules})
+	app := s.startApp("", lab.Settings{"esphome_devices": []string{"port20"}})
+	app.WaitDevice("port20")
+
+	s.browse("rows port1 port2 port3", "follow port20", "see Host "+s.address("home")+", port 6060", "screenshot esphome", "back",
+		"follow port25", "see All devices", "lack port 6060", "back",
+		"filter SHED t3", "rows port3 port30", "follow port30", "see All devices", "back", "rows port3 port30", "filter attic", "see No host or device matches")
+
+	app.MustRun("attach", "port2", "--pty", filepath.Join(s.dir, "port2"))
+	shed.Stop()
+	text := s.browse("see node-offline", "screenshot offline", "print .machines", "follow port2", "see no program has it open")
+	if strings.Contains(text, "is waiting for") {
+		t.Errorf("no program has opened the PTY, but the overview says: %s", text)
+	}
+}
+
+// TestPageOfDeadHost checks that an idle page stays connected, and that it shows a warning when its connection
+// stalls.
+func TestPageOfDeadHost(t *testing.T) {
+	t.Parallel()
+	s := newIngressFixture(t)
+	s.startApp("", lab.Settings{})
+	s.browse("idle", "freeze", "see No connection to home", "see Disconnected for", "screenshot dead", "thaw", "lack No connection", "lack Disconnected for")
+}
