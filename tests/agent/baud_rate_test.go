@@ -19,9 +19,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestSpeed checks the baud rate of a PTY and its device when the rule specifies 9600, with both a current and a
+// TestBaudRate checks the baud rate of a PTY and its device when the rule specifies 9600, with both a current and a
 // 0.1.0 owner.
-func TestSpeed(t *testing.T) {
+func TestBaudRate(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
 	t.Run("this tree", func(t *testing.T) { testSpeed(t, lab.Program(t)) })

@@ -13,9 +13,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestHangup checks that an agent without a terminal survives SIGHUP, the usual reload signal, and still picks up
+// TestSIGHUP checks that an agent without a terminal survives SIGHUP, the usual reload signal, and still picks up
 // configuration changes.
-func TestHangup(t *testing.T) {
+func TestSIGHUP(t *testing.T) {
 	t.Parallel()
 	a := lab.StartAgent(t, nil, "garage", lab.NewSecret(t), lab.Settings{"mesh": lab.Settings{"listen": lab.FreeUDP(t)}})
 	if err := unix.Kill(a.PID, unix.SIGHUP); err != nil {

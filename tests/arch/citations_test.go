@@ -44,7 +44,7 @@ func TestArchCitations(t *testing.T) {
 	}
 }
 
-func TestArchCitationsBite(t *testing.T) {
+func TestArchCitationsDetectsViolations(t *testing.T) {
 	t.Parallel()
 	for line, want := range map[string]bool{
 		"(" + strings.ToUpper("design") + " section 6)": true,

@@ -199,7 +199,7 @@ func holdsTime(t types.Type) bool {
 	return isTime(t)
 }
 
-func TestArchClockBites(t *testing.T) {
+func TestArchClockDetectsViolations(t *testing.T) {
 	wantFindings(t, wallClock(fixture(t, `package fixture
 
 import (

@@ -90,7 +90,7 @@ func (p *typed) readFields(each func(*types.Var)) {
 	}
 }
 
-func TestArchConfigsBites(t *testing.T) {
+func TestArchConfigsDetectsViolations(t *testing.T) {
 	p := fixture(t, `package fixture
 
 // ThingConfig is what a thing needs. Self must be set.

@@ -70,7 +70,7 @@ func TestArchVersions(t *testing.T) {
 	}
 }
 
-func TestArchDocumentsBite(t *testing.T) {
+func TestArchDocumentsDetectsViolations(t *testing.T) {
 	if got := missingPaths("../..", "`mesh/mesh.go`, `mesh/internal/join`, `mesh/nothing.go`, `garage-zwave`, `bin/serialspan` and `chat/1`"); len(got) != 2 || got[0] != "mesh/nothing.go" || got[1] != "chat/1" {
 		t.Errorf("missing paths = %q, want mesh/nothing.go and chat/1", got)
 	}

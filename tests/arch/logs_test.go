@@ -222,7 +222,7 @@ func (p *typed) attributeList(e ast.Expr) (elements []ast.Expr, ok bool) {
 	return nil, false
 }
 
-func TestArchLogsBites(t *testing.T) {
+func TestArchLogsDetectsViolations(t *testing.T) {
 	keys, found := logAttributes(fixture(t, `package fixture
 
 import (

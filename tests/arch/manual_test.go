@@ -271,7 +271,7 @@ func TestArchManualControlAPI(t *testing.T) {
 	}
 }
 
-func TestArchManualBite(t *testing.T) {
+func TestArchManualDetectsViolations(t *testing.T) {
 	for name, text := range map[string]string{
 		"indented":          "Type:\n\n    serialspan status\n",
 		"no label":          "```\nserialspan status\n```\n",

@@ -140,7 +140,7 @@ func unescapedPrints(p *typed) (found []finding) {
 	return found
 }
 
-func TestArchPrintedBites(t *testing.T) {
+func TestArchPrintedDetectsViolations(t *testing.T) {
 	t.Parallel()
 	p := fixture(t, `package fixture
 

@@ -136,7 +136,7 @@ func unfuzzedDecoder(p *typed, tests string) []finding {
 	return found
 }
 
-func TestArchTestsBite(t *testing.T) {
+func TestArchTestsDetectsViolations(t *testing.T) {
 	const goes = `package fixture
 
 import "sync"

@@ -115,7 +115,7 @@ func compareWarnings(logged map[string]bool, list string) (wrong []string) {
 	return wrong
 }
 
-func TestArchWarningsBites(t *testing.T) {
+func TestArchWarningsDetectsViolations(t *testing.T) {
 	file, err := parser.ParseFile(token.NewFileSet(), "", `package fixture
 
 func run() {

@@ -101,8 +101,8 @@ func TestCable(t *testing.T) {
 	all.Wait()
 }
 
-// TestCableRowsAreMet checks that the fixed histories cover every documented difference from a local port.
-func TestCableRowsAreMet(t *testing.T) {
+// TestCableTableIsCovered checks that the fixed histories cover every documented difference from a local port.
+func TestCableTableIsCovered(t *testing.T) {
 	t.Parallel()
 	for way, rows := range cableTable(t) {
 		var met []string

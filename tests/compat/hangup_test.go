@@ -13,8 +13,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestPromiseWayBackFromHangup follows "Going back to 0.6.0" in docs/reference/older-versions.md.
-func TestPromiseWayBackFromHangup(t *testing.T) {
+// TestPromiseDowngradeWithHangup follows "Going back to 0.6.0" in docs/reference/older-versions.md.
+func TestPromiseDowngradeWithHangup(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
 	before, host := lab.ProgramOf(t, releases.V060), lab.NewNetwork(t, "server").Host("server")

@@ -192,9 +192,9 @@ func TestChartTolerations(t *testing.T) {
 	}
 }
 
-// TestChartOwnTaints checks that the controller and the Jobs tolerate a custom taint automatically if all nodes
+// TestChartCustomTaints checks that the controller and the Jobs tolerate a custom taint automatically if all nodes
 // that match nodeSelector have it. The taints of drained or failed nodes must not be tolerated.
-func TestChartOwnTaints(t *testing.T) {
+func TestChartCustomTaints(t *testing.T) {
 	t.Parallel()
 	chart := chartInCluster(t)
 	const nodes = `global.items=[
@@ -217,10 +217,10 @@ func TestChartOwnTaints(t *testing.T) {
 	}
 }
 
-// TestChartSlips covers two likely mistakes in the values. An empty "config:" must behave like the default. A
+// TestChartValueMistakes covers two likely mistakes in the values. An empty "config:" must behave like the default. A
 // misspelt sectionName must be rejected, because the API server may drop the field, which would attach the route
 // to all of the Gateway's listeners.
-func TestChartSlips(t *testing.T) {
+func TestChartValueMistakes(t *testing.T) {
 	t.Parallel()
 	chart := chartCopy(t)
 	if chartObjects(t, chart, "--set=agent.config=null") != chartObjects(t, chart) {

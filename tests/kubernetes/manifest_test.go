@@ -43,9 +43,9 @@ func TestManifest(t *testing.T) {
 	}
 }
 
-// TestManifestExamplesNameTheirKubernetes checks that each example states the minimum Kubernetes version for the
+// TestManifestExamplesMinimumVersion checks that each example states the minimum Kubernetes version for the
 // features that it uses. The test cluster is newer, so it would not reveal a wrong version.
-func TestManifestExamplesNameTheirKubernetes(t *testing.T) {
+func TestManifestExamplesMinimumVersion(t *testing.T) {
 	t.Parallel()
 	examples, _ := filepath.Glob("../../deploy/kubernetes/examples/*.yaml")
 	if len(examples) == 0 {

@@ -10,9 +10,9 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// TestSilenceIsSaid kills an agent. status, devices and nodes must each report within 2 s that it is not
+// TestUnresponsiveHostIsReported kills an agent. status, devices and nodes must each report within 2 s that it is not
 // responding, long before gossip marks it offline.
-func TestSilenceIsSaid(t *testing.T) {
+func TestUnresponsiveHostIsReported(t *testing.T) {
 	c := clusters.NewThreeHosts(t, "garage-lock", lab.NewTTY(t).Path)
 	link := filepath.Join(c.Consumer.Dir, "lock")
 	c.Consumer.MustRun("attach", "garage-lock", "--pty", link)

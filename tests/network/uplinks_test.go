@@ -204,9 +204,9 @@ func TestRelayMoves(t *testing.T) {
 	f.carries(t, 256)
 }
 
-// TestSilenceIsCheap checks that an idle session's traffic, measured over two ping intervals, settles within its
+// TestIdleTraffic checks that an idle session's traffic, measured over two ping intervals, settles within its
 // daily budget. The Idle benchmark measures the average over a longer time.
-func TestSilenceIsCheap(t *testing.T) {
+func TestIdleTraffic(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		path    string

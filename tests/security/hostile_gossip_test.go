@@ -57,9 +57,9 @@ func TestHostileSizes(t *testing.T) {
 	}
 }
 
-// TestHostileFarewell lets a member claim that the owner has left, using both the current and the highest possible
+// TestHostileForgedLeave lets a member claim that the owner has left, using both the current and the highest possible
 // incarnation number. The owner's device must stay available.
-func TestHostileFarewell(t *testing.T) {
+func TestHostileForgedLeave(t *testing.T) {
 	t.Parallel()
 	device, secret := lab.NewTTY(t), lab.NewSecret(t)
 	garage := lab.StartAgent(t, nil, "garage", secret, lab.Settings{"mesh": loopback, "devices": lab.Device("garage-lock", device.Path)})

@@ -57,8 +57,8 @@ func says(t *testing.T, device *lab.TTY, path, text string) time.Duration {
 	return took
 }
 
-// TestHostileStrand checks that a member that abandons its streams cannot occupy a device beyond the hold time.
-func TestHostileStrand(t *testing.T) {
+// TestHostileAbandonedStreams checks that a member that abandons its streams cannot occupy a device beyond the hold time.
+func TestHostileAbandonedStreams(t *testing.T) {
 	t.Parallel()
 	secret, device := lab.NewSecret(t), lab.NewTTY(t)
 	owner, user := startLockCluster(t, secret, device, lab.Settings{"busy": "refuse", "hold": "2s"})

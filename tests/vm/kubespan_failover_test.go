@@ -59,13 +59,13 @@ func guestSettings(v *vm.VM) string {
 	return all.String()
 }
 
-// TestKubeSpanOfKernels boots two VMs with Talos's network setup and kernel WireGuard. Their agents have no join
+// TestKubeSpanWithKernelWireGuard boots two VMs with Talos's network setup and kernel WireGuard. Their agents have no join
 // address, and must find and reach each other over KubeSpan. A third host without KubeSpan joins through one of
 // them.
 //
 // KubeSpan then fails twice during a session: first its packets are dropped, and then its interface is deleted.
 // Each time, the agents must fail over to their own tunnel without losing data, and switch back when it recovers.
-func TestKubeSpanOfKernels(t *testing.T) {
+func TestKubeSpanWithKernelWireGuard(t *testing.T) {
 	lab.NeedTools(t, "wg", "nft")
 	network, secret := lab.NewNetwork(t, "edge", "consumer", "plain"), lab.NewSecret(t)
 	hosts := []*lab.Host{network.Host("edge"), network.Host("consumer")}

@@ -50,7 +50,7 @@ var otherSystems = []string{"TestPortable", "TestWindows"}
 
 // sleepers are parallel end-to-end tests that wait for long with hardly any processor time.
 // They don't count for hostsAtOnce.
-var sleepers = []string{"TestNATForgets", "TestZWaveLate", "TestClocks", "TestSilenceIsCheap", "TestClientLost", "TestHistory", "TestRecipeWhyItStopped", "TestPrometheus"}
+var sleepers = []string{"TestNATForgets", "TestZWaveLate", "TestClocks", "TestIdleTraffic", "TestClientLost", "TestHistory", "TestRecipeWhyItStopped", "TestPrometheus"}
 
 // longest are the other parallel end-to-end tests that start first, so that none of them ends the lane alone.
 // None boots a virtual machine, because the sleepers start at the same moment.
@@ -60,7 +60,7 @@ var longest = []string{"TestReadme", "TestZWaveReopen", "TestZWaveUpdate", "Test
 // The longest come first.
 var light = []string{
 	"TestNATForgetsInTime", "TestZWaveAssist", "TestZWaveCuts", "TestZigbee", guaranteesTest, "TestCuts", "TestKubeSpan", "TestNATRelay", "TestKubeSpanWithoutRights",
-	"TestKubeSpanBehindFirewall", "TestKubeSpanAddress", "TestPowerFailure", "TestRebootBehindNAT", "TestSilenceIsSaid", "TestNarrowLinksInTime",
+	"TestKubeSpanBehindFirewall", "TestKubeSpanAddress", "TestPowerFailure", "TestRebootBehindNAT", "TestUnresponsiveHostIsReported", "TestNarrowLinksInTime",
 	"TestZWaveUpgradeAndDowngrade", "TestDemoOnceInTime",
 }
 

@@ -25,7 +25,7 @@ const (
 // match tests in several packages.
 func findStressed(root, text string) ([]testFunction, error) {
 	if text == "" {
-		return nil, errors.New("no test is named; write make stress RUN=TestCuts or RUN=TestCuts,TestHangup")
+		return nil, errors.New("no test is named; write make stress RUN=TestCuts or RUN=TestCuts,TestSIGHUP")
 	}
 	names := strings.Split(text, ",")
 	tests, err := findFunctions(root, func(name string) bool { return isTest(name) && slices.Contains(names, name) })
