@@ -13,17 +13,16 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/gosource"
 )
 
-// floors are the packages from the ground up. A package imports packages of
-// lower floors only. What is not listed has no place in the house yet: put it
-// where it belongs, and into docs/development/architecture.md. An entry that
-// ends in "/..." covers all below it.
+// floors lists the layers of packages, lowest first. A package may import only packages in lower layers. Add each
+// new package here, and to docs/development/architecture.md. An entry that ends in "/..." matches all subpackages,
+// and the first match counts.
 var floors = [][]string{
 	{"mesh/internal/winrights", "mesh/internal/chans", "bridge/internal/chans", "cmd/serialspan/internal/chans", "bridge/internal/kernellimit", "bridge/internal/readable", "bridge/internal/standstill", "cmd/internal/logqueue", "cmd/internal/logrepeat"},
 	{"mesh/system", "tests/need", "tests/scope"},
 	{"mesh/sorting", "tests/seeds", "tests/wait", "mesh/spelling", "mesh/problem"},
 	{"mesh/identity", "bridge/line", "registry/naming", "mesh/rawio", "mesh/internal/pktinfo", "mesh/canonical", "mesh/internal/quota", "mesh/internal/congestion", "configs/internal/yamlfile"}, // values
 	{"bridge/internal/age", "bridge/internal/incident", "bridge/internal/port/wincom", "configs/internal/secrets"},
-	{"mesh/roster", "mesh/internal/topology", "mesh/internal/turns", "mesh/internal/trust/keyring", "mesh/internal/trust/removal", "mesh/peering", "mesh/internal/probe", "bridge/session", "bridge/rfc2217", "bridge/esphome", "bridge/zwave", "bridge/internal/usb/ftdi", "bridge/internal/zigbee/zigbeeframe", "bridge/internal/modbus", "registry", "bridge/capture"}, // pure machines
+	{"mesh/roster", "mesh/internal/topology", "mesh/internal/turns", "mesh/internal/trust/keyring", "mesh/internal/trust/removal", "mesh/peering", "mesh/internal/probe", "bridge/session", "bridge/rfc2217", "bridge/esphome", "bridge/zwave", "bridge/internal/usb/ftdi", "bridge/internal/zigbee/zigbeeframe", "bridge/internal/modbus", "registry", "bridge/capture"}, // state machines without I/O
 	{"mesh/internal/join", "mesh/internal/trust/admission", "bridge/profile", "bridge/internal/uart", "bridge/internal/lifecycle", "bridge/internal/modbus/consumer", "bridge/internal/zigbee/ash"},
 	{"mesh/internal/underlay", "mesh/internal/tunnel", "mesh/internal/quicnet", "mesh/internal/gossip", "mesh/kubespan", // adapters
 		"mesh/internal/memnet", "mesh/internal/beacon", "mesh/internal/websocket", "bridge/publish/internal/uevent", "bridge/pathwatch", "bridge/mdns", "bridge/internal/port", "bridge/internal/pty", "bridge/internal/seccomp", "bridge/internal/usb/vhci", "bridge/handover",
@@ -44,7 +43,7 @@ var floors = [][]string{
 	{"cmd/serialspan/internal/agent/state"},
 	{"cmd/serialspan/internal/agent/metered", "cmd/serialspan/internal/agent/settings", "cmd/serialspan/internal/agent/cluster/registrysync", "cmd/serialspan/internal/agent/events/journal", "cmd/serialspan/internal/agent/owner/standby/takeover", "cmd/serialspan/internal/agent/health/problems"},
 	{"cmd/serialspan/internal/agent/owner/standby"},
-	{"cmd/serialspan/internal/agent/cluster"}, // the parts of the agent, each on those before it
+	{"cmd/serialspan/internal/agent/cluster"}, // the parts of the agent, each of which may import the earlier ones
 	{"cmd/serialspan/internal/agent/events"},
 	{"cmd/serialspan/internal/agent/reachability"},
 	{"cmd/serialspan/internal/agent/owner"},
@@ -63,8 +62,8 @@ var floors = [][]string{
 	{"tests", "tests/..."},
 }
 
-// walls forbid what the floors would allow: a package below from may import
-// packages below to only as far as they are in except.
+// walls lists imports that are forbidden even though floors allows them. A package under from must not import a
+// package under to, unless that package is in except.
 var walls = []struct {
 	from, to string
 	except   []string
@@ -74,12 +73,12 @@ var walls = []struct {
 	{from: "mesh", to: "configs"},
 	{from: "bridge", to: "mesh", except: []string{"mesh/identity", "mesh/rawio", "mesh/canonical", "mesh/spelling", "mesh/problem", "mesh/system"}},
 	{from: "bridge", to: "configs"},
-	// The owner's side and the consumer's meet on the wire only.
+	// The owner's and the consumer's code share only the wire protocol.
 	{from: "bridge/publish", to: "bridge/use"},
 	{from: "bridge/internal/device", to: "bridge/use"},
 	{from: "bridge/attach", to: "bridge/internal/device"},
 	{from: "bridge/attach", to: "bridge/internal/slot"},
-	// A system without PTYs still has ports.
+	// Network attachments must also work on systems without PTYs.
 	{from: "bridge/attach/internal/local", to: "bridge/internal/pty"},
 	{from: "bridge/attach/internal/listener", to: "bridge/internal/pty"},
 	{from: "bridge/attach/internal/streamport", to: "bridge/internal/pty"},
@@ -95,22 +94,21 @@ var walls = []struct {
 	{from: "cmd/serialspan/internal/agent", to: "cmd/serialspan/internal/cli"},
 }
 
-// libraries are the outside modules and who may import them. One importer, so
-// that a library can be replaced in one place; those for everyone are "*".
+// libraries maps each third-party module to the packages that may import it, or to "*" for all. Most have a single
+// importer, so that they can be replaced in one place.
 var libraries = map[string][]string{
 	"golang.zx2c4.com/wireguard":        {"mesh/internal/tunnel", "mesh/internal/memwg"},
 	"golang.zx2c4.com/wireguard/wgctrl": {"mesh/kubespan"},
-	"github.com/mdlayher/netlink":       {"mesh/kubespan"}, // wgctrl stands on it
+	"github.com/mdlayher/netlink":       {"mesh/kubespan"}, // wgctrl already depends on it
 	"github.com/quic-go/quic-go":        {"mesh/internal/quicnet"},
 	"github.com/coder/websocket":        {"mesh/internal/websocket", "cmd/serialspan/internal/web"},
 	"github.com/hashicorp/memberlist":   {"mesh/internal/gossip"},
-	// Home Assistant's clients prescribe another pattern of the same protocol.
+	// ESPHome's protocol uses Noise too, with a different handshake pattern.
 	"github.com/flynn/noise":              {"mesh/internal/join", "bridge/esphome"},
 	"google.golang.org/protobuf":          {"bridge/esphome"},
 	"github.com/prometheus/client_golang": {"cmd/serialspan/internal/web"},
 	"github.com/prometheus/common":        {"cmd/serialspan/internal/web"},
-	// Ports of bridge/client satisfy its interface, which has its types: for
-	// these alone, bridge/client opens no port.
+	// bridge/client needs only this library's types, to implement its Port interface.
 	"go.bug.st/serial":                    {"bridge/internal/port", "bridge/client"},
 	"github.com/spf13/viper":              {"configs"},
 	"github.com/go-viper/mapstructure/v2": {"configs"},
@@ -125,16 +123,16 @@ var libraries = map[string][]string{
 	"golang.org/x/term":                   {"cmd/serialspan"},
 }
 
-// pure packages are machines: bytes and time in, bytes and decisions out.
+// pure lists the packages that do no I/O, start no goroutines and read no clock.
 var pure = []string{"mesh/roster", "mesh/internal/trust/keyring", "mesh/internal/trust/removal", "mesh/peering", "mesh/internal/join", "mesh/internal/trust/admission", "mesh/internal/probe", "mesh/internal/quota", "mesh/internal/congestion", "bridge/line", "bridge/session", "bridge/rfc2217", "bridge/esphome", "bridge/zwave", "bridge/internal/usb/ftdi", "bridge/internal/zigbee/zigbeeframe", "bridge/internal/modbus", "bridge/internal/uart", "bridge/internal/lifecycle", "registry", "bridge/capture", "cmd/serialspan/internal/agent/events/journal", "cmd/serialspan/internal/agent/owner/standby/takeover"}
 
-// impure is what a pure package imports none of.
+// impure lists the packages that a pure package must not import.
 var impure = []string{"net", "os", "os/exec", "syscall", "log", "log/slog", "golang.org/x/sys/unix"}
 
-// ttyPackages are the only ones that make ioctls on terminals.
+// ttyPackages lists the only packages that may call terminal ioctls.
 var ttyPackages = []string{"bridge/internal/port", "bridge/internal/pty", "bridge/intercept/internal/ptyuart", "cmd/serialspan/internal/...", "tests/internal/..."}
 
-// covers reports whether pattern is name or ends in "/..." and is above it.
+// covers reports whether pattern matches a package name. A pattern that ends in "/..." matches all subpackages.
 func covers(pattern, name string) bool {
 	above, all := strings.CutSuffix(pattern, "...")
 	return pattern == name || all && strings.HasPrefix(name, above)
@@ -148,17 +146,20 @@ func floorOf(name string) int {
 	return slices.IndexFunc(floors, func(f []string) bool { return anyCovers(f, name) })
 }
 
+// Every import must be allowed by floors, walls and libraries.
 func TestArchImports(t *testing.T) {
 	all := gosource.Packages(t)
 	for _, p := range all {
 		if !p.Ours() {
 			continue
 		}
+
 		floor := floorOf(p.Name())
 		if floor < 0 {
 			t.Errorf("%s has no floor in tests/arch/imports_test.go", p.Name())
 			continue
 		}
+
 		for _, path := range p.Imports {
 			to, known := all[path]
 			switch {
@@ -179,11 +180,13 @@ func TestArchImports(t *testing.T) {
 	}
 }
 
+// edge returns an error if package from, which is on the given floor, must not import package to.
 func edge(from, to string, floor int) error {
-	const labs = "tests/internal" // they may use each other
+	const labs = "tests/internal" // these helper packages may import each other
 	if floorOf(to) >= floor && !(gosource.Below(labs, from) && gosource.Below(labs, to)) {
 		return fmt.Errorf("%s imports %s, which is not on a lower floor", from, to)
 	}
+
 	for _, w := range walls {
 		if gosource.Below(w.from, from) && gosource.Below(w.to, to) && !slices.Contains(w.except, to) {
 			return fmt.Errorf("%s imports %s: %s knows nothing of %s", from, to, w.from, w.to)
@@ -192,16 +195,19 @@ func edge(from, to string, floor int) error {
 	return nil
 }
 
+// A pure package must not import I/O packages, start goroutines or use the clock.
 func TestArchPure(t *testing.T) {
 	for _, p := range gosource.Packages(t) {
 		if !p.Ours() || !slices.Contains(pure, p.Name()) {
 			continue
 		}
+
 		for _, path := range p.Imports {
 			if slices.Contains(impure, path) {
 				t.Errorf("%s is pure and imports %s", p.Name(), path)
 			}
 		}
+
 		eachFile(t, p, func(fset *token.FileSet, file *ast.File) {
 			ast.Inspect(file, func(n ast.Node) bool {
 				switch n := n.(type) {
@@ -218,11 +224,13 @@ func TestArchPure(t *testing.T) {
 	}
 }
 
+// Only ttyPackages may use the constants for terminal ioctls.
 func TestArchTTY(t *testing.T) {
 	for _, p := range gosource.Packages(t) {
 		if !p.Ours() || anyCovers(ttyPackages, p.Name()) {
 			continue
 		}
+
 		eachFile(t, p, func(fset *token.FileSet, file *ast.File) {
 			ast.Inspect(file, func(n ast.Node) bool {
 				s, ok := n.(*ast.SelectorExpr)
@@ -239,6 +247,7 @@ func TestArchTTY(t *testing.T) {
 	}
 }
 
+// Every package must have a meaningful name, one package comment, and a comment on each exported name.
 func TestArchDocumented(t *testing.T) {
 	for _, p := range gosource.Packages(t) {
 		if !p.Ours() {
@@ -247,6 +256,7 @@ func TestArchDocumented(t *testing.T) {
 		if slices.Contains([]string{"util", "helpers", "common", "types", "misc"}, filepath.Base(p.ImportPath)) {
 			t.Errorf("%s: the name says nothing", p.Name())
 		}
+
 		var comments []string
 		eachFile(t, p, func(fset *token.FileSet, file *ast.File) {
 			if file.Doc != nil {
@@ -259,22 +269,24 @@ func TestArchDocumented(t *testing.T) {
 					t.Errorf("%s: the package comment begins %q, not %q", fset.Position(file.Package), first, want)
 				}
 			}
+
 			for _, name := range undocumented(file) {
 				t.Errorf("%s: %s is exported and has no comment", fset.Position(name.Pos()), name.Name)
 			}
 		})
+
 		if len(p.GoFiles) > 0 && len(comments) != 1 {
 			t.Errorf("%s has %d package comments, want one: %v", p.Name(), len(comments), comments)
 		}
 	}
 }
 
-// undocumented returns the exported names of a file that have no comment. For
-// constants and variables that of their group will do.
+// undocumented returns the exported names in a file that have no comment. A comment on a group of declarations
+// counts for all of them.
 func undocumented(file *ast.File) []*ast.Ident {
 	var names []*ast.Ident
 	note := func(name *ast.Ident, comments ...*ast.CommentGroup) {
-		// The contract of these two is errors'.
+		// Package errors documents these two methods.
 		if name.Name == "Error" || name.Name == "Unwrap" {
 			return
 		}
@@ -282,6 +294,7 @@ func undocumented(file *ast.File) []*ast.Ident {
 			names = append(names, name)
 		}
 	}
+
 	for _, d := range file.Decls {
 		switch d := d.(type) {
 		case *ast.FuncDecl:
@@ -304,7 +317,7 @@ func undocumented(file *ast.File) []*ast.Ident {
 	return names
 }
 
-// receiver returns the type's name of a method's receiver: of *T, T[P], *T[P].
+// receiver returns the type name T of a method receiver such as *T, T[P] or *T[P].
 func receiver(e ast.Expr) *ast.Ident {
 	switch e := e.(type) {
 	case *ast.StarExpr:
@@ -319,7 +332,7 @@ func receiver(e ast.Expr) *ast.Ident {
 	return ast.NewIdent("_")
 }
 
-// eachFile parses the files of a package that are no tests.
+// eachFile parses each non-test file of a package, and calls visit with it.
 func eachFile(t *testing.T, p gosource.Listed, visit func(*token.FileSet, *ast.File)) {
 	t.Helper()
 	for _, name := range p.GoFiles {

@@ -12,59 +12,59 @@ import (
 // laneNames are the lanes of make test-all, in the order in which they start.
 var laneNames = []string{"builds", "simulation", "kubernetes", "hosts", "cable", "systems", "timed", "alone", "units"}
 
-// backgroundLanes run beneath the others, and take only the processor time that those leave idle.
-// Their tests have no timeouts in real time.
+// backgroundLanes run at the same time as the other lanes, and use only idle CPU time. Their tests have no
+// real-time timeouts.
 var backgroundLanes = []string{"builds", "simulation"}
 
 const (
-	// hostsAtOnce is how many whole-program tests run side by side. They mostly wait, but
-	// each virtual machine takes a processor while it boots.
+	// hostsAtOnce is how many tests of the hosts lane run in parallel. They mostly wait, but each virtual machine
+	// needs a whole CPU while it boots.
 	hostsAtOnce = 4
-	// timedAtOnce is the same for the tests that bound a time.
+	// timedAtOnce is how many tests of the timed lane run in parallel.
 	timedAtOnce = 3
 )
 
-// clusterTest has no neighbours but the background. It runs Kubernetes and two virtual machines at once,
-// and Z-Wave JS gives up on a stick whose machine gets no processor for seconds.
+// clusterTest runs alone, apart from the background lanes. It runs Kubernetes and two virtual machines at once,
+// and Z-Wave JS gives up on a stick whose machine gets no CPU time for several seconds.
 const clusterTest = "TestKubernetes"
 
 // chartUpgradeTest starts its own Kubernetes, in the same lane as clusterTest.
 const chartUpgradeTest = "TestHelmUpgrade"
 
-// cableTest plays many histories at once. A virtual machine beside it would not boot in time.
+// cableTest has its own lane. It runs so many scenarios in parallel that a virtual machine would not boot in time.
 const cableTest = "TestCable"
 
-// setupTest builds and installs what the light tests need. It runs before them, so that on a new
-// machine no test bounds a time while its neighbour compiles.
+// setupTest builds and installs what the timed lane needs. It runs first, so that no test checks a time limit
+// while another one is compiling.
 const setupTest = "TestSetup"
 
-// building are the end-to-end tests that mostly compile, in their order. The first does not use the
-// release, so a test of another lane builds that, at its higher priority.
+// building lists the end-to-end tests that mostly compile, in the order in which they run. The first does not need
+// the release, which lets a test in another lane build it at a higher priority.
 var building = []string{
 	"TestBuildIsReproducible", "TestRelease", "TestGoldenBytesAreChecked", "TestPromiseProgramsDarwin", "TestTalosValidators",
 	"TestReleaseForWindows", "TestReleaseLicenses", "TestTypesOfOtherSystems",
 }
 
-// otherSystems are the end-to-end tests that run the back end of Windows and macOS.
+// otherSystems lists the end-to-end tests of the Windows and macOS back end.
 var otherSystems = []string{"TestPortable", "TestWindows"}
 
-// sleepers are parallel end-to-end tests that wait for long with hardly any processor time.
-// They don't count for hostsAtOnce.
+// sleepers lists the parallel tests that take long but use almost no CPU time. They don't count towards
+// hostsAtOnce.
 var sleepers = []string{"TestNATForgets", "TestZWaveLate", "TestClocks", "TestIdleTraffic", "TestClientLost", "TestHistory", "TestRecipeWhyItStopped", "TestPrometheus"}
 
-// longest are the other parallel end-to-end tests that start first, so that none of them ends the lane alone.
-// None boots a virtual machine, because the sleepers start at the same moment.
+// longest lists the other slow parallel tests. They start first, so that none runs alone at the end of the lane.
+// None of them boots a virtual machine, because the sleepers start at the same moment.
 var longest = []string{"TestReadme", "TestZWaveReopen", "TestZWaveUpdate", "TestZWave"}
 
-// light are the end-to-end tests that bound a time and mostly wait. They may run beside each other.
-// The longest come first.
+// light lists the tests of the timed lane, longest first. They check a time limit but mostly wait, so they can run
+// in parallel.
 var light = []string{
 	"TestNATForgetsInTime", "TestZWaveAssist", "TestZWaveCuts", "TestZigbee", guaranteesTest, "TestCuts", "TestKubeSpan", "TestNATRelay", "TestKubeSpanWithoutRights",
 	"TestKubeSpanBehindFirewall", "TestKubeSpanAddress", "TestPowerFailure", "TestRebootBehindNAT", "TestUnresponsiveHostIsReported", "TestNarrowLinksInTime",
 	"TestZWaveUpgradeAndDowngrade", "TestDemoOnceInTime",
 }
 
-// simulated are the packages whose tests compute, or run in virtual time. The longest come first.
+// simulated lists the packages whose tests are CPU-bound or run in virtual time, longest first.
 var simulated = []string{
 	"./mesh", "./cmd/serialspan/internal/agent/cluster/registrysync", "./mesh/internal/gossip", "./mesh/internal/quicnet",
 	"./mesh/internal/join", "./mesh/peering", "./mesh/roster", "./mesh/identity", "./bridge/session",
@@ -75,7 +75,7 @@ var simulated = []string{
 // slowUnits are the other packages whose tests take longest. They start first.
 var slowUnits = []string{"./cmd/serialspan/internal/agent", "./bridge/attach"}
 
-// lanes are the queues of each lane, by its name.
+// lanes maps the name of each lane to its queues.
 type lanes map[string][]queue
 
 // add appends jobs to the last queue of a lane.
@@ -89,12 +89,13 @@ func (l lanes) hasJobs(lane string) bool {
 	return slices.ContainsFunc(l[lane], func(q queue) bool { return len(q.jobs) > 0 })
 }
 
-// allLanes are the lanes of make test-all. Each end-to-end test and each package is in one of them.
-// arch is a result of narrowArch.
+// allLanes returns the lanes of make test-all, which include every end-to-end test and every package. arch is the
+// result of narrowArch.
 func (g *gate) allLanes(tests []wholeTest, arch string) lanes {
 	l := g.lanesOf(tests, g.units)
 	l.add("builds", crossBuild("arm64"), crossBuild("arm"))
 	l.add("systems", portableJobs()...)
+
 	for _, name := range g.harness {
 		if name == "./tests/internal/kube" {
 			l["kubernetes"][0].first = []job{goTest(path.Clean(name), "", []string{name}, "-count=1")}
@@ -102,6 +103,7 @@ func (g *gate) allLanes(tests []wholeTest, arch string) lanes {
 			l.add("hosts", g.raced(path.Clean(name), []string{name}))
 		}
 	}
+
 	virtual, others := splitUnits(g.units)
 	l.add("builds", narrow("simulated packages", arch, virtual))
 	l.add("units", narrow("other packages", arch, others), kubeTests())
@@ -117,6 +119,7 @@ func (g *gate) lanesOf(tests []wholeTest, units []string) lanes {
 	}
 	l["hosts"] = []queue{{atOnce: len(sleepers)}, {atOnce: hostsAtOnce}}
 	l["timed"] = []queue{{atOnce: timedAtOnce}}
+
 	for _, t := range tests {
 		switch j := g.whole(t); {
 		case t.name == setupTest:
@@ -127,6 +130,7 @@ func (g *gate) lanesOf(tests []wholeTest, units []string) lanes {
 			l.add(laneOf(t), j)
 		}
 	}
+
 	virtual, others := splitUnits(units)
 	l.add("simulation", g.raced("simulated packages", virtual), g.fullSizeTests())
 	l.add("units", g.raced("other packages", others))
@@ -164,11 +168,12 @@ func splitUnits(units []string) (virtual, others []string) {
 	return virtual, others
 }
 
-// chooseLanes returns the lanes that a value of LANE names, with commas between them. "" means all.
+// chooseLanes parses the comma-separated value of LANE. An empty value selects all lanes.
 func chooseLanes(text string) ([]string, error) {
 	if text == "" {
 		return laneNames, nil
 	}
+
 	chosen := strings.Split(text, ",")
 	for _, name := range chosen {
 		if !slices.Contains(laneNames, name) {
@@ -178,14 +183,14 @@ func chooseLanes(text string) ([]string, error) {
 	return slices.DeleteFunc(slices.Clone(laneNames), func(name string) bool { return !slices.Contains(chosen, name) }), nil
 }
 
-// all is make test-all.
+// all implements make test-all.
 func (g *gate) all(ctx context.Context, chosen []string) {
 	if tests, ok := g.prepare(ctx); ok {
 		g.runLanes(ctx, g.allLanes(tests, narrowArch(ctx)), chosen)
 	}
 }
 
-// runLanes runs the chosen lanes one after another, with the background lanes beneath them.
+// runLanes runs the chosen lanes one after another, except that background lanes run concurrently.
 func (g *gate) runLanes(ctx context.Context, l lanes, chosen []string) {
 	var background sync.WaitGroup
 	for _, name := range chosen {

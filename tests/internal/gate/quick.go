@@ -7,17 +7,19 @@ import (
 	"strings"
 )
 
-// quickTests are the end-to-end tests that run for each change. Any other runs only in make test-all, and
-// so does a new one. None of them starts a machine or builds a release. If the quick gate takes more
-// than 20 minutes with warm caches, take the slowest out. A test that needs a release before the newest stays out.
+// quickTests lists the end-to-end tests that run for each change. All others, including new ones, run only in make
+// test-all. Don't add a test that starts a machine, builds a release, or needs any release but the newest. If the
+// quick gate takes more than 20 minutes with warm caches, remove the slowest tests.
 var quickTests = []string{
-	// The lanes builds and cable.
+	// The builds and cable lanes.
 	"TestTypesOfOtherSystems", cableTest,
-	// The lane timed.
+
+	// The timed lane.
 	"TestSetup", "TestCuts", "TestKubeSpan", "TestKubeSpanAddress", "TestKubeSpanWithoutRights", "TestNATRelay", "TestPowerFailure",
 	"TestRebootBehindNAT", "TestUnresponsiveHostIsReported", "TestZWaveAssist", "TestZWaveCuts", "TestZigbee",
 	"TestDemoOnceInTime", "TestNarrowLinksInTime", "TestNATForgetsInTime",
-	// The lane hosts.
+
+	// The hosts lane.
 	"TestAnyVersionText", "TestBytesAreExact", "TestCableGoLibrary", "TestCableGpsd", "TestCableTableIsCovered", "TestCannotStart",
 	"TestAppWebUI", "TestAppOptions", "TestChartAdminToken", "TestChartConfigCheck", "TestChartConfigCheckOmitted", "TestChartNotesByVersion",
 	"TestChartCapabilities", "TestChartLeave", "TestChartCustomTaints", "TestChartReusedValues", "TestChartValueMistakes",
@@ -44,7 +46,7 @@ var quickTests = []string{
 	"TestVolatileMachineID", "TestVolatileStateIsAvoided", "TestVolatileStateIsNoted", "TestPageByteSizes",
 }
 
-// quickRaced are the packages that run under the race detector for each change, with the packages below them.
+// quickRaced lists the packages that run under the race detector for each change, including their subpackages.
 // Their goroutines share ports, PTYs and sockets.
 var quickRaced = []string{
 	"./bridge/attach", "./bridge/use", "./bridge/internal/pty", "./bridge/internal/port", "./bridge/internal/device",
@@ -52,7 +54,7 @@ var quickRaced = []string{
 	"./tests/internal/gate", // for TestStress, which make test omits
 }
 
-// quickPart returns those of the tests and packages that run for each change.
+// quickPart returns the subset of the tests and packages that runs for each change.
 func quickPart(tests []wholeTest, units []string) ([]wholeTest, []string) {
 	isLeftOut := func(unit string) bool {
 		return !slices.ContainsFunc(quickRaced, func(tree string) bool { return strings.HasPrefix(unit+"/", tree+"/") })
@@ -61,18 +63,20 @@ func quickPart(tests []wholeTest, units []string) ([]wholeTest, []string) {
 		slices.DeleteFunc(slices.Clone(units), isLeftOut)
 }
 
-// change is make test-change. It returns a text that counts what the quick gate leaves out.
+// change implements make test-change. It returns a summary of what the quick gate omits.
 func (g *gate) change(ctx context.Context, chosen []string) string {
 	all, ok := g.prepare(ctx)
 	if !ok {
 		return ""
 	}
+
 	g.env = append(g.env, "SERIALSPAN_TEST_RELEASES=newest")
 	tests, units := quickPart(all, g.units)
 	l := g.lanesOf(tests, units)
 	if !slices.ContainsFunc(chosen, l.hasJobs) {
 		return "the quick gate has nothing in these lanes; run make test-all LANE=" + strings.Join(chosen, ",")
 	}
+
 	g.runLanes(ctx, l, chosen)
 	return fmt.Sprintf(`
 the quick gate leaves out: %d of %d tests of whole programs, the race detector for %d of %d packages, the %d packages that the tests are made of, `+
