@@ -9,6 +9,7 @@ import (
 	"go/types"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -73,6 +74,9 @@ func (s *Tree) chartValues(t *testing.T) (lines []string) {
 	return lines
 }
 
+// includeLine matches a line that includes a Helm template, such as the labels. It is not valid YAML.
+var includeLine = regexp.MustCompile(`(?m)^ *\{\{-? include .*\}\}\n`)
+
 // objectFields returns the fields of the SerialDevice, in each version that Kubernetes serves.
 func (s *Tree) objectFields(t *testing.T) (lines []string) {
 	t.Helper()
@@ -95,7 +99,7 @@ func (s *Tree) objectFields(t *testing.T) (lines []string) {
 
 	text, err := os.ReadFile(filepath.Join(s.dir, "deploy/helm/serialspan/templates/crd.yaml"))
 	if err == nil {
-		err = yaml.Unmarshal(text, &crd)
+		err = yaml.Unmarshal(includeLine.ReplaceAll(text, nil), &crd)
 	}
 	if err != nil {
 		t.Fatal(err)
