@@ -24,7 +24,7 @@ func (m *Mesh) Forgotten() (all []Member) {
 
 // withDormant adds the dormant members to the list all, unless they are already in it. Both the list and the
 // result are sorted by NodeID.
-func withDormant(m *Mesh, all []Member) []Member {
+func (m *Mesh) withDormant(all []Member) []Member {
 	for _, d := range m.members.Dormant.All() {
 		i, isListed := slices.BinarySearchFunc(all, d.ID(), func(member Member, id identity.NodeID) int { return member.ID.Compare(id) })
 		if isListed {

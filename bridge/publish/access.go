@@ -130,13 +130,13 @@ func hasDefaultAllow(p profile.Policy) bool {
 // accessOf returns who may use a stick. If its rule matches it only because tty numbers have changed,
 // the result is limited to the access that the stick would have at any other tty.
 func (v *inventory) accessOf(s *stick) access {
-	a := accessUnder(v, v.ruleOf(s), s)
+	a := v.accessUnder(v.ruleOf(s), s)
 	if !v.ttyGuard.hasCaught(v, a.rule, s) {
 		return a
 	}
 	tty := v.policy.Rules[a.rule].Match.Path
 	next := slices.IndexFunc(v.policy.Rules, func(r profile.Rule) bool { return r.Match.Path != tty && mayMatch(r.Match, s.forRules()) })
-	limit := accessUnder(v, next, s)
+	limit := v.accessUnder(next, s)
 	capped, sorted := a.lists.Within(limit.lists), a.lists.Within(a.lists)
 	if limit.lists.IsRestricted() && !capped.HasSameAccess(sorted) {
 		a.lists = capped
@@ -151,7 +151,7 @@ func (v *inventory) accessOf(s *stick) access {
 // allow list, or with the default if there is none. Every rule that has restricted the stick then
 // narrows the access. Those rules never widen it, because a rule that matched a stick by accident must
 // not open it beyond the default.
-func accessUnder(v *inventory, own int, s *stick) (a access) {
+func (v *inventory) accessUnder(own int, s *stick) (a access) {
 	a.rule = own
 	if own >= 0 {
 		a.lists = v.restrictions.rule(own)

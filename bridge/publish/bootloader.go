@@ -9,10 +9,10 @@ import (
 // standInForBoards gives each bootloader among the candidates the identity of its board. It modifies
 // candidates in place. Names, rules, choices, restrictions and other hosts then all see the board. The
 // result holds the bootloaders as they were discovered, by path.
-func standInForBoards(v *inventory, candidates []profile.Candidate) map[string]profile.Candidate {
+func (v *inventory) standInForBoards(candidates []profile.Candidate) map[string]profile.Candidate {
 	bootloaders := map[string]profile.Candidate{}
 	for i, c := range candidates {
-		board := boardOf(v, c)
+		board := v.boardOf(c)
 		if board == nil || slices.ContainsFunc(candidates, func(o profile.Candidate) bool { return v.sticks[v.keyOf(o)] == board }) {
 			continue // c is not a bootloader, or the board itself is listed, perhaps in another USB port
 		}
@@ -27,7 +27,7 @@ func standInForBoards(v *inventory, candidates []profile.Candidate) map[string]p
 // boardOf returns the stick whose bootloader is c, or nil. This is the stick that was last in the USB
 // port of c, provided that its profile lists c as a bootloader. If several sticks have used that port, a
 // restart loses their order, and the result is nil.
-func boardOf(v *inventory, c profile.Candidate) *stick {
+func (v *inventory) boardOf(c profile.Candidate) *stick {
 	lists := func(p profile.Profile) bool {
 		return slices.ContainsFunc(p.Bootloaders, func(m profile.Match) bool { return m.Matches(c) })
 	}

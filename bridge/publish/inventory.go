@@ -177,25 +177,25 @@ func (v *inventory) markOpened(name string) {
 // stick must wait for its name or its udev link, or may have a twin, again is the time until the next
 // call is due. Otherwise again is 0.
 func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]device.Spec, again time.Duration) {
-	before := inheritances(v)
-	wanted, again = applyPolicy(v, candidates)
-	if inheritByRules(v, before) {
-		wanted, again = applyPolicy(v, candidates) // no device may run without the restrictions and settings that it has inherited
+	before := v.inheritances()
+	wanted, again = v.applyPolicy(candidates)
+	if v.inheritByRules(before) {
+		wanted, again = v.applyPolicy(candidates) // no device may run without the restrictions and settings that it has inherited
 	}
 
 	moves := v.succession.update(v)
-	if inheritFromPluggedIn(v, moves, before) {
-		wanted, again = applyPolicy(v, candidates)
+	if v.inheritFromPluggedIn(moves, before) {
+		wanted, again = v.applyPolicy(candidates)
 	}
 	return wanted, again
 }
 
 // updateHardware updates the sticks from a listing of the ports. It returns the ports that are plugged
 // in, including those that are known only from the path in a rule.
-func updateHardware(v *inventory, candidates []profile.Candidate) []profile.Candidate {
+func (v *inventory) updateHardware(candidates []profile.Candidate) []profile.Candidate {
 	v.notInDev = nil
 	candidates = slices.Clone(candidates)
-	bootloaders := standInForBoards(v, candidates)
+	bootloaders := v.standInForBoards(candidates)
 	multiports := v.separateTTYs(candidates)
 
 	candidates = slices.DeleteFunc(candidates, func(c profile.Candidate) bool {
@@ -232,10 +232,10 @@ func updateHardware(v *inventory, candidates []profile.Candidate) []profile.Cand
 
 // applyPolicy is inventory.wanted without inheritance: a name may move to another stick, but the
 // restrictions and the choice do not move with it.
-func applyPolicy(v *inventory, candidates []profile.Candidate) (wanted map[string]device.Spec, again time.Duration) {
+func (v *inventory) applyPolicy(candidates []profile.Candidate) (wanted map[string]device.Spec, again time.Duration) {
 	v.unnamed = nil
 	if v.listErr == nil {
-		v.pluggedIn = updateHardware(v, candidates)
+		v.pluggedIn = v.updateHardware(candidates)
 	} else {
 		v.restrictions.updateRules(v.policy.Rules)
 	}
@@ -483,13 +483,13 @@ func (v *inventory) dropConfigured() {
 		at := slices.IndexFunc(v.policy.Rules, func(r profile.Rule) bool {
 			return r.Match == o.Match && slices.Equal(r.Settings(), o.Over(r).Settings())
 		})
-		return !o.Unpublished && at >= 0 && isRuleInForce(v, at)
+		return !o.Unpublished && at >= 0 && v.isRuleInForce(at)
 	})
 }
 
 // isRuleInForce reports whether it is certain that no earlier rule takes the port of the rule with index
 // at. An unplugged port may come back at a path or USB port that an earlier rule matches.
-func isRuleInForce(v *inventory, at int) bool {
+func (v *inventory) isRuleInForce(at int) bool {
 	return at == 0 || slices.ContainsFunc(v.pluggedIn, func(c profile.Candidate) bool { return v.ruleFor(c) == at })
 }
 
@@ -594,7 +594,7 @@ func (v *inventory) giveName(k string, s *stick, w device.Spec) (named bool, err
 		if brought := v.nameFromOtherNode(s); brought != "" {
 			name = brought
 			s.Opened = true
-		} else if old := replacedAdapter(v, s, w.Rule, base); old != nil {
+		} else if old := v.replacedAdapter(s, w.Rule, base); old != nil {
 			if old.unseen && !v.isSettled() {
 				return false, nil
 			}

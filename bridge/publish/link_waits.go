@@ -33,7 +33,7 @@ func (w *linkWaits) holdBack(v *inventory, candidates []profile.Candidate, bootl
 		if s == nil {
 			s = v.sticks[v.movedFrom(c, candidates)]
 		}
-		if _, isBootloader := bootloaders[c.Path]; s == nil || isBootloader || !isLinkMissing(v, s, c) {
+		if _, isBootloader := bootloaders[c.Path]; s == nil || isBootloader || !v.isLinkMissing(s, c) {
 			return false
 		}
 		deadline := cmp.Or(before[s], now.Add(linkTimeout))
@@ -47,7 +47,7 @@ func (w *linkWaits) holdBack(v *inventory, candidates []profile.Candidate, bootl
 
 // isLinkMissing reports whether a rule has matched s by a link that does not exist now. c is the current
 // listing of s. s may still count as plugged in, because a quick replug can fall between two listings.
-func isLinkMissing(v *inventory, s *stick, c profile.Candidate) bool {
+func (v *inventory) isLinkMissing(s *stick, c profile.Candidate) bool {
 	isLink := s.RulePath != "" && s.RulePath != s.Path
 	needsLink := func(r profile.Rule) bool { return r.Match.Path == s.RulePath && !r.Match.Matches(c) }
 	return isLink && slices.ContainsFunc(v.policy.Rules, needsLink) && !v.exists(s.RulePath)

@@ -260,7 +260,7 @@ func (v *inventory) ports() (here, away []client.SerialPort) {
 			one.Access = s.access.shown()
 		}
 		if at := v.choiceOf(s.Candidate); at >= 0 && one.By == client.ByCommand && !v.policy.Choices[at].Unpublished {
-			one.Rule, one.RuleEdit = asConfiguration(v, s, v.policy.Choices[at])
+			one.Rule, one.RuleEdit = v.asConfiguration(s, v.policy.Choices[at])
 		}
 
 		if s.isPluggedIn() {
@@ -347,17 +347,17 @@ func (v *inventory) decide(what string, choice profile.Choice) (profile.Candidat
 	}
 
 	name := choice.Name
-	if decision, ok := asAdapterDecision(v, c, name); ok {
+	if decision, ok := v.asAdapterDecision(c, name); ok {
 		return c, decision.apply(v, choice, others)
 	}
 
 	if old := v.sticks[v.holder(name)]; old != nil && old != v.sticks[v.keyOf(c)] && !old.isPluggedIn() {
-		if err := refuseReplacement(v, old, c); err != nil {
+		if err := v.refuseReplacement(old, c); err != nil {
 			return c, err
 		}
-		choice = choice.Or(chosenSettings(v, old.Candidate))
+		choice = choice.Or(v.chosenSettings(old.Candidate))
 	}
-	choice = choice.Or(chosenSettings(v, c))
+	choice = choice.Or(v.chosenSettings(c))
 	if err := v.refuseChoice(c, choice); err != nil {
 		return c, err
 	}

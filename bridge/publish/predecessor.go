@@ -15,14 +15,14 @@ import (
 // predecessorsOf returns the sticks from which a rule has passed the name to s, and which are now plugged
 // in together with s, oldest first. Such a stick was evidently not broken, so the name may lead to the
 // wrong equipment. Only sticks with unique serial numbers count.
-func predecessorsOf(v *inventory, s *stick) (all []*stick) {
+func (v *inventory) predecessorsOf(s *stick) (all []*stick) {
 	isIdentified := func(s *stick) bool {
 		return s != nil && s.isPluggedIn() && s.Hardware.HasOwnSerial() && !v.hasLocalTwin(s)
 	}
 	if !isIdentified(s) || s.Replaced == "" {
 		return nil
 	}
-	if s.Name == "" || !s.isPublished || !hasAmbiguousRule(v, s) {
+	if s.Name == "" || !s.isPublished || !v.hasAmbiguousRule(s) {
 		return nil
 	}
 
@@ -35,10 +35,10 @@ func predecessorsOf(v *inventory, s *stick) (all []*stick) {
 }
 
 // predecessorsByName returns registry.Device.Predecessor for the devices that have one.
-func predecessorsByName(v *inventory) map[string]registry.Predecessor {
+func (v *inventory) predecessorsByName() map[string]registry.Predecessor {
 	all := map[string]registry.Predecessor{}
 	for _, s := range v.sticks {
-		found := predecessorsOf(v, s)
+		found := v.predecessorsOf(s)
 		if len(found) == 0 {
 			continue
 		}
@@ -59,7 +59,7 @@ func predecessorsByName(v *inventory) map[string]registry.Predecessor {
 
 // predecessorProblemsLocked lists the devices that have a predecessor. The caller holds mu.
 func (p *Publisher) predecessorProblemsLocked() (all []problem.Problem) {
-	predecessors := predecessorsByName(p.inventory)
+	predecessors := p.inventory.predecessorsByName()
 	for _, name := range slices.Sorted(maps.Keys(predecessors)) {
 		if d := p.devices[name]; d != nil {
 			seen := d.View()
@@ -97,9 +97,9 @@ type adapterDecision struct {
 }
 
 // asAdapterDecision reports whether publishing the port c under a name is such a decision.
-func asAdapterDecision(v *inventory, c profile.Candidate, name string) (adapterDecision, bool) {
+func (v *inventory) asAdapterDecision(c profile.Candidate, name string) (adapterDecision, bool) {
 	d := adapterDecision{holder: v.sticks[v.holder(name)], chosen: v.sticks[v.keyOf(c)]}
-	predecessors := predecessorsOf(v, d.holder)
+	predecessors := v.predecessorsOf(d.holder)
 	if d.chosen == d.holder {
 		return d, len(predecessors) > 0
 	}
@@ -111,8 +111,8 @@ func asAdapterDecision(v *inventory, c profile.Candidate, name string) (adapterD
 // The name still comes from the rule, so a command without further options adds no choice. If the
 // predecessor is chosen, the two sticks swap their names, and each name keeps its options and restrictions.
 func (d adapterDecision) apply(v *inventory, choice profile.Choice, others []profile.Choice) error {
-	ofName := chosenSettings(v, d.holder.Candidate)
-	ofOtherName := chosenSettings(v, d.chosen.Candidate)
+	ofName := v.chosenSettings(d.holder.Candidate)
+	ofOtherName := v.chosenSettings(d.chosen.Candidate)
 	choice = choice.Or(ofName)
 	choice.Name = ofName.Name
 	if err := v.refuseChoice(d.chosen.Candidate, choice); err != nil {
@@ -137,7 +137,7 @@ func (d adapterDecision) apply(v *inventory, choice profile.Choice, others []pro
 	if ofOtherName.Name == d.holder.Name { // left over from when the predecessor had the name
 		ofOtherName.Name = ""
 	}
-	setChosenSettings(v, d.holder.Candidate, ofOtherName)
+	v.setChosenSettings(d.holder.Candidate, ofOtherName)
 
 	d.chosen.Name, d.holder.Name = d.holder.Name, d.chosen.Name
 	d.chosen.Base, d.holder.Base = d.holder.Base, d.chosen.Base

@@ -261,7 +261,7 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 	}
 
 	wanted, again := p.inventory.wanted(candidates)
-	if p.system != nil && hasLeftoverNode(p.inventory) {
+	if p.system != nil && p.inventory.hasLeftoverNode() {
 		again = sooner(again, pollUnwatched)
 	}
 	p.nextCheck = time.Time{}
@@ -327,7 +327,7 @@ func (p *Publisher) view() []registry.Device {
 	defer p.mu.Unlock()
 	devices := make([]registry.Device, 0, len(p.devices))
 	twins := p.inventory.namesOfTwins()
-	predecessors := predecessorsByName(p.inventory)
+	predecessors := p.inventory.predecessorsByName()
 	for _, name := range slices.Sorted(maps.Keys(p.devices)) {
 		if !p.devices[name].IsPublished() {
 			continue

@@ -11,7 +11,7 @@ import (
 )
 
 // chosenSettings returns the settings that the user has given to a port with Publish.
-func chosenSettings(v *inventory, c profile.Candidate) profile.Choice {
+func (v *inventory) chosenSettings(c profile.Candidate) profile.Choice {
 	if at := v.choiceOf(c); at >= 0 {
 		return profile.Choice{}.Or(v.policy.Choices[at])
 	}
@@ -19,7 +19,7 @@ func chosenSettings(v *inventory, c profile.Candidate) profile.Choice {
 }
 
 // setChosenSettings replaces the choices for a port. Empty settings leave it without a choice.
-func setChosenSettings(v *inventory, c profile.Candidate, settings profile.Choice) {
+func (v *inventory) setChosenSettings(c profile.Candidate, settings profile.Choice) {
 	v.policy.Choices = slices.DeleteFunc(slices.Clone(v.policy.Choices), func(o profile.Choice) bool { return o.Match.Matches(c) })
 	if settings != (profile.Choice{}) {
 		settings.Match = profile.MatchOf(c, v.byPort(c))
@@ -30,8 +30,8 @@ func setChosenSettings(v *inventory, c profile.Candidate, settings profile.Choic
 // refuseReplacement returns an error if the port c would lack the name or a setting that the stick old
 // gets from its rule. Only the user can change the rule. Access settings are not compared, since c
 // inherits the restrictions.
-func refuseReplacement(v *inventory, old *stick, c profile.Candidate) error {
-	given := chosenSettings(v, old.Candidate)
+func (v *inventory) refuseReplacement(old *stick, c profile.Candidate) error {
+	given := v.chosenSettings(old.Candidate)
 	settingsUnder := func(at int) profile.Rule {
 		var r profile.Rule
 		if at >= 0 {
@@ -62,7 +62,7 @@ func refuseReplacement(v *inventory, old *stick, c profile.Candidate) error {
 // A template may name many sticks, so the replacement must be unambiguous. s must be new on this host,
 // and must be in the USB port of the rule's only adapter, which had the same USB IDs. An adapter with
 // several ttys counts as several sticks, each of which replaces its counterpart.
-func replacedAdapter(v *inventory, s *stick, rule profile.Rule, base string) *stick {
+func (v *inventory) replacedAdapter(s *stick, rule profile.Rule, base string) *stick {
 	if !s.isNew || s.Hardware.Port == "" || !namesOnePurpose(rule) {
 		return nil
 	}
@@ -116,7 +116,7 @@ type inheritance struct {
 }
 
 // inheritances returns the inheritance of each stick that has a name.
-func inheritances(v *inventory) map[*stick]inheritance {
+func (v *inventory) inheritances() map[*stick]inheritance {
 	all := map[*stick]inheritance{}
 	for _, s := range v.sticks {
 		if s.Name != "" {
@@ -130,7 +130,7 @@ func inheritances(v *inventory) map[*stick]inheritance {
 // is the result of inheritances from before the move. inheritByRules copies the restrictions and the
 // choice of the old stick to the new one, and reports whether any name has moved. The old stick keeps
 // both, because the rule may have matched the new stick by accident.
-func inheritByRules(v *inventory, before map[*stick]inheritance) (passed bool) {
+func (v *inventory) inheritByRules(before map[*stick]inheritance) (passed bool) {
 	for old, had := range before {
 		if old.isPluggedIn() || (old.Name == had.name && v.sticks[v.keyOf(old.Candidate)] == old) {
 			continue
@@ -146,7 +146,7 @@ func inheritByRules(v *inventory, before map[*stick]inheritance) (passed bool) {
 		passed = true
 		extend(had.restrictions, s.Candidate)
 
-		given := chosenSettings(v, old.Candidate)
+		given := v.chosenSettings(old.Candidate)
 		given.Name = ""
 		// If a known stick appears at the tty of a rule, it is not a replacement. The ttys have only
 		// been renumbered.
@@ -158,7 +158,7 @@ func inheritByRules(v *inventory, before map[*stick]inheritance) (passed bool) {
 			continue
 		}
 
-		setChosenSettings(v, s.Candidate, chosenSettings(v, s.Candidate).Or(given))
+		v.setChosenSettings(s.Candidate, v.chosenSettings(s.Candidate).Or(given))
 		if !old.hasLiteralName { // otherwise its choice would keep it listed as an unplugged device
 			delete(v.sticks, v.keyOf(old.Candidate))
 		}
@@ -169,7 +169,7 @@ func inheritByRules(v *inventory, before map[*stick]inheritance) (passed bool) {
 // inheritFromPluggedIn is like inheritByRules for an old stick that is still plugged in, but no longer
 // matches the name's rule. moves is the result of succession.update. A stick that already had a name
 // inherits nothing, because two known sticks may only have changed places.
-func inheritFromPluggedIn(v *inventory, moves []nameMove, before map[*stick]inheritance) (passed bool) {
+func (v *inventory) inheritFromPluggedIn(moves []nameMove, before map[*stick]inheritance) (passed bool) {
 	for _, m := range moves {
 		hadName := before[m.to].name != ""
 		if !m.from.isPluggedIn() || hadName || !namesOnePurpose(v.policy.Rules[v.ruleOf(m.to)]) {
@@ -181,9 +181,9 @@ func inheritFromPluggedIn(v *inventory, moves []nameMove, before map[*stick]inhe
 			extend(had.restrictions, m.to.Candidate)
 		}
 
-		given := chosenSettings(v, m.from.Candidate)
+		given := v.chosenSettings(m.from.Candidate)
 		if given != (profile.Choice{}) && given.Name == "" { // otherwise they belong to the name that a command gave
-			setChosenSettings(v, m.to.Candidate, chosenSettings(v, m.to.Candidate).Or(given))
+			v.setChosenSettings(m.to.Candidate, v.chosenSettings(m.to.Candidate).Or(given))
 		}
 	}
 	return passed

@@ -76,7 +76,7 @@ func (v *inventory) ruleFor(c profile.Candidate) int {
 
 // asConfiguration says how to put the choice for s into the configuration. If a rule already matches s,
 // that rule has to be edited, because only one rule applies to a port.
-func asConfiguration(v *inventory, s *stick, choice profile.Choice) (newRule string, edit client.RuleEdit) {
+func (v *inventory) asConfiguration(s *stick, choice profile.Choice) (newRule string, edit client.RuleEdit) {
 	at := v.ruleOf(s)
 	if at < 0 {
 		return choice.Rule(), client.RuleEdit{}

@@ -61,7 +61,7 @@ func (u *succession) update(v *inventory) (moves []nameMove) {
 		losers = append(losers, old.stick)
 		isOldInPlace := old.stick.isPluggedIn() && old.stick.Candidate == old.place
 		isByEdit := isOldInPlace && s.id <= u.lastID // the rules have changed, and not the hardware
-		if !isByEdit && hasAmbiguousRule(v, s) {
+		if !isByEdit && v.hasAmbiguousRule(s) {
 			winners[s] = replacedAfter(old.stick, s)
 			moves = append(moves, nameMove{from: old.stick, to: s})
 		}
@@ -85,7 +85,7 @@ func (u *succession) update(v *inventory) (moves []nameMove) {
 }
 
 // hasAmbiguousRule reports whether s has a rule that could also match a different stick.
-func hasAmbiguousRule(v *inventory, s *stick) bool {
+func (v *inventory) hasAmbiguousRule(s *stick) bool {
 	at := v.ruleOf(s)
 	return at >= 0 && !v.selectsOnly(v.policy.Rules[at].Match, s.Candidate)
 }

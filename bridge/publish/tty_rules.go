@@ -97,60 +97,60 @@ func (g *ttyGuard) updateRules(rules []profile.Rule) {
 // 0.4.0. This must happen before the first listing, because the upgrade may come with a reboot.
 func (g *ttyGuard) adoptNames(v *inventory) {
 	g.updateRules(v.policy.Rules)
-	for _, s := range usbSticks(v) {
-		if id := idOf(v, s); g.find(id) == nil {
+	for _, s := range v.usbSticks() {
+		if id := v.idOf(s); g.find(id) == nil {
 			g.sticks = append(g.sticks, knownStick{ID: id})
 		}
 		if at := v.ruleOf(s); g.isNewRule(v, at, s) {
 			rule := v.policy.Rules[at]
-			g.rules[at] = ttyRule{Match: rule.Match, Name: rule.Name, First: savedFirst(v, rule.Match)}
+			g.rules[at] = ttyRule{Match: rule.Match, Name: rule.Name, First: v.savedFirst(rule.Match)}
 		}
 	}
 }
 
 // savedFirst returns the first stick that a rule matched, judging by the saved names and restrictions.
 // It returns zero if the rule may already have caught a wrong stick.
-func savedFirst(v *inventory, rule profile.Match) profile.Match {
-	matched := slices.DeleteFunc(usbSticks(v), func(s *stick) bool { return !rule.Matches(s.forRules()) })
+func (v *inventory) savedFirst(rule profile.Match) profile.Match {
+	matched := slices.DeleteFunc(v.usbSticks(), func(s *stick) bool { return !rule.Matches(s.forRules()) })
 	if len(matched) != 1 || v.config.TTYRulesLost {
 		return profile.Match{}
 	}
-	return asFirst(v, rule, matched[0])
+	return v.asFirst(rule, matched[0])
 }
 
 // asFirst returns the ID of s, or zero if the saved restrictions show that the rule has matched a different stick
 // before. A stick that was replaced has left the inventory, and does not count.
-func asFirst(v *inventory, rule profile.Match, s *stick) profile.Match {
+func (v *inventory) asFirst(rule profile.Match, s *stick) profile.Match {
 	at := slices.IndexFunc(v.config.Restrictions, func(r Restriction) bool { return r.Match == rule })
 	if at < 0 {
-		return idOf(v, s)
+		return v.idOf(s)
 	}
 	for _, earlier := range v.config.Restrictions[at].Sticks {
 		isEarlier := func(o *stick) bool { return earlier.is(restrictedStickOf(o.Candidate)) }
 		if isEarlier(s) {
 			break
 		}
-		if slices.ContainsFunc(usbSticks(v), isEarlier) {
+		if slices.ContainsFunc(v.usbSticks(), isEarlier) {
 			return profile.Match{}
 		}
 	}
-	return idOf(v, s)
+	return v.idOf(s)
 }
 
 // update records the sticks that are plugged in, and their rules.
 func (g *ttyGuard) update(v *inventory) {
 	g.updateRules(v.policy.Rules)
-	sticks := slices.DeleteFunc(usbSticks(v), func(s *stick) bool { return !s.isPluggedIn() })
+	sticks := slices.DeleteFunc(v.usbSticks(), func(s *stick) bool { return !s.isPluggedIn() })
 	here := map[profile.Match]bool{}
 	for _, s := range sticks {
-		here[idOf(v, s)] = true
+		here[v.idOf(s)] = true
 	}
 
 	for _, s := range sticks {
-		at, id := v.ruleOf(s), idOf(v, s)
+		at, id := v.ruleOf(s), v.idOf(s)
 		if g.isNewRule(v, at, s) {
 			now := v.policy.Rules[at]
-			g.rules[at] = ttyRule{Match: now.Match, Name: now.Name, First: asFirst(v, now.Match, s)}
+			g.rules[at] = ttyRule{Match: now.Match, Name: now.Name, First: v.asFirst(now.Match, s)}
 		}
 
 		rule := g.rules[at] // zero for any other kind of rule
@@ -171,7 +171,7 @@ func (g *ttyGuard) update(v *inventory) {
 	}
 
 	for _, s := range sticks {
-		known := g.find(idOf(v, s))
+		known := g.find(v.idOf(s))
 		isStillMoved := func(r ttyRule) bool { return r.Match.Path == known.MovedAt && g.mayBeMovedFirst(v, r, s, here) }
 		if !slices.ContainsFunc(slices.Collect(maps.Values(g.rules)), isStillMoved) {
 			known.MovedAt = ""
@@ -193,7 +193,7 @@ func (g *ttyGuard) update(v *inventory) {
 // sign that it is a separate device. here holds the IDs of the sticks that are plugged in.
 func (g *ttyGuard) mayBeMovedFirst(v *inventory, rule ttyRule, s *stick, here map[profile.Match]bool) bool {
 	const digits = "0123456789"
-	id := idOf(v, s)
+	id := v.idOf(s)
 	differsOnlyInPort := func(other profile.Match) bool {
 		moved := id
 		moved.Port = other.Port
@@ -206,7 +206,7 @@ func (g *ttyGuard) mayBeMovedFirst(v *inventory, rule ttyRule, s *stick, here ma
 		isOtherNumber := strings.TrimRight(r.Match.Path, digits) == strings.TrimRight(rule.Match.Path, digits)
 		return r.Match != rule.Match && (isOtherNumber || r.Match.Matches(s.forRules()))
 	}
-	hasRival := slices.ContainsFunc(g.sticks, isTwin) || slices.ContainsFunc(usbSticks(v), takesTTY)
+	hasRival := slices.ContainsFunc(g.sticks, isTwin) || slices.ContainsFunc(v.usbSticks(), takesTTY)
 	hasOwnSettings := v.choiceOf(s.Candidate) >= 0 || slices.ContainsFunc(v.policy.Rules, isOwnRule)
 	return differsOnlyInPort(rule.First) && !hasRival && !hasOwnSettings
 }
@@ -216,7 +216,7 @@ func (g *ttyGuard) mayBeMovedFirst(v *inventory, rule ttyRule, s *stick, here ma
 func (g *ttyGuard) dropOldest(v *inventory) {
 	excess := len(g.sticks) - 2*maxSticks
 	g.sticks = slices.DeleteFunc(g.sticks, func(k knownStick) bool {
-		if excess <= 0 || slices.ContainsFunc(usbSticks(v), func(s *stick) bool { return idOf(v, s) == k.ID }) {
+		if excess <= 0 || slices.ContainsFunc(v.usbSticks(), func(s *stick) bool { return v.idOf(s) == k.ID }) {
 			return false
 		}
 		excess--
@@ -246,7 +246,7 @@ func (g *ttyGuard) hasCaught(v *inventory, at int, s *stick) bool {
 	if !ok || v.selectsOnly(rule.Match, s.Candidate) {
 		return false
 	}
-	known := g.find(idOf(v, s))
+	known := g.find(v.idOf(s))
 	return known == nil || (!rule.isMeantFor(*known) && known.MovedAt != rule.Match.Path)
 }
 
@@ -263,12 +263,12 @@ func (g *ttyGuard) caughtProblem(v *inventory, s *stick) problem.Problem {
 	return problem.Problem{
 		Code: problem.RuleCaughtStick, Object: ruleKey(s.access.rule),
 		Cause: rule.Match.Path + " has pointed to different sticks or USB ports, so the rule cannot give more hosts access to the current one",
-		Next:  next + idOf(v, s).YAML() + " if it is meant for the current stick",
+		Next:  next + v.idOf(s).YAML() + " if it is meant for the current stick",
 	}
 }
 
 // usbSticks returns the USB sticks of the inventory, including unplugged ones, in the order of their keys.
-func usbSticks(v *inventory) (all []*stick) {
+func (v *inventory) usbSticks() (all []*stick) {
 	for _, k := range slices.Sorted(maps.Keys(v.sticks)) {
 		if s := v.sticks[k]; s.Hardware.VID != "" {
 			all = append(all, s)
@@ -277,6 +277,6 @@ func usbSticks(v *inventory) (all []*stick) {
 	return all
 }
 
-func idOf(v *inventory, s *stick) profile.Match {
+func (v *inventory) idOf(s *stick) profile.Match {
 	return profile.MatchOf(s.Candidate, v.byPort(s.Candidate))
 }

@@ -120,7 +120,7 @@ func (u *Use) send(p []byte, maxAge time.Duration, written age.Stamp) (unsent in
 
 		n, stale, _ := l.SendStamped(p, maxAge, written) // bytes that a closed link did not accept go to the next link
 		if stale > 0 {
-			reportStale(u, stale, incident.TooOld)
+			u.reportStale(stale, incident.TooOld)
 		}
 		p = p[n:]
 	}
@@ -158,14 +158,14 @@ func (u *Use) Purge(bits uint64) {
 //
 // Options.IsUnhurried lifts the limit for some devices.
 func (u *Use) Finish(limit time.Duration, next <-chan struct{}) {
-	deliverRest(u, limit, next)
+	u.deliverRest(limit, next)
 	u.Cancel(ErrLocalClosed)
 	u.Wait()
 }
 
 // deliverRest waits for the delivery of the program's last bytes, as described for Finish. It reports whether all of
 // them were delivered.
-func deliverRest(u *Use, limit time.Duration, next <-chan struct{}) bool {
+func (u *Use) deliverRest(limit time.Duration, next <-chan struct{}) bool {
 	u.reporter.hasClosed.Store(true)
 	u.program.End()
 	defer u.YieldTo(next)()

@@ -87,7 +87,7 @@ type ModbusConnection struct {
 // only outstanding request and the client has waited for 450 ms. The done function of the replaced write receives
 // nil.
 func (c *ModbusConnection) Ask(u *Use, frame []byte, done func(response []byte)) {
-	r := &request{frame: frame, client: c.client.ensureNumber(), followsTimeout: mayHaveTimedOut(u, c.latest)}
+	r := &request{frame: frame, client: c.client.ensureNumber(), followsTimeout: u.mayHaveTimedOut(c.latest)}
 	u.requests.submitTCP(r, done)
 	c.latest = time.Now()
 }
@@ -95,7 +95,7 @@ func (c *ModbusConnection) Ask(u *Use, frame []byte, done func(response []byte))
 // Disconnect says that the client has just closed the connection. If it has waited for 450 ms since its latest
 // request, its unsent writes are cancelled. Call it before Leave, which can let a write overtake the client's read.
 func (c *ModbusConnection) Disconnect(u *Use) {
-	if mayHaveTimedOut(u, c.latest) {
+	if u.mayHaveTimedOut(c.latest) {
 		u.requests.abandonWrites(c.client.ensureNumber())
 	}
 }

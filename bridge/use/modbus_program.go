@@ -137,7 +137,7 @@ func (p *Program) noteClosed() {
 	defer p.mu.Unlock()
 	switch {
 	case p.lastWrite.IsZero():
-	case mayHaveTimedOut(p.use, p.lastWrite):
+	case p.use.mayHaveTimedOut(p.lastWrite):
 		p.use.requests.abandonWrites(p.client)
 	default:
 		p.use.requests.keepWrites(p.client)

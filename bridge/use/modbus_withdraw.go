@@ -14,7 +14,7 @@ import (
 
 // mayHaveTimedOut reports whether a client's timeout may have expired since its latest request. A pause of this
 // process restarts the wait, because the client may have disconnected or written at any time during the pause.
-func mayHaveTimedOut(u *Use, latest time.Time) bool {
+func (u *Use) mayHaveTimedOut(latest time.Time) bool {
 	return time.Since(latest) >= modbus.MinClientTimeout && u.reporter.pauses.Left(modbus.MinClientTimeout) <= 0
 }
 

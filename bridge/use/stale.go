@@ -131,13 +131,13 @@ func (u *Use) dropBeforeAssist(n int, written age.Stamp) (isDropped bool, err er
 	u.mu.Unlock()
 
 	if isStale {
-		reportStale(u, uint64(n), incident.TooOld)
+		u.reportStale(uint64(n), incident.TooOld)
 	}
 	return isStale, nil
 }
 
 // reportStale notifies the LossObserver and reports an incident, after n bytes for the device were dropped as stale.
-func reportStale(u *Use, n uint64, why string) {
+func (u *Use) reportStale(n uint64, why string) {
 	u.observers.bytesLost(n)
 	u.Report(incident.Lost(incident.ToDevice, n, why))
 }

@@ -32,7 +32,7 @@ func (u *Use) connect(ctx context.Context, isPolite bool) (net.Conn, *link.Frame
 
 	if moved {
 		u.log.Info("device has moved to a different host", "node", target.Owner)
-		noteUnreportedLoss(u)
+		u.noteUnreportedLoss()
 		u.endSession(session.CloseError{Code: session.CodeNormal})
 	}
 
@@ -67,7 +67,7 @@ func (u *Use) connect(ctx context.Context, isPolite bool) (net.Conn, *link.Frame
 		return nil, nil, nil, ctx.Err()
 	}
 	if isClose(err) {
-		noteUnreportedLoss(u)
+		u.noteUnreportedLoss()
 	}
 	if err != nil {
 		if l != nil {
@@ -81,7 +81,7 @@ func (u *Use) connect(ctx context.Context, isPolite bool) (net.Conn, *link.Frame
 
 // noteUnreportedLoss records that the current session, if there is one, cannot be resumed. Its owner then has no way
 // to report which bytes for the device it has lost.
-func noteUnreportedLoss(u *Use) {
+func (u *Use) noteUnreportedLoss() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.hasSession && !u.ReadOnly {
@@ -282,7 +282,7 @@ func (u *Use) startStream(l *link.Link, conn net.Conn, accept session.Accept, ta
 	if u.assist == nil && !accept.Modbus {
 		l.SetExtending()
 	}
-	l.OnStale(func(n uint64) { reportStale(u, n, incident.TooOldBehindLine) })
+	l.OnStale(func(n uint64) { u.reportStale(n, incident.TooOldBehindLine) })
 	l.SetKind(target.Kind)
 	l.SetRoundTrip(u.roundTrip)
 	l.SetPingAfter(session.AgreedPing(accept.PingMillis, session.MeteredPing))
@@ -293,7 +293,7 @@ func (u *Use) startStream(l *link.Link, conn net.Conn, accept session.Accept, ta
 		return err
 	}
 	if now, _ := l.View(); now.Stale > before.Stale {
-		reportStale(u, now.Stale-before.Stale, incident.TooOld)
+		u.reportStale(now.Stale-before.Stale, incident.TooOld)
 	}
 
 	u.requests.connected()

@@ -304,7 +304,7 @@ func (u *Use) FinishListening(limit time.Duration, next <-chan struct{}, wait fu
 		u.Finish(limit, next)
 		return
 	}
-	if deliverRest(u, limit, next) {
+	if u.deliverRest(limit, next) {
 		u.SetListening(true)
 		wait()
 	}

@@ -43,7 +43,7 @@ func (a *app) agentCommand() *cobra.Command {
 	set := setFlag(c)
 
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		queueLog(a)
+		a.queueLog()
 		if err := setup.ReadAppOptions(); err != nil {
 			return err
 		}

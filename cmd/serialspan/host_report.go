@@ -15,7 +15,7 @@ import (
 
 // withHost adds the optional argument HOST to a listing command. With HOST, the command shows that member's
 // report instead of this host's state.
-func withHost(a *app, c *cobra.Command, show func(*output.Page, client.HostReport)) *cobra.Command {
+func (a *app) withHost(c *cobra.Command, show func(*output.Page, client.HostReport)) *cobra.Command {
 	c.Use += " [HOST]"
 	c.Long += "\n\nWith HOST, a member's name, alias or NodeID, it asks that member instead. HOST must list this host in its " +
 		"cluster.admins, and you must be root or the agent's user."

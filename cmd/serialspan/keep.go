@@ -26,7 +26,7 @@ func (a *app) keepCommand() *cobra.Command {
 			if socket == "" {
 				return wrongUsage("keep: set $%s to the path of a socket that both containers can reach", servicemanager.KeeperVariable)
 			}
-			queueLog(a)
+			a.queueLog()
 			logger := slog.New(slog.NewTextHandler(a.err, nil))
 			a.logQueue.ReportTo(logger)
 			return servicemanager.Keep(c.Context(), socket, keepTimeout, logger)

@@ -42,7 +42,7 @@ func (a *app) adaptAgent(c *cobra.Command) {
 				return err
 			}
 			a.err = log // the command's final error goes to the log too
-			queueLog(a)
+			a.queueLog()
 			defer a.logQueue.Flush() // Windows may end the process once the service has stopped
 
 			if err = run(ctx); errors.Is(err, configs.ErrNoConfig) {

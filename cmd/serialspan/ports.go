@@ -31,7 +31,7 @@ func (a *app) portsCommand() *cobra.Command {
 			answer := client.PortsAnswer{API: client.Version, Ports: ports}
 			if errors.Is(err, client.ErrNoAgent) || errors.Is(err, client.Refused) {
 				answer.Unasked = err.Error()
-				answer.Ports, err = localPorts(configOrDefault(a))
+				answer.Ports, err = localPorts(a.configOrDefault())
 			} else if err == nil {
 				var failure error
 				answer.Gateways, failure = c.Gateways(ctx)
@@ -50,11 +50,11 @@ func (a *app) portsCommand() *cobra.Command {
 		"running, it shows only the ports and their users.\n\n" +
 		"It also lists gateways discovered through mDNS, unless mesh.lan is off or you use --watch or HOST. Gateways are never " +
 		"published automatically."
-	return withHost(a, c, view.HostPorts)
+	return a.withHost(c, view.HostPorts)
 }
 
 // configOrDefault returns this host's configuration, or the default one if this user cannot load it.
-func configOrDefault(a *app) configs.Config {
+func (a *app) configOrDefault() configs.Config {
 	// The file may be a named pipe that blocks, so let a signal end the process during the read.
 	defer a.mustCleanUp.Store(a.mustCleanUp.Swap(false))
 	config, err := configs.Load(a.configPath)
@@ -121,7 +121,7 @@ func (a *app) publishCommand() *cobra.Command {
 			}
 		}
 
-		defer noteChanges(a, port)
+		defer a.noteChanges(port)
 		if *asJSON {
 			return a.printJSON(client.PortAnswer{API: client.Version, SerialPort: port})
 		}
@@ -151,7 +151,7 @@ func (a *app) publishCommand() *cobra.Command {
 }
 
 // noteChanges prints the side effects of publish or unpublish, such as closed sessions.
-func noteChanges(a *app, port client.SerialPort) {
+func (a *app) noteChanges(port client.SerialPort) {
 	changes := port.Changes
 	if changes.OtherRenamed != "" {
 		a.note("the adapter that was %s is now %s; its sessions were closed, and attachments follow the names", port.Device, changes.OtherRenamed)
@@ -240,7 +240,7 @@ func (a *app) unpublishCommand() *cobra.Command {
 			return err
 		}
 
-		defer noteChanges(a, port)
+		defer a.noteChanges(port)
 		if *asJSON {
 			return a.printJSON(client.PortAnswer{API: client.Version, SerialPort: port})
 		}

@@ -86,7 +86,7 @@ func (a *app) run(ctx context.Context, args []string) int {
 
 // queueLog sends standard error through a queue, so that a slow reader cannot block a daemon. The command's
 // final error also goes through the queue.
-func queueLog(a *app) {
+func (a *app) queueLog() {
 	if a.logQueue == nil { // on Windows, the agent restarts within its process
 		a.logQueue = logqueue.New(a.err)
 		a.err = a.logQueue
@@ -129,7 +129,7 @@ func (a *app) root() *cobra.Command {
 	groups := []group{
 		{"Set up", []*cobra.Command{a.initCommand(), a.inviteCommand(), a.joinCommand(), a.importCommand(), a.demoCommand()}},
 		{"Show", []*cobra.Command{a.statusCommand(), a.devicesCommand(), a.portsCommand(), a.attachmentsCommand(), a.sessionsCommand(), a.nodesCommand(), a.eventsCommand(), a.historyCommand(), a.resolveCommand(), a.pingCommand()}},
-		{"Use devices", []*cobra.Command{a.attachCommand(), a.detachCommand(), waitCommand(a), a.runCommand(), a.consoleCommand(), a.monitorCommand(), a.signalCommand(), a.replugCommand(), a.acceptCommand(), a.esphomeCommand()}},
+		{"Use devices", []*cobra.Command{a.attachCommand(), a.detachCommand(), a.waitCommand(), a.runCommand(), a.consoleCommand(), a.monitorCommand(), a.signalCommand(), a.replugCommand(), a.acceptCommand(), a.esphomeCommand()}},
 		{"Publish devices", []*cobra.Command{a.publishCommand(), a.unpublishCommand()}},
 		{"Maintain", []*cobra.Command{a.doctorCommand(), a.bugreportCommand(), a.configCommand(), a.secretCommand(), a.separateCommand(), a.agentCommand(), a.serviceCommand(), a.keepCommand(), a.versionCommand()}},
 	}

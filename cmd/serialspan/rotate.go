@@ -53,7 +53,7 @@ func (a *app) secretRotateCommand() *cobra.Command {
 			return err
 		}
 
-		defer noteAfterRotation(a, status)
+		defer a.noteAfterRotation(status)
 		if *asJSON {
 			return a.printJSON(client.KeyAnswer{API: client.Version, Key: *status.Key})
 		}
@@ -65,7 +65,7 @@ func (a *app) secretRotateCommand() *cobra.Command {
 }
 
 // noteAfterRotation prints what is left for the operator to do.
-func noteAfterRotation(a *app, status client.Status) {
+func (a *app) noteAfterRotation(status client.Status) {
 	for _, p := range status.ProblemDetails {
 		if p.Code == problem.RemovalIncomplete {
 			a.note("%s; %s", naming.Printable(p.Cause), naming.Printable(p.Next))

@@ -73,7 +73,7 @@ func (a *app) secretShowCommand() *cobra.Command {
 				return err
 			}
 
-			warnIfOutdated(c.Context(), a, config.Cluster.SecretFile, secret)
+			a.warnIfOutdated(c.Context(), config.Cluster.SecretFile, secret)
 			_, err = fmt.Fprintln(a.out, secret.Text())
 			return err
 		},
@@ -82,7 +82,7 @@ func (a *app) secretShowCommand() *cobra.Command {
 
 // warnIfOutdated warns if the secret file is older than the latest rotation. shown is the newest secret on
 // disk, which the command prints.
-func warnIfOutdated(ctx context.Context, a *app, file string, shown identity.Secret) {
+func (a *app) warnIfOutdated(ctx context.Context, file string, shown identity.Secret) {
 	if key := quickStatus(ctx, a.client()).Key; key != nil && key.Number > shown.KeyNumber {
 		a.note("%s is outdated: this is key %d, but the agent uses key %d; run \"serialspan secret show\" on another member", file, shown.KeyNumber, key.Number)
 	} else if stored, err := identity.ReadSecretFile(file); err == nil && stored != shown {

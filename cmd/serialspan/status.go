@@ -26,5 +26,5 @@ func (a *app) statusCommand() *cobra.Command {
 	}.command(a)
 	c.Long = "status shows the hosts, their devices and who is using them, followed by this host's problems and notes."
 	verbose = c.Flags().BoolP("verbose", "v", false, "also show IDs, addresses, counters and the state of the cluster secret")
-	return withHost(a, c, view.HostStatus)
+	return a.withHost(c, view.HostStatus)
 }

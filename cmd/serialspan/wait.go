@@ -27,7 +27,7 @@ const (
 	takeAndWait = "--take and --wait cannot be combined; use only one of them"
 )
 
-func waitCommand(a *app) *cobra.Command {
+func (a *app) waitCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "wait [NAME...]",
 		Short: "Wait until the agent is running and devices are present",

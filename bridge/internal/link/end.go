@@ -88,17 +88,17 @@ func (l *Link) Wait() {
 // closed, it also reports that another program is waiting. The owner then drops the bytes that the
 // device does not accept.
 func (l *Link) Finish(timeout time.Duration, next <-chan struct{}) bool {
-	return finish(l, timeout, next, false)
+	return l.finish(timeout, next, false)
 }
 
 // FinishUnhurried is like Link.Finish, but ignores the timeout once the link has had a stream. The
 // timeout still applies if the bytes can become stale, or if another program is waiting. The caller must
 // close the link after an outage, or the call may never return.
 func FinishUnhurried(l *Link, timeout time.Duration, next <-chan struct{}) bool {
-	return finish(l, timeout, next, true)
+	return l.finish(timeout, next, true)
 }
 
-func finish(l *Link, timeout time.Duration, next <-chan struct{}, isUnhurried bool) bool {
+func (l *Link) finish(timeout time.Duration, next <-chan struct{}, isUnhurried bool) bool {
 	var waiting sync.WaitGroup
 	defer waiting.Wait()
 	settled := make(chan struct{})

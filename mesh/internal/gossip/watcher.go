@@ -129,7 +129,7 @@ func (w *watcher) reconnect(view *topology.View) {
 		return
 	}
 	g.mu.Lock()
-	public := livingMatching(g, func(id identity.NodeID) bool { return !view.Members[id].HasHomeRelay })
+	public := g.livingMatching(func(id identity.NodeID) bool { return !view.Members[id].HasHomeRelay })
 	sites := slices.Concat(neighbours(g.cfg.Self, g.livingMembers()), neighbours(g.cfg.Self, public))
 	g.mu.Unlock()
 	for _, id := range sites {

@@ -75,7 +75,7 @@ func (d *DormantSet) records() (records []roster.Signed) {
 
 // keepDormant makes a verified member dormant if this host is a hub, and reports whether it did. heard is the
 // time since data last arrived from the member, or negative if none has.
-func keepDormant(m *Members, s roster.Signed, heard time.Duration) bool {
+func (m *Members) keepDormant(s roster.Signed, heard time.Duration) bool {
 	if !m.cfg.Own.Hub || s.IsEphemeral() || !m.cfg.Admits(s.ID()) {
 		return false
 	}
@@ -88,7 +88,7 @@ func keepDormant(m *Members, s roster.Signed, heard time.Duration) bool {
 
 // wakeReturned removes the members that are verified again from the dormant set, because File now stores
 // them. The caller holds mu.
-func wakeReturned(m *Members) {
+func (m *Members) wakeReturned() {
 	for _, member := range m.Dormant.All() {
 		if _, isKnown := m.cfg.Roster.Get(member.ID()); isKnown && m.cfg.Paths.Status(member.ID()).Verified {
 			m.Dormant.remove(member.ID())

@@ -209,7 +209,7 @@ func (m *Members) forgetGone() {
 				if path.Verified {
 					m.forgotten.add(m.now(), s)
 				}
-				if path.Verified && keepDormant(m, s, path.Heard) {
+				if path.Verified && m.keepDormant(s, path.Heard) {
 					m.log.Info("member has been offline for a long time, and is kept until it is removed", "node", s.Record().Name, "id", id.Short())
 				} else {
 					m.log.Info("member forgotten after being offline for too long", "node", s.Record().Name, "id", id.Short())

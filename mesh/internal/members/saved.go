@@ -61,9 +61,9 @@ func (m *Members) Load() {
 			m.forgotten.add(0, r)
 		}
 		for _, r := range m.saved.dormant {
-			keepDormant(m, r, -1)
+			m.keepDormant(r, -1)
 		}
-		wakeReturned(m)
+		m.wakeReturned()
 	})
 }
 

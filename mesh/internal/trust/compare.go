@@ -218,7 +218,7 @@ func (t *Trust) keyUpdateFor(id identity.NodeID, ours snapshot, theirs admission
 		return admission.KeyUpdate{}
 	}
 	var update admission.KeyUpdate
-	if _, isExcluded := excludedBy(t, id); !isExcluded && !t.cfg.Ephemeral {
+	if _, isExcluded := t.excludedBy(id); !isExcluded && !t.cfg.Ephemeral {
 		update.Keys = admission.Missing(ours.keys, theirs)
 	}
 	if ours.hello.Removals != theirs.Removals {

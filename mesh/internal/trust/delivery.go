@@ -83,7 +83,7 @@ const checkDistantEvery = 30 * time.Second
 // checkDistant schedules a comparison with each distant member that missed this host's rotation and is online
 // again. Such a member gets the secret from the hub, so without a comparison this host would keep listing it
 // as missing. checkDistant reports whether any member is still missing.
-func checkDistant(t *Trust) bool {
+func (t *Trust) checkDistant() bool {
 	view, alive := t.cfg.View(), t.cfg.Alive()
 	t.mu.Lock()
 	defer t.mu.Unlock()

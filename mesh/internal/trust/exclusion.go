@@ -14,9 +14,9 @@ import (
 //
 // An issuer that may no longer rotate excludes nobody. Otherwise a stolen host could sign removals of all
 // members, and so stop the rotation that locks it out.
-func excludedBy(t *Trust, id identity.NodeID) (issuer identity.NodeID, isExcluded bool) {
+func (t *Trust) excludedBy(id identity.NodeID) (issuer identity.NodeID, isExcluded bool) {
 	var issuers []identity.NodeID
-	for _, k := range heldKeys(t) {
+	for _, k := range t.heldKeys() {
 		if t.mayRotate(k.Statement.Issuer()) {
 			issuers = append(issuers, k.Statement.Issuer())
 		}
@@ -27,7 +27,7 @@ func excludedBy(t *Trust, id identity.NodeID) (issuer identity.NodeID, isExclude
 	return removal.Issuer(), isExcluded
 }
 
-func heldKeys(t *Trust) []keyring.Key {
+func (t *Trust) heldKeys() []keyring.Key {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.ring.Keys()
@@ -35,7 +35,7 @@ func heldKeys(t *Trust) []keyring.Key {
 
 // Withholds compares with a member, and reports whether that member withholds keys from the hosts that a
 // key's issuer has removed. Releases up to 0.6.0 do not withhold them.
-func Withholds(ctx context.Context, t *Trust, id identity.NodeID) (bool, error) {
+func (t *Trust) Withholds(ctx context.Context, id identity.NodeID) (bool, error) {
 	after, err := t.compare(ctx, id)
 	return err == nil && after.Withholds, err
 }

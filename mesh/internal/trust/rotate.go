@@ -154,7 +154,7 @@ func (t *Trust) rotateLoop(ctx context.Context) {
 			t.runRotation(ctx, next)
 		}
 		var again <-chan time.Time
-		if checkDistant(t) {
+		if t.checkDistant() {
 			again = time.After(checkDistantEvery)
 		}
 		select {
@@ -273,7 +273,7 @@ func (t *Trust) distributeOnce(ctx context.Context, key keyring.Key, has map[ide
 func (t *Trust) sendKey(ctx context.Context, id identity.NodeID, key keyring.Key) error {
 	after, err := t.compare(ctx, id)
 	held, inUse := after.Holds(key)
-	remover, isExcluded := excludedBy(t, id)
+	remover, isExcluded := t.excludedBy(id)
 	switch {
 	case errors.Is(err, quicnet.ErrUnknownProtocol):
 		return errors.New("its version does not support rotation; update it")
