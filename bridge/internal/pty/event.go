@@ -2,13 +2,13 @@ package pty
 
 import "github.com/serialspan/serialspan/bridge/line"
 
-// What is a set of event kinds. It is a set because one flush can purge both directions.
-type What uint8
+// EventKinds is a set of event kinds. It is a set because one flush can purge both directions.
+type EventKinds uint8
 
 // The kinds of events.
 const (
 	// Opened means that the first program has opened the terminal.
-	Opened What = 1 << iota
+	Opened EventKinds = 1 << iota
 	// Closed means that the last program has closed the terminal. Read has already returned all of that
 	// program's bytes.
 	Closed
@@ -27,12 +27,12 @@ const (
 )
 
 // Has reports whether all the given kinds are in the set.
-func (w What) Has(kinds What) bool { return w&kinds == kinds }
+func (k EventKinds) Has(kinds EventKinds) bool { return k&kinds == kinds }
 
 // Event describes anything that happens to the terminal, other than a write. Events of every kind carry
 // the current settings.
 type Event struct {
-	What What
+	What EventKinds // the name is a key in saved state, so it must not change
 	// Line holds the program's baud rate, stop bits and flow control. The data bits and parity come from
 	// Config.Line or Show, because the kernel does not let a program change them on a pseudoterminal.
 	Line line.Settings

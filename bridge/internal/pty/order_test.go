@@ -50,22 +50,22 @@ func readLate(t *testing.T, p *pty.PTY) *late {
 	return &late{PTY: p, t: t, baud: p.Last().Line.Baud}
 }
 
-// until reads until the given event occurs, or until data arrives if what is 0.
-func (l *late) until(what pty.What) {
+// until reads until the given event occurs, or until data arrives if kinds is 0.
+func (l *late) until(kinds pty.EventKinds) {
 	l.t.Helper()
 	for {
 		n, e, err := l.Read(make([]byte, 64))
 		if err != nil {
-			l.t.Fatalf("Read, waiting for %d: %v", what, err)
+			l.t.Fatalf("Read, waiting for %d: %v", kinds, err)
 		}
 		if e.What != 0 {
 			l.baud = e.Line.Baud
 		}
-		if n > 0 && what == 0 || e.What&what != 0 {
+		if n > 0 && kinds == 0 || e.What&kinds != 0 {
 			return
 		}
 		if n > 0 || e.What.Has(pty.Closed) {
-			l.t.Fatalf("Read gives %d bytes and %+v, want %d", n, e, what)
+			l.t.Fatalf("Read gives %d bytes and %+v, want %d", n, e, kinds)
 		}
 	}
 }

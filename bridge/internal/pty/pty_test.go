@@ -83,11 +83,11 @@ func (r *reader) next() got {
 	return g
 }
 
-func (r *reader) want(what pty.What) pty.Event {
+func (r *reader) want(kinds pty.EventKinds) pty.Event {
 	r.t.Helper()
 	g := r.next()
-	if g.event.What != what {
-		r.t.Fatalf("Read gives %q, event %+v, want event %d", g.bytes, g.event, what)
+	if g.event.What != kinds {
+		r.t.Fatalf("Read gives %q, event %+v, want event %d", g.bytes, g.event, kinds)
 	}
 	return g.event
 }
@@ -405,7 +405,7 @@ func TestPurges(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		queue int
-		want  pty.What
+		want  pty.EventKinds
 	}{
 		{"input", unix.TCIFLUSH, pty.PurgeInput},
 		{"output", unix.TCOFLUSH, pty.PurgeOutput},

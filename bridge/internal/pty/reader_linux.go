@@ -341,7 +341,7 @@ func (r *reader) report(bits byte) (event Event, err error) {
 // checkSettings reads the settings. If they have changed, it queues an event behind the bytes that the
 // program wrote before the change. isReported is true if the kernel has reported a tcsetattr.
 func (r *reader) checkSettings(isReported bool) (Event, error) {
-	var what What
+	var kinds EventKinds
 	byProgram := isReported && !r.pty.skipNextReport.Swap(false)
 	event := r.last // a purge is returned before the change, so it carries the old settings
 	err := r.pty.control(func(fd int) error {
@@ -359,22 +359,22 @@ func (r *reader) checkSettings(isReported bool) (Event, error) {
 
 		switch {
 		case changed && cmp.Or(first, r.guessFirst()) == callWrite:
-			what, err = r.readQueued(fd)
+			kinds, err = r.readQueued(fd)
 			r.pty.order.since = history{}
 		case !changed && byProgram:
-			what = LineRepeated
+			kinds = LineRepeated
 		}
 		return err
 	})
 
-	event.What = what
+	event.What = kinds
 	return event, err
 }
 
 // readQueued reads all the bytes that were queued when the kernel reported a change of settings. It
 // reads until the master is empty, because FIONREAD would miss bytes that a kernel worker has not yet
 // moved to the read buffer. A read that finds nothing waits for that worker (n_tty_read).
-func (r *reader) readQueued(fd int) (purged What, err error) {
+func (r *reader) readQueued(fd int) (purged EventKinds, err error) {
 	var scratch [4096]byte
 	for range maxReadQueued {
 		r.pty.unconfirmed.Add(1)
@@ -409,15 +409,15 @@ const maxReadQueued = 16
 // dataBytes returns how many of the n bytes from one read of the master follow the control byte.
 func dataBytes(n int) int64 { return int64(max(n-1, 0)) }
 
-func purges(bits byte) What {
-	var w What
+func purges(bits byte) EventKinds {
+	var kinds EventKinds
 	if bits&unix.TIOCPKT_FLUSHREAD != 0 {
-		w |= PurgeInput
+		kinds |= PurgeInput
 	}
 	if bits&unix.TIOCPKT_FLUSHWRITE != 0 {
-		w |= PurgeOutput
+		kinds |= PurgeOutput
 	}
-	return w
+	return kinds
 }
 
 // noteSettings reads the settings. If they have changed, it queues an event and returns true. The first

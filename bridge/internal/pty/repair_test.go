@@ -132,7 +132,7 @@ func TestShortAppsBeforeTheRepair(t *testing.T) {
 		f := app(t, p.Path())
 		change(t, f, baudWithoutEXTPROC(rate))
 		_ = f.Close()
-		for _, want := range []pty.What{pty.Opened, pty.Closed} {
+		for _, want := range []pty.EventKinds{pty.Opened, pty.Closed} {
 			if _, e, err := p.Read(make([]byte, pty.MinRead)); e.What != want || e.Line.Baud != rate || err != nil {
 				t.Fatalf("Read = %+v, %v, want event %d with %d baud", e, err, want, rate)
 			}

@@ -33,9 +33,9 @@ func openStepped(t *testing.T) stepped {
 	return stepped{p, t}
 }
 
-// want calls Read once and expects the given event with text as its line settings. If what is 0, it expects text
+// want calls Read once and expects the given event with text as its line settings. If kinds is 0, it expects text
 // as data.
-func (s stepped) want(what pty.What, text string) {
+func (s stepped) want(kinds pty.EventKinds, text string) {
 	s.t.Helper()
 	buf := make([]byte, 100)
 	n, e, err := s.Read(buf)
@@ -43,8 +43,8 @@ func (s stepped) want(what pty.What, text string) {
 	if e.What != 0 {
 		have = e.Line.String()
 	}
-	if e.What != what || have != text || err != nil {
-		s.t.Fatalf("Read = event %d, %q, %v; want event %d, %q", e.What, have, err, what, text)
+	if e.What != kinds || have != text || err != nil {
+		s.t.Fatalf("Read = event %d, %q, %v; want event %d, %q", e.What, have, err, kinds, text)
 	}
 }
 
