@@ -15,19 +15,19 @@ import (
 )
 
 // zigbeeHost is the Zigbee assist on the program's host. It terminates the ASH protocol locally by running an
-// ash.Near. Three goroutines drive it: the caller of Use.Send, the link's outlet and a timer. The first two wait for
-// a slow receiver only when bytes pass unchanged, or when the session is full.
+// ash.HostSide. Three goroutines drive it: the caller of Use.Send, the link's outlet and a timer. The first two
+// wait for a slow receiver only when bytes pass unchanged, or when the session is full.
 type zigbeeHost struct {
 	use *Use
 
 	mu        sync.Mutex // acquired before Use.mu
 	began     time.Time
 	sleepStep func() time.Duration // see standstill.SleepSteps
-	near      *ash.Near
+	hostSide  *ash.HostSide
 	refused   string // "cause; next step", if the owner has refused the assist for this session
 	timer     *time.Timer
 	retry     backoff.Backoff // paces retries while the program or the session has no room
-	flushed   sync.Cond       // signalled when near may no longer be blocked, and at stop
+	flushed   sync.Cond       // signalled when hostSide may no longer be blocked, and at stop
 	writing   bool            // the link's outlet is currently writing to the program
 	stopped   bool
 	// If the assist switches off before gapUntil, it has lost messages from the stick between two sessions. gapUntil
@@ -47,7 +47,7 @@ type SavedZigbee struct {
 }
 
 func newZigbeeHost(u *Use) *zigbeeHost {
-	h := &zigbeeHost{use: u, began: time.Now(), near: new(ash.Near), retry: backoff.Backoff{First: time.Millisecond, Max: 100 * time.Millisecond}}
+	h := &zigbeeHost{use: u, began: time.Now(), hostSide: new(ash.HostSide), retry: backoff.Backoff{First: time.Millisecond, Max: 100 * time.Millisecond}}
 	h.sleepStep = standstill.SleepSteps(u.slept)
 	h.flushed.L = &h.mu
 	h.timer = time.AfterFunc(time.Hour, func() { h.step(func(time.Duration) {}) })
@@ -67,31 +67,31 @@ func (h *zigbeeHost) step(f func(now time.Duration)) error {
 
 	now := time.Since(h.began)
 	view := h.use.View()
-	h.near.IsConnected = view.Connected && view.Failure == nil
-	h.near.AddSleep(now, h.sleepStep())
+	h.hostSide.IsConnected = view.Connected && view.Failure == nil
+	h.hostSide.AddSleep(now, h.sleepStep())
 
 	f(now)
-	h.near.Flush(now, l)
+	h.hostSide.Flush(now, l)
 	h.settleGap(now)
-	h.count(h.near.TakeCounts())
+	h.count(h.hostSide.TakeCounts())
 	if h.stopped {
 		return nil
 	}
 
-	if h.near.IsOverdue(now) {
+	if h.hostSide.IsOverdue(now) {
 		l.Verify()
 	}
-	if p := h.near.ToHost(); len(p) > 0 && !h.writing {
+	if p := h.hostSide.ToHost(); len(p) > 0 && !h.writing {
 		n, _ := h.use.sink().Sink.TryWrite(p) // on an error, the goroutine that reads the program ends the use
-		h.near.Wrote(n)
+		h.hostSide.Wrote(n)
 		if n > 0 {
 			h.retry.Reset()
 		}
 	}
 
-	wake := h.near.Wake(now)
-	hasBytesToWrite := len(h.near.ToHost()) > 0 && !h.writing
-	if h.near.IsBlocked() || hasBytesToWrite {
+	wake := h.hostSide.Wake(now)
+	hasBytesToWrite := len(h.hostSide.ToHost()) > 0 && !h.writing
+	if h.hostSide.IsBlocked() || hasBytesToWrite {
 		wake = min(wake, now+h.retry.Next())
 	}
 	h.timer.Stop()
@@ -107,10 +107,10 @@ func (h *zigbeeHost) step(f func(now time.Duration)) error {
 func (h *zigbeeHost) handlesGap() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.near.IsAdopting() {
+	if h.hostSide.IsAdopting() {
 		h.gapUntil = ash.Never
 	}
-	return h.near.IsAdopting()
+	return h.hostSide.IsAdopting()
 }
 
 // lateGapObserver is a Sink that is notified of a gap from settleGap. LateGap must not block, or call the use.
@@ -120,7 +120,7 @@ type lateGapObserver interface{ LateGap() }
 func (h *zigbeeHost) settleGap(now time.Duration) {
 	switch u := h.use; {
 	case now >= h.gapUntil:
-	case !h.near.IsOn():
+	case !h.hostSide.IsOn():
 		h.gapUntil = 0
 		u.mu.Lock()
 		u.counters.countGap(0)
@@ -129,7 +129,7 @@ func (h *zigbeeHost) settleGap(now time.Duration) {
 		if observer, ok := u.programSink.(lateGapObserver); ok {
 			observer.LateGap()
 		}
-	case h.gapUntil == ash.Never && !h.near.IsAdopting():
+	case h.gapUntil == ash.Never && !h.hostSide.IsAdopting():
 		h.gapUntil = now + failsWithin
 	}
 }
@@ -150,7 +150,7 @@ func (h *zigbeeHost) count(refusals int, reset bool) {
 
 func (h *zigbeeHost) send(p []byte, written age.Stamp) error {
 	passes := false
-	if err := h.step(func(now time.Duration) { passes = h.near.FromHost(now, p) }); err != nil {
+	if err := h.step(func(now time.Duration) { passes = h.hostSide.FromHost(now, p) }); err != nil {
 		return err
 	}
 	if passes {
@@ -159,7 +159,7 @@ func (h *zigbeeHost) send(p []byte, written age.Stamp) error {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for h.near.IsBlocked() && !h.stopped {
+	for h.hostSide.IsBlocked() && !h.stopped {
 		h.flushed.Wait()
 	}
 	return nil
@@ -167,12 +167,12 @@ func (h *zigbeeHost) send(p []byte, written age.Stamp) error {
 
 // write always reports all of p as written. After an error, the remaining bytes stay in the state machine.
 func (h *zigbeeHost) write(to link.Sink, p []byte) (int, error) {
-	if h.step(func(now time.Duration) { h.near.FromOwner(now, p) }) != nil {
+	if h.step(func(now time.Duration) { h.hostSide.FromOwner(now, p) }) != nil {
 		return len(p), nil
 	}
 	h.mu.Lock()
-	rest := h.near.ToHost()
-	waits := len(rest) > 0 && !h.near.IsOn() // while the assist is on, the state machine limits its own buffer
+	rest := h.hostSide.ToHost()
+	waits := len(rest) > 0 && !h.hostSide.IsOn() // while the assist is on, the state machine limits its own buffer
 	h.writing = waits
 	h.mu.Unlock()
 	if !waits {
@@ -180,14 +180,14 @@ func (h *zigbeeHost) write(to link.Sink, p []byte) (int, error) {
 	}
 	n, err := to.Write(rest)
 	_ = h.step(func(time.Duration) {
-		h.near.Wrote(n)
+		h.hostSide.Wrote(n)
 		h.writing = false
 	})
 	return len(p), err
 }
 
 func (h *zigbeeHost) apply(c session.Control) {
-	_ = h.step(func(now time.Duration) { h.near.Control(now, c) })
+	_ = h.step(func(now time.Duration) { h.hostSide.Control(now, c) })
 }
 
 func (h *zigbeeHost) describe(o *session.Open) {
@@ -197,7 +197,7 @@ func (h *zigbeeHost) describe(o *session.Open) {
 
 func (h *zigbeeHost) accepted(a session.Accept, from Target) {
 	_ = h.step(func(now time.Duration) {
-		h.near.Accepted(now, a)
+		h.hostSide.Accepted(now, a)
 		switch {
 		case a.Zigbee:
 			h.refused = ""
@@ -212,7 +212,7 @@ func (h *zigbeeHost) accepted(a session.Accept, from Target) {
 
 func (h *zigbeeHost) sessionBegins() {}
 
-func (h *zigbeeHost) sessionEnds() { _ = h.step(func(time.Duration) { h.near.SessionEnds() }) }
+func (h *zigbeeHost) sessionEnds() { _ = h.step(func(time.Duration) { h.hostSide.SessionEnds() }) }
 
 func (h *zigbeeHost) status() (AssistState, string) {
 	h.mu.Lock()
@@ -220,7 +220,7 @@ func (h *zigbeeHost) status() (AssistState, string) {
 	switch {
 	case h.refused != "":
 		return AssistRefused, h.refused
-	case h.near.IsOn():
+	case h.hostSide.IsOn():
 		return AssistOn, ""
 	}
 	return AssistOff, "it starts when the program resets a Silicon Labs stick; until then all bytes pass unchanged"
@@ -230,10 +230,10 @@ func (h *zigbeeHost) status() (AssistState, string) {
 func (h *zigbeeHost) reportsLostStick() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.refused == "" && h.near.ReportsLostStick()
+	return h.refused == "" && h.hostSide.ReportsLostStick()
 }
 
-func (h *zigbeeHost) noteStateLost() { h.near.AssumeUnknownRun() }
+func (h *zigbeeHost) noteStateLost() { h.hostSide.AssumeUnknownRun() }
 
 func (h *zigbeeHost) start() (stop func()) {
 	_ = h.step(func(time.Duration) {}) // frames from the previous process may be waiting
@@ -252,11 +252,11 @@ func (h *zigbeeHost) save(to *Saved) {
 	_ = h.step(func(time.Duration) {}) // flush into the link, which accepts all messages while it is suspended
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	to.Zigbee = &SavedZigbee{Near: h.near.Save(time.Since(h.began)), Age: h.use.Link().Age(), Refused: h.refused}
+	to.Zigbee = &SavedZigbee{Near: h.hostSide.Save(time.Since(h.began)), Age: h.use.Link().Age(), Refused: h.refused}
 }
 
 func (h *zigbeeHost) restore(from *SavedZigbee) {
-	near, now, err := ash.RestoreNear(from.Near, max(h.use.link.Age()-from.Age, 0))
+	hostSide, now, err := ash.RestoreHostSide(from.Near, max(h.use.link.Age()-from.Age, 0))
 	if err != nil {
 		h.use.log.Info("cannot resume the previous process's assist", "err", err)
 		h.use.Link().OfferControl(session.Control{Kind: session.KindZigbeeOff})
@@ -265,7 +265,7 @@ func (h *zigbeeHost) restore(from *SavedZigbee) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.near = near
+	h.hostSide = hostSide
 	h.began = time.Now().Add(-now)
 	h.refused = from.Refused
 }

@@ -37,21 +37,21 @@ func whyNoZigbeeAssist(spec *Spec) string {
 
 // zigbeeAssistant is the role of a writer for which the owner terminates the ASH protocol (session.Open.Zigbee).
 // Plain bytes from the consumer go through the writer, which may block. During a run (see package ash), only
-// ash.Far writes to the port, and it never blocks.
+// ash.StickSide writes to the port, and it never blocks.
 type zigbeeAssistant struct {
 	*writer
 
-	mu      sync.Mutex
-	far     *ash.Far
-	timer   *time.Timer
-	flushed sync.Cond // signalled when far is no longer blocked, or the role has stopped
-	stopped bool
+	mu        sync.Mutex
+	stickSide *ash.StickSide
+	timer     *time.Timer
+	flushed   sync.Cond // signalled when stickSide is no longer blocked, or the role has stopped
+	stopped   bool
 
 	handsOver bool // set by stop if the next agent process gets the frames that the consumer has not acknowledged
 }
 
 func newZigbeeAssistant(w *writer) *zigbeeAssistant {
-	a := &zigbeeAssistant{writer: w, far: ash.NewFar(rand.Uint64())}
+	a := &zigbeeAssistant{writer: w, stickSide: ash.NewStickSide(rand.Uint64())}
 	a.flushed.L = &a.mu
 	a.timer = time.AfterFunc(time.Hour, func() { a.step(func(time.Duration) {}) })
 	a.timer.Stop()
@@ -74,7 +74,7 @@ func (a *zigbeeAssistant) whyIncompatible(spec *Spec) string {
 	return a.writer.whyIncompatible(spec)
 }
 
-// step calls f with mu held. It then sends the output of ash.Far and resets the timer. After stop, it does
+// step calls f with mu held. It then sends the output of ash.StickSide and resets the timer. After stop, it does
 // nothing.
 func (a *zigbeeAssistant) step(f func(now time.Duration)) {
 	a.mu.Lock()
@@ -85,14 +85,14 @@ func (a *zigbeeAssistant) step(f func(now time.Duration)) {
 
 	now := a.now()
 	f(now)
-	a.far.IsAway = a.slot.Current() == nil
-	if p := a.far.Flush(now, a.lease.link); len(p) > 0 {
+	a.stickSide.IsAway = a.slot.Current() == nil
+	if p := a.stickSide.Flush(now, a.lease.link); len(p) > 0 {
 		a.recordWritten(p[:a.out.TryWrite(p)])
 		a.out.Leave()
 	}
 
-	wake := a.far.Wake(now)
-	if a.far.IsBlocked() {
+	wake := a.stickSide.Wake(now)
+	if a.stickSide.IsBlocked() {
 		wake = min(wake, now+roomPollInterval)
 	} else {
 		a.flushed.Broadcast()
@@ -103,13 +103,13 @@ func (a *zigbeeAssistant) step(f func(now time.Duration)) {
 	}
 }
 
-// fromDevice blocks only for plain bytes, while the session is full. During a run, ash.Far slows the stick down by
-// withholding acknowledgements instead.
+// fromDevice blocks only for plain bytes, while the session is full. During a run, ash.StickSide slows the stick
+// down by withholding acknowledgements instead.
 func (a *zigbeeAssistant) fromDevice(p []byte) {
-	a.step(func(now time.Duration) { a.far.FromStick(now, p) })
+	a.step(func(now time.Duration) { a.stickSide.FromStick(now, p) })
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for a.far.IsBlocked() && !a.far.IsOn() && !a.stopped {
+	for a.stickSide.IsBlocked() && !a.stickSide.IsOn() && !a.stopped {
 		a.flushed.Wait()
 	}
 }
@@ -119,7 +119,7 @@ func (a *zigbeeAssistant) TryWrite([]byte) (int, error) { return 0, nil }
 
 func (a *zigbeeAssistant) Write(p []byte) (int, error) {
 	var forward []byte
-	a.step(func(time.Duration) { forward = a.far.FromHost(p) })
+	a.step(func(time.Duration) { forward = a.stickSide.FromHost(p) })
 	if n, err := a.writer.Write(forward); err != nil {
 		return min(n, len(p)), err
 	}
@@ -132,9 +132,9 @@ func (a *zigbeeAssistant) Apply(ctx context.Context, c session.Control) {
 		a.portManager.awaitRedial()
 		fallthrough
 	case session.KindZigbeeOff:
-		a.step(func(time.Duration) { a.far.Control(c) })
+		a.step(func(time.Duration) { a.stickSide.Control(c) })
 	case session.KindZigbeeAdopt:
-		a.step(func(now time.Duration) { a.far.Adopt(now, c, a.zigbeeRun.consume(a.toPort.Load())) })
+		a.step(func(now time.Duration) { a.stickSide.Adopt(now, c, a.zigbeeRun.consume(a.toPort.Load())) })
 	default:
 		a.writer.Apply(ctx, c)
 	}
@@ -144,7 +144,7 @@ func (a *zigbeeAssistant) Apply(ctx context.Context, c session.Control) {
 // loses power forgets its frame numbers and its network, and may send its RSTACK before the port is reopened.
 func (a *zigbeeAssistant) portLost() {
 	if !a.spec().isGateway() {
-		a.step(func(time.Duration) { a.far.Lose() })
+		a.step(func(time.Duration) { a.stickSide.Lose() })
 	}
 }
 
@@ -153,7 +153,7 @@ func (a *zigbeeAssistant) stop(why session.Code) {
 	a.stopped = true
 	a.timer.Stop()
 	a.flushed.Broadcast()
-	if state := a.far.Handover(); state != nil {
+	if state := a.stickSide.Handover(); state != nil {
 		a.handsOver = why == session.CodeShuttingDown
 		a.zigbeeRun.Store(&unfinishedRun{state: state, toPort: a.toPort.Load(), atShutdown: a.handsOver})
 	}

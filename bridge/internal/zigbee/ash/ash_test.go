@@ -69,8 +69,8 @@ func (p *pipe) take() (all []message) {
 type fixture struct {
 	t               testing.TB
 	now, ownerAhead time.Duration
-	near            *Near
-	far             *Far
+	hostSide        *HostSide
+	stickSide       *StickSide
 	down, up        pipe
 	isHeld          bool // the network is stalled
 	handover        []byte
@@ -78,8 +78,8 @@ type fixture struct {
 }
 
 func newFixture(t testing.TB) *fixture {
-	b := &fixture{t: t, near: &Near{IsConnected: true}, far: NewFar(1), ownerAhead: time.Hour}
-	b.near.Accepted(0, session.Accept{Zigbee: true, ClockMillis: millis(b.ownerAhead)})
+	b := &fixture{t: t, hostSide: &HostSide{IsConnected: true}, stickSide: NewStickSide(1), ownerAhead: time.Hour}
+	b.hostSide.Accepted(0, session.Accept{Zigbee: true, ClockMillis: millis(b.ownerAhead)})
 	return b
 }
 
@@ -96,42 +96,42 @@ func (b *fixture) reset() {
 	b.fromStick(rstack[:3])
 	b.fromStick(rstack[3:])
 	b.want("a reset", rstack, rst)
-	if !b.near.IsOn() || !b.far.IsOn() {
+	if !b.hostSide.IsOn() || !b.stickSide.IsOn() {
 		b.t.Fatal("the assist is not active after a reset")
 	}
 }
 
 func (b *fixture) settle() {
 	for owner := b.now + b.ownerAhead; ; {
-		b.near.Flush(b.now, &b.down)
-		b.host = append(b.host, b.near.ToHost()...)
-		b.near.Wrote(len(b.near.ToHost()))
-		b.stick = append(b.stick, b.far.Flush(owner, &b.up)...)
+		b.hostSide.Flush(b.now, &b.down)
+		b.host = append(b.host, b.hostSide.ToHost()...)
+		b.hostSide.Wrote(len(b.hostSide.ToHost()))
+		b.stick = append(b.stick, b.stickSide.Flush(owner, &b.up)...)
 		if b.isHeld || len(b.down.messages)+len(b.up.messages) == 0 {
 			return
 		}
 		for _, m := range b.down.take() {
-			b.stick = append(b.stick, b.far.FromHost(m.plain)...)
-			if b.far.Control(m.control); m.control.Kind == session.KindZigbeeAdopt {
-				b.far.Adopt(owner, m.control, b.handover)
+			b.stick = append(b.stick, b.stickSide.FromHost(m.plain)...)
+			if b.stickSide.Control(m.control); m.control.Kind == session.KindZigbeeAdopt {
+				b.stickSide.Adopt(owner, m.control, b.handover)
 			}
 		}
 		for _, m := range b.up.take() {
-			b.near.FromOwner(b.now, m.plain)
-			b.near.Control(b.now, m.control)
+			b.hostSide.FromOwner(b.now, m.plain)
+			b.hostSide.Control(b.now, m.control)
 		}
 	}
 }
 
 func (b *fixture) fromHost(p string) {
-	if b.near.FromHost(b.now, []byte(p)) {
+	if b.hostSide.FromHost(b.now, []byte(p)) {
 		b.down.messages = append(b.down.messages, message{plain: []byte(p)})
 	}
 	b.settle()
 }
 
 func (b *fixture) fromStick(p string) {
-	b.far.FromStick(b.now+b.ownerAhead, []byte(p))
+	b.stickSide.FromStick(b.now+b.ownerAhead, []byte(p))
 	b.settle()
 }
 
@@ -139,7 +139,7 @@ func (b *fixture) fromStick(p string) {
 func (b *fixture) wait(d time.Duration) {
 	b.t.Helper()
 	for end := b.now + d; b.now < end; b.settle() {
-		next := min(end, b.near.Wake(b.now), b.far.Wake(b.now+b.ownerAhead)-b.ownerAhead)
+		next := min(end, b.hostSide.Wake(b.now), b.stickSide.Wake(b.now+b.ownerAhead)-b.ownerAhead)
 		if next <= b.now {
 			b.t.Fatalf("at %v a half wants to be woken at %v", b.now, next)
 		}
@@ -211,7 +211,7 @@ func TestOtherProtocolsPass(t *testing.T) {
 			b.want("the probe", "", spinel[1:])
 		},
 		"after a crash": func(b *fixture) {
-			b.near.AssumeUnknownRun()
+			b.hostSide.AssumeUnknownRun()
 			b.fromHost(block[:700])
 			b.want("a block", "", block[:700])
 		},
@@ -364,7 +364,7 @@ func TestTwoRSTACKs(t *testing.T) {
 			b.exchange(unlock, answer)
 		}
 
-		if !b.near.IsOn() || !b.far.IsOn() {
+		if !b.hostSide.IsOn() || !b.stickSide.IsOn() {
 			t.Errorf("the assist is not active (host accepts the first RSTACK: %v)", takesFirst)
 		}
 	}
@@ -422,8 +422,8 @@ func TestFullSession(t *testing.T) {
 	b.want("without room", "", "")
 	b.up.isFull = false
 	b.settle()
-	if b.near.s.Count != maxOutbox {
-		t.Errorf("%d frames arrived, want %d", b.near.s.Count, maxOutbox)
+	if b.hostSide.s.Count != maxOutbox {
+		t.Errorf("%d frames arrived, want %d", b.hostSide.s.Count, maxOutbox)
 	}
 }
 
@@ -442,11 +442,11 @@ func TestMissingRecord(t *testing.T) {
 func TestOldCommandAfterRestart(t *testing.T) {
 	b := newActiveFixture(t)
 	var err error
-	if b.near, b.now, err = RestoreNear(b.near.Save(b.now), 7*time.Second); err != nil {
+	if b.hostSide, b.now, err = RestoreHostSide(b.hostSide.Save(b.now), 7*time.Second); err != nil {
 		t.Fatal(err)
 	}
-	b.near.IsConnected = true
-	b.near.Accepted(b.now, session.Accept{Resumed: true, Zigbee: true, ClockMillis: millis(b.now + b.ownerAhead)})
+	b.hostSide.IsConnected = true
+	b.hostSide.Accepted(b.now, session.Accept{Resumed: true, Zigbee: true, ClockMillis: millis(b.now + b.ownerAhead)})
 	b.fromHost(wire(0x00, unlock))
 	b.want("the first command", ack1+wire(0x01, string(refusal([]byte(unlock)))), "")
 }
@@ -464,12 +464,12 @@ func TestSavedStatesOpen(t *testing.T) {
 
 	b := newFixture(t)
 	var err error
-	if b.near, b.now, err = RestoreNear(saved("near"), 0); err != nil {
+	if b.hostSide, b.now, err = RestoreHostSide(saved("near"), 0); err != nil {
 		t.Fatal(err)
 	}
 
 	b.handover = saved("far")
-	b.near.Accepted(b.now, session.Accept{Zigbee: true})
+	b.hostSide.Accepted(b.now, session.Accept{Zigbee: true})
 	b.settle()
 	b.want("an answer that the owner had kept", wire(0x22, answer), "\x1a"+wire(controlNAK|3, ""))
 	b.fromHost(wire(controlNAK|1, ""))
@@ -508,32 +508,32 @@ func FuzzHalves(f *testing.F) {
 			case 2:
 				b.wait(time.Duration(len(p)) * 700 * time.Millisecond)
 			case 3:
-				b.isHeld, b.near.IsConnected = !b.isHeld, b.isHeld
+				b.isHeld, b.hostSide.IsConnected = !b.isHeld, b.isHeld
 			case 4:
-				near, _, err := RestoreNear(b.near.Save(b.now), 0)
+				hostSide, _, err := RestoreHostSide(b.hostSide.Save(b.now), 0)
 				if err != nil {
 					t.Fatal(err)
 				}
-				b.near = near
-				b.near.Accepted(b.now, session.Accept{Resumed: true, Zigbee: true})
+				b.hostSide = hostSide
+				b.hostSide.Accepted(b.now, session.Accept{Resumed: true, Zigbee: true})
 			case 5:
-				b.handover, b.far, b.up, b.down = b.far.Handover(), NewFar(uint64(b.now)), pipe{}, pipe{}
-				b.near.Accepted(b.now, session.Accept{Zigbee: true})
+				b.handover, b.stickSide, b.up, b.down = b.stickSide.Handover(), NewStickSide(uint64(b.now)), pipe{}, pipe{}
+				b.hostSide.Accepted(b.now, session.Accept{Zigbee: true})
 			case 6:
 				b.fromHost(wire(padded[0], string(p[min(1, len(p)):])))
 			case 7:
 				b.fromStick(wire(padded[0], string(p[min(1, len(p)):])))
 			case 8:
-				b.near.FromOwner(b.now, p)
+				b.hostSide.FromOwner(b.now, p)
 			case 9:
 				c := session.Control{Kind: session.KindZigbeeOn + session.Kind(padded[0]%7), Number: uint64(padded[1]), Frame: session.ModbusFrame(p), ClockMillis: 1 << padded[1]}
-				b.near.Control(b.now, c)
-				b.far.Control(c)
+				b.hostSide.Control(b.now, c)
+				b.stickSide.Control(c)
 			}
 
 			b.settle()
-			if held := max(len(b.near.s.FromHost.Held), len(b.near.s.FromOwner.Held), len(b.far.fromStick.Held)); held > maxHeld || len(b.far.commands) > maxCommands {
-				t.Fatalf("%d bytes and %d commands are buffered, want at most %d and %d", held, len(b.far.commands), maxHeld, maxCommands)
+			if held := max(len(b.hostSide.s.FromHost.Held), len(b.hostSide.s.FromOwner.Held), len(b.stickSide.fromStick.Held)); held > maxHeld || len(b.stickSide.commands) > maxCommands {
+				t.Fatalf("%d bytes and %d commands are buffered, want at most %d and %d", held, len(b.stickSide.commands), maxHeld, maxCommands)
 			}
 		}
 	})
@@ -545,7 +545,7 @@ func FuzzDecoders(f *testing.F) {
 	b.isHeld = true
 	b.fromHost(wire(0x00, unlock))
 	b.fromStick(wire(0x00, report))
-	for _, seed := range [][]byte{b.near.Save(0), b.far.Handover(), []byte(wire(0x25, unlock)), record{Command: 1, Frame: []byte(answer)}.encode(0)} {
+	for _, seed := range [][]byte{b.hostSide.Save(0), b.stickSide.Handover(), []byte(wire(0x25, unlock)), record{Command: 1, Frame: []byte(answer)}.encode(0)} {
 		f.Add(seed)
 	}
 
@@ -563,10 +563,10 @@ func FuzzDecoders(f *testing.F) {
 		}
 
 		b := newFixture(t)
-		if near, now, err := RestoreNear(p, 0); err == nil {
-			b.near, b.now = near, now
+		if hostSide, now, err := RestoreHostSide(p, 0); err == nil {
+			b.hostSide, b.now = hostSide, now
 		}
-		b.far.Adopt(0, session.Control{Number: 1}, p)
+		b.stickSide.Adopt(0, session.Control{Number: 1}, p)
 		b.fromHost(wire(0x00, unlock))
 		b.fromStick(wire(0x10, report))
 	})

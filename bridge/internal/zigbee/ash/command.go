@@ -9,17 +9,17 @@ import (
 const (
 	// Patience is how long a command may take to reach the stick. ZHA gives up after 10 s.
 	Patience = 6 * time.Second
-	// unrefusablePatience replaces Patience for a command that Near cannot refuse.
+	// unrefusablePatience replaces Patience for a command that HostSide cannot refuse.
 	unrefusablePatience = 9 * time.Second
-	// refuseMargin is how long Near waits after the deadline before it refuses a command. It leaves
+	// refuseMargin is how long HostSide waits after the deadline before it refuses a command. It leaves
 	// time for the response to a command that reached the stick just in time.
 	refuseMargin = time.Second
 	// overdueAfter is how long a response may be missing before the caller should check the stream.
 	// Without that check, a broken idle stream is detected only after the host has timed out.
 	overdueAfter = time.Second
-	// overdueCheck is how often Near checks a command that is overdue.
+	// overdueCheck is how often HostSide checks a command that is overdue.
 	overdueCheck = 250 * time.Millisecond
-	// forgetAfter is when Near stops waiting for a response. It is longer than any host waits.
+	// forgetAfter is when HostSide stops waiting for a response. It is longer than any host waits.
 	forgetAfter = 30 * time.Second
 	// unreadTime is the time within which a restarted agent reads the bytes that the host wrote during
 	// the restart.
@@ -30,13 +30,13 @@ const (
 type commands struct {
 	Last, LastRefused uint64   // numbers of the latest command, and of the latest refused command
 	Waiting           *command // the latest command; nil once it is answered or given up
-	Refusing          bool     // Near refuses commands immediately, until the stick is reachable again
+	Refusing          bool     // HostSide refuses commands immediately, until the stick is reachable again
 }
 
 // command is an EZSP command of the host that has no response yet.
 type command struct {
 	Frame    []byte
-	Taken    time.Duration // when Near received the command
+	Taken    time.Duration // when HostSide received the command
 	Sent     bool
 	Returned bool // the owner has already dropped the command once
 }
@@ -75,7 +75,7 @@ func (c *commands) wake(now time.Duration) time.Duration {
 
 // IsOverdue reports whether a response has been missing for so long that the caller should check the
 // stream.
-func (h *Near) IsOverdue(now time.Duration) bool {
+func (h *HostSide) IsOverdue(now time.Duration) bool {
 	c := h.s.Commands.Waiting
 	return c != nil && now >= c.Taken+overdueAfter
 }
@@ -83,13 +83,13 @@ func (h *Near) IsOverdue(now time.Duration) bool {
 // AddSleep adds a time during which the caller's clock was paused to the age of the waiting command.
 // The host was paused too, and is still waiting. So the command ages at most until its deadline: it can
 // be refused, but is not forgotten.
-func (h *Near) AddSleep(now, slept time.Duration) {
+func (h *HostSide) AddSleep(now, slept time.Duration) {
 	if c := h.s.Commands.Waiting; c != nil {
 		c.Taken -= min(slept, max(c.deadline()-now, 0))
 	}
 }
 
-func (h *Near) handleCommand(now time.Duration, p []byte) {
+func (h *HostSide) handleCommand(now time.Duration, p []byte) {
 	c := &h.s.Commands
 	c.Last++
 	c.Waiting = &command{Frame: p, Taken: now}
@@ -101,7 +101,7 @@ func (h *Near) handleCommand(now time.Duration, p []byte) {
 }
 
 // serveCommand sends the waiting command, refuses it, or stops waiting for its response.
-func (h *Near) serveCommand(now time.Duration) {
+func (h *HostSide) serveCommand(now time.Duration) {
 	s := &h.s
 	c, w := &s.Commands, s.Commands.Waiting
 	canSend := s.Framed && h.clock.isKnown
@@ -127,7 +127,7 @@ func (h *Near) serveCommand(now time.Duration) {
 }
 
 // handleDropped handles the owner's report that a command will never reach the stick.
-func (h *Near) handleDropped(now time.Duration, number uint64) {
+func (h *HostSide) handleDropped(now time.Duration, number uint64) {
 	switch w := h.s.Commands.Waiting; {
 	case w == nil || number != h.s.Commands.Last:
 	case w.Returned:
@@ -141,7 +141,7 @@ func (h *Near) handleDropped(now time.Duration, number uint64) {
 
 // refuse fails the waiting command with an EZSP error response. If that is not possible, it fails the
 // run.
-func (h *Near) refuse(now time.Duration) {
+func (h *HostSide) refuse(now time.Duration) {
 	c := &h.s.Commands
 	if !hasPlainHeader(c.Waiting.Frame) || h.s.backlogSize > maxBacklog {
 		h.fail(now)

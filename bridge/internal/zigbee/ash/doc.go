@@ -1,12 +1,12 @@
-// Package ash implements the assist for Zigbee sticks of Silicon Labs, as two pure state machines, Near
-// and Far. Bytes and monotonic times go in, and bytes and controls come out. It has no goroutines,
+// Package ash implements the assist for Zigbee sticks of Silicon Labs, as two pure state machines, HostSide
+// and StickSide. Bytes and monotonic times go in, and bytes and controls come out. It has no goroutines,
 // locks or logging.
 //
 // Such a stick speaks EZSP inside ASH (Silicon Labs UG101). It fails after 6 s without an
 // acknowledgement. So each agent terminates ASH locally, with its own frame numbers, and whole EZSP
 // frames cross the network. As in UG101, "host" in this package means the program that uses the stick.
 //
-//	host ── ASH ── Near ══ session ══ Far ── ASH ── stick
+//	host ── ASH ── HostSide ══ session ══ StickSide ── ASH ── stick
 //
 // # On and off
 //
@@ -21,7 +21,7 @@
 // response to RST. Hosts differ in which one they use. So each RSTACK restarts the run, until the stick
 // has sent or acknowledged DATA.
 //
-// Bytes from the stick that are not a frame do not end a run. Far holds the bytes since the last flag,
+// Bytes from the stick that are not a frame do not end a run. StickSide holds the bytes since the last flag,
 // and forwards them when the host ends the run. So a flashing tool receives the menu of a bootloader
 // that was started with a button.
 //
@@ -31,11 +31,11 @@
 //
 // # Commands
 //
-// A command has a deadline on the owner's clock, 6 s after Near received it. Far drops the command
-// after the deadline. Near refuses a command that was dropped, or that has no response 1 s after the
+// A command has a deadline on the owner's clock, 6 s after HostSide received it. StickSide drops the command
+// after the deadline. HostSide refuses a command that was dropped, or that has no response 1 s after the
 // deadline while the stick is unreachable. The refusal is the EZSP response invalidCommand with the
 // reason "queue full", and a later response from the stick is dropped. Until the stick is reachable
-// again, Near then refuses each command immediately. That empties the host's own queue, whose commands
+// again, HostSide then refuses each command immediately. That empties the host's own queue, whose commands
 // would otherwise be executed late.
 //
 // A refusal only means that there was no response. A command that reached the stick just before an
@@ -56,9 +56,9 @@
 //
 // # Restarts
 //
-// Near.Save and Far.Handover return the state for the next process. After a restart of the owner there
-// is a new session, in which Near asks Far to adopt its run. Far then sends the records that Near is
-// missing. The stick itself retransmits the frames that were not acknowledged during the restart. The
-// host receives ERROR if either state is missing, or if the stick may have restarted: see Far.Lose and
+// HostSide.Save and StickSide.Handover return the state for the next process. After a restart of the owner there
+// is a new session, in which HostSide asks StickSide to adopt its run. StickSide then sends the records that
+// HostSide is missing. The stick itself retransmits the frames that were not acknowledged during the restart. The
+// host receives ERROR if either state is missing, or if the stick may have restarted: see StickSide.Lose and
 // Restarts.
 package ash

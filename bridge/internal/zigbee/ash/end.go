@@ -117,7 +117,7 @@ func (e *end) reject(out *[]byte) {
 	}
 }
 
-// Link is the session that connects Near and Far. No method blocks.
+// Link is the session that connects HostSide and StickSide. No method blocks.
 type Link interface {
 	// Offer sends as much of p as fits, and returns the number of bytes sent.
 	Offer(p []byte) int
@@ -131,7 +131,7 @@ type Link interface {
 	Offsets() (sent, acknowledged uint64)
 }
 
-// message is an item that Near and Far send to each other. Exactly one of its fields is set.
+// message is an item that HostSide and StickSide send to each other. Exactly one of its fields is set.
 type message struct {
 	plain   []byte
 	control session.Control

@@ -42,12 +42,12 @@ type savedNear struct {
 	Now   time.Duration
 }
 
-// Save returns the state for RestoreNear. The session must have accepted all queued messages.
-func (h *Near) Save(now time.Duration) []byte { return encode(savedNear{h.s, now}) }
+// Save returns the state for RestoreHostSide. The session must have accepted all queued messages.
+func (h *HostSide) Save(now time.Duration) []byte { return encode(savedNear{h.s, now}) }
 
-// RestoreNear restores a Near from the result of Save. pause is the time since Save. The caller's clock
+// RestoreHostSide restores a HostSide from the result of Save. pause is the time since Save. The caller's clock
 // must continue from the returned time.
-func RestoreNear(saved []byte, pause time.Duration) (h *Near, now time.Duration, err error) {
+func RestoreHostSide(saved []byte, pause time.Duration) (h *HostSide, now time.Duration, err error) {
 	var from savedNear
 	if err = decode(saved, &from); err == nil && !from.isValid() {
 		err = errors.New("it has invalid values")
@@ -56,7 +56,7 @@ func RestoreNear(saved []byte, pause time.Duration) (h *Near, now time.Duration,
 		return nil, 0, fmt.Errorf("restore Zigbee assist: %w", err)
 	}
 	now = from.Now + pause
-	h = &Near{s: from.State, unreadSince: from.Now, unreadUntil: now + unreadTime}
+	h = &HostSide{s: from.State, unreadSince: from.Now, unreadUntil: now + unreadTime}
 	// No process has read from the host during the pause, so its timeouts start again.
 	h.s.Heard = now
 	h.s.EndBy = now + endingTimeout
@@ -82,7 +82,7 @@ type handover struct {
 
 // Handover returns the state that Adopt needs to continue the run in another session, or nil if there
 // is no run. Afterwards the caller must not write any more bytes from h to the stick.
-func (h *Far) Handover() []byte {
+func (h *StickSide) Handover() []byte {
 	if !h.on {
 		return nil
 	}
@@ -100,7 +100,7 @@ func (h *Far) Handover() []byte {
 
 // Adopt handles a KindZigbeeAdopt. saved is the last result of Handover for this stick. It must be nil
 // if there is none, or if any byte was written to the stick since.
-func (h *Far) Adopt(now time.Duration, c session.Control, saved []byte) {
+func (h *StickSide) Adopt(now time.Duration, c session.Control, saved []byte) {
 	hasNothingToAdopt := c.Number == 0 && saved == nil
 	if h.on || hasNothingToAdopt || len(h.outbox) >= 2*maxOutbox {
 		return

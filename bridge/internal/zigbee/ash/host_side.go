@@ -14,10 +14,10 @@ const (
 	// retransmission of its last frame, because a TCP client may be slow.
 	strayAfter        = 100 * time.Millisecond
 	partialFrameAfter = 3 * time.Second
-	// notReadyTime is how long Near holds callbacks back after the host has signalled "not ready". A
+	// notReadyTime is how long HostSide holds callbacks back after the host has signalled "not ready". A
 	// stick does the same.
 	notReadyTime = time.Second
-	// endingTimeout is how long Near waits for the host's next acknowledgement while a run is ending.
+	// endingTimeout is how long HostSide waits for the host's next acknowledgement while a run is ending.
 	endingTimeout = time.Second
 	// bootTime is how long a stick may still send frames after it has agreed to start its bootloader.
 	bootTime = 2 * time.Second
@@ -32,19 +32,19 @@ const (
 	maxPending = 16 << 10
 )
 
-// mode says how Near handles bytes from the host.
+// mode says how HostSide handles bytes from the host.
 type mode uint8
 
 const (
 	modeOff    mode = iota // the bytes pass unchanged
-	modeOn                 // Near is the host's ASH peer
+	modeOn                 // HostSide is the host's ASH peer
 	modeEnding             // like modeOn, but commands are dropped; lasts until the host has all frames
-	modeFailed             // like a failed stick, Near responds with ERROR to each numbered frame
+	modeFailed             // like a failed stick, HostSide responds with ERROR to each numbered frame
 )
 
-// Near is the state machine on the host's side of the network. Call Flush after each call of another
+// HostSide is the state machine on the host's side of the network. Call Flush after each call of another
 // method. The zero value is off. It is not safe for concurrent use.
-type Near struct {
+type HostSide struct {
 	// IsConnected is true while the session has a stream and the owner has the stick.
 	IsConnected bool
 
@@ -59,11 +59,11 @@ type Near struct {
 	unreadSince, unreadUntil time.Duration
 }
 
-// nearState is the part of Near that is saved for the next process.
+// nearState is the part of HostSide that is saved for the next process.
 type nearState struct {
 	Mode mode
 	// Parted is true if host and stick may have different frame numbers. From PartedAt on, a numbered
-	// frame from the stick then makes Near send ERROR to the host.
+	// frame from the stick then makes HostSide send ERROR to the host.
 	Parted   bool
 	PartedAt time.Duration
 	// In modeEnding, Lost means that the host will receive ERROR after the last frame. In modeFailed,
@@ -89,25 +89,27 @@ type nearState struct {
 }
 
 // IsOn reports whether a run is active.
-func (h *Near) IsOn() bool { return h.s.Mode == modeOn }
+func (h *HostSide) IsOn() bool { return h.s.Mode == modeOn }
 
 // IsAdopting reports whether a run is active that the owner's current session has not adopted yet.
-func (h *Near) IsAdopting() bool { return h.s.Mode == modeOn && !h.s.Framed }
+func (h *HostSide) IsAdopting() bool { return h.s.Mode == modeOn && !h.s.Framed }
 
-// ReportsLostStick reports whether Near makes the host aware that its stick has lost power. During a
+// ReportsLostStick reports whether HostSide makes the host aware that its stick has lost power. During a
 // run it does, because the owner ends the run with KindZigbeeLost. Outside a run, the host must have
 // received an ERROR after the stick's last bytes.
-func (h *Near) ReportsLostStick() bool { return h.s.Mode == modeOn || h.s.Lost || h.resetAfterError }
+func (h *HostSide) ReportsLostStick() bool {
+	return h.s.Mode == modeOn || h.s.Lost || h.resetAfterError
+}
 
-// AssumeUnknownRun tells Near that the host may be in a run whose state is unknown. After a crash, call it before
+// AssumeUnknownRun tells HostSide that the host may be in a run whose state is unknown. After a crash, call it before
 // any other method.
-func (h *Near) AssumeUnknownRun() {
+func (h *HostSide) AssumeUnknownRun() {
 	h.s.Mode = modeFailed
 	h.s.Parted = true
 }
 
 // Accepted must be called for each ACCEPT from the owner.
-func (h *Near) Accepted(now time.Duration, a session.Accept) {
+func (h *HostSide) Accepted(now time.Duration, a session.Accept) {
 	s := &h.s
 	if !a.Resumed {
 		h.SessionEnds()
@@ -125,8 +127,8 @@ func (h *Near) Accepted(now time.Duration, a session.Accept) {
 	}
 }
 
-// SessionEnds must be called when the session ends, and the owner's Far with it.
-func (h *Near) SessionEnds() {
+// SessionEnds must be called when the session ends, and the owner's StickSide with it.
+func (h *HostSide) SessionEnds() {
 	h.s.Framed = false
 	h.s.FromOwner = splitter{}
 	h.clock = ownerClock{}
@@ -135,7 +137,7 @@ func (h *Near) SessionEnds() {
 
 // FromHost handles bytes from the host. It returns true if they pass unchanged; the caller must then
 // send p itself.
-func (h *Near) FromHost(now time.Duration, p []byte) (passes bool) {
+func (h *HostSide) FromHost(now time.Duration, p []byte) (passes bool) {
 	s := &h.s
 	passes = s.Mode == modeOff && len(h.outbox) == 0
 	s.Heard = now
@@ -176,7 +178,7 @@ func (h *Near) FromHost(now time.Duration, p []byte) (passes bool) {
 	return passes
 }
 
-func (h *Near) handleNumbered(now time.Duration, f frame) {
+func (h *HostSide) handleNumbered(now time.Duration, f frame) {
 	s := &h.s
 	inFlight := len(s.End.Flight)
 	if len(s.ToHost) > maxPending || !s.End.handleAck(now, &s.ToHost, f) {
@@ -203,7 +205,7 @@ func (h *Near) handleNumbered(now time.Duration, f frame) {
 }
 
 // FromOwner handles DATA from the owner.
-func (h *Near) FromOwner(now time.Duration, p []byte) {
+func (h *HostSide) FromOwner(now time.Duration, p []byte) {
 	s := &h.s
 	h.resetAfterError = h.resetAfterError && len(p) == 0
 	switch {
@@ -226,7 +228,7 @@ func (h *Near) FromOwner(now time.Duration, p []byte) {
 	}
 }
 
-func (h *Near) handleRecord(now time.Duration, raw []byte) {
+func (h *HostSide) handleRecord(now time.Duration, raw []byte) {
 	s := &h.s
 	r, clockMillis, ok := parseRecord(raw)
 	if !ok || r.Count != s.Count || s.backlogSize > maxBacklog { // a purge can drop records
@@ -243,13 +245,13 @@ func (h *Near) handleRecord(now time.Duration, raw []byte) {
 }
 
 // queue adds an EZSP frame to the host's backlog.
-func (h *Near) queue(p []byte) {
+func (h *HostSide) queue(p []byte) {
 	h.s.Backlog = append(h.s.Backlog, p)
 	h.s.backlogSize += len(p) + frameCost
 }
 
 // Control handles a control from the owner. Call Control and FromOwner in the order of the stream.
-func (h *Near) Control(now time.Duration, c session.Control) {
+func (h *HostSide) Control(now time.Duration, c session.Control) {
 	s := &h.s
 	switch c.Kind {
 	case session.KindZigbeeOn:
@@ -285,7 +287,7 @@ func (h *Near) Control(now time.Duration, c session.Control) {
 }
 
 // Flush handles expired timers, and sends as many queued messages as l has room for.
-func (h *Near) Flush(now time.Duration, l Link) {
+func (h *HostSide) Flush(now time.Duration, l Link) {
 	s := &h.s
 	if s.Mode == modeOn {
 		h.serveCommand(now)
@@ -315,7 +317,7 @@ func (h *Near) Flush(now time.Duration, l Link) {
 
 // fillWindow sends as many frames of the backlog as the host's window has room for. Sending the whole
 // backlog would overrun the host.
-func (h *Near) fillWindow(now time.Duration) {
+func (h *HostSide) fillWindow(now time.Duration) {
 	s := &h.s
 	for len(s.Backlog) > 0 && len(s.End.Flight) < maxWindow {
 		next := 0
@@ -335,7 +337,7 @@ func (h *Near) fillWindow(now time.Duration) {
 
 // strayAt returns the time from which the held bytes of the host no longer count as the start of a
 // frame.
-func (h *Near) strayAt() time.Duration {
+func (h *HostSide) strayAt() time.Duration {
 	s := &h.s
 	held := content(s.FromHost.Held)
 	if s.Mode == modeOff || len(held) == 0 {
@@ -360,7 +362,7 @@ func (h *Near) strayAt() time.Duration {
 }
 
 // Wake returns the time at which Flush must be called again.
-func (h *Near) Wake(now time.Duration) time.Duration {
+func (h *HostSide) Wake(now time.Duration) time.Duration {
 	s := &h.s
 	at := min(h.strayAt(), s.End.wake(), s.Commands.wake(now))
 	if s.Mode == modeEnding {
@@ -373,17 +375,17 @@ func (h *Near) Wake(now time.Duration) time.Duration {
 }
 
 // IsBlocked reports whether messages are waiting for room in the session. If so, call Flush again soon.
-func (h *Near) IsBlocked() bool { return len(h.outbox) > 0 }
+func (h *HostSide) IsBlocked() bool { return len(h.outbox) > 0 }
 
 // ToHost returns the bytes that are waiting to be written to the host. Later calls do not change them.
-func (h *Near) ToHost() []byte { return slices.Clip(h.s.ToHost) }
+func (h *HostSide) ToHost() []byte { return slices.Clip(h.s.ToHost) }
 
 // Wrote reports that the caller has written the first n bytes of ToHost to the host.
-func (h *Near) Wrote(n int) { h.s.ToHost = h.s.ToHost[n:] }
+func (h *HostSide) Wrote(n int) { h.s.ToHost = h.s.ToHost[n:] }
 
 // TakeCounts returns what has happened since its last call: how many commands were refused, and whether
 // the host was made to reset the stick.
-func (h *Near) TakeCounts() (refusals int, reset bool) {
+func (h *HostSide) TakeCounts() (refusals int, reset bool) {
 	refusals = h.refusals
 	reset = h.reset
 	h.refusals = 0
@@ -391,23 +393,23 @@ func (h *Near) TakeCounts() (refusals int, reset bool) {
 	return refusals, reset
 }
 
-// leaveRun ends the run at both Near and Far, and sends the host's bytes in raw unchanged to the stick.
-func (h *Near) leaveRun(raw []byte) {
-	h.stopFar()
+// leaveRun ends the run at both HostSide and StickSide, and sends the host's bytes in raw unchanged to the stick.
+func (h *HostSide) leaveRun(raw []byte) {
+	h.stopStickSide()
 	h.s.Lost = false
 	h.finish()
 	h.outbox.addPlain(raw)
 }
 
-// stopFar ends the run at the owner.
-func (h *Near) stopFar() {
+// stopStickSide ends the run at the owner.
+func (h *HostSide) stopStickSide() {
 	if h.s.Mode == modeOn {
 		h.outbox.addControl(session.Control{Kind: session.KindZigbeeOff})
 	}
 }
 
 // passPlain forwards bytes from the stick to the host, except frames whose number may be wrong.
-func (h *Near) passPlain(now time.Duration, p []byte) {
+func (h *HostSide) passPlain(now time.Duration, p []byte) {
 	s := &h.s
 	for len(p) > 0 && s.Parted {
 		raw, rest := s.FromOwner.cut(p)
@@ -437,7 +439,7 @@ func (h *Near) passPlain(now time.Duration, p []byte) {
 }
 
 // sendError sends ERROR to the host, which makes the host reset the stick.
-func (h *Near) sendError() {
+func (h *HostSide) sendError() {
 	s := &h.s
 	h.reset = h.reset || s.Mode != modeFailed || !s.Lost
 	s.Mode = modeFailed
@@ -448,12 +450,12 @@ func (h *Near) sendError() {
 }
 
 // fail ends the run. The host receives the queued frames, and then ERROR.
-func (h *Near) fail(now time.Duration) {
-	h.stopFar()
+func (h *HostSide) fail(now time.Duration) {
+	h.stopStickSide()
 	h.beginEnding(now, true)
 }
 
-func (h *Near) beginEnding(now time.Duration, isLost bool) {
+func (h *HostSide) beginEnding(now time.Duration, isLost bool) {
 	s := &h.s
 	s.Mode = modeEnding
 	s.Lost = isLost
@@ -462,7 +464,7 @@ func (h *Near) beginEnding(now time.Duration, isLost bool) {
 }
 
 // finish discards the state of the run, except for Tail, which Flush forwards.
-func (h *Near) finish() {
+func (h *HostSide) finish() {
 	s := &h.s
 	s.Mode = modeOff
 	s.Parted = true
@@ -473,7 +475,7 @@ func (h *Near) finish() {
 	s.Commands.Refusing = false
 }
 
-func (h *Near) finishEnding(now time.Duration) {
+func (h *HostSide) finishEnding(now time.Duration) {
 	s := &h.s
 	h.finish()
 	if s.Lost {
@@ -484,7 +486,7 @@ func (h *Near) finishEnding(now time.Duration) {
 	h.passTail(now)
 }
 
-func (h *Near) passTail(now time.Duration) {
+func (h *HostSide) passTail(now time.Duration) {
 	tail := h.s.Tail
 	h.s.Tail = nil
 	h.passPlain(now, tail)

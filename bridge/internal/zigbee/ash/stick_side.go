@@ -13,19 +13,19 @@ const (
 	repeatMargin = 900 * time.Millisecond
 	// ackTimeout is how long a stick may take to acknowledge the last retransmission.
 	ackTimeout = lastRepeat
-	// awayCheck is how often Far checks whether the port is back, while commands are queued.
+	// awayCheck is how often StickSide checks whether the port is back, while commands are queued.
 	awayCheck = 50 * time.Millisecond
 
 	// maxCommands limits the commands that wait to be sent to the stick, and those that wait for a
 	// response. A host normally has only one outstanding command.
 	maxCommands = 16
-	// maxOutbox is the number of queued messages at which Far stops acknowledging the stick's frames.
+	// maxOutbox is the number of queued messages at which StickSide stops acknowledging the stick's frames.
 	maxOutbox = 64
 )
 
-// Far is the state machine on the stick's side of the network. Call Flush after each call of another
+// StickSide is the state machine on the stick's side of the network. Call Flush after each call of another
 // method. It is not safe for concurrent use.
-type Far struct {
+type StickSide struct {
 	// IsAway is true while the port is not open. Commands then stay queued until their deadlines.
 	IsAway bool
 
@@ -42,7 +42,7 @@ type Far struct {
 	toStick             []byte
 }
 
-// run is Far's state of the stick since the stick's last reset.
+// run is StickSide's state of the stick since the stick's last reset.
 type run struct {
 	ID         uint64
 	End        end
@@ -61,15 +61,15 @@ type sentRecord struct {
 	end uint64 // the session's stream offset after the record
 }
 
-// NewFar returns a Far that is off. seed must be random, so that runs of different sessions have
+// NewStickSide returns a StickSide that is off. seed must be random, so that runs of different sessions have
 // different IDs.
-func NewFar(seed uint64) *Far { return &Far{nextRun: seed>>1 + 1} }
+func NewStickSide(seed uint64) *StickSide { return &StickSide{nextRun: seed>>1 + 1} }
 
 // IsOn reports whether a run is active.
-func (h *Far) IsOn() bool { return h.on }
+func (h *StickSide) IsOn() bool { return h.on }
 
 // FromStick handles bytes from the stick.
-func (h *Far) FromStick(now time.Duration, p []byte) {
+func (h *StickSide) FromStick(now time.Duration, p []byte) {
 	for len(p) > 0 {
 		raw, rest := h.fromStick.cut(p)
 		piece := p[:len(p)-len(rest)]
@@ -101,10 +101,10 @@ func (h *Far) FromStick(now time.Duration, p []byte) {
 	}
 }
 
-// announce forwards the last bytes of a RSTACK, and makes Near begin the run. The control KindZigbeeOn
+// announce forwards the last bytes of a RSTACK, and makes HostSide begin the run. The control KindZigbeeOn
 // also replaces the frame's closing flag, so the host cannot send a command between the RSTACK and the
 // start of the run.
-func (h *Far) announce(rstack []byte) {
+func (h *StickSide) announce(rstack []byte) {
 	h.outbox.addPlain(rstack[:len(rstack)-1])
 	h.sendControl(session.Control{Kind: session.KindZigbeeOn, Number: h.run.ID})
 }
@@ -113,7 +113,7 @@ func (h *Far) announce(rstack []byte) {
 // not change its frame numbers.
 func (r *run) isFresh() bool { return r.Count == 0 && r.End.Oldest == 0 }
 
-func (h *Far) handleNumbered(now time.Duration, f frame) {
+func (h *StickSide) handleNumbered(now time.Duration, f frame) {
 	e := &h.run.End
 	switch {
 	case !e.handleAck(now, &h.toStick, f):
@@ -143,7 +143,7 @@ func (r *run) matchResponse(p []byte) (number uint64) {
 
 // FromHost handles plain bytes from the host, and returns the bytes to write to the stick. It may
 // return p.
-func (h *Far) FromHost(p []byte) (forward []byte) {
+func (h *StickSide) FromHost(p []byte) (forward []byte) {
 	if !h.on {
 		forward = p
 	}
@@ -171,7 +171,7 @@ func (h *Far) FromHost(p []byte) (forward []byte) {
 }
 
 // Control handles a control from the consumer. For KindZigbeeAdopt, call Adopt instead.
-func (h *Far) Control(c session.Control) {
+func (h *StickSide) Control(c session.Control) {
 	switch {
 	case !h.on: // a control that reports the end of the run is already in flight to the consumer
 	case c.Kind == session.KindZigbeeOff:
@@ -188,21 +188,21 @@ func (h *Far) Control(c session.Control) {
 
 // Lose ends the run when the stick has lost its frame numbers without sending a RSTACK. The host
 // receives ERROR.
-func (h *Far) Lose() {
+func (h *StickSide) Lose() {
 	if h.on {
 		h.switchOff(session.Control{Kind: session.KindZigbeeLost})
 	}
 }
 
-func (h *Far) drop(c session.Control) {
+func (h *StickSide) drop(c session.Control) {
 	if len(h.outbox) < 2*maxOutbox { // a fuller outbox means that the consumer is not reading
 		h.sendControl(session.Control{Kind: session.KindZigbeeDropped, Number: c.Number})
 	}
 }
 
-func (h *Far) sendControl(c session.Control) { h.outbox.addControl(c) }
+func (h *StickSide) sendControl(c session.Control) { h.outbox.addControl(c) }
 
-func (h *Far) switchOff(why session.Control) {
+func (h *StickSide) switchOff(why session.Control) {
 	h.on = false
 	h.commands = nil
 	h.unacknowledged = nil
@@ -212,7 +212,7 @@ func (h *Far) switchOff(why session.Control) {
 // Flush handles expired timers, and sends as many queued messages as l has room for. It returns the
 // bytes for the stick. The caller may drop bytes that the driver has no room for, because ASH
 // retransmits them.
-func (h *Far) Flush(now time.Duration, l Link) (toStick []byte) {
+func (h *StickSide) Flush(now time.Duration, l Link) (toStick []byte) {
 	if h.on {
 		h.serveStick(now)
 	}
@@ -238,7 +238,7 @@ func (h *Far) Flush(now time.Duration, l Link) (toStick []byte) {
 	return toStick
 }
 
-func (h *Far) serveStick(now time.Duration) {
+func (h *StickSide) serveStick(now time.Duration) {
 	r := &h.run
 	switch inFlight := len(r.End.Flight) > 0; {
 	case inFlight && now >= h.repeatUntil+ackTimeout:
@@ -270,10 +270,10 @@ func (h *Far) serveStick(now time.Duration) {
 }
 
 // IsBlocked reports whether messages are waiting for room in the session. If so, call Flush again soon.
-func (h *Far) IsBlocked() bool { return len(h.outbox) > 0 }
+func (h *StickSide) IsBlocked() bool { return len(h.outbox) > 0 }
 
 // Wake returns the time at which Flush must be called again.
-func (h *Far) Wake(now time.Duration) time.Duration {
+func (h *StickSide) Wake(now time.Duration) time.Duration {
 	if !h.on {
 		return Never
 	}
