@@ -114,9 +114,9 @@ func (n *inbox) requestNewKey() {
 func (n *inbox) drainNewKeyRequest() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	burnt := n.needsNewKey
+	wasRequested := n.needsNewKey
 	n.needsNewKey = false
-	return burnt
+	return wasRequested
 }
 
 // wakeRun makes Run process the inbox and call peering's Tick soon. It does not block.

@@ -72,9 +72,9 @@ type Config struct {
 	OnPath func(Change)
 	// OnKubeSpanPeers is called when this host's KubeSpan has new nodes, some of which may be members.
 	OnKubeSpanPeers func()
-	// OnKeyBurnt is called when this host needs a new WireGuard key, because its wall clock was set
+	// OnRekeyNeeded is called when this host needs a new WireGuard key, because its wall clock was set
 	// back. The caller must then call Rekey.
-	OnKeyBurnt func()
+	OnRekeyNeeded func()
 
 	// Pacer is used only if Hub is true. It may be nil.
 	Pacer Pacer
@@ -176,7 +176,7 @@ func New(cfg Config) *Paths {
 	p.Hubs = &Hubs{base: b, core: p.core, partners: make(map[identity.NodeID]partnership)}
 	b.view.Store(&topology.View{IsHub: cfg.Hub})
 	p.relays = &relays{base: b, self: p.Self, core: p.core}
-	p.sizes = &sizes{base: b, self: p.Self, core: p.core, relays: p.relays, trials: make(map[uint64]chan<- sizeResponse)}
+	p.sizes = &sizes{base: b, self: p.Self, core: p.core, relays: p.relays, pending: make(map[uint64]chan<- sizeResponse)}
 
 	p.openWebSockets()
 	p.KubeSpan.state.Store(&kubespan.State{})

@@ -64,7 +64,7 @@ func start(t *testing.T, hub *memnet.Hub, n int) []*node {
 			OnOwn:           func() { one.publish() },
 			OnVerified:      func(id identity.NodeID) { one.Status(id) },
 			OnKubeSpanPeers: func() {},
-			OnKeyBurnt:      func() {},
+			OnRekeyNeeded:   func() {},
 			OnPath: func(c paths.Change) {
 				one.mu.Lock()
 				defer one.mu.Unlock()

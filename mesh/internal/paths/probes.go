@@ -42,7 +42,7 @@ func (p *Paths) handleProbe(d *datagram) (ok bool) {
 	p.KubeSpan.classify(id, &d.route)
 
 	switch {
-	case p.sizes.handleTrialProbe(id, d, opened):
+	case p.sizes.handleMTUProbe(id, d, opened):
 	case opened.Kind == probe.Request:
 		// The plane repeats packets only if it gets a loss report, so skipping the report disables the
 		// repetition.

@@ -48,17 +48,17 @@ type PathSize struct {
 }
 
 const (
-	// trialRounds is how many times a size is tried before it counts as too large. The attempts are
-	// trialGap apart, or two round trips if that is longer. With 30% packet loss in each direction, 3 of
-	// 100 trials give a wrong result.
-	trialRounds = 5
-	trialGap    = 250 * time.Millisecond
-	// stepRounds and stepGap replace trialRounds and trialGap during the binary search for the largest
+	// sizeRounds is how many times a size is tried before it counts as too large. The attempts are
+	// sizeGap apart, or two round trips if that is longer. With 30% packet loss in each direction, 3 of
+	// 100 MTU probes give a wrong result.
+	sizeRounds = 5
+	sizeGap    = 250 * time.Millisecond
+	// stepRounds and stepGap replace sizeRounds and sizeGap during the binary search for the largest
 	// size.
 	stepRounds = 3
 	stepGap    = 150 * time.Millisecond
-	// maxTrialGap is the longest interval between two attempts, in both phases.
-	maxTrialGap = time.Second
+	// maxSizeGap is the longest interval between two attempts, in both phases.
+	maxSizeGap = time.Second
 )
 
 // sizes measures how large datagrams may be on a path.
@@ -67,12 +67,12 @@ type sizes struct {
 	self   *Self
 	core   *core
 	relays *relays
-	// trials maps the token of each pending trial probe to the channel for its response. base.mu guards
+	// pending maps the token of each unanswered request to the channel for its response. base.mu guards
 	// the map.
-	trials map[uint64]chan<- sizeResponse
+	pending map[uint64]chan<- sizeResponse
 }
 
-// sizeResponse is the response to a trial probe.
+// sizeResponse is the response to a request of an MTU probe.
 type sizeResponse struct {
 	token uint64
 	size  int
@@ -86,8 +86,8 @@ type sizeRequest struct {
 	sameSize bool
 }
 
-// trial tests datagrams of several sizes on one path.
-type trial struct {
+// mtuProbe tests datagrams of several sizes on one path.
+type mtuProbe struct {
 	sizes         *sizes
 	id            identity.NodeID
 	route         peering.Route
@@ -98,26 +98,26 @@ type trial struct {
 	seen          netip.AddrPort         // our address, as reported in the latest response
 }
 
-// newTrial prepares a trial of a route to a member. The caller holds mu.
-func (s *sizes) newTrial(id identity.NodeID, r peering.Route) *trial {
-	t := &trial{sizes: s, id: id, route: r, responses: make(chan sizeResponse, 16), sent: make(map[uint64]sizeRequest), responseSizes: make(map[sizeRequest]int)}
+// newMTUProbe prepares an MTU probe of a route to a member. The caller holds mu.
+func (s *sizes) newMTUProbe(id identity.NodeID, r peering.Route) *mtuProbe {
+	m := &mtuProbe{sizes: s, id: id, route: r, responses: make(chan sizeResponse, 16), sent: make(map[uint64]sizeRequest), responseSizes: make(map[sizeRequest]int)}
 	hasRelay := s.relays.forwarder.offered.Load()
 	if member := s.core.peers[id]; member != nil {
 		hasRelay = hasRelay || member.isRelay
 	}
-	t.data, t.full = fullSizes(r, hasRelay, s.maxSplitSize(id, r))
-	return t
+	m.data, m.full = fullSizes(r, hasRelay, s.maxSplitSize(id, r))
+	return m
 }
 
-// run carries out the trial. The caller must not hold mu.
-func (t *trial) run(ctx context.Context, status Status) PathSize {
-	defer t.end()
-	size := PathSize{Path: status.Path, Endpoint: status.Endpoint, TooOld: status.TooOld, Data: t.data, Full: t.full}
-	t.measure(ctx, status.RoundTrip, &size)
-	t.sizes.addMTU(t.route, &size)
-	if !t.route.IsRelay() && !t.route.KubeSpan && !t.route.IsWebSocket() {
-		size.Seen = t.seen
-		size.Translated = t.seen.IsValid() && !t.sizes.self.isOwn(t.seen)
+// run carries out the MTU probe. The caller must not hold mu.
+func (m *mtuProbe) run(ctx context.Context, status Status) PathSize {
+	defer m.end()
+	size := PathSize{Path: status.Path, Endpoint: status.Endpoint, TooOld: status.TooOld, Data: m.data, Full: m.full}
+	m.measure(ctx, status.RoundTrip, &size)
+	m.sizes.addMTU(m.route, &size)
+	if !m.route.IsRelay() && !m.route.KubeSpan && !m.route.IsWebSocket() {
+		size.Seen = m.seen
+		size.Translated = m.seen.IsValid() && !m.sizes.self.isOwn(m.seen)
 	}
 	return size
 }
@@ -157,34 +157,34 @@ func fullSizes(r peering.Route, hasRelay bool, maxSplitSize int) (data, full int
 }
 
 // measure sets size.There and size.Back.
-func (t *trial) measure(ctx context.Context, roundTrip time.Duration, size *PathSize) {
+func (m *mtuProbe) measure(ctx context.Context, roundTrip time.Duration, size *PathSize) {
 	tried := slices.Compact([]int{probe.Len, size.Data, size.Full})
 	var requests []sizeRequest
 	for _, s := range tried {
 		requests = append(requests, sizeRequest{s, false}, sizeRequest{s, true})
 	}
-	t.try(ctx, trialRounds, min(max(trialGap, 2*roundTrip), maxTrialGap), requests...)
-	size.There = t.largest(ctx, roundTrip, tried, func(s int) bool {
-		return t.responseSizes[sizeRequest{s, false}] > 0 || t.responseSizes[sizeRequest{s, true}] > 0
+	m.try(ctx, sizeRounds, min(max(sizeGap, 2*roundTrip), maxSizeGap), requests...)
+	size.There = m.largest(ctx, roundTrip, tried, func(s int) bool {
+		return m.responseSizes[sizeRequest{s, false}] > 0 || m.responseSizes[sizeRequest{s, true}] > 0
 	}, false)
-	switch fullResponse := t.responseSizes[sizeRequest{size.Full, true}]; {
+	switch fullResponse := m.responseSizes[sizeRequest{size.Full, true}]; {
 	// Back stays unknown if large requests do not arrive, or if an old member ignores SameSize.
 	case size.There < size.Full, 0 < fullResponse && fullResponse < size.Full:
 	default:
-		size.Back = t.largest(ctx, roundTrip, tried, func(s int) bool { return t.responseSizes[sizeRequest{s, true}] >= s }, true)
+		size.Back = m.largest(ctx, roundTrip, tried, func(s int) bool { return m.responseSizes[sizeRequest{s, true}] >= s }, true)
 	}
 }
 
 // largest returns the largest size that gets through. tried lists the sizes that were already tested, in
 // ascending order, and arrived reports the result for each of them.
-func (t *trial) largest(ctx context.Context, roundTrip time.Duration, tried []int, arrived func(int) bool, sameSize bool) int {
+func (m *mtuProbe) largest(ctx context.Context, roundTrip time.Duration, tried []int, arrived func(int) bool, sameSize bool) int {
 	for i := len(tried) - 1; i >= 0; i-- {
 		switch {
 		case !arrived(tried[i]):
 		case i == len(tried)-1:
 			return tried[i]
 		default:
-			return t.search(ctx, min(max(stepGap, 2*roundTrip), maxTrialGap), tried[i], tried[i+1], sameSize)
+			return m.search(ctx, min(max(stepGap, 2*roundTrip), maxSizeGap), tried[i], tried[i+1], sameSize)
 		}
 	}
 	return 0
@@ -192,11 +192,11 @@ func (t *trial) largest(ctx context.Context, roundTrip time.Duration, tried []in
 
 // search runs a binary search between a size that got a response and a larger size that did not. It
 // returns the largest size that gets a response.
-func (t *trial) search(ctx context.Context, gap time.Duration, answered, unanswered int, sameSize bool) int {
+func (m *mtuProbe) search(ctx context.Context, gap time.Duration, answered, unanswered int, sameSize bool) int {
 	for unanswered-answered > 1 && ctx.Err() == nil {
 		request := sizeRequest{(answered + unanswered) / 2, sameSize}
-		t.try(ctx, stepRounds, gap, request)
-		if t.responseSizes[request] > 0 {
+		m.try(ctx, stepRounds, gap, request)
+		if m.responseSizes[request] > 0 {
 			answered = request.size
 		} else if ctx.Err() == nil {
 			unanswered = request.size
@@ -207,8 +207,8 @@ func (t *trial) search(ctx context.Context, gap time.Duration, answered, unanswe
 
 // try sends each request that has no response yet, up to rounds times. It returns when all requests have
 // a response, when the last round has timed out, or when ctx ends.
-func (t *trial) try(ctx context.Context, rounds int, gap time.Duration, requests ...sizeRequest) {
-	missing := func(request sizeRequest) bool { return t.responseSizes[request] == 0 }
+func (m *mtuProbe) try(ctx context.Context, rounds int, gap time.Duration, requests ...sizeRequest) {
+	missing := func(request sizeRequest) bool { return m.responseSizes[request] == 0 }
 	for range rounds {
 		if !slices.ContainsFunc(requests, missing) {
 			return
@@ -216,17 +216,17 @@ func (t *trial) try(ctx context.Context, rounds int, gap time.Duration, requests
 
 		for _, request := range requests {
 			if missing(request) {
-				t.send(request)
+				m.send(request)
 			}
 		}
 
 		timer := time.NewTimer(gap)
 		for waiting := true; waiting && slices.ContainsFunc(requests, missing); {
 			select {
-			case a := <-t.responses: // this may be a late response to an earlier request
-				request := t.sent[a.token]
-				t.responseSizes[request] = max(t.responseSizes[request], a.size)
-				t.seen = a.seen
+			case a := <-m.responses: // this may be a late response to an earlier request
+				request := m.sent[a.token]
+				m.responseSizes[request] = max(m.responseSizes[request], a.size)
+				m.seen = a.seen
 			case <-timer.C:
 				waiting = false
 			case <-ctx.Done():
@@ -238,38 +238,38 @@ func (t *trial) try(ctx context.Context, rounds int, gap time.Duration, requests
 	}
 }
 
-func (t *trial) send(request sizeRequest) {
+func (m *mtuProbe) send(request sizeRequest) {
 	token := newToken()
-	t.sent[token] = request
-	t.sizes.mu.Lock()
-	defer t.sizes.mu.Unlock()
-	t.sizes.trials[token] = t.responses
-	t.sizes.core.sendProbe(t.id, t.route, probe.Probe{Kind: probe.Request, Token: token, SameSize: request.sameSize}, request.size)
+	m.sent[token] = request
+	m.sizes.mu.Lock()
+	defer m.sizes.mu.Unlock()
+	m.sizes.pending[token] = m.responses
+	m.sizes.core.sendProbe(m.id, m.route, probe.Probe{Kind: probe.Request, Token: token, SameSize: request.sameSize}, request.size)
 }
 
-func (t *trial) end() {
-	t.sizes.mu.Lock()
-	defer t.sizes.mu.Unlock()
-	for token := range t.sent {
-		delete(t.sizes.trials, token)
+func (m *mtuProbe) end() {
+	m.sizes.mu.Lock()
+	defer m.sizes.mu.Unlock()
+	for token := range m.sent {
+		delete(m.sizes.pending, token)
 	}
 }
 
-// handleTrialProbe handles a probe that belongs to a size trial of this host or of the member, and
-// reports whether it was such a probe. Trial probes do not affect the choice of paths. The caller
+// handleMTUProbe handles a packet that belongs to an MTU probe of this host or of the member, and
+// reports whether it was such a packet. These packets do not affect the choice of paths. The caller
 // holds mu.
-func (s *sizes) handleTrialProbe(id identity.NodeID, d *datagram, opened probe.Probe) bool {
+func (s *sizes) handleMTUProbe(id identity.NodeID, d *datagram, opened probe.Probe) bool {
 	if opened.Kind == probe.Request {
 		if opened.SameSize {
 			s.core.sendProbe(id, d.route, s.core.responseTo(opened.Token, d.route), min(d.size, tunnel.MTU))
 		}
 		return opened.SameSize
 	}
-	responses, ours := s.trials[opened.Token]
+	responses, ours := s.pending[opened.Token]
 	if !ours {
 		return false
 	}
-	delete(s.trials, opened.Token)
+	delete(s.pending, opened.Token)
 	select {
 	case responses <- sizeResponse{opened.Token, d.size, opened.Seen}:
 	default: // the channel is full, so drop the response

@@ -180,10 +180,10 @@ func (p *Paths) Ask(ctx context.Context, ids []identity.NodeID) (silent []identi
 func (p *Paths) TrySize(ctx context.Context, id identity.NodeID) (PathSize, error) {
 	p.mu.Lock()
 	status := p.status(id)
-	t := p.sizes.newTrial(id, status.Route)
+	mtu := p.sizes.newMTUProbe(id, status.Route)
 	p.mu.Unlock()
 	if status.Route.IsZero() {
 		return PathSize{}, fmt.Errorf("send test datagrams to host %s: %w", id, ErrNoPath)
 	}
-	return t.run(ctx, status), nil
+	return mtu.run(ctx, status), nil
 }
