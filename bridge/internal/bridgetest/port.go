@@ -140,8 +140,8 @@ func (p *Port) stalled() <-chan struct{} {
 	return p.stall
 }
 
-// AwaitTake waits until a Stall has ended and the stalled read has run.
-func (p *Port) AwaitTake() {
+// WaitForRead waits until a Stall has ended and the stalled read has run.
+func (p *Port) WaitForRead() {
 	if stall := p.stalled(); stall != nil {
 		<-stall
 		time.Sleep(time.Millisecond)

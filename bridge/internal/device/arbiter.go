@@ -317,10 +317,10 @@ func (a *arbiter) begin(open session.Open, peer identity.NodeID) (*lease, error)
 		return nil, closed
 	}
 
-	if port, ok := a.slot.Current().(readAwaiter); ok {
+	if port, ok := a.slot.Current().(readWaiter); ok {
 		// A read that started before l was added does not deliver to l. Wait for that read, so that it cannot
 		// consume the response to l's first request.
-		port.AwaitTake()
+		port.WaitForRead()
 	}
 
 	if !l.readOnly {

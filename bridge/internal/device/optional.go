@@ -18,10 +18,10 @@ type hookedReader interface {
 	ReadTaking(p []byte, taking func()) (int, error)
 }
 
-// readAwaiter is a hookedReader whose read can return bytes that arrived after the hook was called.
-type readAwaiter interface {
-	// AwaitTake waits until no such read is in progress.
-	AwaitTake()
+// readWaiter is a hookedReader whose read can return bytes that arrived after the hook was called.
+type readWaiter interface {
+	// WaitForRead waits until no such read is in progress.
+	WaitForRead()
 }
 
 // signaller is a Port that can set modem lines and a break. The ports of package port
@@ -69,7 +69,7 @@ var (
 	_ fullPort     = (*gateway.ComPort)(nil)
 	_ hookedReader = (*port.Port)(nil)
 	_ hookedReader = (*gateway.Port)(nil)
-	_ readAwaiter  = (*port.Port)(nil)
+	_ readWaiter   = (*port.Port)(nil)
 )
 
 // isStalled reports whether the network path to a gateway has an outage, while the connection is still open.

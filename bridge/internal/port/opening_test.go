@@ -67,9 +67,9 @@ func TestReadTaking(t *testing.T) {
 	}
 }
 
-// TestAwaitTake checks that AwaitTake waits for a read whose callback has started, but does not wait for data to
+// TestWaitForRead checks that WaitForRead waits for a read whose callback has started, but does not wait for data to
 // arrive.
-func TestAwaitTake(t *testing.T) {
+func TestWaitForRead(t *testing.T) {
 	_, path := stick(t)
 	p := open(t, port.Config{Path: path})
 	var hasReturned atomic.Bool
@@ -83,8 +83,8 @@ func TestAwaitTake(t *testing.T) {
 		}))
 	}()
 	<-called
-	if p.AwaitTake(); !hasReturned.Load() {
-		t.Error("AwaitTake has returned before the read")
+	if p.WaitForRead(); !hasReturned.Load() {
+		t.Error("WaitForRead has returned before the read")
 	}
 	_ = p.Close()
 	<-ended

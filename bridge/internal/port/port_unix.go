@@ -203,9 +203,9 @@ func (p *Port) ReadTaking(b []byte, taking func()) (int, error) {
 	}
 }
 
-// AwaitTake waits until the system call that follows the last call of taking has returned. Bytes that
-// arrive after that are read only after another call of taking. AwaitTake does not wait for bytes.
-func (p *Port) AwaitTake() {
+// WaitForRead waits until the system call that follows the last call of taking has returned. Bytes that
+// arrive after that are read only after another call of taking. WaitForRead does not wait for bytes.
+func (p *Port) WaitForRead() {
 	p.takeMu.Lock()
 	defer p.takeMu.Unlock()
 }

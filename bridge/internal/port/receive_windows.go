@@ -48,9 +48,9 @@ func (p *Port) ReadTaking(b []byte, taking func()) (int, error) {
 	return 0, nil
 }
 
-// AwaitTake waits until the read that follows the last call of taking has returned. Bytes that arrive
-// after that are read only after another call of taking. AwaitTake does not wait for bytes.
-func (p *Port) AwaitTake() {
+// WaitForRead waits until the read that follows the last call of taking has returned. Bytes that arrive
+// after that are read only after another call of taking. WaitForRead does not wait for bytes.
+func (p *Port) WaitForRead() {
 	p.in.mu.Lock()
 	defer p.in.mu.Unlock()
 }
