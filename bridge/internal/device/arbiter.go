@@ -306,7 +306,7 @@ func (a *arbiter) begin(open session.Open, peer identity.NodeID) (*lease, error)
 	l.link.SetMaxStale(a.spec().Rule.MaxStale)
 	l.link.SetKind(a.spec().Kind)
 
-	a.openAccount(l, open)
+	a.openLossTracker(l, open)
 	a.noteHUPCL(open, peer)
 	l.role.start(open, log)
 	a.startHoldTimer(l)

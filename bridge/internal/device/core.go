@@ -108,7 +108,7 @@ func (c *core) end(l *lease, why session.CloseError) {
 		return
 	}
 
-	lost, ended := c.closeAccount(l, why)
+	lost, ended := c.closeLossTracker(l, why)
 	stats, _ := l.link.View()
 	attributes := []any{"session", l.link.ID, "node", l.peer, "reason", why.Code.Error(), "sent", stats.Sent, "received", stats.Received}
 	if lost > 0 && (why.Code != session.CodeNormal || l.isAbandoned.Load()) {

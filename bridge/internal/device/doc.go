@@ -38,10 +38,10 @@
 //
 // # Losses
 //
-// Each lease has an account, which keeps each loss until the consumer has acknowledged it. Only core.end
-// closes an account. When a port is lost, the writers are immediately notified of the bytes that it may
+// Each lease has a lossTracker, which keeps each loss until the consumer has acknowledged it. Only core.end
+// closes a lossTracker. When a port is lost, the writers are immediately notified of the bytes that it may
 // not have sent. If a consumer reconnects after its session has ended, the new session reports the losses
-// that remained in the account, and how many bytes the device has sent since. That number is unknown only
+// that remained in the tracker, and how many bytes the device has sent since. That number is unknown only
 // if the port was closed in the meantime, or the old session has been forgotten.
 //
 // # Roles
@@ -72,7 +72,7 @@
 //  2. signals.running, or the lock under which a link calls TryWrite and Purge
 //  3. bus.mu, an assistant's mu, portManager.mu or modem.sending
 //  4. settings.mu, and then lineCheck.setting
-//  5. the mu of leaseSet, modem, arbiter, queue, history.Buffer, silence, an account or EndedSessions
+//  5. the mu of leaseSet, modem, arbiter, queue, history.Buffer, silence, a lossTracker or EndedSessions
 //  6. the locks of the slot, of a port and of a link
 //
 // The spec and the list of leases are replaced atomically, and are read without a lock. Data therefore

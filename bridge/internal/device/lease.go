@@ -31,7 +31,7 @@ type lease struct {
 	// predecessor is the ended session that the first OPEN tried to resume, or nil.
 	predecessor *predecessor
 
-	account
+	lossTracker
 
 	metered         atomic.Bool // the connection between the two hosts uses a metered link
 	unopened        atomic.Bool // no program has the consumer's port open

@@ -322,6 +322,6 @@ func (w *writer) stop(session.Code) {
 		_ = to.SetBreak(line.DriveOff) // a failing port is removed anyway
 	}
 	if w.lease.isBrowserTab() {
-		w.leases.spawn(func() { w.settings.endTrial(w.lease) })
+		w.leases.spawn(func() { w.settings.endTemporary(w.lease) })
 	}
 }

@@ -24,14 +24,14 @@ type settings struct {
 	check     lineCheck
 
 	mu           sync.Mutex
-	override     overrides // overrides that are in force, or that the next open applies
-	trials       []trial   // browser tabs' line settings, oldest first; they take precedence over override.line
-	manual       overrides // outputs that a user has set with Signal or Reset; every session starts with them
-	raisedByOpen bool      // a program's open has raised the outputs, and nothing has reset them since
-	rawLogged    bool      // the message that a raw gateway ignores line settings has been logged
+	override     overrides           // overrides that are in force, or that the next open applies
+	temporary    []temporarySettings // browser tabs' line settings, oldest first; they take precedence over override.line
+	manual       overrides           // outputs that a user has set with Signal or Reset; every session starts with them
+	raisedByOpen bool                // a program's open has raised the outputs, and nothing has reset them since
+	rawLogged    bool                // the message that a raw gateway ignores line settings has been logged
 }
 
-// kept returns the current overrides, including the newest trial.
+// kept returns the current overrides, including the newest temporary settings.
 func (s *settings) kept() overrides {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -93,7 +93,7 @@ func (s *settings) forgetSessions() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.override = s.manual
-	s.trials = nil
+	s.temporary = nil
 }
 
 // forgetOutputs drops the DTR and RTS overrides that sessions have set. It is called before the port is reopened.
@@ -131,7 +131,7 @@ func (s *settings) prepareLine(open session.Open, log *slog.Logger) {
 }
 
 // confirmLine handles a writer that joins other writers. If it wants the line settings that are already requested,
-// confirmLine stores them as an override. They then stay when the rule changes or a trial ends.
+// confirmLine stores them as an override. They then stay when the rule changes or temporary settings end.
 func (s *settings) confirmLine(open session.Open) {
 	wanted, err := line.Parse(open.Line)
 	if err != nil {
@@ -145,7 +145,7 @@ func (s *settings) confirmLine(open session.Open) {
 	}
 	if wanted == cmp.Or(s.keptLocked().line, rule) {
 		s.override.line = wanted
-		s.trials = nil
+		s.temporary = nil
 	}
 }
 
@@ -167,11 +167,11 @@ func (s *settings) keepLine(to line.Settings, by *lease) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if by != nil && by.isBrowserTab() {
-		s.dropTrialLocked(by)
-		s.trials = append(s.trials, trial{by, to})
+		s.dropTemporaryLocked(by)
+		s.temporary = append(s.temporary, temporarySettings{by, to})
 	} else {
 		s.override.line = to
-		s.trials = nil
+		s.temporary = nil
 	}
 	if !to.IsZero() && !s.rawLogged && s.spec().isRawGateway() {
 		s.rawLogged = true
@@ -185,7 +185,7 @@ func (s *settings) keepLine(to line.Settings, by *lease) {
 func (s *settings) applyRule(before line.Settings) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.trials = nil
+	s.temporary = nil
 	switch writers, _ := splitByAccess(s.leases.all()); {
 	case len(writers) == 0:
 		s.override.line = line.Settings{}
@@ -406,9 +406,9 @@ func (s *settings) clearXOFF(log *slog.Logger) {
 	}
 }
 
-// trial holds temporary line settings that a browser tab has set. They end with the tab's session, or when a
-// program or the rule sets different ones. If there are several trials, the newest is in force.
-type trial struct {
+// temporarySettings holds line settings that a browser tab has set. They end with the tab's session, or when a
+// program or the rule sets different ones. If there are several, the newest are in force.
+type temporarySettings struct {
 	by   *lease
 	line line.Settings
 }
@@ -416,21 +416,21 @@ type trial struct {
 // keptLocked is like kept, but the caller holds mu.
 func (s *settings) keptLocked() overrides {
 	kept := s.override
-	if len(s.trials) > 0 {
-		kept.line = s.trials[len(s.trials)-1].line
+	if len(s.temporary) > 0 {
+		kept.line = s.temporary[len(s.temporary)-1].line
 	}
 	return kept
 }
 
-// dropTrialLocked removes l's trial, and reports whether it was in force. The caller holds mu.
-func (s *settings) dropTrialLocked(l *lease) bool {
-	wasInForce := len(s.trials) > 0 && s.trials[len(s.trials)-1].by == l
-	s.trials = slices.DeleteFunc(s.trials, func(t trial) bool { return t.by == l })
+// dropTemporaryLocked removes l's temporary settings, and reports whether they were in force. The caller holds mu.
+func (s *settings) dropTemporaryLocked(l *lease) bool {
+	wasInForce := len(s.temporary) > 0 && s.temporary[len(s.temporary)-1].by == l
+	s.temporary = slices.DeleteFunc(s.temporary, func(t temporarySettings) bool { return t.by == l })
 	return wasInForce
 }
 
-// endTrial lets the driver send the last bytes of a tab that has left, and then undoes the tab's line settings.
-func (s *settings) endTrial(l *lease) {
+// endTemporary lets the driver send the last bytes of a tab that has left, and then undoes the tab's line settings.
+func (s *settings) endTemporary(l *lease) {
 	if port := s.slot.Current(); port != nil {
 		_ = s.drain(context.Background(), port, whileSending, func() bool { return false }) // drain gives up if the port is stalled
 	}
@@ -440,7 +440,7 @@ func (s *settings) endTrial(l *lease) {
 	defer s.config.Changed()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.dropTrialLocked(l) {
+	if !s.dropTemporaryLocked(l) {
 		return
 	}
 

@@ -11,10 +11,10 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// account tracks the data that a session has lost. A loss stays in the account until the consumer has acknowledged
-// the control that reports it. core.end closes the account, whatever ends the session. The session that replaces
+// lossTracker tracks the data that a session has lost. A loss stays in the tracker until the consumer has acknowledged
+// the control that reports it. core.end closes the tracker, whatever ends the session. The session that replaces
 // it then reports the remaining losses.
-type account struct {
+type lossTracker struct {
 	gaps          atomic.Int64  // number of gaps, in both directions
 	lost          atomic.Uint64 // number of bytes in these gaps
 	deliveredUpTo atomic.Uint64 // value of core.fromPort after the last delivery to the role
@@ -110,10 +110,10 @@ func (c *core) notifyWritersOfLoss(n uint64) {
 	}
 }
 
-// openAccount initialises the account of a new lease. The consumer may be trying to resume a session that has
+// openLossTracker initialises the tracker of a new lease. The consumer may be trying to resume a session that has
 // ended. In that case the first controls report what that session lost, and how many bytes the device has sent
 // since.
-func (c *core) openAccount(l *lease, open session.Open) {
+func (c *core) openLossTracker(l *lease, open session.Open) {
 	l.deliveredUpTo.Store(c.fromPort.Load())
 	l.opens.Store(c.opens.Load())
 	if !open.Resume {
@@ -143,9 +143,9 @@ func (c *core) openAccount(l *lease, open session.Open) {
 	}
 }
 
-// closeAccount closes l's link and stops its role. It returns the number of bytes from the device that the
+// closeLossTracker closes l's link and stops its role. It returns the number of bytes from the device that the
 // consumer has not acknowledged, and the losses that the next session must report.
-func (c *core) closeAccount(l *lease, why session.CloseError) (unconfirmed uint64, e endedSession) {
+func (c *core) closeLossTracker(l *lease, why session.CloseError) (unconfirmed uint64, e endedSession) {
 	// Read the counters first, because a closed link drops bytes without counting them.
 	e = endedSession{why: why, deviceID: c.id, opens: l.opens.Load(), deliveredUpTo: l.deliveredUpTo.Load()}
 	unconfirmed = uint64(l.link.Close(why))
