@@ -73,8 +73,8 @@ func (t *Tunnel) buildHalf(to *peer, part byte, number uint32, whole []byte) *pa
 	return t.ep.build(to.addr, kindHalf, header[:], whole[len(whole)/2:])
 }
 
-// half is a received half that is waiting for its counterpart.
-type half struct {
+// fragment is a received half of a datagram that is waiting for its counterpart.
+type fragment struct {
 	part   byte // firstHalf or secondHalf; 0 if the slot is free
 	number uint32
 	at     time.Duration
@@ -84,11 +84,11 @@ type half struct {
 	isRequested bool // we have requested the missing half
 }
 
-func (h *half) isExpired(now time.Duration) bool {
-	if h.isRequested {
-		return now-h.at > requestedTimeout
+func (f *fragment) isExpired(now time.Duration) bool {
+	if f.isRequested {
+		return now-f.at > requestedTimeout
 	}
-	return now-h.at > halfTimeout
+	return now-f.at > halfTimeout
 }
 
 // reassembler joins the halves that arrive from one peer. The zero value is ready to use. It is safe
@@ -100,7 +100,7 @@ type reassembler struct {
 	mu           sync.Mutex
 	joinedAt     time.Duration // when a datagram was last completed without a request
 	wasRequested bool          // the last completed datagram needed a request
-	waiting      []*half       // at most maxHalves slots
+	waiting      []*fragment   // at most maxHalves slots
 }
 
 // join processes the payload of a kindHalf datagram. If the other half has already arrived, join
@@ -120,26 +120,26 @@ func (j *reassembler) join(now time.Duration, payload, dst []byte) (whole []byte
 
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	var slot *half // where to store this half: a free slot, or else the oldest
-	for _, h := range j.waiting {
-		if h.isExpired(now) {
-			h.part = 0
+	var slot *fragment // where to store this half: a free slot, or else the oldest
+	for _, f := range j.waiting {
+		if f.isExpired(now) {
+			f.part = 0
 		}
 		switch {
-		case h.part != 0 && h.number == number && h.part != part:
-			h.part = 0
-			j.noteJoin(now, h)
+		case f.part != 0 && f.number == number && f.part != part:
+			f.part = 0
+			j.noteJoin(now, f)
 			if part == firstHalf {
-				return append(append(dst, data...), h.buf[:h.n]...), true
+				return append(append(dst, data...), f.buf[:f.n]...), true
 			}
-			return append(append(dst, h.buf[:h.n]...), data...), true
-		case slot == nil, slot.part != 0 && (h.part == 0 || h.at < slot.at):
-			slot = h
+			return append(append(dst, f.buf[:f.n]...), data...), true
+		case slot == nil, slot.part != 0 && (f.part == 0 || f.at < slot.at):
+			slot = f
 		}
 	}
 
 	if slot == nil || (slot.part != 0 && len(j.waiting) < maxHalves) {
-		slot = new(half)
+		slot = new(fragment)
 		j.waiting = append(j.waiting, slot)
 	}
 	slot.part = part
@@ -150,18 +150,18 @@ func (j *reassembler) join(now time.Duration, payload, dst []byte) (whole []byte
 	return nil, true
 }
 
-// noteJoin updates the spacing measurement when the counterpart of h arrives. The caller holds mu.
-func (j *reassembler) noteJoin(now time.Duration, h *half) {
-	if !h.isRequested {
+// noteJoin updates the spacing measurement when the counterpart of f arrives. The caller holds mu.
+func (j *reassembler) noteJoin(now time.Duration, f *fragment) {
+	if !f.isRequested {
 		j.joinedAt = now
 	}
 	// Ignore a single datagram that needed a request, because its half may have been lost by chance.
 	// Two in a row indicate a short queue, which drops one half of every datagram.
-	if !h.isRequested || j.wasRequested {
-		j.spacing.Store(int64(now - h.at))
+	if !f.isRequested || j.wasRequested {
+		j.spacing.Store(int64(now - f.at))
 		j.spacingUntil.Store(int64(now + spacingLifetime))
 	}
-	j.wasRequested = h.isRequested
+	j.wasRequested = f.isRequested
 }
 
 // deliverHalf handles a kindHalf datagram, which is either a half or a request for one. It delivers the

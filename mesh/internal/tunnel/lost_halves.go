@@ -103,12 +103,12 @@ func (t *Tunnel) watchHalves(from *peer, after time.Duration) {
 func (j *reassembler) request(now time.Duration) (request []byte, next time.Duration) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	var oldest *half
-	for _, h := range j.waiting {
-		isWaiting := h.part != 0 && !h.isExpired(now)
-		needsRequest := isWaiting && !h.isRequested && h.at >= j.joinedAt
-		if needsRequest && (oldest == nil || h.at < oldest.at) {
-			oldest = h
+	var oldest *fragment
+	for _, f := range j.waiting {
+		isWaiting := f.part != 0 && !f.isExpired(now)
+		needsRequest := isWaiting && !f.isRequested && f.at >= j.joinedAt
+		if needsRequest && (oldest == nil || f.at < oldest.at) {
+			oldest = f
 		}
 	}
 	if oldest == nil {
