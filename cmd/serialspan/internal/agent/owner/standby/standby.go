@@ -63,12 +63,12 @@ type Gateways struct {
 	config     Config
 	began      time.Time
 	changed    chan struct{}
-	bars       bars
+	vetoes     takeoverVetoes
 	suspicions suspicions
 
 	outcome atomic.Pointer[outcome] // the result of the last step, for Problems; nil before the first
 
-	mu  sync.Mutex          // held during disk writes of bars, so the status must not lock it
+	mu  sync.Mutex          // held during disk writes of vetoes, so the status must not lock it
 	all map[string]*gateway // by gateway name
 }
 
@@ -87,7 +87,7 @@ type gateway struct {
 
 // Open reads the state file and returns a Gateways. It starts no goroutines.
 func Open(config Config) *Gateways {
-	return &Gateways{config: config, began: time.Now(), changed: make(chan struct{}, 1), bars: openBars(config), all: map[string]*gateway{}}
+	return &Gateways{config: config, began: time.Now(), changed: make(chan struct{}, 1), vetoes: openVetoes(config), all: map[string]*gateway{}}
 }
 
 // Changed must be called when the result of Config.Gateways may have changed. It does not block.
@@ -127,7 +127,7 @@ func (g *Gateways) step() (again time.Duration) {
 			one = &gateway{machine: takeover.New(g.config.Self, now)}
 		}
 
-		hosts := g.bars.addSaved(s.Rule, g.config.Registry.StandbyHosts(s.Rule.Name))
+		hosts := g.vetoes.addSaved(s.Rule, g.config.Registry.StandbyHosts(s.Rule.Name))
 		o := one.machine.Step(now, takeover.Facts{Rule: s.Rule, Hosts: hosts, IsStarting: isStarting, IsOut: isOut, Failed: s.Failed, IsUp: s.IsUp, InUse: s.InUse, Cost: costOf(metered, hosts)})
 		if o.Own.Role != one.orders.Own.Role {
 			g.config.Logger.Debug("standby role changed", "device", s.Rule.Name, "reason", o.Own.Role.String())
@@ -139,7 +139,7 @@ func (g *Gateways) step() (again time.Duration) {
 		one.orders = o
 		all[s.Rule.Name] = one
 		records = append(records, o.Own)
-		g.bars.save(o)
+		g.vetoes.save(o)
 
 		if left := max(o.Wake-now, time.Millisecond); again == 0 || left < again {
 			again = left

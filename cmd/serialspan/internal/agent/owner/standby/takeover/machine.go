@@ -352,7 +352,7 @@ func (m *Machine) stepTrying() {
 	own := m.own()
 	mustYieldTo := func(h registry.StandbyHost) bool {
 		mayInterrupt := !m.isDialling() || hasGateway(h)
-		return dials(h) && mayInterrupt && beats(h, own)
+		return dials(h) && mayInterrupt && mustYield(own, h)
 	}
 
 	switch {
@@ -416,8 +416,11 @@ func (m *Machine) stepConnected() {
 	}
 	own := m.own()
 	isRival := func(h registry.StandbyHost) bool { return h.Role != registry.RolePlain && dials(h) }
+	isWinningRival := func(h registry.StandbyHost) bool {
+		return isRival(h) && mustYield(own, h) && m.round.hasResponded(h.Node)
+	}
 	switch {
-	case m.has(func(h registry.StandbyHost) bool { return isRival(h) && beats(h, own) && m.round.hasResponded(h.Node) }):
+	case m.has(isWinningRival):
 		m.setRole(registry.RoleWaiting)
 	case m.has(isRival):
 		m.beginRoundAfter(roundInterval)
@@ -477,18 +480,18 @@ func compareTurns(a, b registry.StandbyHost) int {
 	return cmp.Or(cmp.Compare(a.Turn, b.Turn), a.Node.Compare(b.Node))
 }
 
-// beats reports whether own must leave the gateway to h when both are dialling. The package comment lists the
+// mustYield reports whether own must leave the gateway to other when both are dialling. The package comment lists the
 // rules. A host that does not trust own always wins, because it would never yield.
-func beats(h, own registry.StandbyHost) bool {
+func mustYield(own, other registry.StandbyHost) bool {
 	switch {
-	case !h.Trusts.Has(own.Node):
+	case !other.Trusts.Has(own.Node):
 		return true
-	case hasGateway(h) != hasGateway(own):
-		return hasGateway(h)
-	case !hasGateway(h):
-		return compareTurns(h, own) < 0
+	case hasGateway(other) != hasGateway(own):
+		return hasGateway(other)
+	case !hasGateway(other):
+		return compareTurns(other, own) < 0
 	}
-	return cmp.Or(cmp.Compare(own.Term, h.Term), cmp.Compare(own.Role, h.Role), compareTurns(h, own)) < 0
+	return cmp.Or(cmp.Compare(own.Term, other.Term), cmp.Compare(own.Role, other.Role), compareTurns(other, own)) < 0
 }
 
 // barredBy returns a host that bars this one from taking over. Silent hosts count too, because a restriction

@@ -11,37 +11,37 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// barsFile stores the hosts that bar this host from taking over a gateway; see package takeover. The registry is
+// vetoesFile stores the hosts that bar this host from taking over a gateway; see package takeover. The registry is
 // not stored on disk. Without this file, a restriction would end if this host restarted while the barring host
 // was off.
-const barsFile = "standby.json"
+const vetoesFile = "standby.json"
 
-// savedBars is the content of barsFile. Later versions only add keys.
+// savedBars is the content of vetoesFile. Later versions only add keys.
 type savedBars struct {
 	Version int                             `json:"version"`   // always 1
 	By      map[string]registry.StandbyHost `json:"barred_by"` // the barring host, by gateway name
 }
 
-// bars remembers across restarts which hosts bar this host from taking over gateways.
-type bars struct {
+// takeoverVetoes remembers across restarts which hosts bar this host from taking over gateways.
+type takeoverVetoes struct {
 	config Config
 	file   *state.File[savedBars]
 }
 
-func openBars(config Config) bars {
-	return bars{config, state.Open[savedBars](config.Dir, barsFile, "this host may take over a gateway even if another host's rule is more restrictive", config.Logger)}
+func openVetoes(config Config) takeoverVetoes {
+	return takeoverVetoes{config, state.Open[savedBars](config.Dir, vetoesFile, "this host may take over a gateway even if another host's rule is more restrictive", config.Logger)}
 }
 
 // addSaved adds the saved barring host to the hosts from the registry, unless that host has been heard from
 // since, or was removed. If the host is already in the list, addSaved restores its saved term, because a
 // restarted host no longer knows that it had the gateway.
-func (b bars) addSaved(rule registry.Standby, hosts []registry.StandbyHost) []registry.StandbyHost {
-	by, ok := b.file.Get().By[rule.Name]
+func (v takeoverVetoes) addSaved(rule registry.Standby, hosts []registry.StandbyHost) []registry.StandbyHost {
+	by, ok := v.file.Get().By[rule.Name]
 	if at := slices.IndexFunc(hosts, func(h registry.StandbyHost) bool { return h.Node == by.Node }); at >= 0 {
 		hosts[at].Term = max(hosts[at].Term, by.Term)
 		return hosts
 	}
-	if !ok || b.config.Registry.IsHeard(by.Node) || b.config.IsRemoved(by.Node) {
+	if !ok || v.config.Registry.IsHeard(by.Node) || v.config.IsRemoved(by.Node) {
 		return hosts
 	}
 	return append(hosts, by)
@@ -49,8 +49,8 @@ func (b bars) addSaved(rule registry.Standby, hosts []registry.StandbyHost) []re
 
 // save records which host bars this one. It writes immediately, because a power cut must not lift an access
 // restriction.
-func (b bars) save(o takeover.Orders) {
-	by, saved := o.BarredBy, b.file.Get().By
+func (v takeoverVetoes) save(o takeover.Orders) {
+	by, saved := o.BarredBy, v.file.Get().By
 	_, was := saved[o.Own.Name]
 	isBarred := by.Node != identity.NodeID{}
 	if !isBarred && (!was || o.Own.Role == registry.RoleListening) {
@@ -70,9 +70,9 @@ func (b bars) save(o takeover.Orders) {
 	}
 
 	if !reflect.DeepEqual(next.By, saved) {
-		_ = b.file.Put(next) // the status reports an error
+		_ = v.file.Put(next) // the status reports an error
 	}
 }
 
 // File returns the state file.
-func (g *Gateways) File() state.AnyFile { return g.bars.file }
+func (g *Gateways) File() state.AnyFile { return g.vetoes.file }
