@@ -207,6 +207,51 @@ func (u *Use) handleAccept(conn net.Conn, open session.Open, accept session.Acce
 		assistHandlesGap = !open.Resume && u.assist.handlesGap()
 	}
 
+	recorded := u.recordAccept(open, accept, target, assistHandlesGap)
+	l := recorded.link
+
+	u.notePower(lifecycle.Accepted{
+		Owner: target.Owner, Resumed: accept.Resumed, Outage: u.reporter.outageLength(), Silence: offer.Silence,
+		WasStalled: u.lastStream.wasStalled, Program: u.programFacts(),
+	})
+	if !recorded.isAway {
+		outageMillis := min(accept.OutageMillis, uint64(l.Age().Milliseconds())) // an outage cannot be older than its session
+		u.reporter.extendOutage(time.Duration(outageMillis) * time.Millisecond)
+		u.reporter.noteRecovery(accept.Resumed)
+	}
+	if recorded.hasGap {
+		u.Report(incident.Lost(recorded.gapDirection, 0, "it was temporarily without a session"))
+	}
+
+	u.requests.handleAccept(l, accept)
+	u.plain.updateNote()
+	u.notifyEvent(recorded.event)
+	if !accept.Resumed {
+		u.observers.sessionBegins(recorded.hasGap)
+		if u.assist != nil {
+			u.assist.sessionBegins()
+		}
+		u.config.Opened(u.Device, withRuleLine(target, open, accept))
+	}
+	u.notifyChange()
+
+	if err := u.startStream(l, conn, accept, target); err != nil {
+		return nil, err
+	}
+	return l, nil
+}
+
+// recordedAccept holds the values that recordAccept read under mu, for the steps that run without it.
+type recordedAccept struct {
+	link         *link.Link
+	event        Event // announces the ACCEPT, with the port's status
+	isAway       bool  // the device is unavailable at its owner
+	hasGap       bool  // bytes were lost between two sessions, and this side must report it
+	gapDirection incident.Direction
+}
+
+// recordAccept updates the state of the use from an ACCEPT, and wakes the goroutines that wait for it. It locks mu.
+func (u *Use) recordAccept(open session.Open, accept session.Accept, target Target, assistHandlesGap bool) recordedAccept {
 	u.mu.Lock()
 	l := u.link
 	hadSession := u.hadSession
@@ -244,35 +289,7 @@ func (u *Use) handleAccept(conn net.Conn, open session.Open, accept session.Acce
 	u.changed.Broadcast()
 	u.mu.Unlock()
 
-	u.notePower(lifecycle.Accepted{
-		Owner: target.Owner, Resumed: accept.Resumed, Outage: u.reporter.outageLength(), Silence: offer.Silence,
-		WasStalled: u.lastStream.wasStalled, Program: u.programFacts(),
-	})
-	if !isAway {
-		outageMillis := min(accept.OutageMillis, uint64(l.Age().Milliseconds())) // an outage cannot be older than its session
-		u.reporter.extendOutage(time.Duration(outageMillis) * time.Millisecond)
-		u.reporter.noteRecovery(accept.Resumed)
-	}
-	if hasGap {
-		u.Report(incident.Lost(direction, 0, "it was temporarily without a session"))
-	}
-
-	u.requests.handleAccept(l, accept)
-	u.plain.updateNote()
-	u.notifyEvent(acceptEvent)
-	if !accept.Resumed {
-		u.observers.sessionBegins(hasGap)
-		if u.assist != nil {
-			u.assist.sessionBegins()
-		}
-		u.config.Opened(u.Device, withRuleLine(target, open, accept))
-	}
-	u.notifyChange()
-
-	if err := u.startStream(l, conn, accept, target); err != nil {
-		return nil, err
-	}
-	return l, nil
+	return recordedAccept{link: l, event: acceptEvent, isAway: isAway, hasGap: hasGap, gapDirection: direction}
 }
 
 // startStream applies the settings from the ACCEPT to the link, and connects the link to conn.
