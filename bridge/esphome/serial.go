@@ -69,43 +69,54 @@ func (c *Client) handleSerial(m message) {
 		if s.holder == c && len(data) > 0 {
 			c.addRequest(Request{Kind: KindData, Data: data})
 		}
-
 	case m.number == msgConfigure:
-		set, ok := parseSettings(m.body)
-		switch {
-		case !ok:
-			respond(StatusInvalid, "invalid serial settings")
-		case s.holder == nil:
-			s.line.value = set
-			respond(StatusDone, "")
-		case s.line.is(set): // do not apply the same settings again, because some devices react to that
-			respond(StatusDone, "")
-		default:
-			s.line.request(set)
-			c.addRequest(Request{Kind: KindLine, Line: set})
-		}
-
+		c.handleConfigure(m, respond)
 	case m.number == msgSetPins:
-		wanted := linesOf(value)
-		mask := s.device.Outputs & line.ModemOutputs
-		switch {
-		case wanted&^mask != 0:
-			respond(StatusNotSupported, "the device has no such output")
-		case s.holder == nil:
-			s.outputs.value = wanted
-			s.presetOutputs = mask
-			respond(StatusDone, "")
-		default:
-			s.outputs.request(wanted)
-			c.addRequest(Request{Kind: KindOutputs, Mask: mask, Outputs: wanted})
-		}
-
+		c.handleSetPins(value, respond)
 	case m.number == msgGetPins:
 		c.sendPins(instance, StatusDone)
 	case m.number == msgSetMode && value == 0:
 		respond(StatusDone, "")
 	case m.number == msgSetMode:
 		respond(StatusNotSupported, "")
+	}
+}
+
+// handleConfigure handles a request to change the line settings. It calls respond unless it passes the request on
+// to the device.
+func (c *Client) handleConfigure(m message, respond func(Status, string)) {
+	s := c.server
+	set, ok := parseSettings(m.body)
+	switch {
+	case !ok:
+		respond(StatusInvalid, "invalid serial settings")
+	case s.holder == nil:
+		s.line.value = set
+		respond(StatusDone, "")
+	case s.line.is(set): // do not apply the same settings again, because some devices react to that
+		respond(StatusDone, "")
+	default:
+		s.line.request(set)
+		c.addRequest(Request{Kind: KindLine, Line: set})
+	}
+}
+
+// handleSetPins handles a request to set the modem outputs. It calls respond unless it passes the request on to
+// the device.
+func (c *Client) handleSetPins(value uint64, respond func(Status, string)) {
+	s := c.server
+	wanted := linesOf(value)
+	mask := s.device.Outputs & line.ModemOutputs
+	switch {
+	case wanted&^mask != 0:
+		respond(StatusNotSupported, "the device has no such output")
+	case s.holder == nil:
+		s.outputs.value = wanted
+		s.presetOutputs = mask
+		respond(StatusDone, "")
+	default:
+		s.outputs.request(wanted)
+		c.addRequest(Request{Kind: KindOutputs, Mask: mask, Outputs: wanted})
 	}
 }
 
