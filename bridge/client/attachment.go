@@ -278,7 +278,6 @@ func (s AttachmentSpec) Check() (all []*Error) {
 		addError(Invalid, "", "set one of "+strings.Join(names[:last], ", ")+" and "+names[last], "exactly one attachment type is required")
 		return all
 	}
-	key, where := string(kind.Kind), *kind.Where(&s)
 
 	const shareTTY = "remove it, and give each program its own attachment, with read_only or with busy: share in the device's rule"
 	switch {
@@ -302,14 +301,7 @@ func (s AttachmentSpec) Check() (all []*Error) {
 	}
 
 	if kind.file == nil {
-		switch exposed, err := isExposed(where); {
-		case err != nil && s.Expose && spelling.IsPort(where):
-			addError(Invalid, key, fmt.Sprintf("use :%s for all addresses of this host, or IP:%[1]s for one", where), "with expose, the port %s needs an address", where)
-		case err != nil:
-			addError(Invalid, key, "use IP:PORT such as 127.0.0.1:6639", "%q is not a valid listen address", where)
-		case exposed && !s.Expose:
-			addError(Refused, key, "use a loopback address such as 127.0.0.1:6639, or add expose: true (--expose)", "%s would be reachable from other hosts without a password", where)
-		}
+		s.checkListenAddress(kind, addError)
 		return all
 	}
 
@@ -317,7 +309,26 @@ func (s AttachmentSpec) Check() (all []*Error) {
 		addError(Invalid, "line", "use 300 to 3000000 baud and 7 or 8 data bits, or use a pty", "a virtual USB stick does not support %v", s.Line)
 	}
 
-	key += ".link"
+	s.checkPath(kind, addError)
+	return all
+}
+
+// checkListenAddress checks the address of an attachment that listens on a TCP port.
+func (s AttachmentSpec) checkListenAddress(kind AttachmentKind, addError func(code Code, key, next, format string, args ...any)) {
+	key, where := string(kind.Kind), *kind.Where(&s)
+	switch exposed, err := isExposed(where); {
+	case err != nil && s.Expose && spelling.IsPort(where):
+		addError(Invalid, key, fmt.Sprintf("use :%s for all addresses of this host, or IP:%[1]s for one", where), "with expose, the port %s needs an address", where)
+	case err != nil:
+		addError(Invalid, key, "use IP:PORT such as 127.0.0.1:6639", "%q is not a valid listen address", where)
+	case exposed && !s.Expose:
+		addError(Refused, key, "use a loopback address such as 127.0.0.1:6639, or add expose: true (--expose)", "%s would be reachable from other hosts without a password", where)
+	}
+}
+
+// checkPath checks the path of an attachment that creates a link or a socket.
+func (s AttachmentSpec) checkPath(kind AttachmentKind, addError func(code Code, key, next, format string, args ...any)) {
+	key, where := string(kind.Kind)+".link", *kind.Where(&s)
 	if !filepath.IsAbs(where) && s.USB.Link != UsualLink {
 		addError(Invalid, key, "use a path such as /run/serialspan/zwave", "%q is not an absolute path", where)
 	}
@@ -331,7 +342,6 @@ func (s AttachmentSpec) Check() (all []*Error) {
 			addError(Refused, key, "use a path such as /run/serialspan/zwave", "%q is in %s, where only the kernel can create files", where, dir)
 		}
 	}
-	return all
 }
 
 // isExposed reports whether other hosts can reach a listen address. The address is [IP]:PORT or localhost:PORT.
