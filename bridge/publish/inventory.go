@@ -249,25 +249,10 @@ func (v *inventory) applyPolicy(candidates []profile.Candidate) (wanted map[stri
 		again = sooner(again, linkPoll)
 	}
 
-	waits := false
 	v.dropOldest()
-	chosen := map[string]device.Spec{} // by key
-	for k, s := range v.sticks {
-		w, by := v.choose(s.forRules())
-		s.access = v.accessOf(s)
-		w.Limit = s.access.limit
-		w.Rule = s.access.over(w.Rule)
-		s.isAutomatic = v.config.OnlyAsked && !isByRuleOrCommand(by)
-		s.isPublished = by != "" && !s.isAliasOf(v.pluggedIn)
-		if s.isPublished && !v.withholds(s) {
-			chosen[k] = w
-		}
-		s.isNew = s.isNew && s.isPublished
-		if s.isPluggedIn() {
-			s.RulePath = w.Rule.Match.Path
-		}
-	}
+	chosen := v.chooseAll()
 
+	waits := false
 	wanted = map[string]device.Spec{}
 	for _, k := range v.inOrder(chosen) {
 		s, w := v.sticks[k], chosen[k]
@@ -304,6 +289,28 @@ func (v *inventory) applyPolicy(candidates []profile.Candidate) (wanted map[stri
 		again = sooner(again, max(settleTime-time.Since(v.began), time.Millisecond))
 	}
 	return wanted, again
+}
+
+// chooseAll updates each stick's access and whether it is published. It returns the specs of the sticks that are
+// published and not withheld, by key.
+func (v *inventory) chooseAll() map[string]device.Spec {
+	chosen := map[string]device.Spec{}
+	for k, s := range v.sticks {
+		w, by := v.choose(s.forRules())
+		s.access = v.accessOf(s)
+		w.Limit = s.access.limit
+		w.Rule = s.access.over(w.Rule)
+		s.isAutomatic = v.config.OnlyAsked && !isByRuleOrCommand(by)
+		s.isPublished = by != "" && !s.isAliasOf(v.pluggedIn)
+		if s.isPublished && !v.withholds(s) {
+			chosen[k] = w
+		}
+		s.isNew = s.isNew && s.isPublished
+		if s.isPluggedIn() {
+			s.RulePath = w.Rule.Match.Path
+		}
+	}
+	return chosen
 }
 
 // update updates the sticks from what is plugged in now. bootloaders is the result of standInForBoards.
