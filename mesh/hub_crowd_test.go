@@ -13,8 +13,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )
 
-// inCrowd runs a test with a hub that has enough sites to pace them. The administrator, sites[0], has the largest
-// NodeID, so its turn is the last one.
+// inCrowd runs a test with a hub that has enough sites to pace their reconnections. The administrator, sites[0],
+// has the largest NodeID, so the hub reconnects it last.
 func inCrowd(t *testing.T, test func(*testing.T, *star)) {
 	inStar(t, meshtest.Symmetric, func(t *testing.T, s *star) {
 		for len(s.sites) < 24 {
@@ -22,14 +22,15 @@ func inCrowd(t *testing.T, test func(*testing.T, *star)) {
 		}
 		slices.SortFunc(s.sites, func(a, b *meshtest.Node) int { return b.Self().Compare(a.Self()) })
 		s.admin.Store(new(s.sites[0].Self()))
-		time.Sleep(15 * time.Second) // the sites publish their relays
+		time.Sleep(15 * time.Second) // wait for the sites to publish their relays
 		s.awaitAgreement(30*time.Second, s.all()...)
 		test(t, s)
 	})
 }
 
-// wantNewsAtRestart starts the stopped hub. Once that has a path to the administrator, the news may take only the
-// round trips of the handshakes and the comparison. The turns of the other sites take longer.
+// wantNewsAtRestart restarts the stopped hub and checks that it gets the administrator's update promptly. Once the
+// two have a path, hasNews must become true within the round trips needed for the handshakes and the comparison.
+// Waiting for the other sites to reconnect first would exceed that limit.
 func (s *star) wantNewsAtRestart(hasNews func(*meshtest.Node) bool) {
 	s.t.Helper()
 	const roundTrips = 6
@@ -56,8 +57,8 @@ func (s *star) wantOn(limit time.Duration, what string, holds func(*meshtest.Nod
 	s.t.Logf("%s took %v", what, took)
 }
 
-// The site with the last turn removes a host while the hub is down. It must tell the hub without waiting for its
-// turn, and the hub must tell everybody.
+// While the hub is down, the site that will be reconnected last removes a host. That site must send the removal to
+// the hub without waiting for its turn, and the hub must forward it to all remaining sites.
 func TestCrowdDoesNotDelayRemovalAtFullSize(t *testing.T) {
 	inCrowd(t, func(t *testing.T, s *star) {
 		s.hub.Stop()
@@ -71,7 +72,8 @@ func TestCrowdDoesNotDelayRemovalAtFullSize(t *testing.T) {
 	})
 }
 
-// The same must hold for a secret from a rotation that has finished while the hub was down.
+// A secret rotation finishes while the hub is down. The restarted hub must get the new secret without waiting for
+// the administrator's turn to reconnect, and all sites must then have it.
 func TestCrowdDoesNotDelaySecretAtFullSize(t *testing.T) {
 	inCrowd(t, func(t *testing.T, s *star) {
 		s.hub.Stop()

@@ -13,7 +13,8 @@ import (
 	"github.com/serialspan/serialspan/tests/need"
 )
 
-// Go compiles every package again for each set of flags. So the lab and the release must repeat the Makefile's.
+// The lab and the release build must use the same flags as the Makefile, because Go recompiles every package for
+// each distinct set of flags.
 func TestArchSharedBuildFlags(t *testing.T) {
 	makefile, err := os.ReadFile("../../Makefile")
 	if err != nil {
@@ -65,7 +66,8 @@ func TestArchMakeKeepsCallersFlags(t *testing.T) {
 	}
 }
 
-// Go applies a profile named default.pgo by itself, so go test ./... would compile every package twice.
+// No package may contain a default.pgo. Go applies that profile automatically, so go test ./... would compile
+// every package twice.
 func TestArchNoDefaultProfile(t *testing.T) {
 	for _, p := range gosource.Packages(t) {
 		if _, err := os.Stat(filepath.Join(p.Dir, "default.pgo")); err == nil && p.Ours() {

@@ -10,32 +10,31 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// chain is a way from an application's tty to a device.
+// chain is a setup under test that connects an application's tty to a device.
 type chain struct {
 	kind   *chainKind
-	name   string // of the samples: the kind's, and @REVISION in comparisons
+	name   string // name in the samples: the kind's name, plus @REVISION in comparisons
 	app    *os.File
 	device *device
-	pids   func() []int // of all processes in between
-	// network is where its hosts are, edge and consumer; nil: it has none.
+	pids   func() []int // returns the PIDs of all processes between app and device
+	// network contains the hosts "edge" and "consumer". It is nil if the chain does not use a network.
 	network *lab.Network
 }
 
-// chainKind is a kind of chain: its name, what it is for people, and how it is
-// made. open returns an empty reason, or why the chain is not to be had.
+// chainKind describes a type of chain: its name, its title in tables, and how to set it up. If the chain is
+// unavailable, open returns a non-empty reason.
 type chainKind struct {
 	name, title string
-	ours        bool // it runs program, in the revision to be measured
-	// link is the kind of link that program is built to take for WireGuard's if
-	// it is named kubespan; "": only the kernel's own.
+	ours        bool // the chain runs the SerialSpan binary under test
+	// link is the interface type that the binary is built to accept as WireGuard on an interface named kubespan.
+	// If it is empty, only kernel WireGuard is accepted.
 	link string
-	// part is the part of the throughput loads that it gets, as a divisor; 0:
-	// all of them.
+	// part divides the amount of data in the throughput measurements. Zero means the full amount.
 	part int
 	open func(tb testing.TB, program string) (c *chain, reason string)
 }
 
-// Names of the chains, for flags and the file.
+// Chain names, as used in flags and in the results file.
 const (
 	chainPTY       = "pty"
 	chainInstalled = "installed"
@@ -49,7 +48,7 @@ const (
 	chainTrusted   = "trusted"
 )
 
-// chainKinds are all chains. The order is that of the tables.
+// chainKinds lists all chains in the order in which the tables show them.
 var chainKinds = []chainKind{
 	{name: chainPTY, title: "the PTY alone", open: openPTY},
 	{name: chainInstalled, title: "ser2net as installed + socat, plain TCP", open: openInstalled},
@@ -63,7 +62,7 @@ var chainKinds = []chainKind{
 	{name: chainTrusted, title: "serialspan on a trusted link, no tunnel", ours: true, link: "veth", open: openTrusted},
 }
 
-// chooseChains returns the chains of a comma-separated list; "" are all.
+// chooseChains returns the chains named in a comma-separated list. An empty list selects all chains.
 func chooseChains(list string) ([]chainKind, error) {
 	if list == "" {
 		return chainKinds, nil
@@ -90,7 +89,7 @@ func openPTY(tb testing.TB, _ string) (*chain, string) {
 	return &chain{device: d, app: lab.OpenTTY(tb, d.Path), pids: func() []int { return nil }}, ""
 }
 
-// hosts makes two hosts that reach each other through a router.
+// hosts creates a network in which "edge", "consumer" and any additional hosts are connected by a router.
 func hosts(tb testing.TB, more ...string) *lab.Network {
 	return lab.NewNetwork(tb, append([]string{"edge", "consumer"}, more...)...)
 }

@@ -14,18 +14,17 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// significant is the p of the signed-rank test below which a difference is
-// marked: of a hundred measures without any difference one is marked.
+// significant is the p-value of the signed-rank test below which a difference is marked. About one in a hundred
+// unchanged measures is marked by chance.
 const significant = 0.01
 
-// The revisions of a comparison, as in the names of chains: tunnel@base.
+// Suffixes that identify the revision in a chain's name, as in tunnel@base.
 const (
 	atBase = "@base"
 	atHead = "@head"
 )
 
-// revision returns the short hash of a revision of the repository, "" if there
-// is none.
+// revision returns the short hash of a Git revision, or "" if it does not exist.
 func revision(name string) string {
 	out, err := exec.Command("git", "rev-parse", "--short=10", "--verify", "--quiet", name+"^{commit}").Output()
 	if err != nil {
@@ -34,8 +33,8 @@ func revision(name string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// describeTree names the tree that the harness belongs to, with "-dirty" where
-// it has changes that no revision has.
+// describeTree returns the output of git describe for the working tree, with "-dirty" if there are uncommitted
+// changes.
 func describeTree() string {
 	out, err := exec.Command("git", "describe", "--always", "--dirty", "--abbrev=10").Output()
 	if err != nil {
@@ -44,8 +43,7 @@ func describeTree() string {
 	return strings.TrimSpace(string(out))
 }
 
-// candidates returns the chains of kinds with a program and a suffix of their
-// names.
+// candidates returns one candidate for each kind, using the given binary and name suffix.
 func candidates(tb testing.TB, kinds []chainKind, program, suffix string) (all []candidate) {
 	tb.Helper()
 	for i := range kinds {
@@ -54,9 +52,8 @@ func candidates(tb testing.TB, kinds []chainKind, program, suffix string) (all [
 	return all
 }
 
-// takingFor builds the program once more, from the tree that it stands in, to
-// take links of a kind for WireGuard's, if that revision knows how: a machine
-// whose kernel has no WireGuard can have no other KubeSpan.
+// takingFor rebuilds the binary from its source tree so that it accepts the given interface type as WireGuard, if
+// that revision supports it. This is the only way to simulate KubeSpan on a kernel without WireGuard.
 func takingFor(tb testing.TB, program, link string) string {
 	tb.Helper()
 	if link == "" {
@@ -82,9 +79,8 @@ func sourceOf(tb testing.TB, program string) string {
 	return filepath.Dir(string(goMod))
 }
 
-// BenchmarkCompare measures the chains of ours in two revisions by turns: this
-// tree's, which drives both, and -base. The chains are opened anew in each
-// round.
+// BenchmarkCompare measures the SerialSpan chains alternately with the working tree and with the revision in
+// -base. The harness of the working tree drives both. The chains are reopened in each round.
 func BenchmarkCompare(b *testing.B) {
 	lab.NeedRoot(b)
 	if *baseFlag == "" {
@@ -108,7 +104,7 @@ func BenchmarkCompare(b *testing.B) {
 	}
 	var all []candidate
 	were, are := candidates(tb, kinds, base, atBase), candidates(tb, kinds, head, atHead)
-	for i := range kinds { // side by side, so that they share the machine's mood
+	for i := range kinds { // interleave base and head, so that background load affects both equally
 		all = append(all, were[i], are[i])
 	}
 	var missing map[string]string
@@ -144,9 +140,8 @@ func BenchmarkCompare(b *testing.B) {
 	})
 }
 
-// compareTable writes a line for each measure of each chain: both medians, the
-// median of the rounds' ratios head/base, and a mark where signedRank says that
-// they differ. It returns how many are worse.
+// compareTable writes one row per chain and measure. It shows both medians, the median of the per-round ratios
+// head/base, and a mark if the difference is significant. It returns the number of regressions.
 func compareTable(w io.Writer, s *samples, chains []string) (worse int) {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "chain\tmeasure\tbase\thead\thead/base\tp\t")
@@ -154,7 +149,7 @@ func compareTable(w io.Writer, s *samples, chains []string) (worse int) {
 		for _, m := range s.measures() {
 			were, are := s.of(chain+atBase, m), s.of(chain+atHead, m)
 			if len(were) == 0 || len(were) != len(are) || min(slices.Min(were), slices.Min(are)) <= 0 {
-				continue // not measured in both, or differences, which have no ratio
+				continue // a ratio needs positive values from both revisions
 			}
 			quotients := ratios(are, were)
 			r, p := median(quotients), signedRank(quotients)
@@ -183,7 +178,7 @@ func TestCompareTable(t *testing.T) {
 			s.add(chainTunnel+name, "echo", round, noise*change, "B/s")   // always faster
 		}
 		s.add(chainTunnel+atBase, "rt16_p99", round, 1, "s")
-		s.add(chainTunnel+atHead, "rt16_p99", round, []float64{0.9, 1.2}[round%2], "s") // either
+		s.add(chainTunnel+atHead, "rt16_p99", round, []float64{0.9, 1.2}[round%2], "s") // alternately faster and slower
 	}
 	var text strings.Builder
 	if worse := compareTable(&text, s, []string{chainTunnel, "none"}); worse != 1 {

@@ -11,7 +11,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// BenchmarkConfiguration is the part of `make bench` with many rules and attachments.
+// BenchmarkConfiguration measures an agent's startup CPU time and memory with up to 10,000 rules or attachments.
 func BenchmarkConfiguration(b *testing.B) {
 	lab.NeedRoot(b)
 	tb, s := interruptible(b), newSamples(b)

@@ -21,28 +21,26 @@ const (
 	consumers = 4
 	// lineRate is 115,200 bit/s with a start and a stop bit, in bytes/s.
 	lineRate = 11520
-	// saysEvery is how often a device says something: 230 bytes each.
+	// saysEvery is the interval between a device's writes. At lineRate, each write has about 230 bytes.
 	saysEvery = 20 * time.Millisecond
 )
 
-// The chains of samples of many devices at once.
+// Chain names for the samples of BenchmarkDevices.
 const (
-	chainManyPTY = "devices-pty" // without anything in between: what the harness adds
+	chainManyPTY = "devices-pty" // bare PTYs, to measure the overhead of the harness
 	chainMany    = "devices"
 )
 
-// said is where a device had got to, and when.
+// said records the time of a write, and the total number of bytes sent up to and including it.
 type said struct {
 	bytes int
 	at    time.Time
 }
 
-// talk lets a device say data at the line's rate, and reads it as an
-// application. It returns for each piece how long after it was said its last
-// byte was read, in seconds. Other bytes than those, or in another order, are
-// an error.
+// talk sends data from the device at lineRate and reads it from the application's end. It returns the latency of
+// each chunk in seconds, from its write until its last byte is read. Corrupted or reordered data is an error.
 func talk(ctx context.Context, stick, app lab.End, data []byte) ([]float64, error) {
-	pieces := make(chan said, len(data)) // never full
+	pieces := make(chan said, len(data)) // large enough that sends never block
 	var saying sync.WaitGroup
 	defer saying.Wait()
 	var delays []float64
@@ -80,7 +78,7 @@ func talk(ctx context.Context, stick, app lab.End, data []byte) ([]float64, erro
 	return delays, err
 }
 
-// speak writes data at the line's rate; who was held up catches up.
+// speak writes data at lineRate. After a delay, it writes a larger chunk to catch up.
 func speak(stick io.Writer, data []byte, pieces chan<- said) error {
 	tick := time.NewTicker(saysEvery)
 	defer tick.Stop()
@@ -91,7 +89,7 @@ func speak(stick io.Writer, data []byte, pieces chan<- said) error {
 		if due <= done {
 			continue
 		}
-		// Before the write: a reader may be faster than this goroutine.
+		// Record the chunk before writing it, because the reader may receive it before Write returns.
 		pieces <- said{due, time.Now()}
 		if _, err := stick.Write(data[done:due]); err != nil {
 			return err
@@ -101,17 +99,16 @@ func speak(stick io.Writer, data []byte, pieces chan<- said) error {
 	return nil
 }
 
-// crowd is many devices, the applications that have them open, and the agents
-// in between, the edge first.
+// crowd holds a set of devices, the applications that have them open, and the PIDs of the agents in between. The
+// first PID is the edge's.
 type crowd struct {
-	name   string // of the samples
+	name   string // chain name in the samples
 	sticks []*lab.TTY
 	apps   []*os.File
 	pids   []int
 }
 
-// newCrowd starts an edge with so many devices and four consumers that have a
-// share of them each.
+// newCrowd starts an edge with count devices and distributes them over four consumers.
 func newCrowd(tb testing.TB, r revised, count int) *crowd {
 	tb.Helper()
 	progress("open %s: %d", r.name, count)
@@ -146,14 +143,14 @@ func newCrowd(tb testing.TB, r revised, count int) *crowd {
 	return c
 }
 
-// talk lets all devices talk at once and samples the delays.
+// talk makes all devices send concurrently and records the latencies.
 func (c *crowd) talk(tb testing.TB, data []byte, round int, s *samples) {
 	tb.Helper()
 	delays, errs := make([][]float64, len(c.sticks)), make([]error, len(c.sticks))
 	var all sync.WaitGroup
 	for i := range c.sticks {
 		all.Go(func() {
-			// Not all at the same moment.
+			// Rotate the data, so that the devices do not all send the same bytes at the same time.
 			offset := i * 4096 % (len(data) / 2)
 			mine := slices.Concat(data[offset:], data[:offset])
 			if delays[i], errs[i] = talk(tb.Context(), c.sticks[i], c.apps[i], mine); errs[i] != nil {
@@ -171,8 +168,8 @@ func (c *crowd) talk(tb testing.TB, data []byte, round int, s *samples) {
 	s.add(c.name, "delay_worst", round, quantile(together, 1), "s")
 }
 
-// many measures count devices that talk for so long, with nothing in between
-// and through the agents of each revision, by turns.
+// many measures count devices that send for the given duration. Each round measures bare PTYs first, and then the
+// agents of each revision.
 func many(tb testing.TB, revisions []revised, count, rounds int, during time.Duration, s *samples) {
 	tb.Helper()
 	alone := &crowd{name: chainManyPTY}
@@ -207,7 +204,7 @@ func many(tb testing.TB, revisions []revised, count, rounds int, during time.Dur
 	}
 }
 
-// BenchmarkDevices is the part of `make bench` with many devices at once.
+// BenchmarkDevices measures latency, CPU time and memory while many devices send at once.
 func BenchmarkDevices(b *testing.B) {
 	lab.NeedRoot(b)
 	tb, s := interruptible(b), newSamples(b)

@@ -24,17 +24,17 @@
 //	kubespan   two agents on a wireguard-go device named kubespan
 //	trusted    the same on an Ethernet link of that name: our cost where the kernel encrypts
 //
-// The last two need a program that takes such a link for WireGuard, which a linker flag makes. They
-// are measured only while the agents report the path as kubespan.
+// The last two chains need a binary that accepts such an interface as WireGuard, which a linker flag enables. They
+// are measured only if the agents report the path as kubespan.
 //
-// All chains run at the same time, and each round measures them in another order. So a load on the
-// machine affects all of them, and ratios within a run can be compared. Figures of two runs cannot.
-// Tables show the median of the rounds, and the median of the rounds' ratios.
+// All chains run at the same time, and each round measures them in a different order. Background load therefore
+// affects all of them, and ratios within a run are comparable. Figures from different runs are not. Tables show
+// the median over the rounds, and the median of the per-round ratios.
 //
-// A round has 1,000 round trips of 16 bytes, and 500 each of 1 and 256 bytes, in turns of 50. A chain
-// rests for a quarter of a second before each turn, so p99 is mostly the first round trip of a turn.
-// Then the device echoes 8 MB and sends 32 MB, compared by hash. Processor time and memory are those
-// of the chain's processes, without the harness and without kernel work outside of any process.
+// A round has 1,000 round trips of 16 bytes, and 500 each of 1 and 256 bytes, in batches of 50. A chain is idle
+// for a quarter of a second before each batch, so p99 mostly reflects the first round trip of a batch. Then the
+// device echoes 8 MB and sends 32 MB, verified by hash. CPU time and memory cover the chain's processes, and
+// exclude the harness and kernel work outside of any process.
 //
 // # Other parts
 //
@@ -42,38 +42,37 @@
 // (pacedLines). It runs with real-time priority: otherwise a compiler on the same machine raises p99
 // of every chain to 60 ms.
 //
-// Wire and Thin put the edge behind a line with 0.2 s round trip and a queue of 2 s: a TUN device in the
-// router, which counts IPv4 packets. The chains are plain, tunnel, relay, and relay with mesh.metered, all
-// at once. The device sends 16 bytes 60 times a second, as one of 9600 baud does behind a USB adapter.
-// A round of Wire has 10 s of that on a free line, and 20 echoed requests of 16 bytes, two a second. Thin
-// lowers the rate in steps of 40 s. A line carries the device if 85 % of a step's bytes have arrived at its
-// end, and the rest follows exactly on the freed line. A chain leaves at its first failure.
+// Wire and Thin put the edge behind a link with a round trip of 0.2 s and a queue of 2 s. The link is a TUN device
+// in the router, which counts IPv4 packets. The chains are plain, tunnel, relay, and relay with mesh.metered, all
+// at once. The device sends 16 bytes 60 times a second, like a 9600 baud device behind a USB adapter. A round of
+// Wire streams for 10 s without a rate limit, and then sends 20 echoed requests of 16 bytes, two per second. Thin
+// lowers the rate limit every 40 s. A chain passes a step if 85 % of the bytes have arrived by its end, and the
+// rest arrive intact once the limit is lifted. A chain drops out at its first failure.
 //
-// USB has one agent in an emulated machine with two attachments, a PTY and --usb. Their devices echo, at
-// an agent outside. A round has 1,000 round trips of 16 bytes on each, in turns of 50.
+// USB runs one agent in an emulated machine with two attachments, a PTY and --usb. An agent outside the machine
+// publishes their echo devices. A round has 1,000 round trips of 16 bytes on each, in batches of 50.
 //
-// Devices has 64 PTYs of one node send at 115,200 bit/s, in pieces of 20 ms, to 4 consumers. It
-// compares every byte. The delay lasts from the write of a piece to the read of its last byte.
+// Devices makes 64 PTYs on one host send to 4 consumers at 115,200 bit/s, one chunk every 20 ms. It verifies every
+// byte. The delay is measured from the write of a chunk to the read of its last byte.
 //
 // Readers has ten TCP clients read a meter on another node through one port with busy: share, while an
 // eleventh reads nothing. The meter sends 1 MB at ten times 115,200 bit/s, and every byte is compared.
-// The consumer's RssAnon is sampled every 20 ms, in turns with rounds that lack the eleventh.
+// The consumer's RssAnon is sampled every 20 ms. Runs with and without the eleventh client alternate.
 //
-// Events measures, 30 times each, how long an application waits for an answer: from the end of a cut
-// of 1.5 to 3.5 s, while the direct path is cut, while the device's PTY is replaced, and after the
-// start of either agent.
+// Events measures, 30 times each, how long an application waits for a response: after an outage of 1.5 to 3.5 s
+// ends, when the direct path fails, when the device's PTY is replaced, and after either agent starts.
 //
-// Idle watches chains in which nobody sends, all at once, for ten minutes after 90 s of rest. It counts the
-// IP packets from and to the edge, and the processor time of edge and consumer. Both are behind routers,
-// and a third member is not. ser2net and socat run through wireguard-go with a keepalive of 25 s.
-// Two metered chains have a fourth member. In one of them it has the device's page open, and runs a watch.
+// Idle measures all its chains at once for ten minutes without application data, after 90 s of settling. It counts
+// the IP packets from and to the edge, and the CPU time of edge and consumer. Both are behind NAT, and a third
+// member is not. ser2net and socat run through wireguard-go with a keepalive of 25 s. Two metered chains have a
+// fourth member. In one of them, it has the device open in the web UI and runs "devices --watch".
 //
-// Modbus has masters read from a unit that answers as late as a wire at 9600 baud would let it, with
-// the silence after each frame. A TUN device in the router delays the packets of the far masters.
-// Beside a dead unit, all masters are clients of one Modbus TCP port, and only right values count.
+// In Modbus, masters read from a unit that simulates the timing of a 9600 baud bus, including the silence after
+// each frame. A TUN device in the router delays the packets of the remote masters. In the case with a dead unit,
+// all masters are clients of one Modbus TCP port, and only correct values count.
 //
-// Configuration starts an agent with up to 10,000 rules or TCP attachments. It reads the agent's processor
-// time and RssAnon after the list of attachments is whole and the first status has been answered.
+// Configuration starts an agent with up to 10,000 rules or TCP attachments. It reads the agent's CPU time and
+// RssAnon once all attachments are listed and the first status request has completed.
 //
 // Import runs "import --write" on files of ser2net with up to 1,000 connections. It reads processor time
 // and peak RSS from the process's rusage.
@@ -89,8 +88,8 @@
 // (testdata/remembered.go). Traffic includes IPv4 and UDP headers. Put TMPDIR on a RAM disk, as each
 // member has a state directory. 1,000 members need 16 GB of memory and GOMEMLIMIT=15GiB.
 //
-// Agent measures the real program among 99 members with 396 devices, in real time. It waits seven
-// minutes, until the WireGuard peers of the start are gone.
+// Agent measures the real program among 99 members with 396 devices, in real time. It waits seven minutes for the
+// WireGuard peers that were created at startup to expire.
 //
 // Profile measures nothing. It makes round trips on tunnel and trusted for a minute each, and writes the agents'
 // CPU profile to cmd/serialspan/release.pgo. make build uses that file for profile-guided optimization (PGO). Run
@@ -158,8 +157,7 @@
 //
 // # Comparing revisions
 //
-// The harness of this tree measures both programs in turns, as tunnel@base and tunnel@head, with 32
-// devices each. Each round starts the processes anew. A figure is marked if the signed-rank test of the
-// rounds' ratios has p < 0.01. So one figure in a hundred is marked by chance, and with fewer than 8
-// rounds none can be marked.
+// The harness of this tree measures both programs alternately, as tunnel@base and tunnel@head, with 32 devices
+// each. Each round restarts the processes. A figure is marked if the signed-rank test of the per-round ratios has
+// p < 0.01. So one figure in a hundred is marked by chance, and with fewer than 8 rounds none can be marked.
 package bench

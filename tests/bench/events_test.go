@@ -17,14 +17,13 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// chainEvents is the chain of samples that belong to events: how long something
-// that happens keeps an application waiting.
+// chainEvents is the chain name for the samples of BenchmarkEvents.
 const chainEvents = "events"
 
-// revised is a program to be measured, and the name of its samples.
+// revised is a binary to measure, together with the name under which its samples are recorded.
 type revised struct{ name, program string }
 
-// events makes each event happen n times with each revision, by turns.
+// events measures idle CPU usage, and then triggers each event n times, alternating between the revisions.
 func events(tb testing.TB, revisions []revised, n int, s *samples) {
 	tb.Helper()
 	type world struct {
@@ -59,13 +58,13 @@ func events(tb testing.TB, revisions []revised, n int, s *samples) {
 	}
 }
 
-// pair is an edge and a consumer, whose only path can be cut, and a stick that
-// can be pulled out: a symbolic link to a PTY, named by a rule's path.
+// pair is an edge and a consumer with a single path between them. The device is published through a symlink to a
+// PTY, so that unplugging it can be simulated.
 type pair struct {
 	*cluster
 	app   *os.File
 	dir   string
-	stick *scope // while it is plugged in
+	stick *scope // closed when the device is unplugged
 }
 
 func newPair(tb testing.TB, program string) *pair {
@@ -96,16 +95,15 @@ func (p *pair) plug(tb testing.TB) {
 	}
 }
 
-// resume cuts the path for a while under a waiting application and returns how
-// long after the path was back it had its answer. Not less than it was: the
-// clock starts before the command that ends the cut.
+// resume blocks the path while a request is pending, and returns the time from the end of the outage to the
+// response. The result is an upper bound, because it includes the command that unblocks the path.
 func (p *pair) resume(tb testing.TB) time.Duration {
 	tb.Helper()
 	answers(tb, p.app)
 	back := p.network.Block(tb, p.network.Host("edge").Addr, p.network.Host("consumer").Addr)
 	say(tb, p.app)
-	// Of any length, so that no timer of ours keeps step with it; longer than
-	// it takes to notice, shorter than the hold time.
+	// Use a random duration, so that the outage does not align with the agents' timers. It is long enough to be
+	// detected, but shorter than the hold time.
 	pause(tb, 1500*time.Millisecond+time.Duration(lab.Random(tb).Int64N(int64(2*time.Second))))
 	start := time.Now()
 	back()
@@ -113,8 +111,8 @@ func (p *pair) resume(tb testing.TB) time.Duration {
 	return time.Since(start)
 }
 
-// replug pulls the stick out under an application that asks something, plugs
-// another PTY in, and returns how long after that it had its answer.
+// replug unplugs the device, sends a request and plugs in a new PTY. It returns the time from plugging in to the
+// response.
 func (p *pair) replug(tb testing.TB) time.Duration {
 	tb.Helper()
 	answers(tb, p.app)
@@ -130,7 +128,7 @@ func (p *pair) replug(tb testing.TB) time.Duration {
 	return time.Since(start)
 }
 
-// trio is an edge, a consumer and a third that can relay and that both join at.
+// trio is an edge and a consumer that join through a third member, which can also relay between them.
 type trio struct {
 	*cluster
 	app *os.File
@@ -144,14 +142,14 @@ func newTrio(tb testing.TB, program string) *trio {
 	return t
 }
 
-// idleRounds is how often, idleTime how long the idle agents are watched.
+// Idle CPU usage is sampled idleRounds times, for idleTime each.
 const (
 	idleRounds = 3
 	idleTime   = 10 * time.Second
 )
 
-// idle returns the share of a core that the busiest of three agents takes while
-// nobody has the device open.
+// idle returns the CPU usage of the busiest of the three agents, as a fraction of a core, while the device is
+// closed.
 func (t *trio) idle(tb testing.TB) (share float64) {
 	tb.Helper()
 	_ = t.app.Close()
@@ -170,8 +168,7 @@ func (t *trio) idle(tb testing.TB) (share float64) {
 	return share
 }
 
-// relay cuts the direct path under an application and returns how long it then
-// waits for an answer, which comes by the third.
+// relay blocks the direct path during a session, and returns the time until a response arrives through the relay.
 func (t *trio) relay(tb testing.TB) time.Duration {
 	tb.Helper()
 	answers(tb, t.app)
@@ -186,8 +183,8 @@ func (t *trio) relay(tb testing.TB) time.Duration {
 	return took
 }
 
-// startEdge starts the edge's agent again and returns how long after that the
-// consumer gets an answer of the device.
+// startEdge restarts the edge's agent, and returns the time from its start until the consumer gets a response from
+// the device.
 func (t *trio) startEdge(tb testing.TB) time.Duration {
 	tb.Helper()
 	_ = t.app.Close()
@@ -196,7 +193,7 @@ func (t *trio) startEdge(tb testing.TB) time.Duration {
 	start := time.Now()
 	t.edge.Start()
 	untilDevice(tb, t.consumer, client.DeviceAvailable)
-	t.app = lab.OpenTTY(tb, t.link) // not bridge/client: the other revision may have another control API
+	t.app = lab.OpenTTY(tb, t.link) // avoid bridge/client, because the base revision's control API may differ
 	say(tb, t.app)
 	hear(tb, t.app)
 	took := time.Since(start)
@@ -204,9 +201,8 @@ func (t *trio) startEdge(tb testing.TB) time.Duration {
 	return took
 }
 
-// startConsumer starts the consumer's agent again, which has an attachment from
-// before, and returns how long after that an application that opens it as soon
-// as it is there has an answer.
+// startConsumer restarts the consumer's agent and opens its stored attachment as soon as the PTY appears. It
+// returns the time from the agent's start to the first response.
 func (t *trio) startConsumer(tb testing.TB) time.Duration {
 	tb.Helper()
 	_ = t.app.Close()
@@ -251,7 +247,7 @@ func hear(tb testing.TB, app *os.File) {
 	}
 }
 
-// pause lets time pass: the length of an outage.
+// pause sleeps for d. It fails the benchmark if the run is interrupted.
 func pause(tb testing.TB, d time.Duration) {
 	tb.Helper()
 	timer := time.NewTimer(d)
@@ -263,7 +259,7 @@ func pause(tb testing.TB, d time.Duration) {
 	}
 }
 
-// untilDevice waits until the agent tells of that state of the device.
+// untilDevice waits until the agent reports the device in the given state.
 func untilDevice(tb testing.TB, a *lab.Agent, want registry.State) {
 	tb.Helper()
 	ctx, cancel := context.WithTimeout(tb.Context(), wait.Limit)
@@ -290,8 +286,7 @@ func untilDevice(tb testing.TB, a *lab.Agent, want registry.State) {
 	}
 }
 
-// BenchmarkEvents is the part of `make bench` about what makes applications
-// wait.
+// BenchmarkEvents measures how long outages, replugging and restarts delay an application.
 func BenchmarkEvents(b *testing.B) {
 	lab.NeedRoot(b)
 	lab.NeedTools(b, "nft")

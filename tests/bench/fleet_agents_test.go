@@ -30,7 +30,7 @@ func newAgentFleet(tb testing.TB, r fleetRun, program string, serverMesh lab.Set
 		agents = append(agents, lab.StartAgentBy(tb, program, host, host.Name, secret, quietly(settings)))
 		pause(tb, 200*time.Millisecond)
 	}
-	tb.Cleanup(func() { // a clean stop would take a second for each
+	tb.Cleanup(func() { // kill the agents, because a clean stop takes a second per agent
 		for _, a := range agents {
 			if !a.Exited() {
 				a.Kill()
@@ -46,7 +46,7 @@ func newAgentFleet(tb testing.TB, r fleetRun, program string, serverMesh lab.Set
 // measureOffline cuts the power of a site until the server lists it as dead. It reads the events,
 // because a request for the list would make the server ping all members.
 func measureOffline(f *realFleet, server, victim *lab.Agent) {
-	mend := f.network.Cut(f.tb, victim.Host(), lab.Drop) // or its kernel would report the closed port
+	mend := f.network.Cut(f.tb, victim.Host(), lab.Drop) // otherwise the victim's kernel would report the closed port
 	began := time.Now()
 	victim.Kill()
 	isLoss := func(e client.Event) bool {

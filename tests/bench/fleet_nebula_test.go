@@ -81,8 +81,8 @@ func nebulaConfig(tb testing.TB, dir, name string, addr netip.Addr, settings lab
 	return stem + ".yml"
 }
 
-// serveEcho returns each UDP datagram that reaches a host's echoPort. With TCP, the backoff of its
-// retransmissions would count as Nebula's recovery time.
+// serveEcho runs a UDP echo server on the host's echoPort. It avoids TCP, whose retransmission backoff would be
+// counted as Nebula's recovery time.
 func serveEcho(tb testing.TB, host *lab.Host) {
 	var conn *net.UDPConn
 	err := host.Do(func() (err error) {

@@ -19,11 +19,11 @@ import (
 var minutesFlag = flag.Int("minutes", 3, "minutes for which an idle fleet of real processes is watched")
 
 const (
-	mostRealSites = 150                    // lab has addresses for 155
-	fleetPatience = 2 * time.Minute        // the longest wait for anything
-	fleetDownTime = 20 * time.Second       // of a server that restarts
+	mostRealSites = 150                    // package lab has addresses for 155 sites
+	fleetPatience = 2 * time.Minute        // upper limit for any wait
+	fleetDownTime = 20 * time.Second       // how long the server stays down during a restart
 	fleetSlowRate = 500_000                // bit/s
-	fleetQueue    = 200 * time.Millisecond // of the slow link
+	fleetQueue    = 200 * time.Millisecond // maximum queueing delay on the slow link
 )
 
 // realFleet is a server and sites in network namespaces.
@@ -34,15 +34,15 @@ type realFleet struct {
 	server   *lab.Host
 	sites    []*lab.Host
 	programs []*fleetProgram
-	peakAnon float64 // of the server, since the last reportServer
+	peakAnon float64 // the server's peak RssAnon since the last reportServer
 
-	// The software under test sets these.
+	// These hooks depend on the software under test, and are set by the function that starts it.
 	serverPID               func() int
 	stopServer, startServer func()
-	measureOffline          func() // nil: it has no such state
+	measureOffline          func() // nil if the software does not track offline hosts
 }
 
-// newRealFleet returns the hosts of a fleet, on which nothing runs yet.
+// newRealFleet creates the hosts of a fleet without starting any processes on them.
 func newRealFleet(tb testing.TB, r fleetRun) *realFleet {
 	f := &realFleet{fleetRun: r, tb: tb, network: lab.NewNetwork(tb)}
 	// Agents treat private addresses differently, so these come from RFC 5737 and RFC 2544.
@@ -87,7 +87,7 @@ func (f *realFleet) measureRestart(name string) {
 	f.watch(fleetPatience, f.askDevices())
 	back := time.Since(began)
 	f.rest(time.Minute - back)
-	// An overloaded link can let each device respond once, and then collapse.
+	// Check a second time, because an overloaded link can collapse after each device has responded once.
 	haveResponded := f.askDevices()
 	if !f.watch(10*time.Second, haveResponded) {
 		f.watch(fleetPatience-time.Since(began), haveResponded)
@@ -146,7 +146,8 @@ func (f *realFleet) traffic() float64 {
 	return sum / float64(len(f.sites))
 }
 
-// askDevices gives each program a new request. The result polls them, and reports whether all have a response.
+// askDevices gives each program a new request. The returned function polls the programs, and reports whether all
+// of them have received a response.
 func (f *realFleet) askDevices() (haveResponded func() bool) {
 	for _, p := range f.programs {
 		p.request++
@@ -180,7 +181,7 @@ func (f *realFleet) closePorts() {
 	}
 }
 
-// fleetPort leads to a device that echoes.
+// fleetPort is a connection to an echo device.
 type fleetPort interface {
 	lab.End
 	io.Closer
@@ -190,7 +191,7 @@ type fleetPort interface {
 // the response, and then keeps the port open.
 type fleetProgram struct {
 	open        func() (fleetPort, error)
-	port        fleetPort // nil: closed
+	port        fleetPort // nil while the port is closed
 	request     byte
 	sent        time.Time
 	hasResponse bool

@@ -20,14 +20,14 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// virtualLimit is how much real time a fleet in virtual time may take.
+// virtualLimit is the wall-clock timeout for a fleet that runs in virtual time.
 const virtualLimit = 20 * time.Minute
 
 // fleetKind is a kind of fleet that CHAINS can select.
 type fleetKind struct {
 	name        string
 	sizes       string // the default of MEMBERS
-	least, most int    // sites
+	least, most int    // allowed range for the number of sites
 	measure     func(testing.TB, fleetRun)
 }
 
@@ -49,7 +49,7 @@ var fleetKinds = []fleetKind{
 	{"nebula", "30", 1, mostRealSites, func(tb testing.TB, r fleetRun) { newNebulaFleet(tb, r).measure() }},
 }
 
-// fleetRun is one kind of fleet in one size.
+// fleetRun is a benchmark run for one kind of fleet with a given number of sites.
 type fleetRun struct {
 	kind    fleetKind
 	size    int
@@ -126,7 +126,7 @@ func measureVirtual(tb testing.TB, r fleetRun, flags ...string) {
 	}
 }
 
-// showFleet is show for amounts that may be far below a megabyte.
+// showFleet is like show, but uses B/s for rates and kB for small sizes.
 func showFleet(value float64, unit string) string {
 	switch {
 	case unit == "B/s":
@@ -155,14 +155,14 @@ func fleetTable(w io.Writer, s *samples) {
 	_ = table.Flush()
 }
 
-// BenchmarkFleet is the part of `make bench` with many sites and one server.
+// BenchmarkFleet measures traffic and recovery times with one server and many sites.
 func BenchmarkFleet(b *testing.B) {
 	tb, s := interruptible(b), newSamples(b)
 	runs, err := chooseFleets(s)
 	if err != nil {
 		b.Fatal(err)
 	}
-	defer finish(b, s, func(w io.Writer) { fleetTable(w, s) }) // also if a late run fails
+	defer finish(b, s, func(w io.Writer) { fleetTable(w, s) }) // print the results so far even if a run fails
 	for _, r := range runs {
 		progress("start %s", r.name())
 		own := newScope(tb)

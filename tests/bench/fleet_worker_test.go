@@ -38,7 +38,7 @@ func newWorkerFleet(tb testing.TB, r fleetRun) *workerFleet {
 		rule := lab.Settings{"match": lab.Settings{"path": newLineSender(tb, host.Name)}, "name": "meter-" + host.Name, "kind": "meter"}
 		settings := lab.Settings{"cluster": joining(f.server), "devices": lab.Settings{"publish": "listed", "rules": []lab.Settings{rule}}}
 		agent := lab.StartAgentBy(tb, program, host, host.Name, secret, quietly(settings))
-		tb.Cleanup(agent.Kill) // a clean stop would take a second for each
+		tb.Cleanup(agent.Kill) // a clean stop would take a second per agent
 		pause(tb, 200*time.Millisecond)
 	}
 

@@ -17,16 +17,17 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// settleTime is how long the chains of Idle rest before they are watched: members change their
-// records for a minute after the start.
+// settleTime is how long BenchmarkIdle waits before it measures. Members keep updating their records for a minute
+// after startup.
 const settleTime = 90 * time.Second
 
-// idleKind is an edge, a consumer and a third member. The first two are behind routers.
+// idleKind describes an idle cluster with an edge, a consumer and a third member. The edge and the consumer are
+// behind NAT.
 type idleKind struct {
 	name            string
 	nat             lab.NAT
-	metered, closed bool // the edge has mesh.metered; nobody has the device open
-	four, watched   bool // there is a fourth member; its web UI is open, and a watch runs there
+	metered, closed bool // metered sets mesh.metered on the edge; closed leaves the device unopened
+	four, watched   bool // four adds a fourth member; watched opens its web UI and runs "devices --watch" on it
 }
 
 var idleKinds = []idleKind{
@@ -43,11 +44,11 @@ var idleKinds = []idleKind{
 // idleWireGuard is ser2net and socat through wireguard-go, with a keepalive of 25 s.
 const idleWireGuard = "idle_wireguard"
 
-// idleChain is a chain in which nobody sends.
+// idleChain is a chain that carries no application data.
 type idleChain struct {
 	name  string
 	pids  []int
-	bytes func() int // of the edge
+	bytes func() int // returns the edge's total traffic
 }
 
 func (k idleKind) open(tb testing.TB, suffix, program string) idleChain {
@@ -68,7 +69,7 @@ func (k idleKind) open(tb testing.TB, suffix, program string) idleChain {
 		settings := lab.Settings{"cluster": joining(n.Host("third")), "http": lab.Settings{"listen": webAddress}}
 		fourth := lab.StartAgentBy(tb, program, n.AddSite(tb, "fourth", k.nat), "fourth", c.secret, quietly(settings))
 		wait.For(tb, "the fourth member to know the device", func() error {
-			_, err := fourth.Client().Resolve(tb.Context(), deviceName) // it is in use
+			_, err := fourth.Client().Resolve(tb.Context(), deviceName) // the device is in use, so do not wait for it to become available
 			return err
 		})
 		if k.watched {
@@ -81,7 +82,7 @@ func (k idleKind) open(tb testing.TB, suffix, program string) idleChain {
 // webAddress is where the fourth member serves its web UI.
 const webAddress = "127.0.0.1:9646"
 
-// lookOn keeps the device's page and a watch of the devices open at an agent.
+// lookOn runs "devices --watch" against an agent, and keeps the device's page open in its web UI.
 func lookOn(tb testing.TB, program string, a *lab.Agent) {
 	tb.Helper()
 	lab.Run(tb, a.Host(), program, "devices", "--watch", "--socket", a.Socket())
@@ -123,7 +124,8 @@ func openIdleWireGuard(tb testing.TB) idleChain {
 	return idleChain{idleWireGuard, slices.Concat(tunnel, c.pids()), n.Count(tb, n.Host("edge"))}
 }
 
-// idleRest watches chains, all at once, for -idle in so many rounds. It writes the means.
+// idleRest measures all chains concurrently for the duration in -idle, split into the given number of rounds. It
+// returns a function that prints the means.
 func idleRest(tb testing.TB, chains []idleChain, rounds int, s *samples) (means func(io.Writer)) {
 	tb.Helper()
 	progress("idle: %v to settle, %v to watch", settleTime, *idleFlag)
@@ -162,8 +164,8 @@ func idleRest(tb testing.TB, chains []idleChain, rounds int, s *samples) (means 
 	}
 }
 
-// idleBeside opens the chains of Idle with this tree's program, and with base too, if that is not empty
-// and knows their keys.
+// idleBeside opens the idle chains with the head binary. If base is set, it also opens each chain with that
+// binary, unless it lacks a required configuration key.
 func idleBeside(tb testing.TB, base, head string) []idleChain {
 	tb.Helper()
 	chains := []idleChain{openIdleWireGuard(tb)}
@@ -181,7 +183,7 @@ func idleBeside(tb testing.TB, base, head string) []idleChain {
 	return chains
 }
 
-// BenchmarkIdle is the part of `make bench` about what silence costs.
+// BenchmarkIdle measures the traffic and CPU usage of idle agents.
 func BenchmarkIdle(b *testing.B) {
 	lab.NeedRoot(b)
 	tb, s := interruptible(b), newSamples(b)

@@ -9,8 +9,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// openRun is openTunnel with the PTY of "serialspan run". The harness opens that PTY itself, beside
-// a program that only waits: the filter takes no part in read and write.
+// openRun is like openTunnel, but uses the PTY of "serialspan run". The launched program only sleeps, and the
+// harness opens the PTY itself. That is equivalent, because the system call filter does not intercept reads or
+// writes.
 func openRun(tb testing.TB, program string) (*chain, string) {
 	c := newCluster(tb, program, hosts(tb), false)
 	link := filepath.Join(c.consumer.Dir, "run")

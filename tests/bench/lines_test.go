@@ -16,7 +16,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// The edge's line in Wire and Thin, and its device: 9600 baud, in the pieces of a USB adapter.
+// Parameters of the edge's link and device in BenchmarkWire and BenchmarkThin. The device sends at 9600 baud, in
+// small chunks like a USB adapter.
 const (
 	lineRoundTrip = 200 * time.Millisecond
 	lineQueue     = 2 * time.Second
@@ -25,18 +26,18 @@ const (
 )
 
 const (
-	// lineSettle is how long the chains rest after their start, when agents still search for better paths.
+	// lineSettle is how long to wait after startup, while the agents are still searching for better paths.
 	lineSettle = 30 * time.Second
-	// wireTurn is how long the stream lasts in a round of Wire, and the requests.
+	// wireTurn is the duration of each phase, streaming and polling, in a round of BenchmarkWire.
 	wireTurn  = 10 * time.Second
 	pollEvery = 500 * time.Millisecond
-	// carriedShare of the device's bytes must have arrived at the end of a step of Thin.
+	// carriedShare is the fraction of the device's bytes that must arrive by the end of a step of BenchmarkThin.
 	carriedShare = 0.85
-	// catchUpTime is how long the rest may take once the line is free again.
+	// catchUpTime is how long the remaining bytes may take once the rate limit is lifted.
 	catchUpTime = 15 * time.Second
 )
 
-// thinRates are the steps of Thin, in kbit/s.
+// thinRates are the link rates that BenchmarkThin tries, in kbit/s.
 var thinRates = []int{128, 64, 48, 32, 24, 16, 12}
 
 // lineChain is a chain whose edge is behind a lab.Line.
@@ -45,7 +46,8 @@ type lineChain struct {
 	line *lab.Line
 }
 
-// openLines opens plain TCP and the chains of ours, those also with -base if that is set.
+// openLines opens the plain TCP chain and the SerialSpan chains on throttled links. If -base is set, it opens the
+// SerialSpan chains for both revisions.
 func openLines(tb testing.TB) (all []lineChain) {
 	tb.Helper()
 	throttled := func(more ...string) (*lab.Network, *lab.Line) {
@@ -95,8 +97,9 @@ func atOnce(chains []lineChain, f func(lineChain)) {
 	running.Wait()
 }
 
-// talk has the device send for a time, and calls atEnd then. It returns the share of the bytes that had arrived
-// by then. The error says that the application was hung up, or did not get exactly the rest within catchUpTime.
+// talk makes the device send for the given duration, and then calls atEnd. It returns the fraction of the bytes
+// that had arrived by then. It returns an error if the application's tty is hung up, or if the data has not
+// arrived intact after a further catchUpTime.
 func (c lineChain) talk(tb testing.TB, length time.Duration, atEnd func()) (share float64, err error) {
 	c.device.quiet()
 	defer c.device.echo()
@@ -124,7 +127,7 @@ func (c lineChain) talk(tb testing.TB, length time.Duration, atEnd func()) (shar
 	_ = c.device.SetDeadline(began.Add(length + time.Second))
 	for i := 0; i < len(data) && tb.Context().Err() == nil; i += pieceSize {
 		time.Sleep(time.Until(began.Add(time.Duration(i/pieceSize) * pieceEvery)))
-		_, _ = c.device.Write(data[i : i+pieceSize]) // the reader misses what this cannot write
+		_, _ = c.device.Write(data[i : i+pieceSize]) // the reader detects a failed write as missing data
 	}
 	_ = c.device.SetDeadline(time.Time{})
 	share = float64(arrived.Load()) / float64(len(data))
@@ -133,7 +136,7 @@ func (c lineChain) talk(tb testing.TB, length time.Duration, atEnd func()) (shar
 	return share, err
 }
 
-// BenchmarkWire is the part of `make bench` that counts the bytes on a free line.
+// BenchmarkWire measures the bytes on the wire for streaming and polling, on a link without a rate limit.
 func BenchmarkWire(b *testing.B) {
 	lab.NeedRoot(b)
 	tb, s := interruptible(b), newSamples(b)
@@ -164,7 +167,7 @@ func BenchmarkWire(b *testing.B) {
 	})
 }
 
-// countBytes samples the line's bytes for the device's stream, and for requests that it echoes.
+// countBytes records the link's traffic, first while the device streams and then while it echoes requests.
 func (c lineChain) countBytes(tb testing.TB, round int, s *samples) error {
 	count := func(measure, unit string, factor float64) (done func()) {
 		up, down := c.line.Bytes()
@@ -177,7 +180,7 @@ func (c lineChain) countBytes(tb testing.TB, round int, s *samples) error {
 	if _, err := c.talk(tb, wireTurn, count("stream", "kbit/s", 8/1e3/wireTurn.Seconds())); err != nil {
 		return fmt.Errorf("stream: %w", err)
 	}
-	time.Sleep(time.Second) // for the last acknowledgements
+	time.Sleep(time.Second) // wait for the last acknowledgements
 	const requests = int(wireTurn / pollEvery)
 	defer count("request", "bytes", 1/float64(requests))()
 	for range requests {
@@ -190,14 +193,14 @@ func (c lineChain) countBytes(tb testing.TB, round int, s *samples) error {
 	return nil
 }
 
-// BenchmarkThin is the part of `make bench` that finds the thinnest line which carries the device.
+// BenchmarkThin finds the lowest link rate at which each chain keeps up with the device.
 func BenchmarkThin(b *testing.B) {
 	lab.NeedRoot(b)
 	tb, s := interruptible(b), newSamples(b)
 	chains := openLines(tb)
 	type result struct {
 		cells    []string
-		thinnest int // 0: none
+		thinnest int // lowest rate that passed, in kbit/s; 0 if none did
 		isOut    bool
 	}
 	results := map[string]*result{}

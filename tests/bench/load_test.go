@@ -18,10 +18,10 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// loadTime bounds one load of one round.
+// loadTime is the timeout for a single measurement within a round.
 const loadTime = 5 * time.Minute
 
-// device is a stick that echoes, or says what it is told to.
+// device is a simulated serial device. It echoes by default; call quiet before writing other data to it.
 type device struct {
 	*lab.TTY
 	echoing sync.WaitGroup
@@ -39,15 +39,14 @@ func (d *device) echo() {
 	d.echoing.Go(func() { _, _ = io.Copy(struct{ io.Writer }{d.TTY}, struct{ io.Reader }{d.TTY}) })
 }
 
-// quiet ends the echo.
+// quiet stops the device from echoing.
 func (d *device) quiet() {
 	_ = d.SetDeadline(time.Unix(1, 0))
 	d.echoing.Wait()
 	_ = d.SetDeadline(time.Time{})
 }
 
-// within bounds what f does with the ends: it fails when loadTime is over or
-// ctx ends.
+// within calls f with deadlines set on ends, so that their I/O fails after loadTime or when ctx is cancelled.
 func within(ctx context.Context, ends []lab.End, f func() error) error {
 	deadline := time.Now().Add(loadTime)
 	for _, end := range ends {
@@ -95,7 +94,7 @@ func ping(ctx context.Context, app *os.File, size, n int) ([]float64, error) {
 	return took, err
 }
 
-// payload returns size random bytes, the same ones for a size.
+// payload returns size pseudo-random bytes. The same size always yields the same bytes.
 func payload(size int) []byte {
 	p := make([]byte, size)
 	random := rand.NewChaCha8([32]byte{byte(size), byte(size >> 8), byte(size >> 16), byte(size >> 24)})
@@ -125,8 +124,8 @@ func echoed(ctx context.Context, app *os.File, data []byte) (time.Duration, erro
 	return time.Since(start), err
 }
 
-// streamed lets the device say data, without an echo, and returns how long it
-// took until the application had all of it.
+// streamed sends data from the device with the echo turned off, and returns how long the application took to
+// receive all of it.
 func streamed(ctx context.Context, d *device, app *os.File, data []byte) (time.Duration, error) {
 	d.quiet()
 	defer d.echo()
@@ -151,7 +150,7 @@ func streamed(ctx context.Context, d *device, app *os.File, data []byte) (time.D
 	return took, err
 }
 
-// receive reads as much as data is long and compares the hashes.
+// receive reads len(data) bytes from r and checks that their hash matches that of data.
 func receive(r io.Reader, data []byte) error {
 	hash, buffer, got := sha256.New(), make([]byte, 64<<10), 0
 	for got < len(data) {
@@ -168,8 +167,8 @@ func receive(r io.Reader, data []byte) error {
 	return nil
 }
 
-// answers waits until the device echoes a byte, which tells that the chain
-// stands, and takes away what was echoed too late.
+// answers waits until the device echoes a byte, which shows that the chain is up. It then discards late echoes
+// from earlier attempts.
 func answers(tb testing.TB, app *os.File) {
 	tb.Helper()
 	wait.For(tb, "an echo", func() error {
@@ -211,7 +210,7 @@ func TestReceive(t *testing.T) {
 	}
 }
 
-// The harness finds what a chain does wrong: this one swaps two bytes.
+// talk must succeed on a plain PTY, and must return an error if two bytes are swapped in transit.
 func TestTalkFindsErrors(t *testing.T) {
 	tty := lab.NewTTY(t)
 	app := lab.OpenTTY(t, tty.Path)

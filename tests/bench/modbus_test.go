@@ -20,12 +20,13 @@ const (
 	modbusRegisters = 10
 	modbusMasters   = 4
 	modbusRoundTrip = 50 * time.Millisecond
-	modbusTurn      = 4 * time.Second // of each case in a round
-	// modbusNightTurn is the turn beside a dead unit. It is long against that unit's timeouts of 1 s.
+	modbusTurn      = 4 * time.Second // how long each case runs in a round
+	// modbusNightTurn is how long the case with a dead unit runs. It is much longer than that unit's timeout of 1
+	// s.
 	modbusNightTurn = 30 * time.Second
 )
 
-// BenchmarkModbus measures how well masters use a bus.
+// BenchmarkModbus measures how much of a bus's capacity Modbus masters can use.
 func BenchmarkModbus(b *testing.B) {
 	lab.NeedRoot(b)
 	tb, s := interruptible(b), newSamples(b)
@@ -95,7 +96,8 @@ func BenchmarkModbus(b *testing.B) {
 	})
 }
 
-// nightMasters returns three patient clients of one Modbus TCP port. The first asks a dead unit.
+// nightMasters returns three clients of one Modbus TCP port, each with a long timeout. The first one addresses a
+// dead unit.
 func nightMasters(tb testing.TB, a *lab.Agent) (all []*lab.ModbusMaster) {
 	address := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 5020}
 	a.MustRun("attach", "night", "--modbus", address.String())
@@ -110,18 +112,19 @@ func nightMasters(tb testing.TB, a *lab.Agent) (all []*lab.ModbusMaster) {
 	return all
 }
 
-// besideDeadUnit is transactionTime while one more master asks a dead unit without a pause.
+// besideDeadUnit measures transactionTime for the healthy masters while another master continuously polls a dead
+// unit.
 func besideDeadUnit(tb testing.TB, dead *lab.ModbusMaster, healthy []*lab.ModbusMaster) time.Duration {
 	sent := 0
 	ask := func() {
 		switch text := fmt.Sprint(dead.Read(0, modbusRegisters)); {
 		case strings.HasSuffix(text, "09 83 0b"):
 			sent++
-		case !strings.HasSuffix(text, "09 83 0a"): // the unit did not have its turn
+		case !strings.HasSuffix(text, "09 83 0a"): // exception 0A means that the request was not sent to the unit
 			tb.Errorf("a read of the dead unit ends with %s, want exception 0A or 0B", text)
 		}
 	}
-	for range 3 { // so that the agent knows that the unit is down
+	for range 3 { // let the agent detect that the unit is down
 		ask()
 	}
 	sent = 0
@@ -141,7 +144,8 @@ func besideDeadUnit(tb testing.TB, dead *lab.ModbusMaster, healthy []*lab.Modbus
 	return took
 }
 
-// transactionTime lets the masters read without a pause, and returns the time for one read.
+// transactionTime makes the masters read continuously, and returns the elapsed time divided by the number of
+// reads.
 func transactionTime(tb testing.TB, masters []*lab.ModbusMaster, turn time.Duration) time.Duration {
 	var reads atomic.Int64
 	var reading sync.WaitGroup

@@ -16,22 +16,22 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// Of requests as real devices get them: one at a time, with pauses.
+// Timing of paced requests. They are sent one at a time with pauses, as to a real device.
 const (
 	pacedEvery = 50 * time.Millisecond
-	// pacedApart is between the requests of two chains: QUIC acknowledges an answer 25 ms later,
-	// which would delay a request of another chain at that moment.
+	// pacedApart is the offset between the requests of two chains. QUIC acknowledges a response after 25 ms, which
+	// would delay another chain's request if it were sent at that moment.
 	pacedApart = 10 * time.Millisecond
-	// pacedBefore is how long a line is as it is before the requests on it count: an agent
-	// has to find out, also that nothing is lost any more.
+	// pacedBefore is the warm-up time after the loss rate changes. The agents need it to detect that packet loss
+	// has started or stopped.
 	pacedBefore = 20 * time.Second
-	// In bursts all is lost for burstLength, twice a second on average.
+	// A burst drops all packets for burstLength. Bursts occur twice a second on average.
 	burstLength = 20 * time.Millisecond
 	burstEvery  = 500 * time.Millisecond
 )
 
-// pacedLines are the lines on which requests are made: one in so many packets is lost, each
-// way.
+// pacedLines lists the packet loss patterns to measure. If the field one is N, the link drops one in N packets in
+// each direction.
 var pacedLines = []struct {
 	measure, title string
 	one            int
@@ -44,7 +44,7 @@ var pacedLines = []struct {
 	{measure: "paced_bursts", title: "20 ms, twice a second", bursts: true},
 }
 
-// paced samples round trips of 16 bytes on each line for a time, all chains at the same time.
+// paced measures 16-byte round trips for the given duration under each loss pattern, on all chains concurrently.
 func paced(tb testing.TB, chains []*chain, length time.Duration, round int, s *samples) {
 	tb.Helper()
 	meters, before := make([]*meter, len(chains)), make([]work, len(chains))
@@ -82,7 +82,7 @@ func paced(tb testing.TB, chains []*chain, length time.Duration, round int, s *s
 	}
 }
 
-// spoil makes the chains' networks lose packets until mend.
+// spoil makes the chains' networks drop packets until the returned function is called.
 func spoil(tb testing.TB, chains []*chain, one int, bursts bool) (mend func()) {
 	tb.Helper()
 	var ends []func()
@@ -127,8 +127,8 @@ func spoil(tb testing.TB, chains []*chain, one int, bursts bool) (mend func()) {
 	}
 }
 
-// pacedTrips makes round trips of 16 bytes on each chain for a time, one every pacedEvery or as
-// soon as the last is back, and returns how long each took, in seconds.
+// pacedTrips makes 16-byte round trips on each chain for the given duration, and returns their times in seconds.
+// It sends a request every pacedEvery, but always waits for the previous response.
 func pacedTrips(tb testing.TB, chains []*chain, length time.Duration) [][]float64 {
 	tb.Helper()
 	took, errs := make([][]float64, len(chains)), make([]error, len(chains))
@@ -156,8 +156,7 @@ func pacedTrips(tb testing.TB, chains []*chain, length time.Duration) [][]float6
 	return took
 }
 
-// BenchmarkPaced is the part of `make bench` with requests as real devices get them, on lines
-// that lose packets.
+// BenchmarkPaced measures the latency of periodic requests on lossy links.
 func BenchmarkPaced(b *testing.B) {
 	lab.NeedRoot(b)
 	list := *chainsFlag
@@ -189,7 +188,7 @@ func pacedRounds(tb testing.TB, all []candidate, s *samples) {
 	}
 }
 
-// pacedTable writes a line for each chain and line: medians of the rounds.
+// pacedTable writes one row per chain and loss pattern, with the medians over all rounds.
 func pacedTable(w io.Writer, s *samples) {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "chain\tlost each way\tp50\tp99\tpackets\tprocessor time\tcontext switches\tsystem calls")

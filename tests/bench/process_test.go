@@ -16,13 +16,13 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// cpuTime returns the processor time of processes, of threads that have ended
-// too, in nanoseconds where /proc/PID/stat counts ticks.
+// cpuTime returns the total CPU time of the processes, including threads that have exited. It has nanosecond
+// resolution, unlike the tick counts in /proc/PID/stat.
 func cpuTime(tb testing.TB, pids []int) time.Duration {
 	tb.Helper()
 	var sum time.Duration
 	for _, pid := range pids {
-		// The clock of another process, as clock_getcpuclockid(3) makes it.
+		// Construct the ID of the process's CPU clock in the same way as clock_getcpuclockid(3).
 		const scheduled = 2
 		var t unix.Timespec
 		if err := unix.ClockGettime(int32(^pid<<3|scheduled), &t); err != nil {
@@ -33,18 +33,18 @@ func cpuTime(tb testing.TB, pids []int) time.Duration {
 	return sum
 }
 
-// work is what processes have done until now.
+// work is the cumulative resource usage of a set of processes.
 type work struct {
 	cpu             time.Duration
-	switches, calls int // of context, and of the kernel by the program
-	packets         int // that left their hosts
+	switches, calls int // context switches and system calls
+	packets         int // packets sent by the edge and the consumer
 }
 
-// meter measures the work of processes.
+// meter measures the resource usage of a set of processes.
 type meter struct {
 	pids    []int
-	network *lab.Network // nil: they have none
-	events  []int        // descriptors that count system calls, one a thread; empty: the kernel does not
+	network *lab.Network // nil if the processes do not use a network
+	events  []int        // perf event descriptors that count system calls, one per thread; empty if unsupported
 }
 
 // newMeter begins to count the system calls of processes.
@@ -70,7 +70,7 @@ func newMeter(tb testing.TB, pids []int, network *lab.Network) *meter {
 	return m
 }
 
-// threads returns those of a process.
+// threads returns the thread IDs of a process.
 func threads(pid int) (tids []int) {
 	entries, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
 	for _, entry := range entries {
@@ -80,7 +80,7 @@ func threads(pid int) (tids []int) {
 	return tids
 }
 
-// goFirst lets processes run before all others of the machine (sched(7), SCHED_RR), until back.
+// goFirst gives the processes real-time priority (SCHED_RR, see sched(7)) until the returned function is called.
 func goFirst(tb testing.TB, pids []int) (back func()) {
 	tb.Helper()
 	set := func(attr unix.SchedAttr) {
@@ -96,7 +96,7 @@ func goFirst(tb testing.TB, pids []int) (back func()) {
 	return func() { set(unix.SchedAttr{}) }
 }
 
-// systemCalls returns the number of the tracepoint that each system call passes.
+// systemCalls returns the ID of the sys_enter tracepoint, which fires on every system call.
 func systemCalls(tb testing.TB) (uint64, error) {
 	dir := tb.TempDir()
 	if err := unix.Mount("none", dir, "tracefs", 0, ""); err != nil {
@@ -125,7 +125,7 @@ func (m *meter) work(tb testing.TB) work {
 	}
 	for _, pid := range m.pids {
 		for _, tid := range threads(pid) {
-			text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/status", pid, tid)) // it may have ended
+			text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/status", pid, tid)) // the thread may have exited
 			for line := range strings.Lines(string(text)) {
 				if name, count, _ := strings.Cut(line, ":"); strings.HasSuffix(name, "voluntary_ctxt_switches") {
 					n, _ := strconv.Atoi(strings.TrimSpace(count))
@@ -137,7 +137,7 @@ func (m *meter) work(tb testing.TB) work {
 	return w
 }
 
-// sentBy returns how many packets have left a host (proc_pid_net(5), dev).
+// sentBy returns the number of packets that a host has sent, from /proc/net/dev (see proc_pid_net(5)).
 func sentBy(tb testing.TB, host *lab.Host) (packets int) {
 	tb.Helper()
 	var text []byte
@@ -158,9 +158,9 @@ func sentBy(tb testing.TB, host *lab.Host) (packets int) {
 	return packets
 }
 
-// anonymous returns RssAnon of processes in bytes: of all, and of the largest. VmRSS also counts the
-// pages of the program's file. The kernel can reclaim those, and their number varies by 5 % with
-// the addresses that the linker chooses.
+// anonymous returns the sum and the maximum of the processes' RssAnon, in bytes. It avoids VmRSS, which also
+// counts pages of the executable. The kernel can reclaim those, and their number varies by 5 % with the addresses
+// that the linker chooses.
 func anonymous(tb testing.TB, pids []int) (all, largest float64) {
 	tb.Helper()
 	for _, pid := range pids {
@@ -203,7 +203,7 @@ func TestOwnProcess(t *testing.T) {
 	}
 }
 
-// Pages of the heap count, pages of a mapped file do not.
+// The memory measurement must include anonymous mappings and exclude file mappings.
 func TestAnonymous(t *testing.T) {
 	const size = 64 << 20
 	file, err := os.Create(t.TempDir() + "/file")

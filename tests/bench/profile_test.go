@@ -43,7 +43,8 @@ func BenchmarkProfile(b *testing.B) {
 	}
 }
 
-// profiledProgram builds a program whose agents write CPU profiles to a folder. link is as for takingFor.
+// profiledProgram builds a binary whose agents write CPU profiles to the directory profiles. See chainKind for the
+// meaning of link.
 func profiledProgram(tb testing.TB, profiles, link string) string {
 	tb.Helper()
 	dir, root := tb.TempDir(), lab.Root(tb)

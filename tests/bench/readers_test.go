@@ -17,12 +17,12 @@ import (
 
 const (
 	readersAddress = "127.0.0.1:2001"
-	// A meter sends readersBytes, in a piece of readersPiece every saysEvery.
+	// The meter sends readersBytes in total, as one chunk of readersPiece bytes per saysEvery interval.
 	readersBytes = 1 << 20
 	readersPiece = 10 * lineRate * int(saysEvery/time.Millisecond) / 1000
 )
 
-// BenchmarkReaders is the part of `make bench` with many clients on one port.
+// BenchmarkReaders measures the consumer's memory while many clients share one TCP port.
 func BenchmarkReaders(b *testing.B) {
 	lab.NeedRoot(b)
 	tb, s := interruptible(b), newSamples(b)
@@ -46,8 +46,8 @@ func BenchmarkReaders(b *testing.B) {
 	})
 }
 
-// readMeter lets ten clients read the meter, beside so many stopped ones. It returns the greatest
-// RssAnon of the consumer meanwhile.
+// readMeter connects ten clients that read the meter, plus the given number of stopped clients that never read. It
+// returns the consumer's peak RssAnon during the transfer.
 func readMeter(tb testing.TB, consumer *lab.Agent, meter *lab.TTY, stopped int) (peak float64) {
 	tb.Helper()
 	agent := consumer.Client()

@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// The flags of the benchmarks; the script run sets them from make variables.
+// Benchmark flags. The script tests/bench/run sets them from make variables.
 var (
 	roundsFlag  = flag.Int("rounds", 5, "rounds; each asks every chain once")
 	chainsFlag  = flag.String("chains", "", "chains to measure, separated by commas; default all")
@@ -42,19 +42,19 @@ var (
 	baseFlag    = flag.String("base", "", "revision to compare with")
 )
 
-// load is what one round asks of a chain.
+// load is the workload that each chain runs in one round.
 type load struct {
-	pings        int           // of 16 bytes; half as many of the other sizes
-	echo, stream []byte        // one way there and back; one way
-	rest         time.Duration // how long nothing is asked before idle memory is read
+	pings        int           // number of 16-byte round trips; the other sizes get half as many
+	echo, stream []byte        // payloads for the echo and one-way throughput measurements
+	rest         time.Duration // idle time before the idle memory usage is sampled
 }
 
-// restTime is twice what an agent takes to see that its start is over, and to
-// give back what that took.
+// restTime is twice the time that an agent needs to detect the end of its startup and release the memory used for
+// it.
 const restTime = 10 * time.Second
 
-// pingSizes are the round trips' sizes in bytes; quantiles, in percent, are
-// what is kept of a round's.
+// pingSizes are the payload sizes of the round trips in bytes. quantiles are the percentiles recorded for each
+// round.
 var (
 	pingSizes = []int{1, 16, 256}
 	quantiles = []int{50, 90, 99}
@@ -64,7 +64,7 @@ func loadOf(pings, echoMB, streamMB int) load {
 	return load{pings: pings, echo: payload(echoMB * 1e6), stream: payload(streamMB * 1e6), rest: restTime}
 }
 
-// header is the first line of the file of results.
+// header is the first line of the results file.
 type header struct {
 	Kind     string `json:"kind"` // "run"
 	Revision string `json:"revision"`
@@ -75,7 +75,7 @@ type header struct {
 	Load     string `json:"load"`
 }
 
-// note is a line of the file about a chain that was not measured.
+// note is a line in the results file that explains why a chain was not measured.
 type note struct {
 	Kind   string `json:"kind"` // "unavailable"
 	Chain  string `json:"chain"`
@@ -92,12 +92,12 @@ func describe(base string) header {
 	}
 }
 
-// progress tells a person who waits what goes on.
+// progress prints a progress message to standard error.
 func progress(format string, args ...any) {
 	fmt.Fprintf(os.Stderr, "bench: "+format+"\n", args...)
 }
 
-// newSamples returns samples that are appended to -out.
+// newSamples returns an empty collection that appends each sample to the file in -out, if that is set.
 func newSamples(tb testing.TB) *samples {
 	tb.Helper()
 	s := &samples{}
@@ -113,14 +113,13 @@ func newSamples(tb testing.TB) *samples {
 	return s
 }
 
-// candidate is a chain to be opened: a kind, and in which revision.
+// candidate is a chain that has not been opened yet: its kind, its name and the binary to run.
 type candidate struct {
 	kind          *chainKind
 	name, program string
 }
 
-// open opens the candidates.
-// Those that are not to be had are told and left out.
+// open opens the candidates. Unavailable chains are reported, added to missing and skipped.
 func open(tb testing.TB, all []candidate, s *samples, missing map[string]string) []*chain {
 	tb.Helper()
 	var chains []*chain
@@ -156,8 +155,8 @@ func memory(tb testing.TB, chains []*chain, s *samples, when string, round int) 
 	}
 }
 
-// measure runs the rounds. fresh: the chains are opened anew for each, so that
-// what a process happened to begin with counts as noise too.
+// measure runs all rounds and returns the reasons for any unavailable chains. If fresh is set, it reopens the
+// chains for each round, so that variation between process starts is included in the noise.
 func measure(tb testing.TB, all []candidate, l load, rounds int, fresh bool, s *samples) (missing map[string]string) {
 	tb.Helper()
 	missing = map[string]string{}
@@ -167,7 +166,7 @@ func measure(tb testing.TB, all []candidate, l load, rounds int, fresh bool, s *
 		if fresh || round == 0 {
 			inside.close()
 			chains = open(inside, all, s, missing)
-			for _, c := range chains { // what happens once is no part of the figures
+			for _, c := range chains { // warm up, to keep one-time costs out of the results
 				if _, err := ping(tb.Context(), c.app, 16, 1+l.pings/10); err != nil {
 					tb.Fatalf("%s: %v", c.name, err)
 				}
@@ -185,14 +184,13 @@ func measure(tb testing.TB, all []candidate, l load, rounds int, fresh bool, s *
 	return missing
 }
 
-// ordered returns the chains in the order of a round: every other round goes
-// backwards, and the next two begin with another one, so that none always comes first
-// or after the same one.
+// ordered returns the order of the chains for a round. It reverses the order in odd rounds and rotates it every
+// two rounds, so that no chain always runs first or after the same chain.
 func ordered(chains []*chain, round int) []*chain {
 	if len(chains) == 0 {
 		return nil
 	}
-	first := round / 2 % len(chains) // of two, each comes first in half of the rounds
+	first := round / 2 % len(chains) // with two chains, each runs first in half of the rounds
 	order := slices.Concat(chains[first:], chains[:first])
 	if round%2 == 1 {
 		slices.Reverse(order)
@@ -200,7 +198,7 @@ func ordered(chains []*chain, round int) []*chain {
 	return order
 }
 
-// turn asks each chain once for everything.
+// turn runs every measurement once on each chain.
 func turn(tb testing.TB, chains []*chain, l load, round int, s *samples) {
 	tb.Helper()
 	for _, size := range pingSizes {
@@ -218,8 +216,8 @@ func turn(tb testing.TB, chains []*chain, l load, round int, s *samples) {
 	})
 }
 
-// sliceOf is how many round trips a chain makes before it is the next one's
-// turn within a round: few, because a busy machine's moods are short.
+// sliceOf is the number of round trips that a chain makes before the next chain runs. It is small, so that short
+// spikes in background load affect all chains equally.
 const sliceOf = 50
 
 // roundTrips samples n round trips of each chain.
@@ -241,14 +239,14 @@ func roundTrips(tb testing.TB, chains []*chain, size, n, round int, s *samples) 
 		for _, q := range quantiles {
 			s.add(c.name, fmt.Sprintf("rt%d_p%d", size, q), round, quantile(took[i], float64(q)/100), "s")
 		}
-		if cpu[i] > 0 { // none without processes
+		if cpu[i] > 0 { // zero for a chain without processes
 			s.add(c.name, fmt.Sprintf("cpu_per_1000_rt_%d", size), round, cpu[i].Seconds()*1000/float64(n), "s")
 		}
 	}
 }
 
-// throughput samples how fast carry takes data, or the chain's part of it,
-// through each chain.
+// throughput records how fast the carry function transfers the data through each chain. Chains that set
+// chainKind.part transfer only a fraction of it.
 func throughput(tb testing.TB, chains []*chain, measure string, all []byte, round int, s *samples, carry func(*chain, []byte) (time.Duration, error)) {
 	tb.Helper()
 	for _, c := range chains {
@@ -268,7 +266,7 @@ func throughput(tb testing.TB, chains []*chain, measure string, all []byte, roun
 	}
 }
 
-// BenchmarkChains is the part of `make bench` with all chains side by side.
+// BenchmarkChains compares the latency, throughput, CPU time and memory of the chains.
 func BenchmarkChains(b *testing.B) {
 	lab.NeedRoot(b)
 	kinds, err := chooseChains(*chainsFlag)
@@ -290,7 +288,7 @@ func BenchmarkChains(b *testing.B) {
 // finish prints the tables on standard output.
 func finish(b *testing.B, s *samples, print func(w io.Writer)) {
 	b.Helper()
-	b.ReportMetric(0, "ns/op") // means nothing here
+	b.ReportMetric(0, "ns/op") // suppress the default metric, which is meaningless here
 	fmt.Println()
 	print(os.Stdout)
 	if s.err != nil {

@@ -9,7 +9,7 @@ import (
 	"sync"
 )
 
-// sample is one figure, a line of the file of results.
+// sample is one measured value. It is stored as one line of the results file.
 type sample struct {
 	Chain   string  `json:"chain"`
 	Measure string  `json:"measure"`
@@ -18,14 +18,13 @@ type sample struct {
 	Unit    string  `json:"unit"` // "s", "B", "B/s", "cores"
 }
 
-// samples are the figures of a run, in the order in which they were taken. They
-// are written as they come, so that an interrupted run leaves what it had. It
-// is safe for concurrent use.
+// samples collects the results of a run in order. Each sample is written immediately, so that an interrupted run
+// keeps its partial results. It is safe for concurrent use.
 type samples struct {
 	mu  sync.Mutex
 	all []sample
-	out io.Writer // JSON lines; nil: nowhere
-	err error     // the first of out
+	out io.Writer // receives the samples as JSON lines; may be nil
+	err error     // the first error from writing to out
 }
 
 func (s *samples) add(chain, measure string, round int, value float64, unit string) {
@@ -36,7 +35,7 @@ func (s *samples) add(chain, measure string, round int, value float64, unit stri
 	s.write(one)
 }
 
-// write writes a line of the file.
+// write appends a JSON line to the results file.
 func (s *samples) write(line any) {
 	if s.out == nil || s.err != nil {
 		return
@@ -50,7 +49,7 @@ func (s *samples) write(line any) {
 	}
 }
 
-// of returns the values of a chain's measure by round.
+// of returns the values for a chain and measure, sorted by round.
 func (s *samples) of(chain, measure string) []float64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -77,8 +76,8 @@ func (s *samples) median(chain, measure string) (float64, bool) {
 	return median(values), true
 }
 
-// ratio returns the median of the rounds' ratios of two chains, and false
-// unless both have each round.
+// ratio returns the median of the per-round ratios of two chains. It returns false if they have no samples or
+// different numbers of samples.
 func (s *samples) ratio(chain, to, measure string) (float64, bool) {
 	ratios := ratios(s.of(chain, measure), s.of(to, measure))
 	if len(ratios) == 0 {
@@ -87,7 +86,7 @@ func (s *samples) ratio(chain, to, measure string) (float64, bool) {
 	return median(ratios), true
 }
 
-// measures returns the names of what was measured, in the order of the first.
+// measures returns the names of all measures in order of first appearance.
 func (s *samples) measures() (names []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -99,7 +98,7 @@ func (s *samples) measures() (names []string) {
 	return names
 }
 
-// chains returns the names of the chains, in the order of the first sample.
+// chains returns the names of all chains in order of first appearance.
 func (s *samples) chains() (names []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -9,24 +9,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// scope is a testing.TB whose cleanups can run before the benchmark's end, and
-// whose context ends when a person interrupts the run: whoever waits for
-// something then fails, and cleanups remove processes and namespaces.
+// scope is a testing.TB whose cleanups can be run before the benchmark ends. Its context is cancelled when the
+// user interrupts the run, so that pending waits fail and the cleanups remove processes and namespaces.
 type scope struct {
 	testing.TB
 	ctx      context.Context
 	cleanups []func()
 }
 
-// newScope returns a scope that ends with tb at the latest.
+// newScope returns a scope that is closed automatically when tb finishes.
 func newScope(tb testing.TB) *scope {
 	s := &scope{TB: tb, ctx: tb.Context()}
 	tb.Cleanup(s.close)
 	return s
 }
 
-// interruptible is newScope for the whole run. The first SIGINT or SIGTERM ends
-// its context and what is given to onInterrupt; a second ends the process.
+// interruptible returns the scope for a whole run. The first SIGINT or SIGTERM cancels its context, and a second
+// one terminates the process.
 func interruptible(tb testing.TB) *scope {
 	ctx, stop := signal.NotifyContext(tb.Context(), os.Interrupt, unix.SIGTERM)
 	context.AfterFunc(ctx, stop)
@@ -42,7 +41,7 @@ func (s *scope) Cleanup(f func()) { s.cleanups = append(s.cleanups, f) }
 // Context implements testing.TB.
 func (s *scope) Context() context.Context { return s.ctx }
 
-// close runs the cleanups, the last first. What a cleanup adds runs too.
+// close runs the cleanups in reverse order, including any that are registered by another cleanup.
 func (s *scope) close() {
 	for len(s.cleanups) > 0 {
 		last := len(s.cleanups) - 1

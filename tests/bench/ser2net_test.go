@@ -26,7 +26,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// serialPort is ser2net's TCP port, WireGuard's UDP port.
+// The TCP port of ser2net and the UDP port of WireGuard.
 const (
 	serialPort    = "3001"
 	wireguardPort = 51820
@@ -58,12 +58,12 @@ func openWireGuard(tb testing.TB, _ string) (*chain, string) {
 }
 
 type ser2netOptions struct {
-	asInstalled bool // without an option of ours, so ser2net holds bytes back in case more come (chardelay)
+	asInstalled bool // keep the default options, with which ser2net delays bytes to batch them (chardelay)
 	withTLS     bool
 }
 
-// ser2net serves a device on the edge at the address, and socat makes a PTY of
-// it on the consumer.
+// ser2net starts ser2net on the edge to serve a device at the given address, and socat on the consumer to expose
+// it as a PTY.
 func ser2net(tb testing.TB, n *lab.Network, edge netip.Addr, o ser2netOptions) *chain {
 	tb.Helper()
 	lab.NeedTools(tb, "ser2net", "socat")
@@ -84,7 +84,7 @@ func ser2net(tb testing.TB, n *lab.Network, edge netip.Addr, o ser2netOptions) *
 		tb.Fatal(err)
 	}
 	server := lab.Run(tb, n.Host("edge"), "ser2net", "-n", "-c", file)
-	// Not asked first whether it listens: it would take the question for a user.
+	// Let socat retry instead of probing the port first, because ser2net would treat the probe as a client.
 	address := net.JoinHostPort(edge.String(), serialPort)
 	socat := lab.Run(tb, n.Host("consumer"), "socat", "PTY,link="+link+",rawer", dial+address+verify+",nodelay,retry=100,interval=0.05")
 	wait.For(tb, "socat", func() error {
@@ -116,8 +116,8 @@ func selfSigned(tb testing.TB, dir string) (key, certificate string) {
 	return key, certificate
 }
 
-// wireguardGo is wireguard-go's own program, of the module's version that
-// SerialSpan is built with.
+// wireguardGo builds the wireguard-go binary once, from the module version that SerialSpan uses, and returns its
+// path.
 var wireguardGo = sync.OnceValues(func() (string, error) {
 	out, err := exec.Command("go", "env", "GOMOD").Output()
 	if err != nil {
@@ -133,9 +133,8 @@ var wireguardGo = sync.OnceValues(func() (string, error) {
 	return program, nil
 })
 
-// wireguard makes a tunnel of two wireguard-go processes: a TUN device of that
-// name on each host, with the address. more are further lines for each peer. It
-// returns the processes.
+// wireguard connects two hosts with wireguard-go and returns the PIDs of both processes. Each host gets a TUN
+// device with the given name and its address from inside. more holds extra configuration lines for each peer.
 func wireguard(tb testing.TB, device string, hosts [2]*lab.Host, inside [2]netip.Prefix, more ...string) []int {
 	tb.Helper()
 	program, err := wireguardGo()
@@ -148,8 +147,8 @@ func wireguard(tb testing.TB, device string, hosts [2]*lab.Host, inside [2]netip
 		if keys[i], err = ecdh.X25519().GenerateKey(rand.Reader); err != nil {
 			tb.Fatal(err)
 		}
-		// Its control socket has a fixed path: `ip netns exec` gives the process
-		// mounts of its own, and so it can have a /run of its own too.
+		// wireguard-go's control socket has a fixed path, so each process needs a private /run. It can mount one,
+		// because `ip netns exec` creates a new mount namespace.
 		pids = append(pids, lab.Run(tb, hosts[i], "sh", "-c",
 			`mount -t tmpfs none /run && mkdir -p /run/wireguard && WG_PROCESS_FOREGROUND=1 exec "$0" -f "$1"`, program, device).PID)
 	}
@@ -172,8 +171,7 @@ func wireguard(tb testing.TB, device string, hosts [2]*lab.Host, inside [2]netip
 	return pids
 }
 
-// configure speaks WireGuard's cross-platform interface
-// (wireguard.com/xplatform).
+// configure sends settings to wireguard-go through its control socket (see wireguard.com/xplatform).
 func configure(socket, wants string) error {
 	conn, err := net.DialTimeout("unix", socket, time.Second)
 	if err != nil {

@@ -16,11 +16,11 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// deviceName is that of the device in every cluster here.
+// deviceName is the name under which a cluster publishes its device.
 const deviceName = "bench"
 
-// quietly is what every agent is started with: the default log level, where lab
-// writes each event.
+// quietly returns the given settings with the log level set to the product's default. Package lab would otherwise
+// log every event.
 func quietly(more lab.Settings) lab.Settings {
 	all := lab.Settings{"log": lab.Settings{"level": "info"}}
 	for key, value := range more {
@@ -29,7 +29,7 @@ func quietly(more lab.Settings) lab.Settings {
 	return all
 }
 
-// joining returns the key cluster for joining at hosts.
+// joining returns the cluster section of a configuration that joins through the given hosts.
 func joining(hosts ...*lab.Host) lab.Settings {
 	var addresses []string
 	for _, h := range hosts {
@@ -38,17 +38,17 @@ func joining(hosts ...*lab.Host) lab.Settings {
 	return lab.Settings{"join": addresses}
 }
 
-// cluster is an edge with a device, a consumer, and perhaps a third.
+// cluster is an edge that publishes a device, a consumer, and an optional third member.
 type cluster struct {
 	network               *lab.Network
 	device                *device
 	edge, consumer, third *lab.Agent // third may be nil
-	link                  string     // of the attachment on the consumer
-	secret                string     // the file of the cluster secret
+	link                  string     // path of the PTY attachment on the consumer
+	secret                string     // path of the cluster secret file
 }
 
-// newCluster starts agents on a network whose hosts are edge, consumer and,
-// with a third that both join at, third.
+// newCluster starts agents on the hosts "edge" and "consumer". If withThird is set, both join through an
+// additional agent on the host "third".
 func newCluster(tb testing.TB, program string, n *lab.Network, withThird bool) *cluster {
 	tb.Helper()
 	return newClusterWith(tb, program, n, withThird, nil)
@@ -75,7 +75,7 @@ func newClusterWith(tb testing.TB, program string, n *lab.Network, withThird boo
 	return c
 }
 
-// chain opens the attachment.
+// chain opens the consumer's PTY, waits until the device responds, and returns the resulting chain.
 func (c *cluster) chain(tb testing.TB) *chain {
 	tb.Helper()
 	app := lab.OpenTTY(tb, c.link)
@@ -106,7 +106,7 @@ func (c *cluster) path(tb testing.TB) (string, error) {
 	return "", errors.New("no node edge")
 }
 
-// wantPath waits until the consumer reaches the edge in that way.
+// wantPath waits until the consumer reports the given path to the edge.
 func (c *cluster) wantPath(tb testing.TB, want string) {
 	tb.Helper()
 	wait.For(tb, "the path to be "+want, func() error {
@@ -134,8 +134,8 @@ func openRelay(tb testing.TB, program string) (*chain, string) {
 	return one, ""
 }
 
-// kubeSpanAddresses are a /64 as Talos makes it for KubeSpan: fd, 6 random
-// bytes, 02 (siderolabs/talos pkg/machinery/resources/network/ula.go).
+// kubeSpanAddresses are in a /64 prefix of the form that Talos uses for KubeSpan: fd, 6 random bytes, 02
+// (siderolabs/talos pkg/machinery/resources/network/ula.go).
 var kubeSpanAddresses = [2]netip.Prefix{
 	netip.MustParsePrefix("fdbe:9c11:2233:4402::a/64"),
 	netip.MustParsePrefix("fdbe:9c11:2233:4402::b/64"),
@@ -147,17 +147,16 @@ func openKubeSpan(tb testing.TB, program string) (*chain, string) {
 	return onKubeSpan(tb, program, n, between)
 }
 
-// openTrusted has a plain Ethernet link in KubeSpan's place, which shows what
-// SerialSpan itself costs where the kernel encrypts.
+// openTrusted uses a plain Ethernet link in place of KubeSpan. This measures SerialSpan's own overhead when
+// encryption is left to the kernel.
 func openTrusted(tb testing.TB, program string) (*chain, string) {
 	n := hosts(tb)
 	n.AddLink(tb, "kubespan", map[string]netip.Prefix{"edge": kubeSpanAddresses[0], "consumer": kubeSpanAddresses[1]})
 	return onKubeSpan(tb, program, n, nil)
 }
 
-// onKubeSpan waits for the agents to use the link named kubespan. Whether they
-// do is for the path that they show to say: a revision that reads no KubeSpan,
-// or not one of this kind of link, never shows it.
+// onKubeSpan starts the agents and waits until the consumer reports a KubeSpan path. If the revision does not
+// support KubeSpan on this type of interface, the wait times out and the chain is reported as unavailable.
 func onKubeSpan(tb testing.TB, program string, n *lab.Network, between []int) (*chain, string) {
 	c := newCluster(tb, program, n, false)
 	one := c.chain(tb)
@@ -180,5 +179,5 @@ func onKubeSpan(tb testing.TB, program string, n *lab.Network, between []int) (*
 	return nil, fmt.Sprintf("not available in this revision: with a link named kubespan the path is %q", path)
 }
 
-// kubeSpanTime is how long a KubeSpan may take to be found and used.
+// kubeSpanTime is how long the agents may take to detect KubeSpan and switch to it.
 const kubeSpanTime = 12 * time.Second

@@ -23,8 +23,8 @@ import (
 
 var membersFlag = flag.String("members", "", "numbers of hosts for Site and Fleet, separated by commas")
 
-// siteTail is how long counting continues after every host lists all members, so that work which
-// an agent has only postponed shows too.
+// siteTail is how long the measurement continues after every host lists all members, so that it includes work that
+// the agents have deferred.
 const siteTail = 5 * time.Second
 
 // site is a LAN whose hosts each run an agent with one device.
@@ -50,7 +50,7 @@ func newSite(tb testing.TB, program string, size int) (agents site) {
 		}
 		agents = append(agents, a)
 	}
-	pause(tb, 3*time.Second) // for IPv6 duplicate address detection
+	pause(tb, 3*time.Second) // wait for IPv6 duplicate address detection
 	agents.pinNeighbours(tb)
 	return agents
 }
@@ -107,7 +107,8 @@ func (agents site) sent(tb testing.TB) (sum float64) {
 	return sum
 }
 
-// measureStart starts all agents at once, and samples what that costs.
+// measureStart starts all agents at once, and records the time, CPU time and traffic that they need to discover
+// each other.
 func (agents site) measureStart(tb testing.TB, name string, round int, s *samples) {
 	tb.Helper()
 	before, began := agents.sent(tb), time.Now()
@@ -163,7 +164,7 @@ func BenchmarkSite(b *testing.B) {
 				own := newScope(tb)
 				agents := newSite(own, p.program, size)
 				agents.measureStart(own, fmt.Sprintf("site%d_first%s", size, p.name), round, s)
-				agents.atOnce((*lab.Agent).Stop) // every release saves its member list then
+				agents.atOnce((*lab.Agent).Stop) // all releases save their member list on a clean stop
 				agents.measureStart(own, fmt.Sprintf("site%d_restart%s", size, p.name), round, s)
 				agents.atOnce((*lab.Agent).Kill)
 				own.close()

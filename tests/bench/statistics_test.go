@@ -6,21 +6,21 @@ import (
 	"testing"
 )
 
-// quantile returns the q-th quantile of values by nearest rank; values are not
-// empty and need no order.
+// quantile returns the q-th quantile of values by the nearest-rank method. values must not be empty, and need not
+// be sorted.
 func quantile(values []float64, q float64) float64 {
 	sorted := slices.Sorted(slices.Values(values))
 	return sorted[max(0, int(math.Ceil(q*float64(len(sorted))))-1)]
 }
 
-// median returns the middle, of an even number the mean of the two.
+// median returns the middle value, or the mean of the two middle values if the count is even.
 func median(values []float64) float64 {
 	sorted := slices.Sorted(slices.Values(values))
 	n := len(sorted)
 	return (sorted[(n-1)/2] + sorted[n/2]) / 2
 }
 
-// ratios returns a[i]/b[i]; nil if they do not pair up.
+// ratios returns a[i]/b[i] for each i, or nil if the lengths differ.
 func ratios(a, b []float64) []float64 {
 	if len(a) != len(b) {
 		return nil
@@ -32,12 +32,12 @@ func ratios(a, b []float64) []float64 {
 	return quotients
 }
 
-// signedRank returns the two-sided p of Wilcoxon's signed-rank test that ratios
-// scatter evenly around 1, of which the logarithms are ranked: how likely
-// differences as clear as these are without any cause. It is exact: all 2^n
-// signs of n ranks are counted, ties at their mean rank. The rounds are paired,
-// so the machine's moods cancel out. 5 rounds cannot get below 0.063, 8 reach
-// 0.008, 10 reach 0.002.
+// signedRank returns the two-sided p-value of the Wilcoxon signed-rank test on the logarithms of the ratios. The
+// null hypothesis is that they are symmetric around 0. The result is exact: it counts all 2^n sign assignments,
+// and gives ties their mean rank.
+//
+// The rounds are paired, so changes in background load cancel out. The smallest possible p-value is 0.063 with 5
+// rounds, 0.008 with 8, and 0.002 with 10.
 func signedRank(ratios []float64) float64 {
 	var logs []float64
 	for _, r := range ratios {
@@ -58,7 +58,7 @@ func signedRank(ratios []float64) float64 {
 		}
 		return 0
 	})
-	// Twice the ranks, so that those of ties are whole.
+	// Double the ranks, so that the mean rank of tied values is an integer.
 	ranks, total, above := make([]int, n), 0, 0
 	for i := 0; i < n; {
 		j := i
@@ -74,7 +74,7 @@ func signedRank(ratios []float64) float64 {
 		}
 		i = j
 	}
-	// ways[w]: in how many of the 2^n signs the positive ranks sum up to w.
+	// ways[w] is the number of sign assignments in which the positive ranks sum to w.
 	ways := make([]float64, total+1)
 	ways[0] = 1
 	for _, r := range ranks {
@@ -109,8 +109,8 @@ func TestQuantile(t *testing.T) {
 	}
 }
 
-// The exact distribution is in any table: of n untied ranks, sums up to w have
-// a share that is counted by hand here.
+// The expected p-values come from the exact distribution. Each is the fraction of the 2^n sign assignments whose
+// rank sum is at least as extreme as the observed one.
 func TestSignedRank(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -121,7 +121,7 @@ func TestSignedRank(t *testing.T) {
 		{"no difference", []float64{1, 1, 1}, 1},
 		{"all slower", []float64{1.1, 1.2, 1.3, 1.4, 1.5}, 2.0 / 32},
 		{"all faster", []float64{0.9, 0.8, 0.7, 0.6, 0.5}, 2.0 / 32},
-		{"the smallest against", []float64{0.99, 1.2, 1.3, 1.4, 1.5}, 2 * 2.0 / 32}, // sums 0 and 1
+		{"the smallest against", []float64{0.99, 1.2, 1.3, 1.4, 1.5}, 2 * 2.0 / 32}, // rank sums 0 and 1 are at least as extreme
 		{"balanced", []float64{2, 0.5}, 1},
 		{"eight", []float64{2, 3, 4, 5, 6, 7, 8, 9}, 2.0 / 256},
 		{"tied", []float64{2, 2, 2, 2}, 2.0 / 16},

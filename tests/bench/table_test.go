@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// show writes a value with its unit for people.
+// show formats a value and its unit in human-readable form.
 func show(value float64, unit string) string {
 	switch unit {
 	case "s":
@@ -25,7 +25,7 @@ func show(value float64, unit string) string {
 	return fmt.Sprintf("%.3g %s", value, unit)
 }
 
-// roundTo keeps three digits of a time in seconds.
+// roundTo returns the precision that rounds a time in seconds to three significant digits.
 func roundTo(seconds float64) time.Duration {
 	to := time.Nanosecond
 	for ; math.Abs(seconds)*1e9 >= 1000*float64(to); to *= 10 {
@@ -33,8 +33,7 @@ func roundTo(seconds float64) time.Duration {
 	return to
 }
 
-// column is one of the table of chains: the median over rounds of each measure
-// in it.
+// column describes a column of the chain table. It shows the median of each of its measures.
 type column struct {
 	title    string
 	measures []string
@@ -52,9 +51,8 @@ var columns = []column{
 	{"RssAnon after all/largest", []string{"anon_after", "anon_after_largest"}},
 }
 
-// chainTable writes a line for each chain: medians over rounds, and how many
-// times another chain's round trip its own is (the median of the rounds'
-// ratios).
+// chainTable writes one row per chain with the medians over all rounds. The last column compares the chain's
+// round-trip time with each ser2net chain, as the median of the per-round ratios.
 func chainTable(w io.Writer, s *samples, kinds []chainKind, missing map[string]string) {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprint(table, "chain")
@@ -111,8 +109,8 @@ func listTable(w io.Writer, s *samples) {
 	_ = table.Flush()
 }
 
-// target is a bound on the median of the rounds' ratios of two chains, or,
-// where to is "", on the median itself.
+// target is a performance budget. It limits the median per-round ratio between two chains or, if the field to is
+// empty, the median value of one chain.
 type target struct {
 	what      string
 	chain, to string
@@ -140,7 +138,7 @@ var targets = []target{
 	{what: "direct path lost to data by relay", chain: chainEvents, measure: "direct_to_relay", bound: 1},
 }
 
-// targetTable writes which targets are reached, of those that were measured.
+// targetTable writes one row for each target that was measured, and shows whether it was met.
 func targetTable(w io.Writer, s *samples) {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "\ntarget\tis\twanted\t\trounds, lowest to highest")
@@ -176,7 +174,7 @@ func targetTable(w io.Writer, s *samples) {
 
 func TestTargetTable(t *testing.T) {
 	s := &samples{}
-	for round, v := range []float64{1.4, 1.6, 1.5} { // the median is just reached
+	for round, v := range []float64{1.4, 1.6, 1.5} { // the median is exactly at the limit
 		s.add(chainTunnel, "rt16_p50", round, v, "s")
 		s.add(chainTLS, "rt16_p50", round, 1, "s")
 		s.add(chainTunnel, "echo", round, 2, "B/s")

@@ -69,7 +69,7 @@ func BenchmarkGuest(b *testing.B) {
 		apps = append(apps, lab.OpenTTY(b, path))
 	}
 	const turn = 50
-	for round := -1; round < *roundsFlag; round++ { // the first lets the emulator translate the code
+	for round := -1; round < *roundsFlag; round++ { // round -1 warms up the emulator's translation cache
 		times := make([][]float64, len(apps))
 		for range max(1, *pingsFlag/turn) {
 			for i, app := range apps {

@@ -25,8 +25,8 @@ var (
 	memberAddr = netip.MustParseAddrPort("[2001:db8::2]:51821")
 )
 
-// counter is a random source that gives 1, 2, 3 … so that datagrams are the
-// same in every run.
+// counter is a deterministic replacement for a random source. It yields 1, 2, 3 and so on, so that datagrams are
+// the same in every run.
 type counter struct{ n uint64 }
 
 func (c *counter) Read(b []byte) (int, error) {
@@ -39,7 +39,7 @@ func (c *counter) Read(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// peer is one node with its machine.
+// peer is a test node with its join state machine.
 type peer struct {
 	*join.Machine
 	id     *identity.Identity
@@ -50,7 +50,7 @@ type peer struct {
 	removed, known func(identity.NodeID) bool
 }
 
-// newPeer makes node n. Its WireGuard key and random bytes depend only on n and start.
+// newPeer creates node number n. Its WireGuard key and random bytes depend only on n and start.
 func newPeer(t testing.TB, secret identity.Secret, n, start byte) *peer {
 	t.Helper()
 	p := &peer{id: identity.FromSeed([32]byte{n}), held: make(map[identity.NodeID]roster.Signed), admit: func(identity.NodeID) bool { return true }}
@@ -101,7 +101,7 @@ func (p *peer) begin(t testing.TB, now time.Duration, to netip.AddrPort) []byte 
 	return datagram
 }
 
-// answer gives the peer a datagram that it must answer.
+// answer delivers a datagram to the peer and returns the reply. It fails the test if there is none.
 func (p *peer) answer(t testing.TB, now time.Duration, from netip.AddrPort, datagram []byte) []byte {
 	t.Helper()
 	r := p.Handle(now, from, datagram)
@@ -111,7 +111,7 @@ func (p *peer) answer(t testing.TB, now time.Duration, from netip.AddrPort, data
 	return r.Reply
 }
 
-// silent gives the peer a datagram that must have no visible effect.
+// silent delivers a datagram to the peer and checks that the peer ignores it.
 func (p *peer) silent(t testing.TB, now time.Duration, from netip.AddrPort, datagram []byte) {
 	t.Helper()
 	if r := p.Handle(now, from, datagram); r.Reply != nil || r.Done != nil || r.Refused != nil {
@@ -119,7 +119,7 @@ func (p *peer) silent(t testing.TB, now time.Duration, from netip.AddrPort, data
 	}
 }
 
-// handshake runs a whole handshake and returns what both sides learn.
+// handshake runs a complete handshake and returns the result on each side.
 func handshake(t testing.TB, now time.Duration, joiner, member *peer) (atJoiner, atMember *join.Peer) {
 	t.Helper()
 	second := member.answer(t, now, joinerAddr, joiner.begin(t, now, memberAddr))
@@ -207,8 +207,7 @@ func TestHeldRecord(t *testing.T) {
 	})
 }
 
-// TestLargestRecords has members of a later version, whose records are as large as any
-// may be.
+// The handshake must work with records of the maximum size, which members of a future release may send.
 func TestLargestRecords(t *testing.T) {
 	joiner, member := newPeer(t, secret, 1, 1), newPeer(t, secret, 2, 1)
 	large := func(p *peer, n byte, epoch uint64) roster.Signed {
@@ -218,9 +217,9 @@ func TestLargestRecords(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		const key, header = 2, 3 // of the text that is added, in bytes
+		const key, header = 2, 3 // encoded sizes of the padding field's key and header, in bytes
 		body := s.Wire()[:len(s.Wire())-ed25519.SignatureSize]
-		body[0]++ // one pair more
+		body[0]++ // add one entry to the CBOR map
 		text := bytes.Repeat([]byte{n}, roster.MaxWire-len(s.Wire())-key-header)
 		body = append(append(body, 0x18, 100, 0x79, byte(len(text)>>8), byte(len(text))), text...)
 		wire := append(body, p.id.Sign("serialspan node record v1", append(secret.Cluster[:], body...))...)
@@ -348,12 +347,12 @@ func TestRekey(t *testing.T) {
 		t.Error("began with a record that does not fit the key")
 	}
 	joiner.Rekey(private)
-	joiner.silent(t, 0, memberAddr, second) // the answer would contain the old key
+	joiner.silent(t, 0, memberAddr, second) // a reply would contain the old key
 	_, atMember := handshake(t, time.Second, joiner, member)
 	if atMember.Record.Record().WireGuard != private.Public() {
 		t.Error("the old key was told")
 	}
-	// As a member, too.
+	// Rekey must also abort a handshake in which this node is the responder.
 	back := joiner.answer(t, time.Second, memberAddr, member.begin(t, time.Second, joinerAddr))
 	third := member.answer(t, time.Second, joinerAddr, back)
 	private = wireGuard(t, 1, 10)
@@ -378,7 +377,7 @@ func TestDefaults(t *testing.T) {
 	handshake(t, 0, member, joiner)
 }
 
-// withID returns a first message with another handshake id.
+// withID returns a copy of message 1 with the handshake ID replaced.
 func withID(datagram []byte, id uint32) []byte {
 	out := append([]byte(nil), datagram...)
 	binary.BigEndian.PutUint32(out[1:], id)

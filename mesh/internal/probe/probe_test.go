@@ -118,8 +118,8 @@ func FuzzOpen(f *testing.F) {
 		if err != nil {
 			return
 		}
-		// Only what the other side has sealed opens. So sealing it again gives the same
-		// bytes.
+		// Open must accept only datagrams that the peer has sealed, so sealing the probe again must reproduce the
+		// input.
 		var again []byte
 		for range len(samples) {
 			if again = a.Seal(pr); bytes.Equal(again, datagram) {
@@ -130,7 +130,7 @@ func FuzzOpen(f *testing.F) {
 	})
 }
 
-// Unheard and Wait share a bit. Each must arrive as itself, and not as the other.
+// The Unheard and Wait flags share one bit on the wire. Both must survive a round trip without being confused.
 func TestSharedFlag(t *testing.T) {
 	a, b := pairs(t)
 	for _, want := range []probe.Probe{{Kind: probe.Request, Unheard: true}, {Kind: probe.Response, Wait: true}} {

@@ -14,8 +14,8 @@ var kindNames = map[turns.Kind]string{
 	turns.Call: "call", turns.CallAgain: "recall", turns.Connect: "connect", turns.Fetch: "fetch", turns.CatchUp: "catchup",
 }
 
-// play runs a script on a new Machine, and returns its actions. A step is either a time to wait, or an event with
-// one letter for each member, such as "up:ab". A wanted member that may be used is reported as "open".
+// play runs a script on a new Machine and returns the resulting actions. A step is either a duration to wait, or
+// an event with one letter per member, such as "up:ab". If Want returns true, that is logged as "open".
 func play(t *testing.T, script string) string {
 	var (
 		m   turns.Machine
@@ -85,7 +85,8 @@ func TestOrderOfTurns(t *testing.T) {
 	}
 }
 
-// Floods use the whole rate for six seconds. A connected member must still catch up, and the floods must be limited.
+// Flooded messages use up the whole rate limit for six seconds. A connected member must still catch up, and the
+// flooded bytes must stay within the limit.
 func TestFloodsDoNotStarveCatchUps(t *testing.T) {
 	var m turns.Machine
 	id, flooded := identity.NodeID{1}, 0

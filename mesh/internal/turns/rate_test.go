@@ -9,14 +9,15 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/turns"
 )
 
-// modelLink is a hub's link with an unlimited queue. Each connection puts 5 kB into it.
+// modelLink simulates a hub's link with an unbounded queue. Each new connection adds 5 kB to the queue.
 type modelLink struct {
 	bytesPerSecond time.Duration
 	roundTrip      time.Duration
-	lateMembers    byte // the first members, whose own links add half a second
+	lateMembers    byte // number of members whose own links add 500 ms to the round trip
 }
 
-// connectAll lets 100 members return together. It returns the time of the last turn, and the longest queue.
+// connectAll simulates 100 members that reconnect at once. It returns the time until the last one is connected,
+// and the longest queueing delay.
 func (l modelLink) connectAll() (took, longestQueue time.Duration) {
 	type arrival struct {
 		at       time.Duration
@@ -63,7 +64,8 @@ func (l modelLink) connectAll() (took, longestQueue time.Duration) {
 	return took, longestQueue
 }
 
-// The rate must find the speed of the link: quickly on a fast one, and without a long queue on a slow one.
+// The reconnection rate must adapt to the link's bandwidth. Members must connect quickly on a fast link, and must
+// not build up a long queue on a slow one.
 func TestRateFollowsTheLink(t *testing.T) {
 	const ms = time.Millisecond
 	for _, row := range []struct {

@@ -16,7 +16,7 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// inHubFleet runs a test in virtual time, with a fleet that so far has only its hub.
+// inHubFleet runs test in virtual time with a new fleet that contains only a hub.
 func inHubFleet(t *testing.T, test func(t *testing.T, f *fleet, hub *fleetHost)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFleet(t, seeds.One(t))
@@ -24,7 +24,7 @@ func inHubFleet(t *testing.T, test func(t *testing.T, f *fleet, hub *fleetHost))
 	})
 }
 
-// entryOf returns the host's entry for another one. It causes no traffic.
+// entryOf returns the entry for other in h's member list. It causes no network traffic.
 func (h *fleetHost) entryOf(other *fleetHost) client.Node {
 	for _, n := range h.Nodes() {
 		if n.Name == other.name {
@@ -34,7 +34,8 @@ func (h *fleetHost) entryOf(other *fleetHost) client.Node {
 	return client.Node{}
 }
 
-// wantOnlyHubBlamed checks a site's status and events while its hub is off.
+// wantOnlyHubBlamed checks that a site whose hub is off reports only the hub as a problem. The distant members
+// must be listed as uncertain, and must not be reported as lost.
 func (h *fleetHost) wantOnlyHubBlamed(hub *fleetHost, distant ...*fleetHost) {
 	h.t.Helper()
 	if s := statusOf(h.node); len(s.Problems) != 1 || !strings.Contains(s.Problems[0], hub.name) {
@@ -106,7 +107,7 @@ func TestHubOffKeepsSessions(t *testing.T) {
 func TestHubOffWhileSiteRestarts(t *testing.T) {
 	inHubFleet(t, func(t *testing.T, f *fleet, hub *fleetHost) {
 		sites := f.addSites(4, hostSpec{nat: meshtest.Symmetric})
-		f.meet() // a host saves only members that it has met
+		f.meet() // a host saves only the members that it has been connected to
 		time.Sleep(fleetSettleTime)
 		hub.shutDown()
 		time.Sleep(10 * time.Second)
@@ -186,7 +187,8 @@ func TestHubOnlySessionsMakePartners(t *testing.T) {
 	})
 }
 
-// Two sites share a standby gateway, and a program at a third site uses it.
+// Two sites share a gateway with standby, and a program at a third site uses it. When the active host crashes, the
+// standby host must take over and keep the gateway, whether or not the hub is running.
 func TestHubWithStandby(t *testing.T) {
 	for _, row := range []struct {
 		name     string
@@ -229,7 +231,8 @@ func TestHubWithStandby(t *testing.T) {
 
 func TestHubWithStandbyAtFullSize(t *testing.T) { TestHubWithStandby(t) }
 
-// The standby hosts lose each other with the hub, so both connect to the gateway. That ends when the hub is back.
+// When the hub fails, the standby hosts cannot reach each other, so both connect to the gateway. After the hub
+// returns, they must stop competing for it.
 func TestHubOffSeparatesStandbyHosts(t *testing.T) {
 	inHubFleet(t, func(t *testing.T, f *fleet, hub *fleetHost) {
 		h := addStandbySites(f, meshtest.Symmetric)

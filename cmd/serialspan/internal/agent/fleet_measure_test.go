@@ -20,11 +20,11 @@ var (
 )
 
 const (
-	fleetSettleTime = 90 * time.Second // members change their records for a minute after a start
-	fleetWatchTime  = 4 * time.Minute  // two of WireGuard's key lifetimes
-	fleetDownTime   = 20 * time.Second // of a server that restarts
+	fleetSettleTime = 90 * time.Second // members keep updating their records for a minute after startup
+	fleetWatchTime  = 4 * time.Minute  // twice the lifetime of a WireGuard session key
+	fleetDownTime   = 20 * time.Second // how long the server stays down during a restart
 	fleetSlowRate   = 500_000          // bit/s
-	fleetPollTime   = 3 * time.Second  // for which a poll keeps its device open
+	fleetPollTime   = 3 * time.Second  // how long a poll keeps the device open
 )
 
 // measuredFleet has one server with an idle session to each site. All sites are behind symmetric NAT.
@@ -33,11 +33,11 @@ type measuredFleet struct {
 	*fleet
 	server   *fleetHost
 	metered  *fleetHost
-	ordinary []*fleetHost // figures per site are their mean
-	failing  []*fleetHost // three sites that flap or die
+	ordinary []*fleetHost // per-site results are averaged over these sites
+	failing  []*fleetHost // three sites that lose their link or power in some measurements
 }
 
-// newMeasuredFleet returns a settled fleet.
+// newMeasuredFleet starts a server and the given number of sites, and waits for the startup traffic to end.
 func newMeasuredFleet(t *testing.T, seed uint64, sites int, server hostSpec) *measuredFleet {
 	if sites < 5 {
 		t.Fatalf("cannot measure %d sites; use at least 5", sites)
@@ -59,13 +59,13 @@ func (f *measuredFleet) settle() {
 	time.Sleep(fleetSettleTime)
 }
 
-// measureIdle returns a site's bytes per second.
+// measureIdle returns the mean traffic of an idle site in bytes per second.
 func (f *measuredFleet) measureIdle() float64 {
 	return meanTraffic(f.ordinary, func() { time.Sleep(fleetWatchTime) }) / fleetWatchTime.Seconds()
 }
 
-// measureFlapping returns a site's bytes in four minutes, in which three others lose their links for every
-// second minute, 20 s apart.
+// measureFlapping returns the mean traffic per site, in bytes, over four minutes in which three other sites flap.
+// Their links are alternately down and up for one minute, staggered by 20 s.
 func (f *measuredFleet) measureFlapping() float64 {
 	return meanTraffic(f.ordinary, func() {
 		for _, loss := range []float64{1, 0, 1, 0} {
@@ -77,7 +77,8 @@ func (f *measuredFleet) measureFlapping() float64 {
 	})
 }
 
-// measureMetered returns the metered site's bytes per day, from the first minutes after three others lose power.
+// measureMetered returns the metered site's traffic in bytes per day, extrapolated from the first four minutes
+// after three other sites lose power.
 func (f *measuredFleet) measureMetered() float64 {
 	for _, site := range f.failing {
 		site.cutPower()
@@ -86,7 +87,8 @@ func (f *measuredFleet) measureMetered() float64 {
 	return meanTraffic([]*fleetHost{f.metered}, func() { time.Sleep(fleetWatchTime) }) * 24 / fleetWatchTime.Hours()
 }
 
-// measureOffline returns how long the server takes to list a site without power as dead, at most fleetPatience.
+// measureOffline cuts a site's power and returns how long the server takes to mark it as dead. It gives up after
+// fleetPatience.
 func (f *measuredFleet) measureOffline() time.Duration {
 	site, began := f.failing[0], time.Now()
 	site.cutPower()
@@ -95,7 +97,7 @@ func (f *measuredFleet) measureOffline() time.Duration {
 	return time.Since(began)
 }
 
-// minutesOfPolling returns for how many minutes measurePolling counts the traffic.
+// minutesOfPolling returns the number of minutes for which measurePolling counts traffic.
 //
 // About every 15 minutes, each host compares its secrets with a random member. That costs each of the two hosts
 // about 14 kB. These comparisons are a quarter of a polled site's traffic. The mean is steady only if the sample
@@ -109,7 +111,7 @@ func (f *measuredFleet) minutesOfPolling() int {
 // per second of an ordinary site, and the bytes per day of the metered site.
 func (f *measuredFleet) measurePolling() (polled, metered float64) {
 	f.server.closeDevices()
-	for range 2 { // the first poll of each device is published
+	for range 2 { // warm up, because the first poll of a device is announced to all members
 		f.server.pollForAMinute(f.sites)
 	}
 	minutes := f.minutesOfPolling()
@@ -125,9 +127,9 @@ func (f *measuredFleet) measurePolling() (polled, metered float64) {
 	return polled / watched.Seconds(), metered * 24 / watched.Hours()
 }
 
-// measureRestart restarts the server, after stop has stopped it. It returns the time from the start until all
-// devices respond, at most fleetPatience. A site's bytes count from the stop until then, but at least until a
-// minute after the start.
+// measureRestart calls stop and then restarts the server. It returns the mean traffic per site and the time from
+// the restart until all devices respond, capped at fleetPatience. Traffic is counted from the stop until all
+// devices respond, or until one minute after the restart if that is later.
 func (f *measuredFleet) measureRestart(stop func()) (bytes float64, back time.Duration) {
 	bytes = meanTraffic(f.ordinary, func() {
 		stop()
@@ -136,7 +138,7 @@ func (f *measuredFleet) measureRestart(stop func()) (bytes float64, back time.Du
 		began := time.Now()
 		back, _ = timeUntil(fleetPatience, askDevices(f.server.programs...))
 		time.Sleep(time.Minute - back)
-		// An overloaded link can let each device respond once, and then collapse.
+		// Check a second time, because an overloaded link can collapse after each device has responded once.
 		haveResponded := askDevices(f.server.programs...)
 		if _, ok := timeUntil(10*time.Second, haveResponded); !ok {
 			timeUntil(fleetPatience-time.Since(began), haveResponded)
@@ -153,15 +155,15 @@ func (f *measuredFleet) measureSlowRestart(stop func()) (bytes float64, back tim
 	return f.measureRestart(stop)
 }
 
-// fleetFigure is a result, with the JSON keys of a sample in tests/bench.
+// fleetFigure is one measured result. Its JSON keys match those of the sample type in tests/bench.
 type fleetFigure struct {
 	Measure string  `json:"measure"`
 	Value   float64 `json:"value"`
 	Unit    string  `json:"unit"`
 }
 
-// measureAll reports each figure as soon as it is known. The restarts come last, because they end the paths
-// between sites that have met.
+// measureAll runs all measurements and reports each result as soon as it is available. The restarts run last,
+// because they tear down the existing paths between sites.
 func (f *measuredFleet) measureAll(report func(fleetFigure)) {
 	report(fleetFigure{"idle", f.measureIdle(), "B/s"})
 	report(fleetFigure{"metered_per_day", f.measureMetered(), "B"})
@@ -186,8 +188,8 @@ func (f *measuredFleet) measureAll(report func(fleetFigure)) {
 	report(fleetFigure{"slow_crash_back", back.Seconds(), "s"})
 }
 
-// TestFleetFigures prints the figures for the benchmark's part Fleet, as JSON lines. Without -fleet-sites it
-// checks the instruments that they rely on.
+// TestFleetFigures prints the results for `make bench PARTS=Fleet` as JSON lines. Without -fleet-sites, it only
+// checks that fault injection, traffic counting and rate limiting work.
 func TestFleetFigures(t *testing.T) {
 	if *fleetSitesFlag == 0 {
 		synctest.Test(t, checkFleetInstruments)
@@ -233,7 +235,7 @@ func checkFleetInstruments(t *testing.T) {
 
 	server.closeDevices()
 	server.limitRate(fleetSlowRate)
-	const echoed = 64 << 10 // by roundTrip
+	const echoed = 64 << 10 // the number of bytes that roundTrip sends
 	began := time.Now()
 	if bytes := meanTraffic(f.sites, func() { server.roundTrip(t, site.device) }); bytes < 2*echoed || bytes > 4*echoed {
 		t.Errorf("an echo of %d bytes counts as %.0f", echoed, bytes)

@@ -14,7 +14,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// Only the owner sees a repeated poll. The others see it as soon as it lasts too long, or is in somebody's way.
+// During a repeated short poll, only the owner shows the device as in use. Other sites must show it as in use once
+// the session lasts too long for a poll, or causes another consumer to be refused.
 func TestPollsAreHiddenFromOtherSites(t *testing.T) {
 	inHubFleet(t, func(t *testing.T, f *fleet, hub *fleetHost) {
 		sites := f.addSites(2, hostSpec{nat: meshtest.Cone})
@@ -79,7 +80,7 @@ func (h *fleetHost) pollForAMinute(sites []*fleetHost) {
 	}
 }
 
-// poll opens a site's device with its own baud rate, checks that it echoes, and closes it after length.
+// poll opens a site's device at 2400 baud, checks that it echoes, and closes it after the given duration.
 func (h *fleetHost) poll(site *fleetHost, length time.Duration) {
 	end := time.Now().Add(length)
 	port, err := h.Client().OpenPort(h.t.Context(), site.device, client.PortOptions{Mode: &serial.Mode{BaudRate: 2400}})

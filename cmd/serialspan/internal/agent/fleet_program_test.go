@@ -11,16 +11,16 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 )
 
-// fleetProgram keeps a site's device open, and opens it again a second after any failure. It sends only
-// while it has a request without a response, so its session is idle otherwise.
+// fleetProgram simulates a program that keeps a site's device open and reopens it one second after any failure. It
+// only sends while a request is outstanding, so its session is otherwise idle.
 type fleetProgram struct {
 	host   *fleetHost
 	device string
 	stop   func()
 	asked  chan struct{}
 
-	request, response atomic.Uint32 // the latest of each; only the low byte is sent
-	opens             atomic.Int32  // successful ones; more than one means that the program lost its port
+	request, response atomic.Uint32 // latest sequence numbers; only the low byte is sent
+	opens             atomic.Int32  // number of successful opens; more than one means that the program lost its port
 }
 
 // openDevices starts a program on the host for the device of each site. They stop and start with the host.
@@ -34,7 +34,7 @@ func (h *fleetHost) openDevices(sites ...*fleetHost) (started []*fleetProgram) {
 	return started
 }
 
-// closeDevices ends the host's programs for good.
+// closeDevices stops the host's programs and removes them, so that powerOn does not restart them.
 func (h *fleetHost) closeDevices() {
 	h.stopPrograms()
 	h.programs = nil
@@ -48,7 +48,8 @@ func (h *fleetHost) stopPrograms() {
 	stopping.Wait()
 }
 
-// askDevices makes each program send a new request. The result reports whether all have their response.
+// askDevices makes each program send a new request. The returned function reports whether all of them have
+// received a response.
 func askDevices(programs ...*fleetProgram) (haveResponded func() bool) {
 	for _, p := range programs {
 		p.request.Add(1)
@@ -79,7 +80,7 @@ func (p *fleetProgram) start() {
 	p.host.t.Cleanup(p.stop)
 }
 
-// talk uses a port until it fails or ctx ends, and closes it.
+// talk sends requests and reads responses until the port fails or ctx is cancelled. It then closes the port.
 func (p *fleetProgram) talk(ctx context.Context, port *client.Port) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
@@ -101,7 +102,7 @@ func (p *fleetProgram) talk(ctx context.Context, port *client.Port) {
 	for ctx.Err() == nil {
 		var again <-chan time.Time
 		if p.isWaiting() {
-			_, _ = port.Write([]byte{byte(p.request.Load())}) // Read reports a failure too
+			_, _ = port.Write([]byte{byte(p.request.Load())}) // the reader goroutine detects a failed port
 			again = time.After(2 * time.Second)
 		}
 		select {

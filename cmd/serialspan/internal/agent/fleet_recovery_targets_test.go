@@ -8,7 +8,7 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// pacedSites is the smallest number of sites that a hub paces.
+// pacedSites is the minimum number of sites at which a hub paces reconnections.
 const pacedSites = 16
 
 // A hub fails twice. All devices must respond again in time and keep responding, all registries must agree, and held

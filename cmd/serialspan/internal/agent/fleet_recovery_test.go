@@ -29,7 +29,7 @@ var (
 // first stops and then crashes, each time for fleetDownTime. It has an idle session to each site.
 type recoveryScene struct {
 	link          meshtest.Shape // the hub's link, once the fleet has settled
-	siteLink      meshtest.Shape // each site's link, likewise
+	siteLink      meshtest.Shape // each site's link, once the fleet has settled
 	jitter        time.Duration  // the largest random delay of a packet
 	hasDeadSites  bool           // half of the sites lose power before the first outage
 	hasWebSockets bool           // the sites cannot use UDP
@@ -96,7 +96,7 @@ func newRecoveringFleet(t *testing.T, seed uint64, sites int, scene recoveryScen
 	f.living = f.addSites(sites, site)
 
 	if scene.hasDeadSites {
-		time.Sleep(15 * time.Second) // the sites publish their relays
+		time.Sleep(15 * time.Second) // wait for the sites to publish their relays
 		for _, dead := range f.living[sites/2:] {
 			dead.cutPower()
 		}
@@ -111,7 +111,7 @@ func newRecoveringFleet(t *testing.T, seed uint64, sites int, scene recoveryScen
 		f.programs = append(f.programs, consumer.openDevices(owner)...)
 	}
 	f.await(time.Minute, "all devices to respond", askDevices(f.programs...))
-	time.Sleep(time.Minute + time.Duration(seed%8)*700*time.Millisecond) // the seed shifts the outage against the timers
+	time.Sleep(time.Minute + time.Duration(seed%8)*700*time.Millisecond) // vary the start of the outage relative to the agents' timers
 
 	f.hub.shape = scene.link
 	f.hub.link.Set(scene.link)
@@ -131,16 +131,17 @@ func (f *recoveringFleet) useOnlyWebSockets(site *node) {
 	site.webSocket = func() mesh.WebSocket { return mesh.WebSocket{Dial: f.proxy.dial} }
 }
 
-// recoveryFigures describes one outage. Its times count from the hub's return, and its bytes from the outage's start.
+// recoveryFigures holds the measurements for one outage. Durations are measured from the hub's return, and traffic
+// from the start of the outage.
 type recoveryFigures struct {
-	back      time.Duration // until all devices have responded
-	missing   int           // the devices that have not responded within -recovery-patience
-	bytes     float64       // per site, until back
-	downBytes float64       // the part of bytes before the hub's return, which the hub cannot pace
-	agreed    time.Duration // until all sites also list the hub as alive, and the same device states as the hub
-	allBytes  float64       // per site, until agreed
-	slowest   time.Duration // the slowest of the later requests, which show whether the sites stay
-	lostPorts int           // the programs that had to open their device again
+	back      time.Duration // time until all devices have responded
+	missing   int           // number of devices that did not respond within -recovery-patience
+	bytes     float64       // traffic per site until all devices have responded
+	downBytes float64       // traffic per site while the hub is down, which the hub cannot pace
+	agreed    time.Duration // time until all sites also list the hub as alive and agree with its device states
+	allBytes  float64       // traffic per site until all sites agree with the hub
+	slowest   time.Duration // longest response time of later requests, which shows whether sites stay connected
+	lostPorts int           // number of programs that had to reopen their device
 }
 
 func (r recoveryFigures) String() string {
@@ -218,7 +219,8 @@ func (f *recoveringFleet) timeRequests() time.Duration {
 	return took
 }
 
-// agreesWithHub returns a condition for recoveryFigures.agreed. To save time, it skips the sites that have met it.
+// agreesWithHub returns a function that reports whether all running sites have the same device states as the hub.
+// To save time, a site that has matched once is not checked again.
 func (f *recoveringFleet) agreesWithHub() func() bool {
 	remaining := f.living
 	isSame := func(a, b client.Device) bool { return a.Name == b.Name && a.State == b.State && a.Detail == b.Detail }
@@ -256,7 +258,8 @@ func TestRecoveryFigures(t *testing.T) {
 	}
 }
 
-// checkRecoveryInstruments requires that a short cut counts no lost port, and that a restart counts all.
+// checkRecoveryInstruments tests measureOutage itself. It must report no lost ports after a short link outage, and
+// all ports as lost after a restart.
 func checkRecoveryInstruments(t *testing.T) {
 	f := newRecoveringFleet(t, seeds.One(t), 2, recoveryScene{heldFor: 5 * time.Second})
 	cut := f.measureOutage(func() { f.hub.setLoss(1) }, func() { f.hub.setLoss(0) })

@@ -8,7 +8,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
-// A restart does not change which sites are problems: one that failed is, and one that was shut down is not.
+// One site loses power and another shuts down cleanly. The remaining hosts must report only the first site as a
+// problem, both before and after they restart.
 func TestFailedSiteOutlastsARestart(t *testing.T) {
 	inHubFleet(t, func(t *testing.T, f *fleet, hub *fleetHost) {
 		sites := f.addSites(3, hostSpec{nat: meshtest.Cone})

@@ -9,9 +9,9 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// One site of a pacing hub loses its link until it counts as offline. Once the hub reaches it again, the other sites
-// must list it as alive without waiting for the periodic repair. The hub and the site each take up to a second to
-// refute their deaths.
+// In a fleet large enough for paced reconnections, one site loses its link until it is marked offline. Once the
+// hub reaches it again, the other sites must list it as alive without waiting for the periodic resync. The limit
+// allows the hub and the site one second each to refute the gossip that they are dead.
 func TestReturnedSiteIsAnnouncedAtFullSize(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newRecoveringFleet(t, seeds.One(t), pacedSites, recoveryScene{})

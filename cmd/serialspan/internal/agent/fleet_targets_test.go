@@ -7,7 +7,7 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// fleetTargets are the upper limits for the figures of measureAll in a fleet with a hub, in their units.
+// fleetTargets holds the upper limits for a fleet with a hub, in the units that measureAll reports.
 var fleetTargets = map[string]float64{
 	"idle":                    150,
 	"metered_per_day":         6e6,
@@ -21,7 +21,7 @@ var fleetTargets = map[string]float64{
 	"slow_crash_back":         60,
 }
 
-// With a hub, a site pays only for what it uses. This small fleet checks only the idle traffic and a restart.
+// A small fleet with a hub must meet the targets for idle traffic and for a hub restart.
 func TestFleetTargets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newMeasuredFleet(t, seeds.One(t), 5, hostSpec{isHub: true})
@@ -35,7 +35,8 @@ func TestFleetTargets(t *testing.T) {
 	})
 }
 
-// TestFleetTargetsAtFullSize checks all targets. With even seeds, all sites have met before.
+// TestFleetTargetsAtFullSize checks all targets. With an even seed, every pair of sites connects once before the
+// measurements start.
 func TestFleetTargetsAtFullSize(t *testing.T) {
 	for seed := range seeds.Few(t, 2) {
 		synctest.Test(t, func(t *testing.T) {

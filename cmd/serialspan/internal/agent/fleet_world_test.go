@@ -16,17 +16,17 @@ import (
 )
 
 const (
-	fleetDelay      = 15 * time.Millisecond  // one way, between any two hosts
-	fleetNATTimeout = 2 * time.Minute        // Linux's, for a UDP flow that has had a response
-	fleetQueue      = 200 * time.Millisecond // of a link with a rate limit
-	fleetPatience   = 5 * time.Minute        // the longest wait for anything
+	fleetDelay      = 15 * time.Millisecond  // one-way delay between any two hosts
+	fleetNATTimeout = 2 * time.Minute        // the Linux default for an established UDP flow
+	fleetQueue      = 200 * time.Millisecond // maximum queueing delay on a rate-limited link
+	fleetPatience   = 5 * time.Minute        // upper limit for any wait
 )
 
-// fleet is a cluster of whole agents in virtual time: servers with public addresses, and sites behind NAT.
-// Only the test's goroutine may call its methods and those of its hosts.
+// fleet is a cluster of complete agents in virtual time: servers with public addresses, and sites behind NAT. Only
+// the test's goroutine may call its methods and those of its hosts.
 //
-// It avoids the addresses of Network.Addr. Those look public, and some test machines are on that very
-// network, so that an agent would take all members for its neighbours.
+// It does not use Network.Addr. Those addresses look public, and some test machines are on the same subnet, where
+// an agent would treat every member as a LAN neighbour.
 type fleet struct {
 	*house
 	servers, sites []*fleetHost
@@ -37,7 +37,7 @@ type fleetHost struct {
 	*node
 	fleet    *fleet
 	spec     hostSpec // changes to isHub, isMetered and configure apply at the next start or reload
-	device   string   // the name of a site's device, which echoes
+	device   string   // name of the site's echo device
 	link     meshtest.Line
 	shape    meshtest.Shape
 	programs []*fleetProgram
@@ -47,7 +47,7 @@ type fleetHost struct {
 type hostSpec struct {
 	isHub, isMetered bool
 	nat              meshtest.NATKind
-	through          []*fleetHost          // the servers in cluster.join; nil: all that exist so far
+	through          []*fleetHost          // servers to list in cluster.join; defaults to all existing servers
 	configure        func(*configs.Config) // further settings; may be nil
 	prepare          func(*node)           // called before the first start; may be nil
 }
@@ -73,7 +73,7 @@ func (f *fleet) addSite(spec hostSpec) *fleetHost {
 	return h
 }
 
-// addSites starts five sites a second.
+// addSites starts count sites at a rate of five per second.
 func (f *fleet) addSites(count int, spec hostSpec) (added []*fleetHost) {
 	for range count {
 		added = append(added, f.addSite(spec))
@@ -132,7 +132,8 @@ func (h *fleetHost) shutDown() {
 	h.stopPrograms()
 }
 
-// cutPower stops the agent and the programs without another packet. The agent still saves its state.
+// cutPower simulates a power failure: the agent and the programs stop without sending any more packets. The agent
+// still saves its state.
 func (h *fleetHost) cutPower() {
 	h.crash()
 	h.stopPrograms()
@@ -144,7 +145,7 @@ func (h *fleetHost) limitRate(rate int) {
 	h.link.Set(h.shape)
 }
 
-// setLoss makes the host's link lose a share of its packets; 1 disconnects the host.
+// setLoss sets the fraction of packets that the host's link drops. A value of 1 disconnects the host.
 func (h *fleetHost) setLoss(share float64) {
 	h.shape.Loss = share
 	h.link.Set(h.shape)
@@ -156,7 +157,7 @@ func (h *fleetHost) bytes() uint64 {
 	return sent + received
 }
 
-// stateOf returns how the host lists another one, or "" if it does not. It causes no traffic.
+// stateOf returns the state of other in h's member list, or "" if it is not listed. It causes no network traffic.
 func (h *fleetHost) stateOf(other *fleetHost) client.NodeState {
 	all := h.Nodes()
 	if i := slices.IndexFunc(all, func(n client.Node) bool { return n.Name == other.name }); i >= 0 {
@@ -165,7 +166,7 @@ func (h *fleetHost) stateOf(other *fleetHost) client.NodeState {
 	return ""
 }
 
-// meanTraffic returns the mean bytes of some hosts while during runs.
+// meanTraffic calls during, and returns the mean number of bytes that each host sent and received in that time.
 func meanTraffic(hosts []*fleetHost, during func()) float64 {
 	total := func() (sum uint64) {
 		for _, h := range hosts {
@@ -178,7 +179,7 @@ func meanTraffic(hosts []*fleetHost, during func()) float64 {
 	return float64(total()-before) / float64(len(hosts))
 }
 
-// timeUntil returns how long a condition takes to hold, to a quarter of a second. It gives up after limit.
+// timeUntil polls a condition every 250 ms and returns how long it took to become true. It gives up after limit.
 func timeUntil(limit time.Duration, holds func() bool) (took time.Duration, ok bool) {
 	began := time.Now()
 	for !holds() {
@@ -190,7 +191,7 @@ func timeUntil(limit time.Duration, holds func() bool) (took time.Duration, ok b
 	return time.Since(began), true
 }
 
-// await is timeUntil for a condition that has to hold in time.
+// await is like timeUntil, but fails the test on a timeout.
 func (f *fleet) await(limit time.Duration, what string, holds func() bool) time.Duration {
 	f.t.Helper()
 	took, ok := timeUntil(limit, holds)
@@ -200,7 +201,7 @@ func (f *fleet) await(limit time.Duration, what string, holds func() bool) time.
 	return took
 }
 
-// meet connects each pair of sites once, with the command ping.
+// meet makes every pair of sites connect once by sending a ping between them.
 func (f *fleet) meet() {
 	for distance := 1; distance <= len(f.sites)/2; distance++ {
 		var pinging sync.WaitGroup

@@ -1,6 +1,6 @@
-// Package controltest is an agent in memory, for tests of the control server
-// and of the commands. It lists the devices it is given; programs that open one, by
-// whatever name, get the one device of a real Publisher.
+// Package controltest provides a fake in-memory agent for testing the control server and the commands. The agent
+// lists the devices that a test adds. Opening any device name connects to a single device that is served by a real
+// Publisher.
 package controltest
 
 import (
@@ -22,24 +22,25 @@ import (
 // Agent satisfies control.Agent. It is safe for concurrent use; the zero value
 // has no devices.
 type Agent struct {
-	// Serial is what Ports returns; set before it is served.
+	// Serial is the list that Ports returns. Set it before starting the control server.
 	Serial []client.SerialPort
 
-	// Open makes the way to the device whenever its port is opened; nil: it echoes.
+	// Open is called whenever the port is opened, and returns the stream to the device. If it is nil, the device
+	// echoes.
 	Open func() io.ReadWriteCloser
-	// NoBreak is why the port sends no breaks; nil: it does.
+	// NoBreak is the error that the port's SetBreak returns. If it is nil, breaks succeed.
 	NoBreak error
-	// Share lets several programs use the device; otherwise the newest has it.
+	// Share lets several programs use the device at once. Otherwise, the newest program takes it over.
 	Share bool
-	// History is how many bytes of records the device's node keeps.
+	// History is the size of the owner's history buffer in bytes.
 	History int
-	// Hold is the hold time of the device; 0: the default.
+	// Hold is the device's hold time. Zero selects the default.
 	Hold time.Duration
-	// NotReady is why the agent cannot be used yet.
+	// NotReady is the error that Ready returns.
 	NotReady error
 
 	mu          sync.Mutex // guards the fields below
-	owner       *owner     // nil: no program has opened the device
+	owner       *owner     // nil until the first call to Uses
 	refusal     error
 	ports       []*Port
 	devices     []client.Device
@@ -63,19 +64,19 @@ func (a *Agent) AddDevice(device client.Device) {
 	a.changes.Notify()
 }
 
-// Watch signals what AddDevice adds.
+// Watch returns a channel that is signalled when AddDevice adds a device.
 func (a *Agent) Watch() (changes <-chan struct{}, stop func()) {
 	return a.changes.Watch()
 }
 
-// Requests returns what Attach was asked for so far.
+// Requests returns the specs that have been passed to Attach.
 func (a *Agent) Requests() []client.AttachmentSpec {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return append([]client.AttachmentSpec(nil), a.requests...)
 }
 
-// Status is that of a node called server.
+// Status returns a fixed status for a host named "server".
 func (a *Agent) Status() client.Status {
 	return client.Status{
 		Version: "1.2.3", Node: "server", ID: ID(1), MeshAddress: netip.MustParseAddr("fd00::1"), Cluster: "0123-4567-89ab-cdef",
@@ -84,7 +85,7 @@ func (a *Agent) Status() client.Status {
 	}
 }
 
-// Nodes are the node itself and another.
+// Nodes returns two fixed members: "garage" and the local host, "server".
 func (a *Agent) Nodes() []client.Node {
 	return []client.Node{
 		{Name: "garage", ID: ID(2), State: client.NodeAlive, Path: "direct", Endpoint: "192.0.2.2:51821", RTT: 1.25, Lost: client.Loss{To: 5, From: 2}, Skew: new(client.Seconds(-3600 * time.Second)), Version: "1.2.3", Heard: new(client.Seconds(time.Second))},
@@ -92,20 +93,20 @@ func (a *Agent) Nodes() []client.Node {
 	}
 }
 
-// Devices returns what AddDevice was given.
+// Devices returns the devices that were added with AddDevice.
 func (a *Agent) Devices() []client.Device {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return append([]client.Device(nil), a.devices...)
 }
 
-// Gateways returns none.
+// Gateways returns an empty list.
 func (a *Agent) Gateways(context.Context) ([]client.Gateway, error) { return nil, nil }
 
 // Ports returns Serial.
 func (a *Agent) Ports() []client.SerialPort { return a.Serial }
 
-// Publish publishes one of Serial, under the name that is asked for.
+// Publish looks up the port in Serial and returns a copy with the requested device name.
 func (a *Agent) Publish(_ context.Context, request client.PublishRequest) (client.SerialPort, error) {
 	for _, port := range a.Serial {
 		if port.Path == request.Port {
@@ -116,7 +117,7 @@ func (a *Agent) Publish(_ context.Context, request client.PublishRequest) (clien
 	return client.SerialPort{}, client.Errorf(client.NotFound, "", "publish %q: no such port", request.Port)
 }
 
-// Unpublish finds one of Serial.
+// Unpublish returns the port in Serial that has the given path or device name. It changes nothing.
 func (a *Agent) Unpublish(_ context.Context, port string) (client.SerialPort, error) {
 	for _, one := range a.Serial {
 		if one.Path == port || one.Device == port {
@@ -135,20 +136,20 @@ func (a *Agent) AwaitStart(context.Context) {}
 // AwaitDevice returns at once.
 func (a *Agent) AwaitDevice(context.Context, string) {}
 
-// AskNodes does nothing: all nodes answer.
+// AskNodes does nothing, because the fake members are always reachable.
 func (a *Agent) AskNodes(context.Context) {}
 
-// FollowNodes does nothing either.
+// FollowNodes does nothing.
 func (a *Agent) FollowNodes(context.Context) {}
 
-// Attachments returns what Attach made.
+// Attachments returns the current attachments.
 func (a *Agent) Attachments() []client.Attachment {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return append([]client.Attachment(nil), a.attachments...)
 }
 
-// Sessions is one session.
+// Sessions returns one fixed session.
 func (a *Agent) Sessions() []client.Session {
 	return []client.Session{{
 		ID: "00112233445566778899aabbccddeeff", Device: "garage-zwave", Role: "consumer", Peer: "garage", PeerID: ID(2),
@@ -157,7 +158,7 @@ func (a *Agent) Sessions() []client.Session {
 	}}
 }
 
-// ESPHome has two devices, of which one is offered.
+// ESPHome returns two fixed devices, of which this agent offers one.
 func (a *Agent) ESPHome() client.ESPHomeAnswer {
 	const key = "YWFhYWFhYWFhYWFhYWFhYWFhYWFhYWFhYWFhYWFhYWE="
 	return client.ESPHomeAnswer{API: client.Version, Key: key, Devices: []client.ESPHomeDevice{
@@ -172,7 +173,8 @@ func (a *Agent) ESPHome() client.ESPHomeAnswer {
 	}}
 }
 
-// Events are that a node came and that its device was unplugged.
+// Events returns the events numbered higher than after. There are two fixed events: a member joins, and its device
+// is unplugged.
 func (a *Agent) Events(after uint64) []client.Event {
 	all := []client.Event{
 		{Number: 1, Ago: client.Seconds(time.Minute), Kind: client.EventJoined, Node: "garage", Text: "garage is online"},
@@ -181,7 +183,7 @@ func (a *Agent) Events(after uint64) []client.Event {
 	return all[min(after, 2):]
 }
 
-// Traffic is that of each device.
+// Traffic returns the same fixed counters for every device.
 func (a *Agent) Traffic() map[string]client.Traffic {
 	all := map[string]client.Traffic{}
 	for _, d := range a.Devices() {
@@ -202,18 +204,18 @@ func (a *Agent) FormerIdentity() identity.NodeID { return identity.NodeID{} }
 // RecordRepair implements web.Agent.
 func (a *Agent) RecordRepair(_, _, _ string) {}
 
-// Report knows the last of the events.
+// Report returns a report for the device that contains only the last event from Events.
 func (a *Agent) Report(_ context.Context, device string) (client.DeviceReport, error) {
 	found, err := a.Resolve(device)
 	return client.DeviceReport{API: client.Version, Device: found.Device.Name, Node: found.Device.Node, Events: a.Events(1)}, err
 }
 
-// FollowReport is Report.
+// FollowReport returns the same result as Report.
 func (a *Agent) FollowReport(ctx context.Context, device string) (client.DeviceReport, error) {
 	return a.Report(ctx, device)
 }
 
-// Timeline is Report.
+// Timeline returns the same result as Report.
 func (a *Agent) Timeline(ctx context.Context, device string) (client.DeviceReport, error) {
 	return a.Report(ctx, device)
 }
@@ -221,7 +223,7 @@ func (a *Agent) Timeline(ctx context.Context, device string) (client.DeviceRepor
 // AddIncident does nothing.
 func (a *Agent) AddIncident(context.Context, use.Incident) {}
 
-// Reports has one for each device.
+// Reports returns a minimal report for each device, grouped by owner.
 func (a *Agent) Reports(context.Context) map[identity.NodeID][]client.DeviceReport {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -256,20 +258,20 @@ func (a *Agent) Accept(name string) (client.Resolution, error) { return a.Resolv
 // Connect does nothing.
 func (a *Agent) Connect(context.Context, string) error { return nil }
 
-// AcceptBoard finds the recorded board.
+// AcceptBoard always reports that the hardware has not changed.
 func (a *Agent) AcceptBoard() (bool, error) { return false, nil }
 
-// TakeIdentityBack has nothing to take back.
+// TakeIdentityBack returns the zero NodeID, because this agent has no former identity.
 func (a *Agent) TakeIdentityBack(context.Context) (identity.NodeID, error) {
 	return identity.NodeID{}, nil
 }
 
-// Separate refuses, since this agent is no copy.
+// Separate always fails, because this agent is not a clone.
 func (a *Agent) Separate(client.SeparateRequest) (client.SeparateAnswer, error) {
 	return client.SeparateAnswer{}, client.Errorf(client.Refused, "run it on the copy", "separate: nothing shows that this host is a copy")
 }
 
-// Ping knows the members that Nodes lists.
+// Ping returns a fixed result for a member that Nodes lists, and NotFound for any other name.
 func (a *Agent) Ping(_ context.Context, node string) (client.Pong, error) {
 	for _, n := range a.Nodes() {
 		if n.Name == node {
@@ -279,7 +281,7 @@ func (a *Agent) Ping(_ context.Context, node string) (client.Pong, error) {
 	return client.Pong{}, client.Errorf(client.NotFound, "\"serialspan nodes\" lists them", "ping %q: no such member", node)
 }
 
-// PathSizes knows a path on which all datagrams get through.
+// PathSizes returns one fixed path that carries full-size datagrams in both directions.
 func (a *Agent) PathSizes(context.Context) []client.PathSize {
 	return []client.PathSize{{
 		Node: "garage", ID: ID(2), Path: "direct", Endpoint: "192.0.2.2:51821", Data: 1296, Full: 1408, There: 1408, Back: 1408, Headers: 28, MTU: 1500,
@@ -287,7 +289,8 @@ func (a *Agent) PathSizes(context.Context) []client.PathSize {
 	}}
 }
 
-// Signal knows what reset=none means: nothing.
+// Signal records the request for Signals. As special cases, "reset=none" fails with NotFound, and "reset=replug"
+// returns a note.
 func (a *Agent) Signal(_ context.Context, device string, words []string) (note string, err error) {
 	if _, err := a.Resolve(device); err != nil {
 		return "", err
@@ -304,22 +307,22 @@ func (a *Agent) Signal(_ context.Context, device string, words []string) (note s
 	return note, nil
 }
 
-// Signals returns what Signal was asked for so far: each the device and words.
+// Signals returns the successful calls to Signal. Each entry is the device name followed by the arguments.
 func (a *Agent) Signals() [][]string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return append([][]string(nil), a.signals...)
 }
 
-// Invite makes an invitation that nobody takes.
+// Invite returns a fixed dummy invitation.
 func (a *Agent) Invite() (client.Invitation, error) {
 	return client.Invitation{Code: "ssi1example", Addresses: []string{"192.168.1.5:51821"}, Lifetime: client.Seconds(15 * time.Minute)}, nil
 }
 
-// RotateSecret makes key 2.
+// RotateSecret always returns key number 2.
 func (a *Agent) RotateSecret(context.Context, client.RotateRequest) (uint32, error) { return 2, nil }
 
-// RemoveNode knows the members that Nodes lists.
+// RemoveNode reports success for a remote member that Nodes lists, and NotFound otherwise. It removes nothing.
 func (a *Agent) RemoveNode(_ context.Context, node string) (client.Removal, error) {
 	for _, n := range a.Nodes() {
 		if n.ID.Matches(node, n.Name) && !n.Self {
@@ -329,7 +332,7 @@ func (a *Agent) RemoveNode(_ context.Context, node string) (client.Removal, erro
 	return client.Removal{}, client.Errorf(client.NotFound, "\"serialspan nodes\" lists them", "remove %q: no such member", node)
 }
 
-// Attach makes an attachment a1, a2 and so on.
+// Attach records the request and adds an attachment. IDs are assigned in order: a1, a2 and so on.
 func (a *Agent) Attach(_ context.Context, spec client.AttachmentSpec) (client.Attachment, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

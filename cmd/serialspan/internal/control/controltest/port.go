@@ -18,17 +18,17 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// Port is a serial port with modem lines in memory, and a record of what it was asked
-// for. It satisfies publish.Port.
+// Port is an in-memory serial port with modem lines that records the control requests it receives. It implements
+// publish.Port.
 type Port struct {
-	stream  io.ReadWriteCloser // to the device
+	stream  io.ReadWriteCloser // connection to the simulated device
 	noBreak error
-	ended   chan struct{} // closed when pass has ended
+	ended   chan struct{} // closed when the pass goroutine exits
 
 	mu       sync.Mutex // guards the fields below
 	changed  *sync.Cond
-	out      []byte // written and not sent
-	sending  bool   // some of it
+	out      []byte // output that has not been sent to the device yet
+	sending  bool   // a write to stream is in progress
 	pressed  bool   // a write deadline has passed
 	closed   bool
 	line     line.Settings
@@ -36,7 +36,7 @@ type Port struct {
 	requests []string
 }
 
-// portBuffer is how much a Port takes that its device has not taken.
+// portBuffer is the size of a Port's output buffer in bytes.
 const portBuffer = 4096
 
 func newPort(stream io.ReadWriteCloser, settings line.Settings, noBreak error) *Port {
@@ -46,7 +46,7 @@ func newPort(stream io.ReadWriteCloser, settings line.Settings, noBreak error) *
 	return p
 }
 
-// pass sends what was written, until Close.
+// pass forwards buffered output to the device until the port is closed.
 func (p *Port) pass() {
 	defer close(p.ended)
 	p.mu.Lock()
@@ -65,7 +65,7 @@ func (p *Port) pass() {
 		p.changed.Broadcast()
 
 		p.mu.Unlock()
-		_, _ = p.stream.Write(piece) // its reader finds out
+		_, _ = p.stream.Write(piece) // Read reports a broken stream
 		p.mu.Lock()
 
 		p.sending = false
@@ -76,14 +76,14 @@ func (p *Port) pass() {
 // Read reads what the device sends.
 func (p *Port) Read(b []byte) (int, error) { return p.stream.Read(b) }
 
-// TryWrite takes what fits.
+// TryWrite buffers as much of b as fits, without blocking.
 func (p *Port) TryWrite(b []byte) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.put(b), nil
 }
 
-// put takes what fits. mu is held.
+// put appends as much of b as fits to the output buffer. The caller must hold mu.
 func (p *Port) put(b []byte) int {
 	n := min(len(b), portBuffer-len(p.out))
 	p.out = append(p.out, b[:n]...)
@@ -91,7 +91,7 @@ func (p *Port) put(b []byte) int {
 	return n
 }
 
-// Write takes all.
+// Write blocks until all of b is buffered, the port is closed or a write deadline is set.
 func (p *Port) Write(b []byte) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -108,7 +108,7 @@ func (p *Port) Write(b []byte) (int, error) {
 	}
 }
 
-// SetWriteDeadline knows only "at once" (any time) and "never" (zero).
+// SetWriteDeadline treats any non-zero time as already expired. The zero time clears the deadline.
 func (p *Port) SetWriteDeadline(t time.Time) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -117,7 +117,7 @@ func (p *Port) SetWriteDeadline(t time.Time) error {
 	return nil
 }
 
-// Drain waits until the device has taken what was written.
+// Drain waits until all buffered output has been sent to the device.
 func (p *Port) Drain(ctx context.Context) error {
 	defer context.AfterFunc(ctx, func() {
 		p.mu.Lock()
@@ -135,7 +135,7 @@ func (p *Port) Drain(ctx context.Context) error {
 	return nil
 }
 
-// PurgeOutput drops what was not sent.
+// PurgeOutput discards the buffered output.
 func (p *Port) PurgeOutput() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -144,10 +144,10 @@ func (p *Port) PurgeOutput() error {
 	return nil
 }
 
-// PurgeInput finds nothing to drop.
+// PurgeInput does nothing, because the port has no input buffer.
 func (p *Port) PurgeInput() error { return nil }
 
-// Close closes the way to the device.
+// Close closes the port and its stream to the device.
 func (p *Port) Close() error {
 	p.mu.Lock()
 	p.closed = true
@@ -158,10 +158,10 @@ func (p *Port) Close() error {
 	return err
 }
 
-// Lose makes the port fail, as one that is pulled out.
+// Lose makes the port fail as if it had been unplugged.
 func (p *Port) Lose() { _ = p.stream.Close() }
 
-// ask notes a request and does it.
+// ask records a request and calls do with the lock held.
 func (p *Port) ask(request string, do func()) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -173,7 +173,7 @@ func (p *Port) ask(request string, do func()) error {
 // SetLine sets line settings.
 func (p *Port) SetLine(s line.Settings) error { return p.ask(s.String(), func() { p.line = s }) }
 
-// Line returns those in force.
+// Line returns the current line settings.
 func (p *Port) Line() line.Settings {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -185,7 +185,7 @@ func (p *Port) SetModem(mask, on line.ModemLines) error {
 	return p.ask("modem", func() { p.on = p.on&^mask | on&mask })
 }
 
-// SetBreak begins or ends a break, unless Agent.NoBreak says why not.
+// SetBreak records the request and returns Agent.NoBreak.
 func (p *Port) SetBreak(line.Drive) error {
 	_ = p.ask("break", func() {})
 	return p.noBreak
@@ -198,7 +198,7 @@ func (p *Port) Modem() (line.ModemLines, error) {
 	return p.on, nil
 }
 
-// WatchModem tells the modem lines once: nobody drives the inputs.
+// WatchModem reports the modem lines once and then blocks until ctx is done, because the inputs never change.
 func (p *Port) WatchModem(ctx context.Context, changed func(line.ModemLines)) error {
 	on, _ := p.Modem()
 	changed(on)
@@ -206,17 +206,17 @@ func (p *Port) WatchModem(ctx context.Context, changed func(line.ModemLines)) er
 	return nil
 }
 
-// Requests returns what was asked for so far: line settings, "modem", "break".
+// Requests returns the recorded control requests. Each one is a line setting, "modem" or "break".
 func (p *Port) Requests() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return append([]string(nil), p.requests...)
 }
 
-// deviceName is by what the one device is published, whatever name led to it.
+// deviceName is the name of the only published device. Every query resolves to it.
 const deviceName = "stick"
 
-// owner is a node with one device.
+// owner simulates the host that publishes the device.
 type owner struct {
 	publisher *publish.Publisher
 	running   sync.WaitGroup
@@ -264,14 +264,15 @@ func (a *Agent) newOwner() *owner {
 	return o
 }
 
-// Refuse says why no program may open the device from now on; nil: all may.
+// Refuse makes all later attempts to open the device fail with the given error. Pass nil to allow them again.
 func (a *Agent) Refuse(why error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.refusal = why
 }
 
-// Uses lead every name to the one device, whose port Open makes.
+// Uses returns a use.Config that resolves every name to the single test device. The first call starts the device's
+// owner.
 func (a *Agent) Uses() use.Config {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -300,8 +301,7 @@ func (a *Agent) Uses() use.Config {
 	}
 }
 
-// PortSessions are the sessions of programs and their users, as the device's node knows
-// them.
+// PortSessions returns the user of each session on the device's owner, keyed by session ID.
 func (a *Agent) PortSessions() map[session.ID]string {
 	users := map[session.ID]string{}
 	for _, s := range a.owner.publisher.Sessions() {
@@ -313,7 +313,7 @@ func (a *Agent) PortSessions() map[session.ID]string {
 // EndSessions ends all sessions of programs.
 func (a *Agent) EndSessions(why session.CloseError) { a.owner.publisher.EndPeer(ID(1), why) }
 
-// Close ends the device's node, if there was any use of it.
+// Close stops the device's owner, if it was started.
 func (a *Agent) Close() {
 	a.mu.Lock()
 	o := a.owner

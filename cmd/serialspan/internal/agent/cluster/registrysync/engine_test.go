@@ -14,7 +14,7 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-const interval = 30 * time.Second // the default
+const interval = 30 * time.Second // the default value of Config.Interval
 
 func TestConvergence(t *testing.T) {
 	for _, n := range []int{3, 8, 20} {
@@ -22,10 +22,10 @@ func TestConvergence(t *testing.T) {
 			h := newHub(t, n)
 			defer h.stopAll()
 			for _, m := range h.nodes {
-				m.publish(m.devices(2)...) // before anybody listens
+				m.publish(m.devices(2)...) // no member is running yet
 			}
 			h.run(h.nodes...)
-			// Nobody heard the broadcasts; comparing at the start finds out.
+			// No member received the broadcasts, so the comparison at startup must synchronise the registries.
 			h.within(time.Second, "all hold the same after the start", func() bool { return agree(h.nodes...) })
 			if got := len(h.nodes[0].registry.Devices()); got != 2*n {
 				t.Errorf("%d devices, want %d", got, 2*n)
@@ -49,8 +49,8 @@ func TestAllBroadcastsLost(t *testing.T) {
 			for i, m := range h.nodes {
 				m.publish(m.devices(1 + i%3)...)
 			}
-			// Random comparisons spread like an epidemic: log2(20) rounds and
-			// as many again for the last ones.
+			// Updates spread through comparisons with random peers. Allow log2(20) rounds to reach most members,
+			// and the same number again for the rest.
 			h.within(10*interval, "all hold the same by comparing", func() bool { return agree(h.nodes...) })
 			h.nodes[0].publish()
 			h.within(10*interval, "a removal too", func() bool { return agree(h.nodes...) })
@@ -132,7 +132,7 @@ func TestFailedComparisonIsTriedAgainSoon(t *testing.T) {
 		for _, m := range h.nodes {
 			m.publish(m.devices(1)...)
 		}
-		h.refuse.Store(4) // two of each: at the start and after a second
+		h.refuse.Store(4) // fail each member's first two attempts, at startup and one second later
 		h.run(h.nodes...)
 		h.within(8*time.Second, "both hold the same, long before the interval", func() bool { return agree(h.nodes...) })
 	})
@@ -143,13 +143,13 @@ func TestRunEndsInTheMiddle(t *testing.T) {
 		h := newHub(t, 2)
 		a, b := h.nodes[0], h.nodes[1]
 		h.mu.Lock()
-		b.stop = func() {} // alive, but it does not take streams
+		b.stop = func() {} // b is listed as alive, but does not accept streams
 		h.mu.Unlock()
 		h.run(a)
 		near, far := net.Pipe()
 		defer near.Close()
 		a.streams <- stream{far, b.id.ID()}
-		near.Write([]byte{1}) // and then says no more
+		near.Write([]byte{1}) // send one byte and then stall
 		synctest.Wait()
 		began := h.now()
 		h.stopAll()
@@ -175,7 +175,7 @@ func TestRunReportsAcceptFailure(t *testing.T) {
 	}
 }
 
-// TestConfigFields: required fields are checked, the others have defaults.
+// Every Config field must be classified here as required or optional, and New must panic on an empty Config.
 func TestConfigFields(t *testing.T) {
 	required := map[string]bool{"Registry": true, "Peers": true, "Dial": true, "Accept": true}
 	optional := map[string]bool{"Self": true, "Broadcast": true, "Interval": true, "IsMetered": true, "IsReconnecting": true, "Logger": true}
@@ -192,8 +192,8 @@ func TestConfigFields(t *testing.T) {
 	registrysync.New(registrysync.Config{})
 }
 
-// A broadcast is not passed on: the carrier floods it, and n members that each
-// broadcast it again would make n floods of one.
+// The engine applies a received broadcast, but must not rebroadcast it. The transport already floods it, so
+// rebroadcasts by n members would turn one flood into n.
 func TestBroadcastIsTakenAndNotPassedOn(t *testing.T) {
 	h := newHub(t, 2)
 	owner, other := h.nodes[0].registry, h.nodes[1].registry
