@@ -39,7 +39,7 @@ func (s *star) wantNewsAtRestart(hasNews func(*meshtest.Node) bool) {
 
 	took := s.WaitFor(10*time.Second, "the news at the hub", func() bool { return hasNews(s.hub) })
 	if limit := roundTrips * 2 * (lan.Delay + lan.Jitter); took > limit {
-		s.t.Errorf("the hub got the news %v after the path, want at most %v", took, limit)
+		s.t.Errorf("the hub got the update %v after the path came up, want at most %v", took, limit)
 	}
 }
 

@@ -110,7 +110,7 @@ func TestChooseChains(t *testing.T) {
 			got = strings.Join(names, " ")
 		}
 		if got != want {
-			t.Errorf("%q chooses %s, want %s", list, got, want)
+			t.Errorf("chooseChains(%q) = %s, want %s", list, got, want)
 		}
 	}
 }

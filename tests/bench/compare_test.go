@@ -84,7 +84,7 @@ func sourceOf(tb testing.TB, program string) string {
 func BenchmarkCompare(b *testing.B) {
 	lab.NeedRoot(b)
 	if *baseFlag == "" {
-		b.Fatal("compare: say with which revision: make bench-compare BASE=REVISION")
+		b.Fatal("compare: no base revision; use make bench-compare BASE=REVISION")
 	}
 	if *chainsFlag == "" {
 		*chainsFlag = strings.Join([]string{chainTunnel, chainRelay, chainKubeSpan, chainTrusted}, ",")
@@ -182,7 +182,7 @@ func TestCompareTable(t *testing.T) {
 	}
 	var text strings.Builder
 	if worse := compareTable(&text, s, []string{chainTunnel, "none"}); worse != 1 {
-		t.Errorf("%d are worse, want 1", worse)
+		t.Errorf("compareTable reported %d regressions, want 1", worse)
 	}
 	for line := range strings.Lines(text.String()) {
 		fields := strings.Fields(line)
@@ -202,7 +202,7 @@ func TestCompareTable(t *testing.T) {
 			}
 		}
 		if err != nil {
-			t.Errorf("%v: %s", err, line)
+			t.Errorf("row %q is unexpectedly %v", line, err)
 		}
 	}
 }

@@ -160,7 +160,7 @@ func (c *crowd) talk(tb testing.TB, data []byte, round int, s *samples) {
 	}
 	all.Wait()
 	if err := errors.Join(errs...); err != nil {
-		tb.Fatalf("%s: %v", c.name, err)
+		tb.Fatalf("stream from the devices of %s: %v", c.name, err)
 	}
 	together := slices.Concat(delays...)
 	s.add(c.name, "delay_p50", round, quantile(together, 0.5), "s")

@@ -243,7 +243,7 @@ func hear(tb testing.TB, app *os.File) {
 		return err
 	})
 	if err != nil {
-		tb.Fatalf("wait for the device's answer: %v", err)
+		tb.Fatalf("wait for the device's response: %v", err)
 	}
 }
 

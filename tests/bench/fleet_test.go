@@ -122,7 +122,7 @@ func measureVirtual(tb testing.TB, r fleetRun, flags ...string) {
 		progress("%s: %s", r.name(), reason)
 		r.samples.write(note{Kind: "unavailable", Chain: r.name(), Reason: reason})
 	case err != nil:
-		tb.Errorf("%s: %v", r.name(), err)
+		tb.Errorf("run TestFleetFigures for %s: %v", r.name(), err)
 	}
 }
 

@@ -101,7 +101,7 @@ func lookOn(tb testing.TB, program string, a *lab.Agent) {
 	fmt.Fprintf(page, "GET /live?device=%s HTTP/1.1\r\nHost: %s\r\n\r\n", deviceName, webAddress)
 	answer, err := http.ReadResponse(bufio.NewReader(page), nil)
 	if err != nil || answer.StatusCode != http.StatusOK {
-		tb.Fatalf("open the device's page: %v, %v", answer, err)
+		tb.Fatalf("open the device's page: got response %v and error %v, want status 200", answer, err)
 	}
 	reading.Go(func() { _, _ = io.Copy(io.Discard, answer.Body) })
 }

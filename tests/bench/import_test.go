@@ -32,7 +32,7 @@ func BenchmarkImport(b *testing.B) {
 			}
 			cmd := exec.CommandContext(tb.Context(), program, "--config", config, "import", "--write", file)
 			if out, err := cmd.CombinedOutput(); err != nil {
-				tb.Fatalf("%v\n%s", err, out)
+				tb.Fatalf("import %d connections: %v\n%s", n, err, out)
 			}
 			s.add(strconv.Itoa(n), "cpu_per_import", round, (cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()).Seconds(), "s")
 			s.add(strconv.Itoa(n), "rss_peak", round, float64(cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss)*1024, "B")

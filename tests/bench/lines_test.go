@@ -145,7 +145,7 @@ func BenchmarkWire(b *testing.B) {
 		progress("wire, round %d of %d", round+1, *roundsFlag)
 		atOnce(chains, func(c lineChain) {
 			if err := c.countBytes(tb, round, s); err != nil {
-				tb.Errorf("%s: %v", c.name, err)
+				tb.Errorf("count the bytes of %s: %v", c.name, err)
 			}
 		})
 		if tb.Failed() {

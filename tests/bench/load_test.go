@@ -202,11 +202,11 @@ func TestReceive(t *testing.T) {
 		{"one byte lost", slices.Concat(data[:5000], data[5001:], []byte{0}), false},
 	} {
 		if err := receive(bytes.NewReader(c.got), data); (err == nil) != c.ok {
-			t.Errorf("%s: %v", c.name, err)
+			t.Errorf("%s: receive returned %v, want success: %v", c.name, err, c.ok)
 		}
 	}
 	if bytes.Equal(payload(100_001)[:100_000], data) {
-		t.Error("payloads of two sizes begin alike")
+		t.Error("payloads of different sizes start with the same bytes, want different data")
 	}
 }
 
@@ -217,10 +217,10 @@ func TestTalkFindsErrors(t *testing.T) {
 	data := payload(lineRate / 10)
 	delays, err := talk(t.Context(), tty, app, data)
 	if err != nil || len(delays) == 0 || quantile(delays, 0) <= 0 {
-		t.Errorf("delays %v, %v", delays, err)
+		t.Errorf("talk returned delays %v and error %v, want positive delays and no error", delays, err)
 	}
 	if _, err := talk(t.Context(), swapping{tty}, app, data); err == nil {
-		t.Error("two bytes were swapped, and nothing was said")
+		t.Error("talk succeeded although two bytes were swapped, want an error")
 	}
 }
 

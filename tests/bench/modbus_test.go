@@ -139,7 +139,7 @@ func besideDeadUnit(tb testing.TB, dead *lab.ModbusMaster, healthy []*lab.Modbus
 	isOver.Store(true)
 	asking.Wait()
 	if progress("the dead unit was asked %d times", sent); sent < 2 {
-		tb.Error("the dead unit was hardly asked, so this measures nothing")
+		tb.Errorf("%d requests were sent to the dead unit, want at least 2 for a valid measurement", sent)
 	}
 	return took
 }

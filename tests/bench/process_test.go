@@ -187,7 +187,7 @@ func TestOwnProcess(t *testing.T) {
 	before, start := cpuTime(t, me), time.Now()
 	for cpuTime(t, me)-before < 20*time.Millisecond {
 		if time.Since(start) > 10*time.Second {
-			t.Fatalf("%v of processor time after %v of work", cpuTime(t, me)-before, time.Since(start))
+			t.Fatalf("measured %v of CPU time after spinning for %v, want at least 20ms", cpuTime(t, me)-before, time.Since(start))
 		}
 	}
 	m := newMeter(t, me, nil)
@@ -196,10 +196,10 @@ func TestOwnProcess(t *testing.T) {
 		_ = unix.Getppid()
 	}
 	if is := m.work(t); len(m.events) > 0 && is.calls-was.calls < 100 || is.cpu <= was.cpu {
-		t.Errorf("100 system calls are %+v after %+v", is, was)
+		t.Errorf("usage went from %+v to %+v, want more CPU time and, if they are counted, at least 100 more system calls", was, is)
 	}
 	if all, largest := anonymous(t, append(me, me...)); all <= largest || largest < 1e6 {
-		t.Errorf("anonymous memory is %v, of the same twice %v", largest, all)
+		t.Errorf("RssAnon of this process listed twice: maximum %v, sum %v; want at least 1 MB and a larger sum", largest, all)
 	}
 }
 
@@ -225,9 +225,9 @@ func TestAnonymous(t *testing.T) {
 		return after - before
 	}
 	if grown := growth(int(file.Fd()), unix.MAP_SHARED); grown > size/2 {
-		t.Errorf("a mapped file of %d bytes counts as %.0f", size, grown)
+		t.Errorf("mapping a file of %d bytes added %.0f bytes of RssAnon, want at most half its size", size, grown)
 	}
 	if grown := growth(-1, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS); grown < size/2 {
-		t.Errorf("%d bytes of anonymous memory count as %.0f", size, grown)
+		t.Errorf("an anonymous mapping of %d bytes added %.0f bytes of RssAnon, want at least half its size", size, grown)
 	}
 }

@@ -31,7 +31,7 @@ func BenchmarkProfile(b *testing.B) {
 		progress("profile %s", kind.name)
 		for began := time.Now(); time.Since(began) < profileTime; {
 			if _, err := ping(tb.Context(), c.app, 16, 1000); err != nil {
-				b.Fatalf("%s: %v", kind.name, err)
+				b.Fatalf("round trips on %s: %v", kind.name, err)
 			}
 		}
 		inside.close()

@@ -78,7 +78,7 @@ func readMeter(tb testing.TB, consumer *lab.Agent, meter *lab.TTY, stopped int) 
 			have := make([]byte, len(data))
 			_ = conn.SetDeadline(time.Now().Add(wait.Limit))
 			if n, err := io.ReadFull(conn, have); err != nil || !bytes.Equal(have, data) {
-				tb.Errorf("reader %d: %d of %d bytes, or wrong ones: %v", i, n, len(data), err)
+				tb.Errorf("reader %d: read %d bytes with error %v, want exactly the %d bytes that the meter sent", i, n, err, len(data))
 			}
 		})
 	}
@@ -98,7 +98,7 @@ func readMeter(tb testing.TB, consumer *lab.Agent, meter *lab.TTY, stopped int) 
 	}
 	reading.Wait()
 	if after := status(); after.ClientsDropped-before.ClientsDropped != stopped || after.Received-before.Received != readersBytes {
-		tb.Errorf("with %d stopped: before %+v, after %+v", stopped, before, after)
+		tb.Errorf("the attachment went from %+v to %+v, want %d more clients dropped and %d more bytes received", before, after, stopped, readersBytes)
 	}
 	return peak
 }

@@ -168,7 +168,7 @@ func measure(tb testing.TB, all []candidate, l load, rounds int, fresh bool, s *
 			chains = open(inside, all, s, missing)
 			for _, c := range chains { // warm up, to keep one-time costs out of the results
 				if _, err := ping(tb.Context(), c.app, 16, 1+l.pings/10); err != nil {
-					tb.Fatalf("%s: %v", c.name, err)
+					tb.Fatalf("warm up %s: %v", c.name, err)
 				}
 			}
 			pause(tb, l.rest)
@@ -257,7 +257,7 @@ func throughput(tb testing.TB, chains []*chain, measure string, all []byte, roun
 		before := cpuTime(tb, c.pids())
 		took, err := carry(c, data)
 		if err != nil {
-			tb.Fatalf("%s: %s: %v", c.name, measure, err)
+			tb.Fatalf("measure the %s throughput of %s: %v", measure, c.name, err)
 		}
 		s.add(c.name, measure, round, float64(len(data))/took.Seconds(), "B/s")
 		if spent := cpuTime(tb, c.pids()) - before; spent > 0 {
@@ -309,28 +309,28 @@ func TestSmoke(t *testing.T) {
 	for _, name := range []string{chainPTY, chainTunnel} {
 		for _, m := range []string{"rt1_p50", "rt16_p90", "rt256_p99", "echo", "stream"} {
 			if v, ok := s.median(name, m); !ok || v <= 0 {
-				t.Errorf("%s of %s is %v", m, name, v)
+				t.Errorf("%s of %s is %v, want a positive value", m, name, v)
 			}
 		}
 	}
 	for _, m := range []string{"cpu_per_1000_rt_16", "cpu_per_MB_stream", "anon_idle", "anon_after_largest"} {
 		if v, ok := s.median(chainTunnel, m); !ok || v <= 0 {
-			t.Errorf("%s of the tunnel is %v", m, v)
+			t.Errorf("%s of the tunnel is %v, want a positive value", m, v)
 		}
 	}
 	if r, ok := s.ratio(chainTunnel, chainPTY, "rt16_p50"); !ok || r <= 1 {
-		t.Errorf("a round trip through the tunnel is %v times one of the PTY alone", r)
+		t.Errorf("the ratio of the tunnel's round trip to the bare PTY's is %v, want more than 1", r)
 	}
 	again := 0
 	for line := range strings.Lines(file.String()) {
 		var one sample
 		if err := json.Unmarshal([]byte(line), &one); err != nil || one != s.all[again] {
-			t.Errorf("line %q is read as %+v, %v", line, one, err)
+			t.Errorf("line %q decodes to %+v with error %v, want it to match sample %d", line, one, err, again)
 		}
 		again++
 	}
 	if again != len(s.all) {
-		t.Errorf("the file has %d lines for %d samples", again, len(s.all))
+		t.Errorf("the results file has %d lines, want %d, one per sample", again, len(s.all))
 	}
 	chainTable(&table, s, kinds, nil)
 	if !strings.Contains(table.String(), kinds[1].title) {

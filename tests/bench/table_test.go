@@ -190,11 +190,11 @@ func TestTargetTable(t *testing.T) {
 		"idle 11.0 MB ≤ 10.0 MB NOT reached",
 	} {
 		if !strings.Contains(got, want) {
-			t.Errorf("no %q in:\n%s", want, text.String())
+			t.Errorf("the table does not contain %q:\n%s", want, text.String())
 		}
 	}
 	if lines := strings.Count(text.String(), "\n"); lines != 2+3 {
-		t.Errorf("%d lines:\n%s", lines, text.String())
+		t.Errorf("the table has %d lines, want 5:\n%s", lines, text.String())
 	}
 }
 

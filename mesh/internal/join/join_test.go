@@ -115,7 +115,7 @@ func (p *peer) answer(t testing.TB, now time.Duration, from netip.AddrPort, data
 func (p *peer) silent(t testing.TB, now time.Duration, from netip.AddrPort, datagram []byte) {
 	t.Helper()
 	if r := p.Handle(now, from, datagram); r.Reply != nil || r.Done != nil || r.Refused != nil {
-		t.Fatalf("a datagram had an effect: reply %d bytes, done %v, refused %v", len(r.Reply), r.Done, r.Refused)
+		t.Fatalf("got a reply of %d bytes, done %v, refused %v; want the datagram to be ignored", len(r.Reply), r.Done, r.Refused)
 	}
 }
 
@@ -125,11 +125,11 @@ func handshake(t testing.TB, now time.Duration, joiner, member *peer) (atJoiner,
 	second := member.answer(t, now, joinerAddr, joiner.begin(t, now, memberAddr))
 	r := joiner.Handle(now, memberAddr, second)
 	if r.Done == nil || r.Reply == nil {
-		t.Fatalf("the joiner is not done: %v", r.Refused)
+		t.Fatalf("joiner after message 2: done %v, reply of %d bytes, refused %v; want done with a reply", r.Done != nil, len(r.Reply), r.Refused)
 	}
 	last := member.Handle(now, joinerAddr, r.Reply)
 	if last.Done == nil || last.Reply != nil {
-		t.Fatalf("the member is not done: %v", last.Refused)
+		t.Fatalf("member after message 3: done %v, reply of %d bytes, refused %v; want done without a reply", last.Done != nil, len(last.Reply), last.Refused)
 	}
 	return r.Done, last.Done
 }
@@ -138,25 +138,25 @@ func TestHandshake(t *testing.T) {
 	joiner, member := newPeer(t, secret, 1, 1), newPeer(t, secret, 2, 1)
 	atJoiner, atMember := handshake(t, 0, joiner, member)
 	if roster.Compare(atJoiner.Record, member.record) != 0 || roster.Compare(atMember.Record, joiner.record) != 0 {
-		t.Error("the records did not come over")
+		t.Error("a received record differs from the one that the other side sent")
 	}
 	if atJoiner.SeenAs != joinerAddr || atMember.SeenAs != memberAddr {
-		t.Errorf("seen as %s and %s", atJoiner.SeenAs, atMember.SeenAs)
+		t.Errorf("SeenAs is %s at the joiner and %s at the member, want %s and %s", atJoiner.SeenAs, atMember.SeenAs, joinerAddr, memberAddr)
 	}
 	if atJoiner.Addr != memberAddr || atMember.Addr != joinerAddr {
-		t.Errorf("addresses %s and %s", atJoiner.Addr, atMember.Addr)
+		t.Errorf("Addr is %s at the joiner and %s at the member, want %s and %s", atJoiner.Addr, atMember.Addr, memberAddr, joinerAddr)
 	}
 	if !atJoiner.Initiator || atMember.Initiator {
-		t.Error("the sides are mixed up")
+		t.Errorf("Initiator is %v at the joiner and %v at the member, want true and false", atJoiner.Initiator, atMember.Initiator)
 	}
 	if atJoiner.TheirRecordOfUs != nil || atMember.TheirRecordOfUs != nil {
-		t.Error("a record is held though none is")
+		t.Errorf("TheirRecordOfUs is %v at the joiner and %v at the member, want nil for both", atJoiner.TheirRecordOfUs, atMember.TheirRecordOfUs)
 	}
 	if s := joiner.Stats(); s.Begun != 1 || s.Completed != 1 {
-		t.Errorf("joiner counts %+v", s)
+		t.Errorf("joiner stats are %+v, want 1 begun and 1 completed", s)
 	}
 	if s := member.Stats(); s.Answered != 1 || s.Completed != 1 || s.Junk != 0 {
-		t.Errorf("member counts %+v", s)
+		t.Errorf("member stats are %+v, want 1 answered, 1 completed and no junk", s)
 	}
 }
 
@@ -166,10 +166,10 @@ func TestSizes(t *testing.T) {
 	second := member.answer(t, 0, joinerAddr, first)
 	third := joiner.answer(t, 0, memberAddr, second)
 	if len(first) != join.FirstLen || len(second) >= len(first) || len(third) >= len(second) {
-		t.Errorf("%d, %d, %d bytes: a reply must be shorter than what it answers", len(first), len(second), len(third))
+		t.Errorf("message sizes are %d, %d and %d bytes, want them to decrease from %d", len(first), len(second), len(third), join.FirstLen)
 	}
 	if first[0] != join.TypeFirst || second[0] != join.TypeSecond || third[0] != join.TypeThird {
-		t.Errorf("types %d, %d, %d", first[0], second[0], third[0])
+		t.Errorf("message types are %d, %d and %d, want TypeFirst, TypeSecond and TypeThird", first[0], second[0], third[0])
 	}
 }
 
@@ -190,19 +190,19 @@ func TestHeldRecord(t *testing.T) {
 		member.held[joiner.id.ID()] = old
 		atJoiner, _ := handshake(t, 0, joiner, member)
 		if atJoiner.TheirRecordOfUs == nil || roster.Compare(*atJoiner.TheirRecordOfUs, old) != 0 {
-			t.Errorf("held %v", atJoiner.TheirRecordOfUs)
+			t.Errorf("TheirRecordOfUs is %v, want the joiner's old record", atJoiner.TheirRecordOfUs)
 		}
 	})
 	t.Run("the same is not", func(t *testing.T) {
 		member.held[joiner.id.ID()] = joiner.record
 		if atJoiner, _ := handshake(t, time.Second, joiner, member); atJoiner.TheirRecordOfUs != nil {
-			t.Error("the record just sent was returned")
+			t.Error("TheirRecordOfUs is set although the member has the current record, want nil")
 		}
 	})
 	t.Run("of another node is ignored", func(t *testing.T) {
 		member.held[joiner.id.ID()] = member.record
 		if atJoiner, _ := handshake(t, 2*time.Second, joiner, member); atJoiner.TheirRecordOfUs != nil {
-			t.Error("a record of another node passed as ours")
+			t.Error("TheirRecordOfUs is set although the record belongs to a different node, want nil")
 		}
 	})
 }
@@ -224,7 +224,7 @@ func TestLargestRecords(t *testing.T) {
 		body = append(append(body, 0x18, 100, 0x79, byte(len(text)>>8), byte(len(text))), text...)
 		wire := append(body, p.id.Sign("serialspan node record v1", append(secret.Cluster[:], body...))...)
 		if s, err = roster.Parse(secret.Cluster, wire); err != nil || len(wire) != roster.MaxWire {
-			t.Fatalf("a record of %d bytes: %v", len(wire), err)
+			t.Fatalf("parse the padded record: got %d bytes and error %v, want %d bytes and no error", len(wire), err, roster.MaxWire)
 		}
 		return s
 	}
@@ -232,10 +232,10 @@ func TestLargestRecords(t *testing.T) {
 	member.held[joiner.id.ID()] = large(joiner, 1, roster.MaxCount-1)
 	second := member.answer(t, 0, memberAddr, joiner.begin(t, 0, memberAddr))
 	if len(second) > 1160 {
-		t.Errorf("message 2 has %d bytes, more than its comment says", len(second))
+		t.Errorf("message 2 has %d bytes, want at most 1160", len(second))
 	}
 	if r := joiner.Handle(0, memberAddr, second); r.Done == nil || r.Done.TheirRecordOfUs == nil {
-		t.Errorf("not done: %v", r.Refused)
+		t.Errorf("joiner after message 2: done %+v, refused %v; want done with TheirRecordOfUs set", r.Done, r.Refused)
 	}
 }
 
@@ -246,7 +246,7 @@ func TestSimultaneousJoin(t *testing.T) {
 	secondB, secondA := b.answer(t, 0, addrA, firstA), a.answer(t, 0, addrB, firstB)
 	doneA, doneB := a.Handle(0, addrB, secondB), b.Handle(0, addrA, secondA)
 	if doneA.Done == nil || doneB.Done == nil {
-		t.Fatal("as joiners, not both are done")
+		t.Fatalf("outgoing handshake completed: a %v, b %v; want both", doneA.Done != nil, doneB.Done != nil)
 	}
 	lastB, lastA := b.Handle(0, addrA, doneA.Reply), a.Handle(0, addrB, doneB.Reply)
 	if lastA.Done == nil || lastB.Done == nil || lastA.Done.Initiator || lastB.Done.Initiator {
@@ -254,7 +254,7 @@ func TestSimultaneousJoin(t *testing.T) {
 	}
 	for _, p := range []*join.Peer{doneA.Done, lastA.Done} {
 		if p.Record.Hash() != b.record.Hash() {
-			t.Error("a has another record of b")
+			t.Error("the record that a received differs from b's record")
 		}
 	}
 }
@@ -268,7 +268,7 @@ func TestSeveralAddressesAtOnce(t *testing.T) {
 	}
 	for to, datagram := range second {
 		if r := joiner.Handle(0, to, datagram); r.Done == nil || r.Done.Addr != to {
-			t.Errorf("%s: not done", to)
+			t.Errorf("handshake with %s: got result %+v, want it completed with that address", to, r.Done)
 		}
 	}
 }
@@ -282,7 +282,7 @@ func TestBegunIsBounded(t *testing.T) {
 	}
 	joiner.silent(t, time.Second, memberAddr, member.answer(t, time.Second, joinerAddr, first))
 	if joiner.Stats().Stray != 1 {
-		t.Error("the oldest of 257 handshakes is still there")
+		t.Errorf("got %d stray messages, want 1 because the oldest of 257 handshakes must be evicted", joiner.Stats().Stray)
 	}
 	joiner.answer(t, time.Second, memberAddr, member.answer(t, time.Second, joinerAddr, second))
 }
@@ -294,21 +294,21 @@ func TestExpire(t *testing.T) {
 	joiner.begin(t, 0, other)
 	joiner.begin(t, 3*time.Second, other)
 	if got := joiner.Expire(join.Lifetime - 1); got != nil {
-		t.Errorf("too early: %v", got)
+		t.Errorf("Expire returned %v before the lifetime ended, want nil", got)
 	}
 	if got := joiner.Expire(join.Lifetime); len(got) != 2 || !slices.Contains(got, memberAddr) || !slices.Contains(got, other) {
-		t.Errorf("silent %v, want %s and %s, where another try waits", got, memberAddr, other)
+		t.Errorf("Expire returned %v, want %s and %s, although the latter has a second attempt pending", got, memberAddr, other)
 	}
 	joiner.silent(t, join.Lifetime, memberAddr, late)
 	if got := joiner.Expire(time.Minute); len(got) != 1 || got[0] != other {
-		t.Errorf("silent %v, want %s", got, other)
+		t.Errorf("Expire returned %v, want only %s", got, other)
 	}
 	joiner.begin(t, time.Minute-time.Second, memberAddr)
 	answered := joiner.begin(t, time.Minute, memberAddr)
 	joiner.answer(t, time.Minute, memberAddr, member.answer(t, time.Minute, joinerAddr, answered))
 	for _, now := range []time.Duration{time.Minute - time.Second + join.Lifetime, time.Hour} {
 		if got := joiner.Expire(now); got != nil {
-			t.Errorf("an answered address is silent: %v", got)
+			t.Errorf("Expire returned %v after the address responded, want nil", got)
 		}
 	}
 }
@@ -329,10 +329,10 @@ func TestLateMessages(t *testing.T) {
 			second := member.answer(t, 0, joinerAddr, joiner.begin(t, 0, memberAddr))
 			r := joiner.Handle(row.second, memberAddr, second)
 			if (r.Done != nil) != row.done {
-				t.Fatalf("joiner done: %v", r.Done != nil)
+				t.Fatalf("joiner completed the handshake: got %v, want %v", r.Done != nil, row.done)
 			}
 			if r.Reply != nil && (member.Handle(row.third, joinerAddr, r.Reply).Done != nil) != row.ready {
-				t.Error("the member disagrees")
+				t.Errorf("member completed the handshake: got %v, want %v", !row.ready, row.ready)
 			}
 		})
 	}
@@ -344,13 +344,13 @@ func TestRekey(t *testing.T) {
 	private := wireGuard(t, 1, 9)
 	joiner.record = joiner.sign(t, secret.Cluster, private, 1, 2)
 	if _, err := joiner.Begin(0, memberAddr); err == nil {
-		t.Error("began with a record that does not fit the key")
+		t.Error("Begin succeeded with a record that does not match the key, want an error")
 	}
 	joiner.Rekey(private)
 	joiner.silent(t, 0, memberAddr, second) // a reply would contain the old key
 	_, atMember := handshake(t, time.Second, joiner, member)
 	if atMember.Record.Record().WireGuard != private.Public() {
-		t.Error("the old key was told")
+		t.Error("the member did not receive the new WireGuard key after Rekey")
 	}
 	// Rekey must also abort a handshake in which this node is the responder.
 	back := joiner.answer(t, time.Second, memberAddr, member.begin(t, time.Second, joinerAddr))

@@ -55,7 +55,7 @@ func TestRoundTripAndGolden(t *testing.T) {
 			t.Errorf("opened %+v, %v; want %+v", got, err, want)
 		}
 		if _, err := b.Open(datagram); !errors.Is(err, probe.ErrReplayed) {
-			t.Errorf("second time: %v; want ErrReplayed", err)
+			t.Errorf("opening the datagram again returned %v, want ErrReplayed", err)
 		}
 	}
 	golden, err := os.ReadFile("testdata/probes.hex")
@@ -74,14 +74,14 @@ func TestEveryBitIsAuthenticated(t *testing.T) {
 		bad := bytes.Clone(datagram)
 		bad[i/8] ^= 1 << (i % 8)
 		if _, err := b.Open(bad); err == nil {
-			t.Fatalf("opened with bit %d flipped", i)
+			t.Fatalf("Open succeeded with bit %d flipped, want an error", i)
 		}
 	}
 	if _, err := a.Open(datagram); err == nil {
-		t.Error("a probe opened at its own sender")
+		t.Error("the sender opened its own probe, want an error")
 	}
 	if _, err := b.Open(datagram); err != nil {
-		t.Errorf("the unharmed datagram after all that: %v", err)
+		t.Errorf("open the unmodified datagram after the corrupted ones: %v", err)
 	}
 }
 
@@ -103,7 +103,7 @@ func TestOutOfOrder(t *testing.T) {
 
 func TestLowOrderKeyIsRefused(t *testing.T) {
 	if _, err := probe.NewPair(key(t, 1), identity.WireGuardKey{}); err == nil {
-		t.Error("the all-zero key made a pair")
+		t.Error("NewPair accepted the all-zero key, want an error")
 	}
 }
 

@@ -53,7 +53,7 @@ func (h *fleetHost) wantNoneAccused(others ...*fleetHost) {
 	h.t.Helper()
 	for _, e := range h.Events(0) {
 		if e.Kind == client.EventLost && slices.ContainsFunc(others, func(o *fleetHost) bool { return strings.Contains(e.Text, o.name) }) {
-			h.t.Errorf("%s has the event %q", h.name, e.Text)
+			h.t.Errorf("%s has the event %q, want no other site reported as lost", h.name, e.Text)
 		}
 	}
 }
@@ -87,7 +87,7 @@ func TestHubOffKeepsSessions(t *testing.T) {
 			local[i].wantOnlyHubBlamed(hub, cone...)
 		}
 		if hasRelayedResponded() {
-			t.Error("the relayed session does not depend on the hub")
+			t.Error("the relayed device responded while the hub was off, want no response")
 		}
 
 		hub.powerOn()
@@ -98,7 +98,7 @@ func TestHubOffKeepsSessions(t *testing.T) {
 		}
 		for _, p := range lasting {
 			if opens := p.opens.Load(); opens != 1 {
-				t.Errorf("%s was opened %d times", p.device, opens)
+				t.Errorf("%s was opened %d times, want 1", p.device, opens)
 			}
 		}
 	})
@@ -134,7 +134,7 @@ func TestHubNotes(t *testing.T) {
 		f.addSites(7, hostSpec{nat: meshtest.Symmetric})
 		time.Sleep(15 * time.Second)
 		if hasNote(server) {
-			t.Error("the relay of seven members has the note")
+			t.Error("the server suggests a hub while it relays for 7 members, want no note below 8")
 		}
 		last := f.addSite(hostSpec{nat: meshtest.Symmetric})
 		wantSays(t, server.node, string(problem.NoteHub), "8 members", "mesh.hub: true")
@@ -153,7 +153,7 @@ func TestHubNotes(t *testing.T) {
 			f.await(time.Minute, site.name+" to follow the hub", func() bool { return site.entryOf(other).Distant })
 		}
 		if hasNote(server) || slices.ContainsFunc(f.sites, hasNote) {
-			t.Error("a note remains")
+			t.Error("a host still shows the hub note after all sites follow the hub")
 		}
 	})
 }
@@ -173,14 +173,14 @@ func TestHubOnlySessionsMakePartners(t *testing.T) {
 			}
 			time.Sleep(2 * time.Second)
 			if !areDistant() {
-				t.Errorf("a stream of %s has made partners", protocol)
+				t.Errorf("a site is no longer distant after opening a %s stream, want both to stay distant", protocol)
 			}
 			conn.Close()
 		}
 		f.await(5*time.Second, "the device", askDevices(a.openDevices(b)...))
 		time.Sleep(2 * time.Minute)
 		if a.entryOf(b).Distant || b.entryOf(a).Distant {
-			t.Error("the partner of an idle session is distant")
+			t.Error("a site is listed as distant during an idle session, want both to be partners")
 		}
 		a.closeDevices()
 		f.await(90*time.Second, "the partnership to end", areDistant)

@@ -238,9 +238,9 @@ func checkFleetInstruments(t *testing.T) {
 	const echoed = 64 << 10 // the number of bytes that roundTrip sends
 	began := time.Now()
 	if bytes := meanTraffic(f.sites, func() { server.roundTrip(t, site.device) }); bytes < 2*echoed || bytes > 4*echoed {
-		t.Errorf("an echo of %d bytes counts as %.0f", echoed, bytes)
+		t.Errorf("an echo of %d bytes was counted as %.0f bytes of traffic, want 2 to 4 times its size", echoed, bytes)
 	}
 	if took := time.Since(began); took < 8*echoed*time.Second/fleetSlowRate {
-		t.Errorf("an echo of %d bytes at %d bit/s took only %v", echoed, fleetSlowRate, took)
+		t.Errorf("an echo of %d bytes at %d bit/s took %v, want at least %v", echoed, fleetSlowRate, took, 8*echoed*time.Second/fleetSlowRate)
 	}
 }

@@ -54,7 +54,7 @@ func TestFleetTargetsAtFullSize(t *testing.T) {
 				}
 				checked++
 				if figure.Value > target {
-					t.Errorf("%s exceeds its target of %.0f %s", figure.Measure, target, figure.Unit)
+					t.Errorf("%s is %.0f %s, want at most %.0f", figure.Measure, figure.Value, figure.Unit, target)
 				}
 			})
 			if checked != len(fleetTargets) {

@@ -196,7 +196,7 @@ func (f *fleet) await(limit time.Duration, what string, holds func() bool) time.
 	f.t.Helper()
 	took, ok := timeUntil(limit, holds)
 	if !ok {
-		f.t.Fatalf("waited %v for %s", limit, what)
+		f.t.Fatalf("timed out after %v waiting for %s", limit, what)
 	}
 	return took
 }

@@ -103,7 +103,7 @@ func TestPartitionAndHeal(t *testing.T) {
 		h.partition(nil)
 		h.within(time.Second, "all hold the same again", func() bool { return agree(h.nodes...) })
 		if got := len(h.nodes[0].registry.Devices()); got != 2*12-2+1 {
-			t.Errorf("%d devices", got)
+			t.Errorf("got %d devices after the partition healed, want 23", got)
 		}
 	})
 }
@@ -119,7 +119,7 @@ func TestLargeListIsFetchedAfterAHint(t *testing.T) {
 		big.publish(big.devices(60)...)
 		h.within(time.Second, "and the removal of 40", func() bool { return agree(h.nodes...) })
 		if got := len(h.nodes[3].registry.Devices()); got != 60 {
-			t.Errorf("%d devices", got)
+			t.Errorf("got %d devices after the removal, want 60", got)
 		}
 	})
 }
@@ -154,7 +154,7 @@ func TestRunEndsInTheMiddle(t *testing.T) {
 		began := h.now()
 		h.stopAll()
 		if h.now() != began {
-			t.Errorf("Run took %v to end", h.now()-began)
+			t.Errorf("Run took %v to return, want it to return immediately", h.now()-began)
 		}
 	})
 }
@@ -168,7 +168,7 @@ func TestRunReportsAcceptFailure(t *testing.T) {
 		Accept:   func(context.Context) (net.Conn, identity.NodeID, error) { return nil, identity.NodeID{}, broken },
 	})
 	if err := e.Run(t.Context()); !errors.Is(err, broken) {
-		t.Errorf("error %v", err)
+		t.Errorf("Run returned %v, want %v", err, broken)
 	}
 	if err := e.Publish([]registry.Device{{Name: "a"}}); err != nil {
 		t.Errorf("publish without broadcasts: %v", err)
@@ -181,12 +181,12 @@ func TestConfigFields(t *testing.T) {
 	optional := map[string]bool{"Self": true, "Broadcast": true, "Interval": true, "IsMetered": true, "IsReconnecting": true, "Logger": true}
 	for f := range reflect.TypeFor[registrysync.Config]().Fields() {
 		if !required[f.Name] && !optional[f.Name] {
-			t.Errorf("field %s: say here whether it is required", f.Name)
+			t.Errorf("Config.%s is missing from this test's lists of required and optional fields", f.Name)
 		}
 	}
 	defer func() {
 		if recover() == nil {
-			t.Error("an empty Config is taken")
+			t.Error("New accepted an empty Config, want a panic")
 		}
 	}()
 	registrysync.New(registrysync.Config{})
@@ -216,7 +216,7 @@ func TestBroadcastIsTakenAndNotPassedOn(t *testing.T) {
 		e.OnBroadcast([]byte("garbage"))
 	}
 	if passed != 0 {
-		t.Errorf("%d broadcasts passed on", passed)
+		t.Errorf("the engine rebroadcast %d messages, want 0", passed)
 	}
 	if got := len(other.Devices()); got != 5 {
 		t.Errorf("%d devices known after the broadcasts; want 5", got)

@@ -63,6 +63,6 @@ func control(t testing.TB, f *os.File, do func(fd int) error) {
 	}
 	controlErr := raw.Control(func(fd uintptr) { err = do(int(fd)) })
 	if err != nil || controlErr != nil {
-		t.Fatal(err, controlErr)
+		t.Fatalf("access the terminal: the operation returned %v and Control returned %v, want no errors", err, controlErr)
 	}
 }
