@@ -249,8 +249,17 @@ func TestSimultaneousJoin(t *testing.T) {
 		t.Fatalf("outgoing handshake completed: a %v, b %v; want both", doneA.Done != nil, doneB.Done != nil)
 	}
 	lastB, lastA := b.Handle(0, addrA, doneA.Reply), a.Handle(0, addrB, doneB.Reply)
-	if lastA.Done == nil || lastB.Done == nil || lastA.Done.Initiator || lastB.Done.Initiator {
-		t.Fatal("as members, not both are done")
+	if lastA.Done == nil {
+		t.Fatalf("a did not complete the incoming handshake: %v", lastA.Refused)
+	}
+	if lastB.Done == nil {
+		t.Fatalf("b did not complete the incoming handshake: %v", lastB.Refused)
+	}
+	if lastA.Done.Initiator {
+		t.Fatal("Initiator is true for a's incoming handshake, want false")
+	}
+	if lastB.Done.Initiator {
+		t.Fatal("Initiator is true for b's incoming handshake, want false")
 	}
 	for _, p := range []*join.Peer{doneA.Done, lastA.Done} {
 		if p.Record.Hash() != b.record.Hash() {
