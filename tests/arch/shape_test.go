@@ -37,11 +37,13 @@ func shape(p *typed, file, function, runLoop int) []finding {
 		if n := countLines(p.Fset, f.FileStart, f.FileEnd); n > file {
 			found = append(found, p.find(f, "file", "file has %d lines, the guide says %d", n, file))
 		}
+
 		for _, d := range f.Decls {
 			d, ok := d.(*ast.FuncDecl)
 			if !ok {
 				continue
 			}
+
 			most := function
 			if slices.Contains([]string{"run", "Run"}, d.Name.Name) {
 				most = runLoop

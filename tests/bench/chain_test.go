@@ -67,6 +67,7 @@ func chooseChains(list string) ([]chainKind, error) {
 	if list == "" {
 		return chainKinds, nil
 	}
+
 	wanted := strings.Split(list, ",")
 	var chosen []chainKind
 	for _, kind := range chainKinds {
@@ -74,6 +75,7 @@ func chooseChains(list string) ([]chainKind, error) {
 			chosen, wanted = append(chosen, kind), slices.Delete(wanted, i, i+1)
 		}
 	}
+
 	if len(wanted) > 0 {
 		var names []string
 		for _, kind := range chainKinds {

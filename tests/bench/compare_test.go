@@ -86,6 +86,7 @@ func BenchmarkCompare(b *testing.B) {
 	if *baseFlag == "" {
 		b.Fatal("compare: no base revision; use make bench-compare BASE=REVISION")
 	}
+
 	if *chainsFlag == "" {
 		*chainsFlag = strings.Join([]string{chainTunnel, chainRelay, chainKubeSpan, chainTrusted}, ",")
 	}
@@ -93,6 +94,7 @@ func BenchmarkCompare(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	tb, s := interruptible(b), newSamples(b)
 	base, head := lab.ProgramOf(tb, *baseFlag), lab.Program(b)
 	var names []string
@@ -102,11 +104,13 @@ func BenchmarkCompare(b *testing.B) {
 		}
 		names = append(names, kind.name)
 	}
+
 	var all []candidate
 	were, are := candidates(tb, kinds, base, atBase), candidates(tb, kinds, head, atHead)
 	for i := range kinds { // interleave base and head, so that background load affects both equally
 		all = append(all, were[i], are[i])
 	}
+
 	var missing map[string]string
 	if *pingsFlag > 0 {
 		missing = measure(tb, all, loadOf(*pingsFlag, *echoFlag, *streamFlag), *roundsFlag, true, s)
@@ -124,6 +128,7 @@ func BenchmarkCompare(b *testing.B) {
 	if *idleFlag > 0 {
 		idleMeans = idleRest(tb, idleBeside(tb, base, head), *roundsFlag, s)
 	}
+
 	names = append(names, chainMany, chainEvents)
 	for _, k := range idleKinds {
 		names = append(names, k.name)
@@ -145,12 +150,14 @@ func BenchmarkCompare(b *testing.B) {
 func compareTable(w io.Writer, s *samples, chains []string) (worse int) {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "chain\tmeasure\tbase\thead\thead/base\tp\t")
+
 	for _, chain := range chains {
 		for _, m := range s.measures() {
 			were, are := s.of(chain+atBase, m), s.of(chain+atHead, m)
 			if len(were) == 0 || len(were) != len(are) || min(slices.Min(were), slices.Min(are)) <= 0 {
 				continue // a ratio needs positive values from both revisions
 			}
+
 			quotients := ratios(are, were)
 			r, p := median(quotients), signedRank(quotients)
 			mark := ""
@@ -161,10 +168,12 @@ func compareTable(w io.Writer, s *samples, chains []string) (worse int) {
 					worse++
 				}
 			}
+
 			unit := s.unit(m)
 			fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%.3f\t%.3f\t%s\n", chain, m, show(median(were), unit), show(median(are), unit), r, p, mark)
 		}
 	}
+
 	_ = table.Flush()
 	return worse
 }
@@ -180,10 +189,12 @@ func TestCompareTable(t *testing.T) {
 		s.add(chainTunnel+atBase, "rt16_p99", round, 1, "s")
 		s.add(chainTunnel+atHead, "rt16_p99", round, []float64{0.9, 1.2}[round%2], "s") // alternately faster and slower
 	}
+
 	var text strings.Builder
 	if worse := compareTable(&text, s, []string{chainTunnel, "none"}); worse != 1 {
 		t.Errorf("compareTable reported %d regressions, want 1", worse)
 	}
+
 	for line := range strings.Lines(text.String()) {
 		fields := strings.Fields(line)
 		var err error

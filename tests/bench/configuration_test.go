@@ -16,6 +16,7 @@ func BenchmarkConfiguration(b *testing.B) {
 	lab.NeedRoot(b)
 	tb, s := interruptible(b), newSamples(b)
 	host, secret := lab.NewNetwork(tb, "edge").Host("edge"), lab.NewSecret(tb)
+
 	for round := range *roundsFlag {
 		progress("configuration, round %d of %d", round+1, *roundsFlag)
 		for _, n := range []int{0, 100, 1000, 10000} {
@@ -25,6 +26,7 @@ func BenchmarkConfiguration(b *testing.B) {
 				rules = append(rules, lab.Settings{"match": lab.Settings{"serial": name}, "name": name, "line": "9600e71"})
 				attachments = append(attachments, lab.Settings{"device": name, "tcp": fmt.Sprint("127.0.0.1:", 10000+i)})
 			}
+
 			for what, more := range map[string]lab.Settings{"rules": {"devices": lab.Settings{"rules": rules}}, "attachments": {"attachments": attachments}} {
 				agent := lab.StartAgent(tb, host, "edge", secret, quietly(more))
 				agent.WaitControl()
@@ -40,6 +42,7 @@ func BenchmarkConfiguration(b *testing.B) {
 				if _, err := agent.Client().Status(tb.Context()); err != nil {
 					tb.Fatal(err)
 				}
+
 				name, pids := fmt.Sprintf("%s-%d", what, n), []int{agent.PID}
 				memory, _ := anonymous(tb, pids)
 				s.add(name, "cpu_to_status", round, cpuTime(tb, pids).Seconds(), "s")
@@ -48,6 +51,7 @@ func BenchmarkConfiguration(b *testing.B) {
 			}
 		}
 	}
+
 	finish(b, s, func(w io.Writer) {
 		fmt.Fprintln(w, "an agent from its start to its first status, medians of the rounds")
 		listTable(w, s)

@@ -43,6 +43,7 @@ func talk(ctx context.Context, stick, app lab.End, data []byte) ([]float64, erro
 	pieces := make(chan said, len(data)) // large enough that sends never block
 	var saying sync.WaitGroup
 	defer saying.Wait()
+
 	var delays []float64
 	err := within(ctx, []lab.End{stick, app}, func() error {
 		saying.Go(func() {
@@ -50,6 +51,7 @@ func talk(ctx context.Context, stick, app lab.End, data []byte) ([]float64, erro
 				_ = app.SetDeadline(time.Unix(1, 0))
 			}
 		})
+
 		buffer, got := make([]byte, 4096), 0
 		var next said
 		for got < len(data) {
@@ -58,6 +60,7 @@ func talk(ctx context.Context, stick, app lab.End, data []byte) ([]float64, erro
 			if !bytes.Equal(buffer[:n], data[got:got+n]) {
 				return fmt.Errorf("the bytes from %d on are not those that were said", got)
 			}
+
 			got += n
 			for more := true; more && next.bytes <= got; {
 				if next.bytes > 0 {
@@ -69,6 +72,7 @@ func talk(ctx context.Context, stick, app lab.End, data []byte) ([]float64, erro
 					next, more = said{}, false
 				}
 			}
+
 			if err != nil {
 				return fmt.Errorf("after %d of %d bytes: %w", got, len(data), err)
 			}
@@ -118,17 +122,20 @@ func newCrowd(tb testing.TB, r revised, count int) *crowd {
 		names = append(names, fmt.Sprintf("consumer%d", i))
 	}
 	n := lab.NewNetwork(tb, names...)
+
 	var rules []lab.Settings
 	name := func(i int) string { return fmt.Sprintf("line-%02d", i) }
 	for i := range count {
 		c.sticks = append(c.sticks, lab.NewTTY(tb))
 		rules = append(rules, lab.Settings{"match": lab.Settings{"path": c.sticks[i].Path}, "name": name(i), "line": "115200n81"})
 	}
+
 	secret := lab.NewSecretBy(tb, r.program)
 	agents := []*lab.Agent{lab.StartAgentBy(tb, r.program, n.Host("edge"), "edge", secret, quietly(lab.Settings{"devices": lab.Settings{"rules": rules}}))}
 	for _, consumer := range names[1:] {
 		agents = append(agents, lab.StartAgentBy(tb, r.program, n.Host(consumer), consumer, secret, quietly(lab.Settings{"cluster": joining(n.Host("edge"))})))
 	}
+
 	for i := range count {
 		a := agents[1+i%consumers]
 		a.WaitDevice(name(i))
@@ -137,6 +144,7 @@ func newCrowd(tb testing.TB, r revised, count int) *crowd {
 		c.apps = append(c.apps, lab.OpenTTY(tb, link))
 		a.WaitAttachment(link, client.AttachmentConnected)
 	}
+
 	for _, a := range agents {
 		c.pids = append(c.pids, a.PID)
 	}
@@ -162,6 +170,7 @@ func (c *crowd) talk(tb testing.TB, data []byte, round int, s *samples) {
 	if err := errors.Join(errs...); err != nil {
 		tb.Fatalf("stream from the devices of %s: %v", c.name, err)
 	}
+
 	together := slices.Concat(delays...)
 	s.add(c.name, "delay_p50", round, quantile(together, 0.5), "s")
 	s.add(c.name, "delay_p99", round, quantile(together, 0.99), "s")
@@ -177,10 +186,12 @@ func many(tb testing.TB, revisions []revised, count, rounds int, during time.Dur
 		alone.sticks = append(alone.sticks, lab.NewTTY(tb))
 		alone.apps = append(alone.apps, lab.OpenTTY(tb, alone.sticks[i].Path))
 	}
+
 	var crowds []*crowd
 	for _, r := range revisions {
 		crowds = append(crowds, newCrowd(tb, r, count))
 	}
+
 	data := payload(int(during.Seconds() * lineRate))
 	for round := range rounds {
 		progress("%d devices, round %d of %d", count, round+1, rounds)
@@ -190,12 +201,14 @@ func many(tb testing.TB, revisions []revised, count, rounds int, during time.Dur
 			edge, all, start := cpuTime(tb, c.pids[:1]), cpuTime(tb, c.pids), time.Now()
 			c.talk(tb, data, round, s)
 			took := time.Since(start).Seconds()
+
 			s.add(c.name, "cpu_edge", round, (cpuTime(tb, c.pids[:1])-edge).Seconds()/took, "cores")
 			s.add(c.name, "cpu_all", round, (cpuTime(tb, c.pids)-all).Seconds()/took, "cores")
 			sum, _ := anonymous(tb, c.pids[:1])
 			s.add(c.name, "anon_edge", round, sum, "B")
 			_, largest := anonymous(tb, c.pids[1:])
 			s.add(c.name, "anon_largest_consumer", round, largest, "B")
+
 			for _, q := range []string{"delay_p50", "delay_p99", "delay_worst"} {
 				with, without := s.of(c.name, q), s.of(chainManyPTY, q)
 				s.add(c.name, "added_"+q, round, with[round]-without[round], "s")

@@ -36,12 +36,14 @@ func events(tb testing.TB, revisions []revised, n int, s *samples) {
 		progress("open %s", revisions[i].name)
 		worlds = append(worlds, world{&revisions[i], newPair(tb, revisions[i].program), newTrio(tb, revisions[i].program)})
 	}
+
 	for i := range idleRounds {
 		progress("idle, %d of %d", i+1, idleRounds)
 		for _, w := range worlds {
 			s.add(w.name, "idle_cpu", i, w.trio.idle(tb), "cores")
 		}
 	}
+
 	for i := range n {
 		progress("events, %d of %d", i+1, n)
 		for _, w := range worlds {
@@ -207,6 +209,7 @@ func (t *trio) startConsumer(tb testing.TB) time.Duration {
 	tb.Helper()
 	_ = t.app.Close()
 	t.consumer.Stop()
+
 	start := time.Now()
 	t.consumer.Start()
 	tick := time.NewTicker(time.Millisecond)
@@ -219,10 +222,12 @@ func (t *trio) startConsumer(tb testing.TB) time.Duration {
 		}
 		<-tick.C
 	}
+
 	t.app = lab.OpenTTY(tb, t.link)
 	say(tb, t.app)
 	hear(tb, t.app)
 	took := time.Since(start)
+
 	t.consumer.WaitControl()
 	return took
 }
@@ -264,6 +269,7 @@ func untilDevice(tb testing.TB, a *lab.Agent, want registry.State) {
 	tb.Helper()
 	ctx, cancel := context.WithTimeout(tb.Context(), wait.Limit)
 	defer cancel()
+
 	found, last := errors.New("found"), "none"
 	err := a.Client().Watch(ctx, client.ListDevices, func(text []byte) error {
 		var answer client.DevicesAnswer

@@ -14,6 +14,7 @@ import (
 func newAgentFleet(tb testing.TB, r fleetRun, program string, serverMesh lab.Settings) *realFleet {
 	f := newRealFleet(tb, r)
 	secret, links := lab.NewSecretBy(tb, program), tb.TempDir()
+
 	var attachments []lab.Settings
 	for _, host := range f.sites {
 		link := filepath.Join(links, host.Name)
@@ -21,6 +22,7 @@ func newAgentFleet(tb testing.TB, r fleetRun, program string, serverMesh lab.Set
 		f.programs = append(f.programs, &fleetProgram{open: func() (fleetPort, error) { return lab.TryTTY(link) }})
 	}
 	server := lab.StartAgentBy(tb, program, f.server, "server", secret, quietly(lab.Settings{"mesh": serverMesh, "attachments": attachments}))
+
 	var agents site
 	for _, host := range f.sites {
 		settings := lab.Settings{
@@ -37,6 +39,7 @@ func newAgentFleet(tb testing.TB, r fleetRun, program string, serverMesh lab.Set
 			}
 		}
 	})
+
 	f.serverPID = func() int { return server.PID }
 	f.stopServer, f.startServer = server.Stop, server.Start
 	f.measureOffline = func() { measureOffline(f, server, agents[0]) }
@@ -49,6 +52,7 @@ func measureOffline(f *realFleet, server, victim *lab.Agent) {
 	mend := f.network.Cut(f.tb, victim.Host(), lab.Drop) // otherwise the victim's kernel would report the closed port
 	began := time.Now()
 	victim.Kill()
+
 	isLoss := func(e client.Event) bool {
 		return e.Kind == client.EventLost && e.Node == victim.Name && time.Duration(e.Ago) < time.Since(began)
 	}
@@ -60,6 +64,7 @@ func measureOffline(f *realFleet, server, victim *lab.Agent) {
 		return slices.ContainsFunc(answer.Events, isLoss)
 	})
 	f.report("offline", min(time.Since(began), fleetPatience).Seconds(), "s")
+
 	mend()
 	victim.Start()
 	f.mustRespond()

@@ -21,11 +21,13 @@ func newNebulaFleet(tb testing.TB, r fleetRun) *realFleet {
 	lab.NeedTools(tb, "nebula", "nebula-cert")
 	f, dir := newRealFleet(tb, r), tb.TempDir()
 	nebulaCert(tb, dir, "ca", "-name", "bench")
+
 	lighthouse := netip.MustParseAddr("10.95.0.1")
 	config := nebulaConfig(tb, dir, "server", lighthouse, lab.Settings{
 		"lighthouse": lab.Settings{"am_lighthouse": true},
 		"relay":      lab.Settings{"am_relay": true},
 	})
+
 	var server *lab.Process
 	running := newScope(tb)
 	f.serverPID = func() int { return server.PID }
@@ -42,6 +44,7 @@ func newNebulaFleet(tb testing.TB, r fleetRun) *realFleet {
 			"relay":           lab.Settings{"relays": []netip.Addr{lighthouse}},
 		}))
 		serveEcho(tb, host)
+
 		from, to := &net.UDPAddr{IP: lighthouse.AsSlice()}, &net.UDPAddr{IP: addr.AsSlice(), Port: echoPort}
 		f.programs = append(f.programs, &fleetProgram{open: func() (port fleetPort, err error) {
 			err = f.server.Do(func() (err error) {
@@ -92,6 +95,7 @@ func serveEcho(tb testing.TB, host *lab.Host) {
 	if err != nil {
 		tb.Fatal(err)
 	}
+
 	var serving sync.WaitGroup
 	tb.Cleanup(func() {
 		_ = conn.Close()

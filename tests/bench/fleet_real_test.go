@@ -81,18 +81,21 @@ func (f *realFleet) measureRestart(name string) {
 	f.stopServer()
 	f.closePorts()
 	pause(f.tb, fleetDownTime)
+
 	began := time.Now()
 	f.peakAnon = 0
 	f.startServer()
 	f.watch(fleetPatience, f.askDevices())
 	back := time.Since(began)
 	f.rest(time.Minute - back)
+
 	// Check a second time, because an overloaded link can collapse after each device has responded once.
 	haveResponded := f.askDevices()
 	if !f.watch(10*time.Second, haveResponded) {
 		f.watch(fleetPatience-time.Since(began), haveResponded)
 		back = time.Since(began)
 	}
+
 	f.report(name, f.traffic()-before, "B")
 	f.report(name+"_back", min(back, fleetPatience).Seconds(), "s")
 	f.report(name+"_responding", float64(f.poll()), "devices")
@@ -132,6 +135,7 @@ func (f *realFleet) traffic() float64 {
 			if err != nil {
 				return err
 			}
+
 			_, counters, _ := strings.Cut(string(text), "eth0:")
 			columns := strings.Fields(counters)
 			received, receivedErr := strconv.ParseFloat(columns[receivedColumn], 64)
@@ -201,6 +205,7 @@ func (p *fleetProgram) poll() error {
 	if p.hasResponse {
 		return nil
 	}
+
 	if p.port == nil {
 		port, err := p.open()
 		if err != nil {
@@ -208,6 +213,7 @@ func (p *fleetProgram) poll() error {
 		}
 		p.port, p.sent = port, time.Time{}
 	}
+
 	if err := p.port.SetDeadline(time.Now().Add(time.Millisecond)); err != nil {
 		return err
 	}
@@ -217,6 +223,7 @@ func (p *fleetProgram) poll() error {
 		}
 		p.sent = time.Now()
 	}
+
 	got := make([]byte, 256)
 	n, err := p.port.Read(got)
 	p.hasResponse = bytes.IndexByte(got[:n], p.request) >= 0

@@ -69,6 +69,7 @@ func chooseFleets(s *samples) (runs []fleetRun, err error) {
 	if *baseFlag != "" {
 		names = "base,real"
 	}
+
 	for name := range strings.SplitSeq(cmp.Or(*chainsFlag, names), ",") {
 		i := slices.IndexFunc(fleetKinds, func(k fleetKind) bool { return k.name == name })
 		if i < 0 {
@@ -77,6 +78,7 @@ func chooseFleets(s *samples) (runs []fleetRun, err error) {
 		if name == "base" && *baseFlag == "" {
 			return nil, errors.New("the fleet base needs a revision; use make bench-compare BASE=REVISION")
 		}
+
 		kind := fleetKinds[i]
 		for text := range strings.SplitSeq(cmp.Or(*membersFlag, kind.sizes), ",") {
 			size, err := strconv.Atoi(text)
@@ -94,6 +96,7 @@ func measureVirtual(tb testing.TB, r fleetRun, flags ...string) {
 	program := lab.Built(tb, "fleet.test", func(path string) *exec.Cmd {
 		return lab.Go(tb, "test", "-c", "-o", path, "./cmd/serialspan/internal/agent")
 	})
+
 	ctx, cancel := context.WithTimeout(tb.Context(), virtualLimit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, program, append(flags, "-test.run=^TestFleetFigures$", fmt.Sprint("-fleet-sites=", r.size))...)
@@ -106,6 +109,7 @@ func measureVirtual(tb testing.TB, r fleetRun, flags ...string) {
 	if err != nil {
 		tb.Fatal(err)
 	}
+
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		var one sample
 		if json.Unmarshal(lines.Bytes(), &one) == nil {
@@ -114,6 +118,7 @@ func measureVirtual(tb testing.TB, r fleetRun, flags ...string) {
 			progress("%s: %s", r.name(), lines.Text())
 		}
 	}
+
 	switch err := cmd.Wait(); {
 	case tb.Context().Err() != nil:
 		tb.Fatal(tb.Context().Err())

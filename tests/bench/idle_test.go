@@ -56,6 +56,7 @@ func (k idleKind) open(tb testing.TB, suffix, program string) idleChain {
 	n := lab.NewNetwork(tb, "third")
 	edge := n.AddSite(tb, "edge", k.nat)
 	n.AddSite(tb, "consumer", k.nat)
+
 	var more lab.Settings
 	if k.metered {
 		more = meteredEdge()
@@ -65,6 +66,7 @@ func (k idleKind) open(tb testing.TB, suffix, program string) idleChain {
 		c.chain(tb)
 		c.wantPath(tb, map[lab.NAT]string{lab.Cone: "direct", lab.Symmetric: "via third"}[k.nat])
 	}
+
 	if k.four {
 		settings := lab.Settings{"cluster": joining(n.Host("third")), "http": lab.Settings{"listen": webAddress}}
 		fourth := lab.StartAgentBy(tb, program, n.AddSite(tb, "fourth", k.nat), "fourth", c.secret, quietly(settings))
@@ -76,6 +78,7 @@ func (k idleKind) open(tb testing.TB, suffix, program string) idleChain {
 			lookOn(tb, program, fourth)
 		}
 	}
+
 	return idleChain{k.name + suffix, []int{c.edge.PID, c.consumer.PID}, n.Count(tb, edge)}
 }
 
@@ -86,6 +89,7 @@ const webAddress = "127.0.0.1:9646"
 func lookOn(tb testing.TB, program string, a *lab.Agent) {
 	tb.Helper()
 	lab.Run(tb, a.Host(), program, "devices", "--watch", "--socket", a.Socket())
+
 	var page net.Conn
 	wait.For(tb, "the web UI", func() error {
 		return a.Host().Do(func() (err error) {
@@ -93,11 +97,13 @@ func lookOn(tb testing.TB, program string, a *lab.Agent) {
 			return err
 		})
 	})
+
 	var reading sync.WaitGroup
 	tb.Cleanup(func() {
 		_ = page.Close()
 		reading.Wait()
 	})
+
 	fmt.Fprintf(page, "GET /live?device=%s HTTP/1.1\r\nHost: %s\r\n\r\n", deviceName, webAddress)
 	answer, err := http.ReadResponse(bufio.NewReader(page), nil)
 	if err != nil || answer.StatusCode != http.StatusOK {
@@ -130,6 +136,7 @@ func idleRest(tb testing.TB, chains []idleChain, rounds int, s *samples) (means 
 	tb.Helper()
 	progress("idle: %v to settle, %v to watch", settleTime, *idleFlag)
 	pause(tb, settleTime)
+
 	type reading struct {
 		at    time.Time
 		bytes int
@@ -140,6 +147,7 @@ func idleRest(tb testing.TB, chains []idleChain, rounds int, s *samples) (means 
 		took := to.at.Sub(from.at)
 		return float64(to.bytes-from.bytes) * 24 / took.Hours(), (to.cpu - from.cpu).Seconds() / took.Seconds()
 	}
+
 	var first []reading
 	for _, c := range chains {
 		first = append(first, read(c))
@@ -155,6 +163,7 @@ func idleRest(tb testing.TB, chains []idleChain, rounds int, s *samples) (means 
 			last[i] = now
 		}
 	}
+
 	return func(w io.Writer) {
 		fmt.Fprintf(w, "\nmeans over %v: bytes a day of the edge, processor time of edge and consumer\n", *idleFlag)
 		for i, c := range chains {

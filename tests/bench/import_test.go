@@ -19,6 +19,7 @@ func BenchmarkImport(b *testing.B) {
 	tb, s := interruptible(b), newSamples(b)
 	program, dir := lab.Program(tb), tb.TempDir()
 	config, file := filepath.Join(dir, "serialspan.yaml"), filepath.Join(dir, "ser2net.yaml")
+
 	for round := range *roundsFlag {
 		for _, n := range []int{1, 100, 1000} {
 			var text strings.Builder
@@ -30,14 +31,17 @@ func BenchmarkImport(b *testing.B) {
 					tb.Fatal(err)
 				}
 			}
+
 			cmd := exec.CommandContext(tb.Context(), program, "--config", config, "import", "--write", file)
 			if out, err := cmd.CombinedOutput(); err != nil {
 				tb.Fatalf("import %d connections: %v\n%s", n, err, out)
 			}
+
 			s.add(strconv.Itoa(n), "cpu_per_import", round, (cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()).Seconds(), "s")
 			s.add(strconv.Itoa(n), "rss_peak", round, float64(cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss)*1024, "B")
 		}
 	}
+
 	finish(b, s, func(w io.Writer) {
 		fmt.Fprintln(w, "import --write, by the number of connections")
 		listTable(w, s)

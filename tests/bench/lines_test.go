@@ -58,8 +58,10 @@ func openLines(tb testing.TB) (all []lineChain) {
 		progress("%s is open", name)
 		c.name, all = name, append(all, lineChain{c, line})
 	}
+
 	n, line := throttled()
 	add(chainPlain, ser2net(tb, n, n.Host("edge").Addr, ser2netOptions{}), line)
+
 	programs := []revised{{"", lab.Program(tb)}}
 	if *baseFlag != "" {
 		programs = []revised{{atBase, lab.ProgramOf(tb, *baseFlag)}, {atHead, lab.Program(tb)}}
@@ -72,18 +74,21 @@ func openLines(tb testing.TB) (all []lineChain) {
 					continue
 				}
 			}
+
 			n, line := throttled("third")
 			path := "direct"
 			if name != chainTunnel {
 				n.Block(tb, n.Host("edge").Addr, n.Host("consumer").Addr)
 				path = "via third"
 			}
+
 			c := newClusterWith(tb, p.program, n, name != chainTunnel, more)
 			one := c.chain(tb)
 			c.wantPath(tb, path)
 			add(name+p.name, one, line)
 		}
 	}
+
 	pause(tb, lineSettle)
 	return all
 }
@@ -104,6 +109,7 @@ func (c lineChain) talk(tb testing.TB, length time.Duration, atEnd func()) (shar
 	c.device.quiet()
 	defer c.device.echo()
 	data := payload(pieceSize * int(length/pieceEvery))
+
 	var arrived atomic.Int64
 	var reading sync.WaitGroup
 	_ = c.app.SetDeadline(time.Now().Add(length + catchUpTime))
@@ -123,6 +129,7 @@ func (c lineChain) talk(tb testing.TB, length time.Duration, atEnd func()) (shar
 			err = errors.New("bytes lost")
 		}
 	})
+
 	began := time.Now()
 	_ = c.device.SetDeadline(began.Add(length + time.Second))
 	for i := 0; i < len(data) && tb.Context().Err() == nil; i += pieceSize {
@@ -130,6 +137,7 @@ func (c lineChain) talk(tb testing.TB, length time.Duration, atEnd func()) (shar
 		_, _ = c.device.Write(data[i : i+pieceSize]) // the reader detects a failed write as missing data
 	}
 	_ = c.device.SetDeadline(time.Time{})
+
 	share = float64(arrived.Load()) / float64(len(data))
 	atEnd()
 	reading.Wait()
@@ -141,6 +149,7 @@ func BenchmarkWire(b *testing.B) {
 	lab.NeedRoot(b)
 	tb, s := interruptible(b), newSamples(b)
 	chains := openLines(tb)
+
 	for round := range *roundsFlag {
 		progress("wire, round %d of %d", round+1, *roundsFlag)
 		atOnce(chains, func(c lineChain) {
@@ -152,6 +161,7 @@ func BenchmarkWire(b *testing.B) {
 			tb.FailNow()
 		}
 	}
+
 	finish(b, s, func(w io.Writer) {
 		table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 		fmt.Fprintln(table, "chain\tstream: kbit/s up\tdown\tpolled request: bytes up\tdown")
@@ -177,10 +187,12 @@ func (c lineChain) countBytes(tb testing.TB, round int, s *samples) error {
 			s.add(c.name, measure+"_down", round, factor*float64(downAfter-down), unit)
 		}
 	}
+
 	if _, err := c.talk(tb, wireTurn, count("stream", "kbit/s", 8/1e3/wireTurn.Seconds())); err != nil {
 		return fmt.Errorf("stream: %w", err)
 	}
 	time.Sleep(time.Second) // wait for the last acknowledgements
+
 	const requests = int(wireTurn / pollEvery)
 	defer count("request", "bytes", 1/float64(requests))()
 	for range requests {
@@ -198,6 +210,7 @@ func BenchmarkThin(b *testing.B) {
 	lab.NeedRoot(b)
 	tb, s := interruptible(b), newSamples(b)
 	chains := openLines(tb)
+
 	type result struct {
 		cells    []string
 		thinnest int // lowest rate that passed, in kbit/s; 0 if none did
@@ -207,6 +220,7 @@ func BenchmarkThin(b *testing.B) {
 	for _, c := range chains {
 		results[c.name] = new(result)
 	}
+
 	for _, rate := range thinRates {
 		progress("thin, %d kbit/s", rate)
 		atOnce(chains, func(c lineChain) {
@@ -215,9 +229,11 @@ func BenchmarkThin(b *testing.B) {
 				r.cells = append(r.cells, "–")
 				return
 			}
+
 			c.line.SetRate(1000 * rate)
 			share, err := c.talk(tb, *thinFlag, func() { c.line.SetRate(0) })
 			s.add(c.name, fmt.Sprint("arrived_at_", rate), 0, 100*share, "%")
+
 			cell := fmt.Sprintf("%.0f %%", 100*share)
 			if err != nil {
 				cell += ", " + err.Error()
@@ -228,9 +244,11 @@ func BenchmarkThin(b *testing.B) {
 		})
 		pause(tb, lineQueue)
 	}
+
 	for _, c := range chains {
 		s.add(c.name, "thinnest", 0, float64(results[c.name].thinnest), "kbit/s")
 	}
+
 	finish(b, s, func(w io.Writer) {
 		fmt.Fprintf(w, "share of the device's bytes that has arrived after %v, by kbit/s of the line\n", *thinFlag)
 		table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
@@ -239,6 +257,7 @@ func BenchmarkThin(b *testing.B) {
 			fmt.Fprint(table, "\t", rate)
 		}
 		fmt.Fprintln(table, "\tthinnest line")
+
 		for _, c := range chains {
 			r, thinnest := results[c.name], "none of these"
 			if r.thinnest > 0 {

@@ -72,11 +72,13 @@ func ping(ctx context.Context, app *os.File, size, n int) ([]float64, error) {
 	took := make([]float64, 0, n)
 	sent, got := make([]byte, size), make([]byte, size)
 	random := rand.New(rand.NewPCG(uint64(size), 0))
+
 	err := within(ctx, []lab.End{app}, func() error {
 		for range n {
 			for i := range sent {
 				sent[i] = byte(random.Uint32())
 			}
+
 			start := time.Now()
 			if _, err := app.Write(sent); err != nil {
 				return err
@@ -85,6 +87,7 @@ func ping(ctx context.Context, app *os.File, size, n int) ([]float64, error) {
 				return err
 			}
 			took = append(took, time.Since(start).Seconds())
+
 			if !bytes.Equal(got, sent) {
 				return fmt.Errorf("sent %x, got %x", sent, got)
 			}
@@ -129,6 +132,7 @@ func echoed(ctx context.Context, app *os.File, data []byte) (time.Duration, erro
 func streamed(ctx context.Context, d *device, app *os.File, data []byte) (time.Duration, error) {
 	d.quiet()
 	defer d.echo()
+
 	start := time.Now()
 	err := within(ctx, []lab.End{app, d.TTY}, func() error {
 		var sending sync.WaitGroup
@@ -138,6 +142,7 @@ func streamed(ctx context.Context, d *device, app *os.File, data []byte) (time.D
 				_ = app.SetDeadline(time.Unix(1, 0))
 			}
 		})
+
 		err := receive(app, data)
 		if err != nil {
 			_ = d.SetDeadline(time.Unix(1, 0))
@@ -145,6 +150,7 @@ func streamed(ctx context.Context, d *device, app *os.File, data []byte) (time.D
 		sending.Wait()
 		return errors.Join(wrong, err)
 	})
+
 	took := time.Since(start)
 	_ = d.SetDeadline(time.Time{})
 	return took, err
@@ -191,6 +197,7 @@ func TestReceive(t *testing.T) {
 	data := payload(100_000)
 	wrong := bytes.Clone(data)
 	wrong[77_777] ^= 1
+
 	for _, c := range []struct {
 		name string
 		got  []byte
@@ -205,6 +212,7 @@ func TestReceive(t *testing.T) {
 			t.Errorf("%s: receive returned %v, want success: %v", c.name, err, c.ok)
 		}
 	}
+
 	if bytes.Equal(payload(100_001)[:100_000], data) {
 		t.Error("payloads of different sizes start with the same bytes, want different data")
 	}

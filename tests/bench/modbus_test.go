@@ -32,12 +32,14 @@ func BenchmarkModbus(b *testing.B) {
 	tb, s := interruptible(b), newSamples(b)
 	n, secret := hosts(tb, "far"), lab.NewSecret(tb)
 	n.Delay(tb, n.Host("far"), modbusRoundTrip)
+
 	var rules []lab.Settings
 	for _, name := range []string{"bus", "night", "plain"} {
 		rules = append(rules, lab.Settings{"match": lab.Settings{"path": lab.NewModbusBus(tb, modbusBaud).Path}, "name": name, "line": fmt.Sprint(modbusBaud, "n81")})
 	}
 	rules[0]["protocol"], rules[1]["protocol"] = "modbus", "modbus"
 	lab.StartAgent(tb, n.Host("edge"), "edge", secret, quietly(lab.Settings{"devices": lab.Settings{"publish": "listed", "rules": rules}}))
+
 	agents := map[string]*lab.Agent{}
 	for _, name := range []string{"consumer", "far"} {
 		agents[name] = lab.StartAgent(tb, n.Host(name), name, secret, quietly(lab.Settings{"cluster": joining(n.Host("edge"))}))
@@ -45,6 +47,7 @@ func BenchmarkModbus(b *testing.B) {
 			agents[name].WaitDevice(rule["name"].(string))
 		}
 	}
+
 	masters := func(agent, device string, count int) (all []*lab.ModbusMaster) {
 		for i := range count {
 			link := filepath.Join(agents[agent].Dir, fmt.Sprint(device, i))
@@ -55,6 +58,7 @@ func BenchmarkModbus(b *testing.B) {
 		}
 		return all
 	}
+
 	far := masters("far", "bus", modbusMasters)
 	night := nightMasters(tb, agents["consumer"])
 	cases := []struct {
@@ -68,6 +72,7 @@ func BenchmarkModbus(b *testing.B) {
 		{"modbus_far4", fmt.Sprintf("%d masters, %v round trip", modbusMasters, modbusRoundTrip), far},
 		{"modbus_night", "two masters beside a dead unit, LAN", night},
 	}
+
 	for round := range *roundsFlag {
 		progress("Modbus, round %d", round+1)
 		for i := range cases {
@@ -81,6 +86,7 @@ func BenchmarkModbus(b *testing.B) {
 			s.add(c.name, "transaction", round, took.Seconds(), "s")
 		}
 	}
+
 	finish(b, s, func(w io.Writer) {
 		wire, _ := lab.ModbusWire(modbusBaud, modbusRegisters)
 		fmt.Fprintf(w, "Modbus: reads of %d registers at %d baud; the wire carries %.2f a second\n", modbusRegisters, modbusBaud, 1/wire.Seconds())
@@ -88,6 +94,7 @@ func BenchmarkModbus(b *testing.B) {
 			took, _ := s.median(c.name, "transaction")
 			fmt.Fprintf(w, "%-36s %6.2f a second  %5.1f %% of the wire\n", c.title, 1/took, 100*wire.Seconds()/took)
 		}
+
 		ratios, plain := s.of("modbus_lan", "transaction"), s.of("modbus_plain", "transaction")
 		for i := range ratios {
 			ratios[i] /= plain[i]
@@ -124,10 +131,12 @@ func besideDeadUnit(tb testing.TB, dead *lab.ModbusMaster, healthy []*lab.Modbus
 			tb.Errorf("a read of the dead unit ends with %s, want exception 0A or 0B", text)
 		}
 	}
+
 	for range 3 { // let the agent detect that the unit is down
 		ask()
 	}
 	sent = 0
+
 	var isOver atomic.Bool
 	var asking sync.WaitGroup
 	asking.Go(func() {
@@ -138,6 +147,7 @@ func besideDeadUnit(tb testing.TB, dead *lab.ModbusMaster, healthy []*lab.Modbus
 	took := transactionTime(tb, healthy, modbusNightTurn)
 	isOver.Store(true)
 	asking.Wait()
+
 	if progress("the dead unit was asked %d times", sent); sent < 2 {
 		tb.Errorf("%d requests were sent to the dead unit, want at least 2 for a valid measurement", sent)
 	}

@@ -51,17 +51,21 @@ func paced(tb testing.TB, chains []*chain, length time.Duration, round int, s *s
 	for i, c := range chains {
 		meters[i] = newMeter(tb, c.pids(), c.network)
 	}
+
 	for _, line := range pacedLines {
 		if *linesFlag != "" && !slices.Contains(strings.Split(*linesFlag, ","), line.measure) {
 			continue
 		}
+
 		progress("paced requests, round %d: %s", round+1, line.title)
 		mend := spoil(tb, chains, line.one, line.bursts)
 		pacedTrips(tb, chains, pacedBefore)
+
 		for i := range chains {
 			before[i] = meters[i].work(tb)
 		}
 		took := pacedTrips(tb, chains, length)
+
 		for i, c := range chains {
 			after, n := meters[i].work(tb), float64(len(took[i]))
 			for _, one := range []struct {
@@ -78,6 +82,7 @@ func paced(tb testing.TB, chains []*chain, length time.Duration, round int, s *s
 				s.add(c.name, line.measure+"_"+one.what, round, one.value, one.unit)
 			}
 		}
+
 		mend()
 	}
 }
@@ -98,6 +103,7 @@ func spoil(tb testing.TB, chains []*chain, one int, bursts bool) (mend func()) {
 			ends = append(ends, end)
 		}
 	}
+
 	stop := make(chan struct{})
 	var beginning sync.WaitGroup
 	if bursts {
@@ -118,6 +124,7 @@ func spoil(tb testing.TB, chains []*chain, one int, bursts bool) (mend func()) {
 			}
 		})
 	}
+
 	return func() {
 		close(stop)
 		beginning.Wait()
@@ -134,6 +141,7 @@ func pacedTrips(tb testing.TB, chains []*chain, length time.Duration) [][]float6
 	took, errs := make([][]float64, len(chains)), make([]error, len(chains))
 	var asking sync.WaitGroup
 	begin := time.Now()
+
 	for i, c := range chains {
 		asking.Go(func() {
 			time.Sleep(time.Duration(i) * min(pacedApart, pacedEvery/time.Duration(len(chains))))
@@ -149,6 +157,7 @@ func pacedTrips(tb testing.TB, chains []*chain, length time.Duration) [][]float6
 			}
 		})
 	}
+
 	asking.Wait()
 	if err := errors.Join(errs...); err != nil {
 		tb.Fatal(err)

@@ -56,6 +56,7 @@ func newMeter(tb testing.TB, pids []int, network *lab.Network) *meter {
 		tb.Logf("system calls are not counted: %v", err)
 		return m
 	}
+
 	for _, pid := range pids {
 		for _, tid := range threads(pid) {
 			attr := unix.PerfEventAttr{Type: unix.PERF_TYPE_TRACEPOINT, Size: uint32(unsafe.Sizeof(unix.PerfEventAttr{})), Config: id, Bits: unix.PerfBitInherit}
@@ -116,6 +117,7 @@ func (m *meter) work(tb testing.TB) work {
 	if m.network != nil {
 		w.packets = sentBy(tb, m.network.Host("edge")) + sentBy(tb, m.network.Host("consumer"))
 	}
+
 	for _, event := range m.events {
 		var count [8]byte
 		if _, err := unix.Read(event, count[:]); err != nil {
@@ -123,6 +125,7 @@ func (m *meter) work(tb testing.TB) work {
 		}
 		w.calls += int(binary.NativeEndian.Uint64(count[:]))
 	}
+
 	for _, pid := range m.pids {
 		for _, tid := range threads(pid) {
 			text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/status", pid, tid)) // the thread may have exited
@@ -190,6 +193,7 @@ func TestOwnProcess(t *testing.T) {
 			t.Fatalf("measured %v of CPU time after spinning for %v, want at least 20ms", cpuTime(t, me)-before, time.Since(start))
 		}
 	}
+
 	m := newMeter(t, me, nil)
 	was := m.work(t)
 	for range 100 {
@@ -198,6 +202,7 @@ func TestOwnProcess(t *testing.T) {
 	if is := m.work(t); len(m.events) > 0 && is.calls-was.calls < 100 || is.cpu <= was.cpu {
 		t.Errorf("usage went from %+v to %+v, want more CPU time and, if they are counted, at least 100 more system calls", was, is)
 	}
+
 	if all, largest := anonymous(t, append(me, me...)); all <= largest || largest < 1e6 {
 		t.Errorf("RssAnon of this process listed twice: maximum %v, sum %v; want at least 1 MB and a larger sum", largest, all)
 	}
@@ -214,6 +219,7 @@ func TestAnonymous(t *testing.T) {
 	if err := file.Truncate(size); err != nil {
 		t.Fatal(err)
 	}
+
 	growth := func(fd, flags int) float64 {
 		before, _ := anonymous(t, []int{os.Getpid()})
 		pages, err := unix.Mmap(fd, 0, size, unix.PROT_READ|unix.PROT_WRITE, flags|unix.MAP_POPULATE)
@@ -224,6 +230,7 @@ func TestAnonymous(t *testing.T) {
 		after, _ := anonymous(t, []int{os.Getpid()})
 		return after - before
 	}
+
 	if grown := growth(int(file.Fd()), unix.MAP_SHARED); grown > size/2 {
 		t.Errorf("mapping a file of %d bytes added %.0f bytes of RssAnon, want at most half its size", size, grown)
 	}

@@ -21,6 +21,7 @@ func BenchmarkProfile(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	tb, profiles := interruptible(b), b.TempDir()
 	for _, kind := range kinds {
 		inside := newScope(tb)
@@ -28,6 +29,7 @@ func BenchmarkProfile(b *testing.B) {
 		if reason != "" {
 			b.Fatalf("open %s: %s", kind.name, reason)
 		}
+
 		progress("profile %s", kind.name)
 		for began := time.Now(); time.Since(began) < profileTime; {
 			if _, err := ping(tb.Context(), c.app, 16, 1000); err != nil {
@@ -36,6 +38,7 @@ func BenchmarkProfile(b *testing.B) {
 		}
 		inside.close()
 	}
+
 	files, _ := filepath.Glob(filepath.Join(profiles, "*"))
 	merge := lab.Go(tb, append([]string{"tool", "pprof", "-proto", "-output", "cmd/serialspan/release.pgo"}, files...)...)
 	if out, err := merge.CombinedOutput(); err != nil {
@@ -55,6 +58,7 @@ func profiledProgram(tb testing.TB, profiles, link string) string {
 	if err := os.WriteFile(overlay, text, 0o644); err != nil {
 		tb.Fatal(err)
 	}
+
 	flags := "-X main.profiles=" + profiles
 	if link != "" {
 		flags += " -X github.com/serialspan/serialspan/mesh/kubespan.wireGuardKind=" + link

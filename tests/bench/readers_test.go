@@ -31,6 +31,7 @@ func BenchmarkReaders(b *testing.B) {
 	consumer := lab.StartAgent(tb, n.Host("consumer"), "consumer", secret, quietly(lab.Settings{"cluster": joining(n.Host("edge"))}))
 	consumer.WaitDevice("meter")
 	consumer.MustRun("attach", "meter", "--tcp", readersAddress, "--busy", "share", "--read-only")
+
 	for round := range *roundsFlag {
 		for i := range 2 {
 			stopped := (i + round) % 2
@@ -38,6 +39,7 @@ func BenchmarkReaders(b *testing.B) {
 			s.add([]string{"ten", "ten-and-a-stopped-one"}[stopped], "anon_peak", round, readMeter(tb, consumer, meter, stopped), "B")
 		}
 	}
+
 	finish(b, s, func(w io.Writer) {
 		fmt.Fprintln(w, "ten readers of one port, bytes exact; the consumer's memory, medians of the rounds")
 		listTable(w, s)
@@ -58,6 +60,7 @@ func readMeter(tb testing.TB, consumer *lab.Agent, meter *lab.TTY, stopped int) 
 		}
 		return all[0]
 	}
+
 	consumer.WaitAttachment(readersAddress, client.AttachmentReady)
 	before, data := status(), payload(readersBytes)
 	var reading sync.WaitGroup
@@ -71,6 +74,7 @@ func readMeter(tb testing.TB, consumer *lab.Agent, meter *lab.TTY, stopped int) 
 		}
 		defer conn.Close()
 		consumer.WaitAttachment(readersAddress, client.AttachmentConnected)
+
 		if i >= 10 {
 			continue
 		}
@@ -82,11 +86,13 @@ func readMeter(tb testing.TB, consumer *lab.Agent, meter *lab.TTY, stopped int) 
 			}
 		})
 	}
+
 	tick := time.NewTicker(saysEvery)
 	defer tick.Stop()
 	for status().Clients < 10+stopped {
 		<-tick.C
 	}
+
 	for piece := range slices.Chunk(data, readersPiece) {
 		<-tick.C
 		if _, err := meter.Write(piece); err != nil {
@@ -96,6 +102,7 @@ func readMeter(tb testing.TB, consumer *lab.Agent, meter *lab.TTY, stopped int) 
 		now, _ := anonymous(tb, []int{consumer.PID})
 		peak = max(peak, now)
 	}
+
 	reading.Wait()
 	if after := status(); after.ClientsDropped-before.ClientsDropped != stopped || after.Received-before.Received != readersBytes {
 		tb.Errorf("the attachment went from %+v to %+v, want %d more clients dropped and %d more bytes received", before, after, stopped, readersBytes)

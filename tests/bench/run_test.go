@@ -127,6 +127,7 @@ func open(tb testing.TB, all []candidate, s *samples, missing map[string]string)
 		if missing[one.name] != "" {
 			continue
 		}
+
 		progress("open %s", one.name)
 		own := newScope(tb)
 		c, reason := one.kind.open(own, one.program)
@@ -137,6 +138,7 @@ func open(tb testing.TB, all []candidate, s *samples, missing map[string]string)
 			s.write(note{Kind: "unavailable", Chain: one.name, Reason: reason})
 			continue
 		}
+
 		c.kind, c.name = one.kind, one.name
 		chains = append(chains, c)
 	}
@@ -162,6 +164,7 @@ func measure(tb testing.TB, all []candidate, l load, rounds int, fresh bool, s *
 	missing = map[string]string{}
 	inside := newScope(tb)
 	var chains []*chain
+
 	for round := range rounds {
 		if fresh || round == 0 {
 			inside.close()
@@ -174,12 +177,14 @@ func measure(tb testing.TB, all []candidate, l load, rounds int, fresh bool, s *
 			pause(tb, l.rest)
 			memory(tb, chains, s, "idle", round)
 		}
+
 		progress("round %d of %d", round+1, rounds)
 		turn(tb, ordered(chains, round), l, round, s)
 		if fresh || round == rounds-1 {
 			memory(tb, chains, s, "after", round)
 		}
 	}
+
 	inside.close()
 	return missing
 }
@@ -235,6 +240,7 @@ func roundTrips(tb testing.TB, chains []*chain, size, n, round int, s *samples) 
 			took[i] = append(took[i], some...)
 		}
 	}
+
 	for i, c := range chains {
 		for _, q := range quantiles {
 			s.add(c.name, fmt.Sprintf("rt%d_p%d", size, q), round, quantile(took[i], float64(q)/100), "s")
@@ -303,9 +309,11 @@ func TestSmoke(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var file, table strings.Builder
 	s := &samples{out: &file}
 	measure(t, candidates(t, kinds, lab.Program(t), ""), load{pings: 20, echo: payload(100_000), stream: payload(200_000)}, 1, false, s)
+
 	for _, name := range []string{chainPTY, chainTunnel} {
 		for _, m := range []string{"rt1_p50", "rt16_p90", "rt256_p99", "echo", "stream"} {
 			if v, ok := s.median(name, m); !ok || v <= 0 {
@@ -321,6 +329,7 @@ func TestSmoke(t *testing.T) {
 	if r, ok := s.ratio(chainTunnel, chainPTY, "rt16_p50"); !ok || r <= 1 {
 		t.Errorf("the ratio of the tunnel's round trip to the bare PTY's is %v, want more than 1", r)
 	}
+
 	again := 0
 	for line := range strings.Lines(file.String()) {
 		var one sample
@@ -332,6 +341,7 @@ func TestSmoke(t *testing.T) {
 	if again != len(s.all) {
 		t.Errorf("the results file has %d lines, want %d, one per sample", again, len(s.all))
 	}
+
 	chainTable(&table, s, kinds, nil)
 	if !strings.Contains(table.String(), kinds[1].title) {
 		t.Errorf("the table has no line for the tunnel:\n%s", table.String())

@@ -68,6 +68,7 @@ func ser2net(tb testing.TB, n *lab.Network, edge netip.Addr, o ser2netOptions) *
 	tb.Helper()
 	lab.NeedTools(tb, "ser2net", "socat")
 	d, dir := newDevice(tb), tb.TempDir()
+
 	options := "  options:\n    chardelay: false\n"
 	if o.asInstalled {
 		options = ""
@@ -83,6 +84,7 @@ func ser2net(tb testing.TB, n *lab.Network, edge netip.Addr, o ser2netOptions) *
 	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 		tb.Fatal(err)
 	}
+
 	server := lab.Run(tb, n.Host("edge"), "ser2net", "-n", "-c", file)
 	// Let socat retry instead of probing the port first, because ser2net would treat the probe as a client.
 	address := net.JoinHostPort(edge.String(), serialPort)
@@ -91,6 +93,7 @@ func ser2net(tb testing.TB, n *lab.Network, edge netip.Addr, o ser2netOptions) *
 		_, err := os.Stat(link)
 		return err
 	})
+
 	app := lab.OpenTTY(tb, link)
 	answers(tb, app)
 	return &chain{device: d, app: app, pids: func() []int { return []int{server.PID, socat.PID} }, network: n}
@@ -141,6 +144,7 @@ func wireguard(tb testing.TB, device string, hosts [2]*lab.Host, inside [2]netip
 	if err != nil {
 		tb.Fatal(err)
 	}
+
 	var keys [2]*ecdh.PrivateKey
 	var pids []int
 	for i := range keys {
@@ -152,6 +156,7 @@ func wireguard(tb testing.TB, device string, hosts [2]*lab.Host, inside [2]netip
 		pids = append(pids, lab.Run(tb, hosts[i], "sh", "-c",
 			`mount -t tmpfs none /run && mkdir -p /run/wireguard && WG_PROCESS_FOREGROUND=1 exec "$0" -f "$1"`, program, device).PID)
 	}
+
 	for i, host := range hosts {
 		peer := 1 - i
 		wants := fmt.Sprintf("set=1\nprivate_key=%s\nlisten_port=%d\npublic_key=%s\nendpoint=%s\nallowed_ip=%s\n%s\n",
@@ -159,6 +164,7 @@ func wireguard(tb testing.TB, device string, hosts [2]*lab.Host, inside [2]netip
 			netip.AddrPortFrom(hosts[peer].Addr, wireguardPort), netip.PrefixFrom(inside[peer].Addr(), inside[peer].Addr().BitLen()), strings.Join(more, ""))
 		socket := fmt.Sprintf("/proc/%d/root/run/wireguard/%s.sock", pids[i], device)
 		wait.For(tb, "wireguard-go", func() error { return configure(socket, wants) })
+
 		for _, args := range [][]string{
 			{"address", "add", inside[i].String(), "dev", device},
 			{"link", "set", device, "up"},

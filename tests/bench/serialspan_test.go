@@ -60,6 +60,7 @@ func newClusterWith(tb testing.TB, program string, n *lab.Network, withThird boo
 	c := &cluster{network: n, device: newDevice(tb)}
 	secret, at := lab.NewSecretBy(tb, program), n.Host("edge")
 	c.secret = secret
+
 	edge := lab.Settings{"devices": lab.Device(deviceName, c.device.Path)}
 	maps.Copy(edge, more)
 	if withThird {
@@ -69,6 +70,7 @@ func newClusterWith(tb testing.TB, program string, n *lab.Network, withThird boo
 	}
 	c.edge = lab.StartAgentBy(tb, program, n.Host("edge"), "edge", secret, quietly(edge))
 	c.consumer = lab.StartAgentBy(tb, program, n.Host("consumer"), "consumer", secret, quietly(lab.Settings{"cluster": joining(at)}))
+
 	c.consumer.WaitDevice(deviceName)
 	c.link = filepath.Join(c.consumer.Dir, "tty")
 	c.consumer.MustRun("attach", deviceName, "--pty", c.link)
@@ -160,6 +162,7 @@ func openTrusted(tb testing.TB, program string) (*chain, string) {
 func onKubeSpan(tb testing.TB, program string, n *lab.Network, between []int) (*chain, string) {
 	c := newCluster(tb, program, n, false)
 	one := c.chain(tb)
+
 	var path string
 	deadline := time.Now().Add(kubeSpanTime)
 	tick := time.NewTicker(100 * time.Millisecond)

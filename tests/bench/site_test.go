@@ -38,6 +38,7 @@ func newSite(tb testing.TB, program string, size int) (agents site) {
 		names = append(names, fmt.Sprint("h", i))
 	}
 	lan, secret := lab.NewLink(tb, names...), lab.NewSecretBy(tb, program)
+
 	for i, name := range names {
 		settings := lab.Settings{"mesh": lab.Settings{"lan": true}, "devices": lab.Device("device-"+name, newDevice(tb).Path)}
 		if i > 0 {
@@ -50,6 +51,7 @@ func newSite(tb testing.TB, program string, size int) (agents site) {
 		}
 		agents = append(agents, a)
 	}
+
 	pause(tb, 3*time.Second) // wait for IPv6 duplicate address detection
 	agents.pinNeighbours(tb)
 	return agents
@@ -76,6 +78,7 @@ func (agents site) pinNeighbours(tb testing.TB) {
 			tb.Fatal(err)
 		}
 	}
+
 	for _, a := range agents {
 		ip := a.Host().Command(tb.Context(), "ip", "-batch", "-")
 		ip.Stdin = strings.NewReader(commands.String())
@@ -113,6 +116,7 @@ func (agents site) measureStart(tb testing.TB, name string, round int, s *sample
 	tb.Helper()
 	before, began := agents.sent(tb), time.Now()
 	agents.atOnce((*lab.Agent).Start)
+
 	var pids []int
 	for _, a := range agents {
 		pids = append(pids, a.PID)
@@ -126,6 +130,7 @@ func (agents site) measureStart(tb testing.TB, name string, round int, s *sample
 		}))
 	}
 	s.add(name, "all_listed", round, time.Since(began).Seconds(), "s")
+
 	hosts := float64(len(agents))
 	sample := func(suffix string) {
 		s.add(name, "cpu_per_host"+suffix, round, cpuTime(tb, pids).Seconds()/hosts, "s")
@@ -153,11 +158,13 @@ func BenchmarkSite(b *testing.B) {
 	if *baseFlag != "" {
 		programs = []revised{{atBase, lab.ProgramOf(tb, *baseFlag)}, {atHead, lab.Program(tb)}}
 	}
+
 	for text := range strings.SplitSeq(cmp.Or(*membersFlag, "10,20,30"), ",") {
 		size, err := strconv.Atoi(text)
 		if err != nil || size < 2 || size > 250 {
 			b.Fatalf("MEMBERS contains %q; use numbers from 2 to 250", text)
 		}
+
 		for round := range *roundsFlag {
 			for _, p := range programs {
 				progress("site of %d hosts%s, round %d of %d", size, p.name, round+1, *roundsFlag)
@@ -171,6 +178,7 @@ func BenchmarkSite(b *testing.B) {
 			}
 		}
 	}
+
 	finish(b, s, func(w io.Writer) {
 		fmt.Fprintf(w, "from the start until every host lists all members, and until %v later\n", siteTail)
 		listTable(w, s)

@@ -49,6 +49,7 @@ func signedRank(ratios []float64) float64 {
 	if n == 0 {
 		return 1
 	}
+
 	slices.SortFunc(logs, func(a, b float64) int {
 		switch {
 		case math.Abs(a) < math.Abs(b):
@@ -58,6 +59,7 @@ func signedRank(ratios []float64) float64 {
 		}
 		return 0
 	})
+
 	// Double the ranks, so that the mean rank of tied values is an integer.
 	ranks, total, above := make([]int, n), 0, 0
 	for i := 0; i < n; {
@@ -74,6 +76,7 @@ func signedRank(ratios []float64) float64 {
 		}
 		i = j
 	}
+
 	// ways[w] is the number of sign assignments in which the positive ranks sum to w.
 	ways := make([]float64, total+1)
 	ways[0] = 1
@@ -82,6 +85,7 @@ func signedRank(ratios []float64) float64 {
 			ways[w] += ways[w-r]
 		}
 	}
+
 	extreme := 0.0
 	for w := 0; w <= min(above, total-above); w++ {
 		extreme += ways[w]
@@ -99,6 +103,7 @@ func TestQuantile(t *testing.T) {
 			t.Errorf("quantile %v is %v, want %v", q, got, want)
 		}
 	}
+
 	for _, c := range []struct {
 		values []float64
 		want   float64

@@ -60,15 +60,18 @@ func chainTable(w io.Writer, s *samples, kinds []chainKind, missing map[string]s
 		fmt.Fprint(table, "\t"+c.title)
 	}
 	fmt.Fprintln(table, "\t16 B p50 × installed, plain, tls, wireguard")
+
 	for _, kind := range kinds {
 		fmt.Fprint(table, kind.title)
 		if reason := missing[kind.name]; reason != "" {
 			fmt.Fprintln(table, "\t"+reason)
 			continue
 		}
+
 		for _, c := range columns {
 			fmt.Fprint(table, "\t"+cell(s, kind.name, c))
 		}
+
 		var times []string
 		for _, to := range []string{chainInstalled, chainPlain, chainTLS, chainWireGuard} {
 			text := "–"
@@ -79,6 +82,7 @@ func chainTable(w io.Writer, s *samples, kinds []chainKind, missing map[string]s
 		}
 		fmt.Fprintln(table, "\t"+strings.Join(times, ", "))
 	}
+
 	_ = table.Flush()
 }
 
@@ -142,6 +146,7 @@ var targets = []target{
 func targetTable(w io.Writer, s *samples) {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "\ntarget\tis\twanted\t\trounds, lowest to highest")
+
 	lines := 0
 	for _, t := range targets {
 		values, format := s.of(t.chain, t.measure), "%.3f"
@@ -151,6 +156,7 @@ func targetTable(w io.Writer, s *samples) {
 		if len(values) == 0 {
 			continue
 		}
+
 		lines++
 		text := func(v float64) string {
 			if t.to != "" {
@@ -158,6 +164,7 @@ func targetTable(w io.Writer, s *samples) {
 			}
 			return show(v, s.unit(t.measure))
 		}
+
 		is, sign, verdict := median(values), "≤", "reached"
 		if t.atLeast {
 			sign = "≥"
@@ -167,6 +174,7 @@ func targetTable(w io.Writer, s *samples) {
 		}
 		fmt.Fprintf(table, "%s\t%s\t%s %s\t%s\t%s … %s\n", t.what, text(is), sign, text(t.bound), verdict, text(quantile(values, 0)), text(quantile(values, 1)))
 	}
+
 	if lines > 0 {
 		_ = table.Flush()
 	}
@@ -181,9 +189,11 @@ func TestTargetTable(t *testing.T) {
 		s.add(chainPlain, "echo", round, 1, "B/s")
 	}
 	s.add(chainTunnel, "anon_idle_largest", 0, 11e6, "B")
+
 	var text strings.Builder
 	targetTable(&text, s)
 	got := strings.Join(strings.Fields(text.String()), " ")
+
 	for _, want := range []string{
 		"with TLS 1.500 ≤ 1.500 reached 1.400 … 1.600",
 		"plain ser2net 2.000 ≥ 2.500 NOT reached 2.000 … 2.000",

@@ -30,6 +30,7 @@ func BenchmarkUSB(b *testing.B) {
 		b.Fatal(err)
 	}
 	_, port, _ := net.SplitHostPort(status.Listen)
+
 	self, err := os.Executable()
 	if err != nil {
 		b.Fatal(err)
@@ -37,12 +38,14 @@ func BenchmarkUSB(b *testing.B) {
 	guest := vm.Start(run, vm.Config{
 		NICs: []vm.NIC{vm.UserNet()}, USBIP: true, Files: map[string]string{"/bin/serialspan": lab.Program(run), "/bin/bench": self, "/etc/secret": secret},
 	})
+
 	config := fmt.Sprintf(`{node: {state_dir: /run/state}, cluster: {secret_file: /etc/secret, join: "10.0.2.2:%s"},
 attachments: [{device: pty, pty: /run/pty}, {device: usb, usb: /run/usb}]}`, port)
 	if err := guest.WriteFile("/etc/agent.yaml", []byte(config), 0o600); err != nil {
 		b.Fatal(err)
 	}
 	guest.Spawn("serialspan", "agent", "--config", "/etc/agent.yaml")
+
 	out := guest.MustRun("bench", "-test.run=^$", "-test.bench=^BenchmarkGuest$", "-test.benchtime=1x", "-ttys=/run/pty,/run/usb",
 		fmt.Sprint("-rounds=", *roundsFlag), fmt.Sprint("-pings=", *pingsFlag))
 	s := newSamples(run)
@@ -52,6 +55,7 @@ attachments: [{device: pty, pty: /run/pty}, {device: usb, usb: /run/usb}]}`, por
 			s.add("guest_"+one.Chain, one.Measure, one.Round, one.Value, "s")
 		}
 	}
+
 	listTable(os.Stdout, s)
 	ratio, ok := s.ratio("guest_usb", "guest_pty", "rt16_p50")
 	if !ok {
@@ -68,6 +72,7 @@ func BenchmarkGuest(b *testing.B) {
 		wait.For(b, path, func() error { _, err := os.Stat(path); return err })
 		apps = append(apps, lab.OpenTTY(b, path))
 	}
+
 	const turn = 50
 	for round := -1; round < *roundsFlag; round++ { // round -1 warms up the emulator's translation cache
 		times := make([][]float64, len(apps))
@@ -80,6 +85,7 @@ func BenchmarkGuest(b *testing.B) {
 				times[i] = append(times[i], more...)
 			}
 		}
+
 		for i := 0; i < len(paths) && round >= 0; i++ {
 			for _, q := range quantiles {
 				fmt.Printf("\n%s rt16_p%d %d %g\n", paths[i], q, round, quantile(times[i], float64(q)/100))

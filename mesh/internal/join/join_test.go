@@ -137,6 +137,7 @@ func handshake(t testing.TB, now time.Duration, joiner, member *peer) (atJoiner,
 func TestHandshake(t *testing.T) {
 	joiner, member := newPeer(t, secret, 1, 1), newPeer(t, secret, 2, 1)
 	atJoiner, atMember := handshake(t, 0, joiner, member)
+
 	if roster.Compare(atJoiner.Record, member.record) != 0 || roster.Compare(atMember.Record, joiner.record) != 0 {
 		t.Error("a received record differs from the one that the other side sent")
 	}
@@ -152,6 +153,7 @@ func TestHandshake(t *testing.T) {
 	if atJoiner.TheirRecordOfUs != nil || atMember.TheirRecordOfUs != nil {
 		t.Errorf("TheirRecordOfUs is %v at the joiner and %v at the member, want nil for both", atJoiner.TheirRecordOfUs, atMember.TheirRecordOfUs)
 	}
+
 	if s := joiner.Stats(); s.Begun != 1 || s.Completed != 1 {
 		t.Errorf("joiner stats are %+v, want 1 begun and 1 completed", s)
 	}
@@ -185,6 +187,7 @@ func TestMappedAddresses(t *testing.T) {
 
 func TestHeldRecord(t *testing.T) {
 	joiner, member := newPeer(t, secret, 1, 2), newPeer(t, secret, 2, 1)
+
 	t.Run("another is returned", func(t *testing.T) {
 		old := joiner.sign(t, secret.Cluster, wireGuard(t, 1, 1), 1, 900)
 		member.held[joiner.id.ID()] = old
@@ -193,12 +196,14 @@ func TestHeldRecord(t *testing.T) {
 			t.Errorf("TheirRecordOfUs is %v, want the joiner's old record", atJoiner.TheirRecordOfUs)
 		}
 	})
+
 	t.Run("the same is not", func(t *testing.T) {
 		member.held[joiner.id.ID()] = joiner.record
 		if atJoiner, _ := handshake(t, time.Second, joiner, member); atJoiner.TheirRecordOfUs != nil {
 			t.Error("TheirRecordOfUs is set although the member has the current record, want nil")
 		}
 	})
+
 	t.Run("of another node is ignored", func(t *testing.T) {
 		member.held[joiner.id.ID()] = member.record
 		if atJoiner, _ := handshake(t, 2*time.Second, joiner, member); atJoiner.TheirRecordOfUs != nil {
@@ -217,19 +222,23 @@ func TestLargestRecords(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		const key, header = 2, 3 // encoded sizes of the padding field's key and header, in bytes
 		body := s.Wire()[:len(s.Wire())-ed25519.SignatureSize]
 		body[0]++ // add one entry to the CBOR map
 		text := bytes.Repeat([]byte{n}, roster.MaxWire-len(s.Wire())-key-header)
 		body = append(append(body, 0x18, 100, 0x79, byte(len(text)>>8), byte(len(text))), text...)
 		wire := append(body, p.id.Sign("serialspan node record v1", append(secret.Cluster[:], body...))...)
+
 		if s, err = roster.Parse(secret.Cluster, wire); err != nil || len(wire) != roster.MaxWire {
 			t.Fatalf("parse the padded record: got %d bytes and error %v, want %d bytes and no error", len(wire), err, roster.MaxWire)
 		}
 		return s
 	}
+
 	joiner.record, member.record = large(joiner, 1, roster.MaxCount), large(member, 2, roster.MaxCount)
 	member.held[joiner.id.ID()] = large(joiner, 1, roster.MaxCount-1)
+
 	second := member.answer(t, 0, memberAddr, joiner.begin(t, 0, memberAddr))
 	if len(second) > 1160 {
 		t.Errorf("message 2 has %d bytes, want at most 1160", len(second))
@@ -242,12 +251,14 @@ func TestLargestRecords(t *testing.T) {
 func TestSimultaneousJoin(t *testing.T) {
 	a, b := newPeer(t, secret, 1, 1), newPeer(t, secret, 2, 1)
 	addrA, addrB := joinerAddr, memberAddr
+
 	firstA, firstB := a.begin(t, 0, addrB), b.begin(t, 0, addrA)
 	secondB, secondA := b.answer(t, 0, addrA, firstA), a.answer(t, 0, addrB, firstB)
 	doneA, doneB := a.Handle(0, addrB, secondB), b.Handle(0, addrA, secondA)
 	if doneA.Done == nil || doneB.Done == nil {
 		t.Fatalf("outgoing handshake completed: a %v, b %v; want both", doneA.Done != nil, doneB.Done != nil)
 	}
+
 	lastB, lastA := b.Handle(0, addrA, doneA.Reply), a.Handle(0, addrB, doneB.Reply)
 	if lastA.Done == nil {
 		t.Fatalf("a did not complete the incoming handshake: %v", lastA.Refused)
@@ -261,6 +272,7 @@ func TestSimultaneousJoin(t *testing.T) {
 	if lastB.Done.Initiator {
 		t.Fatal("Initiator is true for b's incoming handshake, want false")
 	}
+
 	for _, p := range []*join.Peer{doneA.Done, lastA.Done} {
 		if p.Record.Hash() != b.record.Hash() {
 			t.Error("the record that a received differs from b's record")
@@ -302,16 +314,20 @@ func TestExpire(t *testing.T) {
 	late := member.answer(t, 0, joinerAddr, joiner.begin(t, 0, memberAddr))
 	joiner.begin(t, 0, other)
 	joiner.begin(t, 3*time.Second, other)
+
 	if got := joiner.Expire(join.Lifetime - 1); got != nil {
 		t.Errorf("Expire returned %v before the lifetime ended, want nil", got)
 	}
+
 	if got := joiner.Expire(join.Lifetime); len(got) != 2 || !slices.Contains(got, memberAddr) || !slices.Contains(got, other) {
 		t.Errorf("Expire returned %v, want %s and %s, although the latter has a second attempt pending", got, memberAddr, other)
 	}
 	joiner.silent(t, join.Lifetime, memberAddr, late)
+
 	if got := joiner.Expire(time.Minute); len(got) != 1 || got[0] != other {
 		t.Errorf("Expire returned %v, want only %s", got, other)
 	}
+
 	joiner.begin(t, time.Minute-time.Second, memberAddr)
 	answered := joiner.begin(t, time.Minute, memberAddr)
 	joiner.answer(t, time.Minute, memberAddr, member.answer(t, time.Minute, joinerAddr, answered))
@@ -350,17 +366,20 @@ func TestLateMessages(t *testing.T) {
 func TestRekey(t *testing.T) {
 	joiner, member := newPeer(t, secret, 1, 1), newPeer(t, secret, 2, 1)
 	second := member.answer(t, 0, joinerAddr, joiner.begin(t, 0, memberAddr))
+
 	private := wireGuard(t, 1, 9)
 	joiner.record = joiner.sign(t, secret.Cluster, private, 1, 2)
 	if _, err := joiner.Begin(0, memberAddr); err == nil {
 		t.Error("Begin succeeded with a record that does not match the key, want an error")
 	}
+
 	joiner.Rekey(private)
 	joiner.silent(t, 0, memberAddr, second) // a reply would contain the old key
 	_, atMember := handshake(t, time.Second, joiner, member)
 	if atMember.Record.Record().WireGuard != private.Public() {
 		t.Error("the member did not receive the new WireGuard key after Rekey")
 	}
+
 	// Rekey must also abort a handshake in which this node is the responder.
 	back := joiner.answer(t, time.Second, memberAddr, member.begin(t, time.Second, joinerAddr))
 	third := member.answer(t, time.Second, joinerAddr, back)

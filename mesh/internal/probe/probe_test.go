@@ -58,6 +58,7 @@ func TestRoundTripAndGolden(t *testing.T) {
 			t.Errorf("opening the datagram again returned %v, want ErrReplayed", err)
 		}
 	}
+
 	golden, err := os.ReadFile("testdata/probes.hex")
 	if err != nil {
 		t.Fatal(err)
@@ -112,12 +113,14 @@ func FuzzOpen(f *testing.F) {
 	for _, s := range samples {
 		f.Add(a.Seal(s))
 	}
+
 	f.Fuzz(func(t *testing.T, datagram []byte) {
 		a, b := pairs(t)
 		pr, err := b.Open(datagram)
 		if err != nil {
 			return
 		}
+
 		// Open must accept only datagrams that the peer has sealed, so sealing the probe again must reproduce the
 		// input.
 		var again []byte

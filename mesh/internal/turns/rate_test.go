@@ -28,6 +28,7 @@ func (l modelLink) connectAll() (took, longestQueue time.Duration) {
 		inFlight []arrival
 		queue    time.Duration
 	)
+
 	waiting := 100
 	for i := range waiting {
 		id := identity.NodeID{byte(1 + i)}

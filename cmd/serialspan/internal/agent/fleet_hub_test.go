@@ -82,6 +82,7 @@ func TestHubOffKeepsSessions(t *testing.T) {
 			f.await(time.Second, "the local and the direct session", askDevices(lasting...))
 			time.Sleep(5 * time.Second)
 		}
+
 		for i := range 2 {
 			cone[i].wantOnlyHubBlamed(hub, local...)
 			local[i].wantOnlyHubBlamed(hub, cone...)
@@ -109,6 +110,7 @@ func TestHubOffWhileSiteRestarts(t *testing.T) {
 		sites := f.addSites(4, hostSpec{nat: meshtest.Symmetric})
 		f.meet() // a host saves only the members that it has been connected to
 		time.Sleep(fleetSettleTime)
+
 		hub.shutDown()
 		time.Sleep(10 * time.Second)
 		sites[0].shutDown()
@@ -136,6 +138,7 @@ func TestHubNotes(t *testing.T) {
 		if hasNote(server) {
 			t.Error("the server suggests a hub while it relays for 7 members, want no note below 8")
 		}
+
 		last := f.addSite(hostSpec{nat: meshtest.Symmetric})
 		wantSays(t, server.node, string(problem.NoteHub), "8 members", "mesh.hub: true")
 
@@ -163,6 +166,7 @@ func TestHubOnlySessionsMakePartners(t *testing.T) {
 		a, b := f.addSite(hostSpec{nat: meshtest.Cone}), f.addSite(hostSpec{nat: meshtest.Cone})
 		areDistant := func() bool { return a.entryOf(b).Distant && b.entryOf(a).Distant }
 		f.await(10*time.Second, "both to follow the hub", areDistant)
+
 		for _, protocol := range []string{"registry/1", reachability.WitnessProtocol} {
 			conn, err := a.OpenStream(t.Context(), a.entryOf(b).ID, protocol)
 			if err != nil {
@@ -171,17 +175,20 @@ func TestHubOnlySessionsMakePartners(t *testing.T) {
 			if _, err := conn.Write([]byte{0}); err != nil {
 				t.Error(err)
 			}
+
 			time.Sleep(2 * time.Second)
 			if !areDistant() {
 				t.Errorf("a site is no longer distant after opening a %s stream, want both to stay distant", protocol)
 			}
 			conn.Close()
 		}
+
 		f.await(5*time.Second, "the device", askDevices(a.openDevices(b)...))
 		time.Sleep(2 * time.Minute)
 		if a.entryOf(b).Distant || b.entryOf(a).Distant {
 			t.Error("a site is listed as distant during an idle session, want both to be partners")
 		}
+
 		a.closeDevices()
 		f.await(90*time.Second, "the partnership to end", areDistant)
 	})
@@ -204,6 +211,7 @@ func TestHubWithStandby(t *testing.T) {
 				first := h.awaitDialler(15*time.Second, nil)
 				program := h.poll(h.desk, "zwave")
 				time.Sleep(30 * time.Second)
+
 				if row.isHubOff {
 					hub.cutPower()
 				}
@@ -214,6 +222,7 @@ func TestHubWithStandby(t *testing.T) {
 				first.crash()
 				program.wantAnswer(10 * time.Second)
 				second := h.awaitDialler(30*time.Second, first)
+
 				if row.isHubOff {
 					hub.powerOn()
 				}
@@ -238,11 +247,13 @@ func TestHubOffSeparatesStandbyHosts(t *testing.T) {
 		h := addStandbySites(f, meshtest.Symmetric)
 		h.awaitDialler(15*time.Second, nil)
 		time.Sleep(30 * time.Second)
+
 		hub.cutPower()
 		time.Sleep(2 * time.Minute)
 		if h.gateway.connections() == 1 {
 			t.Error("the standby host has not taken over")
 		}
+
 		hub.powerOn()
 		time.Sleep(30 * time.Second)
 		program, connections := h.poll(h.desk, "zwave"), h.gateway.connections()

@@ -114,6 +114,7 @@ func (f *measuredFleet) measurePolling() (polled, metered float64) {
 	for range 2 { // warm up, because the first poll of a device is announced to all members
 		f.server.pollForAMinute(f.sites)
 	}
+
 	minutes := f.minutesOfPolling()
 	metered = meanTraffic([]*fleetHost{f.metered}, func() {
 		polled = meanTraffic(f.ordinary, func() {
@@ -122,6 +123,7 @@ func (f *measuredFleet) measurePolling() (polled, metered float64) {
 			}
 		})
 	})
+
 	f.server.openDevices(f.sites...)
 	watched := time.Duration(minutes) * time.Minute
 	return polled / watched.Seconds(), metered * 24 / watched.Hours()
@@ -138,6 +140,7 @@ func (f *measuredFleet) measureRestart(stop func()) (bytes float64, back time.Du
 		began := time.Now()
 		back, _ = timeUntil(fleetPatience, askDevices(f.server.programs...))
 		time.Sleep(time.Minute - back)
+
 		// Check a second time, because an overloaded link can collapse after each device has responded once.
 		haveResponded := askDevices(f.server.programs...)
 		if _, ok := timeUntil(10*time.Second, haveResponded); !ok {
@@ -167,21 +170,27 @@ type fleetFigure struct {
 func (f *measuredFleet) measureAll(report func(fleetFigure)) {
 	report(fleetFigure{"idle", f.measureIdle(), "B/s"})
 	report(fleetFigure{"metered_per_day", f.measureMetered(), "B"})
+
 	f.settle()
 	report(fleetFigure{"flapping", f.measureFlapping(), "B"})
+
 	f.settle()
 	report(fleetFigure{"offline", f.measureOffline().Seconds(), "s"})
+
 	f.settle()
 	polled, metered := f.measurePolling()
 	report(fleetFigure{"polling", polled, "B/s"})
 	report(fleetFigure{"polling_metered_per_day", metered, "B"})
+
 	f.settle()
 	bytes, back := f.measureRestart(f.server.shutDown)
 	report(fleetFigure{"restart", bytes, "B"})
 	report(fleetFigure{"restart_back", back.Seconds(), "s"})
+
 	bytes, back = f.measureSlowRestart(f.server.shutDown)
 	report(fleetFigure{"slow_restart", bytes, "B"})
 	report(fleetFigure{"slow_restart_back", back.Seconds(), "s"})
+
 	f.settle()
 	bytes, back = f.measureSlowRestart(f.server.cutPower)
 	report(fleetFigure{"slow_crash", bytes, "B"})
@@ -195,12 +204,14 @@ func TestFleetFigures(t *testing.T) {
 		synctest.Test(t, checkFleetInstruments)
 		return
 	}
+
 	synctest.Test(t, func(t *testing.T) {
 		f := newMeasuredFleet(t, seeds.One(t), *fleetSitesFlag, hostSpec{isHub: *fleetHubFlag})
 		if *fleetMetFlag {
 			f.meet()
 			f.settle()
 		}
+
 		f.measureAll(func(figure fleetFigure) {
 			line, err := json.Marshal(figure)
 			if err != nil {
@@ -216,6 +227,7 @@ func checkFleetInstruments(t *testing.T) {
 	server, site := f.addServer(hostSpec{}), f.addSite(hostSpec{nat: meshtest.Cone})
 	programs := server.openDevices(site)
 	f.await(10*time.Second, "the device to respond", askDevices(programs...))
+
 	for _, fault := range []struct {
 		name       string
 		begin, end func()
@@ -229,6 +241,7 @@ func checkFleetInstruments(t *testing.T) {
 		if _, ok := timeUntil(5*time.Second, haveResponded); ok {
 			t.Errorf("the device responds during %s", fault.name)
 		}
+
 		fault.end()
 		f.await(time.Minute, "a response after "+fault.name, haveResponded)
 	}

@@ -21,12 +21,14 @@ func TestPollsAreHiddenFromOtherSites(t *testing.T) {
 		sites := f.addSites(2, hostSpec{nat: meshtest.Cone})
 		owner, bystander := sites[0], sites[1]
 		time.Sleep(30 * time.Second)
+
 		wantState := func(when string, h *fleetHost, want registry.State) {
 			t.Helper()
 			if got := h.deviceOf(owner).State; got != want {
 				t.Errorf("%s: %s shows the device as %v, want %v", when, h.name, got, want)
 			}
 		}
+
 		var polls sync.WaitGroup
 		defer polls.Wait()
 		startPoll := func(length time.Duration) {
@@ -90,6 +92,7 @@ func (h *fleetHost) poll(site *fleetHost, length time.Duration) {
 	}
 	defer port.Close()
 	defer time.AfterFunc(length, func() { port.Close() }).Stop()
+
 	request := []byte("?")
 	_, writeErr := port.Write(request)
 	_, readErr := io.ReadFull(port, request)

@@ -85,10 +85,12 @@ func (p *fleetProgram) talk(ctx context.Context, port *client.Port) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	defer running.Wait()
+
 	running.Go(func() {
 		<-ctx.Done()
 		port.Close()
 	})
+
 	running.Go(func() {
 		defer cancel()
 		var b [1]byte
@@ -99,12 +101,14 @@ func (p *fleetProgram) talk(ctx context.Context, port *client.Port) {
 			p.response.Store(uint32(b[0]))
 		}
 	})
+
 	for ctx.Err() == nil {
 		var again <-chan time.Time
 		if p.isWaiting() {
 			_, _ = port.Write([]byte{byte(p.request.Load())}) // the reader goroutine detects a failed port
 			again = time.After(2 * time.Second)
 		}
+
 		select {
 		case <-ctx.Done():
 		case <-p.asked:

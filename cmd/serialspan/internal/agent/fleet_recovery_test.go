@@ -179,6 +179,7 @@ func (f *recoveringFleet) measureOutage(begin, end func()) (r recoveryFigures) {
 		}
 		time.Sleep(cmp.Or(*recoveryOutageFlag, f.scene.heldFor, fleetDownTime))
 	})
+
 	r.bytes = r.downBytes + meanTraffic(f.living, func() {
 		end()
 		returned = time.Now()
@@ -205,6 +206,7 @@ func (f *recoveringFleet) measureOutage(begin, end func()) (r recoveryFigures) {
 		time.Sleep(15 * time.Second)
 		r.slowest = max(r.slowest, f.timeRequests())
 	}
+
 	for i, p := range f.programs {
 		if p.opens.Load() > opens[i] {
 			r.lostPorts++

@@ -45,6 +45,7 @@ func TestFleetTargetsAtFullSize(t *testing.T) {
 				f.meet()
 				f.settle()
 			}
+
 			checked := 0
 			f.measureAll(func(figure fleetFigure) {
 				t.Logf("seed %d: %s is %.0f %s", seed, figure.Measure, figure.Value, figure.Unit)
@@ -57,6 +58,7 @@ func TestFleetTargetsAtFullSize(t *testing.T) {
 					t.Errorf("%s is %.0f %s, want at most %.0f", figure.Measure, figure.Value, figure.Unit, target)
 				}
 			})
+
 			if checked != len(fleetTargets) {
 				t.Errorf("only %d of %d targets were measured", checked, len(fleetTargets))
 			}

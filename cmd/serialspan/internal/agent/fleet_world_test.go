@@ -89,6 +89,7 @@ func (f *fleet) addHost(name, device string, ip [4]byte, spec hostSpec) *fleetHo
 		addr: netip.AddrPortFrom(netip.AddrFrom4(ip), mesh.DefaultPort),
 		nat:  meshtest.NAT{Kind: spec.nat, Timeout: fleetNATTimeout},
 	}
+
 	through := spec.through
 	if through == nil {
 		through = f.servers
@@ -96,6 +97,7 @@ func (f *fleet) addHost(name, device string, ip [4]byte, spec hostSpec) *fleetHo
 	for _, server := range through {
 		h.join = append(h.join, server.addr.String())
 	}
+
 	if spec.prepare != nil {
 		spec.prepare(h.node)
 	}

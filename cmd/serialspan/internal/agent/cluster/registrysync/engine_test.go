@@ -24,12 +24,14 @@ func TestConvergence(t *testing.T) {
 			for _, m := range h.nodes {
 				m.publish(m.devices(2)...) // no member is running yet
 			}
+
 			h.run(h.nodes...)
 			// No member received the broadcasts, so the comparison at startup must synchronise the registries.
 			h.within(time.Second, "all hold the same after the start", func() bool { return agree(h.nodes...) })
 			if got := len(h.nodes[0].registry.Devices()); got != 2*n {
 				t.Errorf("%d devices, want %d", got, 2*n)
 			}
+
 			h.nodes[n-1].publish(h.nodes[n-1].devices(3)...)
 			h.within(0, "a change reaches all by broadcast", func() bool { return agree(h.nodes...) })
 			if got := len(h.nodes[0].registry.Devices()); got != 2*n+1 {
@@ -49,9 +51,11 @@ func TestAllBroadcastsLost(t *testing.T) {
 			for i, m := range h.nodes {
 				m.publish(m.devices(1 + i%3)...)
 			}
+
 			// Updates spread through comparisons with random peers. Allow log2(20) rounds to reach most members,
 			// and the same number again for the rest.
 			h.within(10*interval, "all hold the same by comparing", func() bool { return agree(h.nodes...) })
+
 			h.nodes[0].publish()
 			h.within(10*interval, "a removal too", func() bool { return agree(h.nodes...) })
 		})
@@ -68,10 +72,12 @@ func TestNewMemberIsGreeted(t *testing.T) {
 			m.publish(m.devices(1)...)
 		}
 		h.within(10*interval, "the old ones agree", func() bool { return agree(h.nodes[:4]...) })
+
 		late := h.nodes[4]
 		late.publish(late.devices(1)...)
 		h.run(late)
 		h.within(time.Second, "the newcomer and all others hold the same", func() bool { return agree(h.nodes...) })
+
 		before := h.dialed.Load()
 		time.Sleep(100 * interval)
 		if d := h.dialed.Load() - before; d < 4*100 || d > 7*100 {
@@ -87,8 +93,10 @@ func TestPartitionAndHeal(t *testing.T) {
 		for _, m := range h.nodes {
 			m.publish(m.devices(2)...)
 		}
+
 		h.run(h.nodes...)
 		h.within(time.Second, "all hold the same", func() bool { return agree(h.nodes...) })
+
 		sides := make(map[*member]int)
 		for _, m := range h.nodes[:4] {
 			sides[m] = 1
@@ -100,6 +108,7 @@ func TestPartitionAndHeal(t *testing.T) {
 		if agree(h.nodes...) {
 			t.Error("the sides agree with each other while they are apart")
 		}
+
 		h.partition(nil)
 		h.within(time.Second, "all hold the same again", func() bool { return agree(h.nodes...) })
 		if got := len(h.nodes[0].registry.Devices()); got != 2*12-2+1 {
@@ -145,12 +154,14 @@ func TestRunEndsInTheMiddle(t *testing.T) {
 		h.mu.Lock()
 		b.stop = func() {} // b is listed as alive, but does not accept streams
 		h.mu.Unlock()
+
 		h.run(a)
 		near, far := net.Pipe()
 		defer near.Close()
 		a.streams <- stream{far, b.id.ID()}
 		near.Write([]byte{1}) // send one byte and then stall
 		synctest.Wait()
+
 		began := h.now()
 		h.stopAll()
 		if h.now() != began {
@@ -184,6 +195,7 @@ func TestConfigFields(t *testing.T) {
 			t.Errorf("Config.%s is missing from this test's lists of required and optional fields", f.Name)
 		}
 	}
+
 	defer func() {
 		if recover() == nil {
 			t.Error("New accepted an empty Config, want a panic")
@@ -201,6 +213,7 @@ func TestBroadcastIsTakenAndNotPassedOn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	passed := 0
 	e := registrysync.New(registrysync.Config{
 		Registry:  other,
@@ -209,12 +222,14 @@ func TestBroadcastIsTakenAndNotPassedOn(t *testing.T) {
 		Accept:    h.nodes[1].accept,
 		Broadcast: func(string, []byte) { passed++ },
 	})
+
 	for range 3 {
 		for _, m := range messages {
 			e.OnBroadcast(m.Wire)
 		}
 		e.OnBroadcast([]byte("garbage"))
 	}
+
 	if passed != 0 {
 		t.Errorf("the engine rebroadcast %d messages, want 0", passed)
 	}
