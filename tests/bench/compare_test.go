@@ -47,14 +47,14 @@ func describeTree() string {
 func candidates(tb testing.TB, kinds []chainKind, program, suffix string) (all []candidate) {
 	tb.Helper()
 	for i := range kinds {
-		all = append(all, candidate{kind: &kinds[i], name: kinds[i].name + suffix, program: takingFor(tb, program, kinds[i].link)})
+		all = append(all, candidate{kind: &kinds[i], name: kinds[i].name + suffix, program: buildForLink(tb, program, kinds[i].link)})
 	}
 	return all
 }
 
-// takingFor rebuilds the binary from its source tree so that it accepts the given interface type as WireGuard, if
+// buildForLink rebuilds the binary from its source tree so that it accepts the given interface type as WireGuard, if
 // that revision supports it. This is the only way to simulate KubeSpan on a kernel without WireGuard.
-func takingFor(tb testing.TB, program, link string) string {
+func buildForLink(tb testing.TB, program, link string) string {
 	tb.Helper()
 	if link == "" {
 		return program
@@ -119,14 +119,14 @@ func BenchmarkCompare(b *testing.B) {
 		pacedRounds(tb, all, s)
 	}
 	if *devicesFlag > 0 {
-		many(tb, []revised{{chainMany + atBase, base}, {chainMany + atHead, head}}, *devicesFlag, *roundsFlag, *talkFlag, s)
+		measureDevices(tb, []namedProgram{{chainMany + atBase, base}, {chainMany + atHead, head}}, *devicesFlag, *roundsFlag, *talkFlag, s)
 	}
 	if *eventsFlag > 0 {
-		events(tb, []revised{{chainEvents + atBase, base}, {chainEvents + atHead, head}}, *eventsFlag, s)
+		events(tb, []namedProgram{{chainEvents + atBase, base}, {chainEvents + atHead, head}}, *eventsFlag, s)
 	}
 	idleMeans := func(io.Writer) {}
 	if *idleFlag > 0 {
-		idleMeans = idleRest(tb, idleBeside(tb, base, head), *roundsFlag, s)
+		idleMeans = measureIdleChains(tb, openIdleChains(tb, base, head), *roundsFlag, s)
 	}
 
 	names = append(names, chainMany, chainEvents)

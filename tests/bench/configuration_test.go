@@ -44,7 +44,7 @@ func BenchmarkConfiguration(b *testing.B) {
 				}
 
 				name, pids := fmt.Sprintf("%s-%d", what, n), []int{agent.PID}
-				memory, _ := anonymous(tb, pids)
+				memory, _ := rssAnon(tb, pids)
 				s.add(name, "cpu_to_status", round, cpuTime(tb, pids).Seconds(), "s")
 				s.add(name, "anon_after", round, memory, "B")
 				agent.Stop()

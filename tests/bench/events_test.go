@@ -20,41 +20,41 @@ import (
 // chainEvents is the chain name for the samples of BenchmarkEvents.
 const chainEvents = "events"
 
-// revised is a binary to measure, together with the name under which its samples are recorded.
-type revised struct{ name, program string }
+// namedProgram is a binary to measure, together with the name under which its samples are recorded.
+type namedProgram struct{ name, program string }
 
 // events measures idle CPU usage, and then triggers each event n times, alternating between the revisions.
-func events(tb testing.TB, revisions []revised, n int, s *samples) {
+func events(tb testing.TB, revisions []namedProgram, n int, s *samples) {
 	tb.Helper()
-	type world struct {
-		*revised
+	type fixture struct {
+		*namedProgram
 		pair *pair
 		trio *trio
 	}
-	var worlds []world
+	var fixtures []fixture
 	for i := range revisions {
 		progress("open %s", revisions[i].name)
-		worlds = append(worlds, world{&revisions[i], newPair(tb, revisions[i].program), newTrio(tb, revisions[i].program)})
+		fixtures = append(fixtures, fixture{&revisions[i], newPair(tb, revisions[i].program), newTrio(tb, revisions[i].program)})
 	}
 
 	for i := range idleRounds {
 		progress("idle, %d of %d", i+1, idleRounds)
-		for _, w := range worlds {
-			s.add(w.name, "idle_cpu", i, w.trio.idle(tb), "cores")
+		for _, f := range fixtures {
+			s.add(f.name, "idle_cpu", i, f.trio.idle(tb), "cores")
 		}
 	}
 
 	for i := range n {
 		progress("events, %d of %d", i+1, n)
-		for _, w := range worlds {
+		for _, f := range fixtures {
 			for _, event := range []struct {
 				measure string
 				happen  func(testing.TB) time.Duration
 			}{
-				{"resume", w.pair.resume}, {"replug", w.pair.replug}, {"direct_to_relay", w.trio.relay},
-				{"start_edge", w.trio.startEdge}, {"start_consumer", w.trio.startConsumer},
+				{"resume", f.pair.resume}, {"replug", f.pair.replug}, {"direct_to_relay", f.trio.relay},
+				{"start_edge", f.trio.startEdge}, {"start_consumer", f.trio.startConsumer},
 			} {
-				s.add(w.name, event.measure, i, event.happen(tb).Seconds(), "s")
+				s.add(f.name, event.measure, i, event.happen(tb).Seconds(), "s")
 			}
 		}
 	}
@@ -82,7 +82,7 @@ func newPair(tb testing.TB, program string) *pair {
 	p.link = filepath.Join(p.consumer.Dir, "tty")
 	p.consumer.MustRun("attach", deviceName, "--pty", p.link)
 	p.app = lab.OpenTTY(tb, p.link)
-	answers(tb, p.app)
+	awaitEcho(tb, p.app)
 	return p
 }
 
@@ -101,15 +101,15 @@ func (p *pair) plug(tb testing.TB) {
 // response. The result is an upper bound, because it includes the command that unblocks the path.
 func (p *pair) resume(tb testing.TB) time.Duration {
 	tb.Helper()
-	answers(tb, p.app)
+	awaitEcho(tb, p.app)
 	back := p.network.Block(tb, p.network.Host("edge").Addr, p.network.Host("consumer").Addr)
-	say(tb, p.app)
+	sendRequest(tb, p.app)
 	// Use a random duration, so that the outage does not align with the agents' timers. It is long enough to be
 	// detected, but shorter than the hold time.
 	pause(tb, 1500*time.Millisecond+time.Duration(lab.Random(tb).Int64N(int64(2*time.Second))))
 	start := time.Now()
 	back()
-	hear(tb, p.app)
+	awaitResponse(tb, p.app)
 	return time.Since(start)
 }
 
@@ -117,16 +117,16 @@ func (p *pair) resume(tb testing.TB) time.Duration {
 // response.
 func (p *pair) replug(tb testing.TB) time.Duration {
 	tb.Helper()
-	answers(tb, p.app)
+	awaitEcho(tb, p.app)
 	if err := os.Remove(p.path()); err != nil {
 		tb.Fatal(err)
 	}
 	p.stick.close()
 	untilDevice(tb, p.edge, client.DeviceAway)
-	say(tb, p.app)
+	sendRequest(tb, p.app)
 	start := time.Now()
 	p.plug(tb)
-	hear(tb, p.app)
+	awaitResponse(tb, p.app)
 	return time.Since(start)
 }
 
@@ -140,7 +140,7 @@ func newTrio(tb testing.TB, program string) *trio {
 	tb.Helper()
 	t := &trio{cluster: newCluster(tb, program, hosts(tb, "third"), true)}
 	t.app = lab.OpenTTY(tb, t.link)
-	answers(tb, t.app)
+	awaitEcho(tb, t.app)
 	return t
 }
 
@@ -166,19 +166,19 @@ func (t *trio) idle(tb testing.TB) (share float64) {
 		share = max(share, (cpuTime(tb, []int{pid})-was).Seconds()/time.Since(start).Seconds())
 	}
 	t.app = lab.OpenTTY(tb, t.link)
-	answers(tb, t.app)
+	awaitEcho(tb, t.app)
 	return share
 }
 
 // relay blocks the direct path during a session, and returns the time until a response arrives through the relay.
 func (t *trio) relay(tb testing.TB) time.Duration {
 	tb.Helper()
-	answers(tb, t.app)
+	awaitEcho(tb, t.app)
 	t.wantPath(tb, "direct")
 	start := time.Now()
 	back := t.network.Block(tb, t.network.Host("edge").Addr, t.network.Host("consumer").Addr)
-	say(tb, t.app)
-	hear(tb, t.app)
+	sendRequest(tb, t.app)
+	awaitResponse(tb, t.app)
 	took := time.Since(start)
 	t.wantPath(tb, "via third")
 	back()
@@ -196,8 +196,8 @@ func (t *trio) startEdge(tb testing.TB) time.Duration {
 	t.edge.Start()
 	untilDevice(tb, t.consumer, client.DeviceAvailable)
 	t.app = lab.OpenTTY(tb, t.link) // avoid bridge/client, because the base revision's control API may differ
-	say(tb, t.app)
-	hear(tb, t.app)
+	sendRequest(tb, t.app)
+	awaitResponse(tb, t.app)
 	took := time.Since(start)
 	t.edge.WaitControl()
 	return took
@@ -224,15 +224,15 @@ func (t *trio) startConsumer(tb testing.TB) time.Duration {
 	}
 
 	t.app = lab.OpenTTY(tb, t.link)
-	say(tb, t.app)
-	hear(tb, t.app)
+	sendRequest(tb, t.app)
+	awaitResponse(tb, t.app)
 	took := time.Since(start)
 
 	t.consumer.WaitControl()
 	return took
 }
 
-func say(tb testing.TB, app *os.File) {
+func sendRequest(tb testing.TB, app *os.File) {
 	tb.Helper()
 	_ = app.SetDeadline(time.Now().Add(wait.Limit))
 	if _, err := app.Write([]byte{'!'}); err != nil {
@@ -240,7 +240,7 @@ func say(tb testing.TB, app *os.File) {
 	}
 }
 
-func hear(tb testing.TB, app *os.File) {
+func awaitResponse(tb testing.TB, app *os.File) {
 	tb.Helper()
 	err := within(tb.Context(), []lab.End{app}, func() error {
 		_ = app.SetDeadline(time.Now().Add(wait.Limit))
@@ -297,6 +297,6 @@ func BenchmarkEvents(b *testing.B) {
 	lab.NeedRoot(b)
 	lab.NeedTools(b, "nft")
 	tb, s := interruptible(b), newSamples(b)
-	events(tb, []revised{{chainEvents, lab.Program(b)}}, *eventsFlag, s)
+	events(tb, []namedProgram{{chainEvents, lab.Program(b)}}, *eventsFlag, s)
 	finish(b, s, func(w io.Writer) { targetTable(w, s) })
 }

@@ -49,7 +49,7 @@ func newAgentFleet(tb testing.TB, r fleetRun, program string, serverMesh lab.Set
 // measureOffline cuts the power of a site until the server lists it as dead. It reads the events,
 // because a request for the list would make the server ping all members.
 func measureOffline(f *realFleet, server, victim *lab.Agent) {
-	mend := f.network.Cut(f.tb, victim.Host(), lab.Drop) // otherwise the victim's kernel would report the closed port
+	restore := f.network.Cut(f.tb, victim.Host(), lab.Drop) // otherwise the victim's kernel would report the closed port
 	began := time.Now()
 	victim.Kill()
 
@@ -65,7 +65,7 @@ func measureOffline(f *realFleet, server, victim *lab.Agent) {
 	})
 	f.report("offline", min(time.Since(began), fleetPatience).Seconds(), "s")
 
-	mend()
+	restore()
 	victim.Start()
 	f.mustRespond()
 }

@@ -114,7 +114,7 @@ func (f *realFleet) reportServer(name string, cpuBefore time.Duration) {
 func (f *realFleet) watch(limit time.Duration, holds func() bool) bool {
 	for began := time.Now(); time.Since(began) < limit; {
 		pause(f.tb, 250*time.Millisecond)
-		anon, _ := anonymous(f.tb, []int{f.serverPID()})
+		anon, _ := rssAnon(f.tb, []int{f.serverPID()})
 		f.peakAnon = max(f.peakAnon, anon)
 		if holds() {
 			return true

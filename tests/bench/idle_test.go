@@ -75,7 +75,7 @@ func (k idleKind) open(tb testing.TB, suffix, program string) idleChain {
 			return err
 		})
 		if k.watched {
-			lookOn(tb, program, fourth)
+			watchDevice(tb, program, fourth)
 		}
 	}
 
@@ -85,8 +85,8 @@ func (k idleKind) open(tb testing.TB, suffix, program string) idleChain {
 // webAddress is where the fourth member serves its web UI.
 const webAddress = "127.0.0.1:9646"
 
-// lookOn runs "devices --watch" against an agent, and keeps the device's page open in its web UI.
-func lookOn(tb testing.TB, program string, a *lab.Agent) {
+// watchDevice runs "devices --watch" against an agent, and keeps the device's page open in its web UI.
+func watchDevice(tb testing.TB, program string, a *lab.Agent) {
 	tb.Helper()
 	lab.Run(tb, a.Host(), program, "devices", "--watch", "--socket", a.Socket())
 
@@ -130,9 +130,9 @@ func openIdleWireGuard(tb testing.TB) idleChain {
 	return idleChain{idleWireGuard, slices.Concat(tunnel, c.pids()), n.Count(tb, n.Host("edge"))}
 }
 
-// idleRest measures all chains concurrently for the duration in -idle, split into the given number of rounds. It
+// measureIdleChains measures all chains concurrently for the duration in -idle, split into the given number of rounds. It
 // returns a function that prints the means.
-func idleRest(tb testing.TB, chains []idleChain, rounds int, s *samples) (means func(io.Writer)) {
+func measureIdleChains(tb testing.TB, chains []idleChain, rounds int, s *samples) (means func(io.Writer)) {
 	tb.Helper()
 	progress("idle: %v to settle, %v to watch", settleTime, *idleFlag)
 	pause(tb, settleTime)
@@ -173,9 +173,9 @@ func idleRest(tb testing.TB, chains []idleChain, rounds int, s *samples) (means 
 	}
 }
 
-// idleBeside opens the idle chains with the head binary. If base is set, it also opens each chain with that
+// openIdleChains opens the idle chains with the head binary. If base is set, it also opens each chain with that
 // binary, unless it lacks a required configuration key.
-func idleBeside(tb testing.TB, base, head string) []idleChain {
+func openIdleChains(tb testing.TB, base, head string) []idleChain {
 	tb.Helper()
 	chains := []idleChain{openIdleWireGuard(tb)}
 	for _, k := range idleKinds {
@@ -196,5 +196,5 @@ func idleBeside(tb testing.TB, base, head string) []idleChain {
 func BenchmarkIdle(b *testing.B) {
 	lab.NeedRoot(b)
 	tb, s := interruptible(b), newSamples(b)
-	finish(b, s, idleRest(tb, idleBeside(tb, "", lab.Program(b)), *roundsFlag, s))
+	finish(b, s, measureIdleChains(tb, openIdleChains(tb, "", lab.Program(b)), *roundsFlag, s))
 }

@@ -21,7 +21,7 @@ func openRun(tb testing.TB, program string) (*chain, string) {
 		return err
 	})
 	app := lab.OpenTTY(tb, link)
-	answers(tb, app)
+	awaitEcho(tb, app)
 	c.wantPath(tb, "direct")
 	return &chain{device: c.device, app: app, pids: func() []int { return append(c.pids(), run.PID) }, network: c.network}, ""
 }

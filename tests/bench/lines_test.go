@@ -62,9 +62,9 @@ func openLines(tb testing.TB) (all []lineChain) {
 	n, line := throttled()
 	add(chainPlain, ser2net(tb, n, n.Host("edge").Addr, ser2netOptions{}), line)
 
-	programs := []revised{{"", lab.Program(tb)}}
+	programs := []namedProgram{{"", lab.Program(tb)}}
 	if *baseFlag != "" {
-		programs = []revised{{atBase, lab.ProgramOf(tb, *baseFlag)}, {atHead, lab.Program(tb)}}
+		programs = []namedProgram{{atBase, lab.ProgramOf(tb, *baseFlag)}, {atHead, lab.Program(tb)}}
 	}
 	for _, name := range []string{chainTunnel, chainRelay, "relay_metered"} {
 		for _, p := range programs {

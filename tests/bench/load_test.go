@@ -173,9 +173,9 @@ func receive(r io.Reader, data []byte) error {
 	return nil
 }
 
-// answers waits until the device echoes a byte, which shows that the chain is up. It then discards late echoes
+// awaitEcho waits until the device echoes a byte, which shows that the chain is up. It then discards late echoes
 // from earlier attempts.
-func answers(tb testing.TB, app *os.File) {
+func awaitEcho(tb testing.TB, app *os.File) {
 	tb.Helper()
 	wait.For(tb, "an echo", func() error {
 		_ = app.SetDeadline(time.Now().Add(time.Second))

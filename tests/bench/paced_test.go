@@ -58,7 +58,7 @@ func paced(tb testing.TB, chains []*chain, length time.Duration, round int, s *s
 		}
 
 		progress("paced requests, round %d: %s", round+1, line.title)
-		mend := spoil(tb, chains, line.one, line.bursts)
+		restore := injectLoss(tb, chains, line.one, line.bursts)
 		pacedTrips(tb, chains, pacedBefore)
 
 		for i := range chains {
@@ -83,12 +83,12 @@ func paced(tb testing.TB, chains []*chain, length time.Duration, round int, s *s
 			}
 		}
 
-		mend()
+		restore()
 	}
 }
 
-// spoil makes the chains' networks drop packets until the returned function is called.
-func spoil(tb testing.TB, chains []*chain, one int, bursts bool) (mend func()) {
+// injectLoss makes the chains' networks drop packets until the returned function is called.
+func injectLoss(tb testing.TB, chains []*chain, one int, bursts bool) (restore func()) {
 	tb.Helper()
 	var ends []func()
 	var begins []func() error
@@ -191,7 +191,7 @@ func pacedRounds(tb testing.TB, all []candidate, s *samples) {
 	for _, c := range chains {
 		pids = append(pids, c.pids()...)
 	}
-	defer goFirst(tb, pids)()
+	defer raisePriority(tb, pids)()
 	for round := range *roundsFlag {
 		paced(tb, ordered(chains, round), *pacedFlag, round, s)
 	}

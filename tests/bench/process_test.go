@@ -51,7 +51,7 @@ type meter struct {
 func newMeter(tb testing.TB, pids []int, network *lab.Network) *meter {
 	tb.Helper()
 	m := &meter{pids: pids, network: network}
-	id, err := systemCalls(tb)
+	id, err := syscallTracepoint(tb)
 	if err != nil {
 		tb.Logf("system calls are not counted: %v", err)
 		return m
@@ -81,8 +81,8 @@ func threads(pid int) (tids []int) {
 	return tids
 }
 
-// goFirst gives the processes real-time priority (SCHED_RR, see sched(7)) until the returned function is called.
-func goFirst(tb testing.TB, pids []int) (back func()) {
+// raisePriority gives the processes real-time priority (SCHED_RR, see sched(7)) until the returned function is called.
+func raisePriority(tb testing.TB, pids []int) (back func()) {
 	tb.Helper()
 	set := func(attr unix.SchedAttr) {
 		for _, pid := range pids {
@@ -97,8 +97,8 @@ func goFirst(tb testing.TB, pids []int) (back func()) {
 	return func() { set(unix.SchedAttr{}) }
 }
 
-// systemCalls returns the ID of the sys_enter tracepoint, which fires on every system call.
-func systemCalls(tb testing.TB) (uint64, error) {
+// syscallTracepoint returns the ID of the sys_enter tracepoint, which fires on every system call.
+func syscallTracepoint(tb testing.TB) (uint64, error) {
 	dir := tb.TempDir()
 	if err := unix.Mount("none", dir, "tracefs", 0, ""); err != nil {
 		return 0, fmt.Errorf("mount tracefs: %w", err)
@@ -161,10 +161,10 @@ func sentBy(tb testing.TB, host *lab.Host) (packets int) {
 	return packets
 }
 
-// anonymous returns the sum and the maximum of the processes' RssAnon, in bytes. It avoids VmRSS, which also
+// rssAnon returns the sum and the maximum of the processes' RssAnon, in bytes. It avoids VmRSS, which also
 // counts pages of the executable. The kernel can reclaim those, and their number varies by 5 % with the addresses
 // that the linker chooses.
-func anonymous(tb testing.TB, pids []int) (all, largest float64) {
+func rssAnon(tb testing.TB, pids []int) (all, largest float64) {
 	tb.Helper()
 	for _, pid := range pids {
 		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
@@ -203,7 +203,7 @@ func TestOwnProcess(t *testing.T) {
 		t.Errorf("usage went from %+v to %+v, want more CPU time and, if they are counted, at least 100 more system calls", was, is)
 	}
 
-	if all, largest := anonymous(t, append(me, me...)); all <= largest || largest < 1e6 {
+	if all, largest := rssAnon(t, append(me, me...)); all <= largest || largest < 1e6 {
 		t.Errorf("RssAnon of this process listed twice: maximum %v, sum %v; want at least 1 MB and a larger sum", largest, all)
 	}
 }
@@ -221,13 +221,13 @@ func TestAnonymous(t *testing.T) {
 	}
 
 	growth := func(fd, flags int) float64 {
-		before, _ := anonymous(t, []int{os.Getpid()})
+		before, _ := rssAnon(t, []int{os.Getpid()})
 		pages, err := unix.Mmap(fd, 0, size, unix.PROT_READ|unix.PROT_WRITE, flags|unix.MAP_POPULATE)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer unix.Munmap(pages)
-		after, _ := anonymous(t, []int{os.Getpid()})
+		after, _ := rssAnon(t, []int{os.Getpid()})
 		return after - before
 	}
 

@@ -17,9 +17,9 @@ import (
 
 const (
 	readersAddress = "127.0.0.1:2001"
-	// The meter sends readersBytes in total, as one chunk of readersPiece bytes per saysEvery interval.
+	// The meter sends readersBytes in total, as one chunk of readersPiece bytes per sendInterval.
 	readersBytes = 1 << 20
-	readersPiece = 10 * lineRate * int(saysEvery/time.Millisecond) / 1000
+	readersPiece = 10 * lineRate * int(sendInterval/time.Millisecond) / 1000
 )
 
 // BenchmarkReaders measures the consumer's memory while many clients share one TCP port.
@@ -87,7 +87,7 @@ func readMeter(tb testing.TB, consumer *lab.Agent, meter *lab.TTY, stopped int) 
 		})
 	}
 
-	tick := time.NewTicker(saysEvery)
+	tick := time.NewTicker(sendInterval)
 	defer tick.Stop()
 	for status().Clients < 10+stopped {
 		<-tick.C
@@ -99,7 +99,7 @@ func readMeter(tb testing.TB, consumer *lab.Agent, meter *lab.TTY, stopped int) 
 			tb.Error(err)
 			break
 		}
-		now, _ := anonymous(tb, []int{consumer.PID})
+		now, _ := rssAnon(tb, []int{consumer.PID})
 		peak = max(peak, now)
 	}
 

@@ -150,7 +150,7 @@ func memory(tb testing.TB, chains []*chain, s *samples, when string, round int) 
 	tb.Helper()
 	for _, c := range chains {
 		if pids := c.pids(); len(pids) > 0 {
-			all, largest := anonymous(tb, pids)
+			all, largest := rssAnon(tb, pids)
 			s.add(c.name, "anon_"+when, round, all, "B")
 			s.add(c.name, "anon_"+when+"_largest", round, largest, "B")
 		}
@@ -221,18 +221,18 @@ func turn(tb testing.TB, chains []*chain, l load, round int, s *samples) {
 	})
 }
 
-// sliceOf is the number of round trips that a chain makes before the next chain runs. It is small, so that short
+// batchSize is the number of round trips that a chain makes before the next chain runs. It is small, so that short
 // spikes in background load affect all chains equally.
-const sliceOf = 50
+const batchSize = 50
 
 // roundTrips samples n round trips of each chain.
 func roundTrips(tb testing.TB, chains []*chain, size, n, round int, s *samples) {
 	tb.Helper()
 	took, cpu := make([][]float64, len(chains)), make([]time.Duration, len(chains))
-	for done := 0; done < n; done += sliceOf {
+	for done := 0; done < n; done += batchSize {
 		for i, c := range chains {
 			before := cpuTime(tb, c.pids())
-			some, err := ping(tb.Context(), c.app, size, min(sliceOf, n-done))
+			some, err := ping(tb.Context(), c.app, size, min(batchSize, n-done))
 			if err != nil {
 				tb.Fatalf("%s: round trips of %d bytes: %v", c.name, size, err)
 			}

@@ -95,7 +95,7 @@ func ser2net(tb testing.TB, n *lab.Network, edge netip.Addr, o ser2netOptions) *
 	})
 
 	app := lab.OpenTTY(tb, link)
-	answers(tb, app)
+	awaitEcho(tb, app)
 	return &chain{device: d, app: app, pids: func() []int { return []int{server.PID, socat.PID} }, network: n}
 }
 

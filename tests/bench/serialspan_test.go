@@ -82,7 +82,7 @@ func (c *cluster) chain(tb testing.TB) *chain {
 	tb.Helper()
 	app := lab.OpenTTY(tb, c.link)
 	c.consumer.WaitAttachment(c.link, client.AttachmentConnected)
-	answers(tb, app)
+	awaitEcho(tb, app)
 	return &chain{device: c.device, app: app, pids: c.pids, network: c.network}
 }
 

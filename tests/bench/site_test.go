@@ -154,9 +154,9 @@ func (agents site) atOnce(f func(*lab.Agent)) {
 func BenchmarkSite(b *testing.B) {
 	lab.NeedRoot(b)
 	tb, s := interruptible(b), newSamples(b)
-	programs := []revised{{"", lab.Program(tb)}}
+	programs := []namedProgram{{"", lab.Program(tb)}}
 	if *baseFlag != "" {
-		programs = []revised{{atBase, lab.ProgramOf(tb, *baseFlag)}, {atHead, lab.Program(tb)}}
+		programs = []namedProgram{{atBase, lab.ProgramOf(tb, *baseFlag)}, {atHead, lab.Program(tb)}}
 	}
 
 	for text := range strings.SplitSeq(cmp.Or(*membersFlag, "10,20,30"), ",") {
