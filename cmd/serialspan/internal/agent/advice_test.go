@@ -19,7 +19,7 @@ func TestTCPPortInUseGetsAdvice(t *testing.T) {
 	}
 	defer other.Close()
 	address := other.Addr().String()
-	r := newReal(t, base+fmt.Sprintf("http: {listen: '%s'}\n", address))
+	r := newLoopbackFixture(t, base+fmt.Sprintf("http: {listen: '%s'}\n", address))
 	r.start()
 	for _, spec := range []client.AttachmentSpec{{TCP: address}, {RFC2217: address}, {Modbus: address}} {
 		spec.Device = "stick"
@@ -31,7 +31,7 @@ func TestTCPPortInUseGetsAdvice(t *testing.T) {
 }
 
 func TestAccessRefusalAdvisesOnce(t *testing.T) {
-	edge := newReal(t, base+fmt.Sprintf(stickRule, ttyStick(t), ", allow: none"))
+	edge := newLoopbackFixture(t, base+fmt.Sprintf(stickRule, ttyStick(t), ", allow: none"))
 	edge.start()
 	_, err := consumerOf(t, edge).ctl.OpenPort(t.Context(), "stick", client.PortOptions{})
 	if err == nil {

@@ -15,7 +15,7 @@ import (
 )
 
 // storedAttachments returns the combined contents of both attachment state files.
-func (r *real) storedAttachments() (text string) {
+func (r *loopbackFixture) storedAttachments() (text string) {
 	for _, name := range []string{"attachments.json", "attachments-v2.json"} {
 		content, _ := os.ReadFile(filepath.Join(r.dir, "state", name)) // either file may be missing
 		text += string(content)
@@ -28,7 +28,7 @@ func (r *real) storedAttachments() (text string) {
 func TestAttachmentFollowsRename(t *testing.T) {
 	config := base + "devices: {rules: [{match: {path: " + tty(t) + "}, name: lock}]}\n"
 	filed := "attachments: [{device: lock, unix: $DIR/filed}]\n"
-	r := newReal(t, config+filed)
+	r := newLoopbackFixture(t, config+filed)
 	r.start()
 
 	socket := client.File{Link: filepath.Join(r.dir, "kept")}
@@ -67,7 +67,7 @@ func TestAttachmentFollowsRename(t *testing.T) {
 
 // An attach request clears the options listed in Reset, and keeps the others.
 func TestResetOptions(t *testing.T) {
-	r := newReal(t, base)
+	r := newLoopbackFixture(t, base)
 	r.start()
 	plain := client.AttachmentSpec{Device: "meter", Unix: client.File{Link: filepath.Join(r.dir, "meter")}}
 	all := plain

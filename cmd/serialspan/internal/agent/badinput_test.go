@@ -16,7 +16,7 @@ import (
 // If an unrelated file occupies the path of a link, the agent leaves it alone and reports a problem. An attach
 // command for such a path is refused.
 func TestLinkPathOccupied(t *testing.T) {
-	r := newReal(t, base+"attachments: [{device: one, pty: {link: $DIR/file}}, {device: two, pty: {link: $DIR/link}}, {device: three, pty: {link: $DIR/old}}]\n")
+	r := newLoopbackFixture(t, base+"attachments: [{device: one, pty: {link: $DIR/file}}, {device: two, pty: {link: $DIR/link}}, {device: three, pty: {link: $DIR/old}}]\n")
 	file, link, old := filepath.Join(r.dir, "file"), filepath.Join(r.dir, "link"), filepath.Join(r.dir, "old")
 	if err := errors.Join(os.WriteFile(file, []byte("mine"), 0o600), os.Symlink("/etc/hostname", link), os.Symlink("/dev/pts/99999", old)); err != nil {
 		t.Fatal(err)
@@ -54,7 +54,7 @@ func TestLinkPathOccupied(t *testing.T) {
 }
 
 func TestTwoAgentsOneStateDirectory(t *testing.T) {
-	r := newReal(t, base)
+	r := newLoopbackFixture(t, base)
 	r.start()
 	second := *r
 	err := second.make("this machine")
@@ -68,7 +68,7 @@ func TestTwoAgentsOneStateDirectory(t *testing.T) {
 
 // An agent creates a new identity if its state directory was copied from a different machine.
 func TestCopiedStateDirectory(t *testing.T) {
-	r := newReal(t, base)
+	r := newLoopbackFixture(t, base)
 	r.start()
 	id := r.Status().ID
 	if p := r.problem("identity"); p != "" {
@@ -95,7 +95,7 @@ func TestPortTaken(t *testing.T) {
 	}
 	defer taken.Close()
 
-	r := newReal(t, strings.Replace(base, "127.0.0.1:0", taken.LocalAddr().String(), 1))
+	r := newLoopbackFixture(t, strings.Replace(base, "127.0.0.1:0", taken.LocalAddr().String(), 1))
 	err = r.make("")
 	if err == nil || !strings.Contains(err.Error(), taken.LocalAddr().String()) || !strings.Contains(err.Error(), "set mesh.listen to a free port") {
 		t.Errorf("start on a port in use: got %v, want the address and advice to change mesh.listen", err)
@@ -117,7 +117,7 @@ func TestPortTaken(t *testing.T) {
 // A rule whose path is missing, is not a tty or cannot be opened is reported as a problem, which clears once the
 // path is fixed.
 func TestDevicePaths(t *testing.T) {
-	r := newReal(t, base+"devices:\n  rules:\n    - {match: {path: $DIR/missing}, name: one}\n    - {match: {path: $DIR/plain}, name: two}\n    - {match: {path: /dev/null}, name: three}\n    - {match: {path: $DIR}, name: four}\n")
+	r := newLoopbackFixture(t, base+"devices:\n  rules:\n    - {match: {path: $DIR/missing}, name: one}\n    - {match: {path: $DIR/plain}, name: two}\n    - {match: {path: /dev/null}, name: three}\n    - {match: {path: $DIR}, name: four}\n")
 	if err := os.WriteFile(filepath.Join(r.dir, "plain"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -142,9 +142,9 @@ func TestDevicePaths(t *testing.T) {
 // still be resolved by NodeID.
 func TestTwins(t *testing.T) {
 	rules := "devices: {rules: [{match: {path: TTY}, name: stick}]}\n"
-	a := newReal(t, base+strings.Replace(rules, "TTY", tty(t), 1))
+	a := newLoopbackFixture(t, base+strings.Replace(rules, "TTY", tty(t), 1))
 	a.start()
-	b := newReal(t, base+strings.Replace(rules, "TTY", tty(t), 1)+"cluster: {join: ['"+a.Status().Listen+"']}\n")
+	b := newLoopbackFixture(t, base+strings.Replace(rules, "TTY", tty(t), 1)+"cluster: {join: ['"+a.Status().Listen+"']}\n")
 	secret, err := os.ReadFile(filepath.Join(a.dir, "cluster.secret"))
 	if err == nil {
 		err = os.WriteFile(filepath.Join(b.dir, "cluster.secret"), secret, 0o600)
@@ -154,10 +154,10 @@ func TestTwins(t *testing.T) {
 	}
 	b.start()
 
-	for _, r := range []*real{a, b} {
+	for _, r := range []*loopbackFixture{a, b} {
 		wait.Until(t, "the twin hosts are shown", r.showsProblem(`host name "garage": both`, "set node.name on one"))
 		wait.Until(t, "the twin devices are shown", r.showsProblem(`device name "stick"`, "serialspan publish NAME --name OTHER"))
-		for _, node := range []*real{a, b} {
+		for _, node := range []*loopbackFixture{a, b} {
 			name := "stick@" + node.Status().ID.String()
 			wait.Until(t, name+" is found", func() bool {
 				found, err := r.Resolve(name)

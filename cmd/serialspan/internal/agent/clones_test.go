@@ -30,7 +30,7 @@ func onBoard(serial string) fs.FS {
 const firstBoard, secondBoard = "10000000a3f1c27e", "100000007be04d19"
 
 // cloneOf returns a node with a copy of the original's state directory, but its own address and stick.
-func (h *house) cloneOf(original *node, s *stick, board string) *node {
+func (h *clusterFixture) cloneOf(original *node, s *stick, board string) *node {
 	n := s.node(original.name, original.join)
 	n.dir, n.addr, n.root = filepath.Join(h.t.TempDir(), "state"), h.net.Addr(), onBoard(board)
 	synctest.Wait() // a running original writes its state in the background
@@ -56,7 +56,7 @@ func (n *node) reports(texts ...string) func() bool {
 }
 
 // shedAndServer starts two nodes: shed owns the stick, and server has opened it once.
-func shedAndServer(h *house, s *stick, board string) (shed, server *node) {
+func shedAndServer(h *clusterFixture, s *stick, board string) (shed, server *node) {
 	server = h.start(&node{name: "server"})
 	s.at = "shed"
 	shed = s.node("shed", []string{server.addr.String()})
@@ -80,7 +80,7 @@ func TestClonedDiskTakesNoSession(t *testing.T) {
 	for what, boards := range map[string][2]string{"two boards": {firstBoard, secondBoard}, "boards without numbers": {}} {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+				h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 				ours, other := radio(), radio()
 				shed, server := shedAndServer(h, ours, boards[0])
 				port, err := server.use(t.Context(), "stick")
@@ -156,7 +156,7 @@ func TestDiskInAnotherBoard(t *testing.T) {
 	} {
 		t.Run(row.what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+				h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 				before, there := radio(), radio()
 				before.usb.Serial, there.usb.Serial = row.serial, row.serialThere
 				shed, server := shedAndServer(h, before, firstBoard)
@@ -197,7 +197,7 @@ func TestDiskInAnotherBoard(t *testing.T) {
 // Sessions go to the host on the original hardware, even if its clone started first.
 func TestRecordedBoardStartsLast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		ours, other := radio(), radio()
 		shed, server := shedAndServer(h, ours, firstBoard)
 		shed.stop()
@@ -222,7 +222,7 @@ func TestRecordedBoardStartsLast(t *testing.T) {
 // devices by MAC address and both would use the same one.
 func TestCopyOffersNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		found := profile.Candidate{Path: stickPath, Hardware: registry.Hardware{VID: "1a86", PID: "7523", Port: "1"}}
 		shed := offering("shed", []string{"at-1"}, found)
 		shed.join = []string{h.start(&node{name: "server"}).addr.String()}
@@ -251,7 +251,7 @@ func TestCopyOffersNothing(t *testing.T) {
 // a member. Removing the dead host must still remove its devices.
 func TestRemovalOfAHostThatWasNeverMet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		s := radio()
 		shed, server := shedAndServer(h, s, firstBoard)
 		old := shed.Status().ID
@@ -282,7 +282,7 @@ func TestReinstalledMachine(t *testing.T) {
 	for what, later := range map[string]time.Duration{"at once": 2 * time.Second, "when gossip knows": 2 * time.Minute} {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+				h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 				s := radio()
 				shed, server := shedAndServer(h, s, firstBoard)
 				server.opens(t, "stick@shed")

@@ -59,7 +59,7 @@ func (m *modemPort) SetBreak(to line.Drive) error {
 // Signal changes the modem lines of a remote device, but only for hosts that the device's rule allows.
 func TestSignal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		cloud := h.start(&node{name: "cloud"})
 		through := []string{cloud.addr.String()}
 		noted := &notes{}
@@ -113,7 +113,7 @@ func TestSignal(t *testing.T) {
 // Nodes reports another member's clock skew, and when it was last heard from.
 func TestNodesShowsSkew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{})
+		h := newClusterFixture(t, meshtest.Link{})
 		cloud := h.start(&node{name: "cloud"})
 		edge := h.start(&node{name: "edge", join: []string{cloud.addr.String()}})
 		wait.InVirtualTime(t, time.Minute, "the skew to be known", func() bool {
@@ -130,9 +130,9 @@ func TestNodesShowsSkew(t *testing.T) {
 // A host that has the cluster secret but is not on the allowlist is refused. Adding it to the list admits it
 // without a restart.
 func TestAdmission(t *testing.T) {
-	r := newReal(t, base)
+	r := newLoopbackFixture(t, base)
 	r.start()
-	outside := newReal(t, strings.Replace(base, "name: garage", "name: attic", 1)+"cluster: {join: ['"+r.Status().Listen+"']}\n")
+	outside := newLoopbackFixture(t, strings.Replace(base, "name: garage", "name: attic", 1)+"cluster: {join: ['"+r.Status().Listen+"']}\n")
 	data, err := os.ReadFile(filepath.Join(r.dir, "cluster.secret"))
 	if err != nil {
 		t.Fatal(err)
@@ -168,7 +168,7 @@ func TestAdmission(t *testing.T) {
 func TestProfiles(t *testing.T) {
 	meter := `profiles: [{name: my-meter, title: Meter, match: [{vid: "ffff", pid: "0001"}], kind: meter, line: 9600n81, sources: ["here"]}]`
 	rules := "devices:\n  profiles_dir: $DIR/profiles\n  rules:\n    - match: {path: " + tty(t) + "}\n      profile: my-meter\n"
-	r := newReal(t, base+rules)
+	r := newLoopbackFixture(t, base+rules)
 	dir := filepath.Join(r.dir, "profiles")
 	file := filepath.Join(dir, "meter.yaml")
 
@@ -199,7 +199,7 @@ func TestProfiles(t *testing.T) {
 // RFC 2217 listeners can be created by command or in the configuration, and respond to Telnet negotiation.
 func TestRFC2217(t *testing.T) {
 	text := base + "devices: {rules: [{match: {path: " + tty(t) + "}, name: one}]}\n"
-	r := newReal(t, text)
+	r := newLoopbackFixture(t, text)
 	r.start()
 
 	made, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "one", RFC2217: "127.0.0.1:0", Line: line.Settings{Baud: 9600, DataBits: 7, Parity: line.ParityEven}})
@@ -259,7 +259,7 @@ func TestRFC2217(t *testing.T) {
 // A monitor on a third host sees a session's traffic in both directions.
 func TestMonitor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		cloud := h.start(&node{name: "cloud"})
 		through := []string{cloud.addr.String()}
 		h.start(&node{name: "edge", join: through})

@@ -174,7 +174,7 @@ func TestCutsAtFullSize(t *testing.T) { TestCuts(t) }
 
 func runCuts(t *testing.T, seed uint64) (first, caught []time.Duration, n int) {
 	random := rand.New(rand.NewPCG(seed, 0))
-	h := newSeededHouse(t, meshtest.Link{Delay: 10 * time.Millisecond, Jitter: 2 * time.Millisecond}, seed)
+	h := newSeededClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond, Jitter: 2 * time.Millisecond}, seed)
 	edge := h.start(&node{name: "edge"})
 	consumer := h.start(&node{name: "consumer", join: []string{edge.addr.String()}})
 	h.net.WaitFor(5*time.Second, "the device at the consumer", consumer.resolves("edge-stick"))

@@ -22,8 +22,8 @@ const stateConfig = base + "http: {listen: 'off'}\nesphome: {devices: [absent], 
 	"devices: {rules: [{match: {serial: absent}, allow: none}]}\n"
 
 // withState returns a stopped agent that has written every file in stateNames.
-func withState(t *testing.T) *real {
-	r := newReal(t, stateConfig)
+func withState(t *testing.T) *loopbackFixture {
+	r := newLoopbackFixture(t, stateConfig)
 	r.start()
 	r.changeState(1)
 	wait.Until(t, "ESPHome has a key", func() bool { _, err := os.Stat(r.statePath("esphome.json")); return err == nil })
@@ -33,7 +33,7 @@ func withState(t *testing.T) *real {
 
 // changeState updates the state files. It publishes, accepts and attaches a device, removes a host, and rotates to
 // key n+1.
-func (r *real) changeState(n int) {
+func (r *loopbackFixture) changeState(n int) {
 	r.t.Helper()
 	name := "stick" + strings.Repeat("s", n)
 	_, err := r.ctl.Publish(r.t.Context(), client.PublishRequest{Port: tty(r.t), Name: name})
@@ -48,9 +48,9 @@ func (r *real) changeState(n int) {
 	wait.Until(r.t, "the new key is in use", func() bool { k := r.Status().Key; return int(k.Number) == n+1 && k.Rotation.Phase == "done" })
 }
 
-func (r *real) statePath(name string) string { return filepath.Join(r.dir, "state", name) }
+func (r *loopbackFixture) statePath(name string) string { return filepath.Join(r.dir, "state", name) }
 
-func (r *real) state(name string) []byte {
+func (r *loopbackFixture) state(name string) []byte {
 	r.t.Helper()
 	data, err := os.ReadFile(r.statePath(name))
 	if err != nil {
@@ -60,7 +60,7 @@ func (r *real) state(name string) []byte {
 }
 
 // checkState returns doctor's findings for the state directory of a stopped agent.
-func (r *real) checkState() string {
+func (r *loopbackFixture) checkState() string {
 	r.t.Helper()
 	secret, err := identity.ReadSecretFile(filepath.Join(r.dir, "cluster.secret"))
 	if err != nil {
@@ -158,7 +158,7 @@ func TestDamagedStateIsNamed(t *testing.T) {
 // Writes to all state files fail for a while. Once they work again, a retry must bring every file up to date
 // without waiting for another change.
 func TestAllStateIsWrittenAgain(t *testing.T) {
-	r := newReal(t, stateConfig)
+	r := newLoopbackFixture(t, stateConfig)
 	blocked := slices.DeleteFunc(slices.Clone(stateNames), func(name string) bool { return name == "identity" })
 	for _, name := range blocked { // a non-empty directory at the path makes writes fail, like a full disk
 		r.putState(name+"/x", "")

@@ -34,8 +34,8 @@ func TestUnchangedDefaultAllowKeepsLock(t *testing.T) {
 // case's change, it restarts twice without the file, with the same NodeIDs in a different order. The stick must be
 // locked only if the stored record of the variable still applies.
 func TestRecordOfDefaultAllow(t *testing.T) {
-	editRecord := func(edit func(path string) error) func(*real) {
-		return func(r *real) {
+	editRecord := func(edit func(path string) error) func(*loopbackFixture) {
+		return func(r *loopbackFixture) {
 			r.stop()
 			for _, name := range []string{"default-allow.json", "default-allow.json.copy"} {
 				if err := edit(r.expand("$DIR/var/" + name)); err != nil {
@@ -45,13 +45,13 @@ func TestRecordOfDefaultAllow(t *testing.T) {
 		}
 	}
 	damage := func(path string) error { return os.WriteFile(path, []byte("{"), 0o600) }
-	reload := func(text string) func(*real) {
-		return func(r *real) {
+	reload := func(text string) func(*loopbackFixture) {
+		return func(r *loopbackFixture) {
 			r.write(text)
 			r.ReloadNow()
 		}
 	}
-	runWithoutVariable := func(r *real) {
+	runWithoutVariable := func(r *loopbackFixture) {
 		r.stop()
 		if err := os.Unsetenv(defaultAllowVariable); err != nil {
 			r.t.Fatal(err)
@@ -61,12 +61,12 @@ func TestRecordOfDefaultAllow(t *testing.T) {
 
 	for name, row := range map[string]struct {
 		before   string
-		change   func(*real)
+		change   func(*loopbackFixture)
 		isLocked bool
 	}{
 		"restricted by a reload":    {"{}", reload(closedByRule), true},
 		"lifted by a reload":        {closedByRule, reload("{}"), false},
-		"emptied first":             {closedByRule, func(r *real) { r.restartEmpty(true) }, true},
+		"emptied first":             {closedByRule, func(r *loopbackFixture) { r.restartEmpty(true) }, true},
 		"state of 0.7.0":            {closedByRule, editRecord(os.Remove), false},
 		"damaged record":            {closedByRule, editRecord(damage), true},
 		"the default from the file": {"devices: {default_allow: [BOTH], rules: [{match: {vid: '0658'}, allow: none}]}", runWithoutVariable, false},

@@ -16,7 +16,7 @@ import (
 // advice that names the device's owner.
 func TestCommandsOfAGuest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		cloud := h.start(&node{name: "cloud"})
 		edge := h.start(&node{name: "edge", join: []string{cloud.addr.String()}, change: func(c *configs.Config) {
 			c.Cluster.Nodes, c.Devices.DefaultAllow = map[string]string{"server": strings.Repeat("a", 26)}, []string{"server"}

@@ -19,7 +19,7 @@ func TestEventsOfTheFirstSecond(t *testing.T) {
 	} {
 		t.Run(string(want), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h, s := newHouse(t, meshtest.Link{Delay: time.Millisecond}), newStick()
+				h, s := newClusterFixture(t, meshtest.Link{Delay: time.Millisecond}), newStick()
 				s.plug("shed")
 				shed := h.start(s.node("shed", nil))
 				desk := h.start(&node{name: "desk", join: []string{shed.addr.String()}})

@@ -20,8 +20,8 @@ const (
 
 // startWithZWave starts an agent with a Z-Wave stick. The essential settings come from the environment, so that it
 // can also start with an empty configuration file.
-func startWithZWave(t *testing.T, text string) *real {
-	r := newReal(t, text)
+func startWithZWave(t *testing.T, text string) *loopbackFixture {
+	r := newLoopbackFixture(t, text)
 	for key, value := range map[string]string{
 		"NODE_STATE_DIR": "$DIR/var", "CONTROL_SOCKET": "$DIR/s", "MESH_LISTEN": "127.0.0.1:0", "MESH_LAN": "false", "HTTP_LISTEN": "off",
 	} {
@@ -33,7 +33,7 @@ func startWithZWave(t *testing.T, text string) *real {
 }
 
 // restartEmpty restarts the agent with an empty file, and checks whether that locks the stick.
-func (r *real) restartEmpty(wantLocked bool) {
+func (r *loopbackFixture) restartEmpty(wantLocked bool) {
 	r.t.Helper()
 	r.stop()
 	r.write("")
@@ -78,23 +78,23 @@ func TestEmptiedConfiguration(t *testing.T) {
 }
 
 func TestStartWithEmptyConfiguration(t *testing.T) {
-	must := func(r *real, err error) {
+	must := func(r *loopbackFixture, err error) {
 		if err != nil {
 			r.t.Fatal(err)
 		}
 	}
-	nothing := func(*real) {}
-	as040 := func(r *real) { must(r, os.RemoveAll(r.expand("$DIR/var/access.json"))) }
-	damage := func(r *real) {
+	nothing := func(*loopbackFixture) {}
+	as040 := func(r *loopbackFixture) { must(r, os.RemoveAll(r.expand("$DIR/var/access.json"))) }
+	damage := func(r *loopbackFixture) {
 		must(r, os.WriteFile(r.expand("$DIR/var/access.json"), []byte("{"), 0o600))
 		must(r, os.Remove(r.expand("$DIR/var/access.json.copy")))
 	}
-	moveBeside := func(r *real) { must(r, os.Rename(r.expand("$DIR/var"), r.expand("$DIR/state"))) }
+	moveBeside := func(r *loopbackFixture) { must(r, os.Rename(r.expand("$DIR/var"), r.expand("$DIR/state"))) }
 
 	const openRules = "[{match: {vid: '0658'}, allow: all}]"
 	for name, row := range map[string]struct {
 		before   string
-		change   func(*real)
+		change   func(*loopbackFixture)
 		isLocked bool
 	}{
 		"always empty":              {"", nothing, false},
@@ -102,9 +102,9 @@ func TestStartWithEmptyConfiguration(t *testing.T) {
 		"allowlist":                 {"cluster: {admission: allowlist, allow: [" + identity.NodeID{9}.String() + "]}", nothing, true},
 		"state of 0.4.0":            {closedByRule, as040, true},
 		"damaged state":             {closedByDefault, damage, true},
-		"a rule in the environment": {closedByDefault, func(r *real) { r.t.Setenv("SERIALSPAN_DEVICES_RULES", openRules) }, true},
+		"a rule in the environment": {closedByDefault, func(r *loopbackFixture) { r.t.Setenv("SERIALSPAN_DEVICES_RULES", openRules) }, true},
 		"state beside the file":     {closedByDefault, moveBeside, true},
-		"damaged state beside it":   {closedByDefault, func(r *real) { damage(r); moveBeside(r) }, true},
+		"damaged state beside it":   {closedByDefault, func(r *loopbackFixture) { damage(r); moveBeside(r) }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := startWithZWave(t, row.before)

@@ -18,7 +18,7 @@ func ephemeral(c *configs.Config) { c.Node.Ephemeral = true }
 // jobFixture is a cluster with a cloud server and a metered host behind NAT. Short-lived jobs join it to use that
 // host's stick.
 type jobFixture struct {
-	*house
+	*clusterFixture
 	cloud, edge *node
 }
 
@@ -27,7 +27,7 @@ func newJobFixture(t *testing.T) jobFixture {
 }
 
 func newJobFixtureWith(t *testing.T, cloud func(*configs.Config)) jobFixture {
-	w := jobFixture{house: newHouse(t, meshtest.Link{Delay: 20 * time.Millisecond})}
+	w := jobFixture{clusterFixture: newClusterFixture(t, meshtest.Link{Delay: 20 * time.Millisecond})}
 	w.cloud = w.start(&node{name: "cloud", change: cloud})
 	w.edge = w.join("edge", func(c *configs.Config) { c.Mesh.Metered = true })
 	return w

@@ -15,7 +15,7 @@ import (
 // the owner is online, and only its own events afterwards.
 func TestEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		s := newStick()
 		s.plug("garage") // plug in before the start, to avoid an event for a new device
 		garage := h.start(s.node("garage", nil))
@@ -65,7 +65,7 @@ func (c *stallingClock) Wall() int64 {
 // An unplugged stick is recorded within five seconds, even shortly after the agent has stalled.
 func TestEventsAfterAStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, s, clock := newHouse(t, meshtest.Link{}), newStick(), &stallingClock{hostClock: hostClock{hasBattery: true}}
+		h, s, clock := newClusterFixture(t, meshtest.Link{}), newStick(), &stallingClock{hostClock: hostClock{hasBattery: true}}
 		garage := s.node("garage", nil)
 		garage.clock = clock
 		h.start(garage)

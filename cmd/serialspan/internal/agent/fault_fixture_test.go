@@ -49,7 +49,7 @@ const webSocketURL = "ws://shed.test/serialspan"
 // faultFixture is a cluster in which the host shed publishes the device "lock", and a program on the host desk uses
 // it. If cloud is set, it relays all traffic between the two.
 type faultFixture struct {
-	*house
+	*clusterFixture
 	random            *rand.Rand
 	shed, desk, cloud *node
 	stick             *flakyStick
@@ -67,7 +67,7 @@ func newFaultFixture(t *testing.T, random *rand.Rand, relayed bool) *faultFixtur
 }
 
 func newFaultFixtureOf(t *testing.T, seed uint64, random *rand.Rand, network networkKind) *faultFixture {
-	w := &faultFixture{house: newSeededHouse(t, healthyLink, seed), random: random, stick: &flakyStick{plugged: true}}
+	w := &faultFixture{clusterFixture: newSeededClusterFixture(t, healthyLink, seed), random: random, stick: &flakyStick{plugged: true}}
 	w.shed = &node{name: "shed", open: w.stick.open, discover: w.stick.discover, watch: w.stick.watch, look: w.stick.look, change: func(c *configs.Config) {
 		c.Devices.Rules = []configs.Rule{{Match: profile.Match{VID: "0658"}, Name: "lock", Line: "115200n81"}}
 		if w.rule != nil {

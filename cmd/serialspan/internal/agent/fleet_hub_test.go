@@ -264,8 +264,8 @@ func TestHubOffSeparatesStandbyHosts(t *testing.T) {
 	})
 }
 
-func addStandbySites(f *fleet, nat meshtest.NATKind) *standbyHouse {
-	h := &standbyHouse{house: f.house, gateway: &echoGateway{cut: map[string]time.Time{}}}
+func addStandbySites(f *fleet, nat meshtest.NATKind) *standbyFixture {
+	h := &standbyFixture{clusterFixture: f.clusterFixture, gateway: &echoGateway{cut: map[string]time.Time{}}}
 	h.desk = f.addSite(hostSpec{nat: nat, configure: func(c *configs.Config) { c.Devices.Rules = nil }}).node
 	for _, site := range f.addSites(2, hostSpec{
 		nat:     nat,

@@ -19,15 +19,15 @@ import (
 // For a baseline, copy this file and mesh/internal/memnet/router_reset.go into the tree of release 0.7.0.
 
 var (
-	recoveryScenesFlag   = flag.String("recovery-scenes", "", "make TestRecoveryFigures measure these scenes, separated by commas")
-	recoveryOutageFlag   = flag.Duration("recovery-outage", 0, "replace the duration of each scene's outages")
-	recoveryWatchFlag    = flag.Duration("recovery-watch", 45*time.Second, "keep sending requests for this long after the hub's return")
-	recoveryPatienceFlag = flag.Duration("recovery-patience", fleetPatience, "give up waiting for a recovery after this time")
+	recoveryScenariosFlag = flag.String("recovery-scenes", "", "make TestRecoveryFigures measure these scenarios, separated by commas")
+	recoveryOutageFlag    = flag.Duration("recovery-outage", 0, "replace the duration of each scenario's outages")
+	recoveryWatchFlag     = flag.Duration("recovery-watch", 45*time.Second, "keep sending requests for this long after the hub's return")
+	recoveryPatienceFlag  = flag.Duration("recovery-patience", fleetPatience, "give up waiting for a recovery after this time")
 )
 
-// recoveryScene describes a hub that fails twice, and its sites. The zero value is a hub on an unlimited link that
+// recoveryScenario describes a hub that fails twice, and its sites. The zero value is a hub on an unlimited link that
 // first stops and then crashes, each time for fleetDownTime. It has an idle session to each site.
-type recoveryScene struct {
+type recoveryScenario struct {
 	link          meshtest.Shape // the hub's link, once the fleet has settled
 	siteLink      meshtest.Shape // each site's link, once the fleet has settled
 	jitter        time.Duration  // the largest random delay of a packet
@@ -48,7 +48,7 @@ var (
 	slowSiteLink = meshtest.Shape{Rate: 64_000, Queue: 2 * time.Second}
 )
 
-var recoveryScenes = map[string]recoveryScene{
+var recoveryScenarios = map[string]recoveryScenario{
 	"slow":           {link: slowHubLink},
 	"slow-cut":       {link: slowHubLink, cutsLink: true, heldFor: 5 * time.Second},
 	"slow-relayed":   {link: slowHubLink, isRelayed: true, heldFor: 5 * time.Second},
@@ -69,10 +69,10 @@ var recoveryScenes = map[string]recoveryScene{
 	"slow-sites-cut": {siteLink: slowSiteLink, cutsLink: true, heldFor: 11 * time.Second},
 }
 
-// recoveringFleet is the fleet of a recoveryScene.
+// recoveringFleet is the fleet of a recoveryScenario.
 type recoveringFleet struct {
 	*fleet
-	scene    recoveryScene
+	scenario recoveryScenario
 	hub      *fleetHost
 	living   []*fleetHost // the sites that have power
 	programs []*fleetProgram
@@ -80,22 +80,22 @@ type recoveringFleet struct {
 }
 
 // newRecoveringFleet returns a fleet whose devices all respond.
-func newRecoveringFleet(t *testing.T, seed uint64, sites int, scene recoveryScene) *recoveringFleet {
-	network := meshtest.Link{Delay: fleetDelay, Jitter: scene.jitter}
-	f := &recoveringFleet{fleet: &fleet{house: newSeededHouse(t, network, seed)}, scene: scene}
+func newRecoveringFleet(t *testing.T, seed uint64, sites int, scenario recoveryScenario) *recoveringFleet {
+	network := meshtest.Link{Delay: fleetDelay, Jitter: scenario.jitter}
+	f := &recoveringFleet{fleet: &fleet{clusterFixture: newSeededClusterFixture(t, network, seed)}, scenario: scenario}
 	hub, site := hostSpec{isHub: true}, hostSpec{nat: meshtest.Symmetric}
-	if scene.hasWebSockets {
+	if scenario.hasWebSockets {
 		hub.prepare = f.acceptWebSockets
 		site.prepare = f.useOnlyWebSockets
 	}
 
 	f.hub = f.addServer(hub)
-	if scene.hasSecondHub {
+	if scenario.hasSecondHub {
 		f.addServer(hub)
 	}
 	f.living = f.addSites(sites, site)
 
-	if scene.hasDeadSites {
+	if scenario.hasDeadSites {
 		time.Sleep(15 * time.Second) // wait for the sites to publish their relays
 		for _, dead := range f.living[sites/2:] {
 			dead.cutPower()
@@ -105,7 +105,7 @@ func newRecoveringFleet(t *testing.T, seed uint64, sites int, scene recoveryScen
 
 	for i, owner := range f.living {
 		consumer := f.hub
-		if scene.isRelayed {
+		if scenario.isRelayed {
 			consumer = f.living[(i+1)%len(f.living)]
 		}
 		f.programs = append(f.programs, consumer.openDevices(owner)...)
@@ -113,10 +113,10 @@ func newRecoveringFleet(t *testing.T, seed uint64, sites int, scene recoveryScen
 	f.await(time.Minute, "all devices to respond", askDevices(f.programs...))
 	time.Sleep(time.Minute + time.Duration(seed%8)*700*time.Millisecond) // vary the start of the outage relative to the agents' timers
 
-	f.hub.shape = scene.link
-	f.hub.link.Set(scene.link)
+	f.hub.shape = scenario.link
+	f.hub.link.Set(scenario.link)
 	for _, site := range f.living {
-		site.link.Set(scene.siteLink)
+		site.link.Set(scenario.siteLink)
 	}
 	return f
 }
@@ -151,7 +151,7 @@ func (r recoveryFigures) String() string {
 
 // measureOutages measures two outages in a row, and reports each one.
 func (f *recoveringFleet) measureOutages(report func(outage string, r recoveryFigures)) {
-	if !f.scene.cutsLink {
+	if !f.scenario.cutsLink {
 		report("stop", f.measureOutage(f.hub.shutDown, f.hub.powerOn))
 		report("crash", f.measureOutage(f.hub.cutPower, f.hub.powerOn))
 		return
@@ -172,12 +172,12 @@ func (f *recoveringFleet) measureOutage(begin, end func()) (r recoveryFigures) {
 	r.downBytes = meanTraffic(f.living, func() {
 		begin()
 		haveResponded = askDevices(f.programs...)
-		if f.scene.movesSites {
+		if f.scenario.movesSites {
 			for _, site := range f.living {
 				site.socket.(interface{ ResetRouter() }).ResetRouter()
 			}
 		}
-		time.Sleep(cmp.Or(*recoveryOutageFlag, f.scene.heldFor, fleetDownTime))
+		time.Sleep(cmp.Or(*recoveryOutageFlag, f.scenario.heldFor, fleetDownTime))
 	})
 
 	r.bytes = r.downBytes + meanTraffic(f.living, func() {
@@ -238,22 +238,22 @@ func (f *recoveringFleet) agreesWithHub() func() bool {
 	}
 }
 
-// TestRecoveryFigures prints the figures of the scenes in -recovery-scenes, for the number of sites in -fleet-sites.
+// TestRecoveryFigures prints the figures of the scenarios in -recovery-scenes, for the number of sites in -fleet-sites.
 // Without those flags, it checks the measurement itself with two sites.
 func TestRecoveryFigures(t *testing.T) {
-	if *recoveryScenesFlag == "" {
+	if *recoveryScenariosFlag == "" {
 		synctest.Test(t, checkRecoveryInstruments)
 		return
 	}
 
 	seed, sites := seeds.One(t), cmp.Or(*fleetSitesFlag, 30)
-	for name := range strings.SplitSeq(*recoveryScenesFlag, ",") {
-		scene, isKnown := recoveryScenes[name]
+	for name := range strings.SplitSeq(*recoveryScenariosFlag, ",") {
+		scenario, isKnown := recoveryScenarios[name]
 		if !isKnown {
-			t.Fatalf("-recovery-scenes: there is no scene %q; see recoveryScenes", name)
+			t.Fatalf("-recovery-scenes: there is no scenario %q; see recoveryScenarios", name)
 		}
 		synctest.Test(t, func(t *testing.T) {
-			newRecoveringFleet(t, seed, sites, scene).measureOutages(func(outage string, r recoveryFigures) {
+			newRecoveringFleet(t, seed, sites, scenario).measureOutages(func(outage string, r recoveryFigures) {
 				fmt.Printf("%s, %d sites, seed %d, %s: %v\n", name, sites, seed, outage, r)
 			})
 		})
@@ -263,7 +263,7 @@ func TestRecoveryFigures(t *testing.T) {
 // checkRecoveryInstruments tests measureOutage itself. It must report no lost ports after a short link outage, and
 // all ports as lost after a restart.
 func checkRecoveryInstruments(t *testing.T) {
-	f := newRecoveringFleet(t, seeds.One(t), 2, recoveryScene{heldFor: 5 * time.Second})
+	f := newRecoveringFleet(t, seeds.One(t), 2, recoveryScenario{heldFor: 5 * time.Second})
 	cut := f.measureOutage(func() { f.hub.setLoss(1) }, func() { f.hub.setLoss(0) })
 	if cut.lostPorts != 0 || cut.missing != 0 || cut.bytes == 0 {
 		t.Errorf("a short cut: got %v; want some traffic, and nothing missing or lost", cut)

@@ -14,7 +14,7 @@ import (
 // allows the hub and the site one second each to refute the gossip that they are dead.
 func TestReturnedSiteIsAnnouncedAtFullSize(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newRecoveringFleet(t, seeds.One(t), pacedSites, recoveryScene{})
+		f := newRecoveringFleet(t, seeds.One(t), pacedSites, recoveryScenario{})
 		site, observer := f.sites[0], f.sites[1]
 		site.setLoss(1)
 		f.await(fleetPatience, "the site to count as offline", func() bool { return observer.stateOf(site) == client.NodeDead })

@@ -13,7 +13,7 @@ import (
 
 func TestStatusAfterAllMembersAreForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: time.Millisecond})
+		h := newClusterFixture(t, meshtest.Link{Delay: time.Millisecond})
 		shed := h.start(&node{name: "shed"})
 		cloud := h.start(&node{name: "cloud", join: []string{shed.addr.String()}})
 		id := cloud.Status().ID.String()

@@ -7,7 +7,7 @@ import (
 
 // The agent clears the saved Zigbee frame numbers at startup, so that it cannot reuse stale ones after a crash.
 func TestHandoverIsReadOnce(t *testing.T) {
-	r := newReal(t, base)
+	r := newLoopbackFixture(t, base)
 	r.putState("zigbee.json", `{"sticks": {"radio": "oA=="}}`)
 	r.start()
 	for _, name := range []string{"zigbee.json", "zigbee.json.copy"} {

@@ -48,7 +48,7 @@ func TestLongWaitOnMeteredLink(t *testing.T) {
 
 // TestHangupAdvice follows the advice that status gives after a hang-up.
 func TestHangupAdvice(t *testing.T) {
-	r := newReal(t, base+"devices: {rules: [{match: {path: "+tty(t)+"}, name: gps, hold: 1s}]}\n")
+	r := newLoopbackFixture(t, base+"devices: {rules: [{match: {path: "+tty(t)+"}, name: gps, hold: 1s}]}\n")
 	r.start()
 	wait.Until(t, "the device", r.available("gps"))
 	spec := client.AttachmentSpec{Device: "gps", Unix: client.File{Link: filepath.Join(r.dir, "gps")}}
@@ -104,7 +104,7 @@ func TestHangupAdvice(t *testing.T) {
 }
 
 func TestDefaultHangupIsNotStored(t *testing.T) {
-	r := newReal(t, base)
+	r := newLoopbackFixture(t, base)
 	r.start()
 	spec := client.AttachmentSpec{Device: "gps", Unix: client.File{Link: filepath.Join(r.dir, "gps")}}
 	for _, step := range []struct{ said, want client.Hangup }{{"outage", ""}, {"never", "never"}, {"", "never"}, {"outage", ""}} {

@@ -123,7 +123,7 @@ type latencyFixture struct {
 }
 
 func newLatencyFixture(t *testing.T, network networkKind, roundTrip time.Duration, open func(publish.PortSpec) (publish.Port, error), rule configs.Rule) *latencyFixture {
-	w := &latencyFixture{faultFixture: &faultFixture{house: newHouse(t, meshtest.Link{Delay: 100 * time.Microsecond}), random: rand.New(rand.NewPCG(1, 1))}, network: network}
+	w := &latencyFixture{faultFixture: &faultFixture{clusterFixture: newClusterFixture(t, meshtest.Link{Delay: 100 * time.Microsecond}), random: rand.New(rand.NewPCG(1, 1))}, network: network}
 	rule.Match, rule.Name = profile.Match{Path: stickPath}, "lock"
 	w.shed = &node{name: "shed", open: open, dir: t.TempDir(), addr: w.net.Addr(), change: func(c *configs.Config) { c.Devices.Rules = []configs.Rule{rule} }}
 	w.desk = &node{name: "desk", dir: t.TempDir(), addr: w.net.Addr()}

@@ -16,7 +16,7 @@ import (
 // the limit.
 func TestHostReportAccess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: time.Millisecond})
+		h := newClusterFixture(t, meshtest.Link{Delay: time.Millisecond})
 		cloud := h.start(&node{name: "cloud"})
 		join, id := []string{cloud.addr.String()}, cloud.Status().ID.String()
 		admins := []string{id}

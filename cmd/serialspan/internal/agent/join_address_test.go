@@ -11,7 +11,7 @@ import (
 
 func TestJoinAddressOfRemovedMemberIsANote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, healthyLink)
+		h := newClusterFixture(t, healthyLink)
 		hub := h.start(&node{name: "hub"})
 		join := []string{hub.addr.String()}
 		attic, desk := h.start(&node{name: "attic", join: join}), h.start(&node{name: "desk", join: join})

@@ -21,8 +21,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// real is an agent on loopback, configured by a file, with a control socket.
-type real struct {
+// loopbackFixture is an agent on loopback, configured by a file, with a control socket.
+type loopbackFixture struct {
 	*agent.Agent
 	t    *testing.T
 	dir  string // contains the configuration, state and socket
@@ -57,9 +57,9 @@ func (l *logBuffer) String() string {
 	return l.b.String()
 }
 
-// newReal writes a cluster secret and a configuration file to a temporary directory, whose path is short enough
+// newLoopbackFixture writes a cluster secret and a configuration file to a temporary directory, whose path is short enough
 // for a Unix socket. $DIR in text expands to that directory.
-func newReal(t *testing.T, text string) *real {
+func newLoopbackFixture(t *testing.T, text string) *loopbackFixture {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "ss")
 	if err != nil {
@@ -73,7 +73,7 @@ func newReal(t *testing.T, text string) *real {
 	if err := identity.WriteSecretFile(filepath.Join(dir, "cluster.secret"), secret); err != nil {
 		t.Fatal(err)
 	}
-	r := &real{t: t, dir: dir, file: filepath.Join(dir, "serialspan.yaml"), log: &logBuffer{}}
+	r := &loopbackFixture{t: t, dir: dir, file: filepath.Join(dir, "serialspan.yaml"), log: &logBuffer{}}
 	r.write(text)
 	r.ctl = client.New(client.Config{Socket: filepath.Join(dir, "s")})
 	return r
@@ -82,10 +82,10 @@ func newReal(t *testing.T, text string) *real {
 // base is the common start of the test configurations.
 const base = "node: {name: garage, state_dir: $DIR/state}\nmesh: {listen: '127.0.0.1:0', lan: false}\ncontrol: {socket: $DIR/s}\n"
 
-func (r *real) expand(text string) string { return strings.ReplaceAll(text, "$DIR", r.dir) }
+func (r *loopbackFixture) expand(text string) string { return strings.ReplaceAll(text, "$DIR", r.dir) }
 
 // write replaces the file in place.
-func (r *real) write(text string) {
+func (r *loopbackFixture) write(text string) {
 	r.t.Helper()
 	if err := os.WriteFile(r.file, []byte(r.expand(text)), 0o644); err != nil {
 		r.t.Fatal(err)
@@ -93,7 +93,7 @@ func (r *real) write(text string) {
 }
 
 // make creates the agent without running it.
-func (r *real) make(machine string) error {
+func (r *loopbackFixture) make(machine string) error {
 	r.t.Helper()
 	config, err := configs.Load(r.file)
 	if err != nil {
@@ -112,7 +112,7 @@ func (r *real) make(machine string) error {
 }
 
 // start runs the agent until stop is called or the test ends.
-func (r *real) start() {
+func (r *loopbackFixture) start() {
 	r.t.Helper()
 	if err := r.make(cmp.Or(r.machine, "this machine")); err != nil {
 		r.t.Fatal(err)
@@ -142,7 +142,7 @@ func (r *real) start() {
 }
 
 // problem returns the first problem in the status that contains all parts, or "" if there is none.
-func (r *real) problem(parts ...string) string {
+func (r *loopbackFixture) problem(parts ...string) string {
 next:
 	for _, p := range r.Status().Problems {
 		for _, part := range parts {
@@ -155,12 +155,12 @@ next:
 	return ""
 }
 
-func (r *real) showsProblem(parts ...string) func() bool {
+func (r *loopbackFixture) showsProblem(parts ...string) func() bool {
 	return func() bool { return r.problem(parts...) != "" }
 }
 
 // attachments lists the attachments, each formatted as "DEVICE WHERE ORIGIN".
-func (r *real) attachments() []string {
+func (r *loopbackFixture) attachments() []string {
 	var all []string
 	for _, a := range r.Attachments() {
 		where, _ := filepath.Rel(r.dir, a.Where)

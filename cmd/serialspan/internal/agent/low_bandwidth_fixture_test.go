@@ -61,7 +61,7 @@ func (s bandwidthSpec) payload() float64 {
 // bandwidthFixture is a cluster in which shed publishes the device "meter" over a link that can be throttled, and a
 // program on desk has it open.
 type bandwidthFixture struct {
-	*house
+	*clusterFixture
 	spec              bandwidthSpec
 	line              meshtest.Line
 	shed, desk, cloud *node
@@ -71,7 +71,7 @@ type bandwidthFixture struct {
 
 // newBandwidthFixture starts the cluster and opens the device. The link only adds latency until throttle is called.
 func newBandwidthFixture(t *testing.T, s bandwidthSpec, seed uint64) *bandwidthFixture {
-	w := &bandwidthFixture{house: newSeededHouse(t, meshtest.Link{Delay: time.Millisecond}, seed), spec: s}
+	w := &bandwidthFixture{clusterFixture: newSeededClusterFixture(t, meshtest.Link{Delay: time.Millisecond}, seed), spec: s}
 	w.device = &talker{heard: newArrivals()}
 	var proxy webSocketProxy
 	w.cloud = w.start(&node{name: "cloud", webSocket: func() mesh.WebSocket { return mesh.WebSocket{Listener: proxy.listen()} },

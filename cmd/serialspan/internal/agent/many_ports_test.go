@@ -19,7 +19,7 @@ func TestHundredConcurrentOpens(t *testing.T) {
 	for i := range meters {
 		rules = append(rules, fmt.Sprintf("{match: {path: /dev/ttyNONE%d}, name: meter%d}", i, i))
 	}
-	host := newReal(t, base+"devices: {publish: listed, rules: ["+strings.Join(rules, ", ")+"]}\n")
+	host := newLoopbackFixture(t, base+"devices: {publish: listed, rules: ["+strings.Join(rules, ", ")+"]}\n")
 	host.open = func(spec publish.PortSpec) (publish.Port, error) {
 		spec.Path = stickPath // the only path that newEcho opens
 		return newEcho(spec)

@@ -234,7 +234,7 @@ func TestStickMoves(t *testing.T) {
 func TestStickMovesAtFullSize(t *testing.T) { TestStickMoves(t) }
 
 func stickMoves(t *testing.T, round int) time.Duration {
-	h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond, Jitter: 2 * time.Millisecond})
+	h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond, Jitter: 2 * time.Millisecond})
 	s := newStick()
 	s.at = "attic"
 	attic := h.start(s.node("attic", nil))

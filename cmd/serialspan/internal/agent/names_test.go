@@ -95,7 +95,7 @@ func TestNameLeadsToOneStick(t *testing.T) {
 func TestNameLeadsToOneStickAtFullSize(t *testing.T) { TestNameLeadsToOneStick(t) }
 
 func nameLeadsToOneStick(t *testing.T, serial string, byNodeID, same bool) {
-	h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+	h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 	ours, other := newStick(), newStick()
 	ours.at, other.at, other.usb.Serial, other.next = "attic", "cellar", serial, theirs
 	if serial == "" {
@@ -185,7 +185,7 @@ func nameLeadsToOneStick(t *testing.T, serial string, byNodeID, same bool) {
 // stick.
 func TestOutageDoesNotMoveSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		ours, copied := newStick(), newStick()
 		ours.at, copied.at, copied.next = "attic", "cellar", theirs
 		attic := h.start(ours.node("attic", nil))
@@ -221,7 +221,7 @@ func TestOutageDoesNotMoveSession(t *testing.T) {
 // until the operator accepts it.
 func TestNameWaitsToBeAccepted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		s := newStick()
 		s.usb.Serial, s.at = "", "attic"
 		consumer := h.start(&node{name: "consumer"})
@@ -257,7 +257,7 @@ func TestNameWaitsToBeAccepted(t *testing.T) {
 func TestAcceptActionNamesOneStick(t *testing.T) {
 	for query, name := range map[string]string{"stick": "stick", "stick@attic": "stick", "zone=roof": "zone=roof"} {
 		synctest.Test(t, func(t *testing.T) {
-			h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+			h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 			s := newStick()
 			s.usb.Serial, s.at = "", "attic"
 			consumer := h.start(&node{name: "consumer"})
@@ -302,7 +302,7 @@ func TestAcceptActionNamesOneStick(t *testing.T) {
 // late.
 func TestNameIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		one, two := newStick(), newStick()
 		one.at, two.at, two.usb.Serial, two.usb.Port, two.path = "attic", "attic", "B77Q2M", "1-2", "/dev/ttyTEST1"
 		one.next, two.next = 1, theirs

@@ -76,7 +76,7 @@ func TestHostThatIsOffIsOneProblem(t *testing.T) {
 
 func TestOwnNetworkIsOneProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, healthyLink)
+		h := newClusterFixture(t, healthyLink)
 		edge, attic := h.start(&node{name: "edge"}), h.start(&node{name: "attic"})
 		desk := h.start(&node{name: "desk", join: []string{edge.addr.String(), attic.addr.String()}})
 		time.Sleep(reportWithin)
@@ -121,7 +121,7 @@ func TestTwoProgramsAreToldHowToShare(t *testing.T) {
 
 func TestFailingURLOfAMemberThatUDPReachesIsANote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, proxy := newHouse(t, healthyLink), &webSocketProxy{isDown: true}
+		h, proxy := newClusterFixture(t, healthyLink), &webSocketProxy{isDown: true}
 		hub := h.start(&node{name: "hub", change: func(c *configs.Config) { c.Mesh.WebSocket.URL = webSocketURL }})
 		desk := h.start(&node{name: "desk", join: []string{hub.addr.String(), webSocketURL}, webSocket: func() mesh.WebSocket { return mesh.WebSocket{Dial: proxy.dial} }})
 		time.Sleep(time.Minute)
@@ -136,7 +136,7 @@ func TestRefusedSecretIsOneProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFaultFixtureOf(t, seeds.One(t), rand.New(rand.NewPCG(1, 0)), throughWebSocket)
 		w.desk.stop()
-		other := newHouse(t, meshtest.Link{})
+		other := newClusterFixture(t, meshtest.Link{})
 		w.secret = other.secret
 		w.desk.dir, w.desk.join = t.TempDir(), append(w.desk.join, w.shed.addr.String())
 		w.start(w.desk)

@@ -33,7 +33,7 @@ func TestOutageIsListedOnce(t *testing.T) {
 		}
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h, s := newHouse(t, meshtest.Link{Delay: time.Millisecond}), newStick()
+				h, s := newClusterFixture(t, meshtest.Link{Delay: time.Millisecond}), newStick()
 				s.plug("shed")
 				shed := h.start(s.node("shed", nil))
 				desk := h.start(&node{name: "desk", join: []string{shed.addr.String()}})

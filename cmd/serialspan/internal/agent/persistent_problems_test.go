@@ -23,7 +23,7 @@ func TestSilentZWaveStickIsAProblem(t *testing.T) {
 		n := offering("shed", []string{"at-1-1"}, stick)
 		offer := n.change
 		n.change = func(c *configs.Config) { offer(c); c.Devices.Rules[0].Kind = "zwave" }
-		newHouse(t, healthyLink).start(n)
+		newClusterFixture(t, healthyLink).start(n)
 		time.Sleep(reportWithin)
 		if all := problems(n); !hasProblem(all, `^device at-1-1: it is not responding to Z-Wave requests.*; .*: serialspan replug at-1-1$`) {
 			t.Errorf("the problems are %q, want one about unanswered Z-Wave requests", all)
@@ -34,7 +34,7 @@ func TestSilentZWaveStickIsAProblem(t *testing.T) {
 func TestForeignListenAddressHasANextStep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := offering("shed", []string{"at-1-1"}, usbStick("A1B2C3D4", "1-1"))
-		newHouse(t, healthyLink).offersOf(n)
+		newClusterFixture(t, healthyLink).offersOf(n)
 		if all := problems(n); !hasProblem(all, `is not offered to Home Assistant here: .*; set esphome.listen `) {
 			t.Errorf("the problems are %q, want advice to set esphome.listen", all)
 		}
@@ -43,7 +43,7 @@ func TestForeignListenAddressHasANextStep(t *testing.T) {
 
 func TestWaitOfHomeAssistantIsObserved(t *testing.T) {
 	address := fmt.Sprintf("127.83.%d.%d:16060", os.Getpid()>>8&0xff, os.Getpid()&0xff) // unique to this process
-	r := newReal(t, base+fmt.Sprintf(stickRule, stickPath, "")+fmt.Sprintf("esphome: {devices: [stick], listen: '%s', key: %s, mdns: false}\n", address, configs.NoKey))
+	r := newLoopbackFixture(t, base+fmt.Sprintf(stickRule, stickPath, "")+fmt.Sprintf("esphome: {devices: [stick], listen: '%s', key: %s, mdns: false}\n", address, configs.NoKey))
 	r.exists = func(string) bool { return true }
 	r.open = func(publish.PortSpec) (publish.Port, error) { return nil, fs.ErrPermission }
 	r.start()
@@ -65,7 +65,7 @@ func TestRefusedAssistIsAProblem(t *testing.T) {
 }
 
 func wantRefusedAssist(t *testing.T, assist, radio string) {
-	r := newReal(t, base+fmt.Sprintf(stickRule, stickPath, ", busy: share")+"attachments: [{device: stick, unix: {link: $DIR/sock}, assist: "+assist+"}]\n")
+	r := newLoopbackFixture(t, base+fmt.Sprintf(stickRule, stickPath, ", busy: share")+"attachments: [{device: stick, unix: {link: $DIR/sock}, assist: "+assist+"}]\n")
 	r.exists, r.open = func(string) bool { return true }, newEcho
 	r.start()
 	var conn net.Conn

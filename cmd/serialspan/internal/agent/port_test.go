@@ -29,9 +29,9 @@ import (
 )
 
 // consumerOf starts a second agent on loopback that joins the first.
-func consumerOf(t *testing.T, edge *real) *real {
+func consumerOf(t *testing.T, edge *loopbackFixture) *loopbackFixture {
 	t.Helper()
-	c := newReal(t, fmt.Sprintf("node: {name: desk, state_dir: $DIR/state}\nmesh: {listen: '127.0.0.1:0', lan: false}\ncontrol: {socket: $DIR/s}\ncluster: {join: ['%s']}\n", edge.Status().Listen))
+	c := newLoopbackFixture(t, fmt.Sprintf("node: {name: desk, state_dir: $DIR/state}\nmesh: {listen: '127.0.0.1:0', lan: false}\ncontrol: {socket: $DIR/s}\ncluster: {join: ['%s']}\n", edge.Status().Listen))
 	secret, err := os.ReadFile(filepath.Join(edge.dir, "cluster.secret"))
 	if err != nil {
 		t.Fatal(err)
@@ -135,9 +135,9 @@ func (p *pinnedPort) WatchModem(ctx context.Context, changed func(line.ModemLine
 }
 
 // pinnedStick starts an agent whose stick has modem lines.
-func pinnedStick(t *testing.T) (*real, *pinnedPort) {
+func pinnedStick(t *testing.T) (*loopbackFixture, *pinnedPort) {
 	t.Helper()
-	r := newReal(t, base+fmt.Sprintf(stickRule, stickPath, ""))
+	r := newLoopbackFixture(t, base+fmt.Sprintf(stickRule, stickPath, ""))
 	port := &pinnedPort{on: line.ModemOutputs | line.CTS}
 	r.exists = func(path string) bool { return path == stickPath }
 	r.open = func(spec publish.PortSpec) (publish.Port, error) {
@@ -150,7 +150,7 @@ func pinnedStick(t *testing.T) (*real, *pinnedPort) {
 	return r, port
 }
 
-func (r *real) available(name string) func() bool {
+func (r *loopbackFixture) available(name string) func() bool {
 	return func() bool {
 		found, err := r.Resolve(name)
 		return err == nil && found.Device.State == client.DeviceAvailable
@@ -172,7 +172,7 @@ func ask(t *testing.T, p serial.Port, question string) string {
 
 // A program uses a simulated stick through two agents that are connected over loopback.
 func TestPortAcrossAgents(t *testing.T) {
-	edge := newReal(t, base+fmt.Sprintf(stickRule, ttyStick(t), ", hold: 5m")) // with this hold time, only Close can release the stick before the test times out
+	edge := newLoopbackFixture(t, base+fmt.Sprintf(stickRule, ttyStick(t), ", hold: 5m")) // with this hold time, only Close can release the stick before the test times out
 	edge.start()
 	desk := consumerOf(t, edge)
 
@@ -363,7 +363,7 @@ func TestPortRead(t *testing.T) {
 // A device that accepts no data blocks Write, but not ResetOutputBuffer or Close.
 func TestPortStuckDevice(t *testing.T) {
 	t.Run("PTY and control socket", func(t *testing.T) {
-		edge := newReal(t, base+fmt.Sprintf(stickRule, tty(t), ""))
+		edge := newLoopbackFixture(t, base+fmt.Sprintf(stickRule, tty(t), ""))
 		edge.start()
 		wait.Until(t, "the stick is published", edge.available("stick"))
 		port, err := edge.ctl.OpenPort(t.Context(), "stick", client.PortOptions{})
@@ -381,7 +381,7 @@ func TestPortStuckDevice(t *testing.T) {
 
 	t.Run("virtual time", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			h := newHouse(t, meshtest.Link{})
+			h := newClusterFixture(t, meshtest.Link{})
 			stick := &flakyStick{}
 			stick.stopped.Store(true)
 			edge := h.start(&node{name: "edge", open: func(spec publish.PortSpec) (publish.Port, error) {
@@ -452,7 +452,7 @@ func purgeUntilWritten(t *testing.T, port *client.Port, wrote <-chan int) {
 
 // Each kind of refused open returns the right error code, and advice on what to do.
 func TestPortRefused(t *testing.T) {
-	edge := newReal(t, base+fmt.Sprintf(stickRule, ttyStick(t), ", busy: refuse"))
+	edge := newLoopbackFixture(t, base+fmt.Sprintf(stickRule, ttyStick(t), ", busy: refuse"))
 	edge.start()
 	wait.Until(t, "the stick is published", edge.available("stick"))
 	open := func(name string, o client.PortOptions) error {
@@ -524,7 +524,7 @@ func TestPortRefused(t *testing.T) {
 
 // If the agent stops and does not restart, operations on an open port fail with Stopping.
 func TestPortAgentStops(t *testing.T) {
-	r := newReal(t, base+fmt.Sprintf(stickRule, ttyStick(t), ", hold: 1s"))
+	r := newLoopbackFixture(t, base+fmt.Sprintf(stickRule, ttyStick(t), ", hold: 1s"))
 	r.start()
 	wait.Until(t, "the stick is published", r.available("stick"))
 	port, err := r.ctl.OpenPort(t.Context(), "stick", client.PortOptions{})
@@ -554,7 +554,7 @@ func TestPortAgentStops(t *testing.T) {
 
 // A port to a remote device survives a restart of the local agent without losing data.
 func TestPortAgentRestarts(t *testing.T) {
-	edge := newReal(t, base+fmt.Sprintf(stickRule, ttyStick(t), ""))
+	edge := newLoopbackFixture(t, base+fmt.Sprintf(stickRule, ttyStick(t), ""))
 	edge.start()
 	desk := consumerOf(t, edge)
 	port, err := desk.ctl.OpenPort(t.Context(), "stick", client.PortOptions{})
@@ -631,7 +631,7 @@ func TestPortHolder(t *testing.T) {
 // A port is released as soon as its program is killed. The hold time is longer than the test waits, so it cannot
 // be the cause.
 func TestPortKilled(t *testing.T) {
-	edge := newReal(t, base+fmt.Sprintf(stickRule, ttyStick(t), ", busy: refuse, hold: 5m"))
+	edge := newLoopbackFixture(t, base+fmt.Sprintf(stickRule, ttyStick(t), ", busy: refuse, hold: 5m"))
 	edge.start()
 	wait.Until(t, "the stick is published", edge.available("stick"))
 

@@ -11,7 +11,7 @@ import (
 
 // A Go program sends Modbus TCP to an RTU bus. Only its own process sees that, but the agent's status must report it.
 func TestStatusShowsModbusProblemOfProgram(t *testing.T) {
-	host := newReal(t, base+fmt.Sprintf(stickRule, stickPath, ", protocol: modbus"))
+	host := newLoopbackFixture(t, base+fmt.Sprintf(stickRule, stickPath, ", protocol: modbus"))
 	host.open = newEcho
 	host.exists = func(string) bool { return true }
 	host.start()

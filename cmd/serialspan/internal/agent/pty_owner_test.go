@@ -38,7 +38,7 @@ func TestOwnerOfPTY(t *testing.T) {
 		t.Skip("needs root, to make something for another user")
 	}
 
-	r := newReal(t, strings.Replace(base, "socket: $DIR/s", "socket: $DIR/s, mode: '0666'", 1)+
+	r := newLoopbackFixture(t, strings.Replace(base, "socket: $DIR/s", "socket: $DIR/s, mode: '0666'", 1)+
 		"attachments: [{device: x, pty: {link: $DIR/named, owner: nobody}}, {device: x, pty: {link: $DIR/plain}}]\n")
 	theirs := filepath.Join(r.dir, "theirs")
 	if err := os.Chmod(r.dir, 0o755); err != nil {

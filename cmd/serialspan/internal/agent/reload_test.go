@@ -16,7 +16,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-func (r *real) deviceNames() []string {
+func (r *loopbackFixture) deviceNames() []string {
 	var names []string
 	for _, d := range r.Devices() {
 		names = append(names, d.Name)
@@ -29,7 +29,7 @@ func (r *real) deviceNames() []string {
 // effect.
 func TestReload(t *testing.T) {
 	first, second := tty(t), tty(t)
-	r := newReal(t, base+"devices: {rules: [{match: {path: "+first+"}, name: one}]}\nattachments: [{device: one, pty: {link: $DIR/one}}, {device: gone, pty: {link: $DIR/gone}}]\n")
+	r := newLoopbackFixture(t, base+"devices: {rules: [{match: {path: "+first+"}, name: one}]}\nattachments: [{device: one, pty: {link: $DIR/one}}, {device: gone, pty: {link: $DIR/gone}}]\n")
 	r.start()
 	wait.Until(t, "the device is published", func() bool { return slices.Equal(r.deviceNames(), []string{"one"}) })
 	if _, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "one", PTY: client.File{Link: filepath.Join(r.dir, "byhand")}}); err != nil {
@@ -102,7 +102,7 @@ func TestReload(t *testing.T) {
 func TestReloadPolicy(t *testing.T) {
 	meter := `profiles: [{name: my-meter, title: Meter, match: [{vid: "ffff", pid: "0001"}], kind: KIND, sources: ["here"]}]`
 	text := strings.Replace(base, "name: garage,", "name: garage, labels: {zone: ZONE},", 1) + "devices: {publish: PUBLISH, profiles_dir: $DIR/profiles}\n"
-	r := newReal(t, "")
+	r := newLoopbackFixture(t, "")
 	put := func(zone, publish, kind string) {
 		t.Helper()
 		if err := os.WriteFile(filepath.Join(r.dir, "profiles", "meter.yaml"), []byte(strings.Replace(meter, "KIND", kind, 1)), 0o644); err != nil {
@@ -164,7 +164,7 @@ func TestReloadPolicy(t *testing.T) {
 // The agent reloads when its file is updated like a Kubernetes ConfigMap: serialspan.yaml links to
 // ..data/serialspan.yaml, and the ..data symlink is replaced atomically.
 func TestReloadSwappedLink(t *testing.T) {
-	r := newReal(t, "")
+	r := newLoopbackFixture(t, "")
 	put := func(folder, text string) {
 		t.Helper()
 		if err := os.Mkdir(filepath.Join(r.dir, folder), 0o755); err != nil {
@@ -199,7 +199,7 @@ func TestReloadSwappedLink(t *testing.T) {
 // If a command and the configuration use the same path, the first attachment keeps it. The second is reported as a
 // conflict, and is created once the path is free.
 func TestAttachmentPathConflict(t *testing.T) {
-	r := newReal(t, base)
+	r := newLoopbackFixture(t, base)
 	r.start()
 	link := filepath.Join(r.dir, "x")
 	made, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "one", PTY: client.File{Link: link}})
@@ -233,7 +233,7 @@ func TestAttachmentPathConflict(t *testing.T) {
 func TestAllow(t *testing.T) {
 	other := identity.FromSeed([32]byte{9}).ID().String()
 	rule := "devices: {rules: [{match: {path: " + tty(t) + "}, name: one, allow: [WHO]}]}\n"
-	r := newReal(t, base+"cluster: {nodes: {friend: "+other+"}}\n"+strings.Replace(rule, "WHO", "friend", 1))
+	r := newLoopbackFixture(t, base+"cluster: {nodes: {friend: "+other+"}}\n"+strings.Replace(rule, "WHO", "friend", 1))
 	r.start()
 	wait.Until(t, "the device is published", func() bool { return slices.Equal(r.deviceNames(), []string{"one"}) })
 

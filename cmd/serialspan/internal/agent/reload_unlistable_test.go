@@ -23,7 +23,7 @@ func TestReloadUnlistable(t *testing.T) {
 		return
 	}
 
-	r := newReal(t, base)
+	r := newLoopbackFixture(t, base)
 	closed := filepath.Join(r.dir, "closed")
 	if err := os.Mkdir(closed, 0o300); err != nil {
 		t.Fatal(err)

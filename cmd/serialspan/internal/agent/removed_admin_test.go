@@ -20,7 +20,7 @@ import (
 // still apply there.
 func TestAdviceKeepsRemovalsOfReplacedAdmin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		var admins []string
 		var aliases map[string]string
 		change := func(c *configs.Config) { c.Cluster.Admins, c.Cluster.Nodes = admins, aliases }

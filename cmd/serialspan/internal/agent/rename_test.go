@@ -29,7 +29,7 @@ func TestRename(t *testing.T) {
 func TestRenameAtFullSize(t *testing.T) { TestRename(t) }
 
 func renameStick(t *testing.T, how string) {
-	h, s := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond}), newStick()
+	h, s := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond}), newStick()
 	garage := s.node("garage", nil)
 	garage.clock = (&hostClock{hasBattery: true}).boot()
 	s.plug("garage") // plug in before the start, to avoid an event for a new device
@@ -113,7 +113,7 @@ func renameStick(t *testing.T, how string) {
 // If the events file contains only zeros, the agent records that it was damaged.
 func TestZeroedEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{})
+		h := newClusterFixture(t, meshtest.Link{})
 		edge := h.start(&node{name: "edge"})
 		time.Sleep(time.Second)
 		edge.stop()

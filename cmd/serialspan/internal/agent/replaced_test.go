@@ -36,7 +36,7 @@ func TestNamePassesToSecondAdapter(t *testing.T) {
 		}
 		plug(first)
 
-		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		hub := h.start(&node{name: "hub", change: func(c *configs.Config) { c.Mesh.Hub = true }})
 		shed := h.start(&node{
 			name: "shed", join: []string{hub.addr.String()},

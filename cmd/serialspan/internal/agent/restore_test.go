@@ -22,7 +22,7 @@ const oldSystem, newSystem = "old system", "new system"
 
 // backedUp starts shed with a stick, and server, which opens it once. It also returns backup, a stopped node with
 // a copy of shed's state directory, a new machine ID and the board boardAfter.
-func backedUp(h *house, boardBefore, boardAfter string) (shed, server, backup *node) {
+func backedUp(h *clusterFixture, boardBefore, boardAfter string) (shed, server, backup *node) {
 	server = h.start(&node{name: "server"})
 	shed = radio().node("shed", []string{server.addr.String()})
 	shed.root, shed.machineID = onBoard(boardBefore), oldSystem
@@ -37,10 +37,10 @@ func backedUp(h *house, boardBefore, boardAfter string) (shed, server, backup *n
 	return shed, server, backup
 }
 
-func (h *house) restart(n *node) { n.stop(); h.start(n) }
+func (h *clusterFixture) restart(n *node) { n.stop(); h.start(n) }
 
 // waitForNoProblem waits until the status of each node is clean.
-func (h *house) waitForNoProblem(nodes ...*node) {
+func (h *clusterFixture) waitForNoProblem(nodes ...*node) {
 	h.t.Helper()
 	for _, n := range nodes {
 		for began := time.Now(); len(n.Status().Problems) > 0; time.Sleep(time.Second) {
@@ -62,7 +62,7 @@ func wantKept(t *testing.T, n *node, want identity.NodeID) {
 
 func TestBackupOnTheSameBoard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		shed, server, restored := backedUp(h, firstBoard, firstBoard)
 		id := shed.Status().ID
 		h.restart(shed) // make the backup older than the failed disk
@@ -95,7 +95,7 @@ func TestBackupOnAnotherBoard(t *testing.T) {
 		}
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+				h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 				shed, server, restored := backedUp(h, boards[0], boards[1])
 				id := shed.Status().ID
 				shed.crash()
@@ -149,28 +149,28 @@ func TestBackupOnAnotherBoardAtFullSize(t *testing.T) { TestBackupOnAnotherBoard
 // In each case, the clone is meant to keep its new identity. After a restart, it must neither offer nor restore
 // the old one.
 func TestCopyStaysAMemberOfItsOwn(t *testing.T) {
-	for what, decide := range map[string]func(h *house, shed, server, clone *node) error{
-		"the original runs": func(h *house, _, _, clone *node) error {
+	for what, decide := range map[string]func(h *clusterFixture, shed, server, clone *node) error{
+		"the original runs": func(h *clusterFixture, _, _, clone *node) error {
 			if _, err := clone.TakeIdentityBack(h.t.Context()); !errors.Is(err, client.Refused) {
 				h.t.Errorf("TakeIdentityBack while the original runs: got %v, want Refused", err)
 			}
 			return nil
 		},
-		"the original is removed": func(h *house, shed, server, _ *node) error {
+		"the original is removed": func(h *clusterFixture, shed, server, _ *node) error {
 			_, err := server.RemoveNode(h.t.Context(), shed.Status().ID.String())
 			return err
 		},
-		"the file is deleted": func(_ *house, _, _, clone *node) error {
+		"the file is deleted": func(_ *clusterFixture, _, _, clone *node) error {
 			return os.Remove(filepath.Join(clone.dir, "identity.from-another-machine"))
 		},
-		"it is separated": func(_ *house, _, _, clone *node) error {
+		"it is separated": func(_ *clusterFixture, _, _, clone *node) error {
 			_, err := clone.Separate(client.SeparateRequest{Force: true})
 			return err
 		},
 	} {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+				h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 				shed, server, clone := backedUp(h, firstBoard, secondBoard)
 				if what != "the original runs" {
 					shed.stop()

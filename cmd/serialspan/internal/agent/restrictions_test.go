@@ -16,7 +16,7 @@ import (
 )
 
 // wantOpen waits until opening the agent's only device succeeds or, if want is false, is refused.
-func (r *real) wantOpen(what string, want bool) {
+func (r *loopbackFixture) wantOpen(what string, want bool) {
 	r.t.Helper()
 	wait.Until(r.t, what, func() bool {
 		names := r.deviceNames()
@@ -36,7 +36,7 @@ func (r *real) wantOpen(what string, want bool) {
 func TestRestrictionOverRestarts(t *testing.T) {
 	stick := profile.Candidate{Path: tty(t), Hardware: registry.Hardware{VID: "0658", PID: "0200", Serial: "L0CK77", Port: "1-1"}}
 	const head = base + "http: {listen: 'off'}\ndevices:\n  rules:\n  "
-	r := newReal(t, head+fmt.Sprintf("- {match: {path: %s}, name: lock, allow: [%s]}\n", stick.Path, identity.NodeID{9}))
+	r := newLoopbackFixture(t, head+fmt.Sprintf("- {match: {path: %s}, name: lock, allow: [%s]}\n", stick.Path, identity.NodeID{9}))
 	r.ttys, r.exists = []profile.Candidate{stick}, func(string) bool { return false }
 	r.start()
 	r.wantOpen("this node is refused", false)
@@ -67,7 +67,7 @@ func TestRestrictionOverRestarts(t *testing.T) {
 
 func TestAllowListBecomesEmpty(t *testing.T) {
 	head := base + "http: {listen: 'off'}\ndevices:\n  rules:\n  - name: lock\n    match: {path: " + tty(t) + "}\n"
-	r := newReal(t, head+"    allow: []\n")
+	r := newLoopbackFixture(t, head+"    allow: []\n")
 	r.start()
 	r.wantOpen("a list that was always empty", true)
 	if s := r.Status(); len(s.Problems) > 0 || len(s.Notes) != 1 || s.Notes[0].Code != "note-empty-allow" {
@@ -106,7 +106,7 @@ func TestSwappedTTYStaysLocked(t *testing.T) {
 	const text = base + "http: {listen: 'off'}\ndevices: {default_allow: none, rules: [{match: %s, allow: all}]}\n"
 	first, second := tty(t), tty(t)
 	cable, lock := registry.Hardware{VID: "ffff", PID: "0001", Port: "1-1"}, registry.Hardware{VID: "ffff", PID: "0002", Serial: "L0CK77", Port: "1-2"}
-	r := newReal(t, fmt.Sprintf(text, "{path: "+first+"}"))
+	r := newLoopbackFixture(t, fmt.Sprintf(text, "{path: "+first+"}"))
 	r.ttys = []profile.Candidate{{Path: first, Hardware: cable}, {Path: second, Hardware: lock}}
 	r.start()
 	r.wantOpen("the cable is open", true)

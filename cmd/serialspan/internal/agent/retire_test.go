@@ -26,13 +26,13 @@ type adminHost struct {
 }
 
 // startAdminHost starts a hub, or a host that joins through the given one.
-func startAdminHost(h *house, name string, hub *adminHost) *adminHost {
+func startAdminHost(h *clusterFixture, name string, hub *adminHost) *adminHost {
 	a := prepareAdminHost(h, name, hub)
 	h.start(a.node)
 	return a
 }
 
-func prepareAdminHost(h *house, name string, hub *adminHost) *adminHost {
+func prepareAdminHost(h *clusterFixture, name string, hub *adminHost) *adminHost {
 	a := &adminHost{node: &node{name: name}}
 	a.secretFile, _ = h.ownSecret()
 	a.admins.Store(new([]string))
@@ -85,7 +85,7 @@ func (a *adminHost) finding(code problem.Code) string {
 
 func TestStatusNamesMembersThatIgnoreARemoval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		server := startAdminHost(h, "server", nil)
 		join := func(name string) *adminHost { return startAdminHost(h, name, server) }
 		barn, shed, laptop, desk := join("barn"), join("shed"), join("laptop"), join("desk")
@@ -135,7 +135,7 @@ func TestStatusNamesMembersThatIgnoreARemoval(t *testing.T) {
 // server must detect this and advise another rotation.
 func TestMemberThatMissedTheCheckIsAskedLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		server := startAdminHost(h, "server", nil)
 		office, barn, laptop := startAdminHost(h, "office", server), startAdminHost(h, "barn", server), startAdminHost(h, "laptop", server)
 		server.setAdmins(server, office)
@@ -173,7 +173,7 @@ func TestMemberThatMissedTheCheckIsAskedLater(t *testing.T) {
 // rotation is therefore refused unless it is forced.
 func TestRotationAfterAnotherAdminsRemoval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		server := startAdminHost(h, "server", nil)
 		office, barn := startAdminHost(h, "office", server), startAdminHost(h, "barn", server)
 		startAdminHost(h, "laptop", server)
@@ -198,7 +198,7 @@ func TestRotationAfterAnotherAdminsRemoval(t *testing.T) {
 
 func TestStatusNamesHostsWithAnOldSecret(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		server := startAdminHost(h, "server", nil)
 		barn, stranger := prepareAdminHost(h, "barn", server), prepareAdminHost(h, "stranger", server)
 		server.rotate(client.RotateRequest{})
@@ -232,7 +232,7 @@ func TestStatusNamesHostsWithAnOldSecret(t *testing.T) {
 
 func TestDormantSiteIsListedAndBlocksNoRotation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		server := startAdminHost(h, "server", nil)
 		cabin := startAdminHost(h, "cabin", server)
 		time.Sleep(15 * time.Second)

@@ -14,7 +14,7 @@ import (
 
 // Each kind of consumer is listed once on its own host, under the owner's session ID, until it closes.
 func TestSessionsListsEveryConsumer(t *testing.T) {
-	edge := newReal(t, base+fmt.Sprintf(stickRule, ttyStick(t), ""))
+	edge := newLoopbackFixture(t, base+fmt.Sprintf(stickRule, ttyStick(t), ""))
 	edge.start()
 	desk := consumerOf(t, edge)
 

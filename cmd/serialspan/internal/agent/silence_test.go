@@ -15,7 +15,7 @@ import (
 // An idle host on a high-latency link, such as satellite, is not reported as unresponsive, but a crashed one is.
 func TestSlowNodeIsNotSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: 300 * time.Millisecond})
+		h := newClusterFixture(t, meshtest.Link{Delay: 300 * time.Millisecond})
 		edge := h.start(&node{name: "edge"})
 		consumer := h.start(&node{name: "consumer", join: []string{edge.addr.String()}})
 		h.net.WaitFor(20*time.Second, "the consumer to resolve the stick", consumer.resolves("edge-stick"))
@@ -48,7 +48,7 @@ func TestSlowNodeIsNotSilentAtFullSize(t *testing.T) { TestSlowNodeIsNotSilent(t
 // A crashed host is shown as silent before gossip detects the failure, even if it publishes no devices.
 func TestSilentWithoutDevices(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		edge := h.start(&node{name: "edge"})
 		consumer := h.start(&node{name: "consumer", join: []string{edge.addr.String()}})
 		h.net.WaitFor(20*time.Second, "the consumer to resolve the stick", consumer.resolves("edge-stick"))

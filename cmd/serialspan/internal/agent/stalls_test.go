@@ -25,7 +25,7 @@ func TestStalledHosts(t *testing.T) {
 
 func runStalls(t *testing.T, seed uint64) {
 	random := rand.New(rand.NewPCG(seed, 0))
-	h := newSeededHouse(t, meshtest.Link{Delay: 10 * time.Millisecond}, seed)
+	h := newSeededClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond}, seed)
 	edge := h.start(&node{name: "edge"})
 	join := []string{edge.addr.String()}
 	consumer, third := h.start(&node{name: "consumer", join: join}), h.start(&node{name: "third", join: join})

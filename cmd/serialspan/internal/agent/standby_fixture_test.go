@@ -133,9 +133,9 @@ func (g *echoGateway) serve(c *gatewayClient) {
 	}
 }
 
-// standbyHouse is a cluster of hosts that share a gateway with standby, plus a consumer named desk.
-type standbyHouse struct {
-	*house
+// standbyFixture is a cluster of hosts that share a gateway with standby, plus a consumer named desk.
+type standbyFixture struct {
+	*clusterFixture
 	gateway *echoGateway
 	desk    *node
 	hosts   []*node
@@ -144,8 +144,8 @@ type standbyHouse struct {
 	isMetered bool // sets mesh.metered on the standby hosts
 }
 
-func newStandbyHouse(t *testing.T, names ...string) *standbyHouse {
-	h := &standbyHouse{house: newHouse(t, meshtest.Link{Delay: 2 * time.Millisecond}), gateway: &echoGateway{cut: map[string]time.Time{}}}
+func newStandbyFixture(t *testing.T, names ...string) *standbyFixture {
+	h := &standbyFixture{clusterFixture: newClusterFixture(t, meshtest.Link{Delay: 2 * time.Millisecond}), gateway: &echoGateway{cut: map[string]time.Time{}}}
 	h.desk = h.start(&node{name: "desk"})
 	for _, name := range names {
 		n := &node{name: name, join: []string{h.desk.addr.String()}, dial: h.gateway.dialFrom(name), dir: t.TempDir(), addr: h.net.Addr()}
@@ -162,7 +162,7 @@ func newStandbyHouse(t *testing.T, names ...string) *standbyHouse {
 }
 
 // startAll starts the standby hosts, and returns the one that connects to the gateway.
-func (h *standbyHouse) startAll() *node {
+func (h *standbyFixture) startAll() *node {
 	for _, n := range h.hosts {
 		h.start(n)
 	}
@@ -170,7 +170,7 @@ func (h *standbyHouse) startAll() *node {
 }
 
 // dialler returns the host that is connected to the gateway according to desk, or nil if there is none.
-func (h *standbyHouse) dialler() *node {
+func (h *standbyFixture) dialler() *node {
 	all := h.desk.Devices()
 	if len(all) != 1 || all[0].State == client.DeviceAway || len(all[0].Standby) == 0 || all[0].Standby[0].Role != registry.RoleConnected {
 		return nil
@@ -179,7 +179,7 @@ func (h *standbyHouse) dialler() *node {
 }
 
 // awaitDialler waits until a host is connected to the gateway, and returns it. The host passed as not is ignored.
-func (h *standbyHouse) awaitDialler(limit time.Duration, not *node) *node {
+func (h *standbyFixture) awaitDialler(limit time.Duration, not *node) *node {
 	h.t.Helper()
 	began := time.Now()
 	for ; time.Since(began) <= limit; time.Sleep(100 * time.Millisecond) {
@@ -193,7 +193,7 @@ func (h *standbyHouse) awaitDialler(limit time.Duration, not *node) *node {
 }
 
 // setCut disconnects a host from all other nodes, or reconnects it.
-func (h *standbyHouse) setCut(n *node, isCut bool) {
+func (h *standbyFixture) setCut(n *node, isCut bool) {
 	var others []*meshtest.Node
 	for _, other := range append(slices.Clone(h.hosts), h.desk) {
 		if other != n {
@@ -207,7 +207,7 @@ func (h *standbyHouse) setCut(n *node, isCut bool) {
 	}
 }
 
-func (h *standbyHouse) wantConnections(want int) {
+func (h *standbyFixture) wantConnections(want int) {
 	h.t.Helper()
 	if have := h.gateway.connections(); have != want {
 		h.t.Errorf("the gateway has seen %d connections, want %d", have, want)
@@ -234,7 +234,7 @@ func (p *poller) count(i use.Incident) {
 	}
 }
 
-func (h *standbyHouse) poll(at *node, query string) *poller {
+func (h *standbyFixture) poll(at *node, query string) *poller {
 	p, uses := &poller{t: h.t}, at.Uses()
 	uses.Report = p.count
 	port, err := client.New(client.Config{Sessions: &uses}).OpenPort(h.t.Context(), query, client.PortOptions{})
@@ -281,7 +281,7 @@ func (p *poller) wantAnswer(limit time.Duration) {
 
 // wantCounted checks that a program's gap incidents account for every byte that did not reach the device. A gap of
 // unknown size is allowed only if mayBeUnknown is set.
-func (h *standbyHouse) wantCounted(p *poller, mayBeUnknown bool) {
+func (h *standbyFixture) wantCounted(p *poller, mayBeUnknown bool) {
 	h.t.Helper()
 	const underWay = 1
 	missing, counted, isUnknown := p.wrote.Load()-int64(h.gateway.received()), p.counted.Load(), p.isUnknown.Load()

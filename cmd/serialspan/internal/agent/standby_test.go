@@ -17,22 +17,22 @@ import (
 // When the connected host fails, a standby host takes over the gateway, and the program continues within the
 // documented time. The failed host must not take the gateway back when it returns.
 func TestStandbyTakesOver(t *testing.T) {
-	crash := func(h *standbyHouse, n *node) func() { n.crash(); return func() { h.start(n) } }
+	crash := func(h *standbyFixture, n *node) func() { n.crash(); return func() { h.start(n) } }
 	for _, row := range []struct {
 		name   string
-		fault  func(*standbyHouse, *node) (heal func())
+		fault  func(*standbyFixture, *node) (heal func())
 		atRest bool
 		limit  time.Duration
 	}{
 		{"crash", crash, false, 10 * time.Second},
 		{"crash at rest", crash, true, 40 * time.Second},
-		{"stop", func(h *standbyHouse, n *node) func() { n.stop(); return func() { h.start(n) } }, false, 10 * time.Second},
-		{"cut", func(h *standbyHouse, n *node) func() {
+		{"stop", func(h *standbyFixture, n *node) func() { n.stop(); return func() { h.start(n) } }, false, 10 * time.Second},
+		{"cut", func(h *standbyFixture, n *node) func() {
 			h.setCut(n, true)
 			h.gateway.setWay(n.name, false)
 			return func() { h.setCut(n, false); h.gateway.setWay(n.name, true) }
 		}, false, 10 * time.Second},
-		{"no way to the gateway", func(h *standbyHouse, n *node) func() {
+		{"no way to the gateway", func(h *standbyFixture, n *node) func() {
 			h.gateway.setWay(n.name, false)
 			return func() { h.gateway.setWay(n.name, true) }
 		}, false, 40 * time.Second},
@@ -42,7 +42,7 @@ func TestStandbyTakesOver(t *testing.T) {
 		}
 		t.Run(row.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := newStandbyHouse(t, "a", "b", "c")
+				h := newStandbyFixture(t, "a", "b", "c")
 				first := h.startAll()
 				var program *poller
 				if time.Sleep(time.Second); !row.atRest {
@@ -90,7 +90,7 @@ func TestStandbyTakesOverAtFullSize(t *testing.T) { TestStandbyTakesOver(t) }
 // currently connected.
 func TestStandbyAtRest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newStandbyHouse(t, "a", "b")
+		h := newStandbyFixture(t, "a", "b")
 		first := h.startAll()
 		other := h.hosts[1-slices.Index(h.hosts, first)]
 		program := h.poll(other, "zwave")
@@ -115,7 +115,7 @@ func TestStandbyAtRest(t *testing.T) {
 
 func TestStandbyGatewayKeepsTheOldHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newStandbyHouse(t, "a", "b")
+		h := newStandbyFixture(t, "a", "b")
 		h.gateway.keepsOld = true
 		first := h.startAll()
 		other := h.hosts[1-slices.Index(h.hosts, first)]
@@ -141,7 +141,7 @@ func TestStandbyGatewayKeepsTheOldHost(t *testing.T) {
 func TestStandbyAfterAPowerCut(t *testing.T) {
 	for _, isWider := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			h := newStandbyHouse(t, "a", "b")
+			h := newStandbyFixture(t, "a", "b")
 			a, b, desk := h.hosts[0], h.hosts[1], h.desk.Status().ID.String()
 			h.rule = func(host string, r *configs.Rule) {
 				if host == "a" || !isWider {
@@ -178,7 +178,7 @@ func TestStandbyAfterAPowerCut(t *testing.T) {
 // A host that is missing from the connected host's standby list does not take over.
 func TestStandbyTrustsOnlyItsList(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newStandbyHouse(t, "a", "b")
+		h := newStandbyFixture(t, "a", "b")
 		a, b := h.hosts[0], h.hosts[1]
 		h.rule = func(host string, r *configs.Rule) {
 			if host == "a" {
@@ -203,7 +203,7 @@ func TestStandbyTrustsOnlyItsList(t *testing.T) {
 // open it on the new host.
 func TestStandbyIsAdded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newStandbyHouse(t, "a", "b")
+		h := newStandbyFixture(t, "a", "b")
 		a, b := h.hosts[0], h.hosts[1]
 		plain := []string{"a", "b"}
 		h.rule = func(host string, r *configs.Rule) {
@@ -245,7 +245,7 @@ func TestStandbyIsAdded(t *testing.T) {
 // that would give access to different hosts.
 func TestStandbyOtherListStaysBarred(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newStandbyHouse(t, "a", "b")
+		h := newStandbyFixture(t, "a", "b")
 		a, b := h.hosts[0], h.hosts[1]
 		h.rule = func(host string, r *configs.Rule) {
 			if r.Allow = []string{h.desk.Status().ID.String()}; host == "b" {
@@ -270,7 +270,7 @@ func TestStandbyOtherListStaysBarred(t *testing.T) {
 // Hosts on metered links do not ping each other, but still take over in time if a program is writing.
 func TestStandbyMetered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newStandbyHouse(t, "a", "b")
+		h := newStandbyFixture(t, "a", "b")
 		h.isMetered = true
 		first := h.startAll()
 		time.Sleep(time.Minute)
@@ -290,7 +290,7 @@ func TestStandbyListsDiffer(t *testing.T) {
 		for narrower, codeOfB := range map[string]string{"a": "gateway-no-takeover", "b": "gateway-allow"} {
 			t.Run(name+" on "+narrower, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					h := newStandbyHouse(t, "a", "b")
+					h := newStandbyFixture(t, "a", "b")
 					a, b, differs := h.hosts[0], h.hosts[1], true
 					h.rule = func(host string, r *configs.Rule) {
 						r.Allow, r.AllowRead = []string{h.desk.Status().ID.String()}, []string{"all"}
@@ -322,7 +322,7 @@ func TestStandbyRemovedHostDoesNotDial(t *testing.T) {
 	for name, isOff := range map[string]bool{"while it dials": false, "while it is off": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := newStandbyHouse(t, "a", "b")
+				h := newStandbyFixture(t, "a", "b")
 				h.gateway.keepsOld = !isOff // the gateway refuses new clients until the removed host disconnects
 				removed := h.startAll()
 				other, id := h.hosts[1-slices.Index(h.hosts, removed)], removed.Status().ID
@@ -354,7 +354,7 @@ func TestCopyDialsNoGateway(t *testing.T) {
 	for name, standby := range map[string][]string{"standby": {"true"}, "plain": nil} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := newStandbyHouse(t, "a")
+				h := newStandbyFixture(t, "a")
 				h.rule = func(_ string, r *configs.Rule) { r.Standby = standby }
 				original := h.start(h.hosts[0])
 				h.net.WaitFor(15*time.Second, "the gateway", h.desk.resolves("zwave"))
@@ -383,7 +383,7 @@ func TestCopyDialsNoGateway(t *testing.T) {
 // is a clone.
 func TestCopyLeavesTheGateway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newStandbyHouse(t, "a")
+		h := newStandbyFixture(t, "a")
 		h.rule = func(_ string, r *configs.Rule) { r.Standby = nil }
 		h.gateway.keepsOld = true
 		h.gateway.setWay("a", false)

@@ -22,7 +22,7 @@ import (
 // A local device resolves even if the request arrives while the agent is still discovering its ports.
 func TestOpenBeforePortsAreListed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		edge := newHouse(t, meshtest.Link{}).start(&node{name: "edge", discover: func() ([]profile.Candidate, error) {
+		edge := newClusterFixture(t, meshtest.Link{}).start(&node{name: "edge", discover: func() ([]profile.Candidate, error) {
 			time.Sleep(300 * time.Millisecond)
 			return nil, nil
 		}})

@@ -12,7 +12,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-func (r *real) attach(request client.AttachmentSpec) client.Attachment {
+func (r *loopbackFixture) attach(request client.AttachmentSpec) client.Attachment {
 	r.t.Helper()
 	made, err := r.ctl.Attach(r.t.Context(), request)
 	if err != nil {
@@ -24,7 +24,7 @@ func (r *real) attach(request client.AttachmentSpec) client.Attachment {
 // Attachments created from the command line survive a restart unless they are ephemeral. TCP attachments keep
 // their port.
 func TestKeptOverRestart(t *testing.T) {
-	r := newReal(t, base+"attachments: [{device: filed, pty: {link: $DIR/filed}}]\n")
+	r := newLoopbackFixture(t, base+"attachments: [{device: filed, pty: {link: $DIR/filed}}]\n")
 	r.start()
 
 	r.attach(client.AttachmentSpec{Device: "kept", PTY: client.File{Link: filepath.Join(r.dir, "kept"), Mode: 0o640}, Take: client.TakeForce})
@@ -72,7 +72,7 @@ func TestKeptOverRestart(t *testing.T) {
 
 // The agent starts despite corrupt state files, and preserves them with the suffix .broken.
 func TestKeptFileBroken(t *testing.T) {
-	r := newReal(t, base)
+	r := newLoopbackFixture(t, base)
 	state := filepath.Join(r.dir, "state")
 	if err := errors.Join(os.Mkdir(state, 0o700), os.WriteFile(filepath.Join(state, "attachments.json"), []byte("{"), 0o600),
 		os.WriteFile(filepath.Join(state, "names.json"), []byte("{"), 0o600)); err != nil {
@@ -93,7 +93,7 @@ func TestKeptFileBroken(t *testing.T) {
 
 // If state files cannot be written, the agent keeps running, reports the problem and retries later.
 func TestStateCannotBeWritten(t *testing.T) {
-	r := newReal(t, base+"devices: {rules: [{match: {path: "+tty(t)+"}, name: one}]}\n")
+	r := newLoopbackFixture(t, base+"devices: {rules: [{match: {path: "+tty(t)+"}, name: one}]}\n")
 	state := filepath.Join(r.dir, "state")
 	// Simulate a full disk with a non-empty directory at the file's path. File permissions would not stop root.
 	block := func(name string) {

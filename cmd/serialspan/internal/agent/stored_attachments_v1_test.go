@@ -12,7 +12,7 @@ import (
 )
 
 // putState writes a file in the state directory. It replaces $DIR in text with the agent's directory.
-func (r *real) putState(name, text string) string {
+func (r *loopbackFixture) putState(name, text string) string {
 	r.t.Helper()
 	path := filepath.Join(r.dir, "state", name)
 	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(r.expand(text)), 0o600)); err != nil {
@@ -24,7 +24,7 @@ func (r *real) putState(name, text string) string {
 // Version 0.1.0 renamed the previous release's attachments file to .broken. The agent does not restore those
 // attachments, but reports each one until it is attached again or the file is deleted.
 func TestDroppedAttachments(t *testing.T) {
-	r := newReal(t, base+"attachments: [{device: other, pty: $DIR/taken}]\n")
+	r := newLoopbackFixture(t, base+"attachments: [{device: other, pty: $DIR/taken}]\n")
 	file := r.putState("attachments.json.broken", `{"version": 1, "attachments": [
 		{"device": "lock", "pty": {"link": "$DIR/taken"}, "user": 0},
 		{"device": "lock", "pty": {"link": "$DIR/a $b"}, "user": 1000},
@@ -67,7 +67,7 @@ func TestDroppedAttachments(t *testing.T) {
 
 // An attachments file with an unknown version is set aside, not treated as an empty list.
 func TestKeptOfUnknownVersion(t *testing.T) {
-	r := newReal(t, base)
+	r := newLoopbackFixture(t, base)
 	const text = `{"version": 2, "attachments": [{"device": "lock", "tcp": "127.0.0.1:0"}]}`
 	file := r.putState("attachments.json", text)
 	r.start()

@@ -14,7 +14,7 @@ import (
 // An attachment with options that version 0.1.0 does not support is left out of the file which that version reads,
 // even if the option was added later. An entry with an unknown key is preserved but not started.
 func TestKeptWithNewKeys(t *testing.T) {
-	r := newReal(t, base)
+	r := newLoopbackFixture(t, base)
 	newer := r.putState("attachments-v2.json", `{"version": 2, "attachments": [{"device": "future", "tcp": "127.0.0.1:0", "password": "x", "user": 0}]}`)
 	older := filepath.Join(filepath.Dir(newer), "attachments.json")
 	r.start()

@@ -18,12 +18,12 @@ import (
 
 // newShared returns an agent that runs as root, with a control socket that any user can access. It creates
 // $DIR/roots, owned by root, and $DIR/theirs/e, owned by nobody.
-func newShared(t *testing.T, more string) *real {
+func newShared(t *testing.T, more string) *loopbackFixture {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("needs root, to make something for another user")
 	}
-	r := newReal(t, strings.Replace(base, "socket: $DIR/s", "socket: $DIR/s, mode: '0666'", 1)+more)
+	r := newLoopbackFixture(t, strings.Replace(base, "socket: $DIR/s", "socket: $DIR/s, mode: '0666'", 1)+more)
 	roots, theirs := filepath.Join(r.dir, "roots"), filepath.Join(r.dir, "theirs")
 	if err := errors.Join(os.Chmod(r.dir, 0o755), os.Mkdir(roots, 0o755), os.MkdirAll(filepath.Join(theirs, "e"), 0o755),
 		os.WriteFile(filepath.Join(roots, "precious"), []byte("precious"), 0o644),
@@ -34,7 +34,7 @@ func newShared(t *testing.T, more string) *real {
 }
 
 // untouched checks that $DIR/roots still contains only the file that newShared created.
-func (r *real) untouched() {
+func (r *loopbackFixture) untouched() {
 	r.t.Helper()
 	entries, err := os.ReadDir(filepath.Join(r.dir, "roots"))
 	if err != nil || len(entries) != 1 || entries[0].Name() != "precious" {

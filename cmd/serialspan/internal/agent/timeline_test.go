@@ -316,7 +316,7 @@ func TestTimelineRespectsAllowList(t *testing.T) {
 // for an hour, and then during an idle hour. With -short, each period is five minutes.
 func TestStateWritesAreFew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		s := newStick()
 		shed := h.start(s.node("shed", nil))
 		desk := h.start(&node{name: "desk", join: []string{shed.addr.String()}})

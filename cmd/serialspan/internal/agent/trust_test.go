@@ -22,7 +22,7 @@ import (
 
 // ownSecret creates a separate copy of the secret file. It returns its path, and a configuration change that
 // selects it.
-func (h *house) ownSecret() (path string, change func(*configs.Config)) {
+func (h *clusterFixture) ownSecret() (path string, change func(*configs.Config)) {
 	h.t.Helper()
 	path = filepath.Join(h.t.TempDir(), "cluster.secret")
 	if err := identity.WriteSecretFile(path, h.net.Secret()); err != nil {
@@ -45,7 +45,7 @@ func keyIn(t *testing.T, path string) uint32 {
 // restarts. That copy is deleted once the file can be written.
 func TestRotateUnderASession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		edgeFile, edgeChange := h.ownSecret()
 		lockedFile, lockedChange := h.ownSecret()
 		// A directory at the backup's path makes the write fail, even for root.
@@ -127,7 +127,7 @@ func TestRemoveEndsSessions(t *testing.T) {
 	for _, who := range []string{"consumer", "edge"} {
 		t.Run(who, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+				h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 				var admin, lost identity.NodeID
 				rules := func(c *configs.Config) {
 					if !admin.IsZero() {
@@ -212,7 +212,7 @@ func TestRemoveEndsSessions(t *testing.T) {
 // has started. Once the old member is removed, the name refers to the new one, which is also listed first.
 func TestRemoveNeedsOneMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		server := h.start(&node{name: "server"})
 		through := []string{server.addr.String()}
 		sheds := []*node{h.start(&node{name: "shed", join: through}), h.start(&node{name: "shed", join: through})}
@@ -247,7 +247,7 @@ func TestRemoveNeedsOneMember(t *testing.T) {
 // messages show which command to run where. A host that joins later reports no problem.
 func TestGuestIsRemovedOnEachMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		server := h.start(&node{name: "server"})
 		join := func(name string) *node { return h.start(&node{name: name, join: []string{server.addr.String()}}) }
 		_, ownSecret := h.ownSecret()

@@ -25,7 +25,7 @@ func TestTwinsOnTwoMachines(t *testing.T) {
 	for what, rule := range map[string]string{"default names": "", "one literal name": "stick"} {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := newHouse(t, meshtest.Link{})
+				h := newClusterFixture(t, meshtest.Link{})
 				start := func(s *stick, name string, join []string) *node {
 					n := s.node(name, join)
 					n.change = func(c *configs.Config) {
@@ -86,7 +86,7 @@ func offering(name string, entries []string, sticks ...profile.Candidate) *node 
 }
 
 // offersOf starts a node, and returns its offers when they have settled.
-func (h *house) offersOf(n *node) map[string]homeassistant.Offer {
+func (h *clusterFixture) offersOf(n *node) map[string]homeassistant.Offer {
 	h.start(n)
 	time.Sleep(15 * time.Second)
 	return n.Offers()
@@ -103,7 +103,7 @@ func restarted(old, n *node) *node {
 // names without one. A stick with a duplicate serial number, which 0.1.0 refused, gets a new identity.
 func TestIdentityOfRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{})
+		h := newClusterFixture(t, meshtest.Link{})
 		sticks := []profile.Candidate{usbStick("533D004242", "1"), usbStick("533D004242", "2"), usbStick("A53X7K", "3"), usbStick("B77Q2M", "4")}
 		stored, macs := map[string]any{}, map[string][6]byte{}
 		for i, s := range sticks[:3] {
@@ -147,7 +147,7 @@ func TestOfferedTwins(t *testing.T) {
 	for _, serial := range []string{"533D004242", "A53X7K", ""} {
 		t.Run(fmt.Sprintf("serial number %q", serial), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := newHouse(t, meshtest.Link{})
+				h := newClusterFixture(t, meshtest.Link{})
 				shed := h.start(offering("shed", nil, usbStick(serial, "1")))
 				garage := offering("garage", []string{"at-1@garage", "at-1@shed", "at-2", "at-2@garage"}, usbStick(serial, "1"), usbStick("B77Q2M", "2"))
 				garage.join = []string{shed.addr.String()}
@@ -163,7 +163,7 @@ func TestOfferedTwins(t *testing.T) {
 // An agent that takes over an ESPHome offer keeps the identity that the first agent used.
 func TestIdentityAtASecondAgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{})
+		h := newClusterFixture(t, meshtest.Link{})
 		stick := usbStick("A53X7K", "1")
 		before := stick
 		before.Manufacturer = "" // an owner on version 0.1.0 does not report it
@@ -189,7 +189,7 @@ func TestIdentityAtASecondAgent(t *testing.T) {
 // port of its TCP attachment.
 func TestOfferedUART(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{})
+		h := newClusterFixture(t, meshtest.Link{})
 		n := offering("garage", []string{"hat"})
 		n.discover = func() ([]profile.Candidate, error) {
 			return []profile.Candidate{{Path: stickPath, Driver: "uart-pl011"}}, nil

@@ -14,7 +14,7 @@ import (
 )
 
 // restartWithoutFile restarts the agent with only its environment, and checks whether that locks the stick.
-func (r *real) restartWithoutFile(wantLocked bool) {
+func (r *loopbackFixture) restartWithoutFile(wantLocked bool) {
 	r.t.Helper()
 	r.stop()
 	r.write("")
@@ -28,7 +28,7 @@ func (r *real) restartWithoutFile(wantLocked bool) {
 
 func TestMissingConfiguration(t *testing.T) {
 	const variable = "SERIALSPAN_DEVICES_DEFAULT_ALLOW"
-	store := func(r *real, content string) {
+	store := func(r *loopbackFixture, content string) {
 		r.stop()
 		for _, name := range []string{"access.json", "access.json.copy"} {
 			if err := os.WriteFile(r.expand("$DIR/var/"+name), []byte(content), 0o600); err != nil {
@@ -36,7 +36,7 @@ func TestMissingConfiguration(t *testing.T) {
 			}
 		}
 	}
-	as060 := func(r *real) {
+	as060 := func(r *loopbackFixture) {
 		store(r, `{"version": 1, "restricted": true}`)
 		for _, name := range []string{"restricting-file.json", "restricting-file.json.copy"} {
 			if err := os.Remove(r.expand("$DIR/var/" + name)); err != nil {
@@ -44,24 +44,24 @@ func TestMissingConfiguration(t *testing.T) {
 			}
 		}
 	}
-	nothing := func(*real) {}
+	nothing := func(*loopbackFixture) {}
 
 	for name, row := range map[string]struct {
 		before   string
-		change   func(*real)
+		change   func(*loopbackFixture)
 		isLocked bool
 	}{
 		"default_allow":         {closedByDefault, nothing, true},
 		"allow":                 {closedByRule, nothing, true},
 		"no restriction":        {"{}", nothing, false},
-		"lifted restriction":    {closedByDefault, func(r *real) { r.write("{}"); r.wantOpen("{} is applied", true) }, false},
+		"lifted restriction":    {closedByDefault, func(r *loopbackFixture) { r.write("{}"); r.wantOpen("{} is applied", true) }, false},
 		"state of 0.6.0":        {closedByDefault, as060, false},
-		"updated from 0.6.0":    {closedByDefault, func(r *real) { as060(r); r.start() }, true},
-		"emptied under 0.6.0":   {closedByDefault, func(r *real) { as060(r); r.restartEmpty(true) }, true},
-		"lifted under 0.6.0":    {closedByDefault, func(r *real) { store(r, `{"version": 1, "restricted": false}`) }, false},
-		"damaged state":         {closedByDefault, func(r *real) { store(r, "{") }, true},
-		"the variable":          {closedByDefault, func(r *real) { r.t.Setenv(variable, "all") }, false},
-		"the variable is empty": {closedByDefault, func(r *real) { r.t.Setenv(variable, "") }, true},
+		"updated from 0.6.0":    {closedByDefault, func(r *loopbackFixture) { as060(r); r.start() }, true},
+		"emptied under 0.6.0":   {closedByDefault, func(r *loopbackFixture) { as060(r); r.restartEmpty(true) }, true},
+		"lifted under 0.6.0":    {closedByDefault, func(r *loopbackFixture) { store(r, `{"version": 1, "restricted": false}`) }, false},
+		"damaged state":         {closedByDefault, func(r *loopbackFixture) { store(r, "{") }, true},
+		"the variable":          {closedByDefault, func(r *loopbackFixture) { r.t.Setenv(variable, "all") }, false},
+		"the variable is empty": {closedByDefault, func(r *loopbackFixture) { r.t.Setenv(variable, "") }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := startWithZWave(t, row.before)

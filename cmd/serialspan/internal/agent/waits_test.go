@@ -32,7 +32,7 @@ func hasProblem(all []string, pattern string) bool {
 // The agent notices a waiting program for each kind of consumer, using real PTYs and sockets.
 // TestStatusTellsTheTruth covers the timing.
 func TestEveryConsumerIsObserved(t *testing.T) {
-	r := newReal(t, base+fmt.Sprintf(stickRule, stickPath, "")+"attachments: [{device: stick, pty: {link: $DIR/tty}}, {device: stick, unix: {link: $DIR/sock}}]\n")
+	r := newLoopbackFixture(t, base+fmt.Sprintf(stickRule, stickPath, "")+"attachments: [{device: stick, pty: {link: $DIR/tty}}, {device: stick, unix: {link: $DIR/sock}}]\n")
 	r.exists = func(string) bool { return true }
 	r.open = func(publish.PortSpec) (publish.Port, error) { return nil, fs.ErrPermission }
 	r.start()
@@ -81,7 +81,7 @@ func TestEveryConsumerIsObserved(t *testing.T) {
 // An MTU of 1280 causes no problem, because members reassemble fragmented packets.
 func TestLeastMTUIsNoProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, meshtest.Link{Delay: 10 * time.Millisecond, MTU: 1280 - 48})
+		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond, MTU: 1280 - 48})
 		edge := h.start(&node{name: "edge"})
 		desk := h.start(&node{name: "desk", join: []string{edge.addr.String()}})
 		time.Sleep(reportWithin)
@@ -150,9 +150,9 @@ func TestProblemsEndWithAnOutage(t *testing.T) {
 // The problem about a host with the wrong secret clears when that host joins successfully or stops trying.
 func TestWrongSecretIsForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t, healthyLink)
+		h := newClusterFixture(t, healthyLink)
 		edge := h.start(&node{name: "edge"})
-		other := &house{t: t, net: h.net, secret: filepath.Join(t.TempDir(), "cluster.secret")}
+		other := &clusterFixture{t: t, net: h.net, secret: filepath.Join(t.TempDir(), "cluster.secret")}
 		secret, err := identity.NewSecret()
 		if err == nil {
 			err = identity.WriteSecretFile(other.secret, secret)
@@ -197,7 +197,7 @@ func TestRulesWithoutADevice(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			stick := &flakyStick{plugged: true}
-			n := newHouse(t, healthyLink).start(&node{name: "shed", discover: stick.discover, change: func(c *configs.Config) {
+			n := newClusterFixture(t, healthyLink).start(&node{name: "shed", discover: stick.discover, change: func(c *configs.Config) {
 				c.Devices.Rules = []configs.Rule{{Match: profile.Match{VID: "0658"}, Name: "lock"}}
 				change(c)
 			}})
@@ -213,7 +213,7 @@ func TestRulesWithoutADevice(t *testing.T) {
 // Changes in devices.profiles_dir take effect even if the configuration file is unchanged.
 func TestProfilesDirIsFollowed(t *testing.T) {
 	dir := t.TempDir()
-	r := newReal(t, base+"devices: {profiles_dir: '"+dir+"'}\n")
+	r := newLoopbackFixture(t, base+"devices: {profiles_dir: '"+dir+"'}\n")
 	r.start()
 	for _, name := range []string{"own.yaml", "own.yml"} {
 		file := filepath.Join(dir, name)

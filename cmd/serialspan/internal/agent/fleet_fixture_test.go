@@ -28,7 +28,7 @@ const (
 // It does not use Network.Addr. Those addresses look public, and some test machines are on the same subnet, where
 // an agent would treat every member as a LAN neighbour.
 type fleet struct {
-	*house
+	*clusterFixture
 	servers, sites []*fleetHost
 }
 
@@ -54,7 +54,7 @@ type hostSpec struct {
 
 // newFleet returns a fleet without hosts.
 func newFleet(t *testing.T, seed uint64) *fleet {
-	return &fleet{house: newSeededHouse(t, meshtest.Link{Delay: fleetDelay}, seed)}
+	return &fleet{clusterFixture: newSeededClusterFixture(t, meshtest.Link{Delay: fleetDelay}, seed)}
 }
 
 // addServer starts the host serverN, counting from 0.
