@@ -45,7 +45,7 @@ func (a *app) portsCommand() *cobra.Command {
 	}.command(a)
 
 	c.Long = "ports lists every serial port on this host, with its name in the cluster, its current user and its hardware. For an " +
-		"unpublished or unusable port, it explains why and what to do. For a published port, it shows where each setting comes " +
+		"unpublished or unusable port, it explains why and what to do. For a published port, it shows where the main settings come " +
 		"from (a command, rule, profile or default) and which keys restrict access. It never opens a port. If the agent is not " +
 		"running, it shows only the ports and their users.\n\n" +
 		"It also lists gateways discovered through mDNS, unless mesh.lan is off or you use --watch or HOST. Gateways are never " +
