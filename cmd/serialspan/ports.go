@@ -197,7 +197,7 @@ func publishFlags(c *cobra.Command, request *client.PublishRequest) {
 	flags.StringVar(&request.Profile, "profile", "", "`name` of the profile that supplies the other settings, such as printer, or none (default: the device's own profile)")
 	flags.StringVar((*string)(&request.Protocol), "protocol", "", "set to `modbus` to share the device between programs as a Modbus RTU bus")
 	flags.StringVar((*string)(&request.Busy), "busy", "", "`policy` for a second program: kick (replace the first), refuse (return an error), wait (until the first leaves) or share (serve both)")
-	flags.TextVar(&request.Hold, "hold", client.Duration(0), "reserve the device for this `time` after a program loses its connection, such as 2m")
+	flags.TextVar(&request.Hold, "hold", client.Duration(0), "keep a program's port open and the device reserved for this `time` during an outage, such as 2m")
 	flags.TextVar(&request.MaxStale, "max-stale", client.MaxStale(0), "after an outage, drop data older than this `time`, such as 1s, in both directions; off removes the limit (default: from the rule or profile, otherwise off)")
 	flags.TextVar((*configs.Size)(&request.History), "history", configs.Size(0), "buffer `size` for \"serialspan history\", such as 1MB")
 	flags.BoolVar(&request.KeepHistory, "keep-history", false, "save the device's output to disk so that the history survives a restart")

@@ -68,7 +68,7 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 		codes[string(p.Code)]++
 	}
 	for code, n := range codes {
-		gauge("problems_by_code", "Current problems with this code; the troubleshooting page explains it.", n, "code", code)
+		gauge("problems_by_code", "Current problems with this code; docs/reference/problem-codes.md explains it.", n, "code", code)
 	}
 
 	gauge("wire_bytes_per_day", "Bytes sent and received in the last day, with IP and UDP headers; extrapolated in the first day.", float64(status.Traffic.PerDay))
