@@ -19,15 +19,15 @@ func TestTCPPortInUseGetsAdvice(t *testing.T) {
 	}
 	defer other.Close()
 	address := other.Addr().String()
-	r := newLoopbackFixture(t, base+fmt.Sprintf("http: {listen: '%s'}\n", address))
-	r.start()
+	f := newLoopbackFixture(t, base+fmt.Sprintf("http: {listen: '%s'}\n", address))
+	f.start()
 	for _, spec := range []client.AttachmentSpec{{TCP: address}, {RFC2217: address}, {Modbus: address}} {
 		spec.Device = "stick"
-		if _, err := r.ctl.Attach(t.Context(), spec); err == nil || !strings.Contains(err.Error(), "; stop the program") {
+		if _, err := f.ctl.Attach(t.Context(), spec); err == nil || !strings.Contains(err.Error(), "; stop the program") {
 			t.Fatalf("attach as %s: got %v, want advice to stop the other program", spec.Kind(), err)
 		}
 	}
-	wait.Until(t, "advice for http.listen", r.showsProblem(address, "; set http.listen to a free port"))
+	wait.Until(t, "advice for http.listen", f.showsProblem(address, "; set http.listen to a free port"))
 }
 
 func TestAccessRefusalAdvisesOnce(t *testing.T) {

@@ -16,32 +16,32 @@ import (
 // If an unrelated file occupies the path of a link, the agent leaves it alone and reports a problem. An attach
 // command for such a path is refused.
 func TestLinkPathOccupied(t *testing.T) {
-	r := newLoopbackFixture(t, base+"attachments: [{device: one, pty: {link: $DIR/file}}, {device: two, pty: {link: $DIR/link}}, {device: three, pty: {link: $DIR/old}}]\n")
-	file, link, old := filepath.Join(r.dir, "file"), filepath.Join(r.dir, "link"), filepath.Join(r.dir, "old")
+	f := newLoopbackFixture(t, base+"attachments: [{device: one, pty: {link: $DIR/file}}, {device: two, pty: {link: $DIR/link}}, {device: three, pty: {link: $DIR/old}}]\n")
+	file, link, old := filepath.Join(f.dir, "file"), filepath.Join(f.dir, "link"), filepath.Join(f.dir, "old")
 	if err := errors.Join(os.WriteFile(file, []byte("mine"), 0o600), os.Symlink("/etc/hostname", link), os.Symlink("/dev/pts/99999", old)); err != nil {
 		t.Fatal(err)
 	}
 
-	r.start()
-	wait.Until(t, "the file is a problem", r.showsProblem("serialspan.yaml:4: attachments[0]: ", "$DIR/file", "move it or choose a different path"))
-	wait.Until(t, "the link is a problem", r.showsProblem("serialspan.yaml:4: attachments[1]: ", "$DIR/link", "/etc/hostname"))
+	f.start()
+	wait.Until(t, "the file is a problem", f.showsProblem("serialspan.yaml:4: attachments[0]: ", "$DIR/file", "move it or choose a different path"))
+	wait.Until(t, "the link is a problem", f.showsProblem("serialspan.yaml:4: attachments[1]: ", "$DIR/link", "/etc/hostname"))
 	wait.Until(t, "the link of an earlier run is replaced", func() bool {
 		target, err := os.Readlink(old)
 		return err == nil && target != "/dev/pts/99999" && strings.HasPrefix(target, "/dev/pts/")
 	})
 
-	_, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "four", PTY: client.File{Link: file + "2"}})
+	_, err := f.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "four", PTY: client.File{Link: file + "2"}})
 	if err != nil {
 		t.Error(err)
 	}
-	if err := os.WriteFile(filepath.Join(r.dir, "other"), []byte("mine"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(f.dir, "other"), []byte("mine"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "four", PTY: client.File{Link: filepath.Join(r.dir, "other")}}); err == nil || !strings.Contains(err.Error(), "choose a different path") {
+	if _, err := f.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "four", PTY: client.File{Link: filepath.Join(f.dir, "other")}}); err == nil || !strings.Contains(err.Error(), "choose a different path") {
 		t.Errorf("attach over an existing file: got %v, want advice to choose a different path", err)
 	}
 
-	r.stop()
+	f.stop()
 	if data, err := os.ReadFile(file); err != nil || string(data) != "mine" {
 		t.Errorf("read the existing file: got %q, %v; want it unchanged", data, err)
 	}
@@ -54,37 +54,37 @@ func TestLinkPathOccupied(t *testing.T) {
 }
 
 func TestTwoAgentsOneStateDirectory(t *testing.T) {
-	r := newLoopbackFixture(t, base)
-	r.start()
-	second := *r
+	f := newLoopbackFixture(t, base)
+	f.start()
+	second := *f
 	err := second.make("this machine")
-	if !errors.Is(err, mesh.ErrStoreInUse) || !strings.Contains(err.Error(), r.expand("$DIR/state")) || !strings.Contains(err.Error(), "give this agent a different node.state_dir") {
+	if !errors.Is(err, mesh.ErrStoreInUse) || !strings.Contains(err.Error(), f.expand("$DIR/state")) || !strings.Contains(err.Error(), "give this agent a different node.state_dir") {
 		t.Errorf("start a second agent: got %v, want ErrStoreInUse with the directory and advice", err)
 	}
-	if _, err := r.ctl.Status(t.Context()); err != nil {
+	if _, err := f.ctl.Status(t.Context()); err != nil {
 		t.Errorf("status of the first agent: %v", err)
 	}
 }
 
 // An agent creates a new identity if its state directory was copied from a different machine.
 func TestCopiedStateDirectory(t *testing.T) {
-	r := newLoopbackFixture(t, base)
-	r.start()
-	id := r.Status().ID
-	if p := r.problem("identity"); p != "" {
+	f := newLoopbackFixture(t, base)
+	f.start()
+	id := f.Status().ID
+	if p := f.problem("identity"); p != "" {
 		t.Errorf("unexpected problem on the first machine: %s", p)
 	}
 
-	r.stop()
-	if err := r.make("another machine"); err != nil {
+	f.stop()
+	if err := f.make("another machine"); err != nil {
 		t.Fatal(err)
 	}
-	defer r.Close()
-	if now := r.Status().ID; now == id {
+	defer f.Close()
+	if now := f.Status().ID; now == id {
 		t.Error("the copy has the identity of the original")
 	}
-	if r.problem("the state directory came from another host", r.Status().ID.String()) == "" || !strings.Contains(r.log.String(), "copied from another host") {
-		t.Errorf("want the copy reported in both status and log; problems: %v\nlog: %s", r.Status().Problems, r.log)
+	if f.problem("the state directory came from another host", f.Status().ID.String()) == "" || !strings.Contains(f.log.String(), "copied from another host") {
+		t.Errorf("want the copy reported in both status and log; problems: %v\nlog: %s", f.Status().Problems, f.log)
 	}
 }
 
@@ -95,47 +95,47 @@ func TestPortTaken(t *testing.T) {
 	}
 	defer taken.Close()
 
-	r := newLoopbackFixture(t, strings.Replace(base, "127.0.0.1:0", taken.LocalAddr().String(), 1))
-	err = r.make("")
+	f := newLoopbackFixture(t, strings.Replace(base, "127.0.0.1:0", taken.LocalAddr().String(), 1))
+	err = f.make("")
 	if err == nil || !strings.Contains(err.Error(), taken.LocalAddr().String()) || !strings.Contains(err.Error(), "set mesh.listen to a free port") {
 		t.Errorf("start on a port in use: got %v, want the address and advice to change mesh.listen", err)
 	}
 
 	// The state directory must be untouched, or a restart loop would keep rewriting the boot counter.
-	if _, err := os.Lstat(filepath.Join(r.dir, "state")); err == nil {
+	if _, err := os.Lstat(filepath.Join(f.dir, "state")); err == nil {
 		t.Error("the state directory was opened before the port")
 	}
 
 	// The failed agent has released the state directory.
-	r.write(base)
-	if err := r.make(""); err != nil {
+	f.write(base)
+	if err := f.make(""); err != nil {
 		t.Fatal(err)
 	}
-	r.Close()
+	f.Close()
 }
 
 // A rule whose path is missing, is not a tty or cannot be opened is reported as a problem, which clears once the
 // path is fixed.
 func TestDevicePaths(t *testing.T) {
-	r := newLoopbackFixture(t, base+"devices:\n  rules:\n    - {match: {path: $DIR/missing}, name: one}\n    - {match: {path: $DIR/plain}, name: two}\n    - {match: {path: /dev/null}, name: three}\n    - {match: {path: $DIR}, name: four}\n")
-	if err := os.WriteFile(filepath.Join(r.dir, "plain"), nil, 0o600); err != nil {
+	f := newLoopbackFixture(t, base+"devices:\n  rules:\n    - {match: {path: $DIR/missing}, name: one}\n    - {match: {path: $DIR/plain}, name: two}\n    - {match: {path: /dev/null}, name: three}\n    - {match: {path: $DIR}, name: four}\n")
+	if err := os.WriteFile(filepath.Join(f.dir, "plain"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 
-	r.start()
+	f.start()
 	for _, want := range [][]string{
 		{"serialspan.yaml:6: devices.rules[0].match.path: ", `"$DIR/missing" does not exist; plug the device in`},
 		{"serialspan.yaml:7: devices.rules[1].match.path: ", `"$DIR/plain" is not a tty`},
 		{"serialspan.yaml:9: devices.rules[3].match.path: ", `"$DIR" is a directory`},
 		{"device three: ", "/dev/null"},
 	} {
-		wait.Until(t, "the problem is shown: "+want[1], r.showsProblem(want...))
+		wait.Until(t, "the problem is shown: "+want[1], f.showsProblem(want...))
 	}
 
-	if err := os.Symlink(tty(t), filepath.Join(r.dir, "missing")); err != nil {
+	if err := os.Symlink(tty(t), filepath.Join(f.dir, "missing")); err != nil {
 		t.Fatal(err)
 	}
-	wait.Until(t, "the problem is gone", func() bool { return r.problem("devices.rules[0]") == "" })
+	wait.Until(t, "the problem is gone", func() bool { return f.problem("devices.rules[0]") == "" })
 }
 
 // If two hosts have the same name and publish the same device name, both report the conflicts. Each device can

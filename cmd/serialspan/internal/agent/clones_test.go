@@ -30,17 +30,17 @@ func onBoard(serial string) fs.FS {
 const firstBoard, secondBoard = "10000000a3f1c27e", "100000007be04d19"
 
 // cloneOf returns a node with a copy of the original's state directory, but its own address and stick.
-func (h *clusterFixture) cloneOf(original *node, s *stick, board string) *node {
+func (f *clusterFixture) cloneOf(original *node, s *stick, board string) *node {
 	n := s.node(original.name, original.join)
-	n.dir, n.addr, n.root = filepath.Join(h.t.TempDir(), "state"), h.net.Addr(), onBoard(board)
+	n.dir, n.addr, n.root = filepath.Join(f.t.TempDir(), "state"), f.net.Addr(), onBoard(board)
 	synctest.Wait() // a running original writes its state in the background
 	if err := os.CopyFS(n.dir, os.DirFS(original.dir)); err != nil {
-		h.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	files, _ := filepath.Glob(filepath.Join(n.dir, "*"))
 	for _, file := range files {
 		if err := os.Chmod(file, 0o600); err != nil {
-			h.t.Fatal(err)
+			f.t.Fatal(err)
 		}
 	}
 	return n
@@ -56,14 +56,14 @@ func (n *node) reports(texts ...string) func() bool {
 }
 
 // shedAndServer starts two nodes: shed owns the stick, and server has opened it once.
-func shedAndServer(h *clusterFixture, s *stick, board string) (shed, server *node) {
-	server = h.start(&node{name: "server"})
+func shedAndServer(f *clusterFixture, s *stick, board string) (shed, server *node) {
+	server = f.start(&node{name: "server"})
 	s.at = "shed"
 	shed = s.node("shed", []string{server.addr.String()})
 	shed.root = onBoard(board)
-	h.start(shed)
-	h.net.WaitFor(5*time.Second, "the stick", server.resolves("stick"))
-	server.opens(h.t, "stick")
+	f.start(shed)
+	f.net.WaitFor(5*time.Second, "the stick", server.resolves("stick"))
+	server.opens(f.t, "stick")
 	return shed, server
 }
 
@@ -80,15 +80,15 @@ func TestClonedDiskTakesNoSession(t *testing.T) {
 	for what, boards := range map[string][2]string{"two boards": {firstBoard, secondBoard}, "boards without numbers": {}} {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+				f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 				ours, other := radio(), radio()
-				shed, server := shedAndServer(h, ours, boards[0])
+				shed, server := shedAndServer(f, ours, boards[0])
 				port, err := server.use(t.Context(), "stick")
 				if err != nil {
 					t.Fatal(err)
 				}
 
-				clone := h.start(h.cloneOf(shed, other, boards[1]))
+				clone := f.start(f.cloneOf(shed, other, boards[1]))
 				const words = 100
 				for range words {
 					if _, err := port.Write([]byte("word")); err != nil {
@@ -124,7 +124,7 @@ func TestClonedDiskTakesNoSession(t *testing.T) {
 					t.Fatal(err)
 				}
 				clone.stop()
-				h.start(clone)
+				f.start(clone)
 				wait.InVirtualTime(t, 20*time.Second, "a third node, and no copy", func() bool { return len(server.Devices()) == 2 && !server.reports("a copy")() })
 				if found, err := server.Resolve("stick"); err != nil || found.Device.NodeID != shed.Status().ID || clone.reports("board")() {
 					t.Errorf("stick resolves to %+v, %v, and the new node reports %q; want the original's stick and no problem about the board", found.Device, err, clone.Status().Problems)
@@ -156,14 +156,14 @@ func TestDiskInAnotherBoard(t *testing.T) {
 	} {
 		t.Run(row.what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+				f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 				before, there := radio(), radio()
 				before.usb.Serial, there.usb.Serial = row.serial, row.serialThere
-				shed, server := shedAndServer(h, before, firstBoard)
+				shed, server := shedAndServer(f, before, firstBoard)
 				id := shed.Status().ID
 
 				shed.stop()
-				moved := h.start(h.cloneOf(shed, there, row.board))
+				moved := f.start(f.cloneOf(shed, there, row.board))
 				time.Sleep(15 * time.Second) // wait until a rule may reassign its name to a different stick
 
 				if server.resolves("stick")() != row.published || moved.Status().ID != id {
@@ -182,12 +182,12 @@ func TestDiskInAnotherBoard(t *testing.T) {
 					t.Fatalf("AcceptBoard returned %v, %v; want a change only if the board differs", changed, err)
 				}
 				for range 2 {
-					h.net.WaitFor(2*time.Second, "the stick, and no problem", func() bool {
+					f.net.WaitFor(2*time.Second, "the stick, and no problem", func() bool {
 						return server.resolves("stick")() && !server.reports("board")() && !moved.reports("board")()
 					})
 					server.opens(t, "stick")
 					moved.stop()
-					h.start(moved)
+					f.start(moved)
 				}
 			})
 		})
@@ -197,15 +197,15 @@ func TestDiskInAnotherBoard(t *testing.T) {
 // Sessions go to the host on the original hardware, even if its clone started first.
 func TestRecordedBoardStartsLast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		ours, other := radio(), radio()
-		shed, server := shedAndServer(h, ours, firstBoard)
+		shed, server := shedAndServer(f, ours, firstBoard)
 		shed.stop()
-		clone := h.start(h.cloneOf(shed, other, secondBoard))
+		clone := f.start(f.cloneOf(shed, other, secondBoard))
 		time.Sleep(time.Minute)
 
-		h.start(shed)
-		h.net.WaitFor(2*time.Second, "the stick", server.resolves("stick"))
+		f.start(shed)
+		f.net.WaitFor(2*time.Second, "the stick", server.resolves("stick"))
 		port, err := server.use(t.Context(), "stick")
 		if err != nil {
 			t.Fatal(err)
@@ -213,8 +213,8 @@ func TestRecordedBoardStartsLast(t *testing.T) {
 		if _, err := port.Write([]byte("word")); err != nil {
 			t.Fatal(err)
 		}
-		h.net.WaitFor(time.Second, "the word at the right radio", func() bool { return ours.count() == 1 })
-		h.net.WaitFor(2*time.Second, "the copy to be named", server.reports("a copy at "+clone.addr.Addr().String()))
+		f.net.WaitFor(time.Second, "the word at the right radio", func() bool { return ours.count() == 1 })
+		f.net.WaitFor(2*time.Second, "the copy to be named", server.reports("a copy at "+clone.addr.Addr().String()))
 	})
 }
 
@@ -222,17 +222,17 @@ func TestRecordedBoardStartsLast(t *testing.T) {
 // devices by MAC address and both would use the same one.
 func TestCopyOffersNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		found := profile.Candidate{Path: stickPath, Hardware: registry.Hardware{VID: "1a86", PID: "7523", Port: "1"}}
 		shed := offering("shed", []string{"at-1"}, found)
-		shed.join = []string{h.start(&node{name: "server"}).addr.String()}
-		if offers := h.offersOf(shed); len(offers) != 1 {
+		shed.join = []string{f.start(&node{name: "server"}).addr.String()}
+		if offers := f.offersOf(shed); len(offers) != 1 {
 			t.Fatalf("the original offers %v, want one device", offers)
 		}
 
-		clone := h.cloneOf(shed, radio(), "")
+		clone := f.cloneOf(shed, radio(), "")
 		clone.change, clone.discover = shed.change, shed.discover
-		h.start(clone)
+		f.start(clone)
 		for range 150 {
 			if time.Sleep(100 * time.Millisecond); len(clone.Offers()) > 0 {
 				t.Fatalf("the clone offers %v, want nothing", clone.Offers())
@@ -251,14 +251,14 @@ func TestCopyOffersNothing(t *testing.T) {
 // a member. Removing the dead host must still remove its devices.
 func TestRemovalOfAHostThatWasNeverMet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		s := radio()
-		shed, server := shedAndServer(h, s, firstBoard)
+		shed, server := shedAndServer(f, s, firstBoard)
 		old := shed.Status().ID
 		shed.crash()
 		time.Sleep(5 * time.Minute)
 
-		again := h.start(s.node("shed", shed.join))
+		again := f.start(s.node("shed", shed.join))
 		hasOld := func() bool {
 			return slices.ContainsFunc(again.Devices(), func(d client.Device) bool { return d.NodeID == old })
 		}
@@ -272,7 +272,7 @@ func TestRemovalOfAHostThatWasNeverMet(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		h.net.WaitFor(5*time.Second, "the old member's device to go", func() bool { return !hasOld() })
+		f.net.WaitFor(5*time.Second, "the old member's device to go", func() bool { return !hasOld() })
 	})
 }
 
@@ -282,13 +282,13 @@ func TestReinstalledMachine(t *testing.T) {
 	for what, later := range map[string]time.Duration{"at once": 2 * time.Second, "when gossip knows": 2 * time.Minute} {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+				f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 				s := radio()
-				shed, server := shedAndServer(h, s, firstBoard)
+				shed, server := shedAndServer(f, s, firstBoard)
 				server.opens(t, "stick@shed")
 				old := shed.Status().ID.String()
 				shed.crash()
-				again := h.start(s.node("shed", shed.join)).Status().ID.String()
+				again := f.start(s.node("shed", shed.join)).Status().ID.String()
 				time.Sleep(later)
 
 				server.AskNodes(t.Context())
@@ -326,7 +326,7 @@ func TestReinstalledMachine(t *testing.T) {
 				if _, err := server.RemoveNode(t.Context(), old); err != nil {
 					t.Fatal(err)
 				}
-				h.net.WaitFor(5*time.Second, "no problem with the name", func() bool { return !server.reports("stick")() })
+				f.net.WaitFor(5*time.Second, "no problem with the name", func() bool { return !server.reports("stick")() })
 			})
 		})
 	}

@@ -59,18 +59,18 @@ func (m *modemPort) SetBreak(to line.Drive) error {
 // Signal changes the modem lines of a remote device, but only for hosts that the device's rule allows.
 func TestSignal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
-		cloud := h.start(&node{name: "cloud"})
+		f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		cloud := f.start(&node{name: "cloud"})
 		through := []string{cloud.addr.String()}
 		noted := &notes{}
-		friend := h.start(&node{name: "friend", join: through})
-		edge := h.start(&node{name: "edge", join: through, change: func(c *configs.Config) {
+		friend := f.start(&node{name: "friend", join: through})
+		edge := f.start(&node{name: "edge", join: through, change: func(c *configs.Config) {
 			c.Devices.Rules[0].Allow = []string{friend.Status().ID.String()}
 		}, open: func(spec publish.PortSpec) (publish.Port, error) {
 			port, err := newEcho(spec)
 			return &modemPort{port.(*echo), noted}, err
 		}})
-		h.net.WaitFor(5*time.Second, "all to resolve the stick", func() bool {
+		f.net.WaitFor(5*time.Second, "all to resolve the stick", func() bool {
 			return friend.resolves("edge-stick")() && cloud.resolves("edge-stick")()
 		})
 
@@ -113,9 +113,9 @@ func TestSignal(t *testing.T) {
 // Nodes reports another member's clock skew, and when it was last heard from.
 func TestNodesShowsSkew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{})
-		cloud := h.start(&node{name: "cloud"})
-		edge := h.start(&node{name: "edge", join: []string{cloud.addr.String()}})
+		f := newClusterFixture(t, meshtest.Link{})
+		cloud := f.start(&node{name: "cloud"})
+		edge := f.start(&node{name: "edge", join: []string{cloud.addr.String()}})
 		wait.InVirtualTime(t, time.Minute, "the skew to be known", func() bool {
 			for _, n := range cloud.Nodes() {
 				if n.ID == edge.Status().ID && n.Skew != nil {
@@ -130,10 +130,10 @@ func TestNodesShowsSkew(t *testing.T) {
 // A host that has the cluster secret but is not on the allowlist is refused. Adding it to the list admits it
 // without a restart.
 func TestAdmission(t *testing.T) {
-	r := newLoopbackFixture(t, base)
-	r.start()
-	outside := newLoopbackFixture(t, strings.Replace(base, "name: garage", "name: attic", 1)+"cluster: {join: ['"+r.Status().Listen+"']}\n")
-	data, err := os.ReadFile(filepath.Join(r.dir, "cluster.secret"))
+	f := newLoopbackFixture(t, base)
+	f.start()
+	outside := newLoopbackFixture(t, strings.Replace(base, "name: garage", "name: attic", 1)+"cluster: {join: ['"+f.Status().Listen+"']}\n")
+	data, err := os.ReadFile(filepath.Join(f.dir, "cluster.secret"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -142,80 +142,80 @@ func TestAdmission(t *testing.T) {
 	}
 
 	other := identity.FromSeed([32]byte{1}).ID().String()
-	listen := r.Status().Listen
-	r.stop()
+	listen := f.Status().Listen
+	f.stop()
 	listed := strings.Replace(base, "127.0.0.1:0", listen, 1) + "cluster: {admission: allowlist, allow: [" + other + "]}\n"
-	r.write(listed)
-	r.start()
+	f.write(listed)
+	f.start()
 
 	outside.start()
 	wait.Until(t, "it is refused", outside.showsProblem("not admitted"))
-	if n := r.Status().Members; n != 1 {
+	if n := f.Status().Members; n != 1 {
 		t.Errorf("the cluster has %d members, want 1", n)
 	}
 
-	r.write(strings.Replace(listed, other, other+", "+outside.Status().ID.String(), 1))
-	wait.Until(t, "it is admitted", func() bool { return r.Status().Members == 2 })
-	if p := r.problem("restart the agent"); p != "" {
+	f.write(strings.Replace(listed, other, other+", "+outside.Status().ID.String(), 1))
+	wait.Until(t, "it is admitted", func() bool { return f.Status().Members == 2 })
+	if p := f.problem("restart the agent"); p != "" {
 		t.Errorf("adding a host to the list must not need a restart, but status reports: %s", p)
 	}
 
-	r.write(strings.Replace(listed, "["+other+"]", "["+outside.Status().ID.String()+"]", 1))
-	wait.Until(t, "a member taken off the list wants a restart", r.showsProblem("cluster.allow: changed; restart the agent"))
+	f.write(strings.Replace(listed, "["+other+"]", "["+outside.Status().ID.String()+"]", 1))
+	wait.Until(t, "a member taken off the list wants a restart", f.showsProblem("cluster.allow: changed; restart the agent"))
 }
 
 // A rule can use a profile from devices.profiles_dir. Errors point to the setting or file that is wrong.
 func TestProfiles(t *testing.T) {
 	meter := `profiles: [{name: my-meter, title: Meter, match: [{vid: "ffff", pid: "0001"}], kind: meter, line: 9600n81, sources: ["here"]}]`
 	rules := "devices:\n  profiles_dir: $DIR/profiles\n  rules:\n    - match: {path: " + tty(t) + "}\n      profile: my-meter\n"
-	r := newLoopbackFixture(t, base+rules)
-	dir := filepath.Join(r.dir, "profiles")
+	f := newLoopbackFixture(t, base+rules)
+	dir := filepath.Join(f.dir, "profiles")
 	file := filepath.Join(dir, "meter.yaml")
 
-	if err := r.make(""); err == nil || !strings.Contains(err.Error(), r.expand("serialspan.yaml:5: devices.profiles_dir: ")) {
+	if err := f.make(""); err == nil || !strings.Contains(err.Error(), f.expand("serialspan.yaml:5: devices.profiles_dir: ")) {
 		t.Errorf("missing directory: got %v, want an error at devices.profiles_dir", err)
 	}
 
 	if err := errors.Join(os.Mkdir(dir, 0o755), os.WriteFile(file, []byte("profiles: [{nam: x}]"), 0o644)); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.make(""); err == nil || !strings.Contains(err.Error(), file+":1: ") {
+	if err := f.make(""); err == nil || !strings.Contains(err.Error(), file+":1: ") {
 		t.Errorf("invalid profile: got %v, want an error with the file and line", err)
 	}
 
 	if err := os.WriteFile(file, []byte(meter), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	r.start()
+	f.start()
 	wait.Until(t, "the device is there", func() bool {
-		devices := r.Devices()
+		devices := f.Devices()
 		return len(devices) == 1 && devices[0].Name == "garage-meter" && devices[0].Kind == "meter" && devices[0].Line == "9600n81" && devices[0].Profile == "my-meter"
 	})
 
-	r.write(strings.Replace(base+rules, "my-meter", "my-mater", 1))
-	wait.Until(t, "the profile is missed", r.showsProblem(`devices.rules[0]: profile: "my-mater" is not a known profile`))
+	f.write(strings.Replace(base+rules, "my-meter", "my-mater", 1))
+	wait.Until(t, "the profile is missed", f.showsProblem(`devices.rules[0]: profile: "my-mater" is not a known profile`))
 }
 
 // RFC 2217 listeners can be created by command or in the configuration, and respond to Telnet negotiation.
 func TestRFC2217(t *testing.T) {
 	text := base + "devices: {rules: [{match: {path: " + tty(t) + "}, name: one}]}\n"
-	r := newLoopbackFixture(t, text)
-	r.start()
+	f := newLoopbackFixture(t, text)
+	f.start()
 
-	made, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "one", RFC2217: "127.0.0.1:0", Line: line.Settings{Baud: 9600, DataBits: 7, Parity: line.ParityEven}})
+	made, err := f.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "one", RFC2217: "127.0.0.1:0", Line: line.Settings{Baud: 9600, DataBits: 7, Parity: line.ParityEven}})
 	if err != nil || made.Kind != client.KindRFC2217 {
 		t.Fatalf("Attach returned %+v, %v; want an RFC 2217 attachment", made, err)
 	}
-	if _, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "one", TCP: made.Where}); !errors.Is(err, client.Exists) {
+	if _, err := f.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "one", TCP: made.Where}); !errors.Is(err, client.Exists) {
 		t.Errorf("raw TCP at the same address: got %v, want Exists", err)
 	}
-	again, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "one", RFC2217: made.Where, Line: line.Settings{Baud: 300, DataBits: 8}})
+	again, err := f.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "one", RFC2217: made.Where, Line: line.Settings{Baud: 300, DataBits: 8}})
 	if err != nil || again.Where != made.Where {
 		t.Errorf("attach with different line settings: got %+v, %v; want the same address", again, err)
 	}
 
 	wait.Until(t, "the device can be had", func() bool {
-		found, err := r.Resolve("one")
+		found, err := f.Resolve("one")
 		return err == nil && found.Device.State == client.DeviceAvailable
 	})
 	conn, err := net.Dial("tcp", made.Where)
@@ -240,14 +240,14 @@ func TestRFC2217(t *testing.T) {
 	}
 	conn.Close()
 
-	r.write(text + "attachments: [{device: one, rfc2217: '127.0.0.1:0'}]\n")
-	wait.Until(t, "that of the file is there", func() bool { return len(r.Attachments()) == 2 })
+	f.write(text + "attachments: [{device: one, rfc2217: '127.0.0.1:0'}]\n")
+	wait.Until(t, "that of the file is there", func() bool { return len(f.Attachments()) == 2 })
 
 	where := made.Where
-	r.stop()
-	r.start()
+	f.stop()
+	f.start()
 	wait.Until(t, "that of the command is there again", func() bool {
-		for _, a := range r.Attachments() {
+		for _, a := range f.Attachments() {
 			if a.Where == where && a.Kind == client.KindRFC2217 && a.Origin == client.OriginCommand {
 				return true
 			}
@@ -259,12 +259,12 @@ func TestRFC2217(t *testing.T) {
 // A monitor on a third host sees a session's traffic in both directions.
 func TestMonitor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
-		cloud := h.start(&node{name: "cloud"})
+		f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		cloud := f.start(&node{name: "cloud"})
 		through := []string{cloud.addr.String()}
-		h.start(&node{name: "edge", join: through})
-		user := h.start(&node{name: "user", join: through})
-		h.net.WaitFor(5*time.Second, "all to resolve the stick", func() bool {
+		f.start(&node{name: "edge", join: through})
+		user := f.start(&node{name: "user", join: through})
+		f.net.WaitFor(5*time.Second, "all to resolve the stick", func() bool {
 			return user.resolves("edge-stick")() && cloud.resolves("edge-stick")()
 		})
 

@@ -21,29 +21,29 @@ func TestMembersOfGroup(t *testing.T) {
 		return
 	}
 
-	r := newShared(t, "attachments: [{device: filed, pty: {link: $DIR/filed}}]\n")
-	state := filepath.Join(r.dir, "state")
+	f := newShared(t, "attachments: [{device: filed, pty: {link: $DIR/filed}}]\n")
+	state := filepath.Join(f.dir, "state")
 	kept := `[{"device": "kept", "tcp": "127.0.0.1:1022", "user": 65534}]`
 	if err := errors.Join(os.Mkdir(state, 0o700), os.WriteFile(filepath.Join(state, "attachments.json"), []byte(kept), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 
-	r.start()
-	if p := r.problem("127.0.0.1:1022", "user 65534 may not listen on a port below 1024"); p == "" {
-		t.Errorf("the problems are %q, want the stored privileged port to be refused", r.Status().Problems)
+	f.start()
+	if p := f.problem("127.0.0.1:1022", "user 65534 may not listen on a port below 1024"); p == "" {
+		t.Errorf("the problems are %q, want the stored privileged port to be refused", f.Status().Problems)
 	}
 
-	r.attach(client.AttachmentSpec{Device: "roots", PTY: client.File{Link: filepath.Join(r.dir, "roots", "tty")}, Ephemeral: true})
+	f.attach(client.AttachmentSpec{Device: "roots", PTY: client.File{Link: filepath.Join(f.dir, "roots", "tty")}, Ephemeral: true})
 	// Use an unseeded random address, so that concurrent test runs do not collide.
-	r.attach(client.AttachmentSpec{Device: "low", TCP: fmt.Sprintf("127.%d.%d.%d:1023", rand.N(256), rand.N(256), 1+rand.N(254))})
-	runAsNobody(t, "SERIALSPAN_TEST_OTHER_USER="+r.dir)
+	f.attach(client.AttachmentSpec{Device: "low", TCP: fmt.Sprintf("127.%d.%d.%d:1023", rand.N(256), rand.N(256), 1+rand.N(254))})
+	runAsNobody(t, "SERIALSPAN_TEST_OTHER_USER="+f.dir)
 
 	for _, want := range []string{"filed filed file", "roots roots/tty ephemeral"} {
-		if have := r.attachments(); !slices.Contains(have, want) {
+		if have := f.attachments(); !slices.Contains(have, want) {
 			t.Errorf("the attachments are %v, want %s among them", have, want)
 		}
 	}
-	if _, err := r.ctl.Detach(t.Context(), "theirs"); err != nil {
+	if _, err := f.ctl.Detach(t.Context(), "theirs"); err != nil {
 		t.Errorf("detach another user's attachment as root: %v", err)
 	}
 }

@@ -174,10 +174,10 @@ func TestCutsAtFullSize(t *testing.T) { TestCuts(t) }
 
 func runCuts(t *testing.T, seed uint64) (first, caught []time.Duration, n int) {
 	random := rand.New(rand.NewPCG(seed, 0))
-	h := newSeededClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond, Jitter: 2 * time.Millisecond}, seed)
-	edge := h.start(&node{name: "edge"})
-	consumer := h.start(&node{name: "consumer", join: []string{edge.addr.String()}})
-	h.net.WaitFor(5*time.Second, "the device at the consumer", consumer.resolves("edge-stick"))
+	f := newSeededClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond, Jitter: 2 * time.Millisecond}, seed)
+	edge := f.start(&node{name: "edge"})
+	consumer := f.start(&node{name: "consumer", join: []string{edge.addr.String()}})
+	f.net.WaitFor(5*time.Second, "the device at the consumer", consumer.resolves("edge-stick"))
 	stream, err := consumer.use(context.Background(), "edge-stick")
 	if err != nil {
 		t.Fatal(err)
@@ -195,10 +195,10 @@ func runCuts(t *testing.T, seed uint64) (first, caught []time.Duration, n int) {
 	}
 	for range cuts {
 		time.Sleep(time.Duration(random.Int64N(int64(time.Second))))
-		h.net.Cut(one, other)
+		f.net.Cut(one, other)
 		time.Sleep(shortestCut + time.Duration(random.Int64N(int64(longestCut-shortestCut))))
 		sent, back := c.counts()
-		h.net.Heal(one, other)
+		f.net.Heal(one, other)
 		healed := time.Now()
 
 		if err := c.await(back); err != nil {

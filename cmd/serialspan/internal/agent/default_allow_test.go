@@ -14,19 +14,19 @@ const defaultAllowVariable = "SERIALSPAN_DEVICES_DEFAULT_ALLOW"
 // until the agent has started once with a different value, as status advises.
 func TestUnchangedDefaultAllowKeepsLock(t *testing.T) {
 	t.Setenv(defaultAllowVariable, "all")
-	r := startWithZWave(t, closedByRule)
+	f := startWithZWave(t, closedByRule)
 
 	for _, value := range []string{"all", "", "[ALL]"} {
 		t.Setenv(defaultAllowVariable, value)
-		r.restartWithoutFile(true)
+		f.restartWithoutFile(true)
 	}
-	if r.problem("start once with a different value", `"all"`) == "" {
-		t.Errorf("status reports %q, want the advice to change the value", r.Status().Problems)
+	if f.problem("start once with a different value", `"all"`) == "" {
+		t.Errorf("status reports %q, want the advice to change the value", f.Status().Problems)
 	}
 
-	for _, value := range []string{r.Status().ID.String(), "all"} {
+	for _, value := range []string{f.Status().ID.String(), "all"} {
 		t.Setenv(defaultAllowVariable, value)
-		r.restartWithoutFile(false)
+		f.restartWithoutFile(false)
 	}
 }
 
@@ -35,28 +35,28 @@ func TestUnchangedDefaultAllowKeepsLock(t *testing.T) {
 // locked only if the stored record of the variable still applies.
 func TestRecordOfDefaultAllow(t *testing.T) {
 	editRecord := func(edit func(path string) error) func(*loopbackFixture) {
-		return func(r *loopbackFixture) {
-			r.stop()
+		return func(f *loopbackFixture) {
+			f.stop()
 			for _, name := range []string{"default-allow.json", "default-allow.json.copy"} {
-				if err := edit(r.expand("$DIR/var/" + name)); err != nil {
-					r.t.Fatal(err)
+				if err := edit(f.expand("$DIR/var/" + name)); err != nil {
+					f.t.Fatal(err)
 				}
 			}
 		}
 	}
 	damage := func(path string) error { return os.WriteFile(path, []byte("{"), 0o600) }
 	reload := func(text string) func(*loopbackFixture) {
-		return func(r *loopbackFixture) {
-			r.write(text)
-			r.ReloadNow()
+		return func(f *loopbackFixture) {
+			f.write(text)
+			f.ReloadNow()
 		}
 	}
-	runWithoutVariable := func(r *loopbackFixture) {
-		r.stop()
+	runWithoutVariable := func(f *loopbackFixture) {
+		f.stop()
 		if err := os.Unsetenv(defaultAllowVariable); err != nil {
-			r.t.Fatal(err)
+			f.t.Fatal(err)
 		}
-		r.start()
+		f.start()
 	}
 
 	for name, row := range map[string]struct {
@@ -66,23 +66,23 @@ func TestRecordOfDefaultAllow(t *testing.T) {
 	}{
 		"restricted by a reload":    {"{}", reload(closedByRule), true},
 		"lifted by a reload":        {closedByRule, reload("{}"), false},
-		"emptied first":             {closedByRule, func(r *loopbackFixture) { r.restartEmpty(true) }, true},
+		"emptied first":             {closedByRule, func(f *loopbackFixture) { f.restartEmpty(true) }, true},
 		"state of 0.7.0":            {closedByRule, editRecord(os.Remove), false},
 		"damaged record":            {closedByRule, editRecord(damage), true},
 		"the default from the file": {"devices: {default_allow: [BOTH], rules: [{match: {vid: '0658'}, allow: none}]}", runWithoutVariable, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := startWithZWave(t, "{}")
-			self, other := r.Status().ID.String(), identity.FromSeed([32]byte{1}).ID().String()
-			r.stop()
+			f := startWithZWave(t, "{}")
+			self, other := f.Status().ID.String(), identity.FromSeed([32]byte{1}).ID().String()
+			f.stop()
 			t.Setenv(defaultAllowVariable, self+","+other)
-			r.write(strings.ReplaceAll(row.before, "BOTH", self+","+other))
-			r.start()
+			f.write(strings.ReplaceAll(row.before, "BOTH", self+","+other))
+			f.start()
 
-			row.change(r)
+			row.change(f)
 			t.Setenv(defaultAllowVariable, other+", "+self)
-			r.restartWithoutFile(row.isLocked)
-			r.restartWithoutFile(row.isLocked)
+			f.restartWithoutFile(row.isLocked)
+			f.restartWithoutFile(row.isLocked)
 		})
 	}
 }

@@ -16,12 +16,12 @@ import (
 // advice that names the device's owner.
 func TestCommandsOfAGuest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
-		cloud := h.start(&node{name: "cloud"})
-		edge := h.start(&node{name: "edge", join: []string{cloud.addr.String()}, change: func(c *configs.Config) {
+		f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		cloud := f.start(&node{name: "cloud"})
+		edge := f.start(&node{name: "edge", join: []string{cloud.addr.String()}, change: func(c *configs.Config) {
 			c.Cluster.Nodes, c.Devices.DefaultAllow = map[string]string{"server": strings.Repeat("a", 26)}, []string{"server"}
 		}})
-		h.net.WaitFor(5*time.Second, "the stick to resolve", cloud.resolves("edge-stick"))
+		f.net.WaitFor(5*time.Second, "the stick to resolve", cloud.resolves("edge-stick"))
 
 		if _, err := cloud.Signal(t.Context(), "edge-stick", []string{"dtr=on"}); !errors.Is(err, client.Refused) {
 			t.Errorf("Signal returned %v, want Refused", err)

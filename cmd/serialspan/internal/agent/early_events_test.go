@@ -19,11 +19,11 @@ func TestEventsOfTheFirstSecond(t *testing.T) {
 	} {
 		t.Run(string(want), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h, s := newClusterFixture(t, meshtest.Link{Delay: time.Millisecond}), newStick()
+				f, s := newClusterFixture(t, meshtest.Link{Delay: time.Millisecond}), newStick()
 				s.plug("shed")
-				shed := h.start(s.node("shed", nil))
-				desk := h.start(&node{name: "desk", join: []string{shed.addr.String()}})
-				h.net.WaitFor(500*time.Millisecond, "the stick at the desk", desk.resolves("stick"))
+				shed := f.start(s.node("shed", nil))
+				desk := f.start(&node{name: "desk", join: []string{shed.addr.String()}})
+				f.net.WaitFor(500*time.Millisecond, "the stick at the desk", desk.resolves("stick"))
 
 				change(s, shed)
 				time.Sleep(3 * time.Second)

@@ -27,28 +27,28 @@ func newJobFixture(t *testing.T) jobFixture {
 }
 
 func newJobFixtureWith(t *testing.T, cloud func(*configs.Config)) jobFixture {
-	w := jobFixture{clusterFixture: newClusterFixture(t, meshtest.Link{Delay: 20 * time.Millisecond})}
-	w.cloud = w.start(&node{name: "cloud", change: cloud})
-	w.edge = w.join("edge", func(c *configs.Config) { c.Mesh.Metered = true })
-	return w
+	f := jobFixture{clusterFixture: newClusterFixture(t, meshtest.Link{Delay: 20 * time.Millisecond})}
+	f.cloud = f.start(&node{name: "cloud", change: cloud})
+	f.edge = f.join("edge", func(c *configs.Config) { c.Mesh.Metered = true })
+	return f
 }
 
-func (w jobFixture) join(name string, change func(*configs.Config)) *node {
-	n := w.start(&node{name: name, dir: w.t.TempDir(), addr: w.net.Addr(), nat: meshtest.NAT{Kind: meshtest.Symmetric}, join: []string{w.cloud.addr.String()}, change: change})
-	w.net.WaitFor(30*time.Second, name+" to see the stick", n.resolves("edge-stick"))
+func (f jobFixture) join(name string, change func(*configs.Config)) *node {
+	n := f.start(&node{name: name, dir: f.t.TempDir(), addr: f.net.Addr(), nat: meshtest.NAT{Kind: meshtest.Symmetric}, join: []string{f.cloud.addr.String()}, change: change})
+	f.net.WaitFor(30*time.Second, name+" to see the stick", n.resolves("edge-stick"))
 	return n
 }
 
 // spentAfterJobs runs five jobs, and returns the traffic on the metered link during the following three minutes,
 // in bytes.
-func (w jobFixture) spentAfterJobs(change func(*configs.Config)) uint64 {
-	line := w.net.Line(w.edge.addr)
+func (f jobFixture) spentAfterJobs(change func(*configs.Config)) uint64 {
+	line := f.net.Line(f.edge.addr)
 	time.Sleep(time.Minute)
 	for range 5 {
-		job := w.join("worker", change)
-		port, err := job.use(w.t.Context(), "edge-stick")
+		job := f.join("worker", change)
+		port, err := job.use(f.t.Context(), "edge-stick")
 		if err != nil {
-			w.t.Fatal(err)
+			f.t.Fatal(err)
 		}
 		time.Sleep(10 * time.Second)
 		port.Close()
@@ -83,50 +83,50 @@ func TestMeteredTrafficAfterJobsAtFullSize(t *testing.T) { TestMeteredTrafficAft
 
 func TestJobsBehindHub(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newJobFixtureWith(t, func(c *configs.Config) { c.Mesh.Hub = true })
-		if spent := w.spentAfterJobs(ephemeral); spent > 30_000 {
+		f := newJobFixtureWith(t, func(c *configs.Config) { c.Mesh.Hub = true })
+		if spent := f.spentAfterJobs(ephemeral); spent > 30_000 {
 			t.Errorf("%d bytes after five jobs, want at most 30 kB", spent)
 		}
 		for range 6 {
-			job := w.join("worker", ephemeral)
+			job := f.join("worker", ephemeral)
 			job.roundTrip(t, "edge-stick")
 			time.Sleep(time.Second) // until the owner has released the stick
 			job.crash()
 		}
-		wait.InVirtualTime(t, 3*time.Minute, "the killed jobs to be unlisted", func() bool { return len(w.cloud.Nodes()) == 2 && len(w.edge.Nodes()) == 2 })
+		wait.InVirtualTime(t, 3*time.Minute, "the killed jobs to be unlisted", func() bool { return len(f.cloud.Nodes()) == 2 && len(f.edge.Nodes()) == 2 })
 	})
 }
 
 func TestJobsBlockRotationOnlyWhileRunning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newJobFixture(t)
-		retired, finished, killed := w.join("retired", nil), w.join("worker", ephemeral), w.join("worker", ephemeral)
+		f := newJobFixture(t)
+		retired, finished, killed := f.join("retired", nil), f.join("worker", ephemeral), f.join("worker", ephemeral)
 		time.Sleep(10 * time.Second)
-		for _, n := range []*node{w.cloud, finished} {
+		for _, n := range []*node{f.cloud, finished} {
 			if problems := n.Status().Problems; len(problems) > 0 {
 				t.Errorf("with two jobs of the same name, %s reports %v; want no problems", n.name, problems)
 			}
 		}
 
 		retired.stop()
-		for _, n := range []*node{w.cloud, w.edge} {
+		for _, n := range []*node{f.cloud, f.edge} {
 			if _, err := n.RemoveNode(t.Context(), "retired"); err != nil {
 				t.Fatal(err)
 			}
 		}
 		time.Sleep(10 * time.Second)
-		if _, err := w.cloud.RotateSecret(t.Context(), client.RotateRequest{}); err == nil || !strings.Contains(err.Error(), "on worker, worker") {
+		if _, err := f.cloud.RotateSecret(t.Context(), client.RotateRequest{}); err == nil || !strings.Contains(err.Error(), "on worker, worker") {
 			t.Fatalf("rotate while the jobs are running: got %v, want an error that names them", err)
 		}
 
 		finished.stop()
 		killed.crash() // the metered host keeps reporting it as online for a while
-		wait.InVirtualTime(t, 4*time.Minute, "only cloud, edge and the removed host to be listed", func() bool { return len(w.cloud.Nodes()) == 3 })
-		if _, err := w.cloud.RotateSecret(t.Context(), client.RotateRequest{}); err != nil {
+		wait.InVirtualTime(t, 4*time.Minute, "only cloud, edge and the removed host to be listed", func() bool { return len(f.cloud.Nodes()) == 3 })
+		if _, err := f.cloud.RotateSecret(t.Context(), client.RotateRequest{}); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(10 * time.Second)
-		if r := w.cloud.Status().Key.Rotation; r.Phase != "done" || len(r.Missing) > 0 {
+		if r := f.cloud.Status().Key.Rotation; r.Phase != "done" || len(r.Missing) > 0 {
 			t.Errorf("the rotation is %+v, want it done with no hosts missing", r)
 		}
 	})
@@ -134,10 +134,10 @@ func TestJobsBlockRotationOnlyWhileRunning(t *testing.T) {
 
 func TestEphemeralHostPublishesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newJobFixture(t)
-		job := w.join("worker", ephemeral)
+		f := newJobFixture(t)
+		job := f.join("worker", ephemeral)
 		time.Sleep(5 * time.Second)
-		if w.cloud.HasListOf(job.Status().ID) || !w.cloud.HasListOf(w.edge.Status().ID) {
+		if f.cloud.HasListOf(job.Status().ID) || !f.cloud.HasListOf(f.edge.Status().ID) {
 			t.Error("want a list of devices from edge, and none from the job")
 		}
 
@@ -150,9 +150,9 @@ func TestEphemeralHostPublishesNothing(t *testing.T) {
 			}
 		}
 
-		w.edge.stop()
-		w.edge.change = func(c *configs.Config) { c.Node.Ephemeral, c.Devices.Rules = true, nil }
-		w.start(w.edge)
-		wait.InVirtualTime(t, time.Minute, "a host that became ephemeral to withdraw its stick", func() bool { return len(w.cloud.Devices()) == 0 })
+		f.edge.stop()
+		f.edge.change = func(c *configs.Config) { c.Node.Ephemeral, c.Devices.Rules = true, nil }
+		f.start(f.edge)
+		wait.InVirtualTime(t, time.Minute, "a host that became ephemeral to withdraw its stick", func() bool { return len(f.cloud.Devices()) == 0 })
 	})
 }

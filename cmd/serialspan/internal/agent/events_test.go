@@ -15,12 +15,12 @@ import (
 // the owner is online, and only its own events afterwards.
 func TestEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		s := newStick()
 		s.plug("garage") // plug in before the start, to avoid an event for a new device
-		garage := h.start(s.node("garage", nil))
-		server := h.start(&node{name: "server", join: []string{garage.addr.String()}})
-		h.net.WaitFor(5*time.Second, "the server to resolve the stick", server.resolves("stick"))
+		garage := f.start(s.node("garage", nil))
+		server := f.start(&node{name: "server", join: []string{garage.addr.String()}})
+		f.net.WaitFor(5*time.Second, "the server to resolve the stick", server.resolves("stick"))
 		time.Sleep(time.Minute)
 
 		s.plug("")
@@ -65,10 +65,10 @@ func (c *stallingClock) Wall() int64 {
 // An unplugged stick is recorded within five seconds, even shortly after the agent has stalled.
 func TestEventsAfterAStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, s, clock := newClusterFixture(t, meshtest.Link{}), newStick(), &stallingClock{hostClock: hostClock{hasBattery: true}}
+		f, s, clock := newClusterFixture(t, meshtest.Link{}), newStick(), &stallingClock{hostClock: hostClock{hasBattery: true}}
 		garage := s.node("garage", nil)
 		garage.clock = clock
-		h.start(garage)
+		f.start(garage)
 		s.plug("garage")
 		time.Sleep(time.Minute)
 

@@ -67,68 +67,68 @@ func newFaultFixture(t *testing.T, random *rand.Rand, relayed bool) *faultFixtur
 }
 
 func newFaultFixtureOf(t *testing.T, seed uint64, random *rand.Rand, network networkKind) *faultFixture {
-	w := &faultFixture{clusterFixture: newSeededClusterFixture(t, healthyLink, seed), random: random, stick: &flakyStick{plugged: true}}
-	w.shed = &node{name: "shed", open: w.stick.open, discover: w.stick.discover, watch: w.stick.watch, look: w.stick.look, change: func(c *configs.Config) {
+	f := &faultFixture{clusterFixture: newSeededClusterFixture(t, healthyLink, seed), random: random, stick: &flakyStick{plugged: true}}
+	f.shed = &node{name: "shed", open: f.stick.open, discover: f.stick.discover, watch: f.stick.watch, look: f.stick.look, change: func(c *configs.Config) {
 		c.Devices.Rules = []configs.Rule{{Match: profile.Match{VID: "0658"}, Name: "lock", Line: "115200n81"}}
-		if w.rule != nil {
-			w.rule(&c.Devices.Rules[0])
+		if f.rule != nil {
+			f.rule(&c.Devices.Rules[0])
 		}
 	}}
-	w.shed.dir, w.shed.addr = t.TempDir(), w.net.Addr()
-	w.desk = &node{name: "desk", join: []string{w.shed.addr.String()}, dir: t.TempDir(), addr: w.net.Addr()}
+	f.shed.dir, f.shed.addr = t.TempDir(), f.net.Addr()
+	f.desk = &node{name: "desk", join: []string{f.shed.addr.String()}, dir: t.TempDir(), addr: f.net.Addr()}
 
 	if network&withRelay != 0 {
-		w.cloud = w.start(&node{name: "cloud", change: func(c *configs.Config) {
-			if c.Mesh.Relay = "on"; w.cloudChange != nil {
-				w.cloudChange(c)
+		f.cloud = f.start(&node{name: "cloud", change: func(c *configs.Config) {
+			if c.Mesh.Relay = "on"; f.cloudChange != nil {
+				f.cloudChange(c)
 			}
 		}})
-		w.shed.join, w.desk.join = []string{w.cloud.addr.String()}, []string{w.cloud.addr.String()}
+		f.shed.join, f.desk.join = []string{f.cloud.addr.String()}, []string{f.cloud.addr.String()}
 	}
 
 	switch network {
 	case throughRelay:
-		w.net.CutAddrs(w.shed.addr, w.desk.addr)
+		f.net.CutAddrs(f.shed.addr, f.desk.addr)
 	case behindNATs:
-		w.shed.nat, w.desk.nat = meshtest.NAT{Kind: meshtest.Symmetric}, meshtest.NAT{Kind: meshtest.Symmetric}
+		f.shed.nat, f.desk.nat = meshtest.NAT{Kind: meshtest.Symmetric}, meshtest.NAT{Kind: meshtest.Symmetric}
 	case throughWebSocket:
-		w.net.CutAddrs(w.shed.addr, w.desk.addr)
-		w.shed.webSocket = func() mesh.WebSocket { return mesh.WebSocket{Listener: w.proxy.listen()} }
-		w.desk.join, w.desk.webSocket = []string{webSocketURL}, func() mesh.WebSocket { return mesh.WebSocket{Dial: w.proxy.dial} }
+		f.net.CutAddrs(f.shed.addr, f.desk.addr)
+		f.shed.webSocket = func() mesh.WebSocket { return mesh.WebSocket{Listener: f.proxy.listen()} }
+		f.desk.join, f.desk.webSocket = []string{webSocketURL}, func() mesh.WebSocket { return mesh.WebSocket{Dial: f.proxy.dial} }
 	}
 
-	w.start(w.shed)
-	w.start(w.desk)
-	w.net.WaitFor(10*time.Second, "the lock at the desk", w.desk.resolves("lock"))
-	return w
+	f.start(f.shed)
+	f.start(f.desk)
+	f.net.WaitFor(10*time.Second, "the lock at the desk", f.desk.resolves("lock"))
+	return f
 }
 
 // uplink returns both ends of shed's only network link.
-func (w *faultFixture) uplink() (shed, other *meshtest.Node) {
-	if w.cloud != nil {
-		return &meshtest.Node{Addr: w.shed.addr}, &meshtest.Node{Addr: w.cloud.addr}
+func (f *faultFixture) uplink() (shed, other *meshtest.Node) {
+	if f.cloud != nil {
+		return &meshtest.Node{Addr: f.shed.addr}, &meshtest.Node{Addr: f.cloud.addr}
 	}
-	return &meshtest.Node{Addr: w.shed.addr}, &meshtest.Node{Addr: w.desk.addr}
+	return &meshtest.Node{Addr: f.shed.addr}, &meshtest.Node{Addr: f.desk.addr}
 }
 
 // restartShed restarts shed's agent. If rule is not nil, it modifies the default device rule.
-func (w *faultFixture) restartShed(rule func(*configs.Rule)) {
-	w.shed.stop()
-	w.rule = rule
-	w.start(w.shed)
+func (f *faultFixture) restartShed(rule func(*configs.Rule)) {
+	f.shed.stop()
+	f.rule = rule
+	f.start(f.shed)
 }
 
 // restartCloud restarts the relay's agent. If change is not nil, it modifies the default configuration.
-func (w *faultFixture) restartCloud(change func(*configs.Config)) {
-	w.cloud.stop()
-	w.cloudChange = change
-	w.start(w.cloud)
+func (f *faultFixture) restartCloud(change func(*configs.Config)) {
+	f.cloud.stop()
+	f.cloudChange = change
+	f.start(f.cloud)
 }
 
 // stepClock sets a node's wall clock up to ten years ahead or back.
-func (w *faultFixture) stepClock(n *node) {
+func (f *faultFixture) stepClock(n *node) {
 	const decade = int64(10 * 365 * 24 * time.Hour)
-	n.clockAhead.Store(w.random.Int64N(2*decade) - decade)
+	n.clockAhead.Store(f.random.Int64N(2*decade) - decade)
 }
 
 // statusOf returns what `serialspan status` gets from a node.
@@ -283,18 +283,18 @@ type testProgram struct {
 	stop  func()
 }
 
-func (w *faultFixture) run(at *node, user int, style programStyle, take session.Take) *testProgram {
+func (f *faultFixture) run(at *node, user int, style programStyle, take session.Take) *testProgram {
 	p := &testProgram{programStyle: style}
 	p.size.Store(8)
 	p.heard.Store(time.Now().UnixNano())
 	config := at.ProgramUses(user, "lock")
 	config.Hold, config.Window = max(style.hold, session.DefaultHold), session.DefaultWindow
-	pause := time.Duration(200+w.random.IntN(7000)) * time.Millisecond
+	pause := time.Duration(200+f.random.IntN(7000)) * time.Millisecond
 
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	p.stop = func() { cancel(); running.Wait() }
-	w.t.Cleanup(p.stop)
+	f.t.Cleanup(p.stop)
 	running.Go(func() {
 		right := use.NewRight(take)
 		for ctx.Err() == nil {

@@ -207,9 +207,9 @@ func TestHubWithStandby(t *testing.T) {
 		}
 		t.Run(row.name, func(t *testing.T) {
 			inHubFleet(t, func(t *testing.T, f *fleet, hub *fleetHost) {
-				h := addStandbySites(f, row.nat)
-				first := h.awaitDialler(15*time.Second, nil)
-				program := h.poll(h.desk, "zwave")
+				standby := addStandbySites(f, row.nat)
+				first := standby.awaitDialler(15*time.Second, nil)
+				program := standby.poll(standby.desk, "zwave")
 				time.Sleep(30 * time.Second)
 
 				if row.isHubOff {
@@ -217,21 +217,21 @@ func TestHubWithStandby(t *testing.T) {
 				}
 				time.Sleep(70 * time.Second)
 				program.wantAnswer(time.Second)
-				h.wantConnections(1)
+				standby.wantConnections(1)
 
 				first.crash()
 				program.wantAnswer(10 * time.Second)
-				second := h.awaitDialler(30*time.Second, first)
+				second := standby.awaitDialler(30*time.Second, first)
 
 				if row.isHubOff {
 					hub.powerOn()
 				}
-				h.start(first)
+				standby.start(first)
 				time.Sleep(30 * time.Second)
 				program.wantAnswer(time.Second)
-				h.wantConnections(2)
-				if h.dialler() != second {
-					t.Errorf("%s has not kept the gateway: %+v", second.name, h.desk.Devices())
+				standby.wantConnections(2)
+				if standby.dialler() != second {
+					t.Errorf("%s has not kept the gateway: %+v", second.name, standby.desk.Devices())
 				}
 			})
 		})
@@ -244,37 +244,37 @@ func TestHubWithStandbyAtFullSize(t *testing.T) { TestHubWithStandby(t) }
 // returns, they must stop competing for it.
 func TestHubOffSeparatesStandbyHosts(t *testing.T) {
 	inHubFleet(t, func(t *testing.T, f *fleet, hub *fleetHost) {
-		h := addStandbySites(f, meshtest.Symmetric)
-		h.awaitDialler(15*time.Second, nil)
+		standby := addStandbySites(f, meshtest.Symmetric)
+		standby.awaitDialler(15*time.Second, nil)
 		time.Sleep(30 * time.Second)
 
 		hub.cutPower()
 		time.Sleep(2 * time.Minute)
-		if h.gateway.connections() == 1 {
+		if standby.gateway.connections() == 1 {
 			t.Error("the standby host has not taken over")
 		}
 
 		hub.powerOn()
 		time.Sleep(30 * time.Second)
-		program, connections := h.poll(h.desk, "zwave"), h.gateway.connections()
+		program, connections := standby.poll(standby.desk, "zwave"), standby.gateway.connections()
 		time.Sleep(time.Minute)
 		program.wantAnswer(time.Second)
-		h.wantConnections(connections)
+		standby.wantConnections(connections)
 		f.awaitNoProblems(time.Minute)
 	})
 }
 
 func addStandbySites(f *fleet, nat meshtest.NATKind) *standbyFixture {
-	h := &standbyFixture{clusterFixture: f.clusterFixture, gateway: &echoGateway{cut: map[string]time.Time{}}}
-	h.desk = f.addSite(hostSpec{nat: nat, configure: func(c *configs.Config) { c.Devices.Rules = nil }}).node
+	standby := &standbyFixture{clusterFixture: f.clusterFixture, gateway: &echoGateway{cut: map[string]time.Time{}}}
+	standby.desk = f.addSite(hostSpec{nat: nat, configure: func(c *configs.Config) { c.Devices.Rules = nil }}).node
 	for _, site := range f.addSites(2, hostSpec{
 		nat:     nat,
-		prepare: func(n *node) { n.dial = h.gateway.dialFrom(n.name) },
+		prepare: func(n *node) { n.dial = standby.gateway.dialFrom(n.name) },
 		configure: func(c *configs.Config) {
 			c.Devices.Rules = []configs.Rule{{Connect: gatewayAddress, Name: "zwave", Standby: []string{"true"}}}
 		},
 	}) {
-		h.hosts = append(h.hosts, site.node)
+		standby.hosts = append(standby.hosts, site.node)
 	}
-	return h
+	return standby
 }

@@ -13,9 +13,9 @@ import (
 
 func TestStatusAfterAllMembersAreForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{Delay: time.Millisecond})
-		shed := h.start(&node{name: "shed"})
-		cloud := h.start(&node{name: "cloud", join: []string{shed.addr.String()}})
+		f := newClusterFixture(t, meshtest.Link{Delay: time.Millisecond})
+		shed := f.start(&node{name: "shed"})
+		cloud := f.start(&node{name: "cloud", join: []string{shed.addr.String()}})
 		id := cloud.Status().ID.String()
 		time.Sleep(5 * time.Second)
 		cloud.crash()
@@ -25,7 +25,7 @@ func TestStatusAfterAllMembersAreForgotten(t *testing.T) {
 		if err := os.Rename(filepath.Join(shed.dir, "members"), filepath.Join(shed.dir, "forgotten")); err != nil {
 			t.Fatal(err)
 		}
-		h.start(shed)
+		f.start(shed)
 		wait.InVirtualTime(t, time.Minute, "the advice", shed.reports("serialspan nodes remove "+id))
 
 		if _, err := shed.RemoveNode(t.Context(), id); err != nil {

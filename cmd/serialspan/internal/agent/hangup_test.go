@@ -33,29 +33,29 @@ func (n *node) neverHangUp(t *testing.T, device string) *use.Use {
 // returns.
 func TestLongWaitOnMeteredLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newMeteredFixture(t, nil)
-		edge := w.start(&node{name: "edge", join: w.desk.join})
-		w.net.WaitFor(time.Minute, "the stick", w.shed.resolves("edge-stick"))
-		program := w.shed.neverHangUp(t, "edge-stick")
-		w.net.WaitFor(20*time.Second, "a session", program.HasSession)
+		f := newMeteredFixture(t, nil)
+		edge := f.start(&node{name: "edge", join: f.desk.join})
+		f.net.WaitFor(time.Minute, "the stick", f.shed.resolves("edge-stick"))
+		program := f.shed.neverHangUp(t, "edge-stick")
+		f.net.WaitFor(20*time.Second, "a session", program.HasSession)
 		edge.crash()
 		time.Sleep(5 * time.Minute)
-		onlyProblem(t, w.shed, problem.NodeOffline)
-		w.start(edge)
+		onlyProblem(t, f.shed, problem.NodeOffline)
+		f.start(edge)
 		wait.InVirtualTime(t, 90*time.Second, "a session with the restarted owner", program.HasSession)
 	})
 }
 
 // TestHangupAdvice follows the advice that status gives after a hang-up.
 func TestHangupAdvice(t *testing.T) {
-	r := newLoopbackFixture(t, base+"devices: {rules: [{match: {path: "+tty(t)+"}, name: gps, hold: 1s}]}\n")
-	r.start()
-	wait.Until(t, "the device", r.available("gps"))
-	spec := client.AttachmentSpec{Device: "gps", Unix: client.File{Link: filepath.Join(r.dir, "gps")}}
-	r.attach(spec)
+	f := newLoopbackFixture(t, base+"devices: {rules: [{match: {path: "+tty(t)+"}, name: gps, hold: 1s}]}\n")
+	f.start()
+	wait.Until(t, "the device", f.available("gps"))
+	spec := client.AttachmentSpec{Device: "gps", Unix: client.File{Link: filepath.Join(f.dir, "gps")}}
+	f.attach(spec)
 
 	state := func(want client.AttachmentState) func() bool {
-		return func() bool { return r.Attachments()[0].State == want }
+		return func() bool { return f.Attachments()[0].State == want }
 	}
 	takeFromProgram := func() (program net.Conn, taker *client.Port) {
 		program, err := net.Dial("unix", spec.Unix.Link)
@@ -64,7 +64,7 @@ func TestHangupAdvice(t *testing.T) {
 		}
 		t.Cleanup(func() { program.Close() })
 		wait.Until(t, "the program has the device", state(client.AttachmentConnected))
-		taker, err = r.ctl.OpenPort(t.Context(), "gps", client.PortOptions{Take: client.TakeForce})
+		taker, err = f.ctl.OpenPort(t.Context(), "gps", client.PortOptions{Take: client.TakeForce})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -72,7 +72,7 @@ func TestHangupAdvice(t *testing.T) {
 		return program, taker
 	}
 	advice := func() string {
-		for _, p := range r.Status().Notes {
+		for _, p := range f.Status().Notes {
 			if p.Code == problem.NoteRecentEvents {
 				return p.Next
 			}
@@ -86,30 +86,30 @@ func TestHangupAdvice(t *testing.T) {
 	taker.Close()
 
 	spec.Hangup = client.HangupNever
-	r.attach(spec)
+	f.attach(spec)
 	program, _ := takeFromProgram()
 	wait.Until(t, "the hold time expires and writes are discarded", func() bool {
 		_, err := program.Write([]byte("x"))
-		return err == nil && r.Attachments()[0].Gaps >= 2
+		return err == nil && f.Attachments()[0].Gaps >= 2
 	})
 	if got := advice(); strings.Contains(got, "hangup") {
 		t.Errorf("status still advises %q", got)
 	}
 
-	if _, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "gps", Unix: spec.Unix, ReadOnly: true}); !errors.Is(err, client.Busy) {
+	if _, err := f.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "gps", Unix: spec.Unix, ReadOnly: true}); !errors.Is(err, client.Busy) {
 		t.Errorf("a change of options returned %v, want a refusal to hang up the waiting program", err)
 	}
-	r.attach(client.AttachmentSpec{Device: "gps", Unix: spec.Unix, Take: client.TakeForce})
+	f.attach(client.AttachmentSpec{Device: "gps", Unix: spec.Unix, Take: client.TakeForce})
 	wait.Until(t, "the same program has the device again", state(client.AttachmentConnected))
 }
 
 func TestDefaultHangupIsNotStored(t *testing.T) {
-	r := newLoopbackFixture(t, base)
-	r.start()
-	spec := client.AttachmentSpec{Device: "gps", Unix: client.File{Link: filepath.Join(r.dir, "gps")}}
+	f := newLoopbackFixture(t, base)
+	f.start()
+	spec := client.AttachmentSpec{Device: "gps", Unix: client.File{Link: filepath.Join(f.dir, "gps")}}
 	for _, step := range []struct{ said, want client.Hangup }{{"outage", ""}, {"never", "never"}, {"", "never"}, {"outage", ""}} {
 		spec.Hangup = step.said
-		got, stored := r.attach(spec).Hangup, r.storedAttachments()
+		got, stored := f.attach(spec).Hangup, f.storedAttachments()
 		if got != step.want || strings.Contains(stored, "hangup") != (step.want != "") {
 			t.Errorf("after %q the attachment has %q, want %q; stored: %s", step.said, got, step.want, stored)
 		}

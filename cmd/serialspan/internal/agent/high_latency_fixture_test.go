@@ -123,55 +123,55 @@ type latencyFixture struct {
 }
 
 func newLatencyFixture(t *testing.T, network networkKind, roundTrip time.Duration, open func(publish.PortSpec) (publish.Port, error), rule configs.Rule) *latencyFixture {
-	w := &latencyFixture{faultFixture: &faultFixture{clusterFixture: newClusterFixture(t, meshtest.Link{Delay: 100 * time.Microsecond}), random: rand.New(rand.NewPCG(1, 1))}, network: network}
+	f := &latencyFixture{faultFixture: &faultFixture{clusterFixture: newClusterFixture(t, meshtest.Link{Delay: 100 * time.Microsecond}), random: rand.New(rand.NewPCG(1, 1))}, network: network}
 	rule.Match, rule.Name = profile.Match{Path: stickPath}, "lock"
-	w.shed = &node{name: "shed", open: open, dir: t.TempDir(), addr: w.net.Addr(), change: func(c *configs.Config) { c.Devices.Rules = []configs.Rule{rule} }}
-	w.desk = &node{name: "desk", dir: t.TempDir(), addr: w.net.Addr()}
-	w.shed.join = []string{w.desk.addr.String()}
+	f.shed = &node{name: "shed", open: open, dir: t.TempDir(), addr: f.net.Addr(), change: func(c *configs.Config) { c.Devices.Rules = []configs.Rule{rule} }}
+	f.desk = &node{name: "desk", dir: t.TempDir(), addr: f.net.Addr()}
+	f.shed.join = []string{f.desk.addr.String()}
 
 	if network != direct {
-		w.cloud = &node{name: "cloud", dir: t.TempDir(), addr: w.net.Addr(), change: func(c *configs.Config) { c.Mesh.Relay = "on" }}
-		w.shed.join, w.desk.join = []string{w.cloud.addr.String()}, []string{w.cloud.addr.String()}
-		w.net.CutAddrs(w.shed.addr, w.desk.addr)
+		f.cloud = &node{name: "cloud", dir: t.TempDir(), addr: f.net.Addr(), change: func(c *configs.Config) { c.Mesh.Relay = "on" }}
+		f.shed.join, f.desk.join = []string{f.cloud.addr.String()}, []string{f.cloud.addr.String()}
+		f.net.CutAddrs(f.shed.addr, f.desk.addr)
 	}
 	if network == throughWebSocket {
-		w.net.CutAddrs(w.shed.addr, w.cloud.addr)
-		w.cloud.webSocket = func() mesh.WebSocket { return mesh.WebSocket{Listener: w.tcp.listen(), URL: webSocketURL} }
-		w.shed.join, w.shed.webSocket = []string{webSocketURL}, func() mesh.WebSocket { return mesh.WebSocket{Dial: w.tcp.dial} }
+		f.net.CutAddrs(f.shed.addr, f.cloud.addr)
+		f.cloud.webSocket = func() mesh.WebSocket { return mesh.WebSocket{Listener: f.tcp.listen(), URL: webSocketURL} }
+		f.shed.join, f.shed.webSocket = []string{webSocketURL}, func() mesh.WebSocket { return mesh.WebSocket{Dial: f.tcp.dial} }
 	}
 
-	w.setLine(roundTrip, false)
-	if w.cloud != nil {
-		w.start(w.cloud)
+	f.setLine(roundTrip, false)
+	if f.cloud != nil {
+		f.start(f.cloud)
 	}
-	w.start(w.desk)
-	w.start(w.shed)
-	t.Cleanup(func() { w.setLine(0, false) })
-	w.waitFor(time.Minute, "the lock at the desk", w.desk.resolves("lock"))
-	return w
+	f.start(f.desk)
+	f.start(f.shed)
+	t.Cleanup(func() { f.setLine(0, false) })
+	f.waitFor(time.Minute, "the lock at the desk", f.desk.resolves("lock"))
+	return f
 }
 
 // setLine sets the round-trip time of shed's link, and starts or ends an outage.
-func (w *latencyFixture) setLine(roundTrip time.Duration, isCut bool) {
-	if w.roundTrip = roundTrip; w.network == throughWebSocket {
-		w.tcp.set(roundTrip/2, isCut)
+func (f *latencyFixture) setLine(roundTrip time.Duration, isCut bool) {
+	if f.roundTrip = roundTrip; f.network == throughWebSocket {
+		f.tcp.set(roundTrip/2, isCut)
 		return
 	}
 	link := meshtest.Link{Delay: roundTrip / 2}
 	if isCut {
 		link.Loss = 1
 	}
-	shed, other := w.uplink()
-	w.net.SetLink(shed, other, link)
+	shed, other := f.uplink()
+	f.net.SetLink(shed, other, link)
 }
 
 // waitFor is like meshtest's WaitFor, but polls less often.
-func (w *latencyFixture) waitFor(limit time.Duration, what string, condition func() bool) time.Duration {
-	w.t.Helper()
+func (f *latencyFixture) waitFor(limit time.Duration, what string, condition func() bool) time.Duration {
+	f.t.Helper()
 	began := time.Now()
 	for ; !condition(); time.Sleep(100 * time.Millisecond) {
 		if time.Since(began) > limit {
-			w.t.Fatalf("waited %v for %s", limit, what)
+			f.t.Fatalf("waited %v for %s", limit, what)
 		}
 	}
 	return time.Since(began)

@@ -35,10 +35,10 @@ func TestSlowHostIsHealthy(t *testing.T) {
 			}
 			t.Run(fmt.Sprint(name, " ", roundTrip), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					w := newLatencyFixture(t, network, roundTrip, newEcho, configs.Rule{})
+					f := newLatencyFixture(t, network, roundTrip, newEcho, configs.Rule{})
 					look := func(when string) {
 						t.Helper()
-						for _, n := range []*node{w.desk, w.shed} {
+						for _, n := range []*node{f.desk, f.shed} {
 							if s := statusOf(n); len(s.Problems) > 0 {
 								t.Fatalf("%s: %s reports %s, want no problems", when, n.name, describe(s))
 							}
@@ -51,7 +51,7 @@ func TestSlowHostIsHealthy(t *testing.T) {
 						time.Sleep(11 * time.Second)
 					}
 
-					port, err := w.desk.use(t.Context(), "lock")
+					port, err := f.desk.use(t.Context(), "lock")
 					if err != nil {
 						t.Fatal(err)
 					}
@@ -71,17 +71,17 @@ func TestSlowHostIsHealthy(t *testing.T) {
 					}
 
 					talk("in use", roundTrip+time.Second)
-					if all := w.shed.Sessions(); len(all) != 1 || all[0].Resumed > 0 {
+					if all := f.shed.Sessions(); len(all) != 1 || all[0].Resumed > 0 {
 						t.Errorf("the sessions are %+v, want one that was never resumed", all)
 					}
 
-					w.setLine(roundTrip+2*time.Second, false)
-					talk("with a queue", 4*w.roundTrip)
-					w.setLine(roundTrip, false)
-					talk("after a queue", 4*w.roundTrip)
+					f.setLine(roundTrip+2*time.Second, false)
+					talk("with a queue", 4*f.roundTrip)
+					f.setLine(roundTrip, false)
+					talk("after a queue", 4*f.roundTrip)
 
-					w.shed.crash()
-					w.waitFor(5*time.Second+3*roundTrip, "a problem", func() bool { return len(problems(w.desk)) > 0 })
+					f.shed.crash()
+					f.waitFor(5*time.Second+3*roundTrip, "a problem", func() bool { return len(problems(f.desk)) > 0 })
 				})
 			})
 		}
@@ -144,24 +144,24 @@ var doorKinds = map[string]doorKind{
 
 // sendInCut writes a command at the start of an outage. It returns the command's age on arrival at the stick, or 0
 // if it never arrives.
-func (k doorKind) sendInCut(w *latencyFixture, stick doorStick, cut time.Duration) time.Duration {
-	config, options := w.desk.ProgramUses(0, "lock"), k.options
+func (k doorKind) sendInCut(f *latencyFixture, stick doorStick, cut time.Duration) time.Duration {
+	config, options := f.desk.ProgramUses(0, "lock"), k.options
 	config.Hold, config.Window, options.Device = time.Minute, session.DefaultWindow, "lock"
 	u := use.New(&config, slog.New(slog.DiscardHandler), new(testProgram), use.NewRight(session.TakeForce), options)
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	u.Start(context.Background(), &workers, func(error) {})
 	defer u.Cancel(use.ErrLocalClosed)
-	w.waitFor(time.Minute, "a session", u.HasSession)
+	f.waitFor(time.Minute, "a session", u.HasSession)
 	_ = u.Send([]byte(k.first)) // Send fails only after the use has ended
-	time.Sleep(time.Second + 2*w.roundTrip)
+	time.Sleep(time.Second + 2*f.roundTrip)
 
-	w.setLine(w.roundTrip, cut > 0)
+	f.setLine(f.roundTrip, cut > 0)
 	written := time.Now()
 	_ = u.Send([]byte(k.command))
 	time.Sleep(cut)
-	w.setLine(w.roundTrip, false)
-	time.Sleep(5*time.Second + 6*w.roundTrip)
+	f.setLine(f.roundTrip, false)
+	time.Sleep(5*time.Second + 6*f.roundTrip)
 
 	stick.mu.Lock()
 	defer stick.mu.Unlock()
@@ -195,7 +195,7 @@ func TestStaleCommandsOnSlowLink(t *testing.T) {
 			t.Run(fmt.Sprint(name, " ", line.way, " ", line.roundTrip), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					stick := doorStick{command: kind.command, mu: new(sync.Mutex), opened: new([]time.Time)}
-					w := newLatencyFixture(t, slowNetworks[line.way], line.roundTrip, func(spec publish.PortSpec) (_ publish.Port, err error) {
+					f := newLatencyFixture(t, slowNetworks[line.way], line.roundTrip, func(spec publish.PortSpec) (_ publish.Port, err error) {
 						port := stick
 						port.Port, err = newEcho(spec)
 						return port, err
@@ -207,7 +207,7 @@ func TestStaleCommandsOnSlowLink(t *testing.T) {
 
 					var ages []time.Duration
 					for _, cut := range []time.Duration{0, 800 * ms, 2500 * ms, 4500 * ms, 6500 * ms, 9500 * ms, 18000 * ms} {
-						ages = append(ages, kind.sendInCut(w, stick, cut))
+						ages = append(ages, kind.sendInCut(f, stick, cut))
 					}
 					if t.Logf("ages %v", ages); ages[0] == 0 || slices.Max(ages) > latest {
 						t.Errorf("the command must arrive without a cut, and never later than after %v", latest)
@@ -223,23 +223,23 @@ func TestStaleCommandsOnSlowLinkAtFullSize(t *testing.T) { TestStaleCommandsOnSl
 // If a program needs the WebSocket, a host reconnects within seconds after a long outage of the hub.
 func TestWebSocketIsBackSoon(t *testing.T) {
 	for name, begin := range map[string]func(*latencyFixture, func()){
-		"its device was in use": func(w *latencyFixture, outage func()) {
-			if _, err := w.desk.use(w.t.Context(), "lock"); err != nil {
-				w.t.Fatal(err)
+		"its device was in use": func(f *latencyFixture, outage func()) {
+			if _, err := f.desk.use(f.t.Context(), "lock"); err != nil {
+				f.t.Fatal(err)
 			}
 			time.Sleep(15 * time.Second)
 			outage()
 		},
-		"a program waits there": func(w *latencyFixture, outage func()) {
+		"a program waits there": func(f *latencyFixture, outage func()) {
 			outage()
 			time.Sleep(2 * time.Minute)
-			w.shed.waitForDevice(w.t, "meter")
+			f.shed.waitForDevice(f.t, "meter")
 		},
-		"a program waits there since the start": func(w *latencyFixture, outage func()) {
+		"a program waits there since the start": func(f *latencyFixture, outage func()) {
 			outage()
-			w.shed.stop()
-			w.shed.dir = w.t.TempDir()
-			w.start(w.shed).waitForDevice(w.t, "meter")
+			f.shed.stop()
+			f.shed.dir = f.t.TempDir()
+			f.start(f.shed).waitForDevice(f.t, "meter")
 		},
 	} {
 		for _, isSilent := range []bool{false, true} {
@@ -256,26 +256,26 @@ func TestWebSocketIsBackSoon(t *testing.T) {
 			t.Run(fmt.Sprint(name, ", silent ", isSilent), func(t *testing.T) {
 				for _, lasts := range durations {
 					synctest.Test(t, func(t *testing.T) {
-						w := newLatencyFixture(t, throughWebSocket, 40*time.Millisecond, newEcho, configs.Rule{})
+						f := newLatencyFixture(t, throughWebSocket, 40*time.Millisecond, newEcho, configs.Rule{})
 						set := func(isAway bool) {
 							if isSilent {
-								w.setLine(w.roundTrip, isAway)
+								f.setLine(f.roundTrip, isAway)
 							} else {
-								w.tcp.setDown(isAway)
+								f.tcp.setDown(isAway)
 							}
 						}
 						hasPath := func() bool {
-							return slices.ContainsFunc(w.shed.Nodes(), func(n client.Node) bool { return n.Path == "websocket" })
+							return slices.ContainsFunc(f.shed.Nodes(), func(n client.Node) bool { return n.Path == "websocket" })
 						}
 
-						begin(w, func() { set(true) })
+						begin(f, func() { set(true) })
 						time.Sleep(lasts)
 						if hasPath() {
 							t.Fatal("the WebSocket path is still up during the outage")
 						}
 
 						set(false)
-						t.Log(w.waitFor(5*time.Second, "the WebSocket", hasPath))
+						t.Log(f.waitFor(5*time.Second, "the WebSocket", hasPath))
 					})
 				}
 			})
@@ -300,14 +300,14 @@ func (n *node) waitForDevice(t *testing.T, device string) *use.Use {
 // normally.
 func TestWebSocketRestsWithoutProgram(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newLatencyFixture(t, throughWebSocket, 40*time.Millisecond, newEcho, configs.Rule{})
-		w.desk.roundTrip(t, "lock")
+		f := newLatencyFixture(t, throughWebSocket, 40*time.Millisecond, newEcho, configs.Rule{})
+		f.desk.roundTrip(t, "lock")
 		time.Sleep(time.Second)
-		w.tcp.setDown(true)
+		f.tcp.setDown(true)
 		time.Sleep(3 * time.Minute)
-		before := w.tcp.countDials(0)
+		before := f.tcp.countDials(0)
 		time.Sleep(5 * time.Minute)
-		if dials := w.tcp.countDials(0) - before; dials == 0 || dials > 11 {
+		if dials := f.tcp.countDials(0) - before; dials == 0 || dials > 11 {
 			t.Errorf("%d dials in 5 minutes, want one in 30 s", dials)
 		}
 	})

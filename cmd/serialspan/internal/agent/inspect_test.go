@@ -16,12 +16,12 @@ import (
 // the limit.
 func TestHostReportAccess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{Delay: time.Millisecond})
-		cloud := h.start(&node{name: "cloud"})
+		f := newClusterFixture(t, meshtest.Link{Delay: time.Millisecond})
+		cloud := f.start(&node{name: "cloud"})
 		join, id := []string{cloud.addr.String()}, cloud.Status().ID.String()
 		admins := []string{id}
-		edge := h.start(&node{name: "edge", join: join, change: func(c *configs.Config) { c.Cluster.Admins = admins }})
-		guest := h.start(&node{name: "guest", join: join})
+		edge := f.start(&node{name: "edge", join: join, change: func(c *configs.Config) { c.Cluster.Admins = admins }})
+		guest := f.start(&node{name: "guest", join: join})
 		time.Sleep(15 * time.Second)
 
 		wantReport := func(from *node) {

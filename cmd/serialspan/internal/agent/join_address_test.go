@@ -11,10 +11,10 @@ import (
 
 func TestJoinAddressOfRemovedMemberIsANote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, healthyLink)
-		hub := h.start(&node{name: "hub"})
+		f := newClusterFixture(t, healthyLink)
+		hub := f.start(&node{name: "hub"})
 		join := []string{hub.addr.String()}
-		attic, desk := h.start(&node{name: "attic", join: join}), h.start(&node{name: "desk", join: join})
+		attic, desk := f.start(&node{name: "attic", join: join}), f.start(&node{name: "desk", join: join})
 		time.Sleep(5 * time.Second)
 		for _, n := range []*node{attic, desk} {
 			if _, err := n.RemoveNode(t.Context(), "hub"); err != nil {
@@ -36,7 +36,7 @@ func TestJoinAddressOfRemovedMemberIsANote(t *testing.T) {
 		hub.stop()
 		wantNote("when the hub is off")
 		desk.stop()
-		h.start(desk)
+		f.start(desk)
 		wantNote("after a restart")
 
 		attic.stop()

@@ -14,13 +14,13 @@ func TestLineRestsAfterAJump(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := mobile(thinDirect, 0)
 		s.roundTrip = 20 * time.Millisecond
-		w := newBandwidthFixture(t, s, 1)
+		f := newBandwidthFixture(t, s, 1)
 		exchange := func() {
 			piece := make([]byte, pieceHeader)
-			if _, err := w.program.Write(piece); err != nil {
+			if _, err := f.program.Write(piece); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := w.device.Write(piece); err != nil {
+			if _, err := f.device.Write(piece); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -31,19 +31,19 @@ func TestLineRestsAfterAJump(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 
-		w.line.Set(meshtest.Shape{Delay: 300 * time.Millisecond})
+		f.line.Set(meshtest.Shape{Delay: 300 * time.Millisecond})
 		exchange()
 		time.Sleep(20 * time.Second)
 
-		up, down := w.line.Bytes()
+		up, down := f.line.Bytes()
 		time.Sleep(20 * time.Second)
-		if nowUp, nowDown := w.line.Bytes(); nowUp-up+nowDown-down > 40_000 {
+		if nowUp, nowDown := f.line.Bytes(); nowUp-up+nowDown-down > 40_000 {
 			t.Errorf("20s of idle time cost %d bytes up and %d down, want at most 40 kB in total", nowUp-up, nowDown-down)
 		}
 
 		exchange()
 		time.Sleep(5 * time.Second)
-		if n, _ := w.device.heard.count(); n != 22 {
+		if n, _ := f.device.heard.count(); n != 22 {
 			t.Errorf("the device has got %d pieces, want 22", n)
 		}
 	})

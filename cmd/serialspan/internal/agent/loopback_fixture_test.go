@@ -57,8 +57,8 @@ func (l *logBuffer) String() string {
 	return l.b.String()
 }
 
-// newLoopbackFixture writes a cluster secret and a configuration file to a temporary directory, whose path is short enough
-// for a Unix socket. $DIR in text expands to that directory.
+// newLoopbackFixture writes a cluster secret and a configuration file to a temporary directory, whose path is
+// short enough for a Unix socket. $DIR in text expands to that directory.
 func newLoopbackFixture(t *testing.T, text string) *loopbackFixture {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "ss")
@@ -73,80 +73,80 @@ func newLoopbackFixture(t *testing.T, text string) *loopbackFixture {
 	if err := identity.WriteSecretFile(filepath.Join(dir, "cluster.secret"), secret); err != nil {
 		t.Fatal(err)
 	}
-	r := &loopbackFixture{t: t, dir: dir, file: filepath.Join(dir, "serialspan.yaml"), log: &logBuffer{}}
-	r.write(text)
-	r.ctl = client.New(client.Config{Socket: filepath.Join(dir, "s")})
-	return r
+	f := &loopbackFixture{t: t, dir: dir, file: filepath.Join(dir, "serialspan.yaml"), log: &logBuffer{}}
+	f.write(text)
+	f.ctl = client.New(client.Config{Socket: filepath.Join(dir, "s")})
+	return f
 }
 
 // base is the common start of the test configurations.
 const base = "node: {name: garage, state_dir: $DIR/state}\nmesh: {listen: '127.0.0.1:0', lan: false}\ncontrol: {socket: $DIR/s}\n"
 
-func (r *loopbackFixture) expand(text string) string { return strings.ReplaceAll(text, "$DIR", r.dir) }
+func (f *loopbackFixture) expand(text string) string { return strings.ReplaceAll(text, "$DIR", f.dir) }
 
 // write replaces the file in place.
-func (r *loopbackFixture) write(text string) {
-	r.t.Helper()
-	if err := os.WriteFile(r.file, []byte(r.expand(text)), 0o644); err != nil {
-		r.t.Fatal(err)
+func (f *loopbackFixture) write(text string) {
+	f.t.Helper()
+	if err := os.WriteFile(f.file, []byte(f.expand(text)), 0o644); err != nil {
+		f.t.Fatal(err)
 	}
 }
 
 // make creates the agent without running it.
-func (r *loopbackFixture) make(machine string) error {
-	r.t.Helper()
-	config, err := configs.Load(r.file)
+func (f *loopbackFixture) make(machine string) error {
+	f.t.Helper()
+	config, err := configs.Load(f.file)
 	if err != nil {
 		return err
 	}
-	if r.lacksFile {
+	if f.lacksFile {
 		config.File = ""
 	}
-	r.Agent, err = agent.New(agent.Options{
+	f.Agent, err = agent.New(agent.Options{
 		Config: config, MachineID: machine, Root: fstest.MapFS{}, // hide the real board, or copied state would be treated as a restored backup
-		Logger: slog.New(slog.NewTextHandler(r.log, nil)),
-		Reload: func() (configs.Config, error) { return configs.Load(r.file) },
-		Ports:  publish.Ports{Discover: func() ([]profile.Candidate, error) { return r.ttys, nil }, Open: r.open, Exists: r.exists},
+		Logger: slog.New(slog.NewTextHandler(f.log, nil)),
+		Reload: func() (configs.Config, error) { return configs.Load(f.file) },
+		Ports:  publish.Ports{Discover: func() ([]profile.Candidate, error) { return f.ttys, nil }, Open: f.open, Exists: f.exists},
 	})
 	return err
 }
 
 // start runs the agent until stop is called or the test ends.
-func (r *loopbackFixture) start() {
-	r.t.Helper()
-	if err := r.make(cmp.Or(r.machine, "this machine")); err != nil {
-		r.t.Fatal(err)
+func (f *loopbackFixture) start() {
+	f.t.Helper()
+	if err := f.make(cmp.Or(f.machine, "this machine")); err != nil {
+		f.t.Fatal(err)
 	}
 
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
-	running := r.Agent
+	running := f.Agent
 	go func() { ended <- running.Run(ctx) }()
-	r.stop = sync.OnceFunc(func() {
+	f.stop = sync.OnceFunc(func() {
 		cancel()
 		if err := <-ended; err != nil {
-			r.t.Errorf("agent: %v", err)
+			f.t.Errorf("agent: %v", err)
 		}
 	})
-	r.t.Cleanup(r.stop)
-	r.t.Cleanup(func() {
-		if r.t.Failed() && running == r.Agent {
-			r.t.Logf("problems: %s\nlog:\n%s", strings.Join(running.Status().Problems, "\n  "), r.log)
+	f.t.Cleanup(f.stop)
+	f.t.Cleanup(func() {
+		if f.t.Failed() && running == f.Agent {
+			f.t.Logf("problems: %s\nlog:\n%s", strings.Join(running.Status().Problems, "\n  "), f.log)
 		}
 	})
 
-	wait.Until(r.t, "the control socket answers", func() bool {
-		_, err := r.ctl.Status(context.Background())
+	wait.Until(f.t, "the control socket answers", func() bool {
+		_, err := f.ctl.Status(context.Background())
 		return err == nil
 	})
 }
 
 // problem returns the first problem in the status that contains all parts, or "" if there is none.
-func (r *loopbackFixture) problem(parts ...string) string {
+func (f *loopbackFixture) problem(parts ...string) string {
 next:
-	for _, p := range r.Status().Problems {
+	for _, p := range f.Status().Problems {
 		for _, part := range parts {
-			if !strings.Contains(p, r.expand(part)) {
+			if !strings.Contains(p, f.expand(part)) {
 				continue next
 			}
 		}
@@ -155,15 +155,15 @@ next:
 	return ""
 }
 
-func (r *loopbackFixture) showsProblem(parts ...string) func() bool {
-	return func() bool { return r.problem(parts...) != "" }
+func (f *loopbackFixture) showsProblem(parts ...string) func() bool {
+	return func() bool { return f.problem(parts...) != "" }
 }
 
 // attachments lists the attachments, each formatted as "DEVICE WHERE ORIGIN".
-func (r *loopbackFixture) attachments() []string {
+func (f *loopbackFixture) attachments() []string {
 	var all []string
-	for _, a := range r.Attachments() {
-		where, _ := filepath.Rel(r.dir, a.Where)
+	for _, a := range f.Attachments() {
+		where, _ := filepath.Rel(f.dir, a.Where)
 		all = append(all, strings.Join([]string{a.Device, where, string(a.Origin)}, " "))
 	}
 	return all

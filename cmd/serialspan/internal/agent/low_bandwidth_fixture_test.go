@@ -71,59 +71,59 @@ type bandwidthFixture struct {
 
 // newBandwidthFixture starts the cluster and opens the device. The link only adds latency until throttle is called.
 func newBandwidthFixture(t *testing.T, s bandwidthSpec, seed uint64) *bandwidthFixture {
-	w := &bandwidthFixture{clusterFixture: newSeededClusterFixture(t, meshtest.Link{Delay: time.Millisecond}, seed), spec: s}
-	w.device = &talker{heard: newArrivals()}
+	f := &bandwidthFixture{clusterFixture: newSeededClusterFixture(t, meshtest.Link{Delay: time.Millisecond}, seed), spec: s}
+	f.device = &talker{heard: newArrivals()}
 	var proxy webSocketProxy
-	w.cloud = w.start(&node{name: "cloud", webSocket: func() mesh.WebSocket { return mesh.WebSocket{Listener: proxy.listen()} },
+	f.cloud = f.start(&node{name: "cloud", webSocket: func() mesh.WebSocket { return mesh.WebSocket{Listener: proxy.listen()} },
 		change: func(c *configs.Config) { c.Mesh.Relay = "on" }})
-	seedAddress := []string{w.cloud.addr.String()}
-	w.desk = w.start(&node{name: "desk", join: seedAddress})
-	w.shed = &node{name: "shed", join: seedAddress, dir: t.TempDir(), addr: w.net.Addr(), open: w.device.open, change: func(c *configs.Config) {
+	seedAddress := []string{f.cloud.addr.String()}
+	f.desk = f.start(&node{name: "desk", join: seedAddress})
+	f.shed = &node{name: "shed", join: seedAddress, dir: t.TempDir(), addr: f.net.Addr(), open: f.device.open, change: func(c *configs.Config) {
 		c.Mesh.Metered = s.metered
 		c.Devices.Rules = []configs.Rule{{Match: profile.Match{Path: stickPath}, Name: "meter", MaxStale: configs.Age(s.maxStale)}}
 	}}
 
-	w.line = w.net.Line(w.shed.addr)
-	w.line.Set(meshtest.Shape{Delay: s.roundTrip / 2})
+	f.line = f.net.Line(f.shed.addr)
+	f.line.Set(meshtest.Shape{Delay: s.roundTrip / 2})
 	if s.path != thinDirect {
-		w.net.CutAddrs(w.shed.addr, w.desk.addr)
+		f.net.CutAddrs(f.shed.addr, f.desk.addr)
 	}
 	if s.path == thinWebSocket {
-		w.net.CutAddrs(w.shed.addr, w.cloud.addr)
-		w.shed.join, w.shed.webSocket = []string{webSocketURL}, func() mesh.WebSocket { return mesh.WebSocket{Dial: w.dialer(&proxy)} }
+		f.net.CutAddrs(f.shed.addr, f.cloud.addr)
+		f.shed.join, f.shed.webSocket = []string{webSocketURL}, func() mesh.WebSocket { return mesh.WebSocket{Dial: f.dialer(&proxy)} }
 	}
 
-	w.start(w.shed)
-	for began := time.Now(); !w.desk.resolves("meter")(); time.Sleep(100 * time.Millisecond) {
+	f.start(f.shed)
+	for began := time.Now(); !f.desk.resolves("meter")(); time.Sleep(100 * time.Millisecond) {
 		if time.Since(began) > 2*time.Minute {
 			t.Fatalf("%v: the desk does not find the meter", s)
 		}
 	}
 
 	time.Sleep(5*time.Second + 5*s.roundTrip) // let the initial sync finish
-	w.open()
+	f.open()
 	time.Sleep(3*time.Second + 2*s.roundTrip)
-	return w
+	return f
 }
 
 // open makes the program open the device.
-func (w *bandwidthFixture) open() {
+func (f *bandwidthFixture) open() {
 	var err error
-	uses := w.desk.ProgramUses(1000, "meter")
-	if w.program, err = client.New(client.Config{Sessions: &uses}).OpenPort(context.Background(), "meter", client.PortOptions{}); err != nil {
-		w.t.Fatalf("%v: open the meter: %v", w.spec, err)
+	uses := f.desk.ProgramUses(1000, "meter")
+	if f.program, err = client.New(client.Config{Sessions: &uses}).OpenPort(context.Background(), "meter", client.PortOptions{}); err != nil {
+		f.t.Fatalf("%v: open the meter: %v", f.spec, err)
 	}
-	program := w.program
-	w.t.Cleanup(func() { program.Close() })
+	program := f.program
+	f.t.Cleanup(func() { program.Close() })
 }
 
 // dialer returns a dial function that connects to cloud's listener over the simulated link.
-func (w *bandwidthFixture) dialer(proxy *webSocketProxy) func(context.Context, string, string) (net.Conn, error) {
+func (f *bandwidthFixture) dialer(proxy *webSocketProxy) func(context.Context, string, string) (net.Conn, error) {
 	return func(context.Context, string, string) (net.Conn, error) {
 		proxy.mu.Lock()
 		l := proxy.listener
 		proxy.mu.Unlock()
-		near, far := w.line.TCP()
+		near, far := f.line.TCP()
 		select {
 		case l.conns <- far:
 			return near, nil
@@ -135,9 +135,9 @@ func (w *bandwidthFixture) dialer(proxy *webSocketProxy) func(context.Context, s
 }
 
 // throttle applies the configured bandwidth, queue and loss to the link.
-func (w *bandwidthFixture) throttle() {
-	s := w.spec
-	w.line.Set(meshtest.Shape{Rate: s.rate, Queue: s.queue, Delay: s.roundTrip / 2, Loss: s.loss, IsPoliced: s.isPoliced})
+func (f *bandwidthFixture) throttle() {
+	s := f.spec
+	f.line.Set(meshtest.Shape{Rate: s.rate, Queue: s.queue, Delay: s.roundTrip / 2, Loss: s.loss, IsPoliced: s.isPoliced})
 }
 
 // talker is a simulated device that sends data supplied by the test, and records the data that it receives.
@@ -242,27 +242,27 @@ func (a *arrivals) isInOrder() bool {
 }
 
 // stream sends test data in the background for the given duration, and returns the receiver's record of it.
-func (w *bandwidthFixture) stream(lasts time.Duration) *arrivals {
-	got, to := newArrivals(), io.Writer(w.device)
-	if w.spec.toDevice {
-		got, to = w.device.heard, w.program
+func (f *bandwidthFixture) stream(lasts time.Duration) *arrivals {
+	got, to := newArrivals(), io.Writer(f.device)
+	if f.spec.toDevice {
+		got, to = f.device.heard, f.program
 	}
 	got.mu.Lock()
-	got.began, got.size = time.Now(), w.spec.piece
+	got.began, got.size = time.Now(), f.spec.piece
 	got.mu.Unlock()
 
 	ctx, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup
-	w.t.Cleanup(func() { stop(); w.program.Close(); running.Wait() })
+	f.t.Cleanup(func() { stop(); f.program.Close(); running.Wait() })
 	running.Go(func() {
-		_, err := io.Copy(got, w.program)
+		_, err := io.Copy(got, f.program)
 		got.mu.Lock()
 		defer got.mu.Unlock()
 		got.err = fmt.Errorf("the program's read has ended after %v: %v", time.Since(got.began), err)
 	})
 
 	running.Go(func() {
-		piece, every := make([]byte, w.spec.piece), cmp.Or(w.spec.every, pieceEvery)
+		piece, every := make([]byte, f.spec.piece), cmp.Or(f.spec.every, pieceEvery)
 		for n := 0; time.Duration(n)*every < lasts && ctx.Err() == nil; n++ {
 			due := time.Duration(n) * every
 			time.Sleep(due - time.Since(got.began))

@@ -31,9 +31,9 @@ func TestPolicedLineCarriesADevice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const lasts = 8 * time.Minute // several times as long as a detected policer is remembered
 		s := bandwidthSpec{path: thinDirect, rate: 32000, queue: time.Second, roundTrip: 60 * time.Millisecond, isPoliced: true, piece: 16}
-		w := newBandwidthFixture(t, s, 1)
-		w.throttle()
-		got := w.stream(lasts)
+		f := newBandwidthFixture(t, s, 1)
+		f.throttle()
+		got := f.stream(lasts)
 		time.Sleep(lasts)
 		delays, half := got.delays(0, lasts), int(lasts/pieceEvery/2)
 		if _, isWhole := got.count(); !isWhole || got.hungUp() != nil || len(delays) <= half {
@@ -55,16 +55,16 @@ func TestThrottledLineCarriesADevice(t *testing.T) {
 		}
 		synctest.Test(t, func(t *testing.T) {
 			const lasts = 40 * time.Second
-			w := newBandwidthFixture(t, test.spec, 1)
-			w.throttle()
-			got := w.stream(2 * lasts)
+			f := newBandwidthFixture(t, test.spec, 1)
+			f.throttle()
+			got := f.stream(2 * lasts)
 			time.Sleep(lasts)
 			n, isWhole := got.count()
 			if share := float64(n) / float64(lasts/pieceEvery); share < test.share || !isWhole || got.hungUp() != nil {
 				t.Errorf("%v: %.0f %% arrived (contiguous: %v, hang-up: %v); want %.0f %%, contiguous, and no hang-up", test.spec, 100*share, isWhole, got.hungUp(), 100*test.share)
 			}
 
-			w.line.Set(meshtest.Shape{Delay: test.spec.roundTrip / 2})
+			f.line.Set(meshtest.Shape{Delay: test.spec.roundTrip / 2})
 			time.Sleep(21 * time.Second)
 			if delay := slices.Max(got.delays(lasts+20*time.Second, 2*lasts)); delay > test.spec.roundTrip/2+5*time.Millisecond {
 				t.Errorf("%v: 20s after throttling ended, the delay is %v; want about the one-way latency", test.spec, delay)
@@ -77,38 +77,38 @@ func TestThrottledLineCarriesADeviceAtFullSize(t *testing.T) { TestThrottledLine
 
 // attach restarts desk with an attachment for the meter. The TCP port is deliberately in use, because a real
 // listener would block virtual time.
-func (w *bandwidthFixture) attach() {
+func (f *bandwidthFixture) attach() {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
-		w.t.Fatal(err)
+		f.t.Fatal(err)
 	}
-	w.t.Cleanup(func() { taken.Close() })
-	w.desk.stop()
-	w.desk.change = func(c *configs.Config) {
+	f.t.Cleanup(func() { taken.Close() })
+	f.desk.stop()
+	f.desk.change = func(c *configs.Config) {
 		c.Attachments = []client.AttachmentSpec{{Device: "meter", TCP: taken.Addr().String()}}
 	}
-	w.start(w.desk)
+	f.start(f.desk)
 }
 
 // At 32 kbit/s, a handshake adds 2 s to an open, so hosts that expect an open connect in advance. The open then
 // takes one round trip, and the registry update for it is sent later.
 func TestOpenOnAThinLine(t *testing.T) {
-	restartOwner := func(w *bandwidthFixture) { w.shed.crash(); w.start(w.shed) }
-	offer := func(w *bandwidthFixture) {
-		w.desk.change = offering("desk", []string{"meter"}).change
-		w.restart(w.desk)
+	restartOwner := func(f *bandwidthFixture) { f.shed.crash(); f.start(f.shed) }
+	offer := func(f *bandwidthFixture) {
+		f.desk.change = offering("desk", []string{"meter"}).change
+		f.restart(f.desk)
 	}
-	claim := func(w *bandwidthFixture) { // as the plugin does for a pod
-		w.restart(w.desk)
+	claim := func(f *bandwidthFixture) { // as the plugin does for a pod
+		f.restart(f.desk)
 		time.Sleep(time.Minute)
-		if err := w.desk.Connect(w.t.Context(), w.shed.Status().ID.String()); err != nil {
-			w.t.Error(err)
+		if err := f.desk.Connect(f.t.Context(), f.shed.Status().ID.String()); err != nil {
+			f.t.Error(err)
 		}
 	}
-	cut := func(w *bandwidthFixture) {
-		w.line.Set(meshtest.Shape{Loss: 1})
+	cut := func(f *bandwidthFixture) {
+		f.line.Set(meshtest.Shape{Loss: 1})
 		time.Sleep(time.Minute)
-		w.line.Set(meshtest.Shape{Delay: w.spec.roundTrip / 2})
+		f.line.Set(meshtest.Shape{Delay: f.spec.roundTrip / 2})
 	}
 
 	for name, test := range map[string]struct {
@@ -130,26 +130,26 @@ func TestOpenOnAThinLine(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := mobile(thinDirect, 32000)
 				s.metered = test.metered
-				w := newBandwidthFixture(t, s, 1)
-				w.program.Close()
+				f := newBandwidthFixture(t, s, 1)
+				f.program.Close()
 				for _, step := range test.steps {
 					time.Sleep(time.Minute)
-					step(w)
+					step(f)
 				}
 				time.Sleep(100 * time.Second)
 
-				w.throttle()
+				f.throttle()
 				began := time.Now()
-				if w.open(); time.Since(began) < time.Second != test.isReady {
+				if f.open(); time.Since(began) < time.Second != test.isReady {
 					t.Errorf("the open took %v, want under 1s = %v", time.Since(began), test.isReady)
 				}
 
 				time.Sleep(time.Second)
-				isFree := w.desk.resolves("meter")
+				isFree := f.desk.resolves("meter")
 				if test.isReady && !isFree() {
 					t.Error("the registry update for the open was not delayed")
 				}
-				w.net.WaitFor(10*time.Second, "the news of the open", func() bool { return !isFree() })
+				f.net.WaitFor(10*time.Second, "the news of the open", func() bool { return !isFree() })
 			})
 		})
 	}
@@ -167,15 +167,15 @@ func TestHostsConnectOnAThinLine(t *testing.T) {
 			continue
 		}
 		synctest.Test(t, func(t *testing.T) {
-			w := newBandwidthFixture(t, s, 1)
-			w.program.Close()
-			w.desk.stop() // closes the connection that the session used
-			w.start(w.desk)
+			f := newBandwidthFixture(t, s, 1)
+			f.program.Close()
+			f.desk.stop() // closes the connection that the session used
+			f.start(f.desk)
 			time.Sleep(190 * time.Second) // let the hosts measure the link as loss-free
 
-			w.throttle()
+			f.throttle()
 			began := time.Now()
-			w.open()
+			f.open()
 			t.Logf("%v: open after %v", s, time.Since(began))
 			if time.Since(began) > within {
 				t.Errorf("%v: the device is not open within %v", s, within)
@@ -192,11 +192,11 @@ func TestLineWithAShortQueueIsUsedWhenItIsFreeAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const throttled, settled, lasts = 8 * time.Second, 30 * time.Second, 40 * time.Second
 		s := bandwidthSpec{path: thinDirect, rate: 64000, queue: 200 * time.Millisecond, roundTrip: 200 * time.Millisecond, piece: 184}
-		w := newBandwidthFixture(t, s, 1)
-		w.throttle()
-		got := w.stream(lasts)
+		f := newBandwidthFixture(t, s, 1)
+		f.throttle()
+		got := f.stream(lasts)
 		time.Sleep(throttled)
-		w.line.Set(meshtest.Shape{Delay: s.roundTrip / 2})
+		f.line.Set(meshtest.Shape{Delay: s.roundTrip / 2})
 		time.Sleep(lasts - throttled + time.Second)
 
 		if n, isWhole := got.count(); n != int(lasts/pieceEvery) || !isWhole {
@@ -214,10 +214,10 @@ func TestLineWithAShortQueueIsUsedWhenItIsFreeAgain(t *testing.T) {
 func TestHigherLatencyIsNotCongestion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const step, lasts, delay = time.Second, 12 * time.Second, 250 * time.Millisecond
-		w := newBandwidthFixture(t, mobile(thinDirect, 0), 1)
-		got := w.stream(lasts)
+		f := newBandwidthFixture(t, mobile(thinDirect, 0), 1)
+		got := f.stream(lasts)
 		time.Sleep(step)
-		w.line.Set(meshtest.Shape{Delay: delay})
+		f.line.Set(meshtest.Shape{Delay: delay})
 		time.Sleep(lasts)
 		if longest := slices.Max(got.delays(step+8*time.Second, lasts)); longest > delay+5*time.Millisecond {
 			t.Errorf("8s after the latency rose to %v, the delay is %v; want at most 5ms more", delay, longest)
@@ -231,13 +231,13 @@ func TestMeteredStreamIsGathered(t *testing.T) {
 			const lasts = 20 * time.Second
 			s := mobile(thinRelayed, 0)
 			s.metered, s.toDevice = true, toDevice
-			w := newBandwidthFixture(t, s, 1)
-			got := w.stream(lasts)
+			f := newBandwidthFixture(t, s, 1)
+			got := f.stream(lasts)
 			time.Sleep(time.Second) // wait for batching to start
 
-			up, down := w.line.Bytes()
+			up, down := f.line.Bytes()
 			time.Sleep(lasts - time.Second)
-			bytes, received := w.line.Bytes()
+			bytes, received := f.line.Bytes()
 			if bytes -= up; toDevice {
 				bytes = received - down
 			}
@@ -261,14 +261,14 @@ func TestTooThinLineIsTheOnlyProblem(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s := mobile(thinRelayed, 32000)
 			s.piece, s.toDevice, s.queue = 64, toDevice, 5*time.Second
-			w := newBandwidthFixture(t, s, 1)
-			w.throttle()
-			got := w.stream(90 * time.Second)
+			f := newBandwidthFixture(t, s, 1)
+			f.throttle()
+			got := f.stream(90 * time.Second)
 			time.Sleep(50 * time.Second)
 
 			who := map[bool]string{false: "the device sends", true: "the program writes"}[toDevice]
 			text := regexp.MustCompile(`^device meter: the link to host \w+ is too slow: ` + who + ` ([\d.]+) kbit/s, but the link carries only ([\d.]+) kbit/s`)
-			for _, n := range []*node{w.shed, w.desk} {
+			for _, n := range []*node{f.shed, f.desk} {
 				status := statusOf(n)
 				if len(status.Problems) != 1 || status.ProblemDetails[0].Code != problem.PathThin || !text.MatchString(status.Problems[0]) {
 					t.Fatalf("%v: %s reports %s, want only that the link is too slow", s, n.name, describe(status))
@@ -281,10 +281,10 @@ func TestTooThinLineIsTheOnlyProblem(t *testing.T) {
 				}
 			}
 
-			w.line.Set(meshtest.Shape{Delay: s.roundTrip / 2})
+			f.line.Set(meshtest.Shape{Delay: s.roundTrip / 2})
 			time.Sleep(30 * time.Second)
-			if _, isWhole := got.count(); !isWhole || got.hungUp() != nil || len(problems(w.shed))+len(problems(w.desk)) > 0 {
-				t.Errorf("%v: after throttling: contiguous %v, hang-up %v, problems %q and %q; want contiguous data, no hang-up and no problems", s, isWhole, got.hungUp(), problems(w.shed), problems(w.desk))
+			if _, isWhole := got.count(); !isWhole || got.hungUp() != nil || len(problems(f.shed))+len(problems(f.desk)) > 0 {
+				t.Errorf("%v: after throttling: contiguous %v, hang-up %v, problems %q and %q; want contiguous data, no hang-up and no problems", s, isWhole, got.hungUp(), problems(f.shed), problems(f.desk))
 			}
 		})
 	}
@@ -299,18 +299,18 @@ func TestGatheredCommandsDoNotOutliveACut(t *testing.T) {
 			s := mobile(thinRelayed, 0)
 			s.metered, s.toDevice, s.maxStale = true, true, time.Second
 			s.every = 2 * pieceEvery // far enough apart to count as separate commands
-			w := newBandwidthFixture(t, s, seed)
-			got := w.stream(20 * time.Second)
+			f := newBandwidthFixture(t, s, seed)
+			got := f.stream(20 * time.Second)
 			time.Sleep(3*time.Second + time.Duration(random.IntN(100))*time.Millisecond)
 
 			cut := time.Second + time.Duration(random.IntN(5000))*time.Millisecond
-			w.line.Set(meshtest.Shape{Loss: 1})
+			f.line.Set(meshtest.Shape{Loss: 1})
 			time.Sleep(cut)
-			w.line.Set(meshtest.Shape{Delay: s.roundTrip / 2})
+			f.line.Set(meshtest.Shape{Delay: s.roundTrip / 2})
 			time.Sleep(20 * time.Second)
 
 			n, _ := got.count()
-			oldest, lost := slices.Max(got.delays(0, time.Hour)), int(w.program.Status().Lost)
+			oldest, lost := slices.Max(got.delays(0, time.Hour)), int(f.program.Status().Lost)
 			if limit := 2*time.Second + 2*s.roundTrip; oldest > limit {
 				t.Errorf("outage of %v: the oldest command arrived after %v, want at most %v", cut, oldest, limit)
 			}
@@ -372,9 +372,9 @@ func TestThinLines(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				const quarter = 30 * time.Second
-				w := newBandwidthFixture(t, s, seed)
-				w.throttle()
-				got := w.stream(4 * quarter)
+				f := newBandwidthFixture(t, s, seed)
+				f.throttle()
+				got := f.stream(4 * quarter)
 				time.Sleep(5 * quarter)
 
 				median := func(from time.Duration) time.Duration {
@@ -384,7 +384,7 @@ func TestThinLines(t *testing.T) {
 					return time.Hour // most of the pieces have not arrived
 				}
 				early, late := median(quarter), median(3*quarter)
-				t.Logf("%v: promised %v, %d resumes, delay %v and then %v", s, s.isPromised(), w.program.Status().Resumed, early, late)
+				t.Logf("%v: promised %v, %d resumes, delay %v and then %v", s, s.isPromised(), f.program.Status().Resumed, early, late)
 				if s.isPromised() {
 					if err := got.hungUp(); err != nil {
 						t.Errorf("%v: unexpected hang-up: %v", s, err)
@@ -394,10 +394,10 @@ func TestThinLines(t *testing.T) {
 					}
 				}
 
-				w.line.Set(meshtest.Shape{})
+				f.line.Set(meshtest.Shape{})
 				time.Sleep(quarter)
 				n, isWhole := got.count()
-				hasGap, isCutShort := w.program.Status().Gaps > 0, n < int(4*quarter/pieceEvery) && got.hungUp() == nil
+				hasGap, isCutShort := f.program.Status().Gaps > 0, n < int(4*quarter/pieceEvery) && got.hungUp() == nil
 				if !got.isInOrder() {
 					t.Errorf("%v: pieces were duplicated or reordered", s)
 				}

@@ -234,15 +234,15 @@ func TestStickMoves(t *testing.T) {
 func TestStickMovesAtFullSize(t *testing.T) { TestStickMoves(t) }
 
 func stickMoves(t *testing.T, round int) time.Duration {
-	h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond, Jitter: 2 * time.Millisecond})
+	f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond, Jitter: 2 * time.Millisecond})
 	s := newStick()
 	s.at = "attic"
-	attic := h.start(s.node("attic", nil))
+	attic := f.start(s.node("attic", nil))
 	through := []string{attic.addr.String()}
-	cellar := h.start(s.node("cellar", through))
-	consumer := h.start(&node{name: "consumer", join: through})
-	h.net.WaitFor(5*time.Second, "the stick at the consumer", consumer.resolves("stick"))
-	h.net.WaitFor(5*time.Second, "all to know each other", func() bool { return cellar.Status().Members == 3 && consumer.Status().Members == 3 })
+	cellar := f.start(s.node("cellar", through))
+	consumer := f.start(&node{name: "consumer", join: through})
+	f.net.WaitFor(5*time.Second, "the stick at the consumer", consumer.resolves("stick"))
+	f.net.WaitFor(5*time.Second, "all to know each other", func() bool { return cellar.Status().Members == 3 && consumer.Status().Members == 3 })
 	stream, err := consumer.use(context.Background(), "stick")
 	if err != nil {
 		t.Fatal(err)

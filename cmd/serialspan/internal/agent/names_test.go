@@ -95,17 +95,17 @@ func TestNameLeadsToOneStick(t *testing.T) {
 func TestNameLeadsToOneStickAtFullSize(t *testing.T) { TestNameLeadsToOneStick(t) }
 
 func nameLeadsToOneStick(t *testing.T, serial string, byNodeID, same bool) {
-	h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+	f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 	ours, other := newStick(), newStick()
 	ours.at, other.at, other.usb.Serial, other.next = "attic", "cellar", serial, theirs
 	if serial == "" {
 		ours.usb.Serial = ""
 	}
-	attic := h.start(ours.node("attic", nil))
+	attic := f.start(ours.node("attic", nil))
 	through := []string{attic.addr.String()}
-	consumer := h.start(&node{name: "consumer", join: through})
-	late := h.start(&node{name: "late", join: through})
-	h.net.WaitFor(5*time.Second, "the stick at the consumer", consumer.resolves("stick"))
+	consumer := f.start(&node{name: "consumer", join: through})
+	late := f.start(&node{name: "late", join: through})
+	f.net.WaitFor(5*time.Second, "the stick at the consumer", consumer.resolves("stick"))
 
 	query := "stick"
 	if byNodeID {
@@ -127,8 +127,8 @@ func nameLeadsToOneStick(t *testing.T, serial string, byNodeID, same bool) {
 	go other.run(ctx)
 	application := read(stream)
 
-	cellar := h.start(other.node("cellar", append(through, consumer.addr.String())))
-	h.net.WaitFor(5*time.Second, "both sticks at all", func() bool { return len(consumer.Devices()) == 2 && len(late.Devices()) == 2 })
+	cellar := f.start(other.node("cellar", append(through, consumer.addr.String())))
+	f.net.WaitFor(5*time.Second, "both sticks at all", func() bool { return len(consumer.Devices()) == 2 && len(late.Devices()) == 2 })
 	time.Sleep(time.Second)
 	if last := application.last(); last == 0 || last >= theirs {
 		t.Errorf("with both sticks online, the program read word %d; want one from the first stick", last)
@@ -185,13 +185,13 @@ func nameLeadsToOneStick(t *testing.T, serial string, byNodeID, same bool) {
 // stick.
 func TestOutageDoesNotMoveSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		ours, copied := newStick(), newStick()
 		ours.at, copied.at, copied.next = "attic", "cellar", theirs
-		attic := h.start(ours.node("attic", nil))
+		attic := f.start(ours.node("attic", nil))
 		through := []string{attic.addr.String()}
-		consumer := h.start(&node{name: "consumer", join: through})
-		h.net.WaitFor(5*time.Second, "the stick", consumer.resolves("stick"))
+		consumer := f.start(&node{name: "consumer", join: through})
+		f.net.WaitFor(5*time.Second, "the stick", consumer.resolves("stick"))
 
 		stream, err := consumer.use(context.Background(), "stick")
 		if err != nil {
@@ -204,12 +204,12 @@ func TestOutageDoesNotMoveSession(t *testing.T) {
 		go copied.run(ctx)
 		application := read(stream)
 
-		cellar := h.start(copied.node("cellar", append(through, consumer.addr.String())))
-		h.net.WaitFor(5*time.Second, "both sticks", func() bool { return len(consumer.Devices()) == 2 })
+		cellar := f.start(copied.node("cellar", append(through, consumer.addr.String())))
+		f.net.WaitFor(5*time.Second, "both sticks", func() bool { return len(consumer.Devices()) == 2 })
 		time.Sleep(time.Second)
 
-		h.net.CutAddrs(attic.addr, consumer.addr)
-		h.net.CutAddrs(attic.addr, cellar.addr)
+		f.net.CutAddrs(attic.addr, consumer.addr)
+		f.net.CutAddrs(attic.addr, cellar.addr)
 		time.Sleep(8 * time.Second)
 		if last := application.last(); last == 0 || last >= theirs {
 			t.Errorf("the program read word %d, want one from the original stick", last)
@@ -221,18 +221,18 @@ func TestOutageDoesNotMoveSession(t *testing.T) {
 // until the operator accepts it.
 func TestNameWaitsToBeAccepted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		s := newStick()
 		s.usb.Serial, s.at = "", "attic"
-		consumer := h.start(&node{name: "consumer"})
+		consumer := f.start(&node{name: "consumer"})
 		through := []string{consumer.addr.String()}
-		attic := h.start(s.node("attic", through))
-		h.net.WaitFor(5*time.Second, "the stick", consumer.resolves("stick"))
+		attic := f.start(s.node("attic", through))
+		f.net.WaitFor(5*time.Second, "the stick", consumer.resolves("stick"))
 		consumer.opens(t, "stick")
 
 		attic.crash()
-		h.start(s.node("attic", through)) // with a fresh state directory
-		h.net.WaitFor(5*time.Second, "the new node", func() bool { return len(consumer.Devices()) == 2 })
+		f.start(s.node("attic", through)) // with a fresh state directory
+		f.net.WaitFor(5*time.Second, "the new node", func() bool { return len(consumer.Devices()) == 2 })
 		if _, err := consumer.use(context.Background(), "stick"); !errors.Is(err, client.Away) {
 			t.Errorf("open before the old host is removed: got %v, want Away", err)
 		}
@@ -240,7 +240,7 @@ func TestNameWaitsToBeAccepted(t *testing.T) {
 		if _, err := consumer.RemoveNode(context.Background(), attic.Status().ID.String()); err != nil {
 			t.Fatal(err)
 		}
-		h.net.WaitFor(5*time.Second, "its devices to go", func() bool { return len(consumer.Devices()) == 1 })
+		f.net.WaitFor(5*time.Second, "its devices to go", func() bool { return len(consumer.Devices()) == 1 })
 		if _, err := consumer.Resolve("stick"); !errors.Is(err, client.Changed) || !strings.Contains(err.Error(), "serialspan accept stick@") {
 			t.Errorf("resolve after the old host is removed: got %v, want Changed with the accept command", err)
 		}
@@ -257,10 +257,10 @@ func TestNameWaitsToBeAccepted(t *testing.T) {
 func TestAcceptActionNamesOneStick(t *testing.T) {
 	for query, name := range map[string]string{"stick": "stick", "stick@attic": "stick", "zone=roof": "zone=roof"} {
 		synctest.Test(t, func(t *testing.T) {
-			h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+			f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 			s := newStick()
 			s.usb.Serial, s.at = "", "attic"
-			consumer := h.start(&node{name: "consumer"})
+			consumer := f.start(&node{name: "consumer"})
 			install := func() *node {
 				n := s.node("attic", []string{consumer.addr.String()})
 				rules := n.change
@@ -268,11 +268,11 @@ func TestAcceptActionNamesOneStick(t *testing.T) {
 					rules(c)
 					c.Node.Labels = map[string]string{"zone": "roof"}
 				}
-				return h.start(n)
+				return f.start(n)
 			}
 
 			old := install()
-			h.net.WaitFor(5*time.Second, "the stick", consumer.resolves(query))
+			f.net.WaitFor(5*time.Second, "the stick", consumer.resolves(query))
 			consumer.opens(t, query)
 			old.crash()
 			oldID, newID := old.Status().ID.String(), install().Status().ID.String()
@@ -302,29 +302,29 @@ func TestAcceptActionNamesOneStick(t *testing.T) {
 // late.
 func TestNameIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		one, two := newStick(), newStick()
 		one.at, two.at, two.usb.Serial, two.usb.Port, two.path = "attic", "attic", "B77Q2M", "1-2", "/dev/ttyTEST1"
 		one.next, two.next = 1, theirs
-		attic := h.start(both(one, two))
-		consumer := h.start(&node{name: "consumer", join: []string{attic.addr.String()}})
-		h.net.WaitFor(5*time.Second, "the sticks", func() bool { return consumer.resolves("stick")() && consumer.resolves("stick-2")() })
+		attic := f.start(both(one, two))
+		consumer := f.start(&node{name: "consumer", join: []string{attic.addr.String()}})
+		f.net.WaitFor(5*time.Second, "the sticks", func() bool { return consumer.resolves("stick")() && consumer.resolves("stick-2")() })
 		consumer.opens(t, "stick")
 		attic.stop()
 		consumer.stop()
 
 		one.plug("") // the first stick is missing at startup
 		attic.Agent, consumer.Agent = nil, nil
-		h.start(attic)
-		h.start(consumer)
-		h.net.WaitFor(10*time.Second, "the second stick", consumer.resolves("stick-2"))
+		f.start(attic)
+		f.start(consumer)
+		f.net.WaitFor(10*time.Second, "the second stick", consumer.resolves("stick-2"))
 		if _, err := consumer.Resolve("stick"); !errors.Is(err, client.Away) {
 			t.Errorf("resolve the missing stick: got %v, want Away", err)
 		}
 
 		time.Sleep(time.Minute)
 		one.plug("attic")
-		h.net.WaitFor(5*time.Second, "the first stick", consumer.resolves("stick"))
+		f.net.WaitFor(5*time.Second, "the first stick", consumer.resolves("stick"))
 		found, err := consumer.Resolve("stick")
 		if err != nil || found.Device.Hardware.Serial != stickUSB.Serial {
 			t.Errorf("Resolve returned %+v, %v; want the first stick", found, err)

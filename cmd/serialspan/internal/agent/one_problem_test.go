@@ -45,14 +45,14 @@ func wantActions(t *testing.T, n *node, want ...problem.Action) {
 
 func TestHostThatIsOffIsOneProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newFaultFixture(t, rand.New(rand.NewPCG(1, 0)), false)
-		w.run(w.desk, 1000, programStyles[0], session.TakeNormal)
-		w.run(w.desk, 1001, programStyle{options: use.Options{Kind: "console", ReadOnly: true}}, session.TakeNormal)
+		f := newFaultFixture(t, rand.New(rand.NewPCG(1, 0)), false)
+		f.run(f.desk, 1000, programStyles[0], session.TakeNormal)
+		f.run(f.desk, 1001, programStyle{options: use.Options{Kind: "console", ReadOnly: true}}, session.TakeNormal)
 		time.Sleep(2 * time.Second)
 
-		w.shed.crash()
+		f.shed.crash()
 		time.Sleep(time.Minute)
-		p := onlyProblem(t, w.desk, problem.NodeOffline, "host shed: offline for 1m", "lock cannot be used", "a program of user 1000", "a console of user 1001")
+		p := onlyProblem(t, f.desk, problem.NodeOffline, "host shed: offline for 1m", "lock cannot be used", "a program of user 1000", "a console of user 1001")
 		if since := time.Duration(p.Since); since < time.Minute || since > time.Minute+5*time.Second || len(p.Hides) != 3 {
 			t.Errorf("the problem has lasted %v and hides %+v; want about 1m and 3 hidden problems", since, p.Hides)
 		}
@@ -63,11 +63,11 @@ func TestHostThatIsOffIsOneProblem(t *testing.T) {
 		}
 
 		// After a restart the member is still known.
-		w.desk.stop()
-		w.start(w.desk)
-		w.run(w.desk, 1000, programStyles[0], session.TakeNormal)
+		f.desk.stop()
+		f.start(f.desk)
+		f.run(f.desk, 1000, programStyles[0], session.TakeNormal)
 		time.Sleep(time.Minute)
-		p = onlyProblem(t, w.desk, problem.NodeOffline, "host shed: offline", "a program of user 1000")
+		p = onlyProblem(t, f.desk, problem.NodeOffline, "host shed: offline", "a program of user 1000")
 		if strings.Contains(p.Summary+p.Next, "secret") {
 			t.Errorf("the secret is blamed for a known member: %+v", p)
 		}
@@ -76,12 +76,12 @@ func TestHostThatIsOffIsOneProblem(t *testing.T) {
 
 func TestOwnNetworkIsOneProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, healthyLink)
-		edge, attic := h.start(&node{name: "edge"}), h.start(&node{name: "attic"})
-		desk := h.start(&node{name: "desk", join: []string{edge.addr.String(), attic.addr.String()}})
+		f := newClusterFixture(t, healthyLink)
+		edge, attic := f.start(&node{name: "edge"}), f.start(&node{name: "attic"})
+		desk := f.start(&node{name: "desk", join: []string{edge.addr.String(), attic.addr.String()}})
 		time.Sleep(reportWithin)
-		h.net.CutAddrs(desk.addr, edge.addr)
-		h.net.CutAddrs(desk.addr, attic.addr)
+		f.net.CutAddrs(desk.addr, edge.addr)
+		f.net.CutAddrs(desk.addr, attic.addr)
 		time.Sleep(2 * time.Minute)
 		onlyProblem(t, desk, problem.NodeIsolated, "host attic", "host edge", "this host's network")
 	})
@@ -89,29 +89,29 @@ func TestOwnNetworkIsOneProblem(t *testing.T) {
 
 func TestHostThatOthersHearIsNotOffline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newFaultFixtureOf(t, seeds.One(t), rand.New(rand.NewPCG(1, 0)), behindNATs)
-		w.restartCloud(func(c *configs.Config) { c.Mesh.Metered = true })
+		f := newFaultFixtureOf(t, seeds.One(t), rand.New(rand.NewPCG(1, 0)), behindNATs)
+		f.restartCloud(func(c *configs.Config) { c.Mesh.Metered = true })
 		time.Sleep(time.Minute)
-		onlyProblem(t, w.desk, problem.PathMissing, "host shed: it is on", "cloud does not relay", "remove mesh.metered")
-		if !slices.ContainsFunc(w.desk.Nodes(), func(n client.Node) bool { return n.Name == "shed" && n.HeardBy == "cloud" }) {
-			t.Errorf("the nodes are %+v, want shed heard by cloud", w.desk.Nodes())
+		onlyProblem(t, f.desk, problem.PathMissing, "host shed: it is on", "cloud does not relay", "remove mesh.metered")
+		if !slices.ContainsFunc(f.desk.Nodes(), func(n client.Node) bool { return n.Name == "shed" && n.HeardBy == "cloud" }) {
+			t.Errorf("the nodes are %+v, want shed heard by cloud", f.desk.Nodes())
 		}
-		w.shed.crash()
+		f.shed.crash()
 		time.Sleep(5 * time.Minute)
-		onlyProblem(t, w.desk, problem.NodeOffline, "host shed")
+		onlyProblem(t, f.desk, problem.NodeOffline, "host shed")
 	})
 }
 
 func TestTwoProgramsAreToldHowToShare(t *testing.T) {
 	for kind, mayShare := range map[string]bool{"serial": true, "zwave": false} {
 		synctest.Test(t, func(t *testing.T) {
-			w := newFaultFixture(t, rand.New(rand.NewPCG(1, 0)), false)
-			w.restartShed(func(r *configs.Rule) { r.Kind = kind })
-			w.run(w.desk, 1000, programStyles[0], session.TakeNormal)
+			f := newFaultFixture(t, rand.New(rand.NewPCG(1, 0)), false)
+			f.restartShed(func(r *configs.Rule) { r.Kind = kind })
+			f.run(f.desk, 1000, programStyles[0], session.TakeNormal)
 			time.Sleep(5 * time.Second)
-			w.run(w.desk, 1001, programStyles[3], session.TakeForce)
+			f.run(f.desk, 1001, programStyles[3], session.TakeForce)
 			time.Sleep(2 * reportWithin)
-			p := onlyProblem(t, w.desk, problem.DeviceBusy, "a program of user 1000 has waited", "the pod with claim home/zwave on this host is using the device")
+			p := onlyProblem(t, f.desk, problem.DeviceBusy, "a program of user 1000 has waited", "the pod with claim home/zwave on this host is using the device")
 			if strings.Contains(p.Next, "--read-only") != mayShare || strings.Contains(p.Next, "busy: share") != mayShare {
 				t.Errorf("the advice for kind %s is %q, want sharing suggested = %v", kind, p.Next, mayShare)
 			}
@@ -121,9 +121,9 @@ func TestTwoProgramsAreToldHowToShare(t *testing.T) {
 
 func TestFailingURLOfAMemberThatUDPReachesIsANote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h, proxy := newClusterFixture(t, healthyLink), &webSocketProxy{isDown: true}
-		hub := h.start(&node{name: "hub", change: func(c *configs.Config) { c.Mesh.WebSocket.URL = webSocketURL }})
-		desk := h.start(&node{name: "desk", join: []string{hub.addr.String(), webSocketURL}, webSocket: func() mesh.WebSocket { return mesh.WebSocket{Dial: proxy.dial} }})
+		f, proxy := newClusterFixture(t, healthyLink), &webSocketProxy{isDown: true}
+		hub := f.start(&node{name: "hub", change: func(c *configs.Config) { c.Mesh.WebSocket.URL = webSocketURL }})
+		desk := f.start(&node{name: "desk", join: []string{hub.addr.String(), webSocketURL}, webSocket: func() mesh.WebSocket { return mesh.WebSocket{Dial: proxy.dial} }})
 		time.Sleep(time.Minute)
 		if s := statusOf(desk); len(s.Problems) > 0 || len(s.Notes) != 1 || s.Notes[0].Code != problem.NoteWebSocket {
 			t.Errorf("desk reports the problems %s and notes %+v; want only a note about the WebSocket", describe(s), s.Notes)
@@ -134,14 +134,14 @@ func TestFailingURLOfAMemberThatUDPReachesIsANote(t *testing.T) {
 // A host that has the wrong secret, and can reach the cluster only through a WebSocket, reports a single problem.
 func TestRefusedSecretIsOneProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newFaultFixtureOf(t, seeds.One(t), rand.New(rand.NewPCG(1, 0)), throughWebSocket)
-		w.desk.stop()
+		f := newFaultFixtureOf(t, seeds.One(t), rand.New(rand.NewPCG(1, 0)), throughWebSocket)
+		f.desk.stop()
 		other := newClusterFixture(t, meshtest.Link{})
-		w.secret = other.secret
-		w.desk.dir, w.desk.join = t.TempDir(), append(w.desk.join, w.shed.addr.String())
-		w.start(w.desk)
-		w.run(w.desk, 1000, programStyles[0], session.TakeNormal)
+		f.secret = other.secret
+		f.desk.dir, f.desk.join = t.TempDir(), append(f.desk.join, f.shed.addr.String())
+		f.start(f.desk)
+		f.run(f.desk, 1000, programStyles[0], session.TakeNormal)
 		time.Sleep(time.Minute)
-		onlyProblem(t, w.desk, problem.JoinWebSocket, "404", "serialspan secret id")
+		onlyProblem(t, f.desk, problem.JoinWebSocket, "404", "serialspan secret id")
 	})
 }

@@ -33,11 +33,11 @@ func TestOutageIsListedOnce(t *testing.T) {
 		}
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h, s := newClusterFixture(t, meshtest.Link{Delay: time.Millisecond}), newStick()
+				f, s := newClusterFixture(t, meshtest.Link{Delay: time.Millisecond}), newStick()
 				s.plug("shed")
-				shed := h.start(s.node("shed", nil))
-				desk := h.start(&node{name: "desk", join: []string{shed.addr.String()}})
-				h.net.WaitFor(5*time.Second, "the stick at the desk", desk.resolves("stick"))
+				shed := f.start(s.node("shed", nil))
+				desk := f.start(&node{name: "desk", join: []string{shed.addr.String()}})
+				f.net.WaitFor(5*time.Second, "the stick at the desk", desk.resolves("stick"))
 
 				uses := desk.ProgramUses(1000, "stick")
 				port, err := client.New(client.Config{Sessions: &uses}).OpenPort(t.Context(), "stick", client.PortOptions{})
@@ -63,9 +63,9 @@ func TestOutageIsListedOnce(t *testing.T) {
 				time.Sleep(time.Second)
 
 				one, other := []*meshtest.Node{{Addr: shed.addr}}, []*meshtest.Node{{Addr: desk.addr}}
-				h.net.Cut(one, other)
+				f.net.Cut(one, other)
 				time.Sleep(test.cut)
-				h.net.Heal(one, other)
+				f.net.Heal(one, other)
 				time.Sleep(3 * time.Second)
 
 				report, err := desk.Timeline(t.Context(), "stick")

@@ -43,10 +43,10 @@ func TestForeignListenAddressHasANextStep(t *testing.T) {
 
 func TestWaitOfHomeAssistantIsObserved(t *testing.T) {
 	address := fmt.Sprintf("127.83.%d.%d:16060", os.Getpid()>>8&0xff, os.Getpid()&0xff) // unique to this process
-	r := newLoopbackFixture(t, base+fmt.Sprintf(stickRule, stickPath, "")+fmt.Sprintf("esphome: {devices: [stick], listen: '%s', key: %s, mdns: false}\n", address, configs.NoKey))
-	r.exists = func(string) bool { return true }
-	r.open = func(publish.PortSpec) (publish.Port, error) { return nil, fs.ErrPermission }
-	r.start()
+	f := newLoopbackFixture(t, base+fmt.Sprintf(stickRule, stickPath, "")+fmt.Sprintf("esphome: {devices: [stick], listen: '%s', key: %s, mdns: false}\n", address, configs.NoKey))
+	f.exists = func(string) bool { return true }
+	f.open = func(publish.PortSpec) (publish.Port, error) { return nil, fs.ErrPermission }
+	f.start()
 	var conn net.Conn
 	wait.Until(t, "the ESPHome device", func() bool { conn, _ = net.Dial("tcp", address); return conn != nil })
 	defer conn.Close()
@@ -55,7 +55,7 @@ func TestWaitOfHomeAssistantIsObserved(t *testing.T) {
 		t.Fatal(err)
 	}
 	wait.Until(t, "a wait of Home Assistant", func() bool {
-		return hasProblem(r.WaitsAsProblems(), `^program: Home Assistant has waited \S+ for "stick": host garage cannot use it: .*permission denied; .`)
+		return hasProblem(f.WaitsAsProblems(), `^program: Home Assistant has waited \S+ for "stick": host garage cannot use it: .*permission denied; .`)
 	})
 }
 
@@ -65,18 +65,18 @@ func TestRefusedAssistIsAProblem(t *testing.T) {
 }
 
 func wantRefusedAssist(t *testing.T, assist, radio string) {
-	r := newLoopbackFixture(t, base+fmt.Sprintf(stickRule, stickPath, ", busy: share")+"attachments: [{device: stick, unix: {link: $DIR/sock}, assist: "+assist+"}]\n")
-	r.exists, r.open = func(string) bool { return true }, newEcho
-	r.start()
+	f := newLoopbackFixture(t, base+fmt.Sprintf(stickRule, stickPath, ", busy: share")+"attachments: [{device: stick, unix: {link: $DIR/sock}, assist: "+assist+"}]\n")
+	f.exists, f.open = func(string) bool { return true }, newEcho
+	f.start()
 	var conn net.Conn
-	wait.Until(t, "the attachment", func() bool { conn, _ = net.Dial("unix", filepath.Join(r.dir, "sock")); return conn != nil })
+	wait.Until(t, "the attachment", func() bool { conn, _ = net.Dial("unix", filepath.Join(f.dir, "sock")); return conn != nil })
 	defer conn.Close()
 	text := "attachment $DIR/sock: the " + radio + " assist is inactive"
-	wait.Until(t, "the problem", func() bool { return r.problem(text, "busy: share") != "" })
+	wait.Until(t, "the problem", func() bool { return f.problem(text, "busy: share") != "" })
 	conn.Close()
 	// Closing must clear the problem well before the 15 s hold time expires.
 	wait.Within(t, "no problem without a program", 10*time.Second, func() error {
-		if p := r.problem(text); p != "" {
+		if p := f.problem(text); p != "" {
 			return fmt.Errorf("status has %q", p)
 		}
 		return nil

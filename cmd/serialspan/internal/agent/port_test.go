@@ -137,22 +137,22 @@ func (p *pinnedPort) WatchModem(ctx context.Context, changed func(line.ModemLine
 // pinnedStick starts an agent whose stick has modem lines.
 func pinnedStick(t *testing.T) (*loopbackFixture, *pinnedPort) {
 	t.Helper()
-	r := newLoopbackFixture(t, base+fmt.Sprintf(stickRule, stickPath, ""))
+	f := newLoopbackFixture(t, base+fmt.Sprintf(stickRule, stickPath, ""))
 	port := &pinnedPort{on: line.ModemOutputs | line.CTS}
-	r.exists = func(path string) bool { return path == stickPath }
-	r.open = func(spec publish.PortSpec) (publish.Port, error) {
+	f.exists = func(path string) bool { return path == stickPath }
+	f.open = func(spec publish.PortSpec) (publish.Port, error) {
 		e, err := newEcho(spec)
 		port.Port, port.line = e, spec.Line
 		return port, err
 	}
-	r.start()
-	wait.Until(t, "the stick is published", r.available("stick"))
-	return r, port
+	f.start()
+	wait.Until(t, "the stick is published", f.available("stick"))
+	return f, port
 }
 
-func (r *loopbackFixture) available(name string) func() bool {
+func (f *loopbackFixture) available(name string) func() bool {
 	return func() bool {
-		found, err := r.Resolve(name)
+		found, err := f.Resolve(name)
 		return err == nil && found.Device.State == client.DeviceAvailable
 	}
 }
@@ -226,10 +226,10 @@ func TestPortAcrossAgents(t *testing.T) {
 // Each valid serial.Mode is applied to the device. An invalid one fails with the matching error code of
 // go.bug.st/serial.
 func TestPortModes(t *testing.T) {
-	r, device := pinnedStick(t)
+	f, device := pinnedStick(t)
 	var events []client.PortEvent
 	var mu sync.Mutex
-	port, err := r.ctl.OpenPort(t.Context(), "stick", client.PortOptions{
+	port, err := f.ctl.OpenPort(t.Context(), "stick", client.PortOptions{
 		Mode:  &serial.Mode{BaudRate: 19200, DataBits: 7, Parity: serial.EvenParity, InitialStatusBits: &serial.ModemOutputBits{RTS: true}},
 		Event: func(e client.PortEvent) { mu.Lock(); defer mu.Unlock(); events = append(events, e) },
 	})
@@ -303,8 +303,8 @@ func TestPortModes(t *testing.T) {
 
 // Read timeouts, ResetInputBuffer and Close behave as in go.bug.st/serial.
 func TestPortRead(t *testing.T) {
-	r, _ := pinnedStick(t)
-	port, err := r.ctl.OpenPort(t.Context(), "stick", client.PortOptions{})
+	f, _ := pinnedStick(t)
+	port, err := f.ctl.OpenPort(t.Context(), "stick", client.PortOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -381,14 +381,14 @@ func TestPortStuckDevice(t *testing.T) {
 
 	t.Run("virtual time", func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
-			h := newClusterFixture(t, meshtest.Link{})
+			f := newClusterFixture(t, meshtest.Link{})
 			stick := &flakyStick{}
 			stick.stopped.Store(true)
-			edge := h.start(&node{name: "edge", open: func(spec publish.PortSpec) (publish.Port, error) {
+			edge := f.start(&node{name: "edge", open: func(spec publish.PortSpec) (publish.Port, error) {
 				port, err := newEcho(spec)
 				return &stoppablePort{Port: port, stick: stick}, err
 			}})
-			h.net.WaitFor(5*time.Second, "the stick to be published", edge.resolves("edge-stick"))
+			f.net.WaitFor(5*time.Second, "the stick to be published", edge.resolves("edge-stick"))
 			port, err := edge.use(t.Context(), "edge-stick")
 			if err != nil {
 				t.Fatal(err)
@@ -524,10 +524,10 @@ func TestPortRefused(t *testing.T) {
 
 // If the agent stops and does not restart, operations on an open port fail with Stopping.
 func TestPortAgentStops(t *testing.T) {
-	r := newLoopbackFixture(t, base+fmt.Sprintf(stickRule, ttyStick(t), ", hold: 1s"))
-	r.start()
-	wait.Until(t, "the stick is published", r.available("stick"))
-	port, err := r.ctl.OpenPort(t.Context(), "stick", client.PortOptions{})
+	f := newLoopbackFixture(t, base+fmt.Sprintf(stickRule, ttyStick(t), ", hold: 1s"))
+	f.start()
+	wait.Until(t, "the stick is published", f.available("stick"))
+	port, err := f.ctl.OpenPort(t.Context(), "stick", client.PortOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -536,7 +536,7 @@ func TestPortAgentStops(t *testing.T) {
 		t.Errorf("the response is %q, want PONG x", a)
 	}
 
-	r.stop()
+	f.stop()
 	_, err = port.Read(make([]byte, 1))
 	if e, ok := errors.AsType[*client.PortError](err); !ok || e.Code() != serial.PortClosed {
 		t.Errorf("Read returned %v, want a PortError with PortClosed", err)
@@ -585,8 +585,8 @@ func TestPortAgentRestarts(t *testing.T) {
 
 // Unread data does not block the responses to control requests.
 func TestPortUnreadData(t *testing.T) {
-	r, device := pinnedStick(t)
-	port, err := r.ctl.OpenPort(t.Context(), "stick", client.PortOptions{})
+	f, device := pinnedStick(t)
+	port, err := f.ctl.OpenPort(t.Context(), "stick", client.PortOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -38,10 +38,10 @@ func TestOwnerOfPTY(t *testing.T) {
 		t.Skip("needs root, to make something for another user")
 	}
 
-	r := newLoopbackFixture(t, strings.Replace(base, "socket: $DIR/s", "socket: $DIR/s, mode: '0666'", 1)+
+	f := newLoopbackFixture(t, strings.Replace(base, "socket: $DIR/s", "socket: $DIR/s, mode: '0666'", 1)+
 		"attachments: [{device: x, pty: {link: $DIR/named, owner: nobody}}, {device: x, pty: {link: $DIR/plain}}]\n")
-	theirs := filepath.Join(r.dir, "theirs")
-	if err := os.Chmod(r.dir, 0o755); err != nil {
+	theirs := filepath.Join(f.dir, "theirs")
+	if err := os.Chmod(f.dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.Mkdir(theirs, 0o700); err != nil {
@@ -51,20 +51,20 @@ func TestOwnerOfPTY(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	r.start()
+	f.start()
 	run := func() {
 		t.Helper()
-		runAsNobody(t, "SERIALSPAN_TEST_OTHER_USER="+r.dir)
+		runAsNobody(t, "SERIALSPAN_TEST_OTHER_USER="+f.dir)
 	}
 	run()
 
 	owner := func(link string) int {
 		t.Helper()
 		wait.Until(t, link+" is made", func() bool {
-			_, err := os.Stat(filepath.Join(r.dir, link))
+			_, err := os.Stat(filepath.Join(f.dir, link))
 			return err == nil
 		})
-		info, err := os.Stat(filepath.Join(r.dir, link))
+		info, err := os.Stat(filepath.Join(f.dir, link))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -83,13 +83,13 @@ func TestOwnerOfPTY(t *testing.T) {
 		t.Errorf("the PTY without a configured owner belongs to user %d, want root", have)
 	}
 
-	r.stop()
-	r.start()
+	f.stop()
+	f.start()
 	run() // the attachment and its owner survive the restart
 
-	r.write(strings.ReplaceAll(base, "socket: $DIR/s", "socket: $DIR/s, mode: '0666'") + "attachments: [{device: x, pty: {link: $DIR/named}}]\n")
+	f.write(strings.ReplaceAll(base, "socket: $DIR/s", "socket: $DIR/s, mode: '0666'") + "attachments: [{device: x, pty: {link: $DIR/named}}]\n")
 	wait.Until(t, "the owner of the file is another", func() bool {
-		info, err := os.Stat(filepath.Join(r.dir, "named"))
+		info, err := os.Stat(filepath.Join(f.dir, "named"))
 		return err == nil && info.Sys().(*syscall.Stat_t).Uid == 0
 	})
 }

@@ -16,9 +16,9 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-func (r *loopbackFixture) deviceNames() []string {
+func (f *loopbackFixture) deviceNames() []string {
 	var names []string
-	for _, d := range r.Devices() {
+	for _, d := range f.Devices() {
 		names = append(names, d.Name)
 	}
 	return names
@@ -29,72 +29,72 @@ func (r *loopbackFixture) deviceNames() []string {
 // effect.
 func TestReload(t *testing.T) {
 	first, second := tty(t), tty(t)
-	r := newLoopbackFixture(t, base+"devices: {rules: [{match: {path: "+first+"}, name: one}]}\nattachments: [{device: one, pty: {link: $DIR/one}}, {device: gone, pty: {link: $DIR/gone}}]\n")
-	r.start()
-	wait.Until(t, "the device is published", func() bool { return slices.Equal(r.deviceNames(), []string{"one"}) })
-	if _, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "one", PTY: client.File{Link: filepath.Join(r.dir, "byhand")}}); err != nil {
+	f := newLoopbackFixture(t, base+"devices: {rules: [{match: {path: "+first+"}, name: one}]}\nattachments: [{device: one, pty: {link: $DIR/one}}, {device: gone, pty: {link: $DIR/gone}}]\n")
+	f.start()
+	wait.Until(t, "the device is published", func() bool { return slices.Equal(f.deviceNames(), []string{"one"}) })
+	if _, err := f.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "one", PTY: client.File{Link: filepath.Join(f.dir, "byhand")}}); err != nil {
 		t.Fatal(err)
 	}
 
 	wait.Until(t, "the links are there", func() bool {
 		for _, name := range []string{"one", "gone", "byhand"} {
-			if _, err := os.Stat(filepath.Join(r.dir, name)); err != nil {
+			if _, err := os.Stat(filepath.Join(f.dir, name)); err != nil {
 				return false
 			}
 		}
 		return true
 	})
-	kept, err := os.Readlink(filepath.Join(r.dir, "one"))
+	kept, err := os.Readlink(filepath.Join(f.dir, "one"))
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	r.write(base + "devices: {rules: [{match: {path: " + first + "}, name: one}, {match: {path: " + second + "}, name: two}]}\n" +
+	f.write(base + "devices: {rules: [{match: {path: " + first + "}, name: one}, {match: {path: " + second + "}, name: two}]}\n" +
 		"attachments: [{device: two, pty: {link: $DIR/two}}, {device: one, pty: {link: $DIR/one}}]\n")
 	want := []string{"two two file", "one one file", "one byhand command"}
-	wait.Until(t, "the attachments are those of the new file", func() bool { return slices.Equal(r.attachments(), want) })
-	wait.Until(t, "both devices are published", func() bool { return slices.Equal(r.deviceNames(), []string{"one", "two"}) })
-	if now, _ := os.Readlink(filepath.Join(r.dir, "one")); now != kept {
+	wait.Until(t, "the attachments are those of the new file", func() bool { return slices.Equal(f.attachments(), want) })
+	wait.Until(t, "both devices are published", func() bool { return slices.Equal(f.deviceNames(), []string{"one", "two"}) })
+	if now, _ := os.Readlink(filepath.Join(f.dir, "one")); now != kept {
 		t.Errorf("the unchanged attachment's PTY is %s, want it to stay %s", now, kept)
 	}
-	if _, err := os.Lstat(filepath.Join(r.dir, "gone")); err == nil {
+	if _, err := os.Lstat(filepath.Join(f.dir, "gone")); err == nil {
 		t.Error("the link of a removed attachment still exists")
 	}
 
 	// An invalid file has no effect, and is reported until it is fixed.
-	r.write(base + "devices: {rulez: []}\nattachments: []\n")
-	wait.Until(t, "the mistake is shown", r.showsProblem("$DIR/serialspan.yaml:4: devices.rulez: unknown key", "stays in use"))
-	if have := r.attachments(); !slices.Equal(have, want) {
+	f.write(base + "devices: {rulez: []}\nattachments: []\n")
+	wait.Until(t, "the mistake is shown", f.showsProblem("$DIR/serialspan.yaml:4: devices.rulez: unknown key", "stays in use"))
+	if have := f.attachments(); !slices.Equal(have, want) {
 		t.Errorf("after an invalid file, the attachments are %v; want %v", have, want)
 	}
-	if err := os.Remove(r.file); err != nil {
+	if err := os.Remove(f.file); err != nil {
 		t.Fatal(err)
 	}
-	wait.Until(t, "the missing file is shown", r.showsProblem("no configuration", "stays in use"))
+	wait.Until(t, "the missing file is shown", f.showsProblem("no configuration", "stays in use"))
 
 	// Rename a valid file into place. It contains a change that needs a restart.
-	next := filepath.Join(r.dir, "next")
-	text := r.expand(strings.Replace(base, "127.0.0.1:0", "127.0.0.1:51999", 1) + "attachments: [{device: one, pty: {link: $DIR/one}}]\n")
+	next := filepath.Join(f.dir, "next")
+	text := f.expand(strings.Replace(base, "127.0.0.1:0", "127.0.0.1:51999", 1) + "attachments: [{device: one, pty: {link: $DIR/one}}]\n")
 	if err := os.WriteFile(next, []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Rename(next, r.file); err != nil {
+	if err := os.Rename(next, f.file); err != nil {
 		t.Fatal(err)
 	}
-	wait.Until(t, "what takes a restart is said", r.showsProblem("$DIR/serialspan.yaml:2: mesh.listen: changed; restart the agent to apply it"))
-	if p := r.problem("stays in use"); p != "" {
+	wait.Until(t, "what takes a restart is said", f.showsProblem("$DIR/serialspan.yaml:2: mesh.listen: changed; restart the agent to apply it"))
+	if p := f.problem("stays in use"); p != "" {
 		t.Errorf("problem remains after the file was fixed: %s", p)
 	}
-	wait.Until(t, "the devices are withdrawn", func() bool { return len(r.deviceNames()) == 0 })
-	if have, want := r.attachments(), []string{"one one file", "one byhand command"}; !slices.Equal(have, want) {
+	wait.Until(t, "the devices are withdrawn", func() bool { return len(f.deviceNames()) == 0 })
+	if have, want := f.attachments(), []string{"one one file", "one byhand command"}; !slices.Equal(have, want) {
 		t.Errorf("the attachments are %v, want %v", have, want)
 	}
-	if !strings.Contains(r.log.String(), "restart the agent to apply mesh.listen") {
-		t.Errorf("the log does not ask for a restart:\n%s", r.log)
+	if !strings.Contains(f.log.String(), "restart the agent to apply mesh.listen") {
+		t.Errorf("the log does not ask for a restart:\n%s", f.log)
 	}
 
-	r.write(base + "attachments: []\n")
-	wait.Until(t, "nothing takes a restart any more", func() bool { return r.problem("restart the agent") == "" && len(r.attachments()) == 1 })
+	f.write(base + "attachments: []\n")
+	wait.Until(t, "nothing takes a restart any more", func() bool { return f.problem("restart the agent") == "" && len(f.attachments()) == 1 })
 }
 
 // A reload applies changes to devices.publish, labels and custom profiles, without disturbing sessions on devices
@@ -102,61 +102,61 @@ func TestReload(t *testing.T) {
 func TestReloadPolicy(t *testing.T) {
 	meter := `profiles: [{name: my-meter, title: Meter, match: [{vid: "ffff", pid: "0001"}], kind: KIND, sources: ["here"]}]`
 	text := strings.Replace(base, "name: garage,", "name: garage, labels: {zone: ZONE},", 1) + "devices: {publish: PUBLISH, profiles_dir: $DIR/profiles}\n"
-	r := newLoopbackFixture(t, "")
+	f := newLoopbackFixture(t, "")
 	put := func(zone, publish, kind string) {
 		t.Helper()
-		if err := os.WriteFile(filepath.Join(r.dir, "profiles", "meter.yaml"), []byte(strings.Replace(meter, "KIND", kind, 1)), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(f.dir, "profiles", "meter.yaml"), []byte(strings.Replace(meter, "KIND", kind, 1)), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		r.write(strings.NewReplacer("ZONE", zone, "PUBLISH", publish).Replace(text))
+		f.write(strings.NewReplacer("ZONE", zone, "PUBLISH", publish).Replace(text))
 	}
 
-	if err := os.Mkdir(filepath.Join(r.dir, "profiles"), 0o755); err != nil {
+	if err := os.Mkdir(filepath.Join(f.dir, "profiles"), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	put("garage", "all", "meter")
-	r.ttys = []profile.Candidate{
+	f.ttys = []profile.Candidate{
 		{Path: tty(t), Hardware: registry.Hardware{VID: "0658", PID: "0200", Port: "1-1"}},
 		{Path: tty(t), Hardware: registry.Hardware{VID: "ffff", PID: "0001", Port: "1-2"}},
 		{Path: tty(t), Hardware: registry.Hardware{VID: "ffff", PID: "0002", Port: "1-3"}},
 	}
-	r.start()
+	f.start()
 	wait.Until(t, "all are published", func() bool {
-		return slices.Equal(r.deviceNames(), []string{"garage-meter", "garage-serial", "garage-zwave"})
+		return slices.Equal(f.deviceNames(), []string{"garage-meter", "garage-serial", "garage-zwave"})
 	})
-	wait.Until(t, "its port is open", r.available("garage-zwave"))
+	wait.Until(t, "its port is open", f.available("garage-zwave"))
 
-	raw, err := r.ctl.OpenPort(t.Context(), "zone=garage,kind=zwave", client.PortOptions{})
+	raw, err := f.ctl.OpenPort(t.Context(), "zone=garage,kind=zwave", client.PortOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer raw.Close()
 	same := func() bool {
-		all := r.Sessions()
+		all := f.Sessions()
 		return len(all) > 0 && all[0].Resumed == 0 && all[0].Gaps == 0
 	}
 
 	put("shed", "known", "clock")
 	wait.Until(t, "the device that nothing knows is withdrawn, and a profile is another", func() bool {
-		return slices.Equal(r.deviceNames(), []string{"garage-clock", "garage-zwave"})
+		return slices.Equal(f.deviceNames(), []string{"garage-clock", "garage-zwave"})
 	})
 	wait.Until(t, "the labels are others", func() bool {
-		d, err := r.Resolve("zone=shed,kind=zwave")
+		d, err := f.Resolve("zone=shed,kind=zwave")
 		return err == nil && d.Device.Name == "garage-zwave"
 	})
 	if !same() {
-		t.Errorf("the session was disturbed: %+v", r.Sessions())
+		t.Errorf("the session was disturbed: %+v", f.Sessions())
 	}
 
 	put("shed", "listed", "clock")
-	wait.Until(t, "nothing is listed", func() bool { return len(r.deviceNames()) == 0 })
+	wait.Until(t, "nothing is listed", func() bool { return len(f.deviceNames()) == 0 })
 	put("shed", "known", "clock")
-	wait.Until(t, "they are back", func() bool { return len(r.deviceNames()) == 2 })
+	wait.Until(t, "they are back", func() bool { return len(f.deviceNames()) == 2 })
 
 	// Change only the profile. The configuration is rewritten with the same content.
 	put("shed", "known", "meter")
-	wait.Until(t, "the profile alone has changed", func() bool { return slices.Contains(r.deviceNames(), "garage-meter") })
-	if p := r.problem("restart the agent"); p != "" {
+	wait.Until(t, "the profile alone has changed", func() bool { return slices.Contains(f.deviceNames(), "garage-meter") })
+	if p := f.problem("restart the agent"); p != "" {
 		t.Errorf("these changes must not need a restart, but status reports: %s", p)
 	}
 }
@@ -164,56 +164,56 @@ func TestReloadPolicy(t *testing.T) {
 // The agent reloads when its file is updated like a Kubernetes ConfigMap: serialspan.yaml links to
 // ..data/serialspan.yaml, and the ..data symlink is replaced atomically.
 func TestReloadSwappedLink(t *testing.T) {
-	r := newLoopbackFixture(t, "")
+	f := newLoopbackFixture(t, "")
 	put := func(folder, text string) {
 		t.Helper()
-		if err := os.Mkdir(filepath.Join(r.dir, folder), 0o755); err != nil {
+		if err := os.Mkdir(filepath.Join(f.dir, folder), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(filepath.Join(r.dir, folder, "serialspan.yaml"), []byte(r.expand(base+text)), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(f.dir, folder, "serialspan.yaml"), []byte(f.expand(base+text)), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.Symlink(folder, filepath.Join(r.dir, "..data_tmp")); err != nil {
+		if err := os.Symlink(folder, filepath.Join(f.dir, "..data_tmp")); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.Rename(filepath.Join(r.dir, "..data_tmp"), filepath.Join(r.dir, "..data")); err != nil {
+		if err := os.Rename(filepath.Join(f.dir, "..data_tmp"), filepath.Join(f.dir, "..data")); err != nil {
 			t.Fatal(err)
 		}
 	}
 
 	put("..1", "cluster: {secret_file: $DIR/cluster.secret}\nattachments: [{device: a, pty: {link: $DIR/a}}]\n")
-	if err := os.Remove(r.file); err != nil {
+	if err := os.Remove(f.file); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Symlink("..data/serialspan.yaml", r.file); err != nil {
+	if err := os.Symlink("..data/serialspan.yaml", f.file); err != nil {
 		t.Fatal(err)
 	}
-	r.start()
+	f.start()
 
 	for i, name := range []string{"b", "c"} {
 		put([]string{"..2", "..3"}[i], "cluster: {secret_file: $DIR/cluster.secret}\nattachments: [{device: "+name+", pty: {link: $DIR/"+name+"}}]\n")
-		wait.Until(t, "attachment "+name+" is there", func() bool { return slices.Equal(r.attachments(), []string{name + " " + name + " file"}) })
+		wait.Until(t, "attachment "+name+" is there", func() bool { return slices.Equal(f.attachments(), []string{name + " " + name + " file"}) })
 	}
 }
 
 // If a command and the configuration use the same path, the first attachment keeps it. The second is reported as a
 // conflict, and is created once the path is free.
 func TestAttachmentPathConflict(t *testing.T) {
-	r := newLoopbackFixture(t, base)
-	r.start()
-	link := filepath.Join(r.dir, "x")
-	made, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "one", PTY: client.File{Link: link}})
+	f := newLoopbackFixture(t, base)
+	f.start()
+	link := filepath.Join(f.dir, "x")
+	made, err := f.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "one", PTY: client.File{Link: link}})
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	r.write(base + "attachments: [{device: two, pty: {link: $DIR/x}}]\n")
-	wait.Until(t, "the conflict is shown", r.showsProblem("$DIR/serialspan.yaml:4: attachments[0]: ", `for "one", created from the command line`))
+	f.write(base + "attachments: [{device: two, pty: {link: $DIR/x}}]\n")
+	wait.Until(t, "the conflict is shown", f.showsProblem("$DIR/serialspan.yaml:4: attachments[0]: ", `for "one", created from the command line`))
 
-	if _, err := r.ctl.Detach(t.Context(), "one"); err != nil {
+	if _, err := f.ctl.Detach(t.Context(), "one"); err != nil {
 		t.Fatal(err)
 	}
-	if have, want := r.attachments(), []string{"two x file"}; !slices.Equal(have, want) {
+	if have, want := f.attachments(), []string{"two x file"}; !slices.Equal(have, want) {
 		t.Errorf("after detach of %s: %v, want %v", made.ID, have, want)
 	}
 	if _, err := os.Readlink(link); err != nil {
@@ -221,11 +221,11 @@ func TestAttachmentPathConflict(t *testing.T) {
 	}
 
 	// A configured attachment that is detached by command stays detached until its entry changes.
-	if _, err := r.ctl.Detach(t.Context(), link); err != nil {
+	if _, err := f.ctl.Detach(t.Context(), link); err != nil {
 		t.Fatal(err)
 	}
-	r.write(base + "# only a comment\nattachments: [{device: two, pty: {link: $DIR/x}}, {device: three, pty: {link: $DIR/y}}]\n")
-	wait.Until(t, "the new one is there", func() bool { return slices.Equal(r.attachments(), []string{"three y file"}) })
+	f.write(base + "# only a comment\nattachments: [{device: two, pty: {link: $DIR/x}}, {device: three, pty: {link: $DIR/y}}]\n")
+	wait.Until(t, "the new one is there", func() bool { return slices.Equal(f.attachments(), []string{"three y file"}) })
 }
 
 // A host that is not in a rule's allow list is refused, and the refusal is reported. Adding the host takes effect
@@ -233,12 +233,12 @@ func TestAttachmentPathConflict(t *testing.T) {
 func TestAllow(t *testing.T) {
 	other := identity.FromSeed([32]byte{9}).ID().String()
 	rule := "devices: {rules: [{match: {path: " + tty(t) + "}, name: one, allow: [WHO]}]}\n"
-	r := newLoopbackFixture(t, base+"cluster: {nodes: {friend: "+other+"}}\n"+strings.Replace(rule, "WHO", "friend", 1))
-	r.start()
-	wait.Until(t, "the device is published", func() bool { return slices.Equal(r.deviceNames(), []string{"one"}) })
+	f := newLoopbackFixture(t, base+"cluster: {nodes: {friend: "+other+"}}\n"+strings.Replace(rule, "WHO", "friend", 1))
+	f.start()
+	wait.Until(t, "the device is published", func() bool { return slices.Equal(f.deviceNames(), []string{"one"}) })
 
 	open := func() error {
-		raw, err := r.ctl.OpenPort(t.Context(), "one", client.PortOptions{})
+		raw, err := f.ctl.OpenPort(t.Context(), "one", client.PortOptions{})
 		if err == nil {
 			raw.Close()
 		}
@@ -246,10 +246,10 @@ func TestAllow(t *testing.T) {
 	}
 	wait.Until(t, "a stranger is refused", func() bool { return errors.Is(open(), client.Refused) })
 
-	if _, err := r.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "one", PTY: client.File{Link: filepath.Join(r.dir, "one")}}); err != nil {
+	if _, err := f.ctl.Attach(t.Context(), client.AttachmentSpec{Device: "one", PTY: client.File{Link: filepath.Join(f.dir, "one")}}); err != nil {
 		t.Fatal(err)
 	}
-	app, err := os.OpenFile(filepath.Join(r.dir, "one"), os.O_RDWR|syscall.O_NOCTTY|syscall.O_NONBLOCK, 0)
+	app, err := os.OpenFile(filepath.Join(f.dir, "one"), os.O_RDWR|syscall.O_NOCTTY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -259,16 +259,16 @@ func TestAllow(t *testing.T) {
 	_ = app.Close()
 
 	wait.Until(t, "the attachment says why", func() bool {
-		all := r.Attachments()
-		return len(all) == 1 && strings.Contains(all[0].Error, `"one" may not be opened by host `+r.Status().ID.String())
+		all := f.Attachments()
+		return len(all) == 1 && strings.Contains(all[0].Error, `"one" may not be opened by host `+f.Status().ID.String())
 	})
-	if x, all := r.Attachments()[0], r.Status().Problems; x.State == client.AttachmentReady || !hasProblem(all, "^attachment .*denied access") {
+	if x, all := f.Attachments()[0], f.Status().Problems; x.State == client.AttachmentReady || !hasProblem(all, "^attachment .*denied access") {
 		t.Errorf("the attachment is %s and the problems are %q; want it not ready, and the denial reported", x.State, all)
 	}
-	if !strings.Contains(r.log.String(), `level=WARN msg="open refused, access is not allowed" device=one`) {
-		t.Errorf("the owner did not log the refusal:\n%s", r.log)
+	if !strings.Contains(f.log.String(), `level=WARN msg="open refused, access is not allowed" device=one`) {
+		t.Errorf("the owner did not log the refusal:\n%s", f.log)
 	}
 
-	r.write(base + strings.Replace(rule, "WHO", r.Status().ID.String(), 1))
+	f.write(base + strings.Replace(rule, "WHO", f.Status().ID.String(), 1))
 	wait.Until(t, "this node may open it now", func() bool { return open() == nil })
 }

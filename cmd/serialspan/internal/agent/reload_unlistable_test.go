@@ -23,33 +23,33 @@ func TestReloadUnlistable(t *testing.T) {
 		return
 	}
 
-	r := newLoopbackFixture(t, base)
-	closed := filepath.Join(r.dir, "closed")
+	f := newLoopbackFixture(t, base)
+	closed := filepath.Join(f.dir, "closed")
 	if err := os.Mkdir(closed, 0o300); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.Chmod(closed, 0o700) })
-	r.file = filepath.Join(closed, "serialspan.yaml")
-	if err := os.Rename(filepath.Join(r.dir, "cluster.secret"), filepath.Join(closed, "cluster.secret")); err != nil {
+	f.file = filepath.Join(closed, "serialspan.yaml")
+	if err := os.Rename(filepath.Join(f.dir, "cluster.secret"), filepath.Join(closed, "cluster.secret")); err != nil {
 		t.Fatal(err)
 	}
-	r.write(base)
-	r.start()
+	f.write(base)
+	f.start()
 
 	first, second := "attachments: [{device: x, pty: {link: $DIR/x}}]\n", "attachments: [{device: y, pty: {link: $DIR/y}}]\n"
-	r.write(base + first)
-	wait.Until(t, "what was written is taken over", func() bool { return slices.Equal(r.attachments(), []string{"x x file"}) })
+	f.write(base + first)
+	wait.Until(t, "what was written is taken over", func() bool { return slices.Equal(f.attachments(), []string{"x x file"}) })
 
-	if err := os.Rename(r.file, r.file+"~"); err != nil {
+	if err := os.Rename(f.file, f.file+"~"); err != nil {
 		t.Fatal(err)
 	}
-	wait.Until(t, "the missing file is shown", r.showsProblem("no configuration", "stays in use"))
-	r.write(base + second)
-	wait.Until(t, "the new file is taken over", func() bool { return slices.Equal(r.attachments(), []string{"y y file"}) })
-	if !strings.Contains(r.log.String(), "configuration file cannot be watched, polling it instead") {
-		t.Errorf("the log does not mention polling:\n%s", r.log)
+	wait.Until(t, "the missing file is shown", f.showsProblem("no configuration", "stays in use"))
+	f.write(base + second)
+	wait.Until(t, "the new file is taken over", func() bool { return slices.Equal(f.attachments(), []string{"y y file"}) })
+	if !strings.Contains(f.log.String(), "configuration file cannot be watched, polling it instead") {
+		t.Errorf("the log does not mention polling:\n%s", f.log)
 	}
 
-	r.write(base + first)
-	wait.Until(t, "it is watched again", func() bool { return slices.Equal(r.attachments(), []string{"x x file"}) })
+	f.write(base + first)
+	wait.Until(t, "it is watched again", func() bool { return slices.Equal(f.attachments(), []string{"x x file"}) })
 }

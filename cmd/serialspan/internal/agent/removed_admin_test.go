@@ -20,18 +20,18 @@ import (
 // still apply there.
 func TestAdviceKeepsRemovalsOfReplacedAdmin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		var admins []string
 		var aliases map[string]string
 		change := func(c *configs.Config) { c.Cluster.Admins, c.Cluster.Nodes = admins, aliases }
-		spare := h.start(&node{name: "spare", change: change})
+		spare := f.start(&node{name: "spare", change: change})
 		through := []string{spare.addr.String()}
-		server := h.start(&node{name: "server", join: through})
+		server := f.start(&node{name: "server", join: through})
 		admins = []string{"server", "spare"}
 		aliases = map[string]string{"server": server.Status().ID.String(), "spare": spare.Status().ID.String()}
-		h.restart(spare)
-		site := h.start(&node{name: "site", join: through, change: change})
-		h.net.WaitFor(time.Minute, "all members", func() bool { return site.Status().Members == 3 })
+		f.restart(spare)
+		site := f.start(&node{name: "site", join: through, change: change})
+		f.net.WaitFor(time.Minute, "all members", func() bool { return site.Status().Members == 3 })
 		if onSpare, onSite := spare.Status().Key.Admin, site.Status().Key.Admin; !onSpare || onSite {
 			t.Errorf("key.admin is %v on the spare and %v on the site, want true and false", onSpare, onSite)
 		}
@@ -60,7 +60,7 @@ func TestAdviceKeepsRemovalsOfReplacedAdmin(t *testing.T) {
 		}
 
 		admins = []string{"spare"}
-		h.restart(site)
+		f.restart(site)
 		for _, id := range retired {
 			if !slices.ContainsFunc(site.Nodes(), func(n client.Node) bool { return n.ID == id && n.State == client.NodeRemoved }) {
 				t.Errorf("the site lists %+v, want %s as removed", site.Nodes(), id)

@@ -29,13 +29,13 @@ func TestRename(t *testing.T) {
 func TestRenameAtFullSize(t *testing.T) { TestRename(t) }
 
 func renameStick(t *testing.T, how string) {
-	h, s := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond}), newStick()
+	f, s := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond}), newStick()
 	garage := s.node("garage", nil)
 	garage.clock = (&hostClock{hasBattery: true}).boot()
 	s.plug("garage") // plug in before the start, to avoid an event for a new device
-	h.start(garage)
-	server := h.start(&node{name: "server", join: []string{garage.addr.String()}, clock: (&hostClock{hasBattery: true}).boot()})
-	h.net.WaitFor(5*time.Second, "the server to resolve the stick", server.resolves("stick"))
+	f.start(garage)
+	server := f.start(&node{name: "server", join: []string{garage.addr.String()}, clock: (&hostClock{hasBattery: true}).boot()})
+	f.net.WaitFor(5*time.Second, "the server to resolve the stick", server.resolves("stick"))
 
 	queries := []string{"stick", "stick@garage", "stick@" + garage.Status().ID.String()}
 	for _, query := range queries {
@@ -68,7 +68,7 @@ func renameStick(t *testing.T, how string) {
 	default:
 		garage.stop()
 		garage.change = edited
-		h.start(garage)
+		f.start(garage)
 	}
 	time.Sleep(time.Minute)
 
@@ -104,7 +104,7 @@ func renameStick(t *testing.T, how string) {
 
 		for _, n := range []*node{garage, server} {
 			n.stop()
-			h.start(n)
+			f.start(n)
 			time.Sleep(time.Minute)
 		}
 	}
@@ -113,14 +113,14 @@ func renameStick(t *testing.T, how string) {
 // If the events file contains only zeros, the agent records that it was damaged.
 func TestZeroedEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{})
-		edge := h.start(&node{name: "edge"})
+		f := newClusterFixture(t, meshtest.Link{})
+		edge := f.start(&node{name: "edge"})
 		time.Sleep(time.Second)
 		edge.stop()
 		if err := os.WriteFile(eventsFile(edge), make([]byte, 4096), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if all := h.start(edge).Events(0); !slices.ContainsFunc(all, func(e client.Event) bool { return e.Code == "state-damaged" }) {
+		if all := f.start(edge).Events(0); !slices.ContainsFunc(all, func(e client.Event) bool { return e.Code == "state-damaged" }) {
 			t.Errorf("the events are %+v, want one with the code state-damaged", all)
 		}
 	})

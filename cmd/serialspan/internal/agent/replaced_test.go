@@ -36,9 +36,9 @@ func TestNamePassesToSecondAdapter(t *testing.T) {
 		}
 		plug(first)
 
-		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
-		hub := h.start(&node{name: "hub", change: func(c *configs.Config) { c.Mesh.Hub = true }})
-		shed := h.start(&node{
+		f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		hub := f.start(&node{name: "hub", change: func(c *configs.Config) { c.Mesh.Hub = true }})
+		shed := f.start(&node{
 			name: "shed", join: []string{hub.addr.String()},
 			discover: func() ([]profile.Candidate, error) { return *present.Load(), nil },
 			change: func(c *configs.Config) {
@@ -60,7 +60,7 @@ func TestNamePassesToSecondAdapter(t *testing.T) {
 			}
 			shed.crash()
 			shed.dir = disk
-			h.start(shed)
+			f.start(shed)
 			time.Sleep(time.Minute)
 		}
 		time.Sleep(time.Minute)

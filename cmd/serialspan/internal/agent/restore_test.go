@@ -22,30 +22,30 @@ const oldSystem, newSystem = "old system", "new system"
 
 // backedUp starts shed with a stick, and server, which opens it once. It also returns backup, a stopped node with
 // a copy of shed's state directory, a new machine ID and the board boardAfter.
-func backedUp(h *clusterFixture, boardBefore, boardAfter string) (shed, server, backup *node) {
-	server = h.start(&node{name: "server"})
+func backedUp(f *clusterFixture, boardBefore, boardAfter string) (shed, server, backup *node) {
+	server = f.start(&node{name: "server"})
 	shed = radio().node("shed", []string{server.addr.String()})
 	shed.root, shed.machineID = onBoard(boardBefore), oldSystem
 	for range 3 { // so that its boot counter is ahead of a new identity's
-		h.start(shed).stop()
+		f.start(shed).stop()
 	}
-	h.start(shed)
-	h.net.WaitFor(5*time.Second, "the stick", server.resolves("stick"))
-	server.opens(h.t, "stick")
-	backup = h.cloneOf(shed, radio(), boardAfter)
+	f.start(shed)
+	f.net.WaitFor(5*time.Second, "the stick", server.resolves("stick"))
+	server.opens(f.t, "stick")
+	backup = f.cloneOf(shed, radio(), boardAfter)
 	backup.machineID = newSystem
 	return shed, server, backup
 }
 
-func (h *clusterFixture) restart(n *node) { n.stop(); h.start(n) }
+func (f *clusterFixture) restart(n *node) { n.stop(); f.start(n) }
 
 // waitForNoProblem waits until the status of each node is clean.
-func (h *clusterFixture) waitForNoProblem(nodes ...*node) {
-	h.t.Helper()
+func (f *clusterFixture) waitForNoProblem(nodes ...*node) {
+	f.t.Helper()
 	for _, n := range nodes {
 		for began := time.Now(); len(n.Status().Problems) > 0; time.Sleep(time.Second) {
 			if time.Since(began) > time.Minute {
-				h.t.Fatalf("%s still reports %q after a minute, want no problems", n.name, n.Status().Problems)
+				f.t.Fatalf("%s still reports %q after a minute, want no problems", n.name, n.Status().Problems)
 			}
 		}
 	}
@@ -62,23 +62,23 @@ func wantKept(t *testing.T, n *node, want identity.NodeID) {
 
 func TestBackupOnTheSameBoard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
-		shed, server, restored := backedUp(h, firstBoard, firstBoard)
+		f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		shed, server, restored := backedUp(f, firstBoard, firstBoard)
 		id := shed.Status().ID
-		h.restart(shed) // make the backup older than the failed disk
+		f.restart(shed) // make the backup older than the failed disk
 		shed.crash()
 		time.Sleep(time.Minute)
 
-		h.start(restored)
-		h.net.WaitFor(10*time.Second, "the stick", server.resolves("stick"))
+		f.start(restored)
+		f.net.WaitFor(10*time.Second, "the stick", server.resolves("stick"))
 		server.opens(t, "stick")
-		h.waitForNoProblem(server, restored)
+		f.waitForNoProblem(server, restored)
 		wantKept(t, restored, id)
 
 		// A clone of the restored disk must still get its own identity.
-		clone := h.cloneOf(restored, radio(), secondBoard)
+		clone := f.cloneOf(restored, radio(), secondBoard)
 		clone.machineID = "third system"
-		if h.start(clone).Status().ID == id {
+		if f.start(clone).Status().ID == id {
 			t.Error("the clone has the original's identity")
 		}
 	})
@@ -95,13 +95,13 @@ func TestBackupOnAnotherBoard(t *testing.T) {
 		}
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
-				shed, server, restored := backedUp(h, boards[0], boards[1])
+				f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+				shed, server, restored := backedUp(f, boards[0], boards[1])
 				id := shed.Status().ID
 				shed.crash()
 				time.Sleep(time.Minute)
 
-				standIn := h.start(restored).Status().ID
+				standIn := f.start(restored).Status().ID
 				for range 2 {
 					time.Sleep(15 * time.Second)
 					if now := restored.Status(); now.ID == id || now.ID != standIn || !restored.reports("serialspan accept --board", "nodes remove "+standIn.String())() {
@@ -116,7 +116,7 @@ func TestBackupOnAnotherBoard(t *testing.T) {
 					if !server.reports("run there: serialspan accept --board, or else", removal)() {
 						t.Errorf("the server reports %q, want advice to accept the board or remove the host", server.Status().Problems)
 					}
-					h.restart(restored)
+					f.restart(restored)
 				}
 
 				for range 2 { // the command may be repeated if the restart fails
@@ -124,8 +124,8 @@ func TestBackupOnAnotherBoard(t *testing.T) {
 						t.Fatalf("TakeIdentityBack returned %v, %v, with the problems %q; want %v and advice to restart", stoodIn, err, restored.Status().Problems, standIn)
 					}
 				}
-				h.restart(restored)
-				h.net.WaitFor(10*time.Second, "the stick", server.resolves("stick"))
+				f.restart(restored)
+				f.net.WaitFor(10*time.Second, "the stick", server.resolves("stick"))
 				server.opens(t, "stick")
 				wantKept(t, restored, id)
 
@@ -135,7 +135,7 @@ func TestBackupOnAnotherBoard(t *testing.T) {
 						t.Fatalf("remove on %s: %v", n.name, err)
 					}
 				}
-				h.waitForNoProblem(server, restored)
+				f.waitForNoProblem(server, restored)
 				if stoodIn, err := restored.TakeIdentityBack(t.Context()); err != nil || !stoodIn.IsZero() {
 					t.Errorf("TakeIdentityBack after the restore returned %v, %v; want no effect", stoodIn, err)
 				}
@@ -149,15 +149,15 @@ func TestBackupOnAnotherBoardAtFullSize(t *testing.T) { TestBackupOnAnotherBoard
 // In each case, the clone is meant to keep its new identity. After a restart, it must neither offer nor restore
 // the old one.
 func TestCopyStaysAMemberOfItsOwn(t *testing.T) {
-	for what, decide := range map[string]func(h *clusterFixture, shed, server, clone *node) error{
-		"the original runs": func(h *clusterFixture, _, _, clone *node) error {
-			if _, err := clone.TakeIdentityBack(h.t.Context()); !errors.Is(err, client.Refused) {
-				h.t.Errorf("TakeIdentityBack while the original runs: got %v, want Refused", err)
+	for what, decide := range map[string]func(f *clusterFixture, shed, server, clone *node) error{
+		"the original runs": func(f *clusterFixture, _, _, clone *node) error {
+			if _, err := clone.TakeIdentityBack(f.t.Context()); !errors.Is(err, client.Refused) {
+				f.t.Errorf("TakeIdentityBack while the original runs: got %v, want Refused", err)
 			}
 			return nil
 		},
-		"the original is removed": func(h *clusterFixture, shed, server, _ *node) error {
-			_, err := server.RemoveNode(h.t.Context(), shed.Status().ID.String())
+		"the original is removed": func(f *clusterFixture, shed, server, _ *node) error {
+			_, err := server.RemoveNode(f.t.Context(), shed.Status().ID.String())
 			return err
 		},
 		"the file is deleted": func(_ *clusterFixture, _, _, clone *node) error {
@@ -170,18 +170,18 @@ func TestCopyStaysAMemberOfItsOwn(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
-				shed, server, clone := backedUp(h, firstBoard, secondBoard)
+				f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+				shed, server, clone := backedUp(f, firstBoard, secondBoard)
 				if what != "the original runs" {
 					shed.stop()
 				}
-				if err := decide(h, shed, server, h.start(clone)); err != nil {
+				if err := decide(f, shed, server, f.start(clone)); err != nil {
 					t.Fatal(err)
 				}
 
 				time.Sleep(15 * time.Second)
 				shed.stop()
-				h.restart(clone)
+				f.restart(clone)
 				time.Sleep(15 * time.Second)
 				if stoodIn, err := clone.TakeIdentityBack(t.Context()); err != nil || !stoodIn.IsZero() || clone.reports("to become member")() {
 					t.Errorf("TakeIdentityBack returned %v, %v, with the problems %q; want no effect and no such advice", stoodIn, err, clone.Status().Problems)

@@ -16,14 +16,14 @@ import (
 )
 
 // wantOpen waits until opening the agent's only device succeeds or, if want is false, is refused.
-func (r *loopbackFixture) wantOpen(what string, want bool) {
-	r.t.Helper()
-	wait.Until(r.t, what, func() bool {
-		names := r.deviceNames()
+func (f *loopbackFixture) wantOpen(what string, want bool) {
+	f.t.Helper()
+	wait.Until(f.t, what, func() bool {
+		names := f.deviceNames()
 		if len(names) != 1 {
 			return false
 		}
-		port, err := r.ctl.OpenPort(r.t.Context(), names[0], client.PortOptions{})
+		port, err := f.ctl.OpenPort(f.t.Context(), names[0], client.PortOptions{})
 		if err == nil {
 			port.Close()
 		}
@@ -36,68 +36,68 @@ func (r *loopbackFixture) wantOpen(what string, want bool) {
 func TestRestrictionOverRestarts(t *testing.T) {
 	stick := profile.Candidate{Path: tty(t), Hardware: registry.Hardware{VID: "0658", PID: "0200", Serial: "L0CK77", Port: "1-1"}}
 	const head = base + "http: {listen: 'off'}\ndevices:\n  rules:\n  "
-	r := newLoopbackFixture(t, head+fmt.Sprintf("- {match: {path: %s}, name: lock, allow: [%s]}\n", stick.Path, identity.NodeID{9}))
-	r.ttys, r.exists = []profile.Candidate{stick}, func(string) bool { return false }
-	r.start()
-	r.wantOpen("this node is refused", false)
-	r.stop()
+	f := newLoopbackFixture(t, head+fmt.Sprintf("- {match: {path: %s}, name: lock, allow: [%s]}\n", stick.Path, identity.NodeID{9}))
+	f.ttys, f.exists = []profile.Candidate{stick}, func(string) bool { return false }
+	f.start()
+	f.wantOpen("this node is refused", false)
+	f.stop()
 
-	r.ttys[0].Path = tty(t)
+	f.ttys[0].Path = tty(t)
 	for _, damage := range []func(){
 		func() {},
-		func() { r.putState("restrictions.json", "{") },
-		func() { r.putState("restrictions.json", "{"); r.putState("restrictions.json.copy", "") },
-		func() { _ = os.Remove(r.statePath("restrictions.json.broken")) },
+		func() { f.putState("restrictions.json", "{") },
+		func() { f.putState("restrictions.json", "{"); f.putState("restrictions.json.copy", "") },
+		func() { _ = os.Remove(f.statePath("restrictions.json.broken")) },
 	} {
-		r.stop()
+		f.stop()
 		damage()
-		r.start()
-		wait.Until(t, "status names the stick", r.showsProblem("devices.rules[0] restricted this stick, but no longer matches it"))
-		r.wantOpen("this node is still refused", false)
+		f.start()
+		wait.Until(t, "status names the stick", f.showsProblem("devices.rules[0] restricted this stick, but no longer matches it"))
+		f.wantOpen("this node is still refused", false)
 	}
-	if also := r.problem("match.path"); also != "" {
+	if also := f.problem("match.path"); also != "" {
 		t.Errorf("the same cause gives a second problem: %s", also)
 	}
 
-	_, rule, _ := strings.Cut(r.problem("restricted this stick"), "put this rule first: ")
-	r.write(head + rule + "\n")
-	wait.Until(t, "the stick has its name", func() bool { return slices.Equal(r.deviceNames(), []string{"lock"}) && r.problem("rules[") == "" })
-	r.wantOpen("the printed rule refuses this node too", false)
+	_, rule, _ := strings.Cut(f.problem("restricted this stick"), "put this rule first: ")
+	f.write(head + rule + "\n")
+	wait.Until(t, "the stick has its name", func() bool { return slices.Equal(f.deviceNames(), []string{"lock"}) && f.problem("rules[") == "" })
+	f.wantOpen("the printed rule refuses this node too", false)
 }
 
 func TestAllowListBecomesEmpty(t *testing.T) {
 	head := base + "http: {listen: 'off'}\ndevices:\n  rules:\n  - name: lock\n    match: {path: " + tty(t) + "}\n"
-	r := newLoopbackFixture(t, head+"    allow: []\n")
-	r.start()
-	r.wantOpen("a list that was always empty", true)
-	if s := r.Status(); len(s.Problems) > 0 || len(s.Notes) != 1 || s.Notes[0].Code != "note-empty-allow" {
+	f := newLoopbackFixture(t, head+"    allow: []\n")
+	f.start()
+	f.wantOpen("a list that was always empty", true)
+	if s := f.Status(); len(s.Problems) > 0 || len(s.Notes) != 1 || s.Notes[0].Code != "note-empty-allow" {
 		t.Errorf("got the problems %q and notes %+v, want only note-empty-allow", s.Problems, s.Notes)
 	}
 
-	r.write(head + "    allow: [all]\ncluster: {nodes: {all: " + identity.NodeID{9}.String() + "}}\n")
-	r.wantOpen("all is the name of another node", false)
+	f.write(head + "    allow: [all]\ncluster: {nodes: {all: " + identity.NodeID{9}.String() + "}}\n")
+	f.wantOpen("all is the name of another node", false)
 	// Ignore the note that appears if the reload hung up one of wantOpen's ports.
-	notes := slices.DeleteFunc(r.Status().Notes, func(n client.Problem) bool { return n.Code == "note-recent-events" })
+	notes := slices.DeleteFunc(f.Status().Notes, func(n client.Problem) bool { return n.Code == "note-recent-events" })
 	if len(notes) != 1 || notes[0].Code != "note-alias-is-word" {
 		t.Errorf("the notes are %+v, want only note-alias-is-word", notes)
 	}
 
-	r.write(head + "    allow:\n")
-	wait.Until(t, "status says that it is closed", r.showsProblem(`devices.rules[0].allow: the list has become empty, so nobody may open "lock"`))
-	r.stop()
-	r.start()
-	r.wantOpen("it is closed after a restart", false)
+	f.write(head + "    allow:\n")
+	wait.Until(t, "status says that it is closed", f.showsProblem(`devices.rules[0].allow: the list has become empty, so nobody may open "lock"`))
+	f.stop()
+	f.start()
+	f.wantOpen("it is closed after a restart", false)
 
 	const secret = "M4rkEdS3cret+Qz7Wx9"
-	r.write(head + "esphome:\n  key:" + secret + "\n")
-	wait.Until(t, "status names the mistake", r.showsProblem("esphome: expected a mapping"))
-	r.wantOpen("a wrong file opens nothing", false)
-	if all := fmt.Sprint(r.Status(), r.Events(0), r.log); strings.Contains(all, secret[:10]) {
+	f.write(head + "esphome:\n  key:" + secret + "\n")
+	wait.Until(t, "status names the mistake", f.showsProblem("esphome: expected a mapping"))
+	f.wantOpen("a wrong file opens nothing", false)
+	if all := fmt.Sprint(f.Status(), f.Events(0), f.log); strings.Contains(all, secret[:10]) {
 		t.Errorf("the secret shows in %s", all)
 	}
 
-	r.write(head)
-	r.wantOpen("the key is deleted", true)
+	f.write(head)
+	f.wantOpen("the key is deleted", true)
 }
 
 // After a reboot, the tty path in an "allow: all" rule points to a different stick. That stick must stay locked
@@ -106,22 +106,22 @@ func TestSwappedTTYStaysLocked(t *testing.T) {
 	const text = base + "http: {listen: 'off'}\ndevices: {default_allow: none, rules: [{match: %s, allow: all}]}\n"
 	first, second := tty(t), tty(t)
 	cable, lock := registry.Hardware{VID: "ffff", PID: "0001", Port: "1-1"}, registry.Hardware{VID: "ffff", PID: "0002", Serial: "L0CK77", Port: "1-2"}
-	r := newLoopbackFixture(t, fmt.Sprintf(text, "{path: "+first+"}"))
-	r.ttys = []profile.Candidate{{Path: first, Hardware: cable}, {Path: second, Hardware: lock}}
-	r.start()
-	r.wantOpen("the cable is open", true)
+	f := newLoopbackFixture(t, fmt.Sprintf(text, "{path: "+first+"}"))
+	f.ttys = []profile.Candidate{{Path: first, Hardware: cable}, {Path: second, Hardware: lock}}
+	f.start()
+	f.wantOpen("the cable is open", true)
 
 	for _, damaged := range [][]string{nil, nil, {"tty-rules.json"}, {"tty-rules.json", "tty-rules.json.copy"}, nil} {
-		r.stop()
+		f.stop()
 		for _, name := range damaged {
-			r.putState(name, "{")
+			f.putState(name, "{")
 		}
-		r.ttys[0].Path, r.ttys[1].Path = second, first
-		r.start()
-		r.wantOpen("the lock is closed", false)
+		f.ttys[0].Path, f.ttys[1].Path = second, first
+		f.start()
+		f.wantOpen("the lock is closed", false)
 	}
 
-	advice := r.problem("has pointed to different sticks")
-	r.write(fmt.Sprintf(text, advice[strings.LastIndex(advice, "{"):strings.LastIndex(advice, "}")+1]))
-	r.wantOpen("the printed match opens the lock", true)
+	advice := f.problem("has pointed to different sticks")
+	f.write(fmt.Sprintf(text, advice[strings.LastIndex(advice, "{"):strings.LastIndex(advice, "}")+1]))
+	f.wantOpen("the printed match opens the lock", true)
 }

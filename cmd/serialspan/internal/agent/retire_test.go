@@ -26,15 +26,15 @@ type adminHost struct {
 }
 
 // startAdminHost starts a hub, or a host that joins through the given one.
-func startAdminHost(h *clusterFixture, name string, hub *adminHost) *adminHost {
-	a := prepareAdminHost(h, name, hub)
-	h.start(a.node)
+func startAdminHost(f *clusterFixture, name string, hub *adminHost) *adminHost {
+	a := prepareAdminHost(f, name, hub)
+	f.start(a.node)
 	return a
 }
 
-func prepareAdminHost(h *clusterFixture, name string, hub *adminHost) *adminHost {
+func prepareAdminHost(f *clusterFixture, name string, hub *adminHost) *adminHost {
 	a := &adminHost{node: &node{name: name}}
-	a.secretFile, _ = h.ownSecret()
+	a.secretFile, _ = f.ownSecret()
 	a.admins.Store(new([]string))
 	if hub != nil {
 		a.join = []string{hub.addr.String()}
@@ -85,9 +85,9 @@ func (a *adminHost) finding(code problem.Code) string {
 
 func TestStatusNamesMembersThatIgnoreARemoval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
-		server := startAdminHost(h, "server", nil)
-		join := func(name string) *adminHost { return startAdminHost(h, name, server) }
+		f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		server := startAdminHost(f, "server", nil)
+		join := func(name string) *adminHost { return startAdminHost(f, name, server) }
 		barn, shed, laptop, desk := join("barn"), join("shed"), join("laptop"), join("desk")
 		for _, host := range []*adminHost{server, barn, shed} {
 			host.setAdmins(server)
@@ -109,7 +109,7 @@ func TestStatusNamesMembersThatIgnoreARemoval(t *testing.T) {
 		if keyIn(t, barn.secretFile) != 1 || keyIn(t, laptop.secretFile) != 2 {
 			t.Errorf("barn has key %d and laptop key %d, want 1 and 2", keyIn(t, barn.secretFile), keyIn(t, laptop.secretFile))
 		}
-		h.restart(server.node)
+		f.restart(server.node)
 		wantNamed("desk, laptop")
 
 		time.Sleep(30 * time.Second)
@@ -135,9 +135,9 @@ func TestStatusNamesMembersThatIgnoreARemoval(t *testing.T) {
 // server must detect this and advise another rotation.
 func TestMemberThatMissedTheCheckIsAskedLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
-		server := startAdminHost(h, "server", nil)
-		office, barn, laptop := startAdminHost(h, "office", server), startAdminHost(h, "barn", server), startAdminHost(h, "laptop", server)
+		f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		server := startAdminHost(f, "server", nil)
+		office, barn, laptop := startAdminHost(f, "office", server), startAdminHost(f, "barn", server), startAdminHost(f, "laptop", server)
 		server.setAdmins(server, office)
 		office.setAdmins(server, office)
 		time.Sleep(15 * time.Second)
@@ -145,8 +145,8 @@ func TestMemberThatMissedTheCheckIsAskedLater(t *testing.T) {
 		office.remove(barn.Status().ID)
 		laptop.crash()
 		server.rotate(client.RotateRequest{})
-		h.restart(server.node)
-		h.start(laptop.node)
+		f.restart(server.node)
+		f.start(laptop.node)
 		time.Sleep(2 * time.Minute)
 
 		got := server.finding(problem.RemovalIncomplete)
@@ -173,10 +173,10 @@ func TestMemberThatMissedTheCheckIsAskedLater(t *testing.T) {
 // rotation is therefore refused unless it is forced.
 func TestRotationAfterAnotherAdminsRemoval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
-		server := startAdminHost(h, "server", nil)
-		office, barn := startAdminHost(h, "office", server), startAdminHost(h, "barn", server)
-		startAdminHost(h, "laptop", server)
+		f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		server := startAdminHost(f, "server", nil)
+		office, barn := startAdminHost(f, "office", server), startAdminHost(f, "barn", server)
+		startAdminHost(f, "laptop", server)
 		server.setAdmins(server, office)
 		office.setAdmins(server, office)
 		time.Sleep(15 * time.Second)
@@ -198,11 +198,11 @@ func TestRotationAfterAnotherAdminsRemoval(t *testing.T) {
 
 func TestStatusNamesHostsWithAnOldSecret(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
-		server := startAdminHost(h, "server", nil)
-		barn, stranger := prepareAdminHost(h, "barn", server), prepareAdminHost(h, "stranger", server)
+		f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		server := startAdminHost(f, "server", nil)
+		barn, stranger := prepareAdminHost(f, "barn", server), prepareAdminHost(f, "stranger", server)
 		server.rotate(client.RotateRequest{})
-		h.start(barn.node)
+		f.start(barn.node)
 		time.Sleep(10 * time.Minute)
 		want := "host barn: it tries to join from " + barn.addr.String() + ", but is refused because its secret (key 1) is outdated; "
 		if got := server.finding(problem.NoteHostRefused); !strings.HasPrefix(got, want) {
@@ -216,8 +216,8 @@ func TestStatusNamesHostsWithAnOldSecret(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		h.restart(barn.node)
-		h.start(stranger.node)
+		f.restart(barn.node)
+		f.start(stranger.node)
 		time.Sleep(15 * time.Second)
 		if got := server.finding(problem.NoteHostRefused); !strings.HasSuffix(got, "serialspan nodes remove "+stranger.Status().ID.String()) {
 			t.Fatalf("status has %q, want the advice to remove the stranger", got)
@@ -232,9 +232,9 @@ func TestStatusNamesHostsWithAnOldSecret(t *testing.T) {
 
 func TestDormantSiteIsListedAndBlocksNoRotation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
-		server := startAdminHost(h, "server", nil)
-		cabin := startAdminHost(h, "cabin", server)
+		f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		server := startAdminHost(f, "server", nil)
+		cabin := startAdminHost(f, "cabin", server)
 		time.Sleep(15 * time.Second)
 		cabin.crash()
 		server.stop()
@@ -243,8 +243,8 @@ func TestDormantSiteIsListedAndBlocksNoRotation(t *testing.T) {
 		if err := os.Rename(filepath.Join(server.dir, "members"), filepath.Join(server.dir, "dormant")); err != nil {
 			t.Fatal(err)
 		}
-		h.start(server.node)
-		guest := startAdminHost(h, "guest", server)
+		f.start(server.node)
+		guest := startAdminHost(f, "guest", server)
 		time.Sleep(15 * time.Second)
 		isOffline := func(n client.Node) bool { return n.Name == "cabin" && n.State == client.NodeDead }
 		if !slices.ContainsFunc(server.Nodes(), isOffline) {
@@ -253,7 +253,7 @@ func TestDormantSiteIsListedAndBlocksNoRotation(t *testing.T) {
 
 		server.remove(guest.Status().ID)
 		server.rotate(client.RotateRequest{})
-		h.start(cabin.node)
+		f.start(cabin.node)
 		time.Sleep(time.Minute)
 		if keyIn(t, cabin.secretFile) != 2 || keyIn(t, guest.secretFile) != 1 {
 			t.Errorf("cabin has key %d and guest key %d, want 2 and 1", keyIn(t, cabin.secretFile), keyIn(t, guest.secretFile))

@@ -15,10 +15,10 @@ import (
 // An idle host on a high-latency link, such as satellite, is not reported as unresponsive, but a crashed one is.
 func TestSlowNodeIsNotSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{Delay: 300 * time.Millisecond})
-		edge := h.start(&node{name: "edge"})
-		consumer := h.start(&node{name: "consumer", join: []string{edge.addr.String()}})
-		h.net.WaitFor(20*time.Second, "the consumer to resolve the stick", consumer.resolves("edge-stick"))
+		f := newClusterFixture(t, meshtest.Link{Delay: 300 * time.Millisecond})
+		edge := f.start(&node{name: "edge"})
+		consumer := f.start(&node{name: "consumer", join: []string{edge.addr.String()}})
+		f.net.WaitFor(20*time.Second, "the consumer to resolve the stick", consumer.resolves("edge-stick"))
 		away := func() bool {
 			consumer.AskNodes(t.Context())
 			return slices.ContainsFunc(consumer.Devices(), func(d client.Device) bool { return d.State == registry.StateAway })
@@ -48,10 +48,10 @@ func TestSlowNodeIsNotSilentAtFullSize(t *testing.T) { TestSlowNodeIsNotSilent(t
 // A crashed host is shown as silent before gossip detects the failure, even if it publishes no devices.
 func TestSilentWithoutDevices(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
-		edge := h.start(&node{name: "edge"})
-		consumer := h.start(&node{name: "consumer", join: []string{edge.addr.String()}})
-		h.net.WaitFor(20*time.Second, "the consumer to resolve the stick", consumer.resolves("edge-stick"))
+		f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		edge := f.start(&node{name: "edge"})
+		consumer := f.start(&node{name: "consumer", join: []string{edge.addr.String()}})
+		f.net.WaitFor(20*time.Second, "the consumer to resolve the stick", consumer.resolves("edge-stick"))
 		state := func() client.NodeState {
 			edge.AskNodes(t.Context())
 			nodes := edge.Nodes()

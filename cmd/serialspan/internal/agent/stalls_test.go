@@ -25,12 +25,12 @@ func TestStalledHosts(t *testing.T) {
 
 func runStalls(t *testing.T, seed uint64) {
 	random := rand.New(rand.NewPCG(seed, 0))
-	h := newSeededClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond}, seed)
-	edge := h.start(&node{name: "edge"})
+	f := newSeededClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond}, seed)
+	edge := f.start(&node{name: "edge"})
 	join := []string{edge.addr.String()}
-	consumer, third := h.start(&node{name: "consumer", join: join}), h.start(&node{name: "third", join: join})
+	consumer, third := f.start(&node{name: "consumer", join: join}), f.start(&node{name: "third", join: join})
 	nodes := []*node{edge, consumer, third}
-	h.net.WaitFor(5*time.Second, "the device at the consumer", consumer.resolves("edge-stick"))
+	f.net.WaitFor(5*time.Second, "the device at the consumer", consumer.resolves("edge-stick"))
 
 	stream, err := consumer.use(t.Context(), "edge-stick")
 	if err != nil {
@@ -45,13 +45,13 @@ func runStalls(t *testing.T, seed uint64) {
 		time.Sleep(time.Duration(random.Int64N(int64(500 * time.Millisecond))))
 		stalled := nodes[round%len(nodes)]
 		before, _ := c.counts()
-		length := h.net.Stall(stalled.addr)
+		length := f.net.Stall(stalled.addr)
 		time.Sleep(length)
 		sent, back := c.counts()
 		if isHeld := back <= before; isHeld != (stalled != third) {
 			t.Errorf("%s stalled for %v after byte %d, and %d bytes were echoed; want the echo to pause only for the session's hosts", stalled.name, length, before, back)
 		}
-		h.net.WaitFor(2*time.Second, fmt.Sprintf("the echo after %s has stalled for %v", stalled.name, length), func() bool {
+		f.net.WaitFor(2*time.Second, fmt.Sprintf("the echo after %s has stalled for %v", stalled.name, length), func() bool {
 			_, back := c.counts()
 			return back >= sent
 		})

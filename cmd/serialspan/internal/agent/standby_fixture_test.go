@@ -145,72 +145,72 @@ type standbyFixture struct {
 }
 
 func newStandbyFixture(t *testing.T, names ...string) *standbyFixture {
-	h := &standbyFixture{clusterFixture: newClusterFixture(t, meshtest.Link{Delay: 2 * time.Millisecond}), gateway: &echoGateway{cut: map[string]time.Time{}}}
-	h.desk = h.start(&node{name: "desk"})
+	f := &standbyFixture{clusterFixture: newClusterFixture(t, meshtest.Link{Delay: 2 * time.Millisecond}), gateway: &echoGateway{cut: map[string]time.Time{}}}
+	f.desk = f.start(&node{name: "desk"})
 	for _, name := range names {
-		n := &node{name: name, join: []string{h.desk.addr.String()}, dial: h.gateway.dialFrom(name), dir: t.TempDir(), addr: h.net.Addr()}
+		n := &node{name: name, join: []string{f.desk.addr.String()}, dial: f.gateway.dialFrom(name), dir: t.TempDir(), addr: f.net.Addr()}
 		n.change = func(c *configs.Config) {
 			c.Devices.Rules = []configs.Rule{{Connect: gatewayAddress, Name: "zwave", Standby: []string{"true"}}}
-			c.Mesh.Metered = h.isMetered
-			if h.rule != nil {
-				h.rule(name, &c.Devices.Rules[0])
+			c.Mesh.Metered = f.isMetered
+			if f.rule != nil {
+				f.rule(name, &c.Devices.Rules[0])
 			}
 		}
-		h.hosts = append(h.hosts, n)
+		f.hosts = append(f.hosts, n)
 	}
-	return h
+	return f
 }
 
 // startAll starts the standby hosts, and returns the one that connects to the gateway.
-func (h *standbyFixture) startAll() *node {
-	for _, n := range h.hosts {
-		h.start(n)
+func (f *standbyFixture) startAll() *node {
+	for _, n := range f.hosts {
+		f.start(n)
 	}
-	return h.awaitDialler(15*time.Second, nil)
+	return f.awaitDialler(15*time.Second, nil)
 }
 
 // dialler returns the host that is connected to the gateway according to desk, or nil if there is none.
-func (h *standbyFixture) dialler() *node {
-	all := h.desk.Devices()
+func (f *standbyFixture) dialler() *node {
+	all := f.desk.Devices()
 	if len(all) != 1 || all[0].State == client.DeviceAway || len(all[0].Standby) == 0 || all[0].Standby[0].Role != registry.RoleConnected {
 		return nil
 	}
-	return h.hosts[slices.IndexFunc(h.hosts, func(n *node) bool { return n.name == all[0].Node })]
+	return f.hosts[slices.IndexFunc(f.hosts, func(n *node) bool { return n.name == all[0].Node })]
 }
 
 // awaitDialler waits until a host is connected to the gateway, and returns it. The host passed as not is ignored.
-func (h *standbyFixture) awaitDialler(limit time.Duration, not *node) *node {
-	h.t.Helper()
+func (f *standbyFixture) awaitDialler(limit time.Duration, not *node) *node {
+	f.t.Helper()
 	began := time.Now()
 	for ; time.Since(began) <= limit; time.Sleep(100 * time.Millisecond) {
-		if n := h.dialler(); n != nil && n != not {
-			h.t.Logf("%s has the gateway after %v", n.name, time.Since(began))
+		if n := f.dialler(); n != nil && n != not {
+			f.t.Logf("%s has the gateway after %v", n.name, time.Since(began))
 			return n
 		}
 	}
-	h.t.Fatalf("no new host connected to the gateway within %v; desk lists %+v", limit, h.desk.Devices())
+	f.t.Fatalf("no new host connected to the gateway within %v; desk lists %+v", limit, f.desk.Devices())
 	return nil
 }
 
 // setCut disconnects a host from all other nodes, or reconnects it.
-func (h *standbyFixture) setCut(n *node, isCut bool) {
+func (f *standbyFixture) setCut(n *node, isCut bool) {
 	var others []*meshtest.Node
-	for _, other := range append(slices.Clone(h.hosts), h.desk) {
+	for _, other := range append(slices.Clone(f.hosts), f.desk) {
 		if other != n {
 			others = append(others, &meshtest.Node{Addr: other.addr})
 		}
 	}
 	if one := []*meshtest.Node{{Addr: n.addr}}; isCut {
-		h.net.Cut(one, others)
+		f.net.Cut(one, others)
 	} else {
-		h.net.Heal(one, others)
+		f.net.Heal(one, others)
 	}
 }
 
-func (h *standbyFixture) wantConnections(want int) {
-	h.t.Helper()
-	if have := h.gateway.connections(); have != want {
-		h.t.Errorf("the gateway has seen %d connections, want %d", have, want)
+func (f *standbyFixture) wantConnections(want int) {
+	f.t.Helper()
+	if have := f.gateway.connections(); have != want {
+		f.t.Errorf("the gateway has seen %d connections, want %d", have, want)
 	}
 }
 
@@ -234,17 +234,17 @@ func (p *poller) count(i use.Incident) {
 	}
 }
 
-func (h *standbyFixture) poll(at *node, query string) *poller {
-	p, uses := &poller{t: h.t}, at.Uses()
+func (f *standbyFixture) poll(at *node, query string) *poller {
+	p, uses := &poller{t: f.t}, at.Uses()
 	uses.Report = p.count
-	port, err := client.New(client.Config{Sessions: &uses}).OpenPort(h.t.Context(), query, client.PortOptions{})
+	port, err := client.New(client.Config{Sessions: &uses}).OpenPort(f.t.Context(), query, client.PortOptions{})
 	if err != nil {
-		h.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	p.port = port
 
 	var both sync.WaitGroup
-	h.t.Cleanup(func() { port.Close(); both.Wait() })
+	f.t.Cleanup(func() { port.Close(); both.Wait() })
 	both.Go(func() {
 		for ; p.ended.Load() == nil; time.Sleep(200 * time.Millisecond) {
 			n, _ := port.Write([]byte("x")) // the reader records any error
@@ -281,18 +281,18 @@ func (p *poller) wantAnswer(limit time.Duration) {
 
 // wantCounted checks that a program's gap incidents account for every byte that did not reach the device. A gap of
 // unknown size is allowed only if mayBeUnknown is set.
-func (h *standbyFixture) wantCounted(p *poller, mayBeUnknown bool) {
-	h.t.Helper()
+func (f *standbyFixture) wantCounted(p *poller, mayBeUnknown bool) {
+	f.t.Helper()
 	const underWay = 1
-	missing, counted, isUnknown := p.wrote.Load()-int64(h.gateway.received()), p.counted.Load(), p.isUnknown.Load()
+	missing, counted, isUnknown := p.wrote.Load()-int64(f.gateway.received()), p.counted.Load(), p.isUnknown.Load()
 	if isUnknown && !mayBeUnknown {
-		h.t.Error("a gap has an unknown size, want an exact count")
+		f.t.Error("a gap has an unknown size, want an exact count")
 	}
 	if missing > counted+underWay {
-		h.t.Errorf("%d bytes did not reach the device, but the incidents count only %d", missing, counted)
+		f.t.Errorf("%d bytes did not reach the device, but the incidents count only %d", missing, counted)
 	}
 	if losses := p.port.Losses(); uint64(counted) != losses.ToDevice {
-		h.t.Errorf("the port reports the losses %+v, want %d bytes to the device as in the incidents", losses, counted)
+		f.t.Errorf("the port reports the losses %+v, want %d bytes to the device as in the incidents", losses, counted)
 	}
 }
 

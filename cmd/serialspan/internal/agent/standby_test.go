@@ -17,7 +17,7 @@ import (
 // When the connected host fails, a standby host takes over the gateway, and the program continues within the
 // documented time. The failed host must not take the gateway back when it returns.
 func TestStandbyTakesOver(t *testing.T) {
-	crash := func(h *standbyFixture, n *node) func() { n.crash(); return func() { h.start(n) } }
+	crash := func(f *standbyFixture, n *node) func() { n.crash(); return func() { f.start(n) } }
 	for _, row := range []struct {
 		name   string
 		fault  func(*standbyFixture, *node) (heal func())
@@ -26,15 +26,15 @@ func TestStandbyTakesOver(t *testing.T) {
 	}{
 		{"crash", crash, false, 10 * time.Second},
 		{"crash at rest", crash, true, 40 * time.Second},
-		{"stop", func(h *standbyFixture, n *node) func() { n.stop(); return func() { h.start(n) } }, false, 10 * time.Second},
-		{"cut", func(h *standbyFixture, n *node) func() {
-			h.setCut(n, true)
-			h.gateway.setWay(n.name, false)
-			return func() { h.setCut(n, false); h.gateway.setWay(n.name, true) }
+		{"stop", func(f *standbyFixture, n *node) func() { n.stop(); return func() { f.start(n) } }, false, 10 * time.Second},
+		{"cut", func(f *standbyFixture, n *node) func() {
+			f.setCut(n, true)
+			f.gateway.setWay(n.name, false)
+			return func() { f.setCut(n, false); f.gateway.setWay(n.name, true) }
 		}, false, 10 * time.Second},
-		{"no way to the gateway", func(h *standbyFixture, n *node) func() {
-			h.gateway.setWay(n.name, false)
-			return func() { h.gateway.setWay(n.name, true) }
+		{"no way to the gateway", func(f *standbyFixture, n *node) func() {
+			f.gateway.setWay(n.name, false)
+			return func() { f.gateway.setWay(n.name, true) }
 		}, false, 40 * time.Second},
 	} {
 		if !scope.HasCase(t, row.name == "crash" || row.name == "no way to the gateway") {
@@ -42,20 +42,20 @@ func TestStandbyTakesOver(t *testing.T) {
 		}
 		t.Run(row.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := newStandbyFixture(t, "a", "b", "c")
-				first := h.startAll()
+				f := newStandbyFixture(t, "a", "b", "c")
+				first := f.startAll()
 				var program *poller
 				if time.Sleep(time.Second); !row.atRest {
-					program = h.poll(h.desk, "zwave")
+					program = f.poll(f.desk, "zwave")
 				}
 
-				heal := row.fault(h, first)
+				heal := row.fault(f, first)
 				if row.atRest {
-					h.awaitDialler(row.limit, first)
-					program = h.poll(h.desk, "zwave")
+					f.awaitDialler(row.limit, first)
+					program = f.poll(f.desk, "zwave")
 				}
 				program.wantAnswer(row.limit)
-				second := h.awaitDialler(30*time.Second, first)
+				second := f.awaitDialler(30*time.Second, first)
 				if gaps := program.port.Losses().Gaps; !row.atRest && gaps == 0 {
 					t.Error("no gap is counted")
 				}
@@ -64,20 +64,20 @@ func TestStandbyTakesOver(t *testing.T) {
 				heal()
 				time.Sleep(15 * time.Second)
 				program.wantAnswer(time.Second)
-				h.wantCounted(program, row.name != "no way to the gateway")
-				if h.wantConnections(2); h.dialler() != second {
-					t.Errorf("%s has not kept the gateway: %+v", second.name, h.desk.Devices())
+				f.wantCounted(program, row.name != "no way to the gateway")
+				if f.wantConnections(2); f.dialler() != second {
+					t.Errorf("%s has not kept the gateway: %+v", second.name, f.desk.Devices())
 				}
 
-				for _, n := range append(h.hosts, h.desk) {
+				for _, n := range append(f.hosts, f.desk) {
 					if all := problems(n); len(all) > 0 {
 						t.Errorf("%s has the problems %q, want none", n.name, all)
 					}
 				}
-				if !slices.ContainsFunc(h.desk.Events(0), func(e client.Event) bool {
+				if !slices.ContainsFunc(f.desk.Events(0), func(e client.Event) bool {
 					return e.Text == second.name+" took over the gateway for zwave from "+first.name
 				}) {
-					t.Errorf("desk has the events %+v, want one for the takeover", h.desk.Events(0))
+					t.Errorf("desk has the events %+v, want one for the takeover", f.desk.Events(0))
 				}
 			})
 		})
@@ -90,24 +90,24 @@ func TestStandbyTakesOverAtFullSize(t *testing.T) { TestStandbyTakesOver(t) }
 // currently connected.
 func TestStandbyAtRest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newStandbyFixture(t, "a", "b")
-		first := h.startAll()
-		other := h.hosts[1-slices.Index(h.hosts, first)]
-		program := h.poll(other, "zwave")
+		f := newStandbyFixture(t, "a", "b")
+		first := f.startAll()
+		other := f.hosts[1-slices.Index(f.hosts, first)]
+		program := f.poll(other, "zwave")
 
-		h.gateway.closeIdle()
+		f.gateway.closeIdle()
 		program.wantAnswer(time.Second)
-		if h.wantConnections(2); h.awaitDialler(30*time.Second, nil) != first {
+		if f.wantConnections(2); f.awaitDialler(30*time.Second, nil) != first {
 			t.Error("another host dials after an idle close")
 		}
-		if _, err := h.desk.use(t.Context(), "zwave@"+other.name); err == nil || !strings.Contains(err.Error(), "it is on standby") {
+		if _, err := f.desk.use(t.Context(), "zwave@"+other.name); err == nil || !strings.Contains(err.Error(), "it is on standby") {
 			t.Errorf("open on the standby host: got %v, want an error saying that it is on standby", err)
 		}
 
 		first.stop()
 		program.wantAnswer(10 * time.Second) // the remaining host takes over and serves its local program
-		h.awaitDialler(30*time.Second, first)
-		if _, err := h.desk.Resolve("zwave@" + other.name); err != nil {
+		f.awaitDialler(30*time.Second, first)
+		if _, err := f.desk.Resolve("zwave@" + other.name); err != nil {
 			t.Error(err)
 		}
 	})
@@ -115,23 +115,23 @@ func TestStandbyAtRest(t *testing.T) {
 
 func TestStandbyGatewayKeepsTheOldHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newStandbyFixture(t, "a", "b")
-		h.gateway.keepsOld = true
-		first := h.startAll()
-		other := h.hosts[1-slices.Index(h.hosts, first)]
-		program := h.poll(h.desk, "zwave")
+		f := newStandbyFixture(t, "a", "b")
+		f.gateway.keepsOld = true
+		first := f.startAll()
+		other := f.hosts[1-slices.Index(f.hosts, first)]
+		program := f.poll(f.desk, "zwave")
 
-		h.setCut(first, true)
-		h.gateway.setWay(first.name, false)
+		f.setCut(first, true)
+		f.gateway.setWay(first.name, false)
 		time.Sleep(12 * time.Second)
 		wantSays(t, other, "gateway-kept", "still holding the connection from host "+first.name, "kickolduser")
 
-		h.setCut(first, false)
-		h.gateway.setWay(first.name, true)
+		f.setCut(first, false)
+		f.gateway.setWay(first.name, true)
 		program.wantAnswer(10 * time.Second)
 		time.Sleep(8 * time.Second)
-		if h.wantConnections(1); h.dialler() != first || len(problems(other)) > 0 {
-			t.Errorf("desk lists %+v and %s reports %q; want the first host connected and no problems", h.desk.Devices(), other.name, problems(other))
+		if f.wantConnections(1); f.dialler() != first || len(problems(other)) > 0 {
+			t.Errorf("desk lists %+v and %s reports %q; want the first host connected and no problems", f.desk.Devices(), other.name, problems(other))
 		}
 	})
 }
@@ -141,18 +141,18 @@ func TestStandbyGatewayKeepsTheOldHost(t *testing.T) {
 func TestStandbyAfterAPowerCut(t *testing.T) {
 	for _, isWider := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			h := newStandbyFixture(t, "a", "b")
-			a, b, desk := h.hosts[0], h.hosts[1], h.desk.Status().ID.String()
-			h.rule = func(host string, r *configs.Rule) {
+			f := newStandbyFixture(t, "a", "b")
+			a, b, desk := f.hosts[0], f.hosts[1], f.desk.Status().ID.String()
+			f.rule = func(host string, r *configs.Rule) {
 				if host == "a" || !isWider {
 					r.Allow = []string{desk}
 				}
 			}
 
-			h.start(a)
-			h.awaitDialler(15*time.Second, nil)
-			h.start(b)
-			h.poll(h.desk, "zwave").port.Close()
+			f.start(a)
+			f.awaitDialler(15*time.Second, nil)
+			f.start(b)
+			f.poll(f.desk, "zwave").port.Close()
 			time.Sleep(5 * time.Second)
 			if says(b, "gateway-no-takeover", "the rule on host a excludes") != isWider {
 				t.Errorf("b reports %s, want its takeover refused = %v", describe(statusOf(b)), isWider)
@@ -160,16 +160,16 @@ func TestStandbyAfterAPowerCut(t *testing.T) {
 
 			a.crash()
 			b.crash()
-			h.desk.crash()
-			h.start(h.desk)
-			h.start(b)
+			f.desk.crash()
+			f.start(f.desk)
+			f.start(b)
 			time.Sleep(20 * time.Second)
 			if isWider {
-				h.wantConnections(1)
+				f.wantConnections(1)
 				wantSays(t, b, "gateway-no-takeover", "serialspan nodes remove "+a.Status().ID.String())
 				wantActions(t, b, problem.Action{Kind: "remove-node", Node: a.Status().ID.String()})
 			} else {
-				h.poll(h.desk, "zwave")
+				f.poll(f.desk, "zwave")
 			}
 		})
 	}
@@ -178,23 +178,23 @@ func TestStandbyAfterAPowerCut(t *testing.T) {
 // A host that is missing from the connected host's standby list does not take over.
 func TestStandbyTrustsOnlyItsList(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newStandbyFixture(t, "a", "b")
-		a, b := h.hosts[0], h.hosts[1]
-		h.rule = func(host string, r *configs.Rule) {
+		f := newStandbyFixture(t, "a", "b")
+		a, b := f.hosts[0], f.hosts[1]
+		f.rule = func(host string, r *configs.Rule) {
 			if host == "a" {
-				r.Standby = []string{h.desk.Status().ID.String()}
+				r.Standby = []string{f.desk.Status().ID.String()}
 			}
 		}
 
-		h.start(a)
-		h.awaitDialler(15*time.Second, nil)
-		h.start(b)
+		f.start(a)
+		f.awaitDialler(15*time.Second, nil)
+		f.start(b)
 		time.Sleep(5 * time.Second)
-		h.poll(h.desk, "zwave")
+		f.poll(f.desk, "zwave")
 
 		a.crash()
 		time.Sleep(15 * time.Second)
-		h.wantConnections(1)
+		f.wantConnections(1)
 		wantSays(t, b, "gateway-no-takeover", "standby on host a does not list it")
 	})
 }
@@ -203,40 +203,40 @@ func TestStandbyTrustsOnlyItsList(t *testing.T) {
 // open it on the new host.
 func TestStandbyIsAdded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newStandbyFixture(t, "a", "b")
-		a, b := h.hosts[0], h.hosts[1]
+		f := newStandbyFixture(t, "a", "b")
+		a, b := f.hosts[0], f.hosts[1]
 		plain := []string{"a", "b"}
-		h.rule = func(host string, r *configs.Rule) {
+		f.rule = func(host string, r *configs.Rule) {
 			if slices.Contains(plain, host) {
 				r.Standby = nil
 			}
 		}
-		h.gateway.keepsOld = true
+		f.gateway.keepsOld = true
 
-		h.start(a)
-		h.net.WaitFor(5*time.Second, "the gateway", h.desk.resolves("zwave"))
+		f.start(a)
+		f.net.WaitFor(5*time.Second, "the gateway", f.desk.resolves("zwave"))
 		time.Sleep(time.Second)
-		h.poll(h.desk, "zwave").port.Close()
-		h.start(b)
+		f.poll(f.desk, "zwave").port.Close()
+		f.start(b)
 		time.Sleep(2 * time.Second)
-		wantSays(t, h.desk, "note-gateway-twice", "zwave@a", "zwave@b", "standby: true")
+		wantSays(t, f.desk, "note-gateway-twice", "zwave@a", "zwave@b", "standby: true")
 
 		b.stop()
 		plain = []string{"a"}
-		h.start(b)
+		f.start(b)
 		time.Sleep(8 * time.Second)
 		wantSays(t, b, "gateway-no-takeover", "host a connects to it without standby")
-		h.wantConnections(1)
+		f.wantConnections(1)
 
 		a.stop()
-		h.net.WaitFor(10*time.Second, "b to dial", func() bool { return h.gateway.connections() == 2 })
+		f.net.WaitFor(10*time.Second, "b to dial", func() bool { return f.gateway.connections() == 2 })
 		plain = nil
-		h.start(a)
-		h.awaitDialler(10*time.Second, a)
+		f.start(a)
+		f.awaitDialler(10*time.Second, a)
 		time.Sleep(5 * time.Second)
-		h.poll(h.desk, "zwave")
-		if h.wantConnections(2); says(h.desk, "gateway-") || says(b, "gateway-") {
-			t.Errorf("desk reports %s and b reports %s, want no gateway problems", describe(statusOf(h.desk)), describe(statusOf(b)))
+		f.poll(f.desk, "zwave")
+		if f.wantConnections(2); says(f.desk, "gateway-") || says(b, "gateway-") {
+			t.Errorf("desk reports %s and b reports %s, want no gateway problems", describe(statusOf(f.desk)), describe(statusOf(b)))
 		}
 	})
 }
@@ -245,24 +245,24 @@ func TestStandbyIsAdded(t *testing.T) {
 // that would give access to different hosts.
 func TestStandbyOtherListStaysBarred(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newStandbyFixture(t, "a", "b")
-		a, b := h.hosts[0], h.hosts[1]
-		h.rule = func(host string, r *configs.Rule) {
-			if r.Allow = []string{h.desk.Status().ID.String()}; host == "b" {
+		f := newStandbyFixture(t, "a", "b")
+		a, b := f.hosts[0], f.hosts[1]
+		f.rule = func(host string, r *configs.Rule) {
+			if r.Allow = []string{f.desk.Status().ID.String()}; host == "b" {
 				r.Allow = []string{a.Status().ID.String()}
 			}
 		}
 
-		h.start(a)
-		h.awaitDialler(30*time.Second, nil)
-		h.start(b)
+		f.start(a)
+		f.awaitDialler(30*time.Second, nil)
+		f.start(b)
 		wait.InVirtualTime(t, time.Minute, "b to be barred", func() bool { return says(b, "gateway-no-takeover") })
 
 		a.stop()
-		h.gateway.setWay("a", false)
-		h.start(a)
+		f.gateway.setWay("a", false)
+		f.start(a)
 		time.Sleep(20 * time.Second)
-		h.wantConnections(1)
+		f.wantConnections(1)
 		wantSays(t, b, "gateway-no-takeover", "the rule on host a excludes")
 	})
 }
@@ -270,11 +270,11 @@ func TestStandbyOtherListStaysBarred(t *testing.T) {
 // Hosts on metered links do not ping each other, but still take over in time if a program is writing.
 func TestStandbyMetered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newStandbyFixture(t, "a", "b")
-		h.isMetered = true
-		first := h.startAll()
+		f := newStandbyFixture(t, "a", "b")
+		f.isMetered = true
+		first := f.startAll()
 		time.Sleep(time.Minute)
-		program := h.poll(h.desk, "zwave")
+		program := f.poll(f.desk, "zwave")
 		first.crash()
 		program.wantAnswer(10 * time.Second)
 	})
@@ -290,25 +290,25 @@ func TestStandbyListsDiffer(t *testing.T) {
 		for narrower, codeOfB := range map[string]string{"a": "gateway-no-takeover", "b": "gateway-allow"} {
 			t.Run(name+" on "+narrower, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					h := newStandbyFixture(t, "a", "b")
-					a, b, differs := h.hosts[0], h.hosts[1], true
-					h.rule = func(host string, r *configs.Rule) {
-						r.Allow, r.AllowRead = []string{h.desk.Status().ID.String()}, []string{"all"}
+					f := newStandbyFixture(t, "a", "b")
+					a, b, differs := f.hosts[0], f.hosts[1], true
+					f.rule = func(host string, r *configs.Rule) {
+						r.Allow, r.AllowRead = []string{f.desk.Status().ID.String()}, []string{"all"}
 						if differs && host == narrower {
 							narrow(r)
 						}
 					}
 
-					h.start(a)
-					h.awaitDialler(30*time.Second, nil)
-					h.start(b)
+					f.start(a)
+					f.awaitDialler(30*time.Second, nil)
+					f.start(b)
 					wantSays(t, a, "gateway-allow", "host b", "use the same allow and allow_read")
 					wantSays(t, b, codeOfB, "host a", "use the same allow and allow_read")
 
 					differs = false
 					corrected := map[string]*node{"a": a, "b": b}[narrower]
 					corrected.stop()
-					h.start(corrected)
+					f.start(corrected)
 					wait.InVirtualTime(t, time.Minute, "the problems to end", func() bool { return !says(a, "gateway-") && !says(b, "gateway-") })
 				})
 			})
@@ -322,28 +322,28 @@ func TestStandbyRemovedHostDoesNotDial(t *testing.T) {
 	for name, isOff := range map[string]bool{"while it dials": false, "while it is off": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := newStandbyFixture(t, "a", "b")
-				h.gateway.keepsOld = !isOff // the gateway refuses new clients until the removed host disconnects
-				removed := h.startAll()
-				other, id := h.hosts[1-slices.Index(h.hosts, removed)], removed.Status().ID
+				f := newStandbyFixture(t, "a", "b")
+				f.gateway.keepsOld = !isOff // the gateway refuses new clients until the removed host disconnects
+				removed := f.startAll()
+				other, id := f.hosts[1-slices.Index(f.hosts, removed)], removed.Status().ID
 				if isOff {
 					removed.stop()
 				}
 
-				for _, n := range []*node{h.desk, other} {
+				for _, n := range []*node{f.desk, other} {
 					if _, err := n.RemoveNode(t.Context(), id.String()); err != nil {
 						t.Fatal(err)
 					}
 				}
-				h.awaitDialler(time.Minute, removed)
+				f.awaitDialler(time.Minute, removed)
 
 				if isOff {
-					h.start(removed)
+					f.start(removed)
 				}
 				wantSays(t, removed, "identity-removed")
 				time.Sleep(time.Minute)
-				h.poll(h.desk, "zwave")
-				h.wantConnections(2)
+				f.poll(f.desk, "zwave")
+				f.wantConnections(2)
 			})
 		})
 	}
@@ -354,26 +354,26 @@ func TestCopyDialsNoGateway(t *testing.T) {
 	for name, standby := range map[string][]string{"standby": {"true"}, "plain": nil} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := newStandbyFixture(t, "a")
-				h.rule = func(_ string, r *configs.Rule) { r.Standby = standby }
-				original := h.start(h.hosts[0])
-				h.net.WaitFor(15*time.Second, "the gateway", h.desk.resolves("zwave"))
+				f := newStandbyFixture(t, "a")
+				f.rule = func(_ string, r *configs.Rule) { r.Standby = standby }
+				original := f.start(f.hosts[0])
+				f.net.WaitFor(15*time.Second, "the gateway", f.desk.resolves("zwave"))
 				time.Sleep(time.Second)
-				program := h.poll(h.desk, "zwave")
+				program := f.poll(f.desk, "zwave")
 
-				clone := h.cloneOf(original, radio(), "")
-				clone.change, clone.dial = original.change, h.gateway.dialFrom("copy")
-				h.start(clone)
+				clone := f.cloneOf(original, radio(), "")
+				clone.change, clone.dial = original.change, f.gateway.dialFrom("copy")
+				f.start(clone)
 				wantSays(t, clone, "identity-is-copy")
 				time.Sleep(30 * time.Second)
 				program.wantAnswer(time.Second)
-				h.wantConnections(1)
+				f.wantConnections(1)
 				if standby == nil {
 					wantSays(t, clone, "gateway-away", "treated as a copy", "fix the identity problem first")
 				}
 
 				original.crash()
-				wait.InVirtualTime(t, time.Minute, "the copy to dial", func() bool { return h.gateway.connections() == 2 })
+				wait.InVirtualTime(t, time.Minute, "the copy to dial", func() bool { return f.gateway.connections() == 2 })
 			})
 		})
 	}
@@ -383,24 +383,24 @@ func TestCopyDialsNoGateway(t *testing.T) {
 // is a clone.
 func TestCopyLeavesTheGateway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newStandbyFixture(t, "a")
-		h.rule = func(_ string, r *configs.Rule) { r.Standby = nil }
-		h.gateway.keepsOld = true
-		h.gateway.setWay("a", false)
-		original := h.start(h.hosts[0])
-		h.net.WaitFor(15*time.Second, "the device", func() bool { return len(h.desk.Devices()) == 1 })
+		f := newStandbyFixture(t, "a")
+		f.rule = func(_ string, r *configs.Rule) { r.Standby = nil }
+		f.gateway.keepsOld = true
+		f.gateway.setWay("a", false)
+		original := f.start(f.hosts[0])
+		f.net.WaitFor(15*time.Second, "the device", func() bool { return len(f.desk.Devices()) == 1 })
 
-		clone := h.cloneOf(original, radio(), "")
-		clone.change, clone.dial = original.change, h.gateway.dialFrom("copy")
-		h.setCut(clone, true)
-		h.start(clone)
-		h.net.WaitFor(5*time.Second, "the copy to dial", func() bool { return h.gateway.connections() == 1 })
+		clone := f.cloneOf(original, radio(), "")
+		clone.change, clone.dial = original.change, f.gateway.dialFrom("copy")
+		f.setCut(clone, true)
+		f.start(clone)
+		f.net.WaitFor(5*time.Second, "the copy to dial", func() bool { return f.gateway.connections() == 1 })
 
-		h.gateway.setWay("a", true)
-		h.setCut(clone, false)
+		f.gateway.setWay("a", true)
+		f.setCut(clone, false)
 		wantSays(t, clone, "identity-is-copy")
-		h.net.WaitFor(15*time.Second, "the original to dial", func() bool { return h.gateway.connections() == 2 })
+		f.net.WaitFor(15*time.Second, "the original to dial", func() bool { return f.gateway.connections() == 2 })
 		time.Sleep(time.Second)
-		h.poll(h.desk, "zwave")
+		f.poll(f.desk, "zwave")
 	})
 }

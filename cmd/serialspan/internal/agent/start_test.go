@@ -60,15 +60,15 @@ func TestRestartReportsNoMissingDevice(t *testing.T) {
 	for name, relayed := range map[string]bool{"direct": false, "relayed": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newFaultFixture(t, rand.New(rand.NewPCG(1, 1)), relayed)
-				w.desk.stop()
-				w.desk.change = attachLock
-				w.start(w.desk)
-				if !w.desk.Status().Starting {
+				f := newFaultFixture(t, rand.New(rand.NewPCG(1, 1)), relayed)
+				f.desk.stop()
+				f.desk.change = attachLock
+				f.start(f.desk)
+				if !f.desk.Status().Starting {
 					t.Error("the status does not show that the agent is starting")
 				}
-				wantNothingMissing(t, w.desk, time.Second)
-				if !w.desk.resolves("lock")() || w.desk.Status().Starting {
+				wantNothingMissing(t, f.desk, time.Second)
+				if !f.desk.resolves("lock")() || f.desk.Status().Starting {
 					t.Error("the lock is not found, or the start is not over")
 				}
 			})
@@ -79,14 +79,14 @@ func TestRestartReportsNoMissingDevice(t *testing.T) {
 // A restarted owner delays its response to an open until it has discovered its ports.
 func TestOwnerAnswersAfterListingItsPorts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newFaultFixture(t, rand.New(rand.NewPCG(1, 1)), false)
-		w.shed.crash()
-		w.shed.discover = func() ([]profile.Candidate, error) {
+		f := newFaultFixture(t, rand.New(rand.NewPCG(1, 1)), false)
+		f.shed.crash()
+		f.shed.discover = func() ([]profile.Candidate, error) {
 			time.Sleep(2 * time.Second)
-			return w.stick.discover()
+			return f.stick.discover()
 		}
-		w.start(w.shed)
-		if _, err := w.desk.use(t.Context(), "lock"); err != nil {
+		f.start(f.shed)
+		if _, err := f.desk.use(t.Context(), "lock"); err != nil {
 			t.Error(err)
 		}
 	})
@@ -106,10 +106,10 @@ func TestCommandsWaitForMembers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newFaultFixture(t, rand.New(rand.NewPCG(1, 1)), false)
+				f := newFaultFixture(t, rand.New(rand.NewPCG(1, 1)), false)
 
 				began := time.Now()
-				if err := command(t.Context(), w.start(&node{name: "new", join: w.desk.join})); err != nil || time.Since(began) > time.Second {
+				if err := command(t.Context(), f.start(&node{name: "new", join: f.desk.join})); err != nil || time.Since(began) > time.Second {
 					t.Errorf("the command returned %v after %v, want success within 1s", err, time.Since(began))
 				}
 			})
@@ -120,37 +120,37 @@ func TestCommandsWaitForMembers(t *testing.T) {
 // A missing device is reported soon after startup, but not before the agent has had time to hear from the other
 // members.
 func TestMissingDeviceBecomesAProblem(t *testing.T) {
-	restarted := func(w *faultFixture) *node { w.desk.stop(); return w.desk }
+	restarted := func(f *faultFixture) *node { f.desk.stop(); return f.desk }
 	for name, row := range map[string]struct {
 		prepare     func(*faultFixture) *node
 		least, most time.Duration
 	}{
 		"alone":       {func(*faultFixture) *node { return &node{name: "new"} }, 0, 100 * time.Millisecond},
-		"silent seed": {func(w *faultFixture) *node { return &node{name: "new", join: []string{w.net.Addr().String()}} }, 4 * time.Second, 7 * time.Second},
-		"all members answer": {func(w *faultFixture) *node {
-			w.restartShed(func(r *configs.Rule) { r.Name = "door" })
+		"silent seed": {func(f *faultFixture) *node { return &node{name: "new", join: []string{f.net.Addr().String()}} }, 4 * time.Second, 7 * time.Second},
+		"all members answer": {func(f *faultFixture) *node {
+			f.restartShed(func(r *configs.Rule) { r.Name = "door" })
 			time.Sleep(time.Second)
-			return restarted(w)
+			return restarted(f)
 		}, time.Second, 3 * time.Second},
-		"one member is off": {func(w *faultFixture) *node {
-			w.shed.crash()
-			w.desk.stop()
-			w.cloud.stop()
-			w.start(w.cloud) // the restart clears its registry
-			return w.desk
+		"one member is off": {func(f *faultFixture) *node {
+			f.shed.crash()
+			f.desk.stop()
+			f.cloud.stop()
+			f.start(f.cloud) // the restart clears its registry
+			return f.desk
 		}, time.Second, 5 * time.Second},
-		"all members are off": {func(w *faultFixture) *node {
-			w.shed.stop()
-			w.cloud.stop()
-			return restarted(w)
+		"all members are off": {func(f *faultFixture) *node {
+			f.shed.stop()
+			f.cloud.stop()
+			return restarted(f)
 		}, 4 * time.Second, cluster.StartLimit + 100*time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newFaultFixture(t, rand.New(rand.NewPCG(1, 1)), true)
-				n := row.prepare(w)
+				f := newFaultFixture(t, rand.New(rand.NewPCG(1, 1)), true)
+				n := row.prepare(f)
 				n.change = attachLock
-				w.start(n)
+				f.start(n)
 
 				began := time.Now()
 				for len(missingProblems(n)) == 0 && time.Since(began) <= row.most {
@@ -169,17 +169,17 @@ func TestMissingDeviceBecomesAProblem(t *testing.T) {
 // A device with a running session is not missing, even if the registry never gets it.
 func TestUsedDeviceIsNeverMissing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newFaultFixture(t, rand.New(rand.NewPCG(1, 1)), false)
-		w.desk.stop()
-		w.desk.change = attachLock
-		w.start(w.desk)
-		program := w.run(w.desk, 1000, programStyles[0], session.TakeNormal)
+		f := newFaultFixture(t, rand.New(rand.NewPCG(1, 1)), false)
+		f.desk.stop()
+		f.desk.change = attachLock
+		f.start(f.desk)
+		program := f.run(f.desk, 1000, programStyles[0], session.TakeNormal)
 		time.Sleep(cluster.StartLimit + time.Second)
-		w.desk.ForgetDevicesOf(w.shed.Status().ID)
-		if _, err := w.desk.Resolve("lock"); err == nil || !strings.Contains(err.Error(), "a session is active") {
+		f.desk.ForgetDevicesOf(f.shed.Status().ID)
+		if _, err := f.desk.Resolve("lock"); err == nil || !strings.Contains(err.Error(), "a session is active") {
 			t.Errorf("Resolve returned %v, want an error that mentions the active session", err)
 		}
-		if all := missingProblems(w.desk); len(all) > 0 || program.silence() > time.Second {
+		if all := missingProblems(f.desk); len(all) > 0 || program.silence() > time.Second {
 			t.Errorf("the last data arrived %v ago and the problems are %q; want at most 1s and none", program.silence(), all)
 		}
 	})

@@ -33,7 +33,7 @@ const (
 // faultCase is a fault that prevents the program from using its device.
 type faultCase struct {
 	name   string
-	inject func(w *faultFixture) (heal func())
+	inject func(f *faultFixture) (heal func())
 	cause  string // pattern for the problem on the consumer
 	atShed string // optional pattern for the problem on the owner
 	// code is the expected problem code on the consumer.
@@ -54,33 +54,33 @@ const (
 
 // badLink returns a fault that degrades shed's uplink, separately for each direction.
 func badLink(out, in meshtest.Link, writeSize int64) func(*faultFixture) func() {
-	return func(w *faultFixture) func() {
-		shed, other := w.uplink()
+	return func(f *faultFixture) func() {
+		shed, other := f.uplink()
 		out.Delay, in.Delay = healthyLink.Delay, healthyLink.Delay
-		w.net.SetDirection(shed, other, out)
-		w.net.SetDirection(other, shed, in)
-		before := w.app.size.Swap(writeSize)
-		return func() { w.net.SetLink(shed, other, healthyLink); w.app.size.Store(before) }
+		f.net.SetDirection(shed, other, out)
+		f.net.SetDirection(other, shed, in)
+		before := f.app.size.Swap(writeSize)
+		return func() { f.net.SetLink(shed, other, healthyLink); f.app.size.Store(before) }
 	}
 }
 
 func badStick(plugged bool, openErr error) func(*faultFixture) func() {
-	return func(w *faultFixture) func() {
-		w.stick.set(plugged, openErr)
-		return func() { w.stick.set(true, nil) }
+	return func(f *faultFixture) func() {
+		f.stick.set(plugged, openErr)
+		return func() { f.stick.set(true, nil) }
 	}
 }
 
 func badRule(change func(*configs.Rule)) func(*faultFixture) func() {
-	return func(w *faultFixture) func() {
-		w.restartShed(change)
-		return func() { w.restartShed(nil) }
+	return func(f *faultFixture) func() {
+		f.restartShed(change)
+		return func() { f.restartShed(nil) }
 	}
 }
 
-func withoutRelay(w *faultFixture) func() {
-	w.restartCloud(func(c *configs.Config) { c.Mesh.Relay = "off" })
-	return func() { w.restartCloud(nil) }
+func withoutRelay(f *faultFixture) func() {
+	f.restartCloud(func(c *configs.Config) { c.Mesh.Relay = "off" })
+	return func() { f.restartCloud(nil) }
 }
 
 // impatient is a program that times out before an owner with busy set to "wait" responds.
@@ -96,68 +96,68 @@ var faultCases = []faultCase{
 	{name: "narrow path from the shed", code: problem.PathNarrow, in: withUDP, inject: badLink(meshtest.Link{MTU: 600}, meshtest.Link{}, 3000), cause: narrowPath},
 	{name: "narrow path to the shed", code: problem.PathNarrow, in: withUDP, inject: badLink(meshtest.Link{}, meshtest.Link{MTU: 600}, 3000), cause: narrowPath},
 	{name: "too narrow for a relay", code: problem.PathNarrow, inject: badLink(meshtest.Link{MTU: 750}, meshtest.Link{MTU: 750}, 3000), cause: narrowPath, in: withRelay},
-	{name: "shed crashes", code: problem.NodeOffline, in: withUDP, cause: unreachable, inject: func(w *faultFixture) func() {
-		w.shed.crash()
-		return func() { w.start(w.shed) }
+	{name: "shed crashes", code: problem.NodeOffline, in: withUDP, cause: unreachable, inject: func(f *faultFixture) func() {
+		f.shed.crash()
+		return func() { f.start(f.shed) }
 	}},
-	{name: "shed's agent stops", code: problem.NodeOffline, in: withUDP, cause: unreachable, inject: func(w *faultFixture) func() {
-		w.shed.stop()
-		return func() { w.start(w.shed) }
+	{name: "shed's agent stops", code: problem.NodeOffline, in: withUDP, cause: unreachable, inject: func(f *faultFixture) func() {
+		f.shed.stop()
+		return func() { f.start(f.shed) }
 	}},
-	{name: "relay crashes", code: problem.NodeOffline, cause: `^host cloud: (no response|offline).*host shed`, in: withRelay, inject: func(w *faultFixture) func() {
-		w.cloud.crash()
-		return func() { w.start(w.cloud) }
+	{name: "relay crashes", code: problem.NodeOffline, cause: `^host cloud: (no response|offline).*host shed`, in: withRelay, inject: func(f *faultFixture) func() {
+		f.cloud.crash()
+		return func() { f.start(f.cloud) }
 	}},
 	{name: "unplugged", code: problem.DeviceUnplugged, inject: badStick(false, nil), cause: `unplugged from host shed`, atShed: `device lock: unplugged`},
-	{name: "loose contact, then unplugged", code: problem.DeviceUnplugged, cause: `unplugged from host shed`, atShed: `device lock: unplugged`, inject: func(w *faultFixture) func() {
+	{name: "loose contact, then unplugged", code: problem.DeviceUnplugged, cause: `unplugged from host shed`, atShed: `device lock: unplugged`, inject: func(f *faultFixture) func() {
 		for range 40 {
-			w.stick.set(false, nil)
+			f.stick.set(false, nil)
 			time.Sleep(50 * time.Millisecond)
-			w.stick.set(true, nil)
+			f.stick.set(true, nil)
 			time.Sleep(50 * time.Millisecond)
 		}
-		return badStick(false, nil)(w)
+		return badStick(false, nil)(f)
 	}},
 	{name: "no permission", code: problem.DeviceUnusable, inject: badStick(true, errNoPermission), cause: `permission denied`, atShed: `device lock: .*permission denied`},
 	{name: "gpsd has the port", code: problem.DeviceOccupied, inject: badStick(true, occupiedError{}), cause: `in use by gpsd`},
-	{name: "stick takes no bytes", code: problem.DeviceStuck, cause: `is not accepting`, needsWrites: true, inject: func(w *faultFixture) func() {
-		w.stick.stopped.Store(true)
-		return func() { w.stick.stopped.Store(false) }
+	{name: "stick takes no bytes", code: problem.DeviceStuck, cause: `is not accepting`, needsWrites: true, inject: func(f *faultFixture) func() {
+		f.stick.stopped.Store(true)
+		return func() { f.stick.stopped.Store(false) }
 	}},
-	{name: "stick hangs", code: problem.DeviceSilent, cause: `device lock: silent: .*the network to shed is fine`, atShed: `device lock: silent: it has not responded to`, needsWrites: true, inject: func(w *faultFixture) func() {
-		w.stick.hung.Store(true)
-		return func() { w.stick.hung.Store(false) }
+	{name: "stick hangs", code: problem.DeviceSilent, cause: `device lock: silent: .*the network to shed is fine`, atShed: `device lock: silent: it has not responded to`, needsWrites: true, inject: func(f *faultFixture) func() {
+		f.stick.hung.Store(true)
+		return func() { f.stick.hung.Store(false) }
 	}},
-	{name: "another program takes it", code: problem.DeviceBusy, cause: `another program is using the device: it is (held|taken) by shed`, inject: func(w *faultFixture) func() {
-		return w.run(w.shed, 1001, programStyles[3], session.TakeForce).stop
+	{name: "another program takes it", code: problem.DeviceBusy, cause: `another program is using the device: it is (held|taken) by shed`, inject: func(f *faultFixture) func() {
+		return f.run(f.shed, 1001, programStyles[3], session.TakeForce).stop
 	}},
 	{name: "not allowed", code: problem.DeviceRefused, inject: badRule(func(r *configs.Rule) { r.Allow = []string{identity.NodeID{1}.String()} }), cause: `may not be opened by host`},
 	{name: "renamed", code: problem.DeviceNotFound, inject: badRule(func(r *configs.Rule) { r.Name = "door" }), cause: `"lock" on host shed was renamed to "door"`},
 	{name: "rule with a typo", code: problem.DeviceNotFound, inject: badRule(func(r *configs.Rule) { r.Match.VID = "0685" }), cause: `no device named "lock"`, atShed: `no serial port matches`},
 	{name: "registry refuses it", code: problem.DeviceNotFound, inject: badRule(func(r *configs.Rule) { r.Kind = strings.Repeat("k", 40) }), cause: `no device named "lock"`, atShed: `kind has 40 bytes`},
-	{name: "relay's agent stops", code: problem.NodeOffline, cause: `^host cloud: (no response|offline).*host shed`, in: withRelay, inject: func(w *faultFixture) func() {
-		w.cloud.stop()
-		return func() { w.start(w.cloud) }
+	{name: "relay's agent stops", code: problem.NodeOffline, cause: `^host cloud: (no response|offline).*host shed`, in: withRelay, inject: func(f *faultFixture) func() {
+		f.cloud.stop()
+		return func() { f.start(f.cloud) }
 	}},
 	{name: "no relay", code: problem.PathMissing, cause: noRelay, in: throughRelay, inject: withoutRelay},
 	{name: "symmetric NATs and no relay", code: problem.PathMissing, cause: noRelay, in: behindNATs, inject: withoutRelay},
-	{name: "shed crashes, and its clock is wrong then", code: problem.NodeOffline, cause: unreachable, in: withUDP, inject: func(w *faultFixture) func() {
-		w.shed.crash()
-		w.stepClock(w.desk)
-		return func() { w.stepClock(w.shed); w.start(w.shed) }
+	{name: "shed crashes, and its clock is wrong then", code: problem.NodeOffline, cause: unreachable, in: withUDP, inject: func(f *faultFixture) func() {
+		f.shed.crash()
+		f.stepClock(f.desk)
+		return func() { f.stepClock(f.shed); f.start(f.shed) }
 	}},
-	{name: "queued behind another program", code: problem.DeviceBusy, cause: `another program is using the device: it is (held|taken) by shed`, style: &impatient, inject: func(w *faultFixture) func() {
-		w.restartShed(func(r *configs.Rule) { r.Busy = "wait" })
-		other := w.run(w.shed, 1001, programStyles[0], session.TakeForce)
-		return func() { other.stop(); w.restartShed(nil) }
+	{name: "queued behind another program", code: problem.DeviceBusy, cause: `another program is using the device: it is (held|taken) by shed`, style: &impatient, inject: func(f *faultFixture) func() {
+		f.restartShed(func(r *configs.Rule) { r.Busy = "wait" })
+		other := f.run(f.shed, 1001, programStyles[0], session.TakeForce)
+		return func() { other.stop(); f.restartShed(nil) }
 	}},
-	{name: "proxy is down", code: problem.JoinWebSocket, cause: `^WebSocket ws://shed.test/serialspan: .*refused.*host shed`, in: throughWebSocket, inject: func(w *faultFixture) func() {
-		w.proxy.setDown(true)
-		return func() { w.proxy.setDown(false) }
+	{name: "proxy is down", code: problem.JoinWebSocket, cause: `^WebSocket ws://shed.test/serialspan: .*refused.*host shed`, in: throughWebSocket, inject: func(f *faultFixture) func() {
+		f.proxy.setDown(true)
+		return func() { f.proxy.setDown(false) }
 	}},
-	{name: "shed crashes behind its proxy", code: problem.JoinWebSocket, cause: `^WebSocket ws://shed.test/serialspan: .*host shed`, in: throughWebSocket, inject: func(w *faultFixture) func() {
-		w.shed.crash()
-		return func() { w.start(w.shed) }
+	{name: "shed crashes behind its proxy", code: problem.JoinWebSocket, cause: `^WebSocket ws://shed.test/serialspan: .*host shed`, in: throughWebSocket, inject: func(f *faultFixture) func() {
+		f.shed.crash()
+		return func() { f.start(f.shed) }
 	}},
 }
 
@@ -174,9 +174,9 @@ func TestStatusTellsTheTruth(t *testing.T) {
 			network := networks[random.IntN(len(networks))]
 			t.Logf("seed %d, network %d", seed, network)
 
-			w := newFaultFixtureOf(t, seed, random, network)
+			f := newFaultFixtureOf(t, seed, random, network)
 			for range faultsInHistory {
-				w.play(fault)
+				f.play(fault)
 				for fault = faultCases[random.IntN(len(faultCases))]; !fault.happensIn(network); {
 					fault = faultCases[random.IntN(len(faultCases))]
 				}
@@ -187,95 +187,95 @@ func TestStatusTellsTheTruth(t *testing.T) {
 
 // play starts a program, injects a fault for a random duration, and checks the status throughout. In about a third
 // of the runs, the program exits before the fault ends.
-func (w *faultFixture) play(fault faultCase) {
-	t := w.t
-	w.app = w.run(w.desk, 1000, *cmp.Or(fault.style, &programStyles[w.random.IntN(len(programStyles))]), session.TakeNormal)
-	defer w.app.stop()
-	lasts, givesUp := reportWithin+time.Duration(2+w.random.IntN(25))*time.Second, w.random.IntN(3) == 0 && !fault.needsWrites
-	givesUp = givesUp && w.app.options.Claim == "" // the owner would hold a pod's claim for minutes
-	t.Logf("%s, for %v; %s; relayed %v, gives up %v", fault.name, lasts, w.app.name, w.cloud != nil, givesUp)
+func (f *faultFixture) play(fault faultCase) {
+	t := f.t
+	f.app = f.run(f.desk, 1000, *cmp.Or(fault.style, &programStyles[f.random.IntN(len(programStyles))]), session.TakeNormal)
+	defer f.app.stop()
+	lasts, givesUp := reportWithin+time.Duration(2+f.random.IntN(25))*time.Second, f.random.IntN(3) == 0 && !fault.needsWrites
+	givesUp = givesUp && f.app.options.Claim == "" // the owner would hold a pod's claim for minutes
+	t.Logf("%s, for %v; %s; relayed %v, gives up %v", fault.name, lasts, f.app.name, f.cloud != nil, givesUp)
 
-	if w.random.IntN(3) == 0 { // a clock step must not be reported as a problem
-		w.stepClock([]*node{w.desk, w.shed}[w.random.IntN(2)])
+	if f.random.IntN(3) == 0 { // a clock step must not be reported as a problem
+		f.stepClock([]*node{f.desk, f.shed}[f.random.IntN(2)])
 	}
-	time.Sleep(time.Second + time.Duration(w.random.IntN(2000))*time.Millisecond)
-	w.until("bytes before the fault", func() bool { return w.app.silence() < echoSlack })
-	w.wantNothing("before the fault")
+	time.Sleep(time.Second + time.Duration(f.random.IntN(2000))*time.Millisecond)
+	f.until("bytes before the fault", func() bool { return f.app.silence() < echoSlack })
+	f.wantNothing("before the fault")
 
-	heal, began := fault.inject(w), time.Now()
+	heal, began := fault.inject(f), time.Now()
 	for time.Since(began) < lasts {
 		time.Sleep(time.Second)
-		silence, broken := w.app.silence(), time.Since(began)
-		status := w.wantAtMostOne(w.desk)
+		silence, broken := f.app.silence(), time.Since(began)
+		status := f.wantAtMostOne(f.desk)
 		here := status.Problems
 		if silence >= reportWithin+echoSlack {
-			w.wantCause("desk", here, fault.cause, silence)
+			f.wantCause("desk", here, fault.cause, silence)
 			if status.ProblemDetails[0].Code != fault.code {
 				t.Fatalf("after %v the desk says %s, want %s", silence, describe(status), fault.code)
 			}
-		} else if w.app.silence() < reportWithin-clearWithin && slices.ContainsFunc(here, func(p string) bool { return strings.Contains(p, "has waited") }) {
-			t.Fatalf("a wait is reported too early, after %v without data: %q", w.app.silence(), here)
+		} else if f.app.silence() < reportWithin-clearWithin && slices.ContainsFunc(here, func(p string) bool { return strings.Contains(p, "has waited") }) {
+			t.Fatalf("a wait is reported too early, after %v without data: %q", f.app.silence(), here)
 		}
 		if fault.atShed != "" && broken >= reportWithin+echoSlack {
-			w.wantCause("shed", w.wantAtMostOne(w.shed).Problems, fault.atShed, broken)
+			f.wantCause("shed", f.wantAtMostOne(f.shed).Problems, fault.atShed, broken)
 		}
 	}
 
 	if givesUp {
-		w.app.stop()
+		f.app.stop()
 		heal()
-		w.until("the shed to answer", func() bool {
+		f.until("the shed to answer", func() bool {
 			ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 			defer cancel()
-			_, err := w.desk.Ping(ctx, "shed")
+			_, err := f.desk.Ping(ctx, "shed")
 			return err == nil
 		})
 	} else {
 		heal()
 		time.Sleep(echoSlack)
-		w.until("bytes after the fault", func() bool { return w.app.silence() < echoSlack })
+		f.until("bytes after the fault", func() bool { return f.app.silence() < echoSlack })
 	}
 
 	time.Sleep(clearWithin)
-	w.wantNothing("after the fault")
+	f.wantNothing("after the fault")
 }
 
-func (w *faultFixture) until(what string, is func() bool) {
-	w.t.Helper()
+func (f *faultFixture) until(what string, is func() bool) {
+	f.t.Helper()
 	for began := time.Now(); !is(); time.Sleep(50 * time.Millisecond) {
 		if time.Since(began) > 3*time.Minute {
-			w.t.Fatalf("timed out waiting for %s; desk reports %q", what, problems(w.desk))
+			f.t.Fatalf("timed out waiting for %s; desk reports %q", what, problems(f.desk))
 		}
 	}
 }
 
-func (w *faultFixture) wantNothing(when string) {
-	w.t.Helper()
-	for _, n := range []*node{w.desk, w.shed} {
+func (f *faultFixture) wantNothing(when string) {
+	f.t.Helper()
+	for _, n := range []*node{f.desk, f.shed} {
 		if all := problems(n); len(all) > 0 {
-			w.t.Fatalf("%s, %s reports %q; want no problems", when, n.name, all)
+			f.t.Fatalf("%s, %s reports %q; want no problems", when, n.name, all)
 		}
 	}
 }
 
-func (w *faultFixture) wantAtMostOne(n *node) client.Status {
-	w.t.Helper()
+func (f *faultFixture) wantAtMostOne(n *node) client.Status {
+	f.t.Helper()
 	s := statusOf(n)
 	if len(s.Problems) > 1 {
-		w.t.Fatalf("%s reports %s, want at most one problem for one fault", n.name, describe(s))
+		f.t.Fatalf("%s reports %s, want at most one problem for one fault", n.name, describe(s))
 	}
 	return s
 }
 
 // wantCause checks that one of the problems matches cause, and that every problem includes a next step.
-func (w *faultFixture) wantCause(node string, all []string, cause string, after time.Duration) {
-	w.t.Helper()
+func (f *faultFixture) wantCause(node string, all []string, cause string, after time.Duration) {
+	f.t.Helper()
 	if !slices.ContainsFunc(all, regexp.MustCompile(cause).MatchString) {
-		w.t.Fatalf("after %v the %s says %q, want %s", after, node, all, cause)
+		f.t.Fatalf("after %v the %s says %q, want %s", after, node, all, cause)
 	}
 	for _, p := range all {
 		if !strings.Contains(p, "; ") {
-			w.t.Fatalf("the %s names no next step: %q", node, p)
+			f.t.Fatalf("the %s names no next step: %q", node, p)
 		}
 	}
 }

@@ -12,11 +12,11 @@ import (
 )
 
 // putState writes a file in the state directory. It replaces $DIR in text with the agent's directory.
-func (r *loopbackFixture) putState(name, text string) string {
-	r.t.Helper()
-	path := filepath.Join(r.dir, "state", name)
-	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(r.expand(text)), 0o600)); err != nil {
-		r.t.Fatal(err)
+func (f *loopbackFixture) putState(name, text string) string {
+	f.t.Helper()
+	path := filepath.Join(f.dir, "state", name)
+	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(f.expand(text)), 0o600)); err != nil {
+		f.t.Fatal(err)
 	}
 	return path
 }
@@ -24,23 +24,23 @@ func (r *loopbackFixture) putState(name, text string) string {
 // Version 0.1.0 renamed the previous release's attachments file to .broken. The agent does not restore those
 // attachments, but reports each one until it is attached again or the file is deleted.
 func TestDroppedAttachments(t *testing.T) {
-	r := newLoopbackFixture(t, base+"attachments: [{device: other, pty: $DIR/taken}]\n")
-	file := r.putState("attachments.json.broken", `{"version": 1, "attachments": [
+	f := newLoopbackFixture(t, base+"attachments: [{device: other, pty: $DIR/taken}]\n")
+	file := f.putState("attachments.json.broken", `{"version": 1, "attachments": [
 		{"device": "lock", "pty": {"link": "$DIR/taken"}, "user": 0},
 		{"device": "lock", "pty": {"link": "$DIR/a $b"}, "user": 1000},
 		{"device": "meter", "pty": {"link": "$DIR/c", "group": "20"}, "line": "300e71", "user": 0},
 		{"device": "kind=modem", "tcp": "[::]:7", "expose": true, "user": 0}]}`)
-	r.start()
-	if have := r.attachments(); !slices.Equal(have, []string{"other taken file"}) {
+	f.start()
+	if have := f.attachments(); !slices.Equal(have, []string{"other taken file"}) {
 		t.Errorf("the attachments are %q, want only the configured one", have)
 	}
 
 	want := func(steps ...string) {
 		t.Helper()
 		var have []string
-		for _, p := range r.Status().Problems {
+		for _, p := range f.Status().Problems {
 			if strings.Contains(p, "dropped") {
-				have = append(have, strings.ReplaceAll(p[strings.LastIndex(p, "; ")+2:], r.dir, "$DIR"))
+				have = append(have, strings.ReplaceAll(p[strings.LastIndex(p, "; ")+2:], f.dir, "$DIR"))
 			}
 		}
 		if !slices.Equal(have, steps) {
@@ -56,7 +56,7 @@ func TestDroppedAttachments(t *testing.T) {
 	}
 	want(steps[1], steps[0], steps[2], steps[3])
 
-	r.attach(client.AttachmentSpec{Device: "meter", PTY: client.File{Link: filepath.Join(r.dir, "c")}})
+	f.attach(client.AttachmentSpec{Device: "meter", PTY: client.File{Link: filepath.Join(f.dir, "c")}})
 	want(steps[1:]...)
 
 	if err := os.Remove(file); err != nil {
@@ -67,11 +67,11 @@ func TestDroppedAttachments(t *testing.T) {
 
 // An attachments file with an unknown version is set aside, not treated as an empty list.
 func TestKeptOfUnknownVersion(t *testing.T) {
-	r := newLoopbackFixture(t, base)
+	f := newLoopbackFixture(t, base)
 	const text = `{"version": 2, "attachments": [{"device": "lock", "tcp": "127.0.0.1:0"}]}`
-	file := r.putState("attachments.json", text)
-	r.start()
-	if kept, err := os.ReadFile(file + ".broken"); err != nil || string(kept) != text || len(r.Attachments()) != 0 {
-		t.Errorf("the .broken file has %q, %v, and the attachments are %v; want the original text and none", kept, err, r.Attachments())
+	file := f.putState("attachments.json", text)
+	f.start()
+	if kept, err := os.ReadFile(file + ".broken"); err != nil || string(kept) != text || len(f.Attachments()) != 0 {
+		t.Errorf("the .broken file has %q, %v, and the attachments are %v; want the original text and none", kept, err, f.Attachments())
 	}
 }

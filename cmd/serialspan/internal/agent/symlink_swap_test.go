@@ -23,22 +23,22 @@ func newShared(t *testing.T, more string) *loopbackFixture {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root, to make something for another user")
 	}
-	r := newLoopbackFixture(t, strings.Replace(base, "socket: $DIR/s", "socket: $DIR/s, mode: '0666'", 1)+more)
-	roots, theirs := filepath.Join(r.dir, "roots"), filepath.Join(r.dir, "theirs")
-	if err := errors.Join(os.Chmod(r.dir, 0o755), os.Mkdir(roots, 0o755), os.MkdirAll(filepath.Join(theirs, "e"), 0o755),
+	f := newLoopbackFixture(t, strings.Replace(base, "socket: $DIR/s", "socket: $DIR/s, mode: '0666'", 1)+more)
+	roots, theirs := filepath.Join(f.dir, "roots"), filepath.Join(f.dir, "theirs")
+	if err := errors.Join(os.Chmod(f.dir, 0o755), os.Mkdir(roots, 0o755), os.MkdirAll(filepath.Join(theirs, "e"), 0o755),
 		os.WriteFile(filepath.Join(roots, "precious"), []byte("precious"), 0o644),
 		os.Chown(theirs, nobody, nobody), os.Chown(filepath.Join(theirs, "e"), nobody, nobody)); err != nil {
 		t.Fatal(err)
 	}
-	return r
+	return f
 }
 
 // untouched checks that $DIR/roots still contains only the file that newShared created.
-func (r *loopbackFixture) untouched() {
-	r.t.Helper()
-	entries, err := os.ReadDir(filepath.Join(r.dir, "roots"))
+func (f *loopbackFixture) untouched() {
+	f.t.Helper()
+	entries, err := os.ReadDir(filepath.Join(f.dir, "roots"))
 	if err != nil || len(entries) != 1 || entries[0].Name() != "precious" {
-		r.t.Errorf("root's directory contains %v, %v; want only precious", entries, err)
+		f.t.Errorf("root's directory contains %v, %v; want only precious", entries, err)
 	}
 }
 
@@ -64,36 +64,36 @@ func TestSwappedDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stick.Close()
-	r := newShared(t, "")
-	shared, err := os.ReadFile(r.file)
+	f := newShared(t, "")
+	shared, err := os.ReadFile(f.file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.write(string(shared) + "devices: {rules: [{match: {path: " + path + "}, name: stick, hold: 50ms}]}\n")
-	r.start()
-	wait.Until(t, "the device is there", func() bool { _, err := r.Resolve("stick"); return err == nil })
+	f.write(string(shared) + "devices: {rules: [{match: {path: " + path + "}, name: stick, hold: 50ms}]}\n")
+	f.start()
+	wait.Until(t, "the device is there", func() bool { _, err := f.Resolve("stick"); return err == nil })
 
-	runAsNobody(t, "SERIALSPAN_TEST_OTHER_USER="+r.dir)
-	e := filepath.Join(r.dir, "theirs", "e")
+	runAsNobody(t, "SERIALSPAN_TEST_OTHER_USER="+f.dir)
+	e := filepath.Join(f.dir, "theirs", "e")
 	app, err := os.OpenFile(filepath.Join(e+"-before", "zz2.sh"), os.O_RDWR|syscall.O_NOCTTY, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer app.Close()
-	wait.Until(t, "the application has the device", func() bool { return r.Attachments()[0].State == client.AttachmentConnected })
+	wait.Until(t, "the application has the device", func() bool { return f.Attachments()[0].State == client.AttachmentConnected })
 
-	r.write(string(shared)) // remove the rule, which unpublishes the device
+	f.write(string(shared)) // remove the rule, which unpublishes the device
 	tried := func() bool {
-		_, err := os.Lstat(filepath.Join(r.dir, "roots", "zz2.sh"))
-		return err == nil || r.problem("zz2.sh", "user 65534", "permission denied") != ""
+		_, err := os.Lstat(filepath.Join(f.dir, "roots", "zz2.sh"))
+		return err == nil || f.problem("zz2.sh", "user 65534", "permission denied") != ""
 	}
 	wait.Until(t, "the link is made anew after an outage", tried)
-	r.untouched()
+	f.untouched()
 
-	r.stop()
-	r.start()
+	f.stop()
+	f.start()
 	wait.Until(t, "the link is made anew after a restart", tried)
-	r.untouched()
+	f.untouched()
 
 	// Once the user restores the directory, the link is recreated in it.
 	if err := errors.Join(os.Remove(e), os.Rename(e+"-before", e)); err != nil {
@@ -104,32 +104,32 @@ func TestSwappedDirectory(t *testing.T) {
 	// Detach must not remove a link in root's directory, even one with the same name and target.
 	node, err := os.Readlink(filepath.Join(e, "zz2.sh"))
 	if err == nil {
-		err = errors.Join(os.Symlink(node, filepath.Join(r.dir, "roots", "zz2.sh")), os.Rename(e, e+"-before"), os.Symlink(filepath.Join(r.dir, "roots"), e))
+		err = errors.Join(os.Symlink(node, filepath.Join(f.dir, "roots", "zz2.sh")), os.Rename(e, e+"-before"), os.Symlink(filepath.Join(f.dir, "roots"), e))
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	if _, err := r.ctl.Detach(t.Context(), "stick"); err != nil {
+	if _, err := f.ctl.Detach(t.Context(), "stick"); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Remove(filepath.Join(r.dir, "roots", "zz2.sh")); err != nil {
+	if err := os.Remove(filepath.Join(f.dir, "roots", "zz2.sh")); err != nil {
 		t.Errorf("the agent removed root's link: %v", err)
 	}
-	r.untouched()
+	f.untouched()
 }
 
 // If the configuration file belongs to an unprivileged user, a root agent creates links only where that user
 // could.
 func TestFileOfUser(t *testing.T) {
-	r := newShared(t, "attachments: [{device: a, pty: {link: $DIR/roots/a}}, {device: b, pty: {link: $DIR/theirs/b}}]\n")
-	if err := os.Chown(r.file, nobody, nobody); err != nil {
+	f := newShared(t, "attachments: [{device: a, pty: {link: $DIR/roots/a}}, {device: b, pty: {link: $DIR/theirs/b}}]\n")
+	if err := os.Chown(f.file, nobody, nobody); err != nil {
 		t.Fatal(err)
 	}
-	r.start()
-	wait.Until(t, "it is said", r.showsProblem("$DIR/serialspan.yaml:4: attachments[0]", "user 65534 does not have permission"))
-	wait.Until(t, "the other is made", func() bool { _, err := os.Stat(filepath.Join(r.dir, "theirs", "b")); return err == nil })
-	r.untouched()
+	f.start()
+	wait.Until(t, "it is said", f.showsProblem("$DIR/serialspan.yaml:4: attachments[0]", "user 65534 does not have permission"))
+	wait.Until(t, "the other is made", func() bool { _, err := os.Stat(filepath.Join(f.dir, "theirs", "b")); return err == nil })
+	f.untouched()
 }
 
 // TestSwappedWhileMade is the concurrent version of TestSwappedDirectory. The directory is continuously swapped
@@ -139,10 +139,10 @@ func TestSwappedWhileMade(t *testing.T) {
 		swapWhileMade(t, dir)
 		return
 	}
-	r := newShared(t, "")
-	r.start()
-	runAsNobody(t, "SERIALSPAN_TEST_OTHER_USER="+r.dir)
-	r.untouched()
+	f := newShared(t, "")
+	f.start()
+	runAsNobody(t, "SERIALSPAN_TEST_OTHER_USER="+f.dir)
+	f.untouched()
 }
 
 func swapWhileMade(t *testing.T, dir string) {

@@ -59,31 +59,31 @@ type timelineFixture struct {
 
 func newTimelineFixture(t *testing.T, rule func(*configs.Rule)) *timelineFixture {
 	time.Sleep(2*time.Hour + 58*time.Minute)
-	w := &timelineFixture{faultFixture: newFaultFixture(t, rand.New(rand.NewPCG(1, 1)), false), began: time.Now().Truncate(time.Hour).Add(time.Hour)}
-	w.rule = rule
-	w.shed.clock, w.desk.clock = (&hostClock{}).boot(), (&hostClock{hasBattery: true}).boot()
-	for _, n := range []*node{w.shed, w.desk} {
+	f := &timelineFixture{faultFixture: newFaultFixture(t, rand.New(rand.NewPCG(1, 1)), false), began: time.Now().Truncate(time.Hour).Add(time.Hour)}
+	f.rule = rule
+	f.shed.clock, f.desk.clock = (&hostClock{}).boot(), (&hostClock{hasBattery: true}).boot()
+	for _, n := range []*node{f.shed, f.desk} {
 		n.stop()
 		if err := os.Remove(eventsFile(n)); err != nil {
 			t.Fatal(err)
 		}
-		w.start(n)
+		f.start(n)
 	}
 	time.Sleep(time.Minute)
-	w.app = w.run(w.desk, 1000, programStyles[0], session.TakeNormal)
-	time.Sleep(time.Until(w.began))
-	return w
+	f.app = f.run(f.desk, 1000, programStyles[0], session.TakeNormal)
+	time.Sleep(time.Until(f.began))
+	return f
 }
 
 func eventsFile(n *node) string { return filepath.Join(n.dir, "events-v1") }
 
 // cutPower simulates a power failure. The node notifies no other members, and stores no further events.
-func (w *timelineFixture) cutPower(n *node) {
+func (f *timelineFixture) cutPower(n *node) {
 	synctest.Wait()
 	stored, err := os.ReadFile(eventsFile(n))
 	n.crash()
 	if err != nil || os.WriteFile(eventsFile(n), stored, 0o600) != nil {
-		w.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 }
 
@@ -96,24 +96,24 @@ func stopAtRest(p *testProgram) {
 }
 
 // restartBoth ends the program, and restarts both agents.
-func (w *timelineFixture) restartBoth() {
-	stopAtRest(w.app)
-	for _, n := range []*node{w.shed, w.desk} {
+func (f *timelineFixture) restartBoth() {
+	stopAtRest(f.app)
+	for _, n := range []*node{f.shed, f.desk} {
 		time.Sleep(20 * time.Second)
 		n.stop()
 		time.Sleep(time.Second)
-		w.start(n)
+		f.start(n)
 	}
 	time.Sleep(20 * time.Second)
 }
 
 // timeline returns what `serialspan events lock --since 03:00` prints at a node.
-func (w *timelineFixture) timeline(at *node, columns int) (text string, report client.DeviceReport) {
-	report, err := at.Timeline(w.t.Context(), "lock")
+func (f *timelineFixture) timeline(at *node, columns int) (text string, report client.DeviceReport) {
+	report, err := at.Timeline(f.t.Context(), "lock")
 	if err != nil {
-		w.t.Fatal(err)
+		f.t.Fatal(err)
 	}
-	events := slices.DeleteFunc(slices.Clone(report.Events), func(e client.Event) bool { return time.Duration(e.Ago) > time.Since(w.began)+time.Second })
+	events := slices.DeleteFunc(slices.Clone(report.Events), func(e client.Event) bool { return time.Duration(e.Ago) > time.Since(f.began)+time.Second })
 	page := &output.Page{Columns: columns}
 	view.Events(page, client.EventsAnswer{Events: events, Note: report.Note}, time.Now().UTC().Add(100*time.Millisecond))
 	return page.Out.String() + page.Notes.String(), report
@@ -144,52 +144,52 @@ func matches(line, pattern string) (ok bool) {
 // A fault interrupts a program at 03:00. The device's timeline must still show the cause after both agents have
 // been restarted.
 func TestTimelineShowsCause(t *testing.T) {
-	cut := func(w *timelineFixture, d time.Duration) {
-		shed, desk := w.uplink()
-		w.net.Cut([]*meshtest.Node{shed}, []*meshtest.Node{desk})
+	cut := func(f *timelineFixture, d time.Duration) {
+		shed, desk := f.uplink()
+		f.net.Cut([]*meshtest.Node{shed}, []*meshtest.Node{desk})
 		time.Sleep(d)
-		w.net.Heal([]*meshtest.Node{shed}, []*meshtest.Node{desk})
+		f.net.Heal([]*meshtest.Node{shed}, []*meshtest.Node{desk})
 	}
 
 	for _, test := range []struct {
 		name  string
-		cause func(w *timelineFixture)
+		cause func(f *timelineFixture)
 		day   byte // a state that must appear in the 24-hour summary
 		want  []string
 	}{
-		{"unplugged", func(w *timelineFixture) {
-			w.stick.set(false, nil)
+		{"unplugged", func(f *timelineFixture) {
+			f.stick.set(false, nil)
 			time.Sleep(40 * time.Second)
-			w.stick.set(true, nil)
+			f.stick.set(true, nil)
 		}, client.DayAway, []string{
 			"03:00:0*shed  lock was unplugged from shed, while desk was using it",
 			"shed  problem: *unplugged",
 			"03:00:3*desk  lock: a program of user 1000 was hung up after an outage of 30 s: the device on shed was unplugged",
 			"03:00:4*shed  lock was plugged back into shed",
 		}},
-		{"silent stick", func(w *timelineFixture) { w.stick.hung.Store(true) }, client.DayOutage, []string{
+		{"silent stick", func(f *timelineFixture) { f.stick.hung.Store(true) }, client.DayOutage, []string{
 			"03:00:*shed  lock on shed is silent: it has not responded to several writes",
 			"shed  problem: *lock*silent",
 		}},
-		{"host off", func(w *timelineFixture) {
-			w.cutPower(w.shed)
+		{"host off", func(f *timelineFixture) {
+			f.cutPower(f.shed)
 			time.Sleep(2 * time.Minute)
-			w.shed.clock.(*hostClock).boot()
-			w.start(w.shed)
+			f.shed.clock.(*hostClock).boot()
+			f.start(f.shed)
 		}, client.DayAway, []string{
 			"03:00:1*desk  lock: a program of user 1000 was hung up after an outage of 17 s: shed did not respond",
 			"shed  before Jan  1 03:02:00: shed lost power, crashed or was reset",
 			"03:02:00  shed  the agent on shed started",
 		}},
-		{"hang-up after an outage", func(w *timelineFixture) { cut(w, 21*time.Second) }, client.DayOutage, []string{
+		{"hang-up after an outage", func(f *timelineFixture) { cut(f, 21*time.Second) }, client.DayOutage, []string{
 			"03:00:1*desk  lock: a program of user 1000 was hung up after an outage of 17 s: shed did not respond",
 		}},
-		{"bridged outage", func(w *timelineFixture) { cut(w, 5*time.Second) }, client.DayOutage, []string{
+		{"bridged outage", func(f *timelineFixture) { cut(f, 5*time.Second) }, client.DayOutage, []string{
 			"03:00:0*desk  lock: a program of user 1000 had an outage of *, and its session resumed: shed did not respond",
 			"desk  lock: up to * bytes from a program of user 1000 to the device were lost: they were too old",
 		}},
-		{"takeover", func(w *timelineFixture) {
-			thief := w.run(w.desk, 1001, programStyles[2], session.TakeForce)
+		{"takeover", func(f *timelineFixture) {
+			thief := f.run(f.desk, 1001, programStyles[2], session.TakeForce)
 			time.Sleep(15 * time.Second)
 			stopAtRest(thief)
 		}, client.DayOutage, []string{
@@ -202,15 +202,15 @@ func TestTimelineShowsCause(t *testing.T) {
 		}
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newTimelineFixture(t, func(r *configs.Rule) { r.MaxStale = configs.Age(2 * time.Second) })
-				test.cause(w)
+				f := newTimelineFixture(t, func(r *configs.Rule) { r.MaxStale = configs.Age(2 * time.Second) })
+				test.cause(f)
 				time.Sleep(40 * time.Second)
-				if _, report := w.timeline(w.desk, 0); strings.IndexByte(report.Day.States, test.day) < 0 {
+				if _, report := f.timeline(f.desk, 0); strings.IndexByte(report.Day.States, test.day) < 0 {
 					t.Errorf("the 24-hour summary lacks the state %c: %s", test.day, report.Day.States)
 				}
 
-				w.restartBoth()
-				story, report := w.timeline(w.desk, 0)
+				f.restartBoth()
+				story, report := f.timeline(f.desk, 0)
 				wantLines(t, story, append(test.want, "shed  the agent on shed was stopped", "shed  the agent on shed started", "desk  the agent on desk was stopped", "desk  the agent on desk started")...)
 				if strings.Count(story, "lock was unplugged") > 1 || strings.Count(story, "the agent on shed was stopped") > 1 {
 					t.Errorf("an event is listed by both hosts, want it once:\n%s", story)
@@ -222,7 +222,7 @@ func TestTimelineShowsCause(t *testing.T) {
 					wantLines(t, story, "shed  problem ended after *unplugged")
 				}
 
-				story, _ = w.timeline(w.desk, 80)
+				story, _ = f.timeline(f.desk, 80)
 				t.Logf("serialspan events lock --since 03:00\n%s", story)
 			})
 		})
@@ -234,27 +234,27 @@ func TestTimelineShowsCauseAtFullSize(t *testing.T) { TestTimelineShowsCause(t) 
 // If the owner is still offline after the consumer has restarted, the timeline shows the consumer's own events.
 func TestTimelineWithOwnerOffline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTimelineFixture(t, nil)
-		w.cutPower(w.shed)
+		f := newTimelineFixture(t, nil)
+		f.cutPower(f.shed)
 		time.Sleep(time.Minute)
-		w.app.stop()
+		f.app.stop()
 		time.Sleep(time.Minute)
-		w.cutPower(w.desk)
-		time.Sleep(time.Until(w.began.Add(2*time.Hour + time.Minute)))
-		w.desk.clock.(*hostClock).boot()
-		w.start(w.desk)
+		f.cutPower(f.desk)
+		time.Sleep(time.Until(f.began.Add(2*time.Hour + time.Minute)))
+		f.desk.clock.(*hostClock).boot()
+		f.start(f.desk)
 
-		story, _ := w.timeline(w.desk, 0)
+		story, _ := f.timeline(f.desk, 0)
 		wantLines(t, story, "03:00:1*was hung up*shed did not respond", "desk  between Jan  1 03:0* and 05:01:00: desk lost power", "these are only the events from desk")
 		for name, exists := range map[string]bool{"lokc": false, "lock@shde": false, "lock@shed": true} {
-			if _, err := w.desk.Timeline(t.Context(), name); (err == nil) != exists {
+			if _, err := f.desk.Timeline(t.Context(), name); (err == nil) != exists {
 				t.Errorf("Timeline(%s) returned %v, want success = %v", name, err, exists)
 			}
 		}
 
-		note := slices.IndexFunc(w.desk.Status().Notes, func(p client.Problem) bool { return p.Code == "note-recent-events" })
+		note := slices.IndexFunc(f.desk.Status().Notes, func(p client.Problem) bool { return p.Code == "note-recent-events" })
 		if note >= 0 {
-			t.Errorf("the notes are %+v, want none about recent events after two hours", w.desk.Status().Notes)
+			t.Errorf("the notes are %+v, want none about recent events after two hours", f.desk.Status().Notes)
 		}
 	})
 }
@@ -263,25 +263,25 @@ func TestTimelineWithOwnerOffline(t *testing.T) {
 // version 0.2.0 gets only the device's own events.
 func TestTimelineRespectsAllowList(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTimelineFixture(t, nil)
-		guest := w.start(&node{name: "guest", join: w.desk.join})
+		f := newTimelineFixture(t, nil)
+		guest := f.start(&node{name: "guest", join: f.desk.join})
 		replug := func() {
-			w.stick.set(false, nil)
+			f.stick.set(false, nil)
 			time.Sleep(3 * time.Second)
-			w.stick.set(true, nil)
+			f.stick.set(true, nil)
 			time.Sleep(3 * time.Second)
 		}
 
 		replug()
-		w.app.stop()
-		w.restartShed(func(r *configs.Rule) { r.Allow = []string{w.desk.Status().ID.String()} })
+		f.app.stop()
+		f.restartShed(func(r *configs.Rule) { r.Allow = []string{f.desk.Status().ID.String()} })
 		time.Sleep(10 * time.Second)
-		pod := w.run(w.desk, 0, programStyles[3], session.TakeNormal)
+		pod := f.run(f.desk, 0, programStyles[3], session.TakeNormal)
 		time.Sleep(10 * time.Second)
 		replug()
 
 		for _, story := range []int{0, 100} {
-			listed, other := w.desk.AskForEvents(w.shed.Status().ID, "lock", story), guest.AskForEvents(w.shed.Status().ID, "lock", story)
+			listed, other := f.desk.AskForEvents(f.shed.Status().ID, "lock", story), guest.AskForEvents(f.shed.Status().ID, "lock", story)
 			if have := kinds(other.Events); !slices.Equal(have, []client.EventKind{client.EventUnplugged, client.EventBack}) || other.Day != nil || strings.Contains(fmt.Sprint(other), "home/zwave") {
 				t.Errorf("the guest got %+v, want only the latest replug, without a daily summary or program name", other)
 			}
@@ -298,15 +298,15 @@ func TestTimelineRespectsAllowList(t *testing.T) {
 		}
 
 		pod.stop()
-		w.stick.set(true, occupiedError{})
+		f.stick.set(true, occupiedError{})
 		time.Sleep(10 * time.Second)
 		if d := guest.Devices()[0]; d.State != client.DeviceInUse || strings.Contains(d.Detail, "gpsd") {
 			t.Errorf("the guest sees %+v, want it in use without the local program's name", d)
 		}
 
-		story, _ := w.timeline(guest, 0)
+		story, _ := f.timeline(guest, 0)
 		wantLines(t, story, "guest is not in the device's allow list")
-		if notes := fmt.Sprint(w.desk.Status().Notes); !strings.Contains(notes, "gaps recently see: serialspan events lock") {
+		if notes := fmt.Sprint(f.desk.Status().Notes); !strings.Contains(notes, "gaps recently see: serialspan events lock") {
 			t.Errorf("desk has the notes %s, want one about recent gaps", notes)
 		}
 	})
@@ -316,12 +316,12 @@ func TestTimelineRespectsAllowList(t *testing.T) {
 // for an hour, and then during an idle hour. With -short, each period is five minutes.
 func TestStateWritesAreFew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 		s := newStick()
-		shed := h.start(s.node("shed", nil))
-		desk := h.start(&node{name: "desk", join: []string{shed.addr.String()}})
+		shed := f.start(s.node("shed", nil))
+		desk := f.start(&node{name: "desk", join: []string{shed.addr.String()}})
 		s.plug("shed")
-		h.net.WaitFor(5*time.Second, "the stick at the desk", desk.resolves("stick"))
+		f.net.WaitFor(5*time.Second, "the stick at the desk", desk.resolves("stick"))
 		uses := desk.ProgramUses(1000, "stick")
 		port, err := client.New(client.Config{Sessions: &uses}).OpenPort(t.Context(), "stick", client.PortOptions{})
 		if err != nil {

@@ -22,11 +22,11 @@ import (
 
 // ownSecret creates a separate copy of the secret file. It returns its path, and a configuration change that
 // selects it.
-func (h *clusterFixture) ownSecret() (path string, change func(*configs.Config)) {
-	h.t.Helper()
-	path = filepath.Join(h.t.TempDir(), "cluster.secret")
-	if err := identity.WriteSecretFile(path, h.net.Secret()); err != nil {
-		h.t.Fatal(err)
+func (f *clusterFixture) ownSecret() (path string, change func(*configs.Config)) {
+	f.t.Helper()
+	path = filepath.Join(f.t.TempDir(), "cluster.secret")
+	if err := identity.WriteSecretFile(path, f.net.Secret()); err != nil {
+		f.t.Fatal(err)
 	}
 	return path, func(c *configs.Config) { c.Cluster.SecretFile = path }
 }
@@ -45,20 +45,20 @@ func keyIn(t *testing.T, path string) uint32 {
 // restarts. That copy is deleted once the file can be written.
 func TestRotateUnderASession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
-		edgeFile, edgeChange := h.ownSecret()
-		lockedFile, lockedChange := h.ownSecret()
+		f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		edgeFile, edgeChange := f.ownSecret()
+		lockedFile, lockedChange := f.ownSecret()
 		// A directory at the backup's path makes the write fail, even for root.
 		obstacle := filepath.Join(lockedFile+identity.PreviousSuffix, "in the way")
 		if err := os.MkdirAll(obstacle, 0o700); err != nil {
 			t.Fatal(err)
 		}
 
-		cloud := h.start(&node{name: "cloud"})
+		cloud := f.start(&node{name: "cloud"})
 		through := []string{cloud.addr.String()}
-		h.start(&node{name: "edge", join: through, change: edgeChange})
-		locked := h.start(&node{name: "locked", join: through, change: lockedChange})
-		h.net.WaitFor(5*time.Second, "the stick", locked.resolves("edge-stick"))
+		f.start(&node{name: "edge", join: through, change: edgeChange})
+		locked := f.start(&node{name: "locked", join: through, change: lockedChange})
+		f.net.WaitFor(5*time.Second, "the stick", locked.resolves("edge-stick"))
 
 		stream, err := locked.use(t.Context(), "edge-stick")
 		if err != nil {
@@ -79,7 +79,7 @@ func TestRotateUnderASession(t *testing.T) {
 		if err != nil || number != 2 {
 			t.Fatalf("RotateSecret returned key %d, %v; want key 2", number, err)
 		}
-		h.net.WaitFor(5*time.Second, "the rotation", func() bool { return cloud.Status().Key.Rotation.Phase == "done" })
+		f.net.WaitFor(5*time.Second, "the rotation", func() bool { return cloud.Status().Key.Rotation.Phase == "done" })
 		if r := cloud.Status().Key.Rotation; len(r.Has) != 2 || len(r.Missing) != 0 {
 			t.Errorf("the rotation is %+v, want 2 members updated and none missing", r)
 		}
@@ -92,7 +92,7 @@ func TestRotateUnderASession(t *testing.T) {
 				t.Errorf("session was resumed %d times with %d gaps", s.Resumed, s.Gaps)
 			}
 		}
-		if keyIn(t, h.secret) != 2 || keyIn(t, edgeFile) != 2 || keyIn(t, edgeFile+identity.PreviousSuffix) != 1 {
+		if keyIn(t, f.secret) != 2 || keyIn(t, edgeFile) != 2 || keyIn(t, edgeFile+identity.PreviousSuffix) != 1 {
 			t.Error("the files do not have the new secret and the old one beside it")
 		}
 
@@ -106,7 +106,7 @@ func TestRotateUnderASession(t *testing.T) {
 
 		stream.Close()
 		locked.stop()
-		locked = h.start(&node{name: "locked", dir: locked.dir, addr: locked.addr, join: through, change: lockedChange})
+		locked = f.start(&node{name: "locked", dir: locked.dir, addr: locked.addr, join: through, change: lockedChange})
 		if locked.Status().Key.Number != 2 || !told() {
 			t.Errorf("after a restart: key %d and problems %q; want key 2 and the unwritable file reported", locked.Status().Key.Number, locked.Status().Problems)
 		}
@@ -127,34 +127,34 @@ func TestRemoveEndsSessions(t *testing.T) {
 	for _, who := range []string{"consumer", "edge"} {
 		t.Run(who, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+				f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
 				var admin, lost identity.NodeID
 				rules := func(c *configs.Config) {
 					if !admin.IsZero() {
 						c.Cluster.Admins = []string{admin.String()}
 					}
 				}
-				cloud := h.start(&node{name: "cloud"})
+				cloud := f.start(&node{name: "cloud"})
 				through := []string{cloud.addr.String()}
 				admin = cloud.Status().ID
 				cloud.stop()
 				nodes := map[string]*node{
-					"edge":     h.start(&node{name: "edge", join: through, change: rules}),
-					"consumer": h.start(&node{name: "consumer", join: through, change: rules}),
+					"edge":     f.start(&node{name: "edge", join: through, change: rules}),
+					"consumer": f.start(&node{name: "consumer", join: through, change: rules}),
 				}
 				lost = nodes[who].Status().ID
-				cloud = h.start(&node{name: "cloud", dir: cloud.dir, addr: cloud.addr, change: func(c *configs.Config) {
+				cloud = f.start(&node{name: "cloud", dir: cloud.dir, addr: cloud.addr, change: func(c *configs.Config) {
 					rules(c)
 					c.Cluster.Nodes = map[string]string{"friend": lost.String()}
 				}})
 
-				h.net.WaitFor(5*time.Second, "the stick", nodes["consumer"].resolves("edge-stick"))
+				f.net.WaitFor(5*time.Second, "the stick", nodes["consumer"].resolves("edge-stick"))
 				stream, err := nodes["consumer"].use(t.Context(), "edge-stick")
 				if err != nil {
 					t.Fatal(err)
 				}
 				defer stream.Close()
-				h.net.WaitFor(5*time.Second, "all", func() bool { return cloud.Status().Members == 3 })
+				f.net.WaitFor(5*time.Second, "all", func() bool { return cloud.Status().Members == 3 })
 
 				removal, err := cloud.RemoveNode(t.Context(), "friend")
 				if err != nil {
@@ -180,7 +180,7 @@ func TestRemoveEndsSessions(t *testing.T) {
 					t.Errorf("the session ended after %v with %v, want a removal error within 2s", took, err)
 				}
 
-				h.net.WaitFor(5*time.Second, "it to be out", func() bool { return cloud.Status().Members == 2 })
+				f.net.WaitFor(5*time.Second, "it to be out", func() bool { return cloud.Status().Members == 2 })
 				if who == "edge" && (len(cloud.Devices()) > 0 || len(nodes["consumer"].Devices()) > 0) {
 					t.Error("the removed host's devices are still listed")
 				}
@@ -212,16 +212,16 @@ func TestRemoveEndsSessions(t *testing.T) {
 // has started. Once the old member is removed, the name refers to the new one, which is also listed first.
 func TestRemoveNeedsOneMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
-		server := h.start(&node{name: "server"})
+		f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		server := f.start(&node{name: "server"})
 		through := []string{server.addr.String()}
-		sheds := []*node{h.start(&node{name: "shed", join: through}), h.start(&node{name: "shed", join: through})}
+		sheds := []*node{f.start(&node{name: "shed", join: through}), f.start(&node{name: "shed", join: through})}
 		slices.SortFunc(sheds, func(a, b *node) int { return a.Status().ID.Compare(b.Status().ID) })
 		dead, living := sheds[0].Status().ID, sheds[1].Status().ID
 		time.Sleep(5 * time.Second)
 		sheds[0].crash()
 		time.Sleep(time.Minute)
-		h.restart(server)
+		f.restart(server)
 
 		if _, err := server.RemoveNode(t.Context(), "shed"); !errors.Is(err, client.Ambiguous) || !strings.Contains(err.Error(), dead.String()+" (offline)") {
 			t.Fatalf("remove by name: got %v, want Ambiguous with the offline member's NodeID", err)
@@ -247,12 +247,12 @@ func TestRemoveNeedsOneMember(t *testing.T) {
 // messages show which command to run where. A host that joins later reports no problem.
 func TestGuestIsRemovedOnEachMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
-		server := h.start(&node{name: "server"})
-		join := func(name string) *node { return h.start(&node{name: name, join: []string{server.addr.String()}}) }
-		_, ownSecret := h.ownSecret()
+		f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
+		server := f.start(&node{name: "server"})
+		join := func(name string) *node { return f.start(&node{name: name, join: []string{server.addr.String()}}) }
+		_, ownSecret := f.ownSecret()
 		attic, shed := join("attic"), join("shed")
-		guest := h.start(&node{name: "guest", join: attic.join, change: ownSecret})
+		guest := f.start(&node{name: "guest", join: attic.join, change: ownSecret})
 		time.Sleep(15 * time.Second)
 
 		command := "serialspan nodes remove " + guest.Status().ID.String()
@@ -300,7 +300,7 @@ func TestGuestIsRemovedOnEachMember(t *testing.T) {
 		guest.stop()
 		later := join("later")
 		time.Sleep(15 * time.Second)
-		h.waitForNoProblem(server, attic, shed, later)
+		f.waitForNoProblem(server, attic, shed, later)
 		wantRefusal("later")
 		if number, err := server.RotateSecret(t.Context(), client.RotateRequest{Force: true}); err != nil || number != 3 {
 			t.Errorf("forced rotation: got key %d, %v; want key 3", number, err)

@@ -25,14 +25,14 @@ func TestTwinsOnTwoMachines(t *testing.T) {
 	for what, rule := range map[string]string{"default names": "", "one literal name": "stick"} {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := newClusterFixture(t, meshtest.Link{})
+				f := newClusterFixture(t, meshtest.Link{})
 				start := func(s *stick, name string, join []string) *node {
 					n := s.node(name, join)
 					n.change = func(c *configs.Config) {
 						c.Devices.Rules = []configs.Rule{{Match: profile.Match{VID: stickUSB.VID}, Name: rule}}
 					}
 					s.plug(name)
-					h.start(n)
+					f.start(n)
 					time.Sleep(10 * time.Second)
 					return n
 				}
@@ -40,7 +40,7 @@ func TestTwinsOnTwoMachines(t *testing.T) {
 				one, name := newStick(), map[string]string{"": "garage-serial", "stick": "stick"}[rule]
 				garage := start(one, "garage", nil)
 				join := []string{garage.addr.String()}
-				server := h.start(&node{name: "server", join: join})
+				server := f.start(&node{name: "server", join: join})
 				time.Sleep(10 * time.Second)
 				if _, err := server.Accept(name); err != nil {
 					t.Fatal(err)
@@ -86,8 +86,8 @@ func offering(name string, entries []string, sticks ...profile.Candidate) *node 
 }
 
 // offersOf starts a node, and returns its offers when they have settled.
-func (h *clusterFixture) offersOf(n *node) map[string]homeassistant.Offer {
-	h.start(n)
+func (f *clusterFixture) offersOf(n *node) map[string]homeassistant.Offer {
+	f.start(n)
 	time.Sleep(15 * time.Second)
 	return n.Offers()
 }
@@ -103,7 +103,7 @@ func restarted(old, n *node) *node {
 // names without one. A stick with a duplicate serial number, which 0.1.0 refused, gets a new identity.
 func TestIdentityOfRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{})
+		f := newClusterFixture(t, meshtest.Link{})
 		sticks := []profile.Candidate{usbStick("533D004242", "1"), usbStick("533D004242", "2"), usbStick("A53X7K", "3"), usbStick("B77Q2M", "4")}
 		stored, macs := map[string]any{}, map[string][6]byte{}
 		for i, s := range sticks[:3] {
@@ -111,7 +111,7 @@ func TestIdentityOfRelease(t *testing.T) {
 			stored[d.Name], macs[d.Name] = map[string]any{"port": 6060 + i, "stick": d}, homeassistant.IdentityOf("", d).MAC
 		}
 
-		n := h.start(offering("garage", nil))
+		n := f.start(offering("garage", nil))
 		n = restarted(n, offering("garage", []string{"at-2", "at-1", "at-3", "at-4"}, sticks...))
 		data, err := json.Marshal(map[string]any{"devices": stored})
 		if err == nil {
@@ -121,7 +121,7 @@ func TestIdentityOfRelease(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		first := h.offersOf(n)
+		first := f.offersOf(n)
 		for entry, isOld := range map[string]bool{"at-1": false, "at-2": true, "at-3": true, "at-4": false} {
 			o, ok := first[entry]
 			if !ok || (o.MAC == macs[entry]) != isOld || (o.Stick.USB == registry.USB{}) != isOld {
@@ -132,7 +132,7 @@ func TestIdentityOfRelease(t *testing.T) {
 			t.Errorf("a new stick has %+v, want %+v", have, want)
 		}
 
-		again := h.offersOf(restarted(n, offering("garage", []string{"at-1", "at-2", "at-3@garage", "at-4"}, sticks...)))
+		again := f.offersOf(restarted(n, offering("garage", []string{"at-1", "at-2", "at-3@garage", "at-4"}, sticks...)))
 		for entry, before := range map[string]string{"at-1": "at-1", "at-2": "at-2", "at-3@garage": "at-3", "at-4": "at-4"} {
 			if o := again[entry]; o.MAC != first[before].MAC || o.Stick.USB != first[before].Stick.USB {
 				t.Errorf("%s after reordering: got MAC %x and USB %+v, want %x and %+v", entry, o.MAC, o.Stick.USB, first[before].MAC, first[before].Stick.USB)
@@ -147,11 +147,11 @@ func TestOfferedTwins(t *testing.T) {
 	for _, serial := range []string{"533D004242", "A53X7K", ""} {
 		t.Run(fmt.Sprintf("serial number %q", serial), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				h := newClusterFixture(t, meshtest.Link{})
-				shed := h.start(offering("shed", nil, usbStick(serial, "1")))
+				f := newClusterFixture(t, meshtest.Link{})
+				shed := f.start(offering("shed", nil, usbStick(serial, "1")))
 				garage := offering("garage", []string{"at-1@garage", "at-1@shed", "at-2", "at-2@garage"}, usbStick(serial, "1"), usbStick("B77Q2M", "2"))
 				garage.join = []string{shed.addr.String()}
-				all := h.offersOf(garage)
+				all := f.offersOf(garage)
 				if len(all) != 3 || all["at-1@garage"].MAC == all["at-1@shed"].MAC || all["at-2"].Device == "" {
 					t.Errorf("the offers are %+v, want at-2 and both at-1 sticks with different MACs", all)
 				}
@@ -163,17 +163,17 @@ func TestOfferedTwins(t *testing.T) {
 // An agent that takes over an ESPHome offer keeps the identity that the first agent used.
 func TestIdentityAtASecondAgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{})
+		f := newClusterFixture(t, meshtest.Link{})
 		stick := usbStick("A53X7K", "1")
 		before := stick
 		before.Manufacturer = "" // an owner on version 0.1.0 does not report it
-		garage := h.start(offering("garage", nil, before))
+		garage := f.start(offering("garage", nil, before))
 		first, second := offering("first", []string{"at-1"}), offering("second", []string{"at-1"})
 		first.join, second.join = []string{garage.addr.String()}, []string{garage.addr.String()}
-		want := h.offersOf(first)["at-1"]
+		want := f.offersOf(first)["at-1"]
 
-		h.offersOf(restarted(garage, offering("garage", nil, stick)))
-		if all := h.offersOf(second); len(all) > 0 {
+		f.offersOf(restarted(garage, offering("garage", nil, stick)))
+		if all := f.offersOf(second); len(all) > 0 {
 			t.Errorf("the second agent offers %+v while the first is running, want nothing", all)
 		}
 
@@ -189,7 +189,7 @@ func TestIdentityAtASecondAgent(t *testing.T) {
 // port of its TCP attachment.
 func TestOfferedUART(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{})
+		f := newClusterFixture(t, meshtest.Link{})
 		n := offering("garage", []string{"hat"})
 		n.discover = func() ([]profile.Candidate, error) {
 			return []profile.Candidate{{Path: stickPath, Driver: "uart-pl011"}}, nil
@@ -201,7 +201,7 @@ func TestOfferedUART(t *testing.T) {
 			c.Attachments = []client.AttachmentSpec{{Device: "hat", TCP: "192.0.2.1:6638", Expose: true}}
 		}
 
-		o := h.offersOf(n)["hat"]
+		o := f.offersOf(n)["hat"]
 		if !slices.Contains(o.Stick.Capabilities, session.CapabilityModem) || o.Coordinator != 6638 || o.CoordinatorAddress.String() != "192.0.2.1" {
 			t.Errorf("the offer is %+v, want modem lines and the coordinator 192.0.2.1:6638", o)
 		}

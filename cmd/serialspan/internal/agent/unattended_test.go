@@ -14,33 +14,33 @@ import (
 )
 
 // restartWithoutFile restarts the agent with only its environment, and checks whether that locks the stick.
-func (r *loopbackFixture) restartWithoutFile(wantLocked bool) {
-	r.t.Helper()
-	r.stop()
-	r.write("")
-	r.lacksFile = true
-	r.start()
-	if p := r.problem("started without this file", "SERIALSPAN_DEVICES_DEFAULT_ALLOW"); (p != "") != wantLocked {
-		r.t.Fatalf("problem %q, want locked: %v", p, wantLocked)
+func (f *loopbackFixture) restartWithoutFile(wantLocked bool) {
+	f.t.Helper()
+	f.stop()
+	f.write("")
+	f.lacksFile = true
+	f.start()
+	if p := f.problem("started without this file", "SERIALSPAN_DEVICES_DEFAULT_ALLOW"); (p != "") != wantLocked {
+		f.t.Fatalf("problem %q, want locked: %v", p, wantLocked)
 	}
-	r.wantOpen("access after a start without a file", !wantLocked)
+	f.wantOpen("access after a start without a file", !wantLocked)
 }
 
 func TestMissingConfiguration(t *testing.T) {
 	const variable = "SERIALSPAN_DEVICES_DEFAULT_ALLOW"
-	store := func(r *loopbackFixture, content string) {
-		r.stop()
+	store := func(f *loopbackFixture, content string) {
+		f.stop()
 		for _, name := range []string{"access.json", "access.json.copy"} {
-			if err := os.WriteFile(r.expand("$DIR/var/"+name), []byte(content), 0o600); err != nil {
-				r.t.Fatal(err)
+			if err := os.WriteFile(f.expand("$DIR/var/"+name), []byte(content), 0o600); err != nil {
+				f.t.Fatal(err)
 			}
 		}
 	}
-	as060 := func(r *loopbackFixture) {
-		store(r, `{"version": 1, "restricted": true}`)
+	as060 := func(f *loopbackFixture) {
+		store(f, `{"version": 1, "restricted": true}`)
 		for _, name := range []string{"restricting-file.json", "restricting-file.json.copy"} {
-			if err := os.Remove(r.expand("$DIR/var/" + name)); err != nil {
-				r.t.Fatal(err)
+			if err := os.Remove(f.expand("$DIR/var/" + name)); err != nil {
+				f.t.Fatal(err)
 			}
 		}
 	}
@@ -54,23 +54,23 @@ func TestMissingConfiguration(t *testing.T) {
 		"default_allow":         {closedByDefault, nothing, true},
 		"allow":                 {closedByRule, nothing, true},
 		"no restriction":        {"{}", nothing, false},
-		"lifted restriction":    {closedByDefault, func(r *loopbackFixture) { r.write("{}"); r.wantOpen("{} is applied", true) }, false},
+		"lifted restriction":    {closedByDefault, func(f *loopbackFixture) { f.write("{}"); f.wantOpen("{} is applied", true) }, false},
 		"state of 0.6.0":        {closedByDefault, as060, false},
-		"updated from 0.6.0":    {closedByDefault, func(r *loopbackFixture) { as060(r); r.start() }, true},
-		"emptied under 0.6.0":   {closedByDefault, func(r *loopbackFixture) { as060(r); r.restartEmpty(true) }, true},
-		"lifted under 0.6.0":    {closedByDefault, func(r *loopbackFixture) { store(r, `{"version": 1, "restricted": false}`) }, false},
-		"damaged state":         {closedByDefault, func(r *loopbackFixture) { store(r, "{") }, true},
-		"the variable":          {closedByDefault, func(r *loopbackFixture) { r.t.Setenv(variable, "all") }, false},
-		"the variable is empty": {closedByDefault, func(r *loopbackFixture) { r.t.Setenv(variable, "") }, true},
+		"updated from 0.6.0":    {closedByDefault, func(f *loopbackFixture) { as060(f); f.start() }, true},
+		"emptied under 0.6.0":   {closedByDefault, func(f *loopbackFixture) { as060(f); f.restartEmpty(true) }, true},
+		"lifted under 0.6.0":    {closedByDefault, func(f *loopbackFixture) { store(f, `{"version": 1, "restricted": false}`) }, false},
+		"damaged state":         {closedByDefault, func(f *loopbackFixture) { store(f, "{") }, true},
+		"the variable":          {closedByDefault, func(f *loopbackFixture) { f.t.Setenv(variable, "all") }, false},
+		"the variable is empty": {closedByDefault, func(f *loopbackFixture) { f.t.Setenv(variable, "") }, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := startWithZWave(t, row.before)
-			row.change(r)
-			r.restartWithoutFile(row.isLocked)
+			f := startWithZWave(t, row.before)
+			row.change(f)
+			f.restartWithoutFile(row.isLocked)
 			if err := os.Unsetenv(variable); err != nil {
 				t.Fatal(err)
 			}
-			r.restartWithoutFile(row.isLocked)
+			f.restartWithoutFile(row.isLocked)
 		})
 	}
 }
@@ -78,27 +78,27 @@ func TestMissingConfiguration(t *testing.T) {
 // Every rename is saved immediately, even when renames exceed the rate limit for background writes of names.json.
 func TestRenameIsSaved(t *testing.T) {
 	const rule = "devices: {rules: [{match: {vid: '0658'}, name: %s, history: 64kB, keep_history: true}]}"
-	r := startWithZWave(t, "{}")
+	f := startWithZWave(t, "{}")
 	isSaved := func(name string) bool {
-		saved, _ := os.ReadFile(r.expand("$DIR/var/names.json"))
+		saved, _ := os.ReadFile(f.expand("$DIR/var/names.json"))
 		return strings.Contains(string(saved), `"`+name+`"`)
 	}
 
 	for i := range 25 {
 		name := fmt.Sprint("stick", i)
-		if _, err := r.Publish(t.Context(), client.PublishRequest{Port: r.ttys[0].Path, Name: name}); err != nil || !isSaved(name) {
+		if _, err := f.Publish(t.Context(), client.PublishRequest{Port: f.ttys[0].Path, Name: name}); err != nil || !isSaved(name) {
 			t.Fatalf("Publish returned %v, and %s saved = %v; want nil and true", err, name, isSaved(name))
 		}
 	}
 
-	r.write(fmt.Sprintf(rule, "one"))
-	r.ReloadNow()
-	if _, err := r.Unpublish(t.Context(), r.ttys[0].Path); err != nil || !isSaved("one") {
+	f.write(fmt.Sprintf(rule, "one"))
+	f.ReloadNow()
+	if _, err := f.Unpublish(t.Context(), f.ttys[0].Path); err != nil || !isSaved("one") {
 		t.Fatalf("Unpublish returned %v, and the rule's name saved = %v; want nil and true", err, isSaved("one"))
 	}
 
-	r.write(fmt.Sprintf(rule, "two"))
-	wait.Until(t, "the rule renames the stick", func() bool { return strings.Join(r.deviceNames(), "") == "two" })
+	f.write(fmt.Sprintf(rule, "two"))
+	wait.Until(t, "the rule renames the stick", func() bool { return strings.Join(f.deviceNames(), "") == "two" })
 	if !isSaved("two") {
 		t.Error("the history has a new name, which is not in names.json")
 	}
@@ -106,8 +106,8 @@ func TestRenameIsSaved(t *testing.T) {
 
 func TestStatusWarnsOfNextStart(t *testing.T) {
 	const warning = "the agent cannot start again"
-	r := startWithZWave(t, "{}")
-	path := r.expand("$DIR/cluster.secret")
+	f := startWithZWave(t, "{}")
+	path := f.expand("$DIR/cluster.secret")
 	secret, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -120,8 +120,8 @@ func TestStatusWarnsOfNextStart(t *testing.T) {
 	}{
 		{"an open mode", func() error { return os.Chmod(path, 0o644) }, "chmod"},
 		{"a private mode", func() error { return os.Chmod(path, 0o600) }, ""},
-		{"an open identity", func() error { return os.Chmod(r.expand("$DIR/var/identity"), 0o644) }, "chmod"},
-		{"a private identity", func() error { return os.Chmod(r.expand("$DIR/var/identity"), 0o600) }, ""},
+		{"an open identity", func() error { return os.Chmod(f.expand("$DIR/var/identity"), 0o644) }, "chmod"},
+		{"a private identity", func() error { return os.Chmod(f.expand("$DIR/var/identity"), 0o600) }, ""},
 		{"a damaged secret", func() error { return os.WriteFile(path, secret[:20], 0o600) }, "restore the file"},
 		{"a missing secret", func() error { return os.Remove(path) }, "restore the file"},
 		{"a secret in the environment", func() error {
@@ -129,12 +129,12 @@ func TestStatusWarnsOfNextStart(t *testing.T) {
 			t.Setenv(configs.SecretFileVariable, path)
 			return nil
 		}, ""},
-		{"an invalid file", func() error { r.write("typo: 1"); r.ReloadNow(); return nil }, "typo"},
+		{"an invalid file", func() error { f.write("typo: 1"); f.ReloadNow(); return nil }, "typo"},
 	} {
 		if err := step.change(); err != nil {
 			t.Fatal(err)
 		}
-		if p := r.problem(warning); (p == "") != (step.want == "") || !strings.Contains(p, step.want) {
+		if p := f.problem(warning); (p == "") != (step.want == "") || !strings.Contains(p, step.want) {
 			t.Errorf("%s: the warning is %q, want %q", step.what, p, step.want)
 		}
 	}

@@ -32,31 +32,31 @@ func hasProblem(all []string, pattern string) bool {
 // The agent notices a waiting program for each kind of consumer, using real PTYs and sockets.
 // TestStatusTellsTheTruth covers the timing.
 func TestEveryConsumerIsObserved(t *testing.T) {
-	r := newLoopbackFixture(t, base+fmt.Sprintf(stickRule, stickPath, "")+"attachments: [{device: stick, pty: {link: $DIR/tty}}, {device: stick, unix: {link: $DIR/sock}}]\n")
-	r.exists = func(string) bool { return true }
-	r.open = func(publish.PortSpec) (publish.Port, error) { return nil, fs.ErrPermission }
-	r.start()
+	f := newLoopbackFixture(t, base+fmt.Sprintf(stickRule, stickPath, "")+"attachments: [{device: stick, pty: {link: $DIR/tty}}, {device: stick, unix: {link: $DIR/sock}}]\n")
+	f.exists = func(string) bool { return true }
+	f.open = func(publish.PortSpec) (publish.Port, error) { return nil, fs.ErrPermission }
+	f.start()
 
 	want := func(who string) {
 		t.Helper()
 		wait.Until(t, "a wait of "+who, func() bool {
-			return hasProblem(r.WaitsAsProblems(), "^"+regexp.QuoteMeta(r.expand(who))+` has waited \S+ for "stick": host garage cannot use it: .*permission denied; .`)
+			return hasProblem(f.WaitsAsProblems(), "^"+regexp.QuoteMeta(f.expand(who))+` has waited \S+ for "stick": host garage cannot use it: .*permission denied; .`)
 		})
 	}
 	wait.Until(t, "the attachments", func() bool {
-		_, ttyErr := os.Stat(filepath.Join(r.dir, "tty"))
-		_, socketErr := os.Stat(filepath.Join(r.dir, "sock"))
-		return ttyErr == nil && socketErr == nil && len(r.Devices()) == 1
+		_, ttyErr := os.Stat(filepath.Join(f.dir, "tty"))
+		_, socketErr := os.Stat(filepath.Join(f.dir, "sock"))
+		return ttyErr == nil && socketErr == nil && len(f.Devices()) == 1
 	})
 
-	tty, err := os.OpenFile(filepath.Join(r.dir, "tty"), os.O_RDWR|syscall.O_NOCTTY, 0)
+	tty, err := os.OpenFile(filepath.Join(f.dir, "tty"), os.O_RDWR|syscall.O_NOCTTY, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer tty.Close()
 	want("attachment $DIR/tty: its program")
 
-	conn, err := net.Dial("unix", filepath.Join(r.dir, "sock"))
+	conn, err := net.Dial("unix", filepath.Join(f.dir, "sock"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,16 +64,16 @@ func TestEveryConsumerIsObserved(t *testing.T) {
 	want("attachment $DIR/sock: its program")
 
 	for kind, who := range map[client.Kind]string{client.KindConsole: "a console", client.KindPort: "a program"} {
-		if _, err := r.ctl.OpenPort(t.Context(), "stick", client.PortOptions{Kind: kind}); err == nil {
+		if _, err := f.ctl.OpenPort(t.Context(), "stick", client.PortOptions{Kind: kind}); err == nil {
 			t.Fatal("the port was opened")
 		}
 		want(fmt.Sprintf("program: %s of user %d", who, os.Geteuid()))
 	}
 
-	if _, err := r.ctl.Detach(t.Context(), filepath.Join(r.dir, "sock")); err != nil {
+	if _, err := f.ctl.Detach(t.Context(), filepath.Join(f.dir, "sock")); err != nil {
 		t.Fatal(err)
 	}
-	if all := r.WaitsAsProblems(); hasProblem(all, "/sock") {
+	if all := f.WaitsAsProblems(); hasProblem(all, "/sock") {
 		t.Errorf("the waits after detach are %q, want none for the socket", all)
 	}
 }
@@ -81,9 +81,9 @@ func TestEveryConsumerIsObserved(t *testing.T) {
 // An MTU of 1280 causes no problem, because members reassemble fragmented packets.
 func TestLeastMTUIsNoProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond, MTU: 1280 - 48})
-		edge := h.start(&node{name: "edge"})
-		desk := h.start(&node{name: "desk", join: []string{edge.addr.String()}})
+		f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond, MTU: 1280 - 48})
+		edge := f.start(&node{name: "edge"})
+		desk := f.start(&node{name: "desk", join: []string{edge.addr.String()}})
 		time.Sleep(reportWithin)
 		for _, n := range []*node{edge, desk} {
 			if all, members := problems(n), n.Status().Members; len(all) > 0 || members != 2 {
@@ -102,19 +102,19 @@ func TestLeastMTUIsNoProblem(t *testing.T) {
 // Packet loss, short outages and a single failed lookup are not reported as problems.
 func TestNoFalseAlarm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newFaultFixture(t, rand.New(rand.NewPCG(1, 0)), false)
-		w.app = w.run(w.desk, 1000, programStyles[0], session.TakeNormal)
-		uses := w.desk.ProgramUses(1000, "lokc")
+		f := newFaultFixture(t, rand.New(rand.NewPCG(1, 0)), false)
+		f.app = f.run(f.desk, 1000, programStyles[0], session.TakeNormal)
+		uses := f.desk.ProgramUses(1000, "lokc")
 		if _, err := uses.Resolve(t.Context(), "lokc"); err == nil {
 			t.Fatal("a typo was resolved")
 		}
 
 		for range 4 {
 			for _, loss := range []float64{0.2, 1, 0} {
-				badLink(meshtest.Link{Loss: loss}, meshtest.Link{Loss: loss}, 3000)(w)
+				badLink(meshtest.Link{Loss: loss}, meshtest.Link{Loss: loss}, 3000)(f)
 				for range 8 {
 					time.Sleep(time.Second)
-					if all := w.desk.Status().Problems; hasProblem(all, "has waited|large datagrams") {
+					if all := f.desk.Status().Problems; hasProblem(all, "has waited|large datagrams") {
 						t.Fatalf("false alarm at a loss rate of %v: %q", loss, all)
 					}
 				}
@@ -127,20 +127,20 @@ func TestNoFalseAlarm(t *testing.T) {
 func TestProblemsEndWithAnOutage(t *testing.T) {
 	for _, outage := range []time.Duration{3 * time.Second, 5 * time.Minute} {
 		synctest.Test(t, func(t *testing.T) {
-			w := newFaultFixture(t, rand.New(rand.NewPCG(1, 0)), false)
-			shed, desk := w.uplink()
-			w.net.SetLink(shed, desk, meshtest.Link{Loss: 1})
+			f := newFaultFixture(t, rand.New(rand.NewPCG(1, 0)), false)
+			shed, desk := f.uplink()
+			f.net.SetLink(shed, desk, meshtest.Link{Loss: 1})
 			time.Sleep(outage)
-			if len(problems(w.desk)) == 0 {
+			if len(problems(f.desk)) == 0 {
 				t.Errorf("no problem is reported after an outage of %v", outage)
 			}
 
-			w.net.SetLink(shed, desk, healthyLink)
+			f.net.SetLink(shed, desk, healthyLink)
 			time.Sleep(clearWithin + time.Millisecond)
-			if all := w.desk.Status().Problems; hasProblem(all, "no answer for") {
+			if all := f.desk.Status().Problems; hasProblem(all, "no answer for") {
 				t.Errorf("stale problems before the members are probed again: %q", all)
 			}
-			if all := problems(w.desk); len(all) > 0 {
+			if all := problems(f.desk); len(all) > 0 {
 				t.Errorf("the problems after an outage of %v are %q, want none", outage, all)
 			}
 		})
@@ -150,9 +150,9 @@ func TestProblemsEndWithAnOutage(t *testing.T) {
 // The problem about a host with the wrong secret clears when that host joins successfully or stops trying.
 func TestWrongSecretIsForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newClusterFixture(t, healthyLink)
-		edge := h.start(&node{name: "edge"})
-		other := &clusterFixture{t: t, net: h.net, secret: filepath.Join(t.TempDir(), "cluster.secret")}
+		f := newClusterFixture(t, healthyLink)
+		edge := f.start(&node{name: "edge"})
+		other := &clusterFixture{t: t, net: f.net, secret: filepath.Join(t.TempDir(), "cluster.secret")}
 		secret, err := identity.NewSecret()
 		if err == nil {
 			err = identity.WriteSecretFile(other.secret, secret)
@@ -170,7 +170,7 @@ func TestWrongSecretIsForgotten(t *testing.T) {
 
 			stranger.stop()
 			if joins {
-				h.start(&node{name: "desk", join: stranger.join, addr: stranger.addr, dir: t.TempDir()})
+				f.start(&node{name: "desk", join: stranger.join, addr: stranger.addr, dir: t.TempDir()})
 				time.Sleep(clearWithin)
 			} else {
 				time.Sleep(4 * time.Minute)
@@ -213,17 +213,17 @@ func TestRulesWithoutADevice(t *testing.T) {
 // Changes in devices.profiles_dir take effect even if the configuration file is unchanged.
 func TestProfilesDirIsFollowed(t *testing.T) {
 	dir := t.TempDir()
-	r := newLoopbackFixture(t, base+"devices: {profiles_dir: '"+dir+"'}\n")
-	r.start()
+	f := newLoopbackFixture(t, base+"devices: {profiles_dir: '"+dir+"'}\n")
+	f.start()
 	for _, name := range []string{"own.yaml", "own.yml"} {
 		file := filepath.Join(dir, name)
 		if err := os.WriteFile(file, []byte("profiles: [nonsense"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		wait.Until(t, "a problem with "+name, func() bool { r.FollowProfilesNow(); return hasProblem(r.Status().Problems, name) })
+		wait.Until(t, "a problem with "+name, func() bool { f.FollowProfilesNow(); return hasProblem(f.Status().Problems, name) })
 		if err := os.Remove(file); err != nil {
 			t.Fatal(err)
 		}
-		wait.Until(t, "no problem without "+name, func() bool { r.FollowProfilesNow(); return len(r.Status().Problems) == 0 })
+		wait.Until(t, "no problem without "+name, func() bool { f.FollowProfilesNow(); return len(f.Status().Problems) == 0 })
 	}
 }
