@@ -22,7 +22,7 @@ import (
 
 // lossFixture publishes one device named "stick", and collects the incidents of the owner and the consumer.
 type lossFixture struct {
-	*bridgetest.World
+	*bridgetest.Fixture
 	way       barrier // the link to the gateway
 	agent     barrier // pauses the consumer's agent
 	conns     []*bridgetest.Stream
@@ -37,7 +37,7 @@ func withLossFixture(t *testing.T, rule profile.Rule, play func(*testing.T, *los
 	synctest.Test(t, func(t *testing.T) {
 		s := &lossFixture{isGateway: rule.Match.Path == gatewayPath}
 		config := publish.Config{Ports: publish.Ports{Dial: s.dial}}
-		var mu sync.Mutex // Report may be called before NewWorld returns
+		var mu sync.Mutex // Report may be called before NewFixture returns
 		config.Report = func(i incident.Incident) {
 			mu.Lock()
 			defer mu.Unlock()
@@ -50,7 +50,7 @@ func withLossFixture(t *testing.T, rule profile.Rule, play func(*testing.T, *los
 
 		s.way.shut()
 		mu.Lock()
-		s.World = bridgetest.NewWorld(t, config, bridgetest.Zwave)
+		s.Fixture = bridgetest.NewFixture(t, config, bridgetest.Zwave)
 		mu.Unlock()
 		s.way.open()
 		defer s.Close()

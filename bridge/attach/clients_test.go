@@ -119,8 +119,8 @@ func TestProbeOfFreePort(t *testing.T) {
 		if n := b.attacher.Browsers(); n != 1 {
 			t.Errorf("%d browsers were refused, want 1", n)
 		}
-		b.world.Set(func() {
-			if n := len(b.world.Streams); n != 1 {
+		b.bridge.Set(func() {
+			if n := len(b.bridge.Streams); n != 1 {
 				t.Errorf("the device was opened %d times, want once", n)
 			}
 		})

@@ -13,21 +13,21 @@ import (
 
 // beginOutage makes the network silently drop all traffic.
 func (b *virtualFixture) beginOutage() {
-	b.world.Set(func() { b.world.Silent = true })
-	b.world.Freeze()
+	b.bridge.Set(func() { b.bridge.Silent = true })
+	b.bridge.Freeze()
 }
 
 // endOutage restores the network. Streams that were opened earlier stay broken.
 func (b *virtualFixture) endOutage() {
-	b.world.Set(func() { b.world.Silent = false })
-	b.world.Cut()
-	b.world.Changed()
+	b.bridge.Set(func() { b.bridge.Silent = false })
+	b.bridge.Cut()
+	b.bridge.Changed()
 }
 
 // atDevice returns the bytes that have reached the device since the last call.
 func (b *virtualFixture) atDevice() string {
 	synctest.Wait()
-	port := virtualStick{b.world}.port()
+	port := virtualStick{b.bridge}.port()
 	if port == nil {
 		return ""
 	}

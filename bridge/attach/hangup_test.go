@@ -77,46 +77,46 @@ func TestHangupValues(t *testing.T) {
 
 	replug := func(length time.Duration) func(*virtualFixture) {
 		return func(b *virtualFixture) {
-			b.world.Unplug()
+			b.bridge.Unplug()
 			time.Sleep(length)
-			b.world.Plug(bridgetest.Pinned)
+			b.bridge.Plug(bridgetest.Pinned)
 		}
 	}
 
 	restart := func(length time.Duration) func(*virtualFixture) {
 		return func(b *virtualFixture) {
-			b.world.Set(func() { b.world.Down = true })
-			b.world.RestartOwner(labOwner(profile.Rule{}))
+			b.bridge.Set(func() { b.bridge.Down = true })
+			b.bridge.RestartOwner(labOwner(profile.Rule{}))
 			time.Sleep(length)
-			b.world.Set(func() { b.world.Down = false })
+			b.bridge.Set(func() { b.bridge.Down = false })
 		}
 	}
 
 	powerCut := func(b *virtualFixture) {
 		b.beginOutage()
 		time.Sleep(11 * time.Second)
-		b.world.Set(func() { b.world.Down = true })
-		b.world.Cut()
-		b.world.RestartOwner(labOwner(profile.Rule{}))
-		b.world.Set(func() { b.world.Down = false })
+		b.bridge.Set(func() { b.bridge.Down = true })
+		b.bridge.Cut()
+		b.bridge.RestartOwner(labOwner(profile.Rule{}))
+		b.bridge.Set(func() { b.bridge.Down = false })
 		b.endOutage()
 	}
 
 	restartWithoutClose := func(b *virtualFixture) {
 		time.Sleep(8 * time.Second) // the next PING is due in a second
-		b.world.Set(func() { b.world.Down = true })
-		b.world.Cut()
+		b.bridge.Set(func() { b.bridge.Down = true })
+		b.bridge.Cut()
 		restart(3 * time.Second)(b)
 	}
 
 	remove := func(b *virtualFixture) {
-		b.world.Publisher.EndPeer(identity.NodeID{1}, session.CloseError{Code: session.CodeRemoved})
+		b.bridge.Publisher.EndPeer(identity.NodeID{1}, session.CloseError{Code: session.CodeRemoved})
 	}
 
 	deny := func(b *virtualFixture) {
 		b.beginOutage()
 		time.Sleep(time.Minute)
-		b.world.Update(labOwner(profile.Rule{Allow: []identity.NodeID{{9}}}).Policy)
+		b.bridge.Update(labOwner(profile.Rule{Allow: []identity.NodeID{{9}}}).Policy)
 		b.endOutage()
 	}
 
@@ -162,12 +162,12 @@ func TestHangupValues(t *testing.T) {
 func TestReplugHangsUpOnce(t *testing.T) {
 	onVirtualFixture(t, tcpPortWith(client.HangupReplug), func(t *testing.T, b *virtualFixture) {
 		first := b.connectForLong()
-		b.world.Unplug()
+		b.bridge.Unplug()
 		time.Sleep(3 * time.Second)
 		if isHungUp(first) {
 			t.Fatal("the program was hung up before the device was back")
 		}
-		b.world.Plug(bridgetest.Pinned)
+		b.bridge.Plug(bridgetest.Pinned)
 		time.Sleep(5 * time.Second)
 		second := b.connectForLong()
 		defer second.Close()
@@ -257,12 +257,12 @@ func TestNeverDoesNotTakeBusyDevice(t *testing.T) {
 		b.beginOutage()
 		time.Sleep(time.Minute)
 		b.endOutage()
-		other := b.world.DialOwner(session.Open{Device: "lab", ID: session.ID{2}})
+		other := b.bridge.DialOwner(session.Open{Device: "lab", ID: session.ID{2}})
 		time.Sleep(10 * time.Minute)
 		if s := b.status(); !errors.Is(s.Err, session.CodeBusy) {
 			t.Fatalf("the status is %+v, want a wait for the other program", s)
 		}
-		if n := strings.Count(b.world.Logs(), "level=INFO"); n > 30 {
+		if n := strings.Count(b.bridge.Logs(), "level=INFO"); n > 30 {
 			t.Errorf("logged %d lines while waiting, want at most 30", n)
 		}
 		other.Close()
@@ -281,7 +281,7 @@ func TestLongWaitEndsWithItsProgram(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		b.endOutage()
 		time.Sleep(5 * time.Second)
-		if s, sessions := b.status(), b.world.Publisher.Sessions(); s.State != use.Ready || len(sessions) > 0 || b.atDevice() != "" {
+		if s, sessions := b.status(), b.bridge.Publisher.Sessions(); s.State != use.Ready || len(sessions) > 0 || b.atDevice() != "" {
 			t.Errorf("the status is %+v and the owner has %+v, want an unused device", s, sessions)
 		}
 	})
@@ -358,7 +358,7 @@ func TestNeverRestoresSettings(t *testing.T) {
 			_, _ = program.Write([]byte("next"))
 			time.Sleep(time.Second)
 
-			port := virtualStick{b.world}.port()
+			port := virtualStick{b.bridge}.port()
 			on, _ := port.Modem()
 			if got := b.atDevice(); got != "next" || port.Line().Baud != 115200 || on&line.ModemOutputs != line.DTR {
 				t.Errorf("the device got %.40q at %v with %v, want next at 115200 with only DTR", got, port.Line(), on)
@@ -380,9 +380,9 @@ func TestSuggestedHangup(t *testing.T) {
 			}
 		}
 		replug := func() {
-			b.world.Unplug()
+			b.bridge.Unplug()
 			time.Sleep(3 * time.Second)
-			b.world.Plug(bridgetest.Pinned)
+			b.bridge.Plug(bridgetest.Pinned)
 		}
 
 		program := b.connectForLong()

@@ -56,7 +56,7 @@ func TestHUPCLOfRFC2217(t *testing.T) {
 					case "pause":
 						time.Sleep(6 * time.Second) // longer than the wait for a reply
 					case "take":
-						if _, err := b.world.TryOwner(identity.NodeID{2}, session.Open{Device: "lab"}); err != nil {
+						if _, err := b.bridge.TryOwner(identity.NodeID{2}, session.Open{Device: "lab"}); err != nil {
 							t.Fatal(err)
 						}
 					case "remove":
@@ -74,7 +74,7 @@ func TestHUPCLOfRFC2217(t *testing.T) {
 				}
 
 				var have []string
-				for _, happened := range (virtualStick{b.world}).port().Happened() {
+				for _, happened := range (virtualStick{b.bridge}).port().Happened() {
 					_, what, _ := strings.Cut(happened, " ")
 					have = append(have, what)
 				}

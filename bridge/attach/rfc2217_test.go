@@ -289,7 +289,7 @@ func TestRFC2217AnswersAtOnce(t *testing.T) {
 		}
 
 		ask(willComPort, "\xff\xfd\x2c")
-		b.world.Freeze()
+		b.bridge.Freeze()
 		// Baud rate, data bits, parity, stop bits, flow control, DTR, RTS and both purges. The code of an
 		// answer is that of its request plus 100 (RFC 2217 section 3).
 		for _, r := range []string{"\x01\x00\x00\x25\x80", "\x02\x07", "\x03\x03", "\x04\x02", "\x05\x01", "\x05\x08", "\x05\x0b", "\x0c\x01", "\x0c\x02"} {

@@ -102,10 +102,10 @@ func TestStaleCommandsOfScript(t *testing.T) {
 // session over a slow link.
 func TestStaleConnectionsDelayNoCommand(t *testing.T) {
 	onVirtualFixtureWith(t, lockRule, anyTCPPort, func(t *testing.T, b *virtualFixture) {
-		b.world.Set(func() {
-			b.world.Serve = func(conn net.Conn) {
+		b.bridge.Set(func() {
+			b.bridge.Serve = func(conn net.Conn) {
 				time.Sleep(300 * time.Millisecond)
-				_ = b.publisher.Serve(b.world.OwnerCtx, conn, identity.NodeID{1})
+				_ = b.publisher.Serve(b.bridge.OwnerCtx, conn, identity.NodeID{1})
 			}
 		})
 
@@ -146,7 +146,7 @@ func TestStaleClientStillLowersRTS(t *testing.T) {
 		b.endOutage()
 
 		b.wantDelivery("", len("unlock"))
-		if on, _ := (virtualStick{b.world}).port().Modem(); on.Has(line.RTS) {
+		if on, _ := (virtualStick{b.bridge}).port().Modem(); on.Has(line.RTS) {
 			t.Errorf("%v are on, want RTS off", on)
 		}
 	})
@@ -218,7 +218,7 @@ func TestWaitForOtherHostAddsNoAge(t *testing.T) {
 	spec := client.AttachmentSpec{Device: "lab", RFC2217: anyTCPPort.TCP, Hangup: client.HangupNever}
 	for _, wait := range []time.Duration{2 * time.Second, 10 * time.Second} {
 		onVirtualFixtureWith(t, rule, spec, func(t *testing.T, b *virtualFixture) {
-			other := b.world.DialOwner(session.Open{Device: "lab", ID: session.ID{2}})
+			other := b.bridge.DialOwner(session.Open{Device: "lab", ID: session.ID{2}})
 			program := b.connect()
 			defer program.Close()
 			b.write(program, "command", wait)

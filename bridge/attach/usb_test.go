@@ -27,7 +27,7 @@ import (
 
 // usbFixture has a device with modem lines, and a virtual stick for it.
 type usbFixture struct {
-	*bridgetest.World
+	*bridgetest.Fixture
 	attacher *attach.Attacher
 	link     string
 
@@ -45,7 +45,7 @@ func withUSBFixture(t *testing.T, rule profile.Rule, device profile.Candidate, t
 	synctest.Test(t, func(t *testing.T) {
 		rule.Match, rule.Name, rule.Line = profile.Match{VID: device.Hardware.VID}, "lab", line.Settings{Baud: 19200, DataBits: 8}
 		w := &usbFixture{link: filepath.Join(t.TempDir(), "tty")}
-		w.World = bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, device)
+		w.Fixture = bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, device)
 		defer w.Close()
 		w.Device("lab")
 

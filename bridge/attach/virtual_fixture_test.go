@@ -18,7 +18,7 @@ import (
 // and time.Sleep instead of package wait.
 type virtualFixture struct {
 	*fixture
-	world    *bridgetest.World
+	bridge   *bridgetest.Fixture
 	listener *virtualListener
 }
 
@@ -33,14 +33,14 @@ func onVirtualFixture(t *testing.T, spec client.AttachmentSpec, test func(*testi
 func onVirtualFixtureWith(t *testing.T, rule profile.Rule, spec client.AttachmentSpec, test func(*testing.T, *virtualFixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		rule.Match, rule.Name = profile.Match{VID: bridgetest.Pinned.Hardware.VID}, "lab"
-		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Pinned)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Pinned)
+		defer f.Close()
 
-		uses := w.Uses(1, 0)
-		config := attach.Config{Resolve: uses.Resolve, Watch: uses.Watch, Dial: uses.Dial, Logger: w.Logger("consumer")}
+		uses := f.Uses(1, 0)
+		config := attach.Config{Resolve: uses.Resolve, Watch: uses.Watch, Dial: uses.Dial, Logger: f.Logger("consumer")}
 		b := &virtualFixture{
-			fixture: &fixture{t: t, stick: virtualStick{w}, publisher: w.Publisher, attacher: attach.New(config), client: bridgetest.ClientOf(config)},
-			world:   w, listener: newVirtualListener(),
+			fixture: &fixture{t: t, stick: virtualStick{f}, publisher: f.Publisher, attacher: attach.New(config), client: bridgetest.ClientOf(config)},
+			bridge:  f, listener: newVirtualListener(),
 		}
 
 		s, err := b.attacher.Attach(spec, attach.Requester{})
@@ -48,8 +48,8 @@ func onVirtualFixtureWith(t *testing.T, rule profile.Rule, spec client.Attachmen
 			t.Fatal(err)
 		}
 		b.attacher.ListenOn(s.ID, b.listener)
-		w.Running.Go(func() {
-			if err := b.attacher.Run(w.Ctx); err != nil {
+		f.Running.Go(func() {
+			if err := b.attacher.Run(f.Ctx); err != nil {
 				t.Error(err)
 			}
 		})
@@ -84,10 +84,10 @@ func (b *virtualFixture) probe(silent time.Duration) {
 }
 
 // virtualStick is the device's end of the most recently opened port.
-type virtualStick struct{ world *bridgetest.World }
+type virtualStick struct{ bridge *bridgetest.Fixture }
 
 func (s virtualStick) port() (p *bridgetest.Port) {
-	s.world.Set(func() { p = s.world.Ports[bridgetest.Pinned.Path] })
+	s.bridge.Set(func() { p = s.bridge.Ports[bridgetest.Pinned.Path] })
 	return p
 }
 

@@ -20,21 +20,21 @@ import (
 
 // dialed is a connection to the fake device "lock", whose max_stale is 2 s.
 type dialed struct {
-	*bridgetest.World
+	*bridgetest.Fixture
 	conn   net.Conn
 	device *bridgetest.Port
 	gaps   gaps
 }
 
 // dial opens a device, and then cancels the context, which must have no effect.
-func dial(w *bridgetest.World, device string, o client.PortOptions) net.Conn {
-	w.T.Helper()
-	ctx, cancel := context.WithCancel(w.Ctx)
+func dial(f *bridgetest.Fixture, device string, o client.PortOptions) net.Conn {
+	f.T.Helper()
+	ctx, cancel := context.WithCancel(f.Ctx)
 	defer cancel()
 
-	conn, err := w.Consumer(1, 0).Client.Dial(ctx, device, o)
+	conn, err := f.Consumer(1, 0).Client.Dial(ctx, device, o)
 	if err != nil {
-		w.T.Fatal(err)
+		f.T.Fatal(err)
 	}
 	return conn
 }
@@ -42,9 +42,9 @@ func dial(w *bridgetest.World, device string, o client.PortOptions) net.Conn {
 func withDialed(t *testing.T, test func(t *testing.T, d *dialed)) {
 	synctest.Test(t, func(t *testing.T) {
 		rule := profile.Rule{Match: profile.Match{VID: "0658"}, Name: "lock", MaxStale: 2 * time.Second}
-		d := &dialed{World: bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)}
+		d := &dialed{Fixture: bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)}
 		defer d.Close()
-		d.conn = dial(d.World, "lock", client.PortOptions{Event: d.gaps.tell})
+		d.conn = dial(d.Fixture, "lock", client.PortOptions{Event: d.gaps.tell})
 		defer d.conn.Close()
 		d.device = d.Port(bridgetest.Zwave.Path)
 		test(t, d)
@@ -264,13 +264,13 @@ func TestDialTakesLikeOpenPort(t *testing.T) {
 			t.Errorf("polite Dial: got %v and %v, want nil and Busy", polite, err)
 		}
 
-		reader := dial(d.World, "lock", client.PortOptions{ReadOnly: true})
+		reader := dial(d.Fixture, "lock", client.PortOptions{ReadOnly: true})
 		defer reader.Close()
 		if n, err := reader.Write([]byte("x")); n != 0 || !errors.Is(err, client.Refused) {
 			t.Errorf("read-only Write: got %d and %v, want 0 and Refused", n, err)
 		}
 
-		defer dial(d.World, "lock", client.PortOptions{}).Close()
+		defer dial(d.Fixture, "lock", client.PortOptions{}).Close()
 		_, err = d.conn.Read(make([]byte, 1))
 		if !errors.Is(err, client.Kicked) && !errors.Is(err, client.Busy) {
 			t.Errorf("Read of the first connection: got %v, want Kicked or Busy", err)
@@ -281,9 +281,9 @@ func TestDialTakesLikeOpenPort(t *testing.T) {
 // A Modbus response is dropped because it misses the default deadline. That is a timeout, and not a gap.
 func TestDialDroppedResponseIsNoGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newSlowBus(t)
-		defer w.Close()
-		conn := dial(w, "bus", client.PortOptions{})
+		f := newSlowBus(t)
+		defer f.Close()
+		conn := dial(f, "bus", client.PortOptions{})
 		defer conn.Close()
 
 		for range 2 {
@@ -297,9 +297,9 @@ func TestDialDroppedResponseIsNoGap(t *testing.T) {
 // A Modbus response arrives after the program's read has timed out. The next request must get its own response.
 func TestDialDropsAbandonedResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newSlowBus(t)
-		defer w.Close()
-		conn := dial(w, "bus", client.PortOptions{AnswerWithin: 2 * time.Second})
+		f := newSlowBus(t)
+		defer f.Close()
+		conn := dial(f, "bus", client.PortOptions{AnswerWithin: 2 * time.Second})
 		defer conn.Close()
 
 		if _, err := poll(conn, 1, 500*time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {

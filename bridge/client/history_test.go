@@ -49,11 +49,11 @@ func events(t *testing.T, m *client.Monitor, until string) (from, to []byte, at 
 // It continues without a gap after an outage longer than the normal hold time.
 func TestHistory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, keeping(1e6), bridgetest.Zwave)
-		defer w.Close()
-		user, later := w.Consumer(1, 0), w.Consumer(2, 0)
+		f := bridgetest.NewFixture(t, keeping(1e6), bridgetest.Zwave)
+		defer f.Close()
+		user, later := f.Consumer(1, 0), f.Consumer(2, 0)
 		synctest.Wait()
-		port := w.Port(bridgetest.Zwave.Path)
+		port := f.Port(bridgetest.Zwave.Path)
 		say := func(text string) {
 			t.Helper()
 			if _, err := port.FromDevice.Write([]byte(text)); err != nil {
@@ -63,7 +63,7 @@ func TestHistory(t *testing.T) {
 		}
 
 		say("boot\n")
-		r := w.OpenRaw(user, "furnace", session.TakeNormal)
+		r := f.OpenRaw(user, "furnace", session.TakeNormal)
 		if _, err := r.Write([]byte("status\n")); err != nil {
 			t.Fatal(err)
 		}
@@ -85,13 +85,13 @@ func TestHistory(t *testing.T) {
 			t.Errorf("event times = %v, want three, from 59m56s to 59m59s", at)
 		}
 
-		w.Set(func() { w.Down = true })
-		w.Cut()
+		f.Set(func() { f.Down = true })
+		f.Cut()
 		for i := range 120 {
 			say(fmt.Sprintln("line", i))
 		}
-		w.Set(func() { w.Down = false })
-		w.Changed()
+		f.Set(func() { f.Down = false })
+		f.Changed()
 
 		var want []byte
 		for i := range 120 {
@@ -123,18 +123,18 @@ func TestHistory(t *testing.T) {
 // TestHistoryIsBounded: if the history is full, the oldest records are dropped first.
 func TestHistoryIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, keeping(4000), bridgetest.Zwave)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, keeping(4000), bridgetest.Zwave)
+		defer f.Close()
 		synctest.Wait()
 
 		for i := range 1000 {
-			if _, err := fmt.Fprintf(w.Port(bridgetest.Zwave.Path).FromDevice, "%09d\n", i); err != nil {
+			if _, err := fmt.Fprintf(f.Port(bridgetest.Zwave.Path).FromDevice, "%09d\n", i); err != nil {
 				t.Fatal(err)
 			}
 			synctest.Wait()
 		}
 
-		m, err := w.Consumer(1, 0).Client.OpenHistory(context.Background(), "furnace", 0)
+		m, err := f.Consumer(1, 0).Client.OpenHistory(context.Background(), "furnace", 0)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -149,10 +149,10 @@ func TestHistoryIsBounded(t *testing.T) {
 // If the device keeps no history, OpenHistory fails with advice on what to do.
 func TestNoHistory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
 		synctest.Wait()
-		if _, err := w.Consumer(1, 0).Client.OpenHistory(context.Background(), "garage-zwave", 0); client.AsError(err).Code != client.Failed || client.AsError(err).Next == "" {
+		if _, err := f.Consumer(1, 0).Client.OpenHistory(context.Background(), "garage-zwave", 0); client.AsError(err).Code != client.Failed || client.AsError(err).Next == "" {
 			t.Errorf("OpenHistory = %v, want Failed with a next step", err)
 		}
 	})

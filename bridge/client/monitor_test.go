@@ -19,10 +19,10 @@ import (
 // directions, survives a broken stream, and reports a gap when the owner restarts.
 func TestMonitor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
-		user, watcher := w.Consumer(1, 0), w.Consumer(2, 0)
-		r := w.OpenRaw(user, "garage-zwave", session.TakeNormal)
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
+		user, watcher := f.Consumer(1, 0), f.Consumer(2, 0)
+		r := f.OpenRaw(user, "garage-zwave", session.TakeNormal)
 		m, err := watcher.Client.OpenMonitor(context.Background(), "garage-zwave")
 		if err != nil {
 			t.Fatal(err)
@@ -62,13 +62,13 @@ func TestMonitor(t *testing.T) {
 		next(capture.Event{Kind: capture.ToDevice, Data: []byte("to"), At: time.Second})
 
 		time.Sleep(time.Second)
-		port := w.Port(bridgetest.Zwave.Path)
+		port := f.Port(bridgetest.Zwave.Path)
 		if _, err := port.FromDevice.Write([]byte("fro")); err != nil {
 			t.Fatal(err)
 		}
 		next(capture.Event{Kind: capture.FromDevice, Data: []byte("fro"), At: 2 * time.Second})
 
-		w.Cut()
+		f.Cut()
 		time.Sleep(3 * time.Second)
 		if _, err := port.FromDevice.Write([]byte("again")); err != nil {
 			t.Fatal(err)
@@ -77,7 +77,7 @@ func TestMonitor(t *testing.T) {
 		if s := m.Status(); s.Resumed != 1 || s.Kind != "monitor" || s.Gaps != 0 {
 			t.Errorf("status = %+v, want kind monitor, one resume and no gaps", s)
 		}
-		if s := w.Publisher.Sessions(); len(s) != 2 {
+		if s := f.Publisher.Sessions(); len(s) != 2 {
 			t.Errorf("sessions = %+v, want two", s)
 		}
 
@@ -89,10 +89,10 @@ func TestMonitor(t *testing.T) {
 		}
 
 		// Restarting the owner causes a gap of unknown size.
-		w.Set(func() { w.Down = true })
-		w.RestartOwner(publish.Config{})
-		w.Set(func() { w.Down = false })
-		w.Changed()
+		f.Set(func() { f.Down = true })
+		f.RestartOwner(publish.Config{})
+		f.Set(func() { f.Down = false })
+		f.Changed()
 		for {
 			e, err := m.Next()
 			if err != nil {
@@ -116,16 +116,16 @@ func TestMonitor(t *testing.T) {
 // A monitor that stops reading does not slow down the device's user. The data that it misses is reported as a gap.
 func TestMonitorThatDoesNotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{Window: 4096}, bridgetest.Zwave)
-		defer w.Close()
-		user, watcher := w.Consumer(1, 0), w.Consumer(2, 0)
-		r := w.OpenRaw(user, "garage-zwave", session.TakeNormal)
+		f := bridgetest.NewFixture(t, publish.Config{Window: 4096}, bridgetest.Zwave)
+		defer f.Close()
+		user, watcher := f.Consumer(1, 0), f.Consumer(2, 0)
+		r := f.OpenRaw(user, "garage-zwave", session.TakeNormal)
 		m, err := watcher.Client.OpenMonitor(context.Background(), "garage-zwave")
 		if err != nil {
 			t.Fatal(err)
 		}
 
-		port := w.Port(bridgetest.Zwave.Path)
+		port := f.Port(bridgetest.Zwave.Path)
 		total := uint64(0)
 		send := func() {
 			t.Helper()
@@ -178,17 +178,17 @@ func TestMonitorThatDoesNotRead(t *testing.T) {
 // A monitor reports a gap when its session is lost and replaced.
 func TestMonitorOfLostSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
 		synctest.Wait()
-		m, err := w.Consumer(1, 0).Client.OpenMonitor(context.Background(), "garage-zwave")
+		m, err := f.Consumer(1, 0).Client.OpenMonitor(context.Background(), "garage-zwave")
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer m.Close()
 		defer time.AfterFunc(time.Minute, func() { _ = m.Close() }).Stop()
 
-		w.Publisher.EndPeer(identity.NodeID{1}, session.CloseError{Code: session.CodeKicked})
+		f.Publisher.EndPeer(identity.NodeID{1}, session.CloseError{Code: session.CodeKicked})
 		for {
 			e, err := m.Next()
 			if err != nil {

@@ -26,11 +26,11 @@ func TestPortReportsDroppedResponses(t *testing.T) {
 		{client.PortOptions{AnswerWithin: 2 * time.Second}, 0, ""},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			w := newSlowBus(t)
-			defer w.Close()
+			f := newSlowBus(t)
+			defer f.Close()
 			var reports []use.Incident
-			config := w.Uses(1, 0)
-			config.Report = func(i use.Incident) { w.Set(func() { reports = append(reports, i) }) }
+			config := f.Uses(1, 0)
+			config.Report = func(i use.Incident) { f.Set(func() { reports = append(reports, i) }) }
 			p, err := client.New(client.Config{Sessions: &config}).OpenPort(t.Context(), "bus", test.options)
 			if err != nil {
 				t.Fatal(err)

@@ -23,12 +23,12 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// openPort opens a device of w as a port.
-func openPort(w *bridgetest.World, device string, o client.PortOptions) *client.Port {
-	w.T.Helper()
-	p, err := w.Consumer(1, 0).Open(device, o)
+// openPort opens a device of f as a port.
+func openPort(f *bridgetest.Fixture, device string, o client.PortOptions) *client.Port {
+	f.T.Helper()
+	p, err := f.Consumer(1, 0).Open(device, o)
 	if err != nil {
-		w.T.Fatal(err)
+		f.T.Fatal(err)
 	}
 	return p
 }
@@ -63,10 +63,10 @@ func (g *gaps) want(t *testing.T, want ...client.PortEvent) {
 // TestOpenPort: data, settings and modem lines reach the device, in order.
 func TestOpenPort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Publish: profile.PublishAll}}, bridgetest.Pinned)
-		defer w.Close()
-		p := openPort(w, w.Device("garage-serial").Name, client.PortOptions{Mode: &serial.Mode{BaudRate: 9600}})
-		port := w.Port(bridgetest.Pinned.Path)
+		f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Publish: profile.PublishAll}}, bridgetest.Pinned)
+		defer f.Close()
+		p := openPort(f, f.Device("garage-serial").Name, client.PortOptions{Mode: &serial.Mode{BaudRate: 9600}})
+		port := f.Port(bridgetest.Pinned.Path)
 		if port.Line().Baud != 9600 {
 			t.Errorf("settings after the open = %v, want 9600 baud", port.Line())
 		}
@@ -121,22 +121,22 @@ func TestOpenPort(t *testing.T) {
 // A gap event's Offset is the position in the stream at which data is missing.
 func TestPortGapOffset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
 		var told gaps
-		p := openPort(w, "garage-zwave", client.PortOptions{Event: told.tell})
-		_, _ = w.Port(bridgetest.Zwave.Path).FromDevice.Write([]byte("before"))
+		p := openPort(f, "garage-zwave", client.PortOptions{Event: told.tell})
+		_, _ = f.Port(bridgetest.Zwave.Path).FromDevice.Write([]byte("before"))
 		synctest.Wait()
 
-		w.Unplug()
+		f.Unplug()
 		time.Sleep(time.Second)
 		if note := p.Note(); note == "" {
 			t.Error("Note is empty while the device is unplugged")
 		}
 
-		w.Plug(bridgetest.Zwave)
+		f.Plug(bridgetest.Zwave)
 		time.Sleep(3 * time.Second)
-		_, _ = w.Port(bridgetest.Zwave.Path).FromDevice.Write([]byte("after"))
+		_, _ = f.Port(bridgetest.Zwave.Path).FromDevice.Write([]byte("after"))
 		synctest.Wait()
 		if note := p.Note(); note != "" {
 			t.Errorf("Note = %q after the replug, want it empty", note)
@@ -153,12 +153,12 @@ func TestPortGapOffset(t *testing.T) {
 // ResetOutputBuffer works while the device is not reading, and data written afterwards is delivered.
 func TestPortPurgeStuck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
-		p := openPort(w, "garage-zwave", client.PortOptions{})
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
+		p := openPort(f, "garage-zwave", client.PortOptions{})
 
 		wrote := make(chan error, 1)
-		w.Running.Go(func() {
+		f.Running.Go(func() {
 			_, err := p.Write(make([]byte, 2<<20)) // more than the window
 			wrote <- err
 		})
@@ -193,7 +193,7 @@ func TestPortPurgeStuck(t *testing.T) {
 		if err := p.Drain(); err != nil {
 			t.Errorf("drain: %v", err)
 		}
-		if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(w.Port(bridgetest.Zwave.Path).ToDevice.Read), 5); err != nil || string(have) != "after" {
+		if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(f.Port(bridgetest.Zwave.Path).ToDevice.Read), 5); err != nil || string(have) != "after" {
 			t.Errorf("the device got %q, %v, want only the data written after the purge", have, err)
 		}
 		_ = p.Close()
@@ -203,10 +203,10 @@ func TestPortPurgeStuck(t *testing.T) {
 // A read-only port receives data, but refuses writes and every change to the device.
 func TestPortReadOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Publish: profile.PublishAll}}, bridgetest.Pinned)
-		defer w.Close()
-		name := w.Device("garage-serial").Name
-		p := openPort(w, name, client.PortOptions{ReadOnly: true})
+		f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Publish: profile.PublishAll}}, bridgetest.Pinned)
+		defer f.Close()
+		name := f.Device("garage-serial").Name
+		p := openPort(f, name, client.PortOptions{ReadOnly: true})
 
 		_, writeErr := p.Write([]byte("x"))
 		for what, err := range map[string]error{
@@ -218,17 +218,17 @@ func TestPortReadOnly(t *testing.T) {
 			}
 		}
 
-		port := w.Port(bridgetest.Pinned.Path)
+		port := f.Port(bridgetest.Pinned.Path)
 		_, _ = port.FromDevice.Write([]byte("hello"))
 		if have, err := bridgetest.ReadExactly(p, 5); err != nil || string(have) != "hello" {
 			t.Errorf("read %q, %v, want hello", have, err)
 		}
-		if s := w.Only(); !s.ReadOnly || port.ToDevice.Len() != 0 {
+		if s := f.Only(); !s.ReadOnly || port.ToDevice.Len() != 0 {
 			t.Errorf("session = %+v and the device got %d bytes, want a read-only session and none", s, port.ToDevice.Len())
 		}
 		_ = p.Close()
 
-		_, err := w.Consumer(2, 0).Open(name, client.PortOptions{ReadOnly: true, Mode: &serial.Mode{}})
+		_, err := f.Consumer(2, 0).Open(name, client.PortOptions{ReadOnly: true, Mode: &serial.Mode{}})
 		if !errors.Is(err, client.Invalid) {
 			t.Errorf("open with ReadOnly and a Mode = %v, want Invalid", err)
 		}
@@ -238,14 +238,14 @@ func TestPortReadOnly(t *testing.T) {
 // TestPortOutlivesCut: requests made during an outage are carried out after it.
 func TestPortOutlivesCut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Publish: profile.PublishAll}}, bridgetest.Pinned)
-		defer w.Close()
-		p := openPort(w, w.Device("garage-serial").Name, client.PortOptions{})
+		f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Publish: profile.PublishAll}}, bridgetest.Pinned)
+		defer f.Close()
+		p := openPort(f, f.Device("garage-serial").Name, client.PortOptions{})
 
-		w.Cut()
-		w.Set(func() { w.Down = true })
+		f.Cut()
+		f.Set(func() { f.Down = true })
 		done := make(chan error, 1)
-		w.Running.Go(func() { done <- p.SetLine(line.Settings{Baud: 300, DataBits: 8}) })
+		f.Running.Go(func() { done <- p.SetLine(line.Settings{Baud: 300, DataBits: 8}) })
 		time.Sleep(2 * time.Second)
 		if note := p.Note(); note == "" {
 			t.Error("Note is empty during an outage")
@@ -256,10 +256,10 @@ func TestPortOutlivesCut(t *testing.T) {
 		default:
 		}
 
-		w.Set(func() { w.Down = false })
-		w.Changed()
-		if err := <-done; err != nil || w.Port(bridgetest.Pinned.Path).Line().Baud != 300 {
-			t.Errorf("SetLine = %v with the device at %v, want nil and 300 baud", err, w.Port(bridgetest.Pinned.Path).Line())
+		f.Set(func() { f.Down = false })
+		f.Changed()
+		if err := <-done; err != nil || f.Port(bridgetest.Pinned.Path).Line().Baud != 300 {
+			t.Errorf("SetLine = %v with the device at %v, want nil and 300 baud", err, f.Port(bridgetest.Pinned.Path).Line())
 		}
 		_ = p.Close()
 	})
@@ -268,9 +268,9 @@ func TestPortOutlivesCut(t *testing.T) {
 // If the device rejects a request, that same call returns the error, even when the request is repeated.
 func TestPortRequestReturnsItsError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Publish: profile.PublishAll}}, bridgetest.Pinned)
-		defer w.Close()
-		p := openPort(w, w.Device("garage-serial").Name, client.PortOptions{})
+		f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Publish: profile.PublishAll}}, bridgetest.Pinned)
+		defer f.Close()
+		p := openPort(f, f.Device("garage-serial").Name, client.PortOptions{})
 		for i := range 300 {
 			if err := p.Reset("none"); !errors.Is(err, client.Failed) {
 				t.Fatalf("Reset %d with an unknown recipe = %v, want Failed", i, err)
@@ -286,9 +286,9 @@ func TestPortRequestReturnsItsError(t *testing.T) {
 // Requests wait only for the round trip to the owner, never for a timer.
 func TestPortAnsweredAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Publish: profile.PublishAll}}, bridgetest.Pinned)
-		defer w.Close()
-		p := openPort(w, w.Device("garage-serial").Name, client.PortOptions{})
+		f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Publish: profile.PublishAll}}, bridgetest.Pinned)
+		defer f.Close()
+		p := openPort(f, f.Device("garage-serial").Name, client.PortOptions{})
 		began := time.Now()
 		for _, err := range []error{
 			p.SetDTR(false), p.SetLine(line.Settings{Baud: 300, DataBits: 8}), p.Drain(), p.ResetInputBuffer(), p.ResetOutputBuffer(),
@@ -308,30 +308,30 @@ func TestPortAnsweredAtOnce(t *testing.T) {
 func TestPortGapOfLostSession(t *testing.T) {
 	for _, test := range []struct {
 		name string
-		lose func(w *bridgetest.World, p *client.Port)
+		lose func(f *bridgetest.Fixture, p *client.Port)
 		want []client.PortEvent
 	}{
-		{"ended by the owner", func(w *bridgetest.World, _ *client.Port) {
-			w.Publisher.EndPeer(identity.NodeID{1}, session.CloseError{Code: session.CodeKicked})
+		{"ended by the owner", func(f *bridgetest.Fixture, _ *client.Port) {
+			f.Publisher.EndPeer(identity.NodeID{1}, session.CloseError{Code: session.CodeKicked})
 		}, []client.PortEvent{{Unknown: true}}},
-		{"owner restarted", func(w *bridgetest.World, p *client.Port) {
-			w.Set(func() { w.Down = true })
-			w.Cut()
+		{"owner restarted", func(f *bridgetest.Fixture, p *client.Port) {
+			f.Set(func() { f.Down = true })
+			f.Cut()
 			if _, err := p.Write([]byte("lost")); err != nil {
 				t.Error(err)
 			}
-			w.RestartOwner(publish.Config{})
-			w.Set(func() { w.Down = false })
+			f.RestartOwner(publish.Config{})
+			f.Set(func() { f.Down = false })
 		}, []client.PortEvent{{ToDevice: true, Lost: 4}, {Unknown: true}}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-				defer w.Close()
+				f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+				defer f.Close()
 				var told gaps
-				p := openPort(w, "garage-zwave", client.PortOptions{Event: told.tell})
+				p := openPort(f, "garage-zwave", client.PortOptions{Event: told.tell})
 
-				test.lose(w, p)
+				test.lose(f, p)
 				time.Sleep(5 * time.Second)
 				told.want(t, test.want...)
 			})
@@ -342,16 +342,16 @@ func TestPortGapOfLostSession(t *testing.T) {
 // TestPortNoteOnOutage: an outage causes a PortNote event.
 func TestPortNoteOnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
 		notes := make(chan string, 10)
-		openPort(w, "garage-zwave", client.PortOptions{Event: func(e client.PortEvent) {
+		openPort(f, "garage-zwave", client.PortOptions{Event: func(e client.PortEvent) {
 			if e.Kind == client.PortNote {
 				notes <- e.Text
 			}
 		}})
-		w.Set(func() { w.Down = true })
-		w.Cut()
+		f.Set(func() { f.Down = true })
+		f.Cut()
 		if note := <-notes; note == "" {
 			t.Error("the note about the outage is empty")
 		}
@@ -361,19 +361,19 @@ func TestPortNoteOnOutage(t *testing.T) {
 // TestPortManyGaps: Losses counts every gap that the owner reports, however many there are.
 func TestPortManyGaps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
 		owners := make(chan *bridgetest.Peer, 1)
-		w.Set(func() {
-			w.Serve = func(conn net.Conn) {
-				owner, err := w.Impostor(conn)
+		f.Set(func() {
+			f.Serve = func(conn net.Conn) {
+				owner, err := f.Impostor(conn)
 				if err != nil {
 					t.Error(err)
 				}
 				owners <- owner
 			}
 		})
-		p := openPort(w, "garage-zwave", client.PortOptions{})
+		p := openPort(f, "garage-zwave", client.PortOptions{})
 		owner := <-owners
 
 		for range 500 {
@@ -411,16 +411,16 @@ func (s stopper) Write(b []byte) (int, error) {
 // before it returns.
 func TestPortClosedInWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
-		name, before := w.Device("garage-zwave").Name, make(chan func(), 1)
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
+		name, before := f.Device("garage-zwave").Name, make(chan func(), 1)
 		c := client.New(client.Config{Sessions: &use.Config{
 			Resolve: func(context.Context, string) (use.Target, error) {
 				return use.Target{Owner: bridgetest.Owner, Device: name}, nil
 			},
 			Dial: func(context.Context, identity.NodeID) (net.Conn, error) {
 				here, there := bridgetest.NewStreams(65536)
-				w.Running.Go(func() { _ = w.Publisher.Serve(w.OwnerCtx, there, identity.NodeID{1}) })
+				f.Running.Go(func() { _ = f.Publisher.Serve(f.OwnerCtx, there, identity.NodeID{1}) })
 				return stopper{here, before}, nil
 			},
 		}})
@@ -444,11 +444,11 @@ func TestPortClosedInWrite(t *testing.T) {
 // By default, opening a device displaces its current user, who gets an error that says so.
 func TestPortTakenByAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
-		first := openPort(w, "garage-zwave", client.PortOptions{})
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
+		first := openPort(f, "garage-zwave", client.PortOptions{})
 		defer first.Close()
-		second, err := w.Consumer(2, 0).Open("garage-zwave", client.PortOptions{})
+		second, err := f.Consumer(2, 0).Open("garage-zwave", client.PortOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -24,23 +24,23 @@ var sharedBoard = publish.Config{Policy: profile.Policy{Rules: []profile.Rule{
 	{Name: "board", Match: profile.Match{Path: bridgetest.Pinned.Path}, Busy: profile.BusyShare},
 }}}
 
-func withBoard(t *testing.T, test func(*testing.T, *bridgetest.World, *client.Port)) {
+func withBoard(t *testing.T, test func(*testing.T, *bridgetest.Fixture, *client.Port)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, sharedBoard, bridgetest.Pinned)
-		defer w.Close()
-		p := openPort(w, w.Device("board").Name, client.PortOptions{})
+		f := bridgetest.NewFixture(t, sharedBoard, bridgetest.Pinned)
+		defer f.Close()
+		p := openPort(f, f.Device("board").Name, client.PortOptions{})
 		defer p.Close()
-		test(t, w, p)
+		test(t, f, p)
 	})
 }
 
 func TestPortOutputsOutliveTheOwner(t *testing.T) {
-	withBoard(t, func(t *testing.T, w *bridgetest.World, p *client.Port) {
+	withBoard(t, func(t *testing.T, f *bridgetest.Fixture, p *client.Port) {
 		if err := errors.Join(p.SetDTR(true), p.SetRTS(false)); err != nil {
 			t.Fatal(err)
 		}
-		_ = w.Port(bridgetest.Pinned.Path).SetModem(line.ModemOutputs, line.ModemOutputs) // reopening a real tty raises both lines
-		w.RestartOwner(sharedBoard)
+		_ = f.Port(bridgetest.Pinned.Path).SetModem(line.ModemOutputs, line.ModemOutputs) // reopening a real tty raises both lines
+		f.RestartOwner(sharedBoard)
 		time.Sleep(5 * time.Second)
 		if _, on := p.Modem(); on&line.ModemOutputs != line.DTR {
 			t.Errorf("modem lines = %v, want DTR on and RTS off", on)
@@ -49,33 +49,33 @@ func TestPortOutputsOutliveTheOwner(t *testing.T) {
 }
 
 func TestPortIgnoresTheLineOfAnother(t *testing.T) {
-	withBoard(t, func(t *testing.T, w *bridgetest.World, p *client.Port) {
-		other := w.DialOwner(session.Open{Device: "board"})
+	withBoard(t, func(t *testing.T, f *bridgetest.Fixture, p *client.Port) {
+		other := f.DialOwner(session.Open{Device: "board"})
 		time.AfterFunc(time.Second, func() { other.Control(session.Control{Kind: session.KindLine, Line: "300n81"}) })
 		if err := p.Break(2 * time.Second); err != nil || p.Line().Baud != 300 {
 			t.Errorf("Break = %v with Line = %v, want nil and 300 baud", err, p.Line())
 		}
-		late, err := w.Consumer(2, 0).Open("board", client.PortOptions{Mode: &serial.Mode{BaudRate: 57600}})
+		late, err := f.Consumer(2, 0).Open("board", client.PortOptions{Mode: &serial.Mode{BaudRate: 57600}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer late.Close()
-		if got := w.Port(bridgetest.Pinned.Path).Line(); got.Baud != 57600 {
+		if got := f.Port(bridgetest.Pinned.Path).Line(); got.Baud != 57600 {
 			t.Errorf("settings after the next open = %v, want 57600 baud", got)
 		}
 	})
 }
 
 func TestPortTakesSettingsWhileAway(t *testing.T) {
-	withBoard(t, func(t *testing.T, w *bridgetest.World, p *client.Port) {
-		w.Unplug()
+	withBoard(t, func(t *testing.T, f *bridgetest.Fixture, p *client.Port) {
+		f.Unplug()
 		synctest.Wait()
 		if err := errors.Join(p.SetDTR(false), p.SetMode(&serial.Mode{BaudRate: 1200}), p.Drain()); err != nil {
 			t.Error(err)
 		}
-		w.Plug(bridgetest.Pinned)
+		f.Plug(bridgetest.Pinned)
 		time.Sleep(5 * time.Second)
-		if spec := w.Port(bridgetest.Pinned.Path).Spec(); spec.DTR != line.DriveOff || spec.Line.Baud != 1200 {
+		if spec := f.Port(bridgetest.Pinned.Path).Spec(); spec.DTR != line.DriveOff || spec.Line.Baud != 1200 {
 			t.Errorf("the port was reopened with %+v, want DTR off and 1200 baud", spec)
 		}
 	})
@@ -85,10 +85,10 @@ func TestPortTakesSettingsWhileAway(t *testing.T) {
 // requested rate.
 func TestPortTakesARoundedRateOfAnOlderOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, sharedBoard, bridgetest.Pinned)
-		defer w.Close()
-		w.Set(func() { w.Serve = roundingOwner })
-		p := openPort(w, w.Device("board").Name, client.PortOptions{Mode: &serial.Mode{BaudRate: 115200}})
+		f := bridgetest.NewFixture(t, sharedBoard, bridgetest.Pinned)
+		defer f.Close()
+		f.Set(func() { f.Serve = roundingOwner })
+		p := openPort(f, f.Device("board").Name, client.PortOptions{Mode: &serial.Mode{BaudRate: 115200}})
 		defer p.Close()
 		if err := p.SetMode(&serial.Mode{BaudRate: 57600}); err != nil || p.Line().Baud != 57600 {
 			t.Errorf("SetMode = %v with Line = %v, want nil and 57600 baud", err, p.Line())

@@ -26,11 +26,11 @@ func boardConfig(busy profile.Busy) publish.Config {
 }
 
 // withBusyBoard runs a test in which node 1 has the device "board" open.
-func withBusyBoard(t *testing.T, busy profile.Busy, test func(*testing.T, *bridgetest.World, *client.Port)) {
+func withBusyBoard(t *testing.T, busy profile.Busy, test func(*testing.T, *bridgetest.Fixture, *client.Port)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, boardConfig(busy), bridgetest.Pinned)
-		defer w.Close()
-		test(t, w, openPort(w, "board", client.PortOptions{}))
+		f := bridgetest.NewFixture(t, boardConfig(busy), bridgetest.Pinned)
+		defer f.Close()
+		test(t, f, openPort(f, "board", client.PortOptions{}))
 	})
 }
 
@@ -41,8 +41,8 @@ type waitingJob struct {
 	reasons []string
 }
 
-func startJob(w *bridgetest.World, node byte) *waitingJob {
-	j, n := &waitingJob{done: make(chan error, 1)}, w.Consumer(node, 0)
+func startJob(f *bridgetest.Fixture, node byte) *waitingJob {
+	j, n := &waitingJob{done: make(chan error, 1)}, f.Consumer(node, 0)
 	go func() {
 		var err error
 		j.port, err = n.Open("board", client.PortOptions{Wait: true, Event: func(e client.PortEvent) {
@@ -57,8 +57,8 @@ func startJob(w *bridgetest.World, node byte) *waitingJob {
 
 func TestWaitNeverTakes(t *testing.T) {
 	for _, busy := range []profile.Busy{profile.BusyKick, profile.BusyRefuse, profile.BusyWait} {
-		withBusyBoard(t, busy, func(t *testing.T, w *bridgetest.World, holder *client.Port) {
-			held, job := holder.Status().Session, startJob(w, 2)
+		withBusyBoard(t, busy, func(t *testing.T, f *bridgetest.Fixture, holder *client.Port) {
+			held, job := holder.Status().Session, startJob(f, 2)
 			time.Sleep(5 * time.Minute)
 			if len(job.done) > 0 || holder.Status().Session != held {
 				t.Fatalf("%s: the job did not wait; the holder has %+v", busy, holder.Status())
@@ -76,10 +76,10 @@ func TestWaitNeverTakes(t *testing.T) {
 }
 
 func TestWaitKeepsItsPlace(t *testing.T) {
-	withBusyBoard(t, profile.BusyWait, func(t *testing.T, w *bridgetest.World, holder *client.Port) {
+	withBusyBoard(t, profile.BusyWait, func(t *testing.T, f *bridgetest.Fixture, holder *client.Port) {
 		var jobs []*waitingJob
 		for n := range byte(5) {
-			jobs = append(jobs, startJob(w, 2+n))
+			jobs = append(jobs, startJob(f, 2+n))
 			time.Sleep(20 * time.Second)
 		}
 		for i, job := range jobs {
@@ -94,17 +94,17 @@ func TestWaitKeepsItsPlace(t *testing.T) {
 }
 
 func TestWaitOutlastsOnlyShortOutages(t *testing.T) {
-	withBusyBoard(t, profile.BusyKick, func(t *testing.T, w *bridgetest.World, _ *client.Port) {
-		job := startJob(w, 2)
+	withBusyBoard(t, profile.BusyKick, func(t *testing.T, f *bridgetest.Fixture, _ *client.Port) {
+		job := startJob(f, 2)
 		time.Sleep(time.Minute)
-		w.Unplug()
+		f.Unplug()
 		time.Sleep(5 * time.Second)
-		w.Plug(bridgetest.Pinned)
+		f.Plug(bridgetest.Pinned)
 		time.Sleep(time.Minute)
 		if len(job.done) > 0 {
 			t.Fatalf("a reset of the board ended the wait: %v", <-job.done)
 		}
-		w.Unplug()
+		f.Unplug()
 		if err := <-job.done; !errors.Is(err, client.Away) {
 			t.Errorf("open after a permanent unplug = %v, want Away", err)
 		}
@@ -113,13 +113,13 @@ func TestWaitOutlastsOnlyShortOutages(t *testing.T) {
 
 func TestWaitLetsTheUserReconnectFirst(t *testing.T) {
 	for outage := 3 * time.Second; outage < 12*time.Second; outage += time.Second {
-		withBusyBoard(t, profile.BusyWait, func(t *testing.T, w *bridgetest.World, holder *client.Port) {
-			job := startJob(w, 2)
+		withBusyBoard(t, profile.BusyWait, func(t *testing.T, f *bridgetest.Fixture, holder *client.Port) {
+			job := startJob(f, 2)
 			time.Sleep(time.Minute)
-			w.Set(func() { w.Down = true })
-			w.RestartOwner(boardConfig(profile.BusyWait))
+			f.Set(func() { f.Down = true })
+			f.RestartOwner(boardConfig(profile.BusyWait))
 			time.Sleep(outage)
-			w.Set(func() { w.Down = false })
+			f.Set(func() { f.Down = false })
 			time.Sleep(time.Minute)
 			if len(job.done) > 0 {
 				t.Fatalf("an outage of %v ended the wait: %v", outage, <-job.done)
@@ -134,25 +134,25 @@ func TestWaitLetsTheUserReconnectFirst(t *testing.T) {
 
 func TestJobEndsWhenItLosesItsTurn(t *testing.T) {
 	for _, busy := range []profile.Busy{profile.BusyKick, profile.BusyRefuse, profile.BusyWait} {
-		for cause, happen := range map[string]func(*bridgetest.World){
-			"taken":   func(*bridgetest.World) {},
-			"restart": func(w *bridgetest.World) { w.RestartOwner(boardConfig(busy)) },
-			"power cut": func(w *bridgetest.World) {
-				w.Set(func() { w.Down = true })
-				w.Cut()
-				w.RestartOwner(boardConfig(busy))
-				w.Set(func() { w.Down = false })
+		for cause, happen := range map[string]func(*bridgetest.Fixture){
+			"taken":   func(*bridgetest.Fixture) {},
+			"restart": func(f *bridgetest.Fixture) { f.RestartOwner(boardConfig(busy)) },
+			"power cut": func(f *bridgetest.Fixture) {
+				f.Set(func() { f.Down = true })
+				f.Cut()
+				f.RestartOwner(boardConfig(busy))
+				f.Set(func() { f.Down = false })
 			},
 		} {
-			withBusyBoard(t, busy, func(t *testing.T, w *bridgetest.World, holder *client.Port) {
+			withBusyBoard(t, busy, func(t *testing.T, f *bridgetest.Fixture, holder *client.Port) {
 				holder.Close()
-				job := startJob(w, 2)
+				job := startJob(f, 2)
 				if err := <-job.done; err != nil {
 					t.Fatal(err)
 				}
 
-				happen(w)
-				other := openPort(w, "board", client.PortOptions{Take: client.TakeForce})
+				happen(f)
+				other := openPort(f, "board", client.PortOptions{Take: client.TakeForce})
 				time.Sleep(5 * time.Second)
 				other.Close()
 
@@ -172,33 +172,33 @@ func (c unheardClose) Close() error { return c.SetDeadline(time.Unix(1, 0)) }
 // A job whose session has expired must fail even if the device is free, because another job may have used the
 // device in the meantime.
 func TestJobGetsNoSessionAfterItsOwnHasExpired(t *testing.T) {
-	for cause, interrupt := range map[string]func(*bridgetest.World) (end func()){
-		"outage": func(w *bridgetest.World) func() {
-			w.Set(func() { w.Silent = true })
-			w.Freeze()
-			w.Port(bridgetest.Pinned.Path).FromDevice.Write([]byte("makes the owner notice the outage at once"))
+	for cause, interrupt := range map[string]func(*bridgetest.Fixture) (end func()){
+		"outage": func(f *bridgetest.Fixture) func() {
+			f.Set(func() { f.Silent = true })
+			f.Freeze()
+			f.Port(bridgetest.Pinned.Path).FromDevice.Write([]byte("makes the owner notice the outage at once"))
 			return func() {
-				w.Set(func() { w.Silent = false })
-				w.Cut()
+				f.Set(func() { f.Silent = false })
+				f.Cut()
 			}
 		},
-		"unplug": func(w *bridgetest.World) func() {
-			w.Unplug()
-			return func() { w.Plug(bridgetest.Pinned) }
+		"unplug": func(f *bridgetest.Fixture) func() {
+			f.Unplug()
+			return func() { f.Plug(bridgetest.Pinned) }
 		},
 	} {
-		withBusyBoard(t, profile.BusyWait, func(t *testing.T, w *bridgetest.World, holder *client.Port) {
+		withBusyBoard(t, profile.BusyWait, func(t *testing.T, f *bridgetest.Fixture, holder *client.Port) {
 			holder.Close()
-			w.Set(func() {
-				w.Serve = func(conn net.Conn) { _ = w.Publisher.Serve(w.OwnerCtx, unheardClose{conn}, identity.NodeID{2}) }
+			f.Set(func() {
+				f.Serve = func(conn net.Conn) { _ = f.Publisher.Serve(f.OwnerCtx, unheardClose{conn}, identity.NodeID{2}) }
 			})
-			job := startJob(w, 2)
+			job := startJob(f, 2)
 			if err := <-job.done; err != nil {
 				t.Fatal(err)
 			}
 
 			time.Sleep(time.Second)
-			end := interrupt(w)
+			end := interrupt(f)
 			time.Sleep(20 * time.Second)
 			end()
 			time.Sleep(5 * time.Second)
@@ -207,7 +207,7 @@ func TestJobGetsNoSessionAfterItsOwnHasExpired(t *testing.T) {
 			if !errors.Is(err, client.Away) || !strings.Contains(err.Error(), use.ErrTurnLost.Error()) {
 				t.Errorf("%s: the write returned %v, want %v", cause, err, use.ErrTurnLost)
 			}
-			if sessions := w.Publisher.Sessions(); len(sessions) > 0 {
+			if sessions := f.Publisher.Sessions(); len(sessions) > 0 {
 				t.Errorf("%s: the owner still has the sessions %+v", cause, sessions)
 			}
 		})
@@ -215,30 +215,30 @@ func TestJobGetsNoSessionAfterItsOwnHasExpired(t *testing.T) {
 }
 
 func TestLoneJobSurvivesShortInterruptions(t *testing.T) {
-	for cause, interrupt := range map[string]func(*bridgetest.World){
-		"restart": func(w *bridgetest.World) { w.RestartOwner(boardConfig(profile.BusyWait)) },
-		"power cut": func(w *bridgetest.World) {
-			w.Cut()
-			w.RestartOwner(boardConfig(profile.BusyWait))
+	for cause, interrupt := range map[string]func(*bridgetest.Fixture){
+		"restart": func(f *bridgetest.Fixture) { f.RestartOwner(boardConfig(profile.BusyWait)) },
+		"power cut": func(f *bridgetest.Fixture) {
+			f.Cut()
+			f.RestartOwner(boardConfig(profile.BusyWait))
 		},
-		"outage": func(w *bridgetest.World) {
-			w.Cut()
+		"outage": func(f *bridgetest.Fixture) {
+			f.Cut()
 			time.Sleep(9 * time.Second)
 		},
 	} {
 		for idle := time.Second; idle < 12*time.Second; idle += 4 * time.Second {
-			withBusyBoard(t, profile.BusyWait, func(t *testing.T, w *bridgetest.World, holder *client.Port) {
+			withBusyBoard(t, profile.BusyWait, func(t *testing.T, f *bridgetest.Fixture, holder *client.Port) {
 				holder.Close()
-				job := startJob(w, 2)
+				job := startJob(f, 2)
 				if err := <-job.done; err != nil {
 					t.Fatal(err)
 				}
 
 				time.Sleep(idle)
-				w.Set(func() { w.Down = true })
-				interrupt(w)
+				f.Set(func() { f.Down = true })
+				interrupt(f)
 				time.Sleep(2 * time.Second)
-				w.Set(func() { w.Down = false })
+				f.Set(func() { f.Down = false })
 				time.Sleep(5 * time.Second)
 
 				if _, err := job.port.Write([]byte("next")); err != nil || job.port.Status().Session == (session.ID{}) {
@@ -250,7 +250,7 @@ func TestLoneJobSurvivesShortInterruptions(t *testing.T) {
 }
 
 func TestWaitEnds(t *testing.T) {
-	withBusyBoard(t, profile.BusyWait, func(t *testing.T, w *bridgetest.World, _ *client.Port) {
+	withBusyBoard(t, profile.BusyWait, func(t *testing.T, f *bridgetest.Fixture, _ *client.Port) {
 		for _, test := range []struct {
 			device  string
 			options client.PortOptions
@@ -264,7 +264,7 @@ func TestWaitEnds(t *testing.T) {
 		} {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			began := time.Now()
-			_, err := w.Consumer(2, 0).Client.OpenPort(ctx, test.device, test.options)
+			_, err := f.Consumer(2, 0).Client.OpenPort(ctx, test.device, test.options)
 			cancel()
 
 			if !errors.Is(err, test.want) || time.Since(began).Round(time.Second) != test.after {
@@ -277,9 +277,9 @@ func TestWaitEnds(t *testing.T) {
 // If an attachment's hold time expires while it is queued for the device, the error is always CodeBusy, whatever
 // the timing.
 func TestHoldExpiryInQueueIsBusy(t *testing.T) {
-	withBusyBoard(t, profile.BusyWait, func(t *testing.T, w *bridgetest.World, _ *client.Port) {
+	withBusyBoard(t, profile.BusyWait, func(t *testing.T, f *bridgetest.Fixture, _ *client.Port) {
 		for hold := 12 * time.Second; hold < 18*time.Second; hold += time.Second / 2 {
-			config := w.Uses(2, hold)
+			config := f.Uses(2, hold)
 			u := use.New(&config, slog.New(slog.DiscardHandler), nil, use.NewRight(session.TakeNormal), use.Options{Device: "board", Kind: "pty"})
 			var workers sync.WaitGroup
 			u.Start(t.Context(), &workers, func(err error) {
@@ -295,13 +295,13 @@ func TestHoldExpiryInQueueIsBusy(t *testing.T) {
 // A restarted owner gives the device to a second program, and the first has to wait. Data that the first writes
 // while waiting must be dropped.
 func TestWriteDuringAnotherTurnIsNotDeliveredLate(t *testing.T) {
-	withBusyBoard(t, profile.BusyWait, func(t *testing.T, w *bridgetest.World, first *client.Port) {
-		w.Set(func() { w.Down = true })
-		w.Cut()
-		w.RestartOwner(boardConfig(profile.BusyWait))
-		w.Set(func() { w.Down = false })
+	withBusyBoard(t, profile.BusyWait, func(t *testing.T, f *bridgetest.Fixture, first *client.Port) {
+		f.Set(func() { f.Down = true })
+		f.Cut()
+		f.RestartOwner(boardConfig(profile.BusyWait))
+		f.Set(func() { f.Down = false })
 
-		other := openPort(w, "board", client.PortOptions{Take: client.TakeForce})
+		other := openPort(f, "board", client.PortOptions{Take: client.TakeForce})
 		time.Sleep(2 * time.Second)
 		if _, err := first.Write([]byte("late")); err != nil {
 			t.Fatal(err)
@@ -313,7 +313,7 @@ func TestWriteDuringAnotherTurnIsNotDeliveredLate(t *testing.T) {
 		if _, err := first.Write([]byte("next")); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := bridgetest.ReadExactly(w.Port(bridgetest.Pinned.Path).ToDevice, 4); string(got) != "next" {
+		if got, err := bridgetest.ReadExactly(f.Port(bridgetest.Pinned.Path).ToDevice, 4); string(got) != "next" {
 			t.Errorf("the device got %q, %v, want next", got, err)
 		}
 	})

@@ -28,7 +28,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // fixture has an owner with one device, and a server that offers the device to Home Assistant.
 type fixture struct {
-	*bridgetest.World
+	*bridgetest.Fixture
 	server  *homeassistant.Server
 	changes chan struct{}
 	conns   chan net.Conn // incoming connections; sending nil makes Accept fail once
@@ -42,7 +42,7 @@ type fixture struct {
 // newFixture starts a server that offers one device of the given kind.
 func newFixture(t *testing.T, config publish.Config, kind string) *fixture {
 	h := &fixture{
-		World: bridgetest.NewWorld(t, config, bridgetest.Zwave), changes: make(chan struct{}, 1), conns: make(chan net.Conn),
+		Fixture: bridgetest.NewFixture(t, config, bridgetest.Zwave), changes: make(chan struct{}, 1), conns: make(chan net.Conn),
 		seen: homeassistant.DeviceState{Connected: true, Link: homeassistant.Direct, RoundTrip: 1234 * time.Microsecond},
 	}
 

@@ -22,7 +22,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func TestOnlyCallsAboutAPortAreAnswered(t *testing.T) {
 	published := make(chan struct{}, 1)
-	w := bridgetest.NewWorld(t, publish.Config{
+	f := bridgetest.NewFixture(t, publish.Config{
 		Policy: profile.Policy{Rules: []profile.Rule{{Name: "dev", Match: profile.Match{Path: bridgetest.Pinned.Path}}}},
 		OnDevices: func(d []registry.Device) {
 			if len(d) > 0 && len(published) == 0 {
@@ -30,10 +30,10 @@ func TestOnlyCallsAboutAPortAreAnswered(t *testing.T) {
 			}
 		},
 	}, bridgetest.Pinned)
-	defer w.Close()
+	defer f.Close()
 	<-published
 
-	uses, link := w.Uses(1, 0), filepath.Join(t.TempDir(), "tty")
+	uses, link := f.Uses(1, 0), filepath.Join(t.TempDir(), "tty")
 	agent, note := client.New(client.Config{Sessions: &uses}), func(err error) { t.Error(err) }
 	if _, err := intercept.Open(t.Context(), agent, []intercept.Device{{Name: "dev", Link: link}, {Name: "other"}}, note); !errors.Is(err, client.NotFound) {
 		t.Errorf("Open with a missing device = %v, want NotFound", err)
@@ -55,8 +55,8 @@ func TestOnlyCallsAboutAPortAreAnswered(t *testing.T) {
 			t.Errorf("TIOCMSET on %s: %v, want %v", path, err, want)
 		}
 		if want == nil {
-			w.Set(func() {
-				if on, _ := w.Ports[bridgetest.Pinned.Path].Modem(); on&line.ModemOutputs != line.RTS {
+			f.Set(func() {
+				if on, _ := f.Ports[bridgetest.Pinned.Path].Modem(); on&line.ModemOutputs != line.RTS {
 					t.Errorf("modem lines after TIOCMSET = %v, want RTS on and DTR off", on)
 				}
 			})

@@ -53,32 +53,32 @@ func TestBootloaderStandsIn(t *testing.T) {
 					config.Policy.Rules = append(config.Policy.Rules, profile.Rule{Match: leonardo.Bootloaders[0], Name: "loader"})
 				}
 
-				w := bridgetest.NewWorld(t, config, board)
-				defer w.Close()
+				f := bridgetest.NewFixture(t, config, board)
+				defer f.Close()
 				for _, here := range slices.Insert(scenario.steps, 0, plugged{board}) {
-					w.Plug(here...)
+					f.Plug(here...)
 					time.Sleep(3 * time.Second)
 				}
 				if scenario.restart {
-					w.RestartOwnerWith(func() publish.Config { return config })
+					f.RestartOwnerWith(func() publish.Config { return config })
 				}
 
-				if w.Publisher.Allows("leo", identity.NodeID{2}) || w.Device("leo").Hardware.PID != "8036" {
-					t.Errorf("device = %+v, want PID 8036 and no access for member 2", w.Device("leo"))
+				if f.Publisher.Allows("leo", identity.NodeID{2}) || f.Device("leo").Hardware.PID != "8036" {
+					t.Errorf("device = %+v, want PID 8036 and no access for member 2", f.Device("leo"))
 				}
 
-				p, err := w.TryOwner(identity.NodeID{1}, session.Open{Device: "leo"})
+				p, err := f.TryOwner(identity.NodeID{1}, session.Open{Device: "leo"})
 				if err == nil {
 					defer p.Close()
 				}
-				if (err == nil) != (scenario.want != "") || (err == nil && w.Port(scenario.want) == nil) {
-					t.Errorf("open = %v with %q published, want the port %q (an error if empty)", err, w.Published(), scenario.want)
+				if (err == nil) != (scenario.want != "") || (err == nil && f.Port(scenario.want) == nil) {
+					t.Errorf("open = %v with %q published, want the port %q (an error if empty)", err, f.Published(), scenario.want)
 				}
 
 				// Replug must use the USB IDs of the device that is plugged in, since the real implementation
 				// checks them.
 				if ids := map[string]string{loader.Path: "2341:0036", board.Path: "2341:8036"}[scenario.want]; ids != "" {
-					if _, err := w.Publisher.Replug("leo"); err != nil || replugged != ids {
+					if _, err := f.Publisher.Replug("leo"); err != nil || replugged != ids {
 						t.Errorf("replugged %q, want %q: %v", replugged, ids, err)
 					}
 				}

@@ -25,7 +25,7 @@ import (
 
 // fakeGateway accepts the Publisher's gateway connections.
 type fakeGateway struct {
-	*bridgetest.World
+	*bridgetest.Fixture
 	mu     sync.Mutex
 	answer func(ctx context.Context, far net.Conn) error // handles each new connection; nil simply accepts it
 	conns  []net.Conn
@@ -39,7 +39,7 @@ func withGateway(t *testing.T, address string, rule profile.Rule, answer func(co
 		if rule.Match.Path, rule.Name = address, "radio"; address != "" {
 			config.Policy.Rules = []profile.Rule{rule}
 		}
-		g.World = bridgetest.NewWorld(t, config)
+		g.Fixture = bridgetest.NewFixture(t, config)
 		defer g.Close()
 		g.pass(3 * time.Second)
 		test(t, g)

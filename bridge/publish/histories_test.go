@@ -88,7 +88,7 @@ func (d *disk) content() (all []byte) {
 
 // historyFixture is an owner that publishes the device "lock" with keep_history.
 type historyFixture struct {
-	*bridgetest.World
+	*bridgetest.Fixture
 	disk *disk
 	rule profile.Rule
 }
@@ -96,7 +96,7 @@ type historyFixture struct {
 func withKeptHistory(t *testing.T, test func(t *testing.T, w historyFixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := historyFixture{disk: &disk{files: map[string]*diskFile{}}, rule: profile.Rule{Match: profile.Match{VID: "0658"}, Name: "lock", History: 8192, KeepHistory: true}}
-		w.World = bridgetest.NewWorld(t, w.disk.config(w.rule), bridgetest.Zwave, bridgetest.USB("/dev/ttyACM7", "1cf1", "0030", "DE1", "1-7"))
+		w.Fixture = bridgetest.NewFixture(t, w.disk.config(w.rule), bridgetest.Zwave, bridgetest.USB("/dev/ttyACM7", "1cf1", "0030", "DE1", "1-7"))
 		defer w.Close()
 		time.Sleep(time.Minute)
 		test(t, w)
@@ -177,7 +177,7 @@ func TestHistoryKeptByCommand(t *testing.T) {
 			return c
 		}
 		chosen := profile.Choice{Name: "lock", Options: profile.Options{History: 8192, KeepHistory: true}}
-		w.World = bridgetest.NewWorld(t, config(chosen), bridgetest.Zwave)
+		w.Fixture = bridgetest.NewFixture(t, config(chosen), bridgetest.Zwave)
 		defer w.Close()
 		time.Sleep(time.Minute)
 
@@ -296,7 +296,7 @@ func TestStoredHistoryInAnotherPort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		before, after := bridgetest.USB(bridgetest.Zwave.Path, "1a86", "7523", "", "1-2"), bridgetest.USB(bridgetest.Zwave.Path, "1a86", "7523", "", "1-3")
 		w := historyFixture{disk: &disk{files: map[string]*diskFile{}}, rule: profile.Rule{Match: profile.Match{VID: "1a86"}, Name: "lock", History: 8192, KeepHistory: true}}
-		w.World = bridgetest.NewWorld(t, w.disk.config(w.rule), before)
+		w.Fixture = bridgetest.NewFixture(t, w.disk.config(w.rule), before)
 		defer w.Close()
 		time.Sleep(time.Minute)
 		w.says("last words")

@@ -17,14 +17,14 @@ func TestEntryForEviction(t *testing.T) {
 	for hold, want := range map[time.Duration]uint32{0: 0, 5 * time.Minute: 0, time.Hour: 3600} {
 		synctest.Test(t, func(t *testing.T) {
 			rule := profile.Rule{Match: profile.Match{VID: "0658"}, Name: "stick", Hold: hold}
-			w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
-			defer w.Close()
-			if have := w.Device("stick").LongHold; have != want {
+			f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
+			defer f.Close()
+			if have := f.Device("stick").LongHold; have != want {
 				t.Errorf("with hold %v the entry has %d s, want %d", hold, have, want)
 			}
-			w.Plug()
+			f.Plug()
 			<-time.After(time.Minute)
-			if detail := w.Device("stick").Detail; !strings.HasPrefix(detail, "unplugged") {
+			if detail := f.Device("stick").Detail; !strings.HasPrefix(detail, "unplugged") {
 				t.Errorf("detail without the stick = %q, want the prefix \"unplugged\"", detail)
 			}
 		})

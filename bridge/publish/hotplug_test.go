@@ -22,7 +22,7 @@ import (
 func TestWatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		events := make(chan func(), 1)
-		w := bridgetest.NewWorld(t, publish.Config{
+		f := bridgetest.NewFixture(t, publish.Config{
 			Ports: publish.Ports{
 				Watch: func(ctx context.Context, changed func()) error {
 					changed()
@@ -32,24 +32,24 @@ func TestWatch(t *testing.T) {
 				},
 			},
 		})
-		defer w.Close()
+		defer f.Close()
 		changed := <-events
 		synctest.Wait()
 
-		w.Plug(bridgetest.Zwave)
+		f.Plug(bridgetest.Zwave)
 		time.Sleep(20 * time.Second)
-		if have := w.Published(); have != nil {
+		if have := f.Published(); have != nil {
 			t.Errorf("published %q without an event", have)
 		}
 
 		changed()
-		if have := w.Published(); !reflect.DeepEqual(have, []string{"garage-zwave zwave 1-1 available"}) {
+		if have := f.Published(); !reflect.DeepEqual(have, []string{"garage-zwave zwave 1-1 available"}) {
 			t.Errorf("published after the event = %q, want garage-zwave available", have)
 		}
 
-		w.Plug()
+		f.Plug()
 		time.Sleep(31 * time.Second)
-		if have := w.Published(); !reflect.DeepEqual(have, []string{"garage-zwave zwave 1-1 away"}) {
+		if have := f.Published(); !reflect.DeepEqual(have, []string{"garage-zwave zwave 1-1 away"}) {
 			t.Errorf("published after a missed event = %q, want garage-zwave away", have)
 		}
 	})
@@ -61,7 +61,7 @@ func TestBackDuringListing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		events, meanwhile := make(chan func(), 1), make(chan func(), 1)
 		var away atomic.Bool
-		w := bridgetest.NewWorld(t, publish.Config{
+		f := bridgetest.NewFixture(t, publish.Config{
 			OnDevices: func(all []registry.Device) {
 				if len(all) > 0 && all[0].State == registry.StateAway {
 					away.Store(true)
@@ -82,18 +82,18 @@ func TestBackDuringListing(t *testing.T) {
 				},
 			},
 		}, bridgetest.Zwave)
-		defer w.Close()
+		defer f.Close()
 		changed := <-events
 		synctest.Wait()
 
-		w.Plug()
+		f.Plug()
 		meanwhile <- func() {
-			w.Plug(bridgetest.Zwave)
+			f.Plug(bridgetest.Zwave)
 			changed()
 		}
 		changed()
 
-		if have := w.Published(); away.Load() || len(meanwhile) > 0 || !reflect.DeepEqual(have, []string{"garage-zwave zwave 1-1 available"}) {
+		if have := f.Published(); away.Load() || len(meanwhile) > 0 || !reflect.DeepEqual(have, []string{"garage-zwave zwave 1-1 available"}) {
 			t.Errorf("published = %q, was away: %v, scan skipped: %v; want garage-zwave available throughout", have, away.Load(), len(meanwhile) > 0)
 		}
 	})
@@ -103,7 +103,7 @@ func TestBackDuringListing(t *testing.T) {
 func TestBrokenWatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tries := 0
-		w := bridgetest.NewWorld(t, publish.Config{
+		f := bridgetest.NewFixture(t, publish.Config{
 			Ports: publish.Ports{
 				Watch: func(context.Context, func()) error {
 					tries++
@@ -111,12 +111,12 @@ func TestBrokenWatch(t *testing.T) {
 				},
 			},
 		})
-		defer w.Close()
+		defer f.Close()
 		synctest.Wait()
 
-		w.Plug(bridgetest.Zwave)
+		f.Plug(bridgetest.Zwave)
 		time.Sleep(1500 * time.Millisecond)
-		if have := w.Published(); len(have) != 1 {
+		if have := f.Published(); len(have) != 1 {
 			t.Errorf("published = %q, want one device", have)
 		}
 
@@ -156,12 +156,12 @@ func TestWatchPaths(t *testing.T) {
 			},
 		}
 		config.Policy.Rules = []profile.Rule{{Match: profile.Match{Path: path}, Name: "gps"}}
-		w := bridgetest.NewWorld(t, config)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, config)
+		defer f.Close()
 		is := func(want string) {
 			t.Helper()
 			synctest.Wait()
-			if have := strings.Join(w.Published(), ", "); have != want {
+			if have := strings.Join(f.Published(), ", "); have != want {
 				t.Errorf("published %q, want %q", have, want)
 			}
 		}
@@ -189,7 +189,7 @@ func TestWatchPaths(t *testing.T) {
 		(<-events)()
 		is("gps serial /dev/gps away")
 
-		w.Update(profile.Policy{})
+		f.Update(profile.Policy{})
 		synctest.Wait() // until the watch has ended
 	})
 }
@@ -200,10 +200,10 @@ func TestMoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stick := bridgetest.USB("/dev/ttyUSB0", "10c4", "ea60", "abc123", "1-3")
 		rules := []profile.Rule{{Match: profile.Match{VID: "10c4"}, Name: "lab"}}
-		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: rules}}, stick)
-		defer w.Close()
-		c := w.DialOwner(session.Open{Device: "lab", Take: session.TakeNormal})
-		if _, err := w.Port(stick.Path).FromDevice.Write([]byte("last words")); err != nil {
+		f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: rules}}, stick)
+		defer f.Close()
+		c := f.DialOwner(session.Open{Device: "lab", Take: session.TakeNormal})
+		if _, err := f.Port(stick.Path).FromDevice.Write([]byte("last words")); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
@@ -212,19 +212,19 @@ func TestMoved(t *testing.T) {
 		seen := func(name, serial string, state registry.State) {
 			h := stick.Hardware
 			h.Port, h.Serial = "3-1", serial
-			w.Publisher.UpdateOthers([]registry.Status{{Owner: there, Device: registry.Device{Name: name, State: state, Hardware: h}}})
+			f.Publisher.UpdateOthers([]registry.Status{{Owner: there, Device: registry.Device{Name: name, State: state, Hardware: h}}})
 			time.Sleep(3 * time.Second)
 		}
 		stays := func(what string) {
 			t.Helper()
-			if have := w.Published(); len(have) != 1 || len(c.Ended) > 0 {
+			if have := f.Published(); len(have) != 1 || len(c.Ended) > 0 {
 				t.Errorf("%s: published = %q, session ended: %v; want the device and its session to remain", what, have, len(c.Ended) > 0)
 			}
 		}
 
 		seen("lab", "abc123", registry.StateAvailable)
 		stays("another node says that it has the stick, and it is here")
-		w.Unplug()
+		f.Unplug()
 		seen("lab", "abd123", registry.StateAvailable)
 		stays("another stick")
 		seen("other", "abc123", registry.StateAvailable)
@@ -240,16 +240,16 @@ func TestMoved(t *testing.T) {
 		if have := c.Got(); have != "last words" {
 			t.Errorf("the consumer got %q, want the stick's last data", have)
 		}
-		if have := w.Published(); have != nil {
+		if have := f.Published(); have != nil {
 			t.Errorf("published after the move = %q, want nothing", have)
 		}
 
-		w.Plug(stick)
+		f.Plug(stick)
 		time.Sleep(1500 * time.Millisecond)
-		if have := w.Published(); len(have) != 1 {
+		if have := f.Published(); len(have) != 1 {
 			t.Errorf("published after the stick returned = %q, want one device", have)
 		}
 		c.Close()
-		_ = w.OpenRaw(w.Consumer(1, 0), "lab", session.TakeNormal).Close()
+		_ = f.OpenRaw(f.Consumer(1, 0), "lab", session.TakeNormal).Close()
 	})
 }

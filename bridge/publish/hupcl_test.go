@@ -19,38 +19,38 @@ import (
 var closeOfProgram = session.Control{Kind: session.KindModem, Mask: uint64(line.ModemOutputs), AtClose: true}
 
 // newMegaFixture publishes an Arduino Mega as "lab", with the built-in profiles.
-func newMegaFixture(t *testing.T, rule profile.Rule) (*bridgetest.World, *bridgetest.Port) {
+func newMegaFixture(t *testing.T, rule profile.Rule) (*bridgetest.Fixture, *bridgetest.Port) {
 	known, err := profiles.Embedded()
 	if err != nil {
 		t.Fatal(err)
 	}
 	mega := bridgetest.USB(bridgetest.Pinned.Path, "2341", "0042", "S1", "2-1")
 	rule.Match, rule.Name = profile.Match{Path: mega.Path}, "lab"
-	w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}, Profiles: known}}, mega)
-	return w, w.Port(mega.Path)
+	f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}, Profiles: known}}, mega)
+	return f, f.Port(mega.Path)
 }
 
-func openPTY(w *bridgetest.World) *bridgetest.Peer {
-	return w.DialOwner(session.Open{Device: "lab", Kind: "pty", HUPCL: true})
+func openPTY(f *bridgetest.Fixture) *bridgetest.Peer {
+	return f.DialOwner(session.Open{Device: "lab", Kind: "pty", HUPCL: true})
 }
 
 // On a shared device, DTR and RTS drop only when the last program closes, and the next open raises them.
 func TestSharedHUPCL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, port := newMegaFixture(t, profile.Rule{Busy: profile.BusyShare})
-		defer w.Close()
-		if can := w.Device("lab").Capabilities; !slices.Contains(can, session.CapabilityHUPCL) {
+		f, port := newMegaFixture(t, profile.Rule{Busy: profile.BusyShare})
+		defer f.Close()
+		if can := f.Device("lab").Capabilities; !slices.Contains(can, session.CapabilityHUPCL) {
 			t.Errorf("capabilities = %q, want %s among them", can, session.CapabilityHUPCL)
 		}
 
-		first, second := openPTY(w), openPTY(w)
+		first, second := openPTY(f), openPTY(f)
 		for _, step := range []struct {
 			do   func()
 			want []string
 		}{
 			{func() { first.Control(closeOfProgram) }, nil},
 			{func() { second.Control(closeOfProgram) }, []string{"0s none"}},
-			{func() { openPTY(w) }, []string{"0s none", "0s dtr+rts"}}, // while the other two sessions still exist
+			{func() { openPTY(f) }, []string{"0s none", "0s dtr+rts"}}, // while the other two sessions still exist
 		} {
 			step.do()
 			synctest.Wait()
@@ -63,15 +63,15 @@ func TestSharedHUPCL(t *testing.T) {
 
 func TestHUPCLOfOldConsumer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, _ := newMegaFixture(t, profile.Rule{})
-		defer w.Close()
-		w.DialOwner(session.Open{Device: "lab", Kind: "pty"}).Close()
+		f, _ := newMegaFixture(t, profile.Rule{})
+		defer f.Close()
+		f.DialOwner(session.Open{Device: "lab", Kind: "pty"}).Close()
 		synctest.Wait()
-		if have := w.Publisher.Problems(); len(have) != 1 || !strings.Contains(have[0], "does not support hupcl; update it") {
+		if have := f.Publisher.Problems(); len(have) != 1 || !strings.Contains(have[0], "does not support hupcl; update it") {
 			t.Errorf("problems = %q, want one that says to update the consumer", have)
 		}
-		openPTY(w)
-		if have := w.Publisher.Problems(); len(have) != 0 {
+		openPTY(f)
+		if have := f.Publisher.Problems(); len(have) != 0 {
 			t.Errorf("problems after the update = %q, want none", have)
 		}
 	})
@@ -81,11 +81,11 @@ func TestHUPCLOfOldConsumer(t *testing.T) {
 func TestHUPCLOfOldRFC2217Consumer(t *testing.T) {
 	for hupcl, want := range map[line.Drive]int{line.DriveUnchanged: 0, line.DriveOn: 1} {
 		synctest.Test(t, func(t *testing.T) {
-			w, _ := newMegaFixture(t, profile.Rule{HUPCL: hupcl})
-			defer w.Close()
-			w.DialOwner(session.Open{Device: "lab", Kind: "rfc2217"}).Close()
+			f, _ := newMegaFixture(t, profile.Rule{HUPCL: hupcl})
+			defer f.Close()
+			f.DialOwner(session.Open{Device: "lab", Kind: "rfc2217"}).Close()
 			synctest.Wait()
-			if have := w.Publisher.Problems(); len(have) != want {
+			if have := f.Publisher.Problems(); len(have) != want {
 				t.Errorf("problems with hupcl %v = %q, want %d", hupcl, have, want)
 			}
 		})
@@ -95,16 +95,16 @@ func TestHUPCLOfOldRFC2217Consumer(t *testing.T) {
 // When a board's rule changes to Modbus, DTR and RTS are raised again, and hupcl is turned off.
 func TestNoHUPCLOnAModbusBus(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, port := newMegaFixture(t, profile.Rule{})
-		defer w.Close()
-		openPTY(w).Control(closeOfProgram)
+		f, port := newMegaFixture(t, profile.Rule{})
+		defer f.Close()
+		openPTY(f).Control(closeOfProgram)
 		synctest.Wait()
-		w.Update(profile.Policy{Rules: []profile.Rule{{
+		f.Update(profile.Policy{Rules: []profile.Rule{{
 			Match: profile.Match{Path: bridgetest.Pinned.Path}, Name: "lab", Kind: "board", Protocol: profile.ProtocolModbus,
 			Line: port.Line(), // different settings would reopen the port
 		}}})
 		synctest.Wait()
-		c := openPTY(w)
+		c := openPTY(f)
 		if have := port.Happened(); !slices.Equal(have, []string{"0s none", "0s dtr+rts"}) || slices.Contains(c.Accept.Capabilities, session.CapabilityHUPCL) {
 			t.Errorf("outputs = %q and capabilities = %q, want one drop, one raise and no hupcl", have, c.Accept.Capabilities)
 		}
@@ -115,15 +115,15 @@ func TestNoHUPCLOnAModbusBus(t *testing.T) {
 // Only a rule can select that profile.
 func TestPrinter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, port := newMegaFixture(t, profile.Rule{Profile: "printer"})
-		defer w.Close()
-		d := w.Device("lab")
+		f, port := newMegaFixture(t, profile.Rule{Profile: "printer"})
+		defer f.Close()
+		d := f.Device("lab")
 		if d.Kind != "printer" || slices.Contains(d.Capabilities, session.CapabilityHUPCL) {
 			t.Errorf("device = %+v, want kind printer without hupcl", d)
 		}
 
 		for range 2 {
-			c := openPTY(w)
+			c := openPTY(f)
 			if hold := time.Duration(c.Accept.HoldMillis) * time.Millisecond; hold != 10*time.Minute || c.Accept.StaleMillis != 0 {
 				t.Errorf("ACCEPT is %+v; want a hold of 10 minutes, and no limit of age", c.Accept)
 			}
@@ -133,8 +133,8 @@ func TestPrinter(t *testing.T) {
 			synctest.Wait()
 		}
 
-		if moved := port.Happened(); len(moved) > 0 || port.Spec().DTR != line.DriveOn || w.Opens != 1 {
-			t.Errorf("got %d opens with %+v and the output changes %q, want one open with DTR on and no changes", w.Opens, port.Spec(), moved)
+		if moved := port.Happened(); len(moved) > 0 || port.Spec().DTR != line.DriveOn || f.Opens != 1 {
+			t.Errorf("got %d opens with %+v and the output changes %q, want one open with DTR on and no changes", f.Opens, port.Spec(), moved)
 		}
 	})
 

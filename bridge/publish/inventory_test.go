@@ -21,8 +21,8 @@ func TestTwins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := bridgetest.USB("/dev/ttyUSB0", "10c4", "ea60", "0001", "1-1"), bridgetest.USB("/dev/ttyUSB1", "10c4", "ea60", "0001", "1-2")
 		rules := []profile.Rule{{Match: profile.Match{VID: "10c4"}, Name: "meter"}}
-		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: rules}}, a)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: rules}}, a)
+		defer f.Close()
 
 		for _, step := range []struct {
 			there []profile.Candidate
@@ -32,9 +32,9 @@ func TestTwins(t *testing.T) {
 			{[]profile.Candidate{b}, []string{"meter serial 1-1 away", "meter-2 serial 1-2 available"}},
 			{[]profile.Candidate{b, a}, []string{"meter serial 1-1 available", "meter-2 serial 1-2 available"}},
 		} {
-			w.Set(func() { w.Present = step.there })
+			f.Set(func() { f.Present = step.there })
 			time.Sleep(2 * time.Second)
-			if have := w.Published(); !reflect.DeepEqual(have, step.want) {
+			if have := f.Published(); !reflect.DeepEqual(have, step.want) {
 				t.Errorf("published %q, want %q", have, step.want)
 			}
 		}
@@ -48,8 +48,8 @@ func TestSameStick(t *testing.T) {
 	}
 
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{})
-		defer w.Close()
+		f := bridgetest.NewFixture(t, publish.Config{})
+		defer f.Close()
 
 		for _, step := range []struct {
 			what  string
@@ -74,9 +74,9 @@ func TestSameStick(t *testing.T) {
 			{"a third, or is it", 0, []profile.Candidate{stick("0", "1-3"), stick("1", "1-5")},
 				[]string{"garage-zwave zwave 1-4 away", "garage-zwave-2 zwave 1-3 available", "garage-zwave-3 zwave 1-5 available"}},
 		} {
-			w.Plug(step.there...)
+			f.Plug(step.there...)
 			time.Sleep(2*time.Second + step.wait)
-			if have := w.Published(); !reflect.DeepEqual(have, step.want) {
+			if have := f.Published(); !reflect.DeepEqual(have, step.want) {
 				t.Errorf("%s: published %q, want %q", step.what, have, step.want)
 			}
 		}
@@ -89,19 +89,19 @@ func TestLeftAlone(t *testing.T) {
 		console := profile.Candidate{Path: "/dev/ttyS0", Skip: "console"}
 		empty := profile.Candidate{Path: "/dev/ttyS1", Skip: "no hardware"}
 		rules := []profile.Rule{{Match: profile.Match{Path: console.Path}, Name: "con"}}
-		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Publish: profile.PublishAll, Rules: rules}}, console, empty)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Publish: profile.PublishAll, Rules: rules}}, console, empty)
+		defer f.Close()
 
-		d := w.Device("con")
+		d := f.Device("con")
 		if d.State != registry.StateFault || d.Detail != publish.DetailConsole {
 			t.Errorf("state, detail = %v, %q, want fault, %q", d.State, d.Detail, publish.DetailConsole)
 		}
 		time.Sleep(time.Minute)
-		if have := w.Published(); len(have) != 1 || w.Opens != 0 {
-			t.Errorf("published = %q with %d opens, want one device and no opens", have, w.Opens)
+		if have := f.Published(); len(have) != 1 || f.Opens != 0 {
+			t.Errorf("published = %q with %d opens, want one device and no opens", have, f.Opens)
 		}
 
-		problems := w.Publisher.Diagnose()
+		problems := f.Publisher.Diagnose()
 		if len(problems) != 1 || problems[0].Object != "device con" || !strings.Contains(problems[0].Next, "console=ttyS0") {
 			t.Fatalf("the problems are %q, want the advice to remove console=ttyS0", problems)
 		}
@@ -115,11 +115,11 @@ func TestLeftAlone(t *testing.T) {
 			}, StaleLimits: client.PortStaleLimits{MaxStale: client.PortSetting{Value: "off", By: client.ByDefault}}},
 			{Candidate: empty, Why: "there is no hardware behind it"},
 		}
-		if have := w.Publisher.Ports(); !reflect.DeepEqual(have, want) {
+		if have := f.Publisher.Ports(); !reflect.DeepEqual(have, want) {
 			t.Errorf("ports %+v, want %+v", have, want)
 		}
 
-		if _, err := w.Consumer(1, 0).Open("con", client.PortOptions{Take: client.TakeForce}); !errors.Is(err, session.CodeGone) {
+		if _, err := f.Consumer(1, 0).Open("con", client.PortOptions{Take: client.TakeForce}); !errors.Is(err, session.CodeGone) {
 			t.Errorf("open of the console = %v, want CodeGone", err)
 		}
 	})

@@ -40,14 +40,14 @@ func TestProfileOfKind(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				test.rule.Match, test.rule.Name = profile.Match{Path: test.of.Path}, "radio"
 				known := append(slices.Clone(bridgetest.Boards), test.kind)
-				w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{test.rule}, Profiles: known}}, test.of)
-				defer w.Close()
+				f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{test.rule}, Profiles: known}}, test.of)
+				defer f.Close()
 
-				if have := w.Device("radio"); have.Profile != test.want || have.Product != test.of.Product {
+				if have := f.Device("radio"); have.Profile != test.want || have.Product != test.of.Product {
 					t.Errorf("profile %q, product %q, want %q, %q", have.Profile, have.Product, test.want, test.of.Product)
 				}
 
-				c := w.DialOwner(session.Open{Device: "radio", Take: session.TakeNormal})
+				c := f.DialOwner(session.Open{Device: "radio", Take: session.TakeNormal})
 				if have := time.Duration(c.Accept.StaleMillis) * time.Millisecond; have != test.stale {
 					t.Errorf("max_stale = %v, want %v", have, test.stale)
 				}

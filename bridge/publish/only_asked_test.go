@@ -22,12 +22,12 @@ func TestOnlyAsked(t *testing.T) {
 		var config publish.Config
 		config.Ports.WhyUsersUnseen = func() string { return why }
 		config.OnNames = func(names []publish.Named) { config.Names = names }
-		w := bridgetest.NewWorld(t, config, bridgetest.Zwave, zigbee)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, config, bridgetest.Zwave, zigbee)
+		defer f.Close()
 		want := func(what string, names ...string) {
 			t.Helper()
 			var have []string
-			for _, line := range w.Published() {
+			for _, line := range f.Published() {
 				have = append(have, strings.Fields(line)[0])
 			}
 			if !slices.Equal(have, names) {
@@ -36,35 +36,35 @@ func TestOnlyAsked(t *testing.T) {
 		}
 
 		want("another container", "garage-zigbee", "garage-zwave")
-		w.As(1).Close()
+		f.As(1).Close()
 		synctest.Wait()
 
 		config.OnlyAsked = true
-		w.RestartOwner(config)
+		f.RestartOwner(config)
 		want("the app", "garage-zwave")
-		port := w.Publisher.Ports()[1]
+		port := f.Publisher.Ports()[1]
 		if port.Unseen != why || port.Device != "" || !strings.HasSuffix(port.Next, `- {match: '{vid: "1cf1", pid: "0030", serial: "DE2477"}'}`) {
 			t.Errorf("port = %+v, want it unpublished, with the reason and a suggested rule", port)
 		}
 
-		w.Publisher.UpdateOthers([]registry.Status{{
+		f.Publisher.UpdateOthers([]registry.Status{{
 			Owner: identity.NodeID{9}, OwnerAlive: true, Device: registry.Device{Name: "attic-zigbee", Hardware: zigbee.Hardware, State: registry.StateAway},
 		}})
 		time.Sleep(time.Minute)
 		want("the stick came from another node", "garage-zwave")
-		w.Update(profile.Policy{Publish: profile.PublishAll})
+		f.Update(profile.Policy{Publish: profile.PublishAll})
 		want("publish: all", "garage-zwave")
-		w.Update(profile.Policy{Asked: []string{"garage-zigbee"}})
+		f.Update(profile.Policy{Asked: []string{"garage-zigbee"}})
 		want("an option has its name", "garage-zigbee", "garage-zwave")
-		w.Update(profile.Policy{Rules: []profile.Rule{{Match: profile.Match{VID: "1cf1"}, Name: "lamps"}}})
+		f.Update(profile.Policy{Rules: []profile.Rule{{Match: profile.Match{VID: "1cf1"}, Name: "lamps"}}})
 		want("a rule", "garage-zwave", "lamps")
-		w.Update(profile.Policy{})
+		f.Update(profile.Policy{})
 		want("the rule is removed", "garage-zwave")
 
 		why = ""
-		w.RestartOwner(config)
-		if have := w.Published(); len(have) != 2 || w.Publisher.Ports()[1].Unseen != "" {
-			t.Errorf("with all programs visible: published = %q and ports = %+v, want two devices and no Unseen", have, w.Publisher.Ports())
+		f.RestartOwner(config)
+		if have := f.Published(); len(have) != 2 || f.Publisher.Ports()[1].Unseen != "" {
+			t.Errorf("with all programs visible: published = %q and ports = %+v, want two devices and no Unseen", have, f.Publisher.Ports())
 		}
 	})
 }

@@ -45,11 +45,11 @@ func TestNoOptionIsForgotten(t *testing.T) {
 func TestPublishOptions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var kept []profile.Choice
-		w := bridgetest.NewWorld(t, publish.Config{OnChoices: func(all []profile.Choice) { kept = all }}, bridgetest.Zwave)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, publish.Config{OnChoices: func(all []profile.Choice) { kept = all }}, bridgetest.Zwave)
+		defer f.Close()
 		say := func(choice profile.Choice) client.SerialPort {
 			t.Helper()
-			port, err := w.Publisher.Publish(t.Context(), bridgetest.Zwave.Path, choice)
+			port, err := f.Publisher.Publish(t.Context(), bridgetest.Zwave.Path, choice)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -63,16 +63,16 @@ func TestPublishOptions(t *testing.T) {
 		}
 
 		open := session.Open{Device: "meter", Take: session.TakeNormal}
-		if _, err := w.TryOwner(identity.NodeID{1}, open); err != nil {
+		if _, err := f.TryOwner(identity.NodeID{1}, open); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := w.TryOwner(identity.NodeID{2}, open); !errors.Is(err, session.CodeBusy) {
+		if _, err := f.TryOwner(identity.NodeID{2}, open); !errors.Is(err, session.CodeBusy) {
 			t.Errorf("open by a second program = %v, want CodeBusy", err)
 		}
 
 		rule := profile.Rule{Match: kept[0].Match, Name: "meter", Busy: profile.BusyRefuse, Hold: time.Minute}
 		for _, want := range []int{1, 0} {
-			w.Publisher.Update(profile.Policy{Rules: []profile.Rule{rule}})
+			f.Publisher.Update(profile.Policy{Rules: []profile.Rule{rule}})
 			synctest.Wait()
 			if len(kept) != want {
 				t.Errorf("choices with history %d in the rule = %+v, want %d", rule.History, kept, want)
@@ -103,10 +103,10 @@ func TestPublishRefusesOptions(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			test.rule.Match = profile.Match{VID: "0658"}
-			w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{test.rule}}}, bridgetest.Zwave)
-			defer w.Close()
+			f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{test.rule}}}, bridgetest.Zwave)
+			defer f.Close()
 
-			_, err := w.Publisher.Publish(t.Context(), bridgetest.Zwave.Path, profile.Choice{Options: test.options})
+			_, err := f.Publisher.Publish(t.Context(), bridgetest.Zwave.Path, profile.Choice{Options: test.options})
 			switch {
 			case test.want == "":
 				if err != nil {
@@ -118,7 +118,7 @@ func TestPublishRefusesOptions(t *testing.T) {
 				t.Errorf("Publish(%+v) = %q, want it to contain %q", test.options, err, test.want)
 			}
 
-			if by := w.Publisher.Ports()[0].By; (by == client.ByCommand) != (err == nil) {
+			if by := f.Publisher.Ports()[0].By; (by == client.ByCommand) != (err == nil) {
 				t.Errorf("Publish(%+v) = %v and By = %s, want %s only after success", test.options, err, by, client.ByCommand)
 			}
 		})

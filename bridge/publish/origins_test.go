@@ -16,13 +16,13 @@ import (
 func TestSettingsHaveOrigins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		match := profile.Match{VID: "0658"}
-		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{
+		f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{
 			Rules:    []profile.Rule{{Match: match, Name: "lock", Profile: "stick", History: 1e6, Expect: time.Hour}},
 			Profiles: []profile.Profile{{Name: "stick", Kind: "zwave", Matches: []profile.Match{{VID: "1234"}}, Hold: time.Minute}},
 		}}, bridgetest.Zwave)
-		defer w.Close()
+		defer f.Close()
 
-		port, err := w.Publisher.Publish(t.Context(), "lock", profile.Choice{Options: profile.Options{History: 64e3, KeepHistory: true}})
+		port, err := f.Publisher.Publish(t.Context(), "lock", profile.Choice{Options: profile.Options{History: 64e3, KeepHistory: true}})
 		var have, keys []string
 		for key, s := range port.AllSettings() {
 			have, keys = append(have, fmt.Sprint(key, *s)), append(keys, key)
@@ -71,14 +71,14 @@ func TestCommandAgainstRule(t *testing.T) {
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-			defer w.Close()
+			f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+			defer f.Close()
 			say := func(choice profile.Choice) {
 				var err error
 				if choice.Unpublished {
-					_, err = w.Publisher.Unpublish(t.Context(), bridgetest.Zwave.Path)
+					_, err = f.Publisher.Unpublish(t.Context(), bridgetest.Zwave.Path)
 				} else {
-					_, err = w.Publisher.Publish(t.Context(), bridgetest.Zwave.Path, choice)
+					_, err = f.Publisher.Publish(t.Context(), bridgetest.Zwave.Path, choice)
 				}
 				if err != nil {
 					t.Fatalf("%s: run the command: %v", name, err)
@@ -87,15 +87,15 @@ func TestCommandAgainstRule(t *testing.T) {
 
 			say(test.first)
 			test.rule.Match = profile.Match{VID: "0658"}
-			w.Publisher.Update(profile.Policy{Rules: []profile.Rule{test.rule}})
+			f.Publisher.Update(profile.Policy{Rules: []profile.Rule{test.rule}})
 			synctest.Wait()
-			if have := strings.Join(w.Publisher.Problems(), "\n"); !strings.HasSuffix(have, test.want) || test.want == "" && have != "" {
+			if have := strings.Join(f.Publisher.Problems(), "\n"); !strings.HasSuffix(have, test.want) || test.want == "" && have != "" {
 				t.Errorf("%s: problems = %q, want %q", name, have, test.want)
 			}
 
 			say(test.ends)
-			if have := w.Publisher.Problems(); len(have) != 0 || len(w.Published()) != 1 {
-				t.Errorf("%s: after the suggested command, problems = %q and published = %q, want none and one device", name, have, w.Published())
+			if have := f.Publisher.Problems(); len(have) != 0 || len(f.Published()) != 1 {
+				t.Errorf("%s: after the suggested command, problems = %q and published = %q, want none and one device", name, have, f.Published())
 			}
 		})
 	}
@@ -116,13 +116,13 @@ func TestStaleLimitsHaveOrigins(t *testing.T) {
 		"a command removes both":         {profile: time.Minute, toDevice: time.Second, command: off, want: "{{off command } {  }}"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{
+			f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{
 				Rules:    []profile.Rule{{Match: profile.Match{VID: "0658"}, Name: "lock", Profile: "stick", MaxStale: test.rule}},
 				Profiles: []profile.Profile{{Name: "stick", Kind: "zwave", MaxStale: test.profile, MaxStaleToDevice: test.toDevice}},
 			}}, bridgetest.Zwave)
-			defer w.Close()
+			defer f.Close()
 
-			port, err := w.Publisher.Publish(t.Context(), "lock", profile.Choice{Options: profile.Options{MaxStale: test.command}})
+			port, err := f.Publisher.Publish(t.Context(), "lock", profile.Choice{Options: profile.Options{MaxStale: test.command}})
 			if got := fmt.Sprint(port.StaleLimits); err != nil || got != test.want {
 				t.Errorf("%s: the limits are %s with error %v, want %s", name, got, err, test.want)
 			}

@@ -30,7 +30,7 @@ func atRestrictedSite(t *testing.T, title string, rule profile.Rule, test func(*
 	t.Run(title, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s := &restrictedSite{meterSite: meterSite{rule: rule}}
-			s.World = bridgetest.NewWorld(t, s.config())
+			s.Fixture = bridgetest.NewFixture(t, s.config())
 			defer s.Close()
 			test(s)
 		})

@@ -27,7 +27,7 @@ var meterRule = profile.Rule{Match: profile.Match{VID: "0403"}, Name: "{{.Node}}
 
 // meterSite is a host with one rule for its meter. It keeps its state across restarts.
 type meterSite struct {
-	*bridgetest.World
+	*bridgetest.Fixture
 	rule    profile.Rule
 	names   []publish.Named
 	choices []profile.Choice
@@ -38,7 +38,7 @@ func atMeterSite(t *testing.T, title string, rule profile.Rule, test func(*meter
 	t.Run(title, func(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s := &meterSite{rule: rule}
-			s.World = bridgetest.NewWorld(t, s.config())
+			s.Fixture = bridgetest.NewFixture(t, s.config())
 			defer s.Close()
 			s.plug(firstSerial)
 			test(s)

@@ -38,11 +38,11 @@ func TestUnpluggedStickIsAProblem(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := bridgetest.NewWorld(t, publish.Config{Policy: row.policy}, bridgetest.Zwave)
-				defer w.Close()
+				f := bridgetest.NewFixture(t, publish.Config{Policy: row.policy}, bridgetest.Zwave)
+				defer f.Close()
 				synctest.Wait()
 				if row.used {
-					if _, err := w.TryOwner(identity.NodeID{1}, session.Open{Device: "garage-zwave"}); err != nil {
+					if _, err := f.TryOwner(identity.NodeID{1}, session.Open{Device: "garage-zwave"}); err != nil {
 						t.Fatal(err)
 					}
 					synctest.Wait()
@@ -53,22 +53,22 @@ func TestUnpluggedStickIsAProblem(t *testing.T) {
 					want = "device garage-zwave: unplugged for 2"
 				}
 				for _, end := range []func(){
-					func() { w.Plug(bridgetest.Zwave) },
+					func() { f.Plug(bridgetest.Zwave) },
 					func() {
-						if _, err := w.Publisher.Unpublish(t.Context(), "garage-zwave"); err != nil {
+						if _, err := f.Publisher.Unpublish(t.Context(), "garage-zwave"); err != nil {
 							t.Error(err)
 						}
 					},
 				} {
-					w.Plug()
+					f.Plug()
 					time.Sleep(19 * time.Second)
-					wantProblems(t, w.Publisher, "")
+					wantProblems(t, f.Publisher, "")
 					time.Sleep(3 * time.Second)
-					wantProblems(t, w.Publisher, want)
+					wantProblems(t, f.Publisher, want)
 
 					end()
 					time.Sleep(2 * time.Second)
-					wantProblems(t, w.Publisher, "")
+					wantProblems(t, f.Publisher, "")
 				}
 			})
 		})
@@ -210,16 +210,16 @@ func TestSilenceAdviceNamesReset(t *testing.T) {
 				row.known.Name = "model"
 				rule := profile.Rule{Match: profile.Match{Path: bridgetest.Pinned.Path}, Name: "stick", Profile: "model", Expect: time.Second}
 				policy := profile.Policy{Rules: []profile.Rule{rule}, Profiles: []profile.Profile{row.known}}
-				w := bridgetest.NewWorld(t, publish.Config{Policy: policy}, bridgetest.Pinned)
-				defer w.Close()
-				w.DialOwner(session.Open{Device: "stick"})
+				f := bridgetest.NewFixture(t, publish.Config{Policy: policy}, bridgetest.Pinned)
+				defer f.Close()
+				f.DialOwner(session.Open{Device: "stick"})
 				time.Sleep(2 * time.Second)
 
-				have := strings.Join(w.Publisher.Problems(), "\n")
+				have := strings.Join(f.Publisher.Problems(), "\n")
 				if strings.Contains(have, "serialspan signal stick reset=run") != row.isSuggested || !strings.HasSuffix(have, "serialspan replug stick") {
 					t.Errorf("the problem is %q, want a replug, and a reset: %v", have, row.isSuggested)
 				}
-				if err := w.Publisher.Reset(t.Context(), "stick", "run"); row.isSuggested && err != nil {
+				if err := f.Publisher.Reset(t.Context(), "stick", "run"); row.isSuggested && err != nil {
 					t.Errorf("follow the advice: %v", err)
 				}
 			})

@@ -53,9 +53,9 @@ func TestWhatIsPublished(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Publish: test.publish, Rules: test.rules}}, test.there...)
-				defer w.Close()
-				if have := w.Published(); !reflect.DeepEqual(have, test.want) {
+				f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Publish: test.publish, Rules: test.rules}}, test.there...)
+				defer f.Close()
+				if have := f.Published(); !reflect.DeepEqual(have, test.want) {
 					t.Errorf("published %q, want %q", have, test.want)
 				}
 			})
@@ -66,29 +66,29 @@ func TestWhatIsPublished(t *testing.T) {
 // A stick is unplugged, and returns as a different tty within the hold time. Its session continues.
 func TestReplug(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
-		r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
+		r := f.OpenRaw(f.Consumer(1, 0), "garage-zwave", session.TakeNormal)
 
-		w.Set(func() { w.Present = nil })
-		w.Port(bridgetest.Zwave.Path).Unplug(errors.New("input/output error"))
+		f.Set(func() { f.Present = nil })
+		f.Port(bridgetest.Zwave.Path).Unplug(errors.New("input/output error"))
 		time.Sleep(2 * time.Second)
-		if d := w.Device("garage-zwave"); d.State != registry.StateAway {
+		if d := f.Device("garage-zwave"); d.State != registry.StateAway {
 			t.Errorf("state after the unplug = %v, want away", d.State)
 		}
 
 		moved := bridgetest.Zwave
 		moved.Path = "/dev/ttyACM7"
-		w.Set(func() { w.Present = []profile.Candidate{moved} })
+		f.Set(func() { f.Present = []profile.Candidate{moved} })
 		time.Sleep(5 * time.Second)
-		if d := w.Device("garage-zwave"); d.State != registry.StateInUse {
+		if d := f.Device("garage-zwave"); d.State != registry.StateInUse {
 			t.Errorf("state after the replug = %v, want in use", d.State)
 		}
 
 		if _, err := r.Write([]byte("hello")); err != nil {
 			t.Fatal(err)
 		}
-		if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(w.Port(moved.Path).ToDevice.Read), 5); err != nil || string(have) != "hello" {
+		if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(f.Port(moved.Path).ToDevice.Read), 5); err != nil || string(have) != "hello" {
 			t.Errorf("the device got %q, %v, want hello", have, err)
 		}
 		_ = r.Close()
@@ -97,25 +97,25 @@ func TestReplug(t *testing.T) {
 
 func TestFault(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
-		w.DialOwner(session.Open{Device: "garage-zwave"}).Close()
-		port := w.Port(bridgetest.Zwave.Path)
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
+		f.DialOwner(session.Open{Device: "garage-zwave"}).Close()
+		port := f.Port(bridgetest.Zwave.Path)
 
-		w.Set(func() { w.Broken = errors.New("open port: permission denied") })
+		f.Set(func() { f.Broken = errors.New("open port: permission denied") })
 		port.Unplug(errors.New("input/output error"))
 		time.Sleep(time.Minute)
-		d := w.Device("garage-zwave")
+		d := f.Device("garage-zwave")
 		if d.State != registry.StateFault || !strings.Contains(d.Detail, "permission denied") {
 			t.Errorf("state, detail = %v, %q, want a fault with \"permission denied\"", d.State, d.Detail)
 		}
-		if w.Opens > 30 {
-			t.Errorf("got %d opens in a minute, want at most 30", w.Opens)
+		if f.Opens > 30 {
+			t.Errorf("got %d opens in a minute, want at most 30", f.Opens)
 		}
 
-		w.Set(func() { w.Broken = nil })
+		f.Set(func() { f.Broken = nil })
 		time.Sleep(10 * time.Second)
-		if d := w.Device("garage-zwave"); d.State != registry.StateAvailable || d.Detail != "" {
+		if d := f.Device("garage-zwave"); d.State != registry.StateAvailable || d.Detail != "" {
 			t.Errorf("state, detail after the repair = %v, %q, want available without a detail", d.State, d.Detail)
 		}
 	})
@@ -126,37 +126,37 @@ func TestUpdate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lab := bridgetest.USB("/dev/ttyUSB0", "10c4", "ea60", "abc", "1-3")
 		rules := []profile.Rule{{Match: profile.Match{VID: "10c4"}, Name: "lab"}}
-		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: rules}}, bridgetest.Zwave, lab)
-		defer w.Close()
-		r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
+		f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: rules}}, bridgetest.Zwave, lab)
+		defer f.Close()
+		r := f.OpenRaw(f.Consumer(1, 0), "garage-zwave", session.TakeNormal)
 
-		w.Update(profile.Policy{})
+		f.Update(profile.Policy{})
 		want := []string{"garage-zwave zwave 1-1 in-use"}
-		if have := w.Published(); !reflect.DeepEqual(have, want) {
+		if have := f.Published(); !reflect.DeepEqual(have, want) {
 			t.Errorf("published %q, want %q", have, want)
 		}
 
 		rules[0].Name = "lab-2"
-		w.Update(profile.Policy{Rules: rules})
-		if have := w.Published(); len(have) != 2 || have[1] != "lab-2 serial 1-3 available" {
+		f.Update(profile.Policy{Rules: rules})
+		if have := f.Published(); len(have) != 2 || have[1] != "lab-2 serial 1-3 available" {
 			t.Errorf("published = %q, want two devices, with lab-2 available", have)
 		}
 
 		rules[0].Name = "lab"
-		w.Update(profile.Policy{Rules: rules})
-		if have := w.Published(); len(have) != 2 || have[1] != "lab serial 1-3 available" {
+		f.Update(profile.Policy{Rules: rules})
+		if have := f.Published(); len(have) != 2 || have[1] != "lab serial 1-3 available" {
 			t.Errorf("published = %q, want two devices, with lab available", have)
 		}
 
 		rules[0].Name = "bench"
-		w.Update(profile.Policy{Rules: rules})
+		f.Update(profile.Policy{Rules: rules})
 		want = []string{"bench serial 1-3 available", want[0]}
-		if have := w.Published(); !reflect.DeepEqual(have, want) {
+		if have := f.Published(); !reflect.DeepEqual(have, want) {
 			t.Errorf("published %q, want %q", have, want)
 		}
 
-		if w.Opens != 1 {
-			t.Errorf("%d opens, want 1: nobody asked for the other port", w.Opens)
+		if f.Opens != 1 {
+			t.Errorf("%d opens, want 1: nobody asked for the other port", f.Opens)
 		}
 		_ = r.Close()
 	})
@@ -166,45 +166,45 @@ func TestUpdate(t *testing.T) {
 func TestUpdatePolicy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lab := bridgetest.USB("/dev/ttyUSB0", "10c4", "ea60", "abc", "1-3")
-		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Publish: profile.PublishAll, Labels: map[string]string{"zone": "garage"}, Profiles: bridgetest.Boards[:1]}}, bridgetest.Pinned, lab)
-		defer w.Close()
-		r := w.OpenRaw(w.Consumer(1, 0), "garage-board", session.TakeNormal)
+		f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Publish: profile.PublishAll, Labels: map[string]string{"zone": "garage"}, Profiles: bridgetest.Boards[:1]}}, bridgetest.Pinned, lab)
+		defer f.Close()
+		r := f.OpenRaw(f.Consumer(1, 0), "garage-board", session.TakeNormal)
 		before := []string{"garage-board board 2-1 in-use", "garage-serial serial 1-3 available"}
-		if have := w.Published(); !reflect.DeepEqual(have, before) {
+		if have := f.Published(); !reflect.DeepEqual(have, before) {
 			t.Errorf("published %q, want %q", have, before)
 		}
-		if d := w.Device("garage-board"); d.Labels["zone"] != "garage" {
+		if d := f.Device("garage-board"); d.Labels["zone"] != "garage" {
 			t.Errorf("labels of a device without a rule = %v, want zone=garage", d.Labels)
 		}
 
 		known := bridgetest.Boards[0]
 		known.Recipes = append(slices.Clone(known.Recipes), profile.Recipe{Name: "run", Steps: []profile.Step{{DTR: line.DriveOn}}})
-		w.Update(profile.Policy{Labels: map[string]string{"zone": "shed"}, Profiles: []profile.Profile{known}})
-		if have := w.Published(); !reflect.DeepEqual(have, before[:1]) {
+		f.Update(profile.Policy{Labels: map[string]string{"zone": "shed"}, Profiles: []profile.Profile{known}})
+		if have := f.Published(); !reflect.DeepEqual(have, before[:1]) {
 			t.Errorf("published %q, want %q", have, before[:1])
 		}
-		d := w.Device("garage-board")
+		d := f.Device("garage-board")
 		if d.Labels["zone"] != "shed" || !slices.Contains(d.Capabilities, "reset:run") {
 			t.Errorf("labels = %v and capabilities = %v, want zone=shed and reset:run", d.Labels, d.Capabilities)
 		}
-		if w.Opens != 1 {
-			t.Errorf("got %d opens, want 1, since no port setting changed", w.Opens)
+		if f.Opens != 1 {
+			t.Errorf("got %d opens, want 1, since no port setting changed", f.Opens)
 		}
 
 		if _, err := r.Write([]byte("on")); err != nil {
 			t.Fatal(err)
 		}
-		if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(w.Port(bridgetest.Pinned.Path).ToDevice.Read), 2); err != nil || string(have) != "on" {
+		if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(f.Port(bridgetest.Pinned.Path).ToDevice.Read), 2); err != nil || string(have) != "on" {
 			t.Errorf("the device got %q, %v, want \"on\"", have, err)
 		}
 
-		w.Update(profile.Policy{Publish: profile.PublishListed})
+		f.Update(profile.Policy{Publish: profile.PublishListed})
 		synctest.Wait()
 		if s := r.(interface{ Status() use.Status }).Status(); !errors.Is(s.Err, session.CodeWithdrawn) {
 			t.Errorf("the consumer's error = %v, want CodeWithdrawn", s.Err)
 		}
-		if _, err := r.Read(make([]byte, 1)); err == nil || len(w.Published()) != 0 {
-			t.Errorf("after the withdrawal: Read = %v and published = %q, want an error and nothing", err, w.Published())
+		if _, err := r.Read(make([]byte, 1)); err == nil || len(f.Published()) != 0 {
+			t.Errorf("after the withdrawal: Read = %v and published = %q, want an error and nothing", err, f.Published())
 		}
 		_ = r.Close()
 	})
@@ -214,13 +214,13 @@ func TestUpdatePolicy(t *testing.T) {
 func TestQuickSessions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		told := 0
-		w := bridgetest.NewWorld(t, publish.Config{OnDevices: func([]registry.Device) { told++ }}, bridgetest.Zwave)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, publish.Config{OnDevices: func([]registry.Device) { told++ }}, bridgetest.Zwave)
+		defer f.Close()
 		synctest.Wait()
 
 		open := session.Open{Device: "garage-zwave", Take: session.TakeNormal}
 		for range 1000 {
-			w.DialOwner(open).Close()
+			f.DialOwner(open).Close()
 			time.Sleep(5 * time.Millisecond)
 		}
 		synctest.Wait()
@@ -228,9 +228,9 @@ func TestQuickSessions(t *testing.T) {
 			t.Errorf("OnDevices was called %d times in 5 s, want 20 to 30", told)
 		}
 
-		last := w.DialOwner(open)
+		last := f.DialOwner(open)
 		time.Sleep(time.Second)
-		if d := w.Device("garage-zwave"); d.State != registry.StateInUse {
+		if d := f.Device("garage-zwave"); d.State != registry.StateInUse {
 			t.Errorf("state a second later = %v, want in use", d.State)
 		}
 		last.Close()

@@ -104,7 +104,7 @@ type ownedStick struct {
 
 // sequenceFixture is an owner with its saved state, and a model of its sticks and rules.
 type sequenceFixture struct {
-	*bridgetest.World
+	*bridgetest.Fixture
 	random  *rand.Rand
 	played  map[string]int
 	steps   []string
@@ -131,7 +131,7 @@ func newSequenceFixture(t *testing.T, seed uint64, played map[string]int) *seque
 		OnRestrictions: func(all []publish.Restriction) { store(h, &h.disk.Restrictions, all) },
 		OnTTYRules:     func(all publish.TTYRules) { store(h, &h.disk.TTYRules, all) },
 	}
-	h.World = bridgetest.NewWorld(t, h.config())
+	h.Fixture = bridgetest.NewFixture(t, h.config())
 	time.Sleep(11 * time.Second) // wait out the 10 s start-up delay for naming sticks
 	return h
 }

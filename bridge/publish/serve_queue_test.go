@@ -17,22 +17,22 @@ import (
 )
 
 // newQueueFixture publishes "board" with busy "wait", and "meter". It also returns a session that holds the board.
-func newQueueFixture(t *testing.T) (*bridgetest.World, *bridgetest.Peer) {
+func newQueueFixture(t *testing.T) (*bridgetest.Fixture, *bridgetest.Peer) {
 	meter := bridgetest.USB("/dev/ttyUSB0", "0403", "6001", "A53X7K", "1-2")
-	w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{
+	f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{
 		{Match: profile.Match{VID: "0658"}, Name: "board", Busy: profile.BusyWait},
 		{Match: profile.Match{VID: "0403"}, Name: "meter"},
 	}}}, bridgetest.Zwave, meter)
-	return w, w.DialOwner(session.Open{Device: "board", Take: session.TakeNormal})
+	return f, f.DialOwner(session.Open{Device: "board", Take: session.TakeNormal})
 }
 
 // Forty jobs from one host wait for a board, and get it in order of arrival. They must not delay that host's opens
 // of a different device.
 func TestManyWaitingJobs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, holder := newQueueFixture(t)
-		defer w.Close()
-		runner := w.Consumer(2, 0)
+		f, holder := newQueueFixture(t)
+		defer f.Close()
+		runner := f.Consumer(2, 0)
 
 		const count = 40
 		turns := make(chan int, count)
@@ -79,8 +79,8 @@ func TestManyWaitingJobs(t *testing.T) {
 // 256 entries per host, and 1024 in total.
 func TestQueueIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, _ := newQueueFixture(t)
-		defer w.Close()
+		f, _ := newQueueFixture(t)
+		defer f.Close()
 
 		// ask sends OPENs for new sessions, and returns how many of them the owner keeps waiting.
 		var asking sync.WaitGroup
@@ -89,7 +89,7 @@ func TestQueueIsBounded(t *testing.T) {
 			for i := from; i < from+count; i++ {
 				asking.Go(func() {
 					open := session.Open{Device: "board", Take: session.TakePolite, ID: session.ID{node, byte(i), byte(i >> 8), 1}}
-					if _, err := w.TryOwner(identity.NodeID{node}, open); !errors.Is(err, session.CodeBusy) {
+					if _, err := f.TryOwner(identity.NodeID{node}, open); !errors.Is(err, session.CodeBusy) {
 						t.Errorf("OPEN %d of node %d: %v, want busy", i, node, err)
 					}
 					refused <- struct{}{}

@@ -41,13 +41,13 @@ func TestServeRefusesJunk(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-				defer w.Close()
-				port := w.Port(bridgetest.Zwave.Path)
+				f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+				defer f.Close()
+				port := f.Port(bridgetest.Zwave.Path)
 
 				a, b := bridgetest.NewStreams(65536)
 				served := make(chan error, 1)
-				w.Running.Go(func() { served <- w.Publisher.Serve(w.OwnerCtx, b, identity.NodeID{1}) })
+				f.Running.Go(func() { served <- f.Publisher.Serve(f.OwnerCtx, b, identity.NodeID{1}) })
 				if _, err := a.Write(test.bytes); err != nil {
 					t.Fatal(err)
 				}
@@ -58,12 +58,12 @@ func TestServeRefusesJunk(t *testing.T) {
 				all, _ := io.ReadAll(a)
 				var closed *session.CloseError
 				for len(all) > 0 {
-					f, n, err := session.Decode(all)
+					frame, n, err := session.Decode(all)
 					if err != nil || n == 0 {
 						t.Fatalf("decode the owner's response %x: %v", all, err)
 					}
-					if all = all[n:]; f.Type == session.TypeClose {
-						if closed, err = session.ParseClose(f.Payload); err != nil {
+					if all = all[n:]; frame.Type == session.TypeClose {
+						if closed, err = session.ParseClose(frame.Payload); err != nil {
 							t.Fatal(err)
 						}
 					}
@@ -75,7 +75,7 @@ func TestServeRefusesJunk(t *testing.T) {
 				if n := port.ToDevice.Len(); n != 0 {
 					t.Errorf("%d bytes reached the device, want 0", n)
 				}
-				if d := w.Device("garage-zwave"); d.State != registry.StateAvailable {
+				if d := f.Device("garage-zwave"); d.State != registry.StateAvailable {
 					t.Errorf("state = %v, want available", d.State)
 				}
 			})
@@ -87,13 +87,13 @@ func TestServeRefusesJunk(t *testing.T) {
 // streams.
 func TestServeSilentStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
 		synctest.Wait()
 
 		for range 16 {
 			_, b := bridgetest.NewStreams(100)
-			w.Running.Go(func() { _ = w.Publisher.Serve(w.OwnerCtx, b, identity.NodeID{1}) })
+			f.Running.Go(func() { _ = f.Publisher.Serve(f.OwnerCtx, b, identity.NodeID{1}) })
 		}
 		synctest.Wait()
 
@@ -102,7 +102,7 @@ func TestServeSilentStreams(t *testing.T) {
 			want time.Duration
 		}{{2, 0}, {1, link.HandshakeTimeout}} {
 			began := time.Now()
-			p, err := w.TryOwner(identity.NodeID{test.node}, session.Open{Device: "garage-zwave", Take: session.TakeNormal})
+			p, err := f.TryOwner(identity.NodeID{test.node}, session.Open{Device: "garage-zwave", Take: session.TakeNormal})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -29,29 +29,29 @@ func (s *slowDisk) onDevices([]registry.Device) {
 func TestAnotherStickTakesThePath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := &slowDisk{done: make(chan struct{})}
-		w := bridgetest.NewWorld(t, publish.Config{OnDevices: disk.onDevices}, bridgetest.Zwave)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, publish.Config{OnDevices: disk.onDevices}, bridgetest.Zwave)
+		defer f.Close()
 		synctest.Wait()
 
 		disk.isSlow.Store(true)
-		app := w.As(1)
+		app := f.As(1)
 		defer app.Close()
 		synctest.Wait()
 
-		w.Unplug()
+		f.Unplug()
 		synctest.Wait()
 		other, back := bridgetest.USB(bridgetest.Zwave.Path, "2341", "0043", "BOARD", "1-2"), bridgetest.Zwave
 		back.Path = "/dev/ttyACM1"
-		w.Plug(other, back)
+		f.Plug(other, back)
 		app.Write([]byte("unlock"))
 		time.Sleep(time.Second)
-		if w.Port(other.Path).WasOpened() {
+		if f.Port(other.Path).WasOpened() {
 			t.Error("the other stick was opened")
 		}
 
 		close(disk.done)
 		time.Sleep(time.Second)
-		if n := w.Port(back.Path).ToDevice.Len(); n != len("unlock") {
+		if n := f.Port(back.Path).ToDevice.Len(); n != len("unlock") {
 			t.Errorf("the stick got %d bytes, want the command", n)
 		}
 	})
@@ -63,7 +63,7 @@ func TestShortOpenIsSaved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var saved []publish.Named
 		disk, events := &slowDisk{done: make(chan struct{})}, make(chan func(), 1)
-		w := bridgetest.NewWorld(t, publish.Config{
+		f := bridgetest.NewFixture(t, publish.Config{
 			OnDevices: disk.onDevices,
 			OnNames:   func(names []publish.Named) { saved = names },
 			Ports: publish.Ports{Watch: func(ctx context.Context, changed func()) error {
@@ -76,11 +76,11 @@ func TestShortOpenIsSaved(t *testing.T) {
 		synctest.Wait()
 
 		disk.isSlow.Store(true)
-		w.Plug(bridgetest.Zwave, bridgetest.USB("/dev/ttyACM1", "1cf1", "0030", "DE2477", "1-2"))
+		f.Plug(bridgetest.Zwave, bridgetest.USB("/dev/ttyACM1", "1cf1", "0030", "DE2477", "1-2"))
 		changed()
-		w.As(1).Close()
+		f.As(1).Close()
 		time.AfterFunc(time.Second, func() { close(disk.done) })
-		w.Close()
+		f.Close()
 
 		if len(saved) != 2 || saved[0].Opened || !saved[1].Opened {
 			t.Errorf("saved %+v, want garage-zwave opened", saved)

@@ -18,46 +18,46 @@ import (
 func TestCloseUnused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rule := profile.Rule{Match: profile.Match{VID: "0658"}, Name: "stick"}
-		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
-		defer w.Close()
-		one, two := w.Consumer(1, time.Minute), w.Consumer(2, time.Minute)
+		f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
+		defer f.Close()
+		one, two := f.Consumer(1, time.Minute), f.Consumer(2, time.Minute)
 		isOpen := func() bool {
-			_, err := w.Port(bridgetest.Zwave.Path).TryWrite(nil)
+			_, err := f.Port(bridgetest.Zwave.Path).TryWrite(nil)
 			return err == nil
 		}
 
-		if _ = w.OpenRaw(one, "stick", session.TakeNormal).Close(); !isOpen() {
+		if _ = f.OpenRaw(one, "stick", session.TakeNormal).Close(); !isOpen() {
 			t.Fatal("the port is closed without close_unused")
 		}
 
 		rule.CloseUnused = true
-		if w.Update(profile.Policy{Rules: []profile.Rule{rule}}); isOpen() {
+		if f.Update(profile.Policy{Rules: []profile.Rule{rule}}); isOpen() {
 			t.Fatal("the port stays open after the rule has changed")
 		}
 
-		kicked := w.OpenRaw(one, "stick", session.TakeNormal)
-		app := w.OpenRaw(two, "stick", session.TakeForce)
+		kicked := f.OpenRaw(one, "stick", session.TakeNormal)
+		app := f.OpenRaw(two, "stick", session.TakeForce)
 		_ = kicked.Close()
 		_, _ = app.Write([]byte("bye"))
-		wantRead(t, w.Port(bridgetest.Zwave.Path).ToDevice, "bye")
-		if w.Cut(); !isOpen() || w.Opens != 2 {
-			t.Errorf("after a change of the consumer and a cut: %d opens, want 2 and an open port", w.Opens)
+		wantRead(t, f.Port(bridgetest.Zwave.Path).ToDevice, "bye")
+		if f.Cut(); !isOpen() || f.Opens != 2 {
+			t.Errorf("after a change of the consumer and a cut: %d opens, want 2 and an open port", f.Opens)
 		}
 
 		<-time.After(time.Second)
 		_ = app.Close()
 		<-time.After(time.Minute)
-		d := w.Device("stick")
+		d := f.Device("stick")
 		if isOpen() {
 			t.Error("the port is still open after the last consumer closed")
 		}
-		if w.Opens != 2 {
-			t.Errorf("got %d opens, want 2", w.Opens)
+		if f.Opens != 2 {
+			t.Errorf("got %d opens, want 2", f.Opens)
 		}
 		if d.State != registry.StateAvailable {
 			t.Errorf("state = %v, want available", d.State)
 		}
-		if gaps := w.Publisher.Totals()["stick"].Gaps; gaps > 0 {
+		if gaps := f.Publisher.Totals()["stick"].Gaps; gaps > 0 {
 			t.Errorf("got %d gaps, want none", gaps)
 		}
 	})
@@ -100,14 +100,14 @@ func TestOneTTYUnderTwoPaths(t *testing.T) {
 				config.Policy.Rules = append(config.Policy.Rules, profile.Rule{Match: profile.Match{Path: paths[i]}, Name: name})
 				config.Names = append(config.Names, publish.Named{Name: name, Base: name, RulePath: paths[i], Candidate: profile.Candidate{Path: paths[i]}})
 			}
-			w := bridgetest.NewWorld(t, config)
-			defer w.Close()
+			f := bridgetest.NewFixture(t, config)
+			defer f.Close()
 
-			if got, want := w.Published(), []string{"first serial " + paths[0] + " available"}; !slices.Equal(got, want) {
+			if got, want := f.Published(), []string{"first serial " + paths[0] + " available"}; !slices.Equal(got, want) {
 				t.Errorf("%v: published %q, want %q", paths, got, want)
 			}
-			if _, err := w.Publisher.Publish(w.Ctx, paths[1], profile.Choice{Name: "third"}); err != nil || !slices.Equal(w.Published(), []string{"third serial " + paths[0] + " available"}) {
-				t.Errorf("%v: Publish by the second path = %v with %q published, want the one device renamed to third", paths, err, w.Published())
+			if _, err := f.Publisher.Publish(f.Ctx, paths[1], profile.Choice{Name: "third"}); err != nil || !slices.Equal(f.Published(), []string{"third serial " + paths[0] + " available"}) {
+				t.Errorf("%v: Publish by the second path = %v with %q published, want the one device renamed to third", paths, err, f.Published())
 			}
 		})
 	}

@@ -18,11 +18,11 @@ import (
 
 // startAccepted starts a Use of target, whose owner responds with accept.
 func startAccepted(t *testing.T, target use.Target, options use.Options, accept session.Accept) *use.Use {
-	w := bridgetest.NewWorld(t, publish.Config{})
-	t.Cleanup(w.Close)
-	w.Set(func() {
-		w.Serve = func(conn net.Conn) {
-			if _, err := w.ImpostorWith(conn, accept); err != nil {
+	f := bridgetest.NewFixture(t, publish.Config{})
+	t.Cleanup(f.Close)
+	f.Set(func() {
+		f.Serve = func(conn net.Conn) {
+			if _, err := f.ImpostorWith(conn, accept); err != nil {
 				t.Errorf("accept the session: %v", err)
 			}
 		}
@@ -32,10 +32,10 @@ func startAccepted(t *testing.T, target use.Target, options use.Options, accept 
 	target.Device = "lab"
 	options.Device = "lab"
 
-	config := w.Uses(1, time.Minute)
+	config := f.Uses(1, time.Minute)
 	config.Resolve = func(context.Context, string) (use.Target, error) { return target, nil }
-	u := use.New(&config, w.Logger("consumer"), new(countingSink), use.NewRight(session.TakeNormal), options)
-	u.Start(w.Ctx, &w.Running, func(error) {})
+	u := use.New(&config, f.Logger("consumer"), new(countingSink), use.NewRight(session.TakeNormal), options)
+	u.Start(f.Ctx, &f.Running, func(error) {})
 	synctest.Wait()
 	return u
 }

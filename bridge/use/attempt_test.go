@@ -23,13 +23,13 @@ import (
 func TestReasonOutlastsTheHoldTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const hold = 4 * time.Second
-		w := bridgetest.NewWorld(t, publish.Config{Hold: hold}, bridgetest.Zwave)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, publish.Config{Hold: hold}, bridgetest.Zwave)
+		defer f.Close()
 		synctest.Wait()
 
 		var isAway atomic.Bool
 		errAway := errors.New("it is unplugged")
-		uses := w.Uses(1, hold)
+		uses := f.Uses(1, hold)
 		resolve := uses.Resolve
 		uses.Resolve = func(ctx context.Context, query string) (use.Target, error) {
 			if !isAway.Load() {
@@ -49,8 +49,8 @@ func TestReasonOutlastsTheHoldTime(t *testing.T) {
 		defer port.Close()
 
 		isAway.Store(true)
-		w.Publisher.EndPeer(identity.NodeID{1}, session.CloseError{Code: session.CodeGone})
-		time.AfterFunc(hold-500*time.Millisecond, w.Changed) // triggers one more attempt
+		f.Publisher.EndPeer(identity.NodeID{1}, session.CloseError{Code: session.CodeGone})
+		time.AfterFunc(hold-500*time.Millisecond, f.Changed) // triggers one more attempt
 		if _, err := port.Read(make([]byte, 1)); !errors.Is(err, errAway) {
 			t.Errorf("the read ends with %q, want %q", err, errAway)
 		}
@@ -60,10 +60,10 @@ func TestReasonOutlastsTheHoldTime(t *testing.T) {
 // TestOpenReturnsConnected checks that OpenPort returns a connected port even if the Opened callback is slow.
 func TestOpenReturnsConnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
 		synctest.Wait()
-		uses := w.Uses(1, time.Minute)
+		uses := f.Uses(1, time.Minute)
 		uses.Opened = func(string, use.Target) { time.Sleep(time.Millisecond) }
 		port, err := client.New(client.Config{Sessions: &uses}).OpenPort(t.Context(), "garage-zwave", client.PortOptions{})
 		if err != nil {
@@ -81,11 +81,11 @@ func TestOpenReturnsConnected(t *testing.T) {
 func TestResumeWaitsForASlowPath(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const roundTrip = 3 * time.Second
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
 		synctest.Wait()
 
-		uses := w.Uses(1, session.DefaultHold)
+		uses := f.Uses(1, session.DefaultHold)
 		resolve, dial := uses.Resolve, uses.Dial
 		uses.Resolve = func(ctx context.Context, query string) (use.Target, error) {
 			target, err := resolve(ctx, query)
@@ -103,7 +103,7 @@ func TestResumeWaitsForASlowPath(t *testing.T) {
 		}
 		defer port.Close()
 
-		w.Cut()
+		f.Cut()
 		time.Sleep(2 * roundTrip)
 		if s := port.Status(); s.State != use.Connected || s.Resumed != 1 {
 			t.Errorf("status = %+v, want connected after one resume", s)

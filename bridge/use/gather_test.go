@@ -38,12 +38,12 @@ func (s *pieces) SetWriteDeadline(time.Time) error       { return nil }
 func (s *pieces) Apply(context.Context, session.Control) {}
 func (s *pieces) Purge(uint64)                           {}
 
-func startUse(w *bridgetest.World, to link.Sink, right *use.Right, o use.Options) *use.Use {
+func startUse(f *bridgetest.Fixture, to link.Sink, right *use.Right, o use.Options) *use.Use {
 	synctest.Wait()
-	config := w.Uses(1, time.Minute)
+	config := f.Uses(1, time.Minute)
 	o.Device = "garage-zwave"
 	u := use.New(&config, slog.New(slog.DiscardHandler), to, right, o)
-	u.Start(w.Ctx, &w.Running, func(error) {})
+	u.Start(f.Ctx, &f.Running, func(error) {})
 	synctest.Wait()
 	return u
 }
@@ -62,13 +62,13 @@ func TestGather(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-				defer w.Close()
+				f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+				defer f.Close()
 				to := &pieces{began: time.Now()}
-				u := startUse(w, to, use.NewRight(session.TakeNormal), use.Options{Gather: 5 * time.Millisecond})
+				u := startUse(f, to, use.NewRight(session.TakeNormal), use.Options{Gather: 5 * time.Millisecond})
 
 				for range c.writes {
-					_, _ = w.Port(bridgetest.Zwave.Path).FromDevice.Write(make([]byte, c.size))
+					_, _ = f.Port(bridgetest.Zwave.Path).FromDevice.Write(make([]byte, c.size))
 					time.Sleep(3 * time.Millisecond)
 				}
 				if c.then != nil {
@@ -102,12 +102,12 @@ func (s *stalled) Write(p []byte) (int, error) {
 // client may suspend the flow, purge, and only then resume.
 func TestGatherFlushOfStalledApplication(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
 		to := &stalled{resume: make(chan struct{})}
 		defer close(to.resume)
-		u := startUse(w, to, use.NewRight(session.TakeNormal), use.Options{Gather: 5 * time.Millisecond})
-		_, _ = w.Port(bridgetest.Zwave.Path).FromDevice.Write(make([]byte, 10_000))
+		u := startUse(f, to, use.NewRight(session.TakeNormal), use.Options{Gather: 5 * time.Millisecond})
+		_, _ = f.Port(bridgetest.Zwave.Path).FromDevice.Write(make([]byte, 10_000))
 		synctest.Wait()
 		u.Purge(session.PurgeReceive) // must not block
 	})
@@ -119,13 +119,13 @@ func TestListenerYields(t *testing.T) {
 	for _, busy := range []profile.Busy{profile.BusyKick, profile.BusyRefuse, profile.BusyWait} {
 		synctest.Test(t, func(t *testing.T) {
 			rule := profile.Rule{Match: profile.Match{Path: bridgetest.Zwave.Path}, Busy: busy}
-			w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
-			defer w.Close()
+			f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
+			defer f.Close()
 			right := use.NewRight(session.TakeNormal)
-			u := startUse(w, &pieces{}, right, use.Options{})
+			u := startUse(f, &pieces{}, right, use.Options{})
 			other := func() error {
 				synctest.Wait()
-				_, err := w.TryOwner(identity.NodeID{2}, session.Open{Device: "garage-zwave", Take: session.TakePolite})
+				_, err := f.TryOwner(identity.NodeID{2}, session.Open{Device: "garage-zwave", Take: session.TakePolite})
 				return err
 			}
 

@@ -231,7 +231,7 @@ func TestModbusBusThatNeverAnswers(t *testing.T) {
 func TestModbusUnitThatSleeps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		events := make(chan string, 16)
-		w := &busFixture{World: bridgetest.NewWorld(t, publish.Config{
+		w := &busFixture{Fixture: bridgetest.NewFixture(t, publish.Config{
 			Policy: profile.Policy{Rules: []profile.Rule{busRule()}}, Report: func(i use.Incident) { events <- i.Text },
 		}, bridgetest.Zwave)}
 		defer w.Close()

@@ -45,7 +45,7 @@ func TestModbusServerDeadlines(t *testing.T) {
 		}
 
 		rule := profile.Rule{Match: profile.Match{Path: "modbus://inverter:502"}, Name: busName, Hold: time.Minute}
-		w := &busFixture{World: bridgetest.NewWorld(t, publish.Config{Ports: publish.Ports{Dial: dial}, Policy: profile.Policy{Rules: []profile.Rule{rule}}})}
+		w := &busFixture{Fixture: bridgetest.NewFixture(t, publish.Config{Ports: publish.Ports{Dial: dial}, Policy: profile.Policy{Rules: []profile.Rule{rule}}})}
 		defer w.Close()
 		w.stall(0)
 		w.Set(func() {
@@ -91,7 +91,7 @@ func TestModbusServerWaitIsANote(t *testing.T) {
 			return near, nil
 		}
 		rule := profile.Rule{Match: profile.Match{Path: "modbus://inverter:502"}, Name: busName}
-		w := &busFixture{World: bridgetest.NewWorld(t, publish.Config{AfterCrash: true, Ports: publish.Ports{Dial: dial}, Policy: profile.Policy{Rules: []profile.Rule{rule}}})}
+		w := &busFixture{Fixture: bridgetest.NewFixture(t, publish.Config{AfterCrash: true, Ports: publish.Ports{Dial: dial}, Policy: profile.Policy{Rules: []profile.Rule{rule}}})}
 		defer w.Close()
 		time.Sleep(time.Second)
 		u, record := w.start(use.Options{})

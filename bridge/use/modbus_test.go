@@ -42,7 +42,7 @@ func value(address uint16) []byte {
 
 // busFixture is a fixture with a Modbus bus. The test acts as the unit and can stall the owner's streams.
 type busFixture struct {
-	*bridgetest.World
+	*bridgetest.Fixture
 	port    *bridgetest.Port
 	stalled atomic.Pointer[time.Time] // the owner's streams are stalled until this time
 }
@@ -69,7 +69,7 @@ func (w *busFixture) stall(d time.Duration) { w.stalled.Store(new(time.Now().Add
 
 func onBus(t *testing.T, rule profile.Rule, test func(t *testing.T, w *busFixture)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &busFixture{World: bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)}
+		w := &busFixture{Fixture: bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)}
 		defer w.Close()
 		w.stall(0)
 		w.Set(func() {

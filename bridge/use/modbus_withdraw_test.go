@@ -62,7 +62,7 @@ func (s *slowServer) dial(context.Context, string, string) (net.Conn, error) {
 func newSlowServer(t *testing.T) *slowServer {
 	s := new(slowServer)
 	rule := profile.Rule{Match: profile.Match{Path: "modbus://inverter:502"}, Name: busName, Hold: time.Minute}
-	s.busFixture = &busFixture{World: bridgetest.NewWorld(t, publish.Config{Ports: publish.Ports{Dial: s.dial}, Policy: profile.Policy{Rules: []profile.Rule{rule}}})}
+	s.busFixture = &busFixture{Fixture: bridgetest.NewFixture(t, publish.Config{Ports: publish.Ports{Dial: s.dial}, Policy: profile.Policy{Rules: []profile.Rule{rule}}})}
 	s.stall(0)
 	s.Set(func() {
 		s.Serve = func(conn net.Conn) {

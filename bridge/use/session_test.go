@@ -19,7 +19,7 @@ import (
 
 // both sends data in both directions at once, between a stream and a device, and checks every
 // byte.
-func both(t *testing.T, seed uint64, w *bridgetest.World, stream interface {
+func both(t *testing.T, seed uint64, f *bridgetest.Fixture, stream interface {
 	Read([]byte) (int, error)
 	Write([]byte) (int, error)
 }, port *bridgetest.Port, down, up []byte, chunk int) chan struct{} {
@@ -45,10 +45,10 @@ func both(t *testing.T, seed uint64, w *bridgetest.World, stream interface {
 		done <- struct{}{}
 	}
 
-	w.Running.Go(func() { send(stream.Write, down, rand.New(rand.NewPCG(seed, 2))) })
-	w.Running.Go(func() { send(port.FromDevice.Write, up, rand.New(rand.NewPCG(seed, 3))) })
-	w.Running.Go(func() { receive("device", port.ToDevice.Read, down) })
-	w.Running.Go(func() { receive("application", stream.Read, up) })
+	f.Running.Go(func() { send(stream.Write, down, rand.New(rand.NewPCG(seed, 2))) })
+	f.Running.Go(func() { send(port.FromDevice.Write, up, rand.New(rand.NewPCG(seed, 3))) })
+	f.Running.Go(func() { receive("device", port.ToDevice.Read, down) })
+	f.Running.Go(func() { receive("application", stream.Read, up) })
 	return done
 }
 
@@ -56,35 +56,35 @@ func TestResumeAfterRandomCuts(t *testing.T) {
 	for seed := range seeds.Few(t, 20) {
 		cryptotest.SetGlobalRandom(t, seed)
 		synctest.Test(t, func(t *testing.T) {
-			w := bridgetest.NewWorld(t, publish.Config{Window: 16384}, bridgetest.Zwave)
-			defer w.Close()
+			f := bridgetest.NewFixture(t, publish.Config{Window: 16384}, bridgetest.Zwave)
+			defer f.Close()
 			random := rand.New(rand.NewPCG(seed, 0))
 			if seed%2 == 1 {
-				w.Set(func() { w.Fragile = rand.New(rand.NewPCG(seed, 1)) })
+				f.Set(func() { f.Fragile = rand.New(rand.NewPCG(seed, 1)) })
 			}
-			n := w.Consumer(1, 0)
-			r := w.OpenRaw(n, "garage-zwave", session.TakeNormal)
+			n := f.Consumer(1, 0)
+			r := f.OpenRaw(n, "garage-zwave", session.TakeNormal)
 
 			down, up := bridgetest.Noise(2*seed, 300000), bridgetest.Noise(2*seed+1, 300000)
-			done := both(t, seed, w, r, w.Port(bridgetest.Zwave.Path), down, up, 3000)
+			done := both(t, seed, f, r, f.Port(bridgetest.Zwave.Path), down, up, 3000)
 			cuts, stuck := 0, time.After(time.Hour)
 			for open := 4; open > 0; {
 				select {
 				case <-done:
 					open--
 				case <-time.After(time.Duration(random.IntN(80)) * time.Millisecond):
-					w.Set(func() { w.Down = random.IntN(2) == 0 })
-					w.Cut()
+					f.Set(func() { f.Down = random.IntN(2) == 0 })
+					f.Cut()
 					cuts++
 					time.Sleep(time.Duration(random.IntN(3000)) * time.Millisecond)
-					w.Set(func() { w.Down = false })
-					w.Changed()
+					f.Set(func() { f.Down = false })
+					f.Changed()
 				case <-stuck:
 					t.Fatal("the transfer did not finish within an hour")
 				}
 			}
 
-			s := w.Publisher.Sessions()
+			s := f.Publisher.Sessions()
 			if len(s) != 1 || s[0].Resumed == 0 || s[0].Lost != 0 {
 				t.Errorf("sessions after %d outages = %+v, want one that resumed without loss", cuts, s)
 			}
@@ -98,21 +98,21 @@ func TestResumeAfterRandomCuts(t *testing.T) {
 func TestResumeUnanswered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const hold = 5 * time.Second
-		w := bridgetest.NewWorld(t, publish.Config{Hold: hold}, bridgetest.Zwave)
-		defer w.Close()
-		n := w.Consumer(1, hold)
-		r := w.OpenRaw(n, "garage-zwave", session.TakeNormal)
+		f := bridgetest.NewFixture(t, publish.Config{Hold: hold}, bridgetest.Zwave)
+		defer f.Close()
+		n := f.Consumer(1, hold)
+		r := f.OpenRaw(n, "garage-zwave", session.TakeNormal)
 
-		w.Set(func() { w.Serve = func(net.Conn) {} }) // dials succeed, but no OPEN is answered
-		w.Cut()
+		f.Set(func() { f.Serve = func(net.Conn) {} }) // dials succeed, but no OPEN is answered
+		f.Cut()
 		if _, err := io.WriteString(r, "kept"); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second) // the resume attempt is now waiting for a response
 
-		w.Set(func() { w.Serve = nil })
+		f.Set(func() { f.Serve = nil })
 		time.Sleep(hold)
-		if n := w.Port(bridgetest.Zwave.Path).ToDevice.Len(); n != len("kept") {
+		if n := f.Port(bridgetest.Zwave.Path).ToDevice.Len(); n != len("kept") {
 			t.Errorf("the device got %d bytes, want %d", n, len("kept"))
 		}
 		if s := r.(interface{ Status() use.Status }).Status(); s.Gaps > 0 || s.Resumed != 1 {

@@ -37,7 +37,7 @@ type sleepFixture struct {
 
 func newSleepFixture(t *testing.T, rule profile.Rule, assist session.Assist) *sleepFixture {
 	s := new(sleepFixture)
-	s.World = bridgetest.NewWorld(t, publish.Config{Slept: s.owner.total, Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
+	s.Fixture = bridgetest.NewFixture(t, publish.Config{Slept: s.owner.total, Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
 	t.Cleanup(s.Close)
 	s.stall(0)
 	s.Set(func() {

@@ -48,23 +48,23 @@ func TestZigbeeOutage(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				const path = "/dev/ttyAMA0"
-				w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{
+				f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{
 					Rules:    []profile.Rule{{Match: profile.Match{Path: path}, Name: "radio", Kind: "zigbee", MaxStale: test.maxStale}},
 					Profiles: []profile.Profile{{Name: "zigbee", Kind: "zigbee", MaxStaleToDevice: 9 * s, Hold: 2 * time.Minute}},
 				}}, profile.Candidate{Path: path})
-				defer w.Close()
-				w.Kind = "zigbee"
-				program, stick := w.OpenRaw(w.Consumer(1, 0), "radio", session.TakeNormal), w.Port(path)
+				defer f.Close()
+				f.Kind = "zigbee"
+				program, stick := f.OpenRaw(f.Consumer(1, 0), "radio", session.TakeNormal), f.Port(path)
 
 				for _, step := range append(test.writes, write{pause: test.rest, text: "mend"}, write{s, "."}) {
 					time.Sleep(step.pause)
 					switch step.text {
 					case "":
-						w.Set(func() { w.Down = true })
-						w.Cut()
+						f.Set(func() { f.Down = true })
+						f.Cut()
 					case "mend":
-						w.Set(func() { w.Down = false })
-						w.Changed()
+						f.Set(func() { f.Down = false })
+						f.Changed()
 					default:
 						fmt.Fprint(program, step.text)
 						fmt.Fprint(stick.FromDevice, step.text)

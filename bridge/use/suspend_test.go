@@ -19,15 +19,15 @@ import (
 
 // restartFixture is a program on a Zigbee stick, whose agent has an empty registry for some time after each restart.
 type restartFixture struct {
-	w      *bridgetest.World
-	owner  publish.Config
-	use    *use.Use
-	stop   context.CancelCauseFunc
-	events []string // guarded by w.Set
+	fixture *bridgetest.Fixture
+	owner   publish.Config
+	use     *use.Use
+	stop    context.CancelCauseFunc
+	events  []string // guarded by Fixture.Set
 }
 
 func (s *restartFixture) start(from *use.Saved, unknownFor time.Duration) {
-	config, began := s.w.Uses(1, session.DefaultHold), time.Now()
+	config, began := s.fixture.Uses(1, session.DefaultHold), time.Now()
 	config.Resolve = func(_ context.Context, query string) (use.Target, error) {
 		if time.Since(began) < unknownFor {
 			return use.Target{}, registry.ErrNotFound
@@ -35,18 +35,18 @@ func (s *restartFixture) start(from *use.Saved, unknownFor time.Duration) {
 		return use.Target{Owner: bridgetest.Owner, Node: "garage", Device: query, Kind: "zigbee"}, nil
 	}
 	config.Look = config.Resolve
-	config.Report = func(i use.Incident) { s.w.Set(func() { s.events = append(s.events, i.Text) }) }
+	config.Report = func(i use.Incident) { s.fixture.Set(func() { s.events = append(s.events, i.Text) }) }
 
-	s.use = use.New(&config, s.w.Logger("consumer"), new(inbox), use.NewRight(session.TakeNormal), use.Options{Device: "garage-zigbee", SurvivesRestart: true})
+	s.use = use.New(&config, s.fixture.Logger("consumer"), new(inbox), use.NewRight(session.TakeNormal), use.Options{Device: "garage-zigbee", SurvivesRestart: true})
 	if from != nil {
 		if err := s.use.Resume(from); err != nil {
-			s.w.T.Fatal(err)
+			s.fixture.T.Fatal(err)
 		}
 	}
 
-	ctx, stop := context.WithCancelCause(s.w.Ctx)
+	ctx, stop := context.WithCancelCause(s.fixture.Ctx)
 	s.stop = stop
-	s.use.Start(ctx, &s.w.Running, func(error) {})
+	s.use.Start(ctx, &s.fixture.Running, func(error) {})
 	time.Sleep(time.Second)
 }
 
@@ -55,12 +55,12 @@ func (s *restartFixture) start(from *use.Saved, unknownFor time.Duration) {
 func TestRestartChangesNothingAfterwards(t *testing.T) {
 	stick := bridgetest.USB(zigbeePath, "1cf1", "0030", "", "1-1")
 	ownerAway := func(s *restartFixture, meanwhile func()) {
-		s.w.Set(func() { s.w.Down = true })
-		s.w.Publisher.EndPeer(identity.NodeID{1}, session.CloseError{Code: session.CodeShuttingDown})
+		s.fixture.Set(func() { s.fixture.Down = true })
+		s.fixture.Publisher.EndPeer(identity.NodeID{1}, session.CloseError{Code: session.CodeShuttingDown})
 		synctest.Wait()
-		s.w.RestartOwner(s.owner)
+		s.fixture.RestartOwner(s.owner)
 		meanwhile()
-		s.w.Set(func() { s.w.Down = false })
+		s.fixture.Set(func() { s.fixture.Down = false })
 	}
 
 	for name, c := range map[string]struct {
@@ -70,9 +70,9 @@ func TestRestartChangesNothingAfterwards(t *testing.T) {
 		"a replug": {isHungUp: true, fault: func(s *restartFixture, restart func()) {
 			restart()
 			time.Sleep(5 * time.Second)
-			s.w.Unplug()
+			s.fixture.Unplug()
 			time.Sleep(3 * time.Second)
-			s.w.Plug(stick)
+			s.fixture.Plug(stick)
 		}},
 		"a reboot of the owner around the restart": {isHungUp: true, fault: func(s *restartFixture, restart func()) {
 			ownerAway(s, func() { time.Sleep(6 * time.Second); restart(); time.Sleep(5 * time.Second) })
@@ -87,8 +87,8 @@ func TestRestartChangesNothingAfterwards(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := &restartFixture{}
 				s.owner.Policy.Rules = []profile.Rule{{Match: profile.Match{VID: "1cf1"}, Name: "garage-zigbee", Hold: 2 * time.Minute}}
-				s.w = bridgetest.NewWorld(t, s.owner, stick)
-				defer s.w.Close()
+				s.fixture = bridgetest.NewFixture(t, s.owner, stick)
+				defer s.fixture.Close()
 				synctest.Wait()
 				s.start(nil, 0)
 
@@ -107,7 +107,7 @@ func TestRestartChangesNothingAfterwards(t *testing.T) {
 				})
 
 				time.Sleep(10 * time.Second)
-				s.w.Set(func() { events = slices.Clone(s.events) })
+				s.fixture.Set(func() { events = slices.Clone(s.events) })
 			})
 			return events
 		}
@@ -137,16 +137,16 @@ func TestRestartChangesNothingAfterwards(t *testing.T) {
 func TestReplugBeforeTheRegistryKnows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stick := bridgetest.USB(zigbeePath, "1cf1", "0030", "", "1-1")
-		s := &restartFixture{w: bridgetest.NewWorld(t, publish.Config{}, stick)}
-		defer s.w.Close()
+		s := &restartFixture{fixture: bridgetest.NewFixture(t, publish.Config{}, stick)}
+		defer s.fixture.Close()
 		synctest.Wait()
 		s.start(nil, 0)
 		s.stop(use.ErrShutdown)
 		s.use.Wait()
 		s.start(s.use.Save(), 20*time.Second)
-		s.w.Unplug()
+		s.fixture.Unplug()
 		time.Sleep(3 * time.Second)
-		s.w.Plug(stick)
+		s.fixture.Plug(stick)
 		time.Sleep(25 * time.Second)
 		if !s.use.View().Over {
 			t.Errorf("the program is not hung up: %+v", s.use.Status())

@@ -34,20 +34,20 @@ func pinnedWith(rule profile.Rule) publish.Config {
 }
 
 // beginUse starts a use. It returns before there is a session.
-func beginUse(w *bridgetest.World, o use.Options) *use.Use {
+func beginUse(f *bridgetest.Fixture, o use.Options) *use.Use {
 	synctest.Wait()
-	config := w.Uses(1, time.Minute)
+	config := f.Uses(1, time.Minute)
 	o.Device = "dev"
 	u := use.New(&config, slog.New(slog.DiscardHandler), discardSink{}, use.NewRight(session.TakeNormal), o)
-	u.Start(w.Ctx, &w.Running, func(error) {})
+	u.Start(f.Ctx, &f.Running, func(error) {})
 	return u
 }
 
 // happened returns the port's history of modem output changes and breaks.
-func happened(w *bridgetest.World) string {
+func happened(f *bridgetest.Fixture) string {
 	synctest.Wait()
 	var all []string
-	for _, event := range w.Port(bridgetest.Pinned.Path).Happened() {
+	for _, event := range f.Port(bridgetest.Pinned.Path).Happened() {
 		_, what, _ := strings.Cut(event, " ")
 		all = append(all, what)
 	}
@@ -62,21 +62,21 @@ func TestFixedLinesIgnoreOpenAndClose(t *testing.T) {
 		"dtr, none":           {DTR: line.DriveOn, RTS: line.DriveOff},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			w := bridgetest.NewWorld(t, pinnedWith(rule), bridgetest.Pinned)
-			defer w.Close()
-			u := beginUse(w, use.Options{})
-			port := w.Port(bridgetest.Pinned.Path)
+			f := bridgetest.NewFixture(t, pinnedWith(rule), bridgetest.Pinned)
+			defer f.Close()
+			u := beginUse(f, use.Options{})
+			port := f.Port(bridgetest.Pinned.Path)
 			port.Drive(line.DTR, rule.DTR != line.DriveOff) // simulate the driver raising the lines on open
 			port.Drive(line.RTS, rule.RTS != line.DriveOff)
 			synctest.Wait()
 			u.Finish(time.Second, nil)
 
-			u = beginUse(w, use.Options{})
+			u = beginUse(f, use.Options{})
 			synctest.Wait()
 			u.Control(uart.Closed())
 			u.Control(uart.Opened())
 			u.Drive(line.ModemOutputs, 0) // a program can still change fixed lines explicitly
-			if got := happened(w); got != want {
+			if got := happened(f); got != want {
 				t.Errorf("the outputs were %q, want %q", got, want)
 			}
 		})
@@ -85,12 +85,12 @@ func TestFixedLinesIgnoreOpenAndClose(t *testing.T) {
 
 func TestCloseMovesNoLineWithHUPCLOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, pinnedWith(profile.Rule{HUPCL: line.DriveOff}), bridgetest.Pinned)
-		defer w.Close()
-		u := beginUse(w, use.Options{})
+		f := bridgetest.NewFixture(t, pinnedWith(profile.Rule{HUPCL: line.DriveOff}), bridgetest.Pinned)
+		defer f.Close()
+		u := beginUse(f, use.Options{})
 		u.Control(uart.Closed())
 		u.Drive(line.RTS, line.RTS)
-		if got, want := happened(w), "rts"; got != want {
+		if got, want := happened(f), "rts"; got != want {
 			t.Errorf("the outputs were %q, want %q", got, want)
 		}
 	})
@@ -98,16 +98,16 @@ func TestCloseMovesNoLineWithHUPCLOff(t *testing.T) {
 
 func TestOpenRaisesAfterTheCloseOfAnEarlierSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, pinnedWith(profile.Rule{Busy: profile.BusyShare}), bridgetest.Pinned)
-		defer w.Close()
-		first := beginUse(w, use.Options{})
-		w.Port(bridgetest.Pinned.Path).DelayModem(time.Millisecond)
+		f := bridgetest.NewFixture(t, pinnedWith(profile.Rule{Busy: profile.BusyShare}), bridgetest.Pinned)
+		defer f.Close()
+		first := beginUse(f, use.Options{})
+		f.Port(bridgetest.Pinned.Path).DelayModem(time.Millisecond)
 		first.Control(uart.Closed())
-		second := beginUse(w, use.Options{})
+		second := beginUse(f, use.Options{})
 		<-time.After(time.Second)
 		second.Control(uart.Closed())
 		second.Control(uart.Opened())
-		if got, want := happened(w), "none, dtr+rts, none, dtr+rts"; got != want {
+		if got, want := happened(f), "none, dtr+rts, none, dtr+rts"; got != want {
 			t.Errorf("the outputs were %q, want %q", got, want)
 		}
 	})
@@ -117,17 +117,17 @@ func TestOpenRaisesAfterTheCloseOfAnEarlierSession(t *testing.T) {
 // board re-enumerates after a 1200 baud touch.
 func TestDeviceThatIsAwayRefusesNoSetting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, pinnedWith(profile.Rule{}), bridgetest.Pinned)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, pinnedWith(profile.Rule{}), bridgetest.Pinned)
+		defer f.Close()
 		var events []uart.EventKind
-		u := beginUse(w, use.Options{OnEvent: func(e use.Event) {
+		u := beginUse(f, use.Options{OnEvent: func(e use.Event) {
 			if e.Kind != uart.ModemReported {
 				events = append(events, e.Kind)
 			}
 		}})
 		synctest.Wait()
 
-		w.Unplug()
+		f.Unplug()
 		synctest.Wait()
 		settings := line.Settings{Baud: 57600, DataBits: 8}
 		if err := u.Do(t.Context(), uart.Break(time.Second)); !errors.Is(err, session.CodeGone) {
@@ -139,10 +139,10 @@ func TestDeviceThatIsAwayRefusesNoSetting(t *testing.T) {
 			}
 		}
 
-		w.Plug(bridgetest.Pinned)
+		f.Plug(bridgetest.Pinned)
 		<-time.After(5 * time.Second)
-		if got, want := happened(w), "rts, break on"; got != want || w.Port(bridgetest.Pinned.Path).Line() != settings {
-			t.Errorf("after the replug: outputs %q and line %v, want %q and %v", got, w.Port(bridgetest.Pinned.Path).Line(), want, settings)
+		if got, want := happened(f), "rts, break on"; got != want || f.Port(bridgetest.Pinned.Path).Line() != settings {
+			t.Errorf("after the replug: outputs %q and line %v, want %q and %v", got, f.Port(bridgetest.Pinned.Path).Line(), want, settings)
 		}
 		if want := []uart.EventKind{uart.Answered, uart.Away, uart.Refused, uart.Back}; !slices.Equal(events, want) || u.UART().Problem != nil {
 			t.Errorf("events = %v with problem %v, want %v and none", events, u.UART().Problem, want)
@@ -152,21 +152,21 @@ func TestDeviceThatIsAwayRefusesNoSetting(t *testing.T) {
 
 func TestPendingControlsReachRestartedOwner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, pinnedWith(profile.Rule{}), bridgetest.Pinned)
-		defer w.Close()
-		u := beginUse(w, use.Options{})
+		f := bridgetest.NewFixture(t, pinnedWith(profile.Rule{}), bridgetest.Pinned)
+		defer f.Close()
+		u := beginUse(f, use.Options{})
 		u.Control(uart.BeginBreak())
 		synctest.Wait()
 
-		w.Set(func() { w.Down = true })
-		w.Cut()
+		f.Set(func() { f.Down = true })
+		f.Cut()
 		lost := u.Begin(t.Context(), uart.Drive(line.ModemOutputs, line.RTS))
 		once := u.Begin(t.Context(), uart.Drain())
-		w.RestartOwner(pinnedWith(profile.Rule{}))
-		w.Set(func() { w.Down = false })
+		f.RestartOwner(pinnedWith(profile.Rule{}))
+		f.Set(func() { f.Down = false })
 
-		if err := lost.Wait(t.Context()); err != nil || happened(w) != "rts, break on" {
-			t.Errorf("Wait = %v with outputs %q, want nil and %q", err, happened(w), "rts, break on")
+		if err := lost.Wait(t.Context()); err != nil || happened(f) != "rts, break on" {
+			t.Errorf("Wait = %v with outputs %q, want nil and %q", err, happened(f), "rts, break on")
 		}
 		if err := once.Wait(t.Context()); err == nil {
 			t.Error("a drain succeeds, though its session is lost")
@@ -174,7 +174,7 @@ func TestPendingControlsReachRestartedOwner(t *testing.T) {
 
 		u.Drive(line.DTR, line.DTR)
 		u.Finish(time.Second, nil)
-		if got, want := happened(w), "rts, break on, dtr+rts, break off"; got != want {
+		if got, want := happened(f), "rts, break on, dtr+rts, break off"; got != want {
 			t.Errorf("the new owner did %q, want %q", got, want)
 		}
 	})
@@ -182,10 +182,10 @@ func TestPendingControlsReachRestartedOwner(t *testing.T) {
 
 func TestDoHonoursContextWhenQueueIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, pinnedWith(profile.Rule{}), bridgetest.Pinned)
-		defer w.Close()
-		w.Set(func() { w.Down = true })
-		u := beginUse(w, use.Options{})
+		f := bridgetest.NewFixture(t, pinnedWith(profile.Rule{}), bridgetest.Pinned)
+		defer f.Close()
+		f.Set(func() { f.Down = true })
+		u := beginUse(f, use.Options{})
 		for range session.MaxControls + 1 {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 			if err := u.Do(ctx, uart.Drive(line.RTS, 0)); !errors.Is(err, context.DeadlineExceeded) {
@@ -199,9 +199,9 @@ func TestDoHonoursContextWhenQueueIsFull(t *testing.T) {
 func TestOutputsStayOffUntilTheOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		config := pinnedWith(profile.Rule{RTS: line.DriveOff})
-		w := bridgetest.NewWorld(t, config, bridgetest.Pinned)
-		defer w.Close()
-		u := beginUse(w, use.Options{Unopened: true})
+		f := bridgetest.NewFixture(t, config, bridgetest.Pinned)
+		defer f.Close()
+		u := beginUse(f, use.Options{Unopened: true})
 		synctest.Wait()
 
 		for _, c := range []session.Control{uart.Drain(), uart.Opened(), uart.Closed()} {
@@ -213,13 +213,13 @@ func TestOutputsStayOffUntilTheOpen(t *testing.T) {
 				t.Errorf("lines right after the open = %v, want the outputs %v", u.UART().On, want)
 			}
 			synctest.Wait()
-			if on, _ := w.Port(bridgetest.Pinned.Path).Modem(); on&line.ModemOutputs != want {
+			if on, _ := f.Port(bridgetest.Pinned.Path).Modem(); on&line.ModemOutputs != want {
 				t.Errorf("after %+v: lines = %v, want the outputs %v", c, on, want)
 			}
 
-			w.RestartOwner(config) // a driver raises DTR when the new owner opens the port
+			f.RestartOwner(config) // a driver raises DTR when the new owner opens the port
 			<-time.After(5 * time.Second)
-			if got := happened(w); (got == "none") != (want == 0) {
+			if got := happened(f); (got == "none") != (want == 0) {
 				t.Errorf("after %+v: the restarted owner set the outputs to %q, want %v", c, got, want)
 			}
 		}

@@ -19,27 +19,27 @@ import (
 // kicking it in turn.
 func TestKickedWaitsPolitely(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{Hold: time.Minute}, bridgetest.Zwave)
-		defer w.Close()
-		first, second := w.Consumer(1, 0), w.Consumer(2, 0)
+		f := bridgetest.NewFixture(t, publish.Config{Hold: time.Minute}, bridgetest.Zwave)
+		defer f.Close()
+		first, second := f.Consumer(1, 0), f.Consumer(2, 0)
 
-		one := w.OpenRaw(first, "garage-zwave", session.TakeNormal)
-		two := w.OpenRaw(second, "garage-zwave", session.TakeNormal)
+		one := f.OpenRaw(first, "garage-zwave", session.TakeNormal)
+		two := f.OpenRaw(second, "garage-zwave", session.TakeNormal)
 		time.Sleep(30 * time.Second)
-		if d := w.Device("garage-zwave"); d.User != second.ID {
+		if d := f.Device("garage-zwave"); d.User != second.ID {
 			t.Errorf("user = %v, want the second consumer", d.User)
 		}
 
 		_ = two.Close()
 		time.Sleep(3 * time.Second)
-		if d := w.Device("garage-zwave"); d.User != first.ID {
+		if d := f.Device("garage-zwave"); d.User != first.ID {
 			t.Errorf("user after the release = %v (state %v), want the first consumer", d.User, d.State)
 		}
 
 		if _, err := one.Write([]byte("on")); err != nil {
 			t.Error(err)
 		}
-		if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(w.Port(bridgetest.Zwave.Path).ToDevice.Read), 2); err != nil || string(have) != "on" {
+		if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(f.Port(bridgetest.Zwave.Path).ToDevice.Read), 2); err != nil || string(have) != "on" {
 			t.Errorf("the device read %q, %v, want on", have, err)
 		}
 		_ = one.Close()
@@ -48,16 +48,16 @@ func TestKickedWaitsPolitely(t *testing.T) {
 
 func TestHoldExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
-		n := w.Consumer(1, 0)
-		r := w.OpenRaw(n, "garage-zwave", session.TakeNormal)
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
+		n := f.Consumer(1, 0)
+		r := f.OpenRaw(n, "garage-zwave", session.TakeNormal)
 
-		w.Set(func() { w.Down = true })
+		f.Set(func() { f.Down = true })
 		began := time.Now()
-		w.Cut()
+		f.Cut()
 		time.Sleep(session.DefaultHold - time.Second)
-		if d := w.Device("garage-zwave"); d.State != registry.StateInUse {
+		if d := f.Device("garage-zwave"); d.State != registry.StateInUse {
 			t.Errorf("state within the hold time = %v, want in use", d.State)
 		}
 
@@ -69,7 +69,7 @@ func TestHoldExpires(t *testing.T) {
 		}
 
 		time.Sleep(time.Second)
-		if d := w.Device("garage-zwave"); d.State != registry.StateAvailable {
+		if d := f.Device("garage-zwave"); d.State != registry.StateAvailable {
 			t.Errorf("state after the hold time = %v, want available", d.State)
 		}
 		_ = r.Close()
@@ -80,22 +80,22 @@ func TestHoldExpires(t *testing.T) {
 // a new one.
 func TestSilentPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
-		r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
+		r := f.OpenRaw(f.Consumer(1, 0), "garage-zwave", session.TakeNormal)
 
 		time.Sleep(time.Hour) // pings keep an idle session alive
-		if s := w.Publisher.Sessions(); len(s) != 1 || s[0].Resumed != 0 {
+		if s := f.Publisher.Sessions(); len(s) != 1 || s[0].Resumed != 0 {
 			t.Errorf("sessions after an idle hour = %+v, want one without a resume", s)
 		}
 
-		w.Freeze()
+		f.Freeze()
 		if _, err := r.Write([]byte("through")); err != nil {
 			t.Fatal(err)
 		}
 
 		began := time.Now()
-		have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(w.Port(bridgetest.Zwave.Path).ToDevice.Read), 7)
+		have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(f.Port(bridgetest.Zwave.Path).ToDevice.Read), 7)
 		if err != nil || string(have) != "through" {
 			t.Errorf("the device read %q, %v, want through", have, err)
 		}
@@ -111,21 +111,21 @@ func TestSilentPeer(t *testing.T) {
 func TestPathIsBack(t *testing.T) {
 	for after := range 20 {
 		synctest.Test(t, func(t *testing.T) {
-			w := bridgetest.NewWorld(t, publish.Config{Hold: time.Minute}, bridgetest.Zwave)
-			defer w.Close()
-			r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
+			f := bridgetest.NewFixture(t, publish.Config{Hold: time.Minute}, bridgetest.Zwave)
+			defer f.Close()
+			r := f.OpenRaw(f.Consumer(1, 0), "garage-zwave", session.TakeNormal)
 
-			w.Set(func() { w.Silent = true })
-			w.Freeze()
+			f.Set(func() { f.Silent = true })
+			f.Freeze()
 			if _, err := r.Write([]byte("through")); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(20*time.Second + time.Duration(after)*200*time.Millisecond)
 
-			w.Set(func() { w.Silent = false })
-			w.Cut()
+			f.Set(func() { f.Silent = false })
+			f.Cut()
 			began := time.Now()
-			have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(w.Port(bridgetest.Zwave.Path).ToDevice.Read), 7)
+			have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(f.Port(bridgetest.Zwave.Path).ToDevice.Read), 7)
 			if err != nil || string(have) != "through" {
 				t.Errorf("the device read %q, %v, want through", have, err)
 			}
@@ -140,14 +140,14 @@ func TestPathIsBack(t *testing.T) {
 // that the old one is broken.
 func TestConsumerNoticesFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, bridgetest.Refusing(), bridgetest.Zwave)
-		defer w.Close()
-		r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
-		port := w.Port(bridgetest.Zwave.Path)
+		f := bridgetest.NewFixture(t, bridgetest.Refusing(), bridgetest.Zwave)
+		defer f.Close()
+		r := f.OpenRaw(f.Consumer(1, 0), "garage-zwave", session.TakeNormal)
+		port := f.Port(bridgetest.Zwave.Path)
 
 		for range 5 {
-			w.Set(func() {
-				s := w.Streams[len(w.Streams)-1]
+			f.Set(func() {
+				s := f.Streams[len(f.Streams)-1]
 				s.Out.Vanish()
 			})
 			if _, err := r.Write([]byte("down")); err != nil {
@@ -158,7 +158,7 @@ func TestConsumerNoticesFirst(t *testing.T) {
 			}
 			synctest.Wait()
 
-			w.Set(func() { w.Streams[len(w.Streams)-1].In.Close(bridgetest.ErrCut, true) })
+			f.Set(func() { f.Streams[len(f.Streams)-1].In.Close(bridgetest.ErrCut, true) })
 			began := time.Now()
 			if have, err := bridgetest.ReadExactly(r, 2); err != nil || string(have) != "up" {
 				t.Errorf("the program read %q, %v, want up", have, err)
@@ -172,7 +172,7 @@ func TestConsumerNoticesFirst(t *testing.T) {
 			time.Sleep(10 * time.Second)
 		}
 
-		if s := w.Publisher.Sessions(); len(s) != 1 || s[0].Resumed != 5 || s[0].Lost != 0 {
+		if s := f.Publisher.Sessions(); len(s) != 1 || s[0].Resumed != 5 || s[0].Lost != 0 {
 			t.Errorf("sessions = %+v, want one with 5 resumes and no loss", s)
 		}
 		_ = r.Close()
@@ -183,22 +183,22 @@ func TestConsumerNoticesFirst(t *testing.T) {
 func TestProgramLearnsOfStaleBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rule := profile.Rule{Match: profile.Match{VID: "0658"}, MaxStale: time.Second}
-		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
-		defer w.Close()
-		r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
+		f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
+		defer f.Close()
+		r := f.OpenRaw(f.Consumer(1, 0), "garage-zwave", session.TakeNormal)
 		defer r.Close()
 
-		w.Set(func() { w.Down = true })
-		w.Cut()
+		f.Set(func() { f.Down = true })
+		f.Cut()
 		if _, err := r.Write([]byte("open")); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(5 * time.Second)
-		w.Set(func() { w.Down = false })
-		w.Changed()
+		f.Set(func() { f.Down = false })
+		f.Changed()
 		time.Sleep(3 * time.Second)
 
-		if lost, got := r.(*client.Port).Losses(), w.Port(bridgetest.Zwave.Path).ToDevice.Len(); lost != (client.Losses{Gaps: 1, ToDevice: 4}) || got != 0 {
+		if lost, got := r.(*client.Port).Losses(), f.Port(bridgetest.Zwave.Path).ToDevice.Len(); lost != (client.Losses{Gaps: 1, ToDevice: 4}) || got != 0 {
 			t.Errorf("the device got %d bytes and Losses = %+v, want 0 and one gap of 4 bytes", got, lost)
 		}
 	})
@@ -208,31 +208,31 @@ func TestProgramLearnsOfStaleBytes(t *testing.T) {
 // session. Both sides must count them as lost.
 func TestOwnerRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
-		n := w.Consumer(1, 0)
-		r := w.OpenRaw(n, "garage-zwave", session.TakeNormal)
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
+		n := f.Consumer(1, 0)
+		r := f.OpenRaw(n, "garage-zwave", session.TakeNormal)
 
-		w.Set(func() { w.Down = true })
-		w.Cut()
+		f.Set(func() { f.Down = true })
+		f.Cut()
 		if _, err := r.Write([]byte("lost with the old owner")); err != nil {
 			t.Fatal(err)
 		}
 
-		w.RestartOwner(publish.Config{})
-		w.Set(func() { w.Down = false })
-		w.Changed()
+		f.RestartOwner(publish.Config{})
+		f.Set(func() { f.Down = false })
+		f.Changed()
 		time.Sleep(3 * time.Second)
 
 		if _, err := r.Write([]byte("new")); err != nil {
 			t.Fatal(err)
 		}
-		have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(w.Port(bridgetest.Zwave.Path).ToDevice.Read), 3)
+		have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(f.Port(bridgetest.Zwave.Path).ToDevice.Read), 3)
 		if err != nil || string(have) != "new" {
 			t.Errorf("the device read %q, %v, want new", have, err)
 		}
 
-		if s := w.Publisher.Sessions(); len(s) != 1 || s[0].Lost != 23 {
+		if s := f.Publisher.Sessions(); len(s) != 1 || s[0].Lost != 23 {
 			t.Errorf("the owner was not told of 23 lost bytes: %+v", s)
 		}
 		_ = r.Close()

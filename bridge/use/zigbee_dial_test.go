@@ -22,12 +22,12 @@ func TestZigbeeLateGapEndsDial(t *testing.T) {
 		z.use = nil
 		z.isIdle = true
 
-		conn, err := z.w.Consumer(1, session.DefaultHold).Client.Dial(t.Context(), "garage-zigbee", client.PortOptions{Assist: z.assist})
+		conn, err := z.fixture.Consumer(1, session.DefaultHold).Client.Dial(t.Context(), "garage-zigbee", client.PortOptions{Assist: z.assist})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer conn.Close()
-		z.w.Running.Go(func() { _, _ = io.Copy(&z.inbox, conn) })
+		z.fixture.Running.Go(func() { _, _ = io.Copy(&z.inbox, conn) })
 
 		run := func() (err error) {
 			for range 10 * time.Second / zigbeeTick {

@@ -57,7 +57,7 @@ func (*inbox) Purge(uint64)                           {}
 // zigbeeFixture connects a simulated Zigbee program and stick through two agents that can be restarted.
 type zigbeeFixture struct {
 	t       *testing.T
-	w       *bridgetest.World
+	fixture *bridgetest.Fixture
 	owner   publish.Config
 	assist  session.Assist
 	kind    string   // device kind in the consumer's registry
@@ -85,9 +85,9 @@ func newZigbeeFixture(t *testing.T, assist session.Assist, radio string, busy pr
 	for _, change := range changes {
 		change(z)
 	}
-	z.w = bridgetest.NewWorld(t, z.owner, bridgetest.USB(zigbeePath, "10c4", "ea60", "", "1-1"))
-	z.w.Kind = z.kind
-	t.Cleanup(z.w.Close)
+	z.fixture = bridgetest.NewFixture(t, z.owner, bridgetest.USB(zigbeePath, "10c4", "ea60", "", "1-1"))
+	z.fixture.Kind = z.kind
+	t.Cleanup(z.fixture.Close)
 	synctest.Wait()
 	z.startConsumer(func(*use.Use) {})
 	z.program.restart()
@@ -110,13 +110,13 @@ func (z *zigbeeFixture) eventsWith(text string) int {
 }
 
 func (z *zigbeeFixture) startConsumer(prepare func(*use.Use)) {
-	config := z.w.Uses(1, session.DefaultHold)
+	config := z.fixture.Uses(1, session.DefaultHold)
 	config.Report, config.Slept = z.note, z.sleep.total
-	z.use = use.New(&config, z.w.Logger("consumer"), &z.inbox, use.NewRight(session.TakeNormal), use.Options{Device: "garage-zigbee", Assist: z.assist, SurvivesRestart: true})
+	z.use = use.New(&config, z.fixture.Logger("consumer"), &z.inbox, use.NewRight(session.TakeNormal), use.Options{Device: "garage-zigbee", Assist: z.assist, SurvivesRestart: true})
 	prepare(z.use)
-	ctx, stop := context.WithCancelCause(z.w.Ctx)
+	ctx, stop := context.WithCancelCause(z.fixture.Ctx)
 	z.stop = stop
-	z.use.Start(ctx, &z.w.Running, func(error) {})
+	z.use.Start(ctx, &z.fixture.Running, func(error) {})
 	synctest.Wait()
 }
 
@@ -127,7 +127,7 @@ func (z *zigbeeFixture) feedStick() io.Writer {
 		z.stick.step(z.gateway.toStick.read())
 		return z.gateway.connection()
 	}
-	port := cmp.Or(z.w.Port(zigbeePath), bridgetest.NewPort()) // use a dummy port while the stick is unplugged
+	port := cmp.Or(z.fixture.Port(zigbeePath), bridgetest.NewPort()) // use a dummy port while the stick is unplugged
 	toStick, _ := bridgetest.ReadExactly(port.ToDevice, port.ToDevice.Len())
 	z.stick.step(toStick)
 	return port.FromDevice
@@ -166,22 +166,22 @@ func (z *zigbeeFixture) run(d time.Duration) {
 
 // cut runs f during a silent network outage. Existing streams drop all data and never recover.
 func (z *zigbeeFixture) cut(f func()) {
-	z.w.Set(func() {
-		z.w.Down = true
-		for _, s := range z.w.Streams {
+	z.fixture.Set(func() {
+		z.fixture.Down = true
+		for _, s := range z.fixture.Streams {
 			s.In.Vanish()
 			s.Out.Vanish()
 		}
 	})
 	f()
-	z.w.Set(func() { z.w.Down = false })
-	z.w.Changed()
+	z.fixture.Set(func() { z.fixture.Down = false })
+	z.fixture.Changed()
 }
 
 func (z *zigbeeFixture) restartOwner(isCrash bool) {
 	z.feedStick()
 	z.handovers = nil
-	z.w.RestartOwnerWith(func() publish.Config {
+	z.fixture.RestartOwnerWith(func() publish.Config {
 		config := z.owner
 		if !isCrash {
 			config.Handovers = z.handovers
@@ -374,14 +374,14 @@ func TestZigbeeOwnerRolledBack(t *testing.T) {
 		z.settle("the start", 1)
 
 		old := make(chan *bridgetest.Peer, 1)
-		z.w.Set(func() {
-			z.w.Serve = func(conn net.Conn) {
-				if peer, err := z.w.Impostor(conn); err == nil {
+		z.fixture.Set(func() {
+			z.fixture.Serve = func(conn net.Conn) {
+				if peer, err := z.fixture.Impostor(conn); err == nil {
 					old <- peer
 				}
 			}
 		})
-		z.w.Cut()
+		z.fixture.Cut()
 		peer := <-old
 		defer peer.Close()
 
@@ -389,6 +389,6 @@ func TestZigbeeOwnerRolledBack(t *testing.T) {
 		if s := z.use.Status(); s.Assist != use.AssistRefused || !strings.Contains(s.AssistReason, "older version") || peer.Got() != ashRST {
 			t.Errorf("the owner got %x with status %+v, want RST and the assist refused by an older version", peer.Got(), s)
 		}
-		z.w.Set(func() { z.w.Down = true })
+		z.fixture.Set(func() { z.fixture.Down = true })
 	})
 }

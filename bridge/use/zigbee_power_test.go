@@ -13,10 +13,10 @@ import (
 // cable, so that it reinitialises the stick. An active assist makes this unnecessary.
 func TestZigbeeStickWithoutPower(t *testing.T) {
 	replug := func(z *zigbeeFixture) {
-		present := z.w.Present
-		z.w.Unplug()
+		present := z.fixture.Present
+		z.fixture.Unplug()
 		time.Sleep(3 * time.Second)
-		z.w.Plug(present...)
+		z.fixture.Plug(present...)
 	}
 	restart := func(takes time.Duration) func(*zigbeeFixture) {
 		return func(z *zigbeeFixture) { z.cut(func() { z.restartOwner(true); time.Sleep(takes) }) }
@@ -37,10 +37,10 @@ func TestZigbeeStickWithoutPower(t *testing.T) {
 		replug(z)
 	}
 	resetsAtOnce := func(z *zigbeeFixture) {
-		present := z.w.Present
-		z.w.Unplug()
+		present := z.fixture.Present
+		z.fixture.Unplug()
 		z.run(3 * time.Second) // the program gets ERROR, and sends RST
-		z.w.Plug(present...)
+		z.fixture.Plug(present...)
 	}
 
 	const assist = session.AssistZigbee

@@ -77,10 +77,10 @@ func TestZigbeeStickAway(t *testing.T) {
 // stick sends no reports until it is reinitialised.
 func TestZigbeeStickLosesState(t *testing.T) {
 	replug := func(z *zigbeeFixture) {
-		present := z.w.Present
-		z.w.Unplug()
+		present := z.fixture.Present
+		z.fixture.Unplug()
 		time.Sleep(3 * time.Second)
-		z.w.Plug(present...)
+		z.fixture.Plug(present...)
 		time.Sleep(5 * time.Second)
 	}
 
@@ -91,17 +91,17 @@ func TestZigbeeStickLosesState(t *testing.T) {
 			z.cut(func() { z.restartOwner(false); replug(z) })
 		},
 		"another stick at the next start": func(z *zigbeeFixture) {
-			z.w.RestartOwnerWith(func() publish.Config {
-				z.w.Plug(bridgetest.USB(zigbeePath, "10c4", "ea60", "another", "1-1"))
+			z.fixture.RestartOwnerWith(func() publish.Config {
+				z.fixture.Plug(bridgetest.USB(zigbeePath, "10c4", "ea60", "another", "1-1"))
 				config := z.owner
 				config.Handovers = z.handovers
 				return config
 			})
 		},
 		"a reset by another consumer": func(z *zigbeeFixture) {
-			other := z.w.OpenRaw(z.w.Consumer(2, time.Minute), "garage-zigbee", session.TakeForce)
+			other := z.fixture.OpenRaw(z.fixture.Consumer(2, time.Minute), "garage-zigbee", session.TakeForce)
 			time.Sleep(time.Second)
-			_, _ = z.w.Port(zigbeePath).FromDevice.Write([]byte(ashRSTACK)) // as after a pulse on RTS
+			_, _ = z.fixture.Port(zigbeePath).FromDevice.Write([]byte(ashRSTACK)) // as after a pulse on RTS
 			time.Sleep(time.Second)
 			_ = other.Close()
 		},

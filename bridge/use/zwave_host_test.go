@@ -22,19 +22,19 @@ const (
 
 // zwaveFixture is a program that has a Z-Wave stick open with assist.
 type zwaveFixture struct {
-	t    *testing.T
-	w    *bridgetest.World
-	port *client.Port
+	t       *testing.T
+	fixture *bridgetest.Fixture
+	port    *client.Port
 }
 
 func newZwaveFixture(t *testing.T, config publish.Config) *zwaveFixture {
-	w := bridgetest.NewWorld(t, config, bridgetest.Zwave)
+	f := bridgetest.NewFixture(t, config, bridgetest.Zwave)
 	synctest.Wait()
-	port, err := w.Consumer(1, 0).Open("garage-zwave", client.PortOptions{Assist: session.AssistBoth})
+	port, err := f.Consumer(1, 0).Open("garage-zwave", client.PortOptions{Assist: session.AssistBoth})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &zwaveFixture{t, w, port}
+	return &zwaveFixture{t, f, port}
 }
 
 // wants fails the test unless the program reads exactly want within a second.
@@ -67,7 +67,7 @@ func (z *zwaveFixture) writes(text string) {
 // gets fails the test unless the stick has received exactly want.
 func (z *zwaveFixture) gets(what, want string) {
 	z.t.Helper()
-	to := z.w.Port(bridgetest.Zwave.Path).ToDevice
+	to := z.fixture.Port(bridgetest.Zwave.Path).ToDevice
 	have, err := bridgetest.ReadExactly(to, to.Len())
 	if err != nil || string(have) != want {
 		z.t.Errorf("%s: the stick was sent %x, %v, want %x", what, have, err, want)
@@ -76,7 +76,7 @@ func (z *zwaveFixture) gets(what, want string) {
 
 func (z *zwaveFixture) says(text string) {
 	z.t.Helper()
-	if _, err := z.w.Port(bridgetest.Zwave.Path).FromDevice.Write([]byte(text)); err != nil {
+	if _, err := z.fixture.Port(bridgetest.Zwave.Path).FromDevice.Write([]byte(text)); err != nil {
 		z.t.Fatal(err)
 	}
 	synctest.Wait()
@@ -84,12 +84,12 @@ func (z *zwaveFixture) says(text string) {
 
 // reach restores or cuts the network between the consumer and the owner.
 func (z *zwaveFixture) reach(there bool) {
-	z.w.Set(func() { z.w.Down = !there })
+	z.fixture.Set(func() { z.fixture.Down = !there })
 	if there {
-		z.w.Changed()
+		z.fixture.Changed()
 		synctest.Wait()
 	} else {
-		z.w.Cut()
+		z.fixture.Cut()
 	}
 }
 
@@ -98,7 +98,7 @@ func (z *zwaveFixture) reach(there bool) {
 func TestAssistOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		z := newZwaveFixture(t, publish.Config{})
-		defer z.w.Close()
+		defer z.fixture.Close()
 		z.writes(zwaveAsk)
 		z.wants("a question", zwaveACK)
 		z.gets("a question", zwaveAsk)
@@ -140,12 +140,12 @@ func TestAssistOutage(t *testing.T) {
 func TestAssistUnplugged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		z := newZwaveFixture(t, publish.Config{})
-		defer z.w.Close()
-		z.w.Unplug()
+		defer z.fixture.Close()
+		z.fixture.Unplug()
 		time.Sleep(time.Second)
 		z.writes(zwaveOpen)
 		z.wants("while the stick is away", "")
-		z.w.Plug(bridgetest.Zwave)
+		z.fixture.Plug(bridgetest.Zwave)
 		time.Sleep(20 * time.Second)
 		z.gets("the stick is back", "")
 		z.writes(zwaveAsk)
@@ -158,7 +158,7 @@ func TestAssistUnplugged(t *testing.T) {
 func TestAssistBootLoader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		z := newZwaveFixture(t, publish.Config{})
-		defer z.w.Close()
+		defer z.fixture.Close()
 
 		const menu, block = "\r\nGecko Bootloader v1.12.1\r\n", "\x01\x05\xfaabcdefgh"
 		z.says(menu)
@@ -172,7 +172,7 @@ func TestAssistBootLoader(t *testing.T) {
 			z.gets("a block", block)
 			z.says(zwaveACK)
 			z.wants("what the boot loader says", "C"+zwaveACK)
-			z.w.RestartOwner(publish.Config{})
+			z.fixture.RestartOwner(publish.Config{})
 			time.Sleep(5 * time.Second)
 		}
 
@@ -188,7 +188,7 @@ func TestAssistRefused(t *testing.T) {
 		shared := bridgetest.Refusing()
 		shared.Policy.Rules[0].Busy = "share"
 		z := newZwaveFixture(t, shared)
-		defer z.w.Close()
+		defer z.fixture.Close()
 		z.writes(zwaveAsk)
 		z.wants("a question", "")
 		z.gets("a question", zwaveAsk)
@@ -205,7 +205,7 @@ func TestAssistRefused(t *testing.T) {
 func TestAssistResetACK(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		z := newZwaveFixture(t, publish.Config{})
-		defer z.w.Close()
+		defer z.fixture.Close()
 		const reset = "\x01\x03\x00\x08\xf4"
 		z.writes(reset)
 		z.wants("a reset", zwaveACK)
@@ -233,7 +233,7 @@ func TestAssistGivenUp(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				z := newZwaveFixture(t, publish.Config{})
-				defer z.w.Close()
+				defer z.fixture.Close()
 
 				z.reach(false)
 				z.writes(zwaveOpen)
@@ -276,7 +276,7 @@ func TestAssistLostSession(t *testing.T) {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				z := newZwaveFixture(t, publish.Config{})
-				defer z.w.Close()
+				defer z.fixture.Close()
 				z.writes(zwaveOpen)
 				z.wants("the command", zwaveACK)
 				z.says(zwaveACK + row.stick)
@@ -285,7 +285,7 @@ func TestAssistLostSession(t *testing.T) {
 				z.reach(false)
 				z.writes(row.program)
 				z.wants("in the outage", strings.Repeat(zwaveACK, strings.Count(row.program, "\x01")))
-				z.w.RestartOwner(publish.Config{})
+				z.fixture.RestartOwner(publish.Config{})
 				time.Sleep(row.away)
 				z.reach(true)
 				time.Sleep(3 * time.Second)

@@ -13,10 +13,10 @@ import (
 // Peer is one end of a session, built directly on package session so that a test can inspect and control every
 // frame.
 type Peer struct {
-	w      *World
-	conn   net.Conn
-	Accept session.Accept
-	Ended  chan error // receives the reason why the session ended
+	fixture *Fixture
+	conn    net.Conn
+	Accept  session.Accept
+	Ended   chan error // receives the reason why the session ended
 
 	mu       sync.Mutex
 	end      *session.End
@@ -27,17 +27,17 @@ type Peer struct {
 }
 
 // DialOwner opens a session. The test fails if the owner refuses it.
-func (w *World) DialOwner(open session.Open) *Peer {
-	w.T.Helper()
-	return w.mustDial(identity.NodeID{1}, open)
+func (f *Fixture) DialOwner(open session.Open) *Peer {
+	f.T.Helper()
+	return f.mustDial(identity.NodeID{1}, open)
 }
 
-func (w *World) mustDial(as identity.NodeID, open session.Open) *Peer {
-	w.T.Helper()
+func (f *Fixture) mustDial(as identity.NodeID, open session.Open) *Peer {
+	f.T.Helper()
 	synctest.Wait()
-	p, err := w.TryOwner(as, open)
+	p, err := f.TryOwner(as, open)
 	if err != nil {
-		w.T.Fatal(err)
+		f.T.Fatal(err)
 	}
 	return p
 }
@@ -45,13 +45,13 @@ func (w *World) mustDial(as identity.NodeID, open session.Open) *Peer {
 var peers byte
 
 // TryOwner opens a session as the given node. It returns an error if the owner refuses.
-func (w *World) TryOwner(as identity.NodeID, open session.Open) (*Peer, error) {
-	conn, err := w.dial(w.Ctx, as)
+func (f *Fixture) TryOwner(as identity.NodeID, open session.Open) (*Peer, error) {
+	conn, err := f.dial(f.Ctx, as)
 	if err != nil {
 		return nil, err
 	}
 
-	p := &Peer{w: w, conn: conn, Ended: make(chan error, 1), end: session.NewEnd(0), began: time.Now()}
+	p := &Peer{fixture: f, conn: conn, Ended: make(chan error, 1), end: session.NewEnd(0), began: time.Now()}
 	if open.ID == (session.ID{}) {
 		peers++
 		open.ID = session.ID{as[0], peers}
@@ -66,40 +66,42 @@ func (w *World) TryOwner(as identity.NodeID, open session.Open) (*Peer, error) {
 		return nil, err
 	}
 
-	f, rest, err := p.frame(nil)
+	received, rest, err := p.frame(nil)
 	if err != nil {
 		return nil, err
 	}
-	if f.Type == session.TypeClose {
-		closed, err := session.ParseClose(f.Payload)
+	if received.Type == session.TypeClose {
+		closed, err := session.ParseClose(received.Payload)
 		if err == nil {
 			err = closed
 		}
 		return nil, err
 	}
 
-	if p.Accept, err = session.ParseAccept(f.Payload); err != nil {
+	if p.Accept, err = session.ParseAccept(received.Payload); err != nil {
 		return nil, err
 	}
 	if err := p.end.Connect(0, p.Accept.Next, p.Accept.Window); err != nil {
 		return nil, err
 	}
 
-	w.Running.Go(func() { p.Ended <- p.read(rest) })
+	f.Running.Go(func() { p.Ended <- p.read(rest) })
 	return p, nil
 }
 
 // Impostor returns a Peer that acts as the owner and accepts the OPEN on conn.
-func (w *World) Impostor(conn net.Conn) (*Peer, error) { return w.ImpostorWith(conn, session.Accept{}) }
+func (f *Fixture) Impostor(conn net.Conn) (*Peer, error) {
+	return f.ImpostorWith(conn, session.Accept{})
+}
 
 // ImpostorWith is like Impostor, but takes the optional fields of its ACCEPT from accept.
-func (w *World) ImpostorWith(conn net.Conn, accept session.Accept) (*Peer, error) {
-	p := &Peer{w: w, conn: conn, Ended: make(chan error, 1), end: session.NewEnd(0), began: time.Now()}
-	f, rest, err := p.frame(nil)
+func (f *Fixture) ImpostorWith(conn net.Conn, accept session.Accept) (*Peer, error) {
+	p := &Peer{fixture: f, conn: conn, Ended: make(chan error, 1), end: session.NewEnd(0), began: time.Now()}
+	received, rest, err := p.frame(nil)
 	if err != nil {
 		return nil, err
 	}
-	open, err := session.ParseOpen(f.Payload)
+	open, err := session.ParseOpen(received.Payload)
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +121,7 @@ func (w *World) ImpostorWith(conn net.Conn, accept session.Accept) (*Peer, error
 	if err := p.end.Connect(0, 0, open.Window); err != nil {
 		return nil, err
 	}
-	w.Running.Go(func() { p.Ended <- p.read(rest) })
+	f.Running.Go(func() { p.Ended <- p.read(rest) })
 	return p, nil
 }
 
@@ -194,7 +196,7 @@ func (p *Peer) Write(b []byte) {
 func (p *Peer) Control(c session.Control) {
 	p.mu.Lock()
 	if _, err := p.end.Control(c); err != nil {
-		p.w.T.Error(err)
+		p.fixture.T.Error(err)
 	}
 	p.mu.Unlock()
 	p.flush(0)
@@ -251,7 +253,7 @@ func (p *Peer) Close() {
 }
 
 // As opens the device garage-zwave as node n.
-func (w *World) As(n byte) *Peer {
-	w.T.Helper()
-	return w.mustDial(identity.NodeID{n}, session.Open{Device: "garage-zwave", Take: session.TakeNormal})
+func (f *Fixture) As(n byte) *Peer {
+	f.T.Helper()
+	return f.mustDial(identity.NodeID{n}, session.Open{Device: "garage-zwave", Take: session.TakeNormal})
 }

@@ -16,21 +16,21 @@ import (
 )
 
 // OpenRaw opens a device as a program does. The test fails if the open fails.
-func (w *World) OpenRaw(n *Node, device string, take session.Take) io.ReadWriteCloser {
-	w.T.Helper()
+func (f *Fixture) OpenRaw(n *Node, device string, take session.Take) io.ReadWriteCloser {
+	f.T.Helper()
 	synctest.Wait()
 	r, err := n.Open(device, client.PortOptions{Take: take})
 	if err != nil {
-		w.T.Fatal(err)
+		f.T.Fatal(err)
 	}
 	return r
 }
 
-// Open opens a device like a program running on the node. World.Close closes the port if it is still open.
+// Open opens a device like a program running on the node. Fixture.Close closes the port if it is still open.
 func (n *Node) Open(device string, o client.PortOptions) (*client.Port, error) {
 	p, err := n.Client.OpenPort(context.Background(), device, o)
 	if err == nil {
-		n.w.Set(func() { n.w.opened = append(n.w.opened, p) })
+		n.fixture.Set(func() { n.fixture.opened = append(n.fixture.opened, p) })
 	}
 	return p, err
 }
@@ -43,18 +43,18 @@ func ClientOf(c attach.Config) *client.Client {
 }
 
 // Uses returns the consumer configuration for node n. Every device name except "nowhere" resolves to the owner.
-func (w *World) Uses(n byte, hold time.Duration) use.Config {
+func (f *Fixture) Uses(n byte, hold time.Duration) use.Config {
 	return use.Config{
 		Resolve: func(_ context.Context, query string) (use.Target, error) {
 			if query == "nowhere" {
 				return use.Target{}, registry.ErrNotFound
 			}
-			return use.Target{Owner: Owner, Device: query, Kind: w.Kind}, nil
+			return use.Target{Owner: Owner, Device: query, Kind: f.Kind}, nil
 		},
 		Opened: func(string, use.Target) {},
-		Watch:  func() (<-chan struct{}, func()) { return w.changes, func() {} },
+		Watch:  func() (<-chan struct{}, func()) { return f.changes, func() {} },
 		Dial: func(ctx context.Context, _ identity.NodeID) (net.Conn, error) {
-			return w.dial(ctx, identity.NodeID{n})
+			return f.dial(ctx, identity.NodeID{n})
 		},
 		Hold: hold, Window: session.DefaultWindow,
 	}

@@ -35,10 +35,10 @@ func TestArbitration(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := bridgetest.NewWorld(t, test.config, bridgetest.Zwave)
-				defer w.Close()
-				first, second := w.Consumer(1, 0), w.Consumer(2, 0)
-				r := w.OpenRaw(first, "garage-zwave", session.TakeNormal)
+				f := bridgetest.NewFixture(t, test.config, bridgetest.Zwave)
+				defer f.Close()
+				first, second := f.Consumer(1, 0), f.Consumer(2, 0)
+				r := f.OpenRaw(first, "garage-zwave", session.TakeNormal)
 				defer r.Close()
 
 				other, err := second.Open("garage-zwave", client.PortOptions{Take: test.take})
@@ -53,7 +53,7 @@ func TestArbitration(t *testing.T) {
 				} else if !strings.Contains(err.Error(), first.ID.Short()) {
 					t.Errorf("the refusal does not say who holds it: %v", err)
 				}
-				if d := w.Device("garage-zwave"); d.State != registry.StateInUse || d.User != holder.ID {
+				if d := f.Device("garage-zwave"); d.State != registry.StateInUse || d.User != holder.ID {
 					t.Errorf("device is %v and used by %v, want in use by %v", d.State, d.User, holder.ID)
 				}
 			})
@@ -65,14 +65,14 @@ func TestArbitration(t *testing.T) {
 // force. If the stream breaks, the session is held for ClaimHold.
 func TestClaim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
 		synctest.Wait() // wait until the device is published
 		open := func(peer byte, claim string, take session.Take) error {
-			_, err := w.TryOwner(identity.NodeID{peer}, session.Open{Device: "garage-zwave", Claim: claim, Take: take})
+			_, err := f.TryOwner(identity.NodeID{peer}, session.Open{Device: "garage-zwave", Claim: claim, Take: take})
 			return err
 		}
-		user := func() string { return w.Publisher.Sessions()[0].User }
+		user := func() string { return f.Publisher.Sessions()[0].User }
 
 		if err := open(1, "", session.TakeNormal); err != nil {
 			t.Fatal(err)
@@ -94,14 +94,14 @@ func TestClaim(t *testing.T) {
 			t.Errorf("open by the previous pod: got %v, want busy", err)
 		}
 
-		w.Cut()
+		f.Cut()
 		time.Sleep(session.ClaimHold - time.Second)
-		if len(w.Publisher.Sessions()) != 1 {
+		if len(f.Publisher.Sessions()) != 1 {
 			t.Error("the session ended before ClaimHold")
 		}
 
 		time.Sleep(2 * time.Second)
-		if len(w.Publisher.Sessions()) != 0 {
+		if len(f.Publisher.Sessions()) != 0 {
 			t.Error("the session is still held after ClaimHold")
 		}
 	})
@@ -111,9 +111,9 @@ func TestRefusals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		config := bridgetest.Refusing()
 		config.Policy.Rules[0].Allow = []identity.NodeID{{1}}
-		w := bridgetest.NewWorld(t, config, bridgetest.Zwave)
-		defer w.Close()
-		allowed, stranger := w.Consumer(1, 0), w.Consumer(2, 0)
+		f := bridgetest.NewFixture(t, config, bridgetest.Zwave)
+		defer f.Close()
+		allowed, stranger := f.Consumer(1, 0), f.Consumer(2, 0)
 
 		for name, want := range map[string]error{
 			"garage-zwave": session.CodeRefused, "garage-zigbee": session.CodeNotFound, "nowhere": registry.ErrNotFound,
@@ -122,13 +122,13 @@ func TestRefusals(t *testing.T) {
 				t.Errorf("open %q: %v, want %v", name, err, want)
 			}
 		}
-		_ = w.OpenRaw(allowed, "garage-zwave", session.TakeNormal).Close()
+		_ = f.OpenRaw(allowed, "garage-zwave", session.TakeNormal).Close()
 
 		said := func() int {
-			return strings.Count(w.Logs(), `msg="open refused, access is not allowed" node=owner device=garage-zwave node=`+stranger.ID.String())
+			return strings.Count(f.Logs(), `msg="open refused, access is not allowed" node=owner device=garage-zwave node=`+stranger.ID.String())
 		}
 		for _, read := range []bool{false, true} {
-			_, err := w.TryOwner(stranger.ID, session.Open{Device: "garage-zwave", ReadOnly: read})
+			_, err := f.TryOwner(stranger.ID, session.Open{Device: "garage-zwave", ReadOnly: read})
 			key := map[bool]string{false: "add it to allow in", true: "add it to allow_read in"}[read]
 			if !errors.Is(err, session.CodeRefused) || !strings.Contains(err.Error(), stranger.ID.String()) || !strings.Contains(err.Error(), key) {
 				t.Errorf("got %v, want a refusal with the node's ID and %q", err, key)
@@ -138,9 +138,9 @@ func TestRefusals(t *testing.T) {
 			t.Errorf("the refusal was logged %d times, want 1", said())
 		}
 
-		w.Update(profile.Policy{Rules: []profile.Rule{{Match: profile.Match{VID: "0658"}, Allow: []identity.NodeID{{3}}}}})
+		f.Update(profile.Policy{Rules: []profile.Rule{{Match: profile.Match{VID: "0658"}, Allow: []identity.NodeID{{3}}}}})
 		synctest.Wait()
-		if _, err := w.TryOwner(stranger.ID, session.Open{Device: "garage-zwave"}); !errors.Is(err, session.CodeRefused) || said() != 2 {
+		if _, err := f.TryOwner(stranger.ID, session.Open{Device: "garage-zwave"}); !errors.Is(err, session.CodeRefused) || said() != 2 {
 			t.Errorf("after the rule changed: got %v and %d log lines, want a refusal and 2", err, said())
 		}
 	})
@@ -153,25 +153,25 @@ func TestHoldOfRule(t *testing.T) {
 		t.Run(hold.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				rules := []profile.Rule{{Match: profile.Match{VID: "0658"}, Hold: hold}}
-				w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: rules}}, bridgetest.Zwave)
-				defer w.Close()
-				r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
+				f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: rules}}, bridgetest.Zwave)
+				defer f.Close()
+				r := f.OpenRaw(f.Consumer(1, 0), "garage-zwave", session.TakeNormal)
 
-				w.Set(func() { w.Down = true })
-				w.Cut()
+				f.Set(func() { f.Down = true })
+				f.Cut()
 				time.Sleep(hold - time.Second)
-				w.Set(func() { w.Down = false })
-				w.Changed()
+				f.Set(func() { f.Down = false })
+				f.Changed()
 				if _, err := r.Write([]byte("a")); err != nil {
 					t.Fatal(err)
 				}
-				if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(w.Port(bridgetest.Zwave.Path).ToDevice.Read), 1); err != nil || string(have) != "a" {
+				if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(f.Port(bridgetest.Zwave.Path).ToDevice.Read), 1); err != nil || string(have) != "a" {
 					t.Fatalf("after reconnecting within the hold time, the device read %q, %v, want a", have, err)
 				}
 
-				w.Set(func() { w.Down = true })
+				f.Set(func() { f.Down = true })
 				began := time.Now()
-				w.Cut()
+				f.Cut()
 				if _, err := r.Read(make([]byte, 1)); err == nil || errors.Is(err, io.EOF) {
 					t.Errorf("read after the hold time: got %v, want an error other than EOF", err)
 				}
@@ -188,20 +188,20 @@ func TestHoldOfRule(t *testing.T) {
 // already open.
 func TestWriterAfterReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
 		synctest.Wait()
-		watcher, err := w.TryOwner(identity.NodeID{3}, session.Open{Device: "garage-zwave", ReadOnly: true, Kind: "monitor"})
+		watcher, err := f.TryOwner(identity.NodeID{3}, session.Open{Device: "garage-zwave", ReadOnly: true, Kind: "monitor"})
 		if err != nil {
 			t.Fatal(err)
 		}
 
-		writer := w.DialOwner(session.Open{Device: "garage-zwave", Take: session.TakeNormal, Line: "9600e71"})
-		if have := w.Port(bridgetest.Zwave.Path).Line().String(); have != "9600e71" || writer.Accept.Line != have {
+		writer := f.DialOwner(session.Open{Device: "garage-zwave", Take: session.TakeNormal, Line: "9600e71"})
+		if have := f.Port(bridgetest.Zwave.Path).Line().String(); have != "9600e71" || writer.Accept.Line != have {
 			t.Errorf("the port has %s and ACCEPT has %s, want 9600e71 in both", have, writer.Accept.Line)
 		}
 
-		second := w.DialOwner(session.Open{Device: "garage-zwave", Take: session.TakeForce})
+		second := f.DialOwner(session.Open{Device: "garage-zwave", Take: session.TakeForce})
 		if have := second.Accept.Line; have != "115200n81" {
 			t.Errorf("line after the takeover = %s, want 115200n81", have)
 		}

@@ -20,10 +20,10 @@ const (
 )
 
 // assisted opens the stick with the given assist mode.
-func assisted(t *testing.T, w *bridgetest.World, as byte, assist session.Assist) *bridgetest.Peer {
+func assisted(t *testing.T, f *bridgetest.Fixture, as byte, assist session.Assist) *bridgetest.Peer {
 	t.Helper()
 	synctest.Wait()
-	p, err := w.TryOwner(identity.NodeID{as}, session.Open{Device: "garage-zwave", Assist: assist})
+	p, err := f.TryOwner(identity.NodeID{as}, session.Open{Device: "garage-zwave", Assist: assist})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,14 +54,14 @@ func hears(t *testing.T, port *bridgetest.Port) string {
 // own, later ACK.
 func TestAssistStick(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
-		p := assisted(t, w, 1, session.AssistStick)
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
+		p := assisted(t, f, 1, session.AssistStick)
 		if p.Accept.Assist != session.AssistStick {
 			t.Errorf("assist mode = %d, want AssistStick", p.Accept.Assist)
 		}
 
-		port := w.Port(bridgetest.Zwave.Path)
+		port := f.Port(bridgetest.Zwave.Path)
 		p.Write([]byte(askHome))
 		if have := hears(t, port); have != askHome {
 			t.Errorf("stick received %x, want %x", have, askHome)
@@ -94,10 +94,10 @@ func TestAssistStick(t *testing.T) {
 // closes the device.
 func TestAssistBoth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
-		p := assisted(t, w, 1, session.AssistBoth)
-		port := w.Port(bridgetest.Zwave.Path)
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
+		p := assisted(t, f, 1, session.AssistBoth)
+		port := f.Port(bridgetest.Zwave.Path)
 
 		p.Write([]byte(askHome))
 		if have := hears(t, port) + says(t, port, can); have != askHome {
@@ -127,19 +127,19 @@ func TestAssistBoth(t *testing.T) {
 // TestAssistAway: a frame that was sent while the stick was unplugged does not reach it later.
 func TestAssistAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
-		p := assisted(t, w, 1, session.AssistStick)
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
+		p := assisted(t, f, 1, session.AssistStick)
 
-		w.Unplug()
+		f.Unplug()
 		synctest.Wait()
 		p.Write([]byte(askHome))
 		synctest.Wait()
 		time.Sleep(5 * time.Second)
-		w.Plug(bridgetest.Zwave)
+		f.Plug(bridgetest.Zwave)
 		time.Sleep(10 * time.Second)
 
-		if have := hears(t, w.Port(bridgetest.Zwave.Path)); have != "" {
+		if have := hears(t, f.Port(bridgetest.Zwave.Path)); have != "" {
 			t.Errorf("stick received %x after the replug, want nothing", have)
 		}
 		if told := p.Told(session.KindLoss); len(told) != 1 || told[0].Lost != uint64(len(askHome)) {
@@ -154,13 +154,13 @@ func TestAssistAway(t *testing.T) {
 func TestAssistUnplugged(t *testing.T) {
 	const command, cannot = "\x01\x05\x00\x13\x00\x07\xee", "\x01\x04\x01\x13\x00\xe9"
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
-		p := assisted(t, w, 1, session.AssistBoth)
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
+		p := assisted(t, f, 1, session.AssistBoth)
 
 		p.Write([]byte(command))
-		says(t, w.Port(bridgetest.Zwave.Path), ack)
-		w.Unplug()
+		says(t, f.Port(bridgetest.Zwave.Path), ack)
+		f.Unplug()
 		synctest.Wait()
 		if have := p.Got(); have != cannot {
 			t.Errorf("program received %x, want the failure response %x", have, cannot)
@@ -172,9 +172,9 @@ func TestAssistUnplugged(t *testing.T) {
 			t.Errorf("program received %x, want two failure responses", have)
 		}
 
-		w.Plug(bridgetest.Zwave)
+		f.Plug(bridgetest.Zwave)
 		time.Sleep(10 * time.Second)
-		if have := hears(t, w.Port(bridgetest.Zwave.Path)); have != "" {
+		if have := hears(t, f.Port(bridgetest.Zwave.Path)); have != "" {
 			t.Errorf("stick received %x after the replug, want nothing", have)
 		}
 		p.Close()
@@ -185,10 +185,10 @@ func TestAssistUnplugged(t *testing.T) {
 // same frame.
 func TestAssistShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, busy(profile.BusyShare), bridgetest.Zwave)
-		defer w.Close()
-		p := assisted(t, w, 1, session.AssistStick)
-		if have := says(t, w.Port(bridgetest.Zwave.Path), home); p.Accept.Assist != session.AssistNone || have != "" {
+		f := bridgetest.NewFixture(t, busy(profile.BusyShare), bridgetest.Zwave)
+		defer f.Close()
+		p := assisted(t, f, 1, session.AssistStick)
+		if have := says(t, f.Port(bridgetest.Zwave.Path), home); p.Accept.Assist != session.AssistNone || have != "" {
 			t.Errorf("assist mode is %d and stick received %x, want AssistNone and nothing", p.Accept.Assist, have)
 		}
 		p.Close()

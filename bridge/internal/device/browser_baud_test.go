@@ -34,10 +34,10 @@ func TestBrowserBaudRate(t *testing.T) {
 		t.Run(script, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				rule := profile.Rule{Match: profile.Match{VID: "0658"}, Busy: profile.BusyShare}
-				w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
-				defer w.Close()
+				f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
+				defer f.Close()
 				open := func(id byte, kind, settings string) *bridgetest.Peer {
-					return w.DialOwner(session.Open{Device: "garage-zwave", ID: session.ID{id}, Kind: kind, Line: settings})
+					return f.DialOwner(session.Open{Device: "garage-zwave", ID: session.ID{id}, Kind: kind, Line: settings})
 				}
 				logger := open(1, "tcp", "")
 				peers := map[string]*bridgetest.Peer{"program": open(2, "console", ""), "tab": open(3, "browser", ""), "tab2": open(4, "browser", "")}
@@ -50,14 +50,14 @@ func TestBrowserBaudRate(t *testing.T) {
 						open(5, "port", what+"n81")
 					case who == "rule":
 						rule.Line, _ = line.Parse(what + "n81")
-						w.Update(profile.Policy{Rules: []profile.Rule{rule}})
+						f.Update(profile.Policy{Rules: []profile.Rule{rule}})
 					default:
 						peers[who].Control(session.Control{Kind: session.KindLine, Line: what + "n81"})
 					}
 					time.Sleep(300 * time.Millisecond)
 				}
 
-				if have := w.Device("garage-zwave").Line; have != want {
+				if have := f.Device("garage-zwave").Line; have != want {
 					t.Errorf("the device has %s, want %s", have, want)
 				}
 				if told := logger.Told(session.KindFailed); len(told) == 0 || told[len(told)-1].Line != want {
@@ -71,9 +71,9 @@ func TestBrowserBaudRate(t *testing.T) {
 // TestBrowserBaudRateDrains checks that a closed tab's queued bytes are sent before its baud rate is reverted.
 func TestBrowserBaudRateDrains(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
-		tab, port := w.DialOwner(session.Open{Device: "garage-zwave", Kind: "browser"}), w.Port(bridgetest.Zwave.Path)
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
+		tab, port := f.DialOwner(session.Open{Device: "garage-zwave", Kind: "browser"}), f.Port(bridgetest.Zwave.Path)
 		port.Pace()
 		tab.Control(session.Control{Kind: session.KindLine, Line: "300n81"})
 		tab.Write(make([]byte, 300))
@@ -100,15 +100,15 @@ func TestBrowserBaudRateDrains(t *testing.T) {
 func TestBrowserBaudRateAfterOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rule := profile.Rule{Match: profile.Match{VID: "0658"}, Busy: profile.BusyShare, Hold: 10 * time.Minute}
-		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
-		defer w.Close()
-		w.DialOwner(session.Open{Device: "garage-zwave", ID: session.ID{1}, Kind: "tcp"})
-		tab := w.DialOwner(session.Open{Device: "garage-zwave", ID: session.ID{2}, Kind: "browser"})
+		f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
+		defer f.Close()
+		f.DialOwner(session.Open{Device: "garage-zwave", ID: session.ID{1}, Kind: "tcp"})
+		tab := f.DialOwner(session.Open{Device: "garage-zwave", ID: session.ID{2}, Kind: "browser"})
 		tab.Control(session.Control{Kind: session.KindLine, Line: "9600n81"})
 		time.Sleep(time.Second)
-		port := w.Port(bridgetest.Zwave.Path)
+		port := f.Port(bridgetest.Zwave.Path)
 		before := port.Line()
-		w.Cut()
+		f.Cut()
 		time.Sleep(session.DefaultHold + time.Second)
 		if after := port.Line(); before.Baud != 9600 || after.Baud != 115200 {
 			t.Errorf("the port went from %v to %v, want from 9600 to 115200 baud", before, after)

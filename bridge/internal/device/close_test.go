@@ -15,21 +15,21 @@ import (
 // reading while another program is waiting, the remaining bytes are dropped and counted as lost.
 func TestPendingBytesAfterClose(t *testing.T) {
 	const wrote = 20000
-	byNext := func(_ *bridgetest.World, p *bridgetest.Peer) {
+	byNext := func(_ *bridgetest.Fixture, p *bridgetest.Peer) {
 		p.Control(session.Control{Kind: session.KindDone, Bits: session.DoneOthersWait})
 	}
-	byOther := func(w *bridgetest.World, _ *bridgetest.Peer) {
-		if _, err := w.TryOwner(identity.NodeID{2}, session.Open{Device: "garage-zwave"}); !errors.Is(err, session.CodeBusy) {
-			w.T.Errorf("another consumer: %v", err)
+	byOther := func(f *bridgetest.Fixture, _ *bridgetest.Peer) {
+		if _, err := f.TryOwner(identity.NodeID{2}, session.Open{Device: "garage-zwave"}); !errors.Is(err, session.CodeBusy) {
+			f.T.Errorf("another consumer: %v", err)
 		}
 	}
 
 	for _, test := range []struct {
 		name    string
-		waited  func(*bridgetest.World, *bridgetest.Peer) // makes another program wait for the device; may be nil
-		pause   time.Duration                             // delay before each read by the device
-		pieces  int                                       // how many times the device reads
-		replug  bool                                      // the device is unplugged for the first 5 s
+		waited  func(*bridgetest.Fixture, *bridgetest.Peer) // makes another program wait for the device; may be nil
+		pause   time.Duration                               // delay before each read by the device
+		pieces  int                                         // how many times the device reads
+		replug  bool                                        // the device is unplugged for the first 5 s
 		dropped bool
 	}{
 		{"nobody waits", nil, 10 * time.Second, 20, false, false},
@@ -42,11 +42,11 @@ func TestPendingBytesAfterClose(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := bridgetest.NewWorld(t, bridgetest.Refusing(), bridgetest.Zwave)
-				defer w.Close()
-				p := w.DialOwner(session.Open{Device: "garage-zwave", Take: session.TakeNormal})
+				f := bridgetest.NewFixture(t, bridgetest.Refusing(), bridgetest.Zwave)
+				defer f.Close()
+				p := f.DialOwner(session.Open{Device: "garage-zwave", Take: session.TakeNormal})
 				if test.replug {
-					w.Unplug()
+					f.Unplug()
 					synctest.Wait()
 				}
 
@@ -55,14 +55,14 @@ func TestPendingBytesAfterClose(t *testing.T) {
 				p.Control(session.Control{Kind: session.KindDone})
 				synctest.Wait()
 				if test.waited != nil {
-					test.waited(w, p)
+					test.waited(f, p)
 				}
 				if test.replug {
 					time.Sleep(5 * time.Second)
-					w.Plug(bridgetest.Zwave)
+					f.Plug(bridgetest.Zwave)
 				}
 
-				port := w.Port(bridgetest.Zwave.Path)
+				port := f.Port(bridgetest.Zwave.Path)
 				for port.ToDevice.Len() == 0 {
 					time.Sleep(10 * time.Millisecond)
 				}
@@ -88,7 +88,7 @@ func TestPendingBytesAfterClose(t *testing.T) {
 				if left := p.Unconfirmed(); left > 0 {
 					t.Errorf("%d bytes and controls are not confirmed", left)
 				}
-				if s := w.Only(); int(s.Lost) != lost {
+				if s := f.Only(); int(s.Lost) != lost {
 					t.Errorf("the owner counts %d lost bytes, its consumer %d", s.Lost, lost)
 				}
 				p.Close()

@@ -17,18 +17,18 @@ import (
 func TestSlowReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		zigbee := profile.Candidate{Path: "/dev/ttyACM1", Hardware: registry.Hardware{VID: "1cf1", PID: "0030", Port: "1-2"}}
-		w := bridgetest.NewWorld(t, publish.Config{Window: 8192}, bridgetest.Zwave, zigbee)
-		defer w.Close()
-		n := w.Consumer(1, 0)
-		slow := w.OpenRaw(n, "garage-zwave", session.TakeNormal)
-		fast := w.OpenRaw(n, "garage-zigbee", session.TakeNormal)
+		f := bridgetest.NewFixture(t, publish.Config{Window: 8192}, bridgetest.Zwave, zigbee)
+		defer f.Close()
+		n := f.Consumer(1, 0)
+		slow := f.OpenRaw(n, "garage-zwave", session.TakeNormal)
+		fast := f.OpenRaw(n, "garage-zigbee", session.TakeNormal)
 
 		data := bridgetest.Noise(1, 1<<20)
-		w.Running.Go(func() { _, _ = w.Ports[bridgetest.Zwave.Path].FromDevice.Write(data) })
+		f.Running.Go(func() { _, _ = f.Ports[bridgetest.Zwave.Path].FromDevice.Write(data) })
 		synctest.Wait() // wait until all buffers are full
 
 		other := bridgetest.Noise(2, 1<<20)
-		w.Running.Go(func() { _, _ = w.Ports[zigbee.Path].FromDevice.Write(other) })
+		f.Running.Go(func() { _, _ = f.Ports[zigbee.Path].FromDevice.Write(other) })
 		began := time.Now()
 		if have, err := bridgetest.ReadExactly(fast, len(other)); err != nil || string(have) != string(other) {
 			t.Error("the fast session lost bytes", err)
@@ -41,7 +41,7 @@ func TestSlowReader(t *testing.T) {
 		if have, err := bridgetest.ReadExactly(slow, len(data)); err != nil || string(have) != string(data) {
 			t.Error("the slow session lost bytes", err)
 		}
-		for _, s := range w.Publisher.Sessions() {
+		for _, s := range f.Publisher.Sessions() {
 			if s.Resumed != 0 {
 				t.Errorf("session was resumed, want an unbroken stream: %+v", s)
 			}
@@ -56,15 +56,15 @@ func TestSlowReader(t *testing.T) {
 // during another consumer's session.
 func TestNewSessionGetsNoOldBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
-		port := w.Port(bridgetest.Zwave.Path)
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
+		port := f.Port(bridgetest.Zwave.Path)
 		if _, err := port.FromDevice.Write([]byte("before")); err != nil {
 			t.Fatal(err)
 		}
 
-		first, second := w.Consumer(1, 0), w.Consumer(2, 0)
-		one := w.OpenRaw(first, "garage-zwave", session.TakeNormal)
+		first, second := f.Consumer(1, 0), f.Consumer(2, 0)
+		one := f.OpenRaw(first, "garage-zwave", session.TakeNormal)
 		if _, err := port.FromDevice.Write([]byte("one")); err != nil {
 			t.Fatal(err)
 		}
@@ -72,7 +72,7 @@ func TestNewSessionGetsNoOldBytes(t *testing.T) {
 			t.Errorf("first consumer read %q, %v, want one", have, err)
 		}
 
-		two := w.OpenRaw(second, "garage-zwave", session.TakeNormal)
+		two := f.OpenRaw(second, "garage-zwave", session.TakeNormal)
 		if _, err := port.FromDevice.Write([]byte("two")); err != nil {
 			t.Fatal(err)
 		}
@@ -89,10 +89,10 @@ func TestNewSessionGetsNoOldBytes(t *testing.T) {
 // the older session may receive those bytes.
 func TestNewSessionSkipsBytesAlreadyRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
-		port := w.Port(bridgetest.Zwave.Path)
-		watcher, err := w.TryOwner(identity.NodeID{3}, session.Open{Device: "garage-zwave", ReadOnly: true, Kind: "pty"})
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
+		port := f.Port(bridgetest.Zwave.Path)
+		watcher, err := f.TryOwner(identity.NodeID{3}, session.Open{Device: "garage-zwave", ReadOnly: true, Kind: "pty"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -103,7 +103,7 @@ func TestNewSessionSkipsBytesAlreadyRead(t *testing.T) {
 		}
 		<-taken
 
-		r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
+		r := f.OpenRaw(f.Consumer(1, 0), "garage-zwave", session.TakeNormal)
 		if _, err := port.FromDevice.Write([]byte("fresh")); err != nil {
 			t.Fatal(err)
 		}
@@ -127,19 +127,19 @@ func TestNewSessionSkipsBytesAlreadyRead(t *testing.T) {
 // must receive what the device sends after the open.
 func TestNewSessionWithStalledPortReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
-		_ = w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal).Close()
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
+		_ = f.OpenRaw(f.Consumer(1, 0), "garage-zwave", session.TakeNormal).Close()
 		synctest.Wait()
 
-		port := w.Port(bridgetest.Zwave.Path)
+		port := f.Port(bridgetest.Zwave.Path)
 		port.Stall(100 * time.Millisecond)
 		if _, err := port.FromDevice.Write([]byte("stale")); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
 
-		program, err := w.TryOwner(identity.NodeID{3}, session.Open{Device: "garage-zwave"})
+		program, err := f.TryOwner(identity.NodeID{3}, session.Open{Device: "garage-zwave"})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -36,15 +36,15 @@ func TestDrainEndsAtAStall(t *testing.T) {
 			t.Run(test.name+", "+after, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					rule := profile.Rule{Match: profile.Match{VID: "0658"}, CloseUnused: true}
-					w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
-					defer w.Close()
-					peer, port := w.DialOwner(session.Open{Device: "garage-zwave", Line: test.line}), w.Port(bridgetest.Zwave.Path)
+					f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
+					defer f.Close()
+					peer, port := f.DialOwner(session.Open{Device: "garage-zwave", Line: test.line}), f.Port(bridgetest.Zwave.Path)
 					port.Pace()
 					peer.Write(bridgetest.Noise(1, wrote))
 
 					began := time.Now()
 					follow(peer)
-					w.Running.Go(func() {
+					f.Running.Go(func() {
 						for range test.pieces {
 							time.Sleep(test.pause)
 							_, _ = port.ToDevice.Read(make([]byte, test.piece))
@@ -68,9 +68,9 @@ func TestDrainEndsAtAStall(t *testing.T) {
 func TestDrainBesideAnotherWriter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rule := profile.Rule{Match: profile.Match{VID: "0658"}, Busy: profile.BusyShare}
-		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
-		defer w.Close()
-		setter, other, port := w.As(1), w.As(2), w.Port(bridgetest.Zwave.Path)
+		f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
+		defer f.Close()
+		setter, other, port := f.As(1), f.As(2), f.Port(bridgetest.Zwave.Path)
 		port.Pace()
 
 		setter.Write(make([]byte, 100))
@@ -114,8 +114,8 @@ func TestBytesInTheChip(t *testing.T) {
 		{"another speed on a slow line", "300n81", 12 * time.Second, 0, []session.Control{speed}, 12 * time.Second, 12*time.Second + quick},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			withBoard(t, profile.Rule{}, func(t *testing.T, w *bridgetest.World) {
-				peer, port := w.DialOwner(session.Open{Device: "board", Line: test.line}), w.Port(bridgetest.Pinned.Path)
+			withBoard(t, profile.Rule{}, func(t *testing.T, f *bridgetest.Fixture) {
+				peer, port := f.DialOwner(session.Open{Device: "board", Line: test.line}), f.Port(bridgetest.Pinned.Path)
 				peer.Write(make([]byte, 400))
 				_, _ = port.ToDevice.Read(make([]byte, 400))
 				port.HoldInChip(test.holds)
@@ -140,9 +140,9 @@ func TestBytesInTheChip(t *testing.T) {
 // TestSessionEndsDuringADrain ends a session while a control is waiting for the output to drain. A pending close
 // must still lower DTR and RTS, and any other pending control is discarded.
 func TestSessionEndsDuringADrain(t *testing.T) {
-	withBoard(t, profile.Rule{}, func(t *testing.T, w *bridgetest.World) {
+	withBoard(t, profile.Rule{}, func(t *testing.T, f *bridgetest.Fixture) {
 		for round := range 32 {
-			peer, port := w.DialOwner(session.Open{Device: "board"}), w.Port(bridgetest.Pinned.Path)
+			peer, port := f.DialOwner(session.Open{Device: "board"}), f.Port(bridgetest.Pinned.Path)
 			_ = port.SetModem(line.ModemOutputs, line.ModemOutputs)
 			port.Pace()
 			peer.Write([]byte("x"))

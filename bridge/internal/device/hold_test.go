@@ -31,37 +31,37 @@ func TestHoldEnds(t *testing.T) {
 	id := session.ID{1}
 	// stream opens a stream and sends frames. If room is 0, the stream breaks when the
 	// owner answers.
-	stream := func(w *bridgetest.World, room int, frames ...[]byte) *bridgetest.Stream {
+	stream := func(f *bridgetest.Fixture, room int, frames ...[]byte) *bridgetest.Stream {
 		a, b := bridgetest.NewStreams(65536)
 		if room == 0 {
 			b.Out.BreakAfter(1)
 		}
-		for _, f := range frames {
-			_, _ = a.Write(f)
+		for _, frame := range frames {
+			_, _ = a.Write(frame)
 		}
-		w.Running.Go(func() { _ = w.Publisher.Serve(w.OwnerCtx, b, identity.NodeID{1}) })
+		f.Running.Go(func() { _ = f.Publisher.Serve(f.OwnerCtx, b, identity.NodeID{1}) })
 		return a
 	}
 
 	for _, test := range []struct {
 		name string
-		lose func(t *testing.T, w *bridgetest.World)
+		lose func(t *testing.T, f *bridgetest.Fixture)
 	}{
-		{"OPEN and PING, and the stream is given up", func(t *testing.T, w *bridgetest.World) {
-			stream(w, 0, openFrame(t, session.Open{ID: id}), ping)
+		{"OPEN and PING, and the stream is given up", func(t *testing.T, f *bridgetest.Fixture) {
+			stream(f, 0, openFrame(t, session.Open{ID: id}), ping)
 		}},
-		{"the stream ends after ACCEPT", func(t *testing.T, w *bridgetest.World) {
-			s := stream(w, 1, openFrame(t, session.Open{ID: id}))
+		{"the stream ends after ACCEPT", func(t *testing.T, f *bridgetest.Fixture) {
+			s := stream(f, 1, openFrame(t, session.Open{ID: id}))
 			synctest.Wait()
 			_ = s.Close()
 		}},
-		{"the next stream is given up before ACCEPT", func(t *testing.T, w *bridgetest.World) {
-			stream(w, 1, openFrame(t, session.Open{ID: id, Attempt: 1}))
+		{"the next stream is given up before ACCEPT", func(t *testing.T, f *bridgetest.Fixture) {
+			stream(f, 1, openFrame(t, session.Open{ID: id, Attempt: 1}))
 			synctest.Wait()
-			stream(w, 0, openFrame(t, session.Open{ID: id, Attempt: 2, Resume: true}), ping)
+			stream(f, 0, openFrame(t, session.Open{ID: id, Attempt: 2, Resume: true}), ping)
 		}},
-		{"the consumer falls silent", func(t *testing.T, w *bridgetest.World) {
-			s := stream(w, 1, openFrame(t, session.Open{ID: id}))
+		{"the consumer falls silent", func(t *testing.T, f *bridgetest.Fixture) {
+			s := stream(f, 1, openFrame(t, session.Open{ID: id}))
 			synctest.Wait()
 			s.In.Vanish()
 			s.Out.Vanish()
@@ -69,22 +69,22 @@ func TestHoldEnds(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := bridgetest.NewWorld(t, bridgetest.Refusing(), bridgetest.Zwave)
-				defer w.Close()
+				f := bridgetest.NewFixture(t, bridgetest.Refusing(), bridgetest.Zwave)
+				defer f.Close()
 				synctest.Wait()
 
-				test.lose(t, w)
+				test.lose(t, f)
 				synctest.Wait()
 				other := session.Open{Device: "garage-zwave"}
-				if _, err := w.TryOwner(identity.NodeID{2}, other); !errors.Is(err, session.CodeBusy) {
+				if _, err := f.TryOwner(identity.NodeID{2}, other); !errors.Is(err, session.CodeBusy) {
 					t.Fatalf("the session is not held: %v", err)
 				}
 
 				time.Sleep(session.DefaultHold + session.DeadAfter)
-				if d := w.Device("garage-zwave"); d.State != registry.StateAvailable {
+				if d := f.Device("garage-zwave"); d.State != registry.StateAvailable {
 					t.Errorf("after the hold time the device is %v (%s), want available", d.State, d.Detail)
 				}
-				p, err := w.TryOwner(identity.NodeID{2}, other)
+				p, err := f.TryOwner(identity.NodeID{2}, other)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -113,8 +113,8 @@ func TestLostAcceptAfterRestart(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := bridgetest.NewWorld(t, bridgetest.Refusing(), bridgetest.Zwave)
-				defer w.Close()
+				f := bridgetest.NewFixture(t, bridgetest.Refusing(), bridgetest.Zwave)
+				defer f.Close()
 				synctest.Wait()
 
 				open := session.Open{Device: "garage-zwave", ID: session.ID{1}, Resume: true, Next: test.first, Attempt: 1}
@@ -123,15 +123,15 @@ func TestLostAcceptAfterRestart(t *testing.T) {
 				if test.answers {
 					_, _ = near.Write(ping)
 				}
-				w.Running.Go(func() { _ = w.Publisher.Serve(w.OwnerCtx, far, identity.NodeID{1}) })
+				f.Running.Go(func() { _ = f.Publisher.Serve(f.OwnerCtx, far, identity.NodeID{1}) })
 				synctest.Wait()
-				_, _ = w.Port(bridgetest.Zwave.Path).FromDevice.Write([]byte("abc"))
+				_, _ = f.Port(bridgetest.Zwave.Path).FromDevice.Write([]byte("abc"))
 				synctest.Wait()
 				_ = near.Close()
 
 				time.Sleep(test.pause)
 				open.Next, open.Attempt = test.next, 2
-				peer := w.DialOwner(open)
+				peer := f.DialOwner(open)
 				synctest.Wait()
 
 				gaps := peer.Told(session.KindGap)

@@ -62,17 +62,17 @@ func TestIdleSessionTimeouts(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := bridgetest.NewWorld(t, bridgetest.Refusing(), bridgetest.Zwave)
-				defer w.Close()
+				f := bridgetest.NewFixture(t, bridgetest.Refusing(), bridgetest.Zwave)
+				defer f.Close()
 				line := &meteredConn{metered: c.metered, closed: make(chan struct{})}
 				writes := &line.writes
-				w.Set(func() {
-					w.Serve = func(conn net.Conn) {
+				f.Set(func() {
+					f.Serve = func(conn net.Conn) {
 						line.Conn = conn
-						_ = w.Publisher.Serve(w.OwnerCtx, line, identity.NodeID{1})
+						_ = f.Publisher.Serve(f.OwnerCtx, line, identity.NodeID{1})
 					}
 				})
-				r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
+				r := f.OpenRaw(f.Consumer(1, 0), "garage-zwave", session.TakeNormal)
 				defer r.Close()
 
 				time.Sleep(time.Second)
@@ -86,13 +86,13 @@ func TestIdleSessionTimeouts(t *testing.T) {
 					time.Sleep(10 * time.Millisecond)
 				}
 				line.cut.Store(true)
-				w.Set(func() { w.Serve = nil })
+				f.Set(func() { f.Serve = nil })
 				if c.asked {
-					if _, err := w.TryOwner(identity.NodeID{2}, session.Open{Device: "garage-zwave"}); !errors.Is(err, session.CodeBusy) {
+					if _, err := f.TryOwner(identity.NodeID{2}, session.Open{Device: "garage-zwave"}); !errors.Is(err, session.CodeBusy) {
 						t.Fatalf("the session is not held: %v", err)
 					}
 				}
-				w.Set(func() { w.Down = true })
+				f.Set(func() { f.Down = true })
 
 				const margin = 50 * time.Millisecond
 				for _, step := range []struct {
@@ -100,7 +100,7 @@ func TestIdleSessionTimeouts(t *testing.T) {
 					kept, connected bool
 				}{{c.givenUp - margin, true, true}, {2 * margin, true, false}, {c.hold - 2*margin, true, false}, {2 * margin, false, false}} {
 					time.Sleep(step.after)
-					if s := w.Publisher.Sessions(); len(s) == 1 != step.kept || step.kept && s[0].Connected != step.connected {
+					if s := f.Publisher.Sessions(); len(s) == 1 != step.kept || step.kept && s[0].Connected != step.connected {
 						t.Fatalf("sessions = %+v, want %+v", s, step)
 					}
 				}
@@ -126,19 +126,19 @@ func TestQueuePositionOnMeteredLink(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				config := bridgetest.Refusing()
 				config.Policy.Rules[0].Busy = profile.BusyWait
-				w := bridgetest.NewWorld(t, config, bridgetest.Zwave)
-				defer w.Close()
-				holder := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
+				f := bridgetest.NewFixture(t, config, bridgetest.Zwave)
+				defer f.Close()
+				holder := f.OpenRaw(f.Consumer(1, 0), "garage-zwave", session.TakeNormal)
 				time.Sleep(time.Second)
 
 				ask := func(host byte) error {
-					w.Set(func() {
-						w.Serve = func(conn net.Conn) {
+					f.Set(func() {
+						f.Serve = func(conn net.Conn) {
 							line := &meteredConn{Conn: conn, metered: c.metered, closed: make(chan struct{})}
-							_ = w.Publisher.Serve(w.OwnerCtx, line, identity.NodeID{host})
+							_ = f.Publisher.Serve(f.OwnerCtx, line, identity.NodeID{host})
 						}
 					})
-					p, err := w.TryOwner(identity.NodeID{host}, session.Open{Device: "garage-zwave"})
+					p, err := f.TryOwner(identity.NodeID{host}, session.Open{Device: "garage-zwave"})
 					if err == nil {
 						p.Close()
 					}
@@ -166,10 +166,10 @@ func TestQueuePositionOnMeteredLink(t *testing.T) {
 func TestPingIsAgreed(t *testing.T) {
 	for offered, want := range map[uint64]uint64{0: 0, 1: 2000, 5000: 5000, 25_000: 10_000, 1 << 63: 10_000} {
 		synctest.Test(t, func(t *testing.T) {
-			w := bridgetest.NewWorld(t, bridgetest.Refusing(), bridgetest.Zwave)
-			defer w.Close()
+			f := bridgetest.NewFixture(t, bridgetest.Refusing(), bridgetest.Zwave)
+			defer f.Close()
 			synctest.Wait()
-			p := w.DialOwner(session.Open{Device: "garage-zwave", PingMillis: offered})
+			p := f.DialOwner(session.Open{Device: "garage-zwave", PingMillis: offered})
 			defer p.Close()
 			if p.Accept.PingMillis != want {
 				t.Errorf("offered %d ms, the owner chose %d, want %d", offered, p.Accept.PingMillis, want)

@@ -28,37 +28,37 @@ func TestSessionLimits(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := bridgetest.NewWorld(t, busy(profile.BusyShare), bridgetest.Zwave)
-				defer w.Close()
+				f := bridgetest.NewFixture(t, busy(profile.BusyShare), bridgetest.Zwave)
+				defer f.Close()
 				synctest.Wait()
 
 				var last *bridgetest.Peer
 				for node := byte(1); node <= inAll/ofNode; node++ {
 					for range ofNode {
-						p, err := w.TryOwner(identity.NodeID{node}, test.open)
+						p, err := f.TryOwner(identity.NodeID{node}, test.open)
 						if err != nil {
 							t.Fatalf("node %d: %v", node, err)
 						}
 						last = p
 					}
-					_, err := w.TryOwner(identity.NodeID{node}, test.open)
+					_, err := f.TryOwner(identity.NodeID{node}, test.open)
 					if !errors.Is(err, session.CodeFull) || !strings.Contains(err.Error(), test.text) {
 						t.Errorf("node %d over its limit: got %v, want CodeFull with %q", node, err, test.text)
 					}
 				}
 
-				if _, err := w.TryOwner(identity.NodeID{99}, test.open); !errors.Is(err, session.CodeFull) || !strings.Contains(err.Error(), "has 64 sessions") {
+				if _, err := f.TryOwner(identity.NodeID{99}, test.open); !errors.Is(err, session.CodeFull) || !strings.Contains(err.Error(), "has 64 sessions") {
 					t.Errorf("over the total limit: got %v, want CodeFull with the limit of 64", err)
 				}
 
 				other := test.open
 				other.ReadOnly = !other.ReadOnly
-				if _, err := w.TryOwner(identity.NodeID{1}, other); err != nil {
+				if _, err := f.TryOwner(identity.NodeID{1}, other); err != nil {
 					t.Errorf("open with the other access mode failed: %v", err)
 				}
 
 				last.Close()
-				if _, err := w.TryOwner(identity.NodeID{99}, test.open); err != nil {
+				if _, err := f.TryOwner(identity.NodeID{99}, test.open); err != nil {
 					t.Errorf("open failed after a session was closed: %v", err)
 				}
 			})
@@ -70,13 +70,13 @@ func TestSessionLimits(t *testing.T) {
 // and the owner must still remember a kicked session and refuse to resume it.
 func TestQuickReaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
 		away := session.Open{Device: "garage-zwave", ID: session.ID{9}, Take: session.TakeNormal}
-		w.DialOwner(away)
-		w.Cut()
+		f.DialOwner(away)
+		f.Cut()
 		synctest.Wait()
-		writer, err := w.TryOwner(identity.NodeID{2}, session.Open{Device: "garage-zwave", Take: session.TakeNormal})
+		writer, err := f.TryOwner(identity.NodeID{2}, session.Open{Device: "garage-zwave", Take: session.TakeNormal})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -84,7 +84,7 @@ func TestQuickReaders(t *testing.T) {
 		const seconds = 5
 		for range seconds {
 			for range 200 {
-				reader, err := w.TryOwner(identity.NodeID{3}, session.Open{Device: "garage-zwave", ReadOnly: true})
+				reader, err := f.TryOwner(identity.NodeID{3}, session.Open{Device: "garage-zwave", ReadOnly: true})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -97,7 +97,7 @@ func TestQuickReaders(t *testing.T) {
 		}
 
 		away.Resume, away.Attempt = true, 1
-		if _, err := w.TryOwner(identity.NodeID{1}, away); !errors.Is(err, session.CodeKicked) {
+		if _, err := f.TryOwner(identity.NodeID{1}, away); !errors.Is(err, session.CodeKicked) {
 			t.Errorf("resuming the kicked session: got %v, want CodeKicked", err)
 		}
 		writer.Close()

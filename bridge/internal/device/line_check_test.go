@@ -78,15 +78,15 @@ func TestPortLacksSettingsOfRule(t *testing.T) {
 					return profile.Policy{Rules: []profile.Rule{{Match: profile.Match{VID: row.port.Hardware.VID}, Name: "meter", Line: settings}}}
 				}
 
-				w := bridgetest.NewWorld(t, publish.Config{})
-				defer w.Close()
-				w.Publisher = publish.New(publish.Config{Policy: policy(row.rule), Ports: drivenPorts(row.port, row.driver)})
-				w.Running.Go(func() { _ = w.Publisher.Run(w.Ctx) })
+				f := bridgetest.NewFixture(t, publish.Config{})
+				defer f.Close()
+				f.Publisher = publish.New(publish.Config{Policy: policy(row.rule), Ports: drivenPorts(row.port, row.driver)})
+				f.Running.Go(func() { _ = f.Publisher.Run(f.Ctx) })
 
 				wantCause := func(when, want string) {
 					t.Helper()
 					time.Sleep(time.Second)
-					all := w.Publisher.Diagnose()
+					all := f.Publisher.Diagnose()
 					isReported := len(all) == 1 && all[0].Code == problem.DeviceSettings && strings.HasSuffix(all[0].Cause, want)
 					if want == "" && len(all) > 0 {
 						t.Errorf("%s: problems = %q, want none", when, all)
@@ -97,18 +97,18 @@ func TestPortLacksSettingsOfRule(t *testing.T) {
 				}
 
 				wantCause("before the first open", "")
-				peer := w.DialOwner(session.Open{Device: "meter", Line: row.program})
+				peer := f.DialOwner(session.Open{Device: "meter", Line: row.program})
 				wantCause("during a session", row.want)
 
 				if row.want != "" && !t.Failed() {
-					_, advice, _ := strings.Cut(w.Publisher.Diagnose()[0].Next, "works with ")
+					_, advice, _ := strings.Cut(f.Publisher.Diagnose()[0].Next, "works with ")
 					advised, _, _ := strings.Cut(advice, ",")
 					peer.Control(session.Control{Kind: session.KindLine, Line: advised})
 					wantCause("while a program sets what the port has", "")
 					peer.Close()
 					time.Sleep(time.Second)
-					w.Publisher.Update(policy(advised))
-					defer w.DialOwner(session.Open{Device: "meter"}).Close()
+					f.Publisher.Update(policy(advised))
+					defer f.DialOwner(session.Open{Device: "meter"}).Close()
 					wantCause("after following the advice", "")
 				}
 			})
@@ -124,18 +124,18 @@ func TestPTYDoesNotHideMissingParity(t *testing.T) {
 			t.Fatal(err)
 		}
 		rule := profile.Rule{Match: profile.Match{VID: bridgetest.Pinned.Hardware.VID}, Name: "meter", Line: settings}
-		w := bridgetest.NewWorld(t, publish.Config{})
-		defer w.Close()
-		w.Publisher = publish.New(publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}, Ports: drivenPorts(bridgetest.Pinned, miniUART)})
-		w.Running.Go(func() { _ = w.Publisher.Run(w.Ctx) })
+		f := bridgetest.NewFixture(t, publish.Config{})
+		defer f.Close()
+		f.Publisher = publish.New(publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}, Ports: drivenPorts(bridgetest.Pinned, miniUART)})
+		f.Running.Go(func() { _ = f.Publisher.Run(f.Ctx) })
 		time.Sleep(time.Second)
 
-		peer := w.DialOwner(session.Open{Device: "meter", Frameless: true})
+		peer := f.DialOwner(session.Open{Device: "meter", Frameless: true})
 		defer peer.Close()
 		for _, text := range []string{"9600n81", "19200n81"} {
 			peer.Control(session.Control{Kind: session.KindLine, Line: text})
 			time.Sleep(time.Second)
-			if all := w.Publisher.Diagnose(); len(all) != 1 || all[0].Code != problem.DeviceSettings {
+			if all := f.Publisher.Diagnose(); len(all) != 1 || all[0].Code != problem.DeviceSettings {
 				t.Errorf("after %s, the problems are %q, want the missing parity", text, all)
 			}
 		}

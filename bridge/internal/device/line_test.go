@@ -18,15 +18,15 @@ func TestEarlierSessionKeepsItsLine(t *testing.T) {
 	for name, taken := range map[string]int{"the device takes them slowly": 6, "the device stops": 2} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-				defer w.Close()
-				first := w.DialOwner(session.Open{Device: "garage-zwave", Line: "57600n81"})
+				f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+				defer f.Close()
+				first := f.DialOwner(session.Open{Device: "garage-zwave", Line: "57600n81"})
 				first.Write([]byte("UNLOCK"))
 				synctest.Wait()
 				first.Close()
 
-				port := w.Port(bridgetest.Zwave.Path)
-				w.Running.Go(func() {
+				port := f.Port(bridgetest.Zwave.Path)
+				f.Running.Go(func() {
 					for i := range taken {
 						time.Sleep(101 * time.Millisecond)
 						if have := port.Line(); have.Baud != 57600 {
@@ -37,7 +37,7 @@ func TestEarlierSessionKeepsItsLine(t *testing.T) {
 				})
 
 				began := time.Now()
-				second := w.DialOwner(session.Open{Device: "garage-zwave", Line: "9600n81"})
+				second := f.DialOwner(session.Open{Device: "garage-zwave", Line: "9600n81"})
 				if have, took := port.Line(), time.Since(began); have.Baud != 9600 || took > time.Second {
 					t.Errorf("the next session has %v after %v, want 9600 baud within 1s", have, took)
 				}
@@ -63,11 +63,11 @@ func TestLineAfterChangeOfRule(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-				defer w.Close()
-				w.DialOwner(session.Open{Device: "garage-zwave", Line: "300n81"}).Close()
+				f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+				defer f.Close()
+				f.DialOwner(session.Open{Device: "garage-zwave", Line: "300n81"}).Close()
 				test.open.Device = "garage-zwave"
-				peer := w.DialOwner(test.open)
+				peer := f.DialOwner(test.open)
 				defer peer.Close()
 				if test.sets != "" {
 					peer.Control(session.Control{Kind: session.KindLine, Line: test.sets})
@@ -75,9 +75,9 @@ func TestLineAfterChangeOfRule(t *testing.T) {
 				synctest.Wait()
 
 				rule := line.Settings{Baud: 9600, DataBits: 7, Parity: line.ParityEven}
-				w.Update(profile.Policy{Rules: []profile.Rule{{Match: profile.Match{VID: "0658"}, Line: rule}}})
+				f.Update(profile.Policy{Rules: []profile.Rule{{Match: profile.Match{VID: "0658"}, Line: rule}}})
 				time.Sleep(time.Second)
-				if d := w.Device("garage-zwave"); d.Line != test.want || d.RuleLine != "9600e71" {
+				if d := f.Device("garage-zwave"); d.Line != test.want || d.RuleLine != "9600e71" {
 					t.Errorf("the device has %s and the rule %s, want %s", d.Line, d.RuleLine, test.want)
 				}
 			})
@@ -90,14 +90,14 @@ func TestLineAfterChangeOfRule(t *testing.T) {
 func TestSharedLineAfterChangeOfRule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rule := profile.Rule{Match: profile.Match{VID: "0658"}, Busy: profile.BusyShare}
-		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
-		defer w.Close()
-		w.DialOwner(session.Open{Device: "garage-zwave"})
-		w.DialOwner(session.Open{Device: "garage-zwave", Line: "115200n81"})
+		f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
+		defer f.Close()
+		f.DialOwner(session.Open{Device: "garage-zwave"})
+		f.DialOwner(session.Open{Device: "garage-zwave", Line: "115200n81"})
 		rule.Line = line.Settings{Baud: 9600, DataBits: 8}
-		w.Update(profile.Policy{Rules: []profile.Rule{rule}})
+		f.Update(profile.Policy{Rules: []profile.Rule{rule}})
 		time.Sleep(time.Second)
-		if d := w.Device("garage-zwave"); d.Line != "115200n81" {
+		if d := f.Device("garage-zwave"); d.Line != "115200n81" {
 			t.Errorf("line = %s, want 115200n81", d.Line)
 		}
 	})
@@ -107,12 +107,12 @@ func TestSharedLineAfterChangeOfRule(t *testing.T) {
 // slightly rounded rate as the requested one, because released consumers compare the two exactly.
 func TestRoundedRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
-		port := w.Port(bridgetest.Zwave.Path)
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
+		port := f.Port(bridgetest.Zwave.Path)
 		port.Divide(24_000_000)
 
-		peer := w.DialOwner(session.Open{Device: "garage-zwave", Line: "115200n81"})
+		peer := f.DialOwner(session.Open{Device: "garage-zwave", Line: "115200n81"})
 		defer peer.Close()
 		if peer.Accept.Line != "115200n81" || len(port.Settings()) != 0 {
 			t.Errorf("ACCEPT has %s and the port was set to %v, want 115200n81 and no change", peer.Accept.Line, port.Settings())
@@ -131,7 +131,7 @@ func TestRoundedRate(t *testing.T) {
 		} {
 			before := len(peer.Told(session.KindFailed))
 			peer.Control(session.Control{Kind: session.KindLine, Line: test.asked})
-			if have := w.Device("garage-zwave").Line; have != test.inForce || port.Line().Baud != test.chip {
+			if have := f.Device("garage-zwave").Line; have != test.inForce || port.Line().Baud != test.chip {
 				t.Errorf("%s: the device shows %s and the chip has %v, want %s and %d baud", test.asked, have, port.Line(), test.inForce, test.chip)
 			}
 			failed := peer.Told(session.KindFailed)[before:]

@@ -19,9 +19,9 @@ import (
 )
 
 // opensOf returns how many times ports were opened.
-func opensOf(w *bridgetest.World) (n int) {
+func opensOf(f *bridgetest.Fixture) (n int) {
 	synctest.Wait()
-	w.Set(func() { n = w.Opens })
+	f.Set(func() { n = f.Opens })
 	return n
 }
 
@@ -32,39 +32,39 @@ func TestFirstUse(t *testing.T) {
 	open := session.Open{Device: "garage-board", Take: session.TakeNormal}
 	for _, test := range []struct {
 		name string
-		use  func(*bridgetest.World) error
+		use  func(*bridgetest.Fixture) error
 	}{
-		{"session", func(w *bridgetest.World) error {
-			c, err := w.TryOwner(me, open)
+		{"session", func(f *bridgetest.Fixture) error {
+			c, err := f.TryOwner(me, open)
 			if err == nil {
 				c.Close()
 			}
 			return err
 		}},
-		{"reading along", func(w *bridgetest.World) error {
-			c, err := w.TryOwner(me, session.Open{Device: "garage-board", ReadOnly: true, Kind: "monitor"})
+		{"reading along", func(f *bridgetest.Fixture) error {
+			c, err := f.TryOwner(me, session.Open{Device: "garage-board", ReadOnly: true, Kind: "monitor"})
 			if err == nil {
 				c.Close()
 			}
 			return err
 		}},
-		{"signal", func(w *bridgetest.World) error {
-			return w.Publisher.Signal(w.Ctx, "garage-board", []profile.Step{{DTR: line.DriveOff}})
+		{"signal", func(f *bridgetest.Fixture) error {
+			return f.Publisher.Signal(f.Ctx, "garage-board", []profile.Step{{DTR: line.DriveOff}})
 		}},
-		{"reset", func(w *bridgetest.World) error { return w.Publisher.Reset(w.Ctx, "garage-board", "bootloader") }},
+		{"reset", func(f *bridgetest.Fixture) error { return f.Publisher.Reset(f.Ctx, "garage-board", "bootloader") }},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				rules := []profile.Rule{{Match: profile.Match{VID: "303a"}, Allow: []identity.NodeID{me}}}
-				w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Profiles: bridgetest.Boards, Rules: rules}}, bridgetest.Pinned)
-				defer w.Close()
+				f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Profiles: bridgetest.Boards, Rules: rules}}, bridgetest.Pinned)
+				defer f.Close()
 
 				time.Sleep(time.Hour)
-				if _, err := w.TryOwner(identity.NodeID{2}, open); !errors.Is(err, session.CodeRefused) {
+				if _, err := f.TryOwner(identity.NodeID{2}, open); !errors.Is(err, session.CodeRefused) {
 					t.Errorf("open by a node without access: got %v, want CodeRefused", err)
 				}
-				d := w.Device("garage-board")
-				if n := opensOf(w); n != 0 {
+				d := f.Device("garage-board")
+				if n := opensOf(f); n != 0 {
 					t.Errorf("port opened %d times before its first use, want 0", n)
 				}
 				if d.State != registry.StateAvailable {
@@ -77,34 +77,34 @@ func TestFirstUse(t *testing.T) {
 					t.Errorf("line = %s, want 74880n81", d.Line)
 				}
 
-				w.Unplug()
+				f.Unplug()
 				time.Sleep(time.Minute)
-				if d := w.Device("garage-board"); d.State != registry.StateAway {
+				if d := f.Device("garage-board"); d.State != registry.StateAway {
 					t.Errorf("state while unplugged = %v, want away", d.State)
 				}
-				w.Plug(bridgetest.Pinned)
+				f.Plug(bridgetest.Pinned)
 				time.Sleep(time.Minute)
-				if n := opensOf(w); n != 0 {
+				if n := opensOf(f); n != 0 {
 					t.Errorf("a replug opened the unused port %d times, want 0", n)
 				}
 
-				if err := test.use(w); err != nil {
+				if err := test.use(f); err != nil {
 					t.Fatal(err)
 				}
-				if spec := w.Port(bridgetest.Pinned.Path).Spec(); spec.DTR != line.DriveOff || spec.RTS != line.DriveOff {
+				if spec := f.Port(bridgetest.Pinned.Path).Spec(); spec.DTR != line.DriveOff || spec.RTS != line.DriveOff {
 					t.Errorf("port opened with %+v, want DTR and RTS off", spec)
 				}
 
 				time.Sleep(time.Hour)
-				if err := test.use(w); err != nil || opensOf(w) != 1 {
-					t.Errorf("port opened %d times for two uses (error %v), want 1", opensOf(w), err)
+				if err := test.use(f); err != nil || opensOf(f) != 1 {
+					t.Errorf("port opened %d times for two uses (error %v), want 1", opensOf(f), err)
 				}
 
-				w.Unplug()
+				f.Unplug()
 				time.Sleep(time.Minute)
-				w.Plug(bridgetest.Pinned)
+				f.Plug(bridgetest.Pinned)
 				time.Sleep(time.Minute)
-				if n := opensOf(w); n != 2 {
+				if n := opensOf(f); n != 2 {
 					t.Errorf("opened %d times after a replug, want 2", n)
 				}
 			})
@@ -117,49 +117,49 @@ func TestFirstUse(t *testing.T) {
 func TestPortInUse(t *testing.T) {
 	const text = "port /dev/ttyACM0 is in use by zigbee2mqtt (pid 812)"
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
-		set := func(err error) { w.Set(func() { w.Broken = err }) }
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
+		set := func(err error) { f.Set(func() { f.Broken = err }) }
 		set(&port.BusyError{Path: bridgetest.Zwave.Path, By: "zigbee2mqtt (pid 812)"})
 		open := session.Open{Device: "garage-zwave", Take: session.TakeForce}
 		synctest.Wait()
 
 		for range 2 {
 			began := time.Now()
-			_, err := w.TryOwner(identity.NodeID{1}, open)
+			_, err := f.TryOwner(identity.NodeID{1}, open)
 			if !errors.Is(err, session.CodeOccupied) || !strings.Contains(err.Error(), text) || time.Since(began) > 0 {
 				t.Errorf("open returned after %v with %v, want an immediate CodeOccupied with %q", time.Since(began), err, text)
 			}
-			if d := w.Device("garage-zwave"); d.State != registry.StateInUse || d.Detail != text {
+			if d := f.Device("garage-zwave"); d.State != registry.StateInUse || d.Detail != text {
 				t.Errorf("device is %v with detail %q, want in use with %q", d.State, d.Detail, text)
 			}
 		}
 
-		err := w.Publisher.Signal(w.Ctx, "garage-zwave", []profile.Step{{DTR: line.DriveOff}})
+		err := f.Publisher.Signal(f.Ctx, "garage-zwave", []profile.Step{{DTR: line.DriveOff}})
 		if !errors.Is(err, session.CodeOccupied) || !strings.Contains(err.Error(), text) {
 			t.Errorf("Signal: got %v, want CodeOccupied with %q", err, text)
 		}
 
 		time.Sleep(time.Hour)
-		if n := opensOf(w); n != 3 {
+		if n := opensOf(f); n != 3 {
 			t.Errorf("tried %d times, want 3: as often as somebody asked", n)
 		}
 
 		set(nil)
 		time.Sleep(10 * time.Second)
-		if d := w.Device("garage-zwave"); d.State != registry.StateAvailable || opensOf(w) != 3 {
-			t.Errorf("after the program ended, the device is %v (%q) with %d opens, want available with 3", d.State, d.Detail, opensOf(w))
+		if d := f.Device("garage-zwave"); d.State != registry.StateAvailable || opensOf(f) != 3 {
+			t.Errorf("after the program ended, the device is %v (%q) with %d opens, want available with 3", d.State, d.Detail, opensOf(f))
 		}
-		w.DialOwner(open).Close()
+		f.DialOwner(open).Close()
 
 		// After a replug, another program opens the port first while the device has no session.
-		w.Unplug()
+		f.Unplug()
 		time.Sleep(time.Minute)
-		before := opensOf(w)
+		before := opensOf(f)
 		set(&port.BusyError{Path: bridgetest.Zwave.Path, By: "zigbee2mqtt (pid 813)"})
-		w.Plug(bridgetest.Zwave)
+		f.Plug(bridgetest.Zwave)
 		time.Sleep(time.Hour)
-		if n := opensOf(w) - before; n != 1 {
+		if n := opensOf(f) - before; n != 1 {
 			t.Errorf("tried %d times after a replug, want once", n)
 		}
 	})
@@ -169,25 +169,25 @@ func TestPortInUse(t *testing.T) {
 // those opens, even if a consumer retries every second.
 func TestBusyPortOpenedSeldom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
-		w.Set(func() { w.Broken = &port.BusyError{Path: bridgetest.Zwave.Path, MovedLines: true} })
-		ctx, cancel := context.WithTimeout(w.Ctx, time.Minute)
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
+		f.Set(func() { f.Broken = &port.BusyError{Path: bridgetest.Zwave.Path, MovedLines: true} })
+		ctx, cancel := context.WithTimeout(f.Ctx, time.Minute)
 		defer cancel()
 		synctest.Wait()
 
 		asked := 0
 		for ; ctx.Err() == nil; time.Sleep(time.Second) {
 			asked++
-			if _, err := w.TryOwner(identity.NodeID{1}, session.Open{Device: "garage-zwave"}); !errors.Is(err, session.CodeOccupied) {
+			if _, err := f.TryOwner(identity.NodeID{1}, session.Open{Device: "garage-zwave"}); !errors.Is(err, session.CodeOccupied) {
 				t.Fatal(err)
 			}
-			if d := w.Device("garage-zwave"); d.State != registry.StateInUse {
+			if d := f.Device("garage-zwave"); d.State != registry.StateInUse {
 				t.Errorf("state is %v after %d attempts, want in use", d.State, asked)
 			}
 		}
 
-		if n := opensOf(w); n > 7 {
+		if n := opensOf(f); n > 7 {
 			t.Errorf("port opened %d times for %d requests in a minute, want at most 7", n, asked)
 		}
 	})
@@ -196,15 +196,15 @@ func TestBusyPortOpenedSeldom(t *testing.T) {
 // TestOpenDuringReplug checks that a consumer's open waits while the owner is reopening the port.
 func TestOpenDuringReplug(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
 		open := session.Open{Device: "garage-zwave", Take: session.TakeNormal}
-		w.DialOwner(open).Close()
-		w.Port(bridgetest.Zwave.Path).Unplug(bridgetest.ErrUnplugged) // replugged before discovery notices
-		w.DialOwner(open).Close()
-		w.Unplug()
+		f.DialOwner(open).Close()
+		f.Port(bridgetest.Zwave.Path).Unplug(bridgetest.ErrUnplugged) // replugged before discovery notices
+		f.DialOwner(open).Close()
+		f.Unplug()
 		time.Sleep(2 * time.Second)
-		if _, err := w.TryOwner(identity.NodeID{1}, open); !errors.Is(err, session.CodeGone) || !strings.Contains(err.Error(), "unplugged") {
+		if _, err := f.TryOwner(identity.NodeID{1}, open); !errors.Is(err, session.CodeGone) || !strings.Contains(err.Error(), "unplugged") {
 			t.Errorf("open while unplugged: got %v, want CodeGone with the detail unplugged", err)
 		}
 	})

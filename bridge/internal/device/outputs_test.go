@@ -17,12 +17,12 @@ import (
 )
 
 // withBoard runs a test with a device "board" that has modem lines.
-func withBoard(t *testing.T, rule profile.Rule, test func(*testing.T, *bridgetest.World)) {
+func withBoard(t *testing.T, rule profile.Rule, test func(*testing.T, *bridgetest.Fixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		rule.Match.VID, rule.Name = bridgetest.Pinned.Hardware.VID, "board"
-		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Pinned)
-		defer w.Close()
-		test(t, w)
+		f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Pinned)
+		defer f.Close()
+		test(t, f)
 	})
 }
 
@@ -54,9 +54,9 @@ func TestOutputsFollowThePrograms(t *testing.T) {
 		{"restated", profile.Rule{}, "begin off end restate end begin", "DR - - D D DR"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			withBoard(t, test.rule, func(t *testing.T, w *bridgetest.World) {
-				w.DialOwner(session.Open{Device: "board", ReadOnly: true})
-				pins := w.Port(bridgetest.Pinned.Path)
+			withBoard(t, test.rule, func(t *testing.T, f *bridgetest.Fixture) {
+				f.DialOwner(session.Open{Device: "board", ReadOnly: true})
+				pins := f.Port(bridgetest.Pinned.Path)
 				atOpen := line.ModemOutputs // the state after port.Open on Linux
 				if test.rule.RTS == line.DriveOff {
 					atOpen = line.DTR
@@ -74,7 +74,7 @@ func TestOutputsFollowThePrograms(t *testing.T) {
 						peer.Control(c)
 					} else if begins {
 						open.Device = "board"
-						peer = w.DialOwner(open)
+						peer = f.DialOwner(open)
 					} else {
 						peer.Close()
 					}
@@ -107,18 +107,18 @@ func TestOutputsFollowThePrograms(t *testing.T) {
 // TestUnopenedAfterReplug checks that a replugged port is reopened with DTR and RTS as the program's last open or
 // close left them.
 func TestUnopenedAfterReplug(t *testing.T) {
-	withBoard(t, profile.Rule{}, func(t *testing.T, w *bridgetest.World) {
-		peer := w.DialOwner(session.Open{Device: "board", Unopened: true})
+	withBoard(t, profile.Rule{}, func(t *testing.T, f *bridgetest.Fixture) {
+		peer := f.DialOwner(session.Open{Device: "board", Unopened: true})
 		for _, want := range []line.Drive{line.DriveOff, line.DriveOn} {
-			w.Unplug()
+			f.Unplug()
 			time.Sleep(time.Second)
 			if want == line.DriveOn {
 				peer.Control(session.Control{Kind: session.KindModem, AtOpen: true})
 				synctest.Wait() // deliver the control while the device is unplugged
 			}
-			w.Plug(bridgetest.Pinned)
+			f.Plug(bridgetest.Pinned)
 			time.Sleep(3 * time.Second)
-			if spec := w.Port(bridgetest.Pinned.Path).Spec(); spec.DTR != want || spec.RTS != want || len(peer.Told(session.KindFailed)) > 0 {
+			if spec := f.Port(bridgetest.Pinned.Path).Spec(); spec.DTR != want || spec.RTS != want || len(peer.Told(session.KindFailed)) > 0 {
 				t.Errorf("the port is opened with %+v, want %v; failed: %+v", spec, want, peer.Told(session.KindFailed))
 			}
 		}
@@ -126,8 +126,8 @@ func TestUnopenedAfterReplug(t *testing.T) {
 }
 
 func TestCauseOfFailure(t *testing.T) {
-	withBoard(t, profile.Rule{Busy: profile.BusyShare}, func(t *testing.T, w *bridgetest.World) {
-		peer, other := w.DialOwner(session.Open{Device: "board"}), w.DialOwner(session.Open{Device: "board"})
+	withBoard(t, profile.Rule{Busy: profile.BusyShare}, func(t *testing.T, f *bridgetest.Fixture) {
+		peer, other := f.DialOwner(session.Open{Device: "board"}), f.DialOwner(session.Open{Device: "board"})
 		last := func(p *bridgetest.Peer, seen *int) (c session.Control) {
 			synctest.Wait()
 			told := p.Told(session.KindFailed)[*seen:]
@@ -153,7 +153,7 @@ func TestCauseOfFailure(t *testing.T) {
 			{port.ErrGone, session.Control{Kind: session.KindLine, Line: "4800n81"}, session.CauseAway, session.CauseChanged, "4800n81"},
 			{port.ErrGone, session.Control{Kind: session.KindModem, Mask: uint64(line.RTS)}, session.CauseAway, 0, ""},
 		} {
-			w.Port(bridgetest.Pinned.Path).Fail(test.fault)
+			f.Port(bridgetest.Pinned.Path).Fail(test.fault)
 			peer.Control(test.ask)
 			own, another := last(peer, &seen), last(other, &seenByOther)
 			if own.Cause != test.own {
@@ -170,16 +170,16 @@ func TestCauseOfFailure(t *testing.T) {
 			}
 		}
 
-		w.Unplug()
+		f.Unplug()
 		time.Sleep(time.Second)
 		peer.Control(session.Control{Kind: session.KindBreak, Millis: 10})
 		if c := last(peer, &seen); c.Cause != session.CauseAway {
 			t.Errorf("break while unplugged: got %+v, want CauseAway", c)
 		}
 
-		w.Plug(bridgetest.Pinned)
+		f.Plug(bridgetest.Pinned)
 		time.Sleep(3 * time.Second)
-		if spec := w.Port(bridgetest.Pinned.Path).Spec(); spec.Line.Baud != 4800 || spec.RTS != line.DriveOff || spec.DTR == line.DriveOff {
+		if spec := f.Port(bridgetest.Pinned.Path).Spec(); spec.Line.Baud != 4800 || spec.RTS != line.DriveOff || spec.DTR == line.DriveOff {
 			t.Errorf("port reopened with %+v, want 4800 baud, RTS off and DTR not off", spec)
 		}
 	})
@@ -188,9 +188,9 @@ func TestCauseOfFailure(t *testing.T) {
 // TestOutputsAreReportedFirst checks that Modem shows an output's new state as soon as the call that set it
 // returns.
 func TestOutputsAreReportedFirst(t *testing.T) {
-	withBoard(t, profile.Rule{}, func(t *testing.T, w *bridgetest.World) {
+	withBoard(t, profile.Rule{}, func(t *testing.T, f *bridgetest.Fixture) {
 		synctest.Wait()
-		program, err := w.Consumer(1, 0).Open("board", client.PortOptions{})
+		program, err := f.Consumer(1, 0).Open("board", client.PortOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}

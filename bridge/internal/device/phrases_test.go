@@ -20,12 +20,12 @@ func TestSessionPhrasesAreWireFormat(t *testing.T) {
 	}
 
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, bridgetest.Refusing(), bridgetest.Zwave)
-		defer w.Close()
-		holder := w.Consumer(1, 0)
-		defer w.OpenRaw(holder, "garage-zwave", session.TakeNormal).Close()
+		f := bridgetest.NewFixture(t, bridgetest.Refusing(), bridgetest.Zwave)
+		defer f.Close()
+		holder := f.Consumer(1, 0)
+		defer f.OpenRaw(holder, "garage-zwave", session.TakeNormal).Close()
 
-		_, err := w.Consumer(2, 0).Open("garage-zwave", client.PortOptions{})
+		_, err := f.Consumer(2, 0).Open("garage-zwave", client.PortOptions{})
 		refusal, isRefusal := errors.AsType[*session.CloseError](err)
 		if want := "held by " + holder.ID.Short(); !isRefusal || !strings.HasPrefix(refusal.Text, want) {
 			t.Errorf("opening a busy device gives %v, want a refusal that begins with %q", err, want)

@@ -23,13 +23,13 @@ func TestReadOnlySession(t *testing.T) {
 		config.Window = 8192
 		config.Policy.Rules[0].Allow = []identity.NodeID{{1}}
 		config.Policy.Rules[0].AllowRead = []identity.NodeID{{2}}
-		w := bridgetest.NewWorld(t, config, bridgetest.Zwave)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, config, bridgetest.Zwave)
+		defer f.Close()
 
 		read := session.Open{Device: "garage-zwave", ReadOnly: true, Line: "9600n81"}
 		synctest.Wait()
 		for n, want := range map[byte]error{2: nil, 3: session.CodeRefused} {
-			p, err := w.TryOwner(identity.NodeID{n}, read)
+			p, err := f.TryOwner(identity.NodeID{n}, read)
 			if !errors.Is(err, want) {
 				t.Errorf("node %d reads: %v, want %v", n, err, want)
 			}
@@ -39,20 +39,20 @@ func TestReadOnlySession(t *testing.T) {
 		}
 
 		write := session.Open{Device: "garage-zwave", Take: session.TakeForce}
-		if _, err := w.TryOwner(identity.NodeID{2}, write); !errors.Is(err, session.CodeRefused) {
+		if _, err := f.TryOwner(identity.NodeID{2}, write); !errors.Is(err, session.CodeRefused) {
 			t.Errorf("open for writing with read access only: got %v, want CodeRefused", err)
 		}
 
-		reader, err := w.TryOwner(identity.NodeID{2}, read)
+		reader, err := f.TryOwner(identity.NodeID{2}, read)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if d := w.Device("garage-zwave"); d.State != registry.StateAvailable || d.Detail != "monitored by 1" {
+		if d := f.Device("garage-zwave"); d.State != registry.StateAvailable || d.Detail != "monitored by 1" {
 			t.Errorf("device is %v with detail %q, want available and monitored by 1", d.State, d.Detail)
 		}
 
-		writer := w.As(1)
-		port := w.Port(bridgetest.Zwave.Path)
+		writer := f.As(1)
+		port := f.Port(bridgetest.Zwave.Path)
 		reader.Write([]byte("not for the device"))
 		reader.Control(session.Control{Kind: session.KindLine, Line: "300n81"})
 		reader.Control(session.Control{Kind: session.KindPurge, Bits: session.PurgeReceive | session.PurgeTransmit})
@@ -69,7 +69,7 @@ func TestReadOnlySession(t *testing.T) {
 
 		reader.Deafen()
 		data := bridgetest.Noise(1, 50000)
-		w.Running.Go(func() { _, _ = port.FromDevice.Write(data) })
+		f.Running.Go(func() { _, _ = port.FromDevice.Write(data) })
 		time.Sleep(time.Second)
 		if writer.Got() != string(data) {
 			t.Error("the writer did not receive all of the device's data")
@@ -79,7 +79,7 @@ func TestReadOnlySession(t *testing.T) {
 		}
 
 		writer.Close()
-		if d := w.Device("garage-zwave"); d.State != registry.StateAvailable {
+		if d := f.Device("garage-zwave"); d.State != registry.StateAvailable {
 			t.Errorf("state after the writer closed = %v, want available", d.State)
 		}
 		reader.Close()
@@ -89,39 +89,39 @@ func TestReadOnlySession(t *testing.T) {
 // TestCutWhileAway checks that a session survives a simultaneous unplug and network outage, whichever ends first.
 func TestCutWhileAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
-		r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
-		first := w.Only()
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
+		r := f.OpenRaw(f.Consumer(1, 0), "garage-zwave", session.TakeNormal)
+		first := f.Only()
 
 		for _, pathFirst := range []bool{true, false} {
-			w.Unplug()
-			w.Set(func() { w.Down = true })
-			w.Cut()
+			f.Unplug()
+			f.Set(func() { f.Down = true })
+			f.Cut()
 			if _, err := r.Write([]byte("meanwhile")); err != nil {
 				t.Fatal(err)
 			}
 
 			back := []func(){
-				func() { w.Plug(bridgetest.Zwave) },
-				func() { w.Set(func() { w.Down = false }); w.Changed() },
+				func() { f.Plug(bridgetest.Zwave) },
+				func() { f.Set(func() { f.Down = false }); f.Changed() },
 			}
 			if pathFirst {
 				back[0], back[1] = back[1], back[0]
 			}
-			for _, f := range back {
+			for _, restore := range back {
 				time.Sleep(3 * time.Second)
-				f()
+				restore()
 			}
 
 			time.Sleep(3 * time.Second)
-			if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(w.Port(bridgetest.Zwave.Path).ToDevice.Read), 9); err != nil || string(have) != "meanwhile" {
+			if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(f.Port(bridgetest.Zwave.Path).ToDevice.Read), 9); err != nil || string(have) != "meanwhile" {
 				t.Errorf("the device read %q, %v, want meanwhile", have, err)
 			}
 			time.Sleep(time.Second)
 		}
 
-		s := w.Only()
+		s := f.Only()
 		if s.ID != first.ID {
 			t.Errorf("session ID = %v, want %v", s.ID, first.ID)
 		}
@@ -135,7 +135,7 @@ func TestCutWhileAway(t *testing.T) {
 		_ = r.Close()
 		synctest.Wait()
 		want := device.Totals{ToDevice: 18, Gaps: 2} // totals include closed sessions
-		if have := w.Publisher.Totals()["garage-zwave"]; have != want {
+		if have := f.Publisher.Totals()["garage-zwave"]; have != want {
 			t.Errorf("the device has carried %+v, want %+v", have, want)
 		}
 	})

@@ -24,20 +24,20 @@ func TestLoneReaderChangesNothing(t *testing.T) {
 	for _, kind := range []string{"pty", capture.SessionKind} {
 		synctest.Test(t, func(t *testing.T) {
 			rules := []profile.Rule{{Match: profile.Match{VID: "303a"}, Name: "board", HUPCL: line.DriveOn}}
-			w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: rules}}, bridgetest.Pinned)
-			defer w.Close()
+			f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: rules}}, bridgetest.Pinned)
+			defer f.Close()
 			synctest.Wait()
 
-			writer := w.DialOwner(session.Open{Device: "board", Line: "9600e71/xonxoff"})
+			writer := f.DialOwner(session.Open{Device: "board", Line: "9600e71/xonxoff"})
 			writer.Control(session.Control{Kind: session.KindModem, Mask: uint64(line.DTR)})
 			writer.Write([]byte("held"))
 			time.Sleep(time.Second)
 			writer.Close()
 			time.Sleep(time.Minute)
-			tty := w.Port(bridgetest.Pinned.Path)
+			tty := f.Port(bridgetest.Pinned.Path)
 			settings, outputs := tty.Settings(), tty.Happened()
 
-			reader := w.DialOwner(session.Open{Device: "board", Kind: kind, ReadOnly: true, Line: "300n81", Unopened: true, HUPCL: true})
+			reader := f.DialOwner(session.Open{Device: "board", Kind: kind, ReadOnly: true, Line: "300n81", Unopened: true, HUPCL: true})
 			reader.Write([]byte("not for the device"))
 			for _, c := range []session.Control{
 				{Kind: session.KindLine, Line: "1200n81"},
@@ -77,16 +77,16 @@ func TestEmptiedAllowEndsSessions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		config := bridgetest.Refusing()
 		config.Policy.Rules[0].Access = profile.AccessAll
-		w := bridgetest.NewWorld(t, config, bridgetest.Zwave)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, config, bridgetest.Zwave)
+		defer f.Close()
 		synctest.Wait()
-		w.As(1)
-		w.Only()
+		f.As(1)
+		f.Only()
 		config.Policy.Rules[0].Access = profile.AccessEmpty
-		w.Update(config.Policy)
+		f.Update(config.Policy)
 		synctest.Wait()
-		_, err := w.TryOwner(identity.NodeID{1}, session.Open{Device: "garage-zwave", ReadOnly: true})
-		if left := w.Publisher.Sessions(); len(left) > 0 || !errors.Is(err, session.CodeRefused) || w.Publisher.Allows("garage-zwave", identity.NodeID{1}) {
+		_, err := f.TryOwner(identity.NodeID{1}, session.Open{Device: "garage-zwave", ReadOnly: true})
+		if left := f.Publisher.Sessions(); len(left) > 0 || !errors.Is(err, session.CodeRefused) || f.Publisher.Allows("garage-zwave", identity.NodeID{1}) {
 			t.Errorf("sessions = %+v and a new open returned %v, want no sessions and no access", left, err)
 		}
 	})
@@ -96,25 +96,25 @@ func TestEmptiedAllowEndsSessions(t *testing.T) {
 // appear available between a consumer's attempts.
 func TestUnseenLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
-		w.Set(func() { w.Broken = &port.BusyError{Path: bridgetest.Zwave.Path, MovedLines: true} })
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
+		f.Set(func() { f.Broken = &port.BusyError{Path: bridgetest.Zwave.Path, MovedLines: true} })
 		synctest.Wait()
 
 		for range 3 {
-			if _, err := w.TryOwner(identity.NodeID{1}, session.Open{Device: "garage-zwave"}); !errors.Is(err, session.CodeOccupied) {
+			if _, err := f.TryOwner(identity.NodeID{1}, session.Open{Device: "garage-zwave"}); !errors.Is(err, session.CodeOccupied) {
 				t.Fatal(err)
 			}
 			time.Sleep(25 * time.Second)
-			if d, user := w.Device("garage-zwave"), w.Publisher.Ports()[0].User; d.State != registry.StateInUse || user != "another program" {
+			if d, user := f.Device("garage-zwave"), f.Publisher.Ports()[0].User; d.State != registry.StateInUse || user != "another program" {
 				t.Errorf("device is %v and used by %q, want in use by another program", d.State, user)
 			}
 		}
 
-		w.Set(func() { w.Broken = nil })
+		f.Set(func() { f.Broken = nil })
 		time.Sleep(20 * time.Second)
-		if d := w.Device("garage-zwave"); d.State != registry.StateAvailable || w.Opens != 3 {
-			t.Errorf("after the program ended, the device is %v with %d opens, want available with 3", d.State, w.Opens)
+		if d := f.Device("garage-zwave"); d.State != registry.StateAvailable || f.Opens != 3 {
+			t.Errorf("after the program ended, the device is %v with %d opens, want available with 3", d.State, f.Opens)
 		}
 	})
 }

@@ -33,10 +33,10 @@ func TestSessionOutlivesPort(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-				defer w.Close()
-				r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
-				first, port := w.Only(), w.Port(bridgetest.Zwave.Path)
+				f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+				defer f.Close()
+				r := f.OpenRaw(f.Consumer(1, 0), "garage-zwave", session.TakeNormal)
+				first, port := f.Only(), f.Port(bridgetest.Zwave.Path)
 
 				data := bridgetest.Noise(1, 30000)
 				if _, err := r.Write(data[:test.sent]); err != nil {
@@ -49,24 +49,24 @@ func TestSessionOutlivesPort(t *testing.T) {
 
 				time.Sleep(time.Second) // let the slot poll the driver's queue length
 				inDriver := port.ToDevice.Len()
-				w.Unplug()
+				f.Unplug()
 				time.Sleep(2 * time.Second)
-				if d := w.Device("garage-zwave"); d.State != registry.StateAway || !strings.Contains(d.Detail, "held") {
+				if d := f.Device("garage-zwave"); d.State != registry.StateAway || !strings.Contains(d.Detail, "held") {
 					t.Errorf("while unplugged, the device is %v (%q), want away with a held session", d.State, d.Detail)
 				}
 
 				if _, err := r.Write(data[test.sent:]); err != nil {
 					t.Fatal(err)
 				}
-				w.Plug(test.back)
+				f.Plug(test.back)
 				time.Sleep(2 * time.Second)
 				arrived := min(test.sent, test.taken+inDriver)
-				have, err = bridgetest.ReadExactly(bridgetest.ReadFunc(w.Port(test.back.Path).ToDevice.Read), len(data)-arrived)
+				have, err = bridgetest.ReadExactly(bridgetest.ReadFunc(f.Port(test.back.Path).ToDevice.Read), len(data)-arrived)
 				if err != nil || string(have) != string(data[arrived:]) {
 					t.Error("the device did not get the rest, once", err)
 				}
 
-				s := w.Only()
+				s := f.Only()
 				// A blocked write reports its progress only when it returns, so the loss may be overestimated.
 				atMost := uint64(inDriver)
 				if test.sent > 4096 {
@@ -79,7 +79,7 @@ func TestSessionOutlivesPort(t *testing.T) {
 					t.Errorf("Lost = %d, want %d to %d", s.Lost, inDriver, atMost)
 				}
 
-				if _, err := w.Port(test.back.Path).FromDevice.Write([]byte("hello")); err != nil {
+				if _, err := f.Port(test.back.Path).FromDevice.Write([]byte("hello")); err != nil {
 					t.Fatal(err)
 				}
 				if have, err := bridgetest.ReadExactly(r, 5); err != nil || string(have) != "hello" {
@@ -95,11 +95,11 @@ func TestSessionOutlivesPort(t *testing.T) {
 // report that covers all bytes the port had accepted.
 func TestLostPortIsOneGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-		defer w.Close()
-		p := w.DialOwner(session.Open{Device: "garage-zwave", Take: session.TakeNormal})
+		f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+		defer f.Close()
+		p := f.DialOwner(session.Open{Device: "garage-zwave", Take: session.TakeNormal})
 		defer p.Close()
-		port := w.Port(bridgetest.Zwave.Path)
+		port := f.Port(bridgetest.Zwave.Path)
 
 		p.Write(bridgetest.Noise(1, 20000))
 		synctest.Wait()
@@ -117,7 +117,7 @@ func TestLostPortIsOneGap(t *testing.T) {
 				t.Errorf("after %v the consumer was told %+v, want one loss of %d bytes", wait, told, taken)
 			}
 		}
-		if w.Port(bridgetest.Zwave.Path) == port {
+		if f.Port(bridgetest.Zwave.Path) == port {
 			t.Error("the port was not opened again")
 		}
 	})
@@ -127,32 +127,32 @@ func TestLostPortIsOneGap(t *testing.T) {
 // data from the new port.
 func TestReplugWhileNobodyReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{Window: 1024}, bridgetest.Zwave)
-		defer w.Close()
-		r := w.OpenRaw(w.Consumer(1, 0), "garage-zwave", session.TakeNormal)
+		f := bridgetest.NewFixture(t, publish.Config{Window: 1024}, bridgetest.Zwave)
+		defer f.Close()
+		r := f.OpenRaw(f.Consumer(1, 0), "garage-zwave", session.TakeNormal)
 
 		data := bridgetest.Noise(1, 1<<20)
-		port := w.Port(bridgetest.Zwave.Path)
-		w.Running.Go(func() { _, _ = port.FromDevice.Write(data) })
+		port := f.Port(bridgetest.Zwave.Path)
+		f.Running.Go(func() { _, _ = port.FromDevice.Write(data) })
 		synctest.Wait() // the port's reader is now blocked on the consumer
 		lost := port.FromDevice.Len()
 		sent := uint64(0)
-		for _, s := range w.Publisher.Sessions() {
+		for _, s := range f.Publisher.Sessions() {
 			sent = s.Sent
 		}
 		if sent == 0 || lost == 0 {
 			t.Fatalf("%d bytes sent and %d in the driver, want some of each", sent, lost)
 		}
 
-		w.Unplug()
-		w.Plug(bridgetest.Zwave) // before discovery notices
+		f.Unplug()
+		f.Plug(bridgetest.Zwave) // before discovery notices
 		time.Sleep(2 * time.Second)
-		back := w.Port(bridgetest.Zwave.Path)
-		w.Running.Go(func() { _, _ = back.FromDevice.Write([]byte("after")) })
+		back := f.Port(bridgetest.Zwave.Path)
+		f.Running.Go(func() { _, _ = back.FromDevice.Write([]byte("after")) })
 		if _, err := r.Write([]byte("down")); err != nil { // goes to the new port meanwhile
 			t.Fatal(err)
 		}
-		if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(w.Port(bridgetest.Zwave.Path).ToDevice.Read), 4); err != nil || string(have) != "down" {
+		if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(f.Port(bridgetest.Zwave.Path).ToDevice.Read), 4); err != nil || string(have) != "down" {
 			t.Errorf("the new port read %q, %v, want down", have, err)
 		}
 
@@ -176,28 +176,28 @@ func TestReplugWhileNobodyReads(t *testing.T) {
 func TestReplugRestoresSettings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rules := []profile.Rule{{Match: profile.Match{VID: "303a"}, Name: "lab", DTR: line.DriveOff, RTS: line.DriveOff}}
-		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: rules}}, bridgetest.Pinned)
-		defer w.Close()
-		c := w.DialOwner(session.Open{Device: "lab", Take: session.TakeNormal, Line: "57600e71"})
+		f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: rules}}, bridgetest.Pinned)
+		defer f.Close()
+		c := f.DialOwner(session.Open{Device: "lab", Take: session.TakeNormal, Line: "57600e71"})
 		c.Control(session.Control{Kind: session.KindModem, Mask: uint64(line.ModemOutputs), Bits: uint64(line.RTS)})
 		c.Control(session.Control{Kind: session.KindLine, Line: "9600n82"})
 		synctest.Wait()
 
-		w.Unplug()
+		f.Unplug()
 		c.Write([]byte("x"))
 		time.Sleep(time.Second)
-		w.Plug(bridgetest.Pinned)
+		f.Plug(bridgetest.Pinned)
 		time.Sleep(3 * time.Second)
 
-		spec := w.Port(bridgetest.Pinned.Path).Spec()
+		spec := f.Port(bridgetest.Pinned.Path).Spec()
 		if spec.Line.String() != "9600n82" || spec.DTR != line.DriveOff || spec.RTS != line.DriveOn {
 			t.Errorf("port reopened with %+v, want 9600n82, DTR off and RTS on", spec)
 		}
 		c.Close()
 
 		// The next session has the device's own settings again.
-		c = w.DialOwner(session.Open{Device: "lab", Take: session.TakeNormal})
-		if have := w.Port(bridgetest.Pinned.Path).Line().String(); have != "115200n81" {
+		c = f.DialOwner(session.Open{Device: "lab", Take: session.TakeNormal})
+		if have := f.Port(bridgetest.Pinned.Path).Line().String(); have != "115200n81" {
 			t.Errorf("line of the next session = %v, want 115200n81", have)
 		}
 		c.Close()
@@ -208,10 +208,10 @@ func TestReplugRestoresSettings(t *testing.T) {
 func TestHoldExpiresWhileUnplugged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		rules := []profile.Rule{{Match: profile.Match{VID: "0658"}, Hold: 4 * time.Second}}
-		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: rules}}, bridgetest.Zwave)
-		defer w.Close()
-		c := w.DialOwner(session.Open{Device: "garage-zwave", Take: session.TakeNormal})
-		w.Unplug()
+		f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: rules}}, bridgetest.Zwave)
+		defer f.Close()
+		c := f.DialOwner(session.Open{Device: "garage-zwave", Take: session.TakeNormal})
+		f.Unplug()
 		began := time.Now()
 		if err := <-c.Ended; !errors.Is(err, session.CodeGone) {
 			t.Errorf("session ended with %v, want CodeGone", err)
@@ -219,7 +219,7 @@ func TestHoldExpiresWhileUnplugged(t *testing.T) {
 		if took := time.Since(began); took < 4*time.Second || took > 5*time.Second {
 			t.Errorf("session ended after %v, want 4s to 5s", took)
 		}
-		if d := w.Device("garage-zwave"); d.State != registry.StateAway || d.Detail != "unplugged" {
+		if d := f.Device("garage-zwave"); d.State != registry.StateAway || d.Detail != "unplugged" {
 			t.Errorf("device is %v with detail %q, want away and unplugged", d.State, d.Detail)
 		}
 		c.Close()

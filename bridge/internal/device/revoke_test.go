@@ -16,11 +16,11 @@ import (
 func TestRevoke(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		config := bridgetest.Refusing()
-		w := bridgetest.NewWorld(t, config, bridgetest.Zwave)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, config, bridgetest.Zwave)
+		defer f.Close()
 		synctest.Wait()
 		for n, readOnly := range []bool{false, true} {
-			p, err := w.TryOwner(identity.NodeID{byte(n + 1)}, session.Open{Device: "garage-zwave", ReadOnly: readOnly})
+			p, err := f.TryOwner(identity.NodeID{byte(n + 1)}, session.Open{Device: "garage-zwave", ReadOnly: readOnly})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -39,9 +39,9 @@ func TestRevoke(t *testing.T) {
 		} {
 			rules := slices.Clone(config.Policy.Rules)
 			rules[0].Allow, rules[0].AllowRead = step.allow, step.read
-			w.Update(profile.Policy{Rules: rules})
+			f.Update(profile.Policy{Rules: rules})
 			synctest.Wait()
-			if d := w.Device("garage-zwave"); d.State != step.state || d.Detail != step.detail {
+			if d := f.Device("garage-zwave"); d.State != step.state || d.Detail != step.detail {
 				t.Errorf("%s: the device is %v, %q, want %v, %q", step.what, d.State, d.Detail, step.state, step.detail)
 			}
 		}

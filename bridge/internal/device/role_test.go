@@ -38,25 +38,25 @@ func TestAssistChangesNothingForOthers(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			rule := profile.Rule{Match: profile.Match{VID: "0658"}, History: 4096}
-			w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
-			defer w.Close()
+			f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
+			defer f.Close()
 
 			var readers, monitors []*bridgetest.Peer
 			join := func() {
 				open := session.Open{Device: "garage-zwave", ReadOnly: true}
-				readers = append(readers, w.DialOwner(open))
+				readers = append(readers, f.DialOwner(open))
 				for _, open.SinceMillis = range []uint64{0, 1000} {
 					open.Kind = capture.SessionKind
-					monitors = append(monitors, w.DialOwner(open))
+					monitors = append(monitors, f.DialOwner(open))
 				}
 			}
 			join()
-			program := w.DialOwner(session.Open{Device: "garage-zwave", Assist: assist})
+			program := f.DialOwner(session.Open{Device: "garage-zwave", Assist: assist})
 			join()
 
 			sent := ""
 			for _, piece := range []string{"\x06", "\x15", "\x18", damaged, frame[:2], frame[2:]} {
-				_, _ = w.Port(bridgetest.Zwave.Path).FromDevice.Write([]byte(piece))
+				_, _ = f.Port(bridgetest.Zwave.Path).FromDevice.Write([]byte(piece))
 				sent += piece
 			}
 			time.Sleep(time.Second)
@@ -98,14 +98,14 @@ func TestRoleAfterChangeOfRule(t *testing.T) {
 		{"a master without its bus", assisted, bus, plain, true},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			withBoard(t, test.from, func(t *testing.T, w *bridgetest.World) {
+			withBoard(t, test.from, func(t *testing.T, f *bridgetest.Fixture) {
 				test.open.Device, test.to.Name, test.to.Match.VID = "board", "board", bridgetest.Pinned.Hardware.VID
-				peer := w.DialOwner(test.open)
+				peer := f.DialOwner(test.open)
 				if test.from.Protocol == profile.ProtocolModbus && peer.Accept.Assist != session.AssistNone {
 					t.Errorf("assist on a Modbus bus = %v, want none", peer.Accept.Assist)
 				}
 
-				w.Update(profile.Policy{Rules: []profile.Rule{test.to}})
+				f.Update(profile.Policy{Rules: []profile.Rule{test.to}})
 				var err error
 				select {
 				case err = <-peer.Ended:

@@ -33,9 +33,9 @@ func last(all []session.Control) string {
 // Writes are never interleaved, even if the device is slow.
 func TestShare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, busy(profile.BusyShare), bridgetest.Zwave)
-		defer w.Close()
-		one, two := w.As(1), w.As(2)
+		f := bridgetest.NewFixture(t, busy(profile.BusyShare), bridgetest.Zwave)
+		defer f.Close()
+		one, two := f.As(1), f.As(2)
 		short := func(n byte) string { return identity.NodeID{n}.Short() }
 
 		synctest.Wait()
@@ -45,11 +45,11 @@ func TestShare(t *testing.T) {
 		if have := last(two.Told(session.KindUsers)); have != short(1) {
 			t.Errorf("users reported to the second consumer = %q, want %q", have, short(1))
 		}
-		if d := w.Device("garage-zwave"); d.State != registry.StateInUse || d.User != (identity.NodeID{1}) || d.Detail != "shared by 2" {
+		if d := f.Device("garage-zwave"); d.State != registry.StateInUse || d.User != (identity.NodeID{1}) || d.Detail != "shared by 2" {
 			t.Errorf("device is %v, user %v, detail %q; want in use by node 1 and shared by 2", d.State, d.User, d.Detail)
 		}
 
-		port := w.Port(bridgetest.Zwave.Path)
+		port := f.Port(bridgetest.Zwave.Path)
 		var want []string
 		for i := range 20 {
 			for n, p := range []*bridgetest.Peer{one, two} {
@@ -101,14 +101,14 @@ func TestShareSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		config := busy(profile.BusyShare)
 		config.Window = 8192
-		w := bridgetest.NewWorld(t, config, bridgetest.Zwave)
-		defer w.Close()
-		slow, fast := w.As(1), w.As(2)
+		f := bridgetest.NewFixture(t, config, bridgetest.Zwave)
+		defer f.Close()
+		slow, fast := f.As(1), f.As(2)
 		slow.Deafen()
 
-		port := w.Port(bridgetest.Zwave.Path)
+		port := f.Port(bridgetest.Zwave.Path)
 		data := bridgetest.Noise(1, 100000)
-		w.Running.Go(func() {
+		f.Running.Go(func() {
 			for piece := range slices.Chunk(data, 1000) {
 				_, _ = port.FromDevice.Write(piece)
 				time.Sleep(time.Millisecond) // a device is slower than the mesh
@@ -130,7 +130,7 @@ func TestShareSlow(t *testing.T) {
 			t.Errorf("the slow consumer got %d bytes and gaps %+v, want the final bytes and one gap for all missing ones", len(have), gaps)
 		}
 
-		for _, s := range w.Publisher.Sessions() {
+		for _, s := range f.Publisher.Sessions() {
 			if s.Peer == (identity.NodeID{1}) && len(gaps) == 1 && s.Lost != gaps[0].Lost {
 				t.Errorf("slow session: Lost = %d, want %d", s.Lost, gaps[0].Lost)
 			}
@@ -155,14 +155,14 @@ func TestShareFair(t *testing.T) {
 		)
 		config := busy(profile.BusyShare)
 		config.Window = window
-		w := bridgetest.NewWorld(t, config, bridgetest.Zwave)
-		defer w.Close()
+		f := bridgetest.NewFixture(t, config, bridgetest.Zwave)
+		defer f.Close()
 
 		var sent [flooders]atomic.Int64
 		for n := range flooders {
-			r := w.OpenRaw(w.Consumer(byte(n+1), 0), "garage-zwave", session.TakeNormal)
+			r := f.OpenRaw(f.Consumer(byte(n+1), 0), "garage-zwave", session.TakeNormal)
 			defer r.Close()
-			w.Running.Go(func() {
+			f.Running.Go(func() {
 				for i := 0; ; i++ {
 					text := fmt.Sprintf("<%d %s>", n, strings.Repeat(string(rune('a'+n)), 500+i*777%4000))
 					if _, err := r.Write([]byte(text)); err != nil {
@@ -173,13 +173,13 @@ func TestShareFair(t *testing.T) {
 			})
 		}
 
-		short := w.OpenRaw(w.Consumer(9, 0), "garage-zwave", session.TakeNormal)
+		short := f.OpenRaw(f.Consumer(9, 0), "garage-zwave", session.TakeNormal)
 		defer short.Close()
-		stalled := w.As(10) // writes once and never reads
+		stalled := f.As(10) // writes once and never reads
 		stalled.Deafen()
 		stalled.Write([]byte("<s s>"))
 
-		port := w.Port(bridgetest.Zwave.Path)
+		port := f.Port(bridgetest.Zwave.Path)
 		var have []byte
 		drain := func(n int) {
 			buf := make([]byte, 1000)
@@ -245,10 +245,10 @@ func TestShareFair(t *testing.T) {
 // TestShareTurn checks that a purge or close in the middle of a write unblocks the other writers.
 func TestShareTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, busy(profile.BusyShare), bridgetest.Zwave)
-		defer w.Close()
-		one, two := w.As(1), w.As(2)
-		port := w.Port(bridgetest.Zwave.Path)
+		f := bridgetest.NewFixture(t, busy(profile.BusyShare), bridgetest.Zwave)
+		defer f.Close()
+		one, two := f.As(1), f.As(2)
+		port := f.Port(bridgetest.Zwave.Path)
 
 		one.Write(bridgetest.Noise(1, 10000)) // more than the driver's buffer holds
 		synctest.Wait()
@@ -286,9 +286,9 @@ func TestShareTurn(t *testing.T) {
 // TestWait: waiting consumers get the device in the order in which they came.
 func TestWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, busy(profile.BusyWait), bridgetest.Zwave)
-		defer w.Close()
-		holder := w.As(1)
+		f := bridgetest.NewFixture(t, busy(profile.BusyWait), bridgetest.Zwave)
+		defer f.Close()
+		holder := f.As(1)
 
 		type answer struct {
 			n   byte
@@ -297,11 +297,11 @@ func TestWait(t *testing.T) {
 		}
 		answers := make(chan answer, 8)
 		ask := func(n byte) {
-			w.Running.Go(func() {
+			f.Running.Go(func() {
 				// A real consumer also repeats the OPEN of the same session.
 				open := session.Open{Device: "garage-zwave", Take: session.TakeNormal, ID: session.ID{n}}
 				for {
-					p, err := w.TryOwner(identity.NodeID{n}, open)
+					p, err := f.TryOwner(identity.NodeID{n}, open)
 					if err != nil && errors.Is(err, session.CodeBusy) {
 						time.Sleep(time.Second)
 						continue
@@ -318,7 +318,7 @@ func TestWait(t *testing.T) {
 		time.Sleep(20 * time.Second)
 
 		for _, want := range []byte{2, 3} {
-			if d := w.Device("garage-zwave"); d.State != registry.StateInUse {
+			if d := f.Device("garage-zwave"); d.State != registry.StateInUse {
 				t.Errorf("state = %v, want in use", d.State)
 			}
 			holder.Close()
@@ -333,7 +333,7 @@ func TestWait(t *testing.T) {
 			holder = a.p
 		}
 
-		if _, err := w.TryOwner(identity.NodeID{4}, session.Open{Device: "garage-zwave", Take: session.TakeForce}); err != nil {
+		if _, err := f.TryOwner(identity.NodeID{4}, session.Open{Device: "garage-zwave", Take: session.TakeForce}); err != nil {
 			t.Errorf("forced open failed: %v", err)
 		}
 		if err := <-holder.Ended; !errors.Is(err, session.CodeKicked) {

@@ -20,21 +20,21 @@ import (
 
 func TestSignal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Profiles: bridgetest.Boards}}, bridgetest.Pinned, bridgetest.Zwave)
-		defer w.Close()
-		d := w.Device("garage-board")
+		f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Profiles: bridgetest.Boards}}, bridgetest.Pinned, bridgetest.Zwave)
+		defer f.Close()
+		d := f.Device("garage-board")
 		if want := []string{session.CapabilityModem, session.CapabilityReset + "bootloader"}; !reflect.DeepEqual(d.Capabilities, want) {
 			t.Errorf("capabilities %q, want %q", d.Capabilities, want)
 		}
 
-		port := w.Port(bridgetest.Pinned.Path)
+		port := f.Port(bridgetest.Pinned.Path)
 		steps := []profile.Step{
 			{DTR: line.DriveOn}, {Break: line.DriveOn, Wait: 250 * time.Millisecond}, {Break: line.DriveOff, RTS: line.DriveOn},
 		}
-		if err := w.Publisher.Signal(w.Ctx, "garage-board", steps); err != nil {
+		if err := f.Publisher.Signal(f.Ctx, "garage-board", steps); err != nil {
 			t.Fatal(err)
 		}
-		if err := w.Publisher.Reset(w.Ctx, "garage-board", "bootloader"); err != nil {
+		if err := f.Publisher.Reset(f.Ctx, "garage-board", "bootloader"); err != nil {
 			t.Fatal(err)
 		}
 		want := []string{
@@ -45,9 +45,9 @@ func TestSignal(t *testing.T) {
 			t.Errorf("the device saw %q, want %q", have, want)
 		}
 
-		ctx, cancel := context.WithTimeout(w.Ctx, time.Second)
+		ctx, cancel := context.WithTimeout(f.Ctx, time.Second)
 		defer cancel()
-		err := w.Publisher.Signal(ctx, "garage-board", []profile.Step{{Break: line.DriveOn, Wait: 5 * time.Second}, {Break: line.DriveOff}})
+		err := f.Publisher.Signal(ctx, "garage-board", []profile.Step{{Break: line.DriveOn, Wait: 5 * time.Second}, {Break: line.DriveOff}})
 		if have := port.Happened(); !errors.Is(err, context.DeadlineExceeded) || have[len(have)-1] != "1.4s break off" {
 			t.Errorf("interrupted break: got %v and %q, want a timeout and the break off at 1.4s", err, have)
 		}
@@ -57,20 +57,20 @@ func TestSignal(t *testing.T) {
 			err  error
 			want error
 		}{
-			{"no device", w.Publisher.Signal(w.Ctx, "nothing", steps), session.CodeNotFound},
-			{"no recipe", w.Publisher.Reset(w.Ctx, "garage-board", "nothing"), profile.ErrNoRecipe},
-			{"nothing to do", w.Publisher.Signal(w.Ctx, "garage-board", nil), profile.ErrProfile},
-			{"a break without an end", w.Publisher.Signal(w.Ctx, "garage-board", steps[1:2]), profile.ErrProfile},
-			{"no pins", w.Publisher.Signal(w.Ctx, "garage-zwave", steps), bridgetest.ErrNoPins},
+			{"no device", f.Publisher.Signal(f.Ctx, "nothing", steps), session.CodeNotFound},
+			{"no recipe", f.Publisher.Reset(f.Ctx, "garage-board", "nothing"), profile.ErrNoRecipe},
+			{"nothing to do", f.Publisher.Signal(f.Ctx, "garage-board", nil), profile.ErrProfile},
+			{"a break without an end", f.Publisher.Signal(f.Ctx, "garage-board", steps[1:2]), profile.ErrProfile},
+			{"no pins", f.Publisher.Signal(f.Ctx, "garage-zwave", steps), bridgetest.ErrNoPins},
 		} {
 			if !errors.Is(test.err, test.want) {
 				t.Errorf("%s: %v, want %v", test.name, test.err, test.want)
 			}
 		}
 
-		w.Unplug()
+		f.Unplug()
 		time.Sleep(2 * time.Second)
-		if err := w.Publisher.Signal(w.Ctx, "garage-board", steps); !errors.Is(err, session.CodeGone) {
+		if err := f.Publisher.Signal(f.Ctx, "garage-board", steps); !errors.Is(err, session.CodeGone) {
 			t.Errorf("Signal while unplugged: got %v, want CodeGone", err)
 		}
 	})
@@ -80,9 +80,9 @@ func TestSignal(t *testing.T) {
 // lines is reported to the consumer.
 func TestSignalsOfSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Profiles: bridgetest.Boards}}, bridgetest.Pinned)
-		defer w.Close()
-		c := w.DialOwner(session.Open{Device: "garage-board", Take: session.TakeNormal})
+		f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Profiles: bridgetest.Boards}}, bridgetest.Pinned)
+		defer f.Close()
+		c := f.DialOwner(session.Open{Device: "garage-board", Take: session.TakeNormal})
 		if have := time.Duration(c.Accept.StaleMillis) * time.Millisecond; have != 1500*time.Millisecond || c.Accept.HoldMillis != 7000 || c.Accept.Line != "74880n81" {
 			t.Errorf("ACCEPT = %+v, want stale 1500 ms, hold 7000 ms and line 74880n81", c.Accept)
 		}
@@ -98,7 +98,7 @@ func TestSignalsOfSession(t *testing.T) {
 		}
 
 		expect("at the start", line.CTS)
-		port := w.Port(bridgetest.Pinned.Path)
+		port := f.Port(bridgetest.Pinned.Path)
 		port.Drive(line.DCD, true)
 		expect("an input", line.CTS|line.DCD)
 		c.Control(session.Control{Kind: session.KindModem, Mask: uint64(line.ModemOutputs), Bits: uint64(line.DTR)})
@@ -156,17 +156,17 @@ func TestOutputsAtBegin(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				test.rule.Match, test.rule.Name = profile.Match{VID: "303a"}, "lab"
-				w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{test.rule}}}, bridgetest.Pinned)
-				defer w.Close()
-				port := w.Port(bridgetest.Pinned.Path)
+				f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{test.rule}}}, bridgetest.Pinned)
+				defer f.Close()
+				port := f.Port(bridgetest.Pinned.Path)
 				if test.told != nil {
-					if err := w.Publisher.Signal(w.Ctx, "lab", test.told); err != nil {
+					if err := f.Publisher.Signal(f.Ctx, "lab", test.told); err != nil {
 						t.Fatal(err)
 					}
 				}
 
 				open := session.Open{Device: "lab", Take: session.TakeNormal}
-				first := w.DialOwner(open)
+				first := f.DialOwner(open)
 				if test.did.Mask != 0 {
 					test.did.Kind = session.KindModem
 					first.Control(test.did)
@@ -175,7 +175,7 @@ func TestOutputsAtBegin(t *testing.T) {
 				first.Close()
 				synctest.Wait()
 
-				second := w.DialOwner(open)
+				second := f.DialOwner(open)
 				var have []string
 				for _, h := range port.Happened() {
 					have = append(have, strings.TrimPrefix(h, "0s "))
@@ -213,18 +213,18 @@ func TestProfiles(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Profiles: bridgetest.Boards, Rules: test.rules}}, bridgetest.Pinned, chip)
-				defer w.Close()
-				w.DialOwner(session.Open{Device: "garage-" + test.kind, Take: session.TakeNormal}).Close()
+				f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Profiles: bridgetest.Boards, Rules: test.rules}}, bridgetest.Pinned, chip)
+				defer f.Close()
+				f.DialOwner(session.Open{Device: "garage-" + test.kind, Take: session.TakeNormal}).Close()
 
 				test.want.Path = bridgetest.Pinned.Path
-				if have := w.Port(bridgetest.Pinned.Path).Spec(); have != test.want {
+				if have := f.Port(bridgetest.Pinned.Path).Spec(); have != test.want {
 					t.Errorf("opened with %+v, want %+v", have, test.want)
 				}
-				if have := w.Published(); len(have) != 1 { // a generic profile publishes nothing
+				if have := f.Published(); len(have) != 1 { // a generic profile publishes nothing
 					t.Errorf("published %q, want one device", have)
 				}
-				d := w.Device("garage-" + test.kind)
+				d := f.Device("garage-" + test.kind)
 				if d.Kind != test.kind || d.Profile != test.prof || d.State != registry.StateAvailable {
 					t.Errorf("device = %+v, want available with kind %q and profile %q", d, test.kind, test.prof)
 				}
@@ -247,12 +247,12 @@ func TestProfilePolicy(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				test.rule.Match = profile.Match{VID: "303a"}
-				w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Profiles: bridgetest.Boards, Rules: []profile.Rule{test.rule}}}, bridgetest.Pinned)
-				defer w.Close()
+				f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Profiles: bridgetest.Boards, Rules: []profile.Rule{test.rule}}}, bridgetest.Pinned)
+				defer f.Close()
 
 				open := session.Open{Device: "garage-board", Take: session.TakeNormal}
-				first := w.DialOwner(open)
-				second, err := w.TryOwner([16]byte{2}, open)
+				first := f.DialOwner(open)
+				second, err := f.TryOwner([16]byte{2}, open)
 				if !errors.Is(err, test.want) {
 					t.Errorf("second open: got %v, want %v", err, test.want)
 				}

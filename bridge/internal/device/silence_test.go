@@ -23,7 +23,7 @@ import (
 
 // meter is a fixture with a single device named "meter". It records each replug.
 type meter struct {
-	*bridgetest.World
+	*bridgetest.Fixture
 	replugs []string // times since the start
 }
 
@@ -37,7 +37,7 @@ func withMeter(t *testing.T, rule profile.Rule, known profile.Profile, test func
 			m.Set(func() { m.replugs = append(m.replugs, time.Since(began).String()) })
 			return true, nil
 		}
-		m.World = bridgetest.NewWorld(t, config, bridgetest.Pinned)
+		m.Fixture = bridgetest.NewFixture(t, config, bridgetest.Pinned)
 		defer m.Close()
 		test(m)
 	})
@@ -215,10 +215,10 @@ func TestReplugIsReportedWhenDone(t *testing.T) {
 				}
 			}}
 			config.Ports.Replug = func(string, string) (bool, error) { return false, failure }
-			w := bridgetest.NewWorld(t, config, bridgetest.Zwave)
-			defer w.Close()
+			f := bridgetest.NewFixture(t, config, bridgetest.Zwave)
+			defer f.Close()
 			time.Sleep(time.Minute)
-			if _, err := w.Publisher.Replug("garage-zwave"); !errors.Is(err, failure) || resets.Load() != want {
+			if _, err := f.Publisher.Replug("garage-zwave"); !errors.Is(err, failure) || resets.Load() != want {
 				t.Errorf("%d events after %v, want %d after %v", resets.Load(), err, want, failure)
 			}
 		})

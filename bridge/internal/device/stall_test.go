@@ -30,12 +30,12 @@ func writeUnanswered(p *bridgetest.Peer, writes int) {
 	synctest.Wait()
 }
 
-func wantReopens(w *bridgetest.World, want int) {
-	w.T.Helper()
+func wantReopens(f *bridgetest.Fixture, want int) {
+	f.T.Helper()
 	synctest.Wait()
-	w.Set(func() {
-		if got := w.Opens - 1; got != want {
-			w.T.Errorf("the port was reopened %d times, want %d", got, want)
+	f.Set(func() {
+		if got := f.Opens - 1; got != want {
+			f.T.Errorf("the port was reopened %d times, want %d", got, want)
 		}
 	})
 }
@@ -85,11 +85,11 @@ func TestStallConditions(t *testing.T) {
 					c.then(m, first)
 				}
 				time.Sleep(c.pause)
-				wantReopens(m.World, 0)
+				wantReopens(m.Fixture, 0)
 
 				c.next.Device, c.next.Take = "meter", session.TakeForce
 				m.DialOwner(c.next)
-				wantReopens(m.World, c.reopens)
+				wantReopens(m.Fixture, c.reopens)
 			})
 		})
 	}
@@ -106,12 +106,12 @@ func TestStallNeedsUSBSerial(t *testing.T) {
 				stick := bridgetest.Zwave
 				stick.Path, stick.Driver = c.path, c.driver
 				rules := []profile.Rule{{Match: profile.Match{VID: "0658"}, Name: "stick", Expect: time.Minute}}
-				w := bridgetest.NewWorld(t, publish.Config{Policy: profile.Policy{Rules: rules}}, stick)
-				defer w.Close()
-				w.DialOwner(session.Open{Device: "stick"})
+				f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: rules}}, stick)
+				defer f.Close()
+				f.DialOwner(session.Open{Device: "stick"})
 				time.Sleep(time.Minute)
-				w.DialOwner(session.Open{Device: "stick"})
-				wantReopens(w, c.reopens)
+				f.DialOwner(session.Open{Device: "stick"})
+				wantReopens(f, c.reopens)
 			})
 		})
 	}
@@ -128,7 +128,7 @@ func TestStallReopenIsLikeFirstOpen(t *testing.T) {
 		writeUnanswered(first, 3)
 
 		second := m.open()
-		wantReopens(m.World, 1)
+		wantReopens(m.Fixture, 1)
 		if port := m.Port(bridgetest.Pinned.Path); port.Spec() != want || len(port.Happened()) > 0 {
 			m.T.Errorf("reopened with %+v, then %v; want %+v", port.Spec(), port.Happened(), want)
 		}
@@ -160,11 +160,11 @@ func TestStallOfDeadDevice(t *testing.T) {
 		m.after(time.Minute, sentNothing)
 		m.open()
 		last := m.open()
-		wantReopens(m.World, 1)
+		wantReopens(m.Fixture, 1)
 		m.after(time.Second, sentNothing)
 		writeUnanswered(last, 1)
 		m.open()
-		wantReopens(m.World, 2)
+		wantReopens(m.Fixture, 2)
 	})
 }
 

@@ -23,23 +23,23 @@ func TestStoppedPort(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := bridgetest.NewWorld(t, publish.Config{}, bridgetest.Zwave)
-				defer w.Close()
+				f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+				defer f.Close()
 				open := session.Open{Device: "garage-zwave", Take: session.TakeNormal, Line: "115200n81/xonxoff"}
-				first := w.DialOwner(open)
+				first := f.DialOwner(open)
 				first.Write([]byte("UNLOCK "))
 				synctest.Wait()
 				first.Close()
 
-				port := w.Port(bridgetest.Zwave.Path)
-				w.Running.Go(func() {
+				port := f.Port(bridgetest.Zwave.Path)
+				f.Running.Go(func() {
 					time.Sleep(100 * time.Millisecond)
 					if _, err := bridgetest.ReadExactly(bridgetest.ReadFunc(port.ToDevice.Read), test.takes); err != nil {
 						t.Error(err)
 					}
 				})
 
-				second := w.DialOwner(open)
+				second := f.DialOwner(open)
 				second.Write([]byte("LOCK"))
 				synctest.Wait()
 				have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(port.ToDevice.Read), port.ToDevice.Len())

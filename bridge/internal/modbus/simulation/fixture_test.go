@@ -170,7 +170,7 @@ func (c heldConn) Write(p []byte) (int, error) {
 
 // fixture is a running simulation with an owner and its consumers.
 type fixture struct {
-	*bridgetest.World
+	*bridgetest.Fixture
 	plan     *plan
 	wire     *wire
 	server   *server // nil for a serial bus
@@ -179,7 +179,7 @@ type fixture struct {
 	network  hold
 	gateway  hold
 	ports    []*bridgetest.Port // every port created so far
-	far      net.Conn           // the gateway's end of its connection; guarded by World.Set
+	far      net.Conn           // the gateway's end of its connection; guarded by Fixture.Set
 	waits    []period           // waiting periods, during which a server must get no requests
 }
 
@@ -376,7 +376,7 @@ func withFixture(t *testing.T, pl *plan, run func(*fixture)) {
 	if !pl.Gateway {
 		hardware = append(hardware, bridgetest.Zwave)
 	}
-	w.World = bridgetest.NewWorld(t, publish.Config{}, hardware...)
+	w.Fixture = bridgetest.NewFixture(t, publish.Config{}, hardware...)
 	defer w.Close()
 	defer w.wire.end()
 	defer func() {

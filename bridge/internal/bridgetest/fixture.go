@@ -1,9 +1,9 @@
 // Package bridgetest runs an owner with its devices, and any number of consumers, in
 // memory, for the tests of the bridge's packages. Everything runs in one synctest
-// bubble. A test can cut and freeze the streams of a World, unplug its Ports, and use
+// bubble. A test can cut and freeze the streams of a Fixture, unplug its Ports, and use
 // Peers to see and control every frame of a session.
 //
-// World.Close joins all goroutines.
+// Fixture.Close joins all goroutines.
 package bridgetest
 
 import (
@@ -32,8 +32,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// World is a test fixture with one owner, its devices and its consumers.
-type World struct {
+// Fixture is a test setup with one owner, its devices and its consumers.
+type Fixture struct {
 	T         *testing.T
 	Ctx       context.Context
 	stop      context.CancelFunc
@@ -65,15 +65,15 @@ var Owner = identity.NodeID{0xee}
 
 // Node is a consumer.
 type Node struct {
-	ID     identity.NodeID
-	Client *client.Client // for programs of this node
-	w      *World
+	ID      identity.NodeID
+	Client  *client.Client // for programs of this node
+	fixture *Fixture
 }
 
-// NewWorld starts an owner with these devices. It sets the fields of config that depend on
-// the World, such as Ports.Open. config.OnDevices is called too.
-func NewWorld(t *testing.T, config publish.Config, candidates ...profile.Candidate) *World {
-	w := &World{T: t, Ports: map[string]*Port{}, Present: candidates, changes: make(chan struct{}, 1)}
+// NewFixture starts an owner with these devices. It sets the fields of config that depend on
+// the Fixture, such as Ports.Open. config.OnDevices is called too.
+func NewFixture(t *testing.T, config publish.Config, candidates ...profile.Candidate) *Fixture {
+	w := &Fixture{T: t, Ports: map[string]*Port{}, Present: candidates, changes: make(chan struct{}, 1)}
 	w.Ctx, w.stop = context.WithCancel(context.Background())
 	w.startOwner(config)
 	t.Cleanup(func() {
@@ -84,13 +84,13 @@ func NewWorld(t *testing.T, config publish.Config, candidates ...profile.Candida
 	return w
 }
 
-func (w *World) startOwner(config publish.Config) {
+func (f *Fixture) startOwner(config publish.Config) {
 	config.NodeName = "garage"
 	meanwhile := config.Ports.Discover // the test's hook, which runs after the ports are listed
 	config.Ports.Discover = func() ([]profile.Candidate, error) {
-		w.mu.Lock()
-		present := w.Present
-		w.mu.Unlock()
+		f.mu.Lock()
+		present := f.Present
+		f.mu.Unlock()
 		if meanwhile != nil {
 			_, _ = meanwhile()
 		}
@@ -101,25 +101,25 @@ func (w *World) startOwner(config publish.Config) {
 	if config.Ports.Exists == nil {
 		config.Ports.Exists = func(string) bool { return false }
 	}
-	config.Ports.Open, config.Ports.Look = w.open, w.look
+	config.Ports.Open, config.Ports.Look = f.open, f.look
 
 	also := config.OnDevices
 	config.OnDevices = func(d []registry.Device) {
-		w.mu.Lock()
-		w.devices = d
-		w.mu.Unlock()
+		f.mu.Lock()
+		f.devices = d
+		f.mu.Unlock()
 		if also != nil {
 			also(d)
 		}
 	}
 
-	config.Logger = w.Logger("owner")
+	config.Logger = f.Logger("owner")
 	publisher := publish.New(config)
-	w.OwnerCtx, w.ownerStop = context.WithCancel(w.Ctx)
-	w.Publisher = publisher
-	w.owner.Go(func() {
-		if err := publisher.Run(w.OwnerCtx); err != nil {
-			w.T.Error(err)
+	f.OwnerCtx, f.ownerStop = context.WithCancel(f.Ctx)
+	f.Publisher = publisher
+	f.owner.Go(func() {
+		if err := publisher.Run(f.OwnerCtx); err != nil {
+			f.T.Error(err)
 		}
 	})
 }
@@ -132,194 +132,194 @@ func withSticks(all []profile.Profile) []profile.Profile {
 }
 
 // Update changes the owner's policy.
-func (w *World) Update(policy profile.Policy) {
+func (f *Fixture) Update(policy profile.Policy) {
 	policy.Profiles = withSticks(policy.Profiles)
-	w.Publisher.Update(policy)
+	f.Publisher.Update(policy)
 }
 
 // Close stops and joins everything; otherwise the synctest bubble fails.
-func (w *World) Close() {
-	w.mu.Lock()
-	opened := w.opened
-	w.Down = true // no new streams while the owner is being joined
-	w.mu.Unlock()
-	w.stop()
-	w.owner.Wait()
+func (f *Fixture) Close() {
+	f.mu.Lock()
+	opened := f.opened
+	f.Down = true // no new streams while the owner is being joined
+	f.mu.Unlock()
+	f.stop()
+	f.owner.Wait()
 	for _, p := range opened {
 		_ = p.Close()
 	}
-	w.Running.Wait()
+	f.Running.Wait()
 }
 
-type lockedWriter struct{ w *World }
+type lockedWriter struct{ fixture *Fixture }
 
 func (l lockedWriter) Write(p []byte) (int, error) {
-	l.w.mu.Lock()
-	defer l.w.mu.Unlock()
-	return l.w.logged.Write(p)
+	l.fixture.mu.Lock()
+	defer l.fixture.mu.Unlock()
+	return l.fixture.logged.Write(p)
 }
 
 // Logs returns the logs of all nodes.
-func (w *World) Logs() string {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.logged.String()
+func (f *Fixture) Logs() string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.logged.String()
 }
 
 // Logger returns a logger that writes to Logs.
-func (w *World) Logger(who string) *slog.Logger {
-	h := slog.NewTextHandler(lockedWriter{w}, &slog.HandlerOptions{Level: slog.LevelDebug})
+func (f *Fixture) Logger(who string) *slog.Logger {
+	h := slog.NewTextHandler(lockedWriter{f}, &slog.HandlerOptions{Level: slog.LevelDebug})
 	return slog.New(h).With("node", who)
 }
 
-func (w *World) open(spec publish.PortSpec) (publish.Port, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.Opens++
-	if w.Broken != nil {
-		return nil, w.Broken
+func (f *Fixture) open(spec publish.PortSpec) (publish.Port, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.Opens++
+	if f.Broken != nil {
+		return nil, f.Broken
 	}
-	if !w.isPresent(spec.Path) {
+	if !f.isPresent(spec.Path) {
 		return nil, errors.New("no such device or address")
 	}
-	p := w.Ports[spec.Path]
+	p := f.Ports[spec.Path]
 	if p == nil || p.WasOpened() {
 		p = NewPort()
-		w.Ports[spec.Path] = p
+		f.Ports[spec.Path] = p
 	}
 	p.Opened(spec)
 	return p, nil
 }
 
 // look returns Broken if it is a BusyError that can be detected without opening the port.
-func (w *World) look(string) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if taken, ok := errors.AsType[*port.BusyError](w.Broken); ok && !taken.MovedLines {
+func (f *Fixture) look(string) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if taken, ok := errors.AsType[*port.BusyError](f.Broken); ok && !taken.MovedLines {
 		return taken
 	}
 	return nil
 }
 
-func (w *World) isPresent(path string) bool {
-	return slices.ContainsFunc(w.Present, func(c profile.Candidate) bool { return c.Path == path })
+func (f *Fixture) isPresent(path string) bool {
+	return slices.ContainsFunc(f.Present, func(c profile.Candidate) bool { return c.Path == path })
 }
 
 // Port returns the port that was last opened at the path. Before the first open it returns
 // the port that will be opened. It returns nil if there is no hardware.
-func (w *World) Port(path string) *Port {
+func (f *Fixture) Port(path string) *Port {
 	synctest.Wait()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.Ports[path] == nil && w.isPresent(path) {
-		w.Ports[path] = NewPort()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.Ports[path] == nil && f.isPresent(path) {
+		f.Ports[path] = NewPort()
 	}
-	return w.Ports[path]
+	return f.Ports[path]
 }
 
-// Set calls f while holding w's lock, so that f can change w's fields.
-func (w *World) Set(f func()) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	f()
+// Set calls change while holding f's lock, so that it can write to f's fields.
+func (f *Fixture) Set(change func()) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	change()
 }
 
 // Consumer starts a node that resolves every name to the owner.
-func (w *World) Consumer(n byte, hold time.Duration) *Node {
+func (f *Fixture) Consumer(n byte, hold time.Duration) *Node {
 	id := identity.NodeID{n}
-	uses := w.Uses(n, hold)
+	uses := f.Uses(n, hold)
 	config := attach.Config{
-		Resolve: uses.Resolve, Watch: uses.Watch, Dial: uses.Dial, Hold: hold, Logger: w.Logger(fmt.Sprint("consumer ", n)),
+		Resolve: uses.Resolve, Watch: uses.Watch, Dial: uses.Dial, Hold: hold, Logger: f.Logger(fmt.Sprint("consumer ", n)),
 	}
 	a := attach.New(config)
-	w.Running.Go(func() {
-		if err := a.Run(w.Ctx); err != nil {
-			w.T.Error(err)
+	f.Running.Go(func() {
+		if err := a.Run(f.Ctx); err != nil {
+			f.T.Error(err)
 		}
 	})
 	synctest.Wait()
-	return &Node{id, ClientOf(config), w}
+	return &Node{id, ClientOf(config), f}
 }
 
-func (w *World) dial(_ context.Context, from identity.NodeID) (net.Conn, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.Down {
+func (f *Fixture) dial(_ context.Context, from identity.NodeID) (net.Conn, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.Down {
 		return nil, ErrCut
 	}
 
 	a, b := NewStreams(65536)
-	if w.Fragile != nil {
-		a.In.left, a.Out.left = 200+w.Fragile.IntN(40000), 200+w.Fragile.IntN(40000)
+	if f.Fragile != nil {
+		a.In.left, a.Out.left = 200+f.Fragile.IntN(40000), 200+f.Fragile.IntN(40000)
 	}
-	if w.Silent {
+	if f.Silent {
 		a.In.Freeze()
 		a.Out.Freeze()
 	}
-	w.Streams = append(w.Streams, a)
+	f.Streams = append(f.Streams, a)
 
-	serve, publisher, ctx := w.Serve, w.Publisher, w.OwnerCtx
+	serve, publisher, ctx := f.Serve, f.Publisher, f.OwnerCtx
 	if serve == nil {
 		serve = func(conn net.Conn) { _ = publisher.Serve(ctx, conn, from) }
 	}
-	w.owner.Go(func() { serve(b) })
+	f.owner.Go(func() { serve(b) })
 	return a, nil
 }
 
 // Changed tells consumers to retry, as the mesh does when a path recovers.
-func (w *World) Changed() {
-	chans.Signal(w.changes)
+func (f *Fixture) Changed() {
+	chans.Signal(f.changes)
 }
 
 // Freeze makes all streams accept bytes without delivering them.
-func (w *World) Freeze() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, s := range w.Streams {
+func (f *Fixture) Freeze() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, s := range f.Streams {
 		s.In.Freeze()
 		s.Out.Freeze()
 	}
 }
 
 // RestartOwner stops the Publisher and starts a new one, to simulate a process restart.
-func (w *World) RestartOwner(config publish.Config) {
-	w.RestartOwnerWith(func() publish.Config { return config })
+func (f *Fixture) RestartOwner(config publish.Config) {
+	f.RestartOwnerWith(func() publish.Config { return config })
 }
 
 // RestartOwnerWith is like RestartOwner, but calls config after the old Publisher has stopped.
-func (w *World) RestartOwnerWith(config func() publish.Config) {
+func (f *Fixture) RestartOwnerWith(config func() publish.Config) {
 	var wasDown bool
-	w.Set(func() { wasDown, w.Down = w.Down, true }) // no new streams while there is no owner
-	w.ownerStop()
-	w.owner.Wait()
-	w.startOwner(config())
-	w.Set(func() { w.Down = wasDown })
+	f.Set(func() { wasDown, f.Down = f.Down, true }) // no new streams while there is no owner
+	f.ownerStop()
+	f.owner.Wait()
+	f.startOwner(config())
+	f.Set(func() { f.Down = wasDown })
 	synctest.Wait()
 }
 
 // Cut breaks all streams.
-func (w *World) Cut() {
-	w.mu.Lock()
-	streams := w.Streams
-	w.Streams = nil
-	w.mu.Unlock()
+func (f *Fixture) Cut() {
+	f.mu.Lock()
+	streams := f.Streams
+	f.Streams = nil
+	f.mu.Unlock()
 	for _, s := range streams {
 		s.Cut()
 	}
 }
 
 // Device returns a device as the owner publishes it. The test fails if there is none.
-func (w *World) Device(name string) registry.Device {
-	w.T.Helper()
+func (f *Fixture) Device(name string) registry.Device {
+	f.T.Helper()
 	synctest.Wait()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, d := range w.devices {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, d := range f.devices {
 		if d.Name == name {
 			return d
 		}
 	}
-	w.T.Fatalf("device %q is not published; there are %v", name, w.devices)
+	f.T.Fatalf("device %q is not published; there are %v", name, f.devices)
 	return registry.Device{}
 }
 
@@ -351,38 +351,38 @@ func (f ReadFunc) Read(p []byte) (int, error) { return f(p) }
 var ErrUnplugged = errors.New("input/output error")
 
 // Unplug unplugs all hardware.
-func (w *World) Unplug() {
-	w.mu.Lock()
-	w.Present = nil
-	ports := w.Ports
-	w.Ports = map[string]*Port{}
-	w.mu.Unlock()
+func (f *Fixture) Unplug() {
+	f.mu.Lock()
+	f.Present = nil
+	ports := f.Ports
+	f.Ports = map[string]*Port{}
+	f.mu.Unlock()
 	for _, p := range ports {
 		p.Unplug(ErrUnplugged)
 	}
 }
 
 // Plug replaces the list of connected hardware with c.
-func (w *World) Plug(c ...profile.Candidate) { w.Set(func() { w.Present = c }) }
+func (f *Fixture) Plug(c ...profile.Candidate) { f.Set(func() { f.Present = c }) }
 
 // Only returns the only session. The test fails if there is not exactly one.
-func (w *World) Only() device.SessionStatus {
-	w.T.Helper()
+func (f *Fixture) Only() device.SessionStatus {
+	f.T.Helper()
 	synctest.Wait()
-	all := w.Publisher.Sessions()
+	all := f.Publisher.Sessions()
 	if len(all) != 1 {
-		w.T.Fatalf("sessions = %+v, want exactly one", all)
+		f.T.Fatalf("sessions = %+v, want exactly one", all)
 	}
 	return all[0]
 }
 
 // Published lists the published devices, as "name kind path-or-port state".
-func (w *World) Published() []string {
+func (f *Fixture) Published() []string {
 	synctest.Wait()
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	var all []string
-	for _, d := range w.devices {
+	for _, d := range f.devices {
 		all = append(all, fmt.Sprintf("%s %s %s%s %v", d.Name, d.Kind, d.Hardware.Path, d.Hardware.Port, d.State))
 	}
 	return all
