@@ -91,7 +91,7 @@ var (
 
 // Eleven clients share one session. Ten of them receive all the data, although the eleventh never reads. The
 // stalled client gets an intact prefix, and is then disconnected and counted as dropped.
-func TestTenReadersAndAStoppedOne(t *testing.T) {
+func TestStalledReaderIsDropped(t *testing.T) {
 	b := newFixture(t, 0)
 	// The owner flushes the port when it opens it. Until a Read of the stick sees that, each Write waits for 0.5 s.
 	go func() { _, _ = io.Copy(io.Discard, b.stick) }()

@@ -136,7 +136,7 @@ func TestCookiesUnderLoad(t *testing.T) {
 
 // If a member's clock jumps back after a period of load, it demands cookies for years. Handshakes with it must
 // still succeed, without waiting 5 s for WireGuard's retry.
-func TestNobodyIsLockedOutByALoadOfAnotherTime(t *testing.T) {
+func TestHandshakeAfterClockGoesBackUnderLoad(t *testing.T) {
 	for _, row := range []struct {
 		name               string
 		initiator, answers bool // which of the two demands cookies
