@@ -1,9 +1,7 @@
 package network
 
 import (
-	"fmt"
 	"io"
-	"net/netip"
 	"testing"
 	"time"
 
@@ -31,6 +29,7 @@ func natForgets(t *testing.T, limit time.Duration) {
 			near := lab.NewTTY(t)
 			go echo(near)
 			s.publish(t, "near-stick", near)
+			firstEcho(t, s.consumer, "far-stick") // the hosts are connected before the first flush
 
 			for range 2 {
 				for _, c := range []struct {
@@ -38,26 +37,35 @@ func natForgets(t *testing.T, limit time.Duration) {
 					to     string // the site whose router drops its mappings
 					device string
 				}{{s.consumer, "edge", "far-stick"}, {s.edge, "consumer", "near-stick"}} {
-					s.forget(t, c.to)
-					start := time.Now()
-					stream := openRaw(t, c.from, c.device)
-					hung := closeIfHung(stream)
-					one(t, stream)
-					hung.Stop()
-					first := time.Since(start)
+					// Without a pause, the last packets of the previous session would restore the mappings at once.
+					time.Sleep(2 * time.Second)
+					s.hosts[c.to].FlushNAT(t)
+					first := firstEcho(t, c.from, c.device)
 
-					t.Logf("the router of %s forgot everybody: first echo of %s after %v, %s",
+					t.Logf("the router of %s lost its mappings: first echo of %s after %v, %s",
 						c.to, c.device, first.Round(time.Millisecond), s.path(t))
 					if first > limit {
 						t.Errorf("the first echo from %s took %v, want at most %v", c.device, first, limit)
-					}
-					if err := stream.Close(); err != nil {
-						t.Error(err)
 					}
 				}
 			}
 		})
 	}
+}
+
+// firstEcho opens a device, exchanges one line, and closes the device. It returns the time until the echo.
+func firstEcho(t *testing.T, from *lab.Agent, device string) time.Duration {
+	t.Helper()
+	start := time.Now()
+	stream := openRaw(t, from, device)
+	defer closeIfHung(stream).Stop()
+	one(t, stream)
+	took := time.Since(start)
+
+	if err := stream.Close(); err != nil {
+		t.Error(err)
+	}
+	return took
 }
 
 // publish restarts the consumer with a device of its own.
@@ -69,28 +77,6 @@ func (s *sites) publish(t *testing.T, name string, device *lab.TTY) {
 	})
 	s.consumer.WaitDevice("far-stick")
 	s.edge.WaitDevice(name)
-}
-
-// forget expires the site's NAT mappings to all other members, and then sets the router's UDP timeout to 30 s.
-func (s *sites) forget(t *testing.T, site string) {
-	t.Helper()
-	others := []netip.Addr{s.net.Host("cloud").Addr, s.net.Host("spare").Addr}
-	for name, h := range s.hosts {
-		if name != site {
-			others = append(others, h.Outside)
-		}
-	}
-	router := s.hosts[site]
-	router.ForgetUDP(t, time.Second)
-	wait.For(t, "the router of "+site+" to forget", func() error {
-		for _, to := range others {
-			if router.Remembers(t, to) {
-				return fmt.Errorf("it remembers a flow to %v", to)
-			}
-		}
-		return nil
-	})
-	router.ForgetUDP(t, 30*time.Second)
 }
 
 // closeIfHung closes the stream after wait.Limit, which fails a read that hangs. The caller stops the timer.

@@ -8,7 +8,9 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
+
+	"github.com/mdlayher/netlink"
+	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -95,30 +97,29 @@ insert rule ip site through ct status dnat accept
 `, outside, h.Addr, inside))
 }
 
-// ForgetUDP sets the idle timeout for UDP flows on the host's NAT router, in whole seconds. Linux defaults to 30
-// s, or 120 s for a flow with traffic in both directions.
-func (h *Host) ForgetUDP(tb testing.TB, after time.Duration) {
+// FlushNAT deletes all mappings on the host's NAT router at once, as a reboot of the router would. It does the
+// same as conntrack -F. The host must have been created by AddSite.
+func (h *Host) FlushNAT(tb testing.TB) {
 	tb.Helper()
-	for _, key := range []string{"nf_conntrack_udp_timeout", "nf_conntrack_udp_timeout_stream"} {
-		ip(tb, "netns", "exec", h.site, "sysctl", "-qw", fmt.Sprintf("net.netfilter.%s=%d", key, int(after.Seconds())))
+	const deleteEntries = unix.NFNL_SUBSYS_CTNETLINK<<8 | 2 // IPCTNL_MSG_CT_DELETE
+	request := netlink.Message{
+		Header: netlink.Header{Type: deleteEntries, Flags: netlink.Request | netlink.Acknowledge},
+		Data:   []byte{unix.AF_INET, unix.NFNETLINK_V0, 0, 0}, // no filter follows, so all entries match
 	}
-}
 
-// Remembers reports whether the host's NAT router has a conntrack entry for UDP traffic with the given address.
-func (h *Host) Remembers(tb testing.TB, to netip.Addr) bool {
-	tb.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), wait.Limit)
-	defer cancel()
-	flows, err := exec.CommandContext(ctx, "ip", "netns", "exec", h.site, "cat", "/proc/net/nf_conntrack").Output()
-	if err != nil {
-		tb.Fatalf("read flows of the router of %s: %v", h.Name, err)
-	}
-	for line := range strings.Lines(string(flows)) {
-		if strings.Contains(line, " udp ") && strings.Contains(line, "="+to.String()+" ") {
-			return true
+	router := &Host{Name: h.Name, tb: tb, namespace: h.site}
+	err := router.Do(func() error {
+		conn, err := netlink.Dial(unix.NETLINK_NETFILTER, nil)
+		if err != nil {
+			return err
 		}
+		defer conn.Close()
+		_, err = conn.Execute(request)
+		return err
+	})
+	if err != nil {
+		tb.Fatalf("flush the NAT mappings on the router of %s: %v", h.Name, err)
 	}
-	return false
 }
 
 // Narrow sets the MTU of a host's link and, for a host created by AddSite, of both ends of its router's uplink. A
