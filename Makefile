@@ -89,18 +89,11 @@ OMIT_END_TO_END = awk '!/\/tests(\/[a-z0-9]+)?$$/ || /\/(arch|bench|need|scope|s
 cover: ## print each package's lines of code, exported names, lines of tests and test coverage
 	@{ SERIALSPAN_TEST_ALL=1 $(GO) test -cover $$($(GO) list ./... | $(OMIT_END_TO_END)) || echo FAIL; } 2>&1 | $(GO) run ./tests/internal/cover
 
-# The Kubernetes benchmark is next to the tests whose cluster it uses.
-ifeq ($(PARTS),Kubernetes)
-BENCH = ./tests/with-tools $(GO) test -run '^$$' -bench '^BenchmarkKubernetes$$' -benchtime 1x -timeout 0 ./tests/kubernetes
-else
-BENCH = ROUNDS="$(ROUNDS)" CHAINS="$(CHAINS)" QUICK="$(QUICK)" PARTS="$(PARTS)" MEMBERS="$(MEMBERS)" ./tests/bench/run $(1)
-endif
-
 bench: ## benchmark against ser2net, socat and wireguard-go; accepts ROUNDS=5, PARTS=NAME, CHAINS=NAME and QUICK=1
-	@$(call BENCH,measure)
+	@ROUNDS="$(ROUNDS)" CHAINS="$(CHAINS)" QUICK="$(QUICK)" PARTS="$(PARTS)" MEMBERS="$(MEMBERS)" ./tests/bench/run measure
 
 bench-compare: ## benchmark this tree against BASE=REVISION, and report regressions that exceed the noise
-	@$(call BENCH,compare "$(BASE)")
+	@ROUNDS="$(ROUNDS)" CHAINS="$(CHAINS)" QUICK="$(QUICK)" PARTS="$(PARTS)" MEMBERS="$(MEMBERS)" ./tests/bench/run compare "$(BASE)"
 
 clean: ## delete bin/ and dist/
 	@rm -rf bin dist

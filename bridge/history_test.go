@@ -51,7 +51,7 @@ import (
 //
 // In a rough history, long outages and replugs overlap with the other faults, restarts take time, and the owner
 // may crash. Programs time out, exit and reopen their ports, with each value of hangup. Afterwards data must flow
-// again, and the status must say so. TestGuarantees in ./tests does the same with real agents, PTYs and sockets.
+// again, and the status must say so. TestGuarantees in tests/guarantees does the same with real agents, PTYs and sockets.
 func TestHistories(t *testing.T) {
 	all := slices.Collect(seeds.Few(t, 1000))
 	first, n := all[0], len(all)

@@ -18,7 +18,7 @@ const (
 var shapes []exception
 
 func TestArchShape(t *testing.T) {
-	packages, err := typedHouse()
+	packages, err := typedPackages()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func countLines(files *token.FileSet, start, end token.Pos) int {
 }
 
 // The check must report a function or a file that is one line too long, and must ignore blank lines.
-func TestArchShapeBites(t *testing.T) {
+func TestArchShapeDetectsViolations(t *testing.T) {
 	source := `package fixture
 
 func small() {}

@@ -52,7 +52,7 @@ func (p *typed) testText(t *testing.T) string {
 }
 
 func TestArchLeaks(t *testing.T) {
-	packages, err := typedHouse()
+	packages, err := typedPackages()
 	if err != nil {
 		t.Fatal(err)
 	}

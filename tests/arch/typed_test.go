@@ -40,9 +40,9 @@ func (p *typed) find(at ast.Node, what, format string, args ...any) finding {
 	return finding{p.Name() + "/" + filepath.Base(place.Filename), place.Line, what, fmt.Sprintf(format, args...)}
 }
 
-// typedHouse type-checks this module's packages once, and returns them sorted by name. Their imports are loaded
+// typedPackages type-checks this module's packages once, and returns them sorted by name. Their imports are loaded
 // from the build cache.
-var typedHouse = sync.OnceValues(func() ([]*typed, error) {
+var typedPackages = sync.OnceValues(func() ([]*typed, error) {
 	all, err := gosource.List()
 	if err != nil {
 		return nil, err
@@ -77,7 +77,7 @@ var typedHouse = sync.OnceValues(func() ([]*typed, error) {
 // program returns the module's type-checked packages, except those under tests.
 func program(t *testing.T) []*typed {
 	t.Helper()
-	packages, err := typedHouse()
+	packages, err := typedPackages()
 	if err != nil {
 		t.Fatal(err)
 	}

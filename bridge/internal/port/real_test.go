@@ -31,7 +31,7 @@ var (
 // is blocked in the kernel.
 func TestRealModem(t *testing.T) {
 	if *realTTY == "" {
-		return // tests/vm_hotplug_test.go runs it in a guest with real drivers
+		return // tests/vm/hotplug_test.go runs it in a guest with real drivers
 	}
 
 	p := open(t, port.Config{Path: *realTTY, DTR: line.DriveOff, RTS: line.DriveOff})
@@ -60,7 +60,7 @@ func TestRealModem(t *testing.T) {
 // and RTS, prints "held", and waits to be killed.
 func TestRealHold(t *testing.T) {
 	if *realTTY == "" {
-		return // tests/vm_alone_test.go runs it in a guest with real drivers
+		return // tests/vm/port_selection_test.go runs it in a guest with real drivers
 	}
 
 	fd := int(openPlain(t, *realTTY).Fd())

@@ -21,7 +21,7 @@ var attachTests = []string{
 	"TestRefusedClientIsNoGap", "TestWebPage", "TestUnreadTCP", "TestRFC2217", "TestRFC2217Refuses", "TestRFC2217Outputs",
 	"TestRFC2217LearnsTheLine", "TestModbusTCPClients", "TestModbusTCPExceptions",
 	"TestModbusOnASharedPort", "TestModbusOverRFC2217", "TestShare", "TestShareLines", "TestShareEndsBreak",
-	"TestTenReadersAndAStoppedOne", "TestFrom", "TestWildcards", "TestHalfClose", "TestHalfCloseOfChatteringDevice",
+	"TestStalledReaderIsDropped", "TestFrom", "TestWildcards", "TestHalfClose", "TestHalfCloseOfChatteringDevice",
 	"TestShortConnections", "TestTelnetSynch", "TestSilentClientGetsTheFirstReply",
 }
 
