@@ -50,13 +50,14 @@ func playManySites(t *testing.T) {
 	serverID := firstNodeID.FindStringSubmatch(r.RunWith("nodes", nil))[1]
 	spareID, seed := makeSpareIdentity(spare)
 	nodeIDs := strings.NewReplacer("SERVER-NODEID", serverID, "SPARE-NODEID", spareID)
-	const writeConfig = `printf %s "$0" >"$1"`
-	server.Must(writeConfig, nodeIDs.Replace(r.Texts("yaml config")[0]), "/etc/serialspan/serialspan.yaml")
+	server.EditConfig(nodeIDs.Replace(r.Texts("yaml config")[0]))
 	r.Next("systemctl restart")
 	server.stop(unix.SIGTERM)
 	server.boot()
 
-	shed.Must(writeConfig, nodeIDs.Replace(r.Texts("yaml config")[1]), "site.yaml")
+	shed.Must(`printf %s "$0" >site.yaml`, nodeIDs.Replace(r.Texts("yaml config")[1]))
+	check := r.Quoted("Check the file with `(.*?)`")[0]
+	shed.Must(strings.Replace(check, "site.yaml", `"$PWD/site.yaml"`, 1)) // the wrapper starts serialspan in /
 	shed.Must(`cp "$0/etc/serialspan/cluster.secret" .`, server.Home)
 	r.Run("install")
 	r.Run("install")
@@ -135,7 +136,7 @@ func replaceBoard(server, old *serviceHost, worker exampleWorker) *serviceHost {
 // replaceServer starts the spare identity at a different address, removes the old server, and rotates the secret.
 func replaceServer(old *serviceHost, oldID string, spare *serviceHost, seed string, sites ...*serviceHost) {
 	old.stop(unix.SIGKILL)
-	spare.Must(`cp -a "$0/etc/serialspan" /etc; sed -i 's/name: server/name: spare/' /etc/serialspan/serialspan.yaml
+	spare.Must(`cp -a "$0/etc/serialspan" /etc; sed -i 's/name: "server"/name: spare/' /etc/serialspan/serialspan.yaml
 mkdir /var/lib/serialspan; umask 077; printf %s "$1" >/var/lib/serialspan/identity`, old.Home, seed)
 	spare.boot()
 	for _, site := range sites {

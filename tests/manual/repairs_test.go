@@ -170,30 +170,30 @@ func (r repair) publishMeter() (shed, server *recipe.Host, meter *lab.TTY) {
 // playGuest checks that a guest starts without access, can be granted just the console, and loses its session when
 // that is revoked.
 func playGuest(t *testing.T, r repair) {
-	const link = "/dev/serialspan/switch"
-	shed, server, meter := r.publishMeter()
-	console := shed.PlugSerial("ttyUSB1", "B2C3D4E5")
-	ids := strings.NewReplacer("SHED-NODEID", observe.RunningID(t, shed.Client()).String(), "SERVER-NODEID", observe.RunningID(t, server.Client()).String())
-	shed.Configure(ids.Replace(r.Blocks[0].Text))
-	shed.AwaitOutput("default_allow", "ports")
-	guest := r.member("guest")
-	guest.WantRefused("meter")
+	shed, server, guest := recipe.NewFreshHost(r.Recipe, "shed"), recipe.NewFreshHost(r.Recipe, "server"), recipe.NewFreshHost(r.Recipe, "guest")
+	meter, console := shed.PlugSerial("ttyUSB0", "C3D4E5F6"), shed.PlugSerial("ttyUSB1", "B2C3D4E5")
+	shed.Must("serialspan init --name shed")
+	shed.StartAgent()
+	shed.Must("serialspan publish ttyUSB0 --name meter --line 9600n81")
+	server.JoinThrough(shed)
 
-	withGuest := strings.ReplaceAll(ids.Replace(r.Blocks[1].Text), "GUEST-NODEID", observe.RunningID(t, guest.Client()).String())
-	shed.Configure(withGuest)
-	guest.WaitDevice("switch")
+	ids := strings.NewReplacer("SHED-NODEID", shed.NodeID(), "SERVER-NODEID", server.NodeID())
+	shed.EditConfig(ids.Replace(r.Blocks[0].Text))
+	shed.Awaits("serialspan ports", "default_allow")
+	guest.JoinThrough(shed)
+	guest.WantConsoleRefused("meter")
+
+	shed.EditConfig(strings.ReplaceAll(ids.Replace(r.Blocks[1].Text), "GUEST-NODEID", guest.NodeID()))
+	guest.Awaits("serialspan devices", "switch")
 	r.Run("attach")
-	guest.Use(link, console)
-	guest.WantRefused("meter")
-	server.MustRun("attach", "meter")
-	server.Use("/dev/serialspan/meter", meter)
+	guest.Connect("switch", console)
+	guest.WantConsoleRefused("meter")
+	server.Must("serialspan wait meter --timeout 2m; serialspan attach meter")
+	server.Connect("meter", meter)
 
-	shed.Configure(strings.Replace(withGuest, ", guest]", "]", 1))
-	wait.Until(t, "the end of the guest's session", func() bool {
-		sessions, err := shed.Client().Sessions(t.Context())
-		return err == nil && !slices.ContainsFunc(sessions, func(s client.Session) bool { return s.Device == "switch" })
-	})
-	guest.WantRefused("switch")
+	shed.Must("sed -i 's/, guest]/]/' /etc/serialspan/serialspan.yaml")
+	shed.Awaits("serialspan sessions >sessions && ! grep -w switch sessions && echo has-ended", "has-ended")
+	guest.WantConsoleRefused("switch")
 }
 
 // system is the host shed running Debian, with the service installed and a Z-Wave stick that has no serial number.
