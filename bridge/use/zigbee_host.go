@@ -41,7 +41,7 @@ const failsWithin = 5 * time.Second
 
 // SavedZigbee is the saved state of the Zigbee assist of a suspended use.
 type SavedZigbee struct {
-	Near    []byte
+	Near    []byte        // from ash.HostSide.Save; the name is a key in saved state, so it must not change
 	Age     time.Duration // the session's age when it was saved; it keeps ageing during the restart
 	Refused string
 }

@@ -21,8 +21,8 @@ const (
 	modbusMasters   = 4
 	modbusRoundTrip = 50 * time.Millisecond
 	modbusTurn      = 4 * time.Second // how long each case runs in a round
-	// modbusNightTurn is how long the case with a dead unit runs. It is much longer than that unit's timeout of 1
-	// s.
+	// modbusNightTurn is how long the case with a dead unit runs. It is much longer than that unit's timeout
+	// of 1 s.
 	modbusNightTurn = 30 * time.Second
 )
 

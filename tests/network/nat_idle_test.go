@@ -38,7 +38,7 @@ func natForgets(t *testing.T, limit time.Duration) {
 					device string
 				}{{s.consumer, "edge", "far-stick"}, {s.edge, "consumer", "near-stick"}} {
 					// Without a pause, the last packets of the previous session would restore the mappings at once.
-					time.Sleep(2 * time.Second)
+					lab.Pass(t, 2*time.Second)
 					s.hosts[c.to].FlushNAT(t)
 					first := firstEcho(t, c.from, c.device)
 
