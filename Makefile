@@ -84,7 +84,7 @@ fuzz: ## run each fuzz target for the duration FUZZ (default 30s)
 	@$(GO) run ./tests/internal/gate fuzz '$(FUZZ)'
 
 # Filters a list of packages. The exceptions are supportFolders in tests/internal/gate.
-OMIT_END_TO_END = awk '!/\/tests(\/[a-z0-9]+)?$$/ || /\/(arch|bench|need|scope|seeds|wait)$$/'
+OMIT_END_TO_END = awk '!/\/tests(\/[^\/]+)?$$/ || /\/(arch|bench|need|scope|seeds|wait)$$/'
 
 cover: ## print each package's lines of code, exported names, lines of tests and test coverage
 	@{ SERIALSPAN_TEST_ALL=1 $(GO) test -cover $$($(GO) list ./... | $(OMIT_END_TO_END)) || echo FAIL; } 2>&1 | $(GO) run ./tests/internal/cover

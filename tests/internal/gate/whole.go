@@ -16,7 +16,8 @@ import (
 	"github.com/serialspan/serialspan/tests/scope"
 )
 
-// supportFolders are the folders in tests/ whose tests are not end-to-end tests.
+// supportFolders are the folders in tests/ whose tests are not end-to-end tests. The Makefile repeats them
+// in OMIT_END_TO_END.
 var supportFolders = []string{"arch", "bench", "need", "scope", "seeds", "wait"}
 
 // isEndToEnd reports whether dir, relative to the repository's root, is tests or one of its subject folders.
