@@ -122,6 +122,7 @@ func (g *gate) soak(ctx context.Context, length time.Duration) {
 	}
 
 	g.env = []string{"RAPID_NOFAILFILE=true", "SERIALSPAN_SOAK=1"}
+	g.shareBuilds()
 	long := []string{fmt.Sprint("SERIALSPAN_SOAK=", soakFactor), fmt.Sprint("RAPID_CHECKS=", 100*soakFactor)}
 	for round := 1; ctx.Err() == nil; round++ {
 		var jobs, lasting, guarantees []job
