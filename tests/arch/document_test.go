@@ -52,19 +52,26 @@ func TestArchVersions(t *testing.T) {
 	newest := regexp.MustCompile(`(?m)^## \[(\d\S*)\]`).FindStringSubmatch(string(text))[1]
 
 	named := regexp.MustCompile(`(?:serialspan/serialspan:|version[:=] ?")(\d[\w.]*)`)
-	for _, file := range []string{"../docs/containers.md", "container/compose.yaml", "kubernetes/serialspan.yaml", "home-assistant/serialspan/Dockerfile", "home-assistant/serialspan/config.yaml"} {
-		text, err := os.ReadFile(filepath.Join("../..", "deploy", file))
+	for _, file := range []string{
+		"deploy/container/compose.yaml",
+		"deploy/home-assistant/serialspan/Dockerfile",
+		"deploy/home-assistant/serialspan/config.yaml",
+		"deploy/kubernetes/serialspan.yaml",
+		"docs/containers.md",
+		"tests/packaging/container_test.go",
+	} {
+		text, err := os.ReadFile(filepath.Join("../..", file))
 		if err != nil {
 			t.Fatal(err)
 		}
 
 		versions := named.FindAllStringSubmatch(string(text), -1)
 		if len(versions) == 0 {
-			t.Errorf("deploy/%s names no version", file)
+			t.Errorf("%s names no version", file)
 		}
 		for _, v := range versions {
 			if v[1] != newest {
-				t.Errorf("deploy/%s names version %s, the newest is %s", file, v[1], newest)
+				t.Errorf("%s names version %s, the newest is %s", file, v[1], newest)
 			}
 		}
 	}
