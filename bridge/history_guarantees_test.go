@@ -106,12 +106,12 @@ type wordID struct {
 // ageBound returns how old a word may be when it arrives (docs/outages.md, "Limits of max_stale").
 func (h *history) ageBound(wait span) time.Duration {
 	const inFlight = time.Second
-	bound := 2*historyStale + inFlight // the second max_stale is for an unavailable device
+	bound := 2*historyStale + inFlight // a word may wait for max_stale again if the device is unavailable
 	if h.isGateway {
 		bound += historyStale
 	}
 
-	// Waiting for a slow device does not count.
+	// Time spent waiting for a slow device does not count towards the age limit.
 	for _, slow := range h.slowTimes {
 		if slow.from.Before(wait.until) && slow.until.After(wait.from) {
 			bound += slow.until.Sub(slow.from)
@@ -129,7 +129,7 @@ func (a *app) checkAges() error {
 
 	// Once part of a burst has arrived, the rest is delivered however old it is.
 	const burstPause, longestBurst = 20 * time.Millisecond, 250 * time.Millisecond
-	var burstEnd time.Time // the latest end of a burst that has begun to arrive
+	var burstEnd time.Time // words written up to this time may belong to such a burst
 
 	for i, number := range a.written {
 		written := a.times[i].from

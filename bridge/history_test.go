@@ -874,7 +874,8 @@ func (h *history) restartAgent() {
 	h.mu.Unlock()
 
 	p.restart(downtime, func(s *use.Saved) {
-		if isOld && s.Past != nil && !s.Past.WasOff { // 0.3.0 never defers a hang-up
+		// Imitate state saved by 0.3.0, which has no Past. Keep a pending WasOff, because 0.3.0 never defers a hang-up.
+		if isOld && s.Past != nil && !s.Past.WasOff {
 			s.Past = nil
 		}
 	})

@@ -234,7 +234,7 @@ func TestCopyGivesTheIdentityBack(t *testing.T) {
 					c.net.Heal([]*meshtest.Node{c.shed}, rest)
 					c.net.WaitFor(45*time.Second, "the original to be back", c.reaches(c.shed))
 					wait.InVirtualTime(t, 20*time.Second, "the copy to yield", func() bool { return yielded(other) })
-					other.AcceptBoard() // in the second round, the hardware no longer decides
+					other.AcceptBoard() // the original must win the second round too, when the clone no longer reports different hardware
 				}
 			})
 		})

@@ -125,7 +125,7 @@ func TestPacedRequests(t *testing.T) {
 
 				member, _ := consumer.Member(edge)
 				for way, lost := range map[string]float64{"to": member.Lost.To, "from": member.Lost.From} {
-					// A link with 1 % loss measures as clean in 2 of 100 runs.
+					// Do not check the measured loss at 1 %, because 2 runs in 100 measure none at all.
 					isMeasurable := c.bursts == 0 && c.loss != 0.01
 					if !isMeasurable {
 						continue

@@ -289,7 +289,7 @@ func TestOldKeysThroughWebSocket(t *testing.T) {
 					rotate(t, w.Network, w.hub, mesh.RotateOptions{})
 				}
 				if row.isHubBehind {
-					w.server.Crash() // it would update the hub over UDP
+					w.server.Crash() // otherwise the server would give the hub the new secret over UDP
 					w.hub.Crash()
 					w.hub = w.start("hub", meshtest.Options{StateDir: backup, Addr: w.hub.Addr, WebSocket: mesh.WebSocket{Listener: w.proxy.listen(), URL: hubURL}})
 				} else {
@@ -314,7 +314,7 @@ type routine struct {
 	online  []*routineSite
 	offline []*routineSite
 	retired map[*meshtest.Node]uint32 // removed sites that keep running, with the key number at their removal
-	oldest  uint32                    // the oldest key that may work
+	oldest  uint32                    // number of the oldest key that members may still accept
 }
 
 type routineSite struct {

@@ -257,7 +257,7 @@ func TestRotateByAdminsOnly(t *testing.T) {
 			t.Errorf("Rotate on a non-administrator = %v, want ErrNotAdmin", err)
 		}
 
-		rotate(t, net, open, mesh.RotateOptions{}) // its own configuration has no administrators
+		rotate(t, net, open, mesh.RotateOptions{}) // succeeds, because this node's own configuration lists no administrators
 		if !onKey(1, nodes...)() || !strings.Contains(problems(nodes[1]), "not in cluster.admins on this host") {
 			t.Errorf("b has key %d and reports %q, want the non-administrator's secret refused and reported", nodes[1].Secret().KeyNumber, problems(nodes[1]))
 		}

@@ -35,7 +35,8 @@ func TestRestartWithFullSession(t *testing.T) {
 		}
 		written <- err
 	}()
-	wait.Until(r.t, "the session is full", func() bool { return r.status().Sent > 262144-4096-128 }) // full means no room for another read plus the reserve for control frames
+	// The session is full when its window has no room for another read, apart from the reserve for control frames.
+	wait.Until(r.t, "the session is full", func() bool { return r.status().Sent > 262144-4096-128 })
 
 	for range 3 {
 		r.restart()

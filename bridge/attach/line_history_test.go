@@ -230,7 +230,7 @@ func (h *history) restart(c *consumer) {
 			h.tell("%d has the line %q now", c.id[0], c.spec.Line)
 		}
 	default:
-		if own := h.own(c); killed && len(h.open()) == 1 { // a new session
+		if own := h.own(c); killed && len(h.open()) == 1 { // killing the only active consumer leads to a new session
 			h.now, h.chosen = cmp.Or(own, h.rule.Line), !own.IsZero()
 		}
 		if sets = pick(h, true, false); sets {

@@ -67,7 +67,7 @@ func TestManyEqualSettings(t *testing.T) {
 	c, set := w.consumer(1, line.Settings{}, false), mustParse(t, "1200n81")
 	w.setCut(true)
 	c.app = openTTY(t, c.spec.PTY.Link)
-	const times = 300 // a session has room for 256 controls
+	const times = 300 // more than the 256 entries of the control queue
 	for range times {
 		c.tcsetattr(set)
 		c.write()

@@ -268,7 +268,7 @@ func TestUSBLivesThroughAnOutage(t *testing.T) {
 		<-time.After(10 * time.Second)
 
 		began := time.Now()
-		tty.request(1, 0x0100, 0) // the session is full
+		tty.request(1, 0x0100, 0) // turn DTR off while the session's send buffer is full
 		if tty.inputs(); time.Since(began) != 0 {
 			t.Errorf("control requests took %v, want no delay", time.Since(began))
 		}

@@ -69,7 +69,7 @@ func TestUnreadableDirectory(t *testing.T) {
 	do(t, os.Rename(file, file+"~"))
 	select {
 	case err = <-w.ended:
-		w.ended <- nil // the cleanup reads it again
+		w.ended <- nil // the test's cleanup also receives from this channel
 	case <-ctx.Done():
 		t.Fatal("Watch is still running after the file was removed, want an error")
 	}

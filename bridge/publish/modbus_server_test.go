@@ -302,7 +302,8 @@ func TestModbusServerIsRenamed(t *testing.T) {
 		program := g.DialOwner(session.Open{Device: "roof"})
 		defer program.Close()
 		program.Write(readRegister(1, 1))
-		for i, wait := range []time.Duration{9 * time.Second, 2 * time.Second} { // only the last request comes after that wait
+		// Only the last request is late enough to reach the server. Until then, the old response could still arrive.
+		for i, wait := range []time.Duration{9 * time.Second, 2 * time.Second} {
 			g.pass(wait)
 			program.Write(readRegister(1, 1))
 			if g.pass(100 * time.Millisecond); server.requests() != 1+i {

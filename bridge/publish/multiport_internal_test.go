@@ -49,7 +49,8 @@ func (m *machine) restart(rollback bool) {
 
 	m.policy.Choices = m.found.savedChoices()
 	m.start()
-	if !rollback { // 0.2.0 treats a fence (see identity.go) as an ordinary choice
+	// Version 0.2.0 does not call loadFences, so skip this step to simulate a rollback.
+	if !rollback {
 		config := m.found.config
 		config.Policy = m.policy
 		m.found = newInventory(config)

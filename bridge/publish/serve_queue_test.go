@@ -106,7 +106,7 @@ func TestQueueIsBounded(t *testing.T) {
 		}
 
 		want("the first host", ask(2, 0, 256), 128)
-		asking.Wait() // queue entries outlive their OPENs
+		asking.Wait() // the sessions stay in the queue after their OPEN requests have returned
 		want("a host that has all its places", ask(2, 256, 1), 0)
 		want("a session that has a place", ask(2, 255, 1), 1)
 		for node := byte(3); node <= 5; node++ {

@@ -111,7 +111,7 @@ func receive(t *testing.T, end *session.End, wire []byte, now time.Duration, n i
 func TestUnackedIsNoticedSooner(t *testing.T) {
 	a, b := &peer{end: session.NewEnd(0)}, &peer{end: session.NewEnd(0)}
 	connect(t, 0, a, b)
-	const at = time.Second // the peer has been silent until then
+	const at = time.Second // time of the write; the peer sends nothing before it
 	a.end.Write(at, []byte("?"))
 	a.flush(at)
 	if wake, want := a.end.Wake(), at+session.UnackedPingAfter; wake != want {

@@ -159,7 +159,8 @@ func TestBytesWrittenAfterSuspendAreFresh(t *testing.T) {
 	})
 }
 
-// Both hosts sleep, because virtual time cannot pass for only one of them.
+// Time spent suspended counts towards a Zigbee command's age. The test suspends both hosts, because virtual time cannot
+// pass for only one of them.
 func TestZigbeeCommandAgesDuringSuspend(t *testing.T) {
 	for slept, want := range map[time.Duration]int{0: 1, time.Minute: 0} {
 		synctest.Test(t, func(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 const (
 	zwaveAsk  = "\x01\x03\x00\x20\xdc"                         // requests the home ID
 	zwaveHome = "\x01\x08\x01\x20\xc0\xff\xee\x01\x01\x07"     // response with the home ID
-	zwaveOpen = "\x01\x09\x00\x13\x02\x02\x25\x02\x25\x01\xe6" // SendData: the program waits 40 s for it
+	zwaveOpen = "\x01\x09\x00\x13\x02\x02\x25\x02\x25\x01\xe6" // SendData request, for which the program's timeout is 40 s
 	zwaveACK  = "\x06"
 )
 

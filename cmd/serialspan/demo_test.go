@@ -180,7 +180,7 @@ func TestDemoNamesItsWebUI(t *testing.T) {
 	answer.Body.Close()
 
 	cancel()
-	_, _ = io.Copy(io.Discard, shown) // the totals
+	_, _ = io.Copy(io.Discard, shown) // discard the totals that the demo prints on exit
 	if code := <-ended; code != 0 {
 		t.Errorf("exit code is %d, want 0; stderr: %s", code, errOut.String())
 	}

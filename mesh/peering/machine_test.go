@@ -130,7 +130,7 @@ func TestSearchSchedule(t *testing.T) {
 		}
 	}
 
-	// Want itself sent the first round. The search ends a minute later.
+	// The call to Want sent the first round of probes. The search for a path ends a minute later.
 	want := []time.Duration{100, 300, 700, 1500, 3100, 6300, 12700, 25500, 50500}
 	for i := range want {
 		want[i] *= ms

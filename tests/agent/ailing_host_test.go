@@ -30,7 +30,7 @@ func stallLog(t *testing.T, a *lab.Agent) *os.File {
 	if err := errors.Join(os.Remove(path), unix.Mkfifo(path, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	defer os.Remove(path) // Agent.Log would block
+	defer os.Remove(path) // otherwise Agent.Log would block while reading the FIFO
 
 	fd, err := unix.Open(path, unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	for err == nil {
@@ -159,7 +159,7 @@ func TestAilingHosts(t *testing.T) {
 		awaitCodeCount(t, a.Client(), problem.StateNotWritten, 0)
 	}
 	consumer.WaitDevice("renamed")
-	consumer.Stop() // its log is still stuck
+	consumer.Stop() // the agent must stop even though writes to its log still block
 	if text, err := os.ReadFile(filepath.Join(consumer.Dir, "state", "opened.json")); !strings.Contains(string(text), "furnace") {
 		t.Errorf("the open during the stall was not saved: %s, %v", text, err)
 	}

@@ -65,7 +65,8 @@ func TestHistory(t *testing.T) {
 	lab.Pass(t, 2*time.Second)
 	c.Consumer.Start()
 	c.Consumer.WaitControl()
-	wait.Within(t, "the history to go on after the crash", 20*time.Second, has(`line 60\n`)) // before QUIC's idle timeout
+	// The limit is shorter than QUIC's idle timeout, so that the recovery cannot rely on that timeout.
+	wait.Within(t, "the history to go on after the crash", 20*time.Second, has(`line 60\n`))
 
 	c.Network.CutOff(t, c.Consumer.Host(), lab.Drop, 20*time.Second)
 	quiet()

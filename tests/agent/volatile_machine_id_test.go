@@ -22,7 +22,7 @@ func TestVolatileMachineID(t *testing.T) {
 		"D-Bus in memory": {[]string{dbusInMemory, dbusInMemory}, true},
 		"D-Bus on disk":   {[]string{dbusOnDisk, dbusOnDisk}, false},
 		"etc in memory":   {[]string{etcInMemory, etcInMemory}, false},
-		// Version 0.7.0 treats every ID of D-Bus like one on disk.
+		// Version 0.7.0 treats every D-Bus machine ID as stored on disk, so dbusOnDisk stands in for that version.
 		"upgrade and downgrade": {[]string{dbusOnDisk, dbusInMemory, dbusOnDisk}, true},
 	} {
 		t.Run(name, func(t *testing.T) {

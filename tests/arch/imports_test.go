@@ -20,7 +20,7 @@ var floors = [][]string{
 	{"mesh/internal/winrights", "mesh/internal/chans", "bridge/internal/chans", "cmd/serialspan/internal/chans", "bridge/internal/kernellimit", "bridge/internal/readable", "bridge/internal/standstill", "cmd/internal/logqueue", "cmd/internal/logrepeat"},
 	{"mesh/system", "tests/need", "tests/scope"},
 	{"mesh/sorting", "tests/seeds", "tests/wait", "mesh/spelling", "mesh/problem"},
-	{"mesh/identity", "bridge/line", "registry/naming", "mesh/rawio", "mesh/internal/pktinfo", "mesh/canonical", "mesh/internal/quota", "mesh/internal/congestion", "configs/internal/yamlfile"}, // values
+	{"mesh/identity", "bridge/line", "registry/naming", "mesh/rawio", "mesh/internal/pktinfo", "mesh/canonical", "mesh/internal/quota", "mesh/internal/congestion", "configs/internal/yamlfile"}, // basic types and helpers
 	{"bridge/internal/age", "bridge/internal/incident", "bridge/internal/port/wincom", "configs/internal/secrets"},
 	{"mesh/roster", "mesh/internal/topology", "mesh/internal/turns", "mesh/internal/trust/keyring", "mesh/internal/trust/removal", "mesh/peering", "mesh/internal/probe", "bridge/session", "bridge/rfc2217", "bridge/esphome", "bridge/zwave", "bridge/internal/usb/ftdi", "bridge/internal/zigbee/zigbeeframe", "bridge/internal/modbus", "registry", "bridge/capture"}, // state machines without I/O
 	{"mesh/internal/join", "mesh/internal/trust/admission", "bridge/profile", "bridge/internal/uart", "bridge/internal/lifecycle", "bridge/internal/modbus/consumer", "bridge/internal/zigbee/ash"},
@@ -33,7 +33,7 @@ var floors = [][]string{
 	{"bridge/attach/internal/local", "bridge/attach/internal/record", "bridge/internal/accept"},
 	{"bridge/attach/internal/tty", "bridge/attach/internal/listener", "bridge/attach/internal/unixsocket"},
 	{"bridge/attach/internal/ptyport", "bridge/attach/internal/usbport", "bridge/attach/internal/streamport", "bridge/attach/internal/modbusport"}, // kinds of attachments
-	{"mesh", "bridge", "bridge/publish", "bridge/attach", "bridge/intercept", "bridge/homeassistant", "configs/profiles", "configs/ser2net"},       // assemblies
+	{"mesh", "bridge", "bridge/publish", "bridge/attach", "bridge/intercept", "bridge/homeassistant", "configs/profiles", "configs/ser2net"},       // packages that combine the lower layers
 	{"configs"},
 	{"mesh/meshtest", "bridge/internal/bridgetest", "bridge/internal/modbus/simulation"},
 	{"cmd/serialspan/internal/control", "cmd/serialspan/internal/hostnet", "cmd/serialspan/internal/cli/terminal", "cmd/serialspan/internal/cli/terminal/...", "cmd/serialspan/internal/process/governor", "cmd/serialspan/internal/process/servicemanager"},

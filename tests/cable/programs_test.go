@@ -33,7 +33,7 @@ func (w *oneWireBus) answer(e lab.UARTEvent) []byte {
 	const search, presence, pulledLow = 0xf0, 0xe0, 0xfc
 	echo := []byte(e.Bytes)
 	for i, b := range echo {
-		if cable.Nominal(e.Line.Baud) != 115200 { // any pulse is long enough for a reset
+		if cable.Nominal(e.Line.Baud) != 115200 { // at the lower baud rate, any byte lasts long enough to reset the bus
 			*w, echo[i] = oneWireBus{}, presence
 			continue
 		}

@@ -46,7 +46,7 @@ func TestGoldenBytesAreChecked(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, at := range upToLastDigit.FindAllIndex(text, -1) {
-				text[at[1]-1] ^= 1 // still a digit
+				text[at[1]-1] ^= 1 // flipping the lowest bit gives a different digit
 			}
 			if err := os.WriteFile(path, text, 0o600); err != nil {
 				t.Fatal(err)

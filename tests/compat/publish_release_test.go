@@ -59,7 +59,8 @@ func TestPublishOptionsWithRelease(t *testing.T) {
 	restartAs(lab.ProgramOf(t, releases.V020))
 	want(false)
 	edge.MustRun("publish", lab.NewTTY(t).Path, "--name", "second")
-	if out, _ := edge.Run("status"); strings.Count(out, "state directory") > strings.Count(out, "(tmpfs)") { // /tmp may be in memory
+	// Ignore the message about a state directory on tmpfs, since /tmp may be in memory.
+	if out, _ := edge.Run("status"); strings.Count(out, "state directory") > strings.Count(out, "(tmpfs)") {
 		t.Errorf("0.2.0 reports a problem with the state directory, want none:\n%s", out)
 	}
 

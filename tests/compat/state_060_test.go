@@ -49,7 +49,7 @@ func makeFollowerState(t *testing.T, maker release) followerState {
 	hub := s.startMember(maker, "hub", lab.Settings{"hub": true})
 	far := s.startMember(maker, "far", lab.Settings{}, "hub")
 	observe.WaitMember(t, hub, far, "be online", func(n client.Node) bool { return n.State == client.NodeAlive })
-	far.Kill() // if home reached it, home would store it in the file members
+	far.Kill() // otherwise "home" could reach this host, and would save it in the state file "members"
 	home := s.startMember(maker, "home", lab.Settings{}, "hub")
 	observe.WaitMember(t, home, far, "be distant", func(n client.Node) bool { return n.Distant })
 	for _, name := range []string{"hubs.json", "distant"} {

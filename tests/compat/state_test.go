@@ -205,7 +205,7 @@ func makeState(t *testing.T, maker release, features releases.Release) *stateFix
 		home.MustRun("publish", h.ttys[1].Path, "--kind", "board", "--line", "57600n81")
 		home.MustRun("publish", h.ttys[0].Path, "--kind", "board")
 		h.waitResolves(home, "lock@shed")
-		home.MustRun("accept", "lock@shed") // home has a lock too
+		home.MustRun("accept", "lock@shed") // name the host, because "home" also has a device called "lock"
 	}
 	for _, args := range attach {
 		home.MustRun(append([]string{"attach"}, args...)...)

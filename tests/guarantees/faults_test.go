@@ -45,7 +45,7 @@ func (k faultKind) target() string {
 // trialFault is one fault of a trial.
 type trialFault struct {
 	kind        faultKind
-	from, until time.Duration // the plan, counted from the start of playFaults
+	from, until time.Duration // planned start and end, relative to the start of playFaults
 
 	// The actual times. An agent takes a while to stop, so a fault takes effect between began and inEffect.
 	began, inEffect, ended time.Duration

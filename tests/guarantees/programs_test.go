@@ -38,7 +38,7 @@ type trialProgram struct {
 	lastResponse time.Duration
 }
 
-// portOpening is the time from an open of the port to its close.
+// portOpening records one use of the port, from open to close.
 type portOpening struct {
 	opened, closed time.Duration
 	wasHungUp      bool
@@ -115,7 +115,7 @@ func (p *trialProgram) writeCommands(ctx context.Context, port io.Writer, openin
 			return true
 		}
 		if p.habit == exitsSoon && p.random.IntN(4) == 0 {
-			return false // without waiting for the response
+			return false // close the port without waiting for the response
 		}
 
 		select {

@@ -29,7 +29,7 @@ func natForgets(t *testing.T, limit time.Duration) {
 			near := lab.NewTTY(t)
 			go echo(near)
 			s.publish(t, "near-stick", near)
-			firstEcho(t, s.consumer, "far-stick") // the hosts are connected before the first flush
+			firstEcho(t, s.consumer, "far-stick") // connect the hosts before a router first drops its NAT mappings
 
 			for range 2 {
 				for _, c := range []struct {

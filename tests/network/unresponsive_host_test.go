@@ -23,7 +23,7 @@ func TestUnresponsiveHostIsReported(t *testing.T) {
 	}
 
 	c.Edge.Kill()
-	lab.Pass(t, 3*time.Second) // let the host's last responses expire
+	lab.Pass(t, 3*time.Second) // wait until the killed host no longer counts as recently heard from
 	for command, want := range map[string]string{"status": "edge: no response", "devices": "away", "nodes": "silent"} {
 		began := time.Now()
 		said := c.Consumer.MustRun(command)

@@ -27,7 +27,7 @@ type farStick struct {
 type farOptions struct {
 	cloud, sites string // binaries for the cloud host and for both sites
 	seed         string
-	metered      bool // sets mesh.metered on the edge
+	metered      bool // sets mesh.metered on the host "edge", which has the device
 	// spare adds the host "spare" as a second join address, with relaying disabled.
 	spare bool
 }

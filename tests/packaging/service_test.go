@@ -35,7 +35,7 @@ func TestServiceInstall(t *testing.T) {
 	m.MustRun(program, "init", "--name", "edge")
 	m.Write("/etc/serialspan/serialspan.yaml", "node: {name: edge}\ncluster: {secret_file: cluster.secret}\n"+
 		"devices: {publish: listed, rules: [{match: {path: /dev/ttyS9}, name: stick, line: 115200n81}]}\n")
-	// process returns the agent's process ID, and fails unless it runs the copy.
+	// process returns the agent's process ID, and checks that it runs the binary that "service install" copied.
 	process := func() string {
 		id := strings.TrimSpace(m.MustRun("systemctl", "show", "--property=MainPID", "--value", "serialspan"))
 		if runs := m.MustRun("readlink", "/proc/"+id+"/exe"); runs != copied+"\n" {

@@ -293,7 +293,7 @@ func (w windowsLab) outageAndReplug(t *testing.T) {
 	lock = lab.NewTTY(t)
 	w.wine.Plug(stick, "COM13", lock.Path)
 	w.sees(t, "lock", client.DeviceInUse)
-	greet(lock) // on the same connection
+	greet(lock) // the program's existing connection must still work after the replug
 	w.awaits(t, "resolve lock", "AB0K7Q2M 00 COM13")
 	w.wine.Unplug("COM13")
 	lock.HangUp()

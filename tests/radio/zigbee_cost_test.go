@@ -21,7 +21,7 @@ func TestZigbeeCost(t *testing.T) {
 	note(0, 0, zigbeestick.Reset) // before the measured interval
 	note(1, 1, zigbeestick.Reported, zigbeetest.HostAsked, zigbeetest.HostWritten, zigbeestick.Unlocked)
 	note(2, 2, zigbeestick.Reported, zigbeetest.HostReport, zigbeetest.HostReport, zigbeetest.HostAsked)
-	note(3, 1, zigbeetest.HostFailed) // not late, because it was executed before the failure
+	note(3, 1, zigbeetest.HostFailed) // command 1 does not count as late, because the stick executed it before it failed
 	note(3, 2, zigbeetest.HostWritten)
 	note(4, 2, zigbeetest.HostFailed)
 	note(5, 0, zigbeetest.HostExited, zigbeestick.Reset)

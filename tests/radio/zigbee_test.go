@@ -112,7 +112,7 @@ func zigbeeTable() (scenarios []zigbeeScenario) {
 // direction.
 func zigbeeBadLine(t *testing.T, b *zigbeetest.Fixture) {
 	b.Network.Delay(t, b.Network.Host("edge"), 200*time.Millisecond)
-	lost, end := b.Network.Lose(t, 39) // a delayed packet passes the router twice
+	lost, end := b.Network.Lose(t, 39) // dropping 1 in 39 gives 5% loss, because a delayed packet passes the router twice
 	for _, stick := range b.Sticks {
 		stick.SetRate(25)
 	}

@@ -86,7 +86,8 @@ func TestRenumberedBusAndDetachedDriver(t *testing.T) {
 	write("pci/drivers/xhci_hcd/bind", string(controller))
 	observe.WaitDeviceState(t, edge.Client, "furnace", client.DeviceAvailable)
 
-	const mark = "usb-serial/devices/ttyUSB0/power/control" // a new tty has "auto"
+	// Mark the current tty by setting this attribute to "on". A new tty starts with "auto".
+	const mark = "usb-serial/devices/ttyUSB0/power/control"
 	write(mark, "on")
 	if _, err := edge.Client.Replug(t.Context(), "furnace"); err != nil {
 		t.Fatal(err)

@@ -23,7 +23,7 @@ func TestPageHostReport(t *testing.T) {
 		"see 1209:0001", "see Not published: ", "see To do on shed: ", "screenshot report", "press Close", "closed",
 		"expand attic", "press ports of attic", "see admins: ["+id+"]", "key Escape", "closed",
 		"expand mallory", "press ports of mallory", `see \u202e\r\nforged <button>press</button>`, "screenshot hostile",
-		"print dialog[open] button") // fails if there are several
+		"print dialog[open] button") // this step fails if the dialog has more than one button
 	if button != "Close" {
 		t.Errorf("the report's only button = %q, want Close", button)
 	}

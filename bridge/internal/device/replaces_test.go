@@ -133,7 +133,7 @@ func TestOvertakenOpen(t *testing.T) {
 			}
 		}
 
-		// The live session accepts only a later attempt.
+		// An existing session accepts an OPEN only if its Attempt is higher than all earlier ones.
 		again := session.Open{Device: "garage-zwave", ID: now, Resume: true, Attempt: 3}
 		if _, err := f.TryOwner(me, again); err != nil {
 			t.Fatal(err)

@@ -145,11 +145,11 @@ func TestReplugWhileNobodyReads(t *testing.T) {
 		}
 
 		f.Unplug()
-		f.Plug(bridgetest.Zwave) // before discovery notices
+		f.Plug(bridgetest.Zwave) // plug the stick back in before discovery notices that it was gone
 		time.Sleep(2 * time.Second)
 		back := f.Port(bridgetest.Zwave.Path)
 		f.Running.Go(func() { _, _ = back.FromDevice.Write([]byte("after")) })
-		if _, err := r.Write([]byte("down")); err != nil { // goes to the new port meanwhile
+		if _, err := r.Write([]byte("down")); err != nil {
 			t.Fatal(err)
 		}
 		if have, err := bridgetest.ReadExactly(bridgetest.ReadFunc(f.Port(bridgetest.Zwave.Path).ToDevice.Read), 4); err != nil || string(have) != "down" {

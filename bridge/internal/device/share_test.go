@@ -111,7 +111,7 @@ func TestShareSlow(t *testing.T) {
 		f.Running.Go(func() {
 			for piece := range slices.Chunk(data, 1000) {
 				_, _ = port.FromDevice.Write(piece)
-				time.Sleep(time.Millisecond) // a device is slower than the mesh
+				time.Sleep(time.Millisecond) // pace the output, since a real device is slower than the network
 			}
 		})
 		time.Sleep(time.Second)
@@ -276,7 +276,7 @@ func TestShareTurn(t *testing.T) {
 
 		one.Write(bridgetest.Noise(1, 10000))
 		synctest.Wait()
-		one.Close() // in the middle of a write
+		one.Close() // close while its data is only partly delivered
 		two.Write([]byte("again"))
 		until("again")
 		two.Close()

@@ -45,15 +45,15 @@ var (
 	pluggedIn   = DeviceBack{}
 )
 
-// refusal is the owner's CLOSE in response to an OPEN.
+// refusal returns the event for an owner that responds to an OPEN with CLOSE.
 func refusal(code session.Code) Ended { return Ended{Cause: Closed, Code: code} }
 
-// sessionClosed is the owner's CLOSE on a stream that has worked for a minute.
+// sessionClosed returns the event for an owner that sends CLOSE after the stream has worked for a minute.
 func sessionClosed(code session.Code) Ended {
 	return Ended{Cause: Closed, Code: code, Streamed: time.Minute, HasSession: true}
 }
 
-// sessionAfter is a new session at the same owner, after an outage.
+// sessionAfter returns the event for the same owner accepting a new session after an outage.
 func sessionAfter(outage time.Duration) Accepted { return Accepted{Owner: shed, Outage: outage} }
 
 var outages = []scenario{
@@ -204,7 +204,7 @@ var jobs = []scenario{
 	}},
 }
 
-// gaveUp is a program that closes 4 s after a request, in an outage.
+// gaveUp is the event for a program that closes its port during an outage, 4 s after an unanswered request.
 var gaveUp = ProgramClosed{Unanswered: 4 * time.Second, Silence: 5 * time.Second}
 
 var lastBytes = []scenario{

@@ -406,7 +406,8 @@ func TestShareOfUnitsThatAreDown(t *testing.T) {
 		}
 
 		start := b.now
-		var down time.Duration // time spent on timeouts from 30 s to 90 s, when all units recover
+		// The dead units recover 90 s into the test. down adds up the bus time lost to timeouts in the minute before.
+		var down time.Duration
 		var answerAt time.Duration
 		var answer []byte
 		back := map[byte]time.Duration{}

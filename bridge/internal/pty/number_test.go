@@ -23,7 +23,7 @@ func openFiles(t *testing.T) int {
 // TestLinkedTerminalsHaveHighNumbers checks that PTYs with a symlink get high numbers. The kernel gives other
 // programs the lowest free number, so a stale link will not point to their terminals.
 func TestLinkedTerminalsHaveHighNumbers(t *testing.T) {
-	open(t, pty.Config{}) // opens the inotify instance
+	open(t, pty.Config{}) // create the shared inotify descriptor before counting open files
 	before, dir := openFiles(t), t.TempDir()
 
 	all := make([]*pty.PTY, 8)

@@ -150,7 +150,8 @@ func TestBytesKeepTheirSpeed(t *testing.T) {
 	}
 }
 
-// Without the slave, a flush hides whether the tcsetattr came before the write.
+// If the PTY cannot open its own slave, it cannot tell after a flush whether tcsetattr or write came first.
+// OrderProblem must report that.
 func TestOrderWithoutTheSlave(t *testing.T) {
 	l := openLate(t)
 	l.begin()

@@ -263,7 +263,8 @@ func TestBytesPassSignalsAndXON(t *testing.T) {
 	})
 	r.want(pty.LineChanged)
 
-	data := make([]byte, 64<<10) // more than the line discipline buffers; see repaired
+	// Send more than the line discipline buffers, so that the kernel scans the waiting input for the stop character.
+	data := make([]byte, 64<<10)
 	for i := range data {
 		data[i] = byte(i)
 	}
@@ -308,7 +309,7 @@ func TestLineChangeComesAfterBytesBefore(t *testing.T) {
 		t.Fatalf("Read = %q, %v, want %q", buf[:n], err, "old s")
 	}
 
-	// These bytes are between the two changes.
+	// Read must return these bytes after the change to 19200 baud, and before the change to 9600.
 	write(t, f, []byte("new settings"))
 	change(t, f, baud(unix.B9600, 9600))
 	if n, _, err := p.Read(buf); string(buf[:n]) != "ettings" || err != nil {

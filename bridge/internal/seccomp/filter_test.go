@@ -35,7 +35,8 @@ func TestFilter(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	ioctls := map[uint32]uint32{0xc000003e: 16, 0x40000003: 54, 0xc00000b7: 29, 0x40000028: 54, 0xc00000f3: 0} // the last is RISC-V
+	// The system call number of ioctl, by AUDIT_ARCH value. The 0 is for RISC-V, which the filter does not support.
+	ioctls := map[uint32]uint32{0xc000003e: 16, 0x40000003: 54, 0xc00000b7: 29, 0x40000028: 54, 0xc00000f3: 0}
 	for arch, ioctl := range ioctls {
 		if arch == ownArch() && ioctl != unix.SYS_IOCTL {
 			t.Errorf("ioctl is call %d here, not %d", unix.SYS_IOCTL, ioctl)

@@ -211,7 +211,8 @@ func TestLostBytesAddUp(t *testing.T) {
 			for _, size := range sizes {
 				log.Warn("gap", "lost", size)
 			}
-			time.Sleep(12 * time.Minute) // one interval ends in each call
+			// The handler logs its repeat counts at 5, 15 and 35 minutes, so each of the three sleeps covers one count.
+			time.Sleep(12 * time.Minute)
 		}
 
 		lose(1, 20, uint64(300), 4)

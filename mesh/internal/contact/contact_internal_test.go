@@ -55,7 +55,7 @@ func TestSeeds(t *testing.T) {
 
 	delete(names, "shed")
 	c.SetSeeds([]string{"cloud", "shed:7"})
-	targets(cloud, shed) // shed keeps its last resolved address
+	targets(cloud, shed) // the name "shed" no longer resolves, so its previous address is used
 	if s := c.Seeds()[1]; s.Err == nil || s.Err.Error() != `resolve join address "shed:7": no such host` {
 		t.Errorf("the error for shed is %v, want a failed lookup", s.Err)
 	}

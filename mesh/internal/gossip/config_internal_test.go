@@ -48,7 +48,7 @@ func TestConfigDefaults(t *testing.T) {
 		c := required
 		v := reflect.ValueOf(&c).Elem().Field(i)
 		if v.IsZero() {
-			continue // optional
+			continue // this field is optional
 		}
 		v.SetZero()
 		if _, err := c.withDefaults(); err == nil {

@@ -124,7 +124,7 @@ func FuzzDelta(f *testing.F) {
 	f.Add([]byte{255, 255})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		g := newVetted(t)
-		close(g.transport.stop) // no memberlist reads the queue
+		close(g.transport.stop) // memberlist is not running, so sends to its queue must not block
 		_ = delta{gossip: g, peer: vetSender, r: bufio.NewReader(bytes.NewReader(b)), w: io.Discard}.serve()
 		if len(g.members) > 3+len(b)/identity.NodeIDLen {
 			t.Errorf("%d bytes of input created %d members, more than it has room for", len(b), len(g.members))

@@ -11,8 +11,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
-// refused passes a datagram to the peer, and checks that it is refused with the given error and side. It returns
-// the error and the reply.
+// refused passes a datagram to p, and checks that the handshake fails with the error want. side says who must have
+// refused it: p itself (join.Here) or the sender (join.There). It returns the error and the reply.
 func refused(t *testing.T, p *peer, from netip.AddrPort, datagram []byte, want error, side join.Side) (*join.RefusedError, []byte) {
 	t.Helper()
 	before := p.Stats().Refused

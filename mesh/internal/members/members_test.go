@@ -184,7 +184,7 @@ func TestKeys(t *testing.T) {
 		first, second := f.sign(1, 10, 1), f.sign(2, 10, 1)
 		m.HandleRecord(first)
 		m.HandleRecord(second)
-		m.HandleRecord(f.sign(3, 1, 1)) // our own key
+		m.HandleRecord(f.sign(3, 1, 1)) // node 3 claims this host's WireGuard key
 		if all := f.roster.All(); len(all) != 2 {
 			t.Fatalf("%d records after two claims of keys that others have, want ours and the first", len(all))
 		}

@@ -87,8 +87,8 @@ func TestKubeSpanNewAddressSendsBeforeItsRecord(t *testing.T) {
 	})
 }
 
-// When a member changes its key, its KubeSpan address is no longer verified, although an idle member keeps its
-// path. The member's next probe must be enough to verify the address again.
+// An idle member changes its key. The other node keeps its path to that member, but must verify the member's KubeSpan
+// address again before it accepts data. The member's next probe must be enough for that.
 func TestKubeSpanProbeProvesItsSender(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := onKubeSpan(t)

@@ -12,8 +12,8 @@ func TestPauses(t *testing.T) {
 	public := netip.MustParseAddrPort("203.0.113.1:51821")
 	for name, c := range map[string]struct {
 		to                netip.AddrPort
-		heard, renumbered int // the second at which a packet arrives, and at which our address changes
-		idleUntil         int // nothing is sent between second 0 and this one
+		heard, renumbered int // when a packet arrives, and when our address changes, in seconds
+		idleUntil         int // nothing is sent after the first datagram until this time, in seconds
 		want              []int
 	}{
 		"silent":             {to: public, want: []int{600, 675, 1275, 1350}},

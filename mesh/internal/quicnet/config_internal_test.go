@@ -45,7 +45,7 @@ func TestConfigDefaults(t *testing.T) {
 		c := required
 		field := reflect.ValueOf(&c).Elem().Field(i)
 		if field.IsZero() {
-			continue // optional
+			continue // this field is optional
 		}
 		field.SetZero()
 		if _, err := c.withDefaults(); err == nil {

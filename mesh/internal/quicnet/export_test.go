@@ -54,7 +54,7 @@ func (n *Net) BeOld() {
 	n.tls.NextProtos, n.quic.MaxIdleTimeout = []string{alpnFirst}, idleTimeout
 }
 
-// SetRound pretends that the last dial to a member had this round.
+// SetRound sets the round number of the last dial to a member. Each dial has a higher round than the one before.
 func (n *Net) SetRound(node identity.NodeID, round uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

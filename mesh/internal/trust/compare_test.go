@@ -23,8 +23,8 @@ var scriptedID = identity.NodeID{9}
 type scriptedPeer struct {
 	t      *testing.T
 	host   *node
-	secret identity.Secret     // the secret that it uses for its proof
-	update admission.KeyUpdate // what it sends after its proof, as the dialer
+	secret identity.Secret     // the secret with which this peer authenticates itself to host
+	update admission.KeyUpdate // the message that dial sends to host after authenticating
 }
 
 // dial starts a comparison, and reports whether the host has sent its current secret.

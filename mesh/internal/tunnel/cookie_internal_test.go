@@ -139,7 +139,7 @@ func TestCookiesUnderLoad(t *testing.T) {
 func TestHandshakeAfterClockGoesBackUnderLoad(t *testing.T) {
 	for _, row := range []struct {
 		name               string
-		initiator, answers bool // which of the two demands cookies
+		initiator, answers bool // whether the initiator and the responder demand cookies
 		relayed            bool
 	}{
 		{"the responder", false, true, false},

@@ -95,7 +95,7 @@ func TestHandover(t *testing.T) {
 			s.reads(100*ms, answer[:1])
 			s.reads(100*ms, "")
 			s.isBusy = false
-			s.exchange(30 * ms) // the stray byte may have made it stop reading
+			s.exchange(30 * ms) // the leftover byte of the previous response may have made the program stop reading
 			s.reads(0, answer[:1])
 		}, 1},
 		"a stray byte makes no second one": {func(s *fixture) {

@@ -221,7 +221,7 @@ func (w *fixture) checkServer(t *testing.T) {
 		}
 		for _, try := range p.tries {
 			if bytes.Equal(try.request, w.server.metFirstClose) {
-				continue // the agent cannot foresee that close, and never repeats a write
+				continue // this write was lost when the server first closed a connection, and the agent never retries writes
 			}
 			recovers := w.server.Sleeps || (w.server.Stalls && !w.server.IgnoresAddress && !w.server.Rests) // a pause in polling postpones the refused connection
 			isAwake := recovers && try.at.Sub(w.wire.began) > faultsEnd+time.Minute

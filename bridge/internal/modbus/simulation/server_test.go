@@ -177,7 +177,7 @@ type server struct {
 	free            time.Time
 	latest, counter uint16
 	received        []try     // every request received; the answer field is unused
-	hasFailed       bool      // see IgnoresOne and DelaysOne
+	hasFailed       bool      // the one-time fault of IgnoresOne, DelaysOne or Stalls has occurred
 	delayAt         time.Time // when DelaysAgain takes effect, or zero if no delay is due
 	firstClosed     *serverConn
 	metFirstClose   []byte // the write that was lost when firstClosed closed, if any
@@ -189,7 +189,7 @@ type serverConn struct {
 	began, active    time.Time
 	answers          int
 	isDeaf, isClosed bool
-	buffer           [][]byte // see Buffers
+	buffer           [][]byte // responses that wait to be sent, if quirks.Buffers is set
 	fetchUntil       time.Time
 }
 

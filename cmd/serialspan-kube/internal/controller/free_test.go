@@ -75,7 +75,7 @@ func TestLocalProgram(t *testing.T) {
 		}
 		k.want("garage-zwave", serialdevice.Free, isHeld)
 		k.wantWarned("SerialDevice Pod")
-		k.withoutAgent(2 * faultTime) // changes another condition
+		k.withoutAgent(2 * faultTime) // a change to a different status condition must not repeat the warning
 		k.sees(held)
 		k.wantWarned("")
 

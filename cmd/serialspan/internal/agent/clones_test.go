@@ -33,7 +33,7 @@ const firstBoard, secondBoard = "10000000a3f1c27e", "100000007be04d19"
 func (f *clusterFixture) cloneOf(original *node, s *stick, board string) *node {
 	n := s.node(original.name, original.join)
 	n.dir, n.addr, n.root = filepath.Join(f.t.TempDir(), "state"), f.net.Addr(), onBoard(board)
-	synctest.Wait() // a running original writes its state in the background
+	synctest.Wait() // let the original finish writing its state before copying it
 	if err := os.CopyFS(n.dir, os.DirFS(original.dir)); err != nil {
 		f.t.Fatal(err)
 	}

@@ -166,7 +166,8 @@ func TestAllStateIsWrittenAgain(t *testing.T) {
 
 	f.start()
 	f.changeState(1)
-	_ = f.Store().Write("members", "serialspan members 1\n") // the mesh writes it every 10 minutes
+	// Write this file directly, because the mesh does so only every 10 minutes.
+	_ = f.Store().Write("members", "serialspan members 1\n")
 	for _, name := range blocked {
 		wait.Until(t, "status names "+name, f.showsProblem("state directory", f.statePath(name), "or repair the disk"))
 	}

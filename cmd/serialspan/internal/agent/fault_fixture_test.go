@@ -27,7 +27,6 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// healthyLink is a healthy link.
 var healthyLink = meshtest.Link{Delay: 10 * time.Millisecond, Jitter: 2 * time.Millisecond}
 
 // networkKind is a bit set of network topologies between desk and shed.

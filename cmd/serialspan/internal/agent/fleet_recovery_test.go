@@ -28,8 +28,8 @@ var (
 // recoveryScenario describes a hub that fails twice, and its sites. The zero value is a hub on an unlimited link that
 // first stops and then crashes, each time for fleetDownTime. It has an idle session to each site.
 type recoveryScenario struct {
-	link          meshtest.Shape // the hub's link, once the fleet has settled
-	siteLink      meshtest.Shape // each site's link, once the fleet has settled
+	link          meshtest.Shape // conditions on the hub's link, applied a minute after all devices first respond
+	siteLink      meshtest.Shape // conditions on each site's link, applied at the same time
 	jitter        time.Duration  // the largest random delay of a packet
 	hasDeadSites  bool           // half of the sites lose power before the first outage
 	hasWebSockets bool           // the sites cannot use UDP

@@ -200,7 +200,7 @@ func TestStaleCommandsOnSlowLink(t *testing.T) {
 						port.Port, err = newEcho(spec)
 						return port, err
 					}, kind.rule)
-					latest := max(kind.limit, line.fixed+line.roundTrip) + line.roundTrip/2 // plus the one-way delay
+					latest := max(kind.limit, line.fixed+line.roundTrip) + line.roundTrip/2 // the last term is the one-way delay
 					if kind.isOwners {
 						latest = kind.limit
 					}

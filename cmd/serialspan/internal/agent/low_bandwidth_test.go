@@ -98,7 +98,7 @@ func TestOpenOnAThinLine(t *testing.T) {
 		f.desk.change = offering("desk", []string{"meter"}).change
 		f.restart(f.desk)
 	}
-	claim := func(f *bandwidthFixture) { // as the plugin does for a pod
+	claim := func(f *bandwidthFixture) { // connects to the owner in advance, as the Kubernetes plugin does for a pod
 		f.restart(f.desk)
 		time.Sleep(time.Minute)
 		if err := f.desk.Connect(f.t.Context(), f.shed.Status().ID.String()); err != nil {

@@ -81,7 +81,7 @@ func TestNamePassesToSecondAdapter(t *testing.T) {
 		if _, err := shed.Publish(t.Context(), client.PublishRequest{Port: "shed-meter-2", Name: "shed-meter"}); err != nil {
 			t.Fatalf("follow the advice: %v", err)
 		}
-		time.Sleep(2 * time.Second) // until the journal has compared the devices
+		time.Sleep(2 * time.Second) // let the event journal notice the replacement
 		cutPower()
 		for _, n := range []*node{shed, hub} {
 			if found, err := n.Resolve("shed-meter"); err != nil || found.Device.Hardware.Serial != first {

@@ -76,7 +76,8 @@ func TestAllowListBecomesEmpty(t *testing.T) {
 
 	f.write(head + "    allow: [all]\ncluster: {nodes: {all: " + identity.NodeID{9}.String() + "}}\n")
 	f.wantOpen("all is the name of another node", false)
-	// Ignore the note that appears if the reload hung up one of wantOpen's ports.
+	// wantOpen briefly opens the device. If the configuration reloads at that moment, the agent hangs up the port and
+	// adds a note to the status. Ignore that note.
 	notes := slices.DeleteFunc(f.Status().Notes, func(n client.Problem) bool { return n.Code == "note-recent-events" })
 	if len(notes) != 1 || notes[0].Code != "note-alias-is-word" {
 		t.Errorf("the notes are %+v, want only note-alias-is-word", notes)

@@ -122,7 +122,7 @@ func TestStatusNamesMembersThatIgnoreARemoval(t *testing.T) {
 			t.Fatalf("after fixing cluster.admins, status has %q; want no problem", got)
 		}
 
-		// Members are checked again only after a new removal.
+		// The server checks that members honour removals only after a new removal, not after every rotation.
 		shed.setAdmins()
 		server.rotate(client.RotateRequest{})
 		if got := server.finding(problem.RemovalIncomplete); got != "" {

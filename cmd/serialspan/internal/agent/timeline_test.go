@@ -54,7 +54,7 @@ func (c *hostClock) Wall() int64 {
 // is wrongly set to 2016.
 type timelineFixture struct {
 	*faultFixture
-	began time.Time // 03:00
+	began time.Time // 03:00 in virtual time
 }
 
 func newTimelineFixture(t *testing.T, rule func(*configs.Rule)) *timelineFixture {
@@ -358,7 +358,7 @@ func TestStateWritesAreFew(t *testing.T) {
 			t.Errorf("the repeats are not merged: %v", events)
 		}
 
-		time.Sleep(4 * time.Minute) // skip the write of the member list, ten minutes after the start
+		time.Sleep(4 * time.Minute) // start counting after the periodic save of the member list, ten minutes after startup
 		for _, count := range counters {
 			count()
 		}

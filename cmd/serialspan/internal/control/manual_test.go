@@ -13,7 +13,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-var _ = main // it never returns, so the test calls poll
+var _ = main // marks main as used; it never returns, so the test calls poll instead
 
 // The manual shows the program in manual_program_test.go. That program prints a meter's reading, polls again, and
 // returns an error when it loses access to the meter.

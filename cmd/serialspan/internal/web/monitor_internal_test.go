@@ -33,11 +33,11 @@ type monitorFixture struct {
 	t       *testing.T
 	admin   admin
 	device  client.Device
-	offered string // the entry of esphome.devices
+	offered string // name of the device that the agent claims to offer over ESPHome
 	assist  string // assist state of the stick's attachment
 	stick   net.Conn
 	conns   chan net.Conn
-	writers atomic.Int32 // other programs that Timeline reports
+	writers atomic.Int32 // number of additional writing sessions that Timeline reports
 	isCut   atomic.Bool  // bytes for the owner are dropped
 
 	mu       sync.Mutex

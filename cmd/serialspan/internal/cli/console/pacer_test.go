@@ -94,7 +94,7 @@ func TestPauses(t *testing.T) {
 	}
 }
 
-// paste is a running backlog with a line delay of one second.
+// paste is the fixture of TestBacklog: a queue of pasted text, which is written to a fake port at one line a second.
 type paste struct {
 	*backlog
 	port *recorder

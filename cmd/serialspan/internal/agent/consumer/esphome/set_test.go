@@ -108,7 +108,7 @@ func TestUpdatesKeepTheirOrder(t *testing.T) {
 		if isReloaded.Swap(true) {
 			return listing("new")
 		}
-		if o.mu.TryLock() { // the reload's Update can overtake this one
+		if o.mu.TryLock() { // the calling Update holds no lock, so a second Update can finish before it
 			o.mu.Unlock()
 			o.Update()
 		} else {
