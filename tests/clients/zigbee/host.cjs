@@ -56,7 +56,11 @@ const adapters = {
     adapter.on("zclPayload", ({ clusterID, data }) => on.message(clusterID, data));
     return {
       start: () => adapter.start(),
-      stop: () => adapter.stop(),
+      stop() {
+        // A start that is still retrying would reopen the port, which a process that has exited cannot do.
+        adapter.ezsp.ash.transport.open = () => Promise.reject(new Error("the host has exited"));
+        return adapter.stop();
+      },
       unlock: (n) => adapter.sendZclFrameToEndpoint("0x00124b0000000001", lockOf(n), 1, unlockDoor(n), 10000, false, false),
     };
   },
