@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,11 +34,13 @@ var ErrGap = errors.New("bytes were lost")
 // max_stale, measured from the start of the call. On a Modbus bus, a Write that follows a timed-out Read discards
 // the previous request's response.
 //
-// If the device is taken or permanently lost, the error gives the reason, and is never io.EOF. Close behaves like
-// Port.Close.
+// If another program takes the device, the connection fails immediately with Kicked or Busy, whereas a Port waits
+// for the device. If the device is permanently lost, the error also gives the reason. It is never io.EOF. Close
+// behaves like Port.Close, and makes a blocked Read or Write fail with net.ErrClosed.
 func (c *Client) Dial(ctx context.Context, device string, o PortOptions) (net.Conn, error) {
 	conn := &portConn{gapAt: noGap}
 	conn.port.onEnd = conn.stopSending
+	conn.port.endsWhenTaken = true
 	conn.port.onLateGap = conn.noteLateGap
 
 	programEvent := o.Event
@@ -69,6 +72,7 @@ type portConn struct {
 	// Guarded by port.mu, and signalled by port.changed.
 	readDeadline, writeDeadline deadline
 	gapAt                       uint64 // number of received bytes that precede the first gap
+	gapCause                    error  // why the session had ended at the latest gap; may be nil
 	hasReadTimedOut             bool   // the last Read timed out, and no Write has followed
 	isWriting                   bool   // a Write has its turn, so that concurrent writes do not interleave
 	isSending                   bool   // the goroutine for a piece is running
@@ -78,15 +82,17 @@ type portConn struct {
 // noteGap makes the connection fail at the position of a PortGap event.
 func (c *portConn) noteGap(e PortEvent) {
 	p := &c.port
+	view := p.use.View()
 	at := e.Offset
 	passesUnchanged := p.use.Assist == session.AssistNone && !p.use.IsModbus()
 	if e.ToDevice && passesUnchanged {
-		at = p.use.View().Received // includes the bytes that wait in the session because the program is slow
+		at = view.Received // includes the bytes that wait in the session because the program is slow
 	}
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	c.gapAt = min(c.gapAt, at)
+	c.gapCause = view.Failure
 	p.changed.Broadcast()
 }
 
@@ -159,7 +165,9 @@ func (c *portConn) Write(b []byte) (int, error) {
 	}
 
 	// Wait for the last piece, because the program may exit next. All bytes are counted, so a timeout is not a failure.
-	if err := c.awaitLocked(canSend); err != nil && c.gapAt != noGap {
+	err := c.awaitLocked(canSend)
+	wasInterrupted := c.isSending && !errors.Is(err, os.ErrDeadlineExceeded)
+	if wasInterrupted || c.gapAt != noGap {
 		return len(b), err
 	}
 	return len(b), nil
@@ -248,6 +256,10 @@ func (c *portConn) Close() error {
 func (c *portConn) failureLocked(verb string) error {
 	p := &c.port
 	ended := p.endedLocked(verb)
+	if taken := c.takenLocked(verb); taken != nil && !p.closed {
+		ended = taken
+	}
+
 	switch {
 	case p.closed || c.gapAt == noGap:
 		return ended
@@ -255,6 +267,17 @@ func (c *portConn) failureLocked(verb string) error {
 		return fmt.Errorf("%w: %w", ErrGap, ended)
 	}
 	return fmt.Errorf("%s device %q: %w; close the connection and open a new one", verb, p.device, ErrGap)
+}
+
+// takenLocked returns an error if another program has taken the device, or else nil. The gap of a session's last
+// bytes is reported before the Use ends, so the cause of a gap counts too.
+func (c *portConn) takenLocked(verb string) error {
+	closed, ok := errors.AsType[*session.CloseError](cmp.Or(c.port.endReason, c.gapCause))
+	if !ok || (closed.Code != session.CodeKicked && closed.Code != session.CodeBusy) {
+		return nil
+	}
+	public := Errorf(AsError(closed).Code, "close the connection and open a new one", "%s device %q: %v", verb, c.port.device, closed)
+	return portError(&failure{public, closed})
 }
 
 // timeoutError returns a net.Error, because many libraries test for that type without unwrapping.

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -318,4 +319,72 @@ func poll(conn net.Conn, address byte, timeout time.Duration) ([]byte, error) {
 		return nil, err
 	}
 	return bridgetest.ReadExactly(conn, len(registerValue(address)))
+}
+
+// A connection whose device is taken fails immediately, and stays failed after the other user has left.
+func TestDialTaken(t *testing.T) {
+	withDialed(t, func(t *testing.T, d *dialed) {
+		_, _ = d.device.FromDevice.Write([]byte("before"))
+		synctest.Wait()
+		other := dial(d.Fixture, "lock", client.PortOptions{})
+		synctest.Wait()
+
+		if n, err := d.conn.Write([]byte("unlock")); n != 0 || !errors.Is(err, client.Kicked) {
+			t.Errorf("Write: got %d and %v, want 0 and Kicked", n, err)
+		}
+		_ = d.conn.SetReadDeadline(time.Now().Add(time.Millisecond))
+		if got, err := io.ReadAll(d.conn); string(got) != "before" || !errors.Is(err, client.Kicked) {
+			t.Errorf("Read: got %q and %v, want the earlier bytes and Kicked", got, err)
+		}
+
+		other.Close()
+		time.Sleep(5 * time.Second)
+		if got := d.received(); len(got) > 0 {
+			t.Errorf("the device got %q, want nothing", got)
+		}
+	})
+}
+
+// If bytes are lost because the device is taken, a blocked call reports both the gap and its cause.
+func TestDialTakenWithGap(t *testing.T) {
+	withDialed(t, func(t *testing.T, d *dialed) {
+		d.Running.Go(func() {
+			if _, err := d.conn.Write(bridgetest.Noise(1, 400_000)); !errors.Is(err, client.Kicked) {
+				t.Errorf("blocked Write: got %v, want Kicked", err)
+			}
+		})
+		synctest.Wait()
+		defer dial(d.Fixture, "lock", client.PortOptions{}).Close()
+		time.Sleep(time.Second)
+
+		if _, err := d.conn.Read(make([]byte, 1)); !errors.Is(err, client.Kicked) || !errors.Is(err, client.ErrGap) {
+			t.Errorf("Read: got %v, want Kicked and ErrGap", err)
+		}
+	})
+}
+
+// Close fails a Write that is blocked, also if Write has already counted its last piece.
+func TestDialCloseFailsBlockedWrite(t *testing.T) {
+	for _, size := range []int{1000, 400_000} {
+		withDialed(t, func(t *testing.T, d *dialed) {
+			var (
+				isClosing atomic.Bool
+				writing   sync.WaitGroup
+			)
+			writing.Go(func() {
+				var err error
+				for !isClosing.Load() {
+					_, err = d.conn.Write(make([]byte, size))
+				}
+				if !errors.Is(err, net.ErrClosed) {
+					t.Errorf("blocked Write of %d bytes: got %v, want net.ErrClosed", size, err)
+				}
+			})
+
+			synctest.Wait()
+			isClosing.Store(true)
+			d.conn.Close()
+			writing.Wait()
+		})
+	}
 }

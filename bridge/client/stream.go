@@ -31,6 +31,8 @@ type stream struct {
 	closing sync.Once
 	// onEnd, if set, is called when the Use has ended, while incidents can still be reported.
 	onEnd func()
+	// endsWhenTaken is the value of use.Options.EndsWhenTaken.
+	endsWhenTaken bool
 
 	mu             sync.Mutex
 	changed        *sync.Cond // signals changes of the fields below
@@ -50,6 +52,7 @@ func (c *Client) open(ctx context.Context, s *stream, to link.Sink, take Take, o
 	s.changed = sync.NewCond(&s.mu)
 	o.Device = s.device
 	o.FailFast = true
+	o.EndsWhenTaken = s.endsWhenTaken
 	switch {
 	case s.device == "":
 		return Errorf(Invalid, "use NAME or NAME@NODE", "open device: no device specified")

@@ -87,6 +87,8 @@ type Options struct {
 	// Await before Send, because nothing limits how long the bytes would wait. The use ends if another consumer
 	// later takes the device, or if its session expires.
 	OnBusy func(reason string)
+	// EndsWhenTaken ends the use if another consumer takes the device. By default, it waits for the hold time.
+	EndsWhenTaken bool
 	// ReadOnly requests read-only access. The use discards the program's bytes and settings.
 	ReadOnly bool
 	// Gather buffers the device's bytes until the device has been silent for this long, up to a limit of 100 ms or 4

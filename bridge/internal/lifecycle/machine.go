@@ -29,6 +29,9 @@ type Config struct {
 	// IsJob makes the use wait for as long as the device is in use, and never take it. A job that loses
 	// the device to another program is hung up.
 	IsJob bool
+	// EndsWhenTaken hangs the program up if it loses the device to another program, like a job. Otherwise the
+	// program waits until the device is free again.
+	EndsWhenTaken bool
 	// ReadOnly says that the program cannot configure its device, so it is not hung up after a loss of power.
 	ReadOnly bool
 	// Waited is how much of the first hold time had already passed when the use began. The default is 0.
@@ -242,8 +245,9 @@ func (m *Machine) isFinal(e Ended) (Reason, bool) {
 	}
 	isDenied := e.isClosedWith(session.CodeRefused, session.CodeRemoved)
 
-	// A job's remaining commands must not follow those of another job.
-	hasOtherUser := m.config.IsJob && m.hadSession && e.isClosedWith(session.CodeBusy, session.CodeKicked)
+	// The program's remaining commands must not follow those of the other user.
+	endsWhenTaken := m.config.IsJob || m.config.EndsWhenTaken
+	hasOtherUser := endsWhenTaken && m.hadSession && e.isClosedWith(session.CodeBusy, session.CodeKicked)
 
 	// A job that has had to wait retries, because a board disappears briefly when its current user resets it.
 	isRefusal := e.Cause == Closed || e.Cause == NotFound

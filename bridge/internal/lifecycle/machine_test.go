@@ -135,6 +135,15 @@ var refusals = []scenario{
 		{5, unreachable, "retry"},
 		{6, notFound, "hang up: refused"},
 	}},
+	{rule: "EndsWhenTaken ends when another program takes the device", config: Config{EndsWhenTaken: true}, steps: []step{
+		{0, newSession, "continue"},
+		{60, sessionClosed(session.CodeKicked), "end session, hang up: refused"},
+	}},
+	{rule: "EndsWhenTaken outlasts an outage, but not another user on a restarted owner", config: Config{EndsWhenTaken: true}, steps: []step{
+		{0, newSession, "continue"},
+		{60, streamBroke, "retry at once, reset backoff"},
+		{63, refusal(session.CodeBusy), "end session, hang up: refused"},
+	}},
 	{rule: "FailFast has no effect after the first session", config: Config{FailFast: true}, steps: []step{
 		{0, newSession, "continue"},
 		{1, notFound, "retry"},
