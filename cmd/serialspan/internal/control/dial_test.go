@@ -1,9 +1,12 @@
 package control_test
 
 import (
+	"context"
+	"errors"
 	"io"
 	"net"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -11,7 +14,10 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // A connection from Dial reaches a simulated device through a real control socket. It must pass the conformance
@@ -73,4 +79,61 @@ type deviceEnd struct {
 func (e deviceEnd) Close() error {
 	e.hasDeviceClosed.Store(true)
 	return e.program.Close()
+}
+
+// A Dial is cancelled after its OPEN has reached the owner, but before the ACCEPT. The device must become free.
+func TestDialCancelledFreesDevice(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	isServed := make(chan struct{})
+	agent := newAgent()
+	defer agent.Close()
+	agent.Hold = 2 * wait.Limit // rule out a release by the hold time
+
+	socket := filepath.Join(t.TempDir(), "agent.sock")
+	run(t, control.Config{Agent: agent, Socket: socket, Observe: func(_ control.Caller, _ string, uses use.Config) use.Config {
+		dialOwner := uses.Dial
+		uses.Dial = func(ctx context.Context, owner identity.NodeID) (net.Conn, error) {
+			conn, err := dialOwner(ctx, owner)
+			return &lateAccept{Conn: conn, onAccept: cancel, written: make(chan struct{}, 2), closed: isServed}, err
+		}
+		return uses
+	}})
+
+	if _, err := client.New(client.Config{Socket: socket}).Dial(ctx, "garage-zwave", client.PortOptions{}); !errors.Is(err, context.Canceled) {
+		t.Fatalf("Dial returned %v, want context.Canceled", err)
+	}
+	<-isServed
+	wait.Until(t, "the device is free", func() bool { return len(agent.PortSessions()) == 0 })
+}
+
+// lateAccept is a stream to an owner. It withholds the owner's first frame until the agent has reacted to the
+// program's departure, by writing a second frame or by closing the stream.
+type lateAccept struct {
+	net.Conn
+	onAccept        func()
+	written, closed chan struct{}
+	once, closing   sync.Once
+}
+
+func (c *lateAccept) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.once.Do(func() {
+		<-c.written // the OPEN
+		c.onAccept()
+		select {
+		case <-c.written:
+		case <-c.closed:
+		}
+	})
+	return n, err
+}
+
+func (c *lateAccept) Write(b []byte) (int, error) {
+	c.written <- struct{}{}
+	return c.Conn.Write(b)
+}
+
+func (c *lateAccept) Close() error {
+	c.closing.Do(func() { close(c.closed) })
+	return c.Conn.Close()
 }

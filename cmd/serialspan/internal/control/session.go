@@ -34,6 +34,9 @@ const (
 	openTimeout = 2 * time.Second
 	// closeTimeout is the time limit for sending the final CLOSE frame of a stream.
 	closeTimeout = time.Second
+	// abandonedOpenTimeout is how long the agent waits for the response to the OPEN of a program that has left, in
+	// addition to a round trip. An owner delays its response for up to 3 s while the device is in use.
+	abandonedOpenTimeout = 4 * time.Second
 	// startTimeout is how long a program's first request waits for an agent that has just started. It is
 	// less than the 5 s that package use allows for an attempt.
 	startTimeout = 4 * time.Second
@@ -234,6 +237,7 @@ func (p *programStream) serve(ctx context.Context, program net.Conn, from *bufio
 	}
 
 	var accepted atomic.Bool
+	responded := make(chan struct{})
 	var sending sync.WaitGroup
 	defer sending.Wait()
 	sending.Go(func() {
@@ -244,14 +248,18 @@ func (p *programStream) serve(ctx context.Context, program net.Conn, from *bufio
 		// If the program has disconnected without a CLOSE, end its session, unless it may still be
 		// resumed. With keep, another program may resume it. If this agent is stopping, the same program
 		// will.
-		if leftWithoutClose && !mayBeResumed && accepted.Load() {
-			_ = p.ownerConn.SetWriteDeadline(time.Now().Add(closeTimeout))
-			_, _ = p.ownerConn.Write(session.AppendClose(nil, session.CloseError{Code: session.CodeNormal}))
+		switch {
+		case !leftWithoutClose, mayBeResumed:
+		case accepted.Load():
+			p.sendClose(closeTimeout)
+		case !open.Resume: // a program that gives up on a resume tries again, and needs its session for that
+			p.withdrawOpen(responded)
 		}
 	})
 
 	fromOwner := bufio.NewReaderSize(p.ownerConn, session.MaxFrame)
 	first, err := p.readFirstResponse(fromOwner, open.ID, id, &accepted)
+	close(responded)
 	if err != nil {
 		program.Close()
 		return err
@@ -260,6 +268,26 @@ func (p *programStream) serve(ctx context.Context, program net.Conn, from *bufio
 		return nil // the program has disconnected; the sending goroutine ends too
 	}
 	return copyToProgram(program, fromOwner, newPacer(p.ownerConn))
+}
+
+// sendClose ends the session at the owner.
+func (p *programStream) sendClose(timeout time.Duration) {
+	_ = p.ownerConn.SetWriteDeadline(time.Now().Add(timeout))
+	_, _ = p.ownerConn.Write(session.AppendClose(nil, session.CloseError{Code: session.CodeNormal}))
+}
+
+// withdrawOpen ends the session that the owner may yet grant to a program that has left. The stream must stay open
+// until the response arrives: an owner that cannot write its ACCEPT holds the session without reading the CLOSE.
+func (p *programStream) withdrawOpen(responded <-chan struct{}) {
+	timeout := abandonedOpenTimeout + p.target.RoundTrip
+	expired := time.NewTimer(timeout)
+	defer expired.Stop()
+
+	p.sendClose(timeout)
+	select {
+	case <-responded:
+	case <-expired.C:
+	}
 }
 
 // readOpen reads the program's first frame, which must be an OPEN, and sets the fields that the agent controls.
