@@ -15,7 +15,7 @@ var releasedAddresses = []string{
 	"docs/home-assistant.md", "docs/repairs.md#a-dead-stick", "docs/repairs.md#a-dead-sd-card-without-a-backup", "docs/web-ui.md#repairs",
 	// Manifests, service files and the packaged configuration reference.
 	"docs/containers.md", "docs/kubernetes/applications.md", "docs/kubernetes/talos.md", "docs/performance.md", "docs/zigbee.md",
-	"docs/macos.md#install", "docs/windows.md#install",
+	"docs/macos.md#install", "docs/windows.md#install", "docs/hosts.md",
 	// Comments of public packages.
 	"configs/profiles/TABLE.md", "docs/migrating-from-ser2net.md", "docs/reference/capture-format.md", "docs/reference/profiles.md",
 	"docs/design.md", "docs/troubleshooting.md", "docs/upgrading-older.md", "docs/reference/limits.md", "docs/reference/problem-codes.md",

@@ -6,7 +6,7 @@ import (
 )
 
 // maxProgramSize is the size limit for the stripped binary, in bytes.
-const maxProgramSize = 29e6
+const maxProgramSize = 30e6
 
 // CheckProgramSize fails the test if the binary at path exceeds the size limit.
 func CheckProgramSize(t *testing.T, path string) {

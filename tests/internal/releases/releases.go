@@ -21,6 +21,7 @@ const (
 	V050  = "903c05b5066098435a675d6376e92fa812f63ea4"
 	V060  = "6d440c9b506dc29e286176b0b288b84b88bb57bd"
 	V070  = "1137b5de79eb6317fb07378cdad7ac7ec87a39bf"
+	V080  = "468b0e76a36ea5f0819cda059a8e2c0b2aef3036"
 )
 
 // Release is a release whose clients, state and agents must stay compatible with the current build.
@@ -43,6 +44,7 @@ var Promised = []Release{
 	{"0.5.0", V050, []string{"access.json", "join-addresses.json", "tty-rules.json", "usb-buses.json", "web-admin.token"}},
 	{"0.6.0", V060, []string{"distant", "forgotten", "hubs.json"}},
 	{"0.7.0", V070, []string{"dormant", "removal-audit.json", "restricting-file.json"}},
+	{"0.8.0", V080, []string{"default-allow.json", "replaced.json"}},
 }
 
 // Newest returns the latest release.
