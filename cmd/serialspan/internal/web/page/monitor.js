@@ -246,7 +246,7 @@ window.serialMonitor = (() => {
 			this.toggle.textContent = this.isOpen ? 'Release' : 'Enable sending';
 			this.confirm.hidden = !this.mustConfirm || this.isOpen;
 			this.hint.textContent = this.refusal || (this.isOpen ?
-				'This tab holds the device, which can keep programs out, until it is idle for 5 minutes. A baud rate lasts until the device is released; hosts up to 0.5.0 keep it.' :
+				'This tab holds the device, which can keep programs out, until it is idle for 5 minutes. A baud rate lasts until the device is released.' :
 				'Sending holds the device, which can keep programs out.');
 		}
 
