@@ -29,6 +29,7 @@ var failingCommands = []string{
 	"status absent", "ports absent", "status home --verbose", "ports home --watch", "status home stick",
 	"wait --timeout -1s", "wait absent --timeout 1ms", "wait --socket $NONE --timeout 1ms", "run lock --wait -- true", "console lock --wait",
 	"attach stick --tcp 127.0.0.1:4000 --hangup nonsense", "attach stick --hangup", "keep",
+	"publish stick --max-stale nonsense", "publish stick --max-stale -1s", "publish stick --max-stale 100h",
 }
 
 // TestPromiseExitCodes compares the exit codes of failing commands with those of the latest release.

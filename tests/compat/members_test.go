@@ -54,6 +54,10 @@ func TestPromiseMembers(t *testing.T) {
 			play("as the reader of a meter", testReaderOutage070, before, now)
 			play("as the owner of a meter", testReaderOutage070, now, before)
 		}
+		if r.IsAtLeast("0.8.0") {
+			play("as the user of a lock", testMembers080, before, now)
+			play("as the owner of a lock", testMembers080, now, before)
+		}
 	})
 }
 

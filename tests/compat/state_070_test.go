@@ -127,7 +127,8 @@ func (s adminState) startHome(r release) *lab.Agent {
 func (s adminState) wantOpenedBy(other release) {
 	s.t.Helper()
 	for _, r := range []release{other, s.maker} {
-		s.wantLockedWithoutFile(r) // first, because a start with the file writes restricting-file.json again
+		// This comes first, because a start with the file writes restricting-file.json again.
+		s.wantLockedWithoutFile(r, "SERIALSPAN_CLUSTER_ADMINS="+s.admins[0])
 
 		home := s.startHome(r)
 		observe.WaitProblemCode(s.t, home, problem.RemovalIncomplete, "laptop")
@@ -145,35 +146,34 @@ func (s adminState) wantOpenedBy(other release) {
 }
 
 // wantLockedWithoutFile starts an agent without a configuration file, and waits until it reports that its devices
-// are locked.
-func (s adminState) wantLockedWithoutFile(r release) {
-	s.t.Helper()
+// are locked. env has the agent's additional variables.
+func (h *stateFixture) wantLockedWithoutFile(r release, env ...string) {
+	h.t.Helper()
 	if file, err := configs.Find(""); err == nil {
-		lab.Skip(s.t, "an agent without --config would use this host's "+file)
+		lab.Skip(h.t, "an agent without --config would use this host's "+file)
 	}
 
 	dir, err := os.MkdirTemp("", "lab") // the test's own directory is too long for a socket
 	if err != nil {
-		s.t.Fatal(err)
+		h.t.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
 	socket := dir + "/agent.sock"
 
-	agent := s.network.Host("home").Command(s.t.Context(), r.program, "agent", "--socket", socket,
-		"--set", "node.name=home", "--set", "node.state_dir="+s.path("home"), "--set", "devices.publish=listed",
-		"--set", "cluster.admins="+s.admins[0])
-	agent.Env = append(os.Environ(), configs.SecretFileVariable+"="+s.path("home.secret"))
-	agent.Stderr = s.t.Output()
+	agent := h.network.Host("home").Command(h.t.Context(), r.program, "agent", "--socket", socket,
+		"--set", "node.name=home", "--set", "node.state_dir="+h.path("home"), "--set", "devices.publish=listed")
+	agent.Env = append(slices.Concat(os.Environ(), env), configs.SecretFileVariable+"="+h.path("home.secret"))
+	agent.Stderr = h.t.Output()
 	if err := agent.Start(); err != nil {
-		s.t.Fatal(err)
+		h.t.Fatal(err)
 	}
 	defer func() {
 		_ = agent.Process.Signal(os.Interrupt)
 		_ = agent.Wait()
 	}()
 
-	wait.For(s.t, r.name+" to lock its devices", func() error {
-		status, err := client.New(client.Config{Socket: socket}).StatusAnswer(s.t.Context())
+	wait.For(h.t, r.name+" to lock its devices", func() error {
+		status, err := client.New(client.Config{Socket: socket}).StatusAnswer(h.t.Context())
 		isLocked := slices.ContainsFunc(status.ProblemDetails, func(p client.Problem) bool { return p.Code == problem.ConfigEmpty })
 		if err == nil && !isLocked {
 			err = fmt.Errorf("the problems are %q", status.Problems)

@@ -78,9 +78,11 @@ func (h *stateFixture) write(name string, data []byte) {
 	}
 }
 
-func (h *stateFixture) readState(name string) []byte {
+func (h *stateFixture) readState(name string) []byte { return h.read("home/" + name) }
+
+func (h *stateFixture) read(name string) []byte {
 	h.t.Helper()
-	data, err := os.ReadFile(h.path("home/" + name))
+	data, err := os.ReadFile(h.path(name))
 	if err != nil {
 		h.t.Fatal(err)
 	}

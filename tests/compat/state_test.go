@@ -90,6 +90,7 @@ var laterStates = []laterState{
 	{"0.6.0", "forgotten members", func(t *testing.T, maker release) madeState { return makeForgottenState(t, maker) }},
 	{"0.7.0", "dormant members", func(t *testing.T, maker release) madeState { return makeDormantState(t, maker) }},
 	{"0.7.0", "audit, old secrets and hangup", func(t *testing.T, maker release) madeState { return makeAdminState(t, maker) }},
+	{"0.8.0", "replaced adapter and max_stale", func(t *testing.T, maker release) madeState { return makeState080(t, maker) }},
 }
 
 // wantShapesKept checks that a release created all its expected files, and that the current build writes them with
