@@ -14,6 +14,7 @@ import (
 	"net"
 	"net/netip"
 	"strconv"
+	"strings"
 
 	"github.com/serialspan/serialspan/mesh/system"
 )
@@ -22,24 +23,59 @@ import (
 // ms of traffic at 10 MB/s. The kernel grants at most net.core.rmem_max.
 const socketBuffer = 1 << 20
 
+// kubeSpanPort is the UDP port of KubeSpan in Talos. It is in the range from which the kernel chooses, but KubeSpan
+// cannot start while another socket has it, and members refuse it as a join address.
+const kubeSpanPort = 51820
+
 // Listen opens the socket at an address of the form "HOST:PORT". An empty host means all IPv4 and IPv6
-// addresses, and port 0 means any free port.
+// addresses, and port 0 means any free port except KubeSpan's.
 func Listen(address string) (*Socket, error) {
-	s, err := listen(address)
-	if host, port, _ := net.SplitHostPort(address); err == nil && port == "0" {
-		// Some programs abort the sockets of other programs (ss -K, some network managers). An aborted
-		// socket loses a port that the kernel chose, but keeps one that was requested explicitly. So
-		// bind again, and request the chosen port.
-		chosen := strconv.Itoa(int(s.LocalAddr().Port()))
-		s.Close()
-		if s, err = listen(net.JoinHostPort(host, chosen)); err != nil { // another program has taken the port in the meantime
-			s, err = listen(address)
-		}
+	open := listen
+	if isAnyPort(address) {
+		open = listenOnAnyPort
 	}
+
+	s, err := open(address)
 	if err != nil {
 		return nil, fmt.Errorf("listen on UDP %q: %w", address, explain(err))
 	}
 	return s, nil
+}
+
+// isAnyPort reports whether an address leaves the choice of the port to the kernel.
+func isAnyPort(address string) bool {
+	_, port, err := net.SplitHostPort(address)
+	return err == nil && strings.TrimLeft(port, "0") == ""
+}
+
+// listenOnAnyPort lets the kernel choose a port, and then binds again to request that port explicitly. Some programs
+// abort the sockets of other programs (ss -K, some network managers). An aborted socket loses a port that the
+// kernel chose, but keeps one that was requested.
+func listenOnAnyPort(address string) (*Socket, error) {
+	s, err := listenAvoidingKubeSpan(address)
+	if err != nil {
+		return nil, err
+	}
+
+	host, _, _ := net.SplitHostPort(address)
+	chosen := strconv.Itoa(int(s.LocalAddr().Port()))
+	s.Close()
+	if s, err = listen(net.JoinHostPort(host, chosen)); err != nil { // another program has taken the port in the meantime
+		return listenAvoidingKubeSpan(address)
+	}
+	return s, nil
+}
+
+// listenAvoidingKubeSpan binds a second time if the kernel chooses kubeSpanPort. The first socket stays open
+// meanwhile, so the kernel cannot choose that port again.
+func listenAvoidingKubeSpan(address string) (*Socket, error) {
+	s, err := listen(address)
+	if err != nil || s.LocalAddr().Port() != kubeSpanPort {
+		return s, err
+	}
+
+	defer s.Close()
+	return listen(address)
 }
 
 // explain adds advice to an error that the user can fix.
