@@ -1,5 +1,5 @@
 // Package bench measures SerialSpan next to ser2net, socat, wireguard-go and Nebula. All its code is in
-// tests. README.md has the budgets. The current figures are there and in docs/performance.md.
+// tests. README.md has the budgets with their current figures, and docs/performance.md the figures for users.
 //
 // It runs as root on Debian; tests/with-tools provides missing programs. After Ctrl-C it removes its
 // processes and namespaces. After a killed run, the next run or any test with namespaces does so.

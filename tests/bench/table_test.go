@@ -124,7 +124,7 @@ type target struct {
 }
 
 // programMB is the budget for the size of the stripped program.
-const programMB = 29
+const programMB = 30
 
 // targets are budgets that README.md lists.
 var targets = []target{

@@ -16,8 +16,6 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// For a baseline, copy this file and mesh/internal/memnet/router_reset.go into the tree of release 0.7.0.
-
 var (
 	recoveryScenariosFlag = flag.String("recovery-scenes", "", "make TestRecoveryFigures measure these scenarios, separated by commas")
 	recoveryOutageFlag    = flag.Duration("recovery-outage", 0, "replace the duration of each scenario's outages")

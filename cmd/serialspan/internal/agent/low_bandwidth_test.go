@@ -26,7 +26,7 @@ func mobile(path thinPath, rate int) bandwidthSpec {
 }
 
 // A policed link drops packets instead of queueing them, so loss is the only congestion signal. The stream must
-// still keep up. The path is direct, because a relayed stream sometimes falls behind; see tests/bench/README.md.
+// still keep up. The path is direct, because a relayed stream sometimes falls behind; see docs/reference/limits.md.
 func TestPolicedLineCarriesADevice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const lasts = 8 * time.Minute // several times as long as a detected policer is remembered
@@ -356,7 +356,7 @@ func (s bandwidthSpec) lossLeavesRoom() bool {
 	return 2*s.payload()*roundTrip*math.Sqrt(2*s.loss) <= 1.22*packetBits
 }
 
-// isPromised reports whether tests/bench/README.md guarantees a stable session and delay for this link.
+// isPromised reports whether docs/reference/limits.md guarantees a stable session and delay for this link.
 func (s bandwidthSpec) isPromised() bool {
 	const packetBits = 1500 * 8
 	isLossyWebSocket := s.path == thinWebSocket && s.loss > 0
