@@ -29,6 +29,10 @@ type Rotation struct {
 	Phase   string    `json:"phase"`
 	Has     []string  `json:"has"`     // members that have the new secret, excluding this host
 	Missing []Missing `json:"missing"` // members that do not have it
+	// Supersedes is set if a rotation with RotateRequest.DropOld has failed, and is the number of its key. The
+	// members in Unconfirmed did not confirm that key, so this rotation has replaced it, and drops no older secret.
+	Supersedes  uint32    `json:"supersedes,omitempty"`
+	Unconfirmed []Missing `json:"unconfirmed,omitempty"`
 }
 
 // Missing is a member that does not have the new secret.
@@ -41,8 +45,11 @@ type Missing struct {
 // RotateRequest asks for a new cluster secret.
 type RotateRequest struct {
 	// DropOld makes the cluster reject older secrets immediately. Members that are offline at the time
-	// must be given the new secret manually.
+	// must be given the new secret manually. If a member that is online does not confirm the new secret,
+	// nothing is dropped; see Rotation.Supersedes.
 	DropOld bool `json:"drop_old,omitempty"`
+	// DropAnyway is like DropOld, but also locks out the members that are online and do not confirm.
+	DropAnyway bool `json:"drop_anyway,omitempty"`
 	// Force rotates the secret even if some member still accepts a host that this host has removed. That
 	// member will pass the new secret to the removed host.
 	Force bool `json:"force,omitempty"`
@@ -52,9 +59,16 @@ type RotateRequest struct {
 type Removal struct {
 	Node string          `json:"node"` // name of the removed host
 	ID   identity.NodeID `json:"id"`
-	// Everywhere is set if the members that list this host in cluster.admins have applied the removal too.
-	// Otherwise only this host has applied it.
+	// Everywhere is set if this host is an admin. The members that list it in cluster.admins then apply the
+	// removal when it reaches them. Otherwise only this host applies it.
 	Everywhere bool `json:"everywhere"`
+	// Has and Missing name the members that have confirmed an admin's removal, and those that have not. They omit
+	// the members that get it through a hub.
+	Has     []string `json:"has,omitempty"`
+	Missing []string `json:"missing,omitempty"`
+	// Unconfirmed is set if neither a hub nor, without one, any member has confirmed an admin's removal. This host
+	// must then stay on.
+	Unconfirmed bool `json:"unconfirmed,omitempty"`
 	// RotateSecret is set if the user should rotate the cluster secret. The removed host still has the
 	// secret, and anyone who has it can join.
 	RotateSecret bool `json:"rotate_secret"`

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -24,6 +25,8 @@ func (a *app) nodesRemoveCommand() *cobra.Command {
 		Long: "remove immediately removes a host from the cluster and ends its sessions. This cannot be undone: the host can only " +
 			"rejoin with a new identity. Other members apply the removal if they list this host in cluster.admins. Otherwise, run " +
 			"the command on them too. Rotate the secret afterwards, unless you use admission: allowlist.\n\n" +
+			"On an admin, remove says which hubs or members have the removal. If no hub has it or, without a hub, no member, keep this " +
+			"host on until \"serialspan status\" no longer reports that.\n\n" +
 			"NODE is a name, alias or ID from \"serialspan nodes\". If two members have the same name, use the ID.",
 		Args: oneArg("the name, alias or NodeID of a host"),
 	}
@@ -58,9 +61,7 @@ func (a *app) nodesRemoveCommand() *cobra.Command {
 			return a.printJSON(client.RemovalAnswer{API: client.Version, Removal: removal})
 		}
 		fmt.Fprintf(a.out, "removed %s (%s)\n", naming.Printable(cmp.Or(removal.Node, removal.ID.Short())), removal.ID)
-		if removal.Everywhere {
-			fmt.Fprintln(a.out, "all members that list this host in cluster.admins will remove it too")
-		}
+		a.printRemovalProgress(removal)
 		for _, note := range removal.Notes {
 			a.note("%s", note)
 		}
@@ -68,6 +69,21 @@ func (a *app) nodesRemoveCommand() *cobra.Command {
 	}
 
 	return a.complete(c, nodeNames)
+}
+
+// printRemovalProgress says which members have an admin's removal.
+func (a *app) printRemovalProgress(removal client.Removal) {
+	if len(removal.Has) > 0 {
+		fmt.Fprintf(a.out, "the removal has reached %s\n", naming.Printable(strings.Join(removal.Has, ", ")))
+	} else if removal.Unconfirmed {
+		fmt.Fprintln(a.out, "no member has the removal yet")
+	}
+	if len(removal.Missing) > 0 {
+		fmt.Fprintf(a.out, "it has not reached %s\n", naming.Printable(strings.Join(removal.Missing, ", ")))
+	}
+	if removal.Everywhere && !removal.Unconfirmed {
+		fmt.Fprintln(a.out, "all members that list this host in cluster.admins will remove it too")
+	}
 }
 
 // resolveRemoval returns the name or NodeID to send to the agent when --yes is given. An agent of version

@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -24,6 +26,8 @@ func (a *app) secretRotateCommand() *cobra.Command {
 			"reachable member has it. Sessions are not interrupted. An offline member can rejoin if it has missed at most " +
 			"eight rotations, and reaches a member that still knows it. The rotation continues even if you interrupt this command or restart the " +
 			"agent.\n\n" +
+			"With --drop-old, every member that is online must confirm the new key. Otherwise rotate switches to a key that drops " +
+			"nothing, names those members and fails. Removed and ephemeral hosts are not required to confirm.\n\n" +
 			"Without cluster.admins, rotate refuses to start if a host you removed here has not been removed on the other members. " +
 			"With it, rotate names the members that ignore a removal, and refuses to start if one of them could pass the new secret on.",
 		Args: cobra.NoArgs,
@@ -31,7 +35,8 @@ func (a *app) secretRotateCommand() *cobra.Command {
 
 	asJSON := jsonFlag(c)
 	var request client.RotateRequest
-	c.Flags().BoolVar(&request.DropOld, "drop-old", false, "reject older keys immediately; you must then copy the new secret to members that are offline")
+	c.Flags().BoolVar(&request.DropOld, "drop-old", false, "reject older keys once all online members have the new one; you must then copy it to members that are offline")
+	c.Flags().BoolVar(&request.DropAnyway, "drop-anyway", false, "like --drop-old, even if that locks out members that are online")
 	c.Flags().BoolVar(&request.Force, "force", false, "rotate even if a member could pass the new secret to a removed host")
 
 	c.RunE = func(c *cobra.Command, _ []string) error {
@@ -54,14 +59,36 @@ func (a *app) secretRotateCommand() *cobra.Command {
 		}
 
 		defer a.noteAfterRotation(status)
-		if *asJSON {
-			return a.printJSON(client.KeyAnswer{API: client.Version, Key: *status.Key})
+		if !*asJSON {
+			a.printRotated(*status.Key)
+		} else if err := a.printJSON(client.KeyAnswer{API: client.Version, Key: *status.Key}); err != nil {
+			return err
 		}
-		a.printRotated(*status.Key)
+		if request.DropOld || request.DropAnyway {
+			return checkDropped(*status.Key, number)
+		}
 		return nil
 	}
 
 	return c
+}
+
+// checkDropped fails if the agent still accepts a key that is older than the one with the given number.
+func checkDropped(key client.Key, number uint32) error {
+	if key.Oldest >= number {
+		return nil
+	}
+	var names []string
+	for _, m := range key.Rotation.Unconfirmed {
+		names = append(names, naming.Printable(m.Node))
+	}
+	if len(names) == 0 {
+		return client.Errorf(client.Failed, "run the command again", "drop older keys: another rotation took precedence, so the old secret still works")
+	}
+
+	slices.Sort(names)
+	return client.Errorf(client.Failed, "run the command again when they respond, remove them, or lock them out with --drop-anyway",
+		"drop older keys: the old secret still works, because these members did not confirm key %d: %s", number, strings.Join(names, ", "))
 }
 
 // noteAfterRotation prints what is left for the operator to do.
@@ -76,7 +103,8 @@ func (a *app) noteAfterRotation(status client.Status) {
 }
 
 // followRotation waits for the rotation to end, and prints each member that receives the new secret unless
-// quiet is set. It returns the final status, in which Key.Rotation is not nil.
+// quiet is set. If the rotation is superseded, it follows the one that replaces it. It returns the final status, in
+// which Key.Rotation is not nil.
 func (a *app) followRotation(ctx context.Context, agent *client.Client, number uint32, quiet bool) (client.Status, error) {
 	poll := time.Tick(rotatePoll)
 	printed := map[string]bool{}
@@ -85,11 +113,21 @@ func (a *app) followRotation(ctx context.Context, agent *client.Client, number u
 		if err != nil {
 			return client.Status{}, err
 		}
-		if status.Key == nil || status.Key.Rotation == nil || status.Key.Rotation.Number != number {
+		var r *client.Rotation
+		if status.Key != nil {
+			r = status.Key.Rotation
+		}
+		if r != nil && r.Supersedes == number {
+			number = r.Number
+			clear(printed)
+			if !quiet {
+				a.printSuperseded(*r)
+			}
+		}
+		if r == nil || r.Number != number {
 			return client.Status{}, client.Errorf(client.Stopping, "\"serialspan status\" shows the key in use", "follow rotation: the agent was restarted, or another rotation began")
 		}
 
-		r := status.Key.Rotation
 		for _, node := range r.Has {
 			if !printed[node] && !quiet {
 				fmt.Fprintf(a.out, "%s has it\n", naming.Printable(node))
@@ -104,6 +142,14 @@ func (a *app) followRotation(ctx context.Context, agent *client.Client, number u
 			return client.Status{}, ctx.Err()
 		}
 	}
+}
+
+// printSuperseded says why a key that was to drop the older ones is replaced.
+func (a *app) printSuperseded(r client.Rotation) {
+	for _, m := range r.Unconfirmed {
+		fmt.Fprintf(a.out, "%s did not confirm it: %s\n", naming.Printable(m.Node), naming.Printable(m.Why))
+	}
+	fmt.Fprintf(a.out, "distributing key %d instead, which keeps the older keys valid\n", r.Number)
 }
 
 func (a *app) printRotated(key client.Key) {

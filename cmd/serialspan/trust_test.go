@@ -68,6 +68,70 @@ func TestSecretRotateOutput(t *testing.T) {
 	}
 }
 
+// dropping is a fake agent whose rotation to key 2 has already ended with the given state.
+type dropping struct {
+	controltest.Agent
+	key     client.Key
+	request atomic.Value
+}
+
+func (d *dropping) Status() client.Status {
+	s := d.Agent.Status()
+	s.Key = &d.key
+	return s
+}
+
+func (d *dropping) RotateSecret(_ context.Context, request client.RotateRequest) (uint32, error) {
+	d.request.Store(request)
+	return 2, nil
+}
+
+func TestSecretRotateFailsUnlessDropped(t *testing.T) {
+	unconfirmed := []client.Missing{{Node: "shed", Why: "no path"}, {Node: "barn", Why: "no path"}}
+	var (
+		dropped    = client.Key{Number: 2, Oldest: 2, Rotation: &client.Rotation{Number: 2, Phase: "done"}}
+		overtaken  = client.Key{Number: 2, Oldest: 1, Rotation: &client.Rotation{Number: 2, Phase: "overtaken"}}
+		superseded = client.Key{Number: 3, Oldest: 1, Rotation: &client.Rotation{Number: 3, Phase: "done", Supersedes: 2, Unconfirmed: unconfirmed}}
+	)
+	const named = "the old secret still works, because these members did not confirm key 2: barn, shed"
+
+	for _, row := range []struct {
+		flags    string
+		key      client.Key
+		request  client.RotateRequest
+		code     int
+		out, err string
+	}{
+		{"--drop-old", dropped, client.RotateRequest{DropOld: true}, 0, "need key 2 or newer", ""},
+		{"--drop-anyway", dropped, client.RotateRequest{DropAnyway: true}, 0, "need key 2 or newer", ""},
+		{"--drop-old", overtaken, client.RotateRequest{DropOld: true}, 1, "took precedence", "the old secret still works"},
+		{"--drop-old --force", superseded, client.RotateRequest{DropOld: true, Force: true}, 1, "shed did not confirm it: no path", named},
+		{"--drop-old --json", superseded, client.RotateRequest{DropOld: true}, 1, `"supersedes": 2`, named},
+	} {
+		agent := &dropping{key: row.key}
+		r := command(t, "", append([]string{"secret", "rotate", "--socket", serve(t, agent)}, strings.Fields(row.flags)...)...)
+		if r.code != row.code || !strings.Contains(r.out, row.out) || !strings.Contains(r.err, row.err) || agent.request.Load() != row.request {
+			t.Errorf("%s: got %+v for %+v; want %d, %q and %q for %+v", row.flags, r, agent.request.Load(), row.code, row.out, row.err, row.request)
+		}
+	}
+}
+
+func TestRemovalProgressOutput(t *testing.T) {
+	const willRemove = "all members that list this host in cluster.admins will remove it too\n"
+	for want, removal := range map[string]client.Removal{
+		"the removal has reached cloud\nit has not reached shed\n" + willRemove: {Everywhere: true, Has: []string{"cloud"}, Missing: []string{"shed"}},
+		"the removal has reached shed\nit has not reached cloud\n":              {Everywhere: true, Has: []string{"shed"}, Missing: []string{"cloud"}, Unconfirmed: true},
+		"no member has the removal yet\nit has not reached cloud\n":             {Everywhere: true, Missing: []string{"cloud"}, Unconfirmed: true},
+		"": {},
+	} {
+		var out strings.Builder
+		(&app{out: &out}).printRemovalProgress(removal)
+		if out.String() != want {
+			t.Errorf("%+v: got %q, want %q", removal, out.String(), want)
+		}
+	}
+}
+
 func TestNodesRemoveOutput(t *testing.T) {
 	socket := serve(t, &controltest.Agent{})
 	r := command(t, "", "nodes", "remove", "garage", "--yes", "--socket", socket)

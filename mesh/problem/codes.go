@@ -44,9 +44,10 @@ const (
 	SecretNotWritten   Code = "secret-not-written"
 	SecretOtherCluster Code = "secret-other-cluster"
 
-	RemovalIgnored    Code = "removal-ignored"
-	RemovalIncomplete Code = "removal-incomplete"
-	RemovalListFull   Code = "removal-list-full"
+	RemovalIgnored     Code = "removal-ignored"
+	RemovalIncomplete  Code = "removal-incomplete"
+	RemovalUnconfirmed Code = "removal-unconfirmed"
+	RemovalListFull    Code = "removal-list-full"
 
 	JoinNoAnswer    Code = "join-no-answer"
 	JoinFailed      Code = "join-failed"

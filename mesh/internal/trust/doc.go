@@ -23,6 +23,9 @@
 // puts the secret in use, and tells them to do the same. A member that was offline receives the secret when it
 // returns, provided that its own secret is still accepted.
 //
+// A secret that drops the older ones is put in use only if every member that is online has confirmed it.
+// Otherwise a secret that drops nothing supersedes it (drop.go).
+//
 // A member sends no secrets to a host that was removed by the issuer of one of those secrets. This applies
 // even if the member does not honour that removal (exclusion.go).
 //

@@ -6,6 +6,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/chans"
+	"github.com/serialspan/serialspan/mesh/internal/trust/removal"
 )
 
 // fingerprint identifies a host's newest secret and its removals. Unlike the digest in a hint, it does not change
@@ -19,12 +20,42 @@ func (s snapshot) fingerprint() fingerprint {
 
 // noteShared records that a comparison has given a member everything in ours.
 func (t *Trust) noteShared(id identity.NodeID, ours snapshot) {
+	own := t.countOwn(ours.removals)
+
 	t.mu.Lock()
-	defer t.mu.Unlock()
 	if len(t.shared) >= maxPlanEntries {
 		clear(t.shared) // at worst, HasNewsFor causes some unnecessary comparisons
+		clear(t.ownShared)
 	}
 	t.shared[id] = ours.fingerprint()
+	hasMore := own > t.ownShared[id]
+	if hasMore {
+		t.ownShared[id] = own
+	}
+	t.mu.Unlock()
+
+	if hasMore {
+		t.cfg.OnChange()
+	}
+}
+
+// HasOwnRemovals reports whether a comparison since this host's start has shown that a member has every removal
+// that this host has signed. Counting them is enough, because a removal is never deleted.
+func (t *Trust) HasOwnRemovals(id identity.NodeID) bool {
+	own := t.countOwn(t.statements())
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.ownShared[id] >= own
+}
+
+// countOwn returns how many of the removals this host has signed.
+func (t *Trust) countOwn(removals []removal.Statement) (n int) {
+	for _, s := range removals {
+		if s.Issuer() == t.self {
+			n++
+		}
+	}
+	return n
 }
 
 // HasNewsFor reports whether this host has learned of a secret or a removal since its last comparison with a member.

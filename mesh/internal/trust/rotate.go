@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// handOutTime is how long a rotation tries to send the new secret to the living members. After that, it
-	// continues without those that it has not reached.
+	// handOutTime is how long a rotation tries to send the new secret to the members that are online. After that,
+	// it continues without those that it has not reached, unless that would lock them out (see dropGuard).
 	handOutTime = 20 * time.Second
 	// switchTime is how long a rotation then tries to tell the members that the new secret is in use. The
 	// remaining members learn that from a hint.
@@ -63,13 +63,28 @@ type Rotation struct {
 	Phase   Phase
 	Has     []identity.NodeID          // other members that have the new secret
 	Missing map[identity.NodeID]string // the members that lack the new secret, each with the reason
+
+	// Supersedes is the number of a key that was to drop the older secrets, but never came into use, because the
+	// members in Unconfirmed did not confirm it. This rotation replaces that key, and drops nothing. For any other
+	// rotation, Supersedes is 0.
+	Supersedes  uint32
+	Unconfirmed map[identity.NodeID]string // each with the reason; must not be changed
 }
 
 // RotateOptions holds the options of a rotation.
 type RotateOptions struct {
 	// DropOld stops accepting older secrets as soon as the new one is in use. An operator must then copy the
-	// new secret to the members that are offline now.
+	// new secret to the members that are offline now. Every permanent member that is online must confirm the new
+	// secret first. Otherwise a rotation that drops nothing takes over; see Rotation.Supersedes.
 	DropOld bool
+	// DropAnyway is like DropOld, but does not depend on any confirmation. It is forgotten at a restart.
+	DropAnyway bool
+}
+
+// rotationRequest holds what the signed statement of the latest key from Rotate does not say.
+type rotationRequest struct {
+	number      uint32
+	dropsAnyway bool
 }
 
 // Rotate creates a new cluster secret, and returns its key number. Run distributes the secret to the members,
@@ -83,6 +98,12 @@ func (t *Trust) Rotate(options RotateOptions) (number uint32, err error) {
 		return 0, fmt.Errorf("rotate cluster secret: %w; other members would refuse the new secret, so run the command on an admin host", ErrNotAdmin)
 	}
 
+	return t.beginRotation(options, Rotation{})
+}
+
+// beginRotation adds the next key to the ring, which makes rotateLoop distribute it. r is the initial state of the
+// rotation, without its number and phase.
+func (t *Trust) beginRotation(options RotateOptions, r Rotation) (number uint32, err error) {
 	t.changeKeys(func(ring *keyring.Ring) bool {
 		// The number must exceed all known ones, including that of a secret which another member is offering
 		// now.
@@ -96,7 +117,12 @@ func (t *Trust) Rotate(options RotateOptions) (number uint32, err error) {
 		if added, err = ring.Add(next); added {
 			// Set the first phase before rotateLoop sees the key. The loop sets the later phases.
 			t.log.Info("cluster secret rotation started", "key", number)
-			t.setRotation(Rotation{Number: number, Phase: PhaseHandOut})
+			t.mu.Lock()
+			t.request = rotationRequest{number: number, dropsAnyway: options.DropAnyway}
+			t.mu.Unlock()
+			r.Number = number
+			r.Phase = PhaseHandOut
+			t.setRotation(r)
 		}
 		return added
 	})
@@ -116,16 +142,19 @@ func (t *Trust) nextKey(ring *keyring.Ring, number uint32, options RotateOptions
 		return keyring.Key{}, err
 	}
 	oldest := ring.OldestAfter(number)
-	if options.DropOld {
+	if options.DropOld || options.DropAnyway {
 		oldest = number
 	}
 	statement, err := keyring.SignStatement(t.cfg.Identity, secret, oldest)
 	return keyring.Key{Secret: secret, Statement: statement}, err
 }
 
+// setRotation publishes the state of a rotation, unless a later one has begun.
 func (t *Trust) setRotation(r Rotation) {
 	t.mu.Lock()
-	t.rotation = r
+	if r.Number >= t.rotation.Number {
+		t.rotation = r
+	}
 	t.mu.Unlock()
 	t.cfg.OnChange()
 }
@@ -169,9 +198,14 @@ func (t *Trust) rotateLoop(ctx context.Context) {
 // runRotation sends a new secret to all reachable members, puts it in use, and then tells the members to use
 // it too.
 func (t *Trust) runRotation(ctx context.Context, next keyring.Key) {
-	r := Rotation{Number: next.Secret.KeyNumber, Phase: PhaseHandOut}
+	r := t.initialRotation(next.Secret.KeyNumber)
+	var guard *dropGuard
+	if next.Statement.DropsOlder() {
+		guard = t.newDropGuard(r.Number)
+	}
+
 	overtaken := func() bool { return t.cloneRing().Keys()[0].Secret != next.Secret }
-	t.distribute(ctx, next, &r, handOutTime, overtaken)
+	t.distribute(ctx, next, &r, guard, handOutTime, overtaken)
 	if ctx.Err() != nil {
 		return // the rotation resumes after the next start
 	}
@@ -181,12 +215,16 @@ func (t *Trust) runRotation(ctx context.Context, next keyring.Key) {
 		t.log.Warn("another member's rotation of the cluster secret takes precedence", "key", t.cloneRing().Keys()[0].Secret.KeyNumber)
 		return
 	}
+	if unconfirmed := guard.unconfirmed(r.Has); len(unconfirmed) > 0 {
+		t.supersede(r, unconfirmed)
+		return
+	}
 
 	next.InUse = true
 	t.changeKeys(func(ring *keyring.Ring) bool { return t.addKeys(ring, []keyring.Key{next}) })
 	r.Phase = PhaseSwitch
 	t.setRotation(r)
-	t.distribute(ctx, next, &r, switchTime, func() bool { return false })
+	t.distribute(ctx, next, &r, nil, switchTime, func() bool { return false })
 	t.planHint()
 
 	r.Phase = PhaseDone
@@ -194,12 +232,38 @@ func (t *Trust) runRotation(ctx context.Context, next keyring.Key) {
 	t.log.Info("cluster secret rotated", "key", r.Number, "members", len(r.Has), "missing", len(r.Missing))
 }
 
-// distribute compares with all living members until each of them has the key. If the key is in use here, they
-// must use it too. distribute gives up after timeout, or when stop returns true.
-func (t *Trust) distribute(ctx context.Context, key keyring.Key, r *Rotation, timeout time.Duration, stop func() bool) {
+// initialRotation returns the state that beginRotation has set for a key, or a new one after a restart.
+func (t *Trust) initialRotation(number uint32) Rotation {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.rotation.Number == number {
+		return t.rotation
+	}
+	return Rotation{Number: number, Phase: PhaseHandOut}
+}
+
+// supersede abandons a rotation that would lock out the unconfirmed members. Its key cannot be taken back from the
+// members that have it, but they discard it once a newer key is in use.
+func (t *Trust) supersede(abandoned Rotation, unconfirmed map[identity.NodeID]string) {
+	r := Rotation{Supersedes: abandoned.Number, Unconfirmed: unconfirmed}
+	t.log.Warn("older cluster secrets are not dropped, because members have not confirmed the new one", "key", abandoned.Number, "members", len(unconfirmed))
+	if _, err := t.beginRotation(RotateOptions{}, r); err != nil { // only if the key numbers are exhausted
+		t.log.Error("cluster secret not rotated", "err", err)
+		r.Number = abandoned.Number
+		r.Phase = PhaseOvertaken
+		t.setRotation(r)
+	}
+}
+
+// distribute compares with all members that are online, until each of them has the key, and guard is satisfied. If
+// the key is in use here, they must use it too. distribute gives up after timeout, or when stop returns true.
+func (t *Trust) distribute(ctx context.Context, key keyring.Key, r *Rotation, guard *dropGuard, timeout time.Duration, stop func() bool) {
 	began, has := t.now(), make(map[identity.NodeID]bool)
 	for {
+		guard.update(nil)
 		missing := t.distributeOnce(ctx, key, has)
+		guard.update(missing) // members may have come online meanwhile
+
 		// Right after a start, the other members may not be alive yet. The result then looks complete, so
 		// alone forces a retry.
 		complete := len(missing) == 0
@@ -218,7 +282,7 @@ func (t *Trust) distribute(ctx context.Context, key keyring.Key, r *Rotation, ti
 		if ctx.Err() != nil || stop() {
 			return
 		}
-		isDone := complete && !alone
+		isDone := complete && !alone && len(guard.unconfirmed(r.Has)) == 0
 		if isDone || t.now()-began >= timeout {
 			return
 		}
@@ -238,7 +302,7 @@ func offlineReason(key keyring.Key) string {
 	return "away; check that it rejoins when it is back"
 }
 
-// distributeOnce compares with each living member that is not in has. It adds the members that have the key
+// distributeOnce compares with each online member that is not in has. It adds the members that have the key
 // afterwards to has, and returns the others with the reason.
 func (t *Trust) distributeOnce(ctx context.Context, key keyring.Key, has map[identity.NodeID]bool) (missing map[identity.NodeID]string) {
 	var (
@@ -248,7 +312,7 @@ func (t *Trust) distributeOnce(ctx context.Context, key keyring.Key, has map[ide
 	)
 	missing = make(map[identity.NodeID]string)
 
-	for _, id := range slices.DeleteFunc(t.cfg.Alive(), func(id identity.NodeID) bool { return has[id] }) {
+	for _, id := range slices.DeleteFunc(t.cfg.Online(), func(id identity.NodeID) bool { return has[id] }) {
 		running.Go(func() {
 			limit <- struct{}{}
 			defer func() { <-limit }()

@@ -41,6 +41,9 @@ type node struct {
 	files   files
 	admins  []identity.NodeID
 	away    atomic.Bool
+	// The other nodes show an unreachable node as online, but cannot exchange anything with it.
+	isUnreachable, isGossipDead, isEphemeral atomic.Bool
+
 	metered bool
 	dials   atomic.Int32
 	steps   []string // callbacks that ran to disconnect removed nodes; guarded by cluster.mu
@@ -113,9 +116,12 @@ func (c *cluster) start(prepare func(*node)) *node {
 		Identity: identified, Secret: n.secret, Files: &n.files, Logger: slog.New(slog.DiscardHandler),
 		Admit:    func(identity.NodeID) bool { return true },
 		Admins:   func() []identity.NodeID { return n.admins },
-		Members:  func() []identity.NodeID { return c.ids(func(*node) bool { return true }) },
+		Members:  func() []identity.NodeID { return c.ids(func(o *node) bool { return !o.isEphemeral.Load() }) },
 		IsMember: func(identity.NodeID) bool { return !slices.Contains(n.stepsTaken(), "forget") },
 		Alive: func() []identity.NodeID {
+			return c.ids(func(o *node) bool { return o != n && !o.away.Load() && !n.away.Load() && !o.isGossipDead.Load() })
+		},
+		Online: func() []identity.NodeID {
 			return c.ids(func(o *node) bool { return o != n && !o.away.Load() && !n.away.Load() })
 		},
 		NameOf: identity.NodeID.Short,
@@ -172,7 +178,8 @@ func (c *cluster) others(n *node) (others []*node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, o := range c.nodes {
-		if o != n && !o.away.Load() && !n.away.Load() {
+		isCut := o.isUnreachable.Load() || n.isUnreachable.Load()
+		if o != n && !o.away.Load() && !n.away.Load() && !isCut {
 			others = append(others, o)
 		}
 	}

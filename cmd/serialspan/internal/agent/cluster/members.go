@@ -34,8 +34,10 @@ func (c *Cluster) watchMembers(ctx context.Context) {
 		if now := c.Mesh.Membership(); now != seen {
 			seen = now
 			c.applyMembers(c.Mesh.Members())
+			c.delivery.resend()
 		}
 		c.forgetRemovedOwners()
+		c.delivery.clearIfConfirmed()
 
 		refreshed := time.Now()
 		if !chans.Wait(ctx, changes) {

@@ -299,7 +299,8 @@ func (a *removalAudit) check() error {
 func (a *removalAudit) problems() []problem.Problem {
 	all := a.describe(a.ignoring())
 	exposed := a.file.Get().ExposedKey
-	if exposed == 0 || exposed != a.newestKey() {
+	isCurrent := exposed == a.newestKey() || exposed == a.cluster.Mesh.Keys().Rotation.Supersedes
+	if exposed == 0 || !isCurrent {
 		return all
 	}
 	for i := range all {

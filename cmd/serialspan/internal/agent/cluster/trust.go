@@ -58,7 +58,7 @@ func (c *Cluster) RotateSecret(ctx context.Context, request client.RotateRequest
 		}
 	}
 
-	number, err := c.Mesh.Rotate(mesh.RotateOptions{DropOld: request.DropOld})
+	number, err := c.Mesh.Rotate(mesh.RotateOptions{DropOld: request.DropOld, DropAnyway: request.DropAnyway})
 	switch {
 	case errors.Is(err, mesh.ErrNotAdmin), errors.Is(err, mesh.ErrEphemeral):
 		return 0, client.Errorf(client.Refused, "", "%v", err)
@@ -120,15 +120,25 @@ func (c *Cluster) Key() *client.Key {
 		out.Behind = append(out.Behind, c.NameOf(id))
 	}
 	if r := k.Rotation; r.Phase != mesh.PhaseNone {
-		out.Rotation = &client.Rotation{Number: r.Number, Phase: r.Phase.String(), Has: []string{}, Missing: []client.Missing{}}
+		out.Rotation = &client.Rotation{Number: r.Number, Phase: r.Phase.String(), Has: []string{}, Missing: c.missingOf(r.Missing)}
 		for _, id := range r.Has {
 			out.Rotation.Has = append(out.Rotation.Has, c.NameOf(id))
 		}
-		for _, id := range slices.SortedFunc(maps.Keys(r.Missing), identity.NodeID.Compare) {
-			out.Rotation.Missing = append(out.Rotation.Missing, client.Missing{Node: c.NameOf(id), ID: id, Why: r.Missing[id]})
+		if r.Supersedes != 0 {
+			out.Rotation.Supersedes = r.Supersedes
+			out.Rotation.Unconfirmed = c.missingOf(r.Unconfirmed)
 		}
 	}
 	return out
+}
+
+// missingOf converts members and their reasons to the form of the control API. The result is never nil.
+func (c *Cluster) missingOf(reasons map[identity.NodeID]string) []client.Missing {
+	all := []client.Missing{}
+	for _, id := range slices.SortedFunc(maps.Keys(reasons), identity.NodeID.Compare) {
+		all = append(all, client.Missing{Node: c.NameOf(id), ID: id, Why: reasons[id]})
+	}
+	return all
 }
 
 // RemoveNode implements control.Cluster.
@@ -146,6 +156,7 @@ func (c *Cluster) RemoveNode(ctx context.Context, node string) (client.Removal, 
 	}
 
 	id, name := found.ID, found.Name
+	isNew := !c.Mesh.IsRemoved(id)
 	if _, err := c.Mesh.Remove(id, name); err != nil {
 		if errors.Is(err, mesh.ErrRemoveSelf) {
 			return client.Removal{}, client.Errorf(client.Invalid, "run on the other members: serialspan nodes remove "+id.String(), "remove host %s: a host cannot remove itself", name)
@@ -159,6 +170,13 @@ func (c *Cluster) RemoveNode(ctx context.Context, node string) (client.Removal, 
 	r := client.Removal{
 		Node: name, ID: id, Everywhere: slices.Contains(c.settings.Admins(), c.Mesh.Self()),
 		RotateSecret: config.Cluster.Admission == "secret",
+	}
+
+	if r.Everywhere {
+		if isNew {
+			c.delivery.add(id)
+		}
+		c.delivery.report(ctx, &r)
 	}
 
 	elsewhere := c.remainingRemovalHosts(id)
@@ -265,6 +283,7 @@ func (c *Cluster) outdatedNotes() (notes []problem.Problem) {
 // TrustProblems returns the problems with the cluster secret and with removals.
 func (c *Cluster) TrustProblems() []problem.Problem {
 	all := slices.Concat(c.Mesh.Keys().Diagnosis, c.SecretFile.Problems(c.secret.Cluster), c.audit.problems(), c.outdatedNotes())
+	all = append(all, c.delivery.problems()...)
 	config := c.settings.Current()
 	for _, n := range c.RemovedNodes() {
 		all = append(all, configMentions(config, n.ID, c.adminEntryAdvice(n.ID))...)

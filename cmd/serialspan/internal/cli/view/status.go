@@ -105,9 +105,10 @@ func isNotSeenYet(n client.Node) bool {
 	return n.State == client.NodeKnown || (n.State == client.NodeAlive && n.Path == "")
 }
 
-// isRotationIncomplete reports whether a new key is being distributed, or some members lack the newest key.
+// isRotationIncomplete reports whether a new key is being distributed, some members lack the newest key, or
+// they have kept the older keys from being dropped.
 func isRotationIncomplete(k client.Key) bool {
-	hasMissingMembers := k.Rotation != nil && len(k.Rotation.Missing) > 0
+	hasMissingMembers := k.Rotation != nil && len(k.Rotation.Missing)+len(k.Rotation.Unconfirmed) > 0
 	return k.Next > 0 || len(k.Behind) > 0 || hasMissingMembers
 }
 
@@ -252,13 +253,20 @@ func keyText(k client.Key) string {
 		text += ", behind: " + strings.Join(k.Behind, ", ")
 	}
 	if r := k.Rotation; r != nil && len(r.Missing) > 0 {
-		var names []string
-		for _, m := range r.Missing {
-			names = append(names, m.Node)
-		}
-		text += ", not yet received by: " + strings.Join(names, ", ")
+		text += ", not yet received by: " + missingNames(r.Missing)
+	}
+	if r := k.Rotation; r != nil && len(r.Unconfirmed) > 0 {
+		text += "; --drop-old failed, not confirmed by: " + missingNames(r.Unconfirmed)
 	}
 	return text
+}
+
+func missingNames(members []client.Missing) string {
+	var names []string
+	for _, m := range members {
+		names = append(names, m.Node)
+	}
+	return strings.Join(names, ", ")
 }
 
 // printKubeSpan prints the state of this host's KubeSpan, for status.
