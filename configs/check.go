@@ -48,6 +48,7 @@ func (c *Config) fillDefaults() {
 	}
 	c.Control.Mode = cmp.Or(c.Control.Mode, 0o660)
 	c.Node.StateDir = resolvePath(dir, c.Node.StateDir)
+	c.Node.IdentityFile = resolvePath(dir, c.Node.IdentityFile)
 	c.Cluster.SecretFile = resolvePath(dir, c.Cluster.SecretFile)
 	c.Control.Socket = resolvePath(dir, c.Control.Socket)
 	c.HTTP.TokenFile = resolvePath(dir, c.HTTP.TokenFile)

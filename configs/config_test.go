@@ -398,7 +398,7 @@ func TestEnvironmentRefused(t *testing.T) {
 func TestEveryKeyByEnvironment(t *testing.T) {
 	node := identity.FromSeed([32]byte{1}).ID().String()
 	values := map[string]string{
-		"node.name": "other", "node.labels": "{a: b}", "node.state_dir": "/s", "cluster.secret_file": "/k", "cluster.join": "a",
+		"node.name": "other", "node.labels": "{a: b}", "node.state_dir": "/s", "node.identity_file": "/i", "cluster.secret_file": "/k", "cluster.join": "a",
 		"cluster.admins":    "aaaaaaaaaaaaaaaaaaaaaaaaaa",
 		"cluster.admission": "", "cluster.allow": "", // must be set together; see TestAdmission
 		"mesh.websocket.listen": ":8443", "mesh.websocket.url": "", // url requires listen; see TestWebSocketByEnvironment

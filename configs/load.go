@@ -35,6 +35,8 @@ const (
 	SecretFileVariable = "SERIALSPAN_CLUSTER_SECRET_FILE"
 	// SecretVariable is the environment variable that holds the cluster secret itself.
 	SecretVariable = "SERIALSPAN_SECRET"
+	// IdentityVariable is the environment variable that holds a provisioned identity, like node.identity_file.
+	IdentityVariable = "SERIALSPAN_IDENTITY"
 )
 
 // ErrNoConfig is wrapped by the error of Find and Load where there is no

@@ -76,6 +76,9 @@ const misplacedSecret = "secret.invalid"
 func (w *walker) withoutMisplacedSecret(n *yaml.Node, key string) (text string, ok bool) {
 	var cause, advice string
 	switch {
+	case secrets.IsIdentity(n.Value):
+		cause = "this is a host's private identity, which does not belong in the configuration"
+		advice = "save it in the file that node.identity_file names, and use its NodeID in lists of members"
 	case secrets.IsCode(n.Value):
 		cause = "this is a cluster secret or an invitation, which does not belong in the configuration"
 		advice = `pass it to "serialspan join", or save a secret in the file that cluster.secret_file names`

@@ -94,6 +94,7 @@ func (a *app) agentCommand() *cobra.Command {
 			Reload:  func() (configs.Config, error) { return configs.Load(file, settings...) },
 			Hangups: reloadRequests,
 
+			Identity:        os.Getenv(configs.IdentityVariable),
 			IsStateVolatile: system.IsOnTmpfs(config.Node.StateDir),
 		})
 		if errors.Is(err, system.AddressInUse) {

@@ -163,6 +163,7 @@ func examplesOf(command string) []string {
 		"detach":       {"shed-zwave", "127.0.0.1:6639"},
 		"events":       {"--since 03:00", "garage-zwave --since 2d"},
 		"history":      {"lab-esp32 --since 10m", "lab-esp32 --text --since yesterday"},
+		"identity new": {"--json"},
 		"import":       {"/etc/ser2net.conf", "--write"},
 		"init":         {"--name cloud --start"},
 		"join":         {"cloud.example.net --secret-file cluster.secret --start"},

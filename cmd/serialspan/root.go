@@ -131,7 +131,10 @@ func (a *app) root() *cobra.Command {
 		{"Show", []*cobra.Command{a.statusCommand(), a.devicesCommand(), a.portsCommand(), a.attachmentsCommand(), a.sessionsCommand(), a.nodesCommand(), a.eventsCommand(), a.historyCommand(), a.resolveCommand(), a.pingCommand()}},
 		{"Use devices", []*cobra.Command{a.attachCommand(), a.detachCommand(), a.waitCommand(), a.runCommand(), a.consoleCommand(), a.monitorCommand(), a.signalCommand(), a.replugCommand(), a.acceptCommand(), a.esphomeCommand()}},
 		{"Publish devices", []*cobra.Command{a.publishCommand(), a.unpublishCommand()}},
-		{"Maintain", []*cobra.Command{a.doctorCommand(), a.bugreportCommand(), a.configCommand(), a.secretCommand(), a.separateCommand(), a.agentCommand(), a.serviceCommand(), a.keepCommand(), a.versionCommand()}},
+		{"Maintain", []*cobra.Command{
+			a.doctorCommand(), a.bugreportCommand(), a.configCommand(), a.secretCommand(), a.identityCommand(), a.separateCommand(),
+			a.agentCommand(), a.serviceCommand(), a.keepCommand(), a.versionCommand(),
+		}},
 	}
 	for _, g := range groups {
 		root.AddCommand(g.commands...)

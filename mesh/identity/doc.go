@@ -3,7 +3,7 @@
 // mesh address, the cluster secret and the keys derived from that.
 //
 // It has these values and their text forms. It also reads and writes the two small
-// files that keep them (identity.go, secret.go, private_file.go). It opens no
+// files that keep them (identity.go, provisioned.go, secret.go, private_file.go). It opens no
 // socket, reads no clock and starts no goroutine.
 //
 // Derivations, all with SHA-256 (FIPS 180-4) and HKDF (RFC 5869):
@@ -25,6 +25,12 @@
 // where the checksum is the first four bytes of SHA-256("serialspan secret
 // checksum v1" ‖ 0x00 ‖ the 52 bytes before it). So a typing mistake is not taken
 // for the secret of another cluster.
+//
+// The text form of an identity, with which an operator provisions a host, is "ssk1" and then, in the same alphabet:
+//
+//	Ed25519 seed (32) ‖ SHA-256("serialspan identity checksum v1" ‖ 0x00 ‖ seed)[0:8]
+//
+// The seed is random. It is never derived from the cluster secret, which every member knows.
 //
 // The text of an invitation is described at Invitation. It contains a one-time key. The
 // keys above are derived from it as from a secret, with these values:

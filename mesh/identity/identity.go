@@ -93,12 +93,22 @@ const (
 // old key file to "identity.from-another-machine" and makes a new key. If machineID
 // is empty, it does not notice copies.
 func Load(dir, machineID string) (*Identity, Origin, error) {
+	return LoadOr(dir, machineID, Generate)
+}
+
+// LoadOr is like Load, but if dir has no identity for this machine, it stores the one that next returns. If next
+// fails, LoadOr changes nothing.
+func LoadOr(dir, machineID string, next func() (*Identity, error)) (*Identity, Origin, error) {
 	machineID = strings.TrimSpace(machineID)
 	path := filepath.Join(dir, identityFile)
 	data, err := readPrivate(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return create(path, machineID, Created)
+		id, err := next()
+		if err != nil {
+			return nil, 0, err
+		}
+		return create(path, machineID, id, Created)
 	case err != nil:
 		return nil, 0, fmt.Errorf("read identity %q: %w", path, err)
 	}
@@ -111,17 +121,16 @@ func Load(dir, machineID string) (*Identity, Origin, error) {
 		return id, Kept, nil
 	}
 
+	if id, err = next(); err != nil {
+		return nil, 0, err
+	}
 	if err := os.Rename(path, path+".from-another-machine"); err != nil {
 		return nil, 0, fmt.Errorf("rename identity %q, a copy from another host: %w", path, err)
 	}
-	return create(path, machineID, Replaced)
+	return create(path, machineID, id, Replaced)
 }
 
-func create(path, machineID string, origin Origin) (*Identity, Origin, error) {
-	id, err := Generate()
-	if err != nil {
-		return nil, 0, err
-	}
+func create(path, machineID string, id *Identity, origin Origin) (*Identity, Origin, error) {
 	if err := createFile(path, id.File(machineID)); err != nil {
 		return nil, 0, fmt.Errorf("write identity %q: %w", path, err)
 	}

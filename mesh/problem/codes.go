@@ -31,6 +31,8 @@ const (
 	IdentityHasCopy    Code = "identity-has-copy"
 	IdentityOtherBoard Code = "identity-other-board"
 	IdentityReplaced   Code = "identity-replaced"
+	IdentityMismatch   Code = "identity-mismatch"
+	IdentityUnreadable Code = "identity-unreadable"
 	IdentityRemoved    Code = "identity-removed"
 
 	ConfigInvalid       Code = "config-invalid"
@@ -175,6 +177,7 @@ const (
 	NoteUnknownVariable Code = "note-unknown-variable"
 	NoteRecentEvents    Code = "note-recent-events"
 	NoteStateOutdated   Code = "note-state-outdated"
+	NoteIdentityMissing Code = "note-identity-missing"
 	NoteStateVolatile   Code = "note-state-volatile"
 	NoteLogDropped      Code = "note-log-dropped"
 )

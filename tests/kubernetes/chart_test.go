@@ -69,6 +69,7 @@ func TestChartReusedValues(t *testing.T) {
 		for _, set := range []string{
 			"failover.after=", "agent.config.log.level=debug", "agent.enabled=false", "websocket.node=cloud,websocket.host=hub.example.net",
 			"service.enabled=true,failover.after=2m,agent.secretName=mesh,metrics.secretName=token,metrics.podMonitor=true,webAdmin.secretName=admin",
+			"agent.identitySecretName=identities",
 		} {
 			have, want := strings.Split(chartObjects(t, reused, "--set", set), "\n"), strings.Split(chartObjects(t, today, "--set", set), "\n")
 			for i := range min(len(have), len(want)) {
@@ -262,5 +263,21 @@ func TestChartAdminToken(t *testing.T) {
 	}
 	if strings.Contains(on, "9646") {
 		t.Error("webAdmin.secretName exposes the HTTP port")
+	}
+}
+
+// TestChartIdentities checks that only the agents mount the nodes' identities, and only if the Secret is named.
+func TestChartIdentities(t *testing.T) {
+	t.Parallel()
+	chart := chartCopy(t)
+	off, on := chartObjects(t, chart), chartObjects(t, chart, "--set=agent.identitySecretName=node-keys")
+	for _, text := range []string{
+		"{name: SERIALSPAN_NODE_IDENTITY_FILE, value: /etc/serialspan-identities}",
+		"{name: identities, mountPath: /etc/serialspan-identities, readOnly: true}",
+		`{name: identities, secret: {secretName: "node-keys", defaultMode: 256}}`,
+	} {
+		if without, with := strings.Count(off, text), strings.Count(on, text); without != 0 || with != 1 {
+			t.Errorf("chart contains %q: got %d times by default and %d times with agent.identitySecretName, want 0 and 1", text, without, with)
+		}
 	}
 }

@@ -1,7 +1,6 @@
 package kubernetes
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -23,13 +22,7 @@ import (
 func (w *kubeFixture) extension(t *testing.T) {
 	e := talosext.Unpack(t)
 	w.MustKubectl("label", "node", "n1", "extensions.talos.dev/serialspan="+artifacts.NewestVersion(t))
-	wait.Within(t, "the chart's agent to leave n1", kube.Limit, wait.Every(kube.Interval, func() error {
-		out, err := w.Kubectl("get", "pods", "--namespace=serialspan", "--selector=serialspan.io/part=agent", "--output=jsonpath={.items[*].spec.nodeName}")
-		if err == nil && out != "n2" {
-			err = errors.New("agents are on " + out)
-		}
-		return err
-	}))
+	w.waitAgentsOn("n2")
 
 	const root = "/opt/extension"
 	w.n1.MustRun("mkdir", root)

@@ -103,6 +103,7 @@ func TestKubernetes(t *testing.T) {
 	}{
 		{"invalid config", w.invalidUpgrade}, {"local program", w.localProgram}, {"rename", w.rename},
 		{"updates", w.updates}, {"who may", w.accessControl}, {"user namespace", w.userNamespace},
+		{"wiped node", w.wipedNode}, // before the extension, which replaces the chart's agent on n1
 		{"extension of Talos", w.extension}, {"by TCP", w.tcpService}, {"settings", w.settings},
 		{"Z-Wave JS", w.zwave}, {"OctoPrint", w.octoprint},
 		{"reinstall", w.reinstall}, {"many devices", w.largeInventory}, {"failover", w.failover}, {"uninstall", w.uninstall},

@@ -2,7 +2,7 @@
 //
 // A secret is the value of a key with a name such as "password" or "token". The name may have a typo, and
 // the value may have any form. The text need not be valid YAML. A value that looks like a cluster secret,
-// an invitation or an ESPHome key is a secret under any name.
+// an invitation, an identity or an ESPHome key is a secret under any name.
 package secrets
 
 import (
@@ -30,6 +30,8 @@ const (
 var (
 	// code matches a cluster secret or an invitation. Both are longer than any name.
 	code = regexp.MustCompile(`(?i)ss[pi]1[a-z0-9-]{60,}`)
+	// identity matches a private identity, as provisioned or as in the state directory.
+	identity = regexp.MustCompile(`(?i)ssk1[a-z0-9]{50,}|seed\s+[0-9a-f]{50,}`)
 	// key matches 32 bytes in base64.
 	key = regexp.MustCompile(`[A-Za-z0-9+/]{43}=`)
 	// password matches the password in a URL, which may have any character.
@@ -42,6 +44,9 @@ var (
 
 // IsCode reports whether text contains a cluster secret or an invitation.
 func IsCode(text string) bool { return len(text) > 60 && code.MatchString(text) }
+
+// IsIdentity reports whether text contains a private identity.
+func IsIdentity(text string) bool { return len(text) > 50 && identity.MatchString(text) }
 
 // IsKey reports whether text has the shape of an ESPHome key.
 func IsKey(text string) bool { return len(text) == 44 && key.MatchString(text) }
@@ -59,8 +64,10 @@ func (s *Set) Learn(text string) string {
 		// A URL parser may cut the password at / ? or #, and quote the parts in its error.
 		s.add(found[1] + " " + strings.NewReplacer("/", " ", "?", " ", "#", " ").Replace(found[1]))
 	}
-	for _, found := range slices.Concat(code.FindAllString(text, maxPieces), key.FindAllString(text, maxPieces)) {
-		s.add(found)
+	for _, shape := range []*regexp.Regexp{code, identity, key} {
+		for _, found := range shape.FindAllString(text, maxPieces) {
+			s.add(found)
+		}
 	}
 
 	var out strings.Builder
@@ -226,9 +233,11 @@ func (s *Set) add(value string) {
 }
 
 // Hide replaces the learned secrets and their substrings in text with Hidden. It also replaces anything
-// that looks like a cluster secret, an invitation or an ESPHome key.
+// that looks like a cluster secret, an invitation, an identity or an ESPHome key.
 func (s *Set) Hide(text string) string {
-	text = key.ReplaceAllString(code.ReplaceAllString(text, Hidden), Hidden)
+	for _, shape := range []*regexp.Regexp{code, identity, key} {
+		text = shape.ReplaceAllString(text, Hidden)
+	}
 	if len(s.pieces) == 0 {
 		return text
 	}

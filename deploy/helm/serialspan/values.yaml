@@ -35,6 +35,11 @@ agent:
   # this, a node that belongs to a different SerialSpan cluster leaves that cluster. If empty, the controller creates a
   # Secret during the first install, and updates it after "serialspan secret rotate".
   secretName: ""
+  # The name of an existing Secret in this namespace, with one key for each node: its name. The value is an identity from
+  # "serialspan identity new", or the node's existing one. The node takes it whenever its state directory has none, so it
+  # stays the same member after a reinstall. A node without a key creates its own identity.
+  # WARNING: every agent mounts the whole Secret, so any node can then impersonate any other, including an admin.
+  identitySecretName: ""
   # The default skips Talos nodes that already run an agent through SerialSpan's system extension.
   affinity:
     nodeAffinity:

@@ -63,6 +63,8 @@ type Options struct {
 	// MachineID distinguishes this host from another one with a copy of the same state directory. Default: the
 	// ID from machine-id(5).
 	MachineID string
+	// Identity is the value of configs.IdentityVariable. Default: only node.identity_file provisions an identity.
+	Identity string
 	// IsStateVolatile says that the state directory does not survive a reboot.
 	IsStateVolatile bool
 	// Root contains the /sys and /proc from which the board's serial numbers are read. Default: the host's file
@@ -145,7 +147,7 @@ func New(options Options) (agent *Agent, err error) {
 		}
 	}
 	a.cluster, err = cluster.Open(cluster.Config{
-		Settings: a.settings, Version: options.Version, MachineID: options.MachineID, Root: options.Root,
+		Settings: a.settings, Version: options.Version, MachineID: options.MachineID, Identity: options.Identity, Root: options.Root,
 		Socket: options.Socket, WebSocket: options.WebSocket, Wall: options.Wall, Logger: a.log,
 		Protocols: []string{owner.SignalProtocol, esphome.Protocol, cluster.ReportProtocol, owner.AccessProtocol, reachability.WitnessProtocol, standby.Protocol, inspect.Protocol},
 

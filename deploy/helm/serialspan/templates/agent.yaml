@@ -75,6 +75,9 @@ spec:
         {{- if .Values.agent.secretName }}
         - {name: SERIALSPAN_LEAVE, value: "true"} # the node may have the secret of an earlier installation
         {{- end }}
+        {{- if .Values.agent.identitySecretName }}
+        - {name: SERIALSPAN_NODE_IDENTITY_FILE, value: /etc/serialspan-identities} # has a file for each node's name
+        {{- end }}
         {{- if $acceptsWebSockets }}
         - {name: SERIALSPAN_MESH_WEBSOCKET_LISTEN, value: ":{{ .Values.websocket.port | default 8443 }}"}
         - {name: SERIALSPAN_MESH_WEBSOCKET_URL, value: {{ include "serialspan.url" . | quote }}}
@@ -103,6 +106,9 @@ spec:
         {{- if (.Values.webAdmin).secretName }}
         - {name: admin, mountPath: /etc/serialspan-admin, readOnly: true}
         {{- end }}
+        {{- if .Values.agent.identitySecretName }}
+        - {name: identities, mountPath: /etc/serialspan-identities, readOnly: true}
+        {{- end }}
       volumes:
       - {name: config, configMap: {name: serialspan}}
       - {name: state, hostPath: {path: /var/lib/serialspan, type: DirectoryOrCreate}}
@@ -115,6 +121,9 @@ spec:
       {{- end }}
       {{- with (.Values.webAdmin).secretName }}
       - {name: admin, secret: {secretName: {{ quote . }}, defaultMode: 256, items: [{key: token, path: token}]}} # mode 0400
+      {{- end }}
+      {{- with .Values.agent.identitySecretName }}
+      - {name: identities, secret: {secretName: {{ quote . }}, defaultMode: 256}} # mode 0400
       {{- end }}
 ---
 {{- end }}

@@ -33,9 +33,9 @@ func (c *Cluster) CopyProblems(members []mesh.Member) (all []problem.Problem) {
 		return []problem.Problem{problem.New(problem.IdentitySeparated, "identity", "this host has discarded its identity; restart the agent to join as a new member")}
 	}
 
-	all = c.standInProblems()
+	all = slices.Concat(c.standInProblems(), c.provisionProblems())
 	if at, yielded := c.Mesh.YieldedTo(); yielded {
-		all = append(all, problem.Newf(problem.IdentityIsCopy, "identity "+c.Mesh.Self().Short(), "another host%s is using the same identity, so this host is treated as the copy and stays out of the cluster while the other is online; to make this host a separate member: serialspan separate", atText(at)).About(problem.Membership))
+		all = append(all, c.isCopyProblem(at))
 	} else if c.Board.IsOther() {
 		all = append(all, problem.Problem{Code: problem.IdentityOtherBoard, Object: "this host", Cause: withheld, Next: choose, Actions: []problem.Action{control.AcceptBoardAction()}})
 	}
@@ -49,6 +49,19 @@ func (c *Cluster) CopyProblems(members []mesh.Member) (all []problem.Problem) {
 		}
 	}
 	return all
+}
+
+// isCopyProblem describes this host after it has yielded to the host at the given addresses.
+func (c *Cluster) isCopyProblem(at []netip.Addr) problem.Problem {
+	next := "to make this host a separate member: serialspan separate"
+	if c.provision.has(c.Mesh.Self()) {
+		next = "to make this host a separate member, " + c.provision.replaceAdvice() + ", restart the agent, and run: serialspan separate"
+	}
+	return problem.Problem{
+		Code: problem.IdentityIsCopy, Object: "identity " + c.Mesh.Self().Short(), Next: next, Subject: problem.Membership,
+		Cause: fmt.Sprintf("another host%s is using the same identity, so this host is treated as the copy "+
+			"and stays out of the cluster while the other is online", atText(at)),
+	}
 }
 
 // atText formats the first two addresses for a message, as in " at 192.0.2.1". It returns "" if there are none.
@@ -88,6 +101,10 @@ func (c *Cluster) GiveUpIdentity(request client.SeparateRequest) (name string, e
 	if _, yielded := c.Mesh.YieldedTo(); !yielded && !c.Board.IsOther() && !request.Force {
 		return name, client.Errorf(client.Refused, "run this on the copy, or add --force if this host is the copy",
 			"separate: this host is the member %s, and does not appear to be a copy", config.Node.Name)
+	}
+	if c.provision.has(c.Mesh.Self()) {
+		return name, client.Errorf(client.Refused, c.provision.replaceAdvice()+", restart the agent, and run the same command again",
+			"separate: this host would take the same identity again, because it is provisioned")
 	}
 	if c.isNodeName(name) {
 		return name, client.Errorf(client.Refused, "choose a different name, or omit --name", "separate: a member is already named %s", name)

@@ -282,8 +282,10 @@ func (c *Cluster) outdatedNotes() (notes []problem.Problem) {
 
 // TrustProblems returns the problems with the cluster secret and with removals.
 func (c *Cluster) TrustProblems() []problem.Problem {
-	all := slices.Concat(c.Mesh.Keys().Diagnosis, c.SecretFile.Problems(c.secret.Cluster), c.audit.problems(), c.outdatedNotes())
-	all = append(all, c.delivery.problems()...)
+	all := slices.Concat(
+		c.withRejoinAdvice(c.Mesh.Keys().Diagnosis), c.SecretFile.Problems(c.secret.Cluster),
+		c.audit.problems(), c.delivery.problems(), c.outdatedNotes(),
+	)
 	config := c.settings.Current()
 	for _, n := range c.RemovedNodes() {
 		all = append(all, configMentions(config, n.ID, c.adminEntryAdvice(n.ID))...)

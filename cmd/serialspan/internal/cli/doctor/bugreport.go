@@ -142,8 +142,8 @@ func escape(data []byte) []byte {
 }
 
 var (
-	// codes matches cluster secrets and invitation tokens, even truncated ones.
-	codes = regexp.MustCompile(`(?i)ss[pi]1[a-z0-9][a-z0-9-]*`)
+	// codes matches cluster secrets, invitation tokens and private identities, even truncated ones.
+	codes = regexp.MustCompile(`(?i)ss[pik]1[a-z0-9][a-z0-9-]*|seed\s+[0-9a-f]{16,}`)
 	// passwords matches values of keys with names like password, in YAML, JSON and logs. It
 	// doesn't match secret_file, which is a path.
 	passwords = regexp.MustCompile(`(?i)((?:password|passwd|passphrase|token|psk|secret|private_?key)"?\s*[:=]\s*)("[^"\n]*"|'[^'\n]*'|[^\s,}]+)`)

@@ -395,6 +395,10 @@ func (j *joining) joinWithExistingConfig(ctx context.Context, secret identity.Se
 		return err
 	}
 
+	if err := j.keepEnvironmentIdentity(); err != nil {
+		return err
+	}
+
 	previous := previousSecret(config)
 	agent := findLocalAgent(ctx, config, current, previous)
 	if err := ctx.Err(); err != nil { // the agent may be running, although it has not responded

@@ -38,7 +38,7 @@ func (r *rejoining) rejoin(ctx context.Context) error {
 		}
 	}
 	if r.agent.reports(problem.IdentityRemoved) {
-		return r.removedError()
+		return removedError(r.agent.agentStatus)
 	}
 
 	// Members pass on a real rotation together with its signature, which the offered secret lacks.
@@ -141,7 +141,7 @@ func (r *rejoining) startWithOfferedSecret(ctx context.Context) error {
 
 	switch {
 	case started.reports(problem.IdentityRemoved):
-		return r.removedError()
+		return removedError(started)
 	case started.isLockedOut():
 		return client.Errorf(client.Refused, nextOutdated, "join: the newer secret (key %d) is outdated too", r.offered.KeyNumber)
 	}
@@ -183,7 +183,10 @@ func (r *rejoining) refuseAdmin() error {
 	return nil
 }
 
-func (r *rejoining) removedError() error {
-	return client.Errorf(client.Refused, "to join as a new member, delete the file \"identity\" in "+naming.Printable(r.config.Node.StateDir)+", restart the agent, and run the same command again",
-		"join: this host was removed from the cluster")
+// removedError returns the error for a host whose agent reports its removal. Only the agent knows whether the
+// identity is provisioned, so the advice comes from there.
+func removedError(agent agentStatus) error {
+	details := agent.status.ProblemDetails
+	i := slices.IndexFunc(details, func(p client.Problem) bool { return p.Code == problem.IdentityRemoved })
+	return client.Errorf(client.Refused, naming.Printable(details[i].Next)+", then run the same command again", "join: this host was removed from the cluster")
 }

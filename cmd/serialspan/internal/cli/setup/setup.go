@@ -50,7 +50,7 @@ func wrongUsage(format string, args ...any) error {
 func (s *setup) configFile() string { return configs.OrYML(filepath.Join(s.Dir, configs.FileName)) }
 func (s *setup) secretFile() string { return filepath.Join(s.Dir, configs.SecretFileName) }
 
-// check rejects an invalid name, and makes s.Dir absolute. If a service is installed and s.Dir is the default
+// check rejects an invalid name or identity, and makes s.Dir absolute. If a service is installed and s.Dir is the default
 // directory, check also rejects users other than root. Without sudo, they would set up a second agent.
 func (s *setup) check(command string) (err error) {
 	if !naming.Valid(s.Name) {
@@ -62,11 +62,14 @@ func (s *setup) check(command string) (err error) {
 	if _, installed := client.FindService(client.FindSocket()); installed && !system.IsAdmin() && s.Dir == configs.DefaultDir() {
 		return client.Errorf(client.Refused, asAdmin("serialspan "+command), "%s: the agent on this host is a service managed by %s", command, system.Admin)
 	}
+	if _, err := environmentIdentity(); err != nil {
+		return wrongUsage("%s: %v", command, err)
+	}
 	return nil
 }
 
-// write creates the configuration file and the secret file. The secret file may already exist if it contains
-// the same secret.
+// write creates the configuration file and the secret file, and stores a provisioned identity. The secret file may
+// already exist if it contains the same secret.
 func (s *setup) write(secret identity.Secret, join []string) error {
 	if err := system.MakeSharedDir(s.Dir); err != nil {
 		return fmt.Errorf("create configuration: %w", err)
@@ -99,6 +102,14 @@ func (s *setup) write(secret identity.Secret, join []string) error {
 			os.Remove(s.secretFile())
 		}
 		return fmt.Errorf("create configuration: %w", err)
+	}
+
+	if err := s.keepEnvironmentIdentity(); err != nil {
+		os.Remove(s.configFile()) // so that the command can be repeated
+		if created {
+			os.Remove(s.secretFile())
+		}
+		return err
 	}
 
 	if avoidsTmpfs {

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -197,12 +198,13 @@ func LoadAgentConfig(path string, set []configs.Setting) (configs.Config, error)
 	return configs.Load(path, set...)
 }
 
-// CheckAgentConfig checks the profiles and the secret of a configuration as an agent does when it starts. It
-// writes nothing.
+// CheckAgentConfig checks the profiles, the secret and the provisioned identity of a configuration as an agent does
+// when it starts. It writes nothing.
 func CheckAgentConfig(config configs.Config) error {
 	_, file, err := environmentSecret(config)
 	if err == nil && file == "" {
 		_, err = identity.ReadSecretFile(config.Cluster.SecretFile)
 	}
-	return errors.Join(settings.Check(config), err, config.HTTP.CheckToken())
+	_, identityErr := cluster.NewProvision(config.Node, os.Getenv(configs.IdentityVariable)).Read()
+	return errors.Join(settings.Check(config), err, identityErr, config.HTTP.CheckToken())
 }
