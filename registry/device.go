@@ -91,6 +91,9 @@ type Device struct {
 	// Predecessor is set while the name may lead to the wrong adapter. It is zero if the owner runs version
 	// 0.7.0 or older, or if the entry has no room for it.
 	Predecessor Predecessor `json:"predecessor,omitzero" cbor:"24,keyasint,omitzero"`
+	// Protection lets a consumer notice that a name has become less protected. It is zero if the owner runs
+	// version 0.8.0 or older, or if the entry has no room for it.
+	Protection Protection `json:"-" cbor:"25,keyasint,omitzero"`
 	// Capabilities say what the device can do besides reading and writing: "modem"
 	// (DTR, RTS and break), "reset:RECIPE", "history". At most 16, each at most 32
 	// bytes.
@@ -186,7 +189,7 @@ func (d Device) check() error {
 			return err
 		}
 	}
-	return nil
+	return d.Protection.check()
 }
 
 // checkText rejects a text that is too long, is not valid UTF-8, or contains control characters. These

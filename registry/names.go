@@ -56,6 +56,13 @@ func (r *Registry) named(name string) []Status {
 	return all
 }
 
+// Named returns the devices that have a name, in any order. Unlike Resolve, it is cheap if there are none.
+func (r *Registry) Named(name string) []Status {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.named(name)
+}
+
 func (r *Registry) status(h *storedEntry) Status {
 	s := Status{
 		Device: h.shown().device.clone(), Owner: h.owner, OwnerName: r.nodeName(h.owner), OwnerAlive: r.isAlive(h.owner),

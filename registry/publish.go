@@ -16,6 +16,7 @@ type ownState struct {
 	listPublished bool              // a list was published since SetEpoch
 	wanted        []Device          // the valid devices from the last call of Publish
 	bodies        map[string][]byte // published bodies by device name, without owner and version
+	earlier       owner             // the messages of earlier processes; see keepEarlier
 	standby       []Standby         // the valid gateways from the last call of SetStandby
 }
 
@@ -64,6 +65,10 @@ func (r *Registry) Publish(devices []Device) ([]Message, error) {
 			err = fmt.Errorf("a host can publish at most %d devices", maxDevices)
 		default:
 			if err = r.checkSize(d); err != nil {
+				d.Protection = Protection{} // consumers treat it as unknown
+				err = r.checkSize(d)
+			}
+			if err != nil {
 				// Drop the optional fields, which consumers can do without.
 				d.RuleLine = ""
 				d.USB = USB{}

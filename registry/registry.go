@@ -125,6 +125,7 @@ func New(cfg Config) *Registry {
 		watchers: make(map[chan struct{}]struct{}),
 	}
 	r.own.bodies = make(map[string][]byte)
+	r.own.earlier.entries = make(map[string]*storedEntry)
 	return r
 }
 
@@ -137,6 +138,10 @@ func (r *Registry) Merge(wire []byte) (Merged, error) {
 			err = fmt.Errorf("merge registry message: %w", err)
 		}
 		return Merged{}, err
+	}
+
+	if m.owner == r.self {
+		r.keepEarlier(m)
 	}
 
 	result := Merged{Owner: m.owner, Topic: m.topic()}

@@ -17,7 +17,7 @@ type SerialPort struct {
 	User   string `json:"user,omitempty"`   // host or local program that is using the port, if the agent can tell
 	Why    string `json:"why,omitempty"`    // why the port is not published, or cannot be used
 	Next   string `json:"next,omitempty"`   // what to do about Why
-	Rule   string `json:"rule,omitempty"`   // with ByCommand, an entry for devices.rules that has the same effect; empty if a rule already matches
+	Rule   string `json:"rule,omitempty"`   // with ByCommand, an entry for devices.rules that has the same effect; see RuleBefore
 	Unseen string `json:"unseen,omitempty"` // if User is empty, why the agent might not see a local program that uses the port
 
 	Settings PortSettings `json:"settings,omitzero"` // set for a published port
@@ -25,7 +25,15 @@ type SerialPort struct {
 	Changes  PortChanges  `json:"changes,omitzero"`  // set only in the response to Publish and Unpublish
 
 	StaleLimits PortStaleLimits `json:"stale_limits,omitzero"` // set for a published port, except by agents up to version 0.7.0
-	RuleEdit    RuleEdit        `json:"rule_edit,omitzero"`    // with ByCommand, set if a rule matches the port but lacks the command's settings
+	RuleEdit    RuleEdit        `json:"rule_edit,omitzero"`    // with ByCommand, set if a rule matches only this port, but lacks the command's settings
+
+	// RuleBefore is the location of the rule that already matches the port. Rule repeats its keys, and must
+	// come before it. IsConfigured says that it has all the command's settings, so that Rule is not needed.
+	RuleBefore   string `json:"rule_before,omitempty"`
+	IsConfigured bool   `json:"configured,omitempty"`
+	// IsUnplugged is set for a port that is listed only because of its publish options. Path is then empty for
+	// a USB stick.
+	IsUnplugged bool `json:"unplugged,omitempty"`
 }
 
 // RuleEdit says how to add the settings of a publish command to the rule that matches the port.
@@ -63,6 +71,8 @@ type PortChanges struct {
 	HistoryDeleted bool   `json:"history_deleted,omitempty"` // the history of the device, or of the replaced stick, was deleted
 	// OtherRenamed is the new name of the plugged-in adapter from which the port has taken its name back.
 	OtherRenamed string `json:"other_renamed,omitempty"`
+	// Inherited says that the port got options or restrictions with a name that no other port had at the time.
+	Inherited bool `json:"inherited,omitempty"`
 }
 
 // The values of SerialPort.By, other than the location of a rule.

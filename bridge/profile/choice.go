@@ -42,24 +42,15 @@ func (o Choice) Or(other Choice) Choice {
 
 // Rule returns the same choice as an item of devices.rules, in one line of YAML.
 func (o Choice) Rule() string {
-	fields := []string{"match: " + o.Match.YAML()}
-	if IsGateway(o.Match.Path) {
-		fields[0] = "connect: " + strconv.Quote(o.Match.Path)
-	}
-	fields = append(fields, o.KeysMissingFrom(Rule{})...)
-	return "- {" + strings.Join(fields, ", ") + "}"
+	return o.Over(Rule{Match: o.Match}).YAML()
 }
 
 // KeysMissingFrom returns the settings of the choice that r lacks or sets differently, each as "key: value" in YAML.
 func (o Choice) KeysMissingFrom(r Rule) (fields []string) {
 	ofRule := r.Settings()
 	for i, s := range o.Over(r).Settings() {
-		switch {
-		case s == ofRule[i]:
-		case s.Key == "name" || s.Key == "kind" || s.Key == "profile": // YAML could parse such a value as a number
-			fields = append(fields, s.Key+": "+strconv.Quote(s.Value))
-		default:
-			fields = append(fields, s.Key+": "+s.Value)
+		if s != ofRule[i] {
+			fields = append(fields, s.Key+": "+s.yaml())
 		}
 	}
 	return fields

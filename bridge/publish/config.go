@@ -61,6 +61,13 @@ type Config struct {
 	// OnNames is called with all named sticks when one has changed, to save them. Default: a
 	// restart forgets them.
 	OnNames func([]Named)
+	// NameRecords is what the last process saved with OnNameRecords. Default: it is derived from Names.
+	NameRecords NameRecords
+	// OnNameRecords is called when the NameRecords have changed, to save them. Default: a restart forgets them.
+	OnNameRecords func(NameRecords)
+	// ChoicesLost says that the saved choices are missing or incomplete. Each name then gets its options
+	// back from NameRecords.
+	ChoicesLost bool
 	// USBBuses is the list that the previous process saved with OnUSBBuses.
 	USBBuses []USBBus
 	// OnUSBBuses is called with all known buses when they have changed, to save them. Default: after a
@@ -128,6 +135,9 @@ func (c Config) withDefaults(system *discovery) Config {
 	}
 	if c.OnNames == nil {
 		c.OnNames = func([]Named) {}
+	}
+	if c.OnNameRecords == nil {
+		c.OnNameRecords = func(NameRecords) {}
 	}
 	if c.OnChoices == nil {
 		c.OnChoices = func([]profile.Choice) {}

@@ -9,7 +9,10 @@ import (
 // TestConfigDefaults fails for a new field of Config without a default. A field whose zero
 // value is the default is listed here.
 func TestConfigDefaults(t *testing.T) {
-	zeroIsDefault := []string{"Policy", "Names", "USBBuses", "OnUSBBuses", "OnlyKnown", "OnlyAsked", "Restrictions", "RestrictionsLost", "TTYRules", "TTYRulesLost", "Handovers", "OnHandovers", "AfterCrash", "Histories", "PollInterval"}
+	zeroIsDefault := []string{
+		"Policy", "Names", "USBBuses", "OnUSBBuses", "OnlyKnown", "OnlyAsked", "Restrictions", "RestrictionsLost", "TTYRules", "TTYRulesLost",
+		"NameRecords", "ChoicesLost", "Handovers", "OnHandovers", "AfterCrash", "Histories", "PollInterval",
+	}
 	config := Config{}.withDefaults(new(discovery))
 	for _, v := range []reflect.Value{reflect.ValueOf(config), reflect.ValueOf(config.Ports)} {
 		for i := range v.NumField() {

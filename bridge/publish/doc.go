@@ -39,8 +39,7 @@
 // unplugged. The user asks with Publisher.Publish, or with a rule that has a literal name: "door", not
 // "{{.Node}}-{{.Kind}}". A rule moves the name only to a stick that has no name yet. A template without
 // the kind, such as "{{.Node}}-door", moves it only to a new stick of the same model, in the USB port of
-// the rule's only adapter. The new stick also inherits the choice and the restrictions of the old one
-// (replacement.go).
+// the rule's only adapter. replacement.go has the conditions.
 //
 // The host remembers from which sticks a rule has moved a name (succession.go). If one of them is plugged in
 // beside the new stick, that is a problem until the user gives the name to either (predecessor.go).
@@ -55,6 +54,20 @@
 //
 // Some sticks appear late after a start. So during the first settleTime, a stick that has not appeared
 // yet cannot lose its name to another stick.
+//
+// A host that has lost its saved names takes them from its earlier registry entries, and withholds the
+// sticks that it could confuse (lost_names.go).
+//
+// # A name's protection
+//
+// Each name has a record, which outlives its holder (name_record.go). After each change, the inventory
+// compares the sticks' names with the records, so it does not matter how a name has moved. A new holder
+// inherits the name's options and restrictions (inheritance.go). They are copied to the stick's choice and
+// to the restrictions, which older releases read too.
+//
+// The record also has the max_stale, protocol and line settings that the name is expected to have. If the
+// holder lacks one, that is a problem (protection.go), unless a command or an edit has named the setting
+// (rule_edit.go).
 //
 // # Who may open a stick
 //

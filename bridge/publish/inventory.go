@@ -46,7 +46,7 @@ type inventory struct {
 	restrictions *restrictions
 	ttyGuard     *ttyGuard
 	linkWaits    linkWaits
-	succession   *succession
+	records      *nameRecords
 
 	pluggedIn []profile.Candidate // the last result of updateHardware
 	listErr   error               // why the last listing failed; while it is set, the hardware is assumed unchanged
@@ -62,8 +62,10 @@ type stick struct {
 	hasLiteralName bool      // its rule gives a literal name, not a template
 	isNew          bool      // this host has not yet named it, or decided not to publish it
 	isReplacement  bool      // it inherited its name from the stick that replacedAdapter returned
+	hasInherited   bool      // it has inherited options or restrictions since the last command
 	isPublished    bool      // the policy publishes it
 	isAutomatic    bool      // Config.OnlyAsked is set, and neither a rule nor a choice publishes it
+	isNameLost     bool      // recoverNames withholds it
 	isLogged       bool      // logUnasked has logged it
 	elsewhere      bool      // it is on another host, so it is not published until it is back
 	wasWhole       bool      // it is a main tty, and all ttys of its interface were once listed together
@@ -138,7 +140,7 @@ func newInventory(config Config) *inventory {
 	v.restrictions = newRestrictions(config.Restrictions)
 	v.ttyGuard = newTTYGuard(config.TTYRules)
 	v.ttyGuard.adoptNames(v)
-	v.succession = newSuccession(v)
+	v.records = newNameRecords(v)
 	return v
 }
 
@@ -171,22 +173,27 @@ func (v *inventory) markOpened(name string) {
 	for _, s := range v.sticks {
 		s.Opened = s.Opened || s.Name == name
 	}
+	if r := v.records.byName[name]; r != nil {
+		r.IsUsed = true
+	}
 }
 
 // wanted applies the policy to all sticks, including unplugged ones. It returns the devices to run. If a
 // stick must wait for its name or its udev link, or may have a twin, again is the time until the next
 // call is due. Otherwise again is 0.
 func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]device.Spec, again time.Duration) {
-	before := v.inheritances()
-	wanted, again = v.applyPolicy(candidates)
-	if v.inheritByRules(before) {
-		wanted, again = v.applyPolicy(candidates) // no device may run without the restrictions and settings that it has inherited
+	wasNamed := map[*stick]bool{}
+	for _, s := range v.sticks {
+		wasNamed[s] = s.Name != ""
 	}
 
-	moves := v.succession.update(v)
-	if v.inheritFromPluggedIn(moves, before) {
+	// No device may run without what it inherits. An inherited kind can rename a stick, which then inherits
+	// again. The loop ends, because a stick only gains options, and never inherits twice under one name.
+	wanted, again = v.applyPolicy(candidates)
+	for v.passOnNames(wasNamed) {
 		wanted, again = v.applyPolicy(candidates)
 	}
+	v.records.update(v)
 	return wanted, again
 }
 
@@ -252,7 +259,7 @@ func (v *inventory) applyPolicy(candidates []profile.Candidate) (wanted map[stri
 	v.dropOldest()
 	chosen := v.chooseAll()
 
-	waits := false
+	waits := v.recoverNames(chosen)
 	wanted = map[string]device.Spec{}
 	for _, k := range v.inOrder(chosen) {
 		s, w := v.sticks[k], chosen[k]
@@ -298,6 +305,7 @@ func (v *inventory) chooseAll() map[string]device.Spec {
 	for k, s := range v.sticks {
 		w, by := v.choose(s.forRules())
 		s.access = v.accessOf(s)
+		s.isNameLost = false
 		w.Limit = s.access.limit
 		w.Rule = s.access.over(w.Rule)
 		s.isAutomatic = v.config.OnlyAsked && !isByRuleOrCommand(by)
@@ -393,6 +401,7 @@ func (v *inventory) dropOldest() {
 	})
 	for _, k := range away[:min(len(away), len(v.sticks)-maxSticks)] {
 		v.config.Logger.Info("too many unplugged devices, forgetting the name of one", "device", v.sticks[k].Name)
+		v.records.forget(v.sticks[k].Name)
 		delete(v.sticks, k)
 	}
 }

@@ -203,7 +203,11 @@ func (p *Publisher) changes(before []client.SerialPort, now client.SerialPort, s
 
 	p.mu.Lock()
 	_, isStored := p.histories.owners[was.Device] // a rule may keep the file
+	if s := p.inventory.holders()[now.Device]; s != nil && was.Device != now.Device {
+		changes.Inherited = s.hasInherited && !changes.Replaced && changes.OtherRenamed == ""
+	}
 	p.mu.Unlock()
+
 	isGone := func(was, now client.PortSetting) bool { return was.Value != "" && now.Value == "" }
 	if !isStored && (isGone(was.Settings.History, now.Settings.History) || isGone(was.Settings.KeepHistory, now.Settings.KeepHistory)) {
 		changes.HistoryDeleted = true
@@ -252,6 +256,8 @@ func (v *inventory) ports() (here, away []client.SerialPort) {
 		case v.isUnasked(s):
 			one.Why = whyUnasked
 			one.Next = v.unaskedNote(s).Next
+		case s.isNameLost:
+			one.Why, one.Next = whyNameLost, nextNameLost(s)
 		case s.Name == "":
 			one.Why = "waiting a few seconds in case the stick that owns this name appears"
 		default:
@@ -260,7 +266,7 @@ func (v *inventory) ports() (here, away []client.SerialPort) {
 			one.Access = s.access.shown()
 		}
 		if at := v.choiceOf(s.Candidate); at >= 0 && one.By == client.ByCommand && !v.policy.Choices[at].Unpublished {
-			one.Rule, one.RuleEdit = v.asConfiguration(s, v.policy.Choices[at])
+			v.adviseRule(&one, s, v.policy.Choices[at])
 		}
 
 		if s.isPluggedIn() {
@@ -330,8 +336,8 @@ func (v *inventory) choiceOf(c profile.Candidate) int {
 }
 
 // decide adds a choice for a port, and returns the port. The argument what has the same meaning as for
-// portNamed. Settings that the new choice leaves out are filled in from the choice of the stick that it
-// replaces, and then from the earlier choice for this port.
+// portNamed. Settings that the new choice leaves out are filled in from the earlier choice for this port,
+// and then from the options of the name that the port takes over.
 func (v *inventory) decide(what string, choice profile.Choice) (profile.Candidate, error) {
 	if v.config.OnlyKnown && !choice.Unpublished {
 		return profile.Candidate{}, client.Errorf(client.Refused, nextWithheld, "publish %q: %s", what, whyWithheld)
@@ -346,28 +352,45 @@ func (v *inventory) decide(what string, choice profile.Choice) (profile.Candidat
 		return c, v.unpublish(c, choice.Match, others)
 	}
 
-	name := choice.Name
-	if decision, ok := v.asAdapterDecision(c, name); ok {
-		return c, decision.apply(v, choice, others)
-	}
-
-	if old := v.sticks[v.holder(name)]; old != nil && old != v.sticks[v.keyOf(c)] && !old.isPluggedIn() {
-		if err := v.refuseReplacement(old, c); err != nil {
-			return c, err
-		}
-		choice = choice.Or(v.chosenSettings(old.Candidate))
-	}
-	choice = choice.Or(v.chosenSettings(c))
-	if err := v.refuseChoice(c, choice); err != nil {
+	if err := v.addChoice(c, choice, others); err != nil {
 		return c, err
 	}
+	v.records.addCommand(choice)
+	return c, nil
+}
+
+// addChoice carries out a publish command for the port c. others holds the choices for all other ports.
+func (v *inventory) addChoice(c profile.Candidate, choice profile.Choice, others []profile.Choice) (err error) {
+	name, s := choice.Name, v.sticks[v.keyOf(c)]
+	if decision, ok := v.asAdapterDecision(c, name); ok {
+		return decision.apply(v, choice, others)
+	}
+
+	if old := v.sticks[v.holder(name)]; old != nil && old != s && !old.isPluggedIn() {
+		if err := v.refuseReplacement(old, c); err != nil {
+			return err
+		}
+	}
+
+	choice = choice.Or(v.chosenSettings(c))
+	own := choice
+	if s == nil || s.Name != name {
+		choice = v.withOptionsOf(v.records.byName[name], c, choice) // an option of the command may need them
+	}
+	if err := v.refuseChoice(c, choice); err != nil {
+		return err
+	}
+
 	if name != "" {
 		if others, err = v.freeName(name, c, others); err != nil {
-			return c, err
+			return err
 		}
 	}
 	v.policy.Choices = append(others, choice)
-	return c, nil
+	if s != nil {
+		s.hasInherited = choice != own
+	}
+	return nil
 }
 
 // portNamed returns the port that the user means. The argument what is a path, the name of a tty, or the
@@ -457,41 +480,50 @@ func (v *inventory) unpublish(c profile.Candidate, match profile.Match, others [
 	case by == "", by == client.ByProfile, by == client.ByPublish:
 		v.policy.Choices = append(others, profile.Choice{Match: match, Unpublished: true})
 	case s != nil && !s.isPluggedIn():
-		v.succession.release(s.Name)
+		v.records.release(s.Name)
 		delete(v.sticks, v.keyOf(c))
 	case len(previous) == len(others):
 		err := client.Errorf(client.Refused, "remove that rule", "unpublish %s: %s publishes it", c.Path, by)
 		err.Key = by
 		return err
 	}
+
+	if s != nil {
+		v.records.unpublish(s)
+	}
 	return nil
 }
 
 // freeName makes a name available for the port c. It fails if a plugged-in stick has the name. If an
-// unplugged stick has it, that stick is forgotten, c inherits its restrictions, and its choices are
-// removed from the returned list. c loses its old name, so that the next call of inventory.wanted gives
-// it the new one.
+// unplugged stick has it, that stick is forgotten, and its choices are removed from the returned list.
+// c loses its old name, so that the next call of inventory.wanted gives it the new one.
 func (v *inventory) freeName(name string, c profile.Candidate, choices []profile.Choice) ([]profile.Choice, error) {
 	me, holder := v.keyOf(c), v.holder(name)
 	if old := v.sticks[holder]; old != nil && holder != me {
 		if old.isPluggedIn() && profile.IsGateway(old.Path) {
-			return nil, client.Errorf(client.Exists, "choose a different name, or first run: serialspan unpublish "+naming.ShellWord(name), "publish %s as %q: %s already has this name", c.Path, name, old.Path)
+			next := fmt.Sprintf("choose a different name, or to pass on its settings, first run `serialspan publish %s --name OTHER` "+
+				"and `serialspan unpublish OTHER`", naming.ShellWord(name))
+			return nil, client.Errorf(client.Exists, next, "publish %s as %q: %s already has this name", c.Path, name, old.Path)
 		}
 		if old.isPluggedIn() {
-			return nil, client.Errorf(client.Exists, "choose a different name, or rename that device first (to replace it and keep its settings, unplug it first)", "publish %s as %q: %s already has this name", c.Path, name, old.Path)
+			const next = "choose a different name, or rename or unplug that device first (the name keeps its options and restrictions)"
+			return nil, client.Errorf(client.Exists, next, "publish %s as %q: %s already has this name", c.Path, name, old.Path)
 		}
 		v.config.Logger.Info("device name moved to a different stick on request", "device", name, "path", c.Path)
 		choices = slices.DeleteFunc(choices, func(o profile.Choice) bool { return o.Match.Matches(old.Candidate) })
 		if old.access.rule >= 0 { // recordRestricted may have skipped the rule of an unplugged stick
 			v.restrictions.add(old.access.rule, old.Candidate)
 		}
-		extend(v.restrictions.of(old.Candidate), c)
+		if r := v.records.byName[name]; r != nil {
+			r.IsUsed = true
+			r.restrictions = v.restrictions.of(old.Candidate)
+		}
 		delete(v.sticks, holder)
 	}
 
-	v.succession.release(name)
+	v.records.release(name)
 	if s := v.sticks[me]; s != nil {
-		v.succession.release(s.Name)
+		v.records.release(s.Name)
 		s.Replaced = ""
 		if s.Name != name {
 			s.Base = ""

@@ -129,8 +129,8 @@ func (d adapterDecision) apply(v *inventory, choice profile.Choice, others []pro
 	}
 
 	v.config.Logger.Info("device name moved to a different stick on request", "device", d.holder.Name, "path", d.chosen.Path)
-	v.succession.release(d.holder.Name)
-	v.succession.release(d.chosen.Name)
+	v.records.release(d.holder.Name)
+	v.records.release(d.chosen.Name)
 	extend(v.restrictions.of(d.holder.Candidate), d.chosen.Candidate)
 	extend(v.restrictions.of(d.chosen.Candidate), d.holder.Candidate)
 

@@ -242,8 +242,8 @@ func (s *meterSite) wantLimit(name, want string) client.SerialPort {
 func TestOptionMovesIntoRule(t *testing.T) {
 	atMeterSite(t, "max_stale", meterRule, func(s *meterSite) {
 		port := s.publish(meterName, staleAfter(time.Second))
-		if want := (client.RuleEdit{Rule: "devices.rules[0]", Keys: "max_stale: 1s"}); port.Rule != "" || port.RuleEdit != want {
-			s.T.Errorf("the advice is %q and %v, want only %v", port.Rule, port.RuleEdit, want)
+		if want := (client.RuleEdit{Rule: "devices.rules[0]", Keys: "max_stale: 1s"}); port.Rule == "" || port.RuleEdit != want {
+			s.T.Errorf("the advice is %q and %v, want a rule and %v", port.Rule, port.RuleEdit, want)
 		}
 
 		shadowed := profile.Rule{Match: profile.MatchOf(port.Candidate, false), MaxStale: time.Second}
@@ -252,8 +252,8 @@ func TestOptionMovesIntoRule(t *testing.T) {
 
 		s.rule.MaxStale = time.Second
 		s.Update(profile.Policy{Rules: []profile.Rule{s.rule}})
-		if got := s.wantLimit(meterName, "1s").RuleEdit; got != (client.RuleEdit{}) {
-			s.T.Errorf("after the edit the advice is %v, want none", got)
+		if got := s.wantLimit(meterName, "1s"); got.RuleEdit != (client.RuleEdit{}) || !got.IsConfigured {
+			s.T.Errorf("after the edit the port is %+v, want it configured and no edit", got)
 		}
 	})
 }

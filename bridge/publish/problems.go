@@ -58,9 +58,11 @@ func (p *Publisher) Diagnose() []problem.Problem {
 	all = append(all, p.inventory.accessProblems()...)
 	all = append(all, p.inventory.choiceProblems()...)
 	all = append(all, p.inventory.unnamed...)
+	all = append(all, p.inventory.lostNameProblems()...)
 	all = append(all, p.inventory.notInDevProblems()...)
 	all = append(all, p.inventory.consoleProblems()...)
 	all = append(all, p.predecessorProblemsLocked()...)
+	all = append(all, p.inventory.weakenedProblems()...)
 	all = append(all, p.gatewayProblemsLocked()...)
 
 	for _, name := range slices.Sorted(maps.Keys(p.devices)) {

@@ -33,6 +33,7 @@ type Publisher struct {
 	savedChoices      []profile.Choice // last value passed to OnChoices; only Run uses it
 	savedRestrictions []Restriction    // last value passed to OnRestrictions; only Run uses it
 	savedTTYRules     TTYRules         // last value passed to OnTTYRules; only Run uses it
+	savedRecords      NameRecords      // last value passed to OnNameRecords; only Run uses it
 
 	system       *discovery // nil if Config.Ports has its own Discover
 	pendingOpens pendingOpens
@@ -44,6 +45,8 @@ type Publisher struct {
 	waiting   []chan struct{}           // channels to close when the next reconcile is done
 	nextCheck time.Time                 // when to check again on a waiting stick; zero if none is waiting
 	devices   map[string]*device.Device // by name; only Run changes it
+	// protections holds registry.Device.Protection for each of the devices.
+	protections map[string]registry.Protection
 
 	absent        map[string]absence // the unavailable devices, by name
 	leavesAnswers bool               // see LeavesAnswers
@@ -67,6 +70,7 @@ func newOnHost(host port.Host, config Config) *Publisher {
 		savedChoices:      config.Policy.Choices,
 		savedRestrictions: config.Restrictions,
 		savedTTYRules:     config.TTYRules,
+		savedRecords:      config.NameRecords,
 	}
 	system.policy = p.currentPolicy
 	if given.Discover == nil {
@@ -275,6 +279,7 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 	added, hasWithdrawn := change.apply(ctx, devices)
 	p.mu.Lock()
 	p.devices = devices
+	p.protections = p.inventory.records.protections(wanted)
 	if hasWithdrawn {
 		chans.Signal(p.viewsChanged)
 	}
@@ -335,13 +340,14 @@ func (p *Publisher) view() []registry.Device {
 		seen := p.devices[name].View()
 		seen.HasTwin = twins[name]
 		seen.Predecessor = predecessors[name]
+		seen.Protection = p.protections[name]
 		devices = append(devices, seen)
 	}
 	p.updateAbsent(devices)
 	return devices
 }
 
-// save calls OnTTYRules, OnRestrictions, OnChoices and OnNames, each only if its value has changed.
+// save calls OnTTYRules, OnRestrictions, OnChoices, OnNameRecords and OnNames, each only if its value has changed.
 // Before that, it records in the inventory which devices were opened.
 func (p *Publisher) save() {
 	p.mu.Lock()
@@ -354,6 +360,7 @@ func (p *Publisher) save() {
 	chosen := p.inventory.savedChoices()
 	restricted := p.inventory.restrictions.saved()
 	ttyRules := p.inventory.ttyGuard.saved()
+	records := p.inventory.records.saved(p.inventory)
 	p.mu.Unlock()
 
 	// Save the tty rules first. If they were missing, the next start would derive them from the
@@ -373,6 +380,10 @@ func (p *Publisher) save() {
 	if !slices.Equal(chosen, p.savedChoices) {
 		p.savedChoices = chosen
 		p.config.OnChoices(slices.Clone(chosen))
+	}
+	if !reflect.DeepEqual(records, p.savedRecords) {
+		p.savedRecords = records
+		p.config.OnNameRecords(records)
 	}
 	if !slices.Equal(now, p.savedNames) {
 		p.savedNames = now

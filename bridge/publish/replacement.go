@@ -4,7 +4,6 @@ import (
 	"reflect"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
@@ -105,86 +104,4 @@ func namesOnePurpose(rule profile.Rule) bool {
 // isInSamePlace reports whether two sticks have the same USB IDs, and were last seen in the same USB port.
 func isInSamePlace(a, b *stick) bool {
 	return a.Hardware.VID == b.Hardware.VID && a.Hardware.PID == b.Hardware.PID && a.Hardware.Port == b.Hardware.Port
-}
-
-// inheritance is what a stick passes on to another stick that gets its name.
-type inheritance struct {
-	name string
-	// restrictions holds the stick's restrictions from before the name moved. They are captured early,
-	// because the edit that moves the name may also make a further rule match the stick.
-	restrictions []*restriction
-}
-
-// inheritances returns the inheritance of each stick that has a name.
-func (v *inventory) inheritances() map[*stick]inheritance {
-	all := map[*stick]inheritance{}
-	for _, s := range v.sticks {
-		if s.Name != "" {
-			all[s] = inheritance{s.Name, v.restrictions.of(s.Candidate)}
-		}
-	}
-	return all
-}
-
-// inheritByRules finds the names that rules have moved from an unplugged stick to another stick. before
-// is the result of inheritances from before the move. inheritByRules copies the restrictions and the
-// choice of the old stick to the new one, and reports whether any name has moved. The old stick keeps
-// both, because the rule may have matched the new stick by accident.
-func (v *inventory) inheritByRules(before map[*stick]inheritance) (passed bool) {
-	for old, had := range before {
-		if old.isPluggedIn() || (old.Name == had.name && v.sticks[v.keyOf(old.Candidate)] == old) {
-			continue
-		}
-		s := v.sticks[v.holder(had.name)]
-		if s == nil || s == old {
-			continue
-		}
-		if !s.hasLiteralName && !s.isReplacement {
-			continue
-		}
-
-		passed = true
-		extend(had.restrictions, s.Candidate)
-
-		given := v.chosenSettings(old.Candidate)
-		given.Name = ""
-		// If a known stick appears at the tty of a rule, it is not a replacement. The ttys have only
-		// been renumbered.
-		w, _ := v.choose(s.forRules())
-		path := w.Rule.Match.Path
-		pathMayBeReused := path != "" && !strings.HasPrefix(path, byIDFolder)
-		isRenumbered := before[s].name != "" && s.Hardware.VID != "" && pathMayBeReused
-		if given == (profile.Choice{}) || isRenumbered {
-			continue
-		}
-
-		v.setChosenSettings(s.Candidate, v.chosenSettings(s.Candidate).Or(given))
-		if !old.hasLiteralName { // otherwise its choice would keep it listed as an unplugged device
-			delete(v.sticks, v.keyOf(old.Candidate))
-		}
-	}
-	return passed
-}
-
-// inheritFromPluggedIn is like inheritByRules for an old stick that is still plugged in, but no longer
-// matches the name's rule. moves is the result of succession.update. A stick that already had a name
-// inherits nothing, because two known sticks may only have changed places.
-func (v *inventory) inheritFromPluggedIn(moves []nameMove, before map[*stick]inheritance) (passed bool) {
-	for _, m := range moves {
-		hadName := before[m.to].name != ""
-		if !m.from.isPluggedIn() || hadName || !namesOnePurpose(v.policy.Rules[v.ruleOf(m.to)]) {
-			continue
-		}
-
-		passed = true
-		if had := before[m.from]; had.name == m.to.Name {
-			extend(had.restrictions, m.to.Candidate)
-		}
-
-		given := v.chosenSettings(m.from.Candidate)
-		if given != (profile.Choice{}) && given.Name == "" { // otherwise they belong to the name that a command gave
-			v.setChosenSettings(m.to.Candidate, v.chosenSettings(m.to.Candidate).Or(given))
-		}
-	}
-	return passed
 }

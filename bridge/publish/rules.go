@@ -74,20 +74,6 @@ func (v *inventory) ruleFor(c profile.Candidate) int {
 	return slices.IndexFunc(v.policy.Rules, func(r profile.Rule) bool { return mayMatch(r.Match, c) })
 }
 
-// asConfiguration says how to put the choice for s into the configuration. If a rule already matches s,
-// that rule has to be edited, because only one rule applies to a port.
-func (v *inventory) asConfiguration(s *stick, choice profile.Choice) (newRule string, edit client.RuleEdit) {
-	at := v.ruleOf(s)
-	if at < 0 {
-		return choice.Rule(), client.RuleEdit{}
-	}
-
-	if keys := choice.KeysMissingFrom(v.policy.Rules[at]); len(keys) > 0 {
-		edit = client.RuleEdit{Rule: ruleKey(at), Keys: strings.Join(keys, ", ")}
-	}
-	return "", edit
-}
-
 // ruleKey returns the key of a rule in the configuration.
 func ruleKey(rule int) string { return fmt.Sprintf("devices.rules[%d]", rule) }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
@@ -92,14 +93,21 @@ func (r *writtenRule) restricts() bool {
 type ownedStick struct {
 	profile.Candidate
 	isPlugged, isUnpublished bool
-	isKnown                  bool   // the owner remembers its name, even if it is not published
+	isRenumbered             bool   // it may have got its name only through its tty number
 	hadPathRule              bool   // a path rule matched it when it was last plugged in
 	given                    flags  // settings from publish commands
-	name, lastName           string // current device name, and the most recent non-empty one
+	name                     string // current device name
 	// must holds the rules that have to restrict the stick. may adds those that matched it at a time when the
 	// owner might not have noticed.
 	must, may map[*writtenRule]bool
 	ttys      []string // all paths that it has had
+}
+
+// heldName is what a name passes on to its next stick.
+type heldName struct {
+	given     flags // without the name
+	must, may map[*writtenRule]bool
+	isChosen  bool // a command or a rule has spelled it out, so it must pass these on; any other name may
 }
 
 // sequenceFixture is an owner with its saved state, and a model of its sticks and rules.
@@ -115,11 +123,13 @@ type sequenceFixture struct {
 	sticks         []*ownedStick
 	rules, deleted []*writtenRule
 	defaultAllow   allowKey
+	names          map[string]*heldName
 	hasRestarted   bool // the last change was applied through a restart
 }
 
 func newSequenceFixture(t *testing.T, seed uint64, played map[string]int) *sequenceFixture {
 	h := &sequenceFixture{random: rand.New(rand.NewPCG(seed, 0)), played: played, publish: []profile.Publish{profile.PublishAll, profile.PublishListed}[seed%2]}
+	h.names = map[string]*heldName{}
 	for n := range 5 {
 		c := bridgetest.USB("", []string{"0403", "067b"}[n%2], "6001", fmt.Sprint("ST1CK", n), fmt.Sprint("1-", n))
 		h.sticks = append(h.sticks, &ownedStick{Candidate: c, must: map[*writtenRule]bool{}, may: map[*writtenRule]bool{}})
@@ -130,6 +140,7 @@ func newSequenceFixture(t *testing.T, seed uint64, played map[string]int) *seque
 		OnChoices:      func(all []profile.Choice) { store(h, &h.disk.Policy.Choices, all) },
 		OnRestrictions: func(all []publish.Restriction) { store(h, &h.disk.Restrictions, all) },
 		OnTTYRules:     func(all publish.TTYRules) { store(h, &h.disk.TTYRules, all) },
+		OnNameRecords:  func(all publish.NameRecords) { store(h, &h.disk.NameRecords, all) },
 	}
 	h.Fixture = bridgetest.NewFixture(t, h.config())
 	time.Sleep(11 * time.Second) // wait out the 10 s start-up delay for naming sticks
@@ -222,7 +233,6 @@ func (h *sequenceFixture) step() {
 		h.replug(s)
 	case n < 10:
 		h.command(s)
-		mayRename = s.name == "" // its rule may give it the name of an unplugged stick
 	case n < 11:
 		h.unpublish(s)
 	case n < 13:
@@ -248,6 +258,7 @@ func (h *sequenceFixture) step() {
 		synctest.Wait()
 		h.followNames(mayRename)
 		h.remember()
+		h.rememberNames()
 	}
 	for _, s := range h.sticks {
 		h.check(s)
@@ -303,6 +314,11 @@ func (h *sequenceFixture) edit() {
 				delete(s.may, r)
 			}
 		}
+		for _, held := range h.names {
+			if r.allow.form == "" {
+				delete(held.must, r)
+			}
+		}
 	}
 	h.tell("edit", written)
 }
@@ -313,7 +329,10 @@ func (h *sequenceFixture) command(s *ownedStick) {
 	if other := oneOf(h, h.sticks...); !other.isPlugged && other.name != "" {
 		said.name = other.name
 	}
-	if !s.isPlugged {
+	isDecision := func(p problem.Problem) bool {
+		return p.Code == problem.DeviceReplaced && p.Object == "device "+said.name
+	}
+	if !s.isPlugged || slices.ContainsFunc(h.Publisher.Diagnose(), isDecision) { // TestEitherAdapterCanBeChosen covers that command
 		return
 	}
 
@@ -359,18 +378,22 @@ func (h *sequenceFixture) command(s *ownedStick) {
 			h.fail("old stick plugged in: %v, changes: %+v; want it unplugged, and Replaced set", old.isPlugged, port.Changes)
 		}
 		if r, isSure := h.ruleOf(old); isSure {
-			wantSettings(h, port, said.or(old.given).or(s.given).or(r.flags))
+			wantSettings(h, port, said.or(s.given).or(old.given).or(r.flags))
 			if r.restricts() {
 				old.must[r] = true
 			}
 		}
-		said = said.or(old.given)
+		said = said.or(s.given).or(old.given)
 		maps.Copy(s.must, old.must)
 		maps.Copy(s.may, old.may)
 		old.given, old.name = flags{}, ""
 	}
 
-	s.given, s.name, s.isUnpublished = said.or(s.given), cmp.Or(said.name, s.name), false
+	s.given, s.isUnpublished = said.or(s.given), false
+	if port.Device != s.name {
+		h.inherit(s, port.Device, false)
+	}
+	s.name = port.Device
 }
 
 func (h *sequenceFixture) unpublish(s *ownedStick) {
@@ -393,11 +416,13 @@ func (h *sequenceFixture) unpublish(s *ownedStick) {
 	}
 	if err == nil {
 		s.given, s.isUnpublished = flags{}, s.isUnpublished || !hasRule
+		if held := h.names[s.name]; held != nil {
+			held.given = flags{}
+		}
 	}
 }
 
-// followNames copies the published names into the model. A stick that a rule gave an unplugged stick's name
-// inherits that stick's restrictions and command settings.
+// followNames copies the published names into the model. A stick inherits from each name that it gets.
 func (h *sequenceFixture) followNames(mayRename bool) {
 	names := map[*ownedStick]string{}
 	for _, text := range h.Published() {
@@ -414,26 +439,51 @@ func (h *sequenceFixture) followNames(mayRename bool) {
 		}
 
 		r, _ := h.ruleOf(s)
-		for _, old := range h.sticks {
-			if old == s || old.isPlugged || names[s] == "" || old.lastName != names[s] {
-				continue
-			}
-			maps.Copy(s.may, old.may)
-			if old.name != names[s] || cmp.Or(s.given.name, r.name) == "" {
-				continue
-			}
-			h.tell("replace by rule", old.Hardware.Serial, s.Hardware.Serial)
-			maps.Copy(s.must, old.must)
-			isByTTY := r.match.Path != "" && (s.isPlugged || s.hadPathRule) // under a tty rule, a known stick does not count as a replacement
-			if !isByTTY || !s.isKnown {
-				s.given = s.given.or(flags{line: old.given.line, expect: old.given.expect})
-			}
-		}
+		isByTTY := r.match.Path != "" && s.given.name == "" // under a tty rule, a known stick does not count as a replacement
+		h.inherit(s, names[s], isByTTY)
 	}
 
 	for _, s := range h.sticks {
-		s.name, s.lastName = names[s], cmp.Or(names[s], s.lastName)
-		s.isKnown = slices.ContainsFunc(h.config().Names, func(n publish.Named) bool { return n.Hardware.Serial == s.Hardware.Serial && n.Name != "" })
+		s.name = names[s]
+	}
+}
+
+// inherit gives s the restrictions and the command settings of a name that it has got.
+func (h *sequenceFixture) inherit(s *ownedStick, name string, mayLackSettings bool) {
+	held := h.names[name]
+	if held == nil {
+		return
+	}
+
+	h.tell("inherit", s.Hardware.Serial, name)
+	maps.Copy(s.may, held.may)
+	if held.isChosen {
+		maps.Copy(s.must, held.must)
+	}
+
+	if held.isChosen && !mayLackSettings {
+		s.given = s.given.or(held.given)
+		return
+	}
+	for _, o := range h.config().Policy.Choices { // either outcome is right
+		if o.Match.Serial == s.Hardware.Serial {
+			s.given = s.given.or(flags{line: o.Line, expect: o.Options.Expect})
+		}
+	}
+	s.isRenumbered = mayLackSettings
+}
+
+// rememberNames records what each name has to pass on.
+func (h *sequenceFixture) rememberNames() {
+	for _, s := range h.sticks {
+		if s.name == "" {
+			continue
+		}
+		own, isSure := h.ruleOf(s)
+		h.names[s.name] = &heldName{
+			given: flags{line: s.given.line, expect: s.given.expect}, must: maps.Clone(s.must), may: maps.Clone(s.may),
+			isChosen: isSure && s.name == cmp.Or(s.given.name, own.name) && !s.isRenumbered,
+		}
 	}
 }
 

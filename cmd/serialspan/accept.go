@@ -14,10 +14,12 @@ import (
 func (a *app) acceptCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "accept NAME[@NODE]",
-		Short: "Accept a different stick under a known device name",
+		Short: "Accept a different stick or weaker settings under a known name",
 		Long: "accept lets this host use a different stick under a name it already knows.\n\n" +
 			"For each name it opens, a host remembers the stick and the host that owns it. If only one of the two changes, the " +
 			"name keeps working. If both change, it could be an unrelated device, so the host waits until you run accept.\n\n" +
+			"If \"serialspan status\" reports that a name's protection has become weaker, accept keeps the new settings and ends " +
+			"that problem on this host.\n\n" +
 			"Use --board to confirm that you moved this host's disk to replacement hardware. Until you do, the host publishes only " +
 			"the sticks it recognises by a unique serial number. Restoring a backup on different or unknown hardware gives the " +
 			"host a new identity. In that case, accept --board restores the identity from the backup and restarts the agent.",

@@ -67,7 +67,7 @@ func serialPorts(ctx context.Context, c *client.Client, _ string) ([]cobra.Compl
 		if p.Device != "" {
 			all = append(all, suggest(p.Device, view.ProductOf(p)))
 		}
-		if p.Skip == "" {
+		if p.Skip == "" && !p.IsUnplugged {
 			all = append(all, suggest(p.ShortPath(), view.ProductOf(p)), suggest(p.Path, view.ProductOf(p)))
 		}
 	}

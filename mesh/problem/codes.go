@@ -123,6 +123,8 @@ const (
 	DeviceNameTwice    Code = "device-name-twice"
 	DeviceUncertain    Code = "device-uncertain"
 	DeviceReplaced     Code = "device-replaced"
+	DeviceWeakened     Code = "device-weakened"
+	DeviceNameUnknown  Code = "device-name-unknown"
 
 	AttachmentFailed     Code = "attachment-failed"
 	AttachmentDropped    Code = "attachment-dropped"

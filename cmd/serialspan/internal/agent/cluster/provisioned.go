@@ -91,6 +91,9 @@ func (p Provision) replaceAdvice() string {
 	return fmt.Sprintf(`replace the identity in %v with one from "serialspan identity new"`, p)
 }
 
+// HasProvisionedIdentity reports whether this host uses its provisioned identity.
+func (c *Cluster) HasProvisionedIdentity() bool { return c.provision.has(c.Mesh.Self()) }
+
 // provisionProblems reports that this host would not get its present identity back after losing its state.
 func (c *Cluster) provisionProblems() []problem.Problem {
 	self, stored := c.Mesh.Self(), naming.Printable(filepath.Join(c.Store.Dir(), "identity"))

@@ -67,6 +67,7 @@ type Consumer struct {
 	Refusals      *metered.Refusals // caches the refusals of owners on metered links
 
 	longWaits *metered.LongWaits
+	owner     *owner.Owner
 	cluster   *cluster.Cluster
 	mesh      *mesh.Mesh
 	registry  *registry.Registry
@@ -83,7 +84,7 @@ func Open(config Config) *Consumer {
 	cl := config.Cluster
 	dir := config.Cluster.Store.Dir()
 	log := config.Logger
-	c := &Consumer{cluster: cl, mesh: cl.Mesh, registry: cl.Registry, events: config.Events, monitor: config.Monitor, Waits: waits.New()}
+	c := &Consumer{owner: config.Owner, cluster: cl, mesh: cl.Mesh, registry: cl.Registry, events: config.Events, monitor: config.Monitor, Waits: waits.New()}
 
 	c.Refusals = metered.NewRefusals(metered.RefusalsConfig{Dial: cl.DialSession, Entry: cl.Entry})
 	c.longWaits = metered.NewLongWaits(cl.IsMetered)
@@ -146,6 +147,7 @@ func (c *Consumer) Run(ctx context.Context) error {
 // RefreshDevices resolves names again. Call it after the devices of the cluster have changed.
 func (c *Consumer) RefreshDevices() {
 	c.Resolver.FollowStandby()
+	c.Resolver.FollowProtection()
 	c.AttachmentSet.CheckMissing()
 	c.Offers.Update()
 }
@@ -248,5 +250,5 @@ func (c *Consumer) assistProblems() (all []problem.Problem) {
 
 // Files returns the state files of the consumer.
 func (c *Consumer) Files() []state.AnyFile {
-	return slices.Concat([]state.AnyFile{c.Resolver.File(), c.terminals}, c.AttachmentSet.Files(), c.Offers.Files())
+	return slices.Concat(c.Resolver.Files(), []state.AnyFile{c.terminals}, c.AttachmentSet.Files(), c.Offers.Files())
 }

@@ -82,6 +82,9 @@ func (c *Consumer) Accept(name string) (client.Resolution, error) {
 		}
 		return client.Resolution{}, client.Errorf(client.Ambiguous, next, "accept %q: %v", name, ambiguous)
 	}
+	if err == nil && status.Owner == c.mesh.Self() {
+		err = c.owner.AcceptProtection(status.Device.Name)
+	}
 	if err != nil {
 		return client.Resolution{}, control.APIError(err)
 	}

@@ -27,6 +27,9 @@ func withAppAdvice(p problem.Problem) problem.Problem {
 			buttons = append(buttons, `"`+button.label+`"`)
 		}
 	}
+	if p.Code == problem.DeviceWeakened {
+		buttons = []string{`"Keep these settings"`}
+	}
 	if p.Code == problem.DeviceSilent || p.Code == problem.DeviceStuck || p.Code == problem.ESPHomeNoZWave {
 		buttons = append(buttons, `"Replug", unless the stick is plugged into this host`)
 	}

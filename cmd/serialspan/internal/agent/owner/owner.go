@@ -4,6 +4,8 @@
 //	owner.go           the publisher
 //	sessions.go        the consumers' streams; lingering_stream.go ends them when the agent stops
 //	ports.go           publish and unpublish, and their state files
+//	name_records.go    the state file with each name's protection
+//	lost_names.go      the start of a provisioned host without saved names
 //	access.go          who may open a device
 //	signal.go          modem lines and resets on request
 //	standby.go         connects package standby, for gateways that several hosts can dial
@@ -69,6 +71,7 @@ type Owner struct {
 
 	names        *state.File[[]publish.Named]
 	replaced     replacedAdapters
+	records      *state.File[publish.NameRecords]
 	usbBuses     *state.File[[]publish.USBBus]
 	choices      choiceFiles
 	restrictions *state.File[savedRestrictions]
@@ -95,6 +98,7 @@ func Open(config Config) *Owner {
 
 	o.names = state.Open[[]publish.Named](dir, namesFile, "the names of this host's sticks may change", log)
 	o.replaced = openReplacedAdapters(dir, log)
+	o.records = openNameRecords(dir, log)
 	o.usbBuses = state.Open[[]publish.USBBus](dir, usbBusesFile, "sticks without a unique serial number may lose or swap their names", log)
 	o.choices = openChoiceFiles(dir, log)
 	o.restrictions = state.Open[savedRestrictions](dir, restrictionsFile, restrictionsLoss, log)
@@ -138,6 +142,9 @@ func Open(config Config) *Owner {
 		TTYRules:         o.ttyRules.Get(),
 		TTYRulesLost:     o.ttyRules.WasLost(),
 		OnTTYRules:       o.saveTTYRules,
+		NameRecords:      o.records.Get(),
+		OnNameRecords:    o.saveNameRecords,
+		ChoicesLost:      o.areChoicesLost(dir),
 	})
 	return o
 }
@@ -149,6 +156,7 @@ func (o *Owner) Run(ctx context.Context) error {
 	running.Go(func() error {
 		defer close(publisherStopped)
 		defer func() { o.busMark.stop(o.Publisher.LeavesAnswers()) }()
+		o.recoverNames(ctx)
 		return o.Publisher.Run(ctx)
 	})
 
@@ -211,11 +219,15 @@ func (o *Owner) saveOwnNames(names []publish.Named) {
 // flushNames waits until the names are saved. The status reports a failed write.
 func (o *Owner) flushNames() {
 	o.usbBuses.Flush() // first, because the sticks' port paths use these numbers
+	o.records.Flush()
 	o.names.Flush()
 }
 
 // ForgetNames forgets the names of this host's sticks. The status reports a failed write.
-func (o *Owner) ForgetNames() { _ = o.names.Put(nil) }
+func (o *Owner) ForgetNames() {
+	_ = o.records.Put(publish.NameRecords{})
+	_ = o.names.Put(nil)
+}
 
 // AcceptBoard implements control.Owner.
 func (o *Owner) AcceptBoard() (changed bool, err error) {
@@ -230,6 +242,9 @@ func (o *Owner) AcceptBoard() (changed bool, err error) {
 
 // Files returns the state files that the Owner uses.
 func (o *Owner) Files() []state.AnyFile {
-	own := []state.AnyFile{o.replaced.file, o.names, o.usbBuses, o.choices.plain, o.choices.options, o.restrictions, o.ttyRules, o.histories, o.zigbee.file, o.Standby.File()}
+	own := []state.AnyFile{
+		o.replaced.file, o.records, o.names, o.usbBuses, o.choices.plain, o.choices.options, o.restrictions, o.ttyRules,
+		o.histories, o.zigbee.file, o.Standby.File(),
+	}
 	return append(own, o.access...)
 }

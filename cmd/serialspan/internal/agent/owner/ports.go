@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -33,6 +34,10 @@ func (o *Owner) Ports() []client.SerialPort {
 			port.Next = "if a rule is meant for this port, correct its match; otherwise: " + port.Next
 		}
 		all[i] = o.withLocations(port)
+	}
+
+	for _, port := range o.Publisher.UnpluggedPorts() {
+		all = append(all, o.withLocations(port))
 	}
 	return all
 }
@@ -60,6 +65,9 @@ func (o *Owner) withLocations(port client.SerialPort) client.SerialPort {
 	if edit := &port.RuleEdit; edit.Rule != "" {
 		edit.Rule = o.settings.Current().Place(edit.Rule)
 	}
+	if port.RuleBefore != "" {
+		port.RuleBefore = o.settings.Current().Place(port.RuleBefore)
+	}
 	for _, s := range port.AllSettings() {
 		if strings.HasPrefix(s.By, "devices.") {
 			s.By = o.settings.Current().Place(s.By)
@@ -77,6 +85,7 @@ func (o *Owner) withLocations(port client.SerialPort) client.SerialPort {
 			id := config.Cluster.Nodes[name]
 			access.Allow = strings.ReplaceAll(access.Allow, id, name)
 			access.AllowRead = strings.ReplaceAll(access.AllowRead, id, name)
+			port.Rule = strings.ReplaceAll(port.Rule, strconv.Quote(id), strconv.Quote(name))
 		}
 	}
 	return port
@@ -146,7 +155,7 @@ func (o *Owner) completeCommand(ctx context.Context, what string, port client.Se
 		return port, client.Errorf(client.Failed, "check `serialspan status`, and try again if needed",
 			"the change to %s is in effect, but a restart could undo it, because the disk has not finished saving it", what)
 	}
-	port.Why = cmp.Or(o.choices.plain.Problem(), o.choices.options.Problem(), o.names.Problem(), o.replaced.file.Problem(), port.Why)
+	port.Why = cmp.Or(o.choices.plain.Problem(), o.choices.options.Problem(), o.names.Problem(), o.replaced.file.Problem(), o.records.Problem(), port.Why)
 	return o.withLocations(port), nil
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/problem"
 )
@@ -25,6 +26,12 @@ func (o *Owner) Problems() []problem.Problem {
 // unpublishedProblems lists the devices that this host should publish and does not.
 func (o *Owner) unpublishedProblems() []problem.Problem {
 	all := o.Publisher.Diagnose()
+	for i, p := range all {
+		if p.Code == problem.DeviceWeakened {
+			all[i].Actions = []problem.Action{control.AcceptAction(p.Device, o.mesh.Self())}
+		}
+	}
+
 	if refused := o.cluster.PublishErr(); refused != nil {
 		for line := range strings.SplitSeq(refused.Error(), "\n") {
 			all = append(all, problem.Parse(problem.RegistryRefused, line).OrNext("shorten or correct the value in the device's rule or in node.labels, or publish fewer devices"))

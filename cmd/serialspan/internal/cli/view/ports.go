@@ -24,8 +24,8 @@ func Ports(p *output.Page, answer client.PortsAnswer) {
 			unseen = one.Unseen
 			one.User = "unknown"
 		}
-		t.Add(one.Path, output.Dash(one.Device), output.Dash(one.User), output.Dash(ProductOf(one)))
-		if one.Rule != "" {
+		t.Add(portLabel(one), output.Dash(one.Device), output.Dash(one.User), output.Dash(ProductOf(one)))
+		if one.Rule != "" && one.RuleBefore == "" {
 			rules = append(rules, one.Rule)
 		}
 	}
@@ -64,6 +64,14 @@ func Ports(p *output.Page, answer client.PortsAnswer) {
 	}
 }
 
+// portLabel returns the text of the column PORT.
+func portLabel(port client.SerialPort) string {
+	if port.IsUnplugged {
+		return "(unplugged)"
+	}
+	return port.Path
+}
+
 // isPlaceholder reports whether a port is a tty without hardware: it is skipped, and has no device and no next step.
 func isPlaceholder(port client.SerialPort) bool {
 	return port.Skip != "" && port.Next == "" && port.Device == ""
@@ -74,7 +82,7 @@ func isPlaceholder(port client.SerialPort) bool {
 func serialNumbers(p *output.Page, ports []client.SerialPort) {
 	var lines []string
 	for _, one := range ports {
-		if one.Hardware.Serial != "" {
+		if one.Hardware.Serial != "" && !one.IsUnplugged {
 			lines = append(lines, one.Path+": "+one.Hardware.Serial)
 		}
 	}
@@ -129,13 +137,19 @@ func portSettings(p *output.Page, ports []client.SerialPort) {
 	}
 }
 
-// ruleEdits adds the keys to set in each rule whose port has further settings from a command.
+// ruleEdits adds the advice for each port that has a rule, and further settings from a command.
 func ruleEdits(p *output.Page, ports []client.SerialPort) {
+	const intro = "%s has options from the command line; to have them in the configuration file, "
 	for _, one := range ports {
-		if edit := one.RuleEdit; edit.Keys != "" {
+		switch edit, name := one.RuleEdit, cmp.Or(one.Device, one.Path); {
+		case edit.Keys != "":
 			fmt.Fprintln(&p.Out)
-			p.Say("%s has options from the command line; to have them in the configuration file, set these keys in its existing rule (%s):", cmp.Or(one.Device, one.Path), edit.Rule)
+			p.Say(intro+"set these keys in its existing rule (%s):", name, edit.Rule)
 			fmt.Fprintf(&p.Out, "    %s\n", naming.Printable(edit.Keys))
+		case one.RuleBefore != "" && !one.IsConfigured:
+			fmt.Fprintln(&p.Out)
+			p.Say(intro+"put this before the rule that it shares with other ports (%s):", name, one.RuleBefore)
+			fmt.Fprintf(&p.Out, "    %s\n", naming.Printable(one.Rule))
 		}
 	}
 }

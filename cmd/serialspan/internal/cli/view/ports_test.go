@@ -35,3 +35,26 @@ func TestPortsShowRuleEdit(t *testing.T) {
 		t.Errorf("ports shows\n%s\nwant %v in it", got, edit)
 	}
 }
+
+// The rule for a port is shown once, with its place, and only while the configuration lacks the port's options.
+func TestPortsShowRule(t *testing.T) {
+	const rule, shared = "- {match: {serial: A53X7K}, max_stale: 1s}", "devices.rules[3]"
+	for title, test := range map[string]struct {
+		port  client.SerialPort
+		count int
+		also  string
+	}{
+		"a shared rule": {client.SerialPort{RuleBefore: shared}, 1, shared},
+		"an own rule":   {client.SerialPort{RuleBefore: shared, RuleEdit: client.RuleEdit{Rule: shared, Keys: "hold: 1m"}}, 0, "hold: 1m"},
+		"configured":    {client.SerialPort{RuleBefore: shared, IsConfigured: true}, 0, "lock"},
+		"unplugged":     {client.SerialPort{IsUnplugged: true}, 1, "(unplugged)"},
+	} {
+		test.port.Device, test.port.Rule = "lock", rule
+		page := &output.Page{}
+
+		view.Ports(page, client.PortsAnswer{Ports: []client.SerialPort{test.port}})
+		if got := page.Out.String(); strings.Count(got, rule) != test.count || !strings.Contains(got, test.also) {
+			t.Errorf("%s: ports shows\n%s\nwant the rule %d times, and %q", title, got, test.count, test.also)
+		}
+	}
+}

@@ -9,7 +9,7 @@ const hostReportButton = host => !host.self && h('div.buttons', null,
 function hostReport({problem_details: problems = [], notes = [], ports, starting, truncated}) {
 	const advice = ({next}) => next && h('p', null, `To do ${next}`); // the agent starts it with "on HOST:"
 	const finding = tag => p => h(tag, null, h('strong', null, p.summary), advice(p), h('small.soft', null, p.code));
-	const port = p => h('li.note', null, h('strong', null, p.path), p.hardware?.vid && h('small.soft', null, describeStick(p)),
+	const port = p => h('li.note', null, h('strong', null, p.unplugged ? 'Unplugged' : p.path), p.hardware?.vid && h('small.soft', null, describeStick(p)),
 		h('p', null, p.device ? `Published as ${p.device}` : 'Not published', p.why && `: ${p.why}`, '.', p.user && ` In use by ${p.user}.`), advice(p));
 	const present = ports.filter(p => !p.skip || p.next || p.device); // the others have no hardware
 	const section = (title, items) => [h('h3', null, title), items.length > 0 ? h('ul.troubles', null, items) : h('p.soft', null, 'None')];

@@ -145,7 +145,7 @@ function devicesOf(trouble) {
 
 // troubles returns the problems and then the notes, each with its devices. Problems that have only a permanent repair come last.
 function troubles() {
-	const about = value('about'), placed = isNote => p => withReplug({...p, isNote, devices: devicesOf(p)});
+	const about = value('about'), placed = isNote => p => withWeakening(withReplug({...p, isNote, devices: devicesOf(p)}));
 	return [...(about.problem_details || []).map(placed(false)).sort((a, b) => needsRemoval(a) - needsRemoval(b)), ...(about.notes || []).map(placed(true))];
 }
 

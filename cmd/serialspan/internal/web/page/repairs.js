@@ -18,10 +18,16 @@ function deviceRepair(device, query) {
 
 // repairs has a function for each kind of action. It describes the repair, or returns null if it does not apply.
 const repairs = {
-	'accept'({name}) {
+	'accept'({name, weakened}) {
 		const [query, owner] = name.split('@');
 		const found = value('devices').filter(d => d.node_id === owner && d.state !== 'away' && isFor({device: query}, d));
 		if (found.length !== 1 || !isThere(machineOf(found[0]))) return null;
+		if (weakened) {
+			return {
+				...deviceRepair(found[0], query), label: 'Keep these settings', when: 'If the device does not need its earlier settings.',
+				warning: `${sentence(weakened)}. This will no longer be reported, and nothing is restored.`,
+			};
+		}
 		return {
 			...deviceRepair(found[0], query), label: 'Use this stick', when: 'If you reinstalled the host or replaced the stick.',
 			warning: `Programs on ${value('about').node} that open "${query}" will get this stick. Any member can claim a name, so continue only if you recognise the stick and its host.`,
@@ -72,6 +78,9 @@ const actionsOf = trouble => [...trouble.actions || [], ...(trouble.hides || [])
 const isRemoval = action => action.kind === 'remove-node';
 const needsRemoval = trouble => actionsOf(trouble).length > 0 && actionsOf(trouble).every(isRemoval);
 
+// withWeakening marks the action of a problem that is about a device's settings, and not about its stick.
+const withWeakening = trouble => trouble.code !== 'device-weakened' ? trouble : {...trouble, actions: trouble.actions?.map(a => ({...a, weakened: trouble.summary}))};
+
 // withReplug adds an action to the problems whose advice is to replug their device.
 function withReplug(trouble) {
 	if (!['device-silent', 'device-stuck', 'esphome-no-zwave'].includes(trouble.code) || trouble.devices.length !== 1) return trouble;
@@ -100,7 +109,7 @@ function hostButtons(host, shown) {
 
 // deviceButtons leaves out a button that one of the problems on the same page already has.
 function deviceButtons(device, shown) {
-	const name = keyOf(device), offers = (all, kind) => all.flatMap(actionsOf).some(a => a.kind === kind && a.name === name);
+	const name = keyOf(device), offers = (all, kind) => all.flatMap(actionsOf).some(a => a.kind === kind && a.name === name && !a.weakened);
 	const isUncertain = device.conflict || offers(troubles(), 'accept');
 	const kinds = (isUncertain ? ['accept', 'replug'] : ['replug']).filter(kind => !offers(shown, kind));
 	return value('about').sign_in && repairButtons(kinds.map(kind => ({kind, name})));

@@ -1,7 +1,8 @@
 // Package resolver finds the device that a query refers to on this host. For each name that this host
 // has opened, it remembers the stick and its owner, as ssh remembers a host key. If both change, the
 // name cannot be opened until Accept is called. Package registry implements these rules, and this
-// package stores their state.
+// package stores their state. It also remembers each name's protection, and reports when a different owner
+// provides less.
 //
 // Its only goroutine is that of a timer, which calls Config.ReportWaiting.
 package resolver
@@ -73,12 +74,15 @@ type Config struct {
 type Resolver struct {
 	config Config
 	opened *state.File[map[string]openedStick] // by query
+
+	protections *state.File[map[string]expectedProtection] // by query
 }
 
 // Open reads the names that this host has opened.
 func Open(config Config) *Resolver {
 	opened := state.Open[map[string]openedStick](config.Dir, openedFile, "this host may open a different stick under a known name", config.Logger)
-	return &Resolver{config: config, opened: opened}
+	protections := state.Open[map[string]expectedProtection](config.Dir, protectionFile, "a name may lose its protection unnoticed", config.Logger)
+	return &Resolver{config: config, opened: opened, protections: protections}
 }
 
 // known returns the stick that this host last opened with a query, or nil if it has never opened that
@@ -119,6 +123,10 @@ func (r *Resolver) Remember(query string, target use.Target) {
 		next[query] = now
 		return next, true
 	})
+
+	if stored, ok := r.opened.Get()[query]; ok {
+		r.followProtection(map[string]openedStick{query: stored}, nil)
+	}
 }
 
 // withNodeID replaces NODE in NAME@NODE with its NodeID, if cluster.nodes defines that name. Such a
@@ -188,6 +196,9 @@ func (r *Resolver) Resolve(query string) (registry.Status, error) {
 
 // Accept binds a name to the stick that currently has it. NAME@NODE also accepts the stick for NAME.
 // LABELS@NODEID accepts the stick for LABELS, but only if it is on that host.
+//
+// Accept also accepts the stick's weaker protection, if that is being reported. It is not reported while the
+// stick itself awaits Accept, so the user then has to accept twice.
 func (r *Resolver) Accept(query string) (registry.Status, error) {
 	name, node, _ := strings.Cut(query, "@")
 	owner, err := identity.ParseNodeID(node)
@@ -203,12 +214,16 @@ func (r *Resolver) Accept(query string) (registry.Status, error) {
 		return registry.Status{}, err
 	}
 
+	weakened := r.weakenedQueries(status)
 	r.Remember(name, targetOf(status))
 	if bare, _, at := strings.Cut(name, "@"); at {
 		r.Remember(bare, targetOf(status))
 	}
 	r.acceptForOtherQueries(status)
+	r.followProtection(r.opened.Get(), weakened)
+
 	r.opened.Flush()
+	r.protections.Flush()
 	return status, nil
 }
 
@@ -234,18 +249,27 @@ func (r *Resolver) Forget(node identity.NodeID) {
 	opened := maps.Clone(r.opened.Get())
 	maps.DeleteFunc(opened, func(_ string, s openedStick) bool { return s.NodeID == node })
 	_ = r.opened.Put(opened) // Put logs a failure
+
+	protections := maps.Clone(r.protections.Get())
+	maps.DeleteFunc(protections, func(_ string, e expectedProtection) bool { return e.NodeID == node })
+	_ = r.protections.Put(protections)
 }
 
-// Problems returns a problem if no more names can be remembered.
+// Problems returns the problems of the names that this host has opened.
 func (r *Resolver) Problems() []problem.Problem {
+	return append(r.limitProblems(), r.weakenedProblems()...)
+}
+
+// limitProblems returns a problem if no more names can be remembered.
+func (r *Resolver) limitProblems() []problem.Problem {
 	if len(r.opened.Get()) < maxOpened {
 		return nil
 	}
 	return []problem.Problem{problem.Newf(problem.StateNamesFull, openedFile, "it has %d names, which is the limit, so a swapped stick will go unnoticed for any new name; stop the agent, and remove unused names from that file in %s", maxOpened, r.config.Dir)}
 }
 
-// File returns the state file.
-func (r *Resolver) File() state.AnyFile { return r.opened }
+// Files returns the state files.
+func (r *Resolver) Files() []state.AnyFile { return []state.AnyFile{r.opened, r.protections} }
 
 // EarlyError says that a query finds no device, but that the registry is still too incomplete to say
 // why. It is not reported as a problem in the status, and it suggests no repair.

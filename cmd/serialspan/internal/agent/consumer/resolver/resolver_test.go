@@ -23,7 +23,7 @@ func TestOpenedIsBounded(t *testing.T) {
 		Dir: t.TempDir(), Logger: slog.New(slog.DiscardHandler), Registry: new(registry.Registry),
 		NodeID: func(string) (string, bool) { return "", false }, Cluster: shortNames{},
 	})
-	defer r.File().Close()
+	defer r.opened.Close()
 	for i := range 2 * maxOpened {
 		if all := problem.Texts(r.Problems()); (len(all) == 1 && strings.HasPrefix(all[0], "opened.json: it has 1000 names")) != (i >= maxOpened) {
 			t.Fatalf("after %d names, the problems are %q; want one only once the list is full", i, all)

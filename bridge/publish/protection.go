@@ -1,0 +1,233 @@
+package publish
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/device"
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// protectingKey is a rule key whose value a name keeps.
+type protectingKey struct {
+	name string
+	// copy sets the key's fields in to.
+	copy   func(to *registry.Protection, from registry.Protection)
+	source func(*expectation) *settingSource
+}
+
+var protectingKeys = []protectingKey{
+	{
+		"max_stale",
+		func(to *registry.Protection, from registry.Protection) {
+			to.MaxStale, to.MaxStaleToDevice = from.MaxStale, from.MaxStaleToDevice
+		},
+		func(e *expectation) *settingSource { return &e.MaxStaleBy },
+	},
+	{
+		"protocol",
+		func(to *registry.Protection, from registry.Protection) { to.Protocol = from.Protocol },
+		func(e *expectation) *settingSource { return &e.ProtocolBy },
+	},
+	{
+		"line",
+		func(to *registry.Protection, from registry.Protection) { to.Line = from.Line },
+		func(e *expectation) *settingSource { return &e.LineBy },
+	},
+}
+
+// expectation is the protection that a name must have, with the source of each setting. It follows each
+// change that is not a loss. It follows a loss only if an edit or a command names the setting.
+type expectation struct {
+	registry.Protection               // without Record and IsRestricted
+	MaxStaleBy          settingSource `json:"max_stale_by,omitzero"`
+	ProtocolBy          settingSource `json:"protocol_by,omitzero"`
+	LineBy              settingSource `json:"line_by,omitzero"`
+}
+
+// settingSource says where the user would edit a setting. It is zero for a command or a default.
+type settingSource struct {
+	Rule    ruleReference `json:"rule,omitzero"`
+	Profile string        `json:"profile,omitempty"`
+	// Stick is set with Profile. Two sticks with one profile can have different settings; see withWiringOf.
+	Stick string `json:"stick,omitempty"`
+}
+
+// protectionOf returns the protection of the port at path. rule is the result of profile.Rule.Over.
+func protectionOf(rule profile.Rule, path string) registry.Protection {
+	p := registry.Protection{
+		MaxStale: rule.MaxStale, MaxStaleToDevice: cmp.Or(rule.MaxStaleToDevice, rule.MaxStale), Protocol: string(rule.Protocol),
+	}
+	g, err := profile.ParseGateway(path)
+	if err != nil || g.RFC2217 || (rule.Protocol != "" && !g.Modbus) { // a protocol derives its timing from the line settings
+		p.Line = cmp.Or(rule.Line, line.Default()).String()
+	}
+	return p
+}
+
+// protections returns registry.Device.Protection for each of the wanted devices.
+func (m *nameRecords) protections(wanted map[string]device.Spec) map[string]registry.Protection {
+	all := map[string]registry.Protection{}
+	for name, w := range wanted {
+		p := protectionOf(w.Rule, w.Candidate.Path)
+		p.Record, p.IsRestricted = m.id, w.Rule.IsRestricted()
+		all[name] = p
+	}
+	return all
+}
+
+// follow applies an edit of the rules from which the expected settings come. The name may be vacant.
+func (e *expectation) follow(edit ruleEdit) {
+	for _, key := range protectingKeys {
+		source := key.source(e)
+		was, ok := edit.before.find(source.Rule)
+		if !ok {
+			continue
+		}
+
+		now := counterpart(was, key.name, edit.before, edit.after)
+		source.Rule = now.ruleReference
+		if now.value(key.name) != was.value(key.name) {
+			key.copy(&e.Protection, now.protection())
+		}
+	}
+}
+
+// anticipate applies an edit that sets a key in a rule for the name while no stick with the name is plugged
+// in. The user is preparing for the next stick. node is the host's name.
+func (r *nameRecord) anticipate(edit ruleEdit, node string) {
+	if slices.Equal(edit.before, edit.after) {
+		return
+	}
+
+	options := valuesOf(r.Options.Over(profile.Rule{})) // they will override the rule
+	for _, rule := range edit.after {
+		name, _ := profile.Rule{Name: rule.Name}.Expand(node, "")
+		for _, key := range protectingKeys {
+			willApply := name == r.Name && rule.value(key.name) != "" && options[key.name] == ""
+			if willApply && edit.sets(rule.ruleReference, key.name) {
+				key.copy(&r.Expected.Protection, rule.protection())
+				*key.source(&r.Expected) = settingSource{Rule: rule.ruleReference}
+			}
+		}
+	}
+}
+
+// check compares the holder's protection with the expected one, and sets r.losses. command holds the options
+// of a publish command that was just given for the holder.
+func (r *nameRecord) check(v *inventory, command profile.Choice, edit ruleEdit) {
+	s := r.holder
+	w, _ := v.choose(s.forRules())
+	now, layers := protectionOf(w.Rule, s.Path), v.originsOf(s)
+	losses := now.LossesSince(r.Expected.Protection)
+	commanded := valuesOf(command.Over(profile.Rule{}))
+	isNew := r.Expected == expectation{}
+
+	for _, key := range protectingKeys {
+		source, expectedSource := v.sourceOf(key.name, s, layers, w.Profile), key.source(&r.Expected)
+		isProfileEdited := source.Profile != "" && source == *expectedSource
+		replacesDefaultLine := key.name == "line" && source.Profile != "" && r.Expected.Line == line.Default().String()
+		isAskedFor := commanded[key.name] != "" || edit.sets(source.Rule, key.name) || isProfileEdited
+		at := slices.IndexFunc(losses, func(l registry.Loss) bool { return l.Key == key.name })
+
+		switch {
+		case isAskedFor, isNew, s.isPluggedIn() && (at < 0 || replacesDefaultLine):
+			key.copy(&r.Expected.Protection, now)
+			*expectedSource = source
+		case s.isPluggedIn(): // an unplugged stick may match a different rule when it returns
+			r.losses = append(r.losses, losses[at])
+		}
+	}
+}
+
+// sourceOf returns the source of one of a stick's settings.
+func (v *inventory) sourceOf(key string, s *stick, layers origins, p profile.Profile) settingSource {
+	switch {
+	case layers.command[key] != "":
+		return settingSource{}
+	case layers.rule[key] != "":
+		rule := v.policy.Rules[layers.ruleAt]
+		return settingSource{Rule: ruleReference{rule.Match, rule.Name}}
+	case p.Name != "" && key != "protocol":
+		return settingSource{Profile: p.Name, Stick: modelOf(s.Candidate)}
+	}
+	return settingSource{}
+}
+
+// AcceptProtection makes the current settings of one of this host's devices the expected ones, which ends
+// its problem.DeviceWeakened. It returns after Config.OnNameRecords, or immediately if there is no such problem.
+func (p *Publisher) AcceptProtection(ctx context.Context, name string) error {
+	p.mu.Lock()
+	r := p.inventory.records.byName[name]
+	isWeakened := r != nil && r.isWeakened()
+	if isWeakened {
+		r.Expected, r.losses = expectation{}, nil
+		r.check(p.inventory, profile.Choice{}, ruleEdit{})
+	}
+	p.mu.Unlock()
+
+	if !isWeakened {
+		return nil
+	}
+	if err := p.rescanAndWait(ctx); err != nil {
+		return fmt.Errorf("the settings of %s were accepted, but a restart could undo that until it is saved: %w", name, err)
+	}
+	return nil
+}
+
+func (r *nameRecord) isWeakened() bool { return len(r.losses) > 0 && r.holder != nil }
+
+// weakenedProblems lists the names whose protection has become weaker although nobody asked for that.
+func (v *inventory) weakenedProblems() (all []problem.Problem) {
+	for _, name := range slices.Sorted(maps.Keys(v.records.byName)) {
+		r := v.records.byName[name]
+		if !r.isWeakened() {
+			continue
+		}
+
+		layers := v.originsOf(r.holder)
+		restore, alternative := "serialspan publish "+naming.ShellWord(name), ""
+		for _, loss := range r.losses {
+			value := loss.Was
+			if loss.Key == "max_stale" {
+				value = r.Expected.shortestLimit().String()
+			}
+			restore += " --" + strings.ReplaceAll(loss.Key, "_", "-") + " " + naming.ShellWord(value)
+			if layers.rule[loss.Key] != "" && layers.command[loss.Key] == "" {
+				alternative = "edit " + ruleKey(layers.ruleAt) + " or " // an option that overrides the rule is a problem too
+			}
+		}
+
+		all = append(all, problem.Problem{
+			Code: problem.DeviceWeakened, Object: "device " + name, Device: name,
+			Cause: "its protection has become weaker: " + LossText(r.losses),
+			Next: "to restore it, " + alternative + "run `" + restore +
+				"`, or to keep the new settings, run `serialspan accept " + naming.ShellWord(name) + "`",
+		})
+	}
+	return all
+}
+
+// shortestLimit returns the value for --max-stale, which sets both directions, that weakens neither.
+func (e expectation) shortestLimit() time.Duration {
+	limits := []time.Duration{e.MaxStale, e.MaxStaleToDevice}
+	return slices.Min(slices.DeleteFunc(limits, func(limit time.Duration) bool { return limit <= 0 }))
+}
+
+// LossText describes the losses of a problem.DeviceWeakened.
+func LossText(losses []registry.Loss) string {
+	var texts []string
+	for _, loss := range losses {
+		texts = append(texts, loss.String())
+	}
+	return strings.Join(texts, ", and ")
+}

@@ -1,0 +1,65 @@
+package publish
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
+)
+
+// adviseRule fills in how to put the choice for s into the configuration. Only one rule applies to a port,
+// so a new rule must repeat the keys of the one that matches s now. That rule can be edited instead if no
+// other stick depends on it.
+func (v *inventory) adviseRule(one *client.SerialPort, s *stick, choice profile.Choice) {
+	at := v.ruleOf(s)
+	if at < 0 {
+		one.Rule = choice.Rule()
+		return
+	}
+
+	// An allow key in a rule for this stick alone lifts its other restrictions, so the key must include them.
+	rule := choice.Over(v.restrictions.rule(at))
+	rule.Match = choice.Match
+	if decidesAccess := rule.IsRestricted() || rule.Access == profile.AccessAll; decidesAccess && s.access.lists.IsRestricted() {
+		rule = s.access.over(rule)
+	}
+	one.Rule, one.RuleBefore = rule.YAML(), ruleKey(at)
+
+	switch keys := choice.KeysMissingFrom(v.policy.Rules[at]); {
+	case len(keys) == 0:
+		one.IsConfigured = true
+	case !v.sharesRule(s):
+		one.RuleEdit = client.RuleEdit{Rule: ruleKey(at), Keys: strings.Join(keys, ", ")}
+	}
+}
+
+// sharesRule reports whether the rule of s also applies to another stick that is plugged in or has a name.
+func (v *inventory) sharesRule(s *stick) bool {
+	at := v.ruleOf(s)
+	for _, other := range v.sticks {
+		if other != s && (other.isPluggedIn() || other.Name != "") && v.ruleOf(other) == at {
+			return true
+		}
+	}
+	return false
+}
+
+// UnpluggedPorts lists the unplugged ports that have settings from a publish command, sorted by name. A
+// USB stick among them has no Path, because a different stick may have its tty now.
+func (p *Publisher) UnpluggedPorts() []client.SerialPort {
+	p.mu.Lock()
+	_, away := p.inventory.ports()
+	p.mu.Unlock()
+
+	away = slices.DeleteFunc(away, func(one client.SerialPort) bool { return one.Device == "" || one.Rule == "" })
+	for i := range away {
+		away[i].IsUnplugged = true
+		if away[i].Hardware.VID != "" {
+			away[i].Path = ""
+		}
+	}
+	slices.SortFunc(away, func(a, b client.SerialPort) int { return cmp.Compare(a.Device, b.Device) })
+	return away
+}

@@ -1,0 +1,156 @@
+package resolver
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// runningCluster is a cluster whose members all respond.
+type runningCluster struct{ shortNames }
+
+func (runningCluster) IsStarting() bool                              { return false }
+func (runningCluster) Answers(context.Context, identity.NodeID) bool { return true }
+
+// lockUser is a consumer of the name "lock", which either of two hosts may publish.
+type lockUser struct {
+	*Resolver
+	t      *testing.T
+	config Config
+	owners [2]*registry.Registry
+}
+
+var strong = registry.Protection{Record: 1, MaxStale: time.Second, MaxStaleToDevice: time.Second, Line: "9600n81", IsRestricted: true}
+
+// newLockUser returns a consumer that has opened the name on host 0, with two different queries.
+func newLockUser(t *testing.T, first registry.Protection) *lockUser {
+	u := &lockUser{t: t}
+	members := map[identity.NodeID]registry.MemberView{}
+	for i := range u.owners {
+		id := identity.FromSeed([32]byte{byte(i + 1)})
+		u.owners[i] = registry.New(registry.Config{Identity: id})
+		members[id.ID()] = registry.MemberView{Alive: true}
+	}
+	u.config = Config{
+		Dir: t.TempDir(), Logger: slog.New(slog.DiscardHandler), Registry: registry.New(registry.Config{Identity: identity.FromSeed([32]byte{9})}),
+		NodeID: func(string) (string, bool) { return "", false }, Cluster: runningCluster{}, HasSession: func(string) bool { return false },
+	}
+	u.config.Registry.SetMembers(members)
+	u.Resolver = Open(u.config)
+	t.Cleanup(u.close)
+
+	u.moveTo(0, "A53X7K", first)
+	for _, query := range []string{"lock", "kind=zwave"} {
+		found, err := u.Resolve(query)
+		if err != nil {
+			t.Fatal(err)
+		}
+		u.Remember(query, targetOf(found))
+	}
+	return u
+}
+
+func (u *lockUser) close() {
+	for _, f := range u.Files() {
+		f.Close()
+	}
+}
+
+// moveTo makes one host publish the name, and the other one withdraw it.
+func (u *lockUser) moveTo(host int, serial string, p registry.Protection) {
+	lock := registry.Device{Name: "lock", Kind: "zwave", Hardware: registry.Hardware{VID: "0403", PID: "6001", Serial: serial}, Protection: p}
+	gone, _ := u.owners[1-host].Publish(nil)
+	added, _ := u.owners[host].Publish([]registry.Device{lock})
+	for _, m := range append(gone, added...) {
+		if _, err := u.config.Registry.Merge(m.Wire); err != nil {
+			u.t.Fatal(err)
+		}
+		u.FollowProtection()
+	}
+}
+
+// want checks the only problem's losses, before and after a restart. "" means no problem.
+func (u *lockUser) want(losses string) {
+	u.t.Helper()
+	for _, when := range []string{"before", "after"} {
+		var got []string
+		for _, p := range u.Problems() {
+			_, text, _ := strings.Cut(p.Cause, ": ")
+			got = append(got, text)
+		}
+		if strings.Join(got, " | ") != losses {
+			u.t.Fatalf("%s a restart the losses are %q, want %q", when, got, losses)
+		}
+		u.close()
+		u.Resolver = Open(u.config)
+		u.FollowProtection()
+	}
+}
+
+func (u *lockUser) accept() {
+	u.t.Helper()
+	if _, err := u.Accept("lock"); err != nil {
+		u.t.Fatal(err)
+	}
+}
+
+func TestWeakerProtection(t *testing.T) {
+	const losses = "max_stale is off instead of 1s, and allow is all instead of a list"
+	weak, weakAfterLoss := registry.Protection{Record: 1, Line: "9600n81"}, registry.Protection{Record: 2, Line: "9600n81"}
+
+	for title, test := range map[string]func(*lockUser){
+		"on another host, until accepted": func(u *lockUser) {
+			u.moveTo(1, "A53X7K", weak)
+			u.want(losses)
+			found, _ := u.Resolve("lock")
+			u.Remember("lock", targetOf(found)) // a session changes nothing
+			u.want(losses)
+			u.accept()
+			u.want("")
+		},
+		"on another host, until restored": func(u *lockUser) {
+			u.moveTo(1, "A53X7K", weak)
+			u.moveTo(1, "A53X7K", strong)
+			u.want("")
+			u.moveTo(1, "A53X7K", weak) // from now on, that host checks its own edits
+			u.want("")
+		},
+		"the same owner checks it itself": func(u *lockUser) {
+			u.moveTo(0, "A53X7K", weak)
+			u.want("")
+			u.moveTo(1, "A53X7K", weak)
+			u.want("")
+		},
+		"the owner has lost its state": func(u *lockUser) {
+			u.moveTo(0, "A53X7K", weakAfterLoss)
+			u.want(losses)
+		},
+		"an older owner's is unknown": func(u *lockUser) {
+			u.moveTo(1, "A53X7K", registry.Protection{})
+			u.want("")
+			u.moveTo(1, "A53X7K", weak)
+			u.want(losses)
+		},
+		"accepting a different stick does not hide it": func(u *lockUser) {
+			u.moveTo(1, "B77Q2M", weak)
+			u.want("")
+			u.accept()
+			u.want(losses)
+			u.accept()
+			u.want("")
+		},
+	} {
+		t.Run(title, func(t *testing.T) { test(newLockUser(t, strong)) })
+	}
+
+	t.Run("an owner's upgrade raises no problem", func(t *testing.T) {
+		u := newLockUser(t, registry.Protection{})
+		u.moveTo(0, "A53X7K", weak)
+		u.want("")
+	})
+}

@@ -1,0 +1,42 @@
+package registry
+
+import (
+	"maps"
+	"slices"
+)
+
+// keepEarlier stores a message that this host has signed in an earlier process. The members still have these
+// until the first Publish replaces them.
+func (r *Registry) keepEarlier(m *message) {
+	r.mu.Lock()
+	hasPublished := r.own.listPublished
+	r.mu.Unlock()
+	if hasPublished || m.verify(r.cfg.Cluster) != nil {
+		return
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	o := &r.own.earlier
+	switch have := o.entries[m.device.Name]; {
+	case m.kind == kindList && (o.list == nil || o.list.compare(m) < 0):
+		o.list = m
+	case m.kind != kindEntry:
+	case have == nil && len(o.entries) < maxOwnerEntries, have != nil && have.compare(m) < 0:
+		o.entries[m.device.Name] = &storedEntry{message: m}
+	}
+}
+
+// EarlierDevices returns the devices that this host published before its start, sorted by name. It knows
+// only those whose entries were merged before the first Publish.
+func (r *Registry) EarlierDevices() (all []Device) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	o := &r.own.earlier
+	for _, name := range slices.Sorted(maps.Keys(o.entries)) {
+		if entry := o.entries[name]; o.isLive(entry.message) {
+			all = append(all, entry.device.clone())
+		}
+	}
+	return all
+}
