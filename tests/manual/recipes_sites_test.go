@@ -48,7 +48,7 @@ func playManySites(t *testing.T) {
 	r.Next("systemctl start")
 	server.boot()
 	serverID := firstNodeID.FindStringSubmatch(r.RunWith("nodes", nil))[1]
-	spareID, seed := makeSpareIdentity(spare)
+	spareID, spareIdentity := makeSpareIdentity(spare)
 	nodeIDs := strings.NewReplacer("SERVER-NODEID", serverID, "SPARE-NODEID", spareID)
 	server.EditConfig(nodeIDs.Replace(r.Texts("yaml config")[0]))
 	r.Next("systemctl restart")
@@ -90,7 +90,7 @@ func playManySites(t *testing.T) {
 	server.Awaits("serialspan status", "nothing is wrong")
 
 	shed = replaceBoard(server, shed, worker)
-	replaceServer(server, serverID, spare, seed, shed, garage, barn)
+	replaceServer(server, serverID, spare, spareIdentity, shed, garage, barn)
 }
 
 // The public addresses of the server and of its replacement.
@@ -99,16 +99,10 @@ const serverAddress, spareAddress = "203.0.113.10", "198.18.20.10"
 // firstNodeID finds a NodeID in the output of a command with --json.
 var firstNodeID = regexp.MustCompile(`"id": "(\w+)"`)
 
-// makeSpareIdentity creates an identity, and returns its NodeID and the seed line that the manual says to back up.
-// It then wipes the host and changes its machine ID.
-func makeSpareIdentity(h *serviceHost) (nodeID, seed string) {
-	h.Must("serialspan init --name spare")
-	h.boot()
-	nodeID = firstNodeID.FindStringSubmatch(h.Output("serialspan nodes --json"))[1]
-	seed = h.Output("grep ^seed /var/lib/serialspan/identity")
-	h.stop(unix.SIGTERM)
-	h.Must("rm -r /etc/serialspan /var/lib/serialspan; echo replacement >/etc/machine-id")
-	return nodeID, seed
+// makeSpareIdentity creates an identity, and returns its NodeID and the output that the manual says to keep.
+func makeSpareIdentity(h *serviceHost) (nodeID, output string) {
+	output = h.Output("serialspan identity new")
+	return regexp.MustCompile(`# NodeID (\w+)`).FindStringSubmatch(output)[1], output
 }
 
 // replaceBoard moves the site's adapter to a new board with the same image and hostname, and follows the server's advice.
@@ -134,10 +128,10 @@ func replaceBoard(server, old *serviceHost, worker exampleWorker) *serviceHost {
 }
 
 // replaceServer starts the spare identity at a different address, removes the old server, and rotates the secret.
-func replaceServer(old *serviceHost, oldID string, spare *serviceHost, seed string, sites ...*serviceHost) {
+func replaceServer(old *serviceHost, oldID string, spare *serviceHost, spareIdentity string, sites ...*serviceHost) {
 	old.stop(unix.SIGKILL)
-	spare.Must(`cp -a "$0/etc/serialspan" /etc; sed -i 's/name: "server"/name: spare/' /etc/serialspan/serialspan.yaml
-mkdir /var/lib/serialspan; umask 077; printf %s "$1" >/var/lib/serialspan/identity`, old.Home, seed)
+	spare.Must(`cp -a "$0/etc/serialspan" /etc; sed -i 's/name: "server"/name: spare\n  identity_file: identity/' /etc/serialspan/serialspan.yaml
+umask 077; printf %s "$1" >/etc/serialspan/identity`, old.Home, spareIdentity)
 	spare.boot()
 	for _, site := range sites {
 		site.resolveHubTo(spareAddress)
