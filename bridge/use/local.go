@@ -197,12 +197,12 @@ func (s consumerSink) TryWrite(p []byte) (int, error) {
 	if s.use.assist != nil {
 		return 0, nil
 	}
-	return s.Sink.TryWrite(p)
+	return s.use.plain.deliver(p, s.Sink.TryWrite)
 }
 
 func (s consumerSink) Write(p []byte) (int, error) {
 	if s.use.assist == nil {
-		return s.Sink.Write(p)
+		return s.use.plain.deliver(p, s.Sink.Write)
 	}
 	return s.use.assist.write(s.Sink, p)
 }

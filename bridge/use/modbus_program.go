@@ -21,6 +21,7 @@ type Program struct {
 	client    uint64
 	isPTY     bool
 	openCount func() int // returns how many times the PTY is open; nil if that is unknown
+	stalls    stallWatch
 
 	mu                sync.Mutex
 	splitter          modbus.Splitter
@@ -133,6 +134,8 @@ func (p *Program) End() {
 func NoteClosed(u *Use) { u.program.noteClosed() }
 
 func (p *Program) noteClosed() {
+	p.use.plain.lag.reset()
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
@@ -238,6 +241,7 @@ func (p *Program) submitLocked(now time.Duration, frame []byte) {
 	r.done = func(ended result) { p.handleResult(r, ended) }
 	p.latest = exchange{request: r, isWaiting: true, isInFlight: true}
 	p.use.requests.submit(r)
+	p.stalls.watch(p.use, p.use.requests.noteOutage)
 }
 
 // isOpenTwice reports whether the PTY is known to be open more than once.
@@ -284,7 +288,8 @@ func (p *Program) handleResult(r *request, ended result) {
 			p.latest.gotResponse = true
 		} else {
 			ended.end = consumer.Late
-			if took >= consumer.Overlap { // a program that moved on sooner did not want the response
+			wasWanted := took >= consumer.Overlap // a program that moved on sooner did not want the response
+			if wasWanted && !ended.sawOutage {
 				q.record.NoteLate(took)
 			}
 		}
@@ -318,5 +323,6 @@ func (u *Use) noteInvalidBytes(n uint64) {
 // PurgeAsked implements link.PurgeObserver.
 func (s consumerSink) PurgeAsked() {
 	s.use.program.Flush()
+	s.use.plain.lag.noteFlush()
 	s.use.gather.discard()
 }

@@ -39,12 +39,12 @@ type requests struct {
 	slept      func() time.Duration // see Config.Slept
 	mode       atomic.Int32         // set from the latest ACCEPT; only changed while mu is held
 
-	mu                sync.Mutex
-	first, last       uint64 // range of the request numbers that this process has used
-	lastEndedInOutage uint64 // highest number of a request that ended during an outage
-	waiting           []*request
-	link              *link.Link // the link for which the latest ACCEPT was received
-	bus               consumer.Bus
+	mu           sync.Mutex
+	first, last  uint64 // range of the request numbers that this process has used
+	lastInOutage uint64 // highest number of a request that an outage has held up
+	waiting      []*request
+	link         *link.Link // the link for which the latest ACCEPT was received
+	bus          consumer.Bus
 	// ownerStart estimates when the owner's clock was at 0. Network delay can only make the estimate too late. So a
 	// deadline that is converted to the owner's clock can be too early, but never too late.
 	ownerStart          time.Time
@@ -83,6 +83,7 @@ type result struct {
 	end       consumer.End
 	response  []byte // nil if there is no response, as for a broadcast
 	isExcused bool   // the failure is due to an outage, or to a cause that the owner reports itself
+	sawOutage bool   // an outage has held up the request or its response, so no timeout would have helped
 	bus       consumer.Bus
 }
 
@@ -102,9 +103,16 @@ func (q *requests) count(r result) {
 		return
 	}
 	q.record.Count(r.end)
-	if r.isExcused {
+	if r.isExcused || r.sawOutage {
 		q.record.Excuse()
 	}
+}
+
+// noteOutage records that an outage is holding up all requests so far.
+func (q *requests) noteOutage() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.lastInOutage = q.last
 }
 
 // currentBus returns the bus settings as they are currently known.
@@ -180,7 +188,7 @@ func (q *requests) removeLocked(r *request) {
 // the lock of the request's Program.
 func (q *requests) endSoonLocked(r *request, end consumer.End) {
 	q.removeLocked(r)
-	ended := result{end: end, isExcused: q.isClosed, bus: q.bus}
+	ended := result{end: end, isExcused: q.isClosed, sawOutage: r.number <= q.lastInOutage, bus: q.bus}
 	time.AfterFunc(0, func() { r.done(ended) })
 }
 
@@ -233,9 +241,9 @@ func (q *requests) check(r *request) {
 
 	q.removeLocked(r)
 	if isInOutage {
-		q.lastEndedInOutage = max(q.lastEndedInOutage, r.number)
+		q.lastInOutage = max(q.lastInOutage, r.number)
 	}
-	ended := result{end: r.endWithoutResponse(), isExcused: isInOutage, bus: q.bus}
+	ended := result{end: r.endWithoutResponse(), sawOutage: r.number <= q.lastInOutage, bus: q.bus}
 	q.mu.Unlock()
 	r.done(ended)
 }
@@ -400,13 +408,17 @@ func (q *requests) mayResendLocked(r *request) bool {
 func (q *requests) handleResponse(c session.Control) {
 	response := []byte(c.Frame)
 	q.mu.Lock()
+	earlierStart := q.ownerStart
 	q.noteOwnerLocked(c.ClockMillis, c.Millis, c.Mask)
+	if c.ClockMillis > 0 && q.ownerStart.Sub(earlierStart) >= minStall { // this response took that much longer than the last one
+		q.lastInOutage = q.last
+	}
 	q.noteWait(c.WaitMillis)
 
 	r := q.findLocked(c.Number)
 	isOwn := c.Number >= q.first && c.Number <= q.last
-	endedInOutage := c.Number <= q.lastEndedInOutage
 	ended := result{end: consumer.Unanswered, isExcused: c.Bits&(session.AnswerDown|session.AnswerFinal) != 0, bus: q.bus}
+	ended.sawOutage = c.Number <= q.lastInOutage
 	if len(response) > 0 {
 		q.lastResponseWasFast = r != nil && time.Since(r.writtenAt) < consumer.TypicalTimeout
 	}
@@ -440,7 +452,7 @@ func (q *requests) handleResponse(c session.Control) {
 	switch {
 	case r != nil:
 		r.done(ended)
-	case !isOwn, endedInOutage: // not noted as late: it is not our request, or no setting would have helped
+	case !isOwn, ended.sawOutage: // not noted as late: it is not our request, or no setting would have helped
 	case len(response) > 0:
 		q.record.NoteLate(0)
 	case ended.isExcused || c.Bits == 0:

@@ -43,6 +43,7 @@ func (u *Use) run(ctx context.Context) error {
 	defer u.program.stop()
 	defer u.requests.close()
 	defer u.problems.stop()
+	defer u.plain.lag.stop()
 	defer u.shutDown()
 
 	l := loop{use: u, changes: changes, backoff: backoff.Backoff{First: firstRedialPause, Max: link.MaxRedialPause, Min: minRedialPause}}

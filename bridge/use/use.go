@@ -228,7 +228,7 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 	u.uart = uart.NewState(uart.Config{Line: settings, SetsLine: o.SetsLine, Frameless: o.Frameless, ReadOnly: o.ReadOnly, Unopened: o.Unopened, Driven: o.Driven, On: o.On})
 	u.requests = newRequests(o, u.slept, func() bool { return u.View().Failure != nil })
 	u.program = u.newOwnProgram()
-	u.plain.use = u
+	u.plain.bind(u)
 	u.problems = newModbusReporter(u)
 	u.assist = u.newAssist()
 	u.locator = locator{use: u}

@@ -150,6 +150,7 @@ const (
 	ModbusImpatient   Code = "modbus-impatient"
 	ModbusAnswerLate  Code = "modbus-answer-late"
 	ModbusNotServed   Code = "modbus-not-served"
+	ModbusOutOfStep   Code = "modbus-out-of-step"
 	NoteModbusAsleep  Code = "note-modbus-asleep"
 	NoteModbusIgnored Code = "note-modbus-ignored"
 	NoteModbusWaits   Code = "note-modbus-waits"

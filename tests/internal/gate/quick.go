@@ -43,7 +43,7 @@ var quickTests = []string{
 	"TestChartModes", "TestChartNotesNumericIDs", "TestEmptiedConfigurationIsNotEdited", "TestPromiseExitCodes", "TestRefusalNamesTheLimit",
 	"TestBusNumbersSwapAtBoot", "TestJoinThroughPortForward", "TestJoinViaRelease", "TestPlainModbusNote", "TestPromiseHubs", "TestAilingHosts",
 	"TestPromiseDowngradeWithHangup", "TestKeeperRestartsAlone",
-	"TestVolatileMachineID", "TestVolatileStateIsAvoided", "TestVolatileStateIsNoted", "TestPageByteSizes",
+	"TestVolatileMachineID", "TestVolatileStateIsAvoided", "TestVolatileStateIsNoted", "TestPageByteSizes", "TestModbusOutOfStep",
 }
 
 // quickRaced lists the packages that run under the race detector for each change, including their subpackages.

@@ -3,5 +3,6 @@
 //
 //	Bus.Deadlines   computes the deadlines for sending a request and for delivering its response
 //	Handover        delivers a response to a program on a PTY only if the program is still waiting for it
+//	Lag             detects that a program on a device without the protocol is behind its responses
 //	Record          counts how requests end, and records symptoms of problems
 package consumer

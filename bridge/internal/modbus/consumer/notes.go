@@ -48,15 +48,30 @@ func (n *Notes) Current() problem.Problem {
 	if left := time.Until(n.waitUntil); left > 0 {
 		return problem.Newf(problem.NoteModbusWaits, "", "Modbus requests are rejected for another %v, because the server may still respond to requests from before the device was reopened", left.Truncate(time.Second)+time.Second)
 	}
-	d := n.plain
-	if d.Name == "" {
+	if n.plain.Name == "" {
 		return problem.Problem{}
 	}
+	return problem.Problem{
+		Code:  problem.NoteModbusPlain,
+		Cause: "its program sends Modbus RTU, and after a network outage it can mistake each response for the response to its next request",
+		Next:  n.plain.advice(),
+	}
+}
+
+// plainDevice returns the device from SetPlain.
+func (n *Notes) plainDevice() PlainDevice {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.plain
+}
+
+// advice says how to set the protocol.
+func (d PlainDevice) advice() string {
 	key, flag := `the bus's "line"`, "SETTINGS"
 	if !d.Line.IsZero() {
 		key = fmt.Sprintf(`"line: %v"`, d.Line)
 		flag = d.Line.String()
 	}
-	return problem.Newf(problem.NoteModbusPlain, "", "its program sends Modbus RTU, and after a network outage it can mistake each response for the response to its next request; "+
-		`on host %s, set "protocol: modbus" and %s in the device's rule, or run: serialspan publish %s --protocol modbus --line %s`, d.Host, key, naming.ShellWord(d.Name), flag)
+	return fmt.Sprintf(`on host %s, set "protocol: modbus" and %s in the device's rule, or run: serialspan publish %s --protocol modbus --line %s`,
+		d.Host, key, naming.ShellWord(d.Name), flag)
 }

@@ -80,9 +80,12 @@ func (s *server) addIncident(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	if isProgramProblem(i.Problem) {
+	switch {
+	case i.Problem == problem.ModbusOutOfStep && !i.Wrong:
+		s.config.Programs.reported.withdraw(CallerOf(r.Context()), i.Problem, i.Incident)
+	case isProgramProblem(i.Problem):
 		s.config.Programs.reported.add(CallerOf(r.Context()), i.Problem, i.Incident) // a problem gets its own events
-	} else {
+	default:
 		s.config.Agent.AddIncident(r.Context(), i.Incident)
 	}
 	answer(w, client.SignalAnswer{API: client.Version})

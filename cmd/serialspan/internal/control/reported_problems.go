@@ -26,6 +26,7 @@ const (
 func isProgramProblem(code problem.Code) bool {
 	return slices.Contains([]problem.Code{
 		problem.ModbusMixedUp, problem.ModbusTwoPrograms, problem.ModbusImpatient, problem.ModbusAnswerLate, problem.ModbusNotServed,
+		problem.ModbusOutOfStep,
 	}, code)
 }
 
@@ -46,7 +47,7 @@ type problemReport struct {
 
 // add records a problem, or replaces the program's previous one. The caller has validated code and i.Device.
 func (r *reportedProblems) add(who Caller, code problem.Code, i use.Incident) {
-	object := fmt.Sprintf("session of %s on %s", reporterName(who, i), i.Device)
+	object := reportObject(who, i)
 	found := problem.New(code, object, cleanReportText(i.Text)).HiddenBy(problem.OfDevice(i.Device))
 	found.Device = i.Device
 	if !who.IsPrivileged() { // root must not mistake another user's words for the agent's
@@ -77,6 +78,18 @@ func (r *reportedProblems) add(who Caller, code problem.Code, i use.Incident) {
 	}
 }
 
+// withdraw removes a problem that its program reports as over.
+func (r *reportedProblems) withdraw(who Caller, code problem.Code, i use.Incident) {
+	object := reportObject(who, i)
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.reports = slices.DeleteFunc(r.reports, func(report problemReport) bool {
+		isSameSession := report.user == who.User && report.Object == object && report.owner == i.Owner
+		return isSameSession && report.Code == code
+	})
+}
+
 func (r *reportedProblems) problems() (all []problem.Problem) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -90,6 +103,11 @@ func (r *reportedProblems) problems() (all []problem.Problem) {
 
 func (r *reportedProblems) expireLocked() {
 	r.reports = slices.DeleteFunc(r.reports, func(report problemReport) bool { return time.Since(report.at) >= reportMemory })
+}
+
+// reportObject returns the object of a program's problem.
+func reportObject(who Caller, i use.Incident) string {
+	return fmt.Sprintf("session of %s on %s", reporterName(who, i), i.Device)
 }
 
 // reporterName names the program of an incident. Only a privileged caller may choose the name, such as that of a pod.

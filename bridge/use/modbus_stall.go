@@ -1,0 +1,53 @@
+package use
+
+import (
+	"sync"
+	"time"
+)
+
+const (
+	// minStall is how long a request must stay unacknowledged, beyond a round trip, to count as held up by an outage.
+	// It is longer than the owner delays an ACK, and shorter than a program's timeout.
+	minStall = 300 * time.Millisecond
+	// stallPoll is the time between two checks while a request is unacknowledged.
+	stallPoll = 100 * time.Millisecond
+)
+
+// stallWatch notices an outage that holds up a Modbus request. The use itself misses an outage that is too short to
+// break its stream. The zero value is ready, and it is safe for concurrent use.
+type stallWatch struct {
+	mu      sync.Mutex
+	timer   *time.Timer
+	isArmed bool
+}
+
+// watch must be called for each request, always with the same arguments. If the request is held up, another goroutine
+// calls found. The watch ends by itself.
+func (w *stallWatch) watch(u *Use, found func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.timer == nil {
+		w.timer = time.AfterFunc(minStall, func() { w.check(u, found) })
+	} else if !w.isArmed {
+		w.timer.Reset(minStall)
+	}
+	w.isArmed = true
+}
+
+func (w *stallWatch) check(u *Use, found func()) {
+	w.mu.Lock()
+	w.isArmed = false
+	w.mu.Unlock()
+
+	view, stalled := u.View(), u.Link().Stalled()
+	switch {
+	case view.Over:
+	case !view.Connected, view.Failure != nil, stalled >= minStall+view.RoundTrip:
+		found()
+	case stalled > 0:
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.isArmed = true
+		w.timer.Reset(stallPoll)
+	}
+}

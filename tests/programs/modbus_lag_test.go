@@ -1,0 +1,102 @@
+package programs
+
+import (
+	"io"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/wait"
+)
+
+// TestModbusOutOfStep lets a program time out in an outage, on a device without the protocol. status must report it
+// until the program reopens its port, and after a second outage, until the user follows the advice.
+func TestModbusOutOfStep(t *testing.T) {
+	t.Parallel()
+	for _, way := range []string{"pty", "go"} {
+		t.Run(way, func(t *testing.T) {
+			t.Parallel()
+			testOutOfStep(t, way)
+		})
+	}
+}
+
+func testOutOfStep(t *testing.T, way string) {
+	request, response := []byte{1, 3, 0, 0, 0, 1, 0x84, 0x0a}, []byte{1, 3, 2, 0, 0, 0xb8, 0x44}
+	network, secret, unit := lab.NewNetwork(t, "edge", "server"), lab.NewSecret(t), lab.NewTTY(t)
+	edge := lab.StartAgent(t, network.Host("edge"), "edge", secret, nil)
+	edge.MustRun("publish", unit.Path, "--name", "meter", "--line", "9600n81", "--hold", "2m")
+	server := lab.StartAgent(t, network.Host("server"), "server", secret, lab.Settings{
+		"cluster": lab.Settings{"join": []string{edge.Host().Addr.String()}},
+	})
+	server.WaitDevice("meter")
+	link := filepath.Join(server.Dir, "meter")
+	server.MustRun("attach", "meter", "--pty", link)
+	go func() { // returns when the test closes the unit
+		for {
+			if _, err := io.ReadFull(unit, make([]byte, len(request))); err != nil {
+				return
+			}
+			_, _ = unit.Write(response)
+		}
+	}()
+
+	open := func() io.ReadWriteCloser {
+		if way == "pty" {
+			return lab.OpenTTY(t, link)
+		}
+		port, err := server.Client().OpenPort(t.Context(), "meter", client.PortOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = port.Close() })
+		return port
+	}
+	fallBehind := func(port io.ReadWriter) {
+		for range 3 {
+			_, _ = port.Write(request)
+			if _, err := io.ReadFull(port, make([]byte, len(response))); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		mend := network.Cut(t, edge.Host(), lab.Drop)
+		for range 3 {
+			_, _ = port.Write(request)
+			time.Sleep(500 * time.Millisecond) // the program's timeout
+		}
+		mend()
+		observe.WaitProblemCode(t, server, problem.ModbusOutOfStep, "meter")
+	}
+	awaitEnd := func() {
+		began := time.Now()
+		wait.Until(t, "the problem to end", func() bool {
+			status, err := server.Client().StatusAnswer(t.Context())
+			return err == nil && !slices.ContainsFunc(status.ProblemDetails, func(p client.Problem) bool { return p.Code == problem.ModbusOutOfStep })
+		})
+		if took := time.Since(began); took > 30*time.Second { // a Go program's report would expire by itself after a minute
+			t.Errorf("the problem ended after %v, want it to end at once", took)
+		}
+	}
+
+	port := open()
+	fallBehind(port)
+	_ = port.Close()
+	port = open()
+	awaitEnd()
+
+	fallBehind(port)
+	advice := regexp.MustCompile(`run: serialspan (publish [\w -]+)`).FindStringSubmatch(server.MustRun("status", "--json"))
+	if advice == nil {
+		t.Fatal("status advises no publish command")
+	}
+	edge.MustRun(strings.Fields(advice[1])...)
+	awaitEnd()
+}
