@@ -15,6 +15,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/configs/profiles"
@@ -144,10 +145,18 @@ func (a *app) publishCommand() *cobra.Command {
 		if request.History > 0 {
 			a.warnAboutHistoryMemory(c.Context())
 		}
+		a.suggestAdapterSettings(port)
 		return nil
 	}
 
 	return a.complete(c, serialPorts)
+}
+
+// suggestAdapterSettings prints the choice of settings for a generic adapter that has none of them.
+func (a *app) suggestAdapterSettings(port client.SerialPort) {
+	page := output.NewPage(a.err)
+	view.SuggestAdapterSettings(page, port)
+	_, _ = page.Notes.WriteTo(a.err) // there is nowhere else to report an error
 }
 
 // noteChanges prints the side effects of publish or unpublish, such as closed sessions.

@@ -53,6 +53,7 @@ func Ports(p *output.Page, answer client.PortsAnswer) {
 			p.Note("%s: %s", one.ShortPath(), WhyAndNext(one))
 		}
 	}
+	hintAtAdapterSettings(p, answer)
 	if unseen != "" {
 		p.Note("a port whose user is unknown may be in use: %s", unseen)
 	}

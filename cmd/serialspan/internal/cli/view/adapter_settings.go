@@ -1,0 +1,65 @@
+package view
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// adapterSettings are the options of publish that prepare a generic adapter for an outage.
+var adapterSettings = []struct{ option, purpose string }{
+	{"--protocol modbus", "a Modbus bus"},
+	{"--max-stale 1s", "something else that must not get a late command"},
+	{"--hold 4m", "a logger that must miss no readings; commands can then arrive that late"},
+}
+
+// SuggestAdapterSettings adds a note with the choice of settings, if a published port is a generic adapter that has
+// none of them.
+func SuggestAdapterSettings(p *output.Page, port client.SerialPort) {
+	if lacksAdapterSetting(port) {
+		noteAdapterSettings(p, fmt.Sprintf(`to prepare %s for outages, run "serialspan publish %[1]s" with the option for what is connected:`, naming.ShellWord(port.Device)))
+	}
+}
+
+// hintAtAdapterSettings adds the choice of settings once, if any port may be a generic adapter that is yet to be
+// published.
+func hintAtAdapterSettings(p *output.Page, answer client.PortsAnswer) {
+	isCandidate := func(port client.SerialPort) bool {
+		return port.IsUndecided() || (port.Device == "" && port.By == client.ByPublish)
+	}
+	if answer.Unasked == "" && slices.ContainsFunc(answer.Ports, isCandidate) {
+		noteAdapterSettings(p, "when you publish a generic adapter, add --line, and the option for what is connected:")
+	}
+}
+
+func noteAdapterSettings(p *output.Page, heading string) {
+	const optionWidth = 18
+
+	p.Note("%s", heading)
+	for _, s := range adapterSettings {
+		option := s.option
+		for _, text := range output.Wrap(s.purpose, p.Columns-optionWidth-3) {
+			fmt.Fprintf(&p.Notes, "  %-*s %s\n", optionWidth, naming.Printable(option), naming.Printable(text))
+			option = ""
+		}
+	}
+}
+
+// lacksAdapterSetting reports whether nothing says what is connected to a published port, or what it needs in an
+// outage. "max_stale: off" counts as a decision, unless it is the default.
+func lacksAdapterSetting(port client.SerialPort) bool {
+	kind := port.Settings.Kind
+	isIdentified := kind.By == client.ByProfile && kind.Value != "serial"
+	hasOwnProfile := slices.Contains([]string{"zwave", "zigbee", "thread", "board", "printer"}, kind.Value)
+	if kind.Value == "" || isIdentified || hasOwnProfile {
+		return false
+	}
+
+	settings := []client.PortSetting{port.Settings.Protocol, port.Settings.Hold, port.StaleLimits.MaxStale, port.StaleLimits.MaxStaleToDevice}
+	return !slices.ContainsFunc(settings, func(s client.PortSetting) bool {
+		return s.Value != "" && s.By != client.ByDefault
+	})
+}
