@@ -457,7 +457,15 @@ func (r *routine) rotateOnce(o mesh.RotateOptions) {
 	number := r.admin.Secret().KeyNumber
 	r.t.Logf("rotated to key %d with %+v", number, o)
 	r.oldest = max(r.oldest, number-min(number, 8))
-	if o.DropOld {
+
+	// A site that has only just failed is still shown as online, and so prevents the drop.
+	unconfirmed := r.admin.Keys().Rotation.Unconfirmed
+	for id, why := range unconfirmed {
+		if !slices.ContainsFunc(r.offline, func(site *routineSite) bool { return site.Self() == id }) {
+			r.t.Fatalf("%v is running, but has not confirmed the key: %s", id, why)
+		}
+	}
+	if o.DropOld && len(unconfirmed) == 0 {
 		r.oldest = number
 	}
 }
