@@ -42,16 +42,19 @@ func (v *inventory) passOnNames(wasNamed map[*stick]bool) (hasPassed bool) {
 
 	for _, t := range all {
 		r, s := t.record, t.to
-		if !r.IsUsed {
+		own := v.chosenSettings(s.Candidate)
+		switch {
+		case r.holder == s: // it has returned to the name
+		case r.IsUsed:
+			r.IsRenumbered = own.Name == "" && v.isRenumbered(s, wasNamed[s])
+		default:
 			*r = nameRecord{savedRecord: savedRecord{Name: r.Name}}
 		}
 
-		lacksRestriction := func(one *restriction) bool { return !slices.Contains(v.restrictions.of(s.Candidate), one) }
-		inherits := slices.ContainsFunc(r.restrictions, lacksRestriction)
+		had := len(v.restrictions.of(s.Candidate))
 		extend(r.restrictions, s.Candidate)
+		inherits := len(v.restrictions.of(s.Candidate)) > had
 
-		own := v.chosenSettings(s.Candidate)
-		r.IsRenumbered = r.IsUsed && own.Name == "" && v.isRenumbered(s, wasNamed[s])
 		if filled := v.withOptionsOf(r, s.Candidate, own); filled != own && !r.IsRenumbered {
 			inherits = true
 			v.setChosenSettings(s.Candidate, filled)

@@ -106,6 +106,14 @@ func TestNameKeepsOptions(t *testing.T) {
 		}
 	})
 
+	atSite(t, "choices lost under a tty rule", []profile.Rule{{Match: profile.Match{Path: ttyAt(0)}, Name: "lock"}}, func(s *site) {
+		s.put(0, oldAdapter)
+		s.publish("lock", "", lockOptions)
+		delete(s.disk, "choices")
+		s.restart()
+		s.want("lock", "OLD123 9600e71 1s", "")
+	})
+
 	atSite(t, "the command and the adapter's own options come first", nil, func(s *site) {
 		s.put(0, oldAdapter)
 		s.put(1, newAdapter)
@@ -296,6 +304,13 @@ func TestLossIsReportedUntilResolved(t *testing.T) {
 		s.want("lock", "OLD123 115200n81 off", bothLosses)
 		s.publish("lock", "", staleAfter(-1))
 		s.want("lock", "OLD123 115200n81 off", "line is 115200n81 instead of 9600e71")
+	})
+
+	generated := []profile.Rule{limitsAtPort[0], {Match: profile.Match{VID: "0403"}}}
+	atSite(t, "a default name on a host without commands", generated, func(s *site) {
+		s.put(0, oldAdapter)
+		s.put(1, oldAdapter)
+		s.want("garage-serial", "OLD123 115200n81 off", bothLosses)
 	})
 
 	atSite(t, "a profile's limit", nil, func(s *site) {

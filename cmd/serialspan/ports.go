@@ -176,6 +176,10 @@ func (a *app) noteChanges(port client.SerialPort) {
 	if changes.Replaced {
 		a.note("it replaces the unplugged stick of that name and inherits its options and restrictions; \"serialspan ports\" shows them")
 	}
+	if changes.Inherited {
+		a.note("it inherits the options and restrictions that the name %s had before; \"serialspan ports\" shows them", port.Device)
+	}
+
 	switch {
 	case changes.HistoryDeleted && changes.Replaced:
 		a.note("the history of the unplugged stick was deleted")

@@ -27,7 +27,7 @@ func TestPageAcceptsWeakerSettings(t *testing.T) {
 	app.MustRun("publish", "lock") // lists the ports again
 	observe.WaitProblemCode(t, app, problem.DeviceWeakened, "lock")
 
-	s.browse("see device-weakened", "repairs Keep these settings", "screenshot weakened", "press Keep these settings", "enter "+s.token(),
+	s.browse("see device-weakened", "see --max-stale 1s", "repairs Keep these settings", "screenshot weakened", "press Keep these settings", "enter "+s.token(),
 		"dialog Keep these settings", "see nothing is restored", "screenshot keep", "press Keep these settings", "see Accepted", "press Close",
 		"lack Keep these settings")
 }

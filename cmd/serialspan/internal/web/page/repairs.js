@@ -96,7 +96,8 @@ function remedies(trouble, offered) {
 	if (!value('about').sign_in) return [advice, h('button.jump', {type: 'button', 'data-repair': JSON.stringify(actions[0])}, 'How to repair this without a shell')];
 	const fresh = actions.filter(a => !offered.has(JSON.stringify(a)) && offered.add(JSON.stringify(a)));
 	const buttons = fresh.length ? fresh.map(a => h('div.remedy', null, repairButton(a, true), h('span', null, repairOf(a).when))) : h('p', null, 'The repair above also applies here.');
-	if (!trouble.actions?.every(repairOf)) return [advice, buttons];
+	const isButtonSecondChoice = actions.some(a => a.weakened); // restoring the settings has no button
+	if (isButtonSecondChoice || !trouble.actions?.every(repairOf)) return [advice, buttons];
 	// The advice can also have steps for which there is no button.
 	return [buttons, disclosure(`advice-${trouble.code}-${encodeURIComponent(trouble.object)}`, h('summary', null, 'Other options'), advice)];
 }
