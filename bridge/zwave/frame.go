@@ -68,6 +68,7 @@ func (s *splitter) split(now time.Duration, data []byte) (pieces []piece) {
 
 		frame := data[: int(data[1])+2 : int(data[1])+2]
 		data = data[len(frame):]
+		s.begun = now // the next frame begins in this call's data
 		if checksum(frame) != 0 {
 			pieces = append(pieces, piece{damaged, frame})
 			continue

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/serialspan/serialspan/bridge/zwave"
 )
@@ -70,5 +71,26 @@ func TestStrayBytes(t *testing.T) {
 				want(t, "to the stick", answers, strings.Repeat(ack, 100))
 			})
 		}
+	}
+}
+
+// Each read holds the end of one frame and the start of the next. The time limit applies to each frame alone.
+func TestBackToBackFrames(t *testing.T) {
+	var s zwave.Stick
+	var stream string
+	for i := range 40 {
+		stream += frame(4, i)
+	}
+
+	const size = 7
+	_, forwarded := s.FromStick(0, []byte(stream[:3]))
+	for i := 3; i < len(stream); i += size {
+		_, more := s.FromStick(time.Duration(i/size)*100*ms, []byte(stream[i:min(i+size, len(stream))]))
+		forwarded = append(forwarded, more...)
+	}
+
+	want(t, "to the program", forwarded, stream)
+	if s.IsOff() {
+		t.Error("the assist is off, want it on")
 	}
 }
