@@ -35,7 +35,7 @@ type Spec struct {
 	Line     line.Settings // zero: line.Default
 	DTR, RTS line.Drive    // zero: the gateway's state is left unchanged
 	Timeout  time.Duration // limit for connecting; 0 means dialTimeout
-	// LimitOf returns how long the gateway may take to acknowledge a write, or 0 for no limit. After
+	// LimitOf returns how long the gateway may acknowledge nothing after a write, or 0 for no limit. After
 	// that time, the connection is reset. LimitOf must not acquire a lock. It may be nil.
 	LimitOf func(write []byte) time.Duration
 	// OnStall is called at the end of a period in which the gateway acknowledged nothing. isReset is

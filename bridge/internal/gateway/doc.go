@@ -12,9 +12,9 @@
 // # Late commands
 //
 // When an outage ends, TCP delivers the bytes that it has buffered, however old they are. So a Port
-// asks the kernel what the gateway has acknowledged, and resets the connection when an unacknowledged
-// write is older than its limit (Spec.LimitOf). Only Linux provides that information. On other systems,
-// a write counts as acknowledged once the socket has accepted it.
+// asks the kernel what the gateway has acknowledged, and resets the connection when the gateway
+// has acknowledged nothing for a write's limit (Spec.LimitOf), although its TCP window was open. Only Linux
+// provides that information. On other systems, a write counts as acknowledged once the socket has accepted it.
 //
 // # Goroutines
 //

@@ -14,7 +14,7 @@ const (
 	// stallAfter is how long the gateway may acknowledge nothing before the connection counts as
 	// stalled.
 	stallAfter = 2 * time.Second
-	// Writes whose deadlines are less than sameCommand apart count as one command. This keeps the list
+	// Writes that are less than sameCommand apart count as one command. This keeps the list
 	// of commands short.
 	sameCommand = 20 * time.Millisecond
 )
@@ -24,13 +24,21 @@ type transit struct {
 	commands     []command
 	isAbortive   bool      // closing the socket discards its unsent bytes, even if this process crashes
 	acked        uint64    // total bytes that the gateway had acknowledged at the last poll
+	progressAt   time.Time // the last poll at which acked had grown, or the gateway's window was closed
 	waitingSince time.Time // since when bytes are in flight and acked has not grown; zero if none are waiting
 }
 
-// command is a write that must reach the gateway by its deadline, or not at all.
+// command is a write that must not reach the gateway after an outage of the duration limit.
 type command struct {
-	end uint64 // offset in the socket's stream after its last byte; 0 if it is not encoded yet
-	due time.Time
+	end     uint64 // offset in the socket's stream after its last byte; 0 if it is not encoded yet
+	written time.Time
+	limit   time.Duration
+}
+
+// isOverdue reports whether the gateway has acknowledged nothing for the limit of c, although it had room. A gateway
+// that waits for a slow device is not overdue.
+func (t *transit) isOverdue(c command) bool {
+	return min(time.Since(c.written), time.Since(t.progressAt)) > c.limit
 }
 
 // trackWriteLocked starts tracking bytes that were just added to p.out. mu is held.
@@ -47,11 +55,10 @@ func (p *Port) trackWriteLocked(b []byte) {
 		p.isAbortive = true
 		setLinger(p.conn, 0)
 	}
-	due := time.Now().Add(limit)
-	if i := len(p.commands) - 1; i >= 0 && due.Sub(p.commands[i].due).Abs() < sameCommand {
+	if i := len(p.commands) - 1; i >= 0 && p.commands[i].limit == limit && time.Since(p.commands[i].written) < sameCommand {
 		p.commands[i].end = 0
 	} else {
-		p.commands = append(p.commands, command{due: due})
+		p.commands = append(p.commands, command{written: time.Now(), limit: limit})
 	}
 }
 
@@ -76,6 +83,9 @@ func (p *Port) pollAcksLocked() (waited time.Duration) {
 	if !p.waitingSince.IsZero() && (acked != p.acked || !isWaiting) {
 		waited = time.Since(p.waitingSince)
 		p.waitingSince = time.Time{}
+	}
+	if acked != p.acked || isFull || p.isSuspendedLocked() {
+		p.progressAt = time.Now()
 	}
 	p.acked = acked
 	if isWaiting && p.waitingSince.IsZero() {
@@ -111,7 +121,7 @@ func (p *Port) checkProgress() bool {
 	if p.err == nil {
 		waited = p.pollAcksLocked()
 	}
-	isOverdue := p.err == nil && slices.ContainsFunc(p.commands, func(c command) bool { return time.Now().After(c.due) })
+	isOverdue := p.err == nil && slices.ContainsFunc(p.commands, p.isOverdue)
 	isOver := p.err != nil || isOverdue
 	if isOver && !p.waitingSince.IsZero() {
 		waited = time.Since(p.waitingSince)
