@@ -17,7 +17,9 @@ import (
 	"github.com/serialspan/serialspan/bridge/attach/internal/unixsocket"
 	"github.com/serialspan/serialspan/bridge/attach/internal/usbport"
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/pty"
+	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -94,6 +96,7 @@ func (s *system) cleanUp(all map[string]*attachment) {
 		if !slices.Contains(stored, name) {
 			// If this fails, setting up the attachment fails too, and its status shows the cause.
 			_ = s.link(t.Spec, t.requester).RemoveStale("")
+			s.countMissedTerminal(t)
 		}
 	}
 
@@ -107,6 +110,17 @@ func (s *system) cleanUp(all map[string]*attachment) {
 		if !names[name] && strings.HasPrefix(name, tty.Prefix) {
 			s.release(name)
 		}
+	}
+}
+
+// countMissedTerminal counts a gap if a stalled store may still hold the attachment's previous terminal. A program
+// can keep writing to that terminal, and nothing reads it.
+func (s *system) countMissedTerminal(t *attachment) {
+	store, ok := s.config.Files.(interface{ HasMissedFiles() bool })
+	_, hadTerminal := s.memory.links()[t.Spec.Where()]
+	if ok && store.HasMissedFiles() && hadTerminal {
+		t.Count(use.Totals{Gaps: 1})
+		t.Report(incident.Lost(incident.Both, 0, "its previous port stayed with a keeper that did not respond"))
 	}
 }
 

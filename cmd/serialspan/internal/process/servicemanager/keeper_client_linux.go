@@ -37,6 +37,8 @@ type keeperClient struct {
 	// failure says why no keeper has the files, and is nil while one does. It is written under mu, and read
 	// without, so that the status never waits for a stalled keeper.
 	failure atomic.Pointer[KeeperError]
+	// hasMissedFiles means that start reached a keeper, but did not get its files. It does not change afterwards.
+	hasMissedFiles bool
 
 	mu      sync.Mutex    // serializes messages, and guards the following fields
 	conn    *net.UnixConn // nil while there is no keeper
@@ -62,6 +64,7 @@ func (c *keeperClient) start(ctx context.Context) []keptFile {
 		c.files, err = duplicateAll(inherited)
 	}
 	if err != nil {
+		c.hasMissedFiles = true
 		closeAll(inherited)
 		_ = conn.Close()
 		c.failLocked(err)

@@ -124,6 +124,9 @@ func (m *Manager) Err() error {
 // IsAbsent reports whether the keeper is absent, so that the kept files would close with this process.
 func (m *Manager) IsAbsent() bool { return m.keeper != nil && m.Err() != nil }
 
+// HasMissedFiles reports whether the keeper was running at the start, but did not hand over the previous agent's files.
+func (m *Manager) HasMissedFiles() bool { return m.keeper != nil && m.keeper.hasMissedFiles }
+
 // Listens reports whether the environment names a service manager or a keeper. The keeper may be absent.
 func (m *Manager) Listens() bool { return m.socket != "" || m.keeper != nil }
 
