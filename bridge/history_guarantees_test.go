@@ -3,10 +3,12 @@ package bridge_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
@@ -61,6 +63,7 @@ func (h *history) beginLastingFault() {
 	case 1:
 		h.note("the stick is pulled for %v", length)
 		h.hides = true
+		h.lossy = append(h.lossy, span{time.Now(), until})
 		h.stick.pull()
 		h.lasting.Go(func() {
 			time.Sleep(length)
@@ -103,58 +106,132 @@ type wordID struct {
 	number uint16
 }
 
-// ageBound returns how old a word may be when it arrives (docs/outages.md, "Limits of max_stale").
-func (h *history) ageBound(wait span) time.Duration {
-	const inFlight = time.Second
-	bound := 2*historyStale + inFlight // a word may wait for max_stale again if the device is unavailable
-	if h.isGateway {
-		bound += historyStale
-	}
-
-	// Time spent waiting for a slow device does not count towards the age limit.
-	for _, slow := range h.slowTimes {
-		if slow.from.Before(wait.until) && slow.until.After(wait.from) {
-			bound += slow.until.Sub(slow.from)
-		}
-	}
-	return bound
+// noteLossy records a fault in which even a fresh word may be lost. It lasts until end is called.
+func (h *history) noteLossy() (end func()) {
+	began := time.Now()
+	return func() { h.lossy = append(h.lossy, span{began, time.Now()}) }
 }
 
-// checkAges checks that no word arrived too long after the app began to write it. The caller holds stick.mu, and the
-// app has stopped.
+// overlap returns how much of the period s lies in the given periods.
+func (s span) overlap(periods []span) (total time.Duration) {
+	for _, p := range periods {
+		total += max(0, min(p.until.Sub(p.from), p.until.Sub(s.from), s.until.Sub(p.from), s.until.Sub(s.from)))
+	}
+	return total
+}
+
+// touches reports whether s has a moment in common with any of the periods.
+func (s span) touches(periods []span) bool {
+	return slices.ContainsFunc(periods, func(p span) bool { return !p.from.After(s.until) && !p.until.Before(s.from) })
+}
+
+// arrival returns when the word with the index i in a.written arrived. The caller holds stick.mu.
+func (a *app) arrival(i int) (time.Time, bool) {
+	at, ok := a.h.stick.arrivals[wordID{a.who, a.written[i]}]
+	return at, ok
+}
+
+// mayBeInTransfer reports whether a write may belong to the same command as an upload.
+func (a *app) mayBeInTransfer(write span) bool {
+	return slices.ContainsFunc(a.uploads, func(began time.Time) bool { return write.from.Sub(began).Abs() <= session.MaxBurst })
+}
+
+// checkAges checks the upper bound in docs/outages.md, "Limits of max_stale". The caller holds stick.mu, and the app
+// has stopped.
 func (a *app) checkAges() error {
-	if !a.h.stale {
+	h := a.h
+	if !h.stale {
 		return nil
 	}
 
-	// Once part of a burst has arrived, the rest is delivered however old it is.
-	const burstPause, longestBurst = 20 * time.Millisecond, 250 * time.Millisecond
-	var burstEnd time.Time // words written up to this time may belong to such a burst
+	const allowance = time.Second // the simulated network has no delay
+	bound := h.maxStale + allowance + time.Millisecond
+	if h.isGateway {
+		bound += h.maxStale + 100*time.Millisecond // the owner polls the socket
+	}
 
+	var progress time.Time // the last arrival of a transfer
 	for i, number := range a.written {
-		written := a.times[i].from
-		if i > 0 && written.Sub(a.times[i-1].until) > burstPause {
-			burstEnd = time.Time{}
-		}
-		arrived, hasArrived := a.h.stick.arrivals[wordID{a.who, number}]
+		arrived, hasArrived := a.arrival(i)
 		if !hasArrived {
-			// The word may have reached the owner and been lost there, so the rest of its burst may still arrive.
-			// This exemption does not cover the rest of a blocked write.
-			wasBlocked := a.times[i].until.After(written)
-			writeContinues := i+1 < len(a.times) && a.times[i+1] == a.times[i]
-			if a.h.hides && (!wasBlocked || !writeContinues) {
-				burstEnd = a.times[i].until.Add(longestBurst)
-			}
 			continue
 		}
 
-		age, bound := arrived.Sub(written), a.h.ageBound(span{written, arrived})
-		if age <= bound {
-			burstEnd = written.Add(longestBurst)
-		} else if written.After(burstEnd) {
-			return fmt.Errorf("word %d of app %d was written from %v to %v and arrived %v late, want at most %v; the writes around it:\n%s",
-				number, a.who, written.Sub(a.h.began), a.times[i].until.Sub(a.h.began), age, bound, a.writesAround(written))
+		wait := span{a.times[i].from, arrived}
+		if progress.After(wait.from) {
+			wait.from = progress
 		}
+		if age := wait.until.Sub(wait.from) - wait.overlap(h.slowTimes); age > bound {
+			return fmt.Errorf("LATE: word %d of app %d arrived at an age of %v, want at most %v; the writes around it:\n%s",
+				number, a.who, age, bound, a.writesAround(a.times[i].from))
+		}
+		if a.mayBeInTransfer(a.times[i]) {
+			progress = arrived
+		}
+	}
+	return nil
+}
+
+// checkFreshWords checks the lower bound. The next word that has arrived shows by when a lost word could have
+// arrived too.
+func (a *app) checkFreshWords() error {
+	for lost := 0; lost < len(a.written); lost++ {
+		if _, hasArrived := a.arrival(lost); hasArrived {
+			continue
+		}
+
+		next := lost
+		for next < len(a.written) && !a.hasArrived(next) {
+			next++
+		}
+		if next == len(a.written) {
+			return nil
+		}
+		if err := a.checkGap(lost, next); err != nil {
+			return fmt.Errorf("%w; the writes around it:\n%s", err, a.writesAround(a.times[next-1].from))
+		}
+		lost = next
+	}
+	return nil
+}
+
+func (a *app) hasArrived(i int) bool {
+	_, ok := a.arrival(i)
+	return ok
+}
+
+// checkGap checks the loss of the words with the indexes from first up to next, which is the next one that has arrived.
+func (a *app) checkGap(first, next int) error {
+	h := a.h
+	recovered, _ := a.arrival(next)
+	silence := span{a.times[max(first-1, 0)].from, recovered}
+	mayBeHungUp := silence.until.Sub(silence.from) >= historyHold || silence.touches(a.closes)
+	if mayBeHungUp || silence.touches(h.lossy) || silence.touches(h.wayCuts) {
+		return nil
+	}
+
+	// Writes of one command share its fate. After a pause or a restart, that includes all writes since it began.
+	last := a.times[next-1]
+	began := last.from
+	for i := next - 1; i > 0 && began.Sub(a.times[i-1].from) <= session.BurstPause; i-- {
+		began = a.times[i-1].from
+	}
+	for _, pause := range slices.Concat(h.pauses, h.downtimes) {
+		if last.from.After(pause.from) && last.from.Sub(pause.until) <= session.MaxBurst && pause.from.Before(began) {
+			began = pause.from
+		}
+	}
+
+	wait := span{began, recovered}
+	age := wait.until.Sub(wait.from) - wait.overlap(h.slowTimes)
+	if !h.stale || age < h.maxStale {
+		return fmt.Errorf("LOST: word %d of app %d was dropped at an age of at most %v, want it delivered", a.written[next-1], a.who, age)
+	}
+
+	// A long command is split after MaxBurst, so only one that has begun with the last lost write is certain.
+	isTail := began.Equal(last.from) && a.times[next].from.Sub(last.from) <= session.BurstPause
+	if isTail {
+		return fmt.Errorf("TORN: word %d of app %d arrived without the start of its command", a.written[next], a.who)
 	}
 	return nil
 }

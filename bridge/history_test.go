@@ -43,7 +43,7 @@ import (
 //   - a gap has an unknown size only if neither agent could have counted it;
 //   - no byte that the device sent before an open is delivered;
 //   - with max_stale, no word is later than the manual allows, measured from the start of its write;
-//   - no stale word is delivered after a gateway outage or an agent pause;
+//   - no word is dropped that was certainly in time, and no command arrives without its start;
 //   - gateway outages and pauses are reported as such, and a pause hangs up no program;
 //   - a restarted agent still knows the owner's name, and still hangs up when a Zigbee stick is replugged.
 //
@@ -285,20 +285,19 @@ func (p *stickPort) PurgeOutput() error          { return nil }
 // historyHold is the hold time of owner and consumers.
 const historyHold = 5 * time.Second
 
-// historyStale is the max_stale of the histories that set one.
-const historyStale = 300 * time.Millisecond
-
 // span is a time interval.
 type span struct{ from, until time.Time }
 
 // history is one random sequence of events.
 type history struct {
-	rng      *rand.Rand
-	lossless bool
-	stale    bool
-	window   int
-	began    time.Time
-	log      []string
+	rng             *rand.Rand
+	lossless        bool
+	stale           bool
+	maxStale        time.Duration // applies if stale is set
+	hasLongCommands bool          // programs also upload, and write commands in two parts
+	window          int
+	began           time.Time
+	log             []string
 
 	isGateway bool    // the stick is behind a gateway
 	way       barrier // the link to the gateway
@@ -311,6 +310,8 @@ type history struct {
 	hasRival  bool      // app 1 has competed for the device
 	wayCuts   []span    // gateway outages
 	pauses    []span    // pauses of app 0's agent
+	lossy     []span    // faults in which even a fresh word may be lost
+	downtimes []span    // restarts of that agent, with the second in which Use.Send expects a backlog
 	slowTimes []span    // periods in which the device was slow
 	wantsTold []string  // texts that must appear in incidents
 	restarted time.Time // last restart of app 0's agent; guarded by mu
@@ -348,7 +349,9 @@ func newHistory(seed uint64) *history {
 		h.stale = h.rng.IntN(4) != 0
 		h.hides = h.restarts && h.hangup == use.HangupNever // the port stays open without a session
 	}
-	h.note("stale limit: %v, window: %d, gateway: %v, terminal: %v, %+v", h.stale, h.window, h.isGateway, h.restarts, h.roughness)
+	h.maxStale = []time.Duration{300 * time.Millisecond, 3 * time.Second}[seed/4%2]
+	h.hasLongCommands = seed%4 < 2
+	h.note("stale limit: %v (%v), window: %d, gateway: %v, terminal: %v, %+v", h.stale, h.maxStale, h.window, h.isGateway, h.restarts, h.roughness)
 	h.stick = &stick{budget: 1 << 30, arrivals: map[wordID]time.Time{}}
 	h.stick.changed = sync.NewCond(&h.stick.mu)
 	h.ctx, h.stop = context.WithCancel(context.Background())
@@ -373,7 +376,7 @@ func (h *history) logText() (text string) {
 func (h *history) startOwner() {
 	one := profile.Rule{Match: profile.Match{VID: "0658"}, Name: "stick"}
 	if h.stale {
-		one.MaxStale = historyStale
+		one.MaxStale = h.maxStale
 	}
 	if h.isGateway {
 		one.Match = profile.Match{Path: gatewayPath}
@@ -512,10 +515,12 @@ type app struct {
 	quiet   bool // the app stops writing
 	paused  bool // the app stops reading
 	number  uint16
-	written []uint16  // words whose Write succeeded
-	times   []span    // start and end of each word's Write call
-	port    port      // nil while closed
-	heard   time.Time // time of the last open or read
+	written []uint16    // words whose Write succeeded
+	times   []span      // start and end of each word's Write call
+	uploads []time.Time // when each upload began
+	closes  []span      // each call of Close
+	port    port        // nil while closed
+	heard   time.Time   // time of the last open or read
 	told    gaps
 	stopped time.Time // start of the agent's last pause
 	lost    uint64    // total bytes reported as lost
@@ -635,26 +640,15 @@ func (a *app) use(stream port, before uint16) {
 		if t, ok := stream.(terminalPort); ok {
 			t.awaitAgent()
 		}
-		var chunk []byte
-		first, began := a.number, time.Now()
-		for range 1 + a.rng.IntN(10) {
-			a.number++
-			b := putWord(a.who, a.number)
-			chunk = append(chunk, b[:]...)
-		}
-		if _, err := stream.Write(chunk); err != nil {
+		if a.writeCommand(stream) != nil {
 			break
 		}
-
-		a.set(func() {
-			for n := first + 1; n <= a.number; n++ {
-				a.written, a.times = append(a.written, n), append(a.times, span{began, time.Now()})
-			}
-		})
 		time.Sleep(time.Duration(a.rng.IntN(150)) * time.Millisecond)
 	}
 
+	closing := time.Now()
 	_ = stream.Close()
+	a.set(func() { a.closes = append(a.closes, span{closing, time.Now()}) })
 	a.set(func() { a.paused, a.port = false, nil })
 	reader.Wait()
 
@@ -669,6 +663,47 @@ func (a *app) use(stream port, before uint16) {
 		a.missed += missing
 	})
 	a.h.note("app %d used it: %d resumes, %d gaps, %d lost, %d words missing, %v", a.who, s.Resumed, s.Gaps, s.Lost, missing, s.Err)
+}
+
+// writeCommand writes a few words, perhaps in two parts, or an upload.
+func (a *app) writeCommand(to io.Writer) error {
+	count := 1 + a.rng.IntN(10)
+	if !a.h.hasLongCommands {
+		return a.writeWords(to, count)
+	}
+
+	switch a.rng.IntN(40) {
+	case 0:
+		a.set(func() { a.uploads = append(a.uploads, time.Now()) })
+		return a.writeWords(to, 150+a.rng.IntN(200))
+	case 1, 2, 3, 4, 5, 6, 7, 8:
+		if err := a.writeWords(to, count); err != nil {
+			return err
+		}
+		time.Sleep(10 * time.Millisecond)
+	}
+	return a.writeWords(to, count)
+}
+
+// writeWords writes the next words in one call.
+func (a *app) writeWords(to io.Writer, count int) error {
+	var chunk []byte
+	first, began := a.number, time.Now()
+	for range count {
+		a.number++
+		b := putWord(a.who, a.number)
+		chunk = append(chunk, b[:]...)
+	}
+	if _, err := to.Write(chunk); err != nil {
+		return err
+	}
+
+	a.set(func() {
+		for n := first + 1; n <= a.number; n++ {
+			a.written, a.times = append(a.written, n), append(a.times, span{began, time.Now()})
+		}
+	})
+	return nil
 }
 
 // read checks the words from the device and returns how many are missing.
@@ -803,6 +838,7 @@ func (h *history) step() {
 		a.set(func() { a.paused = false })
 	case 6:
 		h.note("owner restarts")
+		defer h.noteLossy()()
 		h.hides = true
 		h.mu.Lock()
 		h.publisher = nil
@@ -818,6 +854,7 @@ func (h *history) step() {
 		h.heal()
 	case 7:
 		h.note("the stick is pulled")
+		defer h.noteLossy()()
 		h.hides = true
 		h.stick.pull()
 		time.Sleep(ms(1500))
@@ -834,6 +871,9 @@ func (h *history) step() {
 		a := h.apps[k-9]
 		a.set(func() { a.wanted = !a.wanted })
 		h.note("app %d wants it: %v", a.who, a.wanted)
+		if k == 10 && !h.hasRival {
+			h.lossy = append(h.lossy, span{time.Now(), time.Now().Add(time.Hour)})
+		}
 		h.hasRival = h.hasRival || k == 10
 		h.hides = h.hides || h.hasRival
 	case 11:
@@ -873,6 +913,7 @@ func (h *history) restartAgent() {
 	h.restarted = time.Now().Add(downtime)
 	h.mu.Unlock()
 
+	h.downtimes = append(h.downtimes, span{time.Now(), time.Now().Add(downtime + time.Second)})
 	p.restart(downtime, func(s *use.Saved) {
 		// Imitate state saved by 0.3.0, which has no Past. Keep a pending WasOff, because 0.3.0 never defers a hang-up.
 		if isOld && s.Past != nil && !s.Past.WasOff {
@@ -965,18 +1006,6 @@ func (h *history) settle() error {
 	return nil
 }
 
-// isLate reports whether a word written at the given time must have become stale in a gateway outage or a pause.
-// Words written just after the start are exempt, since they may belong to a partly delivered burst.
-func (a *app) isLate(written span) bool {
-	waits := a.h.wayCuts
-	if a.who == 0 {
-		waits = slices.Concat(waits, a.h.pauses)
-	}
-	return a.h.stale && slices.ContainsFunc(waits, func(s span) bool {
-		return written.from.Sub(s.from) > historyStale && s.until.Sub(written.until) > 5*historyStale
-	})
-}
-
 // compare checks the words that the device received from the app. knowsAll means that the app had a single
 // session, and so was notified of every loss.
 func (a *app) compare(got []uint16, knowsAll bool) error {
@@ -986,7 +1015,7 @@ func (a *app) compare(got []uint16, knowsAll bool) error {
 	if a.err != nil {
 		return a.err
 	}
-	if err := a.checkAges(); err != nil {
+	if err := errors.Join(a.checkAges(), a.checkFreshWords()); err != nil {
 		return err
 	}
 
@@ -999,11 +1028,9 @@ func (a *app) compare(got []uint16, knowsAll bool) error {
 	}
 
 	missing := 0
-	for i, n := range a.written {
+	for _, n := range a.written {
 		if !there[n] {
 			missing++
-		} else if a.isLate(a.times[i]) {
-			return fmt.Errorf("the device got word %d of app %d, which was written at %v", n, a.who, a.times[i].from.Sub(a.h.began))
 		}
 	}
 

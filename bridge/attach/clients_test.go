@@ -283,9 +283,7 @@ func TestWebPage(t *testing.T) {
 				request(url)
 			}
 			b.sendToDevice(client, "still client")
-			if n := b.attacher.Browsers(); n < 6 {
-				t.Errorf("%d browser requests were counted, want at least 6", n)
-			}
+			wait.Until(t, "six browser requests are counted", func() bool { return b.attacher.Browsers() >= 6 })
 
 			// A browser may connect long before it sends.
 			_ = client.Close()

@@ -45,6 +45,7 @@ func RemoveNewerFields(memory *os.File) error {
 	}
 
 	r.Left.StoppedAt = nil
+	r.Left.UnreadDate = nil
 	r.Left.Backlog = nil
 	r.Left.Use.StaleLimit = nil
 	return r.Write(memory)
@@ -59,4 +60,15 @@ func (a *Attacher) HasQueuedControl(id string) bool {
 	queued, _ := l.Offsets()
 	stats, _ := l.View()
 	return queued > stats.Sent
+}
+
+// MarkOpened makes the record of a clean shutdown say that the open of the current program was reported.
+func MarkOpened(memory *os.File) error {
+	r, err := record.Read(memory)
+	if err != nil {
+		return err
+	}
+
+	r.Left.Terminal.Opened = true
+	return r.Write(memory)
 }

@@ -1,17 +1,23 @@
 package attach_test
 
 import (
+	"context"
+	"errors"
 	"io"
 	"os"
+	"path/filepath"
+	"sync"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/bridge/attach"
+	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -144,11 +150,67 @@ func TestCommandWhileAgentIsDown(t *testing.T) {
 
 			mustWrite(t, program, []byte("unlock"))
 			if c.limit != longLimit {
-				time.Sleep(c.limit)
+				time.Sleep(c.limit + shortLimit)
 			}
 			r.start()
 
 			r.wantCommands(program, "unlock", c.want)
 		})
+	}
+}
+
+// Version 0.7.0 can save a PTY that the next program has opened, together with the Use of the closed program. The
+// next program must get a session, even if it only reads.
+func TestReopenedPTYAfterUpgrade(t *testing.T) {
+	r := newRestartFixtureOf(t, profile.Rule{MaxStale: longLimit})
+	program := r.reopenInOutage()
+	r.end()
+	if err := errors.Join(attach.RemoveNewerFields(r.files.memory()), attach.MarkOpened(r.files.memory())); err != nil {
+		t.Fatal(err)
+	}
+	r.reach(true)
+	r.start()
+
+	wantRead(t, r.stick, []byte("first,"))
+	wait.Until(t, "a session for the next program", func() bool {
+		sessions := r.publisher.Sessions()
+		return len(sessions) == 1 && sessions[0].Received == 0
+	})
+	mustWrite(t, r.stick, []byte("new"))
+	wantRead(t, program, []byte("new"))
+}
+
+// stalledFiles is a store that keeps the previous process's files to itself.
+type stalledFiles struct{ *memFiles }
+
+func (stalledFiles) Names() []string        { return nil }
+func (stalledFiles) Take(string) []*os.File { return nil }
+func (stalledFiles) HasMissedFiles() bool   { return true }
+
+// A program can keep writing to a PTY that a stalled keeper holds. That counts as a gap, but a first start does not.
+func TestStalledStoreCountsGap(t *testing.T) {
+	link := filepath.Join(t.TempDir(), "tty")
+	previous := attach.Memory{Version: 1, Links: map[string]attach.MadeLink{link: {Node: "/dev/pts/none"}}}
+
+	for wantGaps, memory := range []attach.Memory{{}, previous} {
+		files := &memFiles{t: t, kept: map[string][]*os.File{}}
+		resolve := func(context.Context, string) (use.Target, error) { return use.Target{}, registry.ErrNotFound }
+		a := attach.New(attach.Config{Resolve: resolve, Files: stalledFiles{files}, Memory: memory})
+		if _, err := a.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: link}}, attach.Requester{}); err != nil {
+			t.Fatal(err)
+		}
+
+		ctx, stop := context.WithCancel(t.Context())
+		var running sync.WaitGroup
+		running.Go(func() { _ = a.Run(ctx) })
+		if err := a.WaitSetUp(ctx); err != nil || a.Statuses()[0].Gaps != wantGaps {
+			t.Errorf("the status is %+v (error %v), want %d gaps", a.Statuses(), err, wantGaps)
+		}
+
+		stop()
+		running.Wait()
+		for name := range files.kept {
+			_ = files.Drop(name)
+		}
 	}
 }

@@ -190,18 +190,31 @@ func TestDialSendsOnlyCountedBytes(t *testing.T) {
 	}
 }
 
-// The session is full of data that the owner has already received, so an outage drops none of it. Data still
-// buffered in the net.Conn must become stale regardless, and never reach the device.
+// The session is full of data that the owner has already received, and the device reads all of it during an outage.
+// Data still buffered in the net.Conn must become stale, and never reach the device.
 func TestDialAgeCountsFromWrite(t *testing.T) {
 	withDialed(t, func(t *testing.T, d *dialed) {
 		counted := d.writeUntilTimeout()
 		d.Running.Go(func() { _, _ = d.conn.Write([]byte("unlock")) })
-		d.outage(5*time.Second, func() {})
+		var got []byte
+		d.outage(5*time.Second, func() { got = d.received() })
 
-		if got := d.received(); len(got) >= len(counted) || !bytes.HasPrefix(counted, got) {
+		if got = append(got, d.received()...); len(got) >= len(counted) || !bytes.HasPrefix(counted, got) {
 			t.Errorf("the device got %d bytes, want only the start of the %d counted ones", len(got), len(counted))
 		}
 		d.wantGapAfter(nil)
+	})
+}
+
+// Data that waits for a busy device does not age, even during an outage.
+func TestDialWaitsForBusyDevice(t *testing.T) {
+	withDialed(t, func(t *testing.T, d *dialed) {
+		want := d.writeUntilTimeout()
+		d.outage(5*time.Second, func() {})
+
+		if got := d.received(); !bytes.Equal(got, want) {
+			t.Errorf("the device got %d bytes, want all %d", len(got), len(want))
+		}
 	})
 }
 

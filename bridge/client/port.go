@@ -276,8 +276,7 @@ func (p *Port) WriteAged(b []byte, waited time.Duration) (int, error) {
 
 // IsStale reports whether WriteAged would drop bytes that have waited for this long.
 func (p *Port) IsStale(waited time.Duration) bool {
-	limit, _ := p.use.StaleLimit()
-	return limit > 0 && p.use.Stamp(max(waited, 0)).Age() > limit
+	return p.use.IsStale(p.use.Stamp(max(waited, 0)))
 }
 
 // SetReadTimeout sets how long later calls of Read wait for data. With 0 they do not wait. With

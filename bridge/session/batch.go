@@ -99,7 +99,7 @@ func (e *End) StopGathering() (waited bool) {
 }
 
 // write buffers p, and decides when the unsent bytes are sent. It returns how many bytes it accepted.
-func (e *End) write(now time.Duration, p []byte, ageLimit, waited time.Duration) int {
+func (e *End) write(now time.Duration, p []byte, ageLimit time.Duration, from origin) int {
 	b, s := &e.batch, &e.out
 	isIdle := s.buffered() == 0
 	isFirst := s.next == s.end // no earlier bytes are waiting to be sent
@@ -107,7 +107,7 @@ func (e *End) write(now time.Duration, p []byte, ageLimit, waited time.Duration)
 		e.restartSample(now) // an idle period says nothing about the link's capacity
 	}
 
-	n := s.append(now, p, ageLimit, waited)
+	n := s.append(now, p, ageLimit, from)
 	if n == 0 {
 		return 0
 	}
@@ -125,17 +125,17 @@ func (e *End) write(now time.Duration, p []byte, ageLimit, waited time.Duration)
 	}
 
 	continuesBurst := now-b.lastWrite <= BurstPause && now-b.burstSince <= MaxBurst
-	// Once the start of a command has been sent, its rest is never dropped as stale. So send the rest
-	// immediately. If it waited and the stream broke, it would arrive late after the resume.
-	continuesCommand := s.maxStale > 0 && isFirst && continuesBurst
+	// Once the start of a command has been sent, send the rest immediately. If it waited and the stream broke, the
+	// command would be torn or late.
+	continuesCommand := e.CommandLimit() > 0 && isFirst && continuesBurst
 	b.lastWrite = now
 
 	switch {
-	case ageLimit > 0 || continuesCommand || s.end-s.next >= fullPacket:
+	case ageLimit > 0 || continuesCommand || e.stop.isStopping || s.end-s.next >= fullPacket:
 		b.sendAt = 0
 	case isFirst:
 		b.waitingSince = 0
-		b.sendAt = b.sendTime(now, isIdle, s.maxStale)
+		b.sendAt = b.sendTime(now, isIdle, e.CommandLimit())
 		if b.sendAt != 0 {
 			b.waitingSince = now
 		}
@@ -200,7 +200,7 @@ func (e *End) isBatching() bool {
 	if e.batch.sendAt == 0 || e.out.next >= e.sendLimit() {
 		return false
 	}
-	hasUrgentFrame := e.pongDue || e.pingWanted || e.in.delivered-e.in.acked >= e.in.ackThreshold
+	hasUrgentFrame := e.pongDue || e.pingWanted || e.clock.isDue || e.in.delivered-e.in.acked >= e.in.ackThreshold
 	return !hasUrgentFrame
 }
 
@@ -215,7 +215,7 @@ func (e *End) prepareSend(now time.Duration) {
 		b.waited = max(e.batchingDelay(), min(now-b.waitingSince, maxGap))
 		b.waitedEnd = s.end
 	}
-	if (b.pace.Gap > 0 || b.waitingSince != 0) && s.hasStale(now) {
+	if (b.pace.Gap > 0 || b.waitingSince != 0) && !e.dater.isOn && s.hasStale(now) {
 		e.dropped += uint64(s.expire(now, s.next))
 	}
 	b.waitingSince = 0

@@ -126,6 +126,8 @@ type Open struct {
 	// Zigbee asks the owner to terminate the ASH protocol of a Silicon Labs Zigbee stick; see
 	// KindZigbeeOn.
 	Zigbee bool `cbor:"39,keyasint,omitempty"`
+	// Dates offers to date each command on this stream; see the package comment.
+	Dates bool `cbor:"43,keyasint,omitempty"`
 }
 
 // Assist is what the owner does for a Z-Wave stick, so that neither the stick nor the
@@ -220,6 +222,9 @@ type Accept struct {
 	// QueuedMillis is how long the OPEN waited for its turn under "busy: wait". It lets the consumer tell that
 	// wait from an outage. Releases up to 0.7.0 neither send nor read it.
 	QueuedMillis uint64 `cbor:"42,keyasint,omitempty"`
+	// Clock is set if the owner accepts Open.Dates. IsShared then says whether several consumers may write to the device.
+	Clock    *OwnerClock `cbor:"43,keyasint,omitempty"`
+	IsShared bool        `cbor:"44,keyasint,omitempty"`
 }
 
 type closeBody struct {

@@ -27,6 +27,10 @@
 //	PACE     128 gap, ms (4) | metered (1)   from an agent to a program on its host; see Pace
 //	THIN     129 written (4) | carried (4)   bytes/s, while the link is too slow; zeros when it recovers
 //	STAMP    130 clock (4) | limit (4)       ms; the DATA that follows may be delayed by at most limit
+//	CLOCK    131 clock (4) | max_stale (4) | excused (4) | dropped (4) | flags (1)
+//	                                         ms and bytes; see OwnerClock. Flags: 1 is excusing, 2 the next ACK is final
+//	WRITTEN  132 date (4) | allowance (2) | flags (1)
+//	                                         ms, for the next DATA; see Date. Flags: 1 continues a command, 2 transfer
 //
 // A receiver skips unknown types from 128 on, and ends the session on an unknown type below 128. So a
 // newer version can add frames that older ones may ignore. Unknown CBOR keys and unknown kinds of
@@ -54,7 +58,7 @@
 // running 0.1.0 may send it earlier.
 //
 // A DATA frame holds whole writes of its sender. A write is split if it is longer than 16384 bytes (2048
-// on a congested link), or if the window ends inside it. If a device has several consumers, they take
+// on a congested link, 1024 with dates on an unshared device), or if the window ends inside it. If a device has several consumers, they take
 // turns at the ends of frames, so that no write interrupts another.
 //
 // # Resuming a session
@@ -112,16 +116,32 @@
 // Unlike an owner, a consumer can keep a session across its own restart, with End.Save and Restore. It
 // then asks the owner to resend the bytes that it had received but not delivered (save.go).
 //
-// # Stale bytes
+// # Dated commands
 //
-// With max_stale, a sender drops old bytes at the start of each stream. It drops only bytes that the
-// receiver does not have yet. The sender drops whole bursts (bytes written without a pause), so that no
-// frame of the device's protocol is cut. The age of a burst counts from its last End.Write, on the
-// sender's monotonic clock. With End.SetFraming, the sender also moves the end of each burst to the end
-// of a frame. It sends a SKIP in place of the bytes, so later offsets do not change, and the receiver
-// counts a gap. Controls are never dropped. Bytes written with End.WriteWithin have their own age limit.
+// A command reaches the owner's driver within max_stale plus the allowance, or never. The allowance is 1 s plus twice
+// the shortest recent round trip, and at most 7 s. A command is writes at most 20 ms apart, for at most 250 ms. From
+// 1 KiB it is a transfer, whose age restarts whenever it makes progress. Time in which the device is busy does not count.
 //
-// Bytes that have waited before they reach the session bring their age along; see End.WriteAged.
+// The consumer offers dates on each stream (Open.Dates), and the owner agrees by sending its clock (Accept.Clock).
+// While the device has a max_stale, the owner repeats the clock with each ACK and PONG. It also does so when the limit
+// changes. The consumer precedes each DATA frame with WRITTEN: the time of the program's write, on the owner's clock.
+// The owner checks that date just before the driver (package bridge/internal/deadline). It acknowledges the bytes that
+// it drops, and counts them in CLOCK. The end of a command can be dropped without its start, but never the reverse.
+//
+// The consumer does not send bytes that are already too old, unless the owner has lately excused a wait. It sends a
+// SKIP in their place, so later offsets do not change. Controls are never dropped.
+//
+// A clean stop of either side falls between two commands. The bytes that it leaves undelivered can move to the next
+// session (stop.go).
+//
+// # Stale bytes without dates
+//
+// These rules apply to the device's bytes, to sessions with an assist, and to peers up to version 0.8.0. The sender
+// drops old bytes at the start of each stream. It drops only bytes that the receiver does not have yet, and only whole
+// bursts (bytes written without a pause), so that no frame of the device's protocol is cut. The age of a burst counts
+// from its last End.Write, on the sender's monotonic clock. With End.SetFraming, the sender also moves the end of each
+// burst to the end of a frame. Bytes written with End.WriteWithin have their own age limit, and those written with
+// End.WriteAged bring their age along.
 //
 // Accept.StaleMillis is the consumer's limit. The owner's limit may differ. For example, the owner drops
 // nothing that a Zigbee stick has sent.
@@ -143,7 +163,7 @@
 //   - A full packet, a control and bytes of End.WriteWithin never wait. Earlier bytes are sent with them.
 //   - ACKs and PINGs wait with the bytes.
 //   - With max_stale, bytes wait for at most half of it. They do not wait at all if the start of their
-//     command has been sent. If they have waited, a silent stream is abandoned that much earlier.
+//     command has been sent. Without dates, a silent stream is abandoned that much earlier.
 //
 // Bytes that become stale while they wait for a congested link are dropped, as at the start of a stream.
 //

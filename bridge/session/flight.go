@@ -14,6 +14,7 @@ const (
 // flight holds the measurements and settings for sending on a congested link.
 type flight struct {
 	rate          float64       // data rate in bytes/s during the last sample; see End.sampleBacklog
+	carried       float64       // the rate at which the peer acknowledged bytes during that sample
 	baseRoundTrip time.Duration // estimated round trip of the link without congestion
 	toleratesLoss bool          // wait longer for an ACK; see SetPatient
 	extendedUntil time.Duration // a silent stream is kept until this time; see Extend
@@ -22,6 +23,8 @@ type flight struct {
 // update records one sample. written and carried are the bytes that were written and acknowledged during
 // the period lasted. roundTrip is the latest round trip.
 func (f *flight) update(written, carried uint64, lasted, roundTrip time.Duration, isCongested bool) {
+	f.carried = float64(carried) / lasted.Seconds()
+
 	// The write rate is normally the better measure, because ACKs jump after a packet loss. The
 	// exception is the tail of a long write, when the link carries much but little is written.
 	if written < carried/8 {
@@ -47,16 +50,33 @@ func (f *flight) noteRoundTrip(roundTrip time.Duration) {
 // limit on bytes in flight, unless a control or an ordered ACK is waiting behind the bytes.
 func (e *End) sendLimit() uint64 {
 	s := &e.out
-	if !e.IsLineFull() || s.next < e.ackBarrier || s.hasUnsentControl() {
-		return s.sendLimit()
-	}
-	sinceSample := max(sampleInterval, e.batch.lastWrite-e.meter.sampledAt)
-	rate := max(e.flight.rate, float64(s.end-e.meter.end)/sinceSample.Seconds())
-	maxInFlight := max(minFlight, rate*(flightTime+2*e.flight.baseRoundTrip).Seconds())
-	if float64(s.next-s.base) >= maxInFlight {
+	if e.dater.isWaiting() {
 		return s.next
 	}
-	return s.sendLimit()
+
+	limit := s.sendLimit()
+	if e.stop.isHolding {
+		limit = min(limit, e.stop.holdFrom)
+	}
+	if !e.IsLineFull() || s.next < e.ackBarrier || s.hasUnsentControl() {
+		return limit
+	}
+	if float64(s.next-s.base) >= max(minFlight, e.maxInFlight()) {
+		return s.next
+	}
+	return limit
+}
+
+// maxInFlight returns how many bytes may be in flight on a congested link.
+func (e *End) maxInFlight() float64 {
+	// Commands would expire in the link's queue. Here they can still be dropped before they take up the link.
+	if d := &e.dater; d.limit > 0 && !d.isExcusing {
+		return e.flight.carried * (d.allowance() / 2).Seconds()
+	}
+
+	sinceSample := max(sampleInterval, e.batch.lastWrite-e.meter.sampledAt)
+	rate := max(e.flight.rate, float64(e.out.end-e.meter.end)/sinceSample.Seconds())
+	return rate * (flightTime + 2*e.flight.baseRoundTrip).Seconds()
 }
 
 // SetPatient makes the End wait longer for an ACK on a congested link, where a resume would only send

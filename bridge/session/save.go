@@ -31,6 +31,11 @@ type savedEnd struct {
 	Dropped   uint64            `cbor:"7,keyasint,omitempty"`
 	Delivered uint64            `cbor:"8,keyasint,omitempty"`
 	Writes    []uint64          `cbor:"9,keyasint,omitempty"` // end offsets of the writes
+
+	// These fields are for dates and clean stops. Releases up to 0.8.0 ignore them.
+	OwnerDropped uint32         `cbor:"10,keyasint,omitempty"` // the last OwnerClock.Dropped
+	ExcusedAt    *time.Duration `cbor:"11,keyasint,omitempty"`
+	SettledAt    *time.Duration `cbor:"12,keyasint,omitempty"` // nil if unacknowledged bytes may have reached the device
 }
 
 // savedDecoding limits the length of lists, with enough room for any valid sender.
@@ -41,6 +46,10 @@ var savedDecoding = canonical.Decoder(canonical.Limits{Levels: 4, Elements: 4 * 
 func (e *End) PrepareSave() {
 	e.connected = false
 	e.out.saving = true
+	if e.stop.isStopping && !e.stop.isSettled && !e.hasBytesInDoubt() {
+		e.stop.isSettled = true
+		e.stop.settledAt = e.stop.beganAt
+	}
 }
 
 // Save returns the state that Restore needs to continue the session. Do not use the End afterwards,
@@ -48,9 +57,16 @@ func (e *End) PrepareSave() {
 func (e *End) Save() []byte {
 	s := &e.out
 	body := savedEnd{
-		Base: s.base, Controls: s.controls, Bursts: s.bursts, Skips: s.skips, Stale: s.maxStale,
-		Dropped: e.dropped, Delivered: e.in.delivered, Writes: s.writeEnds,
+		Base: s.base, Controls: s.controls, Bursts: s.bursts, Skips: s.skips, Stale: e.CommandLimit(),
+		Dropped: e.dropped, Delivered: e.in.delivered, Writes: s.writeEnds, OwnerDropped: e.dater.dropped,
 	}
+	if e.dater.hasExcuse {
+		body.ExcusedAt = &e.dater.excusedAt
+	}
+	if e.stop.isSettled {
+		body.SettledAt = &e.stop.settledAt
+	}
+
 	body.Kept = s.appendBuffered(nil, s.end)
 	for _, c := range s.controls {
 		body.Kept[c.Offset-s.base] = 0 // clear the placeholder, which may hold old data
@@ -96,7 +112,27 @@ func Restore(window int, saved []byte) (*End, error) {
 	s.maxStale = body.Stale
 	s.bursts = body.Bursts
 	s.skips = body.Skips
+	e.restoreDating(&body)
 	return e, nil
+}
+
+func (e *End) restoreDating(from *savedEnd) {
+	s := &e.out
+	e.dater.dropped = from.OwnerDropped
+	if from.ExcusedAt != nil {
+		e.Excuse(*from.ExcusedAt)
+	}
+
+	e.stop.sentUntil = s.end
+	if from.SettledAt != nil {
+		e.stop = stopState{sentUntil: s.base, isSettled: true, settledAt: *from.SettledAt}
+	}
+
+	// The rest of the last command may still be in the kernel's buffer.
+	if len(s.bursts) > 0 {
+		last := s.bursts[len(s.bursts)-1]
+		e.command.add(int(min(last.Until-last.From, TransferSize)), last.writtenAt(), last.Last)
+	}
 }
 
 // check verifies that the saved state satisfies the invariants of a sender.

@@ -29,6 +29,11 @@ type burst struct {
 	Patience time.Duration `cbor:"5,keyasint,omitempty"`
 	// Waited is the age that the burst already had at the time Last. Releases up to 0.7.0 ignore it.
 	Waited time.Duration `cbor:"6,keyasint,omitempty"`
+	// Elapsed is how long before First the program may have made the first write. Continues means that the burst belongs
+	// to the same command as the bytes before it. Releases up to 0.8.0 ignore these three fields.
+	Elapsed    time.Duration `cbor:"7,keyasint,omitempty"`
+	Continues  bool          `cbor:"8,keyasint,omitempty"`
+	IsTransfer bool          `cbor:"9,keyasint,omitempty"`
 }
 
 // offsetRange contains the offsets From ≤ offset < Until.
@@ -39,8 +44,12 @@ type offsetRange struct {
 
 // noteBurst adds the n bytes that were just written to the last burst, or starts a new burst with them.
 // If the list is full and has no stale bursts to merge, the bytes join the last burst and share its age.
-func (s *sender) noteBurst(now time.Duration, n int, ageLimit, waited time.Duration) {
-	next := burst{offsetRange{s.end - uint64(n), s.end}, now, now, ageLimit, waited}
+func (s *sender) noteBurst(now time.Duration, n int, ageLimit time.Duration, from origin) {
+	waited := from.waited
+	next := burst{
+		offsetRange: offsetRange{s.end - uint64(n), s.end}, First: now, Last: now, Patience: ageLimit,
+		Waited: waited, Elapsed: from.elapsed, Continues: from.continues, IsTransfer: from.isTransfer,
+	}
 	if len(s.bursts) == 0 {
 		s.bursts = append(s.bursts, next)
 		return
@@ -48,8 +57,9 @@ func (s *sender) noteBurst(now time.Duration, n int, ageLimit, waited time.Durat
 
 	last := &s.bursts[len(s.bursts)-1]
 	switch {
-	case last.isContinuedBy(next) && !s.hasSkipAfter(*last):
+	case !from.begins && last.isContinuedBy(next) && !s.hasSkipAfter(*last):
 		last.Waited = max(last.Waited, waited)
+		last.IsTransfer = last.IsTransfer || from.isTransfer
 	case len(s.bursts) < maxBursts || s.mergeStale(now):
 		s.bursts = append(s.bursts, next)
 		return
@@ -64,11 +74,20 @@ func (s *sender) noteBurst(now time.Duration, n int, ageLimit, waited time.Durat
 func (b burst) isContinuedBy(next burst) bool {
 	hasOwnLimit := b.Patience != 0 || next.Patience != 0
 	followsClosely := next.First-b.Last <= BurstPause && next.First-b.First <= MaxBurst
-	hasSameAge := (next.Waited - b.Waited).Abs() <= BurstPause
+	hasSameAge := (next.Waited-b.Waited).Abs() <= BurstPause && (next.writtenAt()-b.writtenAt()).Abs() <= MaxBurst
 	return !hasOwnLimit && followsClosely && hasSameAge
 }
 
 func (b burst) age(now time.Duration) time.Duration { return now - b.Last + b.Waited }
+
+// writtenAt returns the earliest time at which the program can have made the first write of b. In a session that 0.8.0
+// has saved, only Waited is set.
+func (b burst) writtenAt() time.Duration {
+	if b.Elapsed == 0 {
+		return b.First - b.Waited
+	}
+	return b.First - b.Elapsed
+}
 
 // hasSkipAfter reports whether any bytes after b have been dropped.
 func (s *sender) hasSkipAfter(b burst) bool {
@@ -83,9 +102,11 @@ func (s *sender) mergeStale(now time.Duration) bool {
 		if first.From < s.next || s.hasSkipAfter(*first) {
 			return false
 		}
-		if s.isStale(*first, now) && s.isStale(second, now) {
+		if s.isMergeable(*first, now) && s.isMergeable(second, now) {
 			second.From = first.From
 			second.First = first.First
+			second.Elapsed = first.Elapsed
+			second.Continues = first.Continues
 			s.bursts = slices.Replace(s.bursts, i, i+2, second)
 			return true
 		}
@@ -93,7 +114,15 @@ func (s *sender) mergeStale(now time.Duration) bool {
 	return false
 }
 
-// isStale reports whether b is too old to be sent.
+// isMergeable reports whether b is so old that its exact age no longer matters.
+func (s *sender) isMergeable(b burst, now time.Duration) bool {
+	if s.datedLimit > 0 {
+		return now-b.Last+b.Elapsed > s.datedLimit
+	}
+	return s.isStale(b, now)
+}
+
+// isStale reports whether b is too old to be sent, in a session without dates.
 func (s *sender) isStale(b burst, now time.Duration) bool {
 	limit := cmp.Or(b.Patience, s.maxStale)
 	return limit > 0 && b.age(now) > limit
@@ -189,7 +218,12 @@ func (s *sender) noteAcked(offset uint64) {
 
 // appendBuffered appends the contents of the ring from base up to offset until.
 func (s *sender) appendBuffered(dst []byte, until uint64) []byte {
-	for at := s.base; at < until; {
+	return s.appendRange(dst, s.base, until)
+}
+
+// appendRange appends the contents of the ring between two offsets.
+func (s *sender) appendRange(dst []byte, from, until uint64) []byte {
+	for at := from; at < until; {
 		chunk := s.chunkAt(at, int(until-at))
 		dst = append(dst, chunk...)
 		at += uint64(len(chunk))
@@ -258,6 +292,9 @@ func AddSleep(e *End, slept time.Duration) {
 		e.out.bursts[i].Last -= slept
 	}
 	e.transit.addSleep(slept)
+	e.command.shift(slept)
+	e.dater.shift(slept)
+	e.stop.settledAt -= slept
 }
 
 // GiveUp marks all bytes that WriteWithin has accepted so far as stale, so that a resume drops them.

@@ -9,10 +9,8 @@ import (
 const (
 	// stampSize is the size of the payload of a STAMP frame.
 	stampSize = 4 + 4
-	// The clocks of two hosts are assumed to drift apart by at most one part in maxDrift. The owner's
-	// tolerance for drift grows with the time since the last STAMP. To keep it small, a consumer without
-	// data adds a STAMP to its other frames once per stampInterval.
-	maxDrift      = 1000
+	// The owner's tolerance for drift grows with the time since the last STAMP. To keep it small, a consumer
+	// without data adds a STAMP to its other frames once per stampInterval.
 	stampInterval = time.Minute
 	// acceptRoundTrips is the longest normal delay of a stream's first STAMP, in round trips. It allows
 	// for a lost and retransmitted ACCEPT.

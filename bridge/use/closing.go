@@ -13,6 +13,7 @@ import (
 // Finish does this itself. Call YieldTo only before something else that waits for the owner, such as
 // LowerOutputsAtClose.
 func (u *Use) YieldTo(next <-chan struct{}) (stop func()) {
+	u.reporter.hasClosed.Store(true)
 	l := u.Link()
 	stats, _ := l.View()
 	u.decider.handle(lifecycle.ProgramClosed{

@@ -84,7 +84,7 @@ func (u *Use) notePower(e lifecycle.Event) {
 // any lock.
 func (u *Use) programFacts() lifecycle.Program {
 	zigbee, hasAssist := u.assist.(*zigbeeHost)
-	return lifecycle.Program{IsSuspended: u.IsSuspended(), HasResettingAssist: hasAssist && zigbee.reportsLostStick()}
+	return lifecycle.Program{IsSuspended: u.isStopping.Load(), HasResettingAssist: hasAssist && zigbee.reportsLostStick()}
 }
 
 // causeOf classifies the error that has ended an attempt or a stream.

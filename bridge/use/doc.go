@@ -27,9 +27,9 @@
 //
 // # Stale bytes
 //
-// Bytes enter a use together with the earliest time at which the program can have written them; see SendStamped and
-// package bridge/internal/age. The link keeps them with their age, and drops the stale ones once an ACCEPT has given
-// the limit. Only bytes for an assist are checked earlier.
+// Bytes enter a use together with the time at which the program wrote them; see SendStamped and package
+// bridge/internal/age. The link sends that date with them, and the owner drops them if they are too old (dates.go).
+// With an assist or an owner that checks no dates, this side estimates their age instead (outage_age.go).
 //
 // # The UART
 //

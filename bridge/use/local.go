@@ -166,15 +166,30 @@ func (u *Use) Finish(limit time.Duration, next <-chan struct{}) {
 // deliverRest waits for the delivery of the program's last bytes, as described for Finish. It reports whether all of
 // them were delivered.
 func (u *Use) deliverRest(limit time.Duration, next <-chan struct{}) bool {
-	u.reporter.hasClosed.Store(true)
 	u.program.End()
 	defer u.YieldTo(next)()
 	if u.assist != nil {
 		limit = min(limit, maxFinish)
-	} else if u.IsUnhurried {
-		return link.FinishUnhurried(u.Link(), limit, next)
 	}
-	return u.Link().Finish(limit, next)
+	finish := (*link.Link).Finish
+	if u.IsUnhurried && u.assist == nil {
+		finish = link.FinishUnhurried
+	}
+
+	for l := u.Link(); ; {
+		if finish(l, limit, next) {
+			return true
+		}
+		if !l.IsClosed() {
+			return false
+		}
+
+		following, err := u.linkAfter(l)
+		if err != nil || !l.HasMoved() {
+			return false
+		}
+		l = following
+	}
 }
 
 // HadSession reports whether the use ever had a session.

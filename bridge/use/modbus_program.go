@@ -93,8 +93,7 @@ func (p *Program) SendStamped(b []byte, written age.Stamp) (unsent int, err erro
 // requestAge returns how much of a Modbus request's deadline has passed. A listener's client may have to wait for
 // its turn, so only outages count for it.
 func (p *Program) requestAge(written age.Stamp) time.Duration {
-	switch p.use.Kind {
-	case "tcp", "rfc2217", "unix":
+	if p.use.isSocket() {
 		return written.Age()
 	}
 	return written.Elapsed()

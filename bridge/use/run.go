@@ -121,6 +121,7 @@ func (u *Use) serveStream(dialCtx, ctx context.Context, isPolite bool) (lasted t
 	conn, frames, l, err := u.connect(dialCtx, isPolite)
 	if err != nil {
 		u.outages.attemptFailed(err)
+		u.firstTurn.attemptFailed(err, time.Since(dialed))
 		if ctx.Err() == nil {
 			u.reporter.noteFailure(err, time.Since(dialed))
 		}

@@ -116,6 +116,7 @@ func (u *Use) handshake(conn net.Conn, frames *link.FrameReader, target Target, 
 	if err != nil {
 		return nil, err
 	}
+	sentAt := time.Now()
 	if _, err := conn.Write(frame); err != nil {
 		return nil, fmt.Errorf("write OPEN: %w", err)
 	}
@@ -138,7 +139,7 @@ func (u *Use) handshake(conn net.Conn, frames *link.FrameReader, target Target, 
 		if err != nil {
 			return nil, err
 		}
-		return u.handleAccept(conn, open, accept, target)
+		return u.handleAccept(conn, open, accept, target, sentAt)
 	}
 	return nil, fmt.Errorf("read ACCEPT: %w: received %v", session.ErrProtocol, f.Type)
 }
@@ -153,7 +154,7 @@ func (u *Use) nextOpen(conn net.Conn, device string, isPolite bool) session.Open
 		Protocol: session.Protocol, Device: device, ID: u.link.ID, Take: u.right.nextTake(),
 		Window: uint64(u.config.Window), Kind: u.Kind,
 		ReadOnly: u.ReadOnly, Attempt: u.attempts, Claim: u.Claim, Assist: u.Assist,
-		PingMillis: uint64(session.MeteredPing.Milliseconds()), Modbus: true,
+		PingMillis: uint64(session.MeteredPing.Milliseconds()), Modbus: true, Dates: u.assist == nil,
 	}
 
 	if isPolite && o.Take != session.TakeForce { // a user's explicit request to force takes priority
@@ -186,8 +187,8 @@ func isAcceptFor(open session.Open, accept session.Accept) bool {
 	return accept.Next == 0
 }
 
-// handleAccept resumes the old session or begins a new one, as the ACCEPT says.
-func (u *Use) handleAccept(conn net.Conn, open session.Open, accept session.Accept, target Target) (*link.Link, error) {
+// handleAccept resumes the old session or begins a new one, as the ACCEPT says. sentAt is when the OPEN was sent.
+func (u *Use) handleAccept(conn net.Conn, open session.Open, accept session.Accept, target Target, sentAt time.Time) (*link.Link, error) {
 	if !isAcceptFor(open, accept) {
 		return nil, fmt.Errorf("read ACCEPT: %w: it is for a different session", session.ErrProtocol)
 	}
@@ -207,6 +208,10 @@ func (u *Use) handleAccept(conn net.Conn, open session.Open, accept session.Acce
 		assistHandlesGap = !open.Resume && u.assist.handlesGap()
 	}
 
+	if !u.HadSession() {
+		u.firstTurn.accepted(accept)
+	}
+	u.limitAge(u.Link(), accept, target, max(link.RoundTripOf(conn), u.roundTrip), time.Since(sentAt))
 	recorded := u.recordAccept(open, accept, target, assistHandlesGap)
 	l := recorded.link
 
@@ -294,12 +299,9 @@ func (u *Use) recordAccept(open session.Open, accept session.Accept, target Targ
 
 // startStream applies the settings from the ACCEPT to the link, and connects the link to conn.
 func (u *Use) startStream(l *link.Link, conn net.Conn, accept session.Accept, target Target) error {
-	l.SetMaxStale(staleLimit(accept, target))
-	l.SetStamping()
 	if u.assist == nil && !accept.Modbus {
 		l.SetExtending()
 	}
-	l.OnStale(func(n uint64) { u.reportStale(n, incident.TooOldBehindLine) })
 	l.SetKind(target.Kind)
 	l.SetRoundTrip(u.roundTrip)
 	l.SetPingAfter(session.AgreedPing(accept.PingMillis, session.MeteredPing))

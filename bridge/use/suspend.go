@@ -75,10 +75,16 @@ type SavedPast struct {
 // closeOrSuspend closes or suspends the session, depending on why ctx has ended. If the session is suspended, the
 // owner receives no CLOSE and keeps the session for the hold time.
 func (u *Use) closeOrSuspend(ctx context.Context) {
-	if !errors.Is(context.Cause(ctx), ErrShutdown) || !u.canBeResumed() {
+	isShutdown := errors.Is(context.Cause(ctx), ErrShutdown)
+	if isShutdown {
+		u.isStopping.Store(true)
+		u.Link().StopSending()
+	}
+	if !isShutdown || !u.canBeResumed() {
 		u.endSession(session.CloseError{Code: session.CodeNormal})
 		return
 	}
+
 	u.mu.Lock()
 	u.suspended = true
 	u.changed.Broadcast()
@@ -123,7 +129,7 @@ func (u *Use) Save() *Saved {
 		r.Past.WasOff = state.MayHaveLostPower
 	}
 	if u.knowsStaleLimit {
-		r.StaleLimit = new(u.staleLimit)
+		r.StaleLimit = new(u.staleLimitLocked())
 	}
 	r.End, r.Born = u.link.Save()
 	return r

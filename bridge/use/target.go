@@ -60,6 +60,13 @@ func withRuleLine(t Target, open session.Open, accept session.Accept) Target {
 	return t
 }
 
+// RuleLine returns the line settings of the device's rule. They are zero if they are unknown, or if there is no session.
+func (u *Use) RuleLine() line.Settings {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.target.RuleLine
+}
+
 // undecided is implemented by errors from Config.Resolve that may clear up shortly, such as those just after an
 // agent has started.
 type undecided interface{ IsUndecided() bool }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/age"
+	"github.com/serialspan/serialspan/bridge/internal/standstill"
 )
 
 // This file supplies the stamps for callers of Send, who have no age.Source. Such a caller may be copying from a
@@ -26,13 +27,18 @@ func (p *Program) Send(b []byte) error {
 }
 
 // Stamp returns the stamp of bytes that have waited for the given time, for a caller without an age.Source.
+// Only the outages in that time count towards max_stale.
 func (u *Use) Stamp(waited time.Duration) age.Stamp {
+	stamp := u.Clock.Now().Earlier(waited)
+	counted := stamp.Age()
+
 	pause := u.reporter.pauses.Last()
 	mayBeFromPause := !pause.Ended.IsZero() && time.Since(pause.Ended)-waited <= pauseBacklogTime
 	if mayBeFromPause {
-		waited = max(waited, time.Since(pause.Began))
+		stamp = u.Clock.Now().Earlier(max(waited, time.Since(pause.Began)))
+		counted = max(counted, stamp.Age()-standstill.MaxLead)
 	}
-	return u.Clock.Now().Earlier(waited)
+	return stamp.Dated(counted)
 }
 
 // NoteUnread records that the program's output has not been read for the last d. Modbus requests that were buffered

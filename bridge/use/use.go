@@ -158,10 +158,12 @@ type Use struct {
 	gather      *gatherer // if nil, bytes are passed on immediately
 	decider     *decider
 	outages     outageRecorder
+	firstTurn   firstTurn
 	ownsClock   bool // New has created Options.Clock
 	locator     locator
 	slept       func() time.Duration // Config.Slept or its default
 
+	isStopping atomic.Bool   // the process is exiting, and only the next one can hang the program up
 	listening  atomic.Bool   // see SetListening
 	roundTrip  time.Duration // round-trip time to the owner at the last attempt; only run's goroutine uses it
 	lastStream lastStream
@@ -188,6 +190,7 @@ type Use struct {
 	hold            time.Duration // hold time from the owner's ACCEPT, or from Config before that
 	staleLimit      time.Duration // age at which bytes are dropped, from the owner's ACCEPT; 0 means never
 	knowsStaleLimit bool          // staleLimit is valid
+	isDated         bool          // the latest stream of link has dates, so link knows the current limit
 	attempts        uint64        // number of OPENs sent
 	hadSession      bool          // the use has had at least one session
 	isOver          bool
@@ -221,6 +224,7 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 		u.ownsClock = true
 	}
 	u.outages.use = u
+	u.firstTurn = firstTurn{use: u, began: time.Now()}
 
 	u.changed = sync.NewCond(&u.mu)
 	u.reporter = newReporter(config, o)
@@ -332,20 +336,18 @@ func (u *Use) close(why session.CloseError, next session.ID) {
 	u.mu.Lock()
 	u.users = ""
 	u.uart.NewSession()
-	if !u.countsLossLocked() {
-		lost = 0
-	}
-	u.counters.countLoss(uint64(lost))
+	u.staleLimit = u.staleLimitLocked()
+	u.isDated = false
 	whyLost := u.whyLostLocked()
 
 	if next != (session.ID{}) {
 		u.counters.totals.Add(totalsOf(stats))
-		u.link = link.New(next, u.config.Window, u.sink(), u.log)
-		u.hasSession = false
-		u.target = Target{}
-		link.WatchSleep(u.link, standstill.SleepSteps(u.slept))
-		u.changed.Broadcast()
+		lost -= u.replaceLinkLocked(next)
 	}
+	if !u.countsLossLocked() {
+		lost = 0
+	}
+	u.counters.countLoss(uint64(lost))
 	u.mu.Unlock()
 
 	if u.assist != nil {
@@ -356,6 +358,23 @@ func (u *Use) close(why session.CloseError, next session.ID) {
 		u.Report(incident.Lost(incident.ToDevice, uint64(lost), whyLost))
 		u.log.Warn("session lost; bytes for the device may be lost with it", "session", l.ID, "lost", lost, "reason", why.Code.Error())
 	}
+}
+
+// replaceLinkLocked prepares the session with this ID. After a clean stop of either agent, it takes over the
+// undelivered bytes of the closed link. replaceLinkLocked returns their number. mu is held.
+func (u *Use) replaceLinkLocked(id session.ID) (moved int) {
+	closed := u.link
+	u.link = link.New(id, u.config.Window, u.sink(), u.log)
+	u.hasSession = false
+	u.target = Target{}
+	link.WatchSleep(u.link, standstill.SleepSteps(u.slept))
+	u.changed.Broadcast()
+
+	if u.assist != nil || u.longWait.isActive || !closed.CanMove(u.hold) {
+		return 0
+	}
+	u.sendPendingControlsLocked()
+	return closed.MoveTo(u.link)
 }
 
 // whyLostLocked returns the reason for the gap that closing the link causes. mu is held.

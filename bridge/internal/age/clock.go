@@ -24,6 +24,8 @@ type Clock struct {
 	suspends  []suspend // oldest first
 	downSince time.Time // the start of the present outage, or zero
 	lastPause standstill.Pause
+	lastDelay standstill.Pause
+	memory    sessionMemory
 	reading   map[*Source]struct{} // the sources between BeginRead and EndRead
 }
 
@@ -68,8 +70,7 @@ func (c *Clock) Now() Stamp {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	now := c.advanceLocked()
-	return Stamp{clock: c, earliest: now, readAt: now}
+	return c.stampAt(c.advanceLocked())
 }
 
 // Inherit returns the stamp of bytes from before a restart, which already have an age.
@@ -77,6 +78,7 @@ func (c *Clock) Inherit(age time.Duration) Stamp {
 	s := c.Now()
 	s.inherited = min(max(age, 0), Unknown)
 	s.readAt = s.readAt.Add(-s.inherited)
+	s.written = s.readAt
 	return s
 }
 
@@ -121,8 +123,11 @@ func (c *Clock) advanceLocked() time.Time {
 	if pause := c.pauses.Last(); pause.Ended.After(c.lastPause.Ended) {
 		c.lastPause = pause
 		c.addLocked(outage{began: pause.Began, ended: pause.Ended})
+	}
+	if delay := c.pauses.LastDelay(); delay.Ended.After(c.lastDelay.Ended) {
+		c.lastDelay = delay
 		for s := range c.reading {
-			s.notePauseLocked(pause.Began)
+			s.notePauseLocked()
 		}
 	}
 
@@ -163,6 +168,11 @@ func (c *Clock) addSuspendLocked(s suspend) {
 		c.suspends[1].lasted += c.suspends[0].lasted
 		c.suspends = slices.Delete(c.suspends, 0, 1)
 	}
+}
+
+// sinceLocked returns the time since t, including suspends.
+func (c *Clock) sinceLocked(t time.Time) time.Duration {
+	return c.advanceLocked().Sub(t) + c.sleptSinceLocked(t)
 }
 
 // sleptSinceLocked returns how long the host has been suspended since t.

@@ -15,10 +15,10 @@ const (
 	checkInterval = 20 * time.Millisecond
 )
 
-// These capacities are well above what Linux buffers by default. That of a socket includes the sender's buffer.
+// These capacities are above what Linux buffers by default. That of a socket includes the sender's buffer.
 const (
 	PTYCapacity    = 256 << 10
-	SocketCapacity = 16 << 20
+	SocketCapacity = 48 << 20
 )
 
 // Source stamps the bytes of one buffer. Its reader calls BeginRead before each blocking read, and EndRead
@@ -29,8 +29,12 @@ type Source struct {
 	isEmpty  func() bool
 
 	// Clock.mu guards these fields.
-	unread       Stamp       // the stamp of the bytes in the buffer, unless isCurrent
-	isCurrent    bool        // the reader waits at an empty buffer, so it sees new bytes immediately
+	unread    Stamp // the stamp of the bytes in the buffer, unless isCurrent
+	isCurrent bool  // the reader waits at an empty buffer, so it sees new bytes immediately
+	// mayContinue means that the last bytes had waited, and no pause after them has been verified yet. The next bytes
+	// may belong to the same command, even if a busy process reads them much later.
+	mayContinue  bool
+	hasRead      bool        // bytes were taken since the last BeginRead
 	timer        *time.Timer // the pending check of a read that is not current, or nil
 	checks       uint64      // counts the cancelled checks, so that one that is already running has no effect
 	countedSince time.Time   // when counted was last 0
@@ -73,6 +77,7 @@ func (s *Source) Count(n int) {
 	s.clock.mu.Lock()
 	defer s.clock.mu.Unlock()
 
+	s.hasRead = n > 0
 	if s.counted == 0 {
 		s.countedSince = s.clock.advanceLocked()
 	}
@@ -82,29 +87,36 @@ func (s *Source) Count(n int) {
 	}
 
 	s.counted = 0
-	if s.countedSince.After(s.unread.earliest) {
-		s.unread = Stamp{clock: s.clock, earliest: s.countedSince}
+	if s.countedSince.After(s.unread.written) {
+		s.unread = s.clock.stampAt(s.countedSince)
 	}
 }
 
 // BeginRead records that the reader is about to read, or to wait for bytes.
 func (s *Source) BeginRead() {
 	before := s.Unread()
-	isPrompt := before.inherited == 0 && before.readAt.Sub(before.earliest) < promptReturn
+	isPrompt := before.inherited == 0 && before.readAt.Sub(before.earliest) < promptReturn && before.readAt.Sub(before.written) < promptReturn
 	isEmpty := isPrompt || s.isEmpty()
 
 	c := s.clock
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
+	mayContinue := s.hasRead && (s.mayContinue || !isPrompt)
+	s.hasRead = false
 	c.reading[s] = struct{}{}
 	if !isEmpty {
 		s.scheduleCheckLocked(checkInterval)
 		return
 	}
+
 	s.noteEmptyLocked(before.readAt)
-	if c.lastPause.Ended.After(before.readAt) {
-		s.notePauseLocked(c.lastPause.Began)
+	if mayContinue {
+		s.mayContinue = true
+		s.scheduleCheckLocked(checkInterval)
+	}
+	if c.lastDelay.Ended.After(before.readAt) {
+		s.notePauseLocked()
 	}
 }
 
@@ -135,19 +147,32 @@ func (s *Source) stampLocked() Stamp {
 	if s.isCurrent {
 		stamp.earliest = now
 	}
+	if s.isCurrent && !s.mayContinue {
+		stamp.written = now
+	}
 	return stamp
 }
 
 // noteEmptyLocked records that the buffer was empty at the time t, and that the reader has been waiting since.
 func (s *Source) noteEmptyLocked(t time.Time) {
-	s.unread = Stamp{clock: s.clock, earliest: t}
+	s.unread = s.clock.stampAt(t)
 	s.isCurrent = true
+	s.mayContinue = false
 }
 
-// notePauseLocked records that the process did not run from began until now. The program may have kept writing.
-func (s *Source) notePauseLocked(began time.Time) {
+// notePauseLocked records that the process has not run during Clock.lastDelay. The program may have kept writing.
+func (s *Source) notePauseLocked() {
 	if s.isCurrent {
-		s.unread.earliest = later(s.unread.earliest, began)
+		delay, pause := s.clock.lastDelay, s.clock.lastPause
+		earliest := delay.Ended // Age and Elapsed ignore a short pause
+		if pause.Ended.After(delay.Began) {
+			earliest = pause.Began
+		}
+
+		if !s.mayContinue {
+			s.unread.written = later(s.unread.written, delay.Began)
+		}
+		s.unread.earliest = later(s.unread.earliest, earliest)
 		s.isCurrent = false
 	}
 	s.scheduleCheckLocked(0)

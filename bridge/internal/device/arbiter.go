@@ -53,6 +53,7 @@ func (a *arbiter) acquire(ctx context.Context, conn net.Conn, open session.Open,
 		if err == nil {
 			a.queue.leave(open.ID)
 			accept := a.accept(l, conn, open, resumed)
+			a.acceptDates(l, open, &accept, arrived)
 			if isQueued {
 				accept.QueuedMillis = uint64(time.Since(arrived).Milliseconds())
 			}
@@ -185,6 +186,10 @@ func (a *arbiter) refusal(spec *Spec, peer identity.NodeID, readOnly bool) *sess
 
 // applyRule ends the sessions that are incompatible with a changed rule. It does so in the background.
 func (a *arbiter) applyRule(old, now profile.Rule) {
+	if old.StaleLimitToDevice() != now.StaleLimitToDevice() {
+		a.leases.spawn(a.applyCommandLimit)
+	}
+
 	if !old.HasSameAccess(now) {
 		a.mu.Lock()
 		a.refusalLogged = nil
@@ -297,7 +302,7 @@ func (a *arbiter) begin(open session.Open, peer identity.NodeID) (*lease, error)
 	l.role = a.roleFor(l, open)
 	l.link = link.New(open.ID, a.config.Window, l.role, log)
 	link.WatchSleep(l.link, standstill.SleepSteps(a.config.Slept))
-	if spec := a.spec(); spec.Rule.StaleLimitToDevice() == 0 && !spec.isModbus() {
+	if spec := a.spec(); (open.Dates || spec.Rule.StaleLimitToDevice() == 0) && !spec.isModbus() {
 		l.link.SetPatient()
 		if open.Assist == session.AssistNone && !open.Zigbee {
 			l.link.SetExtending()
@@ -308,7 +313,7 @@ func (a *arbiter) begin(open session.Open, peer identity.NodeID) (*lease, error)
 
 	a.openLossTracker(l, open)
 	a.noteHUPCL(open, peer)
-	l.role.start(open, log)
+	l.link.WhileBusy(func() { l.role.start(open, log) })
 	a.startHoldTimer(l)
 
 	if closed := a.leases.add(l); closed != nil {
@@ -444,7 +449,7 @@ func (a *arbiter) grant(ctx context.Context, conn net.Conn, open session.Open, p
 	if !accept.Resumed {
 		next = 0
 	}
-	l.link.OnStale(func(n uint64) { l.report(incident.Lost(incident.FromDevice, n, incident.TooOldBehindLine)) })
+	l.link.OnStale(func(n uint64, _ bool) { l.report(incident.Lost(incident.FromDevice, n, incident.TooOldBehindLine)) })
 	before, _ := l.link.View()
 	err = l.link.Connect(conn, next, open.Window)
 	if now, _ := l.link.View(); now.Stale > before.Stale {

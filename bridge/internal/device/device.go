@@ -143,8 +143,18 @@ func (d *Device) Run(ctx context.Context) {
 	d.leases.spawn(func() { announceUsers(ctx, d.leases, d.config.NameOf) })
 	d.leases.spawn(func() { d.silence.watch(ctx, d.config.Changed, d.replugSilent) })
 	d.leases.spawn(func() { d.reportHostPauses(ctx) })
-	d.portManager.run(ctx)
-	d.leases.close(endReason(ctx))
+
+	portCtx, closePort := context.WithCancelCause(context.WithoutCancel(ctx))
+	d.leases.spawn(func() {
+		<-ctx.Done()
+		d.leases.close(endReason(ctx))
+		if !errors.Is(context.Cause(ctx), errWithdrawn) {
+			d.finishCommands()
+		}
+		closePort(context.Cause(ctx))
+	})
+	d.portManager.run(portCtx)
+
 	d.portManager.completeRequests()
 	d.endAll(endReason(ctx))
 	d.bus.stop()

@@ -65,6 +65,7 @@ func (w *writer) TryWrite(p []byte) (int, error) {
 	return n, nil
 }
 
+// Write writes bytes that have no date.
 func (w *writer) Write(p []byte) (n int, err error) {
 	if len(p) > 0 {
 		n, err = w.out.WriteWithin(p, w.spec().Rule.StaleLimitToDevice())
@@ -80,13 +81,18 @@ func (w *writer) Write(p []byte) (n int, err error) {
 		n, err = len(p), nil
 	}
 
+	w.endTurn()
+	return n, err
+}
+
+// endTurn lets other writers have the port, unless this one is in the middle of a write.
+func (w *writer) endTurn() {
 	switch l := w.lease.link; {
 	case l.Waiting() == 0:
 		w.out.Leave()
 	case l.IsWhole():
 		w.out.Yield()
 	}
-	return n, err
 }
 
 func (w *writer) SetWriteDeadline(t time.Time) error {

@@ -33,6 +33,9 @@ func (l *Link) Close(why session.CloseError) (lost int) {
 		if last == nil && l.end.Due(l.now()) { // for example, a control that reports lost bytes
 			last = l.end.Output(l.now(), nil)
 		}
+		if l.isAckFinal {
+			last = l.end.AppendFinal(l.now(), last)
+		}
 		l.workers.Go(func() { l.sendClose(conn, last, why) })
 	}
 
@@ -131,7 +134,7 @@ func (l *Link) finish(timeout time.Duration, next <-chan struct{}, isUnhurried b
 		}
 
 		hadStream = hadStream || l.conn != nil
-		isUrgent := l.maxStale != 0 || othersWait
+		isUrgent := l.end.CommandLimit() != 0 || othersWait
 		return isUnhurried && hadStream && !isUrgent
 	})
 }
@@ -229,7 +232,6 @@ func (l *Link) Next(conn net.Conn) uint64 {
 func (l *Link) SetMaxStale(age time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.maxStale = age
 	l.end.SetMaxStale(age)
 }
 
@@ -342,6 +344,7 @@ func Restore(id session.ID, window int, saved []byte, startSinceBoot time.Durati
 	l := New(id, window, sink, log)
 	l.began = time.Now().Add(startSinceBoot - system.SinceBoot())
 	l.end = end
+	l.staleCounted = end.Dropped()
 	return l, nil
 }
 

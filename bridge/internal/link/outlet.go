@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/deadline"
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
@@ -47,6 +48,8 @@ const drainChunk = 4096
 // As in package session, each byte and each control occupies one offset.
 type outlet struct {
 	sink Sink
+	// deadlines writes the bytes that have a date. Its methods lock Link.mu.
+	deadlines *deadlines
 	// delivered is called with the number of offsets that were delivered. mu is not held.
 	delivered func(n int)
 	// applied is called instead of delivered if the peer is waiting for the ACK. That is the case after
@@ -59,9 +62,10 @@ type outlet struct {
 	mu           sync.Mutex
 	bytes        []byte // bytes[head:] is the queue of undelivered bytes
 	head         int
-	pushed       uint64   // position of the end of the queue, counted in queued bytes
-	writeEnds    []uint64 // positions where the peer's writes end, ascending; small writes are merged
-	atWriteEnd   bool     // the last chunk that the drainer dequeued ends one of the peer's writes
+	pushed       uint64          // position of the end of the queue, counted in queued bytes
+	writeEnds    []uint64        // positions where the peer's writes end, ascending; small writes are merged
+	atWriteEnd   bool            // the last chunk that the drainer dequeued ends one of the peer's writes
+	commands     []queuedCommand // the commands of the queued bytes, in order
 	controls     []queuedControl
 	unapplied    int  // number of the peer's controls that have not been applied yet
 	controlSpan  int  // sum of the spans of all unapplied controls, including droppedAfter
@@ -73,6 +77,7 @@ type outlet struct {
 	purged       bool // a purge has cancelled the drainer's current Write
 	suspended    bool // no more bytes may be delivered; see suspend
 	failed       bool // a write to the local side has failed, so nothing more is delivered
+	isRefusing   bool // nothing more is accepted, but the queue is still delivered
 	drained      sync.WaitGroup
 	written      sync.Cond // broadcast when purged is cleared
 	staleUntil   uint64    // arriving bytes are dropped until the peer has acknowledged this offset
@@ -89,6 +94,15 @@ type queuedControl struct {
 	c       session.Control
 }
 
+// queuedCommand holds the date of the queued bytes before the position until.
+type queuedCommand struct {
+	until uint64
+	deadline.Command
+}
+
+// maxQueuedCommands limits the memory for dates. Further bytes share the date of those before them.
+const maxQueuedCommands = 8192
+
 // maxQueued is the maximum number of queued controls, including the gaps for SKIP frames. While the
 // local side is blocked, each broken stream can add such a gap.
 const maxQueued = 16 * session.MaxControls
@@ -99,14 +113,14 @@ var errFlood = fmt.Errorf("%w: more than %d unacknowledged controls", session.Er
 // deliver writes the data of one frame to the local side, and queues a copy of what does not fit. It
 // never blocks. acknowledged is the offset up to which the peer had acknowledged our bytes when it sent
 // p.
-func (o *outlet) deliver(p []byte, acknowledged uint64) {
+func (o *outlet) deliver(p []byte, command deadline.Command, acknowledged uint64) {
 	o.mu.Lock()
-	if o.stopped || o.failed {
+	if o.stopped || o.failed || o.isRefusing {
 		o.mu.Unlock()
 		return
 	}
 	if acknowledged < o.staleUntil {
-		o.push(p)
+		o.push(p, command)
 		o.discardAndUnlock()
 		return
 	}
@@ -114,13 +128,13 @@ func (o *outlet) deliver(p []byte, acknowledged uint64) {
 	n := 0
 	if !o.draining {
 		var err error
-		n, err = o.sink.TryWrite(p)
+		n, err = o.tryWrite(p, command)
 		if err != nil {
 			o.failed = true // the reader of the local side also gets an error, and ends the session
 		}
 	}
 	if n < len(p) && !o.failed {
-		o.push(p[n:])
+		o.push(p[n:], command)
 		o.startDrainer()
 	}
 	o.mu.Unlock()
@@ -128,6 +142,35 @@ func (o *outlet) deliver(p []byte, acknowledged uint64) {
 	if n > 0 {
 		o.delivered(n)
 	}
+}
+
+func (o *outlet) tryWrite(p []byte, command deadline.Command) (int, error) {
+	if command.IsDated() {
+		return o.deadlines.tryWrite(p, command)
+	}
+	return o.sink.TryWrite(p)
+}
+
+func (o *outlet) write(p []byte, command deadline.Command) (int, error) {
+	if command.IsDated() {
+		return o.deadlines.write(p, command)
+	}
+	return o.sink.Write(p)
+}
+
+func (o *outlet) apply(ctx context.Context, c session.Control) {
+	if o.deadlines.driver == nil {
+		o.sink.Apply(ctx, c)
+		return
+	}
+	o.deadlines.link.WhileBusy(func() { o.sink.Apply(ctx, c) })
+}
+
+// refuse makes the outlet ignore all further bytes and controls, without acknowledging them.
+func (o *outlet) refuse() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.isRefusing = true
 }
 
 // control queues c, to be applied after the bytes before it. A purge is applied immediately instead.
@@ -148,7 +191,7 @@ func (o *outlet) skip(n int) error {
 func (o *outlet) queue(c queuedControl) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.stopped || o.failed {
+	if o.stopped || o.failed || o.isRefusing {
 		return nil
 	}
 
@@ -179,12 +222,15 @@ func (o *outlet) queue(c queuedControl) error {
 func (o *outlet) purge(c session.Control) {
 	drops := c.Bits&session.PurgeTransmit != 0
 	o.mu.Lock() // held until the bytes are dropped, so that no queued control is applied in between
+	if o.stopped || o.isRefusing {
+		o.mu.Unlock()
+		return
+	}
+
 	if drops {
 		o.dropWrite()
 	}
-	if !o.stopped {
-		o.sink.Purge(c.Bits)
-	}
+	o.sink.Purge(c.Bits)
 	if drops {
 		o.discardAndUnlock()
 	} else {
@@ -251,6 +297,7 @@ func (o *outlet) discardAndUnlock() int {
 	o.bytes = o.bytes[:0]
 	o.head = 0
 	o.writeEnds = o.writeEnds[:0]
+	o.commands = o.commands[:0]
 	o.pushed = start
 	o.mu.Unlock()
 
@@ -260,7 +307,7 @@ func (o *outlet) discardAndUnlock() int {
 	return waiting
 }
 
-func (o *outlet) push(p []byte) {
+func (o *outlet) push(p []byte, command deadline.Command) {
 	if o.head > 0 && len(o.bytes)+len(p) > cap(o.bytes) {
 		o.bytes = o.bytes[:copy(o.bytes, o.bytes[o.head:])]
 		o.head = 0
@@ -268,6 +315,8 @@ func (o *outlet) push(p []byte) {
 	start := o.pushed - uint64(len(o.bytes)-o.head)
 	o.bytes = append(o.bytes, p...)
 	o.pushed += uint64(len(p))
+	o.pushCommand(command)
+
 	if i := len(o.writeEnds) - 1; i >= 0 {
 		if i > 0 {
 			start = o.writeEnds[i-1]
@@ -278,6 +327,16 @@ func (o *outlet) push(p []byte) {
 		}
 	}
 	o.writeEnds = append(o.writeEnds, o.pushed)
+}
+
+// pushCommand records the command of the bytes that were just queued.
+func (o *outlet) pushCommand(command deadline.Command) {
+	last := len(o.commands) - 1
+	if last >= 0 && (o.commands[last].Command == command || len(o.commands) >= maxQueuedCommands) {
+		o.commands[last].until = o.pushed
+		return
+	}
+	o.commands = append(o.commands, queuedCommand{o.pushed, command})
 }
 
 // startDrainer starts the drainer, unless it is already running. mu is held.
@@ -297,13 +356,13 @@ func (o *outlet) startDrainer() {
 func (o *outlet) run(ctx context.Context) {
 	chunk := make([]byte, drainChunk)
 	for {
-		n, c, ok := o.dequeue(chunk)
+		n, command, c, ok := o.dequeue(chunk)
 		if !ok {
 			return
 		}
 
 		if n == 0 {
-			o.sink.Apply(ctx, c.c)
+			o.apply(ctx, c.c)
 			o.mu.Lock()
 			span := c.span + o.droppedAfter
 			o.applying = false
@@ -318,7 +377,7 @@ func (o *outlet) run(ctx context.Context) {
 		}
 
 		wanted := n
-		n, err := o.sink.Write(chunk[:n])
+		n, err := o.write(chunk[:n], command)
 
 		o.mu.Lock()
 		o.writing = false
@@ -345,9 +404,9 @@ func (o *outlet) run(ctx context.Context) {
 	}
 }
 
-// dequeue copies the next queued bytes to chunk and returns their number. If a control is next, it
+// dequeue copies the next queued bytes to chunk, and returns their number and their command. If a control is next, it
 // returns 0 and the control. It returns false when the drainer must exit.
-func (o *outlet) dequeue(chunk []byte) (int, queuedControl, bool) {
+func (o *outlet) dequeue(chunk []byte) (int, deadline.Command, queuedControl, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
@@ -361,7 +420,8 @@ func (o *outlet) dequeue(chunk []byte) (int, queuedControl, bool) {
 		o.head = 0
 		o.controls = nil
 		o.writeEnds = nil
-		return 0, queuedControl{}, false
+		o.commands = nil
+		return 0, deadline.Command{}, queuedControl{}, false
 	}
 
 	if len(o.controls) > 0 {
@@ -370,12 +430,18 @@ func (o *outlet) dequeue(chunk []byte) (int, queuedControl, bool) {
 			c := o.controls[0]
 			o.controls = o.controls[1:]
 			o.applying = true
-			return 0, c, true
+			return 0, deadline.Command{}, c, true
 		}
 		waiting = min(waiting, until)
 	}
 
 	from := o.pushed - uint64(len(o.bytes)-o.head)
+	for o.commands[0].until <= from {
+		o.commands = o.commands[1:]
+	}
+	command := o.commands[0]
+	waiting = min(waiting, int(command.until-from))
+
 	o.atWriteEnd = false
 	limit := from + uint64(min(waiting, len(chunk)))
 	for len(o.writeEnds) > 0 && o.writeEnds[0] <= limit {
@@ -387,7 +453,7 @@ func (o *outlet) dequeue(chunk []byte) (int, queuedControl, bool) {
 	n := copy(chunk, o.bytes[o.head:o.head+waiting])
 	o.head += n
 	o.writing = true
-	return n, queuedControl{}, true
+	return n, command.Command, queuedControl{}, true
 }
 
 // isWhole implements Link.IsWhole.

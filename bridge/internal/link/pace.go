@@ -34,12 +34,11 @@ type pacing struct {
 	isGapDue  bool          // pollPace has postponed a call of pollGap
 	roundTrip time.Duration // the stream's round trip, or 0 if it is unknown
 	slowUntil time.Duration
-	onStale   func(n uint64)
+	onStale   func(n uint64, isCongested bool)
 }
 
-// OnStale sets the function to call when n bytes are dropped because they became stale while waiting for
-// a congested network.
-func (l *Link) OnStale(f func(n uint64)) {
+// OnStale sets the function to call when n bytes are dropped as too old, other than by SendStamped and Connect.
+func (l *Link) OnStale(f func(n uint64, isCongested bool)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.pacing.onStale = f
@@ -133,19 +132,26 @@ func (l *Link) isSlow(now time.Duration) bool { return l.end.IsLineFull() || now
 // reports them, and otherwise nil. writeLock and mu are held.
 func (l *Link) output(now time.Duration) (report func()) {
 	l.pollPace(now)
-	before := l.end.Dropped()
 	l.buf = l.end.Output(now, l.buf[:0])
-	stale := l.end.Dropped() - before
+	if l.end.Dropped() == l.staleCounted {
+		return nil
+	}
+	return l.staleReportLocked()
+}
+
+// staleReportLocked counts the bytes that were dropped as too old. If there are any, it returns a function that
+// reports them, and otherwise nil. mu is held.
+func (l *Link) staleReportLocked() (report func()) {
+	stale := l.countStaleLocked()
 	if stale == 0 {
 		return nil
 	}
-	l.stats.Stale += stale
-	l.stats.StaleGaps++
-	onStale := l.pacing.onStale
+
+	onStale, isCongested := l.pacing.onStale, l.end.IsLineFull()
 	return func() {
 		l.log.Debug("bytes for the other side were dropped: too old behind a full line", "session", l.ID, "lost", stale)
 		if onStale != nil {
-			onStale(stale)
+			onStale(stale, isCongested)
 		}
 	}
 }

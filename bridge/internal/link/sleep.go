@@ -15,6 +15,7 @@ const sleepPollInterval = 10 * time.Millisecond
 type sleep struct {
 	step     func() time.Duration // returns the time suspended since its last call; nil unless WatchSleep was called
 	nextPoll time.Duration
+	total    time.Duration // the sum of the results of step
 }
 
 // WatchSleep makes the time that the host is suspended count towards the age of buffered bytes. step
@@ -31,6 +32,7 @@ func (s *sleep) addTo(end *session.End) {
 		return
 	}
 	if slept := s.step(); slept > 0 {
+		s.total += slept
 		session.AddSleep(end, slept)
 	}
 }

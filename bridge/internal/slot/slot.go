@@ -1,6 +1,7 @@
 package slot
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"slices"
@@ -54,6 +55,7 @@ type Writer struct {
 	// Guarded by Slot.mu.
 	stuckTimeout      time.Duration // the timeout from SetStuckTimeout; 0 means no limit
 	stuckTimeoutSetAt time.Time
+	hasShortDeadline  bool // begin has limited the current write
 }
 
 // ErrStuck is returned by a write when the port has accepted no bytes for too long; see SetStuckTimeout.
@@ -221,7 +223,7 @@ func (w *Writer) WriteWithin(p []byte, limit time.Duration) (int, error) {
 	s, expired := w.slot, w.expiry.passed()
 	first, age := s.Current(), w.stopwatch()
 	for done := 0; ; {
-		port, changed, check := s.begin(w)
+		port, changed, check := s.begin(w, 0)
 		if chans.IsClosed(expired) {
 			s.finish(w, port, 0, expired, nil)
 			return done, os.ErrDeadlineExceeded
@@ -296,12 +298,14 @@ func (s *Slot) isStuck(w *Writer) bool {
 // is closed when w should try again. w stays queued until it gets its turn or calls Leave.
 //
 // If w has a stuck timeout, check fires when w must test it. The write to the port then also gets a
-// short deadline, because progress is only known once the write returns.
-func (s *Slot) begin(w *Writer) (port Port, changed <-chan struct{}, check <-chan time.Time) {
+// short deadline, because progress is only known once the write returns. So it does if within is not 0.
+func (s *Slot) begin(w *Writer, within time.Duration) (port Port, changed <-chan struct{}, check <-chan time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if w.stuckTimeout > 0 {
-		check = time.After(w.stuckTimeout / checksPerTimeout)
+		interval := w.stuckTimeout / checksPerTimeout
+		check = time.After(interval)
+		within = min(cmp.Or(within, interval), interval)
 	}
 
 	if !s.isTurn(w) {
@@ -318,8 +322,9 @@ func (s *Slot) begin(w *Writer) (port Port, changed <-chan struct{}, check <-cha
 	s.writing = s.port
 
 	until := w.expiry.deadline()
-	soon := time.Now().Add(w.stuckTimeout / checksPerTimeout)
-	if check != nil && (until.IsZero() || until.After(soon)) {
+	soon := time.Now().Add(within)
+	w.hasShortDeadline = within > 0
+	if w.hasShortDeadline && (until.IsZero() || until.After(soon)) {
 		until = soon
 	}
 	if !until.IsZero() {
@@ -346,7 +351,7 @@ func (s *Slot) finish(w *Writer, port Port, n int, expired <-chan struct{}, err 
 	}
 
 	late := chans.IsClosed(expired) || errors.Is(err, os.ErrDeadlineExceeded)
-	if late || w.stuckTimeout > 0 || !w.expiry.deadline().IsZero() {
+	if late || w.hasShortDeadline || w.stuckTimeout > 0 || !w.expiry.deadline().IsZero() {
 		_ = port.SetWriteDeadline(time.Time{})
 	}
 

@@ -21,6 +21,8 @@ const (
 	// MinPause is the shortest pause that is always detected. It is no longer than the timeout for a silent
 	// stream, so a pause that breaks a stream is detected.
 	MinPause = 2 * tickInterval
+	// MaxLead is by how much Pause.Began may be too early.
+	MaxLead = tickInterval
 )
 
 // Pause is a period in which the process did not run. Began may be up to a second too early.
@@ -31,9 +33,10 @@ func (p Pause) Lasted() time.Duration { return p.Ended.Sub(p.Began) }
 
 // Watch remembers the last pause. The zero value is ready for use. It is safe for concurrent use.
 type Watch struct {
-	mu       sync.Mutex
-	lastWake time.Time // when Run last woke; zero if Run is not running
-	last     Pause
+	mu        sync.Mutex
+	lastWake  time.Time // when Run last woke; zero if Run is not running
+	last      Pause
+	lastDelay Pause // see LastDelay
 }
 
 // Run calls report with the length of each pause. It returns when ctx is done, or isNeeded returns false.
@@ -74,6 +77,7 @@ func (w *Watch) note(woke time.Time) (p Pause) {
 		p = Pause{w.lastWake, time.Now()}
 		w.last = p
 	}
+	w.lastDelay = w.delayLocked()
 	w.lastWake = woke
 	return p
 }
@@ -91,6 +95,25 @@ func (w *Watch) Last() Pause {
 		return Pause{w.lastWake, time.Now()}
 	}
 	return w.last
+}
+
+// minDelay is how late a Watch must wake to count as delayed.
+const minDelay = 50 * time.Millisecond
+
+// LastDelay is like Last, but also returns shorter pauses. Began is when the Watch should have woken, so it is never
+// too early, and may be up to a second too late.
+func (w *Watch) LastDelay() Pause {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.delayLocked()
+}
+
+func (w *Watch) delayLocked() Pause {
+	due := w.lastWake.Add(tickInterval)
+	if !w.lastWake.IsZero() && time.Since(due) >= minDelay {
+		return Pause{due, time.Now()}
+	}
+	return w.lastDelay
 }
 
 // Left returns how much remains of the timeout d, counted from the end of the last pause. The result is

@@ -103,6 +103,26 @@ func (c *Conn) AheadInGroup() <-chan struct{} {
 	return nil
 }
 
+// Behind returns the later clients that have sent bytes, and that have not called EndSending, in order of arrival.
+func (c *Conn) Behind() (later []*Conn) {
+	a := c.arrivals
+	if a == nil {
+		return nil
+	}
+
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, other := range a.all[slices.Index(a.all, c)+1:] {
+		if other.hasAnyData() && !chans.IsClosed(other.sentAll) {
+			later = append(later, other)
+		}
+	}
+	return later
+}
+
+// SentAll returns a channel that EndSending closes. That happens at the latest when the client leaves.
+func (c *Conn) SentAll() <-chan struct{} { return c.sentAll }
+
 // EndSending calls Pass, and records that no more of the client's bytes will be sent. Only the client's own goroutine
 // may call it.
 func (c *Conn) EndSending() {

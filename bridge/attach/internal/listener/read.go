@@ -93,7 +93,16 @@ func (c *Conn) HasOnlyStaleBytes(limit time.Duration) bool {
 
 	hasReadAll := c.ReadAhead(context.Background()) != nil // does not block after a close
 	reads := c.queue.reads
-	return hasReadAll && len(reads) > 0 && reads[len(reads)-1].written.Age() > limit
+	return hasReadAll && len(reads) > 0 && reads[len(reads)-1].written.Unexcused() > limit
+}
+
+// SinceLastBytes returns how long ago the last of the bytes arrived that were read ahead, or 0 if there are none.
+func (c *Conn) SinceLastBytes() time.Duration {
+	reads := c.queue.reads
+	if len(reads) == 0 {
+		return 0
+	}
+	return time.Since(reads[len(reads)-1].written.ReadAt())
 }
 
 // Close implements net.Conn. Read still returns the bytes that were read ahead.

@@ -100,7 +100,7 @@ func (b *backlog) save() (saved []record.Input) {
 	defer b.mu.Unlock()
 
 	for _, in := range b.inputs {
-		one := record.Input{Data: in.data, Written: record.MomentOf(in.written)}
+		one := record.Input{Data: in.data, Written: record.MomentOf(in.written), Date: record.DateOf(in.written)}
 		if in.event.What != 0 {
 			one.Event = &in.event
 		}
@@ -115,7 +115,7 @@ func (b *backlog) restore(saved []record.Input, clock *age.Clock) {
 	defer b.mu.Unlock()
 
 	for _, one := range saved {
-		in := input{data: one.Data, written: one.Written.Stamp(clock)}
+		in := input{data: one.Data, written: one.Written.Stamp(clock, one.Date)}
 		if one.Event != nil {
 			in.event = *one.Event
 		}

@@ -80,6 +80,12 @@ func (p *Port) adopt(c pty.Config, files []*os.File) (*reader, error) {
 	if r.Left != nil {
 		backlog, _ = r.Left.TakeBacklog() // on failure, the record counts the bytes as lost
 		state = &r.Left.Terminal
+
+		// A program has the terminal open, but neither a Use nor the backlog is left for it. So report its open again.
+		hasNoUse := r.Left.Use == nil || r.Left.Closing
+		if hasNoUse && len(backlog) == 0 {
+			state.Opened = false
+		}
 	}
 	r.InUse = r.InUse || readErr != nil // if the record is unreadable, assume that the terminal was in use
 
@@ -150,7 +156,7 @@ func (r *reader) suspendOrClose(ctx context.Context) {
 	}
 
 	stoppedAt := record.MomentOf(r.source.Unread()) - record.Moment(time.Since(r.stoppedAt))
-	final := record.Final{Terminal: state, StoppedAt: &stoppedAt}
+	final := record.Final{Terminal: state, StoppedAt: &stoppedAt, UnreadDate: record.DateOf(r.unread)}
 	final.SetBacklog(r.backlog.save())
 	if r.use != nil {
 		final.LinesOff = r.linesOff

@@ -86,7 +86,9 @@ func (p *Port) serve(ctx context.Context) error {
 
 	master := r.master
 	p.master.Store(master)
-	defer context.AfterFunc(ctx, master.Interrupt)()
+	reading, stopReading := t.ReadingContext(ctx)
+	defer stopReading()
+	defer context.AfterFunc(reading, master.Interrupt)()
 	if c.Link.Devpts == "" { // a stale link into a private devpts cannot point to another program's PTY
 		t.NoteLink(c.Link, master.Node())
 	}

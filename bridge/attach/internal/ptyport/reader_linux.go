@@ -27,6 +27,7 @@ type reader struct {
 	isHungUp  atomic.Bool
 	unsent    atomic.Int64 // the number of bytes that a hang-up has kept from reaching a Use
 	stoppedAt time.Time    // when run stopped reading
+	unread    age.Stamp    // the stamp of the unread bytes at that time
 
 	// These fields belong to finishAndCatchUp while the backlog is active, and otherwise to run.
 	use       *use.Use      // the current Use; nil while no program has the PTY open
@@ -50,6 +51,7 @@ func (r *reader) run(ctx context.Context) {
 	r.master.Dedicate()
 	r.read(ctx)
 	r.stoppedAt = time.Now()
+	r.unread = r.source.Unread()
 	r.finishing.Wait()
 
 	if r.use == nil {
@@ -119,12 +121,12 @@ func (r *reader) finishAndCatchUp(ctx context.Context) {
 }
 
 func (r *reader) forward(ctx context.Context, in input) {
-	if len(in.data) > 0 && r.use != nil {
+	if (len(in.data) > 0 || in.event.What.Has(pty.Opened)) && r.use == nil {
+		r.begin(ctx, min(r.closeTook, in.written.Elapsed()))
+	}
+	if len(in.data) > 0 {
 		unsent, _ := r.use.SendStamped(in.data, in.written) // fails if the Use has ended, and the terminal is then hung up
 		r.unsent.Add(int64(unsent))
-	}
-	if in.event.What.Has(pty.Opened) && r.use == nil {
-		r.begin(ctx, min(r.closeTook, in.written.Elapsed()))
 	}
 	if in.event.What != 0 {
 		r.handle(in.event)

@@ -16,9 +16,19 @@ type Moment time.Duration
 // MomentOf returns the time from which the next process must count the age of bytes with this stamp.
 func MomentOf(written age.Stamp) Moment { return Moment(system.SinceBoot() - written.Age()) }
 
-// Stamp is the reverse of MomentOf, in the next process.
-func (m Moment) Stamp(clock *age.Clock) age.Stamp {
-	return clock.Inherit(system.SinceBoot() - time.Duration(m))
+// DateOf returns when the program wrote the bytes with this stamp.
+func DateOf(written age.Stamp) *Moment {
+	atMost, _ := written.Since()
+	return new(Moment(system.SinceBoot() - atMost))
+}
+
+// Stamp is the reverse of MomentOf and DateOf, in the next process. date is nil in a record from version 0.8.0.
+func (m Moment) Stamp(clock *age.Clock, date *Moment) age.Stamp {
+	stamp := clock.Inherit(system.SinceBoot() - time.Duration(m))
+	if date == nil {
+		return stamp
+	}
+	return stamp.Dated(min(system.SinceBoot()-time.Duration(*date), age.Unknown))
 }
 
 // Backlog holds what the next program did while the bytes of a closed program were still being delivered.
@@ -35,6 +45,7 @@ type Input struct {
 	Data    []byte     `cbor:"1,keyasint,omitempty"`
 	Event   *pty.Event `cbor:"2,keyasint,omitempty"`
 	Written Moment     `cbor:"3,keyasint"`
+	Date    *Moment    `cbor:"4,keyasint,omitempty"`
 }
 
 var inputDecoding = canonical.Decoder(canonical.Limits{Levels: 8, Elements: 2 * age.MaxQueuedReads, Pairs: 64})

@@ -27,8 +27,9 @@ const (
 const rivalTime = 10 * time.Second
 
 var (
-	errLeft  = errors.New("the client disconnected before its turn")
-	errTaken = errors.New("another client has the device, and busy is set to refuse")
+	errLeft    = errors.New("the client disconnected before its turn")
+	errBorrows = errors.New("the client uses the session of an earlier client")
+	errTaken   = errors.New("another client has the device, and busy is set to refuse")
 )
 
 // arbiter decides which client of a listener has the device.
@@ -168,6 +169,12 @@ func (a *arbiter) queue(ctx context.Context, c *clientConn, turn chan struct{}) 
 		select {
 		case mine <- struct{}{}:
 			got = true
+		case l := <-c.loans:
+			if a.hasLeft(c) {
+				return errLeft
+			}
+			c.loan = l
+			return errBorrows
 		case <-ahead:
 		case <-poll:
 		case <-ctx.Done():

@@ -9,6 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 )
@@ -25,19 +26,26 @@ const (
 // clientAccess connects one client to the device. The client either has its own Use, or shares the Use
 // of a group. Only the client's goroutine calls the methods.
 type clientAccess struct {
+	port    *Port
 	conn    *clientConn
 	use     *use.Use
 	member  *member      // the client's membership in a group; nil if the client has its own Use
 	program *use.Program // set for a member, so that on a Modbus bus it receives only its own responses
 	hangsUp bool         // the client used the connection as a serial port and closed it cleanly, so the rule's hupcl applies
+	wasOpen bool         // the client was still connected when it got its own Use
 }
 
 // grantAccess connects a client to the device. The device's bytes are written to the Sink to. ended is
 // called when the device or the agent disconnects the client, and must close the connection.
 func (p *Port) grantAccess(ctx context.Context, conn *clientConn, to link.Sink, workers *sync.WaitGroup, ended func()) clientAccess {
-	if conn.sharing == nil {
-		return clientAccess{conn: conn, use: p.startUse(ctx, workers, conn, to, func(error) { ended() })}
+	if conn.loan != nil {
+		return clientAccess{conn: conn, use: conn.loan.use}
 	}
+	if conn.sharing == nil {
+		u := p.startUse(ctx, workers, conn, to, func(error) { ended() })
+		return clientAccess{port: p, conn: conn, use: u, wasOpen: !conn.HasClosed()}
+	}
+
 	m := conn.sharing.join(conn, to, ended)
 	return clientAccess{conn: conn, use: m.group.use, member: m, program: m.group.use.NewProgram(m.put)}
 }
@@ -78,6 +86,9 @@ func (a clientAccess) caughtUp() {
 
 // purge drops queued bytes. A member of a group drops only the bytes that are queued for that member.
 func (a clientAccess) purge(bits uint64) {
+	if a.conn.loan != nil {
+		return // in a session of its own, the client would have had nothing to drop
+	}
 	if a.member == nil {
 		a.use.Purge(bits)
 		return
@@ -91,10 +102,22 @@ func (a clientAccess) purge(bits uint64) {
 // leave waits until the client's bytes are delivered and the client has had time to receive the reply.
 // readErr is the error that ended reading from its connection.
 func (a clientAccess) leave(readErr error) {
+	if a.conn.loan != nil {
+		a.conn.loan.hangsUp = a.hangsUp
+		a.conn.EndSending()
+		return
+	}
+
 	a.conn.EndSending()
 	a.conn.wasRefused = !a.use.CountsLoss()
+	if a.wasOpen && a.port.attachment.Spec.Busy == profile.BusyWait {
+		a.port.attachment.Clock.Excuse(0) // the other clients have waited for their turn until now
+	}
 
 	listens := readErr == io.EOF && a.conn.HasSentData()
+	if listens && a.member == nil {
+		a.hangsUp = a.port.lendSession(a)
+	}
 	if a.hangsUp && a.member == nil {
 		hangUp(a.use)
 	}

@@ -31,7 +31,8 @@ const maxClients = 32
 type Port struct {
 	attachment *local.Attachment
 	listener   *listener.Port
-	arbiter    *arbiter     // unused with busy "share"
+	arbiter    *arbiter // unused with busy "share"
+	waiting    waitingClients
 	dropped    atomic.Int64 // the number of clients that were disconnected for reading too slowly
 }
 
@@ -55,7 +56,7 @@ func (p *Port) Run(ctx context.Context) {
 		shared = p.newSharing(ctx, &workers)
 	}
 	p.listener.Run(ctx, &workers, func(ctx context.Context, conn *listener.Conn) error {
-		return p.serve(ctx, &clientConn{Conn: conn, sharing: shared, arrived: time.Now()}, &workers)
+		return p.serve(ctx, &clientConn{Conn: conn, sharing: shared, arrived: time.Now(), loans: make(chan *loan, 1)}, &workers)
 	})
 }
 
@@ -85,8 +86,10 @@ func (p *Port) serve(ctx context.Context, c *clientConn, workers *sync.WaitGroup
 	var err error
 	if c.sharing != nil {
 		err = c.sharing.admit(c)
-	} else if err = p.arbiter.acquire(ctx, c); err == nil {
-		defer p.arbiter.release()
+	} else if release, failure := p.awaitDevice(ctx, c); failure == nil {
+		defer release()
+	} else {
+		err = failure
 	}
 	stop()
 
@@ -95,7 +98,6 @@ func (p *Port) serve(ctx context.Context, c *clientConn, workers *sync.WaitGroup
 		return err
 	case err != nil: // the client has disconnected
 	case p.isObsolete(c):
-		p.serveObsolete(ctx, c, workers)
 	case p.attachment.Spec.Kind() == client.KindRFC2217:
 		p.serveRFC2217(ctx, c, workers)
 	default:
@@ -107,23 +109,13 @@ func (p *Port) serve(ctx context.Context, c *clientConn, workers *sync.WaitGroup
 }
 
 // isObsolete reports whether a client that would get a session of its own has closed, and has sent only stale bytes.
+// Controls are never obsolete, because they may switch a transmitter off.
 func (p *Port) isObsolete(c *clientConn) bool {
 	limit := p.attachment.StaleLimit()
-	return c.sharing == nil && limit > 0 && c.HasOnlyStaleBytes(limit)
-}
-
-// serveObsolete gives an obsolete client a session only if it has sent controls, which may switch a transmitter
-// off. After an outage, many obsolete clients can be waiting, and each session delays the commands behind them. For
-// those commands, that time is part of the outage.
-func (p *Port) serveObsolete(ctx context.Context, c *clientConn, workers *sync.WaitGroup) {
-	if p.attachment.Spec.Kind() != client.KindRFC2217 || !hasControls(c.Queued()) {
-		return
+	if c.sharing != nil || c.loan != nil || limit == 0 || !c.HasOnlyStaleBytes(limit) {
+		return false
 	}
-
-	began := time.Now()
-	p.serveRFC2217(ctx, c, workers)
-	p.attachment.Clock.BeginOutage(time.Since(began))
-	p.attachment.Clock.EndOutage()
+	return p.attachment.Spec.Kind() != client.KindRFC2217 || !hasControls(c.Queued())
 }
 
 // countUnsent closes a client's connection, and counts those of its bytes that have not reached a Use.
@@ -161,6 +153,9 @@ type clientConn struct {
 	since    time.Time     // when the client got the device
 	next     chan struct{} // closed when another client waits for the device
 	replaces bool          // the client took the device from another client
+
+	loans chan *loan // receives at most one loan while the client waits
+	loan  *loan      // nil unless the client uses the session of an earlier one
 }
 
 // waitFor reads ahead until done is closed.

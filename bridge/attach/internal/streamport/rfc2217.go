@@ -39,7 +39,7 @@ func (p *Port) serveRFC2217(ctx context.Context, conn *clientConn, workers *sync
 	c.access = p.grantAccess(ctx, conn, c, workers, c.close)
 	c.use = c.access.use
 	var err error
-	if c.await(workers) {
+	if c.await(p, workers) {
 		c.start()
 		workers.Go(c.write)
 		err = c.read()
@@ -85,7 +85,7 @@ type rfcClient struct {
 
 // await reads ahead until use.Use.Await returns. It returns false if the client has disconnected or the Use has
 // ended.
-func (c *rfcClient) await(workers *sync.WaitGroup) bool {
+func (c *rfcClient) await(p *Port, workers *sync.WaitGroup) bool {
 	waiting, stop := context.WithCancel(context.Background())
 	ready := make(chan error, 1)
 	workers.Go(func() {
@@ -93,20 +93,32 @@ func (c *rfcClient) await(workers *sync.WaitGroup) bool {
 		stop()
 	})
 
-	var giveUp <-chan time.Time
 	conn := c.access.conn
 	err := conn.ReadAhead(waiting)
-	if err == io.EOF && conn.HasSentData() { // the client has closed its sending side, but may still want a reply
-		giveUp = time.After(replyTime)
-	} else if err != nil {
+	if err != nil && (err != io.EOF || !conn.HasSentData()) {
 		return false
+	}
+
+	var timeout <-chan time.Time
+	var nextClient <-chan struct{}
+	if err == io.EOF { // the client has closed its sending side, but may still want a reply
+		if p.attachment.StaleLimit() == 0 {
+			timeout = time.After(replyTime)
+		}
+		// As on a TCP port, a client that has waited for a response in vain has given up its request. The next
+		// client would otherwise read that response.
+		if c.access.wasOpen && conn.SinceLastBytes() >= session.UnackedDeadAfter {
+			nextClient = conn.next
+		}
 	}
 
 	select {
 	case err = <-ready:
 		return err == nil
-	case <-giveUp:
+	case <-timeout:
 		return false
+	case <-nextClient:
+		return c.use.HasSession()
 	}
 }
 
@@ -323,10 +335,7 @@ func (c *rfcClient) write() {
 		c.changed.Broadcast()
 		c.mu.Unlock()
 
-		if _, err := c.conn.Write(out); err != nil {
-			c.close()
-			return
-		}
+		_, _ = c.conn.Write(out) // a client that is gone may have left commands, and read ends after them
 	}
 }
 

@@ -127,11 +127,11 @@ func (t *Terminal) UnreadStamp(r record.Record) age.Stamp {
 
 	unread := clock.Now() // version 0.7.0 saves no time, and an upgrade must lose nothing
 	if r.Left.StoppedAt != nil {
-		unread = r.Left.StoppedAt.Stamp(clock)
+		unread = r.Left.StoppedAt.Stamp(clock, r.Left.UnreadDate)
 	}
 	if r.InUse {
-		// A Modbus request may repeat one that the previous process has sent, so let it expire. This adds nothing
-		// to the age of other bytes, because the clock has no outages from that time.
+		// A Modbus request may repeat one that the previous process has sent, so let it expire. This changes neither
+		// the date nor the age of other bytes, because the clock has no outages from that time.
 		unread = unread.Earlier(session.MaxAnswerWithin)
 	}
 	return unread

@@ -7,12 +7,13 @@
 //	TakeStoredFiles ─ no files, or Abandon ─▶ Keep ──┐         ┌─▶ Leave: the next process continues
 //	  └─────────────────────────────────────▶ Adopt ─┴─ Uses ──┴─▶ Drop: closing the terminal hangs up
 //
-// The package starts no goroutine of its own.
+// Only ReadingContext starts a goroutine, which ends with the current Use.
 package tty
 
 import (
 	"cmp"
 	"context"
+	"errors"
 	"os"
 	"sync"
 	"time"
@@ -98,6 +99,23 @@ func (t *Terminal) Use() *use.Use {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.use
+}
+
+// ReadingContext returns the context for reading the terminal. With max_stale, it outlasts ctx until the current Use
+// has ended, because a clean stop first sends the rest of the current command. The caller must call stop.
+func (t *Terminal) ReadingContext(ctx context.Context) (reading context.Context, stop func()) {
+	reading, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	forget := context.AfterFunc(ctx, func() {
+		if u := t.Use(); u != nil && errors.Is(context.Cause(ctx), use.ErrShutdown) && t.Attachment.StaleLimit() > 0 {
+			u.Wait()
+		}
+		cancel(context.Cause(ctx))
+	})
+
+	return reading, func() {
+		forget()
+		cancel(nil)
+	}
 }
 
 // StartUse wraps Attachment.StartUse. It adds the line settings to the options, and keeps the record up

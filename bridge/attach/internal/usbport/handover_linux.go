@@ -117,7 +117,7 @@ func (p *Port) leaveStick(why error, s *stick) (kept bool) {
 	if s.chip.HasWrites() || s.stamps.expectsRefill() {
 		unread = s.stamps.oldest
 	}
-	p.terminal.Leave(record.Final{Stick: saved, StoppedAt: new(record.MomentOf(unread))}, s.use)
+	p.terminal.Leave(record.Final{Stick: saved, StoppedAt: new(record.MomentOf(unread)), UnreadDate: record.DateOf(unread)}, s.use)
 	_ = s.socket.Close()
 	return true
 }

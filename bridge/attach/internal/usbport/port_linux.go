@@ -144,9 +144,11 @@ func (p *Port) serveStick(ctx context.Context) (kept bool, err error) {
 	defer end(nil)
 	s.end = end
 	var workers sync.WaitGroup
-	workers.Go(func() { s.read(serving) })
+	reading, stopReading := p.terminal.ReadingContext(serving)
+	defer stopReading()
+	workers.Go(func() { s.read(reading) })
 	workers.Go(func() {
-		<-serving.Done()
+		<-reading.Done()
 		s.interrupt()
 	})
 
@@ -159,11 +161,11 @@ func (p *Port) serveStick(ctx context.Context) (kept bool, err error) {
 			}
 			s.update(s.chip.Begin)
 			p.terminal.Keep(s.socket, line.Settings{})
-			workers.Go(func() { s.forward(serving, &workers) })
+			workers.Go(func() { s.forward(serving, reading, &workers) })
 			return nil
 		}
 	} else {
-		workers.Go(func() { s.forward(serving, &workers) })
+		workers.Go(func() { s.forward(serving, reading, &workers) })
 	}
 
 	path, err := p.kernel.Prepare(serving, s.number, node)

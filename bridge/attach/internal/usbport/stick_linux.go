@@ -128,13 +128,13 @@ func (s *stick) await(ctx context.Context, isReady func() bool) bool {
 	return ctx.Err() == nil
 }
 
-// forward passes the chip's events to the Use until ctx is done. The end of ctx also ends or suspends the Use.
-func (s *stick) forward(ctx context.Context, workers *sync.WaitGroup) {
+// forward passes the chip's events to the Use until reading is done. The end of ctx ends or suspends the Use.
+func (s *stick) forward(ctx, reading context.Context, workers *sync.WaitGroup) {
 	if s.port.terminal.Suspended() != nil {
 		s.begin(ctx, workers)
 	}
 	var e ftdi.Event
-	for s.await(ctx, func() (ok bool) { e, ok = s.chip.Next(); return ok }) {
+	for s.await(reading, func() (ok bool) { e, ok = s.chip.Next(); return ok }) {
 		if e.Kind == ftdi.Opened {
 			s.begin(ctx, workers)
 		} else if s.use != nil && !s.forwardEvent(e) {

@@ -81,6 +81,7 @@ type programStream struct {
 	keep      bool // another program may resume the session
 	caller    Caller
 	ownerConn net.Conn
+	boundary  commandBoundary
 }
 
 // session connects a program to the owner of a device. Package client describes the responses.
@@ -140,6 +141,7 @@ func (s *server) session(ctx context.Context, w http.ResponseWriter, r *http.Req
 
 	defer p.ownerConn.Close()
 	stop := context.AfterFunc(ctx, func() {
+		p.boundary.await()
 		program.Close()
 		p.ownerConn.Close()
 	})
@@ -242,7 +244,7 @@ func (p *programStream) serve(ctx context.Context, program net.Conn, from *bufio
 	defer sending.Wait()
 	sending.Go(func() {
 		defer p.ownerConn.Close()
-		last, err := copyFrames(p.ownerConn, from)
+		last, err := copyFrames(p.ownerConn, from, p.boundary.admits)
 		leftWithoutClose := last != session.TypeClose && !errors.Is(err, net.ErrClosed)
 		mayBeResumed := ctx.Err() != nil || p.keep
 		// If the program has disconnected without a CLOSE, end its session, unless it may still be
@@ -371,25 +373,28 @@ func nextFrame(from *bufio.Reader) (session.Frame, int, error) {
 }
 
 // copyFrames copies only complete frames, so that the caller can send another frame afterwards. It returns
-// the type of the last frame, and the error that stopped it.
-func copyFrames(to net.Conn, from *bufio.Reader) (last session.Type, err error) {
+// the type of the last frame, and the error that stopped it. It stops before a frame for which admits returns false.
+func copyFrames(to net.Conn, from *bufio.Reader, admits func(session.Frame) bool) (last session.Type, err error) {
 	for {
 		if _, _, err := nextFrame(from); err != nil {
 			return last, err
 		}
 
 		have, _ := from.Peek(from.Buffered())
-		whole := 0
+		whole, isAdmitted := 0, true
 		for {
 			f, size, err := session.Decode(have[whole:])
 			if size == 0 || err != nil {
+				break
+			}
+			if isAdmitted = admits(f); !isAdmitted {
 				break
 			}
 			last = f.Type
 			whole += size
 		}
 
-		if _, err := to.Write(have[:whole]); err != nil {
+		if _, err := to.Write(have[:whole]); err != nil || !isAdmitted {
 			return last, net.ErrClosed
 		}
 		from.Discard(whole)

@@ -10,6 +10,9 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
+// This file estimates the age of bytes from the outages that they have waited through. The assists, Modbus and owners
+// that check no dates need that, and so do callers of Stamp for the time in their own queues.
+
 // outageRecorder tells the use's age.Clock when the device cannot be reached. Only the use's goroutine calls its
 // methods.
 type outageRecorder struct {
@@ -93,19 +96,7 @@ func (b *burstStamps) stampOf(written age.Stamp) age.Stamp {
 		b.first = written
 		b.hasWaited = written.Age() > session.BurstPause
 	}
-	return b.first
-}
-
-// StaleLimit returns the age at which the program's bytes are dropped. It is 0 if they never are, and for a Modbus
-// bus, whose requests have their own deadlines. isKnown is false until an owner has sent the limit.
-func (u *Use) StaleLimit() (limit time.Duration, isKnown bool) {
-	if u.IsModbus() {
-		return 0, true
-	}
-
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	return u.staleLimit, u.knowsStaleLimit
+	return written.WithAgeOf(b.first)
 }
 
 // dropBeforeAssist reports whether n bytes are too old to be passed to the assist, which would acknowledge them
@@ -134,10 +125,4 @@ func (u *Use) dropBeforeAssist(n int, written age.Stamp) (isDropped bool, err er
 		u.reportStale(uint64(n), incident.TooOld)
 	}
 	return isStale, nil
-}
-
-// reportStale notifies the LossObserver and reports an incident, after n bytes for the device were dropped as stale.
-func (u *Use) reportStale(n uint64, why string) {
-	u.observers.bytesLost(n)
-	u.Report(incident.Lost(incident.ToDevice, n, why))
 }

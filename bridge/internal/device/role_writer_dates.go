@@ -1,0 +1,75 @@
+package device
+
+import (
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/incident"
+	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/internal/slot"
+	"github.com/serialspan/serialspan/bridge/session"
+)
+
+var _ link.Driver = (*writer)(nil)
+
+// WriteFor implements link.Driver.
+func (w *writer) WriteFor(p []byte, d time.Duration) (n int, isPresent bool, err error) {
+	n, isPresent, err = w.out.WriteFor(p, d)
+	w.recordWritten(p[:n])
+
+	if errors.Is(err, slot.ErrStuck) {
+		w.dropPending(len(p) - n)
+		n, err = len(p), nil
+	}
+	if n == len(p) || err != nil {
+		w.endTurn()
+	}
+	return n, isPresent, err
+}
+
+// Expired implements link.Driver. The link tells the consumer.
+func (w *writer) Expired(n int, isNewGap bool) {
+	l := w.lease
+	if isNewGap {
+		l.gaps.Add(1)
+		w.log.Warn("commands were dropped: too old when the device could take them", "session", l.link.ID, "node", l.peer)
+	}
+
+	l.lost.Add(uint64(n))
+	l.report(incident.Lost(incident.ToDevice, uint64(n), incident.TooOld))
+	w.endTurn()
+}
+
+// acceptDates fills in the fields of an ACCEPT that are about dates. An assist has its own limits, and its consumer
+// offers no dates. arrived is when the OPEN arrived.
+func (a *arbiter) acceptDates(l *lease, open session.Open, accept *session.Accept, arrived time.Time) {
+	spec := a.spec()
+	l.link.SetCommandLimit(spec.Rule.StaleLimitToDevice())
+
+	hasAssist := accept.Assist != session.AssistNone || accept.Zigbee
+	accept.Clock = l.link.CheckDates(open.Dates && !hasAssist)
+	if accept.Clock != nil {
+		accept.Clock.HeldMillis = uint32(time.Since(arrived).Milliseconds())
+		accept.IsShared = spec.isShared()
+	}
+}
+
+// applyCommandLimit applies the rule's max_stale to the sessions that are already open.
+func (a *arbiter) applyCommandLimit() {
+	a.leases.gate <- struct{}{} // wait for any OPEN that is being decided under the old rule
+	defer func() { <-a.leases.gate }()
+
+	for _, l := range a.leases.all() {
+		l.link.SetCommandLimit(a.spec().Rule.StaleLimitToDevice())
+	}
+}
+
+// finishCommands ends the delivery of each session between two commands, before the device stops.
+func (c *core) finishCommands() {
+	var finishing sync.WaitGroup
+	for _, l := range c.leases.all() {
+		finishing.Go(l.link.StopReceiving)
+	}
+	finishing.Wait()
+}

@@ -1,0 +1,79 @@
+package session
+
+import "time"
+
+// TransferSize is the size from which a command is a transfer, in bytes.
+const TransferSize = 1024
+
+// WriteAge says how long ago a program wrote some bytes.
+type WriteAge struct {
+	// The bytes were written between AtMost and AtLeast ago. The two differ for bytes from a kernel buffer.
+	AtMost, AtLeast time.Duration
+	// InOutages is the part of that time that counts if the session has no dates; see WriteAged.
+	InOutages time.Duration
+}
+
+// origin describes where a write stands among its program's commands. The zero value is a write that has just been
+// made, and of which nothing else is known.
+type origin struct {
+	waited     time.Duration // WriteAge.InOutages
+	elapsed    time.Duration // WriteAge.AtMost
+	begins     bool          // the write begins a command
+	continues  bool          // the write belongs to the same command as the previous one
+	isTransfer bool
+}
+
+// command is the latest command of a program: writes at most BurstPause apart, for at most MaxBurst. Writes that
+// may have been that close together count as one command too, such as those that are found in a kernel buffer.
+type command struct {
+	size      int           // 0 before the first command
+	began     time.Duration // the earliest time of its first write
+	lastWrite time.Duration // the latest time of its last write
+	closesAt  time.Duration // a write that was certainly made after this time begins a new command
+}
+
+// add records a write of n bytes that was made between the times earliest and latest.
+func (c *command) add(n int, earliest, latest time.Duration) origin {
+	continues := c.size > 0 && earliest-c.lastWrite <= BurstPause && earliest <= c.closesAt
+	if !continues {
+		*c = command{began: earliest, closesAt: latest + MaxBurst}
+	}
+
+	// The last bytes of a buffer may be the start of a command that the program is still writing.
+	isFromSameBuffer := latest-earliest > BurstPause && earliest-c.began <= MaxBurst
+	if isFromSameBuffer {
+		c.closesAt = latest + MaxBurst
+	}
+
+	c.lastWrite = latest
+	c.size = min(c.size+n, TransferSize)
+	return origin{begins: !continues, continues: continues, isTransfer: c.size == TransferSize}
+}
+
+// endsAt returns when the command is certainly complete, unless the program adds to it before then.
+func (c *command) endsAt() time.Duration { return min(c.lastWrite+BurstPause, c.closesAt) }
+
+// shift moves the command into the past, after a suspend.
+func (c *command) shift(d time.Duration) {
+	c.began -= d
+	c.lastWrite -= d
+	c.closesAt -= d
+}
+
+// WriteCommand is like WriteAged, for the bytes of a program. It groups them into commands, which a session with
+// dates delivers in time or not at all.
+func (e *End) WriteCommand(now time.Duration, p []byte, ageLimit time.Duration, age WriteAge) int {
+	n := min(len(p), e.Room())
+	if n == 0 {
+		return 0
+	}
+
+	from := e.command.add(n, now-age.AtMost, now-age.AtLeast)
+	from.waited = age.InOutages
+	from.elapsed = max(1, age.AtMost) // see burst.writtenAt
+	// A program that uploads in small writes is slowed down by the full window, so its commands stay small.
+	from.isTransfer = from.isTransfer || e.out.buffered() >= DefaultWindow/2
+
+	e.stop.noteWrite(e.out.end, from)
+	return e.writeAged(now, p[:n], ageLimit, from)
+}

@@ -1,0 +1,128 @@
+package session
+
+import (
+	"slices"
+	"time"
+)
+
+// This file lets either side of a session with dates stop cleanly: between two commands, and with both sides
+// agreeing on which bytes were delivered. The other bytes can then move to the next session.
+
+// stopState is the consumer's state for a clean stop of either side.
+type stopState struct {
+	isStopping bool // see End.BeginStop
+	beganAt    time.Duration
+	isHolding  bool   // a new command has begun since then
+	holdFrom   uint64 // its offset
+
+	isAckFinal bool   // the owner has said that its next ACK is the last one
+	sentUntil  uint64 // no offset from here on can have reached the device, apart from those sent on the current stream
+
+	isSettled bool          // every byte has either been acknowledged, or can never reach the device in this session
+	settledAt time.Duration // since when
+}
+
+func (s *stopState) noteWrite(offset uint64, from origin) {
+	if s.isStopping && !s.isHolding && from.begins {
+		s.isHolding = true
+		s.holdFrom = offset
+	}
+}
+
+// BeginStop prepares a consumer's clean stop. The End still sends the current command, but no later one. It returns
+// the longest sensible wait for StopsAt, or 0 if the owner does not support a clean stop.
+func (e *End) BeginStop(now time.Duration) time.Duration {
+	if !e.dater.isOn {
+		return 0
+	}
+
+	e.stop.isStopping = true
+	e.stop.beganAt = now
+	e.batch.sendAt = 0
+	return MaxBurst + e.dater.allowance()
+}
+
+// StopsAt returns when the last command before a clean stop is complete, and the offset after it.
+func (e *End) StopsAt() (at time.Duration, offset uint64) {
+	if e.stop.isHolding {
+		return 0, e.stop.holdFrom
+	}
+	return e.command.endsAt(), e.out.end
+}
+
+// AppendFinal appends the frames with which an owner says exactly what it has delivered. It must have stopped
+// delivering, and must send CLOSE next. AppendFinal appends nothing unless ReportClock is in effect.
+func (e *End) AppendFinal(now time.Duration, dst []byte) []byte {
+	if e.clock.read == nil {
+		return dst
+	}
+	return e.in.appendAck(now, appendClockFrame(dst, e.clock.read(), flagFinal))
+}
+
+// noteClose records that the owner has closed the session.
+func (e *End) noteClose(now time.Duration) {
+	if e.stop.isAckFinal {
+		e.out.next = e.out.base
+		e.stop.sentUntil = e.out.base
+		e.stop.isSettled = true
+		e.stop.settledAt = now
+		e.connected = false
+	}
+}
+
+// hasBytesInDoubt reports whether any unacknowledged offset may have reached the device.
+func (e *End) hasBytesInDoubt() bool { return max(e.stop.sentUntil, e.out.next) > e.out.base }
+
+// CanMove reports whether an ended session has undelivered bytes for MoveTo. It must have stopped cleanly within the
+// time limit, and have no controls left that the next session would not repeat in the same order.
+func (e *End) CanMove(now, limit time.Duration) bool {
+	isRecent := e.stop.isSettled && now-e.stop.settledAt <= limit
+	if !isRecent || len(e.out.bursts) == 0 {
+		return false
+	}
+
+	// The next session begins with the program's latest settings, so those from before the first byte are in order.
+	firstByte := e.out.bursts[0].From
+	return !slices.ContainsFunc(e.out.controls, func(c bufferedControl) bool { return c.Offset > firstByte && c.affectsBytes() })
+}
+
+// MoveTo writes the undelivered bytes to the End of the next session, whose clock reads nextNow. It returns their
+// number. Call it only if CanMove has returned true.
+func (e *End) MoveTo(now time.Duration, next *End, nextNow time.Duration) (moved int) {
+	s := &e.out
+	next.out.saving = true // a full window must fit behind the controls that next already has
+	defer func() { next.out.saving = false }()
+
+	for _, b := range s.bursts {
+		from := origin{waited: b.age(now), elapsed: max(1, now-e.dater.writtenAt(b, now)), isTransfer: b.IsTransfer}
+		from.continues = moved > 0 && b.Continues
+		from.begins = !from.continues
+
+		p := s.bytesIn(offsetRange{max(b.From, s.base), b.Until})
+		moved += next.write(nextNow, p, b.Patience, from)
+	}
+
+	next.command = e.command
+	next.command.shift(now - nextNow)
+	return moved
+}
+
+// affectsBytes reports whether it matters which bytes the device gets before this control.
+func (b bufferedControl) affectsBytes() bool {
+	var c Control
+	if err := decoding.Unmarshal(b.Body, &c); err != nil {
+		return true
+	}
+	return !c.AtClose && !slices.Contains([]Kind{KindDone, KindListens, KindMark}, c.Kind)
+}
+
+// bytesIn returns a copy of the buffered bytes in a range, without the placeholders of controls.
+func (s *sender) bytesIn(k offsetRange) (p []byte) {
+	for _, c := range s.controls {
+		if k.From <= c.Offset && c.Offset < k.Until {
+			p = s.appendRange(p, k.From, c.Offset)
+			k.From = c.Offset + 1
+		}
+	}
+	return s.appendRange(p, k.From, k.Until)
+}

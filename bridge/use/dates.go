@@ -1,0 +1,106 @@
+package use
+
+import (
+	"errors"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/age"
+	"github.com/serialspan/serialspan/bridge/internal/incident"
+	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/session"
+)
+
+// firstTurn measures how long a use waits for its first session while another program has the device. Only the
+// use's goroutine calls its methods.
+type firstTurn struct {
+	use       *Use
+	began     time.Time
+	hasWaited bool          // an owner has said that the device is in use
+	queued    time.Duration // the time spent in the owner's queue
+}
+
+// attemptFailed records an attempt that has ended with err after the duration took.
+func (t *firstTurn) attemptFailed(err error, took time.Duration) {
+	t.hasWaited = t.hasWaited || isInUse(err)
+	if closed, ok := errors.AsType[*session.CloseError](err); ok && closed.IsQueued {
+		t.queued += took
+	}
+}
+
+// accepted excuses the wait, if the user has asked for it. A client of a socket has done so by staying connected.
+// The program on a PTY cannot know that it is waiting.
+func (t *firstTurn) accepted(accept session.Accept) {
+	u := t.use
+	queued := t.queued + time.Duration(min(accept.QueuedMillis, uint64(time.Hour.Milliseconds())))*time.Millisecond
+	isConnectedClient := u.isSocket() && !u.reporter.hasClosed.Load()
+
+	switch {
+	case u.OnBusy != nil && (t.hasWaited || queued > 0):
+		u.Clock.Excuse(0)
+	case isConnectedClient && queued > 0:
+		u.Clock.Excuse(max(0, time.Since(t.began)-queued))
+	}
+}
+
+// isSocket reports whether the program is a client of a listener.
+func (u *Use) isSocket() bool { return u.Kind == "tcp" || u.Kind == "rfc2217" || u.Kind == "unix" }
+
+// limitAge chooses how max_stale is enforced on the next stream. This is the only switch between dates and the
+// estimates for older owners and the assists. handshake is the time since the OPEN was sent.
+func (u *Use) limitAge(l *link.Link, accept session.Accept, target Target, roundTrip, handshake time.Duration) {
+	isDated := l.StartDating(link.Dating{Accept: accept, Handshake: handshake, RoundTrip: roundTrip, Clock: u.Clock})
+	if !isDated {
+		l.SetMaxStale(staleLimit(accept, target))
+		l.SetStamping()
+	}
+
+	l.OnStale(func(n uint64, isCongested bool) {
+		if isCongested {
+			u.reportStale(n, incident.TooOldBehindLine)
+		} else {
+			u.reportStale(n, incident.TooOld)
+		}
+	})
+
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.isDated = isDated
+}
+
+// StaleLimit returns the device's max_stale. It is 0 if there is none, and for a Modbus bus, whose requests have
+// their own deadlines. isKnown is false until an owner has sent the limit.
+func (u *Use) StaleLimit() (limit time.Duration, isKnown bool) {
+	if u.IsModbus() {
+		return 0, true
+	}
+
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.staleLimitLocked(), u.knowsStaleLimit
+}
+
+// staleLimitLocked returns the limit, which an owner that checks dates can change during a session. mu is held.
+func (u *Use) staleLimitLocked() time.Duration {
+	if u.isDated {
+		return u.link.CommandLimit()
+	}
+	return u.staleLimit
+}
+
+// IsStale reports whether bytes with this stamp would certainly be dropped if they were sent now.
+func (u *Use) IsStale(written age.Stamp) bool {
+	limit, _ := u.StaleLimit()
+
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.isDated {
+		return u.link.IsExpired(written.Unexcused())
+	}
+	return limit > 0 && written.Age() > limit
+}
+
+// reportStale notifies the LossObserver and reports an incident, after n bytes for the device were dropped as stale.
+func (u *Use) reportStale(n uint64, why string) {
+	u.observers.bytesLost(n)
+	u.Report(incident.Lost(incident.ToDevice, n, why))
+}
