@@ -20,7 +20,7 @@ func (a *app) consoleCommand() *cobra.Command {
 			"\nUse --char-delay or --line-delay if the device drops characters when you paste. Ctrl-C discards any input that is still queued.\n\n" +
 			"While the device is unavailable, console waits and discards what you type. When it returns, your line settings, DTR and RTS are " +
 			"restored.\n\n" +
-			"If the input is a pipe, console sends every byte, and fails if the device remains unavailable. At the end of the input, it exits once " +
+			"If the input is a pipe, console sends every byte, and fails if any is lost or the device remains unavailable. At the end of the input, it exits once " +
 			"the device has been idle for the --linger time.",
 		Args: oneArg("NAME, NAME@NODE or LABEL=VALUE,..."),
 	}

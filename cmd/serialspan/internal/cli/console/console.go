@@ -29,6 +29,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // Config says how a console runs.
@@ -123,7 +124,26 @@ func Run(ctx context.Context, agent *client.Client, name string, config Config) 
 		defer fmt.Fprint(c.messages, "\r\n")
 	}
 
-	return view.Reason(name, c.run(ctx))
+	if err := c.run(ctx); err != nil {
+		return view.Reason(name, err)
+	}
+	return c.checkInputArrived()
+}
+
+// checkInputArrived returns an error if piped input was lost. A person at a terminal has seen a message instead.
+func (c *console) checkInputArrived() error {
+	lost := c.device.losses()
+	advice := fmt.Sprintf("run `serialspan events %s` to see why, and check the device before you send it again", naming.ShellWord(c.device.name))
+
+	switch {
+	case c.device.waits || c.sent.Load() == 0:
+		return nil
+	case lost.ToDevice > 0:
+		return client.Errorf(client.Failed, advice, "up to %s of the input did not reach device %q", output.Size(lost.ToDevice), c.device.name)
+	case lost.Unknown:
+		return client.Errorf(client.Failed, advice, "the session with device %q had a gap, so some of the input may be lost", c.device.name)
+	}
+	return nil
 }
 
 // statusTimeout is how long the status line waits for the agent.
