@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -47,7 +46,7 @@ func (a *routeAudit) check(summary *trialSummary) {
 	}
 	a.events, a.arrivals = answer.Events, a.route.device.arrivals()
 
-	violations := []error{a.checkDevice(), a.checkLossesAreCounted()}
+	violations := []error{a.checkDevice(), a.checkWholeCommands(), a.checkLossesAreCounted()}
 	for _, p := range a.route.programs {
 		violations = append(violations, a.checkOrder("program "+p.name, p.responses), a.checkAges(p), a.checkGoodData(p), a.checkHangups(p))
 		for _, c := range p.commands {
@@ -83,13 +82,10 @@ func (a *routeAudit) isLost(c writtenCommand) bool {
 	return !hasArrived && !c.hasFailed && c.at <= a.ended
 }
 
-// checkDevice checks that the device received only whole commands, in order.
+// checkDevice checks that the device received its commands in order.
 func (a *routeAudit) checkDevice() error {
 	var ids []commandID
 	for _, c := range a.route.device.commands() {
-		if !c.isClean {
-			return fmt.Errorf("DAMAGED: the device received stray bytes before %v, want only whole commands", c.id)
-		}
 		ids = append(ids, c.id)
 	}
 	return a.checkOrder("the device", ids)
@@ -107,27 +103,6 @@ func (a *routeAudit) checkOrder(receiver string, received []commandID) error {
 			return fmt.Errorf("OUT OF ORDER: %s received %v after %v, want rising numbers", receiver, id, previous)
 		}
 		latest[id.program] = id
-	}
-	return nil
-}
-
-// checkAges checks the bound of docs/outages.md: max_stale, the time in flight, a short pause of the agent, and
-// max_stale once more if the command may have waited for an unavailable device.
-func (a *routeAudit) checkAges(p *trialProgram) error {
-	if a.route.maxStale == 0 {
-		return nil
-	}
-
-	for _, c := range p.commands {
-		bound := a.route.maxStale + traffic.InFlight
-		if a.trial.faults.endingAfter(c.at - resumeTime).has(devicesOut) {
-			bound += a.route.maxStale
-		}
-		bound += a.trial.faults.unnoticedPause(c.at)
-		arrived, hasArrived := a.arrivals[c.id]
-		if hasArrived && arrived-c.at > bound {
-			return fmt.Errorf("LATE: %v was written at %v and arrived %v later, want at most %v", c.id, c.at, arrived-c.at, bound)
-		}
 	}
 	return nil
 }
@@ -159,6 +134,8 @@ func (a *routeAudit) isCountable(c writtenCommand, hasUnknownGap bool) bool {
 	switch {
 	case c.opening.wasHungUp && c.opening.closed-c.at < hangupRace:
 		return false // the agent may have closed the port before the write
+	case a.route.kind == routeConsole:
+		return !c.opening.hasFailed // the exit code reports the loss
 	case a.route.kind.isSocket() && later.has(deskCrash):
 		return false // no record of a connection survives a crash
 	default:
@@ -193,32 +170,6 @@ func (a *routeAudit) reportedLoss() (bytes uint64, hasUnknownGap bool) {
 	return max(byHost["desk"], byHost["shed"], byPort), hasUnknownGap
 }
 
-// checkGoodData checks that no command was lost without a reason that the manual gives.
-func (a *routeAudit) checkGoodData(p *trialProgram) error {
-	i := slices.IndexFunc(p.commands, func(c writtenCommand) bool { return a.isLost(c) && !a.mayBeLost(p, c) })
-	if i < 0 {
-		return nil
-	}
-	return fmt.Errorf("LOST: %v was written at %v and never arrived, although no fault explains that", p.commands[i].id, p.commands[i].at)
-}
-
-func (a *routeAudit) mayBeLost(p *trialProgram, c writtenCommand) bool {
-	outages := a.trial.faults.outages()
-	longestWait := outages.end() + resumeTime - outages.earliestWrite(c.at)
-	switch {
-	case a.isCalm(c.at):
-		return false
-	case p.habit != staysOpen, c.opening.wasHungUp:
-		return true // docs/reference/cable.md, "The last bytes of a program"
-	case a.mayExceedHold(), a.route.maxStale > 0 && longestWait > a.route.maxStale:
-		return true
-	case len(outages) == 1 && outages.has(shedRestart):
-		return c.at < outages[0].inEffect+hangupRace // later commands wait for the next session
-	default:
-		return outages.has(devicesOut, shedRestart, shedCrash, deskCrash)
-	}
-}
-
 // isCalm reports whether a time was well before the first outage, or after the recovery.
 func (a *routeAudit) isCalm(at time.Duration) bool {
 	return at < a.trial.faults.outages()[0].began-traffic.InFlight || at > a.recovered
@@ -244,6 +195,8 @@ func (a *routeAudit) mayBeHungUp(opening *portOpening) bool {
 	switch {
 	case a.isCalm(opening.closed):
 		return false
+	case a.route.kind == routeConsole: // with piped input, it does not wait for its device
+		return true
 	case a.route.kind.isSocket() && faults.has(deskRestart, deskCrash):
 		return true
 	case a.route.hangup == client.HangupNever:

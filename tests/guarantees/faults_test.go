@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
-	"github.com/serialspan/serialspan/tests/internal/traffic"
 )
 
 // faultKind is something that goes wrong in TestGuarantees.
@@ -128,12 +127,16 @@ func (tr *trial) cause(kind faultKind) (repair func()) {
 		return tr.network.Cut(tr.t, tr.shed.Host(), lab.Drop)
 	case devicesOut:
 		for _, r := range tr.routes {
-			r.device.unplug()
+			if !r.isGateway {
+				r.device.unplug()
+			}
 		}
 		return func() {
 			// Plug in random order, so that a device may get another device's previous tty number.
 			for _, i := range tr.random.Perm(len(tr.routes)) {
-				tr.routes[i].device.plug()
+				if r := tr.routes[i]; !r.isGateway {
+					r.device.plug()
+				}
 			}
 		}
 	case shedRestart, deskRestart:
@@ -187,27 +190,22 @@ func (faults trialFaults) end() (last time.Duration) {
 	return last
 }
 
-// earliestWrite returns the time that the programs' agent must assume for a write. If the agent was not running,
-// that is when it stopped (docs/reference/limits.md, "The age of a command").
-func (faults trialFaults) earliestWrite(written time.Duration) time.Duration {
-	for _, f := range faults.endingAfter(written - traffic.InFlight) {
-		if f.kind.target() == "desk" {
-			return min(written, f.began)
-		}
-	}
-	return written
+// during returns the faults that were in progress at any moment between two times.
+func (faults trialFaults) during(from, until time.Duration) trialFaults {
+	return slices.DeleteFunc(faults.endingAfter(from), func(f *trialFault) bool { return f.began > until })
 }
 
-// unnoticedPause returns how long a write waited for a pause of the programs' agent that was too short to be
-// detected (docs/outages.md, "A paused host").
-func (faults trialFaults) unnoticedPause(written time.Duration) time.Duration {
-	for _, f := range faults.endingAfter(written) {
-		isShortPause := f.kind == deskPause && f.ended-f.began < 2*time.Second
-		if isShortPause && f.began <= written {
-			return f.ended - written
+// longestInterruption returns how long data may have been interrupted without a break.
+func (faults trialFaults) longestInterruption() (longest time.Duration) {
+	var began, resumed time.Duration
+	for _, f := range faults.outages() {
+		if f.began > resumed {
+			began = f.began
 		}
+		resumed = max(resumed, f.ended+resumeTime)
+		longest = max(longest, resumed-began)
 	}
-	return 0
+	return longest
 }
 
 // longestOutage returns how long data may have been interrupted.

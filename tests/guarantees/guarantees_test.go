@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/daemons"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/releases"
 	"github.com/serialspan/serialspan/tests/seeds"
@@ -26,19 +27,21 @@ import (
 //
 //	programs ─ each kind of port ─ agent "desk" and its keeper ═══ agent "shed" ─ devices that echo
 //
-// Each seed is one trial of about half a minute. Programs write numbered commands and note when, while a few
+// Each seed is one trial of about 45 s. Programs write numbered commands and note when, while a few
 // random faults overlap. Afterwards:
 //
 //   - data flows again without help, and status agrees;
 //   - no command or response was duplicated, reordered or delivered to the wrong place;
 //   - no command arrived later than max_stale allows, measured from the program's write;
-//   - every lost command is counted, and none was lost without a reason;
+//   - every lost command is counted, and none was lost that was certainly in time;
+//   - no command arrived without its start, and a clean stop has torn none;
+//   - uploads to slow devices are whole;
 //   - no port was hung up without a reason.
 //
 // The seed determines the settings, the programs' habits and the faults, but not the exact timing.
 func TestGuarantees(t *testing.T) {
 	lab.NeedRoot(t)
-	lab.NeedTools(t, "nft")
+	lab.NeedTools(t, "nft", "ser2net")
 	binary := releases.ProgramUnderTest(t)
 
 	trials := 2
@@ -58,6 +61,10 @@ type trial struct {
 	routes []*trialRoute
 	faults trialFaults
 
+	calmUploads []*trialUpload
+	roughUpload *trialUpload
+	roundTrip   time.Duration // 0 for a LAN, and otherwise that of a slow link
+
 	network    *lab.Network
 	shed, desk *lab.Agent
 	dir        string // contains the keeper's socket and the device symlinks
@@ -67,11 +74,13 @@ type trial struct {
 
 // trialRoute is one device, with the port and the programs that use it.
 type trialRoute struct {
-	name     string // device name
-	kind     routeKind
-	maxStale time.Duration // 0 means no limit
-	hold     time.Duration
-	hangup   client.Hangup // empty for a kind that has no attachment
+	name      string // device name
+	kind      routeKind
+	maxStale  time.Duration // 0 means no limit
+	style     writeStyle
+	isGateway bool // the device is behind ser2net
+	hold      time.Duration
+	hangup    client.Hangup // empty for a kind that has no attachment
 
 	where    string // the path or address that programs open
 	device   *echoDevice
@@ -80,16 +89,20 @@ type trialRoute struct {
 }
 
 func (r *trialRoute) String() string {
-	return fmt.Sprintf("%s (max_stale %v, hold %v, hangup %q)", r.name, r.maxStale, r.hold, r.hangup)
+	return fmt.Sprintf("%s (max_stale %v, hold %v, hangup %q, %s, gateway %v)", r.name, r.maxStale, r.hold, r.hangup, r.style, r.isGateway)
 }
 
 func runTrial(t *testing.T, binary string, seed uint64) {
 	tr := &trial{t: t, binary: binary, random: rand.New(rand.NewPCG(seed, 0)), dir: t.TempDir(), began: time.Now()}
 	tr.faults = planFaults(tr.random)
+	tr.roundTrip = pickOne(tr.random, 0, 0, 100*time.Millisecond)
 	tr.planRoutes()
+	tr.planUploads()
 	tr.startHosts()
-	defer func() { t.Logf("faults:\n%s", tr.faults) }()
+	defer func() { t.Logf("round trip %v, faults:\n%s", tr.roundTrip, tr.faults) }()
 
+	tr.runCalmUploads()
+	tr.roughUpload.start(0)
 	stopPrograms := tr.startPrograms()
 	defer stopPrograms()
 	tr.awaitResponses("the first responses", wait.Limit)
@@ -102,6 +115,7 @@ func runTrial(t *testing.T, binary string, seed uint64) {
 	ended := tr.now()
 	tr.awaitResponses("the last responses", recoveryLimit)
 	stopPrograms()
+	tr.checkRoughUpload()
 
 	var summary trialSummary
 	for _, r := range tr.routes {
@@ -122,13 +136,19 @@ func pickDuration(random *rand.Rand, least, most time.Duration) time.Duration {
 
 // planRoutes creates three routes of each kind, one of them without max_stale. PTYs, the usual kind, get six.
 func (tr *trial) planRoutes() {
-	for _, kind := range []routeKind{routePTY, routePTY, routeTCP, routeRFC2217, routeUnix, routeShared, routeGo, routeRun} {
+	for _, kind := range []routeKind{routePTY, routePTY, routeTCP, routeRFC2217, routeUnix, routeShared, routeGo, routeRun, routeConsole} {
 		for _, maxStale := range []time.Duration{0, time.Second, pickOne(tr.random, time.Second, 5*time.Second)} {
 			r := &trialRoute{name: fmt.Sprint(kind, "-", len(tr.routes)), kind: kind, maxStale: maxStale}
 			r.hold = pickOne(tr.random, 5*time.Second, 15*time.Second, 2*time.Minute)
 			if kind.hasAttachment() {
 				r.hangup = pickOne(tr.random, "outage", client.HangupReplug, client.HangupNever)
 			}
+
+			r.style = inOneWrite
+			if kind != routeShared { // the pieces of two programs would mix
+				r.style = pickOne(tr.random, inOneWrite, inPieces, afterAck)
+			}
+			r.isGateway = tr.random.IntN(8) == 0
 
 			r.programs = []*trialProgram{newTrialProgram(tr, r, "a")}
 			if kind == routeShared {
@@ -143,14 +163,25 @@ func (tr *trial) planRoutes() {
 func (tr *trial) startHosts() {
 	t := tr.t
 	tr.network = lab.NewNetwork(t, "shed", "desk")
+	if tr.roundTrip > 0 {
+		tr.network.Throttle(t, tr.network.Host("shed"), tr.roundTrip, 200*time.Millisecond).SetRate(slowLinkRate)
+	}
 	secret := lab.NewSecretBy(t, tr.binary)
 
 	var rules []lab.Settings
-	for _, r := range tr.routes {
+	for i, u := range append(tr.calmUploads, tr.roughUpload) {
+		rules = append(rules, u.rule(2200+i))
+	}
+	for i, r := range tr.routes {
 		r.device = newEchoDevice(tr, filepath.Join(tr.dir, r.name))
 		rule := lab.Settings{"match": lab.Settings{"path": r.device.link}, "name": r.name, "line": "115200n81", "hold": r.hold.String()}
 		if r.maxStale > 0 {
 			rule["max_stale"] = r.maxStale.String()
+		}
+		if r.isGateway {
+			delete(rule, "match")
+			delete(rule, "line")
+			rule["connect"] = tr.startGateway(r.device.tty.Path, 2300+i)
 		}
 		rules = append(rules, rule)
 	}
@@ -167,6 +198,15 @@ func (tr *trial) startHosts() {
 		tr.desk.WaitDevice(r.name)
 		r.createPort(t, tr.desk, 4000+i)
 	}
+}
+
+// slowLinkRate is the rate of the slow link, in bit/s. The calm uploads then take twice as long as their budget.
+const slowLinkRate = 1_500_000
+
+// startGateway runs ser2net for a tty on the devices' host, and returns its address.
+func (tr *trial) startGateway(tty string, port int) string {
+	daemons.StartGateway(tr.t, tr.network.Host("shed"), fmt.Sprint("tcp,127.0.0.1,", port), tty, 0, "kickolduser: true")
+	return fmt.Sprint("tcp://127.0.0.1:", port)
 }
 
 func (tr *trial) keeperVariable() string {

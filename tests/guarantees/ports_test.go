@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -27,12 +28,15 @@ const (
 	routeTCP     routeKind = "tcp"
 	routeRFC2217 routeKind = "rfc2217"
 	routeUnix    routeKind = "unix"
-	routeShared  routeKind = "shared" // a TCP port with busy: share, and two programs
-	routeGo      routeKind = "go"     // client.OpenPort
-	routeRun     routeKind = "run"    // the PTY of serialspan run
+	routeShared  routeKind = "shared"  // a TCP port with busy: share, and two programs
+	routeGo      routeKind = "go"      // client.OpenPort
+	routeConsole routeKind = "console" // serialspan console, with piped input
+	routeRun     routeKind = "run"     // the PTY of serialspan run
 )
 
-func (k routeKind) hasAttachment() bool { return k != routeGo && k != routeRun }
+func (k routeKind) hasAttachment() bool { return !k.isGoProgram() && k != routeRun }
+
+func (k routeKind) isGoProgram() bool { return k == routeGo || k == routeConsole }
 
 // isSocket reports whether the program's connection closes when its agent exits.
 func (k routeKind) isSocket() bool { return k.hasAttachment() && k != routePTY }
@@ -76,6 +80,8 @@ func (r *trialRoute) openPort(ctx context.Context, desk *lab.Agent) (io.ReadWrit
 		return lab.TryTTY(r.where)
 	case routeUnix:
 		return net.Dial("unix", r.where)
+	case routeConsole:
+		return openConsole(desk, r.name)
 	case routeGo:
 		return desk.Client().OpenPort(ctx, r.name, client.PortOptions{})
 	}
@@ -102,20 +108,23 @@ func (id commandID) String() string {
 	return fmt.Sprintf("<%s %s %d>", id.device, id.program, id.number)
 }
 
-var commandPattern = regexp.MustCompile(`<(\S+) (\w) (\d+)>$`)
+var commandPattern = regexp.MustCompile(`<([\w-]+) (\w) (\d+)>$`)
 
-// readCommands calls each for every command in a stream, until a read fails. isClean is false if other bytes came
-// before the command.
-func readCommands(from io.Reader, each func(id commandID, isClean bool)) {
+// readCommands calls each for every command in a stream, until a read fails. stray holds the other bytes that
+// came before the command, except for Z-Wave ACKs.
+func readCommands(from io.Reader, each func(id commandID, stray string)) {
 	reader := bufio.NewReader(from)
-	for {
-		text, err := reader.ReadString('>')
+	for text := ""; ; {
+		more, err := reader.ReadString('>')
 		if err != nil {
 			return
 		}
+
+		text += strings.ReplaceAll(more, zwaveAck, "")
 		if match := commandPattern.FindStringSubmatch(text); match != nil {
 			number, _ := strconv.Atoi(match[3])
-			each(commandID{match[1], match[2], number}, match[0] == text)
+			each(commandID{match[1], match[2], number}, strings.TrimSuffix(text, match[0]))
+			text = ""
 		}
 	}
 }
@@ -132,9 +141,9 @@ type echoDevice struct {
 }
 
 type receivedCommand struct {
-	id      commandID
-	at      time.Duration
-	isClean bool
+	id    commandID
+	at    time.Duration
+	stray string
 }
 
 func newEchoDevice(tr *trial, link string) *echoDevice {
@@ -152,9 +161,9 @@ func (d *echoDevice) plug() {
 	d.tty = tty
 
 	d.reading.Go(func() {
-		readCommands(tty, func(id commandID, isClean bool) {
+		readCommands(tty, func(id commandID, stray string) {
 			d.mu.Lock()
-			d.received = append(d.received, receivedCommand{id, d.trial.now(), isClean})
+			d.received = append(d.received, receivedCommand{id, d.trial.now(), stray})
 			d.mu.Unlock()
 			_, _ = io.WriteString(tty, id.String())
 		})

@@ -22,6 +22,17 @@ const (
 	exitsSoon programHabit = "exits"      // closes after each command, like a shell script
 )
 
+// writeStyle says how a program writes each command.
+type writeStyle string
+
+const (
+	inOneWrite writeStyle = "in one write"
+	inPieces   writeStyle = "in pieces"    // three bytes at a time, 2 ms apart
+	afterAck   writeStyle = "after an ACK" // 10 ms after acknowledging a frame, like a Z-Wave program
+)
+
+const zwaveAck = "\x06"
+
 // trialProgram writes numbered commands, and records what it sees.
 type trialProgram struct {
 	trial   *trial
@@ -42,14 +53,17 @@ type trialProgram struct {
 type portOpening struct {
 	opened, closed time.Duration
 	wasHungUp      bool
+	hasFailed      bool          // set only for a console that has exited with an error
 	losses         client.Losses // set only for a Go port
 }
 
 type writtenCommand struct {
-	id        commandID
-	at        time.Duration // when the write returned; the commands are too few to block it
-	hasFailed bool          // the write returned an error
-	opening   *portOpening
+	id           commandID
+	began        time.Duration // when the first write began
+	longestPause time.Duration // between two of its writes
+	at           time.Duration // when the write returned; the commands are too few to block it
+	hasFailed    bool          // the write returned an error
+	opening      *portOpening
 }
 
 func newTrialProgram(tr *trial, r *trialRoute, name string) *trialProgram {
@@ -105,6 +119,9 @@ func (p *trialProgram) use(ctx context.Context, port io.ReadWriteCloser) (wasHun
 	if goPort, ok := port.(*client.Port); ok {
 		opening.losses = goPort.Losses()
 	}
+	if console, ok := port.(*consolePort); ok {
+		opening.hasFailed = console.hasFailed
+	}
 	return wasHungUp
 }
 
@@ -114,7 +131,8 @@ func (p *trialProgram) writeCommands(ctx context.Context, port io.Writer, openin
 		if err := p.write(port, opening); err != nil {
 			return true
 		}
-		if p.habit == exitsSoon && p.random.IntN(4) == 0 {
+		// Between two writes, the program could be hung up without ever noticing it.
+		if p.habit == exitsSoon && p.route.style == inOneWrite && p.random.IntN(4) == 0 {
 			return false // close the port without waiting for the response
 		}
 
@@ -136,17 +154,36 @@ func (p *trialProgram) writeCommands(ctx context.Context, port io.Writer, openin
 	}
 }
 
-func (p *trialProgram) write(port io.Writer, opening *portOpening) error {
-	id := commandID{p.route.name, p.name, len(p.commands)}
-	_, err := io.WriteString(port, id.String())
+func (p *trialProgram) write(port io.Writer, opening *portOpening) (err error) {
+	c := writtenCommand{id: commandID{p.route.name, p.name, len(p.commands)}, began: p.trial.now(), opening: opening}
+	text := []byte(c.id.String())
+	pieces, pause := [][]byte{text}, time.Duration(0)
+	switch p.route.style {
+	case inPieces:
+		pieces, pause = slices.Collect(slices.Chunk(text, 3)), 2*time.Millisecond
+	case afterAck:
+		pieces, pause = [][]byte{[]byte(zwaveAck), text}, 10*time.Millisecond
+	}
 
+	for i, previous := 0, c.began; i < len(pieces) && err == nil; i++ {
+		if i > 0 {
+			time.Sleep(pause)
+		}
+		began := p.trial.now()
+		_, err = port.Write(pieces[i])
+		c.at = p.trial.now()
+		c.longestPause = max(c.longestPause, c.at-previous)
+		previous = began
+	}
+
+	c.hasFailed = err != nil
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.commands = append(p.commands, writtenCommand{id: id, at: p.trial.now(), hasFailed: err != nil, opening: opening})
+	p.commands = append(p.commands, c)
 	return err
 }
 
-func (p *trialProgram) noteResponse(id commandID, _ bool) {
+func (p *trialProgram) noteResponse(id commandID, _ string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.responses = append(p.responses, id)

@@ -101,11 +101,23 @@ func zigbeeTable() (scenarios []zigbeeScenario) {
 			disturb: func(_ *testing.T, b *zigbeetest.Fixture) { b.Owner.Restart() }},
 		zigbeeScenario{name: "restart of the consumer", ways: kept, times: 10, harmless: true,
 			disturb: func(_ *testing.T, b *zigbeetest.Fixture) { b.Consumer.Restart() }},
+		zigbeeScenario{name: "downgrade and upgrade", ways: kept, times: 1, harmless: true, disturb: zigbeeOtherRelease},
 		zigbeeScenario{name: "crash of the owner", ways: kept, times: times, crash: true,
 			disturb: func(_ *testing.T, b *zigbeetest.Fixture) { b.Owner.KillAndRestart() }},
 		zigbeeScenario{name: "crash of the consumer", ways: kept, times: times, crash: true,
 			disturb: func(_ *testing.T, b *zigbeetest.Fixture) { b.Consumer.KillAndRestart() }},
 	)
+}
+
+// zigbeeOtherRelease downgrades the hosts to the newest release, one after the other, and then upgrades them again.
+func zigbeeOtherRelease(t *testing.T, b *zigbeetest.Fixture) {
+	for _, program := range []string{lab.ProgramOf(t, releases.Newest().Revision), b.Owner.Program} {
+		for _, agent := range []*lab.Agent{b.Consumer, b.Owner} {
+			agent.Program = program
+			agent.Restart()
+			b.Settle(t)
+		}
+	}
 }
 
 // zigbeeBadLine sends 25 reports per second for a minute, over a link with a 200 ms round trip and 5% loss in each
