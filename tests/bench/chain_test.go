@@ -42,6 +42,7 @@ const (
 	chainTLS       = "tls"
 	chainWireGuard = "wireguard"
 	chainTunnel    = "tunnel"
+	chainMaxStale  = "max_stale"
 	chainRun       = "run"
 	chainRelay     = "relay"
 	chainKubeSpan  = "kubespan"
@@ -56,6 +57,7 @@ var chainKinds = []chainKind{
 	{name: chainTLS, title: "the same with TLS", open: openTLS},
 	{name: chainWireGuard, title: "plain TCP through wireguard-go (TUN)", open: openWireGuard},
 	{name: chainTunnel, title: "serialspan, own tunnel", ours: true, open: openTunnel},
+	{name: chainMaxStale, title: "the same with max_stale", ours: true, open: openMaxStale},
 	{name: chainRun, title: "serialspan run, own tunnel", ours: true, open: openRun},
 	{name: chainRelay, title: "serialspan, relayed by a third", ours: true, part: 8, open: openRelay},
 	{name: chainKubeSpan, title: "serialspan on a KubeSpan of wireguard-go", ours: true, link: "tun", open: openKubeSpan},
@@ -98,7 +100,7 @@ func hosts(tb testing.TB, more ...string) *lab.Network {
 
 func TestChooseChains(t *testing.T) {
 	for list, want := range map[string]string{
-		"":           "pty installed plain tls wireguard tunnel run relay kubespan trusted",
+		"":           "pty installed plain tls wireguard tunnel max_stale run relay kubespan trusted",
 		"tunnel,pty": "pty tunnel",
 		"no":         "error",
 		"pty,pty":    "error",

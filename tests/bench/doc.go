@@ -19,7 +19,8 @@
 //	tls        plain with TLS between ser2net and socat
 //	wireguard  plain through two wireguard-go processes with TUN devices, built from our go.mod
 //	tunnel     two agents on a direct path
-//	run        the same with the PTY of "serialspan run", whose session passes through the agent
+//	max_stale  tunnel, for a device with max_stale
+//	run        tunnel, with the PTY of "serialspan run", whose session passes through the agent
 //	relay      two agents and a third that relays; an eighth of the bytes, as a relay passes 1 MiB/s for a pair
 //	kubespan   two agents on a wireguard-go device named kubespan
 //	trusted    the same on an Ethernet link of that name: our cost where the kernel encrypts

@@ -27,11 +27,13 @@ type idleKind struct {
 	name            string
 	nat             lab.NAT
 	metered, closed bool // metered sets mesh.metered on the edge; closed leaves the device unopened
+	hasMaxStale     bool
 	four, watched   bool // four adds a fourth member; watched opens its web UI and runs "devices --watch" on it
 }
 
 var idleKinds = []idleKind{
 	{name: "idle_direct", nat: lab.Cone},
+	{name: "idle_max_stale", nat: lab.Cone, hasMaxStale: true},
 	{name: "idle_relayed", nat: lab.Symmetric},
 	{name: "idle_closed", nat: lab.Cone, closed: true},
 	{name: "idle_metered", nat: lab.Cone, metered: true},
@@ -62,6 +64,9 @@ func (k idleKind) open(tb testing.TB, suffix, program string) idleChain {
 		more = meteredEdge()
 	}
 	c := newClusterWith(tb, program, n, true, more)
+	if k.hasMaxStale {
+		c.setMaxStale()
+	}
 	if !k.closed {
 		c.chain(tb)
 		c.wantPath(tb, map[lab.NAT]string{lab.Cone: "direct", lab.Symmetric: "via third"}[k.nat])

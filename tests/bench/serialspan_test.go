@@ -127,6 +127,17 @@ func openTunnel(tb testing.TB, program string) (*chain, string) {
 	return one, ""
 }
 
+func openMaxStale(tb testing.TB, program string) (*chain, string) {
+	c := newCluster(tb, program, hosts(tb), false)
+	c.setMaxStale()
+	one := c.chain(tb)
+	c.wantPath(tb, "direct")
+	return one, ""
+}
+
+// setMaxStale gives the device a limit. Call it before chain.
+func (c *cluster) setMaxStale() { c.edge.MustRun("publish", deviceName, "--max-stale", "1s") }
+
 func openRelay(tb testing.TB, program string) (*chain, string) {
 	n := hosts(tb, "third")
 	n.Block(tb, n.Host("edge").Addr, n.Host("consumer").Addr)
