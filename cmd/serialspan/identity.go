@@ -8,6 +8,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 func (a *app) identityCommand() *cobra.Command {
@@ -49,7 +50,9 @@ func (a *app) identityNewCommand() *cobra.Command {
 		if *asJSON {
 			return a.printJSON(identityAnswer{API: client.Version, Identity: id.Text(), ID: id.ID()})
 		}
-		_, err = fmt.Fprintf(a.out, "# NodeID %s\n%s\n", id.ID(), id.Text()) // a comment, so that the whole output is a valid identity
+
+		// The NodeID is in a comment, so that the whole output is a valid identity.
+		_, err = fmt.Fprintf(a.out, "# NodeID %s\n%s\n", id.ID(), naming.Printable(id.Text()))
 		return err
 	}
 	return c
