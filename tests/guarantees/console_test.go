@@ -19,7 +19,8 @@ type consolePort struct {
 }
 
 func openConsole(desk *lab.Agent, device string) (*consolePort, error) {
-	process := desk.Host().Command(context.Background(), desk.Program, "console", device, "--socket", desk.Socket())
+	// A console that has exited during an outage keeps the device for the hold time, so take it as other programs do.
+	process := desk.Host().Command(context.Background(), desk.Program, "console", device, "--take", "--socket", desk.Socket())
 	input, err := process.StdinPipe()
 	if err != nil {
 		return nil, err
