@@ -117,7 +117,7 @@ func TestNextRFC2217ClientAfterOutage(t *testing.T) {
 
 			second := b.connectForLong()
 			defer second.Close()
-			b.write(second, "b", 300*time.Millisecond)
+			b.write(second, "b", 8*time.Second)
 			b.endOutage()
 
 			b.wantDelivery(want, len("ab")-len(want))

@@ -39,7 +39,7 @@ func (p *Port) serveRFC2217(ctx context.Context, conn *clientConn, workers *sync
 	c.access = p.grantAccess(ctx, conn, c, workers, c.close)
 	c.use = c.access.use
 	var err error
-	if c.await(p, workers) {
+	if c.await(workers) {
 		c.start()
 		workers.Go(c.write)
 		err = c.read()
@@ -85,7 +85,7 @@ type rfcClient struct {
 
 // await reads ahead until use.Use.Await returns. It returns false if the client has disconnected or the Use has
 // ended.
-func (c *rfcClient) await(p *Port, workers *sync.WaitGroup) bool {
+func (c *rfcClient) await(workers *sync.WaitGroup) bool {
 	waiting, stop := context.WithCancel(context.Background())
 	ready := make(chan error, 1)
 	workers.Go(func() {
@@ -99,24 +99,16 @@ func (c *rfcClient) await(p *Port, workers *sync.WaitGroup) bool {
 		return false
 	}
 
-	var timeout <-chan time.Time
+	// As on a TCP port, a client that has waited for a response in vain has given up its request. The next client
+	// would otherwise read that response.
 	var nextClient <-chan struct{}
-	if err == io.EOF { // the client has closed its sending side, but may still want a reply
-		if p.attachment.StaleLimit() == 0 {
-			timeout = time.After(replyTime)
-		}
-		// As on a TCP port, a client that has waited for a response in vain has given up its request. The next
-		// client would otherwise read that response.
-		if c.access.wasOpen && conn.SinceLastBytes() >= session.UnackedDeadAfter {
-			nextClient = conn.next
-		}
+	if err == io.EOF && c.access.wasOpen && conn.SinceLastBytes() >= session.UnackedDeadAfter {
+		nextClient = conn.next
 	}
 
 	select {
 	case err = <-ready:
 		return err == nil
-	case <-timeout:
-		return false
 	case <-nextClient:
 		return c.use.HasSession()
 	}
