@@ -30,6 +30,7 @@ type command struct {
 	began     time.Duration // the earliest time of its first write
 	lastWrite time.Duration // the latest time of its last write
 	closesAt  time.Duration // a write that was certainly made after this time begins a new command
+	isLost    bool          // its start was dropped before this session began
 }
 
 // add records a write of n bytes that was made between the times earliest and latest.
@@ -71,9 +72,27 @@ func (e *End) WriteCommand(now time.Duration, p []byte, ageLimit time.Duration, 
 	from := e.command.add(n, now-age.AtMost, now-age.AtLeast)
 	from.waited = age.InOutages
 	from.elapsed = max(1, age.AtMost) // see burst.writtenAt
+	if e.command.isLost {
+		from.elapsed = oldestDate
+	}
 	// A program that uploads in small writes is slowed down by the full window, so its commands stay small.
 	from.isTransfer = from.isTransfer || e.out.buffered() >= DefaultWindow/2
 
 	e.stop.noteWrite(e.out.end, from)
 	return e.writeAged(now, p[:n], ageLimit, from)
+}
+
+// DiscardCommand records that the caller has dropped n bytes in place of a call of WriteCommand. The rest of their
+// command then counts as too old.
+func (e *End) DiscardCommand(now time.Duration, n int, age WriteAge) {
+	e.command.add(n, now-age.AtMost, now-age.AtLeast)
+	e.command.isLost = true
+}
+
+// Follow makes the End of a new session continue the last command of the previous one, whose clock reads previousNow.
+// isLost means that the previous session has lost bytes.
+func (e *End) Follow(now time.Duration, previous *End, previousNow time.Duration, isLost bool) {
+	e.command = previous.command
+	e.command.shift(previousNow - now)
+	e.command.isLost = e.command.isLost || isLost
 }

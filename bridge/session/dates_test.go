@@ -166,6 +166,21 @@ func TestFreshTailOfSkippedCommandIsHeadless(t *testing.T) {
 	}
 }
 
+// A command whose start was lost with the previous session, or discarded, must not continue in the next one.
+func TestTailOfLostCommandIsDropped(t *testing.T) {
+	for pause, wantDropped := range map[time.Duration]uint64{session.BurstPause: 4, 2 * session.BurstPause: 0} {
+		previous := session.NewEnd(0)
+		previous.DiscardCommand(time.Hour, 2, session.WriteAge{})
+		p := newDatedPair(t, 0)
+		p.consumer.Follow(p.now, previous, time.Hour, false)
+
+		p.now += pause
+		if p.send("lock", session.WriteAge{}); p.consumer.Dropped() != wantDropped {
+			t.Errorf("after a pause of %v, %d bytes were dropped, want %d", pause, p.consumer.Dropped(), wantDropped)
+		}
+	}
+}
+
 // Only bytes that certainly have not reached the device move to the next session.
 func TestBytesMoveOnlyAfterCleanStop(t *testing.T) {
 	for _, isClean := range []bool{true, false} {

@@ -101,9 +101,6 @@ func (e *End) MoveTo(now time.Duration, next *End, nextNow time.Duration) (moved
 		p := s.bytesIn(offsetRange{max(b.From, s.base), b.Until})
 		moved += next.write(nextNow, p, b.Patience, from)
 	}
-
-	next.command = e.command
-	next.command.shift(now - nextNow)
 	return moved
 }
 

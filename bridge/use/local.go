@@ -115,6 +115,7 @@ func (u *Use) send(p []byte, maxAge time.Duration, written age.Stamp) (unsent in
 			return len(p), err
 		}
 		if u.discard(len(p)) {
+			l.NoteDiscarded(len(p), written)
 			return 0, nil
 		}
 

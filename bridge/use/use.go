@@ -343,6 +343,7 @@ func (u *Use) close(why session.CloseError, next session.ID) {
 	if next != (session.ID{}) {
 		u.counters.totals.Add(totalsOf(stats))
 		lost -= u.replaceLinkLocked(next)
+		u.link.Follow(l, lost > 0)
 	}
 	if !u.countsLossLocked() {
 		lost = 0

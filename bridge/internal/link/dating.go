@@ -43,6 +43,18 @@ func (l *Link) CommandLimit() time.Duration {
 	return l.end.CommandLimit()
 }
 
+// NoteDiscarded records that the caller has dropped n of the program's bytes. See session.End.DiscardCommand.
+func (l *Link) NoteDiscarded(n int, written age.Stamp) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.end.DiscardCommand(l.now(), n, ageOf(written))
+}
+
+func ageOf(written age.Stamp) session.WriteAge {
+	atMost, atLeast := written.Since()
+	return session.WriteAge{AtMost: atMost, AtLeast: atLeast, InOutages: written.Age()}
+}
+
 // IsExpired reports whether the owner would certainly drop a dated command of this age.
 func (l *Link) IsExpired(age time.Duration) bool {
 	l.mu.Lock()

@@ -92,6 +92,15 @@ func (l *Link) MoveTo(next *Link) int {
 	return l.end.MoveTo(l.now(), next.end, next.now())
 }
 
+// Follow makes a new link continue the last command of a closed one. See session.End.Follow.
+func (l *Link) Follow(closed *Link, isLost bool) {
+	closed.mu.Lock()
+	defer closed.mu.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.end.Follow(l.now(), closed.end, closed.now(), isLost)
+}
+
 // IsClosed reports whether Close was called.
 func (l *Link) IsClosed() bool {
 	l.mu.Lock()
