@@ -67,7 +67,12 @@ func TestDropAfterConfirmedSiteFails(t *testing.T) {
 		if k := admin.Keys(); k.Oldest != 2 {
 			t.Fatalf("keys %+v; want key 2 alone", k)
 		}
-		s.sites[3] = s.sites[3].Restart()
+
+		// It returns at a new address, so the hub cannot begin the handshake.
+		s.sites[3] = s.startSite(s.sites[3].Name, meshtest.Options{StateDir: s.sites[3].Dir, Join: []*meshtest.Node{s.hub}})
 		s.WaitFor(time.Minute, "all to use the new key", onKey(2, s.all()...))
+		if all := s.sites[3].Keys().Problems; len(all) > 0 {
+			t.Errorf("problems of the site: %q; want none", all)
+		}
 	})
 }

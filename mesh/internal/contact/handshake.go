@@ -34,6 +34,14 @@ func (c *Contact) olderKey(to netip.AddrPort) int {
 	return 0
 }
 
+// tryOfferedKey begins a handshake with the secret that this host has received but does not use yet, if there is one.
+// The cluster may have switched to it, and dropped the older ones, while this host was off.
+func (c *Contact) tryOfferedKey(to netip.AddrPort) {
+	if key, ok := c.join.OfferedKey(); ok {
+		c.tryWith(to, netip.Addr{}, key)
+	}
+}
+
 // tryWith begins a handshake with the join key of the given index. local is the source address, or zero for
 // any.
 func (c *Contact) tryWith(to netip.AddrPort, local netip.Addr, key int) {
@@ -124,6 +132,9 @@ func (c *Contact) handleRefusal(refused *join.RefusedError) {
 	hasOldSecret := errors.Is(refused, join.ErrOldSecret) || errors.Is(refused, join.ErrNewcomer)
 	if refused.Side == join.Here && hasOldSecret {
 		c.outdated.add(c.now(), OutdatedHost{ID: refused.Node, Name: refused.Name, Where: refused.Where, Key: refused.Key})
+	}
+	if refused.Side == join.There && hasOldSecret {
+		defer c.tryOfferedKey(refused.Addr) // last, because its success clears the error that is recorded below
 	}
 
 	if refused.Side == join.Here && errors.Is(refused, join.ErrRemoved) {

@@ -52,6 +52,14 @@ func (m *Machine) KeyCount() int {
 	return n
 }
 
+// OfferedKey returns the index, for BeginWith, of the first join key that is newer than the default one.
+func (m *Machine) OfferedKey() (index int, ok bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	index = slices.IndexFunc(m.keys, func(k Key) bool { return k.Number > m.keys[0].Number })
+	return index, index >= 0
+}
+
 // openFirst decrypts a message 1 with the matching join key. A junk datagram costs one attempt per key,
 // but there are several keys only after a rotation.
 func (m *Machine) openFirst(message []byte) (h *handshake, key Key, plain []byte, err error) {
