@@ -22,6 +22,9 @@ type Protection struct {
 	Line string `json:"line,omitempty" cbor:"5,keyasint,omitempty"`
 	// IsRestricted is true if only listed hosts may open the device.
 	IsRestricted bool `json:"restricted,omitempty" cbor:"6,keyasint,omitempty"`
+	// Revision increases with each change of the settings under one Record. If it goes back, the owner has been
+	// restored from a backup, and does not know what it has lost.
+	Revision uint32 `json:"revision,omitempty" cbor:"7,keyasint,omitempty"`
 }
 
 // IsKnown reports whether the owner has published its protection.
@@ -34,7 +37,7 @@ type Loss struct{ Key, Was, Now string }
 func (l Loss) String() string { return l.Key + " is " + l.Now + " instead of " + l.Was }
 
 // LossesSince returns the settings in which p is weaker than was. Any change of the line settings counts,
-// because the equipment understands only one. It ignores Record.
+// because the equipment understands only one. It ignores Record and Revision.
 func (p Protection) LossesSince(was Protection) (all []Loss) {
 	switch {
 	case isLonger(p.MaxStaleToDevice, was.MaxStaleToDevice):

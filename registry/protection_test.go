@@ -36,6 +36,7 @@ func TestLossesSince(t *testing.T) {
 // The protection reaches the members. In a full entry, it is the first field to make room.
 func TestProtectionNeedsRoom(t *testing.T) {
 	full := registry.Protection{Record: 7, MaxStale: time.Second, MaxStaleToDevice: time.Minute, Protocol: "modbus", Line: "9600n81", IsRestricted: true}
+	full.Revision = 3
 	d := registry.Device{Name: "lab", RuleLine: "9600n81", Labels: map[string]string{}, Protection: full}
 	for size := 0; ; size++ {
 		d.Labels[fmt.Sprint(size/60)] = strings.Repeat("x", size%60)

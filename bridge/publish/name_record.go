@@ -18,6 +18,9 @@ type NameRecords struct {
 	Names []savedRecord  `json:"names,omitempty"` // the name that has been vacant longest comes first
 	Rules []ruleSettings `json:"rules,omitempty"` // the rules as they were last applied, to recognise an edit
 	Lost  lostNames      `json:"lost,omitzero"`
+
+	// Revision is the highest registry.Protection.Revision so far. All names share it, because a record can be deleted.
+	Revision uint32 `json:"revision,omitempty"`
 }
 
 // HasOptions reports whether a name that is in use has profile.Options.
@@ -54,6 +57,8 @@ type savedRecord struct {
 	IsRenumbered bool            `json:"renumbered,omitempty"`
 	Restrictions []ruleReference `json:"restrictions,omitempty"`
 	Expected     expectation     `json:"expected,omitzero"`
+
+	Published registry.Protection `json:"published,omitzero"` // as in the name's latest registry entry
 }
 
 // ruleReference identifies a Restriction. A copy of its allow list would miss later revocations.
@@ -76,7 +81,8 @@ type nameRecord struct {
 // nameRecords holds the record of each name. inheritance.go passes a record on to a new holder, and
 // protection.go checks the result. It is not safe for concurrent use.
 type nameRecords struct {
-	id     uint32
+	id, revision uint32 // see NameRecords
+
 	byName map[string]*nameRecord
 	vacant []string       // the vacant names, oldest first
 	rules  []ruleSettings // see NameRecords.Rules
@@ -92,7 +98,7 @@ type nameRecords struct {
 func newNameRecords(v *inventory) *nameRecords {
 	saved := v.config.NameRecords
 	m := &nameRecords{id: cmp.Or(saved.ID, 1+rand.Uint32N(math.MaxUint32)), byName: map[string]*nameRecord{}, rules: saved.Rules, lastID: v.lastID}
-	m.lost, m.keepsID = saved.Lost, saved.ID != 0
+	m.revision, m.lost, m.keepsID = saved.Revision, saved.Lost, saved.ID != 0
 
 	named := map[string]*stick{}
 	for _, s := range v.sticks {
@@ -170,7 +176,7 @@ func (m *nameRecords) saved(v *inventory) NameRecords {
 		return NameRecords{}
 	}
 
-	all := NameRecords{ID: m.id, Rules: m.rules, Lost: m.lost}
+	all := NameRecords{ID: m.id, Rules: m.rules, Lost: m.lost, Revision: m.revision}
 	held := slices.DeleteFunc(slices.Sorted(maps.Keys(m.byName)), func(name string) bool { return m.byName[name].IsVacant })
 	for _, name := range slices.Concat(m.vacant, held) {
 		r := m.byName[name]

@@ -48,7 +48,7 @@ var protectingKeys = []protectingKey{
 // expectation is the protection that a name must have, with the source of each setting. It follows each
 // change that is not a loss. It follows a loss only if an edit or a command names the setting.
 type expectation struct {
-	registry.Protection               // without Record and IsRestricted
+	registry.Protection               // without Record, Revision and IsRestricted
 	MaxStaleBy          settingSource `json:"max_stale_by,omitzero"`
 	ProtocolBy          settingSource `json:"protocol_by,omitzero"`
 	LineBy              settingSource `json:"line_by,omitzero"`
@@ -74,13 +74,18 @@ func protectionOf(rule profile.Rule, path string) registry.Protection {
 	return p
 }
 
-// protections returns registry.Device.Protection for each of the wanted devices.
+// protections returns registry.Device.Protection for each of the wanted devices. One that has changed gets a new revision.
 func (m *nameRecords) protections(wanted map[string]device.Spec) map[string]registry.Protection {
 	all := map[string]registry.Protection{}
-	for name, w := range wanted {
+	for _, name := range slices.Sorted(maps.Keys(wanted)) {
+		w, r := wanted[name], cmp.Or(m.byName[name], &nameRecord{})
 		p := protectionOf(w.Rule, w.Candidate.Path)
-		p.Record, p.IsRestricted = m.id, w.Rule.IsRestricted()
-		all[name] = p
+		p.Record, p.IsRestricted, p.Revision = m.id, w.Rule.IsRestricted(), r.Published.Revision
+		if p != r.Published {
+			m.revision++
+			p.Revision = m.revision
+		}
+		r.Published, all[name] = p, p
 	}
 	return all
 }

@@ -408,6 +408,18 @@ func TestProtectionIsPublished(t *testing.T) {
 		if got := s.Device("lock").Protection; got != first {
 			s.T.Errorf("after a restart the protection is %+v, want %+v", got, first)
 		}
+
+		backup := maps.Clone(s.disk)
+		s.publish("lock", "", staleAfter(time.Second))
+		if got := s.Device("lock").Protection.Revision; got <= first.Revision {
+			s.T.Errorf("after a change the revision is %d, want more than %d", got, first.Revision)
+		}
+		s.disk = backup
+		s.restart()
+		if got := s.Device("lock").Protection; got != first {
+			s.T.Errorf("after a restore the protection is %+v, want %+v", got, first)
+		}
+
 		clear(s.disk)
 		s.restart()
 		if got := s.Device("lock").Protection.Record; got == first.Record {

@@ -22,16 +22,22 @@ type expectedProtection struct {
 	Node       string              `json:"node"` // the owner's name, for display
 	NodeID     identity.NodeID     `json:"node_id"`
 	Protection registry.Protection `json:"protection"`
+	// IsOwnerBehind says that the owner has gone back to an earlier revision. Its later revisions then prove nothing.
+	IsOwnerBehind bool `json:"owner_behind,omitempty"`
 }
 
 // lossesIn returns what a device lacks of the expected protection. An owner that still has its record of the
 // name reports a loss itself, and only that owner knows whether the user has asked for it.
 func (e expectedProtection) lossesIn(now registry.Status) []registry.Loss {
-	hasSameRecord := now.Owner == e.NodeID && now.Device.Protection.Record == e.Protection.Record
-	if hasSameRecord {
+	isLater := now.Device.Protection.Revision > e.Protection.Revision && !e.IsOwnerBehind
+	if e.hasRecordOf(now) && isLater {
 		return nil
 	}
 	return now.Device.Protection.LossesSince(e.Protection)
+}
+
+func (e expectedProtection) hasRecordOf(now registry.Status) bool {
+	return now.Owner == e.NodeID && now.Device.Protection.Record == e.Protection.Record
 }
 
 // protectedDevice returns the device that an opened query leads to now. ok is false if there is none, or if
@@ -61,8 +67,13 @@ func (r *Resolver) followProtection(queries map[string]openedStick, accepted []s
 			now, ok := r.protectedDevice(query, opened)
 			was := all[query]
 			isUnchanged := was.NodeID == now.Owner && was.Protection == now.Device.Protection
-			if ok && !isUnchanged && (len(was.lossesIn(now)) == 0 || slices.Contains(accepted, query)) {
-				changes[query] = expectedProtection{r.config.Cluster.NameOf(now.Owner), now.Owner, now.Device.Protection}
+			switch {
+			case !ok || isUnchanged && !was.IsOwnerBehind:
+			case len(was.lossesIn(now)) == 0 || slices.Contains(accepted, query):
+				changes[query] = expectedProtection{Node: r.config.Cluster.NameOf(now.Owner), NodeID: now.Owner, Protection: now.Device.Protection}
+			case was.hasRecordOf(now) && !was.IsOwnerBehind:
+				was.IsOwnerBehind = true
+				changes[query] = was
 			}
 		}
 		if len(changes) == 0 {
@@ -130,7 +141,7 @@ func (r *Resolver) weakenedProblem(w weakening) problem.Problem {
 	name, host := w.now.Device.Name, r.config.Cluster.NameOf(w.now.Owner)
 	cause := "its protection on " + host + " is weaker than it was on " + w.was.Node
 	if w.now.Owner == w.was.NodeID {
-		cause = "its protection has become weaker since " + host + " lost its state"
+		cause = "its protection has become weaker since " + host + " lost its state or was restored from a backup"
 	}
 
 	var keys []string

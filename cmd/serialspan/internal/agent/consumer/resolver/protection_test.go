@@ -25,7 +25,7 @@ type lockUser struct {
 	owners [2]*registry.Registry
 }
 
-var strong = registry.Protection{Record: 1, MaxStale: time.Second, MaxStaleToDevice: time.Second, Line: "9600n81", IsRestricted: true}
+var strong = registry.Protection{Record: 1, MaxStale: time.Second, MaxStaleToDevice: time.Second, Line: "9600n81", IsRestricted: true, Revision: 5}
 
 // newLockUser returns a consumer that has opened the name on host 0, with two different queries.
 func newLockUser(t *testing.T, first registry.Protection) *lockUser {
@@ -101,7 +101,11 @@ func (u *lockUser) accept() {
 
 func TestWeakerProtection(t *testing.T) {
 	const losses = "max_stale is off instead of 1s, and allow is all instead of a list"
-	weak, weakAfterLoss := registry.Protection{Record: 1, Line: "9600n81"}, registry.Protection{Record: 2, Line: "9600n81"}
+	weak, weakAfterLoss := registry.Protection{Record: 1, Line: "9600n81", Revision: 6}, registry.Protection{Record: 2, Line: "9600n81", Revision: 6}
+	at := func(revision uint32, p registry.Protection) registry.Protection {
+		p.Revision = revision
+		return p
+	}
 
 	for title, test := range map[string]func(*lockUser){
 		"on another host, until accepted": func(u *lockUser) {
@@ -129,6 +133,22 @@ func TestWeakerProtection(t *testing.T) {
 		"the owner has lost its state": func(u *lockUser) {
 			u.moveTo(0, "A53X7K", weakAfterLoss)
 			u.want(losses)
+		},
+		"the owner is restored from an older backup": func(u *lockUser) {
+			for _, revision := range []uint32{5, 4, 9} { // later edits of other settings do not end it
+				u.moveTo(0, "A53X7K", at(revision, weak))
+				u.want(losses)
+			}
+			u.moveTo(0, "A53X7K", strong)
+			u.want("")
+			u.moveTo(0, "A53X7K", weak) // from now on, it checks its own edits again
+			u.want("")
+		},
+		"the owner is restored from a backup with the same settings": func(u *lockUser) {
+			u.moveTo(0, "A53X7K", at(2, strong))
+			u.want("")
+			u.moveTo(0, "A53X7K", at(3, weak))
+			u.want("")
 		},
 		"an older owner's is unknown": func(u *lockUser) {
 			u.moveTo(1, "A53X7K", registry.Protection{})
