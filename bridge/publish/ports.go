@@ -501,8 +501,7 @@ func (v *inventory) freeName(name string, c profile.Candidate, choices []profile
 	me, holder := v.keyOf(c), v.holder(name)
 	if old := v.sticks[holder]; old != nil && holder != me {
 		if old.isPluggedIn() && profile.IsGateway(old.Path) {
-			next := fmt.Sprintf("choose a different name, or to pass on its settings, first run `serialspan publish %s --name OTHER` "+
-				"and `serialspan unpublish OTHER`", naming.ShellWord(name))
+			next := "choose a different name, or to pass on its settings, " + nextFreeGatewayName(name)
 			return nil, client.Errorf(client.Exists, next, "publish %s as %q: %s already has this name", c.Path, name, old.Path)
 		}
 		if old.isPluggedIn() {
@@ -531,6 +530,11 @@ func (v *inventory) freeName(name string, c profile.Candidate, choices []profile
 		}
 	}
 	return choices, nil
+}
+
+// nextFreeGatewayName says how to remove a gateway without discarding the options of its name.
+func nextFreeGatewayName(name string) string {
+	return "first run `serialspan publish " + naming.ShellWord(name) + " --name OTHER` and `serialspan unpublish OTHER`"
 }
 
 // moveChoices changes the choices for a stick that is recognised by its port, after the stick
@@ -564,7 +568,11 @@ func (v *inventory) gatewayNamed(what string, publish bool) (profile.Candidate, 
 		hasOtherScheme := err == nil && other != g && other.Address == g.Address
 		isInService := s.isPluggedIn() && s.isPublished
 		if publish && hasOtherScheme && isInService {
-			return c, client.Errorf(client.Exists, "to change its scheme, first run: serialspan unpublish "+naming.ShellWord(s.Path), "publish %s: this gateway is already published as %s", c.Path, s.Path)
+			next := "to change its scheme, first run: serialspan unpublish " + naming.ShellWord(s.Path)
+			if v.optionsOf(s) != (profile.Choice{}) && v.ruleOf(s) < 0 {
+				next = "to change its scheme and keep the options of its name, " + nextFreeGatewayName(s.Name)
+			}
+			return c, client.Errorf(client.Exists, next, "publish %s: this gateway is already published as %s", c.Path, s.Path)
 		}
 	}
 	return c, nil

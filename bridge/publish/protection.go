@@ -140,8 +140,10 @@ func (r *nameRecord) check(v *inventory, command profile.Choice, edit ruleEdit) 
 	for _, key := range protectingKeys {
 		source, expectedSource := v.sourceOf(key.name, s, layers, w.Profile), key.source(&r.Expected)
 		isProfileEdited := source.Profile != "" && source == *expectedSource
-		replacesDefaultLine := key.name == "line" && source.Profile != "" && r.Expected.Line == line.Default().String()
-		isAskedFor := commanded[key.name] != "" || edit.sets(source.Rule, key.name) || isProfileEdited
+		hadDefaultLine := key.name == "line" && r.Expected.Line == line.Default().String()
+		replacesDefaultLine := hadDefaultLine && source.Profile != ""
+		getsFirstLine := hadDefaultLine && expectedSource.Rule == ruleReference{} && edit.addsMatch(source.Rule)
+		isAskedFor := commanded[key.name] != "" || edit.sets(source.Rule, key.name) || isProfileEdited || getsFirstLine
 		at := slices.IndexFunc(losses, func(l registry.Loss) bool { return l.Key == key.name })
 
 		switch {

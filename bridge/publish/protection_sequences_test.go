@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -138,7 +139,7 @@ func (w *workshop) editRules() {
 
 	// An edit names a key only for the names that get it from the edited rule, before or afterwards.
 	options, keys := w.someOptions()
-	at := w.random.IntN(4)
+	at, setsFirstLine := w.random.IntN(4), false
 	switch {
 	case at >= len(w.rules):
 		r := options.Over(profile.Rule{Name: pick(w, "", "lock", "door"), Allow: pick(w, nil, nil, []identity.NodeID{{1}}, []identity.NodeID{{2}})})
@@ -158,6 +159,7 @@ func (w *workshop) editRules() {
 		w.rules[at].Name, keys = pick(w, "", "lock", "door"), nil
 	default:
 		w.rules[at].Match, keys = someMatch(w.rules[at].HasAllow()), nil
+		setsFirstLine = w.rules[at].Line != line.Settings{}
 	}
 
 	w.tell("edit", at, w.rules[at].YAML())
@@ -166,7 +168,9 @@ func (w *workshop) editRules() {
 		port := w.portNamed(name)
 		for key, s := range port.AllSettings() {
 			isUnplugged := port.Device == "" // its rule is not shown
-			if (isUnplugged || s.By == ruleKey(at)) && slices.Contains(keys, key) {
+			hadDefaultLine := key == "line" && w.had[name] != nil && w.had[name].settings[key] == line.Default().String()
+			isNamed := slices.Contains(keys, key) || (setsFirstLine && hadDefaultLine)
+			if (isUnplugged || s.By == ruleKey(at)) && isNamed {
 				w.excuse(name, key)
 			}
 		}

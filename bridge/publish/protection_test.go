@@ -135,6 +135,18 @@ func TestNameKeepsOptions(t *testing.T) {
 		s.want("lock", "  1s", "")
 	})
 
+	atSite(t, "a gateway gets a new scheme, as advised", nil, func(s *site) {
+		s.publish("tcp://127.0.0.1:1", "lock", staleAfter(time.Second))
+		_, err := s.Publisher.Publish(s.Ctx, "rfc2217://127.0.0.1:1", profile.Choice{Name: "lock"})
+		if err == nil || !strings.Contains(err.Error(), "`serialspan publish lock --name OTHER` and `serialspan unpublish OTHER`") {
+			s.T.Fatalf("the error is %v, want advice that keeps the options", err)
+		}
+		s.publish("lock", "OTHER", profile.Choice{})
+		s.unpublish("OTHER")
+		s.publish("rfc2217://127.0.0.1:1", "lock", profile.Choice{})
+		s.want("lock", " 115200n81 1s", "")
+	})
+
 	atSite(t, "a raw gateway replaces an adapter with line settings", nil, func(s *site) {
 		s.put(0, oldAdapter)
 		s.publish(ttyAt(0), "lock", lockOptions)
@@ -350,6 +362,19 @@ func TestEditsAndLosses(t *testing.T) {
 			})
 		}
 	}
+
+	mistyped := []profile.Rule{{Match: profile.Match{Serial: "OLD12"}, Line: lineAt(9600)}, {Match: profile.Match{Port: "1-1"}, Line: lineAt(2400)}}
+	atSite(t, "a corrected match replaces only the default line", mistyped, func(s *site) {
+		s.put(0, oldAdapter)
+		s.publish(ttyAt(0), "lock", profile.Choice{})
+		s.rules[0].Match.Serial = oldAdapter
+		s.apply(false)
+		s.want("lock", "OLD123 9600e71 off", "")
+
+		s.rules[0].Match.Serial, s.rules[1].Match.Port = "OLD12", "1-0"
+		s.apply(false)
+		s.want("lock", "OLD123 2400e71 off", "line is 2400e71 instead of 9600e71")
+	})
 
 	atSite(t, "a rule for the next adapter", nil, func(s *site) {
 		s.put(0, radioSerial)

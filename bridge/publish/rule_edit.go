@@ -64,6 +64,12 @@ func (e ruleEdit) sets(rule ruleReference, key string) bool {
 	return ok && counterpart(now, key, e.after, e.before).value(key) != now.value(key)
 }
 
+// addsMatch reports whether a rule has got its match from the edit.
+func (e ruleEdit) addsMatch(rule ruleReference) bool {
+	_, ok := e.after.find(rule)
+	return ok && !slices.ContainsFunc(e.before, func(r ruleSettings) bool { return r.Match == rule.Match })
+}
+
 // counterpart returns the version in others of a rule in own, or zero if it has none there. If the rule's
 // match and name have both changed, it is recognised by its value for key. An unclear edit thus counts as
 // one that does not name the key.
