@@ -11,8 +11,11 @@ const (
 	ShortestTimeout = 500 * time.Millisecond
 	// Reaction is the time within which a program that waits for a response reads it, even on a busy host.
 	Reaction = 50 * time.Millisecond
-	// inStepProof is the number of ordinary exchanges after which a program counts as in step.
+	// inStepProof is the number of ordinary exchanges after which a program counts as in step, if it paused before the
+	// last one. Without a pause, a program that is behind also waits for each response, so its exchanges look ordinary.
 	inStepProof = 3
+	// unpausedProof replaces inStepProof for a program that never pauses. It exceeds the requests of a usual poll cycle.
+	unpausedProof = 200
 )
 
 // Lag follows the requests and responses of an RTU program on a device without "protocol: modbus". It detects that
@@ -27,6 +30,7 @@ type Lag struct {
 
 	isWaiting   bool // the program has not read a response since its latest request
 	requestAt   time.Time
+	hadPause    bool      // the latest request came at least Reaction after a response
 	sawOutage   bool      // there was an outage since requestAt
 	respondedAt time.Time // zero if no response has arrived since requestAt
 	isPresumed  bool      // the last response counts as unread only because an outage has delayed it
@@ -49,13 +53,14 @@ func (l *Lag) IsIdleSince(t time.Time) bool {
 // known to have reached the device.
 func (l *Lag) NoteRequest(now time.Time, isPreviousInTransit bool) {
 	hadResponse := !l.respondedAt.IsZero()
+	hadPause := hadResponse && now.Sub(l.respondedAt) >= Reaction
 	switch {
 	case l.isWaiting:
 		l.abandoned++
 		if !l.isBehind {
 			l.inStep = 0
 		}
-	case l.isPresumed && now.Sub(l.respondedAt) < Reaction: // the program has a long timeout, and was still waiting
+	case l.isPresumed && !hadPause: // the program has a long timeout, and was still waiting
 		l.NoteEmptyInput()
 	case hadResponse && isPreviousInTransit && l.abandoned > 0:
 		// That response belonged to an earlier request. This is the only sign if the program never pauses.
@@ -68,6 +73,7 @@ func (l *Lag) NoteRequest(now time.Time, isPreviousInTransit bool) {
 		l.abandoned++
 	}
 	l.requestAt = now
+	l.hadPause = hadPause
 	l.respondedAt = time.Time{}
 	l.sawOutage = false
 	l.isPresumed = false
@@ -98,7 +104,7 @@ func (l *Lag) noteResponse(now time.Time) {
 		l.fallBehind()
 	case wasWaiting:
 		l.inStep++
-		if l.inStep >= inStepProof {
+		if (l.hadPause && l.inStep >= inStepProof) || l.inStep >= unpausedProof {
 			l.abandoned = 0
 			l.isBehind = false
 		}
