@@ -164,8 +164,9 @@ func TestOutOfStepAfterAnOutage(t *testing.T) {
 					if isWrong != test.isWrong || (code == problem.ModbusOutOfStep) != test.isWrong {
 						t.Fatalf("a wrong value: %v, with the problem %q; want both: %v", isWrong, code, test.isWrong)
 					}
-					if isWrong && !strings.Contains(text, "--protocol modbus") {
-						t.Fatalf("the problem is %q, want advice to set the protocol", text)
+					hasAdvice := strings.Contains(text, "--protocol modbus") && strings.Contains(text, "restart the program")
+					if isWrong && !hasAdvice {
+						t.Fatalf("the problem is %q, want advice to set the protocol and restart the program", text)
 					}
 				}
 			})

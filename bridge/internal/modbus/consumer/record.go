@@ -168,7 +168,8 @@ func (r *Record) Problem() problem.Problem {
 		return problem.Problem{
 			Code:  problem.ModbusOutOfStep,
 			Cause: "an outage or a slow unit has delayed a Modbus response, so its program may now be reading wrong values with valid CRCs",
-			Next:  plain.advice(),
+			// The setting cannot remove an old response from a socket or a Go port.
+			Next: "restart the program after this change: " + plain.advice(),
 		}
 	case isRecent(r.wrongWayAt) && r.isRTU:
 		return problem.New(problem.ModbusMixedUp, "", "a client has sent Modbus RTU, but this port speaks Modbus TCP; switch the client to Modbus TCP, or attach with --tcp instead of --modbus")
