@@ -140,7 +140,7 @@ func (c *console) checkInputArrived() error {
 		return nil
 	case lost.ToDevice > 0:
 		return client.Errorf(client.Failed, advice, "up to %s of the input did not reach device %q", output.Size(lost.ToDevice), c.device.name)
-	case lost.Unknown:
+	case c.mayHaveLostInput.Load():
 		return client.Errorf(client.Failed, advice, "the session with device %q had a gap, so some of the input may be lost", c.device.name)
 	}
 	return nil
@@ -197,7 +197,9 @@ type console struct {
 	pacer               *pacer   // all bytes for the device go through it
 	backlog             *backlog // nil without a terminal, or without pauses
 
-	opened         time.Time
+	opened           time.Time
+	mayHaveLostInput atomic.Bool // a gap of unknown size concerned bytes for the device
+
 	sent, received atomic.Uint64 // bytes
 	discarded      atomic.Uint64 // typed bytes that were discarded since the device was last connected
 }

@@ -16,6 +16,9 @@ import (
 // note queues a port event, to be shown between the device's bytes. It does not block: if the terminal is stuck,
 // events are dropped. The status line still counts all gaps.
 func (c *console) note(e client.PortEvent) {
+	if e.Kind == client.PortGap && e.ToDevice && e.Unknown {
+		c.mayHaveLostInput.Store(true)
+	}
 	if e.Kind == client.PortWaiting {
 		if c.device.waits {
 			c.device.replace(nil, client.Errorf(client.Busy, "", "%s", e.Text))
