@@ -211,6 +211,21 @@ func TestWaitForOtherClientAddsNoAge(t *testing.T) {
 	})
 }
 
+// A client's close excuses only the wait of the other clients. Its own command has waited for the network.
+func TestClosingClientDoesNotExcuseItself(t *testing.T) {
+	spec := anyTCPPort
+	spec.Busy = profile.BusyWait
+	onVirtualFixtureWith(t, lockRule, spec, func(t *testing.T, b *virtualFixture) {
+		b.beginOutage()
+		program := b.connect()
+		b.write(program, "unlock", 8*time.Second)
+		_ = program.Close()
+		b.endOutage()
+
+		b.wantDelivery("", len("unlock"))
+	})
+}
+
 // With "busy: wait" in the rule, an RFC 2217 client's early command does not age while another host has the device.
 func TestWaitForOtherHostAddsNoAge(t *testing.T) {
 	rule := lockRule

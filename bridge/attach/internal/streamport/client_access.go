@@ -111,7 +111,8 @@ func (a clientAccess) leave(readErr error) {
 	a.conn.EndSending()
 	a.conn.wasRefused = !a.use.CountsLoss()
 	if a.wasOpen && a.port.attachment.Spec.Busy == profile.BusyWait {
-		a.port.attachment.Clock.Excuse(0) // the other clients have waited for their turn until now
+		// The other clients have waited for their turn until now. This client's own bytes have not, so they go first.
+		defer func(closed time.Time) { a.port.attachment.Clock.Excuse(time.Since(closed)) }(time.Now())
 	}
 
 	listens := readErr == io.EOF && a.conn.HasSentData()
