@@ -30,35 +30,42 @@ type command struct {
 	began     time.Duration // the earliest time of its first write
 	lastWrite time.Duration // the latest time of its last write
 	closesAt  time.Duration // a write that was certainly made after this time begins a new command
-	isLost    bool          // its start was dropped before this session began
+	// Until this time, a pause that may be the reader's own delay does not end the command.
+	doubtsUntil time.Duration
+	isTransfer  bool
+	isLost      bool // its start was dropped before this session began
 }
 
 // add records a write of n bytes that was made between the times earliest and latest.
 func (c *command) add(n int, earliest, latest time.Duration) origin {
-	continues := c.size > 0 && earliest-c.lastWrite <= BurstPause && earliest <= c.closesAt
-	if !continues {
-		*c = command{began: earliest, closesAt: latest + MaxBurst}
-	}
-
-	// The last bytes of a buffer may be the start of a command that the program is still writing.
+	mayFollowPause := latest-c.lastWrite > BurstPause
 	isFromSameBuffer := latest-earliest > BurstPause && earliest-c.began <= MaxBurst
-	if isFromSameBuffer {
+	isInDoubt := mayFollowPause && latest <= c.doubtsUntil
+	isOpen := c.size > 0 && earliest-c.lastWrite <= BurstPause && earliest <= c.closesAt
+	continues := isOpen && (!mayFollowPause || isInDoubt || isFromSameBuffer)
+
+	switch {
+	case !continues:
+		*c = command{began: earliest, closesAt: latest + MaxBurst, doubtsUntil: latest + MaxBurst}
+	case isFromSameBuffer: // its last bytes may be the start of a command that the program is still writing
+		c.closesAt = latest + MaxBurst
+		c.doubtsUntil = c.closesAt
+	case isInDoubt: // so may these
 		c.closesAt = latest + MaxBurst
 	}
 
 	c.lastWrite = latest
 	c.size = min(c.size+n, TransferSize)
-	return origin{begins: !continues, continues: continues, isTransfer: c.size == TransferSize}
+	c.isTransfer = c.isTransfer || c.size == TransferSize
+	return origin{begins: !continues, continues: continues, isTransfer: c.isTransfer}
 }
-
-// endsAt returns when the command is certainly complete, unless the program adds to it before then.
-func (c *command) endsAt() time.Duration { return min(c.lastWrite+BurstPause, c.closesAt) }
 
 // shift moves the command into the past, after a suspend.
 func (c *command) shift(d time.Duration) {
 	c.began -= d
 	c.lastWrite -= d
 	c.closesAt -= d
+	c.doubtsUntil -= d
 }
 
 // WriteCommand is like WriteAged, for the bytes of a program. It groups them into commands, which a session with
@@ -69,14 +76,19 @@ func (e *End) WriteCommand(now time.Duration, p []byte, ageLimit time.Duration, 
 		return 0
 	}
 
+	// A program that uploads in small writes is slowed down by the full window, so its later commands stay small.
+	continuesTransfer := e.command.isTransfer && e.out.buffered() >= DefaultWindow/2
 	from := e.command.add(n, now-age.AtMost, now-age.AtLeast)
+	if continuesTransfer {
+		from.isTransfer = true
+		e.command.isTransfer = true
+	}
+
 	from.waited = age.InOutages
 	from.elapsed = max(1, age.AtMost) // see burst.writtenAt
 	if e.command.isLost {
 		from.elapsed = oldestDate
 	}
-	// A program that uploads in small writes is slowed down by the full window, so its commands stay small.
-	from.isTransfer = from.isTransfer || e.out.buffered() >= DefaultWindow/2
 
 	e.stop.noteWrite(e.out.end, from)
 	return e.writeAged(now, p[:n], ageLimit, from)

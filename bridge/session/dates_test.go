@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/hex"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -153,6 +154,46 @@ func TestWritesFormCommands(t *testing.T) {
 		if date.Continues != step.continues || date.IsTransfer != step.transfer {
 			t.Errorf("write %d has the date %+v, want %+v", i, date, step)
 		}
+	}
+}
+
+// A busy reader cannot tell a program's pauses from its own delays. The first command that it trusts must still
+// begin at such a pause, and soon.
+func TestDoubtfulPausesDoNotSplitCommands(t *testing.T) {
+	const ms = time.Millisecond
+	p := newDatedPair(t, 0)
+	p.now += time.Second
+	began := p.now
+	p.send("backlog", session.WriteAge{AtMost: 900 * ms})
+
+	for i := 1; p.now-began <= 2*session.MaxBurst; i++ {
+		pause, isFirstPiece := 3*ms, i%9 == 0
+		if isFirstPiece {
+			pause = 25 * ms
+		}
+		p.now += pause
+
+		if date := p.send("ab", session.WriteAge{AtMost: pause})[0].Date; !date.Continues {
+			if !isFirstPiece || p.now-began <= session.MaxBurst {
+				t.Errorf("piece %d begins a command after %v, want the first piece after 250 ms", i%9, p.now-began)
+			}
+			return
+		}
+	}
+	t.Error("no new command began within 500 ms")
+}
+
+// A backlog of small commands is no transfer, however long it is. Otherwise each command would excuse the next.
+func TestBacklogIsNoTransfer(t *testing.T) {
+	p := newDatedPair(t, 0)
+	for range session.DefaultWindow * 3 / 4 / 500 {
+		p.now += 50 * time.Millisecond
+		p.consumer.WriteCommand(p.now, make([]byte, 500), 0, session.WriteAge{})
+	}
+
+	events := p.send("last", session.WriteAge{})
+	if len(events) == 0 || slices.ContainsFunc(events, func(e session.Event) bool { return e.Date.IsTransfer }) {
+		t.Errorf("the owner received %d frames, want the fresh ones, and no transfer among them", len(events))
 	}
 }
 

@@ -80,8 +80,8 @@ func (e *End) maxInFlight() float64 {
 }
 
 // SetPatient makes the End wait longer for an ACK on a congested link, where a resume would only send
-// the same bytes again. Use it only for an owner whose consumer has no age limit, because a stream that
-// stays open can still deliver an old command.
+// the same bytes again. Use it only for an owner that checks dates, or whose consumer has no age limit.
+// Otherwise a stream that stays open could deliver an old command.
 func (e *End) SetPatient() { e.flight.toleratesLoss = true }
 
 // lossAllowance returns the extra time to wait for an ACK on a congested link. It allows for a packet

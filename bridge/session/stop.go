@@ -42,12 +42,13 @@ func (e *End) BeginStop(now time.Duration) time.Duration {
 	return MaxBurst + e.dater.allowance()
 }
 
-// StopsAt returns when the last command before a clean stop is complete, and the offset after it.
+// StopsAt returns when the last command before a clean stop is complete, and the offset after it. A pause does not
+// prove that yet, because a busy process may not have read the next write.
 func (e *End) StopsAt() (at time.Duration, offset uint64) {
 	if e.stop.isHolding {
 		return 0, e.stop.holdFrom
 	}
-	return e.command.endsAt(), e.out.end
+	return e.command.closesAt, e.out.end
 }
 
 // AppendFinal appends the frames with which an owner says exactly what it has delivered. It must have stopped
