@@ -79,7 +79,7 @@ func (u *Use) sendPendingControlsLocked() {
 
 // SendStamped sends the program's bytes to the device, unless they are stale. written is the earliest time at which
 // the program can have written them, on Options.Clock. SendStamped blocks until there is room for all of p. If a
-// session is lost, its undelivered bytes are not sent again.
+// session ends without a clean stop of an agent, its undelivered bytes are not sent again.
 //
 // It returns link.ErrClosed if the use has ended. unsent is then the number of bytes that the use has neither sent
 // nor counted as lost.

@@ -56,6 +56,8 @@ type Saved struct {
 	// StaleLimit is the device's max_stale, which may be 0. It is nil if no owner has sent it, and in a record from
 	// version 0.7.0.
 	StaleLimit *time.Duration `cbor:"StaleLimit,omitempty"`
+	// ExcusedAt is the age of the session at the time that was passed to age.Clock.Excuse, or nil if none was.
+	ExcusedAt *time.Duration `cbor:"ExcusedAt,omitempty"`
 }
 
 // SavedPast is what a suspended use remembers about its last owner, and about an outage in progress.
@@ -131,6 +133,9 @@ func (u *Use) Save() *Saved {
 	if u.knowsStaleLimit {
 		r.StaleLimit = new(u.staleLimitLocked())
 	}
+	if ago, ok := u.Clock.SinceExcused(); ok {
+		r.ExcusedAt = new(u.link.Age() - ago)
+	}
 	r.End, r.Born = u.link.Save()
 	return r
 }
@@ -173,6 +178,9 @@ func (u *Use) Resume(from *Saved) error {
 	if from.StaleLimit != nil {
 		u.staleLimit = *from.StaleLimit
 		u.knowsStaleLimit = true
+	}
+	if from.ExcusedAt != nil {
+		u.Clock.Excuse(max(0, l.Age()-*from.ExcusedAt))
 	}
 
 	u.restoreAssist(from)
