@@ -86,6 +86,8 @@ func (a *routeAudit) mayLoseFreshData(c writtenCommand, s silence) bool {
 	}
 
 	switch {
+	case c.opening.wasHungUp && s.until >= c.opening.closed:
+		return true // a replug's hang-up comes after its fault has ended; checkHangups checks that there was a reason
 	case len(s.faults) == 0:
 		return false
 	case s.faults.has(shedCrash, deskCrash, devicesOut):

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/tests/internal/daemons"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/releases"
@@ -108,7 +109,7 @@ func runTrial(t *testing.T, binary string, seed uint64) {
 	tr.awaitResponses("the first responses", wait.Limit)
 	tr.playFaults()
 
-	tr.awaitResponses("data to flow again", recoveryLimit)
+	tr.awaitResponses("data to flow again", recoveryLimit+tr.longestReservation())
 	recovered := tr.now()
 	lab.Pass(t, 2*time.Second)
 	tr.awaitHealthyStatus()
@@ -243,6 +244,21 @@ func (tr *trial) startPrograms() (stop func()) {
 
 // recoveryLimit is how long after the last fault each program must get responses again.
 const recoveryLimit = 30 * time.Second
+
+// longestReservation returns how long a device can stay reserved for a connection that has ended with its agent. A
+// new client with "hangup: never" does not take the device after a long outage, so it waits for that time.
+func (tr *trial) longestReservation() (longest time.Duration) {
+	if !tr.faults.has(deskRestart, deskCrash) || tr.faults.longestOutage() < session.DefaultHold-resumeTime {
+		return 0
+	}
+
+	for _, r := range tr.routes {
+		if r.kind.isSocket() && r.hangup == client.HangupNever {
+			longest = max(longest, r.hold)
+		}
+	}
+	return longest
+}
 
 // awaitResponses waits until each program has read the response to a command that it wrote after the call.
 func (tr *trial) awaitResponses(what string, limit time.Duration) {
