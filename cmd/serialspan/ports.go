@@ -140,7 +140,7 @@ func (a *app) publishCommand() *cobra.Command {
 			}
 		}
 		if request.MaxStale != 0 && port.User != "" {
-			a.note("%s is in use, and an open session may keep its old max_stale; restart the program that uses it", port.Device)
+			a.note("%s is in use; if its program has an assist or an older agent, restart the program to apply the new max_stale", port.Device)
 		}
 		if request.History > 0 {
 			a.warnAboutHistoryMemory(c.Context())
