@@ -46,9 +46,15 @@
 // # Line mode
 //
 // EXTPROC also turns off line editing, echo and the mapping of CR and NL. So while a program has set
-// ICANON, ECHO, ICRNL, INLCR or IGNCR, the repair clears EXTPROC instead. The kernel then reports no
-// tcsetattr. The package reads the modes before it passes bytes in either direction, and every
-// lineModePoll.
+// ICANON, ECHO, ICRNL, INLCR or IGNCR, the repair clears EXTPROC instead. So it does for ISIG on a controlling
+// terminal. The kernel then reports no tcsetattr. The package reads the modes before it passes bytes in either
+// direction, and every lineModePoll.
+//
+// # Line disciplines
+//
+// A serial port returns to N_TTY at its last close, whereas a pseudoterminal keeps its discipline as long as the
+// master is open. So the package restores N_TTY. It never reads from a slave with another discipline, because such a
+// read can block despite O_NONBLOCK.
 //
 // # Parity
 //

@@ -38,6 +38,8 @@ type reader struct {
 	heldEvents []heldEvent   // changes of settings that Read has yet to return
 	attached   bool          // Read has returned Opened, and not Closed since
 	noBytesYet bool          // Read has returned no bytes since Opened
+
+	isRepairDue bool // modes needs a repair
 }
 
 // Read waits until a program does something with the terminal. It returns either bytes (n > 0) or one
@@ -143,7 +145,7 @@ func (r *reader) readChecked(b []byte) (int, Event, error) {
 
 	n := 0
 	err = r.pty.control(func(fd int) (err error) {
-		if needsRepair(&r.modes) && time.Since(r.modesSince) >= repairDelay {
+		if r.isRepairDue && time.Since(r.modesSince) >= repairDelay {
 			err = r.pty.repairIf(fd, func(t *unix.Termios) bool { return *t == r.modes })
 		}
 		if err == nil && ready != 0 {
@@ -474,7 +476,7 @@ func (r *reader) snapshot(fd int, event *Event) error {
 	if err != nil {
 		return err
 	}
-	r.noteModes(t)
+	r.noteModes(t, isControllingTerminal(fd, t))
 	r.describe(t, event)
 	return nil
 }
@@ -507,17 +509,20 @@ func (r *reader) describe(t *unix.Termios, event *Event) {
 
 // noteModes records the current modes, and restarts repairDelay if they have changed. It also updates
 // PTY.pollsModes.
-func (r *reader) noteModes(t *unix.Termios) {
+func (r *reader) noteModes(t *unix.Termios, isControlling bool) {
 	if *t != r.modes {
 		r.modes = *t
 		r.modesSince = time.Now()
 	}
-	r.pty.pollsModes.Store(needsRepair(t) || isLineMode(t))
+
+	// The kernel does not report when a terminal becomes a controlling one, so ISIG alone needs polling.
+	r.isRepairDue = needsRepair(t, isControlling)
+	r.pty.pollsModes.Store(r.isRepairDue || isLineMode(t, true))
 }
 
 // modesPoll returns the interval at which Read polls the modes while PTY.pollsModes is set.
 func (r *reader) modesPoll() time.Duration {
-	if needsRepair(&r.modes) {
+	if r.isRepairDue {
 		return repairPoll
 	}
 	return lineModePoll

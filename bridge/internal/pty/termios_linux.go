@@ -124,8 +124,14 @@ func (p *PTY) openSlave(master, access int) (int, error) {
 // discardInput drops bytes that were written to the master and that no program has read. It reads them
 // from the slave, because a flush would empty only one of the kernel's two buffers. With ICANON,
 // however, a read returns only one complete line. In that mode discardInput also flushes before each
-// read, and after the last one.
+// read, and after the last one. It first restores the ordinary line discipline.
 func (p *PTY) discardInput(master int) error {
+	events, err := poll(master)
+	if err != nil {
+		return err
+	}
+	isReopened := events&unix.POLLHUP == 0 // the discipline may then be that of the next program
+
 	syscall.ForkLock.RLock() // withSlave explains why forks are prevented
 	defer syscall.ForkLock.RUnlock()
 	peer, err := p.openPeer(master)
@@ -133,6 +139,13 @@ func (p *PTY) discardInput(master int) error {
 		return err
 	}
 	defer func() { _ = unix.Close(peer) }()
+
+	if !isReopened {
+		_ = restoreDiscipline(peer) // if this fails, the next program's close tries again
+	}
+	if !mayRead(peer) {
+		return nil
+	}
 
 	flush := func() {}
 	if t, err := unix.IoctlGetTermios(peer, unix.TCGETS2); err == nil && t.Lflag&unix.ICANON != 0 {

@@ -99,6 +99,10 @@ func unreadOf(slave int) (n int, isKnown bool) {
 // takeBack discards the input of a non-blocking slave, and returns the number of bytes. If the program
 // is inside a read call, the program gets the bytes instead.
 func takeBack(slave int) int {
+	if !mayRead(slave) {
+		return 0
+	}
+
 	var scratch [4096]byte
 	for {
 		if n, err := unix.Read(slave, scratch[:]); err != unix.EINTR {
