@@ -86,17 +86,11 @@ func (r *reader) read(ctx context.Context) {
 	}
 }
 
-// startFinishing ends the Use of a program that has closed the PTY. If the next program's bytes are known to become stale, it
-// does so in the background, and the caller keeps reading. Otherwise they are better left in the kernel, where they
-// survive a crash.
+// startFinishing ends the Use of a program that has closed the PTY. It does so in the background, and the caller keeps
+// reading, because the kernel records neither the age of the next program's bytes nor the settings that go with them.
 func (r *reader) startFinishing(ctx context.Context) {
 	r.sink.close()
 	r.backlog.activate()
-
-	if r.port.attachment.StaleLimit() == 0 {
-		r.finishAndCatchUp(ctx)
-		return
-	}
 	r.finishing.Go(func() { r.finishAndCatchUp(ctx) })
 }
 
@@ -214,7 +208,7 @@ func (r *reader) close(ctx context.Context) {
 const nextPoll = 50 * time.Millisecond
 
 // awaitNext returns a channel that is closed when the next program opens the terminal. It polls, because
-// the reader does not always read while the last bytes are delivered.
+// the reader stops reading while the backlog is full.
 func (r *reader) awaitNext() (next <-chan struct{}, stop func()) {
 	opened, stopped := make(chan struct{}), make(chan struct{})
 	r.workers.Go(func() {
