@@ -10,6 +10,10 @@ const (
 	DetailHeld      = ", its session is held" // suffix: a session waits for a device that is away
 )
 
+// DetailLineWaits is the whole Detail of a device whose new line settings wait behind earlier bytes. Members compare it,
+// so never reword it.
+const DetailLineWaits = "new line settings are waiting, because flow control has paused the device"
+
 // IsUnplugged reports whether a device is away because it is unplugged. reason is the owner's
 // explanation, such as Device.Detail. An empty reason counts as unplugged.
 func IsUnplugged(reason string) bool {

@@ -1,6 +1,9 @@
 package session
 
-import "strings"
+import (
+	"strings"
+	"time"
+)
 
 // Kind is the kind of a CONTROL frame. Numbers are never changed or reused. A receiver ignores kinds
 // that it does not know.
@@ -47,6 +50,10 @@ const (
 	// the device. KindListens with Bits 0 cancels this.
 	KindListens Kind = 20
 )
+
+// MaxFlowPause is how long the bytes of a closed program may wait without progress while flow control has paused the
+// device. Linux's close waits as long. It does not apply with max_stale or an assist, nor against a takeover.
+const MaxFlowPause = 30 * time.Second
 
 // GapBothWays is a flag in Bits of a KindGap that the owner sends with Unknown. It means that the owner
 // does not know how the last session ended, so bytes for the device may have been lost too.

@@ -11,6 +11,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/lifecycle"
 	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/internal/uart"
+	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
@@ -175,6 +176,7 @@ func (u *Use) deliverRest(limit time.Duration, next <-chan struct{}) bool {
 	finish := (*link.Link).Finish
 	if u.IsUnhurried && u.assist == nil {
 		finish = link.FinishUnhurried
+		u.drainAtClose()
 	}
 
 	for l := u.Link(); ; {
@@ -190,6 +192,17 @@ func (u *Use) deliverRest(limit time.Duration, next <-chan struct{}) bool {
 			return false
 		}
 		l = following
+	}
+}
+
+// drainAtClose keeps the session open while flow control holds the program's last bytes back in the driver. The next
+// program's settings would otherwise overtake them.
+func (u *Use) drainAtClose() {
+	view := u.View()
+	limit, _ := u.StaleLimit()
+	mayPause := view.Line.Flow != line.FlowNone && limit == 0 && !u.IsModbus()
+	if mayPause && view.Connected && view.Sent > 0 {
+		u.Drive(0, 0)
 	}
 }
 

@@ -137,6 +137,7 @@ func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identit
 	first := a.queue.firstOther(open, peer, len(writers) > 0)
 	isReserved := len(writers) == 0 && first != nil && rule.Busy == profile.BusyWait
 	name := a.config.NameOf
+	isTakeover := open.Take == session.TakeForce
 
 	switch {
 	case open.ReadOnly, rule.Busy == profile.BusyShare:
@@ -150,6 +151,7 @@ func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identit
 		return nil, false, &session.CloseError{Code: session.CodeBusy, Text: "reserved for a waiting program on " + name(first.peer)}
 	default:
 		for _, l := range writers {
+			isTakeover = true
 			taker := a.programOf(peer, open)
 			l.report(incident.Incident{Kind: incident.Taken, Text: taker + " took the device from {program}"})
 			a.end(l, session.CloseError{Code: session.CodeKicked, Text: clip(session.TakenBy + taker)})
@@ -163,7 +165,7 @@ func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identit
 		}
 	}
 
-	l, err := a.begin(open, peer)
+	l, err := a.begin(open, peer, isTakeover)
 	return l, false, err
 }
 
@@ -290,9 +292,10 @@ func (a *arbiter) resume(l *lease, open session.Open) (*lease, bool, error) {
 
 // begin starts a session. The session receives nothing that the device sent earlier. begin fails only if the
 // device has stopped. The caller holds the gate.
-func (a *arbiter) begin(open session.Open, peer identity.NodeID) (*lease, error) {
+func (a *arbiter) begin(open session.Open, peer identity.NodeID, isTakeover bool) (*lease, error) {
 	log := a.log.With("node", peer)
 	l := &lease{peer: peer, kind: open.Kind, user: open.User, claimed: open.Claim != "", began: time.Now(), sleptAtStart: a.config.Slept(), readOnly: open.ReadOnly, frameless: open.Frameless, attempt: open.Attempt}
+	l.isTakeover = isTakeover
 	l.report = a.reporterFor(peer, open)
 	l.unopened.Store(open.Unopened)
 	if l.claimed {

@@ -28,6 +28,8 @@ type lease struct {
 	readOnly bool
 	// frameless is true if the consumer cannot change data bits and parity.
 	frameless bool
+	// isTakeover is true if the session has ended another consumer's.
+	isTakeover bool
 	// predecessor is the ended session that the first OPEN tried to resume, or nil.
 	predecessor *predecessor
 

@@ -510,7 +510,7 @@ func (m *portManager) isUnusedLocked() bool {
 // releaseUnused lets the driver send the last bytes, and then releases the port if it still has no users. It
 // acquires the gate, because a starting session uses the port before its lease is added.
 func (m *portManager) releaseUnused(ctx context.Context, port slot.Port) {
-	_ = m.settings.drain(ctx, port, likeDriver, func() bool { return false }) // removePort counts any unsent bytes
+	_ = m.settings.drain(ctx, port, likeDriver, nobodyWaits, impatient) // removePort counts any unsent bytes
 	select {
 	case m.leases.gate <- struct{}{}:
 		defer func() { <-m.leases.gate }()

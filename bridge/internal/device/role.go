@@ -50,9 +50,9 @@ func (p parts) roleFor(l *lease, open session.Open) role {
 	case open.ReadOnly:
 		return &r
 	case open.Assist != session.AssistNone && !spec.isShared():
-		return newZWaveAssistant(newWriter(r), open.Assist)
+		return newZWaveAssistant(newAssistedWriter(r), open.Assist)
 	case open.Zigbee && whyNoZigbeeAssist(spec) == "":
-		return newZigbeeAssistant(newWriter(r))
+		return newZigbeeAssistant(newAssistedWriter(r))
 	case spec.Kind == "zigbee" && whyNoZigbeeAssist(spec) == "":
 		return &zigbeeWriter{writer: newWriter(r)}
 	}

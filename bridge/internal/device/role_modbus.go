@@ -40,7 +40,7 @@ func newMaster(r reader) *master {
 // another consumer.
 func (m *master) start(open session.Open, log *slog.Logger) {
 	m.bus.noteLine(open.Line)
-	m.settings.prepareLine(session.Open{}, log)
+	m.settings.prepareLine(session.Open{}, false, log)
 	if !m.lease.readOnly {
 		// A program may have switched the outputs off before the rule made the device a Modbus bus.
 		m.signals.restore(session.Open{}, log)

@@ -18,6 +18,8 @@ import (
 type writer struct {
 	reader
 	out           *slot.Writer
+	hasAssist     bool        // the writer is part of an assistant
+	pauseEnd      *time.Timer // ends an XOFF from before the session, or nil; see prepareLine
 	inBreak       atomic.Bool // the consumer has started a break and not ended it
 	programClosed atomic.Bool // the consumer's program has closed its port
 	blocksOthers  atomic.Bool // the program has closed its port, and other consumers are waiting for the device
@@ -29,13 +31,19 @@ func newWriter(r reader) *writer {
 	return &writer{reader: r, out: to}
 }
 
+func newAssistedWriter(r reader) *writer {
+	w := newWriter(r)
+	w.hasAssist = true
+	return w
+}
+
 // start prepares the port for its only writer, because an earlier session may have changed any setting. It applies
 // the line settings that the consumer wants, or else the rule's. It restores DTR and RTS to their state after an
 // open. A writer that joins other writers keeps the port's line settings. It restores DTR and RTS only if none of
 // their programs has the port open.
 func (w *writer) start(open session.Open, log *slog.Logger) {
 	if others, _ := splitByAccess(w.leases.all()); len(others) == 0 {
-		w.settings.prepareLine(open, log)
+		w.prepareLine(open, log)
 		w.signals.restore(open, log)
 		if !w.lease.isContinued { // a continued session needs an exact count of lost bytes, which a purge cannot give
 			w.purgeInput(log)
@@ -117,7 +125,7 @@ func (w *writer) ControlArrived(c session.Control) {
 func (w *writer) noteOthersWaiting() {
 	if w.programClosed.Load() {
 		w.blocksOthers.Store(true)
-		w.out.SetStuckTimeout(w.settings.stuckAfter())
+		w.out.SetStuckTimeout(w.stuckAfter())
 	}
 }
 
@@ -166,7 +174,7 @@ func (w *writer) applyLine(ctx context.Context, text string) {
 	}
 
 	if err == nil {
-		w.drain(ctx, whileSending)
+		w.drainForLine(ctx)
 	}
 	if ctx.Err() != nil {
 		return // the session has ended, and its last bytes may still need the current settings
@@ -224,7 +232,7 @@ func (w *writer) applySignal(ctx context.Context, c session.Control) {
 		if c.AtClose || isDrain(c) {
 			chip = likeDriver
 		}
-		w.drain(ctx, chip)
+		w.drain(ctx, chip, w.drainAtClose)
 		// A session can end during a long drain. After that, only a control for the program's close is carried
 		// out.
 		if ctx.Err() != nil && !c.AtClose {
@@ -293,13 +301,13 @@ func causeOf(err error) session.Cause {
 }
 
 // drain waits until the driver has sent all earlier bytes. It drops them if the program has closed, other
-// consumers are waiting, and the device accepts no bytes.
-func (w *writer) drain(ctx context.Context, chip chipWait) {
+// consumers are waiting, and the device accepts no bytes. See settings.drain for isPatient.
+func (w *writer) drain(ctx context.Context, chip chipWait, isPatient func(stalled time.Duration) bool) {
 	port := w.slot.Current()
 	if port == nil {
 		return
 	}
-	switch err := w.settings.drain(ctx, port, chip, w.blocksOthers.Load); {
+	switch err := w.settings.drain(ctx, port, chip, w.blocksOthers.Load, isPatient); {
 	case errors.Is(err, slot.ErrStuck):
 		w.dropPending(0)
 	case err != nil:
@@ -323,6 +331,9 @@ func (w *writer) Purge(bits uint64) {
 }
 
 func (w *writer) stop(session.Code) {
+	if w.pauseEnd != nil {
+		w.pauseEnd.Stop()
+	}
 	w.out.Leave()
 	if to, ok := w.slot.Current().(signaller); ok && w.inBreak.Load() {
 		_ = to.SetBreak(line.DriveOff) // a failing port is removed anyway

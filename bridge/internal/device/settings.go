@@ -22,6 +22,7 @@ type settings struct {
 	*core
 	drainedAt atomic.Int64 // value of core.toPort at the last drain that emptied the chip or gave up
 	check     lineCheck
+	pause     flowPause
 
 	mu           sync.Mutex
 	override     overrides           // overrides that are in force, or that the next open applies
@@ -57,6 +58,9 @@ func (s *settings) inForce() line.Settings {
 
 // apply sets new line settings on the port. See keepLine for by.
 func (s *settings) apply(port slot.Port, to line.Settings, by *lease) error {
+	if to.Flow != port.Line().Flow {
+		s.pause.writtenBefore.Store(s.toPort.Load())
+	}
 	if s.spec().isGateway() { // a gateway responds asynchronously, and its port reports a refusal itself
 		return port.SetLine(to)
 	}
@@ -85,6 +89,7 @@ func (s *settings) install(port slot.Port, opened PortSpec, lost func()) {
 	}
 	setOutputs(port, changeOf(opened, now), s.log)
 	s.raisedByOpen = false
+	s.pause.writtenBefore.Store(s.toPort.Load())
 	s.slot.Put(port, lost)
 }
 
@@ -103,8 +108,9 @@ func (s *settings) forgetOutputs() {
 	s.override.dtr, s.override.rts = s.manual.dtr, s.manual.rts
 }
 
-// prepareLine sets the line settings that a new session wants, or else those of the rule.
-func (s *settings) prepareLine(open session.Open, log *slog.Logger) {
+// prepareLine sets the line settings that a new session wants, or else those of the rule. If respectsPause is set, an
+// XOFF from the device stays in force.
+func (s *settings) prepareLine(open session.Open, respectsPause bool, log *slog.Logger) {
 	rule := s.spec().ruleLine()
 	var chosen line.Settings
 	if wanted, err := line.Parse(open.Line); err == nil {
@@ -118,7 +124,9 @@ func (s *settings) prepareLine(open session.Open, log *slog.Logger) {
 	if s.inForce() != settings {
 		s.drainEarlierSessions()
 	}
-	s.clearXOFF(log)
+	if !respectsPause {
+		s.clearXOFF(log)
+	}
 
 	if now := s.inForce(); now != settings && (!now.IsZero() || open.Line != "") {
 		if err := s.setLine(settings, nil); err != nil {
@@ -315,8 +323,9 @@ const (
 
 // drain waits until the port has sent everything that was written before the call, as long as the port makes
 // progress. It gives up when no byte has been sent for minStallTime plus chunkTime. While othersWait returns true,
-// it gives up sooner, after stuckAfter. It then returns slot.ErrStuck if the driver still has bytes.
-func (s *settings) drain(ctx context.Context, port slot.Port, chip chipWait, othersWait func() bool) error {
+// it gives up sooner, after stuckAfter. It then returns slot.ErrStuck if the driver still has bytes. It does not give
+// up while isPatient returns true for the time since the last sent byte.
+func (s *settings) drain(ctx context.Context, port slot.Port, chip chipWait, othersWait func() bool, isPatient func(time.Duration) bool) error {
 	written := int64(s.toPort.Load())
 	sent, progressAt := written-int64(queued(port)), time.Now()
 	if chip == whileSending && sent == written && s.hadTimeFor(written-s.drainedAt.Load()) {
@@ -341,6 +350,7 @@ func (s *settings) drain(ctx context.Context, port slot.Port, chip chipWait, oth
 		case now > sent:
 			sent = now
 			progressAt = time.Now()
+		case isPatient(time.Since(progressAt)):
 		case othersWait() && left > 0:
 			return slot.ErrStuck
 		case othersWait(), time.Since(progressAt) >= minStallTime+chunkTime(s.inForce()),
@@ -350,6 +360,11 @@ func (s *settings) drain(ctx context.Context, port slot.Port, chip chipWait, oth
 		}
 	}
 }
+
+// nobodyWaits and impatient are arguments for a drain with the usual limit.
+func nobodyWaits() bool { return false }
+
+func impatient(time.Duration) bool { return false }
 
 // hadTimeFor reports whether enough time has passed since the last write to send n bytes. If the chip still has
 // bytes after that time, flow control has stopped it.
@@ -399,6 +414,11 @@ func (s *settings) clearXOFF(log *slog.Logger) {
 		log.Warn("device is not accepting data, dropping the output of earlier sessions", "lost", queued(port))
 		_ = port.PurgeOutput() // a failing port is removed anyway
 	}
+	forgetXOFF(port, log)
+}
+
+// forgetXOFF turns flow control off.
+func forgetXOFF(port slot.Port, log *slog.Logger) {
 	off := port.Line()
 	off.Flow = line.FlowNone
 	if err := port.SetLine(off); err != nil {
@@ -432,7 +452,7 @@ func (s *settings) dropTemporaryLocked(l *lease) bool {
 // endTemporary lets the driver send the last bytes of a tab that has left, and then undoes the tab's line settings.
 func (s *settings) endTemporary(l *lease) {
 	if port := s.slot.Current(); port != nil {
-		_ = s.drain(context.Background(), port, whileSending, func() bool { return false }) // drain gives up if the port is stalled
+		_ = s.drain(context.Background(), port, whileSending, nobodyWaits, impatient) // drain gives up if the port is stalled
 	}
 
 	s.leases.gate <- struct{}{} // a starting session relies on the settings that it has already read

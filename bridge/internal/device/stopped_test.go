@@ -6,12 +6,13 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// TestStoppedPort closes a session whose bytes are blocked by an XOFF. The next session must discard those bytes,
-// unless the device is still reading them.
+// TestStoppedPort closes a session whose bytes are blocked by an XOFF. With max_stale, the next session must discard
+// those bytes at once, unless the device is still reading them.
 func TestStoppedPort(t *testing.T) {
 	for _, test := range []struct {
 		name  string
@@ -23,7 +24,8 @@ func TestStoppedPort(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+				rule := profile.Rule{Match: profile.Match{VID: "0658"}, MaxStale: time.Minute}
+				f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
 				defer f.Close()
 				open := session.Open{Device: "garage-zwave", Take: session.TakeNormal, Line: "115200n81/xonxoff"}
 				first := f.DialOwner(open)

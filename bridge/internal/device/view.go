@@ -66,6 +66,9 @@ func (d *Device) View() registry.Device {
 		v.Silent = d.silence.whySilent()
 	}
 
+	if d.settings.pause.linesWaiting.Load() > 0 && v.Detail == "" {
+		v.Detail = registry.DetailLineWaits
+	}
 	if len(readers) > 0 && v.Detail == "" {
 		v.Detail = fmt.Sprintf("monitored by %d", len(readers))
 	}

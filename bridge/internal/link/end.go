@@ -95,7 +95,8 @@ func (l *Link) Finish(timeout time.Duration, next <-chan struct{}) bool {
 }
 
 // FinishUnhurried is like Link.Finish, but ignores the timeout once the link has had a stream. The
-// timeout still applies if the bytes can become stale, or if another program is waiting. The caller must
+// timeout still applies if the bytes can become stale. If another program is waiting, it is longer by
+// session.MaxFlowPause. The caller must
 // close the link after an outage, or the call may never return.
 func FinishUnhurried(l *Link, timeout time.Duration, next <-chan struct{}) bool {
 	return l.finish(timeout, next, true)
@@ -121,7 +122,7 @@ func (l *Link) finish(timeout time.Duration, next <-chan struct{}, isUnhurried b
 		}
 	})
 
-	return l.waitDelivered(context.Background(), timeout, func() (isEndless bool) {
+	return l.waitDelivered(context.Background(), timeout, func() (grace time.Duration) {
 		bits := 0
 		if othersWait {
 			bits = session.DoneOthersWait
@@ -134,22 +135,30 @@ func (l *Link) finish(timeout time.Duration, next <-chan struct{}, isUnhurried b
 		}
 
 		hadStream = hadStream || l.conn != nil
-		isUrgent := l.end.CommandLimit() != 0 || othersWait
-		return isUnhurried && hadStream && !isUrgent
+		switch {
+		case !isUnhurried || !hadStream || l.end.CommandLimit() != 0:
+			return 0
+		case othersWait:
+			return session.MaxFlowPause // the owner drops the bytes sooner, unless the device may be pausing
+		}
+		return endless
 	})
 }
+
+// endless is a grace period that lifts the timeout.
+const endless = time.Duration(-1)
 
 // WaitDelivered blocks until the peer has acknowledged everything, and then returns true. It returns
 // false if the session is closed or suspended, if ctx is done, or if the peer makes no progress for
 // timeout. While there is a stream, the timeout is at most session.DefaultHold, because a longer hold
 // time is meant only for outages. The caller must not send during the call.
 func (l *Link) WaitDelivered(ctx context.Context, timeout time.Duration) bool {
-	return l.waitDelivered(ctx, timeout, func() bool { return false })
+	return l.waitDelivered(ctx, timeout, func() time.Duration { return 0 })
 }
 
 // waitDelivered implements WaitDelivered. Before each wait it calls beforeWait, with mu held. beforeWait
-// may send controls. The timeout does not apply while beforeWait returns true.
-func (l *Link) waitDelivered(ctx context.Context, timeout time.Duration, beforeWait func() bool) bool {
+// may send controls. It returns a grace period that is added to the timeout.
+func (l *Link) waitDelivered(ctx context.Context, timeout time.Duration, beforeWait func() time.Duration) bool {
 	wake := func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -164,7 +173,8 @@ func (l *Link) waitDelivered(ctx context.Context, timeout time.Duration, beforeW
 	confirmed, since := l.end.Acknowledged(), time.Now()
 	isCancelled := func() bool { return l.closed || l.suspended || ctx.Err() != nil }
 	for l.end.Unacknowledged() > 0 && !isCancelled() {
-		if beforeWait() {
+		grace := beforeWait()
+		if grace == endless {
 			l.changed.Wait()
 			since = time.Now()
 			continue
@@ -175,7 +185,7 @@ func (l *Link) waitDelivered(ctx context.Context, timeout time.Duration, beforeW
 			stuckFor := min(time.Since(since), l.now()-l.connectedAt) // an outage says nothing about the device
 			left = min(left, session.DefaultHold-stuckFor)
 		}
-		if left <= 0 {
+		if left += grace; left <= 0 {
 			return false
 		}
 

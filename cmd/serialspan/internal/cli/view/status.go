@@ -183,7 +183,8 @@ func meteredText(n client.Node) string {
 // deviceText describes who is using a device, or why it is unavailable. here is the name of this host.
 func deviceText(d client.Device, owner client.Node, here string) string {
 	note := ""
-	if profile.IsGateway(d.Hardware.Path) && d.Detail != "" { // for example, that line settings are not passed to the gateway
+	isGatewayNote := profile.IsGateway(d.Hardware.Path) && d.Detail != "" // for example, that line settings are not passed on
+	if isGatewayNote || d.Detail == registry.DetailLineWaits {
 		note = "; " + d.Detail
 	}
 	if why := d.Silent; why != "" && d.State != client.DeviceAway {

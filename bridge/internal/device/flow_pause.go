@@ -1,0 +1,132 @@
+package device
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/slot"
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/session"
+)
+
+// This file decides how long bytes may wait for a device that pauses with flow control, as a printer does at the end
+// of a page. The decisions do not apply to a device with max_stale or an assist, because a hung radio must yield at once.
+
+// flowPause is what a device's settings know about its flow control.
+type flowPause struct {
+	writtenBefore atomic.Uint64 // value of core.toPort when the flow control was set
+	linesWaiting  atomic.Int32  // number of changes of the line settings that wait for a long pause
+}
+
+// mayPause reports whether a device that accepts no bytes may only be pausing.
+func (s *settings) mayPause() bool {
+	return s.spec().Rule.StaleLimitToDevice() == 0 && s.inForce().Flow != line.FlowNone
+}
+
+// hasUsedFlow reports whether the device has accepted bytes under the current flow control. If not, the flow control
+// may be wrong, and the program must be able to change it.
+func (s *settings) hasUsedFlow(port slot.Port) bool {
+	sent := int64(s.toPort.Load()-s.pause.writtenBefore.Load()) - int64(queued(port))
+	if s.inForce().Flow == line.FlowRTSCTS {
+		return sent > driverChunk // a chip takes this much from its driver even if CTS is not connected
+	}
+	return sent > 0
+}
+
+// pauseLeft returns how much longer an XOFF that the device has sent to an earlier session may last.
+func (s *settings) pauseLeft() time.Duration {
+	hasWritten := s.toPort.Load() > s.pause.writtenBefore.Load()
+	if !s.mayPause() || !hasWritten || s.inForce().Flow != line.FlowXONXOFF {
+		return 0
+	}
+	return max(0, session.MaxFlowPause-s.slot.SinceWrite())
+}
+
+// prepareLine is like settings.prepareLine, but first gives an earlier session's XOFF the rest of its time. A printer
+// may still be cutting the last job, and would lose the start of this one.
+func (w *writer) prepareLine(open session.Open, log *slog.Logger) {
+	port, left := w.slot.Current(), w.settings.pauseLeft()
+	respectsPause := port != nil && left > 0 && !w.lease.isTakeover && !w.hasAssist
+	w.settings.prepareLine(open, respectsPause, log)
+	if !respectsPause {
+		return
+	}
+
+	earlier := queued(port)
+	sent := w.toPort.Load() - uint64(earlier)
+	w.pauseEnd = time.AfterFunc(left, func() {
+		isStillStopped := w.slot.Current() == port && w.toPort.Load()-uint64(queued(port)) == sent
+		if isStillStopped {
+			w.endPause(port, earlier, log)
+		}
+	})
+}
+
+// endPause restarts a port whose XON has not come. earlier is the number of bytes in the driver that are from ended
+// sessions. See clearXOFF for why they are dropped.
+func (w *writer) endPause(port slot.Port, earlier int, log *slog.Logger) {
+	if earlier > 0 {
+		own := queued(port) - earlier
+		log.Warn("device is not accepting data, dropping the output of earlier sessions", "lost", earlier)
+		_ = port.PurgeOutput() // a failing port is removed anyway
+		if own > 0 {
+			w.lease.notifyLostWrite(uint64(own))
+		}
+	}
+
+	s := w.settings
+	s.mu.Lock() // a change of the line settings then comes either before the restart, or after it
+	defer s.mu.Unlock()
+	if wanted := cmp.Or(s.keptLocked().line, s.spec().ruleLine()); wanted.Flow == line.FlowXONXOFF {
+		forgetXOFF(port, log)
+		_ = port.SetLine(wanted) // the port has accepted these settings before
+	}
+}
+
+// mayPause is like settings.mayPause, for one session.
+func (w *writer) mayPause() bool { return !w.hasAssist && w.settings.mayPause() }
+
+// stuckAfter returns how long the bytes of a closed program may block others without progress.
+func (w *writer) stuckAfter() time.Duration {
+	if w.mayPause() {
+		return session.MaxFlowPause
+	}
+	return w.settings.stuckAfter()
+}
+
+// drainAtClose is the patience of a drain that is a program's close, or comes after it. As long as the program has its
+// port open, the drain keeps its usual limit.
+func (w *writer) drainAtClose(stalled time.Duration) bool {
+	return w.programClosed.Load() && w.mayPause() && stalled < session.MaxFlowPause
+}
+
+// drainForLine waits until new line settings cannot overtake earlier bytes. As on a local port, it waits for as long
+// as flow control holds them back, unless the program has closed and others are waiting.
+func (w *writer) drainForLine(ctx context.Context) {
+	port := w.slot.Current()
+	if port == nil || !w.mayPause() || !w.settings.hasUsedFlow(port) {
+		w.drain(ctx, whileSending, w.drainAtClose)
+		return
+	}
+
+	isShown := false
+	w.drain(ctx, likeDriver, func(stalled time.Duration) bool {
+		if stalled >= minStallTime && !isShown {
+			isShown = true
+			w.noteLineWaits(1)
+		}
+		return !w.blocksOthers.Load() || stalled < session.MaxFlowPause
+	})
+
+	if isShown {
+		w.noteLineWaits(-1)
+	}
+}
+
+func (w *writer) noteLineWaits(change int32) {
+	w.settings.pause.linesWaiting.Add(change)
+	w.config.Changed()
+}
