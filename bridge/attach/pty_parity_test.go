@@ -1,11 +1,13 @@
 package attach_test
 
 import (
+	"io"
 	"strings"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/serialspan/serialspan/bridge/internal/modbus"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/use"
@@ -28,7 +30,7 @@ func TestParityProblem(t *testing.T) {
 		iflag, cflag uint32
 		want         string
 	}{
-		{"19200n81", unix.INPCK, 0, "wants even parity, but the device has no parity, and a PTY cannot change that; set line: 19200e81"},
+		{"19200n81", unix.INPCK, 0, "; if the program is set to even parity and gets no valid data, set line: 19200e81"},
 		{"9600e71", unix.INPCK, unix.PARODD, "wants odd parity, but the device has even parity, and a PTY cannot change that; set line: 9600o71"},
 		{"19200e81", unix.INPCK, 0, ""},
 		{"19200e81", 0, 0, ""},
@@ -65,5 +67,39 @@ func TestParityProblemOutlivesTheProgram(t *testing.T) {
 	c.setsParity(0, 0)
 	if have := c.problems(); have != "" {
 		t.Errorf("problems with the next program = %q, want none", have)
+	}
+}
+
+// INPCK alone raises the problem only until the device sends valid data. PARODD leaves no doubt.
+func TestParityProblemDependsOnTheData(t *testing.T) {
+	response := string(modbus.Seal([]byte{1, 3, 2, 0x80, 0xfe}))
+	for name, tt := range map[string]struct {
+		cflag      uint32
+		sent       string
+		isReported bool
+	}{
+		"NMEA":                  {0, "$GPHDT,274.07,T*03\r\n", false},
+		"LX200":                 {0, "+45\xdf30#", false},
+		"Modbus":                {0, response + response[:3], false},
+		"garbled Modbus":        {0, response[:4] + "\x00" + response[5:], true},
+		"7E1 text read as 8N1":  {0, "\xafISk5\\\xb2M\xd4\xb1\xb74\x8d\n", true},
+		"text, then garbage":    {0, strings.Repeat("text", 200) + strings.Repeat("\xff\x00", 100), true},
+		"text, with odd parity": {unix.PARODD, "$GPHDT,274.07,T*03\r\n", true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newLineFixture(t, profile.Rule{})
+			c := w.consumer(1, line.Settings{}, false)
+			c.app = openTTY(t, c.spec.PTY.Link)
+			c.setsParity(unix.INPCK, tt.cflag)
+			if c.problems() == "" {
+				t.Error("no problem while the device is silent, want one")
+			}
+
+			_, _ = io.WriteString(withLock(w, func() *stickPort { return w.port }).FromDevice, tt.sent)
+			if _, err := io.ReadFull(c.app, make([]byte, len(tt.sent))); err != nil {
+				t.Fatal(err)
+			}
+			wait.For(t, "the problem is reported", returns(tt.isReported, func() bool { return c.problems() != "" }))
+		})
 	}
 }

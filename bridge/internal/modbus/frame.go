@@ -59,6 +59,18 @@ func Seal(p []byte) []byte { return binary.LittleEndian.AppendUint16(p, crc(p)) 
 // IsFrame reports whether p has the size of an RTU frame and ends with its CRC.
 func IsFrame(p []byte) bool { return len(p) >= minFrame && len(p) <= maxFrame && crc(p) == 0 }
 
+// ContainsFrame reports whether a request or response with a known function and a valid CRC starts anywhere in p.
+func ContainsFrame(p []byte) bool {
+	for ; len(p) >= minFrame; p = p[1:] {
+		for _, size := range [...]int{requestSize(p), responseSize(p)} {
+			if size >= minFrame && size <= len(p) && IsFrame(p[:size]) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // Exception returns the exception response with the given code for a request.
 func Exception(request []byte, code byte) []byte {
 	return Seal([]byte{request[0], request[1] | exceptionBit, code})

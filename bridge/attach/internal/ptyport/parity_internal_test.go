@@ -50,3 +50,42 @@ func TestParityThatTheDriverIgnores(t *testing.T) {
 		}
 	}
 }
+
+// Valid data says nothing about a program with other settings, or about the device after a change of its parity.
+func TestSampleIsForgotten(t *testing.T) {
+	var w parityRequest
+	request := pty.Event{What: pty.LineChanged, Line: line.Default(), WantedParity: line.ParityEven}
+	w.note(request, true)
+	w.received.add([]byte("text"))
+	w.note(request, true)
+	if !w.received.looksValid(line.ParityNone) {
+		t.Error("the sample was forgotten when the request was repeated")
+	}
+
+	request.Line.Baud = 9600
+	w.note(request, true)
+	if w.received.looksValid(line.ParityNone) {
+		t.Error("the sample was kept after a change of baud rate")
+	}
+
+	w.received.add([]byte("text"))
+	if w.received.looksValid(line.ParityOdd) {
+		t.Error("the sample was kept after a change of the device's parity")
+	}
+}
+
+func FuzzSample(f *testing.F) {
+	f.Add([]byte("\x01\x03\x02\x00"), []byte("\x01\x2b\x0e\x01\x01\x00\x00\xff"))
+	f.Add(make([]byte, sampleSize-1), []byte("text"))
+	f.Fuzz(func(t *testing.T, first, second []byte) {
+		var s sample
+		s.add(first)
+		s.add(second)
+		s.looksValid(line.ParityNone)
+
+		all := string(first) + string(second)
+		if want := all[max(0, len(all)-sampleSize):]; string(s.data) != want {
+			t.Errorf("sample = %q, want %q", s.data, want)
+		}
+	})
+}

@@ -23,6 +23,8 @@ const restoreTime = 2 * time.Second
 // parityRequest records evidence that a program wants parity, which a PTY cannot pass on to the device.
 // It is safe for concurrent use.
 type parityRequest struct {
+	received sample // the device's bytes since the request began
+
 	mu        sync.Mutex
 	line      line.Settings // the settings with the wanted parity; zero if there is no request
 	withdrawn time.Time     // when the modes stopped showing the request; zero while they show it
@@ -39,10 +41,14 @@ func (w *parityRequest) note(e pty.Event, changed bool) {
 
 	switch {
 	case e.WantedParity != line.ParityNone:
-		w.line = e.Line
+		wanted := e.Line
+		wanted.Parity = e.WantedParity
+		if wanted != w.line {
+			w.received.clear()
+		}
+		w.line = wanted
 		w.withdrawn = time.Time{}
 		w.closed = time.Time{}
-		w.line.Parity = e.WantedParity
 	case changed && !w.closed.IsZero():
 		w.line = line.Settings{}
 	case w.withdrawn.IsZero():
@@ -82,7 +88,13 @@ func (p *Port) parityProblem() string {
 			device = cmp.Or(seen.Line, device)
 		}
 	}
-	if device.IsZero() || device.Parity == wanted.Parity {
+	if device.IsZero() {
+		return ""
+	}
+
+	// The only sign of even parity is INPCK, which kplex and INDI also set at 8N1.
+	works := p.parity.received.looksValid(device.Parity)
+	if device.Parity == wanted.Parity || (wanted.Parity == line.ParityEven && works) {
 		return ""
 	}
 	return describeParity(p.attachment.Spec, wanted, device, p.untouchedLine())
@@ -102,6 +114,12 @@ func describeParity(spec client.AttachmentSpec, wanted, device, configured line.
 			names[wanted.Parity], names[device.Parity], place)
 	}
 	wanted.DataBits = device.DataBits
-	return fmt.Sprintf("its program wants %s parity, but the device has %s parity, and a PTY cannot change that; set line: %v (or with 7 data bits) in %s, or attach it with --usb, or start the program with: serialspan run %s -- PROGRAM",
-		names[wanted.Parity], names[device.Parity], wanted, place, naming.ShellWord(spec.Device))
+	next := fmt.Sprintf("set line: %v (or with 7 data bits) in %s, or attach it with --usb, or start the program with: serialspan run %s -- PROGRAM",
+		wanted, place, naming.ShellWord(spec.Device))
+	if wanted.Parity == line.ParityEven {
+		return fmt.Sprintf("its program may want even parity, but the device has %s parity, and a PTY cannot change that; "+
+			"if the program is set to even parity and gets no valid data, %s", names[device.Parity], next)
+	}
+	return fmt.Sprintf("its program wants %s parity, but the device has %s parity, and a PTY cannot change that; %s",
+		names[wanted.Parity], names[device.Parity], next)
 }

@@ -165,7 +165,7 @@ func (r *reader) handle(e pty.Event) {
 
 // begin starts a Use for a program that has opened the PTY. See local.UseSpec for queued.
 func (r *reader) begin(ctx context.Context, queued time.Duration) {
-	r.sink = &sink{PTY: r.master}
+	r.sink = &sink{PTY: r.master, received: &r.port.parity.received}
 	r.use = r.port.Terminal.StartUse(ctx, r.workers, local.UseSpec{
 		Sink: r.sink, Options: use.Options{Frameless: r.port.followsRule()}, Queued: queued,
 		Ended: func(err error) {

@@ -15,6 +15,8 @@ import (
 // sink delivers a session's bytes to the PTY. It ignores controls.
 type sink struct {
 	*pty.PTY
+	received *sample // gets a copy of the delivered bytes
+
 	// isBackedUp is set when a write finds the PTY full, and cleared when a TryWrite fits completely. A
 	// Link calls TryWrite only when it has no bytes queued, so such a write shows that the backlog is
 	// gone.
@@ -35,6 +37,7 @@ func (s *sink) TryWrite(p []byte) (int, error) {
 	}
 
 	n, err := s.PTY.TryWrite(p)
+	s.received.add(p[:n])
 	s.isBackedUp.Store(n < len(p))
 	return n, err
 }
@@ -48,6 +51,7 @@ func (s *sink) Write(p []byte) (int, error) {
 		return 0, pty.ErrNotOpen
 	}
 
+	s.received.add(p)
 	n, err := s.PTY.TryWrite(p)
 	if err != nil || n == len(p) {
 		return n, err
