@@ -22,6 +22,39 @@ const (
 	responseTimeout  = 5 * time.Second
 )
 
+// A device counts as polled once it has responded to pollsToLearn writes in a row, and has sent nothing else. One
+// response proves nothing, because a command may have started a stream of readings.
+const pollsToLearn = 2
+
+// polling detects a device that sends only when it is asked. Such a device is not silent while nobody asks it.
+type polling struct {
+	answered    int       // responses since the device last sent unasked, up to pollsToLearn
+	askedAt     time.Time // time of the first write since the device's last byte; zero if there is none
+	lastAskedAt time.Time // time of the last write
+}
+
+func (p *polling) noteWrite(now time.Time) {
+	p.lastAskedAt = now
+	if p.askedAt.IsZero() {
+		p.askedAt = now
+	}
+}
+
+func (p *polling) noteBytes(now time.Time) {
+	switch {
+	case now.Sub(p.lastAskedAt) > responseTimeout:
+		p.answered = 0
+	case !p.askedAt.IsZero():
+		p.answered = min(p.answered+1, pollsToLearn)
+	}
+	p.askedAt = time.Time{}
+}
+
+func (p *polling) isPolled() bool { return p.answered == pollsToLearn }
+
+// awaitsPoll reports whether the device is polled and has responded to the last write.
+func (p *polling) awaitsPoll() bool { return p.isPolled() && p.askedAt.IsZero() }
+
 // These constants limit the replugs that a rule's WhenSilent triggers.
 const (
 	replugsPerHour = 3
@@ -53,6 +86,7 @@ type silence struct {
 	disturbedAt time.Time // time of the last event that may have started a bootloader; see disturb
 	resetAt     time.Time // time of the last deliberate reset; see noteReset
 	hasWritten  bool      // bytes have been written since the port was opened
+	polling     polling   // updated only if expect is set
 
 	why        string      // message that explains the silence; empty if the device is not silent
 	replugged  []time.Time // times of the last replugsPerHour replugs, oldest first
@@ -73,6 +107,7 @@ func (s *silence) applySpec(spec Spec) {
 	if expect != s.expect {
 		s.lastByteAt = time.Now()
 		s.closedAt = time.Now()
+		s.polling = polling{}
 	}
 	s.expect = expect
 	s.alwaysResponds = alwaysResponds
@@ -128,6 +163,18 @@ func (s *silence) noteBytes() {
 	if s.why != "" {
 		chans.Signal(s.changed)
 	}
+	if s.expect > 0 {
+		s.wakeIfOverdueLocked()
+		s.polling.noteBytes(time.Now())
+	}
+}
+
+// wakeIfOverdueLocked wakes watch, which has no timer once a device that awaits a poll has exceeded expect. The
+// caller holds mu.
+func (s *silence) wakeIfOverdueLocked() {
+	if s.polling.awaitsPoll() && time.Since(s.lastByteAt) >= s.expect {
+		chans.Signal(s.changed)
+	}
 }
 
 func (s *silence) delivered() {
@@ -144,6 +191,11 @@ func (s *silence) noteWrite(p []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.hasWritten = true
+	if s.expect > 0 {
+		s.wakeIfOverdueLocked()
+		s.polling.noteWrite(time.Now())
+	}
+
 	if !s.alwaysResponds || s.delivering || s.writes == unansweredWrites {
 		return
 	}
@@ -195,7 +247,7 @@ func (s *silence) suggestsStall() bool {
 		return false
 	}
 	isUnanswered := s.alwaysResponds && s.writes == unansweredWrites && s.hasWritten
-	isOverdue := s.expect > 0 && min(time.Since(s.lastByteAt), time.Since(s.openedAt)) >= s.expect
+	isOverdue := s.expect > 0 && !s.polling.awaitsPoll() && min(time.Since(s.lastByteAt), time.Since(s.openedAt)) >= s.expect
 	return isUnanswered || isOverdue
 }
 
@@ -225,13 +277,18 @@ func (s *silence) evaluate() (changed, replug bool, next time.Time) {
 		return !at.After(now)
 	}
 
+	// A polled device gets time to respond to the first poll after a pause.
+	owesData := func() bool {
+		return !s.polling.isPolled() || (!s.polling.awaitsPoll() && isDue(s.polling.askedAt.Add(min(s.expect, responseTimeout))))
+	}
+
 	if s.delivering {
 		s.lastByteAt = now
 	}
 	switch {
 	case s.openedAt.IsZero():
 		return false, false, next // keep the result, so that a gateway that closes idle connections still counts as silent
-	case s.expect > 0 && isDue(s.lastByteAt.Add(s.expect)):
+	case s.expect > 0 && isDue(s.lastByteAt.Add(s.expect)) && owesData():
 		why = fmt.Sprintf("it has sent nothing for more than %v", s.expect)
 	case s.writes == unansweredWrites && s.alwaysResponds && isDue(s.lastWriteAt.Add(responseTimeout)):
 		why = "it has not responded to several writes"

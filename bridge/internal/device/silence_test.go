@@ -101,6 +101,65 @@ func TestExpect(t *testing.T) {
 	})
 }
 
+// poll writes a request to the meter, which responds. Then it waits 10 s.
+func (m *meter) poll(p *bridgetest.Peer) {
+	p.Write([]byte("?"))
+	time.Sleep(time.Second)
+	m.sends("reading")
+	m.after(10*time.Second, "")
+}
+
+// TestUnpolledMeter checks that a meter that only responds is silent only if a poll gets no response.
+func TestUnpolledMeter(t *testing.T) {
+	withMeter(t, replugRule, profile.Profile{}, func(m *meter) {
+		p := m.open()
+		m.poll(p)
+		m.poll(p)
+		p.Close()
+		m.after(time.Hour, "")
+
+		p = m.open()
+		m.after(time.Minute, "")
+		m.poll(p)
+		m.after(time.Hour, "")
+		m.wasReplugged()
+
+		p.Write([]byte("?"))
+		m.after(4*time.Second, "")
+		p.Write([]byte("?"))
+		m.after(2*time.Second, sentNothing)
+		p.Close()
+		m.after(time.Second, sentNothing)
+	})
+}
+
+// TestMeterThatSendsUnasked checks that commands do not excuse the silence of a meter that also sends by itself.
+func TestMeterThatSendsUnasked(t *testing.T) {
+	for name, tt := range map[string]struct {
+		polls   int
+		pause   time.Duration
+		unasked string
+	}{
+		"dead from the start":   {},
+		"one command":           {polls: 1},
+		"sends after commands":  {polls: 3, unasked: "telegram"},
+		"sends after some time": {polls: 3, pause: time.Hour, unasked: "telegram"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withMeter(t, profile.Rule{Expect: 30 * time.Second}, profile.Profile{}, func(m *meter) {
+				p := m.open()
+				for range tt.polls {
+					m.poll(p)
+				}
+				time.Sleep(tt.pause)
+				m.sends(tt.unasked)
+				p.Close()
+				m.after(31*time.Second, sentNothing)
+			})
+		})
+	}
+}
+
 // TestSlowConsumerIsNoSilence checks that a device is not reported as silent while a full window keeps the owner
 // from reading the port.
 func TestSlowConsumerIsNoSilence(t *testing.T) {
