@@ -6,8 +6,13 @@ import (
 )
 
 // Container returns the kind of container in which this process runs, using systemd's names. It returns
-// "" outside a container.
+// "kubernetes" in a pod, whatever its runtime, and "" outside a container.
 func Container() string {
+	// The kubelet sets this in every pod. It comes first, because CRI-O also leaves the marks of Podman.
+	if os.Getenv("KUBERNETES_SERVICE_HOST") != "" {
+		return "kubernetes"
+	}
+
 	if kind, err := os.ReadFile("/run/systemd/container"); err == nil {
 		return strings.TrimSpace(string(kind))
 	}
