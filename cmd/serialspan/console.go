@@ -18,8 +18,9 @@ func (a *app) consoleCommand() *cobra.Command {
 			"command moves to Ctrl-A.\n\n" +
 			"--imap and --omap take a comma-separated list of picocom mappings:\n\n" + console.Mappings +
 			"\nUse --char-delay or --line-delay if the device drops characters when you paste. Ctrl-C discards any input that is still queued.\n\n" +
-			"While the device is unavailable, console waits and discards what you type. When it returns, your line settings, DTR and RTS are " +
-			"restored.\n\n" +
+			"If the connection breaks, what you type waits, and is sent late if the connection returns within the hold time, unless it is " +
+			"older than max_stale. After the hold time, or while the device is unplugged, console waits and discards what you type. When " +
+			"the device returns, your line settings, DTR and RTS are restored.\n\n" +
 			"If the input is a pipe, console sends every byte, and fails if any is lost or the device remains unavailable. At the end of the input, it exits once " +
 			"the device has been idle for the --linger time.",
 		Args: oneArg("NAME, NAME@NODE or LABEL=VALUE,..."),

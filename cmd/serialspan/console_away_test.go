@@ -288,7 +288,7 @@ func TestConsoleStopsAPasteAtABreak(t *testing.T) {
 	d.types("one\rlate\r")
 	d.sees("one\r")
 	cut()
-	d.sees("the connection to the device is broken")
+	d.sees("the connection to the device is broken; trying again. What you type is waiting")
 	d.sees("stopped: 5 B that you typed were not sent")
 	d.types("\x01\x18")
 	d.wantExit(0)

@@ -130,7 +130,7 @@ func (d *device) condition() (connectionState, string) {
 	port, now, why := d.state()
 	switch now {
 	case interrupted:
-		return now, "the connection to the device is broken; trying again"
+		return now, "the connection to the device is broken; trying again. What you type is waiting, and is sent when the connection is back"
 	case connected:
 		if users := port.Status().Users; users != "" {
 			return now, "also in use by: " + users
