@@ -1,7 +1,9 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -151,15 +153,31 @@ func attachWithResets(c *cobra.Command, agent *client.Client, spec client.Attach
 // printAttached prints where programs can open the device. isDefaultPlace is true if the agent chose the path
 // or address. resolveErr is the error from looking up the device, if any.
 func (a *app) printAttached(at client.Attachment, isDefaultPlace bool, resolveErr error) {
-	if isDefaultPlace && at.Kind == client.KindRFC2217 {
-		fmt.Fprintf(a.out, "attached %s at rfc2217://%s\n", naming.Printable(at.Device), naming.Printable(at.Where))
-		a.note("use this URL as the serial port in your program. Any user on this host can connect to it")
-		return
+	where := at.Where
+	isURL := isDefaultPlace && at.Kind == client.KindRFC2217
+	if isURL {
+		where = "rfc2217://" + where
 	}
-	fmt.Fprintf(a.out, "attached %s at %s\n", naming.Printable(at.Device), naming.Printable(at.Where))
-	if isDefaultPlace && resolveErr == nil {
+
+	if errors.Is(resolveErr, client.NotFound) {
+		fmt.Fprintf(a.out, "waiting for a device named %s, to attach it at %s\n", naming.Printable(at.Device), naming.Printable(where))
+	} else {
+		fmt.Fprintf(a.out, "attached %s at %s\n", naming.Printable(at.Device), naming.Printable(where))
+	}
+
+	if isURL {
+		a.note("use this URL as the serial port in your program. Any user on this host can connect to it")
+	} else if isDefaultPlace && resolveErr == nil && hasContainerEngine() {
 		a.note("for Docker or Podman, mount %s and /dev/pts into the container; for LXC, run an agent inside it", filepath.Dir(at.Where))
 	}
+}
+
+// hasContainerEngine reports whether the command of a container engine is in $PATH.
+func hasContainerEngine() bool {
+	return slices.ContainsFunc([]string{"docker", "podman", "nerdctl", "lxc-start", "lxc", "incus"}, func(name string) bool {
+		_, err := exec.LookPath(name)
+		return err == nil
+	})
 }
 
 // optionFlags adds the flags that each set one field of spec.

@@ -98,7 +98,11 @@ func newAgentWithDevices() *controltest.Agent {
 
 func TestAttachUnknownDevice(t *testing.T) {
 	socket := serve(t, newAgentWithDevices())
-	if r := command(t, "", "attach", "garage-zwav", "--pty", "/run/serialspan/zwav", "--socket", socket); r.code != 0 || !strings.Contains(r.err, "; the attachment will wait for it. To remove the attachment: serialspan detach /run/serialspan/zwav") {
+	r := command(t, "", "attach", "garage-zwav", "--pty", "/run/serialspan/zwav", "--socket", socket)
+	if want := "waiting for a device named garage-zwav, to attach it at /run/serialspan/zwav\n"; r.out != want {
+		t.Errorf("attach an unknown device: printed %q, want %q", r.out, want)
+	}
+	if r.code != 0 || !strings.Contains(r.err, "; the attachment will wait for it. To remove the attachment: serialspan detach /run/serialspan/zwav") {
 		t.Errorf("attach an unknown device: got %+v, want exit 0 and a note that the attachment will wait", r)
 	}
 }
