@@ -193,6 +193,10 @@ func optionFlags(c *cobra.Command, spec *client.AttachmentSpec) {
 	flags.StringVar((*string)(&spec.Assist), "assist", "", "acknowledge the program's frames locally to ride out short outages; `protocol` is zwave or zigbee")
 	flags.StringVar((*string)(&spec.Hangup), "hangup", "", "`when` to hang up the program: outage (after the hold time; default), replug (also when the device may have lost power) or never")
 	flags.BoolVar(&spec.Ephemeral, "ephemeral", false, "remove the attachment when the agent stops (default: keep it)")
+
+	completeFlag(c, "busy", "kick", "refuse", "wait", "share")
+	completeFlag(c, "assist", "zwave", "zigbee")
+	completeFlag(c, "hangup", "outage", "replug", "never")
 }
 
 func takeOf(force bool) client.Take {

@@ -9,8 +9,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
+	"github.com/serialspan/serialspan/configs/profiles"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -37,6 +40,53 @@ func (a *app) complete(c *cobra.Command, words completer) *cobra.Command {
 		return fit, cobra.ShellCompDirectiveNoFileComp
 	}
 	return c
+}
+
+// completeFlag sets up shell completion for a flag that has a fixed set of values.
+func completeFlag(c *cobra.Command, name string, values ...string) {
+	_ = c.RegisterFlagCompletionFunc(name, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp))
+}
+
+// profileNames suggests the built-in profiles, and "none".
+func profileNames(*cobra.Command, []string, string) ([]cobra.Completion, cobra.ShellCompDirective) {
+	all := []cobra.Completion{profile.ProfileNone}
+	known, _ := profiles.Embedded()
+	for _, p := range known {
+		all = append(all, suggest(p.Name, p.Title))
+	}
+	return all, cobra.ShellCompDirectiveNoFileComp
+}
+
+// completeSignal sets up shell completion for "signal": a device, and then its actions.
+func (a *app) completeSignal(c *cobra.Command) *cobra.Command {
+	device := a.complete(c, deviceNames).ValidArgsFunction
+	c.ValidArgsFunction = func(c *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+		if len(args) == 0 {
+			return device(c, args, typed)
+		}
+
+		all := []cobra.Completion{"dtr=on", "dtr=off", "rts=on", "rts=off", "break=250ms"}
+		if len(args) == 1 { // a reset cannot be combined with other actions
+			all = append(all, a.resetActions(c.Context(), args[0])...)
+		} else if strings.HasPrefix(args[1], "reset=") {
+			all = nil
+		}
+		return slices.DeleteFunc(all, func(word string) bool { return !strings.HasPrefix(word, typed) }), cobra.ShellCompDirectiveNoFileComp
+	}
+	return c
+}
+
+// resetActions suggests reset=RECIPE for each reset recipe of a device.
+func (a *app) resetActions(ctx context.Context, device string) (all []cobra.Completion) {
+	ctx, cancel := context.WithTimeout(ctx, completeTimeout)
+	defer cancel()
+	found, _ := a.client().Resolve(ctx, device)
+	for _, capability := range found.Device.Capabilities {
+		if recipe, ok := strings.CutPrefix(capability, session.CapabilityReset); ok {
+			all = append(all, "reset="+naming.Printable(recipe))
+		}
+	}
+	return all
 }
 
 // suggest returns a completion. It escapes word and description, because both can come from other hosts.

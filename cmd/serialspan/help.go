@@ -121,13 +121,12 @@ func addFlags(p *output.Page, title, usages string) {
 // says how to do that task. Otherwise it lists the commands with similar names. It returns other errors
 // unchanged.
 func withCommandSuggestion(err error) error {
-	const (
-		events  = `"serialspan events NAME" shows what happened to a device, and "serialspan bugreport" collects the service log`
-		repairs = `see "Repairs" in the manual for how to leave a cluster or uninstall SerialSpan`
-	)
+	const events = `"serialspan events NAME" shows what happened to a device, and "serialspan bugreport" collects the service log`
 	steps := map[string]string{
-		"log": events, "logs": events, "leave": repairs, "uninstall": repairs,
-		"rename": "to rename a device, run on its host: serialspan publish NAME --name NEW",
+		"log": events, "logs": events,
+		"leave":     `see "Remove a host" in the manual (cluster.md)`,
+		"uninstall": `see "Uninstall" in the manual (install.md)`,
+		"rename":    "to rename a device, run on its host: serialspan publish NAME --name NEW",
 	}
 	text, similar, hasSimilar := strings.Cut(err.Error(), "\n\nDid you mean this?\n")
 	for word, step := range steps {

@@ -156,6 +156,33 @@ func TestComplete(t *testing.T) {
 	}
 }
 
+func TestCompleteValues(t *testing.T) {
+	agent := &controltest.Agent{}
+	board := registry.Device{Name: "board", State: client.DeviceAvailable, Capabilities: []string{"reset:run"}}
+	agent.AddDevice(client.Device{Device: board, Node: "lab", NodeID: controltest.ID(2)})
+	socket := serve(t, agent)
+	complete := func(line string) string {
+		return command(t, "", append([]string{"__complete", "--socket", socket}, strings.Split(line, " ")...)...).out
+	}
+
+	for line, want := range map[string]string{
+		"attach board --hangup ":  "outage\nreplug\nnever\n:4\n",
+		"attach board --assist ":  "zwave\nzigbee\n:4\n",
+		"signal board r":          "rts=on\nrts=off\nreset=run\n:4\n",
+		"signal board dtr=on r":   "rts=on\nrts=off\n:4\n",
+		"signal board reset=run ": ":4\n",
+	} {
+		if got := complete(line); got != want {
+			t.Errorf("complete %q = %q, want %q", line, got, want)
+		}
+	}
+	for line, want := range map[string]string{"publish ttyUSB0 --profile ": "\nprinter", "signal b": "board\t"} {
+		if got := complete(line); !strings.Contains(got, want) {
+			t.Errorf("complete %q = %q, want %q in it", line, got, want)
+		}
+	}
+}
+
 func TestPing(t *testing.T) {
 	socket := serve(t, newAgentWithDevices())
 	for _, test := range []struct {

@@ -229,8 +229,8 @@ func TestExitCodes(t *testing.T) {
 		{[]string{"statsu"}, 2, "did you mean status?"},
 		{[]string{"logs", "meter"}, 2, "serialspan events NAME"},
 		{[]string{"rename", "meter", "p1"}, 2, "serialspan publish NAME --name NEW"},
-		{[]string{"leave"}, 2, `see "Repairs"`},
-		{[]string{"uninstall"}, 2, `see "Repairs"`},
+		{[]string{"leave"}, 2, `see "Remove a host"`},
+		{[]string{"uninstall"}, 2, `see "Uninstall"`},
 		{[]string{"events", "--since", "1 hour ago", "--socket", none}, 5, "no agent at " + none},
 		{[]string{"status", "--frob"}, 2, "unknown flag: --frob"},
 		{[]string{"resolve"}, 2, "NAME, NAME@NODE or LABEL=VALUE"},
@@ -469,5 +469,31 @@ func TestSecretNew(t *testing.T) {
 func TestExitCodeOfWrapped(t *testing.T) {
 	if code := exitCode(errors.Join(errors.New("a"), client.Errorf(client.Away, "", "b"))); code != 3 {
 		t.Errorf("exit code is %d, want 3", code)
+	}
+}
+
+// "serialspan agent" is advised only if it would find a configuration.
+func TestNoAgentAndNoConfiguration(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, name := range []string{configs.FileVariable, configs.SecretVariable, configs.SecretFileVariable, client.SocketVariable} {
+		t.Setenv(name, "")
+	}
+	if _, err := configs.Find(""); err == nil {
+		t.Skip("this host has a configuration")
+	}
+
+	missing := &client.NoAgentError{Socket: "none.sock"}
+	if got := new(app).withSetupAdvice(missing); !errors.Is(got, client.ErrNoAgent) || !strings.Contains(got.Error(), `"serialspan init"`) {
+		t.Errorf("without a configuration: got %q, want the advice to create one", got)
+	}
+
+	for _, a := range []*app{{socket: "none.sock"}, {configPath: "other.yaml"}} {
+		if got := a.withSetupAdvice(missing); got != error(missing) {
+			t.Errorf("with --socket %q and --config %q: got %q, want %q", a.socket, a.configPath, got, missing)
+		}
+	}
+	t.Setenv(configs.SecretVariable, "secret")
+	if got := new(app).withSetupAdvice(missing); got != error(missing) {
+		t.Errorf("with a secret in the environment: got %q, want %q", got, missing)
 	}
 }

@@ -31,7 +31,7 @@ func (a *app) portsCommand() *cobra.Command {
 			ports, err := c.Ports(ctx)
 			answer := client.PortsAnswer{API: client.Version, Ports: ports}
 			if errors.Is(err, client.ErrNoAgent) || errors.Is(err, client.Refused) {
-				answer.Unasked = err.Error()
+				answer.Unasked = a.withSetupAdvice(err).Error()
 				answer.Ports, err = localPorts(a.configOrDefault())
 			} else if err == nil {
 				var failure error
@@ -216,11 +216,11 @@ func publishFlags(c *cobra.Command, request *client.PublishRequest) {
 	flags.BoolVar(&request.KeepHistory, "keep-history", false, "save the device's output to disk so that the history survives a restart")
 	flags.TextVar(&request.Expect, "expect", client.Duration(0), "report the device in \"serialspan status\" if it sends nothing for this `time`, such as 30s")
 	flags.BoolVar(&request.Standby, "standby", false, "enable failover for a gateway that several hosts publish with the same --name: one connects and the others stand by")
-	for name, words := range map[string][]cobra.Completion{
-		"kind": {"zwave", "zigbee", "thread", "board", "meter", "modem", "serial"}, "protocol": {"modbus"}, "busy": {"kick", "refuse", "wait", "share"},
-	} {
-		_ = c.RegisterFlagCompletionFunc(name, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp))
-	}
+
+	completeFlag(c, "kind", "zwave", "zigbee", "thread", "board", "meter", "modem", "serial")
+	completeFlag(c, "protocol", "modbus")
+	completeFlag(c, "busy", "kick", "refuse", "wait", "share")
+	_ = c.RegisterFlagCompletionFunc("profile", profileNames)
 }
 
 // refuseEmptyOptions rejects a flag that is set to its empty value, such as --keep-history=false. Such a flag

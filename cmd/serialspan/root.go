@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -74,7 +75,7 @@ func (a *app) run(ctx context.Context, args []string) int {
 	if !a.isUsageValid {
 		err = withCommandSuggestion(err)
 	}
-	for _, line := range output.ErrorLines(err) {
+	for _, line := range output.ErrorLines(a.withSetupAdvice(err)) {
 		a.note("%s", plainPaths(strings.TrimSpace(line)))
 	}
 	if !a.isUsageValid {
@@ -166,6 +167,28 @@ func (a *app) client() *client.Client {
 		socket = configs.SocketIn(a.configPath)
 	}
 	return client.New(client.Config{Socket: socket})
+}
+
+// withSetupAdvice replaces the advice to run "serialspan agent" if that would fail for lack of a configuration. It
+// returns other errors unchanged.
+func (a *app) withSetupAdvice(err error) error {
+	missing, ok := errors.AsType[*client.NoAgentError](err)
+	isAgentChosen := a.socket != "" || os.Getenv(client.SocketVariable) != ""
+	if !ok || isAgentChosen {
+		return err
+	}
+	if _, isInstalled := client.FindService(missing.Socket); isInstalled || !lacksConfig(a.configPath) {
+		return err
+	}
+	return fmt.Errorf(`%w at %s: this host has no configuration; create one with "serialspan init" or "serialspan join", or specify one with --config`,
+		client.ErrNoAgent, missing.Socket)
+}
+
+// lacksConfig reports whether an agent would find neither a configuration file nor a secret in its environment.
+// path is the value of --config.
+func lacksConfig(path string) bool {
+	_, err := configs.Find(path)
+	return errors.Is(err, configs.ErrNoConfig) && os.Getenv(configs.SecretVariable) == "" && os.Getenv(configs.SecretFileVariable) == ""
 }
 
 // oneArg returns a validator that requires exactly one argument. Its error message describes the argument with

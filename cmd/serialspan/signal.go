@@ -34,5 +34,5 @@ func (a *app) signalCommand() *cobra.Command {
 		return nil
 	}
 
-	return a.complete(c, deviceNames)
+	return a.completeSignal(c)
 }
