@@ -23,10 +23,10 @@ import (
 const kernelPackage = "linux-image-amd64"
 
 // cacheName is the kernel's cache directory. Change it whenever the set of extracted files changes.
-const cacheName = "vm-kernel-1"
+const cacheName = "vm-kernel-2"
 
 // kept matches the modules to extract, which take 60 MB out of 300.
-var kept = regexp.MustCompile(`^lib/modules/[^/]+/(modules\.builtin$|kernel/(net|crypto|lib|arch/x86/crypto|fs/(ext4|jbd2|fuse|9p|netfs|fscache|overlayfs|configfs)|fs/mbcache|drivers/(net/[^/]+\.ko|net/(wireguard|bonding|ethernet/intel/e1000|phy)|usb|virtio|char|block/virtio))/?)`)
+var kept = regexp.MustCompile(`^lib/modules/[^/]+/(modules\.builtin$|kernel/(net|crypto|lib|arch/x86/crypto|fs/(ext4|jbd2|fuse|9p|netfs|fscache|overlayfs|configfs)|fs/mbcache|drivers/(net/[^/]+\.ko|net/(wireguard|bonding|ethernet/intel/e1000|phy|slip)|input/(serio|mouse)|usb|virtio|char|block/virtio))/?)`)
 
 // kernel is an unpacked kernel package.
 type kernel struct {
