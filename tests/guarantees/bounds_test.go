@@ -86,7 +86,7 @@ func (a *routeAudit) mayLoseFreshData(c writtenCommand, s silence) bool {
 	}
 
 	switch {
-	case c.opening.wasHungUp && s.until >= c.opening.closed:
+	case a.hasHangup(c.at, s.until):
 		return true // a replug's hang-up comes after its fault has ended; checkHangups checks that there was a reason
 	case len(s.faults) == 0:
 		return false
@@ -114,6 +114,9 @@ func (a *routeAudit) mayHaveExpired(c writtenCommand, s silence) bool {
 	}
 
 	written := c.began
+	if isFirstInput := a.route.kind == routeConsole && c.opening.opened > s.from; isFirstInput {
+		written = c.opening.opened // the console reads its pipe only once it has the device
+	}
 	for _, f := range s.faults {
 		if f.kind.target() == "desk" && f.began < written && written < f.ended+resumeTime {
 			written = f.began
@@ -154,12 +157,19 @@ func (a *routeAudit) writtenAt(id commandID) time.Duration {
 
 // wasHungUp reports whether a program lost its port between two times.
 func (a *routeAudit) wasHungUp(from, until time.Duration) bool {
-	for _, opening := range a.route.programs[0].openings {
-		if opening.wasHungUp && from <= opening.closed && opening.closed <= until {
-			return true
+	return a.hasHangup(from, until) || until-from > a.route.hold
+}
+
+// hasHangup reports whether a program noticed a hang-up between two times. The programs of a shared port have one session.
+func (a *routeAudit) hasHangup(from, until time.Duration) bool {
+	for _, p := range a.route.programs {
+		for _, opening := range p.openings {
+			if opening.wasHungUp && from <= opening.closed && opening.closed <= until {
+				return true
+			}
 		}
 	}
-	return until-from > a.route.hold
+	return false
 }
 
 // hasSlowPieces reports whether the test itself has paused for so long between two pieces that they were two commands.
