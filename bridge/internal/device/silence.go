@@ -26,11 +26,15 @@ const (
 // response proves nothing, because a command may have started a stream of readings.
 const pollsToLearn = 2
 
+// responsePause is the longest pause within one response. Later bytes were sent unasked.
+const responsePause = 200 * time.Millisecond
+
 // polling detects a device that sends only when it is asked. Such a device is not silent while nobody asks it.
 type polling struct {
 	answered    int       // responses since the device last sent unasked, up to pollsToLearn
 	askedAt     time.Time // time of the first write since the device's last byte; zero if there is none
 	lastAskedAt time.Time // time of the last write
+	lastByteAt  time.Time
 }
 
 func (p *polling) noteWrite(now time.Time) {
@@ -41,8 +45,11 @@ func (p *polling) noteWrite(now time.Time) {
 }
 
 func (p *polling) noteBytes(now time.Time) {
+	isAfterResponse := p.askedAt.IsZero() && now.Sub(p.lastByteAt) > responsePause
+	p.lastByteAt = now
+
 	switch {
-	case now.Sub(p.lastAskedAt) > responseTimeout:
+	case isAfterResponse, now.Sub(p.lastAskedAt) > responseTimeout:
 		p.answered = 0
 	case !p.askedAt.IsZero():
 		p.answered = min(p.answered+1, pollsToLearn)

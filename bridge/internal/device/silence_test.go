@@ -133,6 +133,21 @@ func TestUnpolledMeter(t *testing.T) {
 	})
 }
 
+// TestMeterThatStreamsBetweenCommands lets a meter die soon after the last command. It has sent more than responses.
+func TestMeterThatStreamsBetweenCommands(t *testing.T) {
+	withMeter(t, profile.Rule{Expect: 30 * time.Second}, profile.Profile{}, func(m *meter) {
+		p := m.open()
+		for range 3 {
+			p.Write([]byte("?"))
+			for range 2 {
+				time.Sleep(500 * time.Millisecond)
+				m.sends("reading")
+			}
+		}
+		m.after(31*time.Second, sentNothing)
+	})
+}
+
 // TestMeterThatSendsUnasked checks that commands do not excuse the silence of a meter that also sends by itself.
 func TestMeterThatSendsUnasked(t *testing.T) {
 	for name, tt := range map[string]struct {
