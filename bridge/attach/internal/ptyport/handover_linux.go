@@ -10,6 +10,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/attach/internal/record"
 	"github.com/serialspan/serialspan/bridge/attach/internal/tty"
+	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/pty"
 	"github.com/serialspan/serialspan/bridge/internal/uart"
 	"github.com/serialspan/serialspan/bridge/line"
@@ -112,6 +113,12 @@ func (p *Port) adopt(c pty.Config, files []*os.File) (*reader, error) {
 	// A long wait ends when its program closes the PTY. A later program gets a new hold time.
 	r.IsInLongWait = r.IsInLongWait && (r.Left != nil || isOpen(adopted))
 	p.Terminal.Adopt(tty.Adopted{Memory: memory, Record: r, ReadErr: readErr, IsContinued: r.InUse && !missed && isOpen(adopted)})
+
+	// The next Use reports the lost session. Without a program or unread bytes, there may be none for a long time.
+	if wasKilledInUse && !isOpen(adopted) && adopted.IsDrained() {
+		p.attachment.Count(use.Totals{Gaps: 1})
+		p.attachment.Report(incident.Lost(incident.ToDevice, 0, "the agent crashed, and the port has been closed"))
+	}
 
 	reader := newReader(p, adopted, p.Terminal.UnreadStamp(r))
 	reader.backlog.restore(backlog, p.attachment.Clock)
