@@ -196,12 +196,16 @@ func (u *Use) deliverRest(limit time.Duration, next <-chan struct{}) bool {
 }
 
 // drainAtClose keeps the session open while flow control holds the program's last bytes back in the driver. The next
-// program's settings would otherwise overtake them.
+// program's settings would otherwise overtake them. An owner that checks no dates would drop those bytes instead.
 func (u *Use) drainAtClose() {
 	view := u.View()
 	limit, _ := u.StaleLimit()
 	mayPause := view.Line.Flow != line.FlowNone && limit == 0 && !u.IsModbus()
-	if mayPause && view.Connected && view.Sent > 0 {
+
+	u.mu.Lock()
+	ownerWaits := u.isDated
+	u.mu.Unlock()
+	if mayPause && ownerWaits && view.Connected && view.Sent > 0 {
 		u.Drive(0, 0)
 	}
 }

@@ -36,26 +36,18 @@ func (s *settings) hasUsedFlow(port slot.Port) bool {
 	return sent > 0
 }
 
-// pauseLeft returns how much longer an XOFF that the device has sent to an earlier session may last.
-func (s *settings) pauseLeft() time.Duration {
-	hasWritten := s.toPort.Load() > s.pause.writtenBefore.Load()
-	if !s.mayPause() || !hasWritten || s.inForce().Flow != line.FlowXONXOFF {
-		return 0
-	}
-	return max(0, session.MaxFlowPause-s.slot.SinceWrite())
-}
-
-// prepareLine is like settings.prepareLine, but first gives an earlier session's XOFF the rest of its time. A printer
-// may still be cutting the last job, and would lose the start of this one.
+// prepareLine is like settings.prepareLine, but first gives an earlier session's bytes the rest of their time, if an
+// XOFF may be holding them back in the driver.
 func (w *writer) prepareLine(open session.Open, log *slog.Logger) {
-	port, left := w.slot.Current(), w.settings.pauseLeft()
-	respectsPause := port != nil && left > 0 && !w.lease.isTakeover && !w.hasAssist
+	port := w.slot.Current()
+	earlier, left := queued(port), session.MaxFlowPause-w.slot.SinceWrite()
+	mayBePaused := earlier > 0 && left > 0 && w.mayPause() && w.settings.inForce().Flow == line.FlowXONXOFF
+	respectsPause := mayBePaused && !w.lease.isTakeover
 	w.settings.prepareLine(open, respectsPause, log)
 	if !respectsPause {
 		return
 	}
 
-	earlier := queued(port)
 	sent := w.toPort.Load() - uint64(earlier)
 	w.pauseEnd = time.AfterFunc(left, func() {
 		isStillStopped := w.slot.Current() == port && w.toPort.Load()-uint64(queued(port)) == sent
@@ -68,13 +60,11 @@ func (w *writer) prepareLine(open session.Open, log *slog.Logger) {
 // endPause restarts a port whose XON has not come. earlier is the number of bytes in the driver that are from ended
 // sessions. See clearXOFF for why they are dropped.
 func (w *writer) endPause(port slot.Port, earlier int, log *slog.Logger) {
-	if earlier > 0 {
-		own := queued(port) - earlier
-		log.Warn("device is not accepting data, dropping the output of earlier sessions", "lost", earlier)
-		_ = port.PurgeOutput() // a failing port is removed anyway
-		if own > 0 {
-			w.lease.notifyLostWrite(uint64(own))
-		}
+	own := queued(port) - earlier
+	log.Warn("device is not accepting data, dropping the output of earlier sessions", "lost", earlier)
+	_ = port.PurgeOutput() // a failing port is removed anyway
+	if own > 0 {
+		w.lease.notifyLostWrite(uint64(own))
 	}
 
 	s := w.settings
@@ -103,17 +93,32 @@ func (w *writer) drainAtClose(stalled time.Duration) bool {
 	return w.programClosed.Load() && w.mayPause() && stalled < session.MaxFlowPause
 }
 
+// drainOnly carries out a drain that no change follows. If the pause outlasts it, the bytes stay in the driver, where
+// they block nobody.
+func (w *writer) drainOnly(ctx context.Context) {
+	if port := w.slot.Current(); port != nil {
+		_ = w.settings.drain(ctx, port, likeDriver, w.blocksOthers.Load, w.drainAtClose)
+	}
+}
+
 // drainForLine waits until new line settings cannot overtake earlier bytes. As on a local port, it waits for as long
 // as flow control holds them back, unless the program has closed and others are waiting.
 func (w *writer) drainForLine(ctx context.Context) {
 	port := w.slot.Current()
-	if port == nil || !w.mayPause() || !w.settings.hasUsedFlow(port) {
-		w.drain(ctx, whileSending, w.drainAtClose)
+	if port == nil || !w.mayPause() {
+		w.drain(ctx, whileSending, impatient)
 		return
 	}
 
+	chip := whileSending
+	if w.settings.hasUsedFlow(port) {
+		chip = likeDriver
+	}
 	isShown := false
-	w.drain(ctx, likeDriver, func(stalled time.Duration) bool {
+	w.drain(ctx, chip, func(stalled time.Duration) bool {
+		if !w.settings.hasUsedFlow(port) {
+			return w.drainAtClose(stalled)
+		}
 		if stalled >= minStallTime && !isShown {
 			isShown = true
 			w.noteLineWaits(1)

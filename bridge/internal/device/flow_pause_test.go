@@ -15,7 +15,7 @@ import (
 
 var (
 	otherLine    = session.Control{Kind: session.KindLine, Line: "19200n81"}
-	closeDrain   = session.Control{Kind: session.KindModem}
+	lastClose    = session.Control{Kind: session.KindModem, Mask: uint64(line.ModemOutputs), AtClose: true}
 	nextJobWaits = session.Control{Kind: session.KindDone, Bits: session.DoneOthersWait}
 )
 
@@ -68,7 +68,7 @@ func TestClosedProgramsBytesWaitForAPause(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			withBoard(t, test.rule, func(t *testing.T, f *bridgetest.Fixture) {
 				p := startPausedPrinter(f, test.line, 100)
-				p.peer.Control(closeDrain)
+				p.peer.Control(lastClose)
 				p.peer.Control(nextJobWaits)
 
 				if took := timeUntil(func() bool { return p.held() == 0 }); took < test.least || took > test.most {
@@ -80,6 +80,36 @@ func TestClosedProgramsBytesWaitForAPause(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestDrainAtCloseKeepsTheDriversBytes lets a printer run out of paper. The next job waits for 30 s, and nothing is lost.
+func TestDrainAtCloseKeepsTheDriversBytes(t *testing.T) {
+	withBoard(t, profile.Rule{}, func(t *testing.T, f *bridgetest.Fixture) {
+		p := startPausedPrinter(f, "9600n81/rtscts", 100)
+		p.peer.Control(session.Control{Kind: session.KindModem})
+		p.peer.Control(nextJobWaits)
+
+		took := timeUntil(func() bool { return p.peer.Unconfirmed() == 0 })
+		if held := p.held(); took < 30*time.Second || took > 32*time.Second || held != heldBytes {
+			t.Errorf("the drain ended after %v with %d bytes in the driver, want 30 s and %d bytes", took, held, heldBytes)
+		}
+	})
+}
+
+// TestLineSettingsWaitForALaterPause changes the settings while the whole job is still in the driver.
+func TestLineSettingsWaitForALaterPause(t *testing.T) {
+	withBoard(t, profile.Rule{}, func(t *testing.T, f *bridgetest.Fixture) {
+		p := startPausedPrinter(f, "9600n81/rtscts", 0)
+		p.peer.Write(make([]byte, 2000))
+		p.peer.Control(otherLine)
+		time.Sleep(time.Second)
+		_, _ = p.port.ToDevice.Read(make([]byte, 2000))
+
+		time.Sleep(time.Minute)
+		if now := p.port.Line(); now.Flow != line.FlowRTSCTS {
+			t.Errorf("the settings are %v during the pause, want the old ones", now)
+		}
+	})
 }
 
 // TestLineSettingsWaitForAPause checks when new line settings overtake bytes that the device does not take.

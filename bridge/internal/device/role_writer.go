@@ -228,11 +228,15 @@ func (w *writer) frame() line.Settings {
 func (w *writer) applySignal(ctx context.Context, c session.Control) {
 	steps, err := w.signals.stepsOf(c)
 	if err == nil {
-		chip := whileSending
-		if c.AtClose || isDrain(c) {
-			chip = likeDriver
+		switch {
+		case isDrain(c) && w.mayPause():
+			w.drainOnly(ctx)
+		case isDrain(c) || c.AtClose:
+			w.drain(ctx, likeDriver, w.drainAtClose)
+		default:
+			w.drain(ctx, whileSending, w.drainAtClose)
 		}
-		w.drain(ctx, chip, w.drainAtClose)
+
 		// A session can end during a long drain. After that, only a control for the program's close is carried
 		// out.
 		if ctx.Err() != nil && !c.AtClose {
