@@ -111,14 +111,18 @@ func (w *writer) drainForLine(ctx context.Context) {
 	}
 
 	chip := whileSending
-	if w.settings.hasUsedFlow(port) {
+	if w.settings.hasUsedFlow(port) && !w.isBehindEarlierSession(port) {
 		chip = likeDriver
 	}
 	isShown := false
 	w.drain(ctx, chip, func(stalled time.Duration) bool {
-		if !w.settings.hasUsedFlow(port) {
+		switch {
+		case w.isBehindEarlierSession(port):
+			return !w.lease.isTakeover && w.drainAtClose(stalled)
+		case !w.settings.hasUsedFlow(port):
 			return w.drainAtClose(stalled)
 		}
+
 		if stalled >= minStallTime && !isShown {
 			isShown = true
 			w.noteLineWaits(1)
@@ -129,6 +133,12 @@ func (w *writer) drainForLine(ctx context.Context) {
 	if isShown {
 		w.noteLineWaits(-1)
 	}
+}
+
+// isBehindEarlierSession reports whether the driver still has bytes from before this session. They must not make it
+// wait without a limit.
+func (w *writer) isBehindEarlierSession(port slot.Port) bool {
+	return int64(w.toPort.Load()-w.writtenBefore) < int64(queued(port))
 }
 
 func (w *writer) noteLineWaits(change int32) {

@@ -158,6 +158,27 @@ func TestLineSettingsWaitForAPause(t *testing.T) {
 	}
 }
 
+// TestLineSettingsOfALaterSession checks that the paused job of an ended session delays new settings only briefly.
+func TestLineSettingsOfALaterSession(t *testing.T) {
+	for _, isTakeover := range []bool{true, false} {
+		withBoard(t, profile.Rule{}, func(t *testing.T, f *bridgetest.Fixture) {
+			p := startPausedPrinter(f, "9600n81/rtscts", 2000)
+			if !isTakeover {
+				p.peer.Close()
+			}
+			next, err := f.TryOwner(identity.NodeID{7}, session.Open{Device: "board", ID: session.ID{7}, Line: "9600n81/rtscts"})
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			next.Control(otherLine)
+			if took := timeUntil(func() bool { return p.port.Line().Baud == 19200 }); took > 8*time.Second {
+				t.Errorf("takeover %v: the settings were applied after %v, want at most 8 s", isTakeover, took)
+			}
+		})
+	}
+}
+
 // TestNextSessionRespectsAPause checks that only a takeover or a long pause drops what an ended session has left in the driver.
 func TestNextSessionRespectsAPause(t *testing.T) {
 	const settings = "9600n81/xonxoff"

@@ -19,6 +19,7 @@ type writer struct {
 	reader
 	out           *slot.Writer
 	hasAssist     bool        // the writer is part of an assistant
+	writtenBefore uint64      // value of core.toPort when the session began
 	pauseEnd      *time.Timer // ends an XOFF from before the session, or nil; see prepareLine
 	inBreak       atomic.Bool // the consumer has started a break and not ended it
 	programClosed atomic.Bool // the consumer's program has closed its port
@@ -28,7 +29,7 @@ type writer struct {
 func newWriter(r reader) *writer {
 	to := r.slot.NewWriter()
 	to.Slept = r.config.Slept
-	return &writer{reader: r, out: to}
+	return &writer{reader: r, out: to, writtenBefore: r.toPort.Load()}
 }
 
 func newAssistedWriter(r reader) *writer {
