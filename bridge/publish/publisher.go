@@ -45,6 +45,8 @@ type Publisher struct {
 	waiting   []chan struct{}           // channels to close when the next reconcile is done
 	nextCheck time.Time                 // when to check again on a waiting stick; zero if none is waiting
 	devices   map[string]*device.Device // by name; only Run changes it
+	// nextPolicy is from an Update that no reconcile has applied yet, or nil.
+	nextPolicy *profile.Policy
 	// protections holds registry.Device.Protection for each of the devices.
 	protections map[string]registry.Protection
 
@@ -114,10 +116,20 @@ func (p *Publisher) LeavesAnswers() bool {
 func (p *Publisher) Update(policy profile.Policy) {
 	policy = policy.Clone()
 	p.mu.Lock()
-	policy.Choices = p.inventory.policy.Choices
-	p.inventory.policy = policy
+	p.nextPolicy = &policy
 	p.mu.Unlock()
 	chans.Signal(p.rescan)
+}
+
+// latestPolicyLocked returns the policy that the next reconcile applies. The caller holds mu.
+func (p *Publisher) latestPolicyLocked() profile.Policy {
+	if p.nextPolicy == nil {
+		return p.inventory.policy
+	}
+
+	policy := *p.nextPolicy
+	policy.Choices = p.inventory.policy.Choices
+	return policy
 }
 
 // How often the hardware is checked.
@@ -264,6 +276,8 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 		}
 	}
 
+	// The inventory refers to rules by their index, so it gets a new policy only together with this update.
+	p.inventory.policy, p.nextPolicy = p.latestPolicyLocked(), nil
 	wanted, again := p.inventory.wanted(candidates)
 	if p.system != nil && p.inventory.hasLeftoverNode() {
 		again = sooner(again, pollUnwatched)
@@ -311,7 +325,7 @@ func (p *Publisher) checkDue() time.Time {
 func (p *Publisher) currentPolicy() profile.Policy {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.inventory.policy.Clone()
+	return p.latestPolicyLocked().Clone()
 }
 
 func (p *Publisher) rulePaths() []string {

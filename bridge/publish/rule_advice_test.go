@@ -2,7 +2,9 @@ package publish_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
@@ -36,6 +38,24 @@ func TestAdviceForSharedRule(t *testing.T) {
 		s.put(1, newAdapter)
 		if got, want := s.publish(ttyAt(1), "boiler", boiler).Rule, fmt.Sprintf("%s[%q]}", start, server); got != want {
 			s.T.Errorf("the advice is %q, want %q", got, want)
+		}
+	})
+}
+
+// A request can come between an edit and the reconcile that applies it. It must see one policy, and not parts of both.
+func TestAdviceDuringAnEdit(t *testing.T) {
+	atSite(t, "", nil, func(s *site) {
+		s.put(0, oldAdapter)
+		s.publish(ttyAt(0), "lock", staleAfter(time.Second))
+
+		var rules []profile.Rule
+		for n := range 20 { // the matching rule moves beyond the end of the previous list each time
+			rules = append(rules, profile.Rule{Match: profile.Match{Serial: fmt.Sprint("OTHER", n)}})
+			s.Update(profile.Policy{Rules: append(slices.Clone(rules), profile.Rule{Match: profile.Match{VID: "0403"}})})
+			if ports := s.Publisher.Ports(); len(ports) != 1 || ports[0].Device != "lock" || ports[0].Rule == "" {
+				s.T.Fatalf("the ports are %+v, want the lock with its rule", ports)
+			}
+			synctest.Wait()
 		}
 	})
 }
