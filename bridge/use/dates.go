@@ -54,7 +54,7 @@ func (u *Use) limitAge(l *link.Link, accept session.Accept, target Target, round
 		l.SetStamping()
 	}
 
-	l.OnStale(func(n uint64, isCongested bool) {
+	l.OnExpired(func(n uint64, isCongested bool) {
 		if isCongested {
 			u.reportStale(n, incident.TooOldBehindLine)
 		} else {

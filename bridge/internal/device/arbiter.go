@@ -452,7 +452,7 @@ func (a *arbiter) grant(ctx context.Context, conn net.Conn, open session.Open, p
 	if !accept.Resumed {
 		next = 0
 	}
-	l.link.OnStale(func(n uint64, _ bool) { l.report(incident.Lost(incident.FromDevice, n, incident.TooOldBehindLine)) })
+	l.link.OnStale(func(n uint64) { l.report(incident.Lost(incident.FromDevice, n, incident.TooOldBehindLine)) })
 	before, _ := l.link.View()
 	err = l.link.Connect(conn, next, open.Window)
 	if now, _ := l.link.View(); now.Stale > before.Stale {

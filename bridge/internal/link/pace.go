@@ -38,7 +38,12 @@ type pacing struct {
 }
 
 // OnStale sets the function to call when n bytes are dropped as too old, other than by SendStamped and Connect.
-func (l *Link) OnStale(f func(n uint64, isCongested bool)) {
+func (l *Link) OnStale(f func(n uint64)) {
+	l.OnExpired(func(n uint64, _ bool) { f(n) })
+}
+
+// OnExpired is like OnStale, but also tells f whether the link is congested.
+func (l *Link) OnExpired(f func(n uint64, isCongested bool)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.pacing.onStale = f
