@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -143,7 +144,14 @@ func TestAilingHosts(t *testing.T) {
 	}
 
 	open("furnace")
-	network.CutOff(t, owner.Host(), lab.Drop, 6*time.Second)
+	mend := network.Cut(t, owner.Host(), lab.Drop)
+	_, _ = lock.WriteString("!") // an idle session may not notice the cut; an error shows in the read below
+	lab.Pass(t, 6*time.Second)
+	mend()
+	_ = devices["lock"].SetDeadline(time.Now().Add(wait.Limit))
+	if _, err := io.ReadFull(devices["lock"], make([]byte, 1)); err != nil {
+		t.Fatalf("read the byte from the outage: %v", err)
+	}
 	lab.Exchange(t, lock, devices["lock"], 1000)
 	wait.Until(t, "the session to resume", func() bool {
 		all, _ := consumer.Client().Sessions(t.Context())
