@@ -83,3 +83,32 @@ func TestRecommendedLineKeepsTheParityOfTheRule(t *testing.T) {
 		})
 	}
 }
+
+// An inflated round trip can hide an outage that only delays the open. A caller's queue must age during it anyway.
+func TestQueueAgesDuringTheOpen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const delay = 4 * time.Second
+		f := bridgetest.NewFixture(t, publish.Config{})
+		t.Cleanup(f.Close)
+		f.Set(func() {
+			f.Serve = func(conn net.Conn) {
+				time.Sleep(delay)
+				_, _ = f.ImpostorWith(conn, session.Accept{}) // an error shows as a use without a session
+			}
+		})
+
+		config := f.Uses(1, time.Minute)
+		config.Resolve = func(context.Context, string) (use.Target, error) {
+			return use.Target{Owner: bridgetest.Owner, Device: "lab", RoundTrip: 3 * time.Second}, nil
+		}
+		u := use.New(&config, f.Logger("consumer"), new(countingSink), use.NewRight(session.TakeNormal), use.Options{Device: "lab"})
+		u.Start(f.Ctx, &f.Running, func(error) {})
+		time.Sleep(delay + time.Second)
+
+		for waited, want := range map[time.Duration]time.Duration{time.Second: 0, 3 * time.Second: 2 * time.Second, time.Hour: delay} {
+			if got, _ := u.Stamp(waited).Since(); got != want || !u.HadSession() {
+				t.Errorf("bytes that have waited for %v are %v old, want %v", waited, got, want)
+			}
+		}
+	})
+}

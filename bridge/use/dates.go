@@ -32,6 +32,7 @@ func (t *firstTurn) attemptFailed(err error, took time.Duration) {
 func (t *firstTurn) accepted(accept session.Accept) {
 	u := t.use
 	queued := t.queued + time.Duration(min(accept.QueuedMillis, uint64(time.Hour.Milliseconds())))*time.Millisecond
+	u.opening.CompareAndSwap(nil, &period{from: t.began, until: time.Now()})
 	isConnectedClient := u.isSocket() && !u.reporter.hasClosed.Load()
 
 	switch {
@@ -40,6 +41,18 @@ func (t *firstTurn) accepted(accept session.Accept) {
 	case isConnectedClient && queued > 0:
 		u.Clock.Excuse(max(0, time.Since(t.began)-queued))
 	}
+}
+
+// period is a span of time.
+type period struct{ from, until time.Time }
+
+// waitedForOpen returns how much of the last d the use has spent on getting its first session.
+func (u *Use) waitedForOpen(d time.Duration) time.Duration {
+	opening := u.opening.Load()
+	if opening == nil {
+		return 0
+	}
+	return max(0, min(d-time.Since(opening.until), opening.until.Sub(opening.from)))
 }
 
 // isSocket reports whether the program is a client of a listener.

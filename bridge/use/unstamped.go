@@ -27,10 +27,10 @@ func (p *Program) Send(b []byte) error {
 }
 
 // Stamp returns the stamp of bytes that have waited for the given time, for a caller without an age.Source.
-// Only the outages in that time count towards max_stale.
+// Only the outages in that time count towards max_stale, and with dates also the wait for the first session.
 func (u *Use) Stamp(waited time.Duration) age.Stamp {
 	stamp := u.Clock.Now().Earlier(waited)
-	counted := stamp.Age()
+	counted := max(stamp.Age(), u.waitedForOpen(waited))
 
 	pause := u.reporter.pauses.Last()
 	mayBeFromPause := !pause.Ended.IsZero() && time.Since(pause.Ended)-waited <= pauseBacklogTime

@@ -159,7 +159,8 @@ type Use struct {
 	decider     *decider
 	outages     outageRecorder
 	firstTurn   firstTurn
-	ownsClock   bool // New has created Options.Clock
+	opening     atomic.Pointer[period] // the wait for the first session; nil until it has ended
+	ownsClock   bool                   // New has created Options.Clock
 	locator     locator
 	slept       func() time.Duration // Config.Slept or its default
 
