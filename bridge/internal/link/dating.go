@@ -25,7 +25,8 @@ func (l *Link) StartDating(d Dating) bool {
 	l.sleep.addTo(l.end)
 	now := l.now()
 	l.clock = d.Clock
-	l.end.SetShortestRoundTrip(d.Clock.NoteRoundTrip(d.RoundTrip))
+	// An outage can inflate the transport's round trip, and a new process has no earlier one. The handshake bounds it.
+	l.end.SetShortestRoundTrip(d.Clock.NoteRoundTrip(min(d.RoundTrip, d.Handshake)))
 	l.end.StartDating(now, d.Accept.Clock, d.Handshake)
 	l.end.KeepWritesWhole(d.Accept.IsShared)
 
