@@ -1,0 +1,161 @@
+package web
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/coder/websocket"
+
+	"github.com/serialspan/serialspan/bridge/capture"
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
+)
+
+// tabRequest is a JSON message from a browser tab.
+type tabRequest struct {
+	Op      string `json:"op"`      // after the first message: "ack", "open", "write", "break", "baud" or "release"
+	Token   string `json:"token"`   // first message
+	Device  string `json:"device"`  // first message: NAME@NODEID
+	History bool   `json:"history"` // first message: start with the device's history
+	Bytes   uint32 `json:"bytes"`   // ack: size of the events received since the previous ack
+	Shared  bool   `json:"shared"`  // open: the user has agreed to send alongside other programs
+	Data    []byte `json:"data"`    // write: the bytes to send
+	Baud    uint32 `json:"baud"`    // baud: the new baud rate
+}
+
+// tabMessage is a JSON message to a browser tab. It travels in a binary frame, whose size the tab can read.
+type tabMessage struct {
+	// Type is "watching", "event", "heartbeat", "interrupted" (the tab may retry) or "ended" for the stream, and "opened" or
+	// "released" for the port. Each open, write, break and baud also gets one response: "done", "failed" or "confirm".
+	Type string `json:"type"`
+	Text string `json:"text,omitempty"` // a reason, or an event as "serialspan monitor --hex" prints it
+	Kind string `json:"kind,omitempty"` // kind of an event
+	Data []byte `json:"data,omitempty"` // data of an event
+}
+
+// tab is the stream to one browser tab. run joins all of its workers.
+type tab struct {
+	conn    *websocket.Conn
+	workers sync.WaitGroup
+	unacked atomic.Int64  // bytes of events that the tab has not acknowledged
+	acked   chan struct{} // capacity 1; signals that unacked has decreased
+}
+
+// run serves a signed-in tab until it disconnects, stops responding or violates the protocol.
+func (t *tab) run(ctx context.Context, s *sender, first tabRequest) {
+	defer t.workers.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	t.workers.Go(func() { t.sendHeartbeats(ctx) })
+	t.workers.Go(func() {
+		err, status := t.watch(ctx, s, first.History), websocket.StatusTryAgainLater
+		if err != nil && client.AsError(err).Code == client.Refused {
+			status = websocket.StatusNormalClosure
+		}
+		t.end(ctx, status, s.explain(err))
+	})
+
+	for {
+		request, err := t.read(ctx, heartbeatTimeout)
+		if err != nil {
+			return
+		}
+		switch request.Op {
+		case "ack":
+			t.unacked.Add(-int64(request.Bytes)) // a tab that overstates this is still limited by TCP
+			chans.Signal(t.acked)
+		case "open", "write", "break", "baud":
+			s.start(ctx, request)
+		case "release":
+			s.release(errReleased)
+		default:
+			return
+		}
+	}
+}
+
+func (t *tab) read(ctx context.Context, timeout time.Duration) (request tabRequest, err error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	_, text, err := t.conn.Read(ctx)
+	if err == nil {
+		err = json.Unmarshal(text, &request)
+	}
+	return request, err
+}
+
+// send sends a message other than an event. A failed write closes the connection, which ends run.
+func (t *tab) send(ctx context.Context, messageType, text string) {
+	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
+	defer cancel()
+	message, _ := json.Marshal(tabMessage{Type: messageType, Text: strings.Map(printableRune, text)}) // cannot fail
+	_ = t.conn.Write(ctx, websocket.MessageBinary, message)
+}
+
+// end closes the stream. The reason travels in a message, because Home Assistant's ingress drops close reasons.
+func (t *tab) end(ctx context.Context, status websocket.StatusCode, reason string) {
+	messageType := "ended"
+	if status == websocket.StatusTryAgainLater {
+		messageType = "interrupted"
+	}
+	t.send(ctx, messageType, reason)
+	t.conn.Close(status, "")
+}
+
+func (t *tab) sendHeartbeats(ctx context.Context) {
+	for chans.Sleep(ctx, heartbeatInterval) {
+		t.send(ctx, "heartbeat", "")
+	}
+}
+
+// watch forwards the device's events. If the tab falls behind, the device's host drops events and reports a gap.
+func (t *tab) watch(ctx context.Context, s *sender, history bool) (err error) {
+	var monitor *client.Monitor
+	var start time.Duration // subtracted from all times, so that past events have negative times
+	if history {
+		start = session.MaxSince
+		monitor, err = s.control.OpenHistory(ctx, s.device, start)
+	} else {
+		monitor, err = s.control.OpenMonitor(ctx, s.device)
+	}
+	if err != nil {
+		return err
+	}
+	t.send(ctx, "watching", s.explain(s.checkDevice()))
+
+	var text strings.Builder
+	format := view.Records(&text, true, view.SinceBegin)
+	return view.ReadAlong(ctx, monitor, func(e capture.Event) error {
+		e.At -= start
+		for rest := e.Data; ; {
+			n := min(len(rest), maxChunk)
+			e.Data, rest = rest[:n], rest[n:]
+			e.Text = e.Text[:min(len(e.Text), maxChunk)]
+			text.Reset()
+			_ = format(e) // a Builder cannot fail
+			err := t.sendEvent(ctx, tabMessage{Type: "event", Kind: e.Kind.String(), Text: text.String(), Data: e.Data})
+			if err != nil || len(rest) == 0 {
+				return err
+			}
+		}
+	})
+}
+
+// sendEvent waits until the event fits within maxUnacked. TCP does not limit it, since browsers and proxies buffer.
+func (t *tab) sendEvent(ctx context.Context, event tabMessage) error {
+	message, _ := json.Marshal(event) // cannot fail
+	for t.unacked.Load()+int64(len(message)) > maxUnacked {
+		if !chans.Wait(ctx, t.acked) {
+			return ctx.Err()
+		}
+	}
+	t.unacked.Add(int64(len(message)))
+	return t.conn.Write(ctx, websocket.MessageBinary, message)
+}
