@@ -25,6 +25,8 @@
 //	GET    /v1/resolve?name=NAME[@NODE]        Resolution
 //	GET    /v1/esphome                         ESPHomeAnswer
 //	GET    /v1/nodes/report?node=NAME          HostReport; asks that member
+//	GET    /v1/ui                              WebUIAnswer
+//	POST   /v1/ui/code                         WebUIAnswer, with a code that signs a browser in
 //	POST   /v1/accept?name=NAME[@NODE]         Resolution; accepts the stick that now has the name
 //	POST   /v1/connect?node=NAME               {}; connects to a member ahead of an open
 //	POST   /v1/events                          use.Incident → {}; see "Sessions of programs"
@@ -56,7 +58,8 @@
 // or until then. A request for a session waits only with first=1, and for 4 s at most.
 //
 // Only root and the agent's own user may invite, rotate the secret, remove hosts, restart the agent,
-// accept sticks and boards, separate a copy, ask a member for its report, and publish or unpublish ports.
+// accept sticks and boards, separate a copy, ask a member for its report, publish or unpublish ports,
+// and get a sign-in code.
 //
 // An error is an HTTP status ≥ 400 with {"error": {"code": …, "text": …,
 // "next": …}}; Code lists the codes.

@@ -114,6 +114,7 @@ func (a *app) root() *cobra.Command {
 		Use:   "serialspan",
 		Short: "Use serial devices by name from any host in the cluster",
 		Long: "serialspan shares serial devices between hosts. Publish a device on one host, then open it by name on any other.\n\n" +
+			"Run \"serialspan ui\" for a link to the web UI.\n\n" +
 			"Exit codes: 0 success, 1 failure, 2 usage error, 3 not found, 4 busy or refused, 5 agent not running.",
 		Version:          versionText(),
 		SilenceErrors:    true,
@@ -129,7 +130,10 @@ func (a *app) root() *cobra.Command {
 
 	groups := []group{
 		{"Set up", []*cobra.Command{a.initCommand(), a.inviteCommand(), a.joinCommand(), a.importCommand(), a.demoCommand()}},
-		{"Show", []*cobra.Command{a.statusCommand(), a.devicesCommand(), a.portsCommand(), a.attachmentsCommand(), a.sessionsCommand(), a.nodesCommand(), a.eventsCommand(), a.historyCommand(), a.resolveCommand(), a.pingCommand()}},
+		{"Show", []*cobra.Command{
+			a.statusCommand(), a.uiCommand(), a.devicesCommand(), a.portsCommand(), a.attachmentsCommand(), a.sessionsCommand(),
+			a.nodesCommand(), a.eventsCommand(), a.historyCommand(), a.resolveCommand(), a.pingCommand(),
+		}},
 		{"Use devices", []*cobra.Command{a.attachCommand(), a.detachCommand(), a.waitCommand(), a.runCommand(), a.consoleCommand(), a.monitorCommand(), a.signalCommand(), a.replugCommand(), a.acceptCommand(), a.esphomeCommand()}},
 		{"Publish devices", []*cobra.Command{a.publishCommand(), a.unpublishCommand()}},
 		{"Maintain", []*cobra.Command{

@@ -105,6 +105,7 @@ type Agent struct {
 	reporter *reports.Reporter
 	inspect  *inspect.Inspector
 	programs control.Programs
+	web      webAccess
 
 	ready      atomic.Bool                     // the attachments have been set up
 	webProblem atomic.Pointer[problem.Problem] // why HTTP is not served
@@ -119,6 +120,7 @@ type api struct {
 	control.Health
 	control.Reporter
 	control.Inspector
+	control.WebAccess
 	web.DeviceReports
 }
 
@@ -182,7 +184,8 @@ func New(options Options) (agent *Agent, err error) {
 		Settings: a.settings, Cluster: a.cluster, Events: a.events, Monitor: a.monitor, Owner: a.owner, Consumer: a.consumer, Logger: a.log,
 	})
 	a.inspect = inspect.New(a.settings, a.cluster, a.owner, a.health.List)
-	a.api = api{a.cluster, a.monitor, a.owner, a.consumer, a.health, a.reporter, a.inspect, a.reporter}
+	a.web.config = a.options.Config.HTTP
+	a.api = api{a.cluster, a.monitor, a.owner, a.consumer, a.health, a.reporter, a.inspect, &a.web, a.reporter}
 	return a, nil
 }
 

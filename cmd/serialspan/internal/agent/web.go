@@ -51,6 +51,8 @@ func (a *Agent) serveWeb(ctx context.Context) {
 		if err == nil {
 			return
 		}
+
+		a.web.failure.Store(&err)
 		if errors.Is(err, system.AddressInUse) && config.At["http.listen"] == "" {
 			// This is the default address, and another agent on this host is probably using it.
 			a.log.Info("web UI and metrics are unavailable, the address is in use", "address", config.HTTP.Listen)
@@ -72,11 +74,11 @@ func (a *Agent) runWeb(ctx context.Context) error {
 		return err
 	}
 
-	// A bad admin token only disables sign-in: a supervisor still needs /livez.
+	// A bad admin token does not stop the server: a supervisor still needs /livez.
 	var signInProblem *problem.Problem
 	adminToken, err := config.HTTP.AdminToken()
 	if err != nil {
-		signInProblem = new(problem.New(problem.AgentHTTP, config.Place("http.admin_token_file"), "sign-in is disabled until you fix this and restart the agent: "+err.Error()))
+		signInProblem = new(problem.New(problem.AgentHTTP, config.Place("http.admin_token_file"), "the token is ignored until you fix this and restart the agent: "+err.Error()))
 	}
 
 	var proxies []netip.Addr
@@ -93,8 +95,9 @@ func (a *Agent) runWeb(ctx context.Context) error {
 
 	return web.Run(ctx, web.Config{
 		Agent: a, Listen: config.HTTP.Listen, Token: token, Proxies: proxies, Hosts: hosts, Logger: a.log,
-		AdminToken: adminToken, ControlSocket: config.Control.Socket, IsApp: a.options.IsApp,
+		AdminToken: adminToken, SignIns: &a.web.signIns, ControlSocket: config.Control.Socket, IsApp: a.options.IsApp,
 		OnListening: func(address net.Addr) {
+			a.web.failure.Store(nil)
 			a.webProblem.Store(signInProblem)
 			a.log.Info("page and metrics are served by HTTP", "address", address.String())
 		},

@@ -24,6 +24,7 @@ type Agent interface {
 	Health
 	Reporter
 	Inspector
+	WebAccess
 
 	Status() client.Status
 	// Watch returns a channel that signals when the result of another method may have changed, and a
@@ -130,6 +131,15 @@ type Reporter interface {
 // Inspector is the part of an Agent that asks other members for their problems and ports.
 type Inspector interface {
 	HostReport(ctx context.Context, node string) (client.HostReport, error)
+}
+
+// WebAccess is the part of an Agent that leads users to the web UI. Both methods fail unless the agent itself
+// holds the web UI's port.
+type WebAccess interface {
+	// WebUI returns the addresses of the web UI.
+	WebUI() (client.WebUIAnswer, error)
+	// SignInCode is like WebUI, but also issues a code. The server has already checked that the caller is privileged.
+	SignInCode() (client.WebUIAnswer, error)
 }
 
 // Restarter is an Agent that can restart.

@@ -187,6 +187,8 @@ func (s *server) handler(ctx context.Context) http.Handler {
 	mux.HandleFunc("POST /v1/secret/rotate", privilegedOnly("the members of the cluster", withBody("rotate", s.rotate)))
 	mux.HandleFunc("POST /v1/nodes/remove", privilegedOnly("the members of the cluster", s.remove))
 	mux.HandleFunc("POST /v1/restart", privilegedOnly("the state of the agent", s.restart))
+	mux.HandleFunc("GET /v1/ui", s.webUI)
+	mux.HandleFunc("POST /v1/ui/code", privilegedOnly("who is signed in to the web UI", s.signInCode))
 	mux.HandleFunc("POST /v1/attachments", withBody("attach", s.attach))
 	mux.HandleFunc("DELETE /v1/attachments/{id}", s.detach)
 	mux.HandleFunc("POST /v1/sessions", func(w http.ResponseWriter, r *http.Request) { s.session(ctx, w, r) })

@@ -1,7 +1,9 @@
 package web
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"net/http"
 	"time"
 
@@ -10,53 +12,97 @@ import (
 )
 
 const (
-	// adminHeader carries the admin token. Browsers never add it by themselves, so no CSRF token is needed.
+	// adminHeader carries a token or a code. Browsers never add it by themselves, so no CSRF token is needed.
 	adminHeader = "Serialspan-Admin-Token"
 	// wrongTokenDelay slows down guessing. There is no lockout, since all users of a proxy share one address.
 	wrongTokenDelay = time.Second
 )
 
-// admin guards everything that needs the admin token.
+// admin guards everything that needs the admin token. A temporary token from a sign-in link has the same rights.
 type admin struct {
-	token   string         // empty if sign-in is off
+	token   string // the admin token; empty if there is none
+	signIns *SignIns
 	control *client.Client // has the agent's own rights, so use it only after checking the token with accepts
 }
 
 func newAdmin(config *Config) *admin {
 	if config.ControlSocket == "" { // without a path, a client would search for a socket, and might find another agent's
-		return &admin{}
+		return &admin{signIns: new(SignIns)}
 	}
-	return &admin{token: config.AdminToken, control: client.New(client.Config{Socket: config.ControlSocket})}
+	return &admin{token: config.AdminToken, signIns: cmp.Or(config.SignIns, new(SignIns)), control: client.New(client.Config{Socket: config.ControlSocket})}
 }
 
-func (a *admin) isOn() bool { return a.token != "" }
+func (a *admin) hasAdminToken() bool { return a.token != "" }
 
-// accepts reports whether token is the admin token. For a wrong one it blocks for wrongTokenDelay,
-// or until ctx is done. If sign-in is off, it accepts nothing.
+// isOn reports whether any valid token exists.
+func (a *admin) isOn() bool { return a.hasAdminToken() || a.signIns.hasTokens() }
+
+func (a *admin) isAdminToken(token string) bool {
+	return a.hasAdminToken() && isSameToken(token, a.token)
+}
+
+// accepts reports whether token is the admin token or a temporary token. For a wrong one it blocks for
+// wrongTokenDelay, or until ctx is done, unless there is no token to guess.
 func (a *admin) accepts(ctx context.Context, token string) bool {
 	if !a.isOn() {
 		return false
 	}
-	if isSameToken(token, a.token) {
+	if _, isTemporary := a.signIns.find(token); isTemporary || a.isAdminToken(token) {
 		return true
 	}
 	chans.Sleep(ctx, wrongTokenDelay)
 	return false
 }
 
-// only refuses requests that lack the admin token.
-func (a *admin) only(serve http.HandlerFunc) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		switch {
-		case a.accepts(r.Context(), r.Header.Get(adminHeader)):
-			serve(w, r)
-		case a.isOn():
-			http.Error(w, "wrong admin token", http.StatusForbidden)
-		default:
-			http.Error(w, "sign-in is disabled on this host; set http.admin_token_file to enable it", http.StatusForbidden)
-		}
+// awaitRevocation blocks while token is valid, or until ctx is done.
+func (a *admin) awaitRevocation(ctx context.Context, token string) {
+	if a.isAdminToken(token) {
+		<-ctx.Done()
+	} else if revoked, ok := a.signIns.find(token); ok {
+		chans.Wait(ctx, revoked)
 	}
 }
 
-// signIn lets the form check a token. The server keeps no session: every request carries the token.
-func signIn(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) }
+// only refuses requests that lack a valid token.
+func (a *admin) only(serve http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if !a.accepts(r.Context(), r.Header.Get(adminHeader)) {
+			a.refuse(w)
+			return
+		}
+		serve(w, r)
+	}
+}
+
+func (a *admin) refuse(w http.ResponseWriter) {
+	why := `the code or token is wrong, used or expired; run "serialspan ui" for a new link, or set http.admin_token_file`
+	switch {
+	case a.control == nil:
+		why = "sign-in is disabled at this address; in Home Assistant, open the app's web UI from the sidebar"
+	case a.hasAdminToken():
+		why = "wrong admin token, or a used or expired code; sign in again"
+	}
+	http.Error(w, why, http.StatusForbidden)
+}
+
+// signIn exchanges a code for a temporary token. It also lets the page check a token, and then responds with 204.
+func (a *admin) signIn(w http.ResponseWriter, r *http.Request) {
+	secret := r.Header.Get(adminHeader)
+	token, isCode := a.signIns.redeem(secret)
+
+	switch {
+	case isCode:
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(map[string]string{"token": token}) // fails only if the tab was closed
+	case a.accepts(r.Context(), secret):
+		w.WriteHeader(http.StatusNoContent)
+	default:
+		a.refuse(w)
+	}
+}
+
+// signOut revokes a temporary token. The admin token stays valid.
+func (a *admin) signOut(w http.ResponseWriter, r *http.Request) {
+	a.signIns.revoke(digestOf(r.Header.Get(adminHeader)))
+	w.WriteHeader(http.StatusNoContent)
+}

@@ -3,6 +3,7 @@ package web
 import (
 	"context"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/coder/websocket"
@@ -36,7 +37,7 @@ func (m *monitors) wait() {
 
 func (m *monitors) serve(w http.ResponseWriter, r *http.Request) {
 	if !m.isOn() {
-		http.Error(w, "the serial monitor is disabled on this host; set http.admin_token_file to enable it", http.StatusForbidden)
+		m.refuse(w)
 		return
 	}
 
@@ -62,6 +63,15 @@ func (m *monitors) serve(w http.ResponseWriter, r *http.Request) {
 		t.end(ctx, websocket.StatusTryAgainLater, "too many serial monitors are open on this host; stop one of them")
 		return
 	}
+
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	watcher.Go(func() {
+		m.awaitRevocation(ctx, first.Token)
+		cancel()
+	})
 
 	conn.SetReadLimit(2 * maxChunk) // allows for base64
 	t.run(ctx, &sender{monitors: m, tab: t, device: first.Device}, first)

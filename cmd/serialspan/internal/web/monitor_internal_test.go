@@ -117,7 +117,7 @@ func inMonitorFixture(t *testing.T, configure func(*monitorFixture), test func(*
 	synctest.Test(t, func(t *testing.T) {
 		port, stick := net.Pipe()
 		defer stick.Close()
-		w := &monitorFixture{t: t, stick: stick, conns: make(chan net.Conn), admin: admin{token: monitorAdminToken}}
+		w := &monitorFixture{t: t, stick: stick, conns: make(chan net.Conn), admin: admin{token: monitorAdminToken, signIns: new(SignIns)}}
 		w.device = client.Device{Device: registry.Device{Name: "stick", Kind: "serial"}, NodeID: controltest.ID(2)}
 		w.Open = func() io.ReadWriteCloser { return port }
 		if configure != nil {

@@ -71,8 +71,10 @@ type Config struct {
 	// set Proxies.
 	Token string
 	// AdminToken unlocks repairs and the serial monitor, which call the control API at the path
-	// ControlSocket. If either is empty, the web UI is read-only.
+	// ControlSocket. Without ControlSocket, the web UI is read-only.
 	AdminToken, ControlSocket string
+	// SignIns issues the codes of sign-in links while the server holds its port. Default: no code is accepted.
+	SignIns *SignIns
 	// Proxies are addresses whose requests need no token. Default: none.
 	Proxies []netip.Addr
 	// Hosts lists the names of this host that a request's Host header may contain. IP addresses and
@@ -102,7 +104,8 @@ func Run(ctx context.Context, config Config) error {
 	}
 
 	live, admin := newLive(config.Agent), newAdmin(&config)
-	live.hasSignIn = admin.isOn()
+	listener = admin.signIns.enableFor(listener)
+	live.hasSignIn = admin.hasAdminToken()
 	live.isApp = config.IsApp
 	monitors := &monitors{admin: admin, agent: config.Agent, slots: make(chan struct{}, maxMonitors)}
 	defer monitors.wait()
@@ -156,7 +159,8 @@ func (c *Config) pages(live *live, admin *admin, monitors *monitors) *http.Serve
 	}
 
 	addRepairs(mux, c.Agent, admin)
-	mux.HandleFunc("POST /admin/sign-in", admin.only(signIn))
+	mux.HandleFunc("POST /admin/sign-in", admin.signIn)
+	mux.HandleFunc("POST /admin/sign-out", admin.only(admin.signOut))
 	mux.HandleFunc("POST /admin/host-report", admin.only(admin.hostReport))
 	mux.HandleFunc("GET /live", live.serve)
 	mux.HandleFunc("GET /monitor", monitors.serve)

@@ -53,8 +53,13 @@ func Init(ctx context.Context, config Config) error {
 		return err
 	}
 
+	s.mentionWebUI()
 	fmt.Fprintf(s.Out, "\nto add another host:\n\n  serialspan invite%s\n", s.flags())
 	return nil
+}
+
+func (s *setup) mentionWebUI() {
+	fmt.Fprintf(s.Out, "\nto open the web UI:\n\n  serialspan ui%s\n", s.flags())
 }
 
 // flags returns the flags that other commands need to find this agent, or "" if they need none.

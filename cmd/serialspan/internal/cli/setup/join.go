@@ -111,7 +111,12 @@ func Join(ctx context.Context, to string, config JoinConfig) error {
   configuration  %s
   secret         %s (%s)
 `, j.Name, naming.Printable(j.configFile()), naming.Printable(j.secretFile()), secret.Fingerprint())
-	return j.run(ctx, othersSeen())
+	if err := j.run(ctx, othersSeen()); err != nil {
+		return err
+	}
+
+	j.mentionWebUI()
+	return nil
 }
 
 // setVia validates the value of --via, and stores it in viaURL or viaHost.

@@ -507,6 +507,7 @@ function draw() {
 	main.classList.toggle('outdated', Boolean(broken));
 	if (!parts.about || !parts.nodes || !parts.devices) return;
 	document.getElementById('account').hidden = false; // only now is it known whether sign-in is enabled
+	drawSignIn();
 	document.getElementById('seen').textContent = `on ${value('about').node}`;
 	const device = value('devices').find(d => keyOf(d) === wanted()) || null;
 	const [above, below] = wanted() ? page(wanted(), device) : [overview()];

@@ -93,7 +93,7 @@ function remedies(trouble, offered) {
 	const advice = trouble.next && h('p', null, `To do: ${trouble.next}`);
 	const actions = actionsOf(trouble).filter(repairOf).sort((a, b) => isRemoval(a) - isRemoval(b));
 	if (!actions.length) return advice;
-	if (!value('about').sign_in) return [advice, h('button.jump', {type: 'button', 'data-repair': JSON.stringify(actions[0])}, 'How to repair this without a shell')];
+	if (!offersRepairs()) return [advice, h('button.jump', {type: 'button', 'data-repair': JSON.stringify(actions[0])}, 'How to repair this without a shell')];
 	const fresh = actions.filter(a => !offered.has(JSON.stringify(a)) && offered.add(JSON.stringify(a)));
 	const buttons = fresh.length ? fresh.map(a => h('div.remedy', null, repairButton(a, true), h('span', null, repairOf(a).when))) : h('p', null, 'The repair above also applies here.');
 	const isButtonSecondChoice = actions.some(a => a.weakened); // restoring the settings has no button
@@ -105,7 +105,7 @@ function remedies(trouble, offered) {
 // hostButtons leaves out a button that one of the problems on the same page already has.
 function hostButtons(host, shown) {
 	const isOffered = shown.some(p => !p.isNote && actionsOf(p).some(a => a.node === host.id));
-	return value('about').sign_in && !isOffered && repairButtons([{kind: 'remove-node', node: host.id}]);
+	return offersRepairs() && !isOffered && repairButtons([{kind: 'remove-node', node: host.id}]);
 }
 
 // deviceButtons leaves out a button that one of the problems on the same page already has.
@@ -113,7 +113,7 @@ function deviceButtons(device, shown) {
 	const name = keyOf(device), offers = (all, kind) => all.flatMap(actionsOf).some(a => a.kind === kind && a.name === name && !a.weakened);
 	const isUncertain = device.conflict || offers(troubles(), 'accept');
 	const kinds = (isUncertain ? ['accept', 'replug'] : ['replug']).filter(kind => !offers(shown, kind));
-	return value('about').sign_in && repairButtons(kinds.map(kind => ({kind, name})));
+	return offersRepairs() && repairButtons(kinds.map(kind => ({kind, name})));
 }
 
 // confirmRepair asks for confirmation, and carries out the repair. The dialog does not follow updates:
