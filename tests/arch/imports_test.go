@@ -37,7 +37,7 @@ var floors = [][]string{
 	{"configs"},
 	{"mesh/meshtest", "bridge/internal/bridgetest", "bridge/internal/modbus/simulation"},
 	{"cmd/serialspan/internal/control", "cmd/serialspan/internal/hostnet", "cmd/serialspan/internal/cli/terminal", "cmd/serialspan/internal/cli/terminal/...", "cmd/serialspan/internal/process/governor", "cmd/serialspan/internal/process/servicemanager"},
-	{"cmd/serialspan/internal/cli/output"},
+	{"cmd/serialspan/internal/cli/output", "cmd/serialspan/internal/web/terminal"},
 	{"cmd/serialspan/internal/cli/view"}, // formatting, shared by the commands and the web UI
 	{"cmd/serialspan/internal/web"},
 	{"cmd/serialspan/internal/agent/state"},
@@ -101,6 +101,7 @@ var libraries = map[string][]string{
 	"golang.zx2c4.com/wireguard/wgctrl": {"mesh/kubespan"},
 	"github.com/mdlayher/netlink":       {"mesh/kubespan"}, // wgctrl already depends on it
 	"github.com/quic-go/quic-go":        {"mesh/internal/quicnet"},
+	"github.com/charmbracelet":          {"cmd/serialspan/internal/web/terminal"},
 	"github.com/coder/websocket":        {"mesh/internal/websocket", "cmd/serialspan/internal/web"},
 	"github.com/hashicorp/memberlist":   {"mesh/internal/gossip"},
 	// ESPHome's protocol uses Noise too, with a different handshake pattern.

@@ -104,7 +104,7 @@ async function catchUp() {
 const scenes = {
   async signIn() {
     await visit("shell");
-    await says("Sign in with the admin token");
+    await says("Sign in to watch");
     await press("Sign in");
     await type(token, page.getByLabel("Admin token"));
     await says("Starting opens the port");

@@ -158,20 +158,5 @@ func TestPageMonitor(t *testing.T) {
 		},
 	}
 
-	browser := nodejs.Command(t.Context(), t, server.Host(), modules, "page_monitor.cjs", "9646", token, t.ArtifactDir())
-	browser.Stderr = t.Output()
-	requests, err := browser.StdoutPipe()
-	must(err)
-	responses, err := browser.StdinPipe()
-	must(err)
-	must(browser.Start())
-	defer func() {
-		responses.Close()
-		must(browser.Wait())
-	}()
-
-	for lines := bufio.NewScanner(requests); lines.Scan(); {
-		steps[lines.Text()]()
-		fmt.Fprintln(responses)
-	}
+	runSteps(t, nodejs.Command(t.Context(), t, server.Host(), modules, "page_monitor.cjs", "9646", token, t.ArtifactDir()), steps)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/coder/websocket"
@@ -12,7 +13,7 @@ import (
 const (
 	maxMonitors  = 16      // limit of signed-in streams
 	maxUnacked   = 256_000 // limit of bytes per stream that the tab has not acknowledged
-	maxChunk     = 4096    // limit of bytes from or to the device in one message
+	maxChunk     = 4096    // limit of bytes from the device in one message
 	maxSignIn    = 1000    // limit of bytes in a tab's first message
 	tokenTimeout = 10 * time.Second
 	// Heartbeats are ordinary messages, because Home Assistant's Supervisor drops the payload of pings.
@@ -26,6 +27,8 @@ type monitors struct {
 	*admin
 	agent Agent
 	slots chan struct{} // capacity maxMonitors; holds one element for each signed-in stream
+
+	terminals atomic.Int32 // number of streams that have a terminal
 }
 
 // wait blocks until all streams have ended, and admits no more. http.Server does not track WebSockets.
@@ -48,7 +51,7 @@ func (m *monitors) serve(w http.ResponseWriter, r *http.Request) {
 	}
 	defer conn.CloseNow()
 
-	ctx, t := r.Context(), &tab{conn: conn, acked: make(chan struct{}, 1)}
+	ctx, t := r.Context(), newTab(conn)
 	conn.SetReadLimit(maxSignIn)
 	first, err := t.read(ctx, tokenTimeout)
 	if err != nil || !m.accepts(ctx, first.Token) {
@@ -73,6 +76,6 @@ func (m *monitors) serve(w http.ResponseWriter, r *http.Request) {
 		cancel()
 	})
 
-	conn.SetReadLimit(2 * maxChunk) // allows for base64
+	conn.SetReadLimit(2 * maxRestored) // allows for base64
 	t.run(ctx, &sender{monitors: m, tab: t, device: first.Device}, first)
 }

@@ -328,7 +328,7 @@ func TestMonitorRefusesToSend(t *testing.T) {
 				for _, device := range []string{w.key(), "stick", " " + w.key()} {
 					tab := w.connect()
 					tab.ask(tabRequest{Token: monitorAdminToken, Device: device}, "watching")
-					for _, op := range []string{"open", "write", "break", "baud"} {
+					for _, op := range []string{"open", "write", "keys", "break", "baud"} {
 						tab.ask(tabRequest{Op: op, Shared: true, Data: []byte("x"), Baud: 1200}, "failed")
 					}
 				}
@@ -455,6 +455,7 @@ func FuzzMonitorMessages(f *testing.F) {
 	f.Add(send, true, true)
 	f.Add(send, false, false)
 	f.Add(send+`{"op":"baud","baud":4294967295}`+"\n"+`{"op":"break"}`+"\n"+`{"op":"release"}`, true, false)
+	f.Add(`{"op":"terminal","size":{"cols":80,"rows":24},"data":"G1s2bg=="}`+"\n"+send+`{"op":"keys","data":"aGk=","waited":1}`, true, true)
 	f.Add(`{"op":"ack","bytes":4294967295}`+"\nnull\n[", true, false)
 
 	f.Fuzz(func(t *testing.T, script string, isSignedIn, isRadio bool) {

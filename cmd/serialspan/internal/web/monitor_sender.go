@@ -20,6 +20,7 @@ import (
 const (
 	inputTimeout  = 5 * time.Minute       // an idle tab releases the device after this time
 	stateInterval = 50 * time.Millisecond // how often hold checks that the port is still connected
+	maxKeyWait    = 2 * time.Second       // a terminal's input that has waited longer is dropped
 	breakLength   = 250 * time.Millisecond
 )
 
@@ -28,13 +29,15 @@ var (
 	errIdle         = errors.New("the device was released after 5 minutes without input")
 	errDisconnected = errors.New("the connection to the device was interrupted")
 	errTaken        = errors.New("another program has taken the device")
+	errKeysLate     = errors.New("the device was released, and your last keys were dropped, because they had waited for over 2 s")
 	errShared       = errors.New("another program is using this device, and your input may disrupt it")
 )
 
 // radioKind matches the kinds of radio sticks. A kind is free text, so it allows for spellings such as "Z-Wave".
 var radioKind = regexp.MustCompile(`(?i)^(z[-_.]?wave|zigbee|thread)$`)
 
-// sender writes a tab's input to its device. It runs one request at a time, so input never waits in a queue.
+// sender writes a tab's input to its device. It runs one request at a time, so input never waits in a queue here.
+// A terminal's keys wait in the tab, which says for how long.
 type sender struct {
 	*monitors
 	tab    *tab
@@ -47,10 +50,12 @@ type sender struct {
 // heldPort is a port that is open for sending. It never reconnects.
 type heldPort struct {
 	*client.Port
+	done     <-chan struct{} // closed by release
 	release  context.CancelCauseFunc
 	idle     *time.Timer
-	mayShare bool    // the user has agreed to send alongside other programs
-	checked  *string // the device's other users when checkAlone last passed; nil if it has not passed yet
+	opened   time.Time
+	mayShare bool                   // the user has agreed to send alongside other programs
+	checked  atomic.Pointer[string] // the device's other users when checkAlone last passed; nil if it has not passed yet
 }
 
 // start runs a request in the background, and sends its response.
@@ -72,6 +77,7 @@ func (s *sender) start(ctx context.Context, request tabRequest) {
 }
 
 func (s *sender) do(ctx context.Context, request tabRequest) error {
+	typed := time.Now().Add(-time.Duration(request.Waited) * time.Millisecond)
 	if err := s.checkDevice(); err != nil { // check every time, since a configuration reload can change the result
 		s.release(err)
 		return err
@@ -84,21 +90,22 @@ func (s *sender) do(ctx context.Context, request tabRequest) error {
 	}
 
 	port := s.port.Load()
-	if port == nil || port.Status().State != use.Connected {
+	if port == nil || !port.isUsable() {
 		return errors.New("nothing was sent, because sending is not enabled")
 	}
-	if err := s.checkAlone(ctx, port); err != nil {
-		s.release(err)
-		return err
+	if !port.mayShare {
+		if err := s.checkAlone(ctx, port); err != nil {
+			s.release(err)
+			return err
+		}
 	}
 
 	port.idle.Reset(inputTimeout)
 	switch request.Op {
 	case "write":
-		lost := port.Losses().ToDevice
-		if _, err := port.Write(request.Data); err != nil || port.Drain() != nil || port.Losses().ToDevice > lost {
-			return errors.New("the last input may not have reached the device, and will not be sent again")
-		}
+		return port.deliver(request.Data, 0)
+	case "keys":
+		return port.deliverKeys(request.Data, time.Since(typed))
 	case "break":
 		return port.Break(breakLength)
 	case "baud":
@@ -137,11 +144,11 @@ func (s *sender) checkDevice() error {
 	return nil
 }
 
-// checkAlone returns errShared if another program can write to the device and the user must confirm first.
+// checkAlone returns errShared if another program can write to the device.
 // It asks the device's owner, since the registry can be out of date.
 func (s *sender) checkAlone(ctx context.Context, port *heldPort) error {
 	users := port.Status().Users
-	if port.mayShare || (port.checked != nil && *port.checked == users) {
+	if checked := port.checked.Load(); checked != nil && *checked == users {
 		return nil
 	}
 	report, err := s.agent.Timeline(ctx, s.device)
@@ -152,7 +159,7 @@ func (s *sender) checkAlone(ctx context.Context, port *heldPort) error {
 	if err != nil || len(writers) == 0 || port.Status().State != use.Connected {
 		return errDisconnected
 	}
-	port.checked = &users
+	port.checked.Store(&users)
 	return nil
 }
 
@@ -176,7 +183,7 @@ func (s *sender) open(ctx context.Context, mayShare bool) error {
 	}
 
 	held, release := context.WithCancelCause(ctx)
-	port := &heldPort{Port: opened, release: release, mayShare: mayShare}
+	port := &heldPort{Port: opened, done: held.Done(), release: release, opened: time.Now(), mayShare: mayShare}
 	port.idle = time.AfterFunc(inputTimeout, func() { release(errIdle) })
 	s.port.Store(port)
 	s.tab.send(ctx, "opened", "")
@@ -188,6 +195,36 @@ func (s *sender) open(ctx context.Context, mayShare bool) error {
 		s.tab.send(ctx, "released", s.explain(context.Cause(held)))
 	})
 	return nil
+}
+
+func (p *heldPort) isUsable() bool {
+	select {
+	case <-p.done:
+		return false
+	default:
+		return p.Status().State == use.Connected
+	}
+}
+
+// deliver returns once the device's driver has sent data.
+func (p *heldPort) deliver(data []byte, waited time.Duration) error {
+	lost := p.Losses().ToDevice
+	if _, err := p.WriteAged(data, waited); err != nil || p.Drain() != nil || p.Losses().ToDevice > lost {
+		return errors.New("the last input may not have reached the device, and will not be sent again")
+	}
+	return nil
+}
+
+// deliverKeys releases the device if keys are lost. Otherwise the next Enter would run a command with a part missing.
+func (p *heldPort) deliverKeys(keys []byte, waited time.Duration) error {
+	err := errKeysLate
+	if waited <= maxKeyWait {
+		err = p.deliver(keys, waited)
+	}
+	if err != nil {
+		p.release(err)
+	}
+	return err
 }
 
 // hold closes the port once it is released or disconnected. Until then it discards the device's bytes, since

@@ -141,7 +141,8 @@ var page embed.FS
 var files = map[string]string{
 	"admin.js": "text/javascript", "repairs.js": "text/javascript", "host_report.js": "text/javascript",
 	"index.html": "text/html", "page.js": "text/javascript", "style.css": "text/css", "icon.svg": "image/svg+xml",
-	"monitor.js": "text/javascript", "monitor.css": "text/css",
+	"monitor.js": "text/javascript", "monitor.css": "text/css", "monitor_parts.js": "text/javascript",
+	"terminal.js": "text/javascript", "terminal_keyboard.js": "text/javascript", "terminal.css": "text/css",
 }
 
 func (c *Config) pages(live *live, admin *admin, monitors *monitors) *http.ServeMux {

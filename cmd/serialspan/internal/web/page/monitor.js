@@ -1,6 +1,6 @@
 'use strict';
 
-// The serial monitor on a device's page. page.js calls show after each render; monitor.go defines the messages.
+// The serial monitor on a device's page. page.js calls show after each render; monitor_tab.go defines the messages.
 // Everything that comes from a device is drawn as text nodes.
 window.serialMonitor = (() => {
 	const maxLines = 5000, maxCharacters = 500000; // in each view
@@ -112,13 +112,7 @@ window.serialMonitor = (() => {
 
 	// ---- Controls
 
-	function element(tag, properties, ...children) {
-		const node = Object.assign(document.createElement(tag), properties);
-		node.append(...children);
-		return node;
-	}
-	const button = (text, onclick) => element('button', {type: 'button', onclick}, text);
-	const row = (...children) => element('div', {className: 'monitor-row'}, ...children);
+	const {element, button, row} = window.monitorParts;
 	const menu = (ariaLabel, options) => element('select', {ariaLabel}, ...options.map(([value, text]) => element('option', {value}, text)));
 	const form = (submit, ...children) => element('form', {className: 'monitor-row', onsubmit: e => { e.preventDefault(); submit(); }}, ...children);
 	const asSentence = text => text ? `${text[0].toUpperCase()}${text.slice(1)}.` : '';
@@ -126,18 +120,16 @@ window.serialMonitor = (() => {
 	// Screen draws the selected view.
 	class Screen {
 		output = element('div', {className: 'monitor-output', role: 'log', ariaLabel: 'Serial traffic', ariaLive: 'off', tabIndex: 0});
-		view = menu('View', [['text', 'Text'], ['both', 'Text, both directions'], ['hex', 'Hex']]);
+		view = menu('View', [['terminal', 'Terminal'], ['text', 'Text'], ['both', 'Text, both directions'], ['hex', 'Hex']]);
 		pause = button('Pause', () => this.setPaused(!this.frozen));
 		frozen = null; // while paused: the lines of each view
 		timer = 0;
 		nextDraw = 0;
 		end = 0; // the scroll position of the end at the last draw; a resize moves the end without the user scrolling
 
-		constructor(name) {
-			this.view.onchange = () => {
-				this.output.replaceChildren();
-				this.draw();
-			};
+		constructor(name, terminal) {
+			this.terminal = terminal;
+			this.view.value = 'text';
 			this.tools = row(this.view, this.pause, button('Clear', () => this.clear()), button('Save', () => this.save(name)));
 			this.clear();
 		}
@@ -145,6 +137,7 @@ window.serialMonitor = (() => {
 		clear() {
 			this.views = {text: new TextView('to device', 'modem', 'purge'), both: new TextView(), hex: new HexView()};
 			this.decoders = {};
+			this.terminal.clearScrollback();
 			this.setPaused(false);
 		}
 
@@ -156,6 +149,7 @@ window.serialMonitor = (() => {
 
 		add(event) {
 			if (event.kind === 'gap') this.decoders = {};
+			if (event.kind === 'gap') this.terminal.noteGap();
 			if (event.data) event.decoded = (this.decoders[event.kind] ||= new Decoder()).decode(event.data);
 			event.text ||= event.kind === 'live' ? '- end of history' : '';
 			for (const view of Object.values(this.views)) {
@@ -165,12 +159,15 @@ window.serialMonitor = (() => {
 			if (!this.frozen) this.timer ||= setTimeout(() => this.draw(), this.nextDraw - performance.now());
 		}
 
-		lines() { return this.frozen?.[this.view.value] || this.views[this.view.value].visible(); }
+		get isTerminal() { return this.view.value === 'terminal'; }
+
+		lines() { return this.isTerminal ? this.terminal.lines() : this.frozen?.[this.view.value] || this.views[this.view.value].visible(); }
 
 		// draw keeps the elements of unchanged lines, which preserves the selection and the scroll position.
 		draw() {
 			clearTimeout(this.timer);
 			this.timer = 0;
+			if (this.isTerminal) return;
 			const began = performance.now(), {output} = this;
 			const isAtEnd = output.scrollTop > Math.min(this.end, output.scrollHeight - output.clientHeight) - 8;
 			const nodes = new Set(this.lines().map(line => line.node ||= element('div', {className: line.style, textContent: line.text})));
@@ -198,7 +195,7 @@ window.serialMonitor = (() => {
 		return words.join('').match(/../g).map(pair => parseInt(pair, 16));
 	}
 
-	// SendBox has the controls for sending. It allows one request at a time, and never stores one for later.
+	// SendBox has the controls for sending. It allows one request at a time. Only the terminal's keys wait for their turn.
 	class SendBox {
 		toggle = button('', () => this.isOpen ? this.release() : this.request({op: 'open'}));
 		confirm = button('Enable anyway', () => this.request({op: 'open', shared: true}));
@@ -207,15 +204,16 @@ window.serialMonitor = (() => {
 		format = menu('Input format', [['text', 'Text'], ['hex', 'Hex bytes']]);
 		ending = menu('Line ending', [['\r', 'CR'], ['\n', 'LF'], ['\r\n', 'CR LF'], ['', 'No line ending']]);
 		baud = element('input', {ariaLabel: 'Baud rate', type: 'number', min: 1, max: 2 ** 32 - 1, required: true});
-		controls = element('div', {className: 'monitor-send'},
-			form(() => this.sendLine(), this.input, this.format, this.ending, element('button', {}, 'Send')),
-			row(button('Ctrl-C', () => this.write([3])), button('Break', () => this.request({op: 'break'})),
+		line = form(() => this.sendLine(), this.input, this.format, this.ending, element('button', {}, 'Send'));
+		controls = element('div', {className: 'monitor-send'}, this.line,
+			row(button('Ctrl-C', () => this.line.hidden ? this.keyboard.press('\x03') : this.write([3])), button('Break', () => this.request({op: 'break'})),
 				form(() => this.request({op: 'baud', baud: this.baud.valueAsNumber}), this.baud, element('button', {}, 'Set baud rate'))));
 		root = element('div', {className: 'monitor-sender'}, this.controls, row(this.toggle, this.confirm, this.hint));
 
 		// post sends a message to the agent, and say shows one to the user.
-		constructor(post, say) {
-			Object.assign(this, {post, say});
+		constructor(post, say, terminal) {
+			Object.assign(this, {post, say, terminal, keyboard: new TerminalKeyboard(terminal, () => this.sendKeys(), say)});
+			this.line.after(this.keyboard.root);
 			this.input.setAttribute('autocorrect', 'off');
 			this.format.onchange = () => {
 				this.ending.disabled = this.format.value === 'hex';
@@ -239,7 +237,8 @@ window.serialMonitor = (() => {
 		update() {
 			const canType = this.isOpen && this.pending?.op !== 'open' && !this.mustConfirm;
 			// Not the toggle: the Enter that ends a half-typed line must not reopen the port.
-			if (!canType && this.controls.contains(document.activeElement)) this.root.previousElementSibling.focus();
+			if (!canType && this.controls.contains(document.activeElement)) (this.line.hidden ? this.terminal.output : this.root.previousElementSibling).focus();
+			this.keyboard.setEnabled(canType);
 			this.controls.hidden = !canType;
 			this.root.ariaBusy = Boolean(this.pending);
 			this.toggle.hidden = Boolean(this.refusal);
@@ -250,9 +249,17 @@ window.serialMonitor = (() => {
 				'Sending holds the device, which can keep programs out.');
 		}
 
+		focus() { (this.line.hidden ? this.keyboard.input : this.input).focus(); }
+
+		// sendKeys sends the keys that wait, unless a request is in flight.
+		sendKeys() {
+			const keys = !this.pending && this.keyboard.take();
+			if (keys) this.request({op: 'keys', ...keys});
+		}
+
 		// request reports whether it has sent the message.
 		request(message) {
-			if (message.op !== 'open') this.input.focus(); // otherwise Enter would repeat Ctrl-C or Break
+			if (message.op !== 'open' && message.op !== 'keys') this.focus(); // otherwise Enter would repeat Ctrl-C or Break
 			if (this.pending) {
 				this.say('Nothing was sent, because the previous request is still in flight.');
 				return false;
@@ -266,6 +273,7 @@ window.serialMonitor = (() => {
 
 		release() {
 			this.reasons.clear();
+			this.keyboard.setEnabled(false);
 			this.post({op: 'release'});
 		}
 
@@ -288,12 +296,14 @@ window.serialMonitor = (() => {
 			} else {
 				this.pending = null;
 				this.mustConfirm = type === 'confirm';
+				if (type === 'failed' && op === 'keys') this.isOpen = false; // the agent releases the device
 			}
 			if (text && type !== 'watching') this.reasons.add(asSentence(text));
 			if (type === 'confirm' && op !== 'open') this.reasons.add('Nothing was sent.');
 			if (type !== 'done' || op === 'open') this.say([...this.reasons].join(' '));
 			this.update();
-			if (type === 'done' && op === 'open') this.input.focus();
+			if (type === 'done' && op === 'open') this.focus();
+			if (type === 'done' || (type === 'failed' && op !== 'keys')) this.sendKeys();
 		}
 	}
 
@@ -303,23 +313,69 @@ window.serialMonitor = (() => {
 		socket = null;
 		retryAfter = 0; // ms; 0: it has not been watching since the last click, so it does not retry
 		toggle = button('Start', () => this.socket || this.retryAfter ? this.stop('Stopped.') : this.start());
+		openTerminal = button('Open terminal', () => this.showTerminal());
 		history = element('input', {type: 'checkbox', checked: true});
 		historyLabel = element('label', {}, this.history, ' Include history');
 		status = element('p', {className: 'monitor-status', role: 'status'});
-		sender = new SendBox(message => this.post(message), text => this.say(text));
+		terminal = new TerminalView(() => this.askForTerminal());
+		sender = new SendBox(message => this.post(message), text => this.say(text), this.terminal);
 
 		constructor(key, device, token) {
-			Object.assign(this, {key, token, screen: new Screen(device.name)});
+			Object.assign(this, {key, token, screen: new Screen(device.name, this.terminal)});
 			const {view, tools, output} = this.screen;
 			if (['zwave', 'zigbee', 'thread'].includes(device.kind) || device.capabilities?.includes('modbus')) view.value = 'hex';
-			tools.hidden = output.hidden = true;
+			this.isBinary = view.value === 'hex';
+			view.onchange = () => this.changeView();
+			tools.hidden = true;
+			this.layOut();
 			this.root = element('section', {className: 'monitor', ariaLabel: 'Serial monitor'},
-				row(element('h2', {}, 'Serial monitor'), ...token ? [this.toggle, this.historyLabel, tools] : []),
-				...token ? [output, this.sender.root] : [], this.status);
-			this.say(token ? 'Starting opens the port if it is closed, which resets some boards.' : 'Sign in with the admin token to watch this device or send to it.');
+				row(element('h2', {}, 'Serial monitor'), ...token ? [this.toggle, this.openTerminal, this.historyLabel, tools] : []),
+				...token ? [this.terminal.root, output, this.sender.root] : [], this.status);
+			this.say(token ? 'Starting opens the port if it is closed, which resets some boards.' : 'Sign in to watch this device or send to it.');
+		}
+
+		// layOut shows the elements of the selected view.
+		layOut() {
+			const {screen, sender} = this, {isTerminal, tools} = screen;
+			screen.output.hidden = tools.hidden || isTerminal;
+			this.terminal.root.hidden = tools.hidden || !isTerminal;
+			screen.pause.hidden = sender.line.hidden = isTerminal;
+			sender.keyboard.root.hidden = !isTerminal;
+			this.openTerminal.hidden = this.isBinary || !tools.hidden;
+		}
+
+		changeView() {
+			this.layOut();
+			this.screen.output.replaceChildren();
+			this.screen.draw();
+			this.terminal.scrollToEnd();
+			if (this.screen.isTerminal && !this.hasTerminal) this.askForTerminal();
+		}
+
+		showTerminal() {
+			this.screen.view.value = 'terminal';
+			this.changeView();
+			this.toggle.focus();
+			if (!this.socket) this.start();
+		}
+
+		// askForTerminal starts or resizes the agent's terminal. A new one continues from what the tab shows.
+		askForTerminal() {
+			if (this.socket?.readyState !== WebSocket.OPEN) return;
+			this.post({op: 'terminal', size: this.terminal.size, data: this.terminal.repaint()});
+			this.hasTerminal = true;
+		}
+
+		// leaveTerminal switches to the Text view, so that nobody types into a screen that is not updated.
+		leaveTerminal(reason) {
+			this.hasTerminal = false;
+			this.screen.add({kind: 'gap', text: `- ${reason}`});
+			this.screen.view.value = 'text';
+			this.changeView();
 		}
 
 		update(device) {
+			this.sender.keyboard.baud = parseInt(device.line) || 9600;
 			this.historyLabel.hidden = !device.capabilities?.includes('history');
 			if (device.line !== this.line) this.sender.baud.value = parseInt(device.line) || '';
 			this.line = device.line;
@@ -342,10 +398,13 @@ window.serialMonitor = (() => {
 			socket.onopen = () => {
 				this.failure = 'The connection to the agent was lost.';
 				this.post({token: this.token, device: this.key, history});
+				if (this.screen.isTerminal) this.askForTerminal();
 			};
 			socket.onmessage = ({data}) => this.receive(JSON.parse(new TextDecoder().decode(data)), data.byteLength);
 			socket.onclose = () => this.interrupt(this.failure);
 			if (history) this.screen.clear(); // it would appear twice
+			if (history) this.terminal.reset();
+			this.hasTerminal = false;
 			this.unacked = 0;
 			this.toggle.textContent = 'Stop';
 			this.history.disabled = true;
@@ -362,7 +421,7 @@ window.serialMonitor = (() => {
 			clearTimeout(this.watchdog);
 			clearTimeout(this.retry);
 			// These go into the output, since the status line is cleared when watching resumes.
-			if (this.sender.pending?.op === 'write') this.screen.add({kind: 'gap', text: '- the last input may not have reached the device'});
+			if (['write', 'keys'].includes(this.sender.pending?.op)) this.screen.add({kind: 'gap', text: '- the last input may not have reached the device'});
 			if (!this.sender.root.hidden) this.screen.add({kind: 'gap', text: remark});
 			this.say(reason);
 			this.sender.reset();
@@ -391,12 +450,18 @@ window.serialMonitor = (() => {
 			if (message.type === 'ended') return this.stop(asSentence(message.text) || this.failure);
 			if (message.type === 'interrupted') return this.interrupt(asSentence(message.text) || this.failure);
 			if (message.type === 'watching') {
-				this.screen.tools.hidden = this.screen.output.hidden = false;
+				this.screen.tools.hidden = false;
+				this.layOut();
 				this.retryAfter = firstRetry;
 			}
 			if (message.type === 'event') {
 				this.screen.add(message);
 				this.unacked += size;
+			} else if (message.type === 'frame') {
+				this.terminal.apply(message.frame);
+				this.unacked += size;
+			} else if (message.type === 'no terminal') {
+				this.leaveTerminal(message.text);
 			} else if (message.type !== 'heartbeat') {
 				this.sender.receive(message);
 			}
@@ -410,6 +475,8 @@ window.serialMonitor = (() => {
 	}
 
 	let current = null;
+	// Browsers close the tab on Ctrl-W, which people type in a shell.
+	addEventListener('beforeunload', e => current?.screen.isTerminal && current.sender.isOpen && e.preventDefault());
 	addEventListener('pagehide', () => current?.stop('Stopped.'));
 	return {
 		// show puts the monitor of a device into container. Leaving its page or signing out stops it.
@@ -432,6 +499,6 @@ window.serialMonitor = (() => {
 			current.update(device);
 		},
 		// active reports whether a reload would lose a stream or its output. An upgrade always ends the stream.
-		active: () => Boolean(current && (current.socket || !current.screen.output.hidden)),
+		active: () => Boolean(current && (current.socket || !current.screen.tools.hidden)),
 	};
 })();

@@ -1,0 +1,160 @@
+package web
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/capture"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/web/terminal"
+)
+
+const (
+	maxTerminals  = 4      // limit for the whole agent; the largest terminal takes about 5 MB
+	maxRecent     = 32_000 // bytes of output with which a terminal starts, if the tab was already watching
+	maxRestored   = 64_000 // limit of bytes with which a tab repaints its screen after an outage
+	frameInterval = 10 * time.Millisecond
+)
+
+var errTooManyTerminals = errors.New("too many terminals are open on this host; stop one of them, or use the Text view")
+
+// screen runs a tab's terminal, once the tab has asked for one. The goroutine in run owns the terminal.
+type screen struct {
+	tab       *tab
+	responder *responder
+	terminals *atomic.Int32 // number of terminals in the agent
+
+	outputs   chan output
+	request   atomic.Pointer[tabRequest] // the latest "terminal" request
+	requested chan struct{}              // capacity 1
+
+	terminal *terminal.Terminal
+	recent   []byte // the device's latest output, until there is a terminal
+	pacer    pacer
+}
+
+// output is data from the device, or a gap in it.
+type output struct {
+	data  []byte
+	at    time.Time // when the device sent the data; zero if it is replayed
+	isGap bool
+}
+
+func newScreen(s *sender) *screen {
+	return &screen{
+		tab: s.tab, responder: newResponder(s), terminals: &s.terminals,
+		outputs: make(chan output), requested: make(chan struct{}, 1),
+	}
+}
+
+// ask starts or resizes the terminal. It does not block, because run may be waiting for the tab's next message.
+func (s *screen) ask(request tabRequest) {
+	s.request.Store(&request)
+	chans.Signal(s.requested)
+}
+
+// add passes an event to the terminal. It blocks while the terminal is behind.
+func (s *screen) add(ctx context.Context, e capture.Event, at time.Time) {
+	isGap := e.Kind == capture.Gap && e.Direction == capture.FromDevice
+	if e.Kind != capture.FromDevice && !isGap {
+		return
+	}
+	select {
+	case s.outputs <- output{data: bytes.Clone(e.Data), at: at, isGap: isGap}:
+	case <-ctx.Done():
+	}
+}
+
+// run draws the first change at once, and gathers later ones for frameInterval.
+func (s *screen) run(ctx context.Context) {
+	var due <-chan time.Time // nil while the tab is up to date
+	var drawn time.Time
+	for ctx.Err() == nil {
+		select {
+		case <-ctx.Done():
+		case o := <-s.outputs:
+			s.write(ctx, o)
+		case <-s.requested:
+			if err := s.apply(ctx, *s.request.Load()); err != nil {
+				s.tab.send(ctx, "no terminal", err.Error())
+			}
+		case <-due:
+			s.draw(ctx)
+			due, drawn = nil, time.Now()
+			continue
+		}
+		if due == nil && s.terminal != nil {
+			due = time.After(frameInterval - time.Since(drawn))
+		}
+	}
+
+	if s.terminal != nil {
+		s.terminals.Add(-1)
+	}
+}
+
+func (s *screen) apply(ctx context.Context, request tabRequest) error {
+	if err := request.Size.Check(); err != nil {
+		return err
+	}
+	if s.terminal != nil {
+		s.pacer.do(ctx, func() { s.terminal.Resize(request.Size) })
+		return nil
+	}
+
+	if s.terminals.Add(1) > maxTerminals {
+		s.terminals.Add(-1)
+		return errTooManyTerminals
+	}
+	s.terminal = terminal.New(request.Size)
+	s.tab.workers.Go(func() { s.responder.run(ctx) })
+
+	s.write(ctx, output{data: request.Data})
+	s.write(ctx, output{data: s.recent})
+	s.recent = nil
+	return nil
+}
+
+func (s *screen) write(ctx context.Context, o output) {
+	if s.terminal == nil {
+		if o.isGap {
+			s.recent = nil
+		}
+		s.recent = append(s.recent, o.data...)
+		s.recent = s.recent[max(len(s.recent)-maxRecent, 0):]
+		return
+	}
+
+	if o.isGap {
+		s.terminal.NoteGap()
+	}
+	for rest := o.data; len(rest) > 0 && ctx.Err() == nil; {
+		var response string
+		s.pacer.do(ctx, func() { rest, response = s.terminal.Step(rest) })
+		if response != "" {
+			s.responder.offer(response, o.at)
+		}
+		if s.terminal.HasBacklog() {
+			s.draw(ctx)
+		}
+	}
+}
+
+// draw sends all changes. A failed write closes the connection, which ends ctx.
+func (s *screen) draw(ctx context.Context) {
+	for hasMore := true; hasMore && ctx.Err() == nil; {
+		var message []byte
+		s.pacer.do(ctx, func() {
+			var frame *terminal.Frame
+			if frame, hasMore = s.terminal.NextFrame(); frame != nil {
+				message = tabMessage{Type: "frame", Frame: frame}.encode()
+			}
+		})
+		if message != nil {
+			_ = s.tab.sendCounted(ctx, message)
+		}
+	}
+}

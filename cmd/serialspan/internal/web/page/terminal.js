@@ -1,0 +1,174 @@
+'use strict';
+
+// TerminalView draws the rows that the agent's emulator sends, and keeps the scrollback. terminal/frame.go defines the
+// frames. Everything that comes from a device is drawn as text nodes.
+window.TerminalView = (() => {
+	const {element, button, row, base64} = window.monitorParts;
+	const maxScrollback = 5000, maxSpans = 30000;
+	const maxRestored = 64000; // bytes
+
+	const cssColour = colour => !colour || colour.startsWith('#') ? colour : `var(--ansi-${colour})`;
+
+	function drawSpan({t: text, f: foreground, b: background, a: attributes = '', w: isWide}) {
+		const node = element('span', {textContent: text});
+		for (const digit of attributes) node.classList.add(`sgr-${digit}`);
+		if (isWide) node.classList.add('wide');
+		if (foreground) node.style.setProperty('--ink', cssColour(foreground));
+		if (background) node.style.setProperty('--paper', cssColour(background));
+		return node;
+	}
+
+	// A row keeps its element while it is unchanged, which preserves the selection.
+	const nodeOf = spans => spans.node ||= element('div', {}, ...spans.length ? spans.map(drawSpan) : [element('br')]);
+
+	// showRows makes the rows the children of parent, without moving the ones that it has already.
+	function showRows(parent, rows) {
+		const nodes = new Set(rows.map(nodeOf));
+		for (const node of [...parent.children]) if (!nodes.has(node)) node.remove();
+
+		let next = parent.firstChild;
+		for (const node of nodes) {
+			if (node === next) next = next.nextSibling;
+			else parent.insertBefore(node, next);
+		}
+	}
+
+	function sgrColour(selector, colour) {
+		if (!colour) return [];
+		if (!colour.startsWith('#')) return [selector, 5, colour];
+		return [selector, 2, ...colour.slice(1).match(/../g).map(pair => parseInt(pair, 16))];
+	}
+
+	const sgrSpan = ({t, f, b, a = ''}) => `\x1b[${[0, ...a, ...sgrColour(38, f), ...sgrColour(48, b)].join(';')}m${t}`;
+	const sizeField = (ariaLabel, value, min, max) => element('input', {ariaLabel, type: 'number', value, min, max});
+
+	return class {
+		past = element('div');
+		grid = element('div', {className: 'terminal-grid'});
+		cursor = element('div', {className: 'terminal-cursor'});
+		output = element('div', {className: 'terminal-output', role: 'application', ariaLabel: 'Terminal', tabIndex: 0},
+			this.past, element('div', {className: 'terminal-screen'}, this.grid, this.cursor));
+		cols = sizeField('Columns', 80, 20, 200);
+		rows = sizeField('Rows', 24, 5, 60);
+		stty = element('code');
+		notice = element('small', {className: 'wrong', role: 'status'});
+		root = element('div', {className: 'terminal'},
+			row(this.cols, '×', this.rows, button('Fit', () => this.fit()), element('small', {className: 'soft'}, 'On the device, run ', this.stty)),
+			this.output, this.notice);
+
+		size = null;   // the size that the user has chosen
+		state = null;  // the latest frame
+		screen = [];
+		scrollback = [];
+		spans = 0;     // in the scrollback
+		timer = 0;
+		nextDraw = 0;
+
+		// onResize is called when the user has chosen another size.
+		constructor(onResize) {
+			this.onResize = onResize;
+			this.cols.onchange = this.rows.onchange = () => this.resize();
+			this.readSize();
+		}
+
+		readSize() {
+			const read = field => field.value = Math.min(Math.max(Math.floor(field.valueAsNumber) || 0, field.min), field.max);
+			this.size = {cols: read(this.cols), rows: read(this.rows)};
+			this.stty.textContent = `stty cols ${this.size.cols} rows ${this.size.rows}`;
+		}
+
+		resize() {
+			this.readSize();
+			this.onResize();
+		}
+
+		// fit chooses the largest size that leaves room for the controls.
+		fit() {
+			const cell = this.cursor.getBoundingClientRect();
+			this.cols.value = (this.output.clientWidth - 2 * parseFloat(getComputedStyle(this.output).paddingLeft)) / cell.width;
+			this.rows.value = 0.65 * innerHeight / cell.height;
+			this.resize();
+		}
+
+		apply(frame) {
+			if (frame.restarts > (this.state?.restarts || 0)) this.noteGap();
+			this.state = frame;
+			this.screen = Array.from({length: frame.rows}, (_, y) => frame.changed?.[y] || this.screen[y] || []);
+
+			for (const spans of frame.scrolled || []) {
+				this.scrollback.push(spans);
+				this.spans += spans.length;
+			}
+			while (this.scrollback.length > maxScrollback || this.spans > maxSpans) this.spans -= this.scrollback.shift().length;
+
+			const pause = this.nextDraw - performance.now();
+			if (pause <= 0) this.draw();
+			else this.timer ||= setTimeout(() => this.draw(), pause);
+		}
+
+		draw() {
+			clearTimeout(this.timer);
+			this.timer = 0;
+			const began = performance.now(), {output, cursor} = this, state = this.state || {...this.size, x: 0, y: 0};
+			const isAtEnd = output.scrollTop > output.scrollHeight - output.clientHeight - 8;
+
+			if (this.past.lastChild !== this.scrollback.at(-1)?.node) showRows(this.past, this.scrollback);
+			showRows(this.grid, this.screen);
+			output.style.setProperty('--cols', state.cols);
+			output.style.setProperty('--rows', state.rows);
+			cursor.style.setProperty('--x', state.x);
+			cursor.style.setProperty('--y', state.y);
+			cursor.style.visibility = state.cursor_hidden ? 'hidden' : '';
+			if (isAtEnd) this.scrollToEnd();
+
+			// In a flood, drawing gets at most a fifth of the time.
+			this.nextDraw = performance.now() + 4 * (performance.now() - began);
+		}
+
+		// scrollToEnd shows the screen instead of the scrollback. On a narrow display, it also follows the cursor.
+		scrollToEnd() {
+			const {output, cursor} = this;
+			output.scrollTop = output.scrollHeight;
+			if (this.state?.cursor_hidden) return;
+			const least = cursor.offsetLeft + 4 * cursor.offsetWidth - output.clientWidth;
+			if (output.scrollLeft < least || output.scrollLeft > cursor.offsetLeft) output.scrollLeft = least;
+		}
+
+		noteGap() {
+			if (this.state) this.notice.textContent = 'Some output may be missing. In most programs, Ctrl-L redraws the screen.';
+		}
+
+		noteInput() {
+			this.notice.textContent = '';
+			this.scrollToEnd();
+		}
+
+		clearScrollback() {
+			this.scrollback = [];
+			this.spans = 0;
+			this.draw();
+		}
+
+		reset() {
+			this.state = null;
+			this.screen = [];
+			this.notice.textContent = '';
+			this.clearScrollback();
+		}
+
+		lines() { return [...this.scrollback, ...this.screen].map(spans => ({text: spans.map(span => span.t).join('')})); }
+
+		// repaint returns output, in base64, that puts the current screen on a new terminal.
+		repaint() {
+			const {state} = this;
+			if (!state) return '';
+			const mode = (number, isOn) => `\x1b[?${number}${isOn ? 'h' : 'l'}`;
+			const bytes = new TextEncoder().encode([
+				mode(1049, state.alternate), mode(1, state.app_keys), mode(2004, state.bracketed_paste), mode(25, !state.cursor_hidden),
+				...this.screen.map((spans, y) => `\x1b[${y + 1}H${spans.map(sgrSpan).join('')}`),
+				`\x1b[m\x1b[${state.y + 1};${state.x + 1}H`,
+			].join(''));
+			return bytes.length <= maxRestored ? base64(bytes) : '';
+		}
+	};
+})();
