@@ -348,7 +348,6 @@ window.serialMonitor = (() => {
 			this.layOut();
 			this.screen.output.replaceChildren();
 			this.screen.draw();
-			this.terminal.scrollToEnd();
 			if (this.screen.isTerminal && !this.hasTerminal) this.askForTerminal();
 		}
 

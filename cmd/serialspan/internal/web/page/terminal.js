@@ -69,6 +69,7 @@ window.TerminalView = (() => {
 			this.onResize = onResize;
 			this.cols.onchange = this.rows.onchange = () => this.resize();
 			this.readSize();
+			new ResizeObserver(() => this.scrollToEnd()).observe(this.output); // a phone is turned, or the view is selected
 		}
 
 		readSize() {
