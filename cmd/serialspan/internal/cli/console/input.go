@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// blockedRead is the duration above which a read must have waited for its bytes. Not every system can tell in
-// advance whether standard input has any.
+// blockedRead is the duration above which a read counts as having waited for its bytes, unless hasUnread has seen
+// them before. Not every system can tell that.
 const blockedRead = 100 * time.Millisecond
 
 // inputCapacity is the most that a pipe or a terminal buffers.
@@ -25,11 +25,12 @@ type timedInput struct {
 }
 
 func (in *timedInput) read(p []byte) (n int, typedAt time.Time, err error) {
+	wasReady := hasUnread(in.from) // on a busy host, even such a read can take long
 	began := time.Now()
 	n, err = in.from.Read(p)
 	ended := time.Now()
 
-	if ended.Sub(began) > blockedRead {
+	if !wasReady && ended.Sub(began) > blockedRead {
 		in.emptyAt = ended
 	}
 	typedAt = in.emptyAt
