@@ -47,6 +47,9 @@ type scene struct {
 	writes []write
 	lasts  time.Duration
 
+	isPiped  bool                                  // writes wait in the program's queue until the port is open
+	reported func(now time.Duration) time.Duration // the round trip according to the transport; twice delay by default
+
 	limit     time.Duration // max_stale; 1 s by default
 	limitFrom time.Duration // when the limit is set
 	delay     func(now time.Duration) time.Duration
@@ -111,6 +114,31 @@ func TestDeadlines(t *testing.T) {
 	}
 }
 
+// TestDeadlinesAroundTheOpen checks that an outage does not pass for a slow link, when a new program has measured no
+// round trip yet. After a pause of either host, the transport reports that pause as its round trip.
+func TestDeadlinesAroundTheOpen(t *testing.T) {
+	const budget = 2*sec + 10*ms
+	inflated, unknown := constant(5*sec), constant(0)
+	oldAndFresh := []write{{0, 1}, {6 * sec, 1}}
+	old := []period{{0, ms}}
+
+	for _, s := range []scene{
+		{name: "the OPEN is delayed", reported: inflated, cuts: []period{{0, 4900 * ms}}, writes: oldAndFresh, latest: budget, mayLose: old},
+		{name: "the OPEN is delayed just over the budget", reported: inflated, cuts: []period{{0, 2100 * ms}},
+			writes: oldAndFresh, latest: budget, mayLose: old},
+		{name: "the ACCEPT is delayed", reported: inflated, cuts: []period{{2 * ms, 3 * sec}}, writes: oldAndFresh, latest: budget, mayLose: old},
+		{name: "the first PONG is delayed", reported: unknown, cuts: []period{{3 * ms, 1900 * ms}, {2 * sec, 4500 * ms}},
+			writes: []write{{2 * sec, 1}, {6 * sec, 1}}, latest: budget, mayLose: []period{{2 * sec, 3 * sec}}},
+		{name: "a fresh command behind a delayed OPEN", reported: inflated, cuts: []period{{0, 4900 * ms}}, writes: []write{{4 * sec, 1}}},
+		{name: "a fresh command behind a delayed ACCEPT", reported: inflated, cuts: []period{{2 * ms, 3 * sec}}, writes: []write{{2100 * ms, 1}}},
+		{name: "a round trip of 1.9 s", delay: constant(950 * ms), writes: oldAndFresh},
+	} {
+		s.isPiped = true
+		s.lasts = 10 * sec
+		t.Run(s.name, func(t *testing.T) { synctest.Test(t, s.play) })
+	}
+}
+
 // tightLoop returns writes of one line each, without a pause.
 func tightLoop(n int) []write {
 	writes := make([]write, n)
@@ -137,6 +165,9 @@ func (s scene) play(t *testing.T) {
 	}
 	if s.delay == nil {
 		s.delay = constant(ms)
+	}
+	if s.reported == nil {
+		s.reported = func(now time.Duration) time.Duration { return 2 * s.delay(now) }
 	}
 
 	r := &sceneRun{scene: s, arrived: map[int]time.Duration{}}
@@ -179,7 +210,7 @@ func (r *sceneRun) policy() profile.Policy {
 func (r *sceneRun) open(t *testing.T) *client.Port {
 	config := r.Uses(1, 0)
 	config.Resolve = func(context.Context, string) (use.Target, error) {
-		return use.Target{Owner: bridgetest.Owner, Device: "lock", RoundTrip: 2 * r.delay(r.link.now())}, nil
+		return use.Target{Owner: bridgetest.Owner, Device: "lock", RoundTrip: r.reported(r.link.now())}, nil
 	}
 	direct := config.Dial
 	config.Dial = func(ctx context.Context, owner identity.NodeID) (net.Conn, error) {
@@ -200,16 +231,20 @@ func (r *sceneRun) open(t *testing.T) *client.Port {
 func (r *sceneRun) writeAll(port *client.Port) {
 	for _, w := range r.writes {
 		r.sleepUntil(w.at)
+		var waited time.Duration
+		if r.isPiped {
+			waited = r.link.now() - w.at
+		}
 
 		var text []byte
 		r.mu.Lock()
 		for range w.lines {
 			text = fmt.Appendf(text, "%0*d\n", lineSize-1, len(r.written))
-			r.written = append(r.written, r.link.now())
+			r.written = append(r.written, r.link.now()-waited)
 		}
 		r.mu.Unlock()
 
-		if _, err := port.Write(text); err != nil {
+		if _, err := port.WriteAged(text, waited); err != nil {
 			return
 		}
 	}

@@ -56,6 +56,8 @@ type dater struct {
 	clock    ownerTime
 	limit    time.Duration // the owner's max_stale; with 0, no dates are sent
 	shortest time.Duration // the shortest recent round trip
+	// isUnconfirmed means that no PONG has measured a round trip lately, so shortest may be the length of an outage.
+	isUnconfirmed bool
 
 	askedAt    time.Duration // when the last OPEN or PING was sent that has got its response
 	needsPong  bool          // the only reading of the clock may be delayed, so no bytes are sent before a PONG
@@ -87,7 +89,14 @@ func (e *End) StartDating(now time.Duration, clock *OwnerClock, handshake time.D
 }
 
 // SetShortestRoundTrip sets the round trip from which the allowance is derived.
-func (e *End) SetShortestRoundTrip(d time.Duration) { e.dater.shortest = d }
+func (e *End) SetShortestRoundTrip(d time.Duration) {
+	e.dater.shortest = d
+	e.dater.isUnconfirmed = false
+}
+
+// DoubtRoundTrip says that an outage may have inflated the shortest round trip. Until the next SetShortestRoundTrip,
+// the End drops the unsent commands that would be late on a fast link.
+func (e *End) DoubtRoundTrip() { e.dater.isUnconfirmed = true }
 
 // Excuse makes the commands that were written before the time at count as written then. It is for a wait that ended
 // before the session began.
@@ -158,8 +167,8 @@ func (d *dater) notePong(sentAt time.Duration) {
 	d.needsPong = false
 }
 
-// skipExpired drops the next unsent bursts as long as the owner would drop them, or nearly so. This is only an
-// optimisation, which leaves the link to the commands that are still in time.
+// skipExpired drops the next unsent bursts as long as the owner would drop them, or nearly so. That leaves the link
+// to the commands that are still in time. It also keeps an unconfirmed round trip from excusing a late command.
 func (e *End) skipExpired(now time.Duration) {
 	d, s := &e.dater, &e.out
 	if d.limit == 0 || d.isExcusing {
@@ -193,6 +202,9 @@ func (e *End) skipExpired(now time.Duration) {
 // isExpired reports whether b is too old to be sent, given that the owner excuses no wait.
 func (d *dater) isExpired(b burst, now time.Duration) bool {
 	age := now - d.writtenAt(b, now)
+	if d.isUnconfirmed && age > d.limit+MinAllowance {
+		return true // if the link is really that slow, b would expire while it waited for the PONG
+	}
 	if b.Continues || b.IsTransfer {
 		return age > d.limit+d.allowance()
 	}

@@ -10,6 +10,7 @@ type sessionMemory struct {
 	// The shortest round trips of the current period and of the one before it; 0 if there was none.
 	current, previous time.Duration
 	periodBegan       time.Time
+	pongAt            time.Time // when a session last measured a round trip itself
 
 	excusedAt time.Time // zero if no wait was excused
 }
@@ -32,6 +33,23 @@ func (c *Clock) NoteRoundTrip(d time.Duration) (shortest time.Duration) {
 
 	m.current = shorter(m.current, d)
 	return shorter(m.current, m.previous)
+}
+
+// NotePong is like NoteRoundTrip, for a round trip that a session has measured with a PING.
+func (c *Clock) NotePong(d time.Duration) (shortest time.Duration) {
+	shortest = c.NoteRoundTrip(d)
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.memory.pongAt = time.Now()
+	return shortest
+}
+
+// HasRecentPong reports whether a round trip from NotePong certainly still counts for the shortest one.
+func (c *Clock) HasRecentPong() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return time.Since(c.memory.pongAt) < roundTripPeriod
 }
 
 // shorter returns the shorter of two round trips, of which 0 is unknown.

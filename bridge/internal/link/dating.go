@@ -25,8 +25,7 @@ func (l *Link) StartDating(d Dating) bool {
 	l.sleep.addTo(l.end)
 	now := l.now()
 	l.clock = d.Clock
-	// An outage can inflate the transport's round trip, and a new process has no earlier one. The handshake bounds it.
-	l.end.SetShortestRoundTrip(d.Clock.NoteRoundTrip(min(d.RoundTrip, d.Handshake)))
+	l.estimateRoundTripLocked(d)
 	l.end.StartDating(now, d.Accept.Clock, d.Handshake)
 	l.end.KeepWritesWhole(d.Accept.IsShared)
 
@@ -35,6 +34,17 @@ func (l *Link) StartDating(d Dating) bool {
 		l.end.Excuse(now - ago)
 	}
 	return d.Accept.Clock != nil
+}
+
+// estimateRoundTripLocked sets the round trip that applies until the stream's first PONG. The transport's round trip
+// and the handshake are only upper bounds, because a single outage can inflate both.
+func (l *Link) estimateRoundTripLocked(d Dating) {
+	l.end.SetShortestRoundTrip(d.Clock.NoteRoundTrip(min(d.RoundTrip, d.Handshake)))
+	if !d.Clock.HasRecentPong() {
+		l.end.DoubtRoundTrip()
+	}
+
+	d.Clock.NoteRoundTrip(d.Handshake) // bounds a delayed PONG, even if the transport has no round trip
 }
 
 // CommandLimit returns the max_stale that applies to this side's bytes now. It is 0 before the first stream.
@@ -70,7 +80,7 @@ func (l *Link) noteOwnerLocked(f session.Frame, event session.Event) {
 	}
 
 	if f.Type == session.TypePong {
-		l.end.SetShortestRoundTrip(l.clock.NoteRoundTrip(l.end.RoundTrip()))
+		l.end.SetShortestRoundTrip(l.clock.NotePong(l.end.RoundTrip()))
 	}
 	if millis := event.Clock.ExcusedMillis; millis > 0 {
 		l.clock.Excuse(time.Duration(millis-1) * time.Millisecond)
