@@ -47,6 +47,7 @@ type scene struct {
 	writes []write
 	lasts  time.Duration
 
+	dialEnds time.Duration                         // no stream can be opened before
 	isPiped  bool                                  // writes wait in the program's queue until the port is open
 	reported func(now time.Duration) time.Duration // the round trip according to the transport; twice delay by default
 
@@ -123,6 +124,7 @@ func TestDeadlinesAroundTheOpen(t *testing.T) {
 	old := []period{{0, ms}}
 
 	for _, s := range []scene{
+		{name: "the dial is delayed", reported: inflated, dialEnds: 5 * sec, writes: oldAndFresh, latest: budget, mayLose: old},
 		{name: "the OPEN is delayed", reported: inflated, cuts: []period{{0, 4900 * ms}}, writes: oldAndFresh, latest: budget, mayLose: old},
 		{name: "the OPEN is delayed just over the budget", reported: inflated, cuts: []period{{0, 2100 * ms}},
 			writes: oldAndFresh, latest: budget, mayLose: old},
@@ -214,6 +216,7 @@ func (r *sceneRun) open(t *testing.T) *client.Port {
 	}
 	direct := config.Dial
 	config.Dial = func(ctx context.Context, owner identity.NodeID) (net.Conn, error) {
+		r.sleepUntil(r.dialEnds)
 		conn, err := direct(ctx, owner)
 		if err != nil {
 			return nil, err
