@@ -6,8 +6,11 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -17,7 +20,7 @@ import (
 )
 
 // TestModbusOutOfStep lets a program time out in an outage, on a device without the protocol. status must report it
-// until the program reopens its port, and after a second outage, until the user follows the advice.
+// until the program closes its port, and after a second outage, until the user follows the advice.
 func TestModbusOutOfStep(t *testing.T) {
 	t.Parallel()
 	for _, way := range []string{"pty", "go"} {
@@ -67,12 +70,12 @@ func testOutOfStep(t *testing.T, way string) {
 			}
 		}
 
-		mend := network.Cut(t, edge.Host(), lab.Drop)
+		restore := network.Cut(t, edge.Host(), lab.Drop)
 		for range 3 {
 			_, _ = port.Write(request)
 			time.Sleep(500 * time.Millisecond) // the program's timeout
 		}
-		mend()
+		restore()
 		observe.WaitProblemCode(t, server, problem.ModbusOutOfStep, "meter")
 	}
 	awaitEnd := func() {
@@ -88,9 +91,25 @@ func testOutOfStep(t *testing.T, way string) {
 
 	port := open()
 	fallBehind(port)
+	if way == "pty" {
+		// Linux keeps a PTY's input across a close. If the agent misses that close, the program is still behind.
+		wait.Until(t, "three late responses", func() bool { return unreadBytes(t, port) == 3*len(response) })
+		resume := server.Stall()
+		_ = port.Close()
+		port = open()
+		resume()
+		observe.WaitProblemCode(t, server, problem.ModbusOutOfStep, "meter")
+		if got := unreadBytes(t, port); got != 3*len(response) {
+			t.Errorf("status reports the problem with %d unread bytes, want the three responses", got)
+		}
+	}
+
 	_ = port.Close()
-	port = open()
 	awaitEnd()
+	port = open()
+	if way == "pty" && unreadBytes(t, port) > 0 {
+		t.Error("the problem has ended, but the next program gets old responses")
+	}
 
 	fallBehind(port)
 	advice := regexp.MustCompile(`run: serialspan (publish [\w -]+)`).FindStringSubmatch(server.MustRun("status", "--json"))
@@ -99,4 +118,20 @@ func testOutOfStep(t *testing.T, way string) {
 	}
 	edge.MustRun(strings.Fields(advice[1])...)
 	awaitEnd()
+}
+
+// unreadBytes returns the size of a tty's input.
+func unreadBytes(t *testing.T, tty io.Reader) int {
+	t.Helper()
+	raw, err := tty.(syscall.Conn).SyscallConn()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var n uint32
+	closed := raw.Control(func(fd uintptr) { n, err = unix.IoctlGetUint32(int(fd), unix.TIOCINQ) })
+	if closed != nil || err != nil {
+		t.Fatal(closed, err)
+	}
+	return int(n)
 }
