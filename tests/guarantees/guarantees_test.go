@@ -109,7 +109,7 @@ func runTrial(t *testing.T, binary string, seed uint64) {
 	tr.awaitResponses("the first responses", wait.Limit)
 	tr.playFaults()
 
-	tr.awaitResponses("data to flow again", recoveryLimit+tr.longestReservation())
+	tr.awaitRecovery()
 	recovered := tr.now()
 	lab.Pass(t, 2*time.Second)
 	tr.awaitHealthyStatus()
@@ -245,19 +245,27 @@ func (tr *trial) startPrograms() (stop func()) {
 // recoveryLimit is how long after the last fault each program must get responses again.
 const recoveryLimit = 30 * time.Second
 
-// longestReservation returns how long a device can stay reserved for a connection that has ended with its agent. A
+// awaitRecovery waits until data flows on each route. Only a route whose device may be reserved gets extra time.
+func (tr *trial) awaitRecovery() {
+	since := tr.now()
+	byDeadline := func(a, b *trialRoute) int { return cmp.Compare(tr.reservation(a), tr.reservation(b)) }
+	for _, r := range slices.SortedFunc(slices.Values(tr.routes), byDeadline) {
+		left := since + recoveryLimit + tr.reservation(r) - tr.now()
+		wait.Within(tr.t, "data to flow again", left, func() error { return tr.checkResponses(r, since) })
+	}
+}
+
+// reservation returns how long a device can stay reserved for a connection that has ended with its agent. A
 // new client with "hangup: never" does not take the device after a long outage, so it waits for that time.
-func (tr *trial) longestReservation() (longest time.Duration) {
+func (tr *trial) reservation(r *trialRoute) time.Duration {
 	if !tr.faults.has(deskRestart, deskCrash) || tr.faults.longestOutage() < session.DefaultHold-resumeTime {
 		return 0
 	}
 
-	for _, r := range tr.routes {
-		if r.kind.isSocket() && r.hangup == client.HangupNever {
-			longest = max(longest, r.hold)
-		}
+	if r.kind.isSocket() && r.hangup == client.HangupNever {
+		return r.hold
 	}
-	return longest
+	return 0
 }
 
 // awaitResponses waits until each program has read the response to a command that it wrote after the call.
@@ -265,14 +273,22 @@ func (tr *trial) awaitResponses(what string, limit time.Duration) {
 	since := tr.now()
 	wait.Within(tr.t, what, limit, func() error {
 		for _, r := range tr.routes {
-			for _, p := range r.programs {
-				if !p.hasResponseSince(since) {
-					return fmt.Errorf("%v: program %s has had no response since %v\n%s", r, p.name, since, tr.timeline(r))
-				}
+			if err := tr.checkResponses(r, since); err != nil {
+				return err
 			}
 		}
 		return nil
 	})
+}
+
+// checkResponses returns an error unless each program of r has a response to a command from after since.
+func (tr *trial) checkResponses(r *trialRoute, since time.Duration) error {
+	for _, p := range r.programs {
+		if !p.hasResponseSince(since) {
+			return fmt.Errorf("%v: program %s has had no response since %v\n%s", r, p.name, since, tr.timeline(r))
+		}
+	}
+	return nil
 }
 
 // awaitHealthyStatus waits until neither host reports a problem, and each port that is open is connected.
