@@ -98,7 +98,9 @@ type nameRecords struct {
 func newNameRecords(v *inventory) *nameRecords {
 	saved := v.config.NameRecords
 	m := &nameRecords{id: cmp.Or(saved.ID, 1+rand.Uint32N(math.MaxUint32)), byName: map[string]*nameRecord{}, rules: saved.Rules, lastID: v.lastID}
-	m.revision, m.lost, m.keepsID = saved.Revision, saved.Lost, saved.ID != 0
+	m.revision = saved.Revision
+	m.lost = saved.Lost
+	m.keepsID = saved.ID != 0
 
 	named := map[string]*stick{}
 	for _, s := range v.sticks {
@@ -312,7 +314,9 @@ func (m *nameRecords) vacate(r *nameRecord) {
 }
 
 func (m *nameRecords) occupy(r *nameRecord, s *stick) {
-	r.holder, r.place, r.IsVacant = s, s.Candidate, false
+	r.holder = s
+	r.place = s.Candidate
+	r.IsVacant = false
 	m.vacant = slices.DeleteFunc(m.vacant, func(name string) bool { return name == r.Name })
 }
 

@@ -80,7 +80,9 @@ func (m *nameRecords) protections(wanted map[string]device.Spec) map[string]regi
 	for _, name := range slices.Sorted(maps.Keys(wanted)) {
 		w, r := wanted[name], cmp.Or(m.byName[name], &nameRecord{})
 		p := protectionOf(w.Rule, w.Candidate.Path)
-		p.Record, p.IsRestricted, p.Revision = m.id, w.Rule.IsRestricted(), r.Published.Revision
+		p.Record = m.id
+		p.IsRestricted = w.Rule.IsRestricted()
+		p.Revision = r.Published.Revision
 		if p != r.Published {
 			m.revision++
 			p.Revision = m.revision

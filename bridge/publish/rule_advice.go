@@ -22,7 +22,8 @@ func (v *inventory) adviseRule(one *client.SerialPort, s *stick, choice profile.
 	// An allow key in a rule for this stick alone lifts its other restrictions, so the key must include them.
 	rule := choice.Over(v.restrictions.rule(at))
 	rule.Match = choice.Match
-	if decidesAccess := rule.IsRestricted() || rule.Access == profile.AccessAll; decidesAccess && s.access.lists.IsRestricted() {
+	decidesAccess := rule.IsRestricted() || rule.Access == profile.AccessAll
+	if decidesAccess && s.access.lists.IsRestricted() {
 		rule = s.access.over(rule)
 	}
 	one.Rule, one.RuleBefore = rule.YAML(), ruleKey(at)
