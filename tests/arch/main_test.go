@@ -9,7 +9,7 @@ import (
 	"github.com/serialspan/serialspan/tests/scope"
 )
 
-var update = flag.Bool("update", false, "regenerate docs/reference/control-api.md")
+var update = flag.Bool("update", false, "regenerate control-api.md and problem-codes.md in docs/reference")
 
 func TestMain(m *testing.M) {
 	scope.Restrict(scope.Plain)

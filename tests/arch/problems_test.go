@@ -1,10 +1,11 @@
 package arch
 
 import (
+	"fmt"
 	"go/ast"
+	"go/parser"
 	"go/token"
 	"os"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -12,61 +13,92 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/gosource"
 )
 
-// Every problem code must belong to a known area, be used in the code, and have exactly one row in the reference
-// page with a meaning and a next step. The page must list no other codes.
+// documentedCode is a constant of mesh/problem/codes.go, with the parts of its comment.
+type documentedCode struct {
+	section, name, code, meaning, next string
+}
+
+func documentedCodes(t *testing.T) (codes []documentedCode) {
+	file, err := parser.ParseFile(token.NewFileSet(), "../../mesh/problem/codes.go", nil, parser.ParseComments)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	oneLine := func(text string) string { return strings.Join(strings.Fields(text), " ") }
+	for _, decl := range file.Decls {
+		group := decl.(*ast.GenDecl)
+		for _, spec := range group.Specs {
+			constant := spec.(*ast.ValueSpec)
+			meaning, next, _ := strings.Cut(constant.Doc.Text(), "\nNext: ")
+			codes = append(codes, documentedCode{
+				section: strings.TrimSuffix(group.Doc.Text(), ".\n"),
+				name:    constant.Names[0].Name,
+				code:    strings.Trim(constant.Values[0].(*ast.BasicLit).Value, `"`),
+				meaning: oneLine(meaning),
+				next:    oneLine(next),
+			})
+		}
+	}
+	return codes
+}
+
+// Every problem code must be unique, belong to a known area, be used in the code, and have a meaning and a next step.
 func TestArchProblemCodes(t *testing.T) {
-	codes, used := map[string]string{}, map[string]bool{} // keyed by constant name
+	used := map[string]bool{}
 	for _, p := range gosource.Packages(t) {
 		if !p.Ours() {
 			continue
 		}
 		eachFile(t, p, func(_ *token.FileSet, file *ast.File) {
-			ast.Inspect(file, func(n ast.Node) bool {
-				switch n := n.(type) {
-				case *ast.ValueSpec:
-					if kind, ok := n.Type.(*ast.Ident); ok && kind.Name == "Code" && p.Name() == "mesh/problem" {
-						codes[n.Names[0].Name] = strings.Trim(n.Values[0].(*ast.BasicLit).Value, `"`)
-					}
-				case *ast.SelectorExpr:
-					if x, ok := n.X.(*ast.Ident); ok && x.Name == "problem" {
-						used[n.Sel.Name] = true
-					}
+			for n := range ast.Preorder(file) {
+				if n, ok := n.(*ast.SelectorExpr); ok && fmt.Sprint(n.X) == "problem" {
+					used[n.Sel.Name] = true
 				}
-				return true
-			})
+			}
 		})
 	}
 
-	page, err := os.ReadFile("../../docs/reference/problem-codes.md")
+	seen := map[string]bool{}
+	for _, c := range documentedCodes(t) {
+		if problem.Code(c.code).Rank() < 0 {
+			t.Errorf("%s does not start with an area listed in mesh/problem/code.go", c.code)
+		}
+		if !used[c.name] {
+			t.Errorf("nothing reports problem.%s", c.name)
+		}
+		if c.meaning == "" || c.next == "" {
+			t.Errorf(`the comment of problem.%s needs its meaning, and a line that starts with "Next: "`, c.name)
+		}
+		if seen[c.code] {
+			t.Errorf("two constants have the code %s", c.code)
+		}
+		seen[c.code] = true
+	}
+}
+
+// The sections of the page of problem codes are generated. Its introduction is not.
+func TestArchProblemReference(t *testing.T) {
+	const path = "../../docs/reference/problem-codes.md"
+	page, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	rows := map[string]int{}
-	for _, row := range regexp.MustCompile("(?m)^\\| `([a-z0-9]+-[a-z0-9-]+)` \\|(.*)\\|(.*)\\|$").FindAllStringSubmatch(string(page), -1) {
-		code, meaning, next := row[1], strings.TrimSpace(row[2]), strings.TrimSpace(row[3])
-		rows[code]++
-		if meaning == "" || next == "" {
-			t.Errorf("docs/reference/problem-codes.md has an empty cell for %s; give its meaning and a next step", code)
+
+	want, _, _ := strings.Cut(string(page), "\n## ")
+	section := ""
+	for _, c := range documentedCodes(t) {
+		if c.section != section {
+			section = c.section
+			want += "\n## " + section + "\n\n| code | meaning | next step |\n|---|---|---|\n"
 		}
+		want += fmt.Sprintf("| `%s` | %s | %s |\n", c.code, c.meaning, c.next)
 	}
 
-	if len(codes) == 0 {
-		t.Fatal("mesh/problem has no codes")
-	}
-	for name, code := range codes {
-		if problem.Code(code).Rank() < 0 {
-			t.Errorf("%s does not start with an area listed in mesh/problem/codes.go", code)
+	if *update {
+		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
 		}
-		if !used[name] {
-			t.Errorf("nothing reports problem.%s", name)
-		}
-		if rows[code] != 1 {
-			t.Errorf("docs/reference/problem-codes.md has %d rows for %s, want one; or two constants have that code", rows[code], code)
-		}
-		delete(rows, code)
-	}
-
-	for code := range rows {
-		t.Errorf("docs/reference/problem-codes.md has a row for the unknown code %s", code)
+	} else if string(page) != want {
+		t.Error("problem-codes.md differs from the comments in mesh/problem/codes.go; edit those, and run this test with -update")
 	}
 }
