@@ -97,13 +97,15 @@ var walls = []struct {
 // libraries maps each third-party module to the packages that may import it, or to "*" for all. Most have a single
 // importer, so that they can be replaced in one place.
 var libraries = map[string][]string{
-	"golang.zx2c4.com/wireguard":        {"mesh/internal/tunnel", "mesh/internal/memwg"},
-	"golang.zx2c4.com/wireguard/wgctrl": {"mesh/kubespan"},
-	"github.com/mdlayher/netlink":       {"mesh/kubespan"}, // wgctrl already depends on it
-	"github.com/quic-go/quic-go":        {"mesh/internal/quicnet"},
-	"github.com/charmbracelet":          {"cmd/serialspan/internal/web/terminal"},
-	"github.com/coder/websocket":        {"mesh/internal/websocket", "cmd/serialspan/internal/web"},
-	"github.com/hashicorp/memberlist":   {"mesh/internal/gossip"},
+	"golang.zx2c4.com/wireguard":           {"mesh/internal/tunnel", "mesh/internal/memwg"},
+	"golang.zx2c4.com/wireguard/wgctrl":    {"mesh/kubespan"},
+	"github.com/mdlayher/netlink":          {"mesh/kubespan"}, // wgctrl already depends on it
+	"github.com/quic-go/quic-go":           {"mesh/internal/quicnet"},
+	"github.com/charmbracelet/x/vt":        {"cmd/serialspan/internal/web/terminal"},
+	"github.com/charmbracelet/x/ansi":      {"cmd/serialspan/internal/web/terminal"},
+	"github.com/charmbracelet/ultraviolet": {"cmd/serialspan/internal/web/terminal"},
+	"github.com/coder/websocket":           {"mesh/internal/websocket", "cmd/serialspan/internal/web"},
+	"github.com/hashicorp/memberlist":      {"mesh/internal/gossip"},
 	// ESPHome's protocol uses Noise too, with a different handshake pattern.
 	"github.com/flynn/noise":              {"mesh/internal/join", "bridge/esphome"},
 	"google.golang.org/protobuf":          {"bridge/esphome"},
