@@ -72,12 +72,11 @@ function verbs(page, frame, dir) {
     async repairs(labels) {
       assert.equal(await frame.locator("[data-repair]").evaluateAll((all) => all.map((e) => e.firstChild.data).join(", ")), labels);
     },
-    // unclip selects a long event, which must be clipped until then.
-    async unclip() {
-      const event = frame.locator(".events .clipped").first(), isClipped = () => event.evaluate((e) => e.scrollHeight > e.clientHeight);
-      assert(await isClipped());
-      await event.click();
-      assert(!(await isClipped()));
+    // unclipped checks that a long event wraps, and that no event is cut off.
+    async unclipped() {
+      const heights = await frame.locator(".events p").evaluateAll((all) => all.map((e) => [e.clientHeight, e.scrollHeight]));
+      assert(heights.some(([shown]) => shown > 60), "no event has three lines");
+      assert(heights.every(([shown, whole]) => shown === whole), "an event is cut off");
     },
     // idle outlasts the page's watchdog, which must not fire.
     async idle() {

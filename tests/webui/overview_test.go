@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
@@ -41,4 +42,24 @@ func TestPageOfDeadHost(t *testing.T) {
 	s := newIngressFixture(t)
 	s.startApp("", lab.Settings{})
 	s.browse("idle", "freeze", "see No connection to home", "see Disconnected for", "screenshot dead", "thaw", "lack No connection", "lack Disconnected for")
+}
+
+// TestPageEventsLeadWithOutcome checks that the overview says what happened to a program before it names the program.
+func TestPageEventsLeadWithOutcome(t *testing.T) {
+	t.Parallel()
+	s := newIngressFixture(t)
+	shed := s.startShed(lab.Settings{"rules": []lab.Settings{{"name": "meter", "match": lab.Settings{"path": lab.NewTTY(t).Path}}}})
+	app := s.startApp("", lab.Settings{})
+	app.WaitDevice("meter")
+
+	link := filepath.Join(s.dir, "meter")
+	app.MustRun("attach", "meter", "--pty", link)
+	defer lab.OpenTTY(t, link).Close()
+	app.WaitAttachment(link, client.AttachmentConnected)
+	shed.Stop()
+
+	text := s.browse("see Hung up or refused", "unclipped", "screenshot events", "print .events")
+	if want := "Hung up or refused" + "meter: the program"; !strings.Contains(text, want) {
+		t.Errorf("the events are %q, want them to contain %q", text, want)
+	}
 }

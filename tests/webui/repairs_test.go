@@ -117,7 +117,7 @@ func TestPageRepairsReinstalledHost(t *testing.T) {
 	shed.Kill()
 	now := observe.RunningID(t, s.startShed(devices).Client())
 
-	s.browse("see node-replaced", "see Remove host", "repairs Use this stick, Remove host", "lack serialspan accept", "screenshot reinstalled", "unclip",
+	s.browse("see node-replaced", "see Remove host", "repairs Use this stick, Remove host", "lack serialspan accept", "screenshot reinstalled", "unclipped",
 		"follow free, duplicate", "see All devices", "screenshot device",
 		"press Use this stick", "see not encrypted", "enter not-the-admin-token", "see Wrong admin token", "screenshot sign-in", "enter "+s.token(),
 		"dialog Use this stick", "key Escape", "closed", "see All devices")

@@ -261,7 +261,18 @@ function uncertain(e, at) {
 	return e.within_s >= 60 ? `between ${full(new Date(at - e.within_s * 1000))} and ${full(at)}: ` : '';
 }
 
-// eventList lists events by day, the newest first. A long one is clipped until it has the focus.
+// outcomeOf says what happened, for the kinds of events whose text first names a device and a program.
+function outcomeOf(e) {
+	const length = e.lasted_s < 10 ? `${e.lasted_s.toFixed(1)} s` : span(e.lasted_s);
+	return {
+		outage: e.lasted_s ? `Outage of ${e.times > 1 ? 'up to ' : ''}${length}` : 'Outage',
+		gap: e.count ? `Up to ${size(e.count)} lost` : 'Data may have been lost',
+		hangup: 'Hung up or refused',
+		taken: 'Taken by another program',
+	}[e.kind];
+}
+
+// eventList lists events by day, the newest first.
 function eventList(events, part, most) {
 	const now = Date.now() - elapsed(part) * 1000, today = new Date().toDateString();
 	let day = today;
@@ -272,7 +283,7 @@ function eventList(events, part, most) {
 			h(e.wrong ? 'li.bad' : 'li', null,
 				when ? h('span.soft', null, '?') : h('time', {datetime: at.toISOString().slice(0, 16)}, clock(at)),
 				e.host && h('span.host', null, e.host),
-				h('p', e.text.length > 80 ? {class: 'clipped', tabindex: 0} : null, when, e.text, e.times > 1 && h('span.soft', null, ` (${e.times} times since ${clock(new Date(at - (e.over_s || 0) * 1000))})`)))];
+				h('p', null, outcomeOf(e) && h('strong', null, outcomeOf(e)), when, e.text, e.times > 1 && h('span.soft', null, ` (${e.times} times since ${clock(new Date(at - (e.over_s || 0) * 1000))})`)))];
 	}));
 }
 
