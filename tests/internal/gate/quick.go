@@ -43,6 +43,7 @@ var quickTests = []string{
 	"TestChartModes", "TestChartNotesNumericIDs", "TestEmptiedConfigurationIsNotEdited", "TestPromiseExitCodes", "TestRefusalNamesTheLimit",
 	"TestBusNumbersSwapAtBoot", "TestJoinThroughPortForward", "TestJoinViaRelease", "TestPlainModbusNote", "TestPromiseHubs", "TestAilingHosts",
 	"TestPromiseDowngradeWithHangup", "TestKeeperRestartsAlone",
+	"TestUIAddresses", "TestUIAppLoopback", "TestUIOtherUser", "TestUIWithoutPort",
 	"TestVolatileMachineID", "TestVolatileStateIsAvoided", "TestVolatileStateIsNoted", "TestPageByteSizes", "TestModbusOutOfStep",
 }
 
