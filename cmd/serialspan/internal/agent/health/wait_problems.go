@@ -88,7 +88,7 @@ func (h *Checker) explain(w waits.Wait) problem.Problem {
 		found = away.Device
 	}
 
-	p := h.causeOf(w, found.Device)
+	p := causeOf(w, h.factsOf(w, found.Device))
 	device := resolver.Subject(w.Owner, cmp.Or(found.Device.Name, w.Device), self)
 	switch p.Code {
 	case problem.NodeOffline, problem.PathNarrow:
@@ -101,26 +101,52 @@ func (h *Checker) explain(w waits.Wait) problem.Problem {
 	return p.About(device).HiddenBy(problem.OfNode(w.Owner))
 }
 
+// waitFacts holds what the agent knows about a wait, besides its cause.
+type waitFacts struct {
+	node       string // the owner's name
+	device     registry.Device
+	awayDetail string          // the registry's Detail of a device that went away during its session
+	narrow     problem.Problem // zero unless the path to the owner loses large datagrams
+	holder     string          // the program on this host that is using the device, if any
+}
+
+func (h *Checker) factsOf(w waits.Wait, device registry.Device) waitFacts {
+	facts := waitFacts{
+		node:   cmp.Or(h.config.Cluster.NameOf(w.Owner), "of the device"),
+		device: device,
+		narrow: problem.New(problem.PathNarrow, "", h.config.Monitor.Narrow.Cause(w.Owner)),
+	}
+	if away, ok := errors.AsType[*use.AwayError](w.Cause); ok {
+		facts.awayDetail = h.config.Cluster.Entry(w.Owner, away.Device).Device.Detail
+	}
+	if isHeldByOthers(w.Cause) {
+		if holder, ok := h.config.Consumer.Waits.Holder(waits.Device{Owner: w.Owner, Name: device.Name}, w.Key); ok {
+			facts.holder = programName(holder)
+		}
+	}
+	return facts
+}
+
 // causeOf returns the code, the cause and the next step of a wait for a device that was found.
-func (h *Checker) causeOf(w waits.Wait, device registry.Device) problem.Problem {
-	node := cmp.Or(h.config.Cluster.NameOf(w.Owner), "of the device")
+func causeOf(w waits.Wait, facts waitFacts) problem.Problem {
+	node, device := facts.node, facts.device
 	if away, ok := errors.AsType[*use.AwayError](w.Cause); ok {
 		if device.State == registry.StateInUse && device.User.IsZero() { // a program on the owner opened the port while the session was held
 			return closeProblem(node, &session.CloseError{Code: session.CodeOccupied, Text: device.Detail})
 		}
-		return goneProblem(node, cmp.Or(h.config.Cluster.Entry(w.Owner, away.Device).Device.Detail, away.Text)) // prefer the registry, because the session knows only the first reason
+		return goneProblem(node, cmp.Or(facts.awayDetail, away.Text)) // prefer the registry, because the session knows only the first reason
 	}
 
 	if closed, ok := errors.AsType[*session.CloseError](w.Cause); ok {
 		if closed.Code == session.CodeBusy || closed.Code == session.CodeKicked {
-			return h.busyProblem(w, device, cmp.Or(closed.Text, "busy"))
+			return busyProblem(w, facts, cmp.Or(closed.Text, "busy"))
 		}
 		return closeProblem(node, closed)
 	}
 
 	switch {
-	case h.config.Monitor.Narrow.Cause(w.Owner) != "":
-		return problem.New(problem.PathNarrow, "", h.config.Monitor.Narrow.Cause(w.Owner))
+	case !facts.narrow.IsZero():
+		return facts.narrow
 	case errors.Is(w.Cause, waits.ErrTailStuck):
 		return problem.Newf(problem.DeviceStuck, "", "the program closed the port, but the device on host %s is not accepting the remaining data; check its flow control and its cable, or discard the data by taking the device: serialspan console %s --take", node, naming.ShellWord(w.Device))
 	case errors.Is(w.Cause, waits.ErrStuck):
@@ -135,12 +161,12 @@ func (h *Checker) causeOf(w waits.Wait, device registry.Device) problem.Problem 
 
 // busyProblem says which program is using a device, and how both programs can use it. state is the text
 // that the owner sent.
-func (h *Checker) busyProblem(w waits.Wait, device registry.Device, state string) problem.Problem {
+func busyProblem(w waits.Wait, facts waitFacts, state string) problem.Problem {
 	p := problem.Problem{Code: problem.DeviceBusy, Cause: "another program is using the device: it is " + state, Next: "stop that program"}
-	if holder, ok := h.config.Consumer.Waits.Holder(waits.Device{Owner: w.Owner, Name: device.Name}, w.Key); ok {
-		p.Cause = programName(holder) + " on this host is using the device"
+	if facts.holder != "" {
+		p.Cause = facts.holder + " on this host is using the device"
 	}
-	if !slices.Contains(radios, device.Kind) {
+	if !slices.Contains(radios, facts.device.Kind) {
 		p.Next = "attach with --read-only if one program only reads, or set busy: share in the device's rule if both write, or " + p.Next
 	}
 	if strings.HasPrefix(w.Consumer, waits.AttachmentConsumer) {
