@@ -69,24 +69,3 @@ func (r *responder) send(ctx context.Context, response terminalResponse) {
 		_, _ = response.port.WriteAged([]byte(response.text), waited) // heldPort.hold reports a failed port
 	}
 }
-
-// eventClock converts the times of a monitor's events, which are on the owner's clock, to this host's. The result is
-// when the event would have arrived if it had not waited anywhere.
-type eventClock struct {
-	owner time.Duration // time of the latest event
-	local time.Time     // the same on this host; initially, when the monitor was opened
-}
-
-// timeOf returns the zero time for an event of the device's history.
-func (c *eventClock) timeOf(at time.Duration) time.Time {
-	if at <= 0 {
-		return time.Time{}
-	}
-
-	elapsed := at - c.owner
-	c.owner, c.local = at, c.local.Add(elapsed+elapsed/1000) // the owner's clock may run 0.1 % slow
-	if now := time.Now(); c.local.After(now) {
-		c.local = now
-	}
-	return c.local
-}

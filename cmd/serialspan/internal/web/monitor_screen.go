@@ -14,12 +14,12 @@ import (
 
 const (
 	maxTerminals  = 4      // limit for the whole agent; the largest terminal takes about 5 MB
-	maxRecent     = 32_000 // bytes of output with which a terminal starts, if the tab was already watching
+	maxRecent     = 64_000 // bytes of history or earlier output with which a terminal starts
 	maxRestored   = 64_000 // limit of bytes with which a tab repaints its screen after an outage
 	frameInterval = 10 * time.Millisecond
 )
 
-var errTooManyTerminals = errors.New("too many terminals are open on this host; stop one of them, or use the Text view")
+var errTooManyTerminals = errors.New("too many terminals are open on this host; press Stop in one of them")
 
 // screen runs a tab's terminal, once the tab has asked for one. The goroutine in run owns the terminal.
 type screen struct {
@@ -32,15 +32,16 @@ type screen struct {
 	requested chan struct{}              // capacity 1
 
 	terminal *terminal.Terminal
-	recent   []byte // the device's latest output, until there is a terminal
+	recent   []byte // the device's latest output, until there is a terminal and the history has ended
 	pacer    pacer
 }
 
-// output is data from the device, or a gap in it.
+// output is data from the device, a gap in it, or, if it is empty, the end of the history.
 type output struct {
-	data  []byte
-	at    time.Time // when the device sent the data; zero if it is replayed
-	isGap bool
+	data      []byte
+	at        time.Time // when the device sent the data; zero if it is replayed
+	isGap     bool
+	isHistory bool
 }
 
 func newScreen(s *sender) *screen {
@@ -59,11 +60,13 @@ func (s *screen) ask(request tabRequest) {
 // add passes an event to the terminal. It blocks while the terminal is behind.
 func (s *screen) add(ctx context.Context, e capture.Event, at time.Time) {
 	isGap := e.Kind == capture.Gap && e.Direction == capture.FromDevice
-	if e.Kind != capture.FromDevice && !isGap {
+	if e.Kind != capture.FromDevice && e.Kind != capture.Live && !isGap {
 		return
 	}
+
+	isHistory := e.Kind == capture.FromDevice && at.IsZero()
 	select {
-	case s.outputs <- output{data: bytes.Clone(e.Data), at: at, isGap: isGap}:
+	case s.outputs <- output{data: bytes.Clone(e.Data), at: at, isGap: isGap, isHistory: isHistory}:
 	case <-ctx.Done():
 	}
 }
@@ -76,7 +79,7 @@ func (s *screen) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 		case o := <-s.outputs:
-			s.write(ctx, o)
+			s.handle(ctx, o)
 		case <-s.requested:
 			if err := s.apply(ctx, *s.request.Load()); err != nil {
 				s.tab.send(ctx, "no terminal", err.Error())
@@ -102,6 +105,7 @@ func (s *screen) apply(ctx context.Context, request tabRequest) error {
 	}
 	if s.terminal != nil {
 		s.pacer.do(ctx, func() { s.terminal.Resize(request.Size) })
+		s.write(ctx, output{data: request.Data})
 		return nil
 	}
 
@@ -113,13 +117,13 @@ func (s *screen) apply(ctx context.Context, request tabRequest) error {
 	s.tab.workers.Go(func() { s.responder.run(ctx) })
 
 	s.write(ctx, output{data: request.Data})
-	s.write(ctx, output{data: s.recent})
-	s.recent = nil
+	s.replayRecent(ctx)
 	return nil
 }
 
-func (s *screen) write(ctx context.Context, o output) {
-	if s.terminal == nil {
+// handle interprets only the end of a history, because all of it would keep the prompt waiting for many seconds.
+func (s *screen) handle(ctx context.Context, o output) {
+	if s.terminal == nil || o.isHistory {
 		if o.isGap {
 			s.recent = nil
 		}
@@ -128,9 +132,19 @@ func (s *screen) write(ctx context.Context, o output) {
 		return
 	}
 
+	s.replayRecent(ctx)
 	if o.isGap {
 		s.terminal.NoteGap()
 	}
+	s.write(ctx, o)
+}
+
+func (s *screen) replayRecent(ctx context.Context) {
+	s.write(ctx, output{data: s.recent})
+	s.recent = nil
+}
+
+func (s *screen) write(ctx context.Context, o output) {
 	for rest := o.data; len(rest) > 0 && ctx.Err() == nil; {
 		var response string
 		s.pacer.do(ctx, func() { rest, response = s.terminal.Step(rest) })

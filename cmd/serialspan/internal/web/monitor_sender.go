@@ -43,8 +43,9 @@ type sender struct {
 	tab    *tab
 	device string // NAME@NODEID
 
-	busy atomic.Bool              // a request is running
-	port atomic.Pointer[heldPort] // nil while the tab only watches
+	busy  atomic.Bool              // a request is running
+	port  atomic.Pointer[heldPort] // nil while the tab only watches
+	clock remoteClock              // the tab's clock; only the running request uses it
 }
 
 // heldPort is a port that is open for sending. It never reconnects.
@@ -77,7 +78,7 @@ func (s *sender) start(ctx context.Context, request tabRequest) {
 }
 
 func (s *sender) do(ctx context.Context, request tabRequest) error {
-	typed := time.Now().Add(-time.Duration(request.Waited) * time.Millisecond)
+	typed := s.timeOf(request)
 	if err := s.checkDevice(); err != nil { // check every time, since a configuration reload can change the result
 		s.release(err)
 		return err
@@ -114,6 +115,15 @@ func (s *sender) do(ctx context.Context, request tabRequest) error {
 		return port.SetLine(settings)
 	}
 	return nil
+}
+
+// timeOf returns when the user typed a request's input. It may have waited in the tab, or in a stalled connection.
+func (s *sender) timeOf(request tabRequest) time.Time {
+	sent := time.Duration(request.Clock) * time.Millisecond
+	if request.Op == "open" || sent == 0 { // each open starts again, because the tab's clock stops in a suspend
+		s.clock = remoteClock{remote: sent, local: time.Now()}
+	}
+	return s.clock.timeOf(sent).Add(-time.Duration(request.Waited) * time.Millisecond)
 }
 
 // checkDevice returns why no tab may send to the device, or nil.

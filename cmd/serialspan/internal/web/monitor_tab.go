@@ -26,9 +26,10 @@ type tabRequest struct {
 	History bool   `json:"history"` // first message: start with the device's history
 	Bytes   uint32 `json:"bytes"`   // ack: size of the events and frames received since the previous ack
 	Shared  bool   `json:"shared"`  // open: the user has agreed to send alongside other programs
-	Data    []byte `json:"data"`    // write, keys: the bytes to send; terminal: output that repaints the screen after an outage
+	Data    []byte `json:"data"`    // write, keys: the bytes to send; terminal: output that clears the screen, or repaints it after an outage
 	Baud    uint32 `json:"baud"`    // baud: the new baud rate
 	Waited  uint32 `json:"waited"`  // keys: how long they have waited in the tab, in ms
+	Clock   int64  `json:"clock"`   // open, write, keys, break, baud: the tab's clock in ms, or 0 if it has none
 
 	Size terminal.Size `json:"size"` // terminal: start it with this size, or resize it
 }
@@ -149,7 +150,7 @@ func (t *tab) watch(ctx context.Context, s *sender, screen *screen, history bool
 	if err != nil {
 		return err
 	}
-	clock := eventClock{local: time.Now()}
+	clock := remoteClock{local: time.Now()}
 	t.send(ctx, "watching", s.explain(s.checkDevice()))
 
 	var text strings.Builder

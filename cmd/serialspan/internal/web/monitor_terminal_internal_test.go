@@ -43,6 +43,18 @@ func TestTerminalDropsLateKeys(t *testing.T) {
 	})
 }
 
+func TestTerminalDropsKeysOfAStalledConnection(t *testing.T) {
+	inMonitorFixture(t, nil, func(t *testing.T, w *monitorFixture) {
+		tab := w.openTerminal()
+		tab.ask(tabRequest{Op: "open", Clock: 50_000}, "opened", "done")
+		time.Sleep(10 * time.Second)
+		tab.ask(tabRequest{Op: "keys", Data: []byte("in time"), Clock: 58_100}, "done")
+		time.Sleep(10 * time.Second)
+		tab.ask(tabRequest{Op: "keys", Data: []byte("late"), Clock: 67_900}, "failed", "released")
+		w.want("in time", 1)
+	})
+}
+
 func TestTerminalRespondsOnlyWhileSendingAlone(t *testing.T) {
 	inMonitorFixture(t, func(w *monitorFixture) { w.Share = true }, func(t *testing.T, w *monitorFixture) {
 		tab := w.openTerminal()
@@ -131,9 +143,9 @@ func TestTerminalLimits(t *testing.T) {
 	})
 }
 
-func TestEventClock(t *testing.T) {
+func TestRemoteClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		clock := eventClock{local: time.Now()}
+		clock := remoteClock{local: time.Now()}
 		if got := clock.timeOf(-time.Millisecond); !got.IsZero() {
 			t.Errorf("an event of the history has the time %v, want none", got)
 		}

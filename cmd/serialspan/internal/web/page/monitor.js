@@ -130,14 +130,13 @@ window.serialMonitor = (() => {
 		constructor(name, terminal) {
 			this.terminal = terminal;
 			this.view.value = 'text';
-			this.tools = row(this.view, this.pause, button('Clear', () => this.clear()), button('Save', () => this.save(name)));
+			this.tools = row(this.view, this.pause, button('Clear', () => { this.clear(); terminal.clear(); }), button('Save', () => this.save(name)));
 			this.clear();
 		}
 
 		clear() {
 			this.views = {text: new TextView('to device', 'modem', 'purge'), both: new TextView(), hex: new HexView()};
 			this.decoders = {};
-			this.terminal.clearScrollback();
 			this.setPaused(false);
 		}
 
@@ -241,10 +240,10 @@ window.serialMonitor = (() => {
 			this.keyboard.setEnabled(canType);
 			this.controls.hidden = !canType;
 			this.root.ariaBusy = Boolean(this.pending);
-			this.toggle.hidden = Boolean(this.refusal);
+			this.toggle.hidden = Boolean(this.refusal || this.isLoading);
 			this.toggle.textContent = this.isOpen ? 'Release' : 'Enable sending';
 			this.confirm.hidden = !this.mustConfirm || this.isOpen;
-			this.hint.textContent = this.refusal || (this.isOpen ?
+			this.hint.textContent = this.refusal || (this.isLoading && 'Loading the history…') || (this.isOpen ?
 				'This tab holds the device, which can keep programs out, until it is idle for 5 minutes. A baud rate lasts until the device is released.' :
 				'Sending holds the device, which can keep programs out.');
 		}
@@ -265,8 +264,8 @@ window.serialMonitor = (() => {
 				return false;
 			}
 			Object.assign(this, {pending: message, mustConfirm: false, reasons: new Set()});
-			this.say(message.op === 'open' ? 'Opening the device…' : '');
-			this.post(message);
+			this.say(message.op === 'open' ? 'Opening the device…' : this.keyboard.isPasting ? 'Pasting… Ctrl-C stops it.' : '');
+			this.post({...message, clock: Math.ceil(performance.now())});
 			this.update();
 			return true;
 		}
@@ -317,7 +316,7 @@ window.serialMonitor = (() => {
 		history = element('input', {type: 'checkbox', checked: true});
 		historyLabel = element('label', {}, this.history, ' Include history');
 		status = element('p', {className: 'monitor-status', role: 'status'});
-		terminal = new TerminalView(() => this.askForTerminal());
+		terminal = new TerminalView(output => this.hasTerminal && this.askForTerminal(output));
 		sender = new SendBox(message => this.post(message), text => this.say(text), this.terminal);
 
 		constructor(key, device, token) {
@@ -354,14 +353,18 @@ window.serialMonitor = (() => {
 		showTerminal() {
 			this.screen.view.value = 'terminal';
 			this.changeView();
-			this.toggle.focus();
 			if (!this.socket) this.start();
 		}
 
+		reveal() {
+			this.root.scrollIntoView({block: 'nearest'});
+			this.terminal.output.focus({preventScroll: true});
+		}
+
 		// askForTerminal starts or resizes the agent's terminal. A new one continues from what the tab shows.
-		askForTerminal() {
+		askForTerminal(output = '') {
 			if (this.socket?.readyState !== WebSocket.OPEN) return;
-			this.post({op: 'terminal', size: this.terminal.size, data: this.terminal.repaint()});
+			this.post({op: 'terminal', size: this.terminal.size, data: this.hasTerminal ? btoa(output) : this.terminal.repaint()});
 			this.hasTerminal = true;
 		}
 
@@ -403,6 +406,7 @@ window.serialMonitor = (() => {
 			socket.onclose = () => this.interrupt(this.failure);
 			if (history) this.screen.clear(); // it would appear twice
 			if (history) this.terminal.reset();
+			this.sender.isLoading = history && this.screen.isTerminal;
 			this.hasTerminal = false;
 			this.unacked = 0;
 			this.toggle.textContent = 'Stop';
@@ -451,10 +455,12 @@ window.serialMonitor = (() => {
 			if (message.type === 'watching') {
 				this.screen.tools.hidden = false;
 				this.layOut();
+				if (this.screen.isTerminal && !this.retryAfter) queueMicrotask(() => this.reveal());
 				this.retryAfter = firstRetry;
 			}
 			if (message.type === 'event') {
 				this.screen.add(message);
+				if (this.sender.isLoading && ['live', 'gap'].includes(message.kind)) Object.assign(this.sender, {isLoading: false}).update();
 				this.unacked += size;
 			} else if (message.type === 'frame') {
 				this.terminal.apply(message.frame);

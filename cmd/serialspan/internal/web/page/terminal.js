@@ -64,9 +64,11 @@ window.TerminalView = (() => {
 		timer = 0;
 		nextDraw = 0;
 
-		// onResize is called when the user has chosen another size.
-		constructor(onResize) {
-			this.onResize = onResize;
+		// onChange is called when the user has chosen another size, or with output that the emulator must interpret.
+		constructor(onChange) {
+			this.onChange = onChange;
+			// A phone's keyboard covers the page without resizing it.
+			visualViewport.onresize = () => this.output.style.setProperty('--visible', `${visualViewport.height * visualViewport.scale}px`);
 			this.cols.onchange = this.rows.onchange = () => this.resize();
 			this.readSize();
 			new ResizeObserver(() => this.scrollToEnd()).observe(this.output); // a phone is turned, or the view is selected
@@ -80,7 +82,7 @@ window.TerminalView = (() => {
 
 		resize() {
 			this.readSize();
-			this.onResize();
+			this.onChange();
 		}
 
 		// fit chooses the largest size that leaves room for the controls.
@@ -111,7 +113,7 @@ window.TerminalView = (() => {
 			clearTimeout(this.timer);
 			this.timer = 0;
 			const began = performance.now(), {output, cursor} = this, state = this.state || {...this.size, x: 0, y: 0};
-			const isAtEnd = output.scrollTop > output.scrollHeight - output.clientHeight - 8;
+			const isAtEnd = output.scrollTop > this.past.offsetHeight - 8;
 
 			if (this.past.lastChild !== this.scrollback.at(-1)?.node) showRows(this.past, this.scrollback);
 			showRows(this.grid, this.screen);
@@ -126,17 +128,20 @@ window.TerminalView = (() => {
 			this.nextDraw = performance.now() + 4 * (performance.now() - began);
 		}
 
-		// scrollToEnd shows the screen instead of the scrollback. On a narrow display, it also follows the cursor.
+		// scrollToEnd shows the screen instead of the scrollback. On a small display, it also follows the cursor.
 		scrollToEnd() {
 			const {output, cursor} = this;
-			output.scrollTop = output.scrollHeight;
+			const top = this.past.offsetHeight;
+			output.scrollTop = Math.max(output.scrollTop, top);
 			if (this.state?.cursor_hidden) return;
+
+			output.scrollTop = top + Math.max(cursor.offsetTop + 2 * cursor.offsetHeight - output.clientHeight, 0);
 			const least = cursor.offsetLeft + 4 * cursor.offsetWidth - output.clientWidth;
 			if (output.scrollLeft < least || output.scrollLeft > cursor.offsetLeft) output.scrollLeft = least;
 		}
 
 		noteGap() {
-			if (this.state) this.notice.textContent = 'Some output may be missing. In most programs, Ctrl-L redraws the screen.';
+			if (this.state) this.notice.textContent ||= 'Some output may be missing. In most programs, Ctrl-L redraws the screen.';
 		}
 
 		noteInput() {
@@ -144,17 +149,16 @@ window.TerminalView = (() => {
 			this.scrollToEnd();
 		}
 
-		clearScrollback() {
-			this.scrollback = [];
-			this.spans = 0;
-			this.draw();
+		// clear also undoes what garbage may have set: the character set, colours, insert mode and margins.
+		clear() {
+			this.reset();
+			this.onChange('\x1b(B\x0f\x1b[m\x1b[4l\x1b[?7;25h\x1b[r\x1b[H\x1b[J');
 		}
 
 		reset() {
-			this.state = null;
-			this.screen = [];
+			Object.assign(this, {state: null, screen: [], scrollback: [], spans: 0});
 			this.notice.textContent = '';
-			this.clearScrollback();
+			this.draw();
 		}
 
 		lines() { return [...this.scrollback, ...this.screen].map(spans => ({text: spans.map(span => span.t).join('')})); }
@@ -164,12 +168,12 @@ window.TerminalView = (() => {
 			const {state} = this;
 			if (!state) return '';
 			const mode = (number, isOn) => `\x1b[?${number}${isOn ? 'h' : 'l'}`;
-			const bytes = new TextEncoder().encode([
+			const paint = textOf => new TextEncoder().encode([
 				mode(1049, state.alternate), mode(1, state.app_keys), mode(2004, state.bracketed_paste), mode(25, !state.cursor_hidden),
-				...this.screen.map((spans, y) => `\x1b[${y + 1}H${spans.map(sgrSpan).join('')}`),
+				...this.screen.map((spans, y) => `\x1b[${y + 1}H${spans.map(textOf).join('')}`),
 				`\x1b[m\x1b[${state.y + 1};${state.x + 1}H`,
 			].join(''));
-			return bytes.length <= maxRestored ? base64(bytes) : '';
+			return base64([sgrSpan, span => span.t, () => ''].map(paint).find(bytes => bytes.length <= maxRestored));
 		}
 	};
 })();

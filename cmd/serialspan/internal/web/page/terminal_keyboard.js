@@ -7,6 +7,10 @@ window.TerminalKeyboard = (() => {
 	const maxPaste = 100000; // characters
 	const isApple = /Mac|iP/.test(navigator.platform); // there, the Option key types characters
 
+	const [pasteStart, pasteEnd] = ['\x1b[200~', '\x1b[201~'];
+	// A phone's keyboard holds back, shows and learns each word, except in a password field.
+	const [inputTag, inputKind] = matchMedia('(pointer: coarse)').matches ? ['input', {type: 'password'}] : ['textarea', {rows: 1}];
+
 	const cursorKeys = {ArrowUp: 'A', ArrowDown: 'B', ArrowRight: 'C', ArrowLeft: 'D', Home: 'H', End: 'F'};
 	const functionKeys = {F1: 'P', F2: 'Q', F3: 'R', F4: 'S'};
 	const numberedKeys = {Insert: 2, Delete: 3, PageUp: 5, PageDown: 6, F5: 15, F6: 17, F7: 18, F8: 19, F9: 20, F10: 21, F11: 23, F12: 24};
@@ -42,9 +46,9 @@ window.TerminalKeyboard = (() => {
 	}
 
 	return class {
-		input = element('textarea', {
+		input = element(inputTag, {
 			ariaLabel: 'Terminal input', placeholder: 'Type or paste here', title: 'Shift-Tab leaves the terminal',
-			rows: 1, autocomplete: 'off', autocapitalize: 'off', spellcheck: false,
+			...inputKind, className: 'terminal-input', autocomplete: 'off', autocapitalize: 'off', spellcheck: false,
 		});
 		control = button('Ctrl', () => {
 			this.holdControl(!this.isControlHeld);
@@ -56,6 +60,7 @@ window.TerminalKeyboard = (() => {
 		baud = 9600;
 		isEnabled = false;
 		isControlHeld = false;
+		isPasting = false; // part of a paste is waiting
 		waiting = []; // bytes
 		since = 0;    // when the oldest of them was typed, or when a paste last made progress
 
@@ -89,6 +94,8 @@ window.TerminalKeyboard = (() => {
 		setEnabled(isEnabled) {
 			this.isEnabled = isEnabled;
 			if (isEnabled) return;
+			if (this.isPasting) this.terminal.notice.textContent = 'The paste was cut short. If the device ignores your keys, press Ctrl-C.';
+			this.isPasting = false;
 			this.waiting = [];
 			this.input.value = '';
 			this.holdControl(false);
@@ -102,6 +109,8 @@ window.TerminalKeyboard = (() => {
 				getSelection().removeAllRanges(); // so that a second Ctrl-C interrupts
 				return;
 			}
+			const isTyping = e.key.length === 1 || e.key === 'Enter';
+			if (!this.isEnabled && isTyping) this.terminal.notice.textContent ||= 'Your keys are not sent until you enable sending.';
 			if (!this.isEnabled || e.isComposing || isForBrowser(e)) return;
 
 			const text = encode(e, this.terminal.state?.app_keys);
@@ -125,7 +134,15 @@ window.TerminalKeyboard = (() => {
 		paste(text) {
 			if (text.length > maxPaste) return this.say('Nothing was sent. Paste at most 100,000 characters at a time.');
 			const clean = text.replace(/\r?\n/g, '\r').replace(/[^\P{Cc}\t\r]/gu, '');
-			if (clean) this.press(this.terminal.state?.bracketed_paste ? `\x1b[200~${clean}\x1b[201~` : clean);
+			if (!clean || !this.isEnabled) return;
+			this.isPasting = true;
+			this.press(this.terminal.state?.bracketed_paste ? pasteStart + clean + pasteEnd : clean);
+		}
+
+		// cancelPaste discards everything that waits, except the end marker of a paste that has begun.
+		cancelPaste() {
+			const hasBegun = new TextDecoder().decode(new Uint8Array(this.waiting)).split(pasteStart)[0].includes(pasteEnd);
+			this.waiting = [...new TextEncoder().encode(hasBegun ? pasteEnd : '')];
 		}
 
 		press(text) {
@@ -133,6 +150,7 @@ window.TerminalKeyboard = (() => {
 			const typed = this.isControlHeld ? withControl(text) ?? text : text;
 			this.holdControl(false);
 
+			if (typed === '\x03' && this.isPasting) this.cancelPaste();
 			if (!this.waiting.length) this.since = performance.now();
 			for (const byte of new TextEncoder().encode(typed)) this.waiting.push(byte);
 			this.onKeys();
@@ -142,12 +160,17 @@ window.TerminalKeyboard = (() => {
 		}
 
 		// take returns the next request's data and its wait in ms, or null. A request holds what the serial line carries in
-		// a quarter of a second, so the rest of a long paste does not wait for long, and Release can stop it.
+		// a quarter of a second, so the rest of a long paste does not wait for long, and Ctrl-C can stop it.
 		take() {
 			if (!this.waiting.length) return null;
-			const size = Math.min(Math.max(this.baud / 40, 16), 2048), waited = Math.round(performance.now() - this.since);
+			let size = Math.min(Math.max(Math.floor(this.baud / 40), 16), 2048);
+			const lastEscape = this.waiting.lastIndexOf(0x1b, size);
+			if (lastEscape > size - 8) size = lastEscape; // a split sequence would count as the Escape key
+
+			const data = base64(this.waiting.splice(0, size)), waited = Math.round(performance.now() - this.since);
 			this.since = performance.now();
-			return {data: base64(this.waiting.splice(0, size)), waited};
+			this.isPasting &&= this.waiting.length > 0;
+			return {data, waited};
 		}
 	};
 })();

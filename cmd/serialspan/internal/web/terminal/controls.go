@@ -13,6 +13,7 @@ import (
 const (
 	// maxParameter covers every position and colour. The emulator loops as often as a parameter says.
 	maxParameter = 255
+	oldAltScreen = 47 // xterm's first mode for the alternate screen
 	// The final bytes of the control sequences that the emulator gets (ECMA-48, section 8.3). In the first group, the
 	// parameters are counts or positions, so 0 means 1.
 	countingFinals, otherFinals = "@ABCDEFGHILMPSTXZ`abdef", "JKgmrs"
@@ -39,7 +40,27 @@ func (c *controls) print(character []byte, width int) {
 	if c.isInserting {
 		c.emulator.put(ansi.InsertCharacter(width))
 	}
+	if width > 1 {
+		c.printWide(string(character), width)
+		return
+	}
 	_, _ = c.emulator.Write(character) // fails only after Close
+}
+
+// printWide wraps a wide character at the end of a row, where the emulator would lose it.
+func (c *controls) printWide(character string, width int) {
+	e := c.emulator
+	if e.CursorPosition().X+width > e.Width() {
+		e.put("\r\n")
+	}
+
+	at := e.CursorPosition()
+	e.put(character)
+	if cell := e.CellAt(at.X, at.Y); cell != nil && at.X+width == e.Width() {
+		wide := *cell
+		e.put(" ") // only a narrow character in the last column makes the next one wrap
+		e.SetCell(at.X, at.Y, &wide)
+	}
 }
 
 func (c *controls) execute(control byte) {
@@ -92,6 +113,8 @@ func (c *controls) handleCSI(command ansi.Cmd, params ansi.Params) {
 		c.response = ansi.CursorPositionReport(cursor.Y+1, cursor.X+1)
 	case final == 'c' && first == 0:
 		c.response = ansi.PrimaryDeviceAttributes(62, 22) // a VT220 with colours
+	case final == 'J' && first == 1:
+		c.eraseAbove()
 	case final == 'J' && first == 3: // erases only the scrollback, which the viewer keeps
 	case final == 'u':
 		c.emulator.put(ansi.RestoreCursor)
@@ -102,7 +125,22 @@ func (c *controls) handleCSI(command ansi.Cmd, params ansi.Params) {
 	}
 }
 
+// eraseAbove erases up to the cursor. The emulator would also erase the rest of its row.
+func (c *controls) eraseAbove() {
+	e := c.emulator
+	for y := range e.CursorPosition().Y {
+		for x := range e.Width() {
+			e.SetCell(x, y, nil)
+		}
+	}
+	e.put(ansi.EraseLineLeft)
+}
+
 func (c *controls) setMode(command ansi.Cmd, mode int) {
+	if mode == oldAltScreen {
+		mode = int(ansi.ModeAltScreen)
+	}
+
 	switch {
 	case command.Prefix() == 0 && ansi.ANSIMode(mode) == ansi.ModeInsertReplace:
 		c.isInserting = command.Final() == 'h'
