@@ -5,7 +5,8 @@
 // processes and namespaces. After a killed run, the next run or any test with namespaces does so.
 //
 //	make bench                                       Chains, Devices and Events: a quarter of an hour
-//	make bench PARTS=Paced                           also Wire, Thin, USB, Idle, Modbus, Configuration, Import, Site, Fleet, Scale, Agent, Kubernetes, Micro, Profile
+//	make bench PARTS=Paced                           also Wire, Thin, USB, Idle, Modbus, Terminal, Configuration, Import,
+//	                                                 Site, Fleet, Scale, Agent, Kubernetes, Micro, Profile
 //	make bench QUICK=1 ROUNDS=3 CHAINS=plain,tunnel  small loads, some chains
 //	make bench-compare BASE=main PARTS=Chains        this tree next to another revision; also Wire, Thin, Site, Fleet, Micro
 //
@@ -71,6 +72,16 @@
 // In Modbus, masters read from a unit that simulates the timing of a 9600 baud bus, including the silence after
 // each frame. A TUN device in the router delays the packets of the remote masters. In the case with a dead unit,
 // all masters are clients of one Modbus TCP port, and only correct values count.
+//
+// Terminal speaks the web UI's WebSocket protocol to the consumer, without a browser. It first types 50 keys a round
+// into "serialspan console" and two terminals with full screens, in turn. Then it runs each of the floods on new
+// agents, for 2.5 s a round. CHAINS selects from echo, text, repeat, combining, links, alternate, colours, and the
+// baselines no_flood and no_terminal. The measures are:
+//
+//	key_p50, key_max      from a key until the output or frame that shows it; key_added_p50 subtracts the console's
+//	other_p50, other_p99  round trips of 16 bytes, sent every 5 ms through a PTY to another device of the same edge
+//	anon_peak, cpu        the consumer's RssAnon, sampled every 5 ms, and its CPU time
+//	sent, shown, frames   per terminal: the device's bytes, those that reached the tab, and the frames
 //
 // Configuration starts an agent with up to 10,000 rules or TCP attachments. It reads the agent's CPU time and
 // RssAnon once all attachments are listed and the first status request has completed.

@@ -140,6 +140,10 @@ var targets = []target{
 	{what: "start of the edge to a device usable elsewhere", chain: chainEvents, measure: "start_edge", bound: 1},
 	{what: "resume after the path is back", chain: chainEvents, measure: "resume", bound: 0.2},
 	{what: "direct path lost to data by relay", chain: chainEvents, measure: "direct_to_relay", bound: 1},
+	{what: "a key's echo, terminal of 80×24 minus console", chain: chainTerminal, measure: "key_added_p50", bound: 0.02},
+	{what: "a key's echo, terminal of 200×60 minus console", chain: chainLargeTerminal, measure: "key_added_p50", bound: 0.02},
+	{what: "p99 of another device beside flooded terminals", chain: chainWorstFlood, measure: "other_p99", bound: 0.02},
+	{what: "peak RssAnon with flooded terminals", chain: chainWorstFlood, measure: "anon_peak", bound: 64e6},
 }
 
 // targetTable writes one row for each target that was measured, and shows whether it was met.
