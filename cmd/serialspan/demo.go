@@ -19,9 +19,9 @@ func (a *app) demoCommand() *cobra.Command {
 		Use:   "demo",
 		Short: "Try it without hardware: three agents and a simulated stick",
 		Long: "demo runs three agents in one process. \"edge\" has a simulated stick, \"consumer\" attaches it as a TCP port and, " +
-			"on Linux, as a PTY, and \"cloud\" lets the two find each other. \"edge\" also has a simulated meter that sends numbered readings. " +
-			"The demo prints the address of the web UI and a token to " +
-			"sign in with. It needs no root, hardware or network. Press Ctrl-C to stop it and remove its files.",
+			"on Linux, as a PTY, and \"cloud\" lets the two find each other. \"edge\" also has a simulated meter that sends numbered readings, " +
+			"and a simulated console for the terminal in the browser. The demo prints a link that signs you in to the web UI, and an admin token. " +
+			"It needs no root, hardware or network. Press Ctrl-C to stop it and remove its files.",
 		Args: cobra.NoArgs,
 	}
 

@@ -84,7 +84,7 @@ func TestDemoCountsUntilItStops(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var out, errOut buffer
-	masters, agents := make(chan io.Writer, 2), make(chan runner, 3)
+	masters, agents := make(chan io.Writer, 3), make(chan runner, 3)
 	a := &app{
 		in: strings.NewReader(""), out: &out, err: &errOut,
 		newAgent: func(o agent.Options) (runner, error) {

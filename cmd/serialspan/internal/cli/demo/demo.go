@@ -1,5 +1,5 @@
-// Package demo runs three agents with a simulated stick and meter in one process, on loopback. Run starts
-// all goroutines, and waits for them before it returns.
+// Package demo runs three agents with a simulated stick, meter and console in one process, on loopback. Run
+// starts all goroutines, and waits for them before it returns.
 package demo
 
 import (
@@ -11,6 +11,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -37,6 +38,8 @@ const (
 	demoDevice = "demo-stick"
 	// demoMeter is the name of the simulated meter.
 	demoMeter = "demo-meter"
+	// demoConsole is the name of the simulated console.
+	demoConsole = "demo-console"
 )
 
 var errTimeout = errors.New("timed out; run the demo with --verbose to see why")
@@ -66,7 +69,7 @@ type Agent interface {
 	Run(ctx context.Context) error
 }
 
-// demo is the state of one run, with its three agents and two simulated devices.
+// demo is the state of one run, with its three agents and three simulated devices.
 type demo struct {
 	Config
 	dir   string          // holds all files of the demo; Run removes it at the end
@@ -77,6 +80,8 @@ type demo struct {
 	meter    meter
 	reader   reader   // reads the meter on the consumer
 	firewall firewall // wraps the edge's UDP socket; it is used only with Outage
+
+	consoleOpened chan struct{} // closed once the edge has opened the console's port
 
 	cloud, edge, consumer Agent
 }
@@ -89,7 +94,7 @@ func Run(ctx context.Context, config Config) error {
 		return fmt.Errorf("run demo: %w", err)
 	}
 
-	d := &demo{Config: config, dir: dir}
+	d := &demo{Config: config, dir: dir, consoleOpened: make(chan struct{})}
 	// The totals are printed after the files are removed. If the output is a pipe, Ctrl-C also ends the
 	// program at its other end, and the next write then kills this process with SIGPIPE.
 	defer d.printTotals()
@@ -135,6 +140,9 @@ func (d *demo) show(ctx context.Context) error {
 	if d.Once {
 		return d.checkRoundTrips(ctx)
 	}
+	if err := d.bootConsole(ctx); err != nil {
+		return err
+	}
 	return d.serveWeb(ctx)
 }
 
@@ -149,14 +157,9 @@ func (d *demo) start(ctx, plugged context.Context) error {
 		return err
 	}
 
-	serveStick := func(ctx context.Context, port io.ReadWriteCloser) error { return ServeStick(ctx, port) }
-	stickRule, err := d.plug(plugged, configs.Rule{Name: demoDevice, Busy: "kick"}, serveStick)
+	rules, err := d.plugAll(plugged)
 	if err != nil {
-		return fmt.Errorf("create simulated stick: %w", err)
-	}
-	meterRule, err := d.plug(plugged, configs.Rule{Name: demoMeter, Busy: "share", History: 16 << 10}, d.meter.serve)
-	if err != nil {
-		return fmt.Errorf("create simulated meter: %w", err)
+		return err
 	}
 
 	cloud := d.hostConfig("cloud", "")
@@ -177,7 +180,7 @@ func (d *demo) start(ctx, plugged context.Context) error {
 	}
 
 	edge := d.hostConfig("edge", joinAddress)
-	edge.Devices.Rules = []configs.Rule{stickRule, meterRule}
+	edge.Devices.Rules = rules
 	var socket mesh.Socket
 	if d.Outage {
 		d.firewall.Socket, err = mesh.ListenUDP(edge.Mesh.Listen)
@@ -205,6 +208,11 @@ func (d *demo) start(ctx, plugged context.Context) error {
 	return d.waitUntilReady(startup)
 }
 
+func (d *demo) isAvailable(name string) bool {
+	resolution, err := d.consumer.Resolve(name)
+	return err == nil && resolution.Device.State == client.DeviceAvailable
+}
+
 // waitUntilReady waits until all three hosts have joined, and the consumer has created its attachments.
 func (d *demo) waitUntilReady(ctx context.Context) error {
 	err := poll.Until(ctx, "three hosts join", func() bool { return d.consumer.Status().Members == 3 && d.edge.Status().Members == 3 })
@@ -213,12 +221,15 @@ func (d *demo) waitUntilReady(ctx context.Context) error {
 	}
 	for _, name := range []string{demoDevice, demoMeter} {
 		err = poll.Until(ctx, "the consumer has attached "+name, func() bool {
-			resolution, err := d.consumer.Resolve(name)
-			return err == nil && resolution.Device.State == client.DeviceAvailable && d.attachmentAddress(name, client.KindTCP) != ""
+			return d.isAvailable(name) && d.attachmentAddress(name, client.KindTCP) != ""
 		})
 		if err != nil {
 			return err
 		}
+	}
+	err = poll.Until(ctx, "the consumer lists "+demoConsole, func() bool { return d.isAvailable(demoConsole) })
+	if err != nil {
+		return err
 	}
 	return poll.Until(ctx, "the consumer has created the PTY", func() bool {
 		_, err := os.Stat(d.attachmentAddress(demoDevice, client.KindPTY))
@@ -229,14 +240,12 @@ func (d *demo) waitUntilReady(ctx context.Context) error {
 // serveWeb serves the consumer's web UI until ctx is done. It listens on a free port, because a real
 // agent on this host may be using the default port.
 func (d *demo) serveWeb(ctx context.Context) error {
-	token := rand.Text()
+	token, signIns := rand.Text(), new(web.SignIns)
 	return web.Run(ctx, web.Config{
-		Agent: d.consumer, Listen: "127.0.0.1:0", Logger: d.Logger, AdminToken: token, ControlSocket: d.controlSocket("consumer"),
+		Agent: d.consumer, Listen: "127.0.0.1:0", Logger: d.Logger, AdminToken: token, SignIns: signIns, ControlSocket: d.controlSocket("consumer"),
 		OnListening: func(address net.Addr) {
-			fmt.Fprintf(d.Out, "Or use the serial monitor in your browser. Sign in, then click %s:\n\n", demoDevice)
-			fmt.Fprintf(d.Out, "  web UI       http://%v\n  admin token  %s\n\n", address, naming.Printable(token))
-			fmt.Fprintf(d.Out, "Press Start and \"Enable sending\" to type. Click %s to watch a simulated meter.\n\n", demoMeter)
-			fmt.Fprint(d.Out, "Press Ctrl-C to stop the demo and remove its files.\n")
+			code, _ := signIns.NewCode() // the server holds its port by now
+			d.printWeb(address.(*net.TCPAddr).AddrPort(), code, token)
 		},
 	})
 }
@@ -324,4 +333,15 @@ func (d *demo) printStick() {
 		fmt.Fprintf(w, "  picocom -c %s\n  # or:\n", naming.ShellWord(d.attachmentAddress(demoDevice, client.KindPTY)))
 	}
 	fmt.Fprintf(w, "  %s console --echo --socket %s %s\n\n", naming.ShellWord(program), naming.ShellWord(d.controlSocket("consumer")), demoDevice)
+}
+
+func (d *demo) printWeb(address netip.AddrPort, code, token string) {
+	w := d.Out
+	fmt.Fprint(w, "Or try the terminal in your browser. The link signs you in once, within\n5 minutes. After that, sign in with the admin token:\n\n")
+	fmt.Fprintf(w, "  web UI        http://%v\n", address)
+	fmt.Fprintf(w, "  sign-in link  %s\n", naming.Printable(client.WebUIAnswer{Code: code}.Link(address)))
+	fmt.Fprintf(w, "  admin token   %s\n\n", naming.Printable(token))
+	fmt.Fprintf(w, "Click %s, \"Open terminal\" and \"Enable sending\", then type top.\n", demoConsole)
+	fmt.Fprintf(w, "To watch the meter, click %s and Start.\n\n", demoMeter)
+	fmt.Fprint(w, "Press Ctrl-C to stop the demo and remove its files.\n")
 }

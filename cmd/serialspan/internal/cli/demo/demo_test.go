@@ -111,8 +111,8 @@ func TestDemoConfigurations(t *testing.T) {
 	if n := len(all[2].Attachments); n != 3 {
 		t.Errorf("%s has %d attachments, want 3", all[2].Node.Name, n)
 	}
-	if n := len(all[1].Devices.Rules); n != 2 {
-		t.Errorf("%s has %d rules, want 2", all[1].Node.Name, n)
+	if n := len(all[1].Devices.Rules); n != 3 {
+		t.Errorf("%s has %d rules, want 3", all[1].Node.Name, n)
 	}
 }
 

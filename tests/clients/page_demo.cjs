@@ -1,0 +1,56 @@
+// The demo's console in a real browser. Screenshots go to DIR.
+//
+//   node page_demo.cjs SIGN-IN-LINK DIR
+"use strict";
+const assert = require("node:assert/strict");
+const { chromium } = require("playwright-core");
+
+async function useConsole(page, dir) {
+  const { keyboard } = page;
+  const terminal = page.getByRole("application", { name: "Terminal" });
+  const shows = (text) => terminal.getByText(text).first().waitFor();
+  const shoot = (name) => page.screenshot({ path: `${dir}/${name}.png` });
+
+  await page.getByRole("link", { name: "demo-console" }).first().click();
+  await page.getByRole("button", { name: "Open terminal" }).click();
+  await shows("demo@router:~$"); // from the history
+  await shoot("opened");
+
+  await page.getByRole("button", { name: "Enable sending" }).click();
+  await page.locator(".monitor textarea:focus").waitFor();
+  await keyboard.type("help\ncolours\nec");
+  for (const key of ["Tab", "s", "e", "d", "x", "Backspace", "ArrowLeft", "ArrowLeft", "h", "Enter"]) await keyboard.press(key);
+  await shows(/\$ echo shed$/);
+  await shows(/^shed$/);
+  await shoot("prompt");
+
+  await keyboard.type("top\n");
+  await keyboard.press("ArrowDown");
+  await shows("lan1 in the last minute");
+  assert.doesNotMatch(await terminal.innerText(), /echo shed/);
+  await page.emulateMedia({ colorScheme: "dark" });
+  await shoot("top");
+
+  await keyboard.type("qecho back\n");
+  await shows(/^back$/);
+  assert.match(await terminal.innerText(), /\$ top\ndemo@router:~\$ echo back\n/);
+}
+
+async function main(link, dir) {
+  const browser = await chromium.launch({ executablePath: "/usr/bin/chromium", args: ["--no-sandbox"] });
+  const page = await browser.newPage({ viewport: { width: 1280, height: 860 } });
+  const errors = [];
+  page.on("pageerror", (e) => errors.push(e));
+  try {
+    await page.goto(link);
+    await useConsole(page, dir);
+    assert.deepEqual(errors, []);
+  } finally {
+    await page.screenshot({ path: `${dir}/end.png`, fullPage: true }).finally(() => browser.close());
+  }
+}
+
+main(...process.argv.slice(2)).catch((e) => {
+  console.error(e);
+  process.exitCode = 1;
+});
