@@ -1,6 +1,10 @@
 package registry
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/serialspan/serialspan/mesh/problem"
+)
 
 // Phrases of Device.Detail that released members parse. They are wire format: never reword them.
 const (
@@ -17,5 +21,36 @@ const DetailLineWaits = "new line settings are waiting, because flow control has
 // IsUnplugged reports whether a device is away because it is unplugged. reason is the owner's
 // explanation, such as Device.Detail. An empty reason counts as unplugged.
 func IsUnplugged(reason string) bool {
-	return reason == "" || strings.HasPrefix(reason, DetailUnplugged)
+	return reason == "" || Detail(reason).SaysUnplugged()
+}
+
+// Detail is an owner's explanation, such as Device.Detail or the text with which it ends a session. It arrives as a
+// single string, which only these methods take apart.
+type Detail string
+
+// SaysUnplugged reports whether the owner has said that the stick is unplugged. Unlike IsUnplugged, it returns false
+// for an empty Detail, which a device also has if its owner cannot be reached.
+func (d Detail) SaysUnplugged() bool { return strings.HasPrefix(string(d), DetailUnplugged) }
+
+// IsShared reports whether the device has several writers.
+func (d Detail) IsShared() bool { return strings.HasPrefix(string(d), DetailShared) }
+
+// Program returns the program that has opened the port on the owner, or "" if d names none.
+func (d Detail) Program() string {
+	_, program, _ := strings.Cut(string(d), DetailInUseBy)
+	return program
+}
+
+// WithoutHeld returns d without the remark that a session waits for the device.
+func (d Detail) WithoutHeld() Detail { return Detail(strings.TrimSuffix(string(d), DetailHeld)) }
+
+// Split separates the cause from the owner's advice, which follows the last "; " outside quotes. Advice starts with a
+// word, so "open /srv/a; b/tty: permission denied" has none.
+func (d Detail) Split() (cause, next string) {
+	p := problem.New("", "", string(d))
+	firstWord, _, _ := strings.Cut(p.Next, " ")
+	if p.Next == "" || strings.Contains(firstWord, "/") {
+		return string(d), ""
+	}
+	return p.Cause, p.Next
 }

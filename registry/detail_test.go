@@ -21,3 +21,30 @@ func TestDetailPhrasesAreWireFormat(t *testing.T) {
 		}
 	}
 }
+
+// A device whose owner cannot be reached has an empty Detail, which must not evict its pods.
+func TestEmptyDetailDoesNotSayUnplugged(t *testing.T) {
+	for text, want := range map[string]bool{"": false, "unplugged": true, "unplugged, its session is held": true} {
+		if got := registry.Detail(text).SaysUnplugged(); got != want {
+			t.Errorf("SaysUnplugged of %q is %v, want %v", text, got, want)
+		}
+		if !registry.IsUnplugged(text) {
+			t.Errorf("IsUnplugged(%q) is false, want true", text)
+		}
+	}
+}
+
+func FuzzDetailSplit(f *testing.F) {
+	f.Add(`open "/srv/a; b": denied; check it`)
+	f.Add("open /srv/a; b/tty: denied")
+	f.Add("denied; ")
+	f.Fuzz(func(t *testing.T, text string) {
+		got, next := registry.Detail(text).Split()
+		if next != "" {
+			got += "; " + next
+		}
+		if got != text {
+			t.Errorf("the parts add up to %q, want %q", got, text)
+		}
+	})
+}

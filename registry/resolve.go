@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -40,12 +41,15 @@ func (e *NotFoundError) Error() string {
 	if len(e.Nearest) > 0 {
 		b.WriteString("; nearest: " + strings.Join(e.Nearest, ", "))
 	}
+	return b.String() + "; " + e.Advice()
+}
+
+// Advice implements problem.Adviser.
+func (e *NotFoundError) Advice() string {
 	if e.Node != "" {
-		b.WriteString("; see `serialspan nodes`")
-	} else {
-		b.WriteString("; see `serialspan devices`")
+		return "see `serialspan nodes`"
 	}
-	return b.String()
+	return "see `serialspan devices`"
 }
 
 // Unwrap returns ErrNotFound.
@@ -66,19 +70,28 @@ type AwayError struct {
 	Online []Status
 }
 
-func (e *AwayError) Error() string {
-	node := nodeText(e.Device.OwnerName, e.Device.Owner)
+func (e *AwayError) Error() string { return e.explain().String() }
+
+// Advice implements problem.Adviser.
+func (e *AwayError) Advice() string { return e.explain().Next }
+
+func (e *AwayError) explain() problem.Problem {
 	if !e.Device.OwnerAlive {
-		return e.offlineText()
+		return e.explainOffline()
 	}
+
+	node := nodeText(e.Device.OwnerName, e.Device.Owner)
 	if why := e.Device.Device.Detail; !IsUnplugged(why) {
-		return fmt.Sprintf("device %q is away: its host %s says: %s", e.Query, node, why)
+		cause, next := Detail(why).Split()
+		return problem.Problem{Cause: fmt.Sprintf("device %q is away: its host %s says: %s", e.Query, node, cause), Next: next}
 	}
-	text := fmt.Sprintf("device %q is away: it is unplugged from host %s; plug it in there, or into any other host", e.Query, node)
+
+	next := "plug it in there, or into any other host"
 	if e.Substitute != "" {
-		text += fmt.Sprintf(", or if %q there replaces it, run on that host: serialspan publish %s --name %s", e.Substitute, naming.ShellWord(e.Substitute), naming.ShellWord(e.Device.Device.Name))
+		next += fmt.Sprintf(", or if %q there replaces it, run on that host: serialspan publish %s --name %s",
+			e.Substitute, naming.ShellWord(e.Substitute), naming.ShellWord(e.Device.Device.Name))
 	}
-	return text
+	return problem.Problem{Cause: fmt.Sprintf("device %q is away: it is unplugged from host %s", e.Query, node), Next: next}
 }
 
 // Unwrap returns ErrAway.
@@ -99,7 +112,12 @@ func (e *AmbiguousError) Error() string {
 	if isLabels(e.Query) {
 		what = "these labels"
 	}
-	text := fmt.Sprintf("device %q is ambiguous: %d sticks have %s; open one of %s", e.Query, e.Sticks, what, strings.Join(e.Candidates, ", "))
+	return fmt.Sprintf("device %q is ambiguous: %d sticks have %s; %s", e.Query, e.Sticks, what, e.Advice())
+}
+
+// Advice implements problem.Adviser.
+func (e *AmbiguousError) Advice() string {
+	text := "open one of " + strings.Join(e.Candidates, ", ")
 	if e.Sticks > len(e.Candidates) {
 		text += ", or see `serialspan devices` for more"
 	}
@@ -122,18 +140,24 @@ type ChangedError struct {
 	Devices  []Status // up to 8 of the devices that match now
 }
 
-func (e *ChangedError) Error() string {
+func (e *ChangedError) Error() string { return e.explain().String() }
+
+// Advice implements problem.Adviser.
+func (e *ChangedError) Advice() string { return e.explain().Next }
+
+func (e *ChangedError) explain() problem.Problem {
+	const accept = "if that is the right one, run `serialspan accept %s`"
 	text := fmt.Sprintf("device %q: this host last opened it on host %s, but now ", e.Query, e.OpenedAt)
 	places := strings.Join(e.Now, ", ")
 	switch {
 	case isLabels(e.Query) && len(e.Now) > 1:
-		return text + "other sticks have the labels; open one of " + places
+		return problem.Problem{Cause: text + "other sticks have the labels", Next: "open one of " + places}
 	case isLabels(e.Query):
-		return text + fmt.Sprintf("a different stick has the labels: %s; if that is the right one, run `serialspan accept %s`", places, naming.ShellWord(e.Query))
+		return problem.Problem{Cause: text + "a different stick has the labels: " + places, Next: fmt.Sprintf(accept, naming.ShellWord(e.Query))}
 	case len(e.Now) > 1:
-		return text + fmt.Sprintf("other sticks have the name: %s; run `serialspan accept` with the right one", places)
+		return problem.Problem{Cause: text + "other sticks have the name: " + places, Next: "run `serialspan accept` with the right one"}
 	}
-	return text + fmt.Sprintf("a different stick has the name: %s; if that is the right one, run `serialspan accept %s`", places, naming.ShellWord(places))
+	return problem.Problem{Cause: text + "a different stick has the name: " + places, Next: fmt.Sprintf(accept, naming.ShellWord(places))}
 }
 
 // Unwrap returns ErrChanged.
@@ -284,13 +308,13 @@ func (r *Registry) offlineError(query string, place Status) error {
 // byNodeID returns a query that finds this device, regardless of the names that other hosts use.
 func (s Status) byNodeID() string { return s.Device.Name + "@" + s.Owner.String() }
 
-// offlineText returns the result of Error for a device whose owner is not alive.
-func (e *AwayError) offlineText() string {
+// explainOffline returns the result of Error for a device whose owner is not alive.
+func (e *AwayError) explainOffline() problem.Problem {
 	node := nodeText(e.Device.OwnerName, e.Device.Owner)
 	const check = "switch that host on, or check its agent and network"
 	text := fmt.Sprintf("device %q is away: its host %s cannot be reached", e.Query, node)
 	if len(e.Online) == 0 {
-		return text + "; " + check
+		return problem.Problem{Cause: text, Next: check}
 	}
 
 	var online, steps []string
@@ -308,5 +332,8 @@ func (e *AwayError) offlineText() string {
 		text = fmt.Sprintf("device %q is away: its host %s is offline", e.Query, node)
 		condition = "only if you reinstalled it"
 	}
-	return fmt.Sprintf("%s; %s, but may be a different stick; %s: %s", text, strings.Join(online, ", "), condition, strings.Join(steps, " or "))
+	return problem.Problem{
+		Cause: fmt.Sprintf("%s; %s, but may be a different stick", text, strings.Join(online, ", ")),
+		Next:  condition + ": " + strings.Join(steps, " or "),
+	}
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -126,6 +127,9 @@ func (e *Error) Error() string {
 	return e.Text + "; " + e.Next
 }
 
+// Advice implements problem.Adviser.
+func (e *Error) Advice() string { return e.Next }
+
 // Unwrap returns the code.
 func (e *Error) Unwrap() error { return e.Code }
 
@@ -140,40 +144,48 @@ func AsError(err error) *Error {
 		return found
 	}
 
-	device := "NAME"
-	if closed, ok := errors.AsType[*session.CloseError](err); ok && closed.Device != "" {
-		device = closed.Device
+	code, next := codeOf(use.ReasonOf(err))
+	return &Error{Code: code, Text: err.Error(), Next: next}
+}
+
+// codeOf returns the code and the next step for a reason.
+func codeOf(why use.Reason) (code Code, next string) {
+	switch {
+	case errors.Is(why.Err, ErrNoAgent):
+		return Stopping, "" // the error's text already includes the next step
+	case why.Kind == use.ReasonNoAnswer:
+		return Away, `"serialspan nodes" shows its state`
+	case why.IsTurnLost:
+		return Away, ""
+	case errors.Is(why.Err, line.ErrNoSignals):
+		return Unsupported, ""
 	}
 
-	for _, row := range []struct {
-		is   error
-		code Code
-		next string
-	}{
-		{ErrNoAgent, Stopping, ""}, // the error's text already includes the next step
-		{use.ErrNoAnswer, Away, "\"serialspan nodes\" shows its state"},
-		{use.ErrTurnLost, Away, ""},
-		{line.ErrNoSignals, Unsupported, ""},
-		{session.CodeNotFound, NotFound, ""},
-		{session.CodeBusy, Busy, "take it with --take, or watch its traffic: serialspan monitor " + naming.ShellWord(device)},
-		{session.CodeFull, Busy, "\"serialspan sessions\" on the device's host lists them"},
-		{session.CodeOccupied, Busy, "stop that program, or let it use the device through an attachment"},
-		{session.CodeKicked, Kicked, "take it back with --take"},
-		{session.CodeRefused, Refused, ""}, // the owner's text already includes the next step
-		{session.CodeGone, Away, ""},
-		{session.CodeRemoved, Refused, ""},
-		{session.CodeWithdrawn, NotFound, "run \"serialspan ports\" on its host to see why"},
-		{session.CodeShuttingDown, Stopping, ""},
-	} {
-		if errors.Is(err, row.is) {
-			return &Error{Code: row.code, Text: err.Error(), Next: row.next}
-		}
+	switch why.Code {
+	case session.CodeNotFound:
+		return NotFound, ""
+	case session.CodeBusy:
+		return Busy, "take it with --take, or watch its traffic: serialspan monitor " + naming.ShellWord(cmp.Or(why.Device, "NAME"))
+	case session.CodeFull:
+		return Busy, `"serialspan sessions" on the device's host lists them`
+	case session.CodeOccupied:
+		return Busy, "stop that program, or let it use the device through an attachment"
+	case session.CodeKicked:
+		return Kicked, "take it back with --take"
+	case session.CodeRefused, session.CodeRemoved:
+		return Refused, "" // the text of a refusal already includes the next step
+	case session.CodeGone:
+		return Away, ""
+	case session.CodeWithdrawn:
+		return NotFound, `run "serialspan ports" on its host to see why`
+	case session.CodeShuttingDown:
+		return Stopping, ""
 	}
 
-	if code, ok := errors.AsType[Code](err); ok {
-		return &Error{Code: code, Text: err.Error()}
+	if code, ok := errors.AsType[Code](why.Err); ok {
+		return code, ""
 	}
-	return &Error{Code: Failed, Text: err.Error()}
+	return Failed, ""
 }
 
 // ErrNoAgent is wrapped by NoAgentError.
@@ -186,12 +198,15 @@ type NoAgentError struct {
 }
 
 // Error names the socket and the next step.
-func (e *NoAgentError) Error() string {
+func (e *NoAgentError) Error() string { return "no agent at " + e.Socket + ": " + e.Next() }
+
+// Next says how to get an agent running on this host.
+func (e *NoAgentError) Next() string {
 	service, installed := FindService(e.Socket)
 	if installed && !configured() {
-		return fmt.Sprintf("no agent at %s: this host is not in a cluster yet; create one with \"serialspan init\", or join one with \"serialspan join\"", e.Socket)
+		return `this host is not in a cluster yet; create one with "serialspan init", or join one with "serialspan join"`
 	}
-	text := fmt.Sprintf("no agent at %s: start it with %q", e.Socket, StartCommand(e.Socket))
+	text := fmt.Sprintf("start it with %q", StartCommand(e.Socket))
 	if installed {
 		text += fmt.Sprintf("; if it exits again, check %q", service.Log)
 	}

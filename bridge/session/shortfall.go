@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math"
 	"time"
+
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // These constants decide when a link is reported as too slow for the data that is written to it.
@@ -45,16 +47,25 @@ func ParseThin(f Frame) (s Shortfall, ok bool) {
 // DescribeThin describes a link to the host node that is too slow, in the form "cause; next step".
 // device and program are the shortfalls of the two directions. It returns "" if both are zero.
 func DescribeThin(node string, device, program Shortfall) string {
+	return ThinProblem(node, device, program).String()
+}
+
+// ThinProblem is like DescribeThin, but returns a problem without an Object. It is zero if both shortfalls are.
+func ThinProblem(node string, device, program Shortfall) problem.Problem {
 	subject, short := "the device sends", device
 	if short == (Shortfall{}) {
 		subject, short = "the program writes", program
 	}
 	if short == (Shortfall{}) {
-		return ""
+		return problem.Problem{}
 	}
 	kbit := func(bytes uint32) float64 { return float64(bytes) * 8 / 1000 }
-	return fmt.Sprintf("the link to host %s is too slow: %s %.1f kbit/s, but the link carries only %.1f kbit/s, so the delay keeps growing; "+
-		"send less, or use a faster link (a mobile plan may be past its data cap)", node, subject, kbit(short.Written), kbit(short.Carried))
+	return problem.Problem{
+		Code: problem.PathThin,
+		Cause: fmt.Sprintf("the link to host %s is too slow: %s %.1f kbit/s, but the link carries only %.1f kbit/s, so the delay keeps growing",
+			node, subject, kbit(short.Written), kbit(short.Carried)),
+		Next: "send less, or use a faster link (a mobile plan may be past its data cap)",
+	}
 }
 
 // timedShortfall is a Shortfall with the time at which it was measured, received or sent.

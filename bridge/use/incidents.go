@@ -10,11 +10,13 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/incident"
+	"github.com/serialspan/serialspan/bridge/internal/reason"
 	"github.com/serialspan/serialspan/bridge/internal/standstill"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry"
 )
 
 // Incident is something that has happened to a program or a device. The agent records it as an event.
@@ -37,7 +39,7 @@ type reporter struct {
 	mu           sync.Mutex
 	target       Target    // result of the last lookup; before that, only the device name is set
 	outageStart  time.Time // zero if there is no outage
-	cause        error     // cause of the current outage
+	cause        Reason    // cause of the current outage
 	outageTarget Target    // where the device was when cause occurred; it may have moved since
 	hadDevice    bool      // the program has had access to the device at some point
 }
@@ -118,11 +120,6 @@ func (r *reporter) noteTarget(t Target) {
 	}
 }
 
-// savedCause is the cause of an outage, as described by the previous process.
-type savedCause string
-
-func (c savedCause) Error() string { return string(c) }
-
 // save returns the owner and the current outage of a suspended use. age is the age of the use's link.
 //
 // If the use has a session, two kinds of outage are not saved. A short one may be caused by the suspension itself.
@@ -134,13 +131,13 @@ func (r *reporter) save(owner identity.NodeID, age time.Duration, hasSession boo
 	if r.target.Owner == owner {
 		past.Node = r.target.Node
 	}
-	if r.cause == nil {
+	if r.outageStart.IsZero() {
 		return past
 	}
 	lasted := time.Since(r.outageStart)
 	isLastingPathOutage := lasted >= minOutage && !isFromOwner(r.cause)
 	if !hasSession || isLastingPathOutage {
-		past.Cause = r.describeLocked()
+		past.Cause = r.describeLocked().String()
 		past.Since = age - lasted
 	}
 	return past
@@ -155,13 +152,13 @@ func (r *reporter) restore(past SavedPast, device string, age time.Duration) {
 	r.hadDevice = true
 	if past.Cause != "" {
 		r.outageStart = time.Now().Add(past.Since - age)
-		r.cause = savedCause(past.Cause)
+		r.cause = Reason{Kind: reason.Saved, Detail: registry.Detail(past.Cause)}
 	}
 }
 
 // noteFailure starts an outage that began lasted ago. If an outage is already in progress, its cause is replaced
 // only by a more specific one.
-func (r *reporter) noteFailure(cause error, lasted time.Duration) {
+func (r *reporter) noteFailure(cause Reason, lasted time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.outageStart.IsZero() {
@@ -175,7 +172,7 @@ func (r *reporter) noteFailure(cause error, lasted time.Duration) {
 }
 
 // isMoreSpecific reports whether cause explains an outage better than the previous cause does.
-func isMoreSpecific(cause, previous error) bool {
+func isMoreSpecific(cause, previous Reason) bool {
 	if isFromOwner(cause) && !isFromOwner(previous) {
 		return true
 	}
@@ -203,37 +200,27 @@ func (r *reporter) outageLength() time.Duration {
 	return time.Since(r.outageStart)
 }
 
-func isFromOwner(err error) bool { return isClose(err) || errors.Is(err, session.CodeGone) }
+func isFromOwner(why Reason) bool { return why.Kind == reason.Closed || why.Code == session.CodeGone }
 
-func isSilence(err error) bool {
-	return errors.Is(err, ErrNoAnswer) || errors.Is(err, session.ErrSilent)
-}
+func isSilence(why Reason) bool { return why.Kind == reason.NoAnswer || why.Kind == reason.Silent }
 
-// isVague reports whether err says only that there is no stream. The fault may be on either host, or between them.
-func isVague(err error) bool {
-	_, isMissing := errors.AsType[*TargetError](err)
-	_, isSaved := err.(savedCause)
-	isDecision := isLossOfPower(err) || errors.Is(err, ErrTurnLost)
-	if isMissing || isSaved || isDecision {
-		return false
-	}
-	return !isFromOwner(err) && !isSilence(err) && !errors.Is(err, session.ErrProtocol)
-}
+// isVague reports whether a reason says only that there is no stream.
+func isVague(why Reason) bool { return why.Kind == reason.Unknown && !isFromOwner(why) }
 
 // recoveryTime is how long a host may need to reach the other members again after it was paused.
 const recoveryTime = 10 * time.Second
 
-// describeLocked returns the cause of the current outage as text. mu is held.
-func (r *reporter) describeLocked() string {
+// describeLocked returns the cause of the current outage in words. mu is held.
+func (r *reporter) describeLocked() problem.Problem {
 	pause := r.pauses.Last()
 	if !isFromOwner(r.cause) && pause.Began.Sub(r.outageStart) < standstill.MinPause && time.Since(pause.Ended) < recoveryTime {
-		return "its own host was paused"
+		return problem.Problem{Cause: "its own host was paused"}
 	}
 	return describe(r.cause, r.outageTarget)
 }
 
 // endOutage ends the outage, and returns its length and cause. The length is 0 if there was none.
-func (r *reporter) endOutage() (lasted time.Duration, cause string, hadDevice bool) {
+func (r *reporter) endOutage() (lasted time.Duration, cause problem.Problem, hadDevice bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.outageStart.IsZero() {
@@ -243,7 +230,7 @@ func (r *reporter) endOutage() (lasted time.Duration, cause string, hadDevice bo
 	hadDevice = r.hadDevice
 	r.hadDevice = true
 	r.outageStart = time.Time{}
-	r.cause = nil
+	r.cause = Reason{}
 	return lasted, cause, hadDevice
 }
 
@@ -251,7 +238,7 @@ func (r *reporter) endOutage() (lasted time.Duration, cause string, hadDevice bo
 // the session has survived the outage.
 func (r *reporter) noteRecovery(isSameSession bool) {
 	r.mu.Lock()
-	mayHaveStarted := r.target.isZigbeeStick() && (!isSameSession || errors.Is(r.cause, session.CodeGone))
+	mayHaveStarted := r.target.isZigbeeStick() && (!isSameSession || r.cause.Code == session.CodeGone)
 	r.mu.Unlock()
 	lasted, cause, hadDevice := r.endOutage()
 	text := "{program} had an outage of {time}, and its session resumed: "
@@ -265,18 +252,18 @@ func (r *reporter) noteRecovery(isSameSession bool) {
 	case !isSameSession:
 		text = "{program} had an outage of {time}, and continued with a new session: "
 	}
-	cause = problem.New("", "", cause).Cause // drop the suggested next step, because the outage is over
-	r.add(Incident{Kind: incident.Outage, Text: text + cause, Lasted: lasted})
+	r.add(Incident{Kind: incident.Outage, Text: text + cause.Cause, Lasted: lasted}) // no next step, because the outage is over
 }
 
 // reportEnd reports the end of the use, unless the program simply closed a working device. isHungUp is true if the
 // use ended because of err, and not at the program's request.
 func (r *reporter) reportEnd(err error, isHungUp bool) {
-	lasted, cause, hadDevice := r.endOutage()
+	lasted, outage, hadDevice := r.endOutage()
+	cause := outage.String()
 	hasOwnCause := isHungUp && !errors.Is(err, errHoldExpired)
 	if cause == "" || hasOwnCause {
 		r.mu.Lock()
-		cause = describe(err, r.target)
+		cause = describe(ReasonOf(err), r.target).String()
 		r.mu.Unlock()
 	}
 
@@ -329,36 +316,45 @@ func knownLoss(c session.Control) uint64 {
 	return c.Lost
 }
 
-// describe explains in the past tense why no data could be transferred.
-func describe(err error, t Target) string {
+// describe explains in the past tense why no data could be transferred. The result has only a cause and a next step.
+func describe(why Reason, t Target) problem.Problem {
 	node := "the device's host"
 	if !t.Owner.IsZero() {
 		node = t.node()
 	}
 
-	if missing, ok := errors.AsType[*TargetError](err); ok {
-		return missing.Error()
-	}
-	closed, ok := errors.AsType[*session.CloseError](err)
 	switch {
-	case isVague(err):
-		return "there was no connection to " + node
-	case errors.Is(err, session.CodeGone) && profile.IsGateway(t.Stick.Path):
-		return node + " had no connection to the gateway"
+	case why.Kind == reason.Lookup:
+		if p := problem.FromError("", "", why.Err); p.Next != "" {
+			return p
+		}
+		return quote("", registry.Detail(why.Error())) // an agent sends the registry's errors to a program as one string
+	case why.Kind == reason.Saved:
+		return quote("", why.Detail)
+	case isVague(why):
+		return problem.Problem{Cause: "there was no connection to " + node}
+	case why.Code == session.CodeGone && profile.IsGateway(t.Stick.Path):
+		return problem.Problem{Cause: node + " had no connection to the gateway"}
 	// The owner's text is not used, because it often names only a failed read. The owner's own event has the real
 	// cause.
-	case errors.Is(err, session.CodeGone):
-		return "the device on " + node + " was unplugged or had failed"
-	case !ok && isSilence(err):
-		return node + " did not respond"
-	case !ok:
-		return err.Error()
-	case closed.Code == session.CodeShuttingDown:
-		return "the agent on " + node + " was stopped"
-	case strings.HasPrefix(closed.Text, session.TakenBy), closed.Code == session.CodeBusy && closed.Text != "":
-		return "the device was " + closed.Text
-	case closed.Text == "":
-		return closed.Code.Error()
+	case why.Code == session.CodeGone:
+		return problem.Problem{Cause: "the device on " + node + " was unplugged or had failed"}
+	case isSilence(why):
+		return problem.Problem{Cause: node + " did not respond"}
+	case why.Kind != reason.Closed:
+		return problem.FromError("", "", why.Err)
+	case why.Code == session.CodeShuttingDown:
+		return problem.Problem{Cause: "the agent on " + node + " was stopped"}
+	case why.Detail == "":
+		return problem.Problem{Cause: why.Code.Error()}
+	case why.NamesTaker(), why.Code == session.CodeBusy:
+		return quote("the device was ", why.Detail)
 	}
-	return closed.Code.Error() + ": " + closed.Text
+	return quote(why.Code.Error()+": ", why.Detail)
+}
+
+// quote returns the words of another process, with an introduction before their cause.
+func quote(introduction string, words registry.Detail) problem.Problem {
+	cause, next := words.Split()
+	return problem.Problem{Cause: introduction + cause, Next: next}
 }

@@ -299,7 +299,7 @@ func (u *Use) noteControl(c session.Control) {
 		u.Report(incident.Lost(incident.ToDevice, knownLoss(c), ""))
 		u.log.Warn("bytes for the device may not have reached it", "lost", c.Lost, "unknown", c.Unknown)
 	case c.Kind == session.KindPort && c.Bits == session.PortAway:
-		u.reporter.noteFailure(&AwayError{Device: u.Device, Text: u.uart.Away()}, 0)
+		u.reporter.noteFailure(ReasonOf(&AwayError{Device: u.Device, Text: u.uart.Away()}), 0)
 	case c.Kind == session.KindPort:
 		u.reporter.noteRecovery(true)
 	case c.Kind == session.KindUsers:

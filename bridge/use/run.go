@@ -2,9 +2,7 @@ package use
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/backoff"
@@ -123,7 +121,7 @@ func (u *Use) serveStream(dialCtx, ctx context.Context, isPolite bool) (lasted t
 		u.outages.attemptFailed(err)
 		u.firstTurn.attemptFailed(err, time.Since(dialed))
 		if ctx.Err() == nil {
-			u.reporter.noteFailure(err, time.Since(dialed))
+			u.reporter.noteFailure(ReasonOf(err), time.Since(dialed))
 		}
 		return 0, err
 	}
@@ -150,7 +148,7 @@ func (u *Use) serveStream(dialCtx, ctx context.Context, isPolite bool) (lasted t
 	u.lastStream = lastStream{began: began, slept: slept, lastFrameAt: time.Now().Add(-l.Silence()), wasStalled: stalled > 0, deviceAway: u.UART().Away != ""}
 
 	if ctx.Err() == nil || stalled > 0 {
-		u.reporter.noteFailure(err, stalled)
+		u.reporter.noteFailure(ReasonOf(err), stalled)
 	}
 	if ctx.Err() == nil && !isClose(err) {
 		u.log.Info("stream to the device broke; its session is kept", "session", l.ID, "err", err)
@@ -181,11 +179,11 @@ func hangUpError(reason lifecycle.Reason, err error) error {
 
 // reportBusy calls Options.OnBusy if the owner has given a new reason.
 func (l *loop) reportBusy(err error) {
-	closed, ok := errors.AsType[*session.CloseError](err)
-	if !ok {
+	why := ReasonOf(err)
+	if why.Kind != ReasonClosed {
 		return
 	}
-	reason := strings.TrimSuffix(closed.Code.Error()+": "+closed.Text, ": ")
+	reason := why.WithDetail(why.Code.Error())
 	if reason != l.busyReason {
 		l.busyReason = reason
 		l.use.OnBusy(reason)

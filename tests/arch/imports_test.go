@@ -23,7 +23,7 @@ var floors = [][]string{
 	{"mesh/identity", "bridge/line", "registry/naming", "mesh/rawio", "mesh/internal/pktinfo", "mesh/canonical", "mesh/internal/quota", "mesh/internal/congestion", "configs/internal/yamlfile"}, // basic types and helpers
 	{"bridge/internal/age", "bridge/internal/incident", "bridge/internal/port/wincom", "configs/internal/secrets"},
 	{"mesh/roster", "mesh/internal/topology", "mesh/internal/turns", "mesh/internal/trust/keyring", "mesh/internal/trust/removal", "mesh/peering", "mesh/internal/probe", "bridge/session", "bridge/rfc2217", "bridge/esphome", "bridge/zwave", "bridge/internal/usb/ftdi", "bridge/internal/zigbee/zigbeeframe", "bridge/internal/modbus", "registry", "bridge/capture"}, // state machines without I/O
-	{"mesh/internal/join", "mesh/internal/trust/admission", "bridge/profile", "bridge/internal/uart", "bridge/internal/lifecycle", "bridge/internal/deadline", "bridge/internal/modbus/consumer", "bridge/internal/zigbee/ash"},
+	{"mesh/internal/join", "mesh/internal/trust/admission", "bridge/profile", "bridge/internal/uart", "bridge/internal/lifecycle", "bridge/internal/reason", "bridge/internal/deadline", "bridge/internal/modbus/consumer", "bridge/internal/zigbee/ash"},
 	{"mesh/internal/underlay", "mesh/internal/tunnel", "mesh/internal/quicnet", "mesh/internal/gossip", "mesh/kubespan", // adapters
 		"mesh/internal/memnet", "mesh/internal/beacon", "mesh/internal/websocket", "bridge/publish/internal/uevent", "bridge/pathwatch", "bridge/mdns", "bridge/internal/port", "bridge/internal/pty", "bridge/internal/seccomp", "bridge/internal/usb/vhci", "bridge/handover",
 		"bridge/internal/backoff", "bridge/internal/link", "bridge/internal/slot"},
@@ -85,7 +85,7 @@ var walls = []struct {
 	{from: "bridge/attach/internal/modbusport", to: "bridge/internal/pty"},
 	{from: "bridge/use", to: "bridge/internal/slot"},
 	{from: "bridge/client", to: "bridge/internal/slot"},
-	{from: "registry", to: "mesh", except: []string{"mesh/identity", "mesh/canonical"}},
+	{from: "registry", to: "mesh", except: []string{"mesh/identity", "mesh/canonical", "mesh/problem"}},
 	{from: "registry", to: "bridge"},
 	{from: "configs", to: "mesh", except: []string{"mesh/identity", "mesh/spelling", "mesh/problem", "mesh/system"}},
 	{from: "configs", to: "registry", except: []string{"registry/naming"}},

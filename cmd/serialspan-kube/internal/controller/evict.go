@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -66,7 +65,7 @@ func (all evictions) note(d serialdevice.SerialDevice, named []client.Device) {
 // not enough, because it is also "away" during any outage. Hosts of all versions begin Detail with
 // "unplugged".
 func isUnplugged(d client.Device) bool {
-	return d.State == client.DeviceAway && strings.HasPrefix(d.Detail, registry.DetailUnplugged) // an empty Detail is no proof
+	return d.State == client.DeviceAway && registry.Detail(d.Detail).SaysUnplugged() // an empty Detail is no proof
 }
 
 // keep deletes the absences of SerialDevices that are not in devices.

@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/homeassistant"
@@ -55,13 +54,13 @@ func (a *Agent) Client() *client.Client {
 // ProgramUses returns the use.Config that the control socket would give to a program run by the given user.
 func (a *Agent) ProgramUses(user int, device string) use.Config {
 	config := a.consumer.ObserveProgram(control.Caller{User: user}, device, a.Uses())
-	config.Report = func(i use.Incident) { a.events.ReportProgram(i, fmt.Sprint(waits.UserConsumer, user), false) }
+	config.Report = func(i use.Incident) { a.events.ReportProgram(i, waits.User(user).String(), false) }
 	return config
 }
 
 // AttachmentClient returns a client whose opens are attributed to the attachment x.
 func (a *Agent) AttachmentClient(x client.Attachment) *client.Client {
-	uses := a.consumer.Waits.Observe(waits.Key{Consumer: waits.AttachmentConsumer + x.Where, Device: x.Device}, a.Uses())
+	uses := a.consumer.Waits.Observe(waits.Key{Consumer: waits.Attachment(x.Where), Device: x.Device}, a.Uses())
 	return client.New(client.Config{Sessions: &uses})
 }
 

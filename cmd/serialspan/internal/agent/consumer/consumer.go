@@ -13,7 +13,6 @@ package consumer
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"log/slog"
 	"slices"
 
@@ -203,7 +202,7 @@ func (c *Consumer) observeAttachment(where, device string, config use.Config) us
 // Waits is given the original errors of target.
 func (c *Consumer) ObserveProgram(who control.Caller, device string, config use.Config) use.Config {
 	config.Resolve = c.target
-	config = c.Waits.Observe(waits.Key{Consumer: fmt.Sprint(waits.UserConsumer, who.User), Device: device}, config)
+	config = c.Waits.Observe(waits.Key{Consumer: waits.User(who.User), Device: device}, config)
 	observed := config.Resolve
 	config.Resolve = func(ctx context.Context, query string) (use.Target, error) {
 		target, err := observed(ctx, query)
@@ -214,13 +213,13 @@ func (c *Consumer) ObserveProgram(who control.Caller, device string, config use.
 
 func (c *Consumer) observeHomeAssistant(device string, config use.Config) use.Config {
 	config.Report = c.events.ReportConsumer
-	return c.Waits.Observe(waits.Key{Consumer: waits.HomeAssistantConsumer, Device: device}, config)
+	return c.Waits.Observe(waits.Key{Consumer: waits.Consumer{Kind: waits.HomeAssistantConsumer}, Device: device}, config)
 }
 
 // AddIncident implements control.Consumer.
 func (c *Consumer) AddIncident(ctx context.Context, i use.Incident) {
 	who := control.CallerOf(ctx)
-	c.events.ReportProgram(i, fmt.Sprint(waits.UserConsumer, who.User), who.IsPrivileged())
+	c.events.ReportProgram(i, waits.User(who.User).String(), who.IsPrivileged())
 }
 
 // Problems returns the problems of attachments, offers and names.

@@ -17,7 +17,7 @@ import (
 const denialCheckInterval = time.Minute
 
 func attachmentKey(where, device string) waits.Key {
-	return waits.Key{Consumer: waits.AttachmentConsumer + where, Device: device}
+	return waits.Key{Consumer: waits.Attachment(where), Device: device}
 }
 
 // Denials returns the denials that should be reported. It omits an attachment whose device is missing,

@@ -64,7 +64,12 @@ func Open(config Config) *Log {
 	}, func(record []byte) { unread = cmp.Or(unread, l.Restore(record)) })
 	l.startEvents = l.Journal.Start()
 	if err = cmp.Or(err, unread); err != nil {
-		damage := problem.Newf(problem.StateDamaged, "state file "+fileName, "earlier events may be missing: %v; check the disk", err)
+		damage := problem.Problem{
+			Code:   problem.StateDamaged,
+			Object: "state file " + fileName,
+			Cause:  "earlier events may be missing: " + err.Error(),
+			Next:   "check the disk",
+		}
 		l.startEvents = append(l.startEvents, l.Journal.AddProblem(journal.Problem{Code: string(damage.Code), Text: damage.String()}, time.Now()))
 	}
 	l.SetClock(config.Clock.Wall(), nil, time.Now())
@@ -254,7 +259,12 @@ func (l *Log) Retry() { l.file.Retry() }
 func (l *Log) Problems() (all []problem.Problem) {
 	all = l.file.Stuck()
 	if err := l.file.Err(); err != nil {
-		all = append(all, problem.Newf(problem.StateNotWritten, "state directory", "the latest events will be lost on restart: %v; free up space or repair the disk", err))
+		all = append(all, problem.Problem{
+			Code:   problem.StateNotWritten,
+			Object: "state directory",
+			Cause:  "the latest events will be lost on restart: " + err.Error(),
+			Next:   "free up space or repair the disk",
+		})
 	}
 	for _, t := range l.Recent(time.Now()) {
 		all = append(all, problem.Problem{

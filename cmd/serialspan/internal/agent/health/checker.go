@@ -126,7 +126,13 @@ func (h *Checker) deviceProblems() []problem.Problem {
 		if d.State != client.DeviceFault {
 			continue
 		}
-		p := problem.New(problem.DeviceUnusable, "device "+d.Name, cmp.Or(naming.Printable(d.Detail), "the device has failed")).OrNext("check the device and its cable, and read the kernel log")
+		cause, next := registry.Detail(naming.Printable(d.Detail)).Split()
+		p := problem.Problem{
+			Code:   problem.DeviceUnusable,
+			Object: "device " + d.Name,
+			Cause:  cmp.Or(cause, "the device has failed"),
+			Next:   cmp.Or(next, "check the device and its cable, and read the kernel log"),
+		}
 		if d.Detail == publish.DetailConsole {
 			if d.NodeID == self {
 				continue // the publisher reports this itself, with the exact console= option

@@ -12,9 +12,9 @@ import (
 func (h *Checker) denialProblems() (all []problem.Problem) {
 	for key, denial := range h.config.Consumer.Denials() {
 		p := h.explain(waits.Wait{Key: key, Owner: denial.Owner, Cause: denial.Cause})
-		p.Object = key.Consumer
+		p.Object = key.Consumer.String()
 		p.Device = key.Device
-		p.Affects = key.Consumer
+		p.Affects = key.Consumer.String()
 		p.Since = denial.Since
 		all = append(all, p)
 	}

@@ -168,3 +168,42 @@ func TestWordingOfReasons(t *testing.T) {
 		t.Errorf("the wording differs from %s; run this test with -update, and review the difference", file)
 	}
 }
+
+// Separators and quotes in a name, a path or an owner's text must not move the boundary between cause and advice. So
+// the result must be that for a plain word, with the word replaced.
+func TestOddTextKeepsCauseAndAdviceApart(t *testing.T) {
+	const plain = "/PLAIN WORD"
+	translate := func(word string) (all []problem.Problem) {
+		errs := []error{&use.AwayError{Device: word, Text: "open " + word}, use.ErrNoAnswer, waits.ErrBroken, waits.ErrStuck, waits.ErrTailStuck}
+		for _, text := range []string{"open " + word + ": denied", fmt.Sprintf("open %q: denied; check %[1]q", word)} {
+			for code := session.CodeNormal; code <= session.CodeOccupied; code++ {
+				errs = append(errs, &session.CloseError{Code: code, Device: word, Text: text})
+			}
+			all = append(all, resolver.Problem(&registry.AwayError{Query: word, Device: stick(word, text, true)}, shed))
+		}
+		for _, err := range errs {
+			api, command := client.AsError(err), client.AsError(view.Reason(word, err))
+			all = append(all,
+				causeOf(waits.Wait{Key: waits.Key{Consumer: waits.Attachment(word), Device: word}, Cause: err}, waitFacts{node: word}),
+				problem.Problem{Cause: api.Text, Next: api.Next},
+				problem.Problem{Cause: command.Text, Next: command.Next},
+				problem.Problem{Cause: eventOf(t, err, word)},
+			)
+		}
+		for _, err := range lookupFailures(word, word) {
+			all = append(all, resolver.Problem(err, shed))
+		}
+		return all
+	}
+
+	want := translate(plain)
+	unquote := strings.NewReplacer(`\"`, `"`, `'\''`, `'`).Replace
+	for _, odd := range []string{`/srv/a; b/tty`, `/srv/"a; b/tty`, `/srv/'a; b/"c; d"/it's`} {
+		restore := func(text string) string { return strings.ReplaceAll(unquote(text), odd, plain) }
+		for i, got := range translate(odd) {
+			if restore(got.Cause) != want[i].Cause || restore(got.Next) != want[i].Next {
+				t.Errorf("with %s: got [%s] [%s], want the form [%s] [%s]", odd, got.Cause, got.Next, want[i].Cause, want[i].Next)
+			}
+		}
+	}
+}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
@@ -32,23 +31,27 @@ func (h *Checker) WaitProblems(waiting []waits.Wait) []problem.Problem {
 		object := "program"
 		who := programName(w)
 		affects := programName(w)
-		if where, isAttachment := strings.CutPrefix(w.Consumer, waits.AttachmentConsumer); isAttachment {
+		if w.Consumer.Kind == waits.AttachmentConsumer {
 			if missing == nil {
 				attachments = h.config.Consumer.AttachmentSet.Places()
 				missing, _ = h.config.Consumer.AttachmentSet.CheckMissing()
 			}
-			isWanted := slices.ContainsFunc(attachments, func(x client.Attachment) bool { return x.Where == where && x.Device == w.Device })
+			isWanted := slices.ContainsFunc(attachments, func(x client.Attachment) bool { return x.Where == w.Consumer.ID && x.Device == w.Device })
 			isMissing := missing[w.Device] != nil && !resolver.IsEarly(missing[w.Device])
 			if !isWanted || isMissing {
 				continue // AttachmentSet.Problems reports a missing device
 			}
-			object = w.Consumer
+			object = w.Consumer.String()
 			who = "its program"
 		}
 
 		var p problem.Problem
 		if _, ok := errors.AsType[*waits.LineError](w.Cause); ok {
-			p = problem.Newf(problem.DeviceSpeed, "", "%s uses %q at a different speed: %v; set a speed that the device supports, and use it in all programs that share it", who, w.Device, w.Cause)
+			p = problem.Problem{
+				Code:  problem.DeviceSpeed,
+				Cause: fmt.Sprintf("%s uses %q at a different speed: %v", who, w.Device, w.Cause),
+				Next:  "set a speed that the device supports, and use it in all programs that share it",
+			}
 		} else {
 			p = h.explain(w)
 			p.Cause = fmt.Sprintf("%s has waited %v for %q: %s", who, w.For.Round(time.Second), w.Device, p.Cause)
@@ -66,21 +69,21 @@ func (h *Checker) WaitProblems(waiting []waits.Wait) []problem.Problem {
 // programName names a consumer, for use in a message.
 func programName(w waits.Wait) string {
 	switch {
-	case !strings.HasPrefix(w.Consumer, waits.UserConsumer):
-		return w.Consumer
+	case w.Consumer.Kind != waits.UserConsumer:
+		return w.Consumer.String()
 	case w.Claim != "":
 		return "the pod with claim " + w.Claim
 	case w.Kind == string(client.KindConsole):
-		return "a console of " + w.Consumer
+		return "a console of " + w.Consumer.String()
 	}
-	return "a program of " + w.Consumer
+	return "a program of " + w.Consumer.String()
 }
 
 // explain returns the problem of a wait, without its object.
 func (h *Checker) explain(w waits.Wait) problem.Problem {
 	self := h.mesh.Self()
-	if target, ok := errors.AsType[*use.TargetError](w.Cause); ok {
-		return resolver.Problem(target.Err, self)
+	if why := use.ReasonOf(w.Cause); why.Kind == use.ReasonLookup {
+		return resolver.Problem(why.Err, self)
 	}
 
 	found, err := h.config.Consumer.Resolver.Resolve(w.Device)
@@ -116,8 +119,8 @@ func (h *Checker) factsOf(w waits.Wait, device registry.Device) waitFacts {
 		device: device,
 		narrow: problem.New(problem.PathNarrow, "", h.config.Monitor.Narrow.Cause(w.Owner)),
 	}
-	if away, ok := errors.AsType[*use.AwayError](w.Cause); ok {
-		facts.awayDetail = h.config.Cluster.Entry(w.Owner, away.Device).Device.Detail
+	if why := use.ReasonOf(w.Cause); why.Kind == use.ReasonAway {
+		facts.awayDetail = h.config.Cluster.Entry(w.Owner, why.Device).Device.Detail
 	}
 	if isHeldByOthers(w.Cause) {
 		if holder, ok := h.config.Consumer.Waits.Holder(waits.Device{Owner: w.Owner, Name: device.Name}, w.Key); ok {
@@ -129,34 +132,51 @@ func (h *Checker) factsOf(w waits.Wait, device registry.Device) waitFacts {
 
 // causeOf returns the code, the cause and the next step of a wait for a device that was found.
 func causeOf(w waits.Wait, facts waitFacts) problem.Problem {
-	node, device := facts.node, facts.device
-	if away, ok := errors.AsType[*use.AwayError](w.Cause); ok {
-		if device.State == registry.StateInUse && device.User.IsZero() { // a program on the owner opened the port while the session was held
-			return closeProblem(node, &session.CloseError{Code: session.CodeOccupied, Text: device.Detail})
-		}
-		return goneProblem(node, cmp.Or(facts.awayDetail, away.Text)) // prefer the registry, because the session knows only the first reason
-	}
-
-	if closed, ok := errors.AsType[*session.CloseError](w.Cause); ok {
-		if closed.Code == session.CodeBusy || closed.Code == session.CodeKicked {
-			return busyProblem(w, facts, cmp.Or(closed.Text, "busy"))
-		}
-		return closeProblem(node, closed)
-	}
+	node, why := facts.node, use.ReasonOf(w.Cause)
+	isOccupied := facts.device.State == registry.StateInUse && facts.device.User.IsZero()
 
 	switch {
+	case why.Kind == use.ReasonAway && isOccupied: // a program on the owner opened the port while the session was held
+		return closeProblem(node, expectedRefusal(session.CodeOccupied, facts.device.Detail))
+	case why.Kind == use.ReasonAway: // prefer the registry, because the session knows only the first reason
+		return goneProblem(node, cmp.Or(registry.Detail(facts.awayDetail), why.Detail))
+	case why.Kind == use.ReasonClosed && (why.Code == session.CodeBusy || why.Code == session.CodeKicked):
+		return busyProblem(w, facts, cmp.Or(string(why.Detail), "busy"))
+	case why.Kind == use.ReasonClosed:
+		return closeProblem(node, why)
 	case !facts.narrow.IsZero():
 		return facts.narrow
 	case errors.Is(w.Cause, waits.ErrTailStuck):
-		return problem.Newf(problem.DeviceStuck, "", "the program closed the port, but the device on host %s is not accepting the remaining data; check its flow control and its cable, or discard the data by taking the device: serialspan console %s --take", node, naming.ShellWord(w.Device))
+		return problem.Problem{
+			Code:  problem.DeviceStuck,
+			Cause: fmt.Sprintf("the program closed the port, but the device on host %s is not accepting the remaining data", node),
+			Next: fmt.Sprintf("check its flow control and its cable, or discard the data by taking the device: serialspan console %s --take",
+				naming.ShellWord(w.Device)),
+		}
 	case errors.Is(w.Cause, waits.ErrStuck):
-		return problem.Newf(problem.DeviceStuck, "", "the device on host %s is not accepting data; check its flow control and its cable, or restart it: serialspan replug %s", node, naming.ShellWord(w.Device))
-	case errors.Is(w.Cause, session.ErrProtocol):
-		return problem.Newf(problem.DeviceSessionFails, "", "the session with host %s is failing: %v; update SerialSpan on both hosts", node, w.Cause)
+		return problem.Problem{
+			Code:  problem.DeviceStuck,
+			Cause: fmt.Sprintf("the device on host %s is not accepting data", node),
+			Next:  "check its flow control and its cable, or restart it: serialspan replug " + naming.ShellWord(w.Device),
+		}
+	case why.Kind == use.ReasonProtocol:
+		return problem.Problem{
+			Code:  problem.DeviceSessionFails,
+			Cause: fmt.Sprintf("the session with host %s is failing: %v", node, w.Cause),
+			Next:  "update SerialSpan on both hosts",
+		}
 	case errors.Is(w.Cause, waits.ErrBroken):
-		return problem.Newf(problem.PathUnsteady, "", "the connection to host %s keeps dropping; check the network between the two hosts: serialspan doctor", node)
+		return problem.Problem{
+			Code:  problem.PathUnsteady,
+			Cause: fmt.Sprintf("the connection to host %s keeps dropping", node),
+			Next:  "check the network between the two hosts: serialspan doctor",
+		}
 	}
-	return problem.Newf(problem.NodeOffline, "", "host %s is not responding; check that it is on, that its agent is running, and that UDP traffic can reach it", node)
+	return problem.Problem{
+		Code:  problem.NodeOffline,
+		Cause: fmt.Sprintf("host %s is not responding", node),
+		Next:  "check that it is on, that its agent is running, and that UDP traffic can reach it",
+	}
 }
 
 // busyProblem says which program is using a device, and how both programs can use it. state is the text
@@ -169,7 +189,7 @@ func busyProblem(w waits.Wait, facts waitFacts, state string) problem.Problem {
 	if !slices.Contains(radios, facts.device.Kind) {
 		p.Next = "attach with --read-only if one program only reads, or set busy: share in the device's rule if both write, or " + p.Next
 	}
-	if strings.HasPrefix(w.Consumer, waits.AttachmentConsumer) {
+	if w.Consumer.Kind == waits.AttachmentConsumer {
 		p.Next += ", or run `serialspan attach` for this attachment again with --take"
 	}
 	return p
@@ -180,32 +200,70 @@ func busyProblem(w waits.Wait, facts waitFacts, state string) problem.Problem {
 var radios = []string{"zwave", "zigbee", "thread"}
 
 // closeProblem explains why the owner has ended or refused a session.
-func closeProblem(node string, closed *session.CloseError) problem.Problem {
-	switch closed.Code {
+func closeProblem(node string, why use.Reason) problem.Problem {
+	switch why.Code {
 	case session.CodeOccupied:
-		return problem.Newf(problem.DeviceOccupied, "", "on host %s, %s; stop that program there", node, closed.Text)
+		return problem.Problem{
+			Code:  problem.DeviceOccupied,
+			Cause: fmt.Sprintf("on host %s, %s", node, why.Detail),
+			Next:  "stop that program there",
+		}
 	case session.CodeGone:
-		return goneProblem(node, closed.Text)
+		return goneProblem(node, why.Detail)
 	case session.CodeRefused:
-		return problem.Newf(problem.DeviceRefused, "", "host %s denied access: %s", node, closed.Text).OrNext("check allow in the device's rule there")
+		cause, next := why.Detail.Split()
+		return problem.Problem{
+			Code:  problem.DeviceRefused,
+			Cause: fmt.Sprintf("host %s denied access: %s", node, cause),
+			Next:  cmp.Or(next, "check allow in the device's rule there"),
+		}
 	case session.CodeFull:
-		return problem.Newf(problem.DeviceBusy, "", "host %s has too many sessions: %s; close some of them (`serialspan sessions` on that host lists them)", node, closed.Text)
+		return problem.Problem{
+			Code:  problem.DeviceBusy,
+			Cause: fmt.Sprintf("host %s has too many sessions: %s", node, why.Detail),
+			Next:  "close some of them (`serialspan sessions` on that host lists them)",
+		}
 	case session.CodeRemoved:
-		return problem.Newf(problem.DeviceRefused, "", "host %s or this one was removed from the cluster; plug the device into a member, or join the cluster with a new identity", node)
+		return problem.Problem{
+			Code:  problem.DeviceRefused,
+			Cause: fmt.Sprintf("host %s or this one was removed from the cluster", node),
+			Next:  "plug the device into a member, or join the cluster with a new identity",
+		}
 	case session.CodeProtocol:
-		return problem.Newf(problem.DeviceSessionFails, "", "host %s does not understand the session: %s; update SerialSpan on both hosts", node, closed.Text)
+		return problem.Problem{
+			Code:  problem.DeviceSessionFails,
+			Cause: fmt.Sprintf("host %s does not understand the session: %s", node, why.Detail),
+			Next:  "update SerialSpan on both hosts",
+		}
 	}
-	return problem.Newf(problem.DeviceSessionFails, "", "host %s ended the session: %s; run `serialspan status` there", node, strings.TrimSuffix(closed.Code.Error()+": "+closed.Text, ": "))
+	return problem.Problem{
+		Code:  problem.DeviceSessionFails,
+		Cause: fmt.Sprintf("host %s ended the session: %s", node, why.WithDetail(why.Code.Error())),
+		Next:  "run `serialspan status` there",
+	}
 }
 
 // goneProblem explains why the owner has no port for a device. The parameter why is the text that the
 // owner sent.
-func goneProblem(node, why string) problem.Problem {
-	if resolver.AwayCode(why) == problem.DeviceUnplugged {
-		return problem.Newf(problem.DeviceUnplugged, "", "it is unplugged from host %s; plug it in there, or into any other host", node)
+func goneProblem(node string, why registry.Detail) problem.Problem {
+	if registry.IsUnplugged(string(why)) {
+		return problem.Problem{
+			Code:  problem.DeviceUnplugged,
+			Cause: "it is unplugged from host " + node,
+			Next:  "plug it in there, or into any other host",
+		}
 	}
-	if why == publish.DetailConsole {
-		return problem.Newf(problem.DeviceUnusable, "", "host %s cannot use it: %s; on %[1]s: %[3]s", node, causeConsole, nextConsole)
+	if string(why) == publish.DetailConsole {
+		return problem.Problem{
+			Code:  problem.DeviceUnusable,
+			Cause: fmt.Sprintf("host %s cannot use it: %s", node, causeConsole),
+			Next:  fmt.Sprintf("on %s: %s", node, nextConsole),
+		}
 	}
-	return problem.Newf(problem.DeviceUnusable, "", "host %s cannot use it: %s", node, why).OrNext("check the device and its cable there")
+	cause, next := why.Split()
+	return problem.Problem{
+		Code:  problem.DeviceUnusable,
+		Cause: fmt.Sprintf("host %s cannot use it: %s", node, cause),
+		Next:  cmp.Or(next, "check the device and its cable there"),
+	}
 }

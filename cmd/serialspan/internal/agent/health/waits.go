@@ -37,7 +37,7 @@ func (h *Checker) followWaits(ctx context.Context) {
 			if w.IsProblem {
 				problems++
 			}
-			if _, isMissing := errors.AsType[*use.TargetError](w.Cause); isMissing || isSilence(w.Cause) {
+			if use.ReasonOf(w.Cause).Kind == use.ReasonLookup || isSilence(w.Cause) {
 				h.mesh.Expect(w.Owner)
 			}
 			if w.For >= suspectAfter && (isSilence(w.Cause) || errors.Is(w.Cause, waits.ErrStuck)) {
@@ -78,7 +78,7 @@ func (h *Checker) followWaits(ctx context.Context) {
 
 // isSilence reports whether a cause says only that the owner is not responding.
 func isSilence(cause error) bool {
-	_, isClose := errors.AsType[*session.CloseError](cause)
+	isClose := use.ReasonOf(cause).Kind == use.ReasonClosed
 	return !isClose && (errors.Is(cause, use.ErrNoAnswer) || errors.Is(cause, waits.ErrBroken))
 }
 
@@ -102,10 +102,16 @@ func (h *Checker) queuedBehind(w waits.Wait) error {
 	if !isUsedByMember || h.config.Monitor.Narrow.Cause(w.Owner) != "" {
 		return nil
 	}
-	if _, isHere := h.config.Consumer.Waits.Holder(waits.Device{Owner: found.Owner, Name: found.Device.Name}, w.Key); !isHere && found.Device.User == h.mesh.Self() {
+	_, isHere := h.config.Consumer.Waits.Holder(waits.Device{Owner: found.Owner, Name: found.Device.Name}, w.Key)
+	if !isHere && found.Device.User == h.mesh.Self() {
 		return nil // the owner still holds the consumer's own session
 	}
-	return &session.CloseError{Code: session.CodeBusy, Text: "held by " + h.config.Cluster.NameOf(found.Device.User)}
+	return expectedRefusal(session.CodeBusy, "held by "+h.config.Cluster.NameOf(found.Device.User))
+}
+
+// expectedRefusal returns the reason that the owner would give, according to the registry.
+func expectedRefusal(code session.Code, detail string) use.Reason {
+	return use.Reason{Kind: use.ReasonClosed, Code: code, Detail: registry.Detail(detail)}
 }
 
 // causeNow returns why the consumer would have to wait if it tried now, or nil if it would get its
@@ -121,9 +127,9 @@ func (h *Checker) causeNow(ctx context.Context, w waits.Wait) error {
 	inUse := device.State == registry.StateInUse
 	switch {
 	case device.State == registry.StateFault:
-		return &session.CloseError{Code: session.CodeGone, Text: device.Detail}
+		return expectedRefusal(session.CodeGone, device.Detail)
 	case inUse && device.User.IsZero():
-		return &session.CloseError{Code: session.CodeOccupied, Text: device.Detail}
+		return expectedRefusal(session.CodeOccupied, device.Detail)
 	case inUse && isHeldByOthers(w.Cause), errors.Is(w.Cause, session.ErrProtocol), errors.Is(w.Cause, session.CodeProtocol):
 		return w.Cause
 	case errors.Is(w.Cause, session.CodeRefused):

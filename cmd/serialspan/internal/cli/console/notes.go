@@ -3,13 +3,12 @@ package console
 import (
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
-	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -100,7 +99,7 @@ func (c *console) describeChange(seen *shownState) string {
 	case now != connected:
 		return note
 	case was == interrupted:
-		return strings.TrimSuffix("the connection is back; "+note, "; ")
+		return withNote("the connection is back", note)
 	case was == connected && note == "":
 		return "the previous warning no longer applies"
 	case was == connected:
@@ -114,7 +113,14 @@ func (c *console) describeChange(seen *shownState) string {
 	if n := c.discarded.Swap(0); n > 0 {
 		text += fmt.Sprintf("; %s that you typed did not reach it", output.Size(n))
 	}
-	return strings.TrimSuffix(text+"; "+note, "; ")
+	return withNote(text, note)
+}
+
+func withNote(text, note string) string {
+	if note == "" {
+		return text
+	}
+	return text + "; " + note
 }
 
 func connectedText(port *client.Port) string {
@@ -141,7 +147,8 @@ func (d *device) condition() (connectionState, string) {
 		return now, "the agent is not running on this host"
 	}
 	if reason := client.AsError(view.Reason(d.name, why)); reason != nil && reason.Code != client.Failed {
-		return now, problem.New("", "", reason.Text).Cause
+		cause, _ := registry.Detail(reason.Text).Split() // the words of the agent or the owner may end with advice
+		return now, cause
 	}
 	return now, unknownReason
 }

@@ -26,6 +26,8 @@ type Finding struct {
 	// Code is the code of the matching problem or note in the agent's status. It is empty if only doctor
 	// reports this finding.
 	Code problem.Code `json:"code,omitempty"`
+
+	narrowPeer string // the member whose path loses large datagrams, in either direction
 }
 
 // facts holds the information that doctor has collected. A field is zero if its information was not available.
@@ -117,8 +119,9 @@ func checkAgent(p facts) []Finding {
 	var all []Finding
 	if p.agentErr != nil {
 		f := Finding{What: "agent", Evidence: p.agentErr.Error(), Do: "check its log"}
-		if errors.Is(p.agentErr, client.ErrNoAgent) {
-			f.Evidence, f.Do, _ = strings.Cut(p.agentErr.Error(), ": ")
+		if missing, ok := errors.AsType[*client.NoAgentError](p.agentErr); ok {
+			f.Evidence = "no agent at " + missing.Socket
+			f.Do = missing.Next()
 		} else if known := client.AsError(p.agentErr); known.Next != "" {
 			f.Evidence = known.Text
 			f.Do = known.Next
@@ -353,7 +356,8 @@ func checkMeasuredPaths(p facts) []Finding {
 
 // isSamePathFault reports whether a measured finding and a problem in the status describe the same fault.
 func isSamePathFault(measured Finding, one client.Problem) bool {
-	return !measured.Hint && strings.Replace(measured.What, "path from ", "path to ", 1) == one.Object
+	mayBeNarrow := one.Code == problem.PathNarrow || one.Code == "" // an old agent sends no codes
+	return !measured.Hint && mayBeNarrow && one.Object == "path to "+measured.narrowPeer
 }
 
 // isReported reports whether the agent's status has a problem about the object, even one that

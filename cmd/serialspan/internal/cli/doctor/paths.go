@@ -39,7 +39,7 @@ func sizeLimitFinding(s client.PathSize, direction string, maxSize int, arrive s
 // networkSizeLimitFinding is like sizeLimitFinding, but its advice covers only the network, not upgrading the
 // other member.
 func networkSizeLimitFinding(s client.PathSize, direction string, maxSize int, arrive string) Finding {
-	f := Finding{What: "path " + direction + " " + s.Node, Hint: maxSize >= s.Data}
+	f := Finding{What: "path " + direction + " " + s.Node, Hint: maxSize >= s.Data, narrowPeer: s.Node}
 	lost, lostMeaning := s.Data, "the largest that SerialSpan sends"
 	if f.Hint {
 		lost, lostMeaning = s.Full, "the largest that a relay sends"

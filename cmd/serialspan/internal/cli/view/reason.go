@@ -3,13 +3,21 @@ package view
 import (
 	"cmp"
 	"errors"
-	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/registry"
 )
+
+// predicates holds the words that follow a device's name, for the codes that describe the device itself.
+var predicates = map[session.Code]string{
+	session.CodeBusy:      "is busy",
+	session.CodeKicked:    "was taken by another consumer",
+	session.CodeMoved:     "is plugged into another host",
+	session.CodeWithdrawn: "is no longer published",
+	session.CodeOccupied:  "is being used by another program on its host",
+}
 
 // Reason explains why a device cannot be used. err comes from a client.Port or a client.Monitor, and its text
 // has a prefix for each layer that it passed through. Reason shortens the text to the device, the cause and
@@ -18,27 +26,21 @@ func Reason(device string, err error) error {
 	if missing, ok := errors.AsType[*client.NoAgentError](err); ok {
 		return missing
 	}
-	clientErr := client.AsError(err)
-	if target, ok := errors.AsType[*use.TargetError](err); ok {
-		return client.AsError(target.Err) // the agent's message already names the device
-	}
-	if away, ok := errors.AsType[*use.AwayError](err); ok {
-		return awayError(device, away.Text)
-	}
 
-	closed, ok := errors.AsType[*session.CloseError](err)
+	why, clientErr := use.ReasonOf(err), client.AsError(err)
+	isClosed := why.Kind == use.ReasonClosed
 	switch {
-	case ok && closed.Code == session.CodeGone:
-		return awayError(device, closed.Text)
-	case ok && closed.Code == session.CodeKicked && strings.HasPrefix(closed.Text, session.TakenBy):
-		return client.Errorf(clientErr.Code, clientErr.Next, "device %q was %s", device, closed.Text)
-	case ok:
-		cause := strings.TrimSuffix(closed.Code.Error()+": "+closed.Text, ": ")
-		if rest, ok := strings.CutPrefix(cause, "device "); ok && !errors.Is(err, session.CodeNotFound) {
-			return client.Errorf(clientErr.Code, clientErr.Next, "device %q %s", device, rest)
-		}
-		return client.Errorf(clientErr.Code, clientErr.Next, "device %q: %s", device, cause)
-	case errors.Is(err, use.ErrNoAnswer):
+	case why.Kind == use.ReasonLookup:
+		return client.AsError(why.Err) // the agent's message already names the device
+	case why.Kind == use.ReasonAway, isClosed && why.Code == session.CodeGone:
+		return awayError(device, why)
+	case why.Code == session.CodeKicked && why.NamesTaker():
+		return client.Errorf(clientErr.Code, clientErr.Next, "device %q was %s", device, why.Detail)
+	case isClosed && predicates[why.Code] != "":
+		return client.Errorf(clientErr.Code, clientErr.Next, "device %q %s", device, why.WithDetail(predicates[why.Code]))
+	case isClosed:
+		return client.Errorf(clientErr.Code, clientErr.Next, "device %q: %s", device, why.WithDetail(why.Code.Error()))
+	case why.Kind == use.ReasonNoAnswer:
 		return client.Errorf(clientErr.Code, clientErr.Next, "device %q is away: its host is not responding", device)
 	}
 
@@ -63,11 +65,11 @@ func innermost(err error) (found *client.Error) {
 	return found
 }
 
-// awayError returns the error for a device that is unavailable on its owner. why is the reason that the owner
-// gave.
-func awayError(device, why string) error {
-	if registry.IsUnplugged(why) || strings.HasSuffix(why, ": the "+session.CodeGone.Error()) {
-		why = "it is unplugged"
+// awayError returns the error for a device that is unavailable on its owner.
+func awayError(device string, why use.Reason) error {
+	text := string(why.Detail)
+	if registry.IsUnplugged(text) || why.HasPortVanished() {
+		text = "it is unplugged"
 	}
-	return client.Errorf(client.Away, "", "device %q is away: %s", device, why)
+	return client.Errorf(client.Away, "", "device %q is away: %s", device, text)
 }

@@ -198,8 +198,7 @@ func deviceText(d client.Device, owner client.Node, here string) string {
 	case d.State == client.DeviceInUse && d.User != "":
 		return "used by " + d.User + note
 	case d.State == client.DeviceInUse:
-		_, program, _ := strings.Cut(d.Detail, registry.DetailInUseBy)
-		return "used by " + cmp.Or(program, "another program") + " there"
+		return "used by " + cmp.Or(registry.Detail(d.Detail).Program(), "another program") + " there"
 	case d.State == client.DeviceAway && owner.HeardBy != "":
 		return "unreachable"
 	case d.State == client.DeviceAway && owner.State != client.NodeAlive:

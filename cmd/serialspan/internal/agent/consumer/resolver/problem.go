@@ -13,7 +13,7 @@ import (
 // Problem converts an error of Resolve or Target to a problem, whose Object is left empty. self is this
 // host's ID.
 func Problem(err error, self identity.NodeID) problem.Problem {
-	p := problem.New(problem.DeviceUncertain, "", err.Error()).OrNext("see `serialspan devices`")
+	p := problem.FromError(problem.DeviceUncertain, "", err).OrNext("see `serialspan devices`")
 	if missing, ok := errors.AsType[*registry.NotFoundError](err); ok {
 		p.Code = problem.DeviceNotFound
 		p.Subject = problem.OfDevice(missing.Query)

@@ -19,7 +19,12 @@ type RenamedError struct {
 
 // Error omits the text of Err, whose advice would not help to find the stick.
 func (e *RenamedError) Error() string {
-	text := fmt.Sprintf("device %q on host %s was renamed to %q; use the new name", e.Query, e.Node, e.Now)
+	return fmt.Sprintf("device %q on host %s was renamed to %q; %s", e.Query, e.Node, e.Now, e.Advice())
+}
+
+// Advice implements problem.Adviser.
+func (e *RenamedError) Advice() string {
+	text := "use the new name"
 	if errors.Is(e.Err, registry.ErrChanged) {
 		text += ", or accept the other stick that now has the old name: serialspan accept " + naming.ShellWord(e.Query)
 	}

@@ -265,7 +265,12 @@ func (r *Resolver) limitProblems() []problem.Problem {
 	if len(r.opened.Get()) < maxOpened {
 		return nil
 	}
-	return []problem.Problem{problem.Newf(problem.StateNamesFull, openedFile, "it has %d names, which is the limit, so a swapped stick will go unnoticed for any new name; stop the agent, and remove unused names from that file in %s", maxOpened, r.config.Dir)}
+	return []problem.Problem{{
+		Code:   problem.StateNamesFull,
+		Object: openedFile,
+		Cause:  fmt.Sprintf("it has %d names, which is the limit, so a swapped stick will go unnoticed for any new name", maxOpened),
+		Next:   "stop the agent, and remove unused names from that file in " + r.config.Dir,
+	}}
 }
 
 // Files returns the state files.
@@ -282,9 +287,17 @@ type EarlyError struct {
 // Error omits the text of Err.
 func (e *EarlyError) Error() string {
 	if e.IsUsed {
-		return fmt.Sprintf("device %q: a session is active, but this agent has not heard from its host; try again in a moment", e.Query)
+		return fmt.Sprintf("device %q: a session is active, but this agent has not heard from its host; %s", e.Query, e.Advice())
 	}
-	return fmt.Sprintf("device %q: the agent has just started, and has not heard from all members yet; try again in a few seconds", e.Query)
+	return fmt.Sprintf("device %q: the agent has just started, and has not heard from all members yet; %s", e.Query, e.Advice())
+}
+
+// Advice implements problem.Adviser.
+func (e *EarlyError) Advice() string {
+	if e.IsUsed {
+		return "try again in a moment"
+	}
+	return "try again in a few seconds"
 }
 
 // Unwrap returns Err.

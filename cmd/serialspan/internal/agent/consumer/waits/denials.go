@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"maps"
-	"strings"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/session"
@@ -22,7 +21,7 @@ type Denial struct {
 
 // noteDenialLocked records a Denial if the cause is one, and reports whether it did. mu is held.
 func (t *Tracker) noteDenialLocked(key Key, owner identity.NodeID, cause error) bool {
-	if !strings.HasPrefix(key.Consumer, AttachmentConsumer) || !errors.Is(cause, session.CodeRefused) {
+	if key.Consumer.Kind != AttachmentConsumer || !errors.Is(cause, session.CodeRefused) {
 		return false
 	}
 	since := cmp.Or(t.denials[key].Since, time.Now())

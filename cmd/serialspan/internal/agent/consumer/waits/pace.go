@@ -69,7 +69,9 @@ func (t *Tracker) ThinProblems(nameOf func(identity.NodeID) string) (all []probl
 	t.mu.Unlock()
 	slices.SortFunc(links, func(a, b slowLink) int { return strings.Compare(a.name, b.name) })
 	for _, l := range slices.CompactFunc(links, func(a, b slowLink) bool { return a.name == b.name }) {
-		all = append(all, problem.New(problem.PathThin, "device "+l.name, session.DescribeThin(nameOf(l.owner), l.device, l.program)))
+		p := session.ThinProblem(nameOf(l.owner), l.device, l.program)
+		p.Object = "device " + l.name
+		all = append(all, p)
 	}
 	return all
 }

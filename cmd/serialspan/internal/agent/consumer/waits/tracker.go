@@ -63,17 +63,39 @@ func (e *LineError) Error() string {
 	return fmt.Sprintf("the program has set %s, but the device is using %s", e.Wanted, e.InForce)
 }
 
-// The values of Key.Consumer. AttachmentConsumer is followed by the attachment's path or address, and
-// UserConsumer by the user's ID.
+// ConsumerKind is the kind of a Consumer.
+type ConsumerKind string
+
+// The kinds of consumers.
 const (
-	AttachmentConsumer    = "attachment "
-	UserConsumer          = "user "
-	HomeAssistantConsumer = "Home Assistant"
+	AttachmentConsumer    ConsumerKind = "attachment"
+	UserConsumer          ConsumerKind = "user"
+	HomeAssistantConsumer ConsumerKind = "Home Assistant"
 )
+
+// Consumer identifies who uses a device on this host.
+type Consumer struct {
+	Kind ConsumerKind
+	ID   string // an attachment's path or address, or a user's number; empty for Home Assistant
+}
+
+// Attachment returns the Consumer for the attachment at a path or an address.
+func Attachment(where string) Consumer { return Consumer{Kind: AttachmentConsumer, ID: where} }
+
+// User returns the Consumer for all programs of a user.
+func User(id int) Consumer { return Consumer{Kind: UserConsumer, ID: fmt.Sprint(id)} }
+
+// String returns a name such as "attachment /run/serialspan/lock" or "user 1000".
+func (c Consumer) String() string {
+	if c.ID == "" {
+		return string(c.Kind)
+	}
+	return string(c.Kind) + " " + c.ID
+}
 
 // Key identifies a consumer and its device. It stays the same when the program restarts.
 type Key struct {
-	Consumer string // "attachment /run/serialspan/lock", "user 1000"
+	Consumer Consumer
 	Device   string // the query with which the consumer requests the device
 }
 
@@ -260,7 +282,7 @@ func (t *Tracker) Waits() []Wait {
 	}
 
 	slices.SortFunc(all, func(a, b Wait) int {
-		return cmp.Or(strings.Compare(a.Consumer, b.Consumer), strings.Compare(a.Device, b.Device))
+		return cmp.Or(strings.Compare(a.Consumer.String(), b.Consumer.String()), strings.Compare(a.Device, b.Device))
 	})
 	return all
 }

@@ -2,7 +2,6 @@ package waits
 
 import (
 	"maps"
-	"strings"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
@@ -60,10 +59,10 @@ func (t *Tracker) ProgramSessions(self identity.NodeID) (all []client.Session) {
 	state := map[bool]string{true: "open", false: "holding"}
 	for key, r := range t.records {
 		for s := range r.streams {
-			if !s.acceptedAt.IsZero() && s.owner != self && !strings.HasPrefix(key.Consumer, AttachmentConsumer) {
+			if !s.acceptedAt.IsZero() && s.owner != self && key.Consumer.Kind != AttachmentConsumer {
 				all = append(all, client.Session{
 					ID: s.open.ID.String(), Device: s.open.Device, Role: "consumer", PeerID: s.owner, State: state[s.isServed(time.Now())],
-					Kind: client.Kind(s.open.Kind), User: key.Consumer, ReadOnly: s.open.ReadOnly, Sent: s.sent, Received: s.received,
+					Kind: client.Kind(s.open.Kind), User: key.Consumer.String(), ReadOnly: s.open.ReadOnly, Sent: s.sent, Received: s.received,
 					Since: client.Seconds(time.Since(s.acceptedAt)), RTT: s.RoundTrip().Seconds() * 1000,
 				})
 			}
@@ -81,7 +80,7 @@ func (t *Tracker) Holder(device Device, requester Key) (holder Wait, ok bool) {
 		for s := range r.streams {
 			isWriter := !s.acceptedAt.IsZero() && !s.open.ReadOnly && s.isServed(time.Now())
 			isOtherWriter := isWriter && key != requester && device == (Device{s.owner, s.open.Device})
-			if isOtherWriter && (!ok || key.Consumer < holder.Consumer) {
+			if isOtherWriter && (!ok || key.Consumer.String() < holder.Consumer.String()) {
 				holder, ok = Wait{Key: key, Kind: r.kind, Claim: r.claim, Owner: r.owner}, true
 			}
 		}

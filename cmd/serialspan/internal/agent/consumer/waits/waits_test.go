@@ -38,7 +38,7 @@ type observed struct {
 
 func dial(tracker *waits.Tracker) observed {
 	w := &wire{}
-	config := tracker.Observe(waits.Key{Consumer: "user 1", Device: "lock"}, use.Config{
+	config := tracker.Observe(waits.Key{Consumer: waits.User(1), Device: "lock"}, use.Config{
 		Dial: func(context.Context, identity.NodeID) (net.Conn, error) { return w, nil },
 	})
 	conn, _ := config.Dial(context.Background(), identity.NodeID{1})
@@ -205,7 +205,7 @@ func TestWaitsAreBoundedAndEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tracker := waits.New()
 		for i := range 1500 {
-			tracker.Observe(waits.Key{Consumer: "user 1", Device: fmt.Sprint(i)}, use.Config{
+			tracker.Observe(waits.Key{Consumer: waits.User(1), Device: fmt.Sprint(i)}, use.Config{
 				Resolve: func(context.Context, string) (use.Target, error) { return use.Target{}, errors.New("no such device") },
 			}).Resolve(t.Context(), "")
 		}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
@@ -173,7 +172,7 @@ func describeChange(before, now registry.Status) (kind client.EventKind, text st
 
 	switch {
 	case isGateway && is == registry.StateAway && was != registry.StateAway:
-		cause := strings.TrimSuffix(now.Device.Detail, registry.DetailHeld)
+		cause := registry.Detail(now.Device.Detail).WithoutHeld()
 		return client.EventUnplugged, fmt.Sprintf("%s on %s has lost its gateway: %s; check the gateway's power and network", name, node, cause), true
 	case isGateway && was == registry.StateAway && isUsable:
 		return client.EventBack, fmt.Sprintf("%s on %s has reconnected to its gateway", name, node), false
@@ -193,7 +192,7 @@ func describeChange(before, now registry.Status) (kind client.EventKind, text st
 		return client.EventBack, fmt.Sprintf("%s on %s can be used again", name, node), false
 	case now.Device.Silent == "" && before.Device.Silent != "":
 		return client.EventBack, fmt.Sprintf("%s on %s is no longer silent", name, node), false
-	case hasOtherUser && !strings.HasPrefix(before.Device.Detail, registry.DetailShared):
+	case hasOtherUser && !registry.Detail(before.Device.Detail).IsShared():
 		return client.EventTaken, fmt.Sprintf("%s took %s from %s", cmp.Or(now.UserName, now.Device.User.Short()), name, cmp.Or(before.UserName, before.Device.User.Short())), false
 	}
 	return "", "", false
