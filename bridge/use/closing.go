@@ -13,13 +13,13 @@ import (
 // Finish does this itself. Call YieldTo only before something else that waits for the owner, such as
 // LowerOutputsAtClose.
 func (u *Use) YieldTo(next <-chan struct{}) (stop func()) {
-	u.reporter.hasClosed.Store(true)
+	u.reporter.HasClosed.Store(true)
 	l := u.Link()
 	stats, _ := l.View()
 	u.decider.handle(lifecycle.ProgramClosed{
 		Unanswered:  l.Unanswered(),
 		Silence:     l.Silence(),
-		RoundTrip:   max(stats.RoundTrip, u.reporter.roundTrip()),
+		RoundTrip:   max(stats.RoundTrip, u.reporter.RoundTrip()),
 		HasAssist:   u.assist != nil,
 		IsListening: u.listening.Load(),
 	})

@@ -33,7 +33,7 @@ func (t *firstTurn) accepted(accept session.Accept) {
 	u := t.use
 	queued := t.queued + time.Duration(min(accept.QueuedMillis, uint64(time.Hour.Milliseconds())))*time.Millisecond
 	u.opening.CompareAndSwap(nil, &period{from: t.began, until: time.Now()})
-	isConnectedClient := u.isSocket() && !u.reporter.hasClosed.Load()
+	isConnectedClient := u.isSocket() && !u.reporter.HasClosed.Load()
 
 	switch {
 	case u.OnBusy != nil && (t.hasWaited || queued > 0):

@@ -23,7 +23,7 @@
 // wait in it in order, just as they do before a resume.
 //
 // Package bridge/internal/lifecycle decides whether a use tries again or ends. run.go reports each
-// attempt to it, and carries out its decisions.
+// attempt to it, and carries out its decisions. Package bridge/internal/reporter words outages as incidents.
 //
 // # Stale bytes
 //
@@ -43,7 +43,7 @@
 // If the owner says that the device is a Modbus bus, a Program splits the program's bytes into requests, and
 // delivers only the responses that the program is still waiting for. A ModbusClient sends the requests of a
 // Modbus TCP client. Package bridge/internal/modbus/consumer computes the deadlines, and handles delivery
-// on a PTY.
+// on a PTY. Package bridge/internal/modbus/requests tracks the outstanding requests.
 //
 // # Assist
 //

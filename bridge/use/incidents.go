@@ -1,22 +1,13 @@
 package use
 
 import (
-	"cmp"
-	"context"
 	"errors"
 	"strings"
-	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/incident"
-	"github.com/serialspan/serialspan/bridge/internal/reason"
-	"github.com/serialspan/serialspan/bridge/internal/standstill"
+	"github.com/serialspan/serialspan/bridge/internal/reporter"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
-	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/problem"
-	"github.com/serialspan/serialspan/registry"
 )
 
 // Incident is something that has happened to a program or a device. The agent records it as an event.
@@ -25,33 +16,22 @@ type Incident = incident.Incident
 // IncidentKind is the kind of an Incident.
 type IncidentKind = incident.Kind
 
-const minOutage = incident.MinOutage
-
-// reporter reports the incidents of one use, and tracks its outages. An outage lasts from the first failure until
-// the use has a stream and its device again, or until the use ends. A reporter is safe for concurrent use, and
-// acquires no other lock.
-type reporter struct {
-	report        func(Incident) // Config.Report; may be nil
-	program, kind string
-	pauses        standstill.Watch
-	hasClosed     atomic.Bool // the program has closed, and the use only delivers its last bytes
-
-	mu           sync.Mutex
-	target       Target    // result of the last lookup; before that, only the device name is set
-	outageStart  time.Time // zero if there is no outage
-	cause        Reason    // cause of the current outage
-	outageTarget Target    // where the device was when cause occurred; it may have moved since
-	hadDevice    bool      // the program has had access to the device at some point
+func newReporter(config *Config, o Options) *reporter.Reporter {
+	name, _, _ := strings.Cut(o.Device, "@")
+	return reporter.New(config.Report, o.Program, o.Kind, name)
 }
 
-func newReporter(config *Config, o Options) *reporter {
-	name, _, _ := strings.Cut(o.Device, "@")
-	return &reporter{report: config.Report, program: o.Program, kind: o.Kind, target: Target{Device: name}}
+// forReporter returns the part of t that incidents need.
+func (t Target) forReporter() reporter.Target {
+	return reporter.Target{
+		Owner: t.Owner, Node: t.Node, Device: t.Device, RoundTrip: t.RoundTrip,
+		IsGateway: profile.IsGateway(t.Stick.Path), IsZigbeeStick: t.isZigbeeStick(),
+	}
 }
 
 // Report adds the use's device and program to an incident, and passes it to Config.Report. It does not block, and
 // the caller may hold any lock.
-func (u *Use) Report(i Incident) { u.reporter.add(i) }
+func (u *Use) Report(i Incident) { u.reporter.Add(i) }
 
 // reportEnd reports why the use has ended. endedItself is true if no caller cancelled the use.
 func (u *Use) reportEnd(err error, endedItself bool) {
@@ -61,243 +41,14 @@ func (u *Use) reportEnd(err error, endedItself bool) {
 	if u.FailFast && u.Program == "" && !u.HadSession() {
 		return // the user has already been shown the error
 	}
-	isHungUp := isClose(err) || (endedItself && !errors.Is(err, ErrLocalClosed))
-	u.reporter.reportEnd(err, isHungUp)
-}
 
-func (r *reporter) add(i Incident) {
-	if r.report == nil {
-		return
-	}
-	r.mu.Lock()
-	i.Device = r.target.Device
-	i.Owner = r.target.Owner
-	i.Program = r.program
-	i.Way = r.kind
-	r.mu.Unlock()
-	r.report(i)
-}
-
-// watchHost reports an outage each time that this host was paused, until stop is called.
-func (r *reporter) watchHost(ctx context.Context) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var watching sync.WaitGroup
-	watching.Go(func() {
-		r.pauses.Run(ctx, func() bool { return true }, func(lasted time.Duration) {
-			r.add(Incident{Kind: incident.Outage, Text: "the host of {program}" + incident.StoodStill, Lasted: lasted})
-		})
+	u.reporter.ReportEnd(reporter.End{
+		Reason:           ReasonOf(err),
+		IsHungUp:         isClose(err) || (endedItself && !errors.Is(err, ErrLocalClosed)),
+		IsHoldExpired:    errors.Is(err, errHoldExpired),
+		IsStickRestarted: errors.Is(err, ErrStickRestarted),
+		IsShutdown:       errors.Is(err, ErrShutdown),
 	})
-	return func() {
-		cancel()
-		watching.Wait()
-	}
-}
-
-// sinceStall returns the time since this host last resumed after a pause, or 0 if it was never paused.
-func (r *reporter) sinceStall() time.Duration {
-	pause := r.pauses.Last()
-	if pause.Ended.IsZero() {
-		return 0
-	}
-	return max(time.Since(pause.Ended), time.Nanosecond)
-}
-
-// roundTrip returns the round trip to the owner at the last lookup, and 0 if it is not known.
-func (r *reporter) roundTrip() time.Duration {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return min(r.target.RoundTrip, session.MaxRoundTrip)
-}
-
-func (r *reporter) noteTarget(t Target) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if t.Owner != r.target.Owner || t.Node != "" {
-		r.target = t
-	}
-	if t.Owner == r.outageTarget.Owner {
-		r.outageTarget.Node = r.target.Node
-	}
-}
-
-// save returns the owner and the current outage of a suspended use. age is the age of the use's link.
-//
-// If the use has a session, two kinds of outage are not saved. A short one may be caused by the suspension itself.
-// If the device is unavailable, the owner reports its return anyway.
-func (r *reporter) save(owner identity.NodeID, age time.Duration, hasSession bool) *SavedPast {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	past := &SavedPast{Owner: owner}
-	if r.target.Owner == owner {
-		past.Node = r.target.Node
-	}
-	if r.outageStart.IsZero() {
-		return past
-	}
-	lasted := time.Since(r.outageStart)
-	isLastingPathOutage := lasted >= minOutage && !isFromOwner(r.cause)
-	if !hasSession || isLastingPathOutage {
-		past.Cause = r.describeLocked().String()
-		past.Since = age - lasted
-	}
-	return past
-}
-
-// restore loads the saved owner and outage of a use that had a session in an earlier process. age is the age of the
-// use's link.
-func (r *reporter) restore(past SavedPast, device string, age time.Duration) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.target = Target{Owner: past.Owner, Node: past.Node, Device: cmp.Or(device, r.target.Device)}
-	r.hadDevice = true
-	if past.Cause != "" {
-		r.outageStart = time.Now().Add(past.Since - age)
-		r.cause = Reason{Kind: reason.Saved, Detail: registry.Detail(past.Cause)}
-	}
-}
-
-// noteFailure starts an outage that began lasted ago. If an outage is already in progress, its cause is replaced
-// only by a more specific one.
-func (r *reporter) noteFailure(cause Reason, lasted time.Duration) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.outageStart.IsZero() {
-		r.outageStart = time.Now().Add(-lasted)
-		r.cause = cause
-		r.outageTarget = r.target
-	} else if isMoreSpecific(cause, r.cause) {
-		r.cause = cause
-		r.outageTarget = r.target
-	}
-}
-
-// isMoreSpecific reports whether cause explains an outage better than the previous cause does.
-func isMoreSpecific(cause, previous Reason) bool {
-	if isFromOwner(cause) && !isFromOwner(previous) {
-		return true
-	}
-	return isSilence(cause) && isVague(previous)
-}
-
-// extendOutage moves the start of the current outage back, if the owner has measured a longer outage. A use that
-// only reads mistakes the silence for an idle device, and notices the outage only at its end.
-func (r *reporter) extendOutage(measured time.Duration) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	began := time.Now().Add(-measured)
-	if !r.outageStart.IsZero() && began.Before(r.outageStart) {
-		r.outageStart = began
-	}
-}
-
-// outageLength returns how long the current outage has lasted, or 0 if there is none.
-func (r *reporter) outageLength() time.Duration {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.outageStart.IsZero() {
-		return 0
-	}
-	return time.Since(r.outageStart)
-}
-
-func isFromOwner(why Reason) bool { return why.Kind == reason.Closed || why.Code == session.CodeGone }
-
-func isSilence(why Reason) bool { return why.Kind == reason.NoAnswer || why.Kind == reason.Silent }
-
-// isVague reports whether a reason says only that there is no stream.
-func isVague(why Reason) bool { return why.Kind == reason.Unknown && !isFromOwner(why) }
-
-// recoveryTime is how long a host may need to reach the other members again after it was paused.
-const recoveryTime = 10 * time.Second
-
-// describeLocked returns the cause of the current outage in words. mu is held.
-func (r *reporter) describeLocked() problem.Problem {
-	pause := r.pauses.Last()
-	if !isFromOwner(r.cause) && pause.Began.Sub(r.outageStart) < standstill.MinPause && time.Since(pause.Ended) < recoveryTime {
-		return problem.Problem{Cause: "its own host was paused"}
-	}
-	return describe(r.cause, r.outageTarget)
-}
-
-// endOutage ends the outage, and returns its length and cause. The length is 0 if there was none.
-func (r *reporter) endOutage() (lasted time.Duration, cause problem.Problem, hadDevice bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !r.outageStart.IsZero() {
-		lasted = time.Since(r.outageStart)
-		cause = r.describeLocked()
-	}
-	hadDevice = r.hadDevice
-	r.hadDevice = true
-	r.outageStart = time.Time{}
-	r.cause = Reason{}
-	return lasted, cause, hadDevice
-}
-
-// noteRecovery ends an outage because data flows again, and reports it unless it was short. isSameSession is true if
-// the session has survived the outage.
-func (r *reporter) noteRecovery(isSameSession bool) {
-	r.mu.Lock()
-	mayHaveStarted := r.target.isZigbeeStick() && (!isSameSession || r.cause.Code == session.CodeGone)
-	r.mu.Unlock()
-	lasted, cause, hadDevice := r.endOutage()
-	text := "{program} had an outage of {time}, and its session resumed: "
-	switch {
-	case lasted < minOutage:
-		return
-	case !hadDevice:
-		text = "{program} waited {time} for the device: "
-	case mayHaveStarted: // a hang-up or a reset of the stick may follow
-		text = "{program} had an outage of {time}: "
-	case !isSameSession:
-		text = "{program} had an outage of {time}, and continued with a new session: "
-	}
-	r.add(Incident{Kind: incident.Outage, Text: text + cause.Cause, Lasted: lasted}) // no next step, because the outage is over
-}
-
-// reportEnd reports the end of the use, unless the program simply closed a working device. isHungUp is true if the
-// use ended because of err, and not at the program's request.
-func (r *reporter) reportEnd(err error, isHungUp bool) {
-	lasted, outage, hadDevice := r.endOutage()
-	cause := outage.String()
-	hasOwnCause := isHungUp && !errors.Is(err, errHoldExpired)
-	if cause == "" || hasOwnCause {
-		r.mu.Lock()
-		cause = describe(ReasonOf(err), r.target).String()
-		r.mu.Unlock()
-	}
-
-	i := Incident{Kind: incident.Hangup, Lasted: lasted, Wrong: true}
-	what := "was hung up"
-	staysConnected := r.kind == session.ModbusKind || (r.kind == "esphome" && !errors.Is(err, ErrStickRestarted))
-	if staysConnected {
-		i.Kind = incident.Outage
-		what = "lost its session"
-	}
-
-	hasClosed := r.hasClosed.Load()
-	isHungUp = isHungUp && (!hasClosed || !hadDevice)
-	losesOpenPort := !hasClosed && i.Kind == incident.Hangup
-	switch {
-	case isHungUp && hadDevice && lasted >= minOutage:
-		i.Text = "{program} " + what + " after an outage of {time}: " + cause
-	case isHungUp && hadDevice:
-		i.Text = "{program} " + what + ": " + cause
-	case isHungUp && lasted >= minOutage && losesOpenPort:
-		i.Text = "{program} was hung up after waiting {time} for the device: " + cause
-	case isHungUp:
-		i.Text = "{program} did not get the device: " + cause
-	case errors.Is(err, ErrShutdown) && !hasClosed:
-		i.Text = "{program} " + what + ": its agent was stopped"
-		i.Wrong = false
-	case lasted >= minOutage:
-		i.Kind = incident.Outage
-		i.Text = "{program} closed the device after an outage of {time}: " + cause
-	default:
-		return
-	}
-
-	r.add(i)
 }
 
 // directionOf returns the direction of a gap between two sessions.
@@ -314,47 +65,4 @@ func knownLoss(c session.Control) uint64 {
 		return 0
 	}
 	return c.Lost
-}
-
-// describe explains in the past tense why no data could be transferred. The result has only a cause and a next step.
-func describe(why Reason, t Target) problem.Problem {
-	node := "the device's host"
-	if !t.Owner.IsZero() {
-		node = t.node()
-	}
-
-	switch {
-	case why.Kind == reason.Lookup:
-		if p := problem.FromError("", "", why.Err); p.Next != "" {
-			return p
-		}
-		return quote("", registry.Detail(why.Error())) // an agent sends the registry's errors to a program as one string
-	case why.Kind == reason.Saved:
-		return quote("", why.Detail)
-	case isVague(why):
-		return problem.Problem{Cause: "there was no connection to " + node}
-	case why.Code == session.CodeGone && profile.IsGateway(t.Stick.Path):
-		return problem.Problem{Cause: node + " had no connection to the gateway"}
-	// The owner's text is not used, because it often names only a failed read. The owner's own event has the real
-	// cause.
-	case why.Code == session.CodeGone:
-		return problem.Problem{Cause: "the device on " + node + " was unplugged or had failed"}
-	case isSilence(why):
-		return problem.Problem{Cause: node + " did not respond"}
-	case why.Kind != reason.Closed:
-		return problem.FromError("", "", why.Err)
-	case why.Code == session.CodeShuttingDown:
-		return problem.Problem{Cause: "the agent on " + node + " was stopped"}
-	case why.Detail == "":
-		return problem.Problem{Cause: why.Code.Error()}
-	case why.NamesTaker(), why.Code == session.CodeBusy:
-		return quote("the device was ", why.Detail)
-	}
-	return quote(why.Code.Error()+": ", why.Detail)
-}
-
-// quote returns the words of another process, with an introduction before their cause.
-func quote(introduction string, words registry.Detail) problem.Problem {
-	cause, next := words.Split()
-	return problem.Problem{Cause: introduction + cause, Next: next}
 }

@@ -24,7 +24,7 @@ type lastStream struct {
 func (u *Use) offerOf(accept session.Accept) lifecycle.Offered {
 	last := u.lastStream
 	silence := time.Since(last.lastFrameAt) + u.slept() - last.slept
-	if pause := u.reporter.pauses.Last(); pause.Ended.After(last.began) && pause.Began.Before(last.lastFrameAt) {
+	if pause := u.reporter.Pauses.Last(); pause.Ended.After(last.began) && pause.Began.Before(last.lastFrameAt) {
 		silence += pause.Lasted()
 	}
 	return lifecycle.Offered{Resumed: accept.Resumed, Hold: u.HoldTime(), Silence: silence, DeviceWasAway: last.deviceAway}

@@ -242,7 +242,7 @@ func (s consumerSink) Write(p []byte) (int, error) {
 
 func (s consumerSink) Apply(ctx context.Context, c session.Control) {
 	if c.Kind == session.KindAnswer {
-		s.use.requests.handleResponse(c)
+		s.use.requests.HandleResponse(c)
 		s.use.problems.check()
 		return
 	}
@@ -299,9 +299,9 @@ func (u *Use) noteControl(c session.Control) {
 		u.Report(incident.Lost(incident.ToDevice, knownLoss(c), ""))
 		u.log.Warn("bytes for the device may not have reached it", "lost", c.Lost, "unknown", c.Unknown)
 	case c.Kind == session.KindPort && c.Bits == session.PortAway:
-		u.reporter.noteFailure(ReasonOf(&AwayError{Device: u.Device, Text: u.uart.Away()}), 0)
+		u.reporter.NoteFailure(ReasonOf(&AwayError{Device: u.Device, Text: u.uart.Away()}), 0)
 	case c.Kind == session.KindPort:
-		u.reporter.noteRecovery(true)
+		u.reporter.NoteRecovery(true)
 	case c.Kind == session.KindUsers:
 		u.users = c.Text
 		if c.Text != "" {
@@ -339,4 +339,23 @@ func (u *Use) setFailure(err error) {
 func isClose(err error) bool {
 	var closed *session.CloseError
 	return errors.As(err, &closed)
+}
+
+// sink returns the Sink for the use's links.
+func (u *Use) sink() consumerSink {
+	if u.gather != nil {
+		return consumerSink{u.gather, u}
+	}
+	return consumerSink{u.programSink, u}
+}
+
+// stopGathering stops the gatherer. If the use is suspended, the bytes that remain count as a gap: the owner regards
+// them as delivered, so the next process cannot get them again.
+func (u *Use) stopGathering() {
+	lost := u.gather.Stop()
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if lost > 0 && u.suspended {
+		u.counters.countGap(uint64(lost))
+	}
 }

@@ -55,7 +55,7 @@ func (f *locator) applyLookup(t Target) {
 		u.link.SetKind(t.Kind)
 	}
 	u.mu.Unlock()
-	u.reporter.noteTarget(t)
+	u.reporter.NoteTarget(t.forReporter())
 	u.notePower(lifecycle.Found{IsZigbee: t.Kind == "zigbee", IsGateway: profile.IsGateway(t.Stick.Path), Program: u.programFacts()})
 }
 

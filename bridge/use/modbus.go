@@ -6,6 +6,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/modbus"
 	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
+	"github.com/serialspan/serialspan/bridge/internal/modbus/requests"
 )
 
 // ModbusRecord counts how the Modbus requests of an attachment end, and reports any Modbus problem.
@@ -15,14 +16,14 @@ type ModbusRecord = consumer.Record
 type ModbusCounts = consumer.Counts
 
 // IsModbus reports whether the owner has said that the device is a Modbus bus.
-func (u *Use) IsModbus() bool { return u.requests.mode.Load() == modeModbus }
+func (u *Use) IsModbus() bool { return u.requests.Mode() == requests.ModeModbus }
 
 // IsModbusServer reports whether the owner has said that the device of u is a Modbus TCP server.
-func IsModbusServer(u *Use) bool { return u.requests.currentBus().Server }
+func IsModbusServer(u *Use) bool { return u.requests.CurrentBus().Server }
 
 // AskModbus is like ModbusClient.Ask, for a use that has only one client.
 func (u *Use) AskModbus(frame []byte, done func(response []byte)) {
-	u.requests.submitTCP(&request{frame: frame}, done)
+	u.requests.SubmitTCP(&requests.Request{Frame: frame}, done)
 }
 
 // ModbusClient represents a Modbus TCP client. It takes turns on the bus with all other programs. The zero value is
@@ -37,41 +38,19 @@ type ModbusClient struct {
 // done receives the unit's response. If there is none, it receives exception 0A if the request was not sent, and
 // exception 0B otherwise. For a broadcast it receives nil.
 func (c *ModbusClient) Ask(u *Use, frame []byte, done func(response []byte)) {
-	u.requests.submitTCP(&request{frame: frame, client: c.ensureNumber()}, done)
+	u.requests.SubmitTCP(&requests.Request{Frame: frame, Client: c.ensureNumber()}, done)
 }
 
 func (c *ModbusClient) ensureNumber() uint64 {
-	c.number.CompareAndSwap(0, newClientNumber())
+	c.number.CompareAndSwap(0, requests.NewClientNumber())
 	return c.number.Load()
-}
-
-// submitTCP sends the request of a Modbus TCP client.
-func (q *requests) submitTCP(r *request, done func(response []byte)) {
-	r.way = consumer.Numbered
-	r.writtenAt = time.Now()
-	r.done = func(ended result) {
-		q.count(ended)
-		switch {
-		case ended.bus.IsBroadcast(r.frame):
-			done(nil)
-		case ended.response != nil:
-			done(ended.response)
-		case ended.end == consumer.Unanswered:
-			done(modbus.Exception(r.frame, modbus.NoAnswer))
-		case r.isReplaced: // the client could mistake an exception for the response to its retry
-			done(nil)
-		default:
-			done(modbus.Exception(r.frame, modbus.PathUnavailable))
-		}
-	}
-	q.submit(r)
 }
 
 // Leave cancels the client's reads that have not been sent yet. Its writes stay queued. If one of its reads is in
 // flight, a Modbus TCP server may get the next request before it has responded to that read.
 func (c *ModbusClient) Leave(u *Use) {
 	if number := c.number.Load(); number != 0 {
-		u.requests.cancelReads(number)
+		u.requests.CancelReads(number)
 	}
 }
 
@@ -87,8 +66,8 @@ type ModbusConnection struct {
 // only outstanding request and the client has waited for 450 ms. The done function of the replaced write receives
 // nil.
 func (c *ModbusConnection) Ask(u *Use, frame []byte, done func(response []byte)) {
-	r := &request{frame: frame, client: c.client.ensureNumber(), followsTimeout: u.mayHaveTimedOut(c.latest)}
-	u.requests.submitTCP(r, done)
+	r := &requests.Request{Frame: frame, Client: c.client.ensureNumber(), FollowsTimeout: u.mayHaveTimedOut(c.latest)}
+	u.requests.SubmitTCP(r, done)
 	c.latest = time.Now()
 }
 
@@ -96,9 +75,15 @@ func (c *ModbusConnection) Ask(u *Use, frame []byte, done func(response []byte))
 // request, its unsent writes are cancelled. Call it before Leave, which can let a write overtake the client's read.
 func (c *ModbusConnection) Disconnect(u *Use) {
 	if u.mayHaveTimedOut(c.latest) {
-		u.requests.abandonWrites(c.client.ensureNumber())
+		u.requests.AbandonWrites(c.client.ensureNumber())
 	}
 }
 
 // Leave is the same as ModbusClient.Leave. Any goroutine may call it.
 func (c *ModbusConnection) Leave(u *Use) { c.client.Leave(u) }
+
+// mayHaveTimedOut reports whether a client's timeout may have expired since its latest request. A pause of this
+// process restarts the wait, because the client may have disconnected or written at any time during the pause.
+func (u *Use) mayHaveTimedOut(latest time.Time) bool {
+	return time.Since(latest) >= modbus.MinClientTimeout && u.reporter.Pauses.Left(modbus.MinClientTimeout) <= 0
+}

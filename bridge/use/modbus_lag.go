@@ -127,7 +127,7 @@ func (w *lagWatch) stop() {
 func (w *lagWatch) reportLocked() {
 	isBehind := w.lag.IsBehind() && !w.isStopped
 	if isBehind || w.isReported {
-		consumer.SetOutOfStep(w.use.requests.record, isBehind)
+		consumer.SetOutOfStep(w.use.requests.Record, isBehind)
 		w.use.problems.check()
 	}
 	w.isReported = isBehind

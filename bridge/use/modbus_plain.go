@@ -5,6 +5,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/modbus"
 	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
+	"github.com/serialspan/serialspan/bridge/internal/modbus/requests"
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
@@ -80,17 +81,17 @@ func (m *plainModbus) deliver(p []byte, write func([]byte) (int, error)) (int, e
 // because the program's writes may come before the ACCEPT.
 func (m *plainModbus) updateNote() {
 	u := m.use
-	notes := consumer.NotesOf(u.requests.record)
+	notes := consumer.NotesOf(u.requests.Record)
 
 	u.mu.Lock()
-	mode := u.requests.mode.Load()
+	mode := u.requests.Mode()
 	dropsInTime := u.staleLimit > 0 && u.staleLimit < consumer.ShortestTimeout
-	isExempt := mode == modeModbus || dropsInTime
+	isExempt := mode == requests.ModeModbus || dropsInTime
 	m.isExempt.Store(isExempt)
 	switch {
 	case isExempt:
 		notes.SetPlain(consumer.PlainDevice{})
-	case mode == modePlain && m.matched.Load() == plainWrites:
+	case mode == requests.ModePlain && m.matched.Load() == plainWrites:
 		settings := recommendedLine(u.Options, u.uart.Status().Line, u.target.RuleLine)
 		notes.SetPlain(consumer.PlainDevice{Name: u.target.Device, Host: u.target.node(), Line: settings})
 	}

@@ -27,7 +27,7 @@ type modbusReporter struct {
 }
 
 func newModbusReporter(u *Use) *modbusReporter {
-	return &modbusReporter{use: u, symptomAt: consumer.LastSymptom(u.requests.record)}
+	return &modbusReporter{use: u, symptomAt: consumer.LastSymptom(u.requests.Record)}
 }
 
 // check reports the current problem if it is new, or if it has occurred again. It also reports the end of
@@ -36,7 +36,7 @@ func (m *modbusReporter) check() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	record := m.use.requests.record
+	record := m.use.requests.Record
 	if m.isStopped {
 		return
 	}
@@ -74,7 +74,7 @@ func (m *modbusReporter) stop() {
 func (m *modbusReporter) nextStep(p problem.Problem) string {
 	u := m.use
 	isAttachment := u.ModbusRecord != nil
-	if isAttachment || !consumer.IsAboutDeadline(u.requests.record, p.Code) {
+	if isAttachment || !consumer.IsAboutDeadline(u.requests.Record, p.Code) {
 		return p.Next
 	}
 

@@ -7,6 +7,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/modbus"
 	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
+	"github.com/serialspan/serialspan/bridge/internal/modbus/requests"
 )
 
 // Program represents one program that sends through a use. If the device is a Modbus bus, the program appears to
@@ -31,7 +32,7 @@ type Program struct {
 	hasMissedResponse bool // the program has sent a request without having received the previous response
 	sentTCP           bool // the program's last write looked like Modbus TCP
 	// lastWrite is when the program's latest bytes were read. It is zero if the program has closed the port since.
-	// Unlike request.writtenAt, it is not adjusted by waited, because the close may have been delayed just as
+	// Unlike request.WrittenAt, it is not adjusted by waited, because the close may have been delayed just as
 	// long.
 	lastWrite time.Time
 	// waited is how much of a request's deadline had passed when the program's latest bytes were read.
@@ -43,17 +44,17 @@ type Program struct {
 
 // exchange is the state of a program's latest request. Each new request resets all fields.
 type exchange struct {
-	request             *request // nil until the program sends its first request
-	isWaiting           bool     // the program still waits for the response
-	isInFlight          bool     // the request has not ended yet
-	gotResponse         bool     // the whole response was written to the program
-	wroteAfterRequest   bool     // the program has written more bytes since the request
-	flushedAfterRequest bool     // the program has flushed its input since the request
+	request             *requests.Request // nil until the program sends its first request
+	isWaiting           bool              // the program still waits for the response
+	isInFlight          bool              // the request has not ended yet
+	gotResponse         bool              // the whole response was written to the program
+	wroteAfterRequest   bool              // the program has written more bytes since the request
+	flushedAfterRequest bool              // the program has flushed its input since the request
 }
 
 // NewProgram returns a Program. write delivers a response to the program, and must not block.
 func (u *Use) NewProgram(write func(response []byte)) *Program {
-	return &Program{use: u, write: write, began: time.Now(), client: newClientNumber()}
+	return &Program{use: u, write: write, began: time.Now(), client: requests.NewClientNumber()}
 }
 
 // newOwnProgram returns the Program that Use.Send uses. On a PTY it gets a Handover, unless the user has set
@@ -75,11 +76,11 @@ func (u *Use) newOwnProgram() *Program {
 func (p *Program) SendStamped(b []byte, written age.Stamp) (unsent int, err error) {
 	// Until an owner has said whether the device is a Modbus bus, the bytes are sent both as requests and as plain
 	// data. The owner of a bus ignores the plain data.
-	mode := p.use.requests.mode.Load()
-	if mode != modePlain && len(b) > 0 {
+	mode := p.use.requests.Mode()
+	if mode != requests.ModePlain && len(b) > 0 {
 		p.split(b, p.requestAge(written))
 	}
-	if mode == modeModbus {
+	if mode == requests.ModeModbus {
 		_, err := p.use.linkAfter(nil)
 		return 0, err
 	}
@@ -140,9 +141,9 @@ func (p *Program) noteClosed() {
 	switch {
 	case p.lastWrite.IsZero():
 	case p.use.mayHaveTimedOut(p.lastWrite):
-		p.use.requests.abandonWrites(p.client)
+		p.use.requests.AbandonWrites(p.client)
 	default:
-		p.use.requests.keepWrites(p.client)
+		p.use.requests.KeepWrites(p.client)
 	}
 	p.lastWrite = time.Time{}
 }
@@ -169,7 +170,7 @@ func (p *Program) noteWriteLocked(now time.Duration, b []byte) {
 	}
 
 	previous := p.latest.request
-	isUnansweredRead := previous != nil && !p.latest.gotResponse && modbus.IsRead(previous.frame)
+	isUnansweredRead := previous != nil && !p.latest.gotResponse && modbus.IsRead(previous.Frame)
 	givesUpRead := isUnansweredRead && !p.latest.wroteAfterRequest
 	p.latest.isWaiting = false
 	p.latest.wroteAfterRequest = true
@@ -178,17 +179,17 @@ func (p *Program) noteWriteLocked(now time.Duration, b []byte) {
 	}
 
 	q := p.use.requests
-	waited := time.Since(previous.writtenAt)
-	_, deadline := q.currentBus().Deadlines(previous.way, previous.frame)
+	waited := time.Since(previous.WrittenAt)
+	_, deadline := q.CurrentBus().Deadlines(previous.Way, previous.Frame)
 	switch {
 	case waited < consumer.Overlap:
 		if p.isPTY && p.latest.isInFlight {
-			q.record.NoteOverlap()
+			q.Record.NoteOverlap()
 		}
 	case p.handover != nil:
 		p.handover.NoteTimeout(waited)
 	case waited < deadline && !p.latest.flushedAfterRequest:
-		q.record.NoteImpatient(waited)
+		q.Record.NoteImpatient(waited)
 	}
 }
 
@@ -212,35 +213,35 @@ func (p *Program) process(find func(now time.Duration) (frames [][]byte, dropped
 		return
 	}
 	if sentTCP {
-		p.use.requests.record.NoteWrongWay(consumer.Stream)
+		p.use.requests.Record.NoteWrongWay(consumer.Stream)
 	}
 	if dropped > 0 {
-		p.use.requests.record.NoteNoRequest()
+		p.use.requests.Record.NoteNoRequest()
 		p.use.noteInvalidBytes(uint64(dropped))
 	}
 	p.use.problems.check()
 }
 
 func (p *Program) submitLocked(now time.Duration, frame []byte) {
-	r := &request{frame: frame, client: p.client, writtenAt: p.began.Add(now - p.waited)}
-	r.isKept = p.lastWrite.IsZero() // the program closed while the splitter was still holding this request
+	r := &requests.Request{Frame: frame, Client: p.client, WrittenAt: p.began.Add(now - p.waited)}
+	r.IsKept = p.lastWrite.IsZero() // the program closed while the splitter was still holding this request
 	if p.handover != nil {
-		r.way = consumer.PTY
-		p.handover.NoteRequest(r.writtenAt.Sub(p.began))
+		r.Way = consumer.PTY
+		p.handover.NoteRequest(r.WrittenAt.Sub(p.began))
 	}
 	if p.latest.request != nil {
-		r.replaces = p.latest.request.number
+		r.Replaces = p.latest.request.Number
 		p.hasMissedResponse = p.hasMissedResponse || !p.latest.gotResponse
 	}
 	// Two programs on one PTY can keep reading each other's responses without their requests ever overlapping. So a
 	// missed response on a PTY that is open twice also counts as an overlap.
 	if p.hasMissedResponse && p.isOpenTwice() && p.use.IsModbus() {
-		p.use.requests.record.NoteOverlap()
+		p.use.requests.Record.NoteOverlap()
 	}
-	r.done = func(ended result) { p.handleResult(r, ended) }
+	r.Done = func(ended requests.Result) { p.handleResult(r, ended) }
 	p.latest = exchange{request: r, isWaiting: true, isInFlight: true}
-	p.use.requests.submit(r)
-	p.stalls.watch(p.use, p.use.requests.noteOutage)
+	p.use.requests.Submit(r)
+	p.stalls.watch(p.use, p.use.requests.NoteOutage)
 }
 
 // isOpenTwice reports whether the PTY is known to be open more than once.
@@ -267,18 +268,18 @@ func (p *Program) stepLocked(now time.Duration) {
 
 // handleResult handles the end of a request, and delivers the response if the program is still waiting for it. It
 // holds mu while it writes, so that no newer request can arrive between the check and the write.
-func (p *Program) handleResult(r *request, ended result) {
+func (p *Program) handleResult(r *requests.Request, ended requests.Result) {
 	defer p.use.problems.check()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	q := p.use.requests
-	took := time.Since(r.writtenAt)
+	took := time.Since(r.WrittenAt)
 	if p.latest.request == r {
 		p.latest.isInFlight = false
 	}
-	if ended.response == nil {
-		q.count(ended)
+	if ended.Response == nil {
+		q.Count(ended)
 		return
 	}
 
@@ -286,26 +287,26 @@ func (p *Program) handleResult(r *request, ended result) {
 		if isDelivered {
 			p.latest.gotResponse = true
 		} else {
-			ended.end = consumer.Late
+			ended.End = consumer.Late
 			wasWanted := took >= consumer.Overlap // a program that moved on sooner did not want the response
-			if wasWanted && !ended.sawOutage {
-				q.record.NoteLate(took)
+			if wasWanted && !ended.SawOutage {
+				q.Record.NoteLate(took)
 			}
 		}
-		q.count(ended)
+		q.Count(ended)
 	}
 
-	_, deadline := ended.bus.Deadlines(r.way, r.frame)
-	switch asked := r.writtenAt.Sub(p.began); {
+	_, deadline := ended.Bus.Deadlines(r.Way, r.Frame)
+	switch asked := r.WrittenAt.Sub(p.began); {
 	case !p.latest.isWaiting || p.latest.request != r || took >= deadline:
 		done(false)
 	case p.handover == nil:
-		p.write(ended.response)
+		p.write(ended.Response)
 		done(true)
 	default:
-		_, blind := ended.bus.Deadlines(consumer.Stream, r.frame)
-		wire := ended.bus.WireTime(len(r.frame) + len(ended.response))
-		p.handover.Offer(consumer.Response{Frame: ended.response, WireTime: wire, Until: asked + deadline, BlindUntil: asked + blind, Done: done})
+		_, blind := ended.Bus.Deadlines(consumer.Stream, r.Frame)
+		wire := ended.Bus.WireTime(len(r.Frame) + len(ended.Response))
+		p.handover.Offer(consumer.Response{Frame: ended.Response, WireTime: wire, Until: asked + deadline, BlindUntil: asked + blind, Done: done})
 		p.stepLocked(time.Since(p.began))
 	}
 }
@@ -323,5 +324,5 @@ func (u *Use) noteInvalidBytes(n uint64) {
 func (s consumerSink) PurgeAsked() {
 	s.use.program.Flush()
 	s.use.plain.lag.noteFlush()
-	s.use.gather.discard()
+	s.use.gather.Discard()
 }

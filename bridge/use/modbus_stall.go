@@ -3,15 +3,12 @@ package use
 import (
 	"sync"
 	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/modbus/requests"
 )
 
-const (
-	// minStall is how long a request must stay unacknowledged, beyond a round trip, to count as held up by an outage.
-	// It is longer than the owner delays an ACK, and shorter than a program's timeout.
-	minStall = 300 * time.Millisecond
-	// stallPoll is the time between two checks while a request is unacknowledged.
-	stallPoll = 100 * time.Millisecond
-)
+// stallPoll is the time between two checks while a request is unacknowledged.
+const stallPoll = 100 * time.Millisecond
 
 // stallWatch notices an outage that holds up a Modbus request. The use itself misses an outage that is too short to
 // break its stream. The zero value is ready, and it is safe for concurrent use.
@@ -27,9 +24,9 @@ func (w *stallWatch) watch(u *Use, found func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.timer == nil {
-		w.timer = time.AfterFunc(minStall, func() { w.check(u, found) })
+		w.timer = time.AfterFunc(requests.MinStall, func() { w.check(u, found) })
 	} else if !w.isArmed {
-		w.timer.Reset(minStall)
+		w.timer.Reset(requests.MinStall)
 	}
 	w.isArmed = true
 }
@@ -42,7 +39,7 @@ func (w *stallWatch) check(u *Use, found func()) {
 	view, stalled := u.View(), u.Link().Stalled()
 	switch {
 	case view.Over:
-	case !view.Connected, view.Failure != nil, stalled >= minStall+view.RoundTrip:
+	case !view.Connected, view.Failure != nil, stalled >= requests.MinStall+view.RoundTrip:
 		found()
 	case stalled > 0:
 		w.mu.Lock()

@@ -28,7 +28,7 @@ type loop struct {
 func (u *Use) run(ctx context.Context) error {
 	changes, unwatch := u.config.Watch()
 	defer unwatch()
-	defer u.reporter.watchHost(ctx)()
+	defer u.reporter.WatchHost(ctx)()
 	if u.ownsClock {
 		defer u.Clock.Start(ctx)()
 	}
@@ -39,7 +39,7 @@ func (u *Use) run(ctx context.Context) error {
 		defer u.assist.start()()
 	}
 	defer u.program.stop()
-	defer u.requests.close()
+	defer u.requests.Close()
 	defer u.problems.stop()
 	defer u.plain.lag.stop()
 	defer u.shutDown()
@@ -55,7 +55,7 @@ func (u *Use) run(ctx context.Context) error {
 // step makes one attempt, serves its stream, and pauses. It returns an error if the use is over.
 func (l *loop) step(ctx context.Context) error {
 	u := l.use
-	ready := lifecycle.Ready{Hold: u.HoldTime(), SinceStall: u.reporter.sinceStall()}
+	ready := lifecycle.Ready{Hold: u.HoldTime(), SinceStall: u.reporter.SinceStall()}
 	attempt := u.decider.handle(ready)
 	switch attempt.Action {
 	case lifecycle.StartOver:
@@ -121,7 +121,7 @@ func (u *Use) serveStream(dialCtx, ctx context.Context, isPolite bool) (lasted t
 		u.outages.attemptFailed(err)
 		u.firstTurn.attemptFailed(err, time.Since(dialed))
 		if ctx.Err() == nil {
-			u.reporter.noteFailure(ReasonOf(err), time.Since(dialed))
+			u.reporter.NoteFailure(ReasonOf(err), time.Since(dialed))
 		}
 		return 0, err
 	}
@@ -148,7 +148,7 @@ func (u *Use) serveStream(dialCtx, ctx context.Context, isPolite bool) (lasted t
 	u.lastStream = lastStream{began: began, slept: slept, lastFrameAt: time.Now().Add(-l.Silence()), wasStalled: stalled > 0, deviceAway: u.UART().Away != ""}
 
 	if ctx.Err() == nil || stalled > 0 {
-		u.reporter.noteFailure(ReasonOf(err), stalled)
+		u.reporter.NoteFailure(ReasonOf(err), stalled)
 	}
 	if ctx.Err() == nil && !isClose(err) {
 		u.log.Info("stream to the device broke; its session is kept", "session", l.ID, "err", err)

@@ -216,19 +216,19 @@ func (u *Use) handleAccept(conn net.Conn, open session.Open, accept session.Acce
 	l := recorded.link
 
 	u.notePower(lifecycle.Accepted{
-		Owner: target.Owner, Resumed: accept.Resumed, Outage: u.reporter.outageLength(), Silence: offer.Silence,
+		Owner: target.Owner, Resumed: accept.Resumed, Outage: u.reporter.OutageLength(), Silence: offer.Silence,
 		WasStalled: u.lastStream.wasStalled, Program: u.programFacts(),
 	})
 	if !recorded.isAway {
 		outageMillis := min(accept.OutageMillis, uint64(l.Age().Milliseconds())) // an outage cannot be older than its session
-		u.reporter.extendOutage(time.Duration(outageMillis) * time.Millisecond)
-		u.reporter.noteRecovery(accept.Resumed)
+		u.reporter.ExtendOutage(time.Duration(outageMillis) * time.Millisecond)
+		u.reporter.NoteRecovery(accept.Resumed)
 	}
 	if recorded.hasGap {
 		u.Report(incident.Lost(recorded.gapDirection, 0, "it was temporarily without a session"))
 	}
 
-	u.requests.handleAccept(l, accept)
+	u.requests.HandleAccept(l, accept)
 	u.plain.updateNote()
 	u.notifyEvent(recorded.event)
 	if !accept.Resumed {
@@ -315,7 +315,7 @@ func (u *Use) startStream(l *link.Link, conn net.Conn, accept session.Accept, ta
 		u.reportStale(now.Stale-before.Stale, incident.TooOld)
 	}
 
-	u.requests.connected()
+	u.requests.Connected()
 	return nil
 }
 

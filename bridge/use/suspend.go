@@ -10,6 +10,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/lifecycle"
 	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/internal/reporter"
 	"github.com/serialspan/serialspan/bridge/internal/standstill"
 	"github.com/serialspan/serialspan/bridge/internal/uart"
 	"github.com/serialspan/serialspan/bridge/line"
@@ -126,7 +127,8 @@ func (u *Use) Save() *Saved {
 		Assist: assist.Assist, Zigbee: assist.Zigbee, Displaced: settings.Displaced, LineUntil: settings.End, UART: &signals,
 	}
 	if u.hadSession {
-		r.Past = u.reporter.save(state.Owner, u.link.Age(), u.hasSession)
+		past := u.reporter.Save(state.Owner, u.link.Age(), u.hasSession)
+		r.Past = &SavedPast{Owner: past.Owner, Node: past.Node, Cause: past.Cause, Since: past.Since}
 		r.Past.IsUnsettled = u.counters.mayHaveUnreportedLoss
 		r.Past.WasOff = state.MayHaveLostPower
 	}
@@ -160,7 +162,7 @@ func (u *Use) Resume(from *Saved) error {
 		if !u.hasSession {
 			past.Cause = cmp.Or(past.Cause, "its session had ended") // Since is 0, which is when the next session was prepared
 		}
-		u.reporter.restore(past, from.Device, l.Age())
+		u.reporter.Restore(reporter.Past{Owner: past.Owner, Node: past.Node, Cause: past.Cause, Since: past.Since}, from.Device, l.Age())
 		u.decider = newDecider(u.Options, lifecycle.State{HadSession: true, Owner: past.Owner, MayHaveLostPower: past.WasOff})
 	}
 

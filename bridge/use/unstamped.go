@@ -32,7 +32,7 @@ func (u *Use) Stamp(waited time.Duration) age.Stamp {
 	stamp := u.Clock.Now().Earlier(waited)
 	counted := max(stamp.Age(), u.waitedForOpen(waited))
 
-	pause := u.reporter.pauses.Last()
+	pause := u.reporter.Pauses.Last()
 	mayBeFromPause := !pause.Ended.IsZero() && time.Since(pause.Ended)-waited <= pauseBacklogTime
 	if mayBeFromPause {
 		stamp = u.Clock.Now().Earlier(max(waited, time.Since(pause.Began)))

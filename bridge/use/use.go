@@ -11,8 +11,11 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/age"
+	"github.com/serialspan/serialspan/bridge/internal/gather"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/internal/modbus/requests"
+	"github.com/serialspan/serialspan/bridge/internal/reporter"
 	"github.com/serialspan/serialspan/bridge/internal/standstill"
 	"github.com/serialspan/serialspan/bridge/internal/uart"
 	"github.com/serialspan/serialspan/bridge/line"
@@ -152,10 +155,10 @@ type Use struct {
 	log         *slog.Logger
 	programSink link.Sink
 	observers   observers
-	reporter    *reporter
-	right       *Right    // the right to take the device from another consumer
-	assist      assist    // if nil, all bytes pass unchanged
-	gather      *gatherer // if nil, bytes are passed on immediately
+	reporter    *reporter.Reporter
+	right       *Right           // the right to take the device from another consumer
+	assist      assist           // if nil, all bytes pass unchanged
+	gather      *gather.Gatherer // if nil, bytes are passed on immediately
 	decider     *decider
 	outages     outageRecorder
 	firstTurn   firstTurn
@@ -169,8 +172,8 @@ type Use struct {
 	roundTrip  time.Duration // round-trip time to the owner at the last attempt; only run's goroutine uses it
 	lastStream lastStream
 
-	requests *requests // outstanding requests, if the device is a Modbus bus
-	program  *Program  // the Program that Send uses
+	requests *requests.Table // outstanding requests, if the device is a Modbus bus
+	program  *Program        // the Program that Send uses
 	plain    plainModbus
 	problems *modbusReporter
 
@@ -231,7 +234,7 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 	u.reporter = newReporter(config, o)
 	settings, _ := line.Parse(o.Line) // zero if it is empty
 	u.uart = uart.NewState(uart.Config{Line: settings, SetsLine: o.SetsLine, Frameless: o.Frameless, ReadOnly: o.ReadOnly, Unopened: o.Unopened, Driven: o.Driven, On: o.On})
-	u.requests = newRequests(o, u.slept, func() bool { return u.View().Failure != nil })
+	u.requests = requests.New(o.ModbusRecord, o.AnswerWithin, u.slept, func() bool { return u.View().Failure != nil })
 	u.program = u.newOwnProgram()
 	u.plain.bind(u)
 	u.problems = newModbusReporter(u)
@@ -241,7 +244,7 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 	u.decider = newDecider(o, firstState(o))
 	u.longWait.isActive = o.StartsInLongWait
 	if o.Gather > 0 {
-		u.gather = newGatherer(to, o.Gather)
+		u.gather = gather.New(to, o.Gather)
 	}
 
 	u.link = link.New(newID(), config.Window, u.sink(), log)
@@ -263,7 +266,7 @@ func (u *Use) Start(ctx context.Context, workers *sync.WaitGroup, ended func(err
 		defer close(u.done)
 		err := u.run(ctx)
 		u.reportEnd(err, ctx.Err() == nil || isLossOfPower(err))
-		if errors.Is(err, errHoldExpired) && u.reporter.hasClosed.Load() && u.HadSession() {
+		if errors.Is(err, errHoldExpired) && u.reporter.HasClosed.Load() && u.HadSession() {
 			err = ErrLocalClosed // the program has already closed, so this is not a hang-up
 		}
 		cancel(err)

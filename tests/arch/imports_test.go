@@ -27,6 +27,7 @@ var floors = [][]string{
 	{"mesh/internal/underlay", "mesh/internal/tunnel", "mesh/internal/quicnet", "mesh/internal/gossip", "mesh/kubespan", // adapters
 		"mesh/internal/memnet", "mesh/internal/beacon", "mesh/internal/websocket", "bridge/publish/internal/uevent", "bridge/pathwatch", "bridge/mdns", "bridge/internal/port", "bridge/internal/pty", "bridge/internal/seccomp", "bridge/internal/usb/vhci", "bridge/handover",
 		"bridge/internal/backoff", "bridge/internal/link", "bridge/internal/slot"},
+	{"bridge/internal/gather", "bridge/internal/reporter", "bridge/internal/modbus/requests"}, // components of a use
 	{"mesh/internal/plane", "mesh/internal/memwg", "bridge/internal/gateway", "bridge/internal/history", "bridge/use"},
 	{"bridge/internal/device", "bridge/intercept/internal/ptyuart", "bridge/client", "mesh/internal/trust", "mesh/internal/paths"},
 	{"mesh/internal/contact", "mesh/internal/members", "mesh/internal/recovery"},

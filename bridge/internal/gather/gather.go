@@ -1,4 +1,6 @@
-package use
+// Package gather joins a device's bytes into larger writes, for programs that expect a whole message in one read.
+// It runs one timer, until Stop is called.
+package gather
 
 import (
 	"context"
@@ -10,15 +12,15 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// A gatherer passes its bytes on at the latest when it holds gatherSize bytes, or when the oldest is gatherAge old.
+// A Gatherer passes its bytes on at the latest when it holds maxSize bytes, or when the oldest is maxAge old.
 const (
-	gatherSize = 4096
-	gatherAge  = 100 * time.Millisecond
+	maxSize = 4096
+	maxAge  = 100 * time.Millisecond
 )
 
-// gatherer is a Sink that collects bytes, and passes them on in one write after a silence. The methods discard and
-// stop may be called on a nil gatherer.
-type gatherer struct {
+// Gatherer is a Sink that collects bytes, and passes them on in one write after a silence. The methods Discard and
+// Stop may be called on a nil Gatherer.
+type Gatherer struct {
 	link.Sink
 	silence time.Duration
 
@@ -32,8 +34,9 @@ type gatherer struct {
 	failed error // the error from the last flush
 }
 
-func newGatherer(to link.Sink, silence time.Duration) *gatherer {
-	g := &gatherer{Sink: to, silence: silence, retry: backoff.Backoff{First: time.Millisecond, Max: gatherAge}}
+// New returns a Gatherer that writes to the given Sink.
+func New(to link.Sink, silence time.Duration) *Gatherer {
+	g := &Gatherer{Sink: to, silence: silence, retry: backoff.Backoff{First: time.Millisecond, Max: maxAge}}
 	g.timer = time.AfterFunc(time.Hour, func() {
 		g.mu.Lock()
 		defer g.mu.Unlock()
@@ -43,24 +46,26 @@ func newGatherer(to link.Sink, silence time.Duration) *gatherer {
 	return g
 }
 
-func (g *gatherer) TryWrite(p []byte) (n int, err error) {
+// TryWrite accepts as much of p as fits, without blocking.
+func (g *Gatherer) TryWrite(p []byte) (n int, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for n < len(p) && len(g.held) < gatherSize && g.failed == nil {
+	for n < len(p) && len(g.held) < maxSize && g.failed == nil {
 		n += g.holdLocked(p[n:])
-		if len(g.held) == gatherSize {
+		if len(g.held) == maxSize {
 			g.flushLocked()
 		}
 	}
 	return n, g.failed
 }
 
-func (g *gatherer) Write(p []byte) (n int, err error) {
+// Write accepts all of p. It blocks while both the Gatherer and the program are full.
+func (g *Gatherer) Write(p []byte) (n int, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for err = g.failed; n < len(p) && err == nil; {
 		n += g.holdLocked(p[n:])
-		if len(g.held) == gatherSize {
+		if len(g.held) == maxSize {
 			err = g.writeLocked()
 		}
 	}
@@ -69,7 +74,7 @@ func (g *gatherer) Write(p []byte) (n int, err error) {
 
 // writeLocked blocks until the Sink has accepted the held bytes. It unlocks mu while it waits, because a program may
 // flush its input before it reads again.
-func (g *gatherer) writeLocked() error {
+func (g *Gatherer) writeLocked() error {
 	all := g.held
 	g.held = nil
 	g.mu.Unlock()
@@ -81,20 +86,20 @@ func (g *gatherer) writeLocked() error {
 }
 
 // holdLocked buffers as much of p as fits, and returns the number of bytes buffered.
-func (g *gatherer) holdLocked(p []byte) int {
+func (g *Gatherer) holdLocked(p []byte) int {
 	if len(g.held) == 0 {
 		g.oldest = time.Now()
 	}
-	n := min(len(p), gatherSize-len(g.held))
+	n := min(len(p), maxSize-len(g.held))
 	g.held = append(g.held, p[:n]...)
-	g.timer.Reset(min(g.silence, gatherAge-time.Since(g.oldest)))
+	g.timer.Reset(min(g.silence, maxAge-time.Since(g.oldest)))
 	return n
 }
 
-func (g *gatherer) releaseLocked(n int) { g.held = g.held[:copy(g.held, g.held[n:])] }
+func (g *Gatherer) releaseLocked(n int) { g.held = g.held[:copy(g.held, g.held[n:])] }
 
 // flushLocked writes as many bytes as the program has room for, and schedules a retry for the rest.
-func (g *gatherer) flushLocked() {
+func (g *Gatherer) flushLocked() {
 	if len(g.held) == 0 || g.failed != nil {
 		return
 	}
@@ -110,7 +115,7 @@ func (g *gatherer) flushLocked() {
 }
 
 // Apply passes a control on immediately. If the control is a gap, it first flushes the bytes that precede the gap.
-func (g *gatherer) Apply(ctx context.Context, c session.Control) {
+func (g *Gatherer) Apply(ctx context.Context, c session.Control) {
 	if c.Kind == session.KindGap {
 		g.mu.Lock()
 		g.flushLocked()
@@ -121,14 +126,14 @@ func (g *gatherer) Apply(ctx context.Context, c session.Control) {
 
 // ControlArrived implements link.ArrivalObserver. It forwards the call if the wrapped Sink implements that
 // interface.
-func (g *gatherer) ControlArrived(c session.Control) {
+func (g *Gatherer) ControlArrived(c session.Control) {
 	if to, ok := g.Sink.(link.ArrivalObserver); ok {
 		to.ControlArrived(c)
 	}
 }
 
-// discard drops the held bytes.
-func (g *gatherer) discard() {
+// Discard drops the held bytes.
+func (g *Gatherer) Discard() {
 	if g == nil {
 		return
 	}
@@ -137,8 +142,8 @@ func (g *gatherer) discard() {
 	g.held = g.held[:0]
 }
 
-// stop flushes the held bytes and stops the timer. It returns the number of bytes that the program had no room for.
-func (g *gatherer) stop() (lost int) {
+// Stop flushes the held bytes and stops the timer. It returns the number of bytes that the program had no room for.
+func (g *Gatherer) Stop() (lost int) {
 	if g == nil {
 		return 0
 	}
@@ -149,23 +154,4 @@ func (g *gatherer) stop() (lost int) {
 	lost = len(g.held)
 	g.held = nil
 	return lost
-}
-
-// sink returns the Sink for the use's links.
-func (u *Use) sink() consumerSink {
-	if u.gather != nil {
-		return consumerSink{u.gather, u}
-	}
-	return consumerSink{u.programSink, u}
-}
-
-// stopGathering stops the gatherer. If the use is suspended, the bytes that remain count as a gap: the owner regards
-// them as delivered, so the next process cannot get them again.
-func (u *Use) stopGathering() {
-	lost := u.gather.stop()
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if lost > 0 && u.suspended {
-		u.counters.countGap(uint64(lost))
-	}
 }
