@@ -146,7 +146,13 @@ func (r *Registry) openAgain(query string, matches []Status, opened Opened) ([]S
 	case len(atKnownHost) == 1:
 		return nil, r.awayError(query, atKnownHost[0])
 	}
-	return nil, &ChangedError{Query: query, Opened: opened, OpenedAt: nodeText(r.nodeName(opened.Owner), opened.Owner), Now: r.uniqueQueries(matches), Devices: matches[:min(len(matches), maxPlaces)]}
+	return nil, &ChangedError{
+		Query:    query,
+		Opened:   opened,
+		OpenedAt: nodeText(r.nodeName(opened.Owner), opened.Owner),
+		Now:      r.uniqueQueries(matches),
+		Devices:  matches[:min(len(matches), maxPlaces)],
+	}
 }
 
 // knownDevice selects one of the known host's matching devices: the known stick, or else the device

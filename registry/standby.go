@@ -149,7 +149,8 @@ func (r *Registry) SetStandby(all []Standby) ([]Message, error) {
 		if err := s.check(); err != nil {
 			errs = append(errs, fmt.Errorf("stand by for device %q: %w", s.Name, err))
 		} else if !r.hasRoom(append(kept, s)) {
-			errs = append(errs, fmt.Errorf("stand by for device %q: the gateways with standby and their lists of members need more than %d bytes", s.Name, MaxMessage))
+			errs = append(errs, fmt.Errorf("stand by for device %q: the gateways with standby and their lists of members need more than %d bytes",
+				s.Name, MaxMessage))
 		} else {
 			kept = append(kept, s.clone())
 		}

@@ -118,10 +118,16 @@ const AssistZigbee Assist = "zigbee"
 
 // File is the path at which programs open an attachment, and who may open it.
 type File struct {
-	Link  string   `json:"link" mapstructure:"link"`             // Absolute path. An agent running as root creates it with the permissions of the user who owns the configuration file, or who ran "serialspan attach".
-	Mode  FileMode `json:"mode,omitempty" mapstructure:"mode"`   // Permissions. Default: `0600`, with a group `0660`.
-	Owner string   `json:"owner,omitempty" mapstructure:"owner"` // Name or number of the user. Changing it requires an agent running as root. Default: the agent's user, or whoever ran "serialspan attach".
-	Group string   `json:"group,omitempty" mapstructure:"group"` // Name or number of the group. Default: the agent's.
+	// Absolute path. An agent running as root creates it with the permissions of the user who owns the configuration
+	// file, or who ran "serialspan attach".
+	Link string `json:"link" mapstructure:"link"`
+	// Permissions. Default: `0600`, with a group `0660`.
+	Mode FileMode `json:"mode,omitempty" mapstructure:"mode"`
+	// Name or number of the user. Changing it requires an agent running as root. Default: the agent's user, or whoever
+	// ran "serialspan attach".
+	Owner string `json:"owner,omitempty" mapstructure:"owner"`
+	// Name or number of the group. Default: the agent's.
+	Group string `json:"group,omitempty" mapstructure:"group"`
 }
 
 // Kind says how programs on this host use a device.
@@ -155,9 +161,17 @@ func AttachmentKinds() []AttachmentKind {
 	return []AttachmentKind{
 		{Kind: KindPTY, file: func(s *AttachmentSpec) *File { return &s.PTY }, Usage: "create a PTY with a symlink at `PATH`"},
 		{Kind: KindTCP, address: func(s *AttachmentSpec) *string { return &s.TCP }, Usage: "listen on `IP:PORT` for raw TCP clients"},
-		{Kind: KindRFC2217, address: func(s *AttachmentSpec) *string { return &s.RFC2217 }, Usage: "listen on `IP:PORT` for rfc2217:// clients, which can also set baud rate and modem lines"},
+		{
+			Kind:    KindRFC2217,
+			address: func(s *AttachmentSpec) *string { return &s.RFC2217 },
+			Usage:   "listen on `IP:PORT` for rfc2217:// clients, which can also set baud rate and modem lines",
+		},
 		{Kind: KindUnix, file: func(s *AttachmentSpec) *File { return &s.Unix }, Usage: "listen on a UNIX socket at `PATH` for raw bytes"},
-		{Kind: KindModbus, address: func(s *AttachmentSpec) *string { return &s.Modbus }, Usage: "listen on `IP:PORT` for Modbus TCP clients; the device must be published with --protocol modbus, or have protocol: modbus in its rule"},
+		{
+			Kind:    KindModbus,
+			address: func(s *AttachmentSpec) *string { return &s.Modbus },
+			Usage:   "listen on `IP:PORT` for Modbus TCP clients; the device must be published with --protocol modbus, or have protocol: modbus in its rule",
+		},
 		{Kind: KindUSB, file: func(s *AttachmentSpec) *File { return &s.USB }, Usage: usbUsage},
 	}
 }
@@ -318,11 +332,13 @@ func (s AttachmentSpec) checkListenAddress(kind AttachmentKind, addError func(co
 	key, where := string(kind.Kind), *kind.Where(&s)
 	switch exposed, err := isExposed(where); {
 	case err != nil && s.Expose && spelling.IsPort(where):
-		addError(Invalid, key, fmt.Sprintf("use :%s for all addresses of this host, or IP:%[1]s for one", where), "with expose, the port %s needs an address", where)
+		addError(Invalid, key, fmt.Sprintf("use :%s for all addresses of this host, or IP:%[1]s for one", where),
+			"with expose, the port %s needs an address", where)
 	case err != nil:
 		addError(Invalid, key, "use IP:PORT such as 127.0.0.1:6639", "%q is not a valid listen address", where)
 	case exposed && !s.Expose:
-		addError(Refused, key, "use a loopback address such as 127.0.0.1:6639, or add expose: true (--expose)", "%s would be reachable from other hosts without a password", where)
+		addError(Refused, key, "use a loopback address such as 127.0.0.1:6639, or add expose: true (--expose)",
+			"%s would be reachable from other hosts without a password", where)
 	}
 }
 
@@ -430,7 +446,8 @@ func (s AttachmentSpec) checkClients(kind AttachmentKind, addError func(code Cod
 	case s.MaxClients < 0 || s.MaxClients > maxClientsLimit:
 		addError(Invalid, "max_clients", fmt.Sprintf("use a number from 1 to %d", maxClientsLimit), "%d is not supported", s.MaxClients)
 	case !s.hasManyClients():
-		addError(Invalid, "max_clients", "remove it, or use a port or socket with busy: share (--busy share)", "requires an attachment that accepts multiple clients")
+		addError(Invalid, "max_clients", "remove it, or use a port or socket with busy: share (--busy share)",
+			"requires an attachment that accepts multiple clients")
 	}
 
 	switch _, err := s.From.prefixes(); {

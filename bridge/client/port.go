@@ -168,7 +168,13 @@ func (c *Client) openPort(ctx context.Context, p *Port, device string, o PortOpt
 		p.event = func(PortEvent) {}
 	}
 
-	options := use.Options{Kind: string(cmp.Or(o.Kind, KindPort)), Line: settings.String(), ReadOnly: o.ReadOnly, Assist: o.Assist, AnswerWithin: o.AnswerWithin}
+	options := use.Options{
+		Kind:         string(cmp.Or(o.Kind, KindPort)),
+		Line:         settings.String(),
+		ReadOnly:     o.ReadOnly,
+		Assist:       o.Assist,
+		AnswerWithin: o.AnswerWithin,
+	}
 	if o.Wait {
 		options.OnBusy = func(reason string) {
 			p.reporting.Lock()
@@ -284,7 +290,10 @@ func (p *Port) IsStale(waited time.Duration) bool {
 // bufio.Reader retries an empty Read 100 times, which multiplies the timeout.
 func (p *Port) SetReadTimeout(t time.Duration) error {
 	if t < 0 && t != serial.NoTimeout {
-		return &PortError{code: serial.InvalidTimeoutValue, err: Errorf(Invalid, "use 0 or more, or serial.NoTimeout", "set read timeout of device %q: %v", p.device, t)}
+		return &PortError{
+			code: serial.InvalidTimeoutValue,
+			err:  Errorf(Invalid, "use 0 or more, or serial.NoTimeout", "set read timeout of device %q: %v", p.device, t),
+		}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

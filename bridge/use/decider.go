@@ -37,7 +37,14 @@ type decider struct {
 }
 
 func newDecider(o Options, from lifecycle.State) *decider {
-	config := lifecycle.Config{Hangup: o.Hangup, FailFast: o.FailFast, IsJob: o.OnBusy != nil, ReadOnly: o.ReadOnly, Waited: o.Waited, LongestPause: link.MaxRedialPause}
+	config := lifecycle.Config{
+		Hangup:       o.Hangup,
+		FailFast:     o.FailFast,
+		IsJob:        o.OnBusy != nil,
+		ReadOnly:     o.ReadOnly,
+		Waited:       o.Waited,
+		LongestPause: link.MaxRedialPause,
+	}
 	config.EndsWhenTaken = o.EndsWhenTaken
 	from.IsInLongWait = o.StartsInLongWait
 	return &decider{began: time.Now(), machine: lifecycle.New(config, from)}

@@ -233,7 +233,15 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 	u.changed = sync.NewCond(&u.mu)
 	u.reporter = newReporter(config, o)
 	settings, _ := line.Parse(o.Line) // zero if it is empty
-	u.uart = uart.NewState(uart.Config{Line: settings, SetsLine: o.SetsLine, Frameless: o.Frameless, ReadOnly: o.ReadOnly, Unopened: o.Unopened, Driven: o.Driven, On: o.On})
+	u.uart = uart.NewState(uart.Config{
+		Line:      settings,
+		SetsLine:  o.SetsLine,
+		Frameless: o.Frameless,
+		ReadOnly:  o.ReadOnly,
+		Unopened:  o.Unopened,
+		Driven:    o.Driven,
+		On:        o.On,
+	})
 	u.requests = requests.New(o.ModbusRecord, o.AnswerWithin, u.slept, func() bool { return u.View().Failure != nil })
 	u.program = u.newOwnProgram()
 	u.plain.bind(u)

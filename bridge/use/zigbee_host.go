@@ -140,11 +140,18 @@ func (h *zigbeeHost) count(refusals int, reset bool) {
 		u.mu.Lock()
 		u.counters.totals.Refusals += refusals
 		u.mu.Unlock()
-		u.Report(incident.Incident{Kind: incident.Assist, Wrong: true, Text: "the assist refused a command from {program}, since the stick did not respond in time"})
+		u.Report(incident.Incident{
+			Kind:  incident.Assist,
+			Wrong: true,
+			Text:  "the assist refused a command from {program}, since the stick did not respond in time",
+		})
 	}
 	if reset {
 		u.log.Info("assist lost sync with the stick; forcing the program to reset it")
-		u.Report(incident.Incident{Kind: incident.Reset, Text: "the assist lost sync with the stick, for example after a replug or an agent crash, so {program} has to reset it"})
+		u.Report(incident.Incident{
+			Kind: incident.Reset,
+			Text: "the assist lost sync with the stick, for example after a replug or an agent crash, so {program} has to reset it",
+		})
 	}
 }
 

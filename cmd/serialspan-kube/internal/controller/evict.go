@@ -144,7 +144,8 @@ func (all evictions) confirmUnplugs() {
 func evictNote(device, why string, isByLimit bool) string {
 	note := fmt.Sprintf("serial device %s has spec.evict, and %s, so this pod is marked for eviction", device, why)
 	if isByLimit {
-		note += "; the pod requests the device with a resource limit, so eviction needs Kubernetes 1.37.2; on older versions, delete the pod and give it a claim"
+		note += "; the pod requests the device with a resource limit, so eviction needs Kubernetes 1.37.2; " +
+			"on older versions, delete the pod and give it a claim"
 	}
 	return note
 }

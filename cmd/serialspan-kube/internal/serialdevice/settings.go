@@ -45,7 +45,8 @@ func listenAddress(port int32) string { return fmt.Sprintf("[::]:%d", port) }
 // much as a minute after an outage of the API server. If the object does not exist, only the name is set
 // in the result.
 func Fetch(ctx context.Context, api dynamic.Interface, name string) (SerialDevice, error) {
-	found, err := api.Resource(Resource).List(ctx, metav1.ListOptions{FieldSelector: "metadata.name=" + name}) // the plugin has permission to list, but not to get
+	// The plugin has permission to list, but not to get.
+	found, err := api.Resource(Resource).List(ctx, metav1.ListOptions{FieldSelector: "metadata.name=" + name})
 	if err != nil {
 		return SerialDevice{}, fmt.Errorf("read SerialDevice %s: %w; check the API server and the ClusterRole serialspan-plugin", name, err)
 	}

@@ -43,14 +43,16 @@ func checkAttach(caller Caller, spec client.AttachmentSpec) error {
 		return nil
 	}
 	if file.Owner != "" {
-		return client.Errorf(client.Refused, "omit the owner to use your own user", "attach %q for user %q: you are user %d", spec.Device, file.Owner, caller.User)
+		return client.Errorf(client.Refused, "omit the owner to use your own user",
+			"attach %q for user %q: you are user %d", spec.Device, file.Owner, caller.User)
 	}
 	gid, err := groupID(file.Group)
 	if err != nil {
 		return client.Errorf(client.Invalid, "use an existing group", "attach %q: group %q does not exist", spec.Device, file.Group)
 	}
 	if gid >= 0 && !caller.isInGroup(gid) {
-		return client.Errorf(client.Refused, "use one of your own groups; id(1) lists them", "attach %q for group %q: user %d is not in it", spec.Device, file.Group, caller.User)
+		return client.Errorf(client.Refused, "use one of your own groups; id(1) lists them",
+			"attach %q for group %q: user %d is not in it", spec.Device, file.Group, caller.User)
 	}
 	return nil
 }
@@ -81,7 +83,8 @@ func findAttachment(all []client.Attachment, which string) (client.Attachment, e
 			for _, a := range found {
 				ids = append(ids, a.ID)
 			}
-			return client.Attachment{}, client.Errorf(client.Ambiguous, "detach one of the IDs "+strings.Join(ids, ", "), "detach %q: %d attachments match", which, len(found))
+			return client.Attachment{}, client.Errorf(client.Ambiguous, "detach one of the IDs "+strings.Join(ids, ", "),
+				"detach %q: %d attachments match", which, len(found))
 		}
 	}
 	return client.Attachment{}, client.Errorf(client.NotFound, "list them with \"serialspan attachments\"", "detach %q: no such attachment", which)

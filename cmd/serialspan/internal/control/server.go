@@ -130,7 +130,13 @@ func (s *server) handler(ctx context.Context) http.Handler {
 				status.Counters = map[string]uint64{}
 			}
 			status.Problems = nonNil(status.Problems)
-			return client.StatusAnswer{API: client.Version, Status: status, Nodes: nonNil(agent.Nodes()), Devices: nonNil(agent.Devices()), Ports: agent.Ports()}
+			return client.StatusAnswer{
+				API:     client.Version,
+				Status:  status,
+				Nodes:   nonNil(agent.Nodes()),
+				Devices: nonNil(agent.Devices()),
+				Ports:   agent.Ports(),
+			}
 		},
 		client.ListNodes: func() any { return client.NodesAnswer{API: client.Version, Nodes: nonNil(agent.Nodes())} },
 		client.ListDevices: func() any {

@@ -56,7 +56,12 @@ type Checker struct {
 // New returns a Checker for the parts of an agent.
 func New(c Config) *Checker {
 	h := &Checker{config: c, mesh: c.Cluster.Mesh}
-	h.List = problems.New(problems.Config{Find: h.findProblems, Confirm: h.config.Monitor.Silence.Confirm, OnBegin: h.config.Events.ProblemBegan, OnEnd: h.config.Events.ProblemEnded})
+	h.List = problems.New(problems.Config{
+		Find:    h.findProblems,
+		Confirm: h.config.Monitor.Silence.Confirm,
+		OnBegin: h.config.Events.ProblemBegan,
+		OnEnd:   h.config.Events.ProblemEnded,
+	})
 	return h
 }
 

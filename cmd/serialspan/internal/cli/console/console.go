@@ -78,7 +78,12 @@ func Run(ctx context.Context, agent *client.Client, name string, config Config) 
 	if config.Take {
 		right = client.TakeForce
 	}
-	c.device = &device{agent: agent, name: name, waits: terminal.Is(config.In), options: client.PortOptions{Take: right, Wait: config.Wait, Kind: client.KindConsole, Event: c.note}}
+	c.device = &device{
+		agent:   agent,
+		name:    name,
+		waits:   terminal.Is(config.In),
+		options: client.PortOptions{Take: right, Wait: config.Wait, Kind: client.KindConsole, Event: c.note},
+	}
 	c.pacer = &pacer{port: c.device, charDelay: config.CharDelay, lineDelay: config.LineDelay}
 
 	past := c.inputMap.apply(recentOutput(ctx, config.In, agent, name))

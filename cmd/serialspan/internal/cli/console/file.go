@@ -156,7 +156,8 @@ func (f *consoleFile) send(ctx context.Context, file io.Reader, name string, tot
 
 		if time.Since(shown) >= progressGap {
 			shown = time.Now()
-			fmt.Fprintf(f.messages, "\r*** %s: %s of %s, %d %% ", naming.Printable(name), output.Size(done), output.Size(uint64(total)), done*100/uint64(max(total, 1)))
+			fmt.Fprintf(f.messages, "\r*** %s: %s of %s, %d %% ",
+				naming.Printable(name), output.Size(done), output.Size(uint64(total)), done*100/uint64(max(total, 1)))
 		}
 	}
 }

@@ -82,7 +82,8 @@ const (
 func diagnose(p facts) []Finding {
 	faults, hints := []Finding{}, []Finding{}
 	for _, check := range []func(facts) []Finding{
-		checkConfig, checkAgent, checkProblems, checkKey, checkNodes, checkMeasuredPaths, checkPort, checkNAT, checkDevices, checkDrops, checkSessions, checkClock, checkHardwareClock, checkContainer, checkStateDir, checkKubeSpan, checkLocalNetwork,
+		checkConfig, checkAgent, checkProblems, checkKey, checkNodes, checkMeasuredPaths, checkPort, checkNAT, checkDevices,
+		checkDrops, checkSessions, checkClock, checkHardwareClock, checkContainer, checkStateDir, checkKubeSpan, checkLocalNetwork,
 	} {
 		for _, f := range check(p) {
 			if f.Hint {
@@ -134,14 +135,26 @@ func checkAgent(p facts) []Finding {
 		if p.listenHolder != "" {
 			evidence += "; it is currently " + p.listenHolder
 		}
-		all = append(all, Finding{What: "UDP port", Evidence: evidence, Do: "stop the program that is using it (\"" + listUDP() + "\" shows which), or set mesh.listen to a free port"})
+		all = append(all, Finding{
+			What:     "UDP port",
+			Evidence: evidence,
+			Do:       "stop the program that is using it (\"" + listUDP() + "\" shows which), or set mesh.listen to a free port",
+		})
 	}
 
 	if p.secretErr != nil {
-		all = append(all, Finding{What: "cluster secret", Evidence: p.secretErr.Error(), Do: "create a cluster with \"serialspan init\", join one with \"serialspan join\", or correct cluster.secret_file"})
+		all = append(all, Finding{
+			What:     "cluster secret",
+			Evidence: p.secretErr.Error(),
+			Do:       "create a cluster with \"serialspan init\", join one with \"serialspan join\", or correct cluster.secret_file",
+		})
 	}
 	if p.stateErr != nil {
-		all = append(all, Finding{What: "state directory", Evidence: p.stateErr.Error(), Do: "make it writable by the agent's user, free up disk space, or set node.state_dir"})
+		all = append(all, Finding{
+			What:     "state directory",
+			Evidence: p.stateErr.Error(),
+			Do:       "make it writable by the agent's user, free up disk space, or set node.state_dir",
+		})
 	}
 	return all
 }
@@ -154,13 +167,23 @@ func checkKey(p facts) []Finding {
 	}
 	var all []Finding
 	for _, node := range key.Behind {
-		all = append(all, Finding{What: "cluster secret of " + node, Evidence: fmt.Sprintf("its key is older than key %d, which this host uses", key.Number), Do: "nothing yet: it will receive the new key automatically. If it does not, run \"serialspan status\" there", Hint: true})
+		all = append(all, Finding{
+			What:     "cluster secret of " + node,
+			Evidence: fmt.Sprintf("its key is older than key %d, which this host uses", key.Number),
+			Do:       "nothing yet: it will receive the new key automatically. If it does not, run \"serialspan status\" there",
+			Hint:     true,
+		})
 	}
 	if key.Rotation == nil {
 		return all
 	}
 	for _, m := range key.Rotation.Missing {
-		all = append(all, Finding{What: "cluster secret of " + m.Node, Evidence: fmt.Sprintf("it has not received key %d: %s", key.Rotation.Number, m.Why), Do: "bring it back soon; if it cannot rejoin, copy the secret file to it", Hint: true})
+		all = append(all, Finding{
+			What:     "cluster secret of " + m.Node,
+			Evidence: fmt.Sprintf("it has not received key %d: %s", key.Rotation.Number, m.Why),
+			Do:       "bring it back soon; if it cannot rejoin, copy the secret file to it",
+			Hint:     true,
+		})
 	}
 	return all
 }
@@ -190,17 +213,25 @@ func checkNodes(p facts) []Finding {
 		case n.Self, n.Distant && n.State == client.NodeAlive: // a distant member gets a path only when one is needed
 			continue
 		case n.Path == "" && isReported(p, what), n.State == client.NodeSilent && isReported(p, what):
-		case (n.State == client.NodeDead || n.State == client.NodeSilent) && slices.ContainsFunc(p.nodes, func(o client.Node) bool { return o.Name == n.Name && o.State == client.NodeAlive }):
+		case (n.State == client.NodeDead || n.State == client.NodeSilent) &&
+			slices.ContainsFunc(p.nodes, func(o client.Node) bool { return o.Name == n.Name && o.State == client.NodeAlive }):
 			all = append(all, Finding{
 				What: what + " (" + n.ID.Short() + ")", Evidence: fmt.Sprintf("%s, %s; another member with the same name is online", n.State, heard),
 				Do: duplicateNameAdvice(p, n),
 			})
 		case n.State == client.NodeDead || n.State == client.NodeSilent:
-			all = append(all, Finding{What: what, Evidence: fmt.Sprintf("%s, %s", n.State, heard), Do: "check that the host is on, its agent is running and its network is up", Hint: isUnused})
+			all = append(all, Finding{
+				What:     what,
+				Evidence: fmt.Sprintf("%s, %s", n.State, heard),
+				Do:       "check that the host is on, its agent is running and its network is up",
+				Hint:     isUnused,
+			})
 		case n.State == client.NodeAlive && n.Path == "":
 			all = append(all, Finding{
 				What: what, Evidence: "online, but not reachable from here, " + heard,
-				Do: "allow UDP between the two hosts, forward a port on a router and add it to mesh.advertise, or run a relay that both can reach (mesh.relay)", Hint: isUnused,
+				Do: "allow UDP between the two hosts, forward a port on a router and add it to mesh.advertise, " +
+					"or run a relay that both can reach (mesh.relay)",
+				Hint: isUnused,
 			})
 		case n.Path == "websocket":
 			all = append(all, Finding{
@@ -216,7 +247,9 @@ func checkNodes(p facts) []Finding {
 
 		if n.Skew != nil && time.Duration(*n.Skew).Abs() >= minReportedSkew {
 			all = append(all, Finding{
-				What: "clock of " + cmp.Or(n.Name, n.ID.Short()), Evidence: "off by " + output.SignedSkew(time.Duration(*n.Skew)) + " as seen from here; SerialSpan is unaffected, but other programs need the correct time for TLS and logs",
+				What: "clock of " + cmp.Or(n.Name, n.ID.Short()),
+				Evidence: "off by " + output.SignedSkew(time.Duration(*n.Skew)) + " as seen from here; " +
+					"SerialSpan is unaffected, but other programs need the correct time for TLS and logs",
 				Do: "correct whichever clock is wrong", Hint: true,
 			})
 		}
@@ -267,7 +300,11 @@ func checkDevices(p facts) []Finding {
 		switch {
 		case isReported(p, "device "+d.Name):
 		case d.State == client.DeviceFault:
-			all = append(all, Finding{What: "device " + d.Name, Evidence: cmp.Or(d.Detail, "faulty") + ", on " + d.Node, Do: "check the cable, the tty's permissions, and whether another program has it open, on " + d.Node})
+			all = append(all, Finding{
+				What:     "device " + d.Name,
+				Evidence: cmp.Or(d.Detail, "faulty") + ", on " + d.Node,
+				Do:       "check the cable, the tty's permissions, and whether another program has it open, on " + d.Node,
+			})
 		case d.State == client.DeviceAway && d.NodeID == p.status.ID:
 			all = append(all, Finding{What: "device " + d.Name, Evidence: cmp.Or(d.Detail, "away"), Do: "plug it in, or remove its rule", Hint: true})
 		}
@@ -286,18 +323,32 @@ func checkDrops(p facts) []Finding {
 	var all []Finding
 	for _, s := range p.host.sockets {
 		if s.drops > 0 && fmt.Sprint(s.port) == portOf(p.status.Listen) {
-			all = append(all, Finding{What: fmt.Sprintf("UDP port %d", s.port), Evidence: fmt.Sprintf("the kernel dropped %d datagrams since the agent opened it: its buffer was full", s.drops), Do: "enlarge the buffer: sysctl net.core.rmem_max=2500000, then restart the agent; if the CPU is always busy, reduce its load"})
+			all = append(all, Finding{
+				What:     fmt.Sprintf("UDP port %d", s.port),
+				Evidence: fmt.Sprintf("the kernel dropped %d datagrams since the agent opened it: its buffer was full", s.drops),
+				Do:       "enlarge the buffer: sysctl net.core.rmem_max=2500000, then restart the agent; if the CPU is always busy, reduce its load",
+			})
 		}
 	}
 	for _, counter := range []struct{ name, what string }{
 		{"datagrams_dropped", "streams were read too slowly"}, {"control_dropped", "probes and join messages arrived too fast"},
 	} {
 		if n := p.status.Counters[counter.name]; n > 0 {
-			all = append(all, Finding{What: "counter " + counter.name, Evidence: fmt.Sprintf("%d datagrams dropped by the agent: %s", n, counter.what), Do: "nothing: sessions retransmit lost data. If the number grows, check this host's load", Hint: true})
+			all = append(all, Finding{
+				What:     "counter " + counter.name,
+				Evidence: fmt.Sprintf("%d datagrams dropped by the agent: %s", n, counter.what),
+				Do:       "nothing: sessions retransmit lost data. If the number grows, check this host's load",
+				Hint:     true,
+			})
 		}
 	}
 	if n := p.status.Counters["send_errors"]; n > 0 {
-		all = append(all, Finding{What: "counter send_errors", Evidence: fmt.Sprintf("the kernel refused %d datagrams", n), Do: "if the number grows, check the routes and the firewall's outbound rules", Hint: true})
+		all = append(all, Finding{
+			What:     "counter send_errors",
+			Evidence: fmt.Sprintf("the kernel refused %d datagrams", n),
+			Do:       "if the number grows, check the routes and the firewall's outbound rules",
+			Hint:     true,
+		})
 	}
 	return all
 }
@@ -306,7 +357,12 @@ func checkSessions(p facts) []Finding {
 	var all []Finding
 	for _, s := range p.sessions {
 		if s.Gaps > 0 {
-			all = append(all, Finding{What: "session of " + s.Device, Evidence: fmt.Sprintf("%d gaps, at most %s lost, with %s", s.Gaps, output.Size(s.Lost), s.Peer), Do: "check the logs on both hosts", Hint: true})
+			all = append(all, Finding{
+				What:     "session of " + s.Device,
+				Evidence: fmt.Sprintf("%d gaps, at most %s lost, with %s", s.Gaps, output.Size(s.Lost), s.Peer),
+				Do:       "check the logs on both hosts",
+				Hint:     true,
+			})
 		}
 	}
 	return all
@@ -317,7 +373,9 @@ func checkClock(p facts) []Finding {
 		return nil
 	}
 	return []Finding{{
-		What: "clock of this host", Evidence: "it is " + output.Since(p.host.early) + " before this program's build date, so it is wrong; SerialSpan still works, but TLS fails in other programs",
+		What: "clock of this host",
+		Evidence: "it is " + output.Since(p.host.early) + " before this program's build date, so it is wrong; " +
+			"SerialSpan still works, but TLS fails in other programs",
 		Do: "set it, or use NTP; if it is wrong again after a restart, replace the clock's battery",
 	}}
 }
@@ -380,7 +438,8 @@ func checkLocalNetwork(p facts) []Finding {
 		return nil
 	}
 	return []Finding{{
-		What: "local network", Evidence: "the agent failed to send or connect; macOS may be blocking its access to the local network, as it does under a LaunchAgent",
-		Do: `run the agent with "sudo serialspan service install", or allow it in System Settings, Privacy & Security, Local Network`, Hint: true,
+		What:     "local network",
+		Evidence: "the agent failed to send or connect; macOS may be blocking its access to the local network, as it does under a LaunchAgent",
+		Do:       `run the agent with "sudo serialspan service install", or allow it in System Settings, Privacy & Security, Local Network`, Hint: true,
 	}}
 }

@@ -77,8 +77,12 @@ func checkContainer(p facts) []Finding {
 		return nil
 	}
 	return []Finding{{
-		What: "user namespace", Evidence: "root in this container is not root on the host: kernel hot-plug events are not delivered, and NET_ADMIN has no effect on the host's network",
-		Do: "run the agent without a user namespace (hostUsers: true in Kubernetes); until then, it finds new sticks by polling, which is slightly slower", Hint: true,
+		What: "user namespace",
+		Evidence: "root in this container is not root on the host: " +
+			"kernel hot-plug events are not delivered, and NET_ADMIN has no effect on the host's network",
+		Do: "run the agent without a user namespace (hostUsers: true in Kubernetes); " +
+			"until then, it finds new sticks by polling, which is slightly slower",
+		Hint: true,
 	}}
 }
 

@@ -18,19 +18,30 @@ func checkKubeSpan(p facts) []Finding {
 	case k != nil && !k.Present:
 		return []Finding{{
 			What: "KubeSpan", Evidence: k.Detail + "; members are reached without KubeSpan",
-			Do: "check \"talosctl get kubespanpeerstatuses\" and \"talosctl get links kubespan\"; if the link does not belong to Talos, set mesh.kubespan: off",
+			Do: "check \"talosctl get kubespanpeerstatuses\" and \"talosctl get links kubespan\"; " +
+				"if the link does not belong to Talos, set mesh.kubespan: off",
 		}}
 	case k != nil:
 		return slices.Concat(checkKubeSpanRights(k), checkKubeSpanRoutes(k), checkKubeSpanPeers(k), checkKubeSpanMembers(p, k))
 	case p.host.kubeSpan:
-		return []Finding{{What: "KubeSpan", Evidence: "this host has a \"kubespan\" interface, which the agent is not using; UDP port 51820 belongs to that interface", Do: "start the agent with mesh.kubespan: auto; keep it on a different port (51821)", Hint: true}}
+		return []Finding{{
+			What:     "KubeSpan",
+			Evidence: "this host has a \"kubespan\" interface, which the agent is not using; UDP port 51820 belongs to that interface",
+			Do:       "start the agent with mesh.kubespan: auto; keep it on a different port (51821)",
+			Hint:     true,
+		}}
 	}
 	i := slices.IndexFunc(p.host.sockets, func(s udpSocket) bool { return s.port == kubeSpanPort })
 	if i < 0 {
 		return nil
 	}
 	who := cmp.Or(p.host.sockets[i].holder, "another program is using it, probably a WireGuard tunnel; run doctor as root to see which")
-	return []Finding{{What: "UDP port 51820", Evidence: who, Do: "nothing; SerialSpan never uses this port, but KubeSpan would be unable to start on this host", Hint: true}}
+	return []Finding{{
+		What:     "UDP port 51820",
+		Evidence: who,
+		Do:       "nothing; SerialSpan never uses this port, but KubeSpan would be unable to start on this host",
+		Hint:     true,
+	}}
 }
 
 // checkKubeSpanRights reports the permissions that the agent lacks for KubeSpan.
@@ -38,14 +49,16 @@ func checkKubeSpanRights(k *client.KubeSpan) []Finding {
 	var all []Finding
 	if k.Rights == view.AddressOnly {
 		all = append(all, Finding{
-			What: "KubeSpan permissions", Evidence: cmp.Or(k.Detail, "its peers are not known") + "; so the agent cannot find members through them, and doctor cannot check them",
-			Do: "give the agent NET_ADMIN (hostNetwork, no user namespace), or add a member to cluster.join", Hint: true,
+			What:     "KubeSpan permissions",
+			Evidence: cmp.Or(k.Detail, "its peers are not known") + "; so the agent cannot find members through them, and doctor cannot check them",
+			Do:       "give the agent NET_ADMIN (hostNetwork, no user namespace), or add a member to cluster.join", Hint: true,
 		})
 	}
 	if k.Bypass != "mark" {
 		all = append(all, Finding{
-			What: "KubeSpan bypass", Evidence: "the agent is not permitted to mark its packets: if KubeSpan fails, Talos keeps routing traffic for its nodes through it",
-			Do: "give the agent NET_ADMIN or NET_RAW, or run an agent outside KubeSpan as a relay", Hint: true,
+			What:     "KubeSpan bypass",
+			Evidence: "the agent is not permitted to mark its packets: if KubeSpan fails, Talos keeps routing traffic for its nodes through it",
+			Do:       "give the agent NET_ADMIN or NET_RAW, or run an agent outside KubeSpan as a relay", Hint: true,
 		})
 	}
 	return all
@@ -53,12 +66,18 @@ func checkKubeSpanRights(k *client.KubeSpan) []Finding {
 
 // checkKubeSpanRoutes checks the routing rule and the route that Talos creates for the kubespan interface.
 func checkKubeSpanRoutes(k *client.KubeSpan) []Finding {
-	const do = "nothing for SerialSpan, which uses KubeSpan's own addresses. Other programs' traffic to node addresses bypasses KubeSpan: \"talosctl get routingrules\" and \"talosctl get routes\" show why"
+	const do = "nothing for SerialSpan, which uses KubeSpan's own addresses. Other programs' traffic to node addresses bypasses KubeSpan: " +
+		"\"talosctl get routingrules\" and \"talosctl get routes\" show why"
 	switch {
 	case !k.Rule:
 		return []Finding{{What: "KubeSpan routing", Evidence: "no rule sends packets marked 0x40/0x60 to table 180", Do: do, Hint: true}}
 	case !k.Forced:
-		return []Finding{{What: "KubeSpan routing", Evidence: "packets marked 0x40/0x60 are not routed to the kubespan link: the route is missing from table 180", Do: do, Hint: true}}
+		return []Finding{{
+			What:     "KubeSpan routing",
+			Evidence: "packets marked 0x40/0x60 are not routed to the kubespan link: the route is missing from table 180",
+			Do:       do,
+			Hint:     true,
+		}}
 	}
 	return nil
 }
@@ -76,14 +95,16 @@ func checkKubeSpanPeers(k *client.KubeSpan) []Finding {
 		if peer.State == "silent" {
 			all = append(all, Finding{
 				What: what, Evidence: "not seen for 275 s or longer: " + where,
-				Do: "check that the node is on; open UDP 51820 to one of the two; if the endpoint is wrong, set kubespan filters.endpoints or extraAnnouncedEndpoints in Talos. Until then SerialSpan reaches members there by tunnel or relay",
+				Do: "check that the node is on; open UDP 51820 to one of the two; if the endpoint is wrong, " +
+					"set kubespan filters.endpoints or extraAnnouncedEndpoints in Talos. Until then SerialSpan reaches members there by tunnel or relay",
 			})
 		}
 
 		if peer.Tunnel != "" {
 			all = append(all, Finding{
-				What: what, Evidence: fmt.Sprintf("its endpoint %s is reached through the tunnel %s: nested tunnels drop large packets", peer.Endpoint, peer.Tunnel),
-				Do: "exclude that network with kubespan filters.endpoints in Talos (\"!NETWORK\"), or remove the route",
+				What:     what,
+				Evidence: fmt.Sprintf("its endpoint %s is reached through the tunnel %s: nested tunnels drop large packets", peer.Endpoint, peer.Tunnel),
+				Do:       "exclude that network with kubespan filters.endpoints in Talos (\"!NETWORK\"), or remove the route",
 			})
 		}
 
@@ -109,8 +130,12 @@ func checkKubeSpanMembers(p facts, k *client.KubeSpan) []Finding {
 			continue
 		}
 		all = append(all, Finding{
-			What: "KubeSpan to " + n.Name, Evidence: fmt.Sprintf("it is in the same KubeSpan, at %s, but is not responding to full-size probes there; its path is %s", n.KubeSpan, cmp.Or(n.Path, "none")),
-			Do: fmt.Sprintf("check that kubespan mtu (%d here) is the MTU of the uplink minus 80, and that both agents listen on the same port; if KubeSpan has just come back, wait a minute", k.MTU), Hint: true,
+			What: "KubeSpan to " + n.Name,
+			Evidence: fmt.Sprintf("it is in the same KubeSpan, at %s, but is not responding to full-size probes there; its path is %s",
+				n.KubeSpan, cmp.Or(n.Path, "none")),
+			Do: fmt.Sprintf("check that kubespan mtu (%d here) is the MTU of the uplink minus 80, "+
+				"and that both agents listen on the same port; if KubeSpan has just come back, wait a minute", k.MTU),
+			Hint: true,
 		})
 	}
 	return all

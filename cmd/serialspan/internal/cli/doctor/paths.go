@@ -47,7 +47,8 @@ func networkSizeLimitFinding(s client.PathSize, direction string, maxSize int, a
 	f.Evidence = fmt.Sprintf("%s: datagrams of up to %d bytes %s, but not those of %d bytes, %s", describePath(s), maxSize, arrive, lost, lostMeaning)
 
 	if s.Headers == 0 {
-		f.Do = fmt.Sprintf("run \"serialspan doctor\" on %s and on %s to see which side of the relay drops large packets", cmp.Or(client.RelayOf(s.Path), s.Path), s.Node)
+		f.Do = fmt.Sprintf("run \"serialspan doctor\" on %s and on %s to see which side of the relay drops large packets",
+			cmp.Or(client.RelayOf(s.Path), s.Path), s.Node)
 		return f
 	}
 
@@ -58,7 +59,8 @@ func networkSizeLimitFinding(s client.PathSize, direction string, maxSize int, a
 	if direction == "from" {
 		sender = "on " + s.Node
 	}
-	f.Do = fmt.Sprintf("allow ICMP in the firewalls along the path (\"fragmentation needed\", \"packet too big\"), or make packets smaller: %s set the MTU of the interface or route to the other host to %d", sender, packet)
+	f.Do = fmt.Sprintf("allow ICMP in the firewalls along the path (\"fragmentation needed\", \"packet too big\"), or make packets smaller: "+
+		"%s set the MTU of the interface or route to the other host to %d", sender, packet)
 	if direction == "to" && s.MTU > 0 && s.MTU <= packet { // the kernel already fragments these packets
 		f.Do = fmt.Sprintf("allow IP fragments in the firewalls along the path, or use a link with an MTU of at least %d", lost+s.Headers)
 	}
@@ -90,7 +92,9 @@ func checkFragments(p facts) []Finding {
 	var all []Finding
 	for l, to := range nodes {
 		all = append(all, Finding{
-			What: "packet size", Evidence: fmt.Sprintf("packets of up to %[2]d bytes to %[1]s are sent in two fragments because the path MTU is %[3]d; they arrive intact", output.Few(to), l.packet, l.mtu),
+			What: "packet size",
+			Evidence: fmt.Sprintf("packets of up to %[2]d bytes to %[1]s are sent in two fragments because the path MTU is %[3]d; they arrive intact",
+				output.Few(to), l.packet, l.mtu),
 			Do: "nothing, as long as they arrive; a firewall that drops fragments would lose large datagrams", Hint: true,
 		})
 	}
@@ -120,12 +124,24 @@ func checkNAT(p facts) []Finding {
 	case len(addrs) == 0:
 		return nil
 	case len(addrs) == 1:
-		return []Finding{{What: "router of this host", Evidence: "it uses NAT: " + evidence + "; detecting the NAT type requires a second member behind a different router", Do: "nothing", Hint: true}}
+		return []Finding{{
+			What:     "router of this host",
+			Evidence: "it uses NAT: " + evidence + "; detecting the NAT type requires a second member behind a different router",
+			Do:       "nothing",
+			Hint:     true,
+		}}
 	case len(kinds) == 1:
-		return []Finding{{What: "router of this host", Evidence: "it uses NAT, with the same mapping for all members (endpoint-independent): " + evidence, Do: "nothing; members can connect through this type of NAT", Hint: true}}
+		return []Finding{{
+			What:     "router of this host",
+			Evidence: "it uses NAT, with the same mapping for all members (endpoint-independent): " + evidence,
+			Do:       "nothing; members can connect through this type of NAT",
+			Hint:     true,
+		}}
 	}
 	return []Finding{{
 		What: "router of this host", Evidence: "it uses NAT, with a different mapping for each member (symmetric): " + evidence,
-		Do: fmt.Sprintf("nothing, if all paths are direct. Members that are also behind symmetric NAT need a relay; for direct paths, forward UDP port %s on the router and add it to mesh.advertise", portOf(p.status.Listen)), Hint: true,
+		Do: fmt.Sprintf("nothing, if all paths are direct. Members that are also behind symmetric NAT need a relay; "+
+			"for direct paths, forward UDP port %s on the router and add it to mesh.advertise", portOf(p.status.Listen)),
+		Hint: true,
 	}}
 }

@@ -20,7 +20,8 @@ var adapterSettings = []struct{ option, purpose string }{
 // none of them.
 func SuggestAdapterSettings(p *output.Page, port client.SerialPort) {
 	if lacksAdapterSetting(port) {
-		noteAdapterSettings(p, fmt.Sprintf(`to prepare %s for outages, run "serialspan publish %[1]s" with the option for what is connected:`, naming.ShellWord(port.Device)))
+		noteAdapterSettings(p, fmt.Sprintf(`to prepare %s for outages, run "serialspan publish %[1]s" with the option for what is connected:`,
+			naming.ShellWord(port.Device)))
 	}
 }
 

@@ -51,7 +51,8 @@ func Attachments(p *output.Page, answer client.AttachmentsAnswer) {
 		}
 		if m := x.Modbus; m != nil {
 			p.Note("%s: Modbus requests: answered %d%s", x.Where, m.Answered,
-				unlessZero("unanswered", m.Unanswered)+unlessZero("not sent", m.Unsent)+unlessZero("cancelled", m.Cancelled)+unlessZero("answered too late", m.Late))
+				unlessZero("unanswered", m.Unanswered)+unlessZero("not sent", m.Unsent)+
+					unlessZero("cancelled", m.Cancelled)+unlessZero("answered too late", m.Late))
 		}
 
 		if x.Refusals > 0 {
@@ -61,7 +62,8 @@ func Attachments(p *output.Page, answer client.AttachmentsAnswer) {
 		case x.AssistReason != "":
 			p.Note("%s: assist is %s: %s", x.Where, x.Assist, x.AssistReason)
 		case x.Assist == use.AssistOff.String():
-			p.Note("%s: assist is off until the application reopens the device: it sent or received data other than Z-Wave frames, such as a firmware update, or the agent was killed", x.Where)
+			p.Note("%s: assist is off until the application reopens the device: "+
+				"it sent or received data other than Z-Wave frames, such as a firmware update, or the agent was killed", x.Where)
 		case x.Assist == use.AssistRefused.String():
 			p.Note("%s: the device's host refuses assist: update SerialSpan there, or remove \"busy: share\" from the device's rule", x.Where)
 		}

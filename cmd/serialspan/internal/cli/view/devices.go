@@ -64,7 +64,8 @@ func Devices(p *output.Page, answer client.DevicesAnswer) {
 	}
 
 	if conflict {
-		p.Note("a device listed as NAME@NODE has the same name as another stick; open it as NAME@NODE, or rename it on its host: serialspan publish NAME --name OTHER")
+		p.Note("a device listed as NAME@NODE has the same name as another stick; " +
+			"open it as NAME@NODE, or rename it on its host: serialspan publish NAME --name OTHER")
 	}
 
 	var byNumber []string
@@ -74,7 +75,8 @@ func Devices(p *output.Page, answer client.DevicesAnswer) {
 		}
 	}
 	if len(byNumber) > 0 {
-		p.Note("identified only by COM number (no unique serial number): %s; Windows may assign that number to a different stick in the same USB port", output.Few(byNumber))
+		p.Note("identified only by COM number (no unique serial number): %s; "+
+			"Windows may assign that number to a different stick in the same USB port", output.Few(byNumber))
 	}
 	for _, names := range indistinguishableSticks(answer.Devices) {
 		p.Note("%s have no serial numbers, so only their USB ports tell them apart: if you swap the ports, you swap the names", strings.Join(names, " and "))

@@ -36,7 +36,8 @@ func ESPHome(p *output.Page, answer client.ESPHomeAnswer) {
 		case d.Why != "":
 			p.Note("%s: %s", d.Device, d.Why)
 		case d.Hidden && d.Network == "":
-			p.Note("%s: Home Assistant cannot see this Z-Wave stick until its network ID is known; the agent queries the stick every 30 s while it is not in use", d.Device)
+			p.Note("%s: Home Assistant cannot see this Z-Wave stick until its network ID is known; "+
+				"the agent queries the stick every 30 s while it is not in use", d.Device)
 		case d.Hidden:
 			p.Note("%s: another program is using it, so it is not announced to Home Assistant", d.Device)
 		}

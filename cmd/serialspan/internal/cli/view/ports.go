@@ -168,7 +168,8 @@ func gateways(p *output.Page, all []client.Gateway) {
 	t.Write(p)
 	for _, g := range all {
 		if g.Device == "" {
-			p.Note("to publish %s: serialspan publish %s --name NAME --kind %s", naming.Printable(g.Name), naming.ShellWord(g.Address), naming.ShellWord(cmp.Or(g.Kind, "serial")))
+			p.Note("to publish %s: serialspan publish %s --name NAME --kind %s",
+				naming.Printable(g.Name), naming.ShellWord(g.Address), naming.ShellWord(cmp.Or(g.Kind, "serial")))
 		}
 	}
 }

@@ -20,7 +20,8 @@ func Sessions(p *output.Page, answer client.SessionsAnswer) {
 		if s.Role == "consumer" && s.User != "" { // only the program and the owner count resumes and gaps
 			resumed, lost = "-", "-"
 		}
-		t.Add(output.Cut(s.ID, 8), s.Device, s.Role, s.Peer, s.State, output.Since(time.Duration(s.Since)), output.Size(s.Sent), output.Size(s.Received), rtt(s.RTT), resumed, lost)
+		t.Add(output.Cut(s.ID, 8), s.Device, s.Role, s.Peer, s.State, output.Since(time.Duration(s.Since)),
+			output.Size(s.Sent), output.Size(s.Received), rtt(s.RTT), resumed, lost)
 	}
 	t.Write(p)
 }

@@ -321,7 +321,8 @@ func printProblems(p *output.Page, s client.Status) {
 // printModbus prints a line for each unit on this host's Modbus buses.
 func printModbus(p *output.Page, units []client.ModbusUnit) {
 	for _, u := range units {
-		text := fmt.Sprintf("%s unit %d: requests %d, timeouts %d, CRC errors %d, expired %d", u.Device, u.Unit, u.Requests, u.Timeouts, u.CRCErrors, u.Expired)
+		text := fmt.Sprintf("%s unit %d: requests %d, timeouts %d, CRC errors %d, expired %d",
+			u.Device, u.Unit, u.Requests, u.Timeouts, u.CRCErrors, u.Expired)
 		text += unlessZero("cancelled", u.Cancelled) + unlessZero("refused", u.Refused) + unlessZero("late responses", u.Late)
 		if u.Answers > 0 {
 			text += fmt.Sprintf(", responds in %.1f ms", 1000*time.Duration(u.AnswerTime).Seconds()/float64(u.Answers))

@@ -27,7 +27,8 @@ func WebUI(p *output.Page, ui client.WebUIAnswer, host string) {
 	isOnlyLoopback := len(ui.Addresses) == 1 && ui.Addresses[0].Addr().IsLoopback()
 	if isOnlyLoopback && ui.Code != "" {
 		fmt.Fprint(&p.Out, "\nfrom another computer, connect to this host, and then open the link below:\n\n")
-		fmt.Fprintf(&p.Out, "  ssh -o ExitOnForwardFailure=yes -L %s %s\n", naming.ShellWord(tunnelEntrance+":"+ui.Addresses[0].String()), naming.ShellWord(host))
+		fmt.Fprintf(&p.Out, "  ssh -o ExitOnForwardFailure=yes -L %s %s\n",
+			naming.ShellWord(tunnelEntrance+":"+ui.Addresses[0].String()), naming.ShellWord(host))
 		fmt.Fprintf(&p.Out, "  %s\n", naming.Printable(ui.Link(netip.MustParseAddrPort(tunnelEntrance))))
 	}
 

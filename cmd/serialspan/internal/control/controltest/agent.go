@@ -88,7 +88,18 @@ func (a *Agent) Status() client.Status {
 // Nodes returns two fixed members: "garage" and the local host, "server".
 func (a *Agent) Nodes() []client.Node {
 	return []client.Node{
-		{Name: "garage", ID: ID(2), State: client.NodeAlive, Path: "direct", Endpoint: "192.0.2.2:51821", RTT: 1.25, Lost: client.Loss{To: 5, From: 2}, Skew: new(client.Seconds(-3600 * time.Second)), Version: "1.2.3", Heard: new(client.Seconds(time.Second))},
+		{
+			Name:     "garage",
+			ID:       ID(2),
+			State:    client.NodeAlive,
+			Path:     "direct",
+			Endpoint: "192.0.2.2:51821",
+			RTT:      1.25,
+			Lost:     client.Loss{To: 5, From: 2},
+			Skew:     new(client.Seconds(-3600 * time.Second)),
+			Version:  "1.2.3",
+			Heard:    new(client.Seconds(time.Second)),
+		},
 		{Name: "server", ID: ID(1), State: client.NodeAlive, Version: "1.2.3", Self: true},
 	}
 }
@@ -178,7 +189,16 @@ func (a *Agent) ESPHome() client.ESPHomeAnswer {
 func (a *Agent) Events(after uint64) []client.Event {
 	all := []client.Event{
 		{Number: 1, Ago: client.Seconds(time.Minute), Kind: client.EventJoined, Node: "garage", Text: "garage is online"},
-		{Number: 2, Ago: client.Seconds(time.Second), Kind: client.EventUnplugged, Node: "garage", Device: "garage-zwave", Text: "garage-zwave was unplugged from garage", Wrong: true, Times: 2},
+		{
+			Number: 2,
+			Ago:    client.Seconds(time.Second),
+			Kind:   client.EventUnplugged,
+			Node:   "garage",
+			Device: "garage-zwave",
+			Text:   "garage-zwave was unplugged from garage",
+			Wrong:  true,
+			Times:  2,
+		},
 	}
 	return all[min(after, 2):]
 }
@@ -275,7 +295,15 @@ func (a *Agent) Separate(client.SeparateRequest) (client.SeparateAnswer, error) 
 func (a *Agent) Ping(_ context.Context, node string) (client.Pong, error) {
 	for _, n := range a.Nodes() {
 		if n.Name == node {
-			return client.Pong{Node: n.Name, ID: n.ID, RTT: 1.25, Skew: client.Seconds(-3600 * time.Second), Path: "direct", Endpoint: n.Endpoint, Lost: n.Lost}, nil
+			return client.Pong{
+				Node:     n.Name,
+				ID:       n.ID,
+				RTT:      1.25,
+				Skew:     client.Seconds(-3600 * time.Second),
+				Path:     "direct",
+				Endpoint: n.Endpoint,
+				Lost:     n.Lost,
+			}, nil
 		}
 	}
 	return client.Pong{}, client.Errorf(client.NotFound, "\"serialspan nodes\" lists them", "ping %q: no such member", node)
@@ -337,7 +365,13 @@ func (a *Agent) Attach(_ context.Context, spec client.AttachmentSpec) (client.At
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.requests = append(a.requests, spec)
-	made := client.Attachment{ID: fmt.Sprintf("a%d", len(a.requests)), Device: spec.Device, Kind: spec.Kind(), Where: spec.Where(), State: client.AttachmentReady}
+	made := client.Attachment{
+		ID:     fmt.Sprintf("a%d", len(a.requests)),
+		Device: spec.Device,
+		Kind:   spec.Kind(),
+		Where:  spec.Where(),
+		State:  client.AttachmentReady,
+	}
 	a.attachments = append(a.attachments, made)
 	return made, nil
 }

@@ -371,7 +371,8 @@ func (s *stream) isStuck(now time.Time, timeout time.Duration) bool {
 // has responded to a later PING, or has kept the stream open for longer than it would keep a silent
 // one.
 func (s *stream) haveArrived() bool {
-	return s.lastPong.Sub(s.unackedSince) >= session.UnackedPingAfter+s.RoundTrip() || s.lastHeard.Sub(s.unackedSince) > session.DeadAfter+session.PingAfter+s.slack
+	return s.lastPong.Sub(s.unackedSince) >= session.UnackedPingAfter+s.RoundTrip() ||
+		s.lastHeard.Sub(s.unackedSince) > session.DeadAfter+session.PingAfter+s.slack
 }
 
 // lastFlow returns when bytes last got through in both directions. On an idle stream, silence counts as

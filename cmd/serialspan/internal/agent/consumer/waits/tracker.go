@@ -312,8 +312,11 @@ func (r *record) wait(now time.Time) Wait {
 	}
 
 	return Wait{
-		For: now.Sub(r.since), Cause: r.cause, Idle: r.canBeChecked() && min(now.Sub(r.lastFailure), now.Sub(r.lastAttempt)) > idleAfter, lastAttempt: r.lastAttempt,
-		IsProblem: now.Sub(r.since) >= Limit && r.lastFailure.Sub(r.since) >= minSpan,
+		For:         now.Sub(r.since),
+		Cause:       r.cause,
+		Idle:        r.canBeChecked() && min(now.Sub(r.lastFailure), now.Sub(r.lastAttempt)) > idleAfter,
+		lastAttempt: r.lastAttempt,
+		IsProblem:   now.Sub(r.since) >= Limit && r.lastFailure.Sub(r.since) >= minSpan,
 	}
 }
 

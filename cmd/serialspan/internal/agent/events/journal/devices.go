@@ -65,7 +65,12 @@ func (s *snapshot) compareDevices(now View, at time.Time) (events []client.Event
 		delete(s.devices, p)
 		wasPresent := d.OwnerAlive && d.Device.State != registry.StateAway
 		if wasPresent && s.isSettled(d, at) && d.Standby == nil {
-			events = append(events, client.Event{Kind: client.EventWithdrawn, Node: nodeOf(d), Device: p.name, Text: fmt.Sprintf("%s no longer publishes %s", nodeOf(d), p.name)})
+			events = append(events, client.Event{
+				Kind:   client.EventWithdrawn,
+				Node:   nodeOf(d),
+				Device: p.name,
+				Text:   fmt.Sprintf("%s no longer publishes %s", nodeOf(d), p.name),
+			})
 		}
 	}
 	return events
@@ -185,7 +190,8 @@ func describeChange(before, now registry.Status) (kind client.EventKind, text st
 	case is == registry.StateFault && was != registry.StateFault:
 		return client.EventFault, fmt.Sprintf("%s on %s cannot be used: %s", name, node, now.Device.Detail), true
 	case now.Device.Silent != "" && before.Device.Silent == "":
-		return client.EventSilent, fmt.Sprintf("%s on %s is silent: %s; check its power and cable, or try: serialspan replug %s", name, node, now.Device.Silent, naming.ShellWord(name)), true
+		return client.EventSilent, fmt.Sprintf("%s on %s is silent: %s; check its power and cable, or try: serialspan replug %s",
+			name, node, now.Device.Silent, naming.ShellWord(name)), true
 	case was == registry.StateAway && is != registry.StateAway:
 		return client.EventBack, fmt.Sprintf("%s was plugged back into %s", name, node), false
 	case was == registry.StateFault && is != registry.StateFault:
@@ -193,7 +199,8 @@ func describeChange(before, now registry.Status) (kind client.EventKind, text st
 	case now.Device.Silent == "" && before.Device.Silent != "":
 		return client.EventBack, fmt.Sprintf("%s on %s is no longer silent", name, node), false
 	case hasOtherUser && !registry.Detail(before.Device.Detail).IsShared():
-		return client.EventTaken, fmt.Sprintf("%s took %s from %s", cmp.Or(now.UserName, now.Device.User.Short()), name, cmp.Or(before.UserName, before.Device.User.Short())), false
+		return client.EventTaken, fmt.Sprintf("%s took %s from %s",
+			cmp.Or(now.UserName, now.Device.User.Short()), name, cmp.Or(before.UserName, before.Device.User.Short())), false
 	}
 	return "", "", false
 }
@@ -211,7 +218,8 @@ func (s *snapshot) compareNames(now View) (events []client.Event) {
 		shared[name] = true
 		if !s.conflicts[name] {
 			events = append(events, client.Event{Kind: client.EventConflict, Device: name, Wrong: true, Text: fmt.Sprintf(
-				"%d devices have the name %s, on %s; rename one on its host: serialspan publish %s --name OTHER", len(places[name]), name, listNames(places[name]), naming.ShellWord(name))})
+				"%d devices have the name %s, on %s; rename one on its host: serialspan publish %s --name OTHER",
+				len(places[name]), name, listNames(places[name]), naming.ShellWord(name))})
 		}
 	}
 	s.conflicts = shared

@@ -79,7 +79,14 @@ type Journal struct {
 // New returns an empty journal whose current run begins at the given time. Call Restore for the stored
 // records, and then Start.
 func New(host Host, at time.Time) *Journal {
-	return &Journal{host: host, began: at, hours: map[string]*hour{}, holders: nameHolders{}, adapters: adapters{}, previous: snapshot{self: host.Name, selfID: host.ID}}
+	return &Journal{
+		host:     host,
+		began:    at,
+		hours:    map[string]*hour{},
+		holders:  nameHolders{},
+		adapters: adapters{},
+		previous: snapshot{self: host.Name, selfID: host.ID},
+	}
 }
 
 // Start adds the current run, with its start event. If the previous run did not stop cleanly, it first

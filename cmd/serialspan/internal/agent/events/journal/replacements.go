@@ -19,7 +19,8 @@ func (a adapters) detectReplacements(devices []registry.Status) (events []client
 		areUSB := before.VID != "" && now.VID != ""
 		isSame := before.VID == now.VID && before.PID == now.PID && before.Serial == now.Serial
 		if areUSB && !isSame {
-			text := fmt.Sprintf("%s on %s now leads to a different adapter: %s replaced %s", d.Device.Name, nodeOf(d), describeAdapter(now), describeAdapter(before))
+			text := fmt.Sprintf("%s on %s now leads to a different adapter: %s replaced %s",
+				d.Device.Name, nodeOf(d), describeAdapter(now), describeAdapter(before))
 			events = append(events, client.Event{Kind: client.EventReplaced, Node: nodeOf(d), Device: d.Device.Name, Text: text})
 		}
 	}

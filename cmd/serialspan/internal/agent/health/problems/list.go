@@ -182,7 +182,17 @@ func (l *List) report(begun, all []entry) (lasting []entry) {
 // Details converts problems to the type of the control API.
 func Details(all []problem.Problem) (details []client.Problem) {
 	for _, p := range all {
-		d := client.Problem{Code: p.Code, Object: p.Object, Cause: p.Cause, Next: p.Next, Actions: p.Actions, Device: p.Device, Summary: p.Summary(), Affects: p.Affected(), Hides: Details(p.Hides)}
+		d := client.Problem{
+			Code:    p.Code,
+			Object:  p.Object,
+			Cause:   p.Cause,
+			Next:    p.Next,
+			Actions: p.Actions,
+			Device:  p.Device,
+			Summary: p.Summary(),
+			Affects: p.Affected(),
+			Hides:   Details(p.Hides),
+		}
 		if !p.Since.IsZero() {
 			d.Since = client.Seconds(time.Since(p.Since))
 		}
