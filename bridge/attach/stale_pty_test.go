@@ -194,23 +194,49 @@ func TestStalledStoreCountsGap(t *testing.T) {
 
 	for wantGaps, memory := range []attach.Memory{{}, previous} {
 		files := &memFiles{t: t, kept: map[string][]*os.File{}}
-		resolve := func(context.Context, string) (use.Target, error) { return use.Target{}, registry.ErrNotFound }
-		a := attach.New(attach.Config{Resolve: resolve, Files: stalledFiles{files}, Memory: memory})
-		if _, err := a.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: link}}, attach.Requester{}); err != nil {
-			t.Fatal(err)
+		if got := gapsAtStart(t, attach.Config{Files: stalledFiles{files}, Memory: memory}, link); got != wantGaps {
+			t.Errorf("%d gaps, want %d", got, wantGaps)
 		}
 
-		ctx, stop := context.WithCancel(t.Context())
-		var running sync.WaitGroup
-		running.Go(func() { _ = a.Run(ctx) })
-		if err := a.WaitSetUp(ctx); err != nil || a.Statuses()[0].Gaps != wantGaps {
-			t.Errorf("the status is %+v (error %v), want %d gaps", a.Statuses(), err, wantGaps)
-		}
-
-		stop()
-		running.Wait()
 		for name := range files.kept {
 			_ = files.Drop(name)
 		}
 	}
+}
+
+// A crash without a keeper loses the queued data of closed programs. That counts as a gap, but a clean stop does not.
+func TestCrashWithoutStoreCountsGap(t *testing.T) {
+	const node = "/dev/pts/1048575"
+	link := filepath.Join(t.TempDir(), "tty")
+	if err := os.Symlink(node, link); err != nil { // only a killed agent leaves its link behind
+		t.Fatal(err)
+	}
+
+	for start, want := range []int{1, 0} {
+		memory := attach.Memory{Version: 1, Links: map[string]attach.MadeLink{link: {Node: node}}}
+		if got := gapsAtStart(t, attach.Config{Memory: memory}, link); got != want {
+			t.Errorf("start %d: %d gaps, want %d", start, got, want)
+		}
+	}
+}
+
+// gapsAtStart starts and stops an Attacher with one PTY, and returns the gaps that it has counted.
+func gapsAtStart(t *testing.T, config attach.Config, link string) int {
+	t.Helper()
+	config.Resolve = func(context.Context, string) (use.Target, error) { return use.Target{}, registry.ErrNotFound }
+	a := attach.New(config)
+	if _, err := a.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: link}}, attach.Requester{}); err != nil {
+		t.Fatal(err)
+	}
+
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	running.Go(func() { _ = a.Run(ctx) })
+
+	if err := a.WaitSetUp(ctx); err != nil {
+		t.Fatal(err)
+	}
+	return a.Statuses()[0].Gaps
 }

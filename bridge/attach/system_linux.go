@@ -94,9 +94,9 @@ func (s *system) cleanUp(all map[string]*attachment) {
 		paths[t.Spec.Where()] = true
 		names[name] = true
 		if !slices.Contains(stored, name) {
+			s.countLostTerminal(t)
 			// If this fails, setting up the attachment fails too, and its status shows the cause.
 			_ = s.link(t.Spec, t.requester).RemoveStale("")
-			s.countMissedTerminal(t)
 		}
 	}
 
@@ -113,15 +113,28 @@ func (s *system) cleanUp(all map[string]*attachment) {
 	}
 }
 
-// countMissedTerminal counts a gap if a stalled store may still hold the attachment's previous terminal. A program
-// can keep writing to that terminal, and nothing reads it.
-func (s *system) countMissedTerminal(t *attachment) {
-	store, ok := s.config.Files.(interface{ HasMissedFiles() bool })
-	_, hadTerminal := s.memory.links()[t.Spec.Where()]
-	if ok && store.HasMissedFiles() && hadTerminal {
-		t.Count(use.Totals{Gaps: 1})
-		t.Report(incident.Lost(incident.Both, 0, "its previous port stayed with a keeper that did not respond"))
+// countLostTerminal counts a gap if the attachment's previous terminal was neither handed over nor closed cleanly.
+// Nothing records whether it was in use. Call it before the stale link is removed, which is the only sign of a crash.
+func (s *system) countLostTerminal(t *attachment) {
+	made, hadTerminal := s.memory.links()[t.Spec.Where()]
+	if !hadTerminal {
+		return
 	}
+
+	store, canStall := s.config.Files.(interface{ HasMissedFiles() bool })
+	target, err := os.Readlink(t.Spec.Where())
+	var why string
+	switch {
+	case canStall && store.HasMissedFiles(): // a program can keep writing to that terminal, and nothing reads it
+		why = "its previous port stayed with a keeper that did not respond"
+	case err == nil && target == made.Node: // closed programs may have had data queued, and get no hang-up
+		why = "the agent crashed, and its port was not kept open"
+	default:
+		return
+	}
+
+	t.Count(use.Totals{Gaps: 1})
+	t.Report(incident.Lost(incident.Both, 0, why))
 }
 
 // removeLink removes a link that a killed process has left.
