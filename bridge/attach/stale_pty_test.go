@@ -86,7 +86,7 @@ func TestStaleCommandAfterReopenOfPTY(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newRestartFixtureOf(t, profile.Rule{MaxStale: c.limit})
 			program := r.reopenInOutage()
-			time.Sleep(2 * shortLimit)
+			time.Sleep(2*shortLimit + session.MinAllowance) // within the allowance, a command may still arrive
 			for range c.restarts {
 				r.restart()
 			}
@@ -150,7 +150,7 @@ func TestCommandWhileAgentIsDown(t *testing.T) {
 
 			mustWrite(t, program, []byte("unlock"))
 			if c.limit != longLimit {
-				time.Sleep(c.limit + shortLimit)
+				time.Sleep(c.limit + shortLimit + session.MinAllowance)
 			}
 			r.start()
 

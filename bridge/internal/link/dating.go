@@ -39,7 +39,7 @@ func (l *Link) StartDating(d Dating) bool {
 // estimateRoundTripLocked sets the round trip that applies until the stream's first PONG. The transport's round trip
 // and the handshake are only upper bounds, because a single outage can inflate both.
 func (l *Link) estimateRoundTripLocked(d Dating) {
-	l.end.SetShortestRoundTrip(d.Clock.NoteRoundTrip(min(d.RoundTrip, d.Handshake)))
+	l.end.SetShortestRoundTrip(min(d.Clock.NoteRoundTrip(d.RoundTrip), d.Handshake))
 	if !d.Clock.HasRecentPong() {
 		l.end.DoubtRoundTrip()
 	}
