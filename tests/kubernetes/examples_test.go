@@ -47,6 +47,9 @@ func (w *kubeFixture) extension(t *testing.T) {
 const octoprintVolume = `{apiVersion: v1, kind: PersistentVolume, metadata: {name: octoprint},
  spec: {capacity: {storage: 2Gi}, accessModes: [ReadWriteOnce], hostPath: {path: /var/lib/octoprint, type: DirectoryOrCreate}}}`
 
+// octoprintWithoutInit is a JSON patch that removes the init container, whose command the stand-in image lacks.
+const octoprintWithoutInit = `[{"op": "remove", "path": "/spec/template/spec/initContainers"}]`
+
 // octoprintByLimit is a JSON patch that makes OctoPrint request its device with a resource limit instead of a
 // claim.
 const octoprintByLimit = `[{"op": "remove", "path": "/spec/template/spec/resourceClaims"},
@@ -60,6 +63,7 @@ func (w *kubeFixture) octoprint(t *testing.T) {
 	w.AddPause("docker.io/octoprint/octoprint:1.11")
 	w.Apply(octoprintVolume)
 	w.MustKubectl("apply", "--filename=../../deploy/kubernetes/examples/octoprint.yaml")
+	w.MustKubectl("patch", "deployment", "octoprint", "--namespace=home", "--type=json", "--patch="+octoprintWithoutInit)
 	plug, printer := filepath.Join(t.TempDir(), "ttyPrinter"), lab.NewTTY(t)
 	workshop := w.joinAs("workshop", lab.Settings{"rules": []lab.Settings{{"match": lab.Settings{"path": plug}, "name": "workshop-printer", "profile": "printer"}}})
 

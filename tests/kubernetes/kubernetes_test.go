@@ -105,7 +105,7 @@ func TestKubernetes(t *testing.T) {
 		{"updates", w.updates}, {"who may", w.accessControl}, {"user namespace", w.userNamespace},
 		{"wiped node", w.wipedNode}, // before the extension, which replaces the chart's agent on n1
 		{"extension of Talos", w.extension}, {"by TCP", w.tcpService}, {"settings", w.settings},
-		{"Z-Wave JS", w.zwave}, {"OctoPrint", w.octoprint},
+		{"Z-Wave JS", w.zwave}, {"OctoPrint", w.octoprint}, {"StatefulSet", w.statefulSet},
 		{"reinstall", w.reinstall}, {"many devices", w.largeInventory}, {"failover", w.failover}, {"uninstall", w.uninstall},
 		// These two come last: after an outage of the API server, Kubernetes is slow for minutes.
 		{"older versions", w.olderKubernetes}, {"API server away", w.apiOutage},

@@ -18,6 +18,11 @@ kind: PersistentVolumeClaim
 metadata: {name: octoprint, namespace: home}
 spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 2Gi}}}
 ---
+apiVersion: v1
+kind: ConfigMap
+metadata: {name: octoprint, namespace: home}
+data: {PRINTER_PORT: /dev/serialspan/workshop-printer, AUTOCONNECT: "true"}
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata: {name: octoprint, namespace: home}
@@ -28,6 +33,19 @@ spec:
     metadata: {labels: {app: octoprint}}
     spec:
       resourceClaims: [{name: printer, resourceClaimTemplateName: workshop-printer}]
+      initContainers:
+      - name: configure # OctoPrint rewrites its config.yaml, so the ConfigMap cannot be mounted in its place
+        image: docker.io/octoprint/octoprint:1.11
+        envFrom: [{configMapRef: {name: octoprint}}]
+        command:
+        - sh
+        - -ec
+        - |
+          configure() { octoprint --basedir /octoprint/octoprint config set "$@"; }
+          configure --json serial.additionalPorts '["/dev/serialspan/*"]'
+          configure serial.port "$PRINTER_PORT"
+          configure --bool serial.autoconnect "$AUTOCONNECT"
+        volumeMounts: [{name: data, mountPath: /octoprint}]
       containers:
       - name: octoprint
         image: docker.io/octoprint/octoprint:1.11
