@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
@@ -24,9 +25,9 @@ func (c Cluster) Member(word string) (identity.NodeID, error) {
 	}
 	best := nearest(word, slices.Sorted(maps.Keys(c.Nodes)))
 	if best != "" {
-		return id, fmt.Errorf("%q is neither a NodeID nor a name in cluster.nodes; did you mean %q?", word, best)
+		return id, problem.Advise(fmt.Errorf("%q is neither a NodeID nor a name in cluster.nodes", word), fmt.Sprintf("did you mean %q?", best))
 	}
-	return id, fmt.Errorf("%q is neither a NodeID nor a name in cluster.nodes; replace it with the NodeID that \"serialspan nodes --json\" shows on any running member (to start this agent first, a device's allow list can be set to none)", word)
+	return id, problem.Advise(fmt.Errorf("%q is neither a NodeID nor a name in cluster.nodes", word), "replace it with the NodeID that \"serialspan nodes --json\" shows on any running member (to start this agent first, a device's allow list can be set to none)")
 }
 
 func (c *Config) checkNodes(p *places) {

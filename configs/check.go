@@ -19,6 +19,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/spelling"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -89,7 +90,7 @@ func JoinAddress(s string) (string, error) {
 		return "", fmt.Errorf("parse address %q: expected HOST or HOST:PORT", s)
 	}
 	if n == kubeSpanPort {
-		return "", fmt.Errorf("parse address %q: port %d is reserved for KubeSpan; use the member's SerialSpan port, %d by default", s, kubeSpanPort, DefaultPort)
+		return "", problem.Advise(fmt.Errorf("parse address %q: port %d is reserved for KubeSpan", s, kubeSpanPort), fmt.Sprintf("use the member's SerialSpan port, %d by default", DefaultPort))
 	}
 	return net.JoinHostPort(host, port), nil
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/esphome"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -23,7 +24,7 @@ func (ESPHome) PSK(text string) ([]byte, error) {
 	}
 	key, err := base64.StdEncoding.DecodeString(text)
 	if err != nil || len(key) != esphome.KeySize {
-		return nil, errors.New("not a valid key; use the 44-character key that \"serialspan esphome\" shows on the other agent, or remove it to have one generated")
+		return nil, problem.Advise(errors.New("not a valid key"), "use the 44-character key that \"serialspan esphome\" shows on the other agent, or remove it to have one generated")
 	}
 	return key, nil
 }
@@ -34,7 +35,7 @@ func (e ESPHome) Port() (host string, port uint16, err error) {
 	number, parseErr := strconv.ParseUint(text, 10, 16)
 	isPortValid := parseErr == nil && number != 0 && number <= 1<<16-1-maxOffered
 	if err != nil || !isPortValid || !isEmptyOrIP(host) {
-		return "", 0, fmt.Errorf("%q is not a valid TCP address; use \":6060\" or \"IP:PORT\"", e.Listen)
+		return "", 0, problem.Advise(fmt.Errorf("%q is not a valid TCP address", e.Listen), "use \":6060\" or \"IP:PORT\"")
 	}
 	return host, uint16(number), nil
 }

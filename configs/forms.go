@@ -1,7 +1,6 @@
 package configs
 
 import (
-	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -89,7 +88,8 @@ func (w *walker) asMapping(n *yaml.Node, key string) *yaml.Node {
 	mapping, err := yamlfile.Mapping(n)
 	switch {
 	case err != nil:
-		w.reportError(key, errors.New(err.(*yamlfile.Error).Text))
+		wrong := err.(*yamlfile.Error)
+		w.report(key, "%s", wrong.Cause).advise("%s", wrong.Next)
 	case mapping.Kind == yaml.MappingNode:
 		return mapping
 	case n.Kind != yaml.ScalarNode || n.Value != "": // an empty field in a web form means that the key is not set

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
@@ -85,7 +86,7 @@ func readToken(path string) (string, error) {
 	data, err := readBounded(path)
 	token := strings.TrimSpace(string(spelling.Text(data)))
 	if err == nil && len(token) < minTokenLength {
-		err = fmt.Errorf("read token in %s: it has %d characters; use at least %d, or delete the file to get a new token", path, len(token), minTokenLength)
+		err = problem.Advise(fmt.Errorf("read token in %s: it has %d characters", path, len(token)), fmt.Sprintf("use at least %d, or delete the file to get a new token", minTokenLength))
 	}
 	return token, err
 }
@@ -100,10 +101,10 @@ func (h HTTP) readAdminToken(path string) (string, error) {
 		return "", err
 	}
 	if !adminTokenForm.MatchString(token) {
-		return "", fmt.Errorf("read token in %s: it must be one line of at most 256 ASCII characters; correct it, or delete the file to get a new token", path)
+		return "", problem.Advise(fmt.Errorf("read token in %s: it must be one line of at most 256 ASCII characters", path), "correct it, or delete the file to get a new token")
 	}
 	if other, _ := readToken(h.TokenFile); token == other {
-		return "", fmt.Errorf("read token in %s: it is the same as the token in http.token_file; use a different admin token", path)
+		return "", problem.Advise(fmt.Errorf("read token in %s: it is the same as the token in http.token_file", path), "use a different admin token")
 	}
 	return token, nil
 }

@@ -73,13 +73,12 @@ func Find(path string) (string, error) {
 			return "", fmt.Errorf("find configuration: %w", err)
 		}
 		if isHere && !isOwn(candidate) {
-			return "", fmt.Errorf("find configuration: ./%s belongs to another user; if you trust it, pass it with --config", candidate)
+			return "", problem.Advise(fmt.Errorf("find configuration: ./%s belongs to another user", candidate), "if you trust it, pass it with --config")
 		}
 		return candidate, nil
 	}
 
-	return "", fmt.Errorf("find configuration: %w at %s; create one with \"serialspan init\" or \"serialspan join\", or specify one with --config",
-		ErrNoConfig, strings.Join(candidates, ", "))
+	return "", problem.Advise(fmt.Errorf("find configuration: %w at %s", ErrNoConfig, strings.Join(candidates, ", ")), "create one with \"serialspan init\" or \"serialspan join\", or specify one with --config")
 }
 
 // OrYML replaces the extension .yaml with .yml if only the .yml file exists. Otherwise it returns path unchanged.
@@ -118,8 +117,7 @@ func Load(path string, settings ...Setting) (Config, error) {
 		return config, err
 	}
 	if _, isSet := os.LookupEnv(SecretVariable); isSet && errors.Is(err, ErrNoConfig) {
-		return Config{}, fmt.Errorf("find configuration: $%s is set but empty, and there is %w file; "+
-			"set the variable to the output of \"serialspan secret show\" on a member", SecretVariable, ErrNoConfig)
+		return Config{}, problem.Advise(fmt.Errorf("find configuration: $%s is set but empty, and there is %w file", SecretVariable, ErrNoConfig), "set the variable to the output of \"serialspan secret show\" on a member")
 	}
 	if err != nil {
 		return Config{}, err
@@ -131,7 +129,7 @@ func Load(path string, settings ...Setting) (Config, error) {
 	}
 	data, err := readTrusted(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		return Config{}, fmt.Errorf("read configuration %q: %w; create one with \"serialspan init\" or \"serialspan join\"", file, ErrNoConfig)
+		return Config{}, problem.Advise(fmt.Errorf("read configuration %q: %w", file, ErrNoConfig), "create one with \"serialspan init\" or \"serialspan join\"")
 	}
 	if err != nil {
 		return Config{}, fmt.Errorf("read configuration: %w", err)
@@ -178,7 +176,7 @@ func readBounded(file string) ([]byte, error) {
 	defer f.Close()
 	data, err := io.ReadAll(io.LimitReader(f, maxFile+1))
 	if err == nil && len(data) > maxFile {
-		err = fmt.Errorf("%s: longer than %d bytes; make it shorter", file, maxFile)
+		err = problem.Advise(fmt.Errorf("%s: longer than %d bytes", file, maxFile), "make it shorter")
 	}
 	return data, err
 }
@@ -316,7 +314,7 @@ func fromText(where *places, l leaf, source, text string) any {
 		if err != nil || parsed == nil {
 			why := "not valid YAML"
 			if wrong, ok := errors.AsType[*yamlfile.Error](err); ok {
-				why = wrong.Text
+				why = wrong.Text()
 			}
 			where.add(place{source: source}, l.key, "%s", why).advise("put it on one line: [ … ] or { … }")
 			return nil
@@ -331,8 +329,7 @@ func fromText(where *places, l leaf, source, text string) any {
 func parse(data []byte, source string) (*yaml.Node, error) {
 	root, err := yamlfile.Parse(data)
 	if wrong, ok := errors.AsType[*yamlfile.Error](err); ok {
-		parts := problem.New(problem.ConfigInvalid, "", wrong.Text)
-		return nil, place{source, wrong.Line}.problem("", parts.Cause).advise("%s", parts.Next)
+		return nil, place{source, wrong.Line}.problem("", wrong.Cause).advise("%s", wrong.Next)
 	}
 	return root, err
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
@@ -26,7 +27,7 @@ func (s Size) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 func (s *Size) UnmarshalText(text []byte) error {
 	n, ok := spelling.Size(string(text))
 	if !ok || n < profile.MinHistory || n > profile.MaxHistory {
-		return fmt.Errorf("%q is not a size between 4kB and 64MB; use a value such as 1MB", text)
+		return problem.Advise(fmt.Errorf("%q is not a size between 4kB and 64MB", text), "use a value such as 1MB")
 	}
 	*s = Size(n)
 	return nil
@@ -48,7 +49,7 @@ func (b Budget) MarshalText() ([]byte, error) { return Size(b).MarshalText() }
 func (b *Budget) UnmarshalText(text []byte) error {
 	n, ok := spelling.Size(string(text))
 	if !ok || n < minBudget {
-		return fmt.Errorf("%q is not a size between 100kB and 1000MB; set the daily traffic budget, such as 10MB", text)
+		return problem.Advise(fmt.Errorf("%q is not a size between 100kB and 1000MB", text), "set the daily traffic budget, such as 10MB")
 	}
 	*b = Budget(n)
 	return nil
@@ -86,7 +87,7 @@ func (a *Age) UnmarshalText(text []byte) error {
 	}
 	d, ok := spelling.Duration(string(text))
 	if !ok || d <= 0 || d > maxAge {
-		return fmt.Errorf("%q is neither off nor a duration between 0 and 24h; %s", text, spelling.DurationAdvice(string(text), "1500ms"))
+		return problem.Advise(fmt.Errorf("%q is neither off nor a duration between 0 and 24h", text), spelling.DurationAdvice(string(text), "1500ms"))
 	}
 	*a = Age(d)
 	return nil

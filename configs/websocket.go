@@ -7,6 +7,8 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // The maximum lengths of URLs, in bytes. An announced URL must fit into a node record. A URL in
@@ -28,14 +30,14 @@ func checkURL(s string, maxLength int) error {
 	u, err := url.Parse(s)
 	switch {
 	case strings.HasPrefix(s, "https://"), strings.HasPrefix(s, "http://"):
-		return errors.New("a WebSocket URL must start with wss:// or ws://; use wss:// instead of https://")
+		return problem.Advise(errors.New("a WebSocket URL must start with wss:// or ws://"), "use wss:// instead of https://")
 	case len(s) > maxLength:
-		return fmt.Errorf("the URL is %d bytes long, but the limit is %d; use a shorter host name or path", len(s), maxLength)
+		return problem.Advise(fmt.Errorf("the URL is %d bytes long, but the limit is %d", len(s), maxLength), "use a shorter host name or path")
 	case err != nil, !strings.HasPrefix(s, "wss://") && !strings.HasPrefix(s, "ws://"), u.Hostname() == "",
 		strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' }), u.Port() != "" && !isTCPPort(u.Port()):
-		return errors.New("not a valid WebSocket URL; use wss://HOST[:PORT]/PATH, in ASCII")
+		return problem.Advise(errors.New("not a valid WebSocket URL"), "use wss://HOST[:PORT]/PATH, in ASCII")
 	case u.User != nil || strings.Contains(s, "#"):
-		return errors.New("a WebSocket URL cannot contain a user, password or '#'; use wss://HOST[:PORT]/PATH")
+		return problem.Advise(errors.New("a WebSocket URL cannot contain a user, password or '#'"), "use wss://HOST[:PORT]/PATH")
 	}
 	return nil
 }

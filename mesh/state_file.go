@@ -95,7 +95,7 @@ func (f *StateFile) Read() ([]byte, error) {
 		isNoted := identity.ReplaceFile(f.path(healedSuffix), content) == nil
 		f.save(second)
 		if !isNoted {
-			f.notice = healedCause + "; check the disk"
+			f.notice = healedCause
 		}
 		return second, nil
 	case !f.isVital:
@@ -150,7 +150,7 @@ func (f *StateFile) setAside(damage error) {
 		f.isBrokenFileValid = false
 	}
 	if info, err := os.Stat(f.path("")); err != nil || !info.Mode().IsRegular() || os.Rename(f.path(""), to) != nil {
-		f.notice = fmt.Sprintf("it cannot be read, so %s: %v; check the disk", f.loss, damage)
+		f.notice = fmt.Sprintf("it cannot be read, so %s: %v", f.loss, damage)
 	}
 }
 
@@ -213,7 +213,12 @@ func (f *StateFile) Diagnose() (all []problem.Problem) {
 	all = f.writing.Diagnose()
 	status := f.status()
 	if status.notice != "" {
-		all = append(all, problem.New(problem.StateDamaged, "state file "+f.name, status.notice))
+		all = append(all, problem.Problem{
+			Code:   problem.StateDamaged,
+			Object: "state file " + f.name,
+			Cause:  status.notice,
+			Next:   "check the disk",
+		})
 	}
 
 	for _, suffix := range []string{brokenSuffix, brokenSuffix2, healedSuffix} {
@@ -230,9 +235,19 @@ func (f *StateFile) Diagnose() (all []problem.Problem) {
 
 	switch {
 	case status.fileErr != nil && !f.ownerReports:
-		all = append(all, problem.Newf(problem.StateNotWritten, "state directory", "after a restart %s: %v; free up space or repair the disk", f.loss, status.fileErr))
+		all = append(all, problem.Problem{
+			Code:   problem.StateNotWritten,
+			Object: "state directory",
+			Cause:  fmt.Sprintf("after a restart %s: %v", f.loss, status.fileErr),
+			Next:   "free up space or repair the disk",
+		})
 	case status.fileErr == nil && status.copyErr != nil:
-		all = append(all, problem.Newf(problem.StateNotWritten, "state directory", "%s has no second copy: %v; free up space or repair the disk", f.name, status.copyErr))
+		all = append(all, problem.Problem{
+			Code:   problem.StateNotWritten,
+			Object: "state directory",
+			Cause:  fmt.Sprintf("%s has no second copy: %v", f.name, status.copyErr),
+			Next:   "free up space or repair the disk",
+		})
 	}
 	return all
 }

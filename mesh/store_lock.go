@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
@@ -32,7 +33,7 @@ func lockStore(dir string) (storeLock, error) {
 	switch {
 	case errors.Is(err, system.ErrLocked):
 		_ = lock.release()
-		return storeLock{}, fmt.Errorf("lock state directory %q: %w; stop it, or give this agent a different node.state_dir", dir, ErrStoreInUse)
+		return storeLock{}, problem.Advise(fmt.Errorf("lock state directory %q: %w", dir, ErrStoreInUse), "stop it, or give this agent a different node.state_dir")
 	case lock == storeLock{}:
 		return lock, fmt.Errorf("open state directory: %w", err)
 	}

@@ -5,6 +5,7 @@ package attach
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"slices"
@@ -166,7 +167,12 @@ func (s *system) release(name string) {
 func (s *system) problems(attachments map[string]*attachment) (all []problem.Problem) {
 	for _, l := range s.staleLinks {
 		if node, _ := os.Readlink(l.path); node == l.node && attachments[l.path] == nil {
-			all = append(all, problem.Newf(problem.AttachmentStaleLink, "link "+l.path, "it was left behind by a killed agent, and it may point to another program's terminal: %v; remove it: rm %s", l.err, naming.ShellWord(l.path)))
+			all = append(all, problem.Problem{
+				Code:   problem.AttachmentStaleLink,
+				Object: "link " + l.path,
+				Cause:  fmt.Sprintf("it was left behind by a killed agent, and it may point to another program's terminal: %v", l.err),
+				Next:   "remove it: rm " + naming.ShellWord(l.path),
+			})
 		}
 	}
 	return all

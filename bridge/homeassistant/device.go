@@ -24,6 +24,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/bridge/zwave"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -93,6 +94,8 @@ type Status struct {
 	// Problem is "cause; what to do" while the device is listening but fails to accept clients.
 	// Otherwise it is empty.
 	Problem string
+	// Diagnosis is Problem with its cause and next step in separate fields.
+	Diagnosis problem.Problem
 	DeviceState
 	Clients []string // the connected clients
 	// Hidden is true if a Z-Wave stick is hidden from Home Assistant, because another program is using
@@ -290,7 +293,8 @@ func (d *device) status() Status {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	s := Status{Offer: d.offer, Err: d.listenError, DeviceState: d.state, Hidden: d.hidden, HomeID: d.homeID, Records: d.recordsLocked(), Entities: d.entities(), States: d.statesLocked()}
-	s.Problem = d.accepting.Problem()
+	s.Diagnosis = d.accepting.Problem()
+	s.Problem = s.Diagnosis.String()
 	isAvailable := d.state.Connected && d.otherUseSince.IsZero()
 	s.Silent = d.isSilent && !d.hasHomeID && isAvailable
 	for v := range d.clients {

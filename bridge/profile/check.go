@@ -109,7 +109,7 @@ func firstError(r Rule, check func(*findings, Rule)) error {
 	if len(f.all) == 0 {
 		return nil
 	}
-	return cmp.Or(f.err, errors.New("check rule: "+f.all[0].String()))
+	return cmp.Or(f.err, problem.Advise(errors.New("check rule: "+f.all[0].Summary()), f.all[0].Next))
 }
 
 // findings collects the problems of one rule.

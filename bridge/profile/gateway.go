@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // Gateway is the address of a device that is reached through a socket. Its String is used instead of a
@@ -75,7 +77,7 @@ func ParseGateway(text string) (Gateway, error) {
 		err = fmt.Errorf("shorten it to %d bytes, for example by using the IP address", maxGateway)
 	}
 	if err != nil {
-		return Gateway{}, fmt.Errorf("%.140q is not a valid gateway address; %w", text, err)
+		return Gateway{}, problem.Advise(fmt.Errorf("%.140q is not a valid gateway address", text), err.Error())
 	}
 	return g, nil
 }

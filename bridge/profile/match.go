@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -88,7 +89,7 @@ func (m Match) lower() Match {
 func (m Match) check() error {
 	switch {
 	case m == Match{}:
-		return errors.New("it is empty; set at least one field")
+		return problem.Advise(errors.New("it is empty"), "set at least one field")
 	case m.VID != "" && !hex(m.VID, 4), m.PID != "" && !hex(m.PID, 4):
 		return errors.New("vid and pid must be four hexadecimal digits in quotes")
 	case m.PID != "" && m.VID == "":

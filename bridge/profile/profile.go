@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // ErrProfile is wrapped by the errors that report an invalid profile, recipe or signal.
@@ -105,7 +106,7 @@ func (p Profile) Recipe(name string) (Recipe, bool) {
 func (p Profile) Check() error {
 	var all []error
 	wrong := func(format string, args ...any) {
-		all = append(all, fmt.Errorf("check profile %.70q: %w: %s", p.Name, ErrProfile, fmt.Sprintf(format, args...)))
+		all = append(all, fmt.Errorf("check profile %.70q: %w: %w", p.Name, ErrProfile, fmt.Errorf(format, args...)))
 	}
 
 	if !validName(p.Name, maxName) {
@@ -126,11 +127,11 @@ func (p Profile) Check() error {
 	}
 
 	if len(p.Matches) == 0 && p.Name != p.Kind {
-		wrong("it has no match; add at least one, or make its name the same as its kind")
+		wrong("%w", problem.Advise(errors.New("it has no match"), "add at least one, or make its name the same as its kind"))
 	}
 	for i, m := range p.Matches {
 		if err := m.check(); err != nil {
-			wrong("match %d: %v", i+1, err)
+			wrong("match %d: %w", i+1, err)
 		}
 	}
 	for i, m := range p.Bootloaders {
@@ -141,7 +142,7 @@ func (p Profile) Check() error {
 
 	if !p.Line.IsZero() {
 		if err := p.Line.Check(); err != nil {
-			wrong("line: %v", err)
+			wrong("line: %w", err)
 		}
 	}
 	if p.DTR > line.DriveOff || p.RTS > line.DriveOff {
@@ -159,7 +160,7 @@ func (p Profile) Check() error {
 
 	for i, r := range p.Recipes {
 		if err := r.Check(); err != nil {
-			wrong("%v", err)
+			wrong("%w", err)
 		}
 		if slices.ContainsFunc(p.Recipes[:i], func(other Recipe) bool { return other.Name == r.Name }) {
 			wrong("two recipes are named %q", r.Name)
@@ -170,7 +171,7 @@ func (p Profile) Check() error {
 		wrong("radio must be one of %s, not %q", strings.Join(Radios(), ", "), p.Radio)
 	}
 	if slices.Contains(p.Sources, "") {
-		wrong("a source is empty; say where the facts come from, or remove it")
+		wrong("%w", problem.Advise(errors.New("a source is empty"), "say where the facts come from, or remove it"))
 	}
 	return errors.Join(all...)
 }

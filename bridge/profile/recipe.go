@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
@@ -71,14 +72,14 @@ func (r Recipe) Run() time.Duration {
 // break that does not end.
 func (r Recipe) Check() error {
 	wrong := func(format string, args ...any) error {
-		return fmt.Errorf("check recipe %.70q: %w: %s", r.Name, ErrProfile, fmt.Sprintf(format, args...))
+		return fmt.Errorf("check recipe %.70q: %w: %w", r.Name, ErrProfile, fmt.Errorf(format, args...))
 	}
 
 	if !validName(r.Name, maxName) {
 		return wrong("the name must be 1 to %d lower-case letters, digits and '-'", maxName)
 	}
 	if r.Name == Replug {
-		return wrong("this name is reserved for a built-in USB recipe; choose a different name")
+		return wrong("%w", problem.Advise(errors.New("this name is reserved for a built-in USB recipe"), "choose a different name"))
 	}
 	if len(r.Steps) == 0 || len(r.Steps) > MaxSteps {
 		return wrong("it must have 1 to %d steps, not %d", MaxSteps, len(r.Steps))

@@ -221,11 +221,26 @@ func (v *inventory) accessProblems() (all []problem.Problem) {
 	for at, rule := range v.restrictions.rules {
 		switch key := ruleKey(at) + ".allow"; {
 		case v.restrictions.isEmptied(at):
-			all = append(all, problem.New(problem.RuleAllowEmptied, key, "the list has become empty, so nobody may open "+v.devicesOf(at)+"; list a host, or set allow: none to keep it closed, or allow: all to open it"))
+			all = append(all, problem.Problem{
+				Code:   problem.RuleAllowEmptied,
+				Object: key,
+				Cause:  "the list has become empty, so nobody may open " + v.devicesOf(at),
+				Next:   "list a host, or set allow: none to keep it closed, or allow: all to open it",
+			})
 		case rule.Access == profile.AccessEmpty && hasDefaultAllow(v.policy):
-			all = append(all, problem.New(problem.NoteEmptyAllow, key, "the list has always been empty, so "+defaultAllowKey+" controls who may open "+v.devicesOf(at)+"; delete the key, or set allow: all or allow: none"))
+			all = append(all, problem.Problem{
+				Code:   problem.NoteEmptyAllow,
+				Object: key,
+				Cause:  "the list has always been empty, so " + defaultAllowKey + " controls who may open " + v.devicesOf(at),
+				Next:   "delete the key, or set allow: all or allow: none",
+			})
 		case rule.Access == profile.AccessEmpty:
-			all = append(all, problem.New(problem.NoteEmptyAllow, key, "the list has always been empty, so every member may open "+v.devicesOf(at)+"; set allow: all or allow: none"))
+			all = append(all, problem.Problem{
+				Code:   problem.NoteEmptyAllow,
+				Object: key,
+				Cause:  "the list has always been empty, so every member may open " + v.devicesOf(at),
+				Next:   "set allow: all or allow: none",
+			})
 		}
 	}
 

@@ -67,21 +67,15 @@ func (p *Publisher) awaitDial(ctx context.Context, c profile.Candidate) {
 // caller holds mu.
 func (p *Publisher) gatewayProblemsLocked() (all []problem.Problem) {
 	for _, name := range slices.Sorted(maps.Keys(p.devices)) {
-		if code, text := p.devices[name].GatewayProblem(); text != "" {
-			found := problem.New(code, "device "+name+" at "+p.devices[name].View().Hardware.Path, text)
-			if code == problem.GatewayAway || code == problem.GatewayKept {
+		if found := p.devices[name].GatewayProblem(); !found.IsZero() {
+			found.Object = "device " + name + " at " + p.devices[name].View().Hardware.Path
+			if found.Code == problem.GatewayAway || found.Code == problem.GatewayKept {
 				found.Subject = problem.OfDevice(name)
 			}
 			all = append(all, found)
 		}
 	}
 	return all
-}
-
-// gatewayText returns the problem of a gateway as "cause; next step", or "" if it has none.
-func gatewayText(d *device.Device) string {
-	_, text := d.GatewayProblem()
-	return text
 }
 
 // Standby is the state of a gateway whose rule has Standby.

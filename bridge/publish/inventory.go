@@ -270,7 +270,12 @@ func (v *inventory) applyPolicy(candidates []profile.Candidate) (wanted map[stri
 		named, err := v.giveName(k, s, w)
 		if err != nil {
 			v.config.Logger.Warn("device without a name is not published", "path", s.Path, "err", err)
-			v.unnamed = append(v.unnamed, problem.Newf(problem.RuleNoName, "port "+s.Path, "not published: %v; correct the name in its rule", err))
+			v.unnamed = append(v.unnamed, problem.Problem{
+				Code:   problem.RuleNoName,
+				Object: "port " + s.Path,
+				Cause:  fmt.Sprintf("not published: %v", err),
+				Next:   "correct the name in its rule",
+			})
 			continue
 		}
 		if !named {

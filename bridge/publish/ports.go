@@ -59,8 +59,8 @@ func (p *Publisher) inspect(one *client.SerialPort, d *device.Device) {
 	}
 
 	switch {
-	case d != nil && gatewayText(d) != "":
-		one.Why = gatewayText(d)
+	case d != nil && !d.GatewayProblem().IsZero():
+		one.Why = d.GatewayProblem().String()
 	case !seen.User.IsZero():
 		one.User = p.config.NameOf(seen.User)
 	case seen.Detail == DetailConsole:
@@ -237,10 +237,9 @@ func (p *Publisher) rescanAndWait(ctx context.Context) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err := p.inventory.listErr; err != nil {
-		return fmt.Errorf("cannot list this host's serial ports: %v; %s", err, nextNotListed)
+		return problem.Advise(fmt.Errorf("cannot list this host's serial ports: %v", err), nextNotListed)
 	}
-	return fmt.Errorf("listing the serial ports and saving their state took more than %v, because this host is busy, or its disk or a stick is not responding; "+
-		"check `serialspan status` and `serialspan ports`, and try again if needed", rescanTimeout)
+	return problem.Advise(fmt.Errorf("listing the serial ports and saving their state took more than %v, because this host is busy, or its disk or a stick is not responding", rescanTimeout), "check `serialspan status` and `serialspan ports`, and try again if needed")
 }
 
 // ports returns the ports that are plugged in, and those that are unplugged.

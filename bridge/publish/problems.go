@@ -2,6 +2,7 @@ package publish
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -52,7 +53,12 @@ func (p *Publisher) Diagnose() []problem.Problem {
 
 	var all []problem.Problem
 	if err := p.inventory.listErr; err != nil {
-		all = append(all, problem.Newf(problem.PortNotListed, "serial ports", "they cannot be listed, so new sticks will not be published: %v; %s", err, nextNotListed))
+		all = append(all, problem.Problem{
+			Code:   problem.PortNotListed,
+			Object: "serial ports",
+			Cause:  fmt.Sprintf("they cannot be listed, so new sticks will not be published: %v", err),
+			Next:   nextNotListed,
+		})
 	}
 	all = append(all, p.modbusProblems()...)
 	all = append(all, p.inventory.accessProblems()...)
@@ -66,14 +72,12 @@ func (p *Publisher) Diagnose() []problem.Problem {
 	all = append(all, p.gatewayProblemsLocked()...)
 
 	for _, name := range slices.Sorted(maps.Keys(p.devices)) {
-		if text := p.devices[name].HUPCLProblem(); text != "" {
-			all = append(all, problem.New(problem.VersionHUPCL, "device "+name, text))
-		}
-		if text := p.devices[name].LineProblem(); text != "" {
-			all = append(all, problem.New(problem.DeviceSettings, "device "+name, text))
-		}
-		if text := p.devices[name].SlowLinkProblem(); text != "" {
-			all = append(all, problem.New(problem.PathThin, "device "+name, text))
+		d := p.devices[name]
+		for _, found := range []problem.Problem{d.HUPCLProblem(), d.LineProblem(), d.SlowLinkProblem()} {
+			if !found.IsZero() {
+				found.Object = "device " + name
+				all = append(all, found)
+			}
 		}
 	}
 
@@ -97,7 +101,12 @@ func (v *inventory) notInDevProblems() (all []problem.Problem) {
 		c.Skip = ""
 		if w, by := v.choose(c); isByRuleOrCommand(by) && w.Rule.Match.Path == "" {
 			why, next := whyNotInDev(c.Path)
-			all = append(all, problem.Newf(problem.PortNotInDev, "port "+filepath.Base(c.Path), "not published: %s; %s", why, next))
+			all = append(all, problem.Problem{
+				Code:   problem.PortNotInDev,
+				Object: "port " + filepath.Base(c.Path),
+				Cause:  "not published: " + why,
+				Next:   next,
+			})
 		}
 	}
 	return all
@@ -113,7 +122,12 @@ func (v *inventory) consoleProblems() (all []problem.Problem) {
 			continue
 		}
 		why, next := whyUnusable(s.Candidate)
-		p := problem.Newf(problem.DeviceUnusable, "device "+s.Name, "%s is not opened, because %s; %s", s.Path, why, next)
+		p := problem.Problem{
+			Code:   problem.DeviceUnusable,
+			Object: "device " + s.Name,
+			Cause:  fmt.Sprintf("%s is not opened, because %s", s.Path, why),
+			Next:   next,
+		}
 		all = append(all, p.About(problem.OfDevice(s.Name)))
 	}
 	slices.SortFunc(all, func(a, b problem.Problem) int { return cmp.Compare(a.Object, b.Object) })
@@ -133,12 +147,22 @@ func (v *inventory) whyAway(name, detail string, lasts time.Duration) problem.Pr
 			continue
 		}
 		if s.isPluggedIn() {
-			return problem.Newf(problem.DeviceUnusable, "device "+name, "plugged in, but not usable for %v: %s; unplug it, plug it back in and check the kernel log", lasts, strings.TrimSuffix(detail, registry.DetailHeld))
+			return problem.Problem{
+				Code:   problem.DeviceUnusable,
+				Object: "device " + name,
+				Cause:  fmt.Sprintf("plugged in, but not usable for %v: %s", lasts, strings.TrimSuffix(detail, registry.DetailHeld)),
+				Next:   "unplug it, plug it back in and check the kernel log",
+			}
 		}
 		c := s.Candidate
 		c.Path = s.RulePath
 		if _, by := v.choose(c); isByRuleOrCommand(by) || (by == client.ByProfile && s.Opened) {
-			return problem.Newf(problem.DeviceUnplugged, "device "+name, "unplugged for %v; plug it in, or give its name and settings to a new stick (serialspan publish PORT --name %s), or if it is gone for good: serialspan unpublish %[2]s", lasts, naming.ShellWord(name))
+			return problem.Problem{
+				Code:   problem.DeviceUnplugged,
+				Object: "device " + name,
+				Cause:  fmt.Sprintf("unplugged for %v", lasts),
+				Next:   fmt.Sprintf("plug it in, or give its name and settings to a new stick (serialspan publish PORT --name %s), or if it is gone for good: serialspan unpublish %[1]s", naming.ShellWord(name)),
+			}
 		}
 	}
 	return problem.Problem{}
@@ -165,10 +189,20 @@ func (p *Publisher) silentProblemsLocked() (all []problem.Problem) {
 			if meanwhile != "" {
 				meanwhile = " (" + meanwhile + ")"
 			}
-			all = append(all, problem.Newf(problem.DeviceSilent, "device "+name, "silent: %s, although its port is open%s; %s", seen.Silent, meanwhile, SilenceAdvice(seen, name)).HiddenBy(problem.OfDevice(name)))
+			all = append(all, problem.Problem{
+				Code:   problem.DeviceSilent,
+				Object: "device " + name,
+				Cause:  fmt.Sprintf("silent: %s, although its port is open%s", seen.Silent, meanwhile),
+				Next:   SilenceAdvice(seen, name),
+			}.HiddenBy(problem.OfDevice(name)))
 		}
 		if never != "" {
-			all = append(all, problem.Newf(problem.RuleNoEffect, "device "+name, "when_silent has no effect, since %s; remove it from the device's rule", never))
+			all = append(all, problem.Problem{
+				Code:   problem.RuleNoEffect,
+				Object: "device " + name,
+				Cause:  "when_silent has no effect, since " + never,
+				Next:   "remove it from the device's rule",
+			})
 		}
 	}
 	return all

@@ -501,7 +501,12 @@ func (p *Publisher) modbusProblems() (all []problem.Problem) {
 	for _, name := range slices.Sorted(maps.Keys(p.devices)) {
 		all = append(all, p.devices[name].ModbusProblems()...)
 		for _, node := range p.devices[name].Unprotected() {
-			all = append(all, problem.Newf(problem.VersionModbus, "device "+name, "programs on host %s may get late Modbus responses because they use an older SerialSpan version; upgrade that host", p.config.NameOf(node)))
+			all = append(all, problem.Problem{
+				Code:   problem.VersionModbus,
+				Object: "device " + name,
+				Cause:  fmt.Sprintf("programs on host %s may get late Modbus responses because they use an older SerialSpan version", p.config.NameOf(node)),
+				Next:   "upgrade that host",
+			})
 		}
 	}
 	return all

@@ -291,8 +291,12 @@ func (v *inventory) choiceProblems() (all []problem.Problem) {
 		case at < 0:
 		case v.policy.Choices[at].Unpublished:
 			if rule >= 0 && s.isPluggedIn() {
-				all = append(all, problem.Newf(problem.RuleOverridden, "port "+s.Path,
-					"\"serialspan unpublish\" overrides %s, so the port is not published; change the rule, or to use it run: serialspan publish %s", ruleKey(rule), naming.ShellWord(s.Path)))
+				all = append(all, problem.Problem{
+					Code:   problem.RuleOverridden,
+					Object: "port " + s.Path,
+					Cause:  fmt.Sprintf("\"serialspan unpublish\" overrides %s, so the port is not published", ruleKey(rule)),
+					Next:   "change the rule, or to use it run: serialspan publish " + naming.ShellWord(s.Path),
+				})
 			}
 		case s.isPublished && s.Name != "":
 			object := "device " + s.Name
@@ -301,8 +305,12 @@ func (v *inventory) choiceProblems() (all []problem.Problem) {
 				all = append(all, p)
 			}
 			if kind := v.policy.Choices[at].Kind; profile.MeantKind(v.policy.Profiles, kind) != "" {
-				all = append(all, problem.Newf(problem.NoteKindSpelling, object, "its kind %q is not %s, so that kind's profile does not apply; run: serialspan publish %s --kind %[2]s",
-					kind, profile.MeantKind(v.policy.Profiles, kind), naming.ShellWord(s.Name)))
+				all = append(all, problem.Problem{
+					Code:   problem.NoteKindSpelling,
+					Object: object,
+					Cause:  fmt.Sprintf("its kind %q is not %s, so that kind's profile does not apply", kind, profile.MeantKind(v.policy.Profiles, kind)),
+					Next:   fmt.Sprintf("run: serialspan publish %s --kind %s", naming.ShellWord(s.Name), profile.MeantKind(v.policy.Profiles, kind)),
+				})
 			}
 			if p := v.checkChoice(s.forRules(), v.policy.Choices[at]); !p.IsZero() {
 				all = append(all, problem.Problem{

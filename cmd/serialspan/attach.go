@@ -83,8 +83,8 @@ func (a *app) attachCommand() *cobra.Command {
 			defer a.note("--ephemeral has no effect because this attachment already exists and is persistent; to remove it: serialspan detach %s", naming.ShellWord(attachment.Where))
 		}
 		found, resolveErr := a.client().Resolve(c.Context(), args[0])
-		if text := attachments.ModbusProblem(spec, found.Device.Device, found.Device.Node); resolveErr == nil && text != "" {
-			defer a.note("%s", text) // deferred, so that the note follows the text or JSON output
+		if p := attachments.ModbusProblem(spec, found.Device.Device, found.Device.Node); resolveErr == nil && !p.IsZero() {
+			defer a.note("%s", p) // deferred, so that the note follows the text or JSON output
 		}
 
 		if *asJSON {

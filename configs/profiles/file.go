@@ -6,13 +6,13 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"go.yaml.in/yaml/v3"
 
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
@@ -96,19 +96,34 @@ type reader struct {
 	problems []error
 }
 
-// report adds a separate problem for each line of text.
-func (r *reader) report(line int, text string) {
-	for part := range strings.Lines(text) {
-		if len(r.problems) < maxProblems {
-			r.problems = append(r.problems, &Problem{Source: r.source, Line: line, Text: oneLine(part)})
-		}
+// report adds a problem that has no advice.
+func (r *reader) report(line int, cause string) { r.advise(line, cause, "") }
+
+// advise adds a problem with the next step.
+func (r *reader) advise(line int, cause, next string) {
+	if len(r.problems) < maxProblems {
+		p := problem.Problem{Cause: oneLine(cause), Next: oneLine(next)}
+		r.problems = append(r.problems, &Problem{Source: r.source, Line: line, Text: p.String(), next: p.Next})
+	}
+}
+
+// reportAt adds err as a problem, with its advice.
+func (r *reader) reportAt(line int, err error) {
+	p := problem.FromError(problem.ConfigInvalid, "", err)
+	r.advise(line, p.Cause, p.Next)
+}
+
+// reportJoined adds a problem for each error in joined, which must be a result of errors.Join.
+func (r *reader) reportJoined(line int, joined error) {
+	for _, err := range joined.(interface{ Unwrap() []error }).Unwrap() {
+		r.reportAt(line, err)
 	}
 }
 
 func (r *reader) drive(t text) line.Drive {
 	drive, err := line.ParseDrive(spelling.OnOff(t.value))
 	if err != nil {
-		r.report(t.line, err.Error())
+		r.reportAt(t.line, err)
 	}
 	return drive
 }
@@ -119,7 +134,7 @@ func (r *reader) duration(t text) time.Duration {
 	}
 	d, ok := spelling.Duration(t.value)
 	if !ok {
-		r.report(t.line, strconv.Quote(t.value)+" is not a valid duration; "+spelling.DurationAdvice(t.value, "1500ms or 15s"))
+		r.advise(t.line, strconv.Quote(t.value)+" is not a valid duration", spelling.DurationAdvice(t.value, "1500ms or 15s"))
 	}
 	return d
 }
@@ -138,7 +153,7 @@ func (r *reader) baud(t text) uint32 {
 	}
 	baud, err := strconv.ParseUint(t.value, 10, 32)
 	if err != nil || baud == 0 {
-		r.report(t.line, strconv.Quote(t.value)+" is not a valid baud rate; use a number such as 1200")
+		r.advise(t.line, strconv.Quote(t.value)+" is not a valid baud rate", "use a number such as 1200")
 	}
 	return uint32(baud)
 }
@@ -146,7 +161,7 @@ func (r *reader) baud(t text) uint32 {
 func (r *reader) settings(t text) line.Settings {
 	var s line.Settings
 	if err := s.UnmarshalText([]byte(t.value)); err != nil {
-		r.report(t.line, err.Error())
+		r.reportAt(t.line, err)
 	}
 	return s
 }
@@ -184,7 +199,7 @@ func (f file) recipes() (map[string]profile.Recipe, error) {
 			})
 		}
 		if err := recipe.Check(); err != nil {
-			r.report(entry.line(), err.Error())
+			r.reportAt(entry.line(), err)
 		}
 		all[name] = recipe
 	}
@@ -233,7 +248,7 @@ func (f file) profiles(known map[string]profile.Recipe) ([]profile.Profile, erro
 		}
 
 		if err := p.Check(); err != nil {
-			r.report(e.Name.line, err.Error())
+			r.reportJoined(e.Name.line, err)
 		}
 		all = append(all, p)
 	}

@@ -11,6 +11,7 @@ package profiles
 
 import (
 	"embed"
+	"errors"
 	"fmt"
 	"maps"
 	"strings"
@@ -30,7 +31,12 @@ type Problem struct {
 	Source string // the name of the file
 	Line   int    // the line number, from 1; 0 if the problem concerns the whole file
 	Text   string // the cause, and how to fix it
+
+	next string // the end of Text that says how to fix it; may be empty
 }
+
+// Advice implements problem.Adviser.
+func (p *Problem) Advice() string { return p.next }
 
 // Error returns one line: source:line: text.
 func (p *Problem) Error() string {
@@ -84,7 +90,9 @@ func Parse(name string, data []byte) ([]profile.Profile, error) {
 		return nil, err
 	}
 	if err := profile.CheckSet(profiles); err != nil {
-		return nil, &Problem{Source: name, Text: err.Error()}
+		r := reader{source: name}
+		r.reportJoined(0, err)
+		return nil, errors.Join(r.problems...)
 	}
 	return profiles, nil
 }

@@ -39,7 +39,7 @@ func decode(source string, data []byte) (file, error) {
 // reportError adds the problems in an error from yamlfile or from the YAML library.
 func (r *reader) reportError(err error) {
 	if one, ok := errors.AsType[*yamlfile.Error](err); ok {
-		r.report(one.Line, one.Text)
+		r.advise(one.Line, one.Cause, one.Next)
 	} else if several, ok := errors.AsType[*yaml.TypeError](err); ok {
 		for _, message := range several.Errors {
 			line := 0
@@ -96,7 +96,7 @@ func (r *reader) shapeMapping(written *yaml.Node, t reflect.Type) *yaml.Node {
 		r.report(n.Line, "expected a mapping")
 		return n
 	case len(n.Content) > 2*maxKeys:
-		r.report(n.Line, "more than "+strconv.Itoa(maxKeys)+" keys; split them over several files")
+		r.advise(n.Line, "more than "+strconv.Itoa(maxKeys)+" keys", "split them over several files")
 		return n
 	}
 
@@ -105,11 +105,11 @@ func (r *reader) shapeMapping(written *yaml.Node, t reflect.Type) *yaml.Node {
 		key, value := n.Content[i], n.Content[i+1]
 		inner := typeAt(t, key)
 		if inner == nil {
-			text := "unknown key " + strconv.Quote(key.Value)
-			if advice := yamlfile.LineAdvice(key.Value, value.Value); advice != "" && t == reflect.TypeFor[entry]() {
-				text += "; " + advice
+			next := ""
+			if t == reflect.TypeFor[entry]() {
+				next = yamlfile.LineAdvice(key.Value, value.Value)
 			}
-			r.report(key.Line, text)
+			r.advise(key.Line, "unknown key "+strconv.Quote(key.Value), next)
 			continue
 		}
 		mapping.Content = append(mapping.Content, key, r.shape(value, inner))

@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // Identity is a node's long-term Ed25519 key. It is immutable and safe for
@@ -115,7 +117,7 @@ func LoadOr(dir, machineID string, next func() (*Identity, error)) (*Identity, O
 
 	id, isForeign, err := ParseFile(data, machineID)
 	if err != nil {
-		return nil, 0, fmt.Errorf("read identity %q: %w; restore the file, or remove it to make this host a new member", path, err)
+		return nil, 0, problem.Advise(fmt.Errorf("read identity %q: %w", path, err), "restore the file, or remove it to make this host a new member")
 	}
 	if !isForeign {
 		return id, Kept, nil

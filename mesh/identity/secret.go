@@ -16,6 +16,7 @@ import (
 	"os"
 	"strings"
 
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
@@ -113,8 +114,7 @@ func ParseSecret(text string) (Secret, error) {
 	text = strings.ToLower(strings.Join(strings.Fields(spelling.Unquote(string(spelling.Text([]byte(text))))), ""))
 	encoded, ok := strings.CutPrefix(text, secretPrefix)
 	if !ok && strings.Contains(text, invitationPrefix) {
-		return Secret{}, fmt.Errorf("parse cluster secret: %w: this is an invitation token, which only \"serialspan join TOKEN\" accepts; "+
-			"to get the secret, run this on a cluster member: sudo serialspan secret show", ErrSecret)
+		return Secret{}, problem.Advise(fmt.Errorf("parse cluster secret: %w: this is an invitation token, which only \"serialspan join TOKEN\" accepts", ErrSecret), "to get the secret, run this on a cluster member: sudo serialspan secret show")
 	}
 	if !ok {
 		return Secret{}, fmt.Errorf("parse cluster secret: %w: %w", ErrSecret, wrongPrefix(text, secretPrefix))
@@ -226,7 +226,7 @@ func ReplaceSecretFile(path string, s Secret) error {
 }
 
 // ErrLater is wrapped by the error for a secret or an invitation whose format belongs to a later version.
-var ErrLater = errors.New("it was created by a newer version of SerialSpan; update this host")
+var ErrLater = problem.Advise(errors.New("it was created by a newer version of SerialSpan"), "update this host")
 
 // wrongPrefix returns the error for a text that lacks its prefix. A prefix is three letters and the number
 // of the format, such as "ssp1".

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/windows"
 
 	"github.com/serialspan/serialspan/mesh/internal/winrights"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // attributes converts an access list in SDDL to the structure that Windows needs to create an object.
@@ -105,9 +106,9 @@ func judge(path string, access winrights.Access, rights uint32) error {
 	case !found:
 		return nil
 	case isOwner:
-		return fmt.Errorf(`it belongs to %s, so %w; remove it, or if you trust its content, run as an elevated administrator: icacls "%s" /setowner *%s`, accountName(other), fault, path, winrights.Administrators)
+		return problem.Advise(fmt.Errorf("it belongs to %s, so %w", accountName(other), fault), fmt.Sprintf(`remove it, or if you trust its content, run as an elevated administrator: icacls "%s" /setowner *%s`, path, winrights.Administrators))
 	}
-	return fmt.Errorf(`its access list includes %s, so %w; remove that entry in the file's properties, under Security`, accountName(other), fault)
+	return problem.Advise(fmt.Errorf("its access list includes %s, so %w", accountName(other), fault), "remove that entry in the file's properties, under Security")
 }
 
 // accountName returns the account name for a SID, or the SID itself if the lookup fails.

@@ -12,6 +12,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // NoFollow is the flag that makes os.OpenFile refuse a symbolic link.
@@ -42,9 +44,9 @@ func CheckPrivate(f *os.File) error {
 	case info.Mode().Perm() == 0o440 && isCredential(f.Name()):
 		return nil
 	case strings.Trim(f.Name(), plainInShell) != "": // the path would need shell quoting; the caller's error already includes it
-		return fmt.Errorf("mode %#o: %w; set its mode to 600 with chmod", info.Mode().Perm(), ErrExposed)
+		return problem.Advise(fmt.Errorf("mode %#o: %w", info.Mode().Perm(), ErrExposed), "set its mode to 600 with chmod")
 	}
-	return fmt.Errorf("mode %#o: %w; run: chmod 600 %s", info.Mode().Perm(), ErrExposed, f.Name())
+	return problem.Advise(fmt.Errorf("mode %#o: %w", info.Mode().Perm(), ErrExposed), "run: chmod 600 "+f.Name())
 }
 
 // isCredential reports whether systemd has passed the file to this service. Since version 254, it grants

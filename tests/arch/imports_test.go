@@ -17,9 +17,10 @@ import (
 // new package here, and to docs/development/architecture.md. An entry that ends in "/..." matches all subpackages,
 // and the first match counts.
 var floors = [][]string{
+	{"mesh/problem"},
 	{"mesh/internal/winrights", "mesh/internal/chans", "bridge/internal/chans", "cmd/serialspan/internal/chans", "bridge/internal/kernellimit", "bridge/internal/readable", "bridge/internal/standstill", "cmd/internal/logqueue", "cmd/internal/logrepeat"},
 	{"mesh/system", "tests/need", "tests/scope"},
-	{"mesh/sorting", "tests/seeds", "tests/wait", "mesh/spelling", "mesh/problem"},
+	{"mesh/sorting", "tests/seeds", "tests/wait", "mesh/spelling"},
 	{"mesh/identity", "bridge/line", "registry/naming", "mesh/rawio", "mesh/internal/pktinfo", "mesh/canonical", "mesh/internal/quota", "mesh/internal/congestion", "configs/internal/yamlfile"}, // basic types and helpers
 	{"bridge/internal/age", "bridge/internal/incident", "bridge/internal/port/wincom", "configs/internal/secrets"},
 	{"mesh/roster", "mesh/internal/topology", "mesh/internal/turns", "mesh/internal/trust/keyring", "mesh/internal/trust/removal", "mesh/peering", "mesh/internal/probe", "bridge/session", "bridge/rfc2217", "bridge/esphome", "bridge/zwave", "bridge/internal/usb/ftdi", "bridge/internal/zigbee/zigbeeframe", "bridge/internal/modbus", "registry", "bridge/capture"}, // state machines without I/O
@@ -41,7 +42,7 @@ var floors = [][]string{
 	{"cmd/serialspan/internal/cli/output", "cmd/serialspan/internal/web/terminal"},
 	{"cmd/serialspan/internal/cli/view"}, // formatting, shared by the commands and the web UI
 	{"cmd/serialspan/internal/web"},
-	{"cmd/serialspan/internal/agent/state"},
+	{"cmd/serialspan/internal/agent/state", "cmd/serialspan/internal/agent/faults"},
 	{"cmd/serialspan/internal/agent/metered", "cmd/serialspan/internal/agent/settings", "cmd/serialspan/internal/agent/cluster/registrysync", "cmd/serialspan/internal/agent/events/journal", "cmd/serialspan/internal/agent/owner/standby/takeover", "cmd/serialspan/internal/agent/health/problems"},
 	{"cmd/serialspan/internal/agent/owner/standby"},
 	{"cmd/serialspan/internal/agent/cluster"}, // the parts of the agent, each of which may import the earlier ones

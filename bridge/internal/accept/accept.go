@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/backoff"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // The first and the longest pause after a failed accept.
@@ -59,13 +60,17 @@ func (l *Loop) note(err error) {
 	l.lastAttempt = time.Now()
 }
 
-// Problem returns a message of the form "cause; next step" while Accept keeps failing, and "" otherwise.
-// An Accept that is blocked waiting for a client does not count as failing.
-func (l *Loop) Problem() string {
+// Problem returns a problem while Accept keeps failing, and the zero value otherwise. An Accept that is blocked
+// waiting for a client does not count as failing.
+func (l *Loop) Problem() problem.Problem {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.lastErr == nil || time.Since(l.lastAttempt) > 2*maxPause {
-		return ""
+		return problem.Problem{}
 	}
-	return fmt.Sprintf("new clients have to wait: %v; check the agent's open file limit and the host's memory", l.lastErr)
+	return problem.Problem{
+		Code:  problem.ClientNotAccepted,
+		Cause: fmt.Sprintf("new clients have to wait: %v", l.lastErr),
+		Next:  "check the agent's open file limit and the host's memory",
+	}
 }

@@ -53,20 +53,20 @@ func TestLoopOutlastsErrors(t *testing.T) {
 				from.results <- failure
 			}
 			synctest.Wait()
-			if text := loop.Problem(); !strings.Contains(text, failure.Error()) || time.Since(began) < 5*time.Second {
+			if text := loop.Problem().String(); !strings.Contains(text, failure.Error()) || time.Since(began) < 5*time.Second {
 				t.Errorf("20 failures with %v took %v and the problem is %q, want at least 5s and that error", failure, time.Since(began), text)
 			}
 
 			from.results <- nil
 			<-served
-			if text := loop.Problem(); text != "" {
+			if text := loop.Problem().String(); text != "" {
 				t.Errorf("problem after a successful accept = %q, want none", text)
 			}
 		}
 
 		from.results <- syscall.EMFILE
 		time.Sleep(3 * time.Second)
-		if text := loop.Problem(); text != "" {
+		if text := loop.Problem().String(); text != "" {
 			t.Errorf("problem while waiting for a client = %q, want none", text)
 		}
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/slot"
 	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // modemDrivers are Linux's drivers for cellular modems. Their ports have no UART, so they ignore line
@@ -96,23 +97,25 @@ func (r lineResult) missing(rule line.Settings) (names []string) {
 	return names
 }
 
-// LineProblem returns "cause; next step" if the open local port lacks line settings of its rule, else "".
-// A port without modem lines, such as a PTY, has no UART and is exempt. GatewayProblem covers gateways.
-func (d *Device) LineProblem() string {
+// LineProblem returns a problem, without an object, if the open local port lacks line settings of its rule. A port
+// without modem lines, such as a PTY, has no UART and is exempt. GatewayProblem covers gateways.
+func (d *Device) LineProblem() problem.Problem {
 	spec := d.spec()
 	if d.slot.Current() == nil || spec.isGateway() {
-		return ""
+		return problem.Problem{}
 	}
 	hasUART := d.modem.mayExist() && !slices.Contains(modemDrivers, spec.Candidate.Driver)
 	result := d.settings.check.latest.Load()
 	if !hasUART || result == nil {
-		return ""
+		return problem.Problem{}
 	}
 	missing := result.missing(spec.ruleLine())
 	if len(missing) == 0 {
-		return ""
+		return problem.Problem{}
 	}
-	return fmt.Sprintf("its port runs at %v instead of %v, because the driver does not support the rule's %s; "+
-		"use a different adapter or UART (on a Raspberry Pi, the full UART), or if the device works with %[1]v, set that as its line",
-		result.got, result.asked, strings.Join(missing, " and "))
+	return problem.Problem{
+		Code:  problem.DeviceSettings,
+		Cause: fmt.Sprintf("its port runs at %v instead of %v, because the driver does not support the rule's %s", result.got, result.asked, strings.Join(missing, " and ")),
+		Next:  fmt.Sprintf("use a different adapter or UART (on a Raspberry Pi, the full UART), or if the device works with %v, set that as its line", result.got),
+	}
 }

@@ -405,7 +405,7 @@ func describeHeard(h modbus.Heard) string {
 	case modbus.HeardStray:
 		return fmt.Sprintf("unit %d sent an unsolicited response: %s", h.Frame[0], modbus.DescribeResponse(h.Frame))
 	case modbus.HeardMisfit, modbus.HeardUnsure:
-		return "response discarded: it " + h.Why
+		return "response discarded: it " + h.Why.String()
 	case modbus.HeardAtZero:
 		return fmt.Sprintf("unit %d responded to a broadcast: %s", h.Frame[0], modbus.DescribeResponse(h.Frame))
 	}
@@ -449,7 +449,7 @@ func (d *Device) ModbusProblems() (all []problem.Problem) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	// GatewayProblem reports a wrong gateway mode instead.
-	if b.queue == nil || !b.spec().isModbus() || b.mode.problem(time.Since(b.began)) != "" {
+	if b.queue == nil || !b.spec().isModbus() || !b.mode.problem(time.Since(b.began)).IsZero() {
 		return nil
 	}
 	for _, f := range b.queue.Faults(time.Since(b.began)) {
@@ -464,46 +464,101 @@ func (b *bus) problemOf(f modbus.Fault) problem.Problem {
 	unit := fmt.Sprintf("%s unit %d", device, f.Unit)
 	switch f.Kind {
 	case modbus.NeverAnswered:
-		return problem.New(problem.ModbusNoAnswers, device, b.whyNoResponses(f))
+		return b.noResponsesProblem(f)
 	case modbus.Echoes:
-		return problem.New(problem.ModbusEcho, device, `its adapter echoes every request, and the echo can be mistaken for the response to a write; set "modbus: {echo: true}" in the device's rule`)
+		return problem.Problem{
+			Code:   problem.ModbusEcho,
+			Object: device,
+			Cause:  "its adapter echoes every request, and the echo can be mistaken for the response to a write",
+			Next:   `set "modbus: {echo: true}" in the device's rule`,
+		}
 	case modbus.Waits:
-		return problem.Newf(problem.NoteModbusWaits, device, "requests to its server are paused for another %v, because responses to requests from before the device was opened may still arrive", f.Left.Truncate(time.Second)+time.Second)
+		return problem.Problem{
+			Code:   problem.NoteModbusWaits,
+			Object: device,
+			Cause:  fmt.Sprintf("requests to its server are paused for another %v, because responses to requests from before the device was opened may still arrive", f.Left.Truncate(time.Second)+time.Second),
+		}
 	case modbus.AnswersLate:
-		return problem.Newf(problem.ModbusUnitLate, unit, `it responded after %v, but the timeout is %v; set "modbus: {timeout: %v}" in the device's rule`,
-			f.Took.Round(10*time.Millisecond), b.queue.Config.ResponseTimeout(), (f.Took+f.Took/4).Truncate(time.Second)+time.Second)
+		return problem.Problem{
+			Code:   problem.ModbusUnitLate,
+			Object: unit,
+			Cause:  fmt.Sprintf("it responded after %v, but the timeout is %v", f.Took.Round(10*time.Millisecond), b.queue.Config.ResponseTimeout()),
+			Next:   fmt.Sprintf(`set "modbus: {timeout: %v}" in the device's rule`, (f.Took+f.Took/4).Truncate(time.Second)+time.Second),
+		}
 	case modbus.AnswersAtZero:
-		return problem.New(problem.ModbusUnitZero, unit, `it responds to requests for unit 0, and those responses are discarded; use its own address, or set "modbus: {unit_zero: answers}" in the device's rule`)
+		return problem.Problem{
+			Code:   problem.ModbusUnitZero,
+			Object: unit,
+			Cause:  "it responds to requests for unit 0, and those responses are discarded",
+			Next:   `use its own address, or set "modbus: {unit_zero: answers}" in the device's rule`,
+		}
 	case modbus.Misfit:
-		return problem.Newf(problem.ModbusMisfit, unit, `a request (%s) got the response "% .20x", which was discarded: it %s`, modbus.DescribeRequest(f.Request), f.Response.Frame, f.Response.Why)
+		return problem.Problem{
+			Code:   problem.ModbusMisfit,
+			Object: unit,
+			Cause:  fmt.Sprintf(`a request (%s) got the response "% .20x", which was discarded: it %s`, modbus.DescribeRequest(f.Request), f.Response.Frame, f.Response.Why.Cause),
+			Next:   f.Response.Why.Next,
+		}
 	case modbus.Garbled:
-		return problem.Newf(problem.ModbusDamaged, unit, "its responses have been corrupted for more than %v; check the line settings, the cable and its terminators, and that no other unit has the same address", modbus.FailingLimit)
+		return problem.Problem{
+			Code:   problem.ModbusDamaged,
+			Object: unit,
+			Cause:  fmt.Sprintf("its responses have been corrupted for more than %v", modbus.FailingLimit),
+			Next:   "check the line settings, the cable and its terminators, and that no other unit has the same address",
+		}
 	case modbus.Starved:
-		return problem.Newf(problem.ModbusUnsent, unit, "the bus has been too busy for its requests for more than %v; poll less often, and look for noise or another master with: serialspan monitor %s", modbus.FailingLimit, naming.ShellWord(b.name))
+		return problem.Problem{
+			Code:   problem.ModbusUnsent,
+			Object: unit,
+			Cause:  fmt.Sprintf("the bus has been too busy for its requests for more than %v", modbus.FailingLimit),
+			Next:   "poll less often, and look for noise or another master with: serialspan monitor " + naming.ShellWord(b.name),
+		}
 	case modbus.Ignores:
-		return problem.Newf(problem.NoteModbusIgnored, unit, "it ignores a request (%s), which is sent less often so that it does not block the others; remove that read from the program", modbus.DescribeRequest(f.Request))
+		return problem.Problem{
+			Code:   problem.NoteModbusIgnored,
+			Object: unit,
+			Cause:  fmt.Sprintf("it ignores a request (%s), which is sent less often so that it does not block the others", modbus.DescribeRequest(f.Request)),
+			Next:   "remove that read from the program",
+		}
 	case modbus.Asleep:
-		return problem.New(problem.NoteModbusAsleep, unit, "it has stopped responding, so it is polled less often while other requests are waiting")
+		return problem.Problem{
+			Code:   problem.NoteModbusAsleep,
+			Object: unit,
+			Cause:  "it has stopped responding, so it is polled less often while other requests are waiting",
+		}
 	}
-	return problem.Newf(problem.ModbusUnitSilent, unit, "it has been polled for more than %v and has never responded; check its address, power and line settings", modbus.FailingLimit)
+	return problem.Problem{
+		Code:   problem.ModbusUnitSilent,
+		Object: unit,
+		Cause:  fmt.Sprintf("it has been polled for more than %v and has never responded", modbus.FailingLimit),
+		Next:   "check its address, power and line settings",
+	}
 }
 
-// whyNoResponses returns "cause; next step" for a bus on which no unit has ever responded.
-func (b *bus) whyNoResponses(f modbus.Fault) string {
-	spec := b.spec()
-	cause := fmt.Sprintf("no unit has responded to any of %d Modbus requests", f.Count)
-	if f.Noise {
-		cause += ", and only corrupted data was received"
+// noResponsesProblem returns the problem of a bus on which no unit has ever responded.
+func (b *bus) noResponsesProblem(f modbus.Fault) problem.Problem {
+	p := problem.Problem{
+		Code:   problem.ModbusNoAnswers,
+		Object: "device " + b.name,
+		Cause:  fmt.Sprintf("no unit has responded to any of %d Modbus requests", f.Count),
 	}
+	if f.Noise {
+		p.Cause += ", and only corrupted data was received"
+	}
+
+	spec := b.spec()
 	switch baud := b.otherBaud.Load(); {
 	case spec.isModbusServer():
-		return cause + "; check the units' addresses, and the gateway's line settings and wiring"
+		p.Next = "check the units' addresses, and the gateway's line settings and wiring"
 	case spec.isRawGateway():
-		return cause + "; check the units' addresses, and the gateway's line settings and wiring, or use modbus:// if it speaks Modbus TCP"
+		p.Next = "check the units' addresses, and the gateway's line settings and wiring, or use modbus:// if it speaks Modbus TCP"
 	case baud != 0 && baud != uint32(spec.ruleLine().Baud):
 		wanted := spec.ruleLine()
 		wanted.Baud = baud
-		return fmt.Sprintf(`%s: a program has set %d baud, but the bus keeps the rule's %v; put the units' settings in the device's rule, such as "line: %v"`, cause, baud, spec.ruleLine(), wanted)
+		p.Cause += fmt.Sprintf(": a program has set %d baud, but the bus keeps the rule's %v", baud, spec.ruleLine())
+		p.Next = fmt.Sprintf(`put the units' settings in the device's rule, such as "line: %v"`, wanted)
+	default:
+		p.Next = fmt.Sprintf("check that the units use %v, their addresses, and the A and B wires", spec.ruleLine())
 	}
-	return fmt.Sprintf("%s; check that the units use %v, their addresses, and the A and B wires", cause, spec.ruleLine())
+	return p
 }

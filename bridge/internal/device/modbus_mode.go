@@ -8,6 +8,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/modbus"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 const (
@@ -55,7 +56,7 @@ func (m *gatewayMode) noteBytes(now time.Duration, p []byte) {
 func (m *gatewayMode) noteReport(now time.Duration, report modbus.Report[*master], isReopened bool) {
 	for _, h := range report.Heard {
 		isResponse := h.Kind == modbus.HeardResponse || h.Kind == modbus.HeardLate || h.Kind == modbus.HeardOtherResponse
-		wasDiscarded := h.Why != ""
+		wasDiscarded := !h.Why.IsZero()
 		m.isConfirmed = m.isConfirmed || isResponse || wasDiscarded
 	}
 
@@ -79,39 +80,59 @@ func (m *gatewayMode) noteReport(now time.Duration, report modbus.Report[*master
 	}
 }
 
-// problem returns "cause; next step" if the mode seems to be wrong. Otherwise it returns "".
-func (m *gatewayMode) problem(now time.Duration) string {
+// problem returns a problem if the mode seems to be wrong. Otherwise it returns the zero value.
+func (m *gatewayMode) problem(now time.Duration) problem.Problem {
 	g, err := profile.ParseGateway(m.path)
 	isPlainTCP := err == nil && g.Network == "tcp" && !g.RFC2217
 	if !isPlainTCP || m.isConfirmed || now >= m.evidenceUntil {
-		return ""
+		return problem.Problem{}
 	}
 
 	asRTU := fmt.Sprintf(`set connect: "tcp://%s" and protocol: modbus in a rule`, g.Address)
 	asTCP := fmt.Sprintf(`set connect: "modbus://%s" in its rule, without line`, g.Address)
 	switch {
 	case g.Modbus && m.sawOtherFraming:
-		return "the gateway sends Modbus RTU, not Modbus TCP; " + asRTU + ", or switch the gateway to Modbus TCP"
+		return problem.Problem{
+			Code:  problem.GatewayMode,
+			Cause: "the gateway sends Modbus RTU, not Modbus TCP",
+			Next:  asRTU + ", or switch the gateway to Modbus TCP",
+		}
 	case g.Modbus && m.misses >= modeMisses-1:
-		return fmt.Sprintf("it has not responded to any of %d Modbus TCP requests; if it is a gateway that passes RTU unchanged, %s, otherwise check the unit's address, disconnect the server's other clients, and try connect_pause", m.misses, asRTU)
+		return problem.Problem{
+			Code:  problem.GatewayMode,
+			Cause: fmt.Sprintf("it has not responded to any of %d Modbus TCP requests", m.misses),
+			Next:  fmt.Sprintf("if it is a gateway that passes RTU unchanged, %s, otherwise check the unit's address, disconnect the server's other clients, and try connect_pause", asRTU),
+		}
 	case g.Modbus:
 	case m.sawOtherFraming:
-		return "the gateway responds with Modbus TCP, not RTU; " + asTCP + ", or switch the gateway to transparent mode"
+		return problem.Problem{
+			Code:  problem.GatewayMode,
+			Cause: "the gateway responds with Modbus TCP, not RTU",
+			Next:  asTCP + ", or switch the gateway to transparent mode",
+		}
 	case m.closes >= modeMisses:
-		return "the gateway closes the connection on every Modbus RTU request, as a Modbus TCP server does; " + asTCP + ", or switch the gateway to transparent mode"
+		return problem.Problem{
+			Code:  problem.GatewayMode,
+			Cause: "the gateway closes the connection on every Modbus RTU request, as a Modbus TCP server does",
+			Next:  asTCP + ", or switch the gateway to transparent mode",
+		}
 	case m.misses >= modeMisses && strings.HasSuffix(g.Address, ":502"):
-		return fmt.Sprintf("it has not responded to any of %d Modbus RTU requests, and 502 is the Modbus TCP port; %s, or if the gateway is transparent, check the units' addresses, its line settings and wiring", m.misses, asTCP)
+		return problem.Problem{
+			Code:  problem.GatewayMode,
+			Cause: fmt.Sprintf("it has not responded to any of %d Modbus RTU requests, and 502 is the Modbus TCP port", m.misses),
+			Next:  fmt.Sprintf("%s, or if the gateway is transparent, check the units' addresses, its line settings and wiring", asTCP),
+		}
 	}
-	return ""
+	return problem.Problem{}
 }
 
-// modeProblem returns "cause; next step" if the device's gateway seems to be in a different mode than its address
-// specifies. Otherwise it returns "".
-func (b *bus) modeProblem() string {
+// modeProblem returns a problem if the device's gateway seems to be in a different mode than its address specifies.
+// Otherwise it returns the zero value.
+func (b *bus) modeProblem() problem.Problem {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if spec := b.spec(); !spec.isModbus() || spec.Candidate.Path != b.mode.path {
-		return ""
+		return problem.Problem{}
 	}
 	return b.mode.problem(time.Since(b.began))
 }

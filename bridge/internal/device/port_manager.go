@@ -680,31 +680,39 @@ func (m *portManager) awaitRedial() {
 // awaitDialTimeout is the timeout of AwaitDial. It covers the longest dial, including the RFC 2217 negotiation.
 const awaitDialTimeout = 6 * time.Second
 
-// gatewayProblem returns the code and text of the gateway's current problem. The text is empty if there is none.
-func (m *portManager) gatewayProblem() (problem.Code, string) {
+// gatewayProblem returns the gateway's current problem, or the zero value if there is none.
+func (m *portManager) gatewayProblem() problem.Problem {
 	port := m.slot.Current()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
 	if kept := m.keptFaultLocked(); kept != nil {
-		return problem.GatewayKept, kept.Cause + "; " + kept.Next
+		return problem.Problem{Code: problem.GatewayKept, Cause: kept.Cause, Next: kept.Next}
 	}
 	isUnreachable := port == nil && m.fault.away && m.spec().Present
 	if away := m.dialError; isUnreachable && away != nil {
-		return problem.GatewayAway, away.Cause + "; " + away.Next
+		return problem.Problem{Code: problem.GatewayAway, Cause: away.Cause, Next: away.Next}
 	}
 	if isStalled(port) {
-		return problem.GatewayAway, "the gateway is not acknowledging data; check its power and the network"
+		return problem.Problem{
+			Code:  problem.GatewayAway,
+			Cause: "the gateway is not acknowledging data",
+			Next:  "check its power and the network",
+		}
 	}
 	if at := m.unsteadyAt; !at.IsZero() && time.Since(at) < gateway.SteadyTime {
-		return problem.GatewayUnsteady, "the gateway keeps closing the connection, so bytes are lost; disconnect its other client, and check its log"
+		return problem.Problem{
+			Code:  problem.GatewayUnsteady,
+			Cause: "the gateway keeps closing the connection, so bytes are lost",
+			Next:  "disconnect its other client, and check its log",
+		}
 	}
 
 	if c, ok := port.(*gateway.ComPort); ok {
 		if writers, _ := splitByAccess(m.leases.all()); len(writers) > 0 {
-			return problem.GatewaySettings, c.Problem(m.settings.requested())
+			return c.Problem(m.settings.requested())
 		}
-		return problem.GatewaySettings, c.Problem(m.spec().ruleLine())
+		return c.Problem(m.spec().ruleLine())
 	}
-	return "", ""
+	return problem.Problem{}
 }

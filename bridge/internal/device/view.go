@@ -172,39 +172,43 @@ func (d *Device) Unprotected() (nodes []identity.NodeID) {
 	return nodes
 }
 
-// SlowLinkProblem returns "cause; next step" if the link to a consumer is too slow for the traffic. Otherwise it
-// returns "".
-func (d *Device) SlowLinkProblem() string {
+// SlowLinkProblem returns a problem, without an object, if the link to a consumer is too slow for the traffic.
+// Otherwise it returns the zero value.
+func (d *Device) SlowLinkProblem() problem.Problem {
 	for _, l := range d.leases.all() {
 		stats, _ := l.link.View()
 		if stats.ThinOut != (session.Shortfall{}) || stats.ThinIn != (session.Shortfall{}) {
-			return session.DescribeThin(d.config.NameOf(l.peer), stats.ThinOut, stats.ThinIn)
+			return session.ThinProblem(d.config.NameOf(l.peer), stats.ThinOut, stats.ThinIn)
 		}
 	}
-	return ""
+	return problem.Problem{}
 }
 
-// GatewayProblem returns a code and "cause; next step" if the gateway is unavailable, is in the wrong Modbus mode,
-// keeps disconnecting or does not apply settings. Otherwise the text is empty.
-func (d *Device) GatewayProblem() (problem.Code, string) {
-	code, text := d.portManager.gatewayProblem()
-	if mode := d.bus.modeProblem(); mode != "" && code != problem.GatewayAway && code != problem.GatewayKept {
-		return problem.GatewayMode, mode
+// GatewayProblem returns a problem, without an object, if the gateway is unavailable, is in the wrong Modbus mode,
+// keeps disconnecting or does not apply settings. Otherwise it returns the zero value.
+func (d *Device) GatewayProblem() problem.Problem {
+	p := d.portManager.gatewayProblem()
+	if mode := d.bus.modeProblem(); !mode.IsZero() && p.Code != problem.GatewayAway && p.Code != problem.GatewayKept {
+		return mode
 	}
-	if code == problem.GatewayUnsteady && d.bus.survivesCloses() {
-		return "", ""
+	if p.Code == problem.GatewayUnsteady && d.bus.survivesCloses() {
+		return problem.Problem{}
 	}
-	return code, text
+	return p
 }
 
-// HUPCLProblem returns "cause; next step" if the last PTY or RFC 2217 port that used the device does not support
-// the rule key hupcl. Otherwise it returns "".
-func (d *Device) HUPCLProblem() string {
+// HUPCLProblem returns a problem, without an object, if the last PTY or RFC 2217 port that used the device does not
+// support the rule key hupcl. Otherwise it returns the zero value.
+func (d *Device) HUPCLProblem() problem.Problem {
 	peer := d.arbiter.peerWithoutHUPCL()
 	if !d.modem.hasHUPCL() || peer == (identity.NodeID{}) {
-		return ""
+		return problem.Problem{}
 	}
-	return fmt.Sprintf("DTR and RTS stay on when a program on host %s closes it, since that host's SerialSpan does not support hupcl; update it there, or set hupcl: off in the device's rule", d.config.NameOf(peer))
+	return problem.Problem{
+		Code:  problem.VersionHUPCL,
+		Cause: fmt.Sprintf("DTR and RTS stay on when a program on host %s closes it, since that host's SerialSpan does not support hupcl", d.config.NameOf(peer)),
+		Next:  "update it there, or set hupcl: off in the device's rule",
+	}
 }
 
 // SilenceNotes returns two messages about the rule's WhenSilent. never explains why the key has no effect. current

@@ -9,6 +9,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/rfc2217"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // responseTimeout is how long to wait for a gateway's response. Some gateways execute commands without
@@ -114,9 +115,9 @@ func (c *ComPort) Line() line.Settings {
 	return c.line
 }
 
-// Problem returns "cause; next step" if the gateway does not apply settings, and "" otherwise. Refused
-// line settings are a problem only while they equal wanted.
-func (c *ComPort) Problem(wanted line.Settings) string {
+// Problem returns a problem if the gateway does not apply settings, and the zero value otherwise. Refused line
+// settings are a problem only while they equal wanted.
+func (c *ComPort) Problem(wanted line.Settings) problem.Problem {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	answered, agreed := c.telnet.ComPort()
@@ -124,15 +125,31 @@ func (c *ComPort) Problem(wanted line.Settings) string {
 	_, refused := c.telnet.Modem()
 	switch {
 	case !answered:
-		return "the gateway is not responding to RFC 2217, so 0xFF bytes may be corrupted; switch it to RFC 2217, or use tcp:// if it passes raw bytes"
+		return problem.Problem{
+			Code:  problem.GatewaySettings,
+			Cause: "the gateway is not responding to RFC 2217, so 0xFF bytes may be corrupted",
+			Next:  "switch it to RFC 2217, or use tcp:// if it passes raw bytes",
+		}
 	case !agreed:
-		return "the gateway speaks Telnet but refuses RFC 2217, so line settings and modem lines do not reach it; enable RFC 2217 on the gateway"
+		return problem.Problem{
+			Code:  problem.GatewaySettings,
+			Cause: "the gateway speaks Telnet but refuses RFC 2217, so line settings and modem lines do not reach it",
+			Next:  "enable RFC 2217 on the gateway",
+		}
 	case !now.Near(c.line) && c.line == wanted:
-		return fmt.Sprintf("the gateway has set %v instead of %v; use line settings that it supports", now, c.line)
+		return problem.Problem{
+			Code:  problem.GatewaySettings,
+			Cause: fmt.Sprintf("the gateway has set %v instead of %v", now, c.line),
+			Next:  "use line settings that it supports",
+		}
 	case refused != 0:
-		return fmt.Sprintf("the gateway did not set %v as requested; check whether its port has modem lines", refused)
+		return problem.Problem{
+			Code:  problem.GatewaySettings,
+			Cause: fmt.Sprintf("the gateway did not set %v as requested", refused),
+			Next:  "check whether its port has modem lines",
+		}
 	}
-	return ""
+	return problem.Problem{}
 }
 
 // IsUnconfirmed reports whether the gateway has failed to respond to the last line settings.

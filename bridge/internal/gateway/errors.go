@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/internal/port"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
@@ -51,7 +52,7 @@ func dialError(err error) error {
 
 	switch {
 	case errors.Is(err, ErrLoop):
-		return fmt.Errorf("%w; use the gateway's own address", ErrLoop)
+		return problem.Advise(ErrLoop, "use the gateway's own address")
 	case errors.Is(err, system.ConnectionRefused):
 		return &AwayError{IsRefusal: true, Cause: "the gateway refused the connection", Next: "check the port, that its serial server is running, and that no other client is connected"}
 	case errors.Is(err, system.HostUnreachable), errors.Is(err, system.NetworkUnreachable), errors.Is(err, system.HostDown):

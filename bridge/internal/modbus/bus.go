@@ -315,7 +315,7 @@ func (b *Bus[C]) pollWire(now time.Duration) time.Duration {
 	all, wake := b.wire().Listen(now)
 	for _, h := range all {
 		b.evidence.noteHeard(now, b.Config, h)
-		if h.Why != "" && b.current != nil {
+		if !h.Why.IsZero() && b.current != nil {
 			b.current.rejected = h
 		}
 
@@ -354,7 +354,7 @@ func (b *Bus[C]) endCurrent(now time.Duration, outcome Outcome, response []byte)
 	c := b.Config
 	b.current = nil
 	s.endTurn(e.client())
-	if outcome != Answered && e.rejected.Why != "" {
+	if outcome != Answered && !e.rejected.Why.IsZero() {
 		b.evidence.noteMisfit(now, e.Frame, e.rejected)
 	}
 
@@ -466,7 +466,6 @@ type Heard struct {
 	Frame []byte
 	// Took is the time since the request was sent, for HeardLate and HeardOtherResponse.
 	Took time.Duration
-	// Why explains the rejection of a frame that may have been meant for the request in flight. It has the form
-	// "cause; next step".
-	Why string
+	// Why explains the rejection of a frame that may have been meant for the request in flight.
+	Why Rejection
 }

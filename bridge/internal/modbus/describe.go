@@ -3,6 +3,8 @@ package modbus
 import (
 	"fmt"
 	"strings"
+
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // shownValues is the maximum number of values that a description lists.
@@ -68,17 +70,41 @@ func DescribeResponse(frame []byte) string {
 	return "data" + octets(data)
 }
 
-// describeMismatch explains why a response was rejected for a request, in the form "cause; next step".
-func describeMismatch(request, response []byte) string {
+// Rejection says why a response was discarded. The zero value means that it was not.
+type Rejection struct {
+	Cause string // completes a sentence whose subject is the response
+	Next  string // what the user should do
+}
+
+// IsZero reports whether r is the zero value.
+func (r Rejection) IsZero() bool { return r == Rejection{} }
+
+// String returns "cause; next step", or "" for the zero value.
+func (r Rejection) String() string { return problem.Problem{Cause: r.Cause, Next: r.Next}.String() }
+
+// describeMismatch explains why a response was rejected for a request.
+func describeMismatch(request, response []byte) Rejection {
 	switch {
 	case !hasFunctionOf(request, response):
-		return "has a different function code; disconnect the other masters or clients"
+		return Rejection{
+			Cause: "has a different function code",
+			Next:  "disconnect the other masters or clients",
+		}
 	case response[0] != request[0]:
-		return fmt.Sprintf("has the address of unit %d, and may have come from that unit; poll that unit instead, and disconnect the other masters or clients", response[0])
+		return Rejection{
+			Cause: fmt.Sprintf("has the address of unit %d, and may have come from that unit", response[0]),
+			Next:  "poll that unit instead, and disconnect the other masters or clients",
+		}
 	case hasOtherAddress(request, response):
-		return "confirms a different address, and may belong to another write; read the register to check it, and disconnect the other masters or clients"
+		return Rejection{
+			Cause: "confirms a different address, and may belong to another write",
+			Next:  "read the register to check it, and disconnect the other masters or clients",
+		}
 	}
-	return "has an unexpected size or value, and may belong to another request; request the size that the unit returns"
+	return Rejection{
+		Cause: "has an unexpected size or value, and may belong to another request",
+		Next:  "request the size that the unit returns",
+	}
 }
 
 func registers(p []byte) string {

@@ -12,7 +12,10 @@ import (
 // recognised.
 const maxTransactions = 64
 
-const whyUnsure = "may be a late response to an earlier read; check why the server leaves requests unanswered"
+var whyUnsure = Rejection{
+	Cause: "may be a late response to an earlier read",
+	Next:  "check why the server leaves requests unanswered",
+}
 
 // numbering says what a server does with the transaction number of a request.
 type numbering uint8
@@ -151,7 +154,7 @@ func (w *ServerWire) find(number uint16) *transaction {
 func (w *ServerWire) handleFrame(now time.Duration, frame []byte) {
 	number := uint16(word(frame, 0))
 	response := Seal(slices.Clone(frame[tcpHeader:]))
-	why := ""
+	var why Rejection
 	switch t := w.find(number); {
 	case t == nil && w.numbering == numberingUnknown:
 		before := w.unnumbered.held
@@ -160,7 +163,10 @@ func (w *ServerWire) handleFrame(now time.Duration, frame []byte) {
 			w.connection.noteResponse(now)
 		}
 	case t == nil && w.current != nil && w.current.isAnsweredBy(response):
-		why = fmt.Sprintf("does not have the request's transaction ID %04x, although the server normally echoes IDs; disconnect the server's other clients, or restart the agent if the server was replaced", w.number)
+		why = Rejection{
+			Cause: fmt.Sprintf("does not have the request's transaction ID %04x, although the server normally echoes IDs", w.number),
+			Next:  "disconnect the server's other clients, or restart the agent if the server was replaced",
+		}
 	case t == nil, t.isAnswered:
 		w.heard = append(w.heard, Heard{Kind: HeardNoise, Frame: frame})
 	case !t.isAnsweredBy(response) || w.confirmsAnother(now, t, response):
@@ -176,7 +182,7 @@ func (w *ServerWire) handleFrame(now time.Duration, frame []byte) {
 		w.handleResponse(now, t, response)
 	}
 
-	if why != "" {
+	if !why.IsZero() {
 		w.heard = append(w.heard, Heard{Kind: HeardMisfit, Frame: frame, Why: why})
 	}
 }
@@ -486,7 +492,8 @@ func isCutShort(p []byte, size int) bool {
 // arrive later.
 func (w *ServerWire) dropPartialFrame() {
 	if len(w.partial) > tcpHeader {
-		w.heard = append(w.heard, Heard{Kind: HeardMisfit, Frame: w.partial, Why: "is incomplete; check the server's firmware, or the gateway's line settings"})
+		why := Rejection{Cause: "is incomplete", Next: "check the server's firmware, or the gateway's line settings"}
+		w.heard = append(w.heard, Heard{Kind: HeardMisfit, Frame: w.partial, Why: why})
 	}
 	w.isOutOfSync = w.isOutOfSync || len(w.partial) > 0
 	w.partial = nil

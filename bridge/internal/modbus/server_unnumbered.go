@@ -78,19 +78,19 @@ func (u *unnumbered) busyUntil() time.Duration {
 }
 
 // handleResponse handles a response with an unknown transaction number. If it rejects the response for the request
-// in flight, it returns the reason. It returns "" if the response may still be accepted, or is known not to belong
+// in flight, it returns the reason. It returns zero if the response may still be accepted, or is known not to belong
 // to that request.
-func (u *unnumbered) handleResponse(r received) (why string) {
+func (u *unnumbered) handleResponse(r received) Rejection {
 	now := r.at
 	request := u.bus.last.request
 	ownMatch := u.bus.matchInFlight(r.frame)
 	matches := ownMatch == exactMatch || (ownMatch == partialMatch && len(r.frame) == ExpectedResponseSize(request))
 	late := u.bus.unanswered.candidatesFor(now, r.frame, nil, exactMatch).oldest
 	if request == nil { // nothing was sent yet, so the response is for the previous process
-		return ""
+		return Rejection{}
 	}
 	if !matches && late < 0 && isVendorFunction(r.frame[1]) {
-		return ""
+		return Rejection{}
 	}
 
 	isDuplicate := u.mayBeDuplicate(r)
@@ -99,7 +99,7 @@ func (u *unnumbered) handleResponse(r received) (why string) {
 	}
 	if isDuplicate && (!matches || u.held != nil) {
 		u.dropDuplicate(r, matches, late >= 0)
-		return ""
+		return Rejection{}
 	}
 
 	u.number = r.number
@@ -116,7 +116,10 @@ func (u *unnumbered) handleResponse(r received) (why string) {
 	switch {
 	case now < u.distrustUntil:
 		u.held = nil
-		return "has an unknown transaction ID, and the server also sends unsolicited responses; disconnect the server's other clients"
+		return Rejection{
+			Cause: "has an unknown transaction ID, and the server also sends unsolicited responses",
+			Next:  "disconnect the server's other clients",
+		}
 	case matches:
 		u.hold(r, isDuplicate)
 	case late >= 0:
@@ -125,7 +128,7 @@ func (u *unnumbered) handleResponse(r received) (why string) {
 	case u.bus.inFlight:
 		return describeMismatch(request, r.frame)
 	}
-	return ""
+	return Rejection{}
 }
 
 // mayBeDuplicate reports whether a response may be a duplicate of an earlier one. A duplicate arrives soon after the
@@ -188,7 +191,10 @@ func (u *unnumbered) listen(now time.Duration) (heard []Heard, wake time.Duratio
 	for i := range heard {
 		if h := &heard[i]; h.Kind == HeardResponse && !u.updateTrust(now) {
 			h.Kind = HeardUnsure
-			h.Why = fmt.Sprintf("has the unknown transaction ID %04x, and may be meant for another client; keep polling until the agent detects that the server does not echo IDs", u.number)
+			h.Why = Rejection{
+				Cause: fmt.Sprintf("has the unknown transaction ID %04x, and may be meant for another client", u.number),
+				Next:  "keep polling until the agent detects that the server does not echo IDs",
+			}
 		}
 	}
 	if u.held != nil {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // Config says which tty to open, and with which settings.
@@ -25,7 +26,7 @@ type Config struct {
 // complete returns c with its defaults filled in. It fails for settings that this system cannot apply.
 func (c Config) complete() (Config, error) {
 	if c.RS485.On && !hasRS485 {
-		return c, fmt.Errorf("%w on this system; remove rs485, and use an adapter that switches direction automatically", ErrNoRS485)
+		return c, problem.Advise(fmt.Errorf("%w on this system", ErrNoRS485), "remove rs485, and use an adapter that switches direction automatically")
 	}
 	c.Line = cmp.Or(c.Line, line.Default())
 	if err := c.Line.Check(); err != nil {

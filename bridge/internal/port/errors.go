@@ -8,6 +8,7 @@ import (
 	"net"
 
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -53,7 +54,7 @@ func openError(path string, err error) error {
 		return err
 	}
 	if errors.Is(err, fs.ErrPermission) {
-		return fmt.Errorf("open port %q: %w%s", path, err, permissionHint(path, err))
+		return problem.Advise(fmt.Errorf("open port %q: %w", path, err), permissionHint(path, err))
 	}
 	return fmt.Errorf("open port %q: %w", path, err)
 }

@@ -54,5 +54,5 @@ func usedByOther(string) error   { return nil }
 func lockedByOther(string) error { return nil }
 
 func permissionHint(string, error) string {
-	return "; run the agent as root, or let its user read and write the port"
+	return "run the agent as root, or let its user read and write the port"
 }

@@ -40,7 +40,7 @@ func permissionHint(path string, cause error) string {
 
 	// A file's mode causes EACCES. EPERM from open itself, which is not wrapped, comes from the device cgroup.
 	if cause == unix.EPERM {
-		return "; " + cgroupAdvice(Container(), unix.Major(uint64(info.Rdev)))
+		return cgroupAdvice(Container(), unix.Major(uint64(info.Rdev)))
 	}
 
 	d := denial{
@@ -58,7 +58,7 @@ func permissionHint(path string, cause error) string {
 	if found, err := user.LookupId(d.user); err == nil {
 		d.user = found.Username
 	}
-	return "; " + d.advice()
+	return d.advice()
 }
 
 // advice returns the next step. It must be short, because other hosts see only 200 bytes of the whole error.

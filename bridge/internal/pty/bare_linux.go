@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
 
@@ -27,7 +28,7 @@ func CheckLink(l Link) error {
 		return err
 	}
 	if l.Path != "" && unix.Access(l.Path, unix.F_OK) == nil {
-		return l.wrap("create", fmt.Errorf("%w by a link to a terminal that is in use; choose a different path", ErrLinkTaken))
+		return l.wrap("create", problem.Advise(fmt.Errorf("%w by a link to a terminal that is in use", ErrLinkTaken), "choose a different path"))
 	}
 	return nil
 }

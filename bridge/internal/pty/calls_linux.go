@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/bridge/internal/kernellimit"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
 
@@ -48,7 +49,7 @@ func (c calls) precedesWrite(kind call) bool {
 // default limit per user, because root's other services need instances too.
 const maxRecorders = 32
 
-var errNoRecorder = fmt.Errorf("more than %d PTYs are open at once; use --usb or serialspan run for its program", maxRecorders)
+var errNoRecorder = problem.Advise(fmt.Errorf("more than %d PTYs are open at once", maxRecorders), "use --usb or serialspan run for its program")
 
 // recorder records the order of the calls that programs make on one terminal. It uses an epoll instance
 // with one entry for each kind of call. The kernel wakes that entry before the call returns, and epoll
@@ -89,7 +90,7 @@ func (p *instancePool) get() (fd int, err error) {
 		return -1, errNoRecorder
 	default:
 		if fd, err = unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK); err != nil {
-			return -1, fmt.Errorf("create an inotify instance: %w; raise sysctl fs.inotify.max_user_instances", err)
+			return -1, problem.Advise(fmt.Errorf("create an inotify instance: %w", err), "raise sysctl fs.inotify.max_user_instances")
 		}
 	}
 	p.inUse++
@@ -135,7 +136,7 @@ func newRecorder(master int, path string) (*recorder, error) {
 	}
 	if err != nil {
 		r.close()
-		return nil, fmt.Errorf("watch %s: %w; raise the agent's open file limit, or sysctl fs.epoll.max_user_watches", path, err)
+		return nil, problem.Advise(fmt.Errorf("watch %s: %w", path, err), "raise the agent's open file limit, or sysctl fs.epoll.max_user_watches")
 	}
 	return r, nil
 }

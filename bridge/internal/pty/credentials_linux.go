@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // nobody is the ID of the user, and of the group, that owns no files. The kernel also shows it as
@@ -71,7 +73,7 @@ func (r credentials) apply() error {
 		err = unix.EPERM
 	}
 	if err != nil {
-		return fmt.Errorf("switch to user %d: %v; the agent needs the CAP_SETUID and CAP_SETGID capabilities", r.user, err)
+		return problem.Advise(fmt.Errorf("switch to user %d: %v", r.user, err), "the agent needs the CAP_SETUID and CAP_SETGID capabilities")
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/bridge/internal/kernellimit"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // Each devpts numbers its terminals from 0, so a slave's path can lead to an unrelated terminal. Even a brief
@@ -32,7 +33,7 @@ func (p *PTY) openNewPeer(master int) (int, error) {
 		err = p.link.probeDevpts(p.devpts)
 	}
 	if errors.Is(err, ErrOtherDevpts) || errors.Is(err, unix.ENOENT) {
-		return -1, fmt.Errorf("%w; mount devpts with ptmxmode=666 and make /dev/ptmx a link to pts/ptmx, or attach with --tcp", err)
+		return -1, problem.Advise(err, "mount devpts with ptmxmode=666 and make /dev/ptmx a link to pts/ptmx, or attach with --tcp")
 	}
 	if err != nil {
 		return -1, err

@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // ErrLinkTaken is wrapped by errors that report a file at the link's path that must not be replaced.
@@ -92,7 +94,7 @@ func (l Link) In(work func(dir int, name string) error) error {
 	}
 
 	if creds.user != 0 && errors.Is(err, fs.ErrPermission) {
-		return fmt.Errorf("user %d does not have permission: %w; choose a directory that the user can write to", creds.user, err)
+		return problem.Advise(fmt.Errorf("user %d does not have permission: %w", creds.user, err), "choose a directory that the user can write to")
 	}
 	return err
 }
@@ -124,7 +126,7 @@ func (l Link) existing(dir int, name string) (target string, err error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return "", nil
 	case errors.Is(err, unix.EINVAL):
-		return "", fmt.Errorf("%w by something that is not a symbolic link; move it or choose a different path", ErrLinkTaken)
+		return "", problem.Advise(fmt.Errorf("%w by something that is not a symbolic link", ErrLinkTaken), "move it or choose a different path")
 	case err != nil:
 		return "", err
 	case strings.HasPrefix(target, stickEntries):
@@ -132,7 +134,7 @@ func (l Link) existing(dir int, name string) (target string, err error) {
 	}
 	number, ok := strings.CutPrefix(target, filepath.Dir(l.target(l.node(0)))+"/")
 	if !ok || number == "" || strings.Trim(number, "0123456789") != "" {
-		return "", fmt.Errorf("%w by a link to %q; remove it or choose a different path", ErrLinkTaken, target)
+		return "", problem.Advise(fmt.Errorf("%w by a link to %q", ErrLinkTaken, target), "remove it or choose a different path")
 	}
 	return target, nil
 }

@@ -7,6 +7,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // writeEndTimeout is how long Read waits for a program's write call to finish, after it has already
@@ -179,7 +181,7 @@ func (o *order) cameFirst(master int) (first call, reason error) {
 	}
 
 	if o.slaveErr != nil {
-		reason = fmt.Errorf("%w, for example because a program sets TIOCEXCL; turn that off in the program, or use --usb or serialspan run", o.slaveErr)
+		reason = problem.Advise(fmt.Errorf("%w, for example because a program sets TIOCEXCL", o.slaveErr), "turn that off in the program, or use --usb or serialspan run")
 	}
 	return callNone, reason
 }

@@ -20,9 +20,9 @@ func checkCharacters(data []byte) error {
 		case r == '\n':
 			line++
 		case r == utf8.RuneError && size == 1:
-			return &Error{Line: line, Text: fmt.Sprintf("the byte %#x is not UTF-8; save the file as UTF-8", data[0])}
+			return &Error{Line: line, Cause: fmt.Sprintf("the byte %#x is not UTF-8", data[0]), Next: "save the file as UTF-8"}
 		case r < ' ' && r != '\t', r >= 0x7f && r < 0xa0 && r != 0x85:
-			return &Error{Line: line, Text: fmt.Sprintf("%U is a control character; remove it, and save the file as plain text in UTF-8", r)}
+			return &Error{Line: line, Cause: fmt.Sprintf("%U is a control character", r), Next: "remove it, and save the file as plain text in UTF-8"}
 		}
 		data = data[size:]
 	}
@@ -85,7 +85,8 @@ func explain(data []byte, read int, err error) error {
 
 	before := firstLines(data, high-1)
 	line := string(firstLines(data[len(before):], 1))
-	return &Error{Line: high, Text: "not valid YAML: " + cause(before, line, m[2])}
+	cause, next := diagnose(before, line, m[2])
+	return &Error{Line: high, Cause: "not valid YAML: " + cause, Next: next}
 }
 
 // firstLines returns the first n lines of data.
@@ -107,25 +108,25 @@ var (
 	emptyList    = regexp.MustCompile(`^\s*(\w+: *\[ *\])`)
 )
 
-// cause returns the likely cause of an error in line, and how to fix it. before is the text before the
+// diagnose returns the likely cause of an error in line, and how to fix it. before is the text before the
 // line, and problem is the YAML library's message.
-func cause(before []byte, line, problem string) string {
+func diagnose(before []byte, line, problem string) (cause, next string) {
 	content := strings.TrimLeft(line, " \t")
 	if strings.Contains(line[:len(line)-len(content)], "\t") {
-		return "the line begins with a tab; use spaces instead"
+		return "the line begins with a tab", "use spaces instead"
 	}
 	if strings.HasPrefix(content, "```") {
-		return "the line is a Markdown code fence; remove it"
+		return "the line is a Markdown code fence", "remove it"
 	}
 
 	for _, bare := range []*regexp.Regexp{bareTemplate, bareAddress} {
 		if m := bare.FindStringSubmatch(line); m != nil {
-			return fmt.Sprintf("YAML treats the brackets in %.80s as syntax; put it in quotes: %.80[1]q", m[1])
+			return fmt.Sprintf("YAML treats the brackets in %.80s as syntax", m[1]), fmt.Sprintf("put it in quotes: %.80q", m[1])
 		}
 	}
 	if number, last := lastContent(before); strings.HasPrefix(content, "-") {
 		if m := emptyList.FindSubmatch(last); m != nil {
-			return fmt.Sprintf("%.80q on line %d declares an empty list; remove the [] there", m[1], number)
+			return fmt.Sprintf("%.80q on line %d declares an empty list", m[1], number), "remove the [] there"
 		}
 	}
 
@@ -143,10 +144,10 @@ func cause(before []byte, line, problem string) string {
 		{"max depth", "nest fewer lists and mappings"},
 	} {
 		if strings.Contains(problem, known[0]) {
-			return fmt.Sprintf("%.200s; %s", problem, known[1])
+			return fmt.Sprintf("%.200s", problem), known[1]
 		}
 	}
-	return problem + "; indent the line like its neighbours, and check the quotes here and above"
+	return problem, "indent the line like its neighbours, and check the quotes here and above"
 }
 
 // lastContent returns the last line that is neither empty nor a comment, and its number.

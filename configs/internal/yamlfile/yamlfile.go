@@ -30,22 +30,26 @@ const (
 
 // Error is a mistake in a file.
 type Error struct {
-	Line int    // the line number, from 1; 0 if the error concerns the whole file
-	Text string // the cause, and what to do
+	Line  int // the line number, from 1; 0 if the error concerns the whole file
+	Cause string
+	Next  string // what to do
 }
+
+// Text returns the cause and the next step, without the line number.
+func (e *Error) Text() string { return e.Cause + "; " + e.Next }
 
 func (e *Error) Error() string {
 	if e.Line == 0 {
-		return e.Text
+		return e.Text()
 	}
-	return fmt.Sprintf("line %d: %s", e.Line, e.Text)
+	return fmt.Sprintf("line %d: %s", e.Line, e.Text())
 }
 
 // Parse returns the root of the only document in data, or nil if there is no document. data may be in any
 // encoding that spelling.Text accepts. The error is an *Error.
 func Parse(data []byte) (*yaml.Node, error) {
 	if len(data) > MaxSize {
-		return nil, &Error{Text: fmt.Sprintf("longer than %d bytes; make it shorter", MaxSize)}
+		return nil, &Error{Cause: fmt.Sprintf("longer than %d bytes", MaxSize), Next: "make it shorter"}
 	}
 	data = Clean(data)
 	if err := checkCharacters(data); err != nil {
@@ -98,7 +102,7 @@ func decode(in io.Reader) (*yaml.Node, error) {
 		case root == nil:
 			root = document.Content[0]
 		case !IsNull(document.Content[0]):
-			return nil, &Error{Line: document.Line, Text: "a second document begins here; keep one"}
+			return nil, &Error{Line: document.Line, Cause: "a second document begins here", Next: "keep one"}
 		}
 	}
 }
@@ -114,7 +118,7 @@ func Mapping(n *yaml.Node) (*yaml.Node, error) {
 	}
 	inner, err := decode(strings.NewReader(n.Value))
 	if err != nil || inner.Kind != yaml.MappingNode || !moveTo(inner, n.Line) {
-		return nil, &Error{Line: n.Line, Text: fmt.Sprintf("%.80q is not a mapping; use the form {key: value, key: value}, without aliases", n.Value)}
+		return nil, &Error{Line: n.Line, Cause: fmt.Sprintf("%.80q is not a mapping", n.Value), Next: "use the form {key: value, key: value}, without aliases"}
 	}
 	return inner, nil
 }
@@ -136,7 +140,7 @@ func moveTo(n *yaml.Node, line int) bool {
 }
 
 func tooMany(line int) error {
-	return &Error{Line: line, Text: fmt.Sprintf("more than %d keys and values, counting each alias as a copy; make the file smaller", MaxNodes)}
+	return &Error{Line: line, Cause: fmt.Sprintf("more than %d keys and values, counting each alias as a copy", MaxNodes), Next: "make the file smaller"}
 }
 
 // estimate estimates the number of nodes in data from its punctuation. This is needed because the YAML
@@ -174,7 +178,7 @@ type counter map[*yaml.Node]int
 func (c counter) count(n *yaml.Node) (int, error) {
 	if n.Kind == yaml.AliasNode {
 		if c[n.Alias] == 0 {
-			return 0, &Error{Line: n.Line, Text: fmt.Sprintf("the alias *%.40s is inside its own anchor; replace it with a value", n.Value)}
+			return 0, &Error{Line: n.Line, Cause: fmt.Sprintf("the alias *%.40s is inside its own anchor", n.Value), Next: "replace it with a value"}
 		}
 		return c[n.Alias], nil
 	}

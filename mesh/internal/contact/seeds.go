@@ -16,6 +16,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/websocket"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // DefaultPort is the default UDP port of an agent. It is also used for a seed that specifies no port.
@@ -279,7 +280,7 @@ func SplitAddress(address string) (host string, port uint16, err error) {
 	}
 	if !strings.Contains(address, ":") {
 		if address == "" {
-			return "", 0, errors.New("join address is empty; want HOST[:PORT]")
+			return "", 0, problem.Advise(errors.New("join address is empty"), "want HOST[:PORT]")
 		}
 		return address, DefaultPort, nil
 	}

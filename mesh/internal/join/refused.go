@@ -7,6 +7,7 @@ import (
 	"net/netip"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
@@ -17,16 +18,16 @@ var (
 	// ErrNotAdmitted means that the NodeID is not in the allowlist.
 	ErrNotAdmitted = errors.New("not admitted: add its NodeID to cluster.allow")
 	// ErrRemoved means that the host was removed from the cluster.
-	ErrRemoved = errors.New("the host was removed from the cluster; to join again it must become a new member: delete the file \"identity\" in node.state_dir on that host")
+	ErrRemoved = problem.Advise(errors.New("the host was removed from the cluster"), "to join again it must become a new member: delete the file \"identity\" in node.state_dir on that host")
 	// ErrOldSecret means that the joiner's secret is too old to be accepted.
 	ErrOldSecret = errors.New("the secret is too old")
 	// ErrNewcomer means that the joiner has an older secret, and was not a member while that secret was
 	// in use.
 	ErrNewcomer = errors.New("the secret is outdated, and the host was not a member while it was in use")
 	// ErrUsed means that the invitation has already been used.
-	ErrUsed = errors.New("the invitation has already been used; if you did not use it, someone else now has the cluster secret: rotate it with \"serialspan secret rotate\"")
+	ErrUsed = problem.Advise(errors.New("the invitation has already been used"), "if you did not use it, someone else now has the cluster secret: rotate it with \"serialspan secret rotate\"")
 	// ErrReason means that the member refused with a code that this version does not know.
-	ErrReason = errors.New("refused for a reason that this version does not recognize; update this host")
+	ErrReason = problem.Advise(errors.New("refused for a reason that this version does not recognize"), "update this host")
 	// ErrRecord means that the peer's node record or message is not valid in this cluster.
 	ErrRecord = errors.New("its node record is not valid in this cluster")
 	// ErrKey means that the peer does not hold the WireGuard key in its record.
@@ -85,20 +86,27 @@ func (e *RefusedError) Error() string {
 	if !e.Node.IsZero() {
 		peer = e.Node.Short() + " at " + peer
 	}
-	if errors.Is(e.Err, ErrOldSecret) || errors.Is(e.Err, ErrNewcomer) {
-		return fmt.Sprintf("join: %s %s: %s", who, peer, e.secretText())
-	}
-	if errors.Is(e.Err, ErrVersion) {
-		if e.Version > protocolVersion {
-			return fmt.Sprintf("join: %s %s: it runs a newer, incompatible version of SerialSpan; update this host", who, peer)
-		}
-		return fmt.Sprintf("join: %s %s: it runs an older, incompatible version of SerialSpan; update that host", who, peer)
-	}
-	return fmt.Sprintf("join: %s %s: %v", who, peer, e.Err)
+	return fmt.Sprintf("join: %s %s: %v", who, peer, e.explained())
 }
 
-// secretText explains which side has the outdated secret, and how to fix that.
-func (e *RefusedError) secretText() string {
+// Advice implements problem.Adviser.
+func (e *RefusedError) Advice() string { return problem.FromError("", "", e.explained()).Next }
+
+// explained returns the cause, with the details and the advice that depend on the other fields.
+func (e *RefusedError) explained() error {
+	switch {
+	case errors.Is(e.Err, ErrOldSecret), errors.Is(e.Err, ErrNewcomer):
+		return e.secretError()
+	case errors.Is(e.Err, ErrVersion) && e.Version > protocolVersion:
+		return problem.Advise(errors.New("it runs a newer, incompatible version of SerialSpan"), "update this host")
+	case errors.Is(e.Err, ErrVersion):
+		return problem.Advise(errors.New("it runs an older, incompatible version of SerialSpan"), "update that host")
+	}
+	return e.Err
+}
+
+// secretError explains which side has the outdated secret, and how to fix that.
+func (e *RefusedError) secretError() error {
 	whose, which := "its secret", "it needs"
 	if e.Side == There {
 		whose, which = "this member's secret", "copy"
@@ -114,7 +122,7 @@ func (e *RefusedError) secretText() string {
 	if errors.Is(e.Err, ErrNewcomer) {
 		more = ", and only admits existing members"
 	}
-	return fmt.Sprintf("%s is %s%s; next step: %s the secret file from an up-to-date member", whose, age, more, which)
+	return problem.Advise(fmt.Errorf("%s is %s%s", whose, age, more), fmt.Sprintf("next step: %s the secret file from an up-to-date member", which))
 }
 
 // Unwrap returns the cause.

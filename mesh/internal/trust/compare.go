@@ -236,8 +236,12 @@ func (t *Trust) noneInCommon(id identity.NodeID, theirs admission.Hello) error {
 	if newest <= ours {
 		return fmt.Errorf("%w: its newest key is %d, this host's is %d", ErrTooOld, newest, ours)
 	}
-	t.setProblem(secretOutdated, problem.Newf(problem.SecretOutdated, "cluster secret", "this member's secret is %d rotations old (key %d, %s uses key %d), too old to be updated automatically; copy the secret file from an up-to-date member, and restart the agent",
-		newest-ours, ours, t.cfg.NameOf(id), newest))
+	t.setProblem(secretOutdated, problem.Problem{
+		Code:   problem.SecretOutdated,
+		Object: "cluster secret",
+		Cause:  fmt.Sprintf("this member's secret is %d rotations old (key %d, %s uses key %d), too old to be updated automatically", newest-ours, ours, t.cfg.NameOf(id), newest),
+		Next:   "copy the secret file from an up-to-date member, and restart the agent",
+	})
 	t.cfg.OnChange()
 	return fmt.Errorf("%w: this member's secret is %d rotations old", ErrTooOld, newest-ours)
 }

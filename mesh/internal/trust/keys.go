@@ -2,6 +2,7 @@ package trust
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"slices"
 
@@ -34,7 +35,12 @@ func (t *Trust) loadKeys() error {
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		t.log.Warn("cluster keys from the last run are lost, using the secret file", "err", err)
-		t.problems[keysDamaged] = problem.Newf(problem.StateDamaged, "state directory", "%v; only the key in the secret file is accepted, not older keys", err)
+		t.problems[keysDamaged] = problem.Problem{
+			Code:   problem.StateDamaged,
+			Object: "state directory",
+			Cause:  fmt.Sprintf("%v, so only the key in the secret file is accepted, not older keys", err),
+			Next:   "check the disk",
+		}
 	}
 	return nil
 }
@@ -94,7 +100,12 @@ func (t *Trust) saveKeys(ring *keyring.Ring) {
 		if !t.hasProblem(keysNotSaved) {
 			t.log.Warn("cluster keys not saved", "err", err)
 		}
-		unsaved = problem.Newf(problem.StateNotWritten, "state directory", "cluster keys could not be saved: %v; free up space or repair the disk, or you may have to copy the secret to this host after a restart", err)
+		unsaved = problem.Problem{
+			Code:   problem.StateNotWritten,
+			Object: "state directory",
+			Cause:  fmt.Sprintf("cluster keys could not be saved: %v", err),
+			Next:   "free up space or repair the disk, or you may have to copy the secret to this host after a restart",
+		}
 	}
 	t.setProblem(keysNotSaved, unsaved)
 }
@@ -140,8 +151,12 @@ func (t *Trust) refuseKey(key keyring.Key) {
 		return
 	}
 	t.log.Warn("new cluster secret refused, its creator is not in cluster.admins", "node", key.Statement.Issuer().Short(), "key", key.Secret.KeyNumber)
-	t.setProblem(secretRefused, problem.Newf(problem.SecretRefused, "cluster secret", "key %d was refused because its creator %s is not in cluster.admins on this host; add it if the rotation was intended, or this member will fall behind",
-		key.Secret.KeyNumber, key.Statement.Issuer()))
+	t.setProblem(secretRefused, problem.Problem{
+		Code:   problem.SecretRefused,
+		Object: "cluster secret",
+		Cause:  fmt.Sprintf("key %d was refused because its creator %s is not in cluster.admins on this host", key.Secret.KeyNumber, key.Statement.Issuer()),
+		Next:   "add it if the rotation was intended, or this member will fall behind",
+	})
 	t.cfg.OnChange()
 }
 
@@ -224,7 +239,12 @@ func (t *Trust) Keys() Keys {
 	}
 
 	if s, removed := t.removals.Find(t.self, t.honours); removed && t.problems[selfRemoved].IsZero() {
-		k.Diagnosis = append(k.Diagnosis, problem.Newf(problem.IdentityRemoved, "identity "+t.self.Short(), "this host was removed from the cluster by %s; to rejoin as a new member, remove the file \"identity\" in node.state_dir and restart the agent", s.Issuer().Short()))
+		k.Diagnosis = append(k.Diagnosis, problem.Problem{
+			Code:   problem.IdentityRemoved,
+			Object: "identity " + t.self.Short(),
+			Cause:  "this host was removed from the cluster by " + s.Issuer().Short(),
+			Next:   "to rejoin as a new member, remove the file \"identity\" in node.state_dir and restart the agent",
+		})
 	}
 	for kind := range problemKinds {
 		if p := t.problems[kind]; !p.IsZero() {

@@ -19,7 +19,7 @@ import (
 const stepTime = 250 * time.Millisecond
 
 // ErrRemoveSelf means that a host was asked to remove itself.
-var ErrRemoveSelf = errors.New("a host cannot remove itself; run the command on another host")
+var ErrRemoveSelf = problem.Advise(errors.New("a host cannot remove itself"), "run the command on another host")
 
 // Removal describes the removal of a host.
 type Removal struct {
@@ -87,7 +87,12 @@ func (t *Trust) addRemovals(statements []removal.Statement) (changed bool) {
 			t.log.Warn("removal not saved", "node", s.Node().Short(), "err", err)
 		}
 		if err != nil && t.honours(s.Issuer()) {
-			t.problems[removalsFull] = problem.Newf(problem.RemovalListFull, "host "+s.Node().Short(), "it stays a member here: %v; keep it out with cluster.admission: allowlist, or create a new cluster", err)
+			t.problems[removalsFull] = problem.Problem{
+				Code:   problem.RemovalListFull,
+				Object: "host " + s.Node().Short(),
+				Cause:  fmt.Sprintf("it stays a member here: %v", err),
+				Next:   "keep it out with cluster.admission: allowlist, or create a new cluster",
+			}
 		}
 		changed = changed || added
 	}
@@ -114,7 +119,12 @@ func (t *Trust) saveRemovals() {
 		if !t.hasProblem(removalsNotSaved) {
 			t.log.Warn("list of removed hosts not saved", "err", err)
 		}
-		unsaved = problem.Newf(problem.StateNotWritten, "state directory", "list of removed hosts could not be saved: %v; free up space or repair the disk, or a removed host may be admitted after a restart", err)
+		unsaved = problem.Problem{
+			Code:   problem.StateNotWritten,
+			Object: "state directory",
+			Cause:  fmt.Sprintf("list of removed hosts could not be saved: %v", err),
+			Next:   "free up space or repair the disk, or a removed host may be admitted after a restart",
+		}
 	}
 	t.setProblem(removalsNotSaved, unsaved)
 }

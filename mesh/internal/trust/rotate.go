@@ -12,6 +12,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/quicnet"
 	"github.com/serialspan/serialspan/mesh/internal/trust/keyring"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 const (
@@ -30,7 +31,7 @@ var ErrNotAdmin = errors.New("this host is not in cluster.admins")
 
 // ErrEphemeral means that an ephemeral host was asked to hand out a secret. Such a host can miss a removal
 // while it is offline, because nobody waits for it. It might then give the secret to the removed host.
-var ErrEphemeral = errors.New("a host with node.ephemeral does not hand out the cluster secret; run the command on a permanent member")
+var ErrEphemeral = problem.Advise(errors.New("a host with node.ephemeral does not hand out the cluster secret"), "run the command on a permanent member")
 
 // Phase is the progress of a rotation.
 type Phase int
@@ -95,7 +96,7 @@ func (t *Trust) Rotate(options RotateOptions) (number uint32, err error) {
 		return 0, fmt.Errorf("rotate cluster secret: %w", ErrEphemeral)
 	}
 	if !t.mayRotate(t.self) {
-		return 0, fmt.Errorf("rotate cluster secret: %w; other members would refuse the new secret, so run the command on an admin host", ErrNotAdmin)
+		return 0, problem.Advise(fmt.Errorf("rotate cluster secret: %w", ErrNotAdmin), "other members would refuse the new secret, so run the command on an admin host")
 	}
 
 	return t.beginRotation(options, Rotation{})
@@ -340,13 +341,13 @@ func (t *Trust) sendKey(ctx context.Context, id identity.NodeID, key keyring.Key
 	remover, isExcluded := t.excludedBy(id)
 	switch {
 	case errors.Is(err, quicnet.ErrUnknownProtocol):
-		return errors.New("its version does not support rotation; update it")
+		return problem.Advise(errors.New("its version does not support rotation"), "update it")
 	case err != nil:
 		return err
 	case !held && isExcluded:
 		return fmt.Errorf("%s has removed it, so it is not given the secret", t.cfg.NameOf(remover))
 	case !held:
-		return errors.New("it refused the new secret; check cluster.admins on that host")
+		return problem.Advise(errors.New("it refused the new secret"), "check cluster.admins on that host")
 	case key.InUse && !inUse:
 		return errors.New("it has not started using the new secret yet")
 	}

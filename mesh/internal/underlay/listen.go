@@ -16,6 +16,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
@@ -81,7 +82,7 @@ func listenAvoidingKubeSpan(address string) (*Socket, error) {
 // explain adds advice to an error that the user can fix.
 func explain(err error) error {
 	if errors.Is(err, system.AddressInUse) {
-		return fmt.Errorf("%w: another program (or another agent) is using the port; set mesh.listen to a free port", err)
+		return problem.Advise(fmt.Errorf("%w: another program (or another agent) is using the port", err), "set mesh.listen to a free port")
 	}
 	return err
 }

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	ws "github.com/coder/websocket"
+
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 const (
@@ -238,7 +240,7 @@ func explain(url string, cause error) error {
 		cause = errors.New("no response")
 	}
 
-	return fmt.Errorf("WebSocket %s: %w; %s", url, cause, next)
+	return problem.Advise(fmt.Errorf("WebSocket %s: %w", url, cause), next)
 }
 
 // Exchange opens a WebSocket with the join key of an invitation, and sends one datagram. It calls
@@ -246,7 +248,7 @@ func explain(url string, cause error) error {
 func Exchange(ctx context.Context, url string, key [32]byte, datagram []byte, handle func([]byte) (done bool)) error {
 	conn, err := connect(ctx, nil, url, [][32]byte{key}, nil, 0)
 	if status, _ := errors.AsType[statusError](err); status == http.StatusNotFound {
-		return fmt.Errorf("WebSocket %s: %w; create a new invitation on the member behind this URL, and check that the proxy passes this path to it", url, err)
+		return problem.Advise(fmt.Errorf("WebSocket %s: %w", url, err), "create a new invitation on the member behind this URL, and check that the proxy passes this path to it")
 	}
 	if err != nil {
 		return explain(url, err)

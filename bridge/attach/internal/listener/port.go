@@ -87,7 +87,7 @@ func (p *Port) Run(ctx context.Context, workers *sync.WaitGroup, serve func(cont
 	a.Repeat(ctx, func(ctx context.Context) error {
 		from, err := p.open(ctx)
 		if errors.Is(err, system.AddressInUse) {
-			return fmt.Errorf("%w; stop the program that is using this address, or choose a different one", err)
+			return problem.Advise(err, "stop the program that is using this address, or choose a different one")
 		}
 		if err != nil {
 			return fmt.Errorf("listen: %w", err)
@@ -122,8 +122,8 @@ func (p *Port) Clients() int { return len(p.clients.slots) }
 
 // Problem reports why the Port cannot accept clients, or names a client that it keeps refusing.
 func (p *Port) Problem() problem.Problem {
-	if text := p.loop.Problem(); text != "" {
-		return problem.New(problem.ClientNotAccepted, "", text)
+	if failing := p.loop.Problem(); !failing.IsZero() {
+		return failing
 	}
 	return p.refusals.problem()
 }

@@ -53,6 +53,9 @@ type Refusal struct{ Cause, Next string }
 
 func (r *Refusal) Error() string { return r.Cause + "; " + r.Next }
 
+// Advice implements problem.Adviser.
+func (r *Refusal) Advice() string { return r.Next }
+
 const (
 	// refusalGap is the longest pause between two attempts of the same series. Clients that poll often
 	// wait for a minute.

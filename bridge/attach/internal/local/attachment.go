@@ -420,7 +420,7 @@ func userID(name string) (int, error) {
 	}
 	u, err := user.Lookup(name)
 	if err != nil {
-		return 0, fmt.Errorf("look up user %q: %w; create it or choose a different user", name, err)
+		return 0, problem.Advise(fmt.Errorf("look up user %q: %w", name, err), "create it or choose a different user")
 	}
 	return strconv.Atoi(u.Uid)
 }
@@ -435,7 +435,7 @@ func groupID(group string) (int, error) {
 	}
 	g, err := user.LookupGroup(group)
 	if err != nil {
-		return 0, fmt.Errorf("look up group %q: %w; create it or choose a different group", group, err)
+		return 0, problem.Advise(fmt.Errorf("look up group %q: %w", group, err), "create it or choose a different group")
 	}
 	return strconv.Atoi(g.Gid)
 }

@@ -38,7 +38,7 @@ const (
 )
 
 var (
-	errNoBus       = errors.New("the device is not a Modbus bus; update SerialSpan on its host, and set protocol: modbus in its rule")
+	errNoBus       = problem.Advise(errors.New("the device is not a Modbus bus"), "update SerialSpan on its host, and set protocol: modbus in its rule")
 	errNoModbusTCP = &listener.Refusal{Cause: "it does not speak Modbus TCP", Next: "set the client to Modbus TCP, or use a tcp attachment for RTU over TCP"}
 	errRTU         = errors.New("it sent Modbus RTU")
 )

@@ -45,7 +45,7 @@ func TestParityThatTheDriverIgnores(t *testing.T) {
 	even := line.Settings{Baud: 9600, DataBits: 8, Parity: line.ParityEven}
 	none := line.Settings{Baud: 9600, DataBits: 8}
 	for rule, want := range map[line.Settings]string{even: "use a different adapter or UART", none: "set line: 9600e81"} {
-		if got := describeParity(client.AttachmentSpec{Device: "meter"}, even, none, rule); !strings.Contains(got, want) {
+		if got := describeParity(client.AttachmentSpec{Device: "meter"}, even, none, rule).String(); !strings.Contains(got, want) {
 			t.Errorf("with the rule %v, the problem is %q, want %q in it", rule, got, want)
 		}
 	}

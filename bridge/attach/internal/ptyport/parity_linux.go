@@ -9,6 +9,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/pty"
 	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -75,12 +76,12 @@ func (w *parityRequest) current() line.Settings {
 	return w.line
 }
 
-// parityProblem returns "cause; what to do" if the device lacks the parity that a program wants.
-// Otherwise it returns "".
-func (p *Port) parityProblem() string {
+// parityProblem returns a problem if the device lacks the parity that a program wants. Otherwise it returns the zero
+// value.
+func (p *Port) parityProblem() problem.Problem {
 	wanted := p.parity.current()
 	if wanted.IsZero() {
-		return ""
+		return problem.Problem{}
 	}
 	device := p.untouchedLine()
 	if u := p.Terminal.Use(); u != nil {
@@ -89,37 +90,45 @@ func (p *Port) parityProblem() string {
 		}
 	}
 	if device.IsZero() {
-		return ""
+		return problem.Problem{}
 	}
 
 	// The only sign of even parity is INPCK, which kplex and INDI also set at 8N1.
 	works := p.parity.received.looksValid(device.Parity)
 	if device.Parity == wanted.Parity || (wanted.Parity == line.ParityEven && works) {
-		return ""
+		return problem.Problem{}
 	}
 	return describeParity(p.attachment.Spec, wanted, device, p.untouchedLine())
 }
 
-// describeParity returns "cause; what to do" for a device whose parity differs from the one that a program wants.
-// configured holds the line settings of the attachment or the rule, or zero.
-func describeParity(spec client.AttachmentSpec, wanted, device, configured line.Settings) string {
+// describeParity returns the problem of a device whose parity differs from the one that a program wants. configured
+// holds the line settings of the attachment or the rule, or zero.
+func describeParity(spec client.AttachmentSpec, wanted, device, configured line.Settings) problem.Problem {
 	place := "the device's rule"
 	if !spec.Line.IsZero() {
 		place = "the attachment"
 	}
 	names := [...]string{line.ParityNone: "no", line.ParityOdd: "odd", line.ParityEven: "even", line.ParityMark: "mark", line.ParitySpace: "space"}
 	if !configured.IsZero() && configured.Parity == wanted.Parity {
-		return fmt.Sprintf("its program wants %s parity, but the device has %s parity, although %s sets it; "+
-			"unless another program or a Modbus rule has chosen that, the port's driver lacks the parity, so use a different adapter or UART (on a Raspberry Pi, the full UART)",
-			names[wanted.Parity], names[device.Parity], place)
+		return problem.Problem{
+			Code:  problem.AttachmentParity,
+			Cause: fmt.Sprintf("its program wants %s parity, but the device has %s parity, although %s sets it", names[wanted.Parity], names[device.Parity], place),
+			Next:  "unless another program or a Modbus rule has chosen that, the port's driver lacks the parity, so use a different adapter or UART (on a Raspberry Pi, the full UART)",
+		}
 	}
 	wanted.DataBits = device.DataBits
 	next := fmt.Sprintf("set line: %v (or with 7 data bits) in %s, or attach it with --usb, or start the program with: serialspan run %s -- PROGRAM",
 		wanted, place, naming.ShellWord(spec.Device))
 	if wanted.Parity == line.ParityEven {
-		return fmt.Sprintf("its program may want even parity, but the device has %s parity, and a PTY cannot change that; "+
-			"if the program is set to even parity and gets no valid data, %s", names[device.Parity], next)
+		return problem.Problem{
+			Code:  problem.AttachmentParity,
+			Cause: fmt.Sprintf("its program may want even parity, but the device has %s parity, and a PTY cannot change that", names[device.Parity]),
+			Next:  fmt.Sprintf("if the program is set to even parity and gets no valid data, %s", next),
+		}
 	}
-	return fmt.Sprintf("its program wants %s parity, but the device has %s parity, and a PTY cannot change that; %s",
-		names[wanted.Parity], names[device.Parity], next)
+	return problem.Problem{
+		Code:  problem.AttachmentParity,
+		Cause: fmt.Sprintf("its program wants %s parity, but the device has %s parity, and a PTY cannot change that", names[wanted.Parity], names[device.Parity]),
+		Next:  next,
+	}
 }

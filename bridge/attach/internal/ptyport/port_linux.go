@@ -51,22 +51,19 @@ func (p *Port) Status() use.Status { return p.attachment.Status() }
 
 // Problems implements local.Side.
 func (p *Port) Problems() []problem.Problem {
-	return p.attachment.Problems(
-		problem.New(problem.AttachmentParity, "", p.parityProblem()),
-		problem.New(problem.AttachmentOrder, "", p.orderProblem()),
-		problem.New(problem.AttachmentNotKept, "", p.Terminal.Problem()),
-	)
+	return p.attachment.Problems(p.parityProblem(), p.orderProblem(), p.Terminal.Problem())
 }
 
-// orderProblem returns "cause; what to do" if bytes from the latest program may have been sent at the
-// wrong baud rate. Otherwise it returns "".
-func (p *Port) orderProblem() string {
+// orderProblem returns a problem if bytes from the latest program may have been sent at the wrong baud rate.
+// Otherwise it returns the zero value.
+func (p *Port) orderProblem() problem.Problem {
 	if master := p.master.Load(); master != nil {
 		if err := master.OrderProblem(); err != nil {
-			return fmt.Sprintf("bytes may have been sent at the wrong baud rate, because the agent cannot tell whether its program wrote them before or after a change: %v", err)
+			err = fmt.Errorf("bytes may have been sent at the wrong baud rate, because the agent cannot tell whether its program wrote them before or after a change: %w", err)
+			return problem.FromError(problem.AttachmentOrder, "", err)
 		}
 	}
-	return ""
+	return problem.Problem{}
 }
 
 // serve creates a PTY and serves it. It returns nil when ctx is done, when a program is hung up, or when

@@ -12,6 +12,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/attach/internal/listener"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // Before a client gets the device, it must either send a byte or stay connected for one of these
@@ -204,8 +205,8 @@ func (a *arbiter) noteContest(c *clientConn, rivals bool) {
 	a.contest.note(c.RemoteAddr().String(), rivals)
 }
 
-// problem describes a lasting contest for the device. It returns "" if there is none.
-func (a *arbiter) problem() string {
+// problem describes a lasting contest for the device. It returns the zero value if there is none.
+func (a *arbiter) problem() problem.Problem {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.contest.problem()
@@ -255,15 +256,23 @@ func (c *contest) note(client string, rivals bool) {
 	c.rivals = rivals
 }
 
-// problem returns "cause; what to do" for a lasting contest, or "" if there is none.
-func (c contest) problem() string {
+// problem describes a lasting contest. It returns the zero value if there is none.
+func (c contest) problem() problem.Problem {
 	const share = ", or set busy: share if both may use it at once, as with a meter"
 	switch since, isLasting := c.attempts.Lasting(contestGap); {
 	case !isLasting:
-		return ""
+		return problem.Problem{}
 	case c.rivals:
-		return fmt.Sprintf("two clients keep taking the device from each other, one is %s; stop one of them, or set busy to refuse or wait"+share, c.client)
+		return problem.Problem{
+			Code:  problem.ClientContest,
+			Cause: "two clients keep taking the device from each other, one is " + c.client,
+			Next:  "stop one of them, or set busy to refuse or wait" + share,
+		}
 	default:
-		return fmt.Sprintf("client %s has waited %v because another client has the device; stop one of them"+share, c.client, time.Since(since).Round(time.Second))
+		return problem.Problem{
+			Code:  problem.ClientContest,
+			Cause: fmt.Sprintf("client %s has waited %v because another client has the device", c.client, time.Since(since).Round(time.Second)),
+			Next:  "stop one of them" + share,
+		}
 	}
 }

@@ -62,11 +62,11 @@ func TestContestEndsSoon(t *testing.T) {
 				time.Sleep(time.Second)
 				c.note("192.0.2.1:7", rivals)
 			}
-			if c.problem() == "" {
+			if c.problem().IsZero() {
 				t.Error("no problem after 24 s")
 			}
 			time.Sleep(5 * time.Second)
-			if text := c.problem(); text != "" {
+			if text := c.problem().String(); text != "" {
 				t.Errorf("problem 5 s after the last attempt = %q, want none", text)
 			}
 		})

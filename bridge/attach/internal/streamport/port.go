@@ -72,7 +72,7 @@ func (p *Port) Status() use.Status {
 
 // Problems implements local.Side.
 func (p *Port) Problems() []problem.Problem {
-	return p.attachment.Problems(p.listener.Problem(), problem.New(problem.ClientContest, "", p.arbiter.problem()))
+	return p.attachment.Problems(p.listener.Problem(), p.arbiter.problem())
 }
 
 // serve waits until a client gets the device, and then serves it. It returns an error if the client is

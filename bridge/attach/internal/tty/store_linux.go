@@ -14,6 +14,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // Store is the part of attach.FileStore that a Terminal needs.
@@ -189,15 +190,18 @@ func (t *Terminal) IsKept() bool {
 	return t.memory != nil
 }
 
-// Problem returns "cause; what to do" if the terminal could not be put into the store. Otherwise it
-// returns "".
-func (t *Terminal) Problem() string {
+// Problem returns a problem if the terminal could not be put into the store. Otherwise it returns the zero value.
+func (t *Terminal) Problem() problem.Problem {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.storeErr == nil {
-		return ""
+		return problem.Problem{}
 	}
-	return fmt.Sprintf("a restart of the agent will hang up its program: %v; check the service manager (for systemd, the unit's FileDescriptorStoreMax)", t.storeErr)
+	return problem.Problem{
+		Code:  problem.AttachmentNotKept,
+		Cause: fmt.Sprintf("a restart of the agent will hang up its program: %v", t.storeErr),
+		Next:  "check the service manager (for systemd, the unit's FileDescriptorStoreMax)",
+	}
 }
 
 // Leave writes the last record of this process. u is the suspended Use, or nil. Leave adds the state of

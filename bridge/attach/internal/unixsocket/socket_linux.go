@@ -17,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/pty"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // backlog is how many connections the kernel keeps until they are accepted.
@@ -74,7 +75,7 @@ func (s *socket) make(dir int, name string, uid, gid int, mode client.FileMode, 
 		return err
 	}
 	if me, _ := unix.SetfsuidRetUid(-1); int(info.Uid) != me { // with -1, setfsuid only returns the current ID
-		return fmt.Errorf("another user can replace files in that directory: %w; choose a different directory", fs.ErrPermission)
+		return problem.Advise(fmt.Errorf("another user can replace files in that directory: %w", fs.ErrPermission), "choose a different directory")
 	}
 
 	if s.UnixListener, err = listenIn(at); err != nil {
@@ -148,7 +149,7 @@ func probe(dir int, name string) error {
 		return err
 	}
 	if existing.Mode&unix.S_IFMT != unix.S_IFSOCK {
-		return fmt.Errorf("%w: it is not a socket; move it or choose a different path", pty.ErrLinkTaken)
+		return problem.Advise(fmt.Errorf("%w: it is not a socket", pty.ErrLinkTaken), "move it or choose a different path")
 	}
 
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
@@ -161,7 +162,7 @@ func probe(dir int, name string) error {
 	// EAGAIN means that the listener's queue is full, and EPROTOTYPE that the socket is of another type,
 	// such as a datagram socket.
 	if err == nil || err == unix.EAGAIN || err == unix.EPROTOTYPE {
-		return fmt.Errorf("%w: a program is listening on it; stop that program or choose a different path", pty.ErrLinkTaken)
+		return problem.Advise(fmt.Errorf("%w: a program is listening on it", pty.ErrLinkTaken), "stop that program or choose a different path")
 	}
 	return err
 }

@@ -63,18 +63,19 @@ func (p *Port) Status() use.Status { return p.attachment.Status() }
 
 // Problems implements local.Side.
 func (p *Port) Problems() []problem.Problem {
-	return p.attachment.Problems(
-		problem.New(problem.AttachmentSetting, "", p.settingProblem()),
-		problem.New(problem.AttachmentNotKept, "", p.terminal.Problem()),
-	)
+	return p.attachment.Problems(p.settingProblem(), p.terminal.Problem())
 }
 
-// settingProblem returns "cause; what to do" if the device has refused a setting of the program.
-func (p *Port) settingProblem() string {
+// settingProblem returns a problem if the device has refused a setting of the program.
+func (p *Port) settingProblem() problem.Problem {
 	if cause := p.refusal(); cause != "" {
-		return fmt.Sprintf("one of its program's settings was not applied: %s; change the program's settings, or use a different adapter", cause)
+		return problem.Problem{
+			Code:  problem.AttachmentSetting,
+			Cause: "one of its program's settings was not applied: " + cause,
+			Next:  "change the program's settings, or use a different adapter",
+		}
 	}
-	return ""
+	return problem.Problem{}
 }
 
 // refusal returns why a setting of the latest program was not applied, or "" if all its settings were.

@@ -15,6 +15,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // stick connects an emulated chip to the kernel on one side, and to the Use of its current program on
@@ -92,7 +93,7 @@ func (s *stick) stopTimerLocked() {
 }
 
 func errDisconnected(err error) error {
-	return fmt.Errorf(`the kernel disconnected it: %w; "dmesg" may say why`, err)
+	return problem.Advise(fmt.Errorf("the kernel disconnected it: %w", err), `"dmesg" may say why`)
 }
 
 // interrupt makes read and forward notice that their context is done.

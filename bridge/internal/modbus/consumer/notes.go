@@ -46,7 +46,10 @@ func (n *Notes) Current() problem.Problem {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if left := time.Until(n.waitUntil); left > 0 {
-		return problem.Newf(problem.NoteModbusWaits, "", "Modbus requests are rejected for another %v, because the server may still respond to requests from before the device was reopened", left.Truncate(time.Second)+time.Second)
+		return problem.Problem{
+			Code:  problem.NoteModbusWaits,
+			Cause: fmt.Sprintf("Modbus requests are rejected for another %v, because the server may still respond to requests from before the device was reopened", left.Truncate(time.Second)+time.Second),
+		}
 	}
 	if n.plain.Name == "" {
 		return problem.Problem{}

@@ -1,6 +1,7 @@
 package consumer
 
 import (
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -172,22 +173,53 @@ func (r *Record) Problem() problem.Problem {
 			Next: "restart the program after this change: " + plain.advice(),
 		}
 	case isRecent(r.wrongWayAt) && r.isRTU:
-		return problem.New(problem.ModbusMixedUp, "", "a client has sent Modbus RTU, but this port speaks Modbus TCP; switch the client to Modbus TCP, or attach with --tcp instead of --modbus")
+		return problem.Problem{
+			Code:  problem.ModbusMixedUp,
+			Cause: "a client has sent Modbus RTU, but this port speaks Modbus TCP",
+			Next:  "switch the client to Modbus TCP, or attach with --tcp instead of --modbus",
+		}
 	case isRecent(r.wrongWayAt):
-		return problem.New(problem.ModbusMixedUp, "", "its program has sent Modbus TCP, but this attachment expects Modbus RTU; switch the program to RTU, or attach with --modbus")
+		return problem.Problem{
+			Code:  problem.ModbusMixedUp,
+			Cause: "its program has sent Modbus TCP, but this attachment expects Modbus RTU",
+			Next:  "switch the program to RTU, or attach with --modbus",
+		}
 	case isRecent(r.overlaps[1]) && r.overlaps[1].Sub(r.overlaps[0]) < modbus.FaultMemory:
-		return problem.New(problem.ModbusTwoPrograms, "", "two Modbus programs seem to be using it, and can read each other's values; give each program its own attachment")
+		return problem.Problem{
+			Code:  problem.ModbusTwoPrograms,
+			Cause: "two Modbus programs seem to be using it, and can read each other's values",
+			Next:  "give each program its own attachment",
+		}
 	case isRecent(r.impatientAt):
-		return problem.Newf(problem.ModbusImpatient, "", "its program waits only %v for a Modbus response, and would mistake a late one for the response to its next request; set answer_within to %v, or raise the program's timeout",
-			r.impatientWait.Round(10*time.Millisecond), (r.impatientWait - r.impatientWait/5).Round(10*time.Millisecond))
+		return problem.Problem{
+			Code:  problem.ModbusImpatient,
+			Cause: fmt.Sprintf("its program waits only %v for a Modbus response, and would mistake a late one for the response to its next request", r.impatientWait.Round(10*time.Millisecond)),
+			Next:  fmt.Sprintf("set answer_within to %v, or raise the program's timeout", (r.impatientWait - r.impatientWait/5).Round(10*time.Millisecond)),
+		}
 	case isRecent(r.lateAt) && r.lateAfter > 0:
-		return problem.Newf(problem.ModbusAnswerLate, "", "a Modbus response arrived after %v, too late for its program, and was dropped; raise the program's timeout, and answer_within if it is set or the program speaks RTU without a PTY", r.lateAfter.Round(10*time.Millisecond))
+		return problem.Problem{
+			Code:  problem.ModbusAnswerLate,
+			Cause: fmt.Sprintf("a Modbus response arrived after %v, too late for its program, and was dropped", r.lateAfter.Round(10*time.Millisecond)),
+			Next:  "raise the program's timeout, and answer_within if it is set or the program speaks RTU without a PTY",
+		}
 	case isRecent(r.lateAt):
-		return problem.New(problem.ModbusAnswerLate, "", "a Modbus response arrived after its deadline, and was dropped; raise the program's timeout and answer_within")
+		return problem.Problem{
+			Code:  problem.ModbusAnswerLate,
+			Cause: "a Modbus response arrived after its deadline, and was dropped",
+			Next:  "raise the program's timeout and answer_within",
+		}
 	case failsLong && r.isNoRequest:
-		return problem.Newf(problem.ModbusNotServed, "", "for more than %v its program has sent data but no valid Modbus RTU request; switch the program to RTU, or remove \"protocol: modbus\" from the device's rule", modbus.FailingLimit)
+		return problem.Problem{
+			Code:  problem.ModbusNotServed,
+			Cause: fmt.Sprintf("for more than %v its program has sent data but no valid Modbus RTU request", modbus.FailingLimit),
+			Next:  "switch the program to RTU, or remove \"protocol: modbus\" from the device's rule",
+		}
 	case failsLong:
-		return problem.Newf(problem.ModbusNotServed, "", "all Modbus requests have timed out for more than %v; check status on the device's host, and if the bus is too busy or too far away, poll less often or raise the program's timeout and answer_within", modbus.FailingLimit)
+		return problem.Problem{
+			Code:  problem.ModbusNotServed,
+			Cause: fmt.Sprintf("all Modbus requests have timed out for more than %v", modbus.FailingLimit),
+			Next:  "check status on the device's host, and if the bus is too busy or too far away, poll less often or raise the program's timeout and answer_within",
+		}
 	}
 	return problem.Problem{}
 }

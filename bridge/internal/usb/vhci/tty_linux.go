@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/usb/ftdi"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // EntryDir holds an entry for each USB serial port. An entry is a symbolic link to the port's tty, and
@@ -50,9 +51,9 @@ func (c *Controller) Prepare(ctx context.Context, port int, tty TTY) (path strin
 		c.lacksDriver.Store(true)
 		return "", errNoDriver()
 	case err != nil && node != "":
-		return "", fmt.Errorf("the kernel created %s, but the agent cannot see it; in a container, mount the host's /dev", node)
+		return "", problem.Advise(fmt.Errorf("the kernel created %s, but the agent cannot see it", node), "in a container, mount the host's /dev")
 	case err != nil:
-		return "", fmt.Errorf(`the kernel did not create a tty within %v; "dmesg" may say why, for example that the USB device is not authorized`, ttyTimeout)
+		return "", problem.Advise(fmt.Errorf("the kernel did not create a tty within %v", ttyTimeout), `"dmesg" may say why, for example that the USB device is not authorized`)
 	}
 
 	if tty.Found != nil {

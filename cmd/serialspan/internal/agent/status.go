@@ -2,6 +2,7 @@ package agent
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/health/problems"
@@ -67,7 +68,12 @@ func (a *Agent) problems() (all []problem.Problem) {
 	}
 
 	if q := a.options.LogQueue; q != nil && q.Dropped() > 0 {
-		all = append(all, problem.Newf(problem.NoteLogDropped, "log", "it cannot be written, so lines are being dropped (%d so far); check the program or disk that receives the agent's standard error, such as Docker's log driver", q.Dropped()))
+		all = append(all, problem.Problem{
+			Code:   problem.NoteLogDropped,
+			Object: "log",
+			Cause:  fmt.Sprintf("it cannot be written, so lines are being dropped (%d so far)", q.Dropped()),
+			Next:   "check the program or disk that receives the agent's standard error, such as Docker's log driver",
+		})
 	}
 	all = append(all, a.programs.Problems()...)
 
@@ -90,5 +96,10 @@ func serviceManagerProblem(err error) problem.Problem {
 		object = "keeper"
 		advice = `check that "serialspan keep" is running and shares the socket in SERIALSPAN_KEEPER with only this agent, or restart it, and the agent will connect by itself`
 	}
-	return problem.Newf(problem.AgentServiceManager, object, "the agent cannot communicate with it, so restarting the agent will disconnect programs: %v; %s", err, advice)
+	return problem.Problem{
+		Code:   problem.AgentServiceManager,
+		Object: object,
+		Cause:  fmt.Sprintf("the agent cannot communicate with it, so restarting the agent will disconnect programs: %v", err),
+		Next:   advice,
+	}
 }

@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"os"
@@ -59,7 +60,7 @@ func (a *Agent) serveWeb(ctx context.Context) {
 			return
 		}
 
-		before := a.webProblem.Swap(new(problem.New(problem.AgentHTTP, config.Place("http"), err.Error())))
+		before := a.webProblem.Swap(new(problem.FromError(problem.AgentHTTP, config.Place("http"), err)))
 		if before == nil {
 			a.log.Warn("web UI and metrics are unavailable, retrying", "err", err)
 		}
@@ -78,7 +79,8 @@ func (a *Agent) runWeb(ctx context.Context) error {
 	var signInProblem *problem.Problem
 	adminToken, err := config.HTTP.AdminToken()
 	if err != nil {
-		signInProblem = new(problem.New(problem.AgentHTTP, config.Place("http.admin_token_file"), "the token is ignored until you fix this and restart the agent: "+err.Error()))
+		ignored := fmt.Errorf("the token is ignored until you fix this and restart the agent: %w", err)
+		signInProblem = new(problem.FromError(problem.AgentHTTP, config.Place("http.admin_token_file"), ignored))
 	}
 
 	var proxies []netip.Addr

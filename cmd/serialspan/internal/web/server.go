@@ -16,6 +16,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // Agent provides the data for the web UI and the metrics. Its methods must be safe for concurrent use.
@@ -100,7 +101,7 @@ func Run(ctx context.Context, config Config) error {
 	config.Logger = cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	listener, err := net.Listen("tcp", config.Listen)
 	if err != nil {
-		return fmt.Errorf("serve HTTP: %w; set http.listen to a free port on one of this host's addresses", err)
+		return problem.Advise(fmt.Errorf("serve HTTP: %w", err), "set http.listen to a free port on one of this host's addresses")
 	}
 
 	live, admin := newLive(config.Agent), newAdmin(&config)

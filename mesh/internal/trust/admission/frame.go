@@ -9,6 +9,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/canonical"
 	"github.com/serialspan/serialspan/mesh/internal/trust/keyring"
 	"github.com/serialspan/serialspan/mesh/internal/trust/removal"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 const (
@@ -39,7 +40,7 @@ var (
 	// ErrMessage is wrapped by the errors for messages that a correct member would never send.
 	ErrMessage = errors.New("not a valid admission message")
 	// ErrVersion means that the other side uses a different protocol version.
-	ErrVersion = errors.New("incompatible admission protocol version; update the older host")
+	ErrVersion = problem.Advise(errors.New("incompatible admission protocol version"), "update the older host")
 )
 
 // KeyTag names a secret without revealing it.

@@ -30,7 +30,12 @@ func (c *Cluster) CopyProblems(members []mesh.Member) (all []problem.Problem) {
 	)
 
 	if c.separated.Load() {
-		return []problem.Problem{problem.New(problem.IdentitySeparated, "identity", "this host has discarded its identity; restart the agent to join as a new member")}
+		return []problem.Problem{{
+			Code:   problem.IdentitySeparated,
+			Object: "identity",
+			Cause:  "this host has discarded its identity",
+			Next:   "restart the agent to join as a new member",
+		}}
 	}
 
 	all = slices.Concat(c.standInProblems(), c.provisionProblems())
@@ -41,11 +46,21 @@ func (c *Cluster) CopyProblems(members []mesh.Member) (all []problem.Problem) {
 	}
 
 	for _, clone := range c.Mesh.Copies() {
-		all = append(all, problem.Newf(problem.IdentityHasCopy, "host "+c.NameOf(clone.Of), "a copy%s is using its identity %s, and stays out of the cluster while the original is online; switch the copy off, or make it a separate member by running this on it: serialspan separate", atText(clone.Addresses), clone.Of.Short()))
+		all = append(all, problem.Problem{
+			Code:   problem.IdentityHasCopy,
+			Object: "host " + c.NameOf(clone.Of),
+			Cause:  fmt.Sprintf("a copy%s is using its identity %s, and stays out of the cluster while the original is online", atText(clone.Addresses), clone.Of.Short()),
+			Next:   "switch the copy off, or make it a separate member by running this on it: serialspan separate",
+		})
 	}
 	for _, m := range members {
 		if m.OtherBoard && m.State == mesh.Alive && !m.Self {
-			all = append(all, problem.Newf(problem.IdentityOtherBoard, "host "+m.Name, "%s; on that host, %s", withheld, choose))
+			all = append(all, problem.Problem{
+				Code:   problem.IdentityOtherBoard,
+				Object: "host " + m.Name,
+				Cause:  withheld,
+				Next:   "on that host, " + choose,
+			})
 		}
 	}
 	return all

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/faults"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -53,7 +54,7 @@ func (p Provision) Read() (*identity.Identity, error) {
 	case p.text != nil:
 		id, err := identity.Parse(*p.text)
 		if err != nil {
-			return nil, fmt.Errorf("read %v: %w; %s", p, err, provisionAdvice)
+			return nil, problem.Advise(fmt.Errorf("read %v: %w", p, err), provisionAdvice)
 		}
 		return id, nil
 	case p.path == "":
@@ -67,9 +68,9 @@ func (p Provision) Read() (*identity.Identity, error) {
 	case errors.Is(err, fs.ErrNotExist) && p.isOptional:
 		return nil, nil
 	case errors.Is(err, identity.ErrIdentity):
-		return nil, fmt.Errorf("%w; %s", err, provisionAdvice)
+		return nil, problem.Advise(err, provisionAdvice)
 	}
-	return nil, fmt.Errorf("%w; make that file readable by the agent's user, or correct node.identity_file", err)
+	return nil, problem.Advise(err, "make that file readable by the agent's user, or correct node.identity_file")
 }
 
 // has reports whether the provisioned identity is that of node.
@@ -106,7 +107,7 @@ func (c *Cluster) provisionProblems() []problem.Problem {
 	p := problem.Problem{Object: "provisioned identity"}
 	switch {
 	case err != nil:
-		p = problem.New(problem.IdentityUnreadable, p.Object, naming.Printable(err.Error()))
+		p = faults.Printable(problem.FromError(problem.IdentityUnreadable, p.Object, err))
 		p.Cause = "the agent could not start without its state: " + p.Cause
 	case id == nil && c.provision.isOptional:
 		p.Code = problem.NoteIdentityMissing

@@ -114,7 +114,7 @@ func (s *SecretFile) markWritten() {
 // Problems returns the problems of the secret file. The result may contain zero values, which the list of problems
 // ignores. inUse is the agent's present cluster.
 func (s *SecretFile) Problems(inUse identity.ClusterID) []problem.Problem {
-	all := append(s.writing.Diagnose(), problem.New(problem.SecretOtherCluster, secretFileKey, s.otherClusterProblem(inUse)))
+	all := append(s.writing.Diagnose(), s.otherClusterProblem(inUse))
 	if p := s.unsaved.Load(); p != nil {
 		all = append(all, *p)
 	}
@@ -125,31 +125,42 @@ const secretFileKey = "cluster.secret_file"
 
 // endWrite makes the result of a write visible to Problems, and unlocks s.writing.
 func (s *SecretFile) endWrite() {
-	s.unsaved.Store(new(problem.New(problem.SecretNotWritten, secretFileKey, s.problem())))
+	s.unsaved.Store(new(s.problem()))
 	s.writing.Unlock()
 }
 
-// problem returns the text of the problem for the status, or "" if there is none. The caller holds s.writing.
-func (s *SecretFile) problem() string {
+// problem returns the problem of the last write, or the zero value if it succeeded. The caller holds s.writing.
+func (s *SecretFile) problem() problem.Problem {
 	if s.err == nil {
-		return ""
+		return problem.Problem{}
 	}
 	if s.copyErr != nil {
-		return fmt.Sprintf("the new secret (key %d) is in use, but could not be saved to this file (%v) or to the state directory (%v), so a restart may lock this host out; "+
-			"make the disk writable, copy the secret file from another member to %s or its source, and only then restart the agent",
-			s.want.KeyNumber, s.err, s.copyErr, s.path)
+		return problem.Problem{
+			Code:   problem.SecretNotWritten,
+			Object: secretFileKey,
+			Cause:  fmt.Sprintf("the new secret (key %d) is in use, but could not be saved to this file (%v) or to the state directory (%v), so a restart may lock this host out", s.want.KeyNumber, s.err, s.copyErr),
+			Next:   fmt.Sprintf("make the disk writable, copy the secret file from another member to %s or its source, and only then restart the agent", s.path),
+		}
 	}
-	return fmt.Sprintf("the new secret (key %d) is in use, but could not be saved to this file: %v; copy %s to the file's source (a Kubernetes secret, a provisioning system), then restart the agent",
-		s.want.KeyNumber, s.err, s.copyPath())
+	return problem.Problem{
+		Code:   problem.SecretNotWritten,
+		Object: secretFileKey,
+		Cause:  fmt.Sprintf("the new secret (key %d) is in use, but could not be saved to this file: %v", s.want.KeyNumber, s.err),
+		Next:   fmt.Sprintf("copy %s to the file's source (a Kubernetes secret, a provisioning system), then restart the agent", s.copyPath()),
+	}
 }
 
-// otherClusterProblem returns the text of a problem if the file contains the secret of a different cluster than
-// inUse. Otherwise it returns "".
-func (s *SecretFile) otherClusterProblem(inUse identity.ClusterID) string {
+// otherClusterProblem returns a problem if the file contains the secret of a different cluster than inUse. Otherwise
+// it returns the zero value.
+func (s *SecretFile) otherClusterProblem(inUse identity.ClusterID) problem.Problem {
 	secret, err := identity.ReadSecretFile(s.path)
 	if err != nil || secret.Cluster == inUse {
-		return ""
+		return problem.Problem{}
 	}
-	return fmt.Sprintf("%s now contains the secret of a different cluster, %s, but the agent is still in the old cluster; restart the agent",
-		s.path, secret.Fingerprint())
+	return problem.Problem{
+		Code:   problem.SecretOtherCluster,
+		Object: secretFileKey,
+		Cause:  fmt.Sprintf("%s now contains the secret of a different cluster, %s, but the agent is still in the old cluster", s.path, secret.Fingerprint()),
+		Next:   "restart the agent",
+	}
 }

@@ -144,7 +144,7 @@ func (c *Cluster) TakeIdentityBack(ctx context.Context) (stoodIn identity.NodeID
 	}
 
 	if err := c.Store.SetNextIdentity(s.former); err != nil {
-		return stoodIn, fmt.Errorf("accept board: %w; free up space or repair the disk", err)
+		return stoodIn, problem.Advise(fmt.Errorf("accept board: %w", err), "free up space or repair the disk")
 	}
 
 	s.isRestored.Store(true)

@@ -305,7 +305,12 @@ func (c *Cluster) TrustProblems() []problem.Problem {
 		}
 
 		ignored = append(ignored, r.ID)
-		p := problem.Newf(problem.RemovalIgnored, "host "+c.NameOf(r.ID), "%s has removed it, but is not in cluster.admins here; to remove it here too: serialspan nodes remove %s", c.NameOf(r.By), r.ID)
+		p := problem.Problem{
+			Code:   problem.RemovalIgnored,
+			Object: "host " + c.NameOf(r.ID),
+			Cause:  fmt.Sprintf("%s has removed it, but is not in cluster.admins here", c.NameOf(r.By)),
+			Next:   fmt.Sprintf("to remove it here too: serialspan nodes remove %s", r.ID),
+		}
 		p.Actions = []problem.Action{control.RemoveNodeAction(r.ID)}
 		all = append(all, p)
 	}

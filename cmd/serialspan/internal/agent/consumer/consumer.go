@@ -241,7 +241,12 @@ func (c *Consumer) assistProblems() (all []problem.Problem) {
 		case x.AssistReason != "":
 			all = append(all, problem.New(problem.AttachmentNoAssist, "attachment "+x.Where, "the Zigbee assist is inactive: "+x.AssistReason))
 		default:
-			all = append(all, problem.Newf(problem.AttachmentNoAssist, "attachment "+x.Where, "the Z-Wave assist is inactive, because %q is shared (busy: share) or its host runs an older version; update that host, or remove one of the two settings", x.Device))
+			all = append(all, problem.Problem{
+				Code:   problem.AttachmentNoAssist,
+				Object: "attachment " + x.Where,
+				Cause:  fmt.Sprintf("the Z-Wave assist is inactive, because %q is shared (busy: share) or its host runs an older version", x.Device),
+				Next:   "update that host, or remove one of the two settings",
+			})
 		}
 	}
 	return all

@@ -117,7 +117,7 @@ func (h *Checker) factsOf(w waits.Wait, device registry.Device) waitFacts {
 	facts := waitFacts{
 		node:   cmp.Or(h.config.Cluster.NameOf(w.Owner), "of the device"),
 		device: device,
-		narrow: problem.New(problem.PathNarrow, "", h.config.Monitor.Narrow.Cause(w.Owner)),
+		narrow: h.config.Monitor.Narrow.Problem(w.Owner),
 	}
 	if why := use.ReasonOf(w.Cause); why.Kind == use.ReasonAway {
 		facts.awayDetail = h.config.Cluster.Entry(w.Owner, why.Device).Device.Detail

@@ -99,7 +99,7 @@ func (h *Checker) queuedBehind(w waits.Wait) error {
 		return nil
 	}
 	isUsedByMember := found.Device.State == registry.StateInUse && !found.Device.User.IsZero()
-	if !isUsedByMember || h.config.Monitor.Narrow.Cause(w.Owner) != "" {
+	if !isUsedByMember || !h.config.Monitor.Narrow.Problem(w.Owner).IsZero() {
 		return nil
 	}
 	_, isHere := h.config.Consumer.Waits.Holder(waits.Device{Owner: found.Owner, Name: found.Device.Name}, w.Key)

@@ -1,6 +1,7 @@
 package metered
 
 import (
+	"fmt"
 	"maps"
 	"sync"
 	"time"
@@ -56,7 +57,10 @@ func BudgetProblems(t mesh.Traffic, budget uint64) []problem.Problem {
 	if budget == 0 || used <= budget {
 		return nil
 	}
-	return []problem.Problem{problem.Newf(problem.AgentOverBudget, "mesh.metered_budget",
-		"this host has sent and received %.1f MB within a day, and its budget is %g MB; look for a busy device with `serialspan sessions`, or raise the budget",
-		float64(used)/1e6, float64(budget)/1e6)}
+	return []problem.Problem{{
+		Code:   problem.AgentOverBudget,
+		Object: "mesh.metered_budget",
+		Cause:  fmt.Sprintf("this host has sent and received %.1f MB within a day, and its budget is %g MB", float64(used)/1e6, float64(budget)/1e6),
+		Next:   "look for a busy device with `serialspan sessions`, or raise the budget",
+	}}
 }

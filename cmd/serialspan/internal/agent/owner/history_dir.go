@@ -2,6 +2,7 @@ package owner
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -198,15 +199,30 @@ func (d *HistoryDir) Problems() (all []problem.Problem) {
 		all = append(all, files[device].Stuck()...)
 		object := "history of " + device
 		if err := files[device].Err(); err != nil {
-			all = append(all, problem.Newf(problem.StateNotWritten, object, "it will not survive a restart: %v; free up space or repair the disk", err))
+			all = append(all, problem.Problem{
+				Code:   problem.StateNotWritten,
+				Object: object,
+				Cause:  fmt.Sprintf("it will not survive a restart: %v", err),
+				Next:   "free up space or repair the disk",
+			})
 		} else if err := files[device].readErr; err != nil {
-			all = append(all, problem.Newf(problem.StateDamaged, object, "stored bytes are missing: %v; check the disk, and restart the agent to dismiss this", err))
+			all = append(all, problem.Problem{
+				Code:   problem.StateDamaged,
+				Object: object,
+				Cause:  fmt.Sprintf("stored bytes are missing: %v", err),
+				Next:   "check the disk, and restart the agent to dismiss this",
+			})
 		}
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(d.staleSnapshot)) {
-		all = append(all, problem.Newf(problem.StateNotWritten, "state file "+historyDirName+"/"+name, "it is no longer needed, but it cannot be deleted: %v; repair the disk, or delete it by hand", d.staleSnapshot[name]))
+		all = append(all, problem.Problem{
+			Code:   problem.StateNotWritten,
+			Object: "state file " + historyDirName + "/" + name,
+			Cause:  fmt.Sprintf("it is no longer needed, but it cannot be deleted: %v", d.staleSnapshot[name]),
+			Next:   "repair the disk, or delete it by hand",
+		})
 	}
 	return all
 }

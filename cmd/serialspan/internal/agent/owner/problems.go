@@ -70,14 +70,33 @@ func (o *Owner) ruleProblems() []problem.Problem {
 		}
 		place := config.Place(fmt.Sprintf("devices.rules[%d]", i))
 		at := slices.IndexFunc(ports, func(p client.SerialPort) bool { return rule.Match.Matches(p.Candidate) })
+		var p problem.Problem
 		switch {
 		case at < 0:
-			all = append(all, problem.Newf(problem.RuleUnmatched, place, "no serial port matches it, so there is no device %q; plug the stick in, or correct the rule: `serialspan ports` lists the IDs", rule.Name).About(ruleSubject(rule)).HiddenBy(problem.OfRule(i)))
+			p = problem.Problem{
+				Code:   problem.RuleUnmatched,
+				Object: place,
+				Cause:  fmt.Sprintf("no serial port matches it, so there is no device %q", rule.Name),
+				Next:   "plug the stick in, or correct the rule: `serialspan ports` lists the IDs",
+			}
 		case ports[at].Skip == publish.SkipNoTTY:
-			all = append(all, problem.Newf(problem.RuleUnmatched, place, "the stick for device %q is plugged in, but %s; %s", rule.Name, ports[at].Why, ports[at].Next).About(ruleSubject(rule)).HiddenBy(problem.OfRule(i)))
+			p = problem.Problem{
+				Code:   problem.RuleUnmatched,
+				Object: place,
+				Cause:  fmt.Sprintf("the stick for device %q is plugged in, but %s", rule.Name, ports[at].Why),
+				Next:   ports[at].Next,
+			}
 		case strings.HasPrefix(ports[at].By, "devices.rules[") && ports[at].By != fmt.Sprintf("devices.rules[%d]", i):
-			all = append(all, problem.Newf(problem.RuleShadowed, place, "%s comes first and takes %s, so there is no device %q; put this rule before that one", ports[at].By, ports[at].Path, rule.Name).About(ruleSubject(rule)).HiddenBy(problem.OfRule(i)))
+			p = problem.Problem{
+				Code:   problem.RuleShadowed,
+				Object: place,
+				Cause:  fmt.Sprintf("%s comes first and takes %s, so there is no device %q", ports[at].By, ports[at].Path, rule.Name),
+				Next:   "put this rule before that one",
+			}
+		default:
+			continue
 		}
+		all = append(all, p.About(ruleSubject(rule)).HiddenBy(problem.OfRule(i)))
 	}
 	return all
 }
@@ -89,7 +108,8 @@ func (o *Owner) missingPathProblems() (all []problem.Problem) {
 	config := o.settings.Current()
 	for i, rule := range config.Devices.Rules {
 		if path := rule.Match.Path; path != "" && !o.portExists(path) {
-			all = append(all, problem.New(problem.RulePathMissing, config.Place(fmt.Sprintf("devices.rules[%d].match.path", i)), pathProblem(path)).About(ruleSubject(rule)).HiddenBy(problem.OfRule(i)))
+			p := problem.FromError(problem.RulePathMissing, config.Place(fmt.Sprintf("devices.rules[%d].match.path", i)), pathError(path))
+			all = append(all, p.About(ruleSubject(rule)).HiddenBy(problem.OfRule(i)))
 		}
 	}
 	return all
@@ -112,25 +132,26 @@ func (o *Owner) portExists(path string) bool {
 	return publish.PortExists(path)
 }
 
-func pathProblem(path string) string {
+// pathError returns why path is not a usable tty.
+func pathError(path string) error {
 	if runtime.GOOS == "windows" { // on Windows, os.Stat would open the port
-		return path + ` does not exist; plug the device in, or use a port listed by "serialspan ports"`
+		return problem.Advise(errors.New(path+" does not exist"), `plug the device in, or use a port listed by "serialspan ports"`)
 	}
 
 	info, err := os.Stat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		text := fmt.Sprintf("%q does not exist; plug the device in, or use the path of a different tty", path)
+		next := "plug the device in, or use the path of a different tty"
 		if near, _ := filepath.Glob("/dev/serial/by-id/*"); len(near) > 0 {
-			text += ", such as " + near[0]
+			next += ", such as " + near[0]
 		}
-		return text
+		return problem.Advise(fmt.Errorf("%q does not exist", path), next)
 	case err != nil:
-		return err.Error()
+		return err
 	case info.IsDir():
-		return fmt.Sprintf("%q is a directory; use the path of a tty", path)
+		return problem.Advise(fmt.Errorf("%q is a directory", path), "use the path of a tty")
 	case info.Mode()&fs.ModeCharDevice == 0:
-		return fmt.Sprintf("%q is not a tty; use the path of a tty", path)
+		return problem.Advise(fmt.Errorf("%q is not a tty", path), "use the path of a tty")
 	}
-	return fmt.Sprintf("%q cannot be used", path)
+	return fmt.Errorf("%q cannot be used", path)
 }

@@ -131,7 +131,7 @@ func (mon *Monitor) MayCheck(owner identity.NodeID) bool {
 // last known result.
 func (mon *Monitor) IsNarrow(ctx context.Context, owner identity.NodeID) bool {
 	if mon.cluster.IsMetered(owner) { // a measurement sends large datagrams, which cost money
-		return mon.Narrow.Cause(owner) != ""
+		return !mon.Narrow.Problem(owner).IsZero()
 	}
 	return mon.Narrow.IsNarrow(ctx, owner)
 }
@@ -157,7 +157,12 @@ func (mon *Monitor) contactProblems(s mesh.Status, members []mesh.Member) []prob
 		all = slices.DeleteFunc(all, func(p problem.Problem) bool { return p.Code == problem.NodeOffline })
 	}
 	if s.BeaconErr != nil && len(peers) == 0 && len(mon.settings.Current().Cluster.Join) == 0 {
-		all = append(all, problem.Newf(problem.JoinNoLAN, "local network", "cannot discover other hosts: %v; add a member's address to cluster.join, or set mesh.lan to false", s.BeaconErr))
+		all = append(all, problem.Problem{
+			Code:   problem.JoinNoLAN,
+			Object: "local network",
+			Cause:  fmt.Sprintf("cannot discover other hosts: %v", s.BeaconErr),
+			Next:   "add a member's address to cluster.join, or set mesh.lan to false",
+		})
 	}
 	return all
 }
@@ -197,13 +202,23 @@ func (mon *Monitor) meteredProblems(members []mesh.Member) []problem.Problem {
 	if len(old) > most {
 		old = append(old[:most], fmt.Sprintf("%d more", len(old)-most))
 	}
-	return []problem.Problem{problem.Newf(problem.VersionMetered, "mesh.metered", "an older version is running on %s, and does not reduce its traffic on metered links; update SerialSpan there", strings.Join(old, ", "))}
+	return []problem.Problem{{
+		Code:   problem.VersionMetered,
+		Object: "mesh.metered",
+		Cause:  fmt.Sprintf("an older version is running on %s, and does not reduce its traffic on metered links", strings.Join(old, ", ")),
+		Next:   "update SerialSpan there",
+	}}
 }
 
 // MemberProblems returns the problems with the names and versions of hosts.
 func (mon *Monitor) MemberProblems(s mesh.Status, members []mesh.Member) (all []problem.Problem) {
 	for _, source := range s.Joins.Sources[:min(len(s.Joins.Sources), 3)] {
-		all = append(all, problem.Newf(problem.AgentStrangeJoins, "join messages from "+source.Source.String(), "%d could not be decrypted; a host there may have a different secret (compare `serialspan secret id`)", source.Junk))
+		all = append(all, problem.Problem{
+			Code:   problem.AgentStrangeJoins,
+			Object: "join messages from " + source.Source.String(),
+			Cause:  fmt.Sprintf("%d could not be decrypted", source.Junk),
+			Next:   "a host there may have a different secret (compare `serialspan secret id`)",
+		})
 	}
 	names := make(map[string]*mesh.Member, len(members))
 	for i, m := range members {
@@ -212,11 +227,21 @@ func (mon *Monitor) MemberProblems(s mesh.Status, members []mesh.Member) (all []
 		}
 		// Replicas of one job may share a name, because they publish no devices that could be confused.
 		if other, taken := names[m.Name]; taken && !(m.Ephemeral && other.Ephemeral) {
-			all = append(all, problem.Newf(problem.NodeNameTwice, fmt.Sprintf("host name %q", m.Name), "both %s and %s use this name; set node.name on one of them, in its serialspan.yaml", other.ID.Short(), m.ID.Short()))
+			all = append(all, problem.Problem{
+				Code:   problem.NodeNameTwice,
+				Object: fmt.Sprintf("host name %q", m.Name),
+				Cause:  fmt.Sprintf("both %s and %s use this name", other.ID.Short(), m.ID.Short()),
+				Next:   "set node.name on one of them, in its serialspan.yaml",
+			})
 		}
 		names[m.Name] = &members[i]
 		if m.TooNew {
-			all = append(all, problem.Newf(problem.VersionTooNew, "host "+m.Name, "its SerialSpan %s cannot speak with this host's %s any more; update this host", m.Version, mon.cluster.Version))
+			all = append(all, problem.Problem{
+				Code:   problem.VersionTooNew,
+				Object: "host " + m.Name,
+				Cause:  fmt.Sprintf("its SerialSpan %s cannot speak with this host's %s any more", m.Version, mon.cluster.Version),
+				Next:   "update this host",
+			})
 		}
 	}
 	return all
@@ -234,11 +259,26 @@ func (mon *Monitor) RegistryProblems() []problem.Problem {
 		switch {
 		case slices.ContainsFunc(mon.mesh.Members(), func(m mesh.Member) bool { return m.ID == t.Peer && mon.Outdated.Has(m) }): // Outdated.Problems reports it
 		case errors.Is(t.Err, registrysync.ErrNotUnderstood):
-			all = append(all, problem.Newf(problem.RegistryNotUnderstood, "registry", "messages from host %s cannot be decoded, so devices may be missing here: %v; update SerialSpan on both hosts, or remove that host", node, t.Err))
+			all = append(all, problem.Problem{
+				Code:   problem.RegistryNotUnderstood,
+				Object: "registry",
+				Cause:  fmt.Sprintf("messages from host %s cannot be decoded, so devices may be missing here: %v", node, t.Err),
+				Next:   "update SerialSpan on both hosts, or remove that host",
+			})
 		case errors.Is(t.Err, registry.ErrFull):
-			all = append(all, problem.Newf(problem.RegistryFull, "registry", "it has no room for all the devices known to host %s: %v; publish fewer devices, or remove the host that publishes too many", node, t.Err))
-		case mon.Narrow.Cause(t.Peer) == "":
-			all = append(all, problem.Newf(problem.RegistryDiffers, "registry", "it is out of sync with other members, and syncing with host %s failed: %v; check the network between the two hosts: serialspan doctor", node, t.Err).HiddenBy(problem.OfNode(t.Peer)))
+			all = append(all, problem.Problem{
+				Code:   problem.RegistryFull,
+				Object: "registry",
+				Cause:  fmt.Sprintf("it has no room for all the devices known to host %s: %v", node, t.Err),
+				Next:   "publish fewer devices, or remove the host that publishes too many",
+			})
+		case mon.Narrow.Problem(t.Peer).IsZero():
+			all = append(all, problem.Problem{
+				Code:   problem.RegistryDiffers,
+				Object: "registry",
+				Cause:  fmt.Sprintf("it is out of sync with other members, and syncing with host %s failed: %v", node, t.Err),
+				Next:   "check the network between the two hosts: serialspan doctor",
+			}.HiddenBy(problem.OfNode(t.Peer)))
 		}
 	}
 	return all

@@ -64,10 +64,10 @@ func NewNarrowPaths(config NarrowConfig) *NarrowPaths {
 
 // suspectPath is the state of a path on which communication has failed.
 type suspectPath struct {
-	first, last time.Time // the times of the first and the latest failure
-	due         time.Time // the time of the next measurement
-	path        string    // the value of mesh.Member.Path at the last measurement
-	cause       string    // the problem, as "cause; what to do"; empty unless the path is known to be narrow
+	first, last time.Time       // the times of the first and the latest failure
+	due         time.Time       // the time of the next measurement
+	path        string          // the value of mesh.Member.Path at the last measurement
+	fault       problem.Problem // zero unless the path is known to be narrow
 }
 
 // Suspect records that a member is not responding on a stream. since is when the failure began, or zero if that
@@ -81,7 +81,7 @@ func (n *NarrowPaths) Suspect(id identity.NodeID, since time.Time) {
 		n.paths[id] = p
 	}
 	p.last = now
-	if since.After(p.first) && p.cause == "" { // the earlier measurements were for a different fault
+	if since.After(p.first) && p.fault.IsZero() { // the earlier measurements were for a different fault
 		p.first = now
 		p.due = now
 	}
@@ -90,24 +90,25 @@ func (n *NarrowPaths) Suspect(id identity.NodeID, since time.Time) {
 	}
 }
 
-// Cause returns the description of the narrow path to a member, or "" if the path is not known to be narrow.
-func (n *NarrowPaths) Cause(id identity.NodeID) string {
+// Problem returns the problem of the narrow path to a member, without an object. It returns the zero value if the
+// path is not known to be narrow.
+func (n *NarrowPaths) Problem(id identity.NodeID) problem.Problem {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if p := n.paths[id]; p != nil {
-		return p.cause
+		return p.fault
 	}
-	return ""
+	return problem.Problem{}
 }
 
-// causes returns the descriptions of all narrow paths.
-func (n *NarrowPaths) causes() map[identity.NodeID]string {
+// faults returns the problems of all narrow paths.
+func (n *NarrowPaths) faults() map[identity.NodeID]problem.Problem {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	all := map[identity.NodeID]string{}
+	all := map[identity.NodeID]problem.Problem{}
 	for id, p := range n.paths {
-		if p.cause != "" {
-			all[id] = p.cause
+		if !p.fault.IsZero() {
+			all[id] = p.fault
 		}
 	}
 	return all
@@ -124,10 +125,10 @@ func (n *NarrowPaths) due(paths map[identity.NodeID]string) (ids []identity.Node
 			p.due = now
 		}
 		switch {
-		case p.cause == "" && now.Sub(p.last) > 2*narrowPoll:
+		case p.fault.IsZero() && now.Sub(p.last) > 2*narrowPoll:
 			delete(n.paths, id)
 		case paths[id] == "" && now.Sub(p.due) > maxMeasurementPause:
-			p.cause = ""
+			p.fault = problem.Problem{}
 		case paths[id] != "" && !now.Before(p.due) && len(ids) < maxParallelMeasurements:
 			ids = append(ids, id)
 		}
@@ -137,22 +138,22 @@ func (n *NarrowPaths) due(paths map[identity.NodeID]string) (ids []identity.Node
 
 // recordMeasurement records the result of a measurement. The longer a path has been suspect, the longer the
 // pause before the next measurement.
-func (n *NarrowPaths) recordMeasurement(id identity.NodeID, path, cause string) {
+func (n *NarrowPaths) recordMeasurement(id identity.NodeID, path string, fault problem.Problem) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	p := n.paths[id]
 	if p == nil {
 		return
 	}
-	if cause == "" && p.cause != "" {
+	if fault.IsZero() && !p.fault.IsZero() {
 		p.first = time.Now()
 	}
 	pause := min(time.Since(p.first), maxMeasurementPause)
-	if cause != "" {
+	if !fault.IsZero() {
 		pause = maxMeasurementPause
 	}
 	p.path = path
-	p.cause = cause
+	p.fault = fault
 	p.due = time.Now().Add(pause)
 }
 
@@ -193,14 +194,15 @@ func (n *NarrowPaths) Run(ctx context.Context) {
 	}
 }
 
-// measurePath measures the path to a member. It returns a description if the path is narrow, and "" otherwise.
-func (n *NarrowPaths) measurePath(ctx context.Context, id identity.NodeID) string {
+// measurePath measures the path to a member. It returns a problem if the path is narrow, and the zero value
+// otherwise.
+func (n *NarrowPaths) measurePath(ctx context.Context, id identity.NodeID) problem.Problem {
 	trial, cancel := context.WithTimeout(ctx, measurementTimeout)
 	defer cancel()
 	size, err := n.config.Mesh.TryPathSize(trial, id)
 	isMeasured := err == nil && size.There != 0
 	if !isMeasured || isWide(size) || !n.IsNarrow(ctx, id) {
-		return ""
+		return problem.Problem{}
 	}
 
 	direction, largest := "to", size.There
@@ -214,11 +216,17 @@ func (n *NarrowPaths) measurePath(ctx context.Context, id identity.NodeID) strin
 	}
 
 	if size.Headers == 0 {
-		return fmt.Sprintf("large datagrams %s host %s get lost (%s): %d bytes arrive, but SerialSpan needs %d; %sallow IP fragments in the firewalls between %s and both hosts, or forward a UDP port for a direct path, which uses smaller packets",
-			direction, node, size.Path, largest, size.Data, update, cmp.Or(client.RelayOf(size.Path), size.Path))
+		return problem.Problem{
+			Code:  problem.PathNarrow,
+			Cause: fmt.Sprintf("large datagrams %s host %s get lost (%s): %d bytes arrive, but SerialSpan needs %d", direction, node, size.Path, largest, size.Data),
+			Next:  fmt.Sprintf("%sallow IP fragments in the firewalls between %s and both hosts, or forward a UDP port for a direct path, which uses smaller packets", update, cmp.Or(client.RelayOf(size.Path), size.Path)),
+		}
 	}
-	return fmt.Sprintf("large datagrams %s host %s get lost (%s): IP packets of %d bytes arrive, but SerialSpan needs %d; %sallow IP fragments in the firewalls along the path and set the MTU of the route to %[4]d, or use a link with an MTU of at least %[5]d",
-		direction, node, size.Path, largest+size.Headers, size.Data+size.Headers, update)
+	return problem.Problem{
+		Code:  problem.PathNarrow,
+		Cause: fmt.Sprintf("large datagrams %s host %s get lost (%s): IP packets of %d bytes arrive, but SerialSpan needs %d", direction, node, size.Path, largest+size.Headers, size.Data+size.Headers),
+		Next:  fmt.Sprintf("%sallow IP fragments in the firewalls along the path and set the MTU of the route to %d, or use a link with an MTU of at least %d", update, largest+size.Headers, size.Data+size.Headers),
+	}
 }
 
 // isWide reports whether the largest datagrams of a stream get through.
@@ -238,10 +246,10 @@ func (n *NarrowPaths) IsNarrow(ctx context.Context, id identity.NodeID) bool {
 func (n *NarrowPaths) Check(ctx context.Context, isSkipped func(identity.NodeID) bool) {
 	var measuring sync.WaitGroup
 	defer measuring.Wait()
-	for id := range n.causes() {
+	for id := range n.faults() {
 		measuring.Go(func() {
 			if !isSkipped(id) && !n.IsNarrow(ctx, id) && ctx.Err() == nil {
-				n.recordMeasurement(id, "", "")
+				n.recordMeasurement(id, "", problem.Problem{})
 			}
 		})
 	}
@@ -249,10 +257,10 @@ func (n *NarrowPaths) Check(ctx context.Context, isSkipped func(identity.NodeID)
 
 // Problems lists the narrow paths.
 func (n *NarrowPaths) Problems() []problem.Problem {
-	causes := n.causes()
 	var all []problem.Problem
-	for id, cause := range causes {
-		all = append(all, problem.New(problem.PathNarrow, "path to "+n.config.NameOf(id), cause).About(problem.OfNode(id)))
+	for id, p := range n.faults() {
+		p.Object = "path to " + n.config.NameOf(id)
+		all = append(all, p.About(problem.OfNode(id)))
 	}
 	slices.SortFunc(all, func(a, b problem.Problem) int { return strings.Compare(a.Object, b.Object) })
 	return all

@@ -47,11 +47,11 @@ func TestOnlySuspectPathsAreMeasured(t *testing.T) {
 		}
 
 		m.passes.Store(1280)
-		if paths.Check(t.Context(), func(identity.NodeID) bool { return true }); paths.Cause(garage) == "" {
+		if paths.Check(t.Context(), func(identity.NodeID) bool { return true }); paths.Problem(garage).String() == "" {
 			t.Error("Check measured the path to a member that it should skip")
 		}
 		paths.Check(t.Context(), func(identity.NodeID) bool { return false })
-		if cause := paths.Cause(garage); cause != "" {
+		if cause := paths.Problem(garage).String(); cause != "" {
 			t.Errorf("the cause is %q after the path recovered, want none", cause)
 		}
 	})

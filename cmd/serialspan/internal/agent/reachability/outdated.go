@@ -3,6 +3,7 @@ package reachability
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -121,7 +122,12 @@ func (o *OutdatedMembers) Run(ctx context.Context) {
 func (o *OutdatedMembers) Problems(members []mesh.Member) (all []problem.Problem) {
 	for _, m := range members {
 		if m.State == mesh.Alive && o.Has(m) {
-			all = append(all, problem.Newf(problem.VersionTooOld, "host "+m.Name, "its SerialSpan %s is older than 0.1.0, so the two hosts cannot use each other's devices; update SerialSpan on %s", m.Version, m.Name))
+			all = append(all, problem.Problem{
+				Code:   problem.VersionTooOld,
+				Object: "host " + m.Name,
+				Cause:  fmt.Sprintf("its SerialSpan %s is older than 0.1.0, so the two hosts cannot use each other's devices", m.Version),
+				Next:   "update SerialSpan on " + m.Name,
+			})
 		}
 	}
 	return all

@@ -9,15 +9,15 @@ import (
 	"os"
 	"slices"
 
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/faults"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/hostnet"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
-	"github.com/serialspan/serialspan/registry/naming"
 )
 
 const (
-	openUDP    = "; check that the agent there is running, and that firewalls along the path let UDP through"
+	openUDP    = "check that the agent there is running, and that firewalls along the path let UDP through"
 	orEditJoin = ", or correct cluster.join"
 	// noWebSocket is appended to openUDP.
 	noWebSocket = ". UDP may be blocked here, and no member is known to offer a WebSocket: if only HTTPS gets out, set mesh.websocket on a member and add its URL to cluster.join"
@@ -37,7 +37,12 @@ func JoinProblems(seeds []Seed, members []mesh.Member, alive []identity.NodeID) 
 
 	if !slices.ContainsFunc(all, func(p problem.Problem) bool { return p.Code == problem.JoinNoAnswer }) {
 		if m, addr := blockedMember(seeds, members, alive); addr.IsValid() {
-			all = append(all, problem.New(problem.JoinNoAnswer, "host "+m.Name, "no response from "+addr.String()+openUDP+noWebSocket).About(joinSubject(m.ID, false, alive)))
+			all = append(all, problem.Problem{
+				Code:   problem.JoinNoAnswer,
+				Object: "host " + m.Name,
+				Cause:  "no response from " + addr.String(),
+				Next:   openUDP + noWebSocket,
+			}.About(joinSubject(m.ID, false, alive)))
 		}
 	}
 
@@ -47,8 +52,9 @@ func JoinProblems(seeds []Seed, members []mesh.Member, alive []identity.NodeID) 
 		if m.WebSocketErr == nil || isProbablyOff {
 			continue
 		}
-		if text := naming.Printable(m.WebSocketErr.Error()); !slices.Contains(problem.Texts(all), text) {
-			p := problem.Parse(problem.JoinWebSocket, text).About(joinSubject(m.ID, m.Heard >= 0, alive))
+		p := faults.Printable(faults.Of(problem.JoinWebSocket, m.WebSocketErr))
+		if !slices.Contains(problem.Texts(all), p.String()) { // a seed may have the same URL
+			p = p.About(joinSubject(m.ID, m.Heard >= 0, alive))
 			if m.Path != "" && m.Path != "websocket" {
 				p = asSecondaryPath(p, m.ID)
 			}
@@ -100,7 +106,12 @@ func seedProblems(s Seed, seeds []Seed, members []mesh.Member, alive []identity.
 		return outdated(problem.JoinNoAnswer, removed)
 	case isUnreached && isDown:
 		// Silence.Problems turns this symptom into a problem about the member itself.
-		offline := problem.New(problem.NodeOffline, object, "it is not responding; check that its host is on"+orEditJoin).About(problem.OfNode(s.Member))
+		offline := problem.Problem{
+			Code:   problem.NodeOffline,
+			Object: object,
+			Cause:  "it is not responding",
+			Next:   "check that its host is on" + orEditJoin,
+		}.About(problem.OfNode(s.Member))
 		if s.isSilent() {
 			return []problem.Problem{offline}
 		}
@@ -121,13 +132,19 @@ func (s Seed) isSilent() bool {
 
 // seedFault converts a seed's error to a problem. It may return none.
 func seedFault(s Seed, seeds []Seed, members []mesh.Member, alive []identity.NodeID) []problem.Problem {
-	id, text := s.Member, naming.Printable(s.Err.Error())
+	id := s.Member
 	_, isLookup := errors.AsType[*net.DNSError](s.Err)
-	p := problem.Parse(problem.JoinFailed, text).OrNext("check cluster.join, and run `serialspan status` on that host").About(joinSubject(id, !s.Node.IsZero(), alive))
+	p := faults.Printable(faults.Of(problem.JoinFailed, s.Err)).About(joinSubject(id, !s.Node.IsZero(), alive))
+	p = p.OrNext("check cluster.join, and run `serialspan status` on that host")
 
 	switch isURL := mesh.IsURL(s.Address); {
 	case errors.Is(s.Err, mesh.ErrNoAnswer) && !s.Node.IsZero(): // the seed has responded before, so the secret is right and no firewall blocks it
-		p = problem.New(problem.NodeOffline, "join address "+s.Address, "it has stopped responding; check that its host is on"+orEditJoin).About(p.Subject)
+		p = problem.Problem{
+			Code:   problem.NodeOffline,
+			Object: "join address " + s.Address,
+			Cause:  "it has stopped responding",
+			Next:   "check that its host is on" + orEditJoin,
+		}.About(p.Subject)
 	case isURL && slices.Contains(alive, id):
 		p.Code = problem.NoteWebSocket
 		p.Subject = ""
@@ -138,12 +155,12 @@ func seedFault(s Seed, seeds []Seed, members []mesh.Member, alive []identity.Nod
 	case isURL && !mesh.IsRefusal(s.Err):
 		p.Code = problem.JoinWebSocket
 	case errors.Is(s.Err, mesh.ErrNoAnswer) || errors.Is(s.Err, os.ErrPermission):
-		text += openUDP + orEditJoin
+		p.Code = problem.JoinNoAnswer
+		p.Next = openUDP + orEditJoin
 		isDistant := !s.IsLocal && slices.ContainsFunc(s.Addrs, func(at netip.AddrPort) bool { return isFar(at, members) })
 		if isDistant && seemsBlocked(seeds, members, alive) {
-			text += noWebSocket
+			p.Next += noWebSocket
 		}
-		p = problem.Parse(problem.JoinNoAnswer, text).About(p.Subject)
 	case isLookup && s.Node.IsZero():
 		p.Subject = ""
 	}

@@ -25,7 +25,7 @@ func silentSeed(address string, member identity.NodeID) reachability.Seed {
 func TestJoinProblems(t *testing.T) {
 	const blocked, url = "no member is known to offer a WebSocket", "wss://hub.example.net"
 	silent := silentSeed("203.0.113.9:51821", identity.NodeID{})
-	refused := errors.New("WebSocket " + url + ": refused; check it")
+	refused := problem.Advise(errors.New("WebSocket "+url+": refused"), "check it")
 	other := identity.NodeID{1}
 
 	for name, c := range map[string]struct {
@@ -99,7 +99,7 @@ func TestFailingPathHidesNoOtherProblem(t *testing.T) {
 	seed := []reachability.Seed{silentSeed(at.String(), garage)}
 	relayed := mesh.Member{ID: garage, Name: "garage", State: mesh.Alive, Path: "via cloud", Endpoints: []netip.AddrPort{at}}
 	noWebSocket, off := relayed, relayed
-	noWebSocket.WebSocketErr = errors.New("WebSocket wss://garage.example.net: refused; check it")
+	noWebSocket.WebSocketErr = problem.Advise(errors.New("WebSocket wss://garage.example.net: refused"), "check it")
 	off.State, off.Path, off.Heard = mesh.Dead, "", time.Minute
 	unplugged := problem.New(problem.DeviceUnplugged, "device lock", "unplugged; plug it in").HiddenBy(problem.OfNode(garage))
 	offline := problem.New(problem.NodeOffline, "host garage", "offline; switch it on").About(problem.OfNode(garage))

@@ -159,15 +159,27 @@ func lockProblem(config configs.Config, mark savedMark, recordedDefault string) 
 		if recordedDefault != "" {
 			next = fmt.Sprintf(nextUnchanged, recordedDefault)
 		}
-		return problem.New(problem.ConfigEmpty, mark.Path,
-			"the agent started without this file, which restricted access, so nobody may open this host's devices; "+next)
+		return problem.Problem{
+			Code:   problem.ConfigEmpty,
+			Object: mark.Path,
+			Cause:  "the agent started without this file, which restricted access, so nobody may open this host's devices",
+			Next:   next,
+		}
 	}
 	if config.IsFileEmpty() {
-		return problem.New(problem.ConfigEmpty, config.File,
-			"the file is empty, and the last valid one restricted access, so nobody may open this host's devices; "+nextEmpty)
+		return problem.Problem{
+			Code:   problem.ConfigEmpty,
+			Object: config.File,
+			Cause:  "the file is empty, and the last valid one restricted access, so nobody may open this host's devices",
+			Next:   nextEmpty,
+		}
 	}
-	return problem.New(problem.ConfigEmpty, config.File,
-		"hosts outside the allowlist could join while the file was empty, so nobody may open this host's devices; restart the agent")
+	return problem.Problem{
+		Code:   problem.ConfigEmpty,
+		Object: config.File,
+		Cause:  "hosts outside the allowlist could join while the file was empty, so nobody may open this host's devices",
+		Next:   "restart the agent",
+	}
 }
 
 // locked returns a copy of the policy that gives access to nobody.

@@ -8,12 +8,12 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/faults"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/spelling"
 	"github.com/serialspan/serialspan/mesh/system"
-	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // The values of problem.Problem.Location for the private files that the next start must read.
@@ -52,7 +52,7 @@ func identityProblems(stateDir string) []problem.Problem {
 }
 
 func cannotStart(location string, err error) problem.Problem {
-	p := problem.New(problem.ConfigInvalid, location, naming.Printable(err.Error()))
+	p := faults.Printable(problem.FromError(problem.ConfigInvalid, location, err))
 	p.Cause = "the agent cannot start again: " + p.Cause
 	p.Location = location
 	return p

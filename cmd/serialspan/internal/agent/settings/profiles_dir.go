@@ -86,7 +86,12 @@ func unreadProfiles(config configs.Config) []problem.Problem {
 	entries, _ := os.ReadDir(config.Devices.ProfilesDir) // loadProfiles reports an error
 	for _, entry := range entries {
 		if name := entry.Name(); isShadowed(config.Devices.ProfilesDir, name) {
-			all = append(all, problem.Newf(problem.ConfigProfileUnread, config.Place("devices.profiles_dir"), "%q is ignored, because a .yaml file with the same name exists; remove or rename one of them", name))
+			all = append(all, problem.Problem{
+				Code:   problem.ConfigProfileUnread,
+				Object: config.Place("devices.profiles_dir"),
+				Cause:  fmt.Sprintf("%q is ignored, because a .yaml file with the same name exists", name),
+				Next:   "remove or rename one of them",
+			})
 		}
 	}
 	return all

@@ -11,8 +11,10 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/faults"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/configs/profiles"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // bridgePolicy translates the section devices of the configuration into the types of the
@@ -28,7 +30,7 @@ func bridgePolicy(config configs.Config) (profile.Policy, error) {
 		place := config.Place(fmt.Sprintf("devices.rules[%d]", i))
 		result, err := config.BridgeRule(r)
 		if err := cmp.Or(err, result.Check()); err != nil {
-			return profile.Policy{}, fmt.Errorf("%s: %w", place, err)
+			return profile.Policy{}, faults.At(place, err)
 		}
 		if p := result.ProfileProblem(known); !p.IsZero() {
 			return profile.Policy{}, &configs.Problem{Source: place, Text: p.String(), Cause: p.Summary(), Next: p.Next}
@@ -38,7 +40,7 @@ func bridgePolicy(config configs.Config) (profile.Policy, error) {
 
 	allowed, access, err := config.Cluster.RuleMembers(config.Devices.DefaultAllow)
 	if err != nil {
-		return profile.Policy{}, fmt.Errorf("%s: %w", config.Place("devices.default_allow"), err)
+		return profile.Policy{}, faults.At(config.Place("devices.default_allow"), err)
 	}
 	if config.Node.Ephemeral {
 		config.Devices.Publish = "listed" // an ephemeral host has no rules either, so it publishes nothing
@@ -76,7 +78,7 @@ func loadProfiles(config configs.Config) ([]profile.Profile, error) {
 
 	entries, err := os.ReadDir(config.Devices.ProfilesDir)
 	if err != nil {
-		return nil, fmt.Errorf("%s: read profiles: %w", config.Place("devices.profiles_dir"), err)
+		return nil, faults.At(config.Place("devices.profiles_dir"), fmt.Errorf("read profiles: %w", err))
 	}
 
 	var own []profile.Profile
@@ -92,7 +94,7 @@ func loadProfiles(config configs.Config) ([]profile.Profile, error) {
 			err = fmt.Errorf("%s: longer than %d bytes", file, maxProfileFile)
 		}
 		if err == nil && info.Mode()&fs.ModeNamedPipe != 0 { // opening it would block
-			err = fmt.Errorf("%s: it is a named pipe; remove it, or replace it with a regular file", file)
+			err = problem.Advise(fmt.Errorf("%s: it is a named pipe", file), "remove it, or replace it with a regular file")
 		}
 
 		var data []byte
@@ -111,7 +113,7 @@ func loadProfiles(config configs.Config) ([]profile.Profile, error) {
 		return nil, err
 	}
 	if err := profile.CheckSet(own); err != nil {
-		return nil, fmt.Errorf("%s: %w", config.Place("devices.profiles_dir"), err)
+		return nil, faults.At(config.Place("devices.profiles_dir"), err)
 	}
 	return profile.Overlay(all, own), nil
 }

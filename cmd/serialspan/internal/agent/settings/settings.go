@@ -24,6 +24,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/pathwatch"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/faults"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/configs"
@@ -128,7 +129,12 @@ func (s *Settings) fileProblems() []problem.Problem {
 		all = append(all, invalidProblems(s.fileErr, s.config.File)...)
 	}
 	for _, key := range s.restartKeys {
-		all = append(all, problem.New(problem.ConfigRestart, s.config.Place(key), "changed; restart the agent to apply it"))
+		all = append(all, problem.Problem{
+			Code:   problem.ConfigRestart,
+			Object: s.config.Place(key),
+			Cause:  "changed",
+			Next:   "restart the agent to apply it",
+		})
 	}
 	return all
 }
@@ -157,8 +163,12 @@ func invalidProblems(err error, file string) (all []problem.Problem) {
 			where.Source = inProfile.Source
 			where.Line = inProfile.Line
 		}
-		for line := range strings.SplitSeq(err.Error(), "\n") {
-			p := problem.Parse(problem.ConfigInvalid, line+kept)
+		for _, p := range faults.List(problem.ConfigInvalid, err) {
+			if p.Next != "" {
+				p.Next += kept
+			} else {
+				p.Cause += kept
+			}
 			p.Location = where.Location()
 			all = append(all, p)
 		}
@@ -196,7 +206,7 @@ func (s *Settings) Reload() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err == nil && config.IsFileEmpty() && !s.config.IsFileEmpty() {
-		err = fmt.Errorf("%s: %w; %s", config.File, errEmptied, nextEmpty)
+		err = problem.Advise(fmt.Errorf("%s: %w", config.File, errEmptied), nextEmpty)
 	}
 	var policy profile.Policy
 	if err == nil {
@@ -302,7 +312,12 @@ func Notes(config configs.Config) []problem.Problem {
 			meaning = "devices.default_allow"
 		}
 		cause := "the list is empty, which means " + meaning + " if it has always been empty, and nobody if it or allow_read ever had an entry"
-		all = append(all, problem.New(problem.NoteEmptyAllow, config.Place(fmt.Sprintf("devices.rules[%d].allow", i)), cause+"; use allow: all or allow: none"))
+		all = append(all, problem.Problem{
+			Code:   problem.NoteEmptyAllow,
+			Object: config.Place(fmt.Sprintf("devices.rules[%d].allow", i)),
+			Cause:  cause,
+			Next:   "use allow: all or allow: none",
+		})
 	}
 	return all
 }
@@ -315,17 +330,29 @@ func fileNotes(config configs.Config, known []profile.Profile) (all []problem.Pr
 	}
 	for i, rule := range config.Devices.Rules {
 		if g, _ := profile.ParseGateway(rule.Connect); strings.EqualFold(rule.Kind, "modbus") && rule.Protocol == "" && !g.Modbus {
-			all = append(all, problem.New(problem.NoteKindModbus, config.Place(fmt.Sprintf("devices.rules[%d].kind", i)),
-				"modbus is only a label here, and does not create a Modbus bus; for a bus that programs share, add protocol: modbus"))
+			all = append(all, problem.Problem{
+				Code:   problem.NoteKindModbus,
+				Object: config.Place(fmt.Sprintf("devices.rules[%d].kind", i)),
+				Cause:  "modbus is only a label here, and does not create a Modbus bus",
+				Next:   "for a bus that programs share, add protocol: modbus",
+			})
 		}
 		if meant := profile.MeantKind(known, rule.Kind); meant != "" {
-			all = append(all, problem.Newf(problem.NoteKindSpelling, config.Place(fmt.Sprintf("devices.rules[%d].kind", i)),
-				"%q is not %s, so the device gets no profile of that kind; use kind: %[2]s", rule.Kind, meant))
+			all = append(all, problem.Problem{
+				Code:   problem.NoteKindSpelling,
+				Object: config.Place(fmt.Sprintf("devices.rules[%d].kind", i)),
+				Cause:  fmt.Sprintf("%q is not %s, so the device gets no profile of that kind", rule.Kind, meant),
+				Next:   "use kind: " + meant,
+			})
 		}
 	}
 	for _, name := range config.Cluster.ShadowedWords() {
-		all = append(all, problem.Newf(problem.NoteAliasIsWord, config.Place("cluster.nodes."+name),
-			"in a rule's allow and allow_read, %q refers to this alias, not to the keyword %[1]s; rename the alias", name))
+		all = append(all, problem.Problem{
+			Code:   problem.NoteAliasIsWord,
+			Object: config.Place("cluster.nodes." + name),
+			Cause:  fmt.Sprintf("in a rule's allow and allow_read, %q refers to this alias, not to the keyword %[1]s", name),
+			Next:   "rename the alias",
+		})
 	}
 	return all
 }

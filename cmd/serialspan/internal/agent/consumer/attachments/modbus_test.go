@@ -28,13 +28,13 @@ func TestModbusProblem(t *testing.T) {
 		{client.AttachmentSpec{AnswerWithin: 1}, plain, "answer_within has no effect"},
 		{client.AttachmentSpec{Modbus: ":502"}, plain, "Modbus TCP clients get no responses"},
 	} {
-		if got, _, _ := strings.Cut(ModbusProblem(row.spec, row.device, "attic"), ","); got != row.want {
+		if got, _, _ := strings.Cut(ModbusProblem(row.spec, row.device, "attic").Cause, ","); got != row.want {
 			t.Errorf("ModbusProblem(%+v, %+v) = %q, want %q", row.spec, row.device, got, row.want)
 		}
 	}
 
 	plain.Hardware.Path = "tcp://inverter:502"
-	if got := ModbusProblem(client.AttachmentSpec{Modbus: ":502"}, plain, "attic"); !strings.Contains(got, "use modbus://") {
+	if got := ModbusProblem(client.AttachmentSpec{Modbus: ":502"}, plain, "attic").Next; !strings.Contains(got, "use modbus://") {
 		t.Errorf("problem for a gateway without a protocol is %q, want advice to use modbus://", got)
 	}
 }

@@ -99,7 +99,12 @@ func (s *Set) SilentProblems(devices []client.Device, self identity.NodeID, used
 		if d.Device.User != self && !used[waits.Device{Owner: d.NodeID, Name: d.Name}] && !s.isAttached(d) {
 			continue
 		}
-		all = append(all, problem.Newf(problem.DeviceSilent, "device "+d.Name, "silent: %s, although the network to %s is fine and the port there is open; %s", naming.Printable(d.Silent), d.Node, publish.SilenceAdvice(d.Device, d.Name+"@"+d.Node)).HiddenBy(resolver.Subject(d.NodeID, d.Name, self), problem.OfNode(d.NodeID)))
+		all = append(all, problem.Problem{
+			Code:   problem.DeviceSilent,
+			Object: "device " + d.Name,
+			Cause:  fmt.Sprintf("silent: %s, although the network to %s is fine and the port there is open", naming.Printable(d.Silent), d.Node),
+			Next:   publish.SilenceAdvice(d.Device, d.Name+"@"+d.Node),
+		}.HiddenBy(resolver.Subject(d.NodeID, d.Name, self), problem.OfNode(d.NodeID)))
 	}
 	return all
 }
@@ -125,8 +130,9 @@ func (s *Set) modbusProblems() (all []problem.Problem) {
 	s.mu.Unlock()
 	for _, spec := range specs {
 		if found, err := s.resolve(spec.Device); err == nil {
-			if text := ModbusProblem(spec, found.Device, found.OwnerName); text != "" {
-				all = append(all, problem.New(problem.AttachmentNoEffect, "attachment "+spec.Where(), text))
+			if p := ModbusProblem(spec, found.Device, found.OwnerName); !p.IsZero() {
+				p.Object = "attachment " + spec.Where()
+				all = append(all, p)
 			}
 		}
 	}
@@ -147,22 +153,25 @@ func (s *Set) WithoutObsoleteNotes(all []problem.Problem, attached []use.Status)
 	})
 }
 
-// ModbusProblem returns "cause; what to do" if an option of the attachment has no effect on its device.
-func ModbusProblem(spec client.AttachmentSpec, device registry.Device, owner string) string {
+// ModbusProblem returns a problem, without an object, if an option of the attachment has no effect on its device.
+func ModbusProblem(spec client.AttachmentSpec, device registry.Device, owner string) problem.Problem {
 	effect := ""
 	switch {
 	case slices.Contains(device.Capabilities, session.CapabilityModbus):
 		if spec.Line.IsZero() || device.RuleLine == "" || spec.Line.String() == device.RuleLine {
-			return ""
+			return problem.Problem{}
 		}
-		return fmt.Sprintf("line %v has no effect, since the Modbus bus %s keeps %s; remove it, or set it in the device's rule on host %s",
-			spec.Line, device.Name, naming.Printable(device.RuleLine), owner)
+		return problem.Problem{
+			Code:  problem.AttachmentNoEffect,
+			Cause: fmt.Sprintf("line %v has no effect, since the Modbus bus %s keeps %s", spec.Line, device.Name, naming.Printable(device.RuleLine)),
+			Next:  "remove it, or set it in the device's rule on host " + owner,
+		}
 	case spec.Kind() == client.KindModbus:
 		effect = "Modbus TCP clients get no responses"
 	case spec.AnswerWithin != 0:
 		effect = "answer_within has no effect"
 	default:
-		return ""
+		return problem.Problem{}
 	}
 
 	command := "serialspan publish " + naming.ShellWord(device.Name) + " --protocol modbus"
@@ -170,5 +179,9 @@ func ModbusProblem(spec client.AttachmentSpec, device registry.Device, owner str
 	if strings.HasPrefix(device.Hardware.Path, "tcp://") {
 		next = "use modbus:// instead of tcp:// there if the gateway speaks Modbus TCP, or, if it forwards RTU, run on that host: " + command
 	}
-	return fmt.Sprintf("%s, since host %s does not run %s as a Modbus bus; %s", effect, owner, device.Name, next)
+	return problem.Problem{
+		Code:  problem.AttachmentNoEffect,
+		Cause: fmt.Sprintf("%s, since host %s does not run %s as a Modbus bus", effect, owner, device.Name),
+		Next:  next,
+	}
 }

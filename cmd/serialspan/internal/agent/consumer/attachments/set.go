@@ -31,6 +31,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/system"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/registry/naming"
@@ -337,7 +338,7 @@ func (s *Set) change(w *wantedAttachment, spec client.AttachmentSpec) error {
 	case next == w.spec:
 		return nil
 	case next.Err() != nil:
-		return fmt.Errorf("%w; to clear its current options: serialspan detach %s", next.Err(), naming.ShellWord(w.spec.Where()))
+		return problem.Advise(next.Err(), "to clear its current options: serialspan detach "+naming.ShellWord(w.spec.Where()))
 	case w.origin == client.OriginFile && next.Device != w.spec.Device:
 		return client.Errorf(client.Exists, s.renameStep(w, next.Device), "attach %q at %s: that attachment is defined in the configuration file", spec.Device, w.spec.Where())
 	case w.origin == client.OriginFile:

@@ -93,17 +93,29 @@ func (s *Set) failedProblems() []problem.Problem {
 	defer s.mu.Unlock()
 	var all []problem.Problem
 	for _, w := range s.all {
-		status := s.status(w)
-		if w.isDetached || status.State != client.AttachmentFailed {
+		err := s.failure(w)
+		if w.isDetached || err == nil {
 			continue
 		}
 		name := "attachment " + w.spec.Where()
 		if w.origin == client.OriginFile {
 			name = w.configPlace
 		}
-		all = append(all, problem.New(problem.AttachmentFailed, name, status.Error))
+		all = append(all, problem.FromError(problem.AttachmentFailed, name, err))
 	}
 	return all
+}
+
+// failure returns why an attachment has failed, or nil if it has not. The caller holds mu.
+func (s *Set) failure(w *wantedAttachment) error {
+	status, exists := s.attacher.Status(w.id)
+	switch {
+	case !exists:
+		return w.err
+	case attachment(status).State == client.AttachmentFailed:
+		return status.Err
+	}
+	return nil
 }
 
 // keptList is the content of keptFile. It is written as a JSON array, which is the only format that
@@ -204,12 +216,21 @@ func (s *Set) droppedProblems() (all []problem.Problem) {
 		if row.User > 0 {
 			as = fmt.Sprintf(" as user %d", row.User)
 		}
-		all = append(all, problem.Newf(problem.AttachmentDropped, "attachment "+row.Where(), "the update to 0.1.0 dropped it; if you still want it, run%s: %s", as, attachCommand(row.AttachmentSpec)))
+		all = append(all, problem.Problem{
+			Code:   problem.AttachmentDropped,
+			Object: "attachment " + row.Where(),
+			Cause:  "the update to 0.1.0 dropped it",
+			Next:   fmt.Sprintf("if you still want it, run%s: %s", as, attachCommand(row.AttachmentSpec)),
+		})
 	}
 
 	if len(all) > 0 {
-		all = append(all, problem.Newf(problem.AttachmentDropped, "state directory", "%s lists the attachments that the update to 0.1.0 dropped; to dismiss these notices: rm %s",
-			droppedFile, naming.ShellWord(path)))
+		all = append(all, problem.Problem{
+			Code:   problem.AttachmentDropped,
+			Object: "state directory",
+			Cause:  fmt.Sprintf("%s lists the attachments that the update to 0.1.0 dropped", droppedFile),
+			Next:   "to dismiss these notices: rm " + naming.ShellWord(path),
+		})
 	}
 	return all
 }
@@ -305,7 +326,12 @@ func parseKept(text []byte) (row kept, err error) {
 func (s *Set) foreignProblems() (all []problem.Problem) {
 	for _, text := range s.keptV2.Get().foreign {
 		row, err := parseKept(text)
-		all = append(all, problem.Newf(problem.AttachmentUnreadable, fmt.Sprintf("attachment of %q", row.Device), "it was not started, because this version cannot read it: %s; update SerialSpan, or stop the agent and remove it from %s", naming.Printable(err.Error()), filepath.Join(s.dir, keptV2File)))
+		all = append(all, problem.Problem{
+			Code:   problem.AttachmentUnreadable,
+			Object: fmt.Sprintf("attachment of %q", row.Device),
+			Cause:  "it was not started, because this version cannot read it: " + naming.Printable(err.Error()),
+			Next:   "update SerialSpan, or stop the agent and remove it from " + filepath.Join(s.dir, keptV2File),
+		})
 	}
 	return all
 }

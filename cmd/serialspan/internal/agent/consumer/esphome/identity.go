@@ -105,20 +105,20 @@ func (o *Set) identityByName(stick registry.Device, name string) offerIdentity {
 // identitiesOf returns the identities of entries, all with different MACs. If two entries have the same
 // MAC but are different sticks, the later entry gets a new identity. If they are the same stick, the
 // later entry is returned in refused, with the reason.
-func (o *Set) identitiesOf(entries []string) (all map[string]offerIdentity, refused map[string]string) {
+func (o *Set) identitiesOf(entries []string) (all map[string]offerIdentity, refused map[string]offerProblem) {
 	kept := o.identities.Get().Entries
 	entries = slices.Clone(entries)
 	slices.SortStableFunc(entries, func(x, y string) int { return cmp.Compare(kept[x].Rank, kept[y].Rank) })
 
 	all = map[string]offerIdentity{}
-	refused = map[string]string{}
+	refused = map[string]offerProblem{}
 	taken := map[[6]byte]string{}
 	for _, entry := range entries {
 		id := kept[entry].offerIdentity
 		if first := taken[id.MAC]; first != "" {
 			twin, is := o.twinOf(first, entry)
 			if !is {
-				refused[entry] = fmt.Sprintf("%q is the same stick; remove one of them from esphome.devices", first)
+				refused[entry] = offerProblem{cause: fmt.Sprintf("%q is the same stick", first), next: "remove one of them from esphome.devices"}
 				continue
 			}
 

@@ -31,6 +31,7 @@ import (
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -109,9 +110,12 @@ type Set struct {
 // offerProblem is the reason why an entry is not offered.
 type offerProblem struct {
 	isOfferedElsewhere bool // another agent offers the device
-	text               string
+	cause, next        string
 	lookup             error // why the device was not found; nil if it was found
 }
+
+// String returns "cause; next step", or "" for the zero value.
+func (p offerProblem) String() string { return problem.Problem{Cause: p.cause, Next: p.next}.String() }
 
 // Open reads the state files. Nothing is offered until Run is called.
 func Open(config Config) *Set {
@@ -173,7 +177,8 @@ func (o *Set) Update() {
 			continue
 		}
 		if err != nil {
-			why[entry] = offerProblem{text: err.Error(), lookup: err}
+			p := problem.FromError(problem.ESPHomeNotOffered, "", err)
+			why[entry] = offerProblem{cause: p.Cause, next: p.Next, lookup: err}
 			continue
 		}
 		if _, twice := known[entry]; !twice {
@@ -186,19 +191,27 @@ func (o *Set) Update() {
 	_, isClone := o.config.Mesh.YieldedTo()
 	for _, entry := range found {
 		if isClone { // a clone has the original's MACs and key, so Home Assistant would switch to the clone's sticks
-			why[entry] = offerProblem{isOfferedElsewhere: true, text: "this host is treated as a copy of the host that offers it; to make it a separate member: serialspan separate"}
+			why[entry] = offerProblem{
+				isOfferedElsewhere: true,
+				cause:              "this host is treated as a copy of the host that offers it",
+				next:               "to make it a separate member: serialspan separate",
+			}
 			continue
 		}
 
 		stick, id := known[entry], identities[entry]
-		if text := refused[entry]; text != "" {
-			why[entry] = offerProblem{text: text}
+		if refusal, isRefused := refused[entry]; isRefused {
+			why[entry] = refusal
 			continue
 		}
 
 		stick.Stick.USB = id.USB
 		if other, is := o.others[id.MAC]; is && yields(age(o.offeredSince[id.MAC]), other.age, o.config.Mesh.Self(), other.node) {
-			why[entry] = offerProblem{isOfferedElsewhere: true, text: fmt.Sprintf("%s offers it; this agent will take over if that host stops", o.config.Members.NameOf(other.node))}
+			why[entry] = offerProblem{
+				isOfferedElsewhere: true,
+				cause:              fmt.Sprintf("%s offers it", o.config.Members.NameOf(other.node)),
+				next:               "this agent will take over if that host stops",
+			}
 			continue
 		}
 

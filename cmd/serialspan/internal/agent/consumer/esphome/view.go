@@ -41,7 +41,7 @@ func (o *Set) Answer() client.ESPHomeAnswer {
 			answer.Devices = append(answer.Devices, esphomeDevice(s, answer.Key))
 			continue
 		}
-		d := client.ESPHomeDevice{Device: entry, State: client.ESPHomeWaiting, Why: why[entry].text}
+		d := client.ESPHomeDevice{Device: entry, State: client.ESPHomeWaiting, Why: why[entry].String()}
 		if why[entry].isOfferedElsewhere {
 			d.State = client.ESPHomeSilent
 		}
@@ -60,6 +60,20 @@ func (o *Set) Answer() client.ESPHomeAnswer {
 // Statuses returns the state of each device that is offered.
 func (o *Set) Statuses() []homeassistant.Status { return o.server.Statuses() }
 
+// listenProblem returns why clients cannot connect to an offered device, or the zero value if they can.
+func listenProblem(s homeassistant.Status) offerProblem {
+	switch {
+	case errors.Is(s.Err, system.AddressInUse):
+		return offerProblem{
+			cause: fmt.Sprintf("another program is using TCP port %d", s.Offer.Port),
+			next:  fmt.Sprintf("stop it, or set esphome.listen to a port above %d", s.Offer.Port),
+		}
+	case s.Err != nil:
+		return offerProblem{cause: s.Err.Error(), next: "set esphome.listen to an address of this host and a port that the agent may use"}
+	}
+	return offerProblem{cause: s.Diagnosis.Cause, next: s.Diagnosis.Next}
+}
+
 func esphomeDevice(s homeassistant.Status, key string) client.ESPHomeDevice {
 	o := s.Offer
 	d := client.ESPHomeDevice{
@@ -67,16 +81,9 @@ func esphomeDevice(s homeassistant.Status, key string) client.ESPHomeDevice {
 		Port: o.Port, Hidden: s.Hidden, Clients: s.Clients,
 	}
 
-	if s.Problem != "" {
+	if why := listenProblem(s); why.cause != "" {
 		d.State = client.ESPHomeFailed
-		d.Why = s.Problem
-	}
-	if s.Err != nil {
-		d.State = client.ESPHomeFailed
-		d.Why = s.Err.Error() + "; set esphome.listen to an address of this host and a port that the agent may use"
-		if errors.Is(s.Err, system.AddressInUse) {
-			d.Why = fmt.Sprintf("another program is using TCP port %d; stop it, or set esphome.listen to a port above %[1]d", o.Port)
-		}
+		d.Why = why.String()
 	}
 
 	for _, ip := range reachableAddresses(o.Listen) {
@@ -162,10 +169,20 @@ func (o *Set) Problems() []problem.Problem {
 	why, known := o.notOffered, o.known
 	o.mu.Unlock()
 
-	for i, d := range o.Answer().Devices {
-		if d.State != client.ESPHomeOffered && d.Why != "" {
-			p := problem.Newf(problem.ESPHomeNotOffered, config.Place(fmt.Sprintf("esphome.devices[%d]", i)), "%q is not offered to Home Assistant here: %s", d.Device, d.Why)
-			if err := why[d.Device].lookup; err != nil {
+	statuses := o.Statuses()
+	for i, entry := range config.ESPHome.Devices {
+		reason := why[entry]
+		if at := slices.IndexFunc(statuses, func(s homeassistant.Status) bool { return s.Offer.Device == entry }); at >= 0 {
+			reason = listenProblem(statuses[at])
+		}
+		if reason.cause != "" {
+			p := problem.Problem{
+				Code:   problem.ESPHomeNotOffered,
+				Object: config.Place(fmt.Sprintf("esphome.devices[%d]", i)),
+				Cause:  fmt.Sprintf("%q is not offered to Home Assistant here: %s", entry, reason.cause),
+				Next:   reason.next,
+			}
+			if err := why[entry].lookup; err != nil {
 				cause := resolver.Problem(err, o.config.Mesh.Self())
 				p.Affects = "Home Assistant"
 				p.Subject = cause.Subject
@@ -175,9 +192,14 @@ func (o *Set) Problems() []problem.Problem {
 		}
 	}
 
-	for _, s := range o.Statuses() {
+	for _, s := range statuses {
 		if stick, ok := known[s.Offer.Device]; ok && stick.basePort != first {
-			all = append(all, problem.Newf(problem.NoteESPHomePort, config.Place("esphome.listen"), "%q stays on port %d, which still works; if that is below the new port, it will move when the agent restarts, so update its clients then", s.Offer.Device, stick.Port))
+			all = append(all, problem.Problem{
+				Code:   problem.NoteESPHomePort,
+				Object: config.Place("esphome.listen"),
+				Cause:  fmt.Sprintf("%q stays on port %d, which still works", s.Offer.Device, stick.Port),
+				Next:   "if that is below the new port, it will move when the agent restarts, so update its clients then",
+			})
 		}
 
 		// A stick that must be accepted stays unusable until someone acts, so report it even if no client is waiting.
@@ -191,12 +213,22 @@ func (o *Set) Problems() []problem.Problem {
 		}
 
 		if s.Silent {
-			all = append(all, problem.Newf(problem.ESPHomeNoZWave, "device "+s.Offer.Device, "it is not responding to Z-Wave requests, so Home Assistant cannot see it; check its kind and line settings, or try: serialspan replug %s", naming.ShellWord(s.Offer.Device)))
+			all = append(all, problem.Problem{
+				Code:   problem.ESPHomeNoZWave,
+				Object: "device " + s.Offer.Device,
+				Cause:  "it is not responding to Z-Wave requests, so Home Assistant cannot see it",
+				Next:   "check its kind and line settings, or try: serialspan replug " + naming.ShellWord(s.Offer.Device),
+			})
 		}
 	}
 
 	if err := o.mdns.Err(); err != nil {
-		all = append(all, problem.Newf(problem.ESPHomeNoMDNS, config.Place("esphome.mdns"), "Home Assistant cannot discover the devices: %v; free UDP port 5353, or add them by address and set esphome.mdns to false", err))
+		all = append(all, problem.Problem{
+			Code:   problem.ESPHomeNoMDNS,
+			Object: config.Place("esphome.mdns"),
+			Cause:  fmt.Sprintf("Home Assistant cannot discover the devices: %v", err),
+			Next:   "free UDP port 5353, or add them by address and set esphome.mdns to false",
+		})
 	}
 	return all
 }

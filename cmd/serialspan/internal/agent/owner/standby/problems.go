@@ -54,12 +54,20 @@ func (g *Gateways) problemOf(o takeover.Orders) problem.Problem {
 		}
 		return orRemove(p, by)
 	case o.IsContested:
-		return problem.New(problem.GatewayUnsteady, "", "the gateway closed the connection, and an unreachable host may be connecting to it too, so this host is backing off; check the network between the hosts: serialspan nodes")
+		return problem.Problem{
+			Code:  problem.GatewayUnsteady,
+			Cause: "the gateway closed the connection, and an unreachable host may be connecting to it too, so this host is backing off",
+			Next:  "check the network between the hosts: serialspan nodes",
+		}
 	}
 
 	for _, h := range g.config.Registry.StandbyHosts(o.Own.Name) {
 		if h.Node == o.Dialler && h.Role == registry.RolePlain {
-			return problem.Newf(problem.GatewayNoTakeover, "", "host %s connects to it without standby, so programs will not follow a takeover; add standby to the rule there (update that host first if it runs 0.2.0 or older)", g.config.Cluster.NameOf(h.Node))
+			return problem.Problem{
+				Code:  problem.GatewayNoTakeover,
+				Cause: fmt.Sprintf("host %s connects to it without standby, so programs will not follow a takeover", g.config.Cluster.NameOf(h.Node)),
+				Next:  "add standby to the rule there (update that host first if it runs 0.2.0 or older)",
+			}
 		}
 	}
 	return problem.Problem{}
