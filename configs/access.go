@@ -27,7 +27,9 @@ func (c Cluster) Member(word string) (identity.NodeID, error) {
 	if best != "" {
 		return id, problem.Advise(fmt.Errorf("%q is neither a NodeID nor a name in cluster.nodes", word), fmt.Sprintf("did you mean %q?", best))
 	}
-	return id, problem.Advise(fmt.Errorf("%q is neither a NodeID nor a name in cluster.nodes", word), "replace it with the NodeID that \"serialspan nodes --json\" shows on any running member (to start this agent first, a device's allow list can be set to none)")
+	return id, problem.Advise(fmt.Errorf("%q is neither a NodeID nor a name in cluster.nodes", word),
+		"replace it with the NodeID that \"serialspan nodes --json\" shows on any running member "+
+			"(to start this agent first, a device's allow list can be set to none)")
 }
 
 func (c *Config) checkNodes(p *places) {

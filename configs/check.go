@@ -90,7 +90,8 @@ func JoinAddress(s string) (string, error) {
 		return "", fmt.Errorf("parse address %q: expected HOST or HOST:PORT", s)
 	}
 	if n == kubeSpanPort {
-		return "", problem.Advise(fmt.Errorf("parse address %q: port %d is reserved for KubeSpan", s, kubeSpanPort), fmt.Sprintf("use the member's SerialSpan port, %d by default", DefaultPort))
+		return "", problem.Advise(fmt.Errorf("parse address %q: port %d is reserved for KubeSpan", s, kubeSpanPort),
+			fmt.Sprintf("use the member's SerialSpan port, %d by default", DefaultPort))
 	}
 	return net.JoinHostPort(host, port), nil
 }

@@ -24,7 +24,8 @@ func (ESPHome) PSK(text string) ([]byte, error) {
 	}
 	key, err := base64.StdEncoding.DecodeString(text)
 	if err != nil || len(key) != esphome.KeySize {
-		return nil, problem.Advise(errors.New("not a valid key"), "use the 44-character key that \"serialspan esphome\" shows on the other agent, or remove it to have one generated")
+		return nil, problem.Advise(errors.New("not a valid key"),
+			"use the 44-character key that \"serialspan esphome\" shows on the other agent, or remove it to have one generated")
 	}
 	return key, nil
 }

@@ -39,7 +39,8 @@ func (c *Config) checkHTTP(p *places) {
 	case err != nil || (host != "" && !address.IsValid()):
 		p.report("http.listen", "%q is not a valid TCP address", h.Listen).advise("use \"IP:PORT\" or off")
 	case !address.IsLoopback() && h.TokenFile == "" && len(h.Proxies) == 0:
-		p.report("http.listen", "other hosts could read everything at %s", h.Listen).advise("set http.token_file too, or http.proxies if a proxy authenticates users")
+		p.report("http.listen", "other hosts could read everything at %s", h.Listen).
+			advise("set http.token_file too, or http.proxies if a proxy authenticates users")
 	}
 }
 
@@ -86,7 +87,8 @@ func readToken(path string) (string, error) {
 	data, err := readBounded(path)
 	token := strings.TrimSpace(string(spelling.Text(data)))
 	if err == nil && len(token) < minTokenLength {
-		err = problem.Advise(fmt.Errorf("read token in %s: it has %d characters", path, len(token)), fmt.Sprintf("use at least %d, or delete the file to get a new token", minTokenLength))
+		err = problem.Advise(fmt.Errorf("read token in %s: it has %d characters", path, len(token)),
+			fmt.Sprintf("use at least %d, or delete the file to get a new token", minTokenLength))
 	}
 	return token, err
 }
@@ -101,7 +103,8 @@ func (h HTTP) readAdminToken(path string) (string, error) {
 		return "", err
 	}
 	if !adminTokenForm.MatchString(token) {
-		return "", problem.Advise(fmt.Errorf("read token in %s: it must be one line of at most 256 ASCII characters", path), "correct it, or delete the file to get a new token")
+		return "", problem.Advise(fmt.Errorf("read token in %s: it must be one line of at most 256 ASCII characters", path),
+			"correct it, or delete the file to get a new token")
 	}
 	if other, _ := readToken(h.TokenFile); token == other {
 		return "", problem.Advise(fmt.Errorf("read token in %s: it is the same as the token in http.token_file", path), "use a different admin token")

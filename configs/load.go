@@ -78,7 +78,8 @@ func Find(path string) (string, error) {
 		return candidate, nil
 	}
 
-	return "", problem.Advise(fmt.Errorf("find configuration: %w at %s", ErrNoConfig, strings.Join(candidates, ", ")), "create one with \"serialspan init\" or \"serialspan join\", or specify one with --config")
+	return "", problem.Advise(fmt.Errorf("find configuration: %w at %s", ErrNoConfig, strings.Join(candidates, ", ")),
+		"create one with \"serialspan init\" or \"serialspan join\", or specify one with --config")
 }
 
 // OrYML replaces the extension .yaml with .yml if only the .yml file exists. Otherwise it returns path unchanged.
@@ -117,7 +118,8 @@ func Load(path string, settings ...Setting) (Config, error) {
 		return config, err
 	}
 	if _, isSet := os.LookupEnv(SecretVariable); isSet && errors.Is(err, ErrNoConfig) {
-		return Config{}, problem.Advise(fmt.Errorf("find configuration: $%s is set but empty, and there is %w file", SecretVariable, ErrNoConfig), "set the variable to the output of \"serialspan secret show\" on a member")
+		return Config{}, problem.Advise(fmt.Errorf("find configuration: $%s is set but empty, and there is %w file", SecretVariable, ErrNoConfig),
+			"set the variable to the output of \"serialspan secret show\" on a member")
 	}
 	if err != nil {
 		return Config{}, err
@@ -129,7 +131,8 @@ func Load(path string, settings ...Setting) (Config, error) {
 	}
 	data, err := readTrusted(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		return Config{}, problem.Advise(fmt.Errorf("read configuration %q: %w", file, ErrNoConfig), "create one with \"serialspan init\" or \"serialspan join\"")
+		return Config{}, problem.Advise(fmt.Errorf("read configuration %q: %w", file, ErrNoConfig),
+			"create one with \"serialspan init\" or \"serialspan join\"")
 	}
 	if err != nil {
 		return Config{}, fmt.Errorf("read configuration: %w", err)

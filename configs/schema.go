@@ -169,7 +169,8 @@ func (w *walker) mapping(n *yaml.Node, t reflect.Type, key string) any {
 		case !ok:
 			w.add(w.place(name), full, "unknown key").advise("%s", unknownKeyAdvice(key, name, value, k.known))
 		case twice:
-			w.add(w.place(name), full, "duplicate key, first set on line %d", all[first].Line).advise("%s", duplicateKeyAdvice(all[first], all[first+1], value))
+			w.add(w.place(name), full, "duplicate key, first set on line %d", all[first].Line).
+				advise("%s", duplicateKeyAdvice(all[first], all[first+1], value))
 		default:
 			seen[word] = i
 			if v := w.value(value, field.Type, full, field.Tag.Get("oneof")); v != nil {

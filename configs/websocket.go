@@ -60,6 +60,7 @@ func (c *Config) checkWebSocket(p *places) {
 	if err := checkURL(w.URL, maxAnnouncedURL); err != nil {
 		p.reportError("mesh.websocket.url", err)
 	} else if w.Listen == "" {
-		p.report("mesh.websocket.url", "this host does not listen for WebSockets").advise("set mesh.websocket.listen too, or put another member's URL in cluster.join")
+		p.report("mesh.websocket.url", "this host does not listen for WebSockets").
+			advise("set mesh.websocket.listen too, or put another member's URL in cluster.join")
 	}
 }

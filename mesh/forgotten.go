@@ -34,7 +34,8 @@ func (m *Mesh) withDormant(all []Member) []Member {
 		record := d.Record()
 		member := Member{
 			ID: d.ID(), Name: record.Name, State: Dead, Dormant: true, Verified: true, Heard: -1, Version: record.Version, Epoch: record.Epoch,
-			Address: m.Address(d.ID()), Endpoints: record.Endpoints, WebSocket: record.WebSocket, Metered: record.Metered, Hub: record.Hub, Stopped: record.Leaving,
+			Address: m.Address(d.ID()), Endpoints: record.Endpoints, WebSocket: record.WebSocket,
+			Metered: record.Metered, Hub: record.Hub, Stopped: record.Leaving,
 		}
 		if record.Leaving {
 			member.State = Left

@@ -230,7 +230,12 @@ func (f *StateFile) Diagnose() (all []problem.Problem) {
 		if suffix == healedSuffix {
 			cause = healedCause
 		}
-		all = append(all, problem.Problem{Code: problem.StateDamaged, Object: "state file " + f.name, Cause: cause, Next: "check the disk, then dismiss this notice by removing " + f.path(suffix)})
+		all = append(all, problem.Problem{
+			Code:   problem.StateDamaged,
+			Object: "state file " + f.name,
+			Cause:  cause,
+			Next:   "check the disk, then dismiss this notice by removing " + f.path(suffix),
+		})
 	}
 
 	switch {

@@ -33,7 +33,8 @@ func lockStore(dir string) (storeLock, error) {
 	switch {
 	case errors.Is(err, system.ErrLocked):
 		_ = lock.release()
-		return storeLock{}, problem.Advise(fmt.Errorf("lock state directory %q: %w", dir, ErrStoreInUse), "stop it, or give this agent a different node.state_dir")
+		return storeLock{}, problem.Advise(fmt.Errorf("lock state directory %q: %w", dir, ErrStoreInUse),
+			"stop it, or give this agent a different node.state_dir")
 	case lock == storeLock{}:
 		return lock, fmt.Errorf("open state directory: %w", err)
 	}

@@ -47,7 +47,8 @@ func (l *WriteLock) Diagnose() []problem.Problem {
 	}
 	return []problem.Problem{{
 		Code: problem.StateNotWritten, Object: "state directory", Subject: "disk", Since: l.since,
-		Cause: "a write has been stuck for at least " + stuckAfter.String() + ", so recent changes are not saved, and changes to the configuration, including access, may not be in effect yet",
-		Next:  "check the kernel log for disk errors, and repair or replace the disk",
+		Cause: "a write has been stuck for at least " + stuckAfter.String() + ", so recent changes are not saved, " +
+			"and changes to the configuration, including access, may not be in effect yet",
+		Next: "check the kernel log for disk errors, and repair or replace the disk",
 	}}
 }

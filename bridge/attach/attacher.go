@@ -65,10 +65,16 @@ type Attacher struct {
 // New returns an Attacher that does nothing until Run.
 func New(config Config) *Attacher {
 	c := config.withDefaults()
-	a := &Attacher{config: c, memory: recall(c), attachments: map[string]*attachment{}, byPlace: map[string]*attachment{}, lastID: map[string]int{}, started: make(chan struct{})}
+	a := &Attacher{
+		config: c, memory: recall(c), attachments: map[string]*attachment{},
+		byPlace: map[string]*attachment{}, lastID: map[string]int{}, started: make(chan struct{}),
+	}
 	a.system = newSystem(&a.config, a.memory)
 	a.devices = &local.Devices{
-		Use:   use.Config{Resolve: c.Resolve, Look: c.Resolve, Opened: c.Opened, Watch: c.Watch, Dial: c.Dial, Report: incident.WithoutProblems(c.Report), Hold: c.Hold, Window: c.Window},
+		Use: use.Config{
+			Resolve: c.Resolve, Look: c.Resolve, Opened: c.Opened, Watch: c.Watch, Dial: c.Dial,
+			Report: incident.WithoutProblems(c.Report), Hold: c.Hold, Window: c.Window,
+		},
 		Agent: c.Agent, Query: c.Query, Observe: c.Observe, RuleLine: a.memory.line, NoteRule: a.memory.noteRule,
 	}
 	return a

@@ -141,7 +141,8 @@ func (s *system) countLostTerminal(t *attachment) {
 // removeLink removes a link that a killed process has left.
 func (s *system) removeLink(path string, made MadeLink) {
 	if err := (pty.Link{Path: path, User: made.User, Groups: made.Groups}).RemoveStale(made.Node); err != nil {
-		s.config.Logger.Warn("could not remove the link left by an earlier process; remove it, since it may point to another program's terminal", "path", path, "err", err)
+		s.config.Logger.Warn("could not remove the link left by an earlier process; remove it, since it may point to another program's terminal",
+			"path", path, "err", err)
 		s.staleLinks = append(s.staleLinks, staleLink{path, made.Node, err})
 	}
 	s.memory.forgetLink(path)

@@ -260,7 +260,12 @@ func (d *device) updateHiddenLocked() {
 
 // statesLocked returns the current values of the entities. mu is held.
 func (d *device) statesLocked() map[string]any {
-	states := map[string]any{entityConnected: d.state.Connected && d.state.Link != Lost, entityUser: d.state.User, entityLink: string(d.state.Link), entityRoundTrip: nil}
+	states := map[string]any{
+		entityConnected: d.state.Connected && d.state.Link != Lost,
+		entityUser:      d.state.User,
+		entityLink:      string(d.state.Link),
+		entityRoundTrip: nil,
+	}
 	states[entitySilent] = nil
 	if d.state.Link != Lost { // without a path to the owner, the state is unknown
 		states[entitySilent] = d.state.IsSilent
@@ -292,7 +297,10 @@ func (d *device) usbLocked() esphome.USB {
 func (d *device) status() Status {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	s := Status{Offer: d.offer, Err: d.listenError, DeviceState: d.state, Hidden: d.hidden, HomeID: d.homeID, Records: d.recordsLocked(), Entities: d.entities(), States: d.statesLocked()}
+	s := Status{
+		Offer: d.offer, Err: d.listenError, DeviceState: d.state, Hidden: d.hidden, HomeID: d.homeID,
+		Records: d.recordsLocked(), Entities: d.entities(), States: d.statesLocked(),
+	}
 	s.Diagnosis = d.accepting.Problem()
 	s.Problem = s.Diagnosis.String()
 	isAvailable := d.state.Connected && d.otherUseSince.IsZero()

@@ -230,7 +230,10 @@ func (h *recordSet) services(types []string) (all []Service) {
 			host := strings.ToLower(location.Target.String())
 			if ip := h.hosts[host]; ip.IsValid() && location.Port != 0 {
 				name, _, _ := strings.Cut(h.instances[key], ".")
-				all = append(all, Service{Type: kind, Name: name, Host: strings.TrimSuffix(host, "."+domain), Port: location.Port, Text: h.texts[key], Address: ip})
+				all = append(all, Service{
+					Type: kind, Name: name, Host: strings.TrimSuffix(host, "."+domain),
+					Port: location.Port, Text: h.texts[key], Address: ip,
+				})
 			}
 		}
 	}

@@ -218,7 +218,8 @@ func (f *findings) checkStandby(r Rule) {
 	case r.Hold > 0 && r.Hold < StandbyHold:
 		f.add(conflict, "standby", "set hold to at least 1m, or remove hold", "a hold of %v could expire during a takeover", r.Hold)
 	case max(len(r.StandbyNodes), len(r.Allow), len(r.AllowRead)) > registry.MaxNodes:
-		f.add(conflict, "standby", "list fewer members", "limits standby, allow and allow_read to %d members each, because the hosts compare these lists", registry.MaxNodes)
+		f.add(conflict, "standby", "list fewer members",
+			"limits standby, allow and allow_read to %d members each, because the hosts compare these lists", registry.MaxNodes)
 	}
 }
 

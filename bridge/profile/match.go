@@ -20,8 +20,9 @@ type Match struct {
 	PID          string `json:"pid,omitempty" mapstructure:"pid"`                   // USB product ID, 4 hexadecimal digits
 	Product      string `json:"product,omitempty" mapstructure:"product"`           // Part of the product's name, as lsusb shows it
 	Manufacturer string `json:"manufacturer,omitempty" mapstructure:"manufacturer"` // Part of the manufacturer's name
-	Interface    string `json:"interface,omitempty" mapstructure:"interface"`       // USB interface number, 2 hexadecimal digits; "00.2" is its third tty, if it has several
-	Driver       string `json:"driver,omitempty" mapstructure:"driver"`             // Linux driver, such as cp210x
+	// USB interface number, 2 hexadecimal digits; "00.2" is its third tty, if it has several
+	Interface string `json:"interface,omitempty" mapstructure:"interface"`
+	Driver    string `json:"driver,omitempty" mapstructure:"driver"` // Linux driver, such as cp210x
 
 	// These distinguish devices of the same model. Profiles don't use them.
 
@@ -69,7 +70,8 @@ func (m Match) String() string {
 	case m.VID != "":
 		parts = append(parts, strings.ToLower(m.VID+":*"))
 	}
-	for _, f := range []struct{ name, value string }{{"product", m.Product}, {"manufacturer", m.Manufacturer}, {"interface", m.Interface}, {"driver", m.Driver}} {
+	fields := []struct{ name, value string }{{"product", m.Product}, {"manufacturer", m.Manufacturer}, {"interface", m.Interface}, {"driver", m.Driver}}
+	for _, f := range fields {
 		if f.value != "" {
 			parts = append(parts, f.name+` "`+f.value+`"`)
 		}

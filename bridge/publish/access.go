@@ -302,7 +302,8 @@ func (v *inventory) strayProblem(s *stick) problem.Problem {
 	return problem.Problem{
 		Code: problem.RuleLostStick, Object: "port " + s.Path, Subject: problem.OfRule(restricting[0]),
 		Cause: ruleKey(restricting[0]) + " restricted this stick, but " + cause + ", so the rule's allow list still applies to it",
-		Next:  "update the stick's rule with the following match and an allow list (all lifts the restriction), or put this rule first: " + v.hardwareRule(s, inForce),
+		Next: "update the stick's rule with the following match and an allow list (all lifts the restriction), " +
+			"or put this rule first: " + v.hardwareRule(s, inForce),
 	}
 }
 

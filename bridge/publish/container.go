@@ -16,7 +16,8 @@ const SkipNotInDev = "no node"
 // whyNotInDev returns why a port is missing from /dev, and how to fix that.
 func whyNotInDev(path string) (why, next string) {
 	if name, isTaken := strings.CutPrefix(path, "/sys/class/tty/"); isTaken {
-		return "the host's " + name + " has no device node here, and /dev/" + name + " is a different device", "to use both, pass this one to the container under a different name in /dev"
+		return "the host's " + name + " has no device node here, and /dev/" + name + " is a different device",
+			"to use both, pass this one to the container under a different name in /dev"
 	}
 	switch port.Container() {
 	case "":
@@ -24,7 +25,8 @@ func whyNotInDev(path string) (why, next string) {
 	case "lxc":
 		_, gid := SerialGroup()
 		return "it is not passed through to this container", fmt.Sprintf(
-			"on Proxmox add the line \"dev0: %s,gid=%d\" to /etc/pve/lxc/ID.conf, and restart the container (a /dev/serial/by-id path is more stable)", path, gid)
+			"on Proxmox add the line \"dev0: %s,gid=%d\" to /etc/pve/lxc/ID.conf, and restart the container (a /dev/serial/by-id path is more stable)",
+			path, gid)
 	case "docker", "podman":
 		return "it is not passed through to this container", fmt.Sprintf("start the container with --device %s", path)
 	}

@@ -162,7 +162,8 @@ func (p *Publisher) decide(ctx context.Context, port string, choice profile.Choi
 	}
 
 	if err := p.rescanAndWait(ctx); err != nil {
-		return client.SerialPort{}, fmt.Errorf("the change to %s was accepted and may already be in effect, but a restart could undo it until it is saved: %w", port, err)
+		return client.SerialPort{}, fmt.Errorf("the change to %s was accepted and may already be in effect, "+
+			"but a restart could undo it until it is saved: %w", port, err)
 	}
 	p.awaitDial(ctx, c)
 
@@ -239,7 +240,9 @@ func (p *Publisher) rescanAndWait(ctx context.Context) error {
 	if err := p.inventory.listErr; err != nil {
 		return problem.Advise(fmt.Errorf("cannot list this host's serial ports: %v", err), nextNotListed)
 	}
-	return problem.Advise(fmt.Errorf("listing the serial ports and saving their state took more than %v, because this host is busy, or its disk or a stick is not responding", rescanTimeout), "check `serialspan status` and `serialspan ports`, and try again if needed")
+	return problem.Advise(fmt.Errorf("listing the serial ports and saving their state took more than %v, "+
+		"because this host is busy, or its disk or a stick is not responding", rescanTimeout),
+		"check `serialspan status` and `serialspan ports`, and try again if needed")
 }
 
 // ports returns the ports that are plugged in, and those that are unplugged.
@@ -439,7 +442,8 @@ func (v *inventory) portNamed(what string, publish bool) (c profile.Candidate, e
 	}
 
 	if _, _, err := net.SplitHostPort(what); c.Path == "" && err == nil && !strings.Contains(what, "/") {
-		return c, client.Errorf(client.NotFound, "for a gateway, put tcp://, rfc2217:// or modbus:// before its address", "%s %q: this host has no such serial port", verb, what)
+		return c, client.Errorf(client.NotFound, "for a gateway, put tcp://, rfc2217:// or modbus:// before its address",
+			"%s %q: this host has no such serial port", verb, what)
 	}
 	if c.Path == "" {
 		return c, client.Errorf(client.NotFound, "\"serialspan ports\" lists them", "%s %q: this host has no such serial port", verb, what)
@@ -559,7 +563,8 @@ func (v *inventory) gatewayNamed(what string, publish bool) (profile.Candidate, 
 	known := v.sticks[key(c)]
 	isListed := known != nil && (known.isPluggedIn() || known.isPublished)
 	if !publish && !isListed {
-		return c, client.Errorf(client.NotFound, "\"serialspan ports\" lists the published gateways", "unpublish %s: this host does not publish that gateway", c.Path)
+		return c, client.Errorf(client.NotFound, "\"serialspan ports\" lists the published gateways",
+			"unpublish %s: this host does not publish that gateway", c.Path)
 	}
 
 	for _, s := range v.sticks {

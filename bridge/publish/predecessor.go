@@ -85,7 +85,8 @@ func PredecessorProblem(d registry.Device) problem.Problem {
 		Code:   problem.DeviceReplaced,
 		Object: "device " + d.Name,
 		Cause:  fmt.Sprintf("its rule moved the name from adapter %s to %s, but both are plugged in, so programs may reach the wrong equipment", old, now),
-		Next:   fmt.Sprintf("to give the name back to %s, %s, or to keep %s, run `serialspan publish %s --name %[4]s`", old, moveBack, now, naming.ShellWord(d.Name)),
+		Next: fmt.Sprintf("to give the name back to %s, %s, or to keep %s, run `serialspan publish %s --name %[4]s`",
+			old, moveBack, now, naming.ShellWord(d.Name)),
 	}
 }
 

@@ -161,7 +161,8 @@ func (v *inventory) whyAway(name, detail string, lasts time.Duration) problem.Pr
 				Code:   problem.DeviceUnplugged,
 				Object: "device " + name,
 				Cause:  fmt.Sprintf("unplugged for %v", lasts),
-				Next:   fmt.Sprintf("plug it in, or give its name and settings to a new stick (serialspan publish PORT --name %s), or if it is gone for good: serialspan unpublish %[1]s", naming.ShellWord(name)),
+				Next: fmt.Sprintf("plug it in, or give its name and settings to a new stick (serialspan publish PORT --name %s), "+
+					"or if it is gone for good: serialspan unpublish %[1]s", naming.ShellWord(name)),
 			}
 		}
 	}

@@ -63,7 +63,8 @@ func (a *app) attachCommand() *cobra.Command {
 		spec.Take = takeOf(*take)
 		spec.From = client.Sources(strings.Join(*from, ","))
 		if spec.From == "" && flags.Changed("from") {
-			return wrongUsage("attach %q: --from is empty; list the addresses that may connect, or omit the flag; to allow all addresses again, detach first", args[0])
+			return wrongUsage("attach %q: --from is empty; list the addresses that may connect, "+
+				"or omit the flag; to allow all addresses again, detach first", args[0])
 		}
 
 		isDefaultPlace := !spec.HasPlace() // without a path or address, the agent chooses one
@@ -80,7 +81,8 @@ func (a *app) attachCommand() *cobra.Command {
 		}
 
 		if spec.Ephemeral && (attachment.Origin == client.OriginCommand || attachment.Origin == client.OriginFile) {
-			defer a.note("--ephemeral has no effect because this attachment already exists and is persistent; to remove it: serialspan detach %s", naming.ShellWord(attachment.Where))
+			defer a.note("--ephemeral has no effect because this attachment already exists and is persistent; to remove it: serialspan detach %s",
+				naming.ShellWord(attachment.Where))
 		}
 		found, resolveErr := a.client().Resolve(c.Context(), args[0])
 		if p := attachments.ModbusProblem(spec, found.Device.Device, found.Device.Node); resolveErr == nil && !p.IsZero() {
@@ -184,14 +186,21 @@ func hasContainerEngine() bool {
 func optionFlags(c *cobra.Command, spec *client.AttachmentSpec) {
 	flags := c.Flags()
 	flags.BoolVar(&spec.Expose, "expose", false, "allow listening on an address that other hosts can reach")
-	flags.TextVar(&spec.Line, "line", line.Settings{}, "initial baud rate and line `settings`, such as 9600e71 (9600 baud, even parity, 7 data bits, 1 stop bit); a PTY keeps these data bits and parity")
-	flags.StringVar((*string)(&spec.Busy), "busy", "", "`policy` for a second client: kick (replace the first; default), refuse (disconnect it), wait (until the first leaves) or share (serve all clients)")
-	flags.IntVar(&spec.MaxClients, "max-clients", 0, fmt.Sprintf("maximum `number` of clients with --busy share or --modbus (default: %d)", client.DefaultMaxClients))
+	flags.TextVar(&spec.Line, "line", line.Settings{},
+		"initial baud rate and line `settings`, such as 9600e71 (9600 baud, even parity, 7 data bits, 1 stop bit); a PTY keeps these data bits and parity")
+	flags.StringVar((*string)(&spec.Busy), "busy", "",
+		"`policy` for a second client: kick (replace the first; default), "+
+			"refuse (disconnect it), wait (until the first leaves) or share (serve all clients)")
+	flags.IntVar(&spec.MaxClients, "max-clients", 0,
+		fmt.Sprintf("maximum `number` of clients with --busy share or --modbus (default: %d)", client.DefaultMaxClients))
 	flags.BoolVar(&spec.ReadOnly, "read-only", false, "ignore writes and settings from applications, and never take the device from another user")
 	flags.TextVar(&spec.Gather, "gather", client.Duration(0), "deliver each response in one piece once the device has been idle for this `time`, such as 5ms")
-	flags.TextVar(&spec.AnswerWithin, "answer-within", client.Duration(0), "drop Modbus responses that take longer than this `time`; set it just below the program's timeout (default: 900ms for RTU without a PTY, otherwise depends on the bus)")
+	flags.TextVar(&spec.AnswerWithin, "answer-within", client.Duration(0),
+		"drop Modbus responses that take longer than this `time`; "+
+			"set it just below the program's timeout (default: 900ms for RTU without a PTY, otherwise depends on the bus)")
 	flags.StringVar((*string)(&spec.Assist), "assist", "", "acknowledge the program's frames locally to ride out short outages; `protocol` is zwave or zigbee")
-	flags.StringVar((*string)(&spec.Hangup), "hangup", "", "`when` to hang up the program: outage (after the hold time; default), replug (also when the device may have lost power) or never")
+	flags.StringVar((*string)(&spec.Hangup), "hangup", "",
+		"`when` to hang up the program: outage (after the hold time; default), replug (also when the device may have lost power) or never")
 	flags.BoolVar(&spec.Ephemeral, "ephemeral", false, "remove the attachment when the agent stops (default: keep it)")
 
 	completeFlag(c, "busy", "kick", "refuse", "wait", "share")

@@ -42,7 +42,8 @@ func (a *app) bugreportCommand() *cobra.Command {
 
 			p := output.NewPage(a.out)
 			p.Say("wrote %s", path)
-			p.Say("Secrets and public addresses were removed. The archive includes host names, device names and serial numbers, so review it before sharing it.")
+			p.Say("Secrets and public addresses were removed. " +
+				"The archive includes host names, device names and serial numbers, so review it before sharing it.")
 			return p.Write(a.out, a.err)
 		},
 	}

@@ -38,7 +38,8 @@ func (a *app) configCheckCommand() *cobra.Command {
 	}
 
 	load := a.configLoader(c)
-	skipFiles := c.Flags().Bool("skip-files", false, "skip the cluster secret, token files and devices.profiles_dir; useful for checking another host's configuration")
+	skipFiles := c.Flags().Bool("skip-files", false,
+		"skip the cluster secret, token files and devices.profiles_dir; useful for checking another host's configuration")
 
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		config, err := load()
@@ -58,7 +59,8 @@ func (a *app) configCheckCommand() *cobra.Command {
 		}
 
 		if config.IsFileEmpty() {
-			a.note("%s is empty, which locks the devices if the last valid file restricted access; restore it, or put {} in it to use the defaults", config.File)
+			a.note("%s is empty, which locks the devices if the last valid file restricted access; restore it, or put {} in it to use the defaults",
+				config.File)
 		}
 		for _, note := range settings.Notes(config) {
 			a.note("%s", note)

@@ -21,7 +21,8 @@ func (a *app) consoleCommand() *cobra.Command {
 			"If the connection breaks, what you type waits, and is sent late if the connection returns within the hold time, unless it is " +
 			"older than max_stale. After the hold time, or while the device is unplugged, console waits and discards what you type. When " +
 			"the device returns, your line settings, DTR and RTS are restored.\n\n" +
-			"If the input is a pipe, console sends every byte, and fails if any is lost or the device remains unavailable. At the end of the input, it exits once " +
+			"If the input is a pipe, console sends every byte, " +
+			"and fails if any is lost or the device remains unavailable. At the end of the input, it exits once " +
 			"the device has been idle for the --linger time.",
 		Args: oneArg("NAME, NAME@NODE or LABEL=VALUE,..."),
 	}

@@ -36,7 +36,8 @@ func (a *app) withHost(c *cobra.Command, show func(*output.Page, client.HostRepo
 		// The agent checks the user's permission before the name, so Refused can also hide an unknown name.
 		mayBeDevice := errors.Is(err, client.NotFound) || errors.Is(err, client.Refused)
 		if mayBeDevice && namesOnlyDevice(c.Context(), a.client(), args[0]) {
-			return wrongUsage("%s %q: that is a device, not a host; to see what happened to it: serialspan events %s", c.Name(), args[0], naming.ShellWord(args[0]))
+			return wrongUsage("%s %q: that is a device, not a host; to see what happened to it: serialspan events %s",
+				c.Name(), args[0], naming.ShellWord(args[0]))
 		}
 		if err != nil {
 			return err

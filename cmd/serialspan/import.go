@@ -29,7 +29,8 @@ func (a *app) importCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "import [FILE]",
 		Short: "Import this host's ser2net configuration",
-		Long: "import converts a ser2net configuration (default: " + ser2netFiles[1] + ") to SerialSpan rules and attachments, and prints them. Clients connect to the same ports as before, and any host in " +
+		Long: "import converts a ser2net configuration (default: " + ser2netFiles[1] + ") to SerialSpan rules and attachments, and prints them. " +
+			"Clients connect to the same ports as before, and any host in " +
 			"the cluster can attach the devices by name. Comments point out differences in behaviour.\n\n" +
 			"If a connection has an unsupported line setting or access rule, import skips it, prints the reason, converts the rest " +
 			"and exits with 1.\n\n" +
@@ -175,14 +176,17 @@ func checkOldRules(config configs.Config, ports []client.SerialPort, imported *s
 		isAbsent := err != nil && !profile.IsGateway(m.Path)
 		matchesTTY := func(r configs.Rule) bool { return r.Match.Path == m.Path || (!isAbsent && r.Match.Matches(c)) }
 		if i := slices.IndexFunc(rules, matchesTTY); i >= 0 {
-			return fmt.Errorf("import: devices.rules[%d] already matches %q, so nothing was changed; remove that rule, or merge the output of import by hand", i, m.Path)
+			return fmt.Errorf("import: devices.rules[%d] already matches %q, so nothing was changed; "+
+				"remove that rule, or merge the output of import by hand", i, m.Path)
 		}
 		if i, ok := names[m.Device]; ok {
 			return fmt.Errorf("import: devices.rules[%d] already uses the name %q, so nothing was changed; rename that device or the connection", i, m.Device)
 		}
 
 		if isAbsent && hasLimit {
-			imported.Differences = append(imported.Differences, m.Device+": there is no device at "+m.Path+` now; if an existing rule restricts that device with "allow", copy the restriction to the new rule`)
+			imported.Differences = append(imported.Differences,
+				m.Device+": there is no device at "+m.Path+` now; if an existing rule restricts that device with "allow", `+
+					`copy the restriction to the new rule`)
 		}
 	}
 	return nil
@@ -195,7 +199,9 @@ func (a *app) writeImport(imported ser2net.Import) error {
 	if err != nil {
 		return err
 	}
-	if err := configs.Insert(file, configs.Items{Key: "attachments", Text: imported.Attachments}, configs.Items{Key: "devices.rules", Text: imported.Rules}); err != nil {
+	attachments := configs.Items{Key: "attachments", Text: imported.Attachments}
+	rules := configs.Items{Key: "devices.rules", Text: imported.Rules}
+	if err := configs.Insert(file, attachments, rules); err != nil {
 		return err
 	}
 

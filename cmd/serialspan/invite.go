@@ -40,7 +40,8 @@ func (a *app) inviteCommand() *cobra.Command {
 		}
 
 		if !invitation.Public {
-			p.Say("This host has no known public IPv4 address. If the other host is on a different network, add this host's cloud, port forward or VPN address:")
+			p.Say("This host has no known public IPv4 address. " +
+				"If the other host is on a different network, add this host's cloud, port forward or VPN address:")
 			// The token is printed only once, because scripts search the output for it.
 			fmt.Fprint(&p.Out, "\n  serialspan join TOKEN --via HOST[:PORT]\n\n")
 			p.Say("Or run \"serialspan invite\" on a member with a public address.")

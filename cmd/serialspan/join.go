@@ -17,7 +17,8 @@ func (a *app) joinCommand() *cobra.Command {
 			"Add --via HOST[:PORT] if the inviting host is a cloud server, behind a port forward, or on a VPN. join uses that " +
 			"address instead of those in the token, and stores it in cluster.join.\n\n" +
 			"To join with the cluster secret instead, pass any member's address (HOST) or its mesh.websocket URL. join reads the " +
-			"secret from --secret-file or $" + setup.SecretVariable + ", or prompts for it. If this host is already in the cluster, HOST is added to its join addresses.\n\n" +
+			"secret from --secret-file or $" + setup.SecretVariable + ", or prompts for it. If this host is already in the cluster, " +
+			"HOST is added to its join addresses.\n\n" +
 			"A host that reaches no member also stores a newer secret of its own cluster, and restarts its agent. A host in " +
 			"cluster.admins does not take that secret from an invitation, so use --secret-file there.\n\n" +
 			"If this host is in a different cluster, it leaves that cluster, asking first if there are other members. A running " +

@@ -111,7 +111,8 @@ func (a *app) publishCommand() *cobra.Command {
 		}
 
 		if port.Device != "" && strings.EqualFold(request.Kind, "modbus") && port.Settings.Protocol.Value == "" {
-			a.note("--kind modbus is only a label and does not enable Modbus; to share the bus between programs, run: serialspan publish %s --protocol modbus", naming.ShellWord(port.Device))
+			a.note("--kind modbus is only a label and does not enable Modbus; "+
+				"to share the bus between programs, run: serialspan publish %s --protocol modbus", naming.ShellWord(port.Device))
 		}
 		if request.Kind != "" {
 			status, _ := a.client().Status(c.Context()) // ignore the error: the port is already published
@@ -207,15 +208,20 @@ func publishFlags(c *cobra.Command, request *client.PublishRequest) {
 	flags.StringVar(&request.Name, "name", "", "device `name` (default: from the configuration, otherwise NODE-KIND)")
 	flags.StringVar(&request.Kind, "kind", "", "`kind` of device, such as zwave, zigbee, thread, board, meter, modem or serial")
 	flags.TextVar(&request.Line, "line", line.Settings{}, "baud rate and line `settings`, such as 9600e71 (9600 baud, even parity, 7 data bits, 1 stop bit)")
-	flags.StringVar(&request.Profile, "profile", "", "`name` of the profile that supplies the other settings, such as printer, or none (default: the device's own profile)")
+	flags.StringVar(&request.Profile, "profile", "",
+		"`name` of the profile that supplies the other settings, such as printer, or none (default: the device's own profile)")
 	flags.StringVar((*string)(&request.Protocol), "protocol", "", "set to `modbus` to share the device between programs as a Modbus RTU bus")
-	flags.StringVar((*string)(&request.Busy), "busy", "", "`policy` for a second program: kick (replace the first), refuse (return an error), wait (until the first leaves) or share (serve both)")
+	flags.StringVar((*string)(&request.Busy), "busy", "",
+		"`policy` for a second program: kick (replace the first), refuse (return an error), wait (until the first leaves) or share (serve both)")
 	flags.TextVar(&request.Hold, "hold", client.Duration(0), "keep a program's port open and the device reserved for this `time` during an outage, such as 2m")
-	flags.TextVar(&request.MaxStale, "max-stale", client.MaxStale(0), "after an outage, drop data older than this `time`, such as 1s, in both directions; off removes the limit (default: from the rule or profile, otherwise off)")
+	flags.TextVar(&request.MaxStale, "max-stale", client.MaxStale(0),
+		"after an outage, drop data older than this `time`, such as 1s, in both directions; "+
+			"off removes the limit (default: from the rule or profile, otherwise off)")
 	flags.TextVar((*configs.Size)(&request.History), "history", configs.Size(0), "buffer `size` for \"serialspan history\", such as 1MB")
 	flags.BoolVar(&request.KeepHistory, "keep-history", false, "save the device's output to disk so that the history survives a restart")
 	flags.TextVar(&request.Expect, "expect", client.Duration(0), "report the device in \"serialspan status\" if it sends nothing for this `time`, such as 30s")
-	flags.BoolVar(&request.Standby, "standby", false, "enable failover for a gateway that several hosts publish with the same --name: one connects and the others stand by")
+	flags.BoolVar(&request.Standby, "standby", false,
+		"enable failover for a gateway that several hosts publish with the same --name: one connects and the others stand by")
 
 	completeFlag(c, "kind", "zwave", "zigbee", "thread", "board", "meter", "modem", "serial")
 	completeFlag(c, "protocol", "modbus")
@@ -228,7 +234,8 @@ func publishFlags(c *cobra.Command, request *client.PublishRequest) {
 func refuseEmptyOptions(c *cobra.Command, port string) error {
 	for _, name := range []string{"profile", "protocol", "busy", "hold", "max-stale", "keep-history", "expect", "standby"} {
 		if f := c.Flags().Lookup(name); f.Changed && f.Value.String() == f.DefValue {
-			return wrongUsage("publish %q: --%s cannot turn the setting off; omit the flag, and to clear earlier options, first run: serialspan unpublish %s", port, name, naming.ShellWord(port))
+			return wrongUsage("publish %q: --%s cannot turn the setting off; omit the flag, "+
+				"and to clear earlier options, first run: serialspan unpublish %s", port, name, naming.ShellWord(port))
 		}
 	}
 	return nil

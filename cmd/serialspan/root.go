@@ -125,7 +125,8 @@ func (a *app) root() *cobra.Command {
 	root.SetIn(a.in)
 	root.SetOut(a.out)
 	root.SetErr(a.err)
-	root.PersistentFlags().StringVar(&a.configPath, "config", "", "configuration `file` (default: $SERIALSPAN_CONFIG, ./serialspan.yaml, "+configs.DefaultDir()+"/serialspan.yaml)")
+	root.PersistentFlags().StringVar(&a.configPath, "config", "",
+		"configuration `file` (default: $SERIALSPAN_CONFIG, ./serialspan.yaml, "+configs.DefaultDir()+"/serialspan.yaml)")
 	root.PersistentFlags().StringVar(&a.socket, "socket", "", "the agent's control `socket` (default: from the configuration)")
 
 	groups := []group{
@@ -134,7 +135,10 @@ func (a *app) root() *cobra.Command {
 			a.statusCommand(), a.uiCommand(), a.devicesCommand(), a.portsCommand(), a.attachmentsCommand(), a.sessionsCommand(),
 			a.nodesCommand(), a.eventsCommand(), a.historyCommand(), a.resolveCommand(), a.pingCommand(),
 		}},
-		{"Use devices", []*cobra.Command{a.attachCommand(), a.detachCommand(), a.waitCommand(), a.runCommand(), a.consoleCommand(), a.monitorCommand(), a.signalCommand(), a.replugCommand(), a.acceptCommand(), a.esphomeCommand()}},
+		{"Use devices", []*cobra.Command{
+			a.attachCommand(), a.detachCommand(), a.waitCommand(), a.runCommand(), a.consoleCommand(),
+			a.monitorCommand(), a.signalCommand(), a.replugCommand(), a.acceptCommand(), a.esphomeCommand(),
+		}},
 		{"Publish devices", []*cobra.Command{a.publishCommand(), a.unpublishCommand()}},
 		{"Maintain", []*cobra.Command{
 			a.doctorCommand(), a.bugreportCommand(), a.configCommand(), a.secretCommand(), a.identityCommand(), a.separateCommand(),

@@ -35,7 +35,8 @@ func (a *app) secretRotateCommand() *cobra.Command {
 
 	asJSON := jsonFlag(c)
 	var request client.RotateRequest
-	c.Flags().BoolVar(&request.DropOld, "drop-old", false, "reject older keys once all online members have the new one; you must then copy it to members that are offline")
+	c.Flags().BoolVar(&request.DropOld, "drop-old", false,
+		"reject older keys once all online members have the new one; you must then copy it to members that are offline")
 	c.Flags().BoolVar(&request.DropAnyway, "drop-anyway", false, "like --drop-old, even if that locks out members that are online")
 	c.Flags().BoolVar(&request.Force, "force", false, "rotate even if a member could pass the new secret to a removed host")
 
@@ -125,7 +126,8 @@ func (a *app) followRotation(ctx context.Context, agent *client.Client, number u
 			}
 		}
 		if r == nil || r.Number != number {
-			return client.Status{}, client.Errorf(client.Stopping, "\"serialspan status\" shows the key in use", "follow rotation: the agent was restarted, or another rotation began")
+			return client.Status{}, client.Errorf(client.Stopping, "\"serialspan status\" shows the key in use",
+				"follow rotation: the agent was restarted, or another rotation began")
 		}
 
 		for _, node := range r.Has {
@@ -161,5 +163,6 @@ func (a *app) printRotated(key client.Key) {
 		fmt.Fprintf(a.out, "another member rotated at the same time and its key took precedence: key %d is in use\n", key.Number)
 		return
 	}
-	fmt.Fprintf(a.out, "key %d is in use on %d members; offline members need key %d or newer to rejoin\n", key.Number, len(r.Has)+1, max(key.Oldest, 1)) // keys count from 1
+	// keys count from 1
+	fmt.Fprintf(a.out, "key %d is in use on %d members; offline members need key %d or newer to rejoin\n", key.Number, len(r.Has)+1, max(key.Oldest, 1))
 }

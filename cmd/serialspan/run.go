@@ -17,7 +17,8 @@ func (a *app) runCommand() *cobra.Command {
 		Long: "run opens a device, creates a PTY for it and starts the program. It intercepts the program's ioctls on that PTY, so " +
 			"that parity, data bits, modem lines and breaks reach the device:\n\n" +
 			"  serialspan run boiler -- mbpoll -m rtu -a 1 -r 100 {}\n\n" +
-			"The PTY's path replaces {} in the arguments, and $" + run.PortVariable + " is set to it. With several devices, use {NAME}. For a literal {} or {NAME}, use {{}} or {{NAME}}.\n\n" +
+			"The PTY's path replaces {} in the arguments, and $" + run.PortVariable + " is set to it. With several devices, use {NAME}. " +
+			"For a literal {} or {NAME}, use {{}} or {{NAME}}.\n\n" +
 			"By default, run takes the device from its current user. If the device's rule has busy: refuse, run fails instead, and with " +
 			"busy: wait it fails after 3 s. With --wait, it never takes the device, and waits for as long as the device is in use.\n\n" +
 			"Signals, the terminal and the exit code are passed through. If the program starts a daemon, run waits for it to exit. " +
@@ -30,7 +31,9 @@ func (a *app) runCommand() *cobra.Command {
 	group := c.Flags().String("group", "", "group that owns the PTY, by `name` or number (default for root: the serial port group, such as dialout)")
 	force := c.Flags().Bool("take", false, "take the device from its current user, regardless of its busy policy")
 	waits := c.Flags().Bool("wait", false, waitUsage)
-	within := c.Flags().Duration("answer-within", 0, "drop Modbus responses that take longer than this `time`; set it just below the program's timeout (default: 900ms for RTU without a PTY, otherwise depends on the bus)")
+	within := c.Flags().Duration("answer-within", 0,
+		"drop Modbus responses that take longer than this `time`; "+
+			"set it just below the program's timeout (default: 900ms for RTU without a PTY, otherwise depends on the bus)")
 
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if *force && *waits {

@@ -84,7 +84,8 @@ func (a *app) secretShowCommand() *cobra.Command {
 // disk, which the command prints.
 func (a *app) warnIfOutdated(ctx context.Context, file string, shown identity.Secret) {
 	if key := quickStatus(ctx, a.client()).Key; key != nil && key.Number > shown.KeyNumber {
-		a.note("%s is outdated: this is key %d, but the agent uses key %d; run \"serialspan secret show\" on another member", file, shown.KeyNumber, key.Number)
+		a.note("%s is outdated: this is key %d, but the agent uses key %d; run \"serialspan secret show\" on another member",
+			file, shown.KeyNumber, key.Number)
 	} else if stored, err := identity.ReadSecretFile(file); err == nil && stored != shown {
 		a.note("%s is outdated: it has key %d; replace it with the secret shown here, which is key %d", file, stored.KeyNumber, shown.KeyNumber)
 	}

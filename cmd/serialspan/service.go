@@ -34,9 +34,10 @@ func (a *app) serviceCommand() *cobra.Command {
 	}, &cobra.Command{
 		Use:   "uninstall",
 		Short: "Stop the agent and remove the service",
-		Long:  "uninstall stops and removes the service, and deletes its copy of the program. The configuration and state, including secrets, are kept, and the host remains a member of its cluster.",
-		Args:  cobra.NoArgs,
-		RunE:  a.withService(service.Uninstall),
+		Long: "uninstall stops and removes the service, and deletes its copy of the program. " +
+			"The configuration and state, including secrets, are kept, and the host remains a member of its cluster.",
+		Args: cobra.NoArgs,
+		RunE: a.withService(service.Uninstall),
 	})
 	return c
 }

@@ -155,7 +155,13 @@ func (p *port) readTTY(text string) error {
 var (
 	speedWord    = regexp.MustCompile(`(?i)^([0-9]+)(?:([noems])(?:([5-8])([12])?)?)?$`)
 	dataBitsWord = regexp.MustCompile(`^[5-8]databits$`)
-	parityWords  = map[string]line.Parity{"NONE": line.ParityNone, "ODD": line.ParityOdd, "EVEN": line.ParityEven, "MARK": line.ParityMark, "SPACE": line.ParitySpace}
+	parityWords  = map[string]line.Parity{
+		"NONE":  line.ParityNone,
+		"ODD":   line.ParityOdd,
+		"EVEN":  line.ParityEven,
+		"MARK":  line.ParityMark,
+		"SPACE": line.ParitySpace,
+	}
 )
 
 // set applies one option of a serialdev connector.

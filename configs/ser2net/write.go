@@ -124,7 +124,8 @@ func (w *writer) join(p *port) (*rule, error) {
 	case d.wiring != r.ports[0].device.wiring:
 		return nil, fmt.Errorf("dtr, rts or rs485 differ from those of %s, but they apply to the whole device; use the same values", r.ports[0].label())
 	case p.readOnly && r.hasReader && d.settings != r.settings:
-		return nil, fmt.Errorf("another read-only port of the device uses %v, and read-only ports share their line settings; use the same settings", r.settings)
+		return nil, fmt.Errorf("another read-only port of the device uses %v, and read-only ports share their line settings; use the same settings",
+			r.settings)
 	}
 
 	r.isMixed = r.isMixed || d.settings != r.settings

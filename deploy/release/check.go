@@ -16,7 +16,10 @@ func check(o options) error {
 		return err
 	}
 
-	wanted := []string{"_sbom.cdx.json", "_image.tar", "_kubernetes.yaml", ".tgz", "RELEASE_NOTES.md", "_talos.tar", "_home-assistant.tar.gz", "_amd64.rpm", "_arm64.rpm", "_armv7.apk"}
+	wanted := []string{
+		"_sbom.cdx.json", "_image.tar", "_kubernetes.yaml", ".tgz", "RELEASE_NOTES.md",
+		"_talos.tar", "_home-assistant.tar.gz", "_amd64.rpm", "_arm64.rpm", "_armv7.apk",
+	}
 	for _, arch := range []string{"amd64", "arm64", "armhf"} {
 		wanted = append(wanted, "_"+arch+".deb", "_"+arch+".apk", "_linux_"+arch+".tar.gz")
 	}

@@ -25,7 +25,11 @@ func (r *release) extensionFor(p program) (v1.Image, error) {
 	var files bytes.Buffer
 	writer := tar.NewWriter(&files)
 	var err error
-	for _, dir := range []string{"rootfs/", "rootfs/usr/", local, local + "etc/", local + "etc/containers/", local + "lib/", local + "lib/containers/", local + "lib/containers/serialspan/"} {
+	dirs := []string{
+		"rootfs/", "rootfs/usr/", local, local + "etc/", local + "etc/containers/",
+		local + "lib/", local + "lib/containers/", local + "lib/containers/serialspan/",
+	}
+	for _, dir := range dirs {
 		err = errors.Join(err, writer.WriteHeader(&tar.Header{Name: dir, Mode: 0o755, ModTime: r.date}))
 	}
 	err = errors.Join(err,

@@ -114,7 +114,9 @@ func ParseSecret(text string) (Secret, error) {
 	text = strings.ToLower(strings.Join(strings.Fields(spelling.Unquote(string(spelling.Text([]byte(text))))), ""))
 	encoded, ok := strings.CutPrefix(text, secretPrefix)
 	if !ok && strings.Contains(text, invitationPrefix) {
-		return Secret{}, problem.Advise(fmt.Errorf("parse cluster secret: %w: this is an invitation token, which only \"serialspan join TOKEN\" accepts", ErrSecret), "to get the secret, run this on a cluster member: sudo serialspan secret show")
+		return Secret{}, problem.Advise(fmt.Errorf("parse cluster secret: %w: this is an invitation token, "+
+			"which only \"serialspan join TOKEN\" accepts", ErrSecret),
+			"to get the secret, run this on a cluster member: sudo serialspan secret show")
 	}
 	if !ok {
 		return Secret{}, fmt.Errorf("parse cluster secret: %w: %w", ErrSecret, wrongPrefix(text, secretPrefix))

@@ -173,7 +173,9 @@ func (n *rtnetlink) dump(kind netlink.HeaderType, header []byte) ([]netlink.Mess
 
 // request sends a request and returns the response. If the kernel rejects the request, the error wraps
 // its error number.
-func (n *rtnetlink) request(kind netlink.HeaderType, flags netlink.HeaderFlags, header []byte, attributes *netlink.AttributeEncoder) ([]netlink.Message, error) {
+func (n *rtnetlink) request(
+	kind netlink.HeaderType, flags netlink.HeaderFlags, header []byte, attributes *netlink.AttributeEncoder,
+) ([]netlink.Message, error) {
 	if err := n.open(); err != nil {
 		return nil, err
 	}

@@ -121,7 +121,9 @@ func (n *Network) Start(name string, o Options) *Node {
 	node.Mesh, err = mesh.New(mesh.Config{
 		Hub: o.Hub, Ephemeral: o.Ephemeral,
 		Store: store, Secret: o.Secret, Name: name, Socket: node.socket, Join: join, OtherBoard: o.OtherBoard, Metered: o.Metered, Resolve: o.Resolve,
-		Protocols: o.Protocols, OnBroadcast: o.OnBroadcast, Known: o.Known, Digest: o.Digest, OnDiffer: o.OnDiffer, Relay: o.Relay, Admit: o.Admit, Admins: o.Admins, OnSecret: o.OnSecret, OnRemoved: o.OnRemoved, ForgetAfter: o.ForgetAfter, Wall: o.Wall, NewDevice: newDevice, KubeSpan: span, WebSocket: o.WebSocket, Logger: o.Logger,
+		Protocols: o.Protocols, OnBroadcast: o.OnBroadcast, Known: o.Known, Digest: o.Digest, OnDiffer: o.OnDiffer,
+		Relay: o.Relay, Admit: o.Admit, Admins: o.Admins, OnSecret: o.OnSecret, OnRemoved: o.OnRemoved,
+		ForgetAfter: o.ForgetAfter, Wall: o.Wall, NewDevice: newDevice, KubeSpan: span, WebSocket: o.WebSocket, Logger: o.Logger,
 		Addresses: func() ([]netip.Addr, error) { return []netip.Addr{o.Addr.Addr()}, nil },
 	})
 	n.fatal(err, "start %s", name)

@@ -72,7 +72,10 @@ func decodeBody(data []byte) (Record, error) {
 		return Record{}, err
 	}
 
-	r := Record{Name: b.Name, Key: b.Key, Epoch: b.Epoch, Sequence: b.Sequence, Version: b.Version, Relay: b.Relay, Leaving: b.Leaving, Requires: b.Requires, Metered: b.Metered}
+	r := Record{
+		Name: b.Name, Key: b.Key, Epoch: b.Epoch, Sequence: b.Sequence, Version: b.Version,
+		Relay: b.Relay, Leaving: b.Leaving, Requires: b.Requires, Metered: b.Metered,
+	}
 	if len(b.WireGuard) != len(r.WireGuard) || len(b.Start) != len(r.Start) {
 		return Record{}, fmt.Errorf("%w: a key or start of the wrong length", ErrRecord)
 	}

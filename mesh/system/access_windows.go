@@ -106,9 +106,12 @@ func judge(path string, access winrights.Access, rights uint32) error {
 	case !found:
 		return nil
 	case isOwner:
-		return problem.Advise(fmt.Errorf("it belongs to %s, so %w", accountName(other), fault), fmt.Sprintf(`remove it, or if you trust its content, run as an elevated administrator: icacls "%s" /setowner *%s`, path, winrights.Administrators))
+		return problem.Advise(fmt.Errorf("it belongs to %s, so %w", accountName(other), fault),
+			fmt.Sprintf(`remove it, or if you trust its content, run as an elevated administrator: icacls "%s" /setowner *%s`,
+				path, winrights.Administrators))
 	}
-	return problem.Advise(fmt.Errorf("its access list includes %s, so %w", accountName(other), fault), "remove that entry in the file's properties, under Security")
+	return problem.Advise(fmt.Errorf("its access list includes %s, so %w", accountName(other), fault),
+		"remove that entry in the file's properties, under Security")
 }
 
 // accountName returns the account name for a SID, or the SID itself if the lookup fails.

@@ -62,7 +62,8 @@ func ListenPipe(path string, accounts ...string) (net.Listener, error) {
 		l.next, err = l.instance(windows.FILE_FLAG_FIRST_PIPE_INSTANCE)
 	}
 	if isTaken(err) {
-		return nil, errors.New("another agent or program is using that pipe, or only administrators may create it; stop that program, or set control.socket to a different path")
+		return nil, errors.New("another agent or program is using that pipe, or only administrators may create it; " +
+			"stop that program, or set control.socket to a different path")
 	}
 	if err != nil {
 		return nil, err

@@ -111,7 +111,10 @@ func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identit
 		return nil, false, why
 	}
 	if open.Kind == session.ModbusKind && rule.Protocol != profile.ProtocolModbus {
-		return nil, false, &session.CloseError{Code: session.CodeRefused, Text: fmt.Sprintf("%q is not a Modbus bus; set protocol: modbus in the device's rule", a.name)}
+		return nil, false, &session.CloseError{
+			Code: session.CodeRefused,
+			Text: fmt.Sprintf("%q is not a Modbus bus; set protocol: modbus in the device's rule", a.name),
+		}
 	}
 
 	leases = a.endReplaced(leases, slices.Concat(open.Replaces, orphansOf(leases, open, peer)), peer)
@@ -181,7 +184,8 @@ func (a *arbiter) refusal(spec *Spec, peer identity.NodeID, readOnly bool) *sess
 	}
 	text := fmt.Sprintf("%q may not be %s by host %s; add it to %s in the device's rule", a.name, verb, peer, key)
 	if spec.Limit.Cause != "" && admits(spec.Limit.Listed) {
-		text = fmt.Sprintf("%q may not be %s by host %s, because %s; run `serialspan status` on the device's host", a.name, verb, peer.Short(), spec.Limit.Cause)
+		text = fmt.Sprintf("%q may not be %s by host %s, because %s; run `serialspan status` on the device's host",
+			a.name, verb, peer.Short(), spec.Limit.Cause)
 	}
 	return &session.CloseError{Code: session.CodeRefused, Text: text}
 }
@@ -294,7 +298,10 @@ func (a *arbiter) resume(l *lease, open session.Open) (*lease, bool, error) {
 // device has stopped. The caller holds the gate.
 func (a *arbiter) begin(open session.Open, peer identity.NodeID, isTakeover bool) (*lease, error) {
 	log := a.log.With("node", peer)
-	l := &lease{peer: peer, kind: open.Kind, user: open.User, claimed: open.Claim != "", began: time.Now(), sleptAtStart: a.config.Slept(), readOnly: open.ReadOnly, frameless: open.Frameless, attempt: open.Attempt}
+	l := &lease{
+		peer: peer, kind: open.Kind, user: open.User, claimed: open.Claim != "", began: time.Now(),
+		sleptAtStart: a.config.Slept(), readOnly: open.ReadOnly, frameless: open.Frameless, attempt: open.Attempt,
+	}
 	l.isTakeover = isTakeover
 	l.report = a.reporterFor(peer, open)
 	l.unopened.Store(open.Unopened)

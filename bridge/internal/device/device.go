@@ -111,7 +111,10 @@ func (d *Device) Renamed(spec Spec, cancel context.CancelCauseFunc) *Device {
 func newDevice(c *core, cancel context.CancelCauseFunc) *Device {
 	p := parts{core: c, settings: &settings{core: c}, modem: newModem(c), bus: newBus(c)}
 	p.signals = &signals{core: c, settings: p.settings, modem: p.modem, running: make(chan struct{}, 1)}
-	p.portManager = &portManager{core: c, settings: p.settings, modem: p.modem, pump: newPump(c, p.bus), recheck: make(chan struct{}, 1), useChanged: make(chan struct{}, 1)}
+	p.portManager = &portManager{
+		core: c, settings: p.settings, modem: p.modem, pump: newPump(c, p.bus),
+		recheck: make(chan struct{}, 1), useChanged: make(chan struct{}, 1),
+	}
 	return &Device{parts: p, arbiter: &arbiter{parts: p}, cancel: cancel}
 }
 

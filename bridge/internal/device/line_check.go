@@ -114,8 +114,10 @@ func (d *Device) LineProblem() problem.Problem {
 		return problem.Problem{}
 	}
 	return problem.Problem{
-		Code:  problem.DeviceSettings,
-		Cause: fmt.Sprintf("its port runs at %v instead of %v, because the driver does not support the rule's %s", result.got, result.asked, strings.Join(missing, " and ")),
-		Next:  fmt.Sprintf("use a different adapter or UART (on a Raspberry Pi, the full UART), or if the device works with %v, set that as its line", result.got),
+		Code: problem.DeviceSettings,
+		Cause: fmt.Sprintf("its port runs at %v instead of %v, because the driver does not support the rule's %s",
+			result.got, result.asked, strings.Join(missing, " and ")),
+		Next: fmt.Sprintf("use a different adapter or UART (on a Raspberry Pi, the full UART), or if the device works with %v, set that as its line",
+			result.got),
 	}
 }

@@ -82,7 +82,10 @@ func (b *bus) configure(spec *Spec) {
 		if at := b.config.CrashedAt; !at.IsZero() {
 			b.queue.ExpectLateResponses(at.Sub(b.began))
 			if left := b.queue.SettledAt() - time.Since(b.began); left > 0 && spec.isModbusServer() {
-				b.report(incident.Incident{Kind: incident.Modbus, Text: fmt.Sprintf("no request is sent for %v, since responses to earlier requests may still arrive", left.Round(time.Second))})
+				b.report(incident.Incident{
+					Kind: incident.Modbus,
+					Text: fmt.Sprintf("no request is sent for %v, since responses to earlier requests may still arrive", left.Round(time.Second)),
+				})
 			}
 		}
 	}
@@ -476,7 +479,9 @@ func (b *bus) problemOf(f modbus.Fault) problem.Problem {
 		return problem.Problem{
 			Code:   problem.NoteModbusWaits,
 			Object: device,
-			Cause:  fmt.Sprintf("requests to its server are paused for another %v, because responses to requests from before the device was opened may still arrive", f.Left.Truncate(time.Second)+time.Second),
+			Cause: fmt.Sprintf("requests to its server are paused for another %v, "+
+				"because responses to requests from before the device was opened may still arrive",
+				f.Left.Truncate(time.Second)+time.Second),
 		}
 	case modbus.AnswersLate:
 		return problem.Problem{
@@ -496,8 +501,9 @@ func (b *bus) problemOf(f modbus.Fault) problem.Problem {
 		return problem.Problem{
 			Code:   problem.ModbusMisfit,
 			Object: unit,
-			Cause:  fmt.Sprintf(`a request (%s) got the response "% .20x", which was discarded: it %s`, modbus.DescribeRequest(f.Request), f.Response.Frame, f.Response.Why.Cause),
-			Next:   f.Response.Why.Next,
+			Cause: fmt.Sprintf(`a request (%s) got the response "% .20x", which was discarded: it %s`,
+				modbus.DescribeRequest(f.Request), f.Response.Frame, f.Response.Why.Cause),
+			Next: f.Response.Why.Next,
 		}
 	case modbus.Garbled:
 		return problem.Problem{

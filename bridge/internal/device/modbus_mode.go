@@ -101,7 +101,8 @@ func (m *gatewayMode) problem(now time.Duration) problem.Problem {
 		return problem.Problem{
 			Code:  problem.GatewayMode,
 			Cause: fmt.Sprintf("it has not responded to any of %d Modbus TCP requests", m.misses),
-			Next:  fmt.Sprintf("if it is a gateway that passes RTU unchanged, %s, otherwise check the unit's address, disconnect the server's other clients, and try connect_pause", asRTU),
+			Next: fmt.Sprintf("if it is a gateway that passes RTU unchanged, %s, "+
+				"otherwise check the unit's address, disconnect the server's other clients, and try connect_pause", asRTU),
 		}
 	case g.Modbus:
 	case m.sawOtherFraming:

@@ -64,7 +64,12 @@ func (d *Device) Standby() (s Standby, ok bool) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return Standby{Rule: standbyOf(spec.Name, spec.Candidate.Path, spec.Rule), Failed: m.orders.failedDial, IsUp: m.release != nil, InUse: len(d.leases.all()) > 0}, true
+	return Standby{
+		Rule:   standbyOf(spec.Name, spec.Candidate.Path, spec.Rule),
+		Failed: m.orders.failedDial,
+		IsUp:   m.release != nil,
+		InUse:  len(d.leases.all()) > 0,
+	}, true
 }
 
 // standbyOf returns the parts of a rule that other hosts need to know.
@@ -242,7 +247,8 @@ func (m *portManager) keptFaultLocked() *gateway.AwayError {
 		return nil
 	}
 	return &gateway.AwayError{
-		Cause: fmt.Sprintf("the gateway is refusing this host, and is probably still holding the connection from host %s, which is not responding", m.config.NameOf(m.orders.Silent)),
-		Next:  "restart the gateway, and set it to replace an old client (ser2net: kickolduser) or to close an idle one",
+		Cause: fmt.Sprintf("the gateway is refusing this host, and is probably still holding the connection from host %s, which is not responding",
+			m.config.NameOf(m.orders.Silent)),
+		Next: "restart the gateway, and set it to replace an old client (ser2net: kickolduser) or to close an idle one",
 	}
 }

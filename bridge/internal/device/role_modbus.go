@@ -138,7 +138,9 @@ func (m *master) ControlArrived(c session.Control) {
 			if until > now {
 				until = min(until+millis(c.Mask, session.MaxAnswerWithin), now+session.MaxAnswerWithin)
 			}
-			m.add(now, modbus.Request[*master]{From: m, Client: c.Client, Number: c.Number, Replaces: c.Replaces, Frame: frame, Until: until, Hurry: m.hurry(now, c)})
+			m.add(now, modbus.Request[*master]{
+				From: m, Client: c.Client, Number: c.Number, Replaces: c.Replaces, Frame: frame, Until: until, Hurry: m.hurry(now, c),
+			})
 		}
 	})
 }
@@ -209,7 +211,11 @@ func (m *master) respond(r modbus.Result[*master]) {
 
 // Apply refuses the controls that would change the port for all consumers.
 func (m *master) Apply(ctx context.Context, c session.Control) {
-	refused := session.Control{Kind: session.KindFailed, Cause: session.CauseRefused, Text: "the device is a Modbus bus, and only its rule can configure the port"}
+	refused := session.Control{
+		Kind:  session.KindFailed,
+		Cause: session.CauseRefused,
+		Text:  "the device is a Modbus bus, and only its rule can configure the port",
+	}
 	on, known := m.modem.state()
 	on &= line.ModemOutputs
 

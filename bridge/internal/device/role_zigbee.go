@@ -243,7 +243,10 @@ func (w *zigbeeWriter) fromDevice(p []byte) {
 	if w.failures.Find(p) {
 		_, isConnected := w.lease.link.View()
 		if !isConnected || time.Since(w.lease.began) < time.Duration(w.failureWindowEnd.Load()) {
-			w.lease.report(incident.Incident{Kind: incident.Reset, Text: "the stick failed during an outage, so {program} has to reset it; set assist: zigbee on the attachment to prevent this"})
+			w.lease.report(incident.Incident{
+				Kind: incident.Reset,
+				Text: "the stick failed during an outage, so {program} has to reset it; set assist: zigbee on the attachment to prevent this",
+			})
 		}
 	}
 	w.writer.fromDevice(p)

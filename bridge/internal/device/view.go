@@ -205,9 +205,10 @@ func (d *Device) HUPCLProblem() problem.Problem {
 		return problem.Problem{}
 	}
 	return problem.Problem{
-		Code:  problem.VersionHUPCL,
-		Cause: fmt.Sprintf("DTR and RTS stay on when a program on host %s closes it, since that host's SerialSpan does not support hupcl", d.config.NameOf(peer)),
-		Next:  "update it there, or set hupcl: off in the device's rule",
+		Code: problem.VersionHUPCL,
+		Cause: fmt.Sprintf("DTR and RTS stay on when a program on host %s closes it, since that host's SerialSpan does not support hupcl",
+			d.config.NameOf(peer)),
+		Next: "update it there, or set hupcl: off in the device's rule",
 	}
 }
 

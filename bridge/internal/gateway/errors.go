@@ -54,7 +54,11 @@ func dialError(err error) error {
 	case errors.Is(err, ErrLoop):
 		return problem.Advise(ErrLoop, "use the gateway's own address")
 	case errors.Is(err, system.ConnectionRefused):
-		return &AwayError{IsRefusal: true, Cause: "the gateway refused the connection", Next: "check the port, that its serial server is running, and that no other client is connected"}
+		return &AwayError{
+			IsRefusal: true,
+			Cause:     "the gateway refused the connection",
+			Next:      "check the port, that its serial server is running, and that no other client is connected",
+		}
 	case errors.Is(err, system.HostUnreachable), errors.Is(err, system.NetworkUnreachable), errors.Is(err, system.HostDown):
 		return &AwayError{Cause: "no route to the gateway", Next: checkNetwork}
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, system.TimedOut):

@@ -23,7 +23,8 @@ func Container() string {
 			}
 		}
 	}
-	for _, mark := range []struct{ path, kind string }{{"/.dockerenv", "docker"}, {"/run/.containerenv", "podman"}, {"/var/run/secrets/kubernetes.io", "kubernetes"}} {
+	marks := []struct{ path, kind string }{{"/.dockerenv", "docker"}, {"/run/.containerenv", "podman"}, {"/var/run/secrets/kubernetes.io", "kubernetes"}}
+	for _, mark := range marks {
 		if _, err := os.Stat(mark.path); err == nil {
 			return mark.kind
 		}

@@ -102,7 +102,8 @@ func cgroupAdvice(container string, major uint32) string {
 	case "docker", "podman":
 		return fmt.Sprintf(`start the container with --device-cgroup-rule "c %d:* rw" (Compose: device_cgroup_rules)`, major)
 	case "lxc":
-		return fmt.Sprintf(`add "lxc.cgroup2.devices.allow: c %d:* rw" to the container's configuration (outside Proxmox, with = after the key), and restart it`, major)
+		return fmt.Sprintf(`add "lxc.cgroup2.devices.allow: `+
+			`c %d:* rw" to the container's configuration (outside Proxmox, with = after the key), and restart it`, major)
 	}
 	return fmt.Sprintf("allow character devices with major number %d in the cgroup of the agent's container or service (systemd: DeviceAllow=)", major)
 }

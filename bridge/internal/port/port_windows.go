@@ -62,7 +62,8 @@ func open(c Config) (*Port, error) {
 		return nil, ErrNotTTY
 	}
 
-	h, err := windows.CreateFile(windows.StringToUTF16Ptr(`\\.\`+name), windows.GENERIC_READ|windows.GENERIC_WRITE, 0, nil, windows.OPEN_EXISTING, windows.FILE_FLAG_OVERLAPPED, 0)
+	h, err := windows.CreateFile(windows.StringToUTF16Ptr(`\\.\`+name), windows.GENERIC_READ|windows.GENERIC_WRITE,
+		0, nil, windows.OPEN_EXISTING, windows.FILE_FLAG_OVERLAPPED, 0)
 	if err == windows.ERROR_ACCESS_DENIED || err == windows.ERROR_SHARING_VIOLATION {
 		return nil, &BusyError{Path: c.Path}
 	} else if err != nil {

@@ -181,7 +181,8 @@ func (o *order) cameFirst(master int) (first call, reason error) {
 	}
 
 	if o.slaveErr != nil {
-		reason = problem.Advise(fmt.Errorf("%w, for example because a program sets TIOCEXCL", o.slaveErr), "turn that off in the program, or use --usb or serialspan run")
+		reason = problem.Advise(fmt.Errorf("%w, for example because a program sets TIOCEXCL", o.slaveErr),
+			"turn that off in the program, or use --usb or serialspan run")
 	}
 	return callNone, reason
 }

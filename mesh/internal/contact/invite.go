@@ -89,7 +89,9 @@ func AskSecret(ctx context.Context, socket GuestSocket, i identity.Invitation, n
 
 // presentInvitation repeatedly sends a guest's datagram to all addresses. It passes each received datagram to
 // handle, until handle returns true or ctx ends.
-func presentInvitation(ctx context.Context, socket GuestSocket, addrs []netip.AddrPort, datagram []byte, handle func(netip.AddrPort, []byte) (done bool)) (err error) {
+func presentInvitation(
+	ctx context.Context, socket GuestSocket, addrs []netip.AddrPort, datagram []byte, handle func(netip.AddrPort, []byte) (done bool),
+) (err error) {
 	defer context.AfterFunc(ctx, func() { _ = socket.SetReadDeadline(time.Unix(1, 0)) })()
 
 	buf := make([]byte, join.FirstLen+1)

@@ -78,7 +78,9 @@ func (m *Machine) respondToFirst(now time.Duration, from netip.AddrPort, src *so
 		return m.refuse(nil, &RefusedError{Addr: m.triedAddr(id), Node: record.ID(), Err: ErrSelf})
 	}
 	if code, cause := m.checkNode(record, key); cause != nil {
-		return m.respondWithRefusal(h, id, code, &RefusedError{Addr: from, Node: record.ID(), Name: record.Record().Name, Err: cause, Key: key.Number, Newest: m.keys[0].Number})
+		return m.respondWithRefusal(h, id, code, &RefusedError{
+			Addr: from, Node: record.ID(), Name: record.Record().Name, Err: cause, Key: key.Number, Newest: m.keys[0].Number,
+		})
 	}
 
 	own, ok := m.ownRecord()

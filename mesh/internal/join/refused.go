@@ -18,14 +18,16 @@ var (
 	// ErrNotAdmitted means that the NodeID is not in the allowlist.
 	ErrNotAdmitted = errors.New("not admitted: add its NodeID to cluster.allow")
 	// ErrRemoved means that the host was removed from the cluster.
-	ErrRemoved = problem.Advise(errors.New("the host was removed from the cluster"), "to join again it must become a new member: delete the file \"identity\" in node.state_dir on that host")
+	ErrRemoved = problem.Advise(errors.New("the host was removed from the cluster"),
+		"to join again it must become a new member: delete the file \"identity\" in node.state_dir on that host")
 	// ErrOldSecret means that the joiner's secret is too old to be accepted.
 	ErrOldSecret = errors.New("the secret is too old")
 	// ErrNewcomer means that the joiner has an older secret, and was not a member while that secret was
 	// in use.
 	ErrNewcomer = errors.New("the secret is outdated, and the host was not a member while it was in use")
 	// ErrUsed means that the invitation has already been used.
-	ErrUsed = problem.Advise(errors.New("the invitation has already been used"), "if you did not use it, someone else now has the cluster secret: rotate it with \"serialspan secret rotate\"")
+	ErrUsed = problem.Advise(errors.New("the invitation has already been used"),
+		"if you did not use it, someone else now has the cluster secret: rotate it with \"serialspan secret rotate\"")
 	// ErrReason means that the member refused with a code that this version does not know.
 	ErrReason = problem.Advise(errors.New("refused for a reason that this version does not recognize"), "update this host")
 	// ErrRecord means that the peer's node record or message is not valid in this cluster.

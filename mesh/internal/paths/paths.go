@@ -172,7 +172,13 @@ func New(cfg Config) *Paths {
 		openStreams: make(map[identity.NodeID]int),
 	}
 	p.Quality = &Quality{base: b, core: p.core, gauges: make(map[identity.NodeID]*congestion.Gauge)}
-	p.WebSocketHosts = &WebSocketHosts{base: b, core: p.core, byID: make(map[identity.NodeID]*webSocketHost), seeds: make(map[string]*webSocketHost), expected: make(expected)}
+	p.WebSocketHosts = &WebSocketHosts{
+		base:     b,
+		core:     p.core,
+		byID:     make(map[identity.NodeID]*webSocketHost),
+		seeds:    make(map[string]*webSocketHost),
+		expected: make(expected),
+	}
 	p.Hubs = &Hubs{base: b, core: p.core, partners: make(map[identity.NodeID]partnership)}
 	b.view.Store(&topology.View{IsHub: cfg.Hub})
 	p.relays = &relays{base: b, self: p.Self, core: p.core}
@@ -201,7 +207,13 @@ func New(cfg Config) *Paths {
 		Logger:      cfg.Logger,
 	})
 
-	p.core.plane = plane.New(plane.Config{Self: cfg.Self, Send: p.core.send, IsSlow: p.Quality.hasLowBandwidth, Relay: p.relays.forward, Relayed: p.receiveRelayed})
+	p.core.plane = plane.New(plane.Config{
+		Self:    cfg.Self,
+		Send:    p.core.send,
+		IsSlow:  p.Quality.hasLowBandwidth,
+		Relay:   p.relays.forward,
+		Relayed: p.receiveRelayed,
+	})
 	return p
 }
 

@@ -100,7 +100,10 @@ type mtuProbe struct {
 
 // newMTUProbe prepares an MTU probe of a route to a member. The caller holds mu.
 func (s *sizes) newMTUProbe(id identity.NodeID, r peering.Route) *mtuProbe {
-	m := &mtuProbe{sizes: s, id: id, route: r, responses: make(chan sizeResponse, 16), sent: make(map[uint64]sizeRequest), responseSizes: make(map[sizeRequest]int)}
+	m := &mtuProbe{
+		sizes: s, id: id, route: r, responses: make(chan sizeResponse, 16),
+		sent: make(map[uint64]sizeRequest), responseSizes: make(map[sizeRequest]int),
+	}
 	hasRelay := s.relays.forwarder.offered.Load()
 	if member := s.core.peers[id]; member != nil {
 		hasRelay = hasRelay || member.isRelay

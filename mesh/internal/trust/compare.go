@@ -239,8 +239,9 @@ func (t *Trust) noneInCommon(id identity.NodeID, theirs admission.Hello) error {
 	t.setProblem(secretOutdated, problem.Problem{
 		Code:   problem.SecretOutdated,
 		Object: "cluster secret",
-		Cause:  fmt.Sprintf("this member's secret is %d rotations old (key %d, %s uses key %d), too old to be updated automatically", newest-ours, ours, t.cfg.NameOf(id), newest),
-		Next:   "copy the secret file from an up-to-date member, and restart the agent",
+		Cause: fmt.Sprintf("this member's secret is %d rotations old (key %d, %s uses key %d), too old to be updated automatically",
+			newest-ours, ours, t.cfg.NameOf(id), newest),
+		Next: "copy the secret file from an up-to-date member, and restart the agent",
 	})
 	t.cfg.OnChange()
 	return fmt.Errorf("%w: this member's secret is %d rotations old", ErrTooOld, newest-ours)

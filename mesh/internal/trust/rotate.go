@@ -96,7 +96,8 @@ func (t *Trust) Rotate(options RotateOptions) (number uint32, err error) {
 		return 0, fmt.Errorf("rotate cluster secret: %w", ErrEphemeral)
 	}
 	if !t.mayRotate(t.self) {
-		return 0, problem.Advise(fmt.Errorf("rotate cluster secret: %w", ErrNotAdmin), "other members would refuse the new secret, so run the command on an admin host")
+		return 0, problem.Advise(fmt.Errorf("rotate cluster secret: %w", ErrNotAdmin),
+			"other members would refuse the new secret, so run the command on an admin host")
 	}
 
 	return t.beginRotation(options, Rotation{})

@@ -161,7 +161,9 @@ func (e statusError) Error() string {
 // connect opens a WebSocket, without following redirects. roundTrip is the round-trip time to the
 // server, and extends the timeout. If the TCP handshake takes longer than roundTrip, connect uses that
 // duration instead.
-func connect(ctx context.Context, dial DialFunc, to string, keys [][32]byte, onPing func(context.Context, []byte) bool, roundTrip time.Duration) (*ws.Conn, error) {
+func connect(
+	ctx context.Context, dial DialFunc, to string, keys [][32]byte, onPing func(context.Context, []byte) bool, roundTrip time.Duration,
+) (*ws.Conn, error) {
 	if u, err := url.Parse(to); err != nil || !IsURL(to) || u.User != nil {
 		return nil, errors.New("not a URL of the form wss://HOST/PATH")
 	}
@@ -248,7 +250,8 @@ func explain(url string, cause error) error {
 func Exchange(ctx context.Context, url string, key [32]byte, datagram []byte, handle func([]byte) (done bool)) error {
 	conn, err := connect(ctx, nil, url, [][32]byte{key}, nil, 0)
 	if status, _ := errors.AsType[statusError](err); status == http.StatusNotFound {
-		return problem.Advise(fmt.Errorf("WebSocket %s: %w", url, err), "create a new invitation on the member behind this URL, and check that the proxy passes this path to it")
+		return problem.Advise(fmt.Errorf("WebSocket %s: %w", url, err),
+			"create a new invitation on the member behind this URL, and check that the proxy passes this path to it")
 	}
 	if err != nil {
 		return explain(url, err)

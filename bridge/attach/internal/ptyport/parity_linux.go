@@ -111,9 +111,11 @@ func describeParity(spec client.AttachmentSpec, wanted, device, configured line.
 	names := [...]string{line.ParityNone: "no", line.ParityOdd: "odd", line.ParityEven: "even", line.ParityMark: "mark", line.ParitySpace: "space"}
 	if !configured.IsZero() && configured.Parity == wanted.Parity {
 		return problem.Problem{
-			Code:  problem.AttachmentParity,
-			Cause: fmt.Sprintf("its program wants %s parity, but the device has %s parity, although %s sets it", names[wanted.Parity], names[device.Parity], place),
-			Next:  "unless another program or a Modbus rule has chosen that, the port's driver lacks the parity, so use a different adapter or UART (on a Raspberry Pi, the full UART)",
+			Code: problem.AttachmentParity,
+			Cause: fmt.Sprintf("its program wants %s parity, but the device has %s parity, although %s sets it",
+				names[wanted.Parity], names[device.Parity], place),
+			Next: "unless another program or a Modbus rule has chosen that, the port's driver lacks the parity, " +
+				"so use a different adapter or UART (on a Raspberry Pi, the full UART)",
 		}
 	}
 	wanted.DataBits = device.DataBits
@@ -127,8 +129,9 @@ func describeParity(spec client.AttachmentSpec, wanted, device, configured line.
 		}
 	}
 	return problem.Problem{
-		Code:  problem.AttachmentParity,
-		Cause: fmt.Sprintf("its program wants %s parity, but the device has %s parity, and a PTY cannot change that", names[wanted.Parity], names[device.Parity]),
-		Next:  next,
+		Code: problem.AttachmentParity,
+		Cause: fmt.Sprintf("its program wants %s parity, but the device has %s parity, and a PTY cannot change that",
+			names[wanted.Parity], names[device.Parity]),
+		Next: next,
 	}
 }

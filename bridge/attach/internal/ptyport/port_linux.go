@@ -59,7 +59,8 @@ func (p *Port) Problems() []problem.Problem {
 func (p *Port) orderProblem() problem.Problem {
 	if master := p.master.Load(); master != nil {
 		if err := master.OrderProblem(); err != nil {
-			err = fmt.Errorf("bytes may have been sent at the wrong baud rate, because the agent cannot tell whether its program wrote them before or after a change: %w", err)
+			err = fmt.Errorf("bytes may have been sent at the wrong baud rate, "+
+				"because the agent cannot tell whether its program wrote them before or after a change: %w", err)
 			return problem.FromError(problem.AttachmentOrder, "", err)
 		}
 	}

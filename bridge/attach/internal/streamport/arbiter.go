@@ -216,7 +216,8 @@ func (a *arbiter) problem() problem.Problem {
 func (a *arbiter) logTakeover(before, c *clientConn) {
 	if before.replaces && time.Since(before.since) < rivalTime {
 		a.noteContest(c, true)
-		a.log.Warn("two clients keep taking the device from each other; give each its own attachment, or set busy to refuse or wait", "address", c.RemoteAddr().String())
+		a.log.Warn("two clients keep taking the device from each other; give each its own attachment, or set busy to refuse or wait",
+			"address", c.RemoteAddr().String())
 		return
 	}
 	a.log.Info("client took the device from another client", "address", c.RemoteAddr().String())

@@ -101,7 +101,8 @@ func (t *Terminal) Adopt(from Adopted) {
 		a.Log.Info("terminal taken over from a process that was killed; no application was using it")
 	default:
 		a.Count(use.Totals{Gaps: 1})
-		a.Log.Warn("terminal taken over from a process that was killed; bytes in flight were lost in both directions", "session", r.Session, "unknown", true, "err", from.ReadErr)
+		a.Log.Warn("terminal taken over from a process that was killed; bytes in flight were lost in both directions",
+			"session", r.Session, "unknown", true, "err", from.ReadErr)
 	}
 
 	t.mu.Lock()

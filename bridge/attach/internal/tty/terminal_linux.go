@@ -174,7 +174,8 @@ func (t *Terminal) continueUse(u *use.Use, r *record.Record) {
 	default:
 		if err := u.Resume(r.Left.Use); err != nil {
 			t.Attachment.Count(use.Totals{Gaps: 1})
-			t.Attachment.Log.Warn("cannot resume the previous process's session; bytes in flight were lost in both directions", "session", r.Session, "unknown", true, "err", err)
+			t.Attachment.Log.Warn("cannot resume the previous process's session; bytes in flight were lost in both directions",
+				"session", r.Session, "unknown", true, "err", err)
 			u.Replace(r.Session)
 		}
 	}

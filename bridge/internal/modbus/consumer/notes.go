@@ -47,8 +47,10 @@ func (n *Notes) Current() problem.Problem {
 	defer n.mu.Unlock()
 	if left := time.Until(n.waitUntil); left > 0 {
 		return problem.Problem{
-			Code:  problem.NoteModbusWaits,
-			Cause: fmt.Sprintf("Modbus requests are rejected for another %v, because the server may still respond to requests from before the device was reopened", left.Truncate(time.Second)+time.Second),
+			Code: problem.NoteModbusWaits,
+			Cause: fmt.Sprintf("Modbus requests are rejected for another %v, "+
+				"because the server may still respond to requests from before the device was reopened",
+				left.Truncate(time.Second)+time.Second),
 		}
 	}
 	if n.plain.Name == "" {

@@ -192,9 +192,10 @@ func (r *Record) Problem() problem.Problem {
 		}
 	case isRecent(r.impatientAt):
 		return problem.Problem{
-			Code:  problem.ModbusImpatient,
-			Cause: fmt.Sprintf("its program waits only %v for a Modbus response, and would mistake a late one for the response to its next request", r.impatientWait.Round(10*time.Millisecond)),
-			Next:  fmt.Sprintf("set answer_within to %v, or raise the program's timeout", (r.impatientWait - r.impatientWait/5).Round(10*time.Millisecond)),
+			Code: problem.ModbusImpatient,
+			Cause: fmt.Sprintf("its program waits only %v for a Modbus response, and would mistake a late one for the response to its next request",
+				r.impatientWait.Round(10*time.Millisecond)),
+			Next: fmt.Sprintf("set answer_within to %v, or raise the program's timeout", (r.impatientWait - r.impatientWait/5).Round(10*time.Millisecond)),
 		}
 	case isRecent(r.lateAt) && r.lateAfter > 0:
 		return problem.Problem{
@@ -218,7 +219,8 @@ func (r *Record) Problem() problem.Problem {
 		return problem.Problem{
 			Code:  problem.ModbusNotServed,
 			Cause: fmt.Sprintf("all Modbus requests have timed out for more than %v", modbus.FailingLimit),
-			Next:  "check status on the device's host, and if the bus is too busy or too far away, poll less often or raise the program's timeout and answer_within",
+			Next: "check status on the device's host, and if the bus is too busy or too far away, " +
+				"poll less often or raise the program's timeout and answer_within",
 		}
 	}
 	return problem.Problem{}

@@ -64,11 +64,15 @@ func (c *Controller) Plug() (socket *Socket, port int, err error) {
 	attach, err := os.OpenFile(c.path(controllerDir, "attach"), os.O_WRONLY, 0)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, 0, problem.Advise(ErrNoModule, fmt.Sprintf(`run "modprobe vhci-hcd" as root, and to load it at boot, run "echo vhci-hcd > /etc/modules-load.d/serialspan.conf" (if the kernel has no such module, use %s)`, alternatives))
+		return nil, 0, problem.Advise(ErrNoModule,
+			fmt.Sprintf(`run "modprobe vhci-hcd" as root, and to load it at boot, `+
+				`run "echo vhci-hcd > /etc/modules-load.d/serialspan.conf" (if the kernel has no such module, use %s)`, alternatives))
 	case errors.Is(err, unix.EROFS):
-		return nil, 0, problem.Advise(fmt.Errorf("%w: /sys is read-only", ErrNotPermitted), "in a container, mount the host's /sys/devices and /dev read-write, or use "+alternatives)
+		return nil, 0, problem.Advise(fmt.Errorf("%w: /sys is read-only", ErrNotPermitted),
+			"in a container, mount the host's /sys/devices and /dev read-write, or use "+alternatives)
 	case errors.Is(err, fs.ErrPermission):
-		return nil, 0, problem.Advise(fmt.Errorf("%w: that needs root, but it is running as user %d", ErrNotPermitted, os.Geteuid()), "run the agent as root, or use "+alternatives)
+		return nil, 0, problem.Advise(fmt.Errorf("%w: that needs root, but it is running as user %d", ErrNotPermitted, os.Geteuid()),
+			"run the agent as root, or use "+alternatives)
 	case err != nil:
 		return nil, 0, err
 	}
@@ -105,7 +109,8 @@ func (c *Controller) Plug() (socket *Socket, port int, err error) {
 	}
 
 	_ = socket.Close()
-	return nil, 0, problem.Advise(fmt.Errorf("%w: it has %d", ErrFull, len(ports)), fmt.Sprintf(`detach a --usb attachment or another USB/IP device ("usbip port" lists them), or use %s`, alternatives))
+	return nil, 0, problem.Advise(fmt.Errorf("%w: it has %d", ErrFull, len(ports)),
+		fmt.Sprintf(`detach a --usb attachment or another USB/IP device ("usbip port" lists them), or use %s`, alternatives))
 }
 
 func errNoDriver() error {
@@ -141,7 +146,8 @@ func (c *Controller) ports() (all []portStatus, err error) {
 	}
 
 	if len(all) == 0 {
-		return nil, problem.Advise(fmt.Errorf("read the ports of vhci-hcd: %s lists none", c.path(controllerDir, "status")), "update the kernel, or use "+alternatives)
+		return nil, problem.Advise(fmt.Errorf("read the ports of vhci-hcd: %s lists none", c.path(controllerDir, "status")),
+			"update the kernel, or use "+alternatives)
 	}
 	return all, nil
 }

@@ -53,7 +53,8 @@ func (c *Controller) Prepare(ctx context.Context, port int, tty TTY) (path strin
 	case err != nil && node != "":
 		return "", problem.Advise(fmt.Errorf("the kernel created %s, but the agent cannot see it", node), "in a container, mount the host's /dev")
 	case err != nil:
-		return "", problem.Advise(fmt.Errorf("the kernel did not create a tty within %v", ttyTimeout), `"dmesg" may say why, for example that the USB device is not authorized`)
+		return "", problem.Advise(fmt.Errorf("the kernel did not create a tty within %v", ttyTimeout),
+			`"dmesg" may say why, for example that the USB device is not authorized`)
 	}
 
 	if tty.Found != nil {

@@ -151,7 +151,10 @@ func New(options Options) (agent *Agent, err error) {
 	a.cluster, err = cluster.Open(cluster.Config{
 		Settings: a.settings, Version: options.Version, MachineID: options.MachineID, Identity: options.Identity, Root: options.Root,
 		Socket: options.Socket, WebSocket: options.WebSocket, Wall: options.Wall, Logger: a.log,
-		Protocols: []string{owner.SignalProtocol, esphome.Protocol, cluster.ReportProtocol, owner.AccessProtocol, reachability.WitnessProtocol, standby.Protocol, inspect.Protocol},
+		Protocols: []string{
+			owner.SignalProtocol, esphome.Protocol, cluster.ReportProtocol, owner.AccessProtocol,
+			reachability.WitnessProtocol, standby.Protocol, inspect.Protocol,
+		},
 
 		OnRemoved:        a.nodeRemoved,
 		OnMembersChanged: func() { a.monitor.Outdated.MembersChanged() },
@@ -247,7 +250,8 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 			}
 			return control.Run(usersCtx, control.Config{
 				Agent: a, Socket: path, Mode: a.options.Config.Control.Mode.Perm(), Group: a.options.Config.Control.Group,
-				SessionKey: a.cluster.SessionKey(), LinkFor: a.consumer.AttachmentSet.LinkFor, Observe: a.consumer.ObserveProgram, Unplugged: a.consumer.Resolver.Unplugged, Logger: a.log,
+				SessionKey: a.cluster.SessionKey(), LinkFor: a.consumer.AttachmentSet.LinkFor,
+				Observe: a.consumer.ObserveProgram, Unplugged: a.consumer.Resolver.Unplugged, Logger: a.log,
 				Programs: &a.programs,
 			})
 		})

@@ -59,8 +59,10 @@ func (a *Agent) problems() (all []problem.Problem) {
 	if a.cluster.Mesh.Status().IsStateOutdated {
 		all = append(all, problem.Problem{
 			Code: problem.NoteStateOutdated, Object: "state directory",
-			Cause: "it is older than other members remember, so it was restored from a backup or reinstalled, or it loses its changes at every boot (as on an overlay root)",
-			Next:  "after a restore or reinstall, restart the agent to dismiss this, otherwise move node.state_dir and cluster.secret_file to persistent storage, or a secret rotation can lock this host out",
+			Cause: "it is older than other members remember, so it was restored from a backup or reinstalled, " +
+				"or it loses its changes at every boot (as on an overlay root)",
+			Next: "after a restore or reinstall, restart the agent to dismiss this, " +
+				"otherwise move node.state_dir and cluster.secret_file to persistent storage, or a secret rotation can lock this host out",
 		})
 	}
 	if node := a.options.Config.Node; a.options.IsStateVolatile && !node.Ephemeral {
@@ -94,7 +96,8 @@ func serviceManagerProblem(err error) problem.Problem {
 	advice := "check NOTIFY_SOCKET and LISTEN_FDS in the agent's environment"
 	if _, isKeeper := errors.AsType[*servicemanager.KeeperError](err); isKeeper {
 		object = "keeper"
-		advice = `check that "serialspan keep" is running and shares the socket in SERIALSPAN_KEEPER with only this agent, or restart it, and the agent will connect by itself`
+		advice = `check that "serialspan keep" is running and shares the socket in SERIALSPAN_KEEPER with only this agent, ` +
+			`or restart it, and the agent will connect by itself`
 	}
 	return problem.Problem{
 		Code:   problem.AgentServiceManager,

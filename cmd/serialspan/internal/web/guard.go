@@ -13,7 +13,8 @@ import (
 )
 
 // contentSecurityPolicy allows the page to load only files from this server.
-const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'self'"
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; " +
+	"connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'self'"
 
 // guard refuses requests that may not read the pages.
 func (c *Config) guard(pages http.Handler) http.Handler {
@@ -50,7 +51,8 @@ func (c *Config) refusal(r *http.Request) (status int, why string) {
 		return 0, ""
 	}
 	if host := hostOf(r); !c.isOwnHost(host) {
-		return http.StatusForbidden, fmt.Sprintf("%q is not a known name of this host; use its IP address, or add the name to http.hosts in serialspan.yaml", host)
+		return http.StatusForbidden, fmt.Sprintf("%q is not a known name of this host; use its IP address, "+
+			"or add the name to http.hosts in serialspan.yaml", host)
 	}
 	switch _, password, _ := r.BasicAuth(); {
 	case c.Token == "" && c.Proxies == nil:

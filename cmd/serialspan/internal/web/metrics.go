@@ -71,7 +71,8 @@ func (c collector) Collect(to chan<- prometheus.Metric) {
 		gauge("problems_by_code", "Current problems with this code; docs/reference/problem-codes.md explains it.", n, "code", code)
 	}
 
-	gauge("wire_bytes_per_day", "Bytes sent and received in the last day, with IP and UDP headers; extrapolated in the first day.", float64(status.Traffic.PerDay))
+	gauge("wire_bytes_per_day", "Bytes sent and received in the last day, with IP and UDP headers; extrapolated in the first day.",
+		float64(status.Traffic.PerDay))
 	count("wire_sent_bytes_total", "Bytes sent to members, with IP and UDP headers.", status.Traffic.Sent)
 	count("wire_received_bytes_total", "Bytes received on the mesh's port, with IP and UDP headers.", status.Traffic.Received)
 	for name, value := range status.Counters {
@@ -90,7 +91,9 @@ type gauges func(name, help string, value float64, labels ...string)
 type counters func(name, help string, value uint64, labels ...string)
 
 func (c collector) nodes(gauge gauges) {
-	states := map[client.NodeState]int{client.NodeAlive: 0, client.NodeKnown: 0, client.NodeSilent: 0, client.NodeLeft: 0, client.NodeDead: 0, client.NodeRemoved: 0}
+	states := map[client.NodeState]int{
+		client.NodeAlive: 0, client.NodeKnown: 0, client.NodeSilent: 0, client.NodeLeft: 0, client.NodeDead: 0, client.NodeRemoved: 0,
+	}
 	paths := map[string]int{"direct": 0, "kubespan": 0, "websocket": 0, "relay": 0, "none": 0}
 	for _, n := range c.agent.Nodes() {
 		states[n.State]++
@@ -119,7 +122,8 @@ func (c collector) devices(status client.Status, gauge gauges, count counters) {
 		labels := []string{"device", d.Name}
 		gauge("device_up", "1 if the device is plugged in and works, else 0.", flag(isUp(d)), labels...)
 		gauge("device_used", "1 if the device is in use, else 0.", flag(d.State == client.DeviceInUse), labels...)
-		gauge("device_silent", "1 if the device's port is open but the device is not sending or responding as expected, else 0.", flag(d.Silent != ""), labels...)
+		gauge("device_silent", "1 if the device's port is open but the device is not sending or responding as expected, else 0.",
+			flag(d.Silent != ""), labels...)
 		t := traffic[d.Name]
 		count("device_received_bytes_total", "Bytes that the device sent.", t.FromDevice, labels...)
 		count("device_sent_bytes_total", "Bytes that the device received.", t.ToDevice, labels...)
@@ -138,14 +142,16 @@ func (c collector) attachments(gauge gauges, count counters) {
 			seen[key] = true
 		}
 
-		gauge("attachment_up", "1 if the attachment is connected to the device or can connect, else 0.", flag(a.State == client.AttachmentConnected || a.State == client.AttachmentReady), labels...)
+		gauge("attachment_up", "1 if the attachment is connected to the device or can connect, else 0.",
+			flag(a.State == client.AttachmentConnected || a.State == client.AttachmentReady), labels...)
 		gauge("attachment_round_trip_seconds", "Round-trip time to the device's host, or 0 if it has not been measured.", a.RTT/1000, labels...)
 		count("attachment_received_bytes_total", "Bytes received from the device.", a.Received, labels...)
 		count("attachment_sent_bytes_total", "Bytes sent to the device.", a.Sent, labels...)
 		count("attachment_resumed_total", "Number of times that a session resumed after a broken connection.", uint64(a.Resumed), labels...)
 		count("attachment_gaps_total", "Number of times that data was lost.", uint64(a.Gaps), labels...)
 		count("attachment_lost_bytes_total", "Upper bound of the bytes lost.", a.Lost, labels...)
-		count("attachment_refused_commands_total", "Commands that the Zigbee assist rejected because the stick did not respond in time.", uint64(a.Refusals), labels...)
+		count("attachment_refused_commands_total", "Commands that the Zigbee assist rejected because the stick did not respond in time.",
+			uint64(a.Refusals), labels...)
 		gauge("attachment_clients", "Connected clients of an attachment with busy: share.", float64(a.Clients), labels...)
 		count("attachment_dropped_clients_total", "Clients that were disconnected because they fell behind.", uint64(a.ClientsDropped), labels...)
 	}
@@ -160,7 +166,8 @@ func flag(is bool) float64 {
 
 // modbusMetrics sends the counts of each unit on this host's Modbus buses.
 func modbusMetrics(to chan<- prometheus.Metric, units []client.ModbusUnit, count counters) {
-	times := prometheus.NewDesc("serialspan_modbus_answer_seconds", "Time from sending a request to receiving the last byte of its response.", []string{"device", "unit"}, nil)
+	times := prometheus.NewDesc("serialspan_modbus_answer_seconds", "Time from sending a request to receiving the last byte of its response.",
+		[]string{"device", "unit"}, nil)
 	for _, u := range units {
 		unit := strconv.Itoa(u.Unit)
 		labels := []string{"device", u.Device, "unit", unit}

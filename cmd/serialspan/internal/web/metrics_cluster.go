@@ -31,7 +31,8 @@ func (c collector) cluster(gauge gauges) {
 			labels := []string{"member", n.Name, "node_id", n.ID.String(), "device", d.Name}
 			gauge("cluster_device_up", "1 if the member's device is plugged in and works, else 0.", flag(isUp(d)), labels...)
 			gauge("cluster_device_used", "1 if the member's device is in use, else 0.", flag(d.State == client.DeviceInUse), labels...)
-			gauge("cluster_device_silent", "1 if the member's device is up but is not sending or responding as expected, else 0.", flag(isUp(d) && d.Silent != ""), labels...)
+			gauge("cluster_device_silent", "1 if the member's device is up but is not sending or responding as expected, else 0.",
+				flag(isUp(d) && d.Silent != ""), labels...)
 		}
 	}
 }

@@ -116,7 +116,8 @@ func (r repairs) removeNode(ctx context.Context, target repairTarget) (repairRes
 	if err != nil {
 		return repairResult{}, err
 	}
-	return r.record(removal.Node, "", fmt.Sprintf("removed the host %s (%s)", cmp.Or(removal.Node, "without a name"), removal.ID.Short()), removal.Notes...), nil
+	text := fmt.Sprintf("removed the host %s (%s)", cmp.Or(removal.Node, "without a name"), removal.ID.Short())
+	return r.record(removal.Node, "", text, removal.Notes...), nil
 }
 
 // hosts returns the members, followed by nameless entries for the hosts that the agent knows only from

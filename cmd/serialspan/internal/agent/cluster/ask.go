@@ -68,7 +68,10 @@ func (c *Cluster) Ask(ctx context.Context, member identity.NodeID, protocol stri
 
 // ServeRequests responds to the requests of a protocol until ctx is done. timeout applies to each request, with
 // additional time for the round trips.
-func ServeRequests[R any](ctx context.Context, c *Cluster, protocol string, timeout time.Duration, serve func(ctx context.Context, request R, from identity.NodeID) any) error {
+func ServeRequests[R any](
+	ctx context.Context, c *Cluster, protocol string, timeout time.Duration,
+	serve func(ctx context.Context, request R, from identity.NodeID) any,
+) error {
 	var running sync.WaitGroup
 	defer running.Wait()
 	slots := make(chan struct{}, maxServed)
@@ -99,7 +102,10 @@ func ServeRequests[R any](ctx context.Context, c *Cluster, protocol string, time
 	}
 }
 
-func serveRequest[R any](ctx context.Context, conn net.Conn, from identity.NodeID, timeout time.Duration, serve func(ctx context.Context, request R, from identity.NodeID) any) error {
+func serveRequest[R any](
+	ctx context.Context, conn net.Conn, from identity.NodeID, timeout time.Duration,
+	serve func(ctx context.Context, request R, from identity.NodeID) any,
+) error {
 	if err := conn.SetDeadline(time.Now().Add(timeout)); err != nil {
 		return err
 	}

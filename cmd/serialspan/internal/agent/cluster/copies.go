@@ -42,15 +42,22 @@ func (c *Cluster) CopyProblems(members []mesh.Member) (all []problem.Problem) {
 	if at, yielded := c.Mesh.YieldedTo(); yielded {
 		all = append(all, c.isCopyProblem(at))
 	} else if c.Board.IsOther() {
-		all = append(all, problem.Problem{Code: problem.IdentityOtherBoard, Object: "this host", Cause: withheld, Next: choose, Actions: []problem.Action{control.AcceptBoardAction()}})
+		all = append(all, problem.Problem{
+			Code:    problem.IdentityOtherBoard,
+			Object:  "this host",
+			Cause:   withheld,
+			Next:    choose,
+			Actions: []problem.Action{control.AcceptBoardAction()},
+		})
 	}
 
 	for _, clone := range c.Mesh.Copies() {
 		all = append(all, problem.Problem{
 			Code:   problem.IdentityHasCopy,
 			Object: "host " + c.NameOf(clone.Of),
-			Cause:  fmt.Sprintf("a copy%s is using its identity %s, and stays out of the cluster while the original is online", atText(clone.Addresses), clone.Of.Short()),
-			Next:   "switch the copy off, or make it a separate member by running this on it: serialspan separate",
+			Cause: fmt.Sprintf("a copy%s is using its identity %s, and stays out of the cluster while the original is online",
+				atText(clone.Addresses), clone.Of.Short()),
+			Next: "switch the copy off, or make it a separate member by running this on it: serialspan separate",
 		})
 	}
 	for _, m := range members {

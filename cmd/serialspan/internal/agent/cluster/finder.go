@@ -70,7 +70,8 @@ func single(word string, found []client.Node) (client.Node, error) {
 		}
 		choices = append(choices, fmt.Sprintf("%s (%s)", n.ID, state))
 	}
-	return client.Node{}, client.Errorf(client.Ambiguous, "use an ID instead: "+strings.Join(choices, " or "), "find host %q: %d members have that name", word, len(found))
+	return client.Node{}, client.Errorf(client.Ambiguous, "use an ID instead: "+strings.Join(choices, " or "),
+		"find host %q: %d members have that name", word, len(found))
 }
 
 // finder returns a Finder that searches the members and all removed hosts.

@@ -361,7 +361,8 @@ func (a *removalAudit) describe(members []ignoringMember) (all []problem.Problem
 		all = append(all, problem.Problem{
 			Code: problem.RemovalIncomplete, Object: "removed hosts",
 			Cause: fmt.Sprintf("the removal of %s is ignored on %s, where cluster.admins does not list this host", removed, hosts),
-			Next:  fmt.Sprintf(`add "admins: [%s]" under "cluster:" in the configuration on %s, or extend the existing list`, strings.Join(admins, ", "), hosts),
+			Next: fmt.Sprintf(`add "admins: [%s]" under "cluster:" in the configuration on %s, or extend the existing list`,
+				strings.Join(admins, ", "), hosts),
 		})
 	}
 

@@ -138,8 +138,10 @@ func (s *SecretFile) problem() problem.Problem {
 		return problem.Problem{
 			Code:   problem.SecretNotWritten,
 			Object: secretFileKey,
-			Cause:  fmt.Sprintf("the new secret (key %d) is in use, but could not be saved to this file (%v) or to the state directory (%v), so a restart may lock this host out", s.want.KeyNumber, s.err, s.copyErr),
-			Next:   fmt.Sprintf("make the disk writable, copy the secret file from another member to %s or its source, and only then restart the agent", s.path),
+			Cause: fmt.Sprintf("the new secret (key %d) is in use, but could not be saved to this file (%v) or to the state directory (%v), "+
+				"so a restart may lock this host out", s.want.KeyNumber, s.err, s.copyErr),
+			Next: fmt.Sprintf("make the disk writable, copy the secret file from another member to %s or its source, and only then restart the agent",
+				s.path),
 		}
 	}
 	return problem.Problem{

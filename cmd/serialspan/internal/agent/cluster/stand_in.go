@@ -79,13 +79,18 @@ func (s *standIn) canRestore(m *mesh.Mesh) bool {
 // standInProblems returns a problem if this host is not using the identity that came with its state directory.
 func (c *Cluster) standInProblems() []problem.Problem {
 	s, self := c.standIn, c.Mesh.Self()
-	p := problem.Problem{Code: problem.IdentityReplaced, Object: "identity", Cause: "the state directory came from another host, so this host created a new identity, " + self.String()}
+	p := problem.Problem{
+		Code:   problem.IdentityReplaced,
+		Object: "identity",
+		Cause:  "the state directory came from another host, so this host created a new identity, " + self.String(),
+	}
 	switch _, origin := c.Store.Identity(); {
 	case s.isRestored.Load():
 		p.Cause = "this host has restored the identity " + s.former.ID().Short()
 		p.Next = "restart the agent, and then: serialspan nodes remove " + self.String()
 	case s.canRestore(c.Mesh):
-		p.Next = fmt.Sprintf("to become member %s again after restoring a backup: serialspan accept --board, and then serialspan nodes remove %s, or to remain a separate member: delete %s",
+		p.Next = fmt.Sprintf("to become member %s again after restoring a backup: serialspan accept --board, "+
+			"and then serialspan nodes remove %s, or to remain a separate member: delete %s",
 			s.former.ID().Short(), self, s.path)
 		p.Actions = []problem.Action{control.AcceptBoardAction()} // offer no removal, because a host cannot remove itself
 	case origin == identity.Replaced:

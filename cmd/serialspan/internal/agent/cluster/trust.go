@@ -33,7 +33,8 @@ func (c *Cluster) Invite() (client.Invitation, error) {
 		out.Public = out.Public || isOwnPublic(addr, c.settings.AtStart().Mesh.Advertise, hostnet.Addresses())
 	}
 	if c.settings.Current().Cluster.Admission == "allowlist" {
-		out.Notes = append(out.Notes, "this cluster has an allow list: add the new host's ID (shown by \"serialspan status -v\" on that host) to cluster.allow on each member")
+		out.Notes = append(out.Notes,
+			"this cluster has an allow list: add the new host's ID (shown by \"serialspan status -v\" on that host) to cluster.allow on each member")
 	}
 	return out, nil
 }
@@ -159,7 +160,8 @@ func (c *Cluster) RemoveNode(ctx context.Context, node string) (client.Removal, 
 	isNew := !c.Mesh.IsRemoved(id)
 	if _, err := c.Mesh.Remove(id, name); err != nil {
 		if errors.Is(err, mesh.ErrRemoveSelf) {
-			return client.Removal{}, client.Errorf(client.Invalid, "run on the other members: serialspan nodes remove "+id.String(), "remove host %s: a host cannot remove itself", name)
+			return client.Removal{}, client.Errorf(client.Invalid, "run on the other members: serialspan nodes remove "+id.String(),
+				"remove host %s: a host cannot remove itself", name)
 		}
 		return client.Removal{}, control.APIError(err)
 	}
@@ -181,7 +183,9 @@ func (c *Cluster) RemoveNode(ctx context.Context, node string) (client.Removal, 
 
 	elsewhere := c.remainingRemovalHosts(id)
 	if elsewhere != "" {
-		r.Notes = append(r.Notes, fmt.Sprintf("other members will ignore this removal, because this host is not in cluster.admins; run on %s: serialspan nodes remove %s", elsewhere, id))
+		r.Notes = append(r.Notes,
+			fmt.Sprintf("other members will ignore this removal, because this host is not in cluster.admins; run on %s: serialspan nodes remove %s",
+				elsewhere, id))
 	}
 	if r.RotateSecret {
 		note := "the removed host still has the cluster secret, and could join as a new member: run \"serialspan secret rotate\""
@@ -211,7 +215,12 @@ func (c *Cluster) remainingRemovalHosts(node identity.NodeID) string {
 // is the next step for its aliases and for cluster.admins.
 func configMentions(config configs.Config, id identity.NodeID, adminAdvice string) (all []problem.Problem) {
 	report := func(key, next string) {
-		all = append(all, problem.Problem{Code: problem.ConfigRemovedNode, Object: config.Place(key), Cause: "refers to the removed host " + id.Short(), Next: next})
+		all = append(all, problem.Problem{
+			Code:   problem.ConfigRemovedNode,
+			Object: config.Place(key),
+			Cause:  "refers to the removed host " + id.Short(),
+			Next:   next,
+		})
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(config.Cluster.Nodes)) {
@@ -220,7 +229,11 @@ func configMentions(config configs.Config, id identity.NodeID, adminAdvice strin
 		}
 	}
 
-	lists := map[string][]string{"cluster.allow": config.Cluster.Allow, "cluster.admins": config.Cluster.Admins, "devices.default_allow": config.Devices.DefaultAllow}
+	lists := map[string][]string{
+		"cluster.allow":         config.Cluster.Allow,
+		"cluster.admins":        config.Cluster.Admins,
+		"devices.default_allow": config.Devices.DefaultAllow,
+	}
 	for i, rule := range config.Devices.Rules {
 		lists[fmt.Sprintf("devices.rules[%d].allow", i)] = rule.Allow
 		lists[fmt.Sprintf("devices.rules[%d].allow_read", i)] = rule.AllowRead

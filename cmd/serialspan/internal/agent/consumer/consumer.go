@@ -13,6 +13,7 @@ package consumer
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"log/slog"
 	"slices"
 
@@ -123,7 +124,10 @@ func (c *Consumer) openOffers(s *settings.Settings, log *slog.Logger) {
 		Dir: c.cluster.Store.Dir(), Cluster: c.cluster.ID(), Mesh: c.mesh, Members: c.cluster, Logger: log,
 		Settings: s.Current, Policy: s.Policy, Resolve: c.Resolver.Resolve, OnChange: c.cluster.Changes.Notify,
 		Server: homeassistant.Config{
-			Use:     use.Config{Resolve: c.targetWithRoundTrip, Opened: c.Resolver.Remember, Watch: c.registry.Watch, Dial: c.dialOwner, Hold: configs.DefaultHold, Window: session.DefaultWindow},
+			Use: use.Config{
+				Resolve: c.targetWithRoundTrip, Opened: c.Resolver.Remember, Watch: c.registry.Watch,
+				Dial: c.dialOwner, Hold: configs.DefaultHold, Window: session.DefaultWindow,
+			},
 			Observe: c.observeHomeAssistant, Watch: c.cluster.Changes.Watch, Version: c.cluster.Version,
 			Reset: func(ctx context.Context, device, recipe string) error {
 				_, err := c.Signal(ctx, device, []string{"reset=" + recipe})

@@ -177,7 +177,8 @@ func (c *Consumer) Signal(ctx context.Context, device string, words []string) (n
 		return note, err
 	}
 	if errors.Is(err, mesh.ErrUnknownProtocol) {
-		return "", client.Errorf(client.Failed, "update SerialSpan on that host", "signal %q: the agent on %s is too old for this command", device, c.cluster.NameOf(target.Owner))
+		return "", client.Errorf(client.Failed, "update SerialSpan on that host",
+			"signal %q: the agent on %s is too old for this command", device, c.cluster.NameOf(target.Owner))
 	}
 	return "", client.Errorf(client.Away, "\"serialspan nodes\" shows its state", "signal %q: %v", device, err)
 }

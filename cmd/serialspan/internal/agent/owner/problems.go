@@ -34,7 +34,8 @@ func (o *Owner) unpublishedProblems() []problem.Problem {
 
 	if refused := o.cluster.PublishErr(); refused != nil {
 		for line := range strings.SplitSeq(refused.Error(), "\n") {
-			all = append(all, problem.Parse(problem.RegistryRefused, line).OrNext("shorten or correct the value in the device's rule or in node.labels, or publish fewer devices"))
+			p := problem.Parse(problem.RegistryRefused, line)
+			all = append(all, p.OrNext("shorten or correct the value in the device's rule or in node.labels, or publish fewer devices"))
 		}
 		return all // ruleProblems would report the same devices again
 	}

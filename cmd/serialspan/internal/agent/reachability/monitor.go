@@ -58,7 +58,13 @@ type Monitor struct {
 func New(s *settings.Settings, c *cluster.Cluster, log *slog.Logger) *Monitor {
 	mon := &Monitor{settings: s, cluster: c, mesh: c.Mesh, checks: metered.Allowance{Burst: checkBurst, Every: checkEvery}}
 	mon.Silence = NewSilence(SilenceConfig{Mesh: c.Mesh, Devices: c.Registry.Devices, AskWitness: mon.askWitness, IsStarting: c.IsStarting})
-	mon.Narrow = NewNarrowPaths(NarrowConfig{Mesh: c.Mesh, ShortTimeout: ResponseTimeout, NameOf: c.NameOf, OnChange: c.Changes.Notify, IsReconnecting: c.Mesh.IsReconnecting})
+	mon.Narrow = NewNarrowPaths(NarrowConfig{
+		Mesh:           c.Mesh,
+		ShortTimeout:   ResponseTimeout,
+		NameOf:         c.NameOf,
+		OnChange:       c.Changes.Notify,
+		IsReconnecting: c.Mesh.IsReconnecting,
+	})
 	mon.Outdated = newOutdatedMembers(c)
 	mon.Seeds = openSeedBook(c.Mesh, c.Store.Dir(), log)
 	return mon
@@ -257,7 +263,8 @@ func (mon *Monitor) RegistryProblems() []problem.Problem {
 	for _, t := range troubles[:min(len(troubles), maxTroubles)] {
 		node := mon.cluster.NameOf(t.Peer)
 		switch {
-		case slices.ContainsFunc(mon.mesh.Members(), func(m mesh.Member) bool { return m.ID == t.Peer && mon.Outdated.Has(m) }): // Outdated.Problems reports it
+		case slices.ContainsFunc(mon.mesh.Members(), func(m mesh.Member) bool { return m.ID == t.Peer && mon.Outdated.Has(m) }):
+			// Outdated.Problems reports it
 		case errors.Is(t.Err, registrysync.ErrNotUnderstood):
 			all = append(all, problem.Problem{
 				Code:   problem.RegistryNotUnderstood,

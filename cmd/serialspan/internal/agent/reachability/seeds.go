@@ -20,7 +20,8 @@ const (
 	openUDP    = "check that the agent there is running, and that firewalls along the path let UDP through"
 	orEditJoin = ", or correct cluster.join"
 	// noWebSocket is appended to openUDP.
-	noWebSocket = ". UDP may be blocked here, and no member is known to offer a WebSocket: if only HTTPS gets out, set mesh.websocket on a member and add its URL to cluster.join"
+	noWebSocket = ". UDP may be blocked here, and no member is known to offer a WebSocket: " +
+		"if only HTTPS gets out, set mesh.websocket on a member and add its URL to cluster.join"
 )
 
 // Joining is the subject of the problems of a host that has met no member because its join addresses fail.
@@ -92,7 +93,12 @@ func joinSubject(id identity.NodeID, hasResponded bool, alive []identity.NodeID)
 func seedProblems(s Seed, seeds []Seed, members []mesh.Member, alive []identity.NodeID) []problem.Problem {
 	object := "join address " + s.Address
 	outdated := func(code problem.Code, cause string) []problem.Problem {
-		return []problem.Problem{{Code: code, Object: object, Cause: cause, Next: "delete it from cluster.join, or replace it with a member's current address"}}
+		return []problem.Problem{{
+			Code:   code,
+			Object: object,
+			Cause:  cause,
+			Next:   "delete it from cluster.join, or replace it with a member's current address",
+		}}
 	}
 	const removed = "it belonged to a member that was removed"
 

@@ -160,7 +160,12 @@ func (s *Silence) updateRelays(members []mesh.Member) map[identity.NodeID]identi
 // nodeProblem describes a member that cannot be reached. waited is how long other problems have reported it as
 // offline.
 func (s *Silence) nodeProblem(m mesh.Member, members []mesh.Member, devices []string, waited time.Duration) problem.Problem {
-	p := problem.Problem{Code: problem.NodeOffline, Object: "host " + m.Name, Subject: problem.OfNode(m.ID), Next: "check that it is on and connected to the network"}
+	p := problem.Problem{
+		Code:    problem.NodeOffline,
+		Object:  "host " + m.Name,
+		Subject: problem.OfNode(m.ID),
+		Next:    "check that it is on and connected to the network",
+	}
 	p.Affects = p.Object
 
 	lasted := max(waited, s.lastSeen.heard(m), s.Of(m.ID))

@@ -96,7 +96,8 @@ func (w *witnesses) ask(ctx context.Context, c SilenceConfig, isSuspect func(mes
 	slices.SortStableFunc(asked, func(a, b mesh.Member) int { return cmp.Compare(reachRank(b), reachRank(a)) })
 	asked = asked[:min(len(asked), maxWitnesses)]
 
-	isMetered := slices.ContainsFunc(asked, func(m mesh.Member) bool { return m.Metered }) || slices.ContainsFunc(members, func(m mesh.Member) bool { return m.Self && m.Metered })
+	isMetered := slices.ContainsFunc(asked, func(m mesh.Member) bool { return m.Metered }) ||
+		slices.ContainsFunc(members, func(m mesh.Member) bool { return m.Self && m.Metered })
 	var suspects []identity.NodeID
 	w.mu.Lock()
 	for _, m := range members {

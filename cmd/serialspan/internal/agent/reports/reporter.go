@@ -84,8 +84,10 @@ func (rep *Reporter) Sessions() []client.Session {
 	for _, s := range rep.config.Owner.Publisher.Sessions() {
 		all = append(all, client.Session{
 			ID: s.ID.String(), Device: s.Device, Role: "owner", Peer: rep.config.Cluster.NameOf(s.Peer), PeerID: s.Peer,
-			Path: paths[s.Peer], State: state[s.Connected], Line: s.Line.String(), Modem: s.Modem, Since: client.Seconds(s.Age), Sent: s.Sent, Received: s.Received,
-			Kind: client.Kind(s.Kind), User: s.User, ReadOnly: s.ReadOnly, RTT: cluster.Milliseconds(s.RoundTrip), Resumed: s.Resumed, Gaps: s.Gaps, Lost: s.Lost,
+			Path: paths[s.Peer], State: state[s.Connected], Line: s.Line.String(),
+			Modem: s.Modem, Since: client.Seconds(s.Age), Sent: s.Sent, Received: s.Received,
+			Kind: client.Kind(s.Kind), User: s.User, ReadOnly: s.ReadOnly,
+			RTT: cluster.Milliseconds(s.RoundTrip), Resumed: s.Resumed, Gaps: s.Gaps, Lost: s.Lost,
 		})
 	}
 

@@ -36,7 +36,9 @@ func (rep *Reporter) FollowReport(ctx context.Context, device string) (client.De
 
 // report returns the short timeline of a device. If the owner is metered, fromCache decides whether to ask
 // the owner or to return a cached report.
-func (rep *Reporter) report(ctx context.Context, device string, fromCache func(context.Context, registry.Status, metered.Ask) (client.DeviceReport, error)) (client.DeviceReport, error) {
+func (rep *Reporter) report(
+	ctx context.Context, device string, fromCache func(context.Context, registry.Status, metered.Ask) (client.DeviceReport, error),
+) (client.DeviceReport, error) {
 	ask := func(ctx context.Context) (client.DeviceReport, error) {
 		return rep.timeline(ctx, device, shortTimeline)
 	}

@@ -25,7 +25,8 @@ const (
 	// nextEmpty is the next step for a user whose file is empty.
 	nextEmpty = "restore it, or put {} in it to use the defaults, which let every member open the devices"
 	// nextMissing is the next step for a user whose file is missing.
-	nextMissing = "restore it and restart the agent, or to run without a file, set SERIALSPAN_DEVICES_DEFAULT_ALLOW to all, none or a list of NodeIDs, which clears this lock for good"
+	nextMissing = "restore it and restart the agent, or to run without a file, " +
+		"set SERIALSPAN_DEVICES_DEFAULT_ALLOW to all, none or a list of NodeIDs, which clears this lock for good"
 	// nextUnchanged replaces nextMissing if the variable was already set while the file was in use. It takes that value.
 	nextUnchanged = "restore it and restart the agent, or to run without a file, start once with a different value of " + defaultAllowVariable +
 		" than %q (all, none or a list of NodeIDs), which clears this lock for good"

@@ -74,7 +74,8 @@ func memoryLimits(root fs.FS, unit string) (all []memoryLimit) {
 		}
 	}
 	for _, name := range groups {
-		add(read(path.Join("sys/fs/cgroup", name)), 1, "its container is limited to", ", or raise the container's limit, which is agent.resources in the chart")
+		add(read(path.Join("sys/fs/cgroup", name)), 1, "its container is limited to",
+			", or raise the container's limit, which is agent.resources in the chart")
 	}
 
 	if _, rest, ok := strings.Cut(read("proc/meminfo"), "MemTotal:"); ok {

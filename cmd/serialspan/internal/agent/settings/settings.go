@@ -40,8 +40,11 @@ const pollInterval = 3 * time.Second
 var errEmptied = errors.New("the file is empty")
 
 // liveKeys take effect without a restart.
-var liveKeys = []string{"node.labels", "cluster.nodes", "cluster.admins", "cluster.join", "mesh.metered_budget", "devices.publish", "devices.profiles_dir", "devices.rules", "attachments",
-	"devices.default_allow", "esphome.devices", "esphome.listen", "esphome.key", "esphome.assist", "esphome.mdns"}
+var liveKeys = []string{
+	"node.labels", "cluster.nodes", "cluster.admins", "cluster.join", "mesh.metered_budget",
+	"devices.publish", "devices.profiles_dir", "devices.rules", "attachments", "devices.default_allow",
+	"esphome.devices", "esphome.listen", "esphome.key", "esphome.assist", "esphome.mdns",
+}
 
 // Config holds the arguments of New. Reload calls the three On functions with the lock of Settings held,
 // so they must not call its methods, other than Admits, Admins and NodeID.
@@ -326,7 +329,12 @@ func Notes(config configs.Config) []problem.Problem {
 // protocol, and about names in cluster.nodes that are also keywords of a rule's allow.
 func fileNotes(config configs.Config, known []profile.Profile) (all []problem.Problem) {
 	for _, misplaced := range config.MisplacedSecrets {
-		all = append(all, problem.Problem{Code: problem.NoteMisplacedSecret, Object: config.Place(misplaced.Key), Cause: misplaced.Cause, Next: misplaced.Next})
+		all = append(all, problem.Problem{
+			Code:   problem.NoteMisplacedSecret,
+			Object: config.Place(misplaced.Key),
+			Cause:  misplaced.Cause,
+			Next:   misplaced.Next,
+		})
 	}
 	for i, rule := range config.Devices.Rules {
 		if g, _ := profile.ParseGateway(rule.Connect); strings.EqualFold(rule.Kind, "modbus") && rule.Protocol == "" && !g.Modbus {

@@ -24,7 +24,8 @@ func (c *Command) SetAccess(mode client.FileMode, group string) error {
 			return client.Errorf(client.Invalid, `"getent group" lists them`, "run: this host has no group %q", group)
 		}
 		if !canChownTo(gid) {
-			return client.Errorf(client.Invalid, "choose one of your own groups, or run it as root", "run: you are not allowed to assign the port to group %q", group)
+			return client.Errorf(client.Invalid, "choose one of your own groups, or run it as root",
+				"run: you are not allowed to assign the port to group %q", group)
 		}
 	} else if name, id := publish.SerialGroup(); os.Geteuid() == 0 && name != "" && canChownTo(id) {
 		gid, hasGID = id, true

@@ -95,7 +95,8 @@ const sentByKernel = 0x80
 //go:norace
 func forkWitness(parentSocket, childSocket uintptr, m *witnessMemory) (pid uintptr, errno unix.Errno) {
 	m.set = ^uint64(0)
-	_, _, _ = syscall.RawSyscall6(unix.SYS_RT_SIGPROCMASK, unix.SIG_SETMASK, uintptr(unsafe.Pointer(&m.set)), uintptr(unsafe.Pointer(&m.before)), sigsetSize, 0, 0)
+	_, _, _ = syscall.RawSyscall6(unix.SYS_RT_SIGPROCMASK, unix.SIG_SETMASK,
+		uintptr(unsafe.Pointer(&m.set)), uintptr(unsafe.Pointer(&m.before)), sigsetSize, 0, 0)
 	pid, _, errno = syscall.RawSyscall6(unix.SYS_CLONE, 0, 0, 0, 0, 0, 0)
 	if pid != 0 || errno != 0 {
 		_, _, _ = syscall.RawSyscall6(unix.SYS_RT_SIGPROCMASK, unix.SIG_SETMASK, uintptr(unsafe.Pointer(&m.before)), 0, sigsetSize, 0, 0)
@@ -110,7 +111,8 @@ func forkWitness(parentSocket, childSocket uintptr, m *witnessMemory) (pid uintp
 
 		m.set = 1 << ((m.message - 1) & 63)
 		m.info.Code = 0
-		_, _, _ = syscall.RawSyscall6(unix.SYS_RT_SIGTIMEDWAIT, uintptr(unsafe.Pointer(&m.set)), uintptr(unsafe.Pointer(&m.info)), uintptr(unsafe.Pointer(&m.noWait)), sigsetSize, 0, 0)
+		_, _, _ = syscall.RawSyscall6(unix.SYS_RT_SIGTIMEDWAIT, uintptr(unsafe.Pointer(&m.set)),
+			uintptr(unsafe.Pointer(&m.info)), uintptr(unsafe.Pointer(&m.noWait)), sigsetSize, 0, 0)
 
 		m.message = 0
 		if m.info.Code == sentByKernel {

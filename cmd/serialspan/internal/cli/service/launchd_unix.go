@@ -74,7 +74,8 @@ func (h host) installDaemon(ctx context.Context, o Options) error {
 		return err
 	}
 
-	_, err := fmt.Fprintf(o.Out, "the agent is starting, and will start at every boot\nprogram: %s\nlog:     %s\nAdministrators can use its devices without sudo.\n", daemonProgram, daemonLog)
+	_, err := fmt.Fprintf(o.Out, "the agent is starting, and will start at every boot\nprogram: %s\n"+
+		"log:     %s\nAdministrators can use its devices without sudo.\n", daemonProgram, daemonLog)
 	return err
 }
 

@@ -34,7 +34,8 @@ func Install(ctx context.Context, o Options) error {
 	defer manager.Disconnect()
 	config := configs.OrYML(filepath.Join(system.ConfigDir(), configs.FileName))
 	if o.Config != "" && !strings.EqualFold(o.Config, config) {
-		return client.Errorf(client.Invalid, "move the files there and omit --config", "install service: it reads only %s, where no other user can change it", config)
+		return client.Errorf(client.Invalid, "move the files there and omit --config",
+			"install service: it reads only %s, where no other user can change it", config)
 	}
 	if err := install(ctx, manager, o, config); err != nil {
 		return fmt.Errorf("install service: %w", err)
@@ -124,7 +125,8 @@ func Uninstall(ctx context.Context, o Options) error {
 
 func connect(verb string) (*mgr.Mgr, error) {
 	if !system.IsAdmin() {
-		return nil, client.Errorf(client.Refused, `run it in a terminal opened with "Run as administrator"`, "%s service: must be run as %s", verb, system.Admin)
+		return nil, client.Errorf(client.Refused, `run it in a terminal opened with "Run as administrator"`,
+			"%s service: must be run as %s", verb, system.Admin)
 	}
 	manager, err := mgr.Connect()
 	if err != nil {
@@ -152,7 +154,8 @@ func register(manager *mgr.Mgr, configFile string) (*mgr.Service, error) {
 	if err == nil {
 		const forgetAfter = 24 * 60 * 60 // seconds
 		err = s.SetRecoveryActions([]mgr.RecoveryAction{
-			{Type: mgr.ServiceRestart, Delay: time.Second}, {Type: mgr.ServiceRestart, Delay: 5 * time.Second}, {Type: mgr.ServiceRestart, Delay: 30 * time.Second},
+			{Type: mgr.ServiceRestart, Delay: time.Second}, {Type: mgr.ServiceRestart, Delay: 5 * time.Second},
+			{Type: mgr.ServiceRestart, Delay: 30 * time.Second},
 		}, forgetAfter)
 	}
 	if err == nil && system.Installer() == "" {

@@ -60,7 +60,9 @@ func (h host) installUnit(ctx context.Context, o Options) error {
 	if !h.isConfigured() {
 		state = `the service is installed; "sudo serialspan init" or "sudo serialspan join" will offer to start it`
 	}
-	_, err := fmt.Fprintf(o.Out, "%s\nprogram: %s\nlog:     journalctl -u serialspan\nMembers of the group serialspan can attach devices without sudo. Opening a PTY needs the serial port group, usually dialout.\n", state, unitProgram)
+	_, err := fmt.Fprintf(o.Out, "%s\nprogram: %s\nlog:     journalctl -u serialspan\n"+
+		"Members of the group serialspan can attach devices without sudo. Opening a PTY needs the serial port group, usually dialout.\n",
+		state, unitProgram)
 	return err
 }
 

@@ -22,7 +22,8 @@ func RefuseEmptied(ctx context.Context, command string, config configs.Config) e
 	}
 	if settings.IsStateUnreadable(config) {
 		return client.Errorf(client.Refused, "run the same command as root, or put {} in the file to let every member open the devices",
-			"%s: %s is empty, and you lack permission to check in %s whether it restricted access, so nothing was changed", command, config.File, config.Node.StateDir)
+			"%s: %s is empty, and you lack permission to check in %s whether it restricted access, so nothing was changed",
+			command, config.File, config.Node.StateDir)
 	}
 	return client.Errorf(client.Refused, "restore the file, or put {} in it to let every member open the devices; then run the same command again",
 		"%s: %s has become empty, and adding to it could lift access restrictions, so nothing was changed", command, config.File)

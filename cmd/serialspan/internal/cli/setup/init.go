@@ -22,7 +22,8 @@ func Init(ctx context.Context, config Config) error {
 	}
 	for _, path := range []string{s.configFile(), s.secretFile()} {
 		if _, err := os.Lstat(path); err == nil {
-			return client.Errorf(client.Exists, "use \"serialspan invite\" to add another host, or \"serialspan join\" to move this host to a different cluster",
+			return client.Errorf(client.Exists, "use \"serialspan invite\" to add another host, "+
+				"or \"serialspan join\" to move this host to a different cluster",
 				"init: this host is already in a cluster: %s exists", path)
 		}
 	}
@@ -42,7 +43,10 @@ func Init(ctx context.Context, config Config) error {
 	if !hasPublicAddress(hostnet.Addresses()) {
 		p := output.NewPage(s.Out)
 		fmt.Fprintln(&p.Out)
-		p.Say("This host has no known public IPv4 address, which is fine on a single LAN. For hosts elsewhere, open UDP port %d in the cloud firewall, forward it on the router, or use a VPN. They can then join with --via and that address.", configs.DefaultPort)
+		p.Say("This host has no known public IPv4 address, which is fine on a single LAN. "+
+			"For hosts elsewhere, open UDP port %d in the cloud firewall, forward it on the router, "+
+			"or use a VPN. They can then join with --via and that address.",
+			configs.DefaultPort)
 		if err := p.Write(s.Out, s.Err); err != nil {
 			return err
 		}

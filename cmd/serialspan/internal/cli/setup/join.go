@@ -155,7 +155,8 @@ func (j *joining) secretAndAddress(ctx context.Context, to string) (secret ident
 	case strings.Contains(strings.ToLower(to), "ssi1"):
 		return secret, "", wrongUsage("%v; copy the whole invitation again", err)
 	case strings.Contains(strings.ToLower(to), "ssp1"):
-		return secret, "", wrongUsage("join: this is the cluster secret, not an invitation. Run \"serialspan join HOST\" and paste the secret when prompted, because other users can see the command line")
+		return secret, "", wrongUsage("join: this is the cluster secret, not an invitation. " +
+			"Run \"serialspan join HOST\" and paste the secret when prompted, because other users can see the command line")
 	case errors.Is(err, identity.ErrLater): // check this last: a secret can contain "ssi2" by chance
 		return secret, "", wrongUsage("%v", err)
 	}
@@ -179,7 +180,8 @@ func (j *joining) secretAndAddress(ctx context.Context, to string) (secret ident
 		return secret, address, nil
 	}
 	if j.secretFrom == "" && terminal.Is(j.In) {
-		j.Note("%q is a host address, not an invitation. To join through it, run \"sudo serialspan secret show\" on any member and paste the secret here. If this host can reach a member, it is simpler to run \"serialspan invite\" there", to)
+		j.Note("%q is a host address, not an invitation. To join through it, run \"sudo serialspan secret show\" on any member "+
+			"and paste the secret here. If this host can reach a member, it is simpler to run \"serialspan invite\" there", to)
 	}
 	secret, err = j.readSecret(ctx)
 	return secret, address, err
@@ -487,7 +489,8 @@ func (j *joining) startOrRestart(ctx context.Context, agent *localAgent, isReady
 // askToLeave asks the user whether this host should leave its cluster. It returns nil only if the user agrees.
 func (j *joining) askToLeave(ctx context.Context, current identity.Secret) error {
 	if !terminal.Is(j.In) {
-		return client.Errorf(client.Exists, "add --leave to leave it; the same invitation or secret still works here", "join: this host is in a different cluster, %s", current.Fingerprint())
+		return client.Errorf(client.Exists, "add --leave to leave it; the same invitation or secret still works here",
+			"join: this host is in a different cluster, %s", current.Fingerprint())
 	}
 	if yes, err := j.Confirm(ctx, "this host is in a different cluster, "+current.Fingerprint()+". Leave it? [y/N] ", false); err != nil || !yes {
 		return cmp.Or(err, error(client.Errorf(client.Exists, "the same invitation or secret still works here", "join: nothing was changed")))

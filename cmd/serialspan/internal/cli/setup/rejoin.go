@@ -173,7 +173,8 @@ func (r *rejoining) refuseAdmin() error {
 			continue
 		}
 		if err != nil {
-			return client.Errorf(client.Refused, next, "join: this host may be in cluster.admins, so it does not take a newer secret from an invitation: %v", err)
+			return client.Errorf(client.Refused, next,
+				"join: this host may be in cluster.admins, so it does not take a newer secret from an invitation: %v", err)
 		}
 		isAdmin = isAdmin || slices.Contains(admins, id)
 	}

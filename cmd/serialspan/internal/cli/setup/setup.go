@@ -82,7 +82,8 @@ func (s *setup) write(secret identity.Secret, join []string) error {
 		case readErr != nil:
 			return readErr
 		case stored != secret:
-			return client.Errorf(client.Exists, "to move this host to a different cluster, remove that file", "create configuration: %s contains a different secret, %s", s.secretFile(), stored.Fingerprint())
+			return client.Errorf(client.Exists, "to move this host to a different cluster, remove that file",
+				"create configuration: %s contains a different secret, %s", s.secretFile(), stored.Fingerprint())
 		}
 		err = nil
 	}
@@ -113,7 +114,8 @@ func (s *setup) write(secret identity.Secret, join []string) error {
 	}
 
 	if avoidsTmpfs {
-		s.Note("%s is in memory (tmpfs), so this host keeps its state in %s", naming.Printable(defaultState), naming.Printable(filepath.Join(s.Dir, starter.StateDir)))
+		s.Note("%s is in memory (tmpfs), so this host keeps its state in %s",
+			naming.Printable(defaultState), naming.Printable(filepath.Join(s.Dir, starter.StateDir)))
 	}
 	return nil
 }
@@ -140,7 +142,8 @@ func (s *setup) run(ctx context.Context, isReady func(client.StatusAnswer) bool)
 	if s.Dir != configs.DefaultDir() || !installed {
 		fmt.Fprintf(s.Out, "\nstart the agent and leave it running; use another terminal for the next steps:\n\n  serialspan agent%s\n", s.flags())
 		if runtime.GOOS == "windows" && s.Dir == configs.DefaultDir() {
-			s.Note("this agent runs only for your account; to start it with Windows instead, remove %s and %s", s.Dir, asAdmin("serialspan init")+", or join there")
+			s.Note("this agent runs only for your account; to start it with Windows instead, remove %s and %s",
+				s.Dir, asAdmin("serialspan init")+", or join there")
 		}
 		return nil
 	}

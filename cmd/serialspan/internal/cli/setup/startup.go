@@ -128,7 +128,8 @@ func KeepEnvironmentSecret(config configs.Config, notes io.Writer) error {
 		if err := identity.ReplaceSecretFile(file, secret); err != nil {
 			return err
 		}
-		fmt.Fprintf(notes, "this host moved to cluster %s, as allowed by %s; its previous secret is in %s\n", secret.Fingerprint(), naming.Printable(sourceOf(leaveVariable)), naming.Printable(file+identity.PreviousSuffix))
+		fmt.Fprintf(notes, "this host moved to cluster %s, as allowed by %s; its previous secret is in %s\n",
+			secret.Fingerprint(), naming.Printable(sourceOf(leaveVariable)), naming.Printable(file+identity.PreviousSuffix))
 		return nil
 	}
 	if filepath.Dir(file) == filepath.Clean(config.Node.StateDir) {

@@ -74,7 +74,8 @@ type Set struct {
 // The Set keeps using the control section of file, even after SetFile.
 func Open(config Config, file *configs.Config) *Set {
 	s := &Set{
-		byPlace: map[string]*wantedAttachment{}, attacher: config.Attacher, dir: config.Dir, control: file.Control, resolve: config.Resolve, log: config.Logger,
+		byPlace: map[string]*wantedAttachment{}, attacher: config.Attacher, dir: config.Dir,
+		control: file.Control, resolve: config.Resolve, log: config.Logger,
 		kept:   state.Open[keptList](config.Dir, keptFile, "attachments created from the command line are lost", config.Logger),
 		keptV2: state.Open[keptV2](config.Dir, keptV2File, "attachments created from the command line are lost", config.Logger),
 	}
@@ -340,11 +341,14 @@ func (s *Set) change(w *wantedAttachment, spec client.AttachmentSpec) error {
 	case next.Err() != nil:
 		return problem.Advise(next.Err(), "to clear its current options: serialspan detach "+naming.ShellWord(w.spec.Where()))
 	case w.origin == client.OriginFile && next.Device != w.spec.Device:
-		return client.Errorf(client.Exists, s.renameStep(w, next.Device), "attach %q at %s: that attachment is defined in the configuration file", spec.Device, w.spec.Where())
+		return client.Errorf(client.Exists, s.renameStep(w, next.Device),
+			"attach %q at %s: that attachment is defined in the configuration file", spec.Device, w.spec.Where())
 	case w.origin == client.OriginFile:
-		return client.Errorf(client.Exists, "change it there", "attach %q at %s: %s defines it with different options", spec.Device, w.spec.Where(), w.configPlace)
+		return client.Errorf(client.Exists, "change it there",
+			"attach %q at %s: %s defines it with different options", spec.Device, w.spec.Where(), w.configPlace)
 	case w.id != "" && !s.isIdle(w) && next.Device == w.spec.Device: // after a rename, the program has already lost the device
-		return client.Errorf(client.Busy, "stop that application, and run this again", "attach %q at %s: an application is using it, and changing its options would disconnect that application", spec.Device, w.spec.Where())
+		return client.Errorf(client.Busy, "stop that application, and run this again",
+			"attach %q at %s: an application is using it, and changing its options would disconnect that application", spec.Device, w.spec.Where())
 	}
 
 	s.destroy(w)
@@ -471,7 +475,8 @@ func (w *wantedAttachment) mayChange(verb string, who control.Caller) error {
 	if w.who.User > 0 {
 		next += fmt.Sprintf(", or as user %d", w.who.User)
 	}
-	return client.Errorf(client.Refused, next, "%s %q at %s: it is %s, which user %d may not change", verb, w.spec.Device, w.spec.Where(), w.source(), who.User)
+	return client.Errorf(client.Refused, next,
+		"%s %q at %s: it is %s, which user %d may not change", verb, w.spec.Device, w.spec.Where(), w.source(), who.User)
 }
 
 // merged returns current with the options that requested sets or resets. Both specs must have the same

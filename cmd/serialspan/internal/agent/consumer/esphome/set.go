@@ -219,7 +219,8 @@ func (o *Set) Update() {
 		coordinator, radio := o.coordinator(entry, stick.Stick)
 		all = append(all, homeassistant.Offer{
 			Coordinator: coordinator.Port(), CoordinatorAddress: coordinator.Addr(), Radio: radio,
-			Device: entry, Listen: host, Port: stick.Port, Key: string(key), Assist: assistFor(stick.Stick.Kind, config.Assist), Announce: config.MDNS, Identity: homeassistant.Identity{MAC: id.MAC}, Stick: stick.Stick,
+			Device: entry, Listen: host, Port: stick.Port, Key: string(key), Assist: assistFor(stick.Stick.Kind, config.Assist),
+			Announce: config.MDNS, Identity: homeassistant.Identity{MAC: id.MAC}, Stick: stick.Stick,
 		})
 	}
 
@@ -316,7 +317,8 @@ func (o *Set) stickOf(entry string, basePort uint16, listed []string) (offeredSt
 // storedOf returns the fields of a device that are stored in offeredFile.
 func storedOf(d registry.Device) registry.Device {
 	return registry.Device{
-		Name: d.Name, Kind: d.Kind, Line: cmp.Or(d.RuleLine, d.Line), Hardware: d.Hardware, Product: d.Product, Profile: d.Profile, Capabilities: d.Capabilities,
+		Name: d.Name, Kind: d.Kind, Line: cmp.Or(d.RuleLine, d.Line), Hardware: d.Hardware,
+		Product: d.Product, Profile: d.Profile, Capabilities: d.Capabilities,
 	}
 }
 

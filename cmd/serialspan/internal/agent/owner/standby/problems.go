@@ -124,7 +124,12 @@ func dialledTwice(devices []registry.Status) (all []problem.Problem) {
 		if !slices.ContainsFunc(some, func(s registry.Status) bool { return s.Standby == nil }) {
 			next = "if it is the same gateway, give their rules the same name, and list the other hosts under standby in each"
 		}
-		all = append(all, problem.Problem{Code: problem.NoteGatewayTwice, Object: "gateway " + address, Cause: "several hosts connect to it, as " + strings.Join(places, ", "), Next: next})
+		all = append(all, problem.Problem{
+			Code:   problem.NoteGatewayTwice,
+			Object: "gateway " + address,
+			Cause:  "several hosts connect to it, as " + strings.Join(places, ", "),
+			Next:   next,
+		})
 	}
 	return all
 }

@@ -128,7 +128,10 @@ func (g *Gateways) step() (again time.Duration) {
 		}
 
 		hosts := g.vetoes.addSaved(s.Rule, g.config.Registry.StandbyHosts(s.Rule.Name))
-		o := one.machine.Step(now, takeover.Facts{Rule: s.Rule, Hosts: hosts, IsStarting: isStarting, IsOut: isOut, Failed: s.Failed, IsUp: s.IsUp, InUse: s.InUse, Cost: costOf(metered, hosts)})
+		o := one.machine.Step(now, takeover.Facts{
+			Rule: s.Rule, Hosts: hosts, IsStarting: isStarting, IsOut: isOut,
+			Failed: s.Failed, IsUp: s.IsUp, InUse: s.InUse, Cost: costOf(metered, hosts),
+		})
 		if o.Own.Role != one.orders.Own.Role {
 			g.config.Logger.Debug("standby role changed", "device", s.Rule.Name, "reason", o.Own.Role.String())
 		}

@@ -29,7 +29,8 @@ type takeoverVetoes struct {
 }
 
 func openVetoes(config Config) takeoverVetoes {
-	return takeoverVetoes{config, state.Open[savedBars](config.Dir, vetoesFile, "this host may take over a gateway even if another host's rule is more restrictive", config.Logger)}
+	const loss = "this host may take over a gateway even if another host's rule is more restrictive"
+	return takeoverVetoes{config, state.Open[savedBars](config.Dir, vetoesFile, loss, config.Logger)}
 }
 
 // addSaved adds the saved barring host to the hosts from the registry, unless that host has been heard from
