@@ -82,6 +82,18 @@
 // that matches a tty number cannot widen the access to a known stick, except to the first stick that it
 // matched (tty_rules.go).
 //
+// A stick that has only been seen under such a rule is a replacement, and gets the rule's full list. A stick without a
+// serial number looks new in a different USB port. It counts as a replacement there unless it could be an unplugged
+// stick that the rule must not open.
+//
+// A replacement loses the full list for good once it has a different tty. The exception is one that differs from the
+// first stick only in its USB port, because it may be the same cable. It regains the list when it has the rule's tty
+// again in that port. Any of these, while it is plugged in, ends the exception:
+//   - It has a choice, another rule matches it, or there is a rule for a different tty number.
+//   - An identical stick is plugged in too. The first stick's return to its own port counts at any time.
+//   - The host knows an identical stick that is neither the first one nor a replacement.
+//   - Another stick has the rule's tty, or the rule is missing.
+//
 // # Goroutines
 //
 // Publisher.Run starts goroutines that watch for hardware changes, and it runs each device. It waits for

@@ -29,11 +29,11 @@ const (
 	IdentityReplaced Code = "identity-replaced"
 
 	// This host was removed from the cluster.
-	// Next: To rejoin as a new member, delete `identity` from the [state directory](../state.md), and restart the
-	// agent. If the identity is [provisioned](../state.md#an-identity-that-outlives-the-disk), replace that first.
+	// Next: To rejoin as a new member, delete `identity` from the [state directory](../cluster.md#the-state-directory), and restart the
+	// agent. If the identity is [provisioned](../cluster.md#an-identity-that-outlives-the-disk), replace that first.
 	IdentityRemoved Code = "identity-removed"
 
-	// The [provisioned identity](../state.md#an-identity-that-outlives-the-disk) differs from the one in the state
+	// The [provisioned identity](../cluster.md#an-identity-that-outlives-the-disk) differs from the one in the state
 	// directory, which the host uses.
 	// Next: Provision the content of the state directory's `identity` instead. To switch to the provisioned identity,
 	// delete that file and restart the agent.
@@ -76,12 +76,12 @@ const (
 	// Next: Remove or rename one of them.
 	ConfigProfileUnread Code = "config-profile-unread"
 
-	// A [state file](../state.md#damaged-files) is damaged, or was damaged earlier.
+	// A [state file](../cluster.md#damaged-files) is damaged, or was damaged earlier.
 	// Next: Check the disk. `status` explains what was lost, and how to recover or dismiss the notice.
 	StateDamaged Code = "state-damaged"
 
 	// The agent cannot write to its state directory, or a write has been [stuck for 20
-	// s](../state.md#a-stalled-disk-or-log).
+	// s](state-files.md#a-stalled-disk-or-log).
 	// Next: Free some disk space, or repair the disk.
 	StateNotWritten Code = "state-not-written"
 
@@ -94,10 +94,10 @@ const (
 	// The state directory is older than other members remember. It was restored from a backup or reinstalled, or loses
 	// its changes at every boot.
 	// Next: After a restore or reinstall, restart the agent to dismiss the note. Otherwise, [move the state to
-	// persistent storage](../state.md#a-read-only-or-overlay-root).
+	// persistent storage](../cluster.md#a-read-only-or-overlay-root).
 	NoteStateOutdated Code = "note-state-outdated"
 
-	// The log cannot be written, so the agent is [dropping lines](../state.md#a-stalled-disk-or-log).
+	// The log cannot be written, so the agent is [dropping lines](state-files.md#a-stalled-disk-or-log).
 	// Next: Check the log driver, or the disk that holds the log. If the log's reader has exited, restart the agent.
 	NoteLogDropped Code = "note-log-dropped"
 
@@ -162,7 +162,7 @@ const (
 
 // Joining.
 const (
-	// A [join address](../cluster.md#join-addresses) has never responded, or belonged to a removed member.
+	// A [join address](../networks.md#join-addresses) has never responded, or belonged to a removed member.
 	// Next: Check the address in `cluster.join`, open UDP port 51821 on that host, and compare `serialspan secret id`
 	// on both hosts.
 	JoinNoAnswer Code = "join-no-answer"
@@ -171,7 +171,7 @@ const (
 	// Next: Check `cluster.join`, and run `serialspan status` on that member.
 	JoinFailed Code = "join-failed"
 
-	// This host needs a [WebSocket](../https.md), but cannot open it.
+	// This host needs a [WebSocket](../networks.md#networks-that-allow-only-https), but cannot open it.
 	// Next: Check the URL, any proxies, and that both hosts have the same secret.
 	JoinWebSocket Code = "join-websocket"
 
@@ -179,7 +179,7 @@ const (
 	// Next: Add a member's address to `cluster.join`, or set `mesh.lan: false`.
 	JoinNoLAN Code = "join-no-lan"
 
-	// A [hub](../hubs.md) would reduce idle traffic, or this host does not follow the existing one.
+	// A [hub](../many-sites.md#hubs) would reduce idle traffic, or this host does not follow the existing one.
 	// Next: Set `mesh.hub: true` on the server, or add its address to `cluster.join` on this host.
 	NoteHub Code = "note-hub"
 
@@ -227,7 +227,7 @@ const (
 	// use a link with a [larger MTU](limits.md#metered-and-slow-links).
 	PathNarrow Code = "path-narrow"
 
-	// A device or program sends more than [the link can carry](../mobile.md#low-bandwidth-links).
+	// A device or program sends more than [the link can carry](../networks.md#low-bandwidth-links).
 	// Next: Send less data, or use a faster link. Check whether a mobile plan has reached its data cap.
 	PathThin Code = "path-thin"
 
@@ -404,7 +404,7 @@ const (
 	DeviceSilent Code = "device-silent"
 
 	// Another program is using the device through SerialSpan, or the device's host has too many sessions.
-	// Next: Stop the other program, or [set `busy` in the device's rule](../clients.md#several-programs). `serialspan
+	// Next: Stop the other program, or [set `busy` in the device's rule](../devices.md#several-programs). `serialspan
 	// sessions` on the device's host lists its users.
 	DeviceBusy Code = "device-busy"
 
@@ -451,7 +451,7 @@ const (
 	// reports it.
 	DeviceWeakened Code = "device-weakened"
 
-	// The host has a [provisioned identity](../state.md#an-identity-that-outlives-the-disk) but no saved names, and
+	// The host has a [provisioned identity](../cluster.md#an-identity-that-outlives-the-disk) but no saved names, and
 	// withholds a stick that it could confuse with another.
 	// Next: Run `sudo serialspan publish PORT --name NAME`, or name the stick in a rule that matches only it.
 	DeviceNameUnknown Code = "device-name-unknown"
@@ -492,7 +492,7 @@ const (
 	// Zigbee, remove `assist`.
 	AttachmentNoAssist Code = "attachment-no-assist"
 
-	// A program has, or may have, asked for [parity](../pty.md#parity), which a PTY cannot pass on.
+	// A program has, or may have, asked for [parity](../programs.md#parity), which a PTY cannot pass on.
 	// Next: If the program is set to that parity, set `line` in the device's rule, or use [`--usb` or `serialspan
 	// run`](../programs.md).
 	AttachmentParity Code = "attachment-parity"
@@ -518,12 +518,12 @@ const (
 	ClientNotAccepted Code = "client-not-accepted"
 
 	// A client is repeatedly refused.
-	// Next: Check the attachment's [`max_clients` and `from`](../clients.md#several-clients), and that the client uses
+	// Next: Check the attachment's [`max_clients` and `from`](../devices.md#several-programs-on-one-port), and that the client uses
 	// the right protocol.
 	ClientTurnedAway Code = "client-turned-away"
 
 	// Two clients of the same port are competing for the device.
-	// Next: Stop one of them, or [change the attachment's `busy`](../clients.md#several-clients).
+	// Next: Stop one of them, or [change the attachment's `busy`](../devices.md#several-programs-on-one-port).
 	ClientContest Code = "client-contest"
 )
 
@@ -642,7 +642,7 @@ const (
 	// connects by itself. With systemd, check `NOTIFY_SOCKET` and `LISTEN_FDS` in the agent's environment.
 	AgentServiceManager Code = "agent-service-manager"
 
-	// Traffic over the last day exceeds [`mesh.metered_budget`](../mobile.md#a-budget).
+	// Traffic over the last day exceeds [`mesh.metered_budget`](../networks.md#mobile-and-metered-links).
 	// Next: Look for a busy device with `serialspan sessions`, or increase the budget.
 	AgentOverBudget Code = "agent-over-budget"
 

@@ -24,7 +24,7 @@ import (
 // checked for shell syntax, but not run.
 var otherPrograms = []string{
 	"addgroup", "adduser", "apk", "apt", "cp", "crane", "dnf", "docker", "firewall-cmd", "git", "go", "groupadd", "helm", "install", "kubectl", "mkdir",
-	"systemctl", "talosctl", "tar", "usermod",
+	"socat", "systemctl", "talosctl", "tar", "usermod",
 }
 
 // notRun maps the commands that are parsed but not run to the reason.

@@ -10,7 +10,7 @@ import (
 // so never remove an entry.
 var releasedAddresses = []string{
 	// Messages of the binary, and the chart's values.
-	"configs/REFERENCE.md", "docs/upgrading.md",
+	"configs/REFERENCE.md", "docs/upgrading.md", "docs/cluster.md#remove-a-host", "docs/install.md#uninstall",
 	// The Home Assistant app.
 	"docs/home-assistant.md", "docs/repairs.md#a-dead-stick", "docs/repairs.md#a-dead-sd-card-without-a-backup", "docs/web-ui.md#repairs",
 	// Manifests, service files and the packaged configuration reference.

@@ -295,7 +295,7 @@ func TestArchManualDetectsViolations(t *testing.T) {
 		}
 	}
 
-	p := manual.Parse("docs/pty.md", "# A `b`, c\n[1](#a-b-c) [2](#d) [3](../Makefile) [4](none.md) [5](https://example.net/none)\n")
+	p := manual.Parse("docs/programs.md", "# A `b`, c\n[1](#a-b-c) [2](#d) [3](../Makefile) [4](none.md) [5](https://example.net/none)\n")
 	if broken := brokenLinks([]manual.Page{p}, p); !slices.Equal(broken, []string{"#d", "none.md"}) {
 		t.Errorf("broken links = %q, want #d and none.md", broken)
 	}

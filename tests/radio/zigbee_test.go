@@ -38,7 +38,7 @@ type zigbeeScenario struct {
 // survive whatever ser2net always survives, unless that would deliver a command much older than the profile
 // allows.
 //
-// A soak run reproduces the table in docs/zigbee.md, which takes four minutes.
+// A soak run reproduces the table in docs/performance.md, which takes four minutes.
 func TestZigbee(t *testing.T) {
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm", "nft", "ser2net")
@@ -190,7 +190,7 @@ func (s zigbeeScenario) judge(way zigbeetest.Way, c zigbeetest.Cost, ser2netSurv
 			return "want at most one reset per crash, and no lost report without a restart"
 		}
 	case !way.Assist && way.Chip == zigbeestick.SiliconLabs && way.Rate == 0 && s.cut > limit:
-		// This is the only case where ser2net does better; see docs/zigbee.md. SerialSpan drops the stale command,
+		// This is the only case where ser2net does better; see docs/reference/limits.md. SerialSpan drops the stale command,
 		// and Zigbee2MQTT exits when it gets no response. ser2net survives up to 14 s by delivering the command
 		// late.
 		if c.Restarts > s.times {

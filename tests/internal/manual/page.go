@@ -25,7 +25,7 @@ const (
 
 // Pages with reverse proxy configurations that a test runs.
 const (
-	HTTPSPage = "docs/https.md"
+	HTTPSPage = "docs/networks.md"
 	WebUIPage = "docs/web-ui.md"
 )
 

@@ -87,7 +87,7 @@ func TestBaudRates(t *testing.T) {
 			lost = append(lost, rate)
 		}
 	}
-	if want := []uint32{3, 20, 26, 30, 60, 61, 89, 90, 91, 166, 172, 173, 174, 175, 176, 177, 178, 179, 180, 181, 182, 183}; !slices.Equal(lost, want) { // docs/usb.md lists them
+	if want := []uint32{3, 20, 26, 30, 60, 61, 89, 90, 91, 166, 172, 173, 174, 175, 176, 177, 178, 179, 180, 181, 182, 183}; !slices.Equal(lost, want) { // docs/reference/cable.md lists them
 		t.Errorf("rates that were not preserved = %v, want %v", lost, want)
 	}
 
