@@ -8,6 +8,8 @@ import (
 	"maps"
 	"math"
 	"slices"
+
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // ownState holds the devices that this host publishes.
@@ -60,7 +62,7 @@ func (r *Registry) Publish(devices []Device) ([]Message, error) {
 		switch {
 		case err != nil:
 		case seen[d.Name]:
-			err = errors.New("this host already has a device with that name; rename one of them: serialspan publish NAME --name OTHER")
+			err = problem.Advise(errors.New("this host already has a device with that name"), "rename one of them: serialspan publish NAME --name OTHER")
 		case len(wanted) == maxDevices:
 			err = fmt.Errorf("a host can publish at most %d devices", maxDevices)
 		default:
@@ -195,7 +197,7 @@ func (r *Registry) checkSize(d Device) error {
 	b.Epoch = math.MaxUint64
 	b.Sequence = math.MaxUint64
 	if size := 1 + len(encode(b)) + ed25519.SignatureSize; size > maxEntry {
-		return fmt.Errorf("its entry would have %d bytes, want at most %d; shorten labels or capabilities", size, maxEntry)
+		return problem.Advise(fmt.Errorf("its entry would have %d bytes, want at most %d", size, maxEntry), "shorten labels or capabilities")
 	}
 	return nil
 }

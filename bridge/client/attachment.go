@@ -14,6 +14,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/spelling"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -402,7 +403,7 @@ func (d Duration) MarshalText() ([]byte, error) { return []byte(d.String()), nil
 func (d *Duration) UnmarshalText(text []byte) error {
 	parsed, ok := spelling.Duration(string(text))
 	if len(text) > 0 && (!ok || parsed <= 0) {
-		return fmt.Errorf("%q is not a positive duration; %s", text, spelling.DurationAdvice(string(text), "50ms"))
+		return problem.Advise(fmt.Errorf("%q is not a positive duration", text), spelling.DurationAdvice(string(text), "50ms"))
 	}
 	*d = Duration(parsed)
 	return nil

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
@@ -36,7 +37,7 @@ func (m *MaxStale) UnmarshalText(text []byte) error {
 
 	var limit Duration
 	if limit.UnmarshalText(text) != nil {
-		return fmt.Errorf("%.70q is neither off nor a positive duration; %s", word, spelling.DurationAdvice(word, "1500ms"))
+		return problem.Advise(fmt.Errorf("%.70q is neither off nor a positive duration", word), spelling.DurationAdvice(word, "1500ms"))
 	}
 	*m = MaxStale(limit)
 	return nil

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // MaxLen is the length of the longest name, in bytes.
@@ -23,14 +25,15 @@ func Valid(s string) bool { return Check(s) == nil }
 // can be used without quotes in shells, URLs, file names and name@node.
 func Check(s string) error {
 	if len(s) == 0 || len(s) > MaxLen {
-		return fmt.Errorf("the name is %d bytes long; use 1 to %d characters", len(s), MaxLen)
+		return problem.Advise(fmt.Errorf("the name is %d bytes long", len(s)), fmt.Sprintf("use 1 to %d characters", MaxLen))
 	}
 	for i, c := range s {
 		switch {
 		case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9':
 		case i > 0 && (c == '-' || c == '_' || c == '.'):
 		default:
-			return fmt.Errorf("%q is not allowed at position %d; use ASCII letters, digits, '-', '_' and '.', starting with a letter or digit", c, i+1)
+			return problem.Advise(fmt.Errorf("%q is not allowed at position %d", c, i+1),
+				"use ASCII letters, digits, '-', '_' and '.', starting with a letter or digit")
 		}
 	}
 	return nil
