@@ -74,7 +74,7 @@ type portConn struct {
 	gapAt                       uint64 // number of received bytes that precede the first gap
 	gapCause                    error  // why the session had ended at the latest gap; may be nil
 	hasReadTimedOut             bool   // the last Read timed out, and no Write has followed
-	isWriting                   bool   // a Write has its turn, so that concurrent writes do not interleave
+	isWriting                   bool   // a Write is in progress, so that concurrent writes do not interleave
 	isSending                   bool   // the goroutine for a piece is running
 	isStopped                   bool   // no more pieces may be sent
 }

@@ -63,7 +63,7 @@ type device struct {
 	log                  *slog.Logger
 	offer                Offer
 	isZWave              bool
-	inUse                chan struct{} // a semaphore, held by the turn that is using the device
+	inUse                chan struct{} // a semaphore, held by the tenure that is using the device
 	right                *use.Right
 	clock                *age.Clock // measures the age of the clients' bytes
 	accepting            accept.Loop
@@ -71,11 +71,11 @@ type device struct {
 	announcementsChanged chan<- struct{} // shared with the Server
 
 	mu             sync.Mutex
-	changed        *sync.Cond      // signals changes of clients and turns
+	changed        *sync.Cond      // signals changes of clients and tenures
 	api            *esphome.Server // the protocol state of the device and its clients
 	clients        map[*clientConn]struct{}
-	turn           *turn // nil if no client holds the device
-	listenError    error // why listening failed; nil while listening, and before the start
+	tenure         *tenure // nil if no client holds the device
+	listenError    error   // why listening failed; nil while listening, and before the start
 	state          DeviceState
 	otherUseSince  time.Time // since when another program has been using the device; zero if none is
 	unpluggedSince time.Time // since when state.Connected has been false; zero while it is true
@@ -252,7 +252,7 @@ func (d *device) updateHiddenLocked() {
 	d.hidden = hidden
 	d.api.SetHidden(hidden)
 	for v := range d.clients {
-		if v.client.IsHomeAssistant() && !d.isTurnOf(v) {
+		if v.client.IsHomeAssistant() && !d.isTenureOf(v) {
 			v.closeLocked() // Home Assistant reads the device's description only when it connects
 		}
 	}
@@ -270,8 +270,8 @@ func (d *device) statesLocked() map[string]any {
 	if d.state.Link != Lost { // without a path to the owner, the state is unknown
 		states[entitySilent] = d.state.IsSilent
 	}
-	if d.turn != nil {
-		states[entityUser] = d.turn.client.client.String()
+	if d.tenure != nil {
+		states[entityUser] = d.tenure.client.client.String()
 	}
 	if d.state.RoundTrip > 0 && d.state.Link != Lost {
 		states[entityRoundTrip] = math.Round(float64(d.state.RoundTrip)/float64(time.Millisecond)*10) / 10
@@ -287,7 +287,7 @@ func (d *device) usbLocked() esphome.USB {
 	hw, usb := d.offer.Stick.Hardware, d.offer.Stick.USB
 	hw.Interface, _, _ = strings.Cut(hw.Interface, ".") // "01.2" is a tty of interface 1; usb.Port distinguishes the ttys
 	return esphome.USB{
-		Connected: d.state.Connected || (d.turn != nil && time.Since(d.unpluggedSince) < replugTime),
+		Connected: d.state.Connected || (d.tenure != nil && time.Since(d.unpluggedSince) < replugTime),
 		Product:   d.offer.Stick.Product, Serial: hw.Serial,
 		VID: uint16(number(hw.VID)), PID: uint16(number(hw.PID)), Interface: uint8(number(hw.Interface)),
 		Maker: usb.Maker, Release: usb.Release, Class: usb.Class, Port: usb.Port,
@@ -345,7 +345,7 @@ var errSilent = errors.New("the stick is not responding")
 // askHomeID asks an unused Z-Wave stick for the ID of its network: Home Assistant needs it before any
 // program has used the stick.
 func (d *device) askHomeID(ctx context.Context) {
-	err := d.sendAgentFrame(ctx, zwave.AskHome(), func(*turn) bool { return d.hasHomeID })
+	err := d.sendAgentFrame(ctx, zwave.AskHome(), func(*tenure) bool { return d.hasHomeID })
 	d.mu.Lock()
 	d.isSilent = err == errSilent
 	d.mu.Unlock()
@@ -357,20 +357,20 @@ func (d *device) askHomeID(ctx context.Context) {
 // resetZWave restarts the stick. The stick itself notifies the program that is using it.
 func (d *device) resetZWave(ctx context.Context) error {
 	d.mu.Lock()
-	if d.turn != nil {
-		d.turn.addLocked(request{esphome.Request{Kind: esphome.KindData, Data: zwave.SoftReset()}, d.clock.Now()})
+	if d.tenure != nil {
+		d.tenure.addLocked(request{esphome.Request{Kind: esphome.KindData, Data: zwave.SoftReset()}, d.clock.Now()})
 		d.changed.Broadcast()
 		d.mu.Unlock()
 		return nil
 	}
 	d.mu.Unlock()
-	return d.sendAgentFrame(ctx, zwave.SoftReset(), func(t *turn) bool { return t.lastAck == ack })
+	return d.sendAgentFrame(ctx, zwave.SoftReset(), func(t *tenure) bool { return t.lastAck == ack })
 }
 
 // sendAgentFrame sends a frame of the agent's own to a stick that no client holds. It retransmits the
 // frame if the stick refuses it. It waits until isDone returns true. mu is held while isDone runs.
-func (d *device) sendAgentFrame(ctx context.Context, frame []byte, isDone func(*turn) bool) error {
-	t := &turn{device: d, opening: true}
+func (d *device) sendAgentFrame(ctx context.Context, frame []byte, isDone func(*tenure) bool) error {
+	t := &tenure{device: d, opening: true}
 	u, err := t.open(ctx)
 	if err != nil {
 		return err
@@ -415,7 +415,7 @@ func (d *device) sendAgentFrame(ctx context.Context, frame []byte, isDone func(*
 
 // waitFor waits until isOver returns true or the use ends, but at most for limit. mu is held while
 // isOver runs.
-func (t *turn) waitFor(limit time.Duration, isOver func() bool) {
+func (t *tenure) waitFor(limit time.Duration, isOver func() bool) {
 	d, late := t.device, false
 	timer := time.AfterFunc(limit, func() {
 		d.mu.Lock()

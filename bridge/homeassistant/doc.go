@@ -5,13 +5,13 @@
 // This package is part of the agent, and is not designed for use in other programs.
 //
 //	Home Assistant ─┐             ┌─ esphome.Client ─┐
-//	Z-Wave JS ──────┼─ TCP port ──┤                  ├─ esphome.Server ── turn ── use.Use ══ owner
+//	Z-Wave JS ──────┼─ TCP port ──┤                  ├─ esphome.Server ── tenure ── use.Use ══ owner
 //	others ─────────┘             └─ esphome.Client ─┘
 //
-// # Turns
+// # Tenures
 //
 // All clients can read the device's description, but only one at a time holds the device. The time from
-// that client's open to its close is called a turn. A turn never preempts another consumer. It can have
+// that client's open to its close is called a tenure. A tenure never preempts another consumer. It can have
 // several sessions, one after another: the client's connection stays open while the device is
 // unreachable, unplugged or moved, however long that takes. The exception is a Zigbee stick that may
 // have lost power. When it returns, the connection is closed, so that the client sets the stick up
@@ -24,6 +24,6 @@
 // # Goroutines
 //
 // Server.Run has two goroutines per device: one listens, and one watches the device's state. Each
-// client has two, which read and write. Each turn has one, plus those of its use.Use. All end with
+// client has two, which read and write. Each tenure has one, plus those of its use.Use. All end with
 // Run's context, and Run joins them before it returns.
 package homeassistant

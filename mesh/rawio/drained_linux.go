@@ -12,11 +12,11 @@ import (
 // would abort the program.
 func (f *File) Dedicate() {
 	// Control does nothing once Close has begun. Otherwise, nothing would ever stop the coroutine.
-	_ = f.Control(func(uintptr) { f.turns.isUsed.Store(true) })
+	_ = f.Control(func(uintptr) { f.wakeups.isUsed.Store(true) })
 }
 
 // Release undoes Dedicate. It blocks while a Read is waiting, so interrupt that Read first.
-func (f *File) Release() { f.turns.end(func() {}) }
+func (f *File) Release() { f.wakeups.end(func() {}) }
 
 // Drained tells the File that the last read left no data in the descriptor. After Dedicate, the next
 // Read then starts by waiting, which saves a system call that would find nothing. Only the reader may
@@ -24,15 +24,15 @@ func (f *File) Release() { f.turns.end(func() {}) }
 //
 // A short read from a tty does not prove that it is drained. Any program can set a mode in which a read
 // returns only one line, or 64 bytes.
-func (f *File) Drained() { f.turns.isDrained = true }
+func (f *File) Drained() { f.wakeups.isDrained = true }
 
-// readInTurns implements Read while the File is dedicated.
-func (f *File) readInTurns(try func(fd uintptr) bool) error {
-	if f.turns.isDrained {
+// readOnWakeups implements Read while the File is dedicated.
+func (f *File) readOnWakeups(try func(fd uintptr) bool) error {
+	if f.wakeups.isDrained {
 		yieldToForwarders()
 	}
 	for {
-		switch isUsed, err := f.turns.await(f.in.raw); {
+		switch isUsed, err := f.wakeups.await(f.in.raw); {
 		case !isUsed:
 			return f.wait(f.in, try)
 		case err != nil:
@@ -44,17 +44,17 @@ func (f *File) readInTurns(try func(fd uintptr) bool) error {
 		case done:
 			return nil
 		}
-		f.turns.isDrained = true
+		f.wakeups.isDrained = true
 	}
 }
 
-// turns tells a reader when to try reading its descriptor.
+// wakeups tells a reader when to try reading its descriptor.
 //
 // The runtime's poller is edge-triggered, and each call of RawConn.Read clears its readiness flag. So
 // each such call normally has to start by trying to read. To avoid that, a coroutine stays inside one
 // call while the reader processes its data. The poller remembers any event that occurs in the meantime,
 // and that event ends the next wait.
-type turns struct {
+type wakeups struct {
 	isUsed    atomic.Bool
 	isDrained bool // only the reader uses it
 
@@ -65,7 +65,7 @@ type turns struct {
 
 // await returns when the reader should try to read. That is immediately, unless the descriptor is
 // drained. isUsed is false after end has been called.
-func (t *turns) await(raw syscall.RawConn) (isUsed bool, err error) {
+func (t *wakeups) await(raw syscall.RawConn) (isUsed bool, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.isUsed.Load() {
@@ -82,7 +82,7 @@ func (t *turns) await(raw syscall.RawConn) (isUsed bool, err error) {
 	return true, err
 }
 
-func (t *turns) stopLocked() {
+func (t *wakeups) stopLocked() {
 	if t.stop != nil {
 		t.stop()
 		t.next, t.stop = nil, nil
@@ -91,14 +91,14 @@ func (t *turns) stopLocked() {
 
 // run is the body of the coroutine. If the descriptor is not drained, it starts a new call of raw.Read,
 // which checks the deadline.
-func (t *turns) run(raw syscall.RawConn, yield func(error) bool) {
+func (t *wakeups) run(raw syscall.RawConn, yield func(error) bool) {
 	isWanted := true
-	turn := func(uintptr) bool {
+	wake := func(uintptr) bool {
 		isWanted = yield(nil)
 		return !isWanted || !t.isDrained
 	}
 	for isWanted {
-		if err := raw.Read(turn); err != nil {
+		if err := raw.Read(wake); err != nil {
 			yield(err)
 			return
 		}
@@ -107,7 +107,7 @@ func (t *turns) run(raw syscall.RawConn, yield func(error) bool) {
 
 // end stops the coroutine, and calls closeRaw concurrently. The two have to overlap: closing interrupts
 // a wait, but returns only after the coroutine has left raw.Read.
-func (t *turns) end(closeRaw func()) {
+func (t *wakeups) end(closeRaw func()) {
 	var stopping sync.WaitGroup
 	stopping.Go(func() { // use a new goroutine, because the caller may be locked to its thread
 		t.mu.Lock()

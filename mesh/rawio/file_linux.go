@@ -28,10 +28,10 @@ var ErrClosed = fmt.Errorf("descriptor closed: %w", net.ErrClosed)
 // File implements syscall.RawConn. Only one goroutine at a time may call Read, and only one may call
 // Write. Any goroutine may call Control. The caller of NewFile closes the File.
 type File struct {
-	fd    uintptr
-	name  string
-	in    *waiter
-	turns *turns // used by Read after Dedicate
+	fd      uintptr
+	name    string
+	in      *waiter
+	wakeups *wakeups // used by Read after Dedicate
 
 	closeMu sync.RWMutex // read-locked during system calls on fd, so that Close waits for them
 	closed  bool
@@ -55,7 +55,7 @@ func NewFile(fd int, name string) (*File, error) {
 		_ = unix.Close(fd)
 		return nil, fmt.Errorf("watch %s: %w", name, err)
 	}
-	return &File{fd: uintptr(fd), name: name, in: in, turns: &turns{}}, nil
+	return &File{fd: uintptr(fd), name: name, in: in, wakeups: &wakeups{}}, nil
 }
 
 // Control runs do with the descriptor. Close waits until do returns. Errors: ErrClosed.
@@ -72,8 +72,8 @@ func (f *File) Control(do func(fd uintptr)) error {
 // Read calls try immediately, and again whenever there is something to read, until try returns true.
 // Drained can skip the first call. Read can return ErrClosed or os.ErrDeadlineExceeded.
 func (f *File) Read(try func(fd uintptr) bool) error {
-	if f.turns.isUsed.Load() {
-		return f.readInTurns(try)
+	if f.wakeups.isUsed.Load() {
+		return f.readOnWakeups(try)
 	}
 	// If the last Read had to wait, the first try of this Read will probably find nothing. So let other
 	// goroutines run first.
@@ -212,7 +212,7 @@ func (f *File) Close() error {
 	err := unix.Close(int(f.fd))
 	f.closeMu.Unlock()
 
-	f.turns.end(f.in.close)
+	f.wakeups.end(f.in.close)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.out != nil {

@@ -90,12 +90,12 @@ func (w *writer) Write(p []byte) (n int, err error) {
 		n, err = len(p), nil
 	}
 
-	w.endTurn()
+	w.yieldPort()
 	return n, err
 }
 
-// endTurn lets other writers have the port, unless this one is in the middle of a write.
-func (w *writer) endTurn() {
+// yieldPort lets other writers have the port, unless this one is in the middle of a write.
+func (w *writer) yieldPort() {
 	switch l := w.lease.link; {
 	case l.Waiting() == 0:
 		w.out.Leave()

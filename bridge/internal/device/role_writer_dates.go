@@ -23,7 +23,7 @@ func (w *writer) WriteFor(p []byte, d time.Duration) (n int, isPresent bool, err
 		n, err = len(p), nil
 	}
 	if n == len(p) || err != nil {
-		w.endTurn()
+		w.yieldPort()
 	}
 	return n, isPresent, err
 }
@@ -38,7 +38,7 @@ func (w *writer) Expired(n int, isNewGap bool) {
 
 	l.lost.Add(uint64(n))
 	l.report(incident.Lost(incident.ToDevice, uint64(n), incident.TooOld))
-	w.endTurn()
+	w.yieldPort()
 }
 
 // acceptDates fills in the fields of an ACCEPT that are about dates. An assist has its own limits, and its consumer

@@ -353,7 +353,7 @@ func (b *Bus[C]) endCurrent(now time.Duration, outcome Outcome, response []byte)
 	s := &b.schedule
 	c := b.Config
 	b.current = nil
-	s.endTurn(e.client())
+	s.moveToBack(e.client())
 	if outcome != Answered && !e.rejected.Why.IsZero() {
 		b.evidence.noteMisfit(now, e.Frame, e.rejected)
 	}

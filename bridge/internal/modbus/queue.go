@@ -34,7 +34,7 @@ type entry[C comparable] struct {
 	Request[C]
 	isRead   bool
 	queuedAt time.Duration
-	turn     uint64 // the client's position in the round robin; the lowest goes next
+	rank     uint64 // the client's position in the round robin; the lowest goes next
 
 	// These fields are set while the request is in flight.
 	isAbandoned bool        // the client has disconnected or has sent a newer request
@@ -57,21 +57,21 @@ func (e *entry[C]) repeats(old *entry[C]) bool {
 // queue holds the waiting requests in order of arrival, and tracks whose turn it is.
 type queue[C comparable] struct {
 	waiting  []*entry[C]
-	lastTurn uint64
+	lastRank uint64
 }
 
-// add queues a request. A client that already has queued requests keeps its turn. add returns false if the consumer
+// add queues a request. A client that already has queued requests keeps its rank. add returns false if the consumer
 // has too many requests.
 func (q *queue[C]) add(e *entry[C]) bool {
-	q.lastTurn++
-	e.turn = q.lastTurn
+	q.lastRank++
+	e.rank = q.lastRank
 	count := 0
 	for _, old := range q.waiting {
 		if old.From == e.From {
 			count++
 		}
 		if old.client() == e.client() {
-			e.turn = old.turn
+			e.rank = old.rank
 		}
 	}
 	if count < maxQueue {
@@ -92,12 +92,12 @@ func (q *queue[C]) remove(matches func(*entry[C]) bool) (removed []*entry[C]) {
 	return removed
 }
 
-// endTurn moves a client behind all other waiting clients.
-func (q *queue[C]) endTurn(c client[C]) {
-	q.lastTurn++
+// moveToBack moves a client behind all other waiting clients.
+func (q *queue[C]) moveToBack(c client[C]) {
+	q.lastRank++
 	for _, e := range q.waiting {
 		if e.client() == c {
-			e.turn = q.lastTurn
+			e.rank = q.lastRank
 		}
 	}
 }
@@ -126,7 +126,7 @@ func (q *queue[C]) ready(now time.Duration, freeAt func(*entry[C]) time.Duration
 // nextRead returns the first read of the client whose turn it is, or nil if no read is ready.
 func nextRead[C comparable](ready []*entry[C]) (next *entry[C]) {
 	for _, e := range ready {
-		if e.isRead && (next == nil || e.turn < next.turn) {
+		if e.isRead && (next == nil || e.rank < next.rank) {
 			next = e
 		}
 	}

@@ -26,15 +26,15 @@ type Queuer interface {
 // are never written again. If the port is lost, they may or may not have reached the device, and Remove
 // reports their number.
 //
-// Several writers take turns. A turn lasts for a whole write, so that writes do not interleave. The next
-// turn goes to the writer that has waited longest, so a busy writer cannot starve the others.
+// One writer at a time holds the slot, for a whole write, so that writes do not interleave. The slot
+// then goes to the writer that has waited longest, so a busy writer cannot starve the others.
 type Slot struct {
 	mu        sync.Mutex
-	changed   chan struct{} // closed and replaced when port or turn change
+	changed   chan struct{} // closed and replaced when port or holder change
 	port      Port          // nil while the slot is empty
 	onFailure func()        // called when a write to port fails
-	turn      *Writer       // the writer whose turn it is, or nil
-	waiting   []*Writer     // writers that are waiting for their turn, oldest first
+	holder    *Writer       // the writer that holds the slot, or nil
+	waiting   []*Writer     // writers that are waiting for the slot, oldest first
 	writing   Port          // the port on which a Write is in progress, or nil
 
 	lastProgress     time.Time // when the port last accepted a byte, or when Put was called
@@ -142,7 +142,7 @@ func (s *Slot) IsDead() bool {
 	return err != nil
 }
 
-// Leave ends the turn of w, or removes w from the queue of waiting writers.
+// Leave releases the slot if w holds it, or removes w from the queue of waiting writers.
 func (w *Writer) Leave() {
 	s := w.slot
 	s.mu.Lock()
@@ -151,49 +151,49 @@ func (w *Writer) Leave() {
 	if at >= 0 {
 		s.waiting = slices.Delete(s.waiting, at, at+1)
 	}
-	if s.turn == w {
-		s.turn = nil
+	if s.holder == w {
+		s.holder = nil
 	} else if at < 0 {
 		return
 	}
 	s.wakeLocked()
 }
 
-// Yield ends the turn of w if another writer is waiting.
+// Yield releases the slot if w holds it and another writer is waiting.
 func (w *Writer) Yield() {
 	s := w.slot
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.turn == w && len(s.waiting) > 0 {
-		s.turn = nil
+	if s.holder == w && len(s.waiting) > 0 {
+		s.holder = nil
 		s.wakeLocked()
 	}
 }
 
-// isTurn reports whether w may write now. mu is held.
-func (s *Slot) isTurn(w *Writer) bool {
+// mayWrite reports whether w may write now. mu is held.
+func (s *Slot) mayWrite(w *Writer) bool {
 	switch {
 	case s.port == nil || s.writing != nil:
 		return false
-	case s.turn != nil:
-		return s.turn == w
+	case s.holder != nil:
+		return s.holder == w
 	}
 	return len(s.waiting) == 0 || s.waiting[0] == w
 }
 
 // TryWrite writes as much as the driver accepts without blocking, and returns the number of bytes. It
-// writes nothing if there is no port, or if it is another writer's turn.
+// writes nothing if there is no port, or if another writer holds the slot.
 func (w *Writer) TryWrite(p []byte) int {
 	s := w.slot
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.isTurn(w) {
+	if !s.mayWrite(w) {
 		return 0
 	}
 	n, err := s.port.TryWrite(p)
 	s.countLocked(n)
 	if n > 0 && n < len(p) {
-		s.turn = w
+		s.holder = w
 	}
 	if err != nil {
 		s.onFailure()
@@ -201,7 +201,7 @@ func (w *Writer) TryWrite(p []byte) int {
 	return n
 }
 
-// Write writes all of p. It blocks until there is a port, it is this writer's turn, and the driver has
+// Write writes all of p. It blocks until there is a port, this writer holds the slot, and the driver has
 // accepted the bytes. It returns os.ErrDeadlineExceeded when the writer's deadline passes, and ErrStuck
 // when the timeout from SetStuckTimeout expires.
 func (w *Writer) Write(p []byte) (int, error) { return w.WriteWithin(p, 0) }
@@ -281,7 +281,7 @@ func (w *Writer) SetStuckTimeout(d time.Duration) {
 	}
 	w.stuckTimeout = d
 	w.stuckTimeoutSetAt = time.Now()
-	if s.turn == w && s.writing != nil {
+	if s.holder == w && s.writing != nil {
 		_ = s.writing.SetWriteDeadline(time.Now()) // interrupt Write, so that it retries with the new timeout
 	}
 	s.wakeLocked()
@@ -295,7 +295,7 @@ func (s *Slot) isStuck(w *Writer) bool {
 }
 
 // begin returns the port if w may write now. Otherwise it returns a nil port and queues w, and changed
-// is closed when w should try again. w stays queued until it gets its turn or calls Leave.
+// is closed when w should try again. w stays queued until it gets the slot or calls Leave.
 //
 // If w has a stuck timeout, check fires when w must test it. The write to the port then also gets a
 // short deadline, because progress is only known once the write returns. So it does if within is not 0.
@@ -308,8 +308,8 @@ func (s *Slot) begin(w *Writer, within time.Duration) (port Port, changed <-chan
 		within = min(cmp.Or(within, interval), interval)
 	}
 
-	if !s.isTurn(w) {
-		if s.turn != w && !slices.Contains(s.waiting, w) {
+	if !s.mayWrite(w) {
+		if s.holder != w && !slices.Contains(s.waiting, w) {
 			s.waiting = append(s.waiting, w)
 		}
 		return nil, s.changed, check
@@ -318,7 +318,7 @@ func (s *Slot) begin(w *Writer, within time.Duration) (port Port, changed <-chan
 	if len(s.waiting) > 0 && s.waiting[0] == w {
 		s.waiting = slices.Delete(s.waiting, 0, 1)
 	}
-	s.turn = w
+	s.holder = w
 	s.writing = s.port
 
 	until := w.expiry.deadline()
@@ -346,7 +346,7 @@ func (s *Slot) finish(w *Writer, port Port, n int, expired <-chan struct{}, err 
 	}
 
 	s.writing = nil
-	if s.turn != w || s.port != port {
+	if s.holder != w || s.port != port {
 		s.wakeLocked() // w has called Leave in the meantime, or Remove is waiting for this write
 	}
 
@@ -372,7 +372,7 @@ func (w *Writer) SetDeadline(t time.Time) {
 	s := w.slot
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.turn == w && s.writing != nil && s.port != nil { // if the port is being removed, keep the deadline that Remove set
+	if s.holder == w && s.writing != nil && s.port != nil { // if the port is being removed, keep the deadline that Remove set
 		_ = s.writing.SetWriteDeadline(t)
 	}
 }

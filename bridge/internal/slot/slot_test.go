@@ -63,8 +63,8 @@ func TestWriteWaits(t *testing.T) {
 	})
 }
 
-// TestTurns checks that a second writer cannot interrupt a partial write, and goes next once it is complete.
-func TestTurns(t *testing.T) {
+// TestOneWriterAtATime checks that a second writer cannot interrupt a partial write, and goes next once it is complete.
+func TestOneWriterAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := slot.New()
 		port := bridgetest.NewPort()

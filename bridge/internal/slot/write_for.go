@@ -8,7 +8,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/chans"
 )
 
-// WriteFor is like Write, but returns without an error after the duration d, or when the port or the turn has
+// WriteFor is like Write, but returns without an error after the duration d, or when the port or the holder has
 // changed. So the caller can decide again whether to write the rest. isPresent is false if the time was spent without
 // a working port.
 func (w *Writer) WriteFor(p []byte, d time.Duration) (n int, isPresent bool, err error) {
@@ -24,7 +24,7 @@ func (w *Writer) WriteFor(p []byte, d time.Duration) (n int, isPresent bool, err
 	}
 
 	if port == nil {
-		isPresent = s.Current() != nil // it is another writer's turn
+		isPresent = s.Current() != nil // another writer holds the slot
 	} else {
 		n, err = port.Write(p)
 		s.finish(w, port, n, expired, err)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/chans"
-	"github.com/serialspan/serialspan/mesh/internal/turns"
+	"github.com/serialspan/serialspan/mesh/internal/reconnect"
 )
 
 // One message for 100 sites is 45 kB. On a slow link, a few of them would push sessions and probes out of the
@@ -24,7 +24,7 @@ const (
 // Pacer shares a hub's link among its members. Package recovery implements it.
 type Pacer interface {
 	// Stage returns how far a member's reconnection has come.
-	Stage(identity.NodeID) turns.Stage
+	Stage(identity.NodeID) reconnect.Stage
 	// HasBacklog reports whether returning members are waiting because the link is slow.
 	HasBacklog() bool
 	// AwaitFlood blocks until size bytes may be sent. It returns false if ctx ends first.
@@ -35,7 +35,7 @@ type Pacer interface {
 type noPacer struct{}
 
 // Stage implements Pacer.
-func (noPacer) Stage(identity.NodeID) turns.Stage { return turns.Current }
+func (noPacer) Stage(identity.NodeID) reconnect.Stage { return reconnect.Current }
 
 // HasBacklog implements Pacer.
 func (noPacer) HasBacklog() bool { return false }
@@ -71,11 +71,11 @@ func (o *outbox) recipients() []identity.NodeID {
 
 // drain removes a member's messages, and returns those that it needs at its stage. A returning member needs no
 // broadcasts, because its catch-up fetches their final result more cheaply.
-func (o *outbox) drain(to identity.NodeID, stage turns.Stage) (needed [][]byte) {
+func (o *outbox) drain(to identity.NodeID, stage reconnect.Stage) (needed [][]byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, f := range o.messages[to] {
-		if stage == turns.Current || (stage != turns.Absent && isRumour(f.message)) {
+		if stage == reconnect.Current || (stage != reconnect.Absent && isRumour(f.message)) {
 			needed = append(needed, f.message)
 		}
 	}

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/reconnect"
 	"github.com/serialspan/serialspan/mesh/internal/topology"
-	"github.com/serialspan/serialspan/mesh/internal/turns"
 )
 
 // A hub with many members floods an urgent broadcast, two versions of an ordinary one, and a rumour. Only the urgent
@@ -38,7 +38,7 @@ func TestWhatWaitsInTheOutbox(t *testing.T) {
 		}
 	}
 
-	for stage, want := range map[turns.Stage]int{turns.Absent: 0, turns.Connected: 1, turns.Current: 2} {
+	for stage, want := range map[reconnect.Stage]int{reconnect.Absent: 0, reconnect.Connected: 1, reconnect.Current: 2} {
 		if got := len(g.outbox.drain(identity.NodeID{1, byte(stage)}, stage)); got != want {
 			t.Errorf("a member at stage %d gets %d messages, want %d", stage, got, want)
 		}

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/internal/turns"
+	"github.com/serialspan/serialspan/mesh/internal/reconnect"
 	"github.com/serialspan/serialspan/mesh/peering"
 )
 
@@ -15,11 +15,11 @@ const contactFor = time.Second
 // with the lock of Paths held.
 type Pacer interface {
 	// Stage returns how far a member's reconnection has come.
-	Stage(identity.NodeID) turns.Stage
+	Stage(identity.NodeID) reconnect.Stage
 	// TrySearch reports whether size bytes may be sent in search of a member. If so, it counts them.
 	TrySearch(id identity.NodeID, size int) bool
 	// Responded is called for each probe response on a path without a relay.
-	Responded(turns.Response)
+	Responded(reconnect.Response)
 	// Forget is called when a member is forgotten.
 	Forget(identity.NodeID)
 }
@@ -35,7 +35,7 @@ func (p *Paths) MaySearch(id identity.NodeID, size int) bool {
 	}
 
 	stage := p.cfg.Pacer.Stage(id)
-	isFound := stage != turns.Absent && stage != turns.Current
+	isFound := stage != reconnect.Absent && stage != reconnect.Current
 	return !isFound && p.cfg.Pacer.TrySearch(id, size)
 }
 
@@ -57,7 +57,7 @@ func (c *core) exceedsSearchBudget(e peering.Effect) bool {
 // probably due to the other returning members, and repeated packets would make them worse. The caller holds mu.
 func (c *core) isReturning(id identity.NodeID) bool {
 	if c.isPaced() {
-		return c.cfg.Pacer.Stage(id) != turns.Current
+		return c.cfg.Pacer.Stage(id) != reconnect.Current
 	}
 	return c.peers[id] != nil && c.peers[id].asksToWait && c.view.Load().Follows(id)
 }
@@ -77,7 +77,7 @@ const (
 	NotPaced ReturnState = iota
 	// HubLost means that a hub with many members has lost its path, and may pace its return.
 	HubLost
-	// HubPaces means that the hub has asked this host to wait for its turn.
+	// HubPaces means that the hub has asked this host to wait to be reconnected.
 	HubPaces
 	// HubPacesOthers is like HubPaces, but this is the first path since this host's own start. It does not wait,
 	// because it has no member list yet.

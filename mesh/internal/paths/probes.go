@@ -7,7 +7,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/chans"
 	"github.com/serialspan/serialspan/mesh/internal/probe"
-	"github.com/serialspan/serialspan/mesh/internal/turns"
+	"github.com/serialspan/serialspan/mesh/internal/reconnect"
 	"github.com/serialspan/serialspan/mesh/internal/websocket"
 	"github.com/serialspan/serialspan/mesh/peering"
 )
@@ -74,7 +74,7 @@ func (p *Paths) handleResponse(id identity.NodeID, r peering.Route, response pro
 	member := p.core.peers[id]
 	member.asksToWait = response.Wait
 	if p.isPaced() && !r.IsRelay() && r.Remote == status.Route.Remote {
-		p.cfg.Pacer.Responded(turns.Response{Member: id, RoundTrip: status.Latest, IsMetered: member.metered})
+		p.cfg.Pacer.Responded(reconnect.Response{Member: id, RoundTrip: status.Latest, IsMetered: member.metered})
 	}
 
 	if r.IsRelay() {

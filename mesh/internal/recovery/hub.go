@@ -13,9 +13,9 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/gossip"
 	"github.com/serialspan/serialspan/mesh/internal/paths"
 	"github.com/serialspan/serialspan/mesh/internal/quicnet"
+	"github.com/serialspan/serialspan/mesh/internal/reconnect"
 	"github.com/serialspan/serialspan/mesh/internal/topology"
 	"github.com/serialspan/serialspan/mesh/internal/trust"
-	"github.com/serialspan/serialspan/mesh/internal/turns"
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
@@ -51,7 +51,7 @@ func NewHub(cfg Config, queue *Queue) *Hub {
 	var unmetered, metered []identity.NodeID
 	for _, signed := range stored {
 		switch record := signed.Record(); {
-		case record.Leaving || !h.takesTurns(signed.ID()):
+		case record.Leaving || !h.isPaced(signed.ID()):
 		case record.Metered:
 			metered = append(metered, signed.ID())
 		default:
@@ -59,13 +59,13 @@ func NewHub(cfg Config, queue *Queue) *Hub {
 		}
 	}
 	for _, id := range slices.Concat(unmetered, metered) {
-		queue.change(func(m *turns.Machine) { m.Expect(id) })
+		queue.change(func(m *reconnect.Machine) { m.Expect(id) })
 	}
 	return h
 }
 
-// takesTurns reports whether a member's reconnection is paced. Other hubs are exempt, because sites depend on them.
-func (h *Hub) takesTurns(id identity.NodeID) bool {
+// isPaced reports whether a member's reconnection is paced. Other hubs are exempt, because sites depend on them.
+func (h *Hub) isPaced(id identity.NodeID) bool {
 	signed, isKnown := h.cfg.Roster.Get(id)
 	if !isKnown || signed.IsEphemeral() || signed.Record().Hub {
 		return false
@@ -75,35 +75,35 @@ func (h *Hub) takesTurns(id identity.NodeID) bool {
 
 // PathLost must be called when a member has lost its path.
 func (h *Hub) PathLost(id identity.NodeID) {
-	isReturning := h.queue.Stage(id) != turns.Current
-	if !isReturning && !(h.cfg.Paths.Hubs.View().IsCrowdedHub() && h.takesTurns(id)) {
+	isReturning := h.queue.Stage(id) != reconnect.Current
+	if !isReturning && !(h.cfg.Paths.Hubs.View().IsCrowdedHub() && h.isPaced(id)) {
 		return
 	}
 
-	need := turns.Unused
+	need := reconnect.Unused
 	if h.cfg.Paths.Status(id).InUse {
-		need = turns.Held
+		need = reconnect.Held
 	}
-	h.queue.change(func(m *turns.Machine) { m.PathLost(id, need) })
+	h.queue.change(func(m *reconnect.Machine) { m.PathLost(id, need) })
 }
 
 // PathUp must be called when a member has got a path.
 func (h *Hub) PathUp(id identity.NodeID) {
-	if h.queue.Stage(id) != turns.Absent {
+	if h.queue.Stage(id) != reconnect.Absent {
 		return
 	}
 	if h.cfg.Trust.HasNewsFor(id) {
 		h.cfg.Trust.Deliver(id)
 	}
-	h.queue.change(func(m *turns.Machine) { m.PathUp(id) })
+	h.queue.change(func(m *reconnect.Machine) { m.PathUp(id) })
 }
 
-// AwaitTurn blocks until a stream to a member may be opened, or ctx ends. If the member has no path, it fails after
+// AwaitReconnection blocks until a stream to a member may be opened, or ctx ends. If the member has no path, it fails after
 // the same time and with the same error as a dial. The caller must have started the search for a path.
 //
 // A dial without a path would do harm: WireGuard queues its retransmissions, and later sends them all together.
-func (h *Hub) AwaitTurn(ctx context.Context, id identity.NodeID) error {
-	if h.queue.Stage(id) >= turns.Connected {
+func (h *Hub) AwaitReconnection(ctx context.Context, id identity.NodeID) error {
+	if h.queue.Stage(id) >= reconnect.Connected {
 		return nil
 	}
 
@@ -116,7 +116,7 @@ func (h *Hub) AwaitTurn(ctx context.Context, id identity.NodeID) error {
 		select {
 		case <-advanced:
 		case <-timeout:
-			if h.queue.Stage(id) == turns.Absent {
+			if h.queue.Stage(id) == reconnect.Absent {
 				return quicnet.TimeoutError(id)
 			}
 		case <-ctx.Done():
@@ -125,7 +125,7 @@ func (h *Hub) AwaitTurn(ctx context.Context, id identity.NodeID) error {
 	}
 }
 
-// Run carries out the turns until ctx ends. It then releases the callers of AwaitTurn, and returns nil.
+// Run carries out the reconnections until ctx ends. It then releases the callers of AwaitReconnection, and returns nil.
 func (h *Hub) Run(ctx context.Context) error {
 	var running sync.WaitGroup
 	defer running.Wait()
@@ -139,7 +139,7 @@ func (h *Hub) Run(ctx context.Context) error {
 
 		var due <-chan time.Time
 		if isBusy {
-			due = time.After(turns.TickInterval)
+			due = time.After(reconnect.TickInterval)
 		}
 		select {
 		case <-ctx.Done():
@@ -150,19 +150,19 @@ func (h *Hub) Run(ctx context.Context) error {
 	return nil
 }
 
-func (h *Hub) perform(ctx context.Context, action turns.Action) {
+func (h *Hub) perform(ctx context.Context, action reconnect.Action) {
 	switch id := action.Member; action.Kind {
-	case turns.Call:
+	case reconnect.Call:
 		h.call(likelyAddresses(h.addressesOf(id)))
-	case turns.CallAgain:
+	case reconnect.CallAgain:
 		h.call(h.addressesOf(id))
-	case turns.Connect:
+	case reconnect.Connect:
 		h.connect(ctx, id)
-	case turns.Fetch:
+	case reconnect.Fetch:
 		h.fetch(ctx, id)
-	case turns.CatchUp:
+	case reconnect.CatchUp:
 		h.catchUp(ctx, id)
-	case turns.Probe:
+	case reconnect.Probe:
 		h.cfg.Paths.Hubs.ProbeOnce(id)
 	}
 }
@@ -191,12 +191,12 @@ func likelyAddresses(all []netip.AddrPort) []netip.AddrPort {
 // connect compares secrets and removals with a member. If that fails, package trust keeps trying.
 func (h *Hub) connect(ctx context.Context, id identity.NodeID) {
 	err := h.cfg.Trust.Compare(ctx, id)
-	if err != nil && h.queue.Stage(id) >= turns.Connecting { // otherwise it gets a new turn
+	if err != nil && h.queue.Stage(id) >= reconnect.Connecting { // otherwise it is queued again
 		h.cfg.Trust.Deliver(id)
 	}
 
 	isListed := h.cfg.Gossip.Lists(id)
-	h.queue.change(func(m *turns.Machine) {
+	h.queue.change(func(m *reconnect.Machine) {
 		if !isListed {
 			m.Unlisted(id)
 		}
@@ -211,7 +211,7 @@ func (h *Hub) fetch(ctx context.Context, id identity.NodeID) {
 		_ = h.cfg.Gossip.Join(ctx, id)    // after a failure, the next member or the catch-up delivers the list
 		chans.Sleep(ctx, applyTime)
 	}
-	h.queue.change(func(m *turns.Machine) { m.Fetched(id) })
+	h.queue.change(func(m *reconnect.Machine) { m.Fetched(id) })
 }
 
 // catchUp lets a member fetch what it has missed. A member that was declared dead also gets the member list, so that

@@ -8,17 +8,17 @@ import (
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/chans"
-	"github.com/serialspan/serialspan/mesh/internal/turns"
+	"github.com/serialspan/serialspan/mesh/internal/reconnect"
 )
 
-// Queue gives a turns.Machine a lock and a clock. It implements paths.Pacer and gossip.Pacer. No other lock is
+// Queue gives a reconnect.Machine a lock and a clock. It implements paths.Pacer and gossip.Pacer. No other lock is
 // acquired while its lock is held, so those packages may call it with their own locks held.
 type Queue struct {
 	start time.Time
 	wake  chan struct{} // wakes Hub.Run
 
 	mu       sync.Mutex
-	machine  turns.Machine
+	machine  reconnect.Machine
 	advanced chan struct{} // closed and replaced when a member may have reached a later stage
 	isClosed bool
 }
@@ -31,7 +31,7 @@ func NewQueue() *Queue {
 func (q *Queue) now() time.Duration { return time.Since(q.start) }
 
 // Stage returns how far a member's reconnection has come.
-func (q *Queue) Stage(id identity.NodeID) turns.Stage {
+func (q *Queue) Stage(id identity.NodeID) reconnect.Stage {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.machine.Stage(id)
@@ -45,7 +45,7 @@ func (q *Queue) TrySearch(id identity.NodeID, size int) bool {
 }
 
 // Responded implements paths.Pacer.
-func (q *Queue) Responded(r turns.Response) {
+func (q *Queue) Responded(r reconnect.Response) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.machine.Responded(q.now(), r)
@@ -53,7 +53,7 @@ func (q *Queue) Responded(r turns.Response) {
 
 // Forget implements paths.Pacer.
 func (q *Queue) Forget(id identity.NodeID) {
-	q.change(func(m *turns.Machine) { m.Forget(id) })
+	q.change(func(m *reconnect.Machine) { m.Forget(id) })
 }
 
 // HasBacklog implements gossip.Pacer.
@@ -74,14 +74,14 @@ func (q *Queue) AwaitFlood(ctx context.Context, size int) bool {
 		if isAllowed {
 			return true
 		}
-		if !chans.Sleep(ctx, turns.TickInterval) {
+		if !chans.Sleep(ctx, reconnect.TickInterval) {
 			return false
 		}
 	}
 }
 
 // change calls edit with the lock held, and wakes everybody who waits for the machine.
-func (q *Queue) change(edit func(*turns.Machine)) {
+func (q *Queue) change(edit func(*reconnect.Machine)) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	edit(&q.machine)
@@ -89,11 +89,11 @@ func (q *Queue) change(edit func(*turns.Machine)) {
 	chans.Signal(q.wake)
 }
 
-func (q *Queue) tick(clusterSize int) (actions []turns.Action, isBusy bool) {
+func (q *Queue) tick(clusterSize int) (actions []reconnect.Action, isBusy bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	actions, isBusy = q.machine.Tick(q.now(), clusterSize)
-	if slices.ContainsFunc(actions, func(a turns.Action) bool { return a.Kind == turns.Connect }) {
+	if slices.ContainsFunc(actions, func(a reconnect.Action) bool { return a.Kind == reconnect.Connect }) {
 		q.wakeDials()
 	}
 	return actions, isBusy

@@ -62,9 +62,9 @@ func (a clientAccess) send(p []byte, written age.Stamp) error {
 	return err
 }
 
-// inTurn calls send, which must pass one write or request of the client to the Use. A member of a group
+// inWriteSlot calls send, which must pass one write or request of the client to the Use. A member of a group
 // first waits for earlier clients, and no other member can send during the call.
-func (a clientAccess) inTurn(send func() error) error {
+func (a clientAccess) inWriteSlot(send func() error) error {
 	if a.member == nil {
 		return send()
 	}

@@ -19,7 +19,7 @@ func (p *Port) serveRaw(ctx context.Context, conn *clientConn, workers *sync.Wai
 		var n int
 		var written age.Stamp
 		if n, written, err = conn.ReadStamped(buf); n > 0 {
-			err = access.inTurn(func() error { return access.send(buf[:n], written) }) // fails if the Use has ended
+			err = access.inWriteSlot(func() error { return access.send(buf[:n], written) }) // fails if the Use has ended
 			access.caughtUp()
 		}
 	}

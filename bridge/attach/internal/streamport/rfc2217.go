@@ -50,7 +50,7 @@ func (p *Port) serveRFC2217(ctx context.Context, conn *clientConn, workers *sync
 	}
 	// End the member's break here. The owner would end it only with the session, which the group keeps open.
 	if c.breaking && c.access.member != nil {
-		_ = c.access.inTurn(func() error { return c.forward(rfc2217.Request{Kind: rfc2217.KindBreak}, age.Stamp{}) })
+		_ = c.access.inWriteSlot(func() error { return c.forward(rfc2217.Request{Kind: rfc2217.KindBreak}, age.Stamp{}) })
 	}
 	c.access.hangsUp = err == io.EOF && c.hasNegotiated()
 	c.access.leave(err)
@@ -227,7 +227,7 @@ func (c *rfcClient) read() error {
 
 		for p := buf[:n]; len(p) > 0; {
 			request, taken, ok := c.next(p)
-			if !ok || c.access.inTurn(func() error { return c.forward(request, written) }) != nil {
+			if !ok || c.access.inWriteSlot(func() error { return c.forward(request, written) }) != nil {
 				return net.ErrClosed
 			}
 			c.noteForwarded()

@@ -1,4 +1,4 @@
-package turns_test
+package reconnect_test
 
 import (
 	"math/rand/v2"
@@ -6,38 +6,38 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/internal/turns"
+	"github.com/serialspan/serialspan/mesh/internal/reconnect"
 )
 
 // The hub's link is unlimited, but its 100 members are on mobile links, whose round trips vary from 30 to 150 ms.
 // That must not count as congestion, so all members get their turns within 2 s.
 func TestJitterIsNotCongestion(t *testing.T) {
 	const members, shortest, jitter = 100, 30 * time.Millisecond, 60 * time.Millisecond
-	var m turns.Machine
+	var m reconnect.Machine
 	for i := range byte(members) {
 		id := identity.NodeID{1 + i}
-		m.PathLost(id, turns.Held)
-		m.Responded(0, turns.Response{Member: id, RoundTrip: shortest})
+		m.PathLost(id, reconnect.Held)
+		m.Responded(0, reconnect.Response{Member: id, RoundTrip: shortest})
 		m.PathUp(id)
 	}
 
 	random := rand.New(rand.NewPCG(1, 1))
 	oneWayJitter := func() time.Duration { return time.Duration(random.Int64N(int64(jitter))) }
-	arrivals := make(map[time.Duration][]turns.Response)
+	arrivals := make(map[time.Duration][]reconnect.Response)
 	connected := 0
-	for now := turns.TickInterval; now <= 2*time.Second; now += turns.TickInterval {
+	for now := reconnect.TickInterval; now <= 2*time.Second; now += reconnect.TickInterval {
 		for _, response := range arrivals[now] {
 			m.Responded(now, response)
 		}
 
 		actions, _ := m.Tick(now, members)
 		for _, action := range actions {
-			if action.Kind == turns.Connect {
+			if action.Kind == reconnect.Connect {
 				connected++
 				continue
 			}
-			roundTrip := (shortest + oneWayJitter() + oneWayJitter()).Round(turns.TickInterval)
-			arrivals[now+roundTrip] = append(arrivals[now+roundTrip], turns.Response{Member: action.Member, RoundTrip: roundTrip})
+			roundTrip := (shortest + oneWayJitter() + oneWayJitter()).Round(reconnect.TickInterval)
+			arrivals[now+roundTrip] = append(arrivals[now+roundTrip], reconnect.Response{Member: action.Member, RoundTrip: roundTrip})
 		}
 	}
 

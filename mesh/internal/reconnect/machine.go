@@ -1,4 +1,4 @@
-package turns
+package reconnect
 
 import (
 	"time"
@@ -107,9 +107,9 @@ func (m *Machine) Expect(id identity.NodeID) { m.markAbsent(id).callsLeft = maxC
 
 // PathLost records that a member has no path any more. A member that is still returning keeps its place.
 func (m *Machine) PathLost(id identity.NodeID, need Need) {
-	hadTurn := m.Stage(id) >= Connecting
+	hadStarted := m.Stage(id) >= Connecting
 	lost := m.markAbsent(id)
-	if hadTurn { // otherwise it can have no new session
+	if hadStarted { // otherwise it can have no new session
 		lost.need = max(lost.need, need)
 	}
 	m.gauge.remove(func(r *reflector) bool { return r.id == id })
@@ -221,7 +221,7 @@ func (m *Machine) Tick(now time.Duration, clusterSize int) (actions []Action, is
 	awaitsProbe := m.gauge.expire(now)
 	m.budget.update(now, m.gauge.state(now))
 
-	actions = append(actions, m.startTurns(now)...)
+	actions = append(actions, m.startReconnections(now)...)
 	actions = append(actions, m.startFetch(now)...)
 	actions = append(actions, m.startCatchUps(now, clusterSize)...)
 	if m.budget.isLoaded() || m.HasBacklog() {
@@ -234,10 +234,10 @@ func (m *Machine) Tick(now time.Duration, clusterSize int) (actions []Action, is
 	return actions, hasWork || awaitsProbe || m.budget.isLoaded()
 }
 
-// startTurns calls and connects as many members as the budget allows.
-func (m *Machine) startTurns(now time.Duration) (actions []Action) {
+// startReconnections calls and connects as many members as the budget allows.
+func (m *Machine) startReconnections(now time.Duration) (actions []Action) {
 	for m.budget.allowsUrgent() {
-		next := m.nextTurn(now)
+		next := m.nextMember(now)
 		switch {
 		case next == nil:
 			return actions
@@ -253,9 +253,9 @@ func (m *Machine) startTurns(now time.Duration) (actions []Action) {
 	return actions
 }
 
-// nextTurn returns the member to call or connect next, or nil. First calls go before most connections. They are
+// nextMember returns the member to call or connect next, or nil. First calls go before most connections. They are
 // cheap, they end the member's own retries, and a path is all that a session relayed by the hub needs.
-func (m *Machine) nextTurn(now time.Duration) *member {
+func (m *Machine) nextMember(now time.Duration) *member {
 	queued := m.first(func(c *member) bool { return c.stage == Queued })
 	if queued != nil && (queued.need == Held || m.connects < firstConnects) {
 		return queued
@@ -310,7 +310,7 @@ func (m *Machine) startCatchUps(now time.Duration, clusterSize int) (actions []A
 		return c.stage == Connected && !isBeingFetched && !isReopening
 	}
 
-	for m.budget.allowsUrgent() { // otherwise members are still waiting for their turns
+	for m.budget.allowsUrgent() { // otherwise members are still waiting to be reconnected
 		areOthersReopening := m.budget.wasCongested() && now-m.lastConnected < reopenTime
 		hasRoom := m.budget.allowsBackground() && now >= m.floodWaitUntil && !areOthersReopening
 		isOverdue := now-m.lastCatchUp >= maxCatchUpGap

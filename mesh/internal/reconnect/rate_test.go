@@ -1,4 +1,4 @@
-package turns_test
+package reconnect_test
 
 import (
 	"slices"
@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/internal/turns"
+	"github.com/serialspan/serialspan/mesh/internal/reconnect"
 )
 
 // modelLink simulates a hub's link with an unbounded queue. Each new connection adds 5 kB to the queue.
@@ -21,10 +21,10 @@ type modelLink struct {
 func (l modelLink) connectAll() (took, longestQueue time.Duration) {
 	type arrival struct {
 		at       time.Duration
-		response turns.Response
+		response reconnect.Response
 	}
 	var (
-		m        turns.Machine
+		m        reconnect.Machine
 		inFlight []arrival
 		queue    time.Duration
 	)
@@ -32,14 +32,14 @@ func (l modelLink) connectAll() (took, longestQueue time.Duration) {
 	waiting := 100
 	for i := range waiting {
 		id := identity.NodeID{byte(1 + i)}
-		m.PathLost(id, turns.Unused)
-		m.Responded(0, turns.Response{Member: id, RoundTrip: l.roundTrip})
+		m.PathLost(id, reconnect.Unused)
+		m.Responded(0, reconnect.Response{Member: id, RoundTrip: l.roundTrip})
 		m.PathUp(id)
 	}
 
 	for waiting > 0 && took < time.Minute {
-		took += turns.TickInterval
-		queue = max(0, queue-turns.TickInterval)
+		took += reconnect.TickInterval
+		queue = max(0, queue-reconnect.TickInterval)
 		for _, a := range inFlight {
 			if a.at <= took {
 				m.Responded(took, a.response)
@@ -49,7 +49,7 @@ func (l modelLink) connectAll() (took, longestQueue time.Duration) {
 
 		actions, _ := m.Tick(took, 100)
 		for _, action := range actions {
-			if action.Kind == turns.Connect {
+			if action.Kind == reconnect.Connect {
 				waiting--
 				queue += 5000 * time.Second / l.bytesPerSecond
 				continue
@@ -58,7 +58,7 @@ func (l modelLink) connectAll() (took, longestQueue time.Duration) {
 			if action.Member[0] <= l.lateMembers {
 				roundTrip += 500 * time.Millisecond
 			}
-			inFlight = append(inFlight, arrival{took + roundTrip, turns.Response{Member: action.Member, RoundTrip: roundTrip}})
+			inFlight = append(inFlight, arrival{took + roundTrip, reconnect.Response{Member: action.Member, RoundTrip: roundTrip}})
 		}
 		longestQueue = max(longestQueue, queue)
 	}

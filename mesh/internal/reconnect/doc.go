@@ -1,4 +1,4 @@
-// Package turns decides when a hub reconnects each of its members, so that together they do not overload its link.
+// Package reconnect decides when a hub reconnects each of its members, so that together they do not overload its link.
 //
 // It is a pure state machine. The caller passes in the time since the hub's start, and carries out the returned
 // actions. Package recovery does that.
@@ -7,7 +7,7 @@
 //
 //	Absent      no path; after the hub's start, the action Call sends it a join handshake
 //	  │ PathUp
-//	Queued      it waits for its turn
+//	Queued      it waits to be reconnected
 //	  │ action Connect
 //	Connecting  the hub connects to it, and compares secrets and removals; a held session may resume
 //	  │ Compared
@@ -16,6 +16,6 @@
 //	Current     it fetches the device changes that it has missed, and gets all further ones
 //
 // Each action has an estimated cost in bytes, and all share one rate (budget.go). The rate grows quickly while
-// probes return on time, and falls when they are late or lost (gauge.go). Only the link limits it. A turn does not
+// probes return on time, and falls when they are late or lost (gauge.go). Only the link limits it. A reconnection does not
 // wait for the previous one to finish, so dead members and long round trips delay nobody else.
-package turns
+package reconnect

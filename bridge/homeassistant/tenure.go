@@ -30,15 +30,15 @@ const (
 )
 
 var (
-	errTimeout  = errors.New("the device did not respond in time")
-	errTurnOver = errors.New("the client no longer holds the device")
+	errTimeout    = errors.New("the device did not respond in time")
+	errTenureOver = errors.New("the client no longer holds the device")
 )
 
-// turn is the period in which one client holds the device. It is also the Sink of its sessions. A turn
+// tenure is the period in which one client holds the device. It is also the Sink of its sessions. A tenure
 // without a client carries the agent's own frames to a Z-Wave stick.
-type turn struct {
+type tenure struct {
 	device *device
-	client *clientConn // nil if the turn is the agent's own
+	client *clientConn // nil if the tenure is the agent's own
 	line   line.Settings
 	pieces zwave.Pieces // splits the bytes of a Z-Wave stick into frames
 	preset bool         // the first request sets outputs that were requested, and confirmed, before the open
@@ -61,20 +61,20 @@ type request struct {
 	written age.Stamp
 }
 
-func (d *device) beginTurnLocked(ctx context.Context, v *clientConn, open esphome.Request) {
-	t := &turn{device: d, client: v, line: open.Line, opening: true}
+func (d *device) beginTenureLocked(ctx context.Context, v *clientConn, open esphome.Request) {
+	t := &tenure{device: d, client: v, line: open.Line, opening: true}
 	if open.Mask != 0 { // the client set outputs before its open
 		t.preset = true
 		t.queue = []request{{Request: esphome.Request{Kind: esphome.KindOutputs, Mask: open.Mask, Outputs: open.Outputs}}}
 	}
-	d.turn = t
+	d.tenure = t
 	d.workers.Go(func() { t.run(ctx) })
 }
 
-// endTurnLocked ends the turn of the client that holds the device. mu is held.
-func (d *device) endTurnLocked() {
-	if t := d.turn; t != nil {
-		d.turn = nil
+// endTenureLocked ends the tenure of the client that holds the device. mu is held.
+func (d *device) endTenureLocked() {
+	if t := d.tenure; t != nil {
+		d.tenure = nil
 		t.over = true
 		if t.opening && t.cancel != nil {
 			t.cancel(use.ErrLocalClosed)
@@ -86,14 +86,14 @@ func (d *device) endTurnLocked() {
 }
 
 // addLocked queues a request of the client that holds the device.
-func (t *turn) addLocked(r request) {
+func (t *tenure) addLocked(r request) {
 	t.queue = append(t.queue, r)
 	t.queuedBytes += len(r.Data)
 }
 
 // run serves the client until the client closes the device, the owner refuses access, or the Zigbee
 // stick restarts.
-func (t *turn) run(ctx context.Context) {
+func (t *tenure) run(ctx context.Context) {
 	d := t.device
 	u, err := t.open(ctx)
 	if err != nil {
@@ -109,7 +109,7 @@ func (t *turn) run(ctx context.Context) {
 	}
 	t.opening = false
 	d.openError = nil
-	if d.turn == t {
+	if d.tenure == t {
 		d.api.Answer(esphome.KindOpen, esphome.StatusDone, "")
 		d.flushLocked()
 	}
@@ -118,7 +118,7 @@ func (t *turn) run(ctx context.Context) {
 	for {
 		r, err := t.next()
 		switch {
-		case err == errTurnOver || ctx.Err() != nil:
+		case err == errTenureOver || ctx.Err() != nil:
 			u.Finish(finishTimeout, nil)
 			return
 		case errors.Is(err, session.CodeRefused), errors.Is(err, session.CodeRemoved):
@@ -138,8 +138,8 @@ func (t *turn) run(ctx context.Context) {
 	}
 }
 
-// disconnect closes the client's connection, which ends the turn.
-func (t *turn) disconnect() {
+// disconnect closes the client's connection, which ends the tenure.
+func (t *tenure) disconnect() {
 	t.device.mu.Lock()
 	defer t.device.mu.Unlock()
 	t.client.closeLocked()
@@ -148,7 +148,7 @@ func (t *turn) disconnect() {
 // open waits for the device, and returns a use that has a session. On success, the caller holds
 // device.inUse. If a client's Z-Wave stick is merely unreachable, open returns a use without a session,
 // which keeps trying.
-func (t *turn) open(ctx context.Context) (*use.Use, error) {
+func (t *tenure) open(ctx context.Context) (*use.Use, error) {
 	d := t.device
 	timeout := time.NewTimer(requestTimeout)
 	defer timeout.Stop()
@@ -187,11 +187,11 @@ func (t *turn) open(ctx context.Context) (*use.Use, error) {
 	return nil, t.useErr
 }
 
-var _ use.StatusObserver = (*turn)(nil)
+var _ use.StatusObserver = (*tenure)(nil)
 
 // StatusChanged cancels an open that the device's owner has refused. After other failures, the use
 // retries.
-func (t *turn) StatusChanged() {
+func (t *tenure) StatusChanged() {
 	d := t.device
 	d.mu.Lock()
 	u, opening := t.use, t.opening
@@ -209,7 +209,7 @@ func (t *turn) StatusChanged() {
 }
 
 // startUse starts a new use, with the modem outputs that the client had set in the previous one.
-func (t *turn) startUse(ctx context.Context, before uart.Status) *use.Use {
+func (t *tenure) startUse(ctx context.Context, before uart.Status) *use.Use {
 	d := t.device
 	o := use.Options{Device: d.offer.Device, Kind: string(client.KindESPHome), OnEvent: t.noteEvent, Driven: before.Driven, On: before.On, Previous: t.use}
 	o.Clock = d.clock
@@ -258,9 +258,9 @@ func (t *turn) startUse(ctx context.Context, before uart.Status) *use.Use {
 	return u
 }
 
-// next waits for a request. The error is errTurnOver if the turn is over, and otherwise says why the
+// next waits for a request. The error is errTenureOver if the tenure is over, and otherwise says why the
 // use has ended.
-func (t *turn) next() (request, error) {
+func (t *tenure) next() (request, error) {
 	d := t.device
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -271,7 +271,7 @@ func (t *turn) next() (request, error) {
 	case t.useErr != nil && !t.over:
 		return request{}, t.useErr
 	case len(t.queue) == 0 || t.useErr != nil:
-		return request{}, errTurnOver
+		return request{}, errTenureOver
 	}
 	r := t.queue[0]
 	t.queue = t.queue[1:]
@@ -281,7 +281,7 @@ func (t *turn) next() (request, error) {
 }
 
 // execute executes a request. It blocks while the device accepts no bytes.
-func (t *turn) execute(ctx context.Context, u *use.Use, r request) {
+func (t *tenure) execute(ctx context.Context, u *use.Use, r request) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 
@@ -318,7 +318,7 @@ func (t *turn) execute(ctx context.Context, u *use.Use, r request) {
 	if r.Kind == esphome.KindLine && status == esphome.StatusDone {
 		t.line = r.Line
 	}
-	if d.turn == t && !t.preset {
+	if d.tenure == t && !t.preset {
 		d.api.Answer(r.Kind, status, text)
 		d.flushLocked()
 	}
@@ -327,13 +327,13 @@ func (t *turn) execute(ctx context.Context, u *use.Use, r request) {
 
 // refuse tells a client why it cannot have the device. Z-Wave JS ignores the reason and would wait
 // forever. So the client of a Z-Wave stick is also disconnected, and reconnects by itself.
-func (d *device) refuse(t *turn, why error) {
+func (d *device) refuse(t *tenure, why error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.turn != t {
+	if d.tenure != t {
 		return // the client has closed the device
 	}
-	d.turn = nil
+	d.tenure = nil
 	d.openError = why
 
 	status := esphome.StatusFailed
@@ -360,7 +360,7 @@ func isInUse(why *session.CloseError) bool {
 }
 
 // deliverLocked passes the device's bytes to the client. mu is held.
-func (t *turn) deliverLocked(p []byte) {
+func (t *tenure) deliverLocked(p []byte) {
 	d := t.device
 	if !d.isZWave {
 		d.api.Data(p)
@@ -378,17 +378,17 @@ func (t *turn) deliverLocked(p []byte) {
 			d.api.SetHome(home)
 			chans.Signal(d.announcementsChanged)
 		}
-		if d.turn == t {
+		if d.tenure == t {
 			d.api.Data(piece)
 		}
 	}
 }
 
 // isFull reports whether the client reads too slowly. mu is held.
-func (t *turn) isFull() bool { return t.client != nil && len(t.client.out) > maxOutput }
+func (t *tenure) isFull() bool { return t.client != nil && len(t.client.out) > maxOutput }
 
 // TryWrite writes all of p or nothing.
-func (t *turn) TryWrite(p []byte) (int, error) {
+func (t *tenure) TryWrite(p []byte) (int, error) {
 	d := t.device
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -404,7 +404,7 @@ func (t *turn) TryWrite(p []byte) (int, error) {
 }
 
 // Write waits until the client has read enough.
-func (t *turn) Write(p []byte) (int, error) {
+func (t *tenure) Write(p []byte) (int, error) {
 	d := t.device
 	d.mu.Lock()
 	for t.isFull() && !t.over && !t.deadlinePassed {
@@ -420,7 +420,7 @@ func (t *turn) Write(p []byte) (int, error) {
 
 // SetWriteDeadline treats any time other than zero as already expired, so a blocked Write fails
 // immediately. Package link needs no other deadlines.
-func (t *turn) SetWriteDeadline(at time.Time) error {
+func (t *tenure) SetWriteDeadline(at time.Time) error {
 	t.device.mu.Lock()
 	defer t.device.mu.Unlock()
 	t.deadlinePassed = !at.IsZero()
@@ -429,21 +429,21 @@ func (t *turn) SetWriteDeadline(at time.Time) error {
 }
 
 // Apply does nothing: ESPHome has no messages for gaps, and noteEvent handles the other controls.
-func (t *turn) Apply(context.Context, session.Control) {}
+func (t *tenure) Apply(context.Context, session.Control) {}
 
 // noteEvent tells the ESPHome server when the device's settings or outputs may differ from those that
 // the server has recorded.
-func (t *turn) noteEvent(e use.Event) {
+func (t *tenure) noteEvent(e use.Event) {
 	d := t.device
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	switch {
 	case e.Kind == uart.Refused, e.Kind == uart.LineChanged:
 		d.api.DoubtLine()
-	case e.Kind == uart.ModemReported && d.turn == t && e.Status.Known&line.ModemOutputs == line.ModemOutputs:
+	case e.Kind == uart.ModemReported && d.tenure == t && e.Status.Known&line.ModemOutputs == line.ModemOutputs:
 		d.api.SetOutputs(e.Status.Reported)
 	}
 }
 
 // Purge does nothing, because the device's bytes are passed to the client immediately.
-func (t *turn) Purge(uint64) {}
+func (t *tenure) Purge(uint64) {}

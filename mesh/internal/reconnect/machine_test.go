@@ -1,4 +1,4 @@
-package turns_test
+package reconnect_test
 
 import (
 	"fmt"
@@ -7,25 +7,25 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/internal/turns"
+	"github.com/serialspan/serialspan/mesh/internal/reconnect"
 )
 
-var kindNames = map[turns.Kind]string{
-	turns.Call: "call", turns.CallAgain: "recall", turns.Connect: "connect", turns.Fetch: "fetch", turns.CatchUp: "catchup",
+var kindNames = map[reconnect.Kind]string{
+	reconnect.Call: "call", reconnect.CallAgain: "recall", reconnect.Connect: "connect", reconnect.Fetch: "fetch", reconnect.CatchUp: "catchup",
 }
 
 // play runs a script on a new Machine and returns the resulting actions. A step is either a duration to wait, or
 // an event with one letter per member, such as "up:ab". If Want returns true, that is logged as "open".
 func play(t *testing.T, script string) string {
 	var (
-		m   turns.Machine
+		m   reconnect.Machine
 		now time.Duration
 		log []string
 	)
 	events := map[string]func(identity.NodeID){
 		"expect": m.Expect, "up": m.PathUp, "unlisted": m.Unlisted, "fetched": m.Fetched, "forget": m.Forget,
-		"lost":     func(id identity.NodeID) { m.PathLost(id, turns.Unused) },
-		"held":     func(id identity.NodeID) { m.PathLost(id, turns.Held) },
+		"lost":     func(id identity.NodeID) { m.PathLost(id, reconnect.Unused) },
+		"held":     func(id identity.NodeID) { m.PathLost(id, reconnect.Held) },
 		"compared": func(id identity.NodeID) { m.Compared(now, id) },
 		"want": func(id identity.NodeID) {
 			if m.Want(id) {
@@ -46,7 +46,7 @@ func play(t *testing.T, script string) string {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for end := now + wait; now < end; now += turns.TickInterval {
+		for end := now + wait; now < end; now += reconnect.TickInterval {
 			actions, _ := m.Tick(now, 100)
 			for _, a := range actions {
 				log = append(log, fmt.Sprintf("%s:%c", kindNames[a.Kind], a.Member[0]))
@@ -57,7 +57,7 @@ func play(t *testing.T, script string) string {
 }
 
 // Each row is a sequence of events after a hub's start, and the actions that must follow, in order.
-func TestOrderOfTurns(t *testing.T) {
+func TestOrderOfReconnections(t *testing.T) {
 	for _, row := range []struct{ name, script, want string }{
 		{"a whole return", "expect:a 1s up:a 1s compared:a 1s", "call:a connect:a catchup:a"},
 		{"a new member does not wait", "up:a want:a 1s", "open:a"},
@@ -88,11 +88,11 @@ func TestOrderOfTurns(t *testing.T) {
 // Flooded messages use up the whole rate limit for six seconds. A connected member must still catch up, and the
 // flooded bytes must stay within the limit.
 func TestFloodsDoNotStarveCatchUps(t *testing.T) {
-	var m turns.Machine
+	var m reconnect.Machine
 	id, flooded := identity.NodeID{1}, 0
-	m.PathLost(id, turns.Unused)
+	m.PathLost(id, reconnect.Unused)
 	m.PathUp(id)
-	for now := time.Duration(0); now < 6*time.Second; now += turns.TickInterval {
+	for now := time.Duration(0); now < 6*time.Second; now += reconnect.TickInterval {
 		for m.TryFlood(now, 1000) {
 			flooded += 1000
 		}
@@ -100,7 +100,7 @@ func TestFloodsDoNotStarveCatchUps(t *testing.T) {
 		m.Compared(now, id)
 	}
 
-	if stage := m.Stage(id); stage != turns.Current {
+	if stage := m.Stage(id); stage != reconnect.Current {
 		t.Errorf("the member's stage is %v, want Current", stage)
 	}
 	if flooded < 200e3 || flooded > 300e3 {
