@@ -130,13 +130,7 @@ func (s *server) handler(ctx context.Context) http.Handler {
 				status.Counters = map[string]uint64{}
 			}
 			status.Problems = nonNil(status.Problems)
-			return client.StatusAnswer{
-				API:     client.Version,
-				Status:  status,
-				Nodes:   nonNil(agent.Nodes()),
-				Devices: nonNil(agent.Devices()),
-				Ports:   agent.Ports(),
-			}
+			return statusAnswer(agent, status)
 		},
 		client.ListNodes: func() any { return client.NodesAnswer{API: client.Version, Nodes: nonNil(agent.Nodes())} },
 		client.ListDevices: func() any {
@@ -344,5 +338,15 @@ func unlessOldPort(serve http.HandlerFunc) http.HandlerFunc {
 			return
 		}
 		serve(w, r)
+	}
+}
+
+func statusAnswer(agent Agent, status client.Status) client.StatusAnswer {
+	return client.StatusAnswer{
+		API:     client.Version,
+		Status:  status,
+		Nodes:   nonNil(agent.Nodes()),
+		Devices: nonNil(agent.Devices()),
+		Ports:   agent.Ports(),
 	}
 }

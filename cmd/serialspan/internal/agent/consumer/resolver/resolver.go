@@ -115,8 +115,8 @@ func (r *Resolver) Remember(query string, target use.Target) {
 			return all, false
 		}
 		if !ok && (len(all) >= maxOpened || len(query) > maxQuery) {
-			r.config.Logger.Warn("this name may mean another stick later, since too many names are remembered; "+
-				"stop the agent and remove unused names from "+openedFile,
+			r.config.Logger.Warn(
+				"this name may mean another stick later, since too many names are remembered; stop the agent and remove unused names from "+openedFile,
 				"device", query[:min(len(query), maxQuery)])
 			return all, false
 		}
