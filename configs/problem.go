@@ -125,12 +125,12 @@ func (p *places) report(key, format string, args ...any) *Problem {
 	return p.add(p.find(key), key, format, args...)
 }
 
-// reportError reports a parser's error at key. The error's text may end with advice. A nil error is ignored.
+// reportError reports a parser's error at key, with its advice if it is a problem.Adviser. A nil error is ignored.
 func (p *places) reportError(key string, err error) {
 	if err == nil {
 		return
 	}
-	parts := problem.New(problem.ConfigInvalid, key, err.Error())
+	parts := problem.FromError(problem.ConfigInvalid, key, err)
 	p.report(key, "%s", parts.Cause).advise("%s", parts.Next)
 }
 

@@ -131,7 +131,7 @@ func (f *findings) addError(key, advice string, err error) bool {
 	if len(f.all) == 0 {
 		f.err = fmt.Errorf("check rule: %w", err)
 	}
-	f.all = append(f.all, problem.New(invalid, key, err.Error()).OrNext(advice))
+	f.all = append(f.all, problem.FromError(invalid, key, err).OrNext(advice))
 	return true
 }
 

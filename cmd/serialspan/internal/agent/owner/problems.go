@@ -13,6 +13,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/faults"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -33,8 +34,7 @@ func (o *Owner) unpublishedProblems() []problem.Problem {
 	}
 
 	if refused := o.cluster.PublishErr(); refused != nil {
-		for line := range strings.SplitSeq(refused.Error(), "\n") {
-			p := problem.Parse(problem.RegistryRefused, line)
+		for _, p := range faults.List(problem.RegistryRefused, refused) {
 			all = append(all, p.OrNext("shorten or correct the value in the device's rule or in node.labels, or publish fewer devices"))
 		}
 		return all // ruleProblems would report the same devices again

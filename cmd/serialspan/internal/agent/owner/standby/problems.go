@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/faults"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner/standby/takeover"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -22,8 +23,8 @@ const maxNamed = 8
 func (g *Gateways) Problems() (all []problem.Problem) {
 	last := cmp.Or(g.outcome.Load(), &outcome{})
 	if last.publishErr != nil {
-		for line := range strings.SplitSeq(last.publishErr.Error(), "\n") {
-			all = append(all, problem.Parse(problem.RegistryRefused, line).OrNext("use standby for fewer gateways, or list fewer members"))
+		for _, p := range faults.List(problem.RegistryRefused, last.publishErr) {
+			all = append(all, p.OrNext("use standby for fewer gateways, or list fewer members"))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(last.orders)) {
