@@ -1,10 +1,14 @@
 package arch
 
 import (
+	"fmt"
 	"go/ast"
 	"go/token"
+	"os"
 	"slices"
+	"strings"
 	"testing"
+	"unicode/utf8"
 )
 
 // Size limits for code other than tests. Blank lines do not count.
@@ -12,6 +16,12 @@ const (
 	fileLines    = 800
 	funcLines    = 80
 	runLoopLines = 120
+)
+
+// A line of the product has at most maxColumns columns, of which a tab takes tabColumns.
+const (
+	maxColumns = 159
+	tabColumns = 4
 )
 
 // shapes lists the files and functions that may exceed the limits, with the reason.
@@ -87,4 +97,36 @@ func run() {
 	wantFindings(t, shape(fixture(t, source), 100, 2, 3), "large")
 	wantFindings(t, shape(fixture(t, source), 7, 3, 3), "file")
 	wantFindings(t, shape(fixture(t, source), 8, 3, 3))
+}
+
+func TestArchLineWidth(t *testing.T) {
+	list, err := os.ReadFile("../lint-exempt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	exempt := strings.Split(string(list), "\n")
+
+	for _, file := range productFiles(t) {
+		if !slices.Contains(exempt, file.path) {
+			report(t, unexcused(wideLines(file), nil))
+		}
+	}
+}
+
+// wideLines finds the lines with more than maxColumns columns.
+func wideLines(file sourceFile) (found []finding) {
+	for i, line := range strings.Split(file.text, "\n") {
+		columns := utf8.RuneCountInString(line) + (tabColumns-1)*strings.Count(line, "\t")
+		if columns > maxColumns {
+			found = append(found, finding{file.path, i + 1, "width", fmt.Sprintf("line has %d columns, the limit is %d", columns, maxColumns)})
+		}
+	}
+	return found
+}
+
+func TestArchLineWidthDetectsViolations(t *testing.T) {
+	for _, widest := range []string{strings.Repeat("x", 159), strings.Repeat("µ", 159), "\t\t" + strings.Repeat("x", 151)} {
+		wantFindings(t, wideLines(sourceFile{"fixture.go", widest + "\n" + widest}))
+		wantFindings(t, wideLines(sourceFile{"fixture.go", widest + "\n" + widest + "x"}), "width")
+	}
 }
