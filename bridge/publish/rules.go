@@ -304,12 +304,13 @@ func (v *inventory) choiceProblems() (all []problem.Problem) {
 				p.Object = object
 				all = append(all, p)
 			}
-			if kind := v.policy.Choices[at].Kind; profile.MeantKind(v.policy.Profiles, kind) != "" {
+			kind := v.policy.Choices[at].Kind
+			if meant := profile.MeantKind(v.policy.Profiles, kind); meant != "" {
 				all = append(all, problem.Problem{
 					Code:   problem.NoteKindSpelling,
 					Object: object,
-					Cause:  fmt.Sprintf("its kind %q is not %s, so that kind's profile does not apply", kind, profile.MeantKind(v.policy.Profiles, kind)),
-					Next:   fmt.Sprintf("run: serialspan publish %s --kind %s", naming.ShellWord(s.Name), profile.MeantKind(v.policy.Profiles, kind)),
+					Cause:  fmt.Sprintf("its kind %q is not %s, so that kind's profile does not apply", kind, meant),
+					Next:   fmt.Sprintf("run: serialspan publish %s --kind %s", naming.ShellWord(s.Name), naming.ShellWord(meant)),
 				})
 			}
 			if p := v.checkChoice(s.forRules(), v.policy.Choices[at]); !p.IsZero() {
