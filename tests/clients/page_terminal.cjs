@@ -4,7 +4,7 @@
 //
 // Each line on standard output names a step of TestPageTerminal, which responds with a line. HOME is the shell's
 // directory, and screenshots go to DIR.
-/* global document, innerWidth, navigator */
+/* global ClipboardEvent, DataTransfer, KeyboardEvent, document, innerWidth, navigator */
 "use strict";
 const assert = require("node:assert/strict");
 const fs = require("node:fs");
@@ -30,6 +30,11 @@ const prompt = () => rows(/\S/).last().filter({ hasText: /\$\s*$/ }).waitFor();
 
 async function press(...keys) {
   for (const key of keys) await page.keyboard.press(key);
+}
+
+async function run(command) {
+  await page.keyboard.insertText(command);
+  await press("Enter");
 }
 
 async function enableSending() {
@@ -58,7 +63,11 @@ const scenes = {
     await press("Enter");
     await page.locator('a.device[href^="#console@"]').click();
     await click("Open terminal");
+    await says("Enable sending");
+    await press("Enter");
+    await says("Your keys are not sent");
     await enableSending();
+    assert.doesNotMatch(await page.locator(".monitor").innerText(), /Your keys are not sent/);
 
     await step("boot");
     await shows("login:");
@@ -116,6 +125,37 @@ const scenes = {
     await page.getByRole("application").getByText("line3 of").dblclick({ position: { x: 5, y: 5 } }); // in the scrollback
     await press("Control+c");
     assert.equal(await page.evaluate(() => navigator.clipboard.readText()), "line3");
+  },
+
+  async ctrlCStopsPaste() {
+    await run("stty -isig -icanon -echo; printf '\\e[?2004h%d\\n' 0x7b; head -n1 >stopped; stty isig icanon echo; echo $((2+3))stopped");
+    await shows(/^123$/);
+
+    // Both events are in one task, so exactly one request of the paste precedes Ctrl-C.
+    await page.getByLabel("Terminal input").evaluate((input) => {
+      const clipboardData = new DataTransfer();
+      clipboardData.setData("text", "x".repeat(10000));
+      input.dispatchEvent(new ClipboardEvent("paste", { clipboardData }));
+      input.dispatchEvent(new KeyboardEvent("keydown", { key: "c", code: "KeyC", ctrlKey: true }));
+    });
+    await press("Enter");
+    await shows("5stopped");
+    await prompt();
+
+    const firstRequest = "\x1b[200~".padEnd(2048, "x");
+    assert.equal(file("stopped"), `${firstRequest}\x1b[201~\x03\n`);
+  },
+
+  async clearRepairsScreen() {
+    await run("seq 30; printf '\\e(0qqq'; read; echo quick");
+    await shows("───");
+    await click("Clear");
+    await rows("").first().waitFor(); // the agent has drawn the screen again
+    assert.equal(await page.getByRole("application").textContent(), "");
+
+    await press("Enter"); // the terminal has the focus again
+    await shows(/^quick$/);
+    await prompt();
   },
 
   async markupStaysText() {

@@ -317,7 +317,7 @@ window.serialMonitor = (() => {
 		historyLabel = element('label', {}, this.history, ' Include history');
 		status = element('p', {className: 'monitor-status', role: 'status'});
 		terminal = new TerminalView(output => this.hasTerminal && this.askForTerminal(output));
-		sender = new SendBox(message => this.post(message), text => this.say(text), this.terminal);
+		sender = new SendBox(message => this.post(message), text => this.sayInView(text), this.terminal);
 
 		constructor(key, device, token) {
 			Object.assign(this, {key, token, screen: new Screen(device.name, this.terminal)});
@@ -388,6 +388,13 @@ window.serialMonitor = (() => {
 		}
 
 		say(text) { this.status.textContent = text; }
+
+		// sayInView also scrolls to a new message, because a terminal can push the status line out of the window.
+		sayInView(text) {
+			const isNew = text && text !== this.status.textContent;
+			this.say(text);
+			if (isNew && this.screen.isTerminal) queueMicrotask(() => this.status.scrollIntoView({block: 'nearest'}));
+		}
 
 		post(message) { this.socket.send(JSON.stringify(message)); }
 

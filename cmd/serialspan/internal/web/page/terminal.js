@@ -52,9 +52,10 @@ window.TerminalView = (() => {
 		rows = sizeField('Rows', 24, 5, 60);
 		stty = element('code');
 		notice = element('small', {className: 'wrong', role: 'status'});
+		keysNotice = element('small', {className: 'wrong', role: 'status'}); // why keys are ignored
 		root = element('div', {className: 'terminal'},
 			row(this.cols, '×', this.rows, button('Fit', () => this.fit()), element('small', {className: 'soft'}, 'On the device, run ', this.stty)),
-			this.output, this.notice);
+			this.output, this.notice, this.keysNotice);
 
 		size = null;   // the size that the user has chosen
 		state = null;  // the latest frame
@@ -153,6 +154,7 @@ window.TerminalView = (() => {
 		clear() {
 			this.reset();
 			this.onChange('\x1b(B\x0f\x1b[m\x1b[4l\x1b[?7;25h\x1b[r\x1b[H\x1b[J');
+			this.output.focus({preventScroll: true}); // otherwise the browser would take the Ctrl-L that follows
 		}
 
 		reset() {

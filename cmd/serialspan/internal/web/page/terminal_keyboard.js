@@ -8,6 +8,7 @@ window.TerminalKeyboard = (() => {
 	const isApple = /Mac|iP/.test(navigator.platform); // there, the Option key types characters
 
 	const [pasteStart, pasteEnd] = ['\x1b[200~', '\x1b[201~'];
+	const cutPasteNotice = 'The paste was cut short. If the device ignores your keys, press Ctrl-C.';
 	// A phone's keyboard holds back, shows and learns each word, except in a password field.
 	const [inputTag, inputKind] = matchMedia('(pointer: coarse)').matches ? ['input', {type: 'password'}] : ['textarea', {rows: 1}];
 
@@ -61,6 +62,7 @@ window.TerminalKeyboard = (() => {
 		isEnabled = false;
 		isControlHeld = false;
 		isPasting = false; // part of a paste is waiting
+		isPasteUnended = false; // the device got no end marker, so it treats keys as pasted text until Ctrl-C
 		waiting = []; // bytes
 		since = 0;    // when the oldest of them was typed, or when a paste last made progress
 
@@ -93,8 +95,15 @@ window.TerminalKeyboard = (() => {
 
 		setEnabled(isEnabled) {
 			this.isEnabled = isEnabled;
-			if (isEnabled) return;
-			if (this.isPasting) this.terminal.notice.textContent = 'The paste was cut short. If the device ignores your keys, press Ctrl-C.';
+			if (isEnabled) {
+				this.terminal.keysNotice.textContent = '';
+				return;
+			}
+
+			if (this.isPasting) {
+				this.terminal.notice.textContent = cutPasteNotice;
+				this.isPasteUnended = Boolean(this.terminal.state?.bracketed_paste);
+			}
 			this.isPasting = false;
 			this.waiting = [];
 			this.input.value = '';
@@ -110,7 +119,7 @@ window.TerminalKeyboard = (() => {
 				return;
 			}
 			const isTyping = e.key.length === 1 || e.key === 'Enter';
-			if (!this.isEnabled && isTyping) this.terminal.notice.textContent ||= 'Your keys are not sent until you enable sending.';
+			if (!this.isEnabled && isTyping) this.terminal.keysNotice.textContent = 'Your keys are not sent until you enable sending.';
 			if (!this.isEnabled || e.isComposing || isForBrowser(e)) return;
 
 			const text = encode(e, this.terminal.state?.app_keys);
@@ -157,6 +166,8 @@ window.TerminalKeyboard = (() => {
 
 			this.input.focus({preventScroll: true});
 			this.terminal.noteInput();
+			this.isPasteUnended &&= typed !== '\x03';
+			if (this.isPasteUnended) this.terminal.notice.textContent = cutPasteNotice;
 		}
 
 		// take returns the next request's data and its wait in ms, or null. A request holds what the serial line carries in
