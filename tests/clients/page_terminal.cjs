@@ -24,9 +24,16 @@ const click = (name) => page.getByRole("button", { name, exact: true }).click();
 const rows = (hasText) => page.locator(".terminal-grid > div").filter({ hasText });
 const shows = (text) => rows(text).first().waitFor();
 const says = (text) => page.locator(".monitor").getByText(text).filter({ visible: true }).first().waitFor();
-const type = (text) => page.keyboard.type(text);
 const file = (name) => fs.readFileSync(`${home}/${name}`, "utf8");
 const prompt = () => rows(/\S/).last().filter({ hasText: /\$\s*$/ }).waitFor();
+
+// type sends bursts of keys without any delay. An endless burst would keep the page from reading its WebSocket.
+async function type(text) {
+  for (const burst of text.match(/.{1,8}/gs)) {
+    await page.keyboard.type(burst);
+    await page.locator(".monitor-sender[aria-busy=false]").waitFor();
+  }
+}
 
 async function press(...keys) {
   for (const key of keys) await page.keyboard.press(key);
@@ -176,7 +183,7 @@ const scenes = {
     await shoot("vim");
 
     await step("cut");
-    await type("0dd"); // only the first key is in flight
+    await page.keyboard.type("0dd"); // only the first key is in flight
     await says("Watching will resume"); // the outage has outlasted the hold time
     await step("restore");
     await says("Enable sending");

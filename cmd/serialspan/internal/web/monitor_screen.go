@@ -13,10 +13,11 @@ import (
 )
 
 const (
-	maxTerminals  = 4      // limit for the whole agent; the largest terminal takes about 5 MB
-	maxRecent     = 64_000 // bytes of history or earlier output with which a terminal starts
-	maxRestored   = 64_000 // limit of bytes with which a tab repaints its screen after an outage
-	frameInterval = 10 * time.Millisecond
+	maxTerminals   = 4      // limit for the whole agent; the largest terminal takes about 5 MB
+	maxRecent      = 64_000 // bytes of history or earlier output with which a terminal starts
+	maxRestored    = 64_000 // limit of bytes with which a tab repaints its screen after an outage
+	cancelSequence = 0x18   // CAN ends an incomplete escape sequence
+	frameInterval  = 10 * time.Millisecond
 )
 
 var errTooManyTerminals = errors.New("too many terminals are open on this host; press Stop in one of them")
@@ -57,16 +58,16 @@ func (s *screen) ask(request tabRequest) {
 	chans.Signal(s.requested)
 }
 
+func (s *screen) isWanted() bool { return s.request.Load() != nil }
+
 // add passes an event to the terminal. It blocks while the terminal is behind.
 func (s *screen) add(ctx context.Context, e capture.Event, at time.Time) {
 	isGap := e.Kind == capture.Gap && e.Direction == capture.FromDevice
 	if e.Kind != capture.FromDevice && e.Kind != capture.Live && !isGap {
 		return
 	}
-
-	isHistory := e.Kind == capture.FromDevice && at.IsZero()
 	select {
-	case s.outputs <- output{data: bytes.Clone(e.Data), at: at, isGap: isGap, isHistory: isHistory}:
+	case s.outputs <- output{data: bytes.Clone(e.Data), at: at, isGap: isGap, isHistory: isHistory(e)}:
 	case <-ctx.Done():
 	}
 }
@@ -125,7 +126,7 @@ func (s *screen) apply(ctx context.Context, request tabRequest) error {
 func (s *screen) handle(ctx context.Context, o output) {
 	if s.terminal == nil || o.isHistory {
 		if o.isGap {
-			s.recent = nil
+			s.recent = append(s.recent, cancelSequence)
 		}
 		s.recent = append(s.recent, o.data...)
 		s.recent = s.recent[max(len(s.recent)-maxRecent, 0):]

@@ -43,6 +43,7 @@ type tabMessage struct {
 	Text string `json:"text,omitempty"` // a reason, or an event as "serialspan monitor --hex" prints it
 	Kind string `json:"kind,omitempty"` // kind of an event
 	Data []byte `json:"data,omitempty"` // data of an event
+	Past bool   `json:"past,omitempty"` // the event is part of the history
 
 	Frame *terminal.Frame `json:"frame,omitempty"`
 }
@@ -153,8 +154,8 @@ func (t *tab) watch(ctx context.Context, s *sender, screen *screen, history bool
 	clock := remoteClock{local: time.Now()}
 	t.send(ctx, "watching", s.explain(s.checkDevice()))
 
-	var text strings.Builder
-	format := view.Records(&text, true, view.SinceBegin)
+	var pacer pacer
+	encode := eventEncoder()
 	return view.ReadAlong(ctx, monitor, func(e capture.Event) error {
 		e.At -= start
 		screen.add(ctx, e, clock.timeOf(e.At))
@@ -162,14 +163,32 @@ func (t *tab) watch(ctx context.Context, s *sender, screen *screen, history bool
 			n := min(len(rest), maxChunk)
 			e.Data, rest = rest[:n], rest[n:]
 			e.Text = e.Text[:min(len(e.Text), maxChunk)]
-			text.Reset()
-			_ = format(e) // a Builder cannot fail
-			err := t.sendCounted(ctx, tabMessage{Type: "event", Kind: e.Kind.String(), Text: text.String(), Data: e.Data}.encode())
+
+			var message []byte
+			if screen.isWanted() && !isHistory(e) { // a flood that the terminal ignores would not be paced otherwise
+				pacer.do(ctx, func() { message = encode(e) })
+			} else {
+				message = encode(e)
+			}
+			err := t.sendCounted(ctx, message)
 			if err != nil || len(rest) == 0 {
 				return err
 			}
 		}
 	})
+}
+
+func isHistory(e capture.Event) bool { return e.At < 0 && e.Kind != capture.Live }
+
+// eventEncoder returns a function that turns an event into a message. That function is not safe for concurrent use.
+func eventEncoder() func(capture.Event) []byte {
+	var text strings.Builder
+	format := view.Records(&text, true, view.SinceBegin)
+	return func(e capture.Event) []byte {
+		text.Reset()
+		_ = format(e) // a Builder cannot fail
+		return tabMessage{Type: "event", Kind: e.Kind.String(), Text: text.String(), Data: e.Data, Past: isHistory(e)}.encode()
+	}
 }
 
 // sendCounted waits until the message fits within maxUnacked. TCP does not limit it, since browsers and proxies buffer.

@@ -240,10 +240,11 @@ window.serialMonitor = (() => {
 			this.keyboard.setEnabled(canType);
 			this.controls.hidden = !canType;
 			this.root.ariaBusy = Boolean(this.pending);
-			this.toggle.hidden = Boolean(this.refusal || this.isLoading);
+			const isBlind = this.isLoading && this.line.hidden && !this.isOpen; // the terminal does not show the present yet
+			this.toggle.hidden = Boolean(this.refusal || isBlind);
 			this.toggle.textContent = this.isOpen ? 'Release' : 'Enable sending';
 			this.confirm.hidden = !this.mustConfirm || this.isOpen;
-			this.hint.textContent = this.refusal || (this.isLoading && 'Loading the history…') || (this.isOpen ?
+			this.hint.textContent = this.refusal || (isBlind && 'Loading the history…') || (this.isOpen ?
 				'This tab holds the device, which can keep programs out, until it is idle for 5 minutes. A baud rate lasts until the device is released.' :
 				'Sending holds the device, which can keep programs out.');
 		}
@@ -340,6 +341,7 @@ window.serialMonitor = (() => {
 			this.terminal.root.hidden = tools.hidden || !isTerminal;
 			screen.pause.hidden = sender.line.hidden = isTerminal;
 			sender.keyboard.root.hidden = !isTerminal;
+			sender.update();
 			this.openTerminal.hidden = this.isBinary || !tools.hidden;
 		}
 
@@ -413,7 +415,7 @@ window.serialMonitor = (() => {
 			socket.onclose = () => this.interrupt(this.failure);
 			if (history) this.screen.clear(); // it would appear twice
 			if (history) this.terminal.reset();
-			this.sender.isLoading = history && this.screen.isTerminal;
+			this.sender.isLoading = history;
 			this.hasTerminal = false;
 			this.unacked = 0;
 			this.toggle.textContent = 'Stop';
@@ -467,7 +469,7 @@ window.serialMonitor = (() => {
 			}
 			if (message.type === 'event') {
 				this.screen.add(message);
-				if (this.sender.isLoading && ['live', 'gap'].includes(message.kind)) Object.assign(this.sender, {isLoading: false}).update();
+				if (this.sender.isLoading && !message.past) Object.assign(this.sender, {isLoading: false}).update();
 				this.unacked += size;
 			} else if (message.type === 'frame') {
 				this.terminal.apply(message.frame);
