@@ -13,7 +13,7 @@ func (a *app) consoleCommand() *cobra.Command {
 		Use:   "console NAME[@NODE]",
 		Short: "Open a device in this terminal; Ctrl-A Ctrl-X quits",
 		Long: "console connects this terminal to a device. If the device is in use, wait for it with --wait, take it over with --take, or watch its traffic " +
-			"with \"serialspan monitor\". The key bindings are the same as in picocom:\n\n" + console.Keys +
+			"with \"serialspan monitor\". It has these key bindings, modelled on picocom:\n\n" + console.Keys +
 			"\nUse --escape to replace Ctrl-A, for example inside screen. If the new key is already bound to a command, that " +
 			"command moves to Ctrl-A.\n\n" +
 			"--imap and --omap take a comma-separated list of picocom mappings:\n\n" + console.Mappings +

@@ -40,10 +40,10 @@ func testMembers080(t *testing.T, near, far string) {
 		}
 	}
 
-	mend := network.Cut(t, site.Host(), lab.Drop)
+	restore := network.Cut(t, site.Host(), lab.Drop)
 	write("unlock")
 	time.Sleep(cutLength)
-	mend()
+	restore()
 	wait.Until(t, "the session to resume", func() bool { return observe.SessionOf(t, site.Client(), "lock").Resumed > 0 })
 
 	write("status")

@@ -43,7 +43,9 @@ func newRemovalScene(t *testing.T, hasHub bool) removalScene {
 		s.start(host.node)
 		return host
 	}
-	s.laptop, s.shed, s.thief = join("laptop"), join("shed"), join("thief")
+	s.laptop = join("laptop")
+	s.shed = join("shed")
+	s.thief = join("thief")
 	for _, host := range []*adminHost{s.cloud, s.laptop, s.shed} {
 		host.setAdmins(s.laptop)
 	}

@@ -68,7 +68,7 @@ func (r *Resolver) followProtection(queries map[string]openedStick, accepted []s
 			was := all[query]
 			isUnchanged := was.NodeID == now.Owner && was.Protection == now.Device.Protection
 			switch {
-			case !ok || isUnchanged && !was.IsOwnerBehind:
+			case !ok, isUnchanged && !was.IsOwnerBehind:
 			case len(was.lossesIn(now)) == 0 || slices.Contains(accepted, query):
 				changes[query] = expectedProtection{Node: r.config.Cluster.NameOf(now.Owner), NodeID: now.Owner, Protection: now.Device.Protection}
 			case was.hasRecordOf(now) && !was.IsOwnerBehind:
