@@ -20,9 +20,6 @@ var sentenceDecoders = []exception{
 	{"cmd/serialspan/internal/control/reported_problems.go", []string{"add"}, "a program reports its incidents"},
 	{"cmd/serialspan/internal/web/live.go", []string{"withoutAdvice"}, "events come from disk and from other members"},
 	{"registry/detail.go", []string{"Split"}, "the owner sends a device's detail and the reason for a close"},
-
-	// This one splits the text of an error from this process. Add no others.
-	{"cmd/serialspan/internal/cli/doctor/checks.go", []string{"checkConfig"}, "it reads the configuration's error line by line"},
 }
 
 // A sentence is made once, for a person. Code may read it back only if it comes from another process or from disk.

@@ -107,7 +107,7 @@ func checkConfig(p facts) []Finding {
 			continue // the agent's status already reports this error
 		}
 		if errors.Is(p.configErr, configs.ErrNoConfig) {
-			split := problem.New("", "", f.Evidence)
+			split := problem.FromError("", "", p.configErr)
 			f.Evidence = split.Cause
 			f.Do = split.Next
 		}
