@@ -152,24 +152,30 @@ func (s *screen) write(ctx context.Context, o output) {
 		if response != "" {
 			s.responder.offer(response, o.at)
 		}
-		if s.terminal.HasBacklog() {
-			s.draw(ctx)
+		for s.terminal.HasBacklog() {
+			s.sendFrame(ctx)
 		}
 	}
 }
 
-// draw sends all changes. A failed write closes the connection, which ends ctx.
+// draw sends all changes.
 func (s *screen) draw(ctx context.Context) {
 	for hasMore := true; hasMore && ctx.Err() == nil; {
-		var message []byte
-		s.pacer.do(ctx, func() {
-			var frame *terminal.Frame
-			if frame, hasMore = s.terminal.NextFrame(); frame != nil {
-				message = tabMessage{Type: "frame", Frame: frame}.encode()
-			}
-		})
-		if message != nil {
-			_ = s.tab.sendCounted(ctx, message)
-		}
+		hasMore = s.sendFrame(ctx)
 	}
+}
+
+func (s *screen) sendFrame(ctx context.Context) (hasMore bool) {
+	var message []byte
+	s.pacer.do(ctx, func() {
+		var frame *terminal.Frame
+		if frame, hasMore = s.terminal.NextFrame(); frame != nil {
+			message = tabMessage{Type: "frame", Frame: frame}.encode()
+		}
+	})
+
+	if message != nil {
+		_ = s.tab.sendCounted(ctx, message) // a failed write closes the connection, which ends ctx
+	}
+	return hasMore
 }

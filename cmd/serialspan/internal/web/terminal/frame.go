@@ -2,6 +2,7 @@ package terminal
 
 import (
 	"fmt"
+	"hash/maphash"
 	"image/color"
 	"slices"
 	"strings"
@@ -63,12 +64,14 @@ func (t *Terminal) NextFrame() (frame *Frame, hasMore bool) {
 		room -= row.size()
 	}
 	t.scrolled = slices.Delete(t.scrolled, 0, len(next.Scrolled))
+	t.backlog -= frameSize - room
 
 	line := make(uv.Line, t.size.Cols)
 	for y := 0; y < t.size.Rows && room > 0; y++ {
 		t.emulator.copyLine(line, y)
-		if row := rowOf(line); t.shown[y] == nil || !slices.Equal(row, t.shown[y]) {
-			t.shown[y], next.Changed[y] = row, row
+		row := rowOf(line)
+		if hash := row.hash(t.seed); hash != t.shown[y] {
+			t.shown[y], next.Changed[y] = hash, row
 			room -= row.size()
 		}
 	}
@@ -92,6 +95,15 @@ func (t *Terminal) state() State {
 		BracketsPaste:  e.modes[ansi.ModeBracketedPaste],
 		Restarts:       t.restarts,
 	}
+}
+
+func (r Row) hash(seed maphash.Seed) uint64 {
+	var h maphash.Hash
+	h.SetSeed(seed)
+	for _, span := range r {
+		maphash.WriteComparable(&h, span)
+	}
+	return h.Sum64()
 }
 
 // size estimates the row's bytes in a message.

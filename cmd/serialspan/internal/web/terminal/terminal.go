@@ -10,6 +10,7 @@ package terminal
 import (
 	"bytes"
 	"fmt"
+	"hash/maphash"
 
 	"github.com/charmbracelet/x/ansi"
 )
@@ -47,13 +48,15 @@ type Terminal struct {
 	restarts int
 
 	scrolled   []Row // rows that have left the screen since the last frame
-	shown      []Row
+	backlog    int   // their size in a frame
+	seed       maphash.Seed
+	shown      []uint64 // hashes of the viewer's rows; the rows themselves could take over a megabyte
 	shownState State
 }
 
 // New returns an empty terminal. size must have passed Check.
 func New(size Size) *Terminal {
-	t := &Terminal{size: size, shown: make([]Row, size.Rows)}
+	t := &Terminal{size: size, seed: maphash.MakeSeed(), shown: make([]uint64, size.Rows)}
 	t.start()
 	return t
 }
@@ -92,7 +95,7 @@ func (t *Terminal) NoteGap() { t.filter.reset() }
 // Resize changes the size, and keeps the cursor's row on the screen. size must have passed Check.
 func (t *Terminal) Resize(size Size) {
 	t.size = size
-	t.shown = make([]Row, size.Rows)
+	t.shown = make([]uint64, size.Rows)
 
 	defer t.restartOnPanic()
 	t.filter.flush()
@@ -102,12 +105,14 @@ func (t *Terminal) Resize(size Size) {
 	t.emulator.Resize(size.Cols, size.Rows)
 }
 
-// HasBacklog reports whether many rows have scrolled off. The caller must then take the frames before the next Step.
-func (t *Terminal) HasBacklog() bool { return len(t.scrolled) >= 2*MaxRows }
+// HasBacklog reports whether the rows that have scrolled off fill a frame. The caller must take it before the next Step.
+func (t *Terminal) HasBacklog() bool { return t.backlog >= frameSize }
 
 func (t *Terminal) collectScrolled() {
 	for _, line := range t.emulator.Scrollback().Lines() {
-		t.scrolled = append(t.scrolled, rowOf(line))
+		row := rowOf(line)
+		t.scrolled = append(t.scrolled, row)
+		t.backlog += row.size()
 	}
 	t.emulator.ClearScrollback()
 }
