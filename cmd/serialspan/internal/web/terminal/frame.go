@@ -67,20 +67,22 @@ func (t *Terminal) NextFrame() (frame *Frame, hasMore bool) {
 	t.backlog -= frameSize - room
 
 	line := make(uv.Line, t.size.Cols)
-	for y := 0; y < t.size.Rows && room > 0; y++ {
+	for ; t.compared < t.size.Rows && room > 0; t.compared++ {
+		y := t.compared
 		t.emulator.copyLine(line, y)
 		row := rowOf(line)
 		if hash := row.hash(t.seed); hash != t.shown[y] {
 			t.shown[y], next.Changed[y] = hash, row
-			room -= row.size()
 		}
+		room -= row.size() // also for an unchanged row, which takes as much work
 	}
 
-	if room == frameSize && next.State == t.shownState {
-		return nil, false
+	hasMore = t.compared < t.size.Rows
+	if len(next.Scrolled)+len(next.Changed) == 0 && next.State == t.shownState {
+		return nil, hasMore
 	}
 	t.shownState = next.State
-	return &next, room <= 0
+	return &next, hasMore
 }
 
 func (t *Terminal) state() State {

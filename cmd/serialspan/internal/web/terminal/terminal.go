@@ -52,6 +52,7 @@ type Terminal struct {
 	seed       maphash.Seed
 	shown      []uint64 // hashes of the viewer's rows; the rows themselves could take over a megabyte
 	shownState State
+	compared   int // number of rows that NextFrame has compared since the last change
 }
 
 // New returns an empty terminal. size must have passed Check.
@@ -62,6 +63,7 @@ func New(size Size) *Terminal {
 }
 
 func (t *Terminal) start() {
+	t.compared = 0
 	t.emulator = newEmulator(t.size)
 	t.filter = newFilter(t.emulator)
 }
@@ -82,6 +84,7 @@ func (t *Terminal) Step(output []byte) (rest []byte, response string) {
 		n = 1 + next
 	}
 	rest = output[n:]
+	t.compared = 0
 
 	defer t.restartOnPanic()
 	response = t.filter.write(output[:n])
@@ -95,6 +98,7 @@ func (t *Terminal) NoteGap() { t.filter.reset() }
 // Resize changes the size, and keeps the cursor's row on the screen. size must have passed Check.
 func (t *Terminal) Resize(size Size) {
 	t.size = size
+	t.compared = 0
 	t.shown = make([]uint64, size.Rows)
 
 	defer t.restartOnPanic()

@@ -42,7 +42,12 @@ func (v *viewer) write(output string) {
 }
 
 func (v *viewer) draw() {
-	for frame, _ := v.NextFrame(); frame != nil; frame, _ = v.NextFrame() {
+	for hasMore := true; hasMore; {
+		var frame *Frame
+		if frame, hasMore = v.NextFrame(); frame == nil {
+			continue
+		}
+
 		if message, _ := json.Marshal(frame); len(message) > 200_000 {
 			v.t.Fatalf("a frame has %d bytes, want it to fit into a tab's window", len(message))
 		}
@@ -162,6 +167,20 @@ func TestNoLineIsLostByScrollingOrShrinking(t *testing.T) {
 	v.write(" ls")
 	if got += v.text(); got != want+"$ ls" {
 		t.Errorf("the scrollback and the screen have %q, want all lines and the prompt", got)
+	}
+}
+
+func TestColourfulScreenIsComparedInSteps(t *testing.T) {
+	v := newViewer(t, largest)
+	v.write(strings.Repeat("\x1b[31ma\x1b[32mb", MaxCols*MaxRows/2-1))
+	v.Step([]byte("!"))
+	if _, hasMore := v.NextFrame(); !hasMore {
+		t.Error("one call has compared the whole screen, want several short ones")
+	}
+
+	v.draw()
+	if got := textOf(v.rows[MaxRows-1]); !strings.HasSuffix(got, "ab!") {
+		t.Errorf("the last row is %q, want it to end with ab!", got)
 	}
 }
 
