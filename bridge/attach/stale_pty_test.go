@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -217,6 +218,31 @@ func TestCrashWithoutStoreCountsGap(t *testing.T) {
 		if got := gapsAtStart(t, attach.Config{Memory: memory}, link); got != want {
 			t.Errorf("start %d: %d gaps, want %d", start, got, want)
 		}
+	}
+}
+
+// A store that was emptied after a clean stop may have lost data, but the agent has not crashed.
+func TestEmptiedStoreIsNotReportedAsCrash(t *testing.T) {
+	const node = "/dev/pts/1048575"
+	link := filepath.Join(t.TempDir(), "tty")
+	if err := os.Symlink(node, link); err != nil {
+		t.Fatal(err)
+	}
+
+	var texts []string
+	files := &memFiles{t: t, kept: map[string][]*os.File{}}
+	config := attach.Config{
+		Files:  files,
+		Memory: attach.Memory{Version: 1, Links: map[string]attach.MadeLink{link: {Node: node}}},
+		Report: func(i use.Incident) { texts = append(texts, i.Text) },
+	}
+	gaps := gapsAtStart(t, config, link)
+	if gaps != 1 || len(texts) != 1 || strings.Contains(texts[0], "crash") {
+		t.Errorf("%d gaps and the incidents %q, want one gap that is not blamed on a crash", gaps, texts)
+	}
+
+	for name := range files.kept {
+		_ = files.Drop(name)
 	}
 }
 

@@ -115,7 +115,7 @@ func (s *system) cleanUp(all map[string]*attachment) {
 }
 
 // countLostTerminal counts a gap if the attachment's previous terminal was neither handed over nor closed cleanly.
-// Nothing records whether it was in use. Call it before the stale link is removed, which is the only sign of a crash.
+// Nothing records whether it was in use. Call it before the stale link is removed, which is the only sign of the loss.
 func (s *system) countLostTerminal(t *attachment) {
 	made, hadTerminal := s.memory.links()[t.Spec.Where()]
 	if !hadTerminal {
@@ -124,11 +124,14 @@ func (s *system) countLostTerminal(t *attachment) {
 
 	store, canStall := s.config.Files.(interface{ HasMissedFiles() bool })
 	target, err := os.Readlink(t.Spec.Where())
+	isLinkLeft := err == nil && target == made.Node
 	var why string
 	switch {
 	case canStall && store.HasMissedFiles(): // a program can keep writing to that terminal, and nothing reads it
 		why = "its previous port stayed with a keeper that did not respond"
-	case err == nil && target == made.Node: // closed programs may have had data queued, and get no hang-up
+	case isLinkLeft && s.config.Files != nil: // a clean stop also leaves the link, and "systemctl stop" then empties the store
+		why = "its port was not kept open while the agent was not running"
+	case isLinkLeft: // closed programs may have had data queued, and get no hang-up
 		why = "the agent crashed, and its port was not kept open"
 	default:
 		return
