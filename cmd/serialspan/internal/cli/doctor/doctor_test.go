@@ -62,7 +62,7 @@ func TestDiagnose(t *testing.T) {
 			"host garage (" + controltest.ID(4).Short() + ") | another member with the same name is online | serialspan accept --board, or, only if you reinstalled it, remove the old member: serialspan nodes remove " + controltest.ID(4).String(),
 		}},
 		{"no configuration", func(p *facts) {
-			p.configErr = fmt.Errorf("%w at s.yaml; make one with \"serialspan init\"", configs.ErrNoConfig)
+			p.configErr = problem.Advise(fmt.Errorf("%w at s.yaml", configs.ErrNoConfig), `make one with "serialspan init"`)
 		}, []string{"configuration | no configuration at s.yaml | serialspan init"}},
 		{"no right to ask the agent", func(p *facts) {
 			p.agentErr = client.Errorf(client.Refused, "run it as root", "open control socket /s: permission denied")
