@@ -116,6 +116,7 @@ window.TerminalKeyboard = (() => {
 				e.preventDefault();
 				document.execCommand('copy'); // the Clipboard API needs HTTPS
 				getSelection().removeAllRanges(); // so that a second Ctrl-C interrupts
+				this.input.focus({preventScroll: true}); // only the field receives composed text
 				return;
 			}
 			const isTyping = e.key.length === 1 || e.key === 'Enter';
@@ -126,7 +127,7 @@ window.TerminalKeyboard = (() => {
 			if (text !== undefined) {
 				e.preventDefault();
 				this.press(text);
-			} else if (e.key.length === 1) {
+			} else if (e.key.length === 1 || e.key === 'Dead') {
 				this.input.focus({preventScroll: true});
 			}
 		}
