@@ -268,18 +268,30 @@ func TestReplaced(t *testing.T) {
 		})
 	}
 
+	// Data also flows while a process stops, so moving bytes do not prove that a handover is over.
+	handovers := 0
+	resumes := func() {
+		t.Helper()
+		handovers++
+		wait.Until(t, "the session to resume", func() bool {
+			s := b.publisher.Sessions()
+			return len(s) == 1 && s[0].Resumed >= handovers
+		})
+		moves()
+	}
+
 	moves()
 	for range 2 {
 		for packets := range 3 { // a handover has one packet for the PTY and one for the socket
 			b.abortHandover(packets)
-			moves()
+			resumes()
 		}
 		next := b.startAndWait()
 		if err := b.end(program); err != nil {
 			t.Errorf("the replaced process exited with %v, want success", err)
 		}
 		program = next
-		moves()
+		resumes()
 	}
 
 	endThere()
