@@ -59,6 +59,10 @@ func lacksAdapterSetting(port client.SerialPort) bool {
 		return false
 	}
 
+	if port.Settings.Protocol.Value == "modbus" { // a Modbus TCP server has it by default
+		return false
+	}
+
 	settings := []client.PortSetting{port.Settings.Protocol, port.Settings.Hold, port.StaleLimits.MaxStale, port.StaleLimits.MaxStaleToDevice}
 	return !slices.ContainsFunc(settings, func(s client.PortSetting) bool {
 		return s.Value != "" && s.By != client.ByDefault
