@@ -287,6 +287,7 @@ func (v *inventory) choiceProblems() (all []problem.Problem) {
 	for _, k := range slices.Sorted(maps.Keys(v.sticks)) {
 		s := v.sticks[k]
 		at, rule := v.choiceOf(s.forRules()), v.ruleOf(s)
+
 		switch {
 		case at < 0:
 		case v.policy.Choices[at].Unpublished:
@@ -304,6 +305,7 @@ func (v *inventory) choiceProblems() (all []problem.Problem) {
 				p.Object = object
 				all = append(all, p)
 			}
+
 			kind := v.policy.Choices[at].Kind
 			if meant := profile.MeantKind(v.policy.Profiles, kind); meant != "" {
 				all = append(all, problem.Problem{
@@ -313,6 +315,7 @@ func (v *inventory) choiceProblems() (all []problem.Problem) {
 					Next:   fmt.Sprintf("run: serialspan publish %s --kind %s", naming.ShellWord(s.Name), naming.ShellWord(meant)),
 				})
 			}
+
 			if p := v.checkChoice(s.forRules(), v.policy.Choices[at]); !p.IsZero() {
 				all = append(all, problem.Problem{
 					Code: problem.RuleContradicted, Object: object, Cause: "a \"serialspan publish\" option conflicts with the configuration: " + p.Summary(),

@@ -465,6 +465,7 @@ func (d *Device) ModbusProblems() (all []problem.Problem) {
 func (b *bus) problemOf(f modbus.Fault) problem.Problem {
 	device := "device " + b.name
 	unit := fmt.Sprintf("%s unit %d", device, f.Unit)
+
 	switch f.Kind {
 	case modbus.NeverAnswered:
 		return b.noResponsesProblem(f)

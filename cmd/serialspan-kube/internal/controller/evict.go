@@ -65,7 +65,7 @@ func (all evictions) note(d serialdevice.SerialDevice, named []client.Device) {
 // not enough, because it is also "away" during any outage. Hosts of all versions begin Detail with
 // "unplugged".
 func isUnplugged(d client.Device) bool {
-	return d.State == client.DeviceAway && registry.Detail(d.Detail).SaysUnplugged() // an empty Detail is no proof
+	return d.State == client.DeviceAway && registry.Detail(d.Detail).SaysUnplugged() // Detail is also empty in a network outage
 }
 
 // keep deletes the absences of SerialDevices that are not in devices.

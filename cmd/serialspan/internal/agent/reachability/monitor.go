@@ -226,11 +226,13 @@ func (mon *Monitor) MemberProblems(s mesh.Status, members []mesh.Member) (all []
 			Next:   "a host there may have a different secret (compare `serialspan secret id`)",
 		})
 	}
+
 	names := make(map[string]*mesh.Member, len(members))
 	for i, m := range members {
 		if m.State != mesh.Alive || mon.Silence.Of(m.ID) > 0 {
 			continue
 		}
+
 		// Replicas of one job may share a name, because they publish no devices that could be confused.
 		if other, taken := names[m.Name]; taken && !(m.Ephemeral && other.Ephemeral) {
 			all = append(all, problem.Problem{
@@ -241,6 +243,7 @@ func (mon *Monitor) MemberProblems(s mesh.Status, members []mesh.Member) (all []
 			})
 		}
 		names[m.Name] = &members[i]
+
 		if m.TooNew {
 			all = append(all, problem.Problem{
 				Code:   problem.VersionTooNew,

@@ -336,6 +336,7 @@ func fileNotes(config configs.Config, known []profile.Profile) (all []problem.Pr
 			Next:   misplaced.Next,
 		})
 	}
+
 	for i, rule := range config.Devices.Rules {
 		if g, _ := profile.ParseGateway(rule.Connect); strings.EqualFold(rule.Kind, "modbus") && rule.Protocol == "" && !g.Modbus {
 			all = append(all, problem.Problem{
@@ -354,6 +355,7 @@ func fileNotes(config configs.Config, known []profile.Profile) (all []problem.Pr
 			})
 		}
 	}
+
 	for _, name := range config.Cluster.ShadowedWords() {
 		all = append(all, problem.Problem{
 			Code:   problem.NoteAliasIsWord,
