@@ -162,6 +162,7 @@
 //	echo, stream                      throughput
 //	cpu_per_…                         processor time
 //	anon_idle, anon_after, …_largest  RssAnon after ten seconds of rest, and right after the last load
+//	rss_…_largest                     VmRSS at the same times, which top shows as RES
 //	paced_p50, paced_lost5_p99 …      quantiles by loss; …_packets, …_cpu, …_switches, …_calls for each request
 //	delay_…, added_delay_…, …_edge    many devices
 //	idle_cpu                          the busiest of three agents while no device is open

@@ -166,6 +166,12 @@ func sentBy(tb testing.TB, host *lab.Host) (packets int) {
 // that the linker chooses.
 func rssAnon(tb testing.TB, pids []int) (all, largest float64) {
 	tb.Helper()
+	return memoryField(tb, pids, "RssAnon")
+}
+
+// memoryField returns the sum and the maximum of a field in the processes' /proc/PID/status, in bytes.
+func memoryField(tb testing.TB, pids []int, field string) (all, largest float64) {
+	tb.Helper()
 	for _, pid := range pids {
 		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 		if err != nil {
@@ -173,14 +179,14 @@ func rssAnon(tb testing.TB, pids []int) (all, largest float64) {
 		}
 		for line := range strings.Lines(string(text)) {
 			var kilobytes float64
-			if n, _ := fmt.Sscanf(line, "RssAnon: %f kB", &kilobytes); n == 1 {
+			if n, _ := fmt.Sscanf(line, field+": %f kB", &kilobytes); n == 1 {
 				all += kilobytes * 1024
 				largest = max(largest, kilobytes*1024)
 			}
 		}
 	}
 	if all == 0 && len(pids) > 0 {
-		tb.Fatalf("read memory of processes %v: no RssAnon", pids)
+		tb.Fatalf("read memory of processes %v: no %s", pids, field)
 	}
 	return all, largest
 }

@@ -145,7 +145,7 @@ func open(tb testing.TB, all []candidate, s *samples, missing map[string]string)
 	return chains
 }
 
-// memory samples the anonymous memory of the chains' processes.
+// memory samples the anonymous memory of the chains' processes, and the resident memory that top shows.
 func memory(tb testing.TB, chains []*chain, s *samples, when string, round int) {
 	tb.Helper()
 	for _, c := range chains {
@@ -153,6 +153,9 @@ func memory(tb testing.TB, chains []*chain, s *samples, when string, round int) 
 			all, largest := rssAnon(tb, pids)
 			s.add(c.name, "anon_"+when, round, all, "B")
 			s.add(c.name, "anon_"+when+"_largest", round, largest, "B")
+
+			_, resident := memoryField(tb, pids, "VmRSS")
+			s.add(c.name, "rss_"+when+"_largest", round, resident, "B")
 		}
 	}
 }

@@ -49,6 +49,7 @@ var columns = []column{
 	{"CPU/1000 of 16 B", []string{"cpu_per_1000_rt_16"}},
 	{"RssAnon idle all/largest", []string{"anon_idle", "anon_idle_largest"}},
 	{"RssAnon after all/largest", []string{"anon_after", "anon_after_largest"}},
+	{"largest RSS idle/after", []string{"rss_idle_largest", "rss_after_largest"}},
 }
 
 // chainTable writes one row per chain with the medians over all rounds. The last column compares the chain's
