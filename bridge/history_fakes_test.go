@@ -237,10 +237,18 @@ type terminalPort struct{ *terminal }
 
 func (p terminalPort) Read(b []byte) (int, error) { return p.program.Read(b) }
 
+// Write blocks while the agent restarts. As on a PTY, that time counts towards the age of the bytes.
 func (p terminalPort) Write(b []byte) (int, error) {
+	began := time.Now()
 	p.turn <- struct{}{}
 	defer func() { <-p.turn }()
-	return len(b), p.current().Send(b)
+
+	u := p.current()
+	if waited := time.Since(began); waited > 0 {
+		_, err := u.SendStamped(b, u.Stamp(waited).Dated(waited))
+		return len(b), err
+	}
+	return len(b), u.Send(b)
 }
 
 func (p terminalPort) Close() error {

@@ -73,6 +73,14 @@ func TestLossWithoutNextSession(t *testing.T) {
 	}
 }
 
+// With this seed, the agent restarts between the two writes of a command, and an outage outlasts the restart. That
+// happens in about a third of the runs.
+func TestRestartWithinCommand(t *testing.T) {
+	for range 20 {
+		runHistories(t, 572, 0, 1)
+	}
+}
+
 // runHistories runs the seeds in [first+from, first+to), 50 per synctest bubble.
 func runHistories(t *testing.T, first uint64, from, to int) {
 	lossless := 0
