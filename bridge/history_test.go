@@ -81,6 +81,14 @@ func TestRestartWithinCommand(t *testing.T) {
 	}
 }
 
+// With this seed, an outage delays a handshake, and every PONG arrives before the clock has advanced. The handshake
+// must not count as the shortest round trip. That decides a command's fate in about a third of the runs.
+func TestInstantPongBoundsAllowance(t *testing.T) {
+	for range 20 {
+		runHistories(t, 897, 0, 1)
+	}
+}
+
 // runHistories runs the seeds in [first+from, first+to), 50 per synctest bubble.
 func runHistories(t *testing.T, first uint64, from, to int) {
 	lossless := 0

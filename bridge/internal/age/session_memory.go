@@ -35,9 +35,10 @@ func (c *Clock) NoteRoundTrip(d time.Duration) (shortest time.Duration) {
 	return shorter(m.current, m.previous)
 }
 
-// NotePong is like NoteRoundTrip, for a round trip that a session has measured with a PING.
+// NotePong is like NoteRoundTrip, for a round trip that a session has measured with a PING. Here 0 is a
+// measurement, because a PONG can arrive before a coarse clock has advanced.
 func (c *Clock) NotePong(d time.Duration) (shortest time.Duration) {
-	shortest = c.NoteRoundTrip(d)
+	shortest = c.NoteRoundTrip(max(d, time.Nanosecond))
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
