@@ -185,7 +185,8 @@ func (m *portManager) openAndServe(ctx context.Context, hold *time.Timer) (wasOp
 	hold.Stop()
 	m.silence.portOpened()
 	defer m.silence.portClosed()
-	m.leases.spawn(func() { cancel(m.pump.run(inner, port)) })
+	opens := m.opens.Load()
+	m.leases.spawn(func() { cancel(m.pump.run(inner, port, opens)) })
 	if watcher, ok := port.(modemWatcher); ok {
 		m.leases.spawn(func() { m.modem.watch(inner, watcher) })
 	}

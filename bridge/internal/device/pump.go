@@ -23,7 +23,10 @@ func newPump(c *core, b *bus) *pump { return &pump{core: c, bus: b, reading: mak
 
 // run reads the port until a read fails. Bytes go to the leases that existed when the bytes were read from the
 // driver, so a session that starts later does not get them. If there is no lease, they are dropped.
-func (m *pump) run(ctx context.Context, port slot.Port) error {
+//
+// opens is the value of core.opens for this port. A lost port can still hold bytes when the next one is open, and a
+// session that has begun on the next port does not get those either.
+func (m *pump) run(ctx context.Context, port slot.Port, opens int64) error {
 	select {
 	case m.reading <- struct{}{}:
 		defer func() { <-m.reading }()
@@ -56,7 +59,9 @@ func (m *pump) run(ctx context.Context, port slot.Port) error {
 			m.zigbeeRun.checkRestart(buf[:n])
 			m.history.Add(capture.Event{Kind: capture.FromDevice, Data: buf[:n]})
 			for _, l := range recipients {
-				l.deliver(buf[:n], total)
+				if l.opens.Load() <= opens {
+					l.deliver(buf[:n], total)
+				}
 			}
 			if m.spec().isModbus() {
 				m.bus.receive(buf[:n]) // last, so that monitors get the bytes before the notes about them
