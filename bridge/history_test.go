@@ -73,19 +73,20 @@ func TestLossWithoutNextSession(t *testing.T) {
 	}
 }
 
-// With this seed, the agent restarts between the two writes of a command, and an outage outlasts the restart. That
-// happens in about a third of the runs.
-func TestRestartWithinCommand(t *testing.T) {
-	for range 20 {
-		runHistories(t, 572, 0, 1)
-	}
-}
-
-// With this seed, an outage delays a handshake, and every PONG arrives before the clock has advanced. The handshake
-// must not count as the shortest round trip. That decides a command's fate in about a third of the runs.
-func TestInstantPongBoundsAllowance(t *testing.T) {
-	for range 20 {
-		runHistories(t, 897, 0, 1)
+// Each of these seeds leads to a rare situation, but only with some schedules of the goroutines.
+func TestRareHistories(t *testing.T) {
+	for name, seed := range map[string]uint64{
+		"the agent restarts between the writes of a command":     572,
+		"a handshake is delayed, and every PONG takes no time":   897,
+		"a lost gateway connection holds bytes at the next open": 8076833377902,
+		"a command expires while a slow device still has room":   8076833377450,
+		"the agent's stop waits for a silent owner":              141983633475897,
+	} {
+		t.Run(name, func(t *testing.T) {
+			for range 20 {
+				runHistories(t, seed, 0, 1)
+			}
+		})
 	}
 }
 
@@ -160,6 +161,8 @@ type stick struct {
 	sent    uint16
 	port    *stickPort // nil unless the device is plugged in and open
 	absent  bool
+
+	fullSince time.Time // when the device first refused bytes under its current budget, or zero
 
 	wordBegan time.Time            // when the first byte of the current word arrived
 	arrivals  map[wordID]time.Time // arrival time of the first byte of each complete word
@@ -241,6 +244,9 @@ func (p *stickPort) take(b []byte) int {
 	}
 	n := min(len(b), p.budget)
 	p.budget -= n
+	if n < len(b) && p.fullSince.IsZero() {
+		p.fullSince = time.Now()
+	}
 	p.hear(b[:n])
 	return n
 }
@@ -328,7 +334,7 @@ type history struct {
 	pauses    []span    // pauses of app 0's agent
 	lossy     []span    // faults in which even a fresh word may be lost
 	downtimes []span    // restarts of that agent, with the second in which Use.Send expects a backlog
-	slowTimes []span    // periods in which the device was slow
+	slowTimes []span    // periods in which the device refused bytes
 	wantsTold []string  // texts that must appear in incidents
 	restarted time.Time // last restart of app 0's agent; guarded by mu
 
@@ -839,11 +845,14 @@ func (h *history) step() {
 	case 4:
 		n := h.rng.IntN(200)
 		h.note("the device takes %d bytes only", n)
-		h.stick.set(func() { h.stick.budget = n })
-		began := time.Now()
+		h.stick.set(func() { h.stick.budget, h.stick.fullSince = n, time.Time{} })
 		time.Sleep(ms(500))
-		h.slowTimes = append(h.slowTimes, span{began, time.Now()})
-		h.stick.set(func() { h.stick.budget = 1 << 30 })
+		h.stick.set(func() {
+			h.stick.budget = 1 << 30
+			if !h.stick.fullSince.IsZero() {
+				h.slowTimes = append(h.slowTimes, span{h.stick.fullSince, time.Now()})
+			}
+		})
 	case 5:
 		h.note("an app does not read")
 		a := h.apps[h.rng.IntN(2)]
@@ -929,13 +938,14 @@ func (h *history) restartAgent() {
 	h.restarted = time.Now().Add(downtime)
 	h.mu.Unlock()
 
-	h.downtimes = append(h.downtimes, span{time.Now(), time.Now().Add(downtime + time.Second)})
+	began := time.Now()
 	p.restart(downtime, func(s *use.Saved) {
 		// Imitate state saved by 0.3.0, which has no Past. Keep a pending WasOff, because 0.3.0 never defers a hang-up.
 		if isOld && s.Past != nil && !s.Past.WasOff {
 			s.Past = nil
 		}
 	})
+	h.downtimes = append(h.downtimes, span{began, time.Now().Add(time.Second)})
 	if isOld {
 		time.Sleep(3 * time.Second) // wait until the names are available from the registry
 	}
