@@ -279,3 +279,32 @@ func FuzzDates(f *testing.F) {
 		}
 	})
 }
+
+// The owner of an unplugged device drops every command, however fast the link is.
+func TestOwnersDropsAreNoShortfall(t *testing.T) {
+	const command = "unlock"
+	p := newDatedPair(t, 0)
+	var dropped uint32
+	p.owner.ReportClock(func() session.OwnerClock {
+		clock := p.clock()
+		clock.Dropped = dropped
+		return clock
+	})
+
+	p.send(command, session.WriteAge{}) // from now on, one command is always waiting for the device
+	for range 30 {
+		p.now += time.Second
+		p.send(command, session.WriteAge{})
+		dropped += uint32(len(command))
+		p.owner.Delivered(p.now, len(command))
+		p.owner.AckNow(p.now)
+		p.feed(p.consumer, p.owner.Output(p.now, nil))
+	}
+
+	if got := p.consumer.Dropped(); got != uint64(dropped) {
+		t.Errorf("the consumer counts %d dropped bytes, want %d", got, dropped)
+	}
+	if own, _ := p.consumer.Shortfalls(p.now); own != (session.Shortfall{}) {
+		t.Errorf("the link has the shortfall %+v, want none", own)
+	}
+}

@@ -103,6 +103,7 @@ func (r *rate) perSecond() uint32 { return uint32(min(r.bytes/r.time.Seconds(), 
 type shortfallMeter struct {
 	sampledAt          time.Duration // when the current sample began
 	end, base, dropped uint64        // sender.end, sender.base and End.dropped at sampledAt
+	ownerDropped       uint32        // dater.dropped at sampledAt
 	written, carried   rate          // average rates since the backlog began
 	backlogSamples     int           // number of consecutive samples with a backlog
 
@@ -124,6 +125,7 @@ func (e *End) restartSample(now time.Duration) {
 	m.end = e.out.end
 	m.base = e.out.base
 	m.dropped = e.dropped
+	m.ownerDropped = e.dater.dropped
 }
 
 // sampleBacklog runs after each ACK, and updates the rates and the shortfall once per sampleInterval.
@@ -139,10 +141,14 @@ func (e *End) sampleBacklog(now time.Duration) {
 	written, dropped := s.end-m.end, e.dropped-m.dropped
 	carried := s.base - m.base - min(dropped, s.base-m.base)
 	e.flight.update(written, carried, lasted, e.trips.allowed, e.IsLineFull())
+
+	// The owner also drops commands that have arrived in time, if the device is unplugged.
+	hasDroppedUnsent := dropped > uint64(e.dater.dropped-m.ownerDropped)
+	hasLinkCausedDrops := hasDroppedUnsent || (dropped > 0 && e.IsLineFull())
 	e.restartSample(now)
 
 	unsent := s.sendLimit() - min(s.next, s.sendLimit())
-	if dropped == 0 && unsent < max(minBacklog, carried/2) {
+	if !hasLinkCausedDrops && unsent < max(minBacklog, carried/2) {
 		m.written = rate{}
 		m.carried = rate{}
 		m.backlogSamples = 0
