@@ -357,14 +357,10 @@ func checkSessions(p facts) []Finding {
 	var all []Finding
 	for _, s := range p.sessions {
 		if s.Gaps > 0 {
-			size := "at most " + output.Size(s.Lost)
-			if s.Lost == 0 { // gaps of unknown size do not count towards Lost
-				size = "an unknown number of bytes"
-			}
 			all = append(all, Finding{
 				What:     "session of " + s.Device,
-				Evidence: fmt.Sprintf("%d gaps, %s lost, with %s", s.Gaps, size, s.Peer),
-				Do:       "check the logs on both hosts",
+				Evidence: fmt.Sprintf("%d gaps, with %s", s.Gaps, s.Peer), // Lost would omit those of unknown size
+				Do:       `for their sizes and causes, run "serialspan events" on both hosts`,
 				Hint:     true,
 			})
 		}

@@ -166,10 +166,7 @@ func TestDiagnose(t *testing.T) {
 		}},
 		{"gaps", func(p *facts) {
 			p.sessions = []client.Session{{Device: "garage-zwave", Peer: "garage", Gaps: 2, Lost: 1500}}
-		}, []string{"?session of garage-zwave | 2 gaps, at most 1.5 kB lost, with garage | log"}},
-		{"gaps of unknown size", func(p *facts) {
-			p.sessions = []client.Session{{Device: "garage-zwave", Peer: "garage", Gaps: 2}}
-		}, []string{"?session of garage-zwave | 2 gaps, an unknown number of bytes lost, with garage | log"}},
+		}, []string{"?session of garage-zwave | 2 gaps, with garage | serialspan events"}},
 		{"KubeSpan", func(p *facts) { p.host.kubeSpan = true }, []string{"?KubeSpan | agent is not using | 51821"}},
 		{"its port", func(p *facts) { p.host.sockets = append(p.host.sockets, udpSocket{port: 51820}) }, []string{"?UDP port 51820 | WireGuard | never uses"}},
 		{"its port, by whom", func(p *facts) {
