@@ -128,7 +128,7 @@ func (c collector) devices(status client.Status, gauge gauges, count counters) {
 		count("device_received_bytes_total", "Bytes that the device sent.", t.FromDevice, labels...)
 		count("device_sent_bytes_total", "Bytes that the device received.", t.ToDevice, labels...)
 		count("device_gaps_total", "Number of times that data to or from the device was lost.", uint64(t.Gaps), labels...)
-		count("device_lost_bytes_total", "Upper bound of the bytes lost.", t.Lost, labels...)
+		count("device_lost_bytes_total", "Upper bound of the bytes lost, excluding gaps of unknown size.", t.Lost, labels...)
 	}
 }
 
@@ -149,7 +149,7 @@ func (c collector) attachments(gauge gauges, count counters) {
 		count("attachment_sent_bytes_total", "Bytes sent to the device.", a.Sent, labels...)
 		count("attachment_resumed_total", "Number of times that a session resumed after a broken connection.", uint64(a.Resumed), labels...)
 		count("attachment_gaps_total", "Number of times that data was lost.", uint64(a.Gaps), labels...)
-		count("attachment_lost_bytes_total", "Upper bound of the bytes lost.", a.Lost, labels...)
+		count("attachment_lost_bytes_total", "Upper bound of the bytes lost, excluding gaps of unknown size.", a.Lost, labels...)
 		count("attachment_refused_commands_total", "Commands that the Zigbee assist rejected because the stick did not respond in time.",
 			uint64(a.Refusals), labels...)
 		gauge("attachment_clients", "Connected clients of an attachment with busy: share.", float64(a.Clients), labels...)
