@@ -19,7 +19,7 @@ import (
 //
 // Two effects are tolerated. A read whose report is in flight when the cut begins times out after 1 s, and Z-Wave
 // JS later treats the report as unsolicited. After a 30 s cut, Z-Wave JS resets the stick if a command's callback
-// was in flight.
+// was in flight, and that command can fail.
 //
 // SERIALSPAN_ZWAVE_TABLE=1 reproduces the table in docs/performance.md, which takes eight minutes: three cuts each
 // of 1, 5, 20 and 30 s, with and without the assist.
@@ -45,10 +45,11 @@ func TestZWaveAssist(t *testing.T) {
 			}
 			for i, got := range cutZWaveWays(t, network, ways, length) {
 				t.Logf("%v, %v: %d commands failed, %d reads late, %d resets, a good command after %v", ways[i], length, got.failed, got.late, got.resets, got.back)
-				if ways[i].assist && got.failed != 0 {
+				hasMissedCallback := length >= 30*time.Second && got.resets != 0
+				if ways[i].assist && got.failed != 0 && !hasMissedCallback {
 					t.Errorf("%v: %d commands failed in a cut of %v, want none", ways[i], got.failed, length)
 				}
-				if ways[i].assist && got.resets != 0 && length < 30*time.Second {
+				if ways[i].assist && got.resets != 0 && !hasMissedCallback {
 					t.Errorf("%v: %d stick resets in a cut of %v, want none", ways[i], got.resets, length)
 				}
 				sums[i].failed += got.failed
