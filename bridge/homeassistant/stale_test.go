@@ -7,11 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/homeassistant"
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
-	"github.com/serialspan/serialspan/bridge/session"
 )
 
 // In an outage, two commands wait behind a change of the line settings. Only the fresh one may arrive.
@@ -45,26 +43,21 @@ func TestStaleCommandBehindRequest(t *testing.T) {
 // Z-Wave JS reconnects during an outage, and sends frames without waiting for the response to its open. They must
 // age while the open is pending, whenever the outage ends.
 func TestStaleCommandBehindOpen(t *testing.T) {
-	for _, assist := range []session.Assist{session.AssistStick, session.AssistBoth} {
-		for _, idle := range []time.Duration{100 * time.Millisecond, 3300 * time.Millisecond} {
-			for frames := 1; frames <= 6; frames++ {
-				t.Run(fmt.Sprintf("assist %d, %d frames after %v", assist, frames, idle), func(t *testing.T) {
-					synctest.Test(t, func(t *testing.T) { checkFramesBehindOpen(t, assist, idle, frames) })
-				})
-			}
-		}
+	for frames := 1; frames <= 6; frames++ {
+		t.Run(fmt.Sprintf("%d frames", frames), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { checkFramesBehindOpen(t, frames) })
+		})
 	}
 }
 
 // checkFramesBehindOpen ends an outage shortly after a reconnected client's last frame. Only that one may arrive.
-func checkFramesBehindOpen(t *testing.T, assist session.Assist, idle time.Duration, frames int) {
+func checkFramesBehindOpen(t *testing.T, frames int) {
 	const frame, request, subscribe = 128, 129, "\x08\x00" // from ESPHome's Z-Wave proxy
 	const retryInterval = 1600 * time.Millisecond
 	rule := profile.Rule{Match: profile.Match{VID: bridgetest.Zwave.Hardware.VID}, MaxStale: 1500 * time.Millisecond}
 	h := newFixture(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, "zwave")
 	defer h.Close()
 	received := h.stick()
-	h.offer(func(o *homeassistant.Offer) { o.Assist = assist })
 	time.Sleep(time.Second) // the agent asks for the home ID
 
 	first := h.connect("zwave-js")
@@ -79,7 +72,7 @@ func checkFramesBehindOpen(t *testing.T, assist session.Assist, idle time.Durati
 
 	second := h.connect("zwave-js")
 	second.send(request, []byte(subscribe))
-	time.Sleep(idle)
+	time.Sleep(100 * time.Millisecond)
 	for range frames - 1 {
 		second.send(frame, []byte("\x0a\x05"+askHome))
 		time.Sleep(retryInterval)

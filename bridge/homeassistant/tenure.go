@@ -168,8 +168,7 @@ func (t *tenure) open(ctx context.Context) (*use.Use, error) {
 	case err = <-ready:
 	case <-timeout.C:
 		if d.isZWave && t.client != nil {
-			// The queued frames enter the use now, but it records an outage only once an attempt has ended.
-			d.clock.BeginOutage(requestTimeout)
+			u.NoteUnreachable(requestTimeout)
 			return u, nil
 		}
 		err = errTimeout

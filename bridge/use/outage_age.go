@@ -78,6 +78,16 @@ func (r *outageRecorder) streamEnded(stalled time.Duration, hasBroken bool) {
 	}
 }
 
+// NoteUnreachable records that the caller has waited in vain for a session, for the duration waited. Call it before
+// sending bytes that were queued meanwhile, because the use itself records an outage only once an attempt has ended.
+func (u *Use) NoteUnreachable(waited time.Duration) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if !u.hasSession && !u.isOver { // otherwise nothing would end the outage
+		u.Clock.BeginOutage(waited)
+	}
+}
+
 // burstStamps gives all parts of a burst that has waited the stamp of its first part. The session sees only when
 // the parts reach it. It could otherwise drop the start of a command, and deliver the slightly younger rest.
 type burstStamps struct {
