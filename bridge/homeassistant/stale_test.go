@@ -43,15 +43,17 @@ func TestStaleCommandBehindRequest(t *testing.T) {
 // Z-Wave JS reconnects during an outage, and sends frames without waiting for the response to its open. They must
 // age while the open is pending, whenever the outage ends.
 func TestStaleCommandBehindOpen(t *testing.T) {
-	for frames := 1; frames <= 6; frames++ {
-		t.Run(fmt.Sprintf("%d frames", frames), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { checkFramesBehindOpen(t, frames) })
-		})
+	for _, idle := range []time.Duration{100 * time.Millisecond, 3300 * time.Millisecond} {
+		for frames := 1; frames <= 6; frames++ {
+			t.Run(fmt.Sprintf("%d frames after %v", frames, idle), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) { checkFramesBehindOpen(t, idle, frames) })
+			})
+		}
 	}
 }
 
 // checkFramesBehindOpen ends an outage shortly after a reconnected client's last frame. Only that one may arrive.
-func checkFramesBehindOpen(t *testing.T, frames int) {
+func checkFramesBehindOpen(t *testing.T, idle time.Duration, frames int) {
 	const frame, request, subscribe = 128, 129, "\x08\x00" // from ESPHome's Z-Wave proxy
 	const retryInterval = 1600 * time.Millisecond
 	rule := profile.Rule{Match: profile.Match{VID: bridgetest.Zwave.Hardware.VID}, MaxStale: 1500 * time.Millisecond}
@@ -72,7 +74,7 @@ func checkFramesBehindOpen(t *testing.T, frames int) {
 
 	second := h.connect("zwave-js")
 	second.send(request, []byte(subscribe))
-	time.Sleep(100 * time.Millisecond)
+	time.Sleep(idle)
 	for range frames - 1 {
 		second.send(frame, []byte("\x0a\x05"+askHome))
 		time.Sleep(retryInterval)

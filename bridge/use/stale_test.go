@@ -12,6 +12,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
 )
 
 // TestZigbeeOutage checks which frames reach a Zigbee stick and its program after an outage, and which are dropped
@@ -84,5 +85,25 @@ func wantUntilDot(t *testing.T, who string, from io.Reader, want string) {
 	have, err := bufio.NewReader(from).ReadString('.')
 	if err != nil || have != want+"." {
 		t.Errorf("%s has %q, want %q; %v", who, have, want+".", err)
+	}
+}
+
+// A caller can give up waiting just after the session has begun. That must not start an outage.
+func TestNoteUnreachable(t *testing.T) {
+	for isSilent, want := range map[bool]time.Duration{true: time.Second, false: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+			defer f.Close()
+			f.Set(func() { f.Silent = isSilent })
+			u := startUse(f, new(countingSink), use.NewRight(session.TakeNormal), use.Options{})
+
+			written := u.Clock.Now()
+			time.Sleep(time.Second)
+			u.NoteUnreachable(time.Second)
+
+			if got := written.Age(); got != want {
+				t.Errorf("silent owner: %v; queued bytes are %v old, want %v", isSilent, got, want)
+			}
+		})
 	}
 }

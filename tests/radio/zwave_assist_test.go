@@ -46,7 +46,8 @@ func TestZWaveAssist(t *testing.T) {
 			for i, got := range cutZWaveWays(t, network, ways, length) {
 				t.Logf("%v, %v: %d commands failed, %d reads late, %d resets, a good command after %v", ways[i], length, got.failed, got.late, got.resets, got.back)
 				hasMissedCallback := length >= 30*time.Second && got.resets != 0
-				if ways[i].assist && got.failed != 0 && !hasMissedCallback {
+				isTolerated := hasMissedCallback && got.failed == 1
+				if ways[i].assist && got.failed != 0 && !isTolerated {
 					t.Errorf("%v: %d commands failed in a cut of %v, want none", ways[i], got.failed, length)
 				}
 				if ways[i].assist && got.resets != 0 && !hasMissedCallback {
