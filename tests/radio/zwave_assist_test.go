@@ -21,7 +21,7 @@ import (
 // JS later treats the report as unsolicited. After a 30 s cut, Z-Wave JS resets the stick if a command's callback
 // was in flight, and that command can fail.
 //
-// SERIALSPAN_ZWAVE_TABLE=1 reproduces the table in docs/performance.md, which takes eight minutes: three cuts each
+// SERIALSPAN_ZWAVE_TABLE=1 reproduces the table in docs/performance.md, which takes six minutes: three cuts each
 // of 1, 5, 20 and 30 s, with and without the assist.
 func TestZWaveAssist(t *testing.T) {
 	lab.NeedRoot(t)
