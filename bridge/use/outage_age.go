@@ -78,8 +78,8 @@ func (r *outageRecorder) streamEnded(stalled time.Duration, hasBroken bool) {
 	}
 }
 
-// NoteUnreachable records that the caller has waited in vain for a session, for the duration waited. Call it before
-// sending bytes that were queued meanwhile, because the use itself records an outage only once an attempt has ended.
+// NoteUnreachable counts the caller's wait for a session as an outage. The use itself records an outage only after an
+// attempt to connect has ended. A caller that times out earlier must call this before it sends its queued bytes.
 func (u *Use) NoteUnreachable(waited time.Duration) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
