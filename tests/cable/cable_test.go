@@ -119,3 +119,25 @@ func TestCableTableIsCovered(t *testing.T) {
 		}
 	}
 }
+
+// TestCableModelOfReopen checks when a PTY's reopen may leave another program's line settings in force.
+func TestCableModelOfReopen(t *testing.T) {
+	t.Parallel()
+	rows := cableTable(t)[cable.PTY]
+	for steps, want := range map[string]string{
+		"close, open, write a":                                    "a@9600n81|19200n82",
+		"set 9600n81; close, open, write a":                       "a@9600n81|19200n82",
+		"close, open, write a; write b":                           "b@9600n81|19200n82",
+		"close; open, write a":                                    "a@9600n81",
+		"set 1200n81; close, open, write a":                       "a@1200n81",
+		"close, open, write a; set 1200n81; write b":              "b@1200n81",
+		"close, open, write a; close; open; close, open, write b": "b@9600n81",
+	} {
+		m := cable.NewModel(rows)
+		m.Walk(cable.NewHistory("open; other 19200n82; "+steps), func(b cable.Burst) { m.Do(b) })
+
+		if got := m.Trace[len(m.Trace)-1].String(); got != want {
+			t.Errorf("%s: the model allows %s, want %s", steps, got, want)
+		}
+	}
+}

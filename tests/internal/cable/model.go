@@ -99,8 +99,9 @@ func (m *Model) View() string {
 // Do applies a burst, and returns the expected result of each call. isSent reports whether all bytes must have
 // reached the UART when the last call returns.
 func (m *Model) Do(b Burst) (results []string, isSent bool) {
-	from, lines, order := len(m.Trace), append([]line.Settings{m.inForce}, m.instead...), ""
-	for _, s := range b {
+	earlier := append([]line.Settings{m.inForce}, m.instead...)
+	from, lines, order := len(m.Trace), slices.Clone(earlier), ""
+	for step, s := range b {
 		if !s.IsCall() {
 			m.disturb(s)
 			continue
@@ -111,6 +112,9 @@ func (m *Model) Do(b Burst) (results []string, isSent bool) {
 			}
 		}
 		results = append(results, m.call(s))
+		if step == 1 && reopens(b) {
+			m.missReopen(earlier)
+		}
 		lines = append(lines, m.inForce)
 		order += map[string]string{"write": "w", "set": "s", "speed": "s", "flush": "f"}[s.Verb]
 	}
@@ -131,6 +135,15 @@ func (m *Model) Do(b Burst) (results []string, isSent bool) {
 
 // reopens reports whether a burst begins with a close and an open.
 func reopens(b Burst) bool { return len(b) > 1 && b[0].Verb == "close" && b[1].Verb == "open" }
+
+// missReopen models an agent that notices neither a reopen nor the settings that the program then applies again. The
+// UART keeps its earlier settings in that case.
+func (m *Model) missReopen(earlier []line.Settings) {
+	kept := slices.DeleteFunc(earlier, func(s line.Settings) bool { return s == m.inForce })
+	if len(kept) > 0 && m.differs("reopen") && m.differs("same-line") {
+		m.instead = kept
+	}
+}
 
 // mayKeepState reports whether reopening the port immediately may preserve UART state that would be reset after a
 // pause.

@@ -20,7 +20,8 @@ var quickTests = []string{
 	"TestDemoOnceInTime", "TestNarrowLinksInTime", "TestNATForgetsInTime",
 
 	// The hosts lane.
-	"TestAnyVersionText", "TestBytesAreExact", "TestCableGoLibrary", "TestCableGpsd", "TestCableTableIsCovered", "TestCannotStart",
+	"TestAnyVersionText", "TestBytesAreExact", "TestCableGoLibrary", "TestCableGpsd", "TestCableModelOfReopen",
+	"TestCableTableIsCovered", "TestCannotStart",
 	"TestAppWebUI", "TestAppOptions", "TestChartAdminToken", "TestChartConfigCheck", "TestChartConfigCheckOmitted", "TestChartNotesByVersion",
 	"TestChartCapabilities", "TestChartLeave", "TestChartCustomTaints", "TestChartReusedValues", "TestChartValueMistakes",
 	"TestChartLabels", "TestChartPodValues", "TestChartProbe", "TestChartTolerations", "TestChartUninstallHook", "TestDemoOutage",
