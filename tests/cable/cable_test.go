@@ -35,7 +35,7 @@ var cableFixedHistories = map[string]string{
 	"restarts": "open; set 19200n82, write a; replug; write b; outage 500ms, write c, drain; restart consumer; write d; " +
 		"rts off, write e; speed 0; restart owner; set 1200n81; write f; close; kill owner; open; write g; exit",
 	"other": "open; dtr off, write a; other 19200n82; write b; other 300e71; set 1200n81, write c; other 19200n82; write d; set 1200n81; write e; " +
-		"close, open, write f; write g; exit",
+		"close, open, write f; write g; other 19200n82; close; open; write h; exit",
 	"blackout": "open; set 19200n81, dtr off, write a; blackout; write b; close; open; write c; exit",
 }
 
@@ -120,14 +120,17 @@ func TestCableTableIsCovered(t *testing.T) {
 	}
 }
 
-// TestCableModelOfReopen checks when a PTY's reopen may leave another program's line settings in force.
-func TestCableModelOfReopen(t *testing.T) {
+// TestCableModelOfRepeats checks when a PTY that repeats its settings may leave another program's line settings in force.
+func TestCableModelOfRepeats(t *testing.T) {
 	t.Parallel()
 	rows := cableTable(t)[cable.PTY]
 	for steps, want := range map[string]string{
 		"close, open, write a":                                    "a@9600n81|19200n82",
 		"set 9600n81; close, open, write a":                       "a@9600n81|19200n82",
 		"close, open, write a; write b":                           "b@9600n81|19200n82",
+		"set 9600n81, write a":                                    "a@9600n81|19200n82",
+		"set 1200n81, set 9600n81; write a":                       "a@9600n81|19200n82",
+		"set 1200n81; set 9600n81; write a":                       "a@9600n81",
 		"close; open, write a":                                    "a@9600n81",
 		"set 1200n81; close, open, write a":                       "a@1200n81",
 		"close, open, write a; set 1200n81; write b":              "b@1200n81",

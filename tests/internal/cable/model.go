@@ -99,7 +99,7 @@ func (m *Model) View() string {
 // Do applies a burst, and returns the expected result of each call. isSent reports whether all bytes must have
 // reached the UART when the last call returns.
 func (m *Model) Do(b Burst) (results []string, isSent bool) {
-	earlier := append([]line.Settings{m.inForce}, m.instead...)
+	shown, earlier := m.shown, append([]line.Settings{m.inForce}, m.instead...)
 	from, lines, order := len(m.Trace), slices.Clone(earlier), ""
 	for step, s := range b {
 		if !s.IsCall() {
@@ -112,8 +112,10 @@ func (m *Model) Do(b Burst) (results []string, isSent bool) {
 			}
 		}
 		results = append(results, m.call(s))
-		if step == 1 && reopens(b) {
-			m.missReopen(earlier)
+		isSet := s.Verb == "set" || s.Verb == "speed"
+		isUnnoticedReopen := step == 1 && reopens(b) && slices.Contains(m.rows, "reopen")
+		if (isSet || isUnnoticedReopen) && m.shown == shown {
+			m.missRepeat(earlier)
 		}
 		lines = append(lines, m.inForce)
 		order += map[string]string{"write": "w", "set": "s", "speed": "s", "flush": "f"}[s.Verb]
@@ -136,11 +138,11 @@ func (m *Model) Do(b Burst) (results []string, isSent bool) {
 // reopens reports whether a burst begins with a close and an open.
 func reopens(b Burst) bool { return len(b) > 1 && b[0].Verb == "close" && b[1].Verb == "open" }
 
-// missReopen models an agent that notices neither a reopen nor the settings that the program then applies again. The
-// UART keeps its earlier settings in that case.
-func (m *Model) missReopen(earlier []line.Settings) {
-	kept := slices.DeleteFunc(earlier, func(s line.Settings) bool { return s == m.inForce })
-	if len(kept) > 0 && m.differs("reopen") && m.differs("same-line") {
+// missRepeat models an agent that does not notice when a program applies the settings that it had before the burst.
+// The UART then keeps its earlier settings.
+func (m *Model) missRepeat(earlier []line.Settings) {
+	kept := slices.DeleteFunc(slices.Clone(earlier), func(s line.Settings) bool { return s == m.inForce })
+	if len(kept) > 0 && m.differs("same-line") {
 		m.instead = kept
 	}
 }
@@ -314,11 +316,8 @@ func (m *Model) set(wanted line.Settings) string {
 		}
 	}
 
-	switch {
-	case wanted != m.shown:
+	if wanted != m.shown {
 		m.instead = nil
-	case real != m.inForce && m.differs("same-line"):
-		m.instead = []line.Settings{m.inForce}
 	}
 	m.shown, m.inForce = wanted, real
 	if m.isB0 {

@@ -20,7 +20,7 @@ var quickTests = []string{
 	"TestDemoOnceInTime", "TestNarrowLinksInTime", "TestNATForgetsInTime",
 
 	// The hosts lane.
-	"TestAnyVersionText", "TestBytesAreExact", "TestCableGoLibrary", "TestCableGpsd", "TestCableModelOfReopen",
+	"TestAnyVersionText", "TestBytesAreExact", "TestCableGoLibrary", "TestCableGpsd", "TestCableModelOfRepeats",
 	"TestCableTableIsCovered", "TestCannotStart",
 	"TestAppWebUI", "TestAppOptions", "TestChartAdminToken", "TestChartConfigCheck", "TestChartConfigCheckOmitted", "TestChartNotesByVersion",
 	"TestChartCapabilities", "TestChartLeave", "TestChartCustomTaints", "TestChartReusedValues", "TestChartValueMistakes",
