@@ -114,6 +114,43 @@ func TestSourceAfterPause(t *testing.T) {
 	}
 }
 
+// The process wakes late for a tick while its reader is idle. That must not age the bytes that are written later.
+func TestIdleSourceAfterShortPause(t *testing.T) {
+	for _, late := range []time.Duration{20 * time.Millisecond, 50 * time.Millisecond, 400 * time.Millisecond, 999 * time.Millisecond, 1500 * time.Millisecond} {
+		for _, idle := range []time.Duration{time.Millisecond, 12 * time.Second, 24 * time.Hour} {
+			synctest.Test(t, func(t *testing.T) {
+				clock := age.NewClock(nil)
+				resumes := time.Now().Add(time.Second + late)
+				defer clock.Start(standstill.WithHold(t.Context(), func() { time.Sleep(time.Until(resumes)) }))()
+				source := age.NewSource(clock.Now(), age.PTYCapacity, func() bool { return true })
+
+				source.BeginRead()
+				time.Sleep(time.Until(resumes) + idle)
+				if got, _ := source.EndRead().Since(); got != 0 {
+					t.Errorf("bytes from %v after a tick that was %v late are %v old, want 0", idle, late, got)
+				}
+			})
+		}
+	}
+}
+
+// Bytes that are in the buffer after a short pause may have been written at its start.
+func TestBytesFromShortPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const late = 400 * time.Millisecond
+		clock := age.NewClock(nil)
+		resumes := time.Now().Add(time.Second + late)
+		defer clock.Start(standstill.WithHold(t.Context(), func() { time.Sleep(time.Until(resumes)) }))()
+		source := age.NewSource(clock.Now(), age.PTYCapacity, func() bool { return false })
+
+		source.BeginRead()
+		time.Sleep(time.Until(resumes) + time.Millisecond)
+		if got, _ := source.EndRead().Since(); got != late+time.Millisecond {
+			t.Errorf("the bytes are %v old, want %v", got, late+time.Millisecond)
+		}
+	})
+}
+
 // A program keeps its buffer full after an outage. Only as many bytes as the buffer can have held must be old.
 func TestSourceThatIsNeverEmpty(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -52,7 +52,9 @@ func (c *Clock) Start(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var watching sync.WaitGroup
 	watching.Go(func() {
-		c.pauses.Run(ctx, func() bool { return true }, func(time.Duration) {
+		// An idle Source must check its buffer right after even a short pause. Otherwise the next bytes would count as
+		// written during that pause, however much later they come.
+		c.pauses.RunTicking(ctx, func() {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			c.advanceLocked()

@@ -41,6 +41,20 @@ type Watch struct {
 
 // Run calls report with the length of each pause. It returns when ctx is done, or isNeeded returns false.
 func (w *Watch) Run(ctx context.Context, isNeeded func() bool, report func(time.Duration)) {
+	w.run(ctx, isNeeded, func(p Pause) {
+		if p.Lasted() > 0 {
+			report(p.Lasted())
+		}
+	})
+}
+
+// RunTicking is like Run, but calls tick each time it has woken. Last and LastDelay are up to date by then.
+func (w *Watch) RunTicking(ctx context.Context, tick func()) {
+	w.run(ctx, func() bool { return true }, func(Pause) { tick() })
+}
+
+// run calls woke after each tick, with the pause that has just ended or the zero Pause.
+func (w *Watch) run(ctx context.Context, isNeeded func() bool, woke func(Pause)) {
 	hold, _ := ctx.Value(holdKey{}).(func())
 	tick := time.NewTimer(untilNextTick())
 	defer tick.Stop()
@@ -58,9 +72,7 @@ func (w *Watch) Run(ctx context.Context, isNeeded func() bool, report func(time.
 			hold()
 		}
 		tick.Reset(untilNextTick())
-		if p := w.note(time.Now()); p.Lasted() > 0 {
-			report(p.Lasted())
-		}
+		woke(w.note(time.Now()))
 	}
 }
 
