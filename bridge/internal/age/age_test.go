@@ -116,21 +116,22 @@ func TestSourceAfterPause(t *testing.T) {
 
 // The process wakes late for a tick while its reader is idle. That must not age the bytes that are written later.
 func TestIdleSourceAfterShortPause(t *testing.T) {
-	for _, late := range []time.Duration{20 * time.Millisecond, 50 * time.Millisecond, 400 * time.Millisecond, 999 * time.Millisecond, 1500 * time.Millisecond} {
-		for _, idle := range []time.Duration{time.Millisecond, 12 * time.Second, 24 * time.Hour} {
-			synctest.Test(t, func(t *testing.T) {
-				clock := age.NewClock(nil)
-				resumes := time.Now().Add(time.Second + late)
-				defer clock.Start(standstill.WithHold(t.Context(), func() { time.Sleep(time.Until(resumes)) }))()
-				source := age.NewSource(clock.Now(), age.PTYCapacity, func() bool { return true })
+	const ms = time.Millisecond
+	for _, c := range []struct{ late, idle time.Duration }{
+		{20 * ms, 12 * time.Second}, {50 * ms, ms}, {50 * ms, 12 * time.Second}, {999 * ms, ms}, {1500 * ms, time.Minute}, {400 * ms, 24 * time.Hour},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			clock := age.NewClock(nil)
+			resumes := time.Now().Add(time.Second + c.late)
+			defer clock.Start(standstill.WithHold(t.Context(), func() { time.Sleep(time.Until(resumes)) }))()
+			source := age.NewSource(clock.Now(), age.PTYCapacity, func() bool { return true })
 
-				source.BeginRead()
-				time.Sleep(time.Until(resumes) + idle)
-				if got, _ := source.EndRead().Since(); got != 0 {
-					t.Errorf("bytes from %v after a tick that was %v late are %v old, want 0", idle, late, got)
-				}
-			})
-		}
+			source.BeginRead()
+			time.Sleep(time.Until(resumes) + c.idle)
+			if got, _ := source.EndRead().Since(); got != 0 {
+				t.Errorf("bytes from %v after a tick that was %v late are %v old, want 0", c.idle, c.late, got)
+			}
+		})
 	}
 }
 
