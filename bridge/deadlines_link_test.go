@@ -27,7 +27,8 @@ func remaining(t time.Duration, periods []period) time.Duration {
 // slowLink simulates the network between a consumer and an owner.
 type slowLink struct {
 	began time.Time
-	delay func(now time.Duration) time.Duration // each way
+	delay func(now time.Duration) time.Duration // towards the owner
+	back  func(now time.Duration) time.Duration // the delay from the owner
 	rate  int                                   // bytes/s towards the owner; 0 means no limit
 	cuts  []period                              // nothing is delivered, but streams stay open until an end gives up
 
@@ -45,12 +46,25 @@ func (l *slowLink) now() time.Duration { return time.Since(l.began) }
 // connect returns the consumer's end of a stream that leads to the stream owner.
 func (l *slowLink) connect(owner net.Conn) net.Conn {
 	consumer, near := bridgetest.NewStreams(1200)
-	l.carry(near, owner, l.rate)
-	l.carry(owner, near, 0)
-	return consumer
+	l.carry(near, owner, l.rate, l.delay)
+	l.carry(owner, near, 0, l.back)
+	return &pacedStream{Conn: consumer, link: l}
 }
 
-func (l *slowLink) carry(from, to net.Conn, rate int) {
+// pacedStream reports congestion as the mesh does, which cannot tell in which direction the packets queue.
+type pacedStream struct {
+	net.Conn
+	link *slowLink
+}
+
+func (s *pacedStream) IsMetered() bool { return false }
+
+func (s *pacedStream) Gap() time.Duration {
+	now := s.link.now()
+	return max(0, s.link.back(now)-s.link.delay(now)) / 8
+}
+
+func (l *slowLink) carry(from, to net.Conn, rate int, delay func(time.Duration) time.Duration) {
 	inFlight := make(chan packet, 4096)
 	l.running.Go(func() {
 		defer close(inFlight)
@@ -69,16 +83,16 @@ func (l *slowLink) carry(from, to net.Conn, rate int) {
 	l.running.Go(func() {
 		defer to.Close()
 		for p := range inFlight {
-			l.awaitArrival(p)
+			l.awaitArrival(p, delay)
 			_, _ = to.Write(p.data) // the other end may have closed the stream
 		}
 	})
 }
 
-func (l *slowLink) awaitArrival(p packet) {
+func (l *slowLink) awaitArrival(p packet, delay func(time.Duration) time.Duration) {
 	for {
 		now := l.now()
-		travel := min(p.sentAt+l.delay(now)-now, 100*time.Millisecond) // the delay may change meanwhile
+		travel := min(p.sentAt+delay(now)-now, 100*time.Millisecond) // the delay may change meanwhile
 		wait := max(travel, remaining(now, l.cuts))
 		if wait <= 0 {
 			return

@@ -34,9 +34,12 @@ type write struct {
 const lineSize = 40
 
 // poll returns a write of one line at each interval.
-func poll(interval, until time.Duration) (writes []write) {
+func poll(interval, until time.Duration) []write { return pollWith(1, interval, until) }
+
+// pollWith returns a write of several lines at each interval.
+func pollWith(lines int, interval, until time.Duration) (writes []write) {
 	for at := interval; at < until; at += interval {
-		writes = append(writes, write{at, 1})
+		writes = append(writes, write{at, lines})
 	}
 	return writes
 }
@@ -54,7 +57,8 @@ type scene struct {
 	limit     time.Duration // max_stale; 1 s by default
 	limitFrom time.Duration // when the limit is set
 	delay     func(now time.Duration) time.Duration
-	rate      int // of the network, in bytes/s
+	back      func(now time.Duration) time.Duration // the delay from the owner, if it differs
+	rate      int                                   // of the network, in bytes/s
 	cuts      []period
 	speed     int           // of the device, in bytes/s
 	busy      []period      // the device accepts nothing
@@ -141,6 +145,23 @@ func TestDeadlinesAroundTheOpen(t *testing.T) {
 	}
 }
 
+// TestDeadlinesBehindAnUpload delays only the way back, as an upload at the device's site does. The way to the
+// device stays fast, so every command must arrive.
+func TestDeadlinesBehindAnUpload(t *testing.T) {
+	const budget = 2*sec + 60*ms
+	grows := func(now time.Duration) time.Duration { return 15*ms + min(max(0, now-3*sec)/4, 885*ms) }
+
+	for _, s := range []scene{
+		{name: "a command waits for the open", isPiped: true, writes: []write{{0, 1}}, lasts: 5 * sec, back: constant(650 * ms)},
+		{name: "the open takes almost the whole limit", isPiped: true, writes: []write{{0, 1}}, lasts: 5 * sec, back: constant(900 * ms)},
+		{name: "a stream of commands", writes: pollWith(3, 30*ms, 30*sec), lasts: 33 * sec, back: grows},
+	} {
+		s.delay = constant(15 * ms)
+		s.latest = budget
+		t.Run(s.name, func(t *testing.T) { synctest.Test(t, s.play) })
+	}
+}
+
 // tightLoop returns writes of one line each, without a pause.
 func tightLoop(n int) []write {
 	writes := make([]write, n)
@@ -168,12 +189,15 @@ func (s scene) play(t *testing.T) {
 	if s.delay == nil {
 		s.delay = constant(ms)
 	}
+	if s.back == nil {
+		s.back = s.delay
+	}
 	if s.reported == nil {
 		s.reported = func(now time.Duration) time.Duration { return 2 * s.delay(now) }
 	}
 
 	r := &sceneRun{scene: s, arrived: map[int]time.Duration{}}
-	r.link = &slowLink{began: time.Now(), delay: s.delay, rate: s.rate, cuts: s.cuts}
+	r.link = &slowLink{began: time.Now(), delay: s.delay, back: s.back, rate: s.rate, cuts: s.cuts}
 	r.Fixture = bridgetest.NewFixture(t, publish.Config{Policy: r.policy()}, bridgetest.Zwave)
 	defer r.link.running.Wait()
 	defer r.Close()

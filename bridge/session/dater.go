@@ -84,8 +84,12 @@ func (e *End) StartDating(now time.Duration, clock *OwnerClock, handshake time.D
 	inNetwork := max(0, handshake-time.Duration(clock.HeldMillis)*time.Millisecond)
 	d.askedAt = now - inNetwork
 	hasEarlierReading := e.readClock(now, *clock)
-	d.needsPong = !hasEarlierReading && inNetwork > d.shortest+slowAccept
 	e.out.maxStale = 0
+
+	// A command has waited for the handshake, and a delayed reading makes its date too early by as much again. The
+	// wait for a better reading takes a round trip too, so it helps only a command that would otherwise expire.
+	mayBeDelayed := !hasEarlierReading && inNetwork > d.shortest+slowAccept
+	d.needsPong = mayBeDelayed && 2*inNetwork > d.limit+d.allowance()
 }
 
 // SetShortestRoundTrip sets the round trip from which the allowance is derived.

@@ -69,14 +69,19 @@ func (e *End) sendLimit() uint64 {
 
 // maxInFlight returns how many bytes may be in flight on a congested link.
 func (e *End) maxInFlight() float64 {
-	// Commands would expire in the link's queue. Here they can still be dropped before they take up the link.
+	return e.flightRate() * (flightTime + 2*e.flight.baseRoundTrip).Seconds()
+}
+
+// flightRate returns the data rate for maxInFlight, in bytes/s.
+func (e *End) flightRate() float64 {
+	// More commands than the link carries would expire in its queue. Here they can still be dropped before they take
+	// up the link.
 	if d := &e.dater; d.limit > 0 && !d.isExcusing {
-		return e.flight.carried * (d.allowance() / 2).Seconds()
+		return e.flight.carried
 	}
 
 	sinceSample := max(sampleInterval, e.batch.lastWrite-e.meter.sampledAt)
-	rate := max(e.flight.rate, float64(e.out.end-e.meter.end)/sinceSample.Seconds())
-	return rate * (flightTime + 2*e.flight.baseRoundTrip).Seconds()
+	return max(e.flight.rate, float64(e.out.end-e.meter.end)/sinceSample.Seconds())
 }
 
 // SetPatient makes the End wait longer for an ACK on a congested link, where a resume would only send
