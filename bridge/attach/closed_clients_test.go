@@ -61,6 +61,32 @@ func TestClosedClientsShareASession(t *testing.T) {
 	}
 }
 
+// satellite gives the link to the owner a round trip of 660 ms, and lets the attachment learn that and the device's limit.
+func (b *virtualFixture) satellite() {
+	b.bridge.Set(func() {
+		b.bridge.Serve = func(conn net.Conn) {
+			near, far := net.Pipe()
+			b.bridge.Running.Go(func() { copyDelayed(near, conn, 330*time.Millisecond) })
+			b.bridge.Running.Go(func() { copyDelayed(conn, near, 330*time.Millisecond) })
+			_ = b.publisher.Serve(b.bridge.OwnerCtx, far, identity.NodeID{1})
+		}
+	})
+	b.probe(3 * time.Second)
+	time.Sleep(3 * time.Second)
+}
+
+// The second of two connections waits for two round trips, which is longer than max_stale but within the allowance.
+func TestTwoClientsInARowOnASlowLink(t *testing.T) {
+	for greeting, spec := range map[string]client.AttachmentSpec{"": anyTCPPort, baudRequest(9600): anyRFC2217Port} {
+		onVirtualFixtureWith(t, lockRule, spec, func(t *testing.T, b *virtualFixture) {
+			b.satellite()
+			b.script(greeting+"on,", 100*time.Millisecond)
+			b.script(greeting+"off", 0)
+			b.wantDelivery("on,off", 0)
+		})
+	}
+}
+
 // Each client in a shared session gets its own line settings, as it would in a session of its own.
 func TestClosedClientsKeepTheirSettings(t *testing.T) {
 	spec := anyRFC2217Port

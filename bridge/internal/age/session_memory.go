@@ -13,6 +13,7 @@ type sessionMemory struct {
 	pongAt            time.Time // when a session last measured a round trip itself
 
 	excusedAt time.Time // zero if no wait was excused
+	isDated   bool      // the owner of the latest stream checks dates
 }
 
 // NoteRoundTrip records a round trip to the owner, and returns the shortest of the last five minutes at most. It
@@ -59,6 +60,20 @@ func shorter(a, b time.Duration) time.Duration {
 		return max(a, b)
 	}
 	return min(a, b)
+}
+
+// NoteDating records whether the owner of a new stream checks dates.
+func (c *Clock) NoteDating(isDated bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.memory.isDated = isDated
+}
+
+// IsDated reports whether the owner of the latest stream checks dates. It is false before the first stream.
+func (c *Clock) IsDated() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.memory.isDated
 }
 
 // Excuse records that the bytes which are waiting for a session are at most as old as ago. They have waited for a

@@ -25,6 +25,7 @@ func (l *Link) StartDating(d Dating) bool {
 	l.sleep.addTo(l.end)
 	now := l.now()
 	l.clock = d.Clock
+	d.Clock.NoteDating(d.Accept.Clock != nil)
 	l.estimateRoundTripLocked(d)
 	l.end.StartDating(now, d.Accept.Clock, d.Handshake)
 	l.end.KeepWritesWhole(d.Accept.IsShared)
@@ -45,6 +46,15 @@ func (l *Link) estimateRoundTripLocked(d Dating) {
 	}
 
 	d.Clock.NoteRoundTrip(d.Handshake) // bounds a delayed PONG, even if the transport has no round trip
+}
+
+// NextAllowance returns the allowance to expect in the next session with this Clock. It is 0 unless the last owner
+// has checked dates.
+func NextAllowance(clock *age.Clock) time.Duration {
+	if !clock.IsDated() {
+		return 0
+	}
+	return min(session.MinAllowance+2*clock.NoteRoundTrip(0), session.MaxAllowance)
 }
 
 // CommandLimit returns the max_stale that applies to this side's bytes now. It is 0 before the first stream.

@@ -112,7 +112,11 @@ func (p *Port) serve(ctx context.Context, c *clientConn, workers *sync.WaitGroup
 // Controls are never obsolete, because they may switch a transmitter off.
 func (p *Port) isObsolete(c *clientConn) bool {
 	limit := p.attachment.StaleLimit()
-	if c.sharing != nil || c.loan != nil || limit == 0 || !c.HasOnlyStaleBytes(limit) {
+	if c.sharing != nil || c.loan != nil || limit == 0 {
+		return false
+	}
+
+	if !c.HasOnlyStaleBytes(limit + link.NextAllowance(p.attachment.Clock)) {
 		return false
 	}
 	return p.attachment.Spec.Kind() != client.KindRFC2217 || !hasControls(c.Queued())
