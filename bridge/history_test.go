@@ -44,6 +44,7 @@ import (
 //   - no byte that the device sent before an open is delivered;
 //   - with max_stale, no word is later than the manual allows, measured from the start of its write;
 //   - no word is dropped that was certainly in time, and no command arrives without its start;
+//   - a command arrives after an idle time, also if the agent has been late for a tick;
 //   - gateway outages and pauses are reported as such, and a pause hangs up no program;
 //   - a restarted agent still knows the owner's name, and still hangs up when a Zigbee stick is replugged.
 //
@@ -326,6 +327,7 @@ type history struct {
 	isZigbee  bool
 	restarts  bool // app 0 uses a simulated PTY, and its agent may restart
 	roughness
+	idleness
 
 	// Faults injected so far. They determine what the final checks expect.
 	hides     bool      // gaps of unknown size are allowed
@@ -359,7 +361,7 @@ type history struct {
 }
 
 func newHistory(seed uint64) *history {
-	h := &history{rng: rand.New(rand.NewPCG(seed, 1)), began: time.Now()}
+	h := &history{rng: rand.New(rand.NewPCG(seed, 1)), began: time.Now(), idleness: newIdleness(seed)}
 	h.lossless = h.rng.IntN(2) == 0
 	h.stale = !h.lossless && h.rng.IntN(3) == 0
 	h.window = []int{100, 1000, 20000}[h.rng.IntN(3)]
@@ -992,6 +994,9 @@ func (h *history) settle() error {
 		a.set(func() { a.quiet = true })
 	}
 	time.Sleep(2*historyHold + 3*time.Second)
+	if err := h.checkCommandAfterIdleTime(); err != nil {
+		h.apps[0].fail("%v", err)
+	}
 	h.stick.send(1) // a final word reveals any missing ones before it
 	time.Sleep(time.Second)
 
