@@ -70,7 +70,8 @@ func (a *routeAudit) checkGoodData(p *trialProgram) error {
 		}
 
 		s := a.silenceAround(p, i)
-		if !a.mayLoseFreshData(c, s) && !a.mayHaveExpired(c, s) {
+		hasReason := c.at > a.trial.calmUntil && (a.mayLoseFreshData(c, s) || a.mayHaveExpired(c, s))
+		if !hasReason {
 			return fmt.Errorf("LOST: %v was written at %v and never arrived, although the next command did at %v", c.id, c.at, s.until)
 		}
 	}

@@ -80,6 +80,22 @@ func planFaults(random *rand.Rand) (faults trialFaults) {
 	return faults
 }
 
+// playShortPauses lets each agent be late for a tick, as on a busy host. It returns when each program has written again.
+func (tr *trial) playShortPauses() {
+	for _, agent := range []*lab.Agent{tr.shed, tr.desk} {
+		const lead = 20 * time.Millisecond
+		tick := time.Now().Add(time.Second).Truncate(time.Second)
+		lab.Pass(tr.t, time.Until(tick)-lead)
+
+		resume := agent.Stall()
+		lab.Pass(tr.t, pickDuration(tr.random, lead, 400*time.Millisecond))
+		resume()
+	}
+
+	lab.Pass(tr.t, longestIdle)
+	tr.calmUntil = tr.now()
+}
+
 // playFaults begins and ends each fault as planned. If a step takes long, it delays the later ones.
 func (tr *trial) playFaults() {
 	type step struct {

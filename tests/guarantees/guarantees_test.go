@@ -28,8 +28,8 @@ import (
 //
 //	programs ─ each kind of port ─ agent "desk" and its keeper ═══ agent "shed" ─ devices that echo
 //
-// Each seed is one trial of about 45 s. Programs write numbered commands and note when, while a few
-// random faults overlap. Afterwards:
+// Each seed is one trial of about a minute. Programs write numbered commands and note when, some of them seconds apart.
+// First each agent is paused briefly, which must do no harm. Then a few random faults overlap. Afterwards:
 //
 //   - data flows again without help, and status agrees;
 //   - no command or response was duplicated, reordered or delivered to the wrong place;
@@ -71,6 +71,7 @@ type trial struct {
 	dir        string // contains the keeper's socket and the device symlinks
 	keeper     *exec.Cmd
 	began      time.Time
+	calmUntil  time.Duration // no command from before this time may be lost
 }
 
 // trialRoute is one device, with the port and the programs that use it.
@@ -103,10 +104,11 @@ func runTrial(t *testing.T, binary string, seed uint64) {
 	defer func() { t.Logf("round trip %v, faults:\n%s", tr.roundTrip, tr.faults) }()
 
 	tr.runCalmUploads()
-	tr.roughUpload.start(0)
 	stopPrograms := tr.startPrograms()
 	defer stopPrograms()
 	tr.awaitResponses("the first responses", wait.Limit)
+	tr.playShortPauses()
+	tr.roughUpload.start(0)
 	tr.playFaults()
 
 	tr.awaitRecovery()

@@ -40,6 +40,7 @@ type trialProgram struct {
 	name    string
 	habit   programHabit
 	timeout time.Duration // for timesOut
+	isIdle  bool          // it is silent for seconds between its commands
 	random  *rand.Rand    // used only by run
 
 	mu           sync.Mutex // guards the fields below, and the contents of openings
@@ -67,9 +68,10 @@ type writtenCommand struct {
 }
 
 func newTrialProgram(tr *trial, r *trialRoute, name string) *trialProgram {
+	habit := pickOne(tr.random, staysOpen, timesOut, exitsSoon)
 	return &trialProgram{
-		trial: tr, route: r, name: name,
-		habit:   pickOne(tr.random, staysOpen, timesOut, exitsSoon),
+		trial: tr, route: r, name: name, habit: habit,
+		isIdle:  habit == staysOpen && tr.random.IntN(2) == 0,
 		timeout: pickDuration(tr.random, time.Second, 5*time.Second),
 		random:  rand.New(rand.NewPCG(tr.random.Uint64(), 0)),
 	}
@@ -137,7 +139,7 @@ func (p *trialProgram) writeCommands(ctx context.Context, port io.Writer, openin
 		}
 
 		select {
-		case <-time.After(pickDuration(p.random, 100*time.Millisecond, 700*time.Millisecond)):
+		case <-time.After(p.timeToNextCommand()):
 		case <-readEnded:
 			return true
 		case <-ctx.Done():
@@ -152,6 +154,16 @@ func (p *trialProgram) writeCommands(ctx context.Context, port io.Writer, openin
 			return false
 		}
 	}
+}
+
+// longestIdle is the longest time for which an idle program is silent.
+const longestIdle = 4 * time.Second
+
+func (p *trialProgram) timeToNextCommand() time.Duration {
+	if p.isIdle {
+		return pickDuration(p.random, longestIdle/2, longestIdle)
+	}
+	return pickDuration(p.random, 100*time.Millisecond, 700*time.Millisecond)
 }
 
 func (p *trialProgram) write(port io.Writer, opening *portOpening) (err error) {
