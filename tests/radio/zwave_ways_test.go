@@ -20,6 +20,7 @@ type zwaveWay struct {
 
 	device string
 	stick  *zwavetest.Stick
+	owner  *lab.Agent
 	agent  *lab.Agent // the agent on the program's host
 	path   string     // what the program opens
 	driver *zwavetest.Driver
@@ -66,7 +67,7 @@ func openZWaveWaysBy(t *testing.T, program, modules string, ways []*zwaveWay) *l
 	}
 
 	join := lab.Settings{"join": []string{network.Host("edge").Addr.String()}}
-	lab.StartAgentBy(t, program, network.Host("edge"), "edge", secret, lab.Settings{"devices": lab.Settings{"publish": "listed", "rules": rules}})
+	owner := lab.StartAgentBy(t, program, network.Host("edge"), "edge", secret, lab.Settings{"devices": lab.Settings{"publish": "listed", "rules": rules}})
 
 	agents := map[bool]*lab.Agent{}
 	for i, way := range ways {
@@ -78,6 +79,7 @@ func openZWaveWaysBy(t *testing.T, program, modules string, ways []*zwaveWay) *l
 			agents[way.assist] = lab.StartAgentBy(t, program, network.Host(name), name, secret, clusters.WithOffers(join, offers))
 		}
 
+		way.owner = owner
 		way.agent = agents[way.assist]
 		way.agent.WaitDevice(way.device)
 		if way.kind == client.KindESPHome {

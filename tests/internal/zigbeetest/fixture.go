@@ -75,6 +75,7 @@ type Fixture struct {
 	input    io.Writer
 	commands int
 	paused   bool // suspends commands on routes without the assist
+	isManual bool // only Ask sends commands
 }
 
 // NewFixture starts the sticks, the agents and zigbee-herdsman, and waits until a command has succeeded on each
@@ -170,7 +171,9 @@ func (b *Fixture) startHost(t *testing.T, ports []string) {
 
 	running.Go(func() {
 		for t.Context().Err() == nil {
-			b.ask()
+			if b.isAsking() {
+				b.Ask()
+			}
 			lab.Pass(t, time.Second)
 		}
 	})
@@ -199,8 +202,28 @@ func (b *Fixture) recordLine(t *testing.T, line string) {
 	}
 }
 
-// ask sends the next command on each route.
-func (b *Fixture) ask() {
+// StopAsking ends the command that is sent each second.
+func (b *Fixture) StopAsking() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.isManual = true
+}
+
+func (b *Fixture) isAsking() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return !b.isManual
+}
+
+// AwaitCommands waits until each command so far has succeeded or failed.
+func (b *Fixture) AwaitCommands(t *testing.T) {
+	t.Helper()
+	now := zigbeestick.Now()
+	b.await(t, "the outcome of the commands", func(_ int, s Timeline) bool { return !s.hasOpenCommand(now) })
+}
+
+// Ask sends the next command on each route.
+func (b *Fixture) Ask() {
 	b.mu.Lock()
 	b.commands++
 	var lines []byte
@@ -266,7 +289,7 @@ func (b *Fixture) Cut(t *testing.T, length time.Duration) {
 	})
 	mend := b.Network.Cut(t, b.Network.Host("edge"), lab.Drop)
 	b.setPaused(false)
-	b.ask()
+	b.Ask()
 	lab.Pass(t, length)
 	mend()
 }

@@ -99,6 +99,9 @@ func (c *Cost) Add(s Timeline, from, until time.Duration) {
 // IsSurvived reports whether nothing was reset or restarted, and no report was lost.
 func (c Cost) IsSurvived() bool { return c.Resets+c.Restarts+c.Lost == 0 }
 
+// IsHarmless is like IsSurvived, and also requires that each command has succeeded once.
+func (c Cost) IsHarmless() bool { return c.IsSurvived() && c.failed+c.Doubled == 0 }
+
 // Columns is the table heading for Cost.String.
 const Columns = "resets | host restarts | reports lost | commands failed | commands late | oldest command | with the host's queue |"
 
