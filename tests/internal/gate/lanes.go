@@ -50,7 +50,10 @@ var otherSystems = []string{"TestPortable", "TestWindows"}
 
 // sleepers lists the parallel tests that take long but use almost no CPU time. They don't count towards
 // hostsAtOnce.
-var sleepers = []string{"TestNATForgets", "TestZWaveLate", "TestClocks", "TestIdleTraffic", "TestClientLost", "TestHistory", "TestRecipeWhyItStopped", "TestPrometheus"}
+var sleepers = []string{
+	"TestNATForgets", "TestZWaveLate", "TestClocks", "TestIdleTraffic", "TestClientLost", "TestHistory", "TestRecipeWhyItStopped", "TestPrometheus",
+	"TestIdleZWave", "TestIdleZigbee",
+}
 
 // longest lists the other slow parallel tests. They start first, so that none runs alone at the end of the lane.
 // None of them boots a virtual machine, because the sleepers start at the same moment.
@@ -59,9 +62,9 @@ var longest = []string{"TestReadme", "TestZWaveReopen", "TestZWaveUpdate", "Test
 // light lists the tests of the timed lane, longest first. They check a time limit but mostly wait, so they can run
 // in parallel.
 var light = []string{
-	"TestNATForgetsInTime", "TestZWaveAssist", "TestZWaveCuts", "TestZigbee", guaranteesTest, "TestCuts", "TestKubeSpan", "TestNATRelay", "TestKubeSpanWithoutRights",
-	"TestKubeSpanBehindFirewall", "TestKubeSpanAddress", "TestPowerFailure", "TestRebootBehindNAT", "TestUnresponsiveHostIsReported", "TestNarrowLinksInTime",
-	"TestZWaveUpgradeAndDowngrade", "TestDemoOnceInTime",
+	ordinaryTest, "TestNATForgetsInTime", "TestZWaveAssist", "TestZWaveCuts", "TestZigbee", guaranteesTest, "TestCuts", "TestKubeSpan", "TestNATRelay",
+	"TestKubeSpanWithoutRights", "TestKubeSpanBehindFirewall", "TestKubeSpanAddress", "TestPowerFailure", "TestRebootBehindNAT", "TestUnresponsiveHostIsReported",
+	"TestNarrowLinksInTime", "TestZWaveUpgradeAndDowngrade", "TestDemoOnceInTime",
 }
 
 // simulated lists the packages whose tests are CPU-bound or run in virtual time, longest first.

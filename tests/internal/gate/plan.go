@@ -37,6 +37,12 @@ var enduring = []string{"TestProgramsOnUSB", "TestModbusThroughCuts", "TestZigbe
 // with all other tests.
 const guaranteesTest = "TestGuarantees"
 
+// ordinaryTest checks that no safeguard acts without a reason. A soak runs it in turn with guaranteesTest.
+const ordinaryTest = "TestOrdinaryDay"
+
+// idleRadios lists the tests that mostly sleep for 20 minutes in a soak, which runs them in parallel with all others.
+var idleRadios = []string{"TestIdleZWave", "TestIdleZigbee"}
+
 // gate holds the state of one invocation.
 type gate struct {
 	report   *report
@@ -125,7 +131,7 @@ func (g *gate) soak(ctx context.Context, length time.Duration) {
 	g.shareBuilds()
 	long := []string{fmt.Sprint("SERIALSPAN_SOAK=", soakFactor), fmt.Sprint("RAPID_CHECKS=", 100*soakFactor)}
 	for round := 1; ctx.Err() == nil; round++ {
-		var jobs, lasting, guarantees []job
+		var jobs, lasting, guarantees, idle []job
 		for _, name := range g.units {
 			many := goTest(name, "long", []string{name}, "-count=1", "-shuffle=on")
 			many.env, many.private = long, true
@@ -133,8 +139,10 @@ func (g *gate) soak(ctx context.Context, length time.Duration) {
 		}
 		for _, t := range tests {
 			switch {
-			case t.name == guaranteesTest:
+			case t.name == guaranteesTest, t.name == ordinaryTest:
 				guarantees = append(guarantees, g.whole(t))
+			case slices.Contains(idleRadios, t.name):
+				idle = append(idle, g.whole(t))
 			case slices.Contains(enduring, t.name):
 				lasting = append(lasting, g.whole(t))
 			case t.seeded:
@@ -144,7 +152,8 @@ func (g *gate) soak(ctx context.Context, length time.Duration) {
 
 		rand.Shuffle(len(jobs), func(i, j int) { jobs[i], jobs[j] = jobs[j], jobs[i] })
 		jobs = slices.Insert(jobs, 0, niced(g.withRace(kubeTests())))
-		g.phase(ctx, phase{name: fmt.Sprint("round ", round)}, queue{jobs: jobs, atOnce: 2}, queue{jobs: lasting}, queue{jobs: guarantees})
+		g.phase(ctx, phase{name: fmt.Sprint("round ", round)}, queue{jobs: jobs, atOnce: 2}, queue{jobs: lasting}, queue{jobs: guarantees},
+			queue{jobs: idle, atOnce: len(idle)})
 	}
 }
 

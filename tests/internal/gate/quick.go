@@ -17,7 +17,7 @@ var quickTests = []string{
 	// The timed lane.
 	"TestSetup", "TestCuts", "TestKubeSpan", "TestKubeSpanAddress", "TestKubeSpanWithoutRights", "TestNATRelay", "TestPowerFailure",
 	"TestRebootBehindNAT", "TestUnresponsiveHostIsReported", "TestZWaveAssist", "TestZWaveCuts", "TestZigbee",
-	"TestDemoOnceInTime", "TestNarrowLinksInTime", "TestNATForgetsInTime",
+	"TestDemoOnceInTime", "TestNarrowLinksInTime", "TestNATForgetsInTime", ordinaryTest,
 
 	// The hosts lane.
 	"TestAnyVersionText", "TestBytesAreExact", "TestCableGoLibrary", "TestCableGpsd", "TestCableModelOfRepeats",
@@ -46,6 +46,7 @@ var quickTests = []string{
 	"TestPromiseDowngradeWithHangup", "TestKeeperRestartsAlone",
 	"TestUIAddresses", "TestUIAppLoopback", "TestUIOtherUser", "TestUIWithoutPort",
 	"TestVolatileMachineID", "TestVolatileStateIsAvoided", "TestVolatileStateIsNoted", "TestPageByteSizes", "TestModbusOutOfStep",
+	"TestExcusesOfAnOrdinaryDay",
 }
 
 // quickRaced lists the packages that run under the race detector for each change, including their subpackages.
