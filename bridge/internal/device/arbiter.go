@@ -41,14 +41,15 @@ func (a *arbiter) acquire(ctx context.Context, conn net.Conn, open session.Open,
 	defer timeout.Stop()
 
 	arrived := time.Now()
-	for isQueued := false; ; isQueued = true {
+	for isQueued := false; ; {
 		select {
 		case a.leases.gate <- struct{}{}:
 		case <-ctx.Done():
 			return nil, session.Accept{}, ctx.Err()
 		}
 
-		_, changed := a.leases.watch()
+		leases, changed := a.leases.watch()
+		holder := connectedWriter(leases, peer)
 		l, resumed, err := a.arbitrate(ctx, open, peer)
 		if err == nil {
 			a.queue.leave(open.ID)
@@ -62,10 +63,18 @@ func (a *arbiter) acquire(ctx context.Context, conn net.Conn, open session.Open,
 		}
 		<-a.leases.gate
 
-		if errors.Is(err, session.CodeBusy) {
-			a.verifyConsumers()
+		if !errors.Is(err, session.CodeBusy) {
+			return nil, session.Accept{}, err
 		}
-		if !errors.Is(err, session.CodeBusy) || a.spec().Rule.Busy != profile.BusyWait {
+
+		hasQueue := a.spec().Rule.Busy == profile.BusyWait
+		mayBeClosing := holder != nil && !hasQueue
+		if mayBeClosing && pending.Queue() && a.awaitLateClose(ctx, holder, timeout.C) {
+			continue
+		}
+
+		a.verifyConsumers()
+		if !hasQueue {
 			return nil, session.Accept{}, err
 		}
 
@@ -82,6 +91,7 @@ func (a *arbiter) acquire(ctx context.Context, conn net.Conn, open session.Open,
 
 		select {
 		case <-changed:
+			isQueued = true
 		case <-timeout.C:
 			return nil, session.Accept{}, err
 		case <-ctx.Done():
@@ -384,6 +394,8 @@ func (a *arbiter) serve(ctx context.Context, conn net.Conn, frames *link.FrameRe
 	}
 
 	defer l.link.Wait()
+	l.streams.Add(1)
+	defer l.streams.Add(-1)
 	err = l.link.Serve(conn, frames)
 	var closed *session.CloseError
 	switch {

@@ -39,6 +39,8 @@ type lease struct {
 	unopened        atomic.Bool // no program has the consumer's port open
 	awaitsLastReply atomic.Bool // the program is only waiting for a last reply; see session.KindListens
 
+	streams atomic.Int32 // the streams that are being served; one counts until its CLOSE has ended the session
+
 	attempt   uint64 // Attempt of the newest OPEN; guarded by leaseSet.gate
 	sentUsers string // list of other users that was last sent to the consumer; only announceUsers uses it
 	sentModem int    // modem lines last sent to the consumer plus 1, or 0 if none; guarded by modem.sending
