@@ -122,8 +122,8 @@ func (s *site) audit() {
 		}
 	}
 
-	s.t.Logf("round trip %v, %d devices, %d messages, %d disturbances", s.link.roundTrip.Round(time.Millisecond), len(s.devices), messages,
-		len(s.diary.disturbances))
+	s.t.Logf("round trip %v, %d devices, %d disturbances, %d messages, of which the slowest took %v",
+		s.link.roundTrip.Round(time.Millisecond), len(s.devices), len(s.diary.disturbances), messages, s.slowest.Round(time.Millisecond))
 	s.report()
 }
 
@@ -139,7 +139,7 @@ func (s *site) compare(dev *device, what string, d *direction) int {
 	noteLost := func(lost []message) {
 		for _, m := range lost {
 			isComplete = false
-			s.noteFault(dev, period{m.at, m.at.Add(dev.kind.patience + time.Second)}, "the %s %.20q was lost", what, m.text)
+			s.noteFault(dev, s.lifeOf(m, dev), "the %s %.20q was lost", what, m.text)
 		}
 	}
 	for _, m := range received {
@@ -149,6 +149,7 @@ func (s *site) compare(dev *device, what string, d *direction) int {
 			continue
 		}
 		noteLost(sent[next : next+skipped])
+		s.slowest = max(s.slowest, m.at.Sub(sent[next+skipped].at))
 		next += skipped + 1
 	}
 	noteLost(sent[next:])
@@ -159,8 +160,16 @@ func (s *site) compare(dev *device, what string, d *direction) int {
 	return len(sent)
 }
 
+// lifeOf returns the period in which a stall can delay a message. It ends at the manual's bound. It begins a moment
+// early, because an agent that is still catching up with a stall dates new bytes from the start of that stall.
+func (s *site) lifeOf(m message, dev *device) period {
+	const catchUp = 100 * time.Millisecond
+	allowance := time.Second + 2*s.link.roundTrip
+	return period{m.at.Add(-catchUp), m.at.Add(dev.kind.patience + allowance)}
+}
+
 // alarming lists the events that must not occur.
-var alarming = []client.EventKind{client.EventGap, client.EventHangup, client.EventProblem, client.EventTaken, client.EventLost}
+var alarming = []client.EventKind{client.EventGap, client.EventHangup, client.EventProblem, client.EventLost}
 
 // checkEvents checks an agent's events since dawn, and marks the devices that have a gap in them.
 func (s *site) checkEvents(agent *lab.Agent, hasGapEvent map[string]bool) {
@@ -227,5 +236,6 @@ func (s *site) describe(p period) string {
 	if p.from.IsZero() {
 		return ""
 	}
-	return fmt.Sprintf(" (between %.2fs and %.2fs)", p.from.Sub(s.hours.from).Seconds(), p.until.Sub(s.hours.from).Seconds())
+	return fmt.Sprintf(" (between %.2fs and %.2fs, with a stall of %v)", p.from.Sub(s.hours.from).Seconds(), p.until.Sub(s.hours.from).Seconds(),
+		s.stalls.longestIn(p).Round(time.Millisecond))
 }

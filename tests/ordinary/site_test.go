@@ -50,6 +50,8 @@ type site struct {
 	hours period // in which programs send commands
 	busy  period // in which streams flow, and an upload runs
 	diary diary
+
+	slowest time.Duration // the longest time that a message took; set by audit
 }
 
 func runSite(t *testing.T, d day, l link, cast []role) {
