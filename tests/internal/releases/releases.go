@@ -22,6 +22,7 @@ const (
 	V060  = "6d440c9b506dc29e286176b0b288b84b88bb57bd"
 	V070  = "1137b5de79eb6317fb07378cdad7ac7ec87a39bf"
 	V080  = "468b0e76a36ea5f0819cda059a8e2c0b2aef3036"
+	V090  = "c056f833cf27c935919fc86edeb3749cc9da634e"
 )
 
 // Release is a release whose clients, state and agents must stay compatible with the current build.
@@ -45,6 +46,7 @@ var Promised = []Release{
 	{"0.6.0", V060, []string{"distant", "forgotten", "hubs.json"}},
 	{"0.7.0", V070, []string{"dormant", "removal-audit.json", "restricting-file.json"}},
 	{"0.8.0", V080, []string{"default-allow.json", "replaced.json"}},
+	{"0.9.0", V090, []string{"name-records.json", "opened-protection.json", "removal-delivery.json"}},
 }
 
 // Newest returns the latest release.
