@@ -58,6 +58,14 @@ func TestPromiseMembers(t *testing.T) {
 			play("as the user of a lock", testMembers080, before, now)
 			play("as the owner of a lock", testMembers080, now, before)
 		}
+		if r.IsAtLeast("0.9.0") {
+			play("as the host that dates commands", testDates090, before, now)
+			play("as the host that checks dates", testDates090, now, before)
+			play("as the user of a weakened device", testProtection090, before, now)
+			play("as the owner of a weakened device", testProtection090, now, before)
+			play("as the admin that awaits confirmations", testConfirmations090, before, now)
+			play("as a member that confirms", testConfirmations090, now, before)
+		}
 	})
 }
 

@@ -91,6 +91,9 @@ var laterStates = []laterState{
 	{"0.7.0", "dormant members", func(t *testing.T, maker release) madeState { return makeDormantState(t, maker) }},
 	{"0.7.0", "audit, old secrets and hangup", func(t *testing.T, maker release) madeState { return makeAdminState(t, maker) }},
 	{"0.8.0", "replaced adapter and max_stale", func(t *testing.T, maker release) madeState { return makeState080(t, maker) }},
+	{"0.9.0", "name records", func(t *testing.T, maker release) madeState { return makeNameRecordsState(t, maker) }},
+	{"0.9.0", "protection of opened names", func(t *testing.T, maker release) madeState { return makeOpenedProtectionState(t, maker) }},
+	{"0.9.0", "removal delivery and identity_file", func(t *testing.T, maker release) madeState { return makeRemovalDeliveryState(t, maker) }},
 }
 
 // wantShapesKept checks that a release created all its expected files, and that the current build writes them with
