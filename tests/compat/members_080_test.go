@@ -34,18 +34,12 @@ func testMembers080(t *testing.T, near, far string) {
 	link := filepath.Join(server.Dir, "lock")
 	server.MustRun("attach", "lock", "--pty", link)
 	app := traffic.OpenAttached(t, server, link)
-	write := func(text string) {
-		if _, err := app.WriteString(text); err != nil {
-			t.Fatal(err)
-		}
-	}
 
 	restore := network.Cut(t, site.Host(), lab.Drop)
-	write("unlock")
+	traffic.SendText(t, app, "unlock")
 	time.Sleep(cutLength)
 	restore()
 	wait.Until(t, "the session to resume", func() bool { return observe.SessionOf(t, site.Client(), "lock").Resumed > 0 })
 
-	write("status")
-	wantText(t, lock, "status")
+	wantFreshCommand(t, server, app, lock)
 }

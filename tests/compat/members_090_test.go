@@ -2,8 +2,10 @@ package compat
 
 import (
 	"fmt"
+	"io"
 	"path/filepath"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/clusters"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/releases"
 	"github.com/serialspan/serialspan/tests/internal/traffic"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -43,7 +46,6 @@ func testDates090(t *testing.T, near, far string) {
 
 	site.MustRun("publish", "lock", "--max-stale", "2s")
 	pass(lock, app, "ready") // follows the CLOCK on the stream
-	pass(app, lock, "dated")
 
 	const stale = "unlock"
 	resume := site.Stall()
@@ -56,7 +58,40 @@ func testDates090(t *testing.T, near, far string) {
 		}
 		return nil
 	})
-	pass(app, lock, "status")
+	wantFreshCommand(t, server, app, lock)
+}
+
+// wantFreshCommand writes a command to an idle port, and checks that the device receives it before anything else.
+//
+// A consumer of 0.9.0 drops the next command on an idle port if it has woken late for a tick, as it does on a busy
+// machine. Only for that release, the command is repeated until it arrives.
+func wantFreshCommand(t *testing.T, consumer *lab.Agent, app, device lab.End) {
+	t.Helper()
+	const command = "status"
+	status, err := consumer.Client().Status(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	traffic.SendText(t, app, command)
+	if status.Version == releases.V090[:10] {
+		var repeating sync.WaitGroup
+		defer repeating.Wait()
+		arrived := make(chan struct{})
+		defer close(arrived)
+
+		repeating.Go(func() {
+			for {
+				select {
+				case <-arrived:
+					return
+				case <-time.After(time.Second):
+					_, _ = io.WriteString(app, command) // wantText reports a failure
+				}
+			}
+		})
+	}
+	wantText(t, device, command)
 }
 
 // testProtection090 exercises the protection that registry entries have had since 0.9.0. The consumer runs the binary
