@@ -196,12 +196,16 @@ func (s *site) checkEvents(agent *lab.Agent, hasGapEvent map[string]bool) {
 func (s *site) report() {
 	const shown = 5
 	counts, excused := map[string]int{}, map[string]int{}
+	var first fault
 	for _, f := range s.diary.faults {
 		if s.stalls.excuses(f, s.ordinaryWait(f.period)) {
 			excused[f.subject]++
 			continue
 		}
 
+		if first.from.IsZero() {
+			first = f
+		}
 		counts[f.subject]++
 		if counts[f.subject] <= shown {
 			s.t.Errorf("%s: %s%s", f.subject, f.text, s.describe(f.period))
@@ -221,6 +225,21 @@ func (s *site) report() {
 		fmt.Fprintf(&timeline, "\n%6.2fs  %s", d.from.Sub(s.hours.from).Seconds(), d.text)
 	}
 	s.t.Logf("faults by subject: %v\nthe day began at %s:%s", counts, s.hours.from.Format(time.StampMilli), timeline.String())
+	for _, agent := range s.agents {
+		s.t.Logf("log of %s around the first fault:\n%s", agent.Name, linesDuring(agent.Log(), first.period))
+	}
+}
+
+// linesDuring returns the lines of a log from a period. The lab prints only the end of each log.
+func linesDuring(log string, p period) string {
+	var kept strings.Builder
+	for line := range strings.Lines(log) {
+		stamp, _, _ := strings.Cut(strings.TrimPrefix(line, "time="), " ")
+		if at, err := time.Parse(time.RFC3339Nano, stamp); err == nil && p.contains(at) {
+			kept.WriteString(line)
+		}
+	}
+	return kept.String()
 }
 
 // ordinaryWait returns the round trip plus the longest disturbance in a period.

@@ -3,6 +3,7 @@ package ordinary
 import (
 	"fmt"
 	"os"
+	"runtime"
 	"strconv"
 	"sync"
 	"testing"
@@ -25,32 +26,52 @@ func raisePriority(t *testing.T) {
 	}
 }
 
-// stallWatch records the periods in which the whole machine did not run. It is safe for concurrent use.
+// stallWatch records the periods in which the machine did not run. It is safe for concurrent use.
 type stallWatch struct {
 	mu     sync.Mutex
 	stalls []period
 }
 
-// watchStalls watches until the test ends.
+// watchStalls watches until the test ends. A hypervisor can stop a single CPU, and with it any agent that has a
+// thread there, so each CPU gets a watcher.
 func watchStalls(t *testing.T) *stallWatch {
-	const interval, shortestStall = 10 * time.Millisecond, 50 * time.Millisecond
+	var cpus unix.CPUSet
+	if err := unix.SchedGetaffinity(0, &cpus); err != nil {
+		t.Fatalf("list the CPUs: %v", err)
+	}
+
 	w := &stallWatch{}
 	var watching sync.WaitGroup
 	t.Cleanup(watching.Wait)
-
-	watching.Go(func() {
-		for woke := time.Now(); t.Context().Err() == nil; {
-			due := woke.Add(interval)
-			sleepUntil(due)
-
-			if woke = time.Now(); woke.Sub(due) >= shortestStall {
-				w.mu.Lock()
-				w.stalls = append(w.stalls, period{due, woke})
-				w.mu.Unlock()
-			}
+	for cpu, left := 0, cpus.Count(); left > 0; cpu++ {
+		if cpus.IsSet(cpu) {
+			left--
+			watching.Go(func() { w.watch(t, cpu) })
 		}
-	})
+	}
 	return w
+}
+
+func (w *stallWatch) watch(t *testing.T, cpu int) {
+	const interval, shortestStall = 20 * time.Millisecond, 50 * time.Millisecond
+
+	runtime.LockOSThread() // the thread ends with this goroutine, and so does its affinity
+	var only unix.CPUSet
+	only.Set(cpu)
+	if err := unix.SchedSetaffinity(0, &only); err != nil {
+		t.Errorf("move to CPU %d: %v", cpu, err)
+	}
+
+	for woke := time.Now(); t.Context().Err() == nil; {
+		due := woke.Add(interval)
+		sleepUntil(due)
+
+		if woke = time.Now(); woke.Sub(due) >= shortestStall {
+			w.mu.Lock()
+			w.stalls = append(w.stalls, period{due, woke})
+			w.mu.Unlock()
+		}
+	}
 }
 
 // longestIn returns the longest stall, counting only the time within a period.
