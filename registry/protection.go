@@ -25,6 +25,16 @@ type Protection struct {
 	// Revision increases with each change of the settings under one Record. If it goes back, the owner has been
 	// restored from a backup, and does not know what it has lost.
 	Revision uint32 `json:"revision,omitempty" cbor:"7,keyasint,omitempty"`
+
+	// The remaining fields say where the settings come from. They do not affect Revision, and are zero if the
+	// owner runs version 0.9.0.
+
+	// MaxStaleRadio and LineRadio are the kind, such as "zigbee", of the built-in radio profile that sets the
+	// age limits or Line. They are empty for any other source, and have at most 32 bytes.
+	MaxStaleRadio string `json:"max_stale_radio,omitempty" cbor:"8,keyasint,omitempty"`
+	LineRadio     string `json:"line_radio,omitempty" cbor:"9,keyasint,omitempty"`
+	// IsLineForAnyModel is true if Line comes from a rule, a command or the default, and not from a profile.
+	IsLineForAnyModel bool `json:"line_for_any_model,omitempty" cbor:"10,keyasint,omitempty"`
 }
 
 // IsKnown reports whether the owner has published its protection.
@@ -37,9 +47,11 @@ type Loss struct{ Key, Was, Now string }
 func (l Loss) String() string { return l.Key + " is " + l.Now + " instead of " + l.Was }
 
 // LossesSince returns the settings in which p is weaker than was. Any change of the line settings counts,
-// because the equipment understands only one. It ignores Record and Revision.
+// because the equipment understands only one. However, a built-in radio profile may replace the values of
+// another of the same kind, since each model needs its own. LossesSince ignores Record and Revision.
 func (p Protection) LossesSince(was Protection) (all []Loss) {
 	switch {
+	case isSameRadio(p.MaxStaleRadio, was.MaxStaleRadio):
 	case isLonger(p.MaxStaleToDevice, was.MaxStaleToDevice):
 		all = append(all, Loss{"max_stale", limitText(was.MaxStaleToDevice), limitText(p.MaxStaleToDevice)})
 	case isLonger(p.MaxStale, was.MaxStale):
@@ -49,7 +61,8 @@ func (p Protection) LossesSince(was Protection) (all []Loss) {
 	if was.Protocol != "" && p.Protocol != was.Protocol {
 		all = append(all, Loss{"protocol", was.Protocol, cmp.Or(p.Protocol, "off")})
 	}
-	if was.Line != "" && p.Line != "" && p.Line != was.Line {
+	hasOtherLine := was.Line != "" && p.Line != "" && p.Line != was.Line
+	if hasOtherLine && !isSameRadio(p.LineRadio, was.LineRadio) {
 		all = append(all, Loss{"line", was.Line, p.Line})
 	}
 	if was.IsRestricted && !p.IsRestricted {
@@ -57,6 +70,8 @@ func (p Protection) LossesSince(was Protection) (all []Loss) {
 	}
 	return all
 }
+
+func isSameRadio(now, was string) bool { return was != "" && now == was }
 
 // isLonger reports whether the age limit now lets older data pass than the limit was.
 func isLonger(now, was time.Duration) bool { return was > 0 && (now <= 0 || now > was) }
@@ -69,5 +84,8 @@ func limitText(limit time.Duration) string {
 }
 
 func (p Protection) check() error {
-	return errors.Join(checkText("protocol", p.Protocol, maxKind), checkText("protected line settings", p.Line, maxLine))
+	return errors.Join(
+		checkText("protocol", p.Protocol, maxKind), checkText("protected line settings", p.Line, maxLine),
+		checkText("source of max_stale", p.MaxStaleRadio, maxKind), checkText("source of the line settings", p.LineRadio, maxKind),
+	)
 }

@@ -25,7 +25,14 @@ func TestLossesSince(t *testing.T) {
 		"a different line": {protection{Line: "9600n81"}, protection{Line: "2400n81"}, "[line is 2400n81 instead of 9600n81]"},
 		"a raw gateway":    {protection{Line: "9600n81"}, protection{}, "[]"},
 		"no protocol":      {protection{Protocol: "modbus"}, protection{}, "[protocol is off instead of modbus]"},
-		"no allow":         {protection{IsRestricted: true}, protection{}, "[allow is all instead of a list]"},
+		"another radio model": {
+			protection{MaxStale: second, MaxStaleRadio: "zigbee", Line: "9600n81", LineRadio: "zigbee"},
+			protection{MaxStale: 2 * second, MaxStaleRadio: "zigbee", Line: "2400n81", LineRadio: "zigbee"}, "[]",
+		},
+		"another radio kind": {
+			protection{MaxStale: second, MaxStaleRadio: "zwave"}, protection{MaxStaleRadio: "zigbee"}, "[max_stale is off instead of 1s]",
+		},
+		"no allow": {protection{IsRestricted: true}, protection{}, "[allow is all instead of a list]"},
 	} {
 		if got := fmt.Sprint(test.now.LossesSince(test.was)); got != test.want {
 			t.Errorf("%s: the losses are %s, want %s", title, got, test.want)
@@ -37,6 +44,7 @@ func TestLossesSince(t *testing.T) {
 func TestProtectionNeedsRoom(t *testing.T) {
 	full := registry.Protection{Record: 7, MaxStale: time.Second, MaxStaleToDevice: time.Minute, Protocol: "modbus", Line: "9600n81", IsRestricted: true}
 	full.Revision = 3
+	full.MaxStaleRadio, full.LineRadio, full.IsLineForAnyModel = "zwave", "zigbee", true
 	d := registry.Device{Name: "lab", RuleLine: "9600n81", Labels: map[string]string{}, Protection: full}
 	for size := 0; ; size++ {
 		d.Labels[fmt.Sprint(size/60)] = strings.Repeat("x", size%60)

@@ -73,6 +73,9 @@ type PortChanges struct {
 	OtherRenamed string `json:"other_renamed,omitempty"`
 	// Inherited says that the port got options or restrictions with a name that no other port had at the time.
 	Inherited bool `json:"inherited,omitempty"`
+	// InheritedValues lists what the port got with its name, as "key: value" pairs separated by ", ". Agents up
+	// to version 0.9.0 omit it.
+	InheritedValues string `json:"inherited_values,omitempty"`
 }
 
 // The values of SerialPort.By, other than the location of a rule.

@@ -54,6 +54,8 @@ type Profile struct {
 	// Disabled profiles are not used. To switch off a wrong built-in profile, a user can define a
 	// disabled profile with the same name.
 	Disabled bool
+	// IsBuiltIn is true if the profile comes with SerialSpan, and false for a user's profile of any name.
+	IsBuiltIn bool
 	// Matches select the devices. The list may be empty only if the profile is disabled, or if its name
 	// equals its kind.
 	Matches []Match

@@ -8,6 +8,27 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 )
 
+// inheritance is what a stick has got together with a name.
+type inheritance struct {
+	options         []string // each as "key: value"
+	hasRestrictions bool
+}
+
+// addOptions records the options that filled has in addition to own.
+func (i *inheritance) addOptions(own, filled profile.Choice) {
+	own.Name = filled.Name
+	i.options = append(i.options, filled.KeysMissingFrom(own.Over(profile.Rule{}))...)
+}
+
+// inheritedValues lists what s has inherited since the last command, or returns "" if there is nothing.
+func (s *stick) inheritedValues() string {
+	values := slices.Clone(s.inherited.options)
+	if allow := s.access.shown().Allow; s.inherited.hasRestrictions && allow != "" {
+		values = append(values, "allow: "+allow)
+	}
+	return strings.Join(values, ", ")
+}
+
 // takeover says that a stick has got a name that it did not have at the previous check.
 type takeover struct {
 	record *nameRecord // still has the previous holder
@@ -34,9 +55,9 @@ func (v *inventory) takeovers() (all []takeover) {
 }
 
 // passOnNames gives each stick that has taken over a name the name's restrictions and options. It reports
-// whether a stick has inherited anything. The previous holder keeps its own, because a rule may have matched
-// the new stick by accident. wasNamed holds the sticks that had a name before.
-func (v *inventory) passOnNames(wasNamed map[*stick]bool) (hasPassed bool) {
+// whether a stick has inherited anything, and adds that to heirs. The previous holder keeps its own, because a
+// rule may have matched the new stick by accident. wasNamed holds the sticks that had a name before.
+func (v *inventory) passOnNames(wasNamed map[*stick]bool, heirs map[*stick]inheritance) (hasPassed bool) {
 	all := v.takeovers()
 	v.recordPredecessors(all)
 
@@ -51,18 +72,23 @@ func (v *inventory) passOnNames(wasNamed map[*stick]bool) (hasPassed bool) {
 			*r = nameRecord{savedRecord: savedRecord{Name: r.Name}}
 		}
 
+		got := heirs[s]
 		had := len(v.restrictions.of(s.Candidate))
 		extend(r.restrictions, s.Candidate)
 		inherits := len(v.restrictions.of(s.Candidate)) > had
+		got.hasRestrictions = got.hasRestrictions || inherits
 
+		r.Options = v.optionsFor(r, s.Candidate) // a renumbered holder would keep the others for the next one
 		if filled := v.withOptionsOf(r, s.Candidate, own); filled != own && !r.IsRenumbered {
 			inherits = true
+			got.addOptions(own, filled)
 			v.setChosenSettings(s.Candidate, filled)
 			v.forgetReplaced(r.holder)
 		}
 
-		s.hasInherited = s.hasInherited || inherits
-		hasPassed = hasPassed || inherits
+		if inherits {
+			heirs[s], hasPassed = got, true
+		}
 		v.records.occupy(r, s)
 	}
 	return hasPassed
@@ -74,10 +100,57 @@ func (v *inventory) withOptionsOf(r *nameRecord, c profile.Candidate, choice pro
 	if r == nil || !r.IsUsed {
 		return choice
 	}
-	if filled := choice.Or(r.Options); v.checkChoice(c, filled).IsZero() {
+	if filled := choice.Or(v.optionsFor(r, c)); v.checkChoice(c, filled).IsZero() {
 		return filled
 	}
-	return choice.Or(profile.Choice{Options: profile.Options{MaxStale: r.Options.Options.MaxStale}})
+	return choice.Or(r.ageLimit())
+}
+
+// optionsFor returns the options that a name passes on to the port c, which is zero for a future port. While
+// the name's renamed holder is plugged in, c does not replace it, and may lead to different equipment.
+func (v *inventory) optionsFor(r *nameRecord, c profile.Candidate) profile.Choice {
+	if r.renamed == nil {
+		return r.Options
+	}
+	if old := v.stickOf(r.renamed.Candidate); old.isPluggedIn() && old.Candidate != c {
+		return r.ageLimit()
+	}
+	return r.Options
+}
+
+// ageLimit returns the only option that a name passes on to any stick.
+func (r *nameRecord) ageLimit() profile.Choice {
+	return profile.Choice{Options: profile.Options{MaxStale: r.Options.Options.MaxStale}}
+}
+
+// awaitsRenamed reports whether a name's options depend on a renamed stick that may still appear after the start.
+func (v *inventory) awaitsRenamed(name string) bool {
+	r := v.records.byName[name]
+	return r != nil && r.renamed != nil && r.renamed.unseen && r.Options != r.ageLimit() && !v.isSettled()
+}
+
+// recordRename records that a command is about to give s a different name.
+func (v *inventory) recordRename(s *stick) {
+	r := v.records.byName[s.Name]
+	if r == nil {
+		return
+	}
+
+	r.renamed = s
+	if isReliedOn := s.Opened || v.hasChosenName(s) || len(r.losses) > 0; !isReliedOn {
+		r.Expected.Protocol, r.Expected.ProtocolBy = "", settingSource{}
+		r.Expected.Line, r.Expected.LineBy = "", settingSource{}
+	}
+}
+
+// recordReplacement records that the port c now leads to the equipment of old. The names that old had before a
+// rename are still not waiting for a replacement.
+func (v *inventory) recordReplacement(old *stick, c profile.Candidate) {
+	for _, r := range v.records.byName {
+		if r.renamed != nil && v.stickOf(r.renamed.Candidate) == old {
+			r.renamed = v.stickOf(c)
+		}
+	}
 }
 
 // isRenumbered reports whether s is a known stick that has appeared at the tty of a rule. Such a stick is not

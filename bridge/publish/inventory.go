@@ -62,7 +62,6 @@ type stick struct {
 	hasLiteralName bool      // its rule gives a literal name, not a template
 	isNew          bool      // this host has not yet named it, or decided not to publish it
 	isReplacement  bool      // it inherited its name from the stick that replacedAdapter returned
-	hasInherited   bool      // it has inherited options or restrictions since the last command
 	isPublished    bool      // the policy publishes it
 	isAutomatic    bool      // Config.OnlyAsked is set, and neither a rule nor a choice publishes it
 	isNameLost     bool      // recoverNames withholds it
@@ -76,6 +75,8 @@ type stick struct {
 	bootloader profile.Candidate
 	// access says who may use the stick, as of the last inventory.wanted.
 	access access
+	// inherited is what the stick got with its name. Each publish command clears it.
+	inherited inheritance
 }
 
 func (s *stick) isPluggedIn() bool { return s.unpluggedAt.IsZero() }
@@ -190,8 +191,16 @@ func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]de
 	// No device may run without what it inherits. An inherited kind can rename a stick, which then inherits
 	// again. The loop ends, because a stick only gains options, and never inherits twice under one name.
 	wanted, again = v.applyPolicy(candidates)
-	for v.passOnNames(wasNamed) {
+	heirs := map[*stick]inheritance{}
+	for v.passOnNames(wasNamed, heirs) {
 		wanted, again = v.applyPolicy(candidates)
+	}
+
+	for s, got := range heirs {
+		s.inherited = got
+		if values := s.inheritedValues(); values != "" {
+			v.config.Logger.Info("stick inherits settings with its name", "device", s.Name, "path", s.Path, "detail", values)
+		}
 	}
 	v.records.update(v)
 	return wanted, again
@@ -636,6 +645,10 @@ func (v *inventory) giveName(k string, s *stick, w device.Spec) (named bool, err
 	for n := 2; v.holder(name) != "" && v.holder(name) != k; n++ {
 		name = fmt.Sprintf("%s-%d", base, n)
 	}
+	if v.awaitsRenamed(name) && v.chosenSettings(s.Candidate).Name == "" {
+		return false, nil
+	}
+
 	s.Base = base
 	s.Name = name
 	return true, nil

@@ -47,6 +47,9 @@ type savedRecord struct {
 	// Holder is the last stick that had the name. It is zero if a command has taken the name from it.
 	Holder   registry.Hardware `json:"holder,omitzero"`
 	IsVacant bool              `json:"vacant,omitempty"` // no stick has the name now
+	// Renamed is the last holder of a vacant name if a command has renamed it, or the stick that has replaced
+	// that holder since. Version 0.9.0 drops it.
+	Renamed registry.Hardware `json:"renamed,omitzero"`
 	// IsUsed says that a program has opened the name, or that the user has chosen or configured it. Other
 	// names, such as the "shed-serial" of an adapter that was tried in the wrong port, pass nothing on.
 	IsUsed bool `json:"used,omitempty"`
@@ -58,7 +61,7 @@ type savedRecord struct {
 	Restrictions []ruleReference `json:"restrictions,omitempty"`
 	Expected     expectation     `json:"expected,omitzero"`
 
-	Published registry.Protection `json:"published,omitzero"` // as in the name's latest registry entry
+	Published registry.Protection `json:"published,omitzero"` // as in the name's latest registry entry, without the sources
 }
 
 // ruleReference identifies a Restriction. A copy of its allow list would miss later revocations.
@@ -71,11 +74,13 @@ func referenceTo(r *restriction) ruleReference { return ruleReference{r.Match, r
 
 // nameRecord is what belongs to one name.
 type nameRecord struct {
-	savedRecord                    // Holder and Restrictions are set only while loading and saving
+	savedRecord                    // Holder, Renamed and Restrictions are set only while loading and saving
 	holder       *stick            // the last stick that had the name; nil if a command has taken the name from it
 	place        profile.Candidate // where the holder was at that time
+	renamed      *stick            // see savedRecord.Renamed; may be nil
 	restrictions []*restriction
-	losses       []registry.Loss // what the holder lacks of Expected; empty while it is unplugged
+	actual       registry.Protection // the holder's settings and their sources
+	losses       []registry.Loss     // what the holder lacks of Expected; empty while it is unplugged
 }
 
 // nameRecords holds the record of each name. inheritance.go passes a record on to a new holder, and
@@ -147,12 +152,8 @@ func (v *inventory) isOutdated(r savedRecord, holder *stick) bool {
 func (v *inventory) loadRecord(saved savedRecord) *nameRecord {
 	r := &nameRecord{savedRecord: saved}
 	r.IsVacant = false // the caller sets it, with nameRecords.vacate
-	if saved.Holder != (registry.Hardware{}) {
-		c := profile.Candidate{Hardware: saved.Holder, PortNumber: ttyOf(saved.Holder)}
-		if c.Hardware.VID == "" {
-			c = profile.Candidate{Path: saved.Holder.Path}
-		}
-		r.holder = cmp.Or(v.sticks[v.keyOf(c)], &stick{Named: Named{Candidate: c}, unpluggedAt: v.began})
+	r.holder, r.renamed = v.loadStick(saved.Holder), v.loadStick(saved.Renamed)
+	if r.holder != nil {
 		r.place = r.holder.Candidate
 	}
 
@@ -172,6 +173,22 @@ func (v *inventory) loadRecord(saved savedRecord) *nameRecord {
 	return r
 }
 
+// loadStick reverses hardwareOf. It returns nil for the zero value.
+func (v *inventory) loadStick(h registry.Hardware) *stick {
+	switch {
+	case h == registry.Hardware{}:
+		return nil
+	case h.VID == "":
+		return v.stickOf(profile.Candidate{Path: h.Path})
+	}
+	return v.stickOf(profile.Candidate{Hardware: h, PortNumber: ttyOf(h)})
+}
+
+// stickOf returns the stick for the port c. If the inventory has none, it returns an unplugged one without a name.
+func (v *inventory) stickOf(c profile.Candidate) *stick {
+	return cmp.Or(v.sticks[v.keyOf(c)], &stick{Named: Named{Candidate: c}, unpluggedAt: v.began})
+}
+
 // saved returns a copy of the state to store. It is zero on a host that has never had a name.
 func (m *nameRecords) saved(v *inventory) NameRecords {
 	if len(m.byName) == 0 && !m.keepsID {
@@ -183,9 +200,12 @@ func (m *nameRecords) saved(v *inventory) NameRecords {
 	for _, name := range slices.Concat(m.vacant, held) {
 		r := m.byName[name]
 		one := r.savedRecord
-		one.Holder, one.Restrictions = registry.Hardware{}, nil
+		one.Holder, one.Renamed, one.Restrictions = registry.Hardware{}, registry.Hardware{}, nil
 		if r.holder != nil {
 			one.Holder = v.hardwareOf(r.holder)
+		}
+		if r.renamed != nil {
+			one.Renamed = v.hardwareOf(r.renamed)
 		}
 		for _, restriction := range r.restrictions {
 			if slices.Contains(v.restrictions.all, restriction) { // otherwise the user has deleted its allow key
@@ -241,7 +261,7 @@ func (m *nameRecords) update(v *inventory) {
 		r.losses = nil
 		r.Expected.follow(edit)
 		if s == nil || !s.isPluggedIn() {
-			r.anticipate(edit, v.config.NodeName)
+			r.anticipate(v, edit)
 		}
 
 		switch {
@@ -314,7 +334,7 @@ func (m *nameRecords) vacate(r *nameRecord) {
 }
 
 func (m *nameRecords) occupy(r *nameRecord, s *stick) {
-	r.holder = s
+	r.holder, r.renamed = s, nil
 	r.place = s.Candidate
 	r.IsVacant = false
 	m.vacant = slices.DeleteFunc(m.vacant, func(name string) bool { return name == r.Name })

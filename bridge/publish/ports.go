@@ -205,7 +205,8 @@ func (p *Publisher) changes(before []client.SerialPort, now client.SerialPort, s
 	p.mu.Lock()
 	_, isStored := p.histories.owners[was.Device] // a rule may keep the file
 	if s := p.inventory.holders()[now.Device]; s != nil && was.Device != now.Device {
-		changes.Inherited = s.hasInherited && !changes.Replaced && changes.OtherRenamed == ""
+		changes.InheritedValues = s.inheritedValues()
+		changes.Inherited = changes.InheritedValues != "" && !changes.Replaced && changes.OtherRenamed == ""
 	}
 	p.mu.Unlock()
 
@@ -338,8 +339,8 @@ func (v *inventory) choiceOf(c profile.Candidate) int {
 }
 
 // decide adds a choice for a port, and returns the port. The argument what has the same meaning as for
-// portNamed. Settings that the new choice leaves out are filled in from the earlier choice for this port,
-// and then from the options of the name that the port takes over.
+// portNamed. Settings that the new choice leaves out are filled in from the earlier choice for this port.
+// passOnNames later adds the options of the name that the port takes over.
 func (v *inventory) decide(what string, choice profile.Choice) (profile.Candidate, error) {
 	if v.config.OnlyKnown && !choice.Unpublished {
 		return profile.Candidate{}, client.Errorf(client.Refused, nextWithheld, "publish %q: %s", what, whyWithheld)
@@ -364,6 +365,9 @@ func (v *inventory) decide(what string, choice profile.Choice) (profile.Candidat
 // addChoice carries out a publish command for the port c. others holds the choices for all other ports.
 func (v *inventory) addChoice(c profile.Candidate, choice profile.Choice, others []profile.Choice) (err error) {
 	name, s := choice.Name, v.sticks[v.keyOf(c)]
+	if s != nil {
+		s.inherited = inheritance{}
+	}
 	if decision, ok := v.asAdapterDecision(c, name); ok {
 		return decision.apply(v, choice, others)
 	}
@@ -375,11 +379,11 @@ func (v *inventory) addChoice(c profile.Candidate, choice profile.Choice, others
 	}
 
 	choice = choice.Or(v.chosenSettings(c))
-	own := choice
+	filled := choice
 	if s == nil || s.Name != name {
-		choice = v.withOptionsOf(v.records.byName[name], c, choice) // an option of the command may need them
+		filled = v.withOptionsOf(v.records.byName[name], c, choice) // an option of the command may need them
 	}
-	if err := v.refuseChoice(c, choice); err != nil {
+	if err := v.refuseChoice(c, filled); err != nil {
 		return err
 	}
 
@@ -389,9 +393,6 @@ func (v *inventory) addChoice(c profile.Candidate, choice profile.Choice, others
 		}
 	}
 	v.policy.Choices = append(others, choice)
-	if s != nil {
-		s.hasInherited = choice != own
-	}
 	return nil
 }
 
@@ -508,7 +509,8 @@ func (v *inventory) freeName(name string, c profile.Candidate, choices []profile
 			return nil, client.Errorf(client.Exists, next, "publish %s as %q: %s already has this name", c.Path, name, old.Path)
 		}
 		if old.isPluggedIn() {
-			const next = "choose a different name, or rename or unplug that device first (the name keeps its options and restrictions)"
+			const next = "choose a different name, or first unplug that device (the name keeps its options and restrictions) " +
+				"or rename it (the name keeps only max_stale and its restrictions)"
 			return nil, client.Errorf(client.Exists, next, "publish %s as %q: %s already has this name", c.Path, name, old.Path)
 		}
 		v.config.Logger.Info("device name moved to a different stick on request", "device", name, "path", c.Path)
@@ -520,6 +522,7 @@ func (v *inventory) freeName(name string, c profile.Candidate, choices []profile
 			r.IsUsed = true
 			r.restrictions = v.restrictions.of(old.Candidate)
 		}
+		v.recordReplacement(old, c)
 		delete(v.sticks, holder)
 	}
 
@@ -528,6 +531,7 @@ func (v *inventory) freeName(name string, c profile.Candidate, choices []profile
 		v.records.release(s.Name)
 		s.Replaced = ""
 		if s.Name != name {
+			v.recordRename(s)
 			s.Base = ""
 			s.Name = ""
 		}

@@ -114,6 +114,7 @@ func (v *inventory) asAdapterDecision(c profile.Candidate, name string) (adapter
 func (d adapterDecision) apply(v *inventory, choice profile.Choice, others []profile.Choice) error {
 	ofName := v.chosenSettings(d.holder.Candidate)
 	ofOtherName := v.chosenSettings(d.chosen.Candidate)
+	own := choice.Or(ofOtherName)
 	choice = choice.Or(ofName)
 	choice.Name = ofName.Name
 	if err := v.refuseChoice(d.chosen.Candidate, choice); err != nil {
@@ -132,7 +133,10 @@ func (d adapterDecision) apply(v *inventory, choice profile.Choice, others []pro
 	v.config.Logger.Info("device name moved to a different stick on request", "device", d.holder.Name, "path", d.chosen.Path)
 	v.records.release(d.holder.Name)
 	v.records.release(d.chosen.Name)
+	had := len(v.restrictions.of(d.chosen.Candidate))
 	extend(v.restrictions.of(d.holder.Candidate), d.chosen.Candidate)
+	d.chosen.inherited.hasRestrictions = len(v.restrictions.of(d.chosen.Candidate)) > had
+	d.chosen.inherited.addOptions(own, choice)
 	extend(v.restrictions.of(d.chosen.Candidate), d.holder.Candidate)
 
 	if ofOtherName.Name == d.holder.Name { // left over from when the predecessor had the name

@@ -160,7 +160,7 @@ func TestPredecessorIsReported(t *testing.T) {
 		s.want(secondSerial, firstSerial)
 
 		port := s.choose(firstSerial)
-		want := client.PortChanges{OldName: meterName + "-2", OtherRenamed: meterName + "-2"}
+		want := client.PortChanges{OldName: meterName + "-2", OtherRenamed: meterName + "-2", InheritedValues: "max_stale: 1s"}
 		if port.StaleLimits.MaxStale.Value != "1s" || port.Changes != want {
 			s.T.Errorf("the meter has %v and the changes %+v, want max_stale 1s and %+v", port.StaleLimits, port.Changes, want)
 		}

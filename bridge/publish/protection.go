@@ -48,7 +48,7 @@ var protectingKeys = []protectingKey{
 // expectation is the protection that a name must have, with the source of each setting. It follows each
 // change that is not a loss. It follows a loss only if an edit or a command names the setting.
 type expectation struct {
-	registry.Protection               // without Record, Revision and IsRestricted
+	registry.Protection               // only the fields that protectingKeys copy
 	MaxStaleBy          settingSource `json:"max_stale_by,omitzero"`
 	ProtocolBy          settingSource `json:"protocol_by,omitzero"`
 	LineBy              settingSource `json:"line_by,omitzero"`
@@ -87,7 +87,10 @@ func (m *nameRecords) protections(wanted map[string]device.Spec) map[string]regi
 			m.revision++
 			p.Revision = m.revision
 		}
-		r.Published, all[name] = p, p
+		r.Published = p
+
+		p.MaxStaleRadio, p.LineRadio, p.IsLineForAnyModel = r.actual.MaxStaleRadio, r.actual.LineRadio, r.actual.IsLineForAnyModel
+		all[name] = p
 	}
 	return all
 }
@@ -110,15 +113,15 @@ func (e *expectation) follow(edit ruleEdit) {
 }
 
 // anticipate applies an edit that sets a key in a rule for the name while no stick with the name is plugged
-// in. The user is preparing for the next stick. node is the host's name.
-func (r *nameRecord) anticipate(edit ruleEdit, node string) {
+// in. The user is preparing for the next stick.
+func (r *nameRecord) anticipate(v *inventory, edit ruleEdit) {
 	if slices.Equal(edit.before, edit.after) {
 		return
 	}
 
-	options := valuesOf(r.Options.Over(profile.Rule{})) // they will override the rule
+	options := valuesOf(v.optionsFor(r, profile.Candidate{}).Over(profile.Rule{})) // they will override the rule
 	for _, rule := range edit.after {
-		name, _ := profile.Rule{Name: rule.Name}.Expand(node, "")
+		name, _ := profile.Rule{Name: rule.Name}.Expand(v.config.NodeName, "")
 		for _, key := range protectingKeys {
 			willApply := name == r.Name && rule.value(key.name) != "" && options[key.name] == ""
 			if willApply && edit.sets(rule.ruleReference, key.name) {
@@ -134,8 +137,11 @@ func (r *nameRecord) anticipate(edit ruleEdit, node string) {
 func (r *nameRecord) check(v *inventory, command profile.Choice, edit ruleEdit) {
 	s := r.holder
 	w, _ := v.choose(s.forRules())
-	now, layers := protectionOf(w.Rule, s.Path), v.originsOf(s)
-	losses := now.LossesSince(r.Expected.Protection)
+	layers := v.originsOf(s)
+	now := v.withSources(protectionOf(w.Rule, s.Path), v.sourceOf("max_stale", s, layers, w.Profile), v.sourceOf("line", s, layers, w.Profile))
+	r.actual = now
+
+	losses := now.LossesSince(v.expectedOf(r))
 	commanded := valuesOf(command.Over(profile.Rule{}))
 	isNew := r.Expected == expectation{}
 
@@ -166,10 +172,39 @@ func (v *inventory) sourceOf(key string, s *stick, layers origins, p profile.Pro
 	case layers.rule[key] != "":
 		rule := v.policy.Rules[layers.ruleAt]
 		return settingSource{Rule: ruleReference{rule.Match, rule.Name}}
-	case p.Name != "" && key != "protocol":
-		return settingSource{Profile: p.Name, Stick: modelOf(s.Candidate)}
+	case p.Name == "" || key == "protocol":
+		return settingSource{}
 	}
-	return settingSource{}
+
+	detected, _ := profile.Find(v.policy.Profiles, s.forRules())
+	hasCustomWiring := !detected.IsBuiltIn && !detected.Line.IsZero() && detected.Line == p.Line // see withWiringOf
+	if key == "line" && hasCustomWiring {
+		p = detected
+	}
+	return settingSource{Profile: p.Name, Stick: modelOf(s.Candidate)}
+}
+
+// withSources returns p with the fields that say where its settings come from.
+func (v *inventory) withSources(p registry.Protection, maxStaleBy, lineBy settingSource) registry.Protection {
+	ofMaxStale, _ := v.profileNamed(maxStaleBy.Profile)
+	ofLine, exists := v.profileNamed(lineBy.Profile)
+
+	p.MaxStaleRadio, p.LineRadio = builtInRadioKind(ofMaxStale), builtInRadioKind(ofLine)
+	p.IsLineForAnyModel = lineBy.Profile == "" || (exists && ofLine.Line.IsZero())
+	return p
+}
+
+// expectedOf returns the protection that a name must have, with its sources.
+func (v *inventory) expectedOf(r *nameRecord) registry.Protection {
+	return v.withSources(r.Expected.Protection, r.Expected.MaxStaleBy, r.Expected.LineBy)
+}
+
+// builtInRadioKind returns the kind of a built-in radio profile, and "" for any other profile.
+func builtInRadioKind(p profile.Profile) string {
+	if p.IsBuiltIn && slices.Contains(radioKinds, p.Kind) {
+		return p.Kind
+	}
+	return ""
 }
 
 // AcceptProtection makes the current settings of one of this host's devices the expected ones, which ends
@@ -204,13 +239,8 @@ func (v *inventory) weakenedProblems() (all []problem.Problem) {
 		}
 
 		layers := v.originsOf(r.holder)
-		restore, alternative := "serialspan publish "+naming.ShellWord(name), ""
+		alternative := ""
 		for _, loss := range r.losses {
-			value := loss.Was
-			if loss.Key == "max_stale" {
-				value = r.Expected.shortestLimit().String()
-			}
-			restore += " --" + strings.ReplaceAll(loss.Key, "_", "-") + " " + naming.ShellWord(value)
 			if layers.rule[loss.Key] != "" && layers.command[loss.Key] == "" {
 				alternative = "edit " + ruleKey(layers.ruleAt) + " or " // an option that overrides the rule is a problem too
 			}
@@ -219,16 +249,40 @@ func (v *inventory) weakenedProblems() (all []problem.Problem) {
 		all = append(all, problem.Problem{
 			Code: problem.DeviceWeakened, Object: "device " + name, Device: name,
 			Cause: "its protection has become weaker: " + LossText(r.losses),
-			Next: "to restore it, " + alternative + "run `" + restore +
-				"`, or to keep the new settings, run `serialspan accept " + naming.ShellWord(name) + "`",
+			Next: "to restore it, " + alternative + RestoreAdvice(name, v.expectedOf(r), r.actual) +
+				", or to keep the new settings, run `serialspan accept " + naming.ShellWord(name) + "`",
 		})
 	}
 	return all
 }
 
+// RestoreAdvice says which command on a device's host restores what now lacks of was. It returns "" if no
+// command can, as for allow. It never advises one model's line settings for another.
+func RestoreAdvice(name string, was, now registry.Protection) string {
+	flags, hint := "", ""
+	for _, loss := range now.LossesSince(was) {
+		switch {
+		case loss.Key == "max_stale":
+			flags += " --max-stale " + shortestLimit(was).String()
+		case loss.Key == "protocol":
+			flags += " --protocol " + naming.ShellWord(loss.Was)
+		case loss.Key == "line" && was.IsLineForAnyModel && now.LineRadio == "":
+			flags += " --line " + naming.ShellWord(loss.Was)
+		case loss.Key == "line":
+			flags += " --line SETTINGS"
+			hint = " with the line settings that this model needs"
+		}
+	}
+
+	if flags == "" {
+		return ""
+	}
+	return "run `serialspan publish " + naming.ShellWord(name) + flags + "`" + hint
+}
+
 // shortestLimit returns the value for --max-stale, which sets both directions, that weakens neither.
-func (e expectation) shortestLimit() time.Duration {
-	limits := []time.Duration{e.MaxStale, e.MaxStaleToDevice}
+func shortestLimit(p registry.Protection) time.Duration {
+	limits := []time.Duration{p.MaxStale, p.MaxStaleToDevice}
 	return slices.Min(slices.DeleteFunc(limits, func(limit time.Duration) bool { return limit <= 0 }))
 }
 

@@ -20,9 +20,15 @@ import (
 )
 
 // TestNamesKeepProtection runs random plugs, moves, replacements, renames, rule edits and restarts. A working name
-// must never be less protected than before, unless a person has asked for that or the status reports it. The
-// test sees only what a user sees: the list of ports, the access checks and the problems.
+// must never be less protected than before, unless a person has asked for that or the status reports it. And
+// harmless steps must raise no problem, and give no device the settings of different equipment. The test sees
+// only what a user sees: the list of ports, the access checks, the problems and the registry entries.
 func TestNamesKeepProtection(t *testing.T) {
+	t.Run("any steps", testAnySteps)
+	t.Run("harmless steps", testHarmlessSteps)
+}
+
+func testAnySteps(t *testing.T) {
 	played := map[string]int{}
 	for seed := range seeds.Few(t, 25) {
 		synctest.Test(t, func(t *testing.T) {

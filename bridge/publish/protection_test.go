@@ -80,7 +80,7 @@ func TestNameKeepsOptions(t *testing.T) {
 		"pulled":           func(s *site) { s.put(0, "") },
 		"moved, restarted": func(s *site) { s.put(1, oldAdapter); s.restart() },
 		"tried elsewhere":  func(s *site) { s.put(1, oldAdapter); s.put(1, "") },
-		"renamed":          func(s *site) { s.publish("lock", "old", profile.Choice{}); s.put(1, oldAdapter) },
+		"renamed, pulled":  func(s *site) { s.publish("lock", "old", profile.Choice{}); s.put(0, "") },
 		"choices lost":     func(s *site) { delete(s.disk, "choices"); s.restart() },
 		"a known spare":    func(s *site) { s.put(2, newAdapter); s.publish(ttyAt(2), "", profile.Choice{}) },
 	} {
@@ -120,10 +120,12 @@ func TestNameKeepsOptions(t *testing.T) {
 		s.publish(ttyAt(0), "lock", lockOptions)
 		s.publish(ttyAt(1), "spare", staleAfter(5*time.Second))
 		s.publish("lock", "old", profile.Choice{})
+		s.put(0, "")
 		if changes := s.publish("spare", "lock", profile.Choice{}).Changes; !changes.Inherited {
 			s.T.Errorf("the changes are %+v, want Inherited", changes)
 		}
 		s.want("lock", "NEW456 9600e71 5s", "max_stale is 5s instead of 1s")
+		s.put(0, oldAdapter)
 		s.want("old", "OLD123 9600e71 1s", "")
 	})
 

@@ -97,9 +97,16 @@ func (v *inventory) profileFor(chosen profile.Rule, c profile.Candidate) (profil
 		return known, ok
 	}
 
-	at := slices.IndexFunc(v.policy.Profiles, func(p profile.Profile) bool { return p.Name == chosen.Profile })
-	if at < 0 {
+	named, ok := v.profileNamed(chosen.Profile)
+	if !ok {
 		v.config.Logger.Warn("rule names an unknown profile", "profile", chosen.Profile)
+	}
+	return named, ok
+}
+
+func (v *inventory) profileNamed(name string) (profile.Profile, bool) {
+	at := slices.IndexFunc(v.policy.Profiles, func(p profile.Profile) bool { return p.Name == name })
+	if at < 0 {
 		return profile.Profile{}, false
 	}
 	return v.policy.Profiles[at], true

@@ -108,6 +108,9 @@ type heldName struct {
 	given     flags // without the name
 	must, may map[*writtenRule]bool
 	isChosen  bool // a command or a rule has spelled it out, so it must pass these on; any other name may
+	// renamed is the last holder if a command has renamed it, or that stick's replacement. While it is plugged in,
+	// only the restrictions pass on.
+	renamed *ownedStick
 }
 
 // sequenceFixture is an owner with its saved state, and a model of its sticks and rules.
@@ -367,6 +370,7 @@ func (h *sequenceFixture) command(s *ownedStick) {
 	}
 	if s.name != "" && s.name != port.Device {
 		h.tell("rename")
+		h.names[s.name].renamed = s
 		if port.Changes.OldName != s.name {
 			h.fail("the rename of %s is reported as %+v", s.name, port.Changes)
 		}
@@ -387,6 +391,11 @@ func (h *sequenceFixture) command(s *ownedStick) {
 		maps.Copy(s.must, old.must)
 		maps.Copy(s.may, old.may)
 		old.given, old.name = flags{}, ""
+		for _, held := range h.names {
+			if held.renamed == old {
+				held.renamed = s
+			}
+		}
 	}
 
 	s.given, s.isUnpublished = said.or(s.given), false
@@ -461,6 +470,11 @@ func (h *sequenceFixture) inherit(s *ownedStick, name string, mayLackSettings bo
 		maps.Copy(s.must, held.must)
 	}
 
+	if old := held.renamed; old != nil && old != s && old.isPlugged {
+		h.tell("no replacement")
+		s.isRenumbered = mayLackSettings
+		return
+	}
 	if held.isChosen && !mayLackSettings {
 		s.given = s.given.or(held.given)
 		return

@@ -1,6 +1,7 @@
 package publish_test
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/configs/profiles"
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
@@ -21,11 +23,31 @@ const radioSerial = "RADIO7"
 
 var radioProfile = profile.Profile{Name: "radio", Kind: "zwave", Matches: []profile.Match{{VID: "1234"}}, MaxStale: 1500 * time.Millisecond}
 
+// radioModel is a Zigbee stick that has a built-in profile.
+type radioModel struct{ vid, pid, product, line string }
+
+// radioModels is indexed by the first three characters of a stick's serial number.
+var radioModels = map[string]radioModel{
+	"SKY": {"10c4", "ea60", "SkyConnect v1.0", "115200n81/rtscts"},
+	"ZBT": {"303a", "4001", "ZBT-2", "460800n81/rtscts"},
+	"SOP": {"10c4", "ea60", "Sonoff Zigbee 3.0 USB Dongle Plus", "115200n81"}, // has the shortest age limit
+	"SOE": {"1a86", "55d4", "SONOFF Zigbee 3.0 USB Dongle Plus V2", "115200n81"},
+}
+
+var zigbeeProfiles = sync.OnceValue(func() []profile.Profile {
+	all, err := profiles.Embedded()
+	if err != nil {
+		panic(err)
+	}
+	return slices.DeleteFunc(all, func(p profile.Profile) bool { return p.Kind != "zigbee" })
+})
+
 // site is a host with four USB sockets, whose state passes through JSON at each restart.
 type site struct {
 	*bridgetest.Fixture
 	sockets [4]string // the serial number of the stick in each
 	rules   []profile.Rule
+	custom  []profile.Profile // as from devices.profiles_dir
 
 	diskMu sync.Mutex
 	disk   map[string][]byte
@@ -62,7 +84,7 @@ func (s *site) config() publish.Config {
 }
 
 func (s *site) policy() profile.Policy {
-	return profile.Policy{Rules: slices.Clone(s.rules), Profiles: []profile.Profile{radioProfile}}
+	return profile.Policy{Rules: slices.Clone(s.rules), Profiles: append(profile.Overlay(zigbeeProfiles(), s.custom), radioProfile)}
 }
 
 // settle waits until no stick waits for its name.
@@ -97,17 +119,23 @@ func (s *site) put(socket int, serial string) {
 
 	var here []profile.Candidate
 	for i, serial := range s.sockets {
-		vid := "0403"
-		if serial == radioSerial {
-			vid = "1234"
-		}
 		if serial != "" {
-			here = append(here, bridgetest.USB(ttyAt(i), vid, "6001", serial, fmt.Sprint("1-", i)))
+			here = append(here, stickAt(i, serial))
 		}
 	}
 	s.Plug(here...)
 	s.Update(s.policy()) // makes the Publisher list the ports
 	s.settle()
+}
+
+func stickAt(socket int, serial string) profile.Candidate {
+	model := cmp.Or(radioModels[serial[:3]], radioModel{vid: "0403", pid: "6001"})
+	if serial == radioSerial {
+		model.vid = "1234"
+	}
+	c := bridgetest.USB(ttyAt(socket), model.vid, model.pid, serial, fmt.Sprint("1-", socket))
+	c.Product = model.product
+	return c
 }
 
 func (s *site) port(is func(client.SerialPort) bool) client.SerialPort {

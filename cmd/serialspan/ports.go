@@ -174,10 +174,14 @@ func (a *app) noteChanges(port client.SerialPort) {
 		a.note("closed the sessions of %s on: %s", changes.OldName, changes.Sessions)
 	}
 
-	if changes.Replaced {
+	switch {
+	case changes.InheritedValues != "" && changes.Replaced:
+		a.note("it replaces the unplugged stick of that name and inherits %s", changes.InheritedValues)
+	case changes.InheritedValues != "":
+		a.note("with the name %s, it inherits %s", port.Device, changes.InheritedValues)
+	case changes.Replaced:
 		a.note("it replaces the unplugged stick of that name and inherits its options and restrictions; \"serialspan ports\" shows them")
-	}
-	if changes.Inherited {
+	case changes.Inherited: // from an older agent
 		a.note("it inherits the options and restrictions that the name %s had before; \"serialspan ports\" shows them", port.Device)
 	}
 

@@ -61,6 +61,10 @@ func Embedded() ([]profile.Profile, error) {
 		}
 		out = append(out, profiles...)
 	}
+
+	for i := range out {
+		out[i].IsBuiltIn = true
+	}
 	return out, profile.CheckSet(out)
 }
 

@@ -3,8 +3,10 @@ package resolver
 import (
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
+	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -103,6 +105,24 @@ func (w weakening) isOf(device registry.Status) bool {
 	return w.now.Owner == device.Owner && w.now.Device.Name == device.Device.Name
 }
 
+// restoreAdvice says what to do on the device's host. This host cannot tell whether the device has a rule there.
+func (w weakening) restoreAdvice() string {
+	d := w.now.Device
+	var steps []string
+	if slices.ContainsFunc(w.losses, func(l registry.Loss) bool { return l.Key == "allow" }) { // no command sets it
+		match := "match: " + profile.MatchOf(profile.Candidate{Path: d.Hardware.Path, Hardware: d.Hardware}, !d.HasUniqueSerial()).YAML()
+		if profile.IsGateway(d.Hardware.Path) {
+			match = "connect: " + strconv.Quote(d.Hardware.Path)
+		}
+		steps = append(steps, "set allow in a rule (if the device has none, add one with "+match+")")
+	}
+
+	if command := publish.RestoreAdvice(d.Name, w.was.Protection, d.Protection); command != "" {
+		steps = append(steps, command)
+	}
+	return strings.Join(steps, " and ")
+}
+
 // weakenings returns the weakenings in the order of their queries.
 func (r *Resolver) weakenings() (all []weakening) {
 	expected := r.protections.Get()
@@ -144,10 +164,6 @@ func (r *Resolver) weakenedProblem(w weakening) problem.Problem {
 		cause = "its protection has become weaker since " + host + " lost its state or was restored from a backup"
 	}
 
-	var keys []string
-	for _, loss := range w.losses {
-		keys = append(keys, loss.Key)
-	}
 	query := name
 	if len(r.config.Registry.Named(name)) > 1 {
 		query += "@" + w.now.Owner.String()
@@ -156,7 +172,7 @@ func (r *Resolver) weakenedProblem(w weakening) problem.Problem {
 	return problem.Problem{
 		Code: problem.DeviceWeakened, Object: "device " + name + "@" + host,
 		Cause: cause + ": " + publish.LossText(w.losses),
-		Next: "to restore it, set " + strings.Join(keys, " and ") + " in the device's rule on " + host +
+		Next: "to restore it on " + host + ", " + w.restoreAdvice() +
 			", or to keep the new settings, run `serialspan accept " + naming.ShellWord(query) + "` here",
 		Actions: []problem.Action{control.AcceptAction(name, w.now.Owner)},
 	}

@@ -174,3 +174,65 @@ func TestWeakerProtection(t *testing.T) {
 		u.want("")
 	})
 }
+
+// radio returns the protection that a built-in radio profile gives to a stick on the host with this record.
+func radio(record uint32, kind, line string, limit time.Duration) registry.Protection {
+	return registry.Protection{Record: record, Line: line, LineRadio: kind, MaxStaleToDevice: limit, MaxStaleRadio: kind}
+}
+
+// A radio stick on another host replaces one of a different model.
+func TestReplacedRadioProfile(t *testing.T) {
+	const lostLimit, lostLine = "max_stale is 9s instead of 6s", "line is 460800n81 instead of 115200n81"
+	older, newer := radio(1, "zigbee", "115200n81", 6*time.Second), radio(2, "zigbee", "460800n81", 9*time.Second)
+	ruled := older
+	ruled.LineRadio, ruled.IsLineForAnyModel = "", true
+
+	for title, test := range map[string]struct {
+		was, now registry.Protection
+		losses   string
+	}{
+		"the same kind":          {older, newer, ""},
+		"a different kind":       {radio(1, "thread", "115200n81", 6*time.Second), newer, lostLimit + ", and " + lostLine},
+		"a line from a rule":     {ruled, newer, lostLine},
+		"the old owner is 0.9.0": {radio(1, "", "115200n81", 6*time.Second), newer, lostLimit + ", and " + lostLine},
+		"the new owner is 0.9.0": {older, radio(2, "", "460800n81", 9*time.Second), lostLimit + ", and " + lostLine},
+	} {
+		t.Run(title, func(t *testing.T) {
+			u := newLockUser(t, test.was)
+			u.want("") // the source must survive a restart
+			u.moveTo(1, "B77Q2M", test.now)
+			u.accept()
+			u.want(test.losses)
+
+			for _, p := range u.Problems() {
+				if strings.Contains(p.Next, "115200") {
+					t.Errorf("the advice is %q, want it without the old model's line settings", p.Next)
+				}
+			}
+		})
+	}
+}
+
+// The advice works whether or not the device has a rule on its new host.
+func TestAdviceNeedsNoRule(t *testing.T) {
+	const (
+		command = "run `serialspan publish lock --max-stale 1s --protocol modbus --line 9600n81`"
+		rule    = `set allow in a rule (if the device has none, add one with match: {vid: "0403", pid: "6001", serial: "A53X7K"})`
+	)
+	was := strong
+	was.Protocol, was.IsLineForAnyModel = "modbus", true
+	unrestricted := was
+	unrestricted.IsRestricted = false
+
+	for want, now := range map[string]registry.Protection{
+		command:                  {Record: 2, Line: "115200n81", IsRestricted: true},
+		rule:                     unrestricted,
+		rule + " and " + command: {Record: 2, Line: "115200n81"},
+	} {
+		u := newLockUser(t, was)
+		u.moveTo(1, "A53X7K", now)
+		if all := u.Problems(); len(all) != 1 || !strings.Contains(all[0].Next, ", "+want+", or to keep") {
+			t.Errorf("the problems are %+v, want one that advises %q", all, want)
+		}
+	}
+}
