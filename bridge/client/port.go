@@ -81,6 +81,10 @@ type PortEvent struct {
 	Line      line.Settings
 	Known, On line.ModemLines
 	Text      string
+	// Answered means that the bytes of a gap with ToDevice have probably arrived. They had all left the driver, and
+	// the device sent something after the last write, before it was disconnected. A board does that when it is told
+	// to restart. Losses still counts the bytes. Answered is never set if the device's host runs 0.9.0 or older.
+	Answered bool
 }
 
 // modemTimeout is how long Modem waits for the first state of the modem lines.
@@ -404,7 +408,7 @@ var (
 // before Apply receives the control.
 func (s portSink) ControlArrived(c session.Control) {
 	if c.Kind == session.KindLoss {
-		s.port.reportGap(PortEvent{ToDevice: true, Lost: c.Lost, Unknown: c.Unknown})
+		s.port.reportGap(PortEvent{ToDevice: true, Lost: c.Lost, Unknown: c.Unknown, Answered: c.Bits&link.LossAnswered != 0})
 	}
 	s.mu.Lock()
 	s.changed.Broadcast()

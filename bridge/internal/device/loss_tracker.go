@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/serialspan/serialspan/bridge/internal/incident"
+	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
@@ -49,6 +50,9 @@ func (l *lease) notifyLoss(c session.Control) {
 		if joins {
 			c.Lost += n.Lost
 			c.Unknown = c.Unknown || n.Unknown
+			if c.Kind == session.KindLoss {
+				c.Bits &= n.Bits // link.LossAnswered must hold for all the bytes
+			}
 		}
 		return joins || n.end <= acked
 	})
@@ -92,17 +96,23 @@ func (l *lease) deliver(p []byte, total uint64) {
 
 // notifyWritersOfLoss counts n bytes that the port has accepted and may never send. It is unknown which writer
 // wrote them, so every writer is notified of all n. If there is no writer, the bytes came from a program that has
-// left.
-func (c *core) notifyWritersOfLoss(n uint64) {
+// left. wasAnswered sets link.LossAnswered.
+func (c *core) notifyWritersOfLoss(n uint64, wasAnswered bool) {
 	// With a Modbus TCP server, programs get the outcome of each request instead.
 	if n == 0 || c.spec().isModbusServer() {
 		return
 	}
+
+	loss := session.Control{Kind: session.KindLoss, Lost: n}
+	if wasAnswered {
+		loss.Bits = link.LossAnswered
+	}
+
 	writers, _ := splitByAccess(c.leases.all())
 	for _, l := range writers {
 		l.report(incident.Lost(incident.ToDevice, n, ""))
 		l.lost.Add(n) // removePort has already counted one gap for both directions
-		l.notifyLoss(session.Control{Kind: session.KindLoss, Lost: n})
+		l.notifyLoss(loss)
 	}
 	if len(writers) == 0 {
 		c.leases.countEndedGap(n)

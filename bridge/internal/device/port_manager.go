@@ -218,7 +218,7 @@ func (m *portManager) removePort(ctx context.Context, port slot.Port, why error)
 			l.gaps.Add(1)
 		}
 		if isOrderly {
-			m.notifyWritersOfLoss(uint64(unsent))
+			m.notifyWritersOfLoss(uint64(unsent), false)
 		}
 	}
 
@@ -228,7 +228,7 @@ func (m *portManager) removePort(ctx context.Context, port slot.Port, why error)
 
 	isDrained := errors.Is(why, errStalled)
 	if uncertain := m.slot.Remove(); !isOrderly && !isDrained {
-		m.notifyWritersOfLoss(uncertain)
+		m.notifyWritersOfLoss(uncertain, m.slot.WasAnswered())
 	}
 }
 

@@ -55,6 +55,7 @@ func (m *pump) run(ctx context.Context, port slot.Port, opens int64) error {
 		n, err := read(buf)
 		if n > 0 {
 			total := m.fromPort.Add(uint64(n))
+			m.slot.NoteReceived(port)
 			m.silence.noteBytes()
 			m.zigbeeRun.checkRestart(buf[:n])
 			m.history.Add(capture.Event{Kind: capture.FromDevice, Data: buf[:n]})

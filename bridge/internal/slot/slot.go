@@ -40,6 +40,7 @@ type Slot struct {
 	lastProgress     time.Time // when the port last accepted a byte, or when Put was called
 	written, settled uint64    // bytes that the port has accepted, and how many of them have certainly been sent
 	leftDriver       uint64    // how many of the written bytes had left the driver at the last poll
+	response         response  // what the device has sent since the last write
 	timer            *time.Timer
 	ticking          bool
 }
@@ -86,6 +87,7 @@ func (s *Slot) Put(port Port, lost func()) {
 	s.written = 0
 	s.settled = 0
 	s.leftDriver = 0
+	s.response = noResponse
 	s.wakeLocked()
 }
 
@@ -356,7 +358,10 @@ func (s *Slot) finish(w *Writer, port Port, n int, expired <-chan struct{}, err 
 	}
 
 	if s.port != port {
-		s.written += uint64(max(n, 0))
+		if n > 0 {
+			s.written += uint64(n)
+			s.response = noResponse
+		}
 		return
 	}
 	s.countLocked(n)
@@ -384,6 +389,7 @@ func (s *Slot) countLocked(n int) {
 	}
 	s.written += uint64(n)
 	s.lastProgress = time.Now()
+	s.response = noResponse
 	if _, ok := s.port.(Queuer); !ok {
 		s.settled = s.written // a PTY or a test's port has no driver that could lose them
 		return

@@ -135,7 +135,8 @@ func Run(ctx context.Context, agent *client.Client, name string, config Config) 
 	return c.checkInputArrived()
 }
 
-// checkInputArrived returns an error if piped input was lost. A person at a terminal has seen a message instead.
+// checkInputArrived returns an error if piped input may have been lost. A person at a terminal has seen a message
+// instead. It only warns about input that the device has answered, or a script would repeat a command such as "reboot".
 func (c *console) checkInputArrived() error {
 	lost := c.device.losses()
 	advice := fmt.Sprintf("run `serialspan events %s` to see why, and check the device before you send it again", naming.ShellWord(c.device.name))
@@ -143,10 +144,13 @@ func (c *console) checkInputArrived() error {
 	switch {
 	case c.device.waits || c.sent.Load() == 0:
 		return nil
-	case lost.ToDevice > 0:
+	case lost.ToDevice > c.answered.Load():
 		return client.Errorf(client.Failed, advice, "up to %s of the input did not reach device %q", output.Size(lost.ToDevice), c.device.name)
 	case c.mayHaveLostInput.Load():
 		return client.Errorf(client.Failed, advice, "the session with device %q had a gap, so some of the input may be lost", c.device.name)
+	case lost.ToDevice > 0:
+		c.show(fmt.Sprintf("warning: device %q responded and then disconnected; the input has probably arrived, so check the device before you send it again",
+			c.device.name))
 	}
 	return nil
 }
@@ -203,7 +207,8 @@ type console struct {
 	backlog             *backlog // nil without a terminal, or without pauses
 
 	opened           time.Time
-	mayHaveLostInput atomic.Bool // a gap of unknown size concerned bytes for the device
+	mayHaveLostInput atomic.Bool   // a gap of unknown size concerned bytes for the device
+	answered         atomic.Uint64 // bytes that count as lost, but have probably arrived; see client.PortEvent.Answered
 
 	sent, received atomic.Uint64 // bytes
 	discarded      atomic.Uint64 // typed bytes that were discarded since the device was last connected

@@ -18,6 +18,9 @@ func (c *console) note(e client.PortEvent) {
 	if e.Kind == client.PortGap && e.ToDevice && e.Unknown {
 		c.mayHaveLostInput.Store(true)
 	}
+	if e.Kind == client.PortGap && e.Answered {
+		c.answered.Add(e.Lost)
+	}
 	if e.Kind == client.PortWaiting {
 		if c.device.waits {
 			c.device.replace(nil, client.Errorf(client.Busy, "", "%s", e.Text))
@@ -195,5 +198,9 @@ func gapText(e client.PortEvent) string {
 	case e.Unknown:
 		count = fmt.Sprintf("%d bytes or more", e.Lost)
 	}
-	return fmt.Sprintf("gap: %s %s the device were lost, after byte %d of its output", count, what, e.Offset)
+	verb := "were lost"
+	if e.Answered {
+		verb = "may have been lost"
+	}
+	return fmt.Sprintf("gap: %s %s the device %s, after byte %d of its output", count, what, verb, e.Offset)
 }
