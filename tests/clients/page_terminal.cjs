@@ -24,6 +24,7 @@ const click = (name) => page.getByRole("button", { name, exact: true }).click();
 const rows = (hasText) => page.locator(".terminal-grid > div").filter({ hasText });
 const shows = (text) => rows(text).first().waitFor();
 const says = (text) => page.locator(".monitor").getByText(text).filter({ visible: true }).first().waitFor();
+const hasFocus = (locator) => locator.evaluate((node) => node === document.activeElement);
 const file = (name) => fs.readFileSync(`${home}/${name}`, "utf8");
 const prompt = () => rows(/\S/).last().filter({ hasText: /\$\s*$/ }).waitFor();
 
@@ -47,6 +48,19 @@ async function run(command) {
 async function enableSending() {
   await click("Enable sending");
   await page.getByLabel("Terminal input").waitFor();
+}
+
+async function enableSendingByKeyboard() {
+  await press("Shift+Tab", "Tab");
+  assert(await hasFocus(page.getByRole("button", { name: "Enable sending" })), "Shift-Tab and Tab did not reach the button");
+  await press("Space");
+  await page.getByLabel("Terminal input").waitFor();
+}
+
+// isSwallowed reports whether the screen keeps a key from the browser.
+function isSwallowed(key) {
+  return page.getByRole("application").evaluate(
+    (screen, key) => !screen.dispatchEvent(new KeyboardEvent("keydown", { ...key, cancelable: true })), key);
 }
 
 async function paste(text) {
@@ -108,6 +122,19 @@ const scenes = {
     await page.getByRole("application").click();
     await type(`${await page.locator(".terminal code").innerText()}; printf '%0100d\\n' 7\n`);
     await shows(/^0{99}7$/);
+  },
+
+  async escapeAfterClickOnMargin() {
+    const address = page.url();
+    await page.mouse.click(2, 400);
+    assert(await hasFocus(page.locator("body")));
+    await press("Escape");
+    assert.equal(await page.evaluate(() => document.location.href), address);
+
+    await page.getByRole("application").click();
+    await type("echo $((4+4))still\n");
+    await shows(/^8still$/);
+    await prompt();
   },
 
   async top() {
@@ -187,8 +214,15 @@ const scenes = {
     await says("Watching will resume"); // the outage has outlasted the hold time
     await step("restore");
     await says("Enable sending");
-    await type("dd");
-    await enableSending();
+    for (const key of ["Tab", "Space", "Tab", "Enter", "Escape", "d", "d"]) {
+      await press(key);
+      assert(await hasFocus(page.getByRole("application")), `${key} has left the screen while sending was off`);
+    }
+    for (const key of [{ key: "f", ctrlKey: true }, { key: "r", metaKey: true }, { key: "F5" }, { key: "PageUp" }]) {
+      assert(!(await isSwallowed(key)), `the browser did not get ${JSON.stringify(key)}`);
+    }
+    assert(await isSwallowed({ key: "/" })); // Firefox would start a search
+    await enableSendingByKeyboard();
 
     await type("A, and after");
     await shows('echo "typed before" # a comment, and after');

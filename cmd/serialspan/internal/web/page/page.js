@@ -622,6 +622,7 @@ main.addEventListener('focusin', e => {
 });
 addEventListener('keydown', e => {
 	if (monitorContainer.contains(e.target) || document.querySelector('dialog[open]')) return;
+	if (window.serialMonitor?.active()) return; // after a click on the margin, Escape may still be meant for the device
 	if (e.key === 'Escape' && wanted()) location.hash = '';
 });
 document.addEventListener('visibilitychange', connect);

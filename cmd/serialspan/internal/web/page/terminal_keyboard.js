@@ -9,6 +9,7 @@ window.TerminalKeyboard = (() => {
 
 	const [pasteStart, pasteEnd] = ['\x1b[200~', '\x1b[201~'];
 	const cutPasteNotice = 'The paste was cut short. If the device ignores your keys, press Ctrl-C.';
+	const discardedKeysNotice = 'Your keys are not sent until you enable sending. To reach that button, press Shift-Tab and then Tab.';
 	// A phone's keyboard holds back, shows and learns each word, except in a password field.
 	const [inputTag, inputKind] = matchMedia('(pointer: coarse)').matches ? ['input', {type: 'password'}] : ['textarea', {rows: 1}];
 
@@ -45,6 +46,9 @@ window.TerminalKeyboard = (() => {
 		if (key === 'Tab') return shiftKey;
 		return ctrlKey && shiftKey && /^\p{L}$/u.test(key);
 	}
+
+	// isShortcut reports whether the browser may have a command for a key, such as Ctrl-F, F5 or PageUp.
+	const isShortcut = e => isForBrowser(e) || e.ctrlKey || e.altKey || /^(F\d+|PageUp|PageDown)$/.test(e.key);
 
 	return class {
 		input = element(inputTag, {
@@ -95,6 +99,8 @@ window.TerminalKeyboard = (() => {
 
 		setEnabled(isEnabled) {
 			this.isEnabled = isEnabled;
+			// The screen swallows Tab. So that Tab can still reach the button that enables sending, it skips the screen.
+			this.terminal.output.tabIndex = isEnabled ? 0 : -1;
 			if (isEnabled) {
 				this.terminal.keysNotice.textContent = '';
 				return;
@@ -119,9 +125,8 @@ window.TerminalKeyboard = (() => {
 				this.input.focus({preventScroll: true}); // only the field receives composed text
 				return;
 			}
-			const isTyping = e.key.length === 1 || e.key === 'Enter';
-			if (!this.isEnabled && isTyping) this.terminal.keysNotice.textContent = 'Your keys are not sent until you enable sending.';
-			if (!this.isEnabled || e.isComposing || isForBrowser(e)) return;
+			if (!this.isEnabled) return this.discardKey(e);
+			if (e.isComposing || isForBrowser(e)) return;
 
 			const text = encode(e, this.terminal.state?.app_keys);
 			if (text !== undefined) {
@@ -130,6 +135,14 @@ window.TerminalKeyboard = (() => {
 			} else if (e.key.length === 1 || e.key === 'Dead') {
 				this.input.focus({preventScroll: true});
 			}
+		}
+
+		// discardKey handles a key while sending is off. The user may not have noticed an outage. Tab and Space would then
+		// enable sending, and the device would run a command with a part missing.
+		discardKey(e) {
+			const isTyping = e.key.length === 1 || e.key === 'Enter' || (e.key === 'Tab' && !e.shiftKey);
+			if (isTyping) this.terminal.keysNotice.textContent = discardedKeysNotice;
+			if (!isShortcut(e)) e.preventDefault();
 		}
 
 		handleText() {
