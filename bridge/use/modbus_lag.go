@@ -29,6 +29,8 @@ type lagWatch struct {
 	timer      *time.Timer // calls settle; created when first needed
 	isReported bool
 	isStopped  bool
+	// wasInputHidden is true if settle last failed to see the program's input, as on a PTY in exclusive mode.
+	wasInputHidden bool
 }
 
 // noteRequest must be called before a request that expects a response is passed to the link.
@@ -80,14 +82,16 @@ func (w *lagWatch) settleAfterLocked(d time.Duration) {
 // response without sending another request is in step.
 func (w *lagWatch) settle() {
 	began := time.Now()
-	isEmpty := false
+	isEmpty, isHidden := false, false
 	if input, ok := w.use.programSink.(inputInspector); ok {
 		n, isBusy, isVisible := input.Unread()
 		isEmpty = isVisible && !isBusy && n == 0
+		isHidden = !isVisible
 	}
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.wasInputHidden = isHidden
 	if isEmpty && w.lag.IsIdleSince(began.Add(-consumer.Reaction)) {
 		w.lag.NoteEmptyInput()
 	}
@@ -127,7 +131,8 @@ func (w *lagWatch) stop() {
 func (w *lagWatch) reportLocked() {
 	isBehind := w.lag.IsBehind() && !w.isStopped
 	if isBehind || w.isReported {
-		consumer.SetOutOfStep(w.use.requests.Record, isBehind)
+		_, canInspect := w.use.programSink.(inputInspector)
+		consumer.SetOutOfStep(w.use.requests.Record, isBehind, !canInspect || w.wasInputHidden)
 		w.use.problems.check()
 	}
 	w.isReported = isBehind

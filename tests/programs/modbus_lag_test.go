@@ -2,6 +2,7 @@ package programs
 
 import (
 	"io"
+	"net"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -23,7 +24,7 @@ import (
 // until the program closes its port, and after a second outage, until the user follows the advice.
 func TestModbusOutOfStep(t *testing.T) {
 	t.Parallel()
-	for _, way := range []string{"pty", "go"} {
+	for _, way := range []string{"pty", "go", "unix"} {
 		t.Run(way, func(t *testing.T) {
 			t.Parallel()
 			testOutOfStep(t, way)
@@ -41,7 +42,11 @@ func testOutOfStep(t *testing.T, way string) {
 	})
 	server.WaitDevice("meter")
 	link := filepath.Join(server.Dir, "meter")
-	server.MustRun("attach", "meter", "--pty", link)
+	if way == "unix" {
+		server.MustRun("attach", "meter", "--unix", link)
+	} else {
+		server.MustRun("attach", "meter", "--pty", link)
+	}
 	go func() { // returns when the test closes the unit
 		for {
 			if _, err := io.ReadFull(unit, make([]byte, len(request))); err != nil {
@@ -55,7 +60,14 @@ func testOutOfStep(t *testing.T, way string) {
 		if way == "pty" {
 			return lab.OpenTTY(t, link)
 		}
-		port, err := server.Client().OpenPort(t.Context(), "meter", client.PortOptions{})
+
+		var port io.ReadWriteCloser
+		var err error
+		if way == "unix" {
+			port, err = net.Dial("unix", link)
+		} else {
+			port, err = server.Client().OpenPort(t.Context(), "meter", client.PortOptions{})
+		}
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -91,6 +103,10 @@ func testOutOfStep(t *testing.T, way string) {
 
 	port := open()
 	fallBehind(port)
+	status, isInputHidden := server.MustRun("status", "--json"), way == "unix"
+	if strings.Contains(status, "long timeout may be unaffected") != isInputHidden {
+		t.Errorf("the status is %s, want a remark about long timeouts: %v", status, isInputHidden)
+	}
 	if way == "pty" {
 		// Linux keeps a PTY's input across a close. If the agent misses that close, the program is still behind.
 		wait.Until(t, "three late responses", func() bool { return unreadBytes(t, port) == 3*len(response) })

@@ -43,6 +43,7 @@ type Record struct {
 	impatientWait                   time.Duration // how long the last impatient program waited
 	isRTU                           bool          // at wrongWayAt, a program sent RTU to a Modbus TCP port, not the reverse
 	outOfStepAt                     time.Time     // when SetOutOfStep last confirmed the problem; zero if it has ended
+	isInputHidden                   bool          // at outOfStepAt, it was unknown what the program had read
 
 	// failingSince and failedAt are the times of the first and the last of the consecutive failures. failingSince is
 	// zero if requests are not failing.
@@ -125,11 +126,12 @@ func (r *Record) NoteWrongWay(expected Way) {
 	r.isRTU = expected == Numbered
 }
 
-// SetOutOfStep records whether the program on a plain device is behind its responses. It is not a method, because
-// package use exports Record.
-func SetOutOfStep(r *Record, isBehind bool) {
+// SetOutOfStep records whether the program on a plain device is behind its responses. If its input is hidden, a
+// program that has waited for a delayed response looks the same. It is not a method, because package use exports Record.
+func SetOutOfStep(r *Record, isBehind, isInputHidden bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.isInputHidden = isInputHidden
 	r.outOfStepAt = time.Time{}
 	if isBehind {
 		r.outOfStepAt = time.Now()
@@ -166,9 +168,13 @@ func (r *Record) Problem() problem.Problem {
 	failsLong := !r.failingSince.IsZero() && isRecent(r.failedAt) && r.failedAt.Sub(r.failingSince) >= modbus.FailingLimit
 	switch {
 	case !r.outOfStepAt.IsZero() && plain.Name != "":
+		cause := "an outage or a slow unit has delayed a Modbus response, so its program may now be reading wrong values with valid CRCs"
+		if r.isInputHidden {
+			cause += " (a program with a long timeout may be unaffected)"
+		}
 		return problem.Problem{
 			Code:  problem.ModbusOutOfStep,
-			Cause: "an outage or a slow unit has delayed a Modbus response, so its program may now be reading wrong values with valid CRCs",
+			Cause: cause,
 			// The setting cannot remove an old response from a socket or a Go port.
 			Next: "restart the program after this change: " + plain.advice(),
 		}
