@@ -85,6 +85,9 @@ type PortEvent struct {
 	// the device sent something after the last write, before it was disconnected. A board does that when it is told
 	// to restart. Losses still counts the bytes. Answered is never set if the device's host runs 0.9.0 or older.
 	Answered bool
+	// BothWays means that a gap without ToDevice may also have lost bytes for the device, because the device's host
+	// does not know how the last session ended. Its agent may have crashed.
+	BothWays bool
 }
 
 // modemTimeout is how long Modem waits for the first state of the modem lines.
@@ -419,7 +422,7 @@ func (s portSink) ControlArrived(c session.Control) {
 // Apply implements link.Sink. It reports gaps in the received data, because their position in the stream matters.
 func (s portSink) Apply(_ context.Context, c session.Control) {
 	if c.Kind == session.KindGap {
-		s.port.reportGap(PortEvent{Lost: c.Lost, Unknown: c.Unknown})
+		s.port.reportGap(PortEvent{Lost: c.Lost, Unknown: c.Unknown, BothWays: c.Unknown && c.Bits&session.GapBothWays != 0})
 	}
 }
 

@@ -322,7 +322,7 @@ func TestPortGapOfLostSession(t *testing.T) {
 			}
 			f.RestartOwner(publish.Config{})
 			f.Set(func() { f.Down = false })
-		}, []client.PortEvent{{ToDevice: true, Lost: 4}, {Unknown: true}}},
+		}, []client.PortEvent{{ToDevice: true, Lost: 4}, {Unknown: true, BothWays: true}}}, // this owner stores no ended sessions
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

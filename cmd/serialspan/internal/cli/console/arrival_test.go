@@ -13,6 +13,7 @@ func TestPipedInputArrived(t *testing.T) {
 	lost := client.PortEvent{ToDevice: true, Lost: 1}
 	unknown := client.PortEvent{ToDevice: true, Unknown: true}
 	reopened := client.PortEvent{Unknown: true} // only output is missing
+	crashed := client.PortEvent{Unknown: true, BothWays: true}
 
 	for name, test := range map[string]struct {
 		gaps         []client.PortEvent
@@ -22,6 +23,7 @@ func TestPipedInputArrived(t *testing.T) {
 		"a gap in the output":        {gaps: []client.PortEvent{reopened}},
 		"answered":                   {gaps: []client.PortEvent{answered}, warns: true},
 		"answered twice":             {gaps: []client.PortEvent{answered, reopened, answered}, warns: true},
+		"the owner crashed":          {gaps: []client.PortEvent{crashed}, fails: true},
 		"not answered":               {gaps: []client.PortEvent{lost}, fails: true},
 		"lost, then answered":        {gaps: []client.PortEvent{lost, answered}, fails: true},
 		"answered, then lost":        {gaps: []client.PortEvent{answered, lost}, fails: true},

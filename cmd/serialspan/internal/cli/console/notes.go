@@ -15,7 +15,7 @@ import (
 // note queues a port event, to be shown between the device's bytes. It does not block: if the terminal is stuck,
 // events are dropped. The status line still counts all gaps.
 func (c *console) note(e client.PortEvent) {
-	if e.Kind == client.PortGap && e.ToDevice && e.Unknown {
+	if e.Kind == client.PortGap && e.Unknown && (e.ToDevice || e.BothWays) {
 		c.mayHaveLostInput.Store(true)
 	}
 	if e.Kind == client.PortGap && e.Answered {
