@@ -15,8 +15,11 @@ import (
 // note queues a port event, to be shown between the device's bytes. It does not block: if the terminal is stuck,
 // events are dropped. The status line still counts all gaps.
 func (c *console) note(e client.PortEvent) {
-	if e.Kind == client.PortGap && e.ToDevice && e.Unknown {
+	if e.Kind == client.PortGap && e.Unknown && (e.ToDevice || e.BothWays) {
 		c.mayHaveLostInput.Store(true)
+	}
+	if e.Kind == client.PortGap && e.Answered {
+		c.answered.Add(e.Lost)
 	}
 	if e.Kind == client.PortWaiting {
 		if c.device.waits {
@@ -195,5 +198,9 @@ func gapText(e client.PortEvent) string {
 	case e.Unknown:
 		count = fmt.Sprintf("%d bytes or more", e.Lost)
 	}
-	return fmt.Sprintf("gap: %s %s the device were lost, after byte %d of its output", count, what, e.Offset)
+	verb := "were lost"
+	if e.Answered {
+		verb = "may have been lost"
+	}
+	return fmt.Sprintf("gap: %s %s the device %s, after byte %d of its output", count, what, verb, e.Offset)
 }
