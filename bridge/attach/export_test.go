@@ -52,14 +52,26 @@ func RemoveNewerFields(memory *os.File) error {
 }
 
 // HasQueuedControl reports whether the session of a PTY holds anything besides bytes, such as a program's close.
-func (a *Attacher) HasQueuedControl(id string) bool {
+func (a *Attacher) HasQueuedControl(id string) bool { return a.CountControls(id) > 0 }
+
+// CountControls returns how many controls the session of a PTY has queued so far.
+func (a *Attacher) CountControls(id string) uint64 {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
 	l := a.attachments[id].side.(*ptyport.Port).Terminal.Use().Link()
 	queued, _ := l.Offsets()
 	stats, _ := l.View()
-	return queued > stats.Sent
+	return queued - stats.Sent
+}
+
+// IsAcknowledged reports whether the owner has acknowledged everything in the session of a PTY.
+func (a *Attacher) IsAcknowledged(id string) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	queued, acked := a.attachments[id].side.(*ptyport.Port).Terminal.Use().Link().Offsets()
+	return acked == queued
 }
 
 // MarkOpened makes the record of a clean shutdown say that the open of the current program was reported.

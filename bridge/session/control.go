@@ -49,6 +49,11 @@ const (
 	// is waiting for a last response. The owner then ends the session as soon as another consumer wants
 	// the device. KindListens with Bits 0 cancels this.
 	KindListens Kind = 20
+
+	// KindFlushed is sent by the consumer when its program has flushed its output on a PTY, where it may have
+	// meant to drain the bytes first. So this is a hint that discards nothing. The owner may conclude that the
+	// flow control is wrong, and give the earlier bytes less time than MaxFlowPause.
+	KindFlushed Kind = 21
 )
 
 // MaxFlowPause is how long the bytes of a closed program may wait without progress while flow control has paused the

@@ -18,6 +18,7 @@ import (
 // flowPause is what a device's settings know about its flow control.
 type flowPause struct {
 	writtenBefore atomic.Uint64 // value of core.toPort when the flow control was set
+	flushedUntil  atomic.Uint64 // value of core.toPort at the end of the last session whose bytes were flushed
 	linesWaiting  atomic.Int32  // number of changes of the line settings that wait for a long pause
 }
 
@@ -29,17 +30,26 @@ func (s *settings) mayPause() bool {
 // hasUsedFlow reports whether the device has accepted bytes under the current flow control. If not, the flow control
 // may be wrong, and the program must be able to change it.
 func (s *settings) hasUsedFlow(port slot.Port) bool {
-	sent := int64(s.toPort.Load()-s.pause.writtenBefore.Load()) - int64(queued(port))
+	sent := s.sentWithFlow(port)
 	if s.inForce().Flow == line.FlowRTSCTS {
 		return sent > driverChunk // a chip takes this much from its driver even if CTS is not connected
 	}
 	return sent > 0
 }
 
+// sentWithFlow returns how many bytes have left the driver under the current flow control.
+func (s *settings) sentWithFlow(port slot.Port) int64 {
+	return int64(s.toPort.Load()-s.pause.writtenBefore.Load()) - int64(queued(port))
+}
+
 // prepareLine is like settings.prepareLine, but first gives an earlier session's bytes the rest of their time, if an
 // XOFF may be holding them back in the driver.
 func (w *writer) prepareLine(open session.Open, log *slog.Logger) {
 	port := w.slot.Current()
+	if _, wanted := w.settings.linesOf(open); w.mayPause() && wanted != w.settings.inForce() {
+		w.dropEarlierFlushed(port, log)
+	}
+
 	earlier, left := queued(port), session.MaxFlowPause-w.slot.SinceWrite()
 	mayBePaused := earlier > 0 && left > 0 && w.mayPause() && w.settings.inForce().Flow == line.FlowXONXOFF
 	respectsPause := mayBePaused && !w.lease.isTakeover
@@ -90,7 +100,7 @@ func (w *writer) stuckAfter() time.Duration {
 // drainAtClose is the patience of a drain that is a program's close, or comes after it. As long as the program has its
 // port open, the drain keeps its usual limit.
 func (w *writer) drainAtClose(stalled time.Duration) bool {
-	return w.programClosed.Load() && w.mayPause() && stalled < session.MaxFlowPause
+	return w.programClosed.Load() && w.mayPause() && stalled < session.MaxFlowPause && !w.givesWay()
 }
 
 // drainOnly carries out a drain that no change follows. If the pause outlasts it, the bytes stay in the driver, where
@@ -102,7 +112,7 @@ func (w *writer) drainOnly(ctx context.Context) {
 }
 
 // drainForLine waits until new line settings cannot overtake earlier bytes. As on a local port, it waits for as long
-// as flow control holds them back, unless the program has closed and others are waiting.
+// as flow control holds them back, unless the program has flushed them, or has closed and others are waiting.
 func (w *writer) drainForLine(ctx context.Context) {
 	port := w.slot.Current()
 	if port == nil || !w.mayPause() {
@@ -110,13 +120,17 @@ func (w *writer) drainForLine(ctx context.Context) {
 		return
 	}
 
+	w.dropEarlierFlushed(port, w.log)
+
 	chip := whileSending
-	if w.settings.hasUsedFlow(port) && !w.isBehindEarlierSession(port) {
+	if w.settings.hasUsedFlow(port) && !w.isBehindEarlierSession(port) && !w.isFlushed(port) {
 		chip = likeDriver
 	}
 	isShown := false
 	w.drain(ctx, chip, func(stalled time.Duration) bool {
 		switch {
+		case w.isFlushed(port):
+			return false
 		case w.isBehindEarlierSession(port):
 			return !w.lease.isTakeover && w.drainAtClose(stalled)
 		case !w.settings.hasUsedFlow(port):
@@ -132,6 +146,9 @@ func (w *writer) drainForLine(ctx context.Context) {
 
 	if isShown {
 		w.noteLineWaits(-1)
+	}
+	if ctx.Err() == nil && queued(port) > 0 && w.givesWay() {
+		w.dropPending(0)
 	}
 }
 

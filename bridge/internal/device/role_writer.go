@@ -21,6 +21,7 @@ type writer struct {
 	hasAssist     bool        // the writer is part of an assistant
 	writtenBefore uint64      // value of core.toPort when the session began
 	pauseEnd      *time.Timer // ends an XOFF from before the session, or nil; see prepareLine
+	flush         flushMark   // the bytes that the program has flushed
 	inBreak       atomic.Bool // the consumer has started a break and not ended it
 	programClosed atomic.Bool // the consumer's program has closed its port
 	blocksOthers  atomic.Bool // the program has closed its port, and other consumers are waiting for the device
@@ -29,7 +30,10 @@ type writer struct {
 func newWriter(r reader) *writer {
 	to := r.slot.NewWriter()
 	to.Slept = r.config.Slept
-	return &writer{reader: r, out: to, writtenBefore: r.toPort.Load()}
+
+	w := &writer{reader: r, out: to, writtenBefore: r.toPort.Load()}
+	w.flush.followsFlush = r.settings.pause.flushedUntil.Load() == w.writtenBefore
+	return w
 }
 
 func newAssistedWriter(r reader) *writer {
@@ -76,7 +80,9 @@ func (w *writer) TryWrite(p []byte) (int, error) {
 
 // Write writes bytes that have no date.
 func (w *writer) Write(p []byte) (n int, err error) {
-	if len(p) > 0 {
+	if w.mayPause() {
+		n, err = w.writeUnlessFlushed(p)
+	} else if len(p) > 0 {
 		n, err = w.out.WriteWithin(p, w.spec().Rule.StaleLimitToDevice())
 		w.recordWritten(p[:n])
 	}
@@ -112,12 +118,14 @@ func (w *writer) SetWriteDeadline(t time.Time) error {
 // ControlArrived implements link.ArrivalObserver. It is called as soon as a control arrives, before the data that
 // precedes the control has been written.
 func (w *writer) ControlArrived(c session.Control) {
-	if c.Kind != session.KindDone {
-		return
-	}
-	w.programClosed.Store(true)
-	if c.Bits&session.DoneOthersWait != 0 {
-		w.noteOthersWaiting()
+	switch c.Kind {
+	case session.KindFlushed:
+		w.noteFlush()
+	case session.KindDone:
+		w.programClosed.Store(true)
+		if c.Bits&session.DoneOthersWait != 0 {
+			w.noteOthersWaiting()
+		}
 	}
 }
 
@@ -306,14 +314,15 @@ func causeOf(err error) session.Cause {
 }
 
 // drain waits until the driver has sent all earlier bytes. It drops them if the program has closed, other
-// consumers are waiting, and the device accepts no bytes. See settings.drain for isPatient.
+// consumers are waiting, and the device accepts no bytes. Flushed bytes have had too little time for that, so they
+// stay for the next session to decide. See settings.drain for isPatient.
 func (w *writer) drain(ctx context.Context, chip chipWait, isPatient func(stalled time.Duration) bool) {
 	port := w.slot.Current()
 	if port == nil {
 		return
 	}
 	switch err := w.settings.drain(ctx, port, chip, w.blocksOthers.Load, isPatient); {
-	case errors.Is(err, slot.ErrStuck):
+	case errors.Is(err, slot.ErrStuck) && !(w.mayPause() && w.isFlushed(port)):
 		w.dropPending(0)
 	case err != nil:
 		w.log.Debug("bytes not sent before a change of the line", "err", err)
@@ -339,6 +348,7 @@ func (w *writer) stop(session.Code) {
 	if w.pauseEnd != nil {
 		w.pauseEnd.Stop()
 	}
+	w.passOnFlush()
 	w.out.Leave()
 	if to, ok := w.slot.Current().(signaller); ok && w.inBreak.Load() {
 		_ = to.SetBreak(line.DriveOff) // a failing port is removed anyway

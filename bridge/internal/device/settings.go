@@ -108,19 +108,22 @@ func (s *settings) forgetOutputs() {
 	s.override.dtr, s.override.rts = s.manual.dtr, s.manual.rts
 }
 
-// prepareLine sets the line settings that a new session wants, or else those of the rule. If respectsPause is set, an
-// XOFF from the device stays in force.
-func (s *settings) prepareLine(open session.Open, respectsPause bool, log *slog.Logger) {
+// linesOf returns the line settings that a new session has chosen, if any, and those with which it begins.
+func (s *settings) linesOf(open session.Open) (chosen, initial line.Settings) {
 	rule := s.spec().ruleLine()
-	var chosen line.Settings
 	if wanted, err := line.Parse(open.Line); err == nil {
 		chosen = wanted
 		if open.Frameless {
 			chosen = wanted.WithFrameOf(rule)
 		}
 	}
-	settings := cmp.Or(chosen, rule)
+	return chosen, cmp.Or(chosen, rule)
+}
 
+// prepareLine sets the line settings that a new session wants, or else those of the rule. If respectsPause is set, an
+// XOFF from the device stays in force.
+func (s *settings) prepareLine(open session.Open, respectsPause bool, log *slog.Logger) {
+	chosen, settings := s.linesOf(open)
 	if s.inForce() != settings {
 		s.drainEarlierSessions()
 	}

@@ -33,6 +33,7 @@ type reader struct {
 	use       *use.Use      // the current Use; nil while no program has the PTY open
 	sink      *sink         // the Sink of use
 	eventLine line.Settings // the line settings in the last event
+	flush     flushHint     // the output flushes of use's program
 	linesOff  bool          // the program has set B0
 	closing   bool          // the program has closed the PTY, and its last bytes are not delivered yet
 	closeTook time.Duration // how long the next program may have waited for that delivery
@@ -121,6 +122,7 @@ func (r *reader) forward(ctx context.Context, in input) {
 	if len(in.data) > 0 {
 		unsent, _ := r.use.SendStamped(in.data, in.written) // fails if the Use has ended, and the terminal is then hung up
 		r.unsent.Add(int64(unsent))
+		r.flush.noteWrite(r.eventLine)
 	}
 	if in.event.What != 0 {
 		r.handle(in.event)
@@ -146,15 +148,15 @@ func (r *reader) handle(e pty.Event) {
 		r.forwardLine(e)
 	}
 
-	// PurgeOutput is ignored. Some programs write, drain and then flush; node-serialport does so at each
-	// change of the baud rate. On a real port the drain waits until the bytes have been sent, so the
-	// flush drops nothing. On a PTY the drain returns immediately, so forwarding the flush would drop
-	// bytes that are still in flight.
+	if e.What.Has(pty.PurgeOutput) {
+		r.flush.noteFlush(r.use)
+	}
 	if e.What.Has(pty.PurgeInput) {
 		r.sink.handleFlush(r.use)
 	}
 
 	if e.What.Has(pty.Closed) {
+		r.flush.send(r.use)
 		if e.HangUpOnClose && !e.LinesOff {
 			r.use.LowerOutputs()
 		}
@@ -165,6 +167,7 @@ func (r *reader) handle(e pty.Event) {
 
 // begin starts a Use for a program that has opened the PTY. See local.UseSpec for queued.
 func (r *reader) begin(ctx context.Context, queued time.Duration) {
+	r.flush = flushHint{}
 	r.sink = &sink{PTY: r.master, received: &r.port.parity.received}
 	r.use = r.port.Terminal.StartUse(ctx, r.workers, local.UseSpec{
 		Sink: r.sink, Options: use.Options{Frameless: r.port.followsRule()}, Queued: queued,
@@ -254,4 +257,5 @@ func (r *reader) forwardLine(e pty.Event) {
 	}
 	r.port.Terminal.SetWanted(e.Line)
 	r.use.SetLine(e.Line) // even if they are unchanged, because another consumer may have changed the line
+	r.flush.noteLine(r.use)
 }
