@@ -26,6 +26,8 @@ type MadeLink struct {
 	Node   string `json:"node"`             // the PTY, such as /dev/pts/130
 	User   int    `json:"user,omitempty"`   // the Requester's user ID
 	Groups []int  `json:"groups,omitempty"` // the Requester's group IDs
+	// IsIdle means that the PTY was closed and empty when the Attacher stopped cleanly, and that no keeper had it.
+	IsIdle bool `json:"idle,omitempty"`
 }
 
 const (
@@ -84,7 +86,21 @@ func (m *remembered) links() map[string]MadeLink {
 func (m *remembered) noteLink(path string, made MadeLink) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if known := m.Links[path]; known.Node != made.Node || known.User != made.User || !slices.Equal(known.Groups, made.Groups) {
+
+	known := m.Links[path]
+	isSameUser := known.User == made.User && slices.Equal(known.Groups, made.Groups)
+	if known.Node != made.Node || known.IsIdle || !isSameUser {
+		m.Links = with(m.Links, path, made)
+		m.store(m.Memory)
+	}
+}
+
+// noteIdle sets MadeLink.IsIdle for the link at path, until the next noteLink.
+func (m *remembered) noteIdle(path string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if made, isKnown := m.Links[path]; isKnown {
+		made.IsIdle = true
 		m.Links = with(m.Links, path, made)
 		m.store(m.Memory)
 	}

@@ -58,6 +58,7 @@ func (s *system) newTerminal(a *local.Attachment, by Requester) local.Side {
 		NoteLink: func(l pty.Link, target string) {
 			s.memory.noteLink(l.Path, MadeLink{Node: target, User: l.User, Groups: l.Groups})
 		},
+		NoteIdle: func() { s.noteIdle(a.Spec.Where()) },
 	}
 	if a.Spec.Kind() == client.KindUSB {
 		return usbport.New(t, s.usb)
@@ -114,11 +115,24 @@ func (s *system) cleanUp(all map[string]*attachment) {
 	}
 }
 
-// countLostTerminal counts a gap if the attachment's previous terminal was neither handed over nor closed cleanly.
-// Nothing records whether it was in use. Call it before the stale link is removed, which is the only sign of the loss.
+// noteIdle records that this process has left a closed and empty PTY in the store. While a keeper holds the PTY, a
+// program can still write to it, so the keeper must decide; see RemoveIdleLink.
+func (s *system) noteIdle(path string) {
+	if store, ok := s.config.Files.(interface{ HasKeeper() bool }); !ok || !store.HasKeeper() {
+		s.memory.noteIdle(path)
+	}
+}
+
+// RemoveIdleLink is for a process that is about to close the last copies of files that an Attacher has stored under
+// one name. If they belong to a closed and empty PTY, and the Attacher has stopped cleanly, it removes the PTY's link.
+// The next Attacher then counts no gap. The files stay open.
+func RemoveIdleLink(files []*os.File) error { return ptyport.RemoveIdleLink(files) }
+
+// countLostTerminal counts a gap if the attachment's previous terminal was neither handed over, nor closed cleanly, nor
+// known to be idle. Call it before the stale link is removed, which is the only sign of the loss.
 func (s *system) countLostTerminal(t *attachment) {
 	made, hadTerminal := s.memory.links()[t.Spec.Where()]
-	if !hadTerminal {
+	if !hadTerminal || made.IsIdle {
 		return
 	}
 

@@ -3,6 +3,8 @@
 package attach
 
 import (
+	"os"
+
 	"github.com/serialspan/serialspan/bridge/attach/internal/listener"
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
 	"github.com/serialspan/serialspan/bridge/client"
@@ -11,6 +13,9 @@ import (
 
 // HasPTYs is true if this system supports attachments at a path: PTYs, virtual USB sticks and UNIX sockets.
 const HasPTYs = false
+
+// RemoveIdleLink does nothing, because this system has no PTYs.
+func RemoveIdleLink([]*os.File) error { return nil }
 
 // system refuses the kinds of attachments that need Linux.
 type system struct{}

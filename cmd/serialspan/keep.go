@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/serialspan/serialspan/bridge/attach"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/process/servicemanager"
 )
 
@@ -29,7 +30,13 @@ func (a *app) keepCommand() *cobra.Command {
 			a.queueLog()
 			logger := slog.New(slog.NewTextHandler(a.err, nil))
 			a.logQueue.ReportTo(logger)
-			return servicemanager.Keep(c.Context(), socket, keepTimeout, logger)
+
+			removeIdleLink := func(files []*os.File) {
+				if err := attach.RemoveIdleLink(files); err != nil {
+					logger.Info("the link of an unused PTY stays, so the next agent will count a gap", "err", err)
+				}
+			}
+			return servicemanager.Keep(c.Context(), socket, keepTimeout, removeIdleLink, logger)
 		},
 	}
 }

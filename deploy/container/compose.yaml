@@ -46,6 +46,7 @@ services:
       SERIALSPAN_KEEPER: /run/serialspan/keeper.sock
     volumes:
       - run:/run/serialspan
+      - links:/dev/serialspan
       - terminals:/dev/pts
 
   zigbee2mqtt:

@@ -218,14 +218,34 @@ func checkPair(master, peer int, path string) error {
 // this terminal, and closes the master. Programs are hung up as soon as no other process has the master
 // open.
 func Release(master *os.File, link Link) error {
-	err := controlFile(master, func(fd int) error {
-		node, err := link.nodeOf(fd)
+	return errors.Join(link.RemoveFor(master), master.Close())
+}
+
+// RemoveFor removes the link if it points to the terminal of master.
+func (l Link) RemoveFor(master *os.File) error {
+	return controlFile(master, func(fd int) error {
+		node, err := l.nodeOf(fd)
 		if err != nil {
 			return err
 		}
-		return link.remove(node)
+		return l.remove(node)
 	})
-	return errors.Join(err, master.Close())
+}
+
+// IsUnused reports whether no program has the terminal of master open, or has left bytes in it.
+func IsUnused(master syscall.Conn) (is bool) {
+	raw, err := master.SyscallConn()
+	if err != nil {
+		return false
+	}
+
+	_ = raw.Control(func(fd uintptr) { // fails only if master is closed
+		// The poll waits for bytes that are on their way to the read buffer. POLLIN may only mean a report.
+		events, pollErr := poll(int(fd))
+		queued, err := unix.IoctlGetInt(int(fd), unix.TIOCINQ)
+		is = pollErr == nil && err == nil && events&unix.POLLHUP != 0 && queued == 0
+	})
+	return is
 }
 
 // nodeOf returns the path of the slave that belongs to the master fd.

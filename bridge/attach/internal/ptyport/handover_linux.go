@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/attach/internal/record"
@@ -156,6 +157,8 @@ func (r *reader) suspendOrClose(ctx context.Context) {
 		}
 		return
 	}
+
+	isUnused := pty.IsUnused(r.master)
 	state, err := r.master.Suspend()
 	if err != nil { // the Use has just ended, and has closed the terminal
 		t.Drop()
@@ -170,6 +173,26 @@ func (r *reader) suspendOrClose(ctx context.Context) {
 		final.Closing = r.closing
 	}
 	t.Leave(final, r.use)
+
+	// This must follow Leave: a keeper that stops at the same time disconnects first, and then reads the record.
+	if isUnused && r.use == nil && final.IsIdle() {
+		t.NoteIdle()
+	}
+}
+
+// RemoveIdleLink implements attach.RemoveIdleLink.
+func RemoveIdleLink(files []*os.File) error {
+	at := slices.IndexFunc(files, pty.IsMaster)
+	if at < 0 || len(files) != 2 {
+		return nil
+	}
+	master, memory := files[at], files[1-at]
+
+	r, _ := record.Read(memory) // if the record is unreadable, r.Left is nil
+	if r.Left == nil || !r.Left.IsIdle() || !pty.IsUnused(master) {
+		return nil
+	}
+	return pty.Link{Path: r.Link}.RemoveFor(master)
 }
 
 // Release closes a stored PTY whose attachment no longer exists, and removes its link. See attach.Config

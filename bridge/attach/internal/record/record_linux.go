@@ -67,6 +67,9 @@ type Final struct {
 	Backlog *Backlog `cbor:"Backlog,omitempty"`
 }
 
+// IsIdle reports whether f is the state of a PTY that has no session and no undelivered input.
+func (f *Final) IsIdle() bool { return f.Use == nil && f.Backlog == nil && f.Stick == nil }
+
 // Stick is the part of a Final that only a virtual USB stick has.
 type Stick struct {
 	Port int

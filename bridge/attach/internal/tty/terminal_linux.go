@@ -36,6 +36,8 @@ type Terminal struct {
 	Link func() pty.Link
 	// NoteLink remembers a link, so that the next process can remove it after a kill.
 	NoteLink func(l pty.Link, target string)
+	// NoteIdle is called after Leave, if the terminal was closed and empty.
+	NoteIdle func()
 	// Store is nil if terminals do not survive a restart.
 	Store Store
 

@@ -28,6 +28,9 @@
 // has none, Manager.Run tries to connect. It then replaces the keeper's files with the agent's, and repeats
 // READY=1. Either process can therefore restart while the other holds the files.
 //
+// A keeper that closes the files without an agent first removes the links of unused PTYs, through the function that
+// Keep is given. That tells the next agent that nothing was lost.
+//
 // The package starts no goroutines. References: sd_notify(3), sd_listen_fds(3),
 // systemd.service(5).
 package servicemanager

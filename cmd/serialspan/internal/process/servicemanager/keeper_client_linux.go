@@ -203,6 +203,25 @@ func (c *keeperClient) sendLocked(text string, fds ...int) {
 	}
 }
 
+// isConnected returns false if there is no connection, or the keeper has closed it.
+func (c *keeperClient) isConnected() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.conn == nil {
+		return false
+	}
+
+	hasHungUp := false
+	if raw, err := c.conn.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) {
+			fds := []unix.PollFd{{Fd: int32(fd)}}
+			_, _ = unix.Poll(fds, 0) // on failure, assume that the keeper is still there
+			hasHungUp = fds[0].Revents&unix.POLLHUP != 0
+		})
+	}
+	return !hasHungUp
+}
+
 // fail records why there is no keeper, and closes the connection if there is one.
 func (c *keeperClient) fail(err error) {
 	c.mu.Lock()

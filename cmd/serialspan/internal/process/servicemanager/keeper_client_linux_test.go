@@ -45,7 +45,7 @@ func (b keeperFixture) background(run func(context.Context)) (stop func()) {
 
 func (b keeperFixture) startKeeper() (stop func()) {
 	return b.background(func(ctx context.Context) {
-		if err := Keep(ctx, b.path, time.Hour, b.log); err != nil {
+		if err := Keep(ctx, b.path, time.Hour, func([]*os.File) {}, b.log); err != nil {
 			b.t.Errorf("the keeper failed: %v", err)
 		}
 	})

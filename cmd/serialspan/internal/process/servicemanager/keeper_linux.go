@@ -41,7 +41,9 @@ type keptFile struct {
 // Keep runs the keeper with a socket at path, until ctx is done. It serves one agent at a time. When an
 // agent disconnects, the keeper holds its files for the next agent. If no agent connects within timeout,
 // the keeper closes the files, so that programs do not wait forever.
-func Keep(ctx context.Context, path string, timeout time.Duration, log *slog.Logger) error {
+//
+// Before it closes the files after that timeout or at its end, it calls beforeClose with the files of each name.
+func Keep(ctx context.Context, path string, timeout time.Duration, beforeClose func([]*os.File), log *slog.Logger) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("create keeper socket: %w", err)
 	}
@@ -59,7 +61,7 @@ func Keep(ctx context.Context, path string, timeout time.Duration, log *slog.Log
 	defer context.AfterFunc(ctx, func() { _ = listener.Close() })()
 
 	var files []keptFile
-	defer func() { closeAll(files) }()
+	defer func() { release(files, beforeClose) }()
 	for {
 		conn, err := listener.AcceptUnix()
 		switch {
@@ -67,7 +69,7 @@ func Keep(ctx context.Context, path string, timeout time.Duration, log *slog.Log
 			return nil
 		case errors.Is(err, os.ErrDeadlineExceeded):
 			log.Warn("no new agent connected, closing the PTYs")
-			closeAll(files)
+			release(files, beforeClose)
 			files = nil
 			_ = listener.SetDeadline(time.Time{})
 			continue
@@ -81,6 +83,19 @@ func Keep(ctx context.Context, path string, timeout time.Duration, log *slog.Log
 		}
 		_ = listener.SetDeadline(time.Now().Add(timeout))
 	}
+}
+
+// release closes files that no agent has taken over.
+func release(files []keptFile, beforeClose func([]*os.File)) {
+	byName := map[string][]*os.File{}
+	for _, k := range files {
+		byName[k.name] = append(byName[k.name], k.file)
+	}
+
+	for _, named := range byName {
+		beforeClose(named)
+	}
+	closeAll(files)
 }
 
 func closeAll(files []keptFile) {

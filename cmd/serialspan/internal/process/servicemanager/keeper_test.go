@@ -42,7 +42,7 @@ func startKeeper(t *testing.T, patience time.Duration) (variable string, stop fu
 	path := filepath.Join(t.TempDir(), "keeper")
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
-	go func() { ended <- servicemanager.Keep(ctx, path, patience, noLog) }()
+	go func() { ended <- servicemanager.Keep(ctx, path, patience, func([]*os.File) {}, noLog) }()
 	return servicemanager.KeeperVariable + "=" + path, func() {
 		cancel()
 		if err := <-ended; err != nil {

@@ -124,6 +124,10 @@ func (m *Manager) Err() error {
 // IsAbsent reports whether the keeper is absent, so that the kept files would close with this process.
 func (m *Manager) IsAbsent() bool { return m.keeper != nil && m.Err() != nil }
 
+// HasKeeper reports whether a keeper holds the kept files at this moment. Unlike IsAbsent, it also notices a keeper that
+// has stopped after Run has returned.
+func (m *Manager) HasKeeper() bool { return m.keeper != nil && m.keeper.isConnected() }
+
 // HasMissedFiles reports whether the keeper was running at the start, but did not hand over the previous agent's files.
 func (m *Manager) HasMissedFiles() bool { return m.keeper != nil && m.keeper.hasMissedFiles }
 

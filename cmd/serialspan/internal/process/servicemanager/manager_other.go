@@ -48,6 +48,6 @@ func (*Manager) Keep(string, ...syscall.Conn) error { return errors.ErrUnsupport
 func (*Manager) Drop(string) error { return nil }
 
 // Keep fails, since there are no PTYs to keep.
-func Keep(context.Context, string, time.Duration, *slog.Logger) error {
+func Keep(context.Context, string, time.Duration, func([]*os.File), *slog.Logger) error {
 	return errors.New("keep: only supported on Linux; on this system, just run \"serialspan agent\"")
 }
