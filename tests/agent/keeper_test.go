@@ -189,7 +189,11 @@ func TestGapOfAClosedPTY(t *testing.T) {
 func newStopScene(t *testing.T, hasKeeper bool) (s stopScene, start func()) {
 	if !hasKeeper {
 		manager := lab.NewManager(t)
-		s = stopScene{restart.NewUnopened(t, manager), func(unix.Signal) { manager.StopService() }}
+		s.Fixture = restart.NewUnopened(t, manager)
+		s.stopStore = func(unix.Signal) {
+			manager.Kept() // waits until the manager has handled all messages
+			manager.StopService()
+		}
 		return s, s.Consumer.Restart
 	}
 
