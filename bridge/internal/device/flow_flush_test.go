@@ -116,7 +116,7 @@ func TestFlushedJobLargerThanTheDriver(t *testing.T) {
 			p := start(f, flushed, otherLine, moreBytes, nextJobWaits)
 			took := timeUntil(func() bool { return p.port.Line().Flow == line.FlowNone })
 			inDriver := p.held()
-			_, _ = p.port.ToDevice.Read(make([]byte, inDriver))
+			_ = p.port.PurgeOutput() // the device takes what the driver has
 
 			var lost uint64
 			for _, loss := range p.peer.Told(session.KindLoss) {
