@@ -40,3 +40,39 @@ func (r *Registry) EarlierDevices() (all []Device) {
 	}
 	return all
 }
+
+// Supersede makes this host's messages newer than those that earlier has kept of it; see EarlierDevices. A host
+// that has lost its boot counter may use an epoch for the second time, and the members would then ignore its
+// messages. Supersede signs all devices again in that case, and returns the messages to broadcast.
+func (r *Registry) Supersede(earlier *Registry) ([]Message, error) {
+	newest := earlier.newestEarlier()
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if newest.Epoch != r.own.version.Epoch { // for a later epoch, the caller has to use SetEpoch
+		return nil, nil
+	}
+	r.own.version.Sequence = max(r.own.version.Sequence, newest.Sequence)
+	if !r.own.listPublished {
+		return nil, nil
+	}
+
+	r.own.listPublished = false
+	clear(r.own.bodies)
+	return r.publish()
+}
+
+// newestEarlier returns the highest version among the messages that keepEarlier has stored.
+func (r *Registry) newestEarlier() (newest Version) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if list := r.own.earlier.list; list != nil {
+		newest = list.version
+	}
+	for _, entry := range r.own.earlier.entries {
+		if entry.version.Compare(newest) > 0 {
+			newest = entry.version
+		}
+	}
+	return newest
+}

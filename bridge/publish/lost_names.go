@@ -20,6 +20,10 @@ type lostNames struct {
 	Earlier []earlierDevice `json:"earlier,omitempty"`
 	// IsUnknown says that no member knew of any earlier device. It ends when every stick has a name.
 	IsUnknown bool `json:"unknown,omitempty"`
+	// IsProvisional says that the host has named its sticks without asking a member; see provisional_names.go.
+	IsProvisional bool `json:"provisional,omitempty"`
+
+	needsCorrection bool // CorrectNames has set Earlier, and the provisional names have not been checked against it yet
 }
 
 type earlierDevice struct {
@@ -28,18 +32,20 @@ type earlierDevice struct {
 	HasTwin  bool              `json:"has_twin,omitempty"`
 }
 
+func earlierDevices(devices []registry.Device) (all []earlierDevice) {
+	for _, d := range devices {
+		all = append(all, earlierDevice{d.Name, d.Hardware, d.HasTwin})
+	}
+	return all
+}
+
 // RecoverNames is for a host that has kept its identity, but has lost its saved state. earlier holds the
 // devices that the members remember of it. Each of these sticks gets its name back. A stick that could
 // get another one's name is withheld until the user names it. Call RecoverNames before Run.
 func (p *Publisher) RecoverNames(earlier []registry.Device) {
-	lost := lostNames{IsUnknown: len(earlier) == 0}
-	for _, d := range earlier {
-		lost.Earlier = append(lost.Earlier, earlierDevice{d.Name, d.Hardware, d.HasTwin})
-	}
-
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.inventory.records.lost = lost
+	p.inventory.records.lost = lostNames{Earlier: earlierDevices(earlier), IsUnknown: len(earlier) == 0}
 	p.inventory.records.keepsID = true
 }
 
@@ -65,18 +71,23 @@ func (v *inventory) isSurely(s *stick, e earlierDevice) bool {
 // from chosen that cannot be named safely. It reports whether one of them only waits for further sticks.
 func (v *inventory) recoverNames(chosen map[string]device.Spec) (waits bool) {
 	lost := &v.records.lost
-	if !lost.IsUnknown && len(lost.Earlier) == 0 {
+	if !lost.IsUnknown && len(lost.Earlier) == 0 && !lost.needsCorrection {
 		return false
 	}
 
 	bases, fixed := v.basesOf(chosen)
+	keys := slices.Sorted(maps.Keys(bases))
+	if lost.needsCorrection {
+		v.dropWrongNames(keys)
+		lost.IsProvisional, lost.needsCorrection = false, false
+	}
+
 	for name, s := range fixed { // first, or a stick that is no longer withheld could take the name
 		if s.Name == "" && v.holder(name) == "" {
 			s.Name, s.Base = name, name
 		}
 	}
 
-	keys := slices.Sorted(maps.Keys(bases))
 	for _, k := range keys {
 		s := v.sticks[k]
 		at := slices.IndexFunc(lost.Earlier, func(e earlierDevice) bool { return v.isSurely(s, e) })

@@ -13,6 +13,7 @@ import (
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -94,6 +95,15 @@ func (p Provision) replaceAdvice() string {
 
 // HasProvisionedIdentity reports whether this host uses its provisioned identity.
 func (c *Cluster) HasProvisionedIdentity() bool { return c.provision.has(c.Mesh.Self()) }
+
+// WithholdDevices keeps this host's devices from the members until Sync.Release. The result collects the devices that
+// the members remember of this host; see registry.Registry.EarlierDevices.
+func (c *Cluster) WithholdDevices() (earlier *registry.Registry) {
+	id, _ := c.Store.Identity()
+	earlier = registry.New(registry.Config{Identity: id, Cluster: c.secret.Cluster})
+	c.Sync.Withhold(earlier)
+	return earlier
+}
 
 // provisionProblems reports that this host would not get its present identity back after losing its state.
 func (c *Cluster) provisionProblems() []problem.Problem {

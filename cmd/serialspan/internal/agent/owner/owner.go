@@ -5,7 +5,7 @@
 //	sessions.go        the consumers' streams; lingering_stream.go ends them when the agent stops
 //	ports.go           publish and unpublish, and their state files
 //	name_records.go    the state file with each name's protection
-//	lost_names.go      the start of a provisioned host without saved names
+//	lost_names.go      recovers the names of a provisioned host that has lost them
 //	access.go          who may open a device
 //	signal.go          modem lines and resets on request
 //	standby.go         connects package standby, for gateways that several hosts can dial
@@ -80,6 +80,7 @@ type Owner struct {
 	histories    *HistoryDir
 	zigbee       zigbeeState
 	busMark      *busMark
+	recovery     *nameRecovery
 
 	refused  metered.Refused // the members to notify when the rules change
 	newRules chan struct{}   // signals a change of the rules; capacity 1
@@ -99,6 +100,7 @@ func Open(config Config) *Owner {
 	o.names = state.Open[[]publish.Named](dir, namesFile, "the names of this host's sticks may change", log)
 	o.replaced = openReplacedAdapters(dir, log)
 	o.records = openNameRecords(dir, log)
+	o.recovery = openNameRecovery(o)
 	o.usbBuses = state.Open[[]publish.USBBus](dir, usbBusesFile, "sticks without a unique serial number may lose or swap their names", log)
 	o.choices = openChoiceFiles(dir, log)
 	o.restrictions = state.Open[savedRestrictions](dir, restrictionsFile, restrictionsLoss, log)
@@ -156,7 +158,9 @@ func (o *Owner) Run(ctx context.Context) error {
 	running.Go(func() error {
 		defer close(publisherStopped)
 		defer func() { o.busMark.stop(o.Publisher.LeavesAnswers()) }()
-		o.recoverNames(ctx)
+		if isPending := o.recovery.beforePublishing(ctx); isPending {
+			running.Go(func() error { o.recovery.correctNames(ctx); return nil })
+		}
 		return o.Publisher.Run(ctx)
 	})
 

@@ -26,7 +26,13 @@ func (o *Owner) serveSessions(ctx context.Context, publisherStopped <-chan struc
 
 	var sessions sync.WaitGroup
 	err := o.acceptSessions(ctx, func(conn net.Conn, from identity.NodeID) {
-		sessions.Go(func() { o.serveSession(streamsCtx, conn, from, ctx.Done()) })
+		sessions.Go(func() {
+			if o.recovery.await(ctx, from) != nil {
+				_ = conn.Close() // the consumer tries again
+				return
+			}
+			o.serveSession(streamsCtx, conn, from, ctx.Done())
+		})
 	})
 
 	if ctx.Err() == nil { // the mesh has failed, so no CLOSE can be sent

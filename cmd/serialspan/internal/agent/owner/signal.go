@@ -45,6 +45,9 @@ func (o *Owner) signalHere(ctx context.Context, request SignalRequest, from iden
 		return "", err
 	}
 
+	if err := o.recovery.await(ctx, from); err != nil {
+		return "", err
+	}
 	if !o.Publisher.Allows(request.Device, from) {
 		if _, err := o.registry.Resolve(request.Device+"@"+o.mesh.Self().String(), nil); errors.Is(err, registry.ErrNotFound) {
 			return "", err

@@ -38,12 +38,18 @@ func (o *Owner) isRemoved() bool {
 
 func (o *Owner) askStandby(ctx context.Context, host identity.NodeID, request standby.Request) (response standby.Response, err error) {
 	o.mesh.KeepNear(host)
+	if err := o.recovery.await(ctx, host); err != nil { // the request contains this host's list of devices
+		return standby.Response{}, err
+	}
 	if err = o.cluster.Ask(ctx, host, standby.Protocol, request, &response); errors.Is(err, mesh.ErrUnknownProtocol) {
 		return standby.Response{}, nil // the host is alive, but too old for this protocol
 	}
 	return response, err
 }
 
-func (o *Owner) serveStandby(_ context.Context, request standby.Request, _ identity.NodeID) any {
+func (o *Owner) serveStandby(ctx context.Context, request standby.Request, from identity.NodeID) any {
+	if o.recovery.await(ctx, from) != nil { // the response contains this host's list of devices
+		return standby.Response{}
+	}
 	return o.Standby.Serve(request)
 }

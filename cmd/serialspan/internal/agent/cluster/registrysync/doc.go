@@ -21,8 +21,9 @@
 //	initiator → responder   MESSAGE… what the responder lacks, then DIGEST
 //	responder → initiator   MESSAGE… what the initiator lacks, then END
 //
-// After that, both registries are equal. If a side sends anything else, or nothing for idleTimeout, the stream
-// is closed. The messages that were received until then are valid, and are kept.
+// After that, both registries are equal, unless a side withholds its messages (Engine.Withhold). If a side sends
+// anything else, or nothing for idleTimeout, the stream is closed. The messages that were received until then are
+// valid, and are kept.
 //
 // New starts nothing. Run owns all goroutines: the loop, one that accepts, and at most maxDialed +
 // maxAccepted exchanges. They have ended when Run returns.
