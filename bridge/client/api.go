@@ -198,6 +198,9 @@ func RelayOf(path string) string {
 type Resolution struct {
 	Query  string `json:"query"`
 	Device Device `json:"device"`
+	// Notes is set only by Accept. Each note names settings that have become weaker, and says whether they were
+	// accepted, and how to restore them.
+	Notes []string `json:"notes,omitempty"`
 }
 
 // AttachmentState is the state of an attachment.

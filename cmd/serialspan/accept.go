@@ -19,7 +19,7 @@ func (a *app) acceptCommand() *cobra.Command {
 			"For each name it opens, a host remembers the stick and the host that owns it. If only one of the two changes, the " +
 			"name keeps working. If both change, it could be an unrelated device, so the host waits until you run accept.\n\n" +
 			"If \"serialspan status\" reports that a name's protection has become weaker, accept keeps the new settings and ends " +
-			"that problem on this host.\n\n" +
+			"that problem on this host. It names each weaker setting that it finds or accepts, and says how to restore it.\n\n" +
 			"Use --board to confirm that you moved this host's disk to replacement hardware. Until you do, the host publishes only " +
 			"the sticks it recognises by a unique serial number. Restoring a backup on different or unknown hardware gives the " +
 			"host a new identity. In that case, accept --board restores the identity from the backup and restarts the agent.",
@@ -48,6 +48,9 @@ func (a *app) acceptCommand() *cobra.Command {
 			return a.printJSON(client.ResolveAnswer{API: client.Version, Resolution: resolution})
 		}
 		fmt.Fprintf(a.out, "accepted %s\n", naming.Printable(view.StickText(resolution.Device)))
+		for _, note := range resolution.Notes {
+			a.note("%s", naming.Printable(note))
+		}
 		return nil
 	}
 

@@ -431,8 +431,9 @@ const (
 	DeviceSessionFails Code = "device-session-fails"
 
 	// No device has the requested name.
-	// Next: Check the name in `serialspan devices`, or publish the device. If it was
-	// [renamed](../repairs.md#renaming-a-device-in-use), update the attachment.
+	// Next: Check the name in `serialspan devices`, or publish the device. If this host has opened it before,
+	// `status` prints the command or rule for that. If it was [renamed](../repairs.md#renaming-a-device-in-use), update
+	// the attachment.
 	DeviceNotFound Code = "device-not-found"
 
 	// Several sticks have the same name.

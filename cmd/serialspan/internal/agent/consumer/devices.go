@@ -17,7 +17,6 @@ import (
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
-	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // Devices implements control.Consumer.
@@ -64,27 +63,6 @@ func (c *Consumer) withStandby(d client.Device, cache map[string][]registry.Stan
 // Resolve implements control.Consumer.
 func (c *Consumer) Resolve(name string) (client.Resolution, error) {
 	status, err := c.Resolver.Resolve(name)
-	if err != nil {
-		return client.Resolution{}, control.APIError(err)
-	}
-	return client.Resolution{Query: name, Device: device(status)}, nil
-}
-
-// Accept implements control.Consumer.
-func (c *Consumer) Accept(name string) (client.Resolution, error) {
-	defer c.cluster.Changes.Notify()
-	status, err := c.Resolver.Accept(name)
-	if ambiguous, ok := errors.AsType[*registry.AmbiguousError](err); ok {
-		next := "choose one with NAME@NODE"
-		online := slices.DeleteFunc(slices.Clone(ambiguous.Candidates), func(place string) bool { return slices.Contains(ambiguous.Offline, place) })
-		if len(online) == 1 {
-			next = "only if you reinstalled its host, or moved the stick: serialspan accept " + naming.ShellWord(online[0])
-		}
-		return client.Resolution{}, client.Errorf(client.Ambiguous, next, "accept %q: %v", name, ambiguous)
-	}
-	if err == nil && status.Owner == c.mesh.Self() {
-		err = c.owner.AcceptProtection(status.Device.Name)
-	}
 	if err != nil {
 		return client.Resolution{}, control.APIError(err)
 	}

@@ -76,6 +76,7 @@ func (h *Checker) Run(ctx context.Context) {
 // findProblems collects the problems and notes of all parts of the agent. Package problems sorts them.
 func (h *Checker) findProblems() []problem.Problem {
 	s, members := h.mesh.Status(), h.mesh.Members() // the list is expensive in a large cluster, so the parts share it
+	devices := h.config.Consumer.Devices()
 	all := slices.Concat(
 		h.config.Cluster.CopyProblems(members),
 		h.config.Settings.Problems(),
@@ -86,7 +87,7 @@ func (h *Checker) findProblems() []problem.Problem {
 		h.config.Monitor.MemberProblems(s, members),
 		h.config.Monitor.RegistryProblems(),
 		h.config.Owner.Problems(),
-		h.deviceProblems(),
+		h.deviceProblems(devices),
 		h.config.Owner.Standby.Problems(),
 		h.WaitProblems(h.config.Consumer.Waits.Waits()),
 		h.denialProblems(),
@@ -95,9 +96,12 @@ func (h *Checker) findProblems() []problem.Problem {
 		h.config.AgentProblems(),
 	)
 
+	if slices.ContainsFunc(devices, func(d client.Device) bool { return d.Conflict }) { // saves a second copy of the registry
+		all = append(all, h.config.Consumer.Resolver.Conflicts(shownActions(all))...)
+	}
 	for i, p := range all {
-		if p.Code == problem.DeviceNotFound { // a host that is not in the cluster knows only its own devices
-			all[i] = p.HiddenBy(problem.Membership).HiddenBy(h.config.Monitor.Unmet()...)
+		if p.Code == problem.DeviceNotFound {
+			all[i] = h.completeNotFound(p)
 		}
 	}
 
@@ -114,16 +118,36 @@ func (h *Checker) findProblems() []problem.Problem {
 	return all
 }
 
+// shownActions returns the actions of the problems, except of those that an earlier one with actions hides.
+func shownActions(all []problem.Problem) (actions []problem.Action) {
+	isTaken := map[problem.Subject]bool{}
+	for _, p := range all {
+		if len(p.Actions) > 0 && !isTaken[p.Subject] {
+			actions = append(actions, p.Actions...)
+			isTaken[p.Subject] = p.Subject != ""
+		}
+	}
+	return actions
+}
+
+// completeNotFound adds what other parts know to a problem.DeviceNotFound.
+func (h *Checker) completeNotFound(p problem.Problem) problem.Problem {
+	if republish := h.config.Consumer.Resolver.RepublishAdvice(p.Device); republish != "" {
+		p.Next = "to get it back, " + republish + ", or else " + p.Next
+	}
+	// A host that is not in the cluster knows only its own devices.
+	return p.HiddenBy(problem.Membership).HiddenBy(h.config.Monitor.Unmet()...)
+}
+
 // These texts are for another host's device whose port is the kernel's console.
 const (
 	causeConsole = "its port is the kernel console"
 	nextConsole  = "remove the port's console= option from the kernel command line, as `serialspan status` there explains"
 )
 
-// deviceProblems reports the devices that are silent or faulty, and the names that several devices share.
-func (h *Checker) deviceProblems() []problem.Problem {
+// deviceProblems reports the devices that are silent or faulty.
+func (h *Checker) deviceProblems(devices []client.Device) []problem.Problem {
 	self := h.mesh.Self()
-	devices := h.config.Consumer.Devices()
 	all := h.config.Consumer.AttachmentSet.SilentProblems(devices, self, h.config.Consumer.Waits.Used())
 	all = append(all, predecessorProblems(devices, self)...)
 
@@ -150,10 +174,6 @@ func (h *Checker) deviceProblems() []problem.Problem {
 			p.Next = "on " + d.Node + ": " + p.Next
 		}
 		all = append(all, p.About(resolver.Subject(d.NodeID, d.Name, self)).HiddenBy(problem.OfNode(d.NodeID)))
-	}
-
-	if slices.ContainsFunc(devices, func(d client.Device) bool { return d.Conflict }) { // saves a second copy of the registry
-		all = append(all, h.config.Consumer.Resolver.Conflicts()...)
 	}
 	return all
 }

@@ -5,9 +5,11 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // nameRecordsFile stores the options, restrictions and settings that belong to each name. The file is
@@ -35,10 +37,16 @@ func (o *Owner) areChoicesLost(dir string) bool {
 	return err != nil || o.choices.plain.WasLost() || lacksOptions
 }
 
-// AcceptProtection ends the problem of one of this host's names whose protection has become weaker. It
-// waits until that is saved.
-func (o *Owner) AcceptProtection(name string) error {
-	err := o.Publisher.AcceptProtection(context.Background(), name)
+// AcceptProtection ends the problem of one of this host's names whose protection has become weaker, and waits
+// until that is saved. It returns that problem, or zero if there is none.
+func (o *Owner) AcceptProtection(name string) (ended problem.Problem, err error) {
+	all := o.Publisher.Diagnose()
+	at := slices.IndexFunc(all, func(p problem.Problem) bool { return p.Code == problem.DeviceWeakened && p.Device == name })
+	if at < 0 {
+		return problem.Problem{}, nil
+	}
+
+	err = o.Publisher.AcceptProtection(context.Background(), name)
 	o.records.Flush()
-	return err
+	return all[at], err
 }

@@ -22,7 +22,10 @@ func (r *Resolver) isOnline(s registry.Status) bool {
 
 // Conflicts lists the names that several sticks share. It lists none during startup, because it would
 // advise removing a host that merely has not been heard from yet.
-func (r *Resolver) Conflicts() (all []problem.Problem) {
+//
+// It leaves out the accept commands in advised, which the status already shows. A second accept would also
+// accept weaker protection.
+func (r *Resolver) Conflicts(advised []problem.Action) (all []problem.Problem) {
 	if r.config.Cluster.IsStarting() {
 		return nil
 	}
@@ -33,12 +36,12 @@ func (r *Resolver) Conflicts() (all []problem.Problem) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(sticks)) {
-		all = append(all, r.conflict(name, sticks[name]))
+		all = append(all, r.conflict(name, sticks[name], advised))
 	}
 	return all
 }
 
-func (r *Resolver) conflict(name string, sticks []registry.Status) problem.Problem {
+func (r *Resolver) conflict(name string, sticks []registry.Status, advised []problem.Action) problem.Problem {
 	p := problem.Problem{Code: problem.DeviceNameTwice, Object: fmt.Sprintf("device name %q", name), Device: name, Subject: problem.OfName(name)}
 	p.Cause = fmt.Sprintf("%d sticks share this name, so hosts that have not used it before cannot open it", len(sticks))
 
@@ -71,9 +74,11 @@ func (r *Resolver) conflict(name string, sticks []registry.Status) problem.Probl
 		case len(offline) == 0:
 		case slices.ContainsFunc(offline, func(old registry.Status) bool { return old.OwnerName == s.OwnerName }):
 			reinstalled = true
-			if known == nil || known.Owner != s.Owner {
+			action := control.AcceptAction(name, s.Owner)
+			isAccepted := known != nil && known.Owner == s.Owner
+			if !isAccepted && !slices.Contains(advised, action) {
 				accepts = append(accepts, "serialspan accept "+naming.ShellWord(place))
-				p.Actions = append(p.Actions, control.AcceptAction(name, s.Owner))
+				p.Actions = append(p.Actions, action)
 			}
 			fallthrough
 		default:

@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -196,12 +197,19 @@ func (r *Resolver) Resolve(query string) (registry.Status, error) {
 	})
 }
 
+// Acceptance is the result of Resolver.Accept.
+type Acceptance struct {
+	Device   registry.Status
+	Accepted []problem.Problem // each problem.DeviceWeakened that Accept has ended
+	Found    []problem.Problem // each that the device has now
+}
+
 // Accept binds a name to the stick that currently has it. NAME@NODE also accepts the stick for NAME.
 // LABELS@NODEID accepts the stick for LABELS, but only if it is on that host.
 //
 // Accept also accepts the stick's weaker protection, if that is being reported. It is not reported while the
 // stick itself awaits Accept, so the user then has to accept twice.
-func (r *Resolver) Accept(query string) (registry.Status, error) {
+func (r *Resolver) Accept(query string) (Acceptance, error) {
 	name, node, _ := strings.Cut(query, "@")
 	owner, err := identity.ParseNodeID(node)
 	if err != nil || !strings.Contains(name, "=") {
@@ -213,10 +221,10 @@ func (r *Resolver) Accept(query string) (registry.Status, error) {
 		err = &registry.NotFoundError{Query: query}
 	}
 	if err != nil {
-		return registry.Status{}, err
+		return Acceptance{}, err
 	}
 
-	weakened := r.weakenedQueries(status)
+	weakened, accepted := r.weakenedQueries(status), r.weakenedProblemsOf(status)
 	r.Remember(name, targetOf(status))
 	if bare, _, at := strings.Cut(name, "@"); at {
 		r.Remember(bare, targetOf(status))
@@ -226,7 +234,21 @@ func (r *Resolver) Accept(query string) (registry.Status, error) {
 
 	r.opened.Flush()
 	r.protections.Flush()
-	return status, nil
+	return Acceptance{Device: status, Accepted: accepted, Found: r.weakenedProblemsOf(status)}, nil
+}
+
+// weakenedProblemsOf returns the problems of a weakened device. Unlike weakenedProblems, it returns several if the
+// queries that lead to the device have lost different settings.
+func (r *Resolver) weakenedProblemsOf(device registry.Status) (all []problem.Problem) {
+	var listed []weakening
+	for _, w := range r.weakenings() {
+		isListed := slices.ContainsFunc(listed, func(other weakening) bool { return slices.Equal(other.losses, w.losses) })
+		if w.isOf(device) && !isListed {
+			listed = append(listed, w)
+			all = append(all, r.weakenedProblem(w))
+		}
+	}
+	return all
 }
 
 // acceptForOtherQueries also accepts a stick for other remembered queries. Such a query must match the

@@ -1,0 +1,87 @@
+package resolver
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// RepublishAdvice says how to get back a name that this host has opened, and that its owner no longer publishes. An
+// owner that loses its state also loses its publish commands. The result is "" if the query has another problem.
+func (r *Resolver) RepublishAdvice(query string) string {
+	query = strings.TrimSpace(query)
+	opened, wasOpened := r.opened.Get()[query]
+	if !wasOpened || !r.config.Registry.IsHeard(opened.NodeID) {
+		return ""
+	}
+	if _, err := r.Resolve(query); !errors.Is(err, registry.ErrNotFound) || r.isPublishedElsewhere(opened) {
+		return ""
+	}
+
+	expected := r.protections.Get()[query]
+	port := opened.Hardware.Path
+	if renamed, ok := r.config.Registry.Renamed(opened.opened()); ok {
+		hasLostState := expected.Protection.IsKnown() && renamed.Device.Protection.IsKnown() && !expected.hasRecordOf(renamed)
+		if !hasLostState {
+			return "" // somebody has renamed it
+		}
+		port = renamed.Device.Name
+	}
+	return republishSteps(opened, expected.Protection, r.config.Cluster.NameOf(opened.NodeID), port)
+}
+
+// isPublishedElsewhere reports whether any host has the name of an opened stick, or a different host has the stick.
+func (r *Resolver) isPublishedElsewhere(stick openedStick) bool {
+	return slices.ContainsFunc(r.config.Registry.Devices(), func(s registry.Status) bool {
+		hasMoved := s.Owner != stick.NodeID && s.Device.Hardware.IsSameStick(stick.Hardware)
+		return hasMoved || s.Device.Name == stick.Device
+	})
+}
+
+// republishSteps is RepublishAdvice for a stick on host. port is the argument for publish, or "" if it is unknown.
+func republishSteps(stick openedStick, was registry.Protection, host, port string) string {
+	if was.MaxStale != was.MaxStaleToDevice { // only a profile can do that, and the stick still has its profile
+		was.MaxStale = 0
+	}
+
+	hardware := stick.Hardware
+	match := profile.MatchOf(profile.Candidate{Path: hardware.Path, Hardware: hardware}, !hardware.HasOwnSerial())
+	if was.IsRestricted { // publish would open it to every member
+		settings, _ := line.Parse(was.Line) // zero if it is empty
+		rule := profile.Rule{Match: match, Name: stick.Device, Line: settings, MaxStale: was.MaxStale, Protocol: profile.Protocol(was.Protocol)}
+		keys := strings.TrimSuffix(strings.TrimPrefix(rule.YAML(), "- "), "}")
+		return fmt.Sprintf("on %s, add `%s, allow: [NODEIDS]}` at the top of devices.rules, with the NodeIDs of the hosts that may use it",
+			host, naming.Printable(keys))
+	}
+
+	steps := fmt.Sprintf("on %s, run `%s`", host, publishCommand(cmp.Or(port, "PORT"), stick.Device, was))
+	switch {
+	case port != "":
+		return steps
+	case match.Serial != "":
+		return steps + " (`serialspan ports` shows the PORT with the serial number " + naming.Printable(match.Serial) + ")"
+	}
+	return steps + " (`serialspan ports` shows the PORT of the stick in USB port " + naming.Printable(match.Port) + ")"
+}
+
+// publishCommand returns the command that publishes a port with a name and the settings in p.
+func publishCommand(port, name string, p registry.Protection) string {
+	command := "serialspan publish " + naming.ShellWord(port) + " --name " + naming.ShellWord(name)
+	if p.Line != "" {
+		command += " --line " + naming.ShellWord(p.Line)
+	}
+	if p.MaxStale > 0 {
+		command += " --max-stale " + p.MaxStale.String()
+	}
+	if p.Protocol != "" {
+		command += " --protocol " + naming.ShellWord(p.Protocol)
+	}
+	return command
+}

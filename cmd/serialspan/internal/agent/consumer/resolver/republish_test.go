@@ -1,0 +1,32 @@
+package resolver
+
+import (
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/registry"
+)
+
+func TestRepublishSteps(t *testing.T) {
+	gateway, radio := registry.Hardware{Path: "tcp://192.0.2.1:23"}, registry.Hardware{VID: "0658", PID: "0200", Port: "1-2"}
+	for title, test := range map[string]struct {
+		hardware registry.Hardware
+		was      registry.Protection
+		want     string
+	}{
+		"a gateway of an older host": {gateway, registry.Protection{}, "on shed, run `serialspan publish tcp://192.0.2.1:23 --name door`"},
+		"a restricted gateway": {
+			gateway, registry.Protection{IsRestricted: true},
+			"on shed, add `" + `{connect: "tcp://192.0.2.1:23", name: "door", allow: [NODEIDS]}` +
+				"` at the top of devices.rules, with the NodeIDs of the hosts that may use it",
+		},
+		"a limit from a profile": {
+			radio, registry.Protection{Line: "115200n81", MaxStaleToDevice: time.Second},
+			"on shed, run `serialspan publish PORT --name door --line 115200n81` (`serialspan ports` shows the PORT of the stick in USB port 1-2)",
+		},
+	} {
+		if got := republishSteps(openedStick{Device: "door", Hardware: test.hardware}, test.was, "shed", test.hardware.Path); got != test.want {
+			t.Errorf("%s: the advice is %q, want %q", title, got, test.want)
+		}
+	}
+}
