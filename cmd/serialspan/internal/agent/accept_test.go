@@ -70,7 +70,8 @@ func TestAcceptAfterReinstall(t *testing.T) {
 		f := newClusterFixture(t, meshtest.Link{})
 		server := f.start(&node{name: "server", change: attaching("gate", "lock")})
 		install := func() *node {
-			return f.start(&node{name: "shed", join: []string{server.addr.String()}, discover: usb.discover, open: openAnyPath, change: func(c *configs.Config) {
+			join := []string{server.addr.String()}
+			return f.start(&node{name: "shed", join: join, discover: usb.discover, open: openAnyPath, change: func(c *configs.Config) {
 				c.Devices.Rules = []configs.Rule{{Match: profile.Match{Port: "1-1"}, Name: "gate"}, {Match: profile.Match{Port: "1-2"}, Name: "lock"}}
 			}})
 		}
@@ -95,7 +96,8 @@ func TestAcceptAfterReinstall(t *testing.T) {
 		const loss = "max_stale is off instead of 1s; to restore it"
 		acceptWithoutLoss(t, server, gate)
 		got, err := server.Accept(lock)
-		if err != nil || len(got.Notes) != 1 || !strings.HasPrefix(got.Notes[0], "not accepted for device lock@shed") || !strings.Contains(got.Notes[0], loss) {
+		isReported := len(got.Notes) == 1 && strings.HasPrefix(got.Notes[0], "not accepted for device lock@shed") && strings.Contains(got.Notes[0], loss)
+		if err != nil || !isReported {
 			t.Errorf("the first accept: got the notes %q and the error %v, want one that reports %q", got.Notes, err, loss)
 		}
 		wantSays(t, server, "device-weakened", loss)

@@ -183,7 +183,8 @@ func TestAdviceForLostPublishCommand(t *testing.T) {
 	inScene("it comes before detach", noRule, func(t *testing.T, s *provisionScene, usb *sockets) {
 		s.flash(usb, nil)
 		s.start(s.shed)
-		want := "to get it back, on shed, run `serialspan publish PORT" + options + " (`serialspan ports` shows the PORT with the serial number A53X7K), or else"
+		want := "to get it back, on shed, run `serialspan publish PORT" + options +
+			" (`serialspan ports` shows the PORT with the serial number A53X7K), or else"
 		if got := notFoundAdvice(t, s.server); !strings.HasPrefix(got, want) || !strings.Contains(got, "serialspan detach") {
 			t.Errorf("the advice is %q, want %q and then detach", got, want)
 		}
