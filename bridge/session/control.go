@@ -24,7 +24,7 @@ const (
 	// many.
 	KindGap Kind = 5
 	// KindLoss reports bytes that the control's sender has acknowledged, but that may not have reached
-	// the device. Lost and Unknown say how many.
+	// the device. Lost and Unknown say how many. Bits is 1 if the device has responded to them.
 	KindLoss  Kind = 6
 	KindReset Kind = 7 // makes the owner run the reset recipe that Text names
 	KindUsers Kind = 8 // Text lists the device's other users, and is empty if there are none

@@ -585,7 +585,8 @@ const (
 	ModbusNotServed Code = "modbus-not-served"
 
 	// A Modbus RTU program on a plain serial device [seems to be behind its
-	// responses](modbus.md#without-the-protocol), so it can read wrong values.
+	// responses](modbus.md#without-the-protocol), so it can read wrong values. On a socket, a program with a long
+	// timeout may be unaffected.
 	// Next: Add `protocol: modbus` and the bus's `line` to the device's rule, and then restart the program. A restart
 	// alone helps only until the next outage.
 	ModbusOutOfStep Code = "modbus-out-of-step"

@@ -107,7 +107,7 @@ func wantShapesKept(t *testing.T, r releases.Release, released, present []fileSh
 		}
 		have = slices.AppendSeq(have, maps.Keys(released[i]))
 		for file, shape := range released[i] {
-			if now := present[i][file]; !slices.Equal(now, shape) {
+			if now := withoutOptionalKeys(file, present[i][file], shape); !slices.Equal(now, shape) {
 				t.Errorf("%s has gained %q and lost %q since %s; put new facts into a new file", file, notIn(shape, now), notIn(now, shape), r.Version)
 			}
 		}
@@ -117,6 +117,23 @@ func wantShapesKept(t *testing.T, r releases.Release, released, present []fileSh
 	if want := slices.Sorted(slices.Values(r.Files())); !slices.Equal(have, want) {
 		t.Errorf("%s made the files %v, want %v", r.Version, have, want)
 	}
+}
+
+// optionalKeys lists the keys that were added to released files. Older releases ignore them, and each key's absence
+// gives their behaviour. See docs/development/protocols.md, "Stored state".
+var optionalKeys = map[string][]string{
+	"name-records.json":      {"renamed"},
+	"opened-protection.json": {"max_stale_radio", "line_radio", "line_for_any_model"},
+	"terminals.json":         {"idle"},
+}
+
+// withoutOptionalKeys returns the present shape of a file, without the optional keys that its released shape lacks.
+func withoutOptionalKeys(file string, present, released []string) []string {
+	return slices.DeleteFunc(slices.Clone(present), func(item string) bool {
+		path, _, _ := strings.Cut(item, " ")
+		isOptional := slices.ContainsFunc(strings.Split(path, "."), func(key string) bool { return slices.Contains(optionalKeys[file], key) })
+		return isOptional && !slices.Contains(released, item)
+	})
 }
 
 // notIn returns the items of all that are not in other.
