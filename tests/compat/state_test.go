@@ -122,7 +122,7 @@ func wantShapesKept(t *testing.T, r releases.Release, released, present []fileSh
 // optionalKeys lists the keys that were added to released files. Older releases ignore them, and each key's absence
 // gives their behaviour. See docs/development/protocols.md, "Stored state".
 var optionalKeys = map[string][]string{
-	"name-records.json":      {"renamed"},
+	"name-records.json":      {"renamed", "provisional"},
 	"opened-protection.json": {"max_stale_radio", "line_radio", "line_for_any_model"},
 	"terminals.json":         {"idle"},
 }

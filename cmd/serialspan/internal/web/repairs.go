@@ -79,7 +79,9 @@ func (r repairs) accept(ctx context.Context, target repairTarget) (repairResult,
 		return repairResult{}, err
 	}
 	d := accepted.Device
-	return r.record(d.Node, d.Name, fmt.Sprintf("accepted the stick %s on %s (%s)", d.Name, d.Node, d.NodeID.Short())), nil
+	result := r.record(d.Node, d.Name, fmt.Sprintf("accepted the stick %s on %s (%s)", d.Name, d.Node, d.NodeID.Short()))
+	result.Notes = accepted.Notes
+	return result, nil
 }
 
 func (r repairs) acceptBoard(ctx context.Context, target repairTarget) (repairResult, error) {

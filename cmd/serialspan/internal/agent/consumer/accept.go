@@ -43,7 +43,6 @@ func (c *Consumer) Accept(query string) (client.Resolution, error) {
 // acceptNotes repeats the texts of the problems, so that accept and the status give the same advice.
 func acceptNotes(result resolver.Acceptance) (notes []string) {
 	for _, p := range result.Accepted {
-		p.Next, _, _ = strings.Cut(p.Next, ", or to keep the new settings") // the user has just done that
 		notes = append(notes, "accepted for "+p.String())
 	}
 	for _, p := range result.Found {

@@ -17,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // Problems returns the devices that this host should publish and does not, and the rules that have no effect.
@@ -29,6 +30,7 @@ func (o *Owner) unpublishedProblems() []problem.Problem {
 	all := o.Publisher.Diagnose()
 	for i, p := range all {
 		if p.Code == problem.DeviceWeakened {
+			all[i].Next += ", or to keep the new settings, run `serialspan accept " + naming.ShellWord(p.Device) + "`"
 			all[i].Actions = []problem.Action{control.AcceptAction(p.Device, o.mesh.Self())}
 		}
 	}

@@ -157,23 +157,31 @@ func (r *Resolver) weakenedProblems() (all []problem.Problem) {
 	return all
 }
 
-func (r *Resolver) weakenedProblem(w weakening) problem.Problem {
-	name, host := w.now.Device.Name, r.config.Cluster.NameOf(w.now.Owner)
+// lossProblem says what a device has lost, and how to restore it.
+func (r *Resolver) lossProblem(w weakening) problem.Problem {
+	host := r.config.Cluster.NameOf(w.now.Owner)
 	cause := "its protection on " + host + " is weaker than it was on " + w.was.Node
 	if w.now.Owner == w.was.NodeID {
 		cause = "its protection has become weaker since " + host + " lost its state or was restored from a backup"
 	}
 
+	return problem.Problem{
+		Code: problem.DeviceWeakened, Object: "device " + w.now.Device.Name + "@" + host,
+		Cause: cause + ": " + publish.LossText(w.losses),
+		Next:  "to restore it on " + host + ", " + w.restoreAdvice(),
+	}
+}
+
+// weakenedProblem is like lossProblem, and also offers to accept the loss.
+func (r *Resolver) weakenedProblem(w weakening) problem.Problem {
+	name := w.now.Device.Name
 	query := name
 	if len(r.config.Registry.Named(name)) > 1 {
 		query += "@" + w.now.Owner.String()
 	}
 
-	return problem.Problem{
-		Code: problem.DeviceWeakened, Object: "device " + name + "@" + host,
-		Cause: cause + ": " + publish.LossText(w.losses),
-		Next: "to restore it on " + host + ", " + w.restoreAdvice() +
-			", or to keep the new settings, run `serialspan accept " + naming.ShellWord(query) + "` here",
-		Actions: []problem.Action{control.AcceptAction(name, w.now.Owner)},
-	}
+	p := r.lossProblem(w)
+	p.Next += ", or to keep the new settings, run `serialspan accept " + naming.ShellWord(query) + "` here"
+	p.Actions = []problem.Action{control.AcceptAction(name, w.now.Owner)}
+	return p
 }

@@ -224,7 +224,7 @@ func (r *Resolver) Accept(query string) (Acceptance, error) {
 		return Acceptance{}, err
 	}
 
-	weakened, accepted := r.weakenedQueries(status), r.weakenedProblemsOf(status)
+	weakened, accepted := r.weakenedQueries(status), r.problemsOf(status, r.lossProblem)
 	r.Remember(name, targetOf(status))
 	if bare, _, at := strings.Cut(name, "@"); at {
 		r.Remember(bare, targetOf(status))
@@ -234,18 +234,18 @@ func (r *Resolver) Accept(query string) (Acceptance, error) {
 
 	r.opened.Flush()
 	r.protections.Flush()
-	return Acceptance{Device: status, Accepted: accepted, Found: r.weakenedProblemsOf(status)}, nil
+	return Acceptance{Device: status, Accepted: accepted, Found: r.problemsOf(status, r.weakenedProblem)}, nil
 }
 
-// weakenedProblemsOf returns the problems of a weakened device. Unlike weakenedProblems, it returns several if the
+// problemsOf returns the problems of a weakened device. Unlike weakenedProblems, it returns several if the
 // queries that lead to the device have lost different settings.
-func (r *Resolver) weakenedProblemsOf(device registry.Status) (all []problem.Problem) {
+func (r *Resolver) problemsOf(device registry.Status, describe func(weakening) problem.Problem) (all []problem.Problem) {
 	var listed []weakening
 	for _, w := range r.weakenings() {
 		isListed := slices.ContainsFunc(listed, func(other weakening) bool { return slices.Equal(other.losses, w.losses) })
 		if w.isOf(device) && !isListed {
 			listed = append(listed, w)
-			all = append(all, r.weakenedProblem(w))
+			all = append(all, describe(w))
 		}
 	}
 	return all
