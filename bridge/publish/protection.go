@@ -249,7 +249,7 @@ func (v *inventory) weakenedProblems() (all []problem.Problem) {
 		all = append(all, problem.Problem{
 			Code: problem.DeviceWeakened, Object: "device " + name, Device: name,
 			Cause: "its protection has become weaker: " + LossText(r.losses),
-			Next: "to restore it, " + alternative + RestoreAdvice(name, v.expectedOf(r), r.actual),
+			Next:  "to restore it, " + alternative + RestoreAdvice(name, v.expectedOf(r), r.actual),
 		})
 	}
 	return all
