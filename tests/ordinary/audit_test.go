@@ -19,10 +19,20 @@ const hostPatience = 2 * time.Second
 // fault is something that must not happen on an ordinary day.
 type fault struct {
 	period   // in which a stall could have caused it; zero if no stall can
+	kind     faultKind
 	patience time.Duration
 	subject  string
 	text     string
 }
+
+// faultKind determines what can excuse a fault.
+type faultKind int
+
+const (
+	otherFault faultKind = iota
+	lostMessage
+	reportedLoss // a gap, or a program's failure; excused together with a lost message
+)
 
 // lately returns the period that has lasted for d until now.
 func lately(d time.Duration) period { return period{time.Now().Add(-d), time.Now()} }
@@ -42,7 +52,11 @@ func (d *diary) addDisturbance(what disturbance) {
 
 // noteFault records a fault of a device, or of a host if dev is nil.
 func (s *site) noteFault(dev *device, when period, format string, args ...any) {
-	f := fault{period: when, patience: hostPatience, subject: "a host", text: fmt.Sprintf(format, args...)}
+	s.note(otherFault, dev, when, format, args...)
+}
+
+func (s *site) note(kind faultKind, dev *device, when period, format string, args ...any) {
+	f := fault{period: when, kind: kind, patience: hostPatience, subject: "a host", text: fmt.Sprintf(format, args...)}
 	if dev != nil {
 		f.patience = dev.kind.patience
 		f.subject = dev.String()
@@ -139,7 +153,7 @@ func (s *site) compare(dev *device, what string, d *direction) int {
 	noteLost := func(lost []message) {
 		for _, m := range lost {
 			isComplete = false
-			s.noteFault(dev, s.lifeOf(m, dev), "the %s %.20q was lost", what, m.text)
+			s.note(lostMessage, dev, s.lifeOf(m, dev), "the %s %.20q was lost", what, m.text)
 		}
 	}
 	for _, m := range received {
@@ -160,12 +174,11 @@ func (s *site) compare(dev *device, what string, d *direction) int {
 	return len(sent)
 }
 
-// lifeOf returns the period in which a stall can delay a message. It ends at the manual's bound. It begins a moment
-// early, because an agent that is still catching up with a stall dates new bytes from the start of that stall.
+// lifeOf returns the period in which a stall can make a message too old to be sent. It begins a moment early, because
+// an agent that is still catching up with a stall dates new bytes from the start of that stall.
 func (s *site) lifeOf(m message, dev *device) period {
 	const catchUp = 100 * time.Millisecond
-	allowance := time.Second + 2*s.link.roundTrip
-	return period{m.at.Add(-catchUp), m.at.Add(dev.kind.patience + allowance)}
+	return period{m.at.Add(-catchUp), m.at.Add(dev.kind.patience + 2*s.link.roundTrip)}
 }
 
 // alarming lists the events that must not occur.
@@ -184,11 +197,16 @@ func (s *site) checkEvents(agent *lab.Agent, hasGapEvent map[string]bool) {
 			continue
 		}
 
+		kind := otherFault
+		if e.Kind == client.EventGap {
+			kind = reportedLoss
+			hasGapEvent[e.Device] = true
+		}
+
 		// Repeated events are merged, so a stall has to explain both the first and the last.
 		for _, at := range slices.Compact([]time.Time{last.Add(-time.Duration(e.Over)), last}) {
-			s.noteFault(s.deviceNamed(e.Device), period{at.Add(-4 * time.Second), at}, "event on %s: %s", agent.Name, e.Text)
+			s.note(kind, s.deviceNamed(e.Device), period{at.Add(-4 * time.Second), at}, "event on %s: %s", agent.Name, e.Text)
 		}
-		hasGapEvent[e.Device] = hasGapEvent[e.Device] || e.Kind == client.EventGap
 	}
 }
 
@@ -198,7 +216,7 @@ func (s *site) report() {
 	counts, excused := map[string]int{}, map[string]int{}
 	var first fault
 	for _, f := range s.diary.faults {
-		if s.stalls.excuses(f, s.ordinaryWait(f.period)) {
+		if s.isExcused(f) {
 			excused[f.subject]++
 			continue
 		}
@@ -242,6 +260,16 @@ func linesDuring(log string, p period) string {
 	return kept.String()
 }
 
+func (s *site) isExcused(f fault) bool {
+	isItsCause := func(loss fault) bool {
+		return loss.kind == lostMessage && loss.subject == f.subject && loss.overlap(f.period) > 0 && s.isExcused(loss)
+	}
+	if f.kind == reportedLoss && slices.ContainsFunc(s.diary.faults, isItsCause) {
+		return true
+	}
+	return s.stalls.excuses(f, s.ordinaryWait(f.period))
+}
+
 // ordinaryWait returns the round trip plus the longest disturbance in a period.
 func (s *site) ordinaryWait(p period) time.Duration {
 	var longest time.Duration
@@ -255,6 +283,8 @@ func (s *site) describe(p period) string {
 	if p.from.IsZero() {
 		return ""
 	}
-	return fmt.Sprintf(" (between %.2fs and %.2fs, with a stall of %v)", p.from.Sub(s.hours.from).Seconds(), p.until.Sub(s.hours.from).Seconds(),
-		s.stalls.longestIn(p).Round(time.Millisecond))
+
+	_, stalled := s.stalls.within(p)
+	return fmt.Sprintf(" (between %.2fs and %.2fs, of which the machine stalled for %v)", p.from.Sub(s.hours.from).Seconds(),
+		p.until.Sub(s.hours.from).Seconds(), stalled.Round(time.Millisecond))
 }

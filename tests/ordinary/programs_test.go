@@ -140,7 +140,7 @@ func (p *program) read(port *openPort) {
 func (p *program) close(port *openPort, conn io.Closer) {
 	port.isClosing.Store(true)
 	if err := conn.Close(); err != nil {
-		p.site.noteFault(p.device, lately(programTimeout), "the program failed: %v", err)
+		p.site.note(reportedLoss, p.device, lately(2*programTimeout), "the program failed: %v", err)
 	}
 
 	<-port.ended

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"slices"
 	"strconv"
 	"sync"
 	"testing"
@@ -74,14 +75,21 @@ func (w *stallWatch) watch(t *testing.T, cpu int) {
 	}
 }
 
-// longestIn returns the longest stall, counting only the time within a period.
-func (w *stallWatch) longestIn(p period) (longest time.Duration) {
+// within returns the longest stall in a period, and for how long any CPU has stalled in it.
+func (w *stallWatch) within(p period) (longest, total time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
+	slices.SortFunc(w.stalls, func(a, b period) int { return a.from.Compare(b.from) })
+	uncounted := p
 	for _, stall := range w.stalls {
 		longest = max(longest, stall.overlap(p))
+		total += stall.overlap(uncounted)
+		if stall.until.After(uncounted.from) {
+			uncounted.from = stall.until
+		}
 	}
-	return longest
+	return longest, total
 }
 
 func (w *stallWatch) String() string {
@@ -95,11 +103,18 @@ func (w *stallWatch) String() string {
 	return fmt.Sprintf("this machine stalled %d times, for up to %v", len(w.stalls), longest.Round(time.Millisecond))
 }
 
-// excuses reports whether a stall explains a fault. It does only if it falls into the fault's period, and if it has
-// made a command wait for longer than is ordinary. ordinaryWait is the wait in that period without the stall.
+// excuses reports whether stalls explain a fault. They do only if they fall into the fault's period, and if they have
+// made a command wait for longer than is ordinary. ordinaryWait is the wait in that period without them.
+//
+// A lost message has waited through each stall in its period. The period of any other fault is only a guess, so a
+// single stall has to explain it.
 func (w *stallWatch) excuses(f fault, ordinaryWait time.Duration) bool {
+	stalled, total := w.within(f.period)
+	if f.kind == lostMessage {
+		stalled = total
+	}
+
 	const margin = time.Second - longestWait
-	stalled := w.longestIn(f.period)
 	return stalled > 0 && ordinaryWait+stalled > f.patience-margin
 }
 
@@ -108,21 +123,28 @@ func TestExcusesOfAnOrdinaryDay(t *testing.T) {
 	t.Parallel()
 	const ms = time.Millisecond
 	dawn := time.Now()
-	span := func(from, until time.Duration) period { return period{dawn.Add(from), dawn.Add(until)} }
-	w := &stallWatch{stalls: []period{span(10_000*ms, 10_300*ms), span(10_400*ms, 10_700*ms), span(11_000*ms, 11_400*ms), span(20_000*ms, 23_000*ms)}}
+	span := func(fromMillis, untilMillis int) period {
+		return period{dawn.Add(time.Duration(fromMillis) * ms), dawn.Add(time.Duration(untilMillis) * ms)}
+	}
+	loss := func(p period, patience time.Duration) fault {
+		return fault{period: p, patience: patience, kind: lostMessage}
+	}
+	w := &stallWatch{stalls: []period{span(1000, 1500), span(1000, 1500), span(5000, 5500), span(5550, 6000), span(20_000, 23_000)}}
 
 	for name, c := range map[string]struct {
 		fault        fault
 		ordinaryWait time.Duration
 		want         bool
 	}{
-		"a long stall":                   {fault{period: span(19_900*ms, 22_000*ms), patience: time.Second}, ms, true},
-		"short stalls on a slow link":    {fault{period: span(9900*ms, 12_000*ms), patience: time.Second}, 700 * ms, true},
-		"short stalls on a LAN":          {fault{period: span(9900*ms, 12_000*ms), patience: time.Second}, ms, false},
-		"a command after the stall":      {fault{period: span(23_100*ms, 25_000*ms), patience: time.Second}, longestWait, false},
-		"a command at the stall's end":   {fault{period: span(22_900*ms, 25_000*ms), patience: time.Second}, ms, false},
-		"a device that can wait for 6 s": {fault{period: span(19_900*ms, 26_000*ms), patience: 6 * time.Second}, ms, false},
-		"wrong bytes":                    {fault{patience: time.Second}, longestWait, false},
+		"a long stall":                       {loss(span(19_900, 21_000), time.Second), ms, true},
+		"a short stall on a slow link":       {loss(span(900, 2000), time.Second), 700 * ms, true},
+		"a short stall of two CPUs on a LAN": {loss(span(900, 2000), time.Second), ms, false},
+		"two stalls in a command's wait":     {loss(span(4900, 6000), time.Second), ms, true},
+		"two stalls near a hang-up":          {fault{period: span(0, 6000), patience: time.Second}, ms, false},
+		"a command after the stall":          {loss(span(23_100, 24_200), time.Second), longestWait, false},
+		"a command at the stall's end":       {loss(span(22_900, 24_000), time.Second), ms, false},
+		"a device that can wait for 6 s":     {loss(span(19_900, 26_000), 6*time.Second), ms, false},
+		"wrong bytes":                        {fault{patience: time.Second}, longestWait, false},
 	} {
 		if got := w.excuses(c.fault, c.ordinaryWait); got != c.want {
 			t.Errorf("%s: excused is %v, want %v", name, got, c.want)
