@@ -48,7 +48,7 @@ func (w *Watch) Run(ctx context.Context, isNeeded func() bool, report func(time.
 	})
 }
 
-// RunTicking is like Run, but calls tick each time it has woken. Last and LastDelay are up to date by then.
+// RunTicking watches until ctx is done, and calls tick each time it has woken. Last and LastDelay are up to date by then.
 func (w *Watch) RunTicking(ctx context.Context, tick func()) {
 	w.run(ctx, func() bool { return true }, func(Pause) { tick() })
 }
