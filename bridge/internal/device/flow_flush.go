@@ -10,11 +10,11 @@ import (
 // This file tells wrong flow control from a pause, with the help of session.KindFlushed. Printer libraries flush their
 // output too, after a drain that returns at once on a PTY. So a flush only counts until the device has accepted more
 // than driverChunk bytes, and the bytes in the driver stay there unless different line settings are waiting.
+// Bytes that don't fit into the driver keep the time for a pause, because they may be a job for a printer without paper.
 
 // flushMark says which of a session's bytes its program has flushed.
 type flushMark struct {
 	until        atomic.Uint64 // number of bytes that the session had received at the last flush
-	dropped      atomic.Uint64 // number of flushed bytes that were not written to the port
 	followsFlush bool          // the bytes of earlier sessions were flushed too
 }
 
@@ -26,9 +26,6 @@ func (w *writer) received() uint64 {
 	return stats.Received
 }
 
-// handled returns how many of the received bytes were written to the port or dropped.
-func (w *writer) handled() uint64 { return w.toPort.Load() - w.writtenBefore + w.flush.dropped.Load() }
-
 // isFlushed reports whether the bytes that were written to the port so far no longer get the time for a pause.
 func (w *writer) isFlushed(port slot.Port) bool {
 	until := w.flush.until.Load()
@@ -36,7 +33,7 @@ func (w *writer) isFlushed(port slot.Port) bool {
 	if concernsEarlierSession && !w.flush.followsFlush {
 		return false
 	}
-	return w.handled() <= until && w.settings.sentWithFlow(port) <= driverChunk
+	return w.toPort.Load()-w.writtenBefore <= until && w.settings.sentWithFlow(port) <= driverChunk
 }
 
 // isAllFlushed is like isFlushed, but includes the bytes that have yet to be written to the port.
@@ -62,41 +59,4 @@ func (w *writer) passOnFlush() {
 	if port := w.slot.Current(); port != nil && w.isFlushed(port) {
 		w.settings.pause.flushedUntil.Store(w.toPort.Load())
 	}
-}
-
-// writeUnlessFlushed writes p to a device that may pause. If the device is stuck and another program is waiting, it
-// gives up early on flushed bytes. It writes in steps, because the hint may arrive during a write, and the device may
-// accept enough bytes to cancel it.
-func (w *writer) writeUnlessFlushed(p []byte) (done int, err error) {
-	for done < len(p) && err == nil {
-		limit := w.settings.stuckAfter()
-
-		var n int
-		n, _, err = w.out.WriteFor(p[done:], limit/2)
-		w.recordWritten(p[done : done+n])
-		done += n
-
-		isStuck := err == nil && n == 0 && w.slot.SinceWrite() >= limit
-		switch {
-		case !isStuck || !w.blocksOthers.Load():
-		case w.isAllFlushed():
-			err = slot.ErrStuck
-		case w.dropIfFlushed(len(p) - done):
-			done = len(p)
-		}
-	}
-	return done, err
-}
-
-// dropIfFlushed counts the next n bytes as lost if they were flushed, and reports whether they were. Later bytes stay,
-// because line settings in between may get the device going.
-func (w *writer) dropIfFlushed(n int) bool {
-	port := w.slot.Current()
-	if port == nil || !w.isFlushed(port) || w.handled()+uint64(n) > w.flush.until.Load() {
-		return false
-	}
-
-	w.flush.dropped.Add(uint64(n))
-	w.lease.notifyLostWrite(uint64(n))
-	return true
 }

@@ -90,62 +90,34 @@ func TestFlushEndsTheWait(t *testing.T) {
 	}
 }
 
-// TestFlushedJobLargerThanTheDriver flushes and closes before the device has accepted anything.
+// TestFlushedJobLargerThanTheDriver flushes and closes before the printer has accepted anything, while the next job
+// waits. The job must stay whole, wherever the printer pauses.
 func TestFlushedJobLargerThanTheDriver(t *testing.T) {
 	job := bridgetest.Noise(1, 10000)
-	start := func(f *bridgetest.Fixture, steps ...session.Control) pausedPrinter {
-		p := pausedPrinter{peer: f.DialOwner(session.Open{Device: "board", Line: xonxoff}), port: f.Port(bridgetest.Pinned.Path)}
-		p.port.Pace()
-		p.peer.Write(job)
-		p.play(steps...)
-		return p
-	}
-
-	t.Run("the device never starts", func(t *testing.T) {
+	for _, pauseAt := range []int{0, 400, 1500} {
 		withBoard(t, profile.Rule{}, func(t *testing.T, f *bridgetest.Fixture) {
-			p := start(f, flushed, drain, nextJobWaits)
-			took := timeUntil(func() bool { return p.peer.Unconfirmed() == 0 })
-			if losses := p.peer.Told(session.KindLoss); took > 3*time.Second || len(losses) != 1 || losses[0].Lost != uint64(len(job)) {
-				t.Errorf("the wait ended after %v with the losses %+v, want at most 3 s and the whole job", took, losses)
-			}
-		})
-	})
+			p := pausedPrinter{peer: f.DialOwner(session.Open{Device: "board", Line: xonxoff}), port: f.Port(bridgetest.Pinned.Path)}
+			p.port.Pace()
+			p.peer.Write(job)
+			p.play(flushed, drain, nextJobWaits)
 
-	t.Run("later bytes follow new settings", func(t *testing.T) {
-		withBoard(t, profile.Rule{}, func(t *testing.T, f *bridgetest.Fixture) {
-			p := start(f, flushed, otherLine, moreBytes, nextJobWaits)
-			took := timeUntil(func() bool { return p.port.Line().Flow == line.FlowNone })
-			inDriver := p.held()
-			_ = p.port.PurgeOutput() // the device takes what the driver has
-
-			var lost uint64
-			for _, loss := range p.peer.Told(session.KindLoss) {
-				lost += loss.Lost
-			}
-			if took > 6*time.Second || int(lost)+inDriver != len(job) || p.held() != 1 {
-				t.Errorf("after %v, %d bytes were lost, %d kept and %d followed; want at most 6 s, a sum of %d, and 1",
-					took, lost, inDriver, p.held(), len(job))
-			}
-		})
-	})
-
-	t.Run("the device pauses later", func(t *testing.T) {
-		withBoard(t, profile.Rule{}, func(t *testing.T, f *bridgetest.Fixture) {
-			p := start(f, flushed, drain, nextJobWaits)
 			var printed []byte
-			for chunk := make([]byte, 100); p.held() > 0; time.Sleep(100 * time.Millisecond) {
-				n, _ := p.port.ToDevice.Read(chunk)
-				printed = append(printed, chunk[:n]...)
-				if len(printed) == 1500 {
+			for chunk := make([]byte, 100); ; time.Sleep(100 * time.Millisecond) {
+				if len(printed) == pauseAt {
 					time.Sleep(20 * time.Second)
 				}
+				if p.held() == 0 {
+					break
+				}
+				n, _ := p.port.ToDevice.Read(chunk)
+				printed = append(printed, chunk[:n]...)
 			}
 
 			if !bytes.Equal(printed, job) {
-				t.Errorf("%d bytes were printed, want the job of %d", len(printed), len(job))
+				t.Errorf("with a pause after %d bytes, %d were printed, want the job of %d", pauseAt, len(printed), len(job))
 			}
 		})
-	})
+	}
 }
 
 // TestNextProgramAfterAFlush checks that flushed bytes in the driver only give way to different line settings.

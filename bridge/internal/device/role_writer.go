@@ -80,9 +80,7 @@ func (w *writer) TryWrite(p []byte) (int, error) {
 
 // Write writes bytes that have no date.
 func (w *writer) Write(p []byte) (n int, err error) {
-	if w.mayPause() {
-		n, err = w.writeUnlessFlushed(p)
-	} else if len(p) > 0 {
+	if len(p) > 0 {
 		n, err = w.out.WriteWithin(p, w.spec().Rule.StaleLimitToDevice())
 		w.recordWritten(p[:n])
 	}
