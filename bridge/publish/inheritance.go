@@ -1,6 +1,7 @@
 package publish
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -103,7 +104,7 @@ func (v *inventory) withOptionsOf(r *nameRecord, c profile.Candidate, choice pro
 	if filled := choice.Or(v.optionsFor(r, c)); v.checkChoice(c, filled).IsZero() {
 		return filled
 	}
-	return choice.Or(r.ageLimit())
+	return choice.Or(profile.Choice{Options: profile.Options{MaxStale: r.ageLimit().Options.MaxStale}})
 }
 
 // optionsFor returns the options that a name passes on to the port c, which is zero for a future port. While
@@ -118,9 +119,16 @@ func (v *inventory) optionsFor(r *nameRecord, c profile.Candidate) profile.Choic
 	return r.Options
 }
 
-// ageLimit returns the only option that a name passes on to any stick.
-func (r *nameRecord) ageLimit() profile.Choice {
-	return profile.Choice{Options: profile.Options{MaxStale: r.Options.Options.MaxStale}}
+// ageLimit returns the only options that a name passes on to any stick: those that limit the age of its data.
+func (r *nameRecord) ageLimit() (limit profile.Choice) {
+	limit.Options.MaxStale = r.Options.Options.MaxStale
+	if r.Options.Options.Profile != "" { // the profile itself would also pass on its line settings
+		limit.Options.MaxStale = cmp.Or(limit.Options.MaxStale, r.Expected.MaxStale)
+	}
+	if slices.Contains(radioKinds, r.Options.Kind) { // no other option can limit only the commands
+		limit.Kind = r.Options.Kind
+	}
+	return limit
 }
 
 // awaitsRenamed reports whether a name's options depend on a renamed stick that may still appear after the start.

@@ -102,6 +102,27 @@ func TestRenamedAdapterIsNotReplaced(t *testing.T) {
 	}
 }
 
+// An age limit passes on even if it comes from a kind or a profile, instead of from max_stale.
+func TestImpliedLimitOfARenamedAdapter(t *testing.T) {
+	for title, options := range map[string]profile.Choice{
+		"a kind":    {Kind: "zigbee"},
+		"a profile": {Options: profile.Options{Profile: radioProfile.Name}},
+	} {
+		atSite(t, title, nil, func(s *site) {
+			s.put(0, oldAdapter)
+			s.publish(ttyAt(0), "lock", options)
+			was := s.Device("lock").Protection.MaxStaleToDevice
+			s.publish("lock", "old", profile.Choice{})
+
+			s.put(1, newAdapter)
+			s.publish(ttyAt(1), "lock", profile.Choice{})
+			if got := s.Device("lock").Protection.MaxStaleToDevice; was == 0 || got != was {
+				s.T.Errorf("the limit for commands has changed from %v to %v, want the same limit", was, got)
+			}
+		})
+	}
+}
+
 func TestInheritedValuesAreNamed(t *testing.T) {
 	const values = "line: 9600e71, protocol: modbus, max_stale: 1s"
 
@@ -189,6 +210,9 @@ func TestRadioIsReplacedByAnotherModel(t *testing.T) {
 			reported := s.weakened("mesh")
 			if _, got, _ := strings.Cut(reported.Cause, ": "); got != test.losses || strings.Contains(reported.Next, oldLine) {
 				s.T.Errorf("the problem is %q, want the losses %q, and advice without %s", reported, test.losses, oldLine)
+			}
+			if isUnknownStick := test.now == newAdapter && test.losses != ""; isUnknownStick != strings.Contains(reported.Next, "--kind zigbee") {
+				s.T.Errorf("the advice is %q, want --kind only for a stick that is no longer known as a radio", reported.Next)
 			}
 			if got := publish.LossText(s.Device("mesh").Protection.LossesSince(before)); got != test.losses {
 				s.T.Errorf("a consumer finds the losses %q, want %q", got, test.losses)

@@ -261,6 +261,8 @@ func RestoreAdvice(name string, was, now registry.Protection) string {
 	flags, hint := "", ""
 	for _, loss := range now.LossesSince(was) {
 		switch {
+		case loss.Key == "max_stale" && was.MaxStaleRadio != "" && now.MaxStaleToDevice == 0: // it is no longer a radio
+			flags += " --kind " + naming.ShellWord(was.MaxStaleRadio)
 		case loss.Key == "max_stale":
 			flags += " --max-stale " + shortestLimit(was).String()
 		case loss.Key == "protocol":

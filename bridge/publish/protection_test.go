@@ -286,10 +286,10 @@ func (s *site) leaveRule() {
 func TestLossIsReportedUntilResolved(t *testing.T) {
 	atSite(t, "restored as advised", limitsAtPort, func(s *site) {
 		s.leaveRule()
-		commands := regexp.MustCompile("`serialspan publish lock --max-stale (\\S+) --line (\\S+)`.*`serialspan accept lock`")
+		commands := regexp.MustCompile("`serialspan publish lock --max-stale (\\S+) --line (\\S+)`")
 		flags := commands.FindStringSubmatch(s.weakened("lock").Next)
 		if flags == nil {
-			s.T.Fatalf("the advice is %q, want a command for either choice", s.weakened("lock").Next)
+			s.T.Fatalf("the advice is %q, want a command that restores both settings", s.weakened("lock").Next)
 		}
 		var choice profile.Choice
 		choice.Options.MaxStale, _ = time.ParseDuration(flags[1])

@@ -47,21 +47,20 @@ func (r *Resolver) isPublishedElsewhere(stick openedStick) bool {
 
 // republishSteps is RepublishAdvice for a stick on host. port is the argument for publish, or "" if it is unknown.
 func republishSteps(stick openedStick, was registry.Protection, host, port string) string {
-	if was.MaxStale != was.MaxStaleToDevice { // only a profile can do that, and the stick still has its profile
-		was.MaxStale = 0
-	}
+	kind := cmp.Or(was.MaxStaleRadio, was.LineRadio)
+	was = withoutImplied(was)
 
 	hardware := stick.Hardware
 	match := profile.MatchOf(profile.Candidate{Path: hardware.Path, Hardware: hardware}, !hardware.HasOwnSerial())
 	if was.IsRestricted { // publish would open it to every member
 		settings, _ := line.Parse(was.Line) // zero if it is empty
-		rule := profile.Rule{Match: match, Name: stick.Device, Line: settings, MaxStale: was.MaxStale, Protocol: profile.Protocol(was.Protocol)}
+		rule := profile.Rule{Match: match, Name: stick.Device, Kind: kind, Line: settings, MaxStale: was.MaxStale, Protocol: profile.Protocol(was.Protocol)}
 		keys := strings.TrimSuffix(strings.TrimPrefix(rule.YAML(), "- "), "}")
 		return fmt.Sprintf("on %s, add `%s, allow: [NODEIDS]}` at the top of devices.rules, with the NodeIDs of the hosts that may use it",
 			host, naming.Printable(keys))
 	}
 
-	steps := fmt.Sprintf("on %s, run `%s`", host, publishCommand(cmp.Or(port, "PORT"), stick.Device, was))
+	steps := fmt.Sprintf("on %s, run `%s`", host, publishCommand(cmp.Or(port, "PORT"), stick.Device, kind, was))
 	switch {
 	case port != "":
 		return steps
@@ -71,9 +70,24 @@ func republishSteps(stick openedStick, was registry.Protection, host, port strin
 	return steps + " (`serialspan ports` shows the PORT of the stick in USB port " + naming.Printable(match.Port) + ")"
 }
 
-// publishCommand returns the command that publishes a port with a name and the settings in p.
-func publishCommand(port, name string, p registry.Protection) string {
+// withoutImplied clears the settings that come from a profile or the default. As options, they would override a later
+// rule, and pass to a different model that replaces the stick.
+func withoutImplied(p registry.Protection) registry.Protection {
+	if p.MaxStaleRadio != "" || p.MaxStale != p.MaxStaleToDevice { // only a profile can set different limits
+		p.MaxStale = 0
+	}
+	if p.LineRadio != "" || p.Line == line.Default().String() {
+		p.Line = ""
+	}
+	return p
+}
+
+// publishCommand returns the command that publishes a port with a name, a kind and the settings in p.
+func publishCommand(port, name, kind string, p registry.Protection) string {
 	command := "serialspan publish " + naming.ShellWord(port) + " --name " + naming.ShellWord(name)
+	if kind != "" {
+		command += " --kind " + naming.ShellWord(kind)
+	}
 	if p.Line != "" {
 		command += " --line " + naming.ShellWord(p.Line)
 	}

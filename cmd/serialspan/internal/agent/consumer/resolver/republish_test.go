@@ -22,7 +22,15 @@ func TestRepublishSteps(t *testing.T) {
 		},
 		"a limit from a profile": {
 			radio, registry.Protection{Line: "115200n81", MaxStaleToDevice: time.Second},
-			"on shed, run `serialspan publish PORT --name door --line 115200n81` (`serialspan ports` shows the PORT of the stick in USB port 1-2)",
+			"on shed, run `serialspan publish PORT --name door` (`serialspan ports` shows the PORT of the stick in USB port 1-2)",
+		},
+		"a radio's own settings": {
+			gateway, registry.Protection{Line: "115200n81/rtscts", LineRadio: "zwave", MaxStale: time.Second, MaxStaleToDevice: time.Second, MaxStaleRadio: "zwave"},
+			"on shed, run `serialspan publish tcp://192.0.2.1:23 --name door --kind zwave`",
+		},
+		"settings from a command": {
+			gateway, registry.Protection{Line: "9600e81", MaxStale: time.Second, MaxStaleToDevice: time.Second},
+			"on shed, run `serialspan publish tcp://192.0.2.1:23 --name door --line 9600e81 --max-stale 1s`",
 		},
 	} {
 		if got := republishSteps(openedStick{Device: "door", Hardware: test.hardware}, test.was, "shed", test.hardware.Path); got != test.want {
