@@ -43,7 +43,7 @@ func TestPipedInputArrived(t *testing.T) {
 			if errors.Is(err, client.Failed) != test.fails {
 				t.Errorf("got the error %v, want a failure: %v", err, test.fails)
 			}
-			if strings.Contains(stderr.String(), "probably arrived") != test.warns {
+			if strings.Contains(stderr.String(), "may have arrived") != test.warns {
 				t.Errorf("stderr is %q, want a warning: %v", &stderr, test.warns)
 			}
 		})

@@ -149,7 +149,7 @@ func (c *console) checkInputArrived() error {
 	case c.mayHaveLostInput.Load():
 		return client.Errorf(client.Failed, advice, "the session with device %q had a gap, so some of the input may be lost", c.device.name)
 	case lost.ToDevice > 0:
-		c.show(fmt.Sprintf("warning: device %q responded and then disconnected; the input has probably arrived, so check the device before you send it again",
+		c.show(fmt.Sprintf("warning: device %q sent output and then disconnected; the input may have arrived, so check the device before you send it again",
 			c.device.name))
 	}
 	return nil
