@@ -207,7 +207,7 @@ func (a *routeAudit) mayBeHungUp(opening *portOpening) bool {
 	case a.route.hangup == client.HangupReplug && faults.mayLookLikePowerLoss():
 		return true
 	default:
-		// A program that starts during an outage does not get the rule's hold time.
-		return a.mayExceedHold() || !a.isCalm(opening.opened)
+		// A program that starts during an outage, or whose agent is killed in one, does not get the rule's hold time.
+		return a.mayExceedHold() || !a.isCalm(opening.opened) || faults.mayOutlastCrash()
 	}
 }
