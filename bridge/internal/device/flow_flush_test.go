@@ -156,6 +156,9 @@ func TestNextProgramAfterAFlush(t *testing.T) {
 				if held := p.held(); held != test.wantHeld {
 					t.Errorf("after 3 s, the driver has %d bytes, want %d", held, test.wantHeld)
 				}
+				if lost := f.Publisher.Totals()["board"].Lost; (lost == heldBytes) != (test.wantHeld == 0) {
+					t.Errorf("%d bytes count as lost, want the %d in the driver if they were dropped, and otherwise none", lost, heldBytes)
+				}
 				if now := p.port.Line(); test.wantHeld == 0 && now.Flow != line.FlowNone {
 					t.Errorf("after 3 s, the settings are %v, want no flow control", now)
 				}

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/slot"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -73,6 +74,10 @@ func (w *writer) endPause(port slot.Port, earlier int, log *slog.Logger) {
 	own := queued(port) - earlier
 	log.Warn("device is not accepting data, dropping the output of earlier sessions", "lost", earlier)
 	_ = port.PurgeOutput() // a failing port is removed anyway
+	if earlier > 0 {
+		w.leases.countEndedGap(uint64(earlier))
+		w.report(incident.Lost(incident.ToDevice, uint64(earlier), "the device did not accept them after their program had closed the port"))
+	}
 	if own > 0 {
 		w.lease.notifyLostWrite(uint64(own))
 	}
