@@ -104,7 +104,7 @@ func (v *inventory) withOptionsOf(r *nameRecord, c profile.Candidate, choice pro
 	if filled := choice.Or(v.optionsFor(r, c)); v.checkChoice(c, filled).IsZero() {
 		return filled
 	}
-	return choice.Or(profile.Choice{Options: profile.Options{MaxStale: r.ageLimit().Options.MaxStale}})
+	return choice.Or(profile.Choice{Options: profile.Options{MaxStale: v.ageLimitOf(r).Options.MaxStale}})
 }
 
 // optionsFor returns the options that a name passes on to the port c, which is zero for a future port. While
@@ -114,19 +114,21 @@ func (v *inventory) optionsFor(r *nameRecord, c profile.Candidate) profile.Choic
 		return r.Options
 	}
 	if old := v.stickOf(r.renamed.Candidate); old.isPluggedIn() && old.Candidate != c {
-		return r.ageLimit()
+		return v.ageLimitOf(r)
 	}
 	return r.Options
 }
 
-// ageLimit returns the only options that a name passes on to any stick: those that limit the age of its data.
-func (r *nameRecord) ageLimit() (limit profile.Choice) {
+// ageLimitOf returns the only options that a name passes on to any stick: those that limit the age of its data.
+func (v *inventory) ageLimitOf(r *nameRecord) (limit profile.Choice) {
 	limit.Options.MaxStale = r.Options.Options.MaxStale
-	if r.Options.Options.Profile != "" { // the profile itself would also pass on its line settings
+	chosen, hasProfile := v.profileNamed(r.Options.Options.Profile)
+	if hasProfile { // the profile itself would also pass on its line settings
 		limit.Options.MaxStale = cmp.Or(limit.Options.MaxStale, r.Expected.MaxStale)
 	}
-	if slices.Contains(radioKinds, r.Options.Kind) { // no other option can limit only the commands
-		limit.Kind = r.Options.Kind
+
+	if kind := cmp.Or(r.Options.Kind, chosen.Kind); slices.Contains(radioKinds, kind) { // no other option can limit only the commands
+		limit.Kind = kind
 	}
 	return limit
 }
@@ -134,7 +136,7 @@ func (r *nameRecord) ageLimit() (limit profile.Choice) {
 // awaitsRenamed reports whether a name's options depend on a renamed stick that may still appear after the start.
 func (v *inventory) awaitsRenamed(name string) bool {
 	r := v.records.byName[name]
-	return r != nil && r.renamed != nil && r.renamed.unseen && r.Options != r.ageLimit() && !v.isSettled()
+	return r != nil && r.renamed != nil && r.renamed.unseen && r.Options != v.ageLimitOf(r) && !v.isSettled()
 }
 
 // recordRename records that a command is about to give s a different name.

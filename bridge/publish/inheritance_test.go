@@ -105,8 +105,9 @@ func TestRenamedAdapterIsNotReplaced(t *testing.T) {
 // An age limit passes on even if it comes from a kind or a profile, instead of from max_stale.
 func TestImpliedLimitOfARenamedAdapter(t *testing.T) {
 	for title, options := range map[string]profile.Choice{
-		"a kind":    {Kind: "zigbee"},
-		"a profile": {Options: profile.Options{Profile: radioProfile.Name}},
+		"a kind":           {Kind: "zigbee"},
+		"a Zigbee profile": {Options: profile.Options{Profile: "conbee-2"}},
+		"a profile":        {Options: profile.Options{Profile: radioProfile.Name}},
 	} {
 		atSite(t, title, nil, func(s *site) {
 			s.put(0, oldAdapter)
@@ -116,8 +117,8 @@ func TestImpliedLimitOfARenamedAdapter(t *testing.T) {
 
 			s.put(1, newAdapter)
 			s.publish(ttyAt(1), "lock", profile.Choice{})
-			if got := s.Device("lock").Protection.MaxStaleToDevice; was == 0 || got != was {
-				s.T.Errorf("the limit for commands has changed from %v to %v, want the same limit", was, got)
+			if got := s.Device("lock").Protection.MaxStaleToDevice; got == 0 || got > was {
+				s.T.Errorf("the limit for commands has changed from %v to %v, want one that is no longer", was, got)
 			}
 		})
 	}

@@ -26,7 +26,7 @@ var (
 	gateway      = deviceKind{name: "gateway", protocol: textLines{}, rule: stale.rule, isGateway: true, patience: time.Second}
 	zwave        = deviceKind{name: "zwave", protocol: zwaveFrames{}, rule: lab.Settings{"kind": "zwave"}, patience: 1500 * time.Millisecond}
 	zwaveAssist  = deviceKind{name: "zwassist", protocol: zwaveFrames{}, rule: zwave.rule, assist: "zwave", patience: zwave.patience}
-	zigbee       = deviceKind{name: "zigbee", protocol: ezspFrames{}, rule: lab.Settings{"kind": "zigbee"}, patience: 10 * time.Second}
+	zigbee       = deviceKind{name: "zigbee", protocol: ezspFrames{}, rule: lab.Settings{"kind": "zigbee"}, patience: 9 * time.Second}
 	zigbeeAssist = deviceKind{name: "zbassist", protocol: ezspFrames{}, rule: zigbee.rule, assist: "zigbee", patience: 6 * time.Second}
 	modbus       = deviceKind{name: "modbus", protocol: modbusRTU{}, rule: lab.Settings{"line": "9600n81", "protocol": "modbus"}, patience: time.Second}
 )

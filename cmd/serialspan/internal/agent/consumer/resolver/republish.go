@@ -9,6 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/configs/profiles"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -47,11 +48,10 @@ func (r *Resolver) isPublishedElsewhere(stick openedStick) bool {
 
 // republishSteps is RepublishAdvice for a stick on host. port is the argument for publish, or "" if it is unknown.
 func republishSteps(stick openedStick, was registry.Protection, host, port string) string {
-	kind := cmp.Or(was.MaxStaleRadio, was.LineRadio)
-	was = withoutImplied(was)
+	candidate := profile.Candidate{Path: stick.Hardware.Path, Hardware: stick.Hardware}
+	kind, was := chosenSettings(candidate, was)
 
-	hardware := stick.Hardware
-	match := profile.MatchOf(profile.Candidate{Path: hardware.Path, Hardware: hardware}, !hardware.HasOwnSerial())
+	match := profile.MatchOf(candidate, !stick.Hardware.HasOwnSerial())
 	if was.IsRestricted { // publish would open it to every member
 		settings, _ := line.Parse(was.Line) // zero if it is empty
 		rule := profile.Rule{Match: match, Name: stick.Device, Kind: kind, Line: settings, MaxStale: was.MaxStale, Protocol: profile.Protocol(was.Protocol)}
@@ -70,16 +70,22 @@ func republishSteps(stick openedStick, was registry.Protection, host, port strin
 	return steps + " (`serialspan ports` shows the PORT of the stick in USB port " + naming.Printable(match.Port) + ")"
 }
 
-// withoutImplied clears the settings that come from a profile or the default. As options, they would override a later
-// rule, and pass to a different model that replaces the stick.
-func withoutImplied(p registry.Protection) registry.Protection {
-	if p.MaxStaleRadio != "" || p.MaxStale != p.MaxStaleToDevice { // only a profile can set different limits
-		p.MaxStale = 0
+// chosenSettings returns the radio kind and the settings that a port does not get by itself. The others must not
+// become options, which would override a later rule, and pass to a different model that replaces the stick.
+func chosenSettings(c profile.Candidate, was registry.Protection) (kind string, chosen registry.Protection) {
+	builtIn, _ := profiles.Embedded() // the agent would not have started with an error
+	detected, _ := profile.Find(builtIn, c)
+	if radio := cmp.Or(was.MaxStaleRadio, was.LineRadio); radio != detected.Kind {
+		kind = radio
 	}
-	if p.LineRadio != "" || p.Line == line.Default().String() {
-		p.Line = ""
+
+	if was.MaxStaleRadio != "" || was.MaxStale != was.MaxStaleToDevice { // only a profile can set different limits
+		was.MaxStale = 0
 	}
-	return p
+	if was.Line == cmp.Or(detected.Line, line.Default()).String() {
+		was.Line = ""
+	}
+	return kind, was
 }
 
 // publishCommand returns the command that publishes a port with a name, a kind and the settings in p.

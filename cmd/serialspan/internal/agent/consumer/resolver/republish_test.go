@@ -24,9 +24,13 @@ func TestRepublishSteps(t *testing.T) {
 			radio, registry.Protection{Line: "115200n81", MaxStaleToDevice: time.Second},
 			"on shed, run `serialspan publish PORT --name door` (`serialspan ports` shows the PORT of the stick in USB port 1-2)",
 		},
-		"a radio's own settings": {
-			gateway, registry.Protection{Line: "115200n81/rtscts", LineRadio: "zwave", MaxStale: time.Second, MaxStaleToDevice: time.Second, MaxStaleRadio: "zwave"},
-			"on shed, run `serialspan publish tcp://192.0.2.1:23 --name door --kind zwave`",
+		"a radio that is detected": {
+			radio, registry.Protection{Line: "115200n81", LineRadio: "zwave", MaxStale: time.Second, MaxStaleToDevice: time.Second, MaxStaleRadio: "zwave"},
+			"on shed, run `serialspan publish PORT --name door` (`serialspan ports` shows the PORT of the stick in USB port 1-2)",
+		},
+		"a radio that was given a profile": {
+			gateway, registry.Protection{Line: "460800n81/rtscts", LineRadio: "zigbee", MaxStaleToDevice: time.Second, MaxStaleRadio: "zigbee"},
+			"on shed, run `serialspan publish tcp://192.0.2.1:23 --name door --kind zigbee --line 460800n81/rtscts`",
 		},
 		"settings from a command": {
 			gateway, registry.Protection{Line: "9600e81", MaxStale: time.Second, MaxStaleToDevice: time.Second},
