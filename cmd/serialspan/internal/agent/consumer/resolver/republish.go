@@ -9,7 +9,6 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
-	"github.com/serialspan/serialspan/configs/profiles"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -48,10 +47,10 @@ func (r *Resolver) isPublishedElsewhere(stick openedStick) bool {
 
 // republishSteps is RepublishAdvice for a stick on host. port is the argument for publish, or "" if it is unknown.
 func republishSteps(stick openedStick, was registry.Protection, host, port string) string {
-	candidate := profile.Candidate{Path: stick.Hardware.Path, Hardware: stick.Hardware}
-	kind, was := chosenSettings(candidate, was)
+	hardware := stick.Hardware
+	kind, was := chosenSettings(hardware, was)
 
-	match := profile.MatchOf(candidate, !stick.Hardware.HasOwnSerial())
+	match := profile.MatchOf(profile.Candidate{Path: hardware.Path, Hardware: hardware}, !hardware.HasOwnSerial())
 	if was.IsRestricted { // publish would open it to every member
 		settings, _ := line.Parse(was.Line) // zero if it is empty
 		rule := profile.Rule{Match: match, Name: stick.Device, Kind: kind, Line: settings, MaxStale: was.MaxStale, Protocol: profile.Protocol(was.Protocol)}
@@ -72,17 +71,19 @@ func republishSteps(stick openedStick, was registry.Protection, host, port strin
 
 // chosenSettings returns the radio kind and the settings that a port does not get by itself. The others must not
 // become options, which would override a later rule, and pass to a different model that replaces the stick.
-func chosenSettings(c profile.Candidate, was registry.Protection) (kind string, chosen registry.Protection) {
-	builtIn, _ := profiles.Embedded() // the agent would not have started with an error
-	detected, _ := profile.Find(builtIn, c)
-	if radio := cmp.Or(was.MaxStaleRadio, was.LineRadio); radio != detected.Kind {
-		kind = radio
+//
+// This host cannot tell whether a USB radio was detected or was given its profile, and assumes the former. If that
+// is wrong, problem.DeviceWeakened names what the stick still lacks.
+func chosenSettings(port registry.Hardware, was registry.Protection) (kind string, chosen registry.Protection) {
+	isUSB := port.VID != ""
+	if !isUSB {
+		kind = cmp.Or(was.MaxStaleRadio, was.LineRadio)
 	}
 
 	if was.MaxStaleRadio != "" || was.MaxStale != was.MaxStaleToDevice { // only a profile can set different limits
 		was.MaxStale = 0
 	}
-	if was.Line == cmp.Or(detected.Line, line.Default()).String() {
+	if (isUSB && was.LineRadio != "") || was.Line == line.Default().String() {
 		was.Line = ""
 	}
 	return kind, was

@@ -25,7 +25,7 @@ func TestRepublishSteps(t *testing.T) {
 			"on shed, run `serialspan publish PORT --name door` (`serialspan ports` shows the PORT of the stick in USB port 1-2)",
 		},
 		"a radio that is detected": {
-			radio, registry.Protection{Line: "115200n81", LineRadio: "zwave", MaxStale: time.Second, MaxStaleToDevice: time.Second, MaxStaleRadio: "zwave"},
+			radio, registry.Protection{Line: "115200n81/rtscts", LineRadio: "zwave", MaxStale: time.Second, MaxStaleToDevice: time.Second, MaxStaleRadio: "zwave"},
 			"on shed, run `serialspan publish PORT --name door` (`serialspan ports` shows the PORT of the stick in USB port 1-2)",
 		},
 		"a radio that was given a profile": {
