@@ -28,7 +28,7 @@ func (s *Slot) NoteReceived(port Port) {
 }
 
 // WasAnswered reports whether the uncertain bytes that Remove has just counted have probably arrived: all of them
-// had left the driver, and the device has sent something since the last write. That is no proof, because the device
+// had left the driver, and the device has sent something since the last write. That proves nothing, because the device
 // may have sent it unasked, while the last bytes were still in the UART chip.
 func (s *Slot) WasAnswered() bool {
 	s.mu.Lock()

@@ -47,7 +47,7 @@ func TestWasAnswered(t *testing.T) {
 				port.Unplug(io.ErrUnexpectedEOF)
 
 				if uncertain := s.Remove(); uncertain != uint64(written) {
-					t.Errorf("%d bytes are uncertain, want all %d, because a response is no proof", uncertain, written)
+					t.Errorf("%d bytes are uncertain, want all %d, because a response proves nothing", uncertain, written)
 				}
 				if got := s.WasAnswered(); got != want {
 					t.Errorf("WasAnswered = %v, want %v", got, want)
