@@ -41,15 +41,15 @@ func (a *arbiter) acquire(ctx context.Context, conn net.Conn, open session.Open,
 	defer timeout.Stop()
 
 	arrived := time.Now()
-	for isQueued := false; ; {
+	a.awaitLateClose(ctx, conn, open, peer, pending)
+	for isQueued := false; ; isQueued = true {
 		select {
 		case a.leases.gate <- struct{}{}:
 		case <-ctx.Done():
 			return nil, session.Accept{}, ctx.Err()
 		}
 
-		leases, changed := a.leases.watch()
-		holder := connectedWriter(leases, peer)
+		_, changed := a.leases.watch()
 		l, resumed, err := a.arbitrate(ctx, open, peer)
 		if err == nil {
 			a.queue.leave(open.ID)
@@ -63,18 +63,10 @@ func (a *arbiter) acquire(ctx context.Context, conn net.Conn, open session.Open,
 		}
 		<-a.leases.gate
 
-		if !errors.Is(err, session.CodeBusy) {
-			return nil, session.Accept{}, err
+		if errors.Is(err, session.CodeBusy) {
+			a.verifyConsumers()
 		}
-
-		hasQueue := a.spec().Rule.Busy == profile.BusyWait
-		mayBeClosing := holder != nil && !hasQueue
-		if mayBeClosing && pending.Queue() && a.awaitLateClose(ctx, holder, timeout.C) {
-			continue
-		}
-
-		a.verifyConsumers()
-		if !hasQueue {
+		if !errors.Is(err, session.CodeBusy) || a.spec().Rule.Busy != profile.BusyWait {
 			return nil, session.Accept{}, err
 		}
 
@@ -91,7 +83,6 @@ func (a *arbiter) acquire(ctx context.Context, conn net.Conn, open session.Open,
 
 		select {
 		case <-changed:
-			isQueued = true
 		case <-timeout.C:
 			return nil, session.Accept{}, err
 		case <-ctx.Done():

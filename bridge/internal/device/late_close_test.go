@@ -4,12 +4,13 @@ import (
 	"errors"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -41,20 +42,30 @@ func (s *lateStream) Read(p []byte) (int, error) {
 // A script runs two programs in a row, and the second one's OPEN overtakes the first one's CLOSE.
 func TestOpenOvertakesClose(t *testing.T) {
 	const late = 400 * time.Millisecond
+	polite, program, attachment := session.Open{Take: session.TakePolite}, session.Open{User: "user 0"}, session.Open{Kind: "pty"}
 	for name, c := range map[string]struct {
-		closes   bool
-		delay    time.Duration
-		want     error
-		wantTook time.Duration
+		closes      bool
+		delay       time.Duration
+		second      session.Open
+		want        error
+		wantTook    time.Duration
+		wantIsTaken bool
 	}{
-		"the first has closed":         {true, late, nil, late},
-		"the first still runs":         {false, 0, session.CodeBusy, 0},
-		"the first responds slowly":    {false, late, session.CodeBusy, late},
-		"the first no longer responds": {false, time.Minute, session.CodeBusy, 3 * time.Second},
+		"the first has closed":         {closes: true, delay: late, second: polite, wantTook: late},
+		"the first still runs":         {second: polite, want: session.CodeBusy},
+		"the first responds slowly":    {delay: late, second: polite, want: session.CodeBusy, wantTook: late},
+		"the first no longer responds": {delay: time.Minute, second: polite, want: session.CodeBusy, wantTook: time.Second},
+
+		"no takeover after a close": {closes: true, delay: late, second: program, wantTook: late},
+		"a takeover":                {second: program, wantIsTaken: true},
+		"a forced takeover":         {delay: late, second: session.Open{User: "user 0", Take: session.TakeForce}, wantIsTaken: true},
+		"an attachment's takeover":  {delay: late, second: attachment, wantIsTaken: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
+				var isTaken atomic.Bool
+				report := func(i incident.Incident) { isTaken.CompareAndSwap(false, i.Kind == incident.Taken) }
+				f := bridgetest.NewFixture(t, publish.Config{Report: report}, bridgetest.Zwave)
 				defer f.Close()
 				streams := make(chan *lateStream, 100)
 				f.Serve = func(conn net.Conn) {
@@ -63,8 +74,7 @@ func TestOpenOvertakesClose(t *testing.T) {
 					_ = f.Publisher.Serve(f.OwnerCtx, stream, identity.NodeID{1})
 				}
 
-				host := f.Consumer(1, 0)
-				first := f.OpenRaw(host, "garage-zwave", session.TakePolite)
+				first := f.OpenRaw(f.Consumer(1, 0), "garage-zwave", session.TakePolite)
 				defer first.Close()
 				time.Sleep(time.Second)
 				(<-streams).delayBy(c.delay)
@@ -73,12 +83,13 @@ func TestOpenOvertakesClose(t *testing.T) {
 				}
 
 				began := time.Now()
-				second, err := host.Open("garage-zwave", client.PortOptions{Take: session.TakePolite})
+				c.second.Device = "garage-zwave"
+				_, err := f.TryOwner(identity.NodeID{1}, c.second)
 				if took := time.Since(began); !errors.Is(err, c.want) || took != c.wantTook {
 					t.Errorf("the second open has the error %v after %v, want %v after %v", err, took, c.want, c.wantTook)
 				}
-				if err == nil {
-					_ = second.Close()
+				if synctest.Wait(); isTaken.Load() != c.wantIsTaken {
+					t.Errorf("a takeover is reported: %v, want %v", isTaken.Load(), c.wantIsTaken)
 				}
 			})
 		})
