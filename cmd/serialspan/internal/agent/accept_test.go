@@ -167,7 +167,7 @@ func TestAcceptOnStandbyHost(t *testing.T) {
 		wantSays(t, standby, "device-weakened", "`serialspan accept zwave`")
 		f.awaitDialler(time.Minute, standby)
 
-		acceptLoss(t, standby, "zwave", "max_stale is off instead of 2s", "`serialspan publish zwave --max-stale 2s`")
+		acceptLoss(t, standby, "zwave", "max_stale is off instead of 2s", "`serialspan publish zwave --kind thread`")
 		wantNoWeakening(t, standby, active)
 	})
 }
