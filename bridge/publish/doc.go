@@ -64,7 +64,7 @@
 // compares the sticks' names with the records, so it does not matter how a name has moved. A new holder
 // inherits the name's options and restrictions (inheritance.go). They are copied to the stick's choice and
 // to the restrictions, which older releases read too. While a holder that a command has renamed is plugged
-// in, the next one is not a replacement, and inherits only max_stale and the restrictions.
+// in, the next one is not a replacement, and inherits only the age limits and the restrictions.
 //
 // The record also has the max_stale, protocol and line settings that the name is expected to have. If the
 // holder lacks one, that is a problem (protection.go), unless a command or an edit has named the setting
