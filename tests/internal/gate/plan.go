@@ -181,7 +181,9 @@ func (g *gate) prepare(ctx context.Context) (tests []wholeTest, ok bool) {
 	// Go names each binary after the last element of its package's path.
 	args := append([]string{"go", "test", "-vet=off", "-c", "-o", g.dir + "/"}, g.endToEnd...)
 	compile := job{name: "the end-to-end tests", args: args}
-	g.phase(ctx, phase{name: "compile"}, queue{jobs: []job{g.withRace(compile)}})
+	// Go compiles this tool at its first use, and tests that start together would each compile it.
+	converter := job{name: "test2json", args: []string{"go", "tool", "-n", "test2json"}}
+	g.phase(ctx, phase{name: "compile"}, queue{jobs: []job{g.withRace(compile), converter}})
 	return tests, g.report.failed == 0
 }
 
