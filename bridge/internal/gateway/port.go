@@ -53,6 +53,7 @@ type Port struct {
 	lastActive time.Time       // when bytes were last sent or received; initially the time of connecting
 	isCut      bool            // the gateway ended the connection within SteadyTime, while it was not idle
 	transit
+	backlog backlog
 }
 
 func newPort(conn net.Conn, spec Spec) *Port {
@@ -87,10 +88,11 @@ func (p *Port) receive() error {
 			p.in = p.telnet.Decode(p.in, buf[:n])
 			p.wire = p.telnet.Output(p.wire)
 		}
+		p.in = p.backlog.filter(p.in)
 		p.changed.Broadcast()
 
-		for err == nil && p.err == nil && p.isBackloggedLocked() {
-			p.changed.Wait()
+		if err == nil && p.isBackloggedLocked() {
+			p.pauseLocked()
 		}
 		p.mu.Unlock()
 		if err != nil {
@@ -321,12 +323,17 @@ func (p *Port) Line() line.Settings {
 	return p.line
 }
 
-// PurgeInput drops received bytes that have not been read.
+// PurgeInput drops received bytes that have not been read. If the gateway has had to wait for the reader,
+// PurgeInput also drops what has piled up behind them, which can take up to maxPurge.
 func (p *Port) PurgeInput() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.in = p.in[:0]
 	p.changed.Broadcast()
+
+	if p.backlog.mayExist() {
+		p.discardBacklogLocked()
+	}
 	return nil
 }
 
