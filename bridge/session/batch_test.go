@@ -278,6 +278,27 @@ func TestBytesBecomeStaleBehindAFullLine(t *testing.T) {
 	}
 }
 
+// The bytes that a resume drops are acknowledged later, but the link has not carried them.
+func TestBytesDroppedAtAResumeAreNotCarried(t *testing.T) {
+	w, a, b := newWire(t, session.Pace{Gap: 500 * milli}, 90*milli)
+	a.SetMaxStale(time.Second)
+	a.rate = 1000
+
+	for range 8 {
+		w.run(5*time.Second, 160, a)
+		a.Disconnect()
+		w.run(2*time.Second, 160, a)
+		if err := a.Connect(w.now, b.Next(), b.Window()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	w.run(5*time.Second, 160, a)
+
+	if own, _ := a.Shortfalls(w.now); own.Written < 9000 || own.Carried > 1100 {
+		t.Errorf("shortfall = %+v, want about 10000 written and at most 1100 carried", own)
+	}
+}
+
 func TestShortfall(t *testing.T) {
 	for _, test := range []struct {
 		name    string

@@ -104,6 +104,7 @@ type shortfallMeter struct {
 	sampledAt          time.Duration // when the current sample began
 	end, base, dropped uint64        // sender.end, sender.base and End.dropped at sampledAt
 	ownerDropped       uint32        // dater.dropped at sampledAt
+	skipped            uint64        // dropped offsets that the peer has acknowledged since sampledAt
 	written, carried   rate          // average rates since the backlog began
 	backlogSamples     int           // number of consecutive samples with a backlog
 
@@ -126,6 +127,7 @@ func (e *End) restartSample(now time.Duration) {
 	m.base = e.out.base
 	m.dropped = e.dropped
 	m.ownerDropped = e.dater.dropped
+	m.skipped = 0
 }
 
 // sampleBacklog runs after each ACK, and updates the rates and the shortfall once per sampleInterval.
@@ -138,12 +140,14 @@ func (e *End) sampleBacklog(now time.Duration) {
 		return
 	}
 
-	written, dropped := s.end-m.end, e.dropped-m.dropped
-	carried := s.base - m.base - min(dropped, s.base-m.base)
+	// The peer also acknowledges dropped bytes, often in a later sample than the one in which they were dropped.
+	written, acked := s.end-m.end, s.base-m.base
+	dropped, droppedByOwner := e.dropped-m.dropped, uint64(e.dater.dropped-m.ownerDropped)
+	carried := acked - min(m.skipped+droppedByOwner, acked)
 	e.flight.update(written, carried, lasted, e.trips.allowed, e.IsLineFull())
 
 	// The owner also drops commands that have arrived in time, if the device is unplugged.
-	hasDroppedUnsent := dropped > uint64(e.dater.dropped-m.ownerDropped)
+	hasDroppedUnsent := dropped > droppedByOwner
 	hasLinkCausedDrops := hasDroppedUnsent || (dropped > 0 && e.IsLineFull())
 	e.restartSample(now)
 

@@ -256,6 +256,16 @@ func (s *sender) nextSkip(limit uint64) (n, until uint64) {
 	return 0, limit
 }
 
+// skippedBefore returns how many of the unacknowledged offsets before until were dropped.
+func (s *sender) skippedBefore(until uint64) (n uint64) {
+	for _, k := range s.skips {
+		if from, to := max(k.From, s.base), min(k.Until, until); from < to {
+			n += to - from
+		}
+	}
+	return n
+}
+
 // pruneAcked removes the writes, bursts and skips that are completely acknowledged.
 func (s *sender) pruneAcked() {
 	n := 0
