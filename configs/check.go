@@ -290,7 +290,8 @@ func (c *Config) parseRule(p *places, key string, r Rule) profile.Rule {
 	result := profile.Rule{
 		Match: r.Match, Name: r.Name, Kind: r.Kind, Profile: r.Profile, DTR: levels[r.DTR], RTS: levels[r.RTS], HUPCL: levels[r.HUPCL],
 		Busy: profile.Busy(r.Busy), CloseUnused: r.CloseUnused, Protocol: profile.Protocol(r.Protocol), Modbus: profile.Modbus(r.Modbus),
-		Hold: r.Hold, MaxStale: time.Duration(r.MaxStale), History: int(r.History), KeepHistory: r.KeepHistory, Expect: r.Expect, WhenSilent: r.WhenSilent,
+		MaxStale: time.Duration(r.MaxStale), MaxStaleToDevice: time.Duration(r.MaxStaleToDevice),
+		Hold: r.Hold, History: int(r.History), KeepHistory: r.KeepHistory, Expect: r.Expect, WhenSilent: r.WhenSilent,
 		RS485: line.RS485{
 			On: r.RS485.On, RTSOnSend: levels[r.RS485.RTSOnSend], RTSAfterSend: levels[r.RS485.RTSAfterSend],
 			BeforeSend: r.RS485.BeforeSend, AfterSend: r.RS485.AfterSend,

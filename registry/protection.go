@@ -50,12 +50,8 @@ func (l Loss) String() string { return l.Key + " is " + l.Now + " instead of " +
 // because the equipment understands only one. However, a built-in radio profile may replace the values of
 // another of the same kind, since each model needs its own. LossesSince ignores Record and Revision.
 func (p Protection) LossesSince(was Protection) (all []Loss) {
-	switch {
-	case isSameRadio(p.MaxStaleRadio, was.MaxStaleRadio):
-	case isLonger(p.MaxStaleToDevice, was.MaxStaleToDevice):
-		all = append(all, Loss{"max_stale", limitText(was.MaxStaleToDevice), limitText(p.MaxStaleToDevice)})
-	case isLonger(p.MaxStale, was.MaxStale):
-		all = append(all, Loss{"max_stale", limitText(was.MaxStale), limitText(p.MaxStale)})
+	if !isSameRadio(p.MaxStaleRadio, was.MaxStaleRadio) {
+		all = p.ageLossesSince(was)
 	}
 
 	if was.Protocol != "" && p.Protocol != was.Protocol {
@@ -67,6 +63,19 @@ func (p Protection) LossesSince(was Protection) (all []Loss) {
 	}
 	if was.IsRestricted && !p.IsRestricted {
 		all = append(all, Loss{"allow", "a list", "all"})
+	}
+	return all
+}
+
+// ageLossesSince returns the age limits that have become longer. If max_stale stands for both, it is the only loss.
+func (p Protection) ageLossesSince(was Protection) (all []Loss) {
+	if isLonger(p.MaxStale, was.MaxStale) {
+		all = append(all, Loss{"max_stale", limitText(was.MaxStale), limitText(p.MaxStale)})
+	}
+
+	isOneLimit := was.MaxStaleToDevice == was.MaxStale && p.MaxStaleToDevice == p.MaxStale
+	if isLonger(p.MaxStaleToDevice, was.MaxStaleToDevice) && !isOneLimit {
+		all = append(all, Loss{"max_stale_to_device", limitText(was.MaxStaleToDevice), limitText(p.MaxStaleToDevice)})
 	}
 	return all
 }

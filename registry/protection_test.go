@@ -20,7 +20,7 @@ func TestLossesSince(t *testing.T) {
 		"the same limit":   {protection{MaxStale: second}, protection{MaxStale: second}, "[]"},
 		"a shorter limit":  {protection{MaxStale: second}, protection{MaxStale: second - 1}, "[]"},
 		"a longer limit":   {protection{MaxStale: second}, protection{MaxStale: 2 * second}, "[max_stale is 2s instead of 1s]"},
-		"only one way":     {protection{MaxStaleToDevice: second}, protection{MaxStale: second}, "[max_stale is off instead of 1s]"},
+		"only one way":     {protection{MaxStaleToDevice: second}, protection{MaxStale: second}, "[max_stale_to_device is off instead of 1s]"},
 		"a negative limit": {protection{MaxStale: second}, protection{MaxStale: -1}, "[max_stale is off instead of 1s]"},
 		"a different line": {protection{Line: "9600n81"}, protection{Line: "2400n81"}, "[line is 2400n81 instead of 9600n81]"},
 		"a raw gateway":    {protection{Line: "9600n81"}, protection{}, "[]"},

@@ -46,6 +46,6 @@ func (m *MaxStale) UnmarshalText(text []byte) error {
 // PortStaleLimits says how old the bytes of a published port may be after an outage.
 type PortStaleLimits struct {
 	MaxStale PortSetting `json:"max_stale,omitzero"` // for both directions; a duration or "off"
-	// MaxStaleToDevice replaces MaxStale for the bytes sent to the device. Only a profile sets it.
+	// MaxStaleToDevice replaces MaxStale for the bytes sent to the device.
 	MaxStaleToDevice PortSetting `json:"max_stale_to_device,omitzero"`
 }

@@ -108,6 +108,8 @@ type PublishRequest struct {
 
 	// MaxStale corresponds to the rule key max_stale. Agents up to version 0.7.0 reject it, unless it is zero.
 	MaxStale MaxStale `json:"max_stale,omitempty"`
+	// MaxStaleToDevice corresponds to the rule key max_stale_to_device. Agents up to version 0.9.0 reject it, unless it is zero.
+	MaxStaleToDevice MaxStale `json:"max_stale_to_device,omitempty"`
 }
 
 // Choice converts r to a profile.Choice whose Match is empty.
@@ -115,7 +117,7 @@ func (r PublishRequest) Choice() profile.Choice {
 	return profile.Choice{Name: r.Name, Kind: r.Kind, Line: r.Line, Options: profile.Options{
 		Profile: r.Profile, Protocol: r.Protocol, Busy: r.Busy, Hold: time.Duration(r.Hold),
 		History: r.History, KeepHistory: r.KeepHistory, Expect: time.Duration(r.Expect), Standby: r.Standby,
-		MaxStale: time.Duration(r.MaxStale),
+		MaxStale: time.Duration(r.MaxStale), MaxStaleToDevice: time.Duration(r.MaxStaleToDevice),
 	}}
 }
 

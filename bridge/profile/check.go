@@ -89,6 +89,9 @@ func (o Choice) Problems() []problem.Problem {
 	if r.MaxStale > maxAge {
 		f.add(invalid, "max_stale", "use at most 24h, or off", "%v is too long", r.MaxStale)
 	}
+	if r.MaxStaleToDevice > maxAge {
+		f.add(invalid, "max_stale_to_device", "use at most 24h, or off", "%v is too long", r.MaxStaleToDevice)
+	}
 	return f.all
 }
 

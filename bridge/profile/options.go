@@ -30,6 +30,8 @@ type Options struct {
 	Expect      time.Duration `json:"expect_ns,omitempty"`
 	Standby     bool          `json:"standby,omitempty"`      // the rule's StandbyNodes still apply
 	MaxStale    time.Duration `json:"max_stale_ns,omitempty"` // versions up to 0.7.0 ignore it
+
+	MaxStaleToDevice time.Duration `json:"max_stale_to_device_ns,omitempty"` // versions up to 0.9.0 ignore it
 }
 
 // Or returns o, with its unset values filled in from other.
@@ -38,6 +40,7 @@ func (o Options) Or(other Options) Options {
 		Profile: cmp.Or(o.Profile, other.Profile), Protocol: cmp.Or(o.Protocol, other.Protocol), Busy: cmp.Or(o.Busy, other.Busy),
 		Hold: cmp.Or(o.Hold, other.Hold), History: cmp.Or(o.History, other.History), KeepHistory: o.KeepHistory || other.KeepHistory,
 		Expect: cmp.Or(o.Expect, other.Expect), Standby: o.Standby || other.Standby, MaxStale: cmp.Or(o.MaxStale, other.MaxStale),
+		MaxStaleToDevice: cmp.Or(o.MaxStaleToDevice, other.MaxStaleToDevice),
 	}
 }
 
@@ -52,6 +55,7 @@ func (o Options) over(r Rule) Rule {
 	r.KeepHistory = o.KeepHistory || r.KeepHistory
 	r.Standby = o.Standby || r.Standby
 	r.MaxStale = cmp.Or(o.MaxStale, r.MaxStale)
+	r.MaxStaleToDevice = cmp.Or(o.MaxStaleToDevice, r.MaxStaleToDevice)
 	return r
 }
 
@@ -69,9 +73,11 @@ func (r Rule) Settings() []Setting {
 		return text
 	}
 
-	maxStale := ifSet(r.MaxStale > 0, r.MaxStale.String())
-	if r.MaxStale < 0 {
-		maxStale = "off"
+	ageLimit := func(limit time.Duration) string {
+		if limit < 0 {
+			return "off"
+		}
+		return ifSet(limit > 0, limit.String())
 	}
 
 	return []Setting{
@@ -86,6 +92,7 @@ func (r Rule) Settings() []Setting {
 		{"keep_history", ifSet(r.KeepHistory, "true")},
 		{"expect", ifSet(r.Expect > 0, r.Expect.String())},
 		{"standby", ifSet(r.Standby, "true")},
-		{"max_stale", maxStale},
+		{"max_stale", ageLimit(r.MaxStale)},
+		{"max_stale_to_device", ageLimit(r.MaxStaleToDevice)},
 	}
 }

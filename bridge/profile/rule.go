@@ -44,7 +44,7 @@ type Rule struct {
 	// is 0, the profile's limit applies, if there is one. A negative value means no limit.
 	MaxStale time.Duration
 	// MaxStaleToDevice replaces MaxStale for the bytes sent to the device. If it is 0, MaxStale applies.
-	// If both are 0, the profile's limits apply.
+	// If both are 0, the profile's limits apply. A negative value means no limit.
 	MaxStaleToDevice time.Duration
 	// Expect is the longest silence of a working device. 0 means no limit.
 	Expect time.Duration
@@ -123,7 +123,7 @@ func (r Rule) StaleLimitToDevice() time.Duration {
 	if limit > 0 {
 		return max(limit, time.Millisecond) // the consumer receives whole milliseconds, and 0 would mean no limit
 	}
-	return limit
+	return 0
 }
 
 // Access says how a rule's Allow is written. An empty Allow has several meanings.

@@ -66,7 +66,7 @@
 // to the restrictions, which older releases read too. While a holder that a command has renamed is plugged
 // in, the next one is not a replacement, and inherits only the age limits and the restrictions.
 //
-// The record also has the max_stale, protocol and line settings that the name is expected to have. If the
+// The record also has the age limits, protocol and line settings that the name is expected to have. If the
 // holder lacks one, that is a problem (protection.go), unless a command or an edit has named the setting
 // (rule_edit.go), or a built-in radio profile has replaced another of its kind.
 //

@@ -96,7 +96,7 @@ func (v *inventory) passOnNames(wasNamed map[*stick]bool, heirs map[*stick]inher
 }
 
 // withOptionsOf returns the choice for the port c, with its unset options filled in from a record, which may
-// be nil. If that would cause a conflict, such as line settings for a raw gateway, only max_stale is filled in.
+// be nil. If that would cause a conflict, such as line settings for a raw gateway, only the age limits are filled in.
 func (v *inventory) withOptionsOf(r *nameRecord, c profile.Candidate, choice profile.Choice) profile.Choice {
 	if r == nil || !r.IsUsed {
 		return choice
@@ -104,7 +104,7 @@ func (v *inventory) withOptionsOf(r *nameRecord, c profile.Candidate, choice pro
 	if filled := choice.Or(v.optionsFor(r, c)); v.checkChoice(c, filled).IsZero() {
 		return filled
 	}
-	return choice.Or(profile.Choice{Options: profile.Options{MaxStale: v.ageLimitOf(r).Options.MaxStale}})
+	return choice.Or(profile.Choice{Options: v.ageLimitOf(r).Options})
 }
 
 // optionsFor returns the options that a name passes on to the port c, which is zero for a future port. While
@@ -121,14 +121,18 @@ func (v *inventory) optionsFor(r *nameRecord, c profile.Candidate) profile.Choic
 
 // ageLimitOf returns the only options that a name passes on to any stick: those that limit the age of its data.
 func (v *inventory) ageLimitOf(r *nameRecord) (limit profile.Choice) {
-	limit.Options.MaxStale = r.Options.Options.MaxStale
+	limit.Options = profile.Options{MaxStale: r.Options.Options.MaxStale, MaxStaleToDevice: r.Options.Options.MaxStaleToDevice}
 	chosen, hasProfile := v.profileNamed(r.Options.Options.Profile)
 	if hasProfile { // the profile itself would also pass on its line settings
 		limit.Options.MaxStale = cmp.Or(limit.Options.MaxStale, r.Expected.MaxStale)
 	}
 
-	if kind := cmp.Or(r.Options.Kind, chosen.Kind); slices.Contains(radioKinds, kind) { // no other option can limit only the commands
+	kind := cmp.Or(r.Options.Kind, chosen.Kind)
+	switch {
+	case slices.Contains(radioKinds, kind): // each model of that kind then gets the limit that it needs
 		limit.Kind = kind
+	case chosen.MaxStaleToDevice > 0:
+		limit.Options.MaxStaleToDevice = cmp.Or(limit.Options.MaxStaleToDevice, r.Expected.MaxStaleToDevice)
 	}
 	return limit
 }

@@ -187,14 +187,15 @@ func TestRadioIsReplacedByAnotherModel(t *testing.T) {
 		"one that is given a kind": {was: zbt2, now: newAdapter, options: profile.Choice{Kind: "zigbee"}},
 		"a line from a rule":       {was: skyConnect, now: zbt2, rules: ofSky(profile.Rule{Name: "mesh", Line: builtIn.Line}), losses: lostLine},
 		"a limit from a rule": {
-			was: skyConnect, now: zbt2, rules: ofSky(profile.Rule{Name: "mesh", MaxStale: time.Second}), losses: "max_stale is 9s instead of 1s",
+			was: skyConnect, now: zbt2, rules: ofSky(profile.Rule{Name: "mesh", MaxStale: time.Second}),
+			losses: "max_stale is off instead of 1s, and max_stale_to_device is 9s instead of 1s",
 		},
 		"a custom profile": {was: skyConnect, now: zbt2, custom: []profile.Profile{custom}, losses: lostLine},
 		"a custom profile's wiring": {
 			was: oldAdapter, now: zbt2, custom: []profile.Profile{customWiring}, options: profile.Choice{Kind: "zigbee"},
 			losses: "line is 460800n81/rtscts instead of 2400e71",
 		},
-		"an unknown stick": {was: zbt2, now: newAdapter, losses: "max_stale is off instead of 9s, and line is 115200n81 instead of 460800n81/rtscts"},
+		"an unknown stick": {was: zbt2, now: newAdapter, losses: "max_stale_to_device is off instead of 9s, and line is 115200n81 instead of 460800n81/rtscts"},
 	} {
 		rules := test.rules
 		if rules == nil {

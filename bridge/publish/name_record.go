@@ -151,7 +151,8 @@ func (v *inventory) isOutdated(r savedRecord, holder *stick) bool {
 
 func (v *inventory) loadRecord(saved savedRecord) *nameRecord {
 	r := &nameRecord{savedRecord: saved}
-	r.IsVacant = false // the caller sets it, with nameRecords.vacate
+	r.IsVacant = false                                                           // the caller sets it, with nameRecords.vacate
+	r.Expected.ToDeviceBy = cmp.Or(r.Expected.ToDeviceBy, r.Expected.MaxStaleBy) // version 0.9.0 stores one source for both limits
 	r.holder, r.renamed = v.loadStick(saved.Holder), v.loadStick(saved.Renamed)
 	if r.holder != nil {
 		r.place = r.holder.Candidate

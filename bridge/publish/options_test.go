@@ -22,6 +22,7 @@ import (
 var allOptions = profile.Options{
 	Profile: profile.ProfileNone, Protocol: profile.ProtocolModbus, Busy: profile.BusyShare,
 	Hold: 2 * time.Minute, History: 1e6, KeepHistory: true, Expect: 30 * time.Second, Standby: true, MaxStale: time.Second,
+	MaxStaleToDevice: 2 * time.Second,
 }
 
 // Every field of Options is handled by Choice.Over, Rule.Settings and Options.Or.

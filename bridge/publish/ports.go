@@ -510,7 +510,7 @@ func (v *inventory) freeName(name string, c profile.Candidate, choices []profile
 		}
 		if old.isPluggedIn() {
 			const next = "choose a different name, or first unplug that device (the name keeps its options and restrictions) " +
-				"or rename it (the name keeps only max_stale and its restrictions)"
+				"or rename it (the name keeps only its age limits and restrictions)"
 			return nil, client.Errorf(client.Exists, next, "publish %s as %q: %s already has this name", c.Path, name, old.Path)
 		}
 		v.config.Logger.Info("device name moved to a different stick on request", "device", name, "path", c.Path)

@@ -25,13 +25,19 @@ type protectingKey struct {
 	source func(*expectation) *settingSource
 }
 
+// keyToDevice stands for the age limit of the data sent to the device. Where it is not set, max_stale decides that limit.
+const keyToDevice = "max_stale_to_device"
+
 var protectingKeys = []protectingKey{
 	{
 		"max_stale",
-		func(to *registry.Protection, from registry.Protection) {
-			to.MaxStale, to.MaxStaleToDevice = from.MaxStale, from.MaxStaleToDevice
-		},
+		func(to *registry.Protection, from registry.Protection) { to.MaxStale = from.MaxStale },
 		func(e *expectation) *settingSource { return &e.MaxStaleBy },
+	},
+	{
+		keyToDevice,
+		func(to *registry.Protection, from registry.Protection) { to.MaxStaleToDevice = from.MaxStaleToDevice },
+		func(e *expectation) *settingSource { return &e.ToDeviceBy },
 	},
 	{
 		"protocol",
@@ -45,11 +51,22 @@ var protectingKeys = []protectingKey{
 	},
 }
 
+// isLost reports whether now is weaker than was in this key.
+func (k protectingKey) isLost(now, was registry.Protection) bool {
+	for _, other := range protectingKeys {
+		if other.name != k.name {
+			other.copy(&now, was)
+		}
+	}
+	return len(now.LossesSince(was)) > 0
+}
+
 // expectation is the protection that a name must have, with the source of each setting. It follows each
 // change that is not a loss. It follows a loss only if an edit or a command names the setting.
 type expectation struct {
 	registry.Protection               // only the fields that protectingKeys copy
 	MaxStaleBy          settingSource `json:"max_stale_by,omitzero"`
+	ToDeviceBy          settingSource `json:"max_stale_to_device_by,omitzero"`
 	ProtocolBy          settingSource `json:"protocol_by,omitzero"`
 	LineBy              settingSource `json:"line_by,omitzero"`
 }
@@ -64,14 +81,17 @@ type settingSource struct {
 
 // protectionOf returns the protection of the port at path. rule is the result of profile.Rule.Over.
 func protectionOf(rule profile.Rule, path string) registry.Protection {
-	p := registry.Protection{
-		MaxStale: rule.MaxStale, MaxStaleToDevice: cmp.Or(rule.MaxStaleToDevice, rule.MaxStale), Protocol: string(rule.Protocol),
-	}
+	p := registry.Protection{MaxStale: rule.MaxStale, MaxStaleToDevice: limitToDevice(rule), Protocol: string(rule.Protocol)}
 	g, err := profile.ParseGateway(path)
 	if err != nil || g.RFC2217 || (rule.Protocol != "" && !g.Modbus) { // a protocol derives its timing from the line settings
 		p.Line = cmp.Or(rule.Line, line.Default()).String()
 	}
 	return p
+}
+
+// limitToDevice returns a rule's age limit for the data sent to the device, or 0 if it has none.
+func limitToDevice(rule profile.Rule) time.Duration {
+	return max(cmp.Or(rule.MaxStaleToDevice, rule.MaxStale), 0)
 }
 
 // protections returns registry.Device.Protection for each of the wanted devices. One that has changed gets a new revision.
@@ -123,7 +143,8 @@ func (r *nameRecord) anticipate(v *inventory, edit ruleEdit) {
 	for _, rule := range edit.after {
 		name, _ := profile.Rule{Name: rule.Name}.Expand(v.config.NodeName, "")
 		for _, key := range protectingKeys {
-			willApply := name == r.Name && rule.value(key.name) != "" && options[key.name] == ""
+			layers := origins{command: options, rule: valuesOf(rule.rule())}
+			willApply := name == r.Name && layers.isDecidedByRule(key.name)
 			if willApply && edit.sets(rule.ruleReference, key.name) {
 				key.copy(&r.Expected.Protection, rule.protection())
 				*key.source(&r.Expected) = settingSource{Rule: rule.ruleReference}
@@ -138,10 +159,10 @@ func (r *nameRecord) check(v *inventory, command profile.Choice, edit ruleEdit) 
 	s := r.holder
 	w, _ := v.choose(s.forRules())
 	layers := v.originsOf(s)
-	now := v.withSources(protectionOf(w.Rule, s.Path), v.sourceOf("max_stale", s, layers, w.Profile), v.sourceOf("line", s, layers, w.Profile))
+	now := v.withSources(protectionOf(w.Rule, s.Path), v.sourceOf(keyToDevice, s, layers, w.Profile), v.sourceOf("line", s, layers, w.Profile))
 	r.actual = now
 
-	losses := now.LossesSince(v.expectedOf(r))
+	was := v.expectedOf(r)
 	commanded := valuesOf(command.Over(profile.Rule{}))
 	isNew := r.Expected == expectation{}
 
@@ -151,25 +172,26 @@ func (r *nameRecord) check(v *inventory, command profile.Choice, edit ruleEdit) 
 		hadDefaultLine := key.name == "line" && r.Expected.Line == line.Default().String()
 		replacesDefaultLine := hadDefaultLine && source.Profile != ""
 		getsFirstLine := hadDefaultLine && expectedSource.Rule == ruleReference{} && edit.addsMatch(source.Rule)
-		isAskedFor := commanded[key.name] != "" || edit.sets(source.Rule, key.name) || isProfileEdited || getsFirstLine
-		at := slices.IndexFunc(losses, func(l registry.Loss) bool { return l.Key == key.name })
+		isAskedFor := commanded[layers.deciding(key.name)] != "" || edit.sets(source.Rule, key.name) || isProfileEdited || getsFirstLine
+		isAsStrong := !key.isLost(now, was) || replacesDefaultLine
 
-		switch {
-		case isAskedFor, isNew, s.isPluggedIn() && (at < 0 || replacesDefaultLine):
+		if isAskedFor || isNew || (s.isPluggedIn() && isAsStrong) {
 			key.copy(&r.Expected.Protection, now)
 			*expectedSource = source
-		case s.isPluggedIn(): // an unplugged stick may match a different rule when it returns
-			r.losses = append(r.losses, losses[at])
 		}
+	}
+
+	if s.isPluggedIn() { // an unplugged stick may match a different rule when it returns
+		r.losses = now.LossesSince(v.expectedOf(r))
 	}
 }
 
 // sourceOf returns the source of one of a stick's settings.
 func (v *inventory) sourceOf(key string, s *stick, layers origins, p profile.Profile) settingSource {
 	switch {
-	case layers.command[key] != "":
+	case layers.command[layers.deciding(key)] != "":
 		return settingSource{}
-	case layers.rule[key] != "":
+	case layers.isDecidedByRule(key):
 		rule := v.policy.Rules[layers.ruleAt]
 		return settingSource{Rule: ruleReference{rule.Match, rule.Name}}
 	case p.Name == "" || key == "protocol":
@@ -184,9 +206,10 @@ func (v *inventory) sourceOf(key string, s *stick, layers origins, p profile.Pro
 	return settingSource{Profile: p.Name, Stick: modelOf(s.Candidate)}
 }
 
-// withSources returns p with the fields that say where its settings come from.
-func (v *inventory) withSources(p registry.Protection, maxStaleBy, lineBy settingSource) registry.Protection {
-	ofMaxStale, _ := v.profileNamed(maxStaleBy.Profile)
+// withSources returns p with the fields that say where its settings come from. If the limit to the device comes
+// from a profile, so does the other age limit.
+func (v *inventory) withSources(p registry.Protection, toDeviceBy, lineBy settingSource) registry.Protection {
+	ofMaxStale, _ := v.profileNamed(toDeviceBy.Profile)
 	ofLine, exists := v.profileNamed(lineBy.Profile)
 
 	p.MaxStaleRadio, p.LineRadio = builtInRadioKind(ofMaxStale), builtInRadioKind(ofLine)
@@ -196,7 +219,7 @@ func (v *inventory) withSources(p registry.Protection, maxStaleBy, lineBy settin
 
 // expectedOf returns the protection that a name must have, with its sources.
 func (v *inventory) expectedOf(r *nameRecord) registry.Protection {
-	return v.withSources(r.Expected.Protection, r.Expected.MaxStaleBy, r.Expected.LineBy)
+	return v.withSources(r.Expected.Protection, r.Expected.ToDeviceBy, r.Expected.LineBy)
 }
 
 // builtInRadioKind returns the kind of a built-in radio profile, and "" for any other profile.
@@ -241,7 +264,7 @@ func (v *inventory) weakenedProblems() (all []problem.Problem) {
 		layers := v.originsOf(r.holder)
 		alternative := ""
 		for _, loss := range r.losses {
-			if layers.rule[loss.Key] != "" && layers.command[loss.Key] == "" {
+			if layers.isDecidedByRule(loss.Key) {
 				alternative = "edit " + ruleKey(layers.ruleAt) + " or " // an option that overrides the rule is a problem too
 			}
 		}
@@ -258,13 +281,10 @@ func (v *inventory) weakenedProblems() (all []problem.Problem) {
 // RestoreAdvice says which command on a device's host restores what now lacks of was. It returns "" if no
 // command can, as for allow. It never advises one model's line settings for another.
 func RestoreAdvice(name string, was, now registry.Protection) string {
-	flags, hint := "", ""
-	for _, loss := range now.LossesSince(was) {
+	losses := now.LossesSince(was)
+	flags, hint := ageLimitFlags(was, now, losses), ""
+	for _, loss := range losses {
 		switch {
-		case loss.Key == "max_stale" && was.MaxStaleRadio != "" && now.MaxStaleToDevice == 0: // it is no longer a radio
-			flags += " --kind " + naming.ShellWord(was.MaxStaleRadio)
-		case loss.Key == "max_stale":
-			flags += " --max-stale " + shortestLimit(was).String()
 		case loss.Key == "protocol":
 			flags += " --protocol " + naming.ShellWord(loss.Was)
 		case loss.Key == "line" && was.IsLineForAnyModel && now.LineRadio == "":
@@ -281,10 +301,26 @@ func RestoreAdvice(name string, was, now registry.Protection) string {
 	return "run `serialspan publish " + naming.ShellWord(name) + flags + "`" + hint
 }
 
-// shortestLimit returns the value for --max-stale, which sets both directions, that weakens neither.
-func shortestLimit(p registry.Protection) time.Duration {
-	limits := []time.Duration{p.MaxStale, p.MaxStaleToDevice}
-	return slices.Min(slices.DeleteFunc(limits, func(limit time.Duration) bool { return limit <= 0 }))
+// ageLimitFlags returns the flags of publish that restore the age limits among the losses.
+func ageLimitFlags(was, now registry.Protection, losses []registry.Loss) (flags string) {
+	has := func(key string) bool {
+		return slices.ContainsFunc(losses, func(l registry.Loss) bool { return l.Key == key })
+	}
+	if !has("max_stale") && !has(keyToDevice) {
+		return ""
+	}
+	if isNoLongerRadio := was.MaxStaleRadio != "" && now.MaxStaleToDevice == 0; isNoLongerRadio {
+		return " --kind " + naming.ShellWord(was.MaxStaleRadio)
+	}
+
+	if has("max_stale") {
+		flags += " --max-stale " + was.MaxStale.String()
+	}
+	hadOwnLimit := was.MaxStaleToDevice > 0 && was.MaxStaleToDevice != was.MaxStale // --max-stale would replace a profile's
+	if has(keyToDevice) || hadOwnLimit {
+		flags += " --max-stale-to-device " + was.MaxStaleToDevice.String()
+	}
+	return flags
 }
 
 // LossText describes the losses of a problem.DeviceWeakened.

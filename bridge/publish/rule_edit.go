@@ -15,17 +15,25 @@ type ruleSettings struct {
 	MaxStale time.Duration    `json:"max_stale_ns,omitempty"`
 	Protocol profile.Protocol `json:"protocol,omitempty"`
 	Line     line.Settings    `json:"line,omitzero"`
+
+	MaxStaleToDevice time.Duration `json:"max_stale_to_device_ns,omitempty"`
 }
 
-// value returns the text of a key, or "" if the rule does not set it.
+func (r ruleSettings) rule() profile.Rule {
+	return profile.Rule{MaxStale: r.MaxStale, MaxStaleToDevice: r.MaxStaleToDevice, Protocol: r.Protocol, Line: r.Line}
+}
+
+// value returns the text that decides a key, or "" if the rule leaves it open.
 func (r ruleSettings) value(key string) string {
-	return valuesOf(profile.Rule{MaxStale: r.MaxStale, Protocol: r.Protocol, Line: r.Line})[key]
+	layers := origins{rule: valuesOf(r.rule())}
+	return layers.rule[layers.deciding(key)]
 }
 
 // protection returns what the rule guarantees, whatever the profile.
 func (r ruleSettings) protection() registry.Protection {
-	limit := max(r.MaxStale, 0)
-	return registry.Protection{MaxStale: limit, MaxStaleToDevice: limit, Protocol: string(r.Protocol), Line: r.value("line")}
+	return registry.Protection{
+		MaxStale: max(r.MaxStale, 0), MaxStaleToDevice: limitToDevice(r.rule()), Protocol: string(r.Protocol), Line: r.value("line"),
+	}
 }
 
 // ruleList holds those rules of one version of the configuration that set one of the protectingKeys.
@@ -50,7 +58,7 @@ func (m *nameRecords) editOf(policy profile.Policy) ruleEdit {
 
 	edit := ruleEdit{before: m.rules}
 	for _, r := range policy.Rules {
-		one := ruleSettings{ruleReference{r.Match, r.Name}, r.MaxStale, r.Protocol, r.Line}
+		one := ruleSettings{ruleReference{r.Match, r.Name}, r.MaxStale, r.Protocol, r.Line, r.MaxStaleToDevice}
 		if one != (ruleSettings{ruleReference: one.ruleReference}) {
 			edit.after = append(edit.after, one)
 		}

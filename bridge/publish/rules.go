@@ -216,7 +216,10 @@ func (v *inventory) originsOf(s *stick) origins {
 	}
 
 	p := w.Profile
-	o.profile = valuesOf(profile.Rule{Kind: p.Kind, Profile: p.Name, Line: p.Line, Busy: p.Busy, Hold: p.Hold, MaxStale: p.MaxStale})
+	o.profile = valuesOf(profile.Rule{
+		Kind: p.Kind, Profile: p.Name, Line: p.Line, Busy: p.Busy, Hold: p.Hold,
+		MaxStale: p.MaxStale, MaxStaleToDevice: p.MaxStaleToDevice,
+	})
 
 	w.Rule.Name = s.Name
 	w.Rule.Kind = w.Kind
@@ -234,9 +237,21 @@ func (v *inventory) originsOf(s *stick) origins {
 	if w.Rule.MaxStale == 0 && (isSetByUser || !hasOtherLimit) {
 		o.inForce["max_stale"] = client.MaxStaleOff.String()
 	}
-	o.inForce["max_stale_to_device"] = client.MaxStale(w.Rule.MaxStaleToDevice).String()
-	o.profile["max_stale_to_device"] = client.MaxStale(p.MaxStaleToDevice).String()
 	return o
+}
+
+// deciding returns the key that decides one of the protectingKeys for this port.
+func (o origins) deciding(key string) string {
+	if key == keyToDevice && o.command[key] == "" && o.rule[key] == "" {
+		return "max_stale"
+	}
+	return key
+}
+
+// isDecidedByRule reports whether the port's rule decides one of the protectingKeys.
+func (o origins) isDecidedByRule(key string) bool {
+	key = o.deciding(key)
+	return o.command[key] == "" && o.rule[key] != ""
 }
 
 // fillSettings gives a port the settings in force, each with its layer.

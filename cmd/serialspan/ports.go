@@ -140,8 +140,8 @@ func (a *app) publishCommand() *cobra.Command {
 				a.note("%s is %s, but the port's rule says %s; \"serialspan status\" reports that until you change one of them", key, s.Value, s.Overrides)
 			}
 		}
-		if request.MaxStale != 0 && port.User != "" {
-			a.note("%s is in use; if its program has an assist or an older agent, restart the program to apply the new max_stale", port.Device)
+		for _, note := range view.AgeLimitNotes(request, port) {
+			a.note("%s", note)
 		}
 		if request.History > 0 {
 			a.warnAboutHistoryMemory(c.Context())
@@ -221,6 +221,9 @@ func publishFlags(c *cobra.Command, request *client.PublishRequest) {
 	flags.TextVar(&request.MaxStale, "max-stale", client.MaxStale(0),
 		"after an outage, drop data older than this `time`, such as 1s, in both directions; "+
 			"off removes the limit (default: from the rule or profile, otherwise off)")
+	flags.TextVar(&request.MaxStaleToDevice, "max-stale-to-device", client.MaxStale(0),
+		"after an outage, drop commands older than this `time`, such as 1s, but still deliver the device's reports; "+
+			"off removes the limit (default: from the rule, otherwise as for --max-stale)")
 	flags.TextVar((*configs.Size)(&request.History), "history", configs.Size(0), "buffer `size` for \"serialspan history\", such as 1MB")
 	flags.BoolVar(&request.KeepHistory, "keep-history", false, "save the device's output to disk so that the history survives a restart")
 	flags.TextVar(&request.Expect, "expect", client.Duration(0), "report the device in \"serialspan status\" if it sends nothing for this `time`, such as 30s")
@@ -236,7 +239,7 @@ func publishFlags(c *cobra.Command, request *client.PublishRequest) {
 // refuseEmptyOptions rejects a flag that is set to its empty value, such as --keep-history=false. Such a flag
 // would not turn the setting off.
 func refuseEmptyOptions(c *cobra.Command, port string) error {
-	for _, name := range []string{"profile", "protocol", "busy", "hold", "max-stale", "keep-history", "expect", "standby"} {
+	for _, name := range []string{"profile", "protocol", "busy", "hold", "max-stale", "max-stale-to-device", "keep-history", "expect", "standby"} {
 		if f := c.Flags().Lookup(name); f.Changed && f.Value.String() == f.DefValue {
 			return wrongUsage("publish %q: --%s cannot turn the setting off; omit the flag, "+
 				"and to clear earlier options, first run: serialspan unpublish %s", port, name, naming.ShellWord(port))

@@ -122,7 +122,8 @@ func wantShapesKept(t *testing.T, r releases.Release, released, present []fileSh
 // optionalKeys lists the keys that were added to released files. Older releases ignore them, and each key's absence
 // gives their behaviour. See docs/development/protocols.md, "Stored state".
 var optionalKeys = map[string][]string{
-	"name-records.json":      {"renamed", "provisional"},
+	"name-records.json":      {"renamed", "provisional", "max_stale_to_device_by", "max_stale_to_device_ns"},
+	"published-options.json": {"max_stale_to_device_ns"},
 	"opened-protection.json": {"max_stale_radio", "line_radio", "line_for_any_model"},
 	"terminals.json":         {"idle"},
 }

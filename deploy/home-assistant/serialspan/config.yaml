@@ -62,6 +62,7 @@ schema:
       modbus: str?
       hold: str?
       max_stale: str?
+      max_stale_to_device: str?
       expect: str?
       when_silent: list(replug)?
       history: str?

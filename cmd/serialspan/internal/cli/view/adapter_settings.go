@@ -12,7 +12,8 @@ import (
 // adapterSettings are the options of publish that prepare a generic adapter for an outage.
 var adapterSettings = []struct{ option, purpose string }{
 	{"--protocol modbus", "a Modbus bus"},
-	{"--max-stale 1s", "something else that must not get a late command"},
+	{"--max-stale-to-device 1s", "a device that reports changes by itself, and must not get a late command"},
+	{"--max-stale 1s", "a device that is only polled, and must not get a late command"},
 	{"--hold 4m", "a logger that must miss no readings; commands can then arrive that late"},
 }
 
@@ -37,7 +38,7 @@ func hintAtAdapterSettings(p *output.Page, answer client.PortsAnswer) {
 }
 
 func noteAdapterSettings(p *output.Page, heading string) {
-	const optionWidth = 18
+	const optionWidth = 25
 
 	p.Note("%s", heading)
 	for _, s := range adapterSettings {

@@ -182,7 +182,7 @@ func radio(record uint32, kind, line string, limit time.Duration) registry.Prote
 
 // A radio stick on another host replaces one of a different model.
 func TestReplacedRadioProfile(t *testing.T) {
-	const lostLimit, lostLine = "max_stale is 9s instead of 6s", "line is 460800n81 instead of 115200n81"
+	const lostLimit, lostLine = "max_stale_to_device is 9s instead of 6s", "line is 460800n81 instead of 115200n81"
 	older, newer := radio(1, "zigbee", "115200n81", 6*time.Second), radio(2, "zigbee", "460800n81", 9*time.Second)
 	ruled := older
 	ruled.LineRadio, ruled.IsLineForAnyModel = "", true

@@ -53,7 +53,10 @@ func republishSteps(stick openedStick, was registry.Protection, host, port strin
 	match := profile.MatchOf(profile.Candidate{Path: hardware.Path, Hardware: hardware}, !hardware.HasOwnSerial())
 	if was.IsRestricted { // publish would open it to every member
 		settings, _ := line.Parse(was.Line) // zero if it is empty
-		rule := profile.Rule{Match: match, Name: stick.Device, Kind: kind, Line: settings, MaxStale: was.MaxStale, Protocol: profile.Protocol(was.Protocol)}
+		rule := profile.Rule{
+			Match: match, Name: stick.Device, Kind: kind, Line: settings, Protocol: profile.Protocol(was.Protocol),
+			MaxStale: was.MaxStale, MaxStaleToDevice: was.MaxStaleToDevice,
+		}
 		keys := strings.TrimSuffix(strings.TrimPrefix(rule.YAML(), "- "), "}")
 		return fmt.Sprintf("on %s, add `%s, allow: [NODEIDS]}` at the top of devices.rules, with the NodeIDs of the hosts that may use it",
 			host, naming.Printable(keys))
@@ -80,8 +83,12 @@ func chosenSettings(port registry.Hardware, was registry.Protection) (kind strin
 		kind = cmp.Or(was.MaxStaleRadio, was.LineRadio)
 	}
 
-	if was.MaxStaleRadio != "" || was.MaxStale != was.MaxStaleToDevice { // only a profile can set different limits
-		was.MaxStale = 0
+	lacksSources := !was.IsLineForAnyModel && was.LineRadio == "" // as from version 0.9.0, where only a profile can set different limits
+	switch {
+	case was.MaxStaleRadio != "", lacksSources && was.MaxStale != was.MaxStaleToDevice:
+		was.MaxStale, was.MaxStaleToDevice = 0, 0
+	case was.MaxStaleToDevice == was.MaxStale:
+		was.MaxStaleToDevice = 0
 	}
 	if (isUSB && was.LineRadio != "") || was.Line == line.Default().String() {
 		was.Line = ""
@@ -100,6 +107,9 @@ func publishCommand(port, name, kind string, p registry.Protection) string {
 	}
 	if p.MaxStale > 0 {
 		command += " --max-stale " + p.MaxStale.String()
+	}
+	if p.MaxStaleToDevice > 0 {
+		command += " --max-stale-to-device " + p.MaxStaleToDevice.String()
 	}
 	if p.Protocol != "" {
 		command += " --protocol " + naming.ShellWord(p.Protocol)
