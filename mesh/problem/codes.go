@@ -403,6 +403,11 @@ const (
 	// recipe, first try `serialspan signal NAME reset=run`.
 	DeviceSilent Code = "device-silent"
 
+	// A device's programs on this host have had gaps for 20 s, in at least three separate seconds. The gaps of an
+	// outage do not count. The problem ends after 20 s without a gap.
+	// Next: Run `serialspan events NAME` for the cause. If the data is too old, send less or use a faster link.
+	DeviceLosingData Code = "device-losing-data"
+
 	// Another program is using the device through SerialSpan, or the device's host has too many sessions.
 	// Next: Stop the other program, or [set `busy` in the device's rule](../devices.md#several-programs). `serialspan
 	// sessions` on the device's host lists its users.

@@ -46,6 +46,8 @@ type Config struct {
 // Log, because those of the embedded Journal do not store them.
 type Log struct {
 	*journal.Journal
+	Gaps GapSeries
+
 	config      Config
 	file        *state.AppendFile
 	startEvents []client.Event // the first events of this run, which Start logs and stores
@@ -161,6 +163,7 @@ func (l *Log) ReportConsumer(i use.Incident) {
 	if i.Way == string(client.KindESPHome) {
 		i.Program = "Home Assistant"
 	}
+	l.Gaps.add(i)
 	l.report(journal.Incident{Incident: i})
 }
 
@@ -175,6 +178,7 @@ func (l *Log) ReportProgram(i use.Incident, user string, isTrusted bool) {
 	if !strings.Contains(i.Text[:min(len(i.Text), 100)], "{program}") {
 		i.Text = "{program} reports: " + i.Text
 	}
+	l.Gaps.add(i)
 	l.report(journal.Incident{Incident: i, Reporter: user, IsUntrusted: !isTrusted})
 }
 

@@ -77,19 +77,21 @@ func (h *Checker) Run(ctx context.Context) {
 func (h *Checker) findProblems() []problem.Problem {
 	s, members := h.mesh.Status(), h.mesh.Members() // the list is expensive in a large cluster, so the parts share it
 	devices := h.config.Consumer.Devices()
+	waiting, thinLinks := h.config.Consumer.Waits.Waits(), h.config.Consumer.Waits.ThinProblems(h.config.Cluster.NameOf)
 	all := slices.Concat(
 		h.config.Cluster.CopyProblems(members),
 		h.config.Settings.Problems(),
 		h.config.Settings.ProfilesProblems(),
 		h.config.Cluster.TrustProblems(),
 		h.config.Monitor.NetworkProblems(s, members),
-		h.config.Consumer.Waits.ThinProblems(h.config.Cluster.NameOf),
+		thinLinks,
+		unexplainedGaps(h.config.Events.Gaps.Problems(outagesOf(waiting)), thinLinks),
 		h.config.Monitor.MemberProblems(s, members),
 		h.config.Monitor.RegistryProblems(),
 		h.config.Owner.Problems(),
 		h.deviceProblems(devices),
 		h.config.Owner.Standby.Problems(),
-		h.WaitProblems(h.config.Consumer.Waits.Waits()),
+		h.WaitProblems(waiting),
 		h.denialProblems(),
 		h.config.Consumer.Problems(),
 		h.config.Consumer.AttachmentSet.WithHangupAdvice(h.config.Events.Problems()),
