@@ -31,7 +31,7 @@ func TestPromiseCommandLimitGoingBack(t *testing.T) {
 			return home
 		}
 		wantMaxStale := func(home *lab.Agent) {
-			wait.For(t, "max_stale of 1s", func() error { return checkLock(t, home, "K7Q2M9XA 1s all") })
+			wait.For(t, "max_stale of 1s", func() error { return checkLock(t, home, "K7Q2M9XA 1s ") }) // it has no allow list
 		}
 
 		home := start(today)
