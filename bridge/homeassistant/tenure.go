@@ -91,8 +91,8 @@ func (t *tenure) addLocked(r request) {
 	t.queuedBytes += len(r.Data)
 }
 
-// run serves the client until the client closes the device, the owner refuses access, or the Zigbee
-// stick restarts.
+// run serves the client until the client closes the device, the owner refuses access, or a Zigbee
+// stick or an RFXtrx restarts.
 func (t *tenure) run(ctx context.Context) {
 	d := t.device
 	u, err := t.open(ctx)
@@ -126,7 +126,7 @@ func (t *tenure) run(ctx context.Context) {
 			t.disconnect()
 			return
 		case errors.Is(err, use.ErrStickRestarted):
-			d.log.Info("client disconnected to make it reinitialise its Zigbee stick", "address", t.client.RemoteAddr().String())
+			d.log.Info("client disconnected to make it reinitialise its stick", "address", t.client.RemoteAddr().String())
 			t.disconnect()
 			return
 		case err != nil:

@@ -99,6 +99,7 @@ func TestZigbeeStickLosesPower(t *testing.T) {
 		"outage within hold":              {fault: cut, length: 20 * time.Second},
 		"outage beyond hold":              {fault: cut, length: 3 * hold, isClosed: true}, // indistinguishable from a power cut
 		"short unplug with the assist":    {assist: session.AssistZigbee, fault: unplug, length: 3 * time.Second},
+		"short unplug of an RFXtrx":       {kind: "rfxtrx", fault: unplug, length: 3 * time.Second, isClosed: true},
 		"short unplug of another device":  {kind: "serial", fault: unplug, length: 3 * time.Second},
 		"long unplug of another device":   {kind: "serial", fault: unplug, length: 5 * hold},
 		"outage of a gateway beyond hold": {path: "tcp://esp:23", fault: cut, length: 3 * hold},

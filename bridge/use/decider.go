@@ -11,8 +11,17 @@ import (
 )
 
 // ErrStickRestarted ends a use whose Zigbee stick has returned and may have lost power. The caller must
-// disconnect the program.
+// disconnect the program. For an RFXtrx, the use ends with an error that matches it in errors.Is.
 var ErrStickRestarted = errors.New("the Zigbee stick may have lost power, so its program must set it up again")
+
+// rfxtrxRestartedError is ErrStickRestarted with the text for an RFXtrx.
+type rfxtrxRestartedError struct{}
+
+func (rfxtrxRestartedError) Error() string {
+	return "the RFXtrx may have lost power, so its program must set it up again"
+}
+
+func (rfxtrxRestartedError) Is(target error) bool { return target == ErrStickRestarted }
 
 // errDeviceRestarted is the equivalent of ErrStickRestarted for other devices. It only occurs with HangupReplug.
 var errDeviceRestarted = errors.New("the device may have lost power, so its program must set it up again")
@@ -77,6 +86,8 @@ func (u *Use) notePower(e lifecycle.Event) {
 	switch d := u.decider.handle(e); {
 	case d.Reason == lifecycle.ZigbeeLostPower:
 		u.cancel(ErrStickRestarted)
+	case d.Reason == lifecycle.RFXtrxLostPower:
+		u.cancel(rfxtrxRestartedError{})
 	case d.Reason == lifecycle.DeviceLostPower:
 		u.cancel(errDeviceRestarted)
 	case d.SuggestsReplug:

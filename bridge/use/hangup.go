@@ -11,6 +11,7 @@ import (
 
 // Hangup says when a program is hung up. With every value, it is hung up if access is denied, if a member was
 // removed from the cluster, or if a Zigbee stick may have lost power.
+// For an RFXtrx, HangupOutage acts like HangupReplug.
 type Hangup = lifecycle.Hangup
 
 // The values of Hangup.

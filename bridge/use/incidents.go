@@ -25,7 +25,7 @@ func newReporter(config *Config, o Options) *reporter.Reporter {
 func (t Target) forReporter() reporter.Target {
 	return reporter.Target{
 		Owner: t.Owner, Node: t.Node, Device: t.Device, RoundTrip: t.RoundTrip,
-		IsGateway: profile.IsGateway(t.Stick.Path), IsZigbeeStick: t.isZigbeeStick(),
+		IsGateway: profile.IsGateway(t.Stick.Path), NeedsSetup: t.needsSetup(),
 	}
 }
 

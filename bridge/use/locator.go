@@ -56,7 +56,9 @@ func (f *locator) applyLookup(t Target) {
 	}
 	u.mu.Unlock()
 	u.reporter.NoteTarget(t.forReporter())
-	u.notePower(lifecycle.Found{IsZigbee: t.Kind == "zigbee", IsGateway: profile.IsGateway(t.Stick.Path), Program: u.programFacts()})
+	u.notePower(lifecycle.Found{
+		IsZigbee: t.Kind == "zigbee", IsRFXtrx: t.Kind == "rfxtrx", IsGateway: profile.IsGateway(t.Stick.Path), Program: u.programFacts(),
+	})
 }
 
 // lookUpInBackground retries the lookup of the session's device until it succeeds. It does nothing if the device has

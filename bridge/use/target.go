@@ -35,8 +35,10 @@ var ErrNoAnswer = errors.New("is not responding")
 // node returns a name for the owner, for use in messages.
 func (t Target) node() string { return cmp.Or(t.Node, t.Owner.Short()) }
 
-// isZigbeeStick reports whether the device is a Zigbee radio that gets its power from its host.
-func (t Target) isZigbeeStick() bool { return t.Kind == "zigbee" && !profile.IsGateway(t.Stick.Path) }
+// needsSetup reports whether the device is a Zigbee radio or an RFXtrx that gets its power from its host.
+func (t Target) needsSetup() bool {
+	return (t.Kind == "zigbee" || t.Kind == "rfxtrx") && !profile.IsGateway(t.Stick.Path)
+}
 
 func (t Target) isSameDevice(o Target) bool { return t.Owner == o.Owner && t.Device == o.Device }
 

@@ -10,7 +10,7 @@ import (
 )
 
 // TestZigbeeStickWithoutPower checks that the program is hung up when its stick may have lost power, as on a
-// cable, so that it reinitialises the stick. An active assist makes this unnecessary.
+// cable, so that it reinitialises the stick. An active assist makes this unnecessary. The same goes for an RFXtrx.
 func TestZigbeeStickWithoutPower(t *testing.T) {
 	replug := func(z *zigbeeFixture) {
 		present := z.fixture.Present
@@ -61,6 +61,11 @@ func TestZigbeeStickWithoutPower(t *testing.T) {
 		"a replug while the assist is off":       {kind: "zigbee", assist: assist, happen: isOff(replug), hangUps: 1},
 		"a reboot while the assist is off":       {kind: "zigbee", assist: assist, happen: isOff(restart(20 * time.Second)), hangUps: 1},
 		"a replug after the assist's crash":      {kind: "zigbee", assist: assist, happen: afterCrash, hangUps: 1},
+		"a replug of an RFXtrx":                  {kind: "rfxtrx", happen: replug, hangUps: 1},
+		"a reboot with an RFXtrx":                {kind: "rfxtrx", happen: restart(20 * time.Second), hangUps: 1},
+		"a restart of an RFXtrx's agent":         {kind: "rfxtrx", happen: restart(3 * time.Second)},
+		"a restart of an RFXtrx's consumer":      {kind: "rfxtrx", happen: func(z *zigbeeFixture) { z.restartConsumer(false, func() {}) }},
+		"a cut with an RFXtrx":                   {kind: "rfxtrx", happen: func(z *zigbeeFixture) { z.cut(func() { time.Sleep(20 * time.Second) }) }},
 		"a replug of another device":             {kind: "zwave", happen: replug},
 	} {
 		t.Run(name, func(t *testing.T) {

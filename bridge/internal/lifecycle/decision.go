@@ -73,6 +73,8 @@ const (
 	ZigbeeLostPower
 	// DeviceLostPower is the same for any other device, with HangupReplug.
 	DeviceLostPower
+	// RFXtrxLostPower is the same for an RFXtrx, except with HangupNever.
+	RFXtrxLostPower
 )
 
 func hangUp(reason Reason) Decision { return Decision{Action: HangUp, Reason: reason} }

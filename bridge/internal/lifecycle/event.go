@@ -57,6 +57,7 @@ const (
 // Found reports the registry's information about the device.
 type Found struct {
 	IsZigbee bool
+	IsRFXtrx bool
 	// IsGateway says that the owner reaches the device over a network. Such a device has its own power.
 	IsGateway bool
 	Program   Program

@@ -298,6 +298,18 @@ var lossOfPower = []scenario{
 		{0, zigbeeStick, "continue"},
 		{0, newSession, "hang up: Zigbee stick lost power"},
 	}},
+	{rule: "an RFXtrx must be set up again after a replug", steps: []step{
+		{0, Found{IsRFXtrx: true}, "continue"},
+		{13, pluggedIn, "hang up: RFXtrx lost power"},
+	}},
+	{rule: "hangup: never keeps the port of an RFXtrx open", config: Config{Hangup: HangupNever}, steps: []step{
+		{0, Found{IsRFXtrx: true}, "continue"},
+		{13, pluggedIn, "continue"},
+	}},
+	{rule: "an RFXtrx behind a gateway keeps its power", steps: []step{
+		{0, Found{IsRFXtrx: true, IsGateway: true}, "continue"},
+		{13, pluggedIn, "continue"},
+	}},
 	{rule: "a gateway has its own power", steps: []step{
 		{0, Found{IsZigbee: true, IsGateway: true}, "continue"},
 		{13, pluggedIn, "continue"},
@@ -441,6 +453,7 @@ var (
 	reasonWords = map[Reason]string{
 		HoldExpired: "hold expired", Refused: "refused", TurnLost: "turn lost",
 		ListenerDone: "listener done", ZigbeeLostPower: "Zigbee stick lost power", DeviceLostPower: "device lost power",
+		RFXtrxLostPower: "RFXtrx lost power",
 	}
 )
 

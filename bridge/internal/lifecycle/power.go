@@ -11,13 +11,14 @@ const shortestReboot = 10 * time.Second
 
 // power decides to hang up the program of a Zigbee stick that may have lost power, as would happen with a local
 // stick. Such a stick has left its network and reports nothing, and a program whose port stays open would never
-// notice. HangupReplug extends this to any device.
+// notice. An RFXtrx is treated likewise, except with HangupNever. HangupReplug extends this to any device.
 type power struct {
 	hangup   Hangup
 	readOnly bool
 
-	isFound   bool // the device was found in the registry, so isZigbee and isGateway are valid
+	isFound   bool // the device was found in the registry, so the next three fields are valid
 	isZigbee  bool
+	isRFXtrx  bool
 	isGateway bool
 
 	owner           identity.NodeID // see State.Owner
@@ -29,6 +30,7 @@ type power struct {
 func (p *power) found(e Found) Decision {
 	p.isFound = true
 	p.isZigbee = e.IsZigbee
+	p.isRFXtrx = e.IsRFXtrx
 	p.isGateway = e.IsGateway
 	if !p.isUndecided {
 		return Decision{}
@@ -72,6 +74,8 @@ func (p *power) decide(program Program) Decision {
 		return Decision{}
 	case p.isZigbee:
 		return hangUp(ZigbeeLostPower)
+	case p.isRFXtrx && p.hangup != HangupNever:
+		return hangUp(RFXtrxLostPower)
 	case p.hangup == HangupReplug:
 		return hangUp(DeviceLostPower)
 	}

@@ -20,12 +20,12 @@ import (
 
 // Target describes where the device is.
 type Target struct {
-	Owner         identity.NodeID
-	Node          string // the owner's host name; may be empty
-	Device        string
-	RoundTrip     time.Duration // 0 if it is unknown
-	IsGateway     bool
-	IsZigbeeStick bool // a Zigbee radio that gets its power from its host
+	Owner      identity.NodeID
+	Node       string // the owner's host name; may be empty
+	Device     string
+	RoundTrip  time.Duration // 0 if it is unknown
+	IsGateway  bool
+	NeedsSetup bool // a radio that its program must set up again after its host has lost power
 }
 
 // Past is what a Reporter passes on to the next process. See use.SavedPast.
@@ -246,7 +246,7 @@ func (r *Reporter) endOutage() (lasted time.Duration, cause problem.Problem, had
 // the session has survived the outage.
 func (r *Reporter) NoteRecovery(isSameSession bool) {
 	r.mu.Lock()
-	mayHaveStarted := r.target.IsZigbeeStick && (!isSameSession || r.cause.Code == session.CodeGone)
+	mayHaveStarted := r.target.NeedsSetup && (!isSameSession || r.cause.Code == session.CodeGone)
 	r.mu.Unlock()
 	lasted, cause, hadDevice := r.endOutage()
 	text := "{program} had an outage of {time}, and its session resumed: "
