@@ -50,6 +50,11 @@
 // With Options.Assist, all bytes pass through a zwaveHost or a zigbeeHost, which acknowledges the program's
 // frames on this host. The assist has its own state and lock.
 //
+// # Z-Wave node IDs
+//
+// With or without an assist, a nodeIDKeeper repeats the program's choice of 16-bit node IDs to a Z-Wave stick that may
+// have lost power. A NodeIDMemory carries that choice to the attachment's next use.
+//
 // # Restart
 //
 // If a use with Options.SurvivesRestart ends with ErrShutdown, it is suspended rather than closed. The

@@ -111,6 +111,11 @@ func (u *Use) sendBytes(p []byte, written age.Stamp) (unsent int, err error) {
 // send sends p without passing it through the assist. After maxAge the bytes are useless, because the program no
 // longer waits for their effect. 0 means that this time is unknown.
 func (u *Use) send(p []byte, maxAge time.Duration, written age.Stamp) (unsent int, err error) {
+	return u.nodeIDs.send(p, maxAge, written)
+}
+
+// sendNow is like send, but passes p straight to the link.
+func (u *Use) sendNow(p []byte, maxAge time.Duration, written age.Stamp) (unsent int, err error) {
 	for l := (*link.Link)(nil); len(p) > 0; {
 		if l, err = u.linkAfter(l); err != nil {
 			return len(p), err
@@ -146,6 +151,10 @@ func (u *Use) Purge(bits uint64) {
 		}
 		return
 	}
+	if bits&session.PurgeTransmit != 0 {
+		u.nodeIDs.purge()
+	}
+
 	l, err := u.linkAfter(nil)
 	for err == nil && !u.isInLongWait() && errors.Is(l.StartPurge(bits), link.ErrClosed) {
 		l, err = u.linkAfter(l)
@@ -169,6 +178,7 @@ func (u *Use) Finish(limit time.Duration, next <-chan struct{}) {
 // them were delivered.
 func (u *Use) deliverRest(limit time.Duration, next <-chan struct{}) bool {
 	u.program.End()
+	u.nodeIDs.finish(limit)
 	defer u.YieldTo(next)()
 	if u.assist != nil {
 		limit = min(limit, maxFinish)
@@ -230,10 +240,16 @@ func (s consumerSink) TryWrite(p []byte) (int, error) {
 	if s.use.assist != nil {
 		return 0, nil
 	}
+	return s.use.nodeIDs.tryWrite(p, s.tryDeliver)
+}
+
+func (s consumerSink) tryDeliver(p []byte) (int, error) {
 	return s.use.plain.deliver(p, s.Sink.TryWrite)
 }
 
-func (s consumerSink) Write(p []byte) (int, error) {
+func (s consumerSink) Write(p []byte) (int, error) { return s.use.nodeIDs.write(p, s.deliver) }
+
+func (s consumerSink) deliver(p []byte) (int, error) {
 	if s.use.assist == nil {
 		return s.use.plain.deliver(p, s.Sink.Write)
 	}
@@ -254,6 +270,7 @@ func (s consumerSink) Apply(ctx context.Context, c session.Control) {
 		s.use.noteControl(c)
 	}
 
+	s.use.nodeIDs.apply(c)
 	if s.use.assist != nil {
 		s.use.assist.apply(c)
 	}

@@ -56,6 +56,7 @@ func (f *locator) applyLookup(t Target) {
 	}
 	u.mu.Unlock()
 	u.reporter.NoteTarget(t.forReporter())
+	u.nodeIDs.found(t.Kind)
 	u.notePower(lifecycle.Found{
 		IsZigbee: t.Kind == "zigbee", IsRFXtrx: t.Kind == "rfxtrx", IsGateway: profile.IsGateway(t.Stick.Path), Program: u.programFacts(),
 	})

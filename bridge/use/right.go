@@ -16,6 +16,8 @@ type Right struct {
 	kicked  bool
 	opened  []session.ID // IDs of the most recent sessions, newest last
 	granted session.ID   // ID of the latest session that an owner has accepted
+
+	nodeIDs NodeIDMemory // the default of Config.NodeIDs
 }
 
 // NewRight returns a Right that starts with the given take mode.

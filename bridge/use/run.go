@@ -38,6 +38,7 @@ func (u *Use) run(ctx context.Context) error {
 	if u.assist != nil {
 		defer u.assist.start()()
 	}
+	defer u.nodeIDs.start()()
 	defer u.program.stop()
 	defer u.requests.Close()
 	defer u.problems.stop()
@@ -142,7 +143,9 @@ func (u *Use) serveStream(dialCtx, ctx context.Context, isPolite bool) (lasted t
 		}
 	}()
 
+	u.nodeIDs.noteStream(true)
 	err = l.Serve(conn, frames)
+	u.nodeIDs.noteStream(false)
 	stalled := l.Stalled()
 	u.outages.streamEnded(stalled, ctx.Err() == nil)
 	u.lastStream = lastStream{began: began, slept: slept, lastFrameAt: time.Now().Add(-l.Silence()), wasStalled: stalled > 0, deviceAway: u.UART().Away != ""}

@@ -214,6 +214,7 @@ func (u *Use) handleAccept(conn net.Conn, open session.Open, accept session.Acce
 	u.limitAge(u.Link(), accept, target, max(link.RoundTripOf(conn), u.roundTrip), time.Since(sentAt))
 	recorded := u.recordAccept(open, accept, target, assistHandlesGap)
 	l := recorded.link
+	u.nodeIDs.accepted(accept)
 
 	u.notePower(lifecycle.Accepted{
 		Owner: target.Owner, Resumed: accept.Resumed, Outage: u.reporter.OutageLength(), Silence: offer.Silence,

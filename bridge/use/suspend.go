@@ -59,6 +59,8 @@ type Saved struct {
 	StaleLimit *time.Duration `cbor:"StaleLimit,omitempty"`
 	// ExcusedAt is the age of the session at the time that was passed to age.Clock.Excuse, or nil if none was.
 	ExcusedAt *time.Duration `cbor:"ExcusedAt,omitempty"`
+	// NodeIDs is nil unless the program has chosen the node IDs of a Z-Wave stick, and in a record from version 0.9.0.
+	NodeIDs *savedNodeIDs `cbor:"NodeIDs,omitempty"`
 }
 
 // SavedPast is what a suspended use remembers about its last owner, and about an outage in progress.
@@ -115,6 +117,7 @@ func (u *Use) Save() *Saved {
 		u.assist.save(&assist)
 	}
 	state := u.decider.state()
+	nodeIDs := u.nodeIDs.save()
 
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -125,6 +128,7 @@ func (u *Use) Save() *Saved {
 		Session: u.link.ID, Owner: u.target.Owner, Device: u.target.Device, Hold: u.hold,
 		Opening: settings.Opening.String(), Line: settings.Wanted.String(), Begun: u.hadSession, Attempts: u.attempts,
 		Assist: assist.Assist, Zigbee: assist.Zigbee, Displaced: settings.Displaced, LineUntil: settings.End, UART: &signals,
+		NodeIDs: nodeIDs,
 	}
 	if u.hadSession {
 		past := u.reporter.Save(state.Owner, u.link.Age(), u.hasSession)
@@ -186,6 +190,7 @@ func (u *Use) Resume(from *Saved) error {
 	}
 
 	u.restoreAssist(from)
+	u.nodeIDs.restore(from.NodeIDs)
 	u.NoteUnread(unknownPause)
 	return nil
 }

@@ -68,6 +68,8 @@ type Config struct {
 	// Slept returns how long this host has been suspended so far, which Go's monotonic clock does not count. That
 	// time is added to the age of waiting commands. By default it is measured on Linux, and is 0 on other systems.
 	Slept func() time.Duration
+	// NodeIDs is optional, and belongs to one attachment. If it is nil, the use's Right has the memory.
+	NodeIDs *NodeIDMemory
 }
 
 // Options configures one use.
@@ -159,6 +161,7 @@ type Use struct {
 	right       *Right           // the right to take the device from another consumer
 	assist      assist           // if nil, all bytes pass unchanged
 	gather      *gather.Gatherer // if nil, bytes are passed on immediately
+	nodeIDs     *nodeIDKeeper
 	decider     *decider
 	outages     outageRecorder
 	firstTurn   firstTurn
@@ -247,6 +250,7 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 	u.plain.bind(u)
 	u.problems = newModbusReporter(u)
 	u.assist = u.newAssist()
+	u.nodeIDs = newNodeIDKeeper(u)
 	u.locator = locator{use: u}
 	u.lastStream = lastStream{began: time.Now(), slept: u.slept(), lastFrameAt: time.Now()}
 	u.decider = newDecider(o, firstState(o))
@@ -340,6 +344,7 @@ func (u *Use) endSession(why session.CloseError) {
 // close closes the link, and counts the bytes that are lost with it. next is the ID for the next session, or zero if
 // there will be none.
 func (u *Use) close(why session.CloseError, next session.ID) {
+	u.nodeIDs.sessionEnds()
 	l := u.Link()
 	lost := l.Close(why)
 	u.closedLinks.Go(l.Wait)
@@ -366,6 +371,7 @@ func (u *Use) close(why session.CloseError, next session.ID) {
 	if u.assist != nil {
 		u.assist.sessionEnds()
 	}
+	u.nodeIDs.drop() // the assist tells the program that such a command has failed
 	if lost > 0 {
 		u.observers.bytesLost(uint64(lost))
 		u.Report(incident.Lost(incident.ToDevice, uint64(lost), whyLost))

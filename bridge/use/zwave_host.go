@@ -187,6 +187,7 @@ func (h *zwaveHost) send(p []byte, written age.Stamp) error {
 	h.noteOff(before)
 	if h.gaveUp() {
 		l.GiveUp()
+		u.nodeIDs.drop()
 	}
 	for i, part := range forward {
 		if _, err := u.send(part, patience[i], written); err != nil {

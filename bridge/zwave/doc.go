@@ -38,6 +38,16 @@
 // A stick responds to AskHome with the ID of its Z-Wave network. Home reads the ID from every such
 // response, including responses to the program's own requests, because a factory reset changes the ID.
 //
+// # Node IDs
+//
+// Z-Wave JS switches a stick with Long Range to 16-bit node IDs, with SetNodeIDType. A stick that restarts uses 8
+// bits again, and says so in a "started" frame. If nobody has received that frame, the program misreads every
+// report. NodeIDs therefore watches for the setting, and repeats it whenever the stick may have lost power. It never
+// resets the stick. It works with and without Host and Stick.
+//
+// The program's frames wait for the stick's response, at most 1.6 s. The program receives neither that response nor
+// the stick's ACK, which it would mistake for the ACK of its waiting frame.
+//
 // # Late commands
 //
 // A command that the program has given up on must not reach the stick: otherwise a door could open

@@ -37,7 +37,7 @@ type splitter struct {
 // split adds data to the stream, and returns the pieces that are now complete. A foreign piece is
 // always the last, and contains all the rest of data.
 func (s *splitter) split(now time.Duration, data []byte) (pieces []piece) {
-	if len(s.buf) > 0 && now-s.begun > frameTime {
+	if !s.isInFrame(now) {
 		s.buf = nil // the sender retransmits the frame, since it was not acknowledged
 	}
 	if len(s.buf) == 0 {
@@ -76,6 +76,11 @@ func (s *splitter) split(now time.Duration, data []byte) (pieces []piece) {
 		pieces = append(pieces, piece{sof, frame})
 	}
 	return pieces
+}
+
+// isInFrame reports whether the next byte would continue a frame.
+func (s *splitter) isInFrame(now time.Duration) bool {
+	return len(s.buf) > 0 && now-s.begun <= frameTime
 }
 
 // checksum returns the checksum byte for a frame that does not have one yet. For a complete, valid

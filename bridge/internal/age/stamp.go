@@ -76,6 +76,12 @@ func (s Stamp) Earlier(d time.Duration) Stamp {
 	return s
 }
 
+// Aged returns a stamp whose Age and Elapsed are greater by d. The date stays the same.
+func (s Stamp) Aged(d time.Duration) Stamp {
+	s.inherited += d
+	return s
+}
+
 // Dated returns the stamp of bytes that the program wrote d ago. Age and Elapsed stay the same.
 func (s Stamp) Dated(d time.Duration) Stamp {
 	s.written = time.Now().Add(-d)

@@ -1,0 +1,55 @@
+package use
+
+import (
+	"slices"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/age"
+)
+
+// maxHeld limits the bytes that wait for a Z-Wave stick's response. A program sends one frame at a time.
+const maxHeld = 4096
+
+// heldWrite holds the arguments of a call of Use.send.
+type heldWrite struct {
+	data    []byte
+	maxAge  time.Duration
+	written age.Stamp
+	heldAt  age.Stamp
+}
+
+// stamp returns the stamp with which w enters the session. Without dates, only outages count towards the age of a
+// stamp, so the rest of the wait is added.
+func (w heldWrite) stamp() age.Stamp {
+	waited, _ := w.heldAt.Since()
+	return w.written.Aged(max(0, waited-w.heldAt.Age()))
+}
+
+// heldWrites is the queue of a nodeIDKeeper. The zero value is empty.
+type heldWrites struct {
+	writes []heldWrite
+	bytes  int
+}
+
+// add queues w. If the queue is then too long, it drops the oldest writes, and returns their size.
+func (h *heldWrites) add(w heldWrite) (dropped int) {
+	if len(w.data) == 0 {
+		return 0
+	}
+	h.writes = append(h.writes, w)
+	h.bytes += len(w.data)
+
+	for h.bytes > maxHeld && len(h.writes) > 1 {
+		dropped += len(h.writes[0].data)
+		h.bytes -= len(h.writes[0].data)
+		h.writes = slices.Delete(h.writes, 0, 1)
+	}
+	return dropped
+}
+
+// drain empties the queue, and returns its former content.
+func (h *heldWrites) drain() heldWrites {
+	all := *h
+	*h = heldWrites{}
+	return all
+}

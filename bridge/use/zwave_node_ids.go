@@ -1,0 +1,351 @@
+package use
+
+import (
+	"bytes"
+	"cmp"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/age"
+	"github.com/serialspan/serialspan/bridge/internal/chans"
+	"github.com/serialspan/serialspan/bridge/internal/incident"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/zwave"
+)
+
+// maxHeldAfterClose is how long the frames of a closed program wait for the stick's response. It allows for opening a
+// session. The next program has to wait as long.
+const maxHeldAfterClose = 3 * time.Second
+
+// nodeIDKeeper keeps a Z-Wave stick at the 16-bit node IDs that its program has chosen; see zwave.NodeIDs.
+//
+//	program or assist ── send ──▶ held frames ──▶ link
+//	                  ◀─ write ── all but the replies to our frame ◀── link
+//
+// The link cannot put our frame before the bytes that it already has. So the program's frames wait here whenever
+// the use has no session or the stick is unplugged. Like the link's bytes, they are lost when a session ends.
+type nodeIDKeeper struct {
+	use      *Use
+	memory   *NodeIDMemory
+	began    time.Time
+	isOff    atomic.Bool   // the device is not a Z-Wave stick, or the use cannot write to it
+	released chan struct{} // signals that held frames have left the queue; capacity 1
+
+	// sending keeps the bytes for the link in order. Lock it before mu. Neither is locked while Use.mu is held.
+	sending sync.Mutex
+
+	mu          sync.Mutex
+	machine     zwave.NodeIDs
+	held        heldWrites
+	isReleasing bool // frames are on their way from held to the link
+	hasStream   bool
+	isAway      bool        // the owner has reported the stick missing, and has not reported its return
+	isShared    bool        // other programs write to the stick, and would receive the replies to our frame
+	isStopped   bool        // the use has ended or is suspended
+	timer       *time.Timer // calls tick; nil until it is needed
+}
+
+// savedNodeIDs is the state of the nodeIDKeeper of a suspended use.
+type savedNodeIDs struct {
+	Machine zwave.NodeIDsState
+	IsAway  bool // the owner does not report this again when the session resumes
+}
+
+func newNodeIDKeeper(u *Use) *nodeIDKeeper {
+	k := &nodeIDKeeper{use: u, memory: cmp.Or(u.config.NodeIDs, &u.right.nodeIDs), began: time.Now(), released: make(chan struct{}, 1)}
+	k.machine = zwave.NewNodeIDs(zwave.NodeIDsState{IsWide: k.memory.KeptFor() > 0, IsDue: true})
+	k.machine.HasHost = u.Assist == session.AssistBoth
+	k.isOff.Store(u.ReadOnly)
+	return k
+}
+
+func (k *nodeIDKeeper) now() time.Duration { return time.Since(k.began) }
+
+// start is called when the use starts. After stop has returned, the keeper sends nothing of its own.
+func (k *nodeIDKeeper) start() (stop func()) {
+	leave := k.memory.enter()
+	k.update(func() {}) // a resumed use may know more than the memory
+
+	return func() {
+		k.update(func() { k.isStopped = true })
+		k.tick() // waits for a running tick, and empties the queue
+		leave()
+	}
+}
+
+// update calls change with mu held, and then schedules what has become due. It does not block.
+func (k *nodeIDKeeper) update(change func()) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	change()
+	if k.isStopped {
+		k.setTimerLocked(0, false)
+		return
+	}
+
+	if k.isShared || k.isOff.Load() {
+		k.machine.Forget()
+	}
+	k.memory.set(k.machine.State().IsWide)
+
+	if k.held.bytes > 0 && !k.machine.IsHolding() {
+		k.setTimerLocked(0, true)
+	} else {
+		k.setTimerLocked(k.machine.Deadline())
+	}
+}
+
+func (k *nodeIDKeeper) setTimerLocked(at time.Duration, isDue bool) {
+	switch {
+	case isDue && k.timer == nil:
+		k.timer = time.AfterFunc(at-k.now(), k.tick)
+	case isDue:
+		k.timer.Reset(at - k.now())
+	case k.timer != nil:
+		k.timer.Stop()
+	}
+}
+
+// found is called with the device's kind after each lookup.
+func (k *nodeIDKeeper) found(kind string) {
+	isZWave := kind == "zwave" || k.use.Assist == session.AssistBoth
+	k.update(func() { k.isOff.Store(!isZWave || k.use.ReadOnly) })
+}
+
+// accepted is called for each ACCEPT, before the link gets its stream.
+func (k *nodeIDKeeper) accepted(a session.Accept) {
+	k.update(func() {
+		k.isShared = a.IsShared
+		k.isAway = k.isAway && a.Resumed // an owner accepts a new session only for a stick that it has
+		k.machine.HasHost = a.Assist == session.AssistBoth
+	})
+}
+
+// noteStream is called when the use gets a stream, and when it loses one.
+func (k *nodeIDKeeper) noteStream(hasStream bool) {
+	k.update(func() {
+		k.hasStream = hasStream
+		k.setReachLocked()
+	})
+}
+
+func (k *nodeIDKeeper) setReachLocked() {
+	reach := zwave.Cut
+	if k.hasStream && !k.isAway {
+		reach = zwave.Near
+	}
+	k.machine.SetReach(k.now(), reach)
+}
+
+// apply handles a control from the owner, in order with the surrounding bytes.
+func (k *nodeIDKeeper) apply(c session.Control) {
+	switch c.Kind {
+	case session.KindGap:
+		k.update(k.machine.Missed)
+	case session.KindPort:
+		k.update(func() {
+			k.isAway = c.Bits == session.PortAway
+			k.machine.Lost()
+			k.setReachLocked()
+		})
+	}
+}
+
+// sessionEnds is called before the link is replaced, so that no frame enters the next link before ours.
+func (k *nodeIDKeeper) sessionEnds() {
+	k.update(func() {
+		k.hasStream = false
+		k.machine.Lost()
+	})
+}
+
+// purge drops the held frames, and returns their size.
+func (k *nodeIDKeeper) purge() (n int) {
+	k.update(func() { n = k.held.drain().bytes })
+	chans.Signal(k.released)
+	return n
+}
+
+// drop drops the held frames, and reports them as lost.
+func (k *nodeIDKeeper) drop() { k.countLost(k.purge()) }
+
+// countLost counts and reports n dropped bytes. n may be 0.
+func (k *nodeIDKeeper) countLost(n int) {
+	if n == 0 {
+		return
+	}
+
+	u := k.use
+	u.mu.Lock()
+	u.counters.countLoss(uint64(n))
+	u.mu.Unlock()
+	u.reportStale(uint64(n), "they were waiting for the stick to return")
+}
+
+// send is Use.sendNow, except that it holds frames back until the stick has the setting.
+func (k *nodeIDKeeper) send(p []byte, maxAge time.Duration, written age.Stamp) (unsent int, err error) {
+	u := k.use
+	if k.isOff.Load() || u.isInLongWait() {
+		return u.sendNow(p, maxAge, written)
+	}
+	if _, err := u.linkAfter(nil); err != nil {
+		return len(p), err
+	}
+
+	k.sending.Lock()
+	defer k.sending.Unlock()
+	overflow := 0
+	k.update(func() {
+		var held []byte
+		p, held = k.machine.FromProgram(k.now(), p)
+		overflow = k.held.add(heldWrite{held, maxAge, written, u.Clock.Now()})
+	})
+	k.countLost(overflow)
+
+	k.release()
+	return u.sendNow(p, maxAge, written)
+}
+
+// tick sends what is due.
+func (k *nodeIDKeeper) tick() {
+	k.sending.Lock()
+	defer k.sending.Unlock()
+
+	l := k.use.Link() // if this session ends meanwhile, our frame must not enter the next one
+	var frame []byte
+	var outcome zwave.Outcome
+	k.update(func() {
+		if !k.isStopped {
+			frame = k.machine.Tick(k.now())
+			outcome = k.machine.Outcome()
+		}
+	})
+	if len(frame) > 0 {
+		l.OfferLasting(frame) // if the link has no room, the next exchange tries again
+	}
+
+	k.release()
+	k.report(outcome)
+}
+
+// release sends the held frames, unless they must wait longer. A stopped keeper drops such frames, because the next
+// process would send them before its own frame. The caller holds sending.
+func (k *nodeIDKeeper) release() {
+	var ready, lost heldWrites
+	k.update(func() {
+		if !k.machine.IsHolding() {
+			ready = k.held.drain()
+		} else if k.isStopped {
+			lost = k.held.drain()
+		}
+		k.isReleasing = ready.bytes > 0
+	})
+	if ready.bytes+lost.bytes == 0 {
+		return
+	}
+
+	for _, w := range ready.writes {
+		unsent, _ := k.use.sendNow(w.data, w.maxAge, w.stamp())
+		lost.bytes += unsent
+	}
+	k.countLost(lost.bytes)
+
+	k.update(func() { k.isReleasing = false })
+	chans.Signal(k.released)
+}
+
+func (k *nodeIDKeeper) report(outcome zwave.Outcome) {
+	switch outcome {
+	case zwave.Confirmed:
+		k.use.Report(Incident{Kind: incident.Assist, Text: "was set to 16-bit node IDs again for {program}, in case it had lost power"})
+	case zwave.Unconfirmed:
+		text := "did not confirm 16-bit node IDs, so {program} may ignore its reports; restart that program"
+		k.use.Report(Incident{Kind: incident.Assist, Wrong: true, Text: text})
+	}
+}
+
+// filter returns the bytes from the stick that are meant for the program.
+func (k *nodeIDKeeper) filter(p []byte) (forward []byte) {
+	k.update(func() { forward = k.machine.FromStick(k.now(), p) })
+	return forward
+}
+
+// tryWrite passes p to a Sink's TryWrite, which could not report a different number of bytes. So it writes nothing
+// while bytes may have to be removed.
+func (k *nodeIDKeeper) tryWrite(p []byte, to func([]byte) (int, error)) (int, error) {
+	if k.isOff.Load() {
+		return to(p)
+	}
+
+	k.mu.Lock()
+	isTransparent := k.machine.IsTransparent()
+	k.mu.Unlock()
+	if !isTransparent {
+		return 0, nil
+	}
+
+	n, err := to(p)
+	k.filter(p[:n])
+	return n, err
+}
+
+// write passes p to a Sink's Write, without the replies to our frame.
+func (k *nodeIDKeeper) write(p []byte, to func([]byte) (int, error)) (n int, err error) {
+	if k.isOff.Load() {
+		return to(p)
+	}
+
+	forward := k.filter(p)
+	if bytes.Equal(forward, p) {
+		return to(p)
+	}
+	if len(forward) > 0 {
+		_, err = to(forward) // after an error, the stick gets no ACK, and repeats its frame
+	}
+	return len(p), err
+}
+
+// finish gives the held frames of a closed program a short time to enter the link, and then drops them. In an
+// outage it does not wait.
+func (k *nodeIDKeeper) finish(limit time.Duration) {
+	if !k.hasHeld() {
+		return
+	}
+	defer k.drop()
+
+	timeout := time.NewTimer(min(limit, maxHeldAfterClose))
+	defer timeout.Stop()
+	for k.hasHeld() && k.use.View().Failure == nil {
+		select {
+		case <-k.released:
+		case <-timeout.C:
+			return
+		}
+	}
+}
+
+func (k *nodeIDKeeper) hasHeld() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.held.bytes > 0 || k.isReleasing
+}
+
+// save returns the state for restore, or nil if there is nothing to remember.
+func (k *nodeIDKeeper) save() *savedNodeIDs {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	state := k.machine.State()
+	if !state.IsWide && state.Asked == 0 {
+		return nil
+	}
+	return &savedNodeIDs{Machine: state, IsAway: k.isAway}
+}
+
+// restore continues from the state of a suspended use. from may be nil.
+func (k *nodeIDKeeper) restore(from *savedNodeIDs) {
+	from = cmp.Or(from, &savedNodeIDs{})
+	k.isAway = from.IsAway
+	k.machine = zwave.NewNodeIDs(from.Machine)
+	k.machine.HasHost = k.use.Assist == session.AssistBoth
+}
