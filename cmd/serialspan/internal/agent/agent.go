@@ -176,7 +176,8 @@ func New(options Options) (agent *Agent, err error) {
 		OnPeerRulesChanged: func(member identity.NodeID) { a.consumer.Refusals.Forget(member) },
 	})
 	a.consumer = consumer.Open(consumer.Config{
-		Settings: a.settings, Cluster: a.cluster, Events: a.events, Monitor: a.monitor, Owner: a.owner, Files: a.fileStore(), Logger: a.log,
+		Settings: a.settings, Cluster: a.cluster, Events: a.events, Monitor: a.monitor, Owner: a.owner, Files: a.fileStore(),
+		Clock: options.Clock, Logger: a.log,
 	})
 	a.health = health.New(health.Config{
 		Settings: a.settings, Cluster: a.cluster, Events: a.events, Monitor: a.monitor, Owner: a.owner, Consumer: a.consumer,

@@ -54,6 +54,7 @@
 //	            attachments.json           attachments made by command
 //	            attachments-v2.json        the attachments that 0.1.0 must not start
 //	            terminals.json             links of PTYs, and the line settings that they show
+//	            zwave.json                 the Z-Wave sticks with 16-bit node IDs, kept across a restart
 //	            esphome.json               key and ports of devices in Home Assistant
 //	            esphome-identities.json    the identity of each of those devices in Home Assistant
 //

@@ -54,6 +54,7 @@ type Config struct {
 	Monitor  *reachability.Monitor // tracks which members respond
 	Owner    *owner.Owner          // serves this host's devices
 	Files    attach.FileStore      // keeps PTYs open across a restart; may be nil
+	Clock    events.Clock          // default: this host's clock
 	Logger   *slog.Logger          // required
 }
 
@@ -67,6 +68,7 @@ type Consumer struct {
 	Refusals      *metered.Refusals // caches the refusals of owners on metered links
 
 	longWaits *metered.LongWaits
+	nodeIDs   *nodeIDMemories
 	owner     *owner.Owner
 	cluster   *cluster.Cluster
 	mesh      *mesh.Mesh
@@ -88,6 +90,7 @@ func Open(config Config) *Consumer {
 
 	c.Refusals = metered.NewRefusals(metered.RefusalsConfig{Dial: cl.DialSession, Entry: cl.Entry})
 	c.longWaits = metered.NewLongWaits(cl.IsMetered)
+	c.nodeIDs = openNodeIDMemories(cl.Store, config.Clock, log)
 	c.Resolver = resolver.Open(resolver.Config{
 		Dir: dir, Cluster: cl, Registry: c.registry, Logger: log,
 		NodeID: config.Settings.NodeID, SilentFor: c.monitor.Silence.Of, ReportWaiting: config.Owner.Standby.Doubt,
@@ -139,6 +142,8 @@ func (c *Consumer) openOffers(s *settings.Settings, log *slog.Logger) {
 
 // Run runs the attachments and the offers, and keeps connections for them, until ctx is done.
 func (c *Consumer) Run(ctx context.Context) error {
+	defer c.nodeIDs.save()
+
 	running, ctx := errgroup.WithContext(ctx)
 	running.Go(func() error { return c.Attacher.Run(ctx) })
 	running.Go(func() error { return c.Offers.Run(ctx) })
@@ -198,6 +203,7 @@ func (c *Consumer) saveTerminals(m attach.Memory) {
 func (c *Consumer) ESPHome() client.ESPHomeAnswer { return c.Offers.Answer() }
 
 func (c *Consumer) observeAttachment(where, device string, config use.Config) use.Config {
+	config.NodeIDs = c.nodeIDs.of(where, device)
 	return c.Waits.Observe(attachmentKey(where, device), config)
 }
 
@@ -216,6 +222,7 @@ func (c *Consumer) ObserveProgram(who control.Caller, device string, config use.
 }
 
 func (c *Consumer) observeHomeAssistant(device string, config use.Config) use.Config {
+	config.NodeIDs = c.nodeIDs.of("", device)
 	config.Report = c.events.ReportConsumer
 	return c.Waits.Observe(waits.Key{Consumer: waits.Consumer{Kind: waits.HomeAssistantConsumer}, Device: device}, config)
 }
@@ -258,5 +265,5 @@ func (c *Consumer) assistProblems() (all []problem.Problem) {
 
 // Files returns the state files of the consumer.
 func (c *Consumer) Files() []state.AnyFile {
-	return slices.Concat(c.Resolver.Files(), []state.AnyFile{c.terminals}, c.AttachmentSet.Files(), c.Offers.Files())
+	return slices.Concat(c.Resolver.Files(), []state.AnyFile{c.terminals, c.nodeIDs.file}, c.AttachmentSet.Files(), c.Offers.Files())
 }
