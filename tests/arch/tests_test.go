@@ -15,7 +15,6 @@ import (
 var noLeakCheck = []exception{
 	{"mesh/meshtest", []string{"goleak"}, "the tests of mesh are its tests"},
 	{"bridge/internal/bridgetest", []string{"goleak"}, "the tests of the bridge's packages are its tests"},
-	{"cmd/serialspan/internal/agent/consumer", []string{"goleak"}, "the tests of the agent are its tests"},
 	{"cmd/serialspan/internal/agent/reports", []string{"goleak"}, "the tests of the agent are its tests"},
 	{"cmd/serialspan/internal/agent/owner/standby", []string{"goleak"}, "the tests of the agent are its tests"},
 	{"cmd/internal/worker", []string{"goleak"}, "an example program that runs until it is killed; TestRecipes runs it"},
