@@ -40,7 +40,7 @@ var quickTests = []string{
 	"TestReplayAndOversize", "TestRestart", "TestRestartAfterKill", "TestRestartWithoutAttachment", "TestRotateAndRemove",
 	"TestRunStandsInForItsProgram", "TestSameLink", "TestSameNameElsewhere", "TestIdleTraffic", "TestSmallMTU", "TestBaudRate",
 	"TestStaleLinks", "TestStandby", "TestTalosFirewall", "TestUpdateUnderTraffic", "TestVersions", "TestWrongSecret", "TestZWave",
-	"TestZWaveLate", "TestZWaveThroughHTTPS", "TestZigbeeCost",
+	"TestZWaveLate", "TestZWaveNodeIDsOverRestart", "TestZWaveThroughHTTPS", "TestZigbeeCost",
 	"TestChartModes", "TestChartNotesNumericIDs", "TestEmptiedConfigurationIsNotEdited", "TestPromiseExitCodes", "TestRefusalNamesTheLimit",
 	"TestBusNumbersSwapAtBoot", "TestJoinThroughPortForward", "TestJoinViaRelease", "TestPlainModbusNote", "TestPromiseHubs", "TestAilingHosts",
 	"TestPromiseDowngradeWithHangup", "TestKeeperRestartsAlone",
