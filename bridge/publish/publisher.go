@@ -13,6 +13,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/internal/device"
+	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -85,7 +86,7 @@ func newOnHost(host port.Host, config Config) *Publisher {
 		Histories: config.Histories,
 		Open:      config.Ports.Open, Dial: p.dial, Look: config.Ports.Look, NameOf: config.NameOf,
 		Window: config.Window, EndedSessions: new(device.EndedSessions), Logger: config.Logger,
-		Report: config.Report, IsDisplaced: isDisplaced,
+		Report: config.Report, IsDisplaced: isDisplaced, Buffers: new(link.Budget),
 		Changed: func() {
 			chans.Signal(p.viewsChanged)
 			config.OnStandby()

@@ -59,7 +59,7 @@ func (v *inventory) choose(c profile.Candidate) (w device.Spec, by string) {
 		by = client.ByProfile
 	}
 
-	return device.Spec{Kind: kind, Rule: chosen.Over(known, v.config.Hold), Profile: known, Labels: v.policy.Labels}, by
+	return device.Spec{Kind: kind, Rule: chosen.Over(known, v.config.Hold), Profile: known, Labels: v.policy.Labels, IsHoldSet: chosen.Hold > 0}, by
 }
 
 // mayMatch reports whether m selects c. A port that discovery has marked with Skip is selected only by

@@ -54,6 +54,10 @@ const (
 	// meant to drain the bytes first. So this is a hint that discards nothing. The owner may conclude that the
 	// flow control is wrong, and give the earlier bytes less time than MaxFlowPause.
 	KindFlushed Kind = 21
+
+	// KindHold is sent by the owner when the session's hold time has changed. Millis replaces Accept.HoldMillis.
+	// Consumers up to 0.9.0 ignore it, and learn the new time from their next ACCEPT.
+	KindHold Kind = 22
 )
 
 // MaxFlowPause is how long the bytes of a closed program may wait without progress while flow control has paused the

@@ -46,7 +46,8 @@
 // client's socket. The sender keeps all unacknowledged bytes in a buffer. It never has more of them in
 // flight than the receiver's window (Open.Window, Accept.Window). So the receiver has room for
 // everything that arrives, and never has to stop reading the stream. A side may buffer more than that
-// window before the first stream, when it does not know the window yet.
+// window before the first stream, when it does not know the window yet. So may an owner in an outage, and
+// until the consumer has caught up (buffer.go).
 //
 // A CONTROL occupies one offset, but can be a thousand bytes long. So a sender has at most 256
 // unacknowledged controls, and a receiver ends the session if there are more. The last 16 controls and
@@ -82,7 +83,7 @@
 //
 //  1. Each side notices the break, by a read error or because End.Check returns ErrSilent. It calls
 //     End.Disconnect. Write still accepts bytes until the buffer is full. The owner keeps the session
-//     for the hold time (Accept.HoldMillis).
+//     for the hold time (Accept.HoldMillis, or a later KindHold).
 //  2. The consumer opens a new stream. It sends OPEN with the same ID, with Resume set, and with
 //     Next = 20, which it gets from End.Next.
 //  3. The owner finds the session by its ID. It stops reading the old stream, if that is still open,

@@ -302,6 +302,8 @@ func (u *Use) noteControl(c session.Control) {
 		u.reporter.NoteFailure(ReasonOf(&AwayError{Device: u.Device, Text: u.uart.Away()}), 0)
 	case c.Kind == session.KindPort:
 		u.reporter.NoteRecovery(true)
+	case c.Kind == session.KindHold:
+		u.setHoldLocked(c.Millis)
 	case c.Kind == session.KindUsers:
 		u.users = c.Text
 		if c.Text != "" {

@@ -194,7 +194,7 @@ func (u *Use) handleAccept(conn net.Conn, open session.Open, accept session.Acce
 	}
 
 	offer := u.offerOf(accept)
-	if u.decider.handle(offer).Action == lifecycle.Decline {
+	if u.decider.handle(offer).Action == lifecycle.Decline || u.hasOutwaitedHold(accept) {
 		return nil, link.Refuse(conn, session.CloseError{Code: session.CodeNormal}, errDeclined)
 	}
 
@@ -282,9 +282,7 @@ func (u *Use) recordAccept(open session.Open, accept session.Accept, target Targ
 	u.sendPendingControlsLocked()
 	acceptEvent := Event{Kind: uart.Answered, Status: u.uart.Status()}
 
-	if hold := time.Duration(accept.HoldMillis) * time.Millisecond; hold > 0 {
-		u.hold = hold
-	}
+	u.setHoldLocked(accept.HoldMillis)
 	u.staleLimit = staleLimit(accept, target)
 	u.knowsStaleLimit = true
 	direction := directionOf(u.counters.mayHaveUnreportedLoss)

@@ -44,7 +44,7 @@ var (
 	ErrLocalClosed = errors.New("application closed")
 )
 
-// Config is shared by all uses on a host. All fields except Look, Report and Slept are required.
+// Config is shared by all uses on a host. All fields except Look, LastHold, OnHold, Report and Slept are required.
 type Config struct {
 	// Resolve finds a device by name or name@node. It may probe other hosts to check that they are alive.
 	Resolve func(ctx context.Context, query string) (Target, error)
@@ -61,6 +61,11 @@ type Config struct {
 	Dial func(ctx context.Context, owner identity.NodeID) (net.Conn, error)
 	// Hold is the hold time of a use until an owner sends its own in ACCEPT.
 	Hold time.Duration
+	// LastHold is the hold time that the device had in an earlier use. It replaces Hold if it is longer, unless the
+	// device is in use.
+	LastHold time.Duration
+	// OnHold is called with each hold time that the owner sends. It must not block, or call the use.
+	OnHold func(time.Duration)
 	// Window is how many bytes a session keeps in each direction.
 	Window int
 	// Report is called for each outage, hang-up and gap, and for Modbus problems. It must not block, and may be nil.
@@ -217,7 +222,8 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 		o.StartsInLongWait = false
 	}
 
-	u := &Use{Options: o, config: config, log: log, programSink: to, observers: observersOf(to), right: r, hold: config.Hold, done: make(chan struct{})}
+	u := &Use{Options: o, config: config, log: log, programSink: to, observers: observersOf(to), right: r, done: make(chan struct{})}
+	u.hold = max(config.Hold, config.LastHold)
 	u.Previous = nil // otherwise a long outage would keep a chain of ended uses in memory
 	u.slept = config.Slept
 	if u.slept == nil {
@@ -288,8 +294,8 @@ func (u *Use) Cancel(err error) { u.cancel(err) }
 // Wait blocks until the use is over.
 func (u *Use) Wait() { <-u.done }
 
-// HoldTime returns how long the use continues without a stream. The owner sends this time in each ACCEPT. It keeps
-// the session for that long, so the consumer must not give up earlier.
+// HoldTime returns how long the use continues without a stream. The owner sends this time in each ACCEPT, and when it
+// changes. It keeps the session for that long, so the consumer must not give up earlier.
 func (u *Use) HoldTime() time.Duration {
 	u.mu.Lock()
 	defer u.mu.Unlock()

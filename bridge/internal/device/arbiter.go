@@ -191,10 +191,14 @@ func (a *arbiter) refusal(spec *Spec, peer identity.NodeID, readOnly bool) *sess
 	return &session.CloseError{Code: session.CodeRefused, Text: text}
 }
 
-// applyRule ends the sessions that are incompatible with a changed rule. It does so in the background.
+// applyRule applies a changed rule to the open sessions, and ends those that are incompatible with it. It does so in
+// the background.
 func (a *arbiter) applyRule(old, now profile.Rule) {
 	if old.StaleLimitToDevice() != now.StaleLimitToDevice() {
 		a.leases.spawn(a.applyCommandLimit)
+	}
+	if old.Hold != now.Hold {
+		a.leases.spawn(a.applyHold)
 	}
 
 	if !old.HasSameAccess(now) {
@@ -321,6 +325,7 @@ func (a *arbiter) begin(open session.Open, peer identity.NodeID, isTakeover bool
 	}
 	l.link.SetMaxStale(a.spec().Rule.MaxStale)
 	l.link.SetKind(a.spec().Kind)
+	a.setOutageBuffer(l)
 
 	a.openLossTracker(l, open)
 	a.noteHUPCL(open, peer)
@@ -404,25 +409,6 @@ func (a *arbiter) serve(ctx context.Context, conn net.Conn, frames *link.FrameRe
 	return err
 }
 
-// startHoldTimer arranges for the session to end when it has had no stream for its hold time.
-func (a *arbiter) startHoldTimer(l *lease) { a.startHoldTimerFor(l, a.holdTime(l)) }
-
-// startHoldTimerFor is like startHoldTimer, but uses the given limit. No consumer can reach this host while it is
-// paused, so the hold time restarts after a pause.
-func (a *arbiter) startHoldTimerFor(l *lease, limit time.Duration) {
-	l.link.Hold(limit, func() {
-		if left := a.pauses.Left(a.holdTime(l)); left > 0 {
-			a.startHoldTimerFor(l, left)
-			return
-		}
-		a.leases.spawn(func() { // does nothing if the device has stopped; Run then ends all sessions
-			a.log.Info("hold time expired, device released", "session", l.link.ID, "node", l.peer)
-			l.report(incident.Incident{Kind: incident.Hangup, Text: "{program} did not respond for {time}, so its session was ended", Lasted: a.holdTime(l)})
-			a.end(l, session.CloseError{Code: session.CodeCannotResume, Text: "hold time expired"})
-		})
-	})
-}
-
 // isFirstRefusal reports whether this is the peer's first refusal under the current rule. Programs retry
 // repeatedly, and one line in the log is enough.
 func (a *arbiter) isFirstRefusal(peer identity.NodeID) bool {
@@ -485,9 +471,10 @@ func (a *arbiter) grant(ctx context.Context, conn net.Conn, open session.Open, p
 // accept builds the ACCEPT for an OPEN that was granted. The caller holds the gate.
 func (a *arbiter) accept(l *lease, conn net.Conn, open session.Open, resumed bool) session.Accept {
 	ping := a.negotiatePing(l, conn, open)
+	l.sentHold = a.holdTime(l)
 	accept := session.Accept{
 		Protocol: session.Protocol, ID: l.link.ID, Resumed: resumed, Next: l.link.Next(conn),
-		Window: uint64(a.config.Window), HoldMillis: uint64(a.holdTime(l).Milliseconds()), PingMillis: uint64(ping.Milliseconds()),
+		Window: uint64(a.config.Window), HoldMillis: uint64(l.sentHold.Milliseconds()), PingMillis: uint64(ping.Milliseconds()),
 		Line: a.settings.inForce().String(), Capabilities: a.modem.capabilities(), StaleMillis: uint64(a.spec().Rule.StaleLimitToDevice().Milliseconds()),
 		FollowsOpen: true, Raises: uint64(a.signals.outputsAtOpen()),
 	}

@@ -35,6 +35,8 @@ type Config struct {
 	NameOf func(identity.NodeID) string
 	// Window is the number of bytes that a session buffers in each direction.
 	Window int
+	// Buffers provides the memory for the sessions whose buffers grow beyond Window in an outage.
+	Buffers *link.Budget
 	// EndedSessions remembers the ended sessions of all devices on this host.
 	EndedSessions *EndedSessions
 	// CrashedAt is the latest time at which an earlier agent or device may have sent Modbus requests without

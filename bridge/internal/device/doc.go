@@ -13,6 +13,8 @@
 //   - If the device is not shared and its writer does not read, the port is not read either.
 //   - Other consumers never slow the device down. Bytes that do not fit into their windows are
 //     dropped, and counted as a gap.
+//   - If the user has set a hold time, a session's buffer grows in an outage. A writer's buffer that
+//     fills up in an outage causes a gap of unknown size, unless the device can wait (outage_buffer.go).
 //   - Several writers take turns, one write each, in order of arrival.
 //
 // A scheduler may assign the device, as Kubernetes does to pods. Only a new claim can then take the

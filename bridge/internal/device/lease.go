@@ -41,9 +41,10 @@ type lease struct {
 
 	streams atomic.Int32 // the streams that are being served; one counts until its CLOSE has ended the session
 
-	attempt   uint64 // Attempt of the newest OPEN; guarded by leaseSet.gate
-	sentUsers string // list of other users that was last sent to the consumer; only announceUsers uses it
-	sentModem int    // modem lines last sent to the consumer plus 1, or 0 if none; guarded by modem.sending
+	attempt   uint64        // Attempt of the newest OPEN; guarded by leaseSet.gate
+	sentHold  time.Duration // hold time that was last sent to the consumer; guarded by leaseSet.gate
+	sentUsers string        // list of other users that was last sent to the consumer; only announceUsers uses it
+	sentModem int           // modem lines last sent to the consumer plus 1, or 0 if none; guarded by modem.sending
 }
 
 // isBrowserTab reports whether the consumer is the serial monitor in a browser tab.

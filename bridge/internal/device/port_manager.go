@@ -49,6 +49,7 @@ type portManager struct {
 
 	dialer      gateway.Dialer // used only by run
 	dialTimeout time.Duration  // timeout of the next dial, or 0 for the default; used only by run
+	lostAt      time.Time      // when the hold time for a lost port began, or zero if it is not running; used only by run
 
 	mu      sync.Mutex
 	release context.CancelCauseFunc // makes run close the port; nil while the port is not open
@@ -89,6 +90,9 @@ func (m *portManager) applySpec(spec Spec, hardwareChanged bool) {
 		m.orders = orders{}
 		chans.Signal(m.recheck)
 		m.config.Changed()
+	}
+	if old.Rule.Hold != spec.Rule.Hold && m.release == nil {
+		chans.Signal(m.recheck) // makes run reset its timer
 	}
 	if old.Rule.Line != spec.Rule.Line {
 		m.settings.applyRule(lineBefore)
@@ -148,16 +152,26 @@ func (m *portManager) run(ctx context.Context) {
 		case <-retry:
 		case <-m.recheck:
 			pause.Reset()
+			if !m.lostAt.IsZero() {
+				hold.Reset(m.holdLeft())
+			}
 		case <-hold.C:
-			if left := m.pauses.Left(m.portHoldTime()); left > 0 {
+			if left := m.holdLeft(); left > 0 {
 				hold.Reset(left)
 			} else {
+				m.lostAt = time.Time{}
 				m.endAll(session.CloseError{Code: session.CodeGone, Text: m.whyGone()})
 			}
 		case <-ctx.Done():
 		}
 	}
 	hold.Stop()
+}
+
+// holdLeft returns how much longer the sessions wait for the lost port. The time restarts after a pause of this host.
+func (m *portManager) holdLeft() time.Duration {
+	hold := m.portHoldTime()
+	return max(hold-time.Since(m.lostAt), m.pauses.Left(hold))
 }
 
 // openAndServe opens the port with the settings in force. It lets the sessions use the port until the port is lost
@@ -183,6 +197,7 @@ func (m *portManager) openAndServe(ctx context.Context, hold *time.Timer) (wasOp
 	}
 
 	hold.Stop()
+	m.lostAt = time.Time{}
 	m.silence.portOpened()
 	defer m.silence.portClosed()
 	opens := m.opens.Load()
@@ -198,6 +213,7 @@ func (m *portManager) openAndServe(ctx context.Context, hold *time.Timer) (wasOp
 	m.mu.Unlock()
 	m.modem.forget()
 	_ = port.Close() // also unblocks the pump
+	m.lostAt = time.Now()
 	hold.Reset(m.portHoldTime())
 	return true, context.Cause(inner)
 }

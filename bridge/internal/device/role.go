@@ -117,10 +117,11 @@ func (r *reader) whyIncompatible(spec *Spec) string {
 	return ""
 }
 
-// fromDevice sends the consumer as much as fits into its window, and drops the rest. If bytes were dropped
+// fromDevice sends the consumer as much as fits into its buffer, and drops the rest. If bytes were dropped
 // earlier, it reports a gap first.
 func (r *reader) fromDevice(p []byte) {
 	l := r.lease
+	l.link.GrowBuffer()
 	if missed := l.missed.Load(); missed > 0 {
 		// Wait until a quarter of the window is free, so that there are a few large gaps instead of many small
 		// ones.

@@ -22,6 +22,8 @@ type Spec struct {
 	// Candidate. Otherwise it is zero.
 	Bootloader profile.Candidate
 	Limit      Limit
+	// IsHoldSet is true if the user has set Rule.Hold. A session's buffer may then grow in an outage.
+	IsHoldSet bool
 }
 
 // Limit explains why a device's rule admits fewer hosts than the configuration lists. It affects only the text of

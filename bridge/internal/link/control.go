@@ -135,6 +135,7 @@ func (l *Link) receivePurged() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.purges++ // makes a blocked Send drop its bytes, which predate the purge
+	l.stats.Sent -= uint64(session.PurgeBacklog(l.end, l.now()))
 	l.end.AckAfterWritten()
 	l.changed.Broadcast()
 }

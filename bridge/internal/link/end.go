@@ -41,6 +41,7 @@ func (l *Link) Close(why session.CloseError) (lost int) {
 
 	l.closed = true
 	l.closeReason = why
+	l.shrinkLocked()
 	l.setStream(nil)
 	if l.timer != nil {
 		l.timer.Stop()
