@@ -15,7 +15,7 @@ import (
 
 // These constants limit the data that is queued for one client with busy "share". They are in bytes.
 const (
-	// maxBacklog is a little more than a session can deliver in one burst after an outage.
+	// maxBacklog is a little more than a session's window. After an outage, catchUp raises it.
 	maxBacklog = session.DefaultWindow + session.DefaultWindow/4
 	// controlSize is the size that a queued control counts as in the backlog.
 	controlSize = 256
@@ -53,7 +53,8 @@ type group struct {
 	lowered bool          // DTR and RTS were switched off when the last sender closed; guarded by sending
 
 	members   []*member
-	senders   int // the number of members that may still send
+	catchUp   catchUp // the initial state of a new member, which gets the rest of the owner's buffer too
+	senders   int     // the number of members that may still send
 	finishing bool
 	awaited   bool // next has been closed
 }
@@ -67,6 +68,7 @@ type member struct {
 
 	backlog      []piece
 	size         int // the bytes in backlog, plus the piece that drain is writing
+	catchUp      catchUp
 	draining     bool
 	isDiscarding bool // nothing more is delivered to the client
 }
@@ -148,7 +150,7 @@ func (s *sharing) join(c *clientConn, to link.Sink, ended func()) *member {
 	}
 
 	g := s.group
-	m := &member{group: g, address: c.RemoteAddr().String(), to: to, ended: ended}
+	m := &member{group: g, address: c.RemoteAddr().String(), to: to, ended: ended, catchUp: g.catchUp}
 	g.members = append(g.members, m)
 	g.senders++
 	isFirst := g.senders == 1
@@ -228,6 +230,7 @@ func (m *member) leave() {
 func (g *group) put(p piece) {
 	g.sharing.mu.Lock()
 	defer g.sharing.mu.Unlock()
+	g.catchUp.noteBytes(len(p.data), 0)
 	for _, m := range g.members {
 		m.putLocked(p)
 	}
@@ -256,8 +259,9 @@ func (m *member) put(p []byte) {
 }
 
 // putLocked writes as much of p as the client accepts without blocking, and adds a copy of the rest to
-// the backlog. It disconnects a client whose backlog would exceed maxBacklog.
+// the backlog. It disconnects a client whose backlog would exceed its limit.
 func (m *member) putLocked(p piece) {
+	m.catchUp.noteBytes(len(p.data), m.size)
 	if len(p.data) > 0 && !m.draining && !m.isDiscarding {
 		n, err := m.to.TryWrite(p.data)
 		m.isDiscarding = err != nil // the client's goroutine also gets an error, after reading the client's last bytes
@@ -272,7 +276,7 @@ func (m *member) putLocked(p piece) {
 	switch {
 	case m.isDiscarding:
 		return
-	case m.size > maxBacklog:
+	case m.size > m.catchUp.backlogLimit():
 		m.isDiscarding = true
 		m.backlog = nil
 		s.port.dropped.Add(1)
