@@ -207,7 +207,7 @@ func (a *routeAudit) mayBeHungUp(opening *portOpening) bool {
 	case a.route.hangup == client.HangupReplug && faults.mayLookLikePowerLoss():
 		return true
 	default:
-		// A program that starts during an outage, or whose agent is killed in one, does not get the rule's hold time.
-		return a.mayExceedHold() || !a.isCalm(opening.opened) || faults.mayOutlastCrash()
+		// A program that starts during an outage gets the rule's hold time only from an attachment that has used the device.
+		return a.mayExceedHold() || !a.isCalm(opening.opened)
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
@@ -229,16 +228,6 @@ func (faults trialFaults) longestInterruption() (longest time.Duration) {
 func (faults trialFaults) longestOutage() time.Duration {
 	outages := faults.outages()
 	return outages.end() + resumeTime - outages[0].began
-}
-
-// mayOutlastCrash reports whether the programs' agent has started after a crash, in an outage that may have gone on for
-// longer than the default hold time.
-func (faults trialFaults) mayOutlastCrash() bool {
-	outages := faults.outages()
-	return slices.ContainsFunc(outages, func(crash *trialFault) bool {
-		startsInOutage := crash.kind == deskCrash && len(outages.during(crash.ended, crash.ended+resumeTime)) > 1
-		return startsInOutage && outages.end()+resumeTime-crash.ended > session.DefaultHold
-	})
 }
 
 // mayLookLikePowerLoss reports whether "hangup: replug" may hang up (docs/zigbee.md, "When the stick loses power").

@@ -51,6 +51,7 @@
 //	            modbus.running             empty; a clean stop removes it
 //	            history/NAME.history       what a device with keep_history sent
 //	consumer    opened.json                the device names that this host opened, with their stick and owner
+//	            opened-holds.json          the last hold time of each device that an attachment has used
 //	            attachments.json           attachments made by command
 //	            attachments-v2.json        the attachments that 0.1.0 must not start
 //	            terminals.json             links of PTYs, and the line settings that they show

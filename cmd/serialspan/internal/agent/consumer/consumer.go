@@ -198,7 +198,7 @@ func (c *Consumer) saveTerminals(m attach.Memory) {
 func (c *Consumer) ESPHome() client.ESPHomeAnswer { return c.Offers.Answer() }
 
 func (c *Consumer) observeAttachment(where, device string, config use.Config) use.Config {
-	return c.Waits.Observe(attachmentKey(where, device), config)
+	return c.Resolver.Holds.Apply(device, c.Waits.Observe(attachmentKey(where, device), config))
 }
 
 // ObserveProgram lets Waits track a program's use of a device. config comes from Uses, whose Resolve

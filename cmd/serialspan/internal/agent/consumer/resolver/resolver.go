@@ -2,7 +2,7 @@
 // has opened, it remembers the stick and its owner, as ssh remembers a host key. If both change, the
 // name cannot be opened until Accept is called. Package registry implements these rules, and this
 // package stores their state. It also remembers each name's protection, and reports when a different owner
-// provides less.
+// provides less. Holds remembers each name's hold time.
 //
 // Its only goroutine is that of a timer, which calls Config.ReportWaiting.
 package resolver
@@ -73,6 +73,8 @@ type Config struct {
 
 // Resolver finds devices by queries. It is safe for concurrent use.
 type Resolver struct {
+	Holds *Holds
+
 	config Config
 	opened *state.File[map[string]openedStick] // by query
 
@@ -83,7 +85,7 @@ type Resolver struct {
 func Open(config Config) *Resolver {
 	opened := state.Open[map[string]openedStick](config.Dir, openedFile, "this host may open a different stick under a known name", config.Logger)
 	protections := state.Open[map[string]expectedProtection](config.Dir, protectionFile, "a name may lose its protection unnoticed", config.Logger)
-	return &Resolver{config: config, opened: opened, protections: protections}
+	return &Resolver{Holds: openHolds(config.Dir, config.Logger), config: config, opened: opened, protections: protections}
 }
 
 // known returns the stick that this host last opened with a query, or nil if it has never opened that
@@ -298,7 +300,9 @@ func (r *Resolver) limitProblems() []problem.Problem {
 }
 
 // Files returns the state files.
-func (r *Resolver) Files() []state.AnyFile { return []state.AnyFile{r.opened, r.protections} }
+func (r *Resolver) Files() []state.AnyFile {
+	return []state.AnyFile{r.opened, r.protections, r.Holds.file}
+}
 
 // EarlyError says that a query finds no device, but that the registry is still too incomplete to say
 // why. It is not reported as a problem in the status, and it suggests no repair.
@@ -343,10 +347,8 @@ func findAndExplain[T any](r *Resolver, query string, find func() (T, error)) (T
 	isStarting := r.config.Cluster.IsStarting()
 	found, err := find()
 	err = r.withRename(strings.TrimSpace(query), err)
-	away, isAway := errors.AsType[*registry.AwayError](err)
-	isAbsent := errors.Is(err, registry.ErrNotFound) || (isAway && !away.Device.OwnerAlive)
 	switch {
-	case isAbsent && r.config.HasSession(query):
+	case isAbsent(err) && r.config.HasSession(query):
 		err = &EarlyError{Query: query, IsUsed: true, Err: err}
 	case err != nil && isStarting:
 		err = &EarlyError{Query: query, Err: err}
