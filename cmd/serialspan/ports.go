@@ -153,10 +153,12 @@ func (a *app) publishCommand() *cobra.Command {
 	return a.complete(c, serialPorts)
 }
 
-// suggestAdapterSettings prints the choice of settings for a generic adapter that has none of them.
+// suggestAdapterSettings prints the choice of settings for a generic adapter that has none of them, and says if
+// the buffer holds less than the hold time.
 func (a *app) suggestAdapterSettings(port client.SerialPort) {
 	page := output.NewPage(a.err)
 	view.SuggestAdapterSettings(page, port)
+	view.NoteShortBuffer(page, port)
 	_, _ = page.Notes.WriteTo(a.err) // there is nowhere else to report an error
 }
 
