@@ -37,7 +37,8 @@ func (p *port) readConnector() error {
 	end, scheme := layers[len(layers)-1], "tcp://"
 	for _, l := range layers[:len(layers)-1] {
 		switch {
-		case l.kind == "keepopen": // needs no translation, because the agent always reopens a device
+		case l.kind == "keepopen":
+			p.keepsOpen = true
 			err = l.check("retry-time discard-badwrites")
 		case l.kind == "telnet" && end.kind == "tcp" && scheme == "tcp://":
 			var has bool

@@ -23,6 +23,7 @@ type port struct {
 	sources    []netip.Prefix
 	kick       bool
 	readOnly   bool
+	keepsOpen  bool // clients stay connected while the device is unavailable
 	maxClients int
 	gather     time.Duration
 	localhost6 bool // localhost also resolves to ::1

@@ -267,7 +267,9 @@ func writeAttachment(b *strings.Builder, p *port, r *rule, l listener) {
 	if p.gather > 0 {
 		keys += ", gather: " + strings.Replace(p.gather.String(), "µ", "u", 1)
 	}
-	if !p.readOnly {
+	if p.keepsOpen {
+		keys += ", hangup: never"
+	} else if !p.readOnly {
 		keys += ", hangup: replug" // ser2net disconnects its clients when their device is unplugged
 	}
 
