@@ -514,6 +514,16 @@ const (
 	// Next: Delete the link that `status` names.
 	AttachmentStaleLink Code = "attachment-stale-link"
 
+	// A program on a PTY or under `run` still holds a port that was hung up, although the device has been back for 20 s.
+	// Next: Restart the program. If an outage caused the hang-up, first set [`hangup:
+	// never`](../outages.md#when-a-port-is-hung-up).
+	AttachmentHungUp Code = "attachment-hung-up"
+
+	// No program has opened a port since its hang-up, although the device has been back for 20 s. The program has closed
+	// the port but is still running, or is a shell, or the agent cannot see it.
+	// Next: If the program has stopped working, treat this like `attachment-hung-up`. The note ends at the next open.
+	NoteHungUp Code = "note-hung-up"
+
 	// A port or socket cannot accept clients.
 	// Next: Check the agent's open file limit, and the available memory.
 	ClientNotAccepted Code = "client-not-accepted"
