@@ -132,7 +132,8 @@ type Options struct {
 	// Driven holds the modem outputs that the program has set in an earlier use, and On those of them that are on.
 	// Starting this use does not pulse them.
 	Driven, On line.ModemLines
-	// Hangup says when the program is hung up. HangupNever overrides FailFast, and does not suit Assist.
+	// Hangup says when the program is hung up. HangupNever does not suit Assist. It overrides FailFast, unless
+	// Unopened is set: the use then also ends if its first session does not begin within the hold time.
 	Hangup Hangup
 	// Waited is how long the program has already waited for the device, with HangupNever. It counts towards
 	// the first hold time.
@@ -211,7 +212,7 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 		o.Line = ""
 	}
 	if o.Hangup == HangupNever {
-		o.FailFast = false
+		o.FailFast = o.FailFast && o.Unopened
 	} else {
 		o.Waited = 0
 		o.StartsInLongWait = false

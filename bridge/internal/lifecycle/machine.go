@@ -25,6 +25,7 @@ type Config struct {
 	// Hangup says when the program is hung up. Default: HangupOutage.
 	Hangup Hangup
 	// FailFast ends the use on a refusal before the first session, because a person waits for the result.
+	// With HangupNever, so does the end of the hold time.
 	FailFast bool
 	// IsJob makes the use wait for as long as the device is in use, and never take it. A job that loses
 	// the device to another program is hung up.
@@ -140,7 +141,7 @@ func (m *Machine) ready(now time.Duration, e Ready) Decision {
 		return m.connect(e.Hold)
 	case held < e.Hold:
 		return m.connect(e.Hold - held)
-	case m.config.Hangup == HangupNever:
+	case m.config.Hangup == HangupNever && (m.hadSession || !m.config.FailFast):
 		m.isInLongWait = true
 		return Decision{Action: StartOver}
 	}

@@ -385,6 +385,17 @@ var hangupValues = []scenario{
 		{0, notFound, "retry"},
 		{15, ready, "start over"},
 	}},
+	{rule: "never does not wait for a first session if a person is waiting", config: Config{Hangup: HangupNever, FailFast: true}, steps: []step{
+		{0, ready, "connect within 15s"},
+		{15, ready, "end session, hang up: hold expired"},
+	}},
+	{rule: "never waits after the first session, even if a person has waited for that", config: Config{Hangup: HangupNever, FailFast: true}, steps: []step{
+		{0, ready, "connect within 15s"},
+		{0, newSession, "continue"},
+		{10, streamBroke, "retry at once, reset backoff"},
+		{10, ready, "connect within 15s"},
+		{25, ready, "start over"},
+	}},
 	{rule: "the time behind other programs counts towards the hold time", config: Config{Hangup: HangupNever, Waited: 10 * time.Second}, steps: []step{
 		{0, ready, "connect within 5s"},
 		{5, ready, "start over"},
