@@ -46,3 +46,9 @@ func AwaitEvents(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// ParseProcess parses the contents of /proc/PID/stat.
+func ParseProcess(stat []byte) (name string, parent int, ok bool) {
+	p, ok := parseProcess(0, stat)
+	return p.name, p.parent, ok
+}

@@ -38,6 +38,8 @@ type Port struct {
 	attachment *local.Attachment
 	parity     parityRequest
 	master     atomic.Pointer[pty.PTY] // the most recent PTY; nil before the first
+	// stranded holds the programs of the latest hang-up, until a program opens the port.
+	stranded atomic.Pointer[pty.Stranded]
 }
 
 // New returns a Port that does nothing until Run.
@@ -53,6 +55,9 @@ func (p *Port) Status() use.Status { return p.attachment.Status() }
 func (p *Port) Problems() []problem.Problem {
 	return p.attachment.Problems(p.parityProblem(), p.orderProblem(), p.Terminal.Problem())
 }
+
+// Stranded implements attach.Attacher.Stranded.
+func (p *Port) Stranded() problem.Problem { return p.stranded.Load().Problem() }
 
 // orderProblem returns a problem if bytes from the latest program may have been sent at the wrong baud rate.
 // Otherwise it returns the zero value.

@@ -167,6 +167,10 @@ func (r *reader) handle(e pty.Event) {
 
 // begin starts a Use for a program that has opened the PTY. See local.UseSpec for queued.
 func (r *reader) begin(ctx context.Context, queued time.Duration) {
+	if !r.isHungUp.Load() {
+		r.port.stranded.Store(nil)
+	}
+
 	r.flush = flushHint{}
 	r.sink = &sink{PTY: r.master, received: &r.port.parity.received}
 	r.use = r.port.Terminal.StartUse(ctx, r.workers, local.UseSpec{
@@ -182,9 +186,23 @@ func (r *reader) begin(ctx context.Context, queued time.Duration) {
 // hangUp closes the PTY. The Port then creates a new one.
 func (r *reader) hangUp() {
 	r.isHungUp.Store(true)
+	r.noteStranded()
 	r.port.Terminal.Drop()
 	r.unsent.Add(int64(r.master.DiscardWritten()))
 	_ = r.master.Close()
+}
+
+// noteStranded records the programs that are about to be hung up. The Use has ended, so no bytes wait for the search.
+func (r *reader) noteStranded() {
+	isInAgent := r.port.attachment.Devices.Agent == nil // no other process reports the result
+	if !isInAgent || !isOpen(r.master) {
+		return
+	}
+
+	found := pty.FindStranded(r.master.Node())
+	if isOpen(r.master) { // otherwise the program has closed the PTY by itself, and the search may have missed it
+		r.port.stranded.Store(found)
+	}
 }
 
 // close ends the Use of a program that has closed the PTY, after its bytes are delivered. If the Use is suspended

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
@@ -61,12 +60,11 @@ func (s *Set) lastKnown(query string) registry.Device {
 }
 
 // mayNeedHangupAdvice reports whether the attachment supports the hangup key, and its program may need
-// it. Programs for Z-Wave, Zigbee and Modbus do not, because they are known to reopen their ports.
+// it. Programs for Z-Wave and Zigbee do not, because they are known to reopen their ports.
 func mayNeedHangupAdvice(spec client.AttachmentSpec, device registry.Device) bool {
 	spec.Hangup = client.HangupNever
 	isRadio := device.Kind == "zwave" || device.Kind == "zigbee"
-	isModbus := slices.Contains(device.Capabilities, session.CapabilityModbus)
-	return spec.Err() == nil && !isRadio && !isModbus
+	return spec.Err() == nil && !isRadio
 }
 
 // hangupAdvice says when and how to change the attachment's hangup setting. The advice is conditional,
@@ -78,9 +76,15 @@ func (w *wantedAttachment) hangupAdvice(suggested use.Hangup) string {
 		value = client.HangupReplug
 		sign = fmt.Sprintf("the device has sent nothing since it was replugged; if the program at %s sets it up only when it opens the port", w.spec.Where())
 	}
+	return sign + ", " + w.hangupStep(value)
+}
+
+// hangupStep says how to change the attachment's hangup setting.
+func (w *wantedAttachment) hangupStep(value client.Hangup) string {
 	if w.origin == client.OriginFile {
-		return fmt.Sprintf("%s, set hangup: %s in its attachment (%s), and restart the program", sign, value, w.configPlace)
+		return fmt.Sprintf("set hangup: %s in its attachment (%s), and restart the program", value, w.configPlace)
 	}
+
 	command := fmt.Sprintf("serialspan attach %s --%s %s --hangup %s", naming.ShellWord(w.spec.Device), w.spec.Kind(), naming.ShellWord(w.spec.Where()), value)
 	if w.spec.Expose {
 		command += " --expose"
@@ -88,5 +92,5 @@ func (w *wantedAttachment) hangupAdvice(suggested use.Hangup) string {
 	if w.origin == client.OriginEphemeral {
 		command += " --ephemeral"
 	}
-	return fmt.Sprintf("%s, stop the program, run `%s`, and start it again", sign, command)
+	return fmt.Sprintf("stop the program, run `%s`, and start it again", command)
 }

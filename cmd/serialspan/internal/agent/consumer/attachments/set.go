@@ -3,7 +3,7 @@
 //
 // stored.go stores the attachments that were created by command. defaults.go has the defaults of
 // "serialspan attach". problems.go detects devices that are missing or silent. renamed.go advises users
-// on how to follow a renamed device.
+// on how to follow a renamed device. stranded.go detects programs that have not recovered from a hang-up.
 //
 // The package starts no goroutine. The agent calls Retry regularly.
 package attachments
@@ -60,6 +60,7 @@ type Set struct {
 	resolve  func(query string) (registry.Status, error)
 	log      *slog.Logger
 	missing  missingDevices
+	stranded reopenTimer
 
 	saving sync.Mutex // held by save; acquired before mu
 
