@@ -231,6 +231,7 @@ func (c *Consumer) Problems() []problem.Problem {
 	return slices.Concat(
 		c.AttachmentSet.Problems(c.mesh.Self()),
 		c.AttachmentSet.WithoutObsoleteNotes(c.Attacher.Diagnose(), c.Attacher.Statuses()),
+		c.AttachmentSet.StrandedProblems(c.Waits),
 		c.assistProblems(),
 		c.Offers.Problems(),
 		c.Resolver.Problems(),
