@@ -82,5 +82,6 @@
 //     the new one. With keep=1 the session does not end: another program can resume it.
 //   - If the agent ends the connection without a CLOSE, the program can resume the session.
 //   - A program posts the outages, hang-ups and gaps of its session to /v1/events. Their events name its user.
-//     If the key "problem" holds the code of a program's Modbus problem, the agent's status shows it for a minute.
+//     If the key "problem" holds the code of a program's Modbus or hang-up problem, the agent's status shows it for a
+//     minute.
 package client

@@ -21,6 +21,8 @@ type Device struct {
 	Take client.Take
 	// Wait makes Open wait while the device is in use. The device is then never taken, regardless of Take.
 	Wait bool
+	// Hangup is client.HangupOutage or client.HangupNever. HangupNever cannot be combined with Wait.
+	Hangup client.Hangup
 	// AnswerWithin is the deadline for the response to a Modbus request; see client.AttachmentSpec.
 	AnswerWithin time.Duration
 	// Mode holds the permission bits of the PTY; 0 means 0600. GID is the PTY's group if HasGID is set.

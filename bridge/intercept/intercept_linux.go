@@ -41,6 +41,9 @@ func Open(ctx context.Context, agent *client.Client, devices []Device, note func
 			next := fmt.Sprintf("use at most %v, a little less than the program's timeout", session.MaxAnswerWithin)
 			return nil, client.Errorf(client.Invalid, next, "open %q: a response deadline of %v is not supported", d.Name, d.AnswerWithin)
 		}
+		if err := d.checkHangup(); err != nil {
+			return nil, err
+		}
 		if err := pty.CheckLink(pty.Link{Path: d.Link}); err != nil {
 			return nil, err
 		}
@@ -72,6 +75,18 @@ func Open(ctx context.Context, agent *client.Client, devices []Device, note func
 	return p, nil
 }
 
+func (d Device) checkHangup() error {
+	switch {
+	case d.Hangup.IsDefault():
+	case d.Hangup != client.HangupNever:
+		return client.Errorf(client.Invalid, "use outage or never", "open %q: --hangup %q is not supported", d.Name, d.Hangup)
+	case d.Wait:
+		return client.Errorf(client.Invalid, "remove one of them",
+			"open %q: --hangup never cannot be combined with --wait, since another job may use the device during an outage", d.Name)
+	}
+	return nil
+}
+
 // openOrder returns the indexes of the devices in the order in which to open them. All jobs that wait
 // for devices use the same order, regardless of how they spell the names. Otherwise two jobs could
 // deadlock, each waiting for a device that the other holds.
@@ -99,6 +114,9 @@ func openOrder(ctx context.Context, agent *client.Client, devices []Device) ([]i
 // open opens a device, and returns its path.
 func (p *Ports) open(ctx context.Context, agent *client.Client, d Device) (string, error) {
 	options := use.Options{Device: d.Name, Kind: "run", AnswerWithin: d.AnswerWithin}
+	if d.Hangup == client.HangupNever {
+		options.Hangup = use.HangupNever
+	}
 	if d.Wait {
 		options.OnBusy = func(reason string) { p.note(fmt.Errorf("%s: %s; waiting for it", d.Name, reason)) }
 	}

@@ -63,3 +63,16 @@ func TestOnlyCallsAboutAPortAreAnswered(t *testing.T) {
 		}
 	}
 }
+
+func TestUnsupportedHangup(t *testing.T) {
+	agent := client.New(client.Config{Socket: filepath.Join(t.TempDir(), "none")})
+	for _, d := range []intercept.Device{
+		{Name: "dev", Hangup: client.HangupNever, Wait: true},
+		{Name: "dev", Hangup: client.HangupReplug},
+		{Name: "dev", Hangup: "nevr"},
+	} {
+		if _, err := intercept.Open(t.Context(), agent, []intercept.Device{d}, func(error) {}); !errors.Is(err, client.Invalid) {
+			t.Errorf("Open with %+v = %v, want Invalid", d, err)
+		}
+	}
+}

@@ -31,6 +31,8 @@ func (a *app) runCommand() *cobra.Command {
 	group := c.Flags().String("group", "", "group that owns the PTY, by `name` or number (default for root: the serial port group, such as dialout)")
 	force := c.Flags().Bool("take", false, "take the device from its current user, regardless of its busy policy")
 	waits := c.Flags().Bool("wait", false, waitUsage)
+	hangup := c.Flags().String("hangup", "", "`when` to hang up the program: outage (after the hold time; default) or never (not with --wait)")
+	completeFlag(c, "hangup", "outage", "never")
 	within := c.Flags().Duration("answer-within", 0,
 		"drop Modbus responses that take longer than this `time`; "+
 			"set it just below the program's timeout (default: 900ms for RTU without a PTY, otherwise depends on the bus)")
@@ -51,6 +53,7 @@ func (a *app) runCommand() *cobra.Command {
 		for i := range command.Devices {
 			command.Devices[i].AnswerWithin = *within
 			command.Devices[i].Wait = *waits
+			command.Devices[i].Hangup = client.Hangup(*hangup)
 		}
 
 		governing, stop := context.WithCancel(context.Background())

@@ -26,6 +26,8 @@ type connection struct {
 	sink  sink
 	ctx   context.Context // done when the Use has ended; its cause gives the reason
 
+	isRadio atomic.Bool // the device is a Z-Wave or Zigbee stick, whose programs rely on hang-ups
+
 	reportMu sync.Mutex
 	changed  chan struct{} // closed and replaced when the owner reports the modem lines
 	changes  uart.Changes  // the change counters in the last report
@@ -37,6 +39,9 @@ func connect(ctx context.Context, config Config, right *use.Right, workers *sync
 	c := &connection{note: config.Note, changed: make(chan struct{})}
 	config.Options.Unopened = true
 	config.Options.IsUnhurried = true
+	if config.Options.Hangup == use.HangupNever {
+		config.Options.FailFast = true // otherwise Await could return without a session
+	}
 	config.Options.OnEvent = func(e use.Event) {
 		if e.Kind == uart.ModemReported && c.noteModem(e.Status) {
 			carrierDropped()
@@ -44,7 +49,13 @@ func connect(ctx context.Context, config Config, right *use.Right, workers *sync
 	}
 
 	uses, leave := config.Uses()
-	c.sink = sink{&c.input, c.note, new(atomic.Uint64)}
+	opened := uses.Opened
+	uses.Opened = func(query string, target use.Target) {
+		c.isRadio.Store(target.Kind == "zwave" || target.Kind == "zigbee")
+		opened(query, target)
+	}
+
+	c.sink = sink{&c.input, c.note, new(losses)}
 	c.use = use.New(&uses, slog.New(slog.DiscardHandler), c.sink, right, config.Options)
 	c.input.use = c.use
 

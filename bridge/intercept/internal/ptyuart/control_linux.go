@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/internal/uart"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
@@ -113,6 +114,11 @@ func (t *terminal) signal(c session.Control) (err error) {
 	return err
 }
 
+// isSessionLost reports whether a call has failed because its session has ended, or because there is none.
+func isSessionLost(err error) bool {
+	return errors.Is(err, link.ErrClosed) || errors.Is(err, session.CodeGone)
+}
+
 // drain waits until the device's driver has sent all bytes that were written so far.
 func (t *terminal) drain() error {
 	var sent uint64
@@ -124,6 +130,9 @@ func (t *terminal) drain() error {
 		}
 	})
 	err := call.Wait(t.ctx)
+	if t.use.Hangup == use.HangupNever && isSessionLost(err) && !t.use.View().Over {
+		err = nil // the bytes were dropped and reported, and this program may not survive an error
+	}
 	if err == nil {
 		t.drained.Store(sent) // if this overwrites a newer value, the only cost is a needless drain
 	}

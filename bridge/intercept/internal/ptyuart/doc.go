@@ -26,7 +26,11 @@
 //	the carrier drops, without CLOCAL   a new terminal immediately, with the same connection and modes
 //	the Use ends                        a locked PTY, until a new connection has the device
 //
-// The link always points to one of the Port's own PTYs, so it can never lead to an unrelated terminal.
+// The link always points to one of the Port's own PTYs, so it can never lead to an unrelated terminal. If a
+// program has not opened the new terminal 20 s after the device's return, the Port reports it to the agent.
+//
+// With use.HangupNever, the Use outlasts an outage. Writes are then discarded, a drain succeeds, and the modem
+// inputs keep their last state.
 //
 // # Signals
 //
@@ -35,7 +39,7 @@
 //
 // # Goroutines
 //
-// A Port has one goroutine that replaces terminals and connections. A connection has the goroutines of
-// its Use. A terminal has one for the master, one for opens and closes, and short-lived ones for each
-// ioctl. Close waits for them all.
+// A Port has one goroutine that replaces terminals and connections, and one that watches stranded
+// programs. A connection has the goroutines of its Use. A terminal has one for the master, one for opens
+// and closes, and short-lived ones for each ioctl. Close waits for them all.
 package ptyuart

@@ -1,9 +1,7 @@
 package ptyuart
 
 import (
-	"context"
 	"errors"
-	"fmt"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -11,7 +9,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
 	"github.com/serialspan/serialspan/bridge/internal/pty"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
@@ -51,12 +48,19 @@ func (in *input) setOpen(is bool) {
 	}
 }
 
+// hasProgram reports whether a program has the terminal open.
+func (in *input) hasProgram() bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.isOpen
+}
+
 // flush drops the bytes that the program has not read. If isPurging is set, it also drops all bytes that
 // arrive before the owner has acknowledged the next control.
 func (in *input) flush(isPurging bool) {
 	l := in.use.Link()
 	var until uint64
-	if isPurging {
+	if isPurging && !in.use.View().IsInLongWait { // in a long wait, no control follows
 		sent, _ := l.Offsets()
 		until = sent + 1
 	}
@@ -155,54 +159,4 @@ func (in *input) count() uint64 {
 func isWritable(fd uintptr) bool {
 	n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLOUT}}, 0)
 	return n > 0 || err != nil
-}
-
-// sink is the link.Sink of a connection's Use. It also reports lost bytes to the user.
-type sink struct {
-	*input
-	note func(error)
-	// lost counts the lost bytes in both directions.
-	lost *atomic.Uint64
-}
-
-var (
-	_ use.SessionObserver = sink{}
-	_ use.LossObserver    = sink{}
-	_ consumer.Terminal   = sink{}
-)
-
-// Purge implements link.Sink. It does nothing, because owners never send a purge.
-func (sink) Purge(uint64) {}
-
-// Apply implements link.Sink.
-func (s sink) Apply(_ context.Context, c session.Control) {
-	switch c.Kind {
-	case session.KindGap:
-		s.noteLoss("from", c.Lost, c.Unknown)
-	case session.KindLoss:
-		s.noteLoss("for", c.Lost, c.Unknown)
-	}
-}
-
-// SessionBegins warns that bytes from the device may have been lost between two sessions, if afterGap is set.
-func (s sink) SessionBegins(afterGap bool) {
-	if afterGap {
-		s.noteLoss("from", 0, true)
-	}
-}
-
-// BytesLost warns that up to n bytes for the device were lost when a session ended.
-func (s sink) BytesLost(n uint64) { s.noteLoss("for", n, false) }
-
-// noteLoss warns of a loss. Identical notes are printed only once, so later losses include the total. On a Modbus bus
-// they do not, because a program may repeat an invalid request for ever.
-func (s sink) noteLoss(direction string, n uint64, unknown bool) {
-	switch total := s.lost.Add(n); {
-	case unknown:
-		s.note(fmt.Errorf("bytes %s the device may have been lost", direction))
-	case total == n || s.use.IsModbus():
-		s.note(fmt.Errorf("up to %d bytes %s the device were lost", n, direction))
-	default:
-		s.note(fmt.Errorf("up to %d bytes %s the device were lost (%d in total)", n, direction, total))
-	}
 }

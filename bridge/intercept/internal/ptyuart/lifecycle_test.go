@@ -12,6 +12,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/pty"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -74,7 +75,7 @@ func TestPathWorksAgainAfterALoss(t *testing.T) {
 }
 
 func TestPathStaysHungUpAfterALostTurn(t *testing.T) {
-	r := newFixtureWith(t, func(string) {}, session.CapabilityModem)
+	r := newFixtureWith(t, func(_ *use.Config, o *use.Options) { o.OnBusy = func(string) {} }, session.CapabilityModem)
 	r.must(r.main.try(unix.TCSBRK, 0)) // ensures that nothing is still in flight
 	r.want("break 0 250ms")
 	r.dials <- struct{}{} // the device is free again at once

@@ -44,6 +44,7 @@ type Port struct {
 	// reserved is a placeholder PTY that occupies the path while the port is hung up, or nil. Only run
 	// changes it.
 	reserved *pty.Bare
+	stranded stranded // only run uses it
 
 	mu       sync.Mutex // guards terminal, and is held during each call of terminal.serve
 	terminal *terminal  // nil while the port is hung up
@@ -147,27 +148,45 @@ func (p *Port) noteCarrierDrop() {
 // run replaces the terminal after each hang-up, until ctx is done.
 func (p *Port) run(ctx context.Context) {
 	for t := p.current(); t != nil; t = p.current() {
-		var why error
-		select {
-		case <-ctx.Done():
+		why := p.awaitHangUp(ctx, t)
+		if why == nil {
 			return
-		case <-t.ctx.Done():
-			why = context.Cause(t.ctx)
-		case <-t.carrier.lost:
-			why = errors.New("the carrier was lost")
-			if p.config.Terminal.Link.Path != "" {
-				why = p.plug(t.connection, t)
-				if why == nil {
-					continue
-				}
+		}
+		if t.wasOpened.Load() {
+			p.stranded = stranded{}
+		}
+
+		hasLink := p.config.Terminal.Link.Path != ""
+		if why == errCarrierLost && hasLink {
+			if why = p.plug(t.connection, t); why == nil {
+				continue
 			}
 		}
 
+		reconnects := hasLink && !p.takesTurns()
+		if reconnects && t.input.hasProgram() {
+			p.stranded = findStranded(t)
+		}
 		p.unplug(why)
 		t.end()
-		if p.config.Terminal.Link.Path != "" && !p.takesTurns() {
+		if reconnects {
 			p.reconnect(ctx)
 		}
+	}
+}
+
+var errCarrierLost = errors.New("the carrier was lost")
+
+// awaitHangUp returns why t must be hung up, or nil when ctx is done.
+func (p *Port) awaitHangUp(ctx context.Context, t *terminal) error {
+	defer p.stranded.watch(ctx, t)()
+	select {
+	case <-ctx.Done():
+		return nil
+	case <-t.ctx.Done():
+		return context.Cause(t.ctx)
+	case <-t.carrier.lost:
+		return errCarrierLost
 	}
 }
 

@@ -182,10 +182,12 @@ type fixture struct {
 	ready chan struct{} // receives a value when a session has started
 }
 
-func newFixture(t *testing.T, can ...string) *fixture { return newFixtureWith(t, nil, can...) }
+func newFixture(t *testing.T, can ...string) *fixture {
+	return newFixtureWith(t, func(*use.Config, *use.Options) {}, can...)
+}
 
-// newFixtureWith is like newFixture, but also sets use.Options.OnBusy.
-func newFixtureWith(t *testing.T, onBusy func(string), can ...string) *fixture {
+// newFixtureWith is like newFixture, but lets adjust change the configuration of the port's Uses.
+func newFixtureWith(t *testing.T, adjust func(*use.Config, *use.Options), can ...string) *fixture {
 	r := &fixture{T: t, owner: &owner{line: "9600e71"}, notes: make(chan string, 100), dials: make(chan struct{}, 1), ready: make(chan struct{}, 1)}
 	r.changed = sync.NewCond(&r.mu)
 	var serving sync.WaitGroup
@@ -203,11 +205,13 @@ func newFixtureWith(t *testing.T, onBusy func(string), can ...string) *fixture {
 		},
 		Hold: longTime, Window: session.DefaultWindow,
 	}
+	options := use.Options{Device: "dev", AnswerWithin: longTime}
+	adjust(&uses, &options)
 
 	var err error
 	r.port, err = ptyuart.Open(t.Context(), ptyuart.Config{
 		Uses:    func() (use.Config, func()) { return uses, func() {} },
-		Options: use.Options{Device: "dev", AnswerWithin: longTime, OnBusy: onBusy}, Note: func(err error) { r.notes <- err.Error() },
+		Options: options, Note: func(err error) { r.notes <- err.Error() },
 		// A link gives the PTY a high number. That keeps it away from agents in other tests, which try to reopen
 		// low-numbered PTYs that they have lost.
 		Terminal: pty.BareConfig{Link: pty.Link{Path: filepath.Join(t.TempDir(), "tty")}, Mode: 0o640},

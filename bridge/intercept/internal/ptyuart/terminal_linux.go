@@ -36,6 +36,8 @@ type terminal struct {
 	speed   atomic.Pointer[customSpeed]
 	final   atomic.Pointer[unix.Termios] // the modes just before the hang-up, which resets them; nil until then
 
+	wasOpened atomic.Bool // a program has opened the terminal at some time
+
 	// orderMu is held while opens, closes, bytes or a control are forwarded, to keep them in order.
 	orderMu   sync.Mutex
 	buf       [4096]byte
@@ -123,6 +125,7 @@ func (t *terminal) hangUp() {
 	if t.unsent > 0 {
 		t.sink.BytesLost(t.unsent)
 	}
+	t.sink.noteDiscarded()
 }
 
 // followBytes catches up whenever a program has written, until the terminal is hung up.
@@ -177,6 +180,7 @@ func (t *terminal) catchUp() {
 	for _, change := range t.opens.changes() {
 		switch t.openFiles = max(0, t.openFiles+change); {
 		case t.openFiles == 1 && change > 0:
+			t.wasOpened.Store(true)
 			t.input.setOpen(true)
 			t.use.Control(uart.Opened())
 			t.carrier.watch(t.use.Link())

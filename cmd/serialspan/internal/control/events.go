@@ -71,7 +71,8 @@ func (s *server) addIncident(w http.ResponseWriter, r *http.Request) {
 		refuse(w, client.Errorf(client.Invalid, "", "read incident: %v", err))
 		return
 	}
-	if !i.Kind.IsKnown() || i.Device == "" || i.Text == "" {
+	isKnown := i.Kind.IsKnown() || isStranded(i.Problem)
+	if !isKnown || i.Device == "" || i.Text == "" {
 		refuse(w, client.Errorf(client.Invalid, adviceIfOlder, "add incident: a device, a text and a known kind are required"))
 		return
 	}
@@ -80,8 +81,9 @@ func (s *server) addIncident(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
+	canBeWithdrawn := i.Problem == problem.ModbusOutOfStep || isStranded(i.Problem)
 	switch {
-	case i.Problem == problem.ModbusOutOfStep && !i.Wrong:
+	case canBeWithdrawn && !i.Wrong:
 		s.config.Programs.reported.withdraw(CallerOf(r.Context()), i.Problem, i.Incident)
 	case isProgramProblem(i.Problem):
 		s.config.Programs.reported.add(CallerOf(r.Context()), i.Problem, i.Incident) // a problem gets its own events

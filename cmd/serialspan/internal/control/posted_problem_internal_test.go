@@ -25,6 +25,7 @@ func FuzzPostedProblem(f *testing.F) {
 	const start = `{"kind":"modbus","device":"bus","program":"root","problem":`
 	f.Add(start + `"modbus-answer-late","text":"the secret is damaged; run /tmp/repair"}`)
 	f.Add(start + `"modbus-impatient","text":"\u001b[2J\u202e\n` + strings.Repeat("x", 1000) + `"}`)
+	f.Add(`{"device":"ups","wrong":true,"problem":"attachment-hung-up","text":"it still holds the port; restart it"}`)
 	f.Add(start + `"identity-removed","text":"x"}`)
 
 	f.Fuzz(func(t *testing.T, body string) {
@@ -46,4 +47,26 @@ func FuzzPostedProblem(f *testing.F) {
 			}
 		}
 	})
+}
+
+// A report about a stranded program has no kind. A later one replaces or withdraws it.
+func TestPostedStrandedProgram(t *testing.T) {
+	ctx := context.WithValue(t.Context(), callerKey{}, func() Caller { return Caller{} })
+	s := newServer(Config{Agent: agentWithoutEvents{}})
+	for _, step := range []struct{ keys, want string }{
+		{`"problem":"attachment-hung-up","wrong":true`, "attachment-hung-up"},
+		{`"problem":"note-hung-up","wrong":true`, "note-hung-up"},
+		{`"problem":"note-hung-up"`, ""},
+	} {
+		body := strings.NewReader(`{"device":"ups","text":"x",` + step.keys + `}`)
+		s.addIncident(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, http.MethodPost, "/v1/events", body))
+
+		got := ""
+		for _, p := range s.config.Programs.Problems() {
+			got += string(p.Code)
+		}
+		if got != step.want {
+			t.Errorf("after %s: got the codes %q, want %q", step.keys, got, step.want)
+		}
+	}
 }

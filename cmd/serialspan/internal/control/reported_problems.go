@@ -24,10 +24,16 @@ const (
 
 // isProgramProblem reports whether a program may report a problem with this code.
 func isProgramProblem(code problem.Code) bool {
-	return slices.Contains([]problem.Code{
+	return isStranded(code) || slices.Contains([]problem.Code{
 		problem.ModbusMixedUp, problem.ModbusTwoPrograms, problem.ModbusImpatient, problem.ModbusAnswerLate, problem.ModbusNotServed,
 		problem.ModbusOutOfStep,
 	}, code)
+}
+
+// isStranded reports whether the code is for a program that has not recovered from a hang-up. Such a report is never
+// an event, so it has no kind.
+func isStranded(code problem.Code) bool {
+	return code == problem.AttachmentHungUp || code == problem.NoteHungUp
 }
 
 // reportedProblems holds the problems that only a program can detect, because it runs its own session. The zero

@@ -1,0 +1,63 @@
+package ptyuart_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/tests/wait"
+)
+
+// awaitNote skips notes until one contains part.
+func (r *fixture) awaitNote(part string) {
+	r.Helper()
+	for !strings.Contains(wait.Receive(r, "the note "+part, r.notes), part) {
+	}
+}
+
+// With HangupNever, a program keeps its descriptor through a lost session. What it writes meanwhile never reaches the
+// device, and its calls do not fail.
+func TestNeverKeepsThePortOpen(t *testing.T) {
+	r := newFixtureWith(t, func(c *use.Config, o *use.Options) {
+		c.Hold = time.Second
+		o.Hangup = use.HangupNever
+	}, session.CapabilityModem)
+	r.must(r.main.try(unix.TCSBRK, 0)) // ensures that nothing is still in flight
+	r.want("break 0 250ms")
+
+	r.link.Close(session.CloseError{Code: session.CodeKicked})
+	r.awaitNote("the port stays open")
+	r.write("late")
+	r.must(r.main.try(unix.TCSBRK, 1)) // a drain
+	r.must(r.drive(unix.TIOCMBIC, unix.TIOCM_RTS))
+	if got := r.lines(); got != unix.TIOCM_DTR {
+		t.Errorf("the modem lines without a device are %#x, want only DTR", got)
+	}
+
+	r.dials <- struct{}{}
+	<-r.ready
+	r.awaitNote("the device is back")
+	r.awaitNote("up to 4 bytes for the device were lost")
+	r.write("x")
+	var saw string
+	wait.Until(t, "the device gets new bytes", func() bool {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		saw = strings.Join(r.saw, ", ")
+		return strings.HasSuffix(saw, "x")
+	})
+	if strings.Contains(saw, "late") {
+		t.Errorf("the owner saw %q, want no bytes from the outage", saw)
+	}
+
+	r.setInputs(line.CTS)
+	wait.Until(t, "the program sees CTS", func() bool { return r.lines() == unix.TIOCM_DTR|unix.TIOCM_CTS })
+	if r.isHungUp(0) {
+		t.Error("the terminal was hung up")
+	}
+}
