@@ -93,6 +93,9 @@ func (a *app) attachCommand() *cobra.Command {
 			return a.printJSON(client.AttachmentAnswer{API: client.Version, Attachment: attachment})
 		}
 		a.printAttached(attachment, isDefaultPlace, resolveErr)
+		if resolveErr == nil && needsHangupHint(attachment, found.Device.Kind) {
+			a.note("a long outage hangs up this port; if your program cannot reopen it, add --hangup never")
+		}
 		if attachment.Error != "" {
 			a.note("%s", attachment.Error)
 		} else if resolveErr != nil {
@@ -172,6 +175,13 @@ func (a *app) printAttached(at client.Attachment, isDefaultPlace bool, resolveEr
 	} else if isDefaultPlace && resolveErr == nil && hasContainerEngine() {
 		a.note("for Docker or Podman, mount %s and /dev/pts into the container; for LXC, run an agent inside it", filepath.Dir(at.Where))
 	}
+}
+
+// needsHangupHint reports whether an attachment is a PTY with the default hangup, for a generic device of this kind.
+// Nothing is known about the programs of such a device.
+func needsHangupHint(at client.Attachment, kind string) bool {
+	isGeneric := !slices.Contains([]string{"zwave", "zigbee", "thread", "rfxtrx", "board", "printer"}, kind)
+	return isGeneric && at.Kind == client.KindPTY && at.Hangup.IsDefault() && at.Assist == ""
 }
 
 // hasContainerEngine reports whether the command of a container engine is in $PATH.

@@ -46,3 +46,22 @@ func TestAttachWithEmptyFlags(t *testing.T) {
 		}
 	}
 }
+
+func TestAttachNamesHangupNever(t *testing.T) {
+	socket := serve(t, newAgentWithDevices())
+	for _, test := range []struct {
+		args string
+		want bool
+	}{
+		{"meter@attic --pty /run/a", true},
+		{"meter@attic --pty /run/b --hangup never", false},
+		{"meter@attic --pty /run/c --hangup replug", false},
+		{"meter@attic --unix /run/d", false},
+		{"garage-zwave --pty /run/e", false},
+	} {
+		r := command(t, "", append([]string{"--socket", socket, "attach"}, strings.Fields(test.args)...)...)
+		if got := strings.Contains(r.err, "--hangup never"); r.code != 0 || got != test.want {
+			t.Errorf("attach %s: got %+v, want exit 0, and a hint: %v", test.args, r, test.want)
+		}
+	}
+}
