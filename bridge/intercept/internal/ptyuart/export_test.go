@@ -13,3 +13,6 @@ func (p *Port) WriteUnseen(text string) (err error) {
 
 // AwaitFinalHangUp returns once the port has stopped replacing its terminal.
 func (p *Port) AwaitFinalHangUp() { p.running.Wait() }
+
+// HasStranded reports whether the latest hang-up has affected a program. Call it after the note that the device is back.
+func (p *Port) HasStranded() bool { return p.stranded.programs != nil }

@@ -204,6 +204,7 @@ func (t *terminal) awaitInputs(c *seccomp.Call, before uart.Changes, changed <-c
 		case <-changed:
 			changed = t.nextChange()
 		case <-t.ctx.Done():
+			t.beforeFailure(t.ctx.Err())
 			c.Respond(unix.EIO)
 			return
 		case <-poll.C:

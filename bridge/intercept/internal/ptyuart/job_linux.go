@@ -115,6 +115,9 @@ func (t *terminal) jobOf(thread int, h handler, r request) (j *job, isRepeated b
 			<-earlier.done // the calls of one thread must take effect in order
 		}
 		j.result, j.err = h.act(t, &r)
+		if j.err != nil {
+			t.beforeFailure(j.err)
+		}
 		j.ended = time.Now()
 	})
 	return j, false

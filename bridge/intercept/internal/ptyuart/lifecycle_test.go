@@ -184,3 +184,36 @@ func TestCallsDoNotHangBehindStuckBytes(t *testing.T) {
 	r.want("'x", "none of dtr")
 	r.wantNote("refused the line settings 1200m81")
 }
+
+// A blocked call fails before the terminal is hung up. A program that then closes its port at once was still affected,
+// unlike one that had closed it before the loss.
+func TestProgramsOfAHangUp(t *testing.T) {
+	for _, isInCall := range []bool{true, false} {
+		r := newFixture(t, session.CapabilityModem)
+		r.must(r.main.try(unix.TCSBRK, 0)) // ensures that nothing is still in flight
+		r.want("break 0 250ms")
+		closePort := func() {
+			r.must(unix.Close(r.fd))
+			r.fd = -1
+		}
+
+		if isInCall {
+			result := r.newThread(false).begin(unix.TIOCMIWAIT, unix.TIOCM_CTS)
+			r.link.Close(session.CloseError{Code: session.CodeRefused})
+			<-result
+			closePort()
+		} else {
+			closePort()
+			r.want("close")
+			r.link.Close(session.CloseError{Code: session.CodeRefused})
+		}
+
+		r.awaitNote("hung up")
+		r.dials <- struct{}{}
+		<-r.ready
+		r.awaitNote("can be opened again")
+		if got := r.port.HasStranded(); got != isInCall {
+			t.Errorf("in a call: %v; the port has noted a program: %v, want the same", isInCall, got)
+		}
+	}
+}

@@ -164,8 +164,8 @@ func (p *Port) run(ctx context.Context) {
 		}
 
 		reconnects := hasLink && !p.takesTurns()
-		if reconnects && t.input.hasProgram() {
-			p.stranded = findStranded(t)
+		if reconnects {
+			p.noteStranded(t)
 		}
 		p.unplug(why)
 		t.end()

@@ -20,6 +20,8 @@ const (
 	strandedPoll = time.Second
 	// renewAfter is the interval at which a report is repeated, because the agent forgets it after a minute.
 	renewAfter = 20 * time.Second
+	// searchLifetime is the longest expected time between a call that has lost its session, and the hang-up.
+	searchLifetime = 5 * time.Second
 )
 
 // stranded describes the programs that the latest hang-up has affected. The zero value means that there are none.
@@ -28,13 +30,49 @@ type stranded struct {
 	next     string // the advice
 }
 
-// findStranded returns the programs that have t open. Call it just before t is hung up.
-func findStranded(t *terminal) stranded {
-	s := stranded{programs: pty.FindStranded(t.tty.Node), next: "restart it"}
-	if t.use.Status().SuggestedHangup == use.HangupNever && !t.isRadio.Load() {
-		s.next = "stop it, and start it again with `serialspan run --hangup never`"
+// programSearch is the latest search for the programs of a terminal.
+type programSearch struct {
+	mu    sync.Mutex
+	found *pty.Stranded
+	at    time.Time
+}
+
+// findPrograms returns the programs that have t open, or nil. A blocked ioctl fails shortly before the hang-up, and
+// its program may close the port at once. So such an ioctl calls findPrograms first, and the hang-up reuses the result.
+func (t *terminal) findPrograms() *pty.Stranded {
+	s := &t.search
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.found != nil && time.Since(s.at) < searchLifetime {
+		return s.found
 	}
-	return s
+
+	s.found = nil
+	if t.input.hasProgram() {
+		s.found = pty.FindStranded(t.tty.Node)
+		s.at = time.Now()
+	}
+	return s.found
+}
+
+// beforeFailure must be called before an ioctl fails with err.
+func (t *terminal) beforeFailure(err error) {
+	if isSessionLost(err) || t.connection.ctx.Err() != nil {
+		t.findPrograms()
+	}
+}
+
+// noteStranded records the programs that have t open. Call it just before t is hung up.
+func (p *Port) noteStranded(t *terminal) {
+	programs := t.findPrograms()
+	if programs == nil {
+		return // the programs of an earlier hang-up may still be stranded
+	}
+
+	p.stranded = stranded{programs: programs, next: "restart it"}
+	if t.use.Status().SuggestedHangup == use.HangupNever && !t.isRadio.Load() {
+		p.stranded.next = "stop it, and start it again with `serialspan run --hangup never`"
+	}
 }
 
 // watch reports the programs in the background, unless they open the new terminal t in time. The caller must call

@@ -37,6 +37,7 @@ type terminal struct {
 	final   atomic.Pointer[unix.Termios] // the modes just before the hang-up, which resets them; nil until then
 
 	wasOpened atomic.Bool // a program has opened the terminal at some time
+	search    programSearch
 
 	// orderMu is held while opens, closes, bytes or a control are forwarded, to keep them in order.
 	orderMu   sync.Mutex

@@ -371,6 +371,7 @@ func (a *Agent) Attach(_ context.Context, spec client.AttachmentSpec) (client.At
 		Kind:   spec.Kind(),
 		Where:  spec.Where(),
 		State:  client.AttachmentReady,
+		Hangup: spec.Hangup,
 	}
 	a.attachments = append(a.attachments, made)
 	return made, nil
