@@ -145,7 +145,7 @@ type Call struct {
 
 // Wait blocks until the owner has carried the control out. Controls that set a state (line settings, modem outputs,
 // or the start or end of a break) succeed even if the device is unavailable. If the session is lost, they are sent
-// again in the next one.
+// again in the next one. With HangupNever, Wait returns when the hold time expires.
 //
 // Wait can return these errors:
 //
@@ -164,6 +164,9 @@ func (c Call) Wait(ctx context.Context) error {
 	for l := c.link; isRestated && errors.Is(err, link.ErrClosed); {
 		if l, err = u.linkAfter(l); err != nil {
 			return err
+		}
+		if u.isInLongWait() {
+			return nil // otherwise the program would send its next command after an outage of any length
 		}
 		err = l.Ask(ctx, session.Control{Kind: session.KindMark})
 	}
