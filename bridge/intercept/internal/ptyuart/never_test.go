@@ -20,16 +20,20 @@ func (r *fixture) awaitNote(part string) {
 	}
 }
 
-// With HangupNever, a program keeps its descriptor through a lost session. What it writes meanwhile never reaches the
-// device, and its calls do not fail.
-func TestNeverKeepsThePortOpen(t *testing.T) {
+func newNeverFixture(t *testing.T) *fixture {
 	r := newFixtureWith(t, func(c *use.Config, o *use.Options) {
 		c.Hold = time.Second
 		o.Hangup = use.HangupNever
 	}, session.CapabilityModem)
 	r.must(r.main.try(unix.TCSBRK, 0)) // ensures that nothing is still in flight
 	r.want("break 0 250ms")
+	return r
+}
 
+// With HangupNever, a program keeps its descriptor through a lost session. What it writes meanwhile never reaches the
+// device, and its calls do not fail.
+func TestNeverKeepsThePortOpen(t *testing.T) {
+	r := newNeverFixture(t)
 	r.link.Close(session.CloseError{Code: session.CodeKicked})
 	r.awaitNote("the port stays open")
 	r.write("late")
@@ -60,4 +64,22 @@ func TestNeverKeepsThePortOpen(t *testing.T) {
 	if r.isHungUp(0) {
 		t.Error("the terminal was hung up")
 	}
+}
+
+// A call that waits for the owner returns when the hold time expires. Otherwise the command that the program writes
+// next would reach the device after an outage of any length.
+func TestNeverEndsBlockedCalls(t *testing.T) {
+	r := newNeverFixture(t)
+	r.link.Close(session.CloseError{Code: session.CodeKicked})
+	result := make(chan error, 1)
+	go func() { result <- r.drive(unix.TIOCMBIC, unix.TIOCM_RTS) }()
+
+	r.must(wait.Receive(t, "the result of the call", result))
+	if got := r.lines(); got != unix.TIOCM_DTR {
+		t.Errorf("the modem lines are %#x, want only DTR", got)
+	}
+
+	r.dials <- struct{}{}
+	<-r.ready
+	r.want("none of rts")
 }
