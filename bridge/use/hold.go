@@ -1,6 +1,7 @@
 package use
 
 import (
+	"errors"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/session"
@@ -25,12 +26,20 @@ func (u *Use) setHoldLocked(millis uint64) {
 	}
 }
 
-// ignoreLastHoldIfInUse restores Config.Hold if the first session was refused with err because another program has the
-// device. That is not an outage, so the program must not wait for Config.LastHold.
-func (u *Use) ignoreLastHoldIfInUse(err error) {
+// withdrawn is implemented by errors from Config.Resolve that know whether the device's host has given up its name.
+type withdrawn interface{ IsWithdrawn() bool }
+
+func isWithdrawn(err error) bool {
+	var cause withdrawn
+	return errors.As(err, &cause) && cause.IsWithdrawn()
+}
+
+// ignoreLastHoldIfNoOutage restores Config.Hold if err says that another program has the device, or that its name was
+// withdrawn. That is not an outage, so a program without a session must not wait for Config.LastHold.
+func (u *Use) ignoreLastHoldIfNoOutage(err error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if !u.hadSession && isInUse(err) {
+	if !u.hadSession && (isInUse(err) || isWithdrawn(err)) {
 		u.hold = u.config.Hold
 	}
 }

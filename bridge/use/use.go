@@ -62,7 +62,7 @@ type Config struct {
 	// Hold is the hold time of a use until an owner sends its own in ACCEPT.
 	Hold time.Duration
 	// LastHold is the hold time that the device had in an earlier use. It replaces Hold if it is longer, unless the
-	// device is in use.
+	// device is in use, or Resolve returns an error whose method IsWithdrawn returns true.
 	LastHold time.Duration
 	// OnHold is called with each hold time that the owner sends. It must not block, or call the use.
 	OnHold func(time.Duration)

@@ -31,11 +31,13 @@ type storedHold struct {
 type Holds struct {
 	file    *state.File[map[string]storedHold] // by query
 	started time.Time
+
+	isOwnerHeard func(query string) bool
 }
 
-func openHolds(dir string, log *slog.Logger) *Holds {
+func openHolds(dir string, isOwnerHeard func(query string) bool, log *slog.Logger) *Holds {
 	file := state.Open[map[string]storedHold](dir, holdsFile, "a program that starts in an outage may wait only 15 s", log)
-	return &Holds{file: file, started: time.Now()}
+	return &Holds{file: file, started: time.Now(), isOwnerHeard: isOwnerHeard}
 }
 
 // Apply returns config with the last hold time of a device, for one use of an attachment. That use then keeps the
@@ -46,16 +48,27 @@ func (h *Holds) Apply(query string, config use.Config) use.Config {
 	config.LastHold = hold
 	config.OnHold = func(hold time.Duration) { h.store(query, hold) }
 
-	// A listener's clients may wait for the hold time after a session. The agent's start has ended such a session.
 	resolve := config.Resolve
 	config.Resolve = func(ctx context.Context, query string) (use.Target, error) {
 		target, err := resolve(ctx, query)
-		if isAbsent(err) && time.Since(h.started) < hold {
-			err = awaitedError{err}
-		}
-		return target, err
+		return target, h.classify(query, hold, err)
 	}
 	return config
+}
+
+// classify marks the error of a lookup, to say whether a program waits for the given last hold time.
+func (h *Holds) classify(query string, hold time.Duration, err error) error {
+	lacksName := errors.Is(err, registry.ErrNotFound) || errors.Is(err, registry.ErrChanged)
+	switch {
+	case hold == 0:
+		return err
+	case lacksName && h.isOwnerHeard(query):
+		return withdrawnError{err}
+	case isAbsent(err) && time.Since(h.started) < hold:
+		// A listener's clients may wait for the hold time after a session. The agent's start has ended such a session.
+		return awaitedError{err}
+	}
+	return err
 }
 
 // store records a hold time. It writes the file only if the time has changed, and never waits for the disk.
@@ -94,3 +107,11 @@ func (e awaitedError) Unwrap() error { return e.error }
 
 // IsUndecided is described at use.Options.FailFast.
 func (awaitedError) IsUndecided() bool { return true }
+
+// withdrawnError is the error of a lookup for a name that its owner, which is online, has unpublished or changed.
+type withdrawnError struct{ error }
+
+func (e withdrawnError) Unwrap() error { return e.error }
+
+// IsWithdrawn is described at use.Config.LastHold.
+func (withdrawnError) IsWithdrawn() bool { return true }

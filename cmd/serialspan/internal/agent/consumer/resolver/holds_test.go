@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,7 +17,7 @@ import (
 )
 
 func openTestHolds(t *testing.T, dir string) *Holds {
-	h := openHolds(dir, slog.New(slog.DiscardHandler))
+	h := openHolds(dir, func(string) bool { return false }, slog.New(slog.DiscardHandler))
 	t.Cleanup(h.file.Close)
 	return h
 }
@@ -79,4 +80,43 @@ func TestClientsWaitForLastHoldAfterStart(t *testing.T) {
 		time.Sleep(time.Minute)
 		want("logger", registry.ErrNotFound, false)
 	})
+}
+
+// A program must not keep its commands for an hour because its device was unpublished or renamed.
+func TestLastHoldAppliesOnlyToOutages(t *testing.T) {
+	for name, test := range map[string]struct {
+		cause                  error
+		isOwnerHeard, failFast bool
+		want                   time.Duration
+	}{
+		"the owner is off":              {cause: registry.ErrNotFound, want: time.Hour},
+		"the device is unplugged":       {cause: registry.ErrAway, isOwnerHeard: true, want: time.Hour},
+		"the device is unpublished":     {cause: registry.ErrNotFound, isOwnerHeard: true, want: session.DefaultHold},
+		"another stick has the name":    {cause: registry.ErrChanged, isOwnerHeard: true, want: session.DefaultHold},
+		"a client of an unknown device": {cause: registry.ErrNotFound, isOwnerHeard: true, failFast: true, want: 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := openTestHolds(t, t.TempDir())
+				h.isOwnerHeard = func(string) bool { return test.isOwnerHeard }
+				h.store("lock", time.Hour)
+				config := h.Apply("lock", use.Config{
+					Resolve: func(context.Context, string) (use.Target, error) { return use.Target{}, test.cause },
+					Watch:   func() (<-chan struct{}, func()) { return nil, func() {} },
+					Hold:    session.DefaultHold, Window: session.DefaultWindow,
+				})
+
+				began := time.Now()
+				var workers sync.WaitGroup
+				options := use.Options{Device: "lock", FailFast: test.failFast}
+				u := use.New(&config, slog.New(slog.DiscardHandler), nil, use.NewRight(session.TakeNormal), options)
+				u.Start(t.Context(), &workers, func(error) {})
+				workers.Wait()
+
+				if got := time.Since(began).Round(time.Second); got != test.want {
+					t.Errorf("the program was hung up after %v, want %v", got, test.want)
+				}
+			})
+		})
+	}
 }

@@ -85,7 +85,16 @@ type Resolver struct {
 func Open(config Config) *Resolver {
 	opened := state.Open[map[string]openedStick](config.Dir, openedFile, "this host may open a different stick under a known name", config.Logger)
 	protections := state.Open[map[string]expectedProtection](config.Dir, protectionFile, "a name may lose its protection unnoticed", config.Logger)
-	return &Resolver{Holds: openHolds(config.Dir, config.Logger), config: config, opened: opened, protections: protections}
+
+	r := &Resolver{config: config, opened: opened, protections: protections}
+	r.Holds = openHolds(config.Dir, r.isOwnerHeard, config.Logger)
+	return r
+}
+
+// isOwnerHeard reports whether the host at which a query was last opened is online, and all its devices are known.
+func (r *Resolver) isOwnerHeard(query string) bool {
+	opened := r.known(query)
+	return opened != nil && r.config.Registry.IsHeard(opened.Owner)
 }
 
 // known returns the stick that this host last opened with a query, or nil if it has never opened that
