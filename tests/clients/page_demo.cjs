@@ -1,4 +1,4 @@
-// The demo's console in a real browser. Screenshots go to DIR.
+// The demo's console, and another host's report, in a real browser. Screenshots go to DIR.
 //
 //   node page_demo.cjs SIGN-IN-LINK DIR
 "use strict";
@@ -36,6 +36,13 @@ async function useConsole(page, dir) {
   assert.match(await terminal.innerText(), /\$ top\ndemo@router:~\$ echo back\n/);
 }
 
+async function askEdge(page) {
+  await page.getByRole("link", { name: "All devices" }).click();
+  await page.getByRole("heading", { name: "edge", exact: true }).click();
+  await page.getByRole("button", { name: "Show problems and ports of edge" }).click();
+  await page.getByRole("dialog").getByText("Published as demo-console").waitFor();
+}
+
 async function main(link, dir) {
   const browser = await chromium.launch({ executablePath: "/usr/bin/chromium", args: ["--no-sandbox"] });
   const page = await browser.newPage({ viewport: { width: 1280, height: 860 } });
@@ -44,6 +51,7 @@ async function main(link, dir) {
   try {
     await page.goto(link);
     await useConsole(page, dir);
+    await askEdge(page);
     assert.deepEqual(errors, []);
   } finally {
     await page.screenshot({ path: `${dir}/end.png`, fullPage: true }).finally(() => browser.close());

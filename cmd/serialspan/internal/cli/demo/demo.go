@@ -84,6 +84,7 @@ type demo struct {
 	consoleOpened chan struct{} // closed once the edge has opened the console's port
 
 	cloud, edge, consumer Agent
+	consumerID            identity.NodeID // the only entry of cluster.admins, so that its web UI may ask the other hosts
 }
 
 // Run runs the demo until ctx is done, or with Once until the round trips have been checked. It removes
@@ -157,6 +158,11 @@ func (d *demo) start(ctx, plugged context.Context) error {
 		return err
 	}
 
+	identityFile, err := d.provisionConsumer()
+	if err != nil {
+		return err
+	}
+
 	rules, err := d.plugAll(plugged)
 	if err != nil {
 		return err
@@ -195,6 +201,7 @@ func (d *demo) start(ctx, plugged context.Context) error {
 	}
 
 	consumer := d.hostConfig("consumer", joinAddress)
+	consumer.Node.IdentityFile = identityFile
 	if attach.HasPTYs {
 		consumer.Attachments = []client.AttachmentSpec{{Device: demoDevice, PTY: client.File{Link: filepath.Join(d.dir, "consumer", demoDevice)}}}
 	}
@@ -206,6 +213,19 @@ func (d *demo) start(ctx, plugged context.Context) error {
 	}
 
 	return d.waitUntilReady(startup)
+}
+
+// provisionConsumer creates the consumer's identity and returns its file. The other hosts start first, and need
+// its NodeID.
+func (d *demo) provisionConsumer() (file string, err error) {
+	id, err := identity.Generate()
+	if err != nil {
+		return "", err
+	}
+
+	d.consumerID = id.ID()
+	file = filepath.Join(d.dir, "consumer.identity")
+	return file, identity.ReplaceFile(file, []byte(id.Text()))
 }
 
 func (d *demo) isAvailable(name string) bool {
@@ -260,6 +280,7 @@ func (d *demo) hostConfig(name, joinAddress string) configs.Config {
 	config.Node.Name = name
 	config.Node.StateDir = filepath.Join(dir, "state")
 	config.Cluster.SecretFile = filepath.Join(d.dir, configs.SecretFileName)
+	config.Cluster.Admins = []string{d.consumerID.String()}
 	config.Mesh.Listen = "127.0.0.1:0"
 	config.Mesh.LAN = false
 	config.Mesh.KubeSpan = "off"
