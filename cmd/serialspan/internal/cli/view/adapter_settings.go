@@ -9,14 +9,6 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// adapterSettings are the options of publish that prepare a generic adapter for an outage.
-var adapterSettings = []struct{ option, purpose string }{
-	{"--protocol modbus", "a Modbus bus"},
-	{"--max-stale-to-device 1s", "a device that reports changes by itself, and must not get a late command"},
-	{"--max-stale 1s", "a device that is only polled, and must not get a late command"},
-	{"--hold 4m", "a logger that must miss no readings; commands can then arrive that late"},
-}
-
 // SuggestAdapterSettings adds a note with the choice of settings, if a published port is a generic adapter that has
 // none of them.
 func SuggestAdapterSettings(p *output.Page, port client.SerialPort) {
@@ -41,9 +33,13 @@ func noteAdapterSettings(p *output.Page, heading string) {
 	const optionWidth = 25
 
 	p.Note("%s", heading)
-	for _, s := range adapterSettings {
-		option := s.option
-		for _, text := range output.Wrap(s.purpose, p.Columns-optionWidth-3) {
+	for _, e := range EquipmentChoices() {
+		if !e.isForOutages {
+			continue
+		}
+
+		option := e.Option
+		for _, text := range output.Wrap(e.Purpose, p.Columns-optionWidth-3) {
 			fmt.Fprintf(&p.Notes, "  %-*s %s\n", optionWidth, naming.Printable(option), naming.Printable(text))
 			option = ""
 		}
