@@ -37,7 +37,7 @@ async function shoot(browser, url, file, text, device, width, colorScheme) {
     await (row ? page.locator(".problems li", { has: page.getByRole("link", { name: row }) }) : page).getByText(wanted).first().waitFor({ timeout: 30000 });
   }
   if (!device) {
-    const host = page.locator("details").last();
+    const host = page.locator(".machine details").last();
     await host.locator("summary").press("Enter");
     await page.evaluate(() => draw()); // an update must leave it open
     await host.getByText("NodeID").waitFor({ timeout: 10000 });

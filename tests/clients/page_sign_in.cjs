@@ -73,6 +73,14 @@ async function holdDevice(page) {
   await step("device is in use");
 }
 
+// openNewTab returns the tab that the button opens, once that tab is signed in.
+async function openNewTab(page, within = page) {
+  const [tab] = await Promise.all([page.context().waitForEvent("page"), button(within, "Open in a new tab").click()]);
+  await signedIn(tab);
+  assert.deepEqual(await tab.evaluate(() => [document.cookie, localStorage.length]), ["", 0]);
+  return tab;
+}
+
 const scenes = {
   async reloadAndSignOut(page) {
     const link = await openLink(page);
@@ -102,6 +110,43 @@ const scenes = {
     await button(copy, "Sign out").click();
     await step("device is free");
     await page.getByText("You were signed out").waitFor();
+  },
+
+  async newTab(page) {
+    await openLink(page);
+    await page.locator("a.device").click();
+    const tab = await openNewTab(page);
+    assert.equal(tab.url(), page.url());
+    await button(tab, "Start").click();
+    await button(tab, "Enable sending").click();
+    await step("device is in use");
+
+    await page.setViewportSize({ width: 360, height: 740 });
+    await page.screenshot({ path: `${dir}/new-tab.png` });
+    assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360);
+    await button(page, "Sign out").click();
+    await step("device is free");
+  },
+
+  async newTabFromFrame(page) {
+    await page.goto(`${proxied}frame`);
+    await enter(page.frameLocator("iframe"), await step("link"));
+    const tab = await openNewTab(page, page.frameLocator("iframe"));
+    assert.equal(tab.url(), proxied);
+  },
+
+  async terminalSizeAfterReload(page) {
+    await openLink(page);
+    await page.locator("a.device").click();
+    await button(page, "Open terminal").click();
+    await page.getByLabel("Columns").fill("132");
+    await page.getByLabel("Rows").fill("43");
+    await page.getByLabel("Rows").blur();
+
+    await page.reload();
+    await button(page, "Open terminal").click();
+    await page.getByText("stty cols 132 rows 43").waitFor();
+    await page.locator(".terminal-grid > :nth-child(43)").waitFor({ state: "attached" });
   },
 
   async unconfirmedSignOut(page) {
@@ -151,6 +196,12 @@ const scenes = {
     await step("set admin token");
     await page.goto(direct);
     await enter(page, typedToken);
+    await expectOnlyInMemory(await openNewTab(page));
+
+    // A tab that the button has not opened gets no token.
+    const [other] = await Promise.all([page.waitForEvent("popup"), page.evaluate("void open('/')")]);
+    await other.locator("h1").waitFor();
+    await signedOut(other);
     await expectOnlyInMemory(page);
   },
 };

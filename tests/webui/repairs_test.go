@@ -192,8 +192,8 @@ func TestPageRepairsRestoredHost(t *testing.T) {
 	}
 }
 
-// TestPageRepairsDevices checks that the rule suggested for an unpublished port works, and that the Replug button
-// requires write access.
+// TestPageRepairsDevices checks that the Replug button requires write access, and is not offered for the app's own
+// sticks.
 func TestPageRepairsDevices(t *testing.T) {
 	t.Parallel()
 	s := newIngressFixture(t)
@@ -217,7 +217,7 @@ func TestPageRepairsDevices(t *testing.T) {
 	}})
 	app.WaitDevice("meter")
 
-	rule := s.browse("see Unpublished ports on home", "see devices.publish", "print .command", "screenshot ports", "press Sign in", "enter "+s.token(), "closed",
+	s.browse("see Unpublished ports on home", "see devices.publish", "screenshot ports", "press Sign in", "enter "+s.token(), "closed",
 		"follow furnace", "press Replug", "press Replug", "see allow", "screenshot replug-refused", "press Close", "key Escape",
 		"follow meter", "press Replug", "screenshot replug", "press Replug", "see Replugged meter", "press Close", "see a web UI admin replugged meter",
 		"press Sign out", "press Replug", "dialog Sign in")
@@ -229,7 +229,6 @@ func TestPageRepairsDevices(t *testing.T) {
 	}
 
 	app.Stop()
-	match := strings.TrimSuffix(strings.TrimPrefix(rule, "- {match: '"), "'}")
-	s.startApp("", lab.Settings{"devices_rules": []lab.Settings{{"match": match, "name": "own-stick"}}}).WaitDevice("own-stick")
+	s.startApp("", lab.Settings{"devices_rules": []lab.Settings{{"match": "{serial: K7Q2M9XA}", "name": "own-stick"}}}).WaitDevice("own-stick")
 	s.browse("see own-stick", "lack Unpublished ports", "follow own-stick", "see All devices", "lack Replug")
 }

@@ -7,7 +7,9 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"path/filepath"
 
+	"github.com/serialspan/serialspan/bridge/attach"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/web"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -95,9 +97,14 @@ func (a *Agent) runWeb(ctx context.Context) error {
 		hosts = append(hosts, name)
 	}
 
+	var linkDir string
+	if attach.HasPTYs {
+		linkDir = filepath.Dir(a.consumer.AttachmentSet.LinkFor("any"))
+	}
+
 	return web.Run(ctx, web.Config{
 		Agent: a, Listen: config.HTTP.Listen, Token: token, Proxies: proxies, Hosts: hosts, Logger: a.log,
-		AdminToken: adminToken, SignIns: &a.web.signIns, ControlSocket: config.Control.Socket, IsApp: a.options.IsApp,
+		AdminToken: adminToken, SignIns: &a.web.signIns, ControlSocket: config.Control.Socket, IsApp: a.options.IsApp, LinkDir: linkDir,
 		OnListening: func(address net.Addr) {
 			a.web.failure.Store(nil)
 			a.webProblem.Store(signInProblem)

@@ -8,7 +8,8 @@
 //
 // # Who may read it
 //
-// The web UI shows only data that can be derived from the GET routes of the control API.
+// The web UI shows only data that can be derived from the GET routes of the control API. Its forms also
+// name the control socket and the directory of the links.
 //
 // On a loopback address, every user of this host may read it. On any other address, a request needs the
 // token, or must come from a proxy that authenticates its users. Otherwise only /livez and /readyz

@@ -40,6 +40,7 @@ type live struct {
 	agent     Agent
 	hasSignIn bool
 	isApp     bool
+	forms     forms
 	opened    chan struct{} // capacity 1; signals that a page was opened
 
 	mu       sync.Mutex
@@ -133,7 +134,7 @@ func (l *live) refresh(ctx context.Context, devices []string, askMembers bool) {
 
 	all["about"] = about{
 		status.Node, status.ID, status.Version, status.Listen, status.Problems, status.Details(), status.Notes, status.Starting,
-		l.hasSignIn, l.isApp, l.agent.FormerIdentity(), removable(l.agent, nodes),
+		l.hasSignIn, l.isApp, l.agent.FormerIdentity(), removable(l.agent, nodes), l.forms,
 	}
 	all["ports"] = l.unpublishedPorts(status)
 	all["nodes"] = nodes
@@ -207,6 +208,7 @@ type about struct {
 	App       bool              `json:"app,omitempty"`
 	Former    identity.NodeID   `json:"former,omitzero"`
 	Removable []identity.NodeID `json:"removable,omitempty"`
+	Forms     forms             `json:"forms"`
 }
 
 // attachment is the data that a page shows for a local attachment. It omits byte counts, because they

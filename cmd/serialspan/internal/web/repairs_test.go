@@ -166,7 +166,7 @@ func TestRepairTargets(t *testing.T) {
 	}
 }
 
-// The web UI suggests a rule for an unpublished port only if that rule would publish this port and no other.
+// The web UI offers a command or a rule for an unpublished port only if it would publish this port and no other.
 func TestUnpublishedPorts(t *testing.T) {
 	stick := func(port, serial string) profile.Candidate {
 		return profile.Candidate{Path: "/dev/tty" + port, Hardware: registry.Hardware{VID: "0403", PID: "6001", Serial: serial, Port: port}}
@@ -186,11 +186,11 @@ func TestUnpublishedPorts(t *testing.T) {
 		name, data = next()
 	}
 
-	var have []struct{ Why, Rule string }
-	want := []struct{ Why, Rule string }{
-		{"unknown", `- {match: {vid: "0403", pid: "6001", serial: "K7Q2M9XA"}}`},
-		{"twin", `- {match: {vid: "0403", pid: "6001", port: "1-2"}}`},
-		{"by command", ""}, {"console", ""},
+	var have []struct{ Why, Argument, Match string }
+	want := []struct{ Why, Argument, Match string }{
+		{"unknown", "/dev/tty1-1", `{vid: "0403", pid: "6001", serial: "K7Q2M9XA"}`},
+		{"twin", "/dev/tty1-2", `{vid: "0403", pid: "6001", port: "1-2"}`},
+		{"by command", "/dev/tty1-4", ""}, {"console", "", ""},
 	}
 	if err := json.Unmarshal([]byte(data), &have); err != nil || !slices.Equal(have, want) {
 		t.Errorf("the ports are %s (decode error: %v), want %+v", data, err, want)

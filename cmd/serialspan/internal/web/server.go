@@ -83,6 +83,8 @@ type Config struct {
 	Hosts []string
 	// IsApp says that the agent is the Home Assistant app.
 	IsApp bool
+	// LinkDir is the directory in which "serialspan attach NAME" creates its link. Default: the page names no path.
+	LinkDir string
 	// OnListening, if set, is called with the listen address once the server accepts requests.
 	OnListening func(net.Addr)
 	// Logger receives the HTTP server's errors at debug level. If it is nil, nothing is logged.
@@ -108,6 +110,7 @@ func Run(ctx context.Context, config Config) error {
 	listener = admin.signIns.enableFor(listener)
 	live.hasSignIn = admin.hasAdminToken()
 	live.isApp = config.IsApp
+	live.forms = newForms(&config)
 	monitors := &monitors{admin: admin, agent: config.Agent, slots: make(chan struct{}, maxMonitors)}
 	defer monitors.wait()
 
@@ -144,6 +147,8 @@ var files = map[string]string{
 	"index.html": "text/html", "page.js": "text/javascript", "style.css": "text/css", "icon.svg": "image/svg+xml",
 	"monitor.js": "text/javascript", "monitor.css": "text/css", "monitor_parts.js": "text/javascript",
 	"terminal.js": "text/javascript", "terminal_keyboard.js": "text/javascript", "terminal.css": "text/css",
+	"form_parts.js": "text/javascript", "publish_form.js": "text/javascript", "attach_form.js": "text/javascript", "forms.css": "text/css",
+	"overview_help.js": "text/javascript", "new_tab.js": "text/javascript",
 }
 
 func (c *Config) pages(live *live, admin *admin, monitors *monitors) *http.ServeMux {

@@ -322,6 +322,7 @@ window.serialMonitor = (() => {
 
 		constructor(key, device, token) {
 			Object.assign(this, {key, token, screen: new Screen(device.name, this.terminal)});
+			this.terminal.restoreSize(key);
 			const {view, tools, output} = this.screen;
 			if (['zwave', 'zigbee', 'thread'].includes(device.kind) || device.capabilities?.includes('modbus')) view.value = 'hex';
 			this.isBinary = view.value === 'hex';

@@ -357,7 +357,8 @@ function overview() {
 			h('div', null, hasFilter && h('input', {id: 'filter', type: 'search', value: filter, 'aria-label': 'Filter', placeholder: 'Filter by host, device, kind or label', autocomplete: 'off', autocapitalize: 'none'})),
 			found.length ? found.map(m => machine(m, devices, all)) : h('p.machine.soft', {role: 'status'}, 'No host or device matches the filter.'),
 			others.length > 0 && h('section.others', {'aria-labelledby': 'others'}, h('h2', {id: 'others', tabindex: -1}, 'Notes'), troubleList(others)),
-			unpublished(value('ports') || [])),
+			unpublished(value('ports') || []),
+			window.overviewHelp()),
 		h('aside', {'aria-labelledby': 'happened'}, h('h2', {id: 'happened'}, 'Recent events'), eventList(value('events') || [], 'events', 14)));
 }
 
@@ -386,11 +387,7 @@ function machine(m, devices, all) {
 
 // unpublished lists the serial ports of this host that are not published.
 function unpublished(ports) {
-	const place = value('about').app ? 'the devices_rules option (in YAML mode)' : 'devices.rules';
-	const remedy = port => port.rule ?
-		[h('p', null, `If no other program on this host needs the port, add this rule to ${place}. You can also set `,
-			h('code', null, 'name'), ', and for a radio ', h('code', null, 'kind: zwave'), ' or ', h('code', null, 'kind: zigbee'), '.'), h('code.command', {tabindex: 0}, port.rule)] :
-		port.next && h('p', null, `If you need this port: ${port.next}`);
+	const remedy = port => window.publishForm.button(port) || port.next && h('p', null, `If you need this port: ${port.next}`);
 	return ports.length > 0 && h('section.others', {'aria-labelledby': 'ports'}, h('h2', {id: 'ports'}, `Unpublished ports on ${value('about').node}`),
 		h('ul.troubles', null, ports.map(port => h('li.note', null,
 			h('strong', null, port.path), port.hardware?.vid && h('small.soft', null, describeStick(port)),
@@ -443,16 +440,14 @@ function page(key, device) {
 	return [above, below];
 }
 
-// attached shows where programs of this machine open a device, or the command that attaches it.
+// attached shows where programs of this machine open a device, or a button that says how to attach it.
 function attached(device) {
 	const here = (value('attachments') || []).filter(a => isFor(a, device));
 	const kinds = {pty: 'PTY', usb: 'USB tty', tcp: 'TCP', rfc2217: 'RFC 2217', unix: 'Unix socket', modbus: 'Modbus TCP'};
 	const states = {ready: 'no program has it open', connected: 'in use', waiting: 'a program is waiting', holding: 'a program is waiting', kicked: 'another program took the device', failed: 'setup failed'};
-	const hasTwin = value('devices').some(d => d !== device && d.name === device.name);
 	return h('div.attached', null, h('h2', null, `Attached on ${value('about').node}`), here.length ?
 		h('ul.sessions', null, here.map(a => a.kind === 'esphome' ? offer(a) : h('li', null, h('code', null, a.where), h('span.soft', null, `${kinds[a.kind] || a.kind} · ${states[a.state] || a.state}`)))) :
-		value('about').app ? h('p.soft', null, 'The app\'s esphome_devices option offers a device to Home Assistant, and its attachments option to other apps.') :
-		[h('p.soft', null, 'Not attached. To create a PTY for it, run this on the host that needs it:'), h('code.command', {tabindex: 0}, `serialspan attach ${hasTwin ? keyOf(device) : device.name}`)]);
+		[h('p.soft', null, 'Not attached'), window.attachForm.button(device)]);
 }
 
 // offer shows what to enter in Home Assistant. The agent never sends the encryption key.
@@ -512,6 +507,7 @@ function draw() {
 	drawing = false;
 	reloadIfOutdated();
 	document.getElementById('account').textContent = adminToken ? 'Sign out' : 'Sign in';
+	document.getElementById('new-tab').hidden = !adminToken;
 	const link = document.getElementById('link');
 	link.className = broken ? 'wrong' : '';
 	link.textContent = broken ? `Disconnected for ${span((performance.now() - broken) / 1000)}, retrying` : isLive ? 'live' : 'connecting';
@@ -617,7 +613,7 @@ main.addEventListener('click', e => {
 	target?.focus({preventScroll: true});
 	target?.scrollIntoView();
 });
-main.addEventListener('focusin', e => {
+document.addEventListener('focusin', e => {
 	if (e.target.matches('.command')) getSelection().selectAllChildren(e.target); // ready for Ctrl-C
 });
 addEventListener('keydown', e => {

@@ -42,6 +42,14 @@ window.TerminalView = (() => {
 	const sgrSpan = ({t, f, b, a = ''}) => `\x1b[${[0, ...a, ...sgrColour(38, f), ...sgrColour(48, b)].join(';')}m${t}`;
 	const sizeField = (ariaLabel, value, min, max) => element('input', {ariaLabel, type: 'number', value, min, max});
 
+	function withStorage(use) {
+		try {
+			return use(sessionStorage);
+		} catch {
+			return null; // the browser blocks storage
+		}
+	}
+
 	return class {
 		past = element('div');
 		grid = element('div', {className: 'terminal-grid'});
@@ -58,6 +66,7 @@ window.TerminalView = (() => {
 			this.output, this.notice, this.keysNotice);
 
 		size = null;   // the size that the user has chosen
+		sizeKey = '';  // where sessionStorage keeps that size
 		state = null;  // the latest frame
 		screen = [];
 		scrollback = [];
@@ -81,8 +90,19 @@ window.TerminalView = (() => {
 			this.stty.textContent = `stty cols ${this.size.cols} rows ${this.size.rows}`;
 		}
 
+		// restoreSize takes the size that this tab last chose for the device, whose stty setting survives a reload.
+		restoreSize(device) {
+			this.sizeKey = `serialspan-size ${device}`;
+			const stored = withStorage(storage => storage.getItem(this.sizeKey));
+			if (!stored) return;
+
+			[this.cols.value, this.rows.value] = stored.split('x');
+			this.readSize();
+		}
+
 		resize() {
 			this.readSize();
+			withStorage(storage => storage.setItem(this.sizeKey, `${this.size.cols}x${this.size.rows}`));
 			this.onChange();
 		}
 

@@ -1,0 +1,247 @@
+package webui
+
+import (
+	"fmt"
+	"net"
+	"regexp"
+	"strings"
+	"testing"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/internal/haapp"
+	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/wait"
+)
+
+// formStick is an adapter, what the user enters for it, and the settings that it must then have.
+type formStick struct {
+	tty     *lab.TTY
+	request formRequest
+	want    map[string]string
+}
+
+// plugFormSticks plugs in one adapter for each choice of the form, and returns them by name. Every second one is set
+// up from a phone. The names 1e3 and true, like 9600e81, are not strings in YAML without quotes.
+func plugFormSticks(t *testing.T, sysfs *lab.Sysfs) map[string]formStick {
+	sticks := map[string]formStick{}
+	for i, row := range []struct{ choice, name, baud, format, line, key, value string }{
+		{"Modbus bus", "meter", "19200", "8N2", "19200n82", "protocol", "modbus"},
+		{"reports changes", "door", "9600", "8N1", "9600n81", "max_stale_to_device", "1s"},
+		{"only polled", "1e3", "9600", "8E1", "9600e81", "max_stale", "1s"},
+		{"logger", "true", "4800", "8N1", "4800n81", "hold", "4m0s"},
+		{"console", "router", "115200", "8N1", "115200n81", "history", "1MB"},
+		{"Z-Wave", "zwave", "", "", "115200n81", "profile", "zwave"},
+		{"Zigbee", "zigbee", "", "", "115200n81", "profile", "zigbee"},
+	} {
+		tty := lab.NewTTY(t)
+		if row.name == "meter" {
+			tty = lab.NewModbusBus(t, 19200)
+		}
+		sysfs.Plug(tty, fmt.Sprint("1-", i+1), fmt.Sprint(hostileSerial, i))
+
+		request := formRequest{Port: tty.Path, Choice: row.choice, Name: row.name, Baud: row.baud, Format: row.format, IsPhone: i%2 == 1}
+		sticks[row.name] = formStick{tty, request, map[string]string{"line": row.line, row.key: row.value}}
+	}
+	return sticks
+}
+
+var formStickNames = []string{"meter", "door", "1e3", "true", "router", "zwave", "zigbee"}
+
+// TestPageFormsForShell pastes the forms' commands into a shell, and their YAML into the configuration file.
+func TestPageFormsForShell(t *testing.T) {
+	t.Parallel()
+	lab.NeedRoot(t)
+	lab.NeedTools(t, "node", "npm", "chromium", "nsenter")
+	host := lab.NewNetwork(t, "shed").Host("shed")
+	sysfs, furnace := host.NewSysfs(t), lab.NewTTY(t)
+	sticks := plugFormSticks(t, sysfs)
+	sysfs.Plug(furnace, "2-1", hostileSerial)
+
+	agent := lab.StartAgent(t, host, "shed", lab.NewSecret(t), lab.Settings{"esphome": lab.Settings{"mdns": false}})
+	addByIDLink(t, agent, "usb-Lab_Stick_"+hostileSerial, sticks["door"].tty)
+	runUI(t, agent)
+	fill := startFormBrowser(t, host, "http://127.0.0.1:9646/")
+
+	for _, name := range formStickNames {
+		stick := sticks[name]
+		command := fill(stick.request).Copied["command"]
+		if hasLink := strings.Contains(command, "/dev/serial/by-id/"); hasLink != (name == "door") {
+			t.Errorf("only door has a link, but the command for %s is %s", name, command)
+		}
+		pasteIntoShell(t, agent, command)
+		wantSettings(t, agent, name, stick.tty, stick.want)
+	}
+
+	request := formRequest{Port: furnace.Path, Choice: "only polled", Name: "furnace", Baud: "9600", Format: "8E1"}
+	for _, wrong := range []struct{ name, baud, says string }{
+		{"$(reboot)", "9600", "A name has up to"}, {"Door", "9600", "already has a device"}, {"furnace", "9600;reboot", "whole number"}, {"furnace", "", "Enter the baud rate"},
+	} {
+		changed := request
+		changed.Name, changed.Baud = wrong.name, wrong.baud
+		if result := fill(changed); len(result.Copied) > 0 || !strings.Contains(result.Text, wrong.says) {
+			t.Errorf("for %+v, the form says:\n%s", wrong, result.Text)
+		}
+	}
+	pasteIntoConfig(t, agent, "devices", "devices:\n  publish: listed\n  rules:\n"+fill(request).Copied["rule"])
+	wantSettings(t, agent, "furnace", furnace, map[string]string{"line": "9600e81", "max_stale": "1s"})
+
+	attached := func() int {
+		all, err := agent.Client().Attachments(t.Context())
+		failOnError(t, err)
+		return len(all)
+	}
+	attach := func(device, choice string, isPhone bool) map[string]string {
+		copied := fill(formRequest{Device: device + "@", Choice: choice, IsPhone: isPhone, Attached: attached()}).Copied
+		pasteIntoShell(t, agent, copied["command"])
+		return copied
+	}
+
+	link := attach("router", "A program on shed", false)["path"]
+	program := lab.OpenTTY(t, link)
+	agent.WaitAttachment(link, client.AttachmentConnected)
+	lab.Exchange(t, program, sticks["router"].tty, 256)
+
+	// The second attachment needs a different TCP port.
+	exchangeOverTCP(t, agent, attach("door", "over TCP", true)["address"], sticks["door"].tty)
+	exchangeOverTCP(t, agent, attach("true", "over TCP", false)["address"], sticks["true"].tty)
+
+	bus := attach("meter", "A program on shed", true)
+	if !strings.HasSuffix(bus["command"], " --hangup never") {
+		t.Errorf("the command for a Modbus PTY is %q, want --hangup never", bus["command"])
+	}
+	failOnError(t, (&lab.ModbusMaster{Conn: lab.OpenTTY(t, bus["path"]), Timeout: wait.Limit}).Read(7, 2))
+	agent.MustRun("detach", bus["path"])
+	readOverModbusTCP(t, agent, attach("meter", "Modbus TCP", false))
+
+	for offers, step := range []struct{ device, offered string }{{"zwave", "zwave"}, {"1e3", "zwave 1e3"}} {
+		copied := fill(formRequest{Device: step.device + "@", Choice: "Home Assistant", Attached: attached() + offers}).Copied
+		pasteIntoConfig(t, agent, "esphome", copied["section"]+"\n  mdns: false")
+		wantOffered(t, agent, step.offered)
+		pasteIntoShell(t, agent, copied["command"])
+	}
+
+	if help := fill(formRequest{}).Copied; help["command that invites a host"] != "sudo serialspan invite" {
+		t.Errorf("the help offers %q, want invite", help)
+	}
+}
+
+// TestPageFormsForNamesake attaches two devices with the same name. The second must not take the link of the first.
+func TestPageFormsForNamesake(t *testing.T) {
+	t.Parallel()
+	lab.NeedRoot(t)
+	lab.NeedTools(t, "node", "npm", "chromium")
+	network, secret := lab.NewNetwork(t, "shed", "attic"), lab.NewSecret(t)
+	ttys := []*lab.TTY{lab.NewTTY(t), lab.NewTTY(t)}
+	shed := lab.StartAgent(t, network.Host("shed"), "shed", secret, lab.Settings{"devices": lab.Device("lock", ttys[0].Path)})
+	attic := lab.StartAgent(t, network.Host("attic"), "attic", secret, lab.Settings{
+		"devices": lab.Device("lock", ttys[1].Path), "cluster": lab.Settings{"join": []string{shed.Host().Addr.String()}},
+	})
+	shed.WaitDevice("lock@attic")
+	runUI(t, shed)
+	fill := startFormBrowser(t, shed.Host(), "http://127.0.0.1:9646/")
+
+	var links []string
+	for _, owner := range []*lab.Agent{shed, attic} {
+		device := "lock@" + observe.RunningID(t, owner.Client()).String()
+		copied := fill(formRequest{Device: device, Choice: "A program on shed", Attached: len(links)}).Copied
+		pasteIntoShell(t, shed, copied["command"])
+		links = append(links, copied["path"])
+	}
+
+	for i, link := range links {
+		program := lab.OpenTTY(t, link)
+		shed.WaitAttachment(link, client.AttachmentConnected)
+		lab.Exchange(t, program, ttys[i], 256)
+	}
+}
+
+// TestPageFormsForApp pastes the forms' output into the options of the Home Assistant app. The page is served over
+// plain HTTP, where browsers have no Clipboard API.
+func TestPageFormsForApp(t *testing.T) {
+	t.Parallel()
+	s := newIngressFixture(t)
+	home := s.network.Host("home")
+	home.IP("address add 172.30.32.1 dev lo")
+	sticks := plugFormSticks(t, home.NewSysfs(t))
+
+	options := "devices_rules: []\nesphome_devices: []\nattachments: []\n"
+	app := s.startApp("", parseAppOptions(t, options))
+	restart := func() {
+		app.Stop()
+		app = s.startApp("", parseAppOptions(t, options))
+	}
+	pasteBelow := func(key, entry string) {
+		options = regexp.MustCompile(key+`:( \[\])?\n`).ReplaceAllLiteralString(options, key+":\n"+entry+"\n")
+	}
+	fill := startFormBrowser(t, s.network.Host("supervisor"), "http://"+s.address("home")+":9646/")
+
+	for _, name := range formStickNames {
+		request := sticks[name].request
+		request.IsPhone = !request.IsPhone
+		result := fill(request)
+		if len(result.Copied) != 1 {
+			t.Errorf("the app's form offers %q, want only the entry", result.Copied)
+		}
+		pasteBelow("devices_rules", result.Copied["entry"])
+	}
+	restart()
+	for name, stick := range sticks {
+		wantSettings(t, app, name, stick.tty, stick.want)
+	}
+
+	tcp := fill(formRequest{Device: "true@", Choice: "over TCP", IsPhone: true})
+	if strings.Contains(tcp.Text, "A program on home") || strings.Contains(tcp.Text, "Modbus TCP") {
+		t.Errorf("the app offers a PTY, or Modbus TCP for a logger:\n%s", tcp.Text)
+	}
+	pasteBelow("attachments", tcp.Copied["entry"])
+	modbus := fill(formRequest{Device: "meter@", Choice: "Modbus TCP"}).Copied
+	pasteBelow("attachments", modbus["entry"])
+
+	for _, step := range []struct{ device, offered string }{{"zigbee", "zigbee"}, {"1e3", "zigbee 1e3"}} {
+		option := fill(formRequest{Device: step.device + "@", Choice: "Home Assistant", IsPhone: true}).Copied["option"]
+		options = regexp.MustCompile(`esphome_devices:.*`).ReplaceAllLiteralString(options, option)
+		restart()
+		wantOffered(t, app, step.offered)
+	}
+	exchangeOverTCP(t, app, tcp.Copied["address"], sticks["true"].tty)
+	readOverModbusTCP(t, app, modbus)
+
+	if help := fill(formRequest{IsPhone: true}).Text; !strings.Contains(help, "secret show") || strings.Contains(help, "invite") {
+		t.Errorf("the app's help should use the secret and no invitation:\n%s", help)
+	}
+}
+
+// parseAppOptions reads the text of the app's YAML editor. It checks each field of an entry against the app's schema.
+func parseAppOptions(t *testing.T, text string) (options lab.Settings) {
+	t.Helper()
+	var lists map[string][]any
+	if err := yaml.Unmarshal([]byte(text), &lists); err != nil {
+		t.Fatalf("parse the options: %v\n%s", err, text)
+	}
+
+	options, schema := lab.Settings{}, haapp.ReadConfig(t).Schema
+	for option, entries := range lists {
+		options[option] = entries
+		kinds, _ := schema[option].([]any)[0].(map[string]any)
+		for _, entry := range entries {
+			fields, _ := entry.(map[string]any)
+			for key, value := range fields {
+				_, isString := value.(string)
+				if kinds[key] == nil || isString == (kinds[key] == "bool?") {
+					t.Errorf("%s has %s: %#v, but the schema says %v", option, key, value, kinds[key])
+				}
+			}
+		}
+	}
+	return options
+}
+
+// readOverModbusTCP reads two registers at the host and port that a form has shown.
+func readOverModbusTCP(t *testing.T, agent *lab.Agent, copied map[string]string) {
+	t.Helper()
+	conn := dialAttachment(t, agent, net.JoinHostPort(copied["host"], copied["port"]))
+	failOnError(t, (&lab.ModbusMaster{Conn: conn, TCP: true, Timeout: wait.Limit}).Read(7, 2))
+}
