@@ -194,7 +194,7 @@ func (u *Use) handleAccept(conn net.Conn, open session.Open, accept session.Acce
 	}
 
 	offer := u.offerOf(accept)
-	if u.decider.handle(offer).Action == lifecycle.Decline {
+	if u.decider.handle(offer).Action == lifecycle.Decline || u.hasOutwaitedHold(accept) {
 		return nil, link.Refuse(conn, session.CloseError{Code: session.CodeNormal}, errDeclined)
 	}
 
@@ -214,6 +214,7 @@ func (u *Use) handleAccept(conn net.Conn, open session.Open, accept session.Acce
 	u.limitAge(u.Link(), accept, target, max(link.RoundTripOf(conn), u.roundTrip), time.Since(sentAt))
 	recorded := u.recordAccept(open, accept, target, assistHandlesGap)
 	l := recorded.link
+	u.nodeIDs.accepted(accept)
 
 	u.notePower(lifecycle.Accepted{
 		Owner: target.Owner, Resumed: accept.Resumed, Outage: u.reporter.OutageLength(), Silence: offer.Silence,
@@ -282,9 +283,7 @@ func (u *Use) recordAccept(open session.Open, accept session.Accept, target Targ
 	u.sendPendingControlsLocked()
 	acceptEvent := Event{Kind: uart.Answered, Status: u.uart.Status()}
 
-	if hold := time.Duration(accept.HoldMillis) * time.Millisecond; hold > 0 {
-		u.hold = hold
-	}
+	u.setHoldLocked(accept.HoldMillis)
 	u.staleLimit = staleLimit(accept, target)
 	u.knowsStaleLimit = true
 	direction := directionOf(u.counters.mayHaveUnreportedLoss)

@@ -44,7 +44,7 @@ var (
 	ErrLocalClosed = errors.New("application closed")
 )
 
-// Config is shared by all uses on a host. All fields except Look, Report and Slept are required.
+// Config is shared by all uses on a host. All fields except Look, LastHold, OnHold, Report and Slept are required.
 type Config struct {
 	// Resolve finds a device by name or name@node. It may probe other hosts to check that they are alive.
 	Resolve func(ctx context.Context, query string) (Target, error)
@@ -61,6 +61,11 @@ type Config struct {
 	Dial func(ctx context.Context, owner identity.NodeID) (net.Conn, error)
 	// Hold is the hold time of a use until an owner sends its own in ACCEPT.
 	Hold time.Duration
+	// LastHold is the hold time that the device had in an earlier use. It replaces Hold if it is longer, unless the
+	// device is in use.
+	LastHold time.Duration
+	// OnHold is called with each hold time that the owner sends. It must not block, or call the use.
+	OnHold func(time.Duration)
 	// Window is how many bytes a session keeps in each direction.
 	Window int
 	// Report is called for each outage, hang-up and gap, and for Modbus problems. It must not block, and may be nil.
@@ -68,6 +73,8 @@ type Config struct {
 	// Slept returns how long this host has been suspended so far, which Go's monotonic clock does not count. That
 	// time is added to the age of waiting commands. By default it is measured on Linux, and is 0 on other systems.
 	Slept func() time.Duration
+	// NodeIDs is optional, and belongs to one attachment. If it is nil, the use's Right has the memory.
+	NodeIDs *NodeIDMemory
 }
 
 // Options configures one use.
@@ -132,7 +139,8 @@ type Options struct {
 	// Driven holds the modem outputs that the program has set in an earlier use, and On those of them that are on.
 	// Starting this use does not pulse them.
 	Driven, On line.ModemLines
-	// Hangup says when the program is hung up. HangupNever overrides FailFast, and does not suit Assist.
+	// Hangup says when the program is hung up. HangupNever does not suit Assist. It overrides FailFast, unless
+	// Unopened is set: the use then also ends if its first session does not begin within the hold time.
 	Hangup Hangup
 	// Waited is how long the program has already waited for the device, with HangupNever. It counts towards
 	// the first hold time.
@@ -159,6 +167,7 @@ type Use struct {
 	right       *Right           // the right to take the device from another consumer
 	assist      assist           // if nil, all bytes pass unchanged
 	gather      *gather.Gatherer // if nil, bytes are passed on immediately
+	nodeIDs     *nodeIDKeeper
 	decider     *decider
 	outages     outageRecorder
 	firstTurn   firstTurn
@@ -211,13 +220,14 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 		o.Line = ""
 	}
 	if o.Hangup == HangupNever {
-		o.FailFast = false
+		o.FailFast = o.FailFast && o.Unopened
 	} else {
 		o.Waited = 0
 		o.StartsInLongWait = false
 	}
 
-	u := &Use{Options: o, config: config, log: log, programSink: to, observers: observersOf(to), right: r, hold: config.Hold, done: make(chan struct{})}
+	u := &Use{Options: o, config: config, log: log, programSink: to, observers: observersOf(to), right: r, done: make(chan struct{})}
+	u.hold = max(config.Hold, config.LastHold)
 	u.Previous = nil // otherwise a long outage would keep a chain of ended uses in memory
 	u.slept = config.Slept
 	if u.slept == nil {
@@ -247,6 +257,7 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 	u.plain.bind(u)
 	u.problems = newModbusReporter(u)
 	u.assist = u.newAssist()
+	u.nodeIDs = newNodeIDKeeper(u)
 	u.locator = locator{use: u}
 	u.lastStream = lastStream{began: time.Now(), slept: u.slept(), lastFrameAt: time.Now()}
 	u.decider = newDecider(o, firstState(o))
@@ -288,8 +299,8 @@ func (u *Use) Cancel(err error) { u.cancel(err) }
 // Wait blocks until the use is over.
 func (u *Use) Wait() { <-u.done }
 
-// HoldTime returns how long the use continues without a stream. The owner sends this time in each ACCEPT. It keeps
-// the session for that long, so the consumer must not give up earlier.
+// HoldTime returns how long the use continues without a stream. The owner sends this time in each ACCEPT, and when it
+// changes. It keeps the session for that long, so the consumer must not give up earlier.
 func (u *Use) HoldTime() time.Duration {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -340,6 +351,7 @@ func (u *Use) endSession(why session.CloseError) {
 // close closes the link, and counts the bytes that are lost with it. next is the ID for the next session, or zero if
 // there will be none.
 func (u *Use) close(why session.CloseError, next session.ID) {
+	u.nodeIDs.sessionEnds()
 	l := u.Link()
 	lost := l.Close(why)
 	u.closedLinks.Go(l.Wait)
@@ -366,6 +378,7 @@ func (u *Use) close(why session.CloseError, next session.ID) {
 	if u.assist != nil {
 		u.assist.sessionEnds()
 	}
+	u.nodeIDs.drop() // the assist tells the program that such a command has failed
 	if lost > 0 {
 		u.observers.bytesLost(uint64(lost))
 		u.Report(incident.Lost(incident.ToDevice, uint64(lost), whyLost))

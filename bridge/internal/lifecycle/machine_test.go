@@ -298,6 +298,18 @@ var lossOfPower = []scenario{
 		{0, zigbeeStick, "continue"},
 		{0, newSession, "hang up: Zigbee stick lost power"},
 	}},
+	{rule: "an RFXtrx must be set up again after a replug", steps: []step{
+		{0, Found{IsRFXtrx: true}, "continue"},
+		{13, pluggedIn, "hang up: RFXtrx lost power"},
+	}},
+	{rule: "hangup: never keeps the port of an RFXtrx open", config: Config{Hangup: HangupNever}, steps: []step{
+		{0, Found{IsRFXtrx: true}, "continue"},
+		{13, pluggedIn, "continue"},
+	}},
+	{rule: "an RFXtrx behind a gateway keeps its power", steps: []step{
+		{0, Found{IsRFXtrx: true, IsGateway: true}, "continue"},
+		{13, pluggedIn, "continue"},
+	}},
 	{rule: "a gateway has its own power", steps: []step{
 		{0, Found{IsZigbee: true, IsGateway: true}, "continue"},
 		{13, pluggedIn, "continue"},
@@ -385,6 +397,17 @@ var hangupValues = []scenario{
 		{0, notFound, "retry"},
 		{15, ready, "start over"},
 	}},
+	{rule: "never does not wait for a first session if a person is waiting", config: Config{Hangup: HangupNever, FailFast: true}, steps: []step{
+		{0, ready, "connect within 15s"},
+		{15, ready, "end session, hang up: hold expired"},
+	}},
+	{rule: "never waits after the first session, even if a person has waited for that", config: Config{Hangup: HangupNever, FailFast: true}, steps: []step{
+		{0, ready, "connect within 15s"},
+		{0, newSession, "continue"},
+		{10, streamBroke, "retry at once, reset backoff"},
+		{10, ready, "connect within 15s"},
+		{25, ready, "start over"},
+	}},
 	{rule: "the time behind other programs counts towards the hold time", config: Config{Hangup: HangupNever, Waited: 10 * time.Second}, steps: []step{
 		{0, ready, "connect within 5s"},
 		{5, ready, "start over"},
@@ -441,6 +464,7 @@ var (
 	reasonWords = map[Reason]string{
 		HoldExpired: "hold expired", Refused: "refused", TurnLost: "turn lost",
 		ListenerDone: "listener done", ZigbeeLostPower: "Zigbee stick lost power", DeviceLostPower: "device lost power",
+		RFXtrxLostPower: "RFXtrx lost power",
 	}
 )
 
