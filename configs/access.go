@@ -28,7 +28,7 @@ func (c Cluster) Member(word string) (identity.NodeID, error) {
 		return id, problem.Advise(fmt.Errorf("%q is neither a NodeID nor a name in cluster.nodes", word), fmt.Sprintf("did you mean %q?", best))
 	}
 	return id, problem.Advise(fmt.Errorf("%q is neither a NodeID nor a name in cluster.nodes", word),
-		"replace it with the NodeID that \"serialspan nodes --json\" shows on any running member "+
+		"any host can claim a name, so replace it with the NodeID that \"serialspan nodes --json\" shows on any running member "+
 			"(to start this agent first, a device's allow list can be set to none)")
 }
 
@@ -37,7 +37,8 @@ func (c *Config) checkNodes(p *places) {
 		key := "cluster.nodes." + name
 		checkNodeName(p, key, name)
 		if _, err := identity.ParseNodeID(c.Cluster.Nodes[name]); err != nil {
-			p.report(key, "%q is not a valid NodeID", c.Cluster.Nodes[name]).advise("use the 26-character id that \"serialspan status -v\" shows on that host")
+			next := cmp.Or(c.adviceForHost(p, c.Cluster.Nodes[name]), "use the 26-character id that \"serialspan status -v\" shows on that host")
+			p.report(key, "%q is not a valid NodeID", c.Cluster.Nodes[name]).advise("%s", next)
 		}
 	}
 }
@@ -81,7 +82,8 @@ func (c *Config) checkMember(p *places, key, word string) {
 		return // checkNodes reports a wrong NodeID
 	}
 	if _, err := c.Cluster.Member(word); err != nil {
-		p.reportError(key, err)
+		parts := problem.FromError(problem.ConfigInvalid, key, err)
+		p.report(key, "%s", parts.Cause).advise("%s", cmp.Or(c.adviceForHost(p, word), parts.Next))
 	}
 }
 

@@ -72,6 +72,8 @@ type places struct {
 	at       map[string]place
 	problems []*Problem
 	notes    []Problem // for Config.MisplacedSecrets
+
+	knownHosts knownHosts // nil until a problem needs it
 }
 
 // String returns "FILE:LINE", or only the source if it has no line numbers.
