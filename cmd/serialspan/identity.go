@@ -8,7 +8,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/registry/naming"
 )
 
 func (a *app) identityCommand() *cobra.Command {
@@ -25,34 +24,44 @@ func (a *app) identityCommand() *cobra.Command {
 // identityAnswer is the output of "identity new --json".
 type identityAnswer struct {
 	API      string          `json:"api"`
-	Identity string          `json:"identity"`
+	Identity string          `json:"identity,omitempty"` // empty if it was written to a file
 	ID       identity.NodeID `json:"id"`
 }
 
 func (a *app) identityNewCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "new",
-		Short: "Generate an identity for a host, and print it with its NodeID",
-		Long: "new prints a new identity and its NodeID. It needs no agent, and changes nothing. Give the output to one host, in " +
+		Use:   "new [FILE]",
+		Short: "Generate an identity for a host, and print it or write it to a new file",
+		Long: "new prints a new identity and its NodeID. With FILE, it writes both to that new file, with mode 0600, and prints " +
+			"only the NodeID. It needs no agent. Give the identity to one host, in " +
 			"the file that node.identity_file names or in $" + configs.IdentityVariable + ". That host takes the identity whenever " +
 			"its state directory has none, so it is the same member after a reinstall. You can add the NodeID to allow and " +
 			"cluster.admins before the host exists.\n\n" +
 			"Anyone with the identity and the cluster secret can act as that host, so treat it like a password.",
-		Args: cobra.NoArgs,
+		Args: cobra.MaximumNArgs(1),
 	}
 	asJSON := jsonFlag(c)
 
-	c.RunE = func(*cobra.Command, []string) error {
+	c.RunE = func(_ *cobra.Command, args []string) error {
 		id, err := identity.Generate()
 		if err != nil {
 			return err
 		}
-		if *asJSON {
-			return a.printJSON(identityAnswer{API: client.Version, Identity: id.Text(), ID: id.ID()})
-		}
 
 		// The NodeID is in a comment, so that the whole output is a valid identity.
-		_, err = fmt.Fprintf(a.out, "# NodeID %s\n%s\n", id.ID(), naming.Printable(id.Text()))
+		answer := identityAnswer{API: client.Version, Identity: id.Text(), ID: id.ID()}
+		text := fmt.Sprintf("# NodeID %s\n%s\n", id.ID(), id.Text())
+		if len(args) == 1 {
+			if err := identity.CreateFile(args[0], []byte(text)); err != nil {
+				return err
+			}
+			answer.Identity, text = "", fmt.Sprintf("NodeID %s\n", id.ID())
+		}
+
+		if *asJSON {
+			return a.printJSON(answer)
+		}
+		_, err = fmt.Fprint(a.out, text)
 		return err
 	}
 	return c
