@@ -19,6 +19,8 @@ func (a *app) joinCommand() *cobra.Command {
 			"To join with the cluster secret instead, pass any member's address (HOST) or its mesh.websocket URL. join reads the " +
 			"secret from --secret-file or $" + setup.SecretVariable + ", or prompts for it. If this host is already in the cluster, " +
 			"HOST is added to its join addresses.\n\n" +
+			"If this host can reach no member, as on a cloud server, pass only --secret-file. Then run \"serialspan join HOST\" on a " +
+			"member, with this host's address.\n\n" +
 			"A host that reaches no member also stores a newer secret of its own cluster, and restarts its agent. A host in " +
 			"cluster.admins does not take that secret from an invitation, so use --secret-file there.\n\n" +
 			"If this host is in a different cluster, it leaves that cluster, asking first if there are other members. A running " +
@@ -34,6 +36,7 @@ func (a *app) joinCommand() *cobra.Command {
 
 	c.RunE = func(c *cobra.Command, args []string) error {
 		join.Config = *config
+		join.HasTarget = len(args) > 0
 		join.Named = c.Flags().Changed("name")
 		return setup.Join(c.Context(), strings.Join(args, " "), join)
 	}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -18,13 +19,11 @@ import (
 	"unicode"
 
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/hostnet"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/roster"
 	"github.com/serialspan/serialspan/mesh/system"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -43,6 +42,7 @@ type JoinConfig struct {
 	Via        string // optional HOST[:PORT] or WebSocket URL of the inviting member
 	Leave      bool   // leave the current cluster without asking
 	Named      bool   // the user set Name explicitly
+	HasTarget  bool   // the user gave an invitation or an address, even an empty one
 }
 
 // joining holds the state of one run of "join".
@@ -57,14 +57,15 @@ type joining struct {
 }
 
 // Join adds this host to a cluster. to is an invitation token or the address of a member. If it is
-// empty, Join asks for a token.
+// empty, Join asks for a token. With a secret file, however, it then waits for a member to contact this host.
 func Join(ctx context.Context, to string, config JoinConfig) error {
 	j := joining{setup: &setup{config.Config}, secretFrom: config.SecretFrom, leave: config.Leave, hasNameFlag: config.Named}
 	if err := j.check("join"); err != nil {
 		return err
 	}
 
-	if to == "" {
+	hasOnlySecret := !config.HasTarget && config.SecretFrom != "" && config.Via == ""
+	if to == "" && !hasOnlySecret {
 		var err error
 		if to, err = terminal.Ask(ctx, j.In, j.Err, "paste the invitation that \"serialspan invite\" printed on a host in the cluster: "); err != nil {
 			return fmt.Errorf("read invitation: %w", err)
@@ -102,7 +103,11 @@ func Join(ctx context.Context, to string, config JoinConfig) error {
 		return j.joinWithExistingConfig(ctx, secret, address)
 	}
 
-	if err := j.write(secret, []string{address}); err != nil {
+	var addresses []string
+	if address != "" {
+		addresses = []string{address}
+	}
+	if err := j.write(secret, addresses); err != nil {
 		return err
 	}
 	j.removeResponseFile()
@@ -111,12 +116,42 @@ func Join(ctx context.Context, to string, config JoinConfig) error {
   configuration  %s
   secret         %s (%s)
 `, j.Name, naming.Printable(j.configFile()), naming.Printable(j.secretFile()), secret.Fingerprint())
-	if err := j.run(ctx, othersSeen()); err != nil {
+	if err := j.run(ctx, readyAfterJoin(address)); err != nil {
 		return err
 	}
 
 	j.mentionWebUI()
+	j.mentionFirstContact(address)
 	return nil
+}
+
+// mentionFirstContact says how a member finds this host, if join was given no address.
+func (j *joining) mentionFirstContact(address string) {
+	if address != "" {
+		return
+	}
+	fmt.Fprintf(j.Out, "\nto connect this host, allow incoming UDP port %d in its firewalls, and run this on a member:\n\n"+
+		"  sudo serialspan join %s\n", j.listenPort(), j.ownAddress())
+}
+
+// listenPort returns the UDP port of this host's agent.
+func (j *joining) listenPort() uint16 {
+	config, _ := configs.Load(j.configFile()) // after an error, the default applies
+	_, text, _ := net.SplitHostPort(config.Mesh.Listen)
+	port, _ := strconv.ParseUint(text, 10, 16)
+	return cmp.Or(uint16(port), configs.DefaultPort)
+}
+
+// ownAddress returns this host's public address as an argument for join, or a placeholder if it is not known.
+func (j *joining) ownAddress() string {
+	host := "PUBLIC_ADDRESS_OF_THIS_HOST"
+	if own := publicAddress(hostnet.Addresses()); own.IsValid() {
+		host = own.String()
+	}
+	if port := j.listenPort(); port != configs.DefaultPort {
+		return fmt.Sprintf("%s:%d", host, port)
+	}
+	return host
 }
 
 // setVia validates the value of --via, and stores it in viaURL or viaHost.
@@ -136,9 +171,14 @@ func (j *joining) setVia(via string) error {
 	return nil
 }
 
-// secretAndAddress returns the cluster secret and the address of a member. to is an invitation token or a
-// member's address. The secret is zero if this host keeps its secret and only adds a join address.
+// secretAndAddress returns the cluster secret and the address of a member. to is an invitation token, a
+// member's address, or empty. The secret is zero if this host keeps its secret and only adds a join address.
 func (j *joining) secretAndAddress(ctx context.Context, to string) (secret identity.Secret, address string, err error) {
+	if to == "" {
+		secret, err = j.readSecret(ctx)
+		return secret, "", err
+	}
+
 	i, err := identity.ParseInvitation(to)
 	if whole, cutErr := identity.ParseInvitation("ssi1" + to); cutErr == nil {
 		// The user copied the invitation without its prefix.
@@ -176,7 +216,7 @@ func (j *joining) secretAndAddress(ctx context.Context, to string) (secret ident
 		j.Note("%s is on a different private network. If this host can't reach it, use that host's cloud, port forward or VPN address", ip)
 	}
 
-	if _, err := os.Lstat(j.configFile()); err == nil && j.secretFrom == "" && os.Getenv(SecretVariable) == "" {
+	if j.hasSecret() && j.secretFrom == "" && os.Getenv(SecretVariable) == "" {
 		return secret, address, nil
 	}
 	if j.secretFrom == "" && terminal.Is(j.In) {
@@ -185,6 +225,20 @@ func (j *joining) secretAndAddress(ctx context.Context, to string) (secret ident
 	}
 	secret, err = j.readSecret(ctx)
 	return secret, address, err
+}
+
+// hasSecret reports whether this host has a configuration and its secret file. It also does if the configuration is
+// invalid, so that the user sees that error before any prompt.
+func (j *joining) hasSecret() bool {
+	if _, err := os.Lstat(j.configFile()); err != nil {
+		return false
+	}
+	config, err := configs.Load(j.configFile())
+	if err != nil {
+		return true
+	}
+	_, err = os.Stat(config.Cluster.SecretFile)
+	return !errors.Is(err, fs.ErrNotExist)
 }
 
 // hasExtraLetter reports whether a letter or a digit follows the invitation in text, with no space
@@ -275,8 +329,10 @@ func (j *joining) unreachable(addrs []netip.AddrPort, cause error) error {
 	}
 	return client.Errorf(client.Away, "", "join: no response from %s. %s "+
 		"Open the UDP port in the firewall there, or set mesh.websocket there if only HTTPS gets through. "+
-		"If only this host is reachable, run init and invite here, and join there. "+
-		"A token expires after 15 minutes, or when its agent restarts", tried, via)
+		"A token expires after 15 minutes, or when its agent restarts. "+
+		"If only this host is reachable, as a cloud server is, let a member contact it instead: "+
+		"save the output of \"sudo serialspan secret show\" from a member in a file here, with mode 0600, "+
+		"and run \"sudo serialspan join --secret-file FILE\", which prints the last step", tried, via)
 }
 
 // isLocalAgent reports whether this host's own agent listens on address.
@@ -292,6 +348,14 @@ func (j *joining) isLocalAgent(ctx context.Context, address string) bool {
 	}
 	listen, err := netip.ParseAddrPort(status.Listen)
 	return err == nil && listen.Port() == to.Port()
+}
+
+// readyAfterJoin is like othersSeen, but does not wait for other members if there is no address to find them.
+func readyAfterJoin(address string) func(client.StatusAnswer) bool {
+	if address == "" {
+		return func(client.StatusAnswer) bool { return true }
+	}
+	return othersSeen()
 }
 
 // devicesDelay is how long to wait for devices after the first other member was seen.
@@ -380,171 +444,3 @@ func (j *joining) exchangeOnce(ctx context.Context, i identity.Invitation) (secr
 
 // removeResponseFile deletes the stored response, which contains the cluster secret.
 func (j *joining) removeResponseFile() { os.Remove(j.responseFile()) }
-
-// These files of the state directory list the members of a cluster, and its forgotten and removed members.
-const (
-	membersFile   = "members"
-	forgottenFile = "forgotten"
-	distantFile   = "distant"
-	dormantFile   = "dormant"
-	removedFile   = "removed"
-)
-
-// joinWithExistingConfig runs "join" on a host that already has a configuration. The host either moves to a
-// different cluster, or rejoins its current cluster.
-func (j *joining) joinWithExistingConfig(ctx context.Context, secret identity.Secret, address string) error {
-	config, err := configs.Load(j.configFile())
-	if err != nil {
-		return err
-	}
-	current, err := cluster.NewestSecret(config.Cluster.SecretFile, config.Node.StateDir)
-	if err != nil {
-		return err
-	}
-
-	if err := j.keepEnvironmentIdentity(); err != nil {
-		return err
-	}
-
-	previous := previousSecret(config)
-	agent := findLocalAgent(ctx, config, current, previous)
-	if err := ctx.Err(); err != nil { // the agent may be running, although it has not responded
-		return err
-	}
-
-	// An earlier join may have replaced the secret without restarting the agent.
-	isAgentInPreviousCluster := agent.status.Cluster == previous.Fingerprint() && previous.Cluster != current.Cluster
-	changesCluster := secret != (identity.Secret{}) && secret.Cluster != current.Cluster
-	if !changesCluster {
-		if j.isLocalAgent(ctx, address) {
-			j.removeResponseFile()
-			return client.Errorf(client.Refused, "run \"serialspan invite\" again, then run the printed command on the other host",
-				"join: %s is this host itself, which is already in the cluster", address)
-		}
-		r := rejoining{joining: j, config: config, agent: agent, stored: current, offered: secret, address: address}
-		if !isAgentInPreviousCluster {
-			return r.rejoin(ctx)
-		}
-		if r.isOfferNewerThanStored() { // the members that the agent reaches belong to the previous cluster
-			return r.useOfferedSecret(ctx)
-		}
-	}
-
-	agentSeesNoOthers := len(agent.status.Nodes) <= 1
-	isAlone := len(config.Cluster.Join) == 0 && knownMembers(config, current) == 0 && agentSeesNoOthers
-	if changesCluster && !isAlone && !j.leave {
-		if err := j.askToLeave(ctx, current); err != nil {
-			return err
-		}
-	}
-
-	if err := j.addJoinAddress(config, address); err != nil {
-		return fmt.Errorf("%w; add %q to cluster.join, then run the same command again", err, address)
-	}
-	if changesCluster {
-		if err := identity.ReplaceSecretFile(config.Cluster.SecretFile, secret); err != nil {
-			return err
-		}
-		current = secret
-	}
-	j.removeResponseFile()
-
-	j.noteKeptName(config)
-	fmt.Fprintf(j.Out, "this host has left its previous cluster and joined the new cluster as %q\n", config.Node.Name)
-	if old := slices.DeleteFunc(config.Cluster.Join, func(a string) bool { return a == address }); len(old) > 0 {
-		j.Note("%s: remove the previous cluster's addresses: %s", config.Place("cluster.join"), strings.Join(old, ", "))
-	}
-
-	seen := othersSeen()
-	return j.startOrRestart(ctx, agent, func(s client.StatusAnswer) bool { return s.Cluster == current.Fingerprint() && seen(s) })
-}
-
-// addJoinAddress adds an address to cluster.join in the configuration file, unless it is already there.
-func (j *joining) addJoinAddress(config configs.Config, address string) error {
-	if slices.Contains(config.Cluster.Join, address) {
-		return nil
-	}
-	return configs.Insert(j.configFile(), configs.Items{Key: "cluster.join", Text: "- " + strconv.Quote(address)})
-}
-
-// noteKeptName tells the user if --name has no effect.
-func (j *joining) noteKeptName(config configs.Config) {
-	if j.hasNameFlag && j.Name != config.Node.Name {
-		j.Note("this host keeps its name %q; to change that, edit node.name in %s and restart the agent", config.Node.Name, j.configFile())
-	}
-}
-
-// startOrRestart restarts a running agent, or offers to start the service. If an agent then runs, it prints the
-// status once isReady returns true.
-func (j *joining) startOrRestart(ctx context.Context, agent *localAgent, isReady func(client.StatusAnswer) bool) error {
-	if !agent.isRunning {
-		return j.run(ctx, isReady)
-	}
-	if err := RestartAgent(ctx, agent.client); err != nil {
-		return err
-	}
-	return j.show(ctx, agent.client, isReady)
-}
-
-// askToLeave asks the user whether this host should leave its cluster. It returns nil only if the user agrees.
-func (j *joining) askToLeave(ctx context.Context, current identity.Secret) error {
-	if !terminal.Is(j.In) {
-		return client.Errorf(client.Exists, "add --leave to leave it; the same invitation or secret still works here",
-			"join: this host is in a different cluster, %s", current.Fingerprint())
-	}
-	if yes, err := j.Confirm(ctx, "this host is in a different cluster, "+current.Fingerprint()+". Leave it? [y/N] ", false); err != nil || !yes {
-		return cmp.Or(err, error(client.Errorf(client.Exists, "the same invitation or secret still works here", "join: nothing was changed")))
-	}
-	return nil
-}
-
-// previousSecret returns the secret that the secret file had before its last change, or the zero
-// value if there is none.
-func previousSecret(config configs.Config) identity.Secret {
-	path, err := filepath.EvalSymlinks(config.Cluster.SecretFile)
-	if err != nil {
-		return identity.Secret{}
-	}
-	secret, _ := identity.ReadSecretFile(path + identity.PreviousSuffix)
-	return secret
-}
-
-// knownMembers returns how many other members of the secret's cluster the state directory lists.
-// It returns -1 if the list belongs to another cluster or cannot be read.
-func knownMembers(config configs.Config, secret identity.Secret) int {
-	for _, file := range []string{membersFile, dormantFile} {
-		if n := countRecords(filepath.Join(config.Node.StateDir, file), secret); n != 0 {
-			return n
-		}
-	}
-	return countRecords(filepath.Join(config.Node.StateDir, forgottenFile), secret)
-}
-
-// countRecords is like knownMembers, but reads a single file.
-func countRecords(path string, secret identity.Secret) int {
-	data, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return 0
-	}
-	if err != nil {
-		return -1
-	}
-	records, err := roster.Unmarshal(secret.Cluster, data)
-	if err != nil {
-		return -1
-	}
-	return len(records)
-}
-
-// ForgetLeftCluster removes the member lists of a cluster that this host has left. The agent would
-// report them as damaged, since their signatures are for that cluster.
-func ForgetLeftCluster(config configs.Config) {
-	now, err := identity.ReadSecretFile(config.Cluster.SecretFile)
-	if left := previousSecret(config); err == nil && left.Cluster != now.Cluster && knownMembers(config, left) > 0 {
-		os.Remove(filepath.Join(config.Node.StateDir, removedFile))
-		os.Remove(filepath.Join(config.Node.StateDir, membersFile))
-		os.Remove(filepath.Join(config.Node.StateDir, forgottenFile))
-		os.Remove(filepath.Join(config.Node.StateDir, distantFile))
-		os.Remove(filepath.Join(config.Node.StateDir, dormantFile))
-	}
-}

@@ -28,7 +28,7 @@ type rejoining struct {
 	agent   *localAgent
 	stored  identity.Secret // the newest secret on this host's disk
 	offered identity.Secret // the secret that join was given; zero if it was given only an address
-	address string
+	address string          // empty if join was given only a secret
 }
 
 func (r *rejoining) rejoin(ctx context.Context) error {
@@ -70,16 +70,27 @@ func (r *rejoining) keepSecret(ctx context.Context) error {
 	}
 	r.removeResponseFile()
 
-	if !slices.Contains(r.config.Cluster.Join, r.address) { // the member at a new address may still accept the secret
+	isNewAddress := r.address != "" && !slices.Contains(r.config.Cluster.Join, r.address)
+	if isNewAddress { // the member there may still accept the secret
 		r.agent.awaitAdmission(ctx)
 	}
 	if r.agent.isLockedOut() {
-		return client.Errorf(client.Refused, nextOutdated,
-			"join: %s is in cluster.join, but this host's secret is outdated, and join was not given a newer one", naming.Printable(r.address))
+		cause := "this host's secret is outdated, and join was not given a newer one"
+		if r.address != "" {
+			cause = naming.Printable(r.address) + " is in cluster.join, but " + cause
+		}
+		return client.Errorf(client.Refused, nextOutdated, "join: %s", cause)
 	}
 
 	r.noteKeptName(r.config)
-	fmt.Fprintf(r.Out, "this host now joins through %s too; a running agent will try it immediately\n", naming.Printable(r.address))
+	if r.address != "" {
+		fmt.Fprintf(r.Out, "this host now joins through %s too; a running agent will try it immediately\n", naming.Printable(r.address))
+	} else {
+		fmt.Fprintln(r.Out, "this host is already in that cluster")
+	}
+	if !r.agent.reachesMembers() {
+		r.mentionFirstContact(r.address)
+	}
 
 	switch {
 	case r.isOfferNewer():
@@ -112,7 +123,11 @@ func (r *rejoining) useOfferedSecret(ctx context.Context) error {
 		}
 	}
 	r.noteKeptName(r.config)
-	fmt.Fprintf(r.Out, "this host now has the newer cluster secret (key %d), and joins through %s\n", r.offered.KeyNumber, naming.Printable(r.address))
+	result := fmt.Sprintf("this host now has the newer cluster secret (key %d)", r.offered.KeyNumber)
+	if r.address != "" {
+		result += ", and joins through " + naming.Printable(r.address)
+	}
+	fmt.Fprintln(r.Out, result)
 
 	if err := r.startWithOfferedSecret(ctx); err != nil {
 		return err

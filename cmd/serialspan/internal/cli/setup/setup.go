@@ -198,11 +198,18 @@ func (s *setup) show(ctx context.Context, agent *client.Client, isReady func(cli
 	return p.Write(s.Out, io.Discard)
 }
 
-// hasPublicAddress reports whether hosts in other networks can reach this host. IPv6
+// publicAddress returns an address at which hosts in other networks can reach this host, or the zero value. IPv6
 // addresses don't count, since home routers block connections to them from outside.
-func hasPublicAddress(own []netip.Prefix) bool {
-	return slices.ContainsFunc(own, func(p netip.Prefix) bool { return p.Addr().Is4() && mesh.IsPublic(p.Addr()) })
+func publicAddress(own []netip.Prefix) netip.Addr {
+	for _, p := range own {
+		if p.Addr().Is4() && mesh.IsPublic(p.Addr()) {
+			return p.Addr()
+		}
+	}
+	return netip.Addr{}
 }
+
+func hasPublicAddress(own []netip.Prefix) bool { return publicAddress(own).IsValid() }
 
 // isInOtherPrivateNetwork reports whether to is a private address outside all of this host's networks.
 func isInOtherPrivateNetwork(to netip.Addr, own []netip.Prefix) bool {
