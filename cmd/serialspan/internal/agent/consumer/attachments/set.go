@@ -199,6 +199,10 @@ func (s *Set) create(w *wantedAttachment) error {
 			"attach %q at %s: %v, for %s", spec.Device, spec.Where(), attach.ErrPlaceTaken, other.source())
 	}
 	status, err := s.attacher.Attach(spec, by)
+	if other := s.holderOfPort(w, err); other != nil {
+		return client.Errorf(client.Failed, "choose a different port, or remove that attachment: serialspan detach "+naming.ShellWord(other.id),
+			"attach %q at %s: the attachment at %s already uses this port, for %s", spec.Device, spec.Where(), other.spec.Where(), other.source())
+	}
 	if err != nil {
 		return err
 	}
