@@ -44,5 +44,5 @@ func (a *app) doctorCommand() *cobra.Command {
 
 func (a *app) doctorConfig() doctor.Config {
 	hasSocket := a.socket != "" || os.Getenv(client.SocketVariable) != ""
-	return doctor.Config{Agent: a.client(), File: a.configPath, HasSocket: hasSocket, Version: versionText(), Built: built}
+	return doctor.Config{Agent: a.client(), File: a.configPath, HasSocket: hasSocket, Version: versionText(), Release: version(), Built: built}
 }

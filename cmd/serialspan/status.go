@@ -8,6 +8,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/service"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
 )
 
@@ -15,7 +16,11 @@ func (a *app) statusCommand() *cobra.Command {
 	var verbose *bool
 	c := listing[client.StatusAnswer]{
 		use: "status", short: "Show hosts, their devices, who is using them, and any problems", list: client.ListStatus,
-		get: func(ctx context.Context, c *client.Client) (client.StatusAnswer, error) { return c.StatusAnswer(ctx) },
+		get: func(ctx context.Context, c *client.Client) (client.StatusAnswer, error) {
+			s, err := c.StatusAnswer(ctx)
+			s.Notes = append(s.Notes, service.OutdatedNotes(c.Socket(), s.Version, version())...)
+			return s, err
+		},
 		print: func(p *output.Page, s client.StatusAnswer) {
 			if *verbose {
 				view.Agent(p, s.Status)

@@ -101,6 +101,10 @@ const (
 	// Next: Check the log driver, or the disk that holds the log. If the log's reader has exited, restart the agent.
 	NoteLogDropped Code = "note-log-dropped"
 
+	// A newer version is installed than the service runs. Only the commands `status` and `doctor` report this.
+	// Next: Run the command that the note names, which [restarts the agent](../outages.md#agent-restarts).
+	NoteAgentOutdated Code = "note-agent-outdated"
+
 	// `opened.json` cannot hold any more device names.
 	// Next: Stop the agent, and remove unused names from that file in the state directory.
 	StateNamesFull Code = "state-names-full"
@@ -319,7 +323,7 @@ const (
 	RuleOverridden Code = "rule-overridden"
 
 	// An option given to `publish` conflicts with the configuration.
-	// Next: Change the rule, or `unpublish` the port, which clears all its options and its history.
+	// Next: Change the rule, or remove the option with `serialspan publish NAME --clear KEY`.
 	RuleContradicted Code = "rule-contradicted"
 
 	// A rule does not produce a valid device name.

@@ -13,6 +13,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/health/problems"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/poll"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/service"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -35,6 +36,7 @@ type Config struct {
 	File      string         // path of the configuration file; if empty, the default paths are searched
 	HasSocket bool           // the user specified the agent's socket, so a missing configuration is not an error
 	Version   string         // this program's version, for the bug report
+	Release   string         // this program's release number, to compare with the agent's
 	Built     string         // build date in RFC 3339; if empty, it comes from Go's build information
 }
 
@@ -116,6 +118,7 @@ func gatherFacts(ctx context.Context, c Config) facts {
 	}
 
 	p.status = status.Status
+	p.status.Notes = append(p.status.Notes, service.OutdatedNotes(agent.Socket(), status.Version, c.Release)...)
 	p.nodes = status.Nodes
 	p.devices = status.Devices
 	p.ports = status.Ports
