@@ -9,8 +9,11 @@ import (
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
+	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/mesh/system"
 )
 
 // group is a titled section of commands in the help. The commands are in the order in which users need them.
@@ -23,7 +26,7 @@ type group struct {
 func (a *app) printHelp(c *cobra.Command, groups []group) {
 	p := output.NewPage(a.out)
 	p.Columns = min(cmp.Or(p.Columns, output.TextColumns), output.TextColumns)
-	for paragraph := range strings.SplitSeq(strings.TrimSpace(cmp.Or(c.Long, c.Short)), "\n\n") {
+	for paragraph := range strings.SplitSeq(strings.Trim(cmp.Or(c.Long, c.Short), "\n"), "\n\n") {
 		addParagraph(p, paragraph)
 		fmt.Fprintln(&p.Out)
 	}
@@ -127,6 +130,9 @@ func withCommandSuggestion(err error) error {
 		"leave":     `see "Remove a host" in the manual (cluster.md)`,
 		"uninstall": `see "Uninstall" in the manual (install.md)`,
 		"rename":    "to rename a device, run on its host: serialspan publish NAME --name NEW",
+		"list":      `"serialspan devices" lists the cluster's devices, "serialspan nodes" its hosts, and "serialspan ports" this host's ports`,
+		"start":     startAdvice(),
+		"remove":    `"serialspan nodes remove HOST" removes a host, "serialspan unpublish NAME" a device, and "serialspan detach NAME" an attachment`,
 	}
 	text, similar, hasSimilar := strings.Cut(err.Error(), "\n\nDid you mean this?\n")
 	for word, step := range steps {
@@ -138,6 +144,34 @@ func withCommandSuggestion(err error) error {
 		return errors.New(text + "; did you mean " + strings.Join(strings.Fields(similar), " or ") + "?")
 	}
 	return err
+}
+
+// startAdvice says how to start this host's agent.
+func startAdvice() string {
+	if service, isInstalled := client.FindService(client.DefaultSocket()); isInstalled {
+		return "to start the agent, run as " + system.Admin + ": " + service.Start
+	}
+	return `"serialspan agent" runs the agent in this terminal, and "serialspan service install" makes it a service`
+}
+
+// withFlagSuggestion adds advice to the error for an unknown flag that is a common guess. It returns other errors
+// unchanged.
+func withFlagSuggestion(c *cobra.Command, err error) error {
+	unknown, ok := errors.AsType[*pflag.NotExistError](err)
+	if !ok {
+		return err
+	}
+
+	step := map[string]string{
+		"publish --baud":   "set the baud rate with --line, as in --line 9600, or with the format, as in --line 9600e71",
+		"publish --modbus": `for a Modbus bus, use --protocol modbus; "serialspan attach NAME --modbus ADDRESS" then offers it as Modbus TCP`,
+		"publish --allow":  `only the configuration restricts access: add allow to the port's rule, which "serialspan ports" prints after publish`,
+		"invite --via":     `run invite without it, and add --via HOST[:PORT] to the "serialspan join" command on the other host`,
+	}[c.Name()+" --"+unknown.GetSpecifiedName()]
+	if step == "" {
+		return err
+	}
+	return fmt.Errorf("%w; %s", err, step)
 }
 
 // addExamples sets the examples of c and its subcommands. The help and the reference show them.
@@ -168,10 +202,10 @@ func examplesOf(command string) []string {
 		"detach":       {"shed-zwave", "127.0.0.1:6639"},
 		"events":       {"--since 03:00", "garage-zwave --since 2d"},
 		"history":      {"lab-esp32 --since 10m", "lab-esp32 --text --since yesterday"},
-		"identity new": {"--json"},
+		"identity new": {"shed.identity", "--json"},
 		"import":       {"/etc/ser2net.conf", "--write"},
 		"init":         {"--name cloud --start"},
-		"join":         {"cloud.example.net --secret-file cluster.secret --start"},
+		"join":         {"cloud.example.net --secret-file cluster.secret --start", "--secret-file cluster.secret"},
 		"monitor":      {"generator --hex", "shed-zwave --capture zwave.pcap"},
 		"nodes remove": {"shed"},
 		"ping":         {"shed --count 10"},
@@ -179,6 +213,7 @@ func examplesOf(command string) []string {
 			"ttyUSB0 --name boiler --line 9600e71",
 			"ttyUSB1 --name generator --line 9600n81 --protocol modbus",
 			"ttyUSB2 --name switch --history 1MB --keep-history",
+			"generator --clear hold",
 			"tcp://192.168.1.23:23 --name zwave --kind zwave",
 			"modbus://192.168.1.40:502 --name inverter",
 		},

@@ -113,7 +113,10 @@ func (a *app) root() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "serialspan",
 		Short: "Use serial devices by name from any host in the cluster",
-		Long: "serialspan shares serial devices between hosts. Publish a device on one host, then open it by name on any other.\n\n" +
+		Long: "  shed$   sudo serialspan publish ttyUSB0 --name boiler --line 9600n81\n" +
+			"  server$ sudo serialspan attach boiler\n" +
+			"  server$ picocom -b 9600 /dev/serialspan/boiler\n\n" +
+			"serialspan shares serial devices between hosts. Publish a device on one host, then open it by name on any other.\n\n" +
 			"Run \"serialspan ui\" for a link to the web UI.\n\n" +
 			"Exit codes: 0 success, 1 failure, 2 usage error, 3 not found, 4 busy or refused, 5 agent not running.",
 		Version:          versionText(),
@@ -130,7 +133,9 @@ func (a *app) root() *cobra.Command {
 	root.PersistentFlags().StringVar(&a.socket, "socket", "", "the agent's control `socket` (default: from the configuration)")
 
 	groups := []group{
-		{"Set up", []*cobra.Command{a.initCommand(), a.inviteCommand(), a.joinCommand(), a.importCommand(), a.demoCommand()}},
+		{"Set up", []*cobra.Command{
+			a.initCommand(), a.inviteCommand(), a.joinCommand(), a.serviceCommand(), a.agentCommand(), a.importCommand(), a.demoCommand(),
+		}},
 		{"Show", []*cobra.Command{
 			a.statusCommand(), a.uiCommand(), a.devicesCommand(), a.portsCommand(), a.attachmentsCommand(), a.sessionsCommand(),
 			a.nodesCommand(), a.eventsCommand(), a.historyCommand(), a.resolveCommand(), a.pingCommand(),
@@ -142,7 +147,7 @@ func (a *app) root() *cobra.Command {
 		{"Publish devices", []*cobra.Command{a.publishCommand(), a.unpublishCommand()}},
 		{"Maintain", []*cobra.Command{
 			a.doctorCommand(), a.bugreportCommand(), a.configCommand(), a.secretCommand(), a.identityCommand(), a.separateCommand(),
-			a.agentCommand(), a.serviceCommand(), a.keepCommand(), a.versionCommand(),
+			a.keepCommand(), a.versionCommand(),
 		}},
 	}
 	for _, g := range groups {
@@ -150,6 +155,7 @@ func (a *app) root() *cobra.Command {
 	}
 
 	addExamples(root)
+	root.SetFlagErrorFunc(withFlagSuggestion)
 	root.SetHelpFunc(func(c *cobra.Command, _ []string) { a.printHelp(c, groups) })
 	return root
 }
