@@ -76,6 +76,8 @@ type PortChanges struct {
 	// InheritedValues lists what the port got with its name, as "key: value" pairs separated by ", ". Agents up
 	// to version 0.9.0 omit it.
 	InheritedValues string `json:"inherited_values,omitempty"`
+	// ClearedValue is the value that PublishRequest.Clear has removed. It is empty if no command had set that option.
+	ClearedValue string `json:"cleared_value,omitempty"`
 }
 
 // The values of SerialPort.By, other than the location of a rule.
@@ -110,6 +112,10 @@ type PublishRequest struct {
 	MaxStale MaxStale `json:"max_stale,omitempty"`
 	// MaxStaleToDevice corresponds to the rule key max_stale_to_device. Agents up to version 0.9.0 reject it, unless it is zero.
 	MaxStaleToDevice MaxStale `json:"max_stale_to_device,omitempty"`
+
+	// Clear is the rule key of an option that an earlier request has set, and this one removes. Agents up to version
+	// 0.9.0 reject it, unless it is empty.
+	Clear string `json:"clear,omitempty"`
 }
 
 // Choice converts r to a profile.Choice whose Match is empty.
@@ -130,5 +136,31 @@ func (r PublishRequest) Check() error {
 		flag := strings.ReplaceAll(all[0].Object, "_", "-")
 		return Errorf(Invalid, all[0].Next, "publish %s: --%s: %s", r.Port, flag, all[0].Cause)
 	}
+	return r.checkClear()
+}
+
+func (r PublishRequest) checkClear() error {
+	rest, isOption := r.Choice().Without(r.Clear)
+	switch {
+	case r.Clear == "":
+		return nil
+	case r.Clear == "name":
+		return Errorf(Invalid, "to rename it, use --name", "publish %s: --clear: a device needs a name", r.Port)
+	case !isOption:
+		return Errorf(Invalid, "use one of "+strings.Join(clearableKeys(), ", "), "publish %s: --clear: %q is not an option of publish", r.Port, r.Clear)
+	case rest != r.Choice():
+		return Errorf(Invalid, "omit one of the two flags", "publish %s: --clear: this command also sets %s", r.Port, r.Clear)
+	case r.Name != "":
+		return Errorf(Invalid, "use two commands", "publish %s: --clear cannot be combined with --name", r.Port)
+	}
 	return nil
+}
+
+func clearableKeys() (keys []string) {
+	for _, s := range (profile.Rule{}).Settings() {
+		if _, ok := (profile.Choice{}).Without(s.Key); ok {
+			keys = append(keys, s.Key)
+		}
+	}
+	return keys
 }

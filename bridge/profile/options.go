@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
@@ -57,6 +58,39 @@ func (o Options) over(r Rule) Rule {
 	r.MaxStale = cmp.Or(o.MaxStale, r.MaxStale)
 	r.MaxStaleToDevice = cmp.Or(o.MaxStaleToDevice, r.MaxStaleToDevice)
 	return r
+}
+
+// Without returns o without the setting that has a key of Rule.Settings. ok is false for any other key, and for name.
+func (o Choice) Without(key string) (_ Choice, ok bool) {
+	switch key {
+	case "kind":
+		o.Kind = ""
+	case "profile":
+		o.Options.Profile = ""
+	case "line":
+		o.Line = line.Settings{}
+	case "protocol":
+		o.Options.Protocol = ""
+	case "busy":
+		o.Options.Busy = ""
+	case "hold":
+		o.Options.Hold = 0
+	case "history":
+		o.Options.History = 0
+	case "keep_history":
+		o.Options.KeepHistory = false
+	case "expect":
+		o.Options.Expect = 0
+	case "standby":
+		o.Options.Standby = false
+	case "max_stale":
+		o.Options.MaxStale = 0
+	case "max_stale_to_device":
+		o.Options.MaxStaleToDevice = 0
+	default:
+		return o, false
+	}
+	return o, true
 }
 
 // Setting is a key of a rule and its value, as written in the configuration. An empty Value means that

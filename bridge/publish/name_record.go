@@ -95,7 +95,7 @@ type nameRecords struct {
 	// keepsID says that the records are saved even if there are none, so that the next start is not taken for the first.
 	keepsID bool
 	// commands holds the options of each publish command until its port has a name.
-	commands []profile.Choice
+	commands []command
 	lastID   int // inventory.lastID at the end of the previous inventory.wanted
 }
 
@@ -285,9 +285,9 @@ func (m *nameRecords) update(v *inventory) {
 // updateHeld updates the record of a name that a stick has.
 func (m *nameRecords) updateHeld(v *inventory, r *nameRecord, edit ruleEdit) {
 	s := r.holder
-	var command profile.Choice
-	if at := slices.IndexFunc(m.commands, func(o profile.Choice) bool { return o.Match.Matches(s.Candidate) }); at >= 0 {
-		command = m.commands[at]
+	var given command
+	if at := slices.IndexFunc(m.commands, func(o command) bool { return o.Match.Matches(s.Candidate) }); at >= 0 {
+		given = m.commands[at]
 		m.commands = slices.Delete(m.commands, at, at+1)
 		r.IsUsed = true
 		r.IsRenumbered = false
@@ -299,22 +299,23 @@ func (m *nameRecords) updateHeld(v *inventory, r *nameRecord, edit ruleEdit) {
 		r.Options = v.optionsOf(s)
 	}
 	r.restrictions = v.restrictions.of(s.Candidate)
-	r.check(v, command, edit)
+	r.check(v, given, edit)
 }
 
 // addCommand records the options that a publish command has named for the port of its Match.
-func (m *nameRecords) addCommand(command profile.Choice) {
-	if at := slices.IndexFunc(m.commands, func(o profile.Choice) bool { return o.Match == command.Match }); at >= 0 {
-		m.commands[at] = command.Or(m.commands[at])
+func (m *nameRecords) addCommand(given command) {
+	if at := slices.IndexFunc(m.commands, func(o command) bool { return o.Match == given.Match }); at >= 0 {
+		earlier := m.commands[at]
+		m.commands[at] = command{Choice: given.over(earlier.Choice), cleared: append(earlier.cleared, given.cleared...)}
 		return
 	}
-	m.commands = append(m.commands, command)
+	m.commands = append(m.commands, given)
 }
 
 // unpublish discards the options and the expected settings of a stick's name. The restrictions stay,
 // because only the configuration can lift them.
 func (m *nameRecords) unpublish(s *stick) {
-	m.commands = slices.DeleteFunc(m.commands, func(o profile.Choice) bool { return o.Match.Matches(s.Candidate) })
+	m.commands = slices.DeleteFunc(m.commands, func(o command) bool { return o.Match.Matches(s.Candidate) })
 	if r := m.byName[s.Name]; r != nil {
 		r.Options, r.Expected = profile.Choice{}, expectation{}
 	}

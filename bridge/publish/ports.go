@@ -135,23 +135,24 @@ func (p *Publisher) Publish(ctx context.Context, port string, choice profile.Cho
 	if err := p.refuseLoop(ctx, port); err != nil {
 		return client.SerialPort{}, err
 	}
-	return p.decide(ctx, port, choice)
+	return p.decide(ctx, port, command{Choice: choice})
 }
 
 // Unpublish stops publishing a port until Publish is called for it. It fails if a rule publishes the
 // port. The user then has to change the rule.
 func (p *Publisher) Unpublish(ctx context.Context, port string) (client.SerialPort, error) {
-	return p.decide(ctx, port, profile.Choice{Unpublished: true})
+	return p.decide(ctx, port, command{Choice: profile.Choice{Unpublished: true}})
 }
 
-func (p *Publisher) decide(ctx context.Context, port string, choice profile.Choice) (client.SerialPort, error) {
+func (p *Publisher) decide(ctx context.Context, port string, given command) (client.SerialPort, error) {
 	if err := p.rescanAndWait(ctx); err != nil { // the port may just have been plugged in
 		return client.SerialPort{}, fmt.Errorf("look for port %s: nothing was changed: %w", port, err)
 	}
 
 	p.mu.Lock()
 	before := slices.Concat(p.inventory.ports())
-	c, err := p.inventory.decide(port, choice)
+	earlierChoices := slices.Clone(p.inventory.policy.Choices)
+	c, err := p.inventory.decide(port, given.Choice, given.cleared...)
 	var sessions []device.SessionStatus
 	if d := p.devices[portOf(before, c).Device]; d != nil {
 		sessions = d.Sessions()
@@ -169,6 +170,7 @@ func (p *Publisher) decide(ctx context.Context, port string, choice profile.Choi
 
 	now := portOf(slices.Concat(p.ports()), c)
 	now.Changes = p.changes(before, now, sessions)
+	now.Changes.ClearedValue = given.clearedValue(earlierChoices, c)
 	return now, nil
 }
 
@@ -339,27 +341,33 @@ func (v *inventory) choiceOf(c profile.Candidate) int {
 }
 
 // decide adds a choice for a port, and returns the port. The argument what has the same meaning as for
-// portNamed. Settings that the new choice leaves out are filled in from the earlier choice for this port.
+// portNamed. Settings that the new choice leaves out are filled in from the earlier choice for this port,
+// except for the cleared keys.
 // passOnNames later adds the options of the name that the port takes over.
-func (v *inventory) decide(what string, choice profile.Choice) (profile.Candidate, error) {
-	if v.config.OnlyKnown && !choice.Unpublished {
+func (v *inventory) decide(what string, choice profile.Choice, cleared ...string) (profile.Candidate, error) {
+	given := command{choice, cleared}
+	if v.config.OnlyKnown && !given.Unpublished {
 		return profile.Candidate{}, client.Errorf(client.Refused, nextWithheld, "publish %q: %s", what, whyWithheld)
 	}
-	c, err := v.portNamed(what, !choice.Unpublished)
+	c, err := v.portNamed(what, !given.Unpublished)
 	if err != nil {
 		return c, err
 	}
-	choice.Match = profile.MatchOf(c, v.byPort(c))
+	given.Match = profile.MatchOf(c, v.byPort(c))
 	others := slices.DeleteFunc(slices.Clone(v.policy.Choices), func(o profile.Choice) bool { return o.Match.Matches(c) })
-	if choice.Unpublished {
-		return c, v.unpublish(c, choice.Match, others)
-	}
 
-	if err := v.addChoice(c, choice, others); err != nil {
-		return c, err
+	switch {
+	case given.Unpublished:
+		return c, v.unpublish(c, given.Match, others)
+	case len(given.cleared) > 0:
+		err = v.clearOptions(c, given, others)
+	default:
+		err = v.addChoice(c, given.Choice, others)
 	}
-	v.records.addCommand(choice)
-	return c, nil
+	if err == nil {
+		v.records.addCommand(given)
+	}
+	return c, err
 }
 
 // addChoice carries out a publish command for the port c. others holds the choices for all other ports.

@@ -153,9 +153,9 @@ func (r *nameRecord) anticipate(v *inventory, edit ruleEdit) {
 	}
 }
 
-// check compares the holder's protection with the expected one, and sets r.losses. command holds the options
-// of a publish command that was just given for the holder.
-func (r *nameRecord) check(v *inventory, command profile.Choice, edit ruleEdit) {
+// check compares the holder's protection with the expected one, and sets r.losses. given is the
+// publish command that was just given for the holder, if any.
+func (r *nameRecord) check(v *inventory, given command, edit ruleEdit) {
 	s := r.holder
 	w, _ := v.choose(s.forRules())
 	layers := v.originsOf(s)
@@ -163,7 +163,6 @@ func (r *nameRecord) check(v *inventory, command profile.Choice, edit ruleEdit) 
 	r.actual = now
 
 	was := v.expectedOf(r)
-	commanded := valuesOf(command.Over(profile.Rule{}))
 	isNew := r.Expected == expectation{}
 
 	for _, key := range protectingKeys {
@@ -172,7 +171,8 @@ func (r *nameRecord) check(v *inventory, command profile.Choice, edit ruleEdit) 
 		hadDefaultLine := key.name == "line" && r.Expected.Line == line.Default().String()
 		replacesDefaultLine := hadDefaultLine && source.Profile != ""
 		getsFirstLine := hadDefaultLine && expectedSource.Rule == ruleReference{} && edit.addsMatch(source.Rule)
-		isAskedFor := commanded[layers.deciding(key.name)] != "" || edit.sets(source.Rule, key.name) || isProfileEdited || getsFirstLine
+		isCommanded := given.names(key.name) || given.names(layers.deciding(key.name))
+		isAskedFor := isCommanded || edit.sets(source.Rule, key.name) || isProfileEdited || getsFirstLine
 		isAsStrong := !key.isLost(now, was) || replacesDefaultLine
 
 		if isAskedFor || isNew || (s.isPluggedIn() && isAsStrong) {
@@ -238,7 +238,7 @@ func (p *Publisher) AcceptProtection(ctx context.Context, name string) error {
 	isWeakened := r != nil && r.isWeakened()
 	if isWeakened {
 		r.Expected, r.losses = expectation{}, nil
-		r.check(p.inventory, profile.Choice{}, ruleEdit{})
+		r.check(p.inventory, command{}, ruleEdit{})
 	}
 	p.mu.Unlock()
 

@@ -341,7 +341,7 @@ func (v *inventory) choiceProblems() (all []problem.Problem) {
 			if p := v.checkChoice(s.forRules(), v.policy.Choices[at]); !p.IsZero() {
 				all = append(all, problem.Problem{
 					Code: problem.RuleContradicted, Object: object, Cause: "a \"serialspan publish\" option conflicts with the configuration: " + p.Summary(),
-					Next: p.Next + ", or to clear all its options run: serialspan unpublish " + naming.ShellWord(s.Name),
+					Next: p.Next + ", or to remove an option run: serialspan publish " + naming.ShellWord(s.Name) + " --clear KEY",
 				})
 			}
 		}

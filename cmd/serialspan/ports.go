@@ -83,7 +83,7 @@ func (a *app) publishCommand() *cobra.Command {
 		Long: "publish makes a local serial port available to the cluster, and keeps it published across restarts. PORT is a path, a " +
 			"tty name such as ttyUSB0, or a device name. The name follows the hardware, regardless of USB port or tty number. A " +
 			"stick without a serial number is identified by its USB port instead.\n\n" +
-			"Run publish again to add or change options. To clear an option, unpublish the port first. Options override the " +
+			"Run publish again to add or change options. --clear KEY removes one. Options override the " +
 			"corresponding keys in the port's rule. Access restrictions can only be set in the configuration.\n\n" +
 			"URL is the address of a device behind a gateway: tcp://HOST:PORT for raw bytes, rfc2217://HOST:PORT, or unix:PATH. " +
 			"Use modbus://HOST:PORT to share a Modbus TCP server, such as an inverter, between programs. The agent keeps the " +
@@ -103,6 +103,7 @@ func (a *app) publishCommand() *cobra.Command {
 		}
 
 		request.Port = args[0]
+		request.Clear = strings.ReplaceAll(strings.TrimLeft(spelling.Word(request.Clear), "-"), "-", "_")
 		request.Protocol = profile.Protocol(spelling.Word(string(request.Protocol)))
 		request.Busy = profile.Busy(spelling.Word(string(request.Busy)))
 		port, err := a.client().Publish(c.Context(), request)
@@ -132,6 +133,9 @@ func (a *app) publishCommand() *cobra.Command {
 		}
 
 		fmt.Fprintf(a.out, "published %s as %s\n", naming.Printable(port.Path), naming.Printable(port.Device))
+		if request.Clear != "" {
+			fmt.Fprintln(a.out, naming.Printable(view.ClearedOption(request.Clear, port)))
+		}
 		if port.Why != "" {
 			a.note("%s", view.WhyAndNext(port))
 		}
@@ -214,7 +218,8 @@ func publishFlags(c *cobra.Command, request *client.PublishRequest) {
 	flags.TextVar(&request.Line, "line", line.Settings{}, "baud rate and line `settings`, such as 9600e71 (9600 baud, even parity, 7 data bits, 1 stop bit)")
 	flags.StringVar(&request.Profile, "profile", "",
 		"`name` of the profile that supplies the other settings, such as printer, or none (default: the device's own profile)")
-	flags.StringVar((*string)(&request.Protocol), "protocol", "", "set to `modbus` to share the device between programs as a Modbus RTU bus")
+	flags.StringVar((*string)(&request.Protocol), "protocol", "",
+		"set to `modbus` for a Modbus RTU bus, so that no program gets a late or another program's response; a single program needs it too")
 	flags.StringVar((*string)(&request.Busy), "busy", "",
 		"`policy` for a second program: kick (replace the first), refuse (return an error), wait (until the first leaves) or share (serve both)")
 	flags.TextVar(&request.Hold, "hold", client.Duration(0), "keep a program's port open and the device reserved for this `time` during an outage, such as 2m")
@@ -229,6 +234,7 @@ func publishFlags(c *cobra.Command, request *client.PublishRequest) {
 	flags.TextVar(&request.Expect, "expect", client.Duration(0), "report the device in \"serialspan status\" if it sends nothing for this `time`, such as 30s")
 	flags.BoolVar(&request.Standby, "standby", false,
 		"enable failover for a gateway that several hosts publish with the same --name: one connects and the others stand by")
+	flags.Var(onceFlag{&request.Clear}, "clear", "remove the option with this `key`, such as hold or max-stale, that an earlier publish has set")
 
 	completeFlag(c, "kind", "zwave", "zigbee", "thread", "board", "meter", "modem", "serial")
 	completeFlag(c, "protocol", "modbus")
@@ -236,14 +242,35 @@ func publishFlags(c *cobra.Command, request *client.PublishRequest) {
 	_ = c.RegisterFlagCompletionFunc("profile", profileNames)
 }
 
+// onceFlag is a text flag that must not be repeated, since only its last value would take effect.
+type onceFlag struct{ value *string }
+
+// Set implements pflag.Value.
+func (f onceFlag) Set(text string) error {
+	if *f.value != "" {
+		return errors.New("it takes one key; use a separate command for each")
+	}
+	*f.value = text
+	return nil
+}
+
+// String implements pflag.Value.
+func (f onceFlag) String() string { return *f.value }
+
+// Type implements pflag.Value.
+func (onceFlag) Type() string { return "string" }
+
 // refuseEmptyOptions rejects a flag that is set to its empty value, such as --keep-history=false. Such a flag
 // would not turn the setting off.
 func refuseEmptyOptions(c *cobra.Command, port string) error {
 	for _, name := range []string{"profile", "protocol", "busy", "hold", "max-stale", "max-stale-to-device", "keep-history", "expect", "standby"} {
 		if f := c.Flags().Lookup(name); f.Changed && f.Value.String() == f.DefValue {
 			return wrongUsage("publish %q: --%s cannot turn the setting off; omit the flag, "+
-				"and to clear earlier options, first run: serialspan unpublish %s", port, name, naming.ShellWord(port))
+				"or to remove an earlier option, run: serialspan publish %s --clear %[2]s", port, name, naming.ShellWord(port))
 		}
+	}
+	if f := c.Flags().Lookup("clear"); f.Changed && strings.Trim(f.Value.String(), "- ") == "" {
+		return wrongUsage("publish %q: --clear is empty; name an option, as in --clear hold", port)
 	}
 	return nil
 }

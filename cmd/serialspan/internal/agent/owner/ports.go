@@ -104,6 +104,10 @@ func (o *Owner) Publish(ctx context.Context, request client.PublishRequest) (cli
 	if err := o.checkPermanent(request.Port); err != nil {
 		return client.SerialPort{}, err
 	}
+	if request.Clear != "" {
+		port, err := o.Publisher.PublishWithout(ctx, request.Port, request.Choice(), request.Clear)
+		return o.completeCommand(ctx, request.Port, port, err)
+	}
 	port, err := o.Publisher.Publish(ctx, request.Port, request.Choice())
 	return o.completeCommand(ctx, request.Port, port, err)
 }
