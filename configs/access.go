@@ -37,8 +37,8 @@ func (c *Config) checkNodes(p *places) {
 		key := "cluster.nodes." + name
 		checkNodeName(p, key, name)
 		if _, err := identity.ParseNodeID(c.Cluster.Nodes[name]); err != nil {
-			next := cmp.Or(c.adviceForHost(p, c.Cluster.Nodes[name]), "use the 26-character id that \"serialspan status -v\" shows on that host")
-			p.report(key, "%q is not a valid NodeID", c.Cluster.Nodes[name]).advise("%s", next)
+			found := p.report(key, "%q is not a valid NodeID", c.Cluster.Nodes[name])
+			found.advise("use the 26-character id that \"serialspan status -v\" shows on that host").UnknownHost = c.unknownHost(c.Cluster.Nodes[name])
 		}
 	}
 }
@@ -83,8 +83,12 @@ func (c *Config) checkMember(p *places, key, word string) {
 	}
 	if _, err := c.Cluster.Member(word); err != nil {
 		parts := problem.FromError(problem.ConfigInvalid, key, err)
-		p.report(key, "%s", parts.Cause).advise("%s", cmp.Or(c.adviceForHost(p, word), parts.Next))
+		p.report(key, "%s", parts.Cause).advise("%s", parts.Next).UnknownHost = c.unknownHost(word)
 	}
+}
+
+func (c *Config) unknownHost(word string) *UnknownHost {
+	return &UnknownHost{Word: word, NodeName: c.Node.Name, StateDir: c.Node.StateDir, SecretFile: c.Cluster.SecretFile}
 }
 
 func (c *Config) checkControl(p *places) {

@@ -22,6 +22,14 @@ type Problem struct {
 	Text   string // Cause and Next in one line
 	Cause  string // what is wrong
 	Next   string // how to fix it; may be empty
+
+	UnknownHost *UnknownHost // set if the key needs a NodeID, and has something else
+}
+
+// UnknownHost is a word that should identify a member, together with what a caller needs to look it up on this host.
+type UnknownHost struct {
+	Word                           string
+	NodeName, StateDir, SecretFile string // the values of these keys in the invalid configuration
 }
 
 // Error returns one line: source:line: key: text.
@@ -72,8 +80,6 @@ type places struct {
 	at       map[string]place
 	problems []*Problem
 	notes    []Problem // for Config.MisplacedSecrets
-
-	knownHosts knownHosts // nil until a problem needs it
 }
 
 // String returns "FILE:LINE", or only the source if it has no line numbers.

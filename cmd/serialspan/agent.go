@@ -24,6 +24,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/setup"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/knownhosts"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/process/governor"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/process/logging"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/process/servicemanager"
@@ -58,7 +59,7 @@ func (a *app) agentCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		config, err := configs.Load(a.configPath, settings...)
+		config, err := knownhosts.LoadConfig(a.configPath, settings...)
 		if err != nil {
 			return err
 		}
@@ -91,7 +92,7 @@ func (a *app) agentCommand() *cobra.Command {
 		file := config.File
 		instance, err := a.newAgent(agent.Options{
 			Config: config, Logger: logger, Level: level, LogQueue: a.logQueue, Version: version(), Manager: manager,
-			Reload:  func() (configs.Config, error) { return configs.Load(file, settings...) },
+			Reload:  func() (configs.Config, error) { return knownhosts.LoadConfig(file, settings...) },
 			Hangups: reloadRequests,
 
 			Identity:        os.Getenv(configs.IdentityVariable),

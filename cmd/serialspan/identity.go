@@ -8,6 +8,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 func (a *app) identityCommand() *cobra.Command {
@@ -20,6 +21,9 @@ func (a *app) identityCommand() *cobra.Command {
 	c.AddCommand(a.identityNewCommand())
 	return c
 }
+
+// identityFormat has the NodeID in a comment, so that the whole text is a valid identity.
+const identityFormat = "# NodeID %s\n%s\n"
 
 // identityAnswer is the output of "identity new --json".
 type identityAnswer struct {
@@ -48,20 +52,22 @@ func (a *app) identityNewCommand() *cobra.Command {
 			return err
 		}
 
-		// The NodeID is in a comment, so that the whole output is a valid identity.
 		answer := identityAnswer{API: client.Version, Identity: id.Text(), ID: id.ID()}
-		text := fmt.Sprintf("# NodeID %s\n%s\n", id.ID(), id.Text())
 		if len(args) == 1 {
-			if err := identity.CreateFile(args[0], []byte(text)); err != nil {
+			if err := identity.CreateFile(args[0], fmt.Appendf(nil, identityFormat, id.ID(), id.Text())); err != nil {
 				return err
 			}
-			answer.Identity, text = "", fmt.Sprintf("NodeID %s\n", id.ID())
+			answer.Identity = ""
 		}
 
-		if *asJSON {
-			return a.printJSON(answer)
+		switch {
+		case *asJSON:
+			err = a.printJSON(answer)
+		case len(args) == 1:
+			_, err = fmt.Fprintf(a.out, "NodeID %s\n", id.ID())
+		default:
+			_, err = fmt.Fprintf(a.out, identityFormat, id.ID(), naming.Printable(id.Text()))
 		}
-		_, err = fmt.Fprint(a.out, text)
 		return err
 	}
 	return c

@@ -38,7 +38,7 @@ var floors = [][]string{
 	{"mesh", "bridge", "bridge/publish", "bridge/attach", "bridge/intercept", "bridge/homeassistant", "configs/profiles", "configs/ser2net"},       // packages that combine the lower layers
 	{"configs"},
 	{"mesh/meshtest", "bridge/internal/bridgetest", "bridge/internal/modbus/simulation"},
-	{"cmd/serialspan/internal/control", "cmd/serialspan/internal/hostnet", "cmd/serialspan/internal/cli/terminal", "cmd/serialspan/internal/cli/terminal/...", "cmd/serialspan/internal/process/governor", "cmd/serialspan/internal/process/servicemanager"},
+	{"cmd/serialspan/internal/control", "cmd/serialspan/internal/hostnet", "cmd/serialspan/internal/knownhosts", "cmd/serialspan/internal/cli/terminal", "cmd/serialspan/internal/cli/terminal/...", "cmd/serialspan/internal/process/governor", "cmd/serialspan/internal/process/servicemanager"},
 	{"cmd/serialspan/internal/cli/output", "cmd/serialspan/internal/web/terminal"},
 	{"cmd/serialspan/internal/cli/view"}, // formatting, shared by the commands and the web UI
 	{"cmd/serialspan/internal/web"},
@@ -122,6 +122,7 @@ var libraries = map[string][]string{
 	"github.com/spf13/pflag":              {"cmd/serialspan"}, // cobra's flags
 	"github.com/fxamacker/cbor/v2":        {"*"},
 	"golang.org/x/crypto":                 {"*"},
+	"golang.org/x/mod":                    {"cmd/serialspan/internal/cli/service"},
 	"golang.org/x/net":                    {"bridge/mdns", "mesh/internal/beacon", "mesh/internal/pktinfo"},
 	"golang.org/x/sync":                   {"*"},
 	"golang.org/x/sys":                    {"*"},

@@ -14,6 +14,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/poll"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/service"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/knownhosts"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -89,7 +90,7 @@ func Print(p *output.Page, findings []Finding) {
 // gatherFacts collects the facts for diagnose. It skips those that are not available.
 func gatherFacts(ctx context.Context, c Config) facts {
 	p := facts{host: inspectHost(c.Built)}
-	config, err := configs.Load(c.File)
+	config, err := knownhosts.LoadConfig(c.File)
 	p.configErr = err
 	if err == nil && system.IsOnTmpfs(config.Node.StateDir) {
 		p.volatileDir = config.Node.StateDir

@@ -15,6 +15,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/knownhosts"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/system"
@@ -24,7 +25,7 @@ import (
 // joinWithExistingConfig runs "join" on a host that already has a configuration. The host either moves to a
 // different cluster, or rejoins its current cluster.
 func (j *joining) joinWithExistingConfig(ctx context.Context, secret identity.Secret, address string) error {
-	config, err := configs.Load(j.configFile())
+	config, err := knownhosts.LoadConfig(j.configFile())
 	if err != nil {
 		return err
 	}

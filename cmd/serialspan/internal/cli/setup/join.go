@@ -131,7 +131,7 @@ func (j *joining) mentionFirstContact(address string) {
 		return
 	}
 	fmt.Fprintf(j.Out, "\nto connect this host, allow incoming UDP port %d in its firewalls, and run this on a member:\n\n"+
-		"  sudo serialspan join %s\n", j.listenPort(), j.ownAddress())
+		"  sudo serialspan join %s\n", j.listenPort(), naming.ShellWord(j.ownAddress()))
 }
 
 // listenPort returns the UDP port of this host's agent.

@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/knownhosts"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/roster"
@@ -83,9 +85,7 @@ func memberNames(config configs.Config, secret identity.Secret, agent *localAgen
 			names = append(names, cmp.Or(node.Name, node.ID.Short()))
 		}
 	}
-	for _, member := range config.StoredMembers(secret.Cluster) {
-		names = append(names, member.Record().Name)
-	}
+	names = slices.AppendSeq(names, maps.Values(knownhosts.Members(config.Node.StateDir, secret.Cluster)))
 
 	slices.Sort(names)
 	return slices.Compact(names)

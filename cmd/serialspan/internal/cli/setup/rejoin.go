@@ -125,9 +125,9 @@ func (r *rejoining) useOfferedSecret(ctx context.Context) error {
 	r.noteKeptName(r.config)
 	result := fmt.Sprintf("this host now has the newer cluster secret (key %d)", r.offered.KeyNumber)
 	if r.address != "" {
-		result += ", and joins through " + naming.Printable(r.address)
+		result += ", and joins through " + r.address
 	}
-	fmt.Fprintln(r.Out, result)
+	fmt.Fprintln(r.Out, naming.Printable(result))
 
 	if err := r.startWithOfferedSecret(ctx); err != nil {
 		return err

@@ -14,6 +14,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/knownhosts"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/spelling"
@@ -196,7 +197,7 @@ func LoadAgentConfig(path string, set []configs.Setting) (configs.Config, error)
 	if err := ReadAppOptions(); err != nil {
 		return configs.Config{}, err
 	}
-	return configs.Load(path, set...)
+	return knownhosts.LoadConfig(path, set...)
 }
 
 // CheckAgentConfig checks the profiles, the secret and the provisioned identity of a configuration as an agent does
