@@ -67,7 +67,7 @@ func TestCommandAgainstRule(t *testing.T) {
 		"unpublished": {profile.Choice{Unpublished: true}, profile.Rule{Name: "lock"}, "run: serialspan publish " + bridgetest.Zwave.Path, profile.Choice{}},
 		"keys that exclude each other": {
 			profile.Choice{Name: "lock", Options: profile.Options{History: 1e6}}, profile.Rule{CloseUnused: true},
-			"remove close_unused or history, or to clear all its options run: serialspan unpublish lock", profile.Choice{Unpublished: true},
+			"remove close_unused or history, or to remove an option run: serialspan publish lock --clear KEY", profile.Choice{},
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -93,7 +93,11 @@ func TestCommandAgainstRule(t *testing.T) {
 				t.Errorf("%s: problems = %q, want %q", name, have, test.want)
 			}
 
-			say(test.ends)
+			if !strings.HasSuffix(test.want, "--clear KEY") {
+				say(test.ends)
+			} else if _, err := f.Publisher.PublishWithout(t.Context(), "lock", test.ends, "history"); err != nil {
+				t.Fatalf("%s: clear the option: %v", name, err)
+			}
 			if have := f.Publisher.Problems(); len(have) != 0 || len(f.Published()) != 1 {
 				t.Errorf("%s: after the suggested command, problems = %q and published = %q, want none and one device", name, have, f.Published())
 			}
