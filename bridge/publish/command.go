@@ -3,6 +3,7 @@ package publish
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
@@ -42,9 +43,16 @@ func (v *inventory) clearOptions(c profile.Candidate, given command, others []pr
 	}
 
 	choice := given.over(v.chosenSettings(c))
+	p := v.checkChoice(c, choice)
+	if isNeededByEarlierOption := valuesOf(choice.Over(profile.Rule{}))[p.Object] != "" && !given.names(p.Object); isNeededByEarlierOption {
+		flag := strings.ReplaceAll(p.Object, "_", "-")
+		return client.Errorf(client.Invalid, "first run: serialspan publish "+naming.ShellWord(c.Path)+" --clear "+flag,
+			"publish %s: --clear would leave --%s: %s", c.Path, flag, p.Cause)
+	}
 	if err := v.refuseChoice(c, choice); err != nil {
 		return err
 	}
+
 	if hasSettings := (profile.Choice{}).Or(choice) != (profile.Choice{}); hasSettings || v.choiceOf(c) >= 0 {
 		v.policy.Choices = append(others, choice)
 	}

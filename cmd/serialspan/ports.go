@@ -192,6 +192,8 @@ func (a *app) noteChanges(port client.SerialPort) {
 	switch {
 	case changes.HistoryDeleted && changes.Replaced:
 		a.note("the history of the unplugged stick was deleted")
+	case changes.HistoryDeleted && changes.OldName == "" && port.Settings.History.Value != "":
+		a.note("the history of %s is now only in memory; its file was deleted", port.Device)
 	case changes.HistoryDeleted:
 		a.note("the history of %s was deleted", cmp.Or(changes.OldName, port.Device))
 	}
