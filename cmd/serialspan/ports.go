@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -150,11 +151,28 @@ func (a *app) publishCommand() *cobra.Command {
 		if request.History > 0 {
 			a.warnAboutHistoryMemory(c.Context())
 		}
+		a.warnAboutOwnAttachment(c.Context(), port)
 		a.suggestAdapterSettings(port)
 		return nil
 	}
 
 	return a.complete(c, serialPorts)
+}
+
+// warnAboutOwnAttachment warns if the port is the PTY of an attachment on this host.
+func (a *app) warnAboutOwnAttachment(ctx context.Context, port client.SerialPort) {
+	published, err := os.Stat(port.Path)
+	if err != nil {
+		return
+	}
+
+	attachments, _ := a.client().Attachments(ctx) // ignore the error: the port is already published
+	for _, attachment := range attachments {
+		if link, err := os.Stat(attachment.Where); err == nil && os.SameFile(link, published) {
+			a.note("%s is this host's attachment of %s, which is already published; other hosts can attach %[2]s directly. "+
+				"To undo this, run: serialspan unpublish %s", port.Path, attachment.Device, naming.ShellWord(port.Path))
+		}
+	}
 }
 
 // suggestAdapterSettings prints the choice of settings for a generic adapter that has none of them.
