@@ -44,7 +44,10 @@ func (a *app) inviteCommand() *cobra.Command {
 				"If the other host is on a different network, add this host's cloud, port forward or VPN address:")
 			// The token is printed only once, because scripts search the output for it.
 			fmt.Fprint(&p.Out, "\n  serialspan join TOKEN --via HOST[:PORT]\n\n")
-			p.Say("Or run \"serialspan invite\" on a member with a public address.")
+			p.Say("Or run \"serialspan invite\" on a member with a public address. " +
+				"If only the other host has one, as a cloud server does, copy the output of \"serialspan secret show\" " +
+				"to a file there, with mode 0600, and run this there instead:")
+			fmt.Fprint(&p.Out, "\n  serialspan join --secret-file FILE\n")
 		}
 		for _, note := range invitation.Notes {
 			p.Say("%s", note)

@@ -57,6 +57,39 @@ func TestJoinThroughPortForward(t *testing.T) {
 	garage.Awaits("serialspan status", "nothing is wrong")
 }
 
+// TestJoinFromCloud follows the messages that add a public host to a cluster behind NAT, although init has run there.
+// A third host then joins with the placeholder address 127.0.0.1, which older instructions use.
+func TestJoinFromCloud(t *testing.T) {
+	t.Parallel()
+	r := recipe.WithoutPage(t, lab.NewNetwork(t))
+	r.Network.AddSiteAt(t, "shed", lab.Cone, netip.MustParseAddr("192.0.2.10"))
+	r.Network.AddSiteAt(t, "garage", lab.Cone, netip.MustParseAddr("198.51.100.10"))
+	r.Network.AddSite(t, "cloud", lab.OneToOne).ForwardUDP(t, lab.MeshPort, lab.MeshPort)
+	shed, garage, cloud := recipe.NewFreshHost(r, "shed"), recipe.NewFreshHost(r, "garage"), recipe.NewFreshHost(r, "cloud")
+	meter := lab.NewTTY(t)
+	shed.Plug("ttyUSB0", meter.Path, recipe.FTDI, "Adapter")
+	shed.Must("serialspan init --name shed")
+	shed.StartAgent()
+	shed.Must("serialspan publish ttyUSB0 --name meter --line 115200n81")
+	cloud.Must("serialspan init --name cloud")
+
+	if out := shed.Output("serialspan invite"); !strings.Contains(out, "serialspan join --secret-file FILE") {
+		t.Errorf("invite does not say how to add a cloud server:\n%s", out)
+	}
+	secret := strings.TrimSpace(shed.Output("serialspan secret show"))
+	cloud.Must(`umask 077; echo "$0" >/run/secret; serialspan join --secret-file /run/secret | grep "run this on a member"`, secret)
+	cloud.StartAgent()
+	shed.Must(`serialspan join "$0"`, cloud.Namespace.Outside.String())
+	cloud.Awaits("serialspan devices", "meter")
+	cloud.Must("serialspan attach meter")
+	lab.Exchange(t, cloud.Connect("meter", meter), meter, 256)
+
+	garage.Must(`echo "$0" | serialspan join 127.0.0.1 --name garage`, secret)
+	garage.StartAgent()
+	garage.Must(`serialspan join "$0"`, cloud.Namespace.Outside.String())
+	garage.Awaits("serialspan devices", "meter")
+}
+
 // TestJoinViaRelease checks that `join --via HOST` works when the inviting host runs the previous release.
 // The flag needs no support from that host.
 func TestJoinViaRelease(t *testing.T) {

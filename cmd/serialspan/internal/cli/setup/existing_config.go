@@ -179,15 +179,17 @@ func (j *joining) startOrRestart(ctx context.Context, agent *localAgent, isReady
 // which identifies that cluster, and members lists the other members.
 func (j *joining) askToLeave(ctx context.Context, which string, members []string) error {
 	situation := "this host is in a different cluster, " + which
+	next := "the same invitation or secret still works here"
 	if len(members) > 0 {
 		situation += ", with " + naming.Printable(output.Few(members))
+		next += ". To keep these members and add the other host to them, run \"serialspan invite\" here instead"
 	}
 
 	if !terminal.Is(j.In) {
-		return client.Errorf(client.Exists, "add --leave to leave it; the same invitation or secret still works here", "join: %s", situation)
+		return client.Errorf(client.Exists, "add --leave to leave it; "+next, "join: %s", situation)
 	}
 	if yes, err := j.Confirm(ctx, situation+". Leave it? [y/N] ", false); err != nil || !yes {
-		return cmp.Or(err, error(client.Errorf(client.Exists, "the same invitation or secret still works here", "join: nothing was changed")))
+		return cmp.Or(err, error(client.Errorf(client.Exists, next, "join: nothing was changed")))
 	}
 	return nil
 }
