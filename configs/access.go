@@ -28,7 +28,7 @@ func (c Cluster) Member(word string) (identity.NodeID, error) {
 		return id, problem.Advise(fmt.Errorf("%q is neither a NodeID nor a name in cluster.nodes", word), fmt.Sprintf("did you mean %q?", best))
 	}
 	return id, problem.Advise(fmt.Errorf("%q is neither a NodeID nor a name in cluster.nodes", word),
-		"replace it with the NodeID that \"serialspan nodes --json\" shows on any running member "+
+		"any host can claim a name, so replace it with the NodeID that \"serialspan nodes --json\" shows on any running member "+
 			"(to start this agent first, a device's allow list can be set to none)")
 }
 
@@ -37,7 +37,8 @@ func (c *Config) checkNodes(p *places) {
 		key := "cluster.nodes." + name
 		checkNodeName(p, key, name)
 		if _, err := identity.ParseNodeID(c.Cluster.Nodes[name]); err != nil {
-			p.report(key, "%q is not a valid NodeID", c.Cluster.Nodes[name]).advise("use the 26-character id that \"serialspan status -v\" shows on that host")
+			found := p.report(key, "%q is not a valid NodeID", c.Cluster.Nodes[name])
+			found.advise("use the 26-character id that \"serialspan status -v\" shows on that host").UnknownHost = c.unknownHost(c.Cluster.Nodes[name])
 		}
 	}
 }
@@ -81,8 +82,13 @@ func (c *Config) checkMember(p *places, key, word string) {
 		return // checkNodes reports a wrong NodeID
 	}
 	if _, err := c.Cluster.Member(word); err != nil {
-		p.reportError(key, err)
+		parts := problem.FromError(problem.ConfigInvalid, key, err)
+		p.report(key, "%s", parts.Cause).advise("%s", parts.Next).UnknownHost = c.unknownHost(word)
 	}
+}
+
+func (c *Config) unknownHost(word string) *UnknownHost {
+	return &UnknownHost{Word: word, NodeName: c.Node.Name, StateDir: c.Node.StateDir, SecretFile: c.Cluster.SecretFile}
 }
 
 func (c *Config) checkControl(p *places) {

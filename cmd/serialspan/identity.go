@@ -22,37 +22,52 @@ func (a *app) identityCommand() *cobra.Command {
 	return c
 }
 
+// identityFormat has the NodeID in a comment, so that the whole text is a valid identity.
+const identityFormat = "# NodeID %s\n%s\n"
+
 // identityAnswer is the output of "identity new --json".
 type identityAnswer struct {
 	API      string          `json:"api"`
-	Identity string          `json:"identity"`
+	Identity string          `json:"identity,omitempty"` // empty if it was written to a file
 	ID       identity.NodeID `json:"id"`
 }
 
 func (a *app) identityNewCommand() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "new",
-		Short: "Generate an identity for a host, and print it with its NodeID",
-		Long: "new prints a new identity and its NodeID. It needs no agent, and changes nothing. Give the output to one host, in " +
+		Use:   "new [FILE]",
+		Short: "Generate an identity for a host, and print it or write it to a new file",
+		Long: "new prints a new identity and its NodeID. With FILE, it writes both to that new file, with mode 0600, and prints " +
+			"only the NodeID. It needs no agent. Give the identity to one host, in " +
 			"the file that node.identity_file names or in $" + configs.IdentityVariable + ". That host takes the identity whenever " +
 			"its state directory has none, so it is the same member after a reinstall. You can add the NodeID to allow and " +
 			"cluster.admins before the host exists.\n\n" +
 			"Anyone with the identity and the cluster secret can act as that host, so treat it like a password.",
-		Args: cobra.NoArgs,
+		Args: cobra.MaximumNArgs(1),
 	}
 	asJSON := jsonFlag(c)
 
-	c.RunE = func(*cobra.Command, []string) error {
+	c.RunE = func(_ *cobra.Command, args []string) error {
 		id, err := identity.Generate()
 		if err != nil {
 			return err
 		}
-		if *asJSON {
-			return a.printJSON(identityAnswer{API: client.Version, Identity: id.Text(), ID: id.ID()})
+
+		answer := identityAnswer{API: client.Version, Identity: id.Text(), ID: id.ID()}
+		if len(args) == 1 {
+			if err := identity.CreateFile(args[0], fmt.Appendf(nil, identityFormat, id.ID(), id.Text())); err != nil {
+				return err
+			}
+			answer.Identity = ""
 		}
 
-		// The NodeID is in a comment, so that the whole output is a valid identity.
-		_, err = fmt.Fprintf(a.out, "# NodeID %s\n%s\n", id.ID(), naming.Printable(id.Text()))
+		switch {
+		case *asJSON:
+			err = a.printJSON(answer)
+		case len(args) == 1:
+			_, err = fmt.Fprintf(a.out, "NodeID %s\n", id.ID())
+		default:
+			_, err = fmt.Fprintf(a.out, identityFormat, id.ID(), naming.Printable(id.Text()))
+		}
 		return err
 	}
 	return c
