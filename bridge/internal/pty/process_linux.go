@@ -90,8 +90,8 @@ func slavesOf(pid int) (all []slaveID) {
 	return all
 }
 
-// holdersBySlave searches /proc for the other processes that have a slave open. It does not find processes in other
-// PID namespaces, or those of other users unless this process runs as root.
+// holdersBySlave searches /proc for the other processes that have a slave open. It does not find processes outside
+// this PID namespace and its descendants, or those of other users unless this process runs as root.
 func holdersBySlave() map[slaveID][]process {
 	all := map[slaveID][]process{}
 	for _, pid := range otherProcesses() {
