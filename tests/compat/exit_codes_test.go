@@ -30,7 +30,7 @@ var failingCommands = []string{
 	"wait --timeout -1s", "wait absent --timeout 1ms", "wait --socket $NONE --timeout 1ms", "run lock --wait -- true", "console lock --wait",
 	"attach stick --tcp 127.0.0.1:4000 --hangup nonsense", "attach stick --hangup", "keep",
 	"publish stick --max-stale nonsense", "publish stick --max-stale -1s", "publish stick --max-stale 100h",
-	"identity", "identity nonsense", "identity new extra", "ui extra", "ui --socket $NONE", "secret rotate --drop-anyway --socket $NONE",
+	"identity", "identity nonsense", "identity new a b", "ui extra", "ui --socket $NONE", "secret rotate --drop-anyway --socket $NONE",
 	"agent --set node.state_dir=$DIR/empty --set node.identity_file=$JUNK --set mesh.listen=127.0.0.1:0 --socket $DIR/other.sock",
 }
 
