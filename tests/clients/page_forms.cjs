@@ -55,7 +55,16 @@ async function copyAll(form, editor) {
   return copied;
 }
 
+// reread returns what the open form shows, once that includes text. It enters nothing.
+async function reread(page, editor, text) {
+  const form = page.getByRole("dialog");
+  await form.getByText(text).first().waitFor();
+  return { Text: await form.innerText(), Copied: await copyAll(form, editor) };
+}
+
 async function serve(page, editor, request, name) {
+  if (request.Await) return reread(page, editor, request.Await);
+
   await page.goto(url);
   await page.evaluate(async (count) => {
     while (!(value("attachments")?.length >= count)) await new Promise((resolve) => setTimeout(resolve, 50));

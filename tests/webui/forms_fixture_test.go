@@ -31,6 +31,8 @@ type formRequest struct {
 	IsPhone                    bool
 	// Attached is the number of attachments and offers that the page must know first. It learns of them with a delay.
 	Attached int
+	// Await leaves the previous form open, and waits until it shows this text.
+	Await string
 }
 
 // formResult is what a form shows. Copied has the text of each Copy button, by its label.

@@ -128,6 +128,50 @@ func TestPageFormsForShell(t *testing.T) {
 	}
 }
 
+// TestPageFormsFollowAgent leaves forms open while the host changes. They must not keep a command for a tty or an
+// address that a different device may have by now.
+func TestPageFormsFollowAgent(t *testing.T) {
+	t.Parallel()
+	lab.NeedRoot(t)
+	lab.NeedTools(t, "node", "npm", "chromium")
+	host := lab.NewNetwork(t, "shed").Host("shed")
+	sysfs, tty := host.NewSysfs(t), lab.NewTTY(t)
+	sysfs.Plug(tty, "1-1", "K7Q2M9XA")
+	agent := lab.StartAgent(t, host, "shed", lab.NewSecret(t), lab.Settings{"devices": lab.Device("gate", lab.NewTTY(t).Path)})
+	runUI(t, agent)
+	fill := startFormBrowser(t, host, "http://127.0.0.1:9646/")
+
+	request := formRequest{Port: tty.Path, Choice: "anything else", Name: "scale", Baud: "2400", Format: "8N1"}
+	first := fill(request)
+	if !strings.Contains(first.Text, "only if no other program") {
+		t.Errorf("the form does not warn of programs that the agent cannot see:\n%s", first.Text)
+	}
+	pasteIntoShell(t, agent, first.Copied["command"])
+	wantSettings(t, agent, "scale", tty, map[string]string{"line": "2400n81"})
+	if copied := fill(formRequest{Await: "has been published"}).Copied; len(copied) > 0 {
+		t.Errorf("the form still offers %q for a published port", copied)
+	}
+
+	sysfs.Unplug("1-1")
+	replacement := lab.NewTTY(t)
+	sysfs.Plug(replacement, "1-2", "T7W2I9N0")
+	request.Port, request.Baud = replacement.Path, "9600"
+	fill(request)
+	pasteIntoShell(t, agent, fill(formRequest{Await: "unless this stick replaces it"}).Copied["command"])
+	wantSettings(t, agent, "scale", replacement, map[string]string{"line": "2400n81"})
+
+	taken := fill(formRequest{Device: "scale@", Choice: "over TCP"}).Copied["address"]
+	agent.MustRun("attach", "gate", "--tcp", strings.TrimPrefix(taken, "tcp://"))
+	copied := fill(formRequest{Await: ":6639"}).Copied
+	pasteIntoShell(t, agent, copied["command"])
+	exchangeOverTCP(t, agent, copied["address"], replacement)
+
+	agent.Stop()
+	if copied := fill(formRequest{Await: "not responding"}).Copied; len(copied) > 0 {
+		t.Errorf("the form still offers %q without an agent", copied)
+	}
+}
+
 // TestPageFormsForNamesake attaches two devices with the same name. The second must not take the link of the first.
 func TestPageFormsForNamesake(t *testing.T) {
 	t.Parallel()

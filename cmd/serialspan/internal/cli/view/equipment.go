@@ -5,7 +5,8 @@ import "strings"
 // Equipment is an answer to the question of what is connected to a generic adapter, with the setting that it needs.
 type Equipment struct {
 	Purpose string `json:"purpose"`
-	// Key and Value are the setting, as written in a rule. Neither needs quotes in YAML or in a shell.
+	// Key and Value are the setting, as written in a rule. Neither needs quotes in YAML or in a shell. Both are
+	// empty if no setting is needed.
 	Key   string `json:"key"`
 	Value string `json:"value"`
 	// Option is the same setting as an option of publish.
@@ -26,9 +27,10 @@ func EquipmentChoices() []Equipment {
 		{Purpose: "a console", Key: "history", Value: "1MB"},
 		{Purpose: "a Z-Wave stick", Key: "kind", Value: "zwave", HasLine: true},
 		{Purpose: "a Zigbee stick", Key: "kind", Value: "zigbee", HasLine: true},
+		{Purpose: "a Thread radio", Key: "kind", Value: "thread", HasLine: true},
 	}
 	for i, e := range choices {
 		choices[i].Option = "--" + strings.ReplaceAll(e.Key, "_", "-") + " " + e.Value
 	}
-	return choices
+	return append(choices, Equipment{Purpose: "anything else, if a late command does no harm"})
 }

@@ -1,15 +1,18 @@
 'use strict';
-/* global h, value, keyOf, shortID */
+/* global h, value, keyOf, shortID, isFor */
 
 // The form for a device that is not attached on this host.
 window.attachForm = (() => {
-	const {namePattern, code, step, copyable, command, quoted, appEntry, question, showForm} = window.formParts;
+	const {namePattern, restartApp, code, step, copyable, command, quoted, appEntry, question, showForm} = window.formParts;
 	const appAddress = '172.30.32.1'; // only Home Assistant and its apps can reach it
 	const firstPorts = {tcp: 6638, modbus: 5020};
 
 	const isApp = () => value('about').app;
 	const isBus = device => Boolean(device.capabilities?.includes('modbus'));
 	const attachments = () => value('attachments') || [];
+
+	// othersThan leaves out the device's own attachments, so that the form stays the same once its command has run.
+	const othersThan = device => attachments().filter(a => !isFor(a, device));
 
 	// queryOf returns the name of a device, with its NodeID if several hosts have that name.
 	function queryOf(device) {
@@ -20,7 +23,7 @@ window.attachForm = (() => {
 	function pty(device) {
 		const dir = value('about').forms.link_dir, usualLink = `${dir}/${device.name}`;
 		// Without --pty, the command would move a namesake's link to this device.
-		const isTaken = attachments().some(a => a.where === usualLink);
+		const isTaken = othersThan(device).some(a => a.where === usualLink);
 		const link = isTaken ? `${usualLink}-${shortID(device.node_id)}` : usualLink;
 		const linkOption = isTaken ? ` --pty '${link.replaceAll('\'', '\'\\\'\'')}'` : '';
 		// Many Modbus programs never reopen a port that was hung up.
@@ -34,12 +37,12 @@ window.attachForm = (() => {
 
 	function homeAssistant(device) {
 		const offered = attachments().filter(a => a.kind === 'esphome').map(a => a.device);
-		const names = `[${[...offered, queryOf(device)].map(quoted).join(', ')}]`;
+		const names = `[${[...new Set([...offered, queryOf(device)])].map(quoted).join(', ')}]`;
 		const next = 'This page then shows a host and a port. In Home Assistant, add the "ESPHome" integration with them.';
 		if (isApp()) {
 			return [
 				step('In the app\'s configuration, select "Edit in YAML". Replace ', code('esphome_devices'), ' and its entries with this:'),
-				copyable('option', `esphome_devices: ${names}`), step(`Save, and restart the app. ${next}`),
+				copyable('option', `esphome_devices: ${names}`), step(`${restartApp} ${next}`),
 			];
 		}
 		return [
@@ -52,7 +55,7 @@ window.attachForm = (() => {
 	// listener returns an address that no attachment or offer uses, and the steps that attach the device there.
 	function listener(device, kind) {
 		let port = firstPorts[kind];
-		while (attachments().some(a => a.where.endsWith(`:${port}`))) port++;
+		while (othersThan(device).some(a => a.where.endsWith(`:${port}`))) port++;
 
 		const host = isApp() ? appAddress : '127.0.0.1', address = `${host}:${port}`, query = queryOf(device);
 		const steps = isApp() ?
@@ -82,7 +85,7 @@ window.attachForm = (() => {
 			{label: 'Zigbee2MQTT, or another program that connects over TCP', write: tcp},
 			isBus(device) && {label: 'A program that uses Modbus TCP', write: modbusTCP},
 		].filter(Boolean);
-		showForm(`Attach ${device.name}`, question('program', 'Which program will use it?', choices.map(c => c.label)), fields => choices[fields.program.value].write(device));
+		showForm(`Attach ${device.name}`, question('program', 'Which program will use it?', choices.map(c => c.label)), fields => choices[fields.program.value]?.write(device));
 	}
 
 	document.addEventListener('click', e => {

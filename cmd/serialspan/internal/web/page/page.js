@@ -522,6 +522,7 @@ function draw() {
 	if (!shownPage) overviewScroll = scrollY;
 	patch(document.getElementById('top'), h('div', {id: 'top'}, above));
 	patch(document.getElementById('bottom'), h('div', {id: 'bottom'}, below));
+	window.formParts.redraw();
 	monitorContainer.hidden = !device;
 	window.serialMonitor?.show(device && monitorContainer, device, adminToken);
 	if (shownPage !== wanted()) arrive();
