@@ -50,19 +50,20 @@ func (h *Holds) Apply(query string, config use.Config) use.Config {
 
 	resolve := config.Resolve
 	config.Resolve = func(ctx context.Context, query string) (use.Target, error) {
+		wasOwnerHeard := h.isOwnerHeard(query) // ask first: its devices may arrive just after the lookup has missed them
 		target, err := resolve(ctx, query)
-		return target, h.classify(query, hold, err)
+		return target, h.classify(err, hold, wasOwnerHeard)
 	}
 	return config
 }
 
 // classify marks the error of a lookup, to say whether a program waits for the given last hold time.
-func (h *Holds) classify(query string, hold time.Duration, err error) error {
+func (h *Holds) classify(err error, hold time.Duration, wasOwnerHeard bool) error {
 	lacksName := errors.Is(err, registry.ErrNotFound) || errors.Is(err, registry.ErrChanged)
 	switch {
 	case hold == 0:
 		return err
-	case lacksName && h.isOwnerHeard(query):
+	case lacksName && wasOwnerHeard:
 		return withdrawnError{err}
 	case isAbsent(err) && time.Since(h.started) < hold:
 		// A listener's clients may wait for the hold time after a session. The agent's start has ended such a session.

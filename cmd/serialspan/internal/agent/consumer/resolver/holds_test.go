@@ -120,3 +120,22 @@ func TestLastHoldAppliesOnlyToOutages(t *testing.T) {
 		})
 	}
 }
+
+// The owner's devices may arrive just after a lookup has missed them. That does not make the name withdrawn.
+func TestLastHoldSurvivesArrivalOfOwner(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		hasArrived := false
+		h := openTestHolds(t, t.TempDir())
+		h.isOwnerHeard = func(string) bool { return hasArrived }
+		h.store("logger", time.Hour)
+		config := h.Apply("logger", use.Config{Resolve: func(context.Context, string) (use.Target, error) {
+			hasArrived = true
+			return use.Target{}, registry.ErrNotFound
+		}})
+
+		_, err := config.Resolve(t.Context(), "logger")
+		if _, isAwaited := errors.AsType[awaitedError](err); !isAwaited {
+			t.Errorf("the lookup failed with a %T, want an awaitedError", err)
+		}
+	})
+}
