@@ -28,7 +28,7 @@ const identityFormat = "# NodeID %s\n%s\n"
 // identityAnswer is the output of "identity new --json".
 type identityAnswer struct {
 	API      string          `json:"api"`
-	Identity string          `json:"identity,omitempty"` // empty if it was written to a file
+	Identity string          `json:"identity"` // empty if it was written to a file
 	ID       identity.NodeID `json:"id"`
 }
 
