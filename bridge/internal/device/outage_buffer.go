@@ -1,7 +1,9 @@
 package device
 
 import (
+	"cmp"
 	"path"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -59,8 +61,14 @@ func (b outageBuffer) reportFull() {
 	b.log.Warn("buffer filled up in an outage, bytes from the device may be lost", "session", l.link.ID, "node", l.peer, "unknown", true)
 }
 
-// mayWaitWithoutFlow reports whether the device's transport has its own flow control, as USB CDC and sockets do.
+// mayWaitWithoutFlow reports whether the device's transport has its own flow control, as USB CDC, sockets and PTYs do.
 func (s *Spec) mayWaitWithoutFlow() bool {
 	isACM := s.Candidate.Driver == "cdc_acm" || strings.HasPrefix(path.Base(s.Candidate.Path), "ttyACM")
-	return isACM || s.isGateway()
+	return isACM || s.isGateway() || s.isPTY()
+}
+
+// isPTY reports whether the port has no hardware, and its path leads to a PTY, such as one of socat or QEMU.
+func (s *Spec) isPTY() bool {
+	target, _ := filepath.EvalSymlinks(s.Candidate.Path) // after an error, the path itself decides
+	return s.Candidate.Hardware.VID == "" && strings.HasPrefix(cmp.Or(target, s.Candidate.Path), "/dev/pts/")
 }
