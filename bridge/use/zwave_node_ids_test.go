@@ -377,6 +377,7 @@ func TestNodeIDsAndQueuedCommand(t *testing.T) {
 			z.fixture.RestartOwner(z.owner)
 			z.run(30 * time.Second)
 		})
+		time.Sleep(100 * time.Millisecond) // minRedialPause; the stick is not running yet
 		synctest.Wait()
 		z.wantRead(zwaveACK + cannotSend)
 
