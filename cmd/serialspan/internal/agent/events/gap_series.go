@@ -75,18 +75,18 @@ func (s *GapSeries) ofLocked(device string) *deviceGaps {
 	return d
 }
 
-// Problems returns a problem for each device with a series of gaps. An outage is reported only when it ends,
-// so outages says how long the current ones have lasted, by device.
+// Problems returns a problem for each device with a series of gaps. outages says how long the current
+// outages have lasted, by device, and their gaps are forgotten. Incidents alone would not do: they come only when an
+// outage ends, and a path that loses large datagrams shows as several short ones.
 func (s *GapSeries) Problems(outages map[string]time.Duration) (all []problem.Problem) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for name, d := range s.devices {
-		counted := *d
 		if lasted, isInOutage := outages[name]; isInOutage {
-			counted.times = d.timesBeforeOutage(lasted)
+			d.addOutage(lasted)
 		}
 
-		if counted.isProblem() {
+		if d.isProblem() {
 			all = append(all, problem.Problem{
 				Code: problem.DeviceLosingData, Object: "device " + naming.Printable(name), Device: name,
 				Cause: fmt.Sprintf("its programs have kept losing data for more than %.0f s", seriesTime.Seconds()),
@@ -108,16 +108,10 @@ func (d *deviceGaps) addGap() {
 	}
 }
 
-// addOutage forgets the gaps of an outage that has just ended.
+// addOutage forgets the gaps of an outage that has lasted until now.
 func (d *deviceGaps) addOutage(lasted time.Duration) {
 	d.outageEnd = time.Now()
-	d.times = d.timesBeforeOutage(lasted)
-}
-
-// timesBeforeOutage returns the times of the gaps that came before an outage that has lasted until now.
-func (d *deviceGaps) timesBeforeOutage(lasted time.Duration) []time.Time {
-	n, _ := slices.BinarySearchFunc(d.times, time.Now().Add(-lasted).Add(-outageMargin), time.Time.Compare)
-	return d.times[:n]
+	d.times = slices.DeleteFunc(d.times, func(at time.Time) bool { return time.Since(at)-outageMargin <= lasted })
 }
 
 func (d *deviceGaps) sinceLast() time.Duration { return time.Since(d.times[len(d.times)-1]) }

@@ -92,6 +92,12 @@ func TestHarmlessGapsAreNoProblem(t *testing.T) {
 				s.gaps(2, time.Second)
 			}
 		},
+		"a wait that ends without an incident": func(s *gapScene) {
+			s.outageStart = time.Now()
+			s.gaps(30, time.Second)
+			s.outageStart = time.Time{}
+			s.gaps(2, time.Second)
+		},
 		"a long outage": func(s *gapScene) {
 			s.outageStart = time.Now()
 			s.gaps(120, time.Second)
