@@ -122,9 +122,11 @@ func (g Gateway) String() string {
 }
 
 // ShortPath returns the shortest name that "serialspan publish" accepts for the port: "ttyUSB0" for
-// /dev/ttyUSB0, and the whole address for a gateway.
+// /dev/ttyUSB0, the whole address for a gateway, and the whole path for a port that is known only by a
+// path in another folder, such as /dev/pts/3.
 func (c Candidate) ShortPath() string {
-	if IsGateway(c.Path) {
+	isOnlyPath := c == Candidate{Path: c.Path}
+	if IsGateway(c.Path) || (isOnlyPath && path.Dir(c.Path) != "/dev") {
 		return c.Path
 	}
 	return path.Base(c.Path)

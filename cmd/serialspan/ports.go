@@ -325,7 +325,11 @@ func (a *app) unpublishCommand() *cobra.Command {
 			return nil
 		}
 		fmt.Fprintf(a.out, "unpublished %s\n", naming.Printable(port.Path))
-		a.note("attachments of this device wait until you run \"serialspan publish %s\"", naming.ShellWord(port.ShortPath()))
+		again := "serialspan publish " + naming.ShellWord(port.ShortPath())
+		if name := port.Changes.OldName; name != "" {
+			again += " --name " + naming.ShellWord(name)
+		}
+		a.note("attachments of this device wait until you run \"%s\", with any options that it needs", again)
 		return nil
 	}
 
