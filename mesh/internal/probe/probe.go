@@ -29,7 +29,8 @@
 //	28  8  in a response: the sender's wall clock, in nanoseconds since 1970 (two's
 //	       complement). Users see the difference as clock skew.
 //	       In a request: the first byte is the fraction of the receiver's datagrams
-//	       that do not reach the sender, in 1/256. The other bytes are zero
+//	       that do not reach the sender, in 1/256. The second byte has flags:
+//	       1 = that loss is light (package plane). The other bytes are zero
 //
 // A sealed probe may be followed by padding, to find out how large a datagram the path can carry. See
 // Pad.
@@ -74,6 +75,8 @@ const (
 	flagWait     = 32 // in a response
 	flagNear     = 64
 	flagStamps   = 128
+
+	lossFlagLight = 1
 )
 
 // Errors returned by Open. After ErrForged, the real sender of the datagram is unknown.
@@ -125,6 +128,7 @@ type Probe struct {
 	Seen     netip.AddrPort // in a response: the source address of the request
 	Wall     int64          // in a response: the sender's wall clock, in nanoseconds since 1970
 	Lost     uint8          // in a request: the fraction of the receiver's datagrams that do not reach the sender, in 1/256
+	Light    bool           // in a request: that loss is light; see package plane
 }
 
 // Pair holds the probe state for one peer: a key and a counter for each direction. Create a new Pair
@@ -215,6 +219,9 @@ func (p *Pair) Seal(pr Probe) []byte {
 	}
 	if pr.Kind == Request {
 		body[28] = pr.Lost
+		if pr.Light {
+			body[29] |= lossFlagLight
+		}
 	} else {
 		binary.BigEndian.PutUint64(body[28:36], uint64(pr.Wall))
 	}
@@ -250,6 +257,7 @@ func (p *Pair) Open(datagram []byte) (Probe, error) {
 	if pr.Kind == Request {
 		pr.Unheard = body[1]&flagUnheard != 0
 		pr.Lost = body[28]
+		pr.Light = body[29]&lossFlagLight != 0
 	} else {
 		pr.Wait = body[1]&flagWait != 0
 		pr.Wall = int64(binary.BigEndian.Uint64(body[28:36]))

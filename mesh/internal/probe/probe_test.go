@@ -43,6 +43,7 @@ var samples = []probe.Probe{
 	{Kind: probe.Response, Token: 8, Wall: -1},
 	{Kind: probe.Request, Token: 9, Initiate: true, SameSize: true},
 	{Kind: probe.Request, Token: 10, Numbers: true, Lost: 13},
+	{Kind: probe.Request, Token: 11, Numbers: true, Lost: 3, Light: true},
 }
 
 func TestRoundTripAndGolden(t *testing.T) {
