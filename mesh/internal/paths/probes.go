@@ -6,6 +6,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/chans"
+	"github.com/serialspan/serialspan/mesh/internal/plane"
 	"github.com/serialspan/serialspan/mesh/internal/probe"
 	"github.com/serialspan/serialspan/mesh/internal/reconnect"
 	"github.com/serialspan/serialspan/mesh/internal/websocket"
@@ -47,7 +48,7 @@ func (p *Paths) handleProbe(d *datagram) (ok bool) {
 		// The plane repeats packets only if it gets a loss report, so skipping the report disables the
 		// repetition.
 		if p.core.mayRepeat(id) {
-			p.core.plane.SetLoss(id, float64(opened.Lost)/256)
+			p.core.plane.SetLoss(id, plane.Report{Loss: float64(opened.Lost) / 256, IsLight: opened.Light})
 		}
 		if opened.Unheard {
 			p.core.apply(p.core.peering.Unheard(p.now(), id, d.route))
@@ -99,8 +100,7 @@ func (p *Paths) reportLoss() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for id := range p.core.openStreams {
-		lost, _ := p.core.plane.Loss(id)
-		if lost > 0 && p.core.plane.TakeBusy(id) && p.core.mayRepeat(id) {
+		if p.core.plane.TakeReportDue(id) && p.core.mayRepeat(id) {
 			p.core.apply(p.core.peering.ProbeOnce(p.now(), id))
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/congestion"
+	"github.com/serialspan/serialspan/mesh/internal/plane"
 )
 
 const (
@@ -53,7 +54,7 @@ func (q *Quality) Observe(id identity.NodeID, s congestion.Sample) (gap time.Dur
 	defer q.mu.Unlock()
 	if member := q.core.peers[id]; member != nil && found == congestion.Full {
 		member.congestedUntil = q.now() + congestedFor
-		q.core.plane.SetLoss(id, 0)
+		q.core.plane.SetLoss(id, plane.Report{})
 	} else if member != nil {
 		member.congestedUntil = 0
 	}

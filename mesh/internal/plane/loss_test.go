@@ -2,6 +2,7 @@ package plane_test
 
 import (
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -118,9 +119,9 @@ func TestRepeats(t *testing.T) {
 		}
 
 		want("nothing is known", each(100), 1)
-		a.SetLoss(other, 0.005)
+		a.SetLoss(other, plane.Report{Loss: 0.005})
 		want("0.5 %", each(100), 1)
-		a.SetLoss(other, 0.02)
+		a.SetLoss(other, plane.Report{Loss: 0.02})
 		want("2 %", each(100), 4)
 
 		before := sent.Load()
@@ -132,12 +133,12 @@ func TestRepeats(t *testing.T) {
 
 		want("a large packet", each(301), 1)
 		want("an acknowledgement", each(40), 1)
-		a.SetLoss(other, 0.005)
+		a.SetLoss(other, plane.Report{Loss: 0.005})
 		want("0.5 % after 2 %", each(100), 4)
-		a.SetLoss(other, 0)
+		a.SetLoss(other, plane.Report{Loss: 0})
 		want("nothing is lost any more", each(100), 1)
 
-		a.SetLoss(other, 0.02)
+		a.SetLoss(other, plane.Report{Loss: 0.02})
 		before = sent.Load()
 		for range 1000 {
 			write(t, a, 300)
@@ -150,20 +151,137 @@ func TestRepeats(t *testing.T) {
 		time.Sleep(11 * time.Second)
 		want("nobody has said anything for long", each(100), 1)
 
-		a.SetLoss(other, 0.02)
+		a.SetLoss(other, plane.Report{Loss: 0.02})
 		want("it loses again", each(100), 4)
-		a.SetLoss(other, 0.28)
+		a.SetLoss(other, plane.Report{Loss: 0.28})
 		want("the first report of a line that loses 28 % was too low", each(100), 4)
-		a.SetLoss(other, 0.4)
+		a.SetLoss(other, plane.Report{Loss: 0.4})
 		want("much more since they began", each(100), 1)
 		time.Sleep(50 * time.Second)
-		a.SetLoss(other, 0.02)
+		a.SetLoss(other, plane.Report{Loss: 0.02})
 		want("in the minute after", each(100), 1)
 		time.Sleep(10 * time.Second)
-		a.SetLoss(other, 0.4)
+		a.SetLoss(other, plane.Report{Loss: 0.4})
 		want("it loses as much without", each(100), 4)
-		a.SetLoss(other, 0.5)
+		a.SetLoss(other, plane.Report{Loss: 0.5})
 		want("and a little more", each(100), 4)
+	})
+}
+
+// The repeat at 3 ms is omitted only while the latest report says that the loss is light. Members of 0.9.0 never
+// say so.
+func TestLightRepeats(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		other, began := identity.NodeID{2}, time.Now()
+		sent := make(chan time.Duration, 10)
+		a := plane.New(plane.Config{Send: func(identity.NodeID, plane.Kind, []byte, bool) error {
+			sent <- time.Since(began) / time.Millisecond
+			return nil
+		}})
+		a.SetNumbered(other, true)
+
+		light := plane.Report{Loss: 0.01, IsLight: true}
+		for _, c := range []struct {
+			name   string
+			report plane.Report
+			age    time.Duration
+			want   []time.Duration // in ms
+		}{
+			{"light", light, 0, []time.Duration{0, 1, 21}},
+			{"the same rate, but not light", plane.Report{Loss: 0.01}, 0, []time.Duration{0, 1, 3, 21}},
+			{"light, and the next report is lost", light, 8 * time.Second, []time.Duration{0, 1, 21}},
+			{"suddenly heavy", plane.Report{Loss: 0.2}, 0, []time.Duration{0, 1, 3, 21}},
+			{"light, but expired", light, 11 * time.Second, []time.Duration{0}},
+		} {
+			a.SetLoss(other, c.report)
+			time.Sleep(c.age)
+			began = time.Now()
+			write(t, a, 100)
+			time.Sleep(50 * time.Millisecond)
+
+			var got []time.Duration
+			for len(sent) > 0 {
+				got = append(got, <-sent)
+			}
+			if !slices.Equal(got, c.want) {
+				t.Errorf("%s: sent after %d ms, want %d", c.name, got, c.want)
+			}
+		}
+	})
+}
+
+// Loss is light if it is below 3 %, and no two datagrams in a row were lost recently.
+func TestLightLoss(t *testing.T) {
+	const total = 3000
+	for _, c := range []struct {
+		name string
+		lose func(n int) bool
+		want bool
+	}{
+		{"none", func(int) bool { return false }, false},
+		{"1 %", func(n int) bool { return n%100 == 50 }, true},
+		{"2.5 %", func(n int) bool { return n%40 == 20 }, true},
+		{"4 %", func(n int) bool { return n%25 == 10 }, false},
+		{"1 % in pairs", func(n int) bool { return n%200 >= 100 && n%200 < 102 }, false},
+		{"1 %, and a pair just now", func(n int) bool { return n%100 == 50 || n == total-3 || n == total-2 }, false},
+		{"1 %, and a pair 450 datagrams ago", func(n int) bool { return n%100 == 50 || n == total-449 }, false},
+		{"1 %, and a pair 550 datagrams ago", func(n int) bool { return n%100 == 50 || n == total-549 }, true},
+		{"1 %, and an outage", func(n int) bool { return n%100 == 50 || n > 2800 && n < 2815 }, true},
+	} {
+		n := 0
+		a, b, _ := lossy(func() bool { return c.lose(n) })
+		for n = range total {
+			write(t, a, 10)
+		}
+		if got := b.Report(identity.NodeID{1}); got.IsLight != c.want {
+			t.Errorf("%s: the report is %+v, want IsLight %v", c.name, got, c.want)
+		}
+	}
+}
+
+// A light loss is reported every 4 s, and after each lost datagram. Other loss is reported every second.
+func TestReportsDue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		sender, toLose := identity.NodeID{1}, 0
+		a, b, _ := lossy(func() bool { toLose--; return toLose >= 0 })
+		send := func(lost, delivered int) {
+			toLose = lost
+			for range lost + delivered {
+				write(t, a, 10)
+			}
+		}
+		// want has a character for each second, which is R if a report is due.
+		check := func(what, want string, isBusy bool) {
+			t.Helper()
+			got := ""
+			for range want {
+				time.Sleep(time.Second)
+				if isBusy {
+					b.Wrote(sender)
+				}
+				if b.TakeReportDue(sender) {
+					got += "R"
+				} else {
+					got += "."
+				}
+			}
+			if got != want {
+				t.Errorf("%s: reports %s, want %s", what, got, want)
+			}
+		}
+
+		send(0, 100)
+		check("no loss", "...", true)
+		for range 5 {
+			send(1, 99)
+		}
+		check("1 %", "R...R...R.", true)
+		send(1, 1)
+		check("another lost datagram", "R...R", true)
+		check("idle", "......", false)
+		check("busy again", ".R...R", true)
+		send(2, 1)
+		check("a burst", "RRRRR", true)
 	})
 }
 

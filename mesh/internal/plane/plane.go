@@ -21,7 +21,9 @@
 // In gossip and QUIC datagrams, the upper five bits hold a sequence number, if the receiver has
 // announced in a probe that it supports them. The first number is 0, and the following ones cycle from
 // 1 to 31. The receiver counts the gaps, and reports the loss rate to the sender. If that rate is about
-// 1 % or more, the sender repeats small QUIC packets that carry data, up to repeatRate.
+// 1 % or more, the sender repeats small QUIC packets that carry data, up to repeatRate. It
+// sends one repeat less if the report says that the loss is light: below 3 %, and without bursts. Only
+// the receiver can see bursts, so a receiver that never says so gets all repeats.
 //
 // The plane starts no goroutines, apart from the timers for these repeats. It may lose datagrams. If a
 // reader's queue is full, the plane drops and counts new datagrams, because Deliver runs on the
