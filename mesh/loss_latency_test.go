@@ -141,6 +141,45 @@ func TestPacedRequests(t *testing.T) {
 
 func TestPacedRequestsAtFullSize(t *testing.T) { TestPacedRequests(t) }
 
+// Light loss needs one duplicate less. The same loss in bursts gets all duplicates, because a request would
+// otherwise wait 21 ms for the last one.
+func TestDuplicatesAtLightLoss(t *testing.T) {
+	const roundTrip = 40 * time.Millisecond
+	for _, c := range []struct {
+		name        string
+		burst       float64 // see meshtest.Link
+		least, most float64 // datagrams per request from the edge
+	}{
+		{"single datagrams", 0, 1.5, 2.7}, // the response and one duplicate
+		{"bursts", 2, 2.7, 3.5},           // two duplicates
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				link := meshtest.Link{Delay: roundTrip / 2}
+				network := newNetwork(t, link)
+				edge := network.Start("edge", meshtest.Options{Protocols: []string{"chat/1"}, PassThrough: true})
+				consumer := network.Start("consumer", meshtest.Options{Join: []*meshtest.Node{edge}, PassThrough: true})
+				network.WaitFor(time.Minute, "both to be alive", allAlive(edge, consumer))
+				conn := echoing(t, consumer, edge)
+
+				link.Loss, link.Burst = 0.015, c.burst
+				network.SetLink(edge, consumer, link)
+				request(t, conn, 400) // let the nodes measure the loss
+
+				const n = 2000
+				before, _ := edge.Traffic()
+				took := request(t, conn, n)
+				after, _ := edge.Traffic()
+				each, added := float64(after-before)/n, took[n*98/100]-roundTrip
+				t.Logf("p98 +%v, p99 +%v; %.2f datagrams each", added, took[n*99/100]-roundTrip, each)
+				if added > 4*time.Millisecond || each < c.least || each > c.most {
+					t.Errorf("p98 is +%v with %.2f datagrams, want +4 ms with %.1f to %.1f", added, each, c.least, c.most)
+				}
+			})
+		})
+	}
+}
+
 // Duplicates also keep latency low through a relay. The relay forwards them, and adds none of its own.
 func TestPacedRequestsThroughRelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
