@@ -224,8 +224,8 @@ func TestLightLoss(t *testing.T) {
 		{"4 %", func(n int) bool { return n%25 == 10 }, false},
 		{"1 % in pairs", func(n int) bool { return n%200 >= 100 && n%200 < 102 }, false},
 		{"1 %, and a pair just now", func(n int) bool { return n%100 == 50 || n == total-3 || n == total-2 }, false},
-		{"1 %, and a pair 450 datagrams ago", func(n int) bool { return n%100 == 50 || n == total-449 }, false},
-		{"1 %, and a pair 550 datagrams ago", func(n int) bool { return n%100 == 50 || n == total-549 }, true},
+		{"1 %, and a pair 15 gaps ago", func(n int) bool { return n%100 == 50 || n == total-1549 }, false},
+		{"1 %, and a pair 16 gaps ago", func(n int) bool { return n%100 == 50 || n == total-1649 }, true},
 		{"1 %, and an outage", func(n int) bool { return n%100 == 50 || n > 2800 && n < 2815 }, true},
 	} {
 		n := 0
