@@ -80,7 +80,7 @@ func TestPathSizeThroughRelay(t *testing.T) {
 
 		const (
 			uplink  = 600 // MTU from the relays to b; too small even for a split message
-			largest = 495 // plus 16 bytes of NodeID, 49 of headers and 32 for WireGuard makes 592
+			largest = 524 // plus 16 bytes of NodeID, 20 of headers and 32 for WireGuard makes 592
 		)
 		for _, relay := range []*meshtest.Node{r1, r2} {
 			net.SetDirection(relay, b, meshtest.Link{Delay: lan.Delay, MTU: uplink})

@@ -1,7 +1,7 @@
 // Package congestion detects whether the link to a member is congested. If it is, the package
 // calculates the gap: the minimum interval between small packets.
 //
-// A relayed packet has about 270 bytes of headers, so a stream of small writes can congest a link that
+// A relayed packet has about 210 bytes of headers, so a stream of small writes can congest a link that
 // could easily carry the payload. QUIC does not prevent that, because it counts only its own bytes, and
 // slows down only after a loss.
 //

@@ -14,8 +14,9 @@ const (
 	// All rates are in bytes per second, including headers. minRate is the speed of the slowest link
 	// that we support. Above maxRate, even the shortest queue holds several full-sized packets.
 	minRate, maxRate = 16000 / 8, 512000 / 8
-	// headers is the minimum overhead that IP, UDP and the tunnel add to a QUIC packet, in bytes.
-	headers = 124
+	// headers is the minimum overhead that IP, UDP and the tunnel add to a QUIC packet, in bytes. It is that of
+	// a full-sized packet with the tunnel's compact header, on a direct path over IPv4.
+	headers = 92
 
 	// The rate is multiplied by rateDown when the link's queue overflows. It is multiplied by rateUp
 	// when the queueing delay reaches backlogDelay. The link's own queue is too short for such a delay,

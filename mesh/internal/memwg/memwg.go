@@ -57,8 +57,7 @@ const (
 	macsLen       = 32
 
 	maxMessage = 2048
-	// tunnelHeaders is the length of a packet without the payload of tunnel.Send.
-	tunnelHeaders = tunnel.MTU - tunnel.MaxPayload
+	padTo      = 16 // WireGuard pads a packet to a multiple of this, but not beyond the MTU
 )
 
 // sender is the first 12 bytes of a public key, which identify a peer in messages.
@@ -74,13 +73,13 @@ type Device struct {
 	self  sender
 	index uint32 // the index of our last initiation
 	peers map[sender]*peer
-	addrs map[netip.Addr]*peer // by the address inside the tunnel
+	addrs map[netip.Prefix]*peer // by the allowed addresses inside the tunnel
 }
 
 type peer struct {
 	key            identity.WireGuardKey
 	at             conn.Endpoint
-	addr           netip.Addr
+	allowed        []netip.Prefix
 	pendingIndex   uint32    // index of our initiation that has no response yet; 0: none
 	lastInitiation time.Time // when we last sent an initiation
 	responded      bool      // we have responded to an initiation, and have received no data since
@@ -94,7 +93,7 @@ type peer struct {
 
 // New is a tunnel.NewDevice.
 func New(inside tun.Device, outside conn.Bind) tunnel.Device {
-	return &Device{inside: inside, outside: outside, peers: make(map[sender]*peer), addrs: make(map[netip.Addr]*peer)}
+	return &Device{inside: inside, outside: outside, peers: make(map[sender]*peer), addrs: make(map[netip.Prefix]*peer)}
 }
 
 // SetKey implements tunnel.Device.
@@ -114,10 +113,10 @@ func (d *Device) SetKey(private identity.WireGuardPrivate) error {
 }
 
 // SetPeer implements tunnel.Device.
-func (d *Device) SetPeer(key identity.WireGuardKey, at conn.Endpoint, addr netip.Addr) error {
+func (d *Device) SetPeer(key identity.WireGuardKey, at conn.Endpoint, allowed []netip.Prefix) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	p := &peer{key: key, at: at, addr: addr}
+	p := &peer{key: key, at: at, allowed: allowed}
 	p.retry = d.timer(p, func() {
 		if len(p.waiting) > 0 {
 			d.initiate(p)
@@ -125,7 +124,9 @@ func (d *Device) SetPeer(key identity.WireGuardKey, at conn.Endpoint, addr netip
 	})
 	p.keepalive = d.timer(p, func() { d.send(p, data(nil)) })
 	d.peers[sender(key[:])] = p
-	d.addrs[addr] = p
+	for _, prefix := range allowed {
+		d.addrs[prefix] = p
+	}
 	return nil
 }
 
@@ -147,9 +148,15 @@ func (d *Device) RemovePeer(key identity.WireGuardKey) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	p := d.peers[sender(key[:])]
+	if p == nil {
+		return nil
+	}
+
 	delete(d.peers, sender(key[:]))
-	if p != nil && d.addrs[p.addr] == p {
-		delete(d.addrs, p.addr)
+	for _, prefix := range p.allowed {
+		if d.addrs[prefix] == p {
+			delete(d.addrs, prefix)
+		}
 	}
 	return nil
 }
@@ -211,7 +218,7 @@ func (d *Device) Close() {
 func (d *Device) carry(packet []byte) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	p := d.addrs[netip.AddrFrom16([16]byte(packet[24:40]))] // destination, RFC 8200
+	p := d.peerAt(netip.AddrFrom16([16]byte(packet[24:40]))) // destination, RFC 8200
 	if p == nil {
 		return
 	}
@@ -225,6 +232,14 @@ func (d *Device) carry(packet []byte) {
 	case len(p.waiting) < maxWaiting:
 		p.waiting = append(p.waiting, data(packet))
 	}
+}
+
+// peerAt returns the peer that has an address, or nil. Package tunnel uses only prefixes of 128 and 64 bits.
+func (d *Device) peerAt(addr netip.Addr) *peer {
+	if p := d.addrs[netip.PrefixFrom(addr, 128)]; p != nil {
+		return p
+	}
+	return d.addrs[netip.PrefixFrom(addr, 64).Masked()]
 }
 
 // initiate begins a handshake, unless one began within the last 5 s.
@@ -254,10 +269,7 @@ func (d *Device) handshake(p *peer, kind byte, size, at int, index uint32) {
 
 // data builds a data message that contains packet. send fills in the sender.
 func data(packet []byte) []byte {
-	size := dataHeader + tagLen
-	if len(packet) > 0 {
-		size = tunnel.WireSize(len(packet) - tunnelHeaders)
-	}
+	size := dataHeader + min((len(packet)+padTo-1)/padTo*padTo, tunnel.MTU) + tagLen
 	m := make([]byte, size)
 	m[0] = typeData
 	copy(m[dataHeader:], packet)

@@ -76,6 +76,8 @@ func newParts(tb testing.TB, self, peer byte, size int) *parts {
 // and reports whether it succeeded.
 func steps(tb testing.TB, size int) map[string]func() bool {
 	p, other := newParts(tb, 1, 2, size), newParts(tb, 2, 1, size)
+	p.endpoint.usesCompact.Store(true)
+	other.endpoint.usesCompact.Store(true)
 	payload := make([]byte, size)
 	if err := other.t.Send(other.peer, 2, payload); err != nil {
 		tb.Fatal(err)
@@ -83,7 +85,8 @@ func steps(tb testing.TB, size int) map[string]func() bool {
 	if n, err := other.device.Read(other.bufs, other.sizes, 0); n != 1 || err != nil {
 		tb.Fatalf("Read = %d, %v; want 1, nil", n, err)
 	}
-	arrived := [][]byte{bytes.Clone(other.bufs[0][:other.sizes[0]])}
+	sent := other.bufs[0][:other.sizes[0]]
+	arrived := [][]byte{bytes.Clone(sent)}
 	message := [][]byte{bytes.Clone(p.t.cfg.Socket.(*constantSocket).datagram)}
 
 	return map[string]func() bool{
@@ -96,6 +99,7 @@ func steps(tb testing.TB, size int) map[string]func() bool {
 		},
 		"EndpointDeliver": func() bool {
 			before := p.got
+			copy(arrived[0], sent[:ipv6HeaderLen]) // Write changes a compact header
 			_, err := p.device.Write(arrived, 0)
 			return err == nil && p.got == before+1
 		},

@@ -19,9 +19,9 @@ import (
 type Device interface {
 	// SetKey sets our private key. The device stops sending in the sessions that used the old key.
 	SetKey(private identity.WireGuardPrivate) error
-	// SetPeer adds a peer whose address inside the tunnel is addr. If another peer has that address,
-	// the address moves to the new peer.
-	SetPeer(key identity.WireGuardKey, at conn.Endpoint, addr netip.Addr) error
+	// SetPeer adds a peer that has the allowed addresses inside the tunnel. If another peer has one of
+	// these prefixes, the prefix moves to the new peer.
+	SetPeer(key identity.WireGuardKey, at conn.Endpoint, allowed []netip.Prefix) error
 	RemovePeer(key identity.WireGuardKey) error
 	// Initiate starts a handshake, unless one began within the last 5 s.
 	Initiate(key identity.WireGuardKey) error
@@ -61,8 +61,12 @@ func (w wireGuard) SetKey(private identity.WireGuardPrivate) error {
 	return w.IpcSet("private_key=" + hex.EncodeToString(key[:]) + "\n")
 }
 
-func (w wireGuard) SetPeer(key identity.WireGuardKey, at conn.Endpoint, addr netip.Addr) error {
-	return w.IpcSet(fmt.Sprintf("public_key=%x\nendpoint=%s\nallowed_ip=%s/128\n", key[:], at.DstToString(), addr))
+func (w wireGuard) SetPeer(key identity.WireGuardKey, at conn.Endpoint, allowed []netip.Prefix) error {
+	config := fmt.Sprintf("public_key=%x\nendpoint=%s\n", key[:], at.DstToString())
+	for _, prefix := range allowed {
+		config += "allowed_ip=" + prefix.String() + "\n"
+	}
+	return w.IpcSet(config)
 }
 
 func (w wireGuard) RemovePeer(key identity.WireGuardKey) error {

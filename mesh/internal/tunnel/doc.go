@@ -46,9 +46,9 @@
 //
 // # Packets inside the tunnel
 //
-// wireguard-go carries IPv6/UDP packets between mesh addresses, with port 51821 on both sides. The UDP
-// checksum is zero (RFC 6935), because the tunnel authenticates every bit. The payload begins with a
-// kind byte, which package plane defines. Long datagrams are split into two halves (see halves.go).
+// Each packet has a header that WireGuard reads as IPv6, a kind byte that package plane defines, and a
+// payload. The header and the kind take 49 bytes, or 20 once a packet from the peer's current key has
+// announced support for that (see header.go). Long datagrams are split into two halves (see halves.go).
 //
 // # Goroutines
 //

@@ -1,9 +1,7 @@
 package tunnel
 
 import (
-	"encoding/binary"
 	"net"
-	"net/netip"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -16,26 +14,25 @@ const (
 	// tools: 1420 bytes plus 80 bytes of overhead make Ethernet's 1500.
 	MTU = 1420
 
-	ipv6HeaderLen = 40
-	udpHeaderLen  = 8
-	innerHeader   = ipv6HeaderLen + udpHeaderLen
-	innerPort     = 51821
-	protocolUDP   = 17
-
 	// MaxPayload is the maximum payload length for Send, in bytes. It excludes the kind byte.
-	MaxPayload = MTU - innerHeader - 1
+	MaxPayload = MTU - fullHeader
 
 	// sendQueue is the capacity of the packet queue between Send and wireguard-go.
 	sendQueue = 256
 )
 
-// WireSize returns the length of the WireGuard message for a payload of Send (white paper, section
-// 5.4.6). For example, 1200 bytes become 1296: 49 bytes of inner headers, 15 bytes of padding to a
-// multiple of 16, and 32 bytes for WireGuard's header and tag.
-func WireSize(payload int) int {
+// WireSize returns the maximum length of the WireGuard message for a payload of Send. For example, 1200
+// bytes become 1296: 49 bytes of inner headers, 15 bytes of padding to a multiple of 16, and 32 bytes for
+// WireGuard's header and tag.
+//
+// A compact header makes the message up to 32 bytes shorter. Limits and MTU probes must not count on
+// that, because the first packets after a restart have the full header.
+func WireSize(payload int) int { return messageSize(fullHeader + payload) }
+
+// messageSize returns the length of the WireGuard message for a packet (white paper, section 5.4.6).
+func messageSize(packet int) int {
 	const block = 16
-	inside := innerHeader + 1 + payload
-	return minTransport + min((inside+block-1)/block*block, MTU)
+	return minTransport + min((packet+block-1)/block*block, MTU)
 }
 
 type packet struct {
@@ -45,8 +42,8 @@ type packet struct {
 
 // endpoint is the tun.Device that wireguard-go reads from and writes to.
 type endpoint struct {
-	self    netip.Addr
-	deliver func(from [8]byte, kind byte, payload []byte)
+	self    meshAddr
+	deliver func(datagram)
 	stats   *Stats
 
 	// These count the messages inside wireguard-go. Inbound ones travel from the socket to Write, and
@@ -60,7 +57,7 @@ type endpoint struct {
 	pool   sync.Pool
 }
 
-func newEndpoint(self netip.Addr, stats *Stats, deliver func(from [8]byte, kind byte, payload []byte)) *endpoint {
+func newEndpoint(self meshAddr, stats *Stats, deliver func(datagram)) *endpoint {
 	return &endpoint{
 		self:     self,
 		deliver:  deliver,
@@ -74,30 +71,21 @@ func newEndpoint(self netip.Addr, stats *Stats, deliver func(from [8]byte, kind 
 	}
 }
 
-// build creates an IPv6/UDP packet (RFC 8200, RFC 768) that contains kind, head and payload, in that
-// order.
-func (e *endpoint) build(to netip.Addr, kind byte, head, payload []byte) *packet {
+// build creates a packet of a kind for a peer. Its payload is head followed by payload.
+func (e *endpoint) build(to *peer, kind byte, head, payload []byte) *packet {
+	size := len(head) + len(payload)
+	header := to.headerLen(size)
+
 	p := e.pool.Get().(*packet)
-	udpLen := udpHeaderLen + 1 + len(head) + len(payload)
-	p.n = ipv6HeaderLen + udpLen
+	p.n = header + size
+	copy(p.buf[header:], head)
+	copy(p.buf[header+len(head):], payload)
 
-	h := p.buf[:innerHeader+1]
-	clear(h)
-	h[0] = 6 << 4
-	binary.BigEndian.PutUint16(h[4:], uint16(udpLen))
-	h[6] = protocolUDP
-	h[7] = 64
-	src, dst := e.self.As16(), to.As16()
-	copy(h[8:24], src[:])
-	copy(h[24:40], dst[:])
-
-	binary.BigEndian.PutUint16(h[40:], innerPort)
-	binary.BigEndian.PutUint16(h[42:], innerPort)
-	binary.BigEndian.PutUint16(h[44:], uint16(udpLen))
-
-	h[innerHeader] = kind
-	n := copy(p.buf[innerHeader+1:], head)
-	copy(p.buf[innerHeader+1+n:], payload)
+	if header == compactHeader {
+		putCompactHeader(p.buf[:p.n], e.self, to.addr, kind)
+	} else {
+		putFullHeader(p.buf[:p.n], e.self, to.addr, kind)
+	}
 	return p
 }
 
@@ -139,23 +127,11 @@ func (e *endpoint) Read(bufs [][]byte, sizes []int, offset int) (int, error) {
 func (e *endpoint) Write(bufs [][]byte, offset int) (int, error) {
 	for _, buf := range bufs {
 		e.inbound.done()
-		b := buf[offset:]
-		if !e.valid(b) {
-			continue
+		if d, ok := parsePacket(buf[offset:], e.self); ok {
+			e.deliver(d)
 		}
-		e.deliver([8]byte(b[16:24]), b[innerHeader], b[innerHeader+1:])
 	}
 	return len(bufs), nil
-}
-
-func (e *endpoint) valid(b []byte) bool {
-	if len(b) < innerHeader+1 || b[0]>>4 != 6 || b[6] != protocolUDP {
-		return false
-	}
-	payload := int(binary.BigEndian.Uint16(b[4:]))
-	return payload == len(b)-ipv6HeaderLen &&
-		int(binary.BigEndian.Uint16(b[44:])) == payload &&
-		netip.AddrFrom16([16]byte(b[24:40])) == e.self
 }
 
 func (e *endpoint) File() *os.File           { return nil }

@@ -68,9 +68,9 @@ func (t *Tunnel) buildHalf(to *peer, part byte, number uint32, whole []byte) *pa
 	header := [halfHeader]byte{part}
 	binary.BigEndian.PutUint32(header[1:], number)
 	if part == firstHalf {
-		return t.ep.build(to.addr, kindHalf, header[:], whole[:len(whole)/2])
+		return t.ep.build(to, kindHalf, header[:], whole[:len(whole)/2])
 	}
-	return t.ep.build(to.addr, kindHalf, header[:], whole[len(whole)/2:])
+	return t.ep.build(to, kindHalf, header[:], whole[len(whole)/2:])
 }
 
 // fragment is a received half of a datagram that is waiting for its counterpart.

@@ -13,7 +13,7 @@ func halfOf(part byte, number uint32, data string) []byte {
 }
 
 func TestHalvesOnTheWire(t *testing.T) {
-	addr := netip.MustParseAddr("fd00::1")
+	addr := newMeshAddr(netip.MustParseAddr("fd00::1"))
 	tunnel := &Tunnel{ep: newEndpoint(addr, nil, nil), cfg: Config{Now: func() time.Duration { return 0 }}}
 	for i, p := range tunnel.split(&peer{addr: addr}, 2, []byte("ab"), []byte("cdef")) {
 		want := [2]string{"\x07\x01\x00\x00\x00\x01\x02ab", "\x07\x02\x00\x00\x00\x01cdef"}[i]

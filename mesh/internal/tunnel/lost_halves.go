@@ -89,7 +89,7 @@ func (t *Tunnel) watchHalves(from *peer, after time.Duration) {
 		from.halves.isWatched.Store(false)
 		request, next := from.halves.request(t.now())
 		if request != nil && from.route.Load() != nil {
-			t.ep.trySend(t.ep.build(from.addr, kindHalf, nil, request))
+			t.ep.trySend(t.ep.build(from, kindHalf, nil, request))
 		}
 		if next > 0 {
 			t.watchHalves(from, next)

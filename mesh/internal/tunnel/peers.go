@@ -45,10 +45,10 @@ func (t *Tunnel) configureDevice(dev Device) error {
 // setPeer adds a peer to the device. The caller holds t.mu.
 func (t *Tunnel) setPeer(id identity.NodeID, key identity.WireGuardKey) error {
 	p := t.peer(id)
-	return t.device.SetPeer(key, p, p.addr)
+	return t.device.SetPeer(key, p, p.addr.allowedIPs())
 }
 
-// SetPeer adds a member, or changes its WireGuard key. When the key changes, the mesh address moves to
+// SetPeer adds a member, or changes its WireGuard key. When the key changes, the allowed IPs move to
 // the new key before the old key is removed, so that every packet finds a peer. The member's route
 // stays the same.
 func (t *Tunnel) SetPeer(id identity.NodeID, key identity.WireGuardKey) error {
@@ -64,7 +64,7 @@ func (t *Tunnel) SetPeer(id identity.NodeID, key identity.WireGuardKey) error {
 		if clash := t.table.Load().byIID[[8]byte(id[:8])]; clash != nil {
 			return fmt.Errorf("add peer %s: its mesh address is already used by %s", id, clash.id)
 		}
-		p = &peer{id: id, addr: t.cfg.Cluster.Address(id), initiates: t.cfg.Self.Compare(id) < 0}
+		p = &peer{id: id, addr: newMeshAddr(t.cfg.Cluster.Address(id)), initiates: t.cfg.Self.Compare(id) < 0}
 		p.initiation.discard()
 		if s := t.removed[id]; s.key == key {
 			p.initiatedAt = s.at // the peer may still remember that timestamp
@@ -78,6 +78,9 @@ func (t *Tunnel) SetPeer(id identity.NodeID, key identity.WireGuardKey) error {
 
 	if had {
 		p.forgetKeys()
+		// The member may run an older version now. Reset this last, because the device delivers
+		// packets from the previous process until it has removed the old key.
+		defer p.usesCompact.Store(false)
 	}
 	defer p.ready.Store(true)
 	t.keys[id] = key
@@ -121,6 +124,14 @@ func (p *peer) forgetKeys() {
 	defer p.mu.Unlock()
 	p.initiation.discard()
 	p.initiatedAt = time.Time{}
+}
+
+// headerLen returns the length of the header for a payload to the peer. Both lengths are in bytes.
+func (p *peer) headerLen(payload int) int {
+	if payload >= minCompactPayload && p.usesCompact.Load() {
+		return compactHeader
+	}
+	return fullHeader
 }
 
 // RemovePeer forgets a member and its route.

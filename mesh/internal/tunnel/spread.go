@@ -86,7 +86,7 @@ func (t *Tunnel) sendPaced(to *peer, packets [2]*packet) {
 
 	wait := s.nextSendAt - now
 	for _, p := range s.waiting {
-		wait += s.transmitTime(sizeOnLink(to, p))
+		wait += s.transmitTime(t.sizeOnLink(to, p))
 	}
 	if wait > maxPacingDelay {
 		s.dropped.Add(1)
@@ -104,7 +104,7 @@ func (t *Tunnel) sendPaced(to *peer, packets [2]*packet) {
 			s.waiting = append(s.waiting, p)
 			t.scheduleNext(to)
 		default:
-			size := sizeOnLink(to, p)
+			size := t.sizeOnLink(to, p)
 			s.passed.Add(uint64(size))
 			if p.n > shortPacket {
 				s.nextSendAt = now + s.transmitTime(size)
@@ -139,7 +139,7 @@ func (t *Tunnel) sendNext(to *peer) {
 	s := &to.pacer
 	p := s.waiting[0]
 	s.waiting = slices.Delete(s.waiting, 0, 1)
-	size := sizeOnLink(to, p)
+	size := t.sizeOnLink(to, p)
 	s.nextSendAt = t.now() + s.transmitTime(size)
 	s.passed.Add(uint64(size))
 	if to.route.Load() != nil { // without a route, WireGuard might hold the packet and deliver it late
@@ -152,10 +152,14 @@ func (s *pacer) transmitTime(size int) time.Duration {
 }
 
 // sizeOnLink returns the size of a packet on the network, in bytes, including all headers.
-func sizeOnLink(to *peer, p *packet) int {
+func (t *Tunnel) sizeOnLink(to *peer, p *packet) int {
 	size := minTransport + p.n
 	if route := to.route.Load(); route != nil && route.IsRelay() {
-		size = WireSize(identity.NodeIDLen + size)
+		forwarded, header := identity.NodeIDLen+size, fullHeader
+		if relay := t.peer(route.Via); relay != nil {
+			header = relay.headerLen(forwarded)
+		}
+		size = messageSize(header + forwarded)
 	}
 	return size + ipHeaders
 }

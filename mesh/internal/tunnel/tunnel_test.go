@@ -59,13 +59,16 @@ func newFixture(t *testing.T) *fixture {
 }
 
 // node starts node number n. A higher n gives a larger NodeID.
-func (f *fixture) node(n byte) *node {
+func (f *fixture) node(n byte) *node { return f.nodeWithID(n, identity.NodeID{n}) }
+
+// nodeWithID starts a node with a given NodeID at the address of node number n.
+func (f *fixture) nodeWithID(n byte, id identity.NodeID) *node {
 	private, err := identity.NewWireGuardPrivate()
 	if err != nil {
 		f.t.Fatal(err)
 	}
 
-	nd := &node{id: identity.NodeID{n}, key: private, got: make(chan arrival, 4096)}
+	nd := &node{id: id, key: private, got: make(chan arrival, 4096)}
 	nd.addr = netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, 2, n}), 51821)
 	nd.sock = f.hub.UDP(nd.addr)
 	nd.deliver = func(from identity.NodeID, _ byte, payload []byte) {
@@ -529,7 +532,7 @@ func TestSendErrors(t *testing.T) {
 	})
 }
 
-// WireSize must match the size of the datagrams that are actually sent.
+// WireSize must match the size of the datagrams that are actually sent with a full header.
 func TestWireSize(t *testing.T) {
 	for _, payload := range []int{200, 1200, 1312, tunnel.MaxPayload} {
 		synctest.Test(t, func(t *testing.T) {

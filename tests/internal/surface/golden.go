@@ -9,6 +9,7 @@ var GoldenFiles = []struct{ Pkg, File, Test string }{
 	{"mesh/internal/beacon", "beacon.hex", "TestGolden"},
 	{"mesh/internal/plane", "datagrams.hex", "TestGolden"},
 	{"mesh/internal/tunnel", "bare.hex", "TestBareGolden"},
+	{"mesh/internal/tunnel", "headers.hex", "TestHeadersGolden"},
 	{"mesh/internal/quicnet", "header_session.hex", "TestHeaderGolden"},
 	{"mesh/internal/gossip", "digest.hex", "TestFramesGolden"},
 	{"mesh/internal/trust/admission", "gift.hex", "TestGoldenBytes"},
