@@ -65,6 +65,7 @@ func TestPromiseMembers(t *testing.T) {
 			play("as the owner of a weakened device", testProtection090, now, before)
 			play("as the admin that awaits confirmations", testConfirmations090, before, now)
 			play("as a member that confirms", testConfirmations090, now, before)
+			play("as the version to which a host returns", testDowngrade090, now, before)
 		}
 	})
 }

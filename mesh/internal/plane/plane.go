@@ -14,8 +14,8 @@
 // halves of a long datagram, and reassembles them into a datagram with its own kind byte.
 //
 // In kinds 3 and 4, the message is the datagram that would otherwise be sent on the UDP socket: a
-// WireGuard message or a probe. A QUIC packet of 1200 bytes becomes a WireGuard message of 1296 bytes,
-// or 1313 bytes with the relay header. A relay forwards only kind 3, and changes it to kind 4. A
+// WireGuard message or a probe. A QUIC packet of 1200 bytes becomes a WireGuard message of up to 1296
+// bytes, or 1313 with the relay header. A relay forwards only kind 3, and changes it to kind 4. A
 // message therefore passes through at most one relay.
 //
 // In gossip and QUIC datagrams, the upper five bits hold a sequence number, if the receiver has
