@@ -189,13 +189,15 @@ func (tr *trial) startHosts() {
 		rules = append(rules, rule)
 	}
 	log := lab.Settings{"level": "info"}
-	tr.shed = lab.StartAgentBy(t, tr.binary, tr.network.Host("shed"), "shed", secret, lab.Settings{"devices": lab.Settings{"rules": rules}, "log": log})
+	shedMesh, deskMesh := releases.MeshUnderTest(t)
+	shedSettings := lab.Settings{"devices": lab.Settings{"rules": rules}, "mesh": shedMesh, "log": log}
+	tr.shed = lab.StartAgentBy(t, releases.OwnerUnderTest(t), tr.network.Host("shed"), "shed", secret, shedSettings)
 
 	tr.startKeeper()
 	t.Cleanup(tr.stopKeeper)
 	options := lab.AgentOptions{Program: tr.binary, Host: tr.network.Host("desk"), Env: []string{tr.keeperVariable()}}
 	join := lab.Settings{"join": []string{tr.shed.Host().Addr.String()}}
-	tr.desk = lab.StartAgentWith(t, options, "desk", secret, lab.Settings{"cluster": join, "log": log})
+	tr.desk = lab.StartAgentWith(t, options, "desk", secret, lab.Settings{"cluster": join, "mesh": deskMesh, "log": log})
 
 	for i, r := range tr.routes {
 		tr.desk.WaitDevice(r.name)

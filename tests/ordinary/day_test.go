@@ -48,7 +48,7 @@ const (
 func TestOrdinaryDay(t *testing.T) {
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "nft", "ser2net", "socat")
-	binary := releases.ProgramUnderTest(t)
+	binary, owner := releases.ProgramUnderTest(t), releases.OwnerUnderTest(t)
 	raisePriority(t)
 
 	days := 1
@@ -56,13 +56,14 @@ func TestOrdinaryDay(t *testing.T) {
 		days = 5
 	}
 	for seed := range seeds.Few(t, days) {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { runDay(t, day{binary: binary, seed: seed}) })
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { runDay(t, day{binary: binary, owner: owner, seed: seed}) })
 	}
 }
 
 // day is what the sites of one run have in common.
 type day struct {
 	binary string
+	owner  string // the binary of the host with the devices
 	seed   uint64
 	stalls *stallWatch
 }

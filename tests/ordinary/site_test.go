@@ -13,6 +13,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/daemons"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/releases"
 )
 
 // link describes the network between the two hosts of a site.
@@ -104,9 +105,9 @@ func (s *site) plugIn(cast []role) {
 func (s *site) startAgents() {
 	t := s.t
 	secret := lab.NewSecretBy(t, s.binary)
-	start := func(host *lab.Host, settings lab.Settings) *lab.Agent {
+	start := func(binary string, host *lab.Host, settings lab.Settings) *lab.Agent {
 		settings["log"] = lab.Settings{"level": "info"}
-		agent := lab.StartAgentBy(t, s.binary, host, host.Name, secret, settings)
+		agent := lab.StartAgentBy(t, binary, host, host.Name, secret, settings)
 		s.agents = append(s.agents, agent)
 		return agent
 	}
@@ -115,19 +116,20 @@ func (s *site) startAgents() {
 	shed, server := network.Host("shed"), network.Host("server")
 	shedSettings, serverSettings := s.shedSettings(shed), s.serverSettings()
 	serverSettings["cluster"] = joining(shed)
+	shedSettings["mesh"], serverSettings["mesh"] = releases.MeshUnderTest(t)
 
 	if s.link.isRelayed {
 		cloud := network.AddHostAt(t, "cloud", relayAddress)
 		network.Separate(t, shed, server)
 		s.wan = network.AddWAN(t, cloud, s.link.roundTrip/2, s.link.jitter/2, s.dice("jitter")) // each packet crosses it twice
-		start(cloud, lab.Settings{})
+		start(s.binary, cloud, lab.Settings{})
 		shedSettings["cluster"], serverSettings["cluster"] = joining(cloud), joining(cloud)
 	} else {
 		s.wan = network.AddWAN(t, shed, s.link.roundTrip, s.link.jitter, s.dice("jitter"))
 	}
 
-	s.shed = start(shed, shedSettings)
-	s.server = start(server, serverSettings)
+	s.shed = start(s.owner, shed, shedSettings)
+	s.server = start(s.binary, server, serverSettings)
 }
 
 var relayAddress = netip.MustParseAddr("10.91.3.2")
