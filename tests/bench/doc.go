@@ -44,12 +44,18 @@
 // (pacedLines). It runs with real-time priority: otherwise a compiler on the same machine raises p99
 // of every chain to 60 ms.
 //
-// Wire and Thin put the edge behind a link with a round trip of 0.2 s and a queue of 2 s. The link is a TUN device
-// in the router, which counts IPv4 packets. The chains are plain, tunnel, relay, and relay with mesh.metered, all
-// at once. The device sends 16 bytes 60 times a second, like a 9600 baud device behind a USB adapter. A round of
-// Wire streams for 10 s without a rate limit, and then sends 20 echoed requests of 16 bytes, two per second. Thin
-// lowers the rate limit every 40 s. A chain passes a step if 85 % of the bytes have arrived by its end, and the
-// rest arrive intact once the limit is lifted. A chain drops out at its first failure.
+// Wire counts the IPv4 bytes to and from an edge behind NAT, on a link with a round trip of 50 ms. The link is a
+// TUN device in the router. Its chains are wireguard, tunnel, and tunnel with mesh.metered on the edge. Each runs
+// once for each of wireScenes, and all run at once, with real-time priority. They settle for a minute, in which
+// polls without a pause let the agents detect any loss. A round takes another minute. First the device streams for
+// 10 s: 16 bytes 60 times a second, like a 9600 baud device behind a USB adapter. Then 40 polls follow, one a
+// second. A poll's bytes are all those until the next poll. So the median is the cost of a poll alone, and the
+// mean includes the idle traffic.
+//
+// Thin sends the same stream over a link with a round trip of 0.2 s and a queue of 2 s. The chains are plain,
+// tunnel, relay, and relay with mesh.metered, all at once. Thin lowers the rate limit every 40 s. A chain passes a
+// step if 85 % of the bytes have arrived by its end, and the rest arrive intact once the limit is lifted. A chain
+// drops out at its first failure.
 //
 // USB runs one agent in an emulated machine with two attachments, a PTY and --usb. An agent outside the machine
 // publishes their echo devices. A round has 1,000 round trips of 16 bytes on each, in batches of 50.
@@ -164,6 +170,7 @@
 //	anon_idle, anon_after, …_largest  RssAnon after ten seconds of rest, and right after the last load
 //	rss_…_largest                     VmRSS at the same times, which top shows as RES
 //	paced_p50, paced_lost5_p99 …      quantiles by loss; …_packets, …_cpu, …_switches, …_calls for each request
+//	poll…, modbus_…, stream…_traffic  Wire: median and mean bytes of a poll, and kbit/s of a stream
 //	delay_…, added_delay_…, …_edge    many devices
 //	idle_cpu                          the busiest of three agents while no device is open
 //	resume, replug, direct_to_relay, start_edge, start_consumer

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/netip"
 	"os/exec"
 	"slices"
 	"sync"
@@ -129,9 +128,8 @@ func baseHasKey(key string) bool {
 func openIdleWireGuard(tb testing.TB) idleChain {
 	tb.Helper()
 	n := hosts(tb)
-	edge, consumer := netip.MustParsePrefix("10.94.0.1/24"), netip.MustParsePrefix("10.94.0.2/24")
-	tunnel := wireguard(tb, "wg0", [2]*lab.Host{n.Host("edge"), n.Host("consumer")}, [2]netip.Prefix{edge, consumer}, "persistent_keepalive_interval=25\n")
-	c := ser2net(tb, n, edge.Addr(), ser2netOptions{})
+	edge, tunnel := connectByWireGuard(tb, n, keepalive)
+	c := ser2net(tb, n, edge, ser2netOptions{})
 	return idleChain{idleWireGuard, slices.Concat(tunnel, c.pids()), n.Count(tb, n.Host("edge"))}
 }
 

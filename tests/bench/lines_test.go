@@ -16,8 +16,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// Parameters of the edge's link and device in BenchmarkWire and BenchmarkThin. The device sends at 9600 baud, in
-// small chunks like a USB adapter.
+// Parameters of the edge's link and device in BenchmarkThin. The device sends at 9600 baud, in small chunks like a
+// USB adapter.
 const (
 	lineRoundTrip = 200 * time.Millisecond
 	lineQueue     = 2 * time.Second
@@ -28,9 +28,6 @@ const (
 const (
 	// lineSettle is how long to wait after startup, while the agents are still searching for better paths.
 	lineSettle = 30 * time.Second
-	// wireTurn is the duration of each phase, streaming and polling, in a round of BenchmarkWire.
-	wireTurn  = 10 * time.Second
-	pollEvery = 500 * time.Millisecond
 	// carriedShare is the fraction of the device's bytes that must arrive by the end of a step of BenchmarkThin.
 	carriedShare = 0.85
 	// catchUpTime is how long the remaining bytes may take once the rate limit is lifted.
@@ -44,6 +41,15 @@ var thinRates = []int{128, 64, 48, 32, 24, 16, 12}
 type lineChain struct {
 	*chain
 	line *lab.Line
+}
+
+// measuredPrograms returns this tree's binary, and that of -base if it is set. Each name is a suffix for a chain's.
+func measuredPrograms(tb testing.TB) []namedProgram {
+	tb.Helper()
+	if *baseFlag == "" {
+		return []namedProgram{{"", lab.Program(tb)}}
+	}
+	return []namedProgram{{atBase, lab.ProgramOf(tb, *baseFlag)}, {atHead, lab.Program(tb)}}
 }
 
 // openLines opens the plain TCP chain and the SerialSpan chains on throttled links. If -base is set, it opens the
@@ -62,10 +68,7 @@ func openLines(tb testing.TB) (all []lineChain) {
 	n, line := throttled()
 	add(chainPlain, ser2net(tb, n, n.Host("edge").Addr, ser2netOptions{}), line)
 
-	programs := []namedProgram{{"", lab.Program(tb)}}
-	if *baseFlag != "" {
-		programs = []namedProgram{{atBase, lab.ProgramOf(tb, *baseFlag)}, {atHead, lab.Program(tb)}}
-	}
+	programs := measuredPrograms(tb)
 	for _, name := range []string{chainTunnel, chainRelay, "relay_metered"} {
 		for _, p := range programs {
 			var more lab.Settings
@@ -94,7 +97,7 @@ func openLines(tb testing.TB) (all []lineChain) {
 }
 
 // atOnce calls f for all chains at the same time.
-func atOnce(chains []lineChain, f func(lineChain)) {
+func atOnce[C any](chains []C, f func(C)) {
 	var running sync.WaitGroup
 	for _, c := range chains {
 		running.Go(func() { f(c) })
@@ -142,67 +145,6 @@ func (c lineChain) talk(tb testing.TB, length time.Duration, atEnd func()) (shar
 	atEnd()
 	reading.Wait()
 	return share, err
-}
-
-// BenchmarkWire measures the bytes on the wire for streaming and polling, on a link without a rate limit.
-func BenchmarkWire(b *testing.B) {
-	lab.NeedRoot(b)
-	tb, s := interruptible(b), newSamples(b)
-	chains := openLines(tb)
-
-	for round := range *roundsFlag {
-		progress("wire, round %d of %d", round+1, *roundsFlag)
-		atOnce(chains, func(c lineChain) {
-			if err := c.countBytes(tb, round, s); err != nil {
-				tb.Errorf("count the bytes of %s: %v", c.name, err)
-			}
-		})
-		if tb.Failed() {
-			tb.FailNow()
-		}
-	}
-
-	finish(b, s, func(w io.Writer) {
-		table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-		fmt.Fprintln(table, "chain\tstream: kbit/s up\tdown\tpolled request: bytes up\tdown")
-		for _, c := range chains {
-			fmt.Fprint(table, c.name)
-			for _, m := range []string{"stream_up", "stream_down", "request_up", "request_down"} {
-				v, _ := s.median(c.name, m)
-				fmt.Fprintf(table, "\t%.0f", v)
-			}
-			fmt.Fprintln(table)
-		}
-		_ = table.Flush()
-	})
-}
-
-// countBytes records the link's traffic, first while the device streams and then while it echoes requests.
-func (c lineChain) countBytes(tb testing.TB, round int, s *samples) error {
-	count := func(measure, unit string, factor float64) (done func()) {
-		up, down := c.line.Bytes()
-		return func() {
-			upAfter, downAfter := c.line.Bytes()
-			s.add(c.name, measure+"_up", round, factor*float64(upAfter-up), unit)
-			s.add(c.name, measure+"_down", round, factor*float64(downAfter-down), unit)
-		}
-	}
-
-	if _, err := c.talk(tb, wireTurn, count("stream", "kbit/s", 8/1e3/wireTurn.Seconds())); err != nil {
-		return fmt.Errorf("stream: %w", err)
-	}
-	time.Sleep(time.Second) // wait for the last acknowledgements
-
-	const requests = int(wireTurn / pollEvery)
-	defer count("request", "bytes", 1/float64(requests))()
-	for range requests {
-		next := time.After(pollEvery)
-		if _, err := ping(tb.Context(), c.app, pieceSize, 1); err != nil {
-			return fmt.Errorf("request: %w", err)
-		}
-		<-next
-	}
-	return nil
 }
 
 // BenchmarkThin finds the lowest link rate at which each chain keeps up with the device.

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"crypto/ecdh"
 	"crypto/ed25519"
 	"crypto/rand"
@@ -49,12 +50,22 @@ func openTLS(tb testing.TB, _ string) (*chain, string) {
 
 func openWireGuard(tb testing.TB, _ string) (*chain, string) {
 	n := hosts(tb)
-	edge, consumer := netip.MustParsePrefix("10.94.0.1/24"), netip.MustParsePrefix("10.94.0.2/24")
-	tunnel := wireguard(tb, "wg0", [2]*lab.Host{n.Host("edge"), n.Host("consumer")}, [2]netip.Prefix{edge, consumer})
-	c := ser2net(tb, n, edge.Addr(), ser2netOptions{})
+	edge, tunnel := connectByWireGuard(tb, n)
+	c := ser2net(tb, n, edge, ser2netOptions{})
 	between := c.pids()
 	c.pids = func() []int { return slices.Concat(tunnel, between) }
 	return c, ""
+}
+
+// keepalive is the setting of a WireGuard peer that keeps a NAT mapping open.
+const keepalive = "persistent_keepalive_interval=25\n"
+
+// connectByWireGuard connects the edge and the consumer. It returns the edge's address in the tunnel, and the PIDs
+// of both wireguard-go processes.
+func connectByWireGuard(tb testing.TB, n *lab.Network, more ...string) (edge netip.Addr, pids []int) {
+	tb.Helper()
+	inside := [2]netip.Prefix{netip.MustParsePrefix("10.94.0.1/24"), netip.MustParsePrefix("10.94.0.2/24")}
+	return inside[0].Addr(), wireguard(tb, "wg0", [2]*lab.Host{n.Host("edge"), n.Host("consumer")}, inside, more...)
 }
 
 type ser2netOptions struct {
@@ -62,12 +73,21 @@ type ser2netOptions struct {
 	withTLS     bool
 }
 
-// ser2net starts ser2net on the edge to serve a device at the given address, and socat on the consumer to expose
-// it as a PTY.
+// ser2net returns a chain through ser2net and socat to a device that echoes.
 func ser2net(tb testing.TB, n *lab.Network, edge netip.Addr, o ser2netOptions) *chain {
 	tb.Helper()
+	d := newDevice(tb)
+	app, pids := serveBySer2net(tb, n, edge, d.Path, o)
+	awaitEcho(tb, app)
+	return &chain{device: d, app: app, pids: func() []int { return pids }, network: n}
+}
+
+// serveBySer2net starts ser2net on the edge to serve a tty at the given address, and socat on the consumer to
+// expose it as a PTY. It returns that PTY, and the PIDs of both processes.
+func serveBySer2net(tb testing.TB, n *lab.Network, edge netip.Addr, tty string, o ser2netOptions) (app *os.File, pids []int) {
+	tb.Helper()
 	lab.NeedTools(tb, "ser2net", "socat")
-	d, dir := newDevice(tb), tb.TempDir()
+	dir := tb.TempDir()
 
 	options := "  options:\n    chardelay: false\n"
 	if o.asInstalled {
@@ -79,7 +99,7 @@ func ser2net(tb testing.TB, n *lab.Network, edge netip.Addr, o ser2netOptions) *
 		filter, dial, verify = fmt.Sprintf("ssl(key=%s,cert=%s),", key, certificate), "OPENSSL:", ",commonname=edge,cafile="+certificate
 	}
 	config := fmt.Sprintf("connection: &stick\n  accepter: %stcp(nodelay),%s,%s\n  connector: serialdev,%s,115200n81,local\n  enable: on\n%s",
-		filter, edge, serialPort, d.Path, options)
+		filter, edge, serialPort, tty, options)
 	file, link := filepath.Join(dir, "ser2net.yaml"), filepath.Join(dir, "tty")
 	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 		tb.Fatal(err)
@@ -94,9 +114,7 @@ func ser2net(tb testing.TB, n *lab.Network, edge netip.Addr, o ser2netOptions) *
 		return err
 	})
 
-	app := lab.OpenTTY(tb, link)
-	awaitEcho(tb, app)
-	return &chain{device: d, app: app, pids: func() []int { return []int{server.PID, socat.PID} }, network: n}
+	return lab.OpenTTY(tb, link), []int{server.PID, socat.PID}
 }
 
 // selfSigned writes a key and a certificate for the name edge into dir, and returns their paths.
@@ -159,9 +177,10 @@ func wireguard(tb testing.TB, device string, hosts [2]*lab.Host, inside [2]netip
 
 	for i, host := range hosts {
 		peer := 1 - i
+		endpoint := netip.AddrPortFrom(cmp.Or(hosts[peer].Outside, hosts[peer].Addr), wireguardPort)
 		wants := fmt.Sprintf("set=1\nprivate_key=%s\nlisten_port=%d\npublic_key=%s\nendpoint=%s\nallowed_ip=%s\n%s\n",
 			hex.EncodeToString(keys[i].Bytes()), wireguardPort, hex.EncodeToString(keys[peer].PublicKey().Bytes()),
-			netip.AddrPortFrom(hosts[peer].Addr, wireguardPort), netip.PrefixFrom(inside[peer].Addr(), inside[peer].Addr().BitLen()), strings.Join(more, ""))
+			endpoint, netip.PrefixFrom(inside[peer].Addr(), inside[peer].Addr().BitLen()), strings.Join(more, ""))
 		socket := fmt.Sprintf("/proc/%d/root/run/wireguard/%s.sock", pids[i], device)
 		wait.For(tb, "wireguard-go", func() error { return configure(socket, wants) })
 

@@ -48,7 +48,7 @@ type cluster struct {
 }
 
 // newCluster starts agents on the hosts "edge" and "consumer". If withThird is set, both join through an
-// additional agent on the host "third".
+// additional agent on the host "third". Otherwise the consumer joins the edge, or an edge behind NAT the consumer.
 func newCluster(tb testing.TB, program string, n *lab.Network, withThird bool) *cluster {
 	tb.Helper()
 	return newClusterWith(tb, program, n, withThird, nil)
@@ -58,18 +58,24 @@ func newCluster(tb testing.TB, program string, n *lab.Network, withThird bool) *
 func newClusterWith(tb testing.TB, program string, n *lab.Network, withThird bool, more lab.Settings) *cluster {
 	tb.Helper()
 	c := &cluster{network: n, device: newDevice(tb)}
-	secret, at := lab.NewSecretBy(tb, program), n.Host("edge")
+	secret := lab.NewSecretBy(tb, program)
 	c.secret = secret
 
 	edge := lab.Settings{"devices": lab.Device(deviceName, c.device.Path)}
 	maps.Copy(edge, more)
-	if withThird {
-		at = n.Host("third")
-		c.third = lab.StartAgentBy(tb, program, at, "third", secret, quietly(nil))
-		edge["cluster"] = joining(at)
+	consumer := lab.Settings{}
+	switch {
+	case withThird:
+		third := n.Host("third")
+		c.third = lab.StartAgentBy(tb, program, third, "third", secret, quietly(nil))
+		edge["cluster"], consumer["cluster"] = joining(third), joining(third)
+	case n.Host("edge").Outside.IsValid():
+		edge["cluster"] = joining(n.Host("consumer"))
+	default:
+		consumer["cluster"] = joining(n.Host("edge"))
 	}
 	c.edge = lab.StartAgentBy(tb, program, n.Host("edge"), "edge", secret, quietly(edge))
-	c.consumer = lab.StartAgentBy(tb, program, n.Host("consumer"), "consumer", secret, quietly(lab.Settings{"cluster": joining(at)}))
+	c.consumer = lab.StartAgentBy(tb, program, n.Host("consumer"), "consumer", secret, quietly(consumer))
 
 	c.consumer.WaitDevice(deviceName)
 	c.link = filepath.Join(c.consumer.Dir, "tty")

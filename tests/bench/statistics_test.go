@@ -20,6 +20,14 @@ func median(values []float64) float64 {
 	return (sorted[(n-1)/2] + sorted[n/2]) / 2
 }
 
+// mean returns the arithmetic mean. values must not be empty.
+func mean(values []float64) (sum float64) {
+	for _, v := range values {
+		sum += v
+	}
+	return sum / float64(len(values))
+}
+
 // ratios returns a[i]/b[i] for each i, or nil if the lengths differ.
 func ratios(a, b []float64) []float64 {
 	if len(a) != len(b) {

@@ -17,6 +17,8 @@ func show(value float64, unit string) string {
 		return time.Duration(value * 1e9).Round(roundTo(value)).String()
 	case "B":
 		return fmt.Sprintf("%.1f MB", value/1e6)
+	case "bytes":
+		return fmt.Sprintf("%.0f bytes", value)
 	case "cores":
 		return fmt.Sprintf("%.2f %% of a core", value*100)
 	case "B/s":
@@ -141,6 +143,18 @@ var targets = []target{
 	{what: "start of the edge to a device usable elsewhere", chain: chainEvents, measure: "start_edge", bound: 1},
 	{what: "resume after the path is back", chain: chainEvents, measure: "resume", bound: 0.2},
 	{what: "direct path lost to data by relay", chain: chainEvents, measure: "direct_to_relay", bound: 1},
+	{what: "a poll", chain: chainTunnel, measure: "poll_median", bound: 700},
+	{what: "a poll at 1 % loss", chain: chainTunnel, measure: "poll_lost1_median", bound: 1600},
+	{what: "a poll, metered × WireGuard", chain: chainMetered, to: chainWireGuard, measure: "poll_median", bound: 1.15},
+	{what: "a poll at 1 % loss, metered × WireGuard", chain: chainMetered, to: chainWireGuard, measure: "poll_lost1_median", bound: 1.15},
+	{what: "a relayed poll", chain: chainTunnel, measure: "poll_relayed_median", bound: 1100},
+	{what: "a relayed poll, metered", chain: chainMetered, measure: "poll_relayed_median", bound: 700},
+	{what: "a Modbus read", chain: chainTunnel, measure: "modbus_median", bound: 900},
+	{what: "a Modbus read, metered", chain: chainMetered, measure: "modbus_median", bound: 650},
+	{what: "a stream × WireGuard", chain: chainTunnel, to: chainWireGuard, measure: "stream_traffic", bound: 1},
+	{what: "a stream, metered × WireGuard", chain: chainMetered, to: chainWireGuard, measure: "stream_traffic", bound: 0.33},
+	{what: "a relayed stream", chain: chainTunnel, measure: "stream_relayed_traffic", bound: 175},
+	{what: "a relayed stream, metered", chain: chainMetered, measure: "stream_relayed_traffic", bound: 60},
 	{what: "a key's echo, terminal of 80×24 minus console", chain: chainTerminal, measure: "key_added_p50", bound: 0.02},
 	{what: "a key's echo, terminal of 200×60 minus console", chain: chainLargeTerminal, measure: "key_added_p50", bound: 0.02},
 	{what: "p99 of another device beside flooded terminals", chain: chainWorstFlood, measure: "other_p99", bound: 0.02},
@@ -220,6 +234,7 @@ func TestShow(t *testing.T) {
 	}{
 		"314µs": {0.00031449, "s"}, "3.29ms": {0.0032912, "s"}, "1.23s": {1.2349, "s"}, "850ns": {8.5e-7, "s"}, "-4.7ms": {-0.004697181, "s"},
 		"14.2 MB": {14.23e6, "B"}, "6.1 MB/s": {6.12e6, "B/s"}, "0.25 % of a core": {0.0025, "cores"},
+		"1556 bytes": {1556, "bytes"},
 	} {
 		if got := show(is.value, is.unit); got != want {
 			t.Errorf("%v %s is shown as %s, want %s", is.value, is.unit, got, want)
