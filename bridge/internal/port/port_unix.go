@@ -280,7 +280,7 @@ func (p *Port) Queued() (int, error) {
 	var queued int
 	err := p.control(func(fd int) error {
 		var err error
-		queued, err = unix.IoctlGetInt(fd, unix.TIOCOUTQ)
+		queued, err = outputQueue(fd)
 		return err
 	})
 	if err != nil {

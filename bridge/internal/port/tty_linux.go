@@ -6,6 +6,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
@@ -62,4 +65,14 @@ func (p *Port) drainChip(ctx context.Context) error {
 	case <-p.closing:
 		return ErrClosed
 	}
+}
+
+// outputQueue returns the number of bytes in the driver's output queue. It runs for each response of the device, and
+// does not wait for the hardware. So it bypasses Go's scheduler, for the reason that package rawio gives.
+func outputQueue(fd int) (int, error) {
+	var n int32
+	if _, _, errno := unix.RawSyscall(unix.SYS_IOCTL, uintptr(fd), unix.TIOCOUTQ, uintptr(unsafe.Pointer(&n))); errno != 0 {
+		return 0, errno
+	}
+	return int(n), nil
 }

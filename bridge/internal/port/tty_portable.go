@@ -106,3 +106,6 @@ func (p *Port) WatchModem(ctx context.Context, changed func(on line.ModemLines))
 	changed(on)
 	return p.pollModem(ctx, func() error { return p.reportModem(&on, changed) })
 }
+
+// outputQueue returns the number of bytes in the driver's output queue.
+func outputQueue(fd int) (int, error) { return unix.IoctlGetInt(fd, unix.TIOCOUTQ) }
