@@ -56,6 +56,28 @@ func echoing(t *testing.T, from, to *meshtest.Node) net.Conn {
 	return conn
 }
 
+// interrupt takes the link between two nodes down for length at a time, with random pauses whose mean is every. It
+// continues until stop is called.
+func interrupt(t *testing.T, network *meshtest.Network, a, b *meshtest.Node, link meshtest.Link, every, length time.Duration) (stop func()) {
+	t.Helper()
+	random := rand.New(rand.NewPCG(seeds.One(t), 0))
+	stopping, stopped := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(stopped)
+		for {
+			select {
+			case <-stopping:
+				return
+			case <-time.After(time.Duration(random.Int64N(int64(2 * every)))):
+			}
+			network.SetLink(a, b, meshtest.Link{Loss: 1})
+			time.Sleep(length)
+			network.SetLink(a, b, link)
+		}
+	}()
+	return func() { close(stopping); <-stopped }
+}
+
 // On a lossy link, sending duplicates keeps request latency close to that of a clean link. On a clean link, no
 // duplicates are sent.
 //
@@ -94,22 +116,7 @@ func TestPacedRequests(t *testing.T) {
 				bad.Loss = c.loss
 				network.SetLink(edge, consumer, bad)
 				if c.bursts > 0 {
-					random := rand.New(rand.NewPCG(seeds.One(t), 0))
-					stop, stopped := make(chan struct{}), make(chan struct{})
-					defer func() { close(stop); <-stopped }()
-					go func() {
-						defer close(stopped)
-						for {
-							select {
-							case <-stop:
-								return
-							case <-time.After(time.Duration(random.Int64N(int64(2 * c.bursts)))):
-							}
-							network.SetLink(edge, consumer, meshtest.Link{Loss: 1})
-							time.Sleep(20 * time.Millisecond)
-							network.SetLink(edge, consumer, link)
-						}
-					}()
+					defer interrupt(t, network, edge, consumer, link, c.bursts, 20*time.Millisecond)()
 				}
 				request(t, conn, 400) // let the nodes measure the loss
 
@@ -147,11 +154,12 @@ func TestDuplicatesAtLightLoss(t *testing.T) {
 	const roundTrip = 40 * time.Millisecond
 	for _, c := range []struct {
 		name        string
-		burst       float64 // see meshtest.Link
-		least, most float64 // datagrams per request from the edge
+		loss        float64       // random loss in each direction
+		bursts      time.Duration // average interval between 2 ms outages
+		least, most float64       // datagrams per request from the edge
 	}{
-		{"single datagrams", 0, 1.5, 2.7}, // the response and one duplicate
-		{"bursts", 2, 2.7, 3.5},           // two duplicates
+		{"single datagrams", 0.015, 0, 1.5, 2.7},        // the response and one duplicate
+		{"bursts", 0, 130 * time.Millisecond, 2.7, 3.5}, // two duplicates
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -162,8 +170,11 @@ func TestDuplicatesAtLightLoss(t *testing.T) {
 				network.WaitFor(time.Minute, "both to be alive", allAlive(edge, consumer))
 				conn := echoing(t, consumer, edge)
 
-				link.Loss, link.Burst = 0.015, c.burst
+				link.Loss = c.loss
 				network.SetLink(edge, consumer, link)
+				if c.bursts > 0 {
+					defer interrupt(t, network, edge, consumer, link, c.bursts, 2*time.Millisecond)()
+				}
 				request(t, conn, 400) // let the nodes measure the loss
 
 				const n = 2000

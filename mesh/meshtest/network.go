@@ -32,7 +32,6 @@ type Link struct {
 	Loss   float64       // probability that a datagram is lost
 	Twice  float64       // probability that a datagram arrives twice
 	MTU    int           // datagrams with more bytes than this are lost; 0: no limit
-	Burst  float64       // if above 1, the mean number of datagrams that Loss drops in a row
 }
 
 // Network is an in-memory network with one cluster on it.
@@ -65,7 +64,7 @@ func NewSeeded(t testing.TB, link Link, seed uint64) *Network {
 }
 
 func hubLink(l Link) memnet.Link {
-	return memnet.Link{Delay: l.Delay, Jitter: l.Jitter, Loss: l.Loss, Twice: l.Twice, MTU: l.MTU, Burst: l.Burst}
+	return memnet.Link{Delay: l.Delay, Jitter: l.Jitter, Loss: l.Loss, Twice: l.Twice, MTU: l.MTU}
 }
 
 // Secret returns the cluster's secret.

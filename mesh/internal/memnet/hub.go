@@ -17,7 +17,6 @@ type Link struct {
 	Delay  time.Duration // one-way delay
 	Jitter time.Duration // random extra delay, uniform in [0, Jitter); may reorder datagrams
 	Loss   float64       // probability in [0, 1] that a datagram is lost
-	Burst  float64       // if above 1, the mean number of datagrams that are lost in a row (Gilbert-Elliott model)
 	Twice  float64       // probability in [0, 1] that a datagram arrives twice
 	Down   bool          // nothing gets through
 	MTU    int           // larger datagrams are lost; if 0, only the hub's Config.MTU applies
@@ -52,8 +51,7 @@ type Hub struct {
 	routers map[netip.Addr]*router   // by outside address
 	overlay map[*Conn]netip.AddrPort // the overlay address of each endpoint that has one
 	links   map[direction]Link
-	losing  map[direction]bool // whether the last datagram on a link with bursts was lost
-	lines   map[any]*Line      // by the key of the endpoint that is behind the line
+	lines   map[any]*Line // by the key of the endpoint that is behind the line
 	stats   Stats
 	seq     uint64
 
@@ -76,7 +74,6 @@ func New(cfg Config) *Hub {
 		routers: make(map[netip.Addr]*router),
 		overlay: make(map[*Conn]netip.AddrPort),
 		links:   make(map[direction]Link),
-		losing:  make(map[direction]bool),
 		lines:   make(map[any]*Line),
 
 		stalls:    make(map[any]*stall),
@@ -212,7 +209,7 @@ func (h *Hub) transmit(w delivery, to net.Addr, p []byte) {
 	isTooLarge := l.MTU > 0 && len(p) > l.MTU
 	isBlocked := !arrives || l.Down || isTooLarge
 	switch {
-	case isBlocked || h.loses(w.direction, l):
+	case isBlocked || (l.Loss > 0 && h.rand.Float64() < l.Loss):
 		h.stats.Lost++
 		return
 	case w.receiver == nil:
@@ -224,20 +221,6 @@ func (h *Hub) transmit(w delivery, to net.Addr, p []byte) {
 	if l.Twice > 0 && h.rand.Float64() < l.Twice {
 		h.deliver(w, to, l, p)
 	}
-}
-
-// loses decides whether a link loses its next datagram; mu is held.
-func (h *Hub) loses(d direction, l Link) bool {
-	if l.Burst <= 1 {
-		return l.Loss > 0 && h.rand.Float64() < l.Loss
-	}
-
-	chance := l.Loss / (1 - l.Loss) / l.Burst // that a burst starts
-	if h.losing[d] {
-		chance = 1 - 1/l.Burst // that it continues
-	}
-	h.losing[d] = h.rand.Float64() < chance
-	return h.losing[d]
 }
 
 // deliver queues a copy of p; mu is held.
