@@ -113,10 +113,10 @@ func (d *Device) SetKey(private identity.WireGuardPrivate) error {
 }
 
 // SetPeer implements tunnel.Device.
-func (d *Device) SetPeer(key identity.WireGuardKey, at conn.Endpoint, allowed []netip.Prefix) error {
+func (d *Device) SetPeer(key identity.WireGuardKey, at conn.Endpoint, addr netip.Addr) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	p := &peer{key: key, at: at, allowed: allowed}
+	p := &peer{key: key, at: at, allowed: tunnel.AllowedIPs(addr)}
 	p.retry = d.timer(p, func() {
 		if len(p.waiting) > 0 {
 			d.initiate(p)
@@ -124,7 +124,7 @@ func (d *Device) SetPeer(key identity.WireGuardKey, at conn.Endpoint, allowed []
 	})
 	p.keepalive = d.timer(p, func() { d.send(p, data(nil)) })
 	d.peers[sender(key[:])] = p
-	for _, prefix := range allowed {
+	for _, prefix := range p.allowed {
 		d.addrs[prefix] = p
 	}
 	return nil

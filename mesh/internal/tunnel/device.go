@@ -19,9 +19,9 @@ import (
 type Device interface {
 	// SetKey sets our private key. The device stops sending in the sessions that used the old key.
 	SetKey(private identity.WireGuardPrivate) error
-	// SetPeer adds a peer that has the allowed addresses inside the tunnel. If another peer has one of
-	// these prefixes, the prefix moves to the new peer.
-	SetPeer(key identity.WireGuardKey, at conn.Endpoint, allowed []netip.Prefix) error
+	// SetPeer adds a peer whose address inside the tunnel is addr, and assigns AllowedIPs(addr) to it. If
+	// another peer has those, they move to the new peer.
+	SetPeer(key identity.WireGuardKey, at conn.Endpoint, addr netip.Addr) error
 	RemovePeer(key identity.WireGuardKey) error
 	// Initiate starts a handshake, unless one began within the last 5 s.
 	Initiate(key identity.WireGuardKey) error
@@ -61,9 +61,9 @@ func (w wireGuard) SetKey(private identity.WireGuardPrivate) error {
 	return w.IpcSet("private_key=" + hex.EncodeToString(key[:]) + "\n")
 }
 
-func (w wireGuard) SetPeer(key identity.WireGuardKey, at conn.Endpoint, allowed []netip.Prefix) error {
+func (w wireGuard) SetPeer(key identity.WireGuardKey, at conn.Endpoint, addr netip.Addr) error {
 	config := fmt.Sprintf("public_key=%x\nendpoint=%s\n", key[:], at.DstToString())
-	for _, prefix := range allowed {
+	for _, prefix := range AllowedIPs(addr) {
 		config += "allowed_ip=" + prefix.String() + "\n"
 	}
 	return w.IpcSet(config)

@@ -66,15 +66,13 @@ func (a meshAddr) put(b []byte) {
 // interface ID equals the cluster's prefix, because its /64 would contain the addresses of all members.
 func (a meshAddr) canUseCompact() bool { return a.iid != a.cluster }
 
-// allowedIPs returns the addresses that WireGuard assigns to the member. They overlap with those of no
-// other interface ID.
-func (a meshAddr) allowedIPs() []netip.Prefix {
-	var full, compact [16]byte
-	a.put(full[:])
-	copy(compact[:], a.iid[:])
-
-	allowed := []netip.Prefix{netip.PrefixFrom(netip.AddrFrom16(full), 128)}
-	if a.canUseCompact() {
+// AllowedIPs returns the addresses that WireGuard assigns to the member with a mesh address. They overlap
+// with those of no other interface ID.
+func AllowedIPs(member netip.Addr) []netip.Prefix {
+	allowed := []netip.Prefix{netip.PrefixFrom(member, 128)}
+	if a := newMeshAddr(member); a.canUseCompact() {
+		var compact [16]byte
+		copy(compact[:], a.iid[:])
 		allowed = append(allowed, netip.PrefixFrom(netip.AddrFrom16(compact), 64))
 	}
 	return allowed

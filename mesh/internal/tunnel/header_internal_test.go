@@ -101,12 +101,16 @@ func FuzzParsePacket(f *testing.F) {
 		}
 
 		from, source := meshAddr{receiverAddr.cluster, d.from}, netip.AddrFrom16([16]byte(b[8:24]))
+		var sender [16]byte
+		from.put(sender[:])
+		allowed := AllowedIPs(netip.AddrFrom16(sender))
+
 		isAllowed := false
-		for _, prefix := range from.allowedIPs() {
+		for _, prefix := range allowed {
 			isAllowed = isAllowed || prefix.Contains(source)
 		}
 		if !isAllowed {
-			t.Fatalf("a packet from %v is attributed to the member with %v", source, from.allowedIPs())
+			t.Fatalf("a packet from %v is attributed to the member with %v", source, allowed)
 		}
 
 		if b[0] == compactMark {

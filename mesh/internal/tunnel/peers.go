@@ -45,7 +45,7 @@ func (t *Tunnel) configureDevice(dev Device) error {
 // setPeer adds a peer to the device. The caller holds t.mu.
 func (t *Tunnel) setPeer(id identity.NodeID, key identity.WireGuardKey) error {
 	p := t.peer(id)
-	return t.device.SetPeer(key, p, p.addr.allowedIPs())
+	return t.device.SetPeer(key, p, t.cfg.Cluster.Address(id))
 }
 
 // SetPeer adds a member, or changes its WireGuard key. When the key changes, the allowed IPs move to
