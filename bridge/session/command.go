@@ -5,21 +5,21 @@ import "time"
 // TransferSize is the size from which a command is a transfer, in bytes.
 const TransferSize = 1024
 
-// WriteAge says how long ago a program wrote some bytes.
+// WriteAge holds the age and the outage age of a program's bytes. Package bridge/internal/age defines both.
 type WriteAge struct {
 	// The bytes were written between AtMost and AtLeast ago. The two differ for bytes from a kernel buffer.
 	AtMost, AtLeast time.Duration
-	// InOutages is the part of that time that counts if the session has no dates; see WriteAged.
+	// InOutages is the outage age, which counts if the session has no dates.
 	InOutages time.Duration
 }
 
 // origin describes where a write stands among its program's commands. The zero value is a write that has just been
 // made, and of which nothing else is known.
 type origin struct {
-	waited     time.Duration // WriteAge.InOutages
-	elapsed    time.Duration // WriteAge.AtMost
-	begins     bool          // the write begins a command
-	continues  bool          // the write belongs to the same command as the previous one
+	age        time.Duration
+	outageAge  time.Duration
+	begins     bool // the write begins a command
+	continues  bool // the write belongs to the same command as the previous one
 	isTransfer bool
 }
 
@@ -84,10 +84,10 @@ func (e *End) WriteCommand(now time.Duration, p []byte, ageLimit time.Duration, 
 		e.command.isTransfer = true
 	}
 
-	from.waited = age.InOutages
-	from.elapsed = max(1, age.AtMost) // see burst.writtenAt
+	from.outageAge = age.InOutages
+	from.age = max(1, age.AtMost) // see burst.writtenAt
 	if e.command.isLost {
-		from.elapsed = oldestDate
+		from.age = oldestDate
 	}
 
 	e.stop.noteWrite(e.out.end, from)

@@ -26,7 +26,7 @@
 //	SKIP     9   offset (8) | count (4)      the sender dropped these bytes as too old (max_stale)
 //	PACE     128 gap, ms (4) | metered (1)   from an agent to a program on its host; see Pace
 //	THIN     129 written (4) | carried (4)   bytes/s, while the link is too slow; zeros when it recovers
-//	STAMP    130 clock (4) | limit (4)       ms; the DATA that follows may be delayed by at most limit
+//	TRANSIT  130 clock (4) | limit (4)       ms; the DATA that follows may be delayed by at most limit
 //	CLOCK    131 clock (4) | max_stale (4) | excused (4) | dropped (4) | flags (1)
 //	                                         ms and bytes; see OwnerClock. Flags: 1 is excusing, 2 the next ACK is final
 //	WRITTEN  132 date (4) | allowance (2) | flags (1)
@@ -119,6 +119,8 @@
 //
 // # Dated commands
 //
+// Package bridge/internal/age defines the terms date, age, outage age and age limit.
+//
 // A command reaches the owner's driver within max_stale plus the allowance, or never. The allowance is 1 s plus twice
 // the shortest recent round trip, and at most 7 s. A command is writes at most 20 ms apart, for at most 250 ms. From
 // 1 KiB it is a transfer, whose age restarts whenever it makes progress. Time in which the device is busy does not count.
@@ -142,13 +144,13 @@
 // bursts (bytes written without a pause), so that no frame of the device's protocol is cut. The age of a burst counts
 // from its last End.Write, on the sender's monotonic clock. With End.SetFraming, the sender also moves the end of each
 // burst to the end of a frame. Bytes written with End.WriteWithin have their own age limit, and those written with
-// End.WriteAged bring their age along.
+// End.WriteAged bring their outage age along.
 //
 // Accept.StaleMillis is the consumer's limit. The owner's limit may differ. For example, the owner drops
 // nothing that a Zigbee stick has sent.
 //
 // Bytes can also grow old in the network. The TCP connection of a WebSocket, or a proxy, buffers them
-// during an outage and delivers them afterwards. So a consumer with max_stale sends a STAMP before its
+// during an outage and delivers them afterwards. So a consumer with max_stale sends a TRANSIT before its
 // bytes, from which the owner works out how long they were delayed. If the delay is too long, the owner
 // abandons the stream, and the resume drops the stale bytes. See transit.go.
 //

@@ -46,7 +46,7 @@ const (
 
 	typePace    Type = 128
 	typeThin    Type = 129
-	typeStamp   Type = 130
+	typeTransit Type = 130
 	typeClock   Type = 131
 	typeWritten Type = 132
 )

@@ -24,14 +24,13 @@ type burst struct {
 	offsetRange
 	First time.Duration `cbor:"3,keyasint"` // time of its first write
 	Last  time.Duration `cbor:"4,keyasint"` // time of its last write
-	// Patience is this burst's own age limit, from End.WriteWithin. If it is 0, the sender's maxStale
-	// applies.
-	Patience time.Duration `cbor:"5,keyasint,omitempty"`
-	// Waited is the age that the burst already had at the time Last. Releases up to 0.7.0 ignore it.
-	Waited time.Duration `cbor:"6,keyasint,omitempty"`
-	// Elapsed is how long before First the program may have made the first write. Continues means that the burst belongs
-	// to the same command as the bytes before it. Releases up to 0.8.0 ignore these three fields.
-	Elapsed    time.Duration `cbor:"7,keyasint,omitempty"`
+	// AgeLimit is from End.WriteWithin. If it is 0, the sender's maxStale applies.
+	AgeLimit time.Duration `cbor:"5,keyasint,omitempty"`
+	// OutageAge is the value at the time Last. Releases up to 0.7.0 ignore it.
+	OutageAge time.Duration `cbor:"6,keyasint,omitempty"`
+	// Age is that of the first write at the time First. Continues means that the burst belongs to the same command as
+	// the bytes before it. Releases up to 0.8.0 ignore these three fields.
+	Age        time.Duration `cbor:"7,keyasint,omitempty"`
 	Continues  bool          `cbor:"8,keyasint,omitempty"`
 	IsTransfer bool          `cbor:"9,keyasint,omitempty"`
 }
@@ -45,10 +44,9 @@ type offsetRange struct {
 // noteBurst adds the n bytes that were just written to the last burst, or starts a new burst with them.
 // If the list is full and has no stale bursts to merge, the bytes join the last burst and share its age.
 func (s *sender) noteBurst(now time.Duration, n int, ageLimit time.Duration, from origin) {
-	waited := from.waited
 	next := burst{
-		offsetRange: offsetRange{s.end - uint64(n), s.end}, First: now, Last: now, Patience: ageLimit,
-		Waited: waited, Elapsed: from.elapsed, Continues: from.continues, IsTransfer: from.isTransfer,
+		offsetRange: offsetRange{s.end - uint64(n), s.end}, First: now, Last: now, AgeLimit: ageLimit,
+		OutageAge: from.outageAge, Age: from.age, Continues: from.continues, IsTransfer: from.isTransfer,
 	}
 	if len(s.bursts) == 0 {
 		s.bursts = append(s.bursts, next)
@@ -58,13 +56,13 @@ func (s *sender) noteBurst(now time.Duration, n int, ageLimit time.Duration, fro
 	last := &s.bursts[len(s.bursts)-1]
 	switch {
 	case !from.begins && last.isContinuedBy(next) && !s.hasSkipAfter(*last):
-		last.Waited = max(last.Waited, waited)
+		last.OutageAge = max(last.OutageAge, from.outageAge)
 		last.IsTransfer = last.IsTransfer || from.isTransfer
 	case len(s.bursts) < maxBursts || s.mergeStale(now):
 		s.bursts = append(s.bursts, next)
 		return
 	default:
-		last.Waited = max(last.age(now), waited)
+		last.OutageAge = max(last.outageAgeAt(now), from.outageAge)
 	}
 	last.Until = s.end
 	last.Last = now
@@ -72,21 +70,21 @@ func (s *sender) noteBurst(now time.Duration, n int, ageLimit time.Duration, fro
 
 // isContinuedBy reports whether the write next belongs to b. Bytes with their own age limit never do.
 func (b burst) isContinuedBy(next burst) bool {
-	hasOwnLimit := b.Patience != 0 || next.Patience != 0
+	hasOwnLimit := b.AgeLimit != 0 || next.AgeLimit != 0
 	followsClosely := next.First-b.Last <= BurstPause && next.First-b.First <= MaxBurst
-	hasSameAge := (next.Waited-b.Waited).Abs() <= BurstPause && (next.writtenAt()-b.writtenAt()).Abs() <= MaxBurst
+	hasSameAge := (next.OutageAge-b.OutageAge).Abs() <= BurstPause && (next.writtenAt()-b.writtenAt()).Abs() <= MaxBurst
 	return !hasOwnLimit && followsClosely && hasSameAge
 }
 
-func (b burst) age(now time.Duration) time.Duration { return now - b.Last + b.Waited }
+func (b burst) outageAgeAt(now time.Duration) time.Duration { return now - b.Last + b.OutageAge }
 
 // writtenAt returns the earliest time at which the program can have made the first write of b. In a session that 0.8.0
-// has saved, only Waited is set.
+// has saved, only OutageAge is set.
 func (b burst) writtenAt() time.Duration {
-	if b.Elapsed == 0 {
-		return b.First - b.Waited
+	if b.Age == 0 {
+		return b.First - b.OutageAge
 	}
-	return b.First - b.Elapsed
+	return b.First - b.Age
 }
 
 // hasSkipAfter reports whether any bytes after b have been dropped.
@@ -105,7 +103,7 @@ func (s *sender) mergeStale(now time.Duration) bool {
 		if s.isMergeable(*first, now) && s.isMergeable(second, now) {
 			second.From = first.From
 			second.First = first.First
-			second.Elapsed = first.Elapsed
+			second.Age = first.Age
 			second.Continues = first.Continues
 			s.bursts = slices.Replace(s.bursts, i, i+2, second)
 			return true
@@ -117,15 +115,15 @@ func (s *sender) mergeStale(now time.Duration) bool {
 // isMergeable reports whether b is so old that its exact age no longer matters.
 func (s *sender) isMergeable(b burst, now time.Duration) bool {
 	if s.datedLimit > 0 {
-		return now-b.Last+b.Elapsed > s.datedLimit
+		return now-b.Last+b.Age > s.datedLimit
 	}
 	return s.isStale(b, now)
 }
 
 // isStale reports whether b is too old to be sent, in a session without dates.
 func (s *sender) isStale(b burst, now time.Duration) bool {
-	limit := cmp.Or(b.Patience, s.maxStale)
-	return limit > 0 && b.age(now) > limit
+	limit := cmp.Or(b.AgeLimit, s.maxStale)
+	return limit > 0 && b.outageAgeAt(now) > limit
 }
 
 // hasStale reports whether any completely unsent burst is too old.
@@ -310,6 +308,6 @@ func AddSleep(e *End, slept time.Duration) {
 // GiveUp marks all bytes that WriteWithin has accepted so far as stale, so that a resume drops them.
 func (e *End) GiveUp() {
 	for i, b := range e.out.bursts {
-		e.out.bursts[i].Patience = min(b.Patience, time.Nanosecond)
+		e.out.bursts[i].AgeLimit = min(b.AgeLimit, time.Nanosecond)
 	}
 }

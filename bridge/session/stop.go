@@ -95,12 +95,12 @@ func (e *End) MoveTo(now time.Duration, next *End, nextNow time.Duration) (moved
 	defer func() { next.out.saving = false }()
 
 	for _, b := range s.bursts {
-		from := origin{waited: b.age(now), elapsed: max(1, now-e.dater.writtenAt(b, now)), isTransfer: b.IsTransfer}
+		from := origin{age: max(1, now-e.dater.writtenAt(b, now)), outageAge: b.outageAgeAt(now), isTransfer: b.IsTransfer}
 		from.continues = moved > 0 && b.Continues
 		from.begins = !from.continues
 
 		p := s.bytesIn(offsetRange{max(b.From, s.base), b.Until})
-		moved += next.write(nextNow, p, b.Patience, from)
+		moved += next.write(nextNow, p, b.AgeLimit, from)
 	}
 	return moved
 }

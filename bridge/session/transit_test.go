@@ -26,7 +26,7 @@ func TestHeldUpBytes(t *testing.T) {
 		"no max_stale":               {0, time.Minute, time.Hour, 0, false},
 		"a fast clock":               {zwave, days, 2100 * milli, 5 * milli, false},
 		"a slow clock":               {zwave, days, 2300 * milli, -5 * milli, true},
-		"the STAMP's clock wraps":    {zwave, 50 * days, 2100 * milli, 0, false},
+		"the TRANSIT's clock wraps":  {zwave, 50 * days, 2100 * milli, 0, false},
 		"it wraps, and is late then": {zwave, 50 * days, 3000 * milli, 0, true},
 	} {
 		t.Run(name, func(t *testing.T) {

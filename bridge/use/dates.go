@@ -59,7 +59,7 @@ func (u *Use) waitedForOpen(d time.Duration) time.Duration {
 func (u *Use) isSocket() bool { return u.Kind == "tcp" || u.Kind == "rfc2217" || u.Kind == "unix" }
 
 // limitAge chooses how max_stale is enforced on the next stream. This is the only switch between dates and the
-// estimates for older owners and the assists. handshake is the time since the OPEN was sent.
+// outage age, for older owners and the assists. handshake is the time since the OPEN was sent.
 func (u *Use) limitAge(l *link.Link, accept session.Accept, target Target, roundTrip, handshake time.Duration) {
 	isDated := l.StartDating(link.Dating{Accept: accept, Handshake: handshake, RoundTrip: roundTrip, Clock: u.Clock})
 	if !isDated {

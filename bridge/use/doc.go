@@ -29,7 +29,7 @@
 //
 // Bytes enter a use together with the time at which the program wrote them; see SendStamped and package
 // bridge/internal/age. The link sends that date with them, and the owner drops them if they are too old (dates.go).
-// With an assist or an owner that checks no dates, this side estimates their age instead (outage_age.go).
+// With an assist or an owner that checks no dates, this side checks their outage age instead (outage_age.go).
 //
 // # The UART
 //

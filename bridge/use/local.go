@@ -108,14 +108,14 @@ func (u *Use) sendBytes(p []byte, written age.Stamp) (unsent int, err error) {
 	return 0, nil
 }
 
-// send sends p without passing it through the assist. After maxAge the bytes are useless, because the program no
+// send sends p without passing it through the assist. After ageLimit the bytes are useless, because the program no
 // longer waits for their effect. 0 means that this time is unknown.
-func (u *Use) send(p []byte, maxAge time.Duration, written age.Stamp) (unsent int, err error) {
-	return u.nodeIDs.send(p, maxAge, written)
+func (u *Use) send(p []byte, ageLimit time.Duration, written age.Stamp) (unsent int, err error) {
+	return u.nodeIDs.send(p, ageLimit, written)
 }
 
 // sendNow is like send, but passes p straight to the link.
-func (u *Use) sendNow(p []byte, maxAge time.Duration, written age.Stamp) (unsent int, err error) {
+func (u *Use) sendNow(p []byte, ageLimit time.Duration, written age.Stamp) (unsent int, err error) {
 	for l := (*link.Link)(nil); len(p) > 0; {
 		if l, err = u.linkAfter(l); err != nil {
 			return len(p), err
@@ -125,7 +125,7 @@ func (u *Use) sendNow(p []byte, maxAge time.Duration, written age.Stamp) (unsent
 			return 0, nil
 		}
 
-		n, stale, _ := l.SendStamped(p, maxAge, written) // bytes that a closed link did not accept go to the next link
+		n, stale, _ := l.SendStamped(p, ageLimit, written) // bytes that a closed link did not accept go to the next link
 		if stale > 0 {
 			u.reportStale(stale, incident.TooOld)
 		}

@@ -32,12 +32,12 @@ type Program struct {
 	hasMissedResponse bool // the program has sent a request without having received the previous response
 	sentTCP           bool // the program's last write looked like Modbus TCP
 	// lastWrite is when the program's latest bytes were read. It is zero if the program has closed the port since.
-	// Unlike request.WrittenAt, it is not adjusted by waited, because the close may have been delayed just as
+	// Unlike request.WrittenAt, it is not adjusted by lastWriteAge, because the close may have been delayed just as
 	// long.
 	lastWrite time.Time
-	// waited is how much of a request's deadline had passed when the program's latest bytes were read.
-	waited time.Duration
-	bursts burstStamps
+	// lastWriteAge is the requestAge of those bytes at the time lastWrite.
+	lastWriteAge time.Duration
+	bursts       burstStamps
 	// According to NoteUnread, the bytes that Send gets before backlogEnd have waited for backlogAge.
 	backlogAge, backlogEnd time.Duration
 }
@@ -92,7 +92,7 @@ func (p *Program) SendStamped(b []byte, written age.Stamp) (unsent int, err erro
 }
 
 // requestAge returns how much of a Modbus request's deadline has passed. A listener's client may have to wait for
-// its turn, so only outages count for it.
+// its turn, so the outage age applies to it.
 func (p *Program) requestAge(written age.Stamp) time.Duration {
 	if p.use.isSocket() {
 		return written.Age()
@@ -149,10 +149,10 @@ func (p *Program) noteClosed() {
 }
 
 // split passes b to the splitter, and sends the requests that are complete. b is empty when the timer calls it.
-func (p *Program) split(b []byte, waited time.Duration) {
+func (p *Program) split(b []byte, requestAge time.Duration) {
 	p.process(func(now time.Duration) ([][]byte, int) {
 		if len(b) > 0 {
-			p.waited = waited
+			p.lastWriteAge = requestAge
 			p.lastWrite = time.Now()
 			p.noteWriteLocked(now, b)
 		}
@@ -223,7 +223,7 @@ func (p *Program) process(find func(now time.Duration) (frames [][]byte, dropped
 }
 
 func (p *Program) submitLocked(now time.Duration, frame []byte) {
-	r := &requests.Request{Frame: frame, Client: p.client, WrittenAt: p.began.Add(now - p.waited)}
+	r := &requests.Request{Frame: frame, Client: p.client, WrittenAt: p.began.Add(now - p.lastWriteAge)}
 	r.IsKept = p.lastWrite.IsZero() // the program closed while the splitter was still holding this request
 	if p.handover != nil {
 		r.Way = consumer.PTY

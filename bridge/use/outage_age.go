@@ -10,8 +10,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// This file estimates the age of bytes from the outages that they have waited through. The assists, Modbus and owners
-// that check no dates need that, and so do callers of Stamp for the time in their own queues.
+// This file records the outages from which package age computes the outage age. The assists, Modbus and owners that
+// check no dates need that, and so do callers of Stamp for the time in their own queues.
 
 // outageRecorder tells the use's age.Clock when the device cannot be reached. Only the use's goroutine calls its
 // methods.

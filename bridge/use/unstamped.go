@@ -30,15 +30,15 @@ func (p *Program) Send(b []byte) error {
 // Only the outages in that time count towards max_stale, and with dates also the wait for the first session.
 func (u *Use) Stamp(waited time.Duration) age.Stamp {
 	stamp := u.Clock.Now().Earlier(waited)
-	counted := max(stamp.Age(), u.waitedForOpen(waited))
+	datedAge := max(stamp.Age(), u.waitedForOpen(waited))
 
 	pause := u.reporter.Pauses.Last()
 	mayBeFromPause := !pause.Ended.IsZero() && time.Since(pause.Ended)-waited <= pauseBacklogTime
 	if mayBeFromPause {
 		stamp = u.Clock.Now().Earlier(max(waited, time.Since(pause.Began)))
-		counted = max(counted, stamp.Age()-standstill.MaxLead)
+		datedAge = max(datedAge, stamp.Age()-standstill.MaxLead)
 	}
-	return stamp.Dated(counted)
+	return stamp.Dated(datedAge)
 }
 
 // NoteUnread records that the program's output has not been read for the last d. Modbus requests that were buffered

@@ -12,17 +12,17 @@ const maxHeld = 4096
 
 // heldWrite holds the arguments of a call of Use.send.
 type heldWrite struct {
-	data    []byte
-	maxAge  time.Duration
-	written age.Stamp
-	heldAt  age.Stamp
+	data     []byte
+	ageLimit time.Duration
+	written  age.Stamp
+	heldAt   age.Stamp
 }
 
-// stamp returns the stamp with which w enters the session. Without dates, only outages count towards the age of a
-// stamp, so the rest of the wait is added.
+// stamp returns the stamp with which w enters the session. The whole time in the queue counts towards its outage
+// age, as it would in the session's buffer.
 func (w heldWrite) stamp() age.Stamp {
-	waited, _ := w.heldAt.Since()
-	return w.written.Aged(max(0, waited-w.heldAt.Age()))
+	heldFor, _ := w.heldAt.Since()
+	return w.written.AddOutageAge(max(0, heldFor-w.heldAt.Age()))
 }
 
 // heldWrites is the queue of a nodeIDKeeper. The zero value is empty.

@@ -184,10 +184,10 @@ func (k *nodeIDKeeper) countLost(n int) {
 }
 
 // send is Use.sendNow, except that it holds frames back until the stick has the setting.
-func (k *nodeIDKeeper) send(p []byte, maxAge time.Duration, written age.Stamp) (unsent int, err error) {
+func (k *nodeIDKeeper) send(p []byte, ageLimit time.Duration, written age.Stamp) (unsent int, err error) {
 	u := k.use
 	if k.isOff.Load() || u.isInLongWait() {
-		return u.sendNow(p, maxAge, written)
+		return u.sendNow(p, ageLimit, written)
 	}
 	if _, err := u.linkAfter(nil); err != nil {
 		return len(p), err
@@ -199,12 +199,12 @@ func (k *nodeIDKeeper) send(p []byte, maxAge time.Duration, written age.Stamp) (
 	k.update(func() {
 		var held []byte
 		p, held = k.machine.FromProgram(k.now(), p)
-		overflow = k.held.add(heldWrite{held, maxAge, written, u.Clock.Now()})
+		overflow = k.held.add(heldWrite{held, ageLimit, written, u.Clock.Now()})
 	})
 	k.countLost(overflow)
 
 	k.release()
-	return u.sendNow(p, maxAge, written)
+	return u.sendNow(p, ageLimit, written)
 }
 
 // tick sends what is due.
@@ -246,7 +246,7 @@ func (k *nodeIDKeeper) release() {
 	}
 
 	for _, w := range ready.writes {
-		unsent, _ := k.use.sendNow(w.data, w.maxAge, w.stamp())
+		unsent, _ := k.use.sendNow(w.data, w.ageLimit, w.stamp())
 		lost.bytes += unsent
 	}
 	k.countLost(lost.bytes)

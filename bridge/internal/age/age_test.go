@@ -12,10 +12,10 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/standstill"
 )
 
-func wantAge(t *testing.T, what string, stamp age.Stamp, want time.Duration) {
+func wantOutageAge(t *testing.T, what string, stamp age.Stamp, want time.Duration) {
 	t.Helper()
 	if got := stamp.Age(); got != want {
-		t.Errorf("the age of %s is %v, want %v", what, got, want)
+		t.Errorf("the outage age of %s is %v, want %v", what, got, want)
 	}
 }
 
@@ -31,21 +31,21 @@ func TestOnlyOutagesCount(t *testing.T) {
 		clock := age.NewClock(nil)
 		before := clock.Now()
 		time.Sleep(time.Hour)
-		wantAge(t, "bytes without an outage", before, 0)
+		wantOutageAge(t, "bytes without an outage", before, 0)
 
 		during := clock.Now()
 		time.Sleep(time.Second)
 		clock.BeginOutage(2 * time.Second)
 		time.Sleep(3 * time.Second)
-		wantAge(t, "bytes in an outage", before, 5*time.Second)
+		wantOutageAge(t, "bytes in an outage", before, 5*time.Second)
 
 		clock.EndOutage()
 		clock.BeginOutage(time.Second)
 		clock.EndOutage()
 		time.Sleep(time.Hour)
-		wantAge(t, "bytes from before the outage", before, 5*time.Second)
-		wantAge(t, "bytes from before its detection", during, 4*time.Second)
-		wantAge(t, "later bytes", clock.Now(), 0)
+		wantOutageAge(t, "bytes from before the outage", before, 5*time.Second)
+		wantOutageAge(t, "bytes from before its detection", during, 4*time.Second)
+		wantOutageAge(t, "later bytes", clock.Now(), 0)
 	})
 }
 
@@ -65,7 +65,7 @@ func TestManyOutagesAndSuspends(t *testing.T) {
 		if got, least := first.Age(), 1000*61*time.Second; got < least {
 			t.Errorf("the age of the first bytes is %v, want at least %v", got, least)
 		}
-		wantAge(t, "the last bytes", last, 61*time.Second)
+		wantOutageAge(t, "the last bytes", last, 61*time.Second)
 	})
 }
 
@@ -79,14 +79,14 @@ func TestSourceDrainsUntilEmpty(t *testing.T) {
 
 		for range 3 {
 			source.BeginRead()
-			wantAge(t, "buffered bytes", source.EndRead(), 61*time.Second)
+			wantOutageAge(t, "buffered bytes", source.EndRead(), 61*time.Second)
 			time.Sleep(time.Second)
 		}
 
 		isEmpty.Store(true)
 		source.BeginRead()
 		outage(clock, time.Minute)
-		wantAge(t, "bytes for which the reader waited", source.EndRead(), 0)
+		wantOutageAge(t, "bytes for which the reader waited", source.EndRead(), 0)
 	})
 }
 
@@ -109,7 +109,7 @@ func TestSourceAfterPause(t *testing.T) {
 
 			source.BeginRead()
 			time.Sleep(pause + 500*time.Millisecond)
-			wantAge(t, name, source.EndRead(), c.want)
+			wantOutageAge(t, name, source.EndRead(), c.want)
 		})
 	}
 }
@@ -207,5 +207,5 @@ func TestStalledReader(t *testing.T) {
 	readable.Await(conn)
 	source := age.NewSocketSource(age.NewClock(nil).Inherit(time.Minute), conn)
 	_, written, _ := source.ReadSocket(stallingConn{conn}, make([]byte, 100))
-	wantAge(t, "the bytes", written, time.Minute)
+	wantOutageAge(t, "the bytes", written, time.Minute)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/standstill"
 )
 
-// maxOutages is how many outages a Clock tells apart. It merges older ones, which can only increase an age.
+// maxOutages is how many outages a Clock tells apart. It merges older ones, which can only increase an outage age.
 const maxOutages = 64
 
 // Clock records the outages of one way to a device, such as an attachment. It outlives the uses of that
@@ -29,7 +29,7 @@ type Clock struct {
 	reading   map[*Source]struct{} // the sources between BeginRead and EndRead
 }
 
-// outage is a period in which waiting bytes age.
+// outage is a period in which the outage age of waiting bytes grows.
 type outage struct{ began, ended time.Time }
 
 // suspend is a suspend of the host, which takes no time on the monotonic clock.
@@ -75,12 +75,12 @@ func (c *Clock) Now() Stamp {
 	return c.stampAt(c.advanceLocked())
 }
 
-// Inherit returns the stamp of bytes from before a restart, which already have an age.
-func (c *Clock) Inherit(age time.Duration) Stamp {
+// Inherit returns the stamp of bytes from before a restart, which already have an outage age.
+func (c *Clock) Inherit(outageAge time.Duration) Stamp {
 	s := c.Now()
-	s.inherited = min(max(age, 0), Unknown)
-	s.readAt = s.readAt.Add(-s.inherited)
-	s.written = s.readAt
+	s.priorOutageAge = min(max(outageAge, 0), Unknown)
+	s.readAt = s.readAt.Add(-s.priorOutageAge)
+	s.date = s.readAt
 	return s
 }
 

@@ -1,6 +1,5 @@
 // Package age measures how old a program's bytes are when they enter a session. It implements one rule:
-// bytes enter a use together with the earliest time at which the program can have written them. That time
-// is a Stamp.
+// bytes enter a use together with the earliest time at which the program can have written them.
 //
 //	program ─▶ kernel buffer ─▶ Source ─▶ (read-ahead queue) ─▶ use ─▶ session
 //
@@ -9,12 +8,26 @@
 // kernel does not say where old bytes end and fresh ones begin. So a reader that can keep reading while its use
 // waits should do so, and queue the bytes with their stamps.
 //
-// Stamp.Since gives the real time since the write, from which the session dates a command. The Clock adds suspends of
-// the host, and carries excused waits and the shortest round trip from one session to the next. This package drops
-// nothing.
-//
-// Stamp.Age is for Modbus, the assists and owners that check no dates. It counts only outages, in a wide sense: the
-// device was unreachable or unavailable, or this process was stopped, paused or suspended.
+// The Clock records outages and suspends of the host. It also carries excused waits and the shortest round trip from
+// one session to the next. This package drops nothing.
 //
 // Clock.Start starts one goroutine. A Source has a timer, which runs only during a read.
+//
+// # Terms
+//
+// Packages session, link and use have the same terms.
+//
+//   - The date is the earliest time at which the program can have written the bytes.
+//   - The age is the time since the date, including suspends of the host. An owner that checks dates goes by the age,
+//     without the waits that it has excused.
+//   - The outage age applies where no date is checked: with Modbus, an assist, or an owner up to version 0.8.0. It
+//     grows while the device is unreachable or unavailable, and while this process is stopped, paused or suspended.
+//     Once the bytes are in a session's buffer, it grows all the time.
+//   - The age limit is the age or outage age above which bytes are stale. It is max_stale, unless a write has its own.
+//   - A stamp travels with the bytes until they enter a session, and gives both ages. It never leaves the host.
+//
+// Some exported names differ from these terms, and must stay because released packages expose them:
+//
+//	age          Stamp.Since, Stamp.Unexcused, session.WriteAge.AtMost
+//	outage age   Stamp.Age, Stamp.Elapsed, session.WriteAge.InOutages
 package age

@@ -87,7 +87,7 @@ func (s *Source) Count(n int) {
 	}
 
 	s.counted = 0
-	if s.countedSince.After(s.unread.written) {
+	if s.countedSince.After(s.unread.date) {
 		s.unread = s.clock.stampAt(s.countedSince)
 	}
 }
@@ -95,7 +95,7 @@ func (s *Source) Count(n int) {
 // BeginRead records that the reader is about to read, or to wait for bytes.
 func (s *Source) BeginRead() {
 	before := s.Unread()
-	isPrompt := before.inherited == 0 && before.readAt.Sub(before.earliest) < promptReturn && before.readAt.Sub(before.written) < promptReturn
+	isPrompt := before.priorOutageAge == 0 && before.readAt.Sub(before.earliest) < promptReturn && before.readAt.Sub(before.date) < promptReturn
 	isEmpty := isPrompt || s.isEmpty()
 
 	c := s.clock
@@ -148,7 +148,7 @@ func (s *Source) stampLocked() Stamp {
 		stamp.earliest = now
 	}
 	if s.isCurrent && !s.mayContinue {
-		stamp.written = now
+		stamp.date = now
 	}
 	return stamp
 }
@@ -164,13 +164,13 @@ func (s *Source) noteEmptyLocked(t time.Time) {
 func (s *Source) notePauseLocked() {
 	if s.isCurrent {
 		delay, pause := s.clock.lastDelay, s.clock.lastPause
-		earliest := delay.Ended // Age and Elapsed ignore a short pause
+		earliest := delay.Ended // the outage age ignores a short pause
 		if pause.Ended.After(delay.Began) {
 			earliest = pause.Began
 		}
 
 		if !s.mayContinue {
-			s.unread.written = later(s.unread.written, delay.Began)
+			s.unread.date = later(s.unread.date, delay.Began)
 		}
 		s.unread.earliest = later(s.unread.earliest, earliest)
 		s.isCurrent = false

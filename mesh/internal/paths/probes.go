@@ -122,7 +122,7 @@ func (p *Paths) recordFeatures(id identity.NodeID, route peering.Route, opened p
 	member.inContactUntil = p.now() + contactFor
 	member.supportsHalves = opened.Halves
 	member.supportsResting = opened.Rests
-	member.supportsStamps = opened.Stamps
+	member.checksTransit = opened.Transit
 	p.core.setPace(id)
 	if r := p.core.peering.Status(id).Route; !r.IsZero() {
 		p.core.tunnel.SetHalves(id, p.core.shouldSplit(id, r)) // the MTU of a link may have changed

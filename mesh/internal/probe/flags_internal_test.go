@@ -32,7 +32,7 @@ func TestAllFlags(t *testing.T) {
 	}
 
 	body[1] = 0xff
-	want := Probe{Kind: Request, Token: 3, Initiate: true, SameSize: true, Numbers: true, Halves: true, Rests: true, Unheard: true, Near: true, Stamps: true}
+	want := Probe{Kind: Request, Token: 3, Initiate: true, SameSize: true, Numbers: true, Halves: true, Rests: true, Unheard: true, Near: true, Transit: true}
 	if got, err := to.Open(from.seal.Seal(header, nonce(header[9:]), body, header)); err != nil || got != want {
 		t.Errorf("opened %+v, %v; want %+v", got, err, want)
 	}

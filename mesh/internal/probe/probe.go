@@ -20,7 +20,7 @@
 //	            in a response: the sender is a hub, and will connect when it is the receiver's turn,
 //	       64 = this probe goes to an address on one of the sender's local links,
 //	            and that link carries long datagrams,
-//	       128 = the sender's sessions send STAMP frames, and refuse a command whose STAMP is too old
+//	       128 = the sender's sessions send TRANSIT frames, and refuse a command that the network has delayed
 //	 2  8  token: chosen by the requester, echoed in the response
 //	10 16  in a response: the source address of the request, in IPv6 form.
 //	       It is in ff00::/16 if the request arrived through a WebSocket, from
@@ -74,7 +74,7 @@ const (
 	flagUnheard  = 32 // in a request
 	flagWait     = 32 // in a response
 	flagNear     = 64
-	flagStamps   = 128
+	flagTransit  = 128
 
 	lossFlagLight = 1
 )
@@ -123,7 +123,7 @@ type Probe struct {
 	Unheard  bool           // in a request: a session is waiting, and the sender gets no responses on its path
 	Wait     bool           // in a response: the sender is a hub, and will connect when it is the receiver's turn
 	Near     bool           // the destination is on a local link of the sender, which carries long datagrams
-	Stamps   bool           // the sender's sessions send STAMP frames, and refuse a command whose STAMP is too old
+	Transit  bool           // the sender's sessions send TRANSIT frames, and refuse a command that the network has delayed
 	Token    uint64         // chosen by the requester, and echoed in the response
 	Seen     netip.AddrPort // in a response: the source address of the request
 	Wall     int64          // in a response: the sender's wall clock, in nanoseconds since 1970
@@ -207,8 +207,8 @@ func (p *Pair) Seal(pr Probe) []byte {
 	if pr.Near {
 		body[1] |= flagNear
 	}
-	if pr.Stamps {
-		body[1] |= flagStamps
+	if pr.Transit {
+		body[1] |= flagTransit
 	}
 
 	binary.BigEndian.PutUint64(body[2:10], pr.Token)
@@ -251,7 +251,7 @@ func (p *Pair) Open(datagram []byte) (Probe, error) {
 		Halves:   body[1]&flagHalves != 0,
 		Rests:    body[1]&flagRests != 0,
 		Near:     body[1]&flagNear != 0,
-		Stamps:   body[1]&flagStamps != 0,
+		Transit:  body[1]&flagTransit != 0,
 		Token:    binary.BigEndian.Uint64(body[2:10]),
 	}
 	if pr.Kind == Request {

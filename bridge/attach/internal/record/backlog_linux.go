@@ -13,7 +13,7 @@ import (
 // Moment is a time on the host's monotonic clock, which two processes can compare.
 type Moment time.Duration
 
-// MomentOf returns the time from which the next process must count the age of bytes with this stamp.
+// MomentOf returns the time from which the next process must count the outage age of bytes with this stamp.
 func MomentOf(written age.Stamp) Moment { return Moment(system.SinceBoot() - written.Age()) }
 
 // DateOf returns when the program wrote the bytes with this stamp.

@@ -133,7 +133,7 @@ func (t *Terminal) UnreadStamp(r record.Record) age.Stamp {
 	}
 	if r.InUse {
 		// A Modbus request may repeat one that the previous process has sent, so let it expire. This changes neither
-		// the date nor the age of other bytes, because the clock has no outages from that time.
+		// the date nor the outage age of other bytes, because the clock has no outages from that time.
 		unread = unread.Earlier(session.MaxAnswerWithin)
 	}
 	return unread

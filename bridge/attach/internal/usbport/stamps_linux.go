@@ -27,7 +27,7 @@ type writeStamps struct {
 	oldest      age.Stamp     // the stamp of all writes in the chip's queue
 	lateWrites  int           // how many writes with this stamp have completed after an outage
 	lateBytes   int           // the size of those since the latest outage
-	waited      time.Duration // the age of oldest at the last of them
+	outageAge   time.Duration // that of oldest at the last of them
 	refillUntil time.Time     // a write that arrives before this time comes from the driver's buffer
 }
 
@@ -44,12 +44,12 @@ func (w *writeStamps) expectsRefill() bool { return time.Now().Before(w.refillUn
 
 // noteCompleted records that the chip completes a write of n bytes.
 func (w *writeStamps) noteCompleted(n int) {
-	waited := w.oldest.Age()
-	if waited <= session.BurstPause {
+	outageAge := w.oldest.Age()
+	if outageAge <= session.BurstPause {
 		return
 	}
-	if waited > w.waited { // the driver may have filled its buffer in a new outage
-		w.waited = waited
+	if outageAge > w.outageAge { // the driver may have filled its buffer in a new outage
+		w.outageAge = outageAge
 		w.lateBytes = 0
 	}
 
