@@ -1,12 +1,15 @@
 package mesh_test
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/mesh/internal/tunnel"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/mesh/roster"
 	"github.com/serialspan/serialspan/tests/scope"
@@ -62,6 +65,45 @@ func TestRelaysOfALargeMesh(t *testing.T) {
 }
 
 func TestRelaysOfALargeMeshAtFullSize(t *testing.T) { TestRelaysOfALargeMesh(t) }
+
+// A NAT forgets the flow to one relay, so the path through it fails in one direction. The member's gossip still
+// arrives, and must not delay the change to a different relay.
+func TestDialOnOneWayPath(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net := newNetwork(t, lan)
+		o := meshtest.Options{Protocols: []string{"chat/1"}, Relay: mesh.RelayOn, PassThrough: true}
+		r1 := net.Start("r1", o)
+		o.Join = []*meshtest.Node{r1}
+		r2 := net.Start("r2", o)
+		o.Join, o.Relay, o.NAT = []*meshtest.Node{r1, r2}, mesh.RelayOff, meshtest.NAT{Kind: meshtest.Symmetric}
+		a, b := net.Start("a", o), net.Start("b", o)
+		until(t, time.Minute, "one membership", func() string { return disagreement([]*meshtest.Node{r1, r2, a, b}) })
+
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		go func() {
+			for ctx.Err() == nil {
+				_ = b.Contact(a.Self())
+				time.Sleep(100 * time.Millisecond)
+			}
+		}()
+		time.Sleep(15 * time.Second)
+
+		otherRelay := map[string]*meshtest.Node{"via r1": r2, "via r2": r1}[path(a, b)]
+		if otherRelay == nil {
+			t.Fatalf("the path is %q, want a relay", path(a, b))
+		}
+		b.ForgetFlows(otherRelay)
+
+		// All routes are probed after two probe gaps. Then the probe and the QUIC handshake each take a round trip
+		// through the relay, and the byte takes half of one.
+		const probeGap = tunnel.AnswerWithin
+		roundTrip := 4 * lan.Delay
+		if first, want := timeFirstByte(t, a, b), 2*probeGap+roundTrip*5/2; first > want {
+			t.Errorf("the first byte took %v, want at most %v", first, want)
+		}
+	})
+}
 
 // homeRelays returns the home relays in a member's record, and checks that there are MaxHomeRelays of them.
 func homeRelays(t *testing.T, n *meshtest.Node, relays []*meshtest.Node) (homeRelays []*meshtest.Node) {
