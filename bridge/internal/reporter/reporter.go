@@ -81,9 +81,10 @@ func (r *Reporter) Add(i incident.Incident) {
 	r.report(i)
 }
 
-// WatchHost reports an outage each time that this host was paused, until stop is called.
+// WatchHost reports an outage each time that this host was paused, until stop is called. The end of ctx does not stop
+// it, because a cancelled use may still wait for its owner.
 func (r *Reporter) WatchHost(ctx context.Context) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var watching sync.WaitGroup
 	watching.Go(func() {
 		r.Pauses.Run(ctx, func() bool { return true }, func(lasted time.Duration) {

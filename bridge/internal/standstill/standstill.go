@@ -65,6 +65,11 @@ func (w *Watch) run(ctx context.Context, isNeeded func() bool, woke func(Pause))
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
+			// All timers expire together after a pause, so one of them may have ended ctx before our tick.
+			last := w.note(time.Now())
+			if last.Lasted() > 0 {
+				woke(last)
+			}
 			return
 		}
 

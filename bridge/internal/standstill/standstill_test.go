@@ -32,3 +32,23 @@ func TestWatchesWakeTogether(t *testing.T) {
 		}
 	})
 }
+
+// After a pause, the end of ctx may reach a watch before its tick does. The pause must be reported once in either
+// order. A watch that is only a little late reports nothing.
+func TestPauseBeforeTheEnd(t *testing.T) {
+	for pause, want := range map[time.Duration][]time.Duration{0: nil, 300 * time.Millisecond: nil, 1900 * time.Millisecond: nil, time.Minute: {time.Minute}} {
+		synctest.Test(t, func(t *testing.T) {
+			for range 50 { // select chooses at random
+				ctx, cancel := context.WithCancel(t.Context())
+				pauseAndCancel := sync.OnceFunc(func() { time.Sleep(pause); cancel() })
+				isNeeded := func() bool { pauseAndCancel(); return true }
+
+				var got []time.Duration
+				new(standstill.Watch).Run(ctx, isNeeded, func(d time.Duration) { got = append(got, d) })
+				if !slices.Equal(got, want) {
+					t.Fatalf("a pause of %v was reported as %v, want %v", pause, got, want)
+				}
+			}
+		})
+	}
+}
