@@ -91,12 +91,28 @@ func TestRareHistories(t *testing.T) {
 	}
 }
 
+// With this seed, a closed program's use is cancelled in the first second of a pause, and ends after it. The pause
+// must be reported, whether the watch's next tick comes before or after the cancellation.
+func TestPauseWhileAUseEnds(t *testing.T) {
+	for phase := time.Duration(0); phase < time.Second; phase += 50 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			time.Sleep(phase)
+			h := newHistory(39439087328170)
+			if err := h.run(); err != nil {
+				t.Errorf("beginning %v after a full second: %v\n%s", phase, err, h.logText())
+			}
+		})
+	}
+}
+
 // runHistories runs the seeds in [first+from, first+to), 50 per synctest bubble.
 func runHistories(t *testing.T, first uint64, from, to int) {
 	lossless := 0
 	for begin := from; begin < to && !t.Failed(); begin += 50 {
 		synctest.Test(t, func(t *testing.T) {
 			for i := begin; i < min(to, begin+50); i++ {
+				// Watches tick at full seconds. A history must begin at the same phase as when it is repeated alone.
+				time.Sleep((time.Second - time.Duration(time.Now().Nanosecond())) % time.Second)
 				h := newHistory(first + uint64(i))
 				if err := h.run(); err != nil {
 					t.Fatalf("repeat with SERIALSPAN_SEED=%d: %v\n%s", first+uint64(i), err, h.logText())
