@@ -57,9 +57,9 @@ publish: push ## run push, then create the GitHub release TAG=v1.2.3 from the fi
 gate: ## run lint, test and test-change, as CI does; a skipped test counts as a failure
 	@./.ci/run
 
-test: ## run the quick tests, which need only Go
+test: ## run the quick tests, which need only Go; PAUSE=2.5s pauses them as make stress does
 	@echo 'Compiling the test runner.'
-	@$(GO) run ./tests/internal/gate test
+	@$(GO) run ./tests/internal/gate -pause='$(or $(PAUSE),0)' test
 
 test-change: ## run the part of test-all that CI runs for every commit; also needs root and accepts LANE
 	@./tests/with-tools $(GO) run ./tests/internal/gate change '$(LANE)'
@@ -67,8 +67,8 @@ test-change: ## run the part of test-all that CI runs for every commit; also nee
 test-all: ## run every test that make test omits; needs root on Debian; LANE=NAME selects one lane
 	@./tests/with-tools $(GO) run ./tests/internal/gate all '$(LANE)'
 
-stress: ## repeat the tests RUN=NAME,NAME under CPU load for up to five minutes
-	@./tests/with-tools $(GO) run ./tests/internal/gate stress '$(RUN)'
+stress: ## repeat the tests RUN=NAME,NAME for up to five minutes, under CPU load and with pauses of PAUSE (default 2.5s)
+	@./tests/with-tools $(GO) run ./tests/internal/gate -pause='$(or $(PAUSE),2.5s)' stress '$(RUN)'
 
 soak: ## repeat the randomised tests with new seeds for the duration SOAK (default 30m)
 	@./tests/with-tools $(GO) run ./tests/internal/gate soak $(SOAK)

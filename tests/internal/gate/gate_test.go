@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +16,11 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	if slices.Contains(os.Args, "exec") { // TestStress uses this binary as the gate
+		main()
+		return
+	}
+
 	scope.Omit("TestStress") // it keeps every processor busy
 	goleak.VerifyTestMain(m)
 }

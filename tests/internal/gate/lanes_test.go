@@ -16,7 +16,7 @@ import (
 
 // sharedGate lists the repository's packages once for all tests, because that takes a second or two.
 var sharedGate = sync.OnceValues(func() (*gate, error) {
-	g, err := newGate(context.Background())
+	g, err := newGate(context.Background(), 0)
 	if err != nil {
 		return nil, err
 	}

@@ -7,17 +7,21 @@
 //	gate stress NAME   make stress: repeat the named tests under CPU load
 //	gate soak 30m      make soak: repeat the randomized tests with new seeds
 //	gate fuzz 30s      make fuzz: each fuzz target of each module
+//	gate exec PROGRAM  run a test binary with pauses; go test calls it through -exec
+//
+// With -pause=2.5s before test, stress or exec, each test binary is paused again and again for that long.
 //
 // No test is ever retried. The exit code is 1 if a test or a build failed, if no test
 // ran, or, with SERIALSPAN_TEST_REQUIRE=1, if a test was skipped.
 //
 // lanes.go defines the lanes, and quick.go the subset that runs for each change. plan.go creates the jobs, and
-// job.go runs them. progress.go, report.go and times.go print the progress, results and timings.
+// job.go runs them. pause.go pauses them. progress.go, report.go and times.go print the progress, results and timings.
 package main
 
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/signal"
@@ -29,7 +33,10 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
-	if err := run(ctx, os.Args[1:]); err != nil {
+	pause := flag.Duration("pause", 0, "pause each test binary repeatedly for this `duration`, such as 2.5s")
+	flag.Parse()
+
+	if err := run(ctx, *pause, flag.Args()); err != nil {
 		if !errors.Is(err, errFailed) {
 			fmt.Fprintln(os.Stderr, "gate:", err)
 		}
@@ -40,15 +47,18 @@ func main() {
 // errFailed is returned when tests failed and the report has already listed them.
 var errFailed = errors.New("tests failed")
 
-const usage = "usage: gate test | all [LANE] | change [LANE] | stress NAME | soak DURATION | fuzz DURATION"
+const usage = "usage: gate [-pause=DURATION] test | all [LANE] | change [LANE] | stress NAME | soak DURATION | fuzz DURATION | exec PROGRAM"
 
-func run(ctx context.Context, args []string) error {
+func run(ctx context.Context, pause time.Duration, args []string) error {
+	if len(args) > 1 && args[0] == "exec" {
+		return runWithPauses(ctx, pause, args[1:])
+	}
 	if len(args) == 0 || len(args) > 2 {
 		return errors.New(usage)
 	}
 
 	began, value := time.Now(), strings.Join(args[1:], "")
-	g, err := newGate(ctx)
+	g, err := newGate(ctx, pause)
 	if err != nil {
 		return err
 	}

@@ -20,6 +20,8 @@ const (
 	kubeModule = "cmd/serialspan-kube"
 	// hangLimit is the timeout for each job. With empty caches, a background job can take over an hour.
 	hangLimit = "2h"
+	// plainHangLimit is the timeout for each package in make test. The slowest one takes a few minutes.
+	plainHangLimit = "30m"
 	// soakFactor multiplies the number of seeds that each randomized test uses in a soak.
 	soakFactor = 10
 	// packagesAtOnce is how many packages make test runs side by side, at least. Many tests wait in real time,
@@ -55,15 +57,23 @@ type gate struct {
 	race     bool     // there is a C compiler, which the race detector needs
 	private  bool     // jobs can get their own mount namespace
 	counted  bool     // each job gets a control group, which counts its processor time
+
+	pause   time.Duration // how long make test and make stress pause a test binary each time; 0 means no pauses
+	program string        // the gate's own executable
 }
 
-func newGate(ctx context.Context) (*gate, error) {
+func newGate(ctx context.Context, pause time.Duration) (*gate, error) {
 	out, err := exec.CommandContext(ctx, "go", "list", "-buildvcs=false", "-f", "{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}", "./...").Output()
 	if err != nil {
 		return nil, fmt.Errorf("list the packages: %w; see what \"go vet ./...\" says", err)
 	}
 
-	g := &gate{report: newReport(os.Stdout), env: []string{"RAPID_SEED=1", "RAPID_NOFAILFILE=true"}}
+	program, err := os.Executable()
+	if err != nil {
+		return nil, err
+	}
+
+	g := &gate{report: newReport(os.Stdout), pause: pause, program: program, env: []string{"RAPID_SEED=1", "RAPID_NOFAILFILE=true"}}
 	for name := range strings.FieldsSeq(string(out)) {
 		switch name = "." + strings.TrimPrefix(name, module); {
 		case name == "./tests/arch":
@@ -105,7 +115,12 @@ func (g *gate) plainTests() job {
 	first := slices.Concat([]string{"./mesh"}, slowUnits, []string{"./tests", "./tests/arch"})
 	rest := slices.DeleteFunc(slices.Clone(g.units), func(name string) bool { return slices.Contains(first, name) })
 	atOnce := fmt.Sprint("-p=", max(packagesAtOnce, runtime.GOMAXPROCS(0)))
-	j := goTest("plain tests", "", slices.Concat(first, rest), "-short", "-skip="+scope.FullSize, atOnce)
+	flags := []string{"-short", "-skip=" + scope.FullSize, atOnce, "-timeout=" + plainHangLimit}
+	if pauser := g.pauser(); pauser != nil {
+		flags = append(flags, "-count=1", "-exec='"+strings.Join(pauser, "' '")+"'")
+	}
+
+	j := goTest("plain tests", "", slices.Concat(first, rest), flags...)
 	j.env = []string{scope.AllVariable + "=", fewerCollections}
 	return j
 }
@@ -316,13 +331,12 @@ func crossBuild(arch string) job {
 
 // whole returns a job that runs one end-to-end test in its own process.
 func (g *gate) whole(t wholeTest) job {
-	return compiledTest(filepath.Join(g.dir, filepath.Base(t.dir)+".test"), testFunction{t.dir, t.name})
+	return g.compiledTest(filepath.Join(g.dir, filepath.Base(t.dir)+".test"), testFunction{t.dir, t.name})
 }
 
 // compiledTest returns a job that runs one test from a binary built by go test -c.
-func compiledTest(program string, t testFunction) job {
-	return job{name: t.name, dir: t.dir, events: true, private: true, args: []string{
-		"go", "tool", "test2json", "-t", "-p", module + "/" + t.dir,
-		program, "-test.v=test2json", "-test.paniconexit0", "-test.timeout=" + hangLimit, "-test.parallel=4", "-test.run=^" + t.name + "$",
-	}}
+func (g *gate) compiledTest(program string, t testFunction) job {
+	converter := []string{"go", "tool", "test2json", "-t", "-p", module + "/" + t.dir}
+	test := []string{program, "-test.v=test2json", "-test.paniconexit0", "-test.timeout=" + hangLimit, "-test.parallel=4", "-test.run=^" + t.name + "$"}
+	return job{name: t.name, dir: t.dir, events: true, private: true, args: slices.Concat(converter, g.pauser(), test)}
 }

@@ -40,8 +40,8 @@ func findStressed(root, text string) ([]testFunction, error) {
 	return tests, nil
 }
 
-// stress implements make stress. It keeps every CPU busy and runs the tests round-robin, until one fails, all
-// reach their run limit, or length has nearly passed. It returns a summary of the runs.
+// stress implements make stress. It keeps every CPU busy and runs the tests round-robin with the gate's pauses, until
+// one fails, all reach their run limit, or length has nearly passed. It returns a summary of the runs.
 //
 // A test is restarted only if its slowest run so far would finish with a tenth of length to spare. A test that is
 // still running at the deadline is therefore treated as hung.
@@ -77,7 +77,7 @@ func (g *gate) stress(ctx context.Context, tests []testFunction, length time.Dur
 			}
 
 			passed := g.report.passed
-			took := g.run(ctx, compiledTest(programs[t.dir], t)).took
+			took := g.run(ctx, g.compiledTest(programs[t.dir], t)).took
 			slowest[i] = max(slowest[i], took)
 			switch {
 			case errors.Is(ctx.Err(), context.DeadlineExceeded):

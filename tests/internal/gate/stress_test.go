@@ -11,12 +11,23 @@ import (
 )
 
 func TestStress(t *testing.T) {
+	program, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+
 	t.Chdir(t.TempDir())
 	const source = `package tests
-import ("os"; "testing"; "time")
+import ("os"; "os/signal"; "syscall"; "testing"; "time")
 func TestSound(t *testing.T) {}
 func TestSkipped(t *testing.T) { t.Skip() }
 func TestEndless(t *testing.T) { time.Sleep(time.Hour) }
+func TestUnpaused(t *testing.T) {
+	continued := make(chan os.Signal, 1)
+	signal.Notify(continued, syscall.SIGCONT)
+	<-continued
+	t.Error("the test was paused")
+}
 func TestFlaky(t *testing.T) {
 	if os.Mkdir("first", 0o700) != nil && os.Mkdir("second", 0o700) != nil { t.Error("the third run fails") }
 }
@@ -38,6 +49,7 @@ func TestFlaky(t *testing.T) {
 	}{
 		{"TestSound", wait.Limit, "  10 runs passed: tests TestSound", ""},
 		{"TestSound,TestFlaky", wait.Limit, "   3 runs passed: tests TestSound\n   2 runs passed: tests TestFlaky", "the third run fails"},
+		{"TestUnpaused", wait.Limit, "   0 runs passed: tests TestUnpaused", "the test was paused"},
 		{"TestEndless", 100 * time.Millisecond, "   0 runs passed: tests TestEndless", "it hangs or is too slow"},
 		{"TestSkipped", wait.Limit, "   0 runs passed: tests TestSkipped", "it has not passed once"},
 	} {
@@ -47,7 +59,7 @@ func TestFlaky(t *testing.T) {
 		}
 
 		var out strings.Builder
-		g := &gate{report: newReport(&out), dir: t.TempDir()}
+		g := &gate{report: newReport(&out), dir: t.TempDir(), pause: time.Millisecond, program: program}
 		counts := g.stress(t.Context(), tests, test.length)
 		if well := g.report.conclude(true); counts != test.counts || well != (test.says == "") || !strings.Contains(out.String(), test.says) {
 			t.Errorf("RUN=%s: got counts %q and success %t, want counts %q and the failure %q; output:\n%s", test.run, counts, well, test.counts, test.says, &out)
