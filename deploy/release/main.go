@@ -110,6 +110,9 @@ func (r *release) homepage() string { return "https://github.com/" + r.repositor
 
 // make writes all files of the release.
 func (r *release) make() error {
+	if err := r.checkGo(); err != nil {
+		return err
+	}
 	if err := os.Mkdir(r.out, 0o755); err != nil {
 		return err
 	}
