@@ -19,6 +19,9 @@ const (
 	wholeRepeats = 10
 	// unitRepeats is the maximum number of runs for any other test.
 	unitRepeats = 100
+	// pausedCopies is how many runs of such a test overlap if there are pauses. A short test is paused nearly all
+	// the time, so a single copy would finish only a few runs.
+	pausedCopies = 10
 )
 
 // findStressed returns the tests under root that are named in text, the comma-separated value of RUN. A name can
@@ -71,24 +74,47 @@ func (g *gate) stress(ctx context.Context, tests []testFunction, length time.Dur
 	runs, slowest := make([]int, len(tests)), make([]time.Duration, len(tests))
 	for round := range unitRepeats {
 		for i, t := range tests {
-			isDone := (isEndToEnd(t.dir) && round >= wholeRepeats) || (round > 0 && time.Until(end) < slowest[i]+length/10)
+			repeats, copies := g.stressCounts(t)
+			isDone := round*copies >= repeats || (round > 0 && time.Until(end) < slowest[i]+length/10)
 			if isDone || ctx.Err() != nil || g.report.failed > 0 || len(g.report.skipped) > 0 {
 				continue
 			}
 
 			passed := g.report.passed
-			took := g.run(ctx, g.compiledTest(programs[t.dir], t)).took
+			took := g.runCopies(ctx, g.compiledTest(programs[t.dir], t), copies)
 			slowest[i] = max(slowest[i], took)
 			switch {
 			case errors.Is(ctx.Err(), context.DeadlineExceeded):
 				g.report.broken(t.dir+" "+t.name, fmt.Sprintf("it hangs or is too slow: the time was over after %v of its run", took.Round(time.Second)))
 			case ctx.Err() == nil && g.report.failed == 0 && g.report.passed > passed:
-				runs[i]++
+				runs[i] += copies
 			}
 		}
 	}
 
 	return g.countRuns(tests, runs)
+}
+
+// stressCounts returns the maximum number of runs for a test, and how many of them run at once.
+func (g *gate) stressCounts(t testFunction) (repeats, copies int) {
+	switch {
+	case isEndToEnd(t.dir):
+		return wholeRepeats, 1
+	case g.pause == 0:
+		return unitRepeats, 1
+	}
+	return unitRepeats, pausedCopies
+}
+
+// runCopies runs several copies of a job at once, and returns how long the slowest one took.
+func (g *gate) runCopies(ctx context.Context, j job, copies int) time.Duration {
+	began := time.Now()
+	var all sync.WaitGroup
+	for range copies {
+		all.Go(func() { g.run(ctx, j) })
+	}
+	all.Wait()
+	return time.Since(began)
 }
 
 // countRuns returns a line for each test with its number of passing runs. A test that never passed counts as a

@@ -32,10 +32,11 @@ func TestFlaky(t *testing.T) {
 	if os.Mkdir("first", 0o700) != nil && os.Mkdir("second", 0o700) != nil { t.Error("the third run fails") }
 }
 `
+	const unitSource = "package example\nimport \"testing\"\nfunc TestUnit(t *testing.T) {}\n"
 	if err := os.Mkdir("tests", 0o700); err != nil {
 		t.Fatal(err)
 	}
-	for name, text := range map[string]string{"go.mod": "module example\n", "tests/a_test.go": source} {
+	for name, text := range map[string]string{"go.mod": "module example\n", "tests/a_test.go": source, "a_test.go": unitSource} {
 		if err := os.WriteFile(filepath.FromSlash(name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -48,6 +49,7 @@ func TestFlaky(t *testing.T) {
 		says   string // expected failure message; "" if the run must pass
 	}{
 		{"TestSound", wait.Limit, "  10 runs passed: tests TestSound", ""},
+		{"TestUnit", wait.Limit, " 100 runs passed: . TestUnit", ""},
 		{"TestSound,TestFlaky", wait.Limit, "   3 runs passed: tests TestSound\n   2 runs passed: tests TestFlaky", "the third run fails"},
 		{"TestUnpaused", wait.Limit, "   0 runs passed: tests TestUnpaused", "the test was paused"},
 		{"TestEndless", 100 * time.Millisecond, "   0 runs passed: tests TestEndless", "it hangs or is too slow"},
