@@ -49,8 +49,9 @@ func New(t testing.TB, link Link) *Network {
 }
 
 // NewSeeded is New with a seed for losses, jitter, duplicates and stalls. Two runs with the same seed can
-// still differ, because goroutines may run in a different order. To get the same keys and NodeIDs too,
-// call cryptotest.SetGlobalRandom first. NewSeeded does not call it, because a parallel test must not.
+// still differ, because goroutine scheduling, map order, the nodes' own jitter and memberlist's choices vary.
+// To get the same keys and NodeIDs, call cryptotest.SetGlobalRandom first. NewSeeded does not call it, because
+// a parallel test must not.
 func NewSeeded(t testing.TB, link Link, seed uint64) *Network {
 	t.Helper()
 	secret, err := identity.NewSecret()

@@ -6,8 +6,9 @@
 //	SERIALSPAN_SOAK=10          fresh seeds, ten times as many; make soak sets it
 //	SERIALSPAN_SEED=4711        this seed alone
 //
-// A failing test prints its seed. The seed does not control goroutine scheduling, so it may take several runs to
-// reproduce a failure.
+// A failing test prints its seed. The seed fixes the test's own choices, but not the whole run: goroutine scheduling,
+// map order, and the random jitter and choices of the product and of memberlist still vary. So it may take many runs
+// to reproduce a failure.
 package seeds
 
 import (
@@ -51,7 +52,7 @@ func Few(tb testing.TB, n int) iter.Seq[uint64] {
 var ones sync.Map
 
 // One returns the seed for a test that runs once. Calls with the same tb return the same seed, so that a single
-// seed reproduces the whole test.
+// seed covers all of the test's choices.
 func One(tb testing.TB) uint64 {
 	tb.Helper()
 	if seed, ok := ones.Load(tb); ok {
