@@ -1,6 +1,7 @@
 package attach_test
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"io"
@@ -17,7 +18,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
 	"github.com/serialspan/serialspan/bridge/profile"
-	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -243,61 +243,67 @@ func TestRefusedClientIsNoGap(t *testing.T) {
 
 // HTTP and HTTPS requests, such as a web page can trigger in a browser, never reach the device and do not disturb
 // a connected client.
+//
+// The test needs virtual time. In real time, a pause of the process can separate a browser's connect from its request.
+// The browser then counts as a silent client, which takes over after 2 s.
 func TestWebPage(t *testing.T) {
-	for _, listener := range []string{"tcp", "rfc2217"} {
-		t.Run(listener, func(t *testing.T) {
-			b := newFixture(t, 0)
-			spec := client.AttachmentSpec{Device: "lab", TCP: "127.0.0.1:0"}
-			if listener == "rfc2217" {
-				spec.TCP, spec.RFC2217 = "", spec.TCP
-			}
-			s, err := b.attacher.Attach(spec, attach.Requester{})
-			if err != nil {
-				t.Fatal(err)
-			}
-
-			browser := http.Client{Timeout: wait.Limit, Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
-			request := func(url string) {
-				t.Helper()
-				answer, err := browser.Post(url, "text/plain", strings.NewReader("\x01\x03\x00\x15\xe9\nreboot\n"))
-				if err == nil {
-					_ = answer.Body.Close()
-					t.Errorf("POST %s returned %s, want a closed connection", url, answer.Status)
+	for name, spec := range map[string]client.AttachmentSpec{"tcp": anyTCPPort, "rfc2217": {Device: "lab", RFC2217: anyTCPPort.TCP}} {
+		t.Run(name, func(t *testing.T) {
+			onVirtualFixture(t, spec, func(t *testing.T, b *virtualFixture) {
+				b.browse()
+				if all := b.publisher.Sessions(); len(all) != 0 {
+					t.Errorf("sessions = %+v, want none", all)
 				}
-				if os.IsTimeout(err) {
-					t.Errorf("POST %s: %v, want a closed connection instead of a timeout", url, err)
+
+				client := b.connect()
+				b.sendToDevice(client, "client")
+				b.browse()
+				b.sendToDevice(client, "still client")
+				if n := b.attacher.Browsers(); n != 6 {
+					t.Errorf("%d browsers were refused, want 6", n)
 				}
-			}
 
-			urls := []string{"http://" + s.Where + "/", "https://" + s.Where + "/", "http://" + s.Where + "/" + strings.Repeat("a", 1<<20)}
-			for _, url := range urls {
-				request(url)
-			}
-			if n := b.publisher.Sessions(); len(n) != 0 {
-				t.Errorf("sessions = %+v, want none", n)
-			}
+				_ = client.Close()
+				wait.InVirtualTime(t, virtualTimeout, "the session to end", func() bool { return len(b.publisher.Sessions()) == 0 })
 
-			client := b.dial(s.Where)
-			b.sendToDevice(client, "client")
-			for _, url := range urls {
-				request(url)
-			}
-			b.sendToDevice(client, "still client")
-			wait.Until(t, "six browser requests are counted", func() bool { return b.attacher.Browsers() >= 6 })
-
-			// A browser may connect long before it sends.
-			_ = client.Close()
-			b.released()
-			b.await(registry.StateAvailable)
-			early := b.dial(s.Where)
-			b.await(registry.StateInUse)
-			if _, err := io.WriteString(early, "GET / HTTP/1.1\r\nHost: x\r\n\r\n"); err != nil {
-				t.Fatal(err)
-			}
-			if _, err := io.Copy(io.Discard, early); os.IsTimeout(err) {
-				t.Error("a browser that connected early is not closed")
-			}
-			b.sendToDevice(b.dial(s.Where), "next")
+				// A browser may connect long before it sends.
+				early := b.connect()
+				wait.InVirtualTime(t, time.Second, "the browser's session", func() bool { return len(b.publisher.Sessions()) == 1 })
+				if _, err := io.WriteString(early, "GET / HTTP/1.1\r\nHost: x\r\n\r\n"); err != nil {
+					t.Fatal(err)
+				}
+				if _, err := io.Copy(io.Discard, early); os.IsTimeout(err) {
+					t.Error("a browser that connected early is not closed")
+				}
+				b.sendToDevice(b.connect(), "next")
+			})
 		})
 	}
+}
+
+// browse sends three requests as a web page can, and checks that the agent closes each connection.
+func (b *virtualFixture) browse() {
+	b.t.Helper()
+	browser := http.Client{Timeout: virtualTimeout, Transport: &http.Transport{
+		DialContext:       func(context.Context, string, string) (net.Conn, error) { return b.listener.dial(b.t) },
+		DisableKeepAlives: true,
+		TLSClientConfig:   &tls.Config{InsecureSkipVerify: true},
+	}}
+
+	address := b.listener.Addr().String()
+	for name, url := range map[string]string{
+		"HTTP":        "http://" + address + "/",
+		"HTTPS":       "https://" + address + "/",
+		"a long path": "http://" + address + "/" + strings.Repeat("a", 1<<20),
+	} {
+		response, err := browser.Post(url, "text/plain", strings.NewReader("\x01\x03\x00\x15\xe9\nreboot\n"))
+		if err == nil {
+			_ = response.Body.Close()
+			b.t.Errorf("POST with %s returned %s, want a closed connection", name, response.Status)
+		}
+		if os.IsTimeout(err) {
+			b.t.Errorf("POST with %s timed out, want a closed connection", name)
+		}
+	}
+	synctest.Wait()
 }
