@@ -216,6 +216,10 @@ func (p *Port) Requests() []string {
 // deviceName is the name of the only published device. Every query resolves to it.
 const deviceName = "stick"
 
+// devicePath names a ttyACM, because a Port makes its device wait while it is not read. With a different name, the
+// owner would report a gap if a fast device filled the buffer during a pause of the test.
+const devicePath = "/dev/ttyACMNONE"
+
 // owner simulates the host that publishes the device.
 type owner struct {
 	publisher *publish.Publisher
@@ -230,7 +234,7 @@ func (a *Agent) newOwner() *owner {
 	o := &owner{stop: cancel, ctx: func() context.Context { return ctx }, there: make(chan struct{})}
 	there := sync.OnceFunc(func() { close(o.there) })
 
-	one := profile.Rule{Match: profile.Match{Path: "/dev/" + deviceName}, Name: deviceName, History: a.History, Hold: a.Hold}
+	one := profile.Rule{Match: profile.Match{Path: devicePath}, Name: deviceName, History: a.History, Hold: a.Hold}
 	if a.Share {
 		one.Busy = profile.BusyShare
 	}
@@ -264,11 +268,17 @@ func (a *Agent) newOwner() *owner {
 	return o
 }
 
-// Refuse makes all later attempts to open the device fail with the given error. Pass nil to allow them again.
+// Refuse makes all later attempts to open the device or resume a session fail with the given error. Pass nil to allow them again.
 func (a *Agent) Refuse(why error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.refusal = why
+}
+
+func (a *Agent) currentRefusal() error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.refusal
 }
 
 // Uses returns a use.Config that resolves every name to the single test device. The first call starts the device's
@@ -283,16 +293,18 @@ func (a *Agent) Uses() use.Config {
 
 	return use.Config{
 		Resolve: func(_ context.Context, query string) (use.Target, error) {
-			a.mu.Lock()
-			defer a.mu.Unlock()
-			if a.refusal != nil {
-				return use.Target{}, a.refusal
+			if err := a.currentRefusal(); err != nil {
+				return use.Target{}, err
 			}
 			return use.Target{Owner: ID(2), Node: "garage", Device: deviceName}, nil
 		},
 		Opened: func(string, use.Target) {},
 		Watch:  func() (<-chan struct{}, func()) { return nil, func() {} },
 		Dial: func(context.Context, identity.NodeID) (net.Conn, error) {
+			if err := a.currentRefusal(); err != nil { // a held session is resumed even if its lookup fails
+				return nil, err
+			}
+
 			<-o.there
 			program, device := net.Pipe()
 			o.running.Go(func() { _ = o.publisher.Serve(o.ctx(), device, ID(1)) })
