@@ -79,6 +79,7 @@ func startDemo(t *testing.T, flags ...string) *runningDemo {
 	if d.output, err = d.cmd.StdoutPipe(); err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the demo's output", d.output)
 
 	if err := d.cmd.Start(); err != nil {
 		t.Fatal(err)

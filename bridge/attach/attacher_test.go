@@ -98,7 +98,7 @@ func TestAttachBeforeRun(t *testing.T) {
 	})
 
 	cancel()
-	if err := <-done; err != nil {
+	if err := wait.Receive(t, "the goroutine to end", done); err != nil {
 		t.Error(err)
 	}
 	if _, err := os.Lstat(link); !errors.Is(err, os.ErrNotExist) {
@@ -113,12 +113,12 @@ func TestStarted(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error)
 		go func() { done <- a.Run(ctx) }()
-		<-a.Started()
+		wait.Receive(t, "the start", a.Started())
 		if s, err := a.Attach(client.AttachmentSpec{Device: "lab", TCP: "127.0.0.1:0"}, attach.Requester{}); err != nil || s.Where == "127.0.0.1:0" {
 			t.Errorf("Attach = %+v, %v, want a nonzero port", s, err)
 		}
 		cancel()
-		if err := <-done; err != nil {
+		if err := wait.Receive(t, "the goroutine to end", done); err != nil {
 			t.Error(err)
 		}
 	}

@@ -45,7 +45,7 @@ func TestRestartWithFullSession(t *testing.T) {
 
 	r.reach(true)
 	wantRead(t, r.stick, append(first, second...))
-	if err := <-written; err != nil {
+	if err := wait.Receive(t, "the write", written); err != nil {
 		t.Fatal(err)
 	}
 	r.becomes(use.Connected)
@@ -271,8 +271,7 @@ func TestRestartWithAnotherDevice(t *testing.T) {
 	r.end()
 	r.spec.Device = "lab@elsewhere"
 	r.start()
-	_ = app.SetReadDeadline(time.Now().Add(5 * time.Second))
-	if n, err := app.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+	if n, err := app.Read(make([]byte, 1)); err == nil {
 		t.Errorf("the application reads %d bytes, %v, want to be hung up", n, err)
 	}
 	again := r.open()
@@ -289,8 +288,7 @@ func TestHangUpOfKeptTerminal(t *testing.T) {
 	if err := r.attacher.Detach(r.spec.PTY.Link); err != nil {
 		t.Fatal(err)
 	}
-	_ = app.SetReadDeadline(time.Now().Add(5 * time.Second))
-	if n, err := app.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+	if n, err := app.Read(make([]byte, 1)); err == nil {
 		t.Errorf("the application reads %d bytes, %v, want to be hung up", n, err)
 	}
 	if len(r.files.kept) != 0 {
@@ -337,8 +335,7 @@ func TestRestartWithSpoiledFiles(t *testing.T) {
 			r.restart()
 			r.files.spoil = nil
 
-			_ = app.SetReadDeadline(time.Now().Add(5 * time.Second))
-			if n, err := app.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+			if n, err := app.Read(make([]byte, 1)); err == nil {
 				t.Errorf("the application reads %d bytes, %v, want to be hung up", n, err)
 			}
 

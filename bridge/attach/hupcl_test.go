@@ -11,7 +11,6 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
-	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/tests/wait"
@@ -118,10 +117,7 @@ func TestHUPCLOnlyAtAClose(t *testing.T) {
 		b.wantLines("after " + name)
 	}
 
-	b.publisher.EndPeer(identity.NodeID{7}, session.CloseError{Code: session.CodeRemoved})
-	if n, err := app.Read(make([]byte, 1)); n != 0 || err == nil {
-		t.Fatalf("the application read %d bytes, %v; want a hang-up", n, err)
-	}
+	removeHost(t, b.publisher, identity.NodeID{7}, app)
 	b.closes(app)
 	b.restart() // ensures that the replacement PTY exists
 	app = b.use()

@@ -171,7 +171,7 @@ func (w *lineFixture) startOwner() {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { _ = p.Run(ctx) })
-	<-published
+	wait.Receive(w.t, "the published device", published)
 
 	w.change(func() {
 		w.publisher, w.port = p, nil

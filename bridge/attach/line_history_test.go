@@ -11,7 +11,6 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
-	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/tests/seeds"
 	"github.com/serialspan/serialspan/tests/wait"
@@ -333,10 +332,7 @@ func (h *history) hangUp(c *consumer) {
 		return
 	}
 	h.tell("%d is hung up", c.id[0])
-	h.publisher.EndPeer(c.id, session.CloseError{Code: session.CodeRemoved})
-	if n, err := c.app.Read(make([]byte, 1)); n != 0 || err == nil {
-		h.t.Fatalf("Read = %d, %v, want a hang-up", n, err)
-	}
+	removeHost(h.t, h.publisher, c.id, c.app)
 	c.forget()
 	c.awaitNoSession()
 }

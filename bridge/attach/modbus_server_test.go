@@ -19,6 +19,7 @@ func TestModbusServerGetsNoAbandonedWrite(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the listener", listener)
 	defer listener.Close()
 
 	b := newFixture(t, 0)

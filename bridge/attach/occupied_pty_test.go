@@ -42,6 +42,7 @@ func TestPortInUse(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		wait.CloseIfHung(t, "the client", client)
 		if n, err := client.Read(make([]byte, 1)); n != 0 || !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) {
 			t.Errorf("Read = %d, %v, want a closed connection", n, err)
 		}

@@ -9,7 +9,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
-	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -92,10 +91,7 @@ func TestSetBeforeHangUp(t *testing.T) {
 	c.app = openTTY(t, c.spec.PTY.Link)
 	c.tcsetattr(set)
 
-	w.publisher.EndPeer(c.id, session.CloseError{Code: session.CodeRemoved})
-	if n, err := c.app.Read(make([]byte, 1)); n != 0 || err == nil {
-		t.Fatalf("Read = %d, %v, want a hang-up", n, err)
-	}
+	removeHost(t, w.publisher, c.id, c.app)
 
 	c.forget()
 	w.setUnplugged(false)
@@ -122,7 +118,7 @@ func TestSetWhilePortOpens(t *testing.T) {
 		}
 		w.port.Unplug(bridgetest.ErrUnplugged)
 	})
-	<-opening
+	wait.Receive(t, "the open to begin", opening)
 
 	c.tcsetattr(set)
 	wait.For(w.t, "line at the owner", returns(set, func() line.Settings { return w.publisher.Sessions()[0].Line }))

@@ -23,6 +23,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
+	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
@@ -61,6 +62,7 @@ func newFixtureOf(t testing.TB, hold time.Duration, r profile.Rule, known ...pro
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the stick", stick)
 
 	hold = cmp.Or(hold, longHold)
 	r.Match, r.Name = profile.Match{Path: path}, "lab"
@@ -165,8 +167,30 @@ func openTTY(t testing.TB, path string) *os.File {
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, path, f)
 	t.Cleanup(func() { runtime.KeepAlive(f) }) // otherwise the garbage collector could close f and end the session
 	return f
+}
+
+// removeHost ends a host's sessions as its removal from the cluster does, and checks that its program is hung up.
+//
+// A consumer that is replacing its stream after a pause misses the CLOSE, and starts a new session. The mesh would
+// keep it out, but the fixtures do not, so removeHost ends such a session too.
+func removeHost(t *testing.T, owner *publish.Publisher, host identity.NodeID, app *os.File) {
+	t.Helper()
+	read := make(chan error, 1)
+	go func() {
+		_, err := app.Read(make([]byte, 1))
+		read <- err
+	}()
+
+	wait.Until(t, "the hang-up", func() bool {
+		owner.EndPeer(host, session.CloseError{Code: session.CodeRemoved})
+		return len(read) > 0
+	})
+	if <-read == nil {
+		t.Fatal("the program read a byte, want a hang-up")
+	}
 }
 
 // everyByte returns n pseudo-random bytes that include all 256 values.
@@ -277,17 +301,11 @@ func TestTCPBothWays(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	app, err := net.Dial("tcp", s.Where)
-	if err != nil {
-		t.Fatal(err)
-	}
+	app := b.dial(s.Where)
 	b.await(registry.StateInUse)
 	exchange(t, app, b.stick, everyByte(1, 65536), everyByte(2, 65536), func() {})
 
-	second, err := net.Dial("tcp", s.Where)
-	if err != nil {
-		t.Fatal(err)
-	}
+	second := b.dial(s.Where)
 	if n, err := second.Read(make([]byte, 1)); n != 0 || !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("Read by a second client = %d, %v, want a closed connection", n, err)
 	}

@@ -285,6 +285,7 @@ func TestFrom(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the client", other)
 	defer other.Close()
 	_, _ = io.WriteString(other, "other")
 	b.isClosed("another address", other)

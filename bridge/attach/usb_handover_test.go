@@ -33,7 +33,7 @@ func withStick(t *testing.T, newFixture func() *restartFixture) (*restartFixture
 	t.Cleanup(func() {
 		for _, d := range drivers {
 			_ = d.conn.Close()
-			<-d.gone
+			wait.Receive(t, "the unplug", d.gone)
 		}
 	})
 
@@ -54,6 +54,7 @@ func withStick(t *testing.T, newFixture func() *restartFixture) (*restartFixture
 		if err != nil {
 			return nil, err
 		}
+		wait.CloseIfHung(t, "the USB socket", kernel)
 		mu.Lock()
 		defer mu.Unlock()
 		drivers = append(drivers, newUSBDriver(kernel))
@@ -170,7 +171,7 @@ func TestUSBIsReplacedAfterAKill(t *testing.T) {
 	old.open()
 	r.becomes(use.Connected)
 	r.crash(same)
-	<-old.gone
+	wait.Receive(t, "the unplug", old.gone)
 	latest().open()
 	mustWrite(t, latest(), []byte("again"))
 	wantRead(t, r.stick, []byte("again"))
@@ -184,7 +185,7 @@ func TestUSBOfARemovedAttachmentIsUnplugged(t *testing.T) {
 	old, link := latest(), r.spec.USB.Link
 	r.spec.USB.Link += "2"
 	r.restart()
-	<-old.gone
+	wait.Receive(t, "the unplug", old.gone)
 	if target, err := os.Readlink(link); err == nil {
 		t.Errorf("the link still leads to %s", target)
 	}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -36,7 +37,7 @@ func agent(t *testing.T, handler http.HandlerFunc) string {
 	go func() { served <- server.Serve(listener) }()
 	t.Cleanup(func() {
 		server.Close()
-		<-served
+		wait.Receive(t, "the server to end", served)
 	})
 	return socket
 }

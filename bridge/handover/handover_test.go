@@ -98,6 +98,7 @@ func newFixture(t *testing.T) *fixture {
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the stick", stick)
 	b := &fixture{t: t, dir: t.TempDir(), stick: stick}
 	b.publisher = publish.New(publish.Config{
 		Policy: profile.Policy{Rules: []profile.Rule{{Match: profile.Match{Path: path}, Name: "lab"}}},
@@ -163,7 +164,7 @@ func (b *fixture) start() *running {
 func (b *fixture) startAndWait() *running {
 	b.t.Helper()
 	p := b.start()
-	if !<-p.ready {
+	if !wait.Receive(b.t, "the subprocess to start", p.ready) {
 		b.end(p)
 		b.t.Fatal("the subprocess exited before its attachment was ready")
 	}
@@ -180,6 +181,7 @@ func (b *fixture) end(p *running) error {
 func (b *fixture) open() *os.File {
 	b.t.Helper()
 	app, err := os.OpenFile(filepath.Join(b.dir, "tty"), os.O_RDWR|unix.O_NOCTTY|unix.O_NONBLOCK, 0)
+	wait.CloseIfHung(b.t, "the PTY", app)
 	if err == nil {
 		err = app.SetDeadline(time.Now().Add(wait.Limit))
 	}
@@ -269,13 +271,15 @@ func TestReplaced(t *testing.T) {
 	}
 
 	// Data also flows while a process stops, so moving bytes do not prove that a handover is over.
-	handovers := 0
-	resumes := func() {
+	// A pause of this process makes the session resume too, so the test cannot expect an exact count.
+	first := b.publisher.Sessions()[0].ID
+	resumesAfter := func(handOver func()) {
 		t.Helper()
-		handovers++
+		before := b.publisher.Sessions()[0].Resumed
+		handOver()
 		wait.Until(t, "the session to resume", func() bool {
 			s := b.publisher.Sessions()
-			return len(s) == 1 && s[0].Resumed >= handovers
+			return len(s) == 1 && s[0].Resumed > before
 		})
 		moves()
 	}
@@ -283,21 +287,21 @@ func TestReplaced(t *testing.T) {
 	moves()
 	for range 2 {
 		for packets := range 3 { // a handover has one packet for the PTY and one for the socket
-			b.abortHandover(packets)
-			resumes()
+			resumesAfter(func() { b.abortHandover(packets) })
 		}
-		next := b.startAndWait()
-		if err := b.end(program); err != nil {
-			t.Errorf("the replaced process exited with %v, want success", err)
-		}
-		program = next
-		resumes()
+		resumesAfter(func() {
+			next := b.startAndWait()
+			if err := b.end(program); err != nil {
+				t.Errorf("the replaced process exited with %v, want success", err)
+			}
+			program = next
+		})
 	}
 
 	endThere()
 	endBack()
-	if s := b.publisher.Sessions(); len(s) != 1 || s[0].Resumed != 8 || s[0].Gaps != 0 {
-		t.Errorf("sessions %+v, want one that was resumed 8 times without a gap", s)
+	if s := b.publisher.Sessions(); len(s) != 1 || s[0].ID != first || s[0].Gaps != 0 {
+		t.Errorf("sessions %+v, want only %v, without a gap", s, first)
 	}
 
 	_ = app.Close()
@@ -348,7 +352,7 @@ func TestOtherUserIsRejected(t *testing.T) {
 		asked <- err
 	}()
 
-	if err := <-asked; !errors.Is(err, io.EOF) {
+	if err := wait.Receive(t, "the request", asked); !errors.Is(err, io.EOF) {
 		t.Errorf("handover request by a different user = %v, want EOF", err)
 	}
 	select {
@@ -358,7 +362,7 @@ func TestOtherUserIsRejected(t *testing.T) {
 	}
 
 	stop()
-	if err := <-ended; err != nil {
+	if err := wait.Receive(t, "the goroutine to end", ended); err != nil {
 		t.Error(err)
 	}
 }
@@ -370,6 +374,7 @@ func (b *fixture) abortHandover(packets int) {
 	if err != nil {
 		b.t.Fatal(err)
 	}
+	wait.CloseIfHung(b.t, "the connection", conn)
 	defer conn.Close()
 	for range packets {
 		if n, err := conn.Read(make([]byte, 300)); n == 0 { // the kernel closes received files, since there is no buffer for them
@@ -430,7 +435,7 @@ func TestPredecessorKilled(t *testing.T) {
 
 		_ = program.Process.Kill()
 		_ = b.end(program)
-		if !<-successor.ready {
+		if !wait.Receive(t, "the subprocess to start", successor.ready) {
 			t.Fatal("the successor exited before its attachment was ready")
 		}
 		program = successor

@@ -16,6 +16,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -31,7 +32,7 @@ func TestOnlyCallsAboutAPortAreAnswered(t *testing.T) {
 		},
 	}, bridgetest.Pinned)
 	defer f.Close()
-	<-published
+	wait.Receive(t, "the published device", published)
 
 	uses, link := f.Uses(1, 0), filepath.Join(t.TempDir(), "tty")
 	agent, note := client.New(client.Config{Sessions: &uses}), func(err error) { t.Error(err) }

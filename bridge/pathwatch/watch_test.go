@@ -33,7 +33,7 @@ func watch(t *testing.T, of pathwatch.Of, paths ...string) *watching {
 	go func() { w.ended <- pathwatch.Watch(ctx, of, func() { w.told <- struct{}{} }, paths...) }()
 	t.Cleanup(func() {
 		cancel()
-		if err := <-w.ended; err != nil {
+		if err := wait.Receive(t, "the goroutine to end", w.ended); err != nil {
 			t.Errorf("watch %q: %v", paths, err)
 		}
 	})

@@ -136,6 +136,7 @@ func TestConsolePipeDoesNotWait(t *testing.T) {
 	in, typed := io.Pipe()
 	defer typed.Close()
 	shown, out := io.Pipe()
+	wait.CloseIfHung(t, "the output", shown)
 	var said buffer
 	ended := make(chan int, 1)
 	go func() {
@@ -147,7 +148,7 @@ func TestConsolePipeDoesNotWait(t *testing.T) {
 
 	agent.Refuse(unplugged())
 	agent.EndSessions(session.CloseError{Code: session.CodeGone, Text: "unplugged"})
-	if code := <-ended; code != 3 || !strings.HasSuffix(said.String(), want) {
+	if code := wait.Receive(t, "the exit code", ended); code != 3 || !strings.HasSuffix(said.String(), want) {
 		t.Errorf("unplugged while running: got exit %d and %q, want 3 and %q", code, said.String(), want)
 	}
 
@@ -165,7 +166,7 @@ func TestConsoleOutlivesSIGPIPE(t *testing.T) {
 	if err := syscall.Kill(os.Getpid(), syscall.SIGPIPE); err != nil {
 		t.Fatal(err)
 	}
-	<-raised
+	wait.Receive(t, "the signal", raised)
 	d.types("\x01\x1c")
 	d.sees("break sent")
 	d.types("\x01\x18")
@@ -289,7 +290,12 @@ func TestConsoleStopsAPasteAtABreak(t *testing.T) {
 	d.sees("one\r")
 	cut()
 	d.sees("the connection to the device is broken; trying again. What you type is waiting")
-	d.sees("stopped: 5 B that you typed were not sent")
+
+	// A pause of this process breaks the connection too, so the paste may have stopped before the echo arrived.
+	const stopped = "stopped: 5 B that you typed were not sent"
+	if !strings.Contains(string(d.all), stopped) {
+		d.sees(stopped)
+	}
 	d.types("\x01\x18")
 	d.wantExit(0)
 }
@@ -337,7 +343,7 @@ func TestConsolePipeWithPauses(t *testing.T) {
 	socket := serve(t, &controltest.Agent{Open: func() io.ReadWriteCloser { return host }})
 	r := command(t, "a\nb\nc\n", "console", "stick", "--omap=lfcr", "--line-delay=30ms", "--linger=1ms", "--socket", socket)
 	_ = device.SetReadDeadline(time.Now().Add(wait.Limit))
-	if data := <-got; r.code != 0 || string(data) != want {
+	if data := wait.Receive(t, "the received data", got); r.code != 0 || string(data) != want {
 		t.Errorf("the device got %q, want %q and exit 0; result: %+v", data, want, r)
 	}
 }

@@ -50,7 +50,6 @@ func startConsole(t *testing.T, agent *controltest.Agent, args ...string) *conso
 	go func() {
 		a := &app{in: d.program, out: d.program, err: io.MultiWriter(d.program, &d.failed)}
 		d.ended <- a.run(ctx, append([]string{"console", "stick", "--socket", socket}, args...))
-		_ = d.person.SetReadDeadline(time.Now().Add(time.Second)) // allow time to read the remaining output
 	}()
 	d.sees("shows help\r\n")
 	return d
@@ -85,7 +84,7 @@ func (d *consoleFixture) sees(want string) {
 // wantExit waits for the console to exit, and checks the exit code and that the terminal settings were restored.
 func (d *consoleFixture) wantExit(code int) {
 	d.t.Helper()
-	if have := <-d.ended; have != code {
+	if have := wait.Receive(d.t, "the exit code", d.ended); have != code {
 		d.t.Errorf("exit %d, want %d", have, code)
 	}
 	if now := terminaltest.Settings(d.t, d.program); now != d.before {
@@ -209,7 +208,7 @@ func TestConsoleSendsFile(t *testing.T) {
 	d.wantExit(0)
 
 	d.agent.Close() // closes the port
-	if data := <-got; !bytes.Equal(data, append(sent, "after"...)) {
+	if data := wait.Receive(t, "the received data", got); !bytes.Equal(data, append(sent, "after"...)) {
 		t.Errorf("the device got %d bytes, not those of the file", len(data))
 	}
 }
@@ -224,7 +223,7 @@ func TestConsoleFileAborted(t *testing.T) {
 		device := &slow{taken: make(chan struct{}), closed: make(chan struct{})}
 		d := startConsole(t, &controltest.Agent{Open: func() io.ReadWriteCloser { return device }})
 		d.types("\x01\x13" + path + "\r")
-		<-device.taken
+		wait.Receive(t, "the first write", device.taken)
 		d.types("\x01\x1cx")
 		d.sees("a file is being sent; Ctrl-C stops it")
 		if !quits {

@@ -11,6 +11,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/demo"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal/terminaltest"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // stickAgent returns a fake agent whose devices are simulated sticks.
@@ -38,6 +39,7 @@ func echoed(t *testing.T, socket, device, text string) result {
 	t.Helper()
 	in, typed := io.Pipe()
 	shown, out := io.Pipe()
+	wait.CloseIfHung(t, "the output", shown)
 	var said buffer
 	ended := make(chan int, 1)
 	go func() {
@@ -49,7 +51,7 @@ func echoed(t *testing.T, socket, device, text string) result {
 	echo, _ := io.ReadAll(io.LimitReader(shown, int64(len(text))))
 	typed.Close()
 	rest, _ := io.ReadAll(shown)
-	return result{<-ended, string(echo) + string(rest), said.String()}
+	return result{wait.Receive(t, "the exit code", ended), string(echo) + string(rest), said.String()}
 }
 
 func TestConsoleTerminal(t *testing.T) {
@@ -73,7 +75,7 @@ func TestConsoleTerminal(t *testing.T) {
 	expect(t, person, "ID SerialSpan simulated stick 1\r\n")
 
 	io.WriteString(person, "\x01\x18")
-	if code := <-ended; code != 0 {
+	if code := wait.Receive(t, "the exit code", ended); code != 0 {
 		t.Errorf("exit code is %d, want 0", code)
 	}
 	if after := terminaltest.Settings(t, program); after != before {
@@ -116,7 +118,7 @@ func TestConsoleInterrupted(t *testing.T) {
 	expect(t, person, "PONG\r\n")
 
 	cancel()
-	if code := <-ended; code != 0 {
+	if code := wait.Receive(t, "the exit code", ended); code != 0 {
 		t.Errorf("exit code is %d, want 0", code)
 	}
 	if after := terminaltest.Settings(t, program); after != before {
@@ -141,7 +143,7 @@ func TestConsoleStuckTerminal(t *testing.T) {
 
 	expect(t, person, "xxxx") // stop reading here, so that the terminal's buffer fills up
 	cancel()
-	if code := <-ended; code != 0 {
+	if code := wait.Receive(t, "the exit code", ended); code != 0 {
 		t.Errorf("exit code is %d, want 0", code)
 	}
 	if after := terminaltest.Settings(t, program); after != before {

@@ -131,7 +131,7 @@ func TestDemoCountsUntilItStops(t *testing.T) {
 
 	cancel()
 	const want = "In total: 3 readings received, 2 lost, 1 duplicated\n"
-	if code := <-ended; code != 0 || !strings.HasSuffix(out.String(), want) {
+	if code := wait.Receive(t, "the exit code", ended); code != 0 || !strings.HasSuffix(out.String(), want) {
 		t.Errorf("exit %d, want 0 and %q\n%s%s", code, want, out.String(), errOut.String())
 	}
 }
@@ -147,6 +147,7 @@ func TestDemoNamesItsWebUI(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	shown, out := io.Pipe()
+	wait.CloseIfHung(t, "the output", shown)
 	var errOut buffer
 	ended := make(chan int, 1)
 	go func() {
@@ -160,7 +161,7 @@ func TestDemoNamesItsWebUI(t *testing.T) {
 	}
 
 	address := regexp.MustCompile(`http://\S+`).FindString(printed)
-	browser := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	browser := &http.Client{Timeout: wait.Limit, Transport: &http.Transport{DisableKeepAlives: true}}
 	signIn, err := http.NewRequest(http.MethodPost, address+"/admin/sign-in", nil)
 	if err != nil {
 		t.Fatal(err)
@@ -181,7 +182,7 @@ func TestDemoNamesItsWebUI(t *testing.T) {
 
 	cancel()
 	_, _ = io.Copy(io.Discard, shown) // discard the totals that the demo prints on exit
-	if code := <-ended; code != 0 {
+	if code := wait.Receive(t, "the exit code", ended); code != 0 {
 		t.Errorf("exit code is %d, want 0; stderr: %s", code, errOut.String())
 	}
 }

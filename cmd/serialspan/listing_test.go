@@ -13,6 +13,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal/terminaltest"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // watching runs a command in the background and returns its output. stop ends the command and returns its exit
@@ -20,6 +21,7 @@ import (
 func watching(t *testing.T, args ...string) (out *bufio.Reader, stop func() int) {
 	t.Helper()
 	reader, writer := io.Pipe()
+	wait.CloseIfHung(t, "the output", reader)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan int, 1)
 	go func() {
@@ -117,7 +119,7 @@ func TestWatchTerminal(t *testing.T) {
 	}
 
 	cancel()
-	if code := <-ended; code != 0 {
+	if code := wait.Receive(t, "the exit code", ended); code != 0 {
 		t.Errorf("exit code is %d, want 0", code)
 	}
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -81,7 +82,7 @@ func serve(t *testing.T, agent control.Agent) string {
 
 	t.Cleanup(func() {
 		cancel()
-		if err := <-ended; err != nil {
+		if err := wait.Receive(t, "the goroutine to end", ended); err != nil {
 			t.Error(err)
 		}
 	})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/capture"
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // monitor --capture writes the traffic of both directions to a pcap file. It leaves no file behind if the device
@@ -30,6 +31,7 @@ func TestMonitorCapture(t *testing.T) {
 	agent.Refuse(nil)
 	ctx, cancel := context.WithCancel(t.Context())
 	shown, out := io.Pipe()
+	wait.CloseIfHung(t, "the output", shown)
 	ended := make(chan int, 1)
 	go func() {
 		a := &app{in: strings.NewReader(""), out: out, err: io.Discard}
@@ -43,7 +45,7 @@ func TestMonitorCapture(t *testing.T) {
 		t.Errorf("console: got %+v, want exit 0 and the echo", r)
 	}
 	cancel()
-	if code := <-ended; code != 0 {
+	if code := wait.Receive(t, "the exit code", ended); code != 0 {
 		t.Errorf("exit code is %d, want 0", code)
 	}
 

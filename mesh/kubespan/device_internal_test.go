@@ -48,7 +48,7 @@ func (n *namespace) start(r *Reader) {
 	}()
 	n.t.Cleanup(func() {
 		stop()
-		if err := <-done; err != nil {
+		if err := wait.Receive(n.t, "the goroutine to end", done); err != nil {
 			n.t.Errorf("Run: %v", err)
 		}
 	})
@@ -259,7 +259,7 @@ func TestUserspaceDevice(t *testing.T) {
 	}
 
 	stop()
-	if err := <-done; err != nil {
+	if err := wait.Receive(t, "the goroutine to end", done); err != nil {
 		t.Error(err)
 	}
 	wantNoKeysIn(t, log.String(), us.private, psk)

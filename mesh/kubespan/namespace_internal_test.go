@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/tests/need"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // namespace is a private network namespace that is removed when the test ends.
@@ -33,7 +34,7 @@ func newNamespace(t *testing.T) *namespace {
 		}
 		done <- err
 	}()
-	if err := <-done; err != nil {
+	if err := wait.Receive(t, "the namespace", done); err != nil {
 		t.Skipf("needs network namespaces: %v", err)
 	}
 	t.Cleanup(func() { n.file.Close() })

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/mesh/rawio"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func connPair(t *testing.T) (ends [2]net.Conn) {
@@ -30,6 +31,7 @@ func connPair(t *testing.T) (ends [2]net.Conn) {
 			t.Fatal("rawio.Conn returned the net.UnixConn unwrapped")
 		}
 		t.Cleanup(func() { ends[i].Close() })
+		wait.CloseIfHung(t, "the connection", ends[i])
 	}
 	return ends
 }
@@ -71,7 +73,7 @@ func TestConnDeadlinesAndClose(t *testing.T) {
 	}
 	c.Close()
 	for range calls {
-		if err := <-results; !errors.Is(err, net.ErrClosed) {
+		if err := wait.Receive(t, "a result", results); !errors.Is(err, net.ErrClosed) {
 			t.Errorf("a call interrupted by Close returned %v, want net.ErrClosed", err)
 		}
 	}

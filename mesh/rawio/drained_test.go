@@ -118,7 +118,7 @@ func TestNoBurstIsLeftWaiting(t *testing.T) {
 					t.Fatalf("read failed after %d of %d bytes: %v", got, pieces, err)
 				}
 			}
-			<-done
+			wait.Receive(t, "the goroutine to end", done)
 		}
 	}
 }
@@ -188,7 +188,7 @@ func TestCloseOfADedicatedFile(t *testing.T) {
 			read()
 		}
 
-		if readErr := <-ended; err != nil || !errors.Is(readErr, rawio.ErrClosed) {
+		if readErr := wait.Receive(t, "the goroutine to end", ended); err != nil || !errors.Is(readErr, rawio.ErrClosed) {
 			t.Errorf("reader waiting %v: Close = %v, Read = %v; want nil and ErrClosed", isWaiting, err, readErr)
 		}
 	}

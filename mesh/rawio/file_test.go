@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/mesh/rawio"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -26,6 +27,7 @@ func pair(t *testing.T) (*rawio.File, int) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the file", f)
 	t.Cleanup(func() {
 		f.Close()
 		unix.Close(fds[1])
@@ -79,7 +81,7 @@ func TestReadersWaitForDataOnly(t *testing.T) {
 		}
 	}
 
-	if err := <-done; err != nil {
+	if err := wait.Receive(t, "the goroutine to end", done); err != nil {
 		t.Fatal(err)
 	}
 	if asked != 2*rounds {
@@ -124,7 +126,7 @@ func TestWriteWaitsForRoom(t *testing.T) {
 		for n := 1; n > 0; {
 			n, _, _ = unix.Recvfrom(peer, buf, unix.MSG_DONTWAIT)
 		}
-		if err := <-done; err != nil {
+		if err := wait.Receive(t, "the goroutine to end", done); err != nil {
 			t.Fatalf("write after room was made: %v", err)
 		}
 	}
@@ -150,15 +152,15 @@ func TestCloseEndsWaiters(t *testing.T) {
 		return false
 	}
 	go func() { ended <- f.Read(never) }()
-	<-parked
+	wait.Receive(t, "the goroutine to block", parked)
 	go func() { ended <- f.Write(never) }()
-	<-parked
+	wait.Receive(t, "the goroutine to block", parked)
 
 	if err := f.Close(); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
-		if err := <-ended; !errors.Is(err, net.ErrClosed) {
+		if err := wait.Receive(t, "the goroutine to end", ended); !errors.Is(err, net.ErrClosed) {
 			t.Errorf("waiter got %v; want ErrClosed", err)
 		}
 	}

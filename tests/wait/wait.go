@@ -1,11 +1,11 @@
 // Package wait lets tests wait for a condition. It is not an internal package only because tests throughout the
 // repository import it.
 //
-// For, Until and Receive wait for up to two minutes. That limit only detects hangs, so that a busy or stalled host
+// For, Until, Receive and Read wait for up to two minutes. That limit only detects hangs, so that a busy or stalled host
 // does not fail a test. Use Within to check a time limit that the manual promises. Tests in virtual time have
 // exact bounds, and use InVirtualTime or their fixture's helpers.
 //
-// All functions end the test with Fatalf, so only the test's goroutine may call them.
+// Except for Read and CloseIfHung, the functions end the test with Fatalf, so only the test's goroutine may call them.
 package wait
 
 import (

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/accept"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // scripted is a listener whose Accept returns the next error of a channel, or a connection for nil.
@@ -84,6 +85,6 @@ func TestLoopEndsWithItsListener(t *testing.T) {
 		if err := new(accept.Loop).Run(t.Context(), from, nil); !errors.Is(err, failure) {
 			t.Errorf("Run returns %v, want %v", err, failure)
 		}
-		<-from.closed
+		wait.Receive(t, "the close", from.closed)
 	}
 }

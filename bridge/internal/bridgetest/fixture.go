@@ -30,6 +30,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // Fixture is a test setup with one owner, its devices and its consumers.
@@ -334,12 +335,8 @@ func Noise(seed uint64, n int) []byte {
 	return b
 }
 
-// ReadExactly reads n bytes.
-func ReadExactly(r io.Reader, n int) ([]byte, error) {
-	b := make([]byte, n)
-	_, err := io.ReadFull(r, b)
-	return b, err
-}
+// ReadExactly reads n bytes. In real time, it fails after wait.Limit.
+func ReadExactly(r io.Reader, n int) ([]byte, error) { return wait.Read(r, n) }
 
 // ReadFunc adapts a function to io.Reader.
 type ReadFunc func([]byte) (int, error)

@@ -5,6 +5,8 @@ import (
 	"net"
 	"syscall"
 	"testing"
+
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // After a plain close, the kernel would go on sending the bytes that the gateway has not acknowledged.
@@ -25,6 +27,7 @@ func TestResetAbortsTheConnection(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the connection", far)
 	defer far.Close()
 
 	p.Reset()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func TestWatchModemWithoutModemLines(t *testing.T) {
@@ -82,10 +83,10 @@ func TestWaitForRead(t *testing.T) {
 			hasReturned.Store(true)
 		}))
 	}()
-	<-called
+	wait.Receive(t, "the call", called)
 	if p.WaitForRead(); !hasReturned.Load() {
 		t.Error("WaitForRead has returned before the read")
 	}
 	_ = p.Close()
-	<-ended
+	wait.Receive(t, "the goroutine to end", ended)
 }

@@ -32,6 +32,7 @@ func stick(t testing.TB) (device *os.File, path string) {
 		t.Fatal(err)
 	}
 	device = os.NewFile(uintptr(fd), "stick")
+	wait.CloseIfHung(t, "the stick", device)
 	t.Cleanup(func() { _ = device.Close() })
 	number, err := unix.IoctlGetInt(fd, unix.TIOCGPTN)
 	if err != nil {
@@ -49,6 +50,7 @@ func open(t testing.TB, c port.Config) *port.Port {
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the port", p)
 	t.Cleanup(func() { _ = p.Close() })
 	return p
 }
@@ -246,7 +248,7 @@ func TestGone(t *testing.T) {
 	if err := device.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if err := <-read; !errors.Is(err, port.ErrGone) {
+	if err := wait.Receive(t, "the read", read); !errors.Is(err, port.ErrGone) {
 		t.Errorf("Read = %v, want ErrGone", err)
 	}
 
@@ -295,7 +297,7 @@ func TestClose(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 2 {
-		if err := <-results; !errors.Is(err, port.ErrClosed) || !errors.Is(err, net.ErrClosed) {
+		if err := wait.Receive(t, "a result", results); !errors.Is(err, port.ErrClosed) || !errors.Is(err, net.ErrClosed) {
 			t.Errorf("unblocked with %v, want ErrClosed", err)
 		}
 	}
@@ -438,7 +440,7 @@ func TestReadOutlivesVMIN0(t *testing.T) {
 	if _, err := device.Write([]byte("b")); err != nil {
 		t.Fatal(err)
 	}
-	<-done
+	wait.Receive(t, "the goroutine to end", done)
 }
 
 // If another program changes the tty's modes, a short read can leave bytes behind. Read must return them without
@@ -455,8 +457,6 @@ func TestShortReadsLeaveNothingBehind(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			device, path := stick(t)
 			p := open(t, port.Config{Path: path})
-			limit := time.AfterFunc(wait.Limit, func() { _ = p.Close() })
-			defer limit.Stop()
 
 			changed := termios(t, device)
 			test.stty(changed)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func TestRS485(t *testing.T) {
@@ -100,7 +101,7 @@ func TestInterrupt(t *testing.T) {
 		if _, err := unix.Write(pipe[1], []byte{7}); err != nil {
 			t.Fatal(err)
 		}
-		if b := <-read; b != 7 {
+		if b := wait.Receive(t, "the read", read); b != 7 {
 			t.Errorf("read %d, want 7", b)
 		}
 
@@ -119,7 +120,7 @@ func TestInterrupt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	<-called
+	wait.Receive(t, "the call", called)
 	if err := stop(); !errors.Is(err, unix.ENOTTY) {
 		t.Errorf("stop after a failed call = %v, want ENOTTY", err)
 	}

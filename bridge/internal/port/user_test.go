@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/bridge/internal/port"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestLook: Look and Open give the same reason why a port can't be opened.
@@ -33,6 +34,7 @@ func TestLook(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the pipe", out)
 	if err := holder.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/pty"
 	"github.com/serialspan/serialspan/mesh/rawio"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // dupMaster returns a second descriptor of the master, which stays open after the PTY is closed.
@@ -41,6 +42,7 @@ func TestAdoptWithState(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the PTY", p)
 
 	f := app(t, p.Path())
 	write(t, f, []byte("first"))
@@ -81,6 +83,7 @@ func TestAdoptWithState(t *testing.T) {
 	if p, err = pty.Adopt(config, master, &state); err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the PTY", p)
 	defer func() { _ = p.Close() }()
 	reads("third")
 
@@ -102,6 +105,7 @@ func TestOpenAfterInterrupt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the PTY", p)
 
 	p.Interrupt()
 	write(t, app(t, p.Path()), []byte("hello"))
@@ -115,6 +119,7 @@ func TestOpenAfterInterrupt(t *testing.T) {
 	if p, err = pty.Adopt(config, master, &state); err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the PTY", p)
 	defer func() { _ = p.Close() }()
 	if _, e, err := p.Read(buf); e.What != pty.Opened || err != nil {
 		t.Fatalf("Read = %+v, %v, want Opened", e, err)
@@ -153,7 +158,7 @@ func TestAdoptFromAnotherMountNamespace(t *testing.T) {
 		done <- left{master, err}
 	}()
 
-	l := <-done
+	l := wait.Receive(t, "the namespace", done)
 	if errors.Is(l.err, syscall.EPERM) {
 		t.Skip("may not make mount namespaces here")
 	}

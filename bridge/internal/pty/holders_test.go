@@ -25,6 +25,7 @@ func TestOpensFindsUnreportedApps(t *testing.T) {
 		cmd.Stderr = terminal
 		stdin, _ := cmd.StdinPipe()
 		stdout, _ := cmd.StdoutPipe()
+		wait.CloseIfHung(t, "the pipe", stdout)
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/serialspan/serialspan/bridge/internal/pty"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func TestLink(t *testing.T) {
@@ -126,6 +127,7 @@ func TestOwnDevpts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		wait.CloseIfHung(t, "the PTY", p)
 		app, err := os.OpenFile(filepath.Join(seen, "tty"), os.O_RDWR|unix.O_NOCTTY, 0)
 		if err != nil {
 			t.Fatal(err)

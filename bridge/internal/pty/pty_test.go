@@ -49,6 +49,7 @@ func open(t *testing.T, c pty.Config) *reader {
 func follow(t *testing.T, p *pty.PTY) *reader {
 	t.Helper()
 	p.Dedicate()
+	wait.CloseIfHung(t, "the PTY", p)
 	r := &reader{t: t, pty: p, c: make(chan got, 4096), done: make(chan struct{})}
 
 	go func() {
@@ -69,7 +70,7 @@ func follow(t *testing.T, p *pty.PTY) *reader {
 
 	t.Cleanup(func() {
 		_ = p.Close()
-		<-r.done
+		wait.Receive(t, "the reader to end", r.done)
 	})
 	return r
 }
@@ -291,6 +292,7 @@ func TestLineChangeComesAfterBytesBefore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the PTY", p)
 	defer func() { _ = p.Close() }()
 
 	f := app(t, p.Path())
@@ -417,6 +419,7 @@ func TestPurges(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			wait.CloseIfHung(t, "the PTY", p)
 			defer func() { _ = p.Close() }()
 			f := app(t, p.Path())
 			buf := make([]byte, 4096)
@@ -516,7 +519,7 @@ func TestFullQueue(t *testing.T) {
 	}()
 	_ = f.Close()
 	r.want(pty.Closed)
-	if err := <-blocked; !errors.Is(err, pty.ErrNotOpen) {
+	if err := wait.Receive(t, "the blocked write", blocked); !errors.Is(err, pty.ErrNotOpen) {
 		t.Fatalf("blocked Write after the last close = %v, want ErrNotOpen", err)
 	}
 }
@@ -543,12 +546,12 @@ func TestClose(t *testing.T) {
 			if err := r.pty.Close(); err != nil {
 				t.Fatal(err)
 			}
-			<-r.done
-			g := <-r.c
+			wait.Receive(t, "the reader to end", r.done)
+			g := wait.Receive(t, "a result of Read", r.c)
 			if !errors.Is(g.err, pty.ErrClosed) || !errors.Is(g.err, net.ErrClosed) {
 				t.Fatalf("Read after Close = %+v, want ErrClosed", g)
 			}
-			if err := <-blocked; !errors.Is(err, net.ErrClosed) {
+			if err := wait.Receive(t, "the blocked write", blocked); !errors.Is(err, net.ErrClosed) {
 				t.Fatalf("blocked Write after Close = %v, want ErrClosed", err)
 			}
 
@@ -650,6 +653,7 @@ func TestNoAllocations(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the PTY", p)
 	defer func() { _ = p.Close() }()
 	f := app(t, p.Path())
 	buf, message, have := make([]byte, 4096), []byte("0123456789abcdef"), make([]byte, 16)

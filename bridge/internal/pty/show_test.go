@@ -124,5 +124,5 @@ func TestShow(t *testing.T) {
 	opened := make(chan *os.File)
 	time.AfterFunc(10*time.Millisecond, func() { opened <- app(t, p.Path()) }) // delayed so that Read first sees a closed PTY
 	p.want(pty.Opened, "250000n81/xonxoff")
-	wantSpeed(t, <-opened, 250000)
+	wantSpeed(t, wait.Receive(t, "the open", opened), 250000)
 }

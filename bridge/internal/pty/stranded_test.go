@@ -11,6 +11,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/pty"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // holder is a script that has a terminal open as descriptor 3, and responds to each line with a line.
@@ -26,6 +27,7 @@ func startHolder(t *testing.T, terminal *os.File, script string) *holder {
 	h.ExtraFiles = []*os.File{terminal}
 	h.in, _ = h.StdinPipe()
 	out, _ := h.StdoutPipe()
+	wait.CloseIfHung(t, "the pipe", out)
 	h.out = bufio.NewReader(out)
 	if err := h.Start(); err != nil {
 		t.Fatal(err)

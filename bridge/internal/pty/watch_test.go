@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/serialspan/serialspan/bridge/internal/pty"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // instances counts the inotify instances of this process.
@@ -38,7 +39,7 @@ func TestManyShareOneInstance(t *testing.T) {
 	for i, r := range readers {
 		if i%3 == 1 { // close every third terminal
 			_ = r.pty.Close()
-			<-r.done
+			wait.Receive(t, "the reader to end", r.done)
 		}
 	}
 
@@ -57,7 +58,7 @@ func TestManyShareOneInstance(t *testing.T) {
 
 	for _, r := range readers {
 		_ = r.pty.Close()
-		<-r.done
+		wait.Receive(t, "the reader to end", r.done)
 	}
 	if n := instances(t); n != before {
 		t.Errorf("%d inotify instances are left", n-before)

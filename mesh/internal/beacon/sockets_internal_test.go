@@ -39,7 +39,7 @@ func newNamespace(t *testing.T) *namespace {
 		}
 		done <- err
 	}()
-	if err := <-done; err != nil {
+	if err := wait.Receive(t, "the namespace", done); err != nil {
 		t.Skipf("needs network namespaces: %v", err)
 	}
 	t.Cleanup(func() { n.file.Close() })
@@ -100,7 +100,7 @@ func (n *namespace) startBeacon(cfg Config) <-chan netip.AddrPort {
 	go func() { done <- n.do(func() error { return b.Run(ctx) }) }()
 	n.t.Cleanup(func() {
 		stop()
-		if err := <-done; err != nil {
+		if err := wait.Receive(n.t, "the goroutine to end", done); err != nil {
 			n.t.Errorf("Run: %v", err)
 		}
 	})
@@ -257,7 +257,7 @@ func TestUnicastBeaconsAreIgnored(t *testing.T) {
 		}
 		return len(told) > 0
 	})
-	if p := <-told; p.String() != "192.0.2.2:9" {
+	if p := wait.Receive(t, "a discovery", told); p.String() != "192.0.2.2:9" {
 		t.Errorf("discovered %v, want 192.0.2.2:9 from the multicast beacon", p)
 	}
 }

@@ -52,7 +52,7 @@ func newBareNode(t *testing.T, n byte) *bareNode {
 	go func() { done <- b.Run(ctx) }()
 	t.Cleanup(func() {
 		cancel()
-		if err := <-done; err != nil {
+		if err := wait.Receive(t, "the goroutine to end", done); err != nil {
 			t.Error(err)
 		}
 		socket.Close()

@@ -121,7 +121,7 @@ func TestCloseUnblocksReader(t *testing.T) {
 		done <- err
 	}()
 	s.Close()
-	if err := <-done; !errors.Is(err, net.ErrClosed) {
+	if err := wait.Receive(t, "the goroutine to end", done); !errors.Is(err, net.ErrClosed) {
 		t.Fatalf("reader got %v; want net.ErrClosed", err)
 	}
 }

@@ -23,6 +23,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // proxyListener listens at the address in HTTPS_PROXY. It is global because net/http reads that variable only
@@ -127,14 +128,14 @@ func TestProxy(t *testing.T) {
 	defer proxy.Close()
 
 	roundTrip(t, hub, arrivals, "wss://hub.test/serialspan")
-	if got := <-asked; got != "CONNECT hub.test:443 Basic bWU6c2VjcmV0" {
+	if got := wait.Receive(t, "the request", asked); got != "CONNECT hub.test:443 Basic bWU6c2VjcmV0" {
 		t.Errorf("the proxy got %q, want an authenticated CONNECT to hub.test:443", got)
 	}
 }
 
 func TestStrangersGet404(t *testing.T) {
 	_, _, address := listen(t)
-	client := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
+	client := http.Client{Timeout: wait.Limit, Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 	for _, scheme := range []string{"http://", "https://"} {
 		for _, header := range []string{"", "zz", newHeader(nil), newHeader([][32]byte{{2}})} {
 			r, _ := http.NewRequest("GET", scheme+address+"/serialspan", nil)

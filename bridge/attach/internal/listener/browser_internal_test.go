@@ -8,12 +8,15 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // firstWrite returns the first bytes that a client writes.
 func firstWrite(t *testing.T, speak func(net.Conn)) []byte {
 	t.Helper()
 	ours, theirs := net.Pipe()
+	wait.CloseIfHung(t, "the pipe", ours)
 	defer ours.Close()
 	go func() {
 		defer theirs.Close()

@@ -31,6 +31,7 @@ func connect(t *testing.T) (client *net.TCPConn, served *listener.Conn) {
 		t.Fatal(err)
 	}
 	served = listener.NewConn(conn)
+	wait.CloseIfHung(t, "the connection", served)
 	t.Cleanup(func() { _, _ = client.Close(), served.Close() })
 	return client, served
 }

@@ -37,7 +37,7 @@ func (r *fixture) awaitHangUp() {
 
 func (r *fixture) wantNote(part string) {
 	r.Helper()
-	if note := <-r.notes; !strings.Contains(note, part) {
+	if note := wait.Receive(r, "a note", r.notes); !strings.Contains(note, part) {
 		r.Fatalf("the note is %q, want %q", note, part)
 	}
 }
@@ -49,7 +49,7 @@ func TestPathWorksAgainAfterALoss(t *testing.T) {
 	r.want("break 0 250ms")
 
 	r.link.Close(session.CloseError{Code: session.CodeRefused})
-	if err := <-result; err != unix.EIO {
+	if err := wait.Receive(t, "the call's result", result); err != unix.EIO {
 		t.Errorf("the wait ends with %v, want EIO", err)
 	}
 	r.wantNote("hung up")
@@ -62,7 +62,7 @@ func TestPathWorksAgainAfterALoss(t *testing.T) {
 	}
 
 	r.dials <- struct{}{}
-	<-r.ready
+	wait.Receive(t, "the session", r.ready)
 	r.wantNote("is back")
 	r.open()
 	r.write("x")
@@ -180,7 +180,7 @@ func TestCallsDoNotHangBehindStuckBytes(t *testing.T) {
 		t.Errorf("%d drains have ended and the modem lines are %#x, want 0 and only RTS", len(drain), r.lines())
 	}
 	r.stall(false)
-	r.must(<-drain)
+	r.must(wait.Receive(t, "the drain", drain))
 	r.want("'x", "none of dtr")
 	r.wantNote("refused the line settings 1200m81")
 }
@@ -200,7 +200,7 @@ func TestProgramsOfAHangUp(t *testing.T) {
 		if isInCall {
 			result := r.newThread(false).begin(unix.TIOCMIWAIT, unix.TIOCM_CTS)
 			r.link.Close(session.CloseError{Code: session.CodeRefused})
-			<-result
+			wait.Receive(t, "the call's result", result)
 			closePort()
 		} else {
 			closePort()
@@ -210,7 +210,7 @@ func TestProgramsOfAHangUp(t *testing.T) {
 
 		r.awaitNote("hung up")
 		r.dials <- struct{}{}
-		<-r.ready
+		wait.Receive(t, "the session", r.ready)
 		r.awaitNote("can be opened again")
 		if got := r.port.HasStranded(); got != isInCall {
 			t.Errorf("in a call: %v; the port has noted a program: %v, want the same", isInCall, got)

@@ -44,7 +44,7 @@ func TestNeverKeepsThePortOpen(t *testing.T) {
 	}
 
 	r.dials <- struct{}{}
-	<-r.ready
+	wait.Receive(t, "the session", r.ready)
 	r.awaitNote("the device is back")
 	r.awaitNote("up to 4 bytes for the device were lost")
 	r.write("x")
@@ -80,6 +80,6 @@ func TestNeverEndsBlockedCalls(t *testing.T) {
 	}
 
 	r.dials <- struct{}{}
-	<-r.ready
+	wait.Receive(t, "the session", r.ready)
 	r.want("none of rts")
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"os"
@@ -219,7 +218,7 @@ func newFixtureWith(t *testing.T, adjust func(*use.Config, *use.Options), can ..
 	if err != nil {
 		t.Fatal(err)
 	}
-	<-r.ready
+	wait.Receive(t, "the session", r.ready)
 
 	t.Cleanup(func() {
 		r.stall(false)
@@ -256,14 +255,14 @@ func (r *fixture) write(text string) {
 
 // read reads n bytes from the PTY.
 func (r *fixture) read(n int) string {
-	b := make([]byte, n)
-	if _, err := io.ReadFull(bridgetest.ReadFunc(func(b []byte) (int, error) {
+	b, err := bridgetest.ReadExactly(bridgetest.ReadFunc(func(b []byte) (int, error) {
 		for {
 			if n, err := unix.Read(r.fd, b); err != unix.EINTR {
 				return max(n, 0), err
 			}
 		}
-	}), b); err != nil {
+	}), n)
+	if err != nil {
 		r.Fatal(err)
 	}
 	return string(b)
@@ -344,7 +343,7 @@ func tryAt[T any](t *thread, request uint, argument *T) (err error) {
 func (t *thread) begin(request uint, argument int) <-chan error {
 	result := make(chan error, 1)
 	go func() { result <- t.try(request, argument) }()
-	<-t.calls
+	wait.Receive(t.fixture, "the system call", t.calls)
 	return result
 }
 
@@ -355,7 +354,7 @@ func (t *thread) interrupt() {
 	defer signal.Stop(handled)
 	t.fixture.must(unix.Tgkill(os.Getpid(), t.id, unix.SIGUSR1))
 	wait.Receive(t.fixture, "the signal's handler", handled)
-	<-t.calls
+	wait.Receive(t.fixture, "the system call", t.calls)
 }
 
 func (r *fixture) must(err error) {
@@ -438,7 +437,7 @@ func TestRefusedSettingsFailTheCall(t *testing.T) {
 	if now := r.modes(); now != before {
 		t.Errorf("the modes are %+v, want the earlier %+v", now, before)
 	}
-	if note := <-r.notes; !strings.Contains(note, "refused the line settings 1200m81 and is using 9600e71") {
+	if note := wait.Receive(t, "a note", r.notes); !strings.Contains(note, "refused the line settings 1200m81 and is using 9600e71") {
 		t.Errorf("note = %q, want it to name the rejected and the current settings", note)
 	}
 	r.must(r.setModes(unix.TCSETS, unix.B1200|unix.CS8))
@@ -511,7 +510,7 @@ func TestRestartedCallActsOnce(t *testing.T) {
 			thread.interrupt()
 		}
 		r.stall(false)
-		r.must(<-result)
+		r.must(wait.Receive(t, "the call's result", result))
 		r.write("x")
 		r.must(thread.try(unix.TCSBRK, 0))
 		r.must(thread.try(unix.TCSBRK, 0))
@@ -536,7 +535,7 @@ func TestWaitForInputs(t *testing.T) {
 
 		r.setInputs(line.CTS | line.DCD)
 		r.setInputs(line.CTS) // even a short DCD pulse must end the wait
-		r.must(<-result)
+		r.must(wait.Receive(t, "the call's result", result))
 		var counts [20]int32
 		if r.must(tryAt(r.main, unix.TIOCGICOUNT, &counts)); counts != [20]int32{0: 1, 3: 2, 5: 1} {
 			t.Errorf("TIOCGICOUNT = %v, want 1 CTS change, 2 DCD changes and 1 byte sent", counts)
@@ -554,7 +553,7 @@ func TestDrainWaitsForTheDevice(t *testing.T) {
 		t.Fatal("the drain has ended before the device took the byte")
 	}
 	r.stall(false)
-	r.must(<-result)
+	r.must(wait.Receive(t, "the call's result", result))
 	r.want("'x")
 }
 
@@ -594,7 +593,7 @@ func TestCloseThatGivesUpStillDropsTheLines(t *testing.T) {
 	closing.Go(func() { r.port.Close(late) })
 	r.want("purge 2", "close")
 	r.stall(false)
-	if note := <-r.notes; !strings.Contains(note, "dropped") {
+	if note := wait.Receive(t, "a note", r.notes); !strings.Contains(note, "dropped") {
 		t.Errorf("note = %q, want it to mention dropped data", note)
 	}
 }

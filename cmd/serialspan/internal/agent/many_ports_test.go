@@ -36,6 +36,7 @@ func TestHundredConcurrentOpens(t *testing.T) {
 				t.Error(err)
 				return
 			}
+			wait.CloseIfHung(t, "a port", port)
 			t.Cleanup(func() { port.Close() })
 
 			if _, err := port.Write([]byte{byte(i)}); err != nil {

@@ -60,7 +60,7 @@ func ttyStick(t *testing.T) string {
 	go func() { served <- demo.ServeStick(ctx, master) }()
 	t.Cleanup(func() {
 		cancel()
-		<-served
+		wait.Receive(t, "the server to end", served)
 	})
 	return slave
 }
@@ -181,6 +181,7 @@ func TestPortAcrossAgents(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the port", port)
 	defer port.Close()
 	if a := ask(t, port, "PING hello"); a != "PONG hello" {
 		t.Errorf("the response is %q, want PONG hello", a)
@@ -203,7 +204,7 @@ func TestPortAcrossAgents(t *testing.T) {
 	if _, err := io.ReadFull(port, have); err != nil || !bytes.Equal(have, want) {
 		t.Errorf("the echo differs from the data that was sent (read error: %v)", err)
 	}
-	if err := errors.Join(<-wrote, port.Drain()); err != nil {
+	if err := errors.Join(wait.Receive(t, "the write", wrote), port.Drain()); err != nil {
 		t.Error(err)
 	}
 
@@ -308,6 +309,7 @@ func TestPortRead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the port", port)
 	defer port.Close()
 
 	buf := make([]byte, 100)
@@ -346,7 +348,7 @@ func TestPortRead(t *testing.T) {
 		failed <- err
 	}()
 	port.Close()
-	if err := <-failed; !errors.Is(err, net.ErrClosed) {
+	if err := wait.Receive(t, "the read", failed); !errors.Is(err, net.ErrClosed) {
 		t.Errorf("Read interrupted by Close: got %v, want ErrClosed", err)
 	}
 	if _, err := port.Write(buf); !errors.Is(err, net.ErrClosed) {
@@ -370,6 +372,7 @@ func TestPortStuckDevice(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		wait.CloseIfHung(t, "the port", port)
 
 		half, wrote := overfill(port)
 		wait.Receive(t, "half of the bytes to be written", half)
@@ -467,6 +470,7 @@ func TestPortRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the holder", holder)
 	defer holder.Close()
 
 	for _, test := range []struct {
@@ -500,6 +504,7 @@ func TestPortRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the reader", reader)
 	defer reader.Close()
 	if a := ask(t, holder, "PING both"); a != "PONG both" {
 		t.Errorf("the response is %q, want PONG both", a)
@@ -531,6 +536,7 @@ func TestPortAgentStops(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the port", port)
 	defer port.Close()
 	if a := ask(t, port, "PING x"); a != "PONG x" {
 		t.Errorf("the response is %q, want PONG x", a)
@@ -561,6 +567,7 @@ func TestPortAgentRestarts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the port", port)
 	defer port.Close()
 	if a := ask(t, port, "PING before"); a != "PONG before" {
 		t.Errorf("the response is %q, want PONG before", a)
@@ -590,6 +597,7 @@ func TestPortUnreadData(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the port", port)
 	defer port.Close()
 
 	sent := make([]byte, 1<<20)
@@ -641,6 +649,7 @@ func TestPortKilled(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the pipe", out)
 	if err := program.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -253,6 +253,7 @@ func TestAllow(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the PTY", app)
 	if _, err := app.Read(make([]byte, 1)); err == nil {
 		t.Error("the refused program was not hung up")
 	}

@@ -21,6 +21,7 @@ func TestSessionsListsEveryConsumer(t *testing.T) {
 	check := func(port io.ReadWriteCloser, kind client.Kind, user string) {
 		t.Helper()
 		defer port.Close()
+		wait.CloseIfHung(t, "the port", port)
 		sent, _ := fmt.Fprint(port, "PING\n")
 		response, err := bufio.NewReader(port).ReadString('\n')
 		if err != nil {

@@ -183,7 +183,7 @@ func swapWhileMade(t *testing.T, dir string) {
 	}
 
 	close(stop)
-	if err := <-stopped; err != nil {
+	if err := wait.Receive(t, "the goroutine to end", stopped); err != nil {
 		t.Error(err)
 	}
 	if t.Logf("%d links made", made); made == 0 {

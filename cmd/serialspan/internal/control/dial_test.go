@@ -102,7 +102,7 @@ func TestDialCancelledFreesDevice(t *testing.T) {
 	if _, err := client.New(client.Config{Socket: socket}).Dial(ctx, "garage-zwave", client.PortOptions{}); !errors.Is(err, context.Canceled) {
 		t.Fatalf("Dial returned %v, want context.Canceled", err)
 	}
-	<-isServed
+	wait.Receive(t, "the server to end", isServed)
 	wait.Until(t, "the device is free", func() bool { return len(agent.PortSessions()) == 0 })
 }
 

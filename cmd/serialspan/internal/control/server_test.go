@@ -21,6 +21,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 var update = flag.Bool("update", false, "write the golden files")
@@ -124,7 +125,7 @@ func TestGolden(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		response, err := transport.RoundTrip(request)
+		response, err := (&http.Client{Transport: transport, Timeout: wait.Limit}).Do(request)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -273,6 +274,7 @@ func TestRefusesStrangeBodies(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		wait.CloseIfHung(t, "the connection", conn)
 		request, _ := http.NewRequest("POST", "http://agent/v1/attachments", strings.NewReader(body))
 		response, err := (&http.Transport{
 			DialContext:       func(context.Context, string, string) (net.Conn, error) { return conn, nil },
@@ -311,14 +313,14 @@ func TestWatchEnds(t *testing.T) {
 		})
 	}()
 
-	if first := <-told; !strings.HasPrefix(first, `{"api":"serialspan/v1","version":"1.2.3",`) {
+	if first := wait.Receive(t, "an update", told); !strings.HasPrefix(first, `{"api":"serialspan/v1","version":"1.2.3",`) {
 		t.Errorf("the first update is %s, want the status", first)
 	}
 
 	if err := stop(); err != nil {
 		t.Error(err)
 	}
-	if err := <-ended; !errors.Is(err, client.Stopping) {
+	if err := wait.Receive(t, "the goroutine to end", ended); !errors.Is(err, client.Stopping) {
 		t.Errorf("Watch returned %v, want Stopping", err)
 	}
 	if len(told) > 0 {

@@ -103,6 +103,7 @@ func TestSessionOfAnother(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the port", port)
 	defer port.Close()
 
 	var shown session.ID
@@ -239,6 +240,7 @@ func TestAgentRestarts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the port", port)
 	defer port.Close()
 
 	sent := make([]byte, 1<<20)
@@ -320,6 +322,7 @@ func TestOpenContext(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the port", port)
 	defer port.Close()
 	cancel()
 	if _, err := port.Write([]byte("x")); err != nil {

@@ -88,7 +88,7 @@ func postAdmin(ctx context.Context, address, route, body string, header http.Hea
 		return 0, err.Error()
 	}
 	r.Close, r.Header = true, header
-	response, err := http.DefaultClient.Do(r)
+	response, err := browser.Do(r)
 	if err != nil {
 		return 0, err.Error()
 	}

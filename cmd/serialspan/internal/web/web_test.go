@@ -23,9 +23,12 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/web"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+var browser = &http.Client{Timeout: wait.Limit}
 
 // serve runs the web server until the test ends, and returns its address.
 func serve(t *testing.T, config web.Config) string {
@@ -41,11 +44,11 @@ func serve(t *testing.T, config web.Config) string {
 	go func() { ended <- web.Run(ctx, config) }()
 	t.Cleanup(func() {
 		cancel()
-		if err := <-ended; err != nil {
+		if err := wait.Receive(t, "the goroutine to end", ended); err != nil {
 			t.Error(err)
 		}
 	})
-	return (<-listening).String()
+	return wait.Receive(t, "the listener", listening).String()
 }
 
 // ask sends a request with headers "Name: value", and returns the status and the body.
@@ -64,7 +67,7 @@ func ask(t *testing.T, address, path string, headers ...string) (status int, bod
 		}
 	}
 
-	answer, err := http.DefaultClient.Do(r)
+	answer, err := browser.Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -170,7 +173,7 @@ func TestAbuse(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { conn.Close() })
-		conn.SetDeadline(time.Now().Add(20 * time.Second))
+		conn.SetDeadline(time.Now().Add(wait.Limit))
 		return conn
 	}
 
@@ -215,6 +218,7 @@ func follow(t *testing.T, address, query string) (next func() (name, data string
 	if err != nil {
 		t.Fatal(err)
 	}
+	wait.CloseIfHung(t, "the stream", answer.Body)
 	t.Cleanup(func() { answer.Body.Close() })
 	if kind := answer.Header.Get("Content-Type"); answer.StatusCode != http.StatusOK || kind != "text/event-stream" {
 		t.Fatalf("/live returned %s with type %q, want 200 and text/event-stream", answer.Status, kind)
@@ -287,7 +291,7 @@ func TestManyPages(t *testing.T) {
 func TestPage(t *testing.T) {
 	address := serve(t, web.Config{})
 	for path, kind := range map[string]string{"/": "text/html", "/page.js": "text/javascript", "/style.css": "text/css", "/icon.svg": "image/svg+xml"} {
-		answer, err := http.Get("http://" + address + path)
+		answer, err := browser.Get("http://" + address + path)
 		if err != nil {
 			t.Fatal(err)
 		}

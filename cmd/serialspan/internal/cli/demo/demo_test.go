@@ -19,6 +19,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -141,7 +142,7 @@ func TestRoundTrips(t *testing.T) {
 		t.Errorf("got %d round trips, %v; want %d", len(times), err, roundTripCount)
 	}
 	host.Close()
-	<-served
+	wait.Receive(t, "the server to end", served)
 
 	host, other := net.Pipe()
 	defer host.Close()

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/demo"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // session feeds commands to the stick, and collects its responses.
@@ -54,6 +55,7 @@ func TestProtocol(t *testing.T) {
 func TestServeEndsWithContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	host, stick := net.Pipe()
+	wait.CloseIfHung(t, "the pipe", host)
 	defer host.Close()
 	ended := make(chan error, 1)
 	go func() { ended <- demo.ServeStick(ctx, stick) }()
@@ -62,7 +64,7 @@ func TestServeEndsWithContext(t *testing.T) {
 		t.Errorf("read the response: got %q, %v; want PONG 1", line, err)
 	}
 	cancel()
-	if err := <-ended; err != nil {
+	if err := wait.Receive(t, "the goroutine to end", ended); err != nil {
 		t.Error(err)
 	}
 }

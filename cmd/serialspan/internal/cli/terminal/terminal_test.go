@@ -13,6 +13,7 @@ import (
 
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal/terminaltest"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -65,7 +66,7 @@ func TestAskWithoutEcho(t *testing.T) {
 		t.Fatal(err)
 	}
 	io.WriteString(person, "hush\n")
-	if a := <-got; a.text != "hush" || a.err != nil {
+	if a := wait.Receive(t, "the received data", got); a.text != "hush" || a.err != nil {
 		t.Errorf("AskSecret returned %q, %v; want hush", a.text, a.err)
 	}
 	if after := terminaltest.Settings(t, program); after != before {
