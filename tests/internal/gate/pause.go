@@ -12,10 +12,17 @@ import (
 )
 
 // Between two pauses, a process runs for a random time below a bound. The bound is the time that it has run so far,
-// within these limits. So a test of 100 ms is paused several times, and a long one takes about twice as long.
+// within these limits. So a test of 100 ms is paused several times.
 const (
 	shortestBound = 20 * time.Millisecond
 	longestBound  = 5 * time.Second
+)
+
+// A pause restarts the hold time, which would never expire between frequent pauses. So once the bound has reached
+// longestBound, one of every calmEvery runs lasts longer than the default hold time of 15 s.
+const (
+	calmEvery = 5
+	calmTime  = 20 * time.Second
 )
 
 // pauser returns the words that go before a test binary, so that it runs with the gate's pauses. It returns nil if
@@ -59,8 +66,12 @@ func runWithPauses(ctx context.Context, length time.Duration, args []string) err
 
 // pauseRepeatedly sends SIGSTOP and SIGCONT in turn until ctx is done. The last signal is always SIGCONT.
 func pauseRepeatedly(ctx context.Context, length time.Duration, send func(os.Signal)) {
-	for ran := time.Duration(0); ; {
+	var ran time.Duration
+	for n := 0; ; n++ {
 		next := rand.N(min(max(ran, shortestBound), longestBound))
+		if ran >= longestBound && n%calmEvery == 0 {
+			next = calmTime
+		}
 		if !sleep(ctx, next) {
 			return
 		}

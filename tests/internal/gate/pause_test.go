@@ -35,9 +35,12 @@ func TestPausesAlternateAndEndWithSIGCONT(t *testing.T) {
 			t.Errorf("the first pause began after %v and the cancelled one lasted %v, want under %v and 0s", gaps[0], gaps[199], shortestBound)
 		}
 		for i := 0; i < 198; i += 2 {
-			if gaps[i] >= longestBound || gaps[i+1] != length {
-				t.Errorf("ran for %v and paused for %v, want under %v and %v", gaps[i], gaps[i+1], longestBound, length)
+			if gaps[i] > calmTime || gaps[i+1] != length {
+				t.Errorf("ran for %v and paused for %v, want at most %v and %v", gaps[i], gaps[i+1], calmTime, length)
 			}
+		}
+		if last := gaps[200-2*calmEvery:]; !slices.Contains(last, calmTime) {
+			t.Errorf("the last runs and pauses took %v, want a run of %v, in which a hold time can expire", last, calmTime)
 		}
 	})
 }

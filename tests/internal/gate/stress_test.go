@@ -32,11 +32,10 @@ func TestFlaky(t *testing.T) {
 	if os.Mkdir("first", 0o700) != nil && os.Mkdir("second", 0o700) != nil { t.Error("the third run fails") }
 }
 `
-	const unitSource = "package example\nimport \"testing\"\nfunc TestUnit(t *testing.T) {}\n"
 	if err := os.Mkdir("tests", 0o700); err != nil {
 		t.Fatal(err)
 	}
-	for name, text := range map[string]string{"go.mod": "module example\n", "tests/a_test.go": source, "a_test.go": unitSource} {
+	for name, text := range map[string]string{"go.mod": "module example\n", "tests/a_test.go": source} {
 		if err := os.WriteFile(filepath.FromSlash(name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -49,7 +48,6 @@ func TestFlaky(t *testing.T) {
 		says   string // expected failure message; "" if the run must pass
 	}{
 		{"TestSound", wait.Limit, "  10 runs passed: tests TestSound", ""},
-		{"TestUnit", wait.Limit, " 100 runs passed: . TestUnit", ""},
 		{"TestSound,TestFlaky", wait.Limit, "   3 runs passed: tests TestSound\n   2 runs passed: tests TestFlaky", "the third run fails"},
 		{"TestUnpaused", wait.Limit, "   0 runs passed: tests TestUnpaused", "the test was paused"},
 		{"TestEndless", 100 * time.Millisecond, "   0 runs passed: tests TestEndless", "it hangs or is too slow"},
@@ -71,6 +69,20 @@ func TestFlaky(t *testing.T) {
 	for run, want := range map[string]string{"": "RUN=", "TestSound,TestSoun": `"TestSoun"`} {
 		if _, err := findStressed(".", run); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("RUN=%s gives %v, want an error with %s", run, err, want)
+		}
+	}
+}
+
+// Copies of an end-to-end test would disturb each other, and without pauses one copy is never idle.
+func TestOnlyPausedUnitTestsOverlap(t *testing.T) {
+	for _, test := range []struct {
+		dir    string
+		pause  time.Duration
+		copies int
+	}{{"bridge/attach", time.Second, pausedCopies}, {"bridge/attach", 0, 1}, {"tests/network", time.Second, 1}} {
+		g := &gate{pause: test.pause}
+		if _, copies := g.stressCounts(testFunction{dir: test.dir}); copies != test.copies {
+			t.Errorf("%s with pauses of %v runs in %d copies, want %d", test.dir, test.pause, copies, test.copies)
 		}
 	}
 }
