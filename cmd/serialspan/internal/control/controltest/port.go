@@ -268,7 +268,8 @@ func (a *Agent) newOwner() *owner {
 	return o
 }
 
-// Refuse makes all later attempts to open the device or resume a session fail with the given error. Pass nil to allow them again.
+// Refuse makes all later attempts to open the device or resume a session fail with the given error. Pass nil to allow
+// them again.
 func (a *Agent) Refuse(why error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
