@@ -57,6 +57,7 @@ func echoed(t *testing.T, socket, device, text string) result {
 func TestConsoleTerminal(t *testing.T) {
 	socket := serve(t, stickAgent())
 	person, program := terminaltest.Open(t)
+	wait.CloseIfHung(t, "the terminal", person)
 	before := terminaltest.Settings(t, program)
 	var out buffer
 	ended := make(chan int, 1)
@@ -106,6 +107,7 @@ func expect(t *testing.T, r io.Reader, want string) string {
 func TestConsoleInterrupted(t *testing.T) {
 	socket := serve(t, stickAgent())
 	person, program := terminaltest.Open(t)
+	wait.CloseIfHung(t, "the terminal", person)
 	before := terminaltest.Settings(t, program)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan int, 1)
@@ -133,6 +135,7 @@ func TestConsoleStuckTerminal(t *testing.T) {
 	agent.Open = func() io.ReadWriteCloser { return flood{make(chan struct{})} }
 	socket := serve(t, agent)
 	person, program := terminaltest.Open(t)
+	wait.CloseIfHung(t, "the terminal", person)
 	before := terminaltest.Settings(t, program)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan int, 1)

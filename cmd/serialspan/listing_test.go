@@ -91,6 +91,7 @@ func TestWatchTerminal(t *testing.T) {
 	agent := newAgentWithDevices()
 	socket := serve(t, agent)
 	person, program := terminaltest.Open(t)
+	wait.CloseIfHung(t, "the terminal", person)
 	terminaltest.Resize(t, program, 64)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan int, 1)

@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal/terminaltest"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 func TestWrapped(t *testing.T) {
@@ -80,6 +81,7 @@ func TestRedrawFitsRows(t *testing.T) {
 
 func TestTableFitsTerminal(t *testing.T) {
 	person, program := terminaltest.Open(t)
+	wait.CloseIfHung(t, "the terminal", person)
 	terminaltest.Resize(t, program, 40)
 	table := Table{Header: []string{"NAME", "NODE"}}
 	table.Add(strings.Repeat("x", 60), "bad\x1b[31m\nnode")

@@ -50,6 +50,7 @@ func TestMakeRawRestores(t *testing.T) {
 
 func TestAskWithoutEcho(t *testing.T) {
 	person, program := terminaltest.Open(t)
+	wait.CloseIfHung(t, "the terminal", person)
 	before := terminaltest.Settings(t, program)
 	type answer struct {
 		text string

@@ -7,8 +7,6 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // Open returns both ends of a new PTY with the default settings: echo and canonical mode. Both ends are closed
@@ -20,7 +18,6 @@ func Open(t testing.TB) (person, program *os.File) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { person.Close() })
-	wait.CloseIfHung(t, "the terminal", person)
 
 	number := 0
 	control(t, person, func(fd int) (err error) {
