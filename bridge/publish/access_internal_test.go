@@ -64,7 +64,7 @@ func (g *accessFixture) restart(change ...func(*Config)) {
 // access returns who may use each stick that is plugged in: "12" if members 1 and 2 may open it, "1r3"
 // if member 3 may only read, and "-" if it is not published.
 func (g *accessFixture) access() []string {
-	wanted, _ := g.wanted(g.here)
+	wanted, _ := rescan(g.inventory, g.here)
 	all := slices.Repeat([]string{"-"}, len(g.here))
 	for _, w := range wanted {
 		if at := slices.IndexFunc(g.here, func(c profile.Candidate) bool { return c.Path == w.Candidate.Path }); w.Present {

@@ -100,7 +100,7 @@ func (h *fakeHost) has(want ...string) {
 	h.t.Helper()
 	found, err := h.p.config.Ports.Discover()
 	h.must(err)
-	wanted, _ := h.p.inventory.wanted(found)
+	wanted, _ := h.p.inventory.wanted(h.p.policy, listing{Ports: found})
 
 	var have []string
 	for name, w := range wanted {
@@ -120,7 +120,7 @@ func (h *fakeHost) has(want ...string) {
 		h.t.Errorf("devices %q, want %q", have, want)
 	}
 
-	h.config.Names = h.p.inventory.names()
+	h.config.Names = h.p.inventory.saved().Names
 }
 
 // newContainer returns a host with an empty /dev. Its sysfs lists a Zigbee stick as ttyUSB0 and a Z-Wave stick as

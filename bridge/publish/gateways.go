@@ -53,10 +53,7 @@ func (p *Publisher) RedialGateways() {
 // response to the command can then say whether the gateway works.
 func (p *Publisher) awaitDial(ctx context.Context, c profile.Candidate) {
 	p.mu.Lock()
-	var name string
-	if s := p.inventory.sticks[key(c)]; s != nil {
-		name = s.Name
-	}
+	name := p.inventory.nameOf(c)
 	p.mu.Unlock()
 	if d := p.device(name); d != nil && d.IsGateway() {
 		_ = d.AwaitDial(ctx) // inspect reports the cause

@@ -19,7 +19,6 @@ type HistorySource = device.HistorySource
 // is renamed when its stick gets a different name. When the name passes to another stick, the file must
 // be deleted, because that stick's rule may allow different members.
 type historyOwners struct {
-	files  HistoryFiles            // nil if histories are not stored
 	owners map[string]historyOwner // by device name
 }
 
@@ -37,8 +36,8 @@ func ownerOf(s *stick) historyOwner {
 }
 
 // newHistoryOwners starts with the sticks in v that the previous process has named.
-func newHistoryOwners(files HistoryFiles, v *inventory) *historyOwners {
-	o := &historyOwners{files: files, owners: map[string]historyOwner{}}
+func newHistoryOwners(v *inventory) *historyOwners {
+	o := &historyOwners{owners: map[string]historyOwner{}}
 	for _, s := range v.sticks {
 		if s.Name != "" {
 			o.owners[s.Name] = ownerOf(s)
@@ -47,13 +46,15 @@ func newHistoryOwners(files HistoryFiles, v *inventory) *historyOwners {
 	return o
 }
 
+// has reports whether a history may be stored under a name.
+func (o *historyOwners) has(name string) bool {
+	_, ok := o.owners[name]
+	return ok
+}
+
 // update records the current names, and returns the argument for HistoryFiles.Retain. That argument
 // ensures that each wanted device loads only its own file.
 func (o *historyOwners) update(wanted map[string]device.Spec, v *inventory) map[string]string {
-	if o.files == nil {
-		return nil
-	}
-
 	sticks, keeping := map[int]*stick{}, map[int]string{} // keeping holds the names of sticks that have keep_history
 	for _, s := range v.sticks {
 		sticks[s.id] = s

@@ -30,6 +30,14 @@ func (s *stick) inheritedValues() string {
 	return strings.Join(values, ", ")
 }
 
+// inheritedValues lists what the holder of a name has inherited since the last command, or returns "" if there is nothing.
+func (v *inventory) inheritedValues(name string) string {
+	if s := v.holders()[name]; s != nil {
+		return s.inheritedValues()
+	}
+	return ""
+}
+
 // takeover says that a stick has got a name that it did not have at the previous check.
 type takeover struct {
 	record *nameRecord // still has the previous holder

@@ -49,7 +49,6 @@ type inventory struct {
 	records      *nameRecords
 
 	pluggedIn []profile.Candidate // the last result of updateHardware
-	listErr   error               // why the last listing failed; while it is set, the hardware is assumed unchanged
 }
 
 // stick is a serial port that is or was plugged in on this host. A USB stick with two ports counts as
@@ -150,6 +149,34 @@ func (v *inventory) newStick() *stick {
 	return &stick{id: v.lastID}
 }
 
+// savedState is what a host stores for its next start.
+type savedState struct {
+	Names        []Named
+	Choices      []profile.Choice
+	Restrictions []Restriction
+	TTYRules     TTYRules
+	Records      NameRecords
+}
+
+// saved returns a copy of the state to store.
+func (v *inventory) saved() savedState {
+	return savedState{
+		Names: v.names(), Choices: v.savedChoices(), Restrictions: v.restrictions.saved(),
+		TTYRules: v.ttyGuard.saved(), Records: v.records.saved(v),
+	}
+}
+
+// choices returns a copy of the user's current choices.
+func (v *inventory) choices() []profile.Choice { return slices.Clone(v.policy.Choices) }
+
+// nameOf returns the name of the port c, or "" if it has none. It does not find a stick that has a twin.
+func (v *inventory) nameOf(c profile.Candidate) string {
+	if s := v.sticks[key(c)]; s != nil {
+		return s.Name
+	}
+	return ""
+}
+
 // names returns the sticks that have a name, sorted by name. It also returns twins without a name,
 // so that the next process knows that their serial number is not unique, and the main ttys of
 // multiports.
@@ -179,10 +206,22 @@ func (v *inventory) markOpened(name string) {
 	}
 }
 
+// listing is the result of one look at the host's ports.
+type listing struct {
+	Ports []profile.Candidate
+	Err   error // why the listing failed; the hardware is then assumed unchanged
+}
+
 // wanted applies the policy to all sticks, including unplugged ones. It returns the devices to run. If a
 // stick must wait for its name or its udev link, or may have a twin, again is the time until the next
 // call is due. Otherwise again is 0.
-func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]device.Spec, again time.Duration) {
+//
+// The inventory refers to rules by their index, so this is the only way to change its policy. It ignores
+// policy.Choices and keeps its own. The caller must not modify the policy afterwards.
+func (v *inventory) wanted(policy profile.Policy, found listing) (wanted map[string]device.Spec, again time.Duration) {
+	policy.Choices = v.policy.Choices
+	v.policy = policy
+
 	wasNamed := map[*stick]bool{}
 	for _, s := range v.sticks {
 		wasNamed[s] = s.Name != ""
@@ -190,10 +229,10 @@ func (v *inventory) wanted(candidates []profile.Candidate) (wanted map[string]de
 
 	// No device may run without what it inherits. An inherited kind can rename a stick, which then inherits
 	// again. The loop ends, because a stick only gains options, and never inherits twice under one name.
-	wanted, again = v.applyPolicy(candidates)
+	wanted, again = v.applyPolicy(found)
 	heirs := map[*stick]inheritance{}
 	for v.passOnNames(wasNamed, heirs) {
-		wanted, again = v.applyPolicy(candidates)
+		wanted, again = v.applyPolicy(found)
 	}
 
 	for s, got := range heirs {
@@ -248,10 +287,10 @@ func (v *inventory) updateHardware(candidates []profile.Candidate) []profile.Can
 
 // applyPolicy is inventory.wanted without inheritance: a name may move to another stick, but the
 // restrictions and the choice do not move with it.
-func (v *inventory) applyPolicy(candidates []profile.Candidate) (wanted map[string]device.Spec, again time.Duration) {
+func (v *inventory) applyPolicy(found listing) (wanted map[string]device.Spec, again time.Duration) {
 	v.unnamed = nil
-	if v.listErr == nil {
-		v.pluggedIn = v.updateHardware(candidates)
+	if found.Err == nil {
+		v.pluggedIn = v.updateHardware(found.Ports)
 	} else {
 		v.restrictions.updateRules(v.policy.Rules)
 	}
@@ -261,7 +300,7 @@ func (v *inventory) applyPolicy(candidates []profile.Candidate) (wanted map[stri
 	v.ttyGuard.update(v)
 	v.pinChoices()
 	_, again = v.updateRivals()
-	if len(v.linkWaits) > 0 && v.listErr == nil {
+	if len(v.linkWaits) > 0 && found.Err == nil {
 		again = sooner(again, linkPoll)
 	}
 

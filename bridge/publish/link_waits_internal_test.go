@@ -103,7 +103,7 @@ func TestWaitForLinkEnds(t *testing.T) {
 		began := time.Now()
 		for h.again > 0 && time.Since(began) < time.Minute {
 			time.Sleep(h.again)
-			_, h.again = h.found.wanted(lock)
+			_, h.again = rescan(h.found, lock)
 		}
 		if waited := time.Since(began); waited != 5*time.Second {
 			t.Errorf("waited %v for the link, want 5s", waited)

@@ -45,8 +45,13 @@ func earlierDevices(devices []registry.Device) (all []earlierDevice) {
 func (p *Publisher) RecoverNames(earlier []registry.Device) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.inventory.records.lost = lostNames{Earlier: earlierDevices(earlier), IsUnknown: len(earlier) == 0}
-	p.inventory.records.keepsID = true
+	p.inventory.markNamesLost(earlier)
+}
+
+// markNamesLost records that the host has lost its saved names. earlier holds the devices that the members remember of it.
+func (v *inventory) markNamesLost(earlier []registry.Device) {
+	v.records.lost = lostNames{Earlier: earlierDevices(earlier), IsUnknown: len(earlier) == 0}
+	v.records.keepsID = true
 }
 
 // isSurely reports whether s is the earlier device e. USB bus numbers were lost with the state, so a port

@@ -20,7 +20,7 @@ func onBlankHost(t *testing.T, title string, earlier []profile.Candidate, test f
 			for i, c := range earlier {
 				devices = append(devices, registry.Device{Name: []string{"garage-serial", "garage-serial-2"}[i], Hardware: c.Hardware})
 			}
-			(&Publisher{inventory: m.found}).RecoverNames(devices)
+			m.found.markNamesLost(devices)
 			test(m)
 		})
 	})

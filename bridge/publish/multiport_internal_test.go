@@ -64,7 +64,7 @@ func (m *machine) restart(rollback bool) {
 func (m *machine) serves(what string, there []profile.Candidate, want string) map[string]registry.Device {
 	m.t.Helper()
 	m.found.policy = m.policy
-	wanted, _ := m.found.wanted(there)
+	wanted, _ := rescan(m.found, there)
 	var have []string
 	devices, twins := map[string]registry.Device{}, m.found.namesOfTwins()
 	for name, w := range wanted {
@@ -180,7 +180,7 @@ func TestRollbackServesNoOtherTTY(t *testing.T) {
 	} {
 		withMultiport(t, []profile.Rule{{Match: match, Name: "door"}}, func(m *machine, serial string) {
 			m.found.policy = m.policy
-			m.found.wanted(quad(serial, "1-2", 0))
+			rescan(m.found, quad(serial, "1-2", 0))
 			if _, err := m.found.decide("ttyUSB1", profile.Choice{Name: "pump"}); err != nil {
 				m.t.Fatal(err)
 			}
@@ -195,7 +195,7 @@ func TestRollbackServesNoOtherTTY(t *testing.T) {
 				m.t.Errorf("main tty after the update = %+v, want %+v", again, door)
 			}
 
-			m.found.wanted(quad(serial, "1-2", 0))
+			rescan(m.found, quad(serial, "1-2", 0))
 			m.kept = m.found.names()
 			m.restart(true)
 			m.serves("after a rollback with the first paths", asReleased(quad(serial, "1-2", 0)), "door=3")
@@ -229,7 +229,7 @@ func TestMultiportByRulesAndChoices(t *testing.T) {
 		ttys := quad(serial, "1-2", 0)
 		for n := range 3 { // a scan may run before the driver has created all the ttys
 			m.found.policy = m.policy
-			m.found.wanted(ttys[:n+1])
+			rescan(m.found, ttys[:n+1])
 		}
 		m.serves("by rules", ttys, "path=0 plain=3 second=1")
 		if here, _ := m.found.ports(); len(here) != 4 {

@@ -106,7 +106,7 @@ func TestManySticks(t *testing.T) {
 		var wanted map[string]device.Spec
 		for i := range 300 {
 			time.Sleep(time.Minute)
-			wanted, _ = m.found.wanted(list(adapter(fmt.Sprintf("A%05dX", i), "1-1")))
+			wanted, _ = rescan(m.found, list(adapter(fmt.Sprintf("A%05dX", i), "1-1")))
 		}
 		if w := wanted["garage-serial"]; len(wanted) > 200 || w.Candidate.Hardware != lock.Hardware {
 			t.Errorf("got %d devices and garage-serial is %+v, want at most 200 and the lock", len(wanted), w.Candidate)

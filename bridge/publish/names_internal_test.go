@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/registry"
 )
@@ -29,12 +30,17 @@ func (m *machine) start() {
 	})
 }
 
+// rescan applies the inventory's current policy to the ports.
+func rescan(v *inventory, there []profile.Candidate) (map[string]device.Spec, time.Duration) {
+	return v.wanted(v.policy, listing{Ports: there})
+}
+
 // has checks the names of all sticks: "name port" for those that are plugged in, "name
 // away" for the others.
 func (m *machine) has(what string, there []profile.Candidate, want ...string) {
 	m.t.Helper()
 	m.found.policy = m.policy
-	wanted, again := m.found.wanted(there)
+	wanted, again := rescan(m.found, there)
 	m.again = again
 	var have []string
 	for name, w := range wanted {

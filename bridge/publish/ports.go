@@ -151,7 +151,7 @@ func (p *Publisher) decide(ctx context.Context, port string, given command) (cli
 
 	p.mu.Lock()
 	before := slices.Concat(p.inventory.ports())
-	earlierChoices := slices.Clone(p.inventory.policy.Choices)
+	earlierChoices := p.inventory.choices()
 	c, err := p.inventory.decide(port, given.Choice, given.cleared...)
 	var sessions []device.SessionStatus
 	if d := p.devices[portOf(before, c).Device]; d != nil {
@@ -205,9 +205,9 @@ func (p *Publisher) changes(before []client.SerialPort, now client.SerialPort, s
 	}
 
 	p.mu.Lock()
-	_, isStored := p.histories.owners[was.Device] // a rule may keep the file
-	if s := p.inventory.holders()[now.Device]; s != nil && was.Device != now.Device {
-		changes.InheritedValues = s.inheritedValues()
+	isStored := p.histories.has(was.Device) // a rule may keep the file
+	if was.Device != now.Device {
+		changes.InheritedValues = p.inventory.inheritedValues(now.Device)
 		changes.Inherited = changes.InheritedValues != "" && !changes.Replaced && changes.OtherRenamed == ""
 	}
 	p.mu.Unlock()
@@ -240,7 +240,7 @@ func (p *Publisher) rescanAndWait(ctx context.Context) error {
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err := p.inventory.listErr; err != nil {
+	if err := p.listErr; err != nil {
 		return problem.Advise(fmt.Errorf("cannot list this host's serial ports: %v", err), nextNotListed)
 	}
 	return problem.Advise(fmt.Errorf("listing the serial ports and saving their state took more than %v, "+

@@ -52,7 +52,7 @@ func (p *Publisher) Diagnose() []problem.Problem {
 	defer p.mu.Unlock()
 
 	var all []problem.Problem
-	if err := p.inventory.listErr; err != nil {
+	if err := p.listErr; err != nil {
 		all = append(all, problem.Problem{
 			Code:   problem.PortNotListed,
 			Object: "serial ports",
@@ -61,12 +61,7 @@ func (p *Publisher) Diagnose() []problem.Problem {
 		})
 	}
 	all = append(all, p.modbusProblems()...)
-	all = append(all, p.inventory.accessProblems()...)
-	all = append(all, p.inventory.choiceProblems()...)
-	all = append(all, p.inventory.unnamed...)
-	all = append(all, p.inventory.lostNameProblems()...)
-	all = append(all, p.inventory.notInDevProblems()...)
-	all = append(all, p.inventory.consoleProblems()...)
+	all = append(all, p.inventory.problems()...)
 	all = append(all, p.predecessorProblemsLocked()...)
 	all = append(all, p.inventory.weakenedProblems()...)
 	all = append(all, p.gatewayProblemsLocked()...)
@@ -92,6 +87,11 @@ func (p *Publisher) Diagnose() []problem.Problem {
 	}
 
 	return append(all, p.silentProblemsLocked()...)
+}
+
+// problems lists the problems of rules, choices and ports.
+func (v *inventory) problems() []problem.Problem {
+	return slices.Concat(v.accessProblems(), v.choiceProblems(), v.unnamed, v.lostNameProblems(), v.notInDevProblems(), v.consoleProblems())
 }
 
 // notInDevProblems lists the ports that a rule or a command publishes, but that are missing from /dev. A

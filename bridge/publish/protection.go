@@ -95,8 +95,8 @@ func limitToDevice(rule profile.Rule) time.Duration {
 }
 
 // protections returns registry.Device.Protection for each of the wanted devices. One that has changed gets a new revision.
-func (m *nameRecords) protections(wanted map[string]device.Spec) map[string]registry.Protection {
-	all := map[string]registry.Protection{}
+func (v *inventory) protections(wanted map[string]device.Spec) map[string]registry.Protection {
+	m, all := v.records, map[string]registry.Protection{}
 	for _, name := range slices.Sorted(maps.Keys(wanted)) {
 		w, r := wanted[name], cmp.Or(m.byName[name], &nameRecord{})
 		p := protectionOf(w.Rule, w.Candidate.Path)
@@ -234,21 +234,28 @@ func builtInRadioKind(p profile.Profile) string {
 // its problem.DeviceWeakened. It returns after Config.OnNameRecords, or immediately if there is no such problem.
 func (p *Publisher) AcceptProtection(ctx context.Context, name string) error {
 	p.mu.Lock()
-	r := p.inventory.records.byName[name]
-	isWeakened := r != nil && r.isWeakened()
-	if isWeakened {
-		r.Expected, r.losses = expectation{}, nil
-		r.check(p.inventory, command{}, ruleEdit{})
-	}
+	wasWeakened := p.inventory.acceptProtection(name)
 	p.mu.Unlock()
 
-	if !isWeakened {
+	if !wasWeakened {
 		return nil
 	}
 	if err := p.rescanAndWait(ctx); err != nil {
 		return fmt.Errorf("the settings of %s were accepted, but a restart could undo that until it is saved: %w", name, err)
 	}
 	return nil
+}
+
+// acceptProtection makes the current settings of a name the expected ones, if they are weaker. It reports whether they were.
+func (v *inventory) acceptProtection(name string) bool {
+	r := v.records.byName[name]
+	if r == nil || !r.isWeakened() {
+		return false
+	}
+
+	r.Expected, r.losses = expectation{}, nil
+	r.check(v, command{}, ruleEdit{})
+	return true
 }
 
 func (r *nameRecord) isWeakened() bool { return len(r.losses) > 0 && r.holder != nil }

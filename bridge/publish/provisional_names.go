@@ -10,11 +10,9 @@ import (
 // UseProvisionalNames replaces RecoverNames on a host that cannot ask any member yet. The sticks are named as if
 // no member remembered them, and NameRecords.Lost.IsProvisional is set until CorrectNames. Call it before Run.
 func (p *Publisher) UseProvisionalNames() {
-	p.RecoverNames(nil)
-
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.inventory.records.lost.IsProvisional = true
+	p.inventory.useProvisionalNames()
 }
 
 // CorrectNames is like RecoverNames, for a running Publisher with provisional names. A stick that is renamed loses
@@ -22,12 +20,12 @@ func (p *Publisher) UseProvisionalNames() {
 // result has been passed to Config.OnDevices, when the ports cannot be listed, or when ctx is done.
 func (p *Publisher) CorrectNames(ctx context.Context, earlier []registry.Device) {
 	p.mu.Lock()
-	p.inventory.records.lost.learn(earlier)
+	p.inventory.correctNames(earlier)
 	p.mu.Unlock()
 
 	for p.rescanAndWait(ctx) != nil && ctx.Err() == nil {
 		p.mu.Lock()
-		listErr := p.inventory.listErr
+		listErr := p.listErr
 		p.mu.Unlock()
 		if listErr != nil {
 			return
@@ -35,11 +33,18 @@ func (p *Publisher) CorrectNames(ctx context.Context, earlier []registry.Device)
 	}
 }
 
-// learn records the earlier devices of a host with provisional names.
-func (l *lostNames) learn(earlier []registry.Device) {
-	l.Earlier = earlierDevices(earlier)
-	l.IsUnknown = l.IsUnknown && len(earlier) == 0
-	l.needsCorrection = true
+// useProvisionalNames is like markNamesLost, for a host that cannot ask any member yet.
+func (v *inventory) useProvisionalNames() {
+	v.markNamesLost(nil)
+	v.records.lost.IsProvisional = true
+}
+
+// correctNames records the earlier devices of a host with provisional names. The next inventory.wanted applies them.
+func (v *inventory) correctNames(earlier []registry.Device) {
+	lost := &v.records.lost
+	lost.Earlier = earlierDevices(earlier)
+	lost.IsUnknown = lost.IsUnknown && len(earlier) == 0
+	lost.needsCorrection = true
 }
 
 // dropWrongNames clears each provisional name that contradicts an earlier device: either the stick had a different

@@ -46,7 +46,7 @@ func TestProvisionalNames(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m := &machine{t: t, policy: profile.Policy{Publish: profile.PublishAll}}
 				m.start()
-				(&Publisher{inventory: m.found}).UseProvisionalNames()
+				m.found.useProvisionalNames()
 				time.Sleep(settleTime)
 				m.has("the first stick", list(one), "garage-serial 1-1")
 				m.has("the second stick", list(one, two), "garage-serial 1-1", "garage-serial-2 1-2")
@@ -57,7 +57,7 @@ func TestProvisionalNames(t *testing.T) {
 				}
 
 				m.policy.Choices = test.choices
-				m.found.records.lost.learn(test.earlier)
+				m.found.correctNames(test.earlier)
 				m.has("corrected", list(one, two), test.want...)
 				if m.found.records.saved(m.found).Lost.IsProvisional {
 					t.Error("after the correction the names are provisional, want final")

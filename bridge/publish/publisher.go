@@ -25,16 +25,12 @@ import (
 // Publisher publishes this host's devices. The package comment says how it chooses and names them. All
 // methods are safe for concurrent use.
 type Publisher struct {
-	config            Config
-	log               *slog.Logger
-	deviceConfig      device.Config    // the configuration of all devices; mu guards its CrashedAt
-	viewsChanged      chan struct{}    // signals that the devices' Views may have changed
-	rescan            chan struct{}    // signals that rules or hardware may have changed
-	savedNames        []Named          // last value passed to OnNames; only Run uses it
-	savedChoices      []profile.Choice // last value passed to OnChoices; only Run uses it
-	savedRestrictions []Restriction    // last value passed to OnRestrictions; only Run uses it
-	savedTTYRules     TTYRules         // last value passed to OnTTYRules; only Run uses it
-	savedRecords      NameRecords      // last value passed to OnNameRecords; only Run uses it
+	config       Config
+	log          *slog.Logger
+	deviceConfig device.Config // the configuration of all devices; mu guards its CrashedAt
+	viewsChanged chan struct{} // signals that the devices' Views may have changed
+	rescan       chan struct{} // signals that rules or hardware may have changed
+	saved        savedState    // the last values passed to OnNames, OnChoices and so on; only Run uses it
 
 	system       *discovery // nil if Config.Ports has its own Discover
 	pendingOpens pendingOpens
@@ -46,8 +42,9 @@ type Publisher struct {
 	waiting   []chan struct{}           // channels to close when the next reconcile is done
 	nextCheck time.Time                 // when to check again on a waiting stick; zero if none is waiting
 	devices   map[string]*device.Device // by name; only Run changes it
-	// nextPolicy is from an Update that no reconcile has applied yet, or nil.
-	nextPolicy *profile.Policy
+	listErr   error                     // why the last listing of the ports failed, or nil
+	// policy is what the next reconcile applies. Its Choices are not used, because the inventory has the current ones.
+	policy profile.Policy
 	// protections holds registry.Device.Protection for each of the devices.
 	protections map[string]registry.Protection
 
@@ -67,19 +64,19 @@ func newOnHost(host port.Host, config Config) *Publisher {
 	p := &Publisher{
 		config: config, log: config.Logger,
 		viewsChanged: make(chan struct{}, 1), rescan: make(chan struct{}, 1),
-		devices:           map[string]*device.Device{},
-		inventory:         newInventory(config),
-		savedNames:        config.Names,
-		savedChoices:      config.Policy.Choices,
-		savedRestrictions: config.Restrictions,
-		savedTTYRules:     config.TTYRules,
-		savedRecords:      config.NameRecords,
+		devices:   map[string]*device.Device{},
+		inventory: newInventory(config),
+		policy:    config.Policy.Clone(),
+		saved: savedState{
+			Names: config.Names, Choices: config.Policy.Choices, Restrictions: config.Restrictions,
+			TTYRules: config.TTYRules, Records: config.NameRecords,
+		},
 	}
 	system.policy = p.currentPolicy
 	if given.Discover == nil {
 		p.system = system
 	}
-	p.histories = newHistoryOwners(config.Histories, p.inventory)
+	p.histories = newHistoryOwners(p.inventory)
 
 	p.deviceConfig = device.Config{
 		Slept:     config.Slept,
@@ -118,20 +115,9 @@ func (p *Publisher) LeavesAnswers() bool {
 func (p *Publisher) Update(policy profile.Policy) {
 	policy = policy.Clone()
 	p.mu.Lock()
-	p.nextPolicy = &policy
+	p.policy = policy
 	p.mu.Unlock()
 	chans.Signal(p.rescan)
-}
-
-// latestPolicyLocked returns the policy that the next reconcile applies. The caller holds mu.
-func (p *Publisher) latestPolicyLocked() profile.Policy {
-	if p.nextPolicy == nil {
-		return p.inventory.policy
-	}
-
-	policy := *p.nextPolicy
-	policy.Choices = p.inventory.policy.Choices
-	return policy
 }
 
 // How often the hardware is checked.
@@ -267,7 +253,7 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.inventory.listErr = err
+	p.listErr = err
 	if err == nil {
 		waiting = p.waiting
 		p.waiting = nil
@@ -278,9 +264,7 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 		}
 	}
 
-	// The inventory refers to rules by their index, so it gets a new policy only together with this update.
-	p.inventory.policy, p.nextPolicy = p.latestPolicyLocked(), nil
-	wanted, again := p.inventory.wanted(candidates)
+	wanted, again := p.inventory.wanted(p.policy, listing{Ports: candidates, Err: err})
 	if p.system != nil && p.inventory.hasLeftoverNode() {
 		again = sooner(again, pollUnwatched)
 	}
@@ -289,13 +273,16 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 		p.nextCheck = time.Now().Add(again)
 	}
 
-	change := deviceChange{config: p.deviceConfig, wanted: wanted, histories: p.histories.update(wanted, p.inventory), isEventful: eventful}
+	change := deviceChange{config: p.deviceConfig, wanted: wanted, isEventful: eventful}
+	if p.config.Histories != nil {
+		change.histories = p.histories.update(wanted, p.inventory)
+	}
 	devices := maps.Clone(p.devices)
 	p.mu.Unlock() // operations on history files can block on the disk, and every open needs mu
 	added, hasWithdrawn := change.apply(ctx, devices)
 	p.mu.Lock()
 	p.devices = devices
-	p.protections = p.inventory.records.protections(wanted)
+	p.protections = p.inventory.protections(wanted)
 	if hasWithdrawn {
 		chans.Signal(p.viewsChanged)
 	}
@@ -327,7 +314,9 @@ func (p *Publisher) checkDue() time.Time {
 func (p *Publisher) currentPolicy() profile.Policy {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.latestPolicyLocked().Clone()
+	policy := p.policy.Clone()
+	policy.Choices = p.inventory.choices()
+	return policy
 }
 
 func (p *Publisher) rulePaths() []string {
@@ -372,38 +361,30 @@ func (p *Publisher) save() {
 			p.inventory.markOpened(name)
 		}
 	}
-	now := p.inventory.names()
-	chosen := p.inventory.savedChoices()
-	restricted := p.inventory.restrictions.saved()
-	ttyRules := p.inventory.ttyGuard.saved()
-	records := p.inventory.records.saved(p.inventory)
+	now, before := p.inventory.saved(), p.saved
 	p.mu.Unlock()
+	p.saved = now
 
 	// Save the tty rules first. If they were missing, the next start would derive them from the
 	// restrictions and the names.
-	if !reflect.DeepEqual(ttyRules, p.savedTTYRules) {
-		p.savedTTYRules = ttyRules
-		p.config.OnTTYRules(ttyRules)
+	if !reflect.DeepEqual(now.TTYRules, before.TTYRules) {
+		p.config.OnTTYRules(now.TTYRules)
 	}
 
 	// Save the restrictions before the names. If they were missing, the next start would rely on the
 	// names instead.
-	if !reflect.DeepEqual(restricted, p.savedRestrictions) {
-		p.savedRestrictions = restricted
-		p.config.OnRestrictions(restricted)
+	if !reflect.DeepEqual(now.Restrictions, before.Restrictions) {
+		p.config.OnRestrictions(now.Restrictions)
 	}
 
-	if !slices.Equal(chosen, p.savedChoices) {
-		p.savedChoices = chosen
-		p.config.OnChoices(slices.Clone(chosen))
+	if !slices.Equal(now.Choices, before.Choices) {
+		p.config.OnChoices(slices.Clone(now.Choices))
 	}
-	if !reflect.DeepEqual(records, p.savedRecords) {
-		p.savedRecords = records
-		p.config.OnNameRecords(records)
+	if !reflect.DeepEqual(now.Records, before.Records) {
+		p.config.OnNameRecords(now.Records)
 	}
-	if !slices.Equal(now, p.savedNames) {
-		p.savedNames = now
-		p.config.OnNames(now)
+	if !slices.Equal(now.Names, before.Names) {
+		p.config.OnNames(now.Names)
 	}
 }
 

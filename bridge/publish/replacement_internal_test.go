@@ -70,7 +70,7 @@ func TestTemplateNamePassesToReplacement(t *testing.T) {
 		m.has("the old one", list(old), "garage-meter 1-1")
 		m.policy.Rules = []profile.Rule{m.policy.Rules[1], strict}
 		m.has("the open rule is first", list(old), "garage-meter 1-1")
-		wanted, _ := m.found.wanted(list(fresh))
+		wanted, _ := rescan(m.found, list(fresh))
 		if w := wanted["garage-meter"]; !w.Present || !w.Rule.Allows(server) || w.Rule.Allows(identity.NodeID{2}) {
 			m.t.Errorf("the new one is present: %v, and allows %v; want only the server", w.Present, w.Rule.Allow)
 		}

@@ -131,10 +131,13 @@ const (
 // AcceptAll ends Config.OnlyKnown.
 func (p *Publisher) AcceptAll() {
 	p.mu.Lock()
-	p.inventory.config.OnlyKnown = false
+	p.inventory.acceptAll()
 	p.mu.Unlock()
 	chans.Signal(p.rescan)
 }
+
+// acceptAll ends Config.OnlyKnown.
+func (v *inventory) acceptAll() { v.config.OnlyKnown = false }
 
 // withholds reports whether Config.OnlyKnown keeps a stick from being published. Such a stick keeps its
 // name if it has one, but is not given a new one. A twin on another host is ignored here, because a
