@@ -27,8 +27,8 @@ type accessFixture struct {
 }
 
 func newAccessFixture(t *testing.T, rules ...profile.Rule) *accessFixture {
-	return &accessFixture{t: t, inventory: newInventory(Config{
-		NodeName: "garage", Ports: Ports{Exists: func(string) bool { return false }}, Logger: slog.New(slog.DiscardHandler),
+	return &accessFixture{t: t, inventory: newInventory(inventoryConfig{
+		NodeName: "garage", Host: emptyHost, Logger: slog.New(slog.DiscardHandler),
 		Policy: profile.Policy{Rules: rules, Publish: profile.PublishAll, Profiles: []profile.Profile{
 			{Name: "dongle", Title: "A dongle", Kind: "zigbee", Matches: []profile.Match{{VID: "1cf1"}}}, {Name: "zwave", Kind: "zwave"},
 		}},
@@ -47,7 +47,7 @@ func throughJSON[T any](t *testing.T, value T) (read T) {
 }
 
 // restart creates a new inventory from the saved state, which change may modify first.
-func (g *accessFixture) restart(change ...func(*Config)) {
+func (g *accessFixture) restart(change ...func(*inventoryConfig)) {
 	config := g.config
 	config.Policy, config.Names, config.Restrictions = g.policy, throughJSON(g.t, g.names()), throughJSON(g.t, g.restrictions.saved())
 	if config.Policy.Choices = g.savedChoices(); !reflect.DeepEqual(config.Restrictions, g.restrictions.saved()) {
@@ -236,7 +236,7 @@ func TestRestrictedTTYOfMultiport(t *testing.T) {
 	for tty, want := range []string{"1 123 123", "123 1 123", "123 123 1"} {
 		g := newAccessFixture(t, allowing(byTTY(tty), "lock", 1))
 		g.plug(ttys(0)...).want("at first", want)
-		g.restart(func(c *Config) { c.Names, c.Policy.Choices = nil, nil }) // a different tty becomes the adapter's main tty
+		g.restart(func(c *inventoryConfig) { c.Names, c.Policy.Choices = nil, nil }) // a different tty becomes the adapter's main tty
 		g.plug(ttys(8)...).want("other numbers", want, lost)
 	}
 }
@@ -246,7 +246,7 @@ func TestRestrictedTTYOfMultiport(t *testing.T) {
 func TestRestrictionFromSavedNames(t *testing.T) {
 	g := newAccessFixture(t, allowing(byTTY(0), "lock", 1))
 	g.plug(lockAt(0), meterAt(1)).access()
-	g.restart(func(c *Config) { c.Restrictions = nil })
+	g.restart(func(c *inventoryConfig) { c.Restrictions = nil })
 	g.plug(lockAt(2), meterAt(1)).want("another tty", "1 123", lost)
 }
 
@@ -256,7 +256,7 @@ func TestLostRestrictions(t *testing.T) {
 	g := newAccessFixture(t, lock, with(allowing(profile.Match{VID: "1cf1"}, ""), profile.AccessEmpty))
 	g.plug(lockAt(0), meterAt(1), dongle).access()
 	g.plug(lockAt(2), meterAt(1), dongle).access()
-	g.restart(func(c *Config) { c.Restrictions, c.RestrictionsLost = nil, true })
+	g.restart(func(c *inventoryConfig) { c.Restrictions, c.RestrictionsLost = nil, true })
 	g.want("the worst case", "1 1 ", emptied, lost, lost)
 }
 

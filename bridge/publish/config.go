@@ -163,3 +163,17 @@ func (c Config) withDefaults(system *discovery) Config {
 	}
 	return c
 }
+
+// forInventory returns the part of c that the inventory needs. c must have its defaults.
+func (c Config) forInventory() inventoryConfig {
+	return inventoryConfig{
+		Policy: c.Policy,
+		Host:   hostReader{Exists: c.Ports.Exists, Look: c.Ports.Look, WhyUnusable: whyUnusable},
+
+		NodeName: c.NodeName, Hold: c.Hold, OnlyKnown: c.OnlyKnown, OnlyAsked: c.OnlyAsked, Logger: c.Logger,
+
+		Names: c.Names, NameRecords: c.NameRecords, ChoicesLost: c.ChoicesLost,
+		Restrictions: c.Restrictions, RestrictionsLost: c.RestrictionsLost,
+		TTYRules: c.TTYRules, TTYRulesLost: c.TTYRulesLost,
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/chans"
+	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
@@ -366,7 +367,7 @@ func multiportOf(ttys []profile.Candidate, saved Named) multiport {
 	}
 
 	isWhole := len(ttys) == count
-	if inDev := slices.DeleteFunc(slices.Clone(ttys), func(c profile.Candidate) bool { return c.Skip == SkipNotInDev }); len(inDev) > 0 {
+	if inDev := slices.DeleteFunc(slices.Clone(ttys), func(c profile.Candidate) bool { return c.Skip == string(port.SkipNoNode) }); len(inDev) > 0 {
 		ttys = inDev
 	}
 	last := slices.MaxFunc(ttys, func(a, b profile.Candidate) int { return strings.Compare(a.Path, b.Path) })

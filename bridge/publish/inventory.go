@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/device"
+	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -28,7 +29,7 @@ const maxSticks = 200
 // applies the policy, and assigns stable names; see the package comment. It is not safe for concurrent
 // use.
 type inventory struct {
-	config Config
+	config inventoryConfig
 	policy profile.Policy
 	began  time.Time
 	sticks map[string]*stick // by keyOf
@@ -114,7 +115,7 @@ type Named struct {
 
 // newInventory returns an inventory with the sticks of config.Names, none of which is plugged in
 // yet.
-func newInventory(config Config) *inventory {
+func newInventory(config inventoryConfig) *inventory {
 	v := &inventory{config: config, policy: config.Policy.Clone(), began: time.Now(), sticks: map[string]*stick{}, twins: map[string]bool{}}
 
 	given := map[string]bool{}
@@ -254,7 +255,7 @@ func (v *inventory) updateHardware(candidates []profile.Candidate) []profile.Can
 	multiports := v.separateTTYs(candidates)
 
 	candidates = slices.DeleteFunc(candidates, func(c profile.Candidate) bool {
-		if c.Skip != SkipNotInDev {
+		if c.Skip != string(port.SkipNoNode) {
 			return false
 		}
 		v.notInDev = append(v.notInDev, c)
@@ -572,7 +573,7 @@ func (v *inventory) pathsChanged() bool {
 // exists reports whether the path of a rule leads to a port. A gateway always counts as plugged in,
 // because its device finds out whether it is reachable when it connects.
 func (v *inventory) exists(path string) bool {
-	return profile.IsGateway(path) || v.config.Ports.Exists(path)
+	return profile.IsGateway(path) || v.config.Host.Exists(path)
 }
 
 // keepsHistory reports whether the stick has keep_history, from its rule or from the publish command.

@@ -3,19 +3,18 @@ package publish
 import (
 	"slices"
 
-	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
 )
 
-// hasLeftoverNode reports whether a published USB stick is unplugged while its device node remains, as in a container.
-// Only polling notices its return there: no path changes, and an unprivileged container gets no uevents.
-func (v *inventory) hasLeftoverNode() bool {
+// awaitedNodes returns the last device nodes of the published USB sticks that are unplugged. If such a node remains, as in a
+// container, only polling notices the stick's return: no path changes, and an unprivileged container gets no uevents.
+func (v *inventory) awaitedNodes() (paths []string) {
 	for _, s := range v.sticks {
 		isAwaited := s.isPublished && !s.isPluggedIn() && s.Hardware.VID != ""
 		hasItsPath := func(c profile.Candidate) bool { return c.Path == s.Path }
-		if isAwaited && !slices.ContainsFunc(v.pluggedIn, hasItsPath) && port.Exists(s.Path) {
-			return true
+		if isAwaited && !slices.ContainsFunc(v.pluggedIn, hasItsPath) {
+			paths = append(paths, s.Path)
 		}
 	}
-	return false
+	return paths
 }

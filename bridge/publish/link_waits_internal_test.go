@@ -29,7 +29,7 @@ func newUdevHost(t *testing.T) *udevHost {
 
 func (h *udevHost) boot() {
 	h.start()
-	h.found.config.Ports.Exists = func(path string) bool {
+	h.found.config.Host.Exists = func(path string) bool {
 		_, err := os.Stat(path)
 		return err == nil
 	}

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/registry"
 )
@@ -258,12 +259,12 @@ func TestMissingTTYKeepsItsName(t *testing.T) {
 	withMultiport(t, allOfModel, func(m *machine, serial string) {
 		ttys := quad(serial, "1-2", 0)
 		for _, n := range []int{0, 1, 3} {
-			ttys[n].Skip = SkipNotInDev
+			ttys[n].Skip = string(port.SkipNoNode)
 		}
 		m.serves("0.2.0", asReleased(ttys), "a=2")
 		m.restart(false)
 		m.serves("after the update", ttys, "a=2")
-		ttys[2].Skip, ttys[3].Skip = SkipNotInDev, ""
+		ttys[2].Skip, ttys[3].Skip = string(port.SkipNoNode), ""
 		m.serves("another tty instead", ttys, "a-2=3")
 		m.restart(false)
 		m.serves("after a restart", ttys, "a-2=3")

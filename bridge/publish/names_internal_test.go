@@ -23,9 +23,15 @@ type machine struct {
 	again  time.Duration
 }
 
+// emptyHost has no ttys besides those that a test lists.
+var emptyHost = hostReader{
+	Exists:      func(string) bool { return false },
+	WhyUnusable: func(profile.Candidate) (why, next string) { return "", "" },
+}
+
 func (m *machine) start() {
-	m.found = newInventory(Config{
-		NodeName: "garage", Ports: Ports{Exists: func(string) bool { return false }},
+	m.found = newInventory(inventoryConfig{
+		NodeName: "garage", Host: emptyHost,
 		Hold: 15 * time.Second, Names: m.kept, Logger: slog.New(slog.DiscardHandler),
 	})
 }

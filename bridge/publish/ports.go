@@ -283,7 +283,7 @@ func (v *inventory) ports() (here, away []client.SerialPort) {
 
 	for _, c := range v.notInDev {
 		one := client.SerialPort{Candidate: c}
-		one.Why, one.Next = whyUnusable(c)
+		one.Why, one.Next = v.config.Host.WhyUnusable(c)
 		here = append(here, one)
 	}
 
@@ -320,7 +320,7 @@ func consoleAdvice(c profile.Candidate, modelFile string) string {
 
 // whyNot returns why a port is not published, and what to do about it. by is SerialPort.By.
 func (v *inventory) whyNot(c profile.Candidate) (by, why, next string) {
-	why, next = whyUnusable(c)
+	why, next = v.config.Host.WhyUnusable(c)
 	if why != "" {
 		return "", why, next
 	}
@@ -433,7 +433,7 @@ func (v *inventory) portNamed(what string, publish bool) (c profile.Candidate, e
 			c = s.Candidate
 		}
 	}
-	if c.Path == "" && !v.config.Ports.Exists(path) {
+	if c.Path == "" && !v.config.Host.Exists(path) {
 		c = portWithShortPath(v.pluggedIn, what)
 	}
 	for _, absent := range v.notInDev {
@@ -442,8 +442,8 @@ func (v *inventory) portNamed(what string, publish bool) (c profile.Candidate, e
 		}
 	}
 
-	if c.Path == "" && publish && v.config.Ports.Exists(path) {
-		err := v.config.Ports.Look(path)
+	if c.Path == "" && publish && v.config.Host.Exists(path) {
+		err := v.config.Host.Look(path)
 		if errors.Is(err, port.ErrNotTTY) || errors.Is(err, fs.ErrNotExist) {
 			return c, client.Errorf(client.Invalid, "\"serialspan ports\" lists this host's ports", "publish: %v", err)
 		}
@@ -457,7 +457,7 @@ func (v *inventory) portNamed(what string, publish bool) (c profile.Candidate, e
 	if c.Path == "" {
 		return c, client.Errorf(client.NotFound, "\"serialspan ports\" lists them", "%s %q: this host has no such serial port", verb, what)
 	}
-	if why, next := whyUnusable(c); why != "" {
+	if why, next := v.config.Host.WhyUnusable(c); why != "" {
 		return c, client.Errorf(client.Refused, next, "%s %s: %s", verb, c.Path, why)
 	}
 	return c, nil

@@ -97,10 +97,11 @@ func (v *inventory) problems() []problem.Problem {
 // notInDevProblems lists the ports that a rule or a command publishes, but that are missing from /dev. A
 // matching profile alone is not reported, because a container sees all sticks of its host in sysfs.
 func (v *inventory) notInDevProblems() (all []problem.Problem) {
-	for _, c := range v.notInDev {
+	for _, missing := range v.notInDev {
+		c := missing
 		c.Skip = ""
 		if w, by := v.choose(c); isByRuleOrCommand(by) && w.Rule.Match.Path == "" {
-			why, next := whyNotInDev(c.Path)
+			why, next := v.config.Host.WhyUnusable(missing)
 			all = append(all, problem.Problem{
 				Code:   problem.PortNotInDev,
 				Object: "port " + filepath.Base(c.Path),
@@ -121,7 +122,7 @@ func (v *inventory) consoleProblems() (all []problem.Problem) {
 		if s.Name == "" || !s.isPublished || s.Skip != string(port.SkipConsole) {
 			continue
 		}
-		why, next := whyUnusable(s.Candidate)
+		why, next := v.config.Host.WhyUnusable(s.Candidate)
 		p := problem.Problem{
 			Code:   problem.DeviceUnusable,
 			Object: "device " + s.Name,

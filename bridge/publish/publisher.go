@@ -65,7 +65,7 @@ func newOnHost(host port.Host, config Config) *Publisher {
 		config: config, log: config.Logger,
 		viewsChanged: make(chan struct{}, 1), rescan: make(chan struct{}, 1),
 		devices:   map[string]*device.Device{},
-		inventory: newInventory(config),
+		inventory: newInventory(config.forInventory()),
 		policy:    config.Policy.Clone(),
 		saved: savedState{
 			Names: config.Names, Choices: config.Policy.Choices, Restrictions: config.Restrictions,
@@ -265,7 +265,7 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 	}
 
 	wanted, again := p.inventory.wanted(p.policy, listing{Ports: candidates, Err: err})
-	if p.system != nil && p.inventory.hasLeftoverNode() {
+	if p.system != nil && slices.ContainsFunc(p.inventory.awaitedNodes(), port.Exists) {
 		again = sooner(again, pollUnwatched)
 	}
 	p.nextCheck = time.Time{}

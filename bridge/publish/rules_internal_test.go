@@ -18,7 +18,7 @@ func TestRadioKindKeepsWiring(t *testing.T) {
 		Line: line.Settings{Baud: 460800, DataBits: 8}, DTR: line.DriveOff, RTS: line.DriveOn, Recipes: []profile.Recipe{{Name: "run"}},
 	}
 	thread := profile.Profile{Name: "thread", Kind: "thread", Line: line.Default(), MaxStale: 2 * time.Second}
-	v := newInventory(Config{Policy: profile.Policy{Profiles: []profile.Profile{detected, thread, {Name: "zigbee", Kind: "zigbee"}}}})
+	v := newInventory(inventoryConfig{Policy: profile.Policy{Profiles: []profile.Profile{detected, thread, {Name: "zigbee", Kind: "zigbee"}}}})
 	thread.Line, thread.DTR, thread.RTS, thread.Recipes = detected.Line, line.DriveOff, line.DriveOn, detected.Recipes
 	for kind, want := range map[string]profile.Profile{"thread": thread, "zigbee": detected, "": detected} {
 		if have, _ := v.profileFor(profile.Rule{Kind: kind}, adapter("", "1-1")); !reflect.DeepEqual(have, want) {

@@ -65,7 +65,7 @@ func TestTTYRuleAndNewSticks(t *testing.T) {
 }
 
 func TestTTYRuleWithoutItsState(t *testing.T) {
-	as040 := func(c *Config) { c.TTYRules = TTYRules{} }
+	as040 := func(c *inventoryConfig) { c.TTYRules = TTYRules{} }
 	start := func(rule profile.Rule) *accessFixture {
 		g := withGuest(t, rule)
 		g.plug(cableAt(0), lockAt(1)).want("at first", "123 12")
@@ -95,7 +95,7 @@ func TestTTYRuleWithoutItsState(t *testing.T) {
 
 	g = start(openTTY(0, "switch"))
 	g.plug(cableAt(1), lockAt(0)).access()
-	g.restart(as040, func(c *Config) { c.TTYRulesLost = true })
+	g.restart(as040, func(c *inventoryConfig) { c.TTYRulesLost = true })
 	g.want("damaged", "12 12", caught)
 }
 
