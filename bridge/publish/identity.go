@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -176,43 +175,6 @@ func (v *inventory) pinChoices() {
 		choices = append(choices, pinned...)
 	}
 	v.policy.Choices = choices
-}
-
-// UpdateOthers gives the Publisher the devices of all other hosts. Call it after each change. The
-// Publisher uses the list to detect sticks that were moved from one host to another. It can recognise
-// only sticks with a unique serial number.
-//
-// A stick that was here may now be plugged in on another host, under the same name. Its local sessions
-// then receive the remaining data from the stick, for 2 s at most, and end with session.CodeMoved. This
-// host stops publishing the stick. It still reserves the name in case the stick comes back, because the
-// data of other hosts may be outdated or false.
-//
-// A stick that has come from another host keeps the name that it had there.
-//
-// If the same serial number is plugged in both here and on another host, there are two sticks, which are
-// called twins.
-func (p *Publisher) UpdateOthers(devices []registry.Status) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	moved, renames := p.inventory.updateOthers(devices)
-	for stick, owner := range moved {
-		for _, d := range p.devices {
-			if d.HasStick(stick) {
-				d.Moved(owner, func() { p.markElsewhere(stick) })
-			}
-		}
-	}
-	if renames {
-		chans.Signal(p.rescan)
-	}
-}
-
-// markElsewhere stops publishing a stick that is now plugged in on another host.
-func (p *Publisher) markElsewhere(stick int) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.inventory.markElsewhere(stick)
-	chans.Signal(p.rescan)
 }
 
 // updateOthers stores the list of the other hosts' devices. moved maps each stick that has gone to

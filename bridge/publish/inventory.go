@@ -436,6 +436,18 @@ func (v *inventory) update(candidates []profile.Candidate, multiports map[regist
 	}
 }
 
+// moveChoices changes the choices for a stick that is recognised by its port, after the stick
+// was moved to another port.
+func (v *inventory) moveChoices(from, to profile.Candidate) {
+	choices := slices.Clone(v.policy.Choices)
+	for i, o := range choices {
+		if o.Match.Matches(from) {
+			choices[i].Match = profile.MatchOf(to, true)
+		}
+	}
+	v.policy.Choices = choices
+}
+
 // dropOldest forgets unplugged sticks until at most maxSticks are left. It drops the sticks that were
 // never opened first. Within each group, it starts with the stick that has been unplugged longest.
 func (v *inventory) dropOldest() {

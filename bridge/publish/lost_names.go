@@ -39,15 +39,6 @@ func earlierDevices(devices []registry.Device) (all []earlierDevice) {
 	return all
 }
 
-// RecoverNames is for a host that has kept its identity, but has lost its saved state. earlier holds the
-// devices that the members remember of it. Each of these sticks gets its name back. A stick that could
-// get another one's name is withheld until the user names it. Call RecoverNames before Run.
-func (p *Publisher) RecoverNames(earlier []registry.Device) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.inventory.markNamesLost(earlier)
-}
-
 // markNamesLost records that the host has lost its saved names. earlier holds the devices that the members remember of it.
 func (v *inventory) markNamesLost(earlier []registry.Device) {
 	v.records.lost = lostNames{Earlier: earlierDevices(earlier), IsUnknown: len(earlier) == 0}

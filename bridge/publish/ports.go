@@ -5,12 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
-	"net"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -21,9 +18,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/mesh/problem"
-	"github.com/serialspan/serialspan/mesh/spelling"
 	"github.com/serialspan/serialspan/registry"
-	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // Ports lists the serial ports of this host, published or not. Those on USB come first. It opens none of them.
@@ -34,6 +29,24 @@ func (p *Publisher) Ports() []client.SerialPort {
 		sortPorts(here)
 	}
 	return here
+}
+
+// UnpluggedPorts lists the unplugged ports that have settings from a publish command, sorted by name. A
+// USB stick among them has no Path, because a different stick may have its tty now.
+func (p *Publisher) UnpluggedPorts() []client.SerialPort {
+	p.mu.Lock()
+	_, away := p.inventory.ports()
+	p.mu.Unlock()
+
+	away = slices.DeleteFunc(away, func(one client.SerialPort) bool { return one.Device == "" || one.Rule == "" })
+	for i := range away {
+		away[i].IsUnplugged = true
+		if away[i].Hardware.VID != "" {
+			away[i].Path = ""
+		}
+	}
+	slices.SortFunc(away, func(a, b client.SerialPort) int { return cmp.Compare(a.Device, b.Device) })
+	return away
 }
 
 // ports returns the ports that are plugged in, and those that are unplugged.
@@ -121,13 +134,6 @@ func inspectPort(one *client.SerialPort, at func(path string) error) {
 	}
 }
 
-func sortPorts(all []client.SerialPort) {
-	slices.SortFunc(all, func(a, b client.SerialPort) int {
-		onUSB := func(p client.SerialPort) int { return min(len(p.Hardware.VID), 1) }
-		return cmp.Or(onUSB(b)-onUSB(a), len(a.Path)-len(b.Path), strings.Compare(a.Path, b.Path))
-	})
-}
-
 // Publish publishes a port with the settings of the choice, whose Match is ignored. port is a path, the
 // name of a tty, the name of a device, or the address of a gateway. Publish returns when the port is
 // published. For a gateway, it also waits for the first attempt to connect.
@@ -136,6 +142,12 @@ func (p *Publisher) Publish(ctx context.Context, port string, choice profile.Cho
 		return client.SerialPort{}, err
 	}
 	return p.decide(ctx, port, command{Choice: choice})
+}
+
+// PublishWithout is like Publish for a port that is already published, but also removes the option that an earlier
+// call has set for a key; see profile.Choice.Without. The choice must have no name.
+func (p *Publisher) PublishWithout(ctx context.Context, port string, choice profile.Choice, key string) (client.SerialPort, error) {
+	return p.decide(ctx, port, command{Choice: choice, cleared: []string{key}})
 }
 
 // Unpublish stops publishing a port until Publish is called for it. It fails if a rule publishes the
@@ -248,49 +260,6 @@ func (p *Publisher) rescanAndWait(ctx context.Context) error {
 		"check `serialspan status` and `serialspan ports`, and try again if needed")
 }
 
-// ports returns the ports that are plugged in, and those that are unplugged.
-func (v *inventory) ports() (here, away []client.SerialPort) {
-	for _, s := range v.sticks {
-		one := client.SerialPort{Candidate: s.Candidate}
-		_, one.By = v.choose(s.forRules())
-		switch {
-		case one.By == "":
-			one.By, one.Why, one.Next = v.whyNot(s.Candidate)
-		case v.withholds(s):
-			one.Why, one.Next = whyWithheld, nextWithheld
-		case v.isUnasked(s):
-			one.Why = whyUnasked
-			one.Next = v.unaskedNote(s).Next
-		case s.isNameLost:
-			one.Why, one.Next = whyNameLost, nextNameLost(s)
-		case s.Name == "":
-			one.Why = "waiting a few seconds in case the stick that owns this name appears"
-		default:
-			one.Device = s.Name
-			v.originsOf(s).fillSettings(&one)
-			one.Access = s.access.shown()
-		}
-		if at := v.choiceOf(s.Candidate); at >= 0 && one.By == client.ByCommand && !v.policy.Choices[at].Unpublished {
-			v.adviseRule(&one, s, v.policy.Choices[at])
-		}
-
-		if s.isPluggedIn() {
-			here = append(here, one)
-		} else {
-			away = append(away, one)
-		}
-	}
-
-	for _, c := range v.notInDev {
-		one := client.SerialPort{Candidate: c}
-		one.Why, one.Next = v.config.Host.WhyUnusable(c)
-		here = append(here, one)
-	}
-
-	sortPorts(here)
-	return here, away
-}
-
 // whyUnusable returns why no agent can use a port, and what to do about it. why is empty if the port is
 // usable.
 func whyUnusable(c profile.Candidate) (why, next string) {
@@ -316,314 +285,4 @@ func consoleAdvice(c profile.Candidate, modelFile string) string {
 		return "remove console=serial0 (or " + option + ") and its baud rate from cmdline.txt on the boot partition, then reboot"
 	}
 	return "remove " + option + " from the kernel command line"
-}
-
-// whyNot returns why a port is not published, and what to do about it. by is SerialPort.By.
-func (v *inventory) whyNot(c profile.Candidate) (by, why, next string) {
-	why, next = v.config.Host.WhyUnusable(c)
-	if why != "" {
-		return "", why, next
-	}
-	next = "serialspan publish " + naming.ShellWord(c.ShortPath())
-	if at := v.choiceOf(c); at >= 0 && v.policy.Choices[at].Unpublished {
-		return client.ByCommand, "it was removed by \"serialspan unpublish\"", next
-	}
-	next += " --name NAME"
-	if v.policy.Publish == profile.PublishListed {
-		return client.ByPublish, "devices.publish is set to listed, and no rule matches it", next
-	}
-	return "", "it cannot be identified from its IDs", next + ", adding --kind zwave or --kind zigbee for a radio stick"
-}
-
-// choiceOf returns the index of the choice for c, or -1 if there is none.
-func (v *inventory) choiceOf(c profile.Candidate) int {
-	return slices.IndexFunc(v.policy.Choices, func(o profile.Choice) bool { return o.Match.Matches(c) })
-}
-
-// decide adds a choice for a port, and returns the port. The argument what has the same meaning as for
-// portNamed. Settings that the new choice leaves out are filled in from the earlier choice for this port,
-// except for the cleared keys.
-// passOnNames later adds the options of the name that the port takes over.
-func (v *inventory) decide(what string, choice profile.Choice, cleared ...string) (profile.Candidate, error) {
-	given := command{choice, cleared}
-	if v.config.OnlyKnown && !given.Unpublished {
-		return profile.Candidate{}, client.Errorf(client.Refused, nextWithheld, "publish %q: %s", what, whyWithheld)
-	}
-	c, err := v.portNamed(what, !given.Unpublished)
-	if err != nil {
-		return c, err
-	}
-	given.Match = profile.MatchOf(c, v.byPort(c))
-	others := slices.DeleteFunc(slices.Clone(v.policy.Choices), func(o profile.Choice) bool { return o.Match.Matches(c) })
-
-	switch {
-	case given.Unpublished:
-		return c, v.unpublish(c, given.Match, others)
-	case len(given.cleared) > 0:
-		err = v.clearOptions(c, given, others)
-	default:
-		err = v.addChoice(c, given.Choice, others)
-	}
-	if err == nil {
-		v.records.addCommand(given)
-	}
-	return c, err
-}
-
-// addChoice carries out a publish command for the port c. others holds the choices for all other ports.
-func (v *inventory) addChoice(c profile.Candidate, choice profile.Choice, others []profile.Choice) (err error) {
-	name, s := choice.Name, v.sticks[v.keyOf(c)]
-	if s != nil {
-		s.inherited = inheritance{}
-	}
-	if decision, ok := v.asAdapterDecision(c, name); ok {
-		return decision.apply(v, choice, others)
-	}
-
-	if old := v.sticks[v.holder(name)]; old != nil && old != s && !old.isPluggedIn() {
-		if err := v.refuseReplacement(old, c); err != nil {
-			return err
-		}
-	}
-
-	choice = choice.Or(v.chosenSettings(c))
-	filled := choice
-	if s == nil || s.Name != name {
-		filled = v.withOptionsOf(v.records.byName[name], c, choice) // an option of the command may need them
-	}
-	if err := v.refuseChoice(c, filled); err != nil {
-		return err
-	}
-
-	if name != "" {
-		if others, err = v.freeName(name, c, others); err != nil {
-			return err
-		}
-	}
-	v.policy.Choices = append(others, choice)
-	return nil
-}
-
-// portNamed returns the port that the user means. The argument what is a path, the name of a tty, or the
-// name of a device. If publish is true, it may also be a tty that discovery does not list.
-func (v *inventory) portNamed(what string, publish bool) (c profile.Candidate, err error) {
-	if profile.IsGateway(what) {
-		return v.gatewayNamed(what, publish)
-	}
-
-	verb := "unpublish"
-	if publish {
-		verb = "publish"
-	}
-
-	path := filepath.Clean(what)
-	if !strings.Contains(what, "/") {
-		path = "/dev/" + what
-	}
-	if runtime.GOOS == "windows" {
-		path, _ = spelling.COMPort(what)
-	}
-
-	for _, s := range v.sticks {
-		if s.isPluggedIn() && (profile.Match{Path: path}).Matches(s.Candidate) {
-			c = s.Candidate
-			break
-		}
-		if s.Name == what && s.isPublished {
-			c = s.Candidate
-		}
-	}
-	if c.Path == "" && !v.config.Host.Exists(path) {
-		c = portWithShortPath(v.pluggedIn, what)
-	}
-	for _, absent := range v.notInDev {
-		if path == absent.Path {
-			c = absent
-		}
-	}
-
-	if c.Path == "" && publish && v.config.Host.Exists(path) {
-		err := v.config.Host.Look(path)
-		if errors.Is(err, port.ErrNotTTY) || errors.Is(err, fs.ErrNotExist) {
-			return c, client.Errorf(client.Invalid, "\"serialspan ports\" lists this host's ports", "publish: %v", err)
-		}
-		return profile.Candidate{Path: path}, nil
-	}
-
-	if _, _, err := net.SplitHostPort(what); c.Path == "" && err == nil && !strings.Contains(what, "/") {
-		return c, client.Errorf(client.NotFound, "for a gateway, put tcp://, rfc2217:// or modbus:// before its address",
-			"%s %q: this host has no such serial port", verb, what)
-	}
-	if c.Path == "" {
-		return c, client.Errorf(client.NotFound, "\"serialspan ports\" lists them", "%s %q: this host has no such serial port", verb, what)
-	}
-	if why, next := v.config.Host.WhyUnusable(c); why != "" {
-		return c, client.Errorf(client.Refused, next, "%s %s: %s", verb, c.Path, why)
-	}
-	return c, nil
-}
-
-// portWithShortPath returns the port whose ShortPath is name, such as a container's device node in
-// /dev/serial/by-id. The result is zero if there is no such port, or more than one.
-func portWithShortPath(ports []profile.Candidate, name string) profile.Candidate {
-	ports = slices.DeleteFunc(slices.Clone(ports), func(c profile.Candidate) bool { return c.ShortPath() != name })
-	if len(ports) != 1 {
-		return profile.Candidate{}
-	}
-	return ports[0]
-}
-
-// unpublish replaces the choices for a port with one that has Unpublished set. others holds the choices
-// for all other ports.
-//
-// If a rule publishes the port, unpublish only removes the port's choices, and fails if there are none.
-// If that stick is unplugged, unpublish forgets it instead of failing. The rule publishes it again if it
-// comes back.
-func (v *inventory) unpublish(c profile.Candidate, match profile.Match, others []profile.Choice) error {
-	previous := v.policy.Choices
-	if at := v.choiceOf(c); at >= 0 && previous[at].Unpublished {
-		return nil // keep the existing choice, or a rule that was added later would publish the port
-	}
-
-	v.policy.Choices = others
-	s := v.sticks[v.keyOf(c)]
-	switch _, by := v.choose(c); {
-	case by == "" && c == profile.Candidate{Path: c.Path}: // a path without hardware: without its choice the port is forgotten
-	case by == "", by == client.ByProfile, by == client.ByPublish:
-		v.policy.Choices = append(others, profile.Choice{Match: match, Unpublished: true})
-	case s != nil && !s.isPluggedIn():
-		v.records.release(s.Name)
-		delete(v.sticks, v.keyOf(c))
-	case len(previous) == len(others):
-		err := client.Errorf(client.Refused, "remove that rule", "unpublish %s: %s publishes it", c.Path, by)
-		err.Key = by
-		return err
-	}
-
-	if s != nil {
-		v.records.unpublish(s)
-	}
-	return nil
-}
-
-// freeName makes a name available for the port c. It fails if a plugged-in stick has the name. If an
-// unplugged stick has it, that stick is forgotten, and its choices are removed from the returned list.
-// c loses its old name, so that the next call of inventory.wanted gives it the new one.
-func (v *inventory) freeName(name string, c profile.Candidate, choices []profile.Choice) ([]profile.Choice, error) {
-	me, holder := v.keyOf(c), v.holder(name)
-	if old := v.sticks[holder]; old != nil && holder != me {
-		if old.isPluggedIn() && profile.IsGateway(old.Path) {
-			next := "choose a different name, or to pass on its settings, " + nextFreeGatewayName(name)
-			return nil, client.Errorf(client.Exists, next, "publish %s as %q: %s already has this name", c.Path, name, old.Path)
-		}
-		if old.isPluggedIn() {
-			const next = "choose a different name, or first unplug that device (the name keeps its options and restrictions) " +
-				"or rename it (the name keeps only its age limits and restrictions)"
-			return nil, client.Errorf(client.Exists, next, "publish %s as %q: %s already has this name", c.Path, name, old.Path)
-		}
-		v.config.Logger.Info("device name moved to a different stick on request", "device", name, "path", c.Path)
-		choices = slices.DeleteFunc(choices, func(o profile.Choice) bool { return o.Match.Matches(old.Candidate) })
-		if old.access.rule >= 0 { // recordRestricted may have skipped the rule of an unplugged stick
-			v.restrictions.add(old.access.rule, old.Candidate)
-		}
-		if r := v.records.byName[name]; r != nil {
-			r.IsUsed = true
-			r.restrictions = v.restrictions.of(old.Candidate)
-		}
-		v.recordReplacement(old, c)
-		delete(v.sticks, holder)
-	}
-
-	v.records.release(name)
-	if s := v.sticks[me]; s != nil {
-		v.records.release(s.Name)
-		s.Replaced = ""
-		if s.Name != name {
-			v.recordRename(s)
-			s.Base = ""
-			s.Name = ""
-		}
-	}
-	return choices, nil
-}
-
-// nextFreeGatewayName says how to remove a gateway without discarding the options of its name.
-func nextFreeGatewayName(name string) string {
-	return "first run `serialspan publish " + naming.ShellWord(name) + " --name OTHER` and `serialspan unpublish OTHER`"
-}
-
-// moveChoices changes the choices for a stick that is recognised by its port, after the stick
-// was moved to another port.
-func (v *inventory) moveChoices(from, to profile.Candidate) {
-	choices := slices.Clone(v.policy.Choices)
-	for i, o := range choices {
-		if o.Match.Matches(from) {
-			choices[i].Match = profile.MatchOf(to, true)
-		}
-	}
-	v.policy.Choices = choices
-}
-
-// gatewayNamed returns the port for a gateway address that the user has entered.
-func (v *inventory) gatewayNamed(what string, publish bool) (profile.Candidate, error) {
-	g, err := profile.ParseGateway(what)
-	if err != nil {
-		return profile.Candidate{}, client.Errorf(client.Invalid, "", "%v", err)
-	}
-
-	c := profile.Candidate{Path: g.String()}
-	known := v.sticks[key(c)]
-	isListed := known != nil && (known.isPluggedIn() || known.isPublished)
-	if !publish && !isListed {
-		return c, client.Errorf(client.NotFound, "\"serialspan ports\" lists the published gateways",
-			"unpublish %s: this host does not publish that gateway", c.Path)
-	}
-
-	for _, s := range v.sticks {
-		other, err := profile.ParseGateway(s.Path)
-		hasOtherScheme := err == nil && other != g && other.Address == g.Address
-		isInService := s.isPluggedIn() && s.isPublished
-		if publish && hasOtherScheme && isInService {
-			next := "to change its scheme, first run: serialspan unpublish " + naming.ShellWord(s.Path)
-			if v.optionsOf(s) != (profile.Choice{}) && v.ruleOf(s) < 0 {
-				next = "to change its scheme and keep the options of its name, " + nextFreeGatewayName(s.Name)
-			}
-			return c, client.Errorf(client.Exists, next, "publish %s: this gateway is already published as %s", c.Path, s.Path)
-		}
-	}
-	return c, nil
-}
-
-// checkChoice returns the first conflict that a choice adds to the rule for the port c, or zero if there
-// is none. The problem's Object is the configuration key.
-func (v *inventory) checkChoice(c profile.Candidate, choice profile.Choice) problem.Problem {
-	var rule profile.Rule
-	if at := v.ruleFor(c); at >= 0 {
-		rule = v.policy.Rules[at]
-	}
-	rule.Match.Path = c.Path
-	ofRule := rule.Problems(v.config.NodeName)
-	for _, p := range choice.Over(rule).Problems(v.config.NodeName) {
-		isNew := !slices.ContainsFunc(ofRule, func(old problem.Problem) bool { return old.Object == p.Object })
-		if isNew && p.Code == problem.RuleContradicted {
-			return p
-		}
-	}
-	return choice.Over(profile.Rule{}).ProfileProblem(v.policy.Profiles)
-}
-
-// refuseChoice returns the problem of checkChoice as an error that names the flag, or the key of the rule.
-func (v *inventory) refuseChoice(c profile.Candidate, choice profile.Choice) error {
-	p := v.checkChoice(c, choice)
-	if p.IsZero() {
-		return nil
-	}
-	code, where := client.Invalid, "--"+strings.ReplaceAll(p.Object, "_", "-")
-	if valuesOf(choice.Over(profile.Rule{}))[p.Object] == "" {
-		where = ruleKey(v.ruleFor(c)) + "." + p.Object
-	}
-	if p.Object == "line" { // the settings are valid, but the gateway cannot apply them
-		code = client.Unsupported
-	}
-	return client.Errorf(code, p.Next, "publish %s: %s: %s", c.Path, where, p.Cause)
 }

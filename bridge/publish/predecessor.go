@@ -1,15 +1,11 @@
 package publish
 
 import (
-	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/profile"
-	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
-	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // predecessorsOf returns the sticks from which a rule has passed the name to s, and which are now plugged
@@ -55,39 +51,6 @@ func (v *inventory) predecessorsByName() map[string]registry.Predecessor {
 		all[s.Name] = p
 	}
 	return all
-}
-
-// predecessorProblemsLocked lists the devices that have a predecessor. The caller holds mu.
-func (p *Publisher) predecessorProblemsLocked() (all []problem.Problem) {
-	predecessors := p.inventory.predecessorsByName()
-	for _, name := range slices.Sorted(maps.Keys(predecessors)) {
-		if d := p.devices[name]; d != nil {
-			seen := d.View()
-			seen.Predecessor = predecessors[name]
-			all = append(all, PredecessorProblem(seen))
-		}
-	}
-	return all
-}
-
-// PredecessorProblem returns the problem of a device whose Predecessor is set. Its advice applies to the
-// device's owner.
-func PredecessorProblem(d registry.Device) problem.Problem {
-	old, now := naming.Printable(d.Predecessor.Serial), naming.Printable(d.Hardware.Serial)
-
-	moveBack := fmt.Sprintf("run `serialspan publish %s --name %s`", naming.ShellWord(d.Predecessor.Port), naming.ShellWord(d.Name))
-	if d.Predecessor.Port == "" {
-		match := profile.Match{Serial: d.Predecessor.Serial, Interface: d.Hardware.Interface}
-		moveBack = "put its rule first, with match: " + match.YAML()
-	}
-
-	return problem.Problem{
-		Code:   problem.DeviceReplaced,
-		Object: "device " + d.Name,
-		Cause:  fmt.Sprintf("its rule moved the name from adapter %s to %s, but both are plugged in, so programs may reach the wrong equipment", old, now),
-		Next: fmt.Sprintf("to give the name back to %s, %s, or to keep %s, run `serialspan publish %s --name %[4]s`",
-			old, moveBack, now, naming.ShellWord(d.Name)),
-	}
 }
 
 // adapterDecision is a publish command that says which of two adapters has a name: the one that a rule

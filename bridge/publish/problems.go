@@ -4,12 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -89,86 +86,8 @@ func (p *Publisher) Diagnose() []problem.Problem {
 	return append(all, p.silentProblemsLocked()...)
 }
 
-// problems lists the problems of rules, choices and ports.
-func (v *inventory) problems() []problem.Problem {
-	return slices.Concat(v.accessProblems(), v.choiceProblems(), v.unnamed, v.lostNameProblems(), v.notInDevProblems(), v.consoleProblems())
-}
-
-// notInDevProblems lists the ports that a rule or a command publishes, but that are missing from /dev. A
-// matching profile alone is not reported, because a container sees all sticks of its host in sysfs.
-func (v *inventory) notInDevProblems() (all []problem.Problem) {
-	for _, missing := range v.notInDev {
-		c := missing
-		c.Skip = ""
-		if w, by := v.choose(c); isByRuleOrCommand(by) && w.Rule.Match.Path == "" {
-			why, next := v.config.Host.WhyUnusable(missing)
-			all = append(all, problem.Problem{
-				Code:   problem.PortNotInDev,
-				Object: "port " + filepath.Base(c.Path),
-				Cause:  "not published: " + why,
-				Next:   next,
-			})
-		}
-	}
-	return all
-}
-
 // DetailConsole is the registry.Device.Detail of a device whose port is the kernel's console.
 const DetailConsole = "skipped: " + string(port.SkipConsole)
-
-// consoleProblems lists the devices whose port is the kernel's console.
-func (v *inventory) consoleProblems() (all []problem.Problem) {
-	for _, s := range v.sticks {
-		if s.Name == "" || !s.isPublished || s.Skip != string(port.SkipConsole) {
-			continue
-		}
-		why, next := v.config.Host.WhyUnusable(s.Candidate)
-		p := problem.Problem{
-			Code:   problem.DeviceUnusable,
-			Object: "device " + s.Name,
-			Cause:  fmt.Sprintf("%s is not opened, because %s", s.Path, why),
-			Next:   next,
-		}
-		all = append(all, p.About(problem.OfDevice(s.Name)))
-	}
-	slices.SortFunc(all, func(a, b problem.Problem) int { return cmp.Compare(a.Object, b.Object) })
-	return all
-}
-
-// isByRuleOrCommand reports whether by, as in client.SerialPort.By, is a rule or a command.
-func isByRuleOrCommand(by string) bool {
-	return by != "" && by != client.ByProfile && by != client.ByPublish
-}
-
-// whyAway returns the problem of an unavailable device. It returns zero if the device is probably not
-// needed: a stick that was never used, or one of many on a test bench with "publish: all".
-func (v *inventory) whyAway(name, detail string, lasts time.Duration) problem.Problem {
-	for _, s := range v.sticks {
-		if s.Name != name || (s.isPluggedIn() && profile.IsGateway(s.Path)) { // gatewayProblemsLocked reports gateways
-			continue
-		}
-		if s.isPluggedIn() {
-			return problem.Problem{
-				Code:   problem.DeviceUnusable,
-				Object: "device " + name,
-				Cause:  fmt.Sprintf("plugged in, but not usable for %v: %s", lasts, strings.TrimSuffix(detail, registry.DetailHeld)),
-				Next:   "unplug it, plug it back in and check the kernel log",
-			}
-		}
-		c := s.Candidate
-		c.Path = s.RulePath
-		if _, by := v.choose(c); isByRuleOrCommand(by) || (by == client.ByProfile && s.Opened) {
-			return problem.Problem{
-				Code:   problem.DeviceUnplugged,
-				Object: "device " + name,
-				Cause:  fmt.Sprintf("unplugged for %v", lasts),
-				Next: fmt.Sprintf("plug it in, or give its name and settings to a new stick (serialspan publish PORT --name %s), "+
-					"or if it is gone for good: serialspan unpublish %[1]s", naming.ShellWord(name)),
-			}
-		}
-	}
-	return problem.Problem{}
-}
 
 // SilenceAdvice returns the next step for a silent device. name is the device's name as a command on
 // this host needs it. The advice includes the reset recipe only for a radio, because the recipes of a
@@ -208,4 +127,37 @@ func (p *Publisher) silentProblemsLocked() (all []problem.Problem) {
 		}
 	}
 	return all
+}
+
+// predecessorProblemsLocked lists the devices that have a predecessor. The caller holds mu.
+func (p *Publisher) predecessorProblemsLocked() (all []problem.Problem) {
+	predecessors := p.inventory.predecessorsByName()
+	for _, name := range slices.Sorted(maps.Keys(predecessors)) {
+		if d := p.devices[name]; d != nil {
+			seen := d.View()
+			seen.Predecessor = predecessors[name]
+			all = append(all, PredecessorProblem(seen))
+		}
+	}
+	return all
+}
+
+// PredecessorProblem returns the problem of a device whose Predecessor is set. Its advice applies to the
+// device's owner.
+func PredecessorProblem(d registry.Device) problem.Problem {
+	old, now := naming.Printable(d.Predecessor.Serial), naming.Printable(d.Hardware.Serial)
+
+	moveBack := fmt.Sprintf("run `serialspan publish %s --name %s`", naming.ShellWord(d.Predecessor.Port), naming.ShellWord(d.Name))
+	if d.Predecessor.Port == "" {
+		match := profile.Match{Serial: d.Predecessor.Serial, Interface: d.Hardware.Interface}
+		moveBack = "put its rule first, with match: " + match.YAML()
+	}
+
+	return problem.Problem{
+		Code:   problem.DeviceReplaced,
+		Object: "device " + d.Name,
+		Cause:  fmt.Sprintf("its rule moved the name from adapter %s to %s, but both are plugged in, so programs may reach the wrong equipment", old, now),
+		Next: fmt.Sprintf("to give the name back to %s, %s, or to keep %s, run `serialspan publish %s --name %[4]s`",
+			old, moveBack, now, naming.ShellWord(d.Name)),
+	}
 }

@@ -2,8 +2,6 @@ package publish
 
 import (
 	"cmp"
-	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -228,22 +226,6 @@ func builtInRadioKind(p profile.Profile) string {
 		return p.Kind
 	}
 	return ""
-}
-
-// AcceptProtection makes the current settings of one of this host's devices the expected ones, which ends
-// its problem.DeviceWeakened. It returns after Config.OnNameRecords, or immediately if there is no such problem.
-func (p *Publisher) AcceptProtection(ctx context.Context, name string) error {
-	p.mu.Lock()
-	wasWeakened := p.inventory.acceptProtection(name)
-	p.mu.Unlock()
-
-	if !wasWeakened {
-		return nil
-	}
-	if err := p.rescanAndWait(ctx); err != nil {
-		return fmt.Errorf("the settings of %s were accepted, but a restart could undo that until it is saved: %w", name, err)
-	}
-	return nil
 }
 
 // acceptProtection makes the current settings of a name the expected ones, if they are weaker. It reports whether they were.

@@ -1,37 +1,10 @@
 package publish
 
 import (
-	"context"
 	"slices"
 
 	"github.com/serialspan/serialspan/registry"
 )
-
-// UseProvisionalNames replaces RecoverNames on a host that cannot ask any member yet. The sticks are named as if
-// no member remembered them, and NameRecords.Lost.IsProvisional is set until CorrectNames. Call it before Run.
-func (p *Publisher) UseProvisionalNames() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.inventory.useProvisionalNames()
-}
-
-// CorrectNames is like RecoverNames, for a running Publisher with provisional names. A stick that is renamed loses
-// its sessions. Names from a command, or from a rule for one particular stick, stay. CorrectNames returns when the
-// result has been passed to Config.OnDevices, when the ports cannot be listed, or when ctx is done.
-func (p *Publisher) CorrectNames(ctx context.Context, earlier []registry.Device) {
-	p.mu.Lock()
-	p.inventory.correctNames(earlier)
-	p.mu.Unlock()
-
-	for p.rescanAndWait(ctx) != nil && ctx.Err() == nil {
-		p.mu.Lock()
-		listErr := p.listErr
-		p.mu.Unlock()
-		if listErr != nil {
-			return
-		}
-	}
-}
 
 // useProvisionalNames is like markNamesLost, for a host that cannot ask any member yet.
 func (v *inventory) useProvisionalNames() {

@@ -1,8 +1,6 @@
 package publish
 
 import (
-	"cmp"
-	"slices"
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
@@ -45,22 +43,4 @@ func (v *inventory) sharesRule(s *stick) bool {
 		}
 	}
 	return false
-}
-
-// UnpluggedPorts lists the unplugged ports that have settings from a publish command, sorted by name. A
-// USB stick among them has no Path, because a different stick may have its tty now.
-func (p *Publisher) UnpluggedPorts() []client.SerialPort {
-	p.mu.Lock()
-	_, away := p.inventory.ports()
-	p.mu.Unlock()
-
-	away = slices.DeleteFunc(away, func(one client.SerialPort) bool { return one.Device == "" || one.Rule == "" })
-	for i := range away {
-		away[i].IsUnplugged = true
-		if away[i].Hardware.VID != "" {
-			away[i].Path = ""
-		}
-	}
-	slices.SortFunc(away, func(a, b client.SerialPort) int { return cmp.Compare(a.Device, b.Device) })
-	return away
 }

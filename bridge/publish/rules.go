@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/line"
@@ -74,6 +73,29 @@ func (v *inventory) ruleFor(c profile.Candidate) int {
 	return slices.IndexFunc(v.policy.Rules, func(r profile.Rule) bool { return mayMatch(r.Match, c) })
 }
 
+// choiceOf returns the index of the choice for c, or -1 if there is none.
+func (v *inventory) choiceOf(c profile.Candidate) int {
+	return slices.IndexFunc(v.policy.Choices, func(o profile.Choice) bool { return o.Match.Matches(c) })
+}
+
+// checkChoice returns the first conflict that a choice adds to the rule for the port c, or zero if there
+// is none. The problem's Object is the configuration key.
+func (v *inventory) checkChoice(c profile.Candidate, choice profile.Choice) problem.Problem {
+	var rule profile.Rule
+	if at := v.ruleFor(c); at >= 0 {
+		rule = v.policy.Rules[at]
+	}
+	rule.Match.Path = c.Path
+	ofRule := rule.Problems(v.config.NodeName)
+	for _, p := range choice.Over(rule).Problems(v.config.NodeName) {
+		isNew := !slices.ContainsFunc(ofRule, func(old problem.Problem) bool { return old.Object == p.Object })
+		if isNew && p.Code == problem.RuleContradicted {
+			return p
+		}
+	}
+	return choice.Over(profile.Rule{}).ProfileProblem(v.policy.Profiles)
+}
+
 // ruleKey returns the key of a rule in the configuration.
 func ruleKey(rule int) string { return fmt.Sprintf("devices.rules[%d]", rule) }
 
@@ -127,14 +149,6 @@ const (
 	whyWithheld  = "this host's disk comes from another board, so this may be a different stick"
 	nextWithheld = "if the disk was moved here: serialspan accept --board"
 )
-
-// AcceptAll ends Config.OnlyKnown.
-func (p *Publisher) AcceptAll() {
-	p.mu.Lock()
-	p.inventory.acceptAll()
-	p.mu.Unlock()
-	chans.Signal(p.rescan)
-}
 
 // acceptAll ends Config.OnlyKnown.
 func (v *inventory) acceptAll() { v.config.OnlyKnown = false }

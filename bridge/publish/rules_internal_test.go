@@ -1,10 +1,7 @@
 package publish
 
 import (
-	"os"
-	"path/filepath"
 	"reflect"
-	"strings"
 	"testing"
 	"time"
 
@@ -23,18 +20,6 @@ func TestRadioKindKeepsWiring(t *testing.T) {
 	for kind, want := range map[string]profile.Profile{"thread": thread, "zigbee": detected, "": detected} {
 		if have, _ := v.profileFor(profile.Rule{Kind: kind}, adapter("", "1-1")); !reflect.DeepEqual(have, want) {
 			t.Errorf("profile for kind %q = %+v, want %+v", kind, have, want)
-		}
-	}
-}
-
-func TestConsoleAdvice(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "model")
-	for model, want := range map[string]string{"Raspberry Pi 4 Model B\x00": "remove console=serial0 ", "ODROID-N2\x00": "remove console=ttyS0 "} {
-		if err := os.WriteFile(file, []byte(model), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		if have := consoleAdvice(profile.Candidate{Path: "/dev/ttyS0"}, file); !strings.HasPrefix(have, want) {
-			t.Errorf("advice on %q = %q, want the prefix %q", model, have, want)
 		}
 	}
 }
