@@ -9,6 +9,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/standstill"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/inventory"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -165,10 +166,10 @@ func (c Config) withDefaults(system *discovery) Config {
 }
 
 // forInventory returns the part of c that the inventory needs. c must have its defaults.
-func (c Config) forInventory() inventoryConfig {
-	return inventoryConfig{
+func (c Config) forInventory() inventory.Config {
+	return inventory.Config{
 		Policy: c.Policy,
-		Host:   hostReader{Exists: c.Ports.Exists, Look: c.Ports.Look, WhyUnusable: whyUnusable},
+		Host:   inventory.Host{Exists: c.Ports.Exists, Look: c.Ports.Look, WhyUnusable: whyUnusable},
 
 		NodeName: c.NodeName, Hold: c.Hold, OnlyKnown: c.OnlyKnown, OnlyAsked: c.OnlyAsked, Logger: c.Logger,
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/inventory"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -39,7 +40,7 @@ func (d *discovery) list() ([]profile.Candidate, error) {
 		if !found[i].IsRenamed {
 			continue
 		}
-		if path := d.identifyingPath(c, policy); path != "" && key(c) != key(profile.Candidate{Path: path}) {
+		if path := d.identifyingPath(c, policy); path != "" && inventory.Key(c) != inventory.Key(profile.Candidate{Path: path}) {
 			candidates[i] = profile.Candidate{Path: path}
 		}
 	}
@@ -58,7 +59,7 @@ func (d *discovery) identifyingPath(c profile.Candidate, policy profile.Policy) 
 			return choice.Match.Path
 		}
 	}
-	isStoredByHardware := func(n Named) bool { return n.Path == c.Path && key(n.Candidate) == key(c) }
+	isStoredByHardware := func(n Named) bool { return n.Path == c.Path && inventory.Key(n.Candidate) == inventory.Key(c) }
 	if slices.ContainsFunc(d.stored, isStoredByHardware) {
 		return ""
 	}

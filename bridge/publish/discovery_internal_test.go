@@ -16,6 +16,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/inventory"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -100,7 +101,7 @@ func (h *fakeHost) has(want ...string) {
 	h.t.Helper()
 	found, err := h.p.config.Ports.Discover()
 	h.must(err)
-	wanted, _ := h.p.inventory.wanted(h.p.policy, listing{Ports: found})
+	wanted, _ := h.p.inventory.Wanted(h.p.policy, inventory.Listing{Ports: found})
 
 	var have []string
 	for name, w := range wanted {
@@ -120,7 +121,7 @@ func (h *fakeHost) has(want ...string) {
 		h.t.Errorf("devices %q, want %q", have, want)
 	}
 
-	h.config.Names = h.p.inventory.saved().Names
+	h.config.Names = h.p.inventory.Saved().Names
 }
 
 // newContainer returns a host with an empty /dev. Its sysfs lists a Zigbee stick as ttyUSB0 and a Z-Wave stick as
@@ -145,7 +146,7 @@ func TestRenamedNode(t *testing.T) {
 
 			h.has("node-zigbee " + name + " 10c4@1-1 460800")
 			for _, what := range []string{path, filepath.Base(path)} {
-				if c, err := h.p.inventory.portNamed(what, true); err != nil || c.Hardware.VID != zigbeeVID {
+				if c, err := h.p.inventory.PortNamed(what, true); err != nil || c.Hardware.VID != zigbeeVID {
 					t.Errorf("portNamed(%s) = %+v, %v, want the Zigbee stick", what, c, err)
 				}
 			}
@@ -183,7 +184,7 @@ func TestPortStoredByPathStays(t *testing.T) {
 	h.config.Policy.Choices = []profile.Choice{{Match: byPath.Match, Name: "radio"}}
 	h.start()
 	h.has(unchanged)
-	_, err := h.p.inventory.decide("radio", profile.Choice{Unpublished: true})
+	_, err := h.p.inventory.Decide("radio", profile.Choice{Unpublished: true})
 	h.must(err)
 	h.has() // the stick must not be republished through its profile
 
@@ -209,7 +210,7 @@ func TestRenamedUARTStaysTheSameWhenPublished(t *testing.T) {
 	path := h.node("hat", 0)
 	h.start()
 	h.has()
-	c, err := h.p.inventory.decide(path, profile.Choice{Name: "radio"})
+	c, err := h.p.inventory.Decide(path, profile.Choice{Name: "radio"})
 	h.must(err)
 	h.has("radio hat @ 0")
 	if one := portOf(h.p.Ports(), c); one.Device != "radio" {

@@ -53,7 +53,7 @@ func (p *Publisher) RedialGateways() {
 // response to the command can then say whether the gateway works.
 func (p *Publisher) awaitDial(ctx context.Context, c profile.Candidate) {
 	p.mu.Lock()
-	name := p.inventory.nameOf(c)
+	name := p.inventory.NameOf(c)
 	p.mu.Unlock()
 	if d := p.device(name); d != nil && d.IsGateway() {
 		_ = d.AwaitDial(ctx) // inspect reports the cause

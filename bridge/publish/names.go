@@ -24,7 +24,7 @@ import (
 func (p *Publisher) UpdateOthers(devices []registry.Status) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	moved, renames := p.inventory.updateOthers(devices)
+	moved, renames := p.inventory.UpdateOthers(devices)
 	for stick, owner := range moved {
 		for _, d := range p.devices {
 			if d.HasStick(stick) {
@@ -41,7 +41,7 @@ func (p *Publisher) UpdateOthers(devices []registry.Status) {
 func (p *Publisher) markElsewhere(stick int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.inventory.markElsewhere(stick)
+	p.inventory.MarkElsewhere(stick)
 	chans.Signal(p.rescan)
 }
 
@@ -51,7 +51,7 @@ func (p *Publisher) markElsewhere(stick int) {
 func (p *Publisher) RecoverNames(earlier []registry.Device) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.inventory.markNamesLost(earlier)
+	p.inventory.MarkNamesLost(earlier)
 }
 
 // UseProvisionalNames replaces RecoverNames on a host that cannot ask any member yet. The sticks are named as if
@@ -59,7 +59,7 @@ func (p *Publisher) RecoverNames(earlier []registry.Device) {
 func (p *Publisher) UseProvisionalNames() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.inventory.useProvisionalNames()
+	p.inventory.UseProvisionalNames()
 }
 
 // CorrectNames is like RecoverNames, for a running Publisher with provisional names. A stick that is renamed loses
@@ -67,7 +67,7 @@ func (p *Publisher) UseProvisionalNames() {
 // result has been passed to Config.OnDevices, when the ports cannot be listed, or when ctx is done.
 func (p *Publisher) CorrectNames(ctx context.Context, earlier []registry.Device) {
 	p.mu.Lock()
-	p.inventory.correctNames(earlier)
+	p.inventory.CorrectNames(earlier)
 	p.mu.Unlock()
 
 	for p.rescanAndWait(ctx) != nil && ctx.Err() == nil {
@@ -83,7 +83,7 @@ func (p *Publisher) CorrectNames(ctx context.Context, earlier []registry.Device)
 // AcceptAll ends Config.OnlyKnown.
 func (p *Publisher) AcceptAll() {
 	p.mu.Lock()
-	p.inventory.acceptAll()
+	p.inventory.AcceptAll()
 	p.mu.Unlock()
 	chans.Signal(p.rescan)
 }
@@ -92,7 +92,7 @@ func (p *Publisher) AcceptAll() {
 // its problem.DeviceWeakened. It returns after Config.OnNameRecords, or immediately if there is no such problem.
 func (p *Publisher) AcceptProtection(ctx context.Context, name string) error {
 	p.mu.Lock()
-	wasWeakened := p.inventory.acceptProtection(name)
+	wasWeakened := p.inventory.AcceptProtection(name)
 	p.mu.Unlock()
 
 	if !wasWeakened {

@@ -17,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/inventory"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
 )
@@ -26,7 +27,7 @@ func (p *Publisher) Ports() []client.SerialPort {
 	here, _ := p.ports()
 	if p.system != nil {
 		here = append(here, p.system.withoutTTY()...)
-		sortPorts(here)
+		inventory.SortPorts(here)
 	}
 	return here
 }
@@ -35,7 +36,7 @@ func (p *Publisher) Ports() []client.SerialPort {
 // USB stick among them has no Path, because a different stick may have its tty now.
 func (p *Publisher) UnpluggedPorts() []client.SerialPort {
 	p.mu.Lock()
-	_, away := p.inventory.ports()
+	_, away := p.inventory.Ports()
 	p.mu.Unlock()
 
 	away = slices.DeleteFunc(away, func(one client.SerialPort) bool { return one.Device == "" || one.Rule == "" })
@@ -52,7 +53,7 @@ func (p *Publisher) UnpluggedPorts() []client.SerialPort {
 // ports returns the ports that are plugged in, and those that are unplugged.
 func (p *Publisher) ports() (here, away []client.SerialPort) {
 	p.mu.Lock()
-	here, away = p.inventory.ports()
+	here, away = p.inventory.Ports()
 	devices := maps.Clone(p.devices)
 	p.mu.Unlock()
 	for _, all := range [][]client.SerialPort{here, away} {
@@ -114,7 +115,7 @@ func LocalPortsWith(config Config) ([]client.SerialPort, error) {
 		}
 		all = append(all, one)
 	}
-	sortPorts(all)
+	inventory.SortPorts(all)
 	return all, err
 }
 
@@ -141,30 +142,30 @@ func (p *Publisher) Publish(ctx context.Context, port string, choice profile.Cho
 	if err := p.refuseLoop(ctx, port); err != nil {
 		return client.SerialPort{}, err
 	}
-	return p.decide(ctx, port, command{Choice: choice})
+	return p.decide(ctx, port, inventory.Command{Choice: choice})
 }
 
 // PublishWithout is like Publish for a port that is already published, but also removes the option that an earlier
 // call has set for a key; see profile.Choice.Without. The choice must have no name.
 func (p *Publisher) PublishWithout(ctx context.Context, port string, choice profile.Choice, key string) (client.SerialPort, error) {
-	return p.decide(ctx, port, command{Choice: choice, cleared: []string{key}})
+	return p.decide(ctx, port, inventory.Command{Choice: choice, Cleared: []string{key}})
 }
 
 // Unpublish stops publishing a port until Publish is called for it. It fails if a rule publishes the
 // port. The user then has to change the rule.
 func (p *Publisher) Unpublish(ctx context.Context, port string) (client.SerialPort, error) {
-	return p.decide(ctx, port, command{Choice: profile.Choice{Unpublished: true}})
+	return p.decide(ctx, port, inventory.Command{Choice: profile.Choice{Unpublished: true}})
 }
 
-func (p *Publisher) decide(ctx context.Context, port string, given command) (client.SerialPort, error) {
+func (p *Publisher) decide(ctx context.Context, port string, given inventory.Command) (client.SerialPort, error) {
 	if err := p.rescanAndWait(ctx); err != nil { // the port may just have been plugged in
 		return client.SerialPort{}, fmt.Errorf("look for port %s: nothing was changed: %w", port, err)
 	}
 
 	p.mu.Lock()
-	before := slices.Concat(p.inventory.ports())
-	earlierChoices := p.inventory.choices()
-	c, err := p.inventory.decide(port, given.Choice, given.cleared...)
+	before := slices.Concat(p.inventory.Ports())
+	earlierChoices := p.inventory.Choices()
+	c, err := p.inventory.Decide(port, given.Choice, given.Cleared...)
 	var sessions []device.SessionStatus
 	if d := p.devices[portOf(before, c).Device]; d != nil {
 		sessions = d.Sessions()
@@ -182,7 +183,7 @@ func (p *Publisher) decide(ctx context.Context, port string, given command) (cli
 
 	now := portOf(slices.Concat(p.ports()), c)
 	now.Changes = p.changes(before, now, sessions)
-	now.Changes.ClearedValue = given.clearedValue(earlierChoices, c)
+	now.Changes.ClearedValue = given.ClearedValue(earlierChoices, c)
 	return now, nil
 }
 
@@ -217,9 +218,9 @@ func (p *Publisher) changes(before []client.SerialPort, now client.SerialPort, s
 	}
 
 	p.mu.Lock()
-	isStored := p.histories.has(was.Device) // a rule may keep the file
+	isStored := p.histories.Has(was.Device) // a rule may keep the file
 	if was.Device != now.Device {
-		changes.InheritedValues = p.inventory.inheritedValues(now.Device)
+		changes.InheritedValues = p.inventory.InheritedValues(now.Device)
 		changes.Inherited = changes.InheritedValues != "" && !changes.Replaced && changes.OtherRenamed == ""
 	}
 	p.mu.Unlock()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/inventory"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
@@ -58,9 +59,9 @@ func (p *Publisher) Diagnose() []problem.Problem {
 		})
 	}
 	all = append(all, p.modbusProblems()...)
-	all = append(all, p.inventory.problems()...)
+	all = append(all, p.inventory.Problems()...)
 	all = append(all, p.predecessorProblemsLocked()...)
-	all = append(all, p.inventory.weakenedProblems()...)
+	all = append(all, p.inventory.WeakenedProblems()...)
 	all = append(all, p.gatewayProblemsLocked()...)
 
 	for _, name := range slices.Sorted(maps.Keys(p.devices)) {
@@ -76,7 +77,7 @@ func (p *Publisher) Diagnose() []problem.Problem {
 	for _, name := range slices.Sorted(maps.Keys(p.absent)) {
 		a := p.absent[name]
 		if lasts := time.Since(a.since); lasts >= awayLimit {
-			if away := p.inventory.whyAway(name, a.detail, lasts.Round(time.Second)); !away.IsZero() {
+			if away := p.inventory.WhyAway(name, a.detail, lasts.Round(time.Second)); !away.IsZero() {
 				away.Since = a.since
 				all = append(all, away.About(problem.OfDevice(name)))
 			}
@@ -94,7 +95,7 @@ const DetailConsole = "skipped: " + string(port.SkipConsole)
 // generic adapter fit only some of the devices behind it.
 func SilenceAdvice(d registry.Device, name string) string {
 	const check = "check its power, cable and line settings, or try"
-	if slices.Contains(radioKinds, d.Kind) && slices.Contains(d.Capabilities, session.CapabilityReset+"run") {
+	if slices.Contains(inventory.RadioKinds, d.Kind) && slices.Contains(d.Capabilities, session.CapabilityReset+"run") {
 		return check + " `serialspan signal " + naming.ShellWord(name) + " reset=run`, and if it stays silent: serialspan replug " + naming.ShellWord(name)
 	}
 	return check + ": serialspan replug " + naming.ShellWord(name)
@@ -131,7 +132,7 @@ func (p *Publisher) silentProblemsLocked() (all []problem.Problem) {
 
 // predecessorProblemsLocked lists the devices that have a predecessor. The caller holds mu.
 func (p *Publisher) predecessorProblemsLocked() (all []problem.Problem) {
-	predecessors := p.inventory.predecessorsByName()
+	predecessors := p.inventory.PredecessorsByName()
 	for _, name := range slices.Sorted(maps.Keys(predecessors)) {
 		if d := p.devices[name]; d != nil {
 			seen := d.View()
@@ -161,3 +162,12 @@ func PredecessorProblem(d registry.Device) problem.Problem {
 			old, moveBack, now, naming.ShellWord(d.Name)),
 	}
 }
+
+// RestoreAdvice says which command on a device's host restores what now lacks of was. It returns "" if no
+// command can, as for allow. It never advises one model's line settings for another.
+func RestoreAdvice(name string, was, now registry.Protection) string {
+	return inventory.RestoreAdvice(name, was, now)
+}
+
+// LossText describes the losses of a problem.DeviceWeakened.
+func LossText(losses []registry.Loss) string { return inventory.LossText(losses) }

@@ -16,29 +16,30 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/inventory"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
 )
 
-// Publisher publishes this host's devices. The package comment says how it chooses and names them. All
+// Publisher publishes this host's devices. Package internal/inventory chooses and names them. All
 // methods are safe for concurrent use.
 type Publisher struct {
 	config       Config
 	log          *slog.Logger
-	deviceConfig device.Config // the configuration of all devices; mu guards its CrashedAt
-	viewsChanged chan struct{} // signals that the devices' Views may have changed
-	rescan       chan struct{} // signals that rules or hardware may have changed
-	saved        savedState    // the last values passed to OnNames, OnChoices and so on; only Run uses it
+	deviceConfig device.Config   // the configuration of all devices; mu guards its CrashedAt
+	viewsChanged chan struct{}   // signals that the devices' Views may have changed
+	rescan       chan struct{}   // signals that rules or hardware may have changed
+	saved        inventory.State // the last values passed to OnNames, OnChoices and so on; only Run uses it
 
 	system       *discovery // nil if Config.Ports has its own Discover
 	pendingOpens pendingOpens
 	pace         pace // limits calls of OnDevices; only Run uses it
 
 	mu        sync.Mutex
-	inventory *inventory
-	histories *historyOwners
+	inventory *inventory.Inventory
+	histories *inventory.HistoryOwners
 	waiting   []chan struct{}           // channels to close when the next reconcile is done
 	nextCheck time.Time                 // when to check again on a waiting stick; zero if none is waiting
 	devices   map[string]*device.Device // by name; only Run changes it
@@ -65,9 +66,9 @@ func newOnHost(host port.Host, config Config) *Publisher {
 		config: config, log: config.Logger,
 		viewsChanged: make(chan struct{}, 1), rescan: make(chan struct{}, 1),
 		devices:   map[string]*device.Device{},
-		inventory: newInventory(config.forInventory()),
+		inventory: inventory.New(config.forInventory()),
 		policy:    config.Policy.Clone(),
-		saved: savedState{
+		saved: inventory.State{
 			Names: config.Names, Choices: config.Policy.Choices, Restrictions: config.Restrictions,
 			TTYRules: config.TTYRules, Records: config.NameRecords,
 		},
@@ -76,7 +77,7 @@ func newOnHost(host port.Host, config Config) *Publisher {
 	if given.Discover == nil {
 		p.system = system
 	}
-	p.histories = newHistoryOwners(p.inventory)
+	p.histories = inventory.NewHistoryOwners(p.inventory)
 
 	p.deviceConfig = device.Config{
 		Slept:     config.Slept,
@@ -264,9 +265,9 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 		}
 	}
 
-	wanted, again := p.inventory.wanted(p.policy, listing{Ports: candidates, Err: err})
-	if p.system != nil && slices.ContainsFunc(p.inventory.awaitedNodes(), port.Exists) {
-		again = sooner(again, pollUnwatched)
+	wanted, again := p.inventory.Wanted(p.policy, inventory.Listing{Ports: candidates, Err: err})
+	if p.system != nil && slices.ContainsFunc(p.inventory.AwaitedNodes(), port.Exists) {
+		again = inventory.Sooner(again, pollUnwatched)
 	}
 	p.nextCheck = time.Time{}
 	if again > 0 {
@@ -275,14 +276,14 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 
 	change := deviceChange{config: p.deviceConfig, wanted: wanted, isEventful: eventful}
 	if p.config.Histories != nil {
-		change.histories = p.histories.update(wanted, p.inventory)
+		change.histories = p.histories.Update(wanted, p.inventory)
 	}
 	devices := maps.Clone(p.devices)
 	p.mu.Unlock() // operations on history files can block on the disk, and every open needs mu
 	added, hasWithdrawn := change.apply(ctx, devices)
 	p.mu.Lock()
 	p.devices = devices
-	p.protections = p.inventory.protections(wanted)
+	p.protections = p.inventory.Protections(wanted)
 	if hasWithdrawn {
 		chans.Signal(p.viewsChanged)
 	}
@@ -315,20 +316,20 @@ func (p *Publisher) currentPolicy() profile.Policy {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	policy := p.policy.Clone()
-	policy.Choices = p.inventory.choices()
+	policy.Choices = p.inventory.Choices()
 	return policy
 }
 
 func (p *Publisher) rulePaths() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return slices.DeleteFunc(p.inventory.rulePaths(), profile.IsGateway)
+	return slices.DeleteFunc(p.inventory.RulePaths(), profile.IsGateway)
 }
 
 func (p *Publisher) pathsChanged() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.inventory.pathsChanged()
+	return p.inventory.PathsChanged()
 }
 
 // view returns all devices as the registry should show them, sorted by name.
@@ -336,8 +337,8 @@ func (p *Publisher) view() []registry.Device {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	devices := make([]registry.Device, 0, len(p.devices))
-	twins := p.inventory.namesOfTwins()
-	predecessors := p.inventory.predecessorsByName()
+	twins := p.inventory.NamesOfTwins()
+	predecessors := p.inventory.PredecessorsByName()
 	for _, name := range slices.Sorted(maps.Keys(p.devices)) {
 		if !p.devices[name].IsPublished() {
 			continue
@@ -358,10 +359,10 @@ func (p *Publisher) save() {
 	p.mu.Lock()
 	for name, d := range p.devices {
 		if d.HadWriter() {
-			p.inventory.markOpened(name)
+			p.inventory.MarkOpened(name)
 		}
 	}
-	now, before := p.inventory.saved(), p.saved
+	now, before := p.inventory.Saved(), p.saved
 	p.mu.Unlock()
 	p.saved = now
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/internal/port"
+	"github.com/serialspan/serialspan/bridge/publish/internal/inventory"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/registry"
 )
@@ -45,7 +46,7 @@ func (p *Publisher) Replug(name string) (switched bool, err error) {
 	if stick.VID == "" || stick.Port == "" {
 		return false, fmt.Errorf("replug device %q: %w", name, errNoPlace)
 	}
-	if err := p.checkOtherPorts(d, wholeInterface(stick), seen.USB.Port); err != nil {
+	if err := p.checkOtherPorts(d, inventory.WholeInterface(stick), seen.USB.Port); err != nil {
 		return false, fmt.Errorf("replug device %q: %w", name, err)
 	}
 

@@ -35,7 +35,8 @@ var floors = [][]string{
 	{"bridge/attach/internal/local", "bridge/attach/internal/record", "bridge/internal/accept"},
 	{"bridge/attach/internal/tty", "bridge/attach/internal/listener", "bridge/attach/internal/unixsocket"},
 	{"bridge/attach/internal/ptyport", "bridge/attach/internal/usbport", "bridge/attach/internal/streamport", "bridge/attach/internal/modbusport"}, // kinds of attachments
-	{"mesh", "bridge", "bridge/publish", "bridge/attach", "bridge/intercept", "bridge/homeassistant", "configs/profiles", "configs/ser2net"},       // packages that combine the lower layers
+	{"bridge/publish/internal/inventory"},
+	{"mesh", "bridge", "bridge/publish", "bridge/attach", "bridge/intercept", "bridge/homeassistant", "configs/profiles", "configs/ser2net"}, // packages that combine the lower layers
 	{"configs"},
 	{"mesh/meshtest", "bridge/internal/bridgetest", "bridge/internal/modbus/simulation"},
 	{"cmd/serialspan/internal/control", "cmd/serialspan/internal/hostnet", "cmd/serialspan/internal/knownhosts", "cmd/serialspan/internal/cli/terminal", "cmd/serialspan/internal/cli/terminal/...", "cmd/serialspan/internal/process/governor", "cmd/serialspan/internal/process/servicemanager"},

@@ -1,0 +1,89 @@
+// Package inventory decides which of a host's serial ports become devices, and what their names are. It
+// recognises the hardware after replugs and restarts, and applies the rules, profiles and choices.
+//
+// It has no lock, goroutine or channel. Package publish lists the ports, calls an Inventory under its own
+// lock, runs the devices that Inventory.Wanted returns, and stores the result of Inventory.Saved.
+//
+// # Identifying sticks
+//
+// A stick is recognised by its USB IDs, interface and serial number. Many sticks have no unique serial
+// number, and some are twins, which share a number. These sticks are recognised by their USB port. If
+// such a stick vanishes from one port and a stick appears at another, they count as the same stick only
+// under two conditions. The move must happen within the hold time, and no other stick of that model may
+// have come or gone.
+//
+// Each tty on a USB interface counts as a separate stick. identity.go explains how they are distinguished.
+//
+// A bootloader counts as the board that was last in its USB port, if the board's profile lists it (bootloader.go).
+//
+// A returning stick counts as unplugged until udev has created the link in its rule (link_waits.go).
+//
+// A host remembers the twins that it has seen at its own ports. A twin on another host counts only while
+// that host is alive. The registry shows both kinds as registry.Device.HasTwin. The name of a twin never
+// follows it to another host.
+//
+// # Naming sticks
+//
+// A stick keeps its name, even across restarts, until its rule gives it a different name. A new profile
+// changes the kind, but not the name.
+//
+// A name moves to a different stick only if the user asks for that, and only while the old stick is
+// unplugged. The user asks with a publish command, or with a rule that has a literal name: "door", not
+// "{{.Node}}-{{.Kind}}". A rule moves the name only to a stick that has no name yet. A template without
+// the kind, such as "{{.Node}}-door", moves it only to a new stick of the same model, in the USB port of
+// the rule's only adapter. replacement.go has the conditions.
+//
+// The host remembers from which sticks a rule has moved a name (succession.go). If one of them is plugged in
+// beside the new stick, that is a problem until the user gives the name to either (predecessor.go).
+//
+// A stick with a unique serial number keeps its name when it comes from another host. This happens only
+// once. It does not happen if a rule gives the stick a literal name, or if a program has opened the
+// stick on this host. A member may send false data, so no other host must be able to rename a stick that
+// is in use here.
+//
+// A choice is what the user has decided with publish or unpublish. It overrides the rules, but only for
+// the settings that it contains. The configuration always decides who may open a device.
+//
+// Some sticks appear late after a start. So during the first settleTime, a stick that has not appeared
+// yet cannot lose its name to another stick.
+//
+// A host that has lost its saved names takes them from its earlier registry entries, and withholds the
+// sticks that it could confuse (lost_names.go).
+//
+// # A name's protection
+//
+// Each name has a record, which outlives its holder (name_record.go). After each change, the inventory
+// compares the sticks' names with the records, so it does not matter how a name has moved. A new holder
+// inherits the name's options and restrictions (inheritance.go). They are copied to the stick's choice and
+// to the restrictions, which older releases read too. While a holder that a command has renamed is plugged
+// in, the next one is not a replacement, and inherits only the age limits and the restrictions.
+//
+// The record also has the age limits, protocol and line settings that the name is expected to have. If the
+// holder lacks one, that is a problem (protection.go), unless a command or an edit has named the setting
+// (rule_edit.go), or a built-in radio profile has replaced another of its kind.
+//
+// # Who may open a stick
+//
+// A restriction never expires. The host remembers each rule that has the key allow, and the sticks that
+// the rule has matched (restrictions.go). The rule's current list continues to limit such a stick,
+// whichever rule, profile or choice publishes it later. Only the user can end the restriction: by
+// removing the rule or its allow key, or by adding a rule with allow that can match only this stick
+// (access.go).
+//
+// A list that has become empty allows nobody. A list that was always empty is treated as absent.
+// Policy.DefaultAllow applies to a stick without a list, and is not remembered as a restriction. A rule
+// that matches a tty number cannot widen the access to a known stick, except to the first stick that it
+// matched (tty_rules.go).
+//
+// A stick that has only been seen under such a rule is a replacement, and gets the rule's full list. A stick without a
+// serial number looks new in a different USB port. It counts as a replacement there unless it could be an unplugged
+// stick that the rule must not open.
+//
+// A replacement loses the full list for good once it has a different tty. The exception is one that differs from the
+// first stick only in its USB port, because it may be the same cable. It regains the list when it has the rule's tty
+// again in that port. Any of these, while it is plugged in, ends the exception:
+//   - It has a choice, another rule matches it, or there is a rule for a different tty number.
+//   - An identical stick is plugged in too. The first stick's return to its own port counts at any time.
+//   - The host knows an identical stick that is neither the first one nor a replacement.
+//   - Another stick has the rule's tty, or the rule is missing.
+package inventory

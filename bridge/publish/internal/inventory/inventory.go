@@ -1,0 +1,736 @@
+package inventory
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/device"
+	"github.com/serialspan/serialspan/bridge/internal/port"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/registry/naming"
+)
+
+// settleTime is how long after the start sticks may still appear. Some hubs have many sticks to
+// enumerate, and some sticks switch their USB mode first.
+const settleTime = 10 * time.Second
+
+// maxSticks is how many sticks are remembered. A limit is needed because a test bench sees a new board
+// every few minutes. A host can publish 256 devices.
+const maxSticks = 200
+
+// Inventory decides what a host publishes. It recognises the host's hardware after replugs and restarts,
+// applies the policy, and assigns stable names; see the package comment. It is not safe for concurrent
+// use.
+type Inventory struct {
+	config Config
+	policy profile.Policy
+	began  time.Time
+	sticks map[string]*stick // by keyOf
+	lastID int               // the most recently assigned stick.id
+	// twins holds the keys that do not identify a single stick, for example because two such sticks were
+	// plugged in together, or because the serial number is listed as not unique.
+	twins map[string]bool
+	paths []string // the paths in rules that existed at the last check
+	// notInDev lists the ports that the kernel knows, but that are missing from /dev.
+	notInDev []profile.Candidate
+	unnamed  []problem.Problem         // problems of sticks whose rule does not yield a name
+	others   []registry.Status         // devices of other hosts whose serial number looks unique
+	starts   map[identity.NodeID]start // the latest start of each host that owns a device in others
+
+	restrictions *restrictions
+	ttyGuard     *ttyGuard
+	linkWaits    linkWaits
+	records      *nameRecords
+
+	pluggedIn []profile.Candidate // the last result of updateHardware
+}
+
+// stick is a serial port that is or was plugged in on this host. A USB stick with two ports counts as
+// two sticks.
+type stick struct {
+	Named                    // Name may be empty; ByPort is not used here, see Inventory.twins
+	id             int       // unique within this process
+	unpluggedAt    time.Time // zero while the stick is plugged in
+	unseen         bool      // the stick has not been plugged in since the process started
+	hasLiteralName bool      // its rule gives a literal name, not a template
+	isNew          bool      // this host has not yet named it, or decided not to publish it
+	isReplacement  bool      // it inherited its name from the stick that replacedAdapter returned
+	isPublished    bool      // the policy publishes it
+	isAutomatic    bool      // Config.OnlyAsked is set, and neither a rule nor a choice publishes it
+	isNameLost     bool      // recoverNames withholds it
+	isLogged       bool      // logUnasked has logged it
+	elsewhere      bool      // it is on another host, so it is not published until it is back
+	wasWhole       bool      // it is a main tty, and all ttys of its interface were once listed together
+	isFenced       bool      // it is a main tty, and 0.2.0 would pick a different one; see identity.go
+	// rivals are the hosts that have a stick with the same serial number; see identity.go.
+	rivals map[identity.NodeID]rival
+	// bootloader is the tty of the stick's running bootloader, as it was discovered, or zero.
+	bootloader profile.Candidate
+	// access says who may use the stick, as of the last Inventory.Wanted.
+	access access
+	// inherited is what the stick got with its name. Each publish command clears it.
+	inherited inheritance
+}
+
+func (s *stick) isPluggedIn() bool { return s.unpluggedAt.IsZero() }
+
+// mayYieldNameTo reports whether a rule with a literal name may move that name from s to other. s must be
+// unplugged, and the two must not be ttys of the same multiport.
+func (s *stick) mayYieldNameTo(other *stick) bool {
+	return !s.isPluggedIn() && !areOneMultiport(s.Candidate, other.Candidate)
+}
+
+// isAliasOf reports whether s was known only by a path, and that path now leads to one of the plugged-in
+// ports in here. A tty must not be published as two devices.
+func (s *stick) isAliasOf(here []profile.Candidate) bool {
+	return !s.isPluggedIn() && Key(s.Candidate) == "path:"+s.Path && slices.ContainsFunc(here, profile.Match{Path: s.Path}.Matches)
+}
+
+// Named is a stick that has a name on this host, as it is saved for the next start.
+//
+// Package publish has an alias for it, so its exported fields and methods are public API.
+type Named struct {
+	Name              string `json:"name"`
+	Base              string `json:"rule_name"`           // the name that its rule gives, without a suffix such as "-2"
+	Opened            bool   `json:"opened,omitempty"`    // it was opened under this name, or the name came from another host
+	ByPort            bool   `json:"by_port,omitempty"`   // another stick has the same serial number
+	RulePath          string `json:"rule_path,omitempty"` // the path in its rule when it was last plugged in; may be a udev link
+	profile.Candidate        // as last discovered
+	// TTY is Candidate.PortNumber. If this stick is the main tty of a USB interface with several ttys,
+	// TTYs is the number of those ttys. Otherwise TTYs is 0. Both are stored with the saved choices; see
+	// identity.go.
+	TTY  uint8 `json:"-"`
+	TTYs int   `json:"-"`
+	// Replaced lists the sticks from which a rule has passed the name to this one, until the user confirms
+	// the name. Each line holds one stick's USB IDs and serial number; it is a string so that Named is
+	// comparable. It is not part of the JSON form, which older releases rewrite. Save it separately, before
+	// the name.
+	Replaced string `json:"-"`
+}
+
+// New returns an inventory with the sticks of config.Names, none of which is plugged in
+// yet.
+func New(config Config) *Inventory {
+	v := &Inventory{config: config, policy: config.Policy.Clone(), began: time.Now(), sticks: map[string]*stick{}, twins: map[string]bool{}}
+
+	given := map[string]bool{}
+	for _, n := range config.Names {
+		n.PortNumber = cmp.Or(n.PortNumber, ttyOf(n.Hardware))
+		if given[n.Name] || !naming.Valid(n.Name) { // the file was edited by hand
+			n.Name = ""
+			n.Base = ""
+		}
+		given[n.Name] = true
+		if n.ByPort {
+			v.twins[Key(n.Candidate)] = true
+		}
+
+		s := v.newStick()
+		s.Named = n
+		s.unpluggedAt = v.began
+		s.unseen = true
+		v.sticks[v.keyOf(n.Candidate)] = s
+	}
+
+	v.loadFences()
+	v.restrictions = newRestrictions(config.Restrictions)
+	v.ttyGuard = newTTYGuard(config.TTYRules)
+	v.ttyGuard.adoptNames(v)
+	v.records = newNameRecords(v)
+	return v
+}
+
+func (v *Inventory) newStick() *stick {
+	v.lastID++
+	return &stick{id: v.lastID}
+}
+
+// State is what a host stores for its next start.
+type State struct {
+	Names        []Named
+	Choices      []profile.Choice
+	Restrictions []Restriction
+	TTYRules     TTYRules
+	Records      NameRecords
+}
+
+// Saved returns a copy of the state to store.
+func (v *Inventory) Saved() State {
+	return State{
+		Names: v.names(), Choices: v.savedChoices(), Restrictions: v.restrictions.saved(),
+		TTYRules: v.ttyGuard.saved(), Records: v.records.saved(v),
+	}
+}
+
+// Choices returns a copy of the user's current choices.
+func (v *Inventory) Choices() []profile.Choice { return slices.Clone(v.policy.Choices) }
+
+// NameOf returns the name of the port c, or "" if it has none. It does not find a stick that has a twin.
+func (v *Inventory) NameOf(c profile.Candidate) string {
+	if s := v.sticks[Key(c)]; s != nil {
+		return s.Name
+	}
+	return ""
+}
+
+// names returns the sticks that have a name, sorted by name. It also returns twins without a name,
+// so that the next process knows that their serial number is not unique, and the main ttys of
+// multiports.
+func (v *Inventory) names() []Named {
+	all := make([]Named, 0, len(v.sticks))
+	for _, s := range v.sticks {
+		isMainTTY := s.TTYs > 0 && s.wasWhole
+		if s.Name != "" || v.hasLocalTwin(s) || isMainTTY {
+			n := s.Named
+			n.ByPort = v.twins[Key(s.Candidate)]
+			all = append(all, n)
+		}
+	}
+	slices.SortFunc(all, func(a, b Named) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(v.keyOf(a.Candidate), v.keyOf(b.Candidate)))
+	})
+	return all
+}
+
+// MarkOpened records that a device has been opened. From then on, other hosts cannot change its name.
+func (v *Inventory) MarkOpened(name string) {
+	for _, s := range v.sticks {
+		s.Opened = s.Opened || s.Name == name
+	}
+	if r := v.records.byName[name]; r != nil {
+		r.IsUsed = true
+	}
+}
+
+// listing is the result of one look at the host's ports.
+type Listing struct {
+	Ports []profile.Candidate
+	Err   error // why the listing failed; the hardware is then assumed unchanged
+}
+
+// Wanted applies the policy to all sticks, including unplugged ones. It returns the devices to run. If a
+// stick must wait for its name or its udev link, or may have a twin, again is the time until the next
+// call is due. Otherwise again is 0.
+//
+// The inventory refers to rules by their index, so this is the only way to change its policy. It ignores
+// policy.Choices and keeps its own. The caller must not modify the policy afterwards.
+func (v *Inventory) Wanted(policy profile.Policy, found Listing) (wanted map[string]device.Spec, again time.Duration) {
+	policy.Choices = v.policy.Choices
+	v.policy = policy
+
+	wasNamed := map[*stick]bool{}
+	for _, s := range v.sticks {
+		wasNamed[s] = s.Name != ""
+	}
+
+	// No device may run without what it inherits. An inherited kind can rename a stick, which then inherits
+	// again. The loop ends, because a stick only gains options, and never inherits twice under one name.
+	wanted, again = v.applyPolicy(found)
+	heirs := map[*stick]inheritance{}
+	for v.passOnNames(wasNamed, heirs) {
+		wanted, again = v.applyPolicy(found)
+	}
+
+	for s, got := range heirs {
+		s.inherited = got
+		if values := s.inheritedValues(); values != "" {
+			v.config.Logger.Info("stick inherits settings with its name", "device", s.Name, "path", s.Path, "detail", values)
+		}
+	}
+	v.records.update(v)
+	return wanted, again
+}
+
+// updateHardware updates the sticks from a listing of the ports. It returns the ports that are plugged
+// in, including those that are known only from the path in a rule.
+func (v *Inventory) updateHardware(candidates []profile.Candidate) []profile.Candidate {
+	v.notInDev = nil
+	candidates = slices.Clone(candidates)
+	bootloaders := v.standInForBoards(candidates)
+	multiports := v.separateTTYs(candidates)
+
+	candidates = slices.DeleteFunc(candidates, func(c profile.Candidate) bool {
+		if c.Skip != string(port.SkipNoNode) {
+			return false
+		}
+		v.notInDev = append(v.notInDev, c)
+		return true
+	})
+	slices.SortFunc(candidates, func(a, b profile.Candidate) int {
+		return strings.Compare(a.Hardware.Port+"\x00"+a.Path, b.Hardware.Port+"\x00"+b.Path)
+	})
+
+	v.paths = v.paths[:0]
+	for _, path := range v.RulePaths() {
+		if !v.exists(path) {
+			continue
+		}
+		v.paths = append(v.paths, path)
+		named := profile.Match{Path: path}
+		if !slices.ContainsFunc(candidates, named.Matches) {
+			candidates = append(candidates, profile.Candidate{Path: path})
+		}
+	}
+
+	// Do this after checking the paths, so that a link that appears at this moment does not become a
+	// separate port.
+	candidates = v.linkWaits.holdBack(v, candidates, bootloaders)
+	v.restrictions.updateRules(v.policy.Rules)
+	v.recordRestricted(func(s *stick) bool { return !s.isPluggedIn() })
+	v.update(candidates, multiports, bootloaders)
+	return candidates
+}
+
+// applyPolicy is Inventory.Wanted without inheritance: a name may move to another stick, but the
+// restrictions and the choice do not move with it.
+func (v *Inventory) applyPolicy(found Listing) (wanted map[string]device.Spec, again time.Duration) {
+	v.unnamed = nil
+	if found.Err == nil {
+		v.pluggedIn = v.updateHardware(found.Ports)
+	} else {
+		v.restrictions.updateRules(v.policy.Rules)
+	}
+
+	v.dropConfigured()
+	v.updateRestrictions(v.pluggedIn)
+	v.ttyGuard.update(v)
+	v.pinChoices()
+	_, again = v.updateRivals()
+	if len(v.linkWaits) > 0 && found.Err == nil {
+		again = Sooner(again, linkPoll)
+	}
+
+	v.dropOldest()
+	chosen := v.chooseAll()
+
+	waits := v.recoverNames(chosen)
+	wanted = map[string]device.Spec{}
+	for _, k := range v.inOrder(chosen) {
+		s, w := v.sticks[k], chosen[k]
+		if s == nil { // giveName has given its name to another stick
+			continue
+		}
+
+		named, err := v.giveName(k, s, w)
+		if err != nil {
+			v.config.Logger.Warn("device without a name is not published", "path", s.Path, "err", err)
+			v.unnamed = append(v.unnamed, problem.Problem{
+				Code:   problem.RuleNoName,
+				Object: "port " + s.Path,
+				Cause:  fmt.Sprintf("not published: %v", err),
+				Next:   "correct the name in its rule",
+			})
+			continue
+		}
+		if !named {
+			waits = true
+			continue
+		}
+
+		s.isNew = false
+		v.logUnasked(s)
+		if s.elsewhere || v.isUnasked(s) {
+			continue
+		}
+
+		w.Name = s.Name
+		w.Stick = s.id
+		w.Candidate = s.Candidate
+		w.Present = s.isPluggedIn()
+		w.Bootloader = s.bootloader
+		wanted[s.Name] = w
+	}
+
+	if waits {
+		again = Sooner(again, max(settleTime-time.Since(v.began), time.Millisecond))
+	}
+	return wanted, again
+}
+
+// chooseAll updates each stick's access and whether it is published. It returns the specs of the sticks that are
+// published and not withheld, by key.
+func (v *Inventory) chooseAll() map[string]device.Spec {
+	chosen := map[string]device.Spec{}
+	for k, s := range v.sticks {
+		w, by := v.choose(s.forRules())
+		s.access = v.accessOf(s)
+		s.isNameLost = false
+		w.Limit = s.access.limit
+		w.Rule = s.access.over(w.Rule)
+		s.isAutomatic = v.config.OnlyAsked && !isByRuleOrCommand(by)
+		s.isPublished = by != "" && !s.isAliasOf(v.pluggedIn)
+		if s.isPublished && !v.withholds(s) {
+			chosen[k] = w
+		}
+		s.isNew = s.isNew && s.isPublished
+		if s.isPluggedIn() {
+			s.RulePath = w.Rule.Match.Path
+		}
+	}
+	return chosen
+}
+
+// update updates the sticks from what is plugged in now. bootloaders is the result of standInForBoards.
+func (v *Inventory) update(candidates []profile.Candidate, multiports map[registry.Hardware]multiport, bootloaders map[string]profile.Candidate) {
+	keys := map[string]int{}
+	for _, c := range candidates {
+		k := Key(c)
+		keys[k]++
+		hasUnusualMainTTY := c.Hardware.HasOwnSerial() && !multiports[c.Hardware].isUsual()
+		isAmbiguous := keys[k] == 2 || c.Hardware.HasListedSerial() || hasUnusualMainTTY
+		if isAmbiguous && !v.twins[k] {
+			v.twins[k] = true
+			if s := v.sticks[k]; s != nil { // the first twin keeps its name, and is now recognised by its port
+				delete(v.sticks, k)
+				v.sticks[v.keyOf(s.Candidate)] = s
+			}
+		}
+	}
+
+	here := map[string]bool{}
+	for _, c := range candidates {
+		here[v.keyOf(c)] = true
+	}
+	now := time.Now()
+	for k, s := range v.sticks {
+		if s.isPluggedIn() && !here[k] {
+			s.unpluggedAt = now
+		}
+	}
+
+	for _, c := range candidates {
+		k := v.keyOf(c)
+		s := v.sticks[k]
+		if s == nil {
+			from := v.movedFrom(c, candidates)
+			s = v.sticks[from]
+			if s != nil {
+				v.moveChoices(s.Candidate, c)
+			} else {
+				s = v.newStick()
+				s.isNew = true
+			}
+			delete(v.sticks, from)
+			v.sticks[k] = s
+		}
+
+		s.Candidate = c
+		s.unpluggedAt = time.Time{}
+		s.unseen = false
+		s.elsewhere = false
+		s.TTY = c.PortNumber
+		s.TTYs = multiports[c.Hardware].ttys
+		s.bootloader = bootloaders[c.Path]
+	}
+
+	for _, s := range v.sticks {
+		if m := multiports[s.Hardware]; m.isWhole {
+			s.wasWhole = true
+			s.isFenced = m.last != m.main
+		}
+	}
+}
+
+// moveChoices changes the choices for a stick that is recognised by its port, after the stick
+// was moved to another port.
+func (v *Inventory) moveChoices(from, to profile.Candidate) {
+	choices := slices.Clone(v.policy.Choices)
+	for i, o := range choices {
+		if o.Match.Matches(from) {
+			choices[i].Match = profile.MatchOf(to, true)
+		}
+	}
+	v.policy.Choices = choices
+}
+
+// dropOldest forgets unplugged sticks until at most maxSticks are left. It drops the sticks that were
+// never opened first. Within each group, it starts with the stick that has been unplugged longest.
+func (v *Inventory) dropOldest() {
+	if len(v.sticks) <= maxSticks || !v.isSettled() {
+		return
+	}
+	away := slices.DeleteFunc(slices.Sorted(maps.Keys(v.sticks)), func(k string) bool { return v.sticks[k].isPluggedIn() })
+	slices.SortStableFunc(away, func(a, b string) int {
+		one, two := v.sticks[a], v.sticks[b]
+		if one.Opened != two.Opened {
+			if two.Opened {
+				return -1
+			}
+			return 1
+		}
+		return one.unpluggedAt.Compare(two.unpluggedAt)
+	})
+	for _, k := range away[:min(len(away), len(v.sticks)-maxSticks)] {
+		v.config.Logger.Info("too many unplugged devices, forgetting the name of one", "device", v.sticks[k].Name)
+		v.records.forget(v.sticks[k].Name)
+		delete(v.sticks, k)
+	}
+}
+
+// keyOf returns the index of c in v.sticks. This is Key(c), followed by the USB port for twins.
+func (v *Inventory) keyOf(c profile.Candidate) string {
+	k := Key(c)
+	if v.twins[k] {
+		k += ":port:" + c.Hardware.Port
+	}
+	return k
+}
+
+// byPort reports whether c can be recognised only by its port.
+func (v *Inventory) byPort(c profile.Candidate) bool {
+	return c.Hardware.VID != "" && (!c.Hardware.HasOwnSerial() || v.twins[Key(c)])
+}
+
+// movedFrom handles a stick c that can be recognised only by its USB port, and that is new in this port.
+// It returns the key of the known stick that was moved there, or "" if c is a new stick. A stick counts
+// as moved only if exactly one stick of this model has vanished within the hold time, and exactly one
+// has appeared.
+func (v *Inventory) movedFrom(c profile.Candidate, candidates []profile.Candidate) (from string) {
+	if !v.byPort(c) {
+		return ""
+	}
+
+	newcomers := 0
+	for _, o := range candidates {
+		if modelOf(o) == modelOf(c) && v.sticks[v.keyOf(o)] == nil {
+			newcomers++
+		}
+	}
+
+	for k, s := range v.sticks {
+		vanishedRecently := !s.isPluggedIn() && !s.unseen && time.Since(s.unpluggedAt) <= v.config.Hold
+		if modelOf(s.Candidate) != modelOf(c) || !vanishedRecently {
+			continue
+		}
+		if from != "" {
+			return "" // two sticks have vanished, and c could be either
+		}
+		from = k
+	}
+
+	if newcomers != 1 {
+		return ""
+	}
+	return from
+}
+
+// isSettled reports whether settleTime is over.
+func (v *Inventory) isSettled() bool { return time.Since(v.began) >= settleTime }
+
+// modelOf returns a string that is the same for all sticks of one model. Each port of a stick with
+// several ports counts as a separate model.
+func modelOf(c profile.Candidate) string {
+	h := c.Hardware
+	return strings.Join([]string{h.VID, h.PID, h.Serial, h.Interface}, ":")
+}
+
+// Key identifies hardware across replugs. It uses the serial number if there is one, otherwise the USB
+// port, and otherwise the path. Sticks that share a serial number have the same key, whether the number
+// is listed as not unique or they are twins.
+func Key(c profile.Candidate) string {
+	h := c.Hardware
+	switch {
+	case h.HasOwnSerial(), h.HasListedSerial():
+		return strings.Join([]string{"usb", h.VID, h.PID, h.Serial, h.Interface}, ":")
+	case h.VID != "":
+		return strings.Join([]string{"usb", h.VID, h.PID, "port", h.Port, h.Interface}, ":")
+	}
+	return "path:" + c.Path
+}
+
+// RulePaths returns the paths of rules and choices that select a tty only by its path.
+func (v *Inventory) RulePaths() []string {
+	var paths []string
+	for _, r := range v.policy.Rules {
+		if r.Match.OnlyPath() {
+			paths = append(paths, r.Match.Path)
+		}
+	}
+	for _, o := range v.policy.Choices {
+		if o.Match.OnlyPath() && !slices.Contains(paths, o.Match.Path) {
+			paths = append(paths, o.Match.Path)
+		}
+	}
+	return paths
+}
+
+// dropConfigured drops each choice whose port now gets the same settings from a rule with the same match.
+func (v *Inventory) dropConfigured() {
+	v.policy.Choices = slices.DeleteFunc(slices.Clone(v.policy.Choices), func(o profile.Choice) bool {
+		at := slices.IndexFunc(v.policy.Rules, func(r profile.Rule) bool {
+			return r.Match == o.Match && slices.Equal(r.Settings(), o.Over(r).Settings())
+		})
+		return !o.Unpublished && at >= 0 && v.isRuleInForce(at)
+	})
+}
+
+// isRuleInForce reports whether it is certain that no earlier rule takes the port of the rule with index
+// at. An unplugged port may come back at a path or USB port that an earlier rule matches.
+func (v *Inventory) isRuleInForce(at int) bool {
+	return at == 0 || slices.ContainsFunc(v.pluggedIn, func(c profile.Candidate) bool { return v.ruleFor(c) == at })
+}
+
+// PathsChanged reports whether one of RulePaths has appeared or vanished since the last call of Wanted.
+func (v *Inventory) PathsChanged() bool {
+	return slices.ContainsFunc(v.RulePaths(), func(path string) bool {
+		return v.exists(path) != slices.Contains(v.paths, path)
+	})
+}
+
+// exists reports whether the path of a rule leads to a port. A gateway always counts as plugged in,
+// because its device finds out whether it is reachable when it connects.
+func (v *Inventory) exists(path string) bool {
+	return profile.IsGateway(path) || v.config.Host.Exists(path)
+}
+
+// keepsHistory reports whether the stick has keep_history, from its rule or from the publish command.
+// The rule also counts while a command has unpublished the stick.
+func (v *Inventory) keepsHistory(s *stick) bool {
+	c := s.forRules()
+	if at := v.ruleFor(c); at >= 0 && v.policy.Rules[at].KeepHistory {
+		return true
+	}
+	w, _ := v.choose(c)
+	return w.Rule.KeepHistory
+}
+
+// inOrder returns the keys of chosen in the order in which the sticks get their names. The sticks keep
+// their current order, so that "zwave" comes before "zwave-2" if all of them are renamed.
+//
+// inOrder also clears the name of each stick whose rule now gives a different name. This lets two sticks
+// swap their names.
+func (v *Inventory) inOrder(chosen map[string]device.Spec) []string {
+	keys := slices.SortedFunc(maps.Keys(chosen), func(a, b string) int {
+		one, two := v.sticks[a].Name, v.sticks[b].Name
+		if one == "" || two == "" {
+			return cmp.Or(cmp.Compare(two, one), v.rank(a)-v.rank(b), cmp.Compare(a, b)) // sticks without a name come last
+		}
+		return cmp.Or(cmp.Compare(len(one), len(two)), cmp.Compare(one, two))
+	})
+	for _, k := range keys {
+		s := v.sticks[k]
+		if base, err := v.baseOf(chosen[k]); err == nil && s.Base != base && !v.isOfOtherProfile(s.Base, chosen[k]) {
+			s.Base = ""
+			s.Name = ""
+		}
+	}
+	return keys
+}
+
+// rank sorts the extra ttys of multiports last. A host without saved names then gives the main tty the
+// same name as 0.2.0 does.
+func (v *Inventory) rank(k string) int {
+	if isExtraTTY(v.sticks[k].Candidate) {
+		return 1
+	}
+	return 0
+}
+
+// baseOf returns the name that the rule gives, before a number such as "-2" is added.
+func (v *Inventory) baseOf(w device.Spec) (string, error) {
+	base, err := w.Rule.Expand(v.config.NodeName, w.Kind)
+	return tidyName(base), err
+}
+
+// isOfOtherProfile reports whether the rule gave the name base while the stick had a different profile,
+// or none. The stick keeps such a name, since an update may bring new profiles: "shed-serial" does not
+// become "shed-zwave". The name does change if the user sets the kind or the profile.
+func (v *Inventory) isOfOtherProfile(base string, w device.Spec) bool {
+	if w.Rule.Kind != "" || w.Rule.Profile != "" {
+		return false
+	}
+	gave := func(kind string) bool {
+		w.Kind = kind
+		before, err := v.baseOf(w)
+		return err == nil && before == base
+	}
+	return gave(profile.KindSerial) || slices.ContainsFunc(v.policy.Profiles, func(p profile.Profile) bool { return gave(p.Kind) })
+}
+
+// giveName assigns a name to the stick with key k, if it has none. It returns false if the stick has to
+// wait, because the name belongs to another stick that may still appear after the start.
+func (v *Inventory) giveName(k string, s *stick, w device.Spec) (named bool, err error) {
+	base, err := v.baseOf(w)
+	if err != nil {
+		return false, err
+	}
+
+	s.hasLiteralName = w.Rule.Name != "" && !strings.Contains(w.Rule.Name, "{{")
+	if s.Name != "" {
+		if name := v.nameFromOtherNode(s); name != "" && !s.hasLiteralName && !s.Opened {
+			s.Name = name
+			s.Opened = true
+		}
+		return true, nil
+	}
+
+	s.Opened = false
+	s.isReplacement = false
+	name := base
+	if !s.hasLiteralName {
+		if brought := v.nameFromOtherNode(s); brought != "" {
+			name = brought
+			s.Opened = true
+		} else if old := v.replacedAdapter(s, w.Rule, base); old != nil {
+			if old.unseen && !v.isSettled() {
+				return false, nil
+			}
+			v.config.Logger.Info("device name moved to a different stick by its rule", "device", old.Name, "path", s.Path)
+			name = old.Name
+			s.Opened = old.Opened
+			s.isReplacement = true
+			delete(v.sticks, v.keyOf(old.Candidate))
+		}
+	} else if holder := v.holder(base); holder != "" && holder != k && v.sticks[holder].mayYieldNameTo(s) {
+		if v.sticks[holder].unseen && !v.isSettled() {
+			return false, nil
+		}
+		v.config.Logger.Info("device name moved to a different stick by its rule", "device", base, "path", s.Path)
+		delete(v.sticks, holder)
+	}
+
+	for n := 2; v.holder(name) != "" && v.holder(name) != k; n++ {
+		name = fmt.Sprintf("%s-%d", base, n)
+	}
+	if v.awaitsRenamed(name) && v.chosenSettings(s.Candidate).Name == "" {
+		return false, nil
+	}
+
+	s.Base = base
+	s.Name = name
+	return true, nil
+}
+
+// holder returns the key of the stick that has the name, or "" if the name is free. As a side effect, it
+// removes the name from a stick that is no longer published.
+func (v *Inventory) holder(name string) string {
+	for k, s := range v.sticks {
+		switch {
+		case s.Name != name || name == "":
+		case s.isPublished:
+			return k
+		default:
+			s.Name = ""
+			s.Base = ""
+		}
+	}
+	return ""
+}
+
+// tidyName replaces characters that the registry does not allow in a name.
+func tidyName(name string) string {
+	return strings.Map(func(c rune) rune {
+		switch {
+		case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9', c == '-', c == '_', c == '.':
+			return c
+		}
+		return '-'
+	}, name)
+}

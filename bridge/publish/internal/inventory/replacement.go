@@ -1,0 +1,107 @@
+package inventory
+
+import (
+	"reflect"
+	"slices"
+	"strconv"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
+)
+
+// chosenSettings returns the settings that the user has given to a port with Publish.
+func (v *Inventory) chosenSettings(c profile.Candidate) profile.Choice {
+	if at := v.choiceOf(c); at >= 0 {
+		return profile.Choice{}.Or(v.policy.Choices[at])
+	}
+	return profile.Choice{}
+}
+
+// setChosenSettings replaces the choices for a port. Empty settings leave it without a choice.
+func (v *Inventory) setChosenSettings(c profile.Candidate, settings profile.Choice) {
+	v.policy.Choices = slices.DeleteFunc(slices.Clone(v.policy.Choices), func(o profile.Choice) bool { return o.Match.Matches(c) })
+	if settings != (profile.Choice{}) {
+		settings.Match = profile.MatchOf(c, v.byPort(c))
+		v.policy.Choices = append(v.policy.Choices, settings)
+	}
+}
+
+// refuseReplacement returns an error if the port c would lack the name or a setting that the stick old
+// gets from its rule. Only the user can change the rule. Access settings are not compared, since c
+// inherits the restrictions.
+func (v *Inventory) refuseReplacement(old *stick, c profile.Candidate) error {
+	given := v.chosenSettings(old.Candidate)
+	settingsUnder := func(at int) profile.Rule {
+		var r profile.Rule
+		if at >= 0 {
+			r = v.policy.Rules[at]
+		}
+		r.Match = profile.Match{}
+		return access{}.over(given.Over(r))
+	}
+
+	at := v.ruleOf(old)
+	if had := settingsUnder(at); reflect.DeepEqual(had, settingsUnder(-1)) || reflect.DeepEqual(had, settingsUnder(v.ruleFor(c))) {
+		return nil
+	}
+
+	match := "match: " + profile.MatchOf(c, v.byPort(c)).YAML()
+	if profile.IsGateway(c.Path) {
+		match = "connect: " + strconv.Quote(c.Path)
+	}
+	err := client.Errorf(client.Refused, "change that rule (or a copy, if other sticks need it) to use "+match,
+		"publish %s as %q: the unplugged stick gets its name or settings from %s", c.Path, old.Name, ruleKey(at))
+	err.Key = ruleKey(at)
+	return err
+}
+
+// replacedAdapter returns the unplugged stick whose name s inherits under a rule with a name template,
+// or nil. base is the name that the rule gives.
+//
+// A template may name many sticks, so the replacement must be unambiguous. s must be new on this host,
+// and must be in the USB port of the rule's only adapter, which had the same USB IDs. An adapter with
+// several ttys counts as several sticks, each of which replaces its counterpart.
+func (v *Inventory) replacedAdapter(s *stick, rule profile.Rule, base string) *stick {
+	if !s.isNew || s.Hardware.Port == "" || !namesOnePurpose(rule) {
+		return nil
+	}
+
+	at := v.ruleOf(s)
+	var old []*stick
+	for _, other := range v.sticks {
+		isNewAdapter := other.isPluggedIn() && isInSamePlace(other, s)
+		isForgettable := !other.isPluggedIn() && other.Name == ""
+		if v.ruleOf(other) == at && !isNewAdapter && !isForgettable {
+			old = append(old, other)
+		}
+	}
+
+	var counterpart *stick
+	for _, other := range old {
+		if !isInSamePlace(other, s) || other.Hardware.Serial != old[0].Hardware.Serial {
+			return nil // the rule matches more than one adapter
+		}
+		if other.Hardware.Interface == s.Hardware.Interface {
+			counterpart = other
+		}
+	}
+
+	// A stick that has moved to another host keeps its name there. A rule must not pass on a name that a
+	// command assigned.
+	if counterpart == nil || counterpart.elsewhere || counterpart.Base != base {
+		return nil
+	}
+	return counterpart
+}
+
+// namesOnePurpose reports whether the name that a rule gives is independent of the stick's kind.
+func namesOnePurpose(rule profile.Rule) bool {
+	one, _ := rule.Expand("node", "one") // the caller has expanded it without an error
+	other, _ := rule.Expand("node", "other")
+	return one == other
+}
+
+// isInSamePlace reports whether two sticks have the same USB IDs, and were last seen in the same USB port.
+func isInSamePlace(a, b *stick) bool {
+	return a.Hardware.VID == b.Hardware.VID && a.Hardware.PID == b.Hardware.PID && a.Hardware.Port == b.Hardware.Port
+}

@@ -1,0 +1,46 @@
+package inventory
+
+import (
+	"strings"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
+)
+
+// adviseRule fills in how to put the choice for s into the configuration. Only one rule applies to a port,
+// so a new rule must repeat the keys of the one that matches s now. That rule can be edited instead if no
+// other stick depends on it.
+func (v *Inventory) adviseRule(one *client.SerialPort, s *stick, choice profile.Choice) {
+	at := v.ruleOf(s)
+	if at < 0 {
+		one.Rule = choice.Rule()
+		return
+	}
+
+	// An allow key in a rule for this stick alone lifts its other restrictions, so the key must include them.
+	rule := choice.Over(v.restrictions.rule(at))
+	rule.Match = choice.Match
+	decidesAccess := rule.IsRestricted() || rule.Access == profile.AccessAll
+	if decidesAccess && s.access.lists.IsRestricted() {
+		rule = s.access.over(rule)
+	}
+	one.Rule, one.RuleBefore = rule.YAML(), ruleKey(at)
+
+	switch keys := choice.KeysMissingFrom(v.policy.Rules[at]); {
+	case len(keys) == 0:
+		one.IsConfigured = true
+	case !v.sharesRule(s):
+		one.RuleEdit = client.RuleEdit{Rule: ruleKey(at), Keys: strings.Join(keys, ", ")}
+	}
+}
+
+// sharesRule reports whether the rule of s also applies to another stick that is plugged in or has a name.
+func (v *Inventory) sharesRule(s *stick) bool {
+	at := v.ruleOf(s)
+	for _, other := range v.sticks {
+		if other != s && (other.isPluggedIn() || other.Name != "") && v.ruleOf(other) == at {
+			return true
+		}
+	}
+	return false
+}
