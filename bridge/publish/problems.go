@@ -10,6 +10,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish/internal/inventory"
+	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
@@ -95,7 +96,7 @@ const DetailConsole = "skipped: " + string(port.SkipConsole)
 // generic adapter fit only some of the devices behind it.
 func SilenceAdvice(d registry.Device, name string) string {
 	const check = "check its power, cable and line settings, or try"
-	if slices.Contains(inventory.RadioKinds, d.Kind) && slices.Contains(d.Capabilities, session.CapabilityReset+"run") {
+	if ruleset.IsRadioKind(d.Kind) && slices.Contains(d.Capabilities, session.CapabilityReset+"run") {
 		return check + " `serialspan signal " + naming.ShellWord(name) + " reset=run`, and if it stays silent: serialspan replug " + naming.ShellWord(name)
 	}
 	return check + ": serialspan replug " + naming.ShellWord(name)

@@ -10,12 +10,13 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // ruleOf returns the index of the rule that applies to a stick, or -1 if there is none.
-func (v *Inventory) ruleOf(s *stick) int { return v.ruleFor(s.forRules()) }
+func (v *Inventory) ruleOf(s *stick) int { return v.policy.RuleFor(s.forRules()) }
 
 // forRules returns the candidate against which the rules are matched. For an unplugged stick, the path
 // is that of its last rule, because another stick may have its tty now. The same applies to a board in
@@ -135,7 +136,7 @@ func (v *Inventory) accessOf(s *stick) access {
 		return a
 	}
 	tty := v.policy.Rules[a.rule].Match.Path
-	next := slices.IndexFunc(v.policy.Rules, func(r profile.Rule) bool { return r.Match.Path != tty && mayMatch(r.Match, s.forRules()) })
+	next := slices.IndexFunc(v.policy.Rules, func(r profile.Rule) bool { return r.Match.Path != tty && v.policy.Selects(r.Match, s.forRules()) })
 	limit := v.accessUnder(next, s)
 	capped, sorted := a.lists.Within(limit.lists), a.lists.Within(a.lists)
 	if limit.lists.IsRestricted() && !capped.HasSameAccess(sorted) {
@@ -158,8 +159,8 @@ func (v *Inventory) accessUnder(own int, s *stick) (a access) {
 	}
 	switch {
 	case a.lists.IsRestricted() || a.lists.Access == profile.AccessAll:
-		a.by = []string{ruleKey(own) + ".allow"}
-	case hasDefaultAllow(v.policy):
+		a.by = []string{ruleset.RuleKey(own) + ".allow"}
+	case hasDefaultAllow(v.policy.Policy):
 		a.lists.Allow = v.policy.DefaultAllow
 		a.lists.Access = v.policy.DefaultAccess
 		a.by = []string{defaultAllowKey}
@@ -172,7 +173,7 @@ func (v *Inventory) accessUnder(own int, s *stick) (a access) {
 	for _, at := range v.restrictions.restrictingRules(s.Candidate) {
 		a.lists = a.lists.Within(v.restrictions.rule(at))
 		if at != own {
-			a.by = append(a.by, ruleKey(at)+".allow")
+			a.by = append(a.by, ruleset.RuleKey(at)+".allow")
 			a.limit.Cause = "a rule that matched the stick before still restricts it with its allow list"
 		}
 	}
@@ -219,7 +220,7 @@ func nodeList(nodes []identity.NodeID) string {
 // by accident.
 func (v *Inventory) accessProblems() (all []problem.Problem) {
 	for at, rule := range v.restrictions.rules {
-		switch key := ruleKey(at) + ".allow"; {
+		switch key := ruleset.RuleKey(at) + ".allow"; {
 		case v.restrictions.isEmptied(at):
 			all = append(all, problem.Problem{
 				Code:   problem.RuleAllowEmptied,
@@ -227,7 +228,7 @@ func (v *Inventory) accessProblems() (all []problem.Problem) {
 				Cause:  "the list has become empty, so nobody may open " + v.devicesOf(at),
 				Next:   "list a host, or set allow: none to keep it closed, or allow: all to open it",
 			})
-		case rule.Access == profile.AccessEmpty && hasDefaultAllow(v.policy):
+		case rule.Access == profile.AccessEmpty && hasDefaultAllow(v.policy.Policy):
 			all = append(all, problem.Problem{
 				Code:   problem.NoteEmptyAllow,
 				Object: key,
@@ -281,7 +282,7 @@ func (v *Inventory) strayProblem(s *stick) problem.Problem {
 	if len(restricting) == 0 {
 		return problem.Problem{}
 	}
-	if !s.isPublished && (s.Hardware.VID == "" || v.choiceOf(s.Candidate) >= 0) {
+	if !s.isPublished && (s.Hardware.VID == "" || v.policy.ChoiceOf(s.Candidate) >= 0) {
 		return problem.Problem{}
 	}
 
@@ -301,7 +302,7 @@ func (v *Inventory) strayProblem(s *stick) problem.Problem {
 
 	return problem.Problem{
 		Code: problem.RuleLostStick, Object: "port " + s.Path, Subject: problem.OfRule(restricting[0]),
-		Cause: ruleKey(restricting[0]) + " restricted this stick, but " + cause + ", so the rule's allow list still applies to it",
+		Cause: ruleset.RuleKey(restricting[0]) + " restricted this stick, but " + cause + ", so the rule's allow list still applies to it",
 		Next: "update the stick's rule with the following match and an allow list (all lifts the restriction), " +
 			"or put this rule first: " + v.hardwareRule(s, inForce),
 	}
@@ -326,9 +327,6 @@ func (v *Inventory) hardwareRule(s *stick, access profile.Rule) string {
 	return text + "}"
 }
 
-// RadioKinds are the kinds of radio sticks.
-var RadioKinds = []string{"zwave", "zigbee", "thread"}
-
 // kindProblem returns a problem if s is a known radio stick, and a rule for a different kind of device
 // matches its path.
 func (v *Inventory) kindProblem(s *stick) problem.Problem {
@@ -342,7 +340,7 @@ func (v *Inventory) kindProblem(s *stick) problem.Problem {
 	}
 
 	known, ok := profile.Find(v.policy.Profiles, s.Candidate)
-	if !ok || !slices.Contains(RadioKinds, known.Kind) {
+	if !ok || !ruleset.IsRadioKind(known.Kind) {
 		return problem.Problem{}
 	}
 	meant := v.purposeOf(rule, known.Kind)
@@ -351,7 +349,7 @@ func (v *Inventory) kindProblem(s *stick) problem.Problem {
 	}
 
 	return problem.Problem{
-		Code: problem.RuleWrongKind, Object: ruleKey(at),
+		Code: problem.RuleWrongKind, Object: ruleset.RuleKey(at),
 		Cause: "the rule is for a " + meant + " device, but " + rule.Match.Path + " is a " + known.Kind + " stick (" + cmp.Or(known.Title, known.Name) + ")",
 		Next: "tty numbers can change, so match the device by the IDs that `serialspan ports --json` shows, which for this stick are " +
 			profile.MatchOf(s.Candidate, v.byPort(s.Candidate)).YAML(),
@@ -368,7 +366,7 @@ func (v *Inventory) purposeOf(rule profile.Rule, found string) string {
 		return v.policy.Profiles[at].Kind
 	}
 	words := strings.FieldsFunc(strings.ToLower(rule.Name), func(r rune) bool { return r < 'a' || r > 'z' })
-	if at := slices.IndexFunc(words, func(word string) bool { return slices.Contains(RadioKinds, word) }); at >= 0 && !slices.Contains(words, found) {
+	if at := slices.IndexFunc(words, ruleset.IsRadioKind); at >= 0 && !slices.Contains(words, found) {
 		return words[at]
 	}
 	return found

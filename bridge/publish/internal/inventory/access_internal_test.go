@@ -49,7 +49,7 @@ func throughJSON[T any](t *testing.T, value T) (read T) {
 // restart creates a new inventory from the saved state, which change may modify first.
 func (g *accessFixture) restart(change ...func(*Config)) {
 	config := g.config
-	config.Policy, config.Names, config.Restrictions = g.policy, throughJSON(g.t, g.names()), throughJSON(g.t, g.restrictions.saved())
+	config.Policy, config.Names, config.Restrictions = g.policy.Policy, throughJSON(g.t, g.names()), throughJSON(g.t, g.restrictions.saved())
 	if config.Policy.Choices = g.savedChoices(); !reflect.DeepEqual(config.Restrictions, g.restrictions.saved()) {
 		g.t.Errorf("restrictions after a JSON round trip = %+v, want them unchanged, or every start would rewrite them", config.Restrictions)
 	}

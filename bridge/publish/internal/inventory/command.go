@@ -6,6 +6,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -17,7 +18,7 @@ type Command struct {
 
 // names reports whether the command sets or clears a key.
 func (c Command) names(key string) bool {
-	return slices.Contains(c.Cleared, key) || valuesOf(c.Over(profile.Rule{}))[key] != ""
+	return slices.Contains(c.Cleared, key) || ruleset.ValuesOf(c.Over(profile.Rule{}))[key] != ""
 }
 
 // over returns the port's earlier choice, changed by the command.
@@ -74,7 +75,7 @@ func (v *Inventory) addChoice(c profile.Candidate, choice profile.Choice, others
 		}
 	}
 
-	choice = choice.Or(v.chosenSettings(c))
+	choice = choice.Or(v.policy.ChosenSettings(c))
 	filled := choice
 	if s == nil || s.Name != name {
 		filled = v.withOptionsOf(v.records.byName[name], c, choice) // an option of the command may need them
@@ -100,13 +101,13 @@ func (v *Inventory) addChoice(c profile.Candidate, choice profile.Choice, others
 // comes back.
 func (v *Inventory) unpublish(c profile.Candidate, match profile.Match, others []profile.Choice) error {
 	previous := v.policy.Choices
-	if at := v.choiceOf(c); at >= 0 && previous[at].Unpublished {
+	if at := v.policy.ChoiceOf(c); at >= 0 && previous[at].Unpublished {
 		return nil // keep the existing choice, or a rule that was added later would publish the port
 	}
 
 	v.policy.Choices = others
 	s := v.sticks[v.keyOf(c)]
-	switch _, by := v.choose(c); {
+	switch _, by := v.policy.Choose(c); {
 	case by == "" && c == profile.Candidate{Path: c.Path}: // a path without hardware: without its choice the port is forgotten
 	case by == "", by == client.ByProfile, by == client.ByPublish:
 		v.policy.Choices = append(others, profile.Choice{Match: match, Unpublished: true})
@@ -173,13 +174,13 @@ func nextFreeGatewayName(name string) string {
 
 // refuseChoice returns the problem of checkChoice as an error that names the flag, or the key of the rule.
 func (v *Inventory) refuseChoice(c profile.Candidate, choice profile.Choice) error {
-	p := v.checkChoice(c, choice)
+	p := v.policy.CheckChoice(c, choice)
 	if p.IsZero() {
 		return nil
 	}
 	code, where := client.Invalid, "--"+strings.ReplaceAll(p.Object, "_", "-")
-	if valuesOf(choice.Over(profile.Rule{}))[p.Object] == "" {
-		where = ruleKey(v.ruleFor(c)) + "." + p.Object
+	if ruleset.ValuesOf(choice.Over(profile.Rule{}))[p.Object] == "" {
+		where = ruleset.RuleKey(v.policy.RuleFor(c)) + "." + p.Object
 	}
 	if p.Object == "line" { // the settings are valid, but the gateway cannot apply them
 		code = client.Unsupported
@@ -194,9 +195,10 @@ func (v *Inventory) clearOptions(c profile.Candidate, given Command, others []pr
 			"publish %s: --clear: the port is not published, so it has no options", c.Path)
 	}
 
-	choice := given.over(v.chosenSettings(c))
-	p := v.checkChoice(c, choice)
-	if isNeededByEarlierOption := valuesOf(choice.Over(profile.Rule{}))[p.Object] != "" && !given.names(p.Object); isNeededByEarlierOption {
+	choice := given.over(v.policy.ChosenSettings(c))
+	p := v.policy.CheckChoice(c, choice)
+	isNeededByEarlierOption := ruleset.ValuesOf(choice.Over(profile.Rule{}))[p.Object] != "" && !given.names(p.Object)
+	if isNeededByEarlierOption {
 		flag := strings.ReplaceAll(p.Object, "_", "-")
 		return client.Errorf(client.Invalid, "first run: serialspan publish "+naming.ShellWord(c.Path)+" --clear "+flag,
 			"publish %s: --clear would leave --%s: %s", c.Path, flag, p.Cause)
@@ -205,7 +207,7 @@ func (v *Inventory) clearOptions(c profile.Candidate, given Command, others []pr
 		return err
 	}
 
-	if hasSettings := (profile.Choice{}).Or(choice) != (profile.Choice{}); hasSettings || v.choiceOf(c) >= 0 {
+	if hasSettings := (profile.Choice{}).Or(choice) != (profile.Choice{}); hasSettings || v.policy.ChoiceOf(c) >= 0 {
 		v.policy.Choices = append(others, choice)
 	}
 	return nil
@@ -217,5 +219,5 @@ func (c Command) ClearedValue(earlier []profile.Choice, port profile.Candidate) 
 	if at < 0 || len(c.Cleared) == 0 {
 		return ""
 	}
-	return valuesOf(earlier[at].Over(profile.Rule{}))[c.Cleared[0]]
+	return ruleset.ValuesOf(earlier[at].Over(profile.Rule{}))[c.Cleared[0]]
 }

@@ -49,7 +49,7 @@ func (o *HistoryOwners) Update(wanted map[string]device.Spec, v *Inventory) map[
 	sticks, keeping := map[int]*stick{}, map[int]string{} // keeping holds the names of sticks that have keep_history
 	for _, s := range v.sticks {
 		sticks[s.id] = s
-		if s.Name != "" && (v.keepsHistory(s) || v.policy.RulesLost) {
+		if s.Name != "" && (v.policy.KeepsHistory(s.forRules()) || v.policy.RulesLost) {
 			keeping[s.id] = s.Name
 		}
 	}

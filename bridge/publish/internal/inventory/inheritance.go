@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
 )
 
 // inheritance is what a stick has got together with a name.
@@ -72,7 +73,7 @@ func (v *Inventory) passOnNames(wasNamed map[*stick]bool, heirs map[*stick]inher
 
 	for _, t := range all {
 		r, s := t.record, t.to
-		own := v.chosenSettings(s.Candidate)
+		own := v.policy.ChosenSettings(s.Candidate)
 		switch {
 		case r.holder == s: // it has returned to the name
 		case r.IsUsed:
@@ -109,7 +110,7 @@ func (v *Inventory) withOptionsOf(r *nameRecord, c profile.Candidate, choice pro
 	if r == nil || !r.IsUsed {
 		return choice
 	}
-	if filled := choice.Or(v.optionsFor(r, c)); v.checkChoice(c, filled).IsZero() {
+	if filled := choice.Or(v.optionsFor(r, c)); v.policy.CheckChoice(c, filled).IsZero() {
 		return filled
 	}
 	return choice.Or(profile.Choice{Options: v.ageLimitOf(r).Options})
@@ -130,14 +131,14 @@ func (v *Inventory) optionsFor(r *nameRecord, c profile.Candidate) profile.Choic
 // ageLimitOf returns the only options that a name passes on to any stick: those that limit the age of its data.
 func (v *Inventory) ageLimitOf(r *nameRecord) (limit profile.Choice) {
 	limit.Options = profile.Options{MaxStale: r.Options.Options.MaxStale, MaxStaleToDevice: r.Options.Options.MaxStaleToDevice}
-	chosen, hasProfile := v.profileNamed(r.Options.Options.Profile)
+	chosen, hasProfile := v.policy.ProfileNamed(r.Options.Options.Profile)
 	if hasProfile { // the profile itself would also pass on its line settings
 		limit.Options.MaxStale = cmp.Or(limit.Options.MaxStale, r.Expected.MaxStale)
 	}
 
 	kind := cmp.Or(r.Options.Kind, chosen.Kind)
 	switch {
-	case slices.Contains(RadioKinds, kind): // each model of that kind then gets the limit that it needs
+	case ruleset.IsRadioKind(kind): // each model of that kind then gets the limit that it needs
 		limit.Kind = kind
 	case chosen.MaxStaleToDevice > 0:
 		limit.Options.MaxStaleToDevice = cmp.Or(limit.Options.MaxStaleToDevice, r.Expected.MaxStaleToDevice)

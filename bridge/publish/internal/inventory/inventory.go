@@ -11,6 +11,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
@@ -30,7 +31,7 @@ const maxSticks = 200
 // use.
 type Inventory struct {
 	config Config
-	policy profile.Policy
+	policy *ruleset.Set
 	began  time.Time
 	sticks map[string]*stick // by keyOf
 	lastID int               // the most recently assigned stick.id
@@ -118,7 +119,8 @@ type Named struct {
 // New returns an inventory with the sticks of config.Names, none of which is plugged in
 // yet.
 func New(config Config) *Inventory {
-	v := &Inventory{config: config, policy: config.Policy.Clone(), began: time.Now(), sticks: map[string]*stick{}, twins: map[string]bool{}}
+	v := &Inventory{config: config, began: time.Now(), sticks: map[string]*stick{}, twins: map[string]bool{}}
+	v.policy = ruleset.New(config.Policy, config.NodeName, config.Hold, config.Logger)
 
 	given := map[string]bool{}
 	for _, n := range config.Names {
@@ -223,7 +225,7 @@ type Listing struct {
 // policy.Choices and keeps its own. The caller must not modify the policy afterwards.
 func (v *Inventory) Wanted(policy profile.Policy, found Listing) (wanted map[string]device.Spec, again time.Duration) {
 	policy.Choices = v.policy.Choices
-	v.policy = policy
+	v.policy.Policy = policy
 
 	wasNamed := map[*stick]bool{}
 	for _, s := range v.sticks {
@@ -359,12 +361,12 @@ func (v *Inventory) applyPolicy(found Listing) (wanted map[string]device.Spec, a
 func (v *Inventory) chooseAll() map[string]device.Spec {
 	chosen := map[string]device.Spec{}
 	for k, s := range v.sticks {
-		w, by := v.choose(s.forRules())
+		w, by := v.policy.Choose(s.forRules())
 		s.access = v.accessOf(s)
 		s.isNameLost = false
 		w.Limit = s.access.limit
 		w.Rule = s.access.over(w.Rule)
-		s.isAutomatic = v.config.OnlyAsked && !isByRuleOrCommand(by)
+		s.isAutomatic = v.config.OnlyAsked && !ruleset.IsByRuleOrCommand(by)
 		s.isPublished = by != "" && !s.isAliasOf(v.pluggedIn)
 		if s.isPublished && !v.withholds(s) {
 			chosen[k] = w
@@ -545,22 +547,6 @@ func Key(c profile.Candidate) string {
 	return "path:" + c.Path
 }
 
-// RulePaths returns the paths of rules and choices that select a tty only by its path.
-func (v *Inventory) RulePaths() []string {
-	var paths []string
-	for _, r := range v.policy.Rules {
-		if r.Match.OnlyPath() {
-			paths = append(paths, r.Match.Path)
-		}
-	}
-	for _, o := range v.policy.Choices {
-		if o.Match.OnlyPath() && !slices.Contains(paths, o.Match.Path) {
-			paths = append(paths, o.Match.Path)
-		}
-	}
-	return paths
-}
-
 // dropConfigured drops each choice whose port now gets the same settings from a rule with the same match.
 func (v *Inventory) dropConfigured() {
 	v.policy.Choices = slices.DeleteFunc(slices.Clone(v.policy.Choices), func(o profile.Choice) bool {
@@ -574,8 +560,11 @@ func (v *Inventory) dropConfigured() {
 // isRuleInForce reports whether it is certain that no earlier rule takes the port of the rule with index
 // at. An unplugged port may come back at a path or USB port that an earlier rule matches.
 func (v *Inventory) isRuleInForce(at int) bool {
-	return at == 0 || slices.ContainsFunc(v.pluggedIn, func(c profile.Candidate) bool { return v.ruleFor(c) == at })
+	return at == 0 || slices.ContainsFunc(v.pluggedIn, func(c profile.Candidate) bool { return v.policy.RuleFor(c) == at })
 }
+
+// RulePaths returns the paths of rules and choices that select a tty only by its path.
+func (v *Inventory) RulePaths() []string { return v.policy.RulePaths() }
 
 // PathsChanged reports whether one of RulePaths has appeared or vanished since the last call of Wanted.
 func (v *Inventory) PathsChanged() bool {
@@ -588,17 +577,6 @@ func (v *Inventory) PathsChanged() bool {
 // because its device finds out whether it is reachable when it connects.
 func (v *Inventory) exists(path string) bool {
 	return profile.IsGateway(path) || v.config.Host.Exists(path)
-}
-
-// keepsHistory reports whether the stick has keep_history, from its rule or from the publish command.
-// The rule also counts while a command has unpublished the stick.
-func (v *Inventory) keepsHistory(s *stick) bool {
-	c := s.forRules()
-	if at := v.ruleFor(c); at >= 0 && v.policy.Rules[at].KeepHistory {
-		return true
-	}
-	w, _ := v.choose(c)
-	return w.Rule.KeepHistory
 }
 
 // inOrder returns the keys of chosen in the order in which the sticks get their names. The sticks keep
@@ -616,7 +594,7 @@ func (v *Inventory) inOrder(chosen map[string]device.Spec) []string {
 	})
 	for _, k := range keys {
 		s := v.sticks[k]
-		if base, err := v.baseOf(chosen[k]); err == nil && s.Base != base && !v.isOfOtherProfile(s.Base, chosen[k]) {
+		if base, err := v.policy.BaseOf(chosen[k]); err == nil && s.Base != base && !v.policy.IsOfOtherProfile(s.Base, chosen[k]) {
 			s.Base = ""
 			s.Name = ""
 		}
@@ -633,31 +611,10 @@ func (v *Inventory) rank(k string) int {
 	return 0
 }
 
-// baseOf returns the name that the rule gives, before a number such as "-2" is added.
-func (v *Inventory) baseOf(w device.Spec) (string, error) {
-	base, err := w.Rule.Expand(v.config.NodeName, w.Kind)
-	return tidyName(base), err
-}
-
-// isOfOtherProfile reports whether the rule gave the name base while the stick had a different profile,
-// or none. The stick keeps such a name, since an update may bring new profiles: "shed-serial" does not
-// become "shed-zwave". The name does change if the user sets the kind or the profile.
-func (v *Inventory) isOfOtherProfile(base string, w device.Spec) bool {
-	if w.Rule.Kind != "" || w.Rule.Profile != "" {
-		return false
-	}
-	gave := func(kind string) bool {
-		w.Kind = kind
-		before, err := v.baseOf(w)
-		return err == nil && before == base
-	}
-	return gave(profile.KindSerial) || slices.ContainsFunc(v.policy.Profiles, func(p profile.Profile) bool { return gave(p.Kind) })
-}
-
 // giveName assigns a name to the stick with key k, if it has none. It returns false if the stick has to
 // wait, because the name belongs to another stick that may still appear after the start.
 func (v *Inventory) giveName(k string, s *stick, w device.Spec) (named bool, err error) {
-	base, err := v.baseOf(w)
+	base, err := v.policy.BaseOf(w)
 	if err != nil {
 		return false, err
 	}
@@ -699,7 +656,7 @@ func (v *Inventory) giveName(k string, s *stick, w device.Spec) (named bool, err
 	for n := 2; v.holder(name) != "" && v.holder(name) != k; n++ {
 		name = fmt.Sprintf("%s-%d", base, n)
 	}
-	if v.awaitsRenamed(name) && v.chosenSettings(s.Candidate).Name == "" {
+	if v.awaitsRenamed(name) && v.policy.ChosenSettings(s.Candidate).Name == "" {
 		return false, nil
 	}
 
@@ -722,15 +679,4 @@ func (v *Inventory) holder(name string) string {
 		}
 	}
 	return ""
-}
-
-// tidyName replaces characters that the registry does not allow in a name.
-func tidyName(name string) string {
-	return strings.Map(func(c rune) rune {
-		switch {
-		case 'a' <= c && c <= 'z', 'A' <= c && c <= 'Z', '0' <= c && c <= '9', c == '-', c == '_', c == '.':
-			return c
-		}
-		return '-'
-	}, name)
 }

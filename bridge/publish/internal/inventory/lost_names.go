@@ -121,7 +121,7 @@ func (v *Inventory) recoverNames(chosen map[string]device.Spec) (waits bool) {
 func (v *Inventory) basesOf(chosen map[string]device.Spec) (bases map[string]string, fixed map[string]*stick) {
 	all := map[string]string{}
 	for k, w := range chosen {
-		if base, err := v.baseOf(w); err == nil {
+		if base, err := v.policy.BaseOf(w); err == nil {
 			all[k] = base
 		}
 	}
@@ -131,7 +131,7 @@ func (v *Inventory) basesOf(chosen map[string]device.Spec) (bases map[string]str
 		s, rule := v.sticks[k], chosen[k].Rule
 		isForOneStick := rule.Match.Port != "" || v.selectsOnly(rule.Match, s.Candidate)
 		isByRule := isForOneStick && namesOnePurpose(rule) && !v.hasRival(k, all)
-		if isByRule || v.chosenSettings(s.Candidate).Name != "" {
+		if isByRule || v.policy.ChosenSettings(s.Candidate).Name != "" {
 			fixed[base] = s
 		} else {
 			bases[k] = base

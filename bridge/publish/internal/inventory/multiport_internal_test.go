@@ -55,7 +55,7 @@ func (m *machine) restart(rollback bool) {
 		config := m.found.config
 		config.Policy = m.policy
 		m.found = New(config)
-		m.policy = m.found.policy
+		m.policy = m.found.policy.Policy
 	}
 	time.Sleep(settleTime)
 }
@@ -64,7 +64,7 @@ func (m *machine) restart(rollback bool) {
 // entries.
 func (m *machine) serves(what string, there []profile.Candidate, want string) map[string]registry.Device {
 	m.t.Helper()
-	m.found.policy = m.policy
+	m.found.policy.Policy = m.policy
 	wanted, _ := rescan(m.found, there)
 	var have []string
 	devices, twins := map[string]registry.Device{}, m.found.NamesOfTwins()
@@ -77,7 +77,7 @@ func (m *machine) serves(what string, there []profile.Candidate, want string) ma
 	if slices.Sort(have); strings.Join(have, " ") != want {
 		m.t.Errorf("%s: devices = %q, want %s", what, have, want)
 	}
-	m.kept, m.policy = m.found.names(), m.found.policy
+	m.kept, m.policy = m.found.names(), m.found.policy.Policy
 	return devices
 }
 
@@ -152,7 +152,7 @@ func TestRollbackWithOtherPaths(t *testing.T) {
 		if _, err := m.found.Decide("ttyUSB3", profile.Choice{Name: "door"}); err != nil {
 			m.t.Fatal(err)
 		}
-		m.policy = m.found.policy
+		m.policy = m.found.policy.Policy
 
 		ttys := quad(serial, "1-2", 8)
 		door := m.serves("with other paths", ttys, all)["door"]
@@ -180,12 +180,12 @@ func TestRollbackServesNoOtherTTY(t *testing.T) {
 		{VID: "9710"}:                  "door-2=8 door-4=10 door=11 pump=9",
 	} {
 		withMultiport(t, []profile.Rule{{Match: match, Name: "door"}}, func(m *machine, serial string) {
-			m.found.policy = m.policy
+			m.found.policy.Policy = m.policy
 			rescan(m.found, quad(serial, "1-2", 0))
 			if _, err := m.found.Decide("ttyUSB1", profile.Choice{Name: "pump"}); err != nil {
 				m.t.Fatal(err)
 			}
-			m.policy = m.found.policy
+			m.policy = m.found.policy.Policy
 
 			ttys := quad(serial, "1-2", 8)
 			door := m.serves("with other paths", ttys, all)["door"]
@@ -229,7 +229,7 @@ func TestMultiportByRulesAndChoices(t *testing.T) {
 	withMultiport(t, rules, func(m *machine, serial string) {
 		ttys := quad(serial, "1-2", 0)
 		for n := range 3 { // a scan may run before the driver has created all the ttys
-			m.found.policy = m.policy
+			m.found.policy.Policy = m.policy
 			rescan(m.found, ttys[:n+1])
 		}
 		m.serves("by rules", ttys, "path=0 plain=3 second=1")
@@ -240,7 +240,7 @@ func TestMultiportByRulesAndChoices(t *testing.T) {
 		if _, err := m.found.Decide("ttyUSB2", profile.Choice{Name: "chosen"}); err != nil {
 			m.t.Fatal(err)
 		}
-		m.policy = m.found.policy
+		m.policy = m.found.policy.Policy
 		m.serves("by a choice", ttys, "chosen=2 path=0 plain=3 second=1")
 
 		m.policy.Rules = slices.Clone(rules)

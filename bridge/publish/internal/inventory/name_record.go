@@ -130,7 +130,7 @@ func newNameRecords(v *Inventory) *nameRecords {
 	for name, s := range named {
 		if m.byName[name] == nil {
 			r := &nameRecord{savedRecord: savedRecord{Name: name, Options: v.optionsOf(s)}, holder: s, place: s.Candidate}
-			r.IsUsed = s.Opened || v.choiceOf(s.Candidate) >= 0 || v.hasChosenName(s)
+			r.IsUsed = s.Opened || v.policy.ChoiceOf(s.Candidate) >= 0 || v.hasChosenName(s)
 			r.restrictions = v.restrictions.of(s.Candidate)
 			m.byName[name] = r
 		}
@@ -234,7 +234,7 @@ func (v *Inventory) hardwareOf(s *stick) registry.Hardware {
 
 // optionsOf returns the options that publish commands have given to a stick.
 func (v *Inventory) optionsOf(s *stick) profile.Choice {
-	options := v.chosenSettings(s.Candidate)
+	options := v.policy.ChosenSettings(s.Candidate)
 	options.Name = ""
 	return options
 }
@@ -242,7 +242,7 @@ func (v *Inventory) optionsOf(s *stick) profile.Choice {
 // hasChosenName reports whether a command or a rule has spelled out the name of s, apart from the host's name.
 func (v *Inventory) hasChosenName(s *stick) bool {
 	at := v.ruleOf(s)
-	return s.Name == s.Base && (v.chosenSettings(s.Candidate).Name != "" || (at >= 0 && namesOnePurpose(v.policy.Rules[at])))
+	return s.Name == s.Base && (v.policy.ChosenSettings(s.Candidate).Name != "" || (at >= 0 && namesOnePurpose(v.policy.Rules[at])))
 }
 
 // holders returns the published sticks by name.
@@ -258,7 +258,7 @@ func (v *Inventory) holders() map[string]*stick {
 
 // update records the current state of each name. Every new holder must have inherited before.
 func (m *nameRecords) update(v *Inventory) {
-	holders, edit := v.holders(), m.editOf(v.policy)
+	holders, edit := v.holders(), m.editOf(v.policy.Policy)
 	for _, name := range slices.Sorted(maps.Keys(m.byName)) {
 		r, s := m.byName[name], holders[name]
 		r.losses = nil

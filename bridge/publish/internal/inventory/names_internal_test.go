@@ -38,14 +38,14 @@ func (m *machine) start() {
 
 // rescan applies the inventory's current policy to the ports.
 func rescan(v *Inventory, there []profile.Candidate) (map[string]device.Spec, time.Duration) {
-	return v.Wanted(v.policy, Listing{Ports: there})
+	return v.Wanted(v.policy.Policy, Listing{Ports: there})
 }
 
 // has checks the names of all sticks: "name port" for those that are plugged in, "name
 // away" for the others.
 func (m *machine) has(what string, there []profile.Candidate, want ...string) {
 	m.t.Helper()
-	m.found.policy = m.policy
+	m.found.policy.Policy = m.policy
 	wanted, again := rescan(m.found, there)
 	m.again = again
 	var have []string

@@ -14,7 +14,7 @@ import (
 func (v *Inventory) Ports() (here, away []client.SerialPort) {
 	for _, s := range v.sticks {
 		one := client.SerialPort{Candidate: s.Candidate}
-		_, one.By = v.choose(s.forRules())
+		_, one.By = v.policy.Choose(s.forRules())
 		switch {
 		case one.By == "":
 			one.By, one.Why, one.Next = v.whyNot(s.Candidate)
@@ -29,10 +29,10 @@ func (v *Inventory) Ports() (here, away []client.SerialPort) {
 			one.Why = "waiting a few seconds in case the stick that owns this name appears"
 		default:
 			one.Device = s.Name
-			v.originsOf(s).fillSettings(&one)
+			v.policy.OriginsOf(s.forRules(), s.Path, s.Name).FillSettings(&one)
 			one.Access = s.access.shown()
 		}
-		if at := v.choiceOf(s.Candidate); at >= 0 && one.By == client.ByCommand && !v.policy.Choices[at].Unpublished {
+		if at := v.policy.ChoiceOf(s.Candidate); at >= 0 && one.By == client.ByCommand && !v.policy.Choices[at].Unpublished {
 			v.adviseRule(&one, s, v.policy.Choices[at])
 		}
 
@@ -68,7 +68,7 @@ func (v *Inventory) whyNot(c profile.Candidate) (by, why, next string) {
 		return "", why, next
 	}
 	next = "serialspan publish " + naming.ShellWord(c.ShortPath())
-	if at := v.choiceOf(c); at >= 0 && v.policy.Choices[at].Unpublished {
+	if at := v.policy.ChoiceOf(c); at >= 0 && v.policy.Choices[at].Unpublished {
 		return client.ByCommand, "it was removed by \"serialspan unpublish\"", next
 	}
 	next += " --name NAME"

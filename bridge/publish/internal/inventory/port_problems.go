@@ -11,6 +11,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/registry/naming"
@@ -27,7 +28,7 @@ func (v *Inventory) notInDevProblems() (all []problem.Problem) {
 	for _, missing := range v.notInDev {
 		c := missing
 		c.Skip = ""
-		if w, by := v.choose(c); isByRuleOrCommand(by) && w.Rule.Match.Path == "" {
+		if w, by := v.policy.Choose(c); ruleset.IsByRuleOrCommand(by) && w.Rule.Match.Path == "" {
 			why, next := v.config.Host.WhyUnusable(missing)
 			all = append(all, problem.Problem{
 				Code:   problem.PortNotInDev,
@@ -59,11 +60,6 @@ func (v *Inventory) consoleProblems() (all []problem.Problem) {
 	return all
 }
 
-// isByRuleOrCommand reports whether by, as in client.SerialPort.By, is a rule or a command.
-func isByRuleOrCommand(by string) bool {
-	return by != "" && by != client.ByProfile && by != client.ByPublish
-}
-
 // WhyAway returns the problem of an unavailable device. It returns zero if the device is probably not
 // needed: a stick that was never used, or one of many on a test bench with "publish: all".
 func (v *Inventory) WhyAway(name, detail string, lasts time.Duration) problem.Problem {
@@ -81,7 +77,7 @@ func (v *Inventory) WhyAway(name, detail string, lasts time.Duration) problem.Pr
 		}
 		c := s.Candidate
 		c.Path = s.RulePath
-		if _, by := v.choose(c); isByRuleOrCommand(by) || (by == client.ByProfile && s.Opened) {
+		if _, by := v.policy.Choose(c); ruleset.IsByRuleOrCommand(by) || (by == client.ByProfile && s.Opened) {
 			return problem.Problem{
 				Code:   problem.DeviceUnplugged,
 				Object: "device " + name,

@@ -75,8 +75,8 @@ func (v *Inventory) asAdapterDecision(c profile.Candidate, name string) (adapter
 // The name still comes from the rule, so a command without further options adds no choice. If the
 // predecessor is chosen, the two sticks swap their names, and each name keeps its options and restrictions.
 func (d adapterDecision) apply(v *Inventory, choice profile.Choice, others []profile.Choice) error {
-	ofName := v.chosenSettings(d.holder.Candidate)
-	ofOtherName := v.chosenSettings(d.chosen.Candidate)
+	ofName := v.policy.ChosenSettings(d.holder.Candidate)
+	ofOtherName := v.policy.ChosenSettings(d.chosen.Candidate)
 	own := choice.Or(ofOtherName)
 	choice = choice.Or(ofName)
 	choice.Name = ofName.Name

@@ -10,6 +10,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/registry/naming"
@@ -23,9 +24,6 @@ type protectingKey struct {
 	source func(*expectation) *settingSource
 }
 
-// keyToDevice stands for the age limit of the data sent to the device. Where it is not set, max_stale decides that limit.
-const keyToDevice = "max_stale_to_device"
-
 var protectingKeys = []protectingKey{
 	{
 		"max_stale",
@@ -33,7 +31,7 @@ var protectingKeys = []protectingKey{
 		func(e *expectation) *settingSource { return &e.MaxStaleBy },
 	},
 	{
-		keyToDevice,
+		ruleset.KeyToDevice,
 		func(to *registry.Protection, from registry.Protection) { to.MaxStaleToDevice = from.MaxStaleToDevice },
 		func(e *expectation) *settingSource { return &e.ToDeviceBy },
 	},
@@ -73,7 +71,7 @@ type expectation struct {
 type settingSource struct {
 	Rule    ruleReference `json:"rule,omitzero"`
 	Profile string        `json:"profile,omitempty"`
-	// Stick is set with Profile. Two sticks with one profile can have different settings; see withWiringOf.
+	// Stick is set with Profile. Two sticks with one profile can have different settings, if their wiring differs.
 	Stick string `json:"stick,omitempty"`
 }
 
@@ -137,12 +135,12 @@ func (r *nameRecord) anticipate(v *Inventory, edit ruleEdit) {
 		return
 	}
 
-	options := valuesOf(v.optionsFor(r, profile.Candidate{}).Over(profile.Rule{})) // they will override the rule
+	options := ruleset.ValuesOf(v.optionsFor(r, profile.Candidate{}).Over(profile.Rule{})) // they will override the rule
 	for _, rule := range edit.after {
 		name, _ := profile.Rule{Name: rule.Name}.Expand(v.config.NodeName, "")
 		for _, key := range protectingKeys {
-			layers := origins{command: options, rule: valuesOf(rule.rule())}
-			willApply := name == r.Name && layers.isDecidedByRule(key.name)
+			layers := ruleset.Origins{Command: options, Rule: ruleset.ValuesOf(rule.rule())}
+			willApply := name == r.Name && layers.IsDecidedByRule(key.name)
 			if willApply && edit.sets(rule.ruleReference, key.name) {
 				key.copy(&r.Expected.Protection, rule.protection())
 				*key.source(&r.Expected) = settingSource{Rule: rule.ruleReference}
@@ -155,9 +153,10 @@ func (r *nameRecord) anticipate(v *Inventory, edit ruleEdit) {
 // publish command that was just given for the holder, if any.
 func (r *nameRecord) check(v *Inventory, given Command, edit ruleEdit) {
 	s := r.holder
-	w, _ := v.choose(s.forRules())
-	layers := v.originsOf(s)
-	now := v.withSources(protectionOf(w.Rule, s.Path), v.sourceOf(keyToDevice, s, layers, w.Profile), v.sourceOf("line", s, layers, w.Profile))
+	w, _ := v.policy.Choose(s.forRules())
+	layers := v.policy.OriginsOf(s.forRules(), s.Path, s.Name)
+	toDeviceBy, lineBy := v.sourceOf(ruleset.KeyToDevice, s, layers, w.Profile), v.sourceOf("line", s, layers, w.Profile)
+	now := v.withSources(protectionOf(w.Rule, s.Path), toDeviceBy, lineBy)
 	r.actual = now
 
 	was := v.expectedOf(r)
@@ -169,7 +168,7 @@ func (r *nameRecord) check(v *Inventory, given Command, edit ruleEdit) {
 		hadDefaultLine := key.name == "line" && r.Expected.Line == line.Default().String()
 		replacesDefaultLine := hadDefaultLine && source.Profile != ""
 		getsFirstLine := hadDefaultLine && expectedSource.Rule == ruleReference{} && edit.addsMatch(source.Rule)
-		isCommanded := given.names(key.name) || given.names(layers.deciding(key.name))
+		isCommanded := given.names(key.name) || given.names(layers.Deciding(key.name))
 		isAskedFor := isCommanded || edit.sets(source.Rule, key.name) || isProfileEdited || getsFirstLine
 		isAsStrong := !key.isLost(now, was) || replacesDefaultLine
 
@@ -185,19 +184,19 @@ func (r *nameRecord) check(v *Inventory, given Command, edit ruleEdit) {
 }
 
 // sourceOf returns the source of one of a stick's settings.
-func (v *Inventory) sourceOf(key string, s *stick, layers origins, p profile.Profile) settingSource {
+func (v *Inventory) sourceOf(key string, s *stick, layers ruleset.Origins, p profile.Profile) settingSource {
 	switch {
-	case layers.command[layers.deciding(key)] != "":
+	case layers.Command[layers.Deciding(key)] != "":
 		return settingSource{}
-	case layers.isDecidedByRule(key):
-		rule := v.policy.Rules[layers.ruleAt]
+	case layers.IsDecidedByRule(key):
+		rule := v.policy.Rules[layers.RuleAt]
 		return settingSource{Rule: ruleReference{rule.Match, rule.Name}}
 	case p.Name == "" || key == "protocol":
 		return settingSource{}
 	}
 
 	detected, _ := profile.Find(v.policy.Profiles, s.forRules())
-	hasCustomWiring := !detected.IsBuiltIn && !detected.Line.IsZero() && detected.Line == p.Line // see withWiringOf
+	hasCustomWiring := !detected.IsBuiltIn && !detected.Line.IsZero() && detected.Line == p.Line // the detected line settings replace those of the kind
 	if key == "line" && hasCustomWiring {
 		p = detected
 	}
@@ -207,8 +206,8 @@ func (v *Inventory) sourceOf(key string, s *stick, layers origins, p profile.Pro
 // withSources returns p with the fields that say where its settings come from. If the limit to the device comes
 // from a profile, so does the other age limit.
 func (v *Inventory) withSources(p registry.Protection, toDeviceBy, lineBy settingSource) registry.Protection {
-	ofMaxStale, _ := v.profileNamed(toDeviceBy.Profile)
-	ofLine, exists := v.profileNamed(lineBy.Profile)
+	ofMaxStale, _ := v.policy.ProfileNamed(toDeviceBy.Profile)
+	ofLine, exists := v.policy.ProfileNamed(lineBy.Profile)
 
 	p.MaxStaleRadio, p.LineRadio = builtInRadioKind(ofMaxStale), builtInRadioKind(ofLine)
 	p.IsLineForAnyModel = lineBy.Profile == "" || (exists && ofLine.Line.IsZero())
@@ -222,7 +221,7 @@ func (v *Inventory) expectedOf(r *nameRecord) registry.Protection {
 
 // builtInRadioKind returns the kind of a built-in radio profile, and "" for any other profile.
 func builtInRadioKind(p profile.Profile) string {
-	if p.IsBuiltIn && slices.Contains(RadioKinds, p.Kind) {
+	if p.IsBuiltIn && ruleset.IsRadioKind(p.Kind) {
 		return p.Kind
 	}
 	return ""
@@ -250,11 +249,11 @@ func (v *Inventory) WeakenedProblems() (all []problem.Problem) {
 			continue
 		}
 
-		layers := v.originsOf(r.holder)
+		layers := v.policy.OriginsOf(r.holder.forRules(), r.holder.Path, r.holder.Name)
 		alternative := ""
 		for _, loss := range r.losses {
-			if layers.isDecidedByRule(loss.Key) {
-				alternative = "edit " + ruleKey(layers.ruleAt) + " or " // an option that overrides the rule is a problem too
+			if layers.IsDecidedByRule(loss.Key) {
+				alternative = "edit " + ruleset.RuleKey(layers.RuleAt) + " or " // an option that overrides the rule is a problem too
 			}
 		}
 
@@ -295,7 +294,7 @@ func ageLimitFlags(was, now registry.Protection, losses []registry.Loss) (flags 
 	has := func(key string) bool {
 		return slices.ContainsFunc(losses, func(l registry.Loss) bool { return l.Key == key })
 	}
-	if !has("max_stale") && !has(keyToDevice) {
+	if !has("max_stale") && !has(ruleset.KeyToDevice) {
 		return ""
 	}
 	if isNoLongerRadio := was.MaxStaleRadio != "" && now.MaxStaleToDevice == 0; isNoLongerRadio {
@@ -306,7 +305,7 @@ func ageLimitFlags(was, now registry.Protection, losses []registry.Loss) (flags 
 		flags += " --max-stale " + was.MaxStale.String()
 	}
 	hadOwnLimit := was.MaxStaleToDevice > 0 && was.MaxStaleToDevice != was.MaxStale // --max-stale would replace a profile's
-	if has(keyToDevice) || hadOwnLimit {
+	if has(ruleset.KeyToDevice) || hadOwnLimit {
 		flags += " --max-stale-to-device " + was.MaxStaleToDevice.String()
 	}
 	return flags

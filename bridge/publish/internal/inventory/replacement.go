@@ -7,15 +7,8 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
 )
-
-// chosenSettings returns the settings that the user has given to a port with Publish.
-func (v *Inventory) chosenSettings(c profile.Candidate) profile.Choice {
-	if at := v.choiceOf(c); at >= 0 {
-		return profile.Choice{}.Or(v.policy.Choices[at])
-	}
-	return profile.Choice{}
-}
 
 // setChosenSettings replaces the choices for a port. Empty settings leave it without a choice.
 func (v *Inventory) setChosenSettings(c profile.Candidate, settings profile.Choice) {
@@ -30,7 +23,7 @@ func (v *Inventory) setChosenSettings(c profile.Candidate, settings profile.Choi
 // gets from its rule. Only the user can change the rule. Access settings are not compared, since c
 // inherits the restrictions.
 func (v *Inventory) refuseReplacement(old *stick, c profile.Candidate) error {
-	given := v.chosenSettings(old.Candidate)
+	given := v.policy.ChosenSettings(old.Candidate)
 	settingsUnder := func(at int) profile.Rule {
 		var r profile.Rule
 		if at >= 0 {
@@ -41,7 +34,7 @@ func (v *Inventory) refuseReplacement(old *stick, c profile.Candidate) error {
 	}
 
 	at := v.ruleOf(old)
-	if had := settingsUnder(at); reflect.DeepEqual(had, settingsUnder(-1)) || reflect.DeepEqual(had, settingsUnder(v.ruleFor(c))) {
+	if had := settingsUnder(at); reflect.DeepEqual(had, settingsUnder(-1)) || reflect.DeepEqual(had, settingsUnder(v.policy.RuleFor(c))) {
 		return nil
 	}
 
@@ -50,8 +43,8 @@ func (v *Inventory) refuseReplacement(old *stick, c profile.Candidate) error {
 		match = "connect: " + strconv.Quote(c.Path)
 	}
 	err := client.Errorf(client.Refused, "change that rule (or a copy, if other sticks need it) to use "+match,
-		"publish %s as %q: the unplugged stick gets its name or settings from %s", c.Path, old.Name, ruleKey(at))
-	err.Key = ruleKey(at)
+		"publish %s as %q: the unplugged stick gets its name or settings from %s", c.Path, old.Name, ruleset.RuleKey(at))
+	err.Key = ruleset.RuleKey(at)
 	return err
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
 )
 
 // adviseRule fills in how to put the choice for s into the configuration. Only one rule applies to a port,
@@ -24,13 +25,13 @@ func (v *Inventory) adviseRule(one *client.SerialPort, s *stick, choice profile.
 	if decidesAccess && s.access.lists.IsRestricted() {
 		rule = s.access.over(rule)
 	}
-	one.Rule, one.RuleBefore = rule.YAML(), ruleKey(at)
+	one.Rule, one.RuleBefore = rule.YAML(), ruleset.RuleKey(at)
 
 	switch keys := choice.KeysMissingFrom(v.policy.Rules[at]); {
 	case len(keys) == 0:
 		one.IsConfigured = true
 	case !v.sharesRule(s):
-		one.RuleEdit = client.RuleEdit{Rule: ruleKey(at), Keys: strings.Join(keys, ", ")}
+		one.RuleEdit = client.RuleEdit{Rule: ruleset.RuleKey(at), Keys: strings.Join(keys, ", ")}
 	}
 }
 

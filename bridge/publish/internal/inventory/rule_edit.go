@@ -6,6 +6,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -25,8 +26,8 @@ func (r ruleSettings) rule() profile.Rule {
 
 // value returns the text that decides a key, or "" if the rule leaves it open.
 func (r ruleSettings) value(key string) string {
-	layers := origins{rule: valuesOf(r.rule())}
-	return layers.rule[layers.deciding(key)]
+	layers := ruleset.Origins{Rule: ruleset.ValuesOf(r.rule())}
+	return layers.Rule[layers.Deciding(key)]
 }
 
 // protection returns what the rule guarantees, whatever the profile.

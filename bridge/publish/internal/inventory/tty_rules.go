@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
@@ -209,7 +210,7 @@ func (g *ttyGuard) mayBeMovedFirst(v *Inventory, rule ttyRule, s *stick, here ma
 		return r.Match != rule.Match && (isOtherNumber || r.Match.Matches(s.forRules()))
 	}
 	hasRival := slices.ContainsFunc(g.sticks, isTwin) || slices.ContainsFunc(v.usbSticks(), takesTTY)
-	hasOwnSettings := v.choiceOf(s.Candidate) >= 0 || slices.ContainsFunc(v.policy.Rules, isOwnRule)
+	hasOwnSettings := v.policy.ChoiceOf(s.Candidate) >= 0 || slices.ContainsFunc(v.policy.Rules, isOwnRule)
 	return differsOnlyInPort(rule.First) && !hasRival && !hasOwnSettings
 }
 
@@ -263,7 +264,7 @@ func (g *ttyGuard) caughtProblem(v *Inventory, s *stick) problem.Problem {
 		next += rule.First.YAML() + " for its first stick, or with "
 	}
 	return problem.Problem{
-		Code: problem.RuleCaughtStick, Object: ruleKey(s.access.rule),
+		Code: problem.RuleCaughtStick, Object: ruleset.RuleKey(s.access.rule),
 		Cause: rule.Match.Path + " has pointed to different sticks or USB ports, so the rule cannot give more hosts access to the current one",
 		Next:  next + v.idOf(s).YAML() + " if it is meant for the current stick",
 	}

@@ -1,4 +1,4 @@
-package inventory
+package ruleset
 
 import (
 	"reflect"
@@ -7,6 +7,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/registry"
 )
 
 func TestRadioKindKeepsWiring(t *testing.T) {
@@ -15,10 +16,11 @@ func TestRadioKindKeepsWiring(t *testing.T) {
 		Line: line.Settings{Baud: 460800, DataBits: 8}, DTR: line.DriveOff, RTS: line.DriveOn, Recipes: []profile.Recipe{{Name: "run"}},
 	}
 	thread := profile.Profile{Name: "thread", Kind: "thread", Line: line.Default(), MaxStale: 2 * time.Second}
-	v := New(Config{Policy: profile.Policy{Profiles: []profile.Profile{detected, thread, {Name: "zigbee", Kind: "zigbee"}}}})
+	set := Set{Policy: profile.Policy{Profiles: []profile.Profile{detected, thread, {Name: "zigbee", Kind: "zigbee"}}}}
+	stick := profile.Candidate{Hardware: registry.Hardware{VID: "0403"}}
 	thread.Line, thread.DTR, thread.RTS, thread.Recipes = detected.Line, line.DriveOff, line.DriveOn, detected.Recipes
 	for kind, want := range map[string]profile.Profile{"thread": thread, "zigbee": detected, "": detected} {
-		if have, _ := v.profileFor(profile.Rule{Kind: kind}, adapter("", "1-1")); !reflect.DeepEqual(have, want) {
+		if have, _ := set.profileFor(profile.Rule{Kind: kind}, stick); !reflect.DeepEqual(have, want) {
 			t.Errorf("profile for kind %q = %+v, want %+v", kind, have, want)
 		}
 	}
