@@ -132,7 +132,7 @@ type Access uint8
 // The forms of Allow.
 const (
 	AccessByList Access = iota // the hosts in Allow; if Allow is empty, the rule has no allow key and admits all members
-	AccessEmpty                // an empty list: all members, unless the list has had an item; see package publish
+	AccessEmpty                // an empty list: all members, unless the list has had an item
 	AccessAll                  // the word "all"
 	AccessOnly                 // only the hosts in Allow, even if it is empty, as with the word "none"
 )

@@ -11,7 +11,7 @@
 //
 // # Names and access
 //
-// Package internal/inventory decides which stick a name means, and who may open it.
+// Package internal/inventory decides which stick a name means. Package internal/access decides who may open it.
 //
 // Port paths keep their bus numbers across boots (bus_numbers.go). A device node belongs to the stick with
 // its device number, whatever its name (discovery.go).

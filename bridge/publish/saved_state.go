@@ -1,6 +1,9 @@
 package publish
 
-import "github.com/serialspan/serialspan/bridge/publish/internal/inventory"
+import (
+	"github.com/serialspan/serialspan/bridge/publish/internal/access"
+	"github.com/serialspan/serialspan/bridge/publish/internal/inventory"
+)
 
 // Named is a stick that has a name on this host, as it is saved for the next start. Callers store the value as JSON.
 // The JSON form lacks Named.Replaced, which must be saved separately, before the name.
@@ -11,11 +14,11 @@ type Named = inventory.Named
 type NameRecords = inventory.NameRecords
 
 // Restriction is what a host remembers about a rule that has the key allow. It is saved for the next start.
-type Restriction = inventory.Restriction
+type Restriction = access.Restriction
 
 // RestrictedStick identifies a stick in a Restriction.
-type RestrictedStick = inventory.RestrictedStick
+type RestrictedStick = access.RestrictedStick
 
 // TTYRules is what a host remembers about its rules that match a USB stick by tty number, such as
 // /dev/ttyUSB0. Callers store the value as JSON.
-type TTYRules = inventory.TTYRules
+type TTYRules = access.TTYRules

@@ -49,11 +49,11 @@ func throughJSON[T any](t *testing.T, value T) (read T) {
 // restart creates a new inventory from the saved state, which change may modify first.
 func (g *accessFixture) restart(change ...func(*Config)) {
 	config := g.config
-	config.Policy, config.Names, config.Restrictions = g.policy.Policy, throughJSON(g.t, g.names()), throughJSON(g.t, g.restrictions.saved())
-	if config.Policy.Choices = g.savedChoices(); !reflect.DeepEqual(config.Restrictions, g.restrictions.saved()) {
+	config.Policy, config.Names, config.Restrictions = g.policy.Policy, throughJSON(g.t, g.names()), throughJSON(g.t, g.Saved().Restrictions)
+	if config.Policy.Choices = g.savedChoices(); !reflect.DeepEqual(config.Restrictions, g.Saved().Restrictions) {
 		g.t.Errorf("restrictions after a JSON round trip = %+v, want them unchanged, or every start would rewrite them", config.Restrictions)
 	}
-	config.TTYRules, config.TTYRulesLost = throughJSON(g.t, g.ttyGuard.saved()), false
+	config.TTYRules, config.TTYRulesLost = throughJSON(g.t, g.Saved().TTYRules), false
 	for _, f := range change {
 		f(&config)
 	}
@@ -258,18 +258,6 @@ func TestLostRestrictions(t *testing.T) {
 	g.plug(lockAt(2), meterAt(1), dongle).access()
 	g.restart(func(c *Config) { c.Restrictions, c.RestrictionsLost = nil, true })
 	g.want("the worst case", "1 1 ", emptied, lost, lost)
-}
-
-func TestRestrictionsForgetOldBoards(t *testing.T) {
-	m := newRestrictions(nil)
-	m.updateRules([]profile.Rule{allowing(profile.Match{VID: "0403"}, "", 1), allowing(byTTY(0), "", 1)})
-	for n := range 3 * maxSticks {
-		m.add(0, stickAt(fmt.Sprint("BOARD", n), 0, "1-1"))
-		m.add(1, stickAt(fmt.Sprint("BOARD", n), 0, "1-1"))
-	}
-	if m.locate(nil, nil); len(m.all[0].Sticks) != 2*maxSticks || len(m.all[1].Sticks) != 3*maxSticks {
-		t.Errorf("the rules remember %d and %d sticks, want %d and %d", len(m.all[0].Sticks), len(m.all[1].Sticks), 2*maxSticks, 3*maxSticks)
-	}
 }
 
 // TestRestrictionNeverLapses runs random restarts, replugs and rule edits. Once a rule has matched a stick, only

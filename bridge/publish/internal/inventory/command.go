@@ -143,12 +143,10 @@ func (v *Inventory) freeName(name string, c profile.Candidate, choices []profile
 		}
 		v.config.Logger.Info("device name moved to a different stick on request", "device", name, "path", c.Path)
 		choices = slices.DeleteFunc(choices, func(o profile.Choice) bool { return o.Match.Matches(old.Candidate) })
-		if old.access.rule >= 0 { // recordRestricted may have skipped the rule of an unplugged stick
-			v.restrictions.add(old.access.rule, old.Candidate)
-		}
+		v.guard.RecordReplaced(old.Candidate, old.access)
 		if r := v.records.byName[name]; r != nil {
 			r.IsUsed = true
-			r.restrictions = v.restrictions.of(old.Candidate)
+			r.restrictions = v.guard.RestrictionsOf(old.Candidate)
 		}
 		v.recordReplacement(old, c)
 		delete(v.sticks, holder)

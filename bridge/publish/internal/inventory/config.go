@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/access"
 )
 
 // Config configures an inventory. Each field without a comment has the same meaning as in publish.Config:
@@ -25,9 +26,9 @@ type Config struct {
 	Names            []Named
 	NameRecords      NameRecords
 	ChoicesLost      bool
-	Restrictions     []Restriction
+	Restrictions     []access.Restriction
 	RestrictionsLost bool
-	TTYRules         TTYRules
+	TTYRules         access.TTYRules
 	TTYRulesLost     bool
 }
 

@@ -1,5 +1,6 @@
 // Package inventory decides which of a host's serial ports become devices, and what their names are. It
-// recognises the hardware after replugs and restarts, and applies the rules, profiles and choices.
+// recognises the hardware after replugs and restarts, and applies the rules, profiles and choices with
+// package ruleset. Package access decides who may open each device.
 //
 // It has no lock, goroutine or channel. Package publish lists the ports, calls an Inventory under its own
 // lock, runs the devices that Inventory.Wanted returns, and stores the result of Inventory.Saved.
@@ -61,29 +62,4 @@
 // The record also has the age limits, protocol and line settings that the name is expected to have. If the
 // holder lacks one, that is a problem (protection.go), unless a command or an edit has named the setting
 // (rule_edit.go), or a built-in radio profile has replaced another of its kind.
-//
-// # Who may open a stick
-//
-// A restriction never expires. The host remembers each rule that has the key allow, and the sticks that
-// the rule has matched (restrictions.go). The rule's current list continues to limit such a stick,
-// whichever rule, profile or choice publishes it later. Only the user can end the restriction: by
-// removing the rule or its allow key, or by adding a rule with allow that can match only this stick
-// (access.go).
-//
-// A list that has become empty allows nobody. A list that was always empty is treated as absent.
-// Policy.DefaultAllow applies to a stick without a list, and is not remembered as a restriction. A rule
-// that matches a tty number cannot widen the access to a known stick, except to the first stick that it
-// matched (tty_rules.go).
-//
-// A stick that has only been seen under such a rule is a replacement, and gets the rule's full list. A stick without a
-// serial number looks new in a different USB port. It counts as a replacement there unless it could be an unplugged
-// stick that the rule must not open.
-//
-// A replacement loses the full list for good once it has a different tty. The exception is one that differs from the
-// first stick only in its USB port, because it may be the same cable. It regains the list when it has the rule's tty
-// again in that port. Any of these, while it is plugged in, ends the exception:
-//   - It has a choice, another rule matches it, or there is a rule for a different tty number.
-//   - An identical stick is plugged in too. The first stick's return to its own port counts at any time.
-//   - The host knows an identical stick that is neither the first one nor a replacement.
-//   - Another stick has the rule's tty, or the rule is missing.
 package inventory

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/access"
 	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
 )
 
@@ -25,7 +26,7 @@ func (i *inheritance) addOptions(own, filled profile.Choice) {
 // inheritedValues lists what s has inherited since the last command, or returns "" if there is nothing.
 func (s *stick) inheritedValues() string {
 	values := slices.Clone(s.inherited.options)
-	if allow := s.access.shown().Allow; s.inherited.hasRestrictions && allow != "" {
+	if allow := shownAccess(s.access).Allow; s.inherited.hasRestrictions && allow != "" {
 		values = append(values, "allow: "+allow)
 	}
 	return strings.Join(values, ", ")
@@ -83,9 +84,7 @@ func (v *Inventory) passOnNames(wasNamed map[*stick]bool, heirs map[*stick]inher
 		}
 
 		got := heirs[s]
-		had := len(v.restrictions.of(s.Candidate))
-		extend(r.restrictions, s.Candidate)
-		inherits := len(v.restrictions.of(s.Candidate)) > had
+		inherits := v.guard.PassOn(r.restrictions, s.Candidate)
 		got.hasRestrictions = got.hasRestrictions || inherits
 
 		r.Options = v.optionsFor(r, s.Candidate) // a renumbered holder would keep the others for the next one
@@ -184,8 +183,8 @@ func (v *Inventory) isRenumbered(s *stick, wasNamed bool) bool {
 		return false
 	}
 	path := v.policy.Rules[at].Match.Path
-	pathMayBeReused := path != "" && !strings.HasPrefix(path, byIDFolder)
-	return pathMayBeReused && (wasNamed || v.ttyGuard.hasCaught(v, at, s))
+	pathMayBeReused := path != "" && !strings.HasPrefix(path, access.ByIDFolder)
+	return pathMayBeReused && (wasNamed || v.guard.IsCaught(v.factsOf(s)))
 }
 
 // forgetReplaced forgets an unplugged stick that has passed on its options, and that has only an unused name

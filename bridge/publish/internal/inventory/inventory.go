@@ -11,6 +11,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/access"
 	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -45,10 +46,9 @@ type Inventory struct {
 	others   []registry.Status         // devices of other hosts whose serial number looks unique
 	starts   map[identity.NodeID]start // the latest start of each host that owns a device in others
 
-	restrictions *restrictions
-	ttyGuard     *ttyGuard
-	linkWaits    linkWaits
-	records      *nameRecords
+	guard     *access.Guard
+	linkWaits linkWaits
+	records   *nameRecords
 
 	pluggedIn []profile.Candidate // the last result of updateHardware
 }
@@ -75,12 +75,23 @@ type stick struct {
 	// bootloader is the tty of the stick's running bootloader, as it was discovered, or zero.
 	bootloader profile.Candidate
 	// access says who may use the stick, as of the last Inventory.Wanted.
-	access access
+	access access.Access
 	// inherited is what the stick got with its name. Each publish command clears it.
 	inherited inheritance
 }
 
 func (s *stick) isPluggedIn() bool { return s.unpluggedAt.IsZero() }
+
+// forRules returns the candidate against which the rules are matched. For an unplugged stick, the path
+// is that of its last rule, because another stick may have its tty now. The same applies to a board in
+// its bootloader, which may have a different tty and different links.
+func (s *stick) forRules() profile.Candidate {
+	c := s.Candidate
+	if !s.isPluggedIn() || s.bootloader.Path != "" {
+		c.Path = s.RulePath
+	}
+	return c
+}
 
 // mayYieldNameTo reports whether a rule with a literal name may move that name from s to other. s must be
 // unplugged, and the two must not be ttys of the same multiport.
@@ -142,9 +153,10 @@ func New(config Config) *Inventory {
 	}
 
 	v.loadFences()
-	v.restrictions = newRestrictions(config.Restrictions)
-	v.ttyGuard = newTTYGuard(config.TTYRules)
-	v.ttyGuard.adoptNames(v)
+	v.guard = access.New(access.Config{
+		Policy: v.policy, Restrictions: config.Restrictions, RestrictionsLost: config.RestrictionsLost,
+		TTYRules: config.TTYRules, TTYRulesLost: config.TTYRulesLost,
+	}, v.allFacts())
 	v.records = newNameRecords(v)
 	return v
 }
@@ -158,17 +170,16 @@ func (v *Inventory) newStick() *stick {
 type State struct {
 	Names        []Named
 	Choices      []profile.Choice
-	Restrictions []Restriction
-	TTYRules     TTYRules
+	Restrictions []access.Restriction
+	TTYRules     access.TTYRules
 	Records      NameRecords
 }
 
 // Saved returns a copy of the state to store.
 func (v *Inventory) Saved() State {
-	return State{
-		Names: v.names(), Choices: v.savedChoices(), Restrictions: v.restrictions.saved(),
-		TTYRules: v.ttyGuard.saved(), Records: v.records.saved(v),
-	}
+	state := State{Names: v.names(), Choices: v.savedChoices(), Records: v.records.saved(v)}
+	state.Restrictions, state.TTYRules = v.guard.Saved()
+	return state
 }
 
 // Choices returns a copy of the user's current choices.
@@ -284,8 +295,8 @@ func (v *Inventory) updateHardware(candidates []profile.Candidate) []profile.Can
 	// Do this after checking the paths, so that a link that appears at this moment does not become a
 	// separate port.
 	candidates = v.linkWaits.holdBack(v, candidates, bootloaders)
-	v.restrictions.updateRules(v.policy.Rules)
-	v.recordRestricted(func(s *stick) bool { return !s.isPluggedIn() })
+	v.guard.UpdateRules()
+	v.guard.RecordUnplugged(v.allFacts())
 	v.update(candidates, multiports, bootloaders)
 	return candidates
 }
@@ -297,12 +308,11 @@ func (v *Inventory) applyPolicy(found Listing) (wanted map[string]device.Spec, a
 	if found.Err == nil {
 		v.pluggedIn = v.updateHardware(found.Ports)
 	} else {
-		v.restrictions.updateRules(v.policy.Rules)
+		v.guard.UpdateRules()
 	}
 
 	v.dropConfigured()
-	v.updateRestrictions(v.pluggedIn)
-	v.ttyGuard.update(v)
+	v.guard.Update(v.allFacts(), v.pluggedIn, v.byPort)
 	v.pinChoices()
 	_, again = v.updateRivals()
 	if len(v.linkWaits) > 0 && found.Err == nil {
@@ -362,10 +372,10 @@ func (v *Inventory) chooseAll() map[string]device.Spec {
 	chosen := map[string]device.Spec{}
 	for k, s := range v.sticks {
 		w, by := v.policy.Choose(s.forRules())
-		s.access = v.accessOf(s)
+		s.access = v.guard.Of(v.factsOf(s))
 		s.isNameLost = false
-		w.Limit = s.access.limit
-		w.Rule = s.access.over(w.Rule)
+		w.Limit = s.access.Limit
+		w.Rule = s.access.Over(w.Rule)
 		s.isAutomatic = v.config.OnlyAsked && !ruleset.IsByRuleOrCommand(by)
 		s.isPublished = by != "" && !s.isAliasOf(v.pluggedIn)
 		if s.isPublished && !v.withholds(s) {
@@ -525,6 +535,9 @@ func (v *Inventory) movedFrom(c profile.Candidate, candidates []profile.Candidat
 
 // isSettled reports whether settleTime is over.
 func (v *Inventory) isSettled() bool { return time.Since(v.began) >= settleTime }
+
+// ruleOf returns the index of the rule that applies to a stick, or -1 if there is none.
+func (v *Inventory) ruleOf(s *stick) int { return v.policy.RuleFor(s.forRules()) }
 
 // modelOf returns a string that is the same for all sticks of one model. Each port of a stick with
 // several ports counts as a separate model.

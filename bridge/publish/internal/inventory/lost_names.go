@@ -129,7 +129,7 @@ func (v *Inventory) basesOf(chosen map[string]device.Spec) (bases map[string]str
 	bases, fixed = map[string]string{}, map[string]*stick{}
 	for k, base := range all {
 		s, rule := v.sticks[k], chosen[k].Rule
-		isForOneStick := rule.Match.Port != "" || v.selectsOnly(rule.Match, s.Candidate)
+		isForOneStick := rule.Match.Port != "" || v.factsOf(s).IsOnlyMatchOf(rule.Match)
 		isByRule := isForOneStick && namesOnePurpose(rule) && !v.hasRival(k, all)
 		if isByRule || v.policy.ChosenSettings(s.Candidate).Name != "" {
 			fixed[base] = s

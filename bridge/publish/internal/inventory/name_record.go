@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/access"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -66,13 +67,11 @@ type savedRecord struct {
 	Published registry.Protection `json:"published,omitzero"` // as in the name's latest registry entry, without the sources
 }
 
-// ruleReference identifies a Restriction. A copy of its allow list would miss later revocations.
+// ruleReference identifies a rule. A copy of its allow list would miss later revocations.
 type ruleReference struct {
 	Match profile.Match `json:"match"`
 	Name  string        `json:"name,omitempty"`
 }
-
-func referenceTo(r *restriction) ruleReference { return ruleReference{r.Match, r.Name} }
 
 // nameRecord is what belongs to one name.
 type nameRecord struct {
@@ -80,7 +79,7 @@ type nameRecord struct {
 	holder       *stick            // the last stick that had the name; nil if a command has taken the name from it
 	place        profile.Candidate // where the holder was at that time
 	renamed      *stick            // see savedRecord.Renamed; may be nil
-	restrictions []*restriction
+	restrictions access.Set
 	actual       registry.Protection // the holder's settings and their sources
 	losses       []registry.Loss     // what the holder lacks of Expected; empty while it is unplugged
 }
@@ -131,7 +130,7 @@ func newNameRecords(v *Inventory) *nameRecords {
 		if m.byName[name] == nil {
 			r := &nameRecord{savedRecord: savedRecord{Name: name, Options: v.optionsOf(s)}, holder: s, place: s.Candidate}
 			r.IsUsed = s.Opened || v.policy.ChoiceOf(s.Candidate) >= 0 || v.hasChosenName(s)
-			r.restrictions = v.restrictions.of(s.Candidate)
+			r.restrictions = v.guard.RestrictionsOf(s.Candidate)
 			m.byName[name] = r
 		}
 	}
@@ -156,23 +155,16 @@ func (v *Inventory) loadRecord(saved savedRecord) *nameRecord {
 	r.IsVacant = false                                                           // the caller sets it, with nameRecords.vacate
 	r.Expected.ToDeviceBy = cmp.Or(r.Expected.ToDeviceBy, r.Expected.MaxStaleBy) // version 0.9.0 stores one source for both limits
 	r.holder, r.renamed = v.loadStick(saved.Holder), v.loadStick(saved.Renamed)
+	var holder *profile.Candidate
 	if r.holder != nil {
-		r.place = r.holder.Candidate
+		r.place, holder = r.holder.Candidate, &r.holder.Candidate
 	}
 
+	var references []access.RuleReference
 	for _, reference := range saved.Restrictions {
-		at := slices.IndexFunc(v.restrictions.all, func(o *restriction) bool { return referenceTo(o) == reference })
-		switch {
-		case at >= 0:
-			r.restrictions = append(r.restrictions, v.restrictions.all[at])
-		case v.config.RestrictionsLost:
-			assumed := &restriction{Restriction{Match: reference.Match, Name: reference.Name, HadItem: true}, -1}
-			v.restrictions.all = append(v.restrictions.all, assumed)
-			r.restrictions = append(r.restrictions, assumed)
-		case r.holder != nil: // the rule was edited under an older release
-			r.restrictions = append(r.restrictions, v.restrictions.of(r.holder.Candidate)...)
-		}
+		references = append(references, access.RuleReference(reference))
 	}
+	r.restrictions = v.guard.LoadSet(references, holder)
 	return r
 }
 
@@ -210,10 +202,8 @@ func (m *nameRecords) saved(v *Inventory) NameRecords {
 		if r.renamed != nil {
 			one.Renamed = v.hardwareOf(r.renamed)
 		}
-		for _, restriction := range r.restrictions {
-			if slices.Contains(v.restrictions.all, restriction) { // otherwise the user has deleted its allow key
-				one.Restrictions = append(one.Restrictions, referenceTo(restriction))
-			}
+		for _, reference := range v.guard.References(r.restrictions) {
+			one.Restrictions = append(one.Restrictions, ruleReference(reference))
 		}
 		all.Names = append(all.Names, one)
 	}
@@ -300,7 +290,7 @@ func (m *nameRecords) updateHeld(v *Inventory, r *nameRecord, edit ruleEdit) {
 	if !r.IsRenumbered {
 		r.Options = v.optionsOf(s)
 	}
-	r.restrictions = v.restrictions.of(s.Candidate)
+	r.restrictions = v.guard.RestrictionsOf(s.Candidate)
 	r.check(v, given, edit)
 }
 

@@ -30,7 +30,7 @@ func (v *Inventory) Ports() (here, away []client.SerialPort) {
 		default:
 			one.Device = s.Name
 			v.policy.OriginsOf(s.forRules(), s.Path, s.Name).FillSettings(&one)
-			one.Access = s.access.shown()
+			one.Access = shownAccess(s.access)
 		}
 		if at := v.policy.ChoiceOf(s.Candidate); at >= 0 && one.By == client.ByCommand && !v.policy.Choices[at].Unpublished {
 			v.adviseRule(&one, s, v.policy.Choices[at])

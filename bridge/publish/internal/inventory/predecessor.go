@@ -96,11 +96,9 @@ func (d adapterDecision) apply(v *Inventory, choice profile.Choice, others []pro
 	v.config.Logger.Info("device name moved to a different stick on request", "device", d.holder.Name, "path", d.chosen.Path)
 	v.records.release(d.holder.Name)
 	v.records.release(d.chosen.Name)
-	had := len(v.restrictions.of(d.chosen.Candidate))
-	extend(v.restrictions.of(d.holder.Candidate), d.chosen.Candidate)
-	d.chosen.inherited.hasRestrictions = len(v.restrictions.of(d.chosen.Candidate)) > had
+	d.chosen.inherited.hasRestrictions = v.guard.PassOn(v.guard.RestrictionsOf(d.holder.Candidate), d.chosen.Candidate)
 	d.chosen.inherited.addOptions(own, choice)
-	extend(v.restrictions.of(d.chosen.Candidate), d.holder.Candidate)
+	v.guard.PassOn(v.guard.RestrictionsOf(d.chosen.Candidate), d.holder.Candidate)
 
 	if ofOtherName.Name == d.holder.Name { // left over from when the predecessor had the name
 		ofOtherName.Name = ""

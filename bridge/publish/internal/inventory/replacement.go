@@ -7,6 +7,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/access"
 	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
 )
 
@@ -30,7 +31,7 @@ func (v *Inventory) refuseReplacement(old *stick, c profile.Candidate) error {
 			r = v.policy.Rules[at]
 		}
 		r.Match = profile.Match{}
-		return access{}.over(given.Over(r))
+		return access.Access{}.Over(given.Over(r))
 	}
 
 	at := v.ruleOf(old)

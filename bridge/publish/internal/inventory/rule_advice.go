@@ -19,11 +19,11 @@ func (v *Inventory) adviseRule(one *client.SerialPort, s *stick, choice profile.
 	}
 
 	// An allow key in a rule for this stick alone lifts its other restrictions, so the key must include them.
-	rule := choice.Over(v.restrictions.rule(at))
+	rule := choice.Over(v.guard.Rules()[at].InForce)
 	rule.Match = choice.Match
 	decidesAccess := rule.IsRestricted() || rule.Access == profile.AccessAll
-	if decidesAccess && s.access.lists.IsRestricted() {
-		rule = s.access.over(rule)
+	if decidesAccess && s.access.Lists.IsRestricted() {
+		rule = s.access.Over(rule)
 	}
 	one.Rule, one.RuleBefore = rule.YAML(), ruleset.RuleKey(at)
 

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/access"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/tests/seeds"
@@ -65,7 +66,7 @@ func TestTTYRuleAndNewSticks(t *testing.T) {
 }
 
 func TestTTYRuleWithoutItsState(t *testing.T) {
-	as040 := func(c *Config) { c.TTYRules = TTYRules{} }
+	as040 := func(c *Config) { c.TTYRules = access.TTYRules{} }
 	start := func(rule profile.Rule) *accessFixture {
 		g := withGuest(t, rule)
 		g.plug(cableAt(0), lockAt(1)).want("at first", "123 12")
@@ -102,12 +103,16 @@ func TestTTYRuleWithoutItsState(t *testing.T) {
 func TestTTYRuleForgetsOnlyOldBoards(t *testing.T) {
 	g := withGuest(t, openTTY(0, "switch"))
 	g.plug(cableAt(0), lockAt(1)).access()
-	for n := range 3 * maxSticks {
-		g.ttyGuard.sticks = append(g.ttyGuard.sticks, knownStick{ID: profile.Match{Serial: fmt.Sprint("BOARD", n)}})
-	}
+	g.restart(func(c *Config) {
+		board := c.TTYRules.Sticks[0]
+		for n := range 3 * maxSticks {
+			board.ID, board.OnlyAt, board.MovedAt = profile.Match{Serial: fmt.Sprint("BOARD", n)}, "", ""
+			c.TTYRules.Sticks = append(c.TTYRules.Sticks, board)
+		}
+	})
 	g.plug(cableAt(0)).access()
 	g.plug(cableAt(1), lockAt(0)).want("swapped", "12 12", caught)
-	if n := len(g.ttyGuard.saved().Sticks); n != 2*maxSticks {
+	if n := len(g.Saved().TTYRules.Sticks); n != 2*maxSticks {
 		t.Errorf("%d sticks are stored, want %d", n, 2*maxSticks)
 	}
 }

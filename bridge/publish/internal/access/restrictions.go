@@ -1,4 +1,4 @@
-package inventory
+package access
 
 import (
 	"cmp"
@@ -10,6 +10,10 @@ import (
 
 // maxRemoved is how many rules are remembered after they have left the policy.
 const maxRemoved = 50
+
+// maxSticks limits the lists of sticks that would otherwise grow without end. It is twice the number of sticks that
+// the inventory remembers.
+const maxSticks = 400
 
 // Restriction is what a host remembers about a rule that has the key allow. It is saved for the next
 // start. The package comment explains its purpose.
@@ -184,21 +188,6 @@ func (m *restrictions) add(rule int, c profile.Candidate) {
 	}
 }
 
-// of returns the restrictions that include c, even those of removed rules.
-func (m *restrictions) of(c profile.Candidate) []*restriction {
-	s := restrictedStickOf(c)
-	return slices.DeleteFunc(slices.Clone(m.all), func(r *restriction) bool { return !slices.ContainsFunc(r.Sticks, s.is) })
-}
-
-// extend adds c to each of the restrictions.
-func extend(all []*restriction, c profile.Candidate) {
-	for _, r := range all {
-		if s := restrictedStickOf(c); !slices.ContainsFunc(r.Sticks, s.is) {
-			r.Sticks = append(r.Sticks, s)
-		}
-	}
-}
-
 // release removes c from the restrictions of all rules except the given one.
 func (m *restrictions) release(rule int, c profile.Candidate) {
 	for _, r := range m.all {
@@ -213,7 +202,7 @@ func (m *restrictions) release(rule int, c profile.Candidate) {
 
 // locate updates the USB ports of the restricted sticks. If a restricted stick is missing from its port,
 // another stick of its model may be the same stick, and so is restricted too. The exception is a stick
-// that was once plugged in at the same time as the restricted one. byPort is Inventory.byPort.
+// that was once plugged in at the same time as the restricted one. byPort is as in Guard.Update.
 func (m *restrictions) locate(here []profile.Candidate, byPort func(profile.Candidate) bool) {
 	byModel := map[string][]profile.Candidate{}
 	for _, c := range here {
@@ -242,7 +231,7 @@ func (m *restrictions) locate(here []profile.Candidate, byPort func(profile.Cand
 		// A test bench sees a new board every few minutes. A rule without a path or a port would match
 		// each of them again, so it is safe to forget the oldest.
 		if r.Match.Path == "" && r.Match.Port == "" {
-			r.Sticks = r.Sticks[max(0, len(r.Sticks)-2*maxSticks):]
+			r.Sticks = r.Sticks[max(0, len(r.Sticks)-maxSticks):]
 		}
 	}
 }

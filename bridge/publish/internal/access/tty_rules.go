@@ -1,4 +1,4 @@
-package inventory
+package access
 
 import (
 	"maps"
@@ -7,13 +7,12 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
-	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // TTYRules is what a host remembers about its rules that match a USB stick by tty number, such as
 // /dev/ttyUSB0. After a reboot, such a rule can match a different stick that the host already knows. The
 // rule has then caught that stick, and may only narrow its access. Callers store the value as JSON. Each
-// stick is identified by its profile.MatchOf.
+// stick is identified by its Stick.ID.
 //
 // Package publish has an alias for it, so its exported fields and methods are public API.
 type TTYRules struct {
@@ -42,15 +41,23 @@ type knownStick struct {
 	MovedAt string `json:"moved_at,omitempty"`
 }
 
-// ttyGuard maintains TTYRules. It is not safe for concurrent use.
+// ttyGuard maintains TTYRules. The argument usb of its methods lists all USB sticks of the host, including
+// unplugged ones. It is not safe for concurrent use.
 type ttyGuard struct {
+	policy            *ruleset.Set
+	savedRestrictions []Restriction // as they were at the start
+	isLost            bool          // Config.TTYRulesLost
+
 	rules   map[int]ttyRule // by index in the policy
 	removed []ttyRule       // newest first; holds all saved rules until the first updateRules
 	sticks  []knownStick
 }
 
-func newTTYGuard(saved TTYRules) *ttyGuard {
-	return &ttyGuard{removed: slices.Clone(saved.Rules), sticks: slices.Clone(saved.Sticks)}
+func newTTYGuard(config Config) *ttyGuard {
+	return &ttyGuard{
+		policy: config.Policy, savedRestrictions: config.Restrictions, isLost: config.TTYRulesLost,
+		removed: slices.Clone(config.TTYRules.Rules), sticks: slices.Clone(config.TTYRules.Sticks),
+	}
 }
 
 // saved returns a copy of the state to store. It is empty on a host without rules that match a tty number.
@@ -98,62 +105,62 @@ func (g *ttyGuard) updateRules(rules []profile.Rule) {
 
 // adoptNames uses the saved names to fill in what TTYRules lacks, for example after an upgrade from
 // 0.4.0. This must happen before the first listing, because the upgrade may come with a reboot.
-func (g *ttyGuard) adoptNames(v *Inventory) {
-	g.updateRules(v.policy.Rules)
-	for _, s := range v.usbSticks() {
-		if id := v.idOf(s); g.find(id) == nil {
+func (g *ttyGuard) adoptNames(usb []Stick) {
+	g.updateRules(g.policy.Rules)
+	for _, s := range usb {
+		if id := s.ID(); g.find(id) == nil {
 			g.sticks = append(g.sticks, knownStick{ID: id})
 		}
-		if at := v.ruleOf(s); g.isNewRule(v, at, s) {
-			rule := v.policy.Rules[at]
-			g.rules[at] = ttyRule{Match: rule.Match, Name: rule.Name, First: v.savedFirst(rule.Match)}
+		if at := g.policy.RuleFor(s.ForRules); g.isNewRule(at, s) {
+			rule := g.policy.Rules[at]
+			g.rules[at] = ttyRule{Match: rule.Match, Name: rule.Name, First: g.savedFirst(rule.Match, usb)}
 		}
 	}
 }
 
 // savedFirst returns the first stick that a rule matched, judging by the saved names and restrictions.
 // It returns zero if the rule may already have caught a wrong stick.
-func (v *Inventory) savedFirst(rule profile.Match) profile.Match {
-	matched := slices.DeleteFunc(v.usbSticks(), func(s *stick) bool { return !rule.Matches(s.forRules()) })
-	if len(matched) != 1 || v.config.TTYRulesLost {
+func (g *ttyGuard) savedFirst(rule profile.Match, usb []Stick) profile.Match {
+	matched := slices.DeleteFunc(slices.Clone(usb), func(s Stick) bool { return !rule.Matches(s.ForRules) })
+	if len(matched) != 1 || g.isLost {
 		return profile.Match{}
 	}
-	return v.asFirst(rule, matched[0])
+	return g.asFirst(rule, matched[0], usb)
 }
 
 // asFirst returns the ID of s, or zero if the saved restrictions show that the rule has matched a different stick
 // before. A stick that was replaced has left the inventory, and does not count.
-func (v *Inventory) asFirst(rule profile.Match, s *stick) profile.Match {
-	at := slices.IndexFunc(v.config.Restrictions, func(r Restriction) bool { return r.Match == rule })
+func (g *ttyGuard) asFirst(rule profile.Match, s Stick, usb []Stick) profile.Match {
+	at := slices.IndexFunc(g.savedRestrictions, func(r Restriction) bool { return r.Match == rule })
 	if at < 0 {
-		return v.idOf(s)
+		return s.ID()
 	}
-	for _, earlier := range v.config.Restrictions[at].Sticks {
-		isEarlier := func(o *stick) bool { return earlier.is(restrictedStickOf(o.Candidate)) }
+	for _, earlier := range g.savedRestrictions[at].Sticks {
+		isEarlier := func(o Stick) bool { return earlier.is(restrictedStickOf(o.Candidate)) }
 		if isEarlier(s) {
 			break
 		}
-		if slices.ContainsFunc(v.usbSticks(), isEarlier) {
+		if slices.ContainsFunc(usb, isEarlier) {
 			return profile.Match{}
 		}
 	}
-	return v.idOf(s)
+	return s.ID()
 }
 
 // update records the sticks that are plugged in, and their rules.
-func (g *ttyGuard) update(v *Inventory) {
-	g.updateRules(v.policy.Rules)
-	sticks := slices.DeleteFunc(v.usbSticks(), func(s *stick) bool { return !s.isPluggedIn() })
+func (g *ttyGuard) update(usb []Stick) {
+	g.updateRules(g.policy.Rules)
+	sticks := slices.DeleteFunc(slices.Clone(usb), func(s Stick) bool { return !s.IsPluggedIn })
 	here := map[profile.Match]bool{}
 	for _, s := range sticks {
-		here[v.idOf(s)] = true
+		here[s.ID()] = true
 	}
 
 	for _, s := range sticks {
-		at, id := v.ruleOf(s), v.idOf(s)
-		if g.isNewRule(v, at, s) {
-			now := v.policy.Rules[at]
-			g.rules[at] = ttyRule{Match: now.Match, Name: now.Name, First: v.asFirst(now.Match, s)}
+		at, id := g.policy.RuleFor(s.ForRules), s.ID()
+		if g.isNewRule(at, s) {
+			now := g.policy.Rules[at]
+			g.rules[at] = ttyRule{Match: now.Match, Name: now.Name, First: g.asFirst(now.Match, s, usb)}
 		}
 
 		rule := g.rules[at] // zero for any other kind of rule
@@ -164,7 +171,7 @@ func (g *ttyGuard) update(v *Inventory) {
 			return isSameModel && !here[k.ID] && !rule.isMeantFor(k)
 		}
 		switch known := g.find(id); {
-		case known == nil && v.byPort(s.Candidate) && slices.ContainsFunc(g.sticks, mayHaveMoved):
+		case known == nil && s.ByPort && slices.ContainsFunc(g.sticks, mayHaveMoved):
 			g.sticks = append(g.sticks, knownStick{ID: id})
 		case known == nil:
 			g.sticks = append(g.sticks, knownStick{ID: id, OnlyAt: rule.Match.Path, MovedAt: rule.Match.Path})
@@ -174,8 +181,8 @@ func (g *ttyGuard) update(v *Inventory) {
 	}
 
 	for _, s := range sticks {
-		known := g.find(v.idOf(s))
-		isStillMoved := func(r ttyRule) bool { return r.Match.Path == known.MovedAt && g.mayBeMovedFirst(v, r, s, here) }
+		known := g.find(s.ID())
+		isStillMoved := func(r ttyRule) bool { return r.Match.Path == known.MovedAt && g.mayBeMovedFirst(r, s, usb, here) }
 		if !slices.ContainsFunc(slices.Collect(maps.Values(g.rules)), isStillMoved) {
 			known.MovedAt = ""
 		}
@@ -189,37 +196,37 @@ func (g *ttyGuard) update(v *Inventory) {
 		}
 	}
 
-	g.dropOldest(v)
+	g.dropOldest(usb)
 }
 
 // mayBeMovedFirst reports whether s looks like the rule's first stick in a different USB port, with no
 // sign that it is a separate device. here holds the IDs of the sticks that are plugged in.
-func (g *ttyGuard) mayBeMovedFirst(v *Inventory, rule ttyRule, s *stick, here map[profile.Match]bool) bool {
+func (g *ttyGuard) mayBeMovedFirst(rule ttyRule, s Stick, usb []Stick, here map[profile.Match]bool) bool {
 	const digits = "0123456789"
-	id := v.idOf(s)
+	id := s.ID()
 	differsOnlyInPort := func(other profile.Match) bool {
 		moved := id
 		moved.Port = other.Port
 		return other != id && other == moved
 	}
 	isTwin := func(k knownStick) bool { return differsOnlyInPort(k.ID) && (here[k.ID] || !rule.isMeantFor(k)) }
-	takesTTY := func(o *stick) bool { return o != s && o.isPluggedIn() && o.Path == rule.Match.Path }
+	takesTTY := func(o Stick) bool { return o != s && o.IsPluggedIn && o.Path == rule.Match.Path }
 	isOwnRule := func(r profile.Rule) bool {
 		// A rule for a different number may have been written for s while the agent was stopped.
 		isOtherNumber := strings.TrimRight(r.Match.Path, digits) == strings.TrimRight(rule.Match.Path, digits)
-		return r.Match != rule.Match && (isOtherNumber || r.Match.Matches(s.forRules()))
+		return r.Match != rule.Match && (isOtherNumber || r.Match.Matches(s.ForRules))
 	}
-	hasRival := slices.ContainsFunc(g.sticks, isTwin) || slices.ContainsFunc(v.usbSticks(), takesTTY)
-	hasOwnSettings := v.policy.ChoiceOf(s.Candidate) >= 0 || slices.ContainsFunc(v.policy.Rules, isOwnRule)
+	hasRival := slices.ContainsFunc(g.sticks, isTwin) || slices.ContainsFunc(usb, takesTTY)
+	hasOwnSettings := g.policy.ChoiceOf(s.Candidate) >= 0 || slices.ContainsFunc(g.policy.Rules, isOwnRule)
 	return differsOnlyInPort(rule.First) && !hasRival && !hasOwnSettings
 }
 
 // dropOldest limits the number of known sticks, for benches that test many boards. It keeps the sticks
 // that are still in the inventory.
-func (g *ttyGuard) dropOldest(v *Inventory) {
-	excess := len(g.sticks) - 2*maxSticks
+func (g *ttyGuard) dropOldest(usb []Stick) {
+	excess := len(g.sticks) - maxSticks
 	g.sticks = slices.DeleteFunc(g.sticks, func(k knownStick) bool {
-		if excess <= 0 || slices.ContainsFunc(v.usbSticks(), func(s *stick) bool { return v.idOf(s) == k.ID }) {
+		if excess <= 0 || slices.ContainsFunc(usb, func(s Stick) bool { return s.ID() == k.ID }) {
 			return false
 		}
 		excess--
@@ -229,9 +236,9 @@ func (g *ttyGuard) dropOldest(v *Inventory) {
 
 // isNewRule reports whether the rule with index at, which applies to s, matches a tty number and is not
 // recorded yet.
-func (g *ttyGuard) isNewRule(v *Inventory, at int, s *stick) bool {
+func (g *ttyGuard) isNewRule(at int, s Stick) bool {
 	_, isRecorded := g.rules[at]
-	return at >= 0 && !isRecorded && v.policy.Rules[at].Match.Path == s.Path
+	return at >= 0 && !isRecorded && g.policy.Rules[at].Match.Path == s.Path
 }
 
 func (g *ttyGuard) find(id profile.Match) *knownStick {
@@ -244,42 +251,11 @@ func (g *ttyGuard) find(id profile.Match) *knownStick {
 func (r ttyRule) isMeantFor(k knownStick) bool { return k.ID == r.First || k.OnlyAt == r.Match.Path }
 
 // hasCaught reports whether the rule with index at matches s only because tty numbers have changed.
-func (g *ttyGuard) hasCaught(v *Inventory, at int, s *stick) bool {
+func (g *ttyGuard) hasCaught(at int, s Stick) bool {
 	rule, ok := g.rules[at]
-	if !ok || v.selectsOnly(rule.Match, s.Candidate) {
+	if !ok || s.IsOnlyMatchOf(rule.Match) {
 		return false
 	}
-	known := g.find(v.idOf(s))
+	known := g.find(s.ID())
 	return known == nil || (!rule.isMeantFor(*known) && known.MovedAt != rule.Match.Path)
-}
-
-// caughtProblem returns the problem of a stick whose rule has caught it and would have opened it to more hosts.
-func (g *ttyGuard) caughtProblem(v *Inventory, s *stick) problem.Problem {
-	if !s.access.isCapped || !s.isPublished {
-		return problem.Problem{}
-	}
-	rule := g.rules[s.access.rule]
-	next := "tty numbers can change, so replace the rule's match with "
-	if rule.First != (profile.Match{}) {
-		next += rule.First.YAML() + " for its first stick, or with "
-	}
-	return problem.Problem{
-		Code: problem.RuleCaughtStick, Object: ruleset.RuleKey(s.access.rule),
-		Cause: rule.Match.Path + " has pointed to different sticks or USB ports, so the rule cannot give more hosts access to the current one",
-		Next:  next + v.idOf(s).YAML() + " if it is meant for the current stick",
-	}
-}
-
-// usbSticks returns the USB sticks of the inventory, including unplugged ones, in the order of their keys.
-func (v *Inventory) usbSticks() (all []*stick) {
-	for _, k := range slices.Sorted(maps.Keys(v.sticks)) {
-		if s := v.sticks[k]; s.Hardware.VID != "" {
-			all = append(all, s)
-		}
-	}
-	return all
-}
-
-func (v *Inventory) idOf(s *stick) profile.Match {
-	return profile.MatchOf(s.Candidate, v.byPort(s.Candidate))
 }
