@@ -10,6 +10,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/standstill"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish/internal/inventory"
+	"github.com/serialspan/serialspan/bridge/publish/internal/wording"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -169,7 +170,7 @@ func (c Config) withDefaults(system *discovery) Config {
 func (c Config) forInventory() inventory.Config {
 	return inventory.Config{
 		Policy: c.Policy,
-		Host:   inventory.Host{Exists: c.Ports.Exists, Look: c.Ports.Look, WhyUnusable: whyUnusable},
+		Host:   wording.Host{Exists: c.Ports.Exists, Look: c.Ports.Look, WhyUnusable: whyUnusable},
 
 		NodeName: c.NodeName, Hold: c.Hold, OnlyKnown: c.OnlyKnown, OnlyAsked: c.OnlyAsked, Logger: c.Logger,
 

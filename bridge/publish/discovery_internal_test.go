@@ -146,7 +146,7 @@ func TestRenamedNode(t *testing.T) {
 
 			h.has("node-zigbee " + name + " 10c4@1-1 460800")
 			for _, what := range []string{path, filepath.Base(path)} {
-				if c, err := h.p.inventory.PortNamed(what, true); err != nil || c.Hardware.VID != zigbeeVID {
+				if c, err := h.p.inventory.Snapshot().PortNamed(what, true); err != nil || c.Hardware.VID != zigbeeVID {
 					t.Errorf("portNamed(%s) = %+v, %v, want the Zigbee stick", what, c, err)
 				}
 			}

@@ -18,6 +18,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish/internal/inventory"
+	"github.com/serialspan/serialspan/bridge/publish/internal/wording"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
 )
@@ -27,7 +28,7 @@ func (p *Publisher) Ports() []client.SerialPort {
 	here, _ := p.ports()
 	if p.system != nil {
 		here = append(here, p.system.withoutTTY()...)
-		inventory.SortPorts(here)
+		wording.SortPorts(here)
 	}
 	return here
 }
@@ -36,9 +37,10 @@ func (p *Publisher) Ports() []client.SerialPort {
 // USB stick among them has no Path, because a different stick may have its tty now.
 func (p *Publisher) UnpluggedPorts() []client.SerialPort {
 	p.mu.Lock()
-	_, away := p.inventory.Ports()
+	snapshot := p.inventory.Snapshot()
 	p.mu.Unlock()
 
+	_, away := snapshot.Ports()
 	away = slices.DeleteFunc(away, func(one client.SerialPort) bool { return one.Device == "" || one.Rule == "" })
 	for i := range away {
 		away[i].IsUnplugged = true
@@ -53,9 +55,11 @@ func (p *Publisher) UnpluggedPorts() []client.SerialPort {
 // ports returns the ports that are plugged in, and those that are unplugged.
 func (p *Publisher) ports() (here, away []client.SerialPort) {
 	p.mu.Lock()
-	here, away = p.inventory.Ports()
+	snapshot := p.inventory.Snapshot()
 	devices := maps.Clone(p.devices)
 	p.mu.Unlock()
+
+	here, away = snapshot.Ports()
 	for _, all := range [][]client.SerialPort{here, away} {
 		for i := range all {
 			p.inspect(&all[i], devices[all[i].Device])
@@ -115,7 +119,7 @@ func LocalPortsWith(config Config) ([]client.SerialPort, error) {
 		}
 		all = append(all, one)
 	}
-	inventory.SortPorts(all)
+	wording.SortPorts(all)
 	return all, err
 }
 
@@ -163,8 +167,8 @@ func (p *Publisher) decide(ctx context.Context, port string, given inventory.Com
 	}
 
 	p.mu.Lock()
-	before := slices.Concat(p.inventory.Ports())
-	earlierChoices := p.inventory.Choices()
+	earlier := p.inventory.Snapshot()
+	before := slices.Concat(earlier.Ports())
 	c, err := p.inventory.Decide(port, given.Choice, given.Cleared...)
 	var sessions []device.SessionStatus
 	if d := p.devices[portOf(before, c).Device]; d != nil {
@@ -183,7 +187,7 @@ func (p *Publisher) decide(ctx context.Context, port string, given inventory.Com
 
 	now := portOf(slices.Concat(p.ports()), c)
 	now.Changes = p.changes(before, now, sessions)
-	now.Changes.ClearedValue = given.ClearedValue(earlierChoices, c)
+	now.Changes.ClearedValue = given.ClearedValue(earlier.Policy.Choices, c)
 	return now, nil
 }
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
-	"github.com/serialspan/serialspan/bridge/publish/internal/inventory"
 	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
+	"github.com/serialspan/serialspan/bridge/publish/internal/wording"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
@@ -48,23 +48,30 @@ const nextNotListed = "check that /sys is mounted, and that the agent can read i
 // exception, because the remedy depends on this host.
 func (p *Publisher) Diagnose() []problem.Problem {
 	p.mu.Lock()
-	defer p.mu.Unlock()
+	snapshot, listErr, absent := p.inventory.Snapshot(), p.listErr, maps.Clone(p.absent)
+	modbus, predecessors, gateways := p.modbusProblems(), p.predecessorProblemsLocked(), p.gatewayProblemsLocked()
+	lines, silent := p.lineProblemsLocked(), p.silentProblemsLocked()
+	p.mu.Unlock()
 
-	var all []problem.Problem
-	if err := p.listErr; err != nil {
-		all = append(all, problem.Problem{
-			Code:   problem.PortNotListed,
-			Object: "serial ports",
-			Cause:  fmt.Sprintf("they cannot be listed, so new sticks will not be published: %v", err),
-			Next:   nextNotListed,
-		})
+	return slices.Concat(listingProblems(listErr), modbus, snapshot.Problems(), predecessors, snapshot.WeakenedProblems(),
+		gateways, lines, awayProblems(snapshot, absent), silent)
+}
+
+// listingProblems returns the problem of a failed listing, or nothing if err is nil.
+func listingProblems(err error) []problem.Problem {
+	if err == nil {
+		return nil
 	}
-	all = append(all, p.modbusProblems()...)
-	all = append(all, p.inventory.Problems()...)
-	all = append(all, p.predecessorProblemsLocked()...)
-	all = append(all, p.inventory.WeakenedProblems()...)
-	all = append(all, p.gatewayProblemsLocked()...)
+	return []problem.Problem{{
+		Code:   problem.PortNotListed,
+		Object: "serial ports",
+		Cause:  fmt.Sprintf("they cannot be listed, so new sticks will not be published: %v", err),
+		Next:   nextNotListed,
+	}}
+}
 
+// lineProblemsLocked lists the problems that the devices have with their lines and links. The caller holds mu.
+func (p *Publisher) lineProblemsLocked() (all []problem.Problem) {
 	for _, name := range slices.Sorted(maps.Keys(p.devices)) {
 		d := p.devices[name]
 		for _, found := range []problem.Problem{d.HUPCLProblem(), d.LineProblem(), d.SlowLinkProblem()} {
@@ -74,18 +81,21 @@ func (p *Publisher) Diagnose() []problem.Problem {
 			}
 		}
 	}
+	return all
+}
 
-	for _, name := range slices.Sorted(maps.Keys(p.absent)) {
-		a := p.absent[name]
+// awayProblems lists the devices that have been unavailable for awayLimit.
+func awayProblems(snapshot *wording.Snapshot, absent map[string]absence) (all []problem.Problem) {
+	for _, name := range slices.Sorted(maps.Keys(absent)) {
+		a := absent[name]
 		if lasts := time.Since(a.since); lasts >= awayLimit {
-			if away := p.inventory.WhyAway(name, a.detail, lasts.Round(time.Second)); !away.IsZero() {
+			if away := snapshot.WhyAway(name, a.detail, lasts.Round(time.Second)); !away.IsZero() {
 				away.Since = a.since
 				all = append(all, away.About(problem.OfDevice(name)))
 			}
 		}
 	}
-
-	return append(all, p.silentProblemsLocked()...)
+	return all
 }
 
 // DetailConsole is the registry.Device.Detail of a device whose port is the kernel's console.
@@ -167,8 +177,8 @@ func PredecessorProblem(d registry.Device) problem.Problem {
 // RestoreAdvice says which command on a device's host restores what now lacks of was. It returns "" if no
 // command can, as for allow. It never advises one model's line settings for another.
 func RestoreAdvice(name string, was, now registry.Protection) string {
-	return inventory.RestoreAdvice(name, was, now)
+	return wording.RestoreAdvice(name, was, now)
 }
 
 // LossText describes the losses of a problem.DeviceWeakened.
-func LossText(losses []registry.Loss) string { return inventory.LossText(losses) }
+func LossText(losses []registry.Loss) string { return wording.LossText(losses) }

@@ -37,6 +37,7 @@ var floors = [][]string{
 	{"bridge/attach/internal/ptyport", "bridge/attach/internal/usbport", "bridge/attach/internal/streamport", "bridge/attach/internal/modbusport"}, // kinds of attachments
 	{"bridge/publish/internal/ruleset"}, // the parts of package publish
 	{"bridge/publish/internal/access"},
+	{"bridge/publish/internal/wording"},
 	{"bridge/publish/internal/inventory"},
 	{"mesh", "bridge", "bridge/publish", "bridge/attach", "bridge/intercept", "bridge/homeassistant", "configs/profiles", "configs/ser2net"}, // packages that combine the lower layers
 	{"configs"},

@@ -90,11 +90,11 @@ func (g *accessFixture) want(what, access string, codes ...problem.Code) {
 	for _, when := range []string{"", ", after a restart"} {
 		have := strings.Join(g.access(), " ")
 		var found []problem.Code
-		for _, p := range g.accessProblems() {
+		for _, p := range g.Snapshot().AccessProblems() {
 			found = append(found, p.Code)
 		}
 		if have != access || !slices.Equal(found, codes) {
-			g.t.Errorf("%s%s: access %q, want %q; problems %v, want %v", what, when, have, access, g.accessProblems(), codes)
+			g.t.Errorf("%s%s: access %q, want %q; problems %v, want %v", what, when, have, access, g.Snapshot().AccessProblems(), codes)
 		}
 		if when == "" {
 			g.restart()
@@ -131,7 +131,7 @@ func TestRestrictionFollowsTheStick(t *testing.T) {
 	g.plug(lockAt(0), meterAt(1)).want("at first", "1 123")
 	g.plug(lockAt(2), meterAt(1)).want("another tty", "1 123", lost)
 	want := `- {match: {vid: "0403", pid: "6001", interface: "00", serial: "L0CK77"}, name: "lock", allow: [` + identity.NodeID{1}.String() + `]}`
-	if text := g.accessProblems()[0].String(); !strings.HasSuffix(text, want) {
+	if text := g.Snapshot().AccessProblems()[0].String(); !strings.HasSuffix(text, want) {
 		t.Errorf("problem = %s\nwant the suffix %s", text, want)
 	}
 
@@ -159,7 +159,7 @@ func TestAdviceGivesNoOtherSticksName(t *testing.T) {
 	g.plug(lockAt(0), meterAt(1)).access()
 	g.plug(lockAt(1), meterAt(0)).access()
 	g.plug(lockAt(0), meterAt(1)).want("swapped back", "1 1", lost)
-	if next := g.accessProblems()[0].Next; !strings.Contains(next, `"METER7"}, allow: `) {
+	if next := g.Snapshot().AccessProblems()[0].Next; !strings.Contains(next, `"METER7"}, allow: `) {
 		t.Errorf("advice = %s, want a rule for METER7 without a name", next)
 	}
 }
@@ -322,7 +322,7 @@ func TestPathRuleCatchesRadio(t *testing.T) {
 			g := newAccessFixture(t, rule)
 			g.plug(dongle).access()
 
-			found := g.accessProblems()
+			found := g.Snapshot().AccessProblems()
 			switch {
 			case want == "":
 				if len(found) > 0 {
@@ -336,8 +336,8 @@ func TestPathRuleCatchesRadio(t *testing.T) {
 				t.Errorf("%+v: cause = %q, want it to contain %q", rule, found[0].Cause, want)
 			}
 
-			if g.plug(lockAt(0)).access(); len(g.accessProblems()) > 0 {
-				t.Errorf("%+v: problems with a plain adapter = %v, want none", rule, g.accessProblems())
+			if g.plug(lockAt(0)).access(); len(g.Snapshot().AccessProblems()) > 0 {
+				t.Errorf("%+v: problems with a plain adapter = %v, want none", rule, g.Snapshot().AccessProblems())
 			}
 		}
 	}

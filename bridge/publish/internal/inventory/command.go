@@ -2,12 +2,11 @@ package inventory
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
-	"github.com/serialspan/serialspan/registry/naming"
+	"github.com/serialspan/serialspan/bridge/publish/internal/wording"
 )
 
 // Command is one publish or unpublish command.
@@ -30,15 +29,15 @@ func (c Command) over(earlier profile.Choice) profile.Choice {
 }
 
 // Decide adds a choice for a port, and returns the port. The argument what has the same meaning as for
-// portNamed. Settings that the new choice leaves out are filled in from the earlier choice for this port,
+// wording.Snapshot.PortNamed. Settings that the new choice leaves out are filled in from the earlier choice for this port,
 // except for the cleared keys.
 // passOnNames later adds the options of the name that the port takes over.
 func (v *Inventory) Decide(what string, choice profile.Choice, cleared ...string) (profile.Candidate, error) {
 	given := Command{choice, cleared}
 	if v.config.OnlyKnown && !given.Unpublished {
-		return profile.Candidate{}, client.Errorf(client.Refused, nextWithheld, "publish %q: %s", what, whyWithheld)
+		return profile.Candidate{}, wording.OnlyKnownError(what)
 	}
-	c, err := v.PortNamed(what, !given.Unpublished)
+	c, err := v.Snapshot().PortNamed(what, !given.Unpublished)
 	if err != nil {
 		return c, err
 	}
@@ -115,9 +114,7 @@ func (v *Inventory) unpublish(c profile.Candidate, match profile.Match, others [
 		v.records.release(s.Name)
 		delete(v.sticks, v.keyOf(c))
 	case len(previous) == len(others):
-		err := client.Errorf(client.Refused, "remove that rule", "unpublish %s: %s publishes it", c.Path, by)
-		err.Key = by
-		return err
+		return wording.PublishedByRuleError(c.Path, by)
 	}
 
 	if s != nil {
@@ -132,14 +129,8 @@ func (v *Inventory) unpublish(c profile.Candidate, match profile.Match, others [
 func (v *Inventory) freeName(name string, c profile.Candidate, choices []profile.Choice) ([]profile.Choice, error) {
 	me, holder := v.keyOf(c), v.holder(name)
 	if old := v.sticks[holder]; old != nil && holder != me {
-		if old.isPluggedIn() && profile.IsGateway(old.Path) {
-			next := "choose a different name, or to pass on its settings, " + nextFreeGatewayName(name)
-			return nil, client.Errorf(client.Exists, next, "publish %s as %q: %s already has this name", c.Path, name, old.Path)
-		}
 		if old.isPluggedIn() {
-			const next = "choose a different name, or first unplug that device (the name keeps its options and restrictions) " +
-				"or rename it (the name keeps only its age limits and restrictions)"
-			return nil, client.Errorf(client.Exists, next, "publish %s as %q: %s already has this name", c.Path, name, old.Path)
+			return nil, wording.NameTakenError(c.Path, name, old.Path)
 		}
 		v.config.Logger.Info("device name moved to a different stick on request", "device", name, "path", c.Path)
 		choices = slices.DeleteFunc(choices, func(o profile.Choice) bool { return o.Match.Matches(old.Candidate) })
@@ -165,41 +156,25 @@ func (v *Inventory) freeName(name string, c profile.Candidate, choices []profile
 	return choices, nil
 }
 
-// nextFreeGatewayName says how to remove a gateway without discarding the options of its name.
-func nextFreeGatewayName(name string) string {
-	return "first run `serialspan publish " + naming.ShellWord(name) + " --name OTHER` and `serialspan unpublish OTHER`"
-}
-
-// refuseChoice returns the problem of checkChoice as an error that names the flag, or the key of the rule.
+// refuseChoice returns an error if the choice conflicts with the rule or the profiles.
 func (v *Inventory) refuseChoice(c profile.Candidate, choice profile.Choice) error {
-	p := v.policy.CheckChoice(c, choice)
-	if p.IsZero() {
-		return nil
+	if conflict := v.policy.CheckChoice(c, choice); !conflict.IsZero() {
+		return wording.ConflictError(c.Path, choice, v.policy.RuleFor(c), conflict)
 	}
-	code, where := client.Invalid, "--"+strings.ReplaceAll(p.Object, "_", "-")
-	if ruleset.ValuesOf(choice.Over(profile.Rule{}))[p.Object] == "" {
-		where = ruleset.RuleKey(v.policy.RuleFor(c)) + "." + p.Object
-	}
-	if p.Object == "line" { // the settings are valid, but the gateway cannot apply them
-		code = client.Unsupported
-	}
-	return client.Errorf(code, p.Next, "publish %s: %s: %s", c.Path, where, p.Cause)
+	return nil
 }
 
 // clearOptions carries out a command that clears options of the port c. others holds the choices for all other ports.
 func (v *Inventory) clearOptions(c profile.Candidate, given Command, others []profile.Choice) error {
 	if s := v.sticks[v.keyOf(c)]; s == nil || !s.isPublished {
-		return client.Errorf(client.NotFound, "to publish it, run: serialspan publish "+naming.ShellWord(c.Path),
-			"publish %s: --clear: the port is not published, so it has no options", c.Path)
+		return wording.NothingToClearError(c.Path)
 	}
 
 	choice := given.over(v.policy.ChosenSettings(c))
 	p := v.policy.CheckChoice(c, choice)
 	isNeededByEarlierOption := ruleset.ValuesOf(choice.Over(profile.Rule{}))[p.Object] != "" && !given.names(p.Object)
 	if isNeededByEarlierOption {
-		flag := strings.ReplaceAll(p.Object, "_", "-")
-		return client.Errorf(client.Invalid, "first run: serialspan publish "+naming.ShellWord(c.Path)+" --clear "+flag,
-			"publish %s: --clear would leave --%s: %s", c.Path, flag, p.Cause)
+		return wording.StillNeededError(c.Path, p)
 	}
 	if err := v.refuseChoice(c, choice); err != nil {
 		return err

@@ -1,6 +1,7 @@
 // Package inventory decides which of a host's serial ports become devices, and what their names are. It
 // recognises the hardware after replugs and restarts, and applies the rules, profiles and choices with
-// package ruleset. Package access decides who may open each device.
+// package ruleset. Package access decides who may open each device. Package wording builds the user's lists and
+// problems from Inventory.Snapshot.
 //
 // It has no lock, goroutine or channel. Package publish lists the ports, calls an Inventory under its own
 // lock, runs the devices that Inventory.Wanted returns, and stores the result of Inventory.Saved.

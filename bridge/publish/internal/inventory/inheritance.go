@@ -9,6 +9,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish/internal/access"
 	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
+	"github.com/serialspan/serialspan/bridge/publish/internal/wording"
 )
 
 // inheritance is what a stick has got together with a name.
@@ -26,7 +27,7 @@ func (i *inheritance) addOptions(own, filled profile.Choice) {
 // inheritedValues lists what s has inherited since the last command, or returns "" if there is nothing.
 func (s *stick) inheritedValues() string {
 	values := slices.Clone(s.inherited.options)
-	if allow := shownAccess(s.access).Allow; s.inherited.hasRestrictions && allow != "" {
+	if allow := wording.PortAccess(s.access).Allow; s.inherited.hasRestrictions && allow != "" {
 		values = append(values, "allow: "+allow)
 	}
 	return strings.Join(values, ", ")

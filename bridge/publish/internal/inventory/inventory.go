@@ -13,8 +13,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish/internal/access"
 	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
+	"github.com/serialspan/serialspan/bridge/publish/internal/wording"
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -42,7 +42,7 @@ type Inventory struct {
 	paths []string // the paths in rules that existed at the last check
 	// notInDev lists the ports that the kernel knows, but that are missing from /dev.
 	notInDev []profile.Candidate
-	unnamed  []problem.Problem         // problems of sticks whose rule does not yield a name
+	unnamed  []wording.Unnamed         // the sticks whose rule does not yield a name
 	others   []registry.Status         // devices of other hosts whose serial number looks unique
 	starts   map[identity.NodeID]start // the latest start of each host that owns a device in others
 
@@ -333,12 +333,7 @@ func (v *Inventory) applyPolicy(found Listing) (wanted map[string]device.Spec, a
 		named, err := v.giveName(k, s, w)
 		if err != nil {
 			v.config.Logger.Warn("device without a name is not published", "path", s.Path, "err", err)
-			v.unnamed = append(v.unnamed, problem.Problem{
-				Code:   problem.RuleNoName,
-				Object: "port " + s.Path,
-				Cause:  fmt.Sprintf("not published: %v", err),
-				Next:   "correct the name in its rule",
-			})
+			v.unnamed = append(v.unnamed, wording.Unnamed{Path: s.Path, Err: err})
 			continue
 		}
 		if !named {

@@ -7,9 +7,7 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/internal/device"
-	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
-	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // lostNames is the state of a host that may have had names under its identity, but has not saved them.
@@ -161,23 +159,4 @@ func (l lostNames) earlierOf(base string) []earlierDevice {
 		_, err := strconv.ParseUint(suffix, 10, 16)
 		return e.Name != base && (!hasBase || err != nil)
 	})
-}
-
-// whyNameLost says why a stick with isNameLost is not published.
-const whyNameLost = "this host started without saved names, and cannot tell which of several sticks of this kind had which name"
-
-func nextNameLost(s *stick) string {
-	return "name it in a rule that matches only this stick, or run: serialspan publish " + naming.ShellWord(s.ShortPath()) + " --name NAME"
-}
-
-// lostNameProblems lists the sticks that recoverNames withholds.
-func (v *Inventory) lostNameProblems() (all []problem.Problem) {
-	for _, k := range slices.Sorted(maps.Keys(v.sticks)) {
-		if s := v.sticks[k]; s.isNameLost && s.isPluggedIn() {
-			all = append(all, problem.Problem{
-				Code: problem.DeviceNameUnknown, Object: "port " + s.Path, Cause: "not published: " + whyNameLost, Next: nextNameLost(s),
-			})
-		}
-	}
-	return all
 }

@@ -35,7 +35,7 @@ func (m *machine) startWithRecords() {
 
 func (m *machine) wantWithheld(count int) {
 	m.t.Helper()
-	if got := m.found.lostNameProblems(); len(got) != count {
+	if got := m.found.Snapshot().LostNameProblems(); len(got) != count {
 		m.t.Errorf("the problems are %v, want %d", got, count)
 	}
 }

@@ -233,7 +233,7 @@ func TestMultiportByRulesAndChoices(t *testing.T) {
 			rescan(m.found, ttys[:n+1])
 		}
 		m.serves("by rules", ttys, "path=0 plain=3 second=1")
-		if here, _ := m.found.Ports(); len(here) != 4 {
+		if here, _ := m.found.Snapshot().Ports(); len(here) != 4 {
 			m.t.Errorf("ports = %+v, want 4", here)
 		}
 

@@ -128,7 +128,7 @@ func newNameRecords(v *Inventory) *nameRecords {
 
 	for name, s := range named {
 		if m.byName[name] == nil {
-			r := &nameRecord{savedRecord: savedRecord{Name: name, Options: v.optionsOf(s)}, holder: s, place: s.Candidate}
+			r := &nameRecord{savedRecord: savedRecord{Name: name, Options: v.policy.ChosenOptions(s.Candidate)}, holder: s, place: s.Candidate}
 			r.IsUsed = s.Opened || v.policy.ChoiceOf(s.Candidate) >= 0 || v.hasChosenName(s)
 			r.restrictions = v.guard.RestrictionsOf(s.Candidate)
 			m.byName[name] = r
@@ -147,7 +147,7 @@ func (v *Inventory) isOutdated(r savedRecord, holder *stick) bool {
 		return true
 	}
 	hasOwnOptions := !r.IsVacant && !r.IsRenumbered && !v.config.ChoicesLost
-	return hasOwnOptions && r.Options != v.optionsOf(holder)
+	return hasOwnOptions && r.Options != v.policy.ChosenOptions(holder.Candidate)
 }
 
 func (v *Inventory) loadRecord(saved savedRecord) *nameRecord {
@@ -222,13 +222,6 @@ func (v *Inventory) hardwareOf(s *stick) registry.Hardware {
 	return h
 }
 
-// optionsOf returns the options that publish commands have given to a stick.
-func (v *Inventory) optionsOf(s *stick) profile.Choice {
-	options := v.policy.ChosenSettings(s.Candidate)
-	options.Name = ""
-	return options
-}
-
 // hasChosenName reports whether a command or a rule has spelled out the name of s, apart from the host's name.
 func (v *Inventory) hasChosenName(s *stick) bool {
 	at := v.ruleOf(s)
@@ -288,7 +281,7 @@ func (m *nameRecords) updateHeld(v *Inventory, r *nameRecord, edit ruleEdit) {
 	r.place = s.Candidate
 	r.IsUsed = r.IsUsed || s.Opened || v.hasChosenName(s)
 	if !r.IsRenumbered {
-		r.Options = v.optionsOf(s)
+		r.Options = v.policy.ChosenOptions(s.Candidate)
 	}
 	r.restrictions = v.guard.RestrictionsOf(s.Candidate)
 	r.check(v, given, edit)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/wording"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -24,7 +25,7 @@ type machine struct {
 }
 
 // emptyHost has no ttys besides those that a test lists.
-var emptyHost = Host{
+var emptyHost = wording.Host{
 	Exists:      func(string) bool { return false },
 	WhyUnusable: func(profile.Candidate) (why, next string) { return "", "" },
 }

@@ -3,12 +3,10 @@ package inventory
 import (
 	"reflect"
 	"slices"
-	"strconv"
 
-	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish/internal/access"
-	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
+	"github.com/serialspan/serialspan/bridge/publish/internal/wording"
 )
 
 // setChosenSettings replaces the choices for a port. Empty settings leave it without a choice.
@@ -39,14 +37,7 @@ func (v *Inventory) refuseReplacement(old *stick, c profile.Candidate) error {
 		return nil
 	}
 
-	match := "match: " + profile.MatchOf(c, v.byPort(c)).YAML()
-	if profile.IsGateway(c.Path) {
-		match = "connect: " + strconv.Quote(c.Path)
-	}
-	err := client.Errorf(client.Refused, "change that rule (or a copy, if other sticks need it) to use "+match,
-		"publish %s as %q: the unplugged stick gets its name or settings from %s", c.Path, old.Name, ruleset.RuleKey(at))
-	err.Key = ruleset.RuleKey(at)
-	return err
+	return wording.ReplacementError(c.Path, profile.MatchOf(c, v.byPort(c)), old.Name, at)
 }
 
 // replacedAdapter returns the unplugged stick whose name s inherits under a rule with a name template,

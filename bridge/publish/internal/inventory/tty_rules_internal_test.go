@@ -33,7 +33,7 @@ func TestTTYRuleOnlyNarrowsACaughtStick(t *testing.T) {
 	g.plug(cableAt(0), lockAt(1)).want("at first", "13 12")
 	g.plug(cableAt(1), lockAt(0)).want("swapped", "1 1", caught, lost)
 	cable, lock := profile.MatchOf(cableAt(1), true), profile.MatchOf(lockAt(0), false)
-	if next := g.accessProblems()[0].Next; !strings.Contains(next, cable.YAML()+" for its first stick, or with "+lock.YAML()) {
+	if next := g.Snapshot().AccessProblems()[0].Next; !strings.Contains(next, cable.YAML()+" for its first stick, or with "+lock.YAML()) {
 		t.Errorf("advice = %s, want matches for both the cable and the lock", next)
 	}
 	g.plug(cableAt(0), lockAt(1)).want("swapped back", "13 1", lost)

@@ -32,6 +32,9 @@ func New(policy profile.Policy, nodeName string, hold time.Duration, log *slog.L
 	return &Set{Policy: policy.Clone(), nodeName: nodeName, hold: hold, log: log}
 }
 
+// Copy returns a Set that later changes of set do not affect.
+func (set *Set) Copy() *Set { return New(set.Policy, set.nodeName, set.hold, set.log) }
+
 // Selects reports whether m selects c. A port that discovery has marked with Skip is selected only by
 // its path. A virtual stick is never selected.
 func (set *Set) Selects(m profile.Match, c profile.Candidate) bool {
@@ -58,6 +61,13 @@ func (set *Set) ChosenSettings(c profile.Candidate) profile.Choice {
 		return profile.Choice{}.Or(set.Choices[at])
 	}
 	return profile.Choice{}
+}
+
+// ChosenOptions is ChosenSettings without the name.
+func (set *Set) ChosenOptions(c profile.Candidate) profile.Choice {
+	options := set.ChosenSettings(c)
+	options.Name = ""
+	return options
 }
 
 // Choose returns the settings with which c is published. by says what publishes it, as in

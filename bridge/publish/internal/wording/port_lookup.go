@@ -1,4 +1,4 @@
-package inventory
+package wording
 
 import (
 	"errors"
@@ -18,7 +18,7 @@ import (
 
 // PortNamed returns the port that the user means. The argument what is a path, the name of a tty, or the
 // name of a device. If publish is true, it may also be a tty that discovery does not list.
-func (v *Inventory) PortNamed(what string, publish bool) (c profile.Candidate, err error) {
+func (v *Snapshot) PortNamed(what string, publish bool) (c profile.Candidate, err error) {
 	if profile.IsGateway(what) {
 		return v.gatewayNamed(what, publish)
 	}
@@ -36,26 +36,26 @@ func (v *Inventory) PortNamed(what string, publish bool) (c profile.Candidate, e
 		path, _ = spelling.COMPort(what)
 	}
 
-	for _, s := range v.sticks {
-		if s.isPluggedIn() && (profile.Match{Path: path}).Matches(s.Candidate) {
+	for _, s := range v.Sticks {
+		if s.IsPluggedIn && (profile.Match{Path: path}).Matches(s.Candidate) {
 			c = s.Candidate
 			break
 		}
-		if s.Name == what && s.isPublished {
+		if s.Name == what && s.IsPublished {
 			c = s.Candidate
 		}
 	}
-	if c.Path == "" && !v.config.Host.Exists(path) {
-		c = portWithShortPath(v.pluggedIn, what)
+	if c.Path == "" && !v.Host.Exists(path) {
+		c = portWithShortPath(v.PluggedIn, what)
 	}
-	for _, absent := range v.notInDev {
+	for _, absent := range v.NotInDev {
 		if path == absent.Path {
 			c = absent
 		}
 	}
 
-	if c.Path == "" && publish && v.config.Host.Exists(path) {
-		err := v.config.Host.Look(path)
+	if c.Path == "" && publish && v.Host.Exists(path) {
+		err := v.Host.Look(path)
 		if errors.Is(err, port.ErrNotTTY) || errors.Is(err, fs.ErrNotExist) {
 			return c, client.Errorf(client.Invalid, "\"serialspan ports\" lists this host's ports", "publish: %v", err)
 		}
@@ -69,7 +69,7 @@ func (v *Inventory) PortNamed(what string, publish bool) (c profile.Candidate, e
 	if c.Path == "" {
 		return c, client.Errorf(client.NotFound, "\"serialspan ports\" lists them", "%s %q: this host has no such serial port", verb, what)
 	}
-	if why, next := v.config.Host.WhyUnusable(c); why != "" {
+	if why, next := v.Host.WhyUnusable(c); why != "" {
 		return c, client.Errorf(client.Refused, next, "%s %s: %s", verb, c.Path, why)
 	}
 	return c, nil
@@ -86,27 +86,26 @@ func portWithShortPath(ports []profile.Candidate, name string) profile.Candidate
 }
 
 // gatewayNamed returns the port for a gateway address that the user has entered.
-func (v *Inventory) gatewayNamed(what string, publish bool) (profile.Candidate, error) {
+func (v *Snapshot) gatewayNamed(what string, publish bool) (profile.Candidate, error) {
 	g, err := profile.ParseGateway(what)
 	if err != nil {
 		return profile.Candidate{}, client.Errorf(client.Invalid, "", "%v", err)
 	}
 
 	c := profile.Candidate{Path: g.String()}
-	known := v.sticks[Key(c)]
-	isListed := known != nil && (known.isPluggedIn() || known.isPublished)
+	isListed := slices.ContainsFunc(v.Sticks, func(s Stick) bool { return s.Path == c.Path && (s.IsPluggedIn || s.IsPublished) })
 	if !publish && !isListed {
 		return c, client.Errorf(client.NotFound, "\"serialspan ports\" lists the published gateways",
 			"unpublish %s: this host does not publish that gateway", c.Path)
 	}
 
-	for _, s := range v.sticks {
+	for _, s := range v.Sticks {
 		other, err := profile.ParseGateway(s.Path)
 		hasOtherScheme := err == nil && other != g && other.Address == g.Address
-		isInService := s.isPluggedIn() && s.isPublished
+		isInService := s.IsPluggedIn && s.IsPublished
 		if publish && hasOtherScheme && isInService {
 			next := "to change its scheme, first run: serialspan unpublish " + naming.ShellWord(s.Path)
-			if v.optionsOf(s) != (profile.Choice{}) && v.ruleOf(s) < 0 {
+			if v.Policy.ChosenOptions(s.Candidate) != (profile.Choice{}) && v.ruleOf(s) < 0 {
 				next = "to change its scheme and keep the options of its name, " + nextFreeGatewayName(s.Name)
 			}
 			return c, client.Errorf(client.Exists, next, "publish %s: this gateway is already published as %s", c.Path, s.Path)

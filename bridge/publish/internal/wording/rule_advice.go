@@ -1,4 +1,4 @@
-package inventory
+package wording
 
 import (
 	"strings"
@@ -11,7 +11,7 @@ import (
 // adviseRule fills in how to put the choice for s into the configuration. Only one rule applies to a port,
 // so a new rule must repeat the keys of the one that matches s now. That rule can be edited instead if no
 // other stick depends on it.
-func (v *Inventory) adviseRule(one *client.SerialPort, s *stick, choice profile.Choice) {
+func (v *Snapshot) adviseRule(one *client.SerialPort, s Stick, choice profile.Choice) {
 	at := v.ruleOf(s)
 	if at < 0 {
 		one.Rule = choice.Rule()
@@ -19,15 +19,15 @@ func (v *Inventory) adviseRule(one *client.SerialPort, s *stick, choice profile.
 	}
 
 	// An allow key in a rule for this stick alone lifts its other restrictions, so the key must include them.
-	rule := choice.Over(v.guard.Rules()[at].InForce)
+	rule := choice.Over(v.Rules[at].InForce)
 	rule.Match = choice.Match
 	decidesAccess := rule.IsRestricted() || rule.Access == profile.AccessAll
-	if decidesAccess && s.access.Lists.IsRestricted() {
-		rule = s.access.Over(rule)
+	if decidesAccess && s.Access.Lists.IsRestricted() {
+		rule = s.Access.Over(rule)
 	}
 	one.Rule, one.RuleBefore = rule.YAML(), ruleset.RuleKey(at)
 
-	switch keys := choice.KeysMissingFrom(v.policy.Rules[at]); {
+	switch keys := choice.KeysMissingFrom(v.Policy.Rules[at]); {
 	case len(keys) == 0:
 		one.IsConfigured = true
 	case !v.sharesRule(s):
@@ -36,10 +36,10 @@ func (v *Inventory) adviseRule(one *client.SerialPort, s *stick, choice profile.
 }
 
 // sharesRule reports whether the rule of s also applies to another stick that is plugged in or has a name.
-func (v *Inventory) sharesRule(s *stick) bool {
+func (v *Snapshot) sharesRule(s Stick) bool {
 	at := v.ruleOf(s)
-	for _, other := range v.sticks {
-		if other != s && (other.isPluggedIn() || other.Name != "") && v.ruleOf(other) == at {
+	for _, other := range v.Sticks {
+		if other.Stick != s.Stick && (other.IsPluggedIn || other.Name != "") && v.ruleOf(other) == at {
 			return true
 		}
 	}

@@ -1,4 +1,4 @@
-package inventory
+package wording
 
 import (
 	"cmp"
@@ -18,18 +18,31 @@ import (
 )
 
 // Problems lists the problems of rules, choices and ports.
-func (v *Inventory) Problems() []problem.Problem {
-	return slices.Concat(v.accessProblems(), v.choiceProblems(), v.unnamed, v.lostNameProblems(), v.notInDevProblems(), v.consoleProblems())
+func (v *Snapshot) Problems() []problem.Problem {
+	return slices.Concat(v.AccessProblems(), v.choiceProblems(), v.unnamedProblems(), v.LostNameProblems(), v.notInDevProblems(), v.consoleProblems())
+}
+
+// unnamedProblems lists the ports whose rule does not yield a name.
+func (v *Snapshot) unnamedProblems() (all []problem.Problem) {
+	for _, port := range v.Unnamed {
+		all = append(all, problem.Problem{
+			Code:   problem.RuleNoName,
+			Object: "port " + port.Path,
+			Cause:  fmt.Sprintf("not published: %v", port.Err),
+			Next:   "correct the name in its rule",
+		})
+	}
+	return all
 }
 
 // notInDevProblems lists the ports that a rule or a command publishes, but that are missing from /dev. A
 // matching profile alone is not reported, because a container sees all sticks of its host in sysfs.
-func (v *Inventory) notInDevProblems() (all []problem.Problem) {
-	for _, missing := range v.notInDev {
+func (v *Snapshot) notInDevProblems() (all []problem.Problem) {
+	for _, missing := range v.NotInDev {
 		c := missing
 		c.Skip = ""
-		if w, by := v.policy.Choose(c); ruleset.IsByRuleOrCommand(by) && w.Rule.Match.Path == "" {
-			why, next := v.config.Host.WhyUnusable(missing)
+		if w, by := v.Policy.Choose(c); ruleset.IsByRuleOrCommand(by) && w.Rule.Match.Path == "" {
+			why, next := v.Host.WhyUnusable(missing)
 			all = append(all, problem.Problem{
 				Code:   problem.PortNotInDev,
 				Object: "port " + filepath.Base(c.Path),
@@ -42,12 +55,12 @@ func (v *Inventory) notInDevProblems() (all []problem.Problem) {
 }
 
 // consoleProblems lists the devices whose port is the kernel's console.
-func (v *Inventory) consoleProblems() (all []problem.Problem) {
-	for _, s := range v.sticks {
-		if s.Name == "" || !s.isPublished || s.Skip != string(port.SkipConsole) {
+func (v *Snapshot) consoleProblems() (all []problem.Problem) {
+	for _, s := range v.Sticks {
+		if s.Name == "" || !s.IsPublished || s.Skip != string(port.SkipConsole) {
 			continue
 		}
-		why, next := v.config.Host.WhyUnusable(s.Candidate)
+		why, next := v.Host.WhyUnusable(s.Candidate)
 		p := problem.Problem{
 			Code:   problem.DeviceUnusable,
 			Object: "device " + s.Name,
@@ -62,12 +75,12 @@ func (v *Inventory) consoleProblems() (all []problem.Problem) {
 
 // WhyAway returns the problem of an unavailable device. It returns zero if the device is probably not
 // needed: a stick that was never used, or one of many on a test bench with "publish: all".
-func (v *Inventory) WhyAway(name, detail string, lasts time.Duration) problem.Problem {
-	for _, s := range v.sticks {
-		if s.Name != name || (s.isPluggedIn() && profile.IsGateway(s.Path)) { // a gateway reports its own problem
+func (v *Snapshot) WhyAway(name, detail string, lasts time.Duration) problem.Problem {
+	for _, s := range v.Sticks {
+		if s.Name != name || (s.IsPluggedIn && profile.IsGateway(s.Path)) { // a gateway reports its own problem
 			continue
 		}
-		if s.isPluggedIn() {
+		if s.IsPluggedIn {
 			return problem.Problem{
 				Code:   problem.DeviceUnusable,
 				Object: "device " + name,
@@ -75,9 +88,7 @@ func (v *Inventory) WhyAway(name, detail string, lasts time.Duration) problem.Pr
 				Next:   "unplug it, plug it back in and check the kernel log",
 			}
 		}
-		c := s.Candidate
-		c.Path = s.RulePath
-		if _, by := v.policy.Choose(c); ruleset.IsByRuleOrCommand(by) || (by == client.ByProfile && s.Opened) {
+		if _, by := v.Policy.Choose(s.ForRules); ruleset.IsByRuleOrCommand(by) || (by == client.ByProfile && s.Opened) {
 			return problem.Problem{
 				Code:   problem.DeviceUnplugged,
 				Object: "device " + name,

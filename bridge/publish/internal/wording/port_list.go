@@ -1,4 +1,4 @@
-package inventory
+package wording
 
 import (
 	"cmp"
@@ -11,41 +11,41 @@ import (
 )
 
 // Ports returns the ports that are plugged in, and those that are unplugged.
-func (v *Inventory) Ports() (here, away []client.SerialPort) {
-	for _, s := range v.sticks {
+func (v *Snapshot) Ports() (here, away []client.SerialPort) {
+	for _, s := range v.Sticks {
 		one := client.SerialPort{Candidate: s.Candidate}
-		_, one.By = v.policy.Choose(s.forRules())
+		_, one.By = v.Policy.Choose(s.ForRules)
 		switch {
 		case one.By == "":
 			one.By, one.Why, one.Next = v.whyNot(s.Candidate)
-		case v.withholds(s):
+		case s.IsWithheld:
 			one.Why, one.Next = whyWithheld, nextWithheld
-		case v.isUnasked(s):
+		case s.IsUnasked:
 			one.Why = whyUnasked
-			one.Next = v.unaskedNote(s).Next
-		case s.isNameLost:
+			one.Next = s.UnaskedNote().Next
+		case s.IsNameLost:
 			one.Why, one.Next = whyNameLost, nextNameLost(s)
 		case s.Name == "":
 			one.Why = "waiting a few seconds in case the stick that owns this name appears"
 		default:
 			one.Device = s.Name
-			v.policy.OriginsOf(s.forRules(), s.Path, s.Name).FillSettings(&one)
-			one.Access = shownAccess(s.access)
+			v.originsOf(s).FillSettings(&one)
+			one.Access = PortAccess(s.Access)
 		}
-		if at := v.policy.ChoiceOf(s.Candidate); at >= 0 && one.By == client.ByCommand && !v.policy.Choices[at].Unpublished {
-			v.adviseRule(&one, s, v.policy.Choices[at])
+		if at := v.Policy.ChoiceOf(s.Candidate); at >= 0 && one.By == client.ByCommand && !v.Policy.Choices[at].Unpublished {
+			v.adviseRule(&one, s, v.Policy.Choices[at])
 		}
 
-		if s.isPluggedIn() {
+		if s.IsPluggedIn {
 			here = append(here, one)
 		} else {
 			away = append(away, one)
 		}
 	}
 
-	for _, c := range v.notInDev {
+	for _, c := range v.NotInDev {
 		one := client.SerialPort{Candidate: c}
-		one.Why, one.Next = v.config.Host.WhyUnusable(c)
+		one.Why, one.Next = v.Host.WhyUnusable(c)
 		here = append(here, one)
 	}
 
@@ -62,17 +62,17 @@ func SortPorts(all []client.SerialPort) {
 }
 
 // whyNot returns why a port is not published, and what to do about it. by is SerialPort.By.
-func (v *Inventory) whyNot(c profile.Candidate) (by, why, next string) {
-	why, next = v.config.Host.WhyUnusable(c)
+func (v *Snapshot) whyNot(c profile.Candidate) (by, why, next string) {
+	why, next = v.Host.WhyUnusable(c)
 	if why != "" {
 		return "", why, next
 	}
 	next = "serialspan publish " + naming.ShellWord(c.ShortPath())
-	if at := v.policy.ChoiceOf(c); at >= 0 && v.policy.Choices[at].Unpublished {
+	if at := v.Policy.ChoiceOf(c); at >= 0 && v.Policy.Choices[at].Unpublished {
 		return client.ByCommand, "it was removed by \"serialspan unpublish\"", next
 	}
 	next += " --name NAME"
-	if v.policy.Publish == profile.PublishListed {
+	if v.Policy.Publish == profile.PublishListed {
 		return client.ByPublish, "devices.publish is set to listed, and no rule matches it", next
 	}
 	return "", "it cannot be identified from its IDs", next + ", adding --kind zwave or --kind zigbee for a radio stick"
