@@ -149,8 +149,7 @@ func (v *Inventory) freeName(name string, c profile.Candidate, choices []profile
 		s.Replaced = ""
 		if s.Name != name {
 			v.recordRename(s)
-			s.Base = ""
-			s.Name = ""
+			s.setName("", "")
 		}
 	}
 	return choices, nil

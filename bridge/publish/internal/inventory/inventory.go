@@ -56,7 +56,7 @@ type Inventory struct {
 // stick is a serial port that is or was plugged in on this host. A USB stick with two ports counts as
 // two sticks.
 type stick struct {
-	Named                    // Name may be empty; ByPort is not used here, see Inventory.twins
+	Named                    // Name may be empty, and only setName changes it; ByPort is not used here, see Inventory.twins
 	id             int       // unique within this process
 	unpluggedAt    time.Time // zero while the stick is plugged in
 	unseen         bool      // the stick has not been plugged in since the process started
@@ -81,6 +81,11 @@ type stick struct {
 }
 
 func (s *stick) isPluggedIn() bool { return s.unpluggedAt.IsZero() }
+
+// setName is the only writer of a stick's Name and Base. A stick without a name has "" for both. The caller must make
+// sure that no other stick has the name. Inventory.passOnNames later notices the change, and passes on what belongs to
+// the name.
+func (s *stick) setName(name, base string) { s.Name, s.Base = name, base }
 
 // forRules returns the candidate against which the rules are matched. For an unplugged stick, the path
 // is that of its last rule, because another stick may have its tty now. The same applies to a board in
@@ -136,17 +141,16 @@ func New(config Config) *Inventory {
 	given := map[string]bool{}
 	for _, n := range config.Names {
 		n.PortNumber = cmp.Or(n.PortNumber, ttyOf(n.Hardware))
-		if given[n.Name] || !naming.Valid(n.Name) { // the file was edited by hand
-			n.Name = ""
-			n.Base = ""
-		}
-		given[n.Name] = true
 		if n.ByPort {
 			v.twins[Key(n.Candidate)] = true
 		}
 
 		s := v.newStick()
 		s.Named = n
+		if given[s.Name] || !naming.Valid(s.Name) { // the file was edited by hand
+			s.setName("", "")
+		}
+		given[s.Name] = true
 		s.unpluggedAt = v.began
 		s.unseen = true
 		v.sticks[v.keyOf(n.Candidate)] = s
@@ -603,8 +607,7 @@ func (v *Inventory) inOrder(chosen map[string]device.Spec) []string {
 	for _, k := range keys {
 		s := v.sticks[k]
 		if base, err := v.policy.BaseOf(chosen[k]); err == nil && s.Base != base && !v.policy.IsOfOtherProfile(s.Base, chosen[k]) {
-			s.Base = ""
-			s.Name = ""
+			s.setName("", "")
 		}
 	}
 	return keys
@@ -630,7 +633,7 @@ func (v *Inventory) giveName(k string, s *stick, w device.Spec) (named bool, err
 	s.hasLiteralName = w.Rule.Name != "" && !strings.Contains(w.Rule.Name, "{{")
 	if s.Name != "" {
 		if name := v.nameFromOtherNode(s); name != "" && !s.hasLiteralName && !s.Opened {
-			s.Name = name
+			s.setName(name, s.Base)
 			s.Opened = true
 		}
 		return true, nil
@@ -668,8 +671,7 @@ func (v *Inventory) giveName(k string, s *stick, w device.Spec) (named bool, err
 		return false, nil
 	}
 
-	s.Base = base
-	s.Name = name
+	s.setName(name, base)
 	return true, nil
 }
 
@@ -682,8 +684,7 @@ func (v *Inventory) holder(name string) string {
 		case s.isPublished:
 			return k
 		default:
-			s.Name = ""
-			s.Base = ""
+			s.setName("", "")
 		}
 	}
 	return ""

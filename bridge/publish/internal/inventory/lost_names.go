@@ -78,7 +78,7 @@ func (v *Inventory) recoverNames(chosen map[string]device.Spec) (waits bool) {
 
 	for name, s := range fixed { // first, or a stick that is no longer withheld could take the name
 		if s.Name == "" && v.holder(name) == "" {
-			s.Name, s.Base = name, name
+			s.setName(name, name)
 		}
 	}
 
@@ -86,7 +86,7 @@ func (v *Inventory) recoverNames(chosen map[string]device.Spec) (waits bool) {
 		s := v.sticks[k]
 		at := slices.IndexFunc(lost.Earlier, func(e earlierDevice) bool { return v.isSurely(s, e) })
 		if at >= 0 && s.Name == "" && v.holder(lost.Earlier[at].Name) == "" {
-			s.Name, s.Base = lost.Earlier[at].Name, bases[k]
+			s.setName(lost.Earlier[at].Name, bases[k])
 			s.Opened = !s.isAutomatic // no other host may rename it
 		}
 	}

@@ -105,8 +105,9 @@ func (d adapterDecision) apply(v *Inventory, choice profile.Choice, others []pro
 	}
 	v.setChosenSettings(d.holder.Candidate, ofOtherName)
 
-	d.chosen.Name, d.holder.Name = d.holder.Name, d.chosen.Name
-	d.chosen.Base, d.holder.Base = d.holder.Base, d.chosen.Base
+	otherName, otherBase := d.chosen.Name, d.chosen.Base
+	d.chosen.setName(d.holder.Name, d.holder.Base)
+	d.holder.setName(otherName, otherBase)
 	d.holder.Opened = d.chosen.Opened
 	d.chosen.Opened = true // no other host may change the name now
 	d.chosen.Replaced = ""

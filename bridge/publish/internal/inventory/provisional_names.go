@@ -32,6 +32,6 @@ func (v *Inventory) dropWrongNames(keys []string) {
 
 		v.config.Logger.Info("provisional device name dropped, since the members remember this host's earlier names", "device", s.Name, "path", s.Path)
 		v.records.forget(s.Name) // the name's next holder does not replace this stick, so it inherits nothing
-		s.Name, s.Base = "", ""
+		s.setName("", "")
 	}
 }
