@@ -3,11 +3,11 @@ package profile
 import (
 	"cmp"
 	"errors"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/serialspan/serialspan/bridge/internal/ttypath"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
 )
@@ -38,21 +38,12 @@ func (m Match) Matches(c Candidate) bool {
 		(fits(m.Interface, h.Interface) || fits(m.Interface, c.TTYInterface())) &&
 		contains(c.Product, m.Product) && contains(c.Manufacturer, m.Manufacturer) &&
 		(m.Serial == "" || m.Serial == h.Serial) && fits(m.Port, h.Port) &&
-		(m.Path == "" || m.Path == c.Path || isSameTTY(m.Path, c.Path))
+		(m.Path == "" || m.Path == c.Path || ttypath.IsSame(m.Path, c.Path))
 }
 
 // OnlyPath reports whether m has a path and nothing else. Then it can also select a tty that
 // discovery does not list, such as a PTY.
 func (m Match) OnlyPath() bool { return m.Path != "" && m == Match{Path: m.Path} }
-
-// isSameTTY reports whether two paths lead to one tty.
-func isSameTTY(a, b string) bool {
-	if !filepath.IsAbs(a) || !filepath.IsAbs(b) {
-		return false // a gateway, or no path
-	}
-	target, err := filepath.EvalSymlinks(a)
-	return err == nil && (target == b || isSameNode(a, b))
-}
 
 func fits(want, have string) bool { return want == "" || strings.EqualFold(want, have) }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish/internal/inventory"
+	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -63,7 +64,7 @@ func (d *discovery) identifyingPath(c profile.Candidate, policy profile.Policy) 
 	if slices.ContainsFunc(d.stored, isStoredByHardware) {
 		return ""
 	}
-	matches := slices.DeleteFunc(matchesOf(policy), func(m profile.Match) bool { return !m.Matches(c) })
+	matches := slices.DeleteFunc(ruleset.MatchesOf(policy), func(m profile.Match) bool { return !m.Matches(c) })
 	if at := slices.IndexFunc(matches, profile.Match.OnlyPath); at >= 0 && d.isStoredByPath(matches[at].Path) {
 		return matches[at].Path
 	}
@@ -114,20 +115,9 @@ func (d *discovery) asCandidates(found ...port.Candidate) []profile.Candidate {
 	return candidates
 }
 
-// matchesOf returns the matches of all rules and choices.
-func matchesOf(policy profile.Policy) (all []profile.Match) {
-	for _, rule := range policy.Rules {
-		all = append(all, rule.Match)
-	}
-	for _, choice := range policy.Choices {
-		all = append(all, choice.Match)
-	}
-	return all
-}
-
 // pathsOf returns the local paths in all rules and choices.
 func pathsOf(policy profile.Policy) (paths []string) {
-	for _, m := range matchesOf(policy) {
+	for _, m := range ruleset.MatchesOf(policy) {
 		if m.Path != "" && !profile.IsGateway(m.Path) {
 			paths = append(paths, m.Path)
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish/internal/inventory"
+	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -101,7 +102,7 @@ func (h *fakeHost) has(want ...string) {
 	h.t.Helper()
 	found, err := h.p.config.Ports.Discover()
 	h.must(err)
-	wanted, _ := h.p.inventory.Wanted(h.p.policy, inventory.Listing{Ports: found})
+	wanted, _ := h.p.inventory.Wanted(h.p.policy, inventory.Listing{Ports: found, Paths: ruleset.NewPaths(h.p.config.Ports.Exists)})
 
 	var have []string
 	for name, w := range wanted {

@@ -168,16 +168,16 @@ func (p *Publisher) decide(ctx context.Context, port string, given inventory.Com
 
 	p.mu.Lock()
 	earlier := p.inventory.Snapshot()
-	before := slices.Concat(earlier.Ports())
 	c, err := p.inventory.Decide(port, given.Choice, given.Cleared...)
 	var sessions []device.SessionStatus
-	if d := p.devices[portOf(before, c).Device]; d != nil {
+	if d := p.devices[earlier.NameOf(c)]; d != nil {
 		sessions = d.Sessions()
 	}
 	p.mu.Unlock()
 	if err != nil {
 		return client.SerialPort{}, err
 	}
+	before := slices.Concat(earlier.Ports())
 
 	if err := p.rescanAndWait(ctx); err != nil {
 		return client.SerialPort{}, fmt.Errorf("the change to %s was accepted and may already be in effect, "+

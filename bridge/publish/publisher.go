@@ -17,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish/internal/inventory"
+	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -253,35 +254,42 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 	}
 
 	p.mu.Lock()
-	defer p.mu.Unlock()
 	p.listErr = err
 	if err == nil {
 		waiting = p.waiting
 		p.waiting = nil
 	} else {
 		failure = err.Error()
-		if len(p.devices) == 0 {
-			return nil, failure // there may never have been a successful listing
-		}
+	}
+	p.mu.Unlock()
+	if err != nil && len(p.devices) == 0 {
+		return nil, failure // there may never have been a successful listing
 	}
 
-	wanted, again := p.inventory.Wanted(p.policy, inventory.Listing{Ports: candidates, Err: err})
-	if p.system != nil && slices.ContainsFunc(p.inventory.AwaitedNodes(), port.Exists) {
-		again = inventory.Sooner(again, pollUnwatched)
-	}
-	p.nextCheck = time.Time{}
-	if again > 0 {
-		p.nextCheck = time.Now().Add(again)
-	}
+	policy := p.currentPolicy() // a later Update causes another reconcile
+	found := inventory.Listing{Ports: candidates, Paths: p.readPaths(policy, candidates), Err: err}
 
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	wanted, again := p.inventory.Wanted(policy, found)
+	awaited := p.inventory.AwaitedNodes()
 	change := deviceChange{config: p.deviceConfig, wanted: wanted, isEventful: eventful}
 	if p.config.Histories != nil {
 		change.histories = p.histories.Update(wanted, p.inventory)
 	}
 	devices := maps.Clone(p.devices)
 	p.mu.Unlock() // operations on history files can block on the disk, and every open needs mu
+	if p.system != nil && slices.ContainsFunc(awaited, port.Exists) {
+		again = inventory.Sooner(again, pollUnwatched)
+	}
+	var nextCheck time.Time
+	if again > 0 {
+		nextCheck = time.Now().Add(again)
+	}
 	added, hasWithdrawn := change.apply(ctx, devices)
+
 	p.mu.Lock()
+	p.nextCheck = nextCheck
 	p.devices = devices
 	p.protections = p.inventory.Protections(wanted)
 	if hasWithdrawn {
@@ -304,6 +312,23 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 	return waiting, failure
 }
 
+// readPaths reads each path that a reconcile needs, once. It holds no lock meanwhile, because every open needs mu.
+func (p *Publisher) readPaths(policy profile.Policy, ports []profile.Candidate) *ruleset.Paths {
+	p.mu.Lock()
+	ttys := p.inventory.LastPaths()
+	p.mu.Unlock()
+	for _, c := range ports {
+		ttys = append(ttys, c.Path)
+	}
+
+	paths := ruleset.NewPaths(p.config.Ports.Exists)
+	paths.ReadPolicy(policy)
+	for _, path := range ttys {
+		paths.ReadPort(path)
+	}
+	return paths
+}
+
 // checkDue returns when to check again on a stick that is waiting for its name or its udev link, or that
 // may be plugged in again. It returns zero if there is no such stick.
 func (p *Publisher) checkDue() time.Time {
@@ -323,13 +348,18 @@ func (p *Publisher) currentPolicy() profile.Policy {
 func (p *Publisher) rulePaths() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return slices.DeleteFunc(p.inventory.RulePaths(), profile.IsGateway)
+	all, _ := p.inventory.RulePaths()
+	return slices.DeleteFunc(all, profile.IsGateway)
 }
 
+// pathsChanged reports whether one of rulePaths has appeared or vanished since the last reconcile.
 func (p *Publisher) pathsChanged() bool {
 	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.inventory.PathsChanged()
+	all, present := p.inventory.RulePaths()
+	p.mu.Unlock()
+
+	now := ruleset.NewPaths(p.config.Ports.Exists)
+	return slices.ContainsFunc(all, func(path string) bool { return now.Exists(path) != slices.Contains(present, path) })
 }
 
 // view returns all devices as the registry should show them, sorted by name.

@@ -6,6 +6,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
 )
 
 // SkipNoTTY is the Candidate.Skip of a known USB stick for which the kernel has no tty. Its Path is in sysfs.
@@ -16,7 +17,7 @@ func (d *discovery) withoutTTY() (all []client.SerialPort) {
 	for _, stick := range d.host.Unbound() {
 		c, policy := d.asCandidates(stick.Candidate)[0], d.policy()
 		_, hasProfile := profile.Find(policy.Profiles, c)
-		if hasProfile || slices.ContainsFunc(matchesOf(policy), func(m profile.Match) bool { return m.Matches(c) }) {
+		if hasProfile || slices.ContainsFunc(ruleset.MatchesOf(policy), func(m profile.Match) bool { return m.Matches(c) }) {
 			one := client.SerialPort{Candidate: c}
 			one.Why, one.Next = whyNoTTY(stick)
 			all = append(all, one)

@@ -42,7 +42,7 @@ func TestDecision(t *testing.T) {
 		"two restrictions":     {[]profile.Rule{{Match: tty0, Allow: nodes(1, 2)}, {Match: tty1, Allow: nodes(2, 3)}}, nil, "12", "2"},
 		"a caught stick":       {[]profile.Rule{{Match: tty1, Access: profile.AccessAll}}, nodes(1), "1", "1"},
 	} {
-		policy := ruleset.New(profile.Policy{Rules: row.rules, DefaultAllow: row.defaultAllow}, "garage", 0, nil)
+		policy := ruleset.New(profile.Policy{Rules: row.rules, DefaultAllow: row.defaultAllow}, ruleset.NewPaths(nil), "garage", 0, nil)
 		guard := access.New(access.Config{Policy: policy}, nil)
 		guard.UpdateRules()
 		usersOfLock := func(sticks []access.Stick) (users string) {

@@ -121,7 +121,7 @@ func (g *ttyGuard) adoptNames(usb []Stick) {
 // savedFirst returns the first stick that a rule matched, judging by the saved names and restrictions.
 // It returns zero if the rule may already have caught a wrong stick.
 func (g *ttyGuard) savedFirst(rule profile.Match, usb []Stick) profile.Match {
-	matched := slices.DeleteFunc(slices.Clone(usb), func(s Stick) bool { return !rule.Matches(s.ForRules) })
+	matched := slices.DeleteFunc(slices.Clone(usb), func(s Stick) bool { return !g.policy.Matches(rule, s.ForRules) })
 	if len(matched) != 1 || g.isLost {
 		return profile.Match{}
 	}
@@ -214,7 +214,7 @@ func (g *ttyGuard) mayBeMovedFirst(rule ttyRule, s Stick, usb []Stick, here map[
 	isOwnRule := func(r profile.Rule) bool {
 		// A rule for a different number may have been written for s while the agent was stopped.
 		isOtherNumber := strings.TrimRight(r.Match.Path, digits) == strings.TrimRight(rule.Match.Path, digits)
-		return r.Match != rule.Match && (isOtherNumber || r.Match.Matches(s.ForRules))
+		return r.Match != rule.Match && (isOtherNumber || g.policy.Matches(r.Match, s.ForRules))
 	}
 	hasRival := slices.ContainsFunc(g.sticks, isTwin) || slices.ContainsFunc(usb, takesTTY)
 	hasOwnSettings := g.policy.ChoiceOf(s.Candidate) >= 0 || slices.ContainsFunc(g.policy.Rules, isOwnRule)

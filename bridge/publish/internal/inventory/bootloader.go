@@ -32,7 +32,7 @@ func (v *Inventory) boardOf(c profile.Candidate) *stick {
 		return slices.ContainsFunc(p.Bootloaders, func(m profile.Match) bool { return m.Matches(c) })
 	}
 	// If a rule matches the bootloader's own product ID, the bootloader is a separate device.
-	isOwnRule := func(r profile.Rule) bool { return r.Match.PID != "" && r.Match.Matches(c) }
+	isOwnRule := func(r profile.Rule) bool { return r.Match.PID != "" && v.policy.Matches(r.Match, c) }
 	if c.Hardware.Port == "" || !slices.ContainsFunc(v.policy.Profiles, lists) || slices.ContainsFunc(v.policy.Rules, isOwnRule) {
 		return nil
 	}

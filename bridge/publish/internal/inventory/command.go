@@ -42,7 +42,7 @@ func (v *Inventory) Decide(what string, choice profile.Choice, cleared ...string
 		return c, err
 	}
 	given.Match = profile.MatchOf(c, v.byPort(c))
-	others := slices.DeleteFunc(slices.Clone(v.policy.Choices), func(o profile.Choice) bool { return o.Match.Matches(c) })
+	others := slices.DeleteFunc(slices.Clone(v.policy.Choices), func(o profile.Choice) bool { return v.policy.Matches(o.Match, c) })
 
 	switch {
 	case given.Unpublished:
@@ -118,7 +118,7 @@ func (v *Inventory) unpublish(c profile.Candidate, match profile.Match, others [
 	}
 
 	if s != nil {
-		v.records.unpublish(s)
+		v.records.unpublish(v, s)
 	}
 	return nil
 }
@@ -133,7 +133,7 @@ func (v *Inventory) freeName(name string, c profile.Candidate, choices []profile
 			return nil, wording.NameTakenError(c.Path, name, old.Path)
 		}
 		v.config.Logger.Info("device name moved to a different stick on request", "device", name, "path", c.Path)
-		choices = slices.DeleteFunc(choices, func(o profile.Choice) bool { return o.Match.Matches(old.Candidate) })
+		choices = slices.DeleteFunc(choices, func(o profile.Choice) bool { return v.policy.Matches(o.Match, old.Candidate) })
 		v.guard.RecordReplaced(old.Candidate, old.access)
 		if r := v.records.byName[name]; r != nil {
 			r.IsUsed = true

@@ -162,7 +162,7 @@ func (v *Inventory) pinChoices() {
 		var pinned []profile.Choice
 		if !o.Unpublished && o.Match.Serial != "" && o.Match.Port == "" {
 			for _, k := range slices.Sorted(maps.Keys(v.sticks)) {
-				if s := v.sticks[k]; s.Name != "" && v.twins[Key(s.Candidate)] && o.Match.Matches(s.Candidate) {
+				if s := v.sticks[k]; s.Name != "" && v.twins[Key(s.Candidate)] && v.policy.Matches(o.Match, s.Candidate) {
 					one := o
 					one.Match.Port = s.Hardware.Port
 					pinned = append(pinned, one)
@@ -380,7 +380,7 @@ func (v *Inventory) loadFences() {
 		isFenced := o.Match.Path == ""
 		o.Match.Path = ""
 		for _, s := range v.sticks {
-			if o.Match.Matches(s.Candidate) {
+			if v.policy.Matches(o.Match, s.Candidate) {
 				s.wasWhole = true
 				s.isFenced = isFenced
 				s.PortNumber = main

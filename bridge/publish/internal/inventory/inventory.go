@@ -104,12 +104,6 @@ func (s *stick) mayYieldNameTo(other *stick) bool {
 	return !s.isPluggedIn() && !areOneMultiport(s.Candidate, other.Candidate)
 }
 
-// isAliasOf reports whether s was known only by a path, and that path now leads to one of the plugged-in
-// ports in here. A tty must not be published as two devices.
-func (s *stick) isAliasOf(here []profile.Candidate) bool {
-	return !s.isPluggedIn() && Key(s.Candidate) == "path:"+s.Path && slices.ContainsFunc(here, profile.Match{Path: s.Path}.Matches)
-}
-
 // Named is a stick that has a name on this host, as it is saved for the next start.
 //
 // Package publish has an alias for it, so its exported fields and methods are public API.
@@ -136,7 +130,7 @@ type Named struct {
 // yet.
 func New(config Config) *Inventory {
 	v := &Inventory{config: config, began: time.Now(), sticks: map[string]*stick{}, twins: map[string]bool{}}
-	v.policy = ruleset.New(config.Policy, config.NodeName, config.Hold, config.Logger)
+	v.policy = ruleset.New(config.Policy, ruleset.NewPaths(config.Host.Exists), config.NodeName, config.Hold, config.Logger)
 
 	given := map[string]bool{}
 	for _, n := range config.Names {
@@ -229,6 +223,9 @@ func (v *Inventory) MarkOpened(name string) {
 // listing is the result of one look at the host's ports.
 type Listing struct {
 	Ports []profile.Candidate
+	// Paths must be set. The inventory keeps it until the next listing. It reads no link for a listing whose Paths has
+	// read the policy, the Ports and Inventory.LastPaths.
+	Paths *ruleset.Paths
 	Err   error // why the listing failed; the hardware is then assumed unchanged
 }
 
@@ -240,7 +237,7 @@ type Listing struct {
 // policy.Choices and keeps its own. The caller must not modify the policy afterwards.
 func (v *Inventory) Wanted(policy profile.Policy, found Listing) (wanted map[string]device.Spec, again time.Duration) {
 	policy.Choices = v.policy.Choices
-	v.policy.Policy = policy
+	v.policy.Policy, v.policy.Paths = policy, found.Paths
 
 	wasNamed := map[*stick]bool{}
 	for _, s := range v.sticks {
@@ -285,19 +282,16 @@ func (v *Inventory) updateHardware(candidates []profile.Candidate) []profile.Can
 	})
 
 	v.paths = v.paths[:0]
-	for _, path := range v.RulePaths() {
-		if !v.exists(path) {
+	for _, path := range v.policy.RulePaths() {
+		if !v.policy.Paths.Exists(path) {
 			continue
 		}
 		v.paths = append(v.paths, path)
-		named := profile.Match{Path: path}
-		if !slices.ContainsFunc(candidates, named.Matches) {
+		if !v.policy.LeadsToAny(path, candidates) {
 			candidates = append(candidates, profile.Candidate{Path: path})
 		}
 	}
 
-	// Do this after checking the paths, so that a link that appears at this moment does not become a
-	// separate port.
 	candidates = v.linkWaits.holdBack(v, candidates, bootloaders)
 	v.guard.UpdateRules()
 	v.guard.RecordUnplugged(v.allFacts())
@@ -376,7 +370,7 @@ func (v *Inventory) chooseAll() map[string]device.Spec {
 		w.Limit = s.access.Limit
 		w.Rule = s.access.Over(w.Rule)
 		s.isAutomatic = v.config.OnlyAsked && !ruleset.IsByRuleOrCommand(by)
-		s.isPublished = by != "" && !s.isAliasOf(v.pluggedIn)
+		s.isPublished = by != "" && !v.isAlias(s)
 		if s.isPublished && !v.withholds(s) {
 			chosen[k] = w
 		}
@@ -386,6 +380,12 @@ func (v *Inventory) chooseAll() map[string]device.Spec {
 		}
 	}
 	return chosen
+}
+
+// isAlias reports whether s was known only by a path, and that path now leads to a port that is plugged in. A tty must
+// not be published as two devices.
+func (v *Inventory) isAlias(s *stick) bool {
+	return !s.isPluggedIn() && Key(s.Candidate) == "path:"+s.Path && v.policy.LeadsToAny(s.Path, v.pluggedIn)
 }
 
 // update updates the sticks from what is plugged in now. bootloaders is the result of standInForBoards.
@@ -454,7 +454,7 @@ func (v *Inventory) update(candidates []profile.Candidate, multiports map[regist
 func (v *Inventory) moveChoices(from, to profile.Candidate) {
 	choices := slices.Clone(v.policy.Choices)
 	for i, o := range choices {
-		if o.Match.Matches(from) {
+		if v.policy.Matches(o.Match, from) {
 			choices[i].Match = profile.MatchOf(to, true)
 		}
 	}
@@ -575,20 +575,18 @@ func (v *Inventory) isRuleInForce(at int) bool {
 	return at == 0 || slices.ContainsFunc(v.pluggedIn, func(c profile.Candidate) bool { return v.policy.RuleFor(c) == at })
 }
 
-// RulePaths returns the paths of rules and choices that select a tty only by its path.
-func (v *Inventory) RulePaths() []string { return v.policy.RulePaths() }
-
-// PathsChanged reports whether one of RulePaths has appeared or vanished since the last call of Wanted.
-func (v *Inventory) PathsChanged() bool {
-	return slices.ContainsFunc(v.RulePaths(), func(path string) bool {
-		return v.exists(path) != slices.Contains(v.paths, path)
-	})
+// RulePaths returns the paths of rules and choices that select a tty only by its path. present lists those that existed
+// at the last call of Wanted.
+func (v *Inventory) RulePaths() (all, present []string) {
+	return v.policy.RulePaths(), slices.Clone(v.paths)
 }
 
-// exists reports whether the path of a rule leads to a port. A gateway always counts as plugged in,
-// because its device finds out whether it is reachable when it connects.
-func (v *Inventory) exists(path string) bool {
-	return profile.IsGateway(path) || v.config.Host.Exists(path)
+// LastPaths returns the last known tty of each stick.
+func (v *Inventory) LastPaths() (paths []string) {
+	for _, s := range v.sticks {
+		paths = append(paths, s.Path, s.RulePath)
+	}
+	return paths
 }
 
 // inOrder returns the keys of chosen in the order in which the sticks get their names. The sticks keep

@@ -49,6 +49,6 @@ func (w *linkWaits) holdBack(v *Inventory, candidates []profile.Candidate, bootl
 // listing of s. s may still count as plugged in, because a quick replug can fall between two listings.
 func (v *Inventory) isLinkMissing(s *stick, c profile.Candidate) bool {
 	isLink := s.RulePath != "" && s.RulePath != s.Path
-	needsLink := func(r profile.Rule) bool { return r.Match.Path == s.RulePath && !r.Match.Matches(c) }
-	return isLink && slices.ContainsFunc(v.policy.Rules, needsLink) && !v.exists(s.RulePath)
+	needsLink := func(r profile.Rule) bool { return r.Match.Path == s.RulePath && !v.policy.Matches(r.Match, c) }
+	return isLink && slices.ContainsFunc(v.policy.Rules, needsLink) && !v.policy.Paths.Exists(s.RulePath)
 }

@@ -271,7 +271,7 @@ func (m *nameRecords) update(v *Inventory) {
 func (m *nameRecords) updateHeld(v *Inventory, r *nameRecord, edit ruleEdit) {
 	s := r.holder
 	var given Command
-	if at := slices.IndexFunc(m.commands, func(o Command) bool { return o.Match.Matches(s.Candidate) }); at >= 0 {
+	if at := slices.IndexFunc(m.commands, func(o Command) bool { return v.policy.Matches(o.Match, s.Candidate) }); at >= 0 {
 		given = m.commands[at]
 		m.commands = slices.Delete(m.commands, at, at+1)
 		r.IsUsed = true
@@ -299,8 +299,8 @@ func (m *nameRecords) addCommand(given Command) {
 
 // unpublish discards the options and the expected settings of a stick's name. The restrictions stay,
 // because only the configuration can lift them.
-func (m *nameRecords) unpublish(s *stick) {
-	m.commands = slices.DeleteFunc(m.commands, func(o Command) bool { return o.Match.Matches(s.Candidate) })
+func (m *nameRecords) unpublish(v *Inventory, s *stick) {
+	m.commands = slices.DeleteFunc(m.commands, func(o Command) bool { return v.policy.Matches(o.Match, s.Candidate) })
 	if r := m.byName[s.Name]; r != nil {
 		r.Options, r.Expected = profile.Choice{}, expectation{}
 	}

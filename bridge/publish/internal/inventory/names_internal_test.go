@@ -11,6 +11,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
 	"github.com/serialspan/serialspan/bridge/publish/internal/wording"
 	"github.com/serialspan/serialspan/registry"
 )
@@ -39,7 +40,7 @@ func (m *machine) start() {
 
 // rescan applies the inventory's current policy to the ports.
 func rescan(v *Inventory, there []profile.Candidate) (map[string]device.Spec, time.Duration) {
-	return v.Wanted(v.policy.Policy, Listing{Ports: there})
+	return v.Wanted(v.policy.Policy, Listing{Ports: there, Paths: ruleset.NewPaths(v.config.Host.Exists)})
 }
 
 // has checks the names of all sticks: "name port" for those that are plugged in, "name

@@ -11,7 +11,7 @@ import (
 
 // setChosenSettings replaces the choices for a port. Empty settings leave it without a choice.
 func (v *Inventory) setChosenSettings(c profile.Candidate, settings profile.Choice) {
-	v.policy.Choices = slices.DeleteFunc(slices.Clone(v.policy.Choices), func(o profile.Choice) bool { return o.Match.Matches(c) })
+	v.policy.Choices = slices.DeleteFunc(slices.Clone(v.policy.Choices), func(o profile.Choice) bool { return v.policy.Matches(o.Match, c) })
 	if settings != (profile.Choice{}) {
 		settings.Match = profile.MatchOf(c, v.byPort(c))
 		v.policy.Choices = append(v.policy.Choices, settings)

@@ -22,24 +22,28 @@ import (
 // Set is a policy, with the facts of the host that are needed to apply it. It is not safe for concurrent use.
 type Set struct {
 	profile.Policy
+	Paths *Paths // replace it to notice changes of the links
+
 	nodeName string        // the value of {{.Node}} in name templates
 	hold     time.Duration // applies if neither the rule nor the profile sets a hold time
 	log      *slog.Logger
 }
 
 // New returns a Set with a copy of the policy.
-func New(policy profile.Policy, nodeName string, hold time.Duration, log *slog.Logger) *Set {
-	return &Set{Policy: policy.Clone(), nodeName: nodeName, hold: hold, log: log}
+func New(policy profile.Policy, paths *Paths, nodeName string, hold time.Duration, log *slog.Logger) *Set {
+	return &Set{Policy: policy.Clone(), Paths: paths, nodeName: nodeName, hold: hold, log: log}
 }
 
-// Copy returns a Set that later changes of set do not affect.
-func (set *Set) Copy() *Set { return New(set.Policy, set.nodeName, set.hold, set.log) }
+// Copy returns a Set that later changes of set do not affect. It reads the paths again when it needs them.
+func (set *Set) Copy() *Set {
+	return New(set.Policy, NewPaths(set.Paths.exists), set.nodeName, set.hold, set.log)
+}
 
 // Selects reports whether m selects c. A port that discovery has marked with Skip is selected only by
 // its path. A virtual stick is never selected.
 func (set *Set) Selects(m profile.Match, c profile.Candidate) bool {
 	isSelectable := c.Skip == "" || m.Path != ""
-	return m.Matches(c) && isSelectable && c.Skip != string(port.SkipVirtual)
+	return set.Matches(m, c) && isSelectable && c.Skip != string(port.SkipVirtual)
 }
 
 // RuleFor returns the index of the first rule that matches c, or -1 if there is none.
@@ -52,7 +56,7 @@ func RuleKey(rule int) string { return fmt.Sprintf("devices.rules[%d]", rule) }
 
 // ChoiceOf returns the index of the choice for c, or -1 if there is none.
 func (set *Set) ChoiceOf(c profile.Candidate) int {
-	return slices.IndexFunc(set.Choices, func(o profile.Choice) bool { return o.Match.Matches(c) })
+	return slices.IndexFunc(set.Choices, func(o profile.Choice) bool { return set.Matches(o.Match, c) })
 }
 
 // ChosenSettings returns the settings that the user has given to a port with publish commands.

@@ -90,7 +90,7 @@ func (v *Snapshot) strayProblem(s Stick) problem.Problem {
 		own = v.Policy.Rules[at]
 	}
 	inForce := s.Access.Lists
-	if restrictingRule.Match.Matches(s.Candidate) {
+	if v.Policy.Matches(restrictingRule.Match, s.Candidate) {
 		if own.IsRestricted() && inForce.HasSameAccess(own.Within(own)) {
 			return problem.Problem{} // an earlier rule is stricter
 		}

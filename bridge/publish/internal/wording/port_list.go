@@ -53,6 +53,15 @@ func (v *Snapshot) Ports() (here, away []client.SerialPort) {
 	return here, away
 }
 
+// NameOf returns the name of the port c, or "" if it has none.
+func (v *Snapshot) NameOf(c profile.Candidate) string {
+	at := slices.IndexFunc(v.Sticks, func(s Stick) bool { return s.Candidate == c })
+	if at < 0 {
+		return ""
+	}
+	return v.Sticks[at].Name
+}
+
 // SortPorts puts the ports on USB first, and sorts each group by path.
 func SortPorts(all []client.SerialPort) {
 	slices.SortFunc(all, func(a, b client.SerialPort) int {

@@ -37,7 +37,7 @@ func (v *Snapshot) PortNamed(what string, publish bool) (c profile.Candidate, er
 	}
 
 	for _, s := range v.Sticks {
-		if s.IsPluggedIn && (profile.Match{Path: path}).Matches(s.Candidate) {
+		if s.IsPluggedIn && v.Policy.Matches(profile.Match{Path: path}, s.Candidate) {
 			c = s.Candidate
 			break
 		}
