@@ -8,18 +8,18 @@ import (
 )
 
 // factsOf returns what package access needs to know about a stick.
-func (v *Inventory) factsOf(s *stick) access.Stick {
+func (t *stickTable) factsOf(s *stick) access.Stick {
 	return access.Stick{
 		Candidate: s.Candidate, ForRules: s.forRules(), RulePath: s.RulePath,
-		ByPort: v.byPort(s.Candidate), IsPluggedIn: s.isPluggedIn(), MayAppear: s.unseen && !v.isSettled(),
+		ByPort: t.byPort(s.Candidate), IsPluggedIn: s.isPluggedIn(), MayAppear: s.unseen && !t.isSettled(),
 	}
 }
 
 // allFacts returns factsOf for all sticks, in the order of their keys.
-func (v *Inventory) allFacts() []access.Stick {
-	all := make([]access.Stick, 0, len(v.sticks))
-	for _, k := range slices.Sorted(maps.Keys(v.sticks)) {
-		all = append(all, v.factsOf(v.sticks[k]))
+func (t *stickTable) allFacts() []access.Stick {
+	all := make([]access.Stick, 0, len(t.byKey))
+	for _, k := range slices.Sorted(maps.Keys(t.byKey)) {
+		all = append(all, t.factsOf(t.byKey[k]))
 	}
 	return all
 }

@@ -49,7 +49,7 @@ func throughJSON[T any](t *testing.T, value T) (read T) {
 // restart creates a new inventory from the saved state, which change may modify first.
 func (g *accessFixture) restart(change ...func(*Config)) {
 	config := g.config
-	config.Policy, config.Names, config.Restrictions = g.policy.Policy, throughJSON(g.t, g.names()), throughJSON(g.t, g.Saved().Restrictions)
+	config.Policy, config.Names, config.Restrictions = g.policy.Policy, throughJSON(g.t, g.sticks.names()), throughJSON(g.t, g.Saved().Restrictions)
 	if config.Policy.Choices = g.savedChoices(); !reflect.DeepEqual(config.Restrictions, g.Saved().Restrictions) {
 		g.t.Errorf("restrictions after a JSON round trip = %+v, want them unchanged, or every start would rewrite them", config.Restrictions)
 	}
@@ -58,7 +58,7 @@ func (g *accessFixture) restart(change ...func(*Config)) {
 		f(&config)
 	}
 	g.Inventory = New(config)
-	g.began = g.began.Add(-time.Hour) // skip the start-up delay before sticks are named
+	g.sticks.began = g.sticks.began.Add(-time.Hour) // skip the start-up delay before sticks are named
 }
 
 // access returns who may use each stick that is plugged in: "12" if members 1 and 2 may open it, "1r3"

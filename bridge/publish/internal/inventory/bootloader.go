@@ -13,7 +13,7 @@ func (v *Inventory) standInForBoards(candidates []profile.Candidate) map[string]
 	bootloaders := map[string]profile.Candidate{}
 	for i, c := range candidates {
 		board := v.boardOf(c)
-		if board == nil || slices.ContainsFunc(candidates, func(o profile.Candidate) bool { return v.sticks[v.keyOf(o)] == board }) {
+		if board == nil || slices.ContainsFunc(candidates, func(o profile.Candidate) bool { return v.sticks.find(o) == board }) {
 			continue // c is not a bootloader, or the board itself is listed, perhaps in another USB port
 		}
 		bootloaders[c.Path] = c
@@ -39,7 +39,7 @@ func (v *Inventory) boardOf(c profile.Candidate) *stick {
 
 	var last *stick
 	isTie := false
-	for _, s := range v.sticks {
+	for _, s := range v.sticks.byKey {
 		switch {
 		case s.Hardware.Port != c.Hardware.Port || s.Hardware.Interface != c.Hardware.Interface || Key(s.Candidate) == Key(c):
 		case last == nil, s.isPluggedIn(), !last.isPluggedIn() && s.unpluggedAt.After(last.unpluggedAt):

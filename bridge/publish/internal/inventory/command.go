@@ -41,7 +41,7 @@ func (v *Inventory) Decide(what string, choice profile.Choice, cleared ...string
 	if err != nil {
 		return c, err
 	}
-	given.Match = profile.MatchOf(c, v.byPort(c))
+	given.Match = profile.MatchOf(c, v.sticks.byPort(c))
 	others := slices.DeleteFunc(slices.Clone(v.policy.Choices), func(o profile.Choice) bool { return v.policy.Matches(o.Match, c) })
 
 	switch {
@@ -60,7 +60,7 @@ func (v *Inventory) Decide(what string, choice profile.Choice, cleared ...string
 
 // addChoice carries out a publish command for the port c. others holds the choices for all other ports.
 func (v *Inventory) addChoice(c profile.Candidate, choice profile.Choice, others []profile.Choice) (err error) {
-	name, s := choice.Name, v.sticks[v.keyOf(c)]
+	name, s := choice.Name, v.sticks.find(c)
 	if s != nil {
 		s.inherited = inheritance{}
 	}
@@ -68,7 +68,7 @@ func (v *Inventory) addChoice(c profile.Candidate, choice profile.Choice, others
 		return decision.apply(v, choice, others)
 	}
 
-	if old := v.sticks[v.holder(name)]; old != nil && old != s && !old.isPluggedIn() {
+	if old := v.sticks.byKey[v.sticks.holder(name)]; old != nil && old != s && !old.isPluggedIn() {
 		if err := v.refuseReplacement(old, c); err != nil {
 			return err
 		}
@@ -105,14 +105,14 @@ func (v *Inventory) unpublish(c profile.Candidate, match profile.Match, others [
 	}
 
 	v.policy.Choices = others
-	s := v.sticks[v.keyOf(c)]
+	s := v.sticks.find(c)
 	switch _, by := v.policy.Choose(c); {
 	case by == "" && c == profile.Candidate{Path: c.Path}: // a path without hardware: without its choice the port is forgotten
 	case by == "", by == client.ByProfile, by == client.ByPublish:
 		v.policy.Choices = append(others, profile.Choice{Match: match, Unpublished: true})
 	case s != nil && !s.isPluggedIn():
 		v.records.release(s.Name)
-		delete(v.sticks, v.keyOf(c))
+		delete(v.sticks.byKey, v.sticks.keyOf(c))
 	case len(previous) == len(others):
 		return wording.PublishedByRuleError(c.Path, by)
 	}
@@ -127,8 +127,8 @@ func (v *Inventory) unpublish(c profile.Candidate, match profile.Match, others [
 // unplugged stick has it, that stick is forgotten, and its choices are removed from the returned list.
 // c loses its old name, so that the next call of Inventory.Wanted gives it the new one.
 func (v *Inventory) freeName(name string, c profile.Candidate, choices []profile.Choice) ([]profile.Choice, error) {
-	me, holder := v.keyOf(c), v.holder(name)
-	if old := v.sticks[holder]; old != nil && holder != me {
+	me, holder := v.sticks.keyOf(c), v.sticks.holder(name)
+	if old := v.sticks.byKey[holder]; old != nil && holder != me {
 		if old.isPluggedIn() {
 			return nil, wording.NameTakenError(c.Path, name, old.Path)
 		}
@@ -140,11 +140,11 @@ func (v *Inventory) freeName(name string, c profile.Candidate, choices []profile
 			r.restrictions = v.guard.RestrictionsOf(old.Candidate)
 		}
 		v.recordReplacement(old, c)
-		delete(v.sticks, holder)
+		delete(v.sticks.byKey, holder)
 	}
 
 	v.records.release(name)
-	if s := v.sticks[me]; s != nil {
+	if s := v.sticks.byKey[me]; s != nil {
 		v.records.release(s.Name)
 		s.Replaced = ""
 		if s.Name != name {
@@ -165,7 +165,7 @@ func (v *Inventory) refuseChoice(c profile.Candidate, choice profile.Choice) err
 
 // clearOptions carries out a command that clears options of the port c. others holds the choices for all other ports.
 func (v *Inventory) clearOptions(c profile.Candidate, given Command, others []profile.Choice) error {
-	if s := v.sticks[v.keyOf(c)]; s == nil || !s.isPublished {
+	if s := v.sticks.find(c); s == nil || !s.isPublished {
 		return wording.NothingToClearError(c.Path)
 	}
 

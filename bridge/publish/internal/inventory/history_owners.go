@@ -29,7 +29,7 @@ func ownerOf(s *stick) historyOwner {
 // NewHistoryOwners starts with the sticks in v that the previous process has named.
 func NewHistoryOwners(v *Inventory) *HistoryOwners {
 	o := &HistoryOwners{owners: map[string]historyOwner{}}
-	for _, s := range v.sticks {
+	for _, s := range v.sticks.byKey {
 		if s.Name != "" {
 			o.owners[s.Name] = ownerOf(s)
 		}
@@ -47,7 +47,7 @@ func (o *HistoryOwners) Has(name string) bool {
 // ensures that each wanted device loads only its own file.
 func (o *HistoryOwners) Update(wanted map[string]device.Spec, v *Inventory) map[string]string {
 	sticks, keeping := map[int]*stick{}, map[int]string{} // keeping holds the names of sticks that have keep_history
-	for _, s := range v.sticks {
+	for _, s := range v.sticks.byKey {
 		sticks[s.id] = s
 		if s.Name != "" && (v.policy.KeepsHistory(s.forRules()) || v.policy.RulesLost) {
 			keeping[s.id] = s.Name

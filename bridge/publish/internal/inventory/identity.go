@@ -71,7 +71,7 @@ func (v *Inventory) updateRivals() (changed bool, again time.Duration) {
 		again = Sooner(again, s.remaining())
 	}
 
-	for _, s := range v.sticks {
+	for _, s := range v.sticks.byKey {
 		now := map[identity.NodeID]rival{}
 		for _, o := range v.others {
 			if !o.OwnerAlive || !o.Device.Hardware.IsSameStick(s.Hardware) {
@@ -115,25 +115,25 @@ func Sooner(a, b time.Duration) time.Duration {
 
 // hasLocalTwin reports whether the serial number of s looks unique, but this host has seen two sticks
 // with that number.
-func (v *Inventory) hasLocalTwin(s *stick) bool {
-	return s.Hardware.HasOwnSerial() && v.twins[Key(s.Candidate)]
+func (t *stickTable) hasLocalTwin(s *stick) bool {
+	return s.Hardware.HasOwnSerial() && t.twins[Key(s.Candidate)]
 }
 
 // hasTwin returns registry.Device.HasTwin for s.
-func (v *Inventory) hasTwin(s *stick) bool {
+func (t *stickTable) hasTwin(s *stick) bool {
 	for _, r := range s.rivals {
 		if r.isTwin {
 			return true
 		}
 	}
-	return v.hasLocalTwin(s)
+	return t.hasLocalTwin(s)
 }
 
 // NamesOfTwins returns the names of the sticks that have a twin.
 func (v *Inventory) NamesOfTwins() map[string]bool {
 	names := map[string]bool{}
-	for _, s := range v.sticks {
-		if v.hasTwin(s) {
+	for _, s := range v.sticks.byKey {
+		if v.sticks.hasTwin(s) {
 			names[s.Name] = true
 		}
 	}
@@ -141,16 +141,16 @@ func (v *Inventory) NamesOfTwins() map[string]bool {
 }
 
 // isSameStick reports whether a device of another host is the stick s.
-func (v *Inventory) isSameStick(s *stick, other registry.Device) bool {
-	return other.IsSameStick(registry.Device{Hardware: s.Hardware, HasTwin: v.hasTwin(s)})
+func (t *stickTable) isSameStick(s *stick, other registry.Device) bool {
+	return other.IsSameStick(registry.Device{Hardware: s.Hardware, HasTwin: t.hasTwin(s)})
 }
 
 // leftBeforeListing reports whether s may have moved to another host at a time when its serial number
 // still counted as unique. That is the case if the number is now listed as not unique, and no stick with
 // that number has been plugged in here since. Such a stick stays withdrawn, because its name would
 // otherwise be ambiguous after an update.
-func (v *Inventory) leftBeforeListing(s *stick, other registry.Device) bool {
-	return s.Hardware.HasListedSerial() && !v.twins[Key(s.Candidate)] && Key(profile.Candidate{Hardware: other.Hardware}) == Key(s.Candidate)
+func (t *stickTable) leftBeforeListing(s *stick, other registry.Device) bool {
+	return s.Hardware.HasListedSerial() && !t.twins[Key(s.Candidate)] && Key(profile.Candidate{Hardware: other.Hardware}) == Key(s.Candidate)
 }
 
 // pinChoices adds the USB port to each choice that selects a twin only by its serial number. The user
@@ -161,8 +161,8 @@ func (v *Inventory) pinChoices() {
 	for _, o := range v.policy.Choices {
 		var pinned []profile.Choice
 		if !o.Unpublished && o.Match.Serial != "" && o.Match.Port == "" {
-			for _, k := range slices.Sorted(maps.Keys(v.sticks)) {
-				if s := v.sticks[k]; s.Name != "" && v.twins[Key(s.Candidate)] && v.policy.Matches(o.Match, s.Candidate) {
+			for _, k := range slices.Sorted(maps.Keys(v.sticks.byKey)) {
+				if s := v.sticks.byKey[k]; s.Name != "" && v.sticks.twins[Key(s.Candidate)] && v.policy.Matches(o.Match, s.Candidate) {
 					one := o
 					one.Match.Port = s.Hardware.Port
 					pinned = append(pinned, one)
@@ -190,7 +190,7 @@ func (v *Inventory) UpdateOthers(devices []registry.Status) (moved map[int]ident
 	renames, _ = v.updateRivals()
 	renames = renames || isNew
 
-	for _, s := range v.sticks {
+	for _, s := range v.sticks.byKey {
 		switch {
 		case s.elsewhere:
 		case !s.isPluggedIn():
@@ -198,7 +198,7 @@ func (v *Inventory) UpdateOthers(devices []registry.Status) (moved map[int]ident
 				if !isPluggedInThere(o) || o.Device.Name != s.Name {
 					return false
 				}
-				return v.isSameStick(s, o.Device) || v.leftBeforeListing(s, o.Device)
+				return v.sticks.isSameStick(s, o.Device) || v.sticks.leftBeforeListing(s, o.Device)
 			})
 			if at >= 0 {
 				moved[s.id] = v.others[at].Owner
@@ -217,7 +217,7 @@ func isPluggedInThere(other registry.Status) bool { return other.Device.State !=
 // MarkElsewhere marks a stick as plugged in on another host. It is not published until it is back, and
 // keeps its name.
 func (v *Inventory) MarkElsewhere(stick int) {
-	for _, s := range v.sticks {
+	for _, s := range v.sticks.byKey {
 		if s.id == stick && !s.isPluggedIn() {
 			s.elsewhere = true
 		}
@@ -233,7 +233,7 @@ func (v *Inventory) nameFromOtherNode(s *stick) (name string) {
 		}
 		mayStillBeThere := isPluggedInThere(o) || v.starts[o.Owner].remaining() > 0
 		hasTwoNames := name != "" && name != o.Device.Name
-		if mayStillBeThere || !v.isSameStick(s, o.Device) || hasTwoNames {
+		if mayStillBeThere || !v.sticks.isSameStick(s, o.Device) || hasTwoNames {
 			return "" // there are two sticks with this serial number, or two names for it
 		}
 		name = o.Device.Name
@@ -241,7 +241,7 @@ func (v *Inventory) nameFromOtherNode(s *stick) (name string) {
 	if s.isAutomatic && !slices.Contains(v.policy.Asked, name) {
 		return "" // adopting the name would mark the stick as opened, and so publish it
 	}
-	if holder := v.holder(name); holder != "" && v.sticks[holder] != s {
+	if holder := v.sticks.holder(name); holder != "" && v.sticks.byKey[holder] != s {
 		return ""
 	}
 	return name
@@ -287,7 +287,7 @@ func (m multiport) isUsual() bool { return m.ttys == 0 || int(m.main) == m.ttys-
 
 // separateTTYs gives each tty of a multiport its own Hardware. It changes candidates in place, and
 // returns the multiports by the Hardware of their main ttys.
-func (v *Inventory) separateTTYs(candidates []profile.Candidate) map[registry.Hardware]multiport {
+func (t *stickTable) separateTTYs(candidates []profile.Candidate) map[registry.Hardware]multiport {
 	byInterface := map[registry.Hardware][]profile.Candidate{}
 	var interfaces []profile.Candidate // one tty of each
 	for _, c := range candidates {
@@ -303,7 +303,7 @@ func (v *Inventory) separateTTYs(candidates []profile.Candidate) map[registry.Ha
 	found := map[registry.Hardware]multiport{}
 	for _, c := range interfaces {
 		var saved Named
-		if s := cmp.Or(v.sticks[v.keyOf(c)], v.sticks[v.movedFrom(c, interfaces)]); s != nil {
+		if s := cmp.Or(t.find(c), t.byKey[t.movedFrom(c, interfaces)]); s != nil {
 			saved = s.Named
 		}
 		if m := multiportOf(byInterface[c.Hardware], saved); m.ttys > 1 {
@@ -350,12 +350,12 @@ func multiportOf(ttys []profile.Candidate, saved Named) multiport {
 // savedChoices returns the choices in their stored form: first the fences, then the user's choices.
 func (v *Inventory) savedChoices() []profile.Choice {
 	var all []profile.Choice
-	for _, k := range slices.Sorted(maps.Keys(v.sticks)) {
-		s := v.sticks[k]
+	for _, k := range slices.Sorted(maps.Keys(v.sticks.byKey)) {
+		s := v.sticks.byKey[k]
 		if s.TTYs == 0 || !s.wasWhole {
 			continue
 		}
-		match := profile.MatchOf(s.Candidate, v.byPort(s.Candidate))
+		match := profile.MatchOf(s.Candidate, v.sticks.byPort(s.Candidate))
 		switch {
 		case s.isFenced:
 		case s.Path == riskyPath:
@@ -379,7 +379,7 @@ func (v *Inventory) loadFences() {
 
 		isFenced := o.Match.Path == ""
 		o.Match.Path = ""
-		for _, s := range v.sticks {
+		for _, s := range v.sticks.byKey {
 			if v.policy.Matches(o.Match, s.Candidate) {
 				s.wasWhole = true
 				s.isFenced = isFenced

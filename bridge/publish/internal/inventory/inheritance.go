@@ -35,7 +35,7 @@ func (s *stick) inheritedValues() string {
 
 // InheritedValues lists what the holder of a name has inherited since the last command, or returns "" if there is nothing.
 func (v *Inventory) InheritedValues(name string) string {
-	if s := v.holders()[name]; s != nil {
+	if s := v.sticks.holders()[name]; s != nil {
 		return s.inheritedValues()
 	}
 	return ""
@@ -50,7 +50,7 @@ type takeover struct {
 // takeovers compares the sticks' names with the records, so it finds each way in which a name can move.
 // It adds a record for each new name.
 func (v *Inventory) takeovers() (all []takeover) {
-	holders := v.holders()
+	holders := v.sticks.holders()
 	for _, name := range slices.Sorted(maps.Keys(holders)) {
 		r, s := v.records.byName[name], holders[name]
 		if r == nil {
@@ -122,7 +122,7 @@ func (v *Inventory) optionsFor(r *nameRecord, c profile.Candidate) profile.Choic
 	if r.renamed == nil {
 		return r.Options
 	}
-	if old := v.stickOf(r.renamed.Candidate); old.isPluggedIn() && old.Candidate != c {
+	if old := v.sticks.stickOf(r.renamed.Candidate); old.isPluggedIn() && old.Candidate != c {
 		return v.ageLimitOf(r)
 	}
 	return r.Options
@@ -149,7 +149,7 @@ func (v *Inventory) ageLimitOf(r *nameRecord) (limit profile.Choice) {
 // awaitsRenamed reports whether a name's options depend on a renamed stick that may still appear after the start.
 func (v *Inventory) awaitsRenamed(name string) bool {
 	r := v.records.byName[name]
-	return r != nil && r.renamed != nil && r.renamed.unseen && r.Options != v.ageLimitOf(r) && !v.isSettled()
+	return r != nil && r.renamed != nil && r.renamed.unseen && r.Options != v.ageLimitOf(r) && !v.sticks.isSettled()
 }
 
 // recordRename records that a command is about to give s a different name.
@@ -170,8 +170,8 @@ func (v *Inventory) recordRename(s *stick) {
 // rename are still not waiting for a replacement.
 func (v *Inventory) recordReplacement(old *stick, c profile.Candidate) {
 	for _, r := range v.records.byName {
-		if r.renamed != nil && v.stickOf(r.renamed.Candidate) == old {
-			r.renamed = v.stickOf(c)
+		if r.renamed != nil && v.sticks.stickOf(r.renamed.Candidate) == old {
+			r.renamed = v.sticks.stickOf(c)
 		}
 	}
 }
@@ -185,17 +185,17 @@ func (v *Inventory) isRenumbered(s *stick, wasNamed bool) bool {
 	}
 	path := v.policy.Rules[at].Match.Path
 	pathMayBeReused := path != "" && !strings.HasPrefix(path, access.ByIDFolder)
-	return pathMayBeReused && (wasNamed || v.guard.IsCaught(v.factsOf(s)))
+	return pathMayBeReused && (wasNamed || v.guard.IsCaught(v.sticks.factsOf(s)))
 }
 
 // forgetReplaced forgets an unplugged stick that has passed on its options, and that has only an unused name
 // now. Its choice would otherwise keep it listed as an unplugged device. old may be nil.
 func (v *Inventory) forgetReplaced(old *stick) {
-	if old == nil || old.isPluggedIn() || v.sticks[v.keyOf(old.Candidate)] != old {
+	if old == nil || old.isPluggedIn() || v.sticks.find(old.Candidate) != old {
 		return
 	}
 	r := v.records.byName[old.Name]
 	if isUsed := old.hasLiteralName || (r != nil && r.IsUsed); !isUsed {
-		delete(v.sticks, v.keyOf(old.Candidate))
+		delete(v.sticks.byKey, v.sticks.keyOf(old.Candidate))
 	}
 }

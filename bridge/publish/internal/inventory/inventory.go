@@ -16,12 +16,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/publish/internal/wording"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
-	"github.com/serialspan/serialspan/registry/naming"
 )
-
-// settleTime is how long after the start sticks may still appear. Some hubs have many sticks to
-// enumerate, and some sticks switch their USB mode first.
-const settleTime = 10 * time.Second
 
 // maxSticks is how many sticks are remembered. A limit is needed because a test bench sees a new board
 // every few minutes. A host can publish 256 devices.
@@ -33,12 +28,8 @@ const maxSticks = 200
 type Inventory struct {
 	config Config
 	policy *ruleset.Set
-	began  time.Time
-	sticks map[string]*stick // by keyOf
-	lastID int               // the most recently assigned stick.id
-	// twins holds the keys that do not identify a single stick, for example because two such sticks were
-	// plugged in together, or because the serial number is listed as not unique.
-	twins map[string]bool
+	sticks *stickTable
+
 	paths []string // the paths in rules that existed at the last check
 	// notInDev lists the ports that the kernel knows, but that are missing from /dev.
 	notInDev []profile.Candidate
@@ -53,115 +44,19 @@ type Inventory struct {
 	pluggedIn []profile.Candidate // the last result of updateHardware
 }
 
-// stick is a serial port that is or was plugged in on this host. A USB stick with two ports counts as
-// two sticks.
-type stick struct {
-	Named                    // Name may be empty, and only setName changes it; ByPort is not used here, see Inventory.twins
-	id             int       // unique within this process
-	unpluggedAt    time.Time // zero while the stick is plugged in
-	unseen         bool      // the stick has not been plugged in since the process started
-	hasLiteralName bool      // its rule gives a literal name, not a template
-	isNew          bool      // this host has not yet named it, or decided not to publish it
-	isReplacement  bool      // it inherited its name from the stick that replacedAdapter returned
-	isPublished    bool      // the policy publishes it
-	isAutomatic    bool      // Config.OnlyAsked is set, and neither a rule nor a choice publishes it
-	isNameLost     bool      // recoverNames withholds it
-	isLogged       bool      // logUnasked has logged it
-	elsewhere      bool      // it is on another host, so it is not published until it is back
-	wasWhole       bool      // it is a main tty, and all ttys of its interface were once listed together
-	isFenced       bool      // it is a main tty, and 0.2.0 would pick a different one; see identity.go
-	// rivals are the hosts that have a stick with the same serial number; see identity.go.
-	rivals map[identity.NodeID]rival
-	// bootloader is the tty of the stick's running bootloader, as it was discovered, or zero.
-	bootloader profile.Candidate
-	// access says who may use the stick, as of the last Inventory.Wanted.
-	access access.Access
-	// inherited is what the stick got with its name. Each publish command clears it.
-	inherited inheritance
-}
-
-func (s *stick) isPluggedIn() bool { return s.unpluggedAt.IsZero() }
-
-// setName is the only writer of a stick's Name and Base. A stick without a name has "" for both. The caller must make
-// sure that no other stick has the name. Inventory.passOnNames later notices the change, and passes on what belongs to
-// the name.
-func (s *stick) setName(name, base string) { s.Name, s.Base = name, base }
-
-// forRules returns the candidate against which the rules are matched. For an unplugged stick, the path
-// is that of its last rule, because another stick may have its tty now. The same applies to a board in
-// its bootloader, which may have a different tty and different links.
-func (s *stick) forRules() profile.Candidate {
-	c := s.Candidate
-	if !s.isPluggedIn() || s.bootloader.Path != "" {
-		c.Path = s.RulePath
-	}
-	return c
-}
-
-// mayYieldNameTo reports whether a rule with a literal name may move that name from s to other. s must be
-// unplugged, and the two must not be ttys of the same multiport.
-func (s *stick) mayYieldNameTo(other *stick) bool {
-	return !s.isPluggedIn() && !areOneMultiport(s.Candidate, other.Candidate)
-}
-
-// Named is a stick that has a name on this host, as it is saved for the next start.
-//
-// Package publish has an alias for it, so its exported fields and methods are public API.
-type Named struct {
-	Name              string `json:"name"`
-	Base              string `json:"rule_name"`           // the name that its rule gives, without a suffix such as "-2"
-	Opened            bool   `json:"opened,omitempty"`    // it was opened under this name, or the name came from another host
-	ByPort            bool   `json:"by_port,omitempty"`   // another stick has the same serial number
-	RulePath          string `json:"rule_path,omitempty"` // the path in its rule when it was last plugged in; may be a udev link
-	profile.Candidate        // as last discovered
-	// TTY is Candidate.PortNumber. If this stick is the main tty of a USB interface with several ttys,
-	// TTYs is the number of those ttys. Otherwise TTYs is 0. Both are stored with the saved choices; see
-	// identity.go.
-	TTY  uint8 `json:"-"`
-	TTYs int   `json:"-"`
-	// Replaced lists the sticks from which a rule has passed the name to this one, until the user confirms
-	// the name. Each line holds one stick's USB IDs and serial number; it is a string so that Named is
-	// comparable. It is not part of the JSON form, which older releases rewrite. Save it separately, before
-	// the name.
-	Replaced string `json:"-"`
-}
-
 // New returns an inventory with the sticks of config.Names, none of which is plugged in
 // yet.
 func New(config Config) *Inventory {
-	v := &Inventory{config: config, began: time.Now(), sticks: map[string]*stick{}, twins: map[string]bool{}}
+	v := &Inventory{config: config, sticks: newStickTable(config.Names, config.Hold)}
 	v.policy = ruleset.New(config.Policy, ruleset.NewPaths(config.Host.Exists), config.NodeName, config.Hold, config.Logger)
-
-	given := map[string]bool{}
-	for _, n := range config.Names {
-		n.PortNumber = cmp.Or(n.PortNumber, ttyOf(n.Hardware))
-		if n.ByPort {
-			v.twins[Key(n.Candidate)] = true
-		}
-
-		s := v.newStick()
-		s.Named = n
-		if given[s.Name] || !naming.Valid(s.Name) { // the file was edited by hand
-			s.setName("", "")
-		}
-		given[s.Name] = true
-		s.unpluggedAt = v.began
-		s.unseen = true
-		v.sticks[v.keyOf(n.Candidate)] = s
-	}
 
 	v.loadFences()
 	v.guard = access.New(access.Config{
 		Policy: v.policy, Restrictions: config.Restrictions, RestrictionsLost: config.RestrictionsLost,
 		TTYRules: config.TTYRules, TTYRulesLost: config.TTYRulesLost,
-	}, v.allFacts())
+	}, v.sticks.allFacts())
 	v.records = newNameRecords(v)
 	return v
-}
-
-func (v *Inventory) newStick() *stick {
-	v.lastID++
-	return &stick{id: v.lastID}
 }
 
 // State is what a host stores for its next start.
@@ -175,7 +70,7 @@ type State struct {
 
 // Saved returns a copy of the state to store.
 func (v *Inventory) Saved() State {
-	state := State{Names: v.names(), Choices: v.savedChoices(), Records: v.records.saved(v)}
+	state := State{Names: v.sticks.names(), Choices: v.savedChoices(), Records: v.records.saved(v)}
 	state.Restrictions, state.TTYRules = v.guard.Saved()
 	return state
 }
@@ -185,34 +80,15 @@ func (v *Inventory) Choices() []profile.Choice { return slices.Clone(v.policy.Ch
 
 // NameOf returns the name of the port c, or "" if it has none. It does not find a stick that has a twin.
 func (v *Inventory) NameOf(c profile.Candidate) string {
-	if s := v.sticks[Key(c)]; s != nil {
+	if s := v.sticks.byKey[Key(c)]; s != nil {
 		return s.Name
 	}
 	return ""
 }
 
-// names returns the sticks that have a name, sorted by name. It also returns twins without a name,
-// so that the next process knows that their serial number is not unique, and the main ttys of
-// multiports.
-func (v *Inventory) names() []Named {
-	all := make([]Named, 0, len(v.sticks))
-	for _, s := range v.sticks {
-		isMainTTY := s.TTYs > 0 && s.wasWhole
-		if s.Name != "" || v.hasLocalTwin(s) || isMainTTY {
-			n := s.Named
-			n.ByPort = v.twins[Key(s.Candidate)]
-			all = append(all, n)
-		}
-	}
-	slices.SortFunc(all, func(a, b Named) int {
-		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(v.keyOf(a.Candidate), v.keyOf(b.Candidate)))
-	})
-	return all
-}
-
 // MarkOpened records that a device has been opened. From then on, other hosts cannot change its name.
 func (v *Inventory) MarkOpened(name string) {
-	for _, s := range v.sticks {
+	for _, s := range v.sticks.byKey {
 		s.Opened = s.Opened || s.Name == name
 	}
 	if r := v.records.byName[name]; r != nil {
@@ -240,7 +116,7 @@ func (v *Inventory) Wanted(policy profile.Policy, found Listing) (wanted map[str
 	v.policy.Policy, v.policy.Paths = policy, found.Paths
 
 	wasNamed := map[*stick]bool{}
-	for _, s := range v.sticks {
+	for _, s := range v.sticks.byKey {
 		wasNamed[s] = s.Name != ""
 	}
 
@@ -268,7 +144,7 @@ func (v *Inventory) updateHardware(candidates []profile.Candidate) []profile.Can
 	v.notInDev = nil
 	candidates = slices.Clone(candidates)
 	bootloaders := v.standInForBoards(candidates)
-	multiports := v.separateTTYs(candidates)
+	multiports := v.sticks.separateTTYs(candidates)
 
 	candidates = slices.DeleteFunc(candidates, func(c profile.Candidate) bool {
 		if c.Skip != string(port.SkipNoNode) {
@@ -294,7 +170,7 @@ func (v *Inventory) updateHardware(candidates []profile.Candidate) []profile.Can
 
 	candidates = v.linkWaits.holdBack(v, candidates, bootloaders)
 	v.guard.UpdateRules()
-	v.guard.RecordUnplugged(v.allFacts())
+	v.guard.RecordUnplugged(v.sticks.allFacts())
 	v.update(candidates, multiports, bootloaders)
 	return candidates
 }
@@ -310,7 +186,7 @@ func (v *Inventory) applyPolicy(found Listing) (wanted map[string]device.Spec, a
 	}
 
 	v.dropConfigured()
-	v.guard.Update(v.allFacts(), v.pluggedIn, v.byPort)
+	v.guard.Update(v.sticks.allFacts(), v.pluggedIn, v.sticks.byPort)
 	v.pinChoices()
 	_, again = v.updateRivals()
 	if len(v.linkWaits) > 0 && found.Err == nil {
@@ -323,7 +199,7 @@ func (v *Inventory) applyPolicy(found Listing) (wanted map[string]device.Spec, a
 	waits := v.recoverNames(chosen)
 	wanted = map[string]device.Spec{}
 	for _, k := range v.inOrder(chosen) {
-		s, w := v.sticks[k], chosen[k]
+		s, w := v.sticks.byKey[k], chosen[k]
 		if s == nil { // giveName has given its name to another stick
 			continue
 		}
@@ -354,7 +230,7 @@ func (v *Inventory) applyPolicy(found Listing) (wanted map[string]device.Spec, a
 	}
 
 	if waits {
-		again = Sooner(again, max(settleTime-time.Since(v.began), time.Millisecond))
+		again = Sooner(again, max(settleTime-time.Since(v.sticks.began), time.Millisecond))
 	}
 	return wanted, again
 }
@@ -363,9 +239,9 @@ func (v *Inventory) applyPolicy(found Listing) (wanted map[string]device.Spec, a
 // published and not withheld, by key.
 func (v *Inventory) chooseAll() map[string]device.Spec {
 	chosen := map[string]device.Spec{}
-	for k, s := range v.sticks {
+	for k, s := range v.sticks.byKey {
 		w, by := v.policy.Choose(s.forRules())
-		s.access = v.guard.Of(v.factsOf(s))
+		s.access = v.guard.Of(v.sticks.factsOf(s))
 		s.isNameLost = false
 		w.Limit = s.access.Limit
 		w.Rule = s.access.Over(w.Rule)
@@ -396,40 +272,40 @@ func (v *Inventory) update(candidates []profile.Candidate, multiports map[regist
 		keys[k]++
 		hasUnusualMainTTY := c.Hardware.HasOwnSerial() && !multiports[c.Hardware].isUsual()
 		isAmbiguous := keys[k] == 2 || c.Hardware.HasListedSerial() || hasUnusualMainTTY
-		if isAmbiguous && !v.twins[k] {
-			v.twins[k] = true
-			if s := v.sticks[k]; s != nil { // the first twin keeps its name, and is now recognised by its port
-				delete(v.sticks, k)
-				v.sticks[v.keyOf(s.Candidate)] = s
+		if isAmbiguous && !v.sticks.twins[k] {
+			v.sticks.twins[k] = true
+			if s := v.sticks.byKey[k]; s != nil { // the first twin keeps its name, and is now recognised by its port
+				delete(v.sticks.byKey, k)
+				v.sticks.byKey[v.sticks.keyOf(s.Candidate)] = s
 			}
 		}
 	}
 
 	here := map[string]bool{}
 	for _, c := range candidates {
-		here[v.keyOf(c)] = true
+		here[v.sticks.keyOf(c)] = true
 	}
 	now := time.Now()
-	for k, s := range v.sticks {
+	for k, s := range v.sticks.byKey {
 		if s.isPluggedIn() && !here[k] {
 			s.unpluggedAt = now
 		}
 	}
 
 	for _, c := range candidates {
-		k := v.keyOf(c)
-		s := v.sticks[k]
+		k := v.sticks.keyOf(c)
+		s := v.sticks.byKey[k]
 		if s == nil {
-			from := v.movedFrom(c, candidates)
-			s = v.sticks[from]
+			from := v.sticks.movedFrom(c, candidates)
+			s = v.sticks.byKey[from]
 			if s != nil {
 				v.moveChoices(s.Candidate, c)
 			} else {
-				s = v.newStick()
+				s = v.sticks.newStick()
 				s.isNew = true
 			}
-			delete(v.sticks, from)
-			v.sticks[k] = s
+			delete(v.sticks.byKey, from)
+			v.sticks.byKey[k] = s
 		}
 
 		s.Candidate = c
@@ -441,7 +317,7 @@ func (v *Inventory) update(candidates []profile.Candidate, multiports map[regist
 		s.bootloader = bootloaders[c.Path]
 	}
 
-	for _, s := range v.sticks {
+	for _, s := range v.sticks.byKey {
 		if m := multiports[s.Hardware]; m.isWhole {
 			s.wasWhole = true
 			s.isFenced = m.last != m.main
@@ -464,12 +340,12 @@ func (v *Inventory) moveChoices(from, to profile.Candidate) {
 // dropOldest forgets unplugged sticks until at most maxSticks are left. It drops the sticks that were
 // never opened first. Within each group, it starts with the stick that has been unplugged longest.
 func (v *Inventory) dropOldest() {
-	if len(v.sticks) <= maxSticks || !v.isSettled() {
+	if len(v.sticks.byKey) <= maxSticks || !v.sticks.isSettled() {
 		return
 	}
-	away := slices.DeleteFunc(slices.Sorted(maps.Keys(v.sticks)), func(k string) bool { return v.sticks[k].isPluggedIn() })
+	away := slices.DeleteFunc(slices.Sorted(maps.Keys(v.sticks.byKey)), func(k string) bool { return v.sticks.byKey[k].isPluggedIn() })
 	slices.SortStableFunc(away, func(a, b string) int {
-		one, two := v.sticks[a], v.sticks[b]
+		one, two := v.sticks.byKey[a], v.sticks.byKey[b]
 		if one.Opened != two.Opened {
 			if two.Opened {
 				return -1
@@ -478,86 +354,15 @@ func (v *Inventory) dropOldest() {
 		}
 		return one.unpluggedAt.Compare(two.unpluggedAt)
 	})
-	for _, k := range away[:min(len(away), len(v.sticks)-maxSticks)] {
-		v.config.Logger.Info("too many unplugged devices, forgetting the name of one", "device", v.sticks[k].Name)
-		v.records.forget(v.sticks[k].Name)
-		delete(v.sticks, k)
+	for _, k := range away[:min(len(away), len(v.sticks.byKey)-maxSticks)] {
+		v.config.Logger.Info("too many unplugged devices, forgetting the name of one", "device", v.sticks.byKey[k].Name)
+		v.records.forget(v.sticks.byKey[k].Name)
+		delete(v.sticks.byKey, k)
 	}
 }
-
-// keyOf returns the index of c in v.sticks. This is Key(c), followed by the USB port for twins.
-func (v *Inventory) keyOf(c profile.Candidate) string {
-	k := Key(c)
-	if v.twins[k] {
-		k += ":port:" + c.Hardware.Port
-	}
-	return k
-}
-
-// byPort reports whether c can be recognised only by its port.
-func (v *Inventory) byPort(c profile.Candidate) bool {
-	return c.Hardware.VID != "" && (!c.Hardware.HasOwnSerial() || v.twins[Key(c)])
-}
-
-// movedFrom handles a stick c that can be recognised only by its USB port, and that is new in this port.
-// It returns the key of the known stick that was moved there, or "" if c is a new stick. A stick counts
-// as moved only if exactly one stick of this model has vanished within the hold time, and exactly one
-// has appeared.
-func (v *Inventory) movedFrom(c profile.Candidate, candidates []profile.Candidate) (from string) {
-	if !v.byPort(c) {
-		return ""
-	}
-
-	newcomers := 0
-	for _, o := range candidates {
-		if modelOf(o) == modelOf(c) && v.sticks[v.keyOf(o)] == nil {
-			newcomers++
-		}
-	}
-
-	for k, s := range v.sticks {
-		vanishedRecently := !s.isPluggedIn() && !s.unseen && time.Since(s.unpluggedAt) <= v.config.Hold
-		if modelOf(s.Candidate) != modelOf(c) || !vanishedRecently {
-			continue
-		}
-		if from != "" {
-			return "" // two sticks have vanished, and c could be either
-		}
-		from = k
-	}
-
-	if newcomers != 1 {
-		return ""
-	}
-	return from
-}
-
-// isSettled reports whether settleTime is over.
-func (v *Inventory) isSettled() bool { return time.Since(v.began) >= settleTime }
 
 // ruleOf returns the index of the rule that applies to a stick, or -1 if there is none.
 func (v *Inventory) ruleOf(s *stick) int { return v.policy.RuleFor(s.forRules()) }
-
-// modelOf returns a string that is the same for all sticks of one model. Each port of a stick with
-// several ports counts as a separate model.
-func modelOf(c profile.Candidate) string {
-	h := c.Hardware
-	return strings.Join([]string{h.VID, h.PID, h.Serial, h.Interface}, ":")
-}
-
-// Key identifies hardware across replugs. It uses the serial number if there is one, otherwise the USB
-// port, and otherwise the path. Sticks that share a serial number have the same key, whether the number
-// is listed as not unique or they are twins.
-func Key(c profile.Candidate) string {
-	h := c.Hardware
-	switch {
-	case h.HasOwnSerial(), h.HasListedSerial():
-		return strings.Join([]string{"usb", h.VID, h.PID, h.Serial, h.Interface}, ":")
-	case h.VID != "":
-		return strings.Join([]string{"usb", h.VID, h.PID, "port", h.Port, h.Interface}, ":")
-	}
-	return "path:" + c.Path
-}
 
 // dropConfigured drops each choice whose port now gets the same settings from a rule with the same match.
 func (v *Inventory) dropConfigured() {
@@ -583,7 +388,7 @@ func (v *Inventory) RulePaths() (all, present []string) {
 
 // LastPaths returns the last known tty of each stick.
 func (v *Inventory) LastPaths() (paths []string) {
-	for _, s := range v.sticks {
+	for _, s := range v.sticks.byKey {
 		paths = append(paths, s.Path, s.RulePath)
 	}
 	return paths
@@ -596,28 +401,19 @@ func (v *Inventory) LastPaths() (paths []string) {
 // swap their names.
 func (v *Inventory) inOrder(chosen map[string]device.Spec) []string {
 	keys := slices.SortedFunc(maps.Keys(chosen), func(a, b string) int {
-		one, two := v.sticks[a].Name, v.sticks[b].Name
+		one, two := v.sticks.byKey[a].Name, v.sticks.byKey[b].Name
 		if one == "" || two == "" {
-			return cmp.Or(cmp.Compare(two, one), v.rank(a)-v.rank(b), cmp.Compare(a, b)) // sticks without a name come last
+			return cmp.Or(cmp.Compare(two, one), v.sticks.rank(a)-v.sticks.rank(b), cmp.Compare(a, b)) // sticks without a name come last
 		}
 		return cmp.Or(cmp.Compare(len(one), len(two)), cmp.Compare(one, two))
 	})
 	for _, k := range keys {
-		s := v.sticks[k]
+		s := v.sticks.byKey[k]
 		if base, err := v.policy.BaseOf(chosen[k]); err == nil && s.Base != base && !v.policy.IsOfOtherProfile(s.Base, chosen[k]) {
 			s.setName("", "")
 		}
 	}
 	return keys
-}
-
-// rank sorts the extra ttys of multiports last. A host without saved names then gives the main tty the
-// same name as 0.2.0 does.
-func (v *Inventory) rank(k string) int {
-	if isExtraTTY(v.sticks[k].Candidate) {
-		return 1
-	}
-	return 0
 }
 
 // giveName assigns a name to the stick with key k, if it has none. It returns false if the stick has to
@@ -645,24 +441,24 @@ func (v *Inventory) giveName(k string, s *stick, w device.Spec) (named bool, err
 			name = brought
 			s.Opened = true
 		} else if old := v.replacedAdapter(s, w.Rule, base); old != nil {
-			if old.unseen && !v.isSettled() {
+			if old.unseen && !v.sticks.isSettled() {
 				return false, nil
 			}
 			v.config.Logger.Info("device name moved to a different stick by its rule", "device", old.Name, "path", s.Path)
 			name = old.Name
 			s.Opened = old.Opened
 			s.isReplacement = true
-			delete(v.sticks, v.keyOf(old.Candidate))
+			delete(v.sticks.byKey, v.sticks.keyOf(old.Candidate))
 		}
-	} else if holder := v.holder(base); holder != "" && holder != k && v.sticks[holder].mayYieldNameTo(s) {
-		if v.sticks[holder].unseen && !v.isSettled() {
+	} else if holder := v.sticks.holder(base); holder != "" && holder != k && v.sticks.byKey[holder].mayYieldNameTo(s) {
+		if v.sticks.byKey[holder].unseen && !v.sticks.isSettled() {
 			return false, nil
 		}
 		v.config.Logger.Info("device name moved to a different stick by its rule", "device", base, "path", s.Path)
-		delete(v.sticks, holder)
+		delete(v.sticks.byKey, holder)
 	}
 
-	for n := 2; v.holder(name) != "" && v.holder(name) != k; n++ {
+	for n := 2; v.sticks.holder(name) != "" && v.sticks.holder(name) != k; n++ {
 		name = fmt.Sprintf("%s-%d", base, n)
 	}
 	if v.awaitsRenamed(name) && v.policy.ChosenSettings(s.Candidate).Name == "" {
@@ -671,19 +467,4 @@ func (v *Inventory) giveName(k string, s *stick, w device.Spec) (named bool, err
 
 	s.setName(name, base)
 	return true, nil
-}
-
-// holder returns the key of the stick that has the name, or "" if the name is free. As a side effect, it
-// removes the name from a stick that is no longer published.
-func (v *Inventory) holder(name string) string {
-	for k, s := range v.sticks {
-		switch {
-		case s.Name != name || name == "":
-		case s.isPublished:
-			return k
-		default:
-			s.setName("", "")
-		}
-	}
-	return ""
 }

@@ -29,9 +29,9 @@ func (w *linkWaits) holdBack(v *Inventory, candidates []profile.Candidate, bootl
 	before, now := *w, time.Now()
 	*w = linkWaits{}
 	return slices.DeleteFunc(slices.Clone(candidates), func(c profile.Candidate) bool {
-		s := v.sticks[v.keyOf(c)]
+		s := v.sticks.find(c)
 		if s == nil {
-			s = v.sticks[v.movedFrom(c, candidates)]
+			s = v.sticks.byKey[v.sticks.movedFrom(c, candidates)]
 		}
 		if _, isBootloader := bootloaders[c.Path]; s == nil || isBootloader || !v.isLinkMissing(s, c) {
 			return false

@@ -46,8 +46,8 @@ func (v *Inventory) MarkNamesLost(earlier []registry.Device) {
 // isSurely reports whether s is the earlier device e. USB bus numbers were lost with the state, so a port
 // identifies a stick only if no other stick of its model has the same port on a different bus.
 func (v *Inventory) isSurely(s *stick, e earlierDevice) bool {
-	if !v.byPort(s.Candidate) && !e.HasTwin {
-		return e.Hardware == v.hardwareOf(s) || e.Hardware.IsSameStick(s.Hardware)
+	if !v.sticks.byPort(s.Candidate) && !e.HasTwin {
+		return e.Hardware == v.sticks.hardwareOf(s) || e.Hardware.IsSameStick(s.Hardware)
 	}
 
 	differsOnlyInBus := func(h registry.Hardware) bool {
@@ -77,32 +77,32 @@ func (v *Inventory) recoverNames(chosen map[string]device.Spec) (waits bool) {
 	}
 
 	for name, s := range fixed { // first, or a stick that is no longer withheld could take the name
-		if s.Name == "" && v.holder(name) == "" {
+		if s.Name == "" && v.sticks.holder(name) == "" {
 			s.setName(name, name)
 		}
 	}
 
 	for _, k := range keys {
-		s := v.sticks[k]
+		s := v.sticks.byKey[k]
 		at := slices.IndexFunc(lost.Earlier, func(e earlierDevice) bool { return v.isSurely(s, e) })
-		if at >= 0 && s.Name == "" && v.holder(lost.Earlier[at].Name) == "" {
+		if at >= 0 && s.Name == "" && v.sticks.holder(lost.Earlier[at].Name) == "" {
 			s.setName(lost.Earlier[at].Name, bases[k])
 			s.Opened = !s.isAutomatic // no other host may rename it
 		}
 	}
-	lost.Earlier = slices.DeleteFunc(slices.Clone(lost.Earlier), func(e earlierDevice) bool { return v.holder(e.Name) != "" })
+	lost.Earlier = slices.DeleteFunc(slices.Clone(lost.Earlier), func(e earlierDevice) bool { return v.sticks.holder(e.Name) != "" })
 
 	isWithholding := false
 	for _, k := range keys {
-		s := v.sticks[k]
+		s := v.sticks.byKey[k]
 		if s.Name != "" {
 			continue
 		}
 
 		unclaimed := len(lost.earlierOf(bases[k]))
 		mayBeKnownName := unclaimed > 0 || lost.IsUnknown
-		s.isNameLost = unclaimed > 1 || (mayBeKnownName && v.hasRival(k, bases))
-		mayGetRival := mayBeKnownName && !s.isNameLost && !v.isSettled()
+		s.isNameLost = unclaimed > 1 || (mayBeKnownName && v.sticks.hasRival(k, bases))
+		mayGetRival := mayBeKnownName && !s.isNameLost && !v.sticks.isSettled()
 		if s.isNameLost || mayGetRival {
 			delete(chosen, k)
 		}
@@ -110,8 +110,8 @@ func (v *Inventory) recoverNames(chosen map[string]device.Spec) (waits bool) {
 		waits = waits || mayGetRival
 	}
 
-	lost.IsUnknown = lost.IsUnknown && (isWithholding || !v.isSettled())
-	return waits || (lost.IsUnknown && !v.isSettled())
+	lost.IsUnknown = lost.IsUnknown && (isWithholding || !v.sticks.isSettled())
+	return waits || (lost.IsUnknown && !v.sticks.isSettled())
 }
 
 // basesOf splits the names that the chosen sticks would get. A name is fixed if a command or a rule gives it
@@ -126,9 +126,9 @@ func (v *Inventory) basesOf(chosen map[string]device.Spec) (bases map[string]str
 
 	bases, fixed = map[string]string{}, map[string]*stick{}
 	for k, base := range all {
-		s, rule := v.sticks[k], chosen[k].Rule
-		isForOneStick := rule.Match.Port != "" || v.factsOf(s).IsOnlyMatchOf(rule.Match)
-		isByRule := isForOneStick && namesOnePurpose(rule) && !v.hasRival(k, all)
+		s, rule := v.sticks.byKey[k], chosen[k].Rule
+		isForOneStick := rule.Match.Port != "" || v.sticks.factsOf(s).IsOnlyMatchOf(rule.Match)
+		isByRule := isForOneStick && namesOnePurpose(rule) && !v.sticks.hasRival(k, all)
 		if isByRule || v.policy.ChosenSettings(s.Candidate).Name != "" {
 			fixed[base] = s
 		} else {
@@ -140,10 +140,10 @@ func (v *Inventory) basesOf(chosen map[string]device.Spec) (bases map[string]str
 
 // hasRival reports whether a different plugged-in adapter has the same base as the stick with key k. The ttys
 // of one adapter are always named in the same order.
-func (v *Inventory) hasRival(k string, bases map[string]string) bool {
-	s := v.sticks[k]
+func (t *stickTable) hasRival(k string, bases map[string]string) bool {
+	s := t.byKey[k]
 	for otherKey, base := range bases {
-		other := v.sticks[otherKey]
+		other := t.byKey[otherKey]
 		isSameAdapter := other == s || (s.Hardware.Port != "" && isInSamePlace(other, s))
 		if base == bases[k] && other.isPluggedIn() && !isSameAdapter {
 			return true

@@ -77,7 +77,7 @@ func (m *machine) serves(what string, there []profile.Candidate, want string) ma
 	if slices.Sort(have); strings.Join(have, " ") != want {
 		m.t.Errorf("%s: devices = %q, want %s", what, have, want)
 	}
-	m.kept, m.policy = m.found.names(), m.found.policy.Policy
+	m.kept, m.policy = m.found.sticks.names(), m.found.policy.Policy
 	return devices
 }
 
@@ -197,7 +197,7 @@ func TestRollbackServesNoOtherTTY(t *testing.T) {
 			}
 
 			rescan(m.found, quad(serial, "1-2", 0))
-			m.kept = m.found.names()
+			m.kept = m.found.sticks.names()
 			m.restart(true)
 			m.serves("after a rollback with the first paths", asReleased(quad(serial, "1-2", 0)), "door=3")
 			m.serves("the paths change under 0.2.0", asReleased(ttys), "")

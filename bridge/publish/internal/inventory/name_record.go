@@ -97,19 +97,19 @@ type nameRecords struct {
 	keepsID bool
 	// commands holds the options of each publish command until its port has a name.
 	commands []Command
-	lastID   int // Inventory.lastID at the end of the previous Inventory.Wanted
+	lastID   int // stickTable.lastID at the end of the previous Inventory.Wanted
 }
 
 // newNameRecords loads the records, and adds those of the sticks in v that have none yet.
 func newNameRecords(v *Inventory) *nameRecords {
 	saved := v.config.NameRecords
-	m := &nameRecords{id: cmp.Or(saved.ID, 1+rand.Uint32N(math.MaxUint32)), byName: map[string]*nameRecord{}, rules: saved.Rules, lastID: v.lastID}
+	m := &nameRecords{id: cmp.Or(saved.ID, 1+rand.Uint32N(math.MaxUint32)), byName: map[string]*nameRecord{}, rules: saved.Rules, lastID: v.sticks.lastID}
 	m.revision = saved.Revision
 	m.lost = saved.Lost
 	m.keepsID = saved.ID != 0
 
 	named := map[string]*stick{}
-	for _, s := range v.sticks {
+	for _, s := range v.sticks.byKey {
 		if s.Name != "" {
 			named[s.Name] = s
 		}
@@ -143,7 +143,7 @@ func (v *Inventory) isOutdated(r savedRecord, holder *stick) bool {
 	switch {
 	case holder == nil:
 		return !r.IsVacant
-	case r.Holder != v.hardwareOf(holder):
+	case r.Holder != v.sticks.hardwareOf(holder):
 		return true
 	}
 	hasOwnOptions := !r.IsVacant && !r.IsRenumbered && !v.config.ChoicesLost
@@ -154,7 +154,7 @@ func (v *Inventory) loadRecord(saved savedRecord) *nameRecord {
 	r := &nameRecord{savedRecord: saved}
 	r.IsVacant = false                                                           // the caller sets it, with nameRecords.vacate
 	r.Expected.ToDeviceBy = cmp.Or(r.Expected.ToDeviceBy, r.Expected.MaxStaleBy) // version 0.9.0 stores one source for both limits
-	r.holder, r.renamed = v.loadStick(saved.Holder), v.loadStick(saved.Renamed)
+	r.holder, r.renamed = v.sticks.loadStick(saved.Holder), v.sticks.loadStick(saved.Renamed)
 	var holder *profile.Candidate
 	if r.holder != nil {
 		r.place, holder = r.holder.Candidate, &r.holder.Candidate
@@ -166,22 +166,6 @@ func (v *Inventory) loadRecord(saved savedRecord) *nameRecord {
 	}
 	r.restrictions = v.guard.LoadSet(references, holder)
 	return r
-}
-
-// loadStick reverses hardwareOf. It returns nil for the zero value.
-func (v *Inventory) loadStick(h registry.Hardware) *stick {
-	switch {
-	case h == registry.Hardware{}:
-		return nil
-	case h.VID == "":
-		return v.stickOf(profile.Candidate{Path: h.Path})
-	}
-	return v.stickOf(profile.Candidate{Hardware: h, PortNumber: ttyOf(h)})
-}
-
-// stickOf returns the stick for the port c. If the inventory has none, it returns an unplugged one without a name.
-func (v *Inventory) stickOf(c profile.Candidate) *stick {
-	return cmp.Or(v.sticks[v.keyOf(c)], &stick{Named: Named{Candidate: c}, unpluggedAt: v.began})
 }
 
 // saved returns a copy of the state to store. It is zero on a host that has never had a name.
@@ -197,10 +181,10 @@ func (m *nameRecords) saved(v *Inventory) NameRecords {
 		one := r.savedRecord
 		one.Holder, one.Renamed, one.Restrictions = registry.Hardware{}, registry.Hardware{}, nil
 		if r.holder != nil {
-			one.Holder = v.hardwareOf(r.holder)
+			one.Holder = v.sticks.hardwareOf(r.holder)
 		}
 		if r.renamed != nil {
-			one.Renamed = v.hardwareOf(r.renamed)
+			one.Renamed = v.sticks.hardwareOf(r.renamed)
 		}
 		for _, reference := range v.guard.References(r.restrictions) {
 			one.Restrictions = append(one.Restrictions, ruleReference(reference))
@@ -210,38 +194,15 @@ func (m *nameRecords) saved(v *Inventory) NameRecords {
 	return all
 }
 
-// hardwareOf returns the part of a stick's hardware that identifies it.
-func (v *Inventory) hardwareOf(s *stick) registry.Hardware {
-	h := s.Hardware
-	switch {
-	case h.VID == "":
-		return registry.Hardware{Path: s.Path}
-	case !v.byPort(s.Candidate):
-		h.Port = ""
-	}
-	return h
-}
-
 // hasChosenName reports whether a command or a rule has spelled out the name of s, apart from the host's name.
 func (v *Inventory) hasChosenName(s *stick) bool {
 	at := v.ruleOf(s)
 	return s.Name == s.Base && (v.policy.ChosenSettings(s.Candidate).Name != "" || (at >= 0 && namesOnePurpose(v.policy.Rules[at])))
 }
 
-// holders returns the published sticks by name.
-func (v *Inventory) holders() map[string]*stick {
-	all := map[string]*stick{}
-	for _, s := range v.sticks {
-		if s.Name != "" && s.isPublished {
-			all[s.Name] = s
-		}
-	}
-	return all
-}
-
 // update records the current state of each name. Every new holder must have inherited before.
 func (m *nameRecords) update(v *Inventory) {
-	holders, edit := v.holders(), m.editOf(v.policy.Policy)
+	holders, edit := v.sticks.holders(), m.editOf(v.policy.Policy)
 	for _, name := range slices.Sorted(maps.Keys(m.byName)) {
 		r, s := m.byName[name], holders[name]
 		r.losses = nil
@@ -264,7 +225,7 @@ func (m *nameRecords) update(v *Inventory) {
 		m.forget(m.vacant[0])
 	}
 	m.rules = edit.after
-	m.lastID = v.lastID
+	m.lastID = v.sticks.lastID
 }
 
 // updateHeld updates the record of a name that a stick has.

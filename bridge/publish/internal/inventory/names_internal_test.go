@@ -62,7 +62,7 @@ func (m *machine) has(what string, there []profile.Candidate, want ...string) {
 	if !slices.Equal(have, want) {
 		m.t.Errorf("%s: devices = %q, want %q", what, have, want)
 	}
-	m.kept = m.found.names()
+	m.kept = m.found.sticks.names()
 }
 
 func list(c ...profile.Candidate) []profile.Candidate { return c }
@@ -255,7 +255,7 @@ func TestSavedNamesRoundTrip(t *testing.T) {
 		}
 		m := &machine{t: t, kept: want}
 		m.start()
-		if have := m.found.names(); !reflect.DeepEqual(have, want) {
+		if have := m.found.sticks.names(); !reflect.DeepEqual(have, want) {
 			t.Errorf("kept %+v, want %+v", have, want)
 		}
 	})

@@ -13,7 +13,7 @@ import (
 // wrong equipment. Only sticks with unique serial numbers count.
 func (v *Inventory) predecessorsOf(s *stick) (all []*stick) {
 	isIdentified := func(s *stick) bool {
-		return s != nil && s.isPluggedIn() && s.Hardware.HasOwnSerial() && !v.hasLocalTwin(s)
+		return s != nil && s.isPluggedIn() && s.Hardware.HasOwnSerial() && !v.sticks.hasLocalTwin(s)
 	}
 	if !isIdentified(s) || s.Replaced == "" {
 		return nil
@@ -23,7 +23,7 @@ func (v *Inventory) predecessorsOf(s *stick) (all []*stick) {
 	}
 
 	for k := range strings.SplitSeq(s.Replaced, "\n") {
-		if old := v.sticks[k]; isIdentified(old) && old.Hardware.Serial != s.Hardware.Serial {
+		if old := v.sticks.byKey[k]; isIdentified(old) && old.Hardware.Serial != s.Hardware.Serial {
 			all = append(all, old)
 		}
 	}
@@ -33,7 +33,7 @@ func (v *Inventory) predecessorsOf(s *stick) (all []*stick) {
 // PredecessorsByName returns registry.Device.Predecessor for the devices that have one.
 func (v *Inventory) PredecessorsByName() map[string]registry.Predecessor {
 	all := map[string]registry.Predecessor{}
-	for _, s := range v.sticks {
+	for _, s := range v.sticks.byKey {
 		found := v.predecessorsOf(s)
 		if len(found) == 0 {
 			continue
@@ -62,7 +62,7 @@ type adapterDecision struct {
 
 // asAdapterDecision reports whether publishing the port c under a name is such a decision.
 func (v *Inventory) asAdapterDecision(c profile.Candidate, name string) (adapterDecision, bool) {
-	d := adapterDecision{holder: v.sticks[v.holder(name)], chosen: v.sticks[v.keyOf(c)]}
+	d := adapterDecision{holder: v.sticks.byKey[v.sticks.holder(name)], chosen: v.sticks.find(c)}
 	predecessors := v.predecessorsOf(d.holder)
 	if d.chosen == d.holder {
 		return d, len(predecessors) > 0

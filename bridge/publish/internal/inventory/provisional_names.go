@@ -24,7 +24,7 @@ func (v *Inventory) CorrectNames(earlier []registry.Device) {
 // name, or the name may have been a different stick's. keys selects the sticks.
 func (v *Inventory) dropWrongNames(keys []string) {
 	for _, k := range keys {
-		s := v.sticks[k]
+		s := v.sticks.byKey[k]
 		isWrong := slices.ContainsFunc(v.records.lost.Earlier, func(e earlierDevice) bool { return v.isSurely(s, e) != (s.Name == e.Name) })
 		if s.Name == "" || !isWrong {
 			continue

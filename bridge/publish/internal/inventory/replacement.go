@@ -13,7 +13,7 @@ import (
 func (v *Inventory) setChosenSettings(c profile.Candidate, settings profile.Choice) {
 	v.policy.Choices = slices.DeleteFunc(slices.Clone(v.policy.Choices), func(o profile.Choice) bool { return v.policy.Matches(o.Match, c) })
 	if settings != (profile.Choice{}) {
-		settings.Match = profile.MatchOf(c, v.byPort(c))
+		settings.Match = profile.MatchOf(c, v.sticks.byPort(c))
 		v.policy.Choices = append(v.policy.Choices, settings)
 	}
 }
@@ -37,7 +37,7 @@ func (v *Inventory) refuseReplacement(old *stick, c profile.Candidate) error {
 		return nil
 	}
 
-	return wording.ReplacementError(c.Path, profile.MatchOf(c, v.byPort(c)), old.Name, at)
+	return wording.ReplacementError(c.Path, profile.MatchOf(c, v.sticks.byPort(c)), old.Name, at)
 }
 
 // replacedAdapter returns the unplugged stick whose name s inherits under a rule with a name template,
@@ -53,7 +53,7 @@ func (v *Inventory) replacedAdapter(s *stick, rule profile.Rule, base string) *s
 
 	at := v.ruleOf(s)
 	var old []*stick
-	for _, other := range v.sticks {
+	for _, other := range v.sticks.byKey {
 		isNewAdapter := other.isPluggedIn() && isInSamePlace(other, s)
 		isForgettable := !other.isPluggedIn() && other.Name == ""
 		if v.ruleOf(other) == at && !isNewAdapter && !isForgettable {

@@ -13,8 +13,8 @@ func (v *Inventory) Snapshot() *wording.Snapshot {
 		Host: v.config.Host, Policy: v.policy.Copy(), Rules: v.guard.Rules(),
 		PluggedIn: slices.Clone(v.pluggedIn), NotInDev: slices.Clone(v.notInDev), Unnamed: slices.Clone(v.unnamed),
 	}
-	for _, k := range slices.Sorted(maps.Keys(v.sticks)) {
-		snapshot.Sticks = append(snapshot.Sticks, v.describe(v.sticks[k]))
+	for _, k := range slices.Sorted(maps.Keys(v.sticks.byKey)) {
+		snapshot.Sticks = append(snapshot.Sticks, v.describe(v.sticks.byKey[k]))
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(v.records.byName)) {
@@ -30,7 +30,7 @@ func (v *Inventory) Snapshot() *wording.Snapshot {
 // describe returns a stick in the form that a snapshot has.
 func (v *Inventory) describe(s *stick) wording.Stick {
 	one := wording.Stick{
-		Stick: v.factsOf(s), Name: s.Name, Opened: s.Opened, IsPublished: s.isPublished, Access: s.access,
+		Stick: v.sticks.factsOf(s), Name: s.Name, Opened: s.Opened, IsPublished: s.isPublished, Access: s.access,
 		IsWithheld: v.withholds(s), IsUnasked: v.isUnasked(s), IsNameLost: s.isNameLost,
 	}
 	if s.isPluggedIn() {

@@ -40,7 +40,7 @@ func (v *Inventory) recordPredecessors(takeovers []takeover) {
 // hasAmbiguousRule reports whether s has a rule that could also match a different stick.
 func (v *Inventory) hasAmbiguousRule(s *stick) bool {
 	at := v.ruleOf(s)
-	return at >= 0 && !v.factsOf(s).IsOnlyMatchOf(v.policy.Rules[at].Match)
+	return at >= 0 && !v.sticks.factsOf(s).IsOnlyMatchOf(v.policy.Rules[at].Match)
 }
 
 // replacedAfter returns Named.Replaced for the stick s that has got the name of old. A full list keeps

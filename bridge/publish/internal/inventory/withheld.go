@@ -12,7 +12,7 @@ func (v *Inventory) withholds(s *stick) bool {
 	if !v.config.OnlyKnown {
 		return false
 	}
-	return s.Name == "" || !s.Hardware.HasOwnSerial() || v.hasLocalTwin(s)
+	return s.Name == "" || !s.Hardware.HasOwnSerial() || v.sticks.hasLocalTwin(s)
 }
 
 // isUnasked reports whether Config.OnlyAsked keeps a stick from being published. Such a stick still has
