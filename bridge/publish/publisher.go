@@ -279,6 +279,7 @@ func (p *Publisher) reconcile(ctx context.Context, running *sync.WaitGroup, even
 	}
 	devices := maps.Clone(p.devices)
 	p.mu.Unlock() // operations on history files can block on the disk, and every open needs mu
+
 	if p.system != nil && slices.ContainsFunc(awaited, port.Exists) {
 		again = inventory.Sooner(again, pollUnwatched)
 	}

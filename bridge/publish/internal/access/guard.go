@@ -61,9 +61,8 @@ func (g *Guard) Update(sticks []Stick, here []profile.Candidate, byPort func(pro
 	g.ttys.update(onUSB(sticks))
 }
 
-// recordRestricted records which rule applies to each of the sticks. It
-// covers unplugged sticks too. This way, the saved names show which rule a stick had at a time when no
-// restrictions were saved.
+// recordRestricted records which rule applies to each of the sticks, even to an unplugged one. This way, the saved
+// names show which rule a stick had at a time when no restrictions were saved.
 func (g *Guard) recordRestricted(sticks []Stick) {
 	if len(g.restrictions.all) == 0 {
 		return

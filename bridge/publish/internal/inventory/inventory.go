@@ -96,11 +96,11 @@ func (v *Inventory) MarkOpened(name string) {
 	}
 }
 
-// listing is the result of one look at the host's ports.
+// Listing is the result of one look at the host's ports.
 type Listing struct {
 	Ports []profile.Candidate
-	// Paths must be set. The inventory keeps it until the next listing. It reads no link for a listing whose Paths has
-	// read the policy, the Ports and Inventory.LastPaths.
+	// Paths must be set. The inventory keeps it until the next listing. If it has read the policy, the Ports and
+	// Inventory.LastPaths, then Inventory.Wanted does not touch the file system.
 	Paths *ruleset.Paths
 	Err   error // why the listing failed; the hardware is then assumed unchanged
 }
@@ -386,7 +386,7 @@ func (v *Inventory) RulePaths() (all, present []string) {
 	return v.policy.RulePaths(), slices.Clone(v.paths)
 }
 
-// LastPaths returns the last known tty of each stick.
+// LastPaths returns the last known tty of each stick, and the path in its last rule.
 func (v *Inventory) LastPaths() (paths []string) {
 	for _, s := range v.sticks.byKey {
 		paths = append(paths, s.Path, s.RulePath)
