@@ -342,3 +342,18 @@ func TestPathRuleCatchesRadio(t *testing.T) {
 		}
 	}
 }
+
+// A host lists its saved sticks even if it has not been able to list its ports yet.
+func TestPortsBeforeTheFirstListing(t *testing.T) {
+	g := newAccessFixture(t, allowing(profile.Match{Serial: "L0CK77"}, "", 1))
+	g.plug(lockAt(0)).access()
+	if _, err := g.Decide(lockAt(0).Path, profile.Choice{Name: "door"}); err != nil {
+		t.Fatal(err)
+	}
+	g.access()
+
+	g.restart()
+	if _, away := g.Snapshot().Ports(); len(away) != 1 || !strings.Contains(away[0].Rule, identity.NodeID{1}.String()) {
+		t.Errorf("unplugged ports = %+v, want the lock, and a suggested rule with its allow list", away)
+	}
+}

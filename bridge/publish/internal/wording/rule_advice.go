@@ -18,8 +18,13 @@ func (v *Snapshot) adviseRule(one *client.SerialPort, s Stick, choice profile.Ch
 		return
 	}
 
+	rule := v.Policy.Rules[at]
+	if at < len(v.Rules) { // it is empty before the first listing
+		rule = v.Rules[at].InForce
+	}
+
 	// An allow key in a rule for this stick alone lifts its other restrictions, so the key must include them.
-	rule := choice.Over(v.Rules[at].InForce)
+	rule = choice.Over(rule)
 	rule.Match = choice.Match
 	decidesAccess := rule.IsRestricted() || rule.Access == profile.AccessAll
 	if decidesAccess && s.Access.Lists.IsRestricted() {
