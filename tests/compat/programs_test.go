@@ -106,10 +106,10 @@ func TestPromiseProgramsBeforeFirstRelease(t *testing.T) {
 // as mesh.Keys. So the changes of those types count too.
 func incompatibleChanges(t *testing.T, old, today *surface.Tree) (changes []string) {
 	t.Helper()
-	compare := func(name string, counts func(message string) bool) {
-		now := today.API(t, name)
+	compare := func(name, nameToday string, counts func(message string) bool) {
+		now := today.API(t, nameToday)
 		if now == nil {
-			changes = append(changes, name+": package removed")
+			changes = append(changes, nameToday+": package removed")
 			return
 		}
 		for _, c := range apidiff.Changes(old.API(t, name), now).Changes {
@@ -121,7 +121,7 @@ func incompatibleChanges(t *testing.T, old, today *surface.Tree) (changes []stri
 
 	reached := map[*types.TypeName]bool{}
 	for _, name := range old.Public() {
-		compare(name, func(string) bool { return true })
+		compare(name, name, func(message string) bool { return !isOnlyAMove(name, message) })
 		scope := old.API(t, name).Scope()
 		for _, name := range scope.Names() {
 			if token.IsExported(name) {
@@ -137,11 +137,45 @@ func incompatibleChanges(t *testing.T, old, today *surface.Tree) (changes []stri
 		}
 	}
 	for name, names := range internal {
-		compare(name, regexp.MustCompile(`^(\(\*)?(`+strings.Join(names, "|")+`)\b`).MatchString)
+		compare(name, name, isAbout(names))
+	}
+	for _, move := range movedTypes {
+		compare(move.from, move.to, isAbout(move.names))
 	}
 
 	slices.Sort(changes)
 	return changes
+}
+
+// isAbout returns a function that reports whether a message of apidiff concerns one of the types.
+func isAbout(names []string) func(message string) bool {
+	return regexp.MustCompile(`^(\(\*)?(` + strings.Join(names, "|") + `)\b`).MatchString
+}
+
+// movedTypes lists the released types that now are in an internal package, with the unexported types of their fields.
+// The public package has aliases. Programs still build, but apidiff cannot follow an alias to another package. So each
+// of these types is compared with its new definition instead.
+var movedTypes = []struct {
+	from, to string
+	names    []string
+}{
+	{"bridge/publish", "bridge/publish/internal/access", []string{"Restriction", "RestrictedStick", "TTYRules", "ttyRule", "knownStick"}},
+	{"bridge/publish", "bridge/publish/internal/inventory", []string{
+		"Named", "NameRecords", "savedRecord", "ruleReference", "ruleSettings", "expectation", "settingSource", "lostNames", "earlierDevice",
+	}},
+}
+
+// isOnlyAMove reports whether a message of apidiff about a package says only that one of movedTypes has moved.
+func isOnlyAMove(name, message string) bool {
+	_, change, _ := strings.Cut(message, ": changed from ")
+	was, now, _ := strings.Cut(change, " to ")
+	for _, move := range movedTypes {
+		mentionsType := regexp.MustCompile(`\b(` + strings.Join(move.names, "|") + `)\b`).MatchString(was)
+		if name == move.from && mentionsType && was == strings.ReplaceAll(now, gosource.Module+"/"+move.to+".", "") {
+			return true
+		}
+	}
+	return false
 }
 
 // reach records the module's named types that are reachable from a value of type t.
