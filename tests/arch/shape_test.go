@@ -108,7 +108,7 @@ const maxMethods = 60
 // make room, move a job into a type of its own. Do not turn methods into functions.
 var largeTypes = map[string]int{
 	"bridge/internal/link.Link":                     119,
-	"bridge/publish.inventory":                      125,
+	"bridge/publish/internal/inventory.Inventory":   78,
 	"bridge/session.End":                            94,
 	"bridge/use.Use":                                107,
 	"cmd/serialspan.app":                            85,
