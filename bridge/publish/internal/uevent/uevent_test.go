@@ -127,7 +127,7 @@ func TestWatcher(t *testing.T) {
 	}
 
 	cancel()
-	if err := <-ended; err != nil {
+	if err := wait.Receive(t, "the goroutine to end", ended); err != nil {
 		t.Error(err)
 	}
 }
@@ -141,7 +141,7 @@ func TestKernelSocket(t *testing.T) {
 	go func() { ended <- uevent.Watch(ctx, slog.New(slog.DiscardHandler), func() { chans.Signal(changes) }) }()
 	wait.Receive(t, "the start", changes)
 	cancel()
-	if err := <-ended; err != nil {
+	if err := wait.Receive(t, "the goroutine to end", ended); err != nil {
 		t.Error(err)
 	}
 }
@@ -168,7 +168,7 @@ func TestKernelEvent(t *testing.T) {
 	wait.Receive(t, "the kernel's event", changes)
 
 	cancel()
-	if err := <-ended; err != nil {
+	if err := wait.Receive(t, "the goroutine to end", ended); err != nil {
 		t.Error(err)
 	}
 }
