@@ -33,8 +33,9 @@
 // the round-trip time; round_trip.go has a table of them. On a fast path with a
 // session, the third probe is sent three times.
 //
-// A new session sends one probe. On a fast path, a missing response starts the same
-// suspicion, even if data arrives: the path may have failed in our direction only.
+// A new session sends one probe. While it waits for its connection on a fast path, a
+// missing response starts the same suspicion, even if data arrives: the path may have
+// failed in our direction only.
 //
 // # Which route becomes the path
 //

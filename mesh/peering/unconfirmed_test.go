@@ -30,6 +30,7 @@ func TestNewSessionLeavesOneWayPath(t *testing.T) {
 
 	opened := f.now
 	f.do(f.SetInUse(f.now, peer, true))
+	f.SetDialing(f.now, peer, true)
 	f.run(time.Second)
 
 	want := 2*probeGap + roundTrip + ms
@@ -60,6 +61,7 @@ func TestNewSessionKeepsWorkingPath(t *testing.T) {
 
 			before := f.requests
 			f.do(f.SetInUse(f.now, peer, true))
+			f.SetDialing(f.now, peer, true)
 			opened := f.now
 			if c.losesOne {
 				f.pending = nil
@@ -72,6 +74,30 @@ func TestNewSessionKeepsWorkingPath(t *testing.T) {
 			f.run(5 * time.Second)
 			if s := f.Status(peer); s.Route.Via != ours || s.Since >= opened || s.Doubt {
 				t.Errorf("the path is %+v (events: %q), want it unchanged", s, f.log)
+			}
+		})
+	}
+}
+
+// A session's first data may fill the queue of a thin link, and so delay the probe response. A side that has its
+// connection must not probe other routes then, because those probes would make the member give up its path.
+func TestConnectedSessionTrustsData(t *testing.T) {
+	for side, hasDialled := range map[string]bool{"dialled": true, "accepted": false} {
+		t.Run(side, func(t *testing.T) {
+			f := newGossipingFixture(peering.Resting, 40*ms)
+			f.vias[ours] += 3 * time.Second
+			f.vias[theirs] += 3 * time.Second
+
+			before := f.requests
+			f.do(f.SetInUse(f.now, peer, true))
+			if hasDialled {
+				f.SetDialing(f.now, peer, true)
+				f.run(40 * ms)
+				f.SetDialing(f.now, peer, false)
+			}
+			f.run(2 * time.Second)
+			if probes := f.requests - before; probes != 1 || len(f.log) > 0 {
+				t.Errorf("sent %d probes (events: %q), want one probe and no event", probes, f.log)
 			}
 		})
 	}
