@@ -12,8 +12,11 @@
 //  3. If the stick's rule has caught it by a tty number, the result is narrowed again, to what steps 1 and 2
 //     give under the next rule that matches, or without a rule.
 //
-// A host in allow_read may read if each of these lists lets it open or read. A list that has become empty
-// allows nobody. A rule's list that was always empty is treated as absent.
+// A host in allow_read may read if each of these lists lets it open or read. An empty list allows nobody,
+// except that a rule's list that was always empty is treated as absent. The device's own host gets no exception:
+// it must be listed like any other.
+//
+// Policy.RulesLost changes only the text of a refusal. The agent sets it in a policy whose lists admit nobody.
 //
 // # Restrictions
 //

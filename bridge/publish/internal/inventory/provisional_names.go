@@ -6,7 +6,7 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// UseProvisionalNames is like markNamesLost, for a host that cannot ask any member yet.
+// UseProvisionalNames is like MarkNamesLost, for a host that cannot ask any member yet.
 func (v *Inventory) UseProvisionalNames() {
 	v.MarkNamesLost(nil)
 	v.records.lost.IsProvisional = true
