@@ -12,6 +12,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -219,6 +220,9 @@ func (p *programStream) serve(ctx context.Context, program net.Conn, from *bufio
 	program.SetReadDeadline(time.Now().Add(openTimeout))
 	open, err := p.readOpen(from)
 	p.unopened.release(p.caller.User)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return err // either process may have been paused; without a CLOSE, the program tries again
+	}
 	if err != nil {
 		_, _ = program.Write(session.AppendClose(nil, session.CloseError{Code: session.CodeProtocol, Text: err.Error()}))
 		return err

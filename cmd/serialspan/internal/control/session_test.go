@@ -23,6 +23,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
+	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -216,16 +217,63 @@ func TestStreamsOfUser(t *testing.T) {
 		silent = append(silent, dial(t, socket, "device=x"))
 	}
 
-	// Any of the streams may be counted last. The agent closes that one without sending a frame, while the others
-	// get a CLOSE when their OPEN timeout expires.
-	refused := 0
+	// Any of the streams may be counted last. The agent closes that one, and responds to an OPEN on the others.
+	responded := make(chan bool, len(silent))
 	for _, p := range silent {
-		if _, err := p.r.Peek(1); err != nil {
-			refused++
+		go func() {
+			_, err := p.r.Peek(1)
+			responded <- err == nil
+		}()
+	}
+	if <-responded {
+		t.Fatal("a stream got a frame before its OPEN")
+	}
+
+	for i, p := range silent {
+		p.open(session.Open{ID: session.ID{byte(i + 1)}})
+	}
+	for range 8 {
+		if !<-responded {
+			t.Fatal("more than 1 of 9 streams without an OPEN were refused")
 		}
 	}
-	if refused != 1 {
-		t.Errorf("%d of 9 streams without an OPEN were refused, want 1", refused)
+}
+
+// unreadConn accepts writes that the other end never reads.
+type unreadConn struct{ net.Conn }
+
+func (unreadConn) Write(b []byte) (int, error) { return len(b), nil }
+
+// After a pause of the agent, its timeout can expire before it reads an OPEN that the program has sent in time. The
+// program must still open its device.
+func TestOpenTimeoutIsRetried(t *testing.T) {
+	socket := serve(t, newAgent())
+	sessions, leave := client.New(client.Config{Socket: socket}).Attached("garage-zwave")
+	defer leave()
+
+	dial := sessions.Dial
+	var first sync.Once
+	sessions.Dial = func(ctx context.Context, owner identity.NodeID) (net.Conn, error) {
+		conn, err := dial(ctx, owner)
+		if err == nil {
+			first.Do(func() { conn = unreadConn{conn} })
+		}
+		return conn, err
+	}
+
+	port, err := client.New(client.Config{Socket: socket, Sessions: &sessions}).OpenPort(t.Context(), "garage-zwave", client.PortOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer port.Close()
+	wait.CloseIfHung(t, "the port", port)
+
+	if _, err := port.Write([]byte("x")); err != nil {
+		t.Fatal(err)
+	}
+	echo := make([]byte, 1)
+	if _, err := io.ReadFull(port, echo); err != nil || echo[0] != 'x' {
+		t.Errorf("got the echo %q and the error %v, want x", echo, err)
 	}
 }
 
