@@ -9,8 +9,8 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/programtest"
 )
 
-// TestArchManualPrograms checks that the table in docs/programs.md matches the expected outcomes of the program
-// tests.
+// TestArchManualPrograms checks that the table in docs/reference/tested.md matches the expected outcomes of the
+// program tests.
 func TestArchManualPrograms(t *testing.T) {
 	want := fmt.Sprintf("| program | the UART sees | %s | %s | %s |\n|---|---|---|---|---|\n", programtest.WayPTY, programtest.WayUSB, programtest.WayRun)
 	for _, s := range programtest.Cases() {
@@ -25,11 +25,11 @@ func TestArchManualPrograms(t *testing.T) {
 		want += "| " + strings.Join(cells, " | ") + " |\n"
 	}
 
-	page, err := os.ReadFile("../docs/programs.md")
+	page, err := os.ReadFile("../docs/reference/tested.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !strings.Contains(string(page), "\n\n"+want+"\n") {
-		t.Errorf("docs/programs.md does not have this table:\n%s", want)
+		t.Errorf("docs/reference/tested.md does not have this table:\n%s", want)
 	}
 }

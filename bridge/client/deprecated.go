@@ -7,8 +7,8 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// This file keeps the names that programs written before 0.1.0 use. docs/upgrading-older.md lists what
-// such programs must still change.
+// This file keeps the names that programs written before 0.1.0 use. docs/reference/older-versions.md lists
+// what such programs must still change.
 
 // DeviceState is the state of a device. It is a number: String returns its text.
 //

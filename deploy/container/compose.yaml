@@ -1,5 +1,5 @@
 # Zigbee2MQTT with a stick that is plugged in elsewhere. docs/containers.md explains each part.
-# This file needs Docker. For Podman, see docs/hosts.md.
+# This file needs Docker. For Podman, see docs/containers.md#podman.
 # Beside this file, .env has four lines:
 #   SERIALSPAN_SECRET=ssp1…
 #   SERIALSPAN_CLUSTER_JOIN=garage.lan

@@ -18,7 +18,8 @@ var namedFile = regexp.MustCompile("`([a-z]\\w*/[\\w./-]+)`")
 func TestArchDocuments(t *testing.T) {
 	for _, document := range []string{
 		"README.md", "docs/design.md", "docs/go-packages.md", "docs/performance.md", "tests/bench/README.md",
-		"docs/development/architecture.md", "docs/development/protocols.md", "docs/development/releasing.md",
+		"docs/development/architecture.md", "docs/development/libraries.md", "docs/development/protocols.md",
+		"docs/development/releasing.md",
 	} {
 		text, err := os.ReadFile(filepath.Join("../..", document))
 		if err != nil {

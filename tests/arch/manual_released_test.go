@@ -23,6 +23,9 @@ var releasedAddresses = []string{
 	"tests/bench/README.md",
 }
 
+// pointerPages are the pages in docs that remain only because they are released addresses.
+var pointerPages = []string{"hosts.md", "upgrading-older.md"}
+
 func TestArchManualReleasedAddresses(t *testing.T) {
 	pages := manual.Pages(t)
 	for _, address := range releasedAddresses {

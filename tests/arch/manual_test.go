@@ -184,7 +184,7 @@ func checkAppOptions(t *testing.T, b manual.Block) error {
 }
 
 // Every link within the repository must point to an existing file and heading, and the index must link to every
-// other page in docs.
+// other page in docs. No page may link to a pointer page.
 func TestArchManualLinks(t *testing.T) {
 	const indexPage = "docs/README.md"
 	pages := manual.Pages(t)
@@ -197,8 +197,15 @@ func TestArchManualLinks(t *testing.T) {
 		for _, link := range brokenLinks(pages, p) {
 			t.Errorf("%s: the link to %s leads nowhere", p.Path, link)
 		}
+		for _, pointer := range pointerPages {
+			if strings.Contains(p.Prose, pointer) {
+				t.Errorf("%s mentions %s, which only points to another page; link that one", p.Path, pointer)
+			}
+		}
+
 		name, isInDocs := strings.CutPrefix(p.Path, "docs/")
-		if isInDocs && p.Path != indexPage && !strings.Contains(index.Prose, "]("+name+")") {
+		belongsInIndex := isInDocs && p.Path != indexPage && !slices.Contains(pointerPages, name)
+		if belongsInIndex && !strings.Contains(index.Prose, "]("+name+")") {
 			t.Errorf("%s does not link %s", indexPage, p.Path)
 		}
 	}

@@ -36,6 +36,8 @@ func TestRecipes(t *testing.T) {
 		"A furnace or heat pump on RS-485":        playFurnace,
 		"Flashing an ESP32":                       playESP32,
 		"A console with last night's log":         playConsole,
+		"Several radios in one house":             playZones,
+		"A device that needs DTR and RTS off":     playLinesOff,
 		"A cloud server":                          playCloud,
 	}
 	sections := manual.RecipeSections(t)

@@ -27,12 +27,13 @@ func TestRepairs(t *testing.T) {
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "nsenter")
 	players := map[string]func(*testing.T, repair){
-		"A dead stick":                    playDeadStick,
-		"Renaming a device in use":        playRename,
-		"A dead SD card with a backup":    playRestore,
-		"A dead SD card without a backup": playReinstall,
-		guestRecipe:                       playGuest,
-		"Remove a host":                   playTakeOut,
+		"A dead stick":                       playDeadStick,
+		"Renaming a device in use":           playRename,
+		"A dead SD card with a backup":       playRestore,
+		"A dead SD card without a backup":    playReinstall,
+		guestRecipe:                          playGuest,
+		"Remove a host":                      playTakeOut,
+		"An identity that outlives the disk": playProvisionedCard,
 	}
 	sections := manual.Sections(t, manual.RepairsPage)
 	sections[guestRecipe] = manual.RecipeSections(t)[guestRecipe]

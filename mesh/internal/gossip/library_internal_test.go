@@ -16,7 +16,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// These tests check undocumented behaviour of memberlist. See "Library internals" in docs/design.md.
+// These tests check undocumented behaviour of memberlist. See docs/development/libraries.md.
 
 var soloSelf, soloPeer = identity.NodeID{1}, identity.NodeID{2}
 

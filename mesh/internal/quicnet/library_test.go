@@ -16,7 +16,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/quicnet"
 )
 
-// These tests check undocumented behaviour of quic-go. See "Library internals" in docs/design.md.
+// These tests check undocumented behaviour of quic-go. See docs/development/libraries.md.
 
 // packetRecorder keeps the packets that a node sends.
 type packetRecorder struct {

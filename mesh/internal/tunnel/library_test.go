@@ -21,7 +21,7 @@ func liveHeap() int64 {
 
 // TestQueuedMessagesUse64KiB holds one-byte messages inside wireguard-go: first at a sender that waits for its
 // handshake, and then at a blocked receiver. Each must use about 64 KiB, which is the reason for maxBacklog.
-// See "Library internals" in docs/design.md.
+// See docs/development/libraries.md.
 func TestQueuedMessagesUse64KiB(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("wireguard-go uses buffers of 2 KiB on Windows")

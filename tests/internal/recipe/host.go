@@ -54,7 +54,7 @@ func (r *Recipe) NewHost(name string) *Host {
 	keeper := lab.Run(r.T, h.Namespace, "sh", "-ec", ownDevices, h.Home)
 	observe.AwaitPrinted(r.T, "the mounts of "+name, keeper.Output, "mounts are made")
 	h.pid = strconv.Itoa(keeper.PID)
-	h.Install("serialspan", fmt.Sprintf("nsenter --target=%s --mount --net '%s'", h.pid, lab.Program(r.T)))
+	h.Install("serialspan", fmt.Sprintf("nsenter --target=%s --mount --net --wd='%s' '%s'", h.pid, h.Home, lab.Program(r.T)))
 	r.Shells[name] = h.shell
 	return h
 }
