@@ -65,6 +65,17 @@ func TestRenamedAdapterIsNotReplaced(t *testing.T) {
 		s.want(defaultName, "NEW456 115200n81 1s", "")
 	})
 
+	ofFirstPort := []profile.Rule{boilerOptions.Over(profile.Rule{Match: profile.Match{Port: "1-0"}, Name: "meter"})}
+	atSite(t, "it has left the rule that named it", ofFirstPort, func(s *site) {
+		s.put(0, oldAdapter)
+		s.put(2, oldAdapter)
+		s.restart()
+		s.publish(ttyAt(2), "boiler", profile.Choice{})
+		s.put(1, newAdapter)
+		s.publish(ttyAt(1), "meter", profile.Choice{Options: profile.Options{MaxStale: time.Second}})
+		s.want("meter", "NEW456 115200n81 1s", boilerLosses)
+	})
+
 	atSite(t, "it gets its name back", nil, func(s *site) {
 		s.put(0, oldAdapter)
 		s.publish(ttyAt(0), "meter", boilerOptions)

@@ -160,7 +160,8 @@ func (v *Inventory) recordRename(s *stick) {
 	}
 
 	r.renamed = s
-	if isReliedOn := s.Opened || v.hasChosenName(s) || len(r.losses) > 0; !isReliedOn {
+	isChosen := v.hasChosenName(s) || v.policy.SpellsOut(s.Name) // s may have left the rule that named it
+	if isReliedOn := s.Opened || isChosen || len(r.losses) > 0; !isReliedOn {
 		r.Expected.Protocol, r.Expected.ProtocolBy = "", settingSource{}
 		r.Expected.Line, r.Expected.LineBy = "", settingSource{}
 	}
