@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -165,6 +166,11 @@ func makeRemovalDeliveryState(t *testing.T, maker release) removalDeliveryState 
 	}
 	home.MustRun("nodes", "remove", "barn", "--yes")
 	observe.WaitProblemCode(t, home, problem.RemovalUnconfirmed, "barn")
+
+	// A blank host stores this key for its first seconds, so the file's shape would depend on the test's speed.
+	wait.Until(t, "the end of the search for lost names", func() bool {
+		return !bytes.Contains(s.readState("name-records.json"), []byte(`"lost"`))
+	})
 	home.Stop()
 	return s
 }
