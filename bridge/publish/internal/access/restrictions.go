@@ -142,6 +142,8 @@ func (m *restrictions) updateRules(rules []profile.Rule) {
 		}
 	}
 
+	m.passOnToReturned()
+
 	removed := slices.DeleteFunc(m.all, func(r *restriction) bool { return r.rule >= 0 || !r.HadItem })
 	for _, r := range removed {
 		r.Removed = true
@@ -165,6 +167,30 @@ func (m *restrictions) updateRules(rules []profile.Rule) {
 	}
 
 	m.all = append(m.all, removed[:min(len(removed), maxRemoved)]...) // the most recently removed rules come first
+}
+
+// passOnToReturned covers an edit that makes a rule look like one that was removed earlier. The removed one then seems
+// to have returned, and the edited one to be gone. Its sticks must stay restricted.
+func (m *restrictions) passOnToReturned() {
+	for _, returned := range m.all {
+		if !returned.Removed || returned.rule < 0 {
+			continue
+		}
+
+		for _, gone := range m.all {
+			fits := func(isSuccessor func(*restriction, profile.Rule) bool) bool {
+				return isSuccessor(gone, m.rules[returned.rule])
+			}
+			if gone.Removed || gone.rule >= 0 || !slices.ContainsFunc(successorTests, fits) {
+				continue
+			}
+			for _, s := range gone.clone().Sticks {
+				if !slices.ContainsFunc(returned.Sticks, s.is) {
+					returned.Sticks = append(returned.Sticks, s)
+				}
+			}
+		}
+	}
 }
 
 // isEmptied reports whether a rule's allow list is empty now, but once had an item.
