@@ -160,8 +160,13 @@ func (v *Inventory) recordRename(s *stick) {
 	}
 
 	r.renamed = s
-	isChosen := v.hasChosenName(s) || v.policy.SpellsOut(s.Name) // s may have left the rule that named it
-	if isReliedOn := s.Opened || isChosen || len(r.losses) > 0; !isReliedOn {
+
+	w, _ := v.policy.Choose(s.forRules())
+	w.Kind = cmp.Or(w.Kind, profile.KindSerial) // s may be unpublished
+	base, _ := v.policy.BaseOf(w)               // an invalid template gives no name
+	isNamedByEarlierRule := s.Name == s.Base && s.Base != base
+
+	if isReliedOn := s.Opened || v.hasChosenName(s) || isNamedByEarlierRule || len(r.losses) > 0; !isReliedOn {
 		r.Expected.Protocol, r.Expected.ProtocolBy = "", settingSource{}
 		r.Expected.Line, r.Expected.LineBy = "", settingSource{}
 	}

@@ -14,15 +14,6 @@ func (set *Set) BaseOf(w device.Spec) (string, error) {
 	return tidyName(base), err
 }
 
-// SpellsOut reports whether any rule gives this name to its sticks, whatever their kind. The rule need not match a stick.
-func (set *Set) SpellsOut(name string) bool {
-	return slices.ContainsFunc(set.Rules, func(rule profile.Rule) bool {
-		one, _ := set.BaseOf(device.Spec{Rule: rule, Kind: "one"}) // an invalid template gives no name
-		other, _ := set.BaseOf(device.Spec{Rule: rule, Kind: "other"})
-		return one == name && other == name
-	})
-}
-
 // IsOfOtherProfile reports whether the rule gave the name base while the stick had a different profile,
 // or none. The stick keeps such a name, since an update may bring new profiles: "shed-serial" does not
 // become "shed-zwave". The name does change if the user sets the kind or the profile.
