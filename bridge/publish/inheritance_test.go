@@ -76,6 +76,17 @@ func TestRenamedAdapterIsNotReplaced(t *testing.T) {
 		s.want("meter", "NEW456 115200n81 1s", boilerLosses)
 	})
 
+	atSite(t, "it has kept its default name under a new profile", nil, func(s *site) {
+		s.put(0, oldAdapter)
+		s.publish(ttyAt(0), "", boilerOptions)
+		s.custom = []profile.Profile{{Name: "heat", Kind: "meter", Matches: []profile.Match{{VID: "0403", PID: "6001"}}}}
+		s.apply(false)
+		s.publish(defaultName, "boiler", profile.Choice{})
+		s.put(1, newAdapter)
+		s.publish(ttyAt(1), "", profile.Choice{Kind: profile.KindSerial})
+		s.want(defaultName, "NEW456 115200n81 1s", "")
+	})
+
 	atSite(t, "it gets its name back", nil, func(s *site) {
 		s.put(0, oldAdapter)
 		s.publish(ttyAt(0), "meter", boilerOptions)

@@ -170,7 +170,8 @@ func (m *restrictions) updateRules(rules []profile.Rule) {
 }
 
 // passOnToReturned covers an edit that makes a rule look like one that was removed earlier. The removed one then seems
-// to have returned, and the edited one to be gone. Its sticks must stay restricted.
+// to have returned, and the edited one to be gone. Its sticks must stay restricted. A rule with a different list
+// does not count, because the user may only have swapped two rules, and its sticks would get a foreign list.
 func (m *restrictions) passOnToReturned() {
 	for _, returned := range m.all {
 		if !returned.Removed || returned.rule < 0 {
@@ -178,10 +179,9 @@ func (m *restrictions) passOnToReturned() {
 		}
 
 		for _, gone := range m.all {
-			fits := func(isSuccessor func(*restriction, profile.Rule) bool) bool {
-				return isSuccessor(gone, m.rules[returned.rule])
-			}
-			if gone.Removed || gone.rule >= 0 || !slices.ContainsFunc(successorTests, fits) {
+			now := m.rules[returned.rule]
+			isSameRule := slices.Equal(gone.Allow, now.Allow) && (gone.Name == now.Name || gone.Match == now.Match)
+			if gone.Removed || gone.rule >= 0 || !isSameRule {
 				continue
 			}
 			for _, s := range gone.clone().Sticks {

@@ -31,16 +31,20 @@ func TestEditThatLooksLikeARemovedRule(t *testing.T) {
 	}
 	lock := profile.Candidate{Hardware: registry.Hardware{VID: "0403", Serial: "L0CK77", Port: "1-2"}}
 	ofLock, moved, other := ruleFor("1-2", "lock", 1), ruleFor("1-1", "lock", 1), ruleFor("1-1", "meter", 2)
+	ofMeter, wider := ruleFor("1-1", "meter", 1), moved
+	wider.Allow = []identity.NodeID{{1}, {2}}
 
 	for title, test := range map[string]struct {
 		earlier profile.Rule // is deleted, and is then in last
 		last    []profile.Rule
 		want    []int // the rules that restrict the lock
 	}{
-		"its match is edited":                   {moved, []profile.Rule{moved}, []int{0}},
-		"a similar rule returns next to it":     {moved, []profile.Rule{moved, ofLock}, []int{1}},
-		"a different rule returns next to it":   {other, []profile.Rule{other, ofLock}, []int{1}},
-		"a different rule returns in its place": {other, []profile.Rule{other}, nil},
+		"a rule for the same host returns in its place":  {ofMeter, []profile.Rule{ofMeter}, nil},
+		"a rule with a longer list returns in its place": {wider, []profile.Rule{wider}, nil},
+		"its match is edited":                            {moved, []profile.Rule{moved}, []int{0}},
+		"a similar rule returns next to it":              {moved, []profile.Rule{moved, ofLock}, []int{1}},
+		"a different rule returns next to it":            {other, []profile.Rule{other, ofLock}, []int{1}},
+		"a different rule returns in its place":          {other, []profile.Rule{other}, nil},
 	} {
 		m := newRestrictions(nil)
 		m.updateRules([]profile.Rule{test.earlier, ofLock})

@@ -162,9 +162,8 @@ func (v *Inventory) recordRename(s *stick) {
 	r.renamed = s
 
 	w, _ := v.policy.Choose(s.forRules())
-	w.Kind = cmp.Or(w.Kind, profile.KindSerial) // s may be unpublished
-	base, _ := v.policy.BaseOf(w)               // an invalid template gives no name
-	isNamedByEarlierRule := s.Name == s.Base && s.Base != base
+	base, _ := v.policy.BaseOf(w) // an invalid template gives no name
+	isNamedByEarlierRule := s.Name == s.Base && s.Base != base && !v.policy.IsOfOtherProfile(s.Base, w)
 
 	if isReliedOn := s.Opened || v.hasChosenName(s) || isNamedByEarlierRule || len(r.losses) > 0; !isReliedOn {
 		r.Expected.Protocol, r.Expected.ProtocolBy = "", settingSource{}
