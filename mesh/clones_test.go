@@ -297,6 +297,9 @@ func TestOneOfManyCopiesWins(t *testing.T) {
 // A restarted host rejoins without delay, unless its previous process may still be running at a different address.
 func TestStartWaitsOnlyForAProcessThatMayRun(t *testing.T) {
 	const quick, asked = 500 * time.Millisecond, 2 * time.Second
+	// If wireguard-go creates an initiation just while it handles the peer's, it fails to respond. Its own is then sent
+	// after the tunnel's initiateAfter. That happens in about one start of a thousand.
+	const secondHandshake = 2 * time.Second
 	for _, row := range []struct {
 		what                   string
 		crash, restored, moved bool
@@ -339,11 +342,15 @@ func TestStartWaitsOnlyForAProcessThatMayRun(t *testing.T) {
 					time.Sleep(row.off)
 
 					again := c.net.Start("shed", o)
-					took := c.net.WaitFor(row.limit, "the machine to be a member", func() bool {
+					took := c.net.WaitFor(row.limit, "the machine to be admitted", func() bool {
 						m, _ := c.cloud.Member(again)
-						return m.Epoch > 3 && m.State == mesh.Alive && again.State(c.cloud) == mesh.Alive
+						return m.Epoch > 3
 					})
-					t.Logf("a member after %v", took)
+					t.Logf("admitted after %v", took)
+
+					c.net.WaitFor(secondHandshake+quick, "the machine to be a member", func() bool {
+						return c.cloud.State(again) == mesh.Alive && again.State(c.cloud) == mesh.Alive
+					})
 				})
 			})
 		}
