@@ -33,7 +33,8 @@ type nodeIDKeeper struct {
 	released chan struct{} // signals that held frames have left the queue; capacity 1
 
 	// sending keeps the bytes for the link in order. Lock it before mu. Neither is locked while Use.mu is held.
-	sending sync.Mutex
+	// It is a channel of capacity 1, because a write can block with it, and a wait for a mutex would stop virtual time.
+	sending chan struct{}
 
 	mu          sync.Mutex
 	machine     zwave.NodeIDs
@@ -54,6 +55,7 @@ type savedNodeIDs struct {
 
 func newNodeIDKeeper(u *Use) *nodeIDKeeper {
 	k := &nodeIDKeeper{use: u, memory: cmp.Or(u.config.NodeIDs, &u.right.nodeIDs), began: time.Now(), released: make(chan struct{}, 1)}
+	k.sending = make(chan struct{}, 1)
 	k.machine = zwave.NewNodeIDs(zwave.NodeIDsState{IsWide: k.memory.KeptFor() > 0, IsDue: true})
 	k.machine.HasHost = u.Assist == session.AssistBoth
 	k.isOff.Store(u.ReadOnly)
@@ -193,8 +195,8 @@ func (k *nodeIDKeeper) send(p []byte, ageLimit time.Duration, written age.Stamp)
 		return len(p), err
 	}
 
-	k.sending.Lock()
-	defer k.sending.Unlock()
+	k.sending <- struct{}{}
+	defer func() { <-k.sending }()
 	overflow := 0
 	k.update(func() {
 		var held []byte
@@ -209,8 +211,8 @@ func (k *nodeIDKeeper) send(p []byte, ageLimit time.Duration, written age.Stamp)
 
 // tick sends what is due.
 func (k *nodeIDKeeper) tick() {
-	k.sending.Lock()
-	defer k.sending.Unlock()
+	k.sending <- struct{}{}
+	defer func() { <-k.sending }()
 
 	l := k.use.Link() // if this session ends meanwhile, our frame must not enter the next one
 	var frame []byte
