@@ -34,6 +34,8 @@ help: ## list these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
 
 # The profile is not named default.pgo, because go test ./... would then compile every package a second time.
+# The program speaks only HTTP/1.1, and the tag omits 0.5 MB of code for HTTP/2. deploy/release repeats it.
+build: GOFLAGS := -tags=nethttpomithttp2 $(GOFLAGS)
 build: ## build bin/serialspan as a static, stripped and reproducible binary; PGO=off compiles faster
 	@$(GO) build -pgo=$(PGO) -ldflags '-s -w -X main.release=$(VERSION) -X main.built=$(BUILT)' -o $(PROGRAM) ./cmd/serialspan
 

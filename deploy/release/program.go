@@ -26,8 +26,11 @@ func (p program) all() []string {
 	return []string{p.path, p.kube}
 }
 
-// profileFlag enables profile-guided optimization, as make build does.
-const profileFlag = "-pgo=cmd/serialspan/release.pgo"
+// These flags are those of make build.
+const (
+	profileFlag = "-pgo=cmd/serialspan/release.pgo" // enables profile-guided optimization
+	tagsFlag    = "-tags=nethttpomithttp2"          // omits HTTP/2, which only serialspan-kube uses
+)
 
 // build makes the program, static and stripped.
 func (r *release) build(t target) (program, error) {
@@ -35,7 +38,7 @@ func (r *release) build(t target) (program, error) {
 	environment := []string{"GOOS=" + cmp.Or(t.system, "linux"), "GOARCH=" + t.arch, "GOARM=" + t.arm}
 	const strip = "-s -w" // keep the build ID: macOS requires the LC_UUID that is derived from it
 	flags := strip + " -X main.release=" + r.version + " -X main.built=" + r.date.Format(time.RFC3339)
-	err := r.command(environment, "build", profileFlag, "-ldflags", flags, "-o", p.path, "./cmd/serialspan")
+	err := r.command(environment, "build", profileFlag, tagsFlag, "-ldflags", flags, "-o", p.path, "./cmd/serialspan")
 	if err != nil || t.arm != "" || t.system != "" {
 		return p, err
 	}
@@ -50,11 +53,11 @@ func (r *release) texts() error {
 		return err
 	}
 	date := []string{fmt.Sprint("SOURCE_DATE_EPOCH=", r.date.Unix())}
-	if err := r.command(date, "test", profileFlag, "-vet=off", "-count=1", "-run=^TestManuals$", "./cmd/serialspan", "-args", "-manuals", pages); err != nil {
+	if err := r.command(date, "test", profileFlag, tagsFlag, "-vet=off", "-count=1", "-run=^TestManuals$", "./cmd/serialspan", "-args", "-manuals", pages); err != nil {
 		return err
 	}
 	here := filepath.Join(r.work, "here")
-	if err := r.command(nil, "build", profileFlag, "-o", here, "./cmd/serialspan"); err != nil {
+	if err := r.command(nil, "build", profileFlag, tagsFlag, "-o", here, "./cmd/serialspan"); err != nil {
 		return err
 	}
 	for _, shell := range []string{"bash", "zsh", "fish"} {

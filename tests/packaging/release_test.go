@@ -145,6 +145,7 @@ func checkBuildSettings(t *testing.T, program []byte) {
 	for _, want := range []debug.BuildSetting{
 		{Key: "CGO_ENABLED", Value: "0"},
 		{Key: "-pgo", Value: "release.pgo"},
+		{Key: "-tags", Value: "nethttpomithttp2"},
 		{Key: "-trimpath", Value: "true"},
 		{Key: "-gcflags", Value: "all=-dwarf=false"},
 	} {

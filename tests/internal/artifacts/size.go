@@ -5,9 +5,8 @@ import (
 	"testing"
 )
 
-// maxProgramSize is the size limit for the stripped binary, in bytes. It catches a sudden growth. The budget is
-// 30 MB, and tests/bench/README.md says whether that is met.
-const maxProgramSize = 31e6
+// maxProgramSize is the size limit for the stripped binary, in bytes.
+const maxProgramSize = 30e6
 
 // CheckProgramSize fails the test if the binary at path exceeds the size limit.
 func CheckProgramSize(t *testing.T, path string) {
