@@ -304,7 +304,7 @@ func (a *Attacher) newAttachment(id string, s client.AttachmentSpec, by Requeste
 	case s.Kind() == client.KindUnix:
 		t.side = streamport.New(t.Attachment, a.system.unixSocket(s, by), &a.browsers)
 	case s.Kind() == client.KindModbus:
-		t.side = modbusport.New(t.Attachment, &a.browsers)
+		t.side = modbusport.New(t.Attachment, listener.TCP(s), &a.browsers)
 	default:
 		t.side = streamport.New(t.Attachment, listener.TCP(s), &a.browsers)
 	}

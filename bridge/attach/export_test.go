@@ -5,9 +5,11 @@ import (
 	"net"
 	"os"
 
+	"github.com/serialspan/serialspan/bridge/attach/internal/modbusport"
 	"github.com/serialspan/serialspan/bridge/attach/internal/ptyport"
 	"github.com/serialspan/serialspan/bridge/attach/internal/record"
 	"github.com/serialspan/serialspan/bridge/attach/internal/streamport"
+	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/line"
 )
 
@@ -18,10 +20,15 @@ func (a *Attacher) WantedLine(id string) line.Settings {
 	return a.attachments[id].side.(*ptyport.Port).Terminal.Wanted()
 }
 
-// ListenOn makes a TCP or RFC 2217 attachment accept its clients from l. Call it before Run.
+// ListenOn makes a TCP, RFC 2217 or Modbus attachment accept its clients from l. Call it before Run.
 func (a *Attacher) ListenOn(id string, l net.Listener) {
 	t := a.attachments[id]
-	t.side = streamport.New(t.Attachment, func(context.Context) (net.Listener, error) { return l, nil }, &a.browsers)
+	open := func(context.Context) (net.Listener, error) { return l, nil }
+	if t.Spec.Kind() == client.KindModbus {
+		t.side = modbusport.New(t.Attachment, open, &a.browsers)
+	} else {
+		t.side = streamport.New(t.Attachment, open, &a.browsers)
+	}
 }
 
 // IsRunning reports whether Run is in progress.

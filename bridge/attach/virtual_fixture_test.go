@@ -36,27 +36,31 @@ func onVirtualFixtureWith(t *testing.T, rule profile.Rule, spec client.Attachmen
 		f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Pinned)
 		defer f.Close()
 
-		uses := f.Uses(1, 0)
-		config := attach.Config{Resolve: uses.Resolve, Watch: uses.Watch, Dial: uses.Dial, Logger: f.Logger("consumer")}
-		b := &virtualFixture{
-			fixture: &fixture{t: t, stick: virtualStick{f}, publisher: f.Publisher, attacher: attach.New(config), client: bridgetest.ClientOf(config)},
-			bridge:  f, listener: newVirtualListener(),
-		}
-
-		s, err := b.attacher.Attach(spec, attach.Requester{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		b.attacher.ListenOn(s.ID, b.listener)
-		f.Running.Go(func() {
-			if err := b.attacher.Run(f.Ctx); err != nil {
-				t.Error(err)
-			}
-		})
-		synctest.Wait()
-
-		test(t, b)
+		test(t, attachVirtually(t, f, spec))
 	})
+}
+
+// attachVirtually starts a consumer of f with one listening attachment.
+func attachVirtually(t *testing.T, f *bridgetest.Fixture, spec client.AttachmentSpec) *virtualFixture {
+	uses := f.Uses(1, 0)
+	config := attach.Config{Resolve: uses.Resolve, Watch: uses.Watch, Dial: uses.Dial, Logger: f.Logger("consumer")}
+	b := &virtualFixture{
+		fixture: &fixture{t: t, stick: virtualStick{f}, publisher: f.Publisher, attacher: attach.New(config), client: bridgetest.ClientOf(config)},
+		bridge:  f, listener: newVirtualListener(),
+	}
+
+	s, err := b.attacher.Attach(spec, attach.Requester{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	b.attacher.ListenOn(s.ID, b.listener)
+	f.Running.Go(func() {
+		if err := b.attacher.Run(f.Ctx); err != nil {
+			t.Error(err)
+		}
+	})
+	synctest.Wait()
+	return b
 }
 
 // virtualTimeout is the I/O timeout for clients and the fake device. It is shorter than the hold time.

@@ -49,9 +49,9 @@ type Port struct {
 	listener   *listener.Port
 }
 
-// New returns a Port that does nothing until Run. It counts refused browsers in browsers.
-func New(a *local.Attachment, browsers *atomic.Uint64) *Port {
-	return &Port{attachment: a, listener: listener.New(a, listener.TCP(a.Spec), cmp.Or(a.Spec.MaxClients, client.DefaultMaxClients), browsers)}
+// New returns a Port that does nothing until Run. It passes open and browsers to listener.New.
+func New(a *local.Attachment, open listener.Open, browsers *atomic.Uint64) *Port {
+	return &Port{attachment: a, listener: listener.New(a, open, cmp.Or(a.Spec.MaxClients, client.DefaultMaxClients), browsers)}
 }
 
 // Run implements local.Side.
