@@ -20,7 +20,7 @@ func (a *Attacher) WantedLine(id string) line.Settings {
 	return a.attachments[id].side.(*ptyport.Port).Terminal.Wanted()
 }
 
-// ListenOn makes a TCP, RFC 2217 or Modbus attachment accept its clients from l. Call it before Run.
+// ListenOn makes a listening attachment accept its clients from l. Call it before Run.
 func (a *Attacher) ListenOn(id string, l net.Listener) {
 	t := a.attachments[id]
 	open := func(context.Context) (net.Listener, error) { return l, nil }

@@ -2,11 +2,9 @@ package attach_test
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"io"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -311,51 +309,6 @@ func TestWildcards(t *testing.T) {
 		conn := b.dial("127.0.0.1:" + port)
 		b.sendToDevice(conn, address)
 		_ = conn.Close()
-	}
-}
-
-// A client that half-closes still gets the reply, and is disconnected once the device goes quiet.
-func TestHalfClose(t *testing.T) {
-	for _, kind := range listeners {
-		for _, busy := range []profile.Busy{profile.BusyKick, profile.BusyShare} {
-			t.Run(fmt.Sprint(kind, " ", busy), func(t *testing.T) {
-				t.Parallel()
-				b := newFixture(t, 0)
-				_, dial := b.attachAs(kind, client.AttachmentSpec{Busy: busy})
-
-				conn := dial()
-				_, _ = io.WriteString(conn, "AT\n")
-				began := time.Now()
-				closeWrite(t, conn)
-				if have, err := bridgetest.ReadExactly(b.stick, 3); err != nil || string(have) != "AT\n" {
-					t.Fatalf("the device got %q, %v, want the AT command", have, err)
-				}
-
-				b.sendFromDevice("OK\r\n", conn)
-				if _, err := io.ReadAll(conn); err != nil || time.Since(began) < time.Second {
-					t.Errorf("closed after %v with error %v, want a clean close after at least 1s", time.Since(began), err)
-				}
-				b.released()
-			})
-		}
-	}
-}
-
-// A half-closed client is disconnected after 5 s even if the device never goes quiet.
-func TestHalfCloseOfChatteringDevice(t *testing.T) {
-	t.Parallel()
-	b := newFixture(t, 0)
-	conn := b.dial(b.listen(""))
-	b.sendToDevice(conn, "AT\n")
-	closeWrite(t, conn)
-	_ = conn.SetDeadline(time.Now().Add(10 * time.Second)) // twice the 5 s limit
-	for tick := time.Tick(50 * time.Millisecond); ; <-tick {
-		_, _ = b.stick.Write([]byte("."))
-		if _, err := conn.Read(make([]byte, 100)); errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Fatal("the connection is still open after 10 s")
-		} else if err != nil {
-			return
-		}
 	}
 }
 

@@ -24,7 +24,7 @@ type virtualFixture struct {
 
 var anyTCPPort = client.AttachmentSpec{Device: "lab", TCP: "127.0.0.1:0"}
 
-// onVirtualFixture runs test in a synctest bubble. spec is a TCP or RFC 2217 attachment of "lab".
+// onVirtualFixture runs test in a synctest bubble. spec is a listening attachment of "lab".
 func onVirtualFixture(t *testing.T, spec client.AttachmentSpec, test func(*testing.T, *virtualFixture)) {
 	onVirtualFixtureWith(t, profile.Rule{}, spec, test)
 }

@@ -122,6 +122,11 @@ func (s *virtualSocket) Close() error {
 	})
 }
 
+// CloseWrite is like that of a TCP connection.
+func (s *virtualSocket) CloseWrite() error {
+	return s.control(func(uintptr) { _ = unix.Shutdown(s.fd, unix.SHUT_WR) })
+}
+
 func (s *virtualSocket) setDeadline(deadline *time.Time, t time.Time) error {
 	if d := time.Until(t); d > 0 {
 		time.AfterFunc(d, func() { _ = s.control(func(uintptr) {}) })
