@@ -7,6 +7,6 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
-// TestProgramSize checks the size of the binary that the tests use. TestPackage checks the release binary, which
-// profile-guided optimization makes slightly larger.
+// TestProgramSize checks the size of the binary that the tests use. TestPackage checks the release binary, whose
+// build flags differ.
 func TestProgramSize(t *testing.T) { artifacts.CheckProgramSize(t, lab.Program(t)) }
