@@ -61,12 +61,17 @@ func RemoveNewerFields(memory *os.File) error {
 // HasQueuedControl reports whether the session of a PTY holds anything besides bytes, such as a program's close.
 func (a *Attacher) HasQueuedControl(id string) bool { return a.CountControls(id) > 0 }
 
-// CountControls returns how many controls the session of a PTY has queued so far.
+// CountControls returns how many controls the session of a PTY has queued so far, or 0 if there is none.
 func (a *Attacher) CountControls(id string) uint64 {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
-	l := a.attachments[id].side.(*ptyport.Port).Terminal.Use().Link()
+	u := a.attachments[id].side.(*ptyport.Port).Terminal.Use()
+	if u == nil {
+		return 0
+	}
+
+	l := u.Link()
 	queued, _ := l.Offsets()
 	stats, _ := l.View()
 	return queued - stats.Sent

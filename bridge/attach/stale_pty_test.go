@@ -38,9 +38,32 @@ func (r *restartFixture) wantCommands(program io.Writer, written, want string) {
 		return s.State == use.Connected && int(s.Lost) == len(written)-len(want)
 	})
 
-	time.Sleep(session.MaxBurst) // so that the next command is not part of a dropped burst
-	mustWrite(r.t, program, []byte("next"))
-	wantRead(r.t, r.stick, []byte("next"))
+	r.wantNextCommand(program)
+}
+
+// wantNextCommand checks that a new command arrives. A pause of this process can make it older than shortLimit. The
+// agent must then count it as lost, and deliver the one after it.
+func (r *restartFixture) wantNextCommand(program io.Writer) {
+	r.t.Helper()
+	arrived := make(chan []byte, 1)
+	go func() {
+		got, _ := wait.Read(r.stick, len("next")) // an error gives the wrong bytes
+		arrived <- got
+	}()
+
+	for len(arrived) == 0 {
+		began, lost := time.Now(), r.status().Lost
+		time.Sleep(session.MaxBurst) // so that the command is not part of a dropped burst
+		mustWrite(r.t, program, []byte("next"))
+		wait.Until(r.t, "the command is delivered or dropped", func() bool { return len(arrived) > 0 || r.status().Lost > lost })
+
+		if oldest := time.Since(began) - session.MaxBurst; len(arrived) == 0 && oldest < shortLimit {
+			r.t.Fatalf("a new command was dropped after at most %v", oldest)
+		}
+	}
+	if got := <-arrived; string(got) != "next" {
+		r.t.Fatalf("the device got %q, want the new command", got)
+	}
 }
 
 // reopenInOutage begins an outage, in which a program writes "first,", reopens its PTY and writes "unlock". It
