@@ -44,6 +44,12 @@ func RecordedBaud(memory *os.File) uint32 {
 	return r.Wanted.Baud
 }
 
+// IsLongWaitRecorded reports whether the handover record says that the hold time has expired with hangup "never".
+func IsLongWaitRecorded(memory *os.File) bool {
+	r, _ := record.Read(memory)
+	return r.IsInLongWait
+}
+
 // RemoveNewerFields turns the record of a clean shutdown into what version 0.7.0 reads and writes.
 func RemoveNewerFields(memory *os.File) error {
 	r, err := record.Read(memory)

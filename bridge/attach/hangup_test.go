@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/attach"
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
 	"github.com/serialspan/serialspan/bridge/line"
@@ -423,6 +424,7 @@ func TestLongWaitOfPTYSurvivesRestart(t *testing.T) {
 			setBaud(t, app, 19200)
 			mustWrite(t, app, []byte("queued"))
 			wait.Until(t, "the hold time expires", func() bool { return r.status().Lost == 6 })
+			wait.Until(t, "the agent has recorded that", func() bool { return attach.IsLongWaitRecorded(r.files.memory()) })
 			holder, err := r.client.OpenPort(t.Context(), "lab", client.PortOptions{})
 			if err != nil {
 				t.Fatal(err)
