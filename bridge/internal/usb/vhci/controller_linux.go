@@ -175,7 +175,9 @@ func (c *Controller) Unplug(socket *Socket, entry string) {
 	if node != "" {
 		_ = poll(context.Background(), unplugTimeout, func() bool { return !c.exists(node) || c.nodeOf(entry) != node })
 	}
-	c.removeDangling()
+
+	// If the wait has timed out, the entry would otherwise lead programs to the next tty with that number.
+	c.removeEntries(func(name, to string) bool { return name == entry || !c.exists(to) })
 }
 
 // pollPause is the interval at which sysfs is polled. sysfs offers no notifications for these changes.

@@ -123,3 +123,28 @@ func TestRemoveStale(t *testing.T) {
 		t.Errorf("entries = %v, want %s and %s", all, real, entry)
 	}
 }
+
+// The entry of an unplugged stick must go however long the kernel takes, because the next tty may get the same number.
+func TestUnplugRemovesOnlyItsEntry(t *testing.T) {
+	const other, real = "usb-SerialSpan_other_FFFFFFFF-if00-port0", "usb-FTDI_FT232R_A1-if00-port0"
+	for _, kernelTakes := range []time.Duration{0, time.Second, time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			c := machine(t, map[string]string{
+				controller + "attach": "", controller + "status": header + "hs  0000 004 000 00000000 000000 0-0\n",
+				"dev/ttyUSB0": "", "dev/serial/by-id/" + entry: "-> ../../ttyUSB0",
+				"dev/ttyUSB1": "", "dev/serial/by-id/" + other: "-> ../../ttyUSB1",
+				"dev/ttyUSB2": "", "dev/serial/by-id/" + real: "-> ../../ttyUSB2",
+			})
+			socket, _, err := c.Plug()
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			defer time.AfterFunc(kernelTakes, func() { _ = os.Remove(filepath.Join(c.Root, "dev/ttyUSB0")) }).Stop()
+			c.Unplug(socket, entry)
+			if all, _ := os.ReadDir(filepath.Join(c.Root, vhci.EntryDir)); len(all) != 2 || all[0].Name() != real || all[1].Name() != other {
+				t.Errorf("if the kernel takes %v, entries = %v, want %s and %s", kernelTakes, all, real, other)
+			}
+		})
+	}
+}

@@ -121,11 +121,6 @@ func (c *Controller) makeEntry(entry, node string) error {
 	return nil
 }
 
-// removeDangling removes the entries of virtual sticks that are gone.
-func (c *Controller) removeDangling() {
-	c.removeEntries(func(_, node string) bool { return !c.exists(node) })
-}
-
 // RemoveStale removes the entries that an earlier process left behind on a host without udev. The ttys
 // of such entries are gone, or now belong to other sticks.
 func (c *Controller) RemoveStale() {
