@@ -177,7 +177,7 @@ func (c *Controller) Unplug(socket *Socket, entry string) {
 	}
 
 	// If the wait has timed out, the entry would otherwise lead programs to the next tty with that number.
-	c.removeEntries(func(name, to string) bool { return name == entry || !c.exists(to) })
+	c.removeEntries(func(name, to string) bool { return (name == entry && to == node) || !c.exists(to) })
 }
 
 // pollPause is the interval at which sysfs is polled. sysfs offers no notifications for these changes.

@@ -148,3 +148,24 @@ func TestUnplugRemovesOnlyItsEntry(t *testing.T) {
 		})
 	}
 }
+
+// Another agent that shares /dev may have a stick with the same entry. udev then points the entry at that one.
+func TestUnplugKeepsAnEntryThatHasMoved(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := machine(t, map[string]string{
+			controller + "attach": "", controller + "status": header + "hs  0000 004 000 00000000 000000 0-0\n",
+			"dev/ttyUSB0": "", "dev/ttyUSB1": "", "dev/serial/by-id/" + entry: "-> ../../ttyUSB0",
+		})
+		socket, _, err := c.Plug()
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		link := filepath.Join(c.Root, vhci.EntryDir, entry)
+		time.AfterFunc(50*time.Millisecond, func() { _, _ = os.Remove(link), os.Symlink("../../ttyUSB1", link) })
+		c.Unplug(socket, entry)
+		if to, err := os.Readlink(link); to != "../../ttyUSB1" {
+			t.Errorf("the entry points to %q (%v), want the other stick", to, err)
+		}
+	})
+}
