@@ -117,11 +117,12 @@ func (m *memFiles) file(i int) *os.File {
 // restartFixture adds a consumer that can be restarted, and that has one attachment to the device.
 type restartFixture struct {
 	*fixture
-	t     *testing.T
-	files *memFiles
-	spec  client.AttachmentSpec
-	log   *lockedBuffer
-	hold  time.Duration // hold time until the first session opens
+	maxStale time.Duration // of the device's rule
+	t        *testing.T
+	files    *memFiles
+	spec     client.AttachmentSpec
+	log      *lockedBuffer
+	hold     time.Duration // hold time until the first session opens
 
 	prepare  func(*attach.Attacher) // if set, called before Run
 	attacher *attach.Attacher
@@ -157,7 +158,8 @@ func newRestartFixture(t *testing.T) *restartFixture { return newRestartFixtureO
 func newRestartFixtureOf(t *testing.T, rule profile.Rule) *restartFixture {
 	r := &restartFixture{
 		fixture: newFixtureOf(t, 0, rule), t: t, files: &memFiles{t: t, kept: map[string][]*os.File{}}, log: &lockedBuffer{}, hold: longHold,
-		spec: client.AttachmentSpec{Device: "lab", PTY: client.File{Link: filepath.Join(t.TempDir(), "tty")}},
+		maxStale: rule.MaxStale,
+		spec:     client.AttachmentSpec{Device: "lab", PTY: client.File{Link: filepath.Join(t.TempDir(), "tty")}},
 	}
 	var over context.CancelFunc
 	r.owning, over = context.WithCancel(context.Background())

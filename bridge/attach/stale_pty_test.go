@@ -41,7 +41,7 @@ func (r *restartFixture) wantCommands(program io.Writer, written, want string) {
 	r.wantNextCommand(program)
 }
 
-// wantNextCommand checks that a new command arrives. A pause of this process can make it older than shortLimit. The
+// wantNextCommand checks that a new command arrives. A pause of this process can make it older than a short limit. The
 // agent must then count it as lost, and deliver the one after it.
 func (r *restartFixture) wantNextCommand(program io.Writer) {
 	r.t.Helper()
@@ -57,7 +57,9 @@ func (r *restartFixture) wantNextCommand(program io.Writer) {
 		mustWrite(r.t, program, []byte("next"))
 		wait.Until(r.t, "the command is delivered or dropped", func() bool { return len(arrived) > 0 || r.status().Lost > lost })
 
-		if oldest := time.Since(began) - session.MaxBurst; len(arrived) == 0 && oldest < shortLimit {
+		oldest := time.Since(began) - session.MaxBurst
+		mayBeStale := r.maxStale > 0 && oldest >= r.maxStale
+		if len(arrived) == 0 && !mayBeStale {
 			r.t.Fatalf("a new command was dropped after at most %v", oldest)
 		}
 	}
