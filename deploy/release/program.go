@@ -53,7 +53,8 @@ func (r *release) texts() error {
 		return err
 	}
 	date := []string{fmt.Sprint("SOURCE_DATE_EPOCH=", r.date.Unix())}
-	if err := r.command(date, "test", profileFlag, tagsFlag, "-vet=off", "-count=1", "-run=^TestManuals$", "./cmd/serialspan", "-args", "-manuals", pages); err != nil {
+	err := r.command(date, "test", profileFlag, tagsFlag, "-vet=off", "-count=1", "-run=^TestManuals$", "./cmd/serialspan", "-args", "-manuals", pages)
+	if err != nil {
 		return err
 	}
 	here := filepath.Join(r.work, "here")
