@@ -49,7 +49,12 @@ func TestDialIsNetConn(t *testing.T) {
 }
 
 // cable adds the one thing that nettest needs and a serial line lacks: when one end closes, the other reads io.EOF.
-type cable struct{ hasDeviceClosed atomic.Bool }
+type cable struct {
+	hasDeviceClosed atomic.Bool
+	// writing is read-locked during the program's writes. The device can get the last bytes before their Write has
+	// returned, and closing the port at that moment would fail the call.
+	writing sync.RWMutex
+}
 
 type programEnd struct {
 	net.Conn
@@ -65,6 +70,12 @@ func (e programEnd) Read(b []byte) (int, error) {
 	return n, err
 }
 
+func (e programEnd) Write(b []byte) (int, error) {
+	e.writing.RLock()
+	defer e.writing.RUnlock()
+	return e.Conn.Write(b)
+}
+
 func (e programEnd) Close() error {
 	defer e.hangUp()
 	return e.Conn.Close()
@@ -77,6 +88,9 @@ type deviceEnd struct {
 }
 
 func (e deviceEnd) Close() error {
+	e.writing.Lock()
+	defer e.writing.Unlock()
+
 	e.hasDeviceClosed.Store(true)
 	return e.program.Close()
 }
