@@ -29,7 +29,7 @@ func checkHalfClose(t *testing.T, b *virtualFixture) {
 	conn := b.connect()
 	_, _ = io.WriteString(conn, "AT\n")
 	closeWrite(t, conn)
-	b.passes(io.Discard, nil, b.stick, []byte("AT\n"))
+	wantRead(t, b.stick, []byte("AT\n"))
 
 	b.sendFromDevice("OK\r\n", conn)
 	replied := time.Now()
