@@ -83,6 +83,16 @@ func (a *Attacher) CountControls(id string) uint64 {
 	return queued - stats.Sent
 }
 
+// HasProgramClosed reports whether the agent has seen that the program of a PTY has closed before its first session.
+// The attachment must have a LastHold.
+func (a *Attacher) HasProgramClosed(id string) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+
+	u := a.attachments[id].side.(*ptyport.Port).Terminal.Use()
+	return u == nil || u.HoldTime() == a.config.Hold
+}
+
 // IsAcknowledged reports whether the owner has acknowledged everything in the session of a PTY.
 func (a *Attacher) IsAcknowledged(id string) bool {
 	a.mu.Lock()

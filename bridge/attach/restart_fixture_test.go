@@ -124,9 +124,10 @@ type restartFixture struct {
 	log      *lockedBuffer
 	hold     time.Duration // hold time until the first session opens
 
-	prepare  func(*attach.Attacher) // if set, called before Run
-	attacher *attach.Attacher
-	end      func()
+	configure func(*attach.Config)   // if set, called before New
+	prepare   func(*attach.Attacher) // if set, called before Run
+	attacher  *attach.Attacher
+	end       func()
 
 	mu      sync.Mutex
 	streams []*bridgetest.Stream
@@ -183,7 +184,7 @@ func newRestartFixtureOf(t *testing.T, rule profile.Rule) *restartFixture {
 func (r *restartFixture) start() {
 	r.t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
-	a := attach.New(attach.Config{
+	config := attach.Config{
 		Resolve: func(context.Context, string) (use.Target, error) {
 			return use.Target{Owner: bridgetest.Owner, Device: "lab"}, nil
 		},
@@ -204,7 +205,12 @@ func (r *restartFixture) start() {
 		Hold:   r.hold,
 		Files:  r.files,
 		Logger: slog.New(slog.NewTextHandler(r.log, &slog.HandlerOptions{Level: slog.LevelDebug})),
-	})
+	}
+	if r.configure != nil {
+		r.configure(&config)
+	}
+
+	a := attach.New(config)
 	if r.prepare != nil {
 		r.prepare(a)
 	}

@@ -18,14 +18,16 @@ import (
 // lockRule is the rule of a device that must not get late commands.
 var lockRule = profile.Rule{MaxStale: time.Second, Hold: 2 * time.Minute}
 
-// onEachListener runs test against each kind of listener: plain TCP, hangup "never", shared and RFC 2217.
+var eachListener = map[string]client.AttachmentSpec{
+	"tcp":     anyTCPPort,
+	"never":   tcpPortWith(client.HangupNever),
+	"shared":  {Device: "lab", TCP: anyTCPPort.TCP, Busy: profile.BusyShare},
+	"rfc2217": {Device: "lab", RFC2217: anyTCPPort.TCP},
+}
+
+// onEachListener runs test against each kind of listener.
 func onEachListener(t *testing.T, rule profile.Rule, test func(*testing.T, *virtualFixture)) {
-	for name, spec := range map[string]client.AttachmentSpec{
-		"tcp":     anyTCPPort,
-		"never":   tcpPortWith(client.HangupNever),
-		"shared":  {Device: "lab", TCP: anyTCPPort.TCP, Busy: profile.BusyShare},
-		"rfc2217": {Device: "lab", RFC2217: anyTCPPort.TCP},
-	} {
+	for name, spec := range eachListener {
 		t.Run(name, func(t *testing.T) { onVirtualFixtureWith(t, rule, spec, test) })
 	}
 }

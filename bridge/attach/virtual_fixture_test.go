@@ -40,10 +40,14 @@ func onVirtualFixtureWith(t *testing.T, rule profile.Rule, spec client.Attachmen
 	})
 }
 
-// attachVirtually starts a consumer of f with one listening attachment.
-func attachVirtually(t *testing.T, f *bridgetest.Fixture, spec client.AttachmentSpec) *virtualFixture {
+// attachVirtually starts a consumer of f with one listening attachment. The options change its configuration.
+func attachVirtually(t *testing.T, f *bridgetest.Fixture, spec client.AttachmentSpec, options ...func(*attach.Config)) *virtualFixture {
 	uses := f.Uses(1, 0)
 	config := attach.Config{Resolve: uses.Resolve, Watch: uses.Watch, Dial: uses.Dial, Logger: f.Logger("consumer")}
+	for _, change := range options {
+		change(&config)
+	}
+
 	b := &virtualFixture{
 		fixture: &fixture{t: t, stick: virtualStick{f}, publisher: f.Publisher, attacher: attach.New(config), client: bridgetest.ClientOf(config)},
 		bridge:  f, listener: newVirtualListener(),

@@ -14,6 +14,8 @@ import (
 // LowerOutputsAtClose.
 func (u *Use) YieldTo(next <-chan struct{}) (stop func()) {
 	u.reporter.HasClosed.Store(true)
+	u.ignoreLastHoldAtClose()
+
 	l := u.Link()
 	stats, _ := l.View()
 	u.decider.handle(lifecycle.ProgramClosed{

@@ -26,6 +26,9 @@ func (u *Use) setHoldLocked(millis uint64) {
 	}
 }
 
+// hasLastHold reports whether LastHold replaces Hold.
+func (c *Config) hasLastHold() bool { return c.LastHold > c.Hold }
+
 // withdrawn is implemented by errors from Config.Resolve that know whether the device's host has given up its name.
 type withdrawn interface{ IsWithdrawn() bool }
 
@@ -44,9 +47,25 @@ func (u *Use) ignoreLastHoldIfNoOutage(err error) {
 	}
 }
 
+// ignoreLastHoldAtClose restores Config.Hold for a program that has closed before its first session. Config.LastHold
+// only keeps an open port from being hung up. It must not make the command of an exited script arrive minutes later.
+func (u *Use) ignoreLastHoldAtClose() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if !u.hadSession && u.config.hasLastHold() {
+		u.hold = u.config.Hold
+	}
+}
+
+// sparesNextProgram reports whether the end of the hold time is not a hang-up, because the program has closed. The
+// next program may already have the same port open, and is entitled to the device's own hold time.
+func (u *Use) sparesNextProgram() bool {
+	return u.reporter.HasClosed.Load() && (u.HadSession() || u.config.hasLastHold())
+}
+
 // hasOutwaitedHold reports whether the use has waited too long for its first session, because Config.LastHold was
-// outdated. The hold time limits how late a command can arrive, so the use must then decline that session. It has
-// adopted the owner's hold time, which expires at the next step.
+// outdated, or because the program closed during the attempt. The hold time limits how late a command can arrive, so
+// the use must then decline that session. Its hold time expires at the next step.
 func (u *Use) hasOutwaitedHold(accept session.Accept) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -54,8 +73,12 @@ func (u *Use) hasOutwaitedHold(accept session.Accept) bool {
 		return false
 	}
 
-	allowed := max(holdOf(accept.HoldMillis), u.config.Hold)
 	waited := time.Since(u.firstTurn.began) + u.Waited
+	if u.config.hasLastHold() && u.reporter.HasClosed.Load() {
+		return waited >= u.config.Hold
+	}
+
+	allowed := max(holdOf(accept.HoldMillis), u.config.Hold)
 	if u.hold <= allowed || waited < allowed {
 		return false
 	}

@@ -62,7 +62,8 @@ type Config struct {
 	// Hold is the hold time of a use until an owner sends its own in ACCEPT.
 	Hold time.Duration
 	// LastHold is the hold time that the device had in an earlier use. It replaces Hold if it is longer, unless the
-	// device is in use, or Resolve returns an error whose method IsWithdrawn returns true.
+	// device is in use, Resolve returns an error whose method IsWithdrawn returns true, or the program closes before
+	// its first session.
 	LastHold time.Duration
 	// OnHold is called with each hold time that the owner sends. It must not block, or call the use.
 	OnHold func(time.Duration)
@@ -142,8 +143,8 @@ type Options struct {
 	// Hangup says when the program is hung up. HangupNever does not suit Assist. It overrides FailFast, unless
 	// Unopened is set: the use then also ends if its first session does not begin within the hold time.
 	Hangup Hangup
-	// Waited is how long the program has already waited for the device, with HangupNever. It counts towards
-	// the first hold time.
+	// Waited is how long the program has already waited for the device, with HangupNever or Config.LastHold. It
+	// counts towards the first hold time.
 	Waited time.Duration
 	// StartsInLongWait continues the long wait of the previous process, with HangupNever.
 	StartsInLongWait bool
@@ -222,8 +223,10 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 	if o.Hangup == HangupNever {
 		o.FailFast = o.FailFast && o.Unopened
 	} else {
-		o.Waited = 0
 		o.StartsInLongWait = false
+	}
+	if o.Hangup != HangupNever && !config.hasLastHold() {
+		o.Waited = 0
 	}
 
 	u := &Use{Options: o, config: config, log: log, programSink: to, observers: observersOf(to), right: r, done: make(chan struct{})}
@@ -285,8 +288,8 @@ func (u *Use) Start(ctx context.Context, workers *sync.WaitGroup, ended func(err
 		defer close(u.done)
 		err := u.run(ctx)
 		u.reportEnd(err, ctx.Err() == nil || isLossOfPower(err))
-		if errors.Is(err, errHoldExpired) && u.reporter.HasClosed.Load() && u.HadSession() {
-			err = ErrLocalClosed // the program has already closed, so this is not a hang-up
+		if errors.Is(err, errHoldExpired) && u.sparesNextProgram() {
+			err = ErrLocalClosed
 		}
 		cancel(err)
 		ended(err)

@@ -220,9 +220,23 @@ func (r *reader) close(ctx context.Context) {
 	r.closeTook = time.Since(began)
 	r.closing = r.use.IsSuspended()
 	if !r.closing {
+		r.dropExpired()
 		r.use = nil
 	}
 	r.master.Show(r.port.untouchedLine()) // the session may have revealed the rule's line settings
+}
+
+// dropExpired drops the queued bytes of closed programs that must not wait for the device's hold time. The current Use
+// has ended.
+func (r *reader) dropExpired() {
+	limit := r.port.attachment.ClosedWait()
+	if limit == 0 {
+		return
+	}
+
+	dropped, waited := r.backlog.dropExpired(expiry{limit: limit, isInOutage: r.use.View().Failure != nil})
+	r.closeTook = min(r.closeTook, waited)
+	r.port.attachment.CountUnsent(dropped)
 }
 
 // nextPoll is the interval at which awaitNext checks whether the next program has opened the PTY.

@@ -39,7 +39,7 @@ func (p *Port) serveRFC2217(ctx context.Context, conn *clientConn, workers *sync
 	c.access = p.grantAccess(ctx, conn, c, workers, c.close)
 	c.use = c.access.use
 	var err error
-	if c.await(workers) {
+	if c.await(workers, p.attachment.ClosedWait()) {
 		c.start()
 		workers.Go(c.write)
 		err = c.read()
@@ -84,8 +84,9 @@ type rfcClient struct {
 }
 
 // await reads ahead until use.Use.Await returns. It returns false if the client has disconnected or the Use has
-// ended.
-func (c *rfcClient) await(workers *sync.WaitGroup) bool {
+// ended. The requests of a client that has closed wait for closedWait at most, unless that is 0.
+func (c *rfcClient) await(workers *sync.WaitGroup, closedWait time.Duration) bool {
+	began := time.Now()
 	waiting, stop := context.WithCancel(context.Background())
 	ready := make(chan error, 1)
 	workers.Go(func() {
@@ -106,9 +107,16 @@ func (c *rfcClient) await(workers *sync.WaitGroup) bool {
 		nextClient = conn.next
 	}
 
+	var expired <-chan time.Time
+	if conn.HasClosed() && closedWait > 0 {
+		expired = time.After(closedWait - time.Since(began))
+	}
+
 	select {
 	case err = <-ready:
 		return err == nil
+	case <-expired:
+		return c.use.HasSession()
 	case <-nextClient:
 		return c.use.HasSession()
 	}
