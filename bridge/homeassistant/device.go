@@ -19,6 +19,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/accept"
 	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/chans"
+	"github.com/serialspan/serialspan/bridge/internal/kinds"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/mdns"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -112,8 +113,9 @@ type Status struct {
 
 func newDevice(config *Config, o Offer, announcementsChanged chan<- struct{}) *device {
 	d := &device{
-		config: config, offer: o, announcementsChanged: announcementsChanged, log: config.Logger.With("device", o.Device), isZWave: o.Stick.Kind == "zwave",
-		inUse: make(chan struct{}, 1), right: use.NewRight(session.TakePolite), clients: map[*clientConn]struct{}{},
+		config: config, offer: o, announcementsChanged: announcementsChanged, log: config.Logger.With("device", o.Device),
+		isZWave: kinds.Of(o.Stick.Kind).IsZWave,
+		inUse:   make(chan struct{}, 1), right: use.NewRight(session.TakePolite), clients: map[*clientConn]struct{}{},
 	}
 	d.clock = age.NewClock(config.Use.Slept)
 	d.changed = sync.NewCond(&d.mu)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/kinds"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry/naming"
@@ -188,9 +189,8 @@ func (r Rule) Within(limit Rule) Rule {
 	return both
 }
 
-// MayReplugUnasked reports whether Rule.WhenSilent may act on a device of this kind. A board may be
-// silent by design or because it is in its bootloader, and a printer would lose its job.
-func MayReplugUnasked(kind string) bool { return kind != "board" && kind != "printer" }
+// MayReplugUnasked reports whether Rule.WhenSilent may act on a device of this kind. It may not on a board or a printer.
+func MayReplugUnasked(kind string) bool { return !kinds.Of(kind).IsHarmedByReplug }
 
 // Policy says which devices are published, and how. It may change while devices are in use.
 type Policy struct {

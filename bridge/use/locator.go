@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/backoff"
+	"github.com/serialspan/serialspan/bridge/internal/kinds"
 	"github.com/serialspan/serialspan/bridge/internal/lifecycle"
 	"github.com/serialspan/serialspan/bridge/profile"
 )
@@ -57,8 +58,10 @@ func (f *locator) applyLookup(t Target) {
 	u.mu.Unlock()
 	u.reporter.NoteTarget(t.forReporter())
 	u.nodeIDs.found(t.Kind)
+
+	traits := kinds.Of(t.Kind)
 	u.notePower(lifecycle.Found{
-		IsZigbee: t.Kind == "zigbee", IsRFXtrx: t.Kind == "rfxtrx", IsGateway: profile.IsGateway(t.Stick.Path), Program: u.programFacts(),
+		IsZigbee: traits.IsZigbee, IsRFXtrx: traits.IsRFXtrx, IsGateway: profile.IsGateway(t.Stick.Path), Program: u.programFacts(),
 	})
 }
 

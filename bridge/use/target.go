@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/kinds"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -37,7 +38,7 @@ func (t Target) node() string { return cmp.Or(t.Node, t.Owner.Short()) }
 
 // needsSetup reports whether the device is a Zigbee radio or an RFXtrx that gets its power from its host.
 func (t Target) needsSetup() bool {
-	return (t.Kind == "zigbee" || t.Kind == "rfxtrx") && !profile.IsGateway(t.Stick.Path)
+	return kinds.Of(t.Kind).NeedsSetup() && !profile.IsGateway(t.Stick.Path)
 }
 
 func (t Target) isSameDevice(o Target) bool { return t.Owner == o.Owner && t.Device == o.Device }

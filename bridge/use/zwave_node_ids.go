@@ -10,6 +10,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
+	"github.com/serialspan/serialspan/bridge/internal/kinds"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/zwave"
 )
@@ -111,7 +112,7 @@ func (k *nodeIDKeeper) setTimerLocked(at time.Duration, isDue bool) {
 
 // found is called with the device's kind after each lookup.
 func (k *nodeIDKeeper) found(kind string) {
-	isZWave := kind == "zwave" || k.use.Assist == session.AssistBoth
+	isZWave := kinds.Of(kind).IsZWave || k.use.Assist == session.AssistBoth
 	k.update(func() { k.isOff.Store(!isZWave || k.use.ReadOnly) })
 }
 

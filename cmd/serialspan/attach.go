@@ -13,6 +13,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/attachments"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -180,7 +181,7 @@ func (a *app) printAttached(at client.Attachment, isDefaultPlace bool, resolveEr
 // needsHangupHint reports whether an attachment is a PTY with the default hangup, for a generic device of this kind.
 // Nothing is known about the programs of such a device.
 func needsHangupHint(at client.Attachment, kind string) bool {
-	isGeneric := !slices.Contains([]string{"zwave", "zigbee", "thread", "rfxtrx", "board", "printer"}, kind)
+	isGeneric := !profile.TraitsOf(kind).HasKnownPrograms
 	return isGeneric && at.Kind == client.KindPTY && at.Hangup.IsDefault() && at.Assist == ""
 }
 

@@ -112,7 +112,7 @@ func (a *app) publishCommand() *cobra.Command {
 			return err
 		}
 
-		if port.Device != "" && strings.EqualFold(request.Kind, "modbus") && port.Settings.Protocol.Value == "" {
+		if port.Device != "" && profile.TraitsOf(request.Kind).SuggestsModbus && port.Settings.Protocol.Value == "" {
 			a.note("--kind modbus is only a label and does not enable Modbus; "+
 				"to share the bus between programs, run: serialspan publish %s --protocol modbus", naming.ShellWord(port.Device))
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/chans"
+	"github.com/serialspan/serialspan/bridge/internal/kinds"
 	"github.com/serialspan/serialspan/bridge/internal/slot"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
@@ -68,15 +69,12 @@ func (m *modem) mayExist() bool {
 	return m.hasLines || m.opens.Load() == 0
 }
 
-// kindBoard is the device kind of microcontroller boards. Their tools rely on a reset at each open.
-const kindBoard = "board"
-
 // hasHUPCL reports whether the device has session.CapabilityHUPCL. With that capability, a consumer switches DTR
 // and RTS off when its program closes a PTY. It requires an output that the rule does not fix. A Modbus bus never
 // has it, because programs cannot change the outputs of a bus.
 func (m *modem) hasHUPCL() bool {
 	spec := m.spec()
-	isOn := spec.Rule.HUPCL == line.DriveOn || (spec.Rule.HUPCL == line.DriveUnchanged && spec.Kind == kindBoard)
+	isOn := spec.Rule.HUPCL == line.DriveOn || (spec.Rule.HUPCL == line.DriveUnchanged && kinds.Of(spec.Kind).ResetsAtOpen)
 	hasFreeOutput := spec.Rule.DTR == line.DriveUnchanged || spec.Rule.RTS == line.DriveUnchanged
 	programMayChangeOutput := hasFreeOutput && !spec.isModbus()
 	return isOn && programMayChangeOutput && m.mayExist()

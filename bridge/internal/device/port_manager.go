@@ -14,6 +14,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/internal/gateway"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
+	"github.com/serialspan/serialspan/bridge/internal/kinds"
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/bridge/internal/slot"
 	"github.com/serialspan/serialspan/bridge/profile"
@@ -609,7 +610,7 @@ func (m *portManager) limitOf(write []byte) time.Duration {
 	if spec.isModbus() {
 		return time.Hour
 	}
-	if (spec.Kind == "zwave" || spec.Kind == "zigbee") && onlyAcknowledges(write) {
+	if kinds.Of(spec.Kind).HasKnownFrames() && onlyAcknowledges(write) {
 		return 0
 	}
 	return spec.Rule.StaleLimitToDevice()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/capture"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
+	"github.com/serialspan/serialspan/bridge/internal/kinds"
 	"github.com/serialspan/serialspan/bridge/internal/link"
 	"github.com/serialspan/serialspan/bridge/session"
 )
@@ -53,7 +54,7 @@ func (p parts) roleFor(l *lease, open session.Open) role {
 		return newZWaveAssistant(newAssistedWriter(r), open.Assist)
 	case open.Zigbee && whyNoZigbeeAssist(spec) == "":
 		return newZigbeeAssistant(newAssistedWriter(r))
-	case spec.Kind == "zigbee" && whyNoZigbeeAssist(spec) == "":
+	case kinds.Of(spec.Kind).IsZigbee && whyNoZigbeeAssist(spec) == "":
 		return &zigbeeWriter{writer: newWriter(r)}
 	}
 	return newWriter(r)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/incident"
+	"github.com/serialspan/serialspan/bridge/internal/kinds"
 	"github.com/serialspan/serialspan/bridge/internal/zigbee/ash"
 	"github.com/serialspan/serialspan/bridge/session"
 )
@@ -23,7 +24,7 @@ func whyNoZigbeeAssist(spec *Spec) string {
 	switch radio := spec.Profile.Radio; {
 	case spec.isModbus():
 		return "the device is a Modbus bus; remove assist"
-	case spec.Kind == "zwave":
+	case kinds.Of(spec.Kind).IsZWave:
 		return "the device is a Z-Wave stick; use assist: zwave"
 	case radio == "znp":
 		return "the stick has a Texas Instruments chip, which needs no assist; remove assist"

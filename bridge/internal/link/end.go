@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/kinds"
 	"github.com/serialspan/serialspan/bridge/internal/zigbee/zigbeeframe"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/system"
@@ -249,7 +250,7 @@ func (l *Link) SetMaxStale(age time.Duration) {
 // SetKind tells the link the kind of the device. For a Zigbee coordinator, the link then drops stale
 // bytes only in whole frames.
 func (l *Link) SetKind(kind string) {
-	if kind != "zigbee" {
+	if !kinds.Of(kind).IsZigbee {
 		return
 	}
 	l.mu.Lock()

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/kinds"
 	"github.com/serialspan/serialspan/bridge/internal/uart"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -51,7 +52,7 @@ func connect(ctx context.Context, config Config, right *use.Right, workers *sync
 	uses, leave := config.Uses()
 	opened := uses.Opened
 	uses.Opened = func(query string, target use.Target) {
-		c.isRadio.Store(target.Kind == "zwave" || target.Kind == "zigbee")
+		c.isRadio.Store(kinds.Of(target.Kind).HasReopeningPrograms)
 		opened(query, target)
 	}
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/serialspan/serialspan/bridge/internal/kinds"
 	"github.com/serialspan/serialspan/bridge/profile"
 )
 
@@ -54,4 +55,4 @@ func withWiringOf(detected, p profile.Profile) profile.Profile {
 }
 
 // IsRadioKind reports whether kind is that of a radio stick.
-func IsRadioKind(kind string) bool { return kind == "zwave" || kind == "zigbee" || kind == "thread" }
+func IsRadioKind(kind string) bool { return kinds.Of(kind).IsRadio }

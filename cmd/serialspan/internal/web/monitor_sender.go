@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
@@ -143,7 +144,7 @@ func (s *sender) checkDevice() error {
 	switch {
 	case radioKind.MatchString(devices[i].Kind), slices.ContainsFunc(s.agent.Attachments(), assistsOurs):
 		return errors.New("the serial monitor cannot send to Z-Wave, Zigbee or Thread sticks")
-	case slices.Contains(devices[i].Capabilities, session.CapabilityModbus), strings.EqualFold(devices[i].Kind, "modbus"):
+	case slices.Contains(devices[i].Capabilities, session.CapabilityModbus), profile.TraitsOf(devices[i].Kind).SuggestsModbus:
 		return errors.New("the serial monitor cannot send to a Modbus bus")
 	}
 	for _, offer := range s.agent.ESPHome().Devices {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
@@ -186,7 +187,7 @@ func busyProblem(w waits.Wait, facts waitFacts, state string) problem.Problem {
 	if facts.holder != "" {
 		p.Cause = facts.holder + " on this host is using the device"
 	}
-	if !slices.Contains(radios, facts.device.Kind) {
+	if !profile.TraitsOf(facts.device.Kind).IsRadio {
 		p.Next = "attach with --read-only if one program only reads, or set busy: share in the device's rule if both write, or " + p.Next
 	}
 	if w.Consumer.Kind == waits.AttachmentConsumer {
@@ -194,10 +195,6 @@ func busyProblem(w waits.Wait, facts waitFacts, state string) problem.Problem {
 	}
 	return p
 }
-
-// radios lists the kinds of devices whose protocols allow only one controlling program, so that programs
-// cannot share them.
-var radios = []string{"zwave", "zigbee", "thread"}
 
 // closeProblem explains why the owner has ended or refused a session.
 func closeProblem(node string, why use.Reason) problem.Problem {

@@ -338,7 +338,7 @@ func fileNotes(config configs.Config, known []profile.Profile) (all []problem.Pr
 	}
 
 	for i, rule := range config.Devices.Rules {
-		if g, _ := profile.ParseGateway(rule.Connect); strings.EqualFold(rule.Kind, "modbus") && rule.Protocol == "" && !g.Modbus {
+		if g, _ := profile.ParseGateway(rule.Connect); profile.TraitsOf(rule.Kind).SuggestsModbus && rule.Protocol == "" && !g.Modbus {
 			all = append(all, problem.Problem{
 				Code:   problem.NoteKindModbus,
 				Object: config.Place(fmt.Sprintf("devices.rules[%d].kind", i)),

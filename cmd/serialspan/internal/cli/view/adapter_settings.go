@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -51,7 +52,7 @@ func noteAdapterSettings(p *output.Page, heading string) {
 func lacksAdapterSetting(port client.SerialPort) bool {
 	kind := port.Settings.Kind
 	isIdentified := kind.By == client.ByProfile && kind.Value != "serial"
-	hasOwnProfile := slices.Contains([]string{"zwave", "zigbee", "thread", "board", "printer"}, kind.Value)
+	hasOwnProfile := profile.TraitsOf(kind.Value).HasOutageProfile
 	if kind.Value == "" || isIdentified || hasOwnProfile {
 		return false
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
@@ -63,8 +64,7 @@ func (s *Set) lastKnown(query string) registry.Device {
 // it. Programs for Z-Wave and Zigbee do not, because they are known to reopen their ports.
 func mayNeedHangupAdvice(spec client.AttachmentSpec, device registry.Device) bool {
 	spec.Hangup = client.HangupNever
-	isRadio := device.Kind == "zwave" || device.Kind == "zigbee"
-	return spec.Err() == nil && !isRadio
+	return spec.Err() == nil && !profile.TraitsOf(device.Kind).HasReopeningPrograms
 }
 
 // hangupAdvice says when and how to change the attachment's hangup setting. The advice is conditional,

@@ -279,7 +279,7 @@ func (o *Set) stickOf(entry string, basePort uint16, listed []string) (offeredSt
 		if slices.Contains(before.Capabilities, session.CapabilityModem) && !slices.Contains(d.Capabilities, session.CapabilityModem) {
 			fresh.Stick.Capabilities = before.Capabilities // the owner may detect the modem lines only at the next open
 		}
-	case d.Kind == kindZWave, d.Kind == "zigbee": // a replacement stick; if its kind is not recognised, the old kind stays
+	case profile.TraitsOf(d.Kind).HasKnownFrames(): // a replacement stick; if its kind is not recognised, the old kind stays
 		fresh.Stick.Kind = d.Kind
 	}
 	if !isOffered || now.Stick.Kind != fresh.Stick.Kind {
@@ -361,9 +361,9 @@ func (o *Set) coordinator(entry string, stick registry.Device) (at netip.AddrPor
 // assistFor returns the assist for a device of this kind. setting is the value of esphome.assist.
 func assistFor(kind, setting string) session.Assist {
 	switch isAsked := setting == kind || setting == "all"; {
-	case isAsked && kind == "zigbee":
+	case isAsked && profile.TraitsOf(kind).IsZigbee:
 		return session.AssistZigbee
-	case isAsked && kind == "zwave":
+	case isAsked && profile.TraitsOf(kind).IsZWave:
 		return session.AssistBoth
 	}
 	return session.AssistStick

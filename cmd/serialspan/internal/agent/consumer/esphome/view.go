@@ -12,6 +12,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/esphome"
 	"github.com/serialspan/serialspan/bridge/homeassistant"
+	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/resolver"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -92,7 +93,7 @@ func esphomeDevice(s homeassistant.Status, key string) client.ESPHomeDevice {
 	if len(d.Addresses) > 0 {
 		query := url.Values{}
 		at := url.URL{Scheme: "esphome", Host: d.Addresses[0]}
-		if o.Stick.Kind != kindZWave {
+		if !profile.TraitsOf(o.Stick.Kind).IsZWave {
 			at.Path = "/"
 			query.Set("port_name", homeassistant.PortName)
 		}
@@ -117,9 +118,6 @@ func esphomeDevice(s homeassistant.Status, key string) client.ESPHomeDevice {
 	}
 	return d
 }
-
-// kindZWave is the kind of Z-Wave sticks.
-const kindZWave = "zwave"
 
 // reachableAddresses returns the addresses at which other hosts may reach a listener. The address with
 // the route to the internet comes first, since Docker and similar tools add addresses that other hosts
