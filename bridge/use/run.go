@@ -121,7 +121,7 @@ func (u *Use) serveStream(dialCtx, ctx context.Context, isPolite bool) (lasted t
 	if err != nil {
 		u.outages.attemptFailed(err)
 		u.firstTurn.attemptFailed(err, time.Since(dialed))
-		u.ignoreLastHoldIfNoOutage(err)
+		u.lastHold.ignoreIfNoOutage(err)
 		if ctx.Err() == nil {
 			u.reporter.NoteFailure(ReasonOf(err), time.Since(dialed))
 		}

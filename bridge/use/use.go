@@ -172,6 +172,7 @@ type Use struct {
 	decider     *decider
 	outages     outageRecorder
 	firstTurn   firstTurn
+	lastHold    lastHold
 	opening     atomic.Pointer[period] // the wait for the first session; nil until it has ended
 	ownsClock   bool                   // New has created Options.Clock
 	locator     locator
@@ -241,6 +242,7 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 		u.ownsClock = true
 	}
 	u.outages.use = u
+	u.lastHold.use = u
 	u.firstTurn = firstTurn{use: u, began: time.Now()}
 
 	u.changed = sync.NewCond(&u.mu)
@@ -288,7 +290,7 @@ func (u *Use) Start(ctx context.Context, workers *sync.WaitGroup, ended func(err
 		defer close(u.done)
 		err := u.run(ctx)
 		u.reportEnd(err, ctx.Err() == nil || isLossOfPower(err))
-		if errors.Is(err, errHoldExpired) && u.sparesNextProgram() {
+		if errors.Is(err, errHoldExpired) && u.lastHold.sparesNextProgram() {
 			err = ErrLocalClosed
 		}
 		cancel(err)
