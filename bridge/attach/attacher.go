@@ -76,6 +76,7 @@ func New(config Config) *Attacher {
 			Report: incident.WithoutProblems(c.Report), Hold: c.Hold, Window: c.Window,
 		},
 		Agent: c.Agent, Query: c.Query, Observe: c.Observe, RuleLine: a.memory.line, NoteRule: a.memory.noteRule,
+		ZWave: a.memory,
 	}
 	return a
 }

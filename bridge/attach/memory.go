@@ -19,6 +19,8 @@ type Memory struct {
 	// Links holds the links of PTY attachments, keyed by path. A killed process cannot remove its links,
 	// so the next process does.
 	Links map[string]MadeLink `json:"links,omitempty"`
+	// ZWave holds the device names of the attachments that last found a Z-Wave stick. Their programs wait for it.
+	ZWave map[string]bool `json:"zwave,omitempty"`
 }
 
 // MadeLink describes a link to a PTY that an Attacher has created.
@@ -74,6 +76,28 @@ func (m *remembered) noteRule(device string, target use.Target) {
 		m.Lines = with(m.Lines, device, s)
 		m.store(m.Memory)
 	}
+}
+
+// WasZWave implements local.ZWaveMemory.
+func (m *remembered) WasZWave(device string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.ZWave[device]
+}
+
+// SetZWave implements local.ZWaveMemory.
+func (m *remembered) SetZWave(device string, is bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.ZWave[device] == is {
+		return
+	}
+
+	m.ZWave = with(m.ZWave, device, true)
+	if !is {
+		delete(m.ZWave, device)
+	}
+	m.store(m.Memory)
 }
 
 func (m *remembered) links() map[string]MadeLink {

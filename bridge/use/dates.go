@@ -56,7 +56,7 @@ func (u *Use) waitedForOpen(d time.Duration) time.Duration {
 }
 
 // isSocket reports whether the program is a client of a listener.
-func (u *Use) isSocket() bool { return u.Kind == "tcp" || u.Kind == "rfc2217" || u.Kind == "unix" }
+func (o *Options) isSocket() bool { return o.Kind == "tcp" || o.Kind == "rfc2217" || o.Kind == "unix" }
 
 // limitAge chooses how max_stale is enforced on the next stream. This is the only switch between dates and the
 // outage age, for older owners and the assists. handshake is the time since the OPEN was sent.

@@ -51,12 +51,34 @@ func newDecider(o Options, from lifecycle.State) *decider {
 		FailFast:     o.FailFast,
 		IsJob:        o.OnBusy != nil,
 		ReadOnly:     o.ReadOnly,
+		ZWaveWait:    zwaveWaitOf(o),
 		Waited:       o.Waited,
 		LongestPause: link.MaxRedialPause,
 	}
 	config.EndsWhenTaken = o.EndsWhenTaken
 	from.IsInLongWait = o.StartsInLongWait
 	return &decider{began: time.Now(), machine: lifecycle.New(config, from)}
+}
+
+// zwaveWaitOf returns how long a use waits for an absent Z-Wave stick. Only the programs on PTYs and sockets wait longer
+// than usual, because they would see a port that opens and then closes. An assist cannot discard writes in a long wait.
+func zwaveWaitOf(o Options) lifecycle.ZWaveWait {
+	isAttached := o.Program != "" && (o.Kind == "pty" || o.isSocket()) // a Go program may choose any Kind
+	switch {
+	case !isAttached:
+		return lifecycle.ZWaveWaitsAsUsual
+	case o.Assist != session.AssistNone:
+		return lifecycle.ZWaveWaitsForHold
+	}
+	return lifecycle.ZWaveWaitsAlways
+}
+
+// remembersZWave is implemented by errors from Config.Resolve that know what the missing device was.
+type remembersZWave interface{ WasZWave() bool }
+
+func wasZWave(err error) bool {
+	var cause remembersZWave
+	return errors.As(err, &cause) && cause.WasZWave()
 }
 
 func (d *decider) handle(e lifecycle.Event) lifecycle.Decision {

@@ -24,7 +24,7 @@ const (
 	HangupNever = lifecycle.HangupNever
 )
 
-// longWait is the state of a use with HangupNever whose hold time has expired. Use.mu guards it.
+// longWait is the state of a use whose hold time has expired without a hang-up. Use.mu guards it.
 //
 // Nothing is queued in the link during a long wait, because the next session could deliver it arbitrarily late. The
 // program's bytes are discarded, and its UART settings are only remembered for that session.

@@ -1,8 +1,6 @@
 package use
 
-import (
-	"time"
-)
+import "time"
 
 // maxHold limits the hold time in a control. The configuration and ACCEPT have the same limit.
 const maxHold = 24 * time.Hour

@@ -15,8 +15,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// Await blocks until the use has a session, Config.Opened has been called, and Status shows the session. With
-// HangupNever it also returns when the hold time expires. It returns link.ErrClosed if the use has ended.
+// Await blocks until the use has a session, Config.Opened has been called, and Status shows the session. It also
+// returns when the hold time expires without a hang-up. It returns link.ErrClosed if the use has ended.
 func (u *Use) Await() error {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -61,7 +61,8 @@ func (f *locator) applyLookup(t Target) {
 
 	traits := kinds.Of(t.Kind)
 	u.notePower(lifecycle.Found{
-		IsZigbee: traits.IsZigbee, IsRFXtrx: traits.IsRFXtrx, IsGateway: profile.IsGateway(t.Stick.Path), Program: u.programFacts(),
+		IsZWave: traits.IsZWave, IsZigbee: traits.IsZigbee, IsRFXtrx: traits.IsRFXtrx,
+		IsGateway: profile.IsGateway(t.Stick.Path), Program: u.programFacts(),
 	})
 }
 

@@ -85,6 +85,7 @@ func (l *loop) step(ctx context.Context) error {
 
 	ended := lifecycle.Ended{Streamed: streamed, TimedOut: attemptCtx.Err() != nil, HasSession: u.HasSession(), IsListening: u.listening.Load()}
 	ended.Cause, ended.Code = causeOf(err)
+	ended.WasZWave = wasZWave(err)
 	next := u.decider.handle(ended)
 	if next.KeepsFailure {
 		return nil

@@ -174,7 +174,7 @@ func (u *Use) Resume(from *Saved) error {
 	settings.Opening, _ = line.Parse(from.Opening) // zero if it is empty
 	settings.Wanted, _ = line.Parse(from.Line)
 	u.uart.Restore(settings, *cmp.Or(from.UART, &uart.Saved{}))
-	if u.StartsInLongWait {
+	if u.wasInLongWait {
 		u.uart.NewSession() // the saved link has none of the settings
 	}
 

@@ -46,7 +46,8 @@ var (
 
 // Config is shared by all uses on a host. All fields except Look, LastHold, OnHold, Report and Slept are required.
 type Config struct {
-	// Resolve finds a device by name or name@node. It may probe other hosts to check that they are alive.
+	// Resolve finds a device by name or name@node. It may probe other hosts to check that they are alive. If it returns
+	// an error whose method WasZWave returns true, the use waits as for an absent Z-Wave stick; see Options.Hangup.
 	Resolve func(ctx context.Context, query string) (Target, error)
 	// Look is like Resolve, for a resumed use that already has a stream. It is called on another goroutine, and no
 	// program waits if it fails. If Look is nil, such a use does not know its device's kind until the next stream.
@@ -142,11 +143,15 @@ type Options struct {
 	Driven, On line.ModemLines
 	// Hangup says when the program is hung up. HangupNever does not suit Assist. It overrides FailFast, unless
 	// Unopened is set: the use then also ends if its first session does not begin within the hold time.
+	//
+	// With any value, the program on an attachment's PTY or socket waits for its first session with an absent Z-Wave
+	// stick as with HangupNever. With Assist, it waits for the hold time, even with FailFast.
 	Hangup Hangup
 	// Waited is how long the program has already waited for the device, with HangupNever or Config.LastHold. It
 	// counts towards the first hold time.
 	Waited time.Duration
-	// StartsInLongWait continues the long wait of the previous process, with HangupNever.
+	// StartsInLongWait continues the long wait of the previous process, with HangupNever. With other values, a new hold
+	// time begins.
 	StartsInLongWait bool
 	// Previous is a use that has ended while the program stayed connected; it may be nil. A Zigbee stick may
 	// have lost power since, so this use can end with ErrStickRestarted when the stick returns.
@@ -177,6 +182,8 @@ type Use struct {
 	ownsClock   bool                   // New has created Options.Clock
 	locator     locator
 	slept       func() time.Duration // Config.Slept or its default
+
+	wasInLongWait bool // the previous process was in a long wait, whether or not this use continues it
 
 	isStopping atomic.Bool   // the process is exiting, and only the next one can hang the program up
 	listening  atomic.Bool   // see SetListening
@@ -221,6 +228,7 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 	if o.ReadOnly {
 		o.Line = ""
 	}
+	wasInLongWait := o.StartsInLongWait
 	if o.Hangup == HangupNever {
 		o.FailFast = o.FailFast && o.Unopened
 	} else {
@@ -267,6 +275,7 @@ func New(config *Config, log *slog.Logger, to link.Sink, r *Right, o Options) *U
 	u.lastStream = lastStream{began: time.Now(), slept: u.slept(), lastFrameAt: time.Now()}
 	u.decider = newDecider(o, firstState(o))
 	u.longWait.isActive = o.StartsInLongWait
+	u.wasInLongWait = wasInLongWait
 	if o.Gather > 0 {
 		u.gather = gather.New(to, o.Gather)
 	}

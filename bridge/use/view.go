@@ -90,7 +90,7 @@ type View struct {
 	RoundTrip      time.Duration
 	Users          string
 	Line           line.Settings
-	// IsInLongWait says that the hold time has expired with HangupNever, and that no session has begun since.
+	// IsInLongWait says that the hold time has expired without a hang-up, and that no session has begun since.
 	IsInLongWait bool
 }
 

@@ -33,6 +33,8 @@ type Ended struct {
 	HasSession bool
 	// IsListening says that the program has closed its sending side, and only waits for a response.
 	IsListening bool
+	// WasZWave says that the lookup has failed, and that the device was a Z-Wave stick when an earlier one succeeded.
+	WasZWave bool
 }
 
 // Cause is why an attempt or a stream has ended.
@@ -56,6 +58,7 @@ const (
 
 // Found reports the registry's information about the device.
 type Found struct {
+	IsZWave  bool
 	IsZigbee bool
 	IsRFXtrx bool
 	// IsGateway says that the owner reaches the device over a network. Such a device has its own power.

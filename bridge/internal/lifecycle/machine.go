@@ -35,6 +35,8 @@ type Config struct {
 	EndsWhenTaken bool
 	// ReadOnly says that the program cannot configure its device, so it is not hung up after a loss of power.
 	ReadOnly bool
+	// ZWaveWait says how long a program that has not had a session waits for an absent Z-Wave stick.
+	ZWaveWait ZWaveWait
 	// Waited is how much of the first hold time had already passed when the use began. The default is 0.
 	Waited time.Duration
 	// LongestPause is the longest pause in the use's backoff. A stream that lasts longer counts as a success.
@@ -51,7 +53,7 @@ type State struct {
 	MayHaveLostPower bool
 	// HadDeviceBefore says that the program had the device in an earlier use, and has had no session since.
 	HadDeviceBefore bool
-	// IsInLongWait says that the hold time has expired with HangupNever, and that no session has begun since.
+	// IsInLongWait says that the hold time has expired without a hang-up, and that no session has begun since.
 	IsInLongWait bool
 	// IsClosed says that the program has closed its port. New ignores it.
 	IsClosed bool
@@ -62,6 +64,7 @@ type Machine struct {
 	config       Config
 	hadSession   bool
 	isInLongWait bool
+	isZWave      bool // the device was a Z-Wave stick when it was last found
 	power        power
 	queue        queue
 	closing      closing
@@ -113,6 +116,7 @@ func (m *Machine) Handle(now time.Duration, event Event) Decision {
 	case Accepted:
 		return m.accepted(e)
 	case Found:
+		m.isZWave = e.IsZWave
 		return m.power.found(e)
 	case DeviceAway:
 		m.power.isAway = true
@@ -141,11 +145,19 @@ func (m *Machine) ready(now time.Duration, e Ready) Decision {
 		return m.connect(e.Hold)
 	case held < e.Hold:
 		return m.connect(e.Hold - held)
-	case m.config.Hangup == HangupNever && (m.hadSession || !m.config.FailFast):
+	case m.waitsWithoutLimit():
 		m.isInLongWait = true
 		return Decision{Action: StartOver}
 	}
 	return Decision{Action: HangUp, Reason: HoldExpired, EndsSession: true}
+}
+
+// waitsWithoutLimit reports whether the end of the hold time begins a long wait.
+func (m *Machine) waitsWithoutLimit() bool {
+	if m.config.Hangup == HangupNever && (m.hadSession || !m.config.FailFast) {
+		return true
+	}
+	return m.awaitsZWave() && m.config.ZWaveWait == ZWaveWaitsAlways
 }
 
 // connect begins an attempt. It is polite for a job, and during a long wait, because another program may have
@@ -186,6 +198,7 @@ func (m *Machine) ended(now time.Duration, e Ended) Decision {
 	}
 	previous := m.failure
 	m.failure = e
+	m.isZWave = m.isZWave || e.WasZWave
 	if e.Cause == Closed {
 		m.closing.ownerResponded(now)
 	}
@@ -251,7 +264,7 @@ func (m *Machine) isFinal(e Ended) (Reason, bool) {
 	hasOtherUser := endsWhenTaken && m.hadSession && e.isClosedWith(session.CodeBusy, session.CodeKicked)
 
 	// A job that has had to wait retries, because a board disappears briefly when its current user resets it.
-	isRefusal := e.Cause == Closed || e.Cause == NotFound
+	isRefusal := (e.Cause == Closed || e.Cause == NotFound) && !m.awaitsZWave()
 	isBeginning := !m.hadSession && !m.queue.hasWaited
 	failsFast := m.config.FailFast && isRefusal && isBeginning
 

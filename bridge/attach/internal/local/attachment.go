@@ -222,6 +222,7 @@ func (a *Attachment) StartUse(ctx context.Context, workers *sync.WaitGroup, spec
 		}
 	}
 	config = a.Devices.Observe(a.Where(), a.Spec.Device, config)
+	config = rememberZWave(a.Devices.ZWave, config)
 
 	u := use.New(&config, a.Log, spec.Sink, a.Right, o)
 	if spec.Prepare != nil {

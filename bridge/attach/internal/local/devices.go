@@ -25,6 +25,7 @@ type Devices struct {
 	// zero if they are unknown.
 	RuleLine func(device string) line.Settings
 	NoteRule func(device string, target use.Target)
+	ZWave    ZWaveMemory
 }
 
 // useConfig returns the configuration for one Use of a device. Call leave after the Use.

@@ -46,7 +46,7 @@ type Record struct {
 	Kicked       bool          // another consumer has taken the device
 	Session      session.ID    // the ID of the current session, or of the prepared next one; zero if there is none
 	Left         *Final
-	// IsInLongWait is true if the hold time has expired with "hangup: never", and no session has begun since.
+	// IsInLongWait is true if the hold time has expired without a hang-up, and no session has begun since.
 	IsInLongWait bool `cbor:"IsInLongWait,omitempty"`
 }
 

@@ -31,7 +31,7 @@ const (
 const rfcBreak = 250 * time.Millisecond
 
 // serveRFC2217 serves one client. It sends nothing until a session has begun, or until the hold time has
-// expired with "hangup: never". So a refused client sees a connection that closes immediately, as if the
+// expired without a hang-up. So a refused client sees a connection that closes immediately, as if the
 // host had no such port.
 func (p *Port) serveRFC2217(ctx context.Context, conn *clientConn, workers *sync.WaitGroup) {
 	c := &rfcClient{conn: conn}

@@ -12,7 +12,8 @@ import (
 )
 
 // memoryPath returns the path of the file that stores the line settings from the devices' rules. A new PTY
-// reports these settings until the agent knows its device, for example after the host has restarted.
+// reports these settings until the agent knows its device, for example after the host has restarted. The file
+// also says which devices are Z-Wave sticks.
 func (p *Plugin) memoryPath() string { return filepath.Join(p.folder(), "terminals.json") }
 
 func (p *Plugin) readMemory() (m attach.Memory) {
