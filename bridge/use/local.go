@@ -93,6 +93,8 @@ func (u *Use) sendBytes(p []byte, written age.Stamp) (unsent int, err error) {
 	if u.ReadOnly {
 		return 0, nil
 	}
+
+	u.nodeIDs.noteWrite(p)
 	if u.assist == nil {
 		u.plain.inspect(p)
 		return u.send(p, 0, written)
@@ -244,12 +246,14 @@ func (s consumerSink) TryWrite(p []byte) (int, error) {
 }
 
 func (s consumerSink) tryDeliver(p []byte) (int, error) {
+	s.use.nodeIDs.program.noteReceived(p)
 	return s.use.plain.deliver(p, s.Sink.TryWrite)
 }
 
 func (s consumerSink) Write(p []byte) (int, error) { return s.use.nodeIDs.write(p, s.deliver) }
 
 func (s consumerSink) deliver(p []byte) (int, error) {
+	s.use.nodeIDs.program.noteReceived(p)
 	if s.use.assist == nil {
 		return s.use.plain.deliver(p, s.Sink.Write)
 	}

@@ -30,7 +30,8 @@ type nodeIDKeeper struct {
 	use      *Use
 	memory   *NodeIDMemory
 	began    time.Time
-	isOff    atomic.Bool   // the device is not a Z-Wave stick, or the use cannot write to it
+	isOff    atomic.Bool // the device is not a Z-Wave stick, or the use cannot write to it
+	program  programStart
 	released chan struct{} // signals that held frames have left the queue; capacity 1
 
 	// sending keeps the bytes for the link in order. Lock it before mu. Neither is locked while Use.mu is held.
@@ -184,6 +185,14 @@ func (k *nodeIDKeeper) countLost(n int) {
 	u.counters.countLoss(uint64(n))
 	u.mu.Unlock()
 	u.reportStale(uint64(n), "they were waiting for the stick to return")
+}
+
+// noteWrite is called with each write of the program, before an assist gets it. A program that starts makes its own
+// choice of node IDs, and may know only 8 bits. Our frame does not wait for that write, which may never come.
+func (k *nodeIDKeeper) noteWrite(p []byte) {
+	if k.program.isAnnouncedBy(p) {
+		k.update(k.machine.Forget)
+	}
 }
 
 // send is Use.sendNow, except that it holds frames back until the stick has the setting.
@@ -349,6 +358,7 @@ func (k *nodeIDKeeper) save() *savedNodeIDs {
 func (k *nodeIDKeeper) restore(from *savedNodeIDs) {
 	from = cmp.Or(from, &savedNodeIDs{})
 	k.isAway = from.IsAway
+	k.program.isPast.Store(true)
 	k.machine = zwave.NewNodeIDs(from.Machine)
 	k.machine.HasHost = k.use.Assist == session.AssistBoth
 }

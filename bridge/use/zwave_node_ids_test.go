@@ -304,6 +304,33 @@ func TestNodeIDsNotRepeated(t *testing.T) {
 	})
 }
 
+// A program that begins with a NAK is starting, and may know only 8 bits. Other NAKs say nothing about that.
+func TestNodeIDsAfterNAK(t *testing.T) {
+	const nak = "\x15"
+	for name, c := range map[string]struct {
+		before     func(*powerFixture)
+		isRepeated bool
+	}{
+		"a new program":                {func(*powerFixture) {}, false},
+		"after a frame from the stick": {func(z *powerFixture) { z.says(zwaveHome) }, true},
+		"after a command":              {func(z *powerFixture) { z.asks(zwaveAsk) }, true},
+		"after a restart of the agent": {(*powerFixture).restartConsumer, true},
+	} {
+		forEachAssist(t, name, func(z *powerFixture) {
+			z.asks(zwaveSet16)
+			z.reopenAfter(10 * time.Second)
+			z.wantFrames(zwaveSet16) // the repeat does not wait for the program's first byte
+			c.before(z)
+			z.asks(nak)
+
+			z.replug()
+			if got := slices.Contains(z.received(), zwaveSet16); got != c.isRepeated {
+				z.t.Errorf("the setting was repeated after the replug = %v, want %v", got, c.isRepeated)
+			}
+		})
+	}
+}
+
 func TestNodeIDsOnlyForUnsharedZWaveSticks(t *testing.T) {
 	for kind, busy := range map[string]profile.Busy{"serial": "", "zwave": "share"} {
 		t.Run(kind, func(t *testing.T) {

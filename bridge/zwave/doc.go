@@ -43,7 +43,7 @@
 // Z-Wave JS switches a stick with Long Range to 16-bit node IDs, with SetNodeIDType. A stick that restarts uses 8
 // bits again, and says so in a "started" frame. If nobody has received that frame, the program misreads every
 // report. NodeIDs therefore watches for the setting, and repeats it whenever the stick may have lost power. It never
-// resets the stick. It works with and without Host and Stick.
+// resets the stick. It works with and without Host and Stick. The caller calls Forget if a different program starts.
 //
 // The program's frames wait for the stick's response, at most 1.6 s. The program receives neither that response nor
 // the stick's ACK, which it would mistake for the ACK of its waiting frame.
