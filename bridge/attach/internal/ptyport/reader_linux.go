@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
 	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/pty"
@@ -173,20 +174,24 @@ func (r *reader) begin(ctx context.Context, queued time.Duration) {
 
 	r.flush = flushHint{}
 	r.sink = &sink{PTY: r.master, received: &r.port.parity.received}
+	var started *use.Use
 	r.use = r.port.Terminal.StartUse(ctx, r.workers, local.UseSpec{
 		Sink: r.sink, Options: use.Options{Frameless: r.port.followsRule()}, Queued: queued,
+		Prepare: func(u *use.Use) { started = u },
 		Ended: func(err error) {
 			if err != use.ErrLocalClosed && !errors.Is(err, use.ErrShutdown) {
-				r.hangUp()
+				r.hangUp(errors.Is(err, session.CodeRefused) && !started.HadSession())
 			}
 		},
 	})
 }
 
-// hangUp closes the PTY. The Port then creates a new one.
-func (r *reader) hangUp() {
+// hangUp closes the PTY. The Port then creates a new one. wasDenied says that the owner has denied the program's open.
+func (r *reader) hangUp(wasDenied bool) {
 	r.isHungUp.Store(true)
-	r.noteStranded()
+	if !wasDenied { // such a program may retry every second, and each search reads the open files of all processes
+		r.noteStranded()
+	}
 	r.port.Terminal.Drop()
 	r.unsent.Add(int64(r.master.DiscardWritten()))
 	_ = r.master.Close()
