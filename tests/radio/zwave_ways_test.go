@@ -17,6 +17,7 @@ type zwaveWay struct {
 	kind   client.Kind
 	assist bool
 	hold   string // hold time in the stick's rule; empty means the default
+	hangup string // the attachment's hangup; empty means the default
 
 	device string
 	stick  *zwavetest.Stick
@@ -96,6 +97,9 @@ func openZWaveWaysBy(t *testing.T, program, modules string, ways []*zwaveWay) *l
 		attach := []string{"attach", way.device, "--" + string(way.kind), where}
 		if way.assist {
 			attach = append(attach, "--assist", "zwave")
+		}
+		if way.hangup != "" {
+			attach = append(attach, "--hangup", way.hangup)
 		}
 		way.agent.MustRun(attach...)
 	}
