@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"net"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,7 +14,9 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -108,6 +112,35 @@ func TestZWaveClientIsHungUpOnce(t *testing.T) {
 		b.endOutage()
 		b.wantDelivery("", len("unlock"))
 		b.wantFlow(second)
+	})
+}
+
+func TestWaitingZWaveClientTakesItsStick(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := bridgetest.NewFixture(t, labOwner(profile.Rule{}), bridgetest.Pinned)
+		defer f.Close()
+		f.Kind = "zwave"
+		var isCut atomic.Bool
+		isCut.Store(true)
+		b := attachVirtually(t, f, anyTCPPort, func(c *attach.Config) {
+			dial := c.Dial
+			c.Dial = func(ctx context.Context, owner identity.NodeID) (net.Conn, error) {
+				if isCut.Load() {
+					return nil, bridgetest.ErrCut
+				}
+				return dial(ctx, owner)
+			}
+		})
+
+		program := b.connectForLong()
+		defer program.Close()
+		time.Sleep(time.Minute)
+		console := f.OpenRaw(f.Consumer(2, time.Minute), "lab", session.TakeNormal)
+		defer console.Close()
+
+		isCut.Store(false)
+		time.Sleep(5 * time.Second)
+		b.wantFlow(program)
 	})
 }
 

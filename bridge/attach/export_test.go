@@ -90,7 +90,7 @@ func (a *Attacher) HasProgramClosed(id string) bool {
 	defer a.mu.Unlock()
 
 	u := a.attachments[id].side.(*ptyport.Port).Terminal.Use()
-	return u == nil || u.HoldTime() == a.config.Hold
+	return u == nil || u.HoldTime() <= a.config.Hold
 }
 
 // IsAcknowledged reports whether the owner has acknowledged everything in the session of a PTY.

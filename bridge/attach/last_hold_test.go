@@ -2,6 +2,7 @@ package attach_test
 
 import (
 	"errors"
+	"maps"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,7 +26,9 @@ func rememberLastHold(c *attach.Config) {
 
 // onListenersWithLastHold runs test against each kind of listener, whose clients may wait because it had a session.
 func onListenersWithLastHold(t *testing.T, test func(*testing.T, *virtualFixture)) {
-	for name, spec := range eachListener {
+	listeners := maps.Clone(eachListener)
+	listeners["shared rfc2217"] = client.AttachmentSpec{Device: "lab", RFC2217: anyTCPPort.TCP, Busy: profile.BusyShare}
+	for name, spec := range listeners {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := bridgetest.NewFixture(t, labOwner(profile.Rule{Hold: lastHold}), bridgetest.Pinned)
@@ -80,6 +83,27 @@ func TestExitedScriptSparesNextClient(t *testing.T) {
 			t.Error("the next client was hung up")
 		}
 	})
+}
+
+// The time before a restart of the agent counts towards the wait of an exited script.
+func TestExitedScriptExpiresWhileAgentIsDown(t *testing.T) {
+	r := newRestartFixture(t)
+	r.configure = rememberLastHold
+	r.reach(false)
+	r.restart()
+
+	script := r.open()
+	mustWrite(t, script, []byte("heat"))
+	wait.Until(t, "the script waits", func() bool { return errors.Is(r.status().Err, bridgetest.ErrCut) })
+	_ = script.Close()
+	wait.Until(t, "the agent has seen the close", func() bool { return r.attacher.HasProgramClosed(r.status().ID) })
+
+	r.end()
+	r.hold = 500 * time.Millisecond
+	time.Sleep(r.hold)
+	r.reach(true)
+	r.start()
+	r.wantCommands(r.open(), "heat", "")
 }
 
 func TestExitedScriptSparesNextProgramOnPTY(t *testing.T) {

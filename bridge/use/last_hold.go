@@ -11,7 +11,12 @@ import (
 func (c *Config) hasLastHold() bool { return c.LastHold > c.Hold }
 
 // lastHold decides when Config.LastHold does not apply to a use. It is safe for concurrent use.
-type lastHold struct{ use *Use }
+type lastHold struct {
+	use *Use
+	// waitedBefore is how long a resumed use had waited for its first session when this process took it over. It counts
+	// only once the program has closed. An open port is not hung up because of a restart.
+	waitedBefore time.Duration
+}
 
 // withdrawn is implemented by errors from Config.Resolve that know whether the device's host has given up its name.
 type withdrawn interface{ IsWithdrawn() bool }
@@ -28,7 +33,7 @@ func (h lastHold) ignoreIfNoOutage(err error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if !u.hadSession && (isInUse(err) || isWithdrawn(err)) {
-		u.hold = u.config.Hold
+		u.hold = min(u.hold, u.config.Hold)
 	}
 }
 
@@ -38,16 +43,23 @@ func (h lastHold) ignoreAtClose() {
 	u := h.use
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if !u.hadSession && u.config.hasLastHold() {
-		u.hold = u.config.Hold
+	if h.isCutShortLocked() {
+		u.hold = max(0, u.config.Hold-h.waitedBefore)
 	}
 }
 
-// sparesNextProgram reports whether the end of the hold time is not a hang-up, because the program has closed. The
-// next program may already have the same port open, and is entitled to the device's own hold time.
-func (h lastHold) sparesNextProgram() bool {
+// isCutShortLocked reports whether the program has closed before its first session, and so waits only for Config.Hold.
+// Use.mu is held.
+func (h lastHold) isCutShortLocked() bool {
 	u := h.use
-	return u.reporter.HasClosed.Load() && (u.HadSession() || u.config.hasLastHold())
+	return !u.hadSession && u.config.hasLastHold() && u.reporter.HasClosed.Load()
+}
+
+// isCutShort is like isCutShortLocked, but locks Use.mu.
+func (h lastHold) isCutShort() bool {
+	h.use.mu.Lock()
+	defer h.use.mu.Unlock()
+	return h.isCutShortLocked()
 }
 
 // isOutwaited reports whether the use has waited too long for its first session, because Config.LastHold was
@@ -62,8 +74,8 @@ func (h lastHold) isOutwaited(accept session.Accept) bool {
 	}
 
 	waited := time.Since(u.firstTurn.began) + u.Waited
-	if u.config.hasLastHold() && u.reporter.HasClosed.Load() {
-		return waited >= u.config.Hold
+	if h.isCutShortLocked() {
+		return waited+h.waitedBefore >= u.config.Hold
 	}
 
 	allowed := max(holdOf(accept.HoldMillis), u.config.Hold)

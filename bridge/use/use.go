@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"sync"
@@ -298,9 +299,12 @@ func (u *Use) Start(ctx context.Context, workers *sync.WaitGroup, ended func(err
 	workers.Go(func() {
 		defer close(u.done)
 		err := u.run(ctx)
+		if errors.Is(err, errHoldExpired) && u.lastHold.isCutShort() {
+			err = ErrLocalClosed // the next program may have the port open, and is entitled to the device's hold time
+		}
 		u.reportEnd(err, ctx.Err() == nil || isLossOfPower(err))
-		if errors.Is(err, errHoldExpired) && u.lastHold.sparesNextProgram() {
-			err = ErrLocalClosed
+		if errors.Is(err, errHoldExpired) && u.reporter.HasClosed.Load() && u.HadSession() {
+			err = ErrLocalClosed // the program has already closed, so this is not a hang-up
 		}
 		cancel(err)
 		ended(err)
@@ -421,6 +425,9 @@ func (u *Use) replaceLinkLocked(id session.ID) (moved int) {
 func (u *Use) whyLostLocked() string {
 	if u.isAbandoned {
 		return "it had closed the port in an outage, and the next program would have received the response"
+	}
+	if u.lastHold.isCutShortLocked() {
+		return fmt.Sprintf("it had closed the port, and did not get the device within %v", u.config.Hold)
 	}
 	if u.longWait.isActive && !u.hasSession {
 		return "it had no session within the hold time"

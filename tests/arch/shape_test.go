@@ -110,7 +110,7 @@ var largeTypes = map[string]int{
 	"bridge/internal/link.Link":                     119,
 	"bridge/publish/internal/inventory.Inventory":   78,
 	"bridge/session.End":                            94,
-	"bridge/use.Use":                                107,
+	"bridge/use.Use":                                104,
 	"cmd/serialspan.app":                            85,
 	"cmd/serialspan/internal/agent/cluster.Cluster": 65,
 	"mesh.Mesh":                                     64,

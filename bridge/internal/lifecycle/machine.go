@@ -160,11 +160,12 @@ func (m *Machine) waitsWithoutLimit() bool {
 	return m.awaitsZWave() && m.config.ZWaveWait == ZWaveWaitsAlways
 }
 
-// connect begins an attempt. It is polite for a job, and during a long wait, because another program may have
-// started to use the device.
+// connect begins an attempt. It is polite for a job, and during a long wait with HangupNever, because another program
+// may have started to use the device. With other values, the program would have reopened its port and taken the device.
 func (m *Machine) connect(limit time.Duration) Decision {
 	m.limit = limit
-	return Decision{Action: Connect, Limit: limit, IsPolite: m.config.IsJob || m.isInLongWait}
+	mayBeForgotten := m.isInLongWait && m.config.Hangup == HangupNever
+	return Decision{Action: Connect, Limit: limit, IsPolite: m.config.IsJob || mayBeForgotten}
 }
 
 // offered decides whether the use accepts the session that the owner has granted.
@@ -263,8 +264,11 @@ func (m *Machine) isFinal(e Ended) (Reason, bool) {
 	endsWhenTaken := m.config.IsJob || m.config.EndsWhenTaken
 	hasOtherUser := endsWhenTaken && m.hadSession && e.isClosedWith(session.CodeBusy, session.CodeKicked)
 
+	// A closed client must not wait for a Z-Wave stick, or the clients behind it would queue up.
+	isKept := m.awaitsZWave() && !m.closing.isClosed
+	isRefusal := (e.Cause == Closed || e.Cause == NotFound) && !isKept
+
 	// A job that has had to wait retries, because a board disappears briefly when its current user resets it.
-	isRefusal := (e.Cause == Closed || e.Cause == NotFound) && !m.awaitsZWave()
 	isBeginning := !m.hadSession && !m.queue.hasWaited
 	failsFast := m.config.FailFast && isRefusal && isBeginning
 

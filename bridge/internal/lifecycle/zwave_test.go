@@ -15,7 +15,7 @@ var absentZWave = []scenario{
 		{0, zwaveStick, "continue"},
 		{5, unreachable, "retry"},
 		{15, ready, "start over"},
-		{600, ready, "connect politely within 15s"},
+		{600, ready, "connect within 15s"},
 	}},
 	{rule: "a client waits for a Z-Wave stick that is missing from the registry", config: onSocket, steps: []step{
 		{0, zwaveMissing, "retry"},
@@ -24,6 +24,16 @@ var absentZWave = []scenario{
 	{rule: "a client waits for an owner that has not found its Z-Wave stick yet", config: onSocket, steps: []step{
 		{0, zwaveStick, "continue"},
 		{0, refusal(session.CodeGone), "end session, retry after a full pause"},
+	}},
+	{rule: "a client that has closed does not wait for a Z-Wave stick", config: onSocket, steps: []step{
+		{0, zwaveMissing, "retry"},
+		{1, ProgramClosed{}, "continue"},
+		{2, zwaveMissing, "hang up: refused"},
+	}},
+	{rule: "a closed program's wait for a Z-Wave stick does not hang up the next program", config: onPTY, steps: []step{
+		{0, zwaveMissing, "retry"},
+		{6, ProgramClosed{}, "continue"},
+		{15, ready, "start over"},
 	}},
 	{rule: "a program that has had its Z-Wave stick is hung up", config: onPTY, steps: []step{
 		{0, zwaveStick, "continue"},

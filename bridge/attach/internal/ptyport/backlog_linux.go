@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/serialspan/serialspan/bridge/attach/internal/record"
 	"github.com/serialspan/serialspan/bridge/internal/age"
@@ -67,62 +66,6 @@ func (b *backlog) add(in input) bool {
 		b.hasRoom.Wait()
 	}
 	return true
-}
-
-// outageSlack is how much of a program's wait may lie outside of an outage, if it still counts as started in one. The
-// start of an outage is only an estimate.
-const outageSlack = time.Second
-
-// expiry decides which of the closed programs in a backlog lose their bytes.
-type expiry struct {
-	limit      time.Duration // see local.Attachment.ClosedWait
-	isInOutage bool          // the Use before the backlog has ended without the device
-}
-
-// covers reports whether a closed program loses its bytes. isLast says that no program follows it.
-func (e expiry) covers(opened age.Stamp, isLast bool) bool {
-	// The queued programs share one Use, which waits for as long as the last of them stays open.
-	wouldWaitForLast := e.isInOutage && !isLast
-	beganInOutage := opened.Elapsed()-opened.Age() < outageSlack
-	return wouldWaitForLast || (beganInOutage && opened.Age() >= e.limit)
-}
-
-// dropExpired drops the bytes of the closed programs that e covers. It keeps the events, because line settings outlast
-// their program. It returns the number of dropped bytes, and how long the first of the other programs has waited.
-func (b *backlog) dropExpired(e expiry) (dropped int, waited time.Duration) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-
-	programs := splitAtOpens(b.inputs)
-	for i, inputs := range programs {
-		opened, isLast := inputs[0].written, i == len(programs)-1
-		isClosed := !isLast || slices.ContainsFunc(inputs, input.isClose)
-		if !isClosed || !e.covers(opened, isLast) {
-			waited = max(waited, opened.Elapsed())
-			continue
-		}
-
-		for j := range inputs {
-			dropped += len(inputs[j].data)
-			inputs[j].data = nil
-		}
-	}
-
-	b.size -= dropped
-	b.hasRoom.Signal()
-	return dropped, waited
-}
-
-// splitAtOpens returns a subslice of inputs for each program.
-func splitAtOpens(inputs []input) (programs [][]input) {
-	start := 0
-	for end := 1; end <= len(inputs); end++ {
-		if end == len(inputs) || inputs[end].isOpen() {
-			programs = append(programs, inputs[start:end])
-			start = end
-		}
-	}
-	return programs
 }
 
 func (b *backlog) isFullLocked() bool {

@@ -136,9 +136,9 @@ func (r *reader) resume(ctx context.Context) {
 	if r.linesOff && from.Use.UART == nil { // the record was written by 0.2.0
 		from.Use.UART = &uart.Saved{Driven: line.ModemOutputs}
 	}
+	r.closing = from.Closing
 	r.begin(ctx, 0)
-	if from.Closing {
-		r.closing = true
+	if r.closing {
 		r.startFinishing(ctx)
 	}
 }

@@ -9,11 +9,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
 	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/pty"
 	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
@@ -177,7 +177,12 @@ func (r *reader) begin(ctx context.Context, queued time.Duration) {
 	var started *use.Use
 	r.use = r.port.Terminal.StartUse(ctx, r.workers, local.UseSpec{
 		Sink: r.sink, Options: use.Options{Frameless: r.port.followsRule()}, Queued: queued,
-		Prepare: func(u *use.Use) { started = u },
+		Prepare: func(u *use.Use) {
+			started = u
+			if r.closing { // a resumed Use must know that before it can get a session
+				u.YieldTo(nil)()
+			}
+		},
 		Ended: func(err error) {
 			if err != use.ErrLocalClosed && !errors.Is(err, use.ErrShutdown) {
 				r.hangUp(errors.Is(err, session.CodeRefused) && !started.HadSession())
@@ -225,23 +230,10 @@ func (r *reader) close(ctx context.Context) {
 	r.closeTook = time.Since(began)
 	r.closing = r.use.IsSuspended()
 	if !r.closing {
-		r.dropExpired()
+		r.expireClosed()
 		r.use = nil
 	}
 	r.master.Show(r.port.untouchedLine()) // the session may have revealed the rule's line settings
-}
-
-// dropExpired drops the queued bytes of closed programs that must not wait for the device's hold time. The current Use
-// has ended.
-func (r *reader) dropExpired() {
-	limit := r.port.attachment.ClosedWait()
-	if limit == 0 {
-		return
-	}
-
-	dropped, waited := r.backlog.dropExpired(expiry{limit: limit, isInOutage: r.use.View().Failure != nil})
-	r.closeTook = min(r.closeTook, waited)
-	r.port.attachment.CountUnsent(dropped)
 }
 
 // nextPoll is the interval at which awaitNext checks whether the next program has opened the PTY.

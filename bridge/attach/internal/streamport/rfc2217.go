@@ -84,7 +84,7 @@ type rfcClient struct {
 }
 
 // await reads ahead until use.Use.Await returns. It returns false if the client has disconnected or the Use has
-// ended. The requests of a client that has closed wait for closedWait at most, unless that is 0.
+// ended. The requests of a group's member that has closed wait for closedWait at most, unless that is 0.
 func (c *rfcClient) await(workers *sync.WaitGroup, closedWait time.Duration) bool {
 	began := time.Now()
 	waiting, stop := context.WithCancel(context.Background())
@@ -107,8 +107,13 @@ func (c *rfcClient) await(workers *sync.WaitGroup, closedWait time.Duration) boo
 		nextClient = conn.next
 	}
 
+	// The Use decides how long a closed client waits. A group's Use cannot, because other members may be connected.
 	var expired <-chan time.Time
-	if conn.HasClosed() && closedWait > 0 {
+	switch {
+	case err != io.EOF || conn.loan != nil:
+	case c.access.member == nil:
+		defer c.use.YieldTo(nil)()
+	case closedWait > 0:
 		expired = time.After(closedWait - time.Since(began))
 	}
 
