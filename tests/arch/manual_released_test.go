@@ -15,10 +15,11 @@ var releasedAddresses = []string{
 	"docs/home-assistant.md", "docs/repairs.md#a-dead-stick", "docs/repairs.md#a-dead-sd-card-without-a-backup", "docs/web-ui.md#repairs",
 	// Manifests, service files and the packaged configuration reference.
 	"docs/containers.md", "docs/kubernetes/applications.md", "docs/kubernetes/talos.md", "docs/performance.md", "docs/zigbee.md",
-	"docs/macos.md#install", "docs/windows.md#install", "docs/hosts.md",
+	"docs/macos.md#install", "docs/windows.md#install", "docs/hosts.md", "docs/containers.md#podman",
 	// Comments of public packages.
 	"configs/profiles/TABLE.md", "docs/migrating-from-ser2net.md", "docs/reference/capture-format.md", "docs/reference/profiles.md",
 	"docs/design.md", "docs/troubleshooting.md", "docs/upgrading-older.md", "docs/reference/limits.md", "docs/reference/problem-codes.md",
+	"docs/reference/older-versions.md",
 	// The Makefile of the build before 0.1.0.
 	"tests/bench/README.md",
 }

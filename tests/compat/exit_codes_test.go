@@ -32,6 +32,10 @@ var failingCommands = []string{
 	"publish stick --max-stale nonsense", "publish stick --max-stale -1s", "publish stick --max-stale 100h",
 	"identity", "identity nonsense", "identity new a b", "ui extra", "ui --socket $NONE", "secret rotate --drop-anyway --socket $NONE",
 	"agent --set node.state_dir=$DIR/empty --set node.identity_file=$JUNK --set mesh.listen=127.0.0.1:0 --socket $DIR/other.sock",
+	"publish stick --max-stale-to-device nonsense", "publish stick --max-stale-to-device -1s", "publish stick --max-stale-to-device 100h",
+	"publish stick --clear", "publish stick --clear nonsense", "publish stick --clear hold --hold 1m", "publish absent --clear hold",
+	"run stick --hangup nonsense -- true", "run stick --hangup replug -- true", "run stick --hangup never --wait -- true",
+	"identity new $JUNK", "identity new $NONE/absent/identity", "join --secret-file $JUNK --dir $NONE",
 }
 
 // TestPromiseExitCodes compares the exit codes of failing commands with those of the latest release.

@@ -37,15 +37,10 @@ func testDates090(t *testing.T, near, far string) {
 	link := filepath.Join(server.Dir, "lock")
 	server.MustRun("attach", "lock", "--pty", link)
 	app := traffic.OpenAttached(t, server, link)
-	pass := func(from, to lab.End, text string) {
-		t.Helper()
-		traffic.SendText(t, from, text)
-		wantText(t, to, text)
-	}
-	pass(app, lock, "undated")
+	passText(t, app, lock, "undated")
 
 	site.MustRun("publish", "lock", "--max-stale", "2s")
-	pass(lock, app, "ready") // follows the CLOCK on the stream
+	passText(t, lock, app, "ready") // follows the CLOCK on the stream
 
 	const stale = "unlock"
 	resume := site.Stall()

@@ -67,6 +67,16 @@ func TestPromiseMembers(t *testing.T) {
 			play("as a member that confirms", testConfirmations090, now, before)
 			play("as the version to which a host returns", testDowngrade090, now, before)
 		}
+		if r.IsAtLeast("0.10.0") {
+			play("as the user of a door controller", testLimits0100, before, now)
+			play("as the owner of a door controller", testLimits0100, now, before)
+			play("as the reader of a backlog", testBacklog0100, before, now)
+			play("as the owner of a backlog", testBacklog0100, now, before)
+			play("as the user of a printer", testFlushed0100, before, now)
+			play("as the owner of a printer", testFlushed0100, now, before)
+			play("as the agent that hands over node IDs", testNodeIDHandover0100, before, now)
+			play("as the agent that takes over node IDs", testNodeIDHandover0100, now, before)
+		}
 	})
 }
 

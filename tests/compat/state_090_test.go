@@ -147,16 +147,7 @@ type removalDeliveryState struct {
 // makeRemovalDeliveryState creates the state with the given release, and stops all agents.
 func makeRemovalDeliveryState(t *testing.T, maker release) removalDeliveryState {
 	s := removalDeliveryState{stateFixture: newPublicHome(t, maker, "home", "laptop", "barn")}
-	text, err := s.network.Host("home").Command(t.Context(), maker.program, "identity", "new").Output()
-	if err != nil {
-		t.Fatalf("run identity new: %v", err)
-	}
-	s.write("home.identity", text)
-	provisioned, err := identity.Parse(string(text))
-	if err != nil {
-		t.Fatalf("parse the identity from %s: %v", maker.name, err)
-	}
-	s.homeID = provisioned.ID().String()
+	s.homeID = s.provisionIdentity()
 
 	home := s.start(maker, s.path("home"))
 	for _, name := range []string{"laptop", "barn"} {
@@ -173,6 +164,22 @@ func makeRemovalDeliveryState(t *testing.T, maker release) removalDeliveryState 
 	})
 	home.Stop()
 	return s
+}
+
+// provisionIdentity writes the output of the maker's "identity new" to home.identity, and returns its NodeID.
+func (h *stateFixture) provisionIdentity() string {
+	h.t.Helper()
+	text, err := h.network.Host("home").Command(h.t.Context(), h.maker.program, "identity", "new").Output()
+	if err != nil {
+		h.t.Fatalf("run identity new: %v", err)
+	}
+	h.write("home.identity", text)
+
+	provisioned, err := identity.Parse(string(text))
+	if err != nil {
+		h.t.Fatalf("parse the identity from %s: %v", h.maker.name, err)
+	}
+	return provisioned.ID().String()
 }
 
 func (s removalDeliveryState) start(r release, stateDir string) *lab.Agent {

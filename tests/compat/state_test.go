@@ -94,6 +94,12 @@ var laterStates = []laterState{
 	{"0.9.0", "name records", func(t *testing.T, maker release) madeState { return makeNameRecordsState(t, maker) }},
 	{"0.9.0", "protection of opened names", func(t *testing.T, maker release) madeState { return makeOpenedProtectionState(t, maker) }},
 	{"0.9.0", "removal delivery and identity_file", func(t *testing.T, maker release) madeState { return makeRemovalDeliveryState(t, maker) }},
+	{"0.10.0", "last hold", func(t *testing.T, maker release) madeState { return makeLastHoldState(t, maker) }},
+	{"0.10.0", "node IDs", func(t *testing.T, maker release) madeState { return makeNodeIDsState(t, maker) }},
+	{"0.10.0", "idle terminal", func(t *testing.T, maker release) madeState { return makeIdleTerminalState(t, maker) }},
+	{"0.10.0", "max_stale_to_device and renamed adapters", func(t *testing.T, maker release) madeState { return makeCommandLimitState(t, maker) }},
+	{"0.10.0", "sources of a radio's settings", func(t *testing.T, maker release) madeState { return makeRadioSourcesState(t, maker) }},
+	{"0.10.0", "provisional names", func(t *testing.T, maker release) madeState { return makeProvisionalNamesState(t, maker) }},
 }
 
 // wantShapesKept checks that a release created all its expected files, and that the current build writes them with
@@ -107,7 +113,7 @@ func wantShapesKept(t *testing.T, r releases.Release, released, present []fileSh
 		}
 		have = slices.AppendSeq(have, maps.Keys(released[i]))
 		for file, shape := range released[i] {
-			if now := withoutOptionalKeys(file, present[i][file], shape); !slices.Equal(now, shape) {
+			if now := withoutOptionalKeys(r, file, present[i][file], shape); !slices.Equal(now, shape) {
 				t.Errorf("%s has gained %q and lost %q since %s; put new facts into a new file", file, notIn(shape, now), notIn(now, shape), r.Version)
 			}
 		}
@@ -121,18 +127,30 @@ func wantShapesKept(t *testing.T, r releases.Release, released, present []fileSh
 
 // optionalKeys lists the keys that were added to released files. Older releases ignore them, and each key's absence
 // gives their behaviour. See docs/development/protocols.md, "Stored state".
-var optionalKeys = map[string][]string{
-	"name-records.json":      {"renamed", "provisional", "max_stale_to_device_by", "max_stale_to_device_ns"},
-	"published-options.json": {"max_stale_to_device_ns"},
-	"opened-protection.json": {"max_stale_radio", "line_radio", "line_for_any_model"},
-	"terminals.json":         {"idle"},
+var optionalKeys = []struct {
+	addedAfter string // the last release without the keys
+	file       string
+	keys       []string
+}{
+	{"0.9.0", "name-records.json", []string{"renamed", "provisional", "max_stale_to_device_by", "max_stale_to_device_ns"}},
+	{"0.9.0", "published-options.json", []string{"max_stale_to_device_ns"}},
+	{"0.9.0", "opened-protection.json", []string{"max_stale_radio", "line_radio", "line_for_any_model"}},
+	{"0.9.0", "terminals.json", []string{"idle"}},
 }
 
-// withoutOptionalKeys returns the present shape of a file, without the optional keys that its released shape lacks.
-func withoutOptionalKeys(file string, present, released []string) []string {
+// withoutOptionalKeys returns the present shape of a file, without the optional keys that were added after r and that
+// its released shape lacks.
+func withoutOptionalKeys(r releases.Release, file string, present, released []string) []string {
+	var later []string
+	for _, added := range optionalKeys {
+		if added.file == file && (releases.Release{Version: added.addedAfter}).IsAtLeast(r.Version) {
+			later = append(later, added.keys...)
+		}
+	}
+
 	return slices.DeleteFunc(slices.Clone(present), func(item string) bool {
 		path, _, _ := strings.Cut(item, " ")
-		isOptional := slices.ContainsFunc(strings.Split(path, "."), func(key string) bool { return slices.Contains(optionalKeys[file], key) })
+		isOptional := slices.ContainsFunc(strings.Split(path, "."), func(key string) bool { return slices.Contains(later, key) })
 		return isOptional && !slices.Contains(released, item)
 	})
 }

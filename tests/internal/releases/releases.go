@@ -23,6 +23,7 @@ const (
 	V070  = "1137b5de79eb6317fb07378cdad7ac7ec87a39bf"
 	V080  = "468b0e76a36ea5f0819cda059a8e2c0b2aef3036"
 	V090  = "c056f833cf27c935919fc86edeb3749cc9da634e"
+	V0100 = "0524fa34707ca29e03b628c0f284bbd6b092433f"
 )
 
 // Release is a release whose clients, state and agents must stay compatible with the current build.
@@ -47,6 +48,7 @@ var Promised = []Release{
 	{"0.7.0", V070, []string{"dormant", "removal-audit.json", "restricting-file.json"}},
 	{"0.8.0", V080, []string{"default-allow.json", "replaced.json"}},
 	{"0.9.0", V090, []string{"name-records.json", "opened-protection.json", "removal-delivery.json"}},
+	{"0.10.0", V0100, []string{"opened-holds.json", "zwave.json"}},
 }
 
 // Newest returns the latest release.
