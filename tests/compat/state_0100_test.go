@@ -93,6 +93,7 @@ func wantWideNodeIDsRepeated(t *testing.T, app, stick lab.End) {
 }
 
 // nodeIDsState is a consumer's zwave.json, which was added in 0.10.0. A TCP client has chosen 16-bit node IDs.
+// An unused PTY adds terminals.json, where later versions note that the device is a Z-Wave stick.
 type nodeIDsState struct {
 	*stateFixture
 	stick *lab.TTY
@@ -104,6 +105,7 @@ const nodeIDsAddress = "127.0.0.1:6639"
 func makeNodeIDsState(t *testing.T, maker release) nodeIDsState {
 	s := nodeIDsState{newPublicHome(t, maker, "home"), lab.NewTTY(t)}
 	home := s.start(maker)
+	home.MustRun("attach", "stick", "--pty", s.path("stick"))
 	home.MustRun("attach", "stick", "--tcp", nodeIDsAddress)
 	chooseWideNodeIDs(t, dialAttached(t, home, nodeIDsAddress), s.stick)
 	home.Stop()

@@ -136,6 +136,7 @@ var optionalKeys = []struct {
 	{"0.9.0", "published-options.json", []string{"max_stale_to_device_ns"}},
 	{"0.9.0", "opened-protection.json", []string{"max_stale_radio", "line_radio", "line_for_any_model"}},
 	{"0.9.0", "terminals.json", []string{"idle"}},
+	{"0.10.0", "terminals.json", []string{"zwave"}},
 }
 
 // withoutOptionalKeys returns the present shape of a file, without the optional keys that were added after r and that
