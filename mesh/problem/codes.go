@@ -187,9 +187,10 @@ const (
 	// Next: Set `mesh.hub: true` on the server, or add its address to `cluster.join` on this host.
 	NoteHub Code = "note-hub"
 
-	// A host keeps trying to join with an outdated secret. `status` lists up to eight such hosts, under the names that
-	// they claim.
-	// Next: If it is yours, copy the current secret file to it, and restart its agent. Otherwise, remove it.
+	// A host keeps trying to join with an outdated secret, or is not in this hub's `cluster.allow`. `status` lists up to
+	// eight such hosts, under the unverified names that they claim, until five minutes after their last attempt.
+	// Next: Check that the host is yours. If so, copy the current secret file to it and restart its agent, or
+	// [add its NodeID](../many-sites.md#approve-each-site). Otherwise, remove it.
 	NoteHostRefused Code = "note-host-refused"
 
 	// A join address is out of date, but other members are online.

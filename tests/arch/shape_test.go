@@ -112,7 +112,7 @@ var largeTypes = map[string]int{
 	"bridge/session.End":                            94,
 	"bridge/use.Use":                                104,
 	"cmd/serialspan.app":                            85,
-	"cmd/serialspan/internal/agent/cluster.Cluster": 65,
+	"cmd/serialspan/internal/agent/cluster.Cluster": 64,
 	"mesh.Mesh":                                     64,
 	"mesh/internal/gossip.Gossip":                   73,
 	"mesh/internal/members.Members":                 61,

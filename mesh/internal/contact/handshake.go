@@ -129,11 +129,10 @@ func (c *Contact) handleRefusal(refused *join.RefusedError) {
 	if refused.Side == join.There && !c.cfg.Trust.Refused(refused) {
 		return
 	}
-	hasOldSecret := errors.Is(refused, join.ErrOldSecret) || errors.Is(refused, join.ErrNewcomer)
-	if refused.Side == join.Here && hasOldSecret {
-		c.outdated.add(c.now(), OutdatedHost{ID: refused.Node, Name: refused.Name, Where: refused.Where, Key: refused.Key})
+	if refused.Side == join.Here {
+		c.noteRefused(refused)
 	}
-	if refused.Side == join.There && hasOldSecret {
+	if refused.Side == join.There && hasOldSecret(refused) {
 		defer c.tryOfferedKey(refused.Addr) // last, because its success clears the error that is recorded below
 	}
 

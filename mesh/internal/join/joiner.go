@@ -179,7 +179,9 @@ func (m *Machine) checkSecond(out *outgoing, from netip.AddrPort, plain []byte) 
 	case err != nil:
 		return nil, &RefusedError{Addr: from, Err: ErrRecord}
 	case p.Refusal != refusalNone:
-		return nil, &RefusedError{Addr: from, Side: There, Version: p.Version, Err: p.Refusal.err(), Key: out.key.Number, Newest: p.Newest}
+		return nil, &RefusedError{
+			Addr: from, Self: m.config.Record().ID(), Side: There, Version: p.Version, Err: p.Refusal.err(), Key: out.key.Number, Newest: p.Newest,
+		}
 	case p.Version != protocolVersion:
 		return nil, &RefusedError{Addr: from, Version: p.Version, Err: ErrVersion}
 	}

@@ -16,7 +16,7 @@ var (
 	// ErrVersion means that the other side uses a different protocol version.
 	ErrVersion = errors.New("incompatible join protocol version")
 	// ErrNotAdmitted means that the NodeID is not in the allowlist.
-	ErrNotAdmitted = errors.New("not admitted: add its NodeID to cluster.allow")
+	ErrNotAdmitted = errors.New("not admitted")
 	// ErrRemoved means that the host was removed from the cluster.
 	ErrRemoved = problem.Advise(errors.New("the host was removed from the cluster"),
 		"to join again it must become a new member: delete the file \"identity\" in node.state_dir on that host")
@@ -69,6 +69,7 @@ type RefusedError struct {
 	Where           string          // describes the peer's address in messages; if empty, Addr is printed
 	Addr            netip.AddrPort  // the peer's address; for ErrSelf, the address that was tried, if known
 	Node            identity.NodeID // the peer's NodeID; zero if we have no record for it
+	Self            identity.NodeID // this host's NodeID, if the peer refused this host's join
 	Name            string          // the name in the peer's record, if this host refused to admit the peer
 	Side            Side            // the side that refused
 	Version         uint64          // the peer's protocol version, for ErrVersion
@@ -99,6 +100,11 @@ func (e *RefusedError) explained() error {
 	switch {
 	case errors.Is(e.Err, ErrOldSecret), errors.Is(e.Err, ErrNewcomer):
 		return e.secretError()
+	case errors.Is(e.Err, ErrNotAdmitted) && e.Side == There:
+		return problem.Advise(errors.New("this host is not admitted"), fmt.Sprintf("add its NodeID, %s, to cluster.allow on that member", e.Self))
+	case errors.Is(e.Err, ErrNotAdmitted):
+		next := fmt.Sprintf("only if you have checked that the NodeID %s is yours, add it to cluster.allow here", e.Node)
+		return problem.Advise(errors.New("that host is not admitted"), next)
 	case errors.Is(e.Err, ErrVersion) && e.Version > protocolVersion:
 		return problem.Advise(errors.New("it runs a newer, incompatible version of SerialSpan"), "update this host")
 	case errors.Is(e.Err, ErrVersion):

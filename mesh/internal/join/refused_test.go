@@ -269,6 +269,8 @@ func TestRefusedErrorText(t *testing.T) {
 		want string
 	}{
 		{join.RefusedError{Addr: memberAddr, Side: join.There, Err: join.ErrNotAdmitted}, "refused by [2001:db8::2]:51821"},
+		{join.RefusedError{Self: identity.NodeID{2}, Side: join.There, Err: join.ErrNotAdmitted}, "add its NodeID, " + identity.NodeID{2}.String()},
+		{join.RefusedError{Node: identity.NodeID{1}, Err: join.ErrNotAdmitted}, "only if you have checked that the NodeID " + identity.NodeID{1}.String()},
 		{join.RefusedError{Addr: joinerAddr, Err: join.ErrKey}, "refuse 192.0.2.1:40001"},
 		{join.RefusedError{Addr: joinerAddr, Version: 3, Err: join.ErrVersion}, "update this host"},
 		{join.RefusedError{Addr: joinerAddr, Version: 0, Err: join.ErrVersion}, "update that host"},

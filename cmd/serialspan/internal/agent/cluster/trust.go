@@ -277,27 +277,12 @@ func nameOr(name string, id identity.NodeID) string {
 // member can create removals.
 const maxShown = 3
 
-// outdatedNotes describes the hosts that this host refuses because their secret is outdated. The operator may
-// have no other way to see them.
-func (c *Cluster) outdatedNotes() (notes []problem.Problem) {
-	for _, h := range c.Mesh.OutdatedHosts() {
-		next := `if it is yours, give it the secret that "serialspan secret show" prints here and restart its agent`
-		if !slices.Contains(c.settings.Admins(), h.ID) { // an admin has most likely been restored from a backup
-			next += ", otherwise run: serialspan nodes remove " + h.ID.String()
-		}
-		notes = append(notes, problem.Problem{
-			Code: problem.NoteHostRefused, Object: "host " + nameOr(h.Name, h.ID), Next: next,
-			Cause: fmt.Sprintf("it tries to join from %s, but is refused because its secret (key %d) is outdated", h.Where, h.Key),
-		})
-	}
-	return notes
-}
-
 // TrustProblems returns the problems with the cluster secret and with removals.
 func (c *Cluster) TrustProblems() []problem.Problem {
+	refused := refusedHosts{mesh: c.Mesh, settings: c.settings}
 	all := slices.Concat(
 		c.withRejoinAdvice(c.Mesh.Keys().Diagnosis), c.SecretFile.Problems(c.secret.Cluster),
-		c.audit.problems(), c.delivery.problems(), c.outdatedNotes(),
+		c.audit.problems(), c.delivery.problems(), refused.notes(), refused.delistedProblems(),
 	)
 	config := c.settings.Current()
 	for _, n := range c.RemovedNodes() {

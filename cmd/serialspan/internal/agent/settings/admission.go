@@ -15,6 +15,8 @@ type admission struct {
 	allowed atomic.Pointer[[]identity.NodeID] // the hosts that may join; nil admits everybody
 	admins  atomic.Pointer[[]identity.NodeID] // cluster.admins; nil means nobody
 	aliases atomic.Pointer[map[string]string] // cluster.nodes; nil means no aliases
+
+	everAllowed []identity.NodeID // the hosts that allowed has had since the start; guarded by Settings.mu
 }
 
 // set applies cluster.admission, cluster.allow, cluster.admins and cluster.nodes.
@@ -34,7 +36,20 @@ func (a *admission) set(c configs.Cluster) error {
 		return err
 	}
 	a.allowed.Store(&ids)
+	for _, id := range ids {
+		if !slices.Contains(a.everAllowed, id) {
+			a.everAllowed = append(a.everAllowed, id)
+		}
+	}
 	return nil
+}
+
+// Delisted returns the hosts that were in cluster.allow at some time since the start, but are no longer admitted.
+// Unless they have been removed, their sessions continue until a restart.
+func (s *Settings) Delisted() []identity.NodeID {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(s.admission.everAllowed), s.Admits)
 }
 
 // NodeID returns the NodeID that cluster.nodes gives an alias.

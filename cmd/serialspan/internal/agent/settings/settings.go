@@ -39,9 +39,9 @@ const pollInterval = 3 * time.Second
 // errEmptied is why Reload rejects a file that has become empty.
 var errEmptied = errors.New("the file is empty")
 
-// liveKeys take effect without a restart.
+// liveKeys take effect without a restart. For the exception in cluster.allow, see Delisted.
 var liveKeys = []string{
-	"node.labels", "cluster.nodes", "cluster.admins", "cluster.join", "mesh.metered_budget",
+	"node.labels", "cluster.nodes", "cluster.allow", "cluster.admins", "cluster.join", "mesh.metered_budget",
 	"devices.publish", "devices.profiles_dir", "devices.rules", "attachments", "devices.default_allow",
 	"esphome.devices", "esphome.listen", "esphome.key", "esphome.assist", "esphome.mdns",
 }
@@ -289,16 +289,8 @@ func (s *Settings) isLive(key string, config configs.Config) bool {
 		return s.options.Level != nil
 	case "cluster.admission":
 		return config.Cluster.Admission == "secret"
-	case "cluster.allow":
-		return containsAll(config.Cluster.Allow, s.options.Start.Cluster.Allow)
 	}
 	return false
-}
-
-// containsAll reports whether list has all words. An allow list that only grew needs no
-// restart.
-func containsAll(list, words []string) bool {
-	return !slices.ContainsFunc(words, func(word string) bool { return !slices.Contains(list, word) })
 }
 
 // Notes returns the notes that "config check" prints for a valid configuration. For an empty allow list
