@@ -32,35 +32,17 @@ func playManySites(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := recipe.NewSection(t, manual.ManySitesPage, string(page))
-	port, err := strconv.Atoi(r.Quoted(`UDP port (\d+)`)[0])
-	if err != nil {
-		t.Fatal(err)
-	}
+	approval := manual.Sections(t, manual.ManySitesPage)[approvalSection]
+	r := recipe.NewSection(t, manual.ManySitesPage, strings.Replace(string(page), approval, "", 1))
 
-	server, spare := newServer(r, "server", serverAddress, port), newServer(r, "spare", spareAddress, port)
+	hubs := setUpHub(r)
+	server := hubs.server
 	shed, garage, barn := newSite(r, "shed", "192.0.2.10"), newSite(r, "garage", "198.51.100.10"), newSite(r, "barn", "198.18.0.10")
 	shed.PlugNumbered("ttyUSB0", newSiteMeter(t), recipe.FTDI, "P1 cable", "BG00Q7KD")
 	garage.Plug("ttyUSB0", newSiteMeter(t), recipe.FTDI, "P1 cable")
 	barn.Plug("ttyUSB0", newSiteMeter(t), "067b:2303", "USB-Serial Controller")
 
-	r.Run("init")
-	r.Next("systemctl start")
-	server.boot()
-	serverID := firstNodeID.FindStringSubmatch(r.RunWith("nodes", nil))[1]
-	spareID, spareIdentity := makeSpareIdentity(spare)
-	nodeIDs := strings.NewReplacer("SERVER-NODEID", serverID, "SPARE-NODEID", spareID)
-	server.EditConfig(nodeIDs.Replace(r.Texts("yaml config")[0]))
-	r.Next("systemctl restart")
-	server.stop(unix.SIGTERM)
-	server.boot()
-
-	shed.Must(`printf %s "$0" >site.yaml`, nodeIDs.Replace(r.Texts("yaml config")[1]))
-	check := r.Quoted("Check the file with `(.*?)`")[0]
-	shed.Must(strings.Replace(check, "site.yaml", `"$PWD/site.yaml"`, 1)) // the wrapper starts serialspan in /
-	shed.Must(`cp "$0/etc/serialspan/cluster.secret" .`, server.Home)
-	r.Run("install")
-	r.Run("install")
+	installSite(shed, server, hubs.siteFile)
 	for _, clone := range []*serviceHost{garage, barn} {
 		clone.Must(`cp -a "$0/etc/serialspan" /etc`, shed.Home)
 		clone.boot()
@@ -75,8 +57,7 @@ func playManySites(t *testing.T) {
 	worker.awaitReadings("shed", "garage")
 	barn.Must(`sed -i 's/0403/067b/; s/6001/2303/' /etc/serialspan/serialspan.yaml`)
 	worker.awaitReadings("barn")
-	server.stop(unix.SIGTERM)
-	server.boot()
+	server.restart()
 	worker.awaitReadings("shed", "garage", "barn")
 	shed.stop(unix.SIGKILL)
 	worker.awaitReadings("garage", "barn")
@@ -86,11 +67,52 @@ func playManySites(t *testing.T) {
 	target := regexp.MustCompile(`targets: \["(.*)"\]`).FindStringSubmatch(r.Texts("yaml prometheus")[0])[1]
 	server.Awaits("wget --no-proxy -qO- http://"+target+"/metrics | grep ^serialspan_cluster", `"barn-meter"`)
 
-	playJob(r, server, garage)
+	playJob(r, server, garage, "")
 	server.Awaits("serialspan status", "nothing is wrong")
 
 	shed = replaceBoard(server, shed, worker)
-	replaceServer(server, serverID, spare, spareIdentity, shed, garage, barn)
+	replaceServer(hubs, shed, garage, barn)
+}
+
+// siteHubs is the result of the section "Set up the hub".
+type siteHubs struct {
+	server, spare     *serviceHost // the spare is not running
+	serverID, spareID string
+	spareIdentity     string
+	siteFile          string // site.yaml, with the NodeIDs filled in
+}
+
+// setUpHub plays the section "Set up the hub".
+func setUpHub(r *recipe.Recipe) siteHubs {
+	port, err := strconv.Atoi(r.Quoted(`UDP port (\d+)`)[0])
+	if err != nil {
+		r.T.Fatal(err)
+	}
+	h := siteHubs{server: newServer(r, "server", serverAddress, port), spare: newServer(r, "spare", spareAddress, port)}
+
+	r.Run("init")
+	r.Next("systemctl start")
+	h.server.boot()
+	h.serverID = firstNodeID.FindStringSubmatch(r.RunWith("nodes", nil))[1]
+	h.spareID, h.spareIdentity = makeIdentity(h.spare)
+	nodeIDs := strings.NewReplacer("SERVER-NODEID", h.serverID, "SPARE-NODEID", h.spareID)
+	h.server.EditConfig(nodeIDs.Replace(r.Texts("yaml config")[0]))
+	r.Next("systemctl restart")
+	h.server.restart()
+
+	h.siteFile = nodeIDs.Replace(r.Texts("yaml config")[1])
+	return h
+}
+
+// installSite checks site.yaml, and installs it and the server's secret on the page's first site.
+func installSite(shed, server *serviceHost, siteFile string) {
+	r := shed.Recipe
+	shed.Must(`printf %s "$0" >site.yaml`, siteFile)
+	check := r.Quoted("Check the file with `(.*?)`")[0]
+	shed.Must(strings.Replace(check, "site.yaml", `"$PWD/site.yaml"`, 1)) // the wrapper starts serialspan in /
+	shed.Must(`cp "$0/etc/serialspan/cluster.secret" .`, server.Home)
+	r.Run("install")
+	r.Run("install")
 }
 
 // The public addresses of the server and of its replacement.
@@ -99,8 +121,8 @@ const serverAddress, spareAddress = "203.0.113.10", "198.18.20.10"
 // firstNodeID finds a NodeID in the output of a command with --json.
 var firstNodeID = regexp.MustCompile(`"id": "(\w+)"`)
 
-// makeSpareIdentity creates an identity, and returns its NodeID and the output that the manual says to keep.
-func makeSpareIdentity(h *serviceHost) (nodeID, output string) {
+// makeIdentity creates an identity, and returns its NodeID and the output that the manual says to keep.
+func makeIdentity(h *serviceHost) (nodeID, output string) {
 	output = h.Output("serialspan identity new")
 	return regexp.MustCompile(`# NodeID (\w+)`).FindStringSubmatch(output)[1], output
 }
@@ -115,7 +137,7 @@ func replaceBoard(server, old *serviceHost, worker exampleWorker) *serviceHost {
 	board.boot()
 	var advice string
 	wait.For(server.Recipe.T, "the command that removes the old member", func() error {
-		status := strings.Join(strings.Fields(server.Output("serialspan status")), " ")
+		status := server.statusLine()
 		if advice = regexp.MustCompile(`serialspan nodes remove \w{26}`).FindString(status); advice == "" {
 			return fmt.Errorf("status prints %s", status)
 		}
@@ -128,10 +150,11 @@ func replaceBoard(server, old *serviceHost, worker exampleWorker) *serviceHost {
 }
 
 // replaceServer starts the spare identity at a different address, removes the old server, and rotates the secret.
-func replaceServer(old *serviceHost, oldID string, spare *serviceHost, spareIdentity string, sites ...*serviceHost) {
+func replaceServer(hubs siteHubs, sites ...*serviceHost) {
+	old, spare := hubs.server, hubs.spare
 	old.stop(unix.SIGKILL)
 	spare.Must(`cp -a "$0/etc/serialspan" /etc; sed -i 's/name: "server"/name: spare\n  identity_file: identity/' /etc/serialspan/serialspan.yaml
-umask 077; printf %s "$1" >/etc/serialspan/identity`, old.Home, spareIdentity)
+umask 077; printf %s "$1" >/etc/serialspan/identity`, old.Home, hubs.spareIdentity)
 	spare.boot()
 	for _, site := range sites {
 		site.resolveHubTo(spareAddress)
@@ -139,12 +162,12 @@ umask 077; printf %s "$1" >/etc/serialspan/identity`, old.Home, spareIdentity)
 
 	readAll := func() {
 		for _, site := range sites {
-			spare.Awaits("serialspan run "+site.hostname+"-meter -- head -n2 {}", siteReading)
+			spare.readMeter(site)
 		}
 	}
 	readAll()
 
-	spare.Must("serialspan nodes remove --yes " + oldID)
+	spare.Must("serialspan nodes remove --yes " + hubs.serverID)
 	for _, site := range sites {
 		spare.Awaits("serialspan status "+site.hostname, "config-removed-node")
 	}
@@ -152,8 +175,9 @@ umask 077; printf %s "$1" >/etc/serialspan/identity`, old.Home, spareIdentity)
 	readAll()
 }
 
-// playJob runs the page's CI job as an ordinary user. Its program exchanges a line with the board.
-func playJob(r *recipe.Recipe, server, garage *serviceHost) {
+// playJob runs the page's CI job as an ordinary user. Its program exchanges a line with the board. The shell
+// commands in variables run before the job.
+func playJob(r *recipe.Recipe, server, garage *serviceHost, variables string) {
 	board := lab.NewTTY(r.T)
 	var answering sync.WaitGroup
 	answering.Go(func() {
@@ -178,7 +202,7 @@ exec 3<>"$1"; echo selftest >&3; read -r answer <&3; test "$answer" = "selftest 
 setpriv --reuid 65534 --regid 65534 --clear-groups env -i --default-signal=INT HOME=/run/job TMPDIR=/run/job/tmp PATH=/run/job:/usr/bin:/bin SERIALSPAN_SECRET="$1" \
 	sh -ec 'export JOB=$$; '"$2" >log 2>&1 || code=$? # an agent that is left behind would keep a pipe open
 cat log; echo "the job has exited with $code, and left: $(ls tmp)"
-test $code = $3; test -z "$(find tmp -name cluster.secret)"`, program, secret, r.Texts("sh job")[0], strconv.Itoa(wantCode))
+test $code = $3; test -z "$(find tmp -name cluster.secret)"`, program, secret, variables+r.Texts("sh job")[0], strconv.Itoa(wantCode))
 		server.Awaits(`serialspan nodes >nodes && ! grep -w ci nodes && echo is-unlisted`, "is-unlisted")
 	}
 
@@ -221,6 +245,16 @@ func newSite(r *recipe.Recipe, name, publicAddress string) *serviceHost {
 func (h *serviceHost) boot() {
 	h.agent = lab.Run(h.Recipe.T, h.Namespace, "unshare", "--uts", "sh", "-ec", `hostname $0; exec "$1/serialspan" agent`, h.hostname, h.Home)
 	h.Must("serialspan wait --timeout 2m")
+}
+
+func (h *serviceHost) restart() {
+	h.stop(unix.SIGTERM)
+	h.boot()
+}
+
+// readMeter waits until this host gets a reading from a site's meter.
+func (h *serviceHost) readMeter(site *serviceHost) {
+	h.Awaits("serialspan run "+site.hostname+"-meter -- head -n2 {}", siteReading)
 }
 
 // stop sends a signal to the agent, and waits until it has exited.

@@ -48,6 +48,7 @@ func TestRecipes(t *testing.T) {
 	}
 
 	t.Run("Many sites", playManySites)
+	t.Run(approvalSection, playApproval)
 	for title, play := range players {
 		t.Run(title, func(t *testing.T) {
 			t.Parallel()
