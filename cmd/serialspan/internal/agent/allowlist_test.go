@@ -170,6 +170,27 @@ func TestDelistedHostNeedsRestartOrRemoval(t *testing.T) {
 		server.allow(barn, shed)
 		wantRestart("after it is listed again", false)
 
+		absent := startAdminHost(f, "absent", server.adminHost)
+		absent.stop()
+		server.allow(barn, shed, absent)
+		server.allow(barn, shed)
+		wantRestart("after a host that has never joined is listed and deleted", false)
+
+		job := prepareAdminHost(f, "job", server.adminHost)
+		change := job.change
+		job.change = func(c *configs.Config) {
+			change(c)
+			c.Node.Ephemeral = true
+		}
+		f.start(job.node)
+		server.allow(barn, shed, job)
+		wantRestart("after a job is listed", false)
+		server.allow(barn, shed)
+		wantRestart("after a running job is deleted from the list", true)
+		job.stop()
+		time.Sleep(time.Minute)
+		wantRestart("after that job has ended", false)
+
 		f.restart(server.node)
 		server.remove(shed.Status().ID)
 		server.allow(barn)

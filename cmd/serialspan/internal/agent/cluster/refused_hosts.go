@@ -52,11 +52,17 @@ func unlistedNote(h mesh.UnlistedHost) problem.Problem {
 	}
 }
 
-// delistedProblems asks for a restart if a host has been deleted from cluster.allow. A removed host needs none,
-// because its removal has ended its sessions.
+// hasDelistedMember reports whether a host that has been deleted from cluster.allow may still have sessions. A host
+// that has never joined has none, and neither has a removed host, or an ephemeral one that has left.
+func (r refusedHosts) hasDelistedMember() bool {
+	delisted := r.settings.Delisted()
+	mayHaveSessions := func(m mesh.Member) bool { return slices.Contains(delisted, m.ID) && !m.Self && !r.mesh.IsRemoved(m.ID) }
+	return len(delisted) > 0 && slices.ContainsFunc(r.mesh.Members(), mayHaveSessions)
+}
+
+// delistedProblems asks for a restart if a member has been deleted from cluster.allow.
 func (r refusedHosts) delistedProblems() []problem.Problem {
-	mayHaveSessions := func(id identity.NodeID) bool { return id != r.mesh.Self() && !r.mesh.IsRemoved(id) }
-	if !slices.ContainsFunc(r.settings.Delisted(), mayHaveSessions) {
+	if !r.hasDelistedMember() {
 		return nil
 	}
 	config := r.settings.Current()
