@@ -2,6 +2,7 @@ package agent_test
 
 import (
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -20,11 +21,13 @@ import (
 type allowlistHost struct {
 	*adminHost
 	allowed atomic.Pointer[[]string]
+	logged  logBuffer
 }
 
 // startAllowlistHost starts a hub that admits nobody, or a site that admits only the given hub.
 func startAllowlistHost(f *clusterFixture, name string, hub *adminHost) *allowlistHost {
 	h := &allowlistHost{adminHost: prepareAdminHost(f, name, hub)}
+	h.log = slog.New(slog.NewTextHandler(&h.logged, nil))
 	h.allowed.Store(new([]string))
 	always := identity.NodeID{1} // the list must not be empty
 	if hub != nil {
@@ -158,6 +161,11 @@ func TestDelistedHostNeedsRestartOrRemoval(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			if got := server.finding(problem.ConfigRestart); (got != "") != want {
 				t.Errorf("%s, status has %q; want a request to restart: %t", when, got, want)
+			}
+			before := server.logged.String()
+			server.ReloadNow()
+			if got := strings.TrimPrefix(server.logged.String(), before); strings.Contains(got, "restart the agent to apply cluster.allow") != want {
+				t.Errorf("%s, a reload logs %q; want a request to restart: %t", when, got, want)
 			}
 		}
 

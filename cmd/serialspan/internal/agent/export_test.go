@@ -34,7 +34,7 @@ func (a *Agent) RetryNow() {
 func (a *Agent) FollowProfilesNow() { a.followProfiles() }
 
 // ReloadNow reloads the configuration, as if its file had changed.
-func (a *Agent) ReloadNow() { a.settings.Reload() }
+func (a *Agent) ReloadNow() { a.reload() }
 
 // ForgetDevicesOf removes a node's devices from the registry.
 func (a *Agent) ForgetDevicesOf(node identity.NodeID) { a.cluster.Registry.Forget(node) }

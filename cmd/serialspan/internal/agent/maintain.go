@@ -61,7 +61,7 @@ func (a *Agent) maintain(ctx context.Context) {
 			quiet.Reset(0)
 		case <-quiet.C:
 			if watched {
-				a.settings.Reload()
+				a.reload()
 				a.consumer.Offers.Update()
 				a.cluster.Changes.Notify()
 			}
@@ -72,6 +72,12 @@ func (a *Agent) maintain(ctx context.Context) {
 			}
 		}
 	}
+}
+
+// reload applies the configuration file.
+func (a *Agent) reload() {
+	a.settings.Reload()
+	a.cluster.Refused.LogDelisted()
 }
 
 // followCluster applies changes of members and of devices until ctx is done. It never waits for the disk.

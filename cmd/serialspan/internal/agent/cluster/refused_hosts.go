@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"log/slog"
 	"slices"
 
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
@@ -13,14 +14,15 @@ import (
 // maxRefusedNotes is the maximum number of refused hosts in a status.
 const maxRefusedNotes = 8
 
-// refusedHosts reports the hosts that this host does not admit.
-type refusedHosts struct {
+// RefusedHosts reports the hosts that this host does not admit.
+type RefusedHosts struct {
 	mesh     *mesh.Mesh
 	settings *settings.Settings
+	log      *slog.Logger
 }
 
 // notes describes the hosts that this host refuses. The operator may have no other way to see them.
-func (r refusedHosts) notes() (all []problem.Problem) {
+func (r RefusedHosts) notes() (all []problem.Problem) {
 	for _, h := range r.mesh.OutdatedHosts() { // first, because the allowlist has accepted them
 		all = append(all, outdatedNote(h, r.settings.Admins()))
 	}
@@ -54,17 +56,24 @@ func unlistedNote(h mesh.UnlistedHost) problem.Problem {
 
 // hasDelistedMember reports whether a host that has been deleted from cluster.allow may still have sessions. A host
 // that has never joined has none, and neither has a removed host, or an ephemeral one that has left.
-func (r refusedHosts) hasDelistedMember() bool {
+func (r RefusedHosts) hasDelistedMember() bool {
 	delisted := r.settings.Delisted()
 	mayHaveSessions := func(m mesh.Member) bool { return slices.Contains(delisted, m.ID) && !m.Self && !r.mesh.IsRemoved(m.ID) }
 	return len(delisted) > 0 && slices.ContainsFunc(r.mesh.Members(), mayHaveSessions)
 }
 
 // delistedProblems asks for a restart if a member has been deleted from cluster.allow.
-func (r refusedHosts) delistedProblems() []problem.Problem {
+func (r RefusedHosts) delistedProblems() []problem.Problem {
 	if !r.hasDelistedMember() {
 		return nil
 	}
 	config := r.settings.Current()
 	return []problem.Problem{{Code: problem.ConfigRestart, Object: config.Place("cluster.allow"), Cause: "changed", Next: "restart the agent to apply it"}}
+}
+
+// LogDelisted writes the same request to the log. The agent calls it after each reload of the configuration.
+func (r RefusedHosts) LogDelisted() {
+	if r.hasDelistedMember() {
+		r.log.Warn("configuration changed, restart the agent to apply cluster.allow", "path", r.settings.Current().File)
+	}
 }

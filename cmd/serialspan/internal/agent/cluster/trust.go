@@ -279,10 +279,9 @@ const maxShown = 3
 
 // TrustProblems returns the problems with the cluster secret and with removals.
 func (c *Cluster) TrustProblems() []problem.Problem {
-	refused := refusedHosts{mesh: c.Mesh, settings: c.settings}
 	all := slices.Concat(
 		c.withRejoinAdvice(c.Mesh.Keys().Diagnosis), c.SecretFile.Problems(c.secret.Cluster),
-		c.audit.problems(), c.delivery.problems(), refused.notes(), refused.delistedProblems(),
+		c.audit.problems(), c.delivery.problems(), c.Refused.notes(), c.Refused.delistedProblems(),
 	)
 	config := c.settings.Current()
 	for _, n := range c.RemovedNodes() {
