@@ -43,7 +43,8 @@ func playApproval(t *testing.T) {
 		return card
 	}
 	garage, barn, thief := newCard("garage", "198.51.100.10"), newCard("barn", "198.18.0.10"), newCard("thief", "198.18.30.10")
-	for _, site := range []*serviceHost{shed, garage, barn, thief} {
+	porch := newCard("porch", "198.18.40.10")
+	for _, site := range []*serviceHost{shed, garage, barn, thief, porch} {
 		site.Plug("ttyUSB0", newSiteMeter(t), recipe.FTDI, "P1 cable")
 	}
 
@@ -57,8 +58,15 @@ func playApproval(t *testing.T) {
 	copied.stop(unix.SIGTERM)
 	thief.stop(unix.SIGTERM)
 
+	// A current member is listed before the restart, so it needs no approval.
+	porch.boot()
+	server.readMeter(porch)
+	members := server.Output(r.Quoted("current members\\W+from\\s`(.*?)`")[0])
 	server.EditConfig(allowlist)
+	server.allow(regexp.MustCompile(`"name": "porch",\s+"id": "(\w+)"`).FindStringSubmatch(members)[1])
 	server.restart()
+	server.readMeter(porch)
+
 	shed.boot()
 	r.Await("status")
 	shedID := approve(server, shed)
@@ -99,7 +107,7 @@ func playApproval(t *testing.T) {
 	names := r.Quoted("(?s)its own `(\\w+)`.*?Set\\s`(.*?)`.*?\\sin\\s`(\\w+)`")
 	playJob(r, server, garage, fmt.Sprintf("export %s='%s' %s %s=%s,%s,%s\n", names[0], jobIdentity, names[1], names[2], hubs.serverID, hubs.spareID, garageID))
 
-	replaceServer(hubs, garage, barn)
+	replaceServer(hubs, garage, barn, porch)
 	shed.stop(unix.SIGTERM)
 	shed.resolveHubTo(spareAddress)
 	shed.Must(`cp "$0/etc/serialspan/cluster.secret" /etc/serialspan`, hubs.spare.Home) // replaceServer has rotated it
