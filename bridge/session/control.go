@@ -35,8 +35,8 @@ const (
 	// Mask and Bits hold the modem outputs, and Text is a human-readable reason.
 	KindFailed Kind = 10
 
-	// KindMark does nothing at the receiver. Its ACK tells the sender that everything sent
-	// before it was delivered.
+	// KindMark changes nothing at the receiver. Its ACK tells the sender that everything sent
+	// before it was delivered. For a console, the owner first waits until the driver has sent those bytes.
 	KindMark Kind = 11
 
 	// KindDone is sent by the consumer when its program has closed the port. After it, the consumer

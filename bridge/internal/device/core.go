@@ -39,6 +39,7 @@ type core struct {
 	zigbeeRun lastRun
 
 	fromPort, toPort atomic.Uint64 // total bytes read from and written to the port
+	abandonedUntil   atomic.Uint64 // value of toPort after the last write of a program that has since closed its port
 	opens            atomic.Int64  // number of times that the port has been opened
 }
 

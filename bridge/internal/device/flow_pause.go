@@ -105,7 +105,7 @@ func (w *writer) stuckAfter() time.Duration {
 // drainAtClose is the patience of a drain that is a program's close, or comes after it. As long as the program has its
 // port open, the drain keeps its usual limit.
 func (w *writer) drainAtClose(stalled time.Duration) bool {
-	return w.programClosed.Load() && w.mayPause() && stalled < session.MaxFlowPause && !w.givesWay()
+	return w.lease.program.hasClosed.Load() && w.mayPause() && stalled < session.MaxFlowPause && !w.givesWay()
 }
 
 // drainOnly carries out a drain that no change follows. If the pause outlasts it, the bytes stay in the driver, where

@@ -34,6 +34,7 @@ type lease struct {
 	predecessor *predecessor
 
 	lossTracker
+	program programState
 
 	metered         atomic.Bool // the connection between the two hosts uses a metered link
 	unopened        atomic.Bool // no program has the consumer's port open

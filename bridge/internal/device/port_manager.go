@@ -213,9 +213,10 @@ func (m *portManager) openAndServe(ctx context.Context, hold *time.Timer) (wasOp
 	m.release = nil
 	m.mu.Unlock()
 	m.modem.forget()
-	_ = port.Close() // also unblocks the pump
-	m.lostAt = time.Now()
-	hold.Reset(m.portHoldTime())
+	_ = port.Close()      // also unblocks the pump
+	kept := keptFor(port) // the sessions have already waited for that long
+	m.lostAt = time.Now().Add(-kept)
+	hold.Reset(m.portHoldTime() - kept)
 	return true, context.Cause(inner)
 }
 
@@ -441,6 +442,8 @@ func (m *portManager) portErrorLocked() error {
 	switch closed := m.leases.closeReason(); {
 	case closed != nil:
 		why = *closed
+	case keptFor(m.slot.Current()) > 0: // the connection is kept only for the programs that already have it
+		why.Text = gateway.ErrSilent.Cause
 	case m.release != nil:
 		return nil
 	case m.fault.busy && m.spec().Openable():
@@ -590,7 +593,8 @@ func (m *portManager) open(ctx context.Context, portSpec PortSpec) (slot.Port, e
 	defer cancel()
 	m.dialer.Dial = m.config.Dial
 	port, err := m.dialer.Open(ctx, gateway.Spec{
-		Gateway: g, Line: portSpec.Line, DTR: portSpec.DTR, RTS: portSpec.RTS, Timeout: m.dialTimeout, LimitOf: m.limitOf, OnStall: m.noteStall,
+		Gateway: g, Line: portSpec.Line, DTR: portSpec.DTR, RTS: portSpec.RTS, Timeout: m.dialTimeout,
+		LimitOf: m.limitOf, OnStall: m.noteStall, Keeper: gatewayKeeper{m.core},
 	})
 
 	m.mu.Lock()
@@ -717,6 +721,9 @@ func (m *portManager) gatewayProblem() problem.Problem {
 			Cause: "the gateway is not acknowledging data",
 			Next:  "check its power and the network",
 		}
+	}
+	if keptFor(port) > 0 {
+		return problem.Problem{Code: problem.GatewayAway, Cause: gateway.ErrSilent.Cause, Next: gateway.ErrSilent.Next}
 	}
 	if at := m.unsteadyAt; !at.IsZero() && time.Since(at) < gateway.SteadyTime {
 		return problem.Problem{

@@ -18,13 +18,13 @@ import (
 type writer struct {
 	reader
 	out           *slot.Writer
-	hasAssist     bool        // the writer is part of an assistant
-	writtenBefore uint64      // value of core.toPort when the session began
-	pauseEnd      *time.Timer // ends an XOFF from before the session, or nil; see prepareLine
-	flush         flushMark   // the bytes that the program has flushed
-	inBreak       atomic.Bool // the consumer has started a break and not ended it
-	programClosed atomic.Bool // the consumer's program has closed its port
-	blocksOthers  atomic.Bool // the program has closed its port, and other consumers are waiting for the device
+	hasAssist     bool         // the writer is part of an assistant
+	writtenBefore uint64       // value of core.toPort when the session began
+	pauseEnd      *time.Timer  // ends an XOFF from before the session, or nil; see prepareLine
+	flush         flushMark    // the bytes that the program has flushed
+	outputPurges  atomic.Int32 // how often the consumer has discarded its output
+	inBreak       atomic.Bool  // the consumer has started a break and not ended it
+	blocksOthers  atomic.Bool  // the program has closed its port, and other consumers are waiting for the device
 }
 
 func newWriter(r reader) *writer {
@@ -78,6 +78,14 @@ func (w *writer) TryWrite(p []byte) (int, error) {
 	return n, nil
 }
 
+// recordWritten is like core.recordWritten, and also attributes the bytes to this writer's program.
+func (w *writer) recordWritten(p []byte) {
+	w.core.recordWritten(p)
+	if len(p) > 0 {
+		w.lease.program.wroteUntil.Store(w.toPort.Load())
+	}
+}
+
 // Write writes bytes that have no date.
 func (w *writer) Write(p []byte) (n int, err error) {
 	if len(p) > 0 {
@@ -120,7 +128,7 @@ func (w *writer) ControlArrived(c session.Control) {
 	case session.KindFlushed:
 		w.noteFlush()
 	case session.KindDone:
-		w.programClosed.Store(true)
+		w.lease.program.hasClosed.Store(true)
 		if c.Bits&session.DoneOthersWait != 0 {
 			w.noteOthersWaiting()
 		}
@@ -130,7 +138,7 @@ func (w *writer) ControlArrived(c session.Control) {
 // noteOthersWaiting starts a timeout if the program has closed its port. The program's remaining bytes are dropped
 // if the device accepts none within that timeout.
 func (w *writer) noteOthersWaiting() {
-	if w.programClosed.Load() {
+	if w.lease.program.hasClosed.Load() {
 		w.blocksOthers.Store(true)
 		w.out.SetStuckTimeout(w.stuckAfter())
 	}
@@ -154,6 +162,11 @@ func (w *writer) dropPending(n int) {
 }
 
 func (w *writer) Apply(ctx context.Context, c session.Control) {
+	if w.isConsoleDrain(c) {
+		w.drainForConsole(ctx)
+		return
+	}
+
 	switch c.Kind {
 	case session.KindListens:
 		w.lease.awaitsLastReply.Store(c.Bits != 0)
@@ -298,6 +311,11 @@ func (w *writer) isEarlyClose(c session.Control) bool {
 	if c.Kind != session.KindModem || isDrain(c) {
 		return false
 	}
+	if c.AtClose {
+		w.abandonOutput(w.lease)
+	} else if c.AtOpen {
+		w.lease.program.openedAfter.Store(int64(time.Since(w.lease.began)))
+	}
 	w.lease.unopened.Store(c.AtClose)
 	return c.AtClose && w.leases.hasOpenWriter()
 }
@@ -337,6 +355,7 @@ func (w *writer) Purge(bits uint64) {
 		_ = port.PurgeInput() // fails only for a PTY, which has nothing to purge
 	}
 	if bits&session.PurgeTransmit != 0 {
+		w.outputPurges.Add(1)
 		_ = port.PurgeOutput()
 		w.out.Leave()
 	}
@@ -346,6 +365,7 @@ func (w *writer) stop(session.Code) {
 	if w.pauseEnd != nil {
 		w.pauseEnd.Stop()
 	}
+	w.abandonOutput(w.lease)
 	w.passOnFlush()
 	w.out.Leave()
 	if to, ok := w.slot.Current().(signaller); ok && w.inBreak.Load() {

@@ -44,6 +44,8 @@ func (d *Device) View() registry.Device {
 		v.State, v.Detail = registry.StateAway, registry.DetailUnplugged+held
 	case port == nil && why.away:
 		v.State, v.Detail = registry.StateAway, why.text+held
+	case keptFor(port) > 0:
+		v.State, v.Detail = registry.StateAway, gateway.ErrSilent.Cause+held
 	case port == nil && why.busy: // a local program has the port, so User stays empty
 		v.State, v.Detail = registry.StateInUse, why.text
 		// Every member can read Detail, so hide the program's name. An allowed host learns the name when it tries

@@ -42,6 +42,8 @@ type Spec struct {
 	// true if the period ended because a write exceeded its limit. OnStall must not block. It may be
 	// nil.
 	OnStall func(lasted time.Duration, isReset bool)
+	// Keeper may keep the connection while the gateway is silent. It may be nil.
+	Keeper Keeper
 }
 
 // Dialer opens successive connections to one gateway. Only one goroutine may use it.

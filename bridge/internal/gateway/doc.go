@@ -16,6 +16,12 @@
 // has acknowledged nothing for a write's limit (Spec.LimitOf), although its TCP window was open. Only Linux
 // provides that information. On other systems, a write counts as acknowledged once the socket has accepted it.
 //
+// # Silence
+//
+// A connection ends when the gateway has been silent for 20 s. On Linux, a Keeper can extend that to 2 minutes. The Port
+// then raises the kernel's timeout, and resets the connection itself as soon as the Keeper no longer wants it. It never
+// opens a second connection to test the gateway, because many gateways would close the first.
+//
 // # Goroutines
 //
 // A Port has one goroutine that reads the socket, one that writes it, and one that tracks the

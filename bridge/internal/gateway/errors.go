@@ -21,6 +21,9 @@ var ErrLoop = errors.New("this agent is listening on that address, which would c
 // errReset is the error of a connection that Port.Reset has ended.
 var errReset = &AwayError{Cause: "a request to the gateway timed out", Next: "check its power and the network"}
 
+// ErrSilent is the error of a connection that was reset because the gateway had stopped responding.
+var ErrSilent = &AwayError{Cause: "the gateway is not responding", Next: "check its power and the network"}
+
 // AwayError says why there is no connection to a gateway. It unwraps to port.ErrGone. Its texts
 // do not change between attempts that fail in the same way.
 type AwayError struct {

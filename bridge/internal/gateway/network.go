@@ -18,8 +18,6 @@ const (
 	// keepaliveInterval is the pause between TCP keepalives. A gateway that has restarted responds to
 	// the next keepalive with a reset.
 	keepaliveInterval = 5 * time.Second
-	// deadAfter is how long bytes and keepalives may stay unacknowledged (TCP_USER_TIMEOUT).
-	deadAfter = 20 * time.Second
 	// sendBuffer is the size of the socket's send buffer. It is small, so that the kernel does not
 	// buffer minutes of data for a slow serial line.
 	sendBuffer = 16 << 10

@@ -21,7 +21,7 @@ const (
 	// maxCommands limits the bytes of Telnet commands that are queued for a gateway that is not
 	// reading.
 	maxCommands = 64 << 10
-	// closeWait is how long Close waits for the socket to accept the last bytes.
+	// closeWait is how long Close waits for the gateway to acknowledge the last bytes.
 	closeWait = time.Second
 	// drainPoll is how often Drain polls the kernel.
 	drainPoll = 5 * time.Millisecond
@@ -35,6 +35,7 @@ type Port struct {
 	workers sync.WaitGroup
 	limitOf func([]byte) time.Duration // see Spec
 	onStall func(time.Duration, bool)  // see Spec
+	keeper  Keeper                     // see Spec
 	written chan struct{}              // wakes the goroutine of watch after a write
 	ended   chan struct{}              // closed when err is set
 
@@ -53,6 +54,7 @@ type Port struct {
 	lastActive time.Time       // when bytes were last sent or received; initially the time of connecting
 	isCut      bool            // the gateway ended the connection within SteadyTime, while it was not idle
 	transit
+	silence silence
 	backlog backlog
 }
 
@@ -60,6 +62,9 @@ func newPort(conn net.Conn, spec Spec) *Port {
 	p := &Port{conn: conn, began: time.Now(), lastActive: time.Now(), line: spec.Line}
 	p.limitOf = spec.LimitOf
 	p.onStall = spec.OnStall
+	p.keeper = spec.Keeper
+	p.silence.timeout = deadAfter
+	p.silence.hear(stateOf(conn, 0))
 	p.written = make(chan struct{}, 1)
 	p.ended = make(chan struct{})
 	p.changed = sync.NewCond(&p.mu)
@@ -161,10 +166,13 @@ func (p *Port) encodeLocked() {
 
 // end closes the connection. Only the first call's reason is recorded. The kernel continues to send
 // after an ordinary close, so end discards the socket's unsent bytes if they include a command.
-func (p *Port) end(why error) {
+func (p *Port) end(why error) { p.endWith(why, why == error(errReset) || why == error(ErrSilent)) }
+
+// endWith is like end. If isReset is true, it always discards the unsent bytes.
+func (p *Port) endWith(why error, isReset bool) {
 	p.mu.Lock()
 	if p.err == nil {
-		byGateway := why != port.ErrClosed && why != error(errReset)
+		byGateway := why != port.ErrClosed && !isReset
 		p.err = why
 		p.isBrief = byGateway && time.Since(p.began) < longProbation
 		p.isCut = byGateway && time.Since(p.began) < SteadyTime && time.Since(p.lastActive) < minIdleTimeout
@@ -173,9 +181,10 @@ func (p *Port) end(why error) {
 		p.pollAcksLocked()
 		p.waitingSince = waitingSince
 
-		if why == error(errReset) {
+		if isReset {
 			setLinger(p.conn, 0)
 		} else if len(p.commands) == 0 {
+			p.adjustTimeoutLocked(false)
 			setLinger(p.conn, -1)
 		}
 		close(p.ended)
@@ -288,9 +297,13 @@ func (p *Port) Queued() (int, error) {
 	if p.err != nil {
 		return 0, p.err
 	}
-	n, _ := unacknowledged(p.conn, p.sent)
-	return len(p.out) + len(p.wire) + n + p.writing, nil
+	return p.queuedLocked(), nil
 }
+
+func (p *Port) queuedLocked() int { return p.bufferedLocked() + stateOf(p.conn, p.sent).unacked }
+
+// bufferedLocked returns how many bytes the socket has not accepted yet. mu is held.
+func (p *Port) bufferedLocked() int { return len(p.out) + len(p.wire) + p.writing }
 
 // Drain waits until Queued is 0.
 func (p *Port) Drain(ctx context.Context) error {
@@ -349,13 +362,20 @@ func (p *Port) PurgeOutput() error {
 // Reset ends the connection immediately, and drops the bytes that the gateway has not acknowledged.
 func (p *Port) Reset() { p.end(errReset) }
 
-// Close waits up to closeWait for the socket to accept the last bytes, and for the gateway to
-// acknowledge the commands. Then it closes the socket.
+// Close waits up to closeWait for the gateway to acknowledge the last bytes, and then closes the socket. If the gateway
+// is silent, Close discards them, because the kernel would deliver them when the gateway is back.
 func (p *Port) Close() error {
+	chans.Signal(p.written) // each poll wakes the wait below
+
 	p.mu.Lock()
-	p.waitLocked(closeWait, func() bool { return len(p.out)+len(p.wire)+p.writing+len(p.commands) == 0 })
+	acked := func(s socketState) uint64 { return p.sent - uint64(s.unacked) }
+	before := acked(stateOf(p.conn, p.sent))
+	p.waitLocked(closeWait, func() bool { return p.queuedLocked()+len(p.commands) == 0 })
+	now := stateOf(p.conn, p.sent)
+	isSilent := now.unacked > 0 && acked(now) <= before && !now.isPausing()
 	p.mu.Unlock()
-	p.end(port.ErrClosed)
+
+	p.endWith(port.ErrClosed, isSilent)
 	p.workers.Wait()
 	return nil
 }

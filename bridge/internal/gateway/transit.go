@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"net"
 	"slices"
 	"time"
 
@@ -22,10 +21,11 @@ const (
 // transit tracks the bytes that the gateway has not acknowledged. Port.mu guards it.
 type transit struct {
 	commands     []command
-	isAbortive   bool      // closing the socket discards its unsent bytes, even if this process crashes
-	acked        uint64    // total bytes that the gateway had acknowledged at the last poll
-	progressAt   time.Time // the last poll at which acked had grown, or the gateway's window was closed
-	waitingSince time.Time // since when bytes are in flight and acked has not grown; zero if none are waiting
+	isAbortive   bool        // closing the socket discards its unsent bytes, even if this process crashes
+	socket       socketState // the result of the last poll
+	acked        uint64      // total bytes that the gateway had acknowledged at the last poll
+	progressAt   time.Time   // the last poll at which acked had grown, or the gateway's window was closed
+	waitingSince time.Time   // since when bytes are in flight and acked has not grown; zero if none are waiting
 }
 
 // command is a write that must not reach the gateway after an outage of the duration limit.
@@ -51,14 +51,19 @@ func (p *Port) trackWriteLocked(b []byte) {
 	if limit == 0 {
 		return
 	}
-	if !p.isAbortive {
-		p.isAbortive = true
-		setLinger(p.conn, 0)
-	}
+	p.makeAbortiveLocked()
 	if i := len(p.commands) - 1; i >= 0 && p.commands[i].limit == limit && time.Since(p.commands[i].written) < sameCommand {
 		p.commands[i].end = 0
 	} else {
 		p.commands = append(p.commands, command{written: time.Now(), limit: limit})
+	}
+}
+
+// makeAbortiveLocked sets isAbortive. mu is held.
+func (p *Port) makeAbortiveLocked() {
+	if !p.isAbortive {
+		p.isAbortive = true
+		setLinger(p.conn, 0)
 	}
 }
 
@@ -78,7 +83,10 @@ func (p *Port) emptyOutLocked() {
 // acknowledgement, it returns how long the wait lasted. A gateway that has closed its TCP window is
 // still responding, so that time does not count as a wait. mu is held.
 func (p *Port) pollAcksLocked() (waited time.Duration) {
-	n, isFull := unacknowledged(p.conn, p.sent)
+	p.socket = stateOf(p.conn, p.sent)
+	p.silence.hear(p.socket)
+
+	n, isFull := p.socket.unacked, p.socket.isFull
 	acked, isWaiting := p.sent-uint64(n), n > 0 && !isFull
 	if !p.waitingSince.IsZero() && (acked != p.acked || !isWaiting) {
 		waited = time.Since(p.waitingSince)
@@ -95,21 +103,23 @@ func (p *Port) pollAcksLocked() (waited time.Duration) {
 	return waited
 }
 
-// watch tracks the acknowledgement of written bytes, until the connection ends.
+// watch tracks the acknowledgement of written bytes and the gateway's silence, until the connection ends.
 func (p *Port) watch() {
 	for {
 		select {
 		case <-p.written:
-			for p.checkProgress() {
-			}
+		case <-p.nextIdlePoll():
 		case <-p.ended:
 			return
+		}
+		for p.checkProgress() {
 		}
 	}
 }
 
 // checkProgress waits for watchInterval and then polls the socket. It resets the connection if a
-// command is overdue, and reports a stall that has ended. It returns true if it must be called again.
+// command is overdue or the gateway has been silent for too long, and reports a stall that has ended. It returns true
+// if it must be called again.
 func (p *Port) checkProgress() bool {
 	select {
 	case <-time.After(watchInterval):
@@ -127,9 +137,18 @@ func (p *Port) checkProgress() bool {
 		waited = time.Since(p.waitingSince)
 		p.waitingSince = time.Time{}
 	}
-	isBusy := len(p.out)+len(p.wire)+p.writing > 0 || p.acked < p.sent
+	isBusy := p.bufferedLocked() > 0 || p.acked < p.sent
 	p.changed.Broadcast()
 	p.mu.Unlock()
+
+	if !isOver {
+		isDead, silence := p.checkSilence()
+		if isDead {
+			p.end(ErrSilent)
+			return true // the next call reports the stall
+		}
+		waited = max(waited, silence)
+	}
 
 	isStall := waited >= stallAfter || (isOverdue && waited > 0)
 	if p.onStall != nil && isStall {
@@ -142,27 +161,9 @@ func (p *Port) checkProgress() bool {
 }
 
 // IsStalled reports whether bytes are in flight, and the gateway has acknowledged nothing for
-// stallAfter.
+// stallAfter. See KeptFor for an idle connection.
 func (p *Port) IsStalled() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return !p.waitingSince.IsZero() && time.Since(p.waitingSince) >= stallAfter
-}
-
-// unacknowledged returns how many of the bytes written to conn have not reached the gateway yet, and
-// whether the gateway's TCP window is full. sent is the total written. An in-memory connection reports
-// the number itself.
-func unacknowledged(conn net.Conn, sent uint64) (n int, isFull bool) {
-	if c, ok := conn.(interface{ Unacknowledged() int }); ok {
-		return int(min(uint64(c.Unacknowledged()), sent)), false
-	}
-	return askKernel(conn, sent)
-}
-
-// setLinger calls SetLinger if conn has that method. Other sockets do not need it, because they deliver
-// each write immediately.
-func setLinger(conn net.Conn, seconds int) {
-	if tcp, ok := conn.(interface{ SetLinger(int) error }); ok {
-		_ = tcp.SetLinger(seconds) // fails only if the connection is closed
-	}
 }
