@@ -59,6 +59,8 @@ type Incident struct {
 	Program string `json:"program,omitempty"`
 	// Way is the kind of the program's session, such as "pty" or "console".
 	Way string `json:"way,omitempty"`
+	// HasGateway is true if a consumer reports the incident, and the device is behind a gateway.
+	HasGateway bool `json:"gateway,omitempty"`
 	// Consumer is the program's host. It is set when an owner reports an incident about a session.
 	Consumer identity.NodeID `json:"-"`
 

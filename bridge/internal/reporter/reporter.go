@@ -77,6 +77,7 @@ func (r *Reporter) Add(i incident.Incident) {
 	i.Owner = r.target.Owner
 	i.Program = r.program
 	i.Way = r.kind
+	i.HasGateway = r.target.IsGateway
 	r.mu.Unlock()
 	r.report(i)
 }

@@ -47,6 +47,9 @@ func (s *GapSeries) add(i use.Incident) {
 	if i.Way == capture.SessionKind { // a monitor has gaps if a person pauses its output, and no program is affected
 		return
 	}
+	if isReconnectGap(i) {
+		return
+	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -56,6 +59,13 @@ func (s *GapSeries) add(i use.Incident) {
 	case client.EventOutage, client.EventHangup:
 		s.ofLocked(i.Device).addOutage(i.Lasted)
 	}
+}
+
+// isReconnectGap reports whether i is the gap with which each new connection to a gateway begins. It proves no loss,
+// because many gateways close idle connections. The device's host reports a gateway that closes busy ones.
+func isReconnectGap(i use.Incident) bool {
+	isUnknownOutput := client.EventKind(i.Kind) == client.EventGap && i.Direction == "from_device" && i.Count == 0
+	return i.HasGateway && isUnknownOutput
 }
 
 // ofLocked returns the gaps of a device. If there are too many devices, the result is not kept. mu is held.

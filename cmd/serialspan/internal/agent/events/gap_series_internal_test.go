@@ -125,3 +125,29 @@ func TestGapSeriesIsBounded(t *testing.T) {
 		t.Errorf("it keeps %d devices, want at most %d", len(s.devices), maxGapDevices)
 	}
 }
+
+// A gateway that closes idle connections causes a gap of unknown size at each reconnect.
+func TestGapsOfAGateway(t *testing.T) {
+	for name, test := range map[string]struct {
+		gap       use.Incident
+		isProblem bool
+	}{
+		"reconnects":           {use.Incident{HasGateway: true, Direction: "from_device"}, false},
+		"lost commands":        {use.Incident{HasGateway: true, Direction: "to_device", Count: 8}, true},
+		"both directions":      {use.Incident{HasGateway: true, Direction: "both"}, true},
+		"counted output":       {use.Incident{HasGateway: true, Direction: "from_device", Count: 8}, true},
+		"a stick that is lost": {use.Incident{Direction: "from_device"}, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var s GapSeries
+			test.gap.Kind, test.gap.Device = "gap", "lock"
+			for range 5 {
+				time.Sleep(12 * time.Second)
+				s.add(test.gap)
+			}
+			if got := s.Problems(nil); (len(got) > 0) != test.isProblem {
+				t.Errorf("%s: the problems are %v, want one: %v", name, got, test.isProblem)
+			}
+		})
+	}
+}
