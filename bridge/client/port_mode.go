@@ -138,6 +138,13 @@ func differingSetting(wanted, now line.Settings) serial.PortErrorCode {
 // ResetOutputBuffer, it blocks during an outage, until the session resumes or ends.
 func (p *Port) Drain() error { return p.request("drain", uart.Drain()) }
 
+// Unacknowledged returns how many written bytes the device's host has not passed to its driver yet. Each pending
+// request, such as a Drain, counts as one more byte.
+func (p *Port) Unacknowledged() int {
+	sent, acknowledged := p.use.Link().Offsets()
+	return int(sent - acknowledged)
+}
+
 // ResetInputBuffer discards all unread bytes that the device has sent so far, both here and on its owner.
 // Read then returns only later bytes.
 func (p *Port) ResetInputBuffer() error {

@@ -68,25 +68,9 @@ func (t *terminal) sendAndWaitUnlessStalled(c session.Control) error {
 	}
 }
 
-const (
-	// minStallTime is longer than a session needs to detect an outage. So an outage is not mistaken for
-	// a stalled device, and calls keep waiting during it.
-	minStallTime = session.UnackedDeadAfter + time.Second
-	// maxBytesPerAck is the most that a device transmits between two ACKs: one write by the owner, plus
-	// the buffer of the device's driver.
-	maxBytesPerAck = 2 * 4096
-	// bitsPerByte is the worst case: a start bit, 8 data bits, a parity bit and two stop bits.
-	bitsPerByte = 12
-)
-
 // stallTime returns the longest time between two ACKs for a device that is still accepting bytes.
 func (t *terminal) stallTime() time.Duration {
-	baud := t.use.UART().Line.Baud
-	least := minStallTime + t.use.View().RoundTrip
-	if baud == 0 {
-		return least
-	}
-	return least + time.Duration(min(t.undrained(), maxBytesPerAck))*bitsPerByte*time.Second/time.Duration(baud)
+	return session.StallTime(t.undrained(), t.use.UART().Line.Baud, t.use.View().RoundTrip)
 }
 
 // undrained returns how many of the sent bytes the device's driver may not have transmitted yet.

@@ -4,7 +4,8 @@
 // goes only through the pacer. The device's bytes are written to the log, and then go through the input map and
 // the timestamps.
 //
-// Run starts all goroutines. It waits for them to end, except for the one that reads the input.
+// Run starts all goroutines. It waits for them to end, except for the one that reads the input, and those that wait
+// for its delivery.
 package console
 
 import (
@@ -29,6 +30,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/terminal"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
+	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -38,7 +40,7 @@ type Config struct {
 	Take   bool          // take the device from its current user
 	Wait   bool          // wait while the device is in use
 	Echo   bool          // show typed bytes
-	Linger time.Duration // after a pipe has ended, exit when the device has been silent for this long
+	Linger time.Duration // after piped input is delivered, exit when the device has been silent for this long
 
 	Log        string // file to which the device's bytes are appended; empty: none
 	Timestamps bool   // put the time before each line, in Out and in Log
@@ -129,7 +131,11 @@ func Run(ctx context.Context, agent *client.Client, name string, config Config) 
 		defer fmt.Fprint(c.messages, "\r\n")
 	}
 
-	if err := c.run(ctx); err != nil {
+	err = c.run(ctx)
+	if undelivered, ok := errors.AsType[*undeliveredError](err); ok {
+		return c.inputInDoubt(undelivered)
+	}
+	if err != nil {
 		return view.Reason(name, err)
 	}
 	return c.checkInputArrived()
@@ -139,7 +145,7 @@ func Run(ctx context.Context, agent *client.Client, name string, config Config) 
 // instead. It only warns about input that the device has answered, or a script would repeat a command such as "reboot".
 func (c *console) checkInputArrived() error {
 	lost := c.device.losses()
-	advice := fmt.Sprintf("run `serialspan events %s` to see why, and check the device before you send it again", naming.ShellWord(c.device.name))
+	advice := c.lossAdvice()
 
 	switch {
 	case c.device.waits || c.sent.Load() == 0:
@@ -153,6 +159,11 @@ func (c *console) checkInputArrived() error {
 			c.device.name))
 	}
 	return nil
+}
+
+// lossAdvice returns the next step after piped input may have been lost.
+func (c *console) lossAdvice() string {
+	return fmt.Sprintf("run `serialspan events %s` to see why, and check the device before you send it again", naming.ShellWord(c.device.name))
 }
 
 // statusTimeout is how long the status line waits for the agent.
@@ -285,8 +296,11 @@ func (c *console) restoreOnPanic() {
 	}
 }
 
+// wait returns when the console must end. After piped input has ended, it waits for its delivery, and then lingers.
 func (c *console) wait(ctx context.Context, typed, received <-chan error, activity <-chan struct{}) error {
 	var idle <-chan time.Time
+	var input delivery
+	var delivered chan error // not nil while piped input has ended, but is not delivered yet
 	ended := func(err error) error {
 		if errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) {
 			return nil
@@ -299,6 +313,9 @@ func (c *console) wait(ctx context.Context, typed, received <-chan error, activi
 		case <-ctx.Done():
 			return nil
 		case err := <-received:
+			if delivered != nil && ended(err) != nil {
+				return input.failure(c.causeOf(err))
+			}
 			return ended(err)
 		case err := <-typed:
 			typed = nil
@@ -309,6 +326,16 @@ func (c *console) wait(ctx context.Context, typed, received <-chan error, activi
 			if err != nil { // the goroutine that reads the device gets a more useful error
 				return ended(<-received)
 			}
+
+			port, _ := c.device.current() // a piped console keeps its first port
+			input = delivery{port: port, sent: c.sent.Load()}
+			delivered = make(chan error, 1)
+			go func(result chan<- error) { result <- input.await(ctx) }(delivered)
+		case err := <-delivered:
+			if err != nil {
+				return err
+			}
+			delivered = nil
 			idle = time.After(c.linger)
 		case <-activity:
 			if idle != nil {
@@ -318,6 +345,12 @@ func (c *console) wait(ctx context.Context, typed, received <-chan error, activi
 			return nil
 		}
 	}
+}
+
+// causeOf words the error that has ended the session, without its advice.
+func (c *console) causeOf(err error) string {
+	cause, _ := registry.Detail(client.AsError(view.Reason(c.device.name, err)).Text).Split()
+	return cause
 }
 
 // errQuit means that the user typed Ctrl-A Ctrl-X.
