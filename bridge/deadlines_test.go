@@ -8,12 +8,14 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/use"
@@ -67,6 +69,7 @@ type scene struct {
 	latest   time.Duration // the greatest delay from the start of a write; 0 means any
 	mayLose  []period      // lines from other times must arrive
 	mustLose bool
+	why      string // if set, both hosts may give only this reason for dropped commands
 }
 
 func constant(d time.Duration) func(time.Duration) time.Duration {
@@ -81,6 +84,9 @@ func fillsUp(now time.Duration) time.Duration {
 	return ms + min(now/4, 10*sec)
 }
 
+// slowsDown is the delay of a link whose queue grows to 1.5 s, which is too short to break a stream.
+func slowsDown(now time.Duration) time.Duration { return ms + min(now/4, 1500*ms) }
+
 // TestDeadlines checks both bounds of max_stale: late commands are dropped, and nothing else is.
 func TestDeadlines(t *testing.T) {
 	const budget = 2*sec + 10*ms // for the default limit on a LAN
@@ -90,6 +96,12 @@ func TestDeadlines(t *testing.T) {
 	for _, s := range []scene{
 		{name: "a cut between two parts of a command", writes: []write{{sec, 1}, {sec + 10*ms, 1}, {63 * sec, 1}}, lasts: 64 * sec,
 			cuts: []period{{sec + 5*ms, 61 * sec}}, latest: budget, mayLose: []period{{sec + 5*ms, 2 * sec}}, mustLose: true},
+		{name: "the link becomes slow", writes: poll(200*ms, 10*sec), lasts: 14 * sec, limit: 100 * ms, delay: slowsDown, back: constant(ms),
+			mayLose: []period{{2 * sec, 10 * sec}}, mustLose: true, why: incident.TooOldBehindLine},
+		{name: "commands that are faster than the link", writes: pollWith(5, 100*ms, 20*sec), lasts: 30 * sec, limit: 100 * ms, rate: 2000,
+			mayLose: []period{{0, 20 * sec}}, mustLose: true, why: incident.TooOldBehindLine},
+		{name: "a cut of 10 s", writes: poll(200*ms, 15*sec), lasts: 18 * sec, cuts: []period{{2 * sec, 12 * sec}},
+			mayLose: []period{{2 * sec, 12 * sec}}, mustLose: true, why: incident.TooOld},
 		{name: "the delay grows", writes: poll(200*ms, 56*sec), lasts: 58 * sec, delay: fillsUp,
 			latest: budget + 100*ms, mayLose: []period{{2 * sec, 51 * sec}}, mustLose: true},
 		{name: "the delay grows under a tight loop", writes: poll(15*ms, 56*sec), lasts: 58 * sec, delay: fillsUp,
@@ -174,6 +186,7 @@ func tightLoop(n int) []write {
 // sceneRun is one run of a scene.
 type sceneRun struct {
 	scene
+	reasons atomic.Int32 // incidents that checkReason has checked
 	*bridgetest.Fixture
 	link *slowLink
 
@@ -198,7 +211,7 @@ func (s scene) play(t *testing.T) {
 
 	r := &sceneRun{scene: s, arrived: map[int]time.Duration{}}
 	r.link = &slowLink{began: time.Now(), delay: s.delay, back: s.back, rate: s.rate, cuts: s.cuts}
-	r.Fixture = bridgetest.NewFixture(t, publish.Config{Policy: r.policy()}, bridgetest.Zwave)
+	r.Fixture = bridgetest.NewFixture(t, publish.Config{Policy: r.policy(), Report: r.checkReason}, bridgetest.Zwave)
 	defer r.link.running.Wait()
 	defer r.Close()
 
@@ -221,6 +234,20 @@ func (s scene) play(t *testing.T) {
 
 	r.sleepUntil(s.lasts)
 	r.check(t, port.Losses())
+	if s.why != "" && r.reasons.Load() == 0 {
+		t.Errorf("no incident gives the reason %q", s.why)
+	}
+}
+
+func (r *sceneRun) checkReason(i incident.Incident) {
+	_, why, hasReason := strings.Cut(i.Text, ": ")
+	if r.why == "" || i.Direction != incident.ToDevice || !hasReason {
+		return
+	}
+	r.reasons.Add(1)
+	if why != r.why {
+		r.T.Errorf("at %v, an incident gives the reason %q, want %q", r.link.now(), why, r.why)
+	}
 }
 
 func (r *sceneRun) sleepUntil(at time.Duration) { time.Sleep(at - r.link.now()) }
@@ -235,6 +262,7 @@ func (r *sceneRun) policy() profile.Policy {
 
 func (r *sceneRun) open(t *testing.T) *client.Port {
 	config := r.Uses(1, 0)
+	config.Report = r.checkReason
 	config.Resolve = func(context.Context, string) (use.Target, error) {
 		return use.Target{Owner: bridgetest.Owner, Device: "lock", RoundTrip: r.reported(r.link.now())}, nil
 	}

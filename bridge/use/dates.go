@@ -71,13 +71,23 @@ func (u *Use) limitAge(l *link.Link, accept session.Accept, target Target, round
 		if isCongested {
 			u.reportStale(n, incident.TooOldBehindLine)
 		} else {
-			u.reportStale(n, incident.TooOld)
+			u.reportStale(n, whyTooOld(u.Clock, l, age.Stamp{}))
 		}
 	})
 
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.isDated = isDated
+}
+
+// whyTooOld returns the reason for commands that l or its owner has just dropped. Without an outage during their life,
+// a slow link has delayed them. written is the stamp of the program's current write, or zero.
+func whyTooOld(clock *age.Clock, l *link.Link, written age.Stamp) string {
+	life := l.CommandLimit() + 2*session.MaxAllowance // includes the time for the owner's report
+	if written.Age() > 0 || clock.Now().Earlier(life).Age() > 0 {
+		return incident.TooOld
+	}
+	return incident.TooOldBehindLine
 }
 
 // StaleLimit returns the device's max_stale. It is 0 if there is none, and for a Modbus bus, whose requests have

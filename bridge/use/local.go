@@ -129,7 +129,7 @@ func (u *Use) sendNow(p []byte, ageLimit time.Duration, written age.Stamp) (unse
 
 		n, stale, _ := l.SendStamped(p, ageLimit, written) // bytes that a closed link did not accept go to the next link
 		if stale > 0 {
-			u.reportStale(stale, incident.TooOld)
+			u.reportStale(stale, whyTooOld(u.Clock, l, written))
 		}
 		p = p[n:]
 	}

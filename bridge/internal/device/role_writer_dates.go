@@ -29,15 +29,19 @@ func (w *writer) WriteFor(p []byte, d time.Duration) (n int, isPresent bool, err
 }
 
 // Expired implements link.Driver. The link tells the consumer.
-func (w *writer) Expired(n int, isNewGap bool) {
+func (w *writer) Expired(n int, isNewGap, isAfterOutage bool) {
 	l := w.lease
 	if isNewGap {
 		l.gaps.Add(1)
 		w.log.Warn("commands were dropped: too old when the device could take them", "session", l.link.ID, "node", l.peer)
 	}
 
+	why := incident.TooOldBehindLine
+	if wasJustPaused := w.pauses.Left(session.MaxAllowance) > 0; isAfterOutage || wasJustPaused {
+		why = incident.TooOld
+	}
 	l.lost.Add(uint64(n))
-	l.report(incident.Lost(incident.ToDevice, uint64(n), incident.TooOld))
+	l.report(incident.Lost(incident.ToDevice, uint64(n), why))
 	w.yieldPort()
 }
 

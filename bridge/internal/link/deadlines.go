@@ -14,8 +14,8 @@ type Driver interface {
 	// isPresent is false if it has waited for an unavailable device.
 	WriteFor(p []byte, d time.Duration) (n int, isPresent bool, err error)
 	// Expired is called in place of WriteFor for n bytes that are too old. isNewGap is false if the bytes before them
-	// were dropped too.
-	Expired(n int, isNewGap bool)
+	// were dropped too. isAfterOutage is true if they have waited for the network to return, or for an unavailable device.
+	Expired(n int, isNewGap, isAfterOutage bool)
 }
 
 // writeSlice is how long the owner waits for the driver before it checks a command again. A wait that lasts much
@@ -31,6 +31,10 @@ type deadlines struct {
 	commandAt  time.Duration // when the start of the latest command arrived, on the link's clock
 	hasCommand bool
 	isStopping bool // see StopReceiving
+
+	arrivedAt     time.Duration // when the latest dated frame arrived, on the owner's clock
+	outageAt      time.Duration // when a command last waited for a silent stream or an unavailable device, on that clock
+	isAfterOutage bool          // the latest gap is due to an outage
 }
 
 // CheckDates decides whether the consumer of the next stream dates its commands, and returns the clock for ACCEPT.
@@ -99,7 +103,16 @@ func (d *deadlines) arrivedLocked(now time.Duration, date session.Date) (c deadl
 		d.commandAt = now
 		d.hasCommand = true
 	}
-	return deadline.CommandOf(date, now+d.link.sleep.total), false
+	now += d.link.sleep.total
+	c = deadline.CommandOf(date, now)
+
+	// After an outage, the old stream can deliver its frames before the consumer resumes. A slow link keeps delivering.
+	roundTrips := max(c.Allowance-session.MinAllowance, 0)
+	if silence := now - max(d.arrivedAt, c.Written); silence >= session.UnackedDeadAfter+roundTrips {
+		d.outageAt = now
+	}
+	d.arrivedAt = now
+	return c, false
 }
 
 // left returns how much longer c may wait, and the owner's clock.
@@ -138,7 +151,7 @@ func (d *deadlines) write(p []byte, c deadline.Command) (done int, err error) {
 	for done < len(p) && err == nil {
 		left, now := d.left(c)
 		if left < 0 {
-			d.drop(len(p) - done)
+			d.drop(c, len(p)-done)
 			return len(p), nil
 		}
 
@@ -149,6 +162,8 @@ func (d *deadlines) write(p []byte, c deadline.Command) (done int, err error) {
 		n, isPresent, err = d.driver.WriteFor(p[done:], writeSlice)
 		if isPresent {
 			waited = min(time.Since(began), 2*writeSlice)
+		} else {
+			d.noteAbsent()
 		}
 
 		d.note(c, n, now, waited)
@@ -157,10 +172,24 @@ func (d *deadlines) write(p []byte, c deadline.Command) (done int, err error) {
 	return done, err
 }
 
-func (d *deadlines) drop(n int) {
+// noteAbsent records that a command has waited for an unavailable device until now.
+func (d *deadlines) noteAbsent() {
 	d.link.mu.Lock()
-	isNewGap := d.check.Drop(n)
-	d.link.mu.Unlock()
+	defer d.link.mu.Unlock()
+	d.outageAt = d.nowLocked()
+}
 
-	d.driver.Expired(n, isNewGap)
+// drop drops n bytes of c.
+func (d *deadlines) drop(c deadline.Command, n int) {
+	l := d.link
+	l.mu.Lock()
+	isNewGap := d.check.Drop(n)
+	if isNewGap {
+		waitedForStream := l.connectedAt+l.sleep.total-c.Written >= session.MinAllowance
+		d.isAfterOutage = waitedForStream || d.outageAt > max(c.Written, 0)
+	}
+	isAfterOutage := d.isAfterOutage
+	l.mu.Unlock()
+
+	d.driver.Expired(n, isNewGap, isAfterOutage)
 }
