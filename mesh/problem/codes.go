@@ -101,7 +101,8 @@ const (
 	// Next: Check the log driver, or the disk that holds the log. If the log's reader has exited, restart the agent.
 	NoteLogDropped Code = "note-log-dropped"
 
-	// A newer version is installed than the service runs. Only the commands `status` and `doctor` report this.
+	// The service runs an older release than the installed one, or a build of a different commit.
+	// Only the commands `status` and `doctor` report this.
 	// Next: Run the command that the note names, which [restarts the agent](../outages.md#agent-restarts).
 	NoteAgentOutdated Code = "note-agent-outdated"
 

@@ -9,19 +9,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 )
 
-func TestOnlyAnOlderReleaseIsOutdated(t *testing.T) {
-	for running, want := range map[string]bool{
-		"0.9.0": true, "0.10.0-rc1": true, "0.10.0": false, "0.11.0": false, "dev-0123456789ab": false, "": false,
-	} {
-		if got := isOlder(running, "0.10.0"); got != want {
-			t.Errorf("isOlder(%q, 0.10.0) = %v, want %v", running, got, want)
-		}
-	}
-	if notes := OutdatedNotes("/home/user/agent.sock", "0.9.0", "0.10.0"); notes != nil {
-		t.Errorf("an agent that is not the service has the notes %v, want none", notes)
-	}
-}
-
 func TestUpgradeCommand(t *testing.T) {
 	const packaged, local, download, restart = "/usr/bin/serialspan", "/usr/local/bin/serialspan", "/tmp/serialspan", "restart it"
 	for name, test := range map[string]struct {
