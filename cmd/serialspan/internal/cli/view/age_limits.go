@@ -4,10 +4,11 @@ import (
 	"fmt"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// AgeLimitNotes says where a publish command that sets an age limit has less effect than the user may expect.
+// AgeLimitNotes says where a publish command that changes an age limit has less effect than the user may expect.
 // port is the response to request.
 func AgeLimitNotes(request client.PublishRequest, port client.SerialPort) (notes []string) {
 	both, toDevice := port.StaleLimits.MaxStale, port.StaleLimits.MaxStaleToDevice
@@ -22,6 +23,13 @@ func AgeLimitNotes(request client.PublishRequest, port client.SerialPort) (notes
 		notes = append(notes, fmt.Sprintf("max_stale still drops the device's data after %s; to get every report, %s", both.Value, next))
 	}
 
+	gateway, err := profile.ParseGateway(port.Path)
+	isOverTCP := err == nil && gateway.Network == "tcp" // a UNIX socket is never reset
+	if request.MaxStaleToDevice > 0 && isOverTCP {
+		notes = append(notes, "behind a gateway, max_stale_to_device cannot keep every report: "+
+			"cancelling a late command resets the connection, which loses the reports that the gateway has queued")
+	}
+
 	setsOnlyBoth := request.MaxStale > 0 && request.MaxStaleToDevice == 0
 	if setsOnlyBoth && toDevice.Value != "" && toDevice.Value != both.Value {
 		next := publish + " --max-stale-to-device " + both.Value
@@ -34,10 +42,10 @@ func AgeLimitNotes(request client.PublishRequest, port client.SerialPort) (notes
 
 	switch {
 	case port.User == "":
-	case request.MaxStale != 0:
+	case request.MaxStale != 0 || request.Clear == "max_stale":
 		notes = append(notes, port.Device+" is in use; restart its program to apply the new max_stale to the device's data, "+
 			"and to the commands if the program has an assist or an older agent")
-	case request.MaxStaleToDevice != 0:
+	case request.MaxStaleToDevice != 0 || request.Clear == "max_stale_to_device":
 		notes = append(notes, port.Device+" is in use; if its program has an assist or an older agent, restart the program to apply the new limit")
 	}
 	return notes
