@@ -2,6 +2,7 @@ package tunnel_test
 
 import (
 	"encoding/binary"
+	"net/netip"
 	"reflect"
 	"slices"
 	"strings"
@@ -85,6 +86,28 @@ func (f *fixture) wantSize(from, to *node, want int) {
 	if got := (int(after-before) - ipHeaders + 15) / 16 * 16; got != want {
 		f.t.Errorf("the message from %v has %d bytes, want %d", from.id, got, want)
 	}
+}
+
+// WireGuard accepts any source in a peer's prefixes, so wider ones would weaken the first check of the sender.
+func TestAllowedPrefixes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		receiver, ordinary, withoutCompact := f.node(1), f.node(2), f.nodeWithID(3, prefixID)
+		f.connect(receiver, ordinary)
+		f.connect(receiver, withoutCompact)
+
+		prefix := func(addr []byte, bits int) netip.Prefix {
+			return netip.PrefixFrom(netip.AddrFrom16([16]byte(addr)), bits)
+		}
+		want := []netip.Prefix{
+			prefix(ordinary.meshAddr(), 128), prefix(slices.Concat(ordinary.iid(), make([]byte, 8)), 64),
+			prefix(withoutCompact.meshAddr(), 128),
+		}
+		slices.SortFunc(want, netip.Prefix.Compare)
+		if got := receiver.AllowedPrefixes(t); !slices.Equal(got, want) {
+			t.Errorf("the peers have the prefixes %v, want %v", got, want)
+		}
+	})
 }
 
 // The source passes WireGuard's check because it begins with the sender's interface ID.
