@@ -152,7 +152,7 @@ func (a *app) publishCommand() *cobra.Command {
 			a.warnAboutHistoryMemory(c.Context())
 		}
 		a.warnAboutOwnAttachment(c.Context(), port)
-		a.suggestAdapterSettings(port)
+		a.noteSettings(request, port)
 		return nil
 	}
 
@@ -175,12 +175,14 @@ func (a *app) warnAboutOwnAttachment(ctx context.Context, port client.SerialPort
 	}
 }
 
-// suggestAdapterSettings prints the choice of settings for a generic adapter that has none of them, and says if
-// the buffer holds less than the hold time.
-func (a *app) suggestAdapterSettings(port client.SerialPort) {
+// noteSettings prints the choice of settings for a generic adapter that has none of them, and the risks of the
+// settings that a port has. port is the response to request.
+func (a *app) noteSettings(request client.PublishRequest, port client.SerialPort) {
 	page := output.NewPage(a.err)
 	view.SuggestAdapterSettings(page, port)
 	view.NoteShortBuffer(page, port)
+	view.NoteLockout(page, port)
+	view.NoteReadableHistory(page, request, port)
 	_, _ = page.Notes.WriteTo(a.err) // there is nowhere else to report an error
 }
 

@@ -3,6 +3,7 @@ package view
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
@@ -31,17 +32,26 @@ func hintAtAdapterSettings(p *output.Page, answer client.PortsAnswer) {
 }
 
 func noteAdapterSettings(p *output.Page, heading string) {
-	const optionWidth = 25
+	const optionWidth = 17
 
 	p.Note("%s", heading)
 	for _, e := range EquipmentChoices() {
-		if !e.isForOutages {
+		if !e.isInHints() {
 			continue
 		}
 
 		option := e.Option
-		for _, text := range output.Wrap(e.Purpose, p.Columns-optionWidth-3) {
-			fmt.Fprintf(&p.Notes, "  %-*s %s\n", optionWidth, naming.Printable(option), naming.Printable(text))
+		if len(option) > optionWidth {
+			fmt.Fprintf(&p.Notes, "  %s\n", naming.Printable(option))
+			option = ""
+		}
+
+		description := e.Purpose
+		if cautions := strings.TrimSpace(e.Caution + " " + e.Danger); cautions != "" {
+			description += ". " + cautions
+		}
+		for _, text := range output.Wrap(description, p.Columns-optionWidth-4) {
+			fmt.Fprintf(&p.Notes, "  %-*s  %s\n", optionWidth, naming.Printable(option), naming.Printable(text))
 			option = ""
 		}
 	}
