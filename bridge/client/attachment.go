@@ -83,8 +83,9 @@ type AttachmentSpec struct {
 	Assist Assist `json:"assist,omitempty" mapstructure:"assist"`
 	// When the program's port is hung up. `outage`: when the device has been unreachable for its hold time.
 	// `replug`: also when the device is back and may have lost power, for programs that set up their stick
-	// when they open it. `never`: the port stays open, and writes after the hold time are discarded, for programs
-	// that cannot reopen it. Not with assist, modbus or usb. Default: `outage`.
+	// when they open it. `never`: the port stays open, and writes after the hold time are discarded, for a program
+	// that polls or only listens, but not for a job or an upload. Not with assist, modbus or usb.
+	// Default: `outage`.
 	Hangup Hangup `json:"hangup,omitempty" mapstructure:"hangup"`
 
 	// Take says whether the attachment may take the device from another consumer. It cannot be set in the

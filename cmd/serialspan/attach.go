@@ -13,8 +13,8 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/line"
-	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/attachments"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -94,8 +94,8 @@ func (a *app) attachCommand() *cobra.Command {
 			return a.printJSON(client.AttachmentAnswer{API: client.Version, Attachment: attachment})
 		}
 		a.printAttached(attachment, isDefaultPlace, resolveErr)
-		if resolveErr == nil && needsHangupHint(attachment, found.Device.Kind) {
-			a.note("a long outage hangs up this port; if your program cannot reopen it, add --hangup never")
+		if resolveErr == nil && view.NeedsHangupHint(attachment, found.Device.Kind) {
+			a.note("a long outage hangs up this port; if your program polls or only listens, and sends no job or upload, add --hangup never")
 		}
 		if attachment.Error != "" {
 			a.note("%s", attachment.Error)
@@ -178,13 +178,6 @@ func (a *app) printAttached(at client.Attachment, isDefaultPlace bool, resolveEr
 	}
 }
 
-// needsHangupHint reports whether an attachment is a PTY with the default hangup, for a generic device of this kind.
-// Nothing is known about the programs of such a device.
-func needsHangupHint(at client.Attachment, kind string) bool {
-	isGeneric := !profile.TraitsOf(kind).HasKnownPrograms
-	return isGeneric && at.Kind == client.KindPTY && at.Hangup.IsDefault() && at.Assist == ""
-}
-
 // hasContainerEngine reports whether the command of a container engine is in $PATH.
 func hasContainerEngine() bool {
 	return slices.ContainsFunc([]string{"docker", "podman", "nerdctl", "lxc-start", "lxc", "incus"}, func(name string) bool {
@@ -211,7 +204,8 @@ func optionFlags(c *cobra.Command, spec *client.AttachmentSpec) {
 			"set it just below the program's timeout (default: 900ms for RTU without a PTY, otherwise depends on the bus)")
 	flags.StringVar((*string)(&spec.Assist), "assist", "", "acknowledge the program's frames locally to ride out short outages; `protocol` is zwave or zigbee")
 	flags.StringVar((*string)(&spec.Hangup), "hangup", "",
-		"`when` to hang up the program: outage (after the hold time; default), replug (also when the device may have lost power) or never")
+		"`when` to hang up the program: outage (after the hold time; default), replug (also when the device may have lost power) "+
+			"or never (for a program that polls or only listens, not for a job or an upload)")
 	flags.BoolVar(&spec.Ephemeral, "ephemeral", false, "remove the attachment when the agent stops (default: keep it)")
 
 	completeFlag(c, "busy", "kick", "refuse", "wait", "share")

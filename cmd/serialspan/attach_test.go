@@ -57,6 +57,10 @@ func TestAttachNamesHangupNever(t *testing.T) {
 		{"meter@attic --pty /run/b --hangup never", false},
 		{"meter@attic --pty /run/c --hangup replug", false},
 		{"meter@attic --unix /run/d", false},
+		{"meter@attic --tcp 127.0.0.1:7001", true},
+		{"meter@attic --rfc2217 127.0.0.1:7002", false},
+		{"meter@attic --modbus 127.0.0.1:7003", false},
+		{"garage-zwave --tcp 127.0.0.1:7004", false},
 		{"garage-zwave --pty /run/e", false},
 	} {
 		r := command(t, "", append([]string{"--socket", socket, "attach"}, strings.Fields(test.args)...)...)

@@ -526,7 +526,7 @@ const (
 	AttachmentStaleLink Code = "attachment-stale-link"
 
 	// A program on a PTY or under `run` still holds a port that was hung up, although the device has been back for 20 s.
-	// Next: Restart the program. If an outage caused the hang-up, first set [`hangup:
+	// Next: Restart the program. If it polls or only listens, and an outage caused the hang-up, first set [`hangup:
 	// never`](../outages.md#when-a-port-is-hung-up).
 	AttachmentHungUp Code = "attachment-hung-up"
 

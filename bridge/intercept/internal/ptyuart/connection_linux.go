@@ -27,7 +27,7 @@ type connection struct {
 	sink  sink
 	ctx   context.Context // done when the Use has ended; its cause gives the reason
 
-	isRadio atomic.Bool // the device is a Z-Wave or Zigbee stick, whose programs rely on hang-ups
+	needsHangups atomic.Bool // the device is a radio, a printer or a board, whose programs must notice an outage
 
 	reportMu sync.Mutex
 	changed  chan struct{} // closed and replaced when the owner reports the modem lines
@@ -52,7 +52,7 @@ func connect(ctx context.Context, config Config, right *use.Right, workers *sync
 	uses, leave := config.Uses()
 	opened := uses.Opened
 	uses.Opened = func(query string, target use.Target) {
-		c.isRadio.Store(kinds.Of(target.Kind).HasReopeningPrograms)
+		c.needsHangups.Store(kinds.Of(target.Kind).HasKnownPrograms)
 		opened(query, target)
 	}
 

@@ -70,8 +70,8 @@ func (p *Port) noteStranded(t *terminal) {
 	}
 
 	p.stranded = stranded{programs: programs, next: "restart it"}
-	if t.use.Status().SuggestedHangup == use.HangupNever && !t.isRadio.Load() {
-		p.stranded.next = "stop it, and start it again with `serialspan run --hangup never`"
+	if t.use.Status().SuggestedHangup == use.HangupNever && !t.needsHangups.Load() {
+		p.stranded.next += "; or, if it polls or only listens, stop it, and start it again with `serialspan run --hangup never`"
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -18,5 +19,28 @@ func TestModbusProblemKeepsCauseAndAdviceApart(t *testing.T) {
 	next := "remove it, or set it in the device's rule on host " + owner
 	if !strings.HasSuffix(got.Cause, name+" keeps 1200e71") || got.Next != next {
 		t.Errorf("got the cause %q and the next step %q, want the bus's settings and %q", got.Cause, got.Next, next)
+	}
+}
+
+// With "hangup: never", a job would lose data unnoticed, so status must not advise it for a printer or a board.
+func TestHangupAdviceByKind(t *testing.T) {
+	w := wantedAttachment{spec: client.AttachmentSpec{Device: "lab", PTY: client.File{Link: "/run/lab"}}}
+	for _, test := range []struct {
+		kind          string
+		never, replug bool
+	}{
+		{"serial", true, true}, {"meter", true, true}, {"printer", false, true}, {"board", false, true},
+		{"thread", false, true}, {"zwave", false, false}, {"zigbee", false, false},
+	} {
+		device := registry.Device{Kind: test.kind}
+		never, replug := mayAdvise(use.HangupNever, w.spec, device), mayAdvise(use.HangupReplug, w.spec, device)
+		if never != test.never || replug != test.replug {
+			t.Errorf("got never %t and replug %t, want %+v", never, replug, test)
+		}
+
+		advice := w.strandedAdvice(use.HangupNever, device)
+		if strings.Contains(advice, "--hangup never") != test.never {
+			t.Errorf("%s: the advice is %q, want --hangup never in it: %t", test.kind, advice, test.never)
+		}
 	}
 }

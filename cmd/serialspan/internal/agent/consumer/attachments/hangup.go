@@ -39,7 +39,7 @@ func (s *Set) WithHangupAdvice(notes []problem.Problem) []problem.Problem {
 		}
 		device := s.lastKnown(w.spec.Device)
 		at := slices.IndexFunc(notes, func(p problem.Problem) bool { return isNote(p) && p.Object == "device "+device.Name })
-		if at >= 0 && mayNeedHangupAdvice(w.spec, device) {
+		if at >= 0 && mayAdvise(status.SuggestedHangup, w.spec, device) {
 			notes[at].Next = w.hangupAdvice(status.SuggestedHangup) + "; " + notes[at].Next
 		}
 	}
@@ -60,18 +60,23 @@ func (s *Set) lastKnown(query string) registry.Device {
 	return registry.Device{Name: name}
 }
 
-// mayNeedHangupAdvice reports whether the attachment supports the hangup key, and its program may need
-// it. Programs for Z-Wave and Zigbee do not, because they are known to reopen their ports.
-func mayNeedHangupAdvice(spec client.AttachmentSpec, device registry.Device) bool {
+// mayAdvise reports whether the attachment supports the hangup key, and the suggested value can suit the device's
+// programs. With "never", a job for a printer or a board would lose data and still report success.
+func mayAdvise(suggested use.Hangup, spec client.AttachmentSpec, device registry.Device) bool {
+	traits := profile.TraitsOf(device.Kind)
+	if traits.HasReopeningPrograms || (suggested == use.HangupNever && traits.HasKnownPrograms) {
+		return false
+	}
+
 	spec.Hangup = client.HangupNever
-	return spec.Err() == nil && !profile.TraitsOf(device.Kind).HasReopeningPrograms
+	return spec.Err() == nil
 }
 
 // hangupAdvice says when and how to change the attachment's hangup setting. The advice is conditional,
 // because only the user knows what the program needs.
 func (w *wantedAttachment) hangupAdvice(suggested use.Hangup) string {
 	value := client.HangupNever
-	sign := fmt.Sprintf("no program has reopened %s since its hang-up; if yours cannot", w.spec.Where())
+	sign := fmt.Sprintf("no program has reopened %s since its hang-up; if yours polls or only listens", w.spec.Where())
 	if suggested == use.HangupReplug {
 		value = client.HangupReplug
 		sign = fmt.Sprintf("the device has sent nothing since it was replugged; if the program at %s sets it up only when it opens the port", w.spec.Where())

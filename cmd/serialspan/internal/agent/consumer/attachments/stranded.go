@@ -34,16 +34,22 @@ func (s *Set) StrandedProblems(tracker *waits.Tracker) []problem.Problem {
 		p.Object = "attachment " + w.spec.Where()
 		p.Device = w.spec.Device
 		p.Cause += ", although the device is back"
-		p.Next = "restart the program"
-		if status.SuggestedHangup == use.HangupNever && mayNeedHangupAdvice(w.spec, device.Device) {
-			p.Next = w.hangupStep(client.HangupNever)
-		}
+		p.Next = w.strandedAdvice(status.SuggestedHangup, device.Device)
 		if p.Code.IsNote() {
 			p.Next = "if your program has stopped working, " + p.Next
 		}
 		found = append(found, p)
 	}
 	return s.stranded.overdue(found)
+}
+
+// strandedAdvice says how to get a stranded program working again.
+func (w *wantedAttachment) strandedAdvice(suggested use.Hangup, device registry.Device) string {
+	const restart = "restart the program"
+	if suggested != use.HangupNever || !mayAdvise(suggested, w.spec, device) {
+		return restart
+	}
+	return restart + "; or, if it polls or only listens, " + w.hangupStep(client.HangupNever)
 }
 
 // createdPTYs returns copies of the PTY attachments that exist.
