@@ -162,7 +162,16 @@ func withFlagSuggestion(c *cobra.Command, err error) error {
 		return err
 	}
 
+	const onDeviceHost = "it is an option of publish, so run on the device's host: serialspan publish NAME "
 	step := map[string]string{
+		"attach --hold":                onDeviceHost + "--hold TIME",
+		"attach --max-stale":           onDeviceHost + "--max-stale TIME",
+		"attach --max-stale-to-device": onDeviceHost + "--max-stale-to-device TIME",
+		"attach --protocol":            onDeviceHost + "--protocol modbus",
+		"attach --profile":             onDeviceHost + "--profile PROFILE",
+		"attach --history":             onDeviceHost + "--history SIZE",
+
+		"publish --hangup": "it is an option of attach, so run on the program's host: serialspan attach NAME --hangup WHEN",
 		"publish --baud":   "set the baud rate with --line, as in --line 9600, or with the format, as in --line 9600e71",
 		"publish --modbus": `for a Modbus bus, use --protocol modbus; "serialspan attach NAME --modbus ADDRESS" then offers it as Modbus TCP`,
 		"publish --allow":  `only the configuration restricts access: add allow to the port's rule, which "serialspan ports" prints after publish`,
@@ -210,10 +219,11 @@ func examplesOf(command string) []string {
 		"nodes remove": {"shed"},
 		"ping":         {"shed --count 10"},
 		"publish": {
-			"ttyUSB0 --name boiler --line 9600e71",
+			"ttyUSB0 --name boiler --line 9600e71 --max-stale 1s",
 			"ttyUSB1 --name generator --line 9600n81 --protocol modbus",
-			"ttyUSB2 --name switch --history 1MB --keep-history",
-			"generator --clear hold",
+			"ttyUSB2 --name switch --line 9600n81 --hold 2m",
+			"switch --history 1MB --keep-history",
+			"switch --clear hold",
 			"tcp://192.168.1.23:23 --name zwave --kind zwave",
 			"modbus://192.168.1.40:502 --name inverter",
 		},
