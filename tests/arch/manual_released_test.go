@@ -13,6 +13,8 @@ var releasedAddresses = []string{
 	"configs/REFERENCE.md", "docs/upgrading.md", "docs/cluster.md#remove-a-host", "docs/install.md#uninstall",
 	// The Home Assistant app.
 	"docs/home-assistant.md", "docs/repairs.md#a-dead-stick", "docs/repairs.md#a-dead-sd-card-without-a-backup", "docs/web-ui.md#repairs",
+	// The web UI's publish form.
+	"docs/modbus.md#modbus-ascii",
 	// Manifests, service files and the packaged configuration reference.
 	"docs/containers.md", "docs/kubernetes/applications.md", "docs/kubernetes/talos.md", "docs/performance.md", "docs/zigbee.md",
 	"docs/macos.md#install", "docs/windows.md#install", "docs/hosts.md", "docs/containers.md#podman",

@@ -29,16 +29,22 @@ type formRequest struct {
 	Port, Device               string
 	Choice, Name, Baud, Format string
 	IsPhone                    bool
+	// Toggle is the label of a checkbox to click.
+	Toggle string
 	// Attached is the number of attachments and offers that the page must know first. It learns of them with a delay.
 	Attached int
 	// Await leaves the previous form open, and waits until it shows this text.
 	Await string
+	// Follow clicks this link in the previous form. The result's Text is then the heading of the new page.
+	Follow string
 }
 
 // formResult is what a form shows. Copied has the text of each Copy button, by its label.
 type formResult struct {
 	Text   string
 	Copied map[string]string
+	Links  []string
+	Outage string // what the device's page behind the form says about outages
 }
 
 // startFormBrowser starts clients/page_forms.cjs, and returns a function that fills in one form. `go test -artifacts`

@@ -29,10 +29,11 @@ func plugFormSticks(t *testing.T, sysfs *lab.Sysfs) map[string]formStick {
 	sticks := map[string]formStick{}
 	for i, row := range []struct{ choice, name, baud, format, line, key, value string }{
 		{"Modbus bus", "meter", "19200", "8N2", "19200n82", "protocol", "modbus"},
-		{"reports changes", "door", "9600", "8N1", "9600n81", "max_stale_to_device", "1s"},
-		{"only polled", "1e3", "9600", "8E1", "9600e81", "max_stale", "1s"},
-		{"logger", "true", "4800", "8N1", "4800n81", "hold", "4m0s"},
-		{"console", "router", "115200", "8N1", "115200n81", "history", "1MB"},
+		{"door controller", "door", "9600", "8N1", "9600n81", "max_stale_to_device", "1s"},
+		{"polled meter", "1e3", "9600", "8E1", "9600e81", "max_stale", "1s"},
+		{"logger", "true", "4800", "8N1", "4800n81", "hold", "1h10m0s"},
+		{"console", "router", "115200", "8N1", "115200n81", "hold", "2m0s"},
+		{"3D printer", "plotter", "9600", "8N1", "9600n81", "profile", "printer"},
 		{"Z-Wave", "zwave", "", "", "115200n81", "profile", "zwave"},
 		{"Zigbee", "zigbee", "", "", "115200n81", "profile", "zigbee"},
 	} {
@@ -43,12 +44,13 @@ func plugFormSticks(t *testing.T, sysfs *lab.Sysfs) map[string]formStick {
 		sysfs.Plug(tty, fmt.Sprint("1-", i+1), fmt.Sprint(hostileSerial, i))
 
 		request := formRequest{Port: tty.Path, Choice: row.choice, Name: row.name, Baud: row.baud, Format: row.format, IsPhone: i%2 == 1}
-		sticks[row.name] = formStick{tty, request, map[string]string{"line": row.line, row.key: row.value}}
+		sticks[row.name] = formStick{tty, request, map[string]string{"line": row.line, row.key: row.value, "history": ""}}
 	}
+	sticks["door"].want["hold"] = "1h10m0s"
 	return sticks
 }
 
-var formStickNames = []string{"meter", "door", "1e3", "true", "router", "zwave", "zigbee"}
+var formStickNames = []string{"meter", "door", "1e3", "true", "router", "plotter", "zwave", "zigbee"}
 
 // TestPageFormsForShell pastes the forms' commands into a shell, and their YAML into the configuration file.
 func TestPageFormsForShell(t *testing.T) {
@@ -75,7 +77,7 @@ func TestPageFormsForShell(t *testing.T) {
 		wantSettings(t, agent, name, stick.tty, stick.want)
 	}
 
-	request := formRequest{Port: furnace.Path, Choice: "only polled", Name: "furnace", Baud: "9600", Format: "8E1"}
+	request := formRequest{Port: furnace.Path, Choice: "polled meter", Name: "furnace", Baud: "9600", Format: "8E1"}
 	for _, wrong := range []struct{ name, baud, says string }{
 		{"$(reboot)", "9600", "A name has up to"}, {"Door", "9600", "already has a device"}, {"furnace", "9600;reboot", "whole number"}, {"furnace", "", "Enter the baud rate"},
 	} {
@@ -148,8 +150,11 @@ func TestPageFormsFollowAgent(t *testing.T) {
 	}
 	pasteIntoShell(t, agent, first.Copied["command"])
 	wantSettings(t, agent, "scale", tty, map[string]string{"line": "2400n81"})
-	if copied := fill(formRequest{Await: "has been published"}).Copied; len(copied) > 0 {
+	if copied := fill(formRequest{Await: "has been published as scale"}).Copied; len(copied) > 0 {
 		t.Errorf("the form still offers %q for a published port", copied)
+	}
+	if heading := fill(formRequest{Follow: "Open scale"}).Text; heading != "scale" {
+		t.Errorf("the form's link leads to %q, want the page of scale", heading)
 	}
 
 	sysfs.Unplug("1-1")
@@ -169,6 +174,55 @@ func TestPageFormsFollowAgent(t *testing.T) {
 	agent.Stop()
 	if copied := fill(formRequest{Await: "not responding"}).Copied; len(copied) > 0 {
 		t.Errorf("the form still offers %q without an agent", copied)
+	}
+}
+
+// TestPageFormsWarn checks the choices that need a warning, or that must not be offered.
+func TestPageFormsWarn(t *testing.T) {
+	t.Parallel()
+	lab.NeedRoot(t)
+	lab.NeedTools(t, "node", "npm", "chromium")
+	host := lab.NewNetwork(t, "shed").Host("shed")
+	sysfs, tty := host.NewSysfs(t), lab.NewTTY(t)
+	sysfs.Plug(tty, "1-1", "K7Q2M9XA")
+	at := func() lab.Settings { return lab.Settings{"path": lab.NewTTY(t).Path} }
+	agent := lab.StartAgent(t, host, "shed", lab.NewSecret(t), lab.Settings{"devices": lab.Settings{"rules": []lab.Settings{
+		{"name": "plain", "match": at()}, {"name": "gps", "match": at(), "max_stale": "1s"},
+		{"name": "esp32", "match": at(), "kind": "board", "max_stale": "1s"}, {"name": "bus", "match": at(), "protocol": "modbus"},
+	}}})
+	runUI(t, agent)
+	fill := startFormBrowser(t, host, "http://127.0.0.1:9646/")
+
+	for _, test := range []struct {
+		choice, format string
+		want           bool
+	}{{"Modbus bus", "7E1", true}, {"Modbus bus", "8E1", false}, {"polled meter", "7E1", false}} {
+		result := fill(formRequest{Port: tty.Path, Choice: test.choice, Name: "meter", Baud: "9600", Format: test.format})
+		hasLink := len(result.Links) == 1 && strings.HasSuffix(result.Links[0], "/docs/modbus.md#modbus-ascii")
+		if hasLink != test.want || result.Copied["command"] == "" {
+			t.Errorf("%s with %s: got %+v, want a command, and a link to Modbus ASCII: %t", test.choice, test.format, result, test.want)
+		}
+	}
+
+	console := fill(formRequest{Port: tty.Path, Choice: "console", Name: "switch", Baud: "9600", Format: "8N1", Toggle: "history"})
+	wantText(t, "the form for a console", console.Text, "includes typed passwords")
+	wantText(t, "its rule", console.Copied["rule"], "hold: 2m, history: 1MB")
+	wantText(t, "its command", pasteIntoShell(t, agent, console.Copied["command"]), "includes typed passwords")
+	wantSettings(t, agent, "switch", tty, map[string]string{"hold": "2m0s", "history": "1MB"})
+
+	const polls = "polls or only listens"
+	for _, test := range []struct {
+		device, choice, toggle string
+		isOffered, isWritten   bool
+	}{
+		{"plain", "over TCP", "", true, false}, {"plain", "over TCP", polls, true, true}, {"gps", "A program on", polls, true, false},
+		{"esp32", "A program on", "", false, false}, {"bus", "Modbus TCP", "", false, false},
+	} {
+		result := fill(formRequest{Device: test.device + "@", Choice: test.choice, Toggle: test.toggle})
+		wantText(t, "the form for "+test.device, result.Text, "Run this on the program's host")
+		if strings.Contains(result.Text, polls) != test.isOffered || strings.Contains(result.Copied["command"], "--hangup never") != test.isWritten {
+			t.Errorf("for %+v, the form says:\n%s", test, result.Text)
+		}
 	}
 }
 
@@ -240,6 +294,7 @@ func TestPageFormsForApp(t *testing.T) {
 	if strings.Contains(tcp.Text, "A program on home") || strings.Contains(tcp.Text, "Modbus TCP") {
 		t.Errorf("the app offers a PTY, or Modbus TCP for a logger:\n%s", tcp.Text)
 	}
+	wantText(t, "the app's entry for a logger", tcp.Copied["entry"], "hangup: never")
 	pasteBelow("attachments", tcp.Copied["entry"])
 	modbus := fill(formRequest{Device: "meter@", Choice: "Modbus TCP"}).Copied
 	pasteBelow("attachments", modbus["entry"])

@@ -138,7 +138,7 @@ func (l *live) refresh(ctx context.Context, devices []string, askMembers bool) {
 	}
 	all["ports"] = l.unpublishedPorts(status)
 	all["nodes"] = nodes
-	all["devices"] = l.agent.Devices()
+	all["devices"] = devicesWithOutage(l.agent.Devices(), status, l.agent.Ports())
 	all["events"] = withoutAdvice(events[max(0, len(events)-maxEvents):])
 	all["attachments"] = attachments(l.agent.Attachments(), l.agent.ESPHome().Devices)
 	l.set(all)
@@ -219,6 +219,9 @@ type attachment struct {
 	Where  string      `json:"where"`
 	State  string      `json:"state"`
 	Why    string      `json:"why,omitempty"` // why an ESPHome offer is not available
+
+	Hangup client.Hangup `json:"hangup,omitempty"`
+	Assist string        `json:"assist,omitempty"`
 }
 
 // attachments converts attachments and ESPHome offers for the page. It omits the URLs of the offers, which
@@ -229,10 +232,10 @@ func attachments(all []client.Attachment, offers []client.ESPHomeDevice) []attac
 		if x.Unopened {
 			x.State = client.AttachmentReady
 		}
-		shown = append(shown, attachment{x.Device, x.Kind, x.Where, string(x.State), ""})
+		shown = append(shown, attachment{Device: x.Device, Kind: x.Kind, Where: x.Where, State: string(x.State), Hangup: x.Hangup, Assist: x.Assist})
 	}
 	for _, o := range offers {
-		shown = append(shown, attachment{o.Device, "esphome", cmp.Or(o.Addresses...), string(o.State), o.Why})
+		shown = append(shown, attachment{Device: o.Device, Kind: "esphome", Where: cmp.Or(o.Addresses...), State: string(o.State), Why: o.Why})
 	}
 	return shown
 }

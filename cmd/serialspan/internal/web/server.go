@@ -148,7 +148,7 @@ var files = map[string]string{
 	"monitor.js": "text/javascript", "monitor.css": "text/css", "monitor_parts.js": "text/javascript",
 	"terminal.js": "text/javascript", "terminal_keyboard.js": "text/javascript", "terminal.css": "text/css",
 	"form_parts.js": "text/javascript", "publish_form.js": "text/javascript", "attach_form.js": "text/javascript", "forms.css": "text/css",
-	"overview_help.js": "text/javascript", "new_tab.js": "text/javascript",
+	"overview_help.js": "text/javascript", "outage.js": "text/javascript", "new_tab.js": "text/javascript",
 }
 
 func (c *Config) pages(live *live, admin *admin, monitors *monitors) *http.ServeMux {

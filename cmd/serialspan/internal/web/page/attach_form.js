@@ -3,9 +3,10 @@
 
 // The form for a device that is not attached on this host.
 window.attachForm = (() => {
-	const {namePattern, restartApp, code, step, copyable, command, quoted, appEntry, question, showForm} = window.formParts;
+	const {namePattern, restartApp, code, step, copyable, command, quoted, appEntry, question, checkbox, showForm} = window.formParts;
 	const appAddress = '172.30.32.1'; // only Home Assistant and its apps can reach it
 	const firstPorts = {tcp: 6638, modbus: 5020};
+	const longHold = 300; // s; every host knows a hold above this, so their forms agree
 
 	const isApp = () => value('about').app;
 	const isBus = device => Boolean(device.capabilities?.includes('modbus'));
@@ -20,17 +21,24 @@ window.attachForm = (() => {
 		return hasNamesake ? keyOf(device) : device.name;
 	}
 
-	function pty(device) {
+	// attachCommand shows the command that attaches a device. staysOpen says that the program must never be hung up.
+	const attachCommand = (words, staysOpen) => command(`attach ${words}${staysOpen ? ' --hangup never' : ''}`, `the program's host, ${value('about').node}`);
+
+	// isPolledOrHeard reports whether a device has the settings for a program that polls or only listens. Those of a
+	// console, and the defaults, also allow a job or an upload.
+	function isPolledOrHeard({protocol, max_stale_s, max_stale_to_device_s, hold_s}) {
+		return Boolean(protocol || max_stale_s || max_stale_to_device_s) || hold_s > longHold;
+	}
+
+	function pty(device, staysOpen) {
 		const dir = value('about').forms.link_dir, usualLink = `${dir}/${device.name}`;
 		// Without --pty, the command would move a namesake's link to this device.
 		const isTaken = othersThan(device).some(a => a.where === usualLink);
 		const link = isTaken ? `${usualLink}-${shortID(device.node_id)}` : usualLink;
 		const linkOption = isTaken ? ` --pty '${link.replaceAll('\'', '\'\\\'\'')}'` : '';
-		// Many Modbus programs never reopen a port that was hung up.
-		const hangupOption = isBus(device) ? ' --hangup never' : '';
 
 		return [
-			command(`attach ${queryOf(device)}${linkOption}${hangupOption}`),
+			attachCommand(`${queryOf(device)}${linkOption}`, staysOpen),
 			dir ? [step('Then enter this as the program\'s serial port:'), copyable('path', link)] : step('Then enter the path or address that it prints in the program.'),
 		];
 	}
@@ -53,19 +61,19 @@ window.attachForm = (() => {
 	}
 
 	// listener returns an address that no attachment or offer uses, and the steps that attach the device there.
-	function listener(device, kind) {
+	function listener(device, kind, staysOpen) {
 		let port = firstPorts[kind];
 		while (othersThan(device).some(a => a.where.endsWith(`:${port}`))) port++;
 
 		const host = isApp() ? appAddress : '127.0.0.1', address = `${host}:${port}`, query = queryOf(device);
 		const steps = isApp() ?
-			appEntry('attachments', [`device: ${quoted(query)}`, `${kind}: ${quoted(address)}`, 'expose: true']) :
-			[command(`attach ${query} --${kind} ${address}`), h('p.soft', null, 'Only programs on that host can connect. A container needs the host\'s network.')];
+			appEntry('attachments', [`device: ${quoted(query)}`, `${kind}: ${quoted(address)}`, 'expose: true', ...staysOpen ? ['hangup: never'] : []]) :
+			[attachCommand(`${query} --${kind} ${address}`, staysOpen), h('p.soft', null, 'Only programs on that host can connect. A container needs the host\'s network.')];
 		return {host, port, steps};
 	}
 
-	function tcp(device) {
-		const {host, port, steps} = listener(device, 'tcp');
+	function tcp(device, staysOpen) {
+		const {host, port, steps} = listener(device, 'tcp', staysOpen);
 		return [
 			steps, step('Then enter this as the program\'s serial port:'), copyable('address', `tcp://${host}:${port}`),
 			h('p.soft', null, 'ZHA and other Python programs need ', code('socket://'), ' instead of ', code('tcp://'), '.',
@@ -74,18 +82,32 @@ window.attachForm = (() => {
 	}
 
 	function modbusTCP(device) {
-		const {host, port, steps} = listener(device, 'modbus');
+		const {host, port, steps} = listener(device, 'modbus', false);
 		return [steps, step('Then select Modbus TCP in the program, and enter this host and port:'), copyable('host', host), copyable('port', `${port}`)];
 	}
 
 	function show(device) {
 		const choices = [
-			!isApp() && {label: `A program on ${value('about').node} that opens a serial port`, write: pty},
+			!isApp() && {label: `A program on ${value('about').node} that opens a serial port`, write: pty, takesHangup: true},
 			{label: 'Home Assistant: ZHA, Z-Wave or another integration that opens a serial port', write: homeAssistant},
-			{label: 'Zigbee2MQTT, or another program that connects over TCP', write: tcp},
+			{label: 'Zigbee2MQTT, or another program that connects over TCP', write: tcp, takesHangup: true},
 			isBus(device) && {label: 'A program that uses Modbus TCP', write: modbusTCP},
 		].filter(Boolean);
-		showForm(`Attach ${device.name}`, question('program', 'Which program will use it?', choices.map(c => c.label)), fields => choices[fields.program.value]?.write(device));
+		const asked = [
+			h('p.soft', null, `Attach a device on its program's host. These steps are for ${value('about').node}. For a different host, open the web UI there.`),
+			question('program', 'Which program will use it?', choices),
+		];
+
+		const outage = device.outage || {};
+		const hangupRow = checkbox('polls', 'The program polls or only listens, so keep its port open',
+			'A long outage then loses data unnoticed, and old values can look current. Never choose this for a job or an upload.');
+		hangupRow.querySelector('input').checked = isPolledOrHeard(outage);
+
+		showForm(`Attach ${device.name}`, asked, hangupRow, fields => {
+			const choice = choices[fields.program.value];
+			hangupRow.hidden = !(choice?.takesHangup && outage.may_stay_open);
+			return choice?.write(device, !hangupRow.hidden && fields.polls.checked);
+		});
 	}
 
 	document.addEventListener('click', e => {

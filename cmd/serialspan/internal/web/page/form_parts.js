@@ -14,12 +14,15 @@ window.formParts = (() => {
 	const code = text => h('code', null, text);
 	const step = (...words) => h('p', null, ...words);
 
+	// unbroken wraps each option of a command together with its value, so that a line does not break inside them.
+	const unbroken = text => text.split(/(--\S+ \S+)/).map((part, i) => i % 2 ? h('span.option', null, part) : part);
+
 	// copyable shows text with a Copy button. label says what the text is.
 	const copyable = (label, text) => h('div.copyable', null,
 		h('code.command', {tabindex: 0}, text), h('button.button', {type: 'button', 'data-copy': '', 'aria-label': `Copy the ${label}`}, 'Copy'));
 
-	// command shows a command for this agent. The caller must have quoted the words.
-	const command = words => [step(`Run this on ${value('about').node}:`), copyable('command', `${value('about').forms.program} ${words}`)];
+	// command shows a command for this agent. The caller must have quoted the words. host is how the text names this host.
+	const command = (words, host = value('about').node) => [step(`Run this on ${host}:`), copyable('command', unbroken(`${value('about').forms.program} ${words}`))];
 
 	// quoted returns a YAML string. Without quotes, YAML would read 9600e81 as a number.
 	const quoted = text => JSON.stringify(text);
@@ -31,22 +34,32 @@ window.formParts = (() => {
 		step(restartApp),
 	];
 
-	// question shows radio buttons, of which none is selected. The value of each is its index.
-	const question = (name, legend, labels) => h('fieldset', null, h('legend', null, legend),
-		labels.map((label, i) => h('label', null, h('input', {type: 'radio', name, value: i}), h('span', null, label))));
+	// question shows a radio button for each choice, and selects none. The value of each is its index. A choice has a
+	// label, and may have a group, which becomes a heading.
+	function question(name, legend, choices) {
+		const heading = (group, i) => group !== choices[i - 1]?.group && h('h3', null, group);
+		return h('fieldset', null, h('legend', null, legend),
+			choices.map(({label, group}, i) => [heading(group, i), h('label.choice', null, h('input', {type: 'radio', name, value: i}), h('span', null, label))]));
+	}
+
+	// checkbox shows a box that is not ticked, and a remark that is visible either way.
+	const checkbox = (name, label, remark) => h('label.choice.checkbox', null, h('input', {type: 'checkbox', name}), h('span', null, label, h('small.soft', null, remark)));
 
 	let redrawResult = null; // of the latest form
 
-	// showForm opens a dialog, and shows what write returns for the form's fields. The result also follows the agent's
-	// data, because an outdated command can publish a different stick that now has the tty.
-	function showForm(title, contents, write) {
+	// showForm opens a dialog with a question, further fields, and what write returns for the form's elements. The result
+	// also follows the agent's data, because an outdated command can publish a different stick that now has the tty. A
+	// result with the class done replaces the question and the fields.
+	function showForm(title, asked, fields, write) {
 		const result = h('div.result', {'aria-live': 'polite'}), close = h('button.button', {type: 'button'}, 'Close');
-		const form = h('form', {autocomplete: 'off'}, h('h2', {id: 'form-title'}, title), contents, result, h('div.buttons', null, close));
+		const form = h('form', {autocomplete: 'off'}, h('h2', {id: 'form-title'}, title),
+			h('div.asked', null, asked), h('div.answered', null, h('div.fields', null, fields), result), h('div.buttons', null, close));
 		const dialog = h('dialog.next-step', {'aria-labelledby': 'form-title'}, form);
 
 		let written = null; // a copy, which opening a details element or pressing Copy does not change
 		redrawResult = () => {
 			const now = h('div', null, broken ? h('p.wrong', null, 'The agent is not responding. This form continues when it is back.') : write(form.elements));
+			form.classList.toggle('done', Boolean(now.querySelector('.done')));
 			if (now.isEqualNode(written)) return;
 			written = now.cloneNode(true);
 			result.replaceChildren(now);
@@ -55,6 +68,9 @@ window.formParts = (() => {
 		form.oninput = redrawResult;
 		form.onsubmit = e => e.preventDefault();
 		close.onclick = () => dialog.close();
+		result.onclick = e => {
+			if (e.target.matches('a[href^="#"]')) dialog.close();
+		};
 		dialog.onclose = () => dialog.remove();
 		redrawResult();
 		document.body.appendChild(dialog).showModal();
@@ -70,5 +86,5 @@ window.formParts = (() => {
 		setTimeout(() => { button.textContent = 'Copy'; }, copiedFor);
 	});
 
-	return {namePattern, restartApp, code, step, copyable, command, quoted, appEntry, question, showForm, redraw: () => redrawResult?.()};
+	return {namePattern, restartApp, code, step, copyable, command, quoted, appEntry, question, checkbox, showForm, redraw: () => redrawResult?.()};
 })();

@@ -434,7 +434,7 @@ function page(key, device) {
 				fact('Stick', device.product), fact('Kind', kinds[device.kind] || device.kind), fact('Line settings', settings(device.line)),
 				sessions[0]?.modem && fact('Modem lines', modem(sessions[0].modem)),
 				fact('USB', hardware.vid && `${hardware.vid}:${hardware.pid}`, hardware.serial && ` serial number ${hardware.serial}`),
-				fact('Connected to', device.node, hardware.port ? `, USB port ${hardware.port}` : hardware.path && `, ${hardware.path}`))),
+				fact('Connected to', device.node, hardware.port ? `, USB port ${hardware.port}` : hardware.path && `, ${hardware.path}`)), window.outageSection(device)),
 			h('section', null, h('h2', null, 'Used by'), sessions.length ? h('ul.sessions', null, sessions.map(session)) : h('p.soft', null, 'Nobody'), attached(device), access(device, report.access))),
 		story(report));
 	return [above, below];

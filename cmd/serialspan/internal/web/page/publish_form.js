@@ -1,18 +1,22 @@
 'use strict';
-/* global h, value, sentence, describeStick */
+/* global h, value, sentence, describeStick, keyOf */
 
 // The form for an unpublished port of this host. ports.go has quoted everything that comes from the stick.
 // Never offer it for another host's report, whose text that host wrote.
 window.publishForm = (() => {
-	const {namePattern, code, step, copyable, command, quoted, appEntry, question, showForm} = window.formParts;
+	const {namePattern, code, step, copyable, command, quoted, appEntry, question, checkbox, showForm} = window.formParts;
 	const baudRates = [1200, 2400, 4800, 9600, 19200, 38400, 57600, 115200];
 	const baudPattern = /^[1-9]\d{0,7}$/;
 	const formats = {'8N1': 'n81', '8E1': 'e81', '8O1': 'o81', '8N2': 'n82', '7E1': 'e71', '7O1': 'o71', '7E2': 'e72', '7N2': 'n72'};
+	const modbusASCII = 'https://github.com/serialspan/serialspan/blob/main/docs/modbus.md#modbus-ascii';
 
 	const canPublish = port => Boolean(port.argument || port.match);
 
-	// The setting follows the purpose, which may refer to its value.
-	const choiceLabel = equipment => [sentence(equipment.purpose), ' ', h('small.soft', null, equipment.key ? `(${equipment.key}: ${equipment.value})` : '(no setting)')];
+	// effect says what an outage does with the equipment's settings, and what can still go wrong.
+	const effect = ({outage, caution, danger}) => [[outage, caution].filter(Boolean).join(' '), danger && h('strong', null, ` ${danger}`)].filter(Boolean);
+
+	const asciiWarning = () => h('p.wrong', null, 'Seven data bits usually mean Modbus ASCII, which this setting drops. See ',
+		h('a', {href: modbusASCII, target: '_blank', rel: 'noreferrer'}, 'Modbus ASCII'), ' in the manual.');
 
 	const lineFields = () => h('div.line-fields', null,
 		h('label', null, 'Baud rate', h('input', {name: 'baud', inputmode: 'numeric', list: 'baud-rates'})),
@@ -34,13 +38,15 @@ window.publishForm = (() => {
 		];
 	}
 
-	// instructions shows how to publish the port. line is empty if the equipment's profile supplies it.
-	function instructions(port, equipment, name, line) {
-		const fields = [`match: ${port.match}`, `name: ${quoted(name)}`, line && `line: ${quoted(line)}`, equipment.key && `${equipment.key}: ${equipment.value}`].filter(Boolean);
+	// instructions shows how to publish the port. line is empty if the equipment's profile supplies it. extra is the
+	// equipment's optional setting, if the user wants it.
+	function instructions(port, equipment, extra, name, line) {
+		const settings = [...equipment.settings || [], extra].filter(Boolean).map(s => `${s.key}: ${s.value}`);
+		const fields = [`match: ${port.match}`, `name: ${quoted(name)}`, line && `line: ${quoted(line)}`, ...settings].filter(Boolean);
 		if (value('about').app) return appEntry('devices_rules', fields);
 
 		return [
-			command(['publish', port.argument, `--name ${name}`, line && `--line ${line}`, equipment.option].filter(Boolean).join(' ')),
+			command(['publish', port.argument, `--name ${name}`, line && `--line ${line}`, equipment.option, extra?.option].filter(Boolean).join(' ')),
 			port.may_move && h('p.soft', null, `Run it before you replug a stick or restart the host, because a different stick could then become ${port.path}.`),
 			port.match && h('details', null, h('summary', null, 'Or as a rule for the configuration file'),
 				step('Paste this on a new line below ', code('rules:'), ', in the ', code('devices'), ' section. Add those keys if they are missing, and indent it like any other rules.'),
@@ -55,34 +61,71 @@ window.publishForm = (() => {
 			`Publish the port only if no ${value('about').app ? 'integration or other app' : 'other program on this host'} uses it.`;
 	}
 
+	// publishedAs returns the device that a port of this host has become, if any.
+	function publishedAs(port) {
+		const identity = hardware => describeStick({hardware});
+		const wanted = identity(port.hardware) || port.path;
+		return value('devices').find(d => d.node_id === value('about').id && d.state !== 'away' && identity(d.hardware) === wanted);
+	}
+
+	// outcome says what has become of a port that is no longer offered for publishing.
+	function outcome(port) {
+		const device = publishedAs(port);
+		if (!device) return h('p', null, 'This port may have been unplugged, or may have a different path now. Close the form, and see the overview.');
+		return [
+			h('p.done', null, `This port has been published as ${device.name}.`),
+			step('Next, attach it on the program\'s host. ', h('a', {href: `#${keyOf(device)}`}, `Open ${device.name}`)),
+		];
+	}
+
 	function show(chosen) {
-		const choices = value('about').forms.equipment, lineRow = lineFields(), userRow = h('p');
-		const contents = [
+		const choices = value('about').forms.equipment, lineRow = lineFields(), userRow = h('p'), effectRow = h('p.effect', {'aria-live': 'polite'});
+		const extraRows = choices.map(({extra}, i) => extra && checkbox(`extra${i}`, sentence(extra.purpose), `${sentence(extra.caution)}.`));
+		const asked = [
 			chosen.hardware?.vid && h('p.soft', null, describeStick(chosen)),
 			userRow,
-			question('equipment', 'What is connected?', choices.map(choiceLabel)),
+			question('equipment', 'What is connected?', choices.map(c => ({label: sentence(c.purpose), group: c.group}))),
+		];
+		const further = [
+			effectRow,
+			extraRows,
 			h('label', null, 'Name', h('input', {name: 'device', autocapitalize: 'none', spellcheck: 'false'})),
 			lineRow,
 		];
 
-		showForm(`Publish ${chosen.path}`, contents, fields => {
-			const port = value('ports').find(p => p.path === chosen.path && describeStick(p) === describeStick(chosen));
-			if (!port || !canPublish(port)) return h('p', null, 'This port has been published or unplugged, or has a different path now. Close the form, and see the overview.');
-			showUser(userRow, port.user);
+		// showChoice adapts the fields to the answer with this index, or to none.
+		let shownChoice = null;
+		function showChoice(index) {
+			if (index === shownChoice) return;
+			shownChoice = index;
 
-			const equipment = choices[fields.equipment.value];
+			const equipment = choices[index];
+			effectRow.replaceChildren(...equipment ? effect(equipment) : []);
+			lineRow.hidden = Boolean(equipment?.has_line);
+			extraRows.forEach((row, i) => row?.toggleAttribute('hidden', choices[i] !== equipment));
+		}
+
+		showForm(`Publish ${chosen.path}`, asked, further, fields => {
+			const index = fields.equipment.value, equipment = choices[index];
+			showChoice(index);
+
+			const port = value('ports').find(p => p.path === chosen.path && describeStick(p) === describeStick(chosen));
+			if (!port || !canPublish(port)) return outcome(chosen);
+			showUser(userRow, port.user);
 			if (!equipment) return null;
-			lineRow.hidden = Boolean(equipment.has_line);
 
 			const name = fields.device.value.trim(), baud = fields.baud.value.trim(), format = fields.format.value;
 			if (!name) return h('p.soft', null, 'Enter a name.');
 			const error = nameError(port, name);
 			if (error) return error;
-			if (equipment.has_line) return instructions(port, equipment, name, '');
+
+			const extra = fields[`extra${index}`]?.checked ? equipment.extra : null;
+			if (equipment.has_line) return instructions(port, equipment, extra, name, '');
 
 			if (baud && !baudPattern.test(baud)) return h('p.wrong', null, 'The baud rate must be a whole number, such as 9600.');
 			if (!baud || !format) return h('p.soft', null, 'Enter the baud rate and the format.');
-			return instructions(port, equipment, name, baud + format);
+			const mayBeASCII = equipment.value === 'modbus' && format[1] === '7';
+			return [mayBeASCII && asciiWarning(), ...instructions(port, equipment, extra, name, baud + format)];
 		});
 	}
 
