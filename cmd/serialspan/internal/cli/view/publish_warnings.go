@@ -6,7 +6,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
-	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // bootTime is about how long a host needs to return after a power cut. A hold up to this time has expired by then.
@@ -29,6 +28,6 @@ func NoteLockout(p *output.Page, port client.SerialPort) {
 	isExclusive := busy == profile.BusyRefuse || busy == profile.BusyWait
 	if isExclusive && hold > bootTime {
 		p.Note("with busy: %s, if a program's host loses power, it and all others are locked out for hold (%s); "+
-			"to end that sooner, run there: serialspan attach %s --take", busy, output.Since(hold), naming.ShellWord(port.Device))
+			"to end that sooner, repeat the attach command there with --take", busy, output.Since(hold))
 	}
 }
