@@ -47,13 +47,17 @@ window.attachForm = (() => {
 		const offered = attachments().filter(a => a.kind === 'esphome').map(a => a.device);
 		const names = `[${[...new Set([...offered, queryOf(device)])].map(quoted).join(', ')}]`;
 		const next = 'This page then shows a host and a port. In Home Assistant, add the "ESPHome" integration with them.';
+		const meterNote = device.outage?.may_stay_open &&
+			h('p.soft', null, 'For DSMR Smart Meter, choose TCP instead. Through ESPHome, that meter stays unavailable after Home Assistant restarts.');
 		if (isApp()) {
 			return [
+				meterNote,
 				step('In the app\'s configuration, select "Edit in YAML". Replace ', code('esphome_devices'), ' and its entries with this:'),
 				copyable('option', `esphome_devices: ${names}`), step(`${restartApp} ${next}`),
 			];
 		}
 		return [
+			meterNote,
 			step(`In the configuration file on ${value('about').node}, set `, code('devices'), ' in the ', code('esphome'), ' section. Keep any other keys in that section.'),
 			copyable('section', `esphome:\n  devices: ${names}`),
 			step(`${next} This command shows the key that it asks for:`), copyable('command', `${value('about').forms.program} esphome`),
