@@ -22,8 +22,8 @@ func (a *app) consoleCommand() *cobra.Command {
 			"older than max_stale. After the hold time, or while the device is unplugged, console waits and discards what you type. When " +
 			"the device returns, your line settings, DTR and RTS are restored.\n\n" +
 			"If the input is a pipe, console sends every byte, " +
-			"and fails if any is lost or the device remains unavailable. At the end of the input, it exits once " +
-			"the device has been idle for the --linger time.",
+			"and fails if any is lost or the device remains unavailable. At the end of the input, it waits " +
+			"until that is delivered, and exits once the device has been idle for the --linger time.",
 		Args: oneArg("NAME, NAME@NODE or LABEL=VALUE,..."),
 	}
 
@@ -31,7 +31,7 @@ func (a *app) consoleCommand() *cobra.Command {
 	c.Flags().BoolVar(&config.Take, "take", false, "take the device from its current user")
 	c.Flags().BoolVar(&config.Wait, "wait", false, waitUsage)
 	c.Flags().BoolVar(&config.Echo, "echo", false, "show what you type, for devices that do not echo")
-	c.Flags().DurationVar(&config.Linger, "linger", time.Second, "after piped input ends, exit once the device has been idle this long")
+	c.Flags().DurationVar(&config.Linger, "linger", time.Second, "after piped input is delivered, exit once the device has been idle this long")
 	c.Flags().StringVar(&config.Log, "log", "", "also append the device's output to this `file` (created with mode 0600)")
 	c.Flags().BoolVar(&config.Timestamps, "timestamps", false, "prefix each line with this host's time, on screen and in the log; also marks gaps in the log")
 	c.Flags().Var(&config.Escape, "escape", "escape key for commands, such as ctrl-t")
