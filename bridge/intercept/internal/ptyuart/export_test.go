@@ -16,3 +16,6 @@ func (p *Port) AwaitFinalHangUp() { p.running.Wait() }
 
 // HasStranded reports whether the latest hang-up has affected a program. Call it after the note that the device is back.
 func (p *Port) HasStranded() bool { return p.stranded.programs != nil }
+
+// StrandedAdvice returns the advice for such a program.
+func (p *Port) StrandedAdvice() string { return p.stranded.next }

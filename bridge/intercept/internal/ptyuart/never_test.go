@@ -1,6 +1,7 @@
 package ptyuart_test
 
 import (
+	"context"
 	"strings"
 	"testing"
 	"time"
@@ -82,4 +83,33 @@ func TestNeverEndsBlockedCalls(t *testing.T) {
 	r.dials <- struct{}{}
 	wait.Receive(t, "the session", r.ready)
 	r.want("none of rts")
+}
+
+// With HangupNever, a job would lose data unnoticed, so a printer's or a board's program must not get that advice.
+func TestNeverIsAdvisedByKind(t *testing.T) {
+	for kind, want := range map[string]bool{"serial": true, "printer": false, "board": false} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			r := newFixtureWith(t, func(c *use.Config, _ *use.Options) {
+				c.Hold = time.Second
+				resolve := c.Resolve
+				c.Resolve = func(ctx context.Context, query string) (use.Target, error) {
+					target, err := resolve(ctx, query)
+					target.Kind = kind
+					return target, err
+				}
+			}, session.CapabilityModem)
+			r.must(r.main.try(unix.TCSBRK, 0)) // ensures that nothing is still in flight
+			r.want("break 0 250ms")
+
+			r.link.Close(session.CloseError{Code: session.CodeKicked})
+			r.awaitNote("hung up")
+			r.dials <- struct{}{}
+			wait.Receive(t, "the session", r.ready)
+			r.awaitNote("can be opened again")
+			if advice := r.port.StrandedAdvice(); strings.Contains(advice, "--hangup never") != want || advice == "" {
+				t.Errorf("the advice is %q, want --hangup never in it: %t", advice, want)
+			}
+		})
+	}
 }
