@@ -9,7 +9,7 @@ import (
 )
 
 // oldestGo is the oldest Go that may build a release. The programs contain Go's standard library, and earlier
-// versions lack security fixes.
+// versions lack security fixes. Keep the toolchain line of go.mod the same.
 const oldestGo = "go1.26.8"
 
 // checkGo fails if the Go that builds the programs is too old. That may be a different Go than the one that has
