@@ -62,7 +62,7 @@ func EquipmentChoices() []Equipment {
 	add("Radio sticks", radioSticks()...)
 	add("Other", Equipment{
 		Purpose: "anything else, if a late command does no harm",
-		Outage:  "An outage of up to 15 s only delays data, and a longer one loses it.",
+		Outage:  "A network outage of up to 15 s only delays data, and a longer one loses it.",
 	})
 	return all
 }
@@ -86,7 +86,7 @@ func controls() []Equipment {
 	}, {
 		Purpose:  "a logger that is never polled, such as a weather station",
 		Settings: []Setting{{"hold", "70m"}},
-		Outage:   "An outage of up to 70 minutes loses no readings at 9600 baud.",
+		Outage:   "A network outage of up to 70 minutes loses no readings at 9600 baud.",
 		Caution:  "Commands can arrive that late.",
 	}}
 }
@@ -96,12 +96,12 @@ func jobsAndConsoles() []Equipment {
 	return []Equipment{{
 		Purpose:  "a 3D printer, plotter or CNC machine",
 		Settings: []Setting{{"profile", "printer"}},
-		Outage:   "An outage of up to 10 minutes pauses the job, and drops nothing.",
+		Outage:   "A network outage of up to 10 minutes pauses the job, and drops nothing.",
 		Caution:  "The job resumes unattended.",
 	}, {
 		Purpose:  "a console, such as that of a router or switch",
 		Settings: []Setting{{"hold", "2m"}},
-		Outage:   "An outage of up to 2 minutes only delays keys and output.",
+		Outage:   "A network outage of up to 2 minutes only delays keys and output.",
 		Caution:  "Keys can arrive that late.",
 		Extra:    &Extra{Setting: history, Option: history.option(), Purpose: "keep a history of the last 1 MB", Caution: historyCaution},
 	}}

@@ -39,7 +39,7 @@ window.outageSection = (() => {
 		const hasLimits = outage.limits_known && (!outage.protocol || outage.max_stale_s || outage.max_stale_to_device_s);
 		const setting = (key, text) => fact(h('code', null, key), text);
 
-		return h('div.in-outage', null, h('h2', null, 'In an outage'),
+		return h('div.in-outage', null, h('h2', null, 'In a network outage'),
 			h('p', null, [portText(device, outage), ...exceptions].join(' ')),
 			h('p', null, dropText(device, outage)),
 			h('dl.facts', null,
