@@ -97,3 +97,15 @@ func TestArchTopLevel(t *testing.T) {
 		}
 	}
 }
+
+// The README must stay short enough to read at a first visit.
+func TestArchReadmeLength(t *testing.T) {
+	const limit = 950
+	text, err := os.ReadFile("../../README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if words := len(strings.Fields(string(text))); words >= limit {
+		t.Errorf("README.md has %d words, want fewer than %d", words, limit)
+	}
+}

@@ -1,6 +1,7 @@
 package view_test
 
 import (
+	"cmp"
 	"os"
 	"regexp"
 	"strings"
@@ -10,6 +11,7 @@ import (
 )
 
 // TestEquipmentInManual checks that the manual's tables have the first answers, with the same options and words.
+// The README says what an outage does only for an answer that has no caution.
 func TestEquipmentInManual(t *testing.T) {
 	table := regexp.MustCompile(`(?m)^\| what is connected .*\n.*\n((?:\|.*\n)+)`)
 	remark := regexp.MustCompile(` \(\[.*?\]\(.*?\)\)`) // a link in parentheses
@@ -18,6 +20,9 @@ func TestEquipmentInManual(t *testing.T) {
 		want := ""
 		for _, e := range view.EquipmentChoices()[:rows] {
 			text := strings.TrimSpace(e.Outage + " " + e.Caution)
+			if page == "README.md" {
+				text = cmp.Or(e.Caution, e.Outage)
+			}
 			if e.Danger != "" {
 				text += " **" + e.Danger + "**"
 			}
