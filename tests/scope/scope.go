@@ -16,7 +16,7 @@ const AllVariable = "SERIALSPAN_TEST_ALL"
 // Patterns for Restrict.
 const (
 	// Plain matches the tests of ./tests and ./tests/arch that need only Go. make test runs them.
-	Plain = "^Test(Arch.*|Scripts|Demo|DemoOnce|ProgramSize)$"
+	Plain = "^Test(Arch.*|Scripts|Demo|DemoOnce)$"
 	// None is for a package that make test omits.
 	None = "^$"
 )

@@ -52,12 +52,12 @@ var otherSystems = []string{"TestPortable", "TestWindows"}
 // hostsAtOnce.
 var sleepers = []string{
 	"TestNATForgets", "TestZWaveLate", "TestClocks", "TestIdleTraffic", "TestClientLost", "TestHistory", "TestRecipeWhyItStopped", "TestPrometheus",
-	"TestIdleZWave", "TestIdleZigbee",
+	"TestIdleZWave", "TestIdleZigbee", "TestExitedScriptInOutage", "TestPrintBehindGateway", "TestZWaveWaitsThroughRestarts",
 }
 
 // longest lists the other slow parallel tests. They start first, so that none runs alone at the end of the lane.
 // None of them boots a virtual machine, because the sleepers start at the same moment.
-var longest = []string{"TestReadme", "TestZWaveReopen", "TestZWaveUpdate", "TestZWave"}
+var longest = []string{"TestZWavePowerCut", "TestReadme", "TestZWaveReopen", "TestZWaveUpdate", "TestZWave"}
 
 // light lists the tests of the timed lane, longest first. They check a time limit but mostly wait, so they can run
 // in parallel.
