@@ -64,6 +64,7 @@ func newPort(conn net.Conn, spec Spec) *Port {
 	p.onStall = spec.OnStall
 	p.keeper = spec.Keeper
 	p.silence.timeout = deadAfter
+	p.silence.backoff = maxRetransmitPause
 	p.silence.hear(stateOf(conn, 0))
 	p.written = make(chan struct{}, 1)
 	p.ended = make(chan struct{})

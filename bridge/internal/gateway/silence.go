@@ -8,6 +8,12 @@ const (
 	// maxSilence limits how long a Keeper can keep a silent connection. A firewall that has restarted drops the
 	// connection's packets, and only a new connection gets through.
 	maxSilence = 2 * time.Minute
+	// maxRetransmitPause limits the kernel's backoff between retransmissions, which otherwise grows to 2 minutes. Only a
+	// retransmission shows that the gateway is back, or has restarted.
+	maxRetransmitPause = 5 * time.Second
+	// maxProbePause replaces it while a connection that a Keeper may want is blocked. Whatever the socket's timeout is, the
+	// kernel gives up after 15 probes (tcp_retries2), and those must last for maxSilence.
+	maxProbePause = 12 * time.Second
 	// keptPoll is how often a Port polls the kernel while it keeps a silent connection that is idle.
 	keptPoll = 500 * time.Millisecond
 )
@@ -30,6 +36,7 @@ type silence struct {
 	heardAt   time.Time
 	keptSince time.Time     // when the silence reached deadAfter; zero unless the connection is being kept
 	timeout   time.Duration // the socket's timeout, as in setTimeout
+	backoff   time.Duration // the socket's longest backoff, as in setMaxBackoff
 }
 
 // hear updates heardAt from a poll of the socket.
@@ -100,6 +107,7 @@ func (p *Port) checkSilence() (isDead bool, ended time.Duration) {
 	}
 	if p.err == nil {
 		p.adjustTimeoutLocked(mayKeep)
+		p.adjustBackoffLocked(mayKeep)
 	}
 	p.mu.Unlock()
 
@@ -124,6 +132,19 @@ func (p *Port) adjustTimeoutLocked(mayKeep bool) {
 	if timeout != p.silence.timeout {
 		p.silence.timeout = timeout
 		setTimeout(p.conn, timeout)
+	}
+}
+
+// adjustBackoffLocked keeps the kernel from running out of probes on a connection that a Keeper may want. mu is held.
+func (p *Port) adjustBackoffLocked(mayKeep bool) {
+	backoff := maxRetransmitPause
+	if mayKeep && p.socket.isBlocked() {
+		backoff = maxProbePause
+	}
+
+	if backoff != p.silence.backoff {
+		p.silence.backoff = backoff
+		setMaxBackoff(p.conn, backoff)
 	}
 }
 

@@ -81,6 +81,67 @@ func TestKernelTimeoutFollowsTheKeeper(t *testing.T) {
 	writeUntil(1, 20*time.Second)
 }
 
+// setDeaf makes conn drop all incoming packets, or receive them again.
+func setDeaf(t *testing.T, conn net.Conn, isDeaf bool) {
+	t.Helper()
+	var err error
+	controlTCP(conn, func(fd uintptr) {
+		if isDeaf {
+			dropAll := unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
+			err = unix.SetsockoptSockFprog(int(fd), unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &dropAll)
+		} else {
+			err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_DETACH_FILTER, 0)
+		}
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestProbesOfAFullGatewayLastForTheWholeSilence(t *testing.T) {
+	const kernelProbes, firstPause = 15, 200 * time.Millisecond
+	var total time.Duration
+	for i := range kernelProbes + 1 {
+		total += min(firstPause<<i, maxProbePause)
+	}
+	if total < maxSilence {
+		t.Errorf("the kernel gives up after %v, want at least %v", total, maxSilence)
+	}
+
+	var keeper switchedKeeper
+	keeper.isOn.Store(true)
+	p, far := loopbackPort(t, &keeper)
+	if err := far.(*net.TCPConn).SetReadBuffer(64 << 10); err != nil { // keeps the buffer from growing
+		t.Fatal(err)
+	}
+	wantBackoff := func(want time.Duration) {
+		t.Helper()
+		wait.For(t, fmt.Sprint("a backoff of ", want), func() error {
+			_, _ = p.TryWrite(make([]byte, bufferSize))
+			if got, err := millisOption(p, unix.TCP_RTO_MAX_MS); got != want && err == nil { // an older kernel fails
+				return fmt.Errorf("it is %v", got)
+			}
+			return nil
+		})
+	}
+
+	// The kernel would send data instead of probes into a window that is only nearly closed.
+	wait.For(t, "a closed window", func() (err error) {
+		_, _ = p.TryWrite(make([]byte, bufferSize))
+		var info *unix.TCPInfo
+		controlTCP(p.conn, func(fd uintptr) { info, err = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) })
+		if err == nil && info.Snd_wnd > 0 {
+			return fmt.Errorf("it has room for %d bytes", info.Snd_wnd)
+		}
+		return err
+	})
+	wantBackoff(maxRetransmitPause)
+	setDeaf(t, far, true)
+	wantBackoff(maxProbePause)
+	setDeaf(t, far, false)
+	wantBackoff(maxRetransmitPause)
+}
+
 func TestCloseDeliversToARespondingGateway(t *testing.T) {
 	var keeper switchedKeeper
 	keeper.isOn.Store(true)

@@ -9,6 +9,7 @@ import (
 type socketState struct {
 	unacked      int           // written bytes that have not reached the gateway yet
 	isFull       bool          // the gateway's TCP window is closed
+	isInFlight   bool          // the kernel has sent some of the unacknowledged bytes
 	isProbing    bool          // a keepalive or a probe of the closed window has had no response yet
 	silence      time.Duration // the time since the gateway last sent data or an acknowledgement
 	knowsSilence bool
@@ -16,6 +17,10 @@ type socketState struct {
 
 // isPausing reports whether bytes are waiting for a gateway that responds, but has no room for them.
 func (s socketState) isPausing() bool { return s.unacked > 0 && s.isFull && !s.isProbing }
+
+// isBlocked reports whether the kernel cannot send the waiting bytes, because the gateway has no room or there is no
+// route to it, and its probes get no response.
+func (s socketState) isBlocked() bool { return s.unacked > 0 && !s.isInFlight && s.isProbing }
 
 // stateOf returns the state of conn, to which sent bytes have been written. An in-memory connection reports its
 // state itself.

@@ -10,10 +10,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxRetransmitPause limits the kernel's backoff between retransmissions, which otherwise grows to 2 minutes. Only a
-// retransmission shows that the gateway is back, or has restarted.
-const maxRetransmitPause = 5 * time.Second
-
 // limitSilence makes the kernel end a TCP connection whose bytes stay unacknowledged for deadAfter, and keep trying
 // until then.
 func limitSilence(socket syscall.RawConn) error {
@@ -33,6 +29,11 @@ func setTimeout(conn net.Conn, d time.Duration) {
 	controlTCP(conn, func(fd uintptr) { setMillis(fd, unix.TCP_USER_TIMEOUT, d) })
 }
 
+// setMaxBackoff replaces the longest pause between retransmissions or probes that limitSilence has set.
+func setMaxBackoff(conn net.Conn, d time.Duration) {
+	controlTCP(conn, func(fd uintptr) { setMillis(fd, unix.TCP_RTO_MAX_MS, d) })
+}
+
 // askKernel implements stateOf for a real socket. It returns the zero value unless conn is a TCP connection.
 func askKernel(conn net.Conn, sent uint64) (state socketState) {
 	controlTCP(conn, func(fd uintptr) {
@@ -44,6 +45,7 @@ func askKernel(conn net.Conn, sent uint64) (state socketState) {
 		state = socketState{
 			unacked:      int(sent - min(sent, info.Bytes_acked-1)),
 			isFull:       info.Unacked == 0 && info.Snd_wnd < info.Snd_mss,
+			isInFlight:   info.Unacked > 0,
 			isProbing:    info.Probes > 0,
 			silence:      time.Duration(min(info.Last_ack_recv, info.Last_data_recv)) * time.Millisecond,
 			knowsSilence: true,

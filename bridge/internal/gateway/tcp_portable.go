@@ -15,5 +15,8 @@ func limitSilence(syscall.RawConn) error { return nil }
 // setTimeout does nothing, like limitSilence.
 func setTimeout(net.Conn, time.Duration) {}
 
+// setMaxBackoff does nothing, like limitSilence.
+func setMaxBackoff(net.Conn, time.Duration) {}
+
 // askKernel returns the zero value, because this system does not report how many bytes are in flight.
 func askKernel(net.Conn, uint64) socketState { return socketState{} }
