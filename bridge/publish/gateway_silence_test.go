@@ -354,6 +354,24 @@ func TestKeptGatewayDoesNotDoubleTheHold(t *testing.T) {
 	})
 }
 
+// The redial after a kept connection must not look like the gateway's return.
+func TestGatewayStaysAwayAfterItsKeptConnection(t *testing.T) {
+	withWiFiGateway(t, "2 minutes", longHold, func(t *testing.T, g *wifiGateway) {
+		g.open(client.PortOptions{})
+		g.cut()
+		for g.at(118); time.Since(g.downAt) < 130*time.Second; time.Sleep(100 * time.Millisecond) {
+			if d := g.Device("printer"); d.State != registry.StateAway {
+				t.Fatalf("after %v, the device is %v, want away", time.Since(g.downAt), d.State)
+			}
+		}
+
+		g.mend()
+		if d := g.Device("printer"); d.State != registry.StateInUse || g.problems() != "" {
+			t.Errorf("afterwards, the device is %v with the problems %q, want in use and none", d.State, g.problems())
+		}
+	})
+}
+
 func TestClosingASilentGatewayDiscardsItsBytes(t *testing.T) {
 	for name, end := range map[string]func(*wifiGateway, *client.Port){
 		"replug":       func(g *wifiGateway, _ *client.Port) { _, _ = g.Publisher.Replug("printer") }, // its dial fails

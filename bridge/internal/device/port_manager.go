@@ -208,6 +208,11 @@ func (m *portManager) openAndServe(ctx context.Context, hold *time.Timer) (wasOp
 	}
 
 	m.awaitRelease(inner, port)
+	if keptFor(port) > 0 && isAway(context.Cause(inner)) { // the device stays away while serve redials
+		m.mu.Lock()
+		m.setFaultLocked(gateway.ErrSilent)
+		m.mu.Unlock()
+	}
 	m.removePort(ctx, port, context.Cause(inner))
 	m.mu.Lock()
 	m.release = nil
