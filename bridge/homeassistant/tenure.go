@@ -326,8 +326,14 @@ func (t *tenure) execute(ctx context.Context, u *use.Use, r request) {
 	t.preset = false
 }
 
-// refuse tells a client why it cannot have the device. Z-Wave JS ignores the reason and would wait
-// forever. So the client of a Z-Wave stick is also disconnected, and reconnects by itself.
+// refuse tells a client why it cannot have the device.
+//
+// The status is always "in use", and only the text has the cause. A real ESPHome refuses to open its
+// port with no other status, and clients try again only after that one: serialx raises an OSError for
+// it, and Home Assistant's DSMR integration gives up for good after any other exception.
+//
+// Z-Wave JS ignores the status and would wait forever. So the client of a Z-Wave stick is also
+// disconnected, and reconnects by itself.
 func (d *device) refuse(t *tenure, why error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -337,17 +343,13 @@ func (d *device) refuse(t *tenure, why error) {
 	d.tenure = nil
 	d.openError = why
 
-	status := esphome.StatusFailed
 	text := why.Error()
 	if closed, ok := errors.AsType[*session.CloseError](why); ok && isInUse(closed) {
-		status = esphome.StatusInUse
 		text = fmt.Sprintf("in use: %s", cmp.Or(closed.Text, closed.Error()))
-	} else if errors.Is(why, errTimeout) {
-		status = esphome.StatusTimeout
 	}
 
 	d.log.Info("client could not open the device", "client", t.client.client.Name(), "address", t.client.RemoteAddr().String(), "err", text)
-	d.api.Answer(esphome.KindOpen, status, text)
+	d.api.Answer(esphome.KindOpen, esphome.StatusInUse, text)
 	d.flushLocked()
 	if d.isZWave {
 		t.client.ending = true
