@@ -18,6 +18,7 @@ jobs:
           - test-all LANE=hosts
           - test-all LANE=cable
           - test-all LANE=systems
+          - test-all LANE=homeassistant
           - test-all LANE=timed
           - test-all LANE=alone
           - test-all LANE=units

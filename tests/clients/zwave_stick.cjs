@@ -8,9 +8,14 @@
 // its memory and of firmware that it gets: "memory HEX", "firmware HEX".
 //
 // With STICK_SPOILS_ACK=1 it is a newer stick: the upper half of its ACK of a soft reset is random. It prints "spoiled HEX" then.
+//
+// STICK_HOME_ID sets the ID of its network. A line "on" or "off" on standard input operates the switch by hand, which reports it.
 "use strict";
 const { randomInt } = require("node:crypto");
 const path = require("node:path");
+const readline = require("node:readline");
+const { BinarySwitchCCReport } = require("@zwave-js/cc");
+const { createMockZWaveRequestFrame } = require("@zwave-js/testing");
 const { Firmware } = require("./zwave_firmware.cjs");
 
 const root = path.dirname(require.resolve("zwave-js/package.json"));
@@ -89,14 +94,25 @@ function spoiler(controller, send) {
   };
 }
 
+/** Sets the mock's switch as a person does, and sends its report to the controller. */
+function operate(stick, isOn) {
+  const [node] = stick.mockNodes;
+  node.state.set("BinarySwitch_currentValue", isOn);
+  const report = new BinarySwitchCCReport({ nodeId: stick.mockController.ownNodeId, currentValue: isOn });
+  return node.sendToController(createMockZWaveRequestFrame(report, { ackRequested: false }));
+}
+
 async function main(host, port) {
   const spoilsACK = process.env.STICK_SPOILS_ACK === "1";
   const stick = new MockServer({
     interface: host,
     port,
     config: {
-      // Z-Wave JS expects such an ACK only from SDK 7.19 on.
-      controller: spoilsACK ? { capabilities: { libraryVersion: "Z-Wave 7.21.4" } } : undefined,
+      controller: {
+        ...(process.env.STICK_HOME_ID && { homeId: Number(process.env.STICK_HOME_ID) }),
+        // Z-Wave JS expects such an ACK only from SDK 7.19 on.
+        ...(spoilsACK && { capabilities: { libraryVersion: "Z-Wave 7.21.4" } }),
+      },
       nodes: [{
         id: 2,
         capabilities: { commandClasses: [0x25 /* Binary Switch */, 0x72 /* Manufacturer Specific */, 0x86 /* Version */] },
@@ -134,6 +150,7 @@ async function main(host, port) {
   };
   // The mock throws where nobody catches it when the host does what it did not expect. A stick would go on.
   process.on("unhandledRejection", (err) => console.error("stick:", err.message));
+  readline.createInterface({ input: process.stdin }).on("line", (line) => operate(stick, line === "on"));
   console.log("stick ready");
   process.on("SIGTERM", () => process.exit(0));
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // laneNames are the lanes of make test-all, in the order in which they start.
-var laneNames = []string{"builds", "simulation", "kubernetes", "hosts", "cable", "systems", "timed", "alone", "units"}
+var laneNames = []string{"builds", "simulation", "kubernetes", "hosts", "cable", "systems", "homeassistant", "timed", "alone", "units"}
 
 // backgroundLanes run at the same time as the other lanes, and use only idle CPU time. Their tests have no
 // real-time timeouts.
@@ -33,6 +33,10 @@ const chartUpgradeTest = "TestHelmUpgrade"
 
 // cableTest has its own lane. It runs so many scenarios in parallel that a virtual machine would not boot in time.
 const cableTest = "TestCable"
+
+// homeAssistantDir has the tests of the homeassistant lane, which alone needs PyPI. They mostly wait for Home
+// Assistant's timers, so they run in parallel like those of the hosts lane.
+const homeAssistantDir = "tests/homeassistant"
 
 // setupTest builds and installs what the timed lane needs. It runs first, so that no test checks a time limit
 // while another one is compiling.
@@ -121,6 +125,7 @@ func (g *gate) lanesOf(tests []wholeTest, units []string) lanes {
 		l[name] = []queue{{}}
 	}
 	l["hosts"] = []queue{{atOnce: len(sleepers)}, {atOnce: hostsAtOnce}}
+	l["homeassistant"] = []queue{{atOnce: hostsAtOnce}}
 	l["timed"] = []queue{{atOnce: timedAtOnce}}
 
 	for _, t := range tests {
@@ -151,6 +156,8 @@ func laneOf(t wholeTest) string {
 		return "cable"
 	case slices.Contains(otherSystems, t.name):
 		return "systems"
+	case t.dir == homeAssistantDir:
+		return "homeassistant"
 	case t.parallel:
 		return "hosts"
 	case slices.Contains(light, t.name):

@@ -93,3 +93,9 @@ func ZigbeeModules(t testing.TB) string {
 	t.Helper()
 	return lockedModules(t, filepath.Join(lab.Root(t), "tests/clients/zigbee"), "")
 }
+
+// ZWaveServerModules is Modules for the lock file in clients/zwave-server.
+func ZWaveServerModules(t testing.TB) string {
+	t.Helper()
+	return lockedModules(t, filepath.Join(lab.Root(t), "tests/clients/zwave-server"), makeIndex)
+}

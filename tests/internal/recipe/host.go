@@ -82,11 +82,16 @@ func (h *Host) Launch(uarts ...*lab.UART) *Host {
 	return h
 }
 
+// Enter returns the arguments with which nsenter runs a command in the host's namespaces.
+func (h *Host) Enter(args ...string) []string {
+	return append([]string{"--target=" + h.pid, "--mount", "--net", "--wd=" + h.Home}, args...)
+}
+
 // Command returns a command that runs in the host's namespaces, and is killed after wait.Limit.
 func (h *Host) Command(args ...string) *exec.Cmd {
 	ctx, cancel := context.WithTimeout(h.Recipe.T.Context(), wait.Limit)
 	h.Recipe.T.Cleanup(cancel)
-	cmd := exec.CommandContext(ctx, "nsenter", append([]string{"--target=" + h.pid, "--mount", "--net", "--wd=" + h.Home}, args...)...)
+	cmd := exec.CommandContext(ctx, "nsenter", h.Enter(args...)...)
 	cmd.Env = append(os.Environ(), "PATH="+h.Home+":"+os.Getenv("PATH"), "SERIALSPAN_CONFIG=")
 	return cmd
 }

@@ -1,0 +1,72 @@
+package homeassistant
+
+import "testing"
+
+// The paths that both houses have.
+const (
+	dsmrByTCP      = "DSMR, TCP"
+	modbusByTCP    = "Modbus in YAML, TCP"
+	sharedModbus   = "shared Modbus"
+	zwaveByNetwork = "Z-Wave, network"
+)
+
+// newSerialSpanHouse sets up every path as the manual says.
+func newSerialSpanHouse(t *testing.T) *house {
+	h := newHouse(t)
+	meter, offeredMeter, shedMeter, scale := h.newMeter(), h.newMeter(), h.newMeter(), h.newScale()
+	inverter, ventilation := h.newUnit(inverterOffsets), h.newUnit(flexitOffsets)
+	stick, offeredStick := h.newStick(), h.newStick()
+	h.startAgents()
+
+	h.publish(recipesPage, "meter", meter, "meter")
+	h.publish(recipesPage, "meter", offeredMeter, "offered-meter")
+	h.publish(recipesPage, "meter", shedMeter, "shed-meter")
+	h.shed.Must("serialspan publish $0 --name scale --line 9600n81", scale.node)
+	h.publish(modbusPage, "generator", inverter.adapter, "inverter")
+	h.publish(modbusPage, "generator", ventilation.adapter, "ventilation")
+	h.shed.Must("serialspan publish ventilation --line 9600e81") // Flexit's parity
+	h.shed.Must("serialspan publish $0 --name garage-zwave; serialspan publish $1 --name offered-zwave", stick.node, offeredStick.node)
+	h.server.Awaits("serialspan devices", "offered-zwave")
+
+	h.attach(recipesPage, "meter .*--tcp")
+	h.attach(homeAssistantPage, "scale")
+	h.attach(recipesPage, "inverter --modbus")
+	h.attach(modbusPage, "generator --hangup", "generator", "inverter")
+	h.attach(zwavePage, "garage-zwave")
+
+	lines := h.configureSerialSensor("scale", quote(t, homeAssistantPage, "`serial_port: (.*?)`"))
+	h.add("Raw Serial, PTY", lines)
+	h.add(modbusByTCP, h.configureModbus("by_tcp", inverter))
+	h.add("Modbus in YAML, PTY", h.configureModbus("by_pty", inverter,
+		"type: serial", "port: /dev/serialspan/inverter", "method: rtu", "baudrate: 9600", "bytesize: 8", "parity: N", "stopbits: 1"))
+	h.startHass()
+	lines.wantEachReading()
+
+	offers := h.offer(h.server, "offered-meter", "ventilation", "offered-zwave")
+	h.add(dsmrByTCP, h.addDSMR(meter, quote(t, recipesPage, "DSMR Smart Meter.*`(socket://.*?)`")))
+	h.add("DSMR, ESPHome", h.addDSMR(offeredMeter, h.pick(offers["offered-meter"]))).endsAt = longUnplug
+	h.add("DSMR, ESPHome on shed", h.addDSMR(shedMeter, h.pick(h.offer(h.shed, "shed-meter")["shed-meter"]))).endsAt = longUnplug
+	h.add(sharedModbus, h.addFlexit(ventilation, "serial", object{"device": h.pick(offers["ventilation"]), "baudrate": 9600}))
+
+	h.add("Z-Wave, PTY", h.addZWave(stick, quote(t, zwavePage, "enter `(/dev/.*?)`")))
+	h.hass.addDiscovered(offers["offered-zwave"])
+	h.add(zwaveByNetwork, h.addZWave(offeredStick, offers["offered-zwave"].url))
+	return h
+}
+
+// newSer2netHouse is the control. It lacks Raw Serial, which would freeze Home Assistant.
+func newSer2netHouse(t *testing.T) *house {
+	h := newHouse(t)
+	meter, stick := h.newMeter(), h.newStick()
+	inverter, ventilation := h.newUnit(inverterOffsets), h.newUnit(flexitOffsets)
+	h.startSer2net()
+
+	h.add(modbusByTCP, h.configureModbus("by_tcp", inverter,
+		"type: rtuovertcp", "host: "+h.shed.Namespace.Addr.String(), "port: "+ser2netPort(inverter.adapter)))
+	h.startHass()
+
+	h.add(dsmrByTCP, h.addDSMR(meter, "socket://"+h.ser2netAddress(meter)))
+	h.add(sharedModbus, h.addFlexit(ventilation, "serial", object{"device": "socket://" + h.ser2netAddress(ventilation.adapter), "baudrate": 9600}))
+	h.add(zwaveByNetwork, h.addZWave(stick, "tcp://"+h.ser2netAddress(stick.adapter)))
+	return h
+}
