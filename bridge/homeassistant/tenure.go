@@ -329,8 +329,8 @@ func (t *tenure) execute(ctx context.Context, u *use.Use, r request) {
 // refuse tells a client why it cannot have the device.
 //
 // The status is always "in use", and only the text has the cause. A real ESPHome refuses to open its
-// port with no other status, and clients try again only after that one: serialx raises an OSError for
-// it, and Home Assistant's DSMR integration gives up for good after any other exception.
+// port with no other status. serialx raises an OSError only for that one, and Home Assistant's DSMR
+// integration gives up for good after any other exception.
 //
 // Z-Wave JS ignores the status and would wait forever. So the client of a Z-Wave stick is also
 // disconnected, and reconnects by itself.
