@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -27,13 +28,25 @@ const installTimeout = 15 * time.Minute
 //go:embed testdata/requirements.txt
 var requirements string
 
-// installedPython returns an interpreter that has the packages of testdata/requirements.txt. The installation is
-// cached until that file changes.
+// environment is a Python installation with the packages of a lock file.
+type environment struct {
+	name     string
+	python   string // the interpreter's package
+	packages string // the content of the lock file
+}
+
+// installedPython returns an interpreter that has Home Assistant.
 func installedPython(t *testing.T) string {
+	t.Helper()
+	return environment{name: "homeassistant", python: pythonPackage, packages: requirements}.installed(t)
+}
+
+// installed returns the environment's interpreter. The installation is cached until the lock file changes.
+func (e environment) installed(t *testing.T) string {
 	t.Helper()
 	// The cache moves a directory once it is populated, which would break the paths in a Python installation. So it
 	// provides only an empty one.
-	name := fmt.Sprintf("homeassistant-%.6x", sha256.Sum256([]byte(pythonPackage+requirements)))
+	name := fmt.Sprintf("%s-%.6x", e.name, sha256.Sum256([]byte(e.python+e.packages)))
 	dir, err := cache.Dir(name, func(string) error { return nil })
 	if err != nil {
 		t.Fatal(err)
@@ -48,11 +61,11 @@ func installedPython(t *testing.T) string {
 	if _, err := os.Stat(complete); err != nil {
 		for _, program := range []string{"micromamba", "g++"} {
 			if _, err := exec.LookPath(program); err != nil {
-				lab.Skip(t, "needs "+program+" to install Home Assistant: add it to PATH")
+				lab.Skip(t, "needs "+program+" to install "+e.name+": add it to PATH")
 			}
 		}
-		if err := install(t, prefix); err != nil {
-			lab.Skip(t, fmt.Sprintf("needs Python from conda-forge, and Home Assistant from PyPI: %v", err))
+		if err := e.install(t, prefix); err != nil {
+			lab.Skip(t, fmt.Sprintf("needs Python from conda-forge, and %s from PyPI: %v", e.name, err))
 		}
 		if err := os.WriteFile(complete, nil, 0o644); err != nil {
 			t.Fatal(err)
@@ -62,7 +75,7 @@ func installedPython(t *testing.T) string {
 }
 
 // install creates a Python installation at prefix, with the locked packages.
-func install(t *testing.T, prefix string) error {
+func (e environment) install(t *testing.T, prefix string) error {
 	downloads := prefix + "-downloads"
 	defer os.RemoveAll(downloads)
 	if err := errors.Join(os.RemoveAll(prefix), os.RemoveAll(downloads)); err != nil { // left by an interrupted run
@@ -74,14 +87,16 @@ func install(t *testing.T, prefix string) error {
 	for _, args := range [][]string{
 		{
 			"micromamba", "create", "--quiet", "--yes", "--no-rc", "--root-prefix", downloads, "--prefix", prefix,
-			"--channel", "conda-forge", pythonPackage, uvPackage,
+			"--channel", "conda-forge", e.python, uvPackage,
 		},
 		{
 			filepath.Join(prefix, "bin/uv"), "pip", "install", "--quiet", "--system-certs", "--cache-dir", filepath.Join(downloads, "uv"),
-			"--python", filepath.Join(prefix, "bin/python"), "--require-hashes", "--requirements", "testdata/requirements.txt",
+			"--python", filepath.Join(prefix, "bin/python"), "--require-hashes", "--no-deps", "--requirements", "-",
 		},
 	} {
-		if out, err := exec.CommandContext(ctx, args[0], args[1:]...).CombinedOutput(); err != nil {
+		cmd := exec.CommandContext(ctx, args[0], args[1:]...)
+		cmd.Stdin = strings.NewReader(e.packages)
+		if out, err := cmd.CombinedOutput(); err != nil {
 			return fmt.Errorf("%s: %w\n%s", args[0], err, out)
 		}
 	}
