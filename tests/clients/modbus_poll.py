@@ -7,6 +7,7 @@ prints "UNIT REGISTER VALUE", with - for no value. A TTY runs at 38400n81. After
 libraries connect again by TCP, as programs do.
 """
 import ctypes
+import inspect
 import itertools
 import logging
 import re
@@ -44,11 +45,12 @@ def pymodbus():
     from pymodbus.exceptions import ModbusException
 
     logging.disable()
-    master = ModbusTcpClient(host, int(port)) if port else ModbusSerialClient(where, baudrate=38400)
+    master = ModbusTcpClient(host, port=int(port)) if port else ModbusSerialClient(where, baudrate=38400)
+    unit_key = "device_id" if "device_id" in inspect.signature(master.read_holding_registers).parameters else "slave"
 
     def read(unit, register):
         try:
-            answer = master.read_holding_registers(register, 1, slave=unit)
+            answer = master.read_holding_registers(register, count=1, **{unit_key: unit})
         except (ModbusException, OSError):
             master.close()
             return None
