@@ -45,6 +45,8 @@ spec:
           configure --json serial.additionalPorts '["/dev/serialspan/*"]'
           configure serial.port "$PRINTER_PORT"
           configure --bool serial.autoconnect "$AUTOCONNECT"
+          # By default, OctoPrint abandons a print long before SerialSpan gives up on an outage.
+          configure --json serial.maxCommunicationTimeouts '{"idle": 0, "printing": 0, "long": 0}'
         volumeMounts: [{name: data, mountPath: /octoprint}]
       containers:
       - name: octoprint
