@@ -5,4 +5,6 @@
 //
 // To add an integration, list it in testdata/lock.py and run that script. Then write a function that plugs in its
 // device and returns a path, and call it for both houses in houses_test.go.
+//
+// The files tool_*_test.go run other Python tools that the manual names, without Home Assistant.
 package homeassistant
