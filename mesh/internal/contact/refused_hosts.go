@@ -19,9 +19,12 @@ const (
 	refusedMemory = 5 * time.Minute
 )
 
-// RefusedHost is a host that this host has recently refused. Neither its identity nor its name has been
-// verified.
-type RefusedHost struct {
+// RefusedHost is a host that this host has recently refused, for any reason.
+type RefusedHost = OutdatedHost
+
+// OutdatedHost is a refused host, under the name that package mesh has released. Neither its identity nor its name
+// has been verified.
+type OutdatedHost struct {
 	ID    identity.NodeID
 	Name  string
 	Where string // the source of the host's last attempt, for display
