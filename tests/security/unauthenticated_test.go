@@ -38,6 +38,7 @@ func TestWrongSecret(t *testing.T) {
 	device := lab.NewTTY(t)
 	edge := lab.StartAgent(t, edgeHost, "edge", lab.NewSecret(t), lab.Settings{"devices": lab.Device("garage-stick", device.Path)})
 	edge.WaitDevice("garage-stick") // the agent stores the name before it lists the device
+	waitNameRecords(t, edge)
 	decoy := listenUDP(t, decoyHost, lab.MeshPort)
 	sentBefore, stateBefore := datagramsSent(t, edgeHost), stateFiles(t, edge)
 
@@ -82,6 +83,17 @@ func TestWrongSecret(t *testing.T) {
 	if after := stateFiles(t, edge); !maps.Equal(stateBefore, after) {
 		t.Errorf("the state has changed from\n%v\nto\n%v", stateBefore, after)
 	}
+}
+
+// waitNameRecords waits until the agent has stored a new name's record, which it does in the background.
+func waitNameRecords(t *testing.T, agent *lab.Agent) {
+	t.Helper()
+	dir := filepath.Join(agent.Dir, "state")
+	wait.Until(t, "name-records.json and its copy, without a temporary file", func() bool {
+		stored, _ := filepath.Glob(filepath.Join(dir, "name-records.json*")) // the patterns are valid
+		temporary, _ := filepath.Glob(filepath.Join(dir, ".name-records.json*"))
+		return len(stored) == 2 && len(temporary) == 0
+	})
 }
 
 // TestJunk sends random datagrams of many types and sizes. The agent must count them, never respond, and keep its
