@@ -129,9 +129,9 @@ func (a *ash) send(i int, repeated byte) {
 	a.output = appendFrame(a.output, (a.first+byte(i))&7<<4|repeated|a.expected, whiten(a.unacked[i])...)
 }
 
-func (a *ash) hear(from, cluster uint16, message []byte) {
+func (a *ash) hear(from packet) {
 	if a.state == connected {
-		a.ezsp.hear(from, cluster, message)
+		a.ezsp.hear(from)
 	}
 }
 

@@ -6,20 +6,21 @@ import (
 	"time"
 )
 
-// The EZSP frame IDs that the stick implements. It responds to any other command with success.
+// The EZSP frame IDs of the commands that depend on the stick's state or change it, and of its callbacks.
 const (
-	idVersion              = 0x0000
-	idGetExtendedValue     = 0x0003
-	idNetworkInit          = 0x0017
-	idStackStatus          = 0x0019
-	idGetEUI64             = 0x0026
-	idGetNetworkParameters = 0x0028
-	idSendUnicast          = 0x0034
-	idMessageSent          = 0x003f
-	idIncomingMessage      = 0x0045
-	idSourceRouteDiscovery = 0x005a
-	idGetValue             = 0x00aa
-	idExportKey            = 0x0114
+	idVersion          = 0x0000
+	idNetworkInit      = 0x0017
+	idNetworkState     = 0x0018
+	idStackStatus      = 0x0019
+	idFormNetwork      = 0x001e
+	idLeaveNetwork     = 0x0020
+	idPermitJoining    = 0x0022
+	idTrustCenterJoin  = 0x0024
+	idSendUnicast      = 0x0034
+	idSendBroadcast    = 0x0036
+	idMessageSent      = 0x003f
+	idIncomingMessage  = 0x0045
+	idLaunchBootloader = 0x008f
 )
 
 // These values are estimates, because no source documents them.
@@ -30,14 +31,6 @@ const (
 	radioTime = 25 * time.Millisecond
 )
 
-// Parameters of the stick's network. The network key and the extended PAN ID consist of networkByte, repeated 16
-// and 8 times.
-const (
-	panID       = 0x5353
-	channel     = 15
-	networkByte = 0x5a
-)
-
 // ezsp handles commands and generates callbacks. A frame is sequence | control | 01 | ID (2) | parameters.
 type ezsp struct {
 	*board
@@ -46,13 +39,13 @@ type ezsp struct {
 	overflown bool // a callback was dropped since the last response
 	answers   [][]byte
 	callbacks [][]byte
-	flying    []unicast
+	flying    []flight
 }
 
-// unicast is a command in flight to a lock. If parameters is nil, it represents the network starting up.
-type unicast struct {
-	parameters []byte // type | address (2) | APS frame (11) | tag | length | message
-	answeredAt time.Duration
+// flight is something that is under way on the radio.
+type flight struct {
+	endsAt time.Duration
+	end    func()
 }
 
 func (e *ezsp) command(p []byte) {
@@ -73,62 +66,97 @@ func (e *ezsp) command(p []byte) {
 
 // carryOut executes a command, and returns the parameters of its response.
 func (e *ezsp) carryOut(id uint16, parameters []byte) []byte {
-	const success, coordinator, power = 0, 1, 8
-	network := func(n int) []byte { return slices.Repeat([]byte{networkByte}, n) }
-
+	const noNetwork, joined, networkUp, broadcast = 0, 2, 0x90, 6
 	switch id {
-	case idVersion:
-		return []byte{13, 2, 0x50, 0x74} // protocol version, stack type, stack version
-	case idGetValue:
-		return []byte{success, 7, 0, 0, 7, 4, 5, 0, 0xaa} // hosts ask only for the version: 7.4.5, released
-	case idGetExtendedValue:
-		return []byte{success, 2, 1, 0} // the endpoint is enabled
-	case idGetEUI64:
-		return network(8)
-	case idGetNetworkParameters:
-		return slices.Concat([]byte{success, coordinator}, network(8), []byte{panID & 0xff, panID >> 8, power, channel}, make([]byte, 8))
-	case idExportKey:
-		return append(network(16), success, 0, 0, 0)
-	case idSourceRouteDiscovery:
-		return make([]byte, 4)
+	case idNetworkState:
+		if e.isUp {
+			return []byte{joined}
+		}
+		return []byte{noNetwork}
 	case idNetworkInit:
 		e.isUp = true
-		e.flying = append(e.flying, unicast{answeredAt: e.now + 4*radioTime})
+		e.after(4*radioTime, func() { e.callBack(idStackStatus, []byte{networkUp}) })
+	case idFormNetwork, idLeaveNetwork:
+		e.note(Erased, 0)
+	case idLaunchBootloader:
+		e.note(Bootloader, 0)
+	case idPermitJoining:
+		if parameters[0] > 0 { // seconds
+			e.after(radioTime, e.join)
+		}
 	case idSendUnicast:
-		e.unlock(parameters)
-		e.flying = append(e.flying, unicast{parameters, e.now + radioTime})
+		e.sendUnicast(parameters)
+		return []byte{success, 0}
+	case idSendBroadcast: // address (2) | APS frame (11) | radius | tag | length | message
+		sent := slices.Concat([]byte{broadcast}, parameters[:13], []byte{parameters[14], success, 0})
+		e.after(radioTime, func() { e.callBack(idMessageSent, sent) })
 		return []byte{success, 0}
 	}
-	return []byte{success}
+	return fixedResponse(id, parameters)
+}
+
+// sendUnicast sends a message to the switch, to a lock or to the stick itself. p is type | address (2) | APS frame (11) | tag | length |
+// message. An APS frame begins with profile (2) | cluster (2).
+func (e *ezsp) sendUnicast(p []byte) {
+	const fromLock, unlockResponse = 0x19, 0x01
+	request := packet{
+		address: binary.LittleEndian.Uint16(p[1:]), profile: binary.LittleEndian.Uint16(p[3:]),
+		cluster: binary.LittleEndian.Uint16(p[5:]), message: p[16:],
+	}
+
+	var responses []packet
+	switch {
+	case request.profile == deviceProfile: // ZHA also asks the stick itself
+		responses = []packet{describe(request)}
+	case request.address == switchAddress:
+		responses = e.handleAtSwitch(request)
+	default:
+		e.unlock(p)
+		responses = []packet{{request.address, homeAutomation, request.cluster, []byte{fromLock, p[17], unlockResponse, success}}}
+	}
+
+	e.after(radioTime, func() {
+		e.callBack(idMessageSent, append(slices.Clone(p[:15]), success, 0))
+		for _, response := range responses {
+			e.hear(response)
+		}
+	})
+}
+
+// join lets the switch join the network, unless it has already.
+func (e *ezsp) join() {
+	const unsecuredJoin, usePreconfiguredKey = 1, 0
+	if !e.wallSwitch.hasJoined {
+		e.wallSwitch.hasJoined = true
+		e.callBack(idTrustCenterJoin, slices.Concat(u16(switchAddress), []byte(switchEUI64), []byte{unsecuredJoin, usePreconfiguredKey}, u16(0)))
+	}
+}
+
+func (e *ezsp) after(delay time.Duration, end func()) {
+	e.flying = append(e.flying, flight{e.now + delay, end})
 }
 
 // work queues the callbacks that are due. It returns when the next one is due, or 0 if there is none.
 func (e *ezsp) work() time.Duration {
-	const networkUp, fromLock, unlockResponse, success = 0x90, 0x19, 0x01, 0
 	for ; len(e.flying) > 0; e.flying = e.flying[1:] {
-		if e.flying[0].answeredAt > e.now {
-			return e.flying[0].answeredAt
+		if e.flying[0].endsAt > e.now {
+			return e.flying[0].endsAt
 		}
-		p := e.flying[0].parameters
-		if p == nil {
-			e.callBack(idStackStatus, []byte{networkUp})
-			continue
-		}
-		e.callBack(idMessageSent, append(slices.Clone(p[:15]), success, 0))
-		e.hear(binary.LittleEndian.Uint16(p[1:]), binary.LittleEndian.Uint16(p[5:]), []byte{fromLock, p[17], unlockResponse, success})
+		e.flying[0].end()
 	}
 	return 0
 }
 
-func (e *ezsp) hear(from, cluster uint16, message []byte) {
-	const endpoint, quality, signal, noIndex = 1, 180, 0xc4, 0xff
+func (e *ezsp) hear(from packet) {
+	const unicast, quality, signal, noIndex = 0, 180, 0xc4, 0xff
 	if !e.isUp {
 		return
 	}
-	p := binary.LittleEndian.AppendUint16([]byte{0, 0x04, 0x01}, cluster) // unicast, Home Automation profile
-	p = append(p, endpoint, endpoint, 0, 0, 0, 0, 0, quality, signal)     // no options, group or sequence
-	p = binary.LittleEndian.AppendUint16(p, from)
-	e.callBack(idIncomingMessage, append(append(p, noIndex, noIndex, byte(len(message))), message...))
+	e.callBack(idIncomingMessage, slices.Concat(
+		[]byte{unicast}, u16(from.profile), u16(from.cluster),
+		[]byte{from.endpoint(), from.endpoint(), 0, 0, 0, 0, 0, quality, signal}, // no options, group or sequence
+		u16(from.address), []byte{noIndex, noIndex, byte(len(from.message))}, from.message,
+	))
 }
 
 func (e *ezsp) callBack(id byte, parameters []byte) {

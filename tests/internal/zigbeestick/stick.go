@@ -2,13 +2,15 @@
 // for tests with real host software. It imports no product code, so it cannot share the product's bugs.
 //
 // Each stick's network has locks that accept commands, and a meter that sends numbered reports. Tests identify a
-// command by putting "#N#" in its payload. UART transmission time is not simulated.
+// command by putting "#N#" in its payload. A Silicon Labs stick also has a switch, which joins once the host permits
+// it, and which the host can interview. UART transmission time is not simulated.
 //
 // The package starts no goroutines. The caller must run Stick.Run.
 package zigbeestick
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"io"
 	"os"
@@ -39,6 +41,11 @@ const (
 	GaveUp   What = "gave up"  // the stick got no acknowledgement, and needs a reset
 	Reported What = "reported" // the meter has sent report N, even if the stick then dropped it
 	Unlocked What = "unlocked" // the stick has carried out command N
+	Switched What = "switched" // the switch has carried out a command: N is 1 for on, and 0 for off
+
+	// The stick only records these requests, and carries on as before.
+	Erased     What = "erased"     // the host has asked to leave the network, or to form a new one
+	Bootloader What = "bootloader" // the host has asked to start the bootloader
 )
 
 // Event records something that happened on the stick. At uses the same clock as Now.
@@ -55,26 +62,47 @@ func Now() time.Duration {
 	return time.Duration(t.Nano())
 }
 
-// The meter's address, and its cluster ID in the Zigbee Cluster Library.
-const (
-	meterAddress    = 0x2000
-	meteringCluster = 0x0702
-)
+// meterAddress is where the meter's reports come from. Once the switch has joined, the meter is part of it, because
+// ZHA ignores devices that it has not interviewed.
+const meterAddress = 0x2000
+
+// The profiles of the Zigbee Device Object, and of the Zigbee Cluster Library's commands.
+const deviceProfile, homeAutomation = 0x0000, 0x0104
+
+// packet is a radio message to or from the device with this address.
+type packet struct {
+	address, profile, cluster uint16
+	message                   []byte
+}
+
+// endpoint returns the number of the endpoint, which is the same at both ends.
+func (p packet) endpoint() byte {
+	if p.profile == deviceProfile {
+		return 0
+	}
+	return 1
+}
+
+func u16(n uint16) []byte { return binary.LittleEndian.AppendUint16(nil, n) }
 
 // firmware implements one chip's protocol. It writes its output and events to a board.
 type firmware interface {
 	// receive handles bytes from the host.
 	receive(p []byte)
 	// hear handles a radio message from a device.
-	hear(from, cluster uint16, message []byte)
+	hear(from packet)
 	// work does any work that is due. It returns when to call it next, or 0 if no timer is pending.
 	work() time.Duration
 	// isIdle reports whether the stick has nothing to send and is not waiting for an acknowledgement.
 	isIdle() bool
 }
 
-// board holds a firmware's clock, serial output and event log.
+// board holds what outlasts a firmware's reset: the clock, the serial output, the event log and the switch.
 type board struct {
+	wallSwitch wallSwitch
+	reports    int  // the number of the meter's last report
+	sequence   byte // the ZCL sequence number of the last report
+
 	now    time.Duration
 	output []byte
 	events []Event
@@ -99,7 +127,6 @@ type Stick struct {
 	firmware   firmware
 	interval   time.Duration // time between reports; 0 disables them
 	nextReport time.Duration
-	reports    int
 }
 
 // New returns a stick whose meter sends no reports.
@@ -122,6 +149,21 @@ func (s *Stick) SetRate(perSecond int) {
 	}
 }
 
+// Operate turns the switch on or off by hand, which it reports.
+func (s *Stick) Operate(isOn bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.board.wallSwitch.isOn = isOn
+	s.firmware.hear(s.board.report(onOffCluster, onOffAttribute))
+}
+
+// LosePower makes a Silicon Labs stick refuse the host's frames until the next reset. It keeps its network.
+func (s *Stick) LosePower() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.firmware = &ash{board: &s.board, state: failed}
+}
+
 // Events returns all events so far, oldest first.
 func (s *Stick) Events() []Event {
 	s.mu.Lock()
@@ -142,7 +184,7 @@ type Line interface {
 	SetDeadline(time.Time) error
 }
 
-// longestWait is the maximum delay before Run notices SetRate or a cancelled context.
+// longestWait is the maximum delay before Run notices SetRate, Operate or a cancelled context.
 const longestWait = 250 * time.Millisecond
 
 // Run simulates the stick until ctx is done or the line fails.
@@ -189,9 +231,11 @@ func (s *Stick) step(now time.Duration, input []byte) (output []byte, wait time.
 
 // report sends the meter's next report, with its sequence number in the 48-bit "current summation" attribute.
 func (s *Stick) report() {
-	const toClient, reportAttributes, uint48 = 0x18, 0x0a, 0x25
-	s.reports++
-	n := s.reports
-	s.board.note(Reported, n)
-	s.firmware.hear(meterAddress, meteringCluster, []byte{toClient, byte(n), reportAttributes, 0, 0, uint48, byte(n), byte(n >> 8), byte(n >> 16), 0, 0, 0})
+	s.board.reports++
+	s.board.note(Reported, s.board.reports)
+	report := s.board.report(meteringCluster, summationAttribute)
+	if !s.board.wallSwitch.hasJoined {
+		report.address = meterAddress
+	}
+	s.firmware.hear(report)
 }

@@ -15,10 +15,11 @@ type znp struct {
 const (
 	znpStart = 0xfe
 
-	sysPing       = 0x2101
-	afDataRequest = 0x2401
-	afIncomingMsg = 0x4481
-	znpResponse   = 0x4000 // added to a request's command ID to form the response's
+	sysPing        = 0x2101
+	utilFindDevice = 0x2749
+	afDataRequest  = 0x2401
+	afIncomingMsg  = 0x4481
+	znpResponse    = 0x4000 // added to a request's command ID to form the response's
 )
 
 func (z *znp) receive(p []byte) {
@@ -41,19 +42,21 @@ func (z *znp) request(command uint16, data []byte) {
 	switch command {
 	case sysPing:
 		z.send(command+znpResponse, []byte{0x79, 0x01}) // capability bitmap
+	case utilFindDevice:
+		z.send(command+znpResponse, make([]byte, 28)) // hosts learn from the size that structures are packed
 	case afDataRequest:
 		z.unlock(data)
 		z.send(command+znpResponse, []byte{0})
 	}
 }
 
-func (z *znp) hear(from, cluster uint16, message []byte) {
+func (z *znp) hear(from packet) {
 	const endpoint, quality = 1, 180
-	data := binary.LittleEndian.AppendUint16([]byte{0, 0}, cluster) // group ID, cluster ID
-	data = binary.LittleEndian.AppendUint16(data, from)
-	data = append(data, endpoint, endpoint, 0, quality, 0) // no broadcast, no security
-	data = append(data, 0, 0, 0, 0, 0, byte(len(message))) // timestamp, sequence number, length
-	z.send(afIncomingMsg, append(data, message...))
+	data := binary.LittleEndian.AppendUint16([]byte{0, 0}, from.cluster) // group ID, cluster ID
+	data = binary.LittleEndian.AppendUint16(data, from.address)
+	data = append(data, endpoint, endpoint, 0, quality, 0)      // no broadcast, no security
+	data = append(data, 0, 0, 0, 0, 0, byte(len(from.message))) // timestamp, sequence number, length
+	z.send(afIncomingMsg, append(data, from.message...))
 }
 
 func (z *znp) send(command uint16, data []byte) {
