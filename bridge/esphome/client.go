@@ -35,6 +35,9 @@ const (
 	// cause a TCP reset, which makes the client lose the output. Text is the reason, or empty if the
 	// client asked to disconnect.
 	KindEnd
+	// KindMode: if IsProtocol is true, acknowledge the device's frames for the client, until the next
+	// KindMode or KindClose. Do not call Server.Answer.
+	KindMode
 )
 
 // Request is something that a client asks for. Its Kind says which other fields are set.
@@ -44,6 +47,7 @@ type Request struct {
 	Line          line.Settings
 	Mask, Outputs line.ModemLines
 	Text          string
+	IsProtocol    bool
 }
 
 // Client is one client's connection to a Server.

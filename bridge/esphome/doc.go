@@ -5,7 +5,7 @@
 // executes the requests, in order.
 // This package is part of the agent, and is not designed for use in other programs.
 //
-//	            Input ┌────────┐ Request: open, data, line, outputs, flush, close, press
+//	            Input ┌────────┐ Request: open, data, line, outputs, flush, mode, close, press
 //	from a client ───▶│ Client │─────────────────────────────────────────▶ to the device
 //	              ◀───│   │    │
 //	           Output │ Server │◀── Data, Answer, SetState … ─────── from the device

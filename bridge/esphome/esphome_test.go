@@ -199,8 +199,6 @@ func TestSettings(t *testing.T) {
 	wantOutput(t, c, text(t, 147, "08 00 10 02 18 01"))
 	wantKinds(t, c.Input(text(t, 142, "")))
 	wantOutput(t, c, text(t, 143, "08 00 10 01 18 00"))
-	wantKinds(t, c.Input(text(t, 152, "10 01")))
-	wantOutput(t, c, text(t, 147, "08 00 10 05 18 04"))
 
 	wantKinds(t, c.Input(text(t, 144, "08 01"))) // an unknown port
 	if out := c.Output(); !bytes.Contains(out, []byte{0x18, 0x06}) {

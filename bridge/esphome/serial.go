@@ -75,10 +75,24 @@ func (c *Client) handleSerial(m message) {
 		c.handleSetPins(value, respond)
 	case m.number == msgGetPins:
 		c.sendPins(instance, StatusDone)
-	case m.number == msgSetMode && value == 0:
-		respond(StatusDone, "")
 	case m.number == msgSetMode:
-		respond(StatusNotSupported, "")
+		c.handleSetMode(value, respond)
+	}
+}
+
+// handleSetMode handles a request for a mode. Each open of the port starts in raw mode.
+func (c *Client) handleSetMode(mode uint64, respond func(Status, string)) {
+	const raw, protocol = 0, 1
+	switch {
+	case mode != raw && mode != protocol:
+		respond(StatusNotSupported, "there is no such mode")
+	case c.server.holder == c:
+		c.addRequest(Request{Kind: KindMode, IsProtocol: mode == protocol})
+		respond(StatusDone, "")
+	case mode == raw:
+		respond(StatusDone, "")
+	default:
+		respond(StatusInvalid, "the port is not open")
 	}
 }
 

@@ -117,3 +117,27 @@ func TestProjectOf(t *testing.T) {
 		}
 	}
 }
+
+// Only the client that holds the port can enter protocol mode.
+func TestModes(t *testing.T) {
+	s, c := opened(t, meter())
+	for mode, isProtocol := range map[string]bool{"10 01": true, "": false} {
+		r := c.Input(text(t, 152, mode))
+		if len(r) != 1 || r[0].Kind != esphome.KindMode || r[0].IsProtocol != isProtocol {
+			t.Errorf("requests for the mode %q = %+v", mode, r)
+		}
+		wantOutput(t, c, text(t, 147, "08 00 10 05 18 00"))
+	}
+
+	wantRefusal := func(c *esphome.Client, mode string, status esphome.Status) {
+		t.Helper()
+		wantKinds(t, c.Input(text(t, 152, mode)))
+		if out := c.Output(); !bytes.Contains(out, []byte{0x10, 0x05, 0x18, byte(status)}) {
+			t.Errorf("response to the mode %q = %x, want status %d", mode, out, status)
+		}
+	}
+	wantRefusal(c, "10 02", esphome.StatusNotSupported)
+	wantRefusal(s.Connect(""), "10 01", esphome.StatusInUse)
+	c.Input(text(t, 144, "10 01"))
+	wantRefusal(c, "10 01", esphome.StatusInvalid)
+}

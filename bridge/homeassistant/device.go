@@ -129,7 +129,7 @@ func newDevice(config *Config, o Offer, announcementsChanged chan<- struct{}) *d
 	if len(o.Key) == 0 {
 		about.Key = nil
 	}
-	if slices.Contains(o.Stick.Capabilities, session.CapabilityModem) {
+	if slices.Contains(o.Stick.Capabilities, session.CapabilityModem) || d.ignoresMissingLines() {
 		about.Outputs = line.ModemOutputs
 	}
 
@@ -137,6 +137,11 @@ func newDevice(config *Config, o Offer, announcementsChanged chan<- struct{}) *d
 	d.api.SetHidden(d.hidden)
 	return d
 }
+
+// ignoresMissingLines reports whether setting DTR and RTS succeeds even if the port has neither, as with a PTY or a TCP
+// port. ZHA sets them at every start of a TI stick, and gives up if that fails. Home Assistant sets them to identify
+// the firmware of its own sticks, and installs a new one if that fails.
+func (d *device) ignoresMissingLines() bool { return kinds.Of(d.offer.Stick.Kind).IsZigbee }
 
 // modelOf returns the text under which Home Assistant lists the device's port.
 func modelOf(stick registry.Device) string { return cmp.Or(stick.Product, stick.Name) }

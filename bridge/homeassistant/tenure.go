@@ -16,6 +16,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/uart"
+	"github.com/serialspan/serialspan/bridge/internal/zigbee/ash"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
@@ -53,6 +54,8 @@ type tenure struct {
 	over           bool // the client has closed the device
 	deadlinePassed bool // the write deadline has passed
 	lastAck        byte // the last ACK, NAK or CAN from a Z-Wave stick; 0 if there was none
+
+	tap *ash.Tap // nil unless the client has asked for protocol mode; guarded by device.mu
 }
 
 // request is a client's request, with the earliest time at which the client can have sent it.
@@ -298,6 +301,9 @@ func (t *tenure) execute(ctx context.Context, u *use.Use, r request) {
 		err = u.Do(ctx, uart.SetLine(r.Line))
 	case esphome.KindOutputs:
 		err = u.Do(ctx, uart.Drive(r.Mask, r.Outputs))
+		if errors.Is(err, line.ErrNoSignals) && t.device.ignoresMissingLines() {
+			status, err = esphome.StatusAssumed, nil
+		}
 	case esphome.KindFlush:
 		status = esphome.StatusAssumed // some drivers cannot tell when their chip has sent the bytes
 		err = u.Do(ctx, uart.Drain())
@@ -365,6 +371,10 @@ func isInUse(why *session.CloseError) bool {
 // deliverLocked passes the device's bytes to the client. mu is held.
 func (t *tenure) deliverLocked(p []byte) {
 	d := t.device
+	if t.tap != nil {
+		t.deliverTappedLocked(p)
+		return
+	}
 	if !d.isZWave {
 		d.api.Data(p)
 		return

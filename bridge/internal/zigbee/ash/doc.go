@@ -8,6 +8,8 @@
 //
 //	host ── ASH ── HostSide ══ session ══ StickSide ── ASH ── stick
 //
+// Tap serves a host that sends no acknowledgements, with or without the assist.
+//
 // # On and off
 //
 // At first all bytes pass unchanged. A period in which the assist is active is called a run. A run
