@@ -29,16 +29,21 @@ type adapter struct {
 	number   int
 	node     string // such as ttyUSB0
 	ids      string // VID:PID
+	product  string
 	serial   string
+	onUnplug func() // may be nil
 	toDevice *io.PipeWriter
 	tty      atomic.Pointer[lab.TTY] // nil while the adapter is unplugged
 	isMuted  atomic.Bool             // what the device writes is lost
 }
 
 // newAdapter plugs a new adapter into shed.
-func (h *house) newAdapter(ids string) *adapter {
+func (h *house) newAdapter(ids string) *adapter { return h.newProduct(ids, "Adapter") }
+
+// newProduct is newAdapter for a device that is recognised by its USB product name.
+func (h *house) newProduct(ids, product string) *adapter {
 	n := len(h.adapters)
-	a := &adapter{house: h, number: n, node: fmt.Sprint("ttyUSB", n), ids: ids, serial: fmt.Sprint("A7K3M9Q", n)}
+	a := &adapter{house: h, number: n, node: fmt.Sprint("ttyUSB", n), ids: ids, product: product, serial: fmt.Sprint("A7K3M9Q", n)}
 	a.PipeReader, a.toDevice = io.Pipe()
 	h.adapters = append(h.adapters, a)
 	a.plug()
@@ -47,7 +52,7 @@ func (h *house) newAdapter(ids string) *adapter {
 
 func (a *adapter) plug() {
 	tty := lab.NewTTY(a.house.t)
-	a.house.shed.PlugNumbered(a.node, tty.Path, a.ids, "Adapter", a.serial)
+	a.house.shed.PlugNumbered(a.node, tty.Path, a.ids, a.product, a.serial)
 	a.house.shed.Namespace.AnnounceTTY(a.house.t, "add", a.node)
 	a.tty.Store(tty)
 	a.house.devices.Go(func() { _, _ = io.Copy(a.toDevice, tty) })
@@ -56,6 +61,9 @@ func (a *adapter) plug() {
 func (a *adapter) unplug() {
 	a.house.shed.Unplug(a.node)
 	a.tty.Swap(nil).Unplug()
+	if a.onUnplug != nil {
+		a.onUnplug()
+	}
 	a.house.shed.Namespace.AnnounceTTY(a.house.t, "remove", a.node)
 }
 

@@ -59,6 +59,7 @@ type house struct {
 
 	hass                   *hass
 	sensorYAML, modbusYAML string // the items of two lists in configuration.yaml
+	esphomeYAML            string // more keys for the agent's section esphome
 	paths                  []*namedPath
 }
 
@@ -137,7 +138,7 @@ type offer struct{ name, mac, key, url string }
 // offer offers devices on a host, as the manual says. It returns them by name.
 func (h *house) offer(host recipe.FreshHost, names ...string) map[string]offer {
 	h.t.Helper()
-	block := manual.FirstBlock(h.t, homeAssistantPage, "yaml config").Text
+	block := manual.FirstBlock(h.t, homeAssistantPage, "yaml config").Text + h.esphomeYAML
 	host.EditConfig(regexp.MustCompile(`\[.*\]`).ReplaceAllString(block, "["+strings.Join(names, ", ")+"]"))
 
 	offers := map[string]offer{}

@@ -8,6 +8,7 @@ const (
 	modbusByTCP    = "Modbus in YAML, TCP"
 	sharedModbus   = "shared Modbus"
 	zwaveByNetwork = "Z-Wave, network"
+	zhaByNetwork   = "ZHA, network"
 )
 
 // newSerialSpanHouse sets up every path as the manual says.
@@ -16,6 +17,7 @@ func newSerialSpanHouse(t *testing.T) *house {
 	meter, offeredMeter, shedMeter, scale := h.newMeter(), h.newMeter(), h.newMeter(), h.newScale()
 	inverter, ventilation := h.newUnit(inverterOffsets), h.newUnit(flexitOffsets)
 	stick, offeredStick := h.newStick(), h.newStick()
+	zigbee := h.newZigbeeStick(zbt2)
 	h.startAgents()
 
 	h.publish(recipesPage, "meter", meter, "meter")
@@ -27,6 +29,7 @@ func newSerialSpanHouse(t *testing.T) *house {
 	h.shed.Must("serialspan publish ventilation --line 9600e81") // Flexit's parity
 	h.shed.Must("serialspan publish $0 --name garage-zwave; serialspan publish $1 --name offered-zwave", stick.node, offeredStick.node)
 	h.server.Awaits("serialspan devices", "offered-zwave")
+	h.publishZigbee(zigbee)
 
 	h.attach(recipesPage, "meter .*--tcp")
 	h.attach(homeAssistantPage, "scale")
@@ -42,7 +45,7 @@ func newSerialSpanHouse(t *testing.T) *house {
 	h.startHass()
 	lines.wantEachReading()
 
-	offers := h.offer(h.server, "offered-meter", "ventilation", "offered-zwave")
+	offers := h.offer(h.server, "offered-meter", "ventilation", "offered-zwave", "garage-zigbee")
 	h.add(dsmrByTCP, h.addDSMR(meter, quote(t, recipesPage, "DSMR Smart Meter.*`(socket://.*?)`")))
 	h.add("DSMR, ESPHome", h.addDSMR(offeredMeter, h.pick(offers["offered-meter"]))).endsAt = longUnplug
 	h.add("DSMR, ESPHome on shed", h.addDSMR(shedMeter, h.pick(h.offer(h.shed, "shed-meter")["shed-meter"]))).endsAt = longUnplug
@@ -51,13 +54,14 @@ func newSerialSpanHouse(t *testing.T) *house {
 	h.add("Z-Wave, PTY", h.addZWave(stick, quote(t, zwavePage, "enter `(/dev/.*?)`")))
 	h.hass.addDiscovered(offers["offered-zwave"])
 	h.add(zwaveByNetwork, h.addZWave(offeredStick, offers["offered-zwave"].url))
+	h.add(zhaByNetwork, h.addZHA(zigbee, h.pick(offers["garage-zigbee"])))
 	return h
 }
 
 // newSer2netHouse is the control. It lacks Raw Serial, which would freeze Home Assistant.
 func newSer2netHouse(t *testing.T) *house {
 	h := newHouse(t)
-	meter, stick := h.newMeter(), h.newStick()
+	meter, stick, zigbee := h.newMeter(), h.newStick(), h.newZigbeeStick(zbt2)
 	inverter, ventilation := h.newUnit(inverterOffsets), h.newUnit(flexitOffsets)
 	h.startSer2net()
 
@@ -68,5 +72,6 @@ func newSer2netHouse(t *testing.T) *house {
 	h.add(dsmrByTCP, h.addDSMR(meter, "socket://"+h.ser2netAddress(meter)))
 	h.add(sharedModbus, h.addFlexit(ventilation, "serial", object{"device": "socket://" + h.ser2netAddress(ventilation.adapter), "baudrate": 9600}))
 	h.add(zwaveByNetwork, h.addZWave(stick, "tcp://"+h.ser2netAddress(stick.adapter)))
+	h.add(zhaByNetwork, h.addZHA(zigbee, "socket://"+h.ser2netAddress(zigbee.adapter)))
 	return h
 }

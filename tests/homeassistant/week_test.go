@@ -36,6 +36,8 @@ type event struct {
 // setUp checks the paths as they are.
 var setUp = event{"set-up", func(*house) {}}
 
+var shortReplug = event{"replug 3 s", func(h *house) { h.replug(3 * time.Second) }}
+
 // longUnplug is the first event of the week that DSMR does not survive through ESPHome. Nor does it survive the
 // later ones.
 const longUnplug = "replug 50 s"
@@ -44,7 +46,7 @@ var week = []event{
 	setUp,
 	{"outage 5 s", func(h *house) { h.network.CutOff(h.t, h.shed.Namespace, lab.Unplug, 5*time.Second) }},
 	{"outage 45 s", func(h *house) { h.network.CutOff(h.t, h.shed.Namespace, lab.Unplug, 45*time.Second) }},
-	{"replug 3 s", func(h *house) { h.replug(3 * time.Second) }},
+	shortReplug,
 	{"restart on shed", func(h *house) {
 		h.shedBridge.stop()
 		h.shedBridge.start()
