@@ -19,8 +19,8 @@ INTEGRATIONS = ["dsmr", "esphome", "flexit", "modbus", "serial", "usb", "zerocon
 # Onboarding sets these up, whatever the configuration says.
 ONBOARDING = ["google_translate", "met", "radio_browser", "shopping_list"]
 
-# Libraries of ZHA that are older than this release asks for, because its versions could not be installed when the
-# lock was made. Try without them at the next update.
+# Libraries of ZHA that are pinned below the versions that this release asks for. Remove an entry once that version
+# can be installed.
 OVERRIDES = [
     "bellows==1.2.1",
     "universal-silabs-flasher==1.2.0",
