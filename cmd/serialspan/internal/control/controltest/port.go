@@ -306,7 +306,12 @@ func (a *Agent) Uses() use.Config {
 				return nil, err
 			}
 
-			<-o.there
+			select {
+			case <-o.there:
+			case <-o.ctx().Done(): // the test has ended before the owner found its device
+				return nil, net.ErrClosed
+			}
+
 			program, device := net.Pipe()
 			o.running.Go(func() { _ = o.publisher.Serve(o.ctx(), device, ID(1)) })
 			return program, nil
