@@ -160,7 +160,7 @@ func TestAdmission(t *testing.T) {
 		t.Errorf("adding a host to the list must not need a restart, but status reports: %s", p)
 	}
 
-	f.write(strings.Replace(listed, "["+other+"]", "["+outside.Status().ID.String()+"]", 1))
+	f.write(listed)
 	wait.Until(t, "a member taken off the list wants a restart", f.showsProblem("cluster.allow: changed; restart the agent"))
 }
 
