@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/serialspan/serialspan/tests/need"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -99,6 +100,8 @@ func setDeaf(t *testing.T, conn net.Conn, isDeaf bool) {
 }
 
 func TestProbesOfAFullGatewayLastForTheWholeSilence(t *testing.T) {
+	need.NetAdmin(t) // for setDeaf on newer kernels
+
 	const kernelProbes, firstPause = 15, 200 * time.Millisecond
 	var total time.Duration
 	for i := range kernelProbes + 1 {
