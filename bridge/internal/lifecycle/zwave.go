@@ -12,7 +12,7 @@ type ZWaveWait uint8
 const (
 	ZWaveWaitsAsUsual ZWaveWait = iota // like the program of any other device
 	ZWaveWaitsForHold                  // for the hold time, even with Config.FailFast
-	ZWaveWaitsAlways                   // after that in a long wait
+	ZWaveWaitsAlways                   // for the hold time, and then in a long wait
 )
 
 // awaitsZWave reports whether Config.ZWaveWait applies after the latest failure.

@@ -179,7 +179,7 @@ func (r *reader) begin(ctx context.Context, queued time.Duration) {
 		Sink: r.sink, Options: use.Options{Frameless: r.port.followsRule()}, Queued: queued,
 		Prepare: func(u *use.Use) {
 			started = u
-			if r.closing { // a resumed Use must know that before it can get a session
+			if r.closing { // a resumed Use must learn of the close before it can get a session
 				u.YieldTo(nil)()
 			}
 		},

@@ -133,7 +133,7 @@ func TestUnlistedHostsCannotHideAListedOne(t *testing.T) {
 	})
 }
 
-// Sites that admit only their hub refuse each other whenever they meet. That is no reason to list anybody.
+// Sites that admit only their hub refuse each other whenever they meet. Their status must not list those refusals.
 func TestSiteDoesNotNoteUnlistedHosts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
