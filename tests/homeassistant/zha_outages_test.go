@@ -47,7 +47,7 @@ func TestZHAOutages(t *testing.T) {
 			}
 
 			for _, length := range lengths {
-				cost := h.measureOutage(z, length)
+				cost := h.measureOutage(z, length, report)
 				t.Logf("%s\n%v | %v | %v", zigbeetest.Columns, route, length, cost)
 				if length >= 20*time.Second && cost.IsHarmless() {
 					t.Errorf("no command has failed, so the network was not cut")
@@ -102,8 +102,8 @@ func newZHAHouse(t *testing.T, route zhaRoute) (*house, *zhaPath) {
 }
 
 // measureOutage cuts the network while the stick sends five reports a second, and ZHA one command a second. It counts
-// from the start of the outage until ZHA works again.
-func (h *house) measureOutage(z *zhaPath, length time.Duration) (cost zigbeetest.Cost) {
+// from the start of the outage until ZHA works again, and calls report if it does not.
+func (h *house) measureOutage(z *zhaPath, length time.Duration, report func(format string, args ...any)) (cost zigbeetest.Cost) {
 	// ZHA's watchdog runs every 10 s, and adds up its failures until it succeeds. So it must run between two outages.
 	const lead = 6 * time.Second // of undisturbed traffic, before and after
 	z.stick.radio.SetRate(5)
@@ -113,7 +113,7 @@ func (h *house) measureOutage(z *zhaPath, length time.Duration) (cost zigbeetest
 	from := zigbeestick.Now()
 	h.network.CutOff(h.t, h.shed.Namespace, lab.Unplug, length)
 	if r := h.awaitRecovery()[0]; r.err != nil {
-		h.t.Errorf("after an outage of %v: %v", length, r.err)
+		report("after an outage of %v: %v", length, r.err)
 	}
 	until := zigbeestick.Now()
 	events := commands.stop()
