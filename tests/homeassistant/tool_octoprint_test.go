@@ -22,7 +22,7 @@ const (
 )
 
 // TestToolOctoPrint cuts the network during a print. With the manual's settings, each move must arrive once and in
-// order. The control has ser2net, socat and OctoPrint's default timeouts, with which it abandons the print.
+// order, also in the control with ser2net and socat. With its default timeouts, OctoPrint abandons the print.
 func TestToolOctoPrint(t *testing.T) {
 	t.Parallel()
 	lab.NeedTools(t, "ser2net", "socat", "curl")
@@ -35,8 +35,9 @@ func TestToolOctoPrint(t *testing.T) {
 		configure string
 		survives  bool
 	}{
-		"serialspan":                {attachPrinter, configure, true},
-		"ser2net, default timeouts": {forwardPrinter, withDefaultTimeouts, false},
+		"serialspan":                   {attachPrinter, configure, true},
+		"ser2net":                      {forwardPrinter, configure, true},
+		"serialspan, default timeouts": {attachPrinter, withDefaultTimeouts, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
