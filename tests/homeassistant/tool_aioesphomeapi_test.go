@@ -61,8 +61,8 @@ func useSerialProxy(t *testing.T, python string, settings lab.Settings) {
 	if c.key != "" {
 		wantError = "InvalidEncryptionKeyAPIError"
 	}
-	if out, _ := c.run("serial", strings.Repeat("A", 43)+"="); !strings.Contains(string(out), wantError) {
-		t.Errorf("with a wrong key, the client does not raise %s:\n%s", wantError, out)
+	if _, log, _ := c.run("serial", strings.Repeat("A", 43)+"="); !strings.Contains(log, wantError) {
+		t.Errorf("with a wrong key, the client does not raise %s:\n%s", wantError, log)
 	}
 }
 
@@ -122,18 +122,23 @@ func newESPHomeClient(t *testing.T, python string, network *lab.Network, rule, s
 	return &esphomeClient{t: t, python: python, host: shed, agent: agent, key: offers.Key}
 }
 
-func (c *esphomeClient) run(proxy, key string) ([]byte, error) {
+// run returns the client's standard output and standard error.
+func (c *esphomeClient) run(proxy, key string) (out []byte, log string, err error) {
 	offer := observe.OfferedBy(c.t, c.agent)
-	return c.host.Command(c.t.Context(), "timeout", "120",
-		c.python, "testdata/esphome_client.py", proxy, offer.Host+".local", fmt.Sprint(offer.Port), key).CombinedOutput()
+	cmd := c.host.Command(c.t.Context(), "timeout", "120",
+		c.python, "testdata/esphome_client.py", proxy, offer.Host+".local", fmt.Sprint(offer.Port), key)
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
+	out, err = cmd.Output()
+	return out, stderr.String(), err
 }
 
 // use runs the client with the right key, and decodes its output into seen.
 func (c *esphomeClient) use(proxy string, seen any) {
 	c.t.Helper()
-	out, err := c.run(proxy, c.key)
+	out, log, err := c.run(proxy, c.key)
 	if err := errors.Join(err, json.Unmarshal(out, seen)); err != nil {
-		c.t.Fatalf("run esphome_client.py: %v\n%s", err, out)
+		c.t.Fatalf("run esphome_client.py: %v\n%s%s", err, out, log)
 	}
 	c.t.Logf("%s", out)
 }

@@ -114,6 +114,7 @@ func (h *house) measureOutage(z *zhaPath, length time.Duration, report func(form
 	h.network.CutOff(h.t, h.shed.Namespace, lab.Unplug, length)
 	if r := h.awaitRecovery()[0]; r.err != nil {
 		report("after an outage of %v: %v", length, r.err)
+		defer h.restartPrograms() // so that the next outage is measured by itself
 	}
 	until := zigbeestick.Now()
 	events := commands.stop()
