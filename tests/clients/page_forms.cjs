@@ -16,12 +16,19 @@ const screens = {
   phone: { viewport: { width: 390, height: 844 }, deviceScaleFactor: 2, isMobile: true, hasTouch: true, colorScheme: "dark" },
 };
 
+// clickInList finds an element and clicks it in one step. When a list changes, the page reuses its elements for other
+// rows, so one that Playwright has found earlier may no longer match.
+async function clickInList(page, selector) {
+  await page.locator(selector).click({ trial: true }); // waits until a user could click it
+  await page.evaluate((s) => document.querySelector(s).click(), selector);
+}
+
 // open returns the element that holds the form, or the overview's help if the request names no port or device.
 async function open(page, { Port, Device, Choice }, name) {
   if (Port) {
-    await page.getByRole("button", { name: `How to publish ${Port}`, exact: true }).click();
+    await clickInList(page, `button[aria-label="How to publish ${Port}"]`);
   } else if (Device) {
-    await page.locator(`a.device[href^="#${Device}"]`).click();
+    await clickInList(page, `a.device[href^="#${Device}"]`);
     await page.getByRole("button", { name: "How to attach" }).waitFor();
     if (!Choice) await page.screenshot({ path: `${dir}/${name}-page.png`, fullPage: true });
     await page.getByRole("button", { name: "How to attach" }).click();
