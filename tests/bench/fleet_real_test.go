@@ -19,7 +19,7 @@ import (
 var minutesFlag = flag.Int("minutes", 3, "minutes for which an idle fleet of real processes is watched")
 
 const (
-	mostRealSites = 150                    // package lab has addresses for 155 sites
+	mostRealSites = 256                    // one byte of each address numbers the sites
 	fleetPatience = 2 * time.Minute        // upper limit for any wait
 	fleetDownTime = 20 * time.Second       // how long the server stays down during a restart
 	fleetSlowRate = 500_000                // bit/s

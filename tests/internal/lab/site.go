@@ -40,7 +40,7 @@ func (n *Network) AddSiteAt(tb testing.TB, name string, nat NAT, outside netip.A
 	tb.Helper()
 	NeedTools(tb, "nft")
 	n.sites++
-	number := byte(100 + n.sites)
+	number := byte(100 + n.sites) // wraps around, but stays unique for 256 sites
 	prefix := fmt.Sprintf("%s%s-", n.prefix, name)
 	site := prefix + "site"
 	h := &Host{Name: name, Addr: netip.AddrFrom4([4]byte{192, 168, number, 2}), tb: tb, namespace: prefix + "host", site: site}
