@@ -131,6 +131,9 @@ func (m *Model) Do(b Burst) (results []string, isSent bool) {
 			}
 		}
 	}
+	if reopens(b) && slices.Contains(m.rows, "reopen") {
+		m.isUnheld = true // the agent may learn of the close only after later writes
+	}
 
 	return results, b[len(b)-1].Verb == "drain" && !m.differs("drain")
 }
