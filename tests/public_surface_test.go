@@ -21,7 +21,7 @@ func TestArchPromisedSource(t *testing.T) {
 	}
 	current := surface.NewTree(lab.Root(t), gosource.Packages(t)).Declared(t)
 	releases.ForEach(t, "0.1.0", func(t *testing.T, release releases.Release) {
-		for _, line := range surface.MissingFrom(current, surface.Promised(t, release.Version)) {
+		for _, line := range surface.Removed(current, surface.Promised(t, release.Version)) {
 			if !surface.FromProgram.MatchString(line) {
 				t.Errorf("removed or changed since %s: %s", release.Version, line)
 			}
@@ -29,8 +29,7 @@ func TestArchPromisedSource(t *testing.T) {
 	})
 }
 
-// newPublicPackages lists the public packages added since the newest release. Once released, each must stay
-// compatible.
+// newPublicPackages lists the importable packages added since the newest release.
 var newPublicPackages = []string{}
 
 func TestArchPublicPackages(t *testing.T) {

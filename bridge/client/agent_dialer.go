@@ -26,6 +26,8 @@ import (
 // serves one use.Use; call leave when that Use has ended. The session outlives the program, because the
 // device's owner holds it for the next program. A program that opens the attachment waits up to
 // session.ClaimHold for its first session.
+//
+// Attached is meant for the agent, and may change in any release.
 func (c *Client) Attached(device string) (config use.Config, leave func()) {
 	config, leave = c.useConfig(&agentDialer{query: device, keep: true})
 	config.Hold = session.ClaimHold

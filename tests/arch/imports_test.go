@@ -126,6 +126,7 @@ var libraries = map[string][]string{
 	"github.com/spf13/pflag":              {"cmd/serialspan"}, // cobra's flags
 	"github.com/fxamacker/cbor/v2":        {"*"},
 	"golang.org/x/crypto":                 {"*"},
+	"golang.org/x/exp":                    {"tests/internal/surface"}, // apidiff
 	"golang.org/x/mod":                    {"cmd/serialspan/internal/cli/service"},
 	"golang.org/x/net":                    {"bridge/mdns", "mesh/internal/beacon", "mesh/internal/pktinfo"},
 	"golang.org/x/sync":                   {"*"},

@@ -21,7 +21,7 @@ var releasedAddresses = []string{
 	// Comments of public packages.
 	"configs/profiles/TABLE.md", "docs/migrating-from-ser2net.md", "docs/reference/capture-format.md", "docs/reference/profiles.md",
 	"docs/design.md", "docs/troubleshooting.md", "docs/upgrading-older.md", "docs/reference/limits.md", "docs/reference/problem-codes.md",
-	"docs/reference/older-versions.md",
+	"docs/reference/older-versions.md", "docs/many-sites.md#approve-each-site",
 	// The Makefile of the build before 0.1.0.
 	"tests/bench/README.md",
 }

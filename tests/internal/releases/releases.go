@@ -24,6 +24,7 @@ const (
 	V080  = "468b0e76a36ea5f0819cda059a8e2c0b2aef3036"
 	V090  = "c056f833cf27c935919fc86edeb3749cc9da634e"
 	V0100 = "0524fa34707ca29e03b628c0f284bbd6b092433f"
+	V0110 = "e2c9039e094f63c939785ff1ca949c2927920586"
 )
 
 // Release is a release whose clients, state and agents must stay compatible with the current build.
@@ -49,6 +50,7 @@ var Promised = []Release{
 	{"0.8.0", V080, []string{"default-allow.json", "replaced.json"}},
 	{"0.9.0", V090, []string{"name-records.json", "opened-protection.json", "removal-delivery.json"}},
 	{"0.10.0", V0100, []string{"opened-holds.json", "zwave.json"}},
+	{"0.11.0", V0110, nil},
 }
 
 // Newest returns the latest release.

@@ -32,3 +32,9 @@ func MissingFrom(have, want []string) []string {
 		return slices.Contains(have, line) || slices.Contains(have, strings.TrimSuffix(line, optional))
 	})
 }
+
+// Removed returns the lines of a release's list that current lacks. It ignores Go packages, because only those in the
+// GoAPI must stay.
+func Removed(current, list []string) []string {
+	return slices.DeleteFunc(MissingFrom(current, list), func(line string) bool { return strings.HasPrefix(line, "package ") })
+}
