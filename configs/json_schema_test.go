@@ -78,7 +78,7 @@ func (m schemaMaker) value(t reflect.Type, words []string) object {
 	case reflect.TypeFor[client.Assist]():
 		words = []string{string(client.AssistZWave), string(client.AssistZigbee)}
 	case reflect.TypeFor[client.Hangup]():
-		words = []string{"outage", string(client.HangupReplug), string(client.HangupNever)}
+		words = []string{"auto", string(client.HangupOutage), string(client.HangupReplug), string(client.HangupNever)}
 	case reflect.TypeFor[client.Sources](), reflect.TypeFor[[]netip.AddrPort]():
 		t = reflect.TypeFor[[]string]()
 	}

@@ -372,7 +372,7 @@ func TestNeverRestoresSettings(t *testing.T) {
 }
 
 func TestSuggestedHangup(t *testing.T) {
-	onVirtualFixture(t, anyTCPPort, func(t *testing.T, b *virtualFixture) {
+	onVirtualFixture(t, tcpPortWith(client.HangupOutage), func(t *testing.T, b *virtualFixture) {
 		want := func(when string, want use.Hangup) {
 			t.Helper()
 			time.Sleep(5 * time.Second)

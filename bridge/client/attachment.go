@@ -81,11 +81,12 @@ type AttachmentSpec struct {
 	// and loses no reports, and a command that cannot reach the stick within 6 s fails. Empty: only the
 	// stick acknowledges commands.
 	Assist Assist `json:"assist,omitempty" mapstructure:"assist"`
-	// When the program's port is hung up. `outage`: when the device has been unreachable for its hold time.
-	// `replug`: also when the device is back and may have lost power, for programs that set up their stick
-	// when they open it. `never`: the port stays open, and writes after the hold time are discarded, for a program
-	// that polls or only listens, but not for a job or an upload. Not with assist, modbus or usb.
-	// Default: `outage`.
+	// When the program's port is hung up. `auto`: when the program has lost something that it will not ask for again,
+	// so a program that polls or only listens keeps its port. `outage`: when the device has been unreachable for its
+	// hold time. `replug`: like `outage`, and also when the device is back and may have lost power, for programs that
+	// set up their stick when they open it. `never`: the port stays open, and writes after the hold time are discarded,
+	// so not for a job or an upload. The key has no effect with assist, modbus or usb, which reject `replug` and
+	// `never`. Default: `auto`.
 	Hangup Hangup `json:"hangup,omitempty" mapstructure:"hangup"`
 
 	// Take says whether the attachment may take the device from another consumer. It cannot be set in the
@@ -492,7 +493,7 @@ func (s AttachmentSpec) Canonical() AttachmentSpec {
 	s.Assist = Assist(spelling.Word(string(s.Assist)))
 	s.Hangup = Hangup(spelling.Word(string(s.Hangup)))
 	if s.Hangup.IsDefault() {
-		s.Hangup = HangupOutage
+		s.Hangup = HangupAuto
 	}
 	for _, kind := range AttachmentKinds() {
 		where := kind.Where(&s)

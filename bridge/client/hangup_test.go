@@ -19,7 +19,10 @@ func TestHangupIsChecked(t *testing.T) {
 		{client.AttachmentSpec{TCP: address, Hangup: " Replug"}, ""},
 		{client.AttachmentSpec{RFC2217: address, Hangup: "NEVER", ReadOnly: true}, ""},
 		{client.AttachmentSpec{TCP: address, Hangup: "outage", Assist: client.AssistZWave}, ""},
-		{client.AttachmentSpec{TCP: address, Hangup: "false"}, "use outage, replug or never"},
+		{client.AttachmentSpec{Modbus: address, Hangup: "outage"}, ""},
+		{client.AttachmentSpec{USB: file, Hangup: "outage"}, ""},
+		{client.AttachmentSpec{USB: file, Hangup: "auto"}, ""},
+		{client.AttachmentSpec{TCP: address, Hangup: "false"}, "use auto, outage, replug or never"},
 		{client.AttachmentSpec{TCP: address, Hangup: "never", Assist: client.AssistZigbee}, "remove assist or hangup"},
 		{client.AttachmentSpec{Modbus: address, Hangup: "replug"}, "Modbus TCP clients"},
 		{client.AttachmentSpec{USB: file, Hangup: "never"}, "use a pty"},
@@ -32,9 +35,11 @@ func TestHangupIsChecked(t *testing.T) {
 	}
 }
 
-func TestDefaultHangupIsNotSent(t *testing.T) {
-	sent, err := json.Marshal(client.AttachmentSpec{Device: "gps", Hangup: "Outage"}.Canonical())
-	if err != nil || strings.Contains(string(sent), "hangup") {
-		t.Errorf("got %s and %v, want no hangup", sent, err)
+func TestOnlyDefaultHangupIsNotSent(t *testing.T) {
+	for hangup, want := range map[client.Hangup]bool{"": false, "Auto": false, "Outage": true} {
+		sent, err := json.Marshal(client.AttachmentSpec{Device: "gps", Hangup: hangup}.Canonical())
+		if err != nil || strings.Contains(string(sent), "hangup") != want {
+			t.Errorf("%q: got %s and %v, want the key in it: %t", hangup, sent, err, want)
+		}
 	}
 }

@@ -21,7 +21,7 @@ type Device struct {
 	Take client.Take
 	// Wait makes Open wait while the device is in use. The device is then never taken, regardless of Take.
 	Wait bool
-	// Hangup is client.HangupOutage or client.HangupNever. HangupNever cannot be combined with Wait.
+	// Hangup cannot be client.HangupReplug. With Wait, HangupAuto acts like HangupOutage, and HangupNever is an error.
 	Hangup client.Hangup
 	// AnswerWithin is the deadline for the response to a Modbus request; see client.AttachmentSpec.
 	AnswerWithin time.Duration

@@ -14,7 +14,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/attachments"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -94,9 +93,6 @@ func (a *app) attachCommand() *cobra.Command {
 			return a.printJSON(client.AttachmentAnswer{API: client.Version, Attachment: attachment})
 		}
 		a.printAttached(attachment, isDefaultPlace, resolveErr)
-		if resolveErr == nil && view.NeedsHangupHint(attachment, found.Device.Kind) {
-			a.note("a long outage hangs up this port; if your program polls or only listens, and sends no job or upload, add --hangup never")
-		}
 		if attachment.Error != "" {
 			a.note("%s", attachment.Error)
 		} else if resolveErr != nil {
@@ -204,13 +200,13 @@ func optionFlags(c *cobra.Command, spec *client.AttachmentSpec) {
 			"set it just below the program's timeout (default: 900ms for RTU without a PTY, otherwise depends on the bus)")
 	flags.StringVar((*string)(&spec.Assist), "assist", "", "acknowledge the program's frames locally to ride out short outages; `protocol` is zwave or zigbee")
 	flags.StringVar((*string)(&spec.Hangup), "hangup", "",
-		"`when` to hang up the program: outage (after the hold time; default), replug (also when the device may have lost power) "+
-			"or never (for a program that polls or only listens, not for a job or an upload)")
+		"`when` to hang up the program: auto (when it has lost something that it will not ask for again; default), outage (after the hold time), "+
+			"replug (like outage, and when the device may have lost power) or never (not for a job or an upload)")
 	flags.BoolVar(&spec.Ephemeral, "ephemeral", false, "remove the attachment when the agent stops (default: keep it)")
 
 	completeFlag(c, "busy", "kick", "refuse", "wait", "share")
 	completeFlag(c, "assist", "zwave", "zigbee")
-	completeFlag(c, "hangup", "outage", "replug", "never")
+	completeFlag(c, "hangup", "auto", "outage", "replug", "never")
 }
 
 func takeOf(force bool) client.Take {

@@ -47,25 +47,19 @@ func TestAttachWithEmptyFlags(t *testing.T) {
 	}
 }
 
-func TestAttachNamesHangupNever(t *testing.T) {
-	socket := serve(t, newAgentWithDevices())
+// TestAttachHangup: "outage" is sent like any other value, and "auto" resets it.
+func TestAttachHangup(t *testing.T) {
+	agent := newAgentWithDevices()
+	socket := serve(t, agent)
 	for _, test := range []struct {
-		args string
-		want bool
-	}{
-		{"meter@attic --pty /run/a", true},
-		{"meter@attic --pty /run/b --hangup never", false},
-		{"meter@attic --pty /run/c --hangup replug", false},
-		{"meter@attic --unix /run/d", false},
-		{"meter@attic --tcp 127.0.0.1:7001", true},
-		{"meter@attic --rfc2217 127.0.0.1:7002", false},
-		{"meter@attic --modbus 127.0.0.1:7003", false},
-		{"garage-zwave --tcp 127.0.0.1:7004", false},
-		{"garage-zwave --pty /run/e", false},
-	} {
-		r := command(t, "", append([]string{"--socket", socket, "attach"}, strings.Fields(test.args)...)...)
-		if got := strings.Contains(r.err, "--hangup never"); r.code != 0 || got != test.want {
-			t.Errorf("attach %s: got %+v, want exit 0, and a hint: %v", test.args, r, test.want)
+		flag      string
+		want      client.Hangup
+		wantReset string
+	}{{"auto", "", ""}, {"outage", client.HangupOutage, ""}, {"auto", "", "hangup"}} {
+		r := command(t, "", "--socket", socket, "attach", "meter@attic", "--tcp", "127.0.0.1:7001", "--hangup", test.flag)
+		last := agent.Requests()[len(agent.Requests())-1]
+		if r.code != 0 || strings.Contains(r.err, "hangup") || last.Hangup != test.want || last.Reset != test.wantReset {
+			t.Errorf("the request has hangup %q and resets %q, want %+v, exit 0 and no hint; result: %+v", last.Hangup, last.Reset, test, r)
 		}
 	}
 }

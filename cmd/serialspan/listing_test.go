@@ -169,7 +169,7 @@ func TestCompleteValues(t *testing.T) {
 	}
 
 	for line, want := range map[string]string{
-		"attach board --hangup ":  "outage\nreplug\nnever\n:4\n",
+		"attach board --hangup ":  "auto\noutage\nreplug\nnever\n:4\n",
 		"attach board --assist ":  "zwave\nzigbee\n:4\n",
 		"signal board r":          "rts=on\nrts=off\nreset=run\n:4\n",
 		"signal board dtr=on r":   "rts=on\nrts=off\n:4\n",

@@ -113,8 +113,8 @@ func (a *app) root() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "serialspan",
 		Short: "Use serial devices by name from any host in the cluster",
-		Long: "  shed$   sudo serialspan publish ttyUSB0 --name gps --line 9600 --max-stale 1s\n" +
-			"  server$ sudo serialspan attach gps --hangup never\n" +
+		Long: "  shed$   sudo serialspan publish ttyUSB0 --name gps --line 9600\n" +
+			"  server$ sudo serialspan attach gps\n" +
 			"  server$ picocom -b 9600 /dev/serialspan/gps\n\n" +
 			"serialspan shares serial devices between hosts. Publish a device on one host, then open it by name on any other.\n\n" +
 			"Run \"serialspan ui\" for a link to the web UI.\n\n" +

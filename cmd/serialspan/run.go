@@ -31,8 +31,10 @@ func (a *app) runCommand() *cobra.Command {
 	group := c.Flags().String("group", "", "group that owns the PTY, by `name` or number (default for root: the serial port group, such as dialout)")
 	force := c.Flags().Bool("take", false, "take the device from its current user, regardless of its busy policy")
 	waits := c.Flags().Bool("wait", false, waitUsage)
-	hangup := c.Flags().String("hangup", "", "`when` to hang up the program: outage (after the hold time; default) or never (not with --wait)")
-	completeFlag(c, "hangup", "outage", "never")
+	hangup := c.Flags().String("hangup", "",
+		"`when` to hang up the program: auto (when it has lost something that it will not ask for again; default), "+
+			"outage (after the hold time; always with --wait) or never (not with --wait)")
+	completeFlag(c, "hangup", "auto", "outage", "never")
 	within := c.Flags().Duration("answer-within", 0,
 		"drop Modbus responses that take longer than this `time`; "+
 			"set it just below the program's timeout (default: 900ms for RTU without a PTY, otherwise depends on the bus)")

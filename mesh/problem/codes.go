@@ -526,8 +526,8 @@ const (
 	AttachmentStaleLink Code = "attachment-stale-link"
 
 	// A program on a PTY or under `run` still holds a port that was hung up, although the device has been back for 20 s.
-	// Next: Restart the program. If it polls or only listens, and an outage caused the hang-up, first set [`hangup:
-	// never`](../outages.md#when-a-port-is-hung-up).
+	// Next: Restart the program. If it polls or only listens, first set
+	// [`hangup`](../outages.md#when-a-port-is-hung-up) back to `auto`, if you have changed it.
 	AttachmentHungUp Code = "attachment-hung-up"
 
 	// No program has opened a port since its hang-up, although the device has been back for 20 s. The program has closed
@@ -605,11 +605,7 @@ const (
 	// network latency is high, poll less often, or increase the program's timeout and `answer_within`.
 	ModbusNotServed Code = "modbus-not-served"
 
-	// A Modbus RTU program on a plain serial device [seems to be behind its
-	// responses](modbus.md#without-the-protocol), so it can read wrong values. On a socket, a program with a long
-	// timeout may be unaffected.
-	// Next: Add `protocol: modbus` and the bus's `line` to the device's rule, and then restart the program. A restart
-	// alone helps only until the next outage.
+	// Deprecated: The agent does not report this code.
 	ModbusOutOfStep Code = "modbus-out-of-step"
 
 	// A unit that used to respond has gone silent.
@@ -624,9 +620,9 @@ const (
 	// Next: Wait until the [waiting period](modbus.md#the-waiting-period) ends. `status` shows the remaining time.
 	NoteModbusWaits Code = "note-modbus-waits"
 
-	// A Modbus RTU program is using a plain serial device, so it can [read wrong
-	// values](../modbus.md#a-single-program) after an outage.
-	// Next: Add `protocol: modbus` and the bus's `line` to the device's rule.
+	// A Modbus RTU program is using a plain serial device. That [works for a single
+	// program](../modbus.md#a-single-program), but an outage can deliver its writes late.
+	// Next: To drop late writes, or to share the bus, add `protocol: modbus` and the bus's `line` to the device's rule.
 	NoteModbusPlain Code = "note-modbus-plain"
 )
 

@@ -18,6 +18,7 @@ type documentedCode struct {
 	section, name, code, meaning, next string
 }
 
+// documentedCodes omits the deprecated constants, which remain only because the Go API promises them.
 func documentedCodes(t *testing.T) (codes []documentedCode) {
 	file, err := parser.ParseFile(token.NewFileSet(), "../../mesh/problem/codes.go", nil, parser.ParseComments)
 	if err != nil {
@@ -29,6 +30,10 @@ func documentedCodes(t *testing.T) (codes []documentedCode) {
 		group := decl.(*ast.GenDecl)
 		for _, spec := range group.Specs {
 			constant := spec.(*ast.ValueSpec)
+			if strings.HasPrefix(constant.Doc.Text(), "Deprecated: ") {
+				continue
+			}
+
 			meaning, next, _ := strings.Cut(constant.Doc.Text(), "\nNext: ")
 			codes = append(codes, documentedCode{
 				section: strings.TrimSuffix(group.Doc.Text(), ".\n"),

@@ -26,7 +26,7 @@ func TestPromiseDowngradeWithHangup(t *testing.T) {
 	agent.WaitDevice("gps")
 
 	agent.MustRun("attach", "gps", "--tcp", changed, "--read-only", "--hangup", "never")
-	agent.MustRun("attach", "gps", "--tcp", plain, "--hangup", "outage")
+	agent.MustRun("attach", "gps", "--tcp", plain, "--hangup", "auto")
 	if listed := agent.MustRun("attachments", "--json"); strings.Count(listed, `"hangup"`) != 2 {
 		t.Errorf("got %s, want two attachments with the key", listed)
 	}
@@ -49,7 +49,7 @@ func TestPromiseDowngradeWithHangup(t *testing.T) {
 	if printed, err := check(); err != nil {
 		t.Fatalf("0.6.0 rejects the file without the key: %v\n%s", err, printed)
 	}
-	agent.MustRun("attach", "gps", "--tcp", changed, "--hangup", "outage")
+	agent.MustRun("attach", "gps", "--tcp", changed, "--hangup", "auto")
 
 	agent.Stop()
 	agent.Program = before
@@ -70,5 +70,5 @@ func TestPromiseDowngradeWithHangup(t *testing.T) {
 
 	// The current CLI omits the default value, so the old agent accepts the request.
 	agent.Program = lab.Program(t)
-	agent.MustRun("attach", "gps", "--tcp", plain, "--hangup", "outage")
+	agent.MustRun("attach", "gps", "--tcp", plain, "--hangup", "auto")
 }

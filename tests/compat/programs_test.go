@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -95,12 +96,18 @@ func TestPromiseProgramsBeforeFirstRelease(t *testing.T) {
 	}
 }
 
+// announcedChanges are the incompatible changes to the Go API since the latest release, sorted. Each needs a step in
+// docs/upgrading.md.
+var announcedChanges = []string{
+	`bridge/client: HangupOutage: value changed from "" to "outage"`,
+}
+
 // wantGoAPIKept checks the promised part of a release's Go packages.
 func wantGoAPIKept(t *testing.T, released, today *surface.Tree) {
 	t.Helper()
 	api := released.GoAPI(t)
-	for _, change := range api.BrokenBy(t, today) {
-		t.Errorf("breaks Go programs of the latest release: %s", change)
+	if got := api.BrokenBy(t, today); !slices.Equal(got, announcedChanges) {
+		t.Errorf("these changes break Go programs of the latest release:\n%s\nwant only:\n%s", strings.Join(got, "\n"), strings.Join(announcedChanges, "\n"))
 	}
 
 	// These samples show that the comparison covers what docs/go-packages.md promises.

@@ -25,7 +25,6 @@ type answer struct {
 
 	isRadio bool // it has no line settings
 	inHints bool
-	polls   bool // its program polls or only listens
 	// ownerPage and otherPage are parts of the device's page on its own host, and on the program's host.
 	ownerPage, otherPage string
 }
@@ -34,21 +33,21 @@ const unknownHold = "stays open for the device's hold time, which the web UI on 
 
 var answers = []answer{
 	{
-		name: "bus", choice: "Modbus bus", sentence: "drops late writes and responses", want: outcome{}, inHints: true, polls: true,
+		name: "bus", choice: "Modbus bus", sentence: "drops late writes and responses", want: outcome{}, inHints: true,
 		ownerPage: "open for 15 s", otherPage: "Late Modbus writes and responses are dropped",
 	},
 	{
-		name: "reader", choice: "card reader", sentence: "drops commands and data that are older than 1 s", want: outcome{}, inHints: true, polls: true,
+		name: "reader", choice: "card reader", sentence: "drops commands and data that are older than 1 s", want: outcome{}, inHints: true,
 		ownerPage: "Commands older than 1 s are dropped", otherPage: "Data from the device is dropped if it is older than 1 s",
 	},
 	{
 		name: "door", choice: "door controller", sentence: "drops commands that are older than 1 s, and keeps reports for up to 70 minutes",
-		want: outcome{reports: 2}, inHints: true, polls: true,
+		want: outcome{reports: 2}, inHints: true,
 		ownerPage: "Commands older than 1 s are dropped. Data from the device waits", otherPage: "open for 70 min",
 	},
 	{
 		name: "logger", choice: "logger", sentence: "A network outage of up to 70 minutes loses no readings at 9600 baud. Commands can arrive that late",
-		want: outcome{commands: 2, reports: 2}, inHints: true, polls: true,
+		want: outcome{commands: 2, reports: 2}, inHints: true,
 		ownerPage: "open for 70 min", otherPage: "Commands wait, and can arrive that late",
 	},
 	{
@@ -72,7 +71,7 @@ var answers = []answer{
 		want: outcome{isHungUp: true}, isRadio: true, ownerPage: "open for 15 s", otherPage: unknownHold,
 	},
 	{
-		name: "other", choice: "anything else", sentence: "a longer one loses it",
+		name: "other", choice: "anything else", sentence: "a longer one hangs up a program that has lost a command",
 		want: outcome{isHungUp: true}, ownerPage: "open for 15 s", otherPage: unknownHold,
 	},
 }
@@ -174,8 +173,8 @@ func (s *adviceSite) followForms(t *testing.T, scene *scene, attached int) {
 	scene.path, scene.address = attach.Copied["path"], attach.Copied["address"]
 
 	// A hold of minutes would hide this option from the outage.
-	if command := attach.Copied["command"]; strings.Contains(command, "--hangup never") != a.polls {
-		t.Errorf("%s: the form writes %q, want --hangup never only for a program that polls or listens", scene.name, command)
+	if command := attach.Copied["command"]; strings.Contains(command, "--hangup") {
+		t.Errorf("%s: the form writes %q, want the default of --hangup", scene.name, command)
 	}
 }
 
@@ -201,16 +200,12 @@ func (s *adviceSite) followHints(t *testing.T, scene *scene, attached int) {
 		scene.path = regexp.MustCompile(`attached \S+ at (\S+)`).FindStringSubmatch(hint)[1]
 	}
 
-	suggestsNever := strings.Contains(hint, "--hangup never")
-	if suggestsNever && a.polls {
-		typeCommand(t, s.server, attach+" --hangup never")
-	}
-	if suggestsNever && a.name == "printer" {
-		t.Errorf("%s: attach suggests --hangup never for a job:\n%s", scene.name, hint)
+	if strings.Contains(hint, "--hangup") {
+		t.Errorf("%s: attach suggests --hangup, want the default to suffice:\n%s", scene.name, hint)
 	}
 }
 
-// waitForSettings waits until server has the device's current kind, on which the hint of attach depends.
+// waitForSettings waits until server has the device's current kind.
 func (s *adviceSite) waitForSettings(t *testing.T, name string) {
 	t.Helper()
 	wait.For(t, "the kind of "+name, func() error {

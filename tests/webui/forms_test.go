@@ -111,8 +111,8 @@ func TestPageFormsForShell(t *testing.T) {
 	exchangeOverTCP(t, agent, attach("true", "over TCP", false)["address"], sticks["true"].tty)
 
 	bus := attach("meter", "A program on shed", true)
-	if !strings.HasSuffix(bus["command"], " --hangup never") {
-		t.Errorf("the command for a Modbus PTY is %q, want --hangup never", bus["command"])
+	if !strings.HasSuffix(bus["command"], " attach meter") {
+		t.Errorf("the command for a Modbus PTY is %q, want no options", bus["command"])
 	}
 	failOnError(t, (&lab.ModbusMaster{Conn: lab.OpenTTY(t, bus["path"]), Timeout: wait.Limit}).Read(7, 2))
 	agent.MustRun("detach", bus["path"])
@@ -210,17 +210,12 @@ func TestPageFormsWarn(t *testing.T) {
 	wantText(t, "its command", pasteIntoShell(t, agent, console.Copied["command"]), "includes typed passwords")
 	wantSettings(t, agent, "switch", tty, map[string]string{"hold": "2m0s", "history": "1MB"})
 
-	const polls = "polls or only listens"
-	for _, test := range []struct {
-		device, choice, toggle string
-		isOffered, isWritten   bool
-	}{
-		{"plain", "over TCP", "", true, false}, {"plain", "over TCP", polls, true, true}, {"gps", "A program on", polls, true, false},
-		{"esp32", "A program on", "", false, false}, {"bus", "Modbus TCP", "", false, false},
+	for _, test := range []struct{ device, choice string }{
+		{"plain", "over TCP"}, {"gps", "A program on"}, {"esp32", "A program on"}, {"bus", "Modbus TCP"},
 	} {
-		result := fill(formRequest{Device: test.device + "@", Choice: test.choice, Toggle: test.toggle})
+		result := fill(formRequest{Device: test.device + "@", Choice: test.choice})
 		wantText(t, "the form for "+test.device, result.Text, "Run this on the program's host")
-		if strings.Contains(result.Text, polls) != test.isOffered || strings.Contains(result.Copied["command"], "--hangup never") != test.isWritten {
+		if strings.Contains(result.Text, "--hangup") {
 			t.Errorf("for %+v, the form says:\n%s", test, result.Text)
 		}
 	}
@@ -294,7 +289,9 @@ func TestPageFormsForApp(t *testing.T) {
 	if strings.Contains(tcp.Text, "A program on home") || strings.Contains(tcp.Text, "Modbus TCP") {
 		t.Errorf("the app offers a PTY, or Modbus TCP for a logger:\n%s", tcp.Text)
 	}
-	wantText(t, "the app's entry for a logger", tcp.Copied["entry"], "hangup: never")
+	if entry := tcp.Copied["entry"]; strings.Contains(entry, "hangup") {
+		t.Errorf("the app's entry for a logger is %q, want the default of hangup", entry)
+	}
 	pasteBelow("attachments", tcp.Copied["entry"])
 	modbus := fill(formRequest{Device: "meter@", Choice: "Modbus TCP"}).Copied
 	pasteBelow("attachments", modbus["entry"])

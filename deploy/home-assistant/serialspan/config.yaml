@@ -86,5 +86,5 @@ schema:
       gather: str?
       answer_within: str?
       assist: list(zwave|zigbee)?
-      hangup: list(outage|replug|never)?
+      hangup: list(auto|outage|replug|never)?
   log_level: list(debug|info|warn|error)

@@ -51,7 +51,7 @@ func TestHangupAdvice(t *testing.T) {
 	f := newLoopbackFixture(t, base+"devices: {rules: [{match: {path: "+tty(t)+"}, name: gps, hold: 1s}]}\n")
 	f.start()
 	wait.Until(t, "the device", f.available("gps"))
-	spec := client.AttachmentSpec{Device: "gps", Unix: client.File{Link: filepath.Join(f.dir, "gps")}}
+	spec := client.AttachmentSpec{Device: "gps", Unix: client.File{Link: filepath.Join(f.dir, "gps")}, Hangup: client.HangupOutage}
 	f.attach(spec)
 
 	state := func(want client.AttachmentState) func() bool {
@@ -81,7 +81,7 @@ func TestHangupAdvice(t *testing.T) {
 	}
 
 	_, taker := takeFromProgram()
-	command := "serialspan attach gps --unix " + spec.Unix.Link + " --hangup never"
+	command := "serialspan attach gps --unix " + spec.Unix.Link + " --hangup auto"
 	wait.Until(t, "status advises "+command, func() bool { return strings.Contains(advice(), command) })
 	taker.Close()
 
@@ -107,7 +107,9 @@ func TestDefaultHangupIsNotStored(t *testing.T) {
 	f := newLoopbackFixture(t, base)
 	f.start()
 	spec := client.AttachmentSpec{Device: "gps", Unix: client.File{Link: filepath.Join(f.dir, "gps")}}
-	for _, step := range []struct{ said, want client.Hangup }{{"outage", ""}, {"never", "never"}, {"", "never"}, {"outage", ""}} {
+	for _, step := range []struct{ said, want client.Hangup }{
+		{"auto", ""}, {"never", "never"}, {"", "never"}, {"outage", "outage"}, {"", "outage"}, {"auto", ""},
+	} {
 		spec.Hangup = step.said
 		got, stored := f.attach(spec).Hangup, f.storedAttachments()
 		if got != step.want || strings.Contains(stored, "hangup") != (step.want != "") {

@@ -77,7 +77,7 @@ func TestStrandedPrograms(t *testing.T) {
 	exit := map[string]func(){}
 	for _, name := range devices {
 		wait.Until(t, "the device "+name, f.available(name))
-		f.attach(client.AttachmentSpec{Device: name, PTY: client.File{Link: filepath.Join(f.dir, name)}})
+		f.attach(client.AttachmentSpec{Device: name, PTY: client.File{Link: filepath.Join(f.dir, name)}, Hangup: client.HangupOutage})
 		port := f.openPTY(name)
 		before, _ := os.Stat(port.Name())
 		switch name {
@@ -117,7 +117,7 @@ func TestStrandedPrograms(t *testing.T) {
 	if got := f.hungUpReports(); !slices.Equal(got, want) {
 		t.Fatalf("status reports %q, want %q", got, want)
 	}
-	if f.problem(`"cat" (process `, "serialspan attach holds --pty $DIR/holds --hangup never") == "" {
+	if f.problem(`"cat" (process `, "serialspan attach holds --pty $DIR/holds --hangup auto") == "" {
 		t.Errorf("the problems are %q, want the process's name and advice", f.Status().Problems)
 	}
 

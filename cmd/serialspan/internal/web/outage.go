@@ -24,8 +24,8 @@ type outage struct {
 	AreLimitsKnown   bool           `json:"limits_known,omitempty"`
 	MaxStale         client.Seconds `json:"max_stale_s,omitempty"`
 	MaxStaleToDevice client.Seconds `json:"max_stale_to_device_s,omitempty"`
-	// MayStayOpen says that "hangup: never" can suit a program of this kind of device.
-	MayStayOpen bool `json:"may_stay_open,omitempty"`
+	// IsGeneric says that the device's kind does not tell which programs use it. Those may poll or only listen.
+	IsGeneric bool `json:"generic,omitempty"`
 }
 
 // devicesWithOutage converts devices for the page. status and ports are those of this host.
@@ -53,7 +53,7 @@ func publishedOutage(d client.Device) outage {
 		AreLimitsKnown:   d.Protection.IsKnown(),
 		MaxStale:         client.Seconds(d.Protection.MaxStale),
 		MaxStaleToDevice: client.Seconds(d.Protection.MaxStaleToDevice),
-		MayStayOpen:      !profile.TraitsOf(d.Kind).HasKnownPrograms,
+		IsGeneric:        !profile.TraitsOf(d.Kind).HasKnownPrograms,
 	}
 	if slices.Contains(d.Capabilities, session.CapabilityModbus) {
 		o.Protocol = string(profile.ProtocolModbus)

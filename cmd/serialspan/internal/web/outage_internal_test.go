@@ -22,11 +22,11 @@ func TestDevicesWithOutage(t *testing.T) {
 		device registry.Device
 		want   outage
 	}{
-		{"own", here, registry.Device{Name: "lock"}, outage{Hold: client.Seconds(2 * time.Minute), MayStayOpen: true}},
-		{"own, without a port", here, registry.Device{Name: "gone"}, outage{MayStayOpen: true}},
-		{"a namesake on an old host", there, registry.Device{Name: "lock"}, outage{MayStayOpen: true}},
+		{"own", here, registry.Device{Name: "lock"}, outage{Hold: client.Seconds(2 * time.Minute), IsGeneric: true}},
+		{"own, without a port", here, registry.Device{Name: "gone"}, outage{IsGeneric: true}},
+		{"a namesake on an old host", there, registry.Device{Name: "lock"}, outage{IsGeneric: true}},
 		{"a printer", there, registry.Device{Kind: "printer", LongHold: 600}, outage{Hold: client.Seconds(10 * time.Minute)}},
-		{"a bus", there, registry.Device{Capabilities: []string{"modbus"}}, outage{Protocol: "modbus", MayStayOpen: true}},
+		{"a bus", there, registry.Device{Capabilities: []string{"modbus"}}, outage{Protocol: "modbus", IsGeneric: true}},
 		{"a radio", there, registry.Device{Kind: "zigbee", Protection: limited}, outage{AreLimitsKnown: true, MaxStaleToDevice: client.Seconds(time.Second)}},
 	} {
 		shown := devicesWithOutage([]client.Device{{Device: test.device, NodeID: test.owner}}, client.Status{ID: here}, ports)

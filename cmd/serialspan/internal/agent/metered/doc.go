@@ -2,7 +2,7 @@
 // program's data requires it. A member counts as metered if its link or this host's link is metered.
 //
 //	allowance.go   the rate limit for requests to a member, and the problem for an exceeded mesh.metered_budget
-//	long_waits.go  how often an attachment with "hangup: never" may try to reach its device
+//	long_waits.go  how often an attachment may try to reach its device after the hold time
 //	reports.go     a cache of the last report on each device whose page is open
 //	refusals.go    a cache of owners' refusals, for programs that keep retrying
 //

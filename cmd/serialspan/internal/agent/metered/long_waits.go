@@ -21,7 +21,7 @@ const (
 // ErrLongWaitPaused is the result of an attempt that LongWaits did not allow.
 var ErrLongWaitPaused = errors.New("the link is metered, so the next attempt follows within 10 minutes")
 
-// LongWaits limits the traffic of attachments with "hangup: never", which may try to reach an owner for
+// LongWaits limits the traffic of attachments whose ports stay open after the hold time, and may wait for
 // months. It counts pings and dials separately, so that an owner that comes back online is dialled
 // immediately. It is safe for concurrent use.
 type LongWaits struct {

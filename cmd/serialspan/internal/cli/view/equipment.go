@@ -6,7 +6,7 @@ import "strings"
 const historyCaution = "the history includes typed passwords, even those that are not echoed, and any host that may open or monitor the device can read it"
 
 // Equipment is an answer to the question of what is connected to a generic adapter. The hints of the commands and the
-// web UI's form show these answers, and TestEquipmentInManual compares the manual's tables with them.
+// web UI's form show these answers, and TestEquipmentInManual compares the manual's table with them.
 type Equipment struct {
 	// Group is the heading under which the form lists the answer.
 	Group string `json:"group"`
@@ -62,7 +62,7 @@ func EquipmentChoices() []Equipment {
 	add("Radio sticks", radioSticks()...)
 	add("Other", Equipment{
 		Purpose: "anything else, if a late command does no harm",
-		Outage:  "A network outage of up to 15 s only delays data, and a longer one loses it.",
+		Outage:  "A network outage of up to 15 s only delays data, and a longer one hangs up a program that has lost a command.",
 	})
 	return all
 }

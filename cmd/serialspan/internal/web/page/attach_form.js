@@ -3,10 +3,9 @@
 
 // The form for a device that is not attached on this host.
 window.attachForm = (() => {
-	const {namePattern, restartApp, code, step, copyable, command, quoted, appEntry, question, checkbox, showForm} = window.formParts;
+	const {namePattern, restartApp, code, step, copyable, command, quoted, appEntry, question, showForm} = window.formParts;
 	const appAddress = '172.30.32.1'; // only Home Assistant and its apps can reach it
 	const firstPorts = {tcp: 6638, modbus: 5020};
-	const longHold = 300; // s; every host knows a hold above this, so their forms agree
 
 	const isApp = () => value('about').app;
 	const isBus = device => Boolean(device.capabilities?.includes('modbus'));
@@ -21,16 +20,9 @@ window.attachForm = (() => {
 		return hasNamesake ? keyOf(device) : device.name;
 	}
 
-	// attachCommand shows the command that attaches a device. staysOpen says that the program must never be hung up.
-	const attachCommand = (words, staysOpen) => command(`attach ${words}${staysOpen ? ' --hangup never' : ''}`, `the program's host, ${value('about').node}`);
+	const attachCommand = words => command(`attach ${words}`, `the program's host, ${value('about').node}`);
 
-	// isPolledOrHeard reports whether a device has the settings for a program that polls or only listens. Those of a
-	// console, and the defaults, also allow a job or an upload.
-	function isPolledOrHeard({protocol, max_stale_s, max_stale_to_device_s, hold_s}) {
-		return Boolean(protocol || max_stale_s || max_stale_to_device_s) || hold_s > longHold;
-	}
-
-	function pty(device, staysOpen) {
+	function pty(device) {
 		const dir = value('about').forms.link_dir, usualLink = `${dir}/${device.name}`;
 		// Without --pty, the command would move a namesake's link to this device.
 		const isTaken = othersThan(device).some(a => a.where === usualLink);
@@ -38,7 +30,7 @@ window.attachForm = (() => {
 		const linkOption = isTaken ? ` --pty '${link.replaceAll('\'', '\'\\\'\'')}'` : '';
 
 		return [
-			attachCommand(`${queryOf(device)}${linkOption}`, staysOpen),
+			attachCommand(`${queryOf(device)}${linkOption}`),
 			dir ? [step('Then enter this as the program\'s serial port:'), copyable('path', link)] : step('Then enter the path or address that it prints in the program.'),
 		];
 	}
@@ -47,7 +39,7 @@ window.attachForm = (() => {
 		const offered = attachments().filter(a => a.kind === 'esphome').map(a => a.device);
 		const names = `[${[...new Set([...offered, queryOf(device)])].map(quoted).join(', ')}]`;
 		const next = 'This page then shows a host and a port. In Home Assistant, add the "ESPHome" integration with them.';
-		const meterNote = device.outage?.may_stay_open &&
+		const meterNote = device.outage?.generic &&
 			h('p.soft', null, 'For DSMR Smart Meter, choose TCP instead. Through ESPHome, that meter stays unavailable after Home Assistant restarts.');
 		if (isApp()) {
 			return [
@@ -65,19 +57,19 @@ window.attachForm = (() => {
 	}
 
 	// listener returns an address that no attachment or offer uses, and the steps that attach the device there.
-	function listener(device, kind, staysOpen) {
+	function listener(device, kind) {
 		let port = firstPorts[kind];
 		while (othersThan(device).some(a => a.where.endsWith(`:${port}`))) port++;
 
 		const host = isApp() ? appAddress : '127.0.0.1', address = `${host}:${port}`, query = queryOf(device);
 		const steps = isApp() ?
-			appEntry('attachments', [`device: ${quoted(query)}`, `${kind}: ${quoted(address)}`, 'expose: true', ...staysOpen ? ['hangup: never'] : []]) :
-			[attachCommand(`${query} --${kind} ${address}`, staysOpen), h('p.soft', null, 'Only programs on that host can connect. A container needs the host\'s network.')];
+			appEntry('attachments', [`device: ${quoted(query)}`, `${kind}: ${quoted(address)}`, 'expose: true']) :
+			[attachCommand(`${query} --${kind} ${address}`), h('p.soft', null, 'Only programs on that host can connect. A container needs the host\'s network.')];
 		return {host, port, steps};
 	}
 
-	function tcp(device, staysOpen) {
-		const {host, port, steps} = listener(device, 'tcp', staysOpen);
+	function tcp(device) {
+		const {host, port, steps} = listener(device, 'tcp');
 		return [
 			steps, step('Then enter this as the program\'s serial port:'), copyable('address', `tcp://${host}:${port}`),
 			h('p.soft', null, 'ZHA and other Python programs need ', code('socket://'), ' instead of ', code('tcp://'), '.',
@@ -86,15 +78,15 @@ window.attachForm = (() => {
 	}
 
 	function modbusTCP(device) {
-		const {host, port, steps} = listener(device, 'modbus', false);
+		const {host, port, steps} = listener(device, 'modbus');
 		return [steps, step('Then select Modbus TCP in the program, and enter this host and port:'), copyable('host', host), copyable('port', `${port}`)];
 	}
 
 	function show(device) {
 		const choices = [
-			!isApp() && {label: `A program on ${value('about').node} that opens a serial port`, write: pty, takesHangup: true},
+			!isApp() && {label: `A program on ${value('about').node} that opens a serial port`, write: pty},
 			{label: 'Home Assistant: ZHA, Z-Wave or another integration that opens a serial port', write: homeAssistant},
-			{label: 'Zigbee2MQTT, or another program that connects over TCP', write: tcp, takesHangup: true},
+			{label: 'Zigbee2MQTT, or another program that connects over TCP', write: tcp},
 			isBus(device) && {label: 'A program that uses Modbus TCP', write: modbusTCP},
 		].filter(Boolean);
 		const asked = [
@@ -102,16 +94,7 @@ window.attachForm = (() => {
 			question('program', 'Which program will use it?', choices),
 		];
 
-		const outage = device.outage || {};
-		const hangupRow = checkbox('polls', 'The program polls or only listens, so keep its port open',
-			'A long outage then loses data unnoticed, and old values can look current. Never choose this for a job or an upload.');
-		hangupRow.querySelector('input').checked = isPolledOrHeard(outage);
-
-		showForm(`Attach ${device.name}`, asked, hangupRow, fields => {
-			const choice = choices[fields.program.value];
-			hangupRow.hidden = !(choice?.takesHangup && outage.may_stay_open);
-			return choice?.write(device, !hangupRow.hidden && fields.polls.checked);
-		});
+		showForm(`Attach ${device.name}`, asked, null, fields => choices[fields.program.value]?.write(device));
 	}
 
 	document.addEventListener('click', e => {

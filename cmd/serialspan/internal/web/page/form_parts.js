@@ -53,7 +53,7 @@ window.formParts = (() => {
 	function showForm(title, asked, fields, write) {
 		const result = h('div.result', {'aria-live': 'polite'}), close = h('button.button', {type: 'button'}, 'Close');
 		const form = h('form', {autocomplete: 'off'}, h('h2', {id: 'form-title'}, title),
-			h('div.asked', null, asked), h('div.answered', null, h('div.fields', null, fields), result), h('div.buttons', null, close));
+			h('div.asked', null, asked), h('div.answered', null, fields && h('div.fields', null, fields), result), h('div.buttons', null, close));
 		const dialog = h('dialog.next-step', {'aria-labelledby': 'form-title'}, form);
 
 		let written = null; // a copy, which opening a details element or pressing Copy does not change

@@ -11,10 +11,11 @@ window.outageSection = (() => {
 
 	const limit = s => s ? duration(s) : 'off';
 
-	function portText(device, {hold_s}) {
+	function portText(device, {hold_s, generic}) {
 		const where = device.node_id === value('about').id ? 'which is shown while the device is plugged in' : `which the web UI on ${device.node} shows`;
 		const time = hold_s ? duration(hold_s) : `the device's hold time, ${where}`;
-		return `By default, a program's port stays open for ${time}. Then it is hung up, and waiting data is lost.`;
+		const then = generic ? 'Then waiting data is lost, and the port is hung up, unless its program only polls or listens.' : 'Then waiting data is lost, and the port can be hung up.';
+		return `By default, a program's port stays open for ${time}. ${then}`;
 	}
 
 	function dropText(device, {protocol, limits_known, max_stale_s, max_stale_to_device_s}) {
@@ -30,7 +31,8 @@ window.outageSection = (() => {
 	function exceptionText({where, kind, hangup, assist}) {
 		if (assist) return `${where} has an assist, which has its own time limits.`;
 		if (hangup === 'never') return `${where} stays open even then, so its program does not notice the loss.`;
-		return kind === 'modbus' && `The Modbus TCP clients of ${where} stay connected, and get exceptions.`;
+		if (kind === 'modbus') return `The Modbus TCP clients of ${where} stay connected, and get exceptions.`;
+		return (hangup || kind === 'usb') && `${where} is hung up then, whatever its program does.`;
 	}
 
 	return device => {

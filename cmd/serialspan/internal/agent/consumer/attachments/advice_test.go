@@ -22,25 +22,33 @@ func TestModbusProblemKeepsCauseAndAdviceApart(t *testing.T) {
 	}
 }
 
-// With "hangup: never", a job would lose data unnoticed, so status must not advise it for a printer or a board.
+// status advises "hangup: auto" only where the program may poll or listen, which excludes a printer or a board.
 func TestHangupAdviceByKind(t *testing.T) {
-	w := wantedAttachment{spec: client.AttachmentSpec{Device: "lab", PTY: client.File{Link: "/run/lab"}}}
+	w := wantedAttachment{spec: client.AttachmentSpec{Device: "lab", PTY: client.File{Link: "/run/lab"}, Hangup: client.HangupOutage}}
 	for _, test := range []struct {
-		kind          string
-		never, replug bool
+		kind         string
+		auto, replug bool
 	}{
 		{"serial", true, true}, {"meter", true, true}, {"printer", false, true}, {"board", false, true},
 		{"thread", false, true}, {"zwave", false, false}, {"zigbee", false, false},
 	} {
 		device := registry.Device{Kind: test.kind}
-		never, replug := mayAdvise(use.HangupNever, w.spec, device), mayAdvise(use.HangupReplug, w.spec, device)
-		if never != test.never || replug != test.replug {
-			t.Errorf("got never %t and replug %t, want %+v", never, replug, test)
+		auto, replug := mayAdvise(use.HangupNever, w.spec, device), mayAdvise(use.HangupReplug, w.spec, device)
+		if auto != test.auto || replug != test.replug {
+			t.Errorf("got auto %t and replug %t, want %+v", auto, replug, test)
 		}
 
 		advice := w.strandedAdvice(use.HangupNever, device)
-		if strings.Contains(advice, "--hangup never") != test.never {
-			t.Errorf("%s: the advice is %q, want --hangup never in it: %t", test.kind, advice, test.never)
+		if strings.Contains(advice, "--hangup auto") != test.auto {
+			t.Errorf("%s: the advice is %q, want --hangup auto in it: %t", test.kind, advice, test.auto)
 		}
+	}
+}
+
+// With "hangup: auto", a hang-up means a real loss, which no other value would have prevented.
+func TestStrandedAdviceWithDefault(t *testing.T) {
+	w := wantedAttachment{spec: client.AttachmentSpec{Device: "lab", PTY: client.File{Link: "/run/lab"}}}
+	if got, want := w.strandedAdvice(use.HangupNever, registry.Device{Kind: "serial"}), "restart the program"; got != want {
+		t.Errorf("the advice is %q, want %q", got, want)
 	}
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// withoutDefaultHangup turns a request for "hangup: outage" into a reset, so that the default is never stored.
+// withoutDefaultHangup turns a request for "hangup: auto" into a reset, so that the default is never stored.
 func withoutDefaultHangup(spec client.AttachmentSpec) client.AttachmentSpec {
-	if spec.Hangup.IsDefault() && spec.Hangup != client.HangupOutage {
-		spec.Hangup = client.HangupOutage
+	if spec.Hangup.IsDefault() && spec.Hangup != client.HangupAuto {
+		spec.Hangup = client.HangupAuto
 		spec.Reset = strings.TrimPrefix(spec.Reset+",hangup", ",")
 	}
 	return spec
@@ -60,22 +60,24 @@ func (s *Set) lastKnown(query string) registry.Device {
 	return registry.Device{Name: name}
 }
 
-// mayAdvise reports whether the attachment supports the hangup key, and the suggested value can suit the device's
-// programs. With "never", a job for a printer or a board would lose data and still report success.
+// mayAdvise reports whether the attachment supports the hangup key, and a different value can suit the device's
+// programs. use.HangupNever suggests keeping the port open after the hold time, for which the advice is "auto". The
+// program of a printer or a board does not only poll or listen, so it would gain nothing from that.
 func mayAdvise(suggested use.Hangup, spec client.AttachmentSpec, device registry.Device) bool {
 	traits := profile.TraitsOf(device.Kind)
-	if traits.HasReopeningPrograms || (suggested == use.HangupNever && traits.HasKnownPrograms) {
+	isAutoUseless := spec.Hangup.IsDefault() || traits.HasKnownPrograms
+	if traits.HasReopeningPrograms || (suggested == use.HangupNever && isAutoUseless) {
 		return false
 	}
 
-	spec.Hangup = client.HangupNever
+	spec.Hangup = client.HangupReplug
 	return spec.Err() == nil
 }
 
 // hangupAdvice says when and how to change the attachment's hangup setting. The advice is conditional,
 // because only the user knows what the program needs.
 func (w *wantedAttachment) hangupAdvice(suggested use.Hangup) string {
-	value := client.HangupNever
+	value := client.HangupAuto
 	sign := fmt.Sprintf("no program has reopened %s since its hang-up; if yours polls or only listens", w.spec.Where())
 	if suggested == use.HangupReplug {
 		value = client.HangupReplug
@@ -86,6 +88,9 @@ func (w *wantedAttachment) hangupAdvice(suggested use.Hangup) string {
 
 // hangupStep says how to change the attachment's hangup setting.
 func (w *wantedAttachment) hangupStep(value client.Hangup) string {
+	if value.IsDefault() {
+		value = "auto"
+	}
 	if w.origin == client.OriginFile {
 		return fmt.Sprintf("set hangup: %s in its attachment (%s), and restart the program", value, w.configPlace)
 	}

@@ -49,7 +49,7 @@ func (w *wantedAttachment) strandedAdvice(suggested use.Hangup, device registry.
 	if suggested != use.HangupNever || !mayAdvise(suggested, w.spec, device) {
 		return restart
 	}
-	return restart + "; or, if it polls or only listens, " + w.hangupStep(client.HangupNever)
+	return restart + "; or, if it polls or only listens, " + w.hangupStep(client.HangupAuto)
 }
 
 // createdPTYs returns copies of the PTY attachments that exist.
