@@ -15,7 +15,7 @@ import (
 // none of them.
 func SuggestAdapterSettings(p *output.Page, port client.SerialPort) {
 	if lacksAdapterSetting(port) {
-		noteAdapterSettings(p, fmt.Sprintf(`to prepare %s for outages, run "serialspan publish %[1]s" with the option for what is connected:`,
+		noteAdapterSettings(p, fmt.Sprintf(`to drop late data or keep it longer, run "serialspan publish %s" with the option for what is connected:`,
 			naming.ShellWord(port.Device)))
 	}
 }
@@ -27,7 +27,7 @@ func hintAtAdapterSettings(p *output.Page, answer client.PortsAnswer) {
 		return port.IsUndecided() || (port.Device == "" && port.By == client.ByPublish)
 	}
 	if answer.Unasked == "" && slices.ContainsFunc(answer.Ports, isCandidate) {
-		noteAdapterSettings(p, "when you publish a generic adapter, add --line, and the option for what is connected:")
+		noteAdapterSettings(p, "when you publish a generic adapter, add --line; the rest is optional, and depends on what is connected:")
 	}
 }
 
