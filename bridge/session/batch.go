@@ -76,7 +76,7 @@ func (e *End) SetPace(p Pace) {
 	e.out.isCongested = p.Gap > 0
 	e.in.ackSpacing = 0
 	if p.Gap > 0 {
-		e.in.ackSpacing = max(ackDelay, p.Gap*3/4)
+		e.in.ackSpacing = max(AckDelay, p.Gap*3/4)
 	}
 }
 

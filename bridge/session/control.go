@@ -58,7 +58,15 @@ const (
 	// KindHold is sent by the owner when the session's hold time has changed. Millis replaces Accept.HoldMillis.
 	// Consumers up to 0.9.0 ignore it, and learn the new time from their next ACCEPT.
 	KindHold Kind = 22
+
+	// KindLingers with Bits 1 is sent by the consumer when its program only listens to a device that sends steadily. The
+	// owner may then keep the session for Linger without a stream. After the hold time, it gives the device to any other
+	// writer. Bits 0 cancels this.
+	KindLingers Kind = 23
 )
+
+// Linger is how long a session with KindLingers may be without a stream. It limits the age of a listener's readings.
+const Linger = 5 * time.Minute
 
 // MaxFlowPause is how long the bytes of a closed program may wait without progress while flow control has paused the
 // device. Linux's close waits as long. It does not apply with max_stale or an assist, nor against a takeover.

@@ -311,3 +311,18 @@ func (e *End) GiveUp() {
 		e.out.bursts[i].AgeLimit = min(b.AgeLimit, time.Nanosecond)
 	}
 }
+
+// Withdraw drops the bytes between two offsets as stale, and reports whether it did. They must be a burst of their
+// own. Call it just before Connect, and only if the peer's next offset is at most from.
+func (e *End) Withdraw(from, until uint64) bool {
+	s := &e.out
+	at := slices.IndexFunc(s.bursts, func(b burst) bool { return b.offsetRange == offsetRange{from, until} })
+	if at < 0 || e.connected {
+		return false
+	}
+
+	e.dropped += until - from
+	s.addSkip(s.bursts[at].offsetRange)
+	s.bursts = slices.Delete(s.bursts, at, at+1)
+	return true
+}

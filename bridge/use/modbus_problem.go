@@ -30,8 +30,7 @@ func newModbusReporter(u *Use) *modbusReporter {
 	return &modbusReporter{use: u, symptomAt: consumer.LastSymptom(u.requests.Record)}
 }
 
-// check reports the current problem if it is new, or if it has occurred again. It also reports the end of
-// ModbusOutOfStep, the only problem that does not simply expire. It does not block.
+// check reports the current problem if it is new, or if it has occurred again. It does not block.
 func (m *modbusReporter) check() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -39,10 +38,6 @@ func (m *modbusReporter) check() {
 	record := m.use.requests.Record
 	if m.isStopped {
 		return
-	}
-	if m.code == problem.ModbusOutOfStep && record.Problem().Code != m.code {
-		m.use.Report(incident.EndOfProblem(m.code, "its Modbus responses are no longer out of step"))
-		m.code = ""
 	}
 
 	symptomAt := consumer.LastSymptom(record)

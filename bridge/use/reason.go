@@ -50,7 +50,7 @@ func ReasonOf(err error) Reason {
 		r.Kind = reason.NoAnswer
 	case errors.Is(err, session.ErrSilent):
 		r.Kind = reason.Silent
-	case r.IsTurnLost || isLossOfPower(err):
+	case r.IsTurnLost || isUnsafe(err):
 		r.Kind = reason.Unsafe
 	}
 	return r

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/dialogue"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/lifecycle"
 	"github.com/serialspan/serialspan/bridge/internal/link"
@@ -61,6 +62,8 @@ type Saved struct {
 	ExcusedAt *time.Duration `cbor:"ExcusedAt,omitempty"`
 	// NodeIDs is nil unless the program has chosen the node IDs of a Z-Wave stick, and in a record from version 0.9.0.
 	NodeIDs *savedNodeIDs `cbor:"NodeIDs,omitempty"`
+	// Dialogue is nil in a record from version 0.11.0.
+	Dialogue *dialogue.Saved `cbor:"Dialogue,omitempty"`
 }
 
 // SavedPast is what a suspended use remembers about its last owner, and about an outage in progress.
@@ -118,6 +121,7 @@ func (u *Use) Save() *Saved {
 	}
 	state := u.decider.state()
 	nodeIDs := u.nodeIDs.save()
+	followed := u.follower.Save()
 
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -128,7 +132,7 @@ func (u *Use) Save() *Saved {
 		Session: u.link.ID, Owner: u.target.Owner, Device: u.target.Device, Hold: u.hold,
 		Opening: settings.Opening.String(), Line: settings.Wanted.String(), Begun: u.hadSession, Attempts: u.attempts,
 		Assist: assist.Assist, Zigbee: assist.Zigbee, Displaced: settings.Displaced, LineUntil: settings.End, UART: &signals,
-		NodeIDs: nodeIDs,
+		NodeIDs: nodeIDs, Dialogue: followed,
 	}
 	if u.hadSession {
 		past := u.reporter.Save(state.Owner, u.link.Age(), u.hasSession)
@@ -192,6 +196,7 @@ func (u *Use) Resume(from *Saved) error {
 
 	u.restoreAssist(from)
 	u.nodeIDs.restore(from.NodeIDs)
+	u.follower.Restore(from.Dialogue, l)
 	u.NoteUnread(unknownPause)
 	return nil
 }
@@ -204,6 +209,7 @@ func (u *Use) Replace(id session.ID) {
 	}
 	u.counters.pendingGap = session.Control{Kind: session.KindGap, Unknown: true}
 	u.Report(incident.Lost(incident.Both, 0, "its session did not survive the agent's exit"))
+	u.follower.RestoreUnknown()
 	if u.assist != nil {
 		u.assist.noteStateLost()
 	}

@@ -24,11 +24,11 @@ var floors = [][]string{
 	{"mesh/identity", "bridge/line", "registry/naming", "mesh/rawio", "mesh/internal/pktinfo", "mesh/canonical", "mesh/internal/quota", "mesh/internal/congestion", "configs/internal/yamlfile"}, // basic types and helpers
 	{"bridge/internal/age", "bridge/internal/ttypath", "bridge/internal/incident", "bridge/internal/port/wincom", "configs/internal/secrets"},
 	{"mesh/roster", "mesh/internal/topology", "mesh/internal/reconnect", "mesh/internal/trust/keyring", "mesh/internal/trust/removal", "mesh/peering", "mesh/internal/probe", "bridge/session", "bridge/rfc2217", "bridge/esphome", "bridge/zwave", "bridge/internal/usb/ftdi", "bridge/internal/zigbee/zigbeeframe", "bridge/internal/modbus", "registry", "bridge/capture"}, // state machines without I/O
-	{"mesh/internal/join", "mesh/internal/trust/admission", "bridge/profile", "bridge/internal/uart", "bridge/internal/lifecycle", "bridge/internal/reason", "bridge/internal/deadline", "bridge/internal/modbus/consumer", "bridge/internal/zigbee/ash"},
+	{"mesh/internal/join", "mesh/internal/trust/admission", "bridge/profile", "bridge/internal/uart", "bridge/internal/lifecycle", "bridge/internal/reason", "bridge/internal/habit", "bridge/internal/deadline", "bridge/internal/modbus/consumer", "bridge/internal/zigbee/ash"},
 	{"mesh/internal/underlay", "mesh/internal/tunnel", "mesh/internal/quicnet", "mesh/internal/gossip", "mesh/kubespan", // adapters
 		"mesh/internal/memnet", "mesh/internal/beacon", "mesh/internal/websocket", "bridge/publish/internal/uevent", "bridge/pathwatch", "bridge/mdns", "bridge/internal/port", "bridge/internal/pty", "bridge/internal/seccomp", "bridge/internal/usb/vhci", "bridge/handover",
 		"bridge/internal/backoff", "bridge/internal/link", "bridge/internal/slot"},
-	{"bridge/internal/gather", "bridge/internal/reporter", "bridge/internal/modbus/requests"}, // components of a use
+	{"bridge/internal/gather", "bridge/internal/dialogue", "bridge/internal/reporter", "bridge/internal/modbus/requests"}, // components of a use
 	{"mesh/internal/plane", "mesh/internal/memwg", "bridge/internal/gateway", "bridge/internal/history", "bridge/use"},
 	{"bridge/internal/device", "bridge/intercept/internal/ptyuart", "bridge/client", "mesh/internal/trust", "mesh/internal/paths"},
 	{"mesh/internal/contact", "mesh/internal/members", "mesh/internal/recovery"},
@@ -135,7 +135,7 @@ var libraries = map[string][]string{
 }
 
 // pure lists the packages that do no I/O, start no goroutines and read no clock.
-var pure = []string{"mesh/roster", "mesh/internal/trust/keyring", "mesh/internal/trust/removal", "mesh/peering", "mesh/internal/join", "mesh/internal/trust/admission", "mesh/internal/probe", "mesh/internal/quota", "mesh/internal/congestion", "bridge/line", "bridge/session", "bridge/rfc2217", "bridge/esphome", "bridge/zwave", "bridge/internal/usb/ftdi", "bridge/internal/zigbee/zigbeeframe", "bridge/internal/modbus", "bridge/internal/uart", "bridge/internal/lifecycle", "bridge/internal/deadline", "registry", "bridge/capture", "cmd/serialspan/internal/agent/events/journal", "cmd/serialspan/internal/agent/owner/standby/takeover"}
+var pure = []string{"mesh/roster", "mesh/internal/trust/keyring", "mesh/internal/trust/removal", "mesh/peering", "mesh/internal/join", "mesh/internal/trust/admission", "mesh/internal/probe", "mesh/internal/quota", "mesh/internal/congestion", "bridge/line", "bridge/session", "bridge/rfc2217", "bridge/esphome", "bridge/zwave", "bridge/internal/usb/ftdi", "bridge/internal/zigbee/zigbeeframe", "bridge/internal/modbus", "bridge/internal/uart", "bridge/internal/lifecycle", "bridge/internal/habit", "bridge/internal/deadline", "registry", "bridge/capture", "cmd/serialspan/internal/agent/events/journal", "cmd/serialspan/internal/agent/owner/standby/takeover"}
 
 // impure lists the packages that a pure package must not import.
 var impure = []string{"net", "os", "os/exec", "syscall", "log", "log/slog", "golang.org/x/sys/unix"}

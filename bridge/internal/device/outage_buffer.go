@@ -34,15 +34,17 @@ func (p parts) setOutageBuffer(l *lease) {
 }
 
 // limit returns how many bytes the line can send in an outage that the session survives. It returns 0 unless the
-// user has asked for a hold time, and for data that does not become stale.
+// session may linger or the user has asked for a hold time, and for data that becomes stale.
 func (b outageBuffer) limit() int {
 	spec := b.spec()
 	isMonitor := b.lease.kind == capture.SessionKind
-	if !spec.IsHoldSet || spec.Rule.MaxStale > 0 || isMonitor {
+	outage := b.holdTime(b.lease) + detectionTime
+	if b.mayLinger(b.lease) {
+		outage = session.Linger + detectionTime
+	} else if !spec.IsHoldSet || spec.Rule.MaxStale > 0 || isMonitor {
 		return 0
 	}
 
-	outage := b.holdTime(b.lease) + detectionTime
 	return int(min(b.settings.inForce().BytesPerSecond()*outage.Seconds(), session.MaxBuffer))
 }
 

@@ -33,7 +33,7 @@ func (d *Device) View() registry.Device {
 	}
 
 	held := ""
-	writers, readers := splitByAccess(d.leases.all())
+	writers, readers := splitByAccess(slices.DeleteFunc(slices.Clone(d.leases.all()), isLingering))
 	if len(writers) > 0 {
 		held = registry.DetailHeld
 	}

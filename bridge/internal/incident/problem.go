@@ -8,12 +8,7 @@ func FromProblem(p problem.Problem) Incident {
 	return Incident{Kind: Modbus, Text: p.String(), Wrong: true, problem: p.Code}
 }
 
-// EndOfProblem returns an incident that withdraws a problem from FromProblem. It differs in that Wrong is false.
-func EndOfProblem(code problem.Code, text string) Incident {
-	return Incident{Kind: Modbus, Text: text, problem: code}
-}
-
-// ProblemOf returns the code of an incident from FromProblem or EndOfProblem, and "" for any other. It is not a
+// ProblemOf returns the code of an incident from FromProblem, and "" for any other. It is not a
 // method, because package use exports Incident.
 func ProblemOf(i Incident) problem.Code { return i.problem }
 

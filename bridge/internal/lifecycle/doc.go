@@ -12,6 +12,7 @@
 //
 // With HangupNever, the end of the hold time begins a long wait instead. The use then asks politely, without
 // a time limit, and discards what its program writes until it has a new session. ZWaveWait can have the same effect.
+// So does HangupAuto, if the Stakes of Ready say that the program loses nothing. Commanded then starts a new hold time.
 //
 // Found, Accepted, DeviceAway and DeviceBack tell the Machine whether the device may have lost power. Their
 // decision is Continue or HangUp. ProgramClosed and NextProgram decide about the last bytes of a program.

@@ -353,3 +353,16 @@ func TCP(transaction uint16, frame []byte) []byte {
 	p := binary.BigEndian.AppendUint16(make([]byte, 0, tcpHeader+len(body)), transaction)
 	return append(binary.BigEndian.AppendUint32(p, uint32(len(body))), body...)
 }
+
+// SizeOfResponse returns the size of the response to a request, given its first bytes. The size is 0 if it depends on
+// later bytes. isResponse is false if p is from a different unit, or has a different or an unknown function.
+func SizeOfResponse(request, p []byte) (size int, isResponse bool) {
+	isForeign := (len(p) > 0 && p[0] != request[0]) || (len(p) > 1 && p[1]&^exceptionBit != request[1])
+	switch size = responseSize(p); {
+	case isForeign, size == sizeUnknown, size > maxFrame, size == sizeIncomplete && len(p) >= maxFrame:
+		return 0, false
+	case size == sizeIncomplete:
+		return 0, true
+	}
+	return size, true
+}

@@ -184,6 +184,7 @@ func (p *PTY) findNode(fd int) error {
 		return err
 	}
 	defer func() { _ = unix.Close(peer) }()
+	resumeOutput(peer) // the other process may have been killed during PauseOutput
 	return checkPair(fd, peer, p.path)
 }
 

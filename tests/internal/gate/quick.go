@@ -45,7 +45,7 @@ var quickTests = []string{
 	"TestBusNumbersSwapAtBoot", "TestJoinThroughPortForward", "TestJoinViaRelease", "TestPlainModbusNote", "TestPromiseHubs", "TestAilingHosts",
 	"TestPromiseDowngradeWithHangup", "TestKeeperRestartsAlone",
 	"TestUIAddresses", "TestUIAppLoopback", "TestUIOtherUser", "TestUIWithoutPort",
-	"TestVolatileMachineID", "TestVolatileStateIsAvoided", "TestVolatileStateIsNoted", "TestPageByteSizes", "TestModbusOutOfStep",
+	"TestVolatileMachineID", "TestVolatileStateIsAvoided", "TestVolatileStateIsNoted", "TestPageByteSizes",
 	"TestExcusesOfAnOrdinaryDay", "TestProgramSize", "TestExitedScriptInOutage",
 }
 

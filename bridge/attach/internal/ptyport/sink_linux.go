@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/dialogue"
 	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
 	"github.com/serialspan/serialspan/bridge/internal/pty"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -26,7 +27,10 @@ type sink struct {
 	writing  sync.RWMutex // each write holds a read lock, so that close can wait for it
 }
 
-var _ consumer.Terminal = (*sink)(nil)
+var (
+	_ consumer.Terminal = (*sink)(nil)
+	_ dialogue.Terminal = (*sink)(nil)
+)
 
 // TryWrite implements link.Sink.
 func (s *sink) TryWrite(p []byte) (int, error) {

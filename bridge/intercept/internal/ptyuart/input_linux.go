@@ -150,6 +150,16 @@ func (in *input) TakeBack() int {
 	return in.tty.TakeBack()
 }
 
+// PauseOutput implements dialogue.Terminal.
+func (in *input) PauseOutput() (resume func(), ok bool) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if !in.isOpen {
+		return nil, false
+	}
+	return in.tty.PauseOutput()
+}
+
 func (in *input) count() uint64 {
 	in.mu.Lock()
 	defer in.mu.Unlock()

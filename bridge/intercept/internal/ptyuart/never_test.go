@@ -85,8 +85,8 @@ func TestNeverEndsBlockedCalls(t *testing.T) {
 	r.want("none of rts")
 }
 
-// With HangupNever, a job would lose data unnoticed, so a printer's or a board's program must not get that advice.
-func TestNeverIsAdvisedByKind(t *testing.T) {
+// A printer's or a board's program runs jobs, so it must not get the advice for pollers.
+func TestAutoIsAdvisedByKind(t *testing.T) {
 	for kind, want := range map[string]bool{"serial": true, "printer": false, "board": false} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
@@ -107,8 +107,8 @@ func TestNeverIsAdvisedByKind(t *testing.T) {
 			r.dials <- struct{}{}
 			wait.Receive(t, "the session", r.ready)
 			r.awaitNote("can be opened again")
-			if advice := r.port.StrandedAdvice(); strings.Contains(advice, "--hangup never") != want || advice == "" {
-				t.Errorf("the advice is %q, want --hangup never in it: %t", advice, want)
+			if advice := r.port.StrandedAdvice(); strings.Contains(advice, "--hangup auto") != want || advice == "" {
+				t.Errorf("the advice is %q, want --hangup auto in it: %t", advice, want)
 			}
 		})
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/serialspan/serialspan/bridge/internal/dialogue"
 	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
@@ -21,7 +22,7 @@ type sink struct {
 // losses counts the bytes that a connection has lost.
 type losses struct {
 	lost atomic.Uint64 // in both directions, as far as the user has been told
-	// With use.HangupNever, a program may write for days without a device. So the bytes of a long wait are added up, and
+	// In a long wait, a program may write for days without a device. So those bytes are added up, and
 	// reported when it ends.
 	isInLongWait atomic.Bool
 	discarded    atomic.Uint64
@@ -32,6 +33,7 @@ var (
 	_ use.LossObserver    = sink{}
 	_ use.StatusObserver  = sink{}
 	_ consumer.Terminal   = sink{}
+	_ dialogue.Terminal   = sink{}
 )
 
 // Purge implements link.Sink. It does nothing, because owners never send a purge.

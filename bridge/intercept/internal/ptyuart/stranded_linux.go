@@ -71,7 +71,7 @@ func (p *Port) noteStranded(t *terminal) {
 
 	p.stranded = stranded{programs: programs, next: "restart it"}
 	if t.use.Status().SuggestedHangup == use.HangupNever && !t.needsHangups.Load() {
-		p.stranded.next += "; or, if it polls or only listens, stop it, and start it again with `serialspan run --hangup never`"
+		p.stranded.next += "; or, if it polls or only listens, stop it, and start it again with `serialspan run --hangup auto`"
 	}
 }
 

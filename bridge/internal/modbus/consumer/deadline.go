@@ -7,6 +7,8 @@ import (
 )
 
 const (
+	// ShortestTimeout is the shortest timeout of common Modbus programs that never flush, that of libmodbus.
+	ShortestTimeout = 500 * time.Millisecond
 	// TypicalTimeout is slightly less than the timeout of most Modbus programs, which is 1 s.
 	TypicalTimeout = 900 * time.Millisecond
 	// tcpReadLimit is how long a read from a Modbus TCP client may wait for its turn on the bus.

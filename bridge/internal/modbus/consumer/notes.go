@@ -58,16 +58,9 @@ func (n *Notes) Current() problem.Problem {
 	}
 	return problem.Problem{
 		Code:  problem.NoteModbusPlain,
-		Cause: "its program sends Modbus RTU, and after a network outage it can mistake each response for the response to its next request",
+		Cause: "its program sends Modbus RTU, and a network outage can deliver its writes late",
 		Next:  n.plain.advice(),
 	}
-}
-
-// plainDevice returns the device from SetPlain.
-func (n *Notes) plainDevice() PlainDevice {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.plain
 }
 
 // advice says how to set the protocol.

@@ -42,8 +42,6 @@ type Record struct {
 	lateAfter                       time.Duration // how long the last late response took; 0 if unknown
 	impatientWait                   time.Duration // how long the last impatient program waited
 	isRTU                           bool          // at wrongWayAt, a program sent RTU to a Modbus TCP port, not the reverse
-	outOfStepAt                     time.Time     // when SetOutOfStep last confirmed the problem; zero if it has ended
-	isInputHidden                   bool          // at outOfStepAt, it was unknown what the program had read
 
 	// failingSince and failedAt are the times of the first and the last of the consecutive failures. failingSince is
 	// zero if requests are not failing.
@@ -126,24 +124,12 @@ func (r *Record) NoteWrongWay(expected Way) {
 	r.isRTU = expected == Numbered
 }
 
-// SetOutOfStep records whether the program on a plain device is behind its responses. If its input is hidden, a
-// program that has waited for a delayed response looks the same. It is not a method, because package use exports Record.
-func SetOutOfStep(r *Record, isBehind, isInputHidden bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.isInputHidden = isInputHidden
-	r.outOfStepAt = time.Time{}
-	if isBehind {
-		r.outOfStepAt = time.Now()
-	}
-}
-
 // LastSymptom returns when r last recorded a sign of a problem, or the zero time. It is not a method, because package
 // use exports Record.
 func LastSymptom(r *Record) time.Time {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.MaxFunc([]time.Time{r.lateAt, r.impatientAt, r.wrongWayAt, r.overlaps[1], r.failedAt, r.outOfStepAt}, time.Time.Compare)
+	return slices.MaxFunc([]time.Time{r.lateAt, r.impatientAt, r.wrongWayAt, r.overlaps[1], r.failedAt}, time.Time.Compare)
 }
 
 // IsAboutDeadline reports whether a different answer_within may solve r's current problem, which has this code.
@@ -161,23 +147,11 @@ func isRecent(t time.Time) bool { return !t.IsZero() && time.Since(t) < modbus.F
 
 // Problem returns the most specific current problem, or the zero value. The problem's object is left empty.
 func (r *Record) Problem() problem.Problem {
-	plain := r.notes.plainDevice()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	failsLong := !r.failingSince.IsZero() && isRecent(r.failedAt) && r.failedAt.Sub(r.failingSince) >= modbus.FailingLimit
 	switch {
-	case !r.outOfStepAt.IsZero() && plain.Name != "":
-		cause := "an outage or a slow unit has delayed a Modbus response, so its program may now be reading wrong values with valid CRCs"
-		if r.isInputHidden {
-			cause += " (a program with a long timeout may be unaffected)"
-		}
-		return problem.Problem{
-			Code:  problem.ModbusOutOfStep,
-			Cause: cause,
-			// The setting cannot remove an old response from a socket or a Go port.
-			Next: "restart the program after this change: " + plain.advice(),
-		}
 	case isRecent(r.wrongWayAt) && r.isRTU:
 		return problem.Problem{
 			Code:  problem.ModbusMixedUp,

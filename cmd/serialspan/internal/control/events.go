@@ -81,9 +81,8 @@ func (s *server) addIncident(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	canBeWithdrawn := i.Problem == problem.ModbusOutOfStep || isStranded(i.Problem)
 	switch {
-	case canBeWithdrawn && !i.Wrong:
+	case isStranded(i.Problem) && !i.Wrong:
 		s.config.Programs.reported.withdraw(CallerOf(r.Context()), i.Problem, i.Incident)
 	case isProgramProblem(i.Problem):
 		s.config.Programs.reported.add(CallerOf(r.Context()), i.Problem, i.Incident) // a problem gets its own events

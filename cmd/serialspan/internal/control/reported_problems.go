@@ -26,7 +26,6 @@ const (
 func isProgramProblem(code problem.Code) bool {
 	return isStranded(code) || slices.Contains([]problem.Code{
 		problem.ModbusMixedUp, problem.ModbusTwoPrograms, problem.ModbusImpatient, problem.ModbusAnswerLate, problem.ModbusNotServed,
-		problem.ModbusOutOfStep,
 	}, code)
 }
 

@@ -139,13 +139,12 @@ func (s *Set) modbusProblems() (all []problem.Problem) {
 	return all
 }
 
-// WithoutObsoleteNotes removes the note and the problem that advise "protocol: modbus", for devices that now have
+// WithoutObsoleteNotes removes the note that advises "protocol: modbus", for devices that now have
 // that setting. The attachment itself notices the change only when a program opens it again.
 func (s *Set) WithoutObsoleteNotes(all []problem.Problem, attached []use.Status) []problem.Problem {
 	return slices.DeleteFunc(all, func(p problem.Problem) bool {
 		at := slices.IndexFunc(attached, func(a use.Status) bool { return p.Object == "attachment "+a.Where })
-		advisesProtocol := p.Code == problem.NoteModbusPlain || p.Code == problem.ModbusOutOfStep
-		if !advisesProtocol || at < 0 {
+		if p.Code != problem.NoteModbusPlain || at < 0 {
 			return false
 		}
 		found, err := s.resolve(attached[at].Device)

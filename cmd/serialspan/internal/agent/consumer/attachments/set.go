@@ -394,9 +394,12 @@ func (s *Set) isIdle(w *wantedAttachment) bool {
 }
 
 // keepsProgramWaiting reports whether w has a program that is waiting for its device, and that must
-// never be hung up.
+// keep its port.
 func (s *Set) keepsProgramWaiting(w *wantedAttachment) bool {
 	status, _ := s.attacher.Status(w.id)
+	if w.spec.Hangup.IsDefault() {
+		return status.State == use.Waiting
+	}
 	return w.spec.Hangup == client.HangupNever && (status.State == use.Waiting || status.State == use.Kicked)
 }
 

@@ -1,0 +1,39 @@
+package device
+
+import (
+	"sync/atomic"
+
+	"github.com/serialspan/serialspan/bridge/session"
+)
+
+// linger is the state of a session that may outlast its hold time, so that a listener gets the readings of a long
+// outage. Such a session no longer reserves the device. See session.KindLingers.
+type linger struct {
+	isRequested atomic.Bool
+	isActive    atomic.Bool // the hold time has expired, and the consumer has not resumed yet
+}
+
+// mayLinger reports whether l's session may outlast its hold time. A rule that limits how old data may be, or that
+// releases the port for local programs, takes priority.
+func (c *core) mayLinger(l *lease) bool {
+	spec := c.spec()
+	hasOwnLimit := spec.IsHoldSet || spec.Rule.MaxStale > 0 || spec.Rule.CloseUnused
+	return l.linger.isRequested.Load() && !hasOwnLimit && !spec.isModbus() && c.holdTime(l) < session.Linger
+}
+
+// beginLinger reports whether l's session is kept although its hold time has expired. With a full buffer it is not,
+// because the pump already waits for it.
+func (a *arbiter) beginLinger(l *lease) bool {
+	if !a.mayLinger(l) || l.link.Room() < session.MaxData || l.linger.isActive.Swap(true) {
+		return false
+	}
+
+	a.startHoldTimerFor(l, session.Linger-a.holdTime(l))
+	a.log.Info("hold time expired, device released; its readings are kept", "session", l.link.ID, "node", l.peer)
+	a.leases.notify() // makes the queued consumers try again
+	a.config.Changed()
+	return true
+}
+
+// isLingering reports whether l's session has outlasted its hold time.
+func isLingering(l *lease) bool { return l.linger.isActive.Load() }

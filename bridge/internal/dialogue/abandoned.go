@@ -1,0 +1,97 @@
+package dialogue
+
+import (
+	"slices"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/habit"
+)
+
+// maxAbandoned limits the list. Only Modbus writes can pile up in it, and the responses to older ones are passed on.
+const maxAbandoned = 256
+
+// abandoned lists the requests that the program has given up, and whose responses may still arrive, oldest first.
+type abandoned struct {
+	requests []abandonedRequest
+	heardAt  time.Time // when the latest byte of such a response arrived
+}
+
+type abandonedRequest struct {
+	*exchange
+	next *exchange // the write that was sent after it; nil if there is none yet
+}
+
+func (a *abandoned) isEmpty() bool { return len(a.requests) == 0 }
+
+func (a *abandoned) add(r *exchange) {
+	if len(a.requests) == maxAbandoned {
+		a.requests = a.requests[1:]
+	}
+	a.requests = append(a.requests, abandonedRequest{exchange: r})
+}
+
+func (a *abandoned) noteSent(r *exchange) {
+	if n := len(a.requests); n > 0 && a.requests[n-1].next == nil {
+		a.requests[n-1].next = r
+	}
+}
+
+// isSettled reports whether r has reached the device, and the device has had time for the responses that a delay has
+// piled up. After an outage, an ACK can also overtake the responses that were buffered.
+func (a *abandoned) isSettled(r *exchange, now time.Time, times habit.Times) bool {
+	switch {
+	case r.link == nil || r.link.Progress().IsClosed:
+		return true
+	case !r.isAcked():
+		return false
+	}
+	isPrompt := r.delay(now, times) <= noticeableDelay
+	return isPrompt || min(now.Sub(r.ackedAt), now.Sub(a.heardAt)) >= grace(times)
+}
+
+// prune forgets the requests that will get no response, such as those to an absent unit. The owner acknowledges a
+// request before it forwards the response. So after the ACK of the next request, a response belongs to that one.
+func (a *abandoned) prune(now time.Time, times habit.Times) {
+	a.requests = slices.DeleteFunc(a.requests, func(r abandonedRequest) bool {
+		isBeingAnswered := len(r.sample) > 0 && now.Sub(r.lastByteAt) < noticeableDelay
+		isFollowed := r.next != nil && a.isSettled(r.next, now, times)
+		return r.link == nil || (isFollowed && !isBeingAnswered && a.isSettled(r.exchange, now, times))
+	})
+}
+
+// holdsBack reports whether the next poll must wait. Otherwise an outage would queue many polls, and send them to a
+// bus back to back.
+func (a *abandoned) holdsBack(now time.Time, times habit.Times) bool {
+	a.prune(now, times)
+	return slices.ContainsFunc(a.requests, func(r abandonedRequest) bool {
+		return r.delay(now, times) > noticeableDelay && !a.isSettled(r.exchange, now, times)
+	})
+}
+
+// withdraw drops the polls that the owner has not received. next is the offset that it expects on the new stream.
+func (a *abandoned) withdraw(next uint64) {
+	a.requests = slices.DeleteFunc(a.requests, func(r abandonedRequest) bool {
+		from := r.end - uint64(r.size)
+		return r.class == habit.Poll && r.link != nil && from >= next && r.link.Withdraw(from, r.end)
+	})
+}
+
+// discard removes the responses to the requests from the device's bytes, and returns the rest. That is a suffix of p,
+// unless earlier bytes have turned out not to be a response. They then precede all of p.
+func (a *abandoned) discard(p []byte, now time.Time) []byte {
+	for len(p) > 0 && len(a.requests) > 0 {
+		r := a.requests[0]
+		n, match := r.response.Add(p)
+		if match == habit.Foreign {
+			p = append(r.response.Reset(), p...)
+		} else {
+			r.add(p[:n], now)
+			a.heardAt = now
+			p = p[n:]
+		}
+		if match != habit.Partial {
+			a.requests = a.requests[1:]
+		}
+	}
+	return p
+}

@@ -1,0 +1,71 @@
+package dialogue
+
+import (
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/habit"
+	"github.com/serialspan/serialspan/bridge/session"
+)
+
+const (
+	// responseSilence ends a single response of an unknown syntax. closingPoll is the interval between two checks.
+	responseSilence = 60 * time.Millisecond
+	closingPoll     = 10 * time.Millisecond
+)
+
+// WaitedForResponse reports whether a program that closed its port this long after its last write has waited for a
+// response. "echo QUERY >PORT" has not, and leaves the response to the next program.
+func WaitedForResponse(d time.Duration) bool { return d >= shortestWait }
+
+// Closed records when the program has closed its port. Only the first call counts.
+func (d *Dialogue) Closed(at time.Time) {
+	d.mu.Lock()
+	if d.closedAt.IsZero() {
+		d.closedAt = at
+		d.late.cancel()
+		if r := d.last; r != nil {
+			d.learnLocked(r)
+			d.memory.asksOnce.Store(d.program.writes == 1 && r.syntax != habit.Unknown)
+		}
+	}
+	d.mu.Unlock()
+	d.Release()
+}
+
+// AwaitLastResponse waits for the response to a delayed request, if the program has waited for it in vain and closed.
+// The next program would read it otherwise. Call it after the owner has acknowledged all bytes, before the session ends.
+func (d *Dialogue) AwaitLastResponse() {
+	times := d.memory.habit.ResponseTimes()
+	d.mu.Lock()
+	r, isBatch := d.last, d.unanswered > 1
+	if r == nil || r.link == nil || !r.isAcked() || (d.config.IsSocket && !times.IsKnown) { // a queued client's close has no time
+		d.mu.Unlock()
+		return
+	}
+	l, waited, ackedAt := r.link, d.closedAt.Sub(r.at), r.ackedAt
+	isAnswered := r.isAnswered() && r.delay(time.Now(), times) <= noticeableDelay
+	d.mu.Unlock()
+	if isAnswered || !WaitedForResponse(waited) {
+		return
+	}
+
+	// On a cable, a response that takes longer than the program has waited reaches the next program too.
+	quiet, longest := min(grace(times), waited-session.AckDelay), grace(times)+responseLength
+	if isBatch {
+		longest = session.DefaultHold
+	}
+	tick := time.Tick(closingPoll)
+	seen := l.Progress()
+	for heardAt := ackedAt; time.Since(heardAt) < quiet && time.Since(ackedAt) < longest && !seen.IsClosed; {
+		<-tick
+		before := seen.Received
+		if seen = l.Progress(); seen.Received == before {
+			continue
+		}
+
+		heardAt = time.Now()
+		if !isBatch {
+			quiet = min(quiet, responseSilence)
+		}
+	}
+}

@@ -1,0 +1,144 @@
+package dialogue
+
+import (
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/age"
+	"github.com/serialspan/serialspan/bridge/internal/habit"
+	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/session"
+)
+
+const (
+	// shortestWait is how long a program must stay silent after a write to count as waiting for a response. A response
+	// that takes this much longer than usual is overdue.
+	shortestWait = 200 * time.Millisecond
+	// noticeableDelay is the delay by the link from which a program may have timed out.
+	noticeableDelay = 150 * time.Millisecond
+	// responseLength is how long after its first byte a response of an unknown syntax ends. Later bytes are unasked.
+	responseLength = time.Second
+	// maxSample is how many bytes of a response are kept to classify it.
+	maxSample = 2 * habit.MaxRequest
+)
+
+// exchange is one write of the program, with its response.
+type exchange struct {
+	data   []byte // nil if it is longer than habit.MaxRequest
+	size   int
+	class  habit.Class
+	syntax habit.Syntax // Unknown if the program does not wait for its responses
+	stamp  age.Stamp
+	at     time.Time // the earliest time at which the program can have written it
+
+	link    *link.Link // nil while it is held back, and after it was dropped
+	end     uint64     // the offset after it
+	resumed int        // link.Progress.Resumed when it was sent
+	ackedAt time.Time
+	sentAt  time.Time
+
+	isFirst       bool // the program's first write
+	followsAnswer bool // the write before it got a response
+	isGivenUp     bool // it was read together with a later request
+	wasHeld       bool
+	endsLinger    bool // the session may have outlasted its hold time
+	// outlivedHold says that it was held back past the hold time, or is being sent for the second time.
+	outlivedHold bool
+
+	pingedAt time.Time
+	stall    time.Duration // the longest wait for a PONG while the response was overdue
+
+	response    habit.Response
+	sample      []byte // the start of the device's bytes since the write
+	firstByteAt time.Time
+	lastByteAt  time.Time
+	isComplete  bool
+	isLate      bool // the link has delayed the response
+}
+
+// isAnswered reports whether the response has arrived. Some SCPI devices end it with a carriage return alone.
+func (r *exchange) isAnswered() bool {
+	if r.syntax == habit.Unknown || r.isComplete {
+		return len(r.sample) > 0
+	}
+	return r.syntax == habit.SCPI && len(r.sample) > 0 && r.sample[len(r.sample)-1] == '\r'
+}
+
+// add records bytes that have arrived after the write.
+func (r *exchange) add(p []byte, now time.Time) {
+	if len(r.sample) == 0 {
+		r.firstByteAt = now
+	}
+	if r.syntax != habit.Unknown || now.Sub(r.firstByteAt) < responseLength {
+		r.lastByteAt = now
+		r.sample = append(r.sample, p[:min(len(p), maxSample-len(r.sample))]...)
+	}
+}
+
+// isAcked reports whether the owner has passed the write to the device. The link keeps only the time of its latest
+// ACK, so call isAcked before a later write can be acknowledged.
+func (r *exchange) isAcked() bool {
+	if r.link != nil && r.ackedAt.IsZero() {
+		r.update(r.link.Progress())
+	}
+	return !r.ackedAt.IsZero()
+}
+
+func (r *exchange) update(p link.Progress) {
+	if r.ackedAt.IsZero() && p.Acknowledged >= r.end {
+		r.ackedAt = p.AckedAt
+	}
+}
+
+// ping sends a PING, unless the previous one is unanswered. Only that tells a stalled link from a slow device, once
+// the write is acknowledged.
+func (r *exchange) ping(now time.Time) {
+	pongAt := r.link.Progress().PongAt
+	if !r.pingedAt.IsZero() {
+		if pongAt.Before(r.pingedAt) {
+			return
+		}
+		r.stall = max(r.stall, pongAt.Sub(r.pingedAt))
+	}
+	r.pingedAt = now
+	r.link.Verify()
+}
+
+// delay returns a lower bound on the time for which the link has delayed the write or its response so far.
+func (r *exchange) delay(now time.Time, times habit.Times) time.Duration {
+	p := r.link.Progress()
+	r.update(p)
+	if p.Resumed != r.resumed {
+		return now.Sub(r.at)
+	}
+
+	waited := now.Sub(r.at)
+	if !r.ackedAt.IsZero() {
+		waited = r.ackedAt.Sub(r.at)
+	}
+	waited = max(waited-session.AckDelay, r.stall)
+	switch {
+	case r.pingedAt.IsZero():
+	case p.PongAt.Before(r.pingedAt):
+		waited = max(waited, now.Sub(r.pingedAt))
+	default:
+		waited = max(waited, p.PongAt.Sub(r.pingedAt))
+	}
+	return max(waited-roundTrip(p, times), r.stamp.Age())
+}
+
+// roundTrip returns the link's usual round trip. Its latest measurement may include an outage.
+func roundTrip(p link.Progress, times habit.Times) time.Duration {
+	if times.IsKnown {
+		return min(p.RoundTrip, times.Usual)
+	}
+	return min(p.RoundTrip, time.Second)
+}
+
+// grace returns how long the device may need for a response after it has got the request.
+func grace(times habit.Times) time.Duration {
+	const margin, unknown, longest = 100 * time.Millisecond, 600 * time.Millisecond, 2 * time.Second
+	if !times.IsKnown {
+		return unknown
+	}
+	return min(times.Slow*3/2+margin, longest)
+}

@@ -1,0 +1,266 @@
+package dialogue
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/habit"
+	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/session"
+)
+
+// ErrLoss is wrapped by every reason that is passed to Port.HangUp.
+var ErrLoss = errors.New("its program has lost data")
+
+var (
+	errCommandLost  = fmt.Errorf("%w: a command may not have reached the device", ErrLoss)
+	errResponseLost = fmt.Errorf("%w: it has not repeated a request that got no response", ErrLoss)
+	errSetupLost    = fmt.Errorf("%w: the device may have lost its settings, or reported a change meanwhile", ErrLoss)
+)
+
+const (
+	// After a short gap, a device counts as silent if it sends nothing for twice its longest pause, and at least for
+	// shortestSilence. The banner of a device that restarts does not count.
+	bannerTime      = 2 * time.Second
+	shortestSilence = 4 * time.Second
+)
+
+// ledger records what the program has at stake.
+type ledger struct {
+	setup setup
+
+	command      *exchange // the latest write of class Command
+	sinceCommand uint64    // the number of bytes that were sent after it
+	inDoubt      *exchange // a command that the device had got, but not answered, when it became unavailable
+
+	// owed is a request without a response that the program has to repeat by retryBy. That time is zero until the device
+	// is back.
+	owed      *exchange
+	retryBy   time.Time
+	asksAgain bool // the program has repeated such a request before
+
+	// backAt is the end of a short gap, if the device has yet to show that it still works. It has silence to do so.
+	backAt  time.Time
+	silence time.Duration
+}
+
+func (l *ledger) noteSent(r *exchange) {
+	l.sinceCommand += uint64(r.size)
+	if r.class == habit.Command {
+		l.command = r
+		l.sinceCommand = 0
+	}
+}
+
+// noteWrite settles an owed request. A program that follows a dropped Repeat with a command has not asked again yet.
+func (l *ledger) noteWrite(r *exchange) {
+	if l.owed != nil && (l.owed.class != habit.Repeat || r.class != habit.Command) {
+		l.asksAgain = l.asksAgain || r.class != habit.Command
+		l.owed = nil
+		l.retryBy = time.Time{}
+	}
+}
+
+// hasCommand reports whether a command waits for the device.
+func (l *ledger) hasCommand() bool { return l.command != nil && !l.command.isAcked() }
+
+// Stakes says what a program stands to lose when its hold time expires.
+type Stakes struct {
+	HasCommand   bool // a command has not reached the device
+	ReliesOnOpen bool // it has sent settings or one-off requests, which it only repeats when it opens the port
+	IsIdle       bool // it has neither sent nor received a byte
+	// MayLinger says that it only listens to a device that was sending steadily, so its session is worth resuming.
+	MayLinger bool
+}
+
+// Stakes returns the program's stakes. silence is the time since the owner's last frame.
+func (d *Dialogue) Stakes(silence time.Duration) Stakes {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	outageBegan := max(d.rhythm.HeardAt(), d.clock(time.Now())-silence)
+	return Stakes{
+		HasCommand:   d.ledger.hasCommand(),
+		ReliesOnOpen: d.ledger.setup.isNeeded(),
+		IsIdle:       d.program.writes == 0 && d.rhythm.HeardAt() == 0,
+		MayLinger:    d.lingers && d.rhythm.IsSteady(outageBegan),
+	}
+}
+
+// SessionEnded must be called after a link was closed. next is the link that has taken over its undelivered bytes, or
+// nil. It reports whether a command was lost.
+func (d *Dialogue) SessionEnded(closed, next *link.Link) (isLost bool) {
+	d.unwritten.Store(0)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	d.lingers = false
+	isLost = next == nil && d.ledger.hasCommand()
+	if isLost {
+		d.ledger.command = nil
+		d.hangUpLocked(errCommandLost)
+	}
+
+	move := func(r *exchange) {
+		switch {
+		case r == nil || r.link != closed:
+		case r.isAcked() || next == nil:
+			r.link = nil
+		default:
+			r.link = next
+			r.end = next.Progress().Sent
+		}
+	}
+	if r := d.last; r != nil && r.link == closed && !r.isAnswered() && (next == nil || r.isAcked()) {
+		d.oweLocked(r)
+	}
+	for _, r := range d.abandoned.requests {
+		move(r.exchange)
+	}
+	move(d.last)
+	move(d.ledger.command)
+	return isLost
+}
+
+// Gap describes the time for which a program had no session, before a new one.
+type Gap uint8
+
+// The values of Gap.
+const (
+	NoGap    Gap = iota // the first session, or a quick restart of the owner's agent
+	ShortGap            // the device may have lost power
+	LongGap             // the hold time has expired
+)
+
+// SessionBegins must be called when the owner has accepted a new session.
+func (d *Dialogue) SessionBegins(l *link.Link, gap Gap) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	hadSession := d.link != nil
+	d.link = l
+	r := d.ledger.owed
+	switch {
+	case gap == LongGap && hadSession && d.ledger.setup.isNeeded():
+		d.hangUpLocked(errSetupLost)
+	case gap == ShortGap:
+		d.watchSilenceLocked()
+	}
+
+	isPatient := d.config.MayHangUp && r != nil && r == d.last && d.held == nil && !d.program.givesUp
+	switch {
+	case isPatient && gap == LongGap && r.class == habit.Poll && r.syntax != habit.Unknown && len(r.sample) == 0 && d.config.Terminal != nil:
+		r.ackedAt = time.Time{}
+		r.outlivedHold = true
+		d.held = r
+		d.ledger.owed = nil
+	case r != nil && (gap == LongGap || r.class != habit.Command || r.syntax != habit.Unknown):
+		d.awaitRetryLocked(r)
+	}
+	d.isInLongWait = false
+	d.wakeLocked(time.Now())
+}
+
+// ControlArrived must be called with each control from the owner, as soon as it arrives.
+func (d *Dialogue) ControlArrived(c session.Control) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	l := &d.ledger
+	switch r := d.last; {
+	case d.isBoard: // it disappears at each reset, which its tools expect
+	case c.Kind == session.KindLoss && c.Bits&link.LossAnswered == 0 && d.losesCommandLocked(c.Lost):
+		d.hangUpLocked(errCommandLost)
+	case c.Kind == session.KindPort && c.Bits == session.PortAway:
+		l.inDoubt = nil
+		if r != nil && r.isAcked() && !r.isAnswered() {
+			l.inDoubt = r
+		}
+	case c.Kind == session.KindGap && l.inDoubt != nil:
+		d.loseResponseLocked(l.inDoubt)
+		l.inDoubt = nil
+	case c.Kind == session.KindPort:
+		l.inDoubt = nil
+		d.watchSilenceLocked()
+	}
+}
+
+// losesCommandLocked reports whether the last n bytes that the owner has passed to the device include a command.
+func (d *Dialogue) losesCommandLocked(n uint64) bool {
+	later := d.ledger.sinceCommand
+	if r := d.last; r != nil && r.class != habit.Command && r.link != nil && !r.isAcked() {
+		later -= min(later, uint64(r.size))
+	}
+	return d.ledger.command != nil && n > later
+}
+
+// loseResponseLocked handles a write that the device had not answered when it was unplugged. If the device answers
+// every command, as a printer does, it has probably not executed this one.
+func (d *Dialogue) loseResponseLocked(r *exchange) {
+	switch {
+	case r.isAnswered():
+	case r.class == habit.Command && r.followsAnswer:
+		d.hangUpLocked(errCommandLost)
+	case r.class != habit.Command && r == d.last:
+		d.awaitRetryLocked(r)
+	}
+}
+
+// oweLocked records that r will get no response.
+func (d *Dialogue) oweLocked(r *exchange) {
+	if r.class != habit.Command || r.followsAnswer {
+		d.ledger.owed = r
+		d.ledger.retryBy = time.Time{}
+	}
+}
+
+// awaitRetryLocked gives the program time to ask again for r. One that does not would wait for ever.
+func (d *Dialogue) awaitRetryLocked(r *exchange) {
+	l := &d.ledger
+	if l.owed == r && !l.retryBy.IsZero() {
+		return
+	}
+
+	l.owed = r
+	l.retryBy = r.at.Add(session.DefaultHold + d.program.rest*3/2)
+	d.wakeLocked(l.retryBy)
+}
+
+func (d *Dialogue) watchSilenceLocked() {
+	if d.ledger.setup.isNeeded() && d.rhythm.HeardAt() > 0 && d.isSetupEarlyLocked() {
+		d.ledger.backAt = time.Now()
+		d.ledger.silence = max(shortestSilence, 2*d.rhythm.LongestPause())
+		d.wakeLocked(d.ledger.backAt)
+	}
+}
+
+// checkLedgerLocked hangs the program up if it has not asked again, or if its device has stayed silent.
+func (d *Dialogue) checkLedgerLocked(now time.Time) {
+	l := &d.ledger
+	switch {
+	case l.retryBy.IsZero() || l.asksAgain || d.program.givesUp:
+	case now.Before(l.retryBy):
+		d.wakeLocked(l.retryBy)
+	default:
+		d.hangUpLocked(errResponseLost)
+	}
+
+	afterBanner := l.backAt.Add(bannerTime)
+	switch silentAt := afterBanner.Add(l.silence); {
+	case l.backAt.IsZero():
+	case now.Before(silentAt):
+		d.wakeLocked(silentAt)
+	case d.rhythm.HeardAt() < d.clock(afterBanner):
+		d.hangUpLocked(errSetupLost)
+	default:
+		l.backAt = time.Time{}
+	}
+}
+
+// hangUpLocked makes the timer hang the program up, because the caller may hold locks of the link.
+func (d *Dialogue) hangUpLocked(why error) {
+	if d.config.MayHangUp && d.loss == nil && d.closedAt.IsZero() {
+		d.loss = why
+		d.wakeLocked(time.Now())
+	}
+}

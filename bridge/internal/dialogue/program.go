@@ -1,0 +1,75 @@
+package dialogue
+
+import (
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/habit"
+)
+
+const (
+	// modbusOverlap is the shortest timeout of a Modbus program, that of minimalmodbus, less a margin.
+	modbusOverlap = 40 * time.Millisecond
+	// maxRest limits program.rest.
+	maxRest = 10 * time.Minute
+	// A device counts as talkative until it has given this many responses without sending anything else.
+	quietExchanges = 16
+)
+
+// program is what a Dialogue has learnt about the program that has the port open.
+type program struct {
+	writes int
+	// rest is its longest pause between a response and its next write. pause is the latest.
+	rest, pause time.Duration
+	knowsRest   bool
+	// givesUp says that it has moved on without a response. timeout is then the lowest estimate of its timeout.
+	givesUp bool
+	timeout time.Duration
+
+	hasFlushed bool // it has flushed its input since its latest write
+	flushes    int  // the number of consecutive writes that followed a flush
+
+	inspections int  // how many of its responses were checked for isPrompt
+	isPrompt    bool // it has read a response at once, instead of sleeping first
+	talkative   int  // counts down from quietExchanges after the device has sent something unasked
+}
+
+// flushesInput reports whether the program discards old input by itself, so that no late response can harm it.
+func (p *program) flushesInput() bool { return p.flushes >= 2 }
+
+// sleepsFirst reports whether the program is known to sleep between a request and reading its response.
+func (p *program) sleepsFirst() bool { return p.inspections > 0 && !p.isPrompt }
+
+func (p *program) noteWrite() {
+	p.writes++
+	p.flushes++
+	if !p.hasFlushed {
+		p.flushes = 0
+	}
+	p.hasFlushed = false
+	p.talkative = max(0, p.talkative-1)
+}
+
+func (p *program) notePause(pause time.Duration) {
+	p.pause = max(0, pause)
+	p.rest = min(max(p.rest, pause), maxRest)
+	p.knowsRest = true
+}
+
+func (p *program) noteGivingUp(gap time.Duration) {
+	if estimate := gap - p.rest; !p.givesUp || estimate < p.timeout {
+		p.timeout = estimate
+	}
+	p.givesUp = true
+}
+
+// hasWaited reports whether the program has waited for the response to r, given that it wrote again after gap.
+// A Modbus master always waits. A program that sends SCPI queries on a timer does not slow down in an outage.
+func (p *program) hasWaited(r *exchange, gap time.Duration, times habit.Times) bool {
+	switch {
+	case r.syntax == habit.Modbus:
+		return gap >= modbusOverlap
+	case times.IsKnown:
+		return gap >= (times.Usual+p.pause)*5/4+shortestWait
+	}
+	return gap >= 2*shortestWait && (r.link == nil || r.delay(r.at.Add(gap), times) > noticeableDelay)
+}

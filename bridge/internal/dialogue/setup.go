@@ -1,0 +1,98 @@
+package dialogue
+
+import (
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/habit"
+	"github.com/serialspan/serialspan/bridge/session"
+)
+
+// setupTime is how long after its open a program may set its device up, and still count as only listening.
+const setupTime = 10 * time.Second
+
+// setup tracks the settings and one-off requests of a program, which it only sends again if it reopens its port.
+type setup struct {
+	writes map[string]write // by their bytes; without polls and Modbus writes
+	// hasOneOff and hasSetting stand for writes that are not in the map.
+	hasOneOff, hasSetting bool
+
+	polls        bool // the program asks for something regularly
+	hearsUnasked bool // the device also sends by itself
+	nmea         habit.NMEA
+}
+
+// write is what a program's identical writes have shown.
+type write struct {
+	isRepeated bool // it was sent again, and was a habit.Repeat then
+	isReport   bool // it has got a response that shows that it sets nothing
+}
+
+func (s *setup) noteWrite(r *exchange) {
+	if r.class == habit.Poll || r.syntax == habit.Modbus { // a Modbus master sets nothing up at its open
+		s.polls = s.polls || r.class == habit.Poll
+		return
+	}
+
+	w, isKnown := s.writes[string(r.data)]
+	switch {
+	case r.data == nil || (!isKnown && len(s.writes) >= habit.MaxCommands):
+		s.hasSetting = s.hasSetting || r.class == habit.Command
+	case !isKnown && s.writes == nil:
+		s.writes = map[string]write{string(r.data): w}
+	case !isKnown:
+		s.writes[string(r.data)] = w
+	case r.class == habit.Repeat && !w.isRepeated:
+		s.writes[string(r.data)] = write{isRepeated: true, isReport: true}
+		s.polls = true
+	}
+}
+
+func (s *setup) noteResponse(r *exchange) {
+	if w, isKnown := s.writes[string(r.data)]; isKnown && !w.isReport && r.syntax == habit.Unknown && habit.IsReport(r.data, r.sample) {
+		s.writes[string(r.data)] = write{isReport: true}
+	}
+}
+
+func (s *setup) noteReceived(p []byte) {
+	if len(s.writes) > 0 || s.hasOneOff {
+		s.nmea.Add(p)
+	}
+}
+
+// summary reports whether the program has sent anything only once, and whether that may have changed the device.
+func (s *setup) summary() (hasOneOff, hasSetting bool) {
+	hasOneOff, hasSetting = s.hasOneOff || s.hasSetting, s.hasSetting
+	for _, w := range s.writes {
+		hasOneOff = hasOneOff || !w.isRepeated
+		hasSetting = hasSetting || !w.isReport
+	}
+	return hasOneOff, hasSetting
+}
+
+// isNeeded reports whether the program must send its setup again after a gap. A poller that has only asked for a model
+// name need not. gpsd probes its receiver, but NMEA sentences repeat the whole state.
+func (s *setup) isNeeded() bool {
+	hasOneOff, hasSetting := s.summary()
+	onlyPolls := s.polls && !s.hearsUnasked && !hasSetting
+	return hasOneOff && !onlyPolls && !s.nmea.IsFound
+}
+
+// isSetupEarlyLocked reports whether the program has sent commands only just after its open. A device that is silent
+// for a program that sends them all the time, such as a console, proves nothing.
+func (d *Dialogue) isSetupEarlyLocked() bool {
+	return d.ledger.command == nil || d.ledger.command.at.Sub(d.began) < setupTime
+}
+
+// updateLingerLocked tells the owner whether the session is worth keeping beyond the hold time. That is the case for
+// the readings of a steady device. A program that answers its device would act on old events.
+func (d *Dialogue) updateLingerLocked(now time.Time) {
+	onlyListens := d.last == nil || d.last.at.Sub(d.began) < setupTime
+	switch {
+	case d.link == nil:
+	case d.lingers && !onlyListens:
+		d.lingers = false
+		d.link.OfferControl(session.Control{Kind: session.KindLingers}) // without room, the owner only waits longer
+	case !d.lingers && onlyListens && d.config.MayHangUp && d.rhythm.IsSteady(d.clock(now)):
+		d.lingers = d.link.OfferControl(session.Control{Kind: session.KindLingers, Bits: 1})
+	}
+}

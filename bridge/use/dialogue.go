@@ -1,0 +1,212 @@
+package use
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/age"
+	"github.com/serialspan/serialspan/bridge/internal/dialogue"
+	"github.com/serialspan/serialspan/bridge/internal/incident"
+	"github.com/serialspan/serialspan/bridge/internal/kinds"
+	"github.com/serialspan/serialspan/bridge/internal/lifecycle"
+	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/session"
+)
+
+// follower connects a use with its dialogue.Dialogue, which keeps a poller in step and finds the losses that matter.
+// It is safe for concurrent use.
+type follower struct {
+	*dialogue.Dialogue
+	use *Use
+	// isOff is true for a radio stick, a Modbus bus and a use with an assist, which have their own rules.
+	isOff   atomic.Bool
+	isRadio atomic.Bool
+}
+
+// portInput is implemented by the Sink of a Go program's port.
+type portInput interface {
+	Unread() (n int, isBusy, isVisible bool)
+	DiscardUnread() int
+}
+
+// takesBack adapts a portInput, which must not be a consumer.Terminal, to dialogue.Input.
+type takesBack struct{ portInput }
+
+func (t takesBack) TakeBack() int { return t.DiscardUnread() }
+
+func newFollower(u *Use) *follower {
+	f := &follower{use: u}
+	isAuto := u.Hangup == HangupAuto && u.OnBusy == nil // a job that waits for its turn loses it with its session
+	config := dialogue.Config{
+		Port: followerPort{u}, Clock: u.Clock, IsSocket: u.isSocket(), MayHangUp: isAuto,
+		IsInteractive: u.Kind == "console" || u.Kind == "browser",
+	}
+	if u.Gather == 0 {
+		switch input := u.programSink.(type) {
+		case dialogue.Terminal:
+			config.Input = input
+			config.Terminal = input
+		case portInput:
+			config.Input = takesBack{input}
+		}
+	}
+
+	f.Dialogue = dialogue.New(config, &u.right.dialogues)
+	if u.StartsInLongWait {
+		f.BeginLongWait()
+	}
+	if u.assist != nil {
+		f.noteRadio()
+	}
+	return f
+}
+
+func (f *follower) isOn() bool { return !f.isOff.Load() }
+
+func (f *follower) turnOff() {
+	if !f.isOff.Swap(true) {
+		f.Stop()
+	}
+}
+
+func (f *follower) noteRadio() {
+	f.isRadio.Store(true)
+	f.turnOff()
+}
+
+// found must be called with the device's kind after each lookup.
+func (f *follower) found(kind string) {
+	traits := kinds.Of(kind)
+	isRadio := traits.IsRadio || traits.IsRFXtrx
+	f.use.right.hasGenericDevice.Store(!isRadio)
+	f.SetBoard(traits.ResetsAtOpen)
+	if isRadio {
+		f.noteRadio()
+	}
+}
+
+func (f *follower) send(p []byte, written age.Stamp) (unsent int, err error) {
+	if !f.isOn() || len(p) == 0 {
+		return f.use.send(p, 0, written)
+	}
+	return f.Send(p, written)
+}
+
+func (f *follower) deliver(p []byte, write func([]byte) (int, error)) (int, error) {
+	if !f.isOn() {
+		return write(p)
+	}
+	return f.Deliver(p, write)
+}
+
+// stakes tells the decider what the program stands to lose. The caller must not hold any lock.
+func (f *follower) stakes() lifecycle.Stakes {
+	u := f.use
+	isStarting := u.Unopened && !u.HadSession() // "serialspan run" has not started its program yet
+	if u.Hangup != HangupAuto || u.OnBusy != nil || f.isRadio.Load() || isStarting {
+		return lifecycle.Stakes{}
+	}
+
+	stakes := lifecycle.Stakes{IsGeneric: u.right.hasGenericDevice.Load(), IsHarmless: true}
+	if u.IsModbus() { // its requests expire by themselves
+		return stakes
+	}
+
+	l := u.Link()
+	program := f.Stakes(l.Silence())
+	// A program that uses only the modem lines, such as that of a simple UPS, would see their last state for ever.
+	watchesLines := program.IsIdle && u.UART().HasSignals && (u.Kind == "run" || u.Kind == "rfc2217")
+	stakes.IsHarmless = !program.HasCommand && !program.ReliesOnOpen && !watchesLines && !u.right.hasLostCommand.Load()
+
+	sent, acknowledged := l.Offsets() // a pulse or a break must not arrive later than the hold time either
+	stakes.Lingers = program.MayLinger && sent == acknowledged && u.HasSession()
+	return stakes
+}
+
+// sessionEnded must be called after a link was closed. next is the link that has taken over its bytes, or nil.
+func (f *follower) sessionEnded(closed, next *link.Link) {
+	if !f.isOn() {
+		return
+	}
+
+	// "echo START >PORT; cat PORT": the next program would wait for ever.
+	if isLost := f.SessionEnded(closed, next); isLost && f.use.reporter.HasClosed.Load() {
+		f.use.right.hasLostCommand.Store(true)
+	}
+}
+
+// accepted must be called for each ACCEPT, after the use has ended its long wait. gap applies to a new session.
+func (f *follower) accepted(l *link.Link, accept session.Accept, gap dialogue.Gap) {
+	f.use.right.hasLostCommand.Store(false)
+	if accept.Modbus {
+		f.turnOff()
+	}
+	if accept.IsShared {
+		f.SetShared()
+	}
+	if !accept.Resumed {
+		f.SessionBegins(l, gap)
+	}
+	f.Connecting(accept.Next)
+}
+
+// gapBefore returns the gap that a new session would end. silence is the time since the owner's last frame. Only the
+// use's goroutine may call it, before it records the ACCEPT.
+func (u *Use) gapBefore(silence time.Duration) dialogue.Gap {
+	outage := u.reporter.OutageLength()
+	if u.lastStream.wasStalled {
+		outage = max(outage, silence-session.RestPing) // an idle session notices an outage late
+	}
+
+	switch {
+	case u.decider.state().IsKept, u.HadSession() && outage >= u.HoldTime():
+		return dialogue.LongGap
+	case u.HadSession() && (u.lastStream.deviceAway || outage >= lifecycle.ShortestReboot):
+		return dialogue.ShortGap
+	}
+	return dialogue.NoGap
+}
+
+// awaitLastResponse keeps the response for a closed program from the next one. See Dialogue.AwaitLastResponse.
+func (f *follower) awaitLastResponse() {
+	if f.isOn() {
+		f.AwaitLastResponse()
+	}
+}
+
+// NoteClosedAt records when the program closed its port, if it has waited in a queue since. Call it before Finish.
+func (u *Use) NoteClosedAt(closed age.Stamp) { u.follower.Closed(time.Now().Add(-closed.Elapsed())) }
+
+// followerPort implements dialogue.Port.
+type followerPort struct{ use *Use }
+
+func (p followerPort) Link() *link.Link { return p.use.Link() }
+
+func (p followerPort) Send(b []byte, written age.Stamp) (unsent int, err error) {
+	return p.use.send(b, 0, written)
+}
+
+func (p followerPort) Deliver(b []byte) { _, _ = p.use.sink().Sink.Write(b) } // fails if the program has closed
+
+func (p followerPort) Dropped(n int) {
+	u := p.use
+	if u.discard(n) {
+		return
+	}
+
+	u.mu.Lock()
+	u.counters.countLoss(uint64(n))
+	u.mu.Unlock()
+	u.observers.bytesLost(uint64(n))
+	u.Report(incident.Lost(incident.ToDevice, uint64(n), "they were polls that it had given up in an outage"))
+}
+
+func (p followerPort) EndLongWait() {
+	u := p.use
+	u.decider.handle(lifecycle.Commanded{})
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.endLongWaitLocked()
+}
+
+func (p followerPort) HangUp(why error) { p.use.cancel(why) }
