@@ -177,6 +177,10 @@ func (f *follower) awaitLastResponse() {
 // NoteClosedAt records when the program closed its port, if it has waited in a queue since. Call it before Finish.
 func (u *Use) NoteClosedAt(closed age.Stamp) { u.follower.Closed(time.Now().Add(-closed.Elapsed())) }
 
+// AwaitsDelayedResponse reports whether the link has delayed the program's latest write, or a response that has yet to
+// arrive.
+func (u *Use) AwaitsDelayedResponse() bool { return u.follower.isOn() && u.follower.IsDelayed() }
+
 // followerPort implements dialogue.Port.
 type followerPort struct{ use *Use }
 

@@ -32,6 +32,17 @@ func (d *Dialogue) Closed(at time.Time) {
 	d.Release()
 }
 
+// IsDelayed reports whether the link has delayed the latest write, or a response that has yet to arrive.
+func (d *Dialogue) IsDelayed() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	r := d.last
+	if r == nil || r.link == nil || (r.isAcked() && r.isAnswered()) {
+		return false
+	}
+	return r.delay(time.Now(), d.memory.habit.ResponseTimes()) > noticeableDelay
+}
+
 // AwaitLastResponse waits for the response to a delayed request, if the program has waited for it in vain and closed.
 // The next program would read it otherwise. Call it after the owner has acknowledged all bytes, before the session ends.
 func (d *Dialogue) AwaitLastResponse() {

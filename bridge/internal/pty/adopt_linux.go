@@ -114,6 +114,7 @@ func (p *PTY) adopt(c Config, s *State) error {
 	if err := setNode(p.path, c); err != nil {
 		return err
 	}
+	p.lastClose.isMiscounted.Store(true)
 	if err := p.openWatch(); err != nil {
 		return err
 	}

@@ -74,8 +74,9 @@ type PTY struct {
 	unconfirmed atomic.Int64
 	// opens is the number of open files of the slave according to inotify, including the package's own.
 	// Only handleWatchEvent changes it.
-	opens   atomic.Int32
-	holders holders
+	opens     atomic.Int32
+	lastClose lastClose
+	holders   holders
 	// closedByProgram is true if a program has closed the terminal since checkExclusive last ran.
 	// closedByUs is true if the next close of a read-only descriptor comes from withSlave.
 	closedByProgram, closedByUs atomic.Bool
@@ -207,6 +208,9 @@ func (p *PTY) handleWatchEvent(mask uint32) {
 		p.order.slave.noteOpen()
 	} else {
 		p.opens.Store(max(p.opens.Load()-1, 0)) // an adopted terminal may have been opened before the watch began
+		if mask == unix.IN_CLOSE_WRITE {
+			p.lastClose.note(p.programOpens())
+		}
 		p.order.slave.release()
 		if mask != unix.IN_CLOSE_NOWRITE || !p.closedByUs.Swap(false) {
 			p.closedByProgram.Store(true)

@@ -273,6 +273,7 @@ func (r *reader) guessFirst() call {
 func (r *reader) detach() (Event, error) {
 	r.attached = false
 	r.pty.setOpened(false)
+	r.pty.lastClose.isMiscounted.Store(false)
 	if err := r.pty.control(func(fd int) error { r.pty.order.end(); return r.pty.resetAfterClose(fd) }); err != nil {
 		return Event{}, err
 	}

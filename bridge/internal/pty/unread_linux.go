@@ -56,12 +56,15 @@ func (p *PTY) TakeBack() (n int) {
 
 // Opens estimates how many times programs currently have the terminal open. The value is only a hint,
 // and may be out of date.
-func (p *PTY) Opens() int {
-	n := int(p.opens.Load())
+func (p *PTY) Opens() int { return max(int(p.programOpens()), p.holders.cachedCount(p.path)) }
+
+// programOpens returns the number of opens that inotify has counted, without the package's own.
+func (p *PTY) programOpens() int32 {
+	n := p.opens.Load()
 	if isHeld, _ := p.order.slave.state(); isHeld {
 		n--
 	}
-	return max(n, p.holders.cachedCount(p.path))
+	return n
 }
 
 // Unread is like PTY.Unread. But isBusy covers only bytes that are still queued in Master, so the caller
