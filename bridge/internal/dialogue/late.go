@@ -31,6 +31,11 @@ type lateResponse struct {
 	isBlind  bool      // there is no way to see whether the program waits
 }
 
+// isWithheld reports whether there is a response that the program has not got.
+func (l *lateResponse) isWithheld() bool {
+	return len(l.data) > 0 && (l.handover == nil || l.handover.state != finished)
+}
+
 // cancel drops the response.
 func (l *lateResponse) cancel() {
 	if l.handover != nil {
@@ -71,7 +76,7 @@ func (d *Dialogue) releaseLateLocked(p []byte) []byte {
 		return p
 	}
 
-	if h := d.late.handover; h == nil || h.state != finished {
+	if d.late.isWithheld() {
 		p = append(d.late.data, p...)
 	}
 	d.late.cancel()

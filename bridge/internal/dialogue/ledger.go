@@ -28,7 +28,8 @@ const (
 
 // ledger records what the program has at stake.
 type ledger struct {
-	setup setup
+	setup    setup
+	hadSetup bool // the program relied on its setup when its last session ended
 
 	command      *exchange // the latest write of class Command
 	sinceCommand uint64    // the number of bytes that were sent after it
@@ -95,6 +96,7 @@ func (d *Dialogue) SessionEnded(closed, next *link.Link) (isLost bool) {
 	defer d.mu.Unlock()
 
 	d.lingers = false
+	d.ledger.hadSetup = d.ledger.setup.isNeeded()
 	isLost = next == nil && d.ledger.hasCommand()
 	if isLost {
 		d.ledger.command = nil
@@ -137,11 +139,10 @@ func (d *Dialogue) SessionBegins(l *link.Link, gap Gap) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	hadSession := d.link != nil
 	d.link = l
 	r := d.ledger.owed
 	switch {
-	case gap == LongGap && hadSession && d.ledger.setup.isNeeded():
+	case gap == LongGap && d.ledger.hadSetup:
 		d.hangUpLocked(errSetupLost)
 	case gap == ShortGap:
 		d.watchSilenceLocked()

@@ -1,6 +1,7 @@
 package dialogue
 
 import (
+	"slices"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/habit"
@@ -18,9 +19,11 @@ const (
 // program is what a Dialogue has learnt about the program that has the port open.
 type program struct {
 	writes int
-	// rest is its longest pause between a response and its next write. pause is the latest.
-	rest, pause time.Duration
-	knowsRest   bool
+	// rest is its longest pause between a response and its next write.
+	rest      time.Duration
+	knowsRest bool
+	// intervals are the times between its latest writes, apart from those after which it gave up. The newest is first.
+	intervals [3]time.Duration
 	// givesUp says that it has moved on without a response. timeout is then the lowest estimate of its timeout.
 	givesUp bool
 	timeout time.Duration
@@ -50,9 +53,19 @@ func (p *program) noteWrite() {
 }
 
 func (p *program) notePause(pause time.Duration) {
-	p.pause = max(0, pause)
 	p.rest = min(max(p.rest, pause), maxRest)
 	p.knowsRest = true
+}
+
+func (p *program) noteInterval(gap time.Duration) {
+	copy(p.intervals[1:], p.intervals[:])
+	p.intervals[0] = gap
+}
+
+// keepsItsPace reports whether the program writes on a timer, which an outage does not slow down.
+func (p *program) keepsItsPace(gap time.Duration) bool {
+	differs := func(interval time.Duration) bool { return interval > 0 && (gap-interval).Abs() >= shortestWait }
+	return p.intervals[0] > 0 && !slices.ContainsFunc(p.intervals[:], differs)
 }
 
 func (p *program) noteGivingUp(gap time.Duration) {
@@ -63,13 +76,13 @@ func (p *program) noteGivingUp(gap time.Duration) {
 }
 
 // hasWaited reports whether the program has waited for the response to r, given that it wrote again after gap.
-// A Modbus master always waits. A program that sends SCPI queries on a timer does not slow down in an outage.
+// A Modbus master always waits. A program may send SCPI queries in a row or on a timer, and read the responses later.
 func (p *program) hasWaited(r *exchange, gap time.Duration, times habit.Times) bool {
 	switch {
 	case r.syntax == habit.Modbus:
 		return gap >= modbusOverlap
 	case times.IsKnown:
-		return gap >= (times.Usual+p.pause)*5/4+shortestWait
+		return gap >= times.Usual+shortestWait && !p.keepsItsPace(gap)
 	}
 	return gap >= 2*shortestWait && (r.link == nil || r.delay(r.at.Add(gap), times) > noticeableDelay)
 }

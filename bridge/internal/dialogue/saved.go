@@ -69,6 +69,7 @@ func (d *Dialogue) Restore(s *Saved, l *link.Link) {
 	d.link = l
 	d.ledger.setup.hasOneOff = s.HasOneOff
 	d.ledger.setup.hasSetting = s.HasSetting
+	d.ledger.hadSetup = s.HasOneOff
 	if s.CommandEnd > 0 {
 		d.ledger.command = &exchange{link: l, end: s.CommandEnd}
 	}

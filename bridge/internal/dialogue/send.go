@@ -1,0 +1,260 @@
+package dialogue
+
+import (
+	"bytes"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/age"
+	"github.com/serialspan/serialspan/bridge/internal/habit"
+	"github.com/serialspan/serialspan/bridge/internal/link"
+)
+
+// releasePoll is the interval at which a held poll checks whether it may be sent.
+const releasePoll = 20 * time.Millisecond
+
+// Send passes one write of the program on, now or later. Its results are those of Port.Send.
+func (d *Dialogue) Send(p []byte, written age.Stamp) (unsent int, err error) {
+	d.sending.Lock()
+	defer d.sending.Unlock()
+
+	// While this agent is paused or restarts, the requests of a Modbus program pile up in the kernel.
+	if requests := habit.SplitRequests(p); len(requests) > 1 && written.Elapsed() >= shortestWait {
+		for i, request := range requests {
+			n, failure := d.send(request, written, i < len(requests)-1)
+			unsent += n
+			err = failure
+		}
+		return unsent, err
+	}
+	return d.send(p, written, false)
+}
+
+// send implements Send for one request. isGivenUp says that the program has sent another one since.
+func (d *Dialogue) send(p []byte, written age.Stamp, isGivenUp bool) (unsent int, err error) {
+	now := time.Now()
+	r := d.newExchange(p, written, now)
+	r.isGivenUp = isGivenUp
+
+	d.mu.Lock()
+	d.followLocked(r, now)
+	earlier := d.held // a poll that the program has not waited for
+	d.held = nil
+	isHeld := earlier == nil && r.class == habit.Poll && r.syntax != habit.Unknown && (isGivenUp || d.holdsBackLocked(now))
+	if isHeld {
+		r.wasHeld = true
+		d.held = r
+		d.wakeLocked(now.Add(releasePoll))
+	}
+	d.mu.Unlock()
+
+	if earlier != nil {
+		_, _ = d.transmit(earlier, earlier.data) // an error also ends the next call
+	}
+	if isHeld {
+		return 0, nil
+	}
+	return d.transmit(r, p)
+}
+
+func (d *Dialogue) newExchange(p []byte, written age.Stamp, now time.Time) *exchange {
+	r := &exchange{size: len(p), stamp: written, at: now.Add(-written.Elapsed())}
+	r.class, r.syntax = d.memory.habit.Classify(p)
+	if len(p) <= habit.MaxRequest {
+		r.data = bytes.Clone(p)
+	}
+	r.response = habit.NewResponse(r.syntax, r.data)
+	return r
+}
+
+// followLocked makes r the latest write, and decides what has become of the one before.
+func (d *Dialogue) followLocked(r *exchange, now time.Time) {
+	before := d.last
+	d.last = r
+	r.isFirst = before == nil
+	d.program.noteWrite()
+	d.ledger.noteWrite(r)
+	d.ledger.setup.noteWrite(r)
+	r.endsLinger = d.lingers
+	d.updateLingerLocked(now)
+	if !d.inspectAt.IsZero() { // the program has been quicker than the check
+		d.inspectAt = time.Time{}
+		d.program.isPrompt = true
+	}
+
+	// A line from a talkative device may be an event instead of the response.
+	if d.isShared || (r.syntax == habit.SCPI && d.program.talkative > 0) {
+		r.syntax = habit.Unknown
+	}
+	if before != nil {
+		d.concludeLocked(before, r, now)
+	}
+}
+
+// concludeLocked decides what has become of the write before r.
+func (d *Dialogue) concludeLocked(before, r *exchange, now time.Time) {
+	wasWithheld := d.late.isWithheld()
+	d.takeBackLocked(before)
+	r.followsAnswer = before.isAnswered()
+
+	gap := r.at.Sub(before.at)
+	switch {
+	case before.isAnswered() && wasWithheld:
+		d.learnLocked(before)
+		d.program.noteGivingUp(gap)
+		return
+	case before.isAnswered():
+		d.learnLocked(before)
+		if !before.isLate {
+			d.program.notePause(r.at.Sub(before.lastByteAt))
+		}
+	case before.syntax == habit.Unknown:
+		d.ledger.asksAgain = d.ledger.asksAgain || (before.class == habit.Repeat && r.class == habit.Repeat && gap >= shortestWait)
+		if before.class == habit.Poll && r.syntax == habit.SCPI { // the program is ahead of its responses
+			r.syntax = habit.Unknown
+		}
+	case before.isGivenUp || d.program.hasWaited(before, gap, d.memory.habit.ResponseTimes()):
+		d.program.noteGivingUp(gap)
+		d.abandonLocked(before, now)
+		return
+	default:
+		r.syntax = habit.Unknown
+	}
+	d.program.noteInterval(gap)
+}
+
+// learnLocked records the response to r, which the program has left behind.
+func (d *Dialogue) learnLocked(r *exchange) {
+	if !r.isAnswered() || r.data == nil {
+		return
+	}
+
+	d.memory.habit.NoteResponseTime(r.lastByteAt.Sub(r.sentAt))
+	if r.syntax == habit.Unknown && r.class != habit.Poll {
+		d.memory.habit.NoteResponse(r.data, r.sample)
+		d.ledger.setup.noteResponse(r)
+	}
+}
+
+func (d *Dialogue) abandonLocked(r *exchange, now time.Time) {
+	switch {
+	case r == d.held:
+		d.held = nil
+		d.dropped += r.size
+	case r.link != nil:
+		r.isAcked()
+		d.abandoned.prune(now, d.memory.habit.ResponseTimes())
+		d.abandoned.add(r)
+	}
+}
+
+func (d *Dialogue) holdsBackLocked(now time.Time) bool {
+	if d.isInLongWait {
+		return d.config.MayHangUp // otherwise the use discards all writes
+	}
+	return !d.abandoned.isEmpty() && d.abandoned.holdsBack(now, d.memory.habit.ResponseTimes())
+}
+
+// transmit passes r to the link. In a long wait, it drops what the program will ask for again. The caller holds sending.
+func (d *Dialogue) transmit(r *exchange, p []byte) (unsent int, err error) {
+	d.mu.Lock()
+	isDropped := d.isInLongWait && (r.class != habit.Command || !d.config.MayHangUp)
+	endsLongWait := !isDropped && r.class == habit.Command && (d.isInLongWait || r.endsLinger)
+	if isDropped {
+		d.oweLocked(r)
+	}
+	dropped := d.takeDroppedLocked()
+	d.mu.Unlock()
+
+	d.countDropped(dropped)
+	if isDropped && d.config.MayHangUp {
+		d.config.Port.Dropped(len(p))
+		return 0, nil
+	}
+	if endsLongWait {
+		d.config.Port.EndLongWait()
+	}
+	if !isDropped {
+		d.noteSending(r, d.config.Port.Link())
+	}
+	return d.config.Port.Send(p, r.stamp)
+}
+
+// noteSending records where r is about to be sent. Its response may arrive before Port.Send returns.
+func (d *Dialogue) noteSending(r *exchange, l *link.Link) {
+	progress := l.Progress()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	r.link = l
+	r.end = progress.Sent + uint64(r.size)
+	r.resumed = progress.Resumed
+	r.sentAt = time.Now()
+	d.unanswered++
+	d.abandoned.noteSent(r)
+	d.ledger.noteSent(r)
+	if r.syntax != habit.Unknown {
+		d.wakeLocked(r.sentAt.Add(shortestWait))
+	}
+}
+
+// Discarded must be called if Port.Send has discarded a write, because a long wait had just begun.
+func (d *Dialogue) Discarded() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	r := d.last
+	if r == nil || r.link == nil {
+		return
+	}
+	r.link = nil
+	d.oweLocked(r)
+	if r == d.ledger.command {
+		d.ledger.command = nil
+		d.hangUpLocked(errCommandLost)
+	}
+}
+
+func (d *Dialogue) takeDroppedLocked() (n int) {
+	n, d.dropped = d.dropped, 0
+	return n
+}
+
+func (d *Dialogue) countDropped(n int) {
+	if n > 0 {
+		d.config.Port.Dropped(n)
+	}
+}
+
+// Release sends the held poll at once, because a control or the program's close must follow it.
+func (d *Dialogue) Release() { d.release(true) }
+
+func (d *Dialogue) release(isForced bool) {
+	d.mu.Lock()
+	isDue := d.held != nil
+	d.mu.Unlock()
+	if !isDue { // so that no caller waits for a blocked Send
+		return
+	}
+
+	d.sending.Lock()
+	defer d.sending.Unlock()
+	d.mu.Lock()
+	r, now := d.held, time.Now()
+	switch {
+	case r == nil || d.isStopped:
+		r = nil
+	case d.isInLongWait && d.closedAt.IsZero(): // SessionBegins sets the timer
+		r.outlivedHold = true
+		r = nil
+	case !isForced && d.holdsBackLocked(now):
+		r = nil
+		d.wakeLocked(now.Add(releasePoll))
+	default:
+		d.held = nil
+	}
+	d.mu.Unlock()
+
+	if r != nil {
+		_, _ = d.transmit(r, r.data) // if the use has ended, so has the program's port
+	}
+}

@@ -1,0 +1,282 @@
+package use_test
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/tests/seeds"
+)
+
+const (
+	timeout = 700 * time.Millisecond
+	rest    = 200 * time.Millisecond
+)
+
+func forEachPort(t *testing.T, with protocol, test func(t *testing.T, s *site, p *program)) {
+	for _, kind := range []string{"pty", "tcp"} {
+		t.Run(kind, func(t *testing.T) {
+			onSite(t, profile.Rule{}, with.respond, func(t *testing.T, s *site) { test(t, s, s.open(kind)) })
+		})
+	}
+}
+
+// Faults begin at random moments, so they delay a request or only its response, and end while the program waits or rests.
+func TestPollerReadsOnlyItsOwnResponses(t *testing.T) {
+	for seed := range seeds.Few(t, 24) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		between := func(low, high time.Duration) time.Duration {
+			return low + time.Duration(random.Int64N(int64(high-low)))
+		}
+		with := []protocol{modbusReads, scpiQueries}[seed%2]
+
+		forEachPort(t, with, func(_ *testing.T, s *site, p *program) {
+			rest := between(0, 3*time.Second)
+			s.setThink(between(5*time.Millisecond, 300*time.Millisecond))
+			p.pollFor(10*time.Second, with, time.Second, rest)
+
+			for _, fault := range []func(time.Duration){s.stall, s.outage, s.stall, s.replug, s.outage} {
+				length := between(time.Second, []time.Duration{2, 8, 40}[random.IntN(3)]*time.Second)
+				time.AfterFunc(between(0, 4*time.Second), func() { fault(length) })
+				p.pollFor(length+20*time.Second, with, time.Second, rest)
+				p.wantInStep(with)
+				time.Sleep(rest)
+			}
+		})
+	}
+}
+
+func TestGivenUpPollsDoNotReachTheDevice(t *testing.T) {
+	forEachPort(t, modbusReads, func(t *testing.T, s *site, p *program) {
+		p.pollFor(2*time.Second, modbusReads, timeout, rest)
+		before := s.count(nil)
+		s.outage(8 * time.Second)
+		p.pollFor(7*time.Second, modbusReads, timeout, rest)
+		time.Sleep(5 * time.Second)
+
+		if got := s.count(nil) - before; got != 1 || s.count(modbusReads.request(p.polls)) != 1 {
+			t.Errorf("the device got %d polls of the outage, want only the last", got)
+		}
+		if got, want := p.use.View().Lost, uint64(8*(p.failed-1)); got != want {
+			t.Errorf("%d bytes count as lost, want %d", got, want)
+		}
+		p.wantInStep(modbusReads)
+	})
+}
+
+func TestModbusWritesOfAnOutageArriveWithoutTheirResponses(t *testing.T) {
+	forEachPort(t, modbusReads, func(t *testing.T, s *site, p *program) {
+		p.pollFor(2*time.Second, modbusReads, timeout, rest)
+		s.outage(5 * time.Second)
+		for address := range uint16(3) {
+			p.write(request(6, address))
+			time.Sleep(time.Second)
+		}
+		p.pollFor(8*time.Second, modbusReads, timeout, rest)
+
+		for address := range uint16(3) {
+			if got := s.count(request(6, address)); got != 1 {
+				t.Errorf("write %d arrived %d times, want once", address, got)
+			}
+		}
+		p.wantInStep(modbusReads)
+	})
+}
+
+func TestPatientProgramGetsItsLateResponse(t *testing.T) {
+	for _, with := range []protocol{modbusReads, scpiQueries} {
+		forEachPort(t, with, func(t *testing.T, s *site, p *program) {
+			p.pollFor(2*time.Second, with, timeout, rest)
+			s.outage(3 * time.Second)
+			p.poll(with, session.DefaultHold, rest)
+			if p.failed > 0 {
+				t.Error("the program got no response within the hold time")
+			}
+
+			// Only on a PTY can the agent see that the program still waits after the hold time.
+			s.outage(40 * time.Second)
+			p.poll(with, time.Minute, rest)
+			if isPTY := p.use.Kind == "pty"; isPTY == p.isHungUp() || isPTY != (p.failed == 0) || p.wrong > 0 {
+				t.Errorf("hung up: %t, with %d timeouts and %d wrong values; want the response on a PTY, and else a hang-up", p.isHungUp(), p.failed, p.wrong)
+			}
+		})
+	}
+}
+
+// The poller's request is in flight when its agent stops, and three more wait in the PTY when the next one starts.
+func TestPollerStaysInStepAcrossAgentRestart(t *testing.T) {
+	onSite(t, profile.Rule{}, modbusUnit, func(t *testing.T, s *site) {
+		p := s.open("pty")
+		s.setThink(400 * time.Millisecond)
+		p.pollFor(2*time.Second, modbusReads, timeout, rest)
+		p.write(request(3, 100))
+		p.restartAgent(3 * time.Second)
+
+		_, _ = p.use.SendStamped(slices.Concat(request(3, 101), request(3, 102), request(3, 103)), p.use.Stamp(2*time.Second))
+		if got := p.read(7, 3*time.Second); !bytes.Equal(got, value(103)) {
+			t.Errorf("the program read % x, want % x", got, value(103))
+		}
+		p.wantInStep(modbusReads)
+	})
+}
+
+func TestGoPortStaysInStep(t *testing.T) {
+	onSite(t, profile.Rule{}, modbusUnit, func(t *testing.T, s *site) {
+		port := s.program(client.PortOptions{})
+		defer port.Close()
+		_ = port.SetReadTimeout(timeout)
+
+		var last []byte
+		for address := range uint16(40) {
+			if address%10 == 3 {
+				s.stall(time.Duration(address) * 300 * time.Millisecond)
+			}
+			_, _ = port.Write(request(3, address))
+			last = make([]byte, 7)
+			if n, _ := port.Read(last); n > 0 && !bytes.Equal(last, value(address)) {
+				t.Fatalf("read % x for register %d", last, address)
+			}
+			time.Sleep(2 * time.Second)
+		}
+		if !bytes.Equal(last, value(39)) {
+			t.Errorf("the last value is % x, want % x", last, value(39))
+		}
+	})
+}
+
+// A closed program's session lasts until the device has responded, or the response would begin the next session.
+func TestNextProgramGetsNoDelayedResponse(t *testing.T) {
+	forEachPort(t, upsQueries, func(t *testing.T, s *site, first *program) {
+		s.setThink(150 * time.Millisecond)
+		first.pollFor(time.Second, upsQueries, timeout, rest)
+		s.replug(3 * time.Second)
+		first.write([]byte("Q1\n"))
+		time.Sleep(time.Second)
+		first.use.Finish(time.Minute, nil)
+
+		next := s.open(first.use.Kind)
+		next.write([]byte("Q2\n"))
+		if got := next.read(3, time.Second); string(got) != "=2\n" || s.count([]byte("Q1\n")) != 1 {
+			t.Errorf("the next program read %q, and Q1 arrived %d times; want =2, and once", got, s.count([]byte("Q1\n")))
+		}
+	})
+}
+
+// In these scenes, the program must get every byte that it would get through a cable, at once.
+func TestHarmlessPollingIsLeftAlone(t *testing.T) {
+	for name, scene := range map[string]struct {
+		with protocol
+		play func(s *site, p *program)
+	}{
+		"an absent unit": {modbusReads, func(_ *site, p *program) {
+			for range 5 {
+				p.write(request(3, absentRegister))
+				time.Sleep(timeout)
+				p.poll(modbusReads, 25*time.Millisecond, 0)
+			}
+		}},
+		"a slow query": {scpiQueries, func(s *site, p *program) {
+			s.setThink(5 * time.Second)
+			p.poll(scpiQueries, 5010*time.Millisecond, 0)
+		}},
+		"a short pause of the link": {modbusReads, func(s *site, p *program) {
+			s.stall(400 * time.Millisecond)
+			p.poll(modbusReads, 450*time.Millisecond, 0)
+		}},
+		"a flush before each request": {modbusReads, func(s *site, p *program) {
+			for i := range 3 {
+				s.stall(time.Duration(i/2) * 1500 * time.Millisecond)
+				p.use.Purge(use.PurgeHeld)
+				p.poll(modbusReads, 1550*time.Millisecond, 0)
+			}
+		}},
+		"queries on a timer, in an outage": {scpiQueries, func(s *site, p *program) {
+			s.outage(3 * time.Second)
+			var want []byte
+			for n := range 20 {
+				p.write(scpiQueries.request(n))
+				want = append(want, scpiQueries.response(n)...)
+				time.Sleep(rest + 20*time.Millisecond)
+			}
+			p.wantBytes(want, 5*time.Second)
+		}},
+		"an unknown protocol, in an outage": {upsQueries, func(s *site, p *program) {
+			s.outage(3 * time.Second)
+			for range 4 {
+				p.write(upsQueries.request(0))
+				time.Sleep(time.Second)
+			}
+			p.wantBytes(bytes.Repeat(upsQueries.response(0), 4), 5*time.Second)
+		}},
+		"an instrument that also reports events": {scpiQueries, func(s *site, p *program) {
+			s.say("door 1\n")
+			p.wantBytes([]byte("door 1\n"), time.Second)
+			s.outage(3 * time.Second)
+			s.say("door 2\n")
+			for n := range 2 {
+				p.write(scpiQueries.request(n))
+				time.Sleep(time.Second)
+			}
+			p.wantBytes([]byte("door 2\n+0000\n+0001\n"), 5*time.Second)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			forEachPort(t, scene.with, func(t *testing.T, s *site, p *program) {
+				p.pollFor(2*time.Second, scene.with, timeout, rest)
+				scene.play(s, p)
+				if view := p.use.View(); p.failed+p.wrong+view.Gaps > 0 || p.isHungUp() {
+					t.Errorf("%d timeouts, %d wrong values, %d gaps, hung up: %t; want none of that", p.failed, p.wrong, view.Gaps, p.isHungUp())
+				}
+			})
+		})
+	}
+}
+
+// Such a script reads only what has arrived when it wakes up.
+func TestScriptThatSleepsBeforeItReads(t *testing.T) {
+	onSite(t, profile.Rule{}, modbusUnit, func(t *testing.T, s *site) {
+		p := s.open("pty")
+		var results []string
+		for n, stall := range []time.Duration{0, 0, 800, 0, 1500, 0, 0} {
+			s.stall(stall * time.Millisecond)
+			p.write(modbusReads.request(n))
+			time.Sleep(time.Second)
+			got := p.read(99, 0)
+			results = append(results, fmt.Sprint(len(got), bytes.Equal(got, modbusReads.response(n))))
+			time.Sleep(time.Second)
+		}
+
+		if want := []string{"7 true", "7 true", "7 true", "7 true", "0 false", "7 true", "7 true"}; !slices.Equal(results, want) {
+			t.Errorf("the script read %q, want %q", results, want)
+		}
+	})
+}
+
+func (p *program) wantBytes(want []byte, within time.Duration) {
+	p.site.T.Helper()
+	if got := p.read(len(want), within); !bytes.Equal(got, want) {
+		p.site.T.Errorf("the program read %q, want %q", got, want)
+	}
+}
+
+// The first query of a cycle times out. The pause before it is longer than the timeout.
+func TestSCPICycleStaysInStep(t *testing.T) {
+	forEachPort(t, scpiQueries, func(_ *testing.T, s *site, p *program) {
+		for cycle := range 6 {
+			if cycle == 3 {
+				s.outage(5 * time.Second)
+			}
+			p.poll(scpiQueries, 2*time.Second, 0)
+			p.poll(scpiQueries, 2*time.Second, 0)
+			p.poll(scpiQueries, 2*time.Second, 2*time.Second)
+		}
+		p.wantInStep(scpiQueries)
+	})
+}
