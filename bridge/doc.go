@@ -37,7 +37,8 @@
 //
 //	stream breaks       The consumer reconnects immediately, then with backoff or when Watch signals.
 //	                    Both ends keep unacknowledged bytes, and resume at the exact offset.
-//	hold expires        The owner releases the device, and the consumer hangs up the application.
+//	hold expires        The owner releases the device, and the consumer hangs up the application
+//	                    if it has lost something (internal/dialogue).
 //	                    The owner's rule sets the hold time, and each ACCEPT carries it.
 //	owner restarts      A new session starts. Unacknowledged bytes are never resent. They count as
 //	                    a gap, which a CONTROL reports to the other end.

@@ -3,6 +3,7 @@ package attach_test
 import (
 	"testing"
 
+	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/tests/wait"
@@ -21,6 +22,7 @@ func TestDeniedProgramIsNotSearchedFor(t *testing.T) {
 			r := newRestartFixtureOf(t, c.rule)
 			if c.isSearched {
 				r.hold = shortLimit
+				r.spec.Hangup = client.HangupOutage
 				r.reach(false)
 				r.restart()
 			}

@@ -224,7 +224,9 @@ type consumer struct {
 
 func (w *lineFixture) consumer(n byte, settings line.Settings, keeper bool) *consumer {
 	link := filepath.Join(w.t.TempDir(), "tty")
-	c := &consumer{w: w, id: identity.NodeID{n}, spec: client.AttachmentSpec{Device: "lab", Line: settings, PTY: client.File{Link: link}}, stored: []byte("{}")}
+	// Faults follow a write so closely that the default would hang the program up for a byte in doubt.
+	spec := client.AttachmentSpec{Device: "lab", Line: settings, PTY: client.File{Link: link}, Hangup: client.HangupOutage}
+	c := &consumer{w: w, id: identity.NodeID{n}, spec: spec, stored: []byte("{}")}
 	if keeper {
 		c.files = &memFiles{t: w.t, kept: map[string][]*os.File{}}
 	}

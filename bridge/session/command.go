@@ -68,7 +68,7 @@ func (c *command) shift(d time.Duration) {
 	c.doubtsUntil -= d
 }
 
-// WriteCommand is like WriteAged, for the bytes of a program. It groups them into commands, which a session with
+// WriteCommand is like WriteWithin, for the bytes of a program. It groups them into commands, which a session with
 // dates delivers in time or not at all.
 func (e *End) WriteCommand(now time.Duration, p []byte, ageLimit time.Duration, age WriteAge) int {
 	n := min(len(p), e.Room())

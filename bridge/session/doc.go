@@ -114,6 +114,8 @@
 // The resume also fails if the peer's Next is outside a sender's buffer. That side then ends the session
 // with CodeCannotResume.
 //
+// A consumer whose program only listens can ask the owner to keep the session beyond the hold time (KindLingers).
+//
 // Unlike an owner, a consumer can keep a session across its own restart, with End.Save and Restore. It
 // then asks the owner to resend the bytes that it had received but not delivered (save.go).
 //
@@ -144,7 +146,7 @@
 // bursts (bytes written without a pause), so that no frame of the device's protocol is cut. The age of a burst counts
 // from its last End.Write, on the sender's monotonic clock. With End.SetFraming, the sender also moves the end of each
 // burst to the end of a frame. Bytes written with End.WriteWithin have their own age limit, and those written with
-// End.WriteAged bring their outage age along.
+// End.WriteCommand bring their outage age along.
 //
 // Accept.StaleMillis is the consumer's limit. The owner's limit may differ. For example, the owner drops
 // nothing that a Zigbee stick has sent.

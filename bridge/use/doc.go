@@ -17,7 +17,9 @@
 //
 // "Politely" means with session.TakePolite, which does not take the device from its current user.
 //
-// With HangupNever, the end of the hold time begins a long wait instead; see longWait.
+// With HangupNever, the end of the hold time begins a long wait instead; see longWait. So it does with HangupAuto, if
+// the program loses nothing that it will not ask for again. Package bridge/internal/dialogue decides that, and keeps a
+// poller in step with its responses; see follower.
 //
 // The link for a session is created before the session begins. The program's bytes and settings
 // wait in it in order, just as they do before a resume.

@@ -36,26 +36,37 @@ func (a *abandoned) noteSent(r *exchange) {
 	}
 }
 
-// isSettled reports whether r has reached the device, and the device has had time for the responses that a delay has
-// piled up. After an outage, an ACK can also overtake the responses that were buffered.
-func (a *abandoned) isSettled(r *exchange, now time.Time, times habit.Times) bool {
-	switch {
-	case r.link == nil || r.link.Progress().IsClosed:
+// hasDrained reports whether r has reached the device, and the device has had time for the responses that a delay has
+// piled up. After a delay, an ACK can also overtake the responses that were buffered.
+func (a *abandoned) hasDrained(r *exchange, now time.Time, times habit.Times) bool {
+	if r.link == nil || r.hasDrained {
 		return true
-	case !r.isAcked():
-		return false
 	}
-	isPrompt := r.delay(now, times) <= noticeableDelay
-	return isPrompt || min(now.Sub(r.ackedAt), now.Sub(a.heardAt)) >= grace(times)
+
+	isAcked, pongAt := r.isAcked(), r.link.Progress().PongAt
+	quiet := min(now.Sub(r.ackedAt), now.Sub(pongAt), now.Sub(a.heardAt))
+	r.hasDrained = isAcked && !pongAt.Before(r.pingedAt) && quiet >= grace(r.link, times)
+	return r.hasDrained
+}
+
+// isPending reports whether the response to r may still come because of a delay. Without one, the device has had as
+// much time as on a cable.
+func (a *abandoned) isPending(r *exchange, now time.Time, times habit.Times) bool {
+	isDelayed := r.link != nil && (r.wasHeld || r.delay(now, times) > noticeableDelay)
+	return isDelayed && !a.hasDrained(r, now, times)
 }
 
 // prune forgets the requests that will get no response, such as those to an absent unit. The owner acknowledges a
 // request before it forwards the response. So after the ACK of the next request, a response belongs to that one.
 func (a *abandoned) prune(now time.Time, times habit.Times) {
 	a.requests = slices.DeleteFunc(a.requests, func(r abandonedRequest) bool {
+		if r.link == nil || r.next == nil {
+			return r.link == nil
+		}
+
 		isBeingAnswered := len(r.sample) > 0 && now.Sub(r.lastByteAt) < noticeableDelay
-		isFollowed := r.next != nil && a.isSettled(r.next, now, times)
-		return r.link == nil || (isFollowed && !isBeingAnswered && a.isSettled(r.exchange, now, times))
+		isFollowed := (r.next.isAcked() && r.next.isInTime(now, times)) || a.hasDrained(r.next, now, times)
+		return isFollowed && !isBeingAnswered && !a.isPending(r.exchange, now, times)
 	})
 }
 
@@ -63,16 +74,14 @@ func (a *abandoned) prune(now time.Time, times habit.Times) {
 // bus back to back.
 func (a *abandoned) holdsBack(now time.Time, times habit.Times) bool {
 	a.prune(now, times)
-	return slices.ContainsFunc(a.requests, func(r abandonedRequest) bool {
-		return r.delay(now, times) > noticeableDelay && !a.isSettled(r.exchange, now, times)
-	})
+	return slices.ContainsFunc(a.requests, func(r abandonedRequest) bool { return a.isPending(r.exchange, now, times) })
 }
 
 // withdraw drops the polls that the owner has not received. next is the offset that it expects on the new stream.
 func (a *abandoned) withdraw(next uint64) {
 	a.requests = slices.DeleteFunc(a.requests, func(r abandonedRequest) bool {
 		from := r.end - uint64(r.size)
-		return r.class == habit.Poll && r.link != nil && from >= next && r.link.Withdraw(from, r.end)
+		return r.class == habit.Poll && r.link != nil && r.end > 0 && from >= next && r.link.Withdraw(from, r.end)
 	})
 }
 

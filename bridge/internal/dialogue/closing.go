@@ -49,19 +49,20 @@ func (d *Dialogue) AwaitLastResponse() {
 	times := d.memory.habit.ResponseTimes()
 	d.mu.Lock()
 	r, isBatch := d.last, d.unanswered > 1
-	if r == nil || r.link == nil || !r.isAcked() || (d.config.IsSocket && !times.IsKnown) { // a queued client's close has no time
+	isRequest := r != nil && r.data != nil && (times.IsKnown || !d.config.IsSocket) // a queued client's close has no time
+	if !isRequest || r.link == nil || !r.isAcked() {
 		d.mu.Unlock()
 		return
 	}
 	l, waited, ackedAt := r.link, d.closedAt.Sub(r.at), r.ackedAt
-	isAnswered := r.isAnswered() && r.delay(time.Now(), times) <= noticeableDelay
+	isDelayed := r.delay(time.Now(), times) > noticeableDelay
 	d.mu.Unlock()
-	if isAnswered || !WaitedForResponse(waited) {
+	if !isDelayed || !WaitedForResponse(waited) {
 		return
 	}
 
 	// On a cable, a response that takes longer than the program has waited reaches the next program too.
-	quiet, longest := min(grace(times), waited-session.AckDelay), grace(times)+responseLength
+	quiet, longest := min(grace(l, times), waited-session.AckDelay), grace(l, times)+responseLength
 	if isBatch {
 		longest = session.DefaultHold
 	}

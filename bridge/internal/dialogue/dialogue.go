@@ -28,12 +28,15 @@ type Port interface {
 
 // Config describes the program of a Dialogue. Only Port and Clock are required.
 type Config struct {
-	Port  Port
+	// Port carries out the Dialogue's decisions.
+	Port Port
+	// Clock is the clock of the program's stamps.
 	Clock *age.Clock
-	// Input is nil if the program's input is hidden, as on a socket. Terminal is set too if it is a PTY. Without a
-	// Terminal, Send must be called within the program's write.
-	Input    Input
+	// Input is nil if the program's input is hidden, as on a socket.
+	Input Input
+	// Terminal is the Input of a PTY, and otherwise nil. With only an Input, Send must run within the program's write.
 	Terminal Terminal
+	// IsSocket says that the program is a client of a listener.
 	IsSocket bool
 	// MayHangUp enables Port.HangUp and Port.EndLongWait, and lets a listener's session linger.
 	MayHangUp bool

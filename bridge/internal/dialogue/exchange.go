@@ -32,7 +32,7 @@ type exchange struct {
 
 	link    *link.Link // nil while it is held back, and after it was dropped
 	end     uint64     // the offset after it
-	resumed int        // link.Progress.Resumed when it was sent
+	resumed int        // link.Progress.Resumed when it was sent, or -1 if that was in an earlier session
 	ackedAt time.Time
 	sentAt  time.Time
 
@@ -52,6 +52,7 @@ type exchange struct {
 	firstByteAt time.Time
 	lastByteAt  time.Time
 	isComplete  bool
+	hasDrained  bool // see abandoned.hasDrained; later PONGs do not undo it
 	isLate      bool // the link has delayed the response
 }
 
@@ -103,17 +104,28 @@ func (r *exchange) ping(now time.Time) {
 	r.link.Verify()
 }
 
-// delay returns a lower bound on the time for which the link has delayed the write or its response so far.
+// delay returns a lower bound on the time for which the write or its response has been delayed so far, by anything but
+// the device.
 func (r *exchange) delay(now time.Time, times habit.Times) time.Duration {
+	return max(r.linkDelay(r.at, now, times), r.stamp.Age())
+}
+
+// isInTime reports whether the link has not delayed r since it was sent.
+func (r *exchange) isInTime(now time.Time, times habit.Times) bool {
+	return r.linkDelay(r.sentAt, now, times) <= noticeableDelay
+}
+
+// linkDelay returns the delay that the link's ACKs and PONGs show, counted from the given time.
+func (r *exchange) linkDelay(from, now time.Time, times habit.Times) time.Duration {
 	p := r.link.Progress()
 	r.update(p)
 	if p.Resumed != r.resumed {
-		return now.Sub(r.at)
+		return now.Sub(from)
 	}
 
-	waited := now.Sub(r.at)
+	waited := now.Sub(from)
 	if !r.ackedAt.IsZero() {
-		waited = r.ackedAt.Sub(r.at)
+		waited = r.ackedAt.Sub(from)
 	}
 	waited = max(waited-session.AckDelay, r.stall)
 	switch {
@@ -123,7 +135,7 @@ func (r *exchange) delay(now time.Time, times habit.Times) time.Duration {
 	default:
 		waited = max(waited, p.PongAt.Sub(r.pingedAt))
 	}
-	return max(waited-roundTrip(p, times), r.stamp.Age())
+	return waited - roundTrip(p, times)
 }
 
 // roundTrip returns the link's usual round trip. Its latest measurement may include an outage.
@@ -135,10 +147,15 @@ func roundTrip(p link.Progress, times habit.Times) time.Duration {
 }
 
 // grace returns how long the device may need for a response after it has got the request.
-func grace(times habit.Times) time.Duration {
+func grace(l *link.Link, times habit.Times) time.Duration {
 	const margin, unknown, longest = 100 * time.Millisecond, 600 * time.Millisecond, 2 * time.Second
 	if !times.IsKnown {
 		return unknown
 	}
-	return min(times.Slow*3/2+margin, longest)
+
+	device := times.Slow
+	if inLink := l.Progress().ShortestRoundTrip; inLink < device { // otherwise an outage has delayed the only PING
+		device -= inLink
+	}
+	return min(device*3/2+margin, longest)
 }

@@ -13,9 +13,9 @@ const (
 	maxLate = 4000
 	// lateSilence ends a late response that stays incomplete.
 	lateSilence = 500 * time.Millisecond
-	// blindDelay is the delay from which a response is late for a program that has never timed out, and whose input is
-	// hidden. A lost packet or a short pause of an agent causes less.
-	blindDelay = 2 * noticeableDelay
+	// blindDelay is the delay from which a response is late for a program whose input is hidden, unless its timeout is
+	// known to be shorter. A lost packet or a short pause of an agent causes less.
+	blindDelay = 450 * time.Millisecond
 	// longestTimeout is longer than the default timeouts of common Modbus and SCPI libraries.
 	longestTimeout = 10 * time.Second
 	// lastPing is how long after a write its link is still checked.
@@ -106,15 +106,18 @@ func (d *Dialogue) mustHoldLocked(r *exchange, now time.Time) bool {
 }
 
 // mayHaveTimedOutLocked estimates whether a program whose input is hidden has stopped waiting for a delayed response.
+// The estimate of its timeout is no proof that it still waits, because some programs pause after a failure.
 func (d *Dialogue) mayHaveTimedOutLocked(r *exchange, now time.Time, times habit.Times) bool {
-	switch took := now.Sub(r.at); {
-	case d.program.givesUp:
-		return took >= min(d.program.timeout*4/5, consumer.TypicalTimeout)
-	case r.isFirst: // it has also waited for its session
-		return took >= session.UnackedDeadAfter && r.delay(now, times) > blindDelay
-	default:
-		return took >= consumer.TypicalTimeout && r.delay(now, times) > blindDelay
+	took, p := now.Sub(r.at), &d.program
+	if p.givesUp && took >= max(p.timeout*4/5, p.slowest*5/4) {
+		return true
 	}
+
+	patience := max(consumer.TypicalTimeout, p.slowest*3/2)
+	if r.isFirst { // it has also waited for its session
+		patience = session.UnackedDeadAfter
+	}
+	return took >= patience && r.delay(now, times) > blindDelay
 }
 
 // takeBackLocked removes the late response to r from the input, if the program has not read it.

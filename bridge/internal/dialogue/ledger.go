@@ -3,6 +3,7 @@ package dialogue
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/habit"
@@ -103,25 +104,25 @@ func (d *Dialogue) SessionEnded(closed, next *link.Link) (isLost bool) {
 		d.hangUpLocked(errCommandLost)
 	}
 
-	move := func(r *exchange) {
-		switch {
-		case r == nil || r.link != closed:
-		case r.isAcked() || next == nil:
-			r.link = nil
-		default:
+	if r := d.last; r != nil && r.link == closed && !r.isAnswered() && (next == nil || r.isAcked()) {
+		d.oweLocked(r)
+	}
+	for _, r := range d.exchangesLocked() {
+		if r.link == closed && next != nil && !r.isAcked() {
 			r.link = next
 			r.end = next.Progress().Sent
 		}
 	}
-	if r := d.last; r != nil && r.link == closed && !r.isAnswered() && (next == nil || r.isAcked()) {
-		d.oweLocked(r)
-	}
-	for _, r := range d.abandoned.requests {
-		move(r.exchange)
-	}
-	move(d.last)
-	move(d.ledger.command)
 	return isLost
+}
+
+// exchangesLocked returns the exchanges that have a link.
+func (d *Dialogue) exchangesLocked() []*exchange {
+	all := []*exchange{d.last, d.ledger.command}
+	for _, r := range d.abandoned.requests {
+		all = append(all, r.exchange)
+	}
+	return slices.DeleteFunc(all, func(r *exchange) bool { return r == nil || r.link == nil })
 }
 
 // Gap describes the time for which a program had no session, before a new one.
@@ -139,8 +140,23 @@ func (d *Dialogue) SessionBegins(l *link.Link, gap Gap) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
+	now := time.Now()
 	d.link = l
-	r := d.ledger.owed
+	d.isInLongWait = false
+	d.wakeLocked(now)
+
+	// The device may have got a request just before its session ended, and then responds in this one.
+	for _, r := range d.exchangesLocked() {
+		if r.link != l {
+			r.link = l
+			r.end = 0
+			r.ackedAt = now
+			r.pingedAt = time.Time{}
+			r.hasDrained = false
+			r.resumed = -1
+		}
+	}
+
 	switch {
 	case gap == LongGap && d.ledger.hadSetup:
 		d.hangUpLocked(errSetupLost)
@@ -148,18 +164,35 @@ func (d *Dialogue) SessionBegins(l *link.Link, gap Gap) {
 		d.watchSilenceLocked()
 	}
 
-	isPatient := d.config.MayHangUp && r != nil && r == d.last && d.held == nil && !d.program.givesUp
-	switch {
-	case isPatient && gap == LongGap && r.class == habit.Poll && r.syntax != habit.Unknown && len(r.sample) == 0 && d.config.Terminal != nil:
-		r.ackedAt = time.Time{}
-		r.outlivedHold = true
-		d.held = r
-		d.ledger.owed = nil
-	case r != nil && (gap == LongGap || r.class != habit.Command || r.syntax != habit.Unknown):
+	switch r := d.ledger.owed; {
+	case r == nil:
+	case gap == LongGap && d.mayResendLocked(r):
+		d.resendLocked(r)
+	case gap == LongGap || r.class != habit.Command || r.syntax != habit.Unknown:
+		r.outlivedHold = gap == LongGap
 		d.awaitRetryLocked(r)
 	}
-	d.isInLongWait = false
-	d.wakeLocked(time.Now())
+}
+
+// mayResendLocked reports whether r is a poll for which the program may still wait. Only on a PTY is it safe to offer
+// the response after any length of time.
+func (d *Dialogue) mayResendLocked(r *exchange) bool {
+	isPoll := r.class == habit.Poll && r.syntax != habit.Unknown
+	isAwaited := r == d.last && len(r.sample) == 0 && !d.program.givesUp
+	return isPoll && isAwaited && d.config.Terminal != nil && d.config.MayHangUp
+}
+
+func (d *Dialogue) resendLocked(r *exchange) {
+	if r.link != nil {
+		d.abandoned.add(r)
+	}
+
+	again := d.newExchange(r.data, r.stamp, time.Now())
+	again.wasHeld = true
+	again.outlivedHold = true
+	d.last = again
+	d.held = again
+	d.ledger.owed = nil
 }
 
 // ControlArrived must be called with each control from the owner, as soon as it arrives.
@@ -240,6 +273,7 @@ func (d *Dialogue) checkLedgerLocked(now time.Time) {
 	l := &d.ledger
 	switch {
 	case l.retryBy.IsZero() || l.asksAgain || d.program.givesUp:
+	case l.owed.isAnswered() && (!d.late.isWithheld() || d.late.handover != nil):
 	case now.Before(l.retryBy):
 		d.wakeLocked(l.retryBy)
 	default:

@@ -19,9 +19,10 @@ const (
 // program is what a Dialogue has learnt about the program that has the port open.
 type program struct {
 	writes int
-	// rest is its longest pause between a response and its next write.
-	rest      time.Duration
-	knowsRest bool
+	// rest is its longest pause between a response and its next write. pause is the latest.
+	rest, pause time.Duration
+	knowsRest   bool
+	slowest     time.Duration // the longest time for which it has waited for a response that was not late
 	// intervals are the times between its latest writes, apart from those after which it gave up. The newest is first.
 	intervals [3]time.Duration
 	// givesUp says that it has moved on without a response. timeout is then the lowest estimate of its timeout.
@@ -52,7 +53,12 @@ func (p *program) noteWrite() {
 	p.talkative = max(0, p.talkative-1)
 }
 
-func (p *program) notePause(pause time.Duration) {
+// noteResponse records an exchange that the link has not delayed, and the pause until the program's next write.
+func (p *program) noteResponse(r *exchange, pause time.Duration) {
+	if r.syntax != habit.Unknown {
+		p.slowest = max(p.slowest, r.lastByteAt.Sub(r.at))
+	}
+	p.pause = max(0, pause)
 	p.rest = min(max(p.rest, pause), maxRest)
 	p.knowsRest = true
 }
@@ -68,8 +74,14 @@ func (p *program) keepsItsPace(gap time.Duration) bool {
 	return p.intervals[0] > 0 && !slices.ContainsFunc(p.intervals[:], differs)
 }
 
+// noteGivingUp records that the program has written again, gap after an unanswered write. The gap includes its usual
+// pause, unless that would leave no time to wait: a program with a fixed rate shortens its pause instead.
 func (p *program) noteGivingUp(gap time.Duration) {
-	if estimate := gap - p.rest; !p.givesUp || estimate < p.timeout {
+	estimate := gap
+	if gap-p.pause >= shortestWait {
+		estimate -= p.pause
+	}
+	if !p.givesUp || estimate < p.timeout {
 		p.timeout = estimate
 	}
 	p.givesUp = true

@@ -39,7 +39,7 @@ func (d *Dialogue) Save() *Saved {
 		s.CommandEnd = d.ledger.command.end
 	}
 	for _, r := range d.abandoned.requests {
-		if r.link != nil {
+		if isInSession(r.exchange) {
 			s.Abandoned = append(s.Abandoned, SavedRequest{Data: r.data, End: r.end})
 		}
 	}
@@ -48,11 +48,14 @@ func (d *Dialogue) Save() *Saved {
 	case r == nil || r.syntax == habit.Unknown:
 	case r.class == habit.Poll && (d.held == r || (d.hadLateAtStop && r.isAnswered())):
 		s.Last = &SavedRequest{Data: r.data}
-	case r.link != nil && !r.isAnswered():
+	case isInSession(r) && !r.isAnswered():
 		s.Last = &SavedRequest{Data: r.data, End: r.end}
 	}
 	return s
 }
+
+// isInSession reports whether r was sent on the link that is being saved.
+func isInSession(r *exchange) bool { return r.link != nil && r.end > 0 && !r.link.IsClosed() }
 
 // Restore continues the Dialogue of the previous process on the restored link. s is nil if that process has saved
 // nothing. Any unacknowledged byte may then be a command, and the program may have set its device up.

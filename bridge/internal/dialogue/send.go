@@ -105,7 +105,7 @@ func (d *Dialogue) concludeLocked(before, r *exchange, now time.Time) {
 	case before.isAnswered():
 		d.learnLocked(before)
 		if !before.isLate {
-			d.program.notePause(r.at.Sub(before.lastByteAt))
+			d.program.noteResponse(before, r.at.Sub(before.lastByteAt))
 		}
 	case before.syntax == habit.Unknown:
 		d.ledger.asksAgain = d.ledger.asksAgain || (before.class == habit.Repeat && r.class == habit.Repeat && gap >= shortestWait)
@@ -181,9 +181,14 @@ func (d *Dialogue) transmit(r *exchange, p []byte) (unsent int, err error) {
 
 // noteSending records where r is about to be sent. Its response may arrive before Port.Send returns.
 func (d *Dialogue) noteSending(r *exchange, l *link.Link) {
-	progress := l.Progress()
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
+	progress := l.Progress()
+	if progress.IsClosed && d.link != nil { // the next session may have begun since the caller got l
+		l = d.link
+		progress = l.Progress()
+	}
 
 	r.link = l
 	r.end = progress.Sent + uint64(r.size)

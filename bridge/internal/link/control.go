@@ -104,11 +104,6 @@ type PurgeObserver interface{ PurgeAsked() }
 // session.PurgeReceive, session.PurgeTransmit or both.
 func (l *Link) StartPurge(bits uint64) error { return l.Control(l.purgeLocal(bits)) }
 
-// Drop calls StartPurge.
-//
-// Deprecated: Use StartPurge.
-func (l *Link) Drop(bits uint64) error { return l.StartPurge(bits) }
-
 // Purge is like StartPurge, but blocks until the peer has acknowledged the purge.
 func (l *Link) Purge(ctx context.Context, bits uint64) error { return l.Ask(ctx, l.purgeLocal(bits)) }
 

@@ -12,13 +12,17 @@ type Progress struct {
 	Received  uint64
 	Resumed   int
 	RoundTrip time.Duration
-	IsClosed  bool
+	// ShortestRoundTrip is the lowest RoundTrip of the session, or 0 if there is none.
+	ShortestRoundTrip time.Duration
+	HasHeard          bool // a frame has arrived after OPEN and ACCEPT, on any stream
+	IsClosed          bool
 }
 
 // progress holds the times of Progress, on the link's clock. Link.mu guards it.
 type progress struct {
-	acknowledged    uint64
-	ackedAt, pongAt time.Duration
+	acknowledged      uint64
+	ackedAt, pongAt   time.Duration
+	shortestRoundTrip time.Duration
 }
 
 func (p *progress) noteAck(now time.Duration, acknowledged uint64) {
@@ -28,6 +32,13 @@ func (p *progress) noteAck(now time.Duration, acknowledged uint64) {
 	}
 }
 
+func (p *progress) notePong(now, roundTrip time.Duration) {
+	if p.pongAt == 0 || roundTrip < p.shortestRoundTrip {
+		p.shortestRoundTrip = roundTrip
+	}
+	p.pongAt = max(now, 1)
+}
+
 // Progress returns the present progress.
 func (l *Link) Progress() Progress {
 	l.mu.Lock()
@@ -35,7 +46,8 @@ func (l *Link) Progress() Progress {
 	return Progress{
 		Sent: l.end.Sent(), Acknowledged: l.end.Acknowledged(),
 		AckedAt: l.began.Add(l.progress.ackedAt), PongAt: l.began.Add(l.progress.pongAt),
-		Received: l.stats.Received, Resumed: l.stats.Resumed, RoundTrip: l.end.RoundTrip(), IsClosed: l.closed,
+		Received: l.stats.Received, Resumed: l.stats.Resumed, RoundTrip: l.end.RoundTrip(),
+		ShortestRoundTrip: l.progress.shortestRoundTrip, HasHeard: l.hasReceived, IsClosed: l.closed,
 	}
 }
 

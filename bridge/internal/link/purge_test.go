@@ -37,7 +37,7 @@ func TestPurgeEndsOldBytes(t *testing.T) {
 				sent, _ := consumer.Offsets()
 				consumer.DiscardUntil(sent + 1)
 				program.let(10 * window)
-				if err := consumer.Drop(session.PurgeReceive); err != nil {
+				if err := consumer.StartPurge(session.PurgeReceive); err != nil {
 					t.Fatal(err)
 				}
 				if c.isCut {

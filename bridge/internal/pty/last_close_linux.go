@@ -1,6 +1,7 @@
 package pty
 
 import (
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -9,13 +10,17 @@ import (
 // at once, the master never reports that close.
 type lastClose struct {
 	isMiscounted atomic.Bool // programs may have opened the terminal before the watch began
-	at           atomic.Pointer[time.Time]
+
+	mu sync.Mutex
+	at time.Time
 }
 
 // note records a program's close, after which others have the terminal open.
 func (c *lastClose) note(others int32) {
 	if others <= 0 && !c.isMiscounted.Load() {
-		c.at.Store(new(time.Now()))
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.at = time.Now()
 	}
 }
 
@@ -23,8 +28,7 @@ func (c *lastClose) note(others int32) {
 // if there was no such close. The result is only a hint, because inotify can merge the events of concurrent programs.
 func (p *PTY) LastClose() time.Time {
 	p.watch.catchUp()
-	if at := p.lastClose.at.Load(); at != nil {
-		return *at
-	}
-	return time.Time{}
+	p.lastClose.mu.Lock()
+	defer p.lastClose.mu.Unlock()
+	return p.lastClose.at
 }
