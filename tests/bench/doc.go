@@ -33,7 +33,8 @@
 // affects all of them, and ratios within a run are comparable. Figures from different runs are not. Tables show
 // the median over the rounds, and the median of the per-round ratios.
 //
-// A round has 1,000 round trips of 16 bytes, and 500 each of 1 and 256 bytes, in batches of 50. A chain is idle
+// A round has 1,000 round trips of 16 bytes, 500 each of 1 and 256 bytes, and 1,000 Modbus RTU reads of 10 registers,
+// in batches of 50. The device has no protocol in its rule, and responds to a read at once. A chain is idle
 // for a quarter of a second before each batch, so p99 mostly reflects the first round trip of a batch. Then the
 // device echoes 8 MB and sends 32 MB, verified by hash. CPU time and memory cover the chain's processes, and
 // exclude the harness and kernel work outside of any process.
@@ -165,6 +166,7 @@
 // chain is missing. The measures are:
 //
 //	rt1_p50 … rt256_p99               quantiles of round trips, by size in bytes
+//	rtmodbus_p50 …                    the same for Modbus reads
 //	echo, stream                      throughput
 //	cpu_per_…                         processor time
 //	anon_idle, anon_after, …_largest  RssAnon after ten seconds of rest, and right after the last load

@@ -79,22 +79,71 @@ func ping(ctx context.Context, app *os.File, size, n int) ([]float64, error) {
 				sent[i] = byte(random.Uint32())
 			}
 
-			start := time.Now()
-			if _, err := app.Write(sent); err != nil {
+			seconds, err := roundTrip(app, sent, sent, got)
+			if err != nil {
 				return err
 			}
-			if _, err := io.ReadFull(app, got); err != nil {
-				return err
-			}
-			took = append(took, time.Since(start).Seconds())
-
-			if !bytes.Equal(got, sent) {
-				return fmt.Errorf("sent %x, got %x", sent, got)
-			}
+			took = append(took, seconds)
 		}
 		return nil
 	})
 	return took, err
+}
+
+// modbusPing is like ping, but makes n Modbus RTU reads of different registers. The device responds at once.
+func modbusPing(ctx context.Context, d *device, app *os.File, n int) ([]float64, error) {
+	requests, responses := make([][]byte, n), make([][]byte, n)
+	for i := range n {
+		requests[i], responses[i] = lab.ModbusRead(uint16(i), modbusRegisters)
+	}
+
+	d.quiet()
+	d.echoing.Go(func() {
+		got := make([]byte, len(requests[0]))
+		for i := range n {
+			if _, err := io.ReadFull(d.TTY, got); err != nil {
+				return
+			}
+			if bytes.Equal(got, requests[i]) {
+				_, _ = d.Write(responses[i])
+			} else {
+				_, _ = d.Write(make([]byte, len(responses[i]))) // so that the read fails at once
+			}
+		}
+	})
+	defer d.echo()
+	defer d.quiet()
+
+	took, got := make([]float64, 0, n), make([]byte, len(responses[0]))
+	err := within(ctx, []lab.End{app}, func() error {
+		for i := range n {
+			seconds, err := roundTrip(app, requests[i], responses[i], got)
+			if err != nil {
+				return err
+			}
+			took = append(took, seconds)
+		}
+		return nil
+	})
+	return took, err
+}
+
+// roundTrip sends a request, and returns the seconds until the wanted response has arrived. It reads into got, which
+// must have the size of want.
+func roundTrip(app *os.File, request, want, got []byte) (float64, error) {
+	start := time.Now()
+	if _, err := app.Write(request); err != nil {
+		return 0, err
+	}
+	if _, err := io.ReadFull(app, got); err != nil {
+		return 0, err
+	}
+	seconds := time.Since(start).Seconds()
+
+	if !bytes.Equal(got, want) {
+		return 0, fmt.Errorf("sent %x, got %x, want %x", request, got, want)
+	}
+	return seconds, nil
 }
 
 // payload returns size pseudo-random bytes. The same size always yields the same bytes.

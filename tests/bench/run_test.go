@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 var (
 	roundsFlag  = flag.Int("rounds", 5, "rounds; each asks every chain once")
 	chainsFlag  = flag.String("chains", "", "chains to measure, separated by commas; default all")
-	pingsFlag   = flag.Int("pings", 1000, "round trips of 16 bytes in a round; half as many of the other sizes")
+	pingsFlag   = flag.Int("pings", 1000, "round trips of 16 bytes, and Modbus reads, in a round; half as many of the other sizes")
 	echoFlag    = flag.Int("echo", 8, "MB to be echoed in a round")
 	streamFlag  = flag.Int("stream", 32, "MB one way in a round")
 	eventsFlag  = flag.Int("events", 30, "how often each event is made to happen")
@@ -44,7 +44,7 @@ var (
 
 // load is the workload that each chain runs in one round.
 type load struct {
-	pings        int           // number of 16-byte round trips; the other sizes get half as many
+	pings        int           // number of 16-byte round trips and of Modbus reads; the other sizes get half as many
 	echo, stream []byte        // payloads for the echo and one-way throughput measurements
 	rest         time.Duration // idle time before the idle memory usage is sampled
 }
@@ -214,8 +214,14 @@ func turn(tb testing.TB, chains []*chain, l load, round int, s *samples) {
 		if size != 16 {
 			n = max(1, n/2)
 		}
-		roundTrips(tb, chains, size, n, round, s)
+		roundTrips(tb, chains, fmt.Sprint(size), n, round, s, func(c *chain, n int) ([]float64, error) {
+			return ping(tb.Context(), c.app, size, n)
+		})
 	}
+	roundTrips(tb, chains, "modbus", l.pings, round, s, func(c *chain, n int) ([]float64, error) {
+		return modbusPing(tb.Context(), c.device, c.app, n)
+	})
+
 	throughput(tb, chains, "echo", l.echo, round, s, func(c *chain, data []byte) (time.Duration, error) {
 		return echoed(tb.Context(), c.app, data)
 	})
@@ -228,16 +234,16 @@ func turn(tb testing.TB, chains []*chain, l load, round int, s *samples) {
 // spikes in background load affect all chains equally.
 const batchSize = 50
 
-// roundTrips samples n round trips of each chain.
-func roundTrips(tb testing.TB, chains []*chain, size, n, round int, s *samples) {
+// roundTrips samples n round trips of each chain, which batch makes. kind names them in the measures.
+func roundTrips(tb testing.TB, chains []*chain, kind string, n, round int, s *samples, batch func(c *chain, n int) ([]float64, error)) {
 	tb.Helper()
 	took, cpu := make([][]float64, len(chains)), make([]time.Duration, len(chains))
 	for done := 0; done < n; done += batchSize {
 		for i, c := range chains {
 			before := cpuTime(tb, c.pids())
-			some, err := ping(tb.Context(), c.app, size, min(batchSize, n-done))
+			some, err := batch(c, min(batchSize, n-done))
 			if err != nil {
-				tb.Fatalf("%s: round trips of %d bytes: %v", c.name, size, err)
+				tb.Fatalf("%s: measure rt%s: %v", c.name, kind, err)
 			}
 			cpu[i] += cpuTime(tb, c.pids()) - before
 			took[i] = append(took[i], some...)
@@ -246,10 +252,10 @@ func roundTrips(tb testing.TB, chains []*chain, size, n, round int, s *samples) 
 
 	for i, c := range chains {
 		for _, q := range quantiles {
-			s.add(c.name, fmt.Sprintf("rt%d_p%d", size, q), round, quantile(took[i], float64(q)/100), "s")
+			s.add(c.name, fmt.Sprintf("rt%s_p%d", kind, q), round, quantile(took[i], float64(q)/100), "s")
 		}
 		if cpu[i] > 0 { // zero for a chain without processes
-			s.add(c.name, fmt.Sprintf("cpu_per_1000_rt_%d", size), round, cpu[i].Seconds()*1000/float64(n), "s")
+			s.add(c.name, "cpu_per_1000_rt_"+kind, round, cpu[i].Seconds()*1000/float64(n), "s")
 		}
 	}
 }
@@ -318,7 +324,7 @@ func TestSmoke(t *testing.T) {
 	measure(t, candidates(t, kinds, lab.Program(t), ""), load{pings: 20, echo: payload(100_000), stream: payload(200_000)}, 1, false, s)
 
 	for _, name := range []string{chainPTY, chainTunnel} {
-		for _, m := range []string{"rt1_p50", "rt16_p90", "rt256_p99", "echo", "stream"} {
+		for _, m := range []string{"rt1_p50", "rt16_p90", "rt256_p99", "rtmodbus_p50", "echo", "stream"} {
 			if v, ok := s.median(name, m); !ok || v <= 0 {
 				t.Errorf("%s of %s is %v, want a positive value", m, name, v)
 			}

@@ -45,6 +45,7 @@ var columns = []column{
 	{"1 B p50/p90/p99", []string{"rt1_p50", "rt1_p90", "rt1_p99"}},
 	{"16 B p50/p90/p99", []string{"rt16_p50", "rt16_p90", "rt16_p99"}},
 	{"256 B p50/p90/p99", []string{"rt256_p50", "rt256_p90", "rt256_p99"}},
+	{"Modbus read p50/p90/p99", []string{"rtmodbus_p50", "rtmodbus_p90", "rtmodbus_p99"}},
 	{"echo", []string{"echo"}},
 	{"one way", []string{"stream"}},
 	{"CPU/MB one way", []string{"cpu_per_MB_stream"}},

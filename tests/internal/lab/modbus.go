@@ -53,10 +53,7 @@ func NewModbusBusOf(tb testing.TB, baud int, takes map[byte]time.Duration) *TTY 
 			}
 
 			unit, first, n := request[0], binary.BigEndian.Uint16(request[2:]), int(request[5])
-			answer := []byte{unit, 3, byte(2 * n)}
-			for i := range n {
-				answer = binary.BigEndian.AppendUint16(answer, first+uint16(i))
-			}
+			answer := readResponse(unit, first, n)
 			_, _ = from.Discard(8)
 
 			transaction, silence := ModbusWire(baud, n)
@@ -69,14 +66,14 @@ func NewModbusBusOf(tb testing.TB, baud int, takes map[byte]time.Duration) *TTY 
 				deafUntil[unit] = due
 				serving.Go(func() {
 					Pass(tb, time.Until(due))
-					_, _ = tty.Write(sealed(answer)) // fails when the test ends
+					_, _ = tty.Write(answer) // fails when the test ends
 				})
 				continue
 			}
 
 			free = time.Now().Add(max(time.Until(free), 0) + transaction)
 			waitUntil(free.Add(-silence))
-			if _, err := tty.Write(sealed(answer)); err != nil {
+			if _, err := tty.Write(answer); err != nil {
 				return
 			}
 		}
@@ -87,6 +84,20 @@ func NewModbusBusOf(tb testing.TB, baud int, takes map[byte]time.Duration) *TTY 
 		serving.Wait()
 	})
 	return tty
+}
+
+// ModbusRead returns the RTU frames of a read of n registers from unit 1. Each register contains its own address.
+func ModbusRead(first uint16, n int) (request, response []byte) {
+	request = append(binary.BigEndian.AppendUint16([]byte{1, 3}, first), 0, byte(n))
+	return sealed(request), readResponse(1, first, n)
+}
+
+func readResponse(unit byte, first uint16, n int) []byte {
+	response := []byte{unit, 3, byte(2 * n)}
+	for i := range n {
+		response = binary.BigEndian.AppendUint16(response, first+uint16(i))
+	}
+	return sealed(response)
 }
 
 // sealed appends the Modbus RTU CRC to p.
