@@ -145,8 +145,12 @@ func (s *site) audit() {
 func (s *site) compare(dev *device, what string, d *direction) int {
 	sent, sentBytes := d.sent.contents()
 	received, receivedBytes := d.received.contents()
-	if d == &dev.commands && len(sent) == 0 {
-		s.noteFault(dev, period{}, "the program has sent nothing")
+	busiest := &dev.commands
+	if dev.habit == onlyReads {
+		busiest = &dev.replies
+	}
+	if d == busiest && len(sent) == 0 {
+		s.noteFault(dev, period{}, "no %s was sent", what)
 	}
 
 	isComplete, next := true, 0

@@ -3,6 +3,7 @@ package ordinary
 import (
 	"io"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -128,10 +129,17 @@ func newDevice(t *testing.T, r role) *device {
 func (d *device) respond(commands []string) {
 	for _, command := range commands {
 		if response := d.kind.protocol.respond(command); response != "" {
-			time.Sleep(10 * time.Millisecond)
+			time.Sleep(responseTime(command))
 			d.endpoint.send(response)
 		}
 	}
+}
+
+func responseTime(command string) time.Duration {
+	if strings.HasPrefix(command, slowQuery) {
+		return 3 * time.Second
+	}
+	return 10 * time.Millisecond
 }
 
 // nextNumber returns a number that makes a message unique.

@@ -10,10 +10,16 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
 )
 
-// programTimeout is how long a program waits for a response.
-const programTimeout = 6 * time.Second
+const (
+	// programTimeout is how long a program waits for a response.
+	programTimeout = 6 * time.Second
+	// absentUnitTimeout is how long it waits for a Modbus unit that never responds.
+	absentUnitTimeout = 1500 * time.Millisecond
+)
 
 // program uses one device throughout the day.
 type program struct {
@@ -49,6 +55,33 @@ func (p *program) play() {
 		p.allDay(func(port *openPort) { p.whileBusy(30*time.Millisecond, func() { port.tell(99) }) })
 	case listens:
 		p.allDay(func(*openPort) { p.whileBusy(100*time.Millisecond, func() { p.device.report() }) })
+	case polls: // and never flushes
+		p.allDay(func(port *openPort) { p.untilDusk(300*time.Millisecond, port.ask) })
+	case onlyReads:
+		p.withPort(p.readSteadyDevice)
+	}
+}
+
+// readSteadyDevice never writes, while the device reports twice a second.
+func (p *program) readSteadyDevice(*openPort) {
+	where := p.device.address
+	if p.device.way == byPTY {
+		where = p.device.path
+	}
+
+	// Reports from before the session are lost by design. The audit finds out if there is no session.
+	checkSession := p.site.server.CheckAttachment(where, client.AttachmentConnected)
+	for opened := time.Now(); checkSession() != nil && time.Since(opened) < programTimeout; {
+		time.Sleep(100 * time.Millisecond)
+	}
+
+	p.untilDusk(500*time.Millisecond, func() { p.device.report() })
+	time.Sleep(3 * time.Second) // the last report is in flight
+}
+
+func (p *program) untilDusk(pause time.Duration, do func()) {
+	for time.Sleep(pause); p.site.hours.contains(time.Now()); time.Sleep(pause) {
+		do()
 	}
 }
 
@@ -179,6 +212,10 @@ func (o *openPort) ask() {
 	protocol := o.device.kind.protocol
 	request := protocol.request(o.device.nextNumber())
 	o.endpoint.send(request)
+	if isForAbsentUnit := protocol.respond(request) == ""; isForAbsentUnit {
+		time.Sleep(absentUnitTimeout)
+		return
+	}
 
 	o.await(func() bool {
 		received, _ := o.device.replies.received.contents()

@@ -50,6 +50,25 @@ func (textLines) cut(p []byte) (int, string, []byte) {
 	return len(line) + 1, string(line), nil
 }
 
+// scpi queries a multimeter's channels. Every sixth query is slow.
+type scpi struct{ textLines }
+
+const slowQuery = "MEAS:RES?"
+
+func (scpi) report(int) string { return "" }
+
+func (scpi) request(number int) string {
+	if number%6 == 0 {
+		return fmt.Sprintf("%s (@%d)", slowQuery, number)
+	}
+	return fmt.Sprintf("MEAS:VOLT? (@%d)", number)
+}
+
+func (scpi) respond(query string) string {
+	_, channel, _ := strings.Cut(strings.TrimSuffix(query, ")"), "@")
+	return "+" + channel + ".0E+00"
+}
+
 // zwaveFrames is Z-Wave's Serial API. A message is the type, the function and the payload.
 type zwaveFrames struct{}
 
@@ -109,7 +128,7 @@ func (modbusRTU) request(number int) string {
 }
 
 func (modbusRTU) respond(request string) string {
-	if len(request) != 6 {
+	if len(request) != 6 || request[0] != 1 {
 		return ""
 	}
 	return "\x01\x03\x02" + request[2:4]
@@ -146,4 +165,15 @@ func (m modbusRTU) cut(p []byte) (int, string, []byte) {
 		return size, message, nil
 	}
 	return size, string(p[:size]), nil
+}
+
+// modbusWithAbsentUnit sends every sixth request to a unit that does not exist.
+type modbusWithAbsentUnit struct{ modbusRTU }
+
+func (m modbusWithAbsentUnit) request(number int) string {
+	request := m.modbusRTU.request(number)
+	if number%6 == 0 {
+		return "\x09" + request[1:]
+	}
+	return request
 }

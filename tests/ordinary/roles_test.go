@@ -16,7 +16,7 @@ type deviceKind struct {
 	rule      lab.Settings
 	assist    string
 	isGateway bool // the device is behind ser2net
-	// patience is the delay that its commands survive: max_stale, or else the hold time.
+	// patience is the delay that its commands survive: max_stale, a poller's timeout, or else the hold time.
 	patience time.Duration
 }
 
@@ -29,6 +29,8 @@ var (
 	zigbee       = deviceKind{name: "zigbee", protocol: ezspFrames{}, rule: lab.Settings{"kind": "zigbee"}, patience: 9 * time.Second}
 	zigbeeAssist = deviceKind{name: "zbassist", protocol: ezspFrames{}, rule: zigbee.rule, assist: "zigbee", patience: 6 * time.Second}
 	modbus       = deviceKind{name: "modbus", protocol: modbusRTU{}, rule: lab.Settings{"line": "9600n81", "protocol": "modbus"}, patience: time.Second}
+	plainBus     = deviceKind{name: "bus", protocol: modbusWithAbsentUnit{}, rule: lab.Settings{"line": "9600n81"}, patience: absentUnitTimeout}
+	multimeter   = deviceKind{name: "multimeter", protocol: scpi{}, patience: programTimeout}
 )
 
 // way is how a program reaches its device. The first three are also keys of an attachment.
@@ -53,6 +55,8 @@ const (
 	opensTwice habit = "twice"
 	streams    habit = "streams"
 	listens    habit = "listens"
+	polls      habit = "polls"
+	onlyReads  habit = "reads"
 )
 
 // role is a device together with its program.
@@ -77,6 +81,8 @@ func otherRoles() []role {
 		{stale, byESPHome, keepsOpen}, {stale, byESPHome, opensEach}, {zwave, byESPHome, keepsOpen}, {zigbee, byESPHome, keepsOpen},
 		{zwave, byPTY, opensEach}, {zwave, byTCP, opensEach}, {zwave, byRun, keepsOpen}, {zwave, byGo, keepsOpen},
 		{modbus, byPTY, opensEach}, {modbus, byRFC2217, opensEach}, {modbus, byRun, keepsOpen},
+		{plainBus, byPTY, polls}, {plainBus, byTCP, polls}, {multimeter, byPTY, polls}, {multimeter, byTCP, polls},
+		{plain, byPTY, onlyReads}, {plain, byTCP, onlyReads},
 	}
 
 	for _, w := range []way{byRFC2217, byRun, byConsole, byGo} {
