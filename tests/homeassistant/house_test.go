@@ -125,6 +125,13 @@ func (h *house) publish(page, device string, a *adapter, name string) {
 	h.server.Awaits("serialspan devices", name)
 }
 
+// publishPlain publishes an adapter with only a name and line settings.
+func (h *house) publishPlain(a *adapter, name string) {
+	h.t.Helper()
+	h.shed.Must("serialspan publish $0 --name $1 --line 9600n81", a.node, name)
+	h.server.Awaits("serialspan devices", name)
+}
+
 // attach runs the first attach command on a page that matches a pattern. renames has pairs of old and new text.
 func (h *house) attach(page, pattern string, renames ...string) {
 	h.t.Helper()

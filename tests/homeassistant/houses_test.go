@@ -11,11 +11,12 @@ const (
 	zhaByNetwork   = "ZHA, network"
 )
 
-// newSerialSpanHouse sets up every path as the manual says.
+// newSerialSpanHouse sets up every path as the manual says. Raw Serial and plain Modbus use no options.
 func newSerialSpanHouse(t *testing.T) *house {
 	h := newHouse(t)
 	meter, offeredMeter, shedMeter, scale := h.newMeter(), h.newMeter(), h.newMeter(), h.newScale()
 	inverter, ventilation := h.newUnit(inverterOffsets), h.newUnit(flexitOffsets)
+	boiler, heatPump := h.newUnit(inverterOffsets), h.newUnit(inverterOffsets)
 	stick, offeredStick := h.newStick(), h.newStick()
 	zigbee := h.newZigbeeStick(zbt2)
 	h.startAgents()
@@ -23,7 +24,9 @@ func newSerialSpanHouse(t *testing.T) *house {
 	h.publish(recipesPage, "meter", meter, "meter")
 	h.publish(recipesPage, "meter", offeredMeter, "offered-meter")
 	h.publish(recipesPage, "meter", shedMeter, "shed-meter")
-	h.shed.Must("serialspan publish $0 --name scale --line 9600n81", scale.node)
+	h.publishPlain(scale, "scale")
+	h.publishPlain(boiler.adapter, "boiler")
+	h.publishPlain(heatPump.adapter, "heat-pump")
 	h.publish(modbusPage, "generator", inverter.adapter, "inverter")
 	h.publish(modbusPage, "generator", ventilation.adapter, "ventilation")
 	h.shed.Must("serialspan publish ventilation --line 9600e81") // Flexit's parity
@@ -32,16 +35,18 @@ func newSerialSpanHouse(t *testing.T) *house {
 	h.publishZigbee(zigbee)
 
 	h.attach(recipesPage, "meter .*--tcp")
-	h.attach(homeAssistantPage, "scale")
+	h.server.Must(quote(t, homeAssistantPage, "(serialspan attach scale)`"))
+	h.server.Must("serialspan attach boiler && serialspan attach heat-pump --tcp 127.0.0.1:4196")
 	h.attach(recipesPage, "inverter --modbus")
-	h.attach(modbusPage, "generator --hangup", "generator", "inverter")
+	h.attach(modbusPage, "generator", "generator", "inverter")
 	h.attach(zwavePage, "garage-zwave")
 
 	lines := h.configureSerialSensor("scale", quote(t, homeAssistantPage, "`serial_port: (.*?)`"))
 	h.add("Raw Serial, PTY", lines)
 	h.add(modbusByTCP, h.configureModbus("by_tcp", inverter))
-	h.add("Modbus in YAML, PTY", h.configureModbus("by_pty", inverter,
-		"type: serial", "port: /dev/serialspan/inverter", "method: rtu", "baudrate: 9600", "bytesize: 8", "parity: N", "stopbits: 1"))
+	h.add("Modbus in YAML, PTY", h.configureModbus("by_pty", inverter, modbusOnPTY("inverter")...))
+	h.add("plain Modbus, PTY", h.configureModbus("plain_pty", boiler, modbusOnPTY("boiler")...))
+	h.add("plain Modbus, TCP", h.configureModbus("plain_tcp", heatPump, "type: rtuovertcp", "host: 127.0.0.1", "port: 4196"))
 	h.startHass()
 	lines.wantEachReading()
 

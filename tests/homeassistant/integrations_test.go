@@ -61,6 +61,11 @@ func (h *house) configureModbus(name string, u *unit, connection ...string) path
 	return m
 }
 
+// modbusOnPTY returns the connection of a hub that uses a device's PTY.
+func modbusOnPTY(device string) []string {
+	return []string{"type: serial", "port: /dev/serialspan/" + device, "method: rtu", "baudrate: 9600", "bytesize: 8", "parity: N", "stopbits: 1"}
+}
+
 // flexitOffsets has the register of a Flexit ventilation unit's outdoor temperature, in tenths of a degree.
 var flexitOffsets = map[uint16]int{11: 0}
 
