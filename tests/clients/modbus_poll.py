@@ -1,10 +1,11 @@
 """A master that polls with the default settings of its library, and never ends.
 
-    modbus_poll.py libmodbus|pymodbus|mbpoll TTY|HOST:PORT FIRST UNIT...
+    modbus_poll.py libmodbus|pymodbus|mbpoll TTY|URL|HOST:PORT FIRST UNIT...
 
 It asks the units in turn, each time for the next holding register from FIRST on. For each read it
 prints "UNIT REGISTER VALUE", with - for no value. A TTY runs at 38400n81. After an error the
-libraries connect again by TCP, as programs do.
+libraries connect again by TCP, as programs do. HOST:PORT means Modbus TCP. Only pymodbus takes a
+URL, socket:// or rfc2217://, and sends RTU frames there.
 """
 import ctypes
 import inspect
@@ -16,7 +17,7 @@ import sys
 import time
 
 library, where, first, *units = sys.argv[1:]
-host, _, port = where.partition(":")
+host, _, port = ("" if "://" in where else where).partition(":")
 
 
 def libmodbus():

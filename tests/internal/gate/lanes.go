@@ -61,7 +61,7 @@ var sleepers = []string{
 
 // longest lists the other slow parallel tests. They start first, so that none runs alone at the end of the lane.
 // None of them boots a virtual machine, because the sleepers start at the same moment.
-var longest = []string{"TestZWavePowerCut", "TestReadme", "TestZWaveReopen", "TestZWaveUpdate", "TestZWave"}
+var longest = []string{"TestPlainPollers", "TestZWavePowerCut", "TestReadme", "TestZWaveReopen", "TestZWaveUpdate", "TestZWave"}
 
 // light lists the tests of the timed lane, longest first. They check a time limit but mostly wait, so they can run
 // in parallel.

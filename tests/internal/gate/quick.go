@@ -46,7 +46,7 @@ var quickTests = []string{
 	"TestPromiseDowngradeWithHangup", "TestKeeperRestartsAlone",
 	"TestUIAddresses", "TestUIAppLoopback", "TestUIOtherUser", "TestUIWithoutPort",
 	"TestVolatileMachineID", "TestVolatileStateIsAvoided", "TestVolatileStateIsNoted", "TestPageByteSizes",
-	"TestExcusesOfAnOrdinaryDay", "TestProgramSize", "TestExitedScriptInOutage",
+	"TestExcusesOfAnOrdinaryDay", "TestProgramSize", "TestExitedScriptInOutage", "TestPlainPollersInShortOutage",
 }
 
 // quickRaced lists the packages that run under the race detector for each change, including their subpackages.

@@ -9,7 +9,7 @@ import (
 )
 
 var (
-	otherProgram = flag.String("program", "", "run TestGuarantees and TestZWaveReopen with the binary at this absolute `path`")
+	otherProgram = flag.String("program", "", "run the tests that call ProgramUnderTest with the binary at this absolute `path`")
 	ownerRelease = flag.String("owner", "", "in TestOrdinaryDay and TestGuarantees, run this `release` on the host with the devices")
 	meteredHost  = flag.String("metered", "", "in TestOrdinaryDay and TestGuarantees, set mesh.metered on this `host`: owner or consumer")
 )
