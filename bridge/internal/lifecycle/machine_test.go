@@ -429,7 +429,7 @@ var hangupValues = []scenario{
 
 // TestSpecification runs the scenario for each rule of the Machine.
 func TestSpecification(t *testing.T) {
-	for _, scenarios := range [][]scenario{outages, refusals, jobs, lastBytes, lossOfPower, hangupValues, absentZWave} {
+	for _, scenarios := range [][]scenario{outages, refusals, jobs, lastBytes, lossOfPower, hangupValues, absentZWave, stakes} {
 		for _, s := range scenarios {
 			t.Run(s.rule, s.play)
 		}

@@ -9,7 +9,9 @@ import (
 // lastClose infers from the count of opens that the last program has closed the terminal. If the next one opens it
 // at once, the master never reports that close.
 type lastClose struct {
-	isMiscounted atomic.Bool // programs may have opened the terminal before the watch began
+	// isMiscounted is true until the master reports a close, if the terminal was adopted or several programs have had it
+	// open. inotify merges the events of concurrent programs.
+	isMiscounted atomic.Bool
 
 	mu sync.Mutex
 	at time.Time
@@ -17,7 +19,9 @@ type lastClose struct {
 
 // note records a program's close, after which others have the terminal open.
 func (c *lastClose) note(others int32) {
-	if others <= 0 && !c.isMiscounted.Load() {
+	if others > 0 {
+		c.isMiscounted.Store(true)
+	} else if !c.isMiscounted.Load() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.at = time.Now()
@@ -25,7 +29,7 @@ func (c *lastClose) note(others int32) {
 }
 
 // LastClose returns when the last program probably closed the terminal, even if Read has not returned Closed. It is zero
-// if there was no such close. The result is only a hint, because inotify can merge the events of concurrent programs.
+// if there was no such close. The result is only a hint.
 func (p *PTY) LastClose() time.Time {
 	p.watch.catchUp()
 	p.lastClose.mu.Lock()
