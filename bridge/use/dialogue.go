@@ -205,6 +205,14 @@ func (p followerPort) Dropped(n int) {
 	u.Report(incident.Lost(incident.ToDevice, uint64(n), "they were polls that it had given up in an outage"))
 }
 
+func (p followerPort) Discarded(n int) {
+	u := p.use
+	u.mu.Lock()
+	u.counters.countGap(uint64(n))
+	u.mu.Unlock()
+	u.Report(incident.Lost(incident.FromDevice, uint64(n), "they were responses that may have come after its timeout"))
+}
+
 func (p followerPort) EndLongWait() {
 	u := p.use
 	u.decider.handle(lifecycle.Commanded{})

@@ -314,3 +314,88 @@ func TestSetupIsRememberedAcrossAgentRestart(t *testing.T) {
 		})
 	}
 }
+
+// "Q1" stands for a command that switches something and reports the result. Polls of "Q230" do not make up for it.
+func TestLostRepeatMustItselfBeSentAgain(t *testing.T) {
+	for name, test := range map[string]struct{ isSentAgain, isHungUp bool }{"once": {false, true}, "again": {true, false}} {
+		forEachPort(t, upsQueries, func(t *testing.T, s *site, p *program) {
+			switchAndPoll := func(d time.Duration) {
+				p.write([]byte("Q1\n"))
+				p.read(3, timeout)
+				p.pollFor(d, upsQueries, timeout, time.Second)
+			}
+			for _, d := range []time.Duration{5, 60, 9} {
+				switchAndPoll(d * time.Second)
+			}
+
+			s.outage(40 * time.Second)
+			p.pollFor(20*time.Second, upsQueries, timeout, time.Second)
+			switchAndPoll(30 * time.Second)
+			if test.isSentAgain {
+				switchAndPoll(0)
+			}
+			p.pollFor(time.Minute, upsQueries, timeout, time.Second)
+			if p.isHungUp() != test.isHungUp {
+				t.Errorf("sent %s: hung up: %t, want %t", name, p.isHungUp(), test.isHungUp)
+			}
+		})
+	}
+}
+
+func TestReadingsAreNoResponseToACommand(t *testing.T) {
+	forEachPort(t, upsQueries, func(t *testing.T, s *site, p *program) {
+		s.stream("%d C\n", 300*time.Millisecond, 2*time.Minute)
+		for range 5 {
+			time.Sleep(3 * time.Second)
+			p.write([]byte("OFF\n"))
+		}
+		s.outage(40 * time.Second)
+		p.write([]byte("OFF\n"))
+		time.Sleep(session.DefaultHold + time.Second)
+		if !p.isHungUp() {
+			t.Error("the program has kept its port, although its command is lost")
+		}
+	})
+}
+
+// None of these programs has lost anything that it would not ask for again.
+func TestShortGapHangsNoIdleProgramUp(t *testing.T) {
+	for name, play := range map[string]func(s *site, p *program){
+		"a listener whose agent was upgraded": func(s *site, p *program) {
+			p.cancel(use.ErrShutdown)
+			p.use.Wait()
+			saved := p.use.Save()
+			saved.Dialogue = nil
+			p.start(use.Options{Kind: "pty", Hangup: use.HangupAuto}, saved)
+			s.say("4006381\n")
+			time.Sleep(time.Second)
+			s.replug(3 * time.Second)
+		},
+		"a till that has printed": func(s *site, p *program) {
+			time.Sleep(time.Minute)
+			p.poll(upsQueries, timeout, rest)
+			p.write([]byte("TOTAL 5\n"))
+			time.Sleep(20 * time.Second)
+			s.replug(3 * time.Second)
+		},
+		"a poller that backs off": func(s *site, p *program) {
+			p.pollFor(2*time.Second, scpiQueries, timeout, rest)
+			s.setThink(time.Second)
+			p.write(scpiQueries.request(0))
+			time.Sleep(500 * time.Millisecond)
+			s.replug(3 * time.Second)
+			s.setThink(0)
+			time.Sleep(30 * time.Second)
+			p.wantInStep(scpiQueries)
+		},
+	} {
+		onSite(t, profile.Rule{}, instrument, func(t *testing.T, s *site) {
+			p := s.open("pty")
+			play(s, p)
+			time.Sleep(2 * time.Minute)
+			if p.isHungUp() {
+				t.Errorf("%s was hung up: %v", name, <-p.ended)
+			}
+		})
+	}
+}

@@ -186,6 +186,19 @@ func TestHarmlessPollingIsLeftAlone(t *testing.T) {
 			s.setThink(5 * time.Second)
 			p.poll(scpiQueries, 5010*time.Millisecond, 0)
 		}},
+		"a very slow query": {scpiQueries, func(s *site, p *program) {
+			s.setThink(40 * time.Second)
+			p.poll(scpiQueries, 40010*time.Millisecond, 0)
+			s.setThink(0)
+		}},
+		"a slow unit behind an absent one": {modbusReads, func(s *site, p *program) {
+			s.setThink(700 * time.Millisecond)
+			for range 5 {
+				p.write(request(3, absentRegister))
+				time.Sleep(time.Second)
+				p.poll(modbusReads, 710*time.Millisecond, 0)
+			}
+		}},
 		"a short pause of the link": {modbusReads, func(s *site, p *program) {
 			s.stall(400 * time.Millisecond)
 			p.poll(modbusReads, 450*time.Millisecond, 0)
@@ -278,5 +291,61 @@ func TestSCPICycleStaysInStep(t *testing.T) {
 			p.poll(scpiQueries, 2*time.Second, 2*time.Second)
 		}
 		p.wantInStep(scpiQueries)
+	})
+}
+
+// Such a program reads nothing until its whole response is there.
+func TestProgramThatCountsItsInput(t *testing.T) {
+	onSite(t, profile.Rule{}, modbusUnit, func(t *testing.T, s *site) {
+		p := s.open("pty")
+		p.pollFor(2*time.Second, modbusReads, timeout, rest)
+		s.outage(3 * time.Second)
+		p.write(request(3, 100))
+		for range 100 {
+			time.Sleep(100 * time.Millisecond)
+			if n, _, _ := (terminal{p.input}).Unread(); n == 7 {
+				break
+			}
+		}
+		p.wantBytes(value(100), 0)
+	})
+}
+
+// After an outage, each poll is sent late because of the one before. That delay must die out.
+func TestAbsentUnitDoesNotStarveASlowOne(t *testing.T) {
+	for _, think := range []time.Duration{500 * time.Millisecond, 800 * time.Millisecond} {
+		forEachPort(t, modbusReads, func(t *testing.T, s *site, p *program) {
+			s.setThink(think)
+			for cycle := range 30 {
+				if cycle == 5 {
+					s.outage(3 * time.Second)
+				}
+				if cycle == 20 {
+					p.failed = 0
+				}
+				p.write(request(3, absentRegister))
+				time.Sleep(time.Second)
+				p.poll(modbusReads, time.Second, 10*time.Millisecond)
+			}
+			if p.failed+p.wrong > 0 {
+				t.Errorf("the unit needs %v: %d timeouts long after the outage, and %d wrong values; want none", think, p.failed, p.wrong)
+			}
+		})
+	}
+}
+
+// The logger's reader pairs the responses by their position.
+func TestQueriesOnAnUnevenTimer(t *testing.T) {
+	forEachPort(t, scpiQueries, func(_ *testing.T, s *site, p *program) {
+		for cycle := range 10 {
+			if cycle == 3 {
+				s.outage(8 * time.Second)
+			}
+			p.write(scpiQueries.request(1))
+			time.Sleep(500 * time.Millisecond)
+			p.write(scpiQueries.request(2))
+			time.Sleep(1500 * time.Millisecond)
+		}
+		p.wantBytes(bytes.Repeat(slices.Concat(scpiQueries.response(1), scpiQueries.response(2)), 10), time.Second)
 	})
 }

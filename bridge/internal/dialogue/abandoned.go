@@ -43,17 +43,23 @@ func (a *abandoned) hasDrained(r *exchange, now time.Time, times habit.Times) bo
 		return true
 	}
 
-	isAcked, pongAt := r.isAcked(), r.link.Progress().PongAt
-	quiet := min(now.Sub(r.ackedAt), now.Sub(pongAt), now.Sub(a.heardAt))
-	r.hasDrained = isAcked && !pongAt.Before(r.pingedAt) && quiet >= grace(r.link, times)
+	r.refresh()
+	quiet := min(now.Sub(r.ackedAt), now.Sub(r.pongAt), now.Sub(a.heardAt))
+	r.hasDrained = !r.ackedAt.IsZero() && r.pingedAt.IsZero() && quiet >= grace(r.link, times)
 	return r.hasDrained
 }
 
 // isPending reports whether the response to r may still come because of a delay. Without one, the device has had as
 // much time as on a cable.
 func (a *abandoned) isPending(r *exchange, now time.Time, times habit.Times) bool {
-	isDelayed := r.link != nil && (r.wasHeld || r.delay(now, times) > noticeableDelay)
-	return isDelayed && !a.hasDrained(r, now, times)
+	switch {
+	case r.link == nil || (!r.wasHeld && r.delay(now, times) <= noticeableDelay):
+		return false
+	case r.patience > 0 && r.isAcked() && r.isInTime(now, times):
+		// It was only sent late. Waiting longer than the program did would delay each poll more than the one before.
+		return now.Sub(r.sentAt) < min(responseTime(times), r.patience) || now.Sub(a.heardAt) < noticeableDelay
+	}
+	return !a.hasDrained(r, now, times)
 }
 
 // prune forgets the requests that will get no response, such as those to an absent unit. The owner acknowledges a

@@ -22,7 +22,7 @@ func (d *Dialogue) Closed(at time.Time) {
 	d.mu.Lock()
 	if d.closedAt.IsZero() {
 		d.closedAt = at
-		d.late.cancel()
+		d.dropLateLocked()
 		if r := d.last; r != nil {
 			d.learnLocked(r)
 			d.memory.asksOnce.Store(d.program.writes == 1 && r.syntax != habit.Unknown)

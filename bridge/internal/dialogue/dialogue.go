@@ -20,6 +20,8 @@ type Port interface {
 	Deliver(p []byte)
 	// Dropped counts bytes that the Dialogue has dropped instead of sending them.
 	Dropped(n int)
+	// Discarded counts the bytes of responses that the program has not got.
+	Discarded(n int)
 	// EndLongWait gives a command one hold time to reach the device. The Dialogue sends it next.
 	EndLongWait()
 	// HangUp hangs the program up.
@@ -66,13 +68,14 @@ type Dialogue struct {
 	mu         sync.Mutex
 	program    program
 	ledger     ledger
+	retries    retries
 	rhythm     habit.Rhythm
 	last       *exchange // the latest write
 	held       *exchange // nil, or last if it is a poll that has yet to be sent
 	abandoned  abandoned
 	late       lateResponse
-	unanswered int        // the number of writes that were sent since the device last sent anything
-	dropped    int        // the bytes of replaced polls that Port.Dropped has yet to count
+	unanswered int // the number of writes that were sent since the device last sent anything
+	uncounted  uncounted
 	link       *link.Link // that of the latest session
 	lingers    bool       // the owner was asked to keep that session
 
@@ -90,9 +93,29 @@ type Dialogue struct {
 	inspectAt time.Time // see inspectLocked
 }
 
+// uncounted holds the numbers of bytes that the Port has yet to count. Those of one outage count as one gap.
+type uncounted struct{ dropped, discarded int }
+
+func (n uncounted) report(to Port) {
+	if n.dropped > 0 {
+		to.Dropped(n.dropped)
+	}
+	if n.discarded > 0 {
+		to.Discarded(n.discarded)
+	}
+}
+
+// take returns the numbers, and resets them.
+func (n *uncounted) take() (taken uncounted) {
+	taken, *n = *n, uncounted{}
+	return taken
+}
+
 // New returns the Dialogue of a program that has just opened its port. The caller must call Stop.
 func New(config Config, memory *Memory) *Dialogue {
-	return &Dialogue{config: config, memory: memory, began: time.Now(), isShared: config.IsInteractive}
+	d := &Dialogue{config: config, memory: memory, began: time.Now(), isShared: config.IsInteractive}
+	d.ledger.setup.writes = map[string]*write{}
+	return d
 }
 
 // clock converts a time for habit.Rhythm.
@@ -131,9 +154,9 @@ func (d *Dialogue) Stop() {
 	if d.timer != nil {
 		d.timer.Stop()
 	}
-	dropped := d.takeDroppedLocked()
+	lost := d.uncounted.take()
 	d.mu.Unlock()
-	d.countDropped(dropped)
+	lost.report(d.config.Port)
 }
 
 // Flushed records that the program has flushed its input, and so no longer waits for a response.
@@ -179,7 +202,8 @@ func (d *Dialogue) tick() {
 	d.checkLinkLocked(now)
 	d.inspectLocked(now)
 	response := d.stepLateLocked(now)
-	d.checkLedgerLocked(now)
+	d.checkRetriesLocked(now)
+	d.checkSilenceLocked(now)
 	loss := d.loss
 	d.mu.Unlock()
 

@@ -37,14 +37,16 @@ type exchange struct {
 	sentAt  time.Time
 
 	isFirst       bool // the program's first write
-	followsAnswer bool // the write before it got a response
+	expectsAnswer bool // the device has answered the latest commands before it
 	isGivenUp     bool // it was read together with a later request
 	wasHeld       bool
 	endsLinger    bool // the session may have outlasted its hold time
 	// outlivedHold says that it was held back past the hold time, or is being sent for the second time.
 	outlivedHold bool
 
-	pingedAt time.Time
+	patience time.Duration // how long the program had waited when it gave up
+	pingedAt time.Time     // zero unless a PING awaits its PONG
+	pongAt   time.Time
 	stall    time.Duration // the longest wait for a PONG while the response was overdue
 
 	response    habit.Response
@@ -52,7 +54,7 @@ type exchange struct {
 	firstByteAt time.Time
 	lastByteAt  time.Time
 	isComplete  bool
-	hasDrained  bool // see abandoned.hasDrained; later PONGs do not undo it
+	hasDrained  bool // see abandoned.hasDrained
 	isLate      bool // the link has delayed the response
 }
 
@@ -78,30 +80,42 @@ func (r *exchange) add(p []byte, now time.Time) {
 // isAcked reports whether the owner has passed the write to the device. The link keeps only the time of its latest
 // ACK, so call isAcked before a later write can be acknowledged.
 func (r *exchange) isAcked() bool {
-	if r.link != nil && r.ackedAt.IsZero() {
-		r.update(r.link.Progress())
+	if r.ackedAt.IsZero() {
+		r.refresh()
 	}
 	return !r.ackedAt.IsZero()
+}
+
+func (r *exchange) refresh() {
+	if r.link != nil {
+		r.update(r.link.Progress())
+	}
 }
 
 func (r *exchange) update(p link.Progress) {
 	if r.ackedAt.IsZero() && p.Acknowledged >= r.end {
 		r.ackedAt = p.AckedAt
 	}
+
+	switch {
+	case r.pingedAt.IsZero():
+	case p.VerifiedAt.After(r.pingedAt): // somebody else has seen the PONG, and sent another PING
+		r.pingedAt = time.Time{}
+	case !p.AwaitsPong:
+		r.pongAt = p.VerifiedAt.Add(p.PongWait)
+		r.stall = max(r.stall, r.pongAt.Sub(r.pingedAt))
+		r.pingedAt = time.Time{}
+	}
 }
 
 // ping sends a PING, unless the previous one is unanswered. Only that tells a stalled link from a slow device, once
 // the write is acknowledged.
-func (r *exchange) ping(now time.Time) {
-	pongAt := r.link.Progress().PongAt
-	if !r.pingedAt.IsZero() {
-		if pongAt.Before(r.pingedAt) {
-			return
-		}
-		r.stall = max(r.stall, pongAt.Sub(r.pingedAt))
+func (r *exchange) ping() {
+	r.refresh()
+	if r.pingedAt.IsZero() {
+		r.link.Verify()
+		r.pingedAt = time.Now()
 	}
-	r.pingedAt = now
-	r.link.Verify()
 }
 
 // delay returns a lower bound on the time for which the write or its response has been delayed so far, by anything but
@@ -128,12 +142,8 @@ func (r *exchange) linkDelay(from, now time.Time, times habit.Times) time.Durati
 		waited = r.ackedAt.Sub(from)
 	}
 	waited = max(waited-session.AckDelay, r.stall)
-	switch {
-	case r.pingedAt.IsZero():
-	case p.PongAt.Before(r.pingedAt):
+	if !r.pingedAt.IsZero() {
 		waited = max(waited, now.Sub(r.pingedAt))
-	default:
-		waited = max(waited, p.PongAt.Sub(r.pingedAt))
 	}
 	return waited - roundTrip(p, times)
 }
@@ -146,16 +156,25 @@ func roundTrip(p link.Progress, times habit.Times) time.Duration {
 	return min(p.RoundTrip, time.Second)
 }
 
-// grace returns how long the device may need for a response after it has got the request.
-func grace(l *link.Link, times habit.Times) time.Duration {
-	const margin, unknown, longest = 100 * time.Millisecond, 600 * time.Millisecond, 2 * time.Second
-	if !times.IsKnown {
-		return unknown
-	}
+// The time that a device gets for a response is its recent time plus a half and graceMargin, within these limits.
+const (
+	graceMargin  = 100 * time.Millisecond
+	unknownGrace = 600 * time.Millisecond
+	longestGrace = 2 * time.Second
+)
 
-	device := times.Slow
-	if inLink := l.Progress().ShortestRoundTrip; inLink < device { // otherwise an outage has delayed the only PING
-		device -= inLink
+// responseTime returns how long a response may take after its request was sent on a working link.
+func responseTime(times habit.Times) time.Duration {
+	if !times.IsKnown {
+		return unknownGrace
 	}
-	return min(device*3/2+margin, longest)
+	return min(times.Slow*3/2+graceMargin, longestGrace)
+}
+
+// grace is like responseTime, but counts from the request's ACK.
+func grace(l *link.Link, times habit.Times) time.Duration {
+	if inLink := l.Progress().ShortestRoundTrip; inLink < times.Slow { // otherwise an outage has delayed the only PING
+		times.Slow -= inLink
+	}
+	return responseTime(times)
 }

@@ -8,6 +8,10 @@ const (
 	// A program that waits reads within offerTime. Its input is checked every offerPoll meanwhile.
 	offerTime = 20 * time.Millisecond
 	offerPoll = time.Millisecond
+	// After byteOffers vain offers, a program that may still wait is offered the whole response for wholeOfferTime. Some
+	// programs read nothing until all of it is there.
+	byteOffers     = 2
+	wholeOfferTime = 120 * time.Millisecond
 	// After a vain offer, the next follows after a pause, which doubles from firstOfferPause to maxOfferPause.
 	firstOfferPause = 100 * time.Millisecond
 	maxOfferPause   = 2 * time.Second
@@ -45,12 +49,14 @@ const (
 //
 // It pauses the program's output, and puts the first byte into the input. A program that reads that byte has not sent
 // another request, so it gets the rest. Otherwise the handover takes the byte back before the program can write again.
-// The whole response cannot serve as the probe, because the program's next write would follow during the pause.
+// The whole response is the second choice for a probe, because the program's next write then meets the pause.
 type handover struct {
-	terminal Terminal
-	response []byte
+	terminal     Terminal
+	response     []byte
+	mayBePatient bool // the program has never timed out
 
 	state   int
+	offers  int
 	offered int       // the number of bytes in the probe
 	until   time.Time // the end of the state
 	pause   time.Duration
@@ -108,13 +114,15 @@ func (h *handover) offer(now time.Time, unread int, isVisible bool) {
 		return
 	}
 
-	h.offered = len(h.response)
-	if isVisible {
-		h.offered = 1
+	h.offers++
+	h.offered = 1
+	h.until = now.Add(offerTime)
+	if !isVisible || (h.mayBePatient && h.offers > byteOffers) {
+		h.offered = len(h.response)
+		h.until = now.Add(wholeOfferTime)
 	}
 	_, _ = h.terminal.TryWrite(h.response[:h.offered]) // an empty input has room for a whole response
 	h.state = offering
-	h.until = now.Add(offerTime)
 }
 
 // finish writes the response from the given offset on.

@@ -18,6 +18,8 @@ const (
 	blindDelay = 450 * time.Millisecond
 	// longestTimeout is longer than the default timeouts of common Modbus and SCPI libraries.
 	longestTimeout = 10 * time.Second
+	// slowOpen is how long a first response may take without an outage, as when a gateway connects.
+	slowOpen = 2500 * time.Millisecond
 	// lastPing is how long after a write its link is still checked.
 	lastPing = 8 * time.Second
 	// maxInspections is how many responses are checked to see whether the program reads at once.
@@ -113,21 +115,29 @@ func (d *Dialogue) mayHaveTimedOutLocked(r *exchange, now time.Time, times habit
 		return true
 	}
 
-	patience := max(consumer.TypicalTimeout, p.slowest*3/2)
+	allowed := blindDelay
 	if r.isFirst { // it has also waited for its session
-		patience = session.UnackedDeadAfter
+		allowed += 2 * roundTrip(r.link.Progress(), times)
 	}
-	return took >= patience && r.delay(now, times) > blindDelay
+	return took >= max(consumer.TypicalTimeout, p.slowest*3/2) && r.delay(now, times) > allowed
+}
+
+// dropLateLocked drops the response that is held back, if there is one.
+func (d *Dialogue) dropLateLocked() {
+	if d.late.isWithheld() {
+		d.uncounted.discarded += len(d.late.data)
+	}
+	d.late.cancel()
 }
 
 // takeBackLocked removes the late response to r from the input, if the program has not read it.
 func (d *Dialogue) takeBackLocked(r *exchange) {
-	d.late.cancel()
+	d.dropLateLocked()
 	if !r.isLate || d.config.Input == nil {
 		return
 	}
 	if n, _, isVisible := d.config.Input.Unread(); isVisible && n > 0 && n <= len(r.sample) {
-		d.config.Input.TakeBack()
+		d.uncounted.discarded += d.config.Input.TakeBack()
 	}
 }
 
@@ -144,7 +154,7 @@ func (d *Dialogue) stepLateLocked(now time.Time) []byte {
 
 	if d.config.Terminal != nil && !l.isBlind {
 		if l.handover == nil {
-			l.handover = &handover{terminal: d.config.Terminal, response: l.data}
+			l.handover = &handover{terminal: d.config.Terminal, response: l.data, mayBePatient: !d.program.givesUp}
 		}
 		switch result, wake := l.handover.step(now); result {
 		case pending:
@@ -166,13 +176,19 @@ func (d *Dialogue) stepLateLocked(now time.Time) []byte {
 
 // stepBlindLocked decides about a late response for a program whose input is hidden. A program that had timed out would
 // have sent its next request after its usual rest, so one that stays silent for longer still waits. If its rest is
-// unknown, it is hung up instead.
+// unknown, it is hung up instead, unless its session was merely slow to open.
 func (d *Dialogue) stepBlindLocked(r *exchange, now time.Time) []byte {
+	dueAt := r.at.Add(longestTimeout + d.program.rest*5/4)
 	isSure := d.program.knowsRest && !r.outlivedHold
-	switch dueAt := r.at.Add(longestTimeout + d.program.rest*5/4); {
+	if r.isFirst && r.lastByteAt.Sub(r.at) < slowOpen {
+		dueAt = r.at.Add(slowOpen)
+		isSure = true
+	}
+
+	switch {
 	case d.program.givesUp:
 	case !isSure && d.config.MayHangUp:
-		d.awaitRetryLocked(r)
+		d.awaitRetryLocked(r, r.at.Add(session.DefaultHold))
 	case now.Before(dueAt):
 		d.wakeLocked(dueAt)
 	default:
@@ -193,7 +209,10 @@ func (d *Dialogue) checkLinkLocked(now time.Time) {
 		dueAt = d.checkedAt.Add(d.checkedAt.Sub(r.at))
 	}
 	if !now.Before(dueAt) {
-		r.ping(now)
+		for _, earlier := range d.abandoned.requests { // the link remembers only its latest PING
+			earlier.refresh()
+		}
+		r.ping()
 		d.checkedAt = now
 		dueAt = now.Add(now.Sub(r.at))
 	}

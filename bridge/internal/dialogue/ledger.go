@@ -36,12 +36,6 @@ type ledger struct {
 	sinceCommand uint64    // the number of bytes that were sent after it
 	inDoubt      *exchange // a command that the device had got, but not answered, when it became unavailable
 
-	// owed is a request without a response that the program has to repeat by retryBy. That time is zero until the device
-	// is back.
-	owed      *exchange
-	retryBy   time.Time
-	asksAgain bool // the program has repeated such a request before
-
 	// backAt is the end of a short gap, if the device has yet to show that it still works. It has silence to do so.
 	backAt  time.Time
 	silence time.Duration
@@ -52,15 +46,6 @@ func (l *ledger) noteSent(r *exchange) {
 	if r.class == habit.Command {
 		l.command = r
 		l.sinceCommand = 0
-	}
-}
-
-// noteWrite settles an owed request. A program that follows a dropped Repeat with a command has not asked again yet.
-func (l *ledger) noteWrite(r *exchange) {
-	if l.owed != nil && (l.owed.class != habit.Repeat || r.class != habit.Command) {
-		l.asksAgain = l.asksAgain || r.class != habit.Command
-		l.owed = nil
-		l.retryBy = time.Time{}
 	}
 }
 
@@ -83,7 +68,7 @@ func (d *Dialogue) Stakes(silence time.Duration) Stakes {
 	outageBegan := max(d.rhythm.HeardAt(), d.clock(time.Now())-silence)
 	return Stakes{
 		HasCommand:   d.ledger.hasCommand(),
-		ReliesOnOpen: d.ledger.setup.isNeeded(),
+		ReliesOnOpen: d.ledger.setup.mayBeNeeded(),
 		IsIdle:       d.program.writes == 0 && d.rhythm.HeardAt() == 0,
 		MayLinger:    d.lingers && d.rhythm.IsSteady(outageBegan),
 	}
@@ -97,7 +82,7 @@ func (d *Dialogue) SessionEnded(closed, next *link.Link) (isLost bool) {
 	defer d.mu.Unlock()
 
 	d.lingers = false
-	d.ledger.hadSetup = d.ledger.setup.isNeeded()
+	d.ledger.hadSetup = d.ledger.setup.mayBeNeeded()
 	isLost = next == nil && d.ledger.hasCommand()
 	if isLost {
 		d.ledger.command = nil
@@ -106,6 +91,11 @@ func (d *Dialogue) SessionEnded(closed, next *link.Link) (isLost bool) {
 
 	if r := d.last; r != nil && r.link == closed && !r.isAnswered() && (next == nil || r.isAcked()) {
 		d.oweLocked(r)
+	}
+	for _, w := range d.ledger.setup.writes {
+		if r := w.latest; r.class == habit.Repeat && r.link == closed && next == nil && !r.isAcked() {
+			d.oweLocked(r)
+		}
 	}
 	for _, r := range d.exchangesLocked() {
 		if r.link == closed && next != nil && !r.isAcked() {
@@ -164,35 +154,7 @@ func (d *Dialogue) SessionBegins(l *link.Link, gap Gap) {
 		d.watchSilenceLocked()
 	}
 
-	switch r := d.ledger.owed; {
-	case r == nil:
-	case gap == LongGap && d.mayResendLocked(r):
-		d.resendLocked(r)
-	case gap == LongGap || r.class != habit.Command || r.syntax != habit.Unknown:
-		r.outlivedHold = gap == LongGap
-		d.awaitRetryLocked(r)
-	}
-}
-
-// mayResendLocked reports whether r is a poll for which the program may still wait. Only on a PTY is it safe to offer
-// the response after any length of time.
-func (d *Dialogue) mayResendLocked(r *exchange) bool {
-	isPoll := r.class == habit.Poll && r.syntax != habit.Unknown
-	isAwaited := r == d.last && len(r.sample) == 0 && !d.program.givesUp
-	return isPoll && isAwaited && d.config.Terminal != nil && d.config.MayHangUp
-}
-
-func (d *Dialogue) resendLocked(r *exchange) {
-	if r.link != nil {
-		d.abandoned.add(r)
-	}
-
-	again := d.newExchange(r.data, r.stamp, time.Now())
-	again.wasHeld = true
-	again.outlivedHold = true
-	d.last = again
-	d.held = again
-	d.ledger.owed = nil
+	d.resumeRetriesLocked(now, gap)
 }
 
 // ControlArrived must be called with each control from the owner, as soon as it arrives.
@@ -233,31 +195,12 @@ func (d *Dialogue) losesCommandLocked(n uint64) bool {
 func (d *Dialogue) loseResponseLocked(r *exchange) {
 	switch {
 	case r.isAnswered():
-	case r.class == habit.Command && r.followsAnswer:
+	case r.class == habit.Command && r.expectsAnswer:
 		d.hangUpLocked(errCommandLost)
-	case r.class != habit.Command && r == d.last:
-		d.awaitRetryLocked(r)
+	case r.class != habit.Command:
+		d.oweLocked(r)
+		d.resumeRetriesLocked(time.Now(), ShortGap)
 	}
-}
-
-// oweLocked records that r will get no response.
-func (d *Dialogue) oweLocked(r *exchange) {
-	if r.class != habit.Command || r.followsAnswer {
-		d.ledger.owed = r
-		d.ledger.retryBy = time.Time{}
-	}
-}
-
-// awaitRetryLocked gives the program time to ask again for r. One that does not would wait for ever.
-func (d *Dialogue) awaitRetryLocked(r *exchange) {
-	l := &d.ledger
-	if l.owed == r && !l.retryBy.IsZero() {
-		return
-	}
-
-	l.owed = r
-	l.retryBy = r.at.Add(session.DefaultHold + d.program.rest*3/2)
-	d.wakeLocked(l.retryBy)
 }
 
 func (d *Dialogue) watchSilenceLocked() {
@@ -268,18 +211,9 @@ func (d *Dialogue) watchSilenceLocked() {
 	}
 }
 
-// checkLedgerLocked hangs the program up if it has not asked again, or if its device has stayed silent.
-func (d *Dialogue) checkLedgerLocked(now time.Time) {
+// checkSilenceLocked hangs the program up if its device has stayed silent since a short gap.
+func (d *Dialogue) checkSilenceLocked(now time.Time) {
 	l := &d.ledger
-	switch {
-	case l.retryBy.IsZero() || l.asksAgain || d.program.givesUp:
-	case l.owed.isAnswered() && (!d.late.isWithheld() || d.late.handover != nil):
-	case now.Before(l.retryBy):
-		d.wakeLocked(l.retryBy)
-	default:
-		d.hangUpLocked(errResponseLost)
-	}
-
 	afterBanner := l.backAt.Add(bannerTime)
 	switch silentAt := afterBanner.Add(l.silence); {
 	case l.backAt.IsZero():

@@ -25,6 +25,8 @@ type program struct {
 	slowest     time.Duration // the longest time for which it has waited for a response that was not late
 	// intervals are the times between its latest writes, apart from those after which it gave up. The newest is first.
 	intervals [3]time.Duration
+	after     map[string]time.Duration // the latest interval after each SCPI request
+	answered  int                      // the number of consecutive commands that the device has answered
 	// givesUp says that it has moved on without a response. timeout is then the lowest estimate of its timeout.
 	givesUp bool
 	timeout time.Duration
@@ -63,14 +65,41 @@ func (p *program) noteResponse(r *exchange, pause time.Duration) {
 	p.knowsRest = true
 }
 
-func (p *program) noteInterval(gap time.Duration) {
-	copy(p.intervals[1:], p.intervals[:])
-	p.intervals[0] = gap
+// noteEnd records whether r was answered before the program's next write.
+func (p *program) noteEnd(r *exchange) {
+	switch {
+	case r.class != habit.Command:
+	case r.isAnswered():
+		p.answered++
+	default:
+		p.answered = 0
+	}
 }
 
-// keepsItsPace reports whether the program writes on a timer, which an outage does not slow down.
-func (p *program) keepsItsPace(gap time.Duration) bool {
+// getsAnswers reports whether the device answers every command, as a printer does with "ok".
+func (p *program) getsAnswers() bool { return p.answered >= 3 }
+
+// noteInterval records the time from r to the next write, if the program has not given r up.
+func (p *program) noteInterval(r *exchange, gap time.Duration) {
+	copy(p.intervals[1:], p.intervals[:])
+	p.intervals[0] = gap
+	if r.syntax != habit.SCPI {
+		return
+	}
+
+	if p.after == nil || len(p.after) >= habit.MaxCommands {
+		p.after = map[string]time.Duration{}
+	}
+	p.after[string(r.data)] = gap
+}
+
+// keepsItsPace reports whether the program writes on a timer, which an outage does not slow down. It has written again
+// gap after r.
+func (p *program) keepsItsPace(r *exchange, gap time.Duration) bool {
 	differs := func(interval time.Duration) bool { return interval > 0 && (gap-interval).Abs() >= shortestWait }
+	if usual, isKnown := p.after[string(r.data)]; isKnown && !differs(usual) {
+		return true
+	}
 	return p.intervals[0] > 0 && !slices.ContainsFunc(p.intervals[:], differs)
 }
 
@@ -94,7 +123,7 @@ func (p *program) hasWaited(r *exchange, gap time.Duration, times habit.Times) b
 	case r.syntax == habit.Modbus:
 		return gap >= modbusOverlap
 	case times.IsKnown:
-		return gap >= times.Usual+shortestWait && !p.keepsItsPace(gap)
+		return gap >= times.Usual+shortestWait && !p.keepsItsPace(r, gap)
 	}
 	return gap >= 2*shortestWait && (r.link == nil || r.delay(r.at.Add(gap), times) > noticeableDelay)
 }

@@ -55,14 +55,19 @@ func (d *Dialogue) receive(p []byte) []byte {
 	d.ledger.setup.noteReceived(p)
 	if !d.abandoned.isEmpty() {
 		d.abandoned.prune(now, d.memory.habit.ResponseTimes())
-		if p = d.abandoned.discard(p, now); len(p) == 0 {
+		received := len(p)
+		p = d.abandoned.discard(p, now)
+		d.uncounted.discarded += received - len(p)
+		if len(p) == 0 {
 			return nil
 		}
 	}
 
 	d.unanswered = 0
 	switch r := d.last; {
-	case r == nil || r.link == nil:
+	case r == nil:
+		d.program.talkative = quietExchanges
+	case r.link == nil:
 	case r.syntax == habit.Unknown:
 		r.add(p, now)
 		if now.Sub(r.firstByteAt) >= responseLength {

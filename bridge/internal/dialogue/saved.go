@@ -18,6 +18,8 @@ type Saved struct {
 	// HasOneOff and HasSetting say that the program relies on what it sent after its open.
 	HasOneOff  bool `cbor:"HasOneOff,omitempty"`
 	HasSetting bool `cbor:"HasSetting,omitempty"`
+	// IsUnknown says that it may, because the record of an earlier process is missing.
+	IsUnknown bool `cbor:"IsUnknown,omitempty"`
 }
 
 // SavedRequest is a request with a known syntax.
@@ -31,7 +33,7 @@ func (d *Dialogue) Save() *Saved {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	s := new(Saved)
+	s := &Saved{IsUnknown: d.ledger.setup.isUnknown && d.ledger.setup.mayBeNeeded()}
 	if d.ledger.setup.isNeeded() {
 		s.HasOneOff, s.HasSetting = d.ledger.setup.summary()
 	}
@@ -61,7 +63,7 @@ func isInSession(r *exchange) bool { return r.link != nil && r.end > 0 && !r.lin
 // nothing. Any unacknowledged byte may then be a command, and the program may have set its device up.
 func (d *Dialogue) Restore(s *Saved, l *link.Link) {
 	if s == nil {
-		s = &Saved{HasOneOff: true}
+		s = &Saved{IsUnknown: true}
 		if p := l.Progress(); p.Sent > p.Acknowledged {
 			s.CommandEnd = p.Sent
 		}
@@ -72,6 +74,7 @@ func (d *Dialogue) Restore(s *Saved, l *link.Link) {
 	d.link = l
 	d.ledger.setup.hasOneOff = s.HasOneOff
 	d.ledger.setup.hasSetting = s.HasSetting
+	d.ledger.setup.isUnknown = s.IsUnknown
 	d.ledger.hadSetup = s.HasOneOff
 	if s.CommandEnd > 0 {
 		d.ledger.command = &exchange{link: l, end: s.CommandEnd}
@@ -109,5 +112,5 @@ func (d *Dialogue) Restore(s *Saved, l *link.Link) {
 func (d *Dialogue) RestoreUnknown() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.ledger.setup.hasOneOff = true
+	d.ledger.setup.isUnknown = true
 }

@@ -72,7 +72,8 @@ func (d *Dialogue) followLocked(r *exchange, now time.Time) {
 	d.last = r
 	r.isFirst = before == nil
 	d.program.noteWrite()
-	d.ledger.noteWrite(r)
+	d.retries.owed = nil
+	d.retries.dueAt = time.Time{}
 	d.ledger.setup.noteWrite(r)
 	r.endsLinger = d.lingers
 	d.updateLingerLocked(now)
@@ -94,7 +95,8 @@ func (d *Dialogue) followLocked(r *exchange, now time.Time) {
 func (d *Dialogue) concludeLocked(before, r *exchange, now time.Time) {
 	wasWithheld := d.late.isWithheld()
 	d.takeBackLocked(before)
-	r.followsAnswer = before.isAnswered()
+	d.program.noteEnd(before)
+	r.expectsAnswer = d.program.getsAnswers()
 
 	gap := r.at.Sub(before.at)
 	switch {
@@ -108,18 +110,18 @@ func (d *Dialogue) concludeLocked(before, r *exchange, now time.Time) {
 			d.program.noteResponse(before, r.at.Sub(before.lastByteAt))
 		}
 	case before.syntax == habit.Unknown:
-		d.ledger.asksAgain = d.ledger.asksAgain || (before.class == habit.Repeat && r.class == habit.Repeat && gap >= shortestWait)
 		if before.class == habit.Poll && r.syntax == habit.SCPI { // the program is ahead of its responses
 			r.syntax = habit.Unknown
 		}
 	case before.isGivenUp || d.program.hasWaited(before, gap, d.memory.habit.ResponseTimes()):
 		d.program.noteGivingUp(gap)
+		before.patience = gap
 		d.abandonLocked(before, now)
 		return
 	default:
 		r.syntax = habit.Unknown
 	}
-	d.program.noteInterval(gap)
+	d.program.noteInterval(before, gap)
 }
 
 // learnLocked records the response to r, which the program has left behind.
@@ -129,7 +131,7 @@ func (d *Dialogue) learnLocked(r *exchange) {
 	}
 
 	d.memory.habit.NoteResponseTime(r.lastByteAt.Sub(r.sentAt))
-	if r.syntax == habit.Unknown && r.class != habit.Poll {
+	if r.syntax == habit.Unknown && r.class != habit.Poll && d.program.talkative == 0 { // its data may not be a response
 		d.memory.habit.NoteResponse(r.data, r.sample)
 		d.ledger.setup.noteResponse(r)
 	}
@@ -139,7 +141,7 @@ func (d *Dialogue) abandonLocked(r *exchange, now time.Time) {
 	switch {
 	case r == d.held:
 		d.held = nil
-		d.dropped += r.size
+		d.uncounted.dropped += r.size
 	case r.link != nil:
 		r.isAcked()
 		d.abandoned.prune(now, d.memory.habit.ResponseTimes())
@@ -162,10 +164,10 @@ func (d *Dialogue) transmit(r *exchange, p []byte) (unsent int, err error) {
 	if isDropped {
 		d.oweLocked(r)
 	}
-	dropped := d.takeDroppedLocked()
+	lost := d.uncounted.take()
 	d.mu.Unlock()
 
-	d.countDropped(dropped)
+	lost.report(d.config.Port)
 	if isDropped && d.config.MayHangUp {
 		d.config.Port.Dropped(len(p))
 		return 0, nil
@@ -202,8 +204,8 @@ func (d *Dialogue) noteSending(r *exchange, l *link.Link) {
 	}
 }
 
-// Discarded must be called if Port.Send has discarded a write, because a long wait had just begun.
-func (d *Dialogue) Discarded() {
+// NotSent must be called if Port.Send has discarded a write, because a long wait had just begun.
+func (d *Dialogue) NotSent() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
@@ -216,17 +218,6 @@ func (d *Dialogue) Discarded() {
 	if r == d.ledger.command {
 		d.ledger.command = nil
 		d.hangUpLocked(errCommandLost)
-	}
-}
-
-func (d *Dialogue) takeDroppedLocked() (n int) {
-	n, d.dropped = d.dropped, 0
-	return n
-}
-
-func (d *Dialogue) countDropped(n int) {
-	if n > 0 {
-		d.config.Port.Dropped(n)
 	}
 }
 

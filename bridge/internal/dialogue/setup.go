@@ -12,9 +12,10 @@ const setupTime = 10 * time.Second
 
 // setup tracks the settings and one-off requests of a program, which it only sends again if it reopens its port.
 type setup struct {
-	writes map[string]write // by their bytes; without polls and Modbus writes
+	writes map[string]*write // by their bytes; without polls and Modbus writes
 	// hasOneOff and hasSetting stand for writes that are not in the map.
 	hasOneOff, hasSetting bool
+	isUnknown             bool // an earlier process has left no record of the writes
 
 	polls        bool // the program asks for something regularly
 	hearsUnasked bool // the device also sends by itself
@@ -23,6 +24,7 @@ type setup struct {
 
 // write is what a program's identical writes have shown.
 type write struct {
+	recurrence
 	isRepeated bool // it was sent again, and was a habit.Repeat then
 	isReport   bool // it has got a response that shows that it sets nothing
 }
@@ -33,28 +35,31 @@ func (s *setup) noteWrite(r *exchange) {
 		return
 	}
 
-	w, isKnown := s.writes[string(r.data)]
+	w := s.writes[string(r.data)]
 	switch {
-	case r.data == nil || (!isKnown && len(s.writes) >= habit.MaxCommands):
-		s.hasSetting = s.hasSetting || r.class == habit.Command
-	case !isKnown && s.writes == nil:
-		s.writes = map[string]write{string(r.data): w}
-	case !isKnown:
+	case w == nil && (r.data == nil || len(s.writes) >= habit.MaxCommands):
+		r.class = habit.Command // nothing would check that it is sent again
+		s.hasSetting = true
+		return
+	case w == nil:
+		w = new(write)
 		s.writes[string(r.data)] = w
-	case r.class == habit.Repeat && !w.isRepeated:
-		s.writes[string(r.data)] = write{isRepeated: true, isReport: true}
+	case r.class == habit.Repeat:
+		w.isRepeated = true
+		w.isReport = true
 		s.polls = true
 	}
+	w.noteWrite(r)
 }
 
 func (s *setup) noteResponse(r *exchange) {
-	if w, isKnown := s.writes[string(r.data)]; isKnown && !w.isReport && r.syntax == habit.Unknown && habit.IsReport(r.data, r.sample) {
-		s.writes[string(r.data)] = write{isReport: true}
+	if w := s.writes[string(r.data)]; w != nil && !w.isReport {
+		w.isReport = habit.IsReport(r.data, r.sample)
 	}
 }
 
 func (s *setup) noteReceived(p []byte) {
-	if len(s.writes) > 0 || s.hasOneOff {
+	if len(s.writes) > 0 || s.hasOneOff || s.isUnknown {
 		s.nmea.Add(p)
 	}
 }
@@ -75,6 +80,11 @@ func (s *setup) isNeeded() bool {
 	hasOneOff, hasSetting := s.summary()
 	onlyPolls := s.polls && !s.hearsUnasked && !hasSetting
 	return hasOneOff && !onlyPolls && !s.nmea.IsFound
+}
+
+// mayBeNeeded is like isNeeded, but assumes the worst of an unknown program that does not poll.
+func (s *setup) mayBeNeeded() bool {
+	return s.isNeeded() || (s.isUnknown && (!s.polls || s.hearsUnasked) && !s.nmea.IsFound)
 }
 
 // isSetupEarlyLocked reports whether the program has sent commands only just after its open. A device that is silent

@@ -17,7 +17,7 @@ type Stakes struct {
 }
 
 // Commanded says that a program whose port was kept after the hold time has written something that it will not repeat.
-// That write gets a hold time of its own.
+// The first such write gets a hold time of its own.
 type Commanded struct{}
 
 func (Commanded) isEvent() {}
@@ -34,13 +34,15 @@ func (m *Machine) keep(held time.Duration, e Ready) (d Decision, isKept bool) {
 	case e.Stakes.IsHarmless:
 		m.isKept = true
 		m.isInLongWait = true
+		m.hasCommand = false
 		return Decision{Action: StartOver}, true
 	}
 	return d, false
 }
 
 func (m *Machine) commanded(now time.Duration) {
-	if m.isKept {
+	if m.isKept && !m.hasCommand {
+		m.hasCommand = true
 		m.isInLongWait = false
 		m.holdBegan = now
 	}

@@ -17,11 +17,12 @@ var stakes = []scenario{
 		{600, refusal(session.CodeBusy), "end session, retry after a full pause"},
 		{700, harmless, "connect politely within 15s"},
 	}},
-	{rule: "a command in the long wait gets one hold time", config: auto, steps: []step{
+	{rule: "the first command in a long wait gets one hold time, and later ones share it", config: auto, steps: []step{
 		{5, unreachable, "retry"},
 		{15, harmless, "start over"},
 		{100, Commanded{}, "continue"},
 		{105, ready, "connect politely within 10s"},
+		{110, Commanded{}, "continue"},
 		{115, ready, "end session, hang up: hold expired"},
 	}},
 	{rule: "a command before the end of the hold time does not extend it", config: auto, steps: []step{

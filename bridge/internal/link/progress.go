@@ -6,8 +6,13 @@ import "time"
 type Progress struct {
 	// Sent and Acknowledged are the results of Offsets.
 	Sent, Acknowledged uint64
-	// AckedAt is when Acknowledged last grew, and PongAt when the latest PONG arrived.
-	AckedAt, PongAt time.Time
+	// AckedAt is when Acknowledged last grew.
+	AckedAt time.Time
+	// VerifiedAt is when Verify was last called while no earlier call awaited its PONG. AwaitsPong says that it still
+	// does, and otherwise PongWait is how long that took.
+	VerifiedAt time.Time
+	AwaitsPong bool
+	PongWait   time.Duration
 	// Received, Resumed and RoundTrip are the fields of Stats.
 	Received  uint64
 	Resumed   int
@@ -20,9 +25,12 @@ type Progress struct {
 
 // progress holds the times of Progress, on the link's clock. Link.mu guards it.
 type progress struct {
-	acknowledged      uint64
-	ackedAt, pongAt   time.Duration
-	shortestRoundTrip time.Duration
+	acknowledged uint64
+	ackedAt      time.Duration
+
+	verifiedAt, pongWait time.Duration
+	awaitsPong, hasPong  bool
+	shortestRoundTrip    time.Duration
 }
 
 func (p *progress) noteAck(now time.Duration, acknowledged uint64) {
@@ -32,11 +40,22 @@ func (p *progress) noteAck(now time.Duration, acknowledged uint64) {
 	}
 }
 
+func (p *progress) noteVerify(now time.Duration) {
+	if !p.awaitsPong {
+		p.awaitsPong = true
+		p.verifiedAt = now
+	}
+}
+
 func (p *progress) notePong(now, roundTrip time.Duration) {
-	if p.pongAt == 0 || roundTrip < p.shortestRoundTrip {
+	if !p.hasPong || roundTrip < p.shortestRoundTrip {
 		p.shortestRoundTrip = roundTrip
 	}
-	p.pongAt = max(now, 1)
+	if p.awaitsPong {
+		p.pongWait = now - p.verifiedAt
+	}
+	p.hasPong = true
+	p.awaitsPong = false
 }
 
 // Progress returns the present progress.
@@ -45,7 +64,8 @@ func (l *Link) Progress() Progress {
 	defer l.mu.Unlock()
 	return Progress{
 		Sent: l.end.Sent(), Acknowledged: l.end.Acknowledged(),
-		AckedAt: l.began.Add(l.progress.ackedAt), PongAt: l.began.Add(l.progress.pongAt),
+		AckedAt:    l.began.Add(l.progress.ackedAt),
+		VerifiedAt: l.began.Add(l.progress.verifiedAt), AwaitsPong: l.progress.awaitsPong, PongWait: l.progress.pongWait,
 		Received: l.stats.Received, Resumed: l.stats.Resumed, RoundTrip: l.end.RoundTrip(),
 		ShortestRoundTrip: l.progress.shortestRoundTrip, HasHeard: l.hasReceived, IsClosed: l.closed,
 	}

@@ -1,0 +1,174 @@
+package dialogue
+
+import (
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/habit"
+	"github.com/serialspan/serialspan/bridge/session"
+)
+
+const (
+	// backOffTime is how long a program may stay silent after a short gap. Some pause after a timeout.
+	backOffTime = time.Minute
+	// irregularWait is the most that the past intervals of an irregular write add to its time for a retry.
+	irregularWait = 30 * time.Second
+)
+
+// recurrence is the history of one write that a program sends again and again.
+type recurrence struct {
+	latest            *exchange
+	shortest, longest time.Duration // between two of the writes; 0 until there are two
+	lastInterval      time.Duration
+
+	isLost     bool      // the latest one was a habit.Repeat, and has been lost
+	wasRetried bool      // so had the one before
+	dueAt      time.Time // when the program must have sent it again; zero until the device is back
+}
+
+func (w *recurrence) noteWrite(r *exchange) {
+	if w.latest != nil {
+		w.lastInterval = r.at.Sub(w.latest.at)
+	}
+	if w.latest != nil && !w.isLost {
+		w.longest = max(w.longest, w.lastInterval)
+		if w.shortest == 0 || w.lastInterval < w.shortest {
+			w.shortest = w.lastInterval
+		}
+	}
+
+	w.latest = r
+	w.wasRetried = w.isLost
+	w.isLost = false
+	w.dueAt = time.Time{}
+}
+
+// retryTime returns how long after the device's return the write is expected again. A poller is regular, or retries by
+// itself. A command that switches something is neither, even if it gets data.
+func (w *recurrence) retryTime() time.Duration {
+	expected := min(w.longest, irregularWait)
+	if w.longest <= 2*w.shortest {
+		expected = w.longest * 3 / 2
+	}
+	if w.wasRetried {
+		expected = max(expected, 2*w.lastInterval)
+	}
+	return session.DefaultHold + expected
+}
+
+// retries tracks the lost requests that a program has to send again. One that does not has lost them for good, and may
+// wait for ever.
+type retries struct {
+	// owed is the latest write, if it will get no response. Any further write settles it. dueAt is zero until the
+	// device is back.
+	owed  *exchange
+	dueAt time.Time
+	// repeatsDueAt is the earliest recurrence.dueAt, or zero. Only the same write settles a habit.Repeat.
+	repeatsDueAt time.Time
+}
+
+// oweLocked records that r will get no response.
+func (d *Dialogue) oweLocked(r *exchange) {
+	w := d.ledger.setup.writes[string(r.data)]
+	switch {
+	case r.class == habit.Repeat && w != nil:
+		w.isLost = w.isLost || w.latest == r
+	case r == d.last && (r.class != habit.Command || r.syntax != habit.Unknown || r.expectsAnswer):
+		d.retries.owed = r
+		d.retries.dueAt = time.Time{}
+	}
+}
+
+// awaitRetryLocked hangs the program up unless it has written again, or got the response to r, by the given time plus
+// its usual rest.
+func (d *Dialogue) awaitRetryLocked(r *exchange, by time.Time) {
+	if d.retries.owed != r || d.retries.dueAt.IsZero() {
+		d.retries.owed = r
+		d.retries.dueAt = by.Add(d.program.rest * 3 / 2)
+		d.wakeLocked(d.retries.dueAt)
+	}
+}
+
+// awaitRepeatsLocked starts the time for each lost habit.Repeat, because the device is back.
+func (d *Dialogue) awaitRepeatsLocked(now time.Time, gap Gap) {
+	for _, w := range d.ledger.setup.writes {
+		if !w.isLost || !w.dueAt.IsZero() {
+			continue
+		}
+
+		w.dueAt = now.Add(w.retryTime())
+		if gap != LongGap {
+			w.dueAt = w.dueAt.Add(backOffTime)
+		}
+		d.retries.repeatsDueAt = now
+		d.wakeLocked(now)
+	}
+}
+
+// checkRetriesLocked hangs the program up if it has not asked again in time.
+func (d *Dialogue) checkRetriesLocked(now time.Time) {
+	hasTimeout := d.program.givesUp || d.program.flushesInput()
+	switch r := d.retries.owed; {
+	case d.retries.dueAt.IsZero() || hasTimeout:
+	case r.isAnswered() && (!d.late.isWithheld() || d.late.handover != nil):
+	case now.Before(d.retries.dueAt):
+		d.wakeLocked(d.retries.dueAt)
+	default:
+		d.hangUpLocked(errResponseLost)
+	}
+
+	if at := d.retries.repeatsDueAt; !at.IsZero() && !now.Before(at) {
+		d.retries.repeatsDueAt = d.earliestRepeatLocked()
+	}
+	switch at := d.retries.repeatsDueAt; {
+	case at.IsZero():
+	case now.Before(at):
+		d.wakeLocked(at)
+	default:
+		d.hangUpLocked(errResponseLost)
+	}
+}
+
+func (d *Dialogue) earliestRepeatLocked() (earliest time.Time) {
+	for _, w := range d.ledger.setup.writes {
+		if !w.dueAt.IsZero() && (earliest.IsZero() || w.dueAt.Before(earliest)) {
+			earliest = w.dueAt
+		}
+	}
+	return earliest
+}
+
+// resumeRetriesLocked handles the lost requests when a new session begins.
+func (d *Dialogue) resumeRetriesLocked(now time.Time, gap Gap) {
+	d.awaitRepeatsLocked(now, gap)
+	switch r := d.retries.owed; {
+	case r == nil:
+	case gap == LongGap && d.mayResendLocked(r):
+		d.resendLocked(r)
+	case gap == LongGap:
+		r.outlivedHold = true
+		d.awaitRetryLocked(r, now.Add(session.DefaultHold))
+	case r.class == habit.Poll:
+		d.awaitRetryLocked(r, now.Add(backOffTime))
+	}
+}
+
+// mayResendLocked reports whether r is a poll for which the program may still wait. Only on a PTY is it safe to offer
+// the response after any length of time.
+func (d *Dialogue) mayResendLocked(r *exchange) bool {
+	isPoll := r.class == habit.Poll && r.syntax != habit.Unknown
+	isAwaited := r == d.last && len(r.sample) == 0 && !d.program.givesUp
+	return isPoll && isAwaited && d.config.Terminal != nil && d.config.MayHangUp
+}
+
+func (d *Dialogue) resendLocked(r *exchange) {
+	if r.link != nil {
+		d.abandoned.add(r)
+	}
+
+	again := d.newExchange(r.data, r.stamp, time.Now())
+	again.wasHeld = true
+	again.outlivedHold = true
+	d.last = again
+	d.held = again
+	d.retries.owed = nil
+}
