@@ -18,6 +18,7 @@ const (
 type recurrence struct {
 	latest            *exchange
 	shortest, longest time.Duration // between two of the writes; 0 until there are two
+	longestBefore time.Duration // longest, without the latest interval
 	lastInterval      time.Duration
 
 	isLost     bool      // the latest one was a habit.Repeat, and has been lost
@@ -30,6 +31,7 @@ func (w *recurrence) noteWrite(r *exchange) {
 		w.lastInterval = r.at.Sub(w.latest.at)
 	}
 	if w.latest != nil && !w.isLost {
+		w.longestBefore = w.longest
 		w.longest = max(w.longest, w.lastInterval)
 		if w.shortest == 0 || w.lastInterval < w.shortest {
 			w.shortest = w.lastInterval
@@ -45,7 +47,7 @@ func (w *recurrence) noteWrite(r *exchange) {
 // retryTime returns how long after the device's return the write is expected again. A poller is regular, or retries by
 // itself. A command that switches something is neither, even if it gets data.
 func (w *recurrence) retryTime() time.Duration {
-	expected := min(w.longest, irregularWait)
+	expected := min(w.longestBefore, irregularWait)
 	if w.longest <= 2*w.shortest {
 		expected = w.longest * 3 / 2
 	}
