@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -53,7 +53,7 @@ func playJobs(s *plainSite, fault siteFault) {
 	for _, job := range jobs {
 		wait.Until(t, "the return of "+job.name, func() bool {
 			resolved, err := s.server.Client().Resolve(t.Context(), job.name)
-			return err == nil && slices.Contains([]client.DeviceState{client.DeviceAvailable, client.DeviceInUse}, resolved.Device.State)
+			return err == nil && slices.Contains([]registry.State{registry.StateAvailable, registry.StateInUse}, resolved.Device.State)
 		})
 	}
 	lab.Pass(t, 2*time.Second) // lines can still arrive after their job's hang-up

@@ -18,7 +18,7 @@ const (
 type recurrence struct {
 	latest            *exchange
 	shortest, longest time.Duration // between two of the writes; 0 until there are two
-	longestBefore time.Duration // longest, without the latest interval
+	longestBefore     time.Duration // longest, without the latest interval
 	lastInterval      time.Duration
 
 	isLost     bool      // the latest one was a habit.Repeat, and has been lost
