@@ -34,11 +34,10 @@ type Source struct {
 	// mayContinue means that the last bytes had waited, and no pause after them has been verified yet. The next bytes
 	// may belong to the same command, even if a busy process reads them much later.
 	mayContinue  bool
-	hasRead      bool        // bytes were taken since the last BeginRead
-	timer        *time.Timer // the pending check of a read that is not current, or nil
-	checks       uint64      // counts the cancelled checks, so that one that is already running has no effect
-	countedSince time.Time   // when counted was last 0
-	counted      int         // the number of bytes that were read since
+	hasRead      bool       // bytes were taken since the last BeginRead
+	checks       checkTimer // checks the buffer during a read that is not current
+	countedSince time.Time  // when counted was last 0
+	counted      int        // the number of bytes that were read since
 }
 
 // NewSource returns a Source whose buffer may already hold bytes with the stamp unread, which must not be zero.
@@ -128,7 +127,7 @@ func (s *Source) EndRead() Stamp {
 
 	s.unread = s.stampLocked()
 	s.isCurrent = false
-	s.cancelCheckLocked()
+	s.checks.cancel()
 	delete(c.reading, s)
 	return s.unread
 }
@@ -180,30 +179,20 @@ func (s *Source) notePauseLocked() {
 
 // scheduleCheckLocked checks the buffer after a delay, on behalf of a reader that may be waiting at an empty
 // buffer without knowing it. Otherwise the next bytes would count as old, however late they were written.
-func (s *Source) scheduleCheckLocked(delay time.Duration) {
-	s.cancelCheckLocked()
-	checks := s.checks
+func (s *Source) scheduleCheckLocked(delay time.Duration) { s.checks.schedule(delay, s.check) }
 
-	s.timer = time.AfterFunc(delay, func() {
-		isEmpty := s.isEmpty()
+// check runs on the goroutine of the timer.
+func (s *Source) check() {
+	isEmpty := s.isEmpty()
 
-		s.clock.mu.Lock()
-		defer s.clock.mu.Unlock()
-		now := s.clock.advanceLocked()
-		switch {
-		case s.checks != checks:
-		case isEmpty:
-			s.noteEmptyLocked(now)
-		default:
-			s.scheduleCheckLocked(checkInterval)
-		}
-	})
-}
-
-func (s *Source) cancelCheckLocked() {
-	s.checks++
-	if s.timer != nil {
-		s.timer.Stop()
-		s.timer = nil
+	s.clock.mu.Lock()
+	defer s.clock.mu.Unlock()
+	now := s.clock.advanceLocked()
+	switch isValid := s.checks.finish(s.check); {
+	case !isValid:
+	case isEmpty:
+		s.noteEmptyLocked(now)
+	default:
+		s.scheduleCheckLocked(checkInterval)
 	}
 }
