@@ -228,7 +228,7 @@ type console struct {
 // joinTimeout is how long to wait at the end for a terminal that is stuck.
 const joinTimeout = time.Second
 
-// run returns nil when the user quits, in ends, or ctx is done.
+// run returns nil when the user quits, in ends, or ctx is done. It fails if piped input has ended, but is not delivered.
 //
 // It starts three goroutines: one copies from c.in to the device, one copies from the device to c.out, and one
 // shows events. A fourth sends the backlog, and a fifth runs while a file is being sent. When run returns, the
@@ -311,6 +311,9 @@ func (c *console) wait(ctx context.Context, typed, received <-chan error, activi
 	for {
 		select {
 		case <-ctx.Done():
+			if delivered != nil {
+				return <-delivered
+			}
 			return nil
 		case err := <-received:
 			if delivered != nil && ended(err) != nil {

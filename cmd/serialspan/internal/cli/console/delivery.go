@@ -53,23 +53,23 @@ type undeliveredError struct {
 
 func (e *undeliveredError) Error() string { return e.cause }
 
-// await returns nil when the input is delivered, when the port counts its rest as lost, or when ctx is done. If
-// a limit expires first, it returns an *undeliveredError. Its goroutine ends when the port is closed.
+// await returns nil when the input is delivered, or when the port counts its rest as lost. If a limit expires first,
+// or ctx is done, it returns an *undeliveredError. Its goroutine ends when the port is closed.
 func (d delivery) await(ctx context.Context) error {
 	if d.sent == 0 {
 		return nil
 	}
 
-	ctx, cancel := context.WithCancel(ctx)
+	draining, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go func() {
 		defer cancel()
-		d.drain(ctx)
+		d.drain(draining)
 	}()
 
 	left := d.port.Unacknowledged()
 	connectedAt, progressAt := time.Now(), time.Now()
-	for chans.Sleep(ctx, deliveryPoll) {
+	for chans.Sleep(draining, deliveryPoll) {
 		status := d.port.Status()
 		switch status.State {
 		case use.Connected:
@@ -87,6 +87,10 @@ func (d delivery) await(ctx context.Context) error {
 		if limit := d.stallLimit(status); time.Since(progressAt) >= limit {
 			return d.failure("it accepted no data for " + limit.Round(time.Second).String())
 		}
+	}
+
+	if ctx.Err() != nil {
+		return d.failure("the console was interrupted")
 	}
 	return nil
 }

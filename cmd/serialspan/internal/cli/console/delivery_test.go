@@ -1,6 +1,7 @@
 package console
 
 import (
+	"context"
 	"errors"
 	"net"
 	"strings"
@@ -102,6 +103,33 @@ func TestDeliveryOfPipedInput(t *testing.T) {
 				}
 				if took := time.Since(p.began).Round(s); took != test.takes {
 					t.Errorf("await took %v, want %v", took, test.takes)
+				}
+			})
+		})
+	}
+}
+
+// The gateway's host has acknowledged the whole input, so no gap shows that it is still in the connection.
+func TestInterruptedDeliveryFails(t *testing.T) {
+	for name, test := range map[string]struct {
+		sent        uint64
+		interruptAt time.Duration
+		fails       bool
+	}{
+		"during the delivery": {inputSize, 5 * time.Second, true},
+		"after the delivery":  {inputSize, 9 * time.Second, false},
+		"without input":       {0, 0, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				p := &slowPort{path: "tcp://esp:23", interval: time.Second, began: time.Now(), closed: make(chan struct{})}
+				defer close(p.closed)
+				ctx, cancel := context.WithTimeout(t.Context(), test.interruptAt)
+				defer cancel()
+
+				err := delivery{port: p, sent: test.sent}.await(ctx)
+				if _, isInDoubt := errors.AsType[*undeliveredError](err); isInDoubt != test.fails {
+					t.Errorf("await returned %v, want input in doubt: %v", err, test.fails)
 				}
 			})
 		})
