@@ -26,6 +26,9 @@ const (
 	// linger is how long a wait is kept after the program's last attempt. Docker and systemd restart a
 	// program that was hung up within that time.
 	linger = time.Minute
+	// minQuiet is the shortest time without an attempt after which a program counts as gone. Its wait is then no longer
+	// a problem, but continues if the program returns within linger.
+	minQuiet = 10 * time.Second
 	// idleAfter is the time without an attempt after which a wait counts as idle. It is longer than the
 	// pause between two attempts of package use.
 	idleAfter = 2500 * time.Millisecond
@@ -106,7 +109,8 @@ type Wait struct {
 	Owner       identity.NodeID // the host that the consumer last connected to; zero if none
 	For         time.Duration
 	Cause       error
-	// IsProblem is true if the wait has lasted for Limit, and consists of more than a single attempt.
+	// IsProblem is true if the wait has lasted for Limit, consists of more than a single attempt, and the program is
+	// still trying.
 	IsProblem bool
 	// Idle is true if the consumer is currently making no attempts. The caller should then check
 	// whether the error in Cause still applies, and pass the result to Tracker.Checked.
@@ -132,8 +136,9 @@ type record struct {
 
 	kind, claim        string
 	owner              identity.NodeID
-	since, lastFailure time.Time // when the wait began (zero if there is none), and when its cause last occurred
-	lastAttempt        time.Time // when the consumer last began an attempt
+	since, lastFailure time.Time     // when the wait began (zero if there is none), and when its cause last occurred
+	lastAttempt        time.Time     // when the consumer last began an attempt
+	longestPause       time.Duration // the longest time between two attempts of this wait
 	cause              error
 	dismissed          bool // Checked has reported that the cause is gone
 	isHolderHidden     bool // Checked has missed another program that has the port open
@@ -188,6 +193,7 @@ func (t *Tracker) noteAttempt(key Key) time.Time {
 	defer t.mu.Unlock()
 	now := time.Now()
 	if r := t.records[key]; r != nil {
+		r.longestPause = max(r.longestPause, r.quietFor(now))
 		r.lastAttempt = now
 	}
 	return now
@@ -205,15 +211,11 @@ func (t *Tracker) noteFailure(key Key, owner identity.NodeID, since time.Time, c
 func (t *Tracker) waitLocked(r *record, since time.Time, cause error) {
 	switch {
 	case r.since.IsZero():
-		r.since = since
-		r.isHolderHidden = false
-		r.hasStuckBytes = false
+		r.beginWait(since)
 	case r.dismissed && errors.Is(r.cause, session.CodeOccupied) && errors.Is(cause, session.CodeOccupied):
 		r.isHolderHidden = true // the other program runs in a container, so only an open detects it
 	case r.dismissed:
-		r.since = since
-		r.isHolderHidden = false
-		r.hasStuckBytes = false
+		r.beginWait(since)
 	case cause == errAbandoned:
 		cause = r.cause
 	}
@@ -221,6 +223,18 @@ func (t *Tracker) waitLocked(r *record, since time.Time, cause error) {
 	r.cause = cause
 	r.dismissed = false
 	chans.Signal(t.began)
+}
+
+func (r *record) beginWait(since time.Time) {
+	r.since = since
+	r.isHolderHidden = false
+	r.hasStuckBytes = false
+	r.longestPause = 0
+}
+
+// quietFor returns how long the consumer has neither begun an attempt nor had a failure.
+func (r *record) quietFor(now time.Time) time.Duration {
+	return min(now.Sub(r.lastFailure), now.Sub(r.lastAttempt))
 }
 
 // responseTimeout returns how long the owner may take to respond to an OPEN. r may be nil.
@@ -311,12 +325,13 @@ func (r *record) wait(now time.Time) Wait {
 		return Wait{}
 	}
 
+	isGone := r.quietFor(now) > max(minQuiet, 2*r.longestPause)
 	return Wait{
 		For:         now.Sub(r.since),
 		Cause:       r.cause,
-		Idle:        r.canBeChecked() && min(now.Sub(r.lastFailure), now.Sub(r.lastAttempt)) > idleAfter,
+		Idle:        r.canBeChecked() && r.quietFor(now) > idleAfter,
 		lastAttempt: r.lastAttempt,
-		IsProblem:   now.Sub(r.since) >= Limit && r.lastFailure.Sub(r.since) >= minSpan,
+		IsProblem:   now.Sub(r.since) >= Limit && r.lastFailure.Sub(r.since) >= minSpan && !isGone,
 	}
 }
 

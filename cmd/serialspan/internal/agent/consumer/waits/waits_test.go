@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -199,6 +200,37 @@ func TestQueuedOpenIsNotATimeout(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A program that has exited is soon no problem any more. One that keeps restarting stays a problem between its attempts.
+func TestProblemEndsWhenTheProgramIsGone(t *testing.T) {
+	const s = time.Second
+	for name, test := range map[string]struct {
+		pauses    []time.Duration // the time after each attempt
+		isProblem bool
+	}{
+		"it has exited":                   {append(slices.Repeat([]time.Duration{s}, 30), 11*s), false},
+		"it has just exited":              {append(slices.Repeat([]time.Duration{s}, 30), 9*s), true},
+		"it has come back":                {append(slices.Repeat([]time.Duration{s}, 30), 50*s, s), true},
+		"it restarts every 40 s":          {[]time.Duration{40 * s, 40 * s, 39 * s}, true},
+		"its restarts back off":           {[]time.Duration{4 * s, 8 * s, 16 * s, 31 * s}, true},
+		"it has missed two of its pauses": {[]time.Duration{15 * s, 15 * s, 31 * s}, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			tracker := waits.New()
+			config := tracker.Observe(waits.Key{Consumer: waits.User(1), Device: "lock"}, use.Config{
+				Resolve: func(context.Context, string) (use.Target, error) { return use.Target{}, errors.New("no such device") },
+			})
+			for _, pause := range test.pauses {
+				config.Resolve(t.Context(), "")
+				time.Sleep(pause)
+			}
+
+			if all := tracker.Waits(); len(all) != 1 || all[0].IsProblem != test.isProblem {
+				t.Errorf("%s: waits are %+v, want one with IsProblem = %v", name, all, test.isProblem)
+			}
+		})
+	}
 }
 
 func TestWaitsAreBoundedAndEnd(t *testing.T) {
