@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -31,7 +32,8 @@ func (a *app) waitCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "wait [NAME...]",
 		Short: "Wait until the agent is running and devices are present",
-		Long: "wait exits once the agent is running, and each device is present and its host is online. It opens nothing, and checks " +
+		Long: "wait exits once the agent is running, and each device is present and its host is online. After a start of the agent, it " +
+			"also waits until the attachments of these devices are set up, or all attachments if you name no device. It opens nothing, and checks " +
 			"neither access nor whether a device is in use. To wait for a busy device, use \"serialspan run --wait\".\n\n" +
 			"On a timeout, it prints the cause. The exit code is then 5 if the agent is not running, and 3 if a device is missing.",
 	}
@@ -82,7 +84,34 @@ func checkPresent(ctx context.Context, agent *client.Client, names []string) err
 		}
 		missing = append(missing, err)
 	}
-	return errors.Join(missing...)
+	if err := errors.Join(missing...); err != nil {
+		return err
+	}
+	return checkAttached(ctx, agent, names)
+}
+
+// checkAttached returns an error if the agent has not yet tried to set up an attachment of the named devices. Without
+// names, it checks all attachments.
+func checkAttached(ctx context.Context, agent *client.Client, names []string) error {
+	attachments, err := agent.Attachments(ctx)
+	if err != nil {
+		return err
+	}
+
+	for _, a := range attachments {
+		isStarting := a.Unopened && a.State == client.AttachmentWaiting && a.Error == ""
+		isNamed := slices.ContainsFunc(names, func(name string) bool { return withoutNode(name) == withoutNode(a.Device) })
+		if isStarting && (isNamed || len(names) == 0) {
+			return client.Errorf(client.NotFound, "try a longer --timeout", "device %q: the agent is still setting up %s", a.Device, a.Where)
+		}
+	}
+	return nil
+}
+
+// withoutNode returns the NAME of NAME@NODE.
+func withoutNode(query string) string {
+	name, _, _ := strings.Cut(query, "@")
+	return name
 }
 
 // withClusterFault adds a possible cause to the error for a missing device, if this host is cut off from its

@@ -58,6 +58,37 @@ func TestWaitNamesTheCause(t *testing.T) {
 	}
 }
 
+// attachedAgent is an agent with devices and one attachment.
+type attachedAgent struct {
+	*controltest.Agent
+	attachment client.Attachment
+}
+
+func (a attachedAgent) Attachments() []client.Attachment { return []client.Attachment{a.attachment} }
+
+func TestWaitIncludesTheSetupOfAttachments(t *testing.T) {
+	const device = "garage-zwave"
+	for name, test := range map[string]struct {
+		attachment client.Attachment
+		names      string
+		code       int
+	}{
+		"no link yet":              {client.Attachment{Device: device, State: client.AttachmentWaiting, Unopened: true}, device, 3},
+		"attached with its host":   {client.Attachment{Device: device + "@garage", State: client.AttachmentWaiting, Unopened: true}, device, 3},
+		"no name":                  {client.Attachment{Device: device, State: client.AttachmentWaiting, Unopened: true}, "", 3},
+		"set up":                   {client.Attachment{Device: device, State: client.AttachmentReady, Unopened: true}, device, 0},
+		"a different device":       {client.Attachment{Device: "other", State: client.AttachmentWaiting, Unopened: true}, device, 0},
+		"its program is waiting":   {client.Attachment{Device: device, State: client.AttachmentWaiting}, device, 0},
+		"its device is not needed": {client.Attachment{Device: "other", State: client.AttachmentWaiting, Unopened: true, Error: "missing"}, "", 0},
+	} {
+		socket := serve(t, attachedAgent{newAgentWithDevices(), test.attachment})
+		r := command(t, "", append([]string{"--socket", socket, "wait", "--timeout", "1ms"}, strings.Fields(test.names)...)...)
+		if r.code != test.code {
+			t.Errorf("%s: got %+v, want exit code %d", name, r, test.code)
+		}
+	}
+}
+
 func TestSecretShowWarnsOfOldFile(t *testing.T) {
 	dir, secret := t.TempDir(), identity.SecretOf(identity.ClusterID{1}, 2, [32]byte{1})
 	t.Setenv("SERIALSPAN_CLUSTER_SECRET_FILE", filepath.Join(dir, "secret"))
