@@ -22,20 +22,31 @@ func (s socketState) isPausing() bool { return s.unacked > 0 && s.isFull && !s.i
 // route to it, and its probes get no response.
 func (s socketState) isBlocked() bool { return s.unacked > 0 && !s.isInFlight && s.isProbing }
 
-// stateOf returns the state of conn, to which sent bytes have been written. An in-memory connection reports its
-// state itself.
-func stateOf(conn net.Conn, sent uint64) socketState {
-	c, ok := conn.(interface{ Unacknowledged() int })
+// stateLocked returns the state of the socket. An in-memory connection reports its state itself. mu is held.
+func (p *Port) stateLocked() socketState {
+	c, ok := p.conn.(interface{ Unacknowledged() int })
 	if !ok {
-		return askKernel(conn, sent)
+		if info, isKnown := askKernel(p.conn); isKnown {
+			return p.reports.stateAfter(info, p.sent)
+		}
+		return socketState{}
 	}
 
-	state := socketState{unacked: int(min(uint64(c.Unacknowledged()), sent))}
-	if c, ok := conn.(interface{ Silence() time.Duration }); ok {
+	state := socketState{unacked: int(min(uint64(c.Unacknowledged()), p.sent))}
+	if c, ok := p.conn.(interface{ Silence() time.Duration }); ok {
 		state.silence = c.Silence()
 		state.knowsSilence = true
 	}
 	return state
+}
+
+// backsOffFreely reports whether the pause between conn's retransmissions can grow to minutes, as it does before Linux
+// 6.15. An in-memory connection reports that itself.
+func backsOffFreely(conn net.Conn) bool {
+	if c, ok := conn.(interface{ BacksOffFreely() bool }); ok {
+		return c.BacksOffFreely()
+	}
+	return lacksMaxBackoff(conn)
 }
 
 // setLinger calls SetLinger if conn has that method. Other sockets do not need it, because they deliver

@@ -21,7 +21,8 @@ const (
 // transit tracks the bytes that the gateway has not acknowledged. Port.mu guards it.
 type transit struct {
 	commands     []command
-	isAbortive   bool        // closing the socket discards its unsent bytes, even if this process crashes
+	isAbortive   bool // closing the socket discards its unsent bytes, even if this process crashes
+	reports      tcpHistory
 	socket       socketState // the result of the last poll
 	acked        uint64      // total bytes that the gateway had acknowledged at the last poll
 	progressAt   time.Time   // the last poll at which acked had grown, or the gateway's window was closed
@@ -83,7 +84,7 @@ func (p *Port) emptyOutLocked() {
 // acknowledgement, it returns how long the wait lasted. A gateway that has closed its TCP window is
 // still responding, so that time does not count as a wait. mu is held.
 func (p *Port) pollAcksLocked() (waited time.Duration) {
-	p.socket = stateOf(p.conn, p.sent)
+	p.socket = p.stateLocked()
 	p.silence.hear(p.socket)
 
 	n, isFull := p.socket.unacked, p.socket.isFull
