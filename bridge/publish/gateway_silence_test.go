@@ -25,10 +25,11 @@ type wifiGateway struct {
 	*bridgetest.Fixture
 	rule profile.Rule
 
-	mu       sync.Mutex
-	downAt   time.Time // zero while the network works
-	sockets  []*wifiSocket
-	received string
+	mu           sync.Mutex
+	downAt       time.Time // zero while the network works
+	sockets      []*wifiSocket
+	received     string
+	hasOldKernel bool // the agent runs on Linux before 6.15
 }
 
 // wifiSocket keeps its writes in an outage. Like the kernel, it delivers them afterwards, unless it was reset.
@@ -95,6 +96,12 @@ func (s *wifiSocket) Silence() time.Duration {
 		return 0
 	}
 	return time.Since(s.g.downAt)
+}
+
+func (s *wifiSocket) BacksOffFreely() bool {
+	s.g.mu.Lock()
+	defer s.g.mu.Unlock()
+	return s.g.hasOldKernel
 }
 
 func (s *wifiSocket) SetLinger(seconds int) error {
@@ -389,7 +396,7 @@ func TestClosingASilentGatewayDiscardsItsBytes(t *testing.T) {
 			synctest.Wait()
 			end(g, app)
 
-			g.at(15)
+			g.at(22)
 			g.wantReceived("G1")
 			if g.sockets[0].closedAt.IsZero() {
 				t.Error("the connection is still open")

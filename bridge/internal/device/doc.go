@@ -46,6 +46,8 @@
 // that remained in the tracker, and how many bytes the device has sent since. That number is unknown only
 // if the port was closed in the meantime, or the old session has been forgotten.
 //
+// A new port does not get the rest of an exited program's bytes if the old one has lost some of them (pendingOutput).
+//
 // # Roles
 //
 // A lease's role determines how it handles bytes and controls. The roles are writer, reader, monitor,

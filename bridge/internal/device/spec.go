@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/serialspan/serialspan/bridge/internal/kinds"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
 )
@@ -102,3 +103,6 @@ func (s overrides) over(portSpec PortSpec) PortSpec {
 	portSpec.RTS = cmp.Or(s.rts, portSpec.RTS)
 	return portSpec
 }
+
+// takesJobs reports whether the device is a printer; see kinds.Traits.TakesJobs.
+func (s *Spec) takesJobs() bool { return kinds.Of(s.Kind).TakesJobs }

@@ -18,9 +18,9 @@ import (
 
 type switchedKeeper struct{ isOn atomic.Bool }
 
-func (k *switchedKeeper) MayKeep() bool                      { return k.isOn.Load() }
-func (*switchedKeeper) KeepFor(time.Time, int) time.Duration { return time.Hour }
-func (*switchedKeeper) KeepingChanged()                      {}
+func (k *switchedKeeper) MayKeep() bool              { return k.isOn.Load() }
+func (*switchedKeeper) KeepFor(Outage) time.Duration { return time.Hour }
+func (*switchedKeeper) KeepingChanged()              {}
 
 // loopbackPort returns a Port on a real socket, and the gateway's end.
 func loopbackPort(t *testing.T, keeper Keeper) (*Port, net.Conn) {
