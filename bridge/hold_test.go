@@ -75,7 +75,7 @@ func TestEachHoldIsReportedToTheConsumer(t *testing.T) {
 	withLogger(t, profile.Rule{Hold: time.Minute}, func(t *testing.T, f *loggerFixture) {
 		var got []time.Duration
 		f.start(1, use.Options{}, func(c *use.Config) {
-			c.OnHold = func(d time.Duration) { f.Set(func() { got = append(got, d) }) }
+			c.OnHold = func(d time.Duration, _ string) { f.Set(func() { got = append(got, d) }) }
 		})
 		f.setHold(time.Hour)
 		f.setHold(time.Hour)

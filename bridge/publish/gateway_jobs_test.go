@@ -1,8 +1,6 @@
 package publish_test
 
 import (
-	"io"
-	"syscall"
 	"testing"
 	"time"
 
@@ -14,23 +12,9 @@ import (
 
 var printerRule = profile.Rule{Hold: 10 * time.Minute, Kind: "printer"}
 
-// reboot ends the outage of a gateway that has lost power, and so resets its connections.
-func (g *wifiGateway) reboot() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.downAt = time.Time{}
-	for _, s := range g.sockets {
-		s.unsent = ""
-		s.Conn.(*bridgetest.Stream).In.Close(syscall.ECONNRESET, true)
-	}
-}
-
 // useOldKernel makes the gateway's next connections behave as before Linux 6.15, and reconnects.
 func (g *wifiGateway) useOldKernel() {
-	g.mu.Lock()
-	g.hasOldKernel = true
-	g.sockets = nil
-	g.mu.Unlock()
+	g.UseOldKernel()
 	if _, err := g.Publisher.Replug("printer"); err != nil {
 		g.T.Fatal(err)
 	}
@@ -43,7 +27,7 @@ func (g *wifiGateway) script() *bridgetest.Peer { return g.DialOwner(session.Ope
 func exit(program *bridgetest.Peer) { program.Control(session.Control{Kind: session.KindDone}) }
 
 func TestBytesForAKeptGatewayWaitInTheirSession(t *testing.T) {
-	for name, end := range map[string]func(*wifiGateway){"a power cut": (*wifiGateway).reboot, "a network outage": func(*wifiGateway) {}} {
+	for name, end := range map[string]func(*wifiGateway){"a power cut": (*wifiGateway).Reboot, "a network outage": func(*wifiGateway) {}} {
 		withWiFiGateway(t, name, longHold, func(t *testing.T, g *wifiGateway) {
 			app := g.open(client.PortOptions{})
 			g.write(app, "on,")
@@ -92,7 +76,7 @@ func TestExitedJobForAPrinterBehindAGateway(t *testing.T) {
 			exit(script)
 
 			if g.at(test.backAt); test.losesPower {
-				g.reboot()
+				g.Reboot()
 			}
 			g.wantReceived(test.want)
 		})
@@ -110,7 +94,7 @@ func TestGatewayGetsNoEndOfAJobWithoutItsMiddle(t *testing.T) {
 		exit(script)
 
 		g.at(30)
-		g.reboot()
+		g.Reboot()
 		g.wantReceived("start,")
 	})
 }
@@ -136,8 +120,8 @@ func TestSilentGatewayOnAnOldKernel(t *testing.T) {
 			g.write(app, "G1")
 
 			g.at(100)
-			if g.wantReceived("G1"); len(g.sockets) != 1 {
-				t.Errorf("got %d connections, want one", len(g.sockets))
+			if g.wantReceived("G1"); g.Connections() != 1 {
+				t.Errorf("got %d connections, want one", g.Connections())
 			}
 		})
 	}
@@ -155,7 +139,7 @@ func TestUnusedGatewayGetsItsLastCommand(t *testing.T) {
 			_ = app.Close()
 
 			g.at(test.seconds)
-			if g.wantReceived(test.want); g.sockets[0].closedAt.IsZero() {
+			if g.wantReceived(test.want); g.FirstClosedAt().IsZero() {
 				t.Error("the connection is still open")
 			}
 		})
@@ -169,9 +153,9 @@ func TestPresenceOfAGateway(t *testing.T) {
 	}{
 		"nothing":          {func(*wifiGateway) {}, true},
 		"a network outage": {func(g *wifiGateway) { g.cut(); g.at(60) }, true},
-		"its idle timeout": {func(g *wifiGateway) { g.sockets[0].Conn.(*bridgetest.Stream).In.Close(io.EOF, true) }, true},
-		"a power cut":      {func(g *wifiGateway) { g.cut(); g.at(60); g.reboot() }, false},
-		"a quick reboot":   {(*wifiGateway).reboot, false},
+		"its idle timeout": {(*wifiGateway).CloseConnections, true},
+		"a power cut":      {func(g *wifiGateway) { g.cut(); g.at(60); g.Reboot() }, false},
+		"a quick reboot":   {(*wifiGateway).Reboot, false},
 	} {
 		withWiFiGateway(t, name, printerRule, func(t *testing.T, g *wifiGateway) {
 			time.Sleep(time.Hour)

@@ -1,12 +1,8 @@
 package publish_test
 
 import (
-	"context"
 	"errors"
-	"net"
 	"strings"
-	"sync"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,27 +16,11 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
-// wifiGateway is a gateway on a network that can fail. Its sockets have no timeout of their own.
+// wifiGateway is an owner with one gateway, on a network that can fail.
 type wifiGateway struct {
 	*bridgetest.Fixture
+	bridgetest.Gateway
 	rule profile.Rule
-
-	mu           sync.Mutex
-	downAt       time.Time // zero while the network works
-	sockets      []*wifiSocket
-	received     string
-	hasOldKernel bool // the agent runs on Linux before 6.15
-}
-
-// wifiSocket keeps its writes in an outage. Like the kernel, it delivers them afterwards, unless it was reset.
-type wifiSocket struct {
-	net.Conn
-	g *wifiGateway
-
-	// Guarded by g.mu.
-	unsent     string
-	isAbortive bool
-	closedAt   time.Time
 }
 
 func withWiFiGateway(t *testing.T, name string, rule profile.Rule, test func(*testing.T, *wifiGateway)) {
@@ -57,110 +37,34 @@ func withWiFiGateway(t *testing.T, name string, rule profile.Rule, test func(*te
 }
 
 func (g *wifiGateway) config() publish.Config {
-	return publish.Config{Ports: publish.Ports{Dial: g.dial}, Policy: profile.Policy{Rules: []profile.Rule{g.rule}}}
-}
-
-func (g *wifiGateway) dial(context.Context, string, string) (net.Conn, error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if !g.downAt.IsZero() {
-		return nil, syscall.EHOSTUNREACH
-	}
-	near, _ := bridgetest.NewStreams(4096)
-	s := &wifiSocket{Conn: near, g: g}
-	g.sockets = append(g.sockets, s)
-	return s, nil
-}
-
-func (s *wifiSocket) Write(p []byte) (int, error) {
-	s.g.mu.Lock()
-	defer s.g.mu.Unlock()
-	if s.g.downAt.IsZero() {
-		s.g.received += string(p)
-	} else {
-		s.unsent += string(p)
-	}
-	return len(p), nil
-}
-
-func (s *wifiSocket) Unacknowledged() int {
-	s.g.mu.Lock()
-	defer s.g.mu.Unlock()
-	return len(s.unsent)
-}
-
-func (s *wifiSocket) Silence() time.Duration {
-	s.g.mu.Lock()
-	defer s.g.mu.Unlock()
-	if s.g.downAt.IsZero() {
-		return 0
-	}
-	return time.Since(s.g.downAt)
-}
-
-func (s *wifiSocket) BacksOffFreely() bool {
-	s.g.mu.Lock()
-	defer s.g.mu.Unlock()
-	return s.g.hasOldKernel
-}
-
-func (s *wifiSocket) SetLinger(seconds int) error {
-	s.g.mu.Lock()
-	defer s.g.mu.Unlock()
-	s.isAbortive = seconds == 0
-	return nil
-}
-
-func (s *wifiSocket) Close() error {
-	s.g.mu.Lock()
-	defer s.g.mu.Unlock()
-	if s.closedAt.IsZero() {
-		s.closedAt = time.Now()
-		if s.isAbortive {
-			s.unsent = ""
-		}
-	}
-	return s.Conn.Close()
+	return publish.Config{Ports: publish.Ports{Dial: g.Dial}, Policy: profile.Policy{Rules: []profile.Rule{g.rule}}}
 }
 
 func (g *wifiGateway) cut() {
 	time.Sleep(time.Second)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.downAt = time.Now()
+	g.Fail()
 }
 
 // at waits until the outage has lasted for the given number of seconds.
 func (g *wifiGateway) at(seconds time.Duration) {
-	time.Sleep(time.Until(g.downAt.Add(seconds * time.Second)))
+	time.Sleep(time.Until(g.FailedAt().Add(seconds * time.Second)))
 	synctest.Wait()
 }
 
 // mend ends the outage, and returns all that the device has received a little later.
 func (g *wifiGateway) mend() string {
-	g.mu.Lock()
-	g.downAt = time.Time{}
-	for _, s := range g.sockets {
-		g.received += s.unsent
-		s.unsent = ""
-	}
-	g.mu.Unlock()
-
+	g.Recover()
 	time.Sleep(10 * time.Second)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.received
+	return g.Received()
 }
 
 // wantEnd checks that the first connection has ended within a second after the given time into the outage.
 func (g *wifiGateway) wantEnd(seconds time.Duration) {
 	g.T.Helper()
 	g.at(seconds + 1)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if closedAt := g.sockets[0].closedAt; closedAt.IsZero() {
+	if closedAt := g.FirstClosedAt(); closedAt.IsZero() {
 		g.T.Errorf("the connection is still open, want it closed after %d s", seconds)
-	} else if lasted := closedAt.Sub(g.downAt); lasted < seconds*time.Second {
+	} else if lasted := closedAt.Sub(g.FailedAt()); lasted < seconds*time.Second {
 		g.T.Errorf("the connection was closed after %v, want %d s", lasted, seconds)
 	}
 }
@@ -206,8 +110,8 @@ func TestSilentGatewayIsKeptForItsProgram(t *testing.T) {
 
 		g.at(119)
 		g.wantReceived("G1")
-		if len(g.sockets) != 1 || app.Losses().Gaps != 0 {
-			t.Errorf("got %d connections and the losses %+v, want one connection and no gap", len(g.sockets), app.Losses())
+		if g.Connections() != 1 || app.Losses().Gaps != 0 {
+			t.Errorf("got %d connections and the losses %+v, want one connection and no gap", g.Connections(), app.Losses())
 		}
 		if d := g.Device("printer"); d.State != registry.StateInUse || g.problems() != "" {
 			t.Errorf("afterwards, the device is %v with the problems %q, want in use and none", d.State, g.problems())
@@ -225,8 +129,8 @@ func TestSilentGatewayIsKeptForItsProgram(t *testing.T) {
 		}
 
 		g.at(100)
-		if g.mend(); len(g.sockets) != 1 || g.problems() != "" {
-			t.Errorf("got %d connections and the problems %q, want one and none", len(g.sockets), g.problems())
+		if g.mend(); g.Connections() != 1 || g.problems() != "" {
+			t.Errorf("got %d connections and the problems %q, want one and none", g.Connections(), g.problems())
 		}
 	})
 
@@ -355,7 +259,7 @@ func TestKeptGatewayDoesNotDoubleTheHold(t *testing.T) {
 		app := g.DialOwner(session.Open{Device: "printer"})
 		g.cut()
 		err := <-app.Ended
-		if lasted := time.Since(g.downAt).Round(2 * time.Second); !errors.Is(err, session.CodeGone) || lasted != 80*time.Second {
+		if lasted := time.Since(g.FailedAt()).Round(2 * time.Second); !errors.Is(err, session.CodeGone) || lasted != 80*time.Second {
 			t.Errorf("the session ended with %v after %v, want CodeGone after 80 s", err, lasted)
 		}
 	})
@@ -366,9 +270,9 @@ func TestGatewayStaysAwayAfterItsKeptConnection(t *testing.T) {
 	withWiFiGateway(t, "2 minutes", longHold, func(t *testing.T, g *wifiGateway) {
 		g.open(client.PortOptions{})
 		g.cut()
-		for g.at(118); time.Since(g.downAt) < 130*time.Second; time.Sleep(100 * time.Millisecond) {
+		for g.at(118); time.Since(g.FailedAt()) < 130*time.Second; time.Sleep(100 * time.Millisecond) {
 			if d := g.Device("printer"); d.State != registry.StateAway {
-				t.Fatalf("after %v, the device is %v, want away", time.Since(g.downAt), d.State)
+				t.Fatalf("after %v, the device is %v, want away", time.Since(g.FailedAt()), d.State)
 			}
 		}
 
@@ -398,7 +302,7 @@ func TestClosingASilentGatewayDiscardsItsBytes(t *testing.T) {
 
 			g.at(22)
 			g.wantReceived("G1")
-			if g.sockets[0].closedAt.IsZero() {
+			if g.FirstClosedAt().IsZero() {
 				t.Error("the connection is still open")
 			}
 		})

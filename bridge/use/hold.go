@@ -17,6 +17,6 @@ func (u *Use) setHoldLocked(millis uint64) {
 
 	u.hold = holdOf(millis)
 	if u.config.OnHold != nil {
-		u.config.OnHold(u.hold)
+		u.config.OnHold(u.hold, u.Exit.kind)
 	}
 }

@@ -164,7 +164,7 @@ func (u *Use) Resume(from *Saved) error {
 	u.hasSession = from.Owner != identity.NodeID{}
 	u.hadSession = from.Begun
 	u.attempts = from.Attempts
-	u.lastHold.waitedBefore = l.Age() // the link of the first session is as old as the use
+	u.Exit.waitedBefore += l.Age() // the link of the first session is as old as the use
 	if from.Begun {
 		past := *cmp.Or(from.Past, &SavedPast{Owner: from.Owner, IsUnsettled: !u.hasSession})
 		u.counters.mayHaveUnreportedLoss = past.IsUnsettled

@@ -1,10 +1,9 @@
 package device
 
 import (
-	"errors"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/gateway"
+	"github.com/serialspan/serialspan/bridge/internal/slot"
 )
 
 // presence records since when the hardware has been connected without interruption. A consumer needs that to tell an
@@ -18,9 +17,10 @@ type presence struct {
 // restart records that the hardware may have been absent until now.
 func (p *presence) restart() { p.since = time.Now() }
 
-// connectionEnded records why the connection to a gateway has ended. A gateway that closes it in order is still running.
-func (p *presence) connectionEnded(why error) {
-	p.isWatched = errors.Is(why, gateway.ErrClosedByGateway)
+// portClosed records how the connection to a gateway has ended. A gateway that closes it in order is still running.
+func (p *presence) portClosed(port slot.Port) {
+	connection, isGateway := port.(interface{ WasClosedByGateway() bool })
+	p.isWatched = isGateway && connection.WasClosedByGateway()
 }
 
 // connected records a new connection to a gateway.

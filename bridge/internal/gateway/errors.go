@@ -24,8 +24,8 @@ var errReset = &AwayError{Cause: "a request to the gateway timed out", Next: "ch
 // ErrSilent is the error of a connection that was reset because the gateway had stopped responding.
 var ErrSilent = &AwayError{Cause: "the gateway is not responding", Next: "check its power and the network"}
 
-// ErrClosedByGateway is the error of a connection that the gateway has closed in order, as it does after its idle timeout.
-var ErrClosedByGateway = &AwayError{Cause: "the gateway closed the connection", Next: "check the gateway"}
+// errClosedByGateway is the error of a connection that the gateway has closed in order, as it does after its idle timeout.
+var errClosedByGateway = &AwayError{Cause: "the gateway closed the connection", Next: "check the gateway"}
 
 // AwayError says why there is no connection to a gateway. It unwraps to port.ErrGone. Its texts
 // do not change between attempts that fail in the same way.
@@ -94,7 +94,7 @@ func closedEarlyError(received []byte) error {
 // endError explains the end of an established connection.
 func endError(err error) error {
 	if errors.Is(err, io.EOF) {
-		return ErrClosedByGateway
+		return errClosedByGateway
 	}
 	return &AwayError{Cause: "the connection to the gateway was lost: " + innermost(err), Next: "check its power and the network"}
 }

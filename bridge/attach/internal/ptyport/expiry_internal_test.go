@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/age"
+	"github.com/serialspan/serialspan/bridge/internal/lifecycle"
 	"github.com/serialspan/serialspan/bridge/internal/pty"
 )
 
@@ -60,7 +61,8 @@ func TestBacklogExpiry(t *testing.T) {
 				b := queuePrograms(clock, c.lastCloses)
 				<-useEnd
 
-				lost, waited := b.dropExpired(15 * time.Second)
+				expired := b.dropExpired(lifecycle.ExitRule{Wait: 15 * time.Second, Hold: time.Hour})
+				lost, waited := expired.size, expired.othersWaited
 				if c.outageAt < c.useEnd && c.useEnd < c.outageEnd {
 					b.separateOpenProgram()
 				}
@@ -69,6 +71,51 @@ func TestBacklogExpiry(t *testing.T) {
 				}
 				if lost != c.wantLost || waited != c.wantWaited {
 					t.Errorf("%d bytes were dropped, and the rest has waited %v, want %d and %v", lost, waited, c.wantLost, c.wantWaited)
+				}
+			})
+		})
+	}
+}
+
+func TestListenerInTheBacklog(t *testing.T) {
+	opened, closed := pty.Event{What: pty.Opened}, pty.Event{What: pty.Closed}
+	for name, c := range map[string]struct {
+		opensAfter   time.Duration // from the script's command
+		then         input
+		outage       time.Duration // from the listener's open
+		want         string
+		wantListened bool
+		wantHangUp   bool
+	}{
+		"it waits":              {opensAfter: 14 * time.Second, outage: time.Minute, want: "(start(", wantListened: true},
+		"it has set its line":   {then: input{event: pty.Event{What: pty.LineChanged}}, outage: time.Minute, want: "(start(", wantListened: true},
+		"the hold time expires": {outage: time.Hour, want: "((", wantListened: true, wantHangUp: true},
+		"it came too late":      {opensAfter: 15 * time.Second, outage: time.Hour, want: "((", wantListened: true},
+		"it has written":        {then: input{data: []byte("?")}, outage: time.Hour, want: "((?"},
+		"it has closed":         {then: input{event: closed}, outage: time.Hour, want: "(()"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				clock, b := age.NewClock(func() time.Duration { return 0 }), newBacklog()
+				clock.BeginOutage(0)
+				b.activate()
+				add := func(inputs ...input) {
+					for _, in := range inputs {
+						in.written = clock.Now()
+						b.add(in)
+					}
+				}
+
+				add(input{event: opened}, input{data: []byte("start")}, input{event: closed})
+				time.Sleep(c.opensAfter)
+				add(input{event: opened}, c.then)
+				time.Sleep(c.outage)
+
+				rule := lifecycle.ExitRule{Wait: 15 * time.Second, Hold: time.Hour, Listened: b.listenedFor()}
+				expired := b.dropExpired(rule)
+				if got := drain(b); got != c.want || (rule.Listened == c.outage) != c.wantListened || expired.hadListener != c.wantHangUp {
+					t.Errorf("got the backlog %q, a listener for %v and a hang-up: %v; want %q, a listener: %v and %v",
+						got, rule.Listened, expired.hadListener, c.want, c.wantListened, c.wantHangUp)
 				}
 			})
 		})

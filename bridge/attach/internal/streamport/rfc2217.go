@@ -39,7 +39,7 @@ func (p *Port) serveRFC2217(ctx context.Context, conn *clientConn, workers *sync
 	c.access = p.grantAccess(ctx, conn, c, workers, c.close)
 	c.use = c.access.use
 	var err error
-	if c.await(workers, p.attachment.ClosedWait()) {
+	if c.await(workers) {
 		c.start()
 		workers.Go(c.write)
 		err = c.read()
@@ -84,8 +84,8 @@ type rfcClient struct {
 }
 
 // await reads ahead until use.Use.Await returns. It returns false if the client has disconnected or the Use has
-// ended. The requests of a group's member that has closed wait for closedWait at most, unless that is 0.
-func (c *rfcClient) await(workers *sync.WaitGroup, closedWait time.Duration) bool {
+// ended, or if the requests of a group's member that has closed have expired.
+func (c *rfcClient) await(workers *sync.WaitGroup) bool {
 	began := time.Now()
 	waiting, stop := context.WithCancel(context.Background())
 	ready := make(chan error, 1)
@@ -113,13 +113,13 @@ func (c *rfcClient) await(workers *sync.WaitGroup, closedWait time.Duration) boo
 	case err != io.EOF || conn.loan != nil:
 	case c.access.member == nil:
 		defer c.use.YieldTo(nil)()
-	case closedWait > 0:
-		expired = time.After(closedWait - time.Since(began))
+	default:
+		expired = time.After(c.use.Exit.Rule().TryUntil(0) - time.Since(began))
 	}
 
 	select {
 	case err = <-ready:
-		return err == nil
+		return err == nil && (expired == nil || !c.use.Exit.Rule().HasExpired(time.Since(began)))
 	case <-expired:
 		return c.use.HasSession()
 	case <-nextClient:

@@ -133,16 +133,7 @@ func (s *sharing) endWaitLocked(c *clientConn) {
 // first bytes.
 func (s *sharing) join(c *clientConn, to link.Sink, ended func()) *member {
 	s.mu.Lock()
-	for g := s.group; g != nil && g.finishing; g = s.group {
-		if !g.awaited {
-			g.awaited = true
-			close(g.next)
-		}
-		s.mu.Unlock()
-		c.waitFor(g.done)
-		s.mu.Lock()
-	}
-
+	s.awaitFinishingLocked(c)
 	if s.group == nil {
 		g := &group{sharing: s, next: make(chan struct{}), done: make(chan struct{})}
 		g.use = s.start(c, g, g.end)
@@ -167,6 +158,22 @@ func (s *sharing) join(c *clientConn, to link.Sink, ended func()) *member {
 		g.updateSenders(false)
 	}
 	return m
+}
+
+// awaitFinishingLocked waits until no group is finishing. It returns the last one for which it has waited, or nil. mu is
+// held, and released during the wait.
+func (s *sharing) awaitFinishingLocked(c *clientConn) (finished *group) {
+	for g := s.group; g != nil && g.finishing; g = s.group {
+		if !g.awaited {
+			g.awaited = true
+			close(g.next)
+		}
+		s.mu.Unlock()
+		c.waitFor(g.done)
+		s.mu.Lock()
+		finished = g
+	}
+	return finished
 }
 
 // end disconnects all members. It is called when the Use has ended.

@@ -1,0 +1,114 @@
+package attach_test
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/profile"
+)
+
+// runScripts connects n times at an interval, and sends a numbered command each time. It returns the commands.
+func (b *virtualFixture) runScripts(n int, interval time.Duration) (commands []string) {
+	for i := range n {
+		commands = append(commands, fmt.Sprintf("<%02d>", i))
+		b.script(commands[i], interval)
+	}
+	return commands
+}
+
+// A till connects for each receipt, every 8 s of an outage.
+func TestReceiptsOfAnOutage(t *testing.T) {
+	listeners := maps.Clone(eachListener)
+	listeners["shared rfc2217"] = client.AttachmentSpec{Device: "lab", RFC2217: anyTCPPort.TCP, Busy: profile.BusyShare}
+	for name, spec := range listeners {
+		t.Run(name+"/the printer stays on", func(t *testing.T) {
+			onSite(t, printerRule, false, spec, func(_ *testing.T, s *site) {
+				s.beginOutage()
+				receipts := s.runScripts(10, 8*time.Second)
+				s.endOutage()
+				s.wantDelivery(strings.Join(receipts, ""), 0)
+			})
+		})
+
+		t.Run(name+"/the printer restarts", func(t *testing.T) {
+			onSite(t, printerRule, false, spec, func(_ *testing.T, s *site) {
+				s.beginOutage()
+				before := s.runScripts(3, 8*time.Second)
+				deviceIsOff(s, func() { time.Sleep(10 * time.Second) })
+				time.Sleep(10 * time.Second)
+				s.script("after", time.Minute)
+				s.endOutage()
+				s.wantDelivery("after", len(strings.Join(before, "")))
+			})
+		})
+	}
+}
+
+// With default settings, a script connects every 2 s of an outage.
+func TestClosedClientsExpireFromTheirConnect(t *testing.T) {
+	for name, spec := range map[string]client.AttachmentSpec{"tcp": anyTCPPort, "rfc2217": anyRFC2217Port} {
+		t.Run(name, func(t *testing.T) {
+			onSite(t, profile.Rule{}, false, spec, func(t *testing.T, s *site) {
+				s.beginOutage()
+				commands := s.runScripts(14, 2*time.Second)
+				s.endOutage()
+				time.Sleep(20 * time.Second)
+
+				got := s.received()
+				if recent := strings.Join(commands[8:], ""); !strings.HasSuffix(got, recent) || strings.Contains(got, commands[5]) {
+					t.Errorf("the device got %q, want %q from the last 12 s, and nothing from 18 s ago", got, recent)
+				}
+				if lost, want := int(s.status().Lost), len(strings.Join(commands, ""))-len(got); lost != want {
+					t.Errorf("%d bytes count as lost, want %d", lost, want)
+				}
+			})
+		})
+	}
+}
+
+// Without an outage, the time in the queue does not count.
+func TestQueuedClientsDoNotExpire(t *testing.T) {
+	for name, rule := range map[string]profile.Rule{"default": {}, "long hold": longHoldRule, "printer": printerRule} {
+		rule.Line = line.Default()
+		rule.Line.Baud = 1200 // so that a second without progress is normal
+		t.Run(name+"/behind a long job", func(t *testing.T) {
+			onSite(t, rule, false, anyTCPPort, func(t *testing.T, s *site) {
+				job := string(bridgetest.Noise(1, 100_000))
+				s.script(job, time.Second)
+				want := job + strings.Join(s.runScripts(3, 0), "")
+
+				var got string
+				for range 60 {
+					time.Sleep(time.Second)
+					got += s.received()
+				}
+				if got != want || s.status().Lost != 0 {
+					t.Errorf("the device got %d bytes, and %d count as lost; want %d and none", len(got), s.status().Lost, len(want))
+				}
+			})
+		})
+
+		t.Run(name+"/on a slow link", func(t *testing.T) {
+			onSite(t, rule, false, anyTCPPort, func(_ *testing.T, s *site) {
+				s.bridge.Set(func() { s.roundTrip = 300 * time.Millisecond })
+				s.slowSessions()
+				s.wantDelivery(strings.Join(s.runScripts(30, 0), ""), 0)
+			})
+		})
+
+		t.Run(name+"/in a short outage", func(t *testing.T) {
+			onSite(t, rule, false, anyTCPPort, func(_ *testing.T, s *site) {
+				s.beginOutage()
+				commands := s.runScripts(5, 2*time.Second)
+				s.endOutage()
+				s.wantDelivery(strings.Join(commands, ""), 0)
+			})
+		})
+	}
+}

@@ -1,0 +1,70 @@
+package lifecycle
+
+import "time"
+
+// ExitRule says how long the bytes of a program that has closed its port wait for the device. The hold time only keeps
+// an open port from being hung up. It must not make the command of an exited script arrive minutes later, so such bytes
+// normally get the shorter time Wait. They get the hold time in two cases:
+//
+//   - They are a job for a printer that has stayed connected since they were written. A network outage then delays a
+//     receipt, but a printer that was switched off does not start heating.
+//   - A listener waits for their effect, as after "echo START >PORT; cat PORT". A listener is a later program that has
+//     written nothing, and that opened the port within Wait. That does not apply to a printer.
+type ExitRule struct {
+	Wait, Hold time.Duration
+	// TakesJobs says that the device is a printer. IsUnplugged says that its host is online, and does not have it.
+	TakesJobs, IsUnplugged bool
+	// Present is how long the device has been connected without interruption, or 0 if that is unknown.
+	Present time.Duration
+	// Listened is how long the next program has had the port open without writing, or 0 if there is none.
+	Listened time.Duration
+}
+
+// HasListener reports whether a listener waits for bytes of this age.
+func (r ExitRule) HasListener(age time.Duration) bool {
+	return r.Listened > 0 && age-r.Listened < r.Wait
+}
+
+// TryUntil returns the age up to which it is worth trying to reach the device, for bytes that now have the given age.
+// Only a printer's host can say whether it has stayed connected.
+func (r ExitRule) TryUntil(age time.Duration) time.Duration {
+	if r.TakesJobs && !r.IsUnplugged {
+		return max(r.Wait, r.Hold)
+	}
+	return r.limit(age)
+}
+
+// HasExpired reports whether bytes of this age must not reach the device now.
+func (r ExitRule) HasExpired(age time.Duration) bool { return age >= r.limit(age) }
+
+func (r ExitRule) limit(age time.Duration) time.Duration {
+	switch {
+	case r.TakesJobs:
+		return max(r.Wait, min(r.Present, r.Hold))
+	case r.HasListener(age):
+		return max(r.Wait, r.Hold)
+	}
+	return r.Wait
+}
+
+// Queued describes a closed program that has waited behind another one.
+type Queued struct {
+	// AtLeast and AtMost bound the time since its open.
+	AtLeast, AtMost time.Duration
+	// Outage is how long the outage in which it started has lasted after that, or 0 if there was none.
+	Outage time.Duration
+}
+
+// HasQueuedExpired is HasExpired for such a program. The wait behind an earlier job does not count, however long it is.
+func (r ExitRule) HasQueuedExpired(q Queued) bool {
+	if !r.TakesJobs || r.Present == 0 {
+		return q.Outage >= r.limit(q.AtMost)
+	}
+
+	wasInterrupted := r.Present < q.AtMost
+	returnedAfter := q.AtLeast - r.Present
+	if wasInterrupted && max(q.Outage, returnedAfter) >= r.Wait {
+		return true
+	}
+	return q.Outage >= max(r.Wait, r.Hold)
+}

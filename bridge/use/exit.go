@@ -1,0 +1,165 @@
+package use
+
+import (
+	"cmp"
+	"errors"
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/kinds"
+	"github.com/serialspan/serialspan/bridge/internal/lifecycle"
+	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// Exit applies lifecycle.ExitRule to a use whose program has closed. If that program had a session, its bytes
+// wait for the hold time, unless they are for a printer that was off. Exit is safe for concurrent use.
+type Exit struct {
+	use *Use
+	// waitedBefore is how long the program had waited when the use began: behind earlier programs, or in the previous
+	// process. It counts only once the program has closed.
+	waitedBefore time.Duration
+
+	// Use.mu guards these fields.
+	kind         string    // the device's kind; Config.LastKind until a lookup succeeds
+	presentSince time.Time // since when the device has been connected; zero if that is unknown
+	isDeclined   bool      // the use has declined a session, because the bytes had expired
+	areLost      bool      // see HasLostLastBytes
+}
+
+// exitWait returns ExitWait or its default.
+func (c *Config) exitWait() time.Duration { return cmp.Or(c.ExitWait, c.Hold) }
+
+// Rule returns the rule for the bytes of closed programs, as it applies now. It stays valid after the use has ended.
+func (e *Exit) Rule() lifecycle.ExitRule {
+	u := e.use
+	var listened time.Duration
+	if u.ListenedFor != nil {
+		listened = u.ListenedFor()
+	}
+
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	traits := kinds.Of(e.kind)
+	rule := lifecycle.ExitRule{Wait: u.config.exitWait(), Hold: u.hold, TakesJobs: traits.TakesJobs, IsUnplugged: isUnplugged(u.failure)}
+	if !traits.IsRadio { // a radio's programs do not share a conversation
+		rule.Listened = listened
+	}
+	if since := e.presentSince; !since.IsZero() {
+		rule.Present = max(time.Since(since), time.Nanosecond)
+	}
+	return rule
+}
+
+// isUnplugged reports whether err says that the owner is online, and does not have the device.
+func isUnplugged(err error) bool {
+	away, ok := errors.AsType[*registry.AwayError](err)
+	return ok && away.Device.OwnerAlive && registry.IsUnplugged(away.Device.Device.Detail)
+}
+
+// HasProgramClosed reports whether the use only delivers the last bytes of its program.
+func (e *Exit) HasProgramClosed() bool { return e.use.reporter.HasClosed.Load() }
+
+// HasLostLastBytes reports whether bytes have expired or were lost with their session after the program had closed.
+// That excludes a request on which the program had given up, and the start of a wait without a hang-up.
+func (e *Exit) HasLostLastBytes() bool {
+	e.use.mu.Lock()
+	defer e.use.mu.Unlock()
+	return e.areLost
+}
+
+// noteClosedLinkLocked records that a link was closed with lost bytes in it. Use.mu is held.
+func (e *Exit) noteClosedLinkLocked(lost int) {
+	u := e.use
+	isExpected := u.isAbandoned || u.longWait.isActive
+	e.areLost = e.areLost || (lost > 0 && e.HasProgramClosed() && !isExpected)
+}
+
+// age returns how long a program without a session has waited for the device.
+func (e *Exit) age() time.Duration { return time.Since(e.use.firstTurn.began) + e.waitedBefore }
+
+// isUnservedLocked reports whether the program has closed before its first session. Use.mu is held.
+func (e *Exit) isUnservedLocked() bool {
+	return !e.use.hadSession && e.HasProgramClosed()
+}
+
+// isCutShortLocked reports whether the program has closed before its first session, and may get less time than an
+// open one. Use.mu is held.
+func (e *Exit) isCutShortLocked() bool {
+	config := e.use.config
+	return e.isUnservedLocked() && max(config.Hold, config.LastHold) > config.exitWait()
+}
+
+// isCutShort is like isCutShortLocked, but locks Use.mu.
+func (e *Exit) isCutShort() bool {
+	e.use.mu.Lock()
+	defer e.use.mu.Unlock()
+	return e.isCutShortLocked()
+}
+
+// holdTime returns lifecycle.Ready.Hold. That is Use.HoldTime, unless the program has closed.
+func (e *Exit) holdTime() time.Duration {
+	u := e.use
+	rule := e.Rule()
+	u.mu.Lock()
+	defer u.mu.Unlock()
+
+	switch {
+	case u.longWait.isActive:
+		return u.hold
+	case e.isDeclined:
+		return 0
+	case e.isUnservedLocked():
+		return max(0, rule.TryUntil(e.age())-e.waitedBefore+u.Waited) // the decider counts Waited by itself
+	}
+	return u.hold
+}
+
+// declines reports whether the use must decline a session, because its bytes have expired. Its hold time then expires
+// at the next step.
+func (e *Exit) declines(accept session.Accept) bool {
+	u := e.use
+	e.noteAccept(accept)
+	rule, outage := e.Rule(), u.reporter.OutageLength()
+	u.mu.Lock()
+	defer u.mu.Unlock()
+
+	switch {
+	case u.longWait.isActive || !e.HasProgramClosed():
+		return false
+	case !u.hadSession:
+		e.isDeclined = rule.HasExpired(e.age())
+	case rule.TakesJobs && rule.Present > 0: // an owner up to version 0.11.0 does not say whether its printer was off
+		e.isDeclined = outage >= max(rule.Wait, rule.Present)
+	}
+	return e.isDeclined
+}
+
+func (e *Exit) noteAccept(accept session.Accept) {
+	e.use.mu.Lock()
+	defer e.use.mu.Unlock()
+	e.presentSince = time.Time{}
+	if accept.PresentMillis > 0 {
+		e.presentSince = time.Now().Add(-holdOf(accept.PresentMillis))
+	}
+}
+
+// notePortLocked records a KindPort. Use.mu is held.
+func (e *Exit) notePortLocked() { e.presentSince = time.Now() }
+
+// streamBroke records that the owner can no longer report a loss of the device.
+func (e *Exit) streamBroke() {
+	e.use.mu.Lock()
+	defer e.use.mu.Unlock()
+	e.presentSince = time.Time{}
+}
+
+// whyLostLocked returns the reason for the gap if the bytes have expired, and otherwise "". Use.mu is held.
+func (e *Exit) whyLostLocked() string {
+	switch {
+	case e.isDeclined && kinds.Of(e.kind).TakesJobs:
+		return "it had closed the port, and the printer may have been off since"
+	case e.isCutShortLocked():
+		return "it had closed the port, and did not get the device in time"
+	}
+	return ""
+}
