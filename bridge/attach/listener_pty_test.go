@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"os"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -61,6 +63,27 @@ func TestListenerIsHungUpIfItsCommandExpires(t *testing.T) {
 	if r.status().Err == nil {
 		t.Error("the status gives no reason for the hang-up")
 	}
+}
+
+// "stty -F PORT 9600; cat PORT" starts in an outage. The first program's time expires, but nothing is lost with it.
+func TestListenerOutlastsTheProgramThatSetItsLine(t *testing.T) {
+	r := newRestartFixture(t)
+	r.hold = time.Second
+	r.reach(false)
+	r.restart()
+
+	stty := r.open()
+	setBaud(t, stty, 9600)
+	wait.Until(t, "the first program waits", func() bool { return errors.Is(r.status().Err, bridgetest.ErrCut) })
+	_ = stty.Close()
+	wait.Until(t, "the agent has seen the close", func() bool { return r.attacher.HasProgramClosed(r.status().ID) })
+
+	listener := r.open()
+	wait.Until(t, "the hold time has expired", func() bool { return strings.Contains(r.log.String(), "hold time") })
+	r.reach(true)
+	r.becomes(use.Connected)
+	mustWrite(t, r.stick, []byte("reading"))
+	wantRead(t, listener, []byte("reading"))
 }
 
 func TestNextProgramOutlastsAnExpiredCommand(t *testing.T) {

@@ -11,6 +11,10 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
+// MinAttempt is the least time that a queued program gets to reach the device. With only the rest of their time, programs
+// that follow each other closely might never get a session.
+const MinAttempt = 3 * time.Second
+
 // Exit applies lifecycle.ExitRule to a use whose program has closed. If that program had a session, its bytes
 // wait for the hold time, unless they are for a printer that was off. Exit is safe for concurrent use.
 type Exit struct {
@@ -89,11 +93,13 @@ func (e *Exit) isCutShortLocked() bool {
 	return e.isUnservedLocked() && max(config.Hold, config.LastHold) > config.exitWait()
 }
 
-// isCutShort is like isCutShortLocked, but locks Use.mu.
-func (e *Exit) isCutShort() bool {
-	e.use.mu.Lock()
-	defer e.use.mu.Unlock()
-	return e.isCutShortLocked()
+// sparesNextProgram reports whether the end of the hold time must not hang up the port. The next program may be entitled
+// to more time, or may have lost nothing, as after "stty -F PORT raw; cat PORT".
+func (e *Exit) sparesNextProgram() bool {
+	u := e.use
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return e.isCutShortLocked() || (e.isUnservedLocked() && u.Hangup == HangupAuto && u.Kind == "pty")
 }
 
 // holdTime returns lifecycle.Ready.Hold. That is Use.HoldTime, unless the program has closed.

@@ -5,11 +5,8 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/lifecycle"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use"
 )
-
-// minAttempt is the least time that a closed client gets to reach the device, unless it has expired in the queue. With
-// only the rest of their time, clients that follow each other closely might never get a session.
-const minAttempt = 3 * time.Second
 
 // queuedInOutage returns use.Options.QueuedInOutage for a client whose turn has come. The wait behind a client that is
 // using the device does not count.
@@ -18,7 +15,7 @@ func (p *Port) queuedInOutage(c *clientConn) time.Duration {
 	if queued >= session.DefaultHold {
 		return queued
 	}
-	return min(queued, session.DefaultHold-minAttempt)
+	return min(queued, session.DefaultHold-use.MinAttempt)
 }
 
 // expiresInQueue waits for a group that is finishing. It reports whether the client has closed, and its bytes have expired
