@@ -126,8 +126,15 @@ func (p *Port) WatchModem(ctx context.Context, changed func(line.ModemLines)) er
 
 // Queued returns the number of bytes that the device has not read yet.
 func (p *Port) Queued() (int, error) {
+	p.mu.Lock()
+	hidesQueue := p.hidesQueue
+	p.mu.Unlock()
+
 	p.ToDevice.mu.Lock()
 	defer p.ToDevice.mu.Unlock()
+	if hidesQueue {
+		return 0, p.ToDevice.err
+	}
 	return len(p.ToDevice.buf), p.ToDevice.err
 }
 

@@ -27,7 +27,8 @@ type Port struct {
 	waits bool          // see Pace
 	fault error         // see Fail
 
-	chipEmpty time.Time // see HoldInChip
+	chipEmpty  time.Time // see HoldInChip
+	hidesQueue bool      // see HideQueue
 }
 
 // NewPort returns a port with default line settings and without modem lines.
@@ -68,6 +69,13 @@ func (p *Port) Pace() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.waits = true
+}
+
+// HideQueue makes Queued report no bytes, as a PTY does.
+func (p *Port) HideQueue() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.hidesQueue = true
 }
 
 // HoldInChip makes Drain block for the next d, to simulate bytes in the chip's FIFO that Queued does not count.

@@ -1,6 +1,7 @@
 package device
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,10 +18,10 @@ import (
 // The zero value is ready for use. It is safe for concurrent use, and acquires no other lock.
 type pendingOutput struct {
 	isObsolete atomic.Bool // all remaining bytes must be dropped
+	hasHole    atomic.Bool // the last port has lost some of the program's bytes
 
 	mu           sync.Mutex
 	waitingSince time.Time // since when the oldest bytes have waited for the port; zero if none are waiting
-	hasHole      bool      // the last port has lost some of the program's bytes
 }
 
 // beginWrite records that bytes are waiting for the port, unless earlier ones already are.
@@ -39,34 +40,47 @@ func (o *pendingOutput) endWrite() {
 	o.waitingSince = time.Time{}
 }
 
-// portLost records the loss of a port to which the program has written. hasUnsent says that the port still had some of
-// those bytes. Bytes wait for a tty only while its buffers are full, and not every driver counts what is in them.
-func (o *pendingOutput) portLost(hasUnsent, isTTY bool) {
+// waited returns how long the oldest bytes have waited for the port, or 0 if none are waiting.
+func (o *pendingOutput) waited() time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.hasHole = hasUnsent || (isTTY && !o.waitingSince.IsZero())
+	if o.waitingSince.IsZero() {
+		return 0
+	}
+	return time.Since(o.waitingSince)
 }
 
 // portReturns makes the decision, before the new port accepts any byte.
 func (o *pendingOutput) portReturns(hasExited, isPrinter bool) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-
-	isLate := !o.waitingSince.IsZero() && time.Since(o.waitingSince) >= session.DefaultHold
-	if hasExited && (o.hasHole || (isPrinter && isLate)) {
+	hasHole, isLate := o.hasHole.Swap(false), o.waited() >= session.DefaultHold
+	if hasExited && (hasHole || (isPrinter && isLate)) {
 		o.isObsolete.Store(true)
 	}
-	o.hasHole = false
 }
 
-// noteHoles tells the writers that the port was lost before it had certainly sent its last unsent bytes.
+const (
+	// backedUpAfter is how long a write must have been blocked to show that a tty's buffers are full.
+	backedUpAfter = 100 * time.Millisecond
+	// maxTTYBuffer is the most bytes that those buffers hold. A PTY has the largest.
+	maxTTYBuffer = 68 << 10
+)
+
+// uncountedBytes returns how many bytes a lost tty may still have had, although its driver has reported none. Not every
+// driver counts them, but a write blocks only while the buffers are full.
+func (c *core) uncountedBytes() uint64 {
+	isBackedUp := slices.ContainsFunc(c.leases.all(), func(l *lease) bool { return l.program.output.waited() >= backedUpAfter })
+	if !isBackedUp || c.spec().isGateway() {
+		return 0
+	}
+	return min(c.toPort.Load(), maxTTYBuffer)
+}
+
+// noteHoles records which programs have written any of the last unsent bytes, which were lost with the port.
 func (c *core) noteHoles(unsent uint64) {
 	written := c.toPort.Load()
 	sent := written - min(written, unsent)
 	for _, l := range c.leases.all() {
-		if wroteUntil := l.program.wroteUntil.Load(); wroteUntil > 0 {
-			l.program.output.portLost(unsent > 0 && wroteUntil > sent, !c.spec().isGateway())
-		}
+		l.program.output.hasHole.Store(l.program.wroteUntil.Load() > sent)
 	}
 }
 

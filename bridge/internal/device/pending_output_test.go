@@ -27,11 +27,14 @@ func TestPendingOutputAfterAReplug(t *testing.T) {
 		kind           string
 		before, during int  // bytes that the program writes
 		isRead         bool // the device reads the first bytes before it is unplugged
+		hidesQueue     bool // the driver does not count its bytes
 		staysOpen      bool
 		away           time.Duration
 		want, wantLost int // bytes on the new port, and in gaps
 	}{
 		"a spooled job":                     {before: 20000, away: 2 * s, wantLost: 20000},
+		"a driver that counts nothing":      {before: 20000, hidesQueue: true, away: 2 * s, wantLost: 20000},
+		"that driver has sent everything":   {before: 20000, hidesQueue: true, isRead: true, during: 50, away: 2 * s, want: 50},
 		"the rest is written meanwhile":     {before: 100, during: 50, away: 2 * s, wantLost: 150},
 		"nothing was lost":                  {before: 100, isRead: true, during: 50, away: 2 * s, want: 50},
 		"nothing was written before":        {during: 50, away: 100 * s, want: 50},
@@ -47,6 +50,9 @@ func TestPendingOutputAfterAReplug(t *testing.T) {
 				defer f.Close()
 				program := f.DialOwner(session.Open{Device: "lab"})
 
+				if test.hidesQueue {
+					f.Port(bridgetest.Pinned.Path).HideQueue()
+				}
 				program.Write(make([]byte, test.before))
 				if port := f.Port(bridgetest.Pinned.Path); test.isRead {
 					readAll(port)
