@@ -138,6 +138,7 @@ func (r *reader) resume(ctx context.Context) {
 	}
 	r.closing = from.Closing
 	r.begin(ctx, 0)
+	r.lastWrite = r.port.attachment.Clock.Inherit(r.use.Link().Age()) // no bytes are older than their session
 	if r.closing {
 		r.startFinishing(ctx)
 	}
