@@ -39,22 +39,24 @@ func pipeToConsole(t *testing.T, agent *lab.Agent, device, input string) *exec.C
 }
 
 // TestPrintBehindGateway cuts off a real ser2net for longer than the kernel would keep its connections. A printer's program
-// loses nothing, while the command of a script that has exited never arrives. Meanwhile, a gateway on a different
-// host keeps closing its idle connection, which is not a problem.
+// loses nothing, even if it has exited. At another device, the command of a script that has exited never arrives. Meanwhile,
+// a gateway on a different host keeps closing its idle connection, which is not a problem.
 func TestPrintBehindGateway(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "ser2net", "nft")
 	network, secret := lab.NewNetwork(t, "wifi", "edge", "consumer"), lab.NewSecret(t)
 	wifi, host := network.Host("wifi"), network.Host("edge")
-	printer, heater := lab.NewTTY(t), lab.NewTTY(t)
+	printer, heater, receipts := lab.NewTTY(t), lab.NewTTY(t), lab.NewTTY(t)
 	daemons.StartGateway(t, wifi, "tcp,23", printer.Path, 0, "kickolduser: true")
 	daemons.StartGateway(t, wifi, "tcp,24", heater.Path, 0, "kickolduser: true")
+	daemons.StartGateway(t, wifi, "tcp,26", receipts.Path, 0, "kickolduser: true")
 	daemons.StartGateway(t, host, "tcp,25", lab.NewTTY(t).Path, 3)
 
 	edge := lab.StartAgent(t, host, "edge", secret, lab.Settings{"devices": lab.Settings{"publish": "listed", "rules": []lab.Settings{
 		{"connect": fmt.Sprintf("tcp://%s:23", wifi.Addr), "name": "printer", "profile": "printer"},
-		{"connect": fmt.Sprintf("tcp://%s:24", wifi.Addr), "name": "heater", "profile": "printer"},
+		{"connect": fmt.Sprintf("tcp://%s:24", wifi.Addr), "name": "heater", "hold": "10m"},
+		{"connect": fmt.Sprintf("tcp://%s:26", wifi.Addr), "name": "receipts", "profile": "printer"},
 		{"connect": "tcp://127.0.0.1:25", "name": "meter"},
 	}}})
 	consumer := lab.StartAgent(t, network.Host("consumer"), "consumer", secret, lab.Settings{"cluster": lab.Settings{"join": []string{host.Addr.String()}}})
@@ -66,7 +68,7 @@ func TestPrintBehindGateway(t *testing.T) {
 		consumer.WaitAttachment(link, client.AttachmentConnected)
 		return port
 	}
-	sender, script := open("printer"), open("heater")
+	sender, script, till := open("printer"), open("heater"), open("receipts")
 	open("meter")
 	writeText(t, sender, "G1\n")
 	wantText(t, printer, "G1\n")
@@ -76,6 +78,8 @@ func TestPrintBehindGateway(t *testing.T) {
 	writeText(t, sender, "G2\n")
 	writeText(t, script, "M104 S250\n")
 	_ = script.Close()
+	writeText(t, till, "one coffee\n")
+	_ = till.Close()
 
 	lab.Pass(t, 30*time.Second)
 	waitStatusSays(t, edge, "the gateway is not acknowledging data")
@@ -90,6 +94,7 @@ func TestPrintBehindGateway(t *testing.T) {
 	mend()
 	wantText(t, printer, "G2\n")
 	wantText(t, sender, "ok\n")
+	wantText(t, receipts, "one coffee\n")
 	consumer.WaitDevice("heater")
 	if out, err := pipeToConsole(t, consumer, "heater", "M105\n").CombinedOutput(); err != nil {
 		t.Fatalf("a console after the outage ended with %v:\n%s", err, out)
