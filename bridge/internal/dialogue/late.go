@@ -18,6 +18,8 @@ const (
 	blindDelay = 450 * time.Millisecond
 	// longestTimeout is longer than the default timeouts of common Modbus and SCPI libraries.
 	longestTimeout = 10 * time.Second
+	// trustedTimeout limits the estimate of a timeout, which includes any pause that a program makes after a failure.
+	trustedTimeout = 1500 * time.Millisecond
 	// slowOpen is how long a first response may take without an outage, as when a gateway connects.
 	slowOpen = 2500 * time.Millisecond
 	// lastPing is how long after a write its link is still checked.
@@ -108,18 +110,21 @@ func (d *Dialogue) mustHoldLocked(r *exchange, now time.Time) bool {
 }
 
 // mayHaveTimedOutLocked estimates whether a program whose input is hidden has stopped waiting for a delayed response.
-// The estimate of its timeout is no proof that it still waits, because some programs pause after a failure.
 func (d *Dialogue) mayHaveTimedOutLocked(r *exchange, now time.Time, times habit.Times) bool {
 	took, p := now.Sub(r.at), &d.program
-	if p.givesUp && took >= max(p.timeout*4/5, p.slowest*5/4) {
-		return true
+	patience := max(consumer.TypicalTimeout, p.slowest*3/2)
+	if p.givesUp {
+		if took >= max(p.timeout*4/5, p.slowest*5/4) {
+			return true
+		}
+		patience = max(patience, min(p.timeout*4/5, trustedTimeout))
 	}
 
 	allowed := blindDelay
 	if r.isFirst { // it has also waited for its session
 		allowed += 2 * roundTrip(r.link.Progress(), times)
 	}
-	return took >= max(consumer.TypicalTimeout, p.slowest*3/2) && r.delay(now, times) > allowed
+	return took >= patience && r.delay(now, times) > allowed
 }
 
 // dropLateLocked drops the response that is held back, if there is one.
