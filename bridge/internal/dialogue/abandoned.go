@@ -44,8 +44,9 @@ func (a *abandoned) hasDrained(r *exchange, now time.Time, times habit.Times) bo
 	}
 
 	r.refresh()
-	quiet := min(now.Sub(r.ackedAt), now.Sub(r.pongAt), now.Sub(a.heardAt))
-	r.hasDrained = !r.ackedAt.IsZero() && r.pingedAt.IsZero() && quiet >= grace(r.link, times)
+	hasHadTime := !r.ackedAt.IsZero() && min(now.Sub(r.ackedAt), now.Sub(a.heardAt)) >= grace(r.link, times)
+	isLinkEmpty := r.pingedAt.IsZero() && now.Sub(r.pongAt) >= graceMargin // a buffered response follows the PONG closely
+	r.hasDrained = hasHadTime && isLinkEmpty
 	return r.hasDrained
 }
 

@@ -114,10 +114,11 @@ func (d *Dialogue) mayHaveTimedOutLocked(r *exchange, now time.Time, times habit
 	took, p := now.Sub(r.at), &d.program
 	patience := max(consumer.TypicalTimeout, p.slowest*3/2)
 	if p.givesUp {
-		if took >= max(p.timeout*4/5, p.slowest*5/4) {
+		timeout := p.timeout - graceMargin
+		if took >= max(timeout, p.slowest*5/4) {
 			return true
 		}
-		patience = max(patience, min(p.timeout*4/5, trustedTimeout))
+		patience = max(patience, min(timeout, trustedTimeout))
 	}
 
 	allowed := blindDelay
