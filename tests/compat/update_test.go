@@ -16,13 +16,14 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestUpdateUnderTraffic upgrades a cluster from each release, one host at a time, while a program uses a stick
+// TestUpdateUnderTraffic upgrades a cluster from each recent release, one host at a time, while a program uses a stick
 // through the only relay. Only the owner's upgrade may lose data. A soak run adds a Modbus bus and Zigbee sticks
 // with real programs.
 func TestUpdateUnderTraffic(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	releases.WithPrograms(t, "0.1.0", func(t *testing.T, before, now string) {
+	// An older owner loses the commands in flight when it stops, for which the program is hung up.
+	releases.WithPrograms(t, "0.9.0", func(t *testing.T, before, now string) {
 		for _, order := range [][]string{{"relay", "consumer", "edge"}, {"edge", "consumer", "relay"}} {
 			t.Run(strings.Join(order, ", "), func(t *testing.T) { testUpdate(t, before, now, order) })
 		}
