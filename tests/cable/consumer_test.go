@@ -35,6 +35,7 @@ type cableConsumer interface {
 
 // cableHost is a consumer in a network namespace.
 type cableHost struct {
+	options []string // for attach and run
 	*lab.Agent
 	t       *testing.T
 	cfg     *cableConfig
@@ -58,9 +59,9 @@ func (c *cableHost) link() string { return filepath.Join(c.Dir, "port") }
 func (c *cableHost) attach() {
 	switch c.way {
 	case cable.PTY:
-		c.MustRun("attach", cableDevice, "--pty", c.link())
+		c.MustRun(append([]string{"attach", cableDevice, "--pty", c.link()}, c.options...)...)
 	case cable.RFC2217:
-		c.MustRun("attach", cableDevice, "--rfc2217", c.address)
+		c.MustRun(append([]string{"attach", cableDevice, "--rfc2217", c.address}, c.options...)...)
 	case cable.ESPHome:
 		c.address = fmt.Sprint("127.0.0.1:", observe.WaitOffered(c.t, c.Agent).Port)
 	}
@@ -73,7 +74,7 @@ func (c *cableHost) start() (net.Conn, func() error) {
 	case cable.PTY:
 		args = append(args, "tty", c.link())
 	case cable.Run:
-		args = slices.Concat([]string{c.cfg.serialspan, "run", "--socket", c.Socket(), cableDevice, "--"}, args, []string{"tty", "{}"})
+		args = slices.Concat([]string{c.cfg.serialspan, "run", "--socket", c.Socket()}, c.options, []string{cableDevice, "--"}, args, []string{"tty", "{}"})
 	case cable.RFC2217:
 		args = append(args, "rfc2217", c.address)
 	case cable.ESPHome:

@@ -59,6 +59,14 @@ func newCableLab(t *testing.T, cfg *cableConfig, way cable.Way, h cable.History)
 	network := lab.NewNetwork(t, "owner", "consumer")
 	l := startCableOwner(t, cfg, way, h, network.Host("owner"), lab.Settings{})
 	host := startCableHost(t, cfg, way, network, !h.Has("root"))
+	// These faults follow a write so closely that the default would hang the program up for a byte in doubt. The model
+	// describes a port that stays open.
+	losesBytes := func(b cable.Burst) bool {
+		return b[0].Verb == "replug" || (b[0].Verb == "kill" && b[0].Argument == "owner")
+	}
+	if slices.ContainsFunc(h, losesBytes) {
+		host.options = []string{"--hangup", "outage"}
+	}
 	l.connect(host)
 	return l, host
 }

@@ -38,7 +38,7 @@ func testDowngrade090(t *testing.T, now, before string) {
 
 				consumer.WaitDevice("stick")
 				link := filepath.Join(consumer.Dir, "stick")
-				consumer.MustRun("attach", "stick", "--pty", link)
+				consumer.MustRun("attach", "stick", "--pty", link, "--hangup", "outage") // awaitPassage loses bytes on purpose
 				app := traffic.OpenAttached(t, consumer, link)
 				lab.Exchange(t, app, device, 16<<10)
 				observe.WaitPath(t, consumer, "edge", scene.path)
