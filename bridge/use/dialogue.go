@@ -116,28 +116,15 @@ func (f *follower) stakes() lifecycle.Stakes {
 	program := f.Stakes(l.Silence())
 	// A program that uses only the modem lines, such as that of a simple UPS, would see their last state for ever.
 	watchesLines := program.IsIdle && u.UART().HasSignals && (u.Kind == "run" || u.Kind == "rfc2217")
-	stakes.IsHarmless = !program.HasCommand && !program.ReliesOnOpen && !watchesLines && !u.right.hasLostCommand.Load()
+	stakes.IsHarmless = !program.HasCommand && !program.ReliesOnOpen && !watchesLines
 
 	sent, acknowledged := l.Offsets() // a pulse or a break must not arrive later than the hold time either
 	stakes.Lingers = program.MayLinger && sent == acknowledged && u.HasSession()
 	return stakes
 }
 
-// sessionEnded must be called after a link was closed. next is the link that has taken over its bytes, or nil.
-func (f *follower) sessionEnded(closed, next *link.Link) {
-	if !f.isOn() {
-		return
-	}
-
-	// "echo START >PORT; cat PORT": the next program would wait for ever.
-	if isLost := f.SessionEnded(closed, next); isLost && f.use.reporter.HasClosed.Load() {
-		f.use.right.hasLostCommand.Store(true)
-	}
-}
-
 // accepted must be called for each ACCEPT, after the use has ended its long wait. gap applies to a new session.
 func (f *follower) accepted(l *link.Link, accept session.Accept, gap dialogue.Gap) {
-	f.use.right.hasLostCommand.Store(false)
 	if accept.Modbus {
 		f.turnOff()
 	}

@@ -75,16 +75,15 @@ func (d *Dialogue) Stakes(silence time.Duration) Stakes {
 }
 
 // SessionEnded must be called after a link was closed. next is the link that has taken over its undelivered bytes, or
-// nil. It reports whether a command was lost.
-func (d *Dialogue) SessionEnded(closed, next *link.Link) (isLost bool) {
+// nil.
+func (d *Dialogue) SessionEnded(closed, next *link.Link) {
 	d.unwritten.Store(0)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
 	d.lingers = false
 	d.ledger.hadSetup = d.ledger.setup.mayBeNeeded()
-	isLost = next == nil && d.ledger.hasCommand()
-	if isLost {
+	if next == nil && d.ledger.hasCommand() {
 		d.ledger.command = nil
 		d.hangUpLocked(errCommandLost)
 	}
@@ -103,7 +102,6 @@ func (d *Dialogue) SessionEnded(closed, next *link.Link) (isLost bool) {
 			r.end = next.Progress().Sent
 		}
 	}
-	return isLost
 }
 
 // exchangesLocked returns the exchanges that have a link.
