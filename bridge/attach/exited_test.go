@@ -112,3 +112,31 @@ func TestQueuedClientsDoNotExpire(t *testing.T) {
 		})
 	}
 }
+
+// A script has the port open when the network and the gateway fail together. The network is back first.
+func TestExitedJobAfterAnOutageOfTheNetworkAndTheGateway(t *testing.T) {
+	for name, test := range map[string]struct {
+		fault func(*site, func())
+		want  string
+	}{"a power cut": {gatewayLosesPower, ""}, "the gateway stays on": {gatewayIsUnreachable, "heat"}} {
+		t.Run(name, func(t *testing.T) {
+			onSite(t, printerRule, true, anyTCPPort, func(t *testing.T, s *site) {
+				script := s.connectForLong()
+				time.Sleep(time.Second)
+				test.fault(s, func() {
+					networkIsDown(s, func() {
+						s.write(script, "heat", 0)
+						_ = script.Close()
+						time.Sleep(50 * time.Second)
+					})
+					time.Sleep(3 * time.Second)
+				})
+
+				time.Sleep(30 * time.Second)
+				if got := s.received(); got != test.want || s.hasCountedLoss() != (got == "") {
+					t.Errorf("the printer got %q, and a loss is counted: %v; want %q, or else a loss", got, s.hasCountedLoss(), test.want)
+				}
+			})
+		})
+	}
+}

@@ -14,6 +14,7 @@ import (
 //
 //   - The old port has lost some of its bytes. The device would get the end of a job without the middle.
 //   - They have waited session.DefaultHold for a printer. One that is switched on much later must not start heating.
+//     That includes an outage of the network in which they may have waited on their program's host.
 //
 // The zero value is ready for use. It is safe for concurrent use, and acquires no other lock.
 type pendingOutput struct {
@@ -21,15 +22,38 @@ type pendingOutput struct {
 	hasHole    atomic.Bool // the last port has lost some of the program's bytes
 
 	mu           sync.Mutex
-	waitingSince time.Time // since when the oldest bytes have waited for the port; zero if none are waiting
+	waitingSince time.Time     // since when the oldest bytes have waited for the port; zero if none are waiting
+	delay        time.Duration // how old those bytes may have been when they arrived
+	// The session's last outage has lasted from silentSince until resumedAt. Both are zero if there was none.
+	silentSince, resumedAt time.Time
+}
+
+// resendTime is how long after a resume the bytes that arrive may still be those of the outage.
+const resendTime = 5 * time.Second
+
+// resumed records that the session continues on a new stream, after nothing had arrived for the time silence.
+func (o *pendingOutput) resumed(silence time.Duration) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+
+	now := time.Now()
+	if since := now.Add(-silence); since.After(o.resumedAt.Add(resendTime)) { // otherwise the last outage continues
+		o.silentSince = since
+	}
+	o.resumedAt = now
 }
 
 // beginWrite records that bytes are waiting for the port, unless earlier ones already are.
 func (o *pendingOutput) beginWrite() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.waitingSince.IsZero() {
-		o.waitingSince = time.Now()
+	if !o.waitingSince.IsZero() {
+		return
+	}
+
+	o.waitingSince, o.delay = time.Now(), 0
+	if time.Since(o.resumedAt) < resendTime {
+		o.delay = time.Since(o.silentSince)
 	}
 }
 
@@ -50,10 +74,17 @@ func (o *pendingOutput) waited() time.Duration {
 	return time.Since(o.waitingSince)
 }
 
+// isLate reports whether the oldest bytes may have been written session.DefaultHold ago.
+func (o *pendingOutput) isLate() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return !o.waitingSince.IsZero() && time.Since(o.waitingSince)+o.delay >= session.DefaultHold
+}
+
 // portReturns makes the decision, before the new port accepts any byte.
 func (o *pendingOutput) portReturns(hasExited, isPrinter bool) {
-	hasHole, isLate := o.hasHole.Swap(false), o.waited() >= session.DefaultHold
-	if hasExited && (hasHole || (isPrinter && isLate)) {
+	hasHole := o.hasHole.Swap(false)
+	if hasExited && (hasHole || (isPrinter && o.isLate())) {
 		o.isObsolete.Store(true)
 	}
 }
