@@ -140,3 +140,45 @@ func TestExitedJobAfterAnOutageOfTheNetworkAndTheGateway(t *testing.T) {
 		})
 	}
 }
+
+func TestQueuedClientAfterOutagesOfAnEarlierJob(t *testing.T) {
+	for name, test := range map[string]struct {
+		rule    profile.Rule
+		fault   func(*site, func())
+		times   int
+		lasts   time.Duration
+		arrives bool
+	}{
+		"two short outages":         {defaultRule, networkIsDown, 2, 10 * time.Second, true},
+		"an outage within the hold": {longHoldRule, networkIsDown, 1, 22 * time.Second, true},
+		"a printer stays on":        {printerRule, networkIsDown, 1, 100 * time.Second, true},
+		"a printer is replugged":    {printerRule, deviceIsOff, 1, 2 * time.Second, true},
+		"a printer is off":          {printerRule, deviceIsOff, 1, 100 * time.Second, false},
+	} {
+		test.rule.Line = line.Default()
+		test.rule.Line.Baud = 1200 // so that a second without progress is normal
+		t.Run(name, func(t *testing.T) {
+			onSite(t, test.rule, false, anyTCPPort, func(t *testing.T, s *site) {
+				var got string
+				readFor := func(d time.Duration) {
+					for range d / time.Second {
+						time.Sleep(time.Second)
+						got += s.received()
+					}
+				}
+
+				s.script(strings.Repeat("x", 200_000), 0)
+				readFor(time.Second)
+				s.script("second", 0)
+				for range test.times {
+					readFor(4 * time.Second)
+					test.fault(s, func() { readFor(test.lasts) })
+				}
+				readFor(2 * time.Minute)
+				if arrives := strings.HasSuffix(got, "second"); arrives != test.arrives {
+					t.Errorf("the second job arrives: %v, want %v", arrives, test.arrives)
+				}
+			})
+		})
+	}
+}

@@ -78,8 +78,18 @@ func (e *Exit) noteClosedLinkLocked(lost int) {
 	e.areLost = e.areLost || (lost > 0 && e.HasProgramClosed() && !isExpected)
 }
 
-// age returns how long a program without a session has waited for the device.
-func (e *Exit) age() time.Duration { return time.Since(e.use.firstTurn.began) + e.waitedBefore }
+// ageLocked returns how long a program without a session has waited for the device. Use.mu is held.
+func (e *Exit) ageLocked() time.Duration {
+	return time.Since(e.use.firstTurn.began) + e.waitedBeforeLocked()
+}
+
+// waitedBeforeLocked returns the part of that time from before the use. Use.mu is held.
+func (e *Exit) waitedBeforeLocked() time.Duration {
+	if kinds.Of(e.kind).TakesJobs {
+		return max(e.waitedBefore, e.use.QueuedInAllOutages)
+	}
+	return e.waitedBefore
+}
 
 // isUnservedLocked reports whether the program has closed before its first session. Use.mu is held.
 func (e *Exit) isUnservedLocked() bool {
@@ -115,7 +125,7 @@ func (e *Exit) holdTime() time.Duration {
 	case e.isDeclined:
 		return 0
 	case e.isUnservedLocked():
-		return max(0, rule.TryUntil(e.age())-e.waitedBefore+u.Waited) // the decider counts Waited by itself
+		return max(0, rule.TryUntil(e.ageLocked())-e.waitedBeforeLocked()+u.Waited) // the decider counts Waited by itself
 	}
 	return u.hold
 }
@@ -133,7 +143,7 @@ func (e *Exit) declines(accept session.Accept) bool {
 	case u.longWait.isActive || !e.HasProgramClosed():
 		return false
 	case !u.hadSession:
-		e.isDeclined = rule.HasExpired(e.age())
+		e.isDeclined = rule.HasExpired(e.ageLocked())
 	case rule.TakesJobs && rule.Present > 0: // an owner up to version 0.11.0 does not say whether its printer was off
 		e.isDeclined = outage >= max(rule.Wait, rule.Present)
 	}

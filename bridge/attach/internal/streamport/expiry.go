@@ -3,15 +3,14 @@ package streamport
 import (
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/lifecycle"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// queuedInOutage returns use.Options.QueuedInOutage for a client whose turn has come. The wait behind a client that is
-// using the device does not count.
-func (p *Port) queuedInOutage(c *clientConn) time.Duration {
-	queued := p.outageSince(c)
+// leaveAttempt shortens the wait of a client whose turn has come, so that it gets use.MinAttempt unless it has expired.
+func leaveAttempt(queued time.Duration) time.Duration {
 	if queued >= session.DefaultHold {
 		return queued
 	}
@@ -28,8 +27,12 @@ func (s *sharing) expiresInQueue(c *clientConn) bool {
 		return false
 	}
 
-	waited := time.Since(c.arrived)
-	if !finished.use.Exit.Rule().HasQueuedExpired(lifecycle.Queued{AtLeast: waited, AtMost: waited, Outage: s.port.outageSince(c)}) {
+	rule, waited := finished.use.Exit.Rule(), time.Since(c.arrived)
+	outage, allOutages := s.port.outagesSince(c)
+	if rule.TakesJobs {
+		outage = allOutages
+	}
+	if !rule.HasQueuedExpired(lifecycle.Queued{AtLeast: waited, AtMost: waited, Outage: outage}) {
 		return false
 	}
 
@@ -39,7 +42,10 @@ func (s *sharing) expiresInQueue(c *clientConn) bool {
 	return true
 }
 
-// outageSince returns how much of the time since a client's connect was part of an outage.
-func (p *Port) outageSince(c *clientConn) time.Duration {
-	return p.attachment.Clock.Now().Earlier(time.Since(c.arrived)).Age()
+// outagesSince returns as all how much of the time since a client's connect was part of an outage. own leaves out the
+// later outages that an earlier client's session has covered, because this client was then only waiting for its turn.
+func (p *Port) outagesSince(c *clientConn) (own, all time.Duration) {
+	connected := p.attachment.Clock.Now().Earlier(time.Since(c.arrived))
+	all = connected.Age()
+	return min(all, max(age.FirstOutage(connected), p.attachment.TimeAlreadyWaited(all))), all
 }
