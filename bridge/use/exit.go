@@ -7,6 +7,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/kinds"
 	"github.com/serialspan/serialspan/bridge/internal/lifecycle"
+	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/registry"
 )
@@ -45,6 +46,7 @@ func (e *Exit) Rule() lifecycle.ExitRule {
 	defer u.mu.Unlock()
 	traits := kinds.Of(e.kind)
 	rule := lifecycle.ExitRule{Wait: u.config.exitWait(), Hold: u.hold, TakesJobs: traits.TakesJobs, IsUnplugged: isUnplugged(u.failure)}
+	rule.HasGateway = profile.IsGateway(u.target.Stick.Path)
 	if !traits.IsRadio { // a radio's programs do not share a conversation
 		rule.Listened = listened
 	}

@@ -14,6 +14,8 @@ type ExitRule struct {
 	Wait, Hold time.Duration
 	// TakesJobs says that the device is a printer. IsUnplugged says that its host is online, and does not have it.
 	TakesJobs, IsUnplugged bool
+	// HasGateway says that the device is behind a gateway. A session does not learn how long that has been silent.
+	HasGateway bool
 	// Present is how long the device has been connected without interruption, or 0 if that is unknown.
 	Present time.Duration
 	// Listened is how long the next program has had the port open without writing, or 0 if there is none.
@@ -53,6 +55,8 @@ type Queued struct {
 	AtLeast, AtMost time.Duration
 	// Outage is how long the outage in which it started has lasted after that, or 0 if there was none.
 	Outage time.Duration
+	// Reachable is how much of AtMost was not part of any outage.
+	Reachable time.Duration
 }
 
 // HasQueuedExpired is HasExpired for such a program. The wait behind an earlier job does not count, however long it is.
@@ -62,8 +66,11 @@ func (r ExitRule) HasQueuedExpired(q Queued) bool {
 	}
 
 	wasInterrupted := r.Present < q.AtMost
-	returnedAfter := q.AtLeast - r.Present
-	if wasInterrupted && max(q.Outage, returnedAfter) >= r.Wait {
+	interruption := q.AtLeast - r.Present // at most from the open until the printer's return
+	if !r.HasGateway {
+		interruption = min(interruption, q.AtMost-q.Reachable)
+	}
+	if wasInterrupted && max(q.Outage, interruption) >= r.Wait {
 		return true
 	}
 	return q.Outage >= max(r.Wait, r.Hold)

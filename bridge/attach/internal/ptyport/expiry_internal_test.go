@@ -121,3 +121,33 @@ func TestListenerInTheBacklog(t *testing.T) {
 		})
 	}
 }
+
+// Three jobs have waited a minute behind a long one when their printer is disconnected.
+func TestQueuedJobsAfterAnInterruption(t *testing.T) {
+	for name, c := range map[string]struct {
+		lasts      time.Duration
+		hasGateway bool
+		want       string
+	}{
+		"a replug":    {lasts: 14 * time.Second, want: "(a(b(c)"},
+		"a power cut": {lasts: 15 * time.Second, want: "((()"},
+		"a gateway may have been silent before its reset": {lasts: time.Second, hasGateway: true, want: "((()"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				clock := age.NewClock(func() time.Duration { return 0 })
+				b := queuePrograms(clock, true)
+				time.Sleep(time.Minute)
+				clock.BeginOutage(0)
+				time.Sleep(c.lasts)
+				clock.EndOutage()
+				time.Sleep(time.Minute)
+
+				b.dropExpired(lifecycle.ExitRule{Wait: 15 * time.Second, Hold: time.Hour, TakesJobs: true, HasGateway: c.hasGateway, Present: time.Minute})
+				if got := drain(b); got != c.want {
+					t.Errorf("the backlog had %q, want %q", got, c.want)
+				}
+			})
+		})
+	}
+}

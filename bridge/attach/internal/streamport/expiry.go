@@ -32,7 +32,7 @@ func (s *sharing) expiresInQueue(c *clientConn) bool {
 	if rule.TakesJobs {
 		outage = allOutages
 	}
-	if !rule.HasQueuedExpired(lifecycle.Queued{AtLeast: waited, AtMost: waited, Outage: outage}) {
+	if !rule.HasQueuedExpired(lifecycle.Queued{AtLeast: waited, AtMost: waited, Outage: outage, Reachable: waited - allOutages}) {
 		return false
 	}
 
