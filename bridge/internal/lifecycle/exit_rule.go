@@ -24,7 +24,7 @@ type ExitRule struct {
 
 // HasListener reports whether a listener waits for bytes of this age.
 func (r ExitRule) HasListener(age time.Duration) bool {
-	return r.Listened > 0 && age-r.Listened < r.Wait
+	return !r.TakesJobs && r.Listened > 0 && age-r.Listened < r.Wait
 }
 
 // TryUntil returns the age up to which it is worth trying to reach the device, for bytes that now have the given age.

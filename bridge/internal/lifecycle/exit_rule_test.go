@@ -68,3 +68,13 @@ func TestExitRuleForQueuedPrograms(t *testing.T) {
 		}
 	}
 }
+
+// A listener is hung up for a lost command. A program that reads a printer does not wait for another program's job.
+func TestPrinterHasNoListener(t *testing.T) {
+	for _, takesJobs := range []bool{false, true} {
+		rule := withLongHold(lifecycle.ExitRule{TakesJobs: takesJobs, Listened: 99 * time.Second})
+		if got := rule.HasListener(100 * time.Second); got == takesJobs {
+			t.Errorf("printer: %v, listener: %v; want a listener only at other devices", takesJobs, got)
+		}
+	}
+}
