@@ -18,6 +18,9 @@ const (
 // so never reword it.
 const DetailLineWaits = "new line settings are waiting, because flow control has paused the device"
 
+// DetailSilent is the prefix for a gateway that has stopped responding on its connection.
+const DetailSilent = "the gateway is not responding"
+
 // IsUnplugged reports whether a device is away because it is unplugged. reason is the owner's
 // explanation, such as Device.Detail. An empty reason counts as unplugged.
 func IsUnplugged(reason string) bool {
@@ -31,6 +34,9 @@ type Detail string
 // SaysUnplugged reports whether the owner has said that the stick is unplugged. Unlike IsUnplugged, it returns false
 // for an empty Detail, which a device also has if its owner cannot be reached.
 func (d Detail) SaysUnplugged() bool { return strings.HasPrefix(string(d), DetailUnplugged) }
+
+// SaysSilent reports whether the owner has said that the device's gateway has stopped responding.
+func (d Detail) SaysSilent() bool { return strings.HasPrefix(string(d), DetailSilent) }
 
 // IsShared reports whether the device has several writers.
 func (d Detail) IsShared() bool { return strings.HasPrefix(string(d), DetailShared) }

@@ -182,3 +182,31 @@ func TestQueuedClientAfterOutagesOfAnEarlierJob(t *testing.T) {
 		})
 	}
 }
+
+// A till connects long after its last receipt, while the owner still takes the gateway for silent.
+func TestNewClientWaitsForAPrintersGateway(t *testing.T) {
+	for name, test := range map[string]struct {
+		rule      profile.Rule
+		backAfter time.Duration
+		want      string
+	}{
+		"a printer":             {printerRule, 4 * time.Second, "receipt"},
+		"a printer that is off": {printerRule, time.Minute, ""},
+		"another device":        {longHoldRule, 4 * time.Second, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onSite(t, test.rule, true, anyTCPPort, func(t *testing.T, s *site) {
+				time.Sleep(time.Hour)
+				gatewayLosesPower(s, func() {
+					time.Sleep(35 * time.Second)
+					s.script("receipt", test.backAfter)
+				})
+
+				time.Sleep(30 * time.Second)
+				if got := s.received(); got != test.want {
+					t.Errorf("the device got %q, want %q", got, test.want)
+				}
+			})
+		})
+	}
+}

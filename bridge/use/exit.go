@@ -28,6 +28,7 @@ type Exit struct {
 	kind         string    // the device's kind; Config.LastKind until a lookup succeeds
 	presentSince time.Time // since when the device has been connected; zero if that is unknown
 	isDeclined   bool      // the use has declined a session, because the bytes had expired
+	wasSilent    bool      // see awaitsGateway
 	areLost      bool      // see HasLostLastBytes
 }
 
@@ -60,6 +61,29 @@ func (e *Exit) Rule() lifecycle.ExitRule {
 func isUnplugged(err error) bool {
 	away, ok := errors.AsType[*registry.AwayError](err)
 	return ok && away.Device.OwnerAlive && registry.IsUnplugged(away.Device.Device.Detail)
+}
+
+// awaitsGateway reports whether a socket's new client waits after err, in spite of Options.FailFast. It does once its
+// printer's gateway was found silent. The owner needs seconds to notice that gateway's return, and a client that writes
+// its job and closes would not notice a refusal.
+func (e *Exit) awaitsGateway(err error) bool {
+	u := e.use
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if isSocket := u.Kind == "tcp" || u.Kind == "unix" || u.Kind == "rfc2217"; !isSocket || u.hadSession {
+		return false
+	}
+
+	kind, why := e.kind, ""
+	if away, ok := errors.AsType[*registry.AwayError](err); ok {
+		kind, why = away.Device.Device.Kind, away.Device.Device.Detail
+	} else if closed, ok := errors.AsType[*session.CloseError](err); ok && closed.Code == session.CodeGone {
+		why = closed.Text
+	} else {
+		return false
+	}
+	e.wasSilent = e.wasSilent || (kinds.Of(kind).TakesJobs && registry.Detail(why).SaysSilent())
+	return e.wasSilent
 }
 
 // HasProgramClosed reports whether the use only delivers the last bytes of its program.

@@ -13,6 +13,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/port"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/system"
+	"github.com/serialspan/serialspan/registry"
 )
 
 // ErrLoop is returned for an address on which this agent itself is listening.
@@ -22,7 +23,7 @@ var ErrLoop = errors.New("this agent is listening on that address, which would c
 var errReset = &AwayError{Cause: "a request to the gateway timed out", Next: "check its power and the network"}
 
 // ErrSilent is the error of a connection that was reset because the gateway had stopped responding.
-var ErrSilent = &AwayError{Cause: "the gateway is not responding", Next: "check its power and the network"}
+var ErrSilent = &AwayError{Cause: registry.DetailSilent, Next: "check its power and the network"}
 
 // errClosedByGateway is the error of a connection that the gateway has closed in order, as it does after its idle timeout.
 var errClosedByGateway = &AwayError{Cause: "the gateway closed the connection", Next: "check the gateway"}
