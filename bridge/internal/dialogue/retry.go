@@ -119,7 +119,7 @@ func (d *Dialogue) checkRetriesLocked(now time.Time) {
 	}
 
 	if at := d.retries.repeatsDueAt; !at.IsZero() && !now.Before(at) {
-		d.retries.repeatsDueAt = d.earliestRepeatLocked()
+		d.retries.repeatsDueAt = d.ledger.setup.earliestRepeat()
 	}
 	switch at := d.retries.repeatsDueAt; {
 	case at.IsZero():
@@ -130,8 +130,9 @@ func (d *Dialogue) checkRetriesLocked(now time.Time) {
 	}
 }
 
-func (d *Dialogue) earliestRepeatLocked() (earliest time.Time) {
-	for _, w := range d.ledger.setup.writes {
+// earliestRepeat returns when the first of the awaited repeats is due, or zero if there is none.
+func (s *setup) earliestRepeat() (earliest time.Time) {
+	for _, w := range s.writes {
 		if !w.dueAt.IsZero() && (earliest.IsZero() || w.dueAt.Before(earliest)) {
 			earliest = w.dueAt
 		}

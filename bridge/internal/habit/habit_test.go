@@ -159,7 +159,7 @@ func TestRhythm(t *testing.T) {
 }
 
 func TestNMEA(t *testing.T) {
-	for stream, want := range map[string]bool{"x$GPRMC,1": true, "$GNGGA,": true, "$GP is no sentence": false, "GPRMC": false} {
+	for stream, want := range map[string]bool{"x$GPRMC,1": true, "$GNGGA,": true, "$GP is not a sentence": false, "GPRMC": false} {
 		var n habit.NMEA
 		for piece := range slices.Chunk([]byte(stream), 2) {
 			n.Add(piece)
