@@ -116,7 +116,9 @@ func (f *follower) stakes() lifecycle.Stakes {
 	program := f.Stakes(l.Silence())
 	// A program that uses only the modem lines, such as that of a simple UPS, would see their last state for ever.
 	watchesLines := program.IsIdle && u.UART().HasSignals && (u.Kind == "run" || u.Kind == "rfc2217")
-	stakes.IsHarmless = !program.HasCommand && !program.ReliesOnOpen && !watchesLines
+	maxStale, _ := u.StaleLimit()
+	losesCommand := program.HasCommand && (maxStale == 0 || maxStale >= u.HoldTime()) // otherwise the user wants it dropped
+	stakes.IsHarmless = !losesCommand && !program.ReliesOnOpen && !watchesLines
 
 	sent, acknowledged := l.Offsets() // a pulse or a break must not arrive later than the hold time either
 	stakes.Lingers = program.MayLinger && sent == acknowledged && u.HasSession()

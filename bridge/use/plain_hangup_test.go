@@ -59,6 +59,27 @@ func TestPollerThatStartsInAnOutageKeepsItsPort(t *testing.T) {
 	})
 }
 
+func TestCommandThatMaxStaleDropsIsNoLoss(t *testing.T) {
+	for maxStale, isHungUp := range map[time.Duration]bool{0: true, time.Second: false, time.Hour: true} {
+		for name, fault := range longFaults {
+			t.Run(fmt.Sprint(maxStale, "/", name), func(t *testing.T) {
+				onSite(t, profile.Rule{MaxStale: maxStale}, modbusUnit, func(t *testing.T, s *site) {
+					p, write := s.open("pty"), request(6, 1)
+					p.pollFor(10*time.Second, modbusReads, timeout, rest)
+					fault(s)
+					for _, pause := range []time.Duration{17 * time.Second, longestFault} {
+						p.write(write)
+						time.Sleep(pause)
+					}
+					if p.isHungUp() != isHungUp || s.count(write) != 0 {
+						t.Errorf("hung up: %v, want %v; %d writes have arrived, want 0", p.isHungUp(), isHungUp, s.count(write))
+					}
+				})
+			})
+		}
+	}
+}
+
 func TestWhoIsHungUpAfterALongFault(t *testing.T) {
 	job := func(_ *site, p *program) {
 		for n := 0; n < 100 && !p.isHungUp(); n++ {

@@ -75,8 +75,8 @@ func (d *Dialogue) Stakes(silence time.Duration) Stakes {
 }
 
 // SessionEnded must be called after a link was closed. next is the link that has taken over its undelivered bytes, or
-// nil.
-func (d *Dialogue) SessionEnded(closed, next *link.Link) {
+// nil. maxStale is the age at which the user wants a command dropped, or 0.
+func (d *Dialogue) SessionEnded(closed, next *link.Link, maxStale time.Duration) {
 	d.unwritten.Store(0)
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -84,8 +84,11 @@ func (d *Dialogue) SessionEnded(closed, next *link.Link) {
 	d.lingers = false
 	d.ledger.hadSetup = d.ledger.setup.mayBeNeeded()
 	if next == nil && d.ledger.hasCommand() {
+		// A long wait only begins with a command if that expires in it.
+		if isStale := maxStale > 0 && (d.isInLongWait || time.Since(d.ledger.command.at) > maxStale); !isStale {
+			d.hangUpLocked(errCommandLost)
+		}
 		d.ledger.command = nil
-		d.hangUpLocked(errCommandLost)
 	}
 
 	if r := d.last; r != nil && r.link == closed && !r.isAnswered() && (next == nil || r.isAcked()) {
