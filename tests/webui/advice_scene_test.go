@@ -18,7 +18,8 @@ import (
 const (
 	firstRead, firstResponse = "\x07\x03\x00\x10\x00\x01\x85\xa9", "\x07\x03\x02\x00\x10\x31\x88"
 	lastRead, lastResponse   = "\x07\x03\x00\x20\x00\x01\x85\xa6", "\x07\x03\x02\x00\x20\x31\x9c"
-	// The device responds to slowRead only in the outage, with oldReport.
+	// The device sends oldReport twice in the outage. The first one is the response to slowRead, which the program has
+	// given up by then, so only a radio's program can get both.
 	slowRead, oldReport = "\x07\x03\x00\x30\x00\x01\x84\x63", "\x07\x03\x02\x00\x30\x30\x50"
 	oldCommand          = "\x07\x06\x00\x40\x00\x01\x49\xb8"
 )

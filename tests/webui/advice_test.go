@@ -42,21 +42,21 @@ var answers = []answer{
 	},
 	{
 		name: "door", choice: "door controller", sentence: "drops commands that are older than 1 s, and keeps reports for up to 70 minutes",
-		want: outcome{reports: 2}, inHints: true,
+		want: outcome{reports: 1}, inHints: true,
 		ownerPage: "Commands older than 1 s are dropped. Data from the device waits", otherPage: "open for 70 min",
 	},
 	{
 		name: "logger", choice: "logger", sentence: "A network outage of up to 70 minutes loses no readings at 9600 baud. Commands can arrive that late",
-		want: outcome{commands: 2, reports: 2}, inHints: true,
+		want: outcome{commands: 2, reports: 1}, inHints: true,
 		ownerPage: "open for 70 min", otherPage: "Commands wait, and can arrive that late",
 	},
 	{
 		name: "printer", choice: "3D printer", sentence: "A network outage of up to 10 minutes pauses the job, and drops nothing",
-		want: outcome{commands: 2, reports: 2}, inHints: true, ownerPage: "open for 10 min", otherPage: "open for 10 min",
+		want: outcome{commands: 2, reports: 1}, inHints: true, ownerPage: "open for 10 min", otherPage: "open for 10 min",
 	},
 	{
 		name: "console", choice: "console", sentence: "A network outage of up to 2 minutes only delays keys and output",
-		want: outcome{commands: 2, reports: 2}, inHints: true, ownerPage: "open for 2 min", otherPage: unknownHold,
+		want: outcome{commands: 2, reports: 1}, inHints: true, ownerPage: "open for 2 min", otherPage: unknownHold,
 	},
 	{
 		name: "zwave", choice: "Z-Wave", sentence: "drops late commands and reports, and hangs up the port after 15 s",

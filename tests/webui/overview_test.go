@@ -53,7 +53,7 @@ func TestPageEventsLeadWithOutcome(t *testing.T) {
 	app.WaitDevice("meter")
 
 	link := filepath.Join(s.dir, "meter")
-	app.MustRun("attach", "meter", "--pty", link)
+	app.MustRun("attach", "meter", "--pty", link, "--hangup", "outage") // by default, a listener keeps its port
 	defer lab.OpenTTY(t, link).Close()
 	app.WaitAttachment(link, client.AttachmentConnected)
 	shed.Stop()
