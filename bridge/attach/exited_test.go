@@ -183,6 +183,34 @@ func TestQueuedClientAfterOutagesOfAnEarlierJob(t *testing.T) {
 	}
 }
 
+// The gateway's window opens only every few seconds, while a second job waits.
+func TestQueuedJobDoesNotCutAGatewaysJobShort(t *testing.T) {
+	job := strings.Repeat("x", 100_000)
+	for name, test := range map[string]struct {
+		rule    profile.Rule
+		pause   time.Duration
+		isWhole bool
+	}{
+		"a slow line":      {defaultRule, 10 * time.Second, true},
+		"a slow printer":   {printerRule, 10 * time.Second, true},
+		"a stopped device": {defaultRule, time.Minute, false},
+		"max_stale":        {profile.Rule{MaxStale: time.Second}, 10 * time.Second, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onSite(t, test.rule, true, anyTCPPort, func(t *testing.T, s *site) {
+				s.gateway.SetPause(test.pause)
+				s.script(job, time.Second)
+				s.script("second", 10*time.Minute)
+
+				got := s.received()
+				if isWhole := got == job+"second"; isWhole != test.isWhole || s.hasCountedLoss() == isWhole {
+					t.Errorf("%d bytes have arrived, and a loss is counted: %v; want both jobs whole: %v", len(got), s.hasCountedLoss(), test.isWhole)
+				}
+			})
+		})
+	}
+}
+
 // A till connects long after its last receipt, while the owner still takes the gateway for silent.
 func TestNewClientWaitsForAPrintersGateway(t *testing.T) {
 	for name, test := range map[string]struct {

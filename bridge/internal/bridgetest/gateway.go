@@ -17,6 +17,7 @@ type Gateway struct {
 	sockets      []*gatewaySocket
 	received     string
 	hasOldKernel bool
+	pause        time.Duration
 }
 
 // gatewaySocket keeps its writes in an outage. Like the kernel, it delivers them afterwards, unless it was reset.
@@ -93,6 +94,13 @@ func (g *Gateway) UseOldKernel() {
 	g.sockets = nil
 }
 
+// SetPause makes each write to a socket block for d, as it does until a slow gateway opens its window.
+func (g *Gateway) SetPause(d time.Duration) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.pause = d
+}
+
 // Received returns all bytes that the device has received.
 func (g *Gateway) Received() string {
 	g.mu.Lock()
@@ -115,6 +123,11 @@ func (g *Gateway) FirstClosedAt() time.Time {
 }
 
 func (s *gatewaySocket) Write(p []byte) (int, error) {
+	s.g.mu.Lock()
+	pause := s.g.pause
+	s.g.mu.Unlock()
+	time.Sleep(pause)
+
 	s.g.mu.Lock()
 	defer s.g.mu.Unlock()
 	if s.g.downAt.IsZero() {

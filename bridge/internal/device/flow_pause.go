@@ -96,7 +96,9 @@ func (w *writer) mayPause() bool { return !w.hasAssist && w.settings.mayPause() 
 
 // stuckAfter returns how long the bytes of a closed program may block others without progress.
 func (w *writer) stuckAfter() time.Duration {
-	if w.mayPause() {
+	// A gateway's TCP window is flow control too. It opens in steps, which are many seconds apart on a slow line.
+	hasWindow := w.spec().isGateway() && !w.hasAssist && w.spec().Rule.StaleLimitToDevice() == 0
+	if w.mayPause() || hasWindow {
 		return session.MaxFlowPause
 	}
 	return w.settings.stuckAfter()
