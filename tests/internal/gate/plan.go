@@ -79,7 +79,7 @@ func newGate(ctx context.Context, pause time.Duration) (*gate, error) {
 		case name == "./tests/arch":
 		case isEndToEnd(name):
 			g.endToEnd = append(g.endToEnd, name)
-		case strings.HasPrefix(name, "./tests/") && !slices.Contains([]string{"./tests/scope", "./tests/seeds", "./tests/wait", "./tests/internal/gate"}, name):
+		case strings.HasPrefix(name, "./tests/") && !slices.Contains([]string{"./tests/scope", "./tests/seeds", "./tests/wait", "./tests/internal/gate", "./tests/internal/surface"}, name):
 			g.harness = append(g.harness, name)
 		default:
 			g.units = append(g.units, name)

@@ -49,7 +49,8 @@ func TestSwappedDirectory(t *testing.T) {
 	if dir := os.Getenv("SERIALSPAN_TEST_OTHER_USER"); dir != "" {
 		link := filepath.Join(dir, "theirs", "e", "zz2.sh")
 		ctl := client.New(client.Config{Socket: filepath.Join(dir, "s")})
-		if _, err := ctl.Attach(t.Context(), client.AttachmentSpec{Device: "stick", PTY: client.File{Link: link}}); err != nil {
+		spec := client.AttachmentSpec{Device: "stick", PTY: client.File{Link: link}, Hangup: client.HangupOutage} // a hang-up recreates the link
+		if _, err := ctl.Attach(t.Context(), spec); err != nil {
 			t.Fatal(err)
 		}
 		e := filepath.Dir(link)
