@@ -113,20 +113,32 @@ func (f *follower) stakes() lifecycle.Stakes {
 	}
 
 	l := u.Link()
-	program := f.Stakes(l.Silence())
+	maxStale, _ := u.StaleLimit()
+	program := f.Stakes(l.Silence(), maxStale)
 	// A program that uses only the modem lines, such as that of a simple UPS, would see their last state for ever.
 	watchesLines := program.IsIdle && u.UART().HasSignals && (u.Kind == "run" || u.Kind == "rfc2217")
-	maxStale, _ := u.StaleLimit()
-	losesCommand := program.HasCommand && (maxStale == 0 || maxStale >= u.HoldTime()) // otherwise the user wants it dropped
-	stakes.IsHarmless = !losesCommand && !program.ReliesOnOpen && !watchesLines
+	stakes.IsHarmless = !program.HasCommand && !program.ReliesOnOpen && !watchesLines && !u.right.hasLostCommand.Load()
 
 	sent, acknowledged := l.Offsets() // a pulse or a break must not arrive later than the hold time either
 	stakes.Lingers = program.MayLinger && sent == acknowledged && u.HasSession()
 	return stakes
 }
 
+// sessionEnded must be called after a link was closed. next is the link that has taken over its bytes, or nil.
+func (f *follower) sessionEnded(closed, next *link.Link, maxStale time.Duration) {
+	if !f.isOn() {
+		return
+	}
+
+	// "echo START >PORT; sleep 20; cat PORT": the next program would wait for ever.
+	if isLost := f.SessionEnded(closed, next, maxStale); isLost && f.use.reporter.HasClosed.Load() {
+		f.use.right.hasLostCommand.Store(true)
+	}
+}
+
 // accepted must be called for each ACCEPT, after the use has ended its long wait. gap applies to a new session.
 func (f *follower) accepted(l *link.Link, accept session.Accept, gap dialogue.Gap) {
+	f.use.right.hasLostCommand.Store(false)
 	if accept.Modbus {
 		f.turnOff()
 	}

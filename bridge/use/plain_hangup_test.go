@@ -60,14 +60,15 @@ func TestPollerThatStartsInAnOutageKeepsItsPort(t *testing.T) {
 }
 
 func TestCommandThatMaxStaleDropsIsNoLoss(t *testing.T) {
-	for maxStale, isHungUp := range map[time.Duration]bool{0: true, time.Second: false, time.Hour: true} {
+	for maxStale, isHungUp := range map[time.Duration]bool{0: true, time.Second: false, 12 * time.Second: true, time.Hour: true} {
 		for name, fault := range longFaults {
 			t.Run(fmt.Sprint(maxStale, "/", name), func(t *testing.T) {
 				onSite(t, profile.Rule{MaxStale: maxStale}, modbusUnit, func(t *testing.T, s *site) {
 					p, write := s.open("pty"), request(6, 1)
 					p.pollFor(10*time.Second, modbusReads, timeout, rest)
 					fault(s)
-					for _, pause := range []time.Duration{17 * time.Second, longestFault} {
+					time.Sleep(8 * time.Second)
+					for _, pause := range []time.Duration{10 * time.Second, longestFault} {
 						p.write(write)
 						time.Sleep(pause)
 					}
@@ -77,6 +78,25 @@ func TestCommandThatMaxStaleDropsIsNoLoss(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+func TestReaderAfterALostCommandIsHungUp(t *testing.T) {
+	for command, isHungUp := range map[string]bool{"START\n": true, "": false} {
+		onSite(t, profile.Rule{}, upsQueries.respond, func(t *testing.T, s *site) {
+			echo := s.open("pty")
+			time.Sleep(time.Second)
+			s.outage(2 * time.Minute)
+			echo.write([]byte(command))
+			echo.use.Finish(session.DefaultHold, nil)
+			time.Sleep(20 * time.Second)
+
+			cat := s.open("pty")
+			time.Sleep(3 * time.Minute)
+			if cat.isHungUp() != isHungUp {
+				t.Errorf("after %q, the reader is hung up: %v, want %v", command, !isHungUp, isHungUp)
+			}
+		})
 	}
 }
 

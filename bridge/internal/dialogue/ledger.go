@@ -49,8 +49,11 @@ func (l *ledger) noteSent(r *exchange) {
 	}
 }
 
-// hasCommand reports whether a command waits for the device.
-func (l *ledger) hasCommand() bool { return l.command != nil && !l.command.isAcked() }
+// hasCommand reports whether a command waits for the device. One that is older than maxStale, unless that is 0, does
+// not count, because the user wants it dropped.
+func (l *ledger) hasCommand(maxStale time.Duration) bool {
+	return l.command != nil && !l.command.isAcked() && (maxStale == 0 || time.Since(l.command.at) <= maxStale)
+}
 
 // Stakes says what a program stands to lose when its hold time expires.
 type Stakes struct {
@@ -62,12 +65,12 @@ type Stakes struct {
 }
 
 // Stakes returns the program's stakes. silence is the time since the owner's last frame.
-func (d *Dialogue) Stakes(silence time.Duration) Stakes {
+func (d *Dialogue) Stakes(silence, maxStale time.Duration) Stakes {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	outageBegan := max(d.rhythm.HeardAt(), d.clock(time.Now())-silence)
 	return Stakes{
-		HasCommand:   d.ledger.hasCommand(),
+		HasCommand:   d.ledger.hasCommand(maxStale),
 		ReliesOnOpen: d.ledger.setup.mayBeNeeded(),
 		IsIdle:       d.program.writes == 0 && d.rhythm.HeardAt() == 0,
 		MayLinger:    d.lingers && d.rhythm.IsSteady(outageBegan),
@@ -75,19 +78,19 @@ func (d *Dialogue) Stakes(silence time.Duration) Stakes {
 }
 
 // SessionEnded must be called after a link was closed. next is the link that has taken over its undelivered bytes, or
-// nil. maxStale is the age at which the user wants a command dropped, or 0.
-func (d *Dialogue) SessionEnded(closed, next *link.Link, maxStale time.Duration) {
+// nil. It reports whether a command was lost.
+func (d *Dialogue) SessionEnded(closed, next *link.Link, maxStale time.Duration) (isLost bool) {
 	d.unwritten.Store(0)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
 	d.lingers = false
 	d.ledger.hadSetup = d.ledger.setup.mayBeNeeded()
-	if next == nil && d.ledger.hasCommand() {
-		// A long wait only begins with a command if that expires in it.
-		if isStale := maxStale > 0 && (d.isInLongWait || time.Since(d.ledger.command.at) > maxStale); !isStale {
-			d.hangUpLocked(errCommandLost)
-		}
+	isLost = next == nil && d.ledger.hasCommand(maxStale)
+	if isLost {
+		d.hangUpLocked(errCommandLost)
+	}
+	if next == nil && d.ledger.hasCommand(0) {
 		d.ledger.command = nil
 	}
 
@@ -105,6 +108,7 @@ func (d *Dialogue) SessionEnded(closed, next *link.Link, maxStale time.Duration)
 			r.end = next.Progress().Sent
 		}
 	}
+	return isLost
 }
 
 // exchangesLocked returns the exchanges that have a link.

@@ -37,7 +37,7 @@ func (d *Dialogue) Save() *Saved {
 	if d.ledger.setup.isNeeded() {
 		s.HasOneOff, s.HasSetting = d.ledger.setup.summary()
 	}
-	if d.ledger.hasCommand() {
+	if d.ledger.hasCommand(0) {
 		s.CommandEnd = d.ledger.command.end
 	}
 	for _, r := range d.abandoned.requests {
