@@ -55,7 +55,9 @@ func TestCommandWaitsForItsListener(t *testing.T) {
 				config := f.Uses(1, session.DefaultHold)
 				config.LastHold = hold
 				if test.isPod {
-					config.Hold, config.ExitWait, config.LastHold = session.ClaimHold, session.DefaultHold, 0
+					config.Hold = session.ClaimHold
+					config.ExitWait = session.DefaultHold
+					config.LastHold = 0
 				}
 				began := time.Now()
 				listenedFor := func() time.Duration {

@@ -247,7 +247,9 @@ func (p *program) start(o use.Options, from *use.Saved) {
 	}
 
 	s := p.site
-	o.Device, o.Program, o.SurvivesRestart = busName, "the program", true
+	o.Device = busName
+	o.Program = "the program"
+	o.SurvivesRestart = true
 	p.use = use.New(new(s.Uses(1, session.DefaultHold)), s.Logger("consumer"), sink, s.right, o)
 	if from != nil {
 		if err := p.use.Resume(from); err != nil {

@@ -62,6 +62,9 @@ type gate struct {
 	program string        // the gate's own executable
 }
 
+// testUnits lists the packages below tests/ whose tests need nothing but Go.
+var testUnits = []string{"./tests/scope", "./tests/seeds", "./tests/wait", "./tests/internal/gate", "./tests/internal/surface"}
+
 func newGate(ctx context.Context, pause time.Duration) (*gate, error) {
 	out, err := exec.CommandContext(ctx, "go", "list", "-buildvcs=false", "-f", "{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}", "./...").Output()
 	if err != nil {
@@ -79,7 +82,7 @@ func newGate(ctx context.Context, pause time.Duration) (*gate, error) {
 		case name == "./tests/arch":
 		case isEndToEnd(name):
 			g.endToEnd = append(g.endToEnd, name)
-		case strings.HasPrefix(name, "./tests/") && !slices.Contains([]string{"./tests/scope", "./tests/seeds", "./tests/wait", "./tests/internal/gate", "./tests/internal/surface"}, name):
+		case strings.HasPrefix(name, "./tests/") && !slices.Contains(testUnits, name):
 			g.harness = append(g.harness, name)
 		default:
 			g.units = append(g.units, name)
