@@ -382,6 +382,38 @@ func TestBus(t *testing.T) {
 	}
 }
 
+// A program waits only 50 ms, and then moves on to unit 1.
+func TestQuickProgramMovesOn(t *testing.T) {
+	for name, c := range map[string]struct {
+		from   string
+		first  []byte
+		misses uint64
+		want   time.Duration // until the read of unit 1 is sent
+	}{
+		"from a unit that is down": {from: "a", first: readOf(2, 0, 1), misses: 1, want: 50 * ms},
+		"from a new unit":          {from: "a", first: readOf(2, 0, 1), want: 250 * ms},
+		"from a write":             {from: "a", first: writeOf(2, 1), misses: 1, want: 250 * ms},
+		"another program waits":    {from: "b", first: readOf(2, 0, 1), misses: 1, want: 250 * ms},
+	} {
+		b := newBus(modbus.Config{})
+		b.warmUpUnits(1)
+		for range c.misses {
+			b.add("c", 1, readOf(2, 0, 1))
+			b.pass(time.Minute)
+		}
+
+		b.add(c.from, 1, c.first)
+		began := b.now
+		b.pass(50 * ms)
+		for b.next("a", 2, readOf(1, 0, 1)); b.sent[0] != 1; {
+			b.pass(ms)
+		}
+		if got := b.now - began; got < c.want || got > c.want+10*ms {
+			t.Errorf("%s: unit 1 was read after %v, want %v", name, got, c.want)
+		}
+	}
+}
+
 func TestStrayByteAfterAnAnswer(t *testing.T) {
 	for _, e := range exchanges {
 		b, answer := newBus(modbus.Config{}), frame(e.answer)
