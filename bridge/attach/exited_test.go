@@ -11,6 +11,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/session"
 )
 
 // runScripts connects n times at an interval, and sends a numbered command each time. It returns the commands.
@@ -234,6 +235,25 @@ func TestNewClientWaitsForAPrintersGateway(t *testing.T) {
 				if got := s.received(); got != test.want {
 					t.Errorf("the device got %q, want %q", got, test.want)
 				}
+			})
+		})
+	}
+}
+
+// One till keeps its port open, and is busy for a minute. Another connects for each receipt meanwhile.
+func TestReceiptsWaitForAnotherTill(t *testing.T) {
+	for name, spec := range eachListener {
+		t.Run(name, func(t *testing.T) {
+			onSite(t, profile.Rule{Kind: "printer", Hold: 10 * time.Minute}, false, spec, func(_ *testing.T, s *site) {
+				time.Sleep(time.Minute)
+				other := s.bridge.OpenRaw(s.bridge.Consumer(2, 0), "lab", session.TakeNormal)
+				var receipts string
+				for i := range 8 {
+					_, _ = other.Write([]byte("."))
+					receipts += fmt.Sprintf("<%d>", i)
+					s.script(fmt.Sprintf("<%d>", i), 8*time.Second)
+				}
+				s.wantDelivery("........"+receipts, 0)
 			})
 		})
 	}

@@ -23,15 +23,15 @@ const (
 )
 
 var faults = map[string]fault{
-	"the network is down":                  {true, true, early, networkIsDown},
-	"the device's host is shut down":       {true, true, early, hostIsShutDown},
-	"the device's host loses power":        {true, true, early, hostLosesPower},
-	"the device is off or unplugged":       {true, false, early, deviceIsOff},
-	"another program has the device":       {true, true, early, deviceIsBusy},
-	"a gateway is unreachable, first 20 s": {false, true, early, gatewayIsUnreachable},
-	"a gateway is unreachable, later":      {false, true, late, gatewayIsUnreachable},
-	"a gateway has lost power, first 20 s": {false, true, early, gatewayLosesPower},
-	"a gateway has lost power, later":      {false, true, late, gatewayLosesPower},
+	"the network is down":                                 {true, true, early, networkIsDown},
+	"the device's host is shut down":                      {true, true, early, hostIsShutDown},
+	"the device's host loses power":                       {true, true, early, hostLosesPower},
+	"the device is off or unplugged":                      {true, false, early, deviceIsOff},
+	"another program has the device, with `busy: refuse`": {true, true, early, deviceIsBusy},
+	"a gateway is unreachable, first 20 s":                {false, true, early, gatewayIsUnreachable},
+	"a gateway is unreachable, later":                     {false, true, late, gatewayIsUnreachable},
+	"a gateway has lost power, first 20 s":                {false, true, early, gatewayLosesPower},
+	"a gateway has lost power, later":                     {false, true, late, gatewayLosesPower},
 }
 
 // program is a column of the manual's table.

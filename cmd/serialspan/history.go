@@ -14,8 +14,9 @@ import (
 func (a *app) historyCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "history NAME[@NODE]",
-		Short: "Show what a device sent and received earlier",
-		Long: "history prints what a device sent (<) and received (>), and marks any gaps. Times use this host's clock. To enable it, run " +
+		Short: "Show a device's earlier traffic",
+		Long: "history prints what a device sent (<), and marks any gaps. What it received (>) may include passwords, so that is kept only " +
+			"for a Modbus bus or radio stick. Times use this host's clock. To enable it, run " +
 			"\"serialspan publish NAME --history 1MB\" on the device's host, or add \"history: 1MB\" to the device's rule. The history " +
 			"is kept in memory on that host. With --keep-history or \"keep_history: true\", the device's output survives a restart.\n\n" +
 			"--text prints only the device's output as a terminal would show it, without control sequences or overwritten text. With " +

@@ -21,7 +21,9 @@ func (a *app) monitorCommand() *cobra.Command {
 			"settings, modem lines and users. Each line starts with the seconds since monitor started, as measured by " +
 			"the device's host. monitor never alters or delays the traffic: if it cannot keep up, it skips data and " +
 			"reports a gap. On a Modbus bus (protocol: modbus), each frame is followed by its decoded form. " +
-			"Press Ctrl-C to stop.",
+			"Press Ctrl-C to stop.\n\n" +
+			"What a device receives may include passwords, so it is hidden from hosts that may only read, and from all hosts " +
+			"if the device has a history. That does not apply to root on the device's host, or to a Modbus bus or radio stick.",
 		Args: oneArg("NAME, NAME@NODE or LABEL=VALUE,..."),
 	}
 

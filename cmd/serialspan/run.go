@@ -19,8 +19,8 @@ func (a *app) runCommand() *cobra.Command {
 			"  serialspan run boiler -- mbpoll -m rtu -a 1 -r 100 {}\n\n" +
 			"The PTY's path replaces {} in the arguments, and $" + run.PortVariable + " is set to it. With several devices, use {NAME}. " +
 			"For a literal {} or {NAME}, use {{}} or {{NAME}}.\n\n" +
-			"By default, run takes the device from its current user. If the device's rule has busy: refuse, run fails instead, and with " +
-			"busy: wait it fails after 3 s. With --wait, it never takes the device, and waits for as long as the device is in use.\n\n" +
+			"By default, run takes the device from its current user. It fails instead if a printer is at work or the device's rule has busy: refuse, " +
+			"and after 3 s with busy: wait. With --wait, it never takes the device, and waits for as long as the device is in use.\n\n" +
 			"Signals, the terminal and the exit code are passed through. If the program starts a daemon, run waits for it to exit. " +
 			"run requires Linux 5.5 or later. It is not a security boundary, and setuid has no effect under it.",
 	}

@@ -205,9 +205,9 @@ func TestPageFormsWarn(t *testing.T) {
 	}
 
 	console := fill(formRequest{Port: tty.Path, Choice: "console", Name: "switch", Baud: "9600", Format: "8N1", Toggle: "history"})
-	wantText(t, "the form for a console", console.Text, "includes typed passwords")
+	wantText(t, "the form for a console", console.Text, "includes all that the device prints")
 	wantText(t, "its rule", console.Copied["rule"], "hold: 2m, history: 1MB")
-	wantText(t, "its command", pasteIntoShell(t, agent, console.Copied["command"]), "includes typed passwords")
+	wantText(t, "its command", pasteIntoShell(t, agent, console.Copied["command"]), "includes all that the device prints")
 	wantSettings(t, agent, "switch", tty, map[string]string{"hold": "2m0s", "history": "1MB"})
 
 	for _, test := range []struct{ device, choice string }{

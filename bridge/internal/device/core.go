@@ -58,9 +58,11 @@ func newCore(config Config, spec Spec) *core {
 // spec returns the device's current spec. The caller must not modify it.
 func (c *core) spec() *Spec { return c.currentSpec.Load() }
 
-// record adds an event to the history and passes it to the monitors. It never blocks.
+// record adds an event to the history, unless it is private input, and passes it to the monitors. It never blocks.
 func (c *core) record(e capture.Event) {
-	c.history.Add(e)
+	if e.Kind != capture.ToDevice || c.spec().hasPublicInput() {
+		c.history.Add(e)
+	}
 	for _, l := range c.leases.all() {
 		l.role.observe(e)
 	}

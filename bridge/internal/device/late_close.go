@@ -16,46 +16,65 @@ import (
 // different streams, so a lost packet or a pause of this host can swap them. The owner would then refuse the next
 // program, or report a takeover and a gap. So it first sends a PING to the session from the same host that has the
 // device. A CLOSE in flight arrives before the PONG.
+//
+// A printer's holder gets that PING on any host. If it does not respond, its job no longer keeps the next program out.
 
 // lateCloseTime plus two round trips is how long an OPEN waits for a session that does not respond.
 const lateCloseTime = time.Second
 
-// awaitLateClose waits until the session that an OPEN may have overtaken has ended, or has responded to a PING.
-func (a *arbiter) awaitLateClose(ctx context.Context, conn net.Conn, open session.Open, peer identity.NodeID, pending PendingOpen) {
+// pingHolder waits until the session that an OPEN competes with has ended, or has responded to a PING. It returns that
+// session's lease if its host is silent, and otherwise nil.
+func (a *arbiter) pingHolder(ctx context.Context, conn net.Conn, open session.Open, peer identity.NodeID, pending PendingOpen) (silent *lease) {
 	leases, changed := a.leases.watch()
-	busy := a.spec().Rule.Busy
-	at := slices.IndexFunc(leases, func(l *lease) bool { return l.peer == peer && mayHaveOvertaken(open, l, busy) })
-	if at < 0 || !pending.Queue() {
-		return
+	spec := a.spec()
+	at := slices.IndexFunc(leases, func(l *lease) bool {
+		mayHaveOvertaken := l.peer == peer && awaitsClose(open, l, spec.Rule.Busy)
+		return competes(open, l, spec.Rule.Busy) && (mayHaveOvertaken || spec.mustAwaitTurn(open))
+	})
+	if at < 0 {
+		return nil
+	}
+	holder := leases[at]
+	isStarting := spec.guardsJobs() && time.Since(holder.began) < lateCloseTime // its stream may not count yet
+	if holder.streams.Load() == 0 && !isStarting {
+		return holder
+	}
+	if !pending.Queue() {
+		return nil
 	}
 
-	holder := leases[at]
 	responded := holder.link.Ping()
-	timeout := time.NewTimer(min(lateCloseTime+2*link.RoundTripOf(conn), openWaitTimeout))
+	wait := min(lateCloseTime+2*link.RoundTripOf(conn), openWaitTimeout)
+	timeout := time.NewTimer(wait)
 	defer timeout.Stop()
 
 	for ; slices.Contains(leases, holder); leases, changed = a.leases.watch() {
 		select {
 		case <-changed:
 		case <-responded:
-			return
+			return nil
 		case <-timeout.C:
-			return
+			if holder.link.Silence() < wait { // on a slow link, the PONG is behind the job
+				return nil
+			}
+			return holder
 		case <-ctx.Done():
-			return
+			return nil
 		}
 	}
+	return nil
 }
 
-// mayHaveOvertaken reports whether an OPEN should wait for a CLOSE of l, which is from the same host.
-func mayHaveOvertaken(open session.Open, l *lease, busy profile.Busy) bool {
-	competes := !open.ReadOnly && !l.readOnly && busy != profile.BusyShare && busy != profile.BusyWait
+// competes reports whether an OPEN and l both want the device for themselves.
+func competes(open session.Open, l *lease, busy profile.Busy) bool {
+	areExclusive := !open.ReadOnly && !l.readOnly && busy != profile.BusyShare && busy != profile.BusyWait
 	givesWay := l.link.ID == open.ID || slices.Contains(open.Replaces, l.link.ID) || l.awaitsLastReply.Load()
-	if !competes || givesWay || l.streams.Load() == 0 {
-		return false
-	}
+	return areExclusive && !givesWay
+}
 
-	// A takeover waits only for a program that has not written yet. An attachment's command would age meanwhile.
+// awaitsClose reports whether an OPEN should wait for a CLOSE of l, which is from the same host. A takeover waits only
+// for a program that has not written yet. An attachment's command would age meanwhile.
+func awaitsClose(open session.Open, l *lease, busy profile.Busy) bool {
 	isBlockedInOpen := open.User != "" && open.Claim == "" && !open.Resume
 	return !mayPreempt(open, l, busy) || (isBlockedInOpen && open.Take != session.TakeForce)
 }

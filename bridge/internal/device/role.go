@@ -45,7 +45,7 @@ func (p parts) roleFor(l *lease, open session.Open) role {
 	case isReplay(open):
 		return &replayer{reader: r, since: time.Duration(open.SinceMillis) * time.Millisecond, done: make(chan struct{})}
 	case isMonitor(open):
-		return &monitor{r}
+		return &monitor{reader: r, isAdmin: l.peer == p.config.Self && !open.Unprivileged}
 	case spec.isModbus():
 		return newMaster(r)
 	case open.ReadOnly:
@@ -98,7 +98,11 @@ func (r *reader) Apply(_ context.Context, c session.Control) {
 	if c.Kind == session.KindGap {
 		r.log.Warn("consumer lost bytes for the device", "node", r.lease.peer, "lost", c.Lost, "unknown", c.Unknown)
 		r.lease.countLost(incident.ToDevice, c.Lost)
-		r.history.Add(capture.Event{Kind: capture.Gap, Direction: capture.ToDevice, Lost: c.Lost, Unknown: c.Unknown})
+		gap := capture.Event{Kind: capture.Gap, Direction: capture.ToDevice, Unknown: true}
+		if r.spec().hasPublicInput() { // otherwise its size could be that of a password
+			gap.Lost, gap.Unknown = c.Lost, c.Unknown
+		}
+		r.history.Add(gap)
 	}
 }
 

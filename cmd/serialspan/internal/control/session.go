@@ -309,6 +309,7 @@ func (p *programStream) readOpen(from *bufio.Reader) (session.Open, error) {
 
 	open, err := session.ParseOpen(f.Payload)
 	open.User = fmt.Sprintf("user %d", p.caller.User)
+	open.Unprivileged = open.Unprivileged || (open.ReadOnly && !p.caller.IsPrivileged())
 	switch {
 	case err != nil:
 	case open.Claim != "" && !p.caller.IsPrivileged():

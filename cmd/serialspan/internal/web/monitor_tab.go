@@ -146,7 +146,10 @@ func (t *tab) watch(ctx context.Context, s *sender, screen *screen, history bool
 		start = session.MaxSince
 		monitor, err = s.control.OpenHistory(ctx, s.device, start)
 	} else {
-		monitor, err = s.control.OpenMonitor(ctx, s.device)
+		config, leave := s.control.UseConfig(s.device)
+		defer leave()
+		config.Unprivileged = true // a browser must not get the passwords that the agent's own user would
+		monitor, err = client.New(client.Config{Socket: s.control.Socket(), Sessions: &config}).OpenMonitor(ctx, s.device)
 	}
 	if err != nil {
 		return err

@@ -160,7 +160,9 @@ func (r *Refusals) recordResponse(q request, version registry.Version, response 
 	if response.Type == session.TypeClose {
 		reason, _ = session.ParseClose(response.Payload) // the consumer reports a malformed CLOSE
 	}
-	if !isCacheable(reason, waited) {
+	// The registry does not show the pause in which a printer passes to the next program.
+	awaitsTurn := reason != nil && reason.TurnMillis > 0 && q.take == session.TakeNormal
+	if awaitsTurn || !isCacheable(reason, waited) {
 		delete(r.cached, q)
 		return
 	}

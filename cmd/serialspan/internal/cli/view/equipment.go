@@ -3,7 +3,7 @@ package view
 import "strings"
 
 // historyCaution is what a user must know before a device gets a history.
-const historyCaution = "the history includes typed passwords, even those that are not echoed, and any host that may open or monitor the device can read it"
+const historyCaution = "the history includes all that the device prints or echoes, and any host that may open or monitor the device can read it"
 
 // Equipment is an answer to the question of what is connected to a generic adapter. The hints of the commands and the
 // web UI's form show these answers, and TestEquipmentInManual compares the manual's table with them.
@@ -108,14 +108,19 @@ func jobsAndConsoles() []Equipment {
 }
 
 func radioSticks() []Equipment {
-	const hangsUp = "An outage drops late commands and reports, and hangs up the port after 15 s."
 	return []Equipment{
-		{Purpose: "a Z-Wave stick", Settings: []Setting{{"kind", "zwave"}}, HasLine: true, Outage: hangsUp},
+		{
+			Purpose: "a Z-Wave stick", Settings: []Setting{{"kind", "zwave"}}, HasLine: true,
+			Outage: "An outage drops late commands, and hangs up the port after 15 s.",
+		},
 		{
 			Purpose: "a Zigbee stick", Settings: []Setting{{"kind", "zigbee"}}, HasLine: true,
 			Outage: "An outage drops late commands, and hangs up the port after 2 minutes.",
 		},
-		{Purpose: "a Thread radio", Settings: []Setting{{"kind", "thread"}}, HasLine: true, Outage: hangsUp},
+		{
+			Purpose: "a Thread radio", Settings: []Setting{{"kind", "thread"}}, HasLine: true,
+			Outage: "An outage drops late commands and reports, and hangs up the port after 15 s.",
+		},
 	}
 }
 
