@@ -2,6 +2,8 @@ package use_test
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -92,21 +94,27 @@ func TestOpenTillsTakeTurns(t *testing.T) {
 		tills = append(tills, s.open("pty"))
 		time.Sleep(time.Minute)
 
-		var want []string
-		for receipt := range 8 {
-			for line := range 5 {
-				want = append(want, fmt.Sprintf("receipt %d line %d\n", receipt, line))
-				tills[receipt%2].write([]byte(want[len(want)-1]))
+		receipts := make([]string, 8)
+		for i := range receipts {
+			for n := range 5 {
+				line := fmt.Sprintf("receipt %d line %d\n", i, n)
+				receipts[i] += line
+				tills[i%2].write([]byte(line))
 				time.Sleep(50 * time.Millisecond)
 			}
-			time.Sleep(time.Duration(3+receipt%2*27) * time.Second)
+			time.Sleep(time.Duration(3+i%2*27) * time.Second)
 		}
 
 		s.mu.Lock()
-		got := fmt.Sprintf("%s", s.heard)
+		printed := string(slices.Concat(s.heard...))
 		s.mu.Unlock()
-		if isHungUp := tills[0].isHungUp() || tills[1].isHungUp(); got != fmt.Sprint(want) || isHungUp {
-			t.Errorf("the printer got %q, and a till was hung up: %t; want %q and false", got, isHungUp, want)
+		for _, receipt := range receipts {
+			if n := strings.Count(printed, receipt); n != 1 {
+				t.Errorf("%q was printed in one piece %d times, want once", receipt, n)
+			}
+		}
+		if tills[0].isHungUp() || tills[1].isHungUp() {
+			t.Error("a till was hung up, want both to keep their ports")
 		}
 	})
 }

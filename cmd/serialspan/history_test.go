@@ -25,7 +25,7 @@ func TestHistory(t *testing.T) {
 	today := regexp.QuoteMeta(time.Now().Format("Jan _2"))
 	at := `(?m)^` + today + ` \d\d:\d\d:\d\d\.\d{3} `
 	r := command(t, "", "history", "stick", "--socket", socket)
-	for _, want := range []string{at + `> PING\\r\\n$`, at + `< PING\\r\\n$`, at + `- server \(console.*\) begins$`} {
+	for _, want := range []string{at + `- what programs send to the device is hidden`, at + `< PING\\r\\n$`, at + `- server \(console.*\) begins$`} {
 		if r.code != 0 || !regexp.MustCompile(want).MatchString(r.out) {
 			t.Errorf("%s is missing: %+v", want, r)
 		}

@@ -26,9 +26,12 @@ func TestHistory(t *testing.T) {
 	link := c.AttachPTY(t, "furnace")
 	app := lab.OpenTTY(t, link)
 	c.Consumer.WaitAttachment(link, client.AttachmentConnected)
+	monitor := lab.Run(t, c.Edge.Host(), lab.Program(t), "monitor", "furnace", "--socket", c.Edge.Socket())
+	wait.Until(t, "the monitor", func() bool { return strings.Contains(monitor.Output(), "line ") })
 	if _, err := io.WriteString(app, "set 21 degrees\n"); err != nil {
 		t.Fatal(err)
 	}
+	wait.Until(t, "root's monitor on the device's host to show the write", func() bool { return strings.Contains(monitor.Output(), "> set 21 degrees") })
 
 	var talking sync.WaitGroup
 	defer talking.Wait()
@@ -80,8 +83,8 @@ func TestHistory(t *testing.T) {
 		for _, record := range regexp.MustCompile(`(?m)^.{19} ([<>]) (.*)$`).FindAllStringSubmatch(text, -1) {
 			if record[1] == "<" {
 				have.WriteString(record[2])
-			} else if record[2] != `set 21 degrees\n` {
-				t.Errorf("%s: the history shows the write %q, want only set 21 degrees", name, record[2])
+			} else {
+				t.Errorf("%s: the history shows the write %q, want it hidden", name, record[2])
 			}
 		}
 
@@ -89,7 +92,7 @@ func TestHistory(t *testing.T) {
 		for i := range lines {
 			fmt.Fprintf(&want, `line %d\n`, i)
 		}
-		if have.String() != want.String() || strings.Contains(text, "gap") || !strings.Contains(text, `> set 21 degrees\n`) {
+		if have.String() != want.String() || strings.Contains(text, "gap") {
 			t.Errorf("the history that was %s is not complete:\n%s", name, text)
 		}
 	}

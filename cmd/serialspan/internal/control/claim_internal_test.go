@@ -26,3 +26,16 @@ func TestClaimNeedsPrivileges(t *testing.T) {
 		}
 	}
 }
+
+func TestMonitorOfAnOrdinaryUserIsUnprivileged(t *testing.T) {
+	frame, err := session.AppendOpen(nil, session.Open{Protocol: session.Protocol, Device: "x", ID: session.ID{1}, Window: 1, ReadOnly: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for user, want := range map[int]bool{0: false, os.Geteuid() + 1000: true} {
+		p := programStream{caller: Caller{User: user}}
+		if open, err := p.readOpen(bufio.NewReader(bytes.NewReader(frame))); err != nil || open.Unprivileged != want {
+			t.Errorf("user %d: Unprivileged is %t, with the error %v; want %t", user, open.Unprivileged, err, want)
+		}
+	}
+}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/serialspan/serialspan/bridge/capture"
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
@@ -156,6 +157,7 @@ type testTab struct {
 	isFrozen atomic.Bool     // keep reading but stop acknowledging, like a frozen browser tab
 	unacked  atomic.Uint32
 	gaps     atomic.Int32
+	inputs   atomic.Int32 // events that show what was sent to the device
 }
 
 func (w *monitorFixture) connect() *testTab {
@@ -207,6 +209,9 @@ func (b *testTab) read() {
 
 		if message.Kind == "gap" {
 			b.gaps.Add(1)
+		}
+		if message.Kind == capture.ToDevice.String() {
+			b.inputs.Add(1)
 		}
 		switch {
 		case message.Type == "event":
@@ -309,6 +314,21 @@ func TestMonitorSends(t *testing.T) {
 		}
 		w.want(long, 2)
 	})
+}
+
+// The web UI runs as the agent's user, who would see the input of a device on the same host.
+func TestMonitorHidesInputWithAHistory(t *testing.T) {
+	for history, want := range map[int]int32{0: 1, 8192: 0} {
+		inMonitorFixture(t, func(w *monitorFixture) { w.History = history }, func(t *testing.T, w *monitorFixture) {
+			tab, program := w.watch(), w.openProgram()
+			defer program.Close()
+			_, _ = program.Write([]byte("hunter2"))
+			time.Sleep(time.Second)
+			if got := tab.inputs.Load(); got != want {
+				t.Errorf("with a history of %d bytes, the tab got %d writes, want %d", history, got, want)
+			}
+		})
+	}
 }
 
 func TestMonitorRefusesToSend(t *testing.T) {

@@ -261,6 +261,7 @@ func (a *Agent) newOwner() *owner {
 				there()
 			}
 		},
+		Self:   ID(1),
 		NameOf: func(identity.NodeID) string { return "server" },
 	})
 
