@@ -21,14 +21,13 @@ import (
 // stick receives.
 //
 // The driver waits 1.6 s for an ACK and sends a command up to three times. After 4.8 s it resets the stick, and if
-// that fails too, it reopens the port. The Z-Wave profile drops data older than 1.5 s, because by then both ends
-// are about to retransmit.
+// that fails too, it reopens the port. The Z-Wave profile drops commands older than 1.5 s, because by then the driver
+// is about to retransmit.
 //
 // The driver must therefore not notice a cut if the session resumes within 1.5 s. A 1.4 s cut is borderline,
 // because the next path probe can be up to 125 ms away. If the driver notices it, a gap must have been reported.
 //
-// Two effects depend on the timing of the cut and are only logged. A read fails if its report is over 1 s late. If
-// every copy of a command's callback is dropped as stale, the driver waits 30 s and then resets the stick.
+// One effect depends on the timing of the cut and is only logged: a read fails if its report is over 1 s late.
 func TestZWaveCuts(t *testing.T) {
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm")

@@ -59,7 +59,7 @@ var answers = []answer{
 		want: outcome{commands: 2, reports: 1}, inHints: true, ownerPage: "open for 2 min", otherPage: unknownHold,
 	},
 	{
-		name: "zwave", choice: "Z-Wave", sentence: "drops late commands and reports, and hangs up the port after 15 s",
+		name: "zwave", choice: "Z-Wave", sentence: "drops late commands, and hangs up the port after 15 s",
 		want: outcome{isHungUp: true}, isRadio: true, ownerPage: "open for 15 s", otherPage: "Commands older than 1.5 s are dropped",
 	},
 	{
