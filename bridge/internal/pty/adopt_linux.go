@@ -114,7 +114,7 @@ func (p *PTY) adopt(c Config, s *State) error {
 	if err := setNode(p.path, c); err != nil {
 		return err
 	}
-	p.lastClose.isMiscounted.Store(true)
+	p.opens.distrust()
 	if err := p.openWatch(); err != nil {
 		return err
 	}
@@ -280,7 +280,8 @@ func newPTY(c *Config) (*PTY, error) {
 	p.tryOnce = func(fd uintptr) { p.tryN, p.tryErr = p.writeMaster(fd, p.tryBytes) }
 	p.writePark = p.writeAttempt
 	p.reader.readPark = p.reader.readAttempt
-	p.order.openSlave = func(master int) (int, error) { return p.openSlave(master, unix.O_RDONLY) }
+	p.order.slave.opens = &p.opens
+	p.order.slave.open = func(master int) (int, error) { return p.openSlave(master, unix.O_RDONLY) }
 	p.isCustomFrame.Store(hasCustomFrame(c.Line))
 	return p, nil
 }

@@ -63,8 +63,15 @@ var errNoRecorder = problem.Advise(fmt.Errorf("more than %d PTYs are open at onc
 // When bytes or buffer space become available, the kernel's wake-up carries an event mask, and that mask
 // is never EPOLLWRNORM. So only wake-ups without a mask put the last two entries on the ready list.
 // epoll omits such an entry if its descriptor has no room for writing at that moment.
+//
+// The last close of the slave wakes the master without a mask too; see closeUnrecorded. A recorder is safe for concurrent use.
 type recorder struct {
-	epoll, inotify, watch int
+	epoll, inotify, watch, master int
+
+	mu        sync.Mutex
+	collected calls // read from epoll, but not yet returned by collect
+	// missedSets is true if a program had written when the slave was added, so an earlier callSet may be missing.
+	missedSets bool
 	// writes is the read buffer of forgetWrites. It can be small, because inotify merges equal events.
 	writes [8 * unix.SizeofInotifyEvent]byte
 }
@@ -104,6 +111,13 @@ func (p *instancePool) put(fd int) {
 	p.unused = append(p.unused, fd)
 }
 
+// isScarce reports whether more than half of the instances are in use.
+func (p *instancePool) isScarce() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.inUse > maxRecorders/2
+}
+
 func (p *instancePool) closeUnused() {
 	p.mu.Lock()
 	unused := p.unused
@@ -121,7 +135,7 @@ func newRecorder(master int, path string) (*recorder, error) {
 		return nil, err
 	}
 
-	r := &recorder{inotify: inotify, watch: -1}
+	r := &recorder{inotify: inotify, watch: -1, master: master}
 	r.forgetWrites() // discard events of the terminal that used this instance before
 
 	if r.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err == nil {
@@ -147,9 +161,56 @@ func (r *recorder) add(fd int, events uint32, kind call) error {
 	return unix.EpollCtl(r.epoll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: events | unix.EPOLLET, Fd: int32(kind)})
 }
 
-// collect returns the calls that have occurred since the previous collect. It uses raw system calls;
-// package rawio explains why.
-func (r *recorder) collect() (c calls) {
+// addSlave starts recording callSet.
+func (r *recorder) addSlave(slave int) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	r.collected.add(r.read())
+	if err := r.add(slave, unix.EPOLLWRNORM, callSet); err != nil {
+		return err
+	}
+
+	later := r.read()
+	later[callSet] = 0 // epoll lists the new entry even though no tcsetattr was called
+	r.collected.add(later)
+	r.missedSets = r.collected[callWrite] != 0 || pollNow(r.master)&unix.POLLIN != 0
+	return nil
+}
+
+// closeUnrecorded closes the package's own descriptor of the slave, and keeps r from recording that as a callReport. A
+// program that reopens the terminal at once would seem to have set the modes before its first write. r may be nil.
+func closeUnrecorded(slave int, r *recorder) {
+	if r == nil {
+		_ = unix.Close(slave)
+		return
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.collected.add(r.read())
+	_ = unix.Close(slave)
+
+	later := r.read()
+	if pollNow(r.master)&unix.POLLPRI == 0 {
+		later[callReport] = 0
+	}
+	r.collected.add(later)
+}
+
+// collect returns the calls that have occurred since the previous collect, and whether a callSet may be missing.
+func (r *recorder) collect() (c calls, missedSets bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	c, missedSets = r.collected, r.missedSets
+	r.collected, r.missedSets = calls{}, false
+	c.add(r.read())
+	return c, missedSets
+}
+
+// read empties epoll's ready list. It uses raw system calls; package rawio explains why.
+func (r *recorder) read() (c calls) {
 	var events [callKinds]unix.EpollEvent
 	n, _, errno := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(r.epoll), uintptr(unsafe.Pointer(&events[0])), uintptr(len(events)), 0, 0, 0)
 	if errno != 0 {
@@ -171,12 +232,22 @@ func (r *recorder) forgetWrites() bool {
 	return n > 0
 }
 
-// isQuiet reports whether no call is recorded and the master has nothing to read. Like collect, it has a
-// side effect: after forgetWrites, polling the epoll instance removes the callWrite entry from the ready
-// list.
-func (r *recorder) isQuiet(master int) bool {
-	fds := [2]unix.PollFd{{Fd: int32(r.epoll), Events: unix.POLLIN}, {Fd: int32(master), Events: unix.POLLIN | unix.POLLPRI}}
-	return countReady(fds[:]) == 0
+// forgetOnlyWrites is a shortcut for collect. It reports whether programs have only written, and the master has nothing
+// to read. The writes are then forgotten. Otherwise collect must follow.
+func (r *recorder) forgetOnlyWrites() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.collected != (calls{}) || r.missedSets || !r.forgetWrites() {
+		return false
+	}
+
+	// After forgetWrites, polling the epoll instance removes the callWrite entry from the ready list.
+	fds := [2]unix.PollFd{{Fd: int32(r.epoll), Events: unix.POLLIN}, {Fd: int32(r.master), Events: unix.POLLIN | unix.POLLPRI}}
+	if countReady(fds[:]) == 0 {
+		return true
+	}
+	r.collected[callWrite] = 1
+	return false
 }
 
 // awaitWrite waits at most limit for a program's write to finish or to deliver more bytes. It reports

@@ -9,8 +9,8 @@
 //
 // The package holds the master, which is non-blocking and in packet mode. In that mode each read begins
 // with a control byte. 0x00 precedes data, and any other value is a status report, or "report" for
-// short. The package holds the slave only for the purpose described under "Order", and closes it
-// whenever a program closes the terminal.
+// short. The package holds the slave for the purposes described under "Order" and "Immediate reopen", and
+// closes it whenever a program's close is the latest event.
 //
 //	first open      inotify IN_OPEN on /dev/pts/N, then poll(2) without POLLHUP     Opened
 //	write           master gives 0x00 and the bytes                                 n > 0
@@ -21,7 +21,13 @@
 //
 // The kernel returns EIO only when the master's queue is empty, so Closed comes after the last byte. No
 // event depends on PTY.Opens, since inotify can lose events. If one program closes the terminal and
-// another opens it before Read has run, the package notices neither.
+// another opens it before Read has run, Read reports neither.
+//
+// # Immediate reopen
+//
+// The package then still discards the unread input, as a serial port does, if inotify has counted only one handle at a
+// time. Each write to the master handles pending events first, so nothing that is written after the reopen is discarded.
+// The count never causes Closed, because a false close would reset a board.
 //
 // # Untouched terminals
 //
@@ -71,6 +77,8 @@
 // bytes or before all of them. If a program writes, changes the settings and writes again before Read
 // has run, all those bytes count as written before the change. The recorder adds 2 to 6 % to a round
 // trip.
+//
+// The recorder outlasts a close by lingerTime, for the first calls after a reopen.
 //
 // A recorder needs an inotify instance. It also needs the slave, to distinguish a tcsetattr from a flush
 // and to detect a tcsetattr without EXTPROC; see heldSlave. If the order is unknown, Read guesses. It

@@ -63,20 +63,29 @@ func (p *PTY) resetAfterClose(master int) error {
 	return err
 }
 
-// withSlave opens the slave, calls f, and closes the slave again. It opens the slave read-only. Nearly
-// all programs open it for writing, so handleWatchEvent can distinguish this close from theirs.
+// withSlave opens the slave, calls f, and closes the slave again. The slave must not be held. It is opened read-only,
+// which helps openCount to distinguish this close from that of a program.
 func (p *PTY) withSlave(master int, f func(slave int) error) error {
 	// Prevent forks. A new child process would share the slave until its exec, and would be mistaken for
 	// a program that uses the terminal.
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
+
+	if p.watch != nil {
+		p.watch.catchUp()
+		defer p.opens.forgetOwn()
+		defer p.watch.catchUp()
+	}
+	p.opens.expectOwn(1, 0)
 	slave, err := p.openSlave(master, unix.O_RDONLY)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = unix.Close(slave) }()
-	p.closedByUs.Store(true)
-	return f(slave)
+
+	err = f(slave)
+	p.opens.expectOwn(0, 1)
+	closeUnrecorded(slave, p.order.recorder)
+	return err
 }
 
 // checkExclusiveNode does the job of checkPair for a slave that cannot be opened because of TIOCEXCL. It

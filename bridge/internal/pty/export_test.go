@@ -20,10 +20,15 @@ func (p *PTY) HoldsSlave() bool {
 // Record restricts how an open PTY records the order of calls: "master" stops using the slave, and "nothing"
 // disables recording. Call it between two Reads.
 func (p *PTY) Record(what string) {
-	p.order.openSlave = func(int) (int, error) { return -1, unix.EBUSY }
-	if p.order.slave.release(); what == "nothing" {
+	s := &p.order.slave
+	s.end()
+	p.watch.catchUp()
+	p.opens.forgetOwn()
+	s.open = func(int) (int, error) { return -1, unix.EBUSY }
+	if what == "nothing" {
 		p.order.end()
 	}
+	s.begin(s.master, p.order.recorder)
 }
 
 // AwaitEvents waits until all pending inotify events have been delivered to the PTYs. Events arrive in order, so
@@ -34,17 +39,29 @@ func AwaitEvents(t *testing.T) {
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	w, err := openWatch(path, func(uint32) {})
+	w, err := openWatch(path, ignoreEvents{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer w.Close()
 	if _, err = os.ReadFile(path); err == nil {
-		err = w.await()
+		err = w.await(nil)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+type ignoreEvents struct{}
+
+func (ignoreEvents) handleWatchEvent(uint32) {}
+func (ignoreEvents) settle() bool            { return false }
+
+// DelayEvents runs f, and keeps inotify's events from all PTYs until it returns.
+func DelayEvents(f func()) {
+	inotify.mu.Lock()
+	defer inotify.mu.Unlock()
+	f()
 }
 
 // ParseProcess parses the contents of /proc/PID/stat.

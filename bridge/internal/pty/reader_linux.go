@@ -231,17 +231,30 @@ func (r *reader) awaitOpen() (Event, error) {
 	// above. But it reports the package's own opens too, and those of additional programs. So the loop
 	// in Read polls again after each watch event, and only the poll decides whether the terminal is
 	// open.
-	return Event{}, r.pty.watch.await()
+	var timeout <-chan time.Time
+	err = r.pty.control(func(fd int) error {
+		r.pty.recount(fd)
+		timeout = r.pty.order.expire()
+		return nil
+	})
+	if err != nil {
+		return Event{}, err
+	}
+	return Event{}, r.pty.watch.await(timeout)
 }
 
 func (r *reader) attach() (Event, error) {
 	event := r.last
 	r.noBytesYet = true
-	r.pty.watch.catchUp() // order opens the slave only after the watch has reported the program's open
+	r.pty.opens.noteOpened()
 	if err := r.pty.control(func(fd int) error {
 		r.pty.order.begin(fd, r.pty.path, callSet)
 		defer r.pty.order.forgetHandled(fd, &r.modes)
-		return r.snapshot(fd, &event)
+		err := r.snapshot(fd, &event)
+		if first, _ := r.pty.order.cameFirst(); first == callWrite {
+			event = r.last // Read returns the new settings after the bytes
+		}
+		return err
 	}); err != nil {
 		return Event{}, err
 	}
@@ -273,8 +286,13 @@ func (r *reader) guessFirst() call {
 func (r *reader) detach() (Event, error) {
 	r.attached = false
 	r.pty.setOpened(false)
-	r.pty.lastClose.isMiscounted.Store(false)
-	if err := r.pty.control(func(fd int) error { r.pty.order.end(); return r.pty.resetAfterClose(fd) }); err != nil {
+	if err := r.pty.control(func(fd int) error {
+		r.pty.order.linger(fd, &r.modes)
+		r.pty.watch.catchUp()
+		r.pty.opens.forgetOwn()
+		r.pty.opens.noteClosed()
+		return r.pty.resetAfterClose(fd)
+	}); err != nil {
 		return Event{}, err
 	}
 	event := r.last
@@ -354,7 +372,7 @@ func (r *reader) checkSettings(isReported bool) (Event, error) {
 		}
 
 		defer r.pty.order.forgetHandled(fd, &r.modes)
-		first, reason := r.pty.order.cameFirst(fd)
+		first, reason := r.pty.order.cameFirst()
 		isLaterLineChange := !r.noBytesYet && r.last.Line != event.Line
 		if reason != nil && isLaterLineChange && pollNow(fd)&unix.POLLIN != 0 {
 			r.pty.order.guessReason.Store(&reason)

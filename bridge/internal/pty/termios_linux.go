@@ -2,7 +2,6 @@ package pty
 
 import (
 	"fmt"
-	"syscall"
 
 	"golang.org/x/sys/unix"
 
@@ -121,10 +120,8 @@ func (p *PTY) openSlave(master, access int) (int, error) {
 	return int(peer), nil
 }
 
-// discardInput drops bytes that were written to the master and that no program has read. It reads them
-// from the slave, because a flush would empty only one of the kernel's two buffers. With ICANON,
-// however, a read returns only one complete line. In that mode discardInput also flushes before each
-// read, and after the last one. It first restores the ordinary line discipline.
+// discardInput drops bytes that were written to the master and that no program has read. It first restores the ordinary
+// line discipline.
 func (p *PTY) discardInput(master int) error {
 	events, err := poll(master)
 	if err != nil {
@@ -132,37 +129,13 @@ func (p *PTY) discardInput(master int) error {
 	}
 	isReopened := events&unix.POLLHUP == 0 // the discipline may then be that of the next program
 
-	syscall.ForkLock.RLock() // withSlave explains why forks are prevented
-	defer syscall.ForkLock.RUnlock()
-	peer, err := p.openPeer(master)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = unix.Close(peer) }()
-
-	if !isReopened {
-		_ = restoreDiscipline(peer) // if this fails, the next program's close tries again
-	}
-	if !mayRead(peer) {
-		return nil
-	}
-
-	flush := func() {}
-	if t, err := unix.IoctlGetTermios(peer, unix.TCGETS2); err == nil && t.Lflag&unix.ICANON != 0 {
-		flush = func() { _ = unix.IoctlSetInt(peer, unix.TCFLSH, unix.TCIFLUSH) }
-		defer discardReport(master)
-		defer flush()
-	}
-
-	var scratch [4096]byte
-	// The kernel holds about 20 KiB. The loop is bounded in case a program opens the terminal in the
-	// meantime and turns echo on.
-	for range 64 {
-		flush()
-		// A read of 0 bytes does not end the loop: VEOF, or a VMIN of 0, can cause one.
-		if _, err := unix.Read(peer, scratch[:]); err != nil && err != unix.EINTR {
-			return nil
+	return p.withSlave(master, func(slave int) error {
+		if !isReopened {
+			_ = restoreDiscipline(slave) // if this fails, the next program's close tries again
 		}
-	}
-	return nil
+		if discardUnread(slave, true) {
+			discardReport(master)
+		}
+		return nil
+	})
 }

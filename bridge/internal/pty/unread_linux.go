@@ -56,15 +56,9 @@ func (p *PTY) TakeBack() (n int) {
 
 // Opens estimates how many times programs currently have the terminal open. The value is only a hint,
 // and may be out of date.
-func (p *PTY) Opens() int { return max(int(p.programOpens()), p.holders.cachedCount(p.path)) }
-
-// programOpens returns the number of opens that inotify has counted, without the package's own.
-func (p *PTY) programOpens() int32 {
-	n := p.opens.Load()
-	if isHeld, _ := p.order.slave.state(); isHeld {
-		n--
-	}
-	return n
+func (p *PTY) Opens() int {
+	programs, _ := p.opens.state()
+	return max(programs, p.holders.cachedCount(p.path))
 }
 
 // Unread is like PTY.Unread. But isBusy covers only bytes that are still queued in Master, so the caller
@@ -112,4 +106,32 @@ func takeBack(slave int) int {
 			return max(n, 0)
 		}
 	}
+}
+
+// discardUnread drops all input of a non-blocking slave. It reads the bytes, because a flush would empty only one of the
+// kernel's two buffers. With ICANON, however, a read returns only one complete line. If mayFlush is true, discardUnread
+// then also flushes before each read and after the last one, and reports that it has.
+func discardUnread(slave int, mayFlush bool) (hasFlushed bool) {
+	if !mayRead(slave) {
+		return false
+	}
+
+	flush := func() {}
+	if t, err := unix.IoctlGetTermios(slave, unix.TCGETS2); err == nil && t.Lflag&unix.ICANON != 0 && mayFlush {
+		flush = func() { _ = unix.IoctlSetInt(slave, unix.TCFLSH, unix.TCIFLUSH) }
+		hasFlushed = true
+	}
+	defer flush()
+
+	var scratch [4096]byte
+	// The kernel holds about 20 KiB. The loop is bounded in case a program opens the terminal in the
+	// meantime and turns echo on.
+	for range 64 {
+		flush()
+		// A read of 0 bytes does not end the loop: VEOF, or a VMIN of 0, can cause one.
+		if _, err := unix.Read(slave, scratch[:]); err != nil && err != unix.EINTR {
+			break
+		}
+	}
+	return hasFlushed
 }

@@ -4,7 +4,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
+	"syscall"
+	"time"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -27,16 +30,27 @@ type sharedInotify struct {
 
 	mu      sync.Mutex
 	watches map[int32]*watch // keyed by watch descriptor
-	events  [4096]byte       // the read buffer of dispatchPending
+	events  [4096]byte       // the read buffer of readEvents
+	changed []*watch         // the watches whose handler must settle
+}
+
+// watchHandler receives the events of a watch. Its methods must not block, and are never called concurrently.
+type watchHandler interface {
+	// handleWatchEvent is called with the event mask of each open and close.
+	handleWatchEvent(mask uint32)
+	// settle is called when no more events are pending. If it returns true, it is called again after the events that it
+	// has caused.
+	settle() bool
 }
 
 // watch reports opens and closes of one terminal.
 type watch struct {
 	path     string
 	number   int32
-	instance *os.File
-	activity chan struct{}     // holds a value if the terminal was opened or closed since the last await
-	onEvent  func(mask uint32) // called with the event mask of each open and close; must not block
+	instance syscall.RawConn
+	dispatch func(fd uintptr) // created only once, so that catchUp does not allocate
+	activity chan struct{}    // holds a value if the terminal was opened or closed since the last await
+	handler  watchHandler
 
 	done chan struct{} // closed when err is set
 
@@ -45,8 +59,8 @@ type watch struct {
 }
 
 // openWatch starts watching the terminal at path.
-func openWatch(path string, onEvent func(mask uint32)) (*watch, error) {
-	w := &watch{path: path, onEvent: onEvent, activity: make(chan struct{}, 1), done: make(chan struct{})}
+func openWatch(path string, handler watchHandler) (*watch, error) {
+	w := &watch{path: path, handler: handler, dispatch: inotify.dispatchPending, activity: make(chan struct{}, 1), done: make(chan struct{})}
 	if err := inotify.add(w); err != nil {
 		return nil, fmt.Errorf("watch terminal %q: %w", path, err)
 	}
@@ -64,7 +78,9 @@ func (s *sharedInotify) add(w *watch) error {
 		}
 		s.file = os.NewFile(uintptr(fd), "inotify")
 		s.ended = make(chan struct{})
+		s.mu.Lock()
 		s.watches = map[int32]*watch{}
+		s.mu.Unlock()
 		go s.read(s.file, s.ended)
 	}
 
@@ -77,7 +93,7 @@ func (s *sharedInotify) add(w *watch) error {
 		number, err := unix.InotifyAddWatch(fd, w.path, unix.IN_OPEN|unix.IN_CLOSE)
 		if err == nil {
 			w.number = int32(number)
-			w.instance = s.file
+			w.instance, _ = s.file.SyscallConn() // fails only for a nil file
 			s.watches[w.number] = w
 			// Also watch the directory. inotify merges an event with an identical one just before it,
 			// which would often make PTY.Opens miscount. The directory's events separate identical ones,
@@ -101,6 +117,7 @@ func (s *sharedInotify) remove(w *watch) {
 	if mine {
 		delete(s.watches, w.number)
 	}
+	s.changed = slices.DeleteFunc(s.changed, func(other *watch) bool { return other == w })
 	s.mu.Unlock()
 	if !mine {
 		return
@@ -151,9 +168,17 @@ func (s *sharedInotify) read(file *os.File, ended chan struct{}) {
 
 // catchUp dispatches all pending inotify events now, without waiting for the reader goroutine to do so.
 func (w *watch) catchUp() {
-	if raw, err := w.instance.SyscallConn(); err == nil {
-		_ = raw.Control(inotify.dispatchPending) // fails only after Close
+	_ = w.instance.Control(w.dispatch) // fails only after Close
+}
+
+// settleNow is like catchUp, and makes the handler settle even without an event.
+func (w *watch) settleNow() {
+	inotify.mu.Lock()
+	if inotify.watches[w.number] == w {
+		inotify.noteChangedLocked(w)
 	}
+	inotify.mu.Unlock()
+	w.catchUp()
 }
 
 // dispatchPending reads the instance's pending events and passes them to their watches.
@@ -161,6 +186,12 @@ func (s *sharedInotify) dispatchPending(fd uintptr) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	for s.readEventsLocked(fd); len(s.changed) > 0; s.readEventsLocked(fd) {
+		s.changed = slices.DeleteFunc(s.changed, func(w *watch) bool { return !w.handler.settle() })
+	}
+}
+
+func (s *sharedInotify) readEventsLocked(fd uintptr) {
 	for {
 		n, err := rawio.Read(fd, s.events[:])
 		if err != nil {
@@ -172,26 +203,38 @@ func (s *sharedInotify) dispatchPending(fd uintptr) {
 			rest = rest[unix.SizeofInotifyEvent+int(event.Len):]
 			if event.Mask&unix.IN_Q_OVERFLOW != 0 { // events were lost, and any watch may be affected
 				for _, w := range s.watches {
-					w.onEvent(unix.IN_CLOSE)
-					chans.Signal(w.activity)
+					s.deliverLocked(w, unix.IN_CLOSE)
 				}
 			} else if w := s.watches[event.Wd]; w != nil {
-				w.onEvent(event.Mask)
-				chans.Signal(w.activity)
+				s.deliverLocked(w, event.Mask)
 			}
 		}
 	}
 }
 
-// await blocks until the terminal is opened or closed. It returns immediately if that has happened since
-// the previous call, or since the watch began. After end has been called, it returns the error that was
-// passed to end.
-func (w *watch) await() error {
+func (s *sharedInotify) deliverLocked(w *watch, mask uint32) {
+	w.handler.handleWatchEvent(mask)
+	s.noteChangedLocked(w)
+	chans.Signal(w.activity)
+}
+
+func (s *sharedInotify) noteChangedLocked(w *watch) {
+	if !slices.Contains(s.changed, w) {
+		s.changed = append(s.changed, w)
+	}
+}
+
+// await blocks until the terminal is opened or closed, or until timeout delivers a value. It returns immediately if the
+// terminal was opened or closed since the previous call, or since the watch began. After end has been called, it returns
+// the error that was passed to end.
+func (w *watch) await(timeout <-chan time.Time) error {
 	if err := w.reason(); err != nil {
 		return err
 	}
 	select {
 	case <-w.activity:
+		return nil
+	case <-timeout:
 		return nil
 	case <-w.done:
 		return w.reason()
