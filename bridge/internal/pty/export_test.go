@@ -69,3 +69,10 @@ func ParseProcess(stat []byte) (name string, parent int, ok bool) {
 	p, ok := parseProcess(0, stat)
 	return p.name, p.parent, ok
 }
+
+// RecordersInUse returns how many PTYs are recording the order of calls.
+func RecordersInUse() int {
+	instances.mu.Lock()
+	defer instances.mu.Unlock()
+	return instances.inUse
+}

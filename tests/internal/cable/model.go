@@ -131,11 +131,6 @@ func (m *Model) Do(b Burst) (results []string, isSent bool) {
 			}
 		}
 	}
-	if reopens(b) && slices.Contains(m.rows, "reopen") {
-		// The agent may learn of the close only after later writes. The model cannot tell after how many, so it
-		// accepts either order until the port is closed.
-		m.isUnheld = true
-	}
 
 	return results, b[len(b)-1].Verb == "drain" && !m.differs("drain")
 }
