@@ -300,7 +300,7 @@ func (t *tenure) execute(ctx context.Context, u *use.Use, r request) {
 	case esphome.KindLine:
 		err = u.Do(ctx, uart.SetLine(r.Line))
 	case esphome.KindOutputs:
-		err = u.Do(ctx, uart.Drive(r.Mask, r.Outputs))
+		err = use.DoStamped(ctx, u, uart.Drive(r.Mask, r.Outputs), r.written)
 		if errors.Is(err, line.ErrNoSignals) && t.device.ignoresMissingLines() {
 			status, err = esphome.StatusAssumed, nil
 		}

@@ -60,6 +60,8 @@ type clockReporter struct {
 	isDue     bool
 	next      Date // the date of the next DATA frame
 	afterSkip bool // the last bytes that arrived were a SKIP
+
+	nextSignal SignalDate // the date of the next CONTROL frame
 }
 
 // ReportClock makes an owner's End send CLOCK frames with the results of read, and accept dates. Call it for each
@@ -67,6 +69,7 @@ type clockReporter struct {
 func (e *End) ReportClock(read func() OwnerClock) {
 	e.clock.read = read
 	e.clock.next = Date{}
+	e.clock.nextSignal = SignalDate{}
 }
 
 // ReportsClock reports whether ReportClock is in effect.
@@ -136,15 +139,16 @@ func (r *clockReporter) handleWritten(payload []byte) {
 		return
 	}
 
+	r.next = parseDate(payload)
+	r.next.Continues = payload[6]&flagContinues != 0
+	r.next.IsHeadless = r.next.Continues && r.afterSkip
+	r.next.IsTransfer = payload[6]&flagTransfer != 0
+}
+
+// parseDate reads the date and the allowance of a WRITTEN or a SIGNALLED, which must have at least writtenSize bytes.
+func parseDate(payload []byte) Date {
 	allowance := time.Duration(binary.BigEndian.Uint16(payload[4:])) * time.Millisecond
-	continues := payload[6]&flagContinues != 0
-	r.next = Date{
-		Millis:     binary.BigEndian.Uint32(payload),
-		Allowance:  min(max(allowance, MinAllowance), MaxAllowance),
-		Continues:  continues,
-		IsHeadless: continues && r.afterSkip,
-		IsTransfer: payload[6]&flagTransfer != 0,
-	}
+	return Date{Millis: binary.BigEndian.Uint32(payload), Allowance: min(max(allowance, MinAllowance), MaxAllowance)}
 }
 
 // takeDate returns the date of the DATA frame that has just arrived.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"reflect"
 	"testing"
+	"time"
 
 	"github.com/serialspan/serialspan/bridge/session"
 )
@@ -14,6 +15,7 @@ func FuzzDecode(f *testing.F) {
 	for _, frame := range frames(f) {
 		f.Add(frame)
 	}
+	f.Add(signalAfter(f, time.Second, unchanged))
 
 	f.Fuzz(func(t *testing.T, b []byte) {
 		end := session.NewEnd(1000)

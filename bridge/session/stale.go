@@ -299,6 +299,11 @@ func AddSleep(e *End, slept time.Duration) {
 		e.out.bursts[i].First -= slept
 		e.out.bursts[i].Last -= slept
 	}
+	for _, c := range e.out.controls {
+		if c.WrittenAt != nil {
+			*c.WrittenAt -= slept
+		}
+	}
 	e.transit.addSleep(slept)
 	e.command.shift(slept)
 	e.dater.shift(slept)

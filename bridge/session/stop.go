@@ -111,7 +111,7 @@ func (b bufferedControl) affectsBytes() bool {
 	if err := decoding.Unmarshal(b.Body, &c); err != nil {
 		return true
 	}
-	return !c.AtClose && !slices.Contains([]Kind{KindDone, KindListens, KindMark, KindFlushed, KindLingers}, c.Kind)
+	return !c.AtClose && !slices.Contains([]Kind{KindDone, KindListens, KindMark, KindFlushed, KindLingers, KindCaughtUp}, c.Kind)
 }
 
 // bytesIn returns a copy of the buffered bytes in a range, without the placeholders of controls.

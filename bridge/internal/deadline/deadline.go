@@ -1,4 +1,4 @@
-// Package deadline decides on the owner whether a command may still reach the driver. It is the one place that
+// Package deadline decides on the owner whether a command or a signal may still reach the driver. It is the one place that
 // enforces max_stale for a consumer that dates its commands; package session has the rule and the wire format.
 //
 // A command's age counts from its date, or from the last progress of a transfer if that is later. Time in which the
@@ -32,6 +32,14 @@ type Command struct {
 func CommandOf(d session.Date, now time.Duration) Command {
 	age := time.Duration(int32(millis(now)-d.Millis)) * time.Millisecond // correct even if the clock has wrapped around
 	return Command{Date: d, Written: now - max(age, 0)}
+}
+
+// SignalOf is like CommandOf, for a signal.
+func SignalOf(d session.SignalDate, now time.Duration) Command {
+	if d.IsAge {
+		return Command{Date: d.Date, Written: now - time.Duration(d.Millis)*time.Millisecond}
+	}
+	return CommandOf(d.Date, now)
 }
 
 // IsDated is false for the zero Command, which stands for bytes without a date.
@@ -72,6 +80,11 @@ func (k *Check) Left(now time.Duration, c Command) time.Duration {
 		return -1
 	}
 	return k.budget() - k.age(now, c)
+}
+
+// IsExpired reports whether a signal with the date of c is too old.
+func (k *Check) IsExpired(now time.Duration, c Command) bool {
+	return k.Limit > 0 && c.IsDated() && k.age(now, c) > k.Limit+c.Allowance
 }
 
 // Wrote records that the driver has accepted bytes of c.

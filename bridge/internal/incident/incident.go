@@ -84,6 +84,11 @@ const TooOld = "they were too old after an outage"
 // congested link.
 const TooOldBehindLine = "they were too old after waiting on a congested link"
 
+// SignalsDropped returns the incident for pulses, breaks or resets that have exceeded max_stale.
+func SignalsDropped() Incident {
+	return Incident{Kind: Gap, Direction: ToDevice, Text: "a DTR or RTS pulse, a break or a reset from {program} was dropped: it was older than max_stale"}
+}
+
 // StoodStill is the text for a host on which SerialSpan was paused. The caller puts a description of the
 // host in front of it.
 const StoodStill = " was suspended for {time}, or SerialSpan was paused there"

@@ -1,6 +1,7 @@
 package link
 
 import (
+	"context"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/deadline"
@@ -16,6 +17,8 @@ type Driver interface {
 	// Expired is called in place of WriteFor for n bytes that are too old. isNewGap is false if the bytes before them
 	// were dropped too. isAfterOutage is true if they have waited for the network to return, or for an unavailable device.
 	Expired(n int, isNewGap, isAfterOutage bool)
+	// ApplySignal is called in place of Apply for a signal. age is 0 if it has no date.
+	ApplySignal(ctx context.Context, c session.Control, age time.Duration, isExpired bool)
 }
 
 // writeSlice is how long the owner waits for the driver before it checks a command again. A wait that lasts much
@@ -113,6 +116,20 @@ func (d *deadlines) arrivedLocked(now time.Duration, date session.Date) (c deadl
 	}
 	d.arrivedAt = now
 	return c, false
+}
+
+// applySignal is the Sink's Apply for a signal with the date of signalled.
+func (d *deadlines) applySignal(ctx context.Context, c session.Control, signalled deadline.Command) {
+	d.link.mu.Lock()
+	now := d.nowLocked()
+	isExpired := d.check.IsExpired(now, signalled)
+	d.link.mu.Unlock()
+
+	var age time.Duration
+	if signalled.IsDated() {
+		age = now - signalled.Written
+	}
+	d.link.WhileBusy(func() { d.driver.ApplySignal(ctx, c, age, isExpired) })
 }
 
 // left returns how much longer c may wait, and the owner's clock.

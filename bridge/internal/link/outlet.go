@@ -92,6 +92,8 @@ type queuedControl struct {
 	span    int  // offsets to acknowledge once it is applied: its own, and dropped bytes after it
 	skipped bool // the outlet created this KindGap control for a SKIP frame
 	c       session.Control
+	// signalled holds the date of a signal, if it has one.
+	signalled deadline.Command
 }
 
 // queuedCommand holds the date of the queued bytes before the position until.
@@ -158,12 +160,15 @@ func (o *outlet) write(p []byte, command deadline.Command) (int, error) {
 	return o.sink.Write(p)
 }
 
-func (o *outlet) apply(ctx context.Context, c session.Control) {
-	if o.deadlines.driver == nil {
-		o.sink.Apply(ctx, c)
-		return
+func (o *outlet) apply(ctx context.Context, c queuedControl) {
+	switch {
+	case o.deadlines.driver == nil:
+		o.sink.Apply(ctx, c.c)
+	case c.c.IsSignal():
+		o.deadlines.applySignal(ctx, c.c, c.signalled)
+	default:
+		o.deadlines.link.WhileBusy(func() { o.sink.Apply(ctx, c.c) })
 	}
-	o.deadlines.link.WhileBusy(func() { o.sink.Apply(ctx, c) })
 }
 
 // refuse makes the outlet ignore all further bytes and controls, without acknowledging them.
@@ -175,12 +180,12 @@ func (o *outlet) refuse() {
 
 // control queues c, to be applied after the bytes before it. A purge is applied immediately instead.
 // control never blocks. It returns errFlood if the peer has sent too many controls.
-func (o *outlet) control(c session.Control) error {
+func (o *outlet) control(c session.Control, signalled deadline.Command) error {
 	if c.Kind == session.KindPurge {
 		o.purge(c)
 		return nil
 	}
-	return o.queue(queuedControl{span: 1, c: c})
+	return o.queue(queuedControl{span: 1, c: c, signalled: signalled})
 }
 
 // skip queues a gap of n bytes, which the peer dropped as too old.
@@ -362,7 +367,7 @@ func (o *outlet) run(ctx context.Context) {
 		}
 
 		if n == 0 {
-			o.apply(ctx, c.c)
+			o.apply(ctx, c)
 			o.mu.Lock()
 			span := c.span + o.droppedAfter
 			o.applying = false

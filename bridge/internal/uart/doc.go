@@ -35,6 +35,8 @@
 // when the device is back. A change of settings by another consumer is reported as an Event, not as a
 // failure. A baud rate counts as the requested one if line.Settings.Near accepts it.
 //
+// With an age limit, a signal can expire. It then fails with ErrExpired if its program waits for it (expired.go).
+//
 // # Fixed lines
 //
 // A device's rule or profile can fix DTR or RTS at one level, and an open or close must not change such

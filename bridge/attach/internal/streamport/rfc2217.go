@@ -298,16 +298,16 @@ func (c *rfcClient) forward(r rfc2217.Request, written age.Stamp) error {
 	case rfc2217.KindLine:
 		c.use.SetLine(r.State.Line)
 	case rfc2217.KindOutputs:
-		c.use.Drive(r.Mask, r.State.Outputs)
+		use.ControlStamped(c.use, uart.Drive(r.Mask, r.State.Outputs), written)
 	case rfc2217.KindBreak:
 		c.breaking = r.State.Break
 		if c.breaking {
-			c.use.Control(uart.BeginBreak())
+			use.ControlStamped(c.use, uart.BeginBreak(), written)
 		} else {
-			c.use.Control(uart.EndBreak())
+			use.ControlStamped(c.use, uart.EndBreak(), written)
 		}
 	case rfc2217.KindTimedBreak:
-		c.use.Control(uart.Break(rfcBreak))
+		use.ControlStamped(c.use, uart.Break(rfcBreak), written)
 	case rfc2217.KindPurge:
 		var bits uint64
 		if r.Purge&rfc2217.PurgeReceive != 0 {
