@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/chans"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // pingProtocol is the stream protocol of Ping. Each request is an 8-byte token. The response repeats the
@@ -34,6 +36,9 @@ type Pong struct {
 // It passes every result to the callback each, and stops early if the callback returns false. It returns an
 // error if the stream cannot be opened, or if a response does not arrive.
 func (m *Mesh) Ping(ctx context.Context, id identity.NodeID, n int, gap time.Duration, each func(Pong) bool) error {
+	if slices.ContainsFunc(m.Keys().Diagnosis, func(p problem.Problem) bool { return p.Code == problem.IdentityRemoved }) {
+		m.contact.TryAllMembers() // the removal may have lapsed since the last attempt
+	}
 	conn, err := m.quic.Dial(ctx, id, pingProtocol)
 	if err != nil {
 		return err

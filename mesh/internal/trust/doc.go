@@ -27,7 +27,8 @@
 // Otherwise a secret that drops nothing supersedes it (drop.go).
 //
 // A member sends no secrets to a host that was removed by the issuer of one of those secrets. This applies
-// even if the member does not honour that removal (exclusion.go).
+// even if the member does not honour that removal. A member without administrators also treats such a host as
+// removed (exclusion.go), until that issuer is removed and the host has proved a newer secret (verdict.go).
 //
 // # Removal
 //

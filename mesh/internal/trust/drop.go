@@ -69,7 +69,7 @@ func (g *dropGuard) unconfirmed(has []identity.NodeID) map[identity.NodeID]strin
 		if id == t.self || !isRequired || slices.Contains(has, id) {
 			continue
 		}
-		if _, isExcluded := t.excludedBy(id); !isExcluded && t.Admits(id) {
+		if _, isWithheld := t.Exclusions.withheldBy(id); !isWithheld && t.Admits(id) {
 			unconfirmed[id] = why
 		}
 	}

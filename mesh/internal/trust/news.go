@@ -9,13 +9,17 @@ import (
 	"github.com/serialspan/serialspan/mesh/internal/trust/removal"
 )
 
-// fingerprint identifies a host's newest secret and its removals. Unlike the digest in a hint, it does not change
-// when the host begins to use a secret that it already has.
+// fingerprint identifies a host's newest secret, its removals and the returned hosts. Unlike the digest in a hint, it
+// does not change when the host begins to use a secret that it already has.
 type fingerprint [sha256.Size]byte
 
 func (s snapshot) fingerprint() fingerprint {
 	newest := s.keys[0].Secret.Hash()
-	return sha256.Sum256(slices.Concat(newest[:], s.hello.Removals[:]))
+	all := slices.Concat(newest[:], s.hello.Removals[:])
+	for _, id := range s.returned {
+		all = append(all, id[:]...)
+	}
+	return sha256.Sum256(all)
 }
 
 // noteShared records that a comparison has given a member everything in ours.

@@ -49,6 +49,9 @@ const (
 	PhaseOvertaken
 )
 
+// errKeyRefused is the reason for a member that has responded, but has not stored the new secret.
+var errKeyRefused = problem.Advise(errors.New("it refused the new secret"), "check cluster.admins on that host")
+
 // String returns "none", "hand-out", "switch", "done" or "overtaken".
 func (p Phase) String() string {
 	names := [...]string{"none", "hand-out", "switch", "done", "overtaken"}
@@ -72,6 +75,11 @@ type Rotation struct {
 	Unconfirmed map[identity.NodeID]string // each with the reason; must not be changed
 }
 
+// isRefused reports whether a member has refused the new secret, and none has taken it.
+func (r Rotation) isRefused() bool {
+	return len(r.Has) == 0 && slices.Contains(slices.Collect(maps.Values(r.Missing)), errKeyRefused.Error())
+}
+
 // RotateOptions holds the options of a rotation.
 type RotateOptions struct {
 	// DropOld stops accepting older secrets as soon as the new one is in use. An operator must then copy the
@@ -80,6 +88,10 @@ type RotateOptions struct {
 	DropOld bool
 	// DropAnyway is like DropOld, but does not depend on any confirmation. It is forgotten at a restart.
 	DropAnyway bool
+	// ForRemoval is for the rotation that belongs to a removal. Its secret is not withheld from the hosts that
+	// release 0.11.0 has removed here, which may still be in use elsewhere. The rotation is repeated if another
+	// member's overtakes it, and abandoned if the members refuse it.
+	ForRemoval bool
 }
 
 // rotationRequest holds what the signed statement of the latest key from Rotate does not say.
@@ -147,7 +159,11 @@ func (t *Trust) nextKey(ring *keyring.Ring, number uint32, options RotateOptions
 	if options.DropOld || options.DropAnyway {
 		oldest = number
 	}
-	statement, err := keyring.SignStatement(t.cfg.Identity, secret, oldest)
+	sign := keyring.SignStatement
+	if options.ForRemoval {
+		sign = keyring.SignRemovalStatement
+	}
+	statement, err := sign(t.cfg.Identity, secret, oldest)
 	return keyring.Key{Secret: secret, Statement: statement}, err
 }
 
@@ -170,7 +186,10 @@ func (t *Trust) rotationLocked() Rotation {
 	for id, why := range t.rotation.Missing {
 		if r.Phase == PhaseDone && t.plan.keyNumbers[id] >= r.Number {
 			r.Has = append(r.Has, id)
-		} else if _, removed := t.removals.Find(id, t.honours); !removed {
+			continue
+		}
+		_, isBanned := t.removals.Find(id, t.honours)
+		if _, isExcluded := t.Exclusions.findLocked(id); !isBanned && !isExcluded {
 			r.Missing[id] = why
 		}
 	}
@@ -180,9 +199,15 @@ func (t *Trust) rotationLocked() Rotation {
 
 // rotateLoop completes the rotations that Rotate has begun, including one from before a restart.
 func (t *Trust) rotateLoop(ctx context.Context) {
+	mustRepeat := false // the rotation for a removal was overtaken
 	for {
-		if next, ok := t.cloneRing().Next(); ok && next.Statement.Issuer() == t.self && !t.cfg.Ephemeral {
-			t.runRotation(ctx, next)
+		next, isOffered := t.cloneRing().Next()
+		switch {
+		case isOffered && next.Statement.Issuer() == t.self && !t.cfg.Ephemeral:
+			mustRepeat = t.runRotation(ctx, next) && next.Statement.IsForRemoval()
+		case mustRepeat && !isOffered: // an earlier attempt would overtake the other rotation in turn
+			mustRepeat = false
+			t.Exclusions.rotateAgain()
 		}
 		var again <-chan time.Time
 		if t.checkDistant() {
@@ -199,7 +224,7 @@ func (t *Trust) rotateLoop(ctx context.Context) {
 
 // runRotation sends a new secret to all reachable members, puts it in use, and then tells the members to use
 // it too.
-func (t *Trust) runRotation(ctx context.Context, next keyring.Key) {
+func (t *Trust) runRotation(ctx context.Context, next keyring.Key) (wasOvertaken bool) {
 	r := t.initialRotation(next.Secret.KeyNumber)
 	var guard *dropGuard
 	if next.Statement.DropsOlder() {
@@ -209,17 +234,23 @@ func (t *Trust) runRotation(ctx context.Context, next keyring.Key) {
 	overtaken := func() bool { return t.cloneRing().Keys()[0].Secret != next.Secret }
 	t.distribute(ctx, next, &r, guard, handOutTime, overtaken)
 	if ctx.Err() != nil {
-		return // the rotation resumes after the next start
+		return false // the rotation resumes after the next start
 	}
 	if overtaken() {
 		r.Phase = PhaseOvertaken
 		t.setRotation(r)
 		t.log.Warn("another member's rotation of the cluster secret takes precedence", "key", t.cloneRing().Keys()[0].Secret.KeyNumber)
-		return
+		return true
 	}
 	if unconfirmed := guard.unconfirmed(r.Has); len(unconfirmed) > 0 {
 		t.supersede(r, unconfirmed)
-		return
+		return false
+	}
+	if next.Statement.IsForRemoval() && r.isRefused() { // using the secret would cut this host off
+		t.changeKeys(func(ring *keyring.Ring) bool { return ring.Withdraw(next.Secret) })
+		t.setRotation(Rotation{Number: r.Number})
+		t.log.Warn("cluster secret not rotated, because the members refuse it", "key", r.Number)
+		return false
 	}
 
 	next.InUse = true
@@ -232,6 +263,7 @@ func (t *Trust) runRotation(ctx context.Context, next keyring.Key) {
 	r.Phase = PhaseDone
 	t.setRotation(r)
 	t.log.Info("cluster secret rotated", "key", r.Number, "members", len(r.Has), "missing", len(r.Missing))
+	return false
 }
 
 // initialRotation returns the state that beginRotation has set for a key, or a new one after a restart.
@@ -339,16 +371,16 @@ func (t *Trust) distributeOnce(ctx context.Context, key keyring.Key, has map[ide
 func (t *Trust) sendKey(ctx context.Context, id identity.NodeID, key keyring.Key) error {
 	after, err := t.compare(ctx, id)
 	held, inUse := after.Holds(key)
-	remover, isExcluded := t.excludedBy(id)
+	remover, isWithheld := t.Exclusions.withheldBy(id)
 	switch {
 	case errors.Is(err, quicnet.ErrUnknownProtocol):
 		return problem.Advise(errors.New("its version does not support rotation"), "update it")
 	case err != nil:
 		return err
-	case !held && isExcluded:
+	case !held && isWithheld:
 		return fmt.Errorf("%s has removed it, so it is not given the secret", t.cfg.NameOf(remover))
 	case !held:
-		return problem.Advise(errors.New("it refused the new secret"), "check cluster.admins on that host")
+		return errKeyRefused
 	case key.InUse && !inUse:
 		return errors.New("it has not started using the new secret yet")
 	}

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// MaxStatement limits the size of an encoded statement, in bytes. It covers a map of 5 pairs (1 + 2 + 6 +
-	// 35 + 6 + 35) and the signature (64), with room to grow.
+	// MaxStatement limits the size of an encoded statement, in bytes. It covers a map of 6 pairs (1 + 2 + 6 +
+	// 35 + 6 + 35 + 2) and the signature (64), with room to grow.
 	MaxStatement = 256
 
 	statementVersion = 1
@@ -33,6 +33,8 @@ type Statement struct {
 	hash   [32]byte
 	issuer identity.NodeID
 	wire   string
+
+	isForRemoval bool
 }
 
 // statementBody is the CBOR map of a statement; doc.go has the table.
@@ -42,20 +44,31 @@ type statementBody struct {
 	Hash    []byte `cbor:"3,keyasint"`
 	Oldest  uint32 `cbor:"4,keyasint,omitempty"`
 	Issuer  []byte `cbor:"5,keyasint"`
+
+	ForRemoval bool `cbor:"6,keyasint,omitempty"`
 }
 
 // SignStatement signs the statement that id has issued secret. oldest is the smallest key number to accept
 // once the secret is in use. If it is 0, the two previous keys are accepted.
 func SignStatement(id *identity.Identity, secret identity.Secret, oldest uint32) (Statement, error) {
+	return sign(id, secret, oldest, false)
+}
+
+// SignRemovalStatement is like SignStatement, for a secret that the removal of a host has brought about.
+func SignRemovalStatement(id *identity.Identity, secret identity.Secret, oldest uint32) (Statement, error) {
+	return sign(id, secret, oldest, true)
+}
+
+func sign(id *identity.Identity, secret identity.Secret, oldest uint32, forRemoval bool) (Statement, error) {
 	hash := secret.Hash()
 	body, err := encoder.Marshal(statementBody{
-		Version: statementVersion, Number: secret.KeyNumber, Hash: hash[:], Oldest: oldest, Issuer: id.Public(),
+		Version: statementVersion, Number: secret.KeyNumber, Hash: hash[:], Oldest: oldest, Issuer: id.Public(), ForRemoval: forRemoval,
 	})
 	if err != nil {
 		return Statement{}, fmt.Errorf("sign key statement: %w", err)
 	}
 	wire := append(body, id.Sign(signatureContext, slices.Concat(secret.Cluster[:], body))...)
-	return Statement{number: secret.KeyNumber, oldest: oldest, hash: hash, issuer: id.ID(), wire: string(wire)}, nil
+	return Statement{number: secret.KeyNumber, oldest: oldest, hash: hash, issuer: id.ID(), wire: string(wire), isForRemoval: forRemoval}, nil
 }
 
 // ParseStatement reads and verifies the wire form of a statement of cluster. The
@@ -87,7 +100,7 @@ func ParseStatement(cluster identity.ClusterID, wire []byte) (Statement, error) 
 
 	return Statement{
 		number: body.Number, oldest: body.Oldest, hash: [32]byte(body.Hash),
-		issuer: identity.NodeIDOf(body.Issuer), wire: string(bytes.Clone(wire)),
+		issuer: identity.NodeIDOf(body.Issuer), wire: string(bytes.Clone(wire)), isForRemoval: body.ForRemoval,
 	}, nil
 }
 
@@ -103,6 +116,9 @@ func (s Statement) NamesOldest() bool { return s.oldest != 0 }
 
 // DropsOlder reports whether no older key is accepted once the secret is in use.
 func (s Statement) DropsOlder() bool { return s.oldest == s.number }
+
+// IsForRemoval reports whether the removal of a host has brought the secret about, and not a request to rotate.
+func (s Statement) IsForRemoval() bool { return s.isForRemoval }
 
 // oldestAccepted returns the smallest key number that is accepted once the secret is in use.
 func (s Statement) oldestAccepted() uint32 {

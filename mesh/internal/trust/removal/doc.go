@@ -11,6 +11,7 @@
 //	 2  NodeID of the removed host, 16 bytes
 //	 3  public identity key of the issuer, 32 bytes
 //	 4  display name of the removed host, at most 63 bytes; may be absent
+//	 5  key number of the issuer's newest secret; absent up to release 0.11.0
 //
 // The signature covers cluster ID ‖ map, in the context "serialspan removal v1". Unknown keys are ignored.
 //

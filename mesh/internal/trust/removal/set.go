@@ -39,9 +39,9 @@ type Set struct {
 func (s *Set) Add(statement Statement, honours func(issuer identity.NodeID) bool) (added bool, err error) {
 	k := key{statement.node, statement.issuer}
 	if held, ok := s.statements[k]; ok {
-		// Of two statements with the same key, keep the one with the smaller encoding, so that all members
-		// keep the same one.
-		if statement.wire < held.wire {
+		// Of two statements by one issuer, keep the one with the larger key number, or else the smaller encoding,
+		// so that all members keep the same one.
+		if cmp.Or(cmp.Compare(held.key, statement.key), cmp.Compare(statement.wire, held.wire)) < 0 {
 			s.statements[k] = statement
 			added = true
 		}
