@@ -60,7 +60,7 @@ type Removal struct {
 	Node string          `json:"node"` // name of the removed host
 	ID   identity.NodeID `json:"id"`
 	// Everywhere is set if this host is an admin. The members that list it in cluster.admins then apply the
-	// removal when it reaches them. Otherwise only this host applies it.
+	// removal when it reaches them. In a cluster without admins, see NewKey instead.
 	Everywhere bool `json:"everywhere"`
 	// Has and Missing name the members that have confirmed an admin's removal, and those that have not. They omit
 	// the members that get it through a hub.
@@ -69,6 +69,9 @@ type Removal struct {
 	// Unconfirmed is set if neither a hub nor, without one, any member has confirmed an admin's removal. This host
 	// must then stay on.
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
+	// NewKey is the number of the secret to which this removal has rotated, or 0. Each member without cluster.admins
+	// refuses the removed host once it has that secret.
+	NewKey uint32 `json:"new_key,omitempty"`
 	// RotateSecret is set if the user should rotate the cluster secret. The removed host still has the
 	// secret, and anyone who has it can join.
 	RotateSecret bool `json:"rotate_secret"`
@@ -109,8 +112,16 @@ func (c *Client) RotateSecret(ctx context.Context, request RotateRequest) (uint3
 // RemoveNode permanently removes a host from the cluster. node is a name, an alias, a NodeID, or the first
 // 8 or more characters of a NodeID. The error is NotFound, Refused, Invalid, or Ambiguous if node matches
 // two members, even if one of them is offline.
+//
+// Without cluster.admins, it usually rotates the cluster secret too; see Removal.NewKey.
 func (c *Client) RemoveNode(ctx context.Context, node string) (Removal, error) {
 	answer, err := call[RemovalAnswer](ctx, c, http.MethodPost, "/v1/nodes/remove?node="+url.QueryEscape(node), nil)
+	return answer.Removal, err
+}
+
+// RemoveNodeKeepingSecret is like RemoveNode, but never rotates the cluster secret.
+func (c *Client) RemoveNodeKeepingSecret(ctx context.Context, node string) (Removal, error) {
+	answer, err := call[RemovalAnswer](ctx, c, http.MethodPost, "/v1/nodes/remove?keep_secret=true&node="+url.QueryEscape(node), nil)
 	return answer.Removal, err
 }
 

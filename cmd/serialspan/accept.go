@@ -72,7 +72,7 @@ func (a *app) acceptBoard(ctx context.Context, asJSON bool) error {
 		return a.printJSON(answer)
 	case !answer.StoodIn.IsZero():
 		fmt.Fprintf(a.out, "this host is the member %s (%s) again\n", naming.Printable(now.Node), now.ID)
-		a.note("remove the temporary member: serialspan nodes remove %s", answer.StoodIn)
+		a.note("remove the temporary member: serialspan nodes remove %s --keep-secret", answer.StoodIn)
 	case answer.Changed:
 		fmt.Fprintln(a.out, "accepted this board; all devices are published again")
 	default:

@@ -141,6 +141,9 @@ func TestNodesRemoveOutput(t *testing.T) {
 	if r = command(t, "", "nodes", "remove", "garage", "--yes", "--json", "--socket", socket); r.code != 0 || !strings.Contains(r.out, `"everywhere": false`) {
 		t.Errorf("nodes remove --json: got %+v, want exit 0 and everywhere set to false", r)
 	}
+	if r = command(t, "", "nodes", "remove", "garage", "--yes", "--keep-secret", "--socket", socket); r.code != 0 || !strings.Contains(r.err, "the secret is kept") {
+		t.Errorf("nodes remove --keep-secret: got %+v, want exit 0 and the note of a removal that keeps the secret", r)
+	}
 	if r = command(t, "", "nodes", "remove", "nobody", "--yes", "--socket", socket); r.code != 3 {
 		t.Errorf("remove an unknown host: got %+v, want exit 3", r)
 	}

@@ -112,11 +112,11 @@ var largeTypes = map[string]int{
 	"bridge/session.End":                            94,
 	"bridge/use.Use":                                104,
 	"cmd/serialspan.app":                            85,
-	"cmd/serialspan/internal/agent/cluster.Cluster": 64,
+	"cmd/serialspan/internal/agent/cluster.Cluster": 62,
 	"mesh.Mesh":                                     64,
 	"mesh/internal/gossip.Gossip":                   73,
 	"mesh/internal/members.Members":                 61,
-	"mesh/internal/trust.Trust":                     76,
+	"mesh/internal/trust.Trust":                     73,
 	"registry.Registry":                             66,
 }
 

@@ -323,7 +323,6 @@ func playReinstall(t *testing.T, r repair) {
 	r.Await("status")
 	r.Run("accept")
 	r.confirm("nodes remove")
-	r.confirm("nodes remove")
 	awaitMembers(t, server.Client(), id)
 	shed.serve(server)
 }
@@ -339,12 +338,7 @@ func playTakeOut(t *testing.T, r repair) {
 	old := strings.TrimSpace(shed.MustRun("/usr/local/bin/serialspan", "secret", "show"))
 
 	r.confirm("nodes remove")
-	if _, err := server.Run("secret", "rotate"); err == nil || !strings.Contains(err.Error(), "garage") {
-		t.Fatalf("secret rotate before garage has removed shed = %v, want a refusal that names garage", err)
-	}
-	r.confirm("nodes remove")
 	awaitMembers(t, garage.Client(), observe.RunningID(t, server.Client()))
-	r.Run("secret rotate")
 	for _, file := range []string{serverSecret, r.Secret} {
 		wait.Until(t, "the new secret in "+file, func() bool {
 			content, err := os.ReadFile(file)

@@ -40,7 +40,7 @@ func (f *loopbackFixture) changeState(n int) {
 	wait.Until(f.t, "the device is published", func() bool { return err != nil || slices.Contains(f.deviceNames(), name) })
 	_, acceptErr := f.Accept(name)
 	f.attach(client.AttachmentSpec{Device: name, PTY: client.File{Link: filepath.Join(f.dir, name)}})
-	_, removeErr := f.RemoveNode(f.t.Context(), identity.NodeID{byte(n)}.String())
+	_, removeErr := f.RemoveNodeKeepingSecret(f.t.Context(), identity.NodeID{byte(n)}.String())
 	_, rotateErr := f.RotateSecret(f.t.Context(), client.RotateRequest{DropOld: true})
 	if err := errors.Join(err, acceptErr, removeErr, rotateErr); err != nil {
 		f.t.Fatal(err)

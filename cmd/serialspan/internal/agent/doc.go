@@ -30,6 +30,7 @@
 //	            hubs.json                  the hub at each address of cluster.join
 //	            removal-audit.json         the members that ignore this admin's removals
 //	            removal-delivery.json      this admin's removals that no hub or member has confirmed
+//	            removal-progress.json      the members that may still admit a host that this host has removed
 //	            board.json                 the board on which the identity was first used
 //	            identity.from-another-machine             an identity that this host has set aside
 //	            stand-in.json              an identity that stands in for a restored one

@@ -97,7 +97,7 @@ func TestJobsBehindHub(t *testing.T) {
 	})
 }
 
-func TestJobsBlockRotationOnlyWhileRunning(t *testing.T) {
+func TestJobsDoNotHoldUpARemoval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newJobFixture(t)
 		retired, finished, killed := f.join("retired", nil), f.join("worker", ephemeral), f.join("worker", ephemeral)
@@ -109,15 +109,13 @@ func TestJobsBlockRotationOnlyWhileRunning(t *testing.T) {
 		}
 
 		retired.stop()
-		for _, n := range []*node{f.cloud, f.edge} {
-			if _, err := n.RemoveNode(t.Context(), "retired"); err != nil {
-				t.Fatal(err)
-			}
+		if r, err := finished.RemoveNode(t.Context(), "retired"); err != nil || r.NewKey != 0 || !strings.Contains(r.Notes[0], "run on a permanent member") {
+			t.Fatalf("removal on a job: got %+v, %v; want no rotation, and advice to use a permanent member", r, err)
 		}
-		time.Sleep(10 * time.Second)
-		if _, err := f.cloud.RotateSecret(t.Context(), client.RotateRequest{}); err == nil || !strings.Contains(err.Error(), "on worker, worker") {
-			t.Fatalf("rotate while the jobs are running: got %v, want an error that names them", err)
+		if r, err := f.cloud.RemoveNode(t.Context(), "retired"); err != nil || r.NewKey != 2 {
+			t.Fatalf("removal while the jobs are running: got %+v, %v; want key 2", r, err)
 		}
+		f.waitForNoProblem(f.cloud, f.edge, killed)
 
 		finished.stop()
 		killed.crash() // the metered host keeps reporting it as online for a while

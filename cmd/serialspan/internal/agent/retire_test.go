@@ -255,8 +255,8 @@ func TestDormantSiteIsListedAndBlocksNoRotation(t *testing.T) {
 		server.rotate(client.RotateRequest{})
 		f.start(cabin.node)
 		time.Sleep(time.Minute)
-		if keyIn(t, cabin.secretFile) != 2 || keyIn(t, guest.secretFile) != 1 {
-			t.Errorf("cabin has key %d and guest key %d, want 2 and 1", keyIn(t, cabin.secretFile), keyIn(t, guest.secretFile))
+		if keyIn(t, cabin.secretFile) != 3 || keyIn(t, guest.secretFile) != 1 {
+			t.Errorf("cabin has key %d and guest key %d, want 3 and 1", keyIn(t, cabin.secretFile), keyIn(t, guest.secretFile))
 		}
 	})
 }

@@ -52,6 +52,8 @@ type Cluster interface {
 	RotateSecret(ctx context.Context, request client.RotateRequest) (uint32, error)
 	// RemoveNode removes the host with this name, alias or NodeID.
 	RemoveNode(ctx context.Context, node string) (client.Removal, error)
+	// RemoveNodeKeepingSecret is like RemoveNode, but never rotates the cluster secret.
+	RemoveNodeKeepingSecret(ctx context.Context, node string) (client.Removal, error)
 	// TakeIdentityBack applies to an agent that runs from a backup of another member. It makes the agent
 	// use that member's identity after the next restart. It returns the temporary NodeID that the agent
 	// has used instead, or zero if there is no identity to restore.

@@ -37,7 +37,16 @@ func (s *server) remove(w http.ResponseWriter, r *http.Request) {
 		refuse(w, client.Errorf(client.Invalid, "write ?node=NAME", "remove host: no host given"))
 		return
 	}
-	removal, err := s.config.Agent.RemoveNode(r.Context(), node)
+	remove := s.config.Agent.RemoveNode
+	switch keep := r.URL.Query().Get("keep_secret"); keep {
+	case "true", "1":
+		remove = s.config.Agent.RemoveNodeKeepingSecret
+	case "false", "0", "":
+	default:
+		refuse(w, client.Errorf(client.Invalid, "use true or false", "remove host: %q is not a valid value of keep_secret", keep))
+		return
+	}
+	removal, err := remove(r.Context(), node)
 	removal.Notes = nonNil(removal.Notes)
 	respond(w, client.RemovalAnswer{API: client.Version, Removal: removal}, err)
 }

@@ -1,11 +1,13 @@
 package cluster
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
@@ -52,6 +54,18 @@ func (f Finder) Member(word string) (client.Node, error) {
 // The host need not be a member.
 func (f Finder) Exactly(word string) (client.Node, error) { return single(word, f.matches(word)) }
 
+// Removable is like Exactly. If nothing else matches, it also finds a removed host by its name, so that a removal
+// can be repeated on a host that has already applied it. Of several such hosts, it returns the last.
+func (f Finder) Removable(word string) (client.Node, error) {
+	found := f.matches(word)
+	for _, n := range slices.Backward(f.Nodes) {
+		if len(found) == 0 && n.State == client.NodeRemoved && n.Name == word {
+			return n, nil
+		}
+	}
+	return single(word, found)
+}
+
 func isOffline(n client.Node) bool { return n.State != client.NodeAlive }
 
 // single returns the only element of found. It fails if found is empty or has several elements.
@@ -74,13 +88,15 @@ func single(word string, found []client.Node) (client.Node, error) {
 		"find host %q: %d members have that name", word, len(found))
 }
 
-// finder returns a Finder that searches the members and all removed hosts.
+// finder returns a Finder that searches the members and all removed hosts, of which the latest comes last.
 func (c *Cluster) finder() Finder {
 	f := Finder{Aliases: c.settings.Current().Cluster.Nodes}
 	for _, m := range c.Mesh.Members() {
 		f.Nodes = append(f.Nodes, c.NodeOf(m))
 	}
-	for _, r := range c.Mesh.Removals() {
+	removals := c.Mesh.Removals()
+	slices.SortStableFunc(removals, func(a, b mesh.Removal) int { return cmp.Compare(a.KeyNumber, b.KeyNumber) })
+	for _, r := range removals {
 		f.Nodes = append(f.Nodes, client.Node{Name: r.Name, ID: r.ID, State: client.NodeRemoved})
 	}
 	return f

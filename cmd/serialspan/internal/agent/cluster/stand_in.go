@@ -87,10 +87,10 @@ func (c *Cluster) standInProblems() []problem.Problem {
 	switch _, origin := c.Store.Identity(); {
 	case s.isRestored.Load():
 		p.Cause = "this host has restored the identity " + s.former.ID().Short()
-		p.Next = "restart the agent, and then: serialspan nodes remove " + self.String()
+		p.Next = "restart the agent, and then: serialspan nodes remove " + self.String() + " --keep-secret"
 	case s.canRestore(c.Mesh):
 		p.Next = fmt.Sprintf("to become member %s again after restoring a backup: serialspan accept --board, "+
-			"and then serialspan nodes remove %s, or to remain a separate member: delete %s",
+			"and then serialspan nodes remove %s --keep-secret, or to remain a separate member: delete %s",
 			s.former.ID().Short(), self, s.path)
 		p.Actions = []problem.Action{control.AcceptBoardAction()} // offer no removal, because a host cannot remove itself
 	case origin == identity.Replaced:

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
@@ -78,6 +79,28 @@ func (a *localAgent) awaitAdmission(ctx context.Context) {
 			a.status = status
 		}
 		return !a.isLockedOut()
+	})
+}
+
+// recheckTimeout is how long the members may take to say that they no longer consider this host removed.
+const recheckTimeout = 3 * time.Second
+
+// recheckRemoval makes the agent contact the members again, and updates the status. The removal that the agent
+// reports has lapsed if the members have removed its issuer since the last attempt.
+func (a *localAgent) recheckRemoval(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, recheckTimeout)
+	defer cancel()
+
+	if i := slices.IndexFunc(a.status.Nodes, func(n client.Node) bool { return !n.Self && n.State != client.NodeRemoved }); i >= 0 {
+		pinging, stop := context.WithTimeout(ctx, recheckTimeout/3)
+		_, _ = a.client.Ping(pinging, a.status.Nodes[i].ID.String()) // it fails, but makes a removed agent try all addresses
+		stop()
+	}
+	_ = poll.Until(ctx, "the removal has lapsed", func() bool { // after a timeout, the status still has the problem
+		if status, err := a.client.StatusAnswer(ctx); err == nil {
+			a.status = status
+		}
+		return !a.reports(problem.IdentityRemoved)
 	})
 }
 

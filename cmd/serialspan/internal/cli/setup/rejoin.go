@@ -37,6 +37,9 @@ func (r *rejoining) rejoin(ctx context.Context) error {
 			return fmt.Errorf("join: %w; check \"serialspan status\", then run the same command again", err)
 		}
 	}
+	if r.agent.reports(problem.IdentityRemoved) && r.isOfferNewer() {
+		r.agent.recheckRemoval(ctx)
+	}
 	if r.agent.reports(problem.IdentityRemoved) {
 		return removedError(r.agent.agentStatus)
 	}

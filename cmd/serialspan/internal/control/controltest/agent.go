@@ -360,6 +360,13 @@ func (a *Agent) RemoveNode(_ context.Context, node string) (client.Removal, erro
 	return client.Removal{}, client.Errorf(client.NotFound, "\"serialspan nodes\" lists them", "remove %q: no such member", node)
 }
 
+// RemoveNodeKeepingSecret is like RemoveNode, but has a different note.
+func (a *Agent) RemoveNodeKeepingSecret(ctx context.Context, node string) (client.Removal, error) {
+	removal, err := a.RemoveNode(ctx, node)
+	removal.Notes = []string{"the secret is kept"}
+	return removal, err
+}
+
 // Attach records the request and adds an attachment. IDs are assigned in order: a1, a2 and so on.
 func (a *Agent) Attach(_ context.Context, spec client.AttachmentSpec) (client.Attachment, error) {
 	a.mu.Lock()

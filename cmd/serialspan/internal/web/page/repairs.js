@@ -49,7 +49,8 @@ const repairs = {
 			label: 'Remove host', object: hostLabel(host.name, node), target: {node}, toType: shortID(node),
 			when: 'Permanent. Only if that host was reinstalled or is gone for good. If you restored its backup, select "Accept this board" in its web UI instead.',
 			facts: [...hostFacts(host.name, node), fact('State', hostState(host)), fact('Devices', devicesOn(node))],
-			warning: 'Removal is permanent. This NodeID can never join again, even if you restore the host from a backup.',
+			warning: 'Removal is permanent. This NodeID can never join again, even if you restore the host from a backup. '
+				+ 'Without cluster.admins or an allowlist, this also rotates the cluster secret, which outdates your copies of it.',
 		};
 	},
 	'replug'({name}) {
