@@ -104,6 +104,22 @@ func (a *localAgent) recheckRemoval(ctx context.Context) {
 	})
 }
 
+// isJustCutOff reports whether the agent's secret is refused, and the members that it still shows as online do not
+// respond. That is so for some seconds after they have disconnected it. It tries only a few of them.
+func (a *localAgent) isJustCutOff(ctx context.Context) bool {
+	const maxPinged = 3
+	if !a.reports(problem.SecretOutdated) {
+		return false
+	}
+	online := slices.DeleteFunc(slices.Clone(a.status.Nodes), func(n client.Node) bool { return n.Self || n.State != client.NodeAlive })
+	return !slices.ContainsFunc(online[:min(len(online), maxPinged)], func(n client.Node) bool {
+		ctx, cancel := context.WithTimeout(ctx, recheckTimeout)
+		defer cancel()
+		_, err := a.client.Ping(ctx, n.ID.String())
+		return err == nil
+	})
+}
+
 // agentStatus interprets the status of an agent. The zero value has no problems, and reaches no members.
 type agentStatus struct{ status client.StatusAnswer }
 

@@ -45,7 +45,7 @@ func (r *rejoining) rejoin(ctx context.Context) error {
 	}
 
 	// Members pass on a real rotation together with its signature, which the offered secret lacks.
-	if r.isOfferNewer() && !r.agent.reachesMembers() {
+	if r.isOfferNewer() && (!r.agent.reachesMembers() || r.agent.isJustCutOff(ctx)) {
 		return r.useOfferedSecret(ctx)
 	}
 	return r.keepSecret(ctx)
