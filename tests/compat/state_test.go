@@ -224,6 +224,9 @@ func makeState(t *testing.T, maker release, features releases.Release) *stateFix
 	if !maker.isFirst {
 		remove = append(remove, "--yes")
 	}
+	if maker.program == lab.Program(t) { // the releases rotate only on request
+		remove = append(remove, "--keep-secret")
+	}
 	home.MustRun(remove...)
 
 	rotate := []string{"secret", "rotate", "--drop-old"} // only the keys file records that key 1 is revoked
