@@ -63,7 +63,7 @@ func (p *port) readAccepter(h *host) error {
 			return fmt.Errorf("%s over %s has no equivalent", l.kind, end.kind)
 		}
 
-		has, err := l.hasRFC2217(p.defaults)
+		has, err := l.hasRFC2217(p.defaults, "server")
 		if err != nil {
 			return err
 		}
@@ -77,8 +77,11 @@ func (p *port) readAccepter(h *host) error {
 	case "unix":
 		return p.readSocket(end, rest)
 	case "tcp":
-		if err := end.check("nodelay readbuf reuseaddr drain_timeout tcpd"); err != nil {
+		if err := end.check("nodelay readbuf reuseaddr drain_timeout tcpd tcpdname"); err != nil {
 			return err
+		}
+		if s, found := end.arg("tcpdname"); found && s.value != "ser2net" {
+			return errors.New("a tcpdname other than ser2net has no equivalent; list the allowed clients in remaddr, and remove it")
 		}
 		if err := p.readAddresses(rest, end.family); err != nil {
 			return err
@@ -183,7 +186,7 @@ var (
 )
 
 func (p *port) readSocket(l layer, name string) error {
-	if err := l.check("delsock readbuf perm owner group"); err != nil {
+	if err := l.check("delsock readbuf drain_timeout perm owner group"); err != nil {
 		return err
 	}
 	spec := client.AttachmentSpec{Device: "any"}

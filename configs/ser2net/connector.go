@@ -42,7 +42,7 @@ func (p *port) readConnector() error {
 			err = l.check("retry-time discard-badwrites")
 		case l.kind == "telnet" && end.kind == "tcp" && scheme == "tcp://":
 			var has bool
-			if has, err = l.hasRFC2217(p.defaults); err == nil && !has {
+			if has, err = l.hasRFC2217(p.defaults, "client"); err == nil && !has {
 				err = errors.New("a telnet connector can only be imported with rfc2217")
 			}
 			scheme = "rfc2217://"
@@ -56,9 +56,10 @@ func (p *port) readConnector() error {
 
 	switch end.kind {
 	case "serialdev", "sdev":
-		return cmp.Or(end.check("readbuf drain_time char_drain_wait nouucplock uucplock flock custspeed"), p.readTTY(rest))
+		const known = "readbuf drain_time char_drain_wait nouucplock uucplock flock custspeed wronly rdonly"
+		return cmp.Or(end.check(known), end.checkOff("wronly", "rdonly"), p.readTTY(rest))
 	case "unix":
-		return cmp.Or(end.check("readbuf"), p.setGateway("unix:"+rest))
+		return cmp.Or(end.check("readbuf drain_timeout"), p.setGateway("unix:"+rest))
 	case "tcp":
 		all := endpoints(rest)
 		if len(all) != 1 || !isNumber(all[0].port) {
@@ -71,7 +72,7 @@ func (p *port) readConnector() error {
 		if scheme == "rfc2217://" {
 			p.note("the agent sets the gateway's line to %v; set \"line\" in the rule if the device needs different settings", line.Default())
 		}
-		return cmp.Or(end.check("nodelay readbuf reuseaddr"), p.setGateway(scheme+net.JoinHostPort(cmp.Or(all[0].host, "localhost"), all[0].port)))
+		return cmp.Or(end.check("nodelay readbuf reuseaddr drain_timeout"), p.setGateway(scheme+net.JoinHostPort(cmp.Or(all[0].host, "localhost"), all[0].port)))
 	}
 	return fmt.Errorf("%s is not a serial port", end.kind)
 }

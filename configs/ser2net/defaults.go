@@ -23,7 +23,7 @@ var defaultClasses = func() map[string]string {
 	classes := map[string]string{}
 	for class, names := range map[string]string{
 		"serialdev": "speed xonxoff rtscts local hangup-when-done rs485",
-		"telnet":    "rfc2217",
+		"telnet":    "rfc2217 mode",
 		"tcp":       "tcpd laddr",
 		"ser2net": "kickolduser max-connections remaddr connback chardelay chardelay-scale chardelay-min chardelay-max " +
 			"telnet-brk-on-sync banner signature openstr closestr closeon sendon mdns",
@@ -49,7 +49,8 @@ var ignoredDefaults = strings.Fields(`nodelay reuseaddr drain_timeout custspeed 
 	mdns-sysattrs mdns-type mdns-domain mdns-host mdns-interface authdir authdir-admin pamauth pamauth-admin allowed-users
 	mttl instreams ostreams sack_freq sack_delay max-channels CA cert key clientauth allow-authfail username password service
 	use-child-auth enable-password enable-2fa con-timeout authenticated encrypted ack-timeout ack-retries shared-serial-alert
-	deassert-CTS-DCD-DSR-on-connect`)
+	deassert-CTS-DCD-DSR-on-connect require-password name type domain host interface nettype nostack mdnstimeout ignore-v6-link-local
+	min-delay max-delay`)
 
 func (d *defaults) set(class, name, value string) {
 	if slices.Contains(ignoredDefaults, name) {

@@ -138,7 +138,9 @@ func (p *port) setOption(o options, s setting) (err error) {
 		}
 		return p.addSources(s.value)
 	case "connback":
-		return errConnectBack
+		if s.value != "" {
+			return errConnectBack
+		}
 	default:
 		if unsupported[s.name] != "" {
 			o.texts[s.name] = s.value

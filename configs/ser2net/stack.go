@@ -1,6 +1,7 @@
 package ser2net
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -150,11 +151,32 @@ func (l layer) arg(name string) (s setting, found bool) {
 	return setting{}, false
 }
 
-// hasRFC2217 reports whether a telnet layer has RFC 2217 enabled.
-func (l layer) hasRFC2217(defaults map[string]string) (bool, error) {
-	if err := l.check("rfc2217 winsize readbuf writebuf"); err != nil {
+// checkOff returns an error if one of the named boolean arguments is on.
+func (l layer) checkOff(names ...string) error {
+	for _, name := range names {
+		s, found := l.arg(name)
+		if !found {
+			continue
+		}
+		if on, err := s.bool(); on || err != nil {
+			return cmp.Or(err, fmt.Errorf("the option %q of %s has no equivalent", name, l.kind))
+		}
+	}
+	return nil
+}
+
+// hasRFC2217 reports whether a telnet layer has RFC 2217 enabled. usualMode is "server" in an accepter, and "client" in a
+// connector. The other mode is an error.
+func (l layer) hasRFC2217(defaults map[string]string, usualMode string) (bool, error) {
+	if err := l.check("rfc2217 winsize readbuf writebuf drain_timeout mode"); err != nil {
 		return false, err
 	}
+
+	s, _ := l.arg("mode")
+	if mode := cmp.Or(s.value, defaults["mode"], usualMode); !strings.EqualFold(mode, usualMode) {
+		return false, fmt.Errorf("telnet with mode=%.40q has no equivalent here; use mode=%s", mode, usualMode)
+	}
+
 	if s, found := l.arg("rfc2217"); found {
 		return s.bool()
 	}
