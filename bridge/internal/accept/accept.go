@@ -1,4 +1,5 @@
-// Package accept provides the accept loop for the bridge's listeners. It starts no goroutines.
+// Package accept provides the accept loop for the bridge's listeners, and detects clients whose host has died. It starts
+// no goroutines.
 package accept
 
 import (

@@ -1,24 +1,13 @@
 package listener
 
 import (
-	"context"
 	"net"
 	"sync"
 	"sync/atomic"
 	"syscall"
-	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/age"
-	"github.com/serialspan/serialspan/bridge/internal/chans"
 )
-
-// keepAlive helps to notice within 30 s that a client's host has died. On an idle connection the kernel
-// sends keepalives (tcp(7), TCP_KEEPIDLE); on a busy one isLost checks for ACKs. TCP_USER_TIMEOUT would
-// cover both cases, but it would also disconnect a healthy client that does not read for that long.
-var keepAlive = net.KeepAliveConfig{Enable: true, Idle: 10 * time.Second, Interval: 5 * time.Second, Count: 4}
-
-// LostPoll is the interval between checks of whether a client is still connected.
-const LostPoll = 5 * time.Second
 
 // streamConn is a connection that gives access to its descriptor.
 type streamConn interface {
@@ -77,16 +66,3 @@ func (c *Conn) HasClosed() bool { return c.hasClosed() }
 // IsGone reports whether the client has certainly stopped reading. With TCP, this becomes known only
 // after a write.
 func (c *Conn) IsGone() bool { return c.isGone() }
-
-// watch calls lost and closes the connection when the client's host stops responding. It also returns
-// when ctx is done.
-func (c *Conn) watch(ctx context.Context, lost func()) {
-	tick := time.Tick(LostPoll)
-	for chans.Wait(ctx, tick) {
-		if c.isLost() {
-			lost()
-			_ = c.Close()
-			return
-		}
-	}
-}

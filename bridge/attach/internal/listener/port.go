@@ -38,7 +38,7 @@ type Open func(context.Context) (net.Listener, error)
 // TCP returns an Open function that listens on the attachment's TCP address.
 func TCP(s client.AttachmentSpec) Open {
 	return func(ctx context.Context) (net.Listener, error) {
-		config := net.ListenConfig{KeepAliveConfig: keepAlive}
+		config := accept.TCPConfig()
 		if s.Kind() == client.KindRFC2217 {
 			config.Control = keepUrgentData
 		}
@@ -135,7 +135,10 @@ func (p *Port) serveClient(ctx context.Context, c *Conn, workers *sync.WaitGroup
 	defer end()
 	address := c.RemoteAddr().String()
 	workers.Go(func() {
-		c.watch(ctx, func() { p.attachment.Log.Info("client's host stopped responding", "address", address) })
+		if accept.AwaitDeadHost(ctx, c) {
+			p.attachment.Log.Info("client's host stopped responding", "address", address)
+			_ = c.Close()
+		}
 	})
 	switch err := serve(ctx, c); {
 	case c.isBrowser:

@@ -4,7 +4,6 @@ package listener
 
 import (
 	"errors"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -50,24 +49,6 @@ func (s *socket) unread() int {
 func (s *socket) isReadable() bool { return s.polls(unix.POLLIN) }
 func (s *socket) hasClosed() bool  { return s.polls(unix.POLLRDHUP) }
 func (s *socket) isGone() bool     { return s.polls(0) }
-
-// lostAfter is how long a client's host may fail to acknowledge data before the client counts as lost.
-const lostAfter = 25 * time.Second
-
-// isLost reports whether the client's host has sent no ACK for lostAfter, although data or zero window
-// probes are waiting for one.
-func (s *socket) isLost() bool {
-	var info *unix.TCPInfo
-	_ = s.control(func(fd int) (err error) {
-		info, err = unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
-		return err
-	})
-	if info == nil { // the connection is already closed, or is a UNIX socket
-		return false
-	}
-	silent := time.Duration(info.Last_ack_recv) * time.Millisecond
-	return silent > lostAfter && (info.Unacked > 0 || info.Probes > 1)
-}
 
 // polls reports whether the connection has one of these events, a hang-up or an error.
 func (s *socket) polls(events int16) bool {

@@ -128,10 +128,6 @@ func (s *socket) isGone() bool {
 	})
 }
 
-// isLost always returns false on these systems. If the client's host dies, keepalives end an idle
-// connection, and the system's retransmission limit ends a busy one.
-func (s *socket) isLost() bool { return false }
-
 // awaitReadable waits until a Read would not block, and reports whether it would return bytes.
 func (s *socket) awaitReadable() (hasBytes bool, err error) {
 	s.lock()
