@@ -2,9 +2,11 @@ package network
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -122,4 +124,51 @@ func TestClientLost(t *testing.T) {
 	if err := <-flooded; err != nil {
 		t.Error(err)
 	}
+}
+
+// TestESPHomeClientLost disconnects the host of an ESPHome client while the device keeps sending, so that no keepalive
+// runs. Another client must get the device after about 30 s.
+func TestESPHomeClientLost(t *testing.T) {
+	t.Parallel()
+	network := lab.NewNetwork(t, "server", "lost", "well")
+	server, lost, well := network.Host("server"), network.Host("lost"), network.Host("well")
+	s := &stickOnPort{TTY: lab.NewTTY(t), t: t, address: fmt.Sprintf("%s:6060", server.Addr)}
+	esphome := lab.Settings{"devices": []string{"meter"}, "key": "none", "mdns": false}
+	agent := lab.StartAgent(t, server, "server", lab.NewSecret(t), lab.Settings{"devices": lab.Device("meter", s.Path), "esphome": esphome})
+	wait.Until(t, "the offer", func() bool { return strings.Contains(agent.Log(), "device is offered to Home Assistant") })
+
+	// opens sends a hello and a request for the port, and reports whether the response has the status 0.
+	opens := func(from *lab.Host) bool {
+		conn := s.dial(from)
+		_ = conn.SetDeadline(time.Now().Add(wait.Limit))
+		_, err := io.WriteString(conn, "\x00\x04\x01\x10\x01\x18\x12"+"\x00\x00\x90\x01")
+		var got []byte
+		for buf, n := make([]byte, 4096), 0; err == nil; got = append(got, buf[:n]...) {
+			if _, response, ok := bytes.Cut(got, []byte("\x93\x01\x08\x00\x10\x00\x18")); ok && len(response) > 0 {
+				if response[0] != 0 {
+					_ = conn.Close()
+				}
+				return response[0] == 0
+			}
+			n, err = conn.Read(buf)
+		}
+		t.Fatalf("got %q and then %v, want a response to the request for the port", got, err)
+		return false
+	}
+	if !opens(lost) || opens(well) {
+		t.Fatal("want the first client to get the device, and the second to be refused")
+	}
+
+	if out, err := lost.Command(t.Context(), "ip", "link", "set", "eth0", "down").CombinedOutput(); err != nil {
+		t.Fatalf("take eth0 down: %v: %s", err, out)
+	}
+	if _, err := io.WriteString(s, "news"); err != nil {
+		t.Fatal(err)
+	}
+	wait.Within(t, "another client to get the device", 45*time.Second, func() error {
+		if !opens(well) {
+			return errors.New("it is refused")
+		}
+		return nil
+	})
 }

@@ -10,7 +10,7 @@ import (
 var portablePackages = []string{
 	"./bridge/publish", "./bridge/homeassistant", "./bridge/internal/port", "./bridge/internal/gateway", "./bridge/mdns", "./bridge/pathwatch",
 	"./bridge/attach/internal/listener", "./bridge/attach/internal/streamport", "./mesh/internal/underlay", "./mesh/internal/beacon",
-	"./cmd/serialspan/internal/cli/run", "./bridge/internal/standstill",
+	"./cmd/serialspan/internal/cli/run", "./bridge/internal/standstill", "./bridge/internal/accept",
 }
 
 // attachPackage also depends on the tag, but most of its tests need PTYs. attachTests lists those that do not.
