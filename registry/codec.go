@@ -72,6 +72,8 @@ type message struct {
 	device  Device              // set for an entry
 	listed  map[string]Version  // set for a list: the entries' versions, by device name
 	standby map[string]*Standby // set for a list: the gateways with standby, by device name
+
+	sightings []Sighting // set for a list
 }
 
 // compare orders two entries for the same device, or two lists of the same owner.
@@ -97,11 +99,12 @@ type body struct {
 }
 
 type listBody struct {
-	Key      []byte     `cbor:"1,keyasint"`
-	Epoch    uint64     `cbor:"2,keyasint"`
-	Sequence uint64     `cbor:"3,keyasint"`
-	Names    []listItem `cbor:"4,keyasint"`
-	Standby  []Standby  `cbor:"5,keyasint,omitempty"`
+	Key       []byte     `cbor:"1,keyasint"`
+	Epoch     uint64     `cbor:"2,keyasint"`
+	Sequence  uint64     `cbor:"3,keyasint"`
+	Names     []listItem `cbor:"4,keyasint"`
+	Standby   []Standby  `cbor:"5,keyasint,omitempty"`
+	Sightings []Sighting `cbor:"6,keyasint,omitempty"`
 }
 
 type listItem struct {
@@ -241,5 +244,7 @@ func (m *message) decodeList(encoded []byte) error {
 		}
 		m.standby[s.Name] = &s
 	}
+
+	m.sightings = validSightings(b.Sightings)
 	return nil
 }

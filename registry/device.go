@@ -94,6 +94,12 @@ type Device struct {
 	// Protection lets a consumer notice that a name has become less protected. It is zero if the owner runs
 	// version 0.8.0 or older, or if the entry has no room for it.
 	Protection Protection `json:"-" cbor:"25,keyasint,omitzero"`
+	// IsSpare is true if no person has chosen the device's name, and no program has used the device under it. Only
+	// such a device is suggested as the replacement of another. It is false if the owner runs version 0.11.0 or older.
+	IsSpare bool `json:"-" cbor:"26,keyasint,omitempty"`
+	// IsPortable is true if a host with default settings would publish the stick under this name by itself, and that
+	// would lift no restriction. It is false if the owner runs version 0.11.0 or older.
+	IsPortable bool `json:"-" cbor:"27,keyasint,omitempty"`
 	// Capabilities say what the device can do besides reading and writing: "modem"
 	// (DTR, RTS and break), "reset:RECIPE", "history". At most 16, each at most 32
 	// bytes.

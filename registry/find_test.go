@@ -122,7 +122,7 @@ func TestAwayErrorSuggestsReplacement(t *testing.T) {
 	fresh := stick
 	fresh.Serial = "B77Q2M"
 	deliver(t, publish(t, node(t, 0), registry.Device{Name: "zwave", State: registry.StateAway, Hardware: stick},
-		registry.Device{Name: "zwave-2", Hardware: fresh}, registry.Device{Name: "gps", Hardware: registry.Hardware{VID: "1546"}}), r)
+		registry.Device{Name: "zwave-2", Hardware: fresh, IsSpare: true}, registry.Device{Name: "gps", Hardware: registry.Hardware{VID: "1546"}}), r)
 	_, err := r.Find("zwave", nil)
 	if err == nil || !strings.HasSuffix(err.Error(), `, or if "zwave-2" there replaces it, run on that host: serialspan publish zwave-2 --name zwave`) {
 		t.Errorf("Find returned %v, want an error that suggests renaming zwave-2", err)

@@ -61,9 +61,13 @@ func (e *NotFoundError) Unwrap() error { return ErrNotFound }
 type AwayError struct {
 	Query  string
 	Device Status
-	// Substitute is the name of another device of the same model that is plugged in on the same host,
+	// Substitute is the name of a spare device of the same model that is plugged in on the same host,
 	// or empty if there is none. Somebody may have replaced the missing stick with it.
 	Substitute string
+	// Moved is nil unless the stick has appeared on another host, which does not publish it under this name.
+	Moved *Moved
+	// MoveSteps says how to give it the name there. The registry leaves it empty, and a caller may set it.
+	MoveSteps string
 	// Online lists up to 8 matching devices that are plugged in on other hosts, if the owner is not
 	// alive. The owner may have been reinstalled as one of these hosts, but only an operator can know
 	// that.
@@ -86,12 +90,33 @@ func (e *AwayError) explain() problem.Problem {
 		return problem.Problem{Cause: fmt.Sprintf("device %q is away: its host %s says: %s", e.Query, node, cause), Next: next}
 	}
 
-	next := "plug it in there, or into any other host"
+	cause := fmt.Sprintf("device %q is away: it is unplugged from host %s", e.Query, node)
+	if moved := e.Moved; moved != nil && !moved.IsGuess {
+		cause += ", and is now plugged into host " + nodeText(moved.NodeName, moved.Node)
+	}
+	return problem.Problem{Cause: cause, Next: e.unpluggedAdvice()}
+}
+
+func (e *AwayError) unpluggedAdvice() string {
+	stick, next := e.Device.Device, "plug it in there"
+	switch moved := e.Moved; {
+	case moved == nil && stick.IsPortable:
+		next += ", or into any other host"
+	case moved == nil:
+	case moved.IsRenamed:
+		return fmt.Sprintf("plug it back, or use its new name, %s@%s", moved.Port, cmp.Or(moved.NodeName, moved.Node.String()))
+	case e.MoveSteps == "":
+	case moved.IsGuess:
+		return fmt.Sprintf("%s, or if it is now %q on host %s: %s", next, moved.Port, nodeText(moved.NodeName, moved.Node), e.MoveSteps)
+	default:
+		return "plug it back, or " + e.MoveSteps
+	}
+
 	if e.Substitute != "" {
 		next += fmt.Sprintf(", or if %q there replaces it, run on that host: serialspan publish %s --name %s",
-			e.Substitute, naming.ShellWord(e.Substitute), naming.ShellWord(e.Device.Device.Name))
+			e.Substitute, naming.ShellWord(e.Substitute), naming.ShellWord(stick.Name))
 	}
-	return problem.Problem{Cause: fmt.Sprintf("device %q is away: it is unplugged from host %s", e.Query, node), Next: next}
+	return next
 }
 
 // Unwrap returns ErrAway.

@@ -63,7 +63,7 @@ func TestResolve(t *testing.T) {
 		{"zwave@shed", -1, registry.ErrNotFound, "no device named \"zwave@shed\"; nearest: zwave; see `serialspan devices`"},
 		{"modem", -1, registry.ErrAway, "device \"modem\" is away: its host cloud (" + ident(2).ID().Short() + ") cannot be reached; switch that host on, or check its agent and network"},
 		{"modem@cloud", -1, registry.ErrAway, "device \"modem@cloud\" is away: its host cloud (" + ident(2).ID().Short() + ") cannot be reached; switch that host on, or check its agent and network"},
-		{"furnace", -1, registry.ErrAway, "device \"furnace\" is away: it is unplugged from host server (" + ident(1).ID().Short() + "); plug it in there, or into any other host"},
+		{"furnace", -1, registry.ErrAway, "device \"furnace\" is away: it is unplugged from host server (" + ident(1).ID().Short() + "); plug it in there"},
 		{"meter", -1, registry.ErrAway, "device \"meter\" is away: its host server (" + ident(1).ID().Short() + ") says: being opened"},
 	} {
 		got, err := r.Resolve(row.query, nil)

@@ -3,6 +3,7 @@ package publish
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/registry"
@@ -34,6 +35,21 @@ func (p *Publisher) UpdateOthers(devices []registry.Status) {
 	}
 	if renames {
 		chans.Signal(p.rescan)
+	}
+	if !slices.Equal(p.inventory.Sightings(), p.sightings) {
+		chans.Signal(p.viewsChanged)
+	}
+}
+
+// reportSightings calls Config.OnSightings if they have changed. Only Run calls it.
+func (p *Publisher) reportSightings() {
+	p.mu.Lock()
+	before, now := p.sightings, p.inventory.Sightings()
+	p.sightings = now
+	p.mu.Unlock()
+
+	if !slices.Equal(before, now) {
+		p.config.OnSightings(slices.Clone(now))
 	}
 }
 

@@ -88,11 +88,15 @@ func (h *Checker) explain(w waits.Wait) problem.Problem {
 	}
 
 	found, err := h.config.Consumer.Resolver.Resolve(w.Device)
-	if away, ok := errors.AsType[*registry.AwayError](err); ok {
+	away, isAway := errors.AsType[*registry.AwayError](err)
+	if isAway {
 		found = away.Device
 	}
 
 	p := causeOf(w, h.factsOf(w, found.Device))
+	if isAway && found.OwnerAlive && p.Code == problem.DeviceUnplugged && registry.IsUnplugged(found.Device.Detail) {
+		p.Next = away.Advice() // only the registry knows where else the stick works
+	}
 	device := resolver.Subject(w.Owner, cmp.Or(found.Device.Name, w.Device), self)
 	switch p.Code {
 	case problem.NodeOffline, problem.PathNarrow:
@@ -249,7 +253,7 @@ func goneProblem(node string, why registry.Detail) problem.Problem {
 		return problem.Problem{
 			Code:  problem.DeviceUnplugged,
 			Cause: "it is unplugged from host " + node,
-			Next:  "plug it in there, or into any other host",
+			Next:  "plug it in there",
 		}
 	}
 	if string(why) == publish.DetailConsole {

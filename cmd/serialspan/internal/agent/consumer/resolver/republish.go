@@ -34,7 +34,24 @@ func (r *Resolver) RepublishAdvice(query string) string {
 		}
 		port = renamed.Device.Name
 	}
-	return republishSteps(opened, expected.Protection, r.config.Cluster.NameOf(opened.NodeID), port)
+	return republishSteps(opened, expected.Protection, "", r.config.Cluster.NameOf(opened.NodeID), port)
+}
+
+// moveSteps says how to give an unplugged stick its name and its protection on the host where it has appeared.
+func moveSteps(unplugged registry.Status, moved registry.Moved) string {
+	device, host := unplugged.Device, cmp.Or(moved.NodeName, moved.Node.String())
+	isDetected := device.IsPortable || moved.IsGuess
+	kind := device.Kind
+	if isDetected || kind == profile.KindSerial {
+		kind = ""
+	}
+
+	steps := republishSteps(openedStick{Device: device.Name, Hardware: moved.Hardware}, device.Protection, kind, host, moved.Port)
+	steps += ", and add any other options that it had on " + cmp.Or(unplugged.OwnerName, unplugged.Owner.String())
+	if moved.IsGuess {
+		steps += "; then run `serialspan accept " + naming.ShellWord(device.Name+"@"+host) + "` here"
+	}
+	return steps
 }
 
 // isPublishedElsewhere reports whether any host has the name of an opened stick, or a different host has the stick.
@@ -46,9 +63,11 @@ func (r *Resolver) isPublishedElsewhere(stick openedStick) bool {
 }
 
 // republishSteps is RepublishAdvice for a stick on host. port is the argument for publish, or "" if it is unknown.
-func republishSteps(stick openedStick, was registry.Protection, host, port string) string {
+// givenKind is the kind that the stick is known to need as an option, or "".
+func republishSteps(stick openedStick, was registry.Protection, givenKind, host, port string) string {
 	hardware := stick.Hardware
 	kind, was := chosenSettings(hardware, was)
+	kind = cmp.Or(givenKind, kind)
 
 	match := profile.MatchOf(profile.Candidate{Path: hardware.Path, Hardware: hardware}, !hardware.HasOwnSerial())
 	if was.IsRestricted { // publish would open it to every member

@@ -1,6 +1,7 @@
 package resolver
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -37,8 +38,39 @@ func TestRepublishSteps(t *testing.T) {
 			"on shed, run `serialspan publish tcp://192.0.2.1:23 --name door --line 9600e81 --max-stale 1s`",
 		},
 	} {
-		if got := republishSteps(openedStick{Device: "door", Hardware: test.hardware}, test.was, "shed", test.hardware.Path); got != test.want {
+		if got := republishSteps(openedStick{Device: "door", Hardware: test.hardware}, test.was, "", "shed", test.hardware.Path); got != test.want {
 			t.Errorf("%s: the advice is %q, want %q", title, got, test.want)
 		}
+	}
+}
+
+func TestMoveSteps(t *testing.T) {
+	cable := registry.Hardware{VID: "0403", PID: "6001", Serial: "A7K3M9Q1"}
+	const rest = ", and add any other options that it had on shed"
+	for title, test := range map[string]struct {
+		device  registry.Device
+		isGuess bool
+		want    string
+	}{
+		"settings from a command": {
+			registry.Device{Kind: "serial", Protection: registry.Protection{Line: "9600e81", MaxStale: time.Second, MaxStaleToDevice: time.Second}}, false,
+			"on garage, run `serialspan publish ttyUSB0 --name door --line 9600e81 --max-stale 1s`" + rest,
+		},
+		"a kind from a command": {registry.Device{Kind: "zigbee"}, false, "on garage, run `serialspan publish ttyUSB0 --name door --kind zigbee`" + rest},
+		"no serial number": {
+			registry.Device{Kind: "zwave"}, true,
+			"on garage, run `serialspan publish ttyUSB0 --name door`" + rest + "; then run `serialspan accept door@garage` here",
+		},
+	} {
+		test.device.Name = "door"
+		moved := registry.Moved{NodeName: "garage", Hardware: cable, Port: "ttyUSB0", IsGuess: test.isGuess}
+		if got := moveSteps(registry.Status{OwnerName: "shed", Device: test.device}, moved); got != test.want {
+			t.Errorf("%s: the advice is %q, want %q", title, got, test.want)
+		}
+	}
+
+	restricted := registry.Status{Device: registry.Device{Name: "door", Protection: registry.Protection{IsRestricted: true}}}
+	if got := moveSteps(restricted, registry.Moved{NodeName: "garage", Hardware: cable, Port: "ttyUSB0"}); !strings.Contains(got, "allow: [NODEIDS]") {
+		t.Errorf("the advice for a restricted stick is %q, want a rule with allow", got)
 	}
 }

@@ -356,6 +356,10 @@ func findAndExplain[T any](r *Resolver, query string, find func() (T, error)) (T
 	isStarting := r.config.Cluster.IsStarting()
 	found, err := find()
 	err = r.withRename(strings.TrimSpace(query), err)
+	if away, ok := errors.AsType[*registry.AwayError](err); ok && away.Moved != nil {
+		away.MoveSteps = moveSteps(away.Device, *away.Moved)
+	}
+
 	switch {
 	case isAbsent(err) && r.config.HasSession(query):
 		err = &EarlyError{Query: query, IsUsed: true, Err: err}
