@@ -69,7 +69,7 @@ func New(config Config) *Attacher {
 		config: c, memory: recall(c), attachments: map[string]*attachment{},
 		byPlace: map[string]*attachment{}, lastID: map[string]int{}, started: make(chan struct{}),
 	}
-	a.system = newSystem(&a.config, a.memory)
+	a.system = newSystem(&a.config, a.memory, a.countTerminals)
 	a.devices = &local.Devices{
 		Use: use.Config{
 			Resolve: c.Resolve, Look: c.Resolve, Opened: c.Opened, Watch: c.Watch, Dial: c.Dial,
@@ -303,13 +303,30 @@ func (a *Attacher) newAttachment(id string, s client.AttachmentSpec, by Requeste
 	case isTerminal(s):
 		t.side = a.system.newTerminal(t.Attachment, by)
 	case s.Kind() == client.KindUnix:
-		t.side = streamport.New(t.Attachment, a.system.unixSocket(s, by), &a.browsers)
+		t.side = a.newStreamPort(t.Attachment, a.system.unixSocket(s, by))
 	case s.Kind() == client.KindModbus:
 		t.side = modbusport.New(t.Attachment, listener.TCP(s), &a.browsers)
 	default:
-		t.side = streamport.New(t.Attachment, listener.TCP(s), &a.browsers)
+		t.side = a.newStreamPort(t.Attachment, listener.TCP(s))
 	}
 	return t
+}
+
+func (a *Attacher) newStreamPort(t *local.Attachment, open listener.Open) *streamport.Port {
+	p := streamport.New(t, open, &a.browsers)
+	a.system.keepClients(p, t)
+	return p
+}
+
+func (a *Attacher) countTerminals() (n int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, t := range a.attachments {
+		if isTerminal(t.Spec) {
+			n++
+		}
+	}
+	return n
 }
 
 // isTerminal reports whether programs open the attachment as a terminal.

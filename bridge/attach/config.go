@@ -51,8 +51,8 @@ type Config struct {
 	// Window is how many bytes a session keeps in each direction. Default
 	// session.DefaultWindow.
 	Window int
-	// Files keeps the terminals and sessions of PTY attachments across a restart of this process.
-	// Default: nil, so programs are hung up when Run ends.
+	// Files keeps terminals, the clients of raw TCP ports and UNIX sockets, and their sessions across a restart of this
+	// process. Default: nil, so programs are hung up when Run ends.
 	Files FileStore
 	// Memory is the value that an earlier process last passed to OnMemory. Default: empty.
 	Memory Memory

@@ -13,13 +13,13 @@
 //
 //	ptyport     PTY                           with tty and record
 //	usbport     virtual USB stick             with tty and record
-//	streamport  TCP, RFC 2217, UNIX socket    with listener and unixsocket
+//	streamport  TCP, RFC 2217, UNIX socket    with listener, unixsocket and clientstore
 //	modbusport  Modbus TCP                    with listener
 //
 // # Restarts
 //
-// With Config.Files, the next process takes over PTYs and virtual USB sticks, their sessions, and the
-// bytes in flight.
+// With Config.Files, the next process takes over PTYs, virtual USB sticks and the clients of raw TCP
+// ports and UNIX sockets, with their sessions and the bytes in flight.
 //
 // # Goroutines
 //

@@ -21,6 +21,9 @@ type Memory struct {
 	Links map[string]MadeLink `json:"links,omitempty"`
 	// ZWave holds the device names of the attachments that last found a Z-Wave stick. Their programs wait for it.
 	ZWave map[string]bool `json:"zwave,omitempty"`
+	// Undelivered holds the IDs of the listeners whose clients had bytes for the device when the Attacher stopped. If the
+	// store does not pass those clients on, the next Attacher counts a gap.
+	Undelivered map[string]bool `json:"undelivered,omitempty"`
 }
 
 // MadeLink describes a link to a PTY that an Attacher has created.
@@ -89,13 +92,27 @@ func (m *remembered) WasZWave(device string) bool {
 func (m *remembered) SetZWave(device string, is bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.ZWave[device] == is {
+	m.setFlagLocked(&m.ZWave, device, is)
+}
+
+// swapUndelivered sets an attachment's entry in Memory.Undelivered, and returns its previous value.
+func (m *remembered) swapUndelivered(id string, is bool) (was bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	was = m.Undelivered[id]
+	m.setFlagLocked(&m.Undelivered, id, is)
+	return was
+}
+
+// setFlagLocked adds a key to one of the Memory's sets, or removes it. mu is held.
+func (m *remembered) setFlagLocked(set *map[string]bool, key string, is bool) {
+	if (*set)[key] == is {
 		return
 	}
 
-	m.ZWave = with(m.ZWave, device, true)
+	*set = with(*set, key, true)
 	if !is {
-		delete(m.ZWave, device)
+		delete(*set, key)
 	}
 	m.store(m.Memory)
 }

@@ -11,9 +11,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/serialspan/serialspan/bridge/attach/internal/clientstore"
 	"github.com/serialspan/serialspan/bridge/attach/internal/listener"
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
 	"github.com/serialspan/serialspan/bridge/attach/internal/ptyport"
+	"github.com/serialspan/serialspan/bridge/attach/internal/streamport"
 	"github.com/serialspan/serialspan/bridge/attach/internal/tty"
 	"github.com/serialspan/serialspan/bridge/attach/internal/unixsocket"
 	"github.com/serialspan/serialspan/bridge/attach/internal/usbport"
@@ -31,6 +33,7 @@ type system struct {
 	config     *Config
 	memory     *remembered
 	usb        *usbport.Kernel
+	slots      *clientstore.Slots
 	staleLinks []staleLink
 }
 
@@ -40,8 +43,9 @@ type staleLink struct {
 	err        error
 }
 
-func newSystem(config *Config, memory *remembered) system {
-	return system{config: config, memory: memory, usb: usbport.RealKernel()}
+// newSystem returns a system. terminals returns the current number of terminals.
+func newSystem(config *Config, memory *remembered, terminals func() int) system {
+	return system{config: config, memory: memory, usb: usbport.RealKernel(), slots: &clientstore.Slots{Terminals: terminals}}
 }
 
 // HasPTYs is true if this system supports attachments at a path: PTYs, virtual USB sticks and UNIX sockets.
@@ -66,6 +70,17 @@ func (s *system) newTerminal(a *local.Attachment, by Requester) local.Side {
 	return ptyport.New(t)
 }
 
+// keepClients makes the raw clients of a port survive a restart, if there is a store.
+func (s *system) keepClients(p *streamport.Port, a *local.Attachment) {
+	if s.config.Files == nil || !clientstore.IsFor(a.Spec) {
+		return
+	}
+	p.Store = clientstore.New(clientstore.Config{
+		Attachment: a, Files: s.config.Files, Slots: s.slots,
+		SwapUndelivered: func(is bool) bool { return s.memory.swapUndelivered(a.ID, is) },
+	})
+}
+
 // unixSocket returns a function that creates the listener of a UNIX socket attachment.
 func (s *system) unixSocket(spec client.AttachmentSpec, by Requester) listener.Open {
 	return func(context.Context) (net.Listener, error) { return unixsocket.Listen(s.link(spec, by), spec.File()) }
@@ -76,7 +91,7 @@ func (s *system) link(spec client.AttachmentSpec, by Requester) pty.Link {
 	return pty.Link{Path: spec.Where(), User: by.User, Groups: by.Groups, MakeDirs: by.MakeDirs, Devpts: s.config.Devpts(spec.Where())}
 }
 
-// cleanUp removes the links and terminals that an earlier process left behind, unless an attachment
+// cleanUp removes the links, terminals and clients that an earlier process left behind, unless an attachment
 // takes them over. It must run before the first terminal is created, because a new terminal could get
 // the number or path of an old one.
 func (s *system) cleanUp(all map[string]*attachment) {
@@ -88,7 +103,11 @@ func (s *system) cleanUp(all map[string]*attachment) {
 	}
 
 	paths, names := map[string]bool{}, map[string]bool{}
+	var clientPrefixes []string
 	for _, t := range all {
+		if clientstore.IsFor(t.Spec) {
+			clientPrefixes = append(clientPrefixes, clientstore.PrefixOf(t.Attachment))
+		}
 		if !isTerminal(t.Spec) {
 			continue
 		}
@@ -109,7 +128,12 @@ func (s *system) cleanUp(all map[string]*attachment) {
 	}
 
 	for _, name := range stored {
-		if !names[name] && strings.HasPrefix(name, tty.Prefix) {
+		hasPrefix := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
+		switch {
+		case names[name], slices.ContainsFunc(clientPrefixes, hasPrefix):
+		case hasPrefix(clientstore.Prefix):
+			clientstore.Release(s.config.Files, name, s.config.Logger)
+		case hasPrefix(tty.Prefix):
 			s.release(name)
 		}
 	}

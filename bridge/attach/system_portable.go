@@ -7,6 +7,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/attach/internal/listener"
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
+	"github.com/serialspan/serialspan/bridge/attach/internal/streamport"
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/mesh/problem"
 )
@@ -20,7 +21,7 @@ func RemoveIdleLink([]*os.File) error { return nil }
 // system refuses the kinds of attachments that need Linux.
 type system struct{}
 
-func newSystem(*Config, *remembered) system { return system{} }
+func newSystem(*Config, *remembered, func() int) system { return system{} }
 
 // check returns an error for a kind of attachment that needs Linux. The error suggests another kind to use.
 func (system) check(s client.AttachmentSpec) error {
@@ -40,5 +41,6 @@ func (system) check(s client.AttachmentSpec) error {
 func (system) newTerminal(*local.Attachment, Requester) local.Side       { return nil }
 func (system) unixSocket(client.AttachmentSpec, Requester) listener.Open { return nil }
 
+func (system) keepClients(*streamport.Port, *local.Attachment)   {}
 func (system) cleanUp(map[string]*attachment)                    {}
 func (system) problems(map[string]*attachment) []problem.Problem { return nil }

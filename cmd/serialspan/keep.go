@@ -18,7 +18,7 @@ func (a *app) keepCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "keep",
 		Short: "Keep PTYs open while the agent's container is replaced",
-		Long: "keep runs in a separate container alongside the agent, so that applications' PTYs stay open while the agent's " +
+		Long: "keep runs in a separate container alongside the agent, so that applications' PTYs and raw sockets stay open while the agent's " +
 			"container is restarted or upgraded. On OpenRC, it runs as the serialspan-keeper service. It is not needed with " +
 			"systemd. Both containers need access to the socket specified by $" + servicemanager.KeeperVariable + ".",
 		Args: cobra.NoArgs,

@@ -34,6 +34,7 @@ var floors = [][]string{
 	{"mesh/internal/contact", "mesh/internal/members", "mesh/internal/recovery"},
 	{"bridge/attach/internal/local", "bridge/attach/internal/record", "bridge/internal/accept"},
 	{"bridge/attach/internal/tty", "bridge/attach/internal/listener", "bridge/attach/internal/unixsocket"},
+	{"bridge/attach/internal/clientstore"},
 	{"bridge/attach/internal/ptyport", "bridge/attach/internal/usbport", "bridge/attach/internal/streamport", "bridge/attach/internal/modbusport"}, // kinds of attachments
 	{"bridge/publish/internal/ruleset"}, // the parts of package publish
 	{"bridge/publish/internal/access"},

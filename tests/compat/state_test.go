@@ -137,6 +137,7 @@ var optionalKeys = []struct {
 	{"0.9.0", "opened-protection.json", []string{"max_stale_radio", "line_radio", "line_for_any_model"}},
 	{"0.9.0", "terminals.json", []string{"idle"}},
 	{"0.10.0", "terminals.json", []string{"zwave"}},
+	{"0.11.0", "terminals.json", []string{"undelivered"}},
 	{"0.11.0", "opened-holds.json", []string{"kind"}},
 }
 

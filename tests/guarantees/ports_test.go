@@ -38,7 +38,7 @@ func (k routeKind) hasAttachment() bool { return !k.isGoProgram() && k != routeR
 
 func (k routeKind) isGoProgram() bool { return k == routeGo || k == routeConsole }
 
-// isSocket reports whether the program's connection closes when its agent exits.
+// isSocket reports whether the program's connection may close when its agent exits.
 func (k routeKind) isSocket() bool { return k.hasAttachment() && k != routePTY }
 
 // createPort creates the attachment or PTY that the route's programs open.

@@ -31,7 +31,17 @@ func TestHomeAssistantFragilePaths(t *testing.T) {
 		h.live([]event{setUp, {"open in an outage", reopenMeterInOutage}}, t.Errorf)
 
 		h.serverAgent.stop()
-		h.awaitFreeze()
+		h.serverAgent.start()
+		awaitAgent(h.server)
+		lines.wantEachReading()
+
+		h.serverKeeper.stop()
+		h.serverAgent.stop()
+		h.hass.watcher.takeSlowest()
+		lab.Pass(t, 2*stuckAfter)
+		if slowest := h.hass.watcher.takeSlowest(); slowest >= stuckAfter {
+			t.Errorf("Home Assistant did not respond for %v after the agent had stopped, want less than %v", slowest, stuckAfter)
+		}
 	})
 
 	t.Run("ser2net", func(t *testing.T) {

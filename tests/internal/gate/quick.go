@@ -43,7 +43,7 @@ var quickTests = []string{
 	"TestZWaveLate", "TestZWaveNodeIDsOverRestart", "TestZWaveThroughHTTPS", "TestZigbeeCost",
 	"TestChartModes", "TestChartNotesNumericIDs", "TestEmptiedConfigurationIsNotEdited", "TestPromiseExitCodes", "TestRefusalNamesTheLimit",
 	"TestBusNumbersSwapAtBoot", "TestJoinThroughPortForward", "TestJoinViaRelease", "TestPlainModbusNote", "TestPromiseHubs", "TestAilingHosts",
-	"TestPromiseDowngradeWithHangup", "TestKeeperRestartsAlone",
+	"TestPromiseDowngradeWithHangup", "TestKeeperRestartsAlone", "TestTCPClientsAcrossExits",
 	"TestUIAddresses", "TestUIAppLoopback", "TestUIOtherUser", "TestUIWithoutPort",
 	"TestVolatileMachineID", "TestVolatileStateIsAvoided", "TestVolatileStateIsNoted", "TestPageByteSizes",
 	"TestExcusesOfAnOrdinaryDay", "TestProgramSize", "TestExitedScriptInOutage", "TestPlainPollersInShortOutage",

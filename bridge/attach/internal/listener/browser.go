@@ -45,6 +45,11 @@ const (
 // helloSize is the number of bytes needed to recognise a TLS ClientHello.
 const helloSize = 11
 
+// passedBrowserCheck returns the state for a client whose first bytes were not those of a browser.
+func passedBrowserCheck() browserCheck {
+	return browserCheck{head: make([]byte, helloSize), part: noHTTP}
+}
+
 // detect examines the client's next bytes, and reports whether the client is a browser.
 func (b *browserCheck) detect(p []byte) bool {
 	if more := min(len(p), helloSize-len(b.head)); more > 0 {

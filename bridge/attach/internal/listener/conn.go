@@ -18,6 +18,7 @@ type streamConn interface {
 // Conn is the connection of a client to a listener. It refuses browsers.
 type Conn struct {
 	socket
+	address   net.Addr
 	source    *age.Source
 	queue     readQueue // what Await and ReadAhead have read, and Read has yet to return
 	browser   browserCheck
@@ -25,11 +26,13 @@ type Conn struct {
 
 	closing       sync.Once
 	unreadAtClose int // the number of bytes that Close has dropped
+	exit          exitState
 
 	arrivals   *arrivals
 	passed     chan struct{} // closed by Pass; see arrivals
 	sentAll    chan struct{} // closed by EndSending
 	sentData   atomic.Bool   // the client has sent bytes; set before they are read from the socket
+	firstData  chan struct{} // closed when sentData is set
 	slotNeeded atomic.Bool   // a new client is waiting for this client's slot
 }
 
@@ -38,10 +41,13 @@ func NewConn(conn net.Conn) *Conn { return newConn(conn, age.NewClock(nil).Now()
 
 // newConn returns a Conn. connected is the earliest time at which the client can have connected.
 func newConn(conn net.Conn, connected age.Stamp) *Conn {
-	c := &Conn{socket: socket{streamConn: conn.(streamConn)}}
+	c := &Conn{socket: socket{streamConn: conn.(streamConn)}, address: conn.RemoteAddr(), firstData: make(chan struct{})}
 	c.source = age.NewSource(connected, age.SocketCapacity, func() bool { return c.unread() == 0 })
 	return c
 }
+
+// RemoteAddr implements net.Conn.
+func (c *Conn) RemoteAddr() net.Addr { return c.address }
 
 // HasSentData reports whether Await or Read has seen any bytes from the client.
 func (c *Conn) HasSentData() bool { return c.sentData.Load() }

@@ -97,17 +97,26 @@ func (p *Port) Run(ctx context.Context, workers *sync.WaitGroup, serve func(cont
 
 		stamping := newStampingListener(from, a.Clock)
 		return p.loop.Run(ctx, stamping, func(conn net.Conn) {
-			switch c := newConn(conn, stamping.connected); {
-			case !p.allows(conn):
-				p.refuse(conn, errSource)
-			case !p.clients.enter(ctx, c):
-				p.countIfClosed(c)
-				p.refuse(c, errTooMany)
-			default:
-				workers.Go(func() { p.serveClient(ctx, c, workers, serve) })
+			if c := newConn(conn, stamping.connected); p.admit(ctx, c) {
+				workers.Go(func() { p.Serve(ctx, c, workers, serve) })
 			}
 		})
 	})
+}
+
+// admit gives a client a slot, or refuses it and returns false.
+func (p *Port) admit(ctx context.Context, c *Conn) bool {
+	p.prepareForExit(ctx, c)
+	switch {
+	case !p.allows(c):
+		p.refuse(c, errSource)
+	case !p.clients.enter(ctx, c):
+		p.countIfClosed(c)
+		p.refuse(c, errTooMany)
+	default:
+		return true
+	}
+	return false
 }
 
 // countIfClosed counts the bytes of a client that has closed while it waited for a slot. It cannot notice its refusal.
@@ -128,7 +137,8 @@ func (p *Port) Problem() problem.Problem {
 	return p.refusals.problem()
 }
 
-func (p *Port) serveClient(ctx context.Context, c *Conn, workers *sync.WaitGroup, serve func(context.Context, *Conn) error) {
+// Serve calls serve for one client, and then closes its connection. Run does that for the clients that it accepts.
+func (p *Port) Serve(ctx context.Context, c *Conn, workers *sync.WaitGroup, serve func(context.Context, *Conn) error) {
 	defer p.clients.leave(c)
 	defer func() { _ = c.Close() }()
 	ctx, end := context.WithCancel(ctx)

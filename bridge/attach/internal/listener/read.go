@@ -107,7 +107,12 @@ func (c *Conn) SinceLastBytes() time.Duration {
 
 // Close implements net.Conn. Read still returns the bytes that were read ahead.
 func (c *Conn) Close() error {
-	c.closing.Do(func() { c.unreadAtClose = c.unread() })
+	c.closing.Do(func() {
+		if !c.exit.isHandedOver.Load() {
+			c.unreadAtClose = c.unread()
+		}
+		c.prepareClose()
+	})
 	return c.socket.Close()
 }
 
@@ -171,6 +176,9 @@ func (c *Conn) ReadStamped(p []byte) (n int, written age.Stamp, err error) {
 		if q.err != nil {
 			return 0, age.Stamp{}, q.err
 		}
+		if c.IsInterrupted() { // ReadAhead may have cleared the deadline
+			return 0, age.Stamp{}, errInterrupted
+		}
 		return c.readSocket(p)
 	}
 
@@ -211,7 +219,7 @@ func (c *Conn) readSocket(p []byte) (n int, written age.Stamp, err error) {
 func (c *Conn) peek() error {
 	hasBytes, err := c.awaitReadable()
 	if hasBytes {
-		c.sentData.Store(true)
+		c.noteFirstData()
 	}
 	return err
 }

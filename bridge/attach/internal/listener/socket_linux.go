@@ -50,6 +50,15 @@ func (s *socket) isReadable() bool { return s.polls(unix.POLLIN) }
 func (s *socket) hasClosed() bool  { return s.polls(unix.POLLRDHUP) }
 func (s *socket) isGone() bool     { return s.polls(0) }
 
+// setResetAtClose sets or clears SO_LINGER with a time of zero. A UNIX socket only stores the option.
+func (s *socket) setResetAtClose(on bool) {
+	var linger unix.Linger
+	if on {
+		linger.Onoff = 1
+	}
+	_ = s.control(func(fd int) error { return unix.SetsockoptLinger(fd, unix.SOL_SOCKET, unix.SO_LINGER, &linger) }) // fails after Close
+}
+
 // polls reports whether the connection has one of these events, a hang-up or an error.
 func (s *socket) polls(events int16) bool {
 	var n int

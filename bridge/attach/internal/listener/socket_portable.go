@@ -128,6 +128,17 @@ func (s *socket) isGone() bool {
 	})
 }
 
+// setResetAtClose sets or clears SO_LINGER with a time of zero.
+func (s *socket) setResetAtClose(on bool) {
+	seconds := -1
+	if on {
+		seconds = 0
+	}
+	if tcp, ok := s.streamConn.(*net.TCPConn); ok {
+		_ = tcp.SetLinger(seconds) // fails after Close
+	}
+}
+
 // awaitReadable waits until a Read would not block, and reports whether it would return bytes.
 func (s *socket) awaitReadable() (hasBytes bool, err error) {
 	s.lock()

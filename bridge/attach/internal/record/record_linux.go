@@ -1,4 +1,4 @@
-// Package record defines the format in which a process hands the state of a PTY or a virtual USB stick
+// Package record defines the format in which a process hands the state of a PTY, a virtual USB stick or a socket
 // to its successor. The successor may be an older or a newer release.
 package record
 
@@ -48,6 +48,8 @@ type Record struct {
 	Left         *Final
 	// IsInLongWait is true if the hold time has expired without a hang-up, and no session has begun since.
 	IsInLongWait bool `cbor:"IsInLongWait,omitempty"`
+	// Client is the address of a socket's client. It is empty for a terminal.
+	Client string `cbor:"Client,omitempty"`
 }
 
 // Final is the state of an attachment at a clean shutdown of its process.

@@ -42,11 +42,14 @@ func (p *Port) grantAccess(ctx context.Context, conn *clientConn, to link.Sink, 
 		return clientAccess{conn: conn, use: conn.loan.use}
 	}
 	if conn.sharing == nil {
-		u := p.startUse(ctx, workers, conn, to, func(error) { ended() })
+		u := p.startUse(ctx, workers, conn, to, func(error) { ended() }, conn.interrupt)
 		return clientAccess{port: p, conn: conn, use: u, wasOpen: !conn.HasClosed()}
 	}
 
-	m := conn.sharing.join(conn, to, ended)
+	return memberAccess(conn, conn.sharing.join(conn, to, ended))
+}
+
+func memberAccess(conn *clientConn, m *member) clientAccess {
 	return clientAccess{conn: conn, use: m.group.use, member: m, program: m.group.use.NewProgram(m.put)}
 }
 
@@ -150,6 +153,7 @@ func hangUp(u *use.Use) bool {
 // awaitReply waits until the device is silent, the client is gone, or another client needs the device or
 // this client's slot. It waits for at most replyTime.
 func (a clientAccess) awaitReply() {
+	a.conn.hasFinished.Store(true)
 	tick := time.Tick(replyPoll)
 	l := a.use.Link()
 	written, _ := l.Offsets()
@@ -157,7 +161,7 @@ func (a clientAccess) awaitReply() {
 	heard := began
 	isReplyExpected := func() bool { return time.Since(heard) < replySilence && time.Since(began) < replyTime }
 
-	for isReplyExpected() && !a.conn.IsSlotNeeded() && !a.conn.IsGone() {
+	for isReplyExpected() && !a.conn.IsSlotNeeded() && !a.conn.IsGone() && !a.conn.IsInterrupted() {
 		select {
 		case <-tick:
 		case <-a.conn.next:

@@ -69,7 +69,7 @@ func (p *Port) lendSession(a clientAccess) (hangsUp bool) {
 		return hangsUp
 	}
 
-	for !a.use.View().Over {
+	for !a.use.View().Over && !a.conn.IsInterrupted() {
 		borrower := p.waiting.borrowerBehind(a.conn)
 		if borrower == nil {
 			break

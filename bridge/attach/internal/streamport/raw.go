@@ -12,7 +12,15 @@ import (
 
 // serveRaw serves one client of a TCP port or UNIX socket.
 func (p *Port) serveRaw(ctx context.Context, conn *clientConn, workers *sync.WaitGroup) {
-	access := p.grantAccess(ctx, conn, newRawSink(conn), workers, func() { _ = conn.Close() })
+	p.forwardRaw(p.grantAccess(ctx, conn, newRawSink(conn), workers, conn.hangUp))
+}
+
+// forwardRaw sends a client's bytes to the device. It then closes the connection, or leaves it to the next process.
+func (p *Port) forwardRaw(access clientAccess) {
+	conn := access.conn
+	defer conn.Close()
+	stopGuarding := p.Store.Guard(conn.Conn)
+
 	buf := make([]byte, session.MaxData)
 	var err error
 	for err == nil {
@@ -24,8 +32,21 @@ func (p *Port) serveRaw(ctx context.Context, conn *clientConn, workers *sync.Wai
 		}
 	}
 
-	access.leave(err)
-	_ = conn.Close()
+	if !conn.IsInterrupted() {
+		access.leave(err)
+	}
+	if !conn.IsInterrupted() { // that may also have happened during leave
+		_ = conn.Close()
+		stopGuarding()
+		return
+	}
+
+	conn.EndSending()
+	access.use.Wait()
+	stopGuarding()
+	if access.member == nil || access.member.isUpToDate() {
+		p.Store.HandOver(conn.Conn)
+	}
 }
 
 // rawSink delivers a session's bytes to a client. It ignores controls.

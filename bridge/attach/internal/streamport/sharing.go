@@ -26,7 +26,7 @@ const (
 // sharing serves the clients of a listener with busy "share".
 type sharing struct {
 	port    *Port
-	start   func(first *clientConn, to link.Sink, ended func(error)) *use.Use
+	start   func(first *clientConn, g *group) *use.Use
 	workers *sync.WaitGroup
 
 	mu      sync.Mutex // also guards the groups and their members
@@ -61,10 +61,10 @@ type group struct {
 
 // member is a client in a group. A goroutine runs drain while there is a backlog.
 type member struct {
-	group   *group
-	address string
-	to      link.Sink
-	ended   func()
+	group *group
+	conn  *clientConn
+	to    link.Sink
+	ended func()
 
 	backlog      []piece
 	size         int // the bytes in backlog, plus the piece that drain is writing
@@ -92,8 +92,8 @@ func (p piece) canAbsorb(next piece) bool {
 }
 
 func (p *Port) newSharing(ctx context.Context, workers *sync.WaitGroup) *sharing {
-	return &sharing{port: p, workers: workers, waiting: map[*clientConn]waiter{}, start: func(first *clientConn, to link.Sink, ended func(error)) *use.Use {
-		return p.startUse(ctx, workers, first, to, ended)
+	return &sharing{port: p, workers: workers, waiting: map[*clientConn]waiter{}, start: func(first *clientConn, g *group) *use.Use {
+		return p.startUse(ctx, workers, first, g, g.end, g.interrupt)
 	}}
 }
 
@@ -134,16 +134,8 @@ func (s *sharing) endWaitLocked(c *clientConn) {
 func (s *sharing) join(c *clientConn, to link.Sink, ended func()) *member {
 	s.mu.Lock()
 	s.awaitFinishingLocked(c)
-	if s.group == nil {
-		g := &group{sharing: s, next: make(chan struct{}), done: make(chan struct{})}
-		g.use = s.start(c, g, g.end)
-		s.group = g
-	}
-
-	g := s.group
-	m := &member{group: g, address: c.RemoteAddr().String(), to: to, ended: ended, catchUp: g.catchUp}
-	g.members = append(g.members, m)
-	g.senders++
+	m := s.addMemberLocked(c, to, ended)
+	g := m.group
 	isFirst := g.senders == 1
 
 	s.endWaitLocked(c)
@@ -157,6 +149,21 @@ func (s *sharing) join(c *clientConn, to link.Sink, ended func()) *member {
 	if isFirst {
 		g.updateSenders(false)
 	}
+	return m
+}
+
+// addMemberLocked adds a client to the group, which it starts if there is none. mu is held.
+func (s *sharing) addMemberLocked(c *clientConn, to link.Sink, ended func()) *member {
+	if s.group == nil {
+		g := &group{sharing: s, next: make(chan struct{}), done: make(chan struct{})}
+		g.use = s.start(c, g)
+		s.group = g
+	}
+
+	g := s.group
+	m := &member{group: g, conn: c, to: to, ended: ended, catchUp: g.catchUp}
+	g.members = append(g.members, m)
+	g.senders++
 	return m
 }
 
@@ -287,7 +294,7 @@ func (m *member) putLocked(p piece) {
 		m.isDiscarding = true
 		m.backlog = nil
 		s.port.dropped.Add(1)
-		s.port.attachment.Log.Info("client cannot keep up with the device, disconnecting it", "address", m.address)
+		s.port.attachment.Log.Info("client cannot keep up with the device, disconnecting it", "address", m.conn.RemoteAddr().String())
 		m.ended()
 		return
 	case last >= 0 && m.backlog[last].canAbsorb(p):

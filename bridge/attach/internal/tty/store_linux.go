@@ -177,12 +177,15 @@ func (t *Terminal) Keep(file syscall.Conn, initial line.Settings) {
 	t.Attachment.Log.Warn("terminal will not survive a restart of the agent", "err", err)
 }
 
-// keeperStore is a Store that relies on a separate process, which may be absent.
-type keeperStore interface{ IsAbsent() bool }
+// IsAbsent reports whether a Store relies on a separate process that is not there now.
+func IsAbsent(s Store) bool {
+	keeper, ok := s.(interface{ IsAbsent() bool })
+	return ok && keeper.IsAbsent()
+}
 
 // IsKept reports whether the terminal is in the store, and so would stay open if this process exited now.
 func (t *Terminal) IsKept() bool {
-	if keeper, ok := t.Store.(keeperStore); ok && keeper.IsAbsent() {
+	if IsAbsent(t.Store) {
 		return false
 	}
 
