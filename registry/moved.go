@@ -33,8 +33,12 @@ func validSightings(all []Sighting) (valid []Sighting) {
 	return valid
 }
 
-// SetSightings sets this host's sightings, and returns the messages to broadcast. Before the first Publish it only stores them.
-func (r *Registry) SetSightings(all []Sighting) ([]Message, error) {
+// OwnSightings publishes this host's sightings in a Registry. It is safe for concurrent use.
+type OwnSightings struct{ Registry *Registry }
+
+// Set replaces the sightings, and returns the messages to broadcast. Before the first Publish it only stores them.
+func (o OwnSightings) Set(all []Sighting) ([]Message, error) {
+	r := o.Registry
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -64,13 +68,20 @@ type Moved struct {
 	IsGuess bool
 }
 
-// whereMoved returns where an unplugged stick has appeared, or nil. It returns a guess only if mayGuess is set.
-func (r *Registry) whereMoved(unplugged Status, mayGuess bool) (found *Moved) {
-	for id, o := range r.owners {
-		if id == unplugged.Owner || !r.isAlive(id) || (found != nil && found.Node.Compare(id) < 0) {
+// stickSearch looks for an unplugged stick, and for its replacement. Registry.mu is held.
+type stickSearch struct {
+	registry  *Registry
+	unplugged Status
+}
+
+// onOtherHosts returns where the stick has appeared, or nil. It returns a guess only if mayGuess is set.
+func (s stickSearch) onOtherHosts(mayGuess bool) (found *Moved) {
+	r := s.registry
+	for id := range r.owners {
+		if id == s.unplugged.Owner || !r.isAlive(id) || (found != nil && found.Node.Compare(id) < 0) {
 			continue
 		}
-		if moved := r.stickAt(id, o, unplugged); moved != nil && (mayGuess || !moved.IsGuess) {
+		if moved := s.on(id); moved != nil && (mayGuess || !moved.IsGuess) {
 			found = moved
 			found.Node = id
 			found.NodeName = r.nodeName(id)
@@ -79,11 +90,11 @@ func (r *Registry) whereMoved(unplugged Status, mayGuess bool) (found *Moved) {
 	return found
 }
 
-// stickAt returns what one host has of an unplugged stick, without the host's ID and name. It returns nil if it has nothing.
-func (r *Registry) stickAt(id identity.NodeID, o *owner, unplugged Status) *Moved {
-	stick := unplugged.Device
+// on returns what one host has of the stick, without the host's ID and name. It returns nil if it has nothing.
+func (s stickSearch) on(host identity.NodeID) *Moved {
+	stick, o := s.unplugged.Device, s.registry.owners[host]
 	if !stick.HasUniqueSerial() {
-		spare := o.entries[r.spareFor(stick, id)]
+		spare := o.entries[s.spareOn(host)]
 		if spare == nil || spare.device.Hardware.Serial != stick.Hardware.Serial {
 			return nil
 		}
@@ -97,19 +108,19 @@ func (r *Registry) stickAt(id identity.NodeID, o *owner, unplugged Status) *Move
 	}
 
 	if o.list != nil {
-		for _, s := range o.list.sightings {
-			if s.Owner == unplugged.Owner && s.Name == stick.Name {
-				return &Moved{Hardware: stick.Hardware, Port: s.Port}
+		for _, seen := range o.list.sightings {
+			if seen.Owner == s.unplugged.Owner && seen.Name == stick.Name {
+				return &Moved{Hardware: stick.Hardware, Port: seen.Port}
 			}
 		}
 	}
 	return nil
 }
 
-// spareFor returns the name of a host's spare device that has the same model as stick, or "" if it has none.
-func (r *Registry) spareFor(stick Device, host identity.NodeID) (spare string) {
-	h := stick.Hardware
-	for name, other := range r.owners[host].entries {
+// spareOn returns the name of a host's spare device of the same model, or "" if it has none.
+func (s stickSearch) spareOn(host identity.NodeID) (spare string) {
+	h := s.unplugged.Device.Hardware
+	for name, other := range s.registry.owners[host].entries {
 		o := other.device.Hardware
 		isSameModel := h.VID != "" && o.VID == h.VID && o.PID == h.PID && o.Interface == h.Interface
 		isFree := other.device.IsSpare && other.device.State != StateAway && other.device.State != StateInUse

@@ -62,7 +62,7 @@ func TestAdviceForUnpluggedStick(t *testing.T) {
 			test.meter.State = registry.StateAway
 			deliver(t, publish(t, node(t, garage), append(test.beside, test.meter)...), r)
 			deliver(t, publish(t, there, test.shed...), r)
-			messages, err := there.SetSightings(test.sightings)
+			messages, err := registry.OwnSightings{Registry: there}.Set(test.sightings)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -36,7 +36,7 @@ func (p *Publisher) UpdateOthers(devices []registry.Status) {
 	if renames {
 		chans.Signal(p.rescan)
 	}
-	if !slices.Equal(p.inventory.Sightings(), p.sightings) {
+	if !slices.Equal(p.moves.Sightings(), p.sightings) {
 		chans.Signal(p.viewsChanged)
 	}
 }
@@ -44,7 +44,7 @@ func (p *Publisher) UpdateOthers(devices []registry.Status) {
 // reportSightings calls Config.OnSightings if they have changed. Only Run calls it.
 func (p *Publisher) reportSightings() {
 	p.mu.Lock()
-	before, now := p.sightings, p.inventory.Sightings()
+	before, now := p.sightings, p.moves.Sightings()
 	p.sightings = now
 	p.mu.Unlock()
 

@@ -72,7 +72,8 @@ func (p *port) readConnector() error {
 		if scheme == "rfc2217://" {
 			p.note("the agent sets the gateway's line to %v; set \"line\" in the rule if the device needs different settings", line.Default())
 		}
-		return cmp.Or(end.check("nodelay readbuf reuseaddr drain_timeout"), p.setGateway(scheme+net.JoinHostPort(cmp.Or(all[0].host, "localhost"), all[0].port)))
+		address := net.JoinHostPort(cmp.Or(all[0].host, "localhost"), all[0].port)
+		return cmp.Or(end.check("nodelay readbuf reuseaddr drain_timeout"), p.setGateway(scheme+address))
 	}
 	return fmt.Errorf("%s is not a serial port", end.kind)
 }

@@ -7,8 +7,12 @@ import (
 	"github.com/serialspan/serialspan/registry"
 )
 
+// Moves derives the facts behind the advice for an unplugged stick. It changes nothing, and needs the same lock as its Inventory.
+type Moves struct{ Inventory *Inventory }
+
 // SpareAndPortable returns registry.Device.IsSpare and IsPortable by name. It does not consider restrictions.
-func (v *Inventory) SpareAndPortable() (spare, portable map[string]bool) {
+func (m Moves) SpareAndPortable() (spare, portable map[string]bool) {
+	v := m.Inventory
 	spare, portable = map[string]bool{}, map[string]bool{}
 	for _, s := range v.sticks.byKey {
 		spare[s.Name] = !s.hasLiteralName && !s.Opened
@@ -20,7 +24,8 @@ func (v *Inventory) SpareAndPortable() (spare, portable map[string]bool) {
 }
 
 // Sightings returns the sticks that are plugged in here without being published, and that other hosts report as unplugged.
-func (v *Inventory) Sightings() (all []registry.Sighting) {
+func (m Moves) Sightings() (all []registry.Sighting) {
+	v := m.Inventory
 	var unpublished []*stick
 	for _, s := range v.sticks.byKey {
 		if s.isPluggedIn() && s.Skip == "" && (!s.isPublished || v.isUnasked(s)) {
