@@ -55,9 +55,9 @@ type Files interface {
 
 // Config holds the arguments of New. All are required.
 type Config struct {
-	Attachment *local.Attachment
-	Files      Files
-	Slots      *Slots
+	Attachment *local.Attachment // the attachment whose clients are kept
+	Files      Files             // keeps their sockets and records
+	Slots      *Slots            // shared by all attachments that use Files
 	// SwapUndelivered remembers, outside the file store, whether this process has left bytes for the device to the next
 	// one. It returns the previous value.
 	SwapUndelivered func(bool) bool
