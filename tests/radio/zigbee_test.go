@@ -94,12 +94,12 @@ func zigbeeTable() (scenarios []zigbeeScenario) {
 	oldHold := zigbeeCut(20, times, zigbeetest.Ways(ti, 5, plain...))
 	oldHold.name, oldHold.consumer = oldHold.name+", consumer of 0.2.0", releases.V020
 
-	kept := zigbeetest.Ways(silabs, 5, "pty", "pty+") // PTYs only, because a TCP connection closes when its agent exits
+	kept := zigbeetest.Ways(silabs, 5, "pty", "pty+") // PTYs only, because a crash or a downgrade closes a TCP connection
 	return append(scenarios, oldOwner, oldConsumer, oldHold,
 		zigbeeScenario{name: "25 reports a second, 200 ms, 5 % loss", ways: zigbeetest.Ways(silabs, 5, all...), times: 1, disturb: zigbeeBadLine},
 		zigbeeScenario{name: "restart of the owner", ways: zigbeetest.Ways(silabs, 5, all[1:]...), times: 10, harmless: true,
 			disturb: func(_ *testing.T, b *zigbeetest.Fixture) { b.Owner.Restart() }},
-		zigbeeScenario{name: "restart of the consumer", ways: kept, times: 10, harmless: true,
+		zigbeeScenario{name: "restart of the consumer", ways: zigbeetest.Ways(silabs, 5, all[1:]...), times: 10, harmless: true,
 			disturb: func(_ *testing.T, b *zigbeetest.Fixture) { b.Consumer.Restart() }},
 		zigbeeScenario{name: "downgrade and upgrade", ways: kept, times: 1, harmless: true, disturb: zigbeeOtherRelease},
 		zigbeeScenario{name: "crash of the owner", ways: kept, times: times, crash: true,
