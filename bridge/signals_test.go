@@ -74,6 +74,11 @@ func TestExpiredSignals(t *testing.T) {
 			isDropped: true, fails: true},
 		{name: "the waiting end of a pulse", waits: true, script: "1s +rts 15s -rts", cuts: long, want: "rts, none"},
 		{name: "the waiting end of a reset", waits: true, script: "3s -dtr 2s +dtr", startsOn: true, cuts: long, want: "rts, dtr+rts"},
+		{name: "the waiting end of a second reset", waits: true, script: "2s -dtr 100ms +dtr 1500ms -dtr 1s +dtr", startsOn: true, cuts: long,
+			want: "rts, dtr+rts, rts, dtr+rts"},
+		{name: "the waiting end of a pulse that began at the open", waits: true, script: "+rts 5s -rts", startsOn: true, cuts: long, want: "dtr"},
+		{name: "a waiting reset after a library's setup", waits: true, script: "+dtr 5s -dtr 100ms +dtr", startsOn: true, cuts: long,
+			isDropped: true, fails: true},
 		{name: "a waiting call that changes nothing", waits: true, script: "5s +dtr", startsOn: true, cuts: long},
 	} {
 		t.Run(s.name, func(t *testing.T) { synctest.Test(t, s.play) })

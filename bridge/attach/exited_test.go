@@ -240,6 +240,23 @@ func TestNewClientWaitsForAPrintersGateway(t *testing.T) {
 	}
 }
 
+// A program polls its 3D printer for a minute. A script's command must not be executed when that ends.
+func TestCommandDoesNotWaitForAPrint(t *testing.T) {
+	onSite(t, profile.Rule{Kind: "printer", Hold: 10 * time.Minute}, false, anyTCPPort, func(_ *testing.T, s *site) {
+		other := s.bridge.OpenRaw(s.bridge.Consumer(2, 0), "lab", session.TakeForce)
+		for i := range 12 {
+			_, _ = other.Write([]byte("?"))
+			time.Sleep(time.Second)
+			_, _ = virtualStick{s.bridge}.port().FromDevice.Write([]byte("ok\n"))
+			if i == 1 {
+				s.script("heat", 0)
+			}
+			time.Sleep(4 * time.Second)
+		}
+		s.wantDelivery(strings.Repeat("?", 12), len("heat"))
+	})
+}
+
 // One till keeps its port open, and is busy for a minute. Another connects for each receipt meanwhile.
 func TestReceiptsWaitForAnotherTill(t *testing.T) {
 	for name, spec := range eachListener {

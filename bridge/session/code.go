@@ -66,7 +66,7 @@ type CloseError struct {
 	// to 0.7.0 neither send nor read it.
 	IsQueued bool
 	// TurnMillis applies to CodeBusy. If it is not 0, the device is a printer that an OPEN with TakeNormal gets once the
-	// holder has paused for JobPause. It says how long the job of a program that has exited may wait for that.
+	// holder has paused for JobPause. It says how long a new program may wait for that.
 	TurnMillis uint64
 	// Device is the device name that the consumer requested. It is set only if the owner refused the
 	// OPEN, and is not on the wire.

@@ -35,9 +35,8 @@ func TestInterruptedJobIsHungUp(t *testing.T) {
 		format string
 		pause  time.Duration
 	}{
-		"it waits for each ok":      {"G1 X%d\n", 30 * time.Second},
-		"it sends at its own pace":  {"PD%d\n", 0},
-		"the other has left by now": {"PD%d\n", 5 * time.Second},
+		"it waits for each ok":     {"G1 X%d\n", 30 * time.Second},
+		"it sends at its own pace": {"PD%d\n", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			onSite(t, profile.Rule{}, instrument, func(t *testing.T, s *site) {
@@ -63,12 +62,19 @@ func TestOthersReturnAfterATakeover(t *testing.T) {
 		rule profile.Rule
 		work func(*program)
 	}{
-		"a listener":                 {work: func(*program) {}},
-		"a SCPI poller":              {work: polls(scpiQueries)},
-		"another poller":             {work: polls(upsQueries)},
+		"a listener":     {work: func(*program) {}},
+		"a SCPI poller":  {work: polls(scpiQueries)},
+		"another poller": {work: polls(upsQueries)},
+		"a clock":        {work: func(p *program) { p.sendLines("G%d\n", 10, time.Second) }},
+		"a poller that gets only ok": {work: func(p *program) {
+			for range 20 {
+				p.polls = 0
+				p.sendLines("G%d\n", 5, 100*time.Millisecond)
+			}
+		}},
 		"a single command":           {work: func(p *program) { p.sendLines("G%d\n", 1, 3*time.Second) }},
-		"a till between its jobs":    {work: func(p *program) { p.sendLines("item %d\n", 10, 0); time.Sleep(11 * time.Second) }},
-		"a rotator that may lose it": {rule: profile.Rule{MaxStale: time.Second}, work: func(p *program) { p.sendLines("G%d\n", 10, time.Second) }},
+		"a till between its jobs":    {work: func(p *program) { p.sendLines("item %d\n", 10, 0); time.Sleep(2 * time.Second) }},
+		"a rotator that may lose it": {rule: profile.Rule{MaxStale: time.Second}, work: func(p *program) { p.sendLines("G%d\n", 10, 100*time.Millisecond) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			onSite(t, c.rule, instrument, func(t *testing.T, s *site) {

@@ -31,6 +31,7 @@ func (l Levels) Changes(on line.ModemLines) line.ModemLines { return (l.On ^ on)
 type Outputs struct {
 	held       Levels          // the final state so far
 	switchedOn line.ModemLines // the outputs that are on because the program has switched them on
+	restsOff   line.ModemLines // the outputs that have been off for setupTime or longer, like that of a transmitter
 	openedAt   time.Duration
 	dtrPulse   period // when switching DTR on ends a pulse
 	rtsPulse   period
@@ -56,15 +57,27 @@ func (o *Outputs) Set(at time.Duration, l Levels, actual line.ModemLines) {
 	for _, output := range [...]line.ModemLines{line.DTR, line.RTS} {
 		switch pulse := o.offPulse(output); {
 		case changes&output == 0:
-		case (l.On|o.switchedOn)&output != 0:
+		case l.On&output != 0:
+			if at-pulse.from >= setupTime {
+				o.restsOff |= output
+			}
 			*pulse = period{}
+		case o.restsOff&output != 0:
+			*pulse = period{at, at}
 		case at <= o.openedAt+setupTime: // this is either the resting level, or a board's short reset
 			*pulse = period{at, at + setupTime}
 		default:
 			*pulse = period{at, at + longestOffPulse}
 		}
 	}
-	o.switchedOn = o.switchedOn&^changes | l.On&changes
+
+	// A transmitter may be keyed with a line that the open has already switched on. But libraries repeat the open's
+	// DTR, which would then let a late reset through.
+	explicit := l.Mask
+	if at <= o.openedAt+setupTime {
+		explicit &= changes | line.RTS
+	}
+	o.switchedOn = o.switchedOn&^explicit | l.On&explicit
 }
 
 // Hold adds an expired change to the final state. It reports whether that undoes a change that has not reached the port.

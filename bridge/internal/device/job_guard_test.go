@@ -55,11 +55,16 @@ func TestSecondProgramAtAPrinter(t *testing.T) {
 
 		"after a pause":          {rule: printer, before: printsUntil(10 * time.Second)},
 		"the first only listens": {rule: printer, before: reports},
-		"a pod's claim":          {rule: printer, before: prints, second: session.Open{Claim: "home/octoprint"}},
-		"by force":               {rule: printer, before: prints, second: session.Open{Take: session.TakeForce}},
-		"busy: kick":             {rule: profile.Rule{Kind: "printer", Busy: profile.BusyKick}, before: prints},
-		"not a printer":          {before: prints},
-		"after a crash":          {rule: printer, before: both(prints, func(f *bridgetest.Fixture, _ *bridgetest.Peer) { f.Cut() })},
+		"a forgotten terminal": {rule: printer, before: both(prints, func(f *bridgetest.Fixture, first *bridgetest.Peer) {
+			for range 11 {
+				reports(f, first)
+			}
+		})},
+		"a pod's claim": {rule: printer, before: prints, second: session.Open{Claim: "home/octoprint"}},
+		"by force":      {rule: printer, before: prints, second: session.Open{Take: session.TakeForce}},
+		"busy: kick":    {rule: profile.Rule{Kind: "printer", Busy: profile.BusyKick}, before: prints},
+		"not a printer": {before: prints},
+		"after a crash": {rule: printer, before: both(prints, func(f *bridgetest.Fixture, _ *bridgetest.Peer) { f.Cut() })},
 		"after a power cut": {
 			rule: printer, before: both(prints, func(f *bridgetest.Fixture, _ *bridgetest.Peer) { f.Freeze() }), wantTook: time.Second,
 		},

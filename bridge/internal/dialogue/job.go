@@ -2,6 +2,7 @@ package dialogue
 
 import (
 	"fmt"
+	"hash/crc32"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/session"
@@ -9,25 +10,50 @@ import (
 
 var errJobInterrupted = fmt.Errorf("%w: another program has used the device in the middle of its job", ErrLoss)
 
-// minJobCommands is the number of commands from which a series counts as a job.
-const minJobCommands = 3
+const (
+	// minJobCommands is the number of new commands from which a series counts as a job.
+	minJobCommands = 3
+	// jobRest is the shortest time between a command, or its response, and the next one that ends a job.
+	jobRest = 500 * time.Millisecond
+	// maxKnownCommands limits job.known.
+	maxKnownCommands = 256
+)
 
-// job is a series of commands without a pause of session.JobPause. It must not continue after another program has had
-// the device. A program whose job had ended by then keeps its port, like a till between two receipts.
+// job is a series of commands that a program sends without a rest. It must not continue after another program has had
+// the device. A service that repeats its commands, or rests between them, keeps its port. So does a till between two
+// receipts.
 type job struct {
 	first, latest *exchange
-	commands      int
+	newCommands   int // less those that are not new
 	isInterrupted bool
+	known         map[uint32]bool // checksums of the program's earlier commands, also from before this job
 }
 
 // add records a command, and reports whether it would continue an interrupted job.
 func (j *job) add(r *exchange) (isBroken bool) {
-	if j.latest == nil || r.at.Sub(j.latest.at) >= session.JobPause {
-		*j = job{first: r}
+	if j.latest == nil || r.at.Sub(j.activeAt()) >= jobRest {
+		*j = job{first: r, known: j.known}
 	}
-	j.commands++
+	if j.known == nil || len(j.known) >= maxKnownCommands {
+		j.known = map[uint32]bool{}
+	}
+
 	j.latest = r
+	if sum := crc32.ChecksumIEEE(r.data); r.data == nil || !j.known[sum] {
+		j.known[sum] = true
+		j.newCommands++
+	} else {
+		j.newCommands = max(0, min(j.newCommands, maxKnownCommands)-1) // a poller that never rests stops being a job
+	}
 	return j.isInterrupted
+}
+
+// activeAt returns the time of the latest command, or of its response.
+func (j *job) activeAt() time.Time {
+	if j.latest.lastByteAt.After(j.latest.at) {
+		return j.latest.lastByteAt
+	}
+	return j.latest.at
 }
 
 // Taken must be called when another program has got the device. silence is the time since the owner's last frame.
@@ -36,13 +62,13 @@ func (d *Dialogue) Taken(silence time.Duration) {
 	defer d.mu.Unlock()
 
 	j := &d.ledger.job
-	if j.commands < minJobCommands || !j.first.isAcked() {
+	if j.newCommands < minJobCommands || !j.first.isAcked() {
 		return
 	}
 	j.isInterrupted = true
 
 	// A program that waits for each "ok" may have lost one, and would continue only after its timeout.
-	mayAwaitAnswer := j.latest.expectsAnswer && time.Since(j.latest.at)-silence < session.JobPause
+	mayAwaitAnswer := j.latest.expectsAnswer && time.Since(j.activeAt())-silence < session.JobPause
 	if mayAwaitAnswer || d.ledger.hasCommand(0) {
 		d.hangUpLocked(errJobInterrupted)
 	}
