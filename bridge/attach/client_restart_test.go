@@ -1,12 +1,14 @@
 package attach_test
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -14,8 +16,10 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/attach"
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -318,4 +322,40 @@ func TestClientsWithDamagedRecord(t *testing.T) {
 	if s := r.status(); s.Gaps == 0 {
 		t.Errorf("status = %+v, want a gap", s)
 	}
+}
+
+// A program on another host gets the device while the agent is down. The listener that was kept must not take it back.
+func TestKeptListenerWaitsAfterACrash(t *testing.T) {
+	r := newSocketFixture(t, profile.Rule{}, nil)
+	r.dialSocket("")
+	wait.Until(t, "the listener is in the store", func() bool { return r.files.count() == 1 })
+	beforeStop, _ := io.ReadAll(io.NewSectionReader(r.files.memory(), 0, 1<<20))
+	r.files.spoil = func(socket, memory *os.File) []*os.File {
+		_ = memory.Truncate(0)
+		_, _ = memory.WriteAt(beforeStop, 0)
+		return []*os.File{memory, socket}
+	}
+	r.end()
+
+	other := bridgetest.ClientOf(attach.Config{
+		Resolve: func(context.Context, string) (use.Target, error) {
+			return use.Target{Owner: bridgetest.Owner, Device: "lab"}, nil
+		},
+		Dial: func(context.Context, identity.NodeID) (net.Conn, error) {
+			near, far := bridgetest.NewStreams(65536)
+			r.serving.Go(func() { _ = r.publisher.Serve(r.owning, far, identity.NodeID{8}) })
+			return near, nil
+		},
+	})
+
+	job, err := other.OpenPort(t.Context(), "lab", client.PortOptions{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer job.Close()
+
+	r.start()
+	wait.Until(t, "the listener is refused", func() bool { return strings.Contains(r.log.String(), "device is busy") })
+	mustWrite(t, job, []byte("next line"))
+	wantRead(t, r.stick, []byte("next line"))
 }

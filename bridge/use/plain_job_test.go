@@ -33,15 +33,18 @@ func (p *program) sendLines(format string, n int, rest time.Duration) {
 func TestInterruptedJobIsHungUp(t *testing.T) {
 	for name, c := range map[string]struct {
 		format string
+		think  time.Duration // of the device, for the tenth line
 		pause  time.Duration
 	}{
-		"it waits for each ok":     {"G1 X%d\n", 30 * time.Second},
-		"it sends at its own pace": {"PD%d\n", 0},
+		"it waits for each ok":     {"G1 X%d\n", 2 * time.Second, 30 * time.Second},
+		"it sends at its own pace": {"PD%d\n", 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			onSite(t, profile.Rule{}, instrument, func(t *testing.T, s *site) {
 				p := s.open("pty")
-				p.sendLines(c.format, 10, 200*time.Millisecond)
+				p.sendLines(c.format, 9, 200*time.Millisecond)
+				s.setThink(c.think)
+				p.sendLines(c.format, 1, 200*time.Millisecond)
 				s.cutIn()
 				time.Sleep(c.pause)
 				p.sendLines(c.format, 10, 200*time.Millisecond)
@@ -72,6 +75,7 @@ func TestOthersReturnAfterATakeover(t *testing.T) {
 				p.sendLines("G%d\n", 5, 100*time.Millisecond)
 			}
 		}},
+		"a finished job":             {work: func(p *program) { p.sendLines("G%d\n", 10, 100*time.Millisecond); time.Sleep(2 * time.Second) }},
 		"a single command":           {work: func(p *program) { p.sendLines("G%d\n", 1, 3*time.Second) }},
 		"a till between its jobs":    {work: func(p *program) { p.sendLines("item %d\n", 10, 0); time.Sleep(2 * time.Second) }},
 		"a rotator that may lose it": {rule: profile.Rule{MaxStale: time.Second}, work: func(p *program) { p.sendLines("G%d\n", 10, 100*time.Millisecond) }},

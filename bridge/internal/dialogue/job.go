@@ -67,8 +67,10 @@ func (d *Dialogue) Taken(silence time.Duration) {
 	}
 	j.isInterrupted = true
 
-	// A program that waits for each "ok" may have lost one, and would continue only after its timeout.
-	mayAwaitAnswer := j.latest.expectsAnswer && time.Since(j.activeAt())-silence < session.JobPause
+	// A program that waits for each "ok" may have lost one, and would continue only after its timeout. The device sends
+	// progress reports during a long command, so only a prompt response counts as that "ok".
+	isDone := j.latest.isAnswered() && j.activeAt().Sub(j.latest.at) < jobRest
+	mayAwaitAnswer := j.latest.expectsAnswer && !isDone && time.Since(j.activeAt())-silence < session.JobPause
 	if mayAwaitAnswer || d.ledger.hasCommand(0) {
 		d.hangUpLocked(errJobInterrupted)
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/attach/internal/record"
 	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
+	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/system"
 )
@@ -120,6 +121,9 @@ func (s *Store) continueUse(u *use.Use, from *previous) {
 		_ = c.Close()
 	}
 	s.attachment.Count(use.Totals{Gaps: 1})
+	if from.record.Session != (session.ID{}) { // otherwise only a takeover can end the old session
+		s.attachment.Right.MarkKicked() // a program that has got the device since the crash keeps it
+	}
 	u.Replace(from.record.Session)
 }
 
