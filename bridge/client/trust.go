@@ -69,7 +69,7 @@ type Removal struct {
 	// Unconfirmed is set if neither a hub nor, without one, any member has confirmed an admin's removal. This host
 	// must then stay on.
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
-	// NewKey is the number of the secret to which this removal has rotated, or 0. Each member without cluster.admins
+	// NewKey is the number of the secret to which this removal rotates, or 0. Each member without cluster.admins
 	// refuses the removed host once it has that secret.
 	NewKey uint32 `json:"new_key,omitempty"`
 	// RotateSecret is set if the user should rotate the cluster secret. The removed host still has the

@@ -107,6 +107,11 @@ func (n *Network) CutAddrs(a, b netip.AddrPort) {
 // Heal restores the links that Cut took down.
 func (n *Network) Heal(one, other []*Node) { n.hub.Heal(addrs(one), addrs(other)) }
 
+// HealAddrs restores the link that CutAddrs took down.
+func (n *Network) HealAddrs(a, b netip.AddrPort) {
+	n.hub.Heal([]net.Addr{memnet.UDPAddr(a)}, []net.Addr{memnet.UDPAddr(b)})
+}
+
 // Stall holds back the packets of the host at addr, as if the host got no CPU time. It returns
 // immediately, with the time until the stall ends. The network's seed determines that time, from 0.1 to
 // 3 s. If the host is already stalled, the later end applies. Hosts stall only when a test calls Stall.

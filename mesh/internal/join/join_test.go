@@ -65,7 +65,7 @@ func newPeer(t testing.TB, secret identity.Secret, n, start byte) *peer {
 		Admit:  func(id identity.NodeID) bool { return p.admit(id) },
 
 		Removed: func(id identity.NodeID) bool { return p.removed(id) },
-		Former:  func(id identity.NodeID) bool { return p.known(id) },
+		Former:  func(id identity.NodeID, _ uint32) bool { return p.known(id) },
 		Rand:    &counter{n: uint64(n)<<32 | uint64(start)<<24},
 	})
 	return p

@@ -216,7 +216,7 @@ func (m *Machine) checkNode(record roster.Signed, key Key) (refusal, error) {
 		return refusalNotAllowed, ErrNotAdmitted
 	case key.Use == UseTooOld:
 		return refusalOldSecret, ErrOldSecret
-	case key.Use == UseOld && (record.IsEphemeral() || !m.config.Former(id)):
+	case key.Use == UseOld && (record.IsEphemeral() || !m.config.Former(id, key.Number)):
 		return refusalNewcomer, ErrNewcomer
 	}
 	return refusalNone, nil

@@ -30,6 +30,10 @@
 // even if the member does not honour that removal. A member without administrators also treats such a host as
 // removed (exclusion.go), until that issuer is removed and the host has proved a newer secret (verdict.go).
 //
+// The key of a removal travels with the list of the members at that time. A host that is not on it gets neither secrets
+// nor streams until it has proved that key, or a newer one (roll.go). Nobody is left waiting for such a key if its issuer
+// fails: the members put it in use themselves.
+//
 // # Removal
 //
 // A member disconnects from a removed host in three steps, so that the host can still learn the reason. It

@@ -129,6 +129,9 @@ func (t *Trust) beginRotation(options RotateOptions, r Rotation) (number uint32,
 
 		var added bool
 		if added, err = ring.Add(next); added {
+			if options.ForRemoval {
+				t.Roll.enrolAll(ring, number, nil)
+			}
 			// Set the first phase before rotateLoop sees the key. The loop sets the later phases.
 			t.log.Info("cluster secret rotation started", "key", number)
 			t.mu.Lock()
@@ -199,7 +202,8 @@ func (t *Trust) rotationLocked() Rotation {
 
 // rotateLoop completes the rotations that Rotate has begun, including one from before a restart.
 func (t *Trust) rotateLoop(ctx context.Context) {
-	mustRepeat := false // the rotation for a removal was overtaken
+	mustRepeat := false        // the rotation for a removal was overtaken
+	var mended identity.Secret // the secret that was in use at the last repetition after a network split
 	for {
 		next, isOffered := t.cloneRing().Next()
 		switch {
@@ -207,7 +211,11 @@ func (t *Trust) rotateLoop(ctx context.Context) {
 			mustRepeat = t.runRotation(ctx, next) && next.Statement.IsForRemoval()
 		case mustRepeat && !isOffered: // an earlier attempt would overtake the other rotation in turn
 			mustRepeat = false
-			t.Exclusions.rotateAgain()
+			t.Exclusions.rotateAgain(func(e exclusion) bool { return !e.isInUse || e.isContested })
+		case !isOffered && t.Secret() != mended:
+			if inUse := t.Secret(); t.Exclusions.rotateAgain(func(e exclusion) bool { return e.isContested }) {
+				mended = inUse
+			}
 		}
 		var again <-chan time.Time
 		if t.checkDistant() {
