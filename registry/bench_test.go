@@ -88,3 +88,25 @@ func BenchmarkResolve(b *testing.B) {
 		}
 	}
 }
+
+// A successful lookup does the same work among 4 devices as among 400. Only a failed one searches for similar names.
+func TestFindDoesNotSearchAllNames(t *testing.T) {
+	allocations := func(count int, query string) float64 {
+		messages, all := owners(t, count)
+		r := node(t, 7)
+		r.SetMembers(all)
+		for _, wire := range messages {
+			if _, err := r.Merge(wire); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return testing.AllocsPerRun(10, func() {
+			if _, err := r.Find(query, nil); err != nil {
+				t.Fatal(err)
+			}
+		})
+	}
+	if few, many := allocations(1, "node0-port1"), allocations(100, "node0-port1"); many > few {
+		t.Errorf("a lookup allocates %.0f times among 400 devices, want %.0f as among 4", many, few)
+	}
+}
