@@ -114,7 +114,7 @@ var largeTypes = map[string]int{
 	"cmd/serialspan.app":                            85,
 	"cmd/serialspan/internal/agent/cluster.Cluster": 62,
 	"mesh.Mesh":                                     64,
-	"mesh/internal/gossip.Gossip":                   73,
+	"mesh/internal/gossip.Gossip":                   71,
 	"mesh/internal/members.Members":                 61,
 	"mesh/internal/trust.Trust":                     73,
 	"registry.Registry":                             66,
