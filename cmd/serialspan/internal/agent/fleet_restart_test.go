@@ -2,10 +2,12 @@ package agent_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry"
 )
 
 // One site loses power and another shuts down cleanly. The remaining hosts must report only the first site as a
@@ -30,5 +32,23 @@ func TestFailedSiteOutlastsARestart(t *testing.T) {
 		sites[0].powerOn()
 		sites[1].powerOn()
 		f.awaitNoProblems(time.Minute)
+	})
+}
+
+// The sites of a hub with many members must not announce that their devices are free while it restarts. Otherwise each
+// site's traffic grows with the cluster, and is 35 kB here.
+func TestHubRestartAnnouncesNoDevicesAtFullSize(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newCostFleet(t, pacedSites, "")
+		if cost := f.restart(f.hub.shutDown, 0); cost.bytes-cost.downBytes > 27e3 {
+			t.Errorf("a restart costs %v, want at most 27 kB after the hub's return", cost)
+		}
+
+		f.hub.shutDown()
+		f.hub.programs = nil
+		f.hub.powerOn()
+		f.await(time.Minute, "the unused device to be listed as free", func() bool {
+			return f.sites[0].deviceOf(f.sites[1]).State == registry.StateAvailable
+		})
 	})
 }

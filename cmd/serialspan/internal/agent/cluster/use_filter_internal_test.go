@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,6 +26,7 @@ type filterFixture struct {
 	opens     byte
 	published registry.Device
 	changes   []string
+	isHubAway atomic.Bool // remoteHost is a hub that is away
 }
 
 func newFilterFixture(t *testing.T, hasHub bool) *filterFixture {
@@ -34,6 +36,7 @@ func newFilterFixture(t *testing.T, hasHub bool) *filterFixture {
 	s.filter.roundTrip = func(id identity.NodeID) time.Duration {
 		return map[identity.NodeID]time.Duration{remoteHost: lanRoundTrip}[id]
 	}
+	s.filter.isHubAway = func(id identity.NodeID) bool { return id == remoteHost && s.isHubAway.Load() }
 	s.filter.publish = s.record
 	s.change(func(*registry.Device) {})
 	return s
@@ -173,6 +176,52 @@ func TestUseFilterHidesPolls(t *testing.T) {
 
 			test.play(s)
 			sleep(60)
+			if !slices.Equal(s.changes, test.want) {
+				t.Errorf("%s: published %q, want %q", name, s.changes, test.want)
+			}
+		})
+	}
+}
+
+// In each case, remoteHost is a hub that has had the device open for a minute. The expected times count from then.
+func TestUseFilterWaitsForAHub(t *testing.T) {
+	stop := func(s *filterFixture) { s.isHubAway.Store(true); s.closeAll(); sleep(22) }
+	restart := func(s *filterFixture) { stop(s); s.isHubAway.Store(false); sleep(5) }
+
+	for name, test := range map[string]struct {
+		isReader bool
+		play     func(s *filterFixture)
+		want     []string
+	}{
+		"it returns and opens the device":  {play: func(s *filterFixture) { restart(s); s.open(remoteHost) }},
+		"it returns and reads the device":  {isReader: true, play: func(s *filterFixture) { restart(s); s.read(remoteHost) }},
+		"it returns without a program":     {play: restart, want: []string{"50s available"}},
+		"it does not return":               {play: stop, want: []string{"10m0s available"}},
+		"it closes the device and runs on": {play: (*filterFixture).closeAll, want: []string{"0s available"}},
+		"it closes the device after a restart": {
+			play: func(s *filterFixture) { restart(s); s.open(remoteHost); sleep(1); s.closeAll() },
+			want: []string{"28s available"},
+		},
+		"another host opens the device": {play: func(s *filterFixture) { stop(s); s.open(otherHost) }, want: []string{"22s in-use"}},
+		"another host reads the device": {play: func(s *filterFixture) { stop(s); s.read(otherHost) }, want: []string{"22s available, sessions: 1"}},
+		"unplugged": {
+			play: func(s *filterFixture) { stop(s); s.change(func(d *registry.Device) { d.State = registry.StateAway }) },
+			want: []string{"22s away"},
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newFilterFixture(t, true)
+			if test.isReader {
+				s.read(remoteHost)
+			} else {
+				s.open(remoteHost)
+			}
+			sleep(60)
+			s.began = time.Now()
+			s.changes = nil
+
+			test.play(s)
+			sleep(15 * 60)
 			if !slices.Equal(s.changes, test.want) {
 				t.Errorf("%s: published %q, want %q", name, s.changes, test.want)
 			}
