@@ -122,3 +122,26 @@ func TestCrowdComparesFirstAtFullSize(t *testing.T) {
 		}
 	})
 }
+
+// Pings must wait for a site's turn too. A hub's programs cause one for each device whose host is not online yet, and
+// their handshakes would fill a slow link. The comparison of removals shows whether the ping has waited.
+func TestCrowdPacesPingsAtFullSize(t *testing.T) {
+	inCrowd(t, func(t *testing.T, s *star) {
+		removed, late := s.sites[1], s.sites[2]
+		reconnect := s.disconnect(late)
+		s.remove(removed)
+		time.Sleep(10 * time.Second)
+		s.hub.Stop()
+		reconnect()
+
+		s.hub = s.hub.Restart()
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		if err := s.hub.Ping(ctx, late.Self(), 1, 0, func(mesh.Pong) bool { return true }); err != nil {
+			t.Fatal(err)
+		}
+		if !late.IsRemoved(removed.Self()) {
+			t.Error("the ping was sent before the site had the removal")
+		}
+	})
+}

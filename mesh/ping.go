@@ -34,10 +34,14 @@ type Pong struct {
 
 // Ping measures the round trip to a member n times over one stream, and pauses for gap between measurements.
 // It passes every result to the callback each, and stops early if the callback returns false. It returns an
-// error if the stream cannot be opened, or if a response does not arrive.
+// error if the stream cannot be opened, or if a response does not arrive. Like Dial, it waits until a hub
+// has reconnected the member.
 func (m *Mesh) Ping(ctx context.Context, id identity.NodeID, n int, gap time.Duration, each func(Pong) bool) error {
 	if slices.ContainsFunc(m.Keys().Diagnosis, func(p problem.Problem) bool { return p.Code == problem.IdentityRemoved }) {
 		m.contact.TryAllMembers() // the removal may have lapsed since the last attempt
+	}
+	if err := m.asHub.AwaitReconnection(ctx, id); err != nil {
+		return err
 	}
 	conn, err := m.quic.Dial(ctx, id, pingProtocol)
 	if err != nil {
