@@ -28,6 +28,7 @@
 //
 //	cluster     identity, epoch, members, distant, dormant, forgotten, keys, removed   files of mesh.Store
 //	            hubs.json                  the hub at each address of cluster.join
+//	            registry.json              on a hub, the devices of the other members
 //	            removal-audit.json         the members that ignore this admin's removals
 //	            removal-delivery.json      this admin's removals that no hub or member has confirmed
 //	            removal-progress.json      the members that may still admit a host that this host has removed

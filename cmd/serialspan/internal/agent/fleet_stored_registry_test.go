@@ -1,0 +1,75 @@
+package agent_test
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/registry"
+)
+
+func (h *fleetHost) registryFile() string { return filepath.Join(h.dir, "registry.json") }
+
+// With all sites off, a restarted hub must list their devices as away, except those of a removed site.
+func TestHubKeepsTheRegistry(t *testing.T) {
+	inHubFleet(t, func(t *testing.T, f *fleet, hub *fleetHost) {
+		sites := f.addSites(2, hostSpec{nat: meshtest.Symmetric})
+		time.Sleep(30 * time.Second)
+		beforeRemoval, err := os.ReadFile(hub.registryFile())
+		if err != nil {
+			t.Fatalf("the running hub has not stored its new sites: %v", err)
+		}
+		if _, err := os.Stat(sites[0].registryFile()); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("registry.json on a site: got %v, want no such file", err)
+		}
+
+		sites[0].cutPower()
+		sites[1].cutPower()
+		if _, err := hub.RemoveNode(t.Context(), sites[1].name); err != nil {
+			t.Fatal(err)
+		}
+		hub.shutDown()
+		if err := os.WriteFile(hub.registryFile(), beforeRemoval, 0o600); err != nil { // as after a power cut
+			t.Fatal(err)
+		}
+
+		hub.powerOn()
+		if got := hub.Devices(); len(got) != 1 || got[0].Name != sites[0].device || got[0].State != registry.StateAway {
+			t.Errorf("the hub lists %+v, want only %s, as away", got, sites[0].device)
+		}
+		sites[0].powerOn()
+		f.await(time.Minute, "the device", askDevices(hub.openDevices(sites[0])...))
+	})
+}
+
+// A hub writes a change of a device within about ten minutes, and nothing while no device changes.
+func TestHubWritesTheRegistryRarely(t *testing.T) {
+	inHubFleet(t, func(t *testing.T, f *fleet, hub *fleetHost) {
+		site := f.addSite(hostSpec{nat: meshtest.Symmetric})
+		time.Sleep(30 * time.Second)
+		wantWrite := func(within time.Duration, what string, want bool) {
+			t.Helper()
+			longAgo := time.Unix(1, 0)
+			if err := os.Chtimes(hub.registryFile(), longAgo, longAgo); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(within)
+			info, err := os.Stat(hub.registryFile())
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := !info.ModTime().Equal(longAgo); got != want {
+				t.Errorf("%s: the file was written: got %v, want %v", what, got, want)
+			}
+		}
+
+		hub.openDevices(site)
+		wantWrite(9*time.Minute, "soon after an open", false)
+		wantWrite(2*time.Minute, "ten minutes after the start", true)
+		wantWrite(11*time.Minute, "while nothing changes", false)
+	})
+}
