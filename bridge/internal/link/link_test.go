@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"strings"
 	"sync"
 	"testing"
 	"testing/iotest"
@@ -218,6 +219,29 @@ func TestSuspend(t *testing.T) {
 		a.Wait()
 		b.Wait()
 	})
+}
+
+// The reader's buffer starts small. Frames of every size must survive its growth, wherever a Read ends.
+func TestFrameReaderGrows(t *testing.T) {
+	var stream []byte
+	var want []string
+	for size := range 200 {
+		want = append(want, strings.Repeat(string(rune('a'+size%26)), size))
+		stream = session.AppendClose(stream, session.CloseError{Code: session.CodeNormal, Text: want[size]})
+	}
+
+	for _, from := range []io.Reader{bytes.NewReader(stream), iotest.HalfReader(bytes.NewReader(stream)), iotest.OneByteReader(bytes.NewReader(stream))} {
+		r := link.NewFrameReader(from)
+		for _, text := range want {
+			f, err := r.Next()
+			if err != nil {
+				t.Fatal(err)
+			}
+			if c, err := session.ParseClose(f.Payload); err != nil || c.Text != text {
+				t.Fatalf("%T: ParseClose = %+v, %v, want the text %q", from, c, err, text)
+			}
+		}
+	}
 }
 
 func TestFrameReader(t *testing.T) {

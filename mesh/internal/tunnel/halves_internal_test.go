@@ -115,6 +115,16 @@ func TestOnlyARecentHalfIsSentAgainAndOnlyOnce(t *testing.T) {
 	}
 }
 
+func TestOnlyOldHalvesAreReleased(t *testing.T) {
+	var s sentHalves
+	s.keep(10, 1, []byte("old"))
+	s.keep(20, 2, []byte("new"))
+	s.release(20)
+	if old, recent := s.remove(1, 0), s.remove(2, 0); old != nil || string(recent) != "new" {
+		t.Errorf("kept %q and %q, want only \"new\"", old, recent)
+	}
+}
+
 func FuzzParseAsk(f *testing.F) {
 	f.Add(halfOf(requestFlag|secondHalf, 7, ""))
 	f.Add(halfOf(requestFlag, 7, ""))
