@@ -346,6 +346,9 @@ func (c *Config) checkStandby(p *places, key string, rule Rule) {
 	if rule.Standby != nil && len(rule.Standby) == 0 {
 		p.report(key, "is empty").advise("set it to true, list the members that may stand by, or remove it")
 	}
+	if isOn, _, _ := c.Cluster.StandbyMembers(rule.Standby); isOn && c.Mesh.Leaf {
+		p.report(key, "%s", LeafCannotStandBy).advise("remove one of the two keys")
+	}
 	for i, item := range rule.Standby {
 		if _, isWord := c.Cluster.standbyWord(item); !isWord {
 			c.checkMember(p, fmt.Sprintf("%s[%d]", key, i), item)

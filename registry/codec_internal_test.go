@@ -153,7 +153,7 @@ func TestTidyDetail(t *testing.T) {
 // TestConfigZeroValue fails for a new field of Config without a default. Only Identity has none.
 func TestConfigZeroValue(t *testing.T) {
 	r := New(Config{Identity: identity.FromSeed([32]byte{1})})
-	known := map[string]bool{"Identity": true, "Cluster": true, "NodeName": true, "Refuse": true}
+	known := map[string]bool{"Identity": true, "Cluster": true, "NodeName": true, "Refuse": true, "IsLeaf": true}
 	for f := range reflect.TypeFor[Config]().Fields() {
 		if !known[f.Name] {
 			t.Errorf("field %s: say here what its zero value means", f.Name)

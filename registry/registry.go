@@ -34,6 +34,9 @@ type Config struct {
 	// Refuse reports whether to ignore the messages of an owner. It must not block or call the
 	// registry. Default: none are ignored.
 	Refuse func(owner identity.NodeID) bool
+	// IsLeaf says that this host has mesh.leaf. It then lists and finds only its own devices. It still stores and passes
+	// on the messages of other owners, unless Refuse rejects them.
+	IsLeaf bool
 }
 
 // MemberView is what the registry needs to know about a member.
@@ -303,11 +306,14 @@ func (r *Registry) putEntry(o *owner, m *message) {
 	}
 
 	o.entries[name] = h
+	r.changed(o)
+	if r.cfg.IsLeaf && m.owner != r.self {
+		return
+	}
 	if r.names[name] == nil {
 		r.names[name] = make(map[identity.NodeID]*storedEntry)
 	}
 	r.names[name][m.owner] = h
-	r.changed(o)
 }
 
 func (r *Registry) putList(o *owner, m *message) {

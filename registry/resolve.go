@@ -27,6 +27,8 @@ type NotFoundError struct {
 	Node string
 	// Nearest lists up to 3 known names that are similar, the most similar first.
 	Nearest []string
+	// IsLeaf is true if the query may refer to another host's device, which this host cannot find; see Config.IsLeaf.
+	IsLeaf bool
 }
 
 func (e *NotFoundError) Error() string {
@@ -38,6 +40,9 @@ func (e *NotFoundError) Error() string {
 	} else {
 		fmt.Fprintf(&b, "no device named %q", e.Query)
 	}
+	if e.IsLeaf {
+		b.WriteString(" on this host, and mesh.leaf hides the devices of other hosts")
+	}
 	if len(e.Nearest) > 0 {
 		b.WriteString("; nearest: " + strings.Join(e.Nearest, ", "))
 	}
@@ -48,6 +53,9 @@ func (e *NotFoundError) Error() string {
 func (e *NotFoundError) Advice() string {
 	if e.Node != "" {
 		return "see `serialspan nodes`"
+	}
+	if e.IsLeaf {
+		return "see `serialspan devices`, or remove that key and restart the agent"
 	}
 	return "see `serialspan devices`"
 }

@@ -23,6 +23,7 @@ type Options struct {
 	Protocols   []string                                            // the protocols that Accept serves
 	Relay       mesh.RelayMode                                      // default: auto
 	Hub         bool                                                // see mesh.Config
+	Leaf        bool                                                // see mesh.Config
 	Ephemeral   bool                                                // see mesh.Config
 	Metered     bool                                                // see mesh.Config
 	Resolve     func(context.Context, string) ([]netip.Addr, error) // see mesh.Config
@@ -119,7 +120,7 @@ func (n *Network) Start(name string, o Options) *Node {
 	}
 
 	node.Mesh, err = mesh.New(mesh.Config{
-		Hub: o.Hub, Ephemeral: o.Ephemeral,
+		Hub: o.Hub, Leaf: o.Leaf, Ephemeral: o.Ephemeral,
 		Store: store, Secret: o.Secret, Name: name, Socket: node.socket, Join: join, OtherBoard: o.OtherBoard, Metered: o.Metered, Resolve: o.Resolve,
 		Protocols: o.Protocols, OnBroadcast: o.OnBroadcast, Known: o.Known, Digest: o.Digest, OnDiffer: o.OnDiffer,
 		Relay: o.Relay, Admit: o.Admit, Admins: o.Admins, OnSecret: o.OnSecret, OnRemoved: o.OnRemoved,

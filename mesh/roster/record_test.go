@@ -54,6 +54,7 @@ func full() roster.Record {
 		r.Endpoints = append(r.Endpoints, netip.AddrPortFrom(netip.MustParseAddr("2001:db8::1"), uint16(50000+i)))
 	}
 	r.Hub = true
+	r.ServesLeaves = true
 	return r
 }
 
@@ -73,6 +74,7 @@ func TestRecordRoundTrip(t *testing.T) {
 		netip.MustParseAddrPort("127.0.0.1:1"),
 	}
 	mixed.Version = "v1.2.3"
+	mixed.Leaf = true
 
 	for name, r := range map[string]roster.Record{"plain": plain(1, 1, 0), "mixed": mixed, "full": full()} {
 		t.Run(name, func(t *testing.T) {
@@ -98,6 +100,8 @@ func TestRecordRoundTrip(t *testing.T) {
 				{"Endpoints", slices.Equal(got.Endpoints, want.Endpoints)},
 				{"Version", got.Version == want.Version},
 				{"Hub", got.Hub == want.Hub},
+				{"Leaf", got.Leaf == want.Leaf},
+				{"ServesLeaves", got.ServesLeaves == want.ServesLeaves},
 				{"Relay", got.Relay == want.Relay},
 				{"HomeRelays", slices.Equal(got.HomeRelays, want.HomeRelays)},
 				{"Claim", reflect.DeepEqual(got.Claim, want.Claim)},
@@ -116,8 +120,8 @@ func TestRecordRoundTrip(t *testing.T) {
 		})
 	}
 
-	if n := len(sign(t, node(1), full()).Wire()); n != 480 {
-		t.Errorf("the largest record has %d bytes, doc.go says 480", n)
+	if n := len(sign(t, node(1), full()).Wire()); n != 482 {
+		t.Errorf("the largest record has %d bytes, doc.go says 482", n)
 	}
 }
 

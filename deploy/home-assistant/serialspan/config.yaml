@@ -41,6 +41,7 @@ schema:
   cluster_admins: str?
   cluster_nodes: str?
   node_name: str
+  mesh_leaf: bool?
   mesh_metered: bool?
   mesh_metered_budget: str?
   devices_publish: list(known|all|listed)

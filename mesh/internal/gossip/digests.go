@@ -33,18 +33,41 @@ func (m *member) livingPart() (part [8]byte) {
 	return m.digestPart
 }
 
+// memberSums holds the hash of all living members and their records, and that of those that are not leaves.
+type memberSums struct{ all, withoutLeaves [8]byte }
+
 // membersSum returns the hash of the living members and their records. The result does not depend on the order of the
-// members. The caller holds mu.
-func (d digests) membersSum() [8]byte {
+// members. With hasLeaf, it omits all leaves but this host and peer. The caller holds mu.
+func (d digests) membersSum(peer identity.NodeID, hasLeaf bool) [8]byte {
 	g := d.gossip
 	if g.cachedSum == nil {
-		var sum [8]byte
+		g.cachedSum = new(memberSums)
 		for _, m := range g.members {
+			g.cachedSum.all = xor(g.cachedSum.all, m.livingPart())
+			if !m.isLeaf() {
+				g.cachedSum.withoutLeaves = xor(g.cachedSum.withoutLeaves, m.livingPart())
+			}
+		}
+	}
+	if !hasLeaf {
+		return g.cachedSum.all
+	}
+
+	sum := g.cachedSum.withoutLeaves
+	for _, m := range []*member{g.members[g.cfg.Self], g.members[peer]} {
+		if m.isLeaf() {
 			sum = xor(sum, m.livingPart())
 		}
-		g.cachedSum = &sum
 	}
-	return *g.cachedSum
+	return sum
+}
+
+// userSum returns the result of Config.Digest or Config.LeafDigest for a member. The caller must not hold mu.
+func (d digests) userSum(peer identity.NodeID) (sum [8]byte, hasLeaf bool) {
+	if leaf, hasLeaf := d.gossip.cfg.LeafWith(peer); hasLeaf {
+		return d.gossip.cfg.LeafDigest(leaf), true
+	}
+	return d.gossip.cfg.Digest(), false
 }
 
 // refusedSum returns the difference that some refused members make to the hash of the members. This host may still list
@@ -59,11 +82,14 @@ func (d digests) refusedSum(refused listing) (sum [8]byte) {
 // ownFor returns the digest to send to a member. The caller must not hold mu.
 func (d digests) ownFor(peer identity.NodeID) digest {
 	g := d.gossip
-	userSum, refused := g.cfg.Digest(), g.refusals.listedBy(peer)
+	refused := g.refusals.listedBy(peer)
+	own := digest{from: g.cfg.Self}
+	own.userSum, own.hasLeaf = d.userSum(peer)
 
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return digest{from: g.cfg.Self, membersSum: xor(d.membersSum(), d.refusedSum(refused)), userSum: userSum}
+	own.membersSum = xor(d.membersSum(peer, own.hasLeaf), d.refusedSum(refused))
+	return own
 }
 
 // receive handles another member's digest. It stores the digest for repairLoop. If the member's Config.Digest differs
@@ -76,12 +102,17 @@ func (d digests) receive(theirs digest) {
 		return
 	}
 
+	userSum, hasLeaf := d.userSum(theirs.from)
+	if theirs.hasLeaf != hasLeaf {
+		return // the member follows no hub, or does not know of leaves, so no repair could make the digests agree
+	}
+
 	view, refused := g.cfg.Hubs.View(), g.refusals.listedBy(theirs.from)
-	differs := theirs.userSum != g.cfg.Digest()
+	differs := theirs.userSum != userSum
 	g.mu.Lock()
 	admitted := theirs
 	admitted.membersSum = xor(theirs.membersSum, d.refusedSum(refused))
-	agrees := admitted.membersSum == d.membersSum()
+	agrees := admitted.membersSum == d.membersSum(theirs.from, hasLeaf)
 	g.repairs.store(view, admitted, agrees)
 	if m := g.members[theirs.from]; m != nil && view.IsHub {
 		isSettled := time.Since(g.changedAt) >= repairInterval

@@ -15,6 +15,8 @@
 //	  │ action CatchUp
 //	Current     it fetches the device changes that it has missed, and gets all further ones
 //
+// A leaf skips the stage Connected.
+//
 // Each action has an estimated cost in bytes, and all share one rate (budget.go). The rate grows quickly while
 // probes return on time, and falls when they are late or lost (gauge.go). Only the link limits it. A reconnection does not
 // wait for the previous one to finish, so dead members and long round trips delay nobody else.

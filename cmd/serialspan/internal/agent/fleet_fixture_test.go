@@ -36,7 +36,7 @@ type fleet struct {
 type fleetHost struct {
 	*node
 	fleet    *fleet
-	spec     hostSpec // changes to isHub, isMetered and configure apply at the next start or reload
+	spec     hostSpec // changes to isHub, isMetered, isLeaf and configure apply at the next start or reload
 	device   string   // name of the site's echo device
 	link     meshtest.Line
 	shape    meshtest.Shape
@@ -46,6 +46,7 @@ type fleetHost struct {
 // hostSpec describes a host of a fleet.
 type hostSpec struct {
 	isHub, isMetered bool
+	isLeaf           bool
 	nat              meshtest.NATKind
 	through          []*fleetHost          // servers to list in cluster.join; defaults to all existing servers
 	configure        func(*configs.Config) // further settings; may be nil
@@ -108,6 +109,7 @@ func (f *fleet) addHost(name, device string, ip [4]byte, spec hostSpec) *fleetHo
 
 func (h *fleetHost) configure(c *configs.Config) {
 	c.Mesh.Hub, c.Mesh.Metered = h.spec.isHub, h.spec.isMetered
+	c.Mesh.Leaf = h.spec.isLeaf
 	if h.nat.Kind == meshtest.NoNAT {
 		// The agent cannot find its address on this machine's interfaces, and would assume a NAT.
 		c.Mesh.Advertise = []netip.AddrPort{h.addr}

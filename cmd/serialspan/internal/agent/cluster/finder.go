@@ -18,6 +18,8 @@ type Finder struct {
 	Nodes []client.Node
 	// Aliases is cluster.nodes from the configuration.
 	Aliases map[string]string
+	// IsLeaf is true if this host has mesh.leaf, so that Nodes may lack some members.
+	IsLeaf bool
 }
 
 // matches returns the hosts that match word, without duplicates. A complete NodeID or an alias also matches a
@@ -45,14 +47,14 @@ func (f Finder) matches(word string) (found []client.Node) {
 func (f Finder) Member(word string) (client.Node, error) {
 	found := slices.DeleteFunc(f.matches(word), func(n client.Node) bool { return n.State == "" || n.State == client.NodeRemoved })
 	if living := slices.DeleteFunc(slices.Clone(found), isOffline); len(living) > 0 {
-		return single(word, living)
+		return f.single(word, living)
 	}
-	return single(word, found[:min(len(found), 1)])
+	return f.single(word, found[:min(len(found), 1)])
 }
 
 // Exactly is like Member, but never chooses between several matches. It is for commands that cannot be undone.
 // The host need not be a member.
-func (f Finder) Exactly(word string) (client.Node, error) { return single(word, f.matches(word)) }
+func (f Finder) Exactly(word string) (client.Node, error) { return f.single(word, f.matches(word)) }
 
 // Removable is like Exactly. If nothing else matches, it also finds a removed host by its name, so that a removal
 // can be repeated on a host that has already applied it. Of several such hosts, it returns the last.
@@ -63,17 +65,20 @@ func (f Finder) Removable(word string) (client.Node, error) {
 			return n, nil
 		}
 	}
-	return single(word, found)
+	return f.single(word, found)
 }
 
 func isOffline(n client.Node) bool { return n.State != client.NodeAlive }
 
 // single returns the only element of found. It fails if found is empty or has several elements.
-func single(word string, found []client.Node) (client.Node, error) {
-	switch len(found) {
-	case 0:
+func (f Finder) single(word string, found []client.Node) (client.Node, error) {
+	switch {
+	case len(found) == 0 && f.IsLeaf:
+		return client.Node{}, client.Errorf(client.NotFound, "\"serialspan nodes\" lists the members that it knows, and the hub lists all",
+			"find host %q: this host knows no such member, and mesh.leaf hides other leaves", word)
+	case len(found) == 0:
 		return client.Node{}, client.Errorf(client.NotFound, "\"serialspan nodes\" lists the members", "find host %q: no such member", word)
-	case 1:
+	case len(found) == 1:
 		return found[0], nil
 	}
 	var choices []string
@@ -90,7 +95,7 @@ func single(word string, found []client.Node) (client.Node, error) {
 
 // finder returns a Finder that searches the members and all removed hosts, of which the latest comes last.
 func (c *Cluster) finder() Finder {
-	f := Finder{Aliases: c.settings.Current().Cluster.Nodes}
+	f := Finder{Aliases: c.settings.Current().Cluster.Nodes, IsLeaf: c.settings.AtStart().Mesh.Leaf}
 	for _, m := range c.Mesh.Members() {
 		f.Nodes = append(f.Nodes, c.NodeOf(m))
 	}

@@ -25,6 +25,8 @@
 // anything else, or nothing for idleTimeout, the stream is closed. The messages that were received until then are
 // valid, and are kept.
 //
+// With a leaf (Config.LeafWith), the same frames cover only the messages of that leaf.
+//
 // New starts nothing. Run owns all goroutines: the loop, one that accepts, and at most maxDialed +
 // maxAccepted exchanges. They have ended when Run returns.
 package registrysync

@@ -11,8 +11,10 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/faults"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner/standby/takeover"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
+	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // maxNamed is the maximum number of devices that a note lists.
@@ -21,6 +23,10 @@ const maxNamed = 8
 // Problems reports why this host would not take over a gateway, and where the hosts' rules differ. It also
 // returns notes that recommend standby where several hosts dial the same address.
 func (g *Gateways) Problems() (all []problem.Problem) {
+	if g.config.IsLeaf {
+		return g.leafProblems()
+	}
+
 	last := cmp.Or(g.outcome.Load(), &outcome{})
 	if last.publishErr != nil {
 		for _, p := range faults.List(problem.RegistryRefused, last.publishErr) {
@@ -37,6 +43,18 @@ func (g *Gateways) Problems() (all []problem.Problem) {
 		}
 	}
 	return append(all, dialledTwice(g.config.Registry.Devices())...)
+}
+
+// leafProblems reports the gateways that were published with --standby before this host became a leaf.
+func (g *Gateways) leafProblems() (all []problem.Problem) {
+	for _, s := range g.config.Gateways() {
+		all = append(all, problem.Problem{
+			Code: problem.GatewayNoTakeover, Object: "device " + s.Rule.Name + " at " + s.Rule.Address,
+			Cause: "it is not published: " + configs.LeafCannotStandBy,
+			Next:  "remove that key and restart the agent, or run: serialspan publish " + naming.ShellWord(s.Rule.Name) + " --clear standby",
+		})
+	}
+	return all
 }
 
 // problemOf returns the problem with one of this host's gateways, or the zero value if there is none. The caller

@@ -38,6 +38,7 @@ type Config struct {
 	Cluster  Cluster            // provides information about the members
 	Registry *registry.Registry // holds the standby records of all hosts
 	Logger   *slog.Logger       // logs changes of role
+	IsLeaf   bool               // this host has mesh.leaf, and must not connect to a gateway with standby
 
 	Gateways func() []publish.Standby           // returns the gateways in this host's rules
 	Obey     func(name string, o publish.Order) // passes an order to the publisher; must not block
@@ -110,7 +111,7 @@ func (g *Gateways) step() (again time.Duration) {
 	defer g.mu.Unlock()
 
 	rules := g.config.Gateways()
-	if len(rules) == 0 && len(g.all) == 0 {
+	if g.config.IsLeaf || (len(rules) == 0 && len(g.all) == 0) {
 		return 0
 	}
 

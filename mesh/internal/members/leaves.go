@@ -1,0 +1,42 @@
+package members
+
+import (
+	"time"
+
+	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/topology"
+)
+
+// leafContactFor is how long a leaf remembers another leaf after it has last heard from it directly.
+const leafContactFor = 5 * time.Minute
+
+// otherLeaves removes the other leaves from a leaf's list, because no hub would report their changes. A leaf learns of them
+// before it becomes one, when a member becomes one, and from members that do not know of leaves.
+type otherLeaves struct{ members *Members }
+
+// forget forgets the other leaves that this host is not in contact with. It keeps them all unless a hub responds. The
+// caller holds mu.
+func (l otherLeaves) forget() {
+	m := l.members
+	if !m.cfg.Own.Leaf {
+		return
+	}
+	if view := m.cfg.View(); !view.IsLeaf || view.Uplink != topology.Connected {
+		return
+	}
+
+	for _, s := range m.cfg.Roster.All() {
+		if s.IsLeaf() && s.ID() != m.self && !l.isInContact(s.ID()) {
+			m.log.Debug("other leaf forgotten", "node", s.ID().Short())
+			m.forget(s.ID())
+		}
+	}
+}
+
+// isInContact reports whether a member is on the local network, or has joined through this host. It would only introduce
+// itself again. The caller holds mu.
+func (l otherLeaves) isInContact(id identity.NodeID) bool {
+	path := l.members.cfg.Paths.Status(id)
+	isLocal := l.members.liveness[id].gossipAlive && !path.Distant
+	return isLocal || path.InUse || (path.Heard >= 0 && path.Heard < leafContactFor)
+}
