@@ -5,6 +5,7 @@ import (
 	"os"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.zx2c4.com/wireguard/tun"
 )
@@ -19,6 +20,9 @@ const (
 
 	// sendQueue is the capacity of the packet queue between Send and wireguard-go.
 	sendQueue = 256
+
+	// drain checks the queues every drainPoll, for at most drainTimeout.
+	drainPoll, drainTimeout = time.Millisecond, 100 * time.Millisecond
 )
 
 // WireSize returns the maximum length of the WireGuard message for a payload of Send. For example, 1200
@@ -106,6 +110,17 @@ func (e *endpoint) trySend(p *packet) {
 	default:
 		e.pool.Put(p)
 		e.stats.SendQueueFull.Add(1)
+	}
+}
+
+// drain waits until the queued packets have been sent. The last ones close this host's connections. A peer that misses
+// its packet takes the stop for an outage, and searches for this host at the highest rate.
+func (e *endpoint) drain() {
+	for range drainTimeout / drainPoll {
+		time.Sleep(drainPoll)
+		if len(e.out) == 0 && len(e.outbound.slots) == 0 {
+			return
+		}
 	}
 }
 

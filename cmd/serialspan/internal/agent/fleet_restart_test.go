@@ -36,12 +36,13 @@ func TestFailedSiteOutlastsARestart(t *testing.T) {
 }
 
 // The sites of a hub with many members must not announce that their devices are free while it restarts. Otherwise each
-// site's traffic grows with the cluster, and is 35 kB here.
+// site's traffic grows with the cluster, and is 42 kB here. They must also learn that their sessions have ended, or
+// they search for the hub at the highest rate.
 func TestHubRestartAnnouncesNoDevicesAtFullSize(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newCostFleet(t, pacedSites, "")
-		if cost := f.restart(f.hub.shutDown, 0); cost.bytes-cost.downBytes > 27e3 {
-			t.Errorf("a restart costs %v, want at most 27 kB after the hub's return", cost)
+		if cost := f.restart(f.hub.shutDown, 0); cost.bytes > 35e3 {
+			t.Errorf("a restart costs %v, want at most 35 kB", cost)
 		}
 
 		f.hub.shutDown()
