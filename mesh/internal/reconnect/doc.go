@@ -19,5 +19,6 @@
 //
 // Each action has an estimated cost in bytes, and all share one rate (budget.go). The rate grows quickly while
 // probes return on time, and falls when they are late or lost (gauge.go). Only the link limits it. A reconnection does not
-// wait for the previous one to finish, so dead members and long round trips delay nobody else.
+// wait for the previous one to finish, so dead members and long round trips delay nobody else. Once the link has been
+// congested, only a few may be unfinished at a time, because their retransmissions are beyond the rate's control.
 package reconnect
