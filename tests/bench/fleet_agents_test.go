@@ -11,7 +11,7 @@ import (
 )
 
 // newAgentFleet starts an agent on each host. The server has a PTY for the device of each site.
-func newAgentFleet(tb testing.TB, r fleetRun, program string, serverMesh lab.Settings) *realFleet {
+func newAgentFleet(tb testing.TB, r fleetRun, program string, serverMesh, siteMesh lab.Settings) *realFleet {
 	f := newRealFleet(tb, r)
 	secret, links := lab.NewSecretBy(tb, program), tb.TempDir()
 
@@ -26,7 +26,7 @@ func newAgentFleet(tb testing.TB, r fleetRun, program string, serverMesh lab.Set
 	var agents site
 	for _, host := range f.sites {
 		settings := lab.Settings{
-			"mesh": lab.Settings{"lan": true}, "cluster": joining(f.server),
+			"mesh": siteMesh, "cluster": joining(f.server),
 			"devices": lab.Device("device-"+host.Name, newDevice(tb).Path),
 		}
 		agents = append(agents, lab.StartAgentBy(tb, program, host, host.Name, secret, quietly(settings)))
@@ -42,6 +42,7 @@ func newAgentFleet(tb testing.TB, r fleetRun, program string, serverMesh lab.Set
 
 	f.serverPID = func() int { return server.PID }
 	f.stopServer, f.startServer = server.Stop, server.Start
+	f.killServer = server.Kill
 	f.measureOffline = func() { measureOffline(f, server, agents[0]) }
 	return f
 }

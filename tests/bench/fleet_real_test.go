@@ -39,6 +39,7 @@ type realFleet struct {
 	// These hooks depend on the software under test, and are set by the function that starts it.
 	serverPID               func() int
 	stopServer, startServer func()
+	killServer              func() // nil if a crash is not measured
 	measureOffline          func() // nil if the software does not track offline hosts
 }
 
@@ -61,12 +62,15 @@ func (f *realFleet) measure() {
 	for minute := range *minutesFlag {
 		f.measureIdle(fmt.Sprint("idle_minute_", minute+1))
 	}
-	f.measureRestart("restart")
+	f.measureRestart("restart", f.stopServer)
+	if f.killServer != nil {
+		f.measureRestart("crash", f.killServer)
+	}
 	if f.measureOffline != nil {
 		f.measureOffline()
 	}
 	f.network.Throttle(f.tb, f.server, 0, fleetQueue).SetRate(fleetSlowRate)
-	f.measureRestart("slow_restart")
+	f.measureRestart("slow_restart", f.stopServer)
 }
 
 func (f *realFleet) measureIdle(name string) {
@@ -76,9 +80,9 @@ func (f *realFleet) measureIdle(name string) {
 	f.reportServer(name, cpu)
 }
 
-func (f *realFleet) measureRestart(name string) {
+func (f *realFleet) measureRestart(name string, stop func()) {
 	before := f.traffic()
-	f.stopServer()
+	stop()
 	f.closePorts()
 	pause(f.tb, fleetDownTime)
 

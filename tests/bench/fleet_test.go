@@ -36,7 +36,10 @@ var fleetKinds = []fleetKind{
 	{"met", "30,100", 5, 1000, func(tb testing.TB, r fleetRun) { measureVirtual(tb, r, "-fleet-met") }},
 	{"nohub", "30", 5, 1000, func(tb testing.TB, r fleetRun) { measureVirtual(tb, r, "-fleet-hub=false") }},
 	{"real", "30,100", 1, mostRealSites, func(tb testing.TB, r fleetRun) {
-		newAgentFleet(tb, r, lab.Program(tb), lab.Settings{"lan": true, "hub": true}).measure()
+		newAgentFleet(tb, r, lab.Program(tb), lab.Settings{"lan": true, "hub": true}, lab.Settings{"lan": true}).measure()
+	}},
+	{"leaves", "200", 1, mostRealSites, func(tb testing.TB, r fleetRun) {
+		newAgentFleet(tb, r, lab.Program(tb), lab.Settings{"lan": true, "hub": true}, lab.Settings{"lan": true, "leaf": true}).measure()
 	}},
 	{"worker", "100", 1, mostRealSites, func(tb testing.TB, r fleetRun) { newWorkerFleet(tb, r).measure() }},
 	{"base", "30", 1, mostRealSites, func(tb testing.TB, r fleetRun) {
@@ -44,7 +47,7 @@ var fleetKinds = []fleetKind{
 		if baseHasKey("hub") {
 			mesh["hub"] = true
 		}
-		newAgentFleet(tb, r, lab.ProgramOf(tb, *baseFlag), mesh).measure()
+		newAgentFleet(tb, r, lab.ProgramOf(tb, *baseFlag), mesh, lab.Settings{"lan": true}).measure()
 	}},
 	{"nebula", "30", 1, mostRealSites, func(tb testing.TB, r fleetRun) { newNebulaFleet(tb, r).measure() }},
 }
@@ -73,7 +76,7 @@ func chooseFleets(s *samples) (runs []fleetRun, err error) {
 	for name := range strings.SplitSeq(cmp.Or(*chainsFlag, names), ",") {
 		i := slices.IndexFunc(fleetKinds, func(k fleetKind) bool { return k.name == name })
 		if i < 0 {
-			return nil, fmt.Errorf("CHAINS contains %q; for Fleet, use virtual, met, nohub, real, worker, base or nebula", name)
+			return nil, fmt.Errorf("CHAINS contains %q; for Fleet, use virtual, met, nohub, real, leaves, worker, base or nebula", name)
 		}
 		if name == "base" && *baseFlag == "" {
 			return nil, errors.New("the fleet base needs a revision; use make bench-compare BASE=REVISION")
