@@ -110,7 +110,7 @@ func (r *Resolver) known(query string) *registry.Opened {
 // The limits of openedFile. They are needed because a local user can spell a query in any number of
 // ways.
 const (
-	maxOpened = 1000
+	maxOpened = 4000 // leaves room for a hub that opens several devices at each of 1,000 sites
 	maxQuery  = 1000 // bytes
 )
 

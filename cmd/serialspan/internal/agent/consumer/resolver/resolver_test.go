@@ -24,8 +24,17 @@ func TestOpenedIsBounded(t *testing.T) {
 		NodeID: func(string) (string, bool) { return "", false }, Cluster: shortNames{},
 	})
 	defer r.opened.Close()
-	for i := range 2 * maxOpened {
-		if all := problem.Texts(r.Problems()); (len(all) == 1 && strings.HasPrefix(all[0], "opened.json: it has 1000 names")) != (i >= maxOpened) {
+	const room = 5
+	nearlyFull := map[string]openedStick{}
+	for i := range maxOpened - room {
+		nearlyFull[fmt.Sprint("name", i)] = openedStick{Device: "meter"}
+	}
+	if err := r.opened.Put(nearlyFull); err != nil {
+		t.Fatal(err)
+	}
+
+	for i := maxOpened - room; i < maxOpened+room; i++ {
+		if all := problem.Texts(r.Problems()); (len(all) == 1 && strings.HasPrefix(all[0], "opened.json: it has 4000 names")) != (i >= maxOpened) {
 			t.Fatalf("after %d names, the problems are %q; want one only once the list is full", i, all)
 		}
 		r.Remember(fmt.Sprint("kind=meter,kind=meter,n=", i), use.Target{Device: "meter"})
