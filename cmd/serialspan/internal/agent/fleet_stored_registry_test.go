@@ -73,3 +73,29 @@ func TestHubWritesTheRegistryRarely(t *testing.T) {
 		wantWrite(11*time.Minute, "while nothing changes", false)
 	})
 }
+
+// The file must have a new device, and lack a removed one, soon after the change. The power may fail at any time.
+func TestHubStoresChangedNames(t *testing.T) {
+	inHubFleet(t, func(t *testing.T, f *fleet, hub *fleetHost) {
+		site := f.addSite(leafSite)
+		time.Sleep(30 * time.Second)
+		site.device = "fresh"
+		site.ReloadNow()
+		f.await(5*time.Second, "the new name", hub.resolves("fresh"))
+		time.Sleep(11 * time.Second)
+
+		stored, err := os.ReadFile(hub.registryFile())
+		if err != nil {
+			t.Fatal(err)
+		}
+		site.cutPower()
+		hub.cutPower()
+		if err := os.WriteFile(hub.registryFile(), stored, 0o600); err != nil { // cutPower still saves the state
+			t.Fatal(err)
+		}
+		hub.powerOn()
+		if got := hub.Devices(); len(got) != 1 || got[0].Name != "fresh" {
+			t.Errorf("the hub lists %+v, want only fresh", got)
+		}
+	})
+}
