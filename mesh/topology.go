@@ -3,6 +3,7 @@ package mesh
 import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/paths"
+	"github.com/serialspan/serialspan/mesh/internal/recovery"
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 
@@ -12,6 +13,7 @@ type Topology struct {
 	isLeaf bool // Config.Leaf
 	hubs   *paths.Hubs
 	roster *roster.Roster
+	queue  *recovery.Queue
 }
 
 // Follows reports whether a member is one of this host's hubs.
@@ -20,6 +22,10 @@ func (t Topology) Follows(id identity.NodeID) bool { return t.hubs.View().Follow
 // IsHubAway reports whether a member is a followed hub with many members that has stopped, has no path, or has not
 // reconnected this host yet.
 func (t Topology) IsHubAway(id identity.NodeID) bool { return t.hubs.IsAway(id) }
+
+// IsPacing reports whether this host is a hub with many members, and a member may be missing only because it has not had
+// its turn to reconnect.
+func (t Topology) IsPacing(id identity.NodeID) bool { return t.queue.IsPacing(id) }
 
 // ActsAsLeaf reports whether Config.Leaf is in effect. It is not while this host follows no hub, or a hub of 0.11.0 or
 // older. ActsAsLeaf acquires no lock.

@@ -37,6 +37,13 @@ func (q *Queue) Stage(id identity.NodeID) reconnect.Stage {
 	return q.machine.Stage(id)
 }
 
+// IsPacing is reconnect.Machine.IsPacing.
+func (q *Queue) IsPacing(id identity.NodeID) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.machine.IsPacing(id)
+}
+
 // TrySearch implements paths.Pacer.
 func (q *Queue) TrySearch(id identity.NodeID, size int) bool {
 	q.mu.Lock()

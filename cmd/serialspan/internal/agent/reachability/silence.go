@@ -50,6 +50,8 @@ type SilenceConfig struct {
 	// from does not count as silent, because the first contact may take longer than ResponseTimeout. Default:
 	// false.
 	IsStarting func() bool
+	// IsPacing is mesh.Topology.IsPacing. Default: false.
+	IsPacing func(identity.NodeID) bool
 }
 
 // Silence finds the hosts that are silent, which means that they do not respond to a probe. Gossip needs half a
@@ -84,8 +86,9 @@ type Silence struct {
 	missing map[identity.NodeID]time.Time
 	relays  map[identity.NodeID]identity.NodeID // the relay of each member's last path; see updateRelays
 
-	witnesses witnesses
-	lastSeen  lastSeen
+	witnesses    witnesses
+	lastSeen     lastSeen
+	storedLeaves storedLeaves
 }
 
 // NewSilence returns a Silence for which no host is silent.
@@ -136,7 +139,11 @@ func (s *Silence) refresh(ctx context.Context, includeMetered func() bool, paral
 // to respond. It then records nothing and returns false.
 func (s *Silence) probeAndRecord(ctx context.Context) bool {
 	isStarting := s.config.IsStarting != nil && s.config.IsStarting()
-	members := s.nodesToAsk()
+	var leaves map[identity.NodeID]bool
+	if !isStarting {
+		leaves = s.storedLeaves.toProbe(s.config)
+	}
+	members := s.nodesToAsk(leaves)
 	var ids []identity.NodeID
 	for _, m := range members {
 		ids = append(ids, m.ID)
@@ -152,6 +159,9 @@ func (s *Silence) probeAndRecord(ctx context.Context) bool {
 		mayNeedFirstContact := isStarting && m.Heard < 0
 		if m.State == mesh.Alive && slices.Contains(unanswered, m.ID) && !mayNeedFirstContact {
 			silent[m.ID] = m.Heard + ResponseTimeout
+		}
+		if leaves[m.ID] && slices.Contains(unanswered, m.ID) {
+			s.storedLeaves.setFailed(m.ID)
 		}
 	}
 
@@ -246,8 +256,8 @@ func (s *Silence) pathless(ids []identity.NodeID) (found []identity.NodeID) {
 // nodesToAsk returns the hosts to probe: those that were not heard from recently, and that are missing or alive
 // according to gossip. Hosts with devices, missing hosts and their relays come first. Within each group, the
 // host that has been silent longest comes first. Any other host is left out if it has no path, because nobody
-// needs it now.
-func (s *Silence) nodesToAsk() []mesh.Member {
+// needs it now. leaves is the result of storedLeaves.toProbe. Those with devices go before all others.
+func (s *Silence) nodesToAsk(leaves map[identity.NodeID]bool) []mesh.Member {
 	s.mu.Lock()
 	missing := s.missing
 	relays := s.relays
@@ -266,7 +276,7 @@ func (s *Silence) nodesToAsk() []mesh.Member {
 
 	all := slices.DeleteFunc(s.config.Mesh.Members(), func(m mesh.Member) bool {
 		_, isMissing := missing[m.ID]
-		isGone := m.State == mesh.Left || (m.State != mesh.Alive && !isMissing)
+		isGone := m.State == mesh.Left || (m.State != mesh.Alive && !isMissing && !leaves[m.ID])
 		isLeftOut := m.Self || m.Distant || skipped[m.ID]
 		isUnused := !needed[m.ID] && m.Path == ""
 		wasJustHeard := m.Heard >= 0 && m.Heard < recentlyHeard
@@ -275,6 +285,10 @@ func (s *Silence) nodesToAsk() []mesh.Member {
 
 	slices.SortFunc(all, func(x, y mesh.Member) int {
 		switch {
+		case leaves[x.ID] && !leaves[y.ID]:
+			return -1
+		case leaves[y.ID] && !leaves[x.ID]:
+			return 1
 		case needed[x.ID] == needed[y.ID]:
 			return cmp.Compare(y.Heard, x.Heard)
 		case needed[x.ID]:
