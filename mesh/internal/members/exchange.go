@@ -158,6 +158,11 @@ func (e *exchange) attempt(ctx context.Context) error {
 	}
 	m := e.members
 	var together bool
-	m.withLock(func() { together = m.liveness[e.peer].gossipAlive })
-	return m.cfg.Exchange(ctx, e.peer, together)
+	record, _ := m.cfg.Roster.Get(e.peer)
+	m.withLock(func() { together = m.liveness[e.peer].gossipAlive && !m.hubList.isNeededFrom(record) })
+	err := m.cfg.Exchange(ctx, e.peer, together)
+	if err == nil && !together && record.ServesLeaves() {
+		m.withLock(func() { m.hubList.isFetched = true })
+	}
+	return err
 }

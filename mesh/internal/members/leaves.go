@@ -5,6 +5,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/topology"
+	"github.com/serialspan/serialspan/mesh/roster"
 )
 
 // leafContactFor is how long a leaf remembers another leaf after it has last heard from it directly.
@@ -39,4 +40,16 @@ func (l otherLeaves) isInContact(id identity.NodeID) bool {
 	path := l.members.cfg.Paths.Status(id)
 	isLocal := l.members.liveness[id].gossipAlive && !path.Distant
 	return isLocal || path.InUse || (path.Heard >= 0 && path.Heard < leafContactFor)
+}
+
+// hubList completes the member list of a host that has joined through a leaf. The leaf's list has the hubs, but not the
+// other leaves, so this host also needs a hub's list. Members.mu guards it.
+type hubList struct {
+	hasMetLeaf bool // this host is neither a leaf nor a hub, and has completed a handshake with a leaf
+	isFetched  bool
+}
+
+// isNeededFrom reports whether this host lacks a hub's list, and the member has one.
+func (l hubList) isNeededFrom(member roster.Signed) bool {
+	return l.hasMetLeaf && !l.isFetched && member.ServesLeaves()
 }

@@ -17,6 +17,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func TestLengthOfTheStart(t *testing.T) {
 	shed, attic := identity.NodeID{1}, identity.NodeID{2}
 	alive := mesh.Member{ID: shed, State: mesh.Alive}
+	leaf := mesh.Member{ID: shed, State: mesh.Alive, Leaf: true}
 
 	for name, row := range map[string]struct {
 		facts cluster.StartFacts
@@ -33,6 +34,8 @@ func TestLengthOfTheStart(t *testing.T) {
 		"a member is dead":        {cluster.StartFacts{HasPorts: true, HasCompared: true, Members: []mesh.Member{alive, {ID: attic, State: mesh.Dead}}}, 0},
 		"a device is late":        {cluster.StartFacts{HasPorts: true, HasCompared: true, LacksDevice: true, Members: []mesh.Member{alive}}, 2 * time.Second},
 		"a member is late":        {cluster.StartFacts{HasPorts: true, HasCompared: true, Members: []mesh.Member{alive, {ID: attic}}}, 2 * time.Second},
+		"a hub has stored a leaf": {cluster.StartFacts{HasPorts: true, Members: []mesh.Member{{Self: true, Hub: true, State: mesh.Alive}, leaf}}, 0},
+		"has heard only a leaf":   {cluster.StartFacts{HasPorts: true, Members: []mesh.Member{{Self: true, State: mesh.Alive}, leaf}}, cluster.StartLimit},
 		"a member's list is late": {cluster.StartFacts{HasPorts: true, HasCompared: true, Members: []mesh.Member{alive, {ID: attic, State: mesh.Alive}}}, cluster.StartLimit},
 	} {
 		t.Run(name, func(t *testing.T) {
