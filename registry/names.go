@@ -71,6 +71,9 @@ func (r *Registry) status(h *storedEntry) Status {
 	if standby := r.standbyOf(h.owner, h.device.Name); standby != nil && standby.Address == h.device.Hardware.Path {
 		s.Standby = new(standby.clone())
 	}
+	if s.Device.State == StateInUse && h.owner != r.self && r.members[s.Device.User].IsStoppedHub {
+		s.Device.State, s.Device.User = StateAvailable, identity.NodeID{}
+	}
 	if !s.Device.User.IsZero() {
 		s.UserName = r.nodeName(s.Device.User)
 	}

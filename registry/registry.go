@@ -43,6 +43,10 @@ type Config struct {
 type MemberView struct {
 	Name  string
 	Alive bool
+	// IsCutOffLeaf is true for a leaf while no hub responds. Other members may be unable to supply its devices.
+	IsCutOffLeaf bool
+	// IsStoppedHub is true for a hub that has stopped cleanly. Its sessions have ended, but its sites do not publish that.
+	IsStoppedHub bool
 }
 
 // Message is a signed message to broadcast, of at most MaxBroadcast bytes. A newer message

@@ -29,9 +29,15 @@ type NotFoundError struct {
 	Nearest []string
 	// IsLeaf is true if the query may refer to another host's device, which this host cannot find; see Config.IsLeaf.
 	IsLeaf bool
+	// IsIncomplete is true if the device may be on a leaf whose devices have not arrived; see MemberView.IsCutOffLeaf.
+	IsIncomplete bool
 }
 
 func (e *NotFoundError) Error() string {
+	if e.IsIncomplete {
+		return fmt.Sprintf("device %q is not in this host's list, which is incomplete while the hub is unreachable; %s", e.Query, e.Advice())
+	}
+
 	var b strings.Builder
 	if e.Node != "" {
 		fmt.Fprintf(&b, "no host named %q", e.Node)
@@ -53,6 +59,9 @@ func (e *NotFoundError) Error() string {
 func (e *NotFoundError) Advice() string {
 	if e.Node != "" {
 		return "see `serialspan nodes`"
+	}
+	if e.IsIncomplete {
+		return "try again when `serialspan status` shows the hub as online"
 	}
 	if e.IsLeaf {
 		return "see `serialspan devices`, or remove that key and restart the agent"
