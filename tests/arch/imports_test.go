@@ -54,7 +54,7 @@ var floors = [][]string{
 	{"cmd/serialspan/internal/agent/events"},
 	{"cmd/serialspan/internal/agent/reachability"},
 	{"cmd/serialspan/internal/agent/owner"},
-	{"cmd/serialspan/internal/agent/consumer/waits"},
+	{"cmd/serialspan/internal/agent/consumer/waits", "cmd/serialspan/internal/agent/consumer/tcpports"},
 	{"cmd/serialspan/internal/agent/consumer/resolver"},
 	{"cmd/serialspan/internal/agent/consumer/attachments", "cmd/serialspan/internal/agent/consumer/esphome"},
 	{"cmd/serialspan/internal/agent/consumer"},

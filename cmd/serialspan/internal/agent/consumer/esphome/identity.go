@@ -69,8 +69,8 @@ func (o *Set) migrateIdentities(listed []string) {
 }
 
 // assignIdentity gives a new entry its identity. If Home Assistant may already know the stick, from
-// another entry or another agent, that identity is reused.
-func (o *Set) assignIdentity(entry string, stick registry.Device) {
+// another entry or another agent, that identity is reused. earlier is the result of earlierName.
+func (o *Set) assignIdentity(entry string, stick registry.Device, earlier string) {
 	own := o.identities.Get().Entries
 	var known []offerIdentity
 	for _, other := range slices.Concat([]string{entry}, slices.Sorted(maps.Keys(own))) {
@@ -84,6 +84,11 @@ func (o *Set) assignIdentity(entry string, stick registry.Device) {
 
 	if at := slices.IndexFunc(known, func(id offerIdentity) bool { return id.isOf(stick) }); at >= 0 {
 		o.storeIdentity(entry, known[at])
+		return
+	}
+
+	if kept, ok := own[earlier]; ok { // Home Assistant expects this MAC at the port that the entry inherits
+		o.storeIdentity(entry, offerIdentity{MAC: kept.MAC, USB: kept.USB, Name: stick.Name, Hardware: stick.Hardware})
 		return
 	}
 
@@ -118,7 +123,7 @@ func (o *Set) identitiesOf(entries []string) (all map[string]offerIdentity, refu
 		if first := taken[id.MAC]; first != "" {
 			twin, is := o.twinOf(first, entry)
 			if !is {
-				refused[entry] = offerProblem{cause: fmt.Sprintf("%q is the same stick", first), next: "remove one of them from esphome.devices"}
+				refused[entry] = o.sameStickProblem(first)
 				continue
 			}
 
@@ -133,6 +138,11 @@ func (o *Set) identitiesOf(entries []string) (all map[string]offerIdentity, refu
 		taken[id.MAC] = entry
 	}
 	return all, refused
+}
+
+// sameStickProblem says that an entry is not offered, because the entry first already stands for its stick.
+func (o *Set) sameStickProblem(first string) offerProblem {
+	return offerProblem{cause: fmt.Sprintf("%q is the same stick", first), next: "remove one of them from esphome.devices"}
 }
 
 // twinOf returns the device of the entry second, and reports whether it is certainly a different stick

@@ -26,6 +26,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/resolver"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/tcpports"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/configs"
@@ -38,9 +39,6 @@ import (
 // offeredFile stores the key and the ports that Home Assistant is configured with.
 const offeredFile = "esphome.json"
 
-// homeAssistantPort is the port on which Home Assistant itself listens for ESPHome devices.
-const homeAssistantPort = 6054
-
 // offeredState is the content of offeredFile.
 type offeredState struct {
 	Key     string                  `json:"key"`     // used if the configuration has none
@@ -51,6 +49,7 @@ type offeredState struct {
 type offeredStick struct {
 	Port     uint16          `json:"port"`
 	Stick    registry.Device `json:"stick"`
+	Last     tcpports.Holder `json:"last,omitzero"` // the device as this agent last saw it
 	basePort uint16          // the port of esphome.listen when Port was assigned; set only in Set.known
 }
 
@@ -165,27 +164,11 @@ func (o *Set) Update() {
 	}
 
 	var all []homeassistant.Offer
-	why := map[string]offerProblem{}
 	since := map[[6]byte]time.Time{}
-	known := map[string]offeredStick{}
 
 	o.migrateIdentities(config.Devices)
-	var found []string
-	for _, entry := range config.Devices {
-		stick, err := o.stickOf(entry, basePort, config.Devices)
-		if resolver.IsEarly(err) {
-			continue
-		}
-		if err != nil {
-			p := problem.FromError(problem.ESPHomeNotOffered, "", err)
-			why[entry] = offerProblem{cause: p.Cause, next: p.Next, lookup: err}
-			continue
-		}
-		if _, twice := known[entry]; !twice {
-			known[entry] = stick
-			found = append(found, entry)
-		}
-	}
+	o.settleCollisions(config.Devices)
+	found, known, why := o.findSticks(config.Devices, basePort)
 
 	identities, refused := o.identitiesOf(found)
 	_, isClone := o.config.Mesh.YieldedTo()
@@ -199,12 +182,16 @@ func (o *Set) Update() {
 			continue
 		}
 
-		stick, id := known[entry], identities[entry]
-		if refusal, isRefused := refused[entry]; isRefused {
+		id, refusal := identities[entry], refused[entry]
+		if refusal.cause == "" {
+			known[entry], refusal = o.withPort(entry, known[entry], basePort, config.Devices)
+		}
+		if refusal.cause != "" {
 			why[entry] = refusal
 			continue
 		}
 
+		stick := known[entry]
 		stick.Stick.USB = id.USB
 		if other, is := o.others[id.MAC]; is && yields(age(o.offeredSince[id.MAC]), other.age, o.config.Mesh.Self(), other.node) {
 			why[entry] = offerProblem{
@@ -233,6 +220,28 @@ func (o *Set) Update() {
 	o.server.Set(all)
 }
 
+// findSticks returns the listed entries whose devices are known, their descriptions, and why the others are missing.
+func (o *Set) findSticks(listed []string, basePort uint16) (found []string, known map[string]offeredStick, why map[string]offerProblem) {
+	known = map[string]offeredStick{}
+	why = map[string]offerProblem{}
+	for _, entry := range listed {
+		stick, err := o.stickOf(entry, basePort, listed)
+		if resolver.IsEarly(err) {
+			continue
+		}
+		if err != nil {
+			p := problem.FromError(problem.ESPHomeNotOffered, "", err)
+			why[entry] = offerProblem{cause: p.Cause, next: p.Next, lookup: err}
+			continue
+		}
+		if _, twice := known[entry]; !twice {
+			known[entry] = stick
+			found = append(found, entry)
+		}
+	}
+	return found, known, why
+}
+
 // offerKey returns the key from the configuration. If there is none, it returns the agent's own key,
 // which it generates on first use. That key contains no '+' or '/', so that it can be part of a URL.
 func (o *Set) offerKey(config configs.ESPHome) string {
@@ -253,10 +262,8 @@ func (o *Set) offerKey(config configs.ESPHome) string {
 	return o.state.Get().Key
 }
 
-// stickOf returns the stored description and port of an entry, and stores them when the device is first
-// seen. The port is then derived from the entry's position in the list; if that port is taken, the next
-// free one is used. A running offer changes only if the device's kind changes, or if the offer cannot
-// listen and esphome.listen has a new port.
+// stickOf returns the description of an entry as it is offered, and stores it when the device is first seen. The
+// description of a running offer changes only if the device's kind changes.
 func (o *Set) stickOf(entry string, basePort uint16, listed []string) (offeredStick, error) {
 	stick, ok := o.state.Get().Devices[entry]
 	status, err := o.deviceOf(entry)
@@ -268,7 +275,7 @@ func (o *Set) stickOf(entry string, basePort uint16, listed []string) (offeredSt
 	fresh, d := stick, status.Device
 	switch before := stick.Stick; {
 	case !ok:
-		o.assignIdentity(entry, d)
+		o.assignIdentity(entry, d, o.earlierName(entry, listed))
 		fresh.Stick = storedOf(d)
 	case err != nil:
 	case d.IsSameStick(before), d.Hardware == before.Hardware && d.Name == before.Name:
@@ -286,31 +293,16 @@ func (o *Set) stickOf(entry string, basePort uint16, listed []string) (offeredSt
 		now.Stick = fresh.Stick
 	}
 
-	cannotListen := func(s homeassistant.Status) bool { return s.Offer.Device == entry && s.Err != nil }
 	if !isOffered {
 		now.basePort = basePort
-	} else if now.basePort != basePort && slices.ContainsFunc(o.Statuses(), cannotListen) {
-		now.basePort = basePort
-		fresh.Port = 0
 	}
 
-	o.state.Set(func(s offeredState) (offeredState, bool) {
-		before := s.Devices[entry]
-		s.Devices = maps.Clone(s.Devices)
-		if s.Devices == nil {
-			s.Devices = map[string]offeredStick{}
-		}
-
-		place := now.basePort + uint16(slices.Index(listed, entry)) // independent of the order in which the devices are seen
-		for port := place; fresh.Port < now.basePort || fresh.Port == homeAssistantPort || isPortTaken(s.Devices, listed, entry, fresh.Port); port++ {
-			fresh.Port = port
-		}
-
-		s.Devices[entry] = fresh
-		return s, !reflect.DeepEqual(before, fresh)
-	})
-
-	now.Port = fresh.Port
+	if err == nil {
+		fresh.Last = tcpports.HolderOf(status)
+	}
+	if !reflect.DeepEqual(fresh, stick) {
+		o.editSticks(func(all map[string]offeredStick) { all[entry] = fresh })
+	}
 	return now, nil
 }
 
@@ -320,14 +312,6 @@ func storedOf(d registry.Device) registry.Device {
 		Name: d.Name, Kind: d.Kind, Line: cmp.Or(d.RuleLine, d.Line), Hardware: d.Hardware,
 		Product: d.Product, Profile: d.Profile, Capabilities: d.Capabilities,
 	}
-}
-
-// isPortTaken reports whether another entry in the list uses the port.
-func isPortTaken(all map[string]offeredStick, listed []string, entry string, port uint16) bool {
-	return slices.ContainsFunc(listed, func(other string) bool {
-		stick, ok := all[other]
-		return ok && other != entry && stick.Port == port
-	})
 }
 
 // coordinator returns the address of an attachment through which other hosts reach the Zigbee stick
