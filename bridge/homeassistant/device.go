@@ -451,10 +451,11 @@ const (
 func (d *device) isCoordinator() bool { return d.offer.Coordinator != 0 && d.offer.Radio != "" }
 
 // recordsLocked returns the device's current mDNS announcements. There are none while another program
-// is using the device, because Home Assistant would set it up a second time. mu is held.
+// is using a device that is not shared, because Home Assistant would set it up a second time. mu is held.
 func (d *device) recordsLocked() []mdns.Service {
 	o := d.offer
-	if !o.Announce || d.listenError != nil || d.hidden || d.isUsedElsewhereLocked() {
+	isOccupied := d.isUsedElsewhereLocked() && !d.state.IsShared
+	if !o.Announce || d.listenError != nil || d.hidden || isOccupied {
 		return nil
 	}
 

@@ -88,7 +88,9 @@ type DeviceState struct {
 	// that consumer is on this host.
 	User   string
 	IsHere bool
-	Link   Link
+	// IsShared is true if the device serves several programs at once, as a Modbus bus does.
+	IsShared bool
+	Link     Link
 	// IsSilent is true if the device sends nothing, although its owner is reachable and its port is
 	// open.
 	IsSilent bool

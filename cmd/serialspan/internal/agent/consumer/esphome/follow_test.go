@@ -7,8 +7,10 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/serialspan/serialspan/bridge/homeassistant"
+	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/resolver"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/configs"
@@ -105,5 +107,33 @@ func TestReplacedStickIsAProblem(t *testing.T) {
 		if have := o.Problems(); len(have) != len(c.want) || len(have) > 0 && !slices.Equal(have[0].Actions, c.want) {
 			t.Errorf("%s: the problems are %q, want the actions %v", name, have, c.want)
 		}
+	}
+}
+
+// A Modbus bus serves several programs, so Home Assistant may still add it while one is polling.
+func TestDeviceInUseIsAnnouncedIfShared(t *testing.T) {
+	for capability, want := range map[string]bool{session.CapabilityModbus: true, session.CapabilityModem: false} {
+		synctest.Test(t, func(t *testing.T) {
+			o, _ := open(t, func() configs.Config { return listing("bus") })
+			o.config.Resolve = func(string) (registry.Status, error) {
+				d := registry.Device{Name: "bus", State: registry.StateInUse, User: identity.NodeID{3}, Capabilities: []string{capability}}
+				return registry.Status{Device: d, OwnerAlive: true}, nil
+			}
+			o.server = homeassistant.New(homeassistant.Config{
+				State: o.deviceState, Watch: o.config.Mesh.Watch, Logger: o.config.Logger,
+				Listen: func(ctx context.Context, _ string) (net.Listener, error) {
+					<-ctx.Done()
+					return nil, ctx.Err()
+				},
+			})
+			go o.server.Run(t.Context())
+			o.hasQueried = true
+			o.Update()
+			time.Sleep(time.Minute)
+
+			if records := o.Statuses()[0].Records; (len(records) > 0) != want {
+				t.Errorf("with the capability %s, the announcements are %v; want any: %t", capability, records, want)
+			}
+		})
 	}
 }

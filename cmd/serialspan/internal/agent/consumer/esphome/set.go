@@ -365,6 +365,7 @@ func (o *Set) deviceState(entry string) homeassistant.DeviceState {
 	}
 
 	seen.HasModemLines = slices.Contains(status.Device.Capabilities, session.CapabilityModem)
+	seen.IsShared = slices.Contains(status.Device.Capabilities, session.CapabilityModbus)
 	if d := status.Device; status.OwnerAlive {
 		seen.Connected = d.State == registry.StateAvailable || d.State == registry.StateInUse
 		seen.IsSilent = d.Silent != ""
