@@ -34,15 +34,15 @@ func (ESPHome) PSK(text string) ([]byte, error) {
 func (e ESPHome) Port() (host string, port uint16, err error) {
 	host, text, err := net.SplitHostPort(e.Listen)
 	number, parseErr := strconv.ParseUint(text, 10, 16)
-	isPortValid := parseErr == nil && number != 0 && number <= 1<<16-1-maxOffered
+	isPortValid := parseErr == nil && number != 0 && number <= 1<<16-1-MaxOffered
 	if err != nil || !isPortValid || !isEmptyOrIP(host) {
 		return "", 0, problem.Advise(fmt.Errorf("%q is not a valid TCP address", e.Listen), "use \":6060\" or \"IP:PORT\"")
 	}
 	return host, uint16(number), nil
 }
 
-// maxOffered is the maximum number of devices that one agent offers over ESPHome.
-const maxOffered = 100
+// MaxOffered is the maximum number of devices that one agent offers over ESPHome.
+const MaxOffered = 100
 
 func (c *Config) checkESPHome(p *places) {
 	e := c.ESPHome
@@ -61,10 +61,10 @@ func (c *Config) checkESPHome(p *places) {
 			p.report(key, "%q is not a valid device name", device).advise("use NAME or NAME@NODE")
 		case slices.Contains(e.Devices[:i], device):
 			p.report(key, "%q is listed twice", device).advise("remove one")
-		case i == maxOffered:
-			p.report(key, "an agent can offer at most %d devices", maxOffered).advise("remove this one")
+		case i == MaxOffered:
+			p.report(key, "an agent can offer at most %d devices", MaxOffered).advise("remove this one")
 		}
-		if i >= maxOffered {
+		if i >= MaxOffered {
 			return
 		}
 	}

@@ -42,6 +42,7 @@
 //	POST   /v1/ports                           PublishRequest → SerialPort
 //	DELETE /v1/ports?port=PORT                 SerialPort; path, name of the tty or of its device
 //	POST   /v1/attachments                     AttachmentSpec → Attachment
+//	POST   /v1/esphome                         OfferRequest → OfferAnswer; takes up to 15 s
 //	DELETE /v1/attachments/{id}                Attachment; id, link path, address or device
 //	POST   /v1/sessions?device=NAME            Upgrade: serialspan-session → 103, 101, then frames of bridge/session
 //	                                           with &history=1 it also finds an unplugged device

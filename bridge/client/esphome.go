@@ -5,11 +5,12 @@ import (
 	"net/http"
 )
 
-// ESPHomeDevice is an entry of esphome.devices in the agent's configuration: a device that the
-// agent offers to Home Assistant, or will offer.
+// ESPHomeDevice is a device that the agent offers to Home Assistant, or will offer: an entry of
+// esphome.devices in its configuration, or the result of Client.Offer.
 type ESPHomeDevice struct {
 	Device string       `json:"device"` // device name as written in the entry
 	State  ESPHomeState `json:"state"`
+	Origin Origin       `json:"origin,omitempty"`
 	Why    string       `json:"why,omitempty"`  // why the device is not offered, and what to do
 	Kind   string       `json:"kind,omitempty"` // "zwave", "zigbee", "serial", ...
 	Title  string       `json:"title,omitempty"`
@@ -70,4 +71,25 @@ type ESPHomeAnswer struct {
 // ESPHome returns the devices that the agent offers to Home Assistant, and their key.
 func (c *Client) ESPHome(ctx context.Context) (ESPHomeAnswer, error) {
 	return call[ESPHomeAnswer](ctx, c, http.MethodGet, "/v1/esphome", nil)
+}
+
+// OfferRequest asks the agent to offer a device to Home Assistant.
+type OfferRequest struct {
+	Device string `json:"device"` // NAME or NAME@NODE
+	// Expose must be true if esphome.key is "none", and other hosts can reach esphome.listen.
+	Expose bool `json:"expose,omitempty"`
+}
+
+// OfferAnswer is the response to POST /v1/esphome.
+type OfferAnswer struct {
+	API string `json:"api"`
+	Attachment
+	ESPHome ESPHomeDevice `json:"esphome"`
+	Key     string        `json:"key,omitempty"` // as in ESPHomeAnswer
+}
+
+// Offer offers a device to Home Assistant, unless it is offered already. The offer survives restarts. Attachments
+// lists it with KindESPHome, and Detach ends it.
+func (c *Client) Offer(ctx context.Context, request OfferRequest) (OfferAnswer, error) {
+	return call[OfferAnswer](ctx, c, http.MethodPost, "/v1/esphome", request)
 }

@@ -1,9 +1,6 @@
 package main
 
 import (
-	"strconv"
-	"strings"
-
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
@@ -15,11 +12,11 @@ func (a *app) esphomeCommand() *cobra.Command {
 		Use:   "esphome",
 		Short: "Show connection details for Home Assistant, Z-Wave JS and ZHA",
 		Long: "esphome lists the devices this host offers to Home Assistant, with their addresses and the encryption key. Each " +
-			"appears in Home Assistant as an ESPHome device. Choose the devices with esphome.devices in the configuration. With " +
-			"--json, the output also includes each device's entities and mDNS announcements.",
+			"appears in Home Assistant as an ESPHome device. Offer a device with \"serialspan attach NAME --esphome\", or with " +
+			"esphome.devices in the configuration. With --json, the output also includes each device's entities and mDNS announcements.",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 0 {
-				return wrongUsage("esphome takes no arguments; to offer %s, add it to the configuration: esphome: {devices: [%s]}", args[0], yamlWord(args[0]))
+				return wrongUsage("esphome takes no arguments; to offer %s, run: serialspan attach %s --esphome", args[0], naming.ShellWord(args[0]))
 			}
 			return nil
 		},
@@ -36,12 +33,4 @@ func (a *app) esphomeCommand() *cobra.Command {
 	}
 
 	return c
-}
-
-// yamlWord formats text as a YAML value. It quotes the text unless it is a valid NAME or NAME@NODE.
-func yamlWord(text string) string {
-	if naming.Valid(strings.Replace(text, "@", "-", 1)) && !strings.HasPrefix(text, "@") {
-		return text
-	}
-	return strconv.Quote(text)
 }

@@ -99,6 +99,8 @@ type Consumer interface {
 	Attach(ctx context.Context, spec client.AttachmentSpec) (client.Attachment, error)
 	// Detach removes the attachment with this ID. CallerOf(ctx) identifies the caller.
 	Detach(ctx context.Context, id string) error
+	// Offer offers a device to Home Assistant. Attachments then lists the offer. CallerOf(ctx) identifies the caller.
+	Offer(ctx context.Context, request client.OfferRequest) (client.OfferAnswer, error)
 	// ESPHome lists the devices that are offered to Home Assistant, and returns their key.
 	ESPHome() client.ESPHomeAnswer
 	// Signal sets modem lines of a device, or resets it, and returns when that is done. note is a

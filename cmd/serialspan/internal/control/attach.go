@@ -1,9 +1,11 @@
 package control
 
 import (
+	"errors"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/attach"
@@ -23,8 +25,19 @@ func (s *server) attach(w http.ResponseWriter, r *http.Request, spec client.Atta
 	respond(w, client.AttachmentAnswer{API: client.Version, Attachment: attachment}, err)
 }
 
+func (s *server) offer(w http.ResponseWriter, r *http.Request, request client.OfferRequest) {
+	s.config.Agent.AwaitDevice(r.Context(), request.Device)
+	offer, err := s.config.Agent.Offer(r.Context(), request)
+	respond(w, offer, err)
+}
+
 func (s *server) detach(w http.ResponseWriter, r *http.Request) {
-	attachment, err := findAttachment(s.config.Agent.Attachments(), r.PathValue("id"))
+	which := r.PathValue("id")
+	attachment, err := findAttachment(s.config.Agent.Attachments(), which)
+	isOffer := func(d client.ESPHomeDevice) bool { return d.Device == which }
+	if errors.Is(err, client.NotFound) && slices.ContainsFunc(s.config.Agent.ESPHome().Devices, isOffer) {
+		err = client.Errorf(client.NotFound, "remove it there", "detach %q: it is offered by esphome.devices in the configuration", which)
+	}
 	if err == nil {
 		err = s.config.Agent.Detach(r.Context(), attachment.ID)
 	}

@@ -135,6 +135,9 @@ func (c collector) devices(status client.Status, gauge gauges, count counters) {
 func (c collector) attachments(gauge gauges, count counters) {
 	seen := map[string]bool{}
 	for _, a := range c.agent.Attachments() {
+		if a.Kind == client.KindESPHome { // an offer has no counters
+			continue
+		}
 		labels := []string{"attachment", a.Where, "device", a.Device}
 		if key := naming.Printable(a.Where) + "\x00" + naming.Printable(a.Device); seen[key] {
 			continue

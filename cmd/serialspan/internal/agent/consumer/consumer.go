@@ -114,7 +114,7 @@ func Open(config Config) *Consumer {
 	c.openOffers(config.Settings, log)
 	start := config.Settings.AtStart()
 	c.AttachmentSet = attachments.Open(attachments.Config{Dir: dir, Attacher: c.Attacher, Resolve: c.Resolver.Resolve, Logger: log}, start)
-	c.needed = slices.Clone(start.ESPHome.Devices)
+	c.needed = c.Offers.Entries()
 	for _, x := range c.AttachmentSet.Places() {
 		c.needed = append(c.needed, x.Device)
 	}
@@ -175,7 +175,13 @@ func (c *Consumer) Attachments() []client.Attachment {
 			all[i].Error = err.Error()
 		}
 	}
-	return all
+	return append(all, c.Offers.Attachments()...)
+}
+
+// Offer implements control.Consumer.
+func (c *Consumer) Offer(ctx context.Context, request client.OfferRequest) (client.OfferAnswer, error) {
+	defer c.cluster.Changes.Notify()
+	return c.Offers.Offer(ctx, request, control.CallerOf(ctx))
 }
 
 // Attach implements control.Consumer.
@@ -192,6 +198,9 @@ func (c *Consumer) Attach(ctx context.Context, spec client.AttachmentSpec) (clie
 // Detach implements control.Consumer.
 func (c *Consumer) Detach(ctx context.Context, id string) error {
 	defer c.cluster.Changes.Notify()
+	if esphome.IsOfferID(id) {
+		return c.Offers.Withdraw(id, control.CallerOf(ctx))
+	}
 	return control.APIError(c.AttachmentSet.Detach(id, control.CallerOf(ctx)))
 }
 

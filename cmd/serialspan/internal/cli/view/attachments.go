@@ -32,6 +32,9 @@ func Attachments(p *output.Page, answer client.AttachmentsAnswer) {
 		if x.ReadOnly {
 			cells[4] = "read-only"
 		}
+		if x.Kind == client.KindESPHome {
+			cells = append(cells[:3], "-", "-", "-")
+		}
 		if hasGaps {
 			cells = append(cells, gaps(x.Gaps, x.Lost))
 		}
@@ -43,6 +46,9 @@ func Attachments(p *output.Page, answer client.AttachmentsAnswer) {
 	t.Write(p)
 
 	for _, x := range answer.Attachments {
+		if x.Kind == client.KindESPHome {
+			p.Note("%s: offered through ESPHome; \"serialspan esphome\" shows its URL, key and clients", x.Where)
+		}
 		if x.Error != "" {
 			p.Note("%s: %s", x.Where, x.Error)
 		}

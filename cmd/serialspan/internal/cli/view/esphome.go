@@ -2,9 +2,11 @@ package view
 
 import (
 	"fmt"
+	"net"
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -13,7 +15,7 @@ import (
 // in Home Assistant follow the table.
 func ESPHome(p *output.Page, answer client.ESPHomeAnswer) {
 	if len(answer.Devices) == 0 {
-		p.Note("no devices are offered to Home Assistant; add them to the configuration: esphome: {devices: [NAME]}; \"serialspan devices\" lists the names")
+		p.Note("no devices are offered to Home Assistant; offer one with \"serialspan attach NAME --esphome\"")
 		return
 	}
 
@@ -44,32 +46,76 @@ func ESPHome(p *output.Page, answer client.ESPHomeAnswer) {
 	}
 	t.Write(p)
 
-	if len(offered) == 0 {
+	if len(offered) > 0 {
+		fmt.Fprintln(&p.Out)
+		esphomeSteps(p, offered, answer.Key)
+	}
+}
+
+// Offer writes the result of "serialspan attach --esphome" to p.
+func Offer(p *output.Page, answer client.OfferAnswer) {
+	d := answer.ESPHome
+	if answer.Error != "" {
+		p.Note("%s", answer.Error)
+	}
+	if d.State != client.ESPHomeOffered {
+		p.Say("waiting to offer %s through ESPHome", d.Device)
+		p.Note("\"serialspan esphome\" will then show its URL and key. To remove the offer: serialspan detach %s", naming.ShellWord(answer.ID))
+		return
+	}
+
+	host := "localhost"
+	if len(d.Addresses) > 0 {
+		host, _, _ = net.SplitHostPort(d.Addresses[0])
+	}
+	p.Say("offered %s through ESPHome at host %s, port %d", d.Device, host, d.Port)
+	if answer.Origin == client.OriginFile {
+		p.Note("esphome.devices in the configuration already lists it")
+	}
+	fmt.Fprintln(&p.Out)
+	esphomeSteps(p, []client.ESPHomeDevice{d}, answer.Key)
+
+	if traits := profile.TraitsOf(d.Kind); !traits.IsZWave && !traits.IsZigbee {
+		fmt.Fprintln(&p.Out)
+		p.Say("For DSMR Smart Meter, use TCP instead. Through ESPHome, it stays unavailable after Home Assistant restarts:")
+		fmt.Fprintf(&p.Out, "\n    serialspan attach %s --read-only --tcp 127.0.0.1:2001 --busy share\n", naming.ShellWord(d.Device))
+	}
+}
+
+// esphomeSteps says what to enter in Home Assistant and in other programs.
+func esphomeSteps(p *output.Page, offered []client.ESPHomeDevice, key string) {
+	p.Say("In Home Assistant, open Settings, Devices & services. If the device is listed under Discovered, click Add.")
+	p.Say("Otherwise, click Add integration, choose ESPHome, and enter the host and port shown above.")
+	if key != "" {
+		fmt.Fprintf(&p.Out, "When it asks for the encryption key, paste:\n\n    %s\n", naming.Printable(key))
+	}
+
+	var zwave, zigbee, others []client.ESPHomeDevice
+	for _, d := range offered {
+		switch traits := profile.TraitsOf(d.Kind); {
+		case d.URL == "":
+		case traits.IsZWave:
+			zwave = append(zwave, d)
+		case traits.IsZigbee:
+			zigbee = append(zigbee, d)
+		default:
+			others = append(others, d)
+		}
+	}
+
+	esphomeURLs(p, zwave, "In Z-Wave JS UI, use this as the serial port:")
+	esphomeURLs(p, zigbee, "ZHA in Home Assistant lists the port automatically. Elsewhere, use this as the serial port:")
+	esphomeURLs(p, others, "Integrations then list the port under Serial proxies. Where you have to type it, use:")
+}
+
+func esphomeURLs(p *output.Page, devices []client.ESPHomeDevice, heading string) {
+	if len(devices) == 0 {
 		return
 	}
 	fmt.Fprintln(&p.Out)
-	p.Say("In Home Assistant, open Settings, Devices & services. If the device is listed under Discovered, click Add.")
-	p.Say("Otherwise, click Add integration, choose ESPHome, and enter the HOST and PORT shown above.")
-	if answer.Key != "" {
-		fmt.Fprintf(&p.Out, "When it asks for the encryption key, paste:\n\n    %s\n", naming.Printable(answer.Key))
-	}
-
-	for _, kind := range [][2]string{
-		{"zwave", "In Z-Wave JS UI, use this as the serial port:"},
-		{"zigbee", "ZHA in Home Assistant lists the port automatically. Elsewhere, use this as the serial port:"},
-	} {
-		first := true
-		for _, d := range offered {
-			if d.Kind != kind[0] || d.URL == "" {
-				continue
-			}
-			if first {
-				fmt.Fprintln(&p.Out)
-				p.Say("%s", kind[1])
-				fmt.Fprintln(&p.Out)
-				first = false
-			}
-			fmt.Fprintf(&p.Out, "    %s  %s\n", naming.Printable(d.Device), naming.Printable(d.URL))
-		}
+	p.Say("%s", heading)
+	fmt.Fprintln(&p.Out)
+	for _, d := range devices {
+		fmt.Fprintf(&p.Out, "    %s  %s\n", naming.Printable(d.Device), naming.Printable(d.URL))
 	}
 }

@@ -169,6 +169,15 @@ func (a *Agent) Sessions() []client.Session {
 	}}
 }
 
+// Offer returns the first device of ESPHome under the requested name.
+func (a *Agent) Offer(_ context.Context, request client.OfferRequest) (client.OfferAnswer, error) {
+	all := a.ESPHome()
+	d := all.Devices[0]
+	d.Device = request.Device
+	attachment := client.Attachment{ID: "esphome:" + d.Device, Device: d.Device, Kind: client.KindESPHome, Where: ":6060", Origin: client.OriginCommand}
+	return client.OfferAnswer{API: client.Version, Attachment: attachment, ESPHome: d, Key: all.Key}, nil
+}
+
 // ESPHome returns two fixed devices, of which this agent offers one.
 func (a *Agent) ESPHome() client.ESPHomeAnswer {
 	const key = "YWFhYWFhYWFhYWFhYWFhYWFhYWFhYWFhYWFhYWFhYWE="

@@ -2,6 +2,7 @@
 // which key, port and identity. Package homeassistant serves them, and package mdns announces them.
 //
 //	set.go        the entries of esphome.devices, and their key and descriptions (esphome.json)
+//	commanded.go  the entries that commands add (esphome-offers.json)
 //	ports.go      the TCP port of each entry, which never goes to another device
 //	identity.go   the MAC and USB name of each entry (esphome-identities.json)
 //	others.go     Protocol, with which agents agree on which of them offers a device

@@ -7,8 +7,10 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/homeassistant"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // identitiesFile stores the identities of the entries in offeredFile.
@@ -142,7 +144,11 @@ func (o *Set) identitiesOf(entries []string) (all map[string]offerIdentity, refu
 
 // sameStickProblem says that an entry is not offered, because the entry first already stands for its stick.
 func (o *Set) sameStickProblem(first string) offerProblem {
-	return offerProblem{cause: fmt.Sprintf("%q is the same stick", first), next: "remove one of them from esphome.devices"}
+	p := offerProblem{cause: fmt.Sprintf("%q is the same stick", first), next: "remove one of them from esphome.devices"}
+	if o.originOf(first) == client.OriginCommand {
+		p.next = "end that offer: serialspan detach " + naming.ShellWord(idPrefix+first)
+	}
+	return p
 }
 
 // twinOf returns the device of the entry second, and reports whether it is certainly a different stick

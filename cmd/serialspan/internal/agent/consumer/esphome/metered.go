@@ -99,9 +99,9 @@ func (a offersResponse) macs() map[[6]byte]bool {
 	return all
 }
 
-// ownOffers returns the entries of esphome.devices and the MACs that this agent offers, in a fixed order.
+// ownOffers returns the entries and the MACs that this agent offers, in a fixed order.
 func (o *Set) ownOffers() []string {
-	all := slices.Clone(o.config.Settings().ESPHome.Devices)
+	all := o.Entries()
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for mac := range o.offeredSince {

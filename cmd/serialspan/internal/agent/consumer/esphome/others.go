@@ -76,7 +76,7 @@ func (o *Set) pollOffers(ctx context.Context) {
 	for {
 		pause := queryInterval
 		switch {
-		case len(o.config.Settings().ESPHome.Devices) == 0:
+		case len(o.Entries()) == 0:
 			pause = time.Hour
 			o.metered = meteredCache{}
 		case len(o.config.Members.NearPeers()) == 0 && time.Since(o.start) < aloneAfter:

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/homeassistant"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/tcpports"
 	"github.com/serialspan/serialspan/registry"
@@ -121,7 +122,8 @@ func (o *Set) withPort(entry string, now offeredStick, basePort uint16, listed [
 	return now, offerProblem{}
 }
 
-// freePort returns the lowest port from first on that no other entry has.
+// freePort returns the lowest port from first on that no other entry has. For a command's offer it also skips the
+// ports of other programs, whereas the ports of esphome.devices are predictable.
 func (o *Set) freePort(entry string, first uint16) (uint16, bool) {
 	isTaken := map[uint16]bool{homeAssistantPort: true}
 	for other, stick := range o.state.Get().Devices {
@@ -129,5 +131,8 @@ func (o *Set) freePort(entry string, first uint16) (uint16, bool) {
 			isTaken[stick.Port] = true
 		}
 	}
-	return tcpports.FirstFree(first, func(port uint16) bool { return isTaken[port] })
+
+	host, _, _ := o.config.Settings().ESPHome.Port() // cannot fail: the configuration was validated when it was loaded
+	isCommanded := o.originOf(entry) == client.OriginCommand
+	return tcpports.FirstFree(first, func(port uint16) bool { return isTaken[port] || (isCommanded && tcpports.IsInUse(host, port)) })
 }

@@ -91,10 +91,13 @@ type Set struct {
 	start      time.Time
 	state      *state.File[offeredState]
 	identities *state.File[identitiesState]
+	commanded  *state.File[commandedState]
 	server     *homeassistant.Server
 	mdns       *mdns.Responder
 	pollNow    chan struct{} // wakes pollOffers when Update needs the first results
 	metered    meteredCache
+
+	commanding sync.Mutex // held while commanded changes; acquired before mu
 
 	mu           sync.Mutex
 	hasQueried   bool                    // the other agents were queried, or there are none
@@ -121,6 +124,7 @@ func Open(config Config) *Set {
 	o := &Set{config: config, start: time.Now(), pollNow: make(chan struct{}, 1), mdns: mdns.New(config.Logger)}
 	o.state = state.Open[offeredState](config.Dir, offeredFile, "entries in Home Assistant lose their key or port", config.Logger)
 	o.identities = state.Open[identitiesState](config.Dir, identitiesFile, "Home Assistant may not recognise its sticks", config.Logger)
+	o.commanded = state.Open[commandedState](config.Dir, commandedFile, "offers created with \"attach --esphome\" are lost", config.Logger)
 	server := config.Server
 	server.State = o.deviceState
 	server.Announce = o.mdns.Set
@@ -140,7 +144,7 @@ func (o *Set) Run(ctx context.Context) error {
 }
 
 // Files returns the state files.
-func (o *Set) Files() []state.AnyFile { return []state.AnyFile{o.state, o.identities} }
+func (o *Set) Files() []state.AnyFile { return []state.AnyFile{o.state, o.identities, o.commanded} }
 
 // Update decides which devices are offered. This depends on the configuration, the
 // registry, and the offers of other agents.
@@ -148,7 +152,7 @@ func (o *Set) Update() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	config := o.config.Settings().ESPHome // read under mu, so that an older configuration cannot replace a newer one
+	config := o.settings() // read under mu, so that an older configuration cannot replace a newer one
 	if len(config.Devices) == 0 {
 		o.hasQueried = false // pollOffers stops querying, so its results become stale
 	}

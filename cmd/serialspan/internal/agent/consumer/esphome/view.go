@@ -1,6 +1,7 @@
 package esphome
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -23,7 +24,7 @@ import (
 // Answer returns everything that is offered to Home Assistant, and the reasons why the other entries
 // are not offered.
 func (o *Set) Answer() client.ESPHomeAnswer {
-	config := o.config.Settings().ESPHome
+	config := o.settings()
 	answer := client.ESPHomeAnswer{API: client.Version, Key: o.offerKey(config), Devices: []client.ESPHomeDevice{}}
 	if answer.Key == configs.NoKey {
 		answer.Key = ""
@@ -51,6 +52,7 @@ func (o *Set) Answer() client.ESPHomeAnswer {
 
 	for i := range answer.Devices {
 		d := &answer.Devices[i]
+		d.Origin = o.originOf(d.Device)
 		d.Clients = append([]string{}, d.Clients...)
 		d.Entities = append([]client.ESPHomeEntity{}, d.Entities...)
 		d.Records = append([]client.ESPHomeRecord{}, d.Records...)
@@ -168,7 +170,7 @@ func (o *Set) Problems() []problem.Problem {
 	o.mu.Unlock()
 
 	statuses := o.Statuses()
-	for i, entry := range config.ESPHome.Devices {
+	for i, entry := range o.Entries() {
 		reason := why[entry]
 		if at := slices.IndexFunc(statuses, func(s homeassistant.Status) bool { return s.Offer.Device == entry }); at >= 0 {
 			reason = listenProblem(statuses[at])
@@ -179,6 +181,9 @@ func (o *Set) Problems() []problem.Problem {
 				Object: config.Place(fmt.Sprintf("esphome.devices[%d]", i)),
 				Cause:  fmt.Sprintf("%q is not offered to Home Assistant here: %s", entry, reason.cause),
 				Next:   reason.next,
+			}
+			if i >= len(config.ESPHome.Devices) {
+				p.Object = "ESPHome device " + entry
 			}
 			if err := why[entry].lookup; err != nil {
 				cause := resolver.Problem(err, o.config.Mesh.Self())
@@ -200,9 +205,11 @@ func (o *Set) Problems() []problem.Problem {
 			})
 		}
 
-		// A stick that must be accepted stays unusable until someone acts, so report it even if no client is waiting.
+		// A stick that must be accepted, or was renamed, stays unusable until someone acts, so report it even if no client is waiting.
 		if _, err := o.config.Resolve(s.Offer.Device); err != nil && !resolver.IsEarly(err) {
-			if p := resolver.Problem(err, o.config.Mesh.Self()); len(p.Actions) > 0 {
+			advice := o.renameAdvice(s.Offer.Device, err)
+			if p := resolver.Problem(err, o.config.Mesh.Self()); len(p.Actions) > 0 || advice != "" {
+				p.Next = cmp.Or(advice, p.Next)
 				p.Object = "ESPHome device " + s.Offer.Device
 				p.Device = s.Offer.Device
 				p.Affects = "Home Assistant"

@@ -3,9 +3,13 @@
 package tcpports
 
 import (
+	"errors"
 	"math"
+	"net"
+	"strconv"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/system"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -46,4 +50,13 @@ func FirstFree(first uint16, isTaken func(port uint16) bool) (port uint16, ok bo
 		}
 	}
 	return 0, false
+}
+
+// IsInUse reports whether a program listens on a port. host is an IP address, or empty for all addresses.
+func IsInUse(host string, port uint16) bool {
+	listener, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(int(port))))
+	if err == nil {
+		listener.Close()
+	}
+	return errors.Is(err, system.AddressInUse)
 }
