@@ -1,6 +1,8 @@
 package main
 
 import (
+	"context"
+
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/setup"
@@ -25,7 +27,7 @@ func (a *app) initCommand() *cobra.Command {
 
 // setupFlags adds the flags that "init" and "join" share.
 func (a *app) setupFlags(c *cobra.Command) *setup.Config {
-	s := &setup.Config{Streams: a.streams()}
+	s := &setup.Config{Streams: a.streams(), AskMore: func(ctx context.Context) { offerToPublish(ctx, a) }}
 	c.Flags().StringVar(&s.Dir, "dir", configs.DefaultDir(), "`directory` for the configuration")
 	c.Flags().StringVar(&s.Name, "name", configs.Default().Node.Name, "name of this host")
 	c.Flags().BoolVar(&s.Start, "start", false, "start the service without asking")

@@ -144,7 +144,7 @@ func (a *app) root() *cobra.Command {
 			a.attachCommand(), a.detachCommand(), a.waitCommand(), a.runCommand(), a.consoleCommand(),
 			a.monitorCommand(), a.signalCommand(), a.replugCommand(), a.acceptCommand(), a.esphomeCommand(),
 		}},
-		{"Publish devices", []*cobra.Command{a.publishCommand(), a.unpublishCommand()}},
+		{"Publish devices", []*cobra.Command{withQuestion(a, a.publishCommand()), a.unpublishCommand()}},
 		{"Maintain", []*cobra.Command{
 			a.doctorCommand(), a.bugreportCommand(), a.configCommand(), a.secretCommand(), a.identityCommand(), a.separateCommand(),
 			a.keepCommand(), a.versionCommand(),

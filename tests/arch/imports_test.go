@@ -63,7 +63,7 @@ var floors = [][]string{
 	{"cmd/serialspan/internal/agent", "cmd/serialspan/internal/control/..."},
 	{"cmd/serialspan/internal/cli/poll"},
 	{"cmd/serialspan/internal/process/logging", "cmd/serialspan/internal/cli/service"},
-	{"cmd/serialspan/internal/cli/console", "cmd/serialspan/internal/cli/demo", "cmd/serialspan/internal/cli/doctor", "cmd/serialspan/internal/cli/run", "cmd/serialspan/internal/cli/setup"},
+	{"cmd/serialspan/internal/cli/console", "cmd/serialspan/internal/cli/interview", "cmd/serialspan/internal/cli/demo", "cmd/serialspan/internal/cli/doctor", "cmd/serialspan/internal/cli/run", "cmd/serialspan/internal/cli/setup"},
 	{"cmd/serialspan", "cmd/internal/worker"},
 	{"tests/internal/..."},
 	{"tests", "tests/..."},

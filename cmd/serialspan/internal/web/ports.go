@@ -42,8 +42,7 @@ func (l *live) unpublishedPorts(status client.Status) []unpublishedPort {
 		}
 
 		one := unpublishedPort{Candidate: p.Candidate, User: p.User, Why: p.Why, Next: p.Next}
-		// A port without a next step is about to be published.
-		canPublish := p.Next != "" && p.Skip == "" && !isWithheld
+		canPublish := p.CanBePublished() && !isWithheld
 		isUnique := hasUniqueSerial(p, ports)
 		if canPublish && !l.isApp { // the app has no shell
 			path := p.Path

@@ -22,6 +22,12 @@ func (s Streams) Note(format string, args ...any) {
 	_, _ = p.Notes.WriteTo(s.Err) // there is nowhere else to report an error
 }
 
+// IsInteractive reports whether all streams are a terminal, and the command runs in its foreground. That does not
+// prove that a person is there: "ssh -t" and Ansible give scripts such a terminal too.
+func (s Streams) IsInteractive() bool {
+	return terminal.IsForeground(s.In) && terminal.Is(s.Out) && terminal.Is(s.Err)
+}
+
 // Confirm asks the user a yes-or-no question. If the user only presses Enter, it returns byDefault.
 func (s Streams) Confirm(ctx context.Context, question string, byDefault bool) (bool, error) {
 	answer, err := terminal.Ask(ctx, s.In, s.Err, naming.Printable(question))

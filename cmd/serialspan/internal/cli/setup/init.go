@@ -16,7 +16,7 @@ import (
 
 // Init creates a new cluster with this host as its first member, and offers to start the agent.
 func Init(ctx context.Context, config Config) error {
-	s := &setup{config}
+	s := &setup{Config: config}
 	if err := s.check("init"); err != nil {
 		return err
 	}
@@ -59,6 +59,7 @@ func Init(ctx context.Context, config Config) error {
 
 	s.mentionWebUI()
 	fmt.Fprintf(s.Out, "\nto add another host:\n\n  serialspan invite%s\n", s.flags())
+	s.finish(ctx)
 	return nil
 }
 

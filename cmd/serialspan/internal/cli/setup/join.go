@@ -59,7 +59,15 @@ type joining struct {
 // Join adds this host to a cluster. to is an invitation token or the address of a member. If it is
 // empty, Join asks for a token. With a secret file, however, it then waits for a member to contact this host.
 func Join(ctx context.Context, to string, config JoinConfig) error {
-	j := joining{setup: &setup{config.Config}, secretFrom: config.SecretFrom, leave: config.Leave, hasNameFlag: config.Named}
+	j := joining{setup: &setup{Config: config.Config}, secretFrom: config.SecretFrom, leave: config.Leave, hasNameFlag: config.Named}
+	if err := j.join(ctx, to, config); err != nil {
+		return err
+	}
+	j.finish(ctx)
+	return nil
+}
+
+func (j *joining) join(ctx context.Context, to string, config JoinConfig) error {
 	if err := j.check("join"); err != nil {
 		return err
 	}

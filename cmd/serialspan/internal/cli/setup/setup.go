@@ -37,10 +37,22 @@ type Config struct {
 	Dir   string // directory for the configuration and the secret
 	Name  string // name of this host
 	Start bool   // start the service without asking
+	// AskMore, if set, is called when all work is done, if the user has agreed to start the agent.
+	AskMore func(context.Context)
 }
 
 // setup is the common part of "init" and "join": it writes the files and starts the agent.
-type setup struct{ Config }
+type setup struct {
+	Config
+	hasAgreed bool // the user has answered the question whether to start the agent with yes
+}
+
+// finish asks the further questions of a command that has succeeded.
+func (s *setup) finish(ctx context.Context) {
+	if s.hasAgreed && s.AskMore != nil {
+		s.AskMore(ctx)
+	}
+}
 
 // wrongUsage returns an error with exit code 2.
 func wrongUsage(format string, args ...any) error {
@@ -154,6 +166,7 @@ func (s *setup) run(ctx context.Context, isReady func(client.StatusAnswer) bool)
 		if s.Start, err = s.Confirm(ctx, what+"? [Y/n] ", true); err != nil {
 			return err
 		}
+		s.hasAgreed = s.Start
 	}
 	if !s.Start {
 		fmt.Fprintf(s.Out, "\n%s:\n\n  %s\n", what, naming.Printable(service.Enable))

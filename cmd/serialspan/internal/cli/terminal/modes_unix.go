@@ -3,6 +3,7 @@
 package terminal
 
 import (
+	"errors"
 	"fmt"
 	"os"
 
@@ -58,4 +59,13 @@ func change(f *os.File, edit func(*unix.Termios)) (restore func(), err error) {
 	return func() {
 		control(f, func(fd int) error { return unix.IoctlSetTermios(fd, setModes, &before) })
 	}, nil
+}
+
+// checkForeground fails unless this process is in the foreground of the terminal. A read would stop it otherwise.
+func checkForeground(fd int) error {
+	foreground, err := unix.IoctlGetInt(fd, unix.TIOCGPGRP)
+	if own, _ := unix.Getpgid(0); err == nil && foreground != own {
+		return errors.New("the process is in the background")
+	}
+	return err
 }

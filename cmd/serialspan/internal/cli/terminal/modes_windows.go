@@ -52,3 +52,6 @@ func change(f *os.File, off, on uint32) (restore func(), err error) {
 		control(f, func(fd int) error { return windows.SetConsoleMode(windows.Handle(fd), before) })
 	}, nil
 }
+
+// checkForeground fails if the handle is not a console. Windows has no background jobs.
+func checkForeground(fd int) error { return check(fd) }

@@ -21,6 +21,12 @@ func Is(v any) bool {
 	return ok && control(f, check) == nil
 }
 
+// IsForeground reports whether in is a terminal on which this process runs in the foreground.
+func IsForeground(in io.Reader) bool {
+	f, ok := in.(*os.File)
+	return ok && control(f, checkForeground) == nil
+}
+
 // Size returns the columns and rows of the terminal v. Both are 0 if v is not a terminal.
 func Size(v any) (columns, rows int) {
 	f, ok := v.(*os.File)

@@ -124,6 +124,16 @@ func radioSticks() []Equipment {
 	}
 }
 
+// P1Meter is a further answer for the question of "serialspan publish", as in the manual's recipe.
+func P1Meter() Equipment {
+	return Equipment{
+		Group:    EquipmentChoices()[0].Group,
+		Purpose:  "a smart meter's P1 port (DSMR)",
+		Settings: []Setting{{"expect", "1m"}, {"hold", "2m"}},
+		Outage:   "A network outage of up to 2 minutes only delays readings.",
+	}.withOptions()
+}
+
 // withOptions returns e with the fields that follow from its settings.
 func (e Equipment) withOptions() Equipment {
 	var options []string
