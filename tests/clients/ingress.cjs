@@ -64,9 +64,10 @@ function verbs(page, frame, dir) {
       await page.keyboard.type(text);
     },
     async back() {
+      const hadDialog = await frame.locator("dialog[open]").count();
       await frame.evaluate(() => history.back());
       await frame.locator(".overview").waitFor();
-      assert.equal(await frame.evaluate(() => scrollY), scrolled);
+      if (!hadDialog) assert.equal(await frame.evaluate(() => scrollY), scrolled);
     },
     // repairs checks all repair buttons of the page, in order.
     async repairs(labels) {

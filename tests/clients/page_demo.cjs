@@ -1,6 +1,6 @@
 // The demo's console, and another host's report, in a real browser. Screenshots go to DIR.
 //
-//   node page_demo.cjs SIGN-IN-LINK DIR
+//   node page_demo.cjs SIGN-IN-LINK DIR ADMIN-TOKEN
 "use strict";
 const assert = require("node:assert/strict");
 const { chromium } = require("playwright-core");
@@ -43,7 +43,19 @@ async function askEdge(page) {
   await page.getByRole("dialog").getByText("Published as demo-console").waitFor();
 }
 
-async function main(link, dir) {
+// signInAgain does what the form says. "serialspan ui" would not reach the demo.
+async function signInAgain(page, token) {
+  await page.getByRole("dialog").getByRole("button", { name: "Close" }).click();
+  await page.getByRole("button", { name: "Sign out" }).click();
+  await page.getByRole("button", { name: "Sign in" }).click();
+  assert.doesNotMatch(await page.getByRole("dialog").innerText(), / ui\b|admin_token_file/);
+  await page.getByText("the admin token that serialspan demo has printed").waitFor();
+  await page.getByLabel("Admin token").fill(token);
+  await page.keyboard.press("Enter");
+  await page.getByRole("button", { name: "Sign out" }).waitFor();
+}
+
+async function main(link, dir, token) {
   const browser = await chromium.launch({ executablePath: "/usr/bin/chromium", args: ["--no-sandbox"] });
   const page = await browser.newPage({ viewport: { width: 1280, height: 860 } });
   const errors = [];
@@ -52,6 +64,7 @@ async function main(link, dir) {
     await page.goto(link);
     await useConsole(page, dir);
     await askEdge(page);
+    await signInAgain(page, token);
     assert.deepEqual(errors, []);
   } finally {
     await page.screenshot({ path: `${dir}/end.png`, fullPage: true }).finally(() => browser.close());

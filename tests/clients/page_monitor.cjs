@@ -101,6 +101,12 @@ async function catchUp() {
   }
 }
 
+// save presses Save, and returns the file's text.
+async function save() {
+  const [download] = await Promise.all([page.waitForEvent("download"), press("Save")]);
+  return fs.readFileSync(await download.path(), "utf8");
+}
+
 const scenes = {
   async signIn() {
     await visit("shell");
@@ -133,9 +139,8 @@ const scenes = {
     await says("lasts until the device is released");
     await shoot("shell");
     assert(await page.locator(".monitor").evaluate((e) => e.getBoundingClientRect().bottom + scrollY <= 800), "the monitor does not fit on the first screen");
-    const [download] = await Promise.all([page.waitForEvent("download"), press("Save")]);
-    const saved = fs.readFileSync(await download.path(), "utf8");
-    assert(saved.includes("\n42\n") && !saved.includes("raspberry"), saved);
+    const saved = await save();
+    assert(saved.includes("\n42\n") && !saved.includes("raspberry") && !saved.includes("are missing"), saved);
     await press("Release");
     await step("nobody sends");
     await page.getByText("115200 baud").waitFor();
@@ -187,6 +192,8 @@ const scenes = {
     await catchUp();
     console.error(`the page's longest task in the flood took ${await page.evaluate(() => longestTask)} ms`);
     assert((await output().evaluate((e) => e.childElementCount)) <= 5001);
+    assert.match(await save(), /^- the page keeps only the last \d+ lines, so \d+ earlier ones are missing\n/);
+    await says("earlier ones are missing");
     await page.setViewportSize({ width: 1280, height: 600 }); // the output shrinks, and must keep following
     for (let i = 0; await output().evaluate((e) => e.scrollHeight - e.scrollTop - e.clientHeight > 8); i++) {
       assert(i < 100, "the output has stopped following");
@@ -261,6 +268,7 @@ const scenes = {
     await press("Sign out");
     await step("nobody sends");
     await step("nobody watches");
+    assert.match(await save(), /62 61 63 6b/, "the sign-out has erased the capture");
   },
 
   async proxyWithoutWebSockets() {

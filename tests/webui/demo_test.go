@@ -19,12 +19,12 @@ func TestPageOfDemo(t *testing.T) {
 
 	demo := lab.Run(t, host, lab.Program(t), "demo")
 	wait.Until(t, "the demo's instructions", func() bool { return strings.Contains(demo.Output(), "Press Ctrl-C") })
-	link := regexp.MustCompile(`sign-in link +(\S+)`).FindStringSubmatch(demo.Output())
+	link := regexp.MustCompile(`sign-in link +(\S+)\s+admin token +(\S+)`).FindStringSubmatch(demo.Output())
 	if link == nil {
 		t.Fatal("the demo printed no sign-in link")
 	}
 
-	if out, err := nodejs.Command(t.Context(), t, host, modules, "page_demo.cjs", link[1], t.ArtifactDir()).CombinedOutput(); err != nil {
+	if out, err := nodejs.Command(t.Context(), t, host, modules, "page_demo.cjs", link[1], t.ArtifactDir(), link[2]).CombinedOutput(); err != nil {
 		t.Errorf("use the demo's console: %v\n%s", err, out)
 	}
 }

@@ -118,11 +118,10 @@ func TestPageFormsForShell(t *testing.T) {
 	agent.MustRun("detach", bus["path"])
 	readOverModbusTCP(t, agent, attach("meter", "Modbus TCP", false))
 
-	for offers, step := range []struct{ device, offered string }{{"zwave", "zwave"}, {"1e3", "zwave 1e3"}} {
-		copied := fill(formRequest{Device: step.device + "@", Choice: "Home Assistant", Attached: attached() + offers}).Copied
-		pasteIntoConfig(t, agent, "esphome", copied["section"]+"\n  mdns: false")
-		wantOffered(t, agent, step.offered)
+	for _, step := range []struct{ device, offered string }{{"zwave", "zwave"}, {"1e3", "zwave 1e3"}} {
+		copied := fill(formRequest{Device: step.device + "@", Choice: "Home Assistant", Attached: attached()}).Copied
 		pasteIntoShell(t, agent, copied["command"])
+		wantOffered(t, agent, step.offered)
 	}
 
 	if help := fill(formRequest{}).Copied; help["command that invites a host"] != "sudo serialspan invite" {
@@ -218,6 +217,17 @@ func TestPageFormsWarn(t *testing.T) {
 		if strings.Contains(result.Text, "--hangup") {
 			t.Errorf("for %+v, the form says:\n%s", test, result.Text)
 		}
+	}
+
+	// The form stays available for an attached device, and its command clears an option that is unsafe for a job.
+	agent.MustRun("attach", "plain", "--hangup", "never")
+	agent.MustRun("attach", "plain", "--tcp", "127.0.0.1:7000", "--hangup", "never")
+	for _, choice := range []string{"A program on", "over TCP"} {
+		pasteIntoShell(t, agent, fill(formRequest{Device: "plain@", Choice: choice, Attached: 2}).Copied["command"])
+	}
+	all, err := agent.Client().Attachments(t.Context())
+	if err != nil || len(all) != 2 || !all[0].Hangup.IsDefault() || !all[1].Hangup.IsDefault() {
+		t.Errorf("the attachments are %+v (%v), want the same two, with the default of hangup", all, err)
 	}
 }
 

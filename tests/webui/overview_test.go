@@ -63,3 +63,32 @@ func TestPageEventsLeadWithOutcome(t *testing.T) {
 		t.Errorf("the events are %q, want them to contain %q", text, want)
 	}
 }
+
+// TestPageOfNamesake attaches a device by its bare name, before a second host publishes that name too.
+func TestPageOfNamesake(t *testing.T) {
+	t.Parallel()
+	s := newIngressFixture(t)
+	app := s.startApp("", lab.Settings{"devices_rules": []lab.Settings{{"name": "lock", "match": lab.Settings{"path": lab.NewTTY(t).Path}}}})
+	link := filepath.Join(s.dir, "lock")
+	app.WaitDevice("lock")
+	app.MustRun("attach", "lock", "--pty", link)
+	defer lab.OpenTTY(t, link).Close()
+	app.WaitAttachment(link, client.AttachmentConnected)
+	s.startShed(lab.Device("lock", lab.NewTTY(t).Path))
+	app.WaitDevice("lock@shed")
+
+	s.browse("follow lock on home", "see PTY · in use", "back", "follow lock on shed", "see Not attached", "press How to attach", "dialog Attach lock", "back", "closed")
+}
+
+// TestPageOfStoppedHost stops a host whose devices are not used here, so that the agent reports no problem.
+func TestPageOfStoppedHost(t *testing.T) {
+	t.Parallel()
+	s := newIngressFixture(t)
+	shed := s.startShed(lab.Device("meter", lab.NewTTY(t).Path))
+	s.startApp("", lab.Settings{}).WaitDevice("meter")
+	shed.Stop()
+
+	const advice = "see To do: the agent on shed was stopped"
+	s.browse(advice, "screenshot stopped", "follow meter", "see All devices", advice, "screenshot stopped-device",
+		"back", "freeze", "follow meter", "see Loading…", "lack No events recorded")
+}

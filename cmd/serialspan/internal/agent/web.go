@@ -10,11 +10,13 @@ import (
 	"path/filepath"
 
 	"github.com/serialspan/serialspan/bridge/attach"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/resolver"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/chans"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/web"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/system"
+	"github.com/serialspan/serialspan/registry"
 )
 
 // errStarting is the error that Ready returns while the agent is not ready yet.
@@ -30,6 +32,11 @@ func (a *Agent) Ready() error {
 
 // FormerIdentity implements web.Agent.
 func (a *Agent) FormerIdentity() identity.NodeID { return a.cluster.FormerIdentity() }
+
+// DeviceOf implements web.Agent.
+func (a *Agent) DeviceOf(query string) (registry.Status, error) {
+	return resolver.EvenIfAway(a.consumer.Resolver.Resolve(query))
+}
 
 // IsHeardByPeers implements web.Agent.
 func (a *Agent) IsHeardByPeers(ctx context.Context, node identity.NodeID) bool {

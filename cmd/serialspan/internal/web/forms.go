@@ -13,6 +13,7 @@ type forms struct {
 	Equipment []view.Equipment `json:"equipment"`
 	Program   string           `json:"program"` // the start of a command line that reaches this agent
 	LinkDir   string           `json:"link_dir,omitempty"`
+	IsDemo    bool             `json:"demo,omitempty"`
 }
 
 func newForms(config *Config) forms {
@@ -23,5 +24,5 @@ func newForms(config *Config) forms {
 	if config.ControlSocket != "" && config.ControlSocket != client.DefaultSocket() {
 		program += " --socket " + naming.ShellWord(config.ControlSocket)
 	}
-	return forms{Equipment: view.EquipmentChoices(), Program: program, LinkDir: config.LinkDir}
+	return forms{Equipment: view.EquipmentChoices(), Program: program, LinkDir: config.LinkDir, IsDemo: config.IsDemo}
 }

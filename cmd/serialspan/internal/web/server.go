@@ -17,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/registry"
 )
 
 // Agent provides the data for the web UI and the metrics. Its methods must be safe for concurrent use.
@@ -28,6 +29,8 @@ type Agent interface {
 	Ports() []client.SerialPort
 	ESPHome() client.ESPHomeAnswer
 	Resolve(name string) (client.Resolution, error)
+	// DeviceOf is like Resolve, but also finds a device that is unplugged or offline.
+	DeviceOf(query string) (registry.Status, error)
 	DeviceReports
 	// Timeline is like Report, but returns all events. It always asks the owner, even over a metered link.
 	Timeline(ctx context.Context, device string) (client.DeviceReport, error)
@@ -83,6 +86,8 @@ type Config struct {
 	Hosts []string
 	// IsApp says that the agent is the Home Assistant app.
 	IsApp bool
+	// IsDemo says that "serialspan demo" runs the agent, so that "serialspan ui" cannot sign anyone in.
+	IsDemo bool
 	// LinkDir is the directory in which "serialspan attach NAME" creates its link. Default: the page names no path.
 	LinkDir string
 	// OnListening, if set, is called with the listen address once the server accepts requests.

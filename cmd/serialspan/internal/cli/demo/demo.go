@@ -263,6 +263,7 @@ func (d *demo) serveWeb(ctx context.Context) error {
 	token, signIns := rand.Text(), new(web.SignIns)
 	return web.Run(ctx, web.Config{
 		Agent: d.consumer, Listen: "127.0.0.1:0", Logger: d.Logger, AdminToken: token, SignIns: signIns, ControlSocket: d.controlSocket("consumer"),
+		IsDemo: true,
 		OnListening: func(address net.Addr) {
 			code, _ := signIns.NewCode() // the server holds its port by now
 			d.printWeb(address.(*net.TCPAddr).AddrPort(), code, token)

@@ -17,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/registry"
 )
 
 // Agent satisfies control.Agent. It is safe for concurrent use; the zero value
@@ -167,6 +168,16 @@ func (a *Agent) Sessions() []client.Session {
 		State: "open", Line: "115200n81", Since: client.Seconds(5 * time.Second), Sent: 12, Received: 3456,
 		Kind: client.KindPTY, RTT: 12.5, Resumed: 2, Gaps: 1, Lost: 7,
 	}}
+}
+
+// DeviceOf returns the first device with this NAME or NAME@NODEID.
+func (a *Agent) DeviceOf(query string) (registry.Status, error) {
+	for _, d := range a.Devices() {
+		if query == d.Name || query == d.Name+"@"+d.NodeID.String() {
+			return registry.Status{Owner: d.NodeID, Device: d.Device}, nil
+		}
+	}
+	return registry.Status{}, &registry.NotFoundError{Query: query}
 }
 
 // Offer returns the first device of ESPHome under the requested name.

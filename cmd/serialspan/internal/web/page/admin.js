@@ -50,9 +50,11 @@ async function redeem(secret) {
 
 // drawSignIn shows the ways to sign in that this agent offers.
 function drawSignIn() {
-	const {sign_in: hasAdminToken, app: isApp} = value('about'), dialog = document.getElementById('sign-in');
-	dialog.querySelector('.if-shell').hidden = Boolean(isApp);
-	dialog.querySelector('.if-on').hidden = !hasAdminToken;
+	const {sign_in: hasAdminToken, app: isApp, forms} = value('about'), dialog = document.getElementById('sign-in');
+	dialog.querySelector('.if-shell').hidden = Boolean(isApp || forms.demo);
+	dialog.querySelector('.if-shell code').textContent = `${forms.program} ui`;
+	dialog.querySelector('.if-demo').hidden = !forms.demo;
+	dialog.querySelector('.if-on').hidden = !hasAdminToken || Boolean(forms.demo);
 	dialog.querySelector('.if-off').hidden = Boolean(hasAdminToken);
 }
 

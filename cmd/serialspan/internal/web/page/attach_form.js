@@ -1,7 +1,7 @@
 'use strict';
-/* global h, value, keyOf, shortID, isFor */
+/* global h, value, keyOf, shortID, belongsTo */
 
-// The form for a device that is not attached on this host.
+// The form that attaches a device on this host.
 window.attachForm = (() => {
 	const {namePattern, restartApp, code, step, copyable, command, quoted, appEntry, question, showForm} = window.formParts;
 	const appAddress = '172.30.32.1'; // only Home Assistant and its apps can reach it
@@ -12,7 +12,7 @@ window.attachForm = (() => {
 	const attachments = () => value('attachments') || [];
 
 	// othersThan leaves out the device's own attachments, so that the form stays the same once its command has run.
-	const othersThan = device => attachments().filter(a => !isFor(a, device));
+	const othersThan = device => attachments().filter(a => !belongsTo(a, device));
 
 	// queryOf returns the name of a device, with its NodeID if several hosts have that name.
 	function queryOf(device) {
@@ -20,7 +20,14 @@ window.attachForm = (() => {
 		return hasNamesake ? keyOf(device) : device.name;
 	}
 
-	const attachCommand = words => command(`attach ${words}`, `the program's host, ${value('about').node}`);
+	// attachCommand shows a command for the path or address where. Without --hangup, an attachment there would keep its value.
+	function attachCommand(words, where) {
+		const neverHangsUp = attachments().some(a => a.where === where && a.hangup === 'never');
+		return [
+			command(`attach ${words}${neverHangsUp ? ' --hangup auto' : ''}`, `the program's host, ${value('about').node}`),
+			neverHangsUp && h('p.soft', null, 'This also clears ', code('--hangup never'), ', with which a job or an upload would go on after it has lost data.'),
+		];
+	}
 
 	function pty(device) {
 		const dir = value('about').forms.link_dir, usualLink = `${dir}/${device.name}`;
@@ -30,7 +37,7 @@ window.attachForm = (() => {
 		const linkOption = isTaken ? ` --pty '${link.replaceAll('\'', '\'\\\'\'')}'` : '';
 
 		return [
-			attachCommand(`${queryOf(device)}${linkOption}`),
+			attachCommand(`${queryOf(device)}${linkOption}`, link),
 			dir ? [step('Then enter this as the program\'s serial port:'), copyable('path', link)] : step('Then enter the path or address that it prints in the program.'),
 		];
 	}
@@ -48,23 +55,19 @@ window.attachForm = (() => {
 				copyable('option', `esphome_devices: ${names}`), step(`${restartApp} ${next}`),
 			];
 		}
-		return [
-			meterNote,
-			step(`In the configuration file on ${value('about').node}, set `, code('devices'), ' in the ', code('esphome'), ' section. Keep any other keys in that section.'),
-			copyable('section', `esphome:\n  devices: ${names}`),
-			step(`${next} This command shows the key that it asks for:`), copyable('command', `${value('about').forms.program} esphome`),
-		];
+		return [meterNote, attachCommand(`${queryOf(device)} --esphome`), step('It prints what to enter in Home Assistant.')];
 	}
 
 	// listener returns an address that no attachment or offer uses, and the steps that attach the device there.
 	function listener(device, kind) {
-		let port = firstPorts[kind];
+		const own = attachments().find(a => a.kind === kind && a.where.startsWith('127.0.0.1:') && belongsTo(a, device));
+		let port = own && !isApp() ? Number(own.where.split(':')[1]) : firstPorts[kind];
 		while (othersThan(device).some(a => a.where.endsWith(`:${port}`))) port++;
 
 		const host = isApp() ? appAddress : '127.0.0.1', address = `${host}:${port}`, query = queryOf(device);
 		const steps = isApp() ?
 			appEntry('attachments', [`device: ${quoted(query)}`, `${kind}: ${quoted(address)}`, 'expose: true']) :
-			[attachCommand(`${query} --${kind} ${address}`), h('p.soft', null, 'Only programs on that host can connect. A container needs the host\'s network.')];
+			[attachCommand(`${query} --${kind} ${address}`, address), h('p.soft', null, 'Only programs on that host can connect. A container needs the host\'s network.')];
 		return {host, port, steps};
 	}
 

@@ -16,6 +16,7 @@ window.serialMonitor = (() => {
 	class Lines {
 		lines = [];
 		characters = 0;
+		dropped = 0; // the number of older lines
 
 		push(text, style) {
 			this.lines.push({text, style});
@@ -26,6 +27,7 @@ window.serialMonitor = (() => {
 			let n = 0;
 			while (this.lines.length - n > maxLines || this.characters > maxCharacters) this.characters -= this.lines[n++].text.length;
 			this.lines.splice(0, n);
+			this.dropped += n;
 		}
 
 		visible() { return this.lines; }
@@ -127,8 +129,9 @@ window.serialMonitor = (() => {
 		nextDraw = 0;
 		end = 0; // the scroll position of the end at the last draw; a resize moves the end without the user scrolling
 
-		constructor(name, terminal) {
-			this.terminal = terminal;
+		// say shows a message to the user.
+		constructor(name, terminal, say) {
+			Object.assign(this, {terminal, say});
 			this.view.value = 'text';
 			this.tools = row(this.view, this.pause, button('Clear', () => { this.clear(); terminal.clear(); }), button('Save', () => this.save(name)));
 			this.clear();
@@ -142,6 +145,7 @@ window.serialMonitor = (() => {
 
 		setPaused(paused) {
 			this.frozen = paused ? Object.fromEntries(Object.entries(this.views).map(([name, view]) => [name, [...view.visible()]])) : null;
+			this.droppedAtPause = Object.fromEntries(Object.entries(this.views).map(([name, view]) => [name, view.dropped]));
 			this.pause.textContent = paused ? 'Resume' : 'Pause';
 			this.draw();
 		}
@@ -180,8 +184,21 @@ window.serialMonitor = (() => {
 			this.nextDraw = performance.now() + Math.max(30, 4 * (performance.now() - began));
 		}
 
+		// dropped returns how many lines came before those of lines.
+		dropped() {
+			if (this.isTerminal) return this.terminal.dropped;
+			return this.frozen ? this.droppedAtPause[this.view.value] : this.views[this.view.value].dropped;
+		}
+
 		save(name) {
-			const href = URL.createObjectURL(new Blob(this.lines().map(line => `${line.text}\n`), {type: 'text/plain'}));
+			const lines = this.lines().map(line => `${line.text}\n`), dropped = this.dropped();
+			if (dropped) {
+				const notice = `the page keeps only the last ${lines.length} lines, so ${dropped} earlier ones are missing`;
+				lines.unshift(`- ${notice}\n`);
+				this.say(`Saved, but ${notice}. For a complete capture, use "serialspan monitor".`);
+			}
+
+			const href = URL.createObjectURL(new Blob(lines, {type: 'text/plain'}));
 			element('a', {href, download: `${name}.txt`}).click();
 			setTimeout(() => URL.revokeObjectURL(href), 60000);
 		}
@@ -321,18 +338,28 @@ window.serialMonitor = (() => {
 		sender = new SendBox(message => this.post(message), text => this.sayInView(text), this.terminal);
 
 		constructor(key, device, token) {
-			Object.assign(this, {key, token, screen: new Screen(device.name, this.terminal)});
+			Object.assign(this, {key, screen: new Screen(device.name, this.terminal, text => this.sayInView(text))});
 			this.terminal.restoreSize(key);
 			const {view, tools, output} = this.screen;
 			if (['zwave', 'zigbee', 'thread'].includes(device.kind) || device.capabilities?.includes('modbus')) view.value = 'hex';
 			this.isBinary = view.value === 'hex';
 			view.onchange = () => this.changeView();
 			tools.hidden = true;
-			this.layOut();
 			this.root = element('section', {className: 'monitor', ariaLabel: 'Serial monitor'},
-				row(element('h2', {}, 'Serial monitor'), ...token ? [this.toggle, this.openTerminal, this.historyLabel, tools] : []),
-				...token ? [this.terminal.root, output, this.sender.root] : [], this.status);
-			this.say(token ? 'Starting opens the port if it is closed, which resets some boards.' : 'Sign in to watch this device or send to it.');
+				row(element('h2', {}, 'Serial monitor'), this.toggle, this.openTerminal, this.historyLabel, tools),
+				this.terminal.root, output, this.sender.root, this.status);
+			this.setToken(token);
+		}
+
+		// setToken stops the monitor, but keeps its output, so that the user can still save it.
+		setToken(token) {
+			const hasOutput = !this.screen.tools.hidden;
+			if (hasOutput) this.history.checked = false; // the history would replace the output
+			this.token = token;
+			this.stop(token ? 'Starting opens the port if it is closed, which resets some boards.' :
+				`Sign in to watch this device or send to it.${hasOutput ? ' The output stays until you clear it or leave this page.' : ''}`);
+			this.toggle.hidden = !token;
+			this.layOut();
 		}
 
 		// layOut shows the elements of the selected view.
@@ -343,7 +370,7 @@ window.serialMonitor = (() => {
 			screen.pause.hidden = sender.line.hidden = isTerminal;
 			sender.keyboard.root.hidden = !isTerminal;
 			sender.update();
-			this.openTerminal.hidden = this.isBinary || !tools.hidden;
+			this.openTerminal.hidden = !this.token || this.isBinary || !tools.hidden;
 		}
 
 		changeView() {
@@ -381,7 +408,7 @@ window.serialMonitor = (() => {
 
 		update(device) {
 			this.sender.keyboard.baud = parseInt(device.line) || 9600;
-			this.historyLabel.hidden = !device.capabilities?.includes('history');
+			this.historyLabel.hidden = !this.token || !device.capabilities?.includes('history');
 			if (device.line !== this.line) this.sender.baud.value = parseInt(device.line) || '';
 			this.line = device.line;
 			const isBack = this.wasAway && device.state !== 'away';
@@ -500,16 +527,18 @@ window.serialMonitor = (() => {
 			// A restarted agent lists the device again in a moment, so keep the output.
 			if (!key && current?.key === location.hash.slice(1)) {
 				current.wasAway = true;
+				if (current.token !== token) current.setToken(token);
 				if (current.socket) current.interrupt('The device is unavailable.');
 				return;
 			}
-			if (current && (current.key !== key || current.token !== token)) {
+			if (current && current.key !== key) {
 				current.stop('');
 				current.root.remove();
 				current = null;
 			}
 			if (!key) return;
 			current ||= new Monitor(key, device, token);
+			if (current.token !== token) current.setToken(token);
 			if (current.root.parentNode !== container) container.replaceChildren(current.root);
 			current.update(device);
 		},

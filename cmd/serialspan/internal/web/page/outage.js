@@ -1,5 +1,5 @@
 'use strict';
-/* global h, value, fact, isFor */
+/* global h, value, fact, belongsTo */
 
 // outageSection says what an outage does to a device. outage.go supplies the settings that this host knows.
 window.outageSection = (() => {
@@ -37,7 +37,7 @@ window.outageSection = (() => {
 
 	return device => {
 		const outage = device.outage || {};
-		const exceptions = (value('attachments') || []).filter(a => isFor(a, device)).map(exceptionText).filter(Boolean);
+		const exceptions = (value('attachments') || []).filter(a => belongsTo(a, device)).map(exceptionText).filter(Boolean);
 		const hasLimits = outage.limits_known && (!outage.protocol || outage.max_stale_s || outage.max_stale_to_device_s);
 		const setting = (key, text) => fact(h('code', null, key), text);
 

@@ -105,7 +105,7 @@ function reportOf(device) {
 	return (value('reports')?.[device.node_id] || []).find(r => r.device === device.name);
 }
 
-// isFor reports whether an attachment of this machine names a device: by NAME, NAME@NODE or labels.
+// isFor reports whether the query of an attachment fits a device: NAME, NAME@NODE or labels. It may fit several.
 function isFor(attachment, device) {
 	const parts = (text, separator) => text.split(separator).map(part => part.trim());
 	if (attachment.device.includes('=')) {
@@ -113,6 +113,12 @@ function isFor(attachment, device) {
 	}
 	const [name, node] = parts(attachment.device, '@');
 	return name === device.name && (!node || node === device.node || node.length >= 8 && device.node_id.startsWith(node));
+}
+
+// belongsTo reports whether an attachment leads to a device. If the agent does not know, its name must fit only that device.
+function belongsTo(attachment, device) {
+	if (attachment.resolved) return attachment.resolved === keyOf(device);
+	return isFor(attachment, device) && !value('devices').some(d => keyOf(d) !== keyOf(device) && isFor(attachment, d));
 }
 
 // useOf returns who uses a device, and for how long ('' if that is not known).
@@ -138,6 +144,7 @@ function devicesOf(trouble) {
 	// Its object is a line of the configuration, but it hides the problem of the device that is unplugged.
 	if (trouble.code === 'rule-path-missing') return (trouble.hides || []).flatMap(devicesOf);
 	const attachment = value('attachments')?.find(a => trouble.object === `attachment ${a.where}`);
+	if (attachment?.resolved) return all.filter(d => belongsTo(attachment, d));
 	const query = trouble.device || attachment?.device || /^(?:device|history of) (\S+)/.exec(trouble.object)?.[1]; // NAME, NAME@NODE or labels
 	const found = query ? all.filter(d => isFor({device: query}, d)) : [];
 	return found.length === 1 ? found : [];
@@ -177,7 +184,7 @@ function h(tag, attributes, ...children) {
 	const element = isDrawn ? document.createElementNS('http://www.w3.org/2000/svg', name) : document.createElement(name);
 	if (classes.length) element.setAttribute('class', classes.join(' '));
 	for (const [key, text] of Object.entries(attributes || {})) element.setAttribute(key, text);
-	element.append(...children.flat(3).filter(c => c !== undefined && c !== null && c !== false));
+	element.append(...children.flat(Infinity).filter(c => c !== undefined && c !== null && c !== false));
 	return element;
 }
 
@@ -306,12 +313,19 @@ function strip(day, isOld) {
 		h('figcaption', null, Object.values(dayStates).map(([kind, word]) => h(`span.${kind}`, null, word))));
 }
 
+// whyEmpty explains a part of a device's page that has no content. nothing is the text for a report that has arrived.
+function whyEmpty(nothing) {
+	const report = value('device');
+	if (!report) return h('p.soft', null, 'Loading…');
+	return h('p.soft', null, report.error ? `Not known: ${report.error.text}` : nothing);
+}
+
 // story shows what this machine and the device's have seen of it.
 function story(report) {
 	return h('section.story', {'aria-labelledby': 'story'}, h('h2', {id: 'story', tabindex: -1}, 'Recent events'),
 		report.day && strip(report.day, isKept(report)),
 		report.note && h('p.soft', null, `${report.note}.`),
-		report.events?.length ? eventList(report.events, 'device', 20) : h('p.soft', null, 'No events recorded'));
+		report.events?.length ? eventList(report.events, 'device', 20) : whyEmpty('No events recorded'));
 }
 
 // ---- Views
@@ -362,15 +376,22 @@ function overview() {
 		h('aside', {'aria-labelledby': 'happened'}, h('h2', {id: 'happened'}, 'Recent events'), eventList(value('events') || [], 'events', 14)));
 }
 
+// stoppedAdvice says what to do about a stopped host with devices. It is a problem only if this host needs one of them.
+function stoppedAdvice(host, shown) {
+	const isReported = p => p.object === `host ${host.name}` || p.hides?.some(isReported);
+	return host?.state === 'left' && isOffline(host) && !shown.some(isReported) &&
+		h('p.uses', null, `To do: the agent on ${host.name} was stopped, so start it, or switch that host on`);
+}
+
 function machine(m, devices, all) {
 	const hasNamesake = value('nodes').some(n => n !== m && n.name === m.name && n.state !== 'removed');
 	const heard = m.metered && !m.distant && isThere(m) && ` · metered, ${m.heard_s === undefined ? 'no recent contact' : m.heard_s < 60 ? 'last contact under a minute ago' : `last contact ${span(m.heard_s)} ago`}`;
 	const own = devices.filter(d => d.node_id === m.id && fitsFilter(m, d));
 	// Only this machine's programs are known to wait. Those of others show once they have a session.
 	const waiting = (m.self && value('attachments') || []).filter(a => a.kind !== 'esphome' && ['waiting', 'holding', 'kicked'].includes(a.state));
-	const uses = devices.filter(d => !waiting.some(a => isFor(a, d)) && (machineOf(d)?.metered ? d.state === 'in-use' && d.user === m.name : (reportOf(d)?.sessions || []).some(s => s.peer_id === m.id && !s.read_only)));
+	const uses = devices.filter(d => !waiting.some(a => belongsTo(a, d)) && (machineOf(d)?.metered ? d.state === 'in-use' && d.user === m.name : (reportOf(d)?.sessions || []).some(s => s.peer_id === m.id && !s.read_only)));
 	const awaited = a => {
-		const device = devices.find(d => isFor(a, d));
+		const device = devices.find(d => belongsTo(a, d));
 		return device ? h('a', {href: `#${keyOf(device)}`}, device.name) : a.device;
 	};
 	return h('section.machine', {'aria-labelledby': `m-${m.id}`},
@@ -382,7 +403,7 @@ function machine(m, devices, all) {
 		uses.length > 0 && h('p.uses', null, 'uses ', uses.map((d, i) => [i > 0 && ', ', h('a', {href: `#${keyOf(d)}`}, d.name)])),
 		waiting.map(a => h('p.uses', null, `a program at ${a.where} is waiting for `, awaited(a))),
 		own.length + uses.length + waiting.length === 0 && h('p.uses', null, 'no devices'),
-		hostButtons(m, all));
+		stoppedAdvice(m, all), hostButtons(m, all));
 }
 
 // unpublished lists the serial ports of this host that are not published.
@@ -418,7 +439,7 @@ function page(key, device) {
 	const own = troubles().filter(p => p.devices.includes(device)), problems = own.filter(p => !p.isNote), notes = own.filter(p => p.isNote);
 	const above = h('div.page', null, back,
 		h('div.headline', null, h('h1', null, device.name), broken ? h('p.wrong', null, outdated()) : h(isWrong(device) ? 'p.wrong' : 'p.soft', null, `${sentence(useOf(device, isKept(report) ? [] : sessions, 'device').join(' ').trim())}, ${device.state === 'away' ? 'last seen on' : 'connected to'} ${device.node}`), deviceButtons(device, own)),
-		problems.length > 0 && troubleList(problems, device));
+		stoppedAdvice(machineOf(device), own), problems.length > 0 && troubleList(problems, device));
 	const below = h('div.page', null,
 		notes.length > 0 && troubleList(notes, device),
 		isKept(report) && h('p.soft', null, `To save data on a metered link, the statistics, sessions and events below were last updated ${span(elapsed('device'))} ago. Reload the page to refresh them.`),
@@ -435,19 +456,19 @@ function page(key, device) {
 				sessions[0]?.modem && fact('Modem lines', modem(sessions[0].modem)),
 				fact('USB', hardware.vid && `${hardware.vid}:${hardware.pid}`, hardware.serial && ` serial number ${hardware.serial}`),
 				fact('Connected to', device.node, hardware.port ? `, USB port ${hardware.port}` : hardware.path && `, ${hardware.path}`)), window.outageSection(device)),
-			h('section', null, h('h2', null, 'Used by'), sessions.length ? h('ul.sessions', null, sessions.map(session)) : h('p.soft', null, 'Nobody'), attached(device), access(device, report.access))),
+			h('section', null, h('h2', null, 'Used by'), sessions.length ? h('ul.sessions', null, sessions.map(session)) : whyEmpty('Nobody'), attached(device), access(device, report.access))),
 		story(report));
 	return [above, below];
 }
 
 // attached shows where programs of this machine open a device, or a button that says how to attach it.
 function attached(device) {
-	const here = (value('attachments') || []).filter(a => isFor(a, device));
+	const here = (value('attachments') || []).filter(a => belongsTo(a, device));
 	const kinds = {pty: 'PTY', usb: 'USB tty', tcp: 'TCP', rfc2217: 'RFC 2217', unix: 'Unix socket', modbus: 'Modbus TCP'};
 	const states = {ready: 'no program has it open', connected: 'in use', waiting: 'a program is waiting', holding: 'a program is waiting', kicked: 'another program took the device', failed: 'setup failed'};
 	return h('div.attached', null, h('h2', null, `Attached on ${value('about').node}`), here.length ?
 		h('ul.sessions', null, here.map(a => a.kind === 'esphome' ? offer(a) : h('li', null, h('code', null, a.where), h('span.soft', null, `${kinds[a.kind] || a.kind} · ${states[a.state] || a.state}`)))) :
-		[h('p.soft', null, 'Not attached'), window.attachForm.button(device)]);
+		h('p.soft', null, 'Not attached'), window.attachForm.button(device));
 }
 
 // offer shows what to enter in Home Assistant. The agent never sends the encryption key.
@@ -523,8 +544,8 @@ function draw() {
 	patch(document.getElementById('top'), h('div', {id: 'top'}, above));
 	patch(document.getElementById('bottom'), h('div', {id: 'bottom'}, below));
 	window.formParts.redraw();
-	monitorContainer.hidden = !device;
 	window.serialMonitor?.show(device && monitorContainer, device, adminToken);
+	monitorContainer.hidden = !device && !window.serialMonitor?.active();
 	if (shownPage !== wanted()) arrive();
 }
 
@@ -596,6 +617,7 @@ function connect() {
 history.scrollRestoration = 'manual'; // the browser would scroll before the page is drawn
 addEventListener('hashchange', () => {
 	delete parts.device;
+	for (const dialog of document.querySelectorAll('dialog[open]:not(#sign-in)')) dialog.close(); // it belongs to the previous page
 	connect();
 	draw();
 });

@@ -71,6 +71,7 @@ window.TerminalView = (() => {
 		screen = [];
 		scrollback = [];
 		spans = 0;     // in the scrollback
+		dropped = 0;   // the number of rows before the scrollback
 		timer = 0;
 		nextDraw = 0;
 
@@ -123,7 +124,10 @@ window.TerminalView = (() => {
 				this.scrollback.push(spans);
 				this.spans += spans.length;
 			}
-			while (this.scrollback.length > maxScrollback || this.spans > maxSpans) this.spans -= this.scrollback.shift().length;
+			while (this.scrollback.length > maxScrollback || this.spans > maxSpans) {
+				this.spans -= this.scrollback.shift().length;
+				this.dropped++;
+			}
 
 			const pause = this.nextDraw - performance.now();
 			if (pause <= 0) this.draw();
@@ -178,7 +182,7 @@ window.TerminalView = (() => {
 		}
 
 		reset() {
-			Object.assign(this, {state: null, screen: [], scrollback: [], spans: 0});
+			Object.assign(this, {state: null, screen: [], scrollback: [], spans: 0, dropped: 0});
 			this.notice.textContent = '';
 			this.draw();
 		}

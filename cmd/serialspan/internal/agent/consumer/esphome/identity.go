@@ -2,13 +2,13 @@ package esphome
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/homeassistant"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/resolver"
 	"github.com/serialspan/serialspan/registry"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -168,9 +168,5 @@ func (o *Set) twinOf(first, second string) (registry.Status, bool) {
 
 // deviceOf returns the device of an entry, even if the device is away.
 func (o *Set) deviceOf(entry string) (registry.Status, error) {
-	status, err := o.config.Resolve(entry)
-	if away, is := errors.AsType[*registry.AwayError](err); is && !away.Device.IsUnpublished() {
-		return away.Device, nil
-	}
-	return status, err
+	return resolver.EvenIfAway(o.config.Resolve(entry))
 }

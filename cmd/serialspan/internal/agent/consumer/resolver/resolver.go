@@ -208,6 +208,14 @@ func (r *Resolver) Resolve(query string) (registry.Status, error) {
 	})
 }
 
+// EvenIfAway takes the results of Resolve, and also returns a device that is unplugged or offline.
+func EvenIfAway(status registry.Status, err error) (registry.Status, error) {
+	if away, is := errors.AsType[*registry.AwayError](err); is && !away.Device.IsUnpublished() {
+		return away.Device, nil
+	}
+	return status, err
+}
+
 // Acceptance is the result of Resolver.Accept.
 type Acceptance struct {
 	Device   registry.Status
