@@ -315,8 +315,8 @@ func TestPageFormsForApp(t *testing.T) {
 	exchangeOverTCP(t, app, tcp.Copied["address"], sticks["true"].tty)
 	readOverModbusTCP(t, app, modbus)
 
-	if help := fill(formRequest{IsPhone: true}).Text; !strings.Contains(help, "secret show") || strings.Contains(help, "invite") {
-		t.Errorf("the app's help should use the secret and no invitation:\n%s", help)
+	if help := fill(formRequest{IsPhone: true}).Text; !strings.Contains(help, "into the app's option secret") {
+		t.Errorf("the app's help should say how to join an existing cluster:\n%s", help)
 	}
 }
 

@@ -22,7 +22,6 @@ environment:
   SERIALSPAN_HTTP_LISTEN: "172.30.32.1:9646"
   SERIALSPAN_HTTP_PROXIES: "172.30.32.2"
 options:
-  secret: null
   cluster_join: []
   node_name: homeassistant
   devices_publish: known
@@ -34,7 +33,7 @@ options:
 # and modbus of a rule are strings that hold a mapping. A list option needs a default, and an empty
 # devices_default_allow would lock every device, so the optional lists are comma-separated strings.
 schema:
-  secret: password
+  secret: password?
   leave: bool?
   web_admin: bool?
   cluster_join: [str]

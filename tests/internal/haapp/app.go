@@ -16,6 +16,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -30,11 +31,16 @@ type App struct {
 	Host         *lab.Host
 	Program      string
 	Data, secret string
+	// IsFresh says that the user has saved no options.
+	IsFresh bool
 }
 
 // New prepares a host for the app, without starting the agent.
-func New(t *testing.T) App {
-	a := App{t: t, Program: lab.Program(t), Host: lab.NewNetwork(t, "ha").Host("ha"), Data: t.TempDir(), secret: NewSecretText(t)}
+func New(t *testing.T) App { return NewOn(t, lab.NewNetwork(t, "ha").Host("ha")) }
+
+// NewOn is like New, for a host of an existing network.
+func NewOn(t *testing.T, host *lab.Host) App {
+	a := App{t: t, Program: lab.Program(t), Host: host, Data: t.TempDir(), secret: NewSecretText(t)}
 	for _, address := range []string{"172.30.32.1", "172.30.32.2", "172.30.33.3"} {
 		if out, err := a.Host.Command(t.Context(), "ip", "address", "add", address, "dev", "lo").CombinedOutput(); err != nil {
 			t.Fatalf("add address %s: %v: %s", address, err, out)
@@ -55,8 +61,11 @@ func NewSecretText(t *testing.T) string {
 // Command merges the app's defaults, optionsOf040 and changes, as the Supervisor does.
 func (a App) Command(changes lab.Settings, args ...string) *exec.Cmd {
 	app := ReadConfig(a.t)
-	savedErr := json.Unmarshal([]byte(optionsOf040), &app.Options)
-	app.Options["secret"] = a.secret
+	var savedErr error
+	if !a.IsFresh {
+		savedErr = json.Unmarshal([]byte(optionsOf040), &app.Options)
+		app.Options["secret"] = a.secret
+	}
 	maps.Copy(app.Options, changes)
 	maps.DeleteFunc(app.Options, func(name string, _ any) bool { return app.Schema[name] == nil })
 	text, err := json.Marshal(app.Options)
@@ -95,6 +104,11 @@ func (a App) Start(changes lab.Settings) (token string, stop func()) {
 	return token, stop
 }
 
+// Client returns a client of the app's control API.
+func (a App) Client() *client.Client {
+	return client.New(client.Config{Socket: filepath.Join(a.Data, "s")})
+}
+
 // Status sends "METHOD URL" from an address of the host. It returns 0 if there is no response.
 func (a App) Status(from, request, token string) int {
 	transport := http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, to string) (conn net.Conn, err error) {
@@ -117,4 +131,10 @@ func (a App) Status(from, request, token string) int {
 	}
 	defer response.Body.Close()
 	return response.StatusCode
+}
+
+// HasStored reports whether a file of the app's state contains a text.
+func (a App) HasStored(file, text string) bool {
+	content, _ := os.ReadFile(filepath.Join(a.Data, file)) // a missing file contains nothing
+	return strings.Contains(string(content), text)
 }

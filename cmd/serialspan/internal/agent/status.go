@@ -78,6 +78,7 @@ func (a *Agent) problems() (all []problem.Problem) {
 		})
 	}
 	all = append(all, a.programs.Problems()...)
+	all = append(all, a.options.StartProblems...)
 
 	if p := a.webProblem.Load(); p != nil {
 		all = append(all, *p)

@@ -83,11 +83,8 @@ func (j *joining) join(ctx context.Context, to string, config JoinConfig) error 
 		}
 	}
 
-	if token, via, pasted := strings.Cut(to, " --via "); pasted { // the user pasted the whole command at the prompt
-		to = token
-		config.Via = strings.Trim(via, " '\"")
-	}
-	if err := j.setVia(config.Via); err != nil {
+	to, via := cutVia(to) // the user may have pasted the whole command at the prompt
+	if err := j.setVia(cmp.Or(via, config.Via)); err != nil {
 		return err
 	}
 
@@ -160,6 +157,13 @@ func (j *joining) ownAddress() string {
 		return fmt.Sprintf("%s:%d", host, port)
 	}
 	return host
+}
+
+// cutVia splits a pasted join command into the value of --via, and the text before it.
+func cutVia(command string) (before, via string) {
+	before, via, _ = strings.Cut(strings.Replace(command, " --via=", " --via ", 1), " --via ")
+	via, _, _ = strings.Cut(strings.TrimSpace(via), " ")
+	return before, strings.Trim(via, "'\"")
 }
 
 // setVia validates the value of --via, and stores it in viaURL or viaHost.
@@ -405,12 +409,15 @@ type invitationResponse struct {
 	Address    string `json:"address"`
 }
 
+// hashOf returns the value of invitationResponse.Invitation.
+func hashOf(i identity.Invitation) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(i.Text()))) }
+
 func (j *joining) responseFile() string { return filepath.Join(j.Dir, "invitation.json") }
 
 // exchangeOnce returns the stored response to the invitation. If there is none, it calls exchange and stores
 // the response.
 func (j *joining) exchangeOnce(ctx context.Context, i identity.Invitation) (secret identity.Secret, address string, err error) {
-	sum := fmt.Sprintf("%x", sha256.Sum256([]byte(i.Text())))
+	sum := hashOf(i)
 	var stored invitationResponse
 	data, readErr := os.ReadFile(j.responseFile())
 	isReadable := readErr == nil && json.Unmarshal(data, &stored) == nil

@@ -3,7 +3,7 @@
 //
 // It also loads the agent's startup settings: the configuration, and the options and secret in a container's
 // environment. "serialspan agent" and "serialspan config" share that code (startup.go), so that both see the
-// same settings. That code starts no goroutines.
+// same settings. That code starts no goroutines. app_cluster.go creates or joins the cluster of the Home Assistant app.
 package setup
 
 import (

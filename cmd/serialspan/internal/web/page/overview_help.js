@@ -15,22 +15,18 @@ window.overviewHelp = (() => {
 		copyable('command that invites a host', 'sudo serialspan invite'),
 	];
 
-	// The app has no shell for invitations, so its users pass the secret.
-	const joinApp = () => [
-		step(h('strong', null, 'A new host.'), ' Install SerialSpan on it, and run this there, with ADDRESS replaced by that of Home Assistant\'s host. When it asks for the secret, paste the app\'s ', code('secret'), ' option:'),
-		copyable('command that joins', 'sudo serialspan join ADDRESS --start'),
+	const joinCluster = () => [
+		step(h('strong', null, 'An existing cluster.'), ' Run this on one of its hosts:'),
+		copyable('command that invites a host', 'sudo serialspan invite'),
+		step('Paste the ', code('serialspan join'), ' command that it prints into the app\'s option ', code('secret'),
+			', and restart the app. In the app\'s configuration, turn on "Show unused optional configuration options" to see it.'),
 	];
 
-	const joinCluster = () => [
-		step(h('strong', null, 'An existing cluster.'), ' Run this on one of its hosts, enter the output as the app\'s ', code('secret'), ' option, and restart the app:'),
-		copyable('command that shows the secret', 'sudo serialspan secret show'),
-		h('p.soft', null, 'If the app had a different secret, also turn on ', code('leave'), ' for one start. If that host is outside this LAN, add it to ', code('cluster_join'), '.'),
-	];
+	const startCluster = () => step(h('strong', null, 'A first host.'), ' Install SerialSpan on it, and run ', code('sudo serialspan init'), ' there. Then join its cluster as below.');
 
 	function addHost() {
-		if (!value('about').app) return inviteHost();
 		const isAlone = value('nodes').every(n => n.self || n.state === 'removed'); // otherwise leaving would strand the others
-		return [joinApp(), isAlone && joinCluster()];
+		return value('about').app && isAlone ? [startCluster(), joinCluster()] : inviteHost();
 	}
 
 	return () => h('section.help', null, disclosure('help', h('summary', null, 'Missing a device or a host?'), findDevice(), addHost()));
