@@ -31,6 +31,9 @@ type ESPHomeDevice struct {
 	Records  []ESPHomeRecord `json:"records"` // mDNS announcements
 }
 
+// AttachmentID returns the ID under which Client.Attachments lists an offer that Client.Offer has made.
+func (d ESPHomeDevice) AttachmentID() string { return string(KindESPHome) + ":" + d.Device }
+
 // ESPHomeState says whether a device is offered.
 type ESPHomeState string
 

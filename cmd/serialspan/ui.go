@@ -21,7 +21,7 @@ func (a *app) uiCommand() *cobra.Command {
 		Use:   "ui",
 		Short: "Print a link to the web UI that signs you in",
 		Long: "ui prints the address of this host's web UI. For root and the agent's user, the link also signs you in, which unlocks " +
-			"repairs and the serial monitor. It works once, within 5 minutes. You stay signed in until you sign out or the agent " +
+			"its buttons and the serial monitor. It works once, within 5 minutes. You stay signed in until you sign out or the agent " +
 			"restarts, and for at most 12 hours.\n\n" +
 			"If only this host can reach the web UI, ui also prints an ssh command for use on another computer. Behind a proxy, " +
 			"paste the link into the Sign in form.",

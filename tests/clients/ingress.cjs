@@ -7,6 +7,7 @@
 "use strict";
 const assert = require("node:assert/strict");
 const { once } = require("node:events");
+const fs = require("node:fs");
 const http = require("node:http");
 const path = require("node:path");
 const { chromium } = require("playwright-core");
@@ -15,7 +16,7 @@ const prefix = "/api/hassio_ingress/session";
 const answers = []; // of the agent
 let isFrozen = false; // the proxy forwards nothing and closes nothing, as if the agent's host had lost power
 
-function ingress(agent) {
+function ingress(ip, agent) {
   return http.createServer((request, response) => {
     if (!request.url.startsWith(`${prefix}/`)) {
       response.setHeader("Content-Type", "text/html");
@@ -24,7 +25,7 @@ function ingress(agent) {
     }
     if (isFrozen) return;
     const { method, headers } = request;
-    const forwarded = http.request({ host: agent, port: 9646, path: request.url.slice(prefix.length), method, headers, agent: false }, (answer) => {
+    const forwarded = http.request({ host: agent, port: 9646, localAddress: ip, path: request.url.slice(prefix.length), method, headers, agent: false }, (answer) => {
       answers.push(answer);
       answer.on("error", () => response.destroy()).pipe(response.writeHead(answer.statusCode, answer.headers));
     });
@@ -35,7 +36,13 @@ function ingress(agent) {
 
 function verbs(page, frame, dir) {
   let scrolled; // the scroll position at the last press or follow
-  const scope = async () => ((await frame.locator("dialog[open]").count()) ? frame.locator("dialog[open]") : frame);
+  // scope returns the dialog that is on top, or else the page.
+  async function scope() {
+    for (const dialog of [frame.locator("#sign-in[open]"), frame.locator("dialog[open]").last()]) {
+      if (await dialog.count()) return dialog;
+    }
+    return frame;
+  }
   const activate = (role) => async (name) => {
     const target = (await scope()).getByRole(role, { name }).first();
     for (let i = 0; !(await target.evaluate((e) => e === document.activeElement)); i++) {
@@ -50,6 +57,25 @@ function verbs(page, frame, dir) {
     press: activate("button"),
     follow: activate("link"),
     expand: (name) => frame.locator("summary", { has: frame.getByRole("heading", { name }) }).press("Enter"),
+    device: (name) => frame.locator(`a.device[href^="#${name}@"]`).press("Enter"),
+    choose: async (name) => (await scope()).getByRole("radio", { name }).check(),
+    open: async (name) => (await visible(name)).press("Enter"),
+    // code signs in with a new code from the end of a log file.
+    async code(file) {
+      const codes = () => [...fs.readFileSync(file, "utf8").matchAll(/sign-in code.*: (\w+)\n/g)], before = codes().length;
+      await frame.locator("#sign-in[open]").waitFor();
+      await activate("button")("Write a code to the log");
+      await frame.getByText("Written.").waitFor();
+      while (codes().length === before) await page.waitForTimeout(50);
+      await page.keyboard.type(`${codes().at(-1)[1]}\n`);
+      await frame.locator("#sign-in[open]").waitFor({ state: "detached" });
+    },
+    signedIn: () => frame.locator("#sign-in[open]").waitFor({ state: "detached" }),
+    // copy prints the text next to a Copy button, as JSON.
+    async copy(label) {
+      const button = (await scope()).getByRole("button", { name: `Copy the ${label}`, exact: true }).first();
+      console.log(JSON.stringify(await button.evaluate((e) => e.previousElementSibling.textContent)));
+    },
     key: (name) => page.keyboard.press(name),
     enter: (text) => page.keyboard.type(`${text}\n`),
     dialog: (name) => frame.getByRole("dialog", { name }).waitFor(),
@@ -101,7 +127,7 @@ function verbs(page, frame, dir) {
 }
 
 async function main(ip, agent, dir, ...steps) {
-  const proxy = ingress(agent).listen(0, ip);
+  const proxy = ingress(ip, agent).listen(0, ip);
   await once(proxy, "listening");
   const browser = await chromium.launch({ executablePath: "/usr/bin/chromium", args: ["--no-sandbox", "--no-proxy-server"] });
   try {

@@ -29,11 +29,13 @@ async function open(page, { Port, Device, Choice }, name) {
     await clickInList(page, `button[aria-label="How to publish ${Port}"]`);
   } else if (Device) {
     await clickInList(page, `a.device[href^="#${Device}"]`);
-    await page.getByRole("button", { name: "How to attach" }).waitFor();
+    const attach = page.getByRole("button", { name: /^(How to attach|Attach)$/ });
+    await attach.waitFor();
     if (!Choice) await page.screenshot({ path: `${dir}/${name}-page.png`, fullPage: true });
-    await page.getByRole("button", { name: "How to attach" }).click();
+    await attach.click();
   } else {
-    await page.getByText("Missing a device or a host?").click();
+    await page.getByText("Missing a device or a host?").waitFor();
+    for (const summary of await page.locator(".help summary").all()) await summary.click();
     return page.locator(".help");
   }
 

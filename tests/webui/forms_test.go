@@ -261,8 +261,8 @@ func TestPageFormsForNamesake(t *testing.T) {
 	}
 }
 
-// TestPageFormsForApp pastes the forms' output into the options of the Home Assistant app. The page is served over
-// plain HTTP, where browsers have no Clipboard API.
+// TestPageFormsForApp pastes the forms' output into the options of a Home Assistant app whose sign-in is off. The page is
+// served over plain HTTP, where browsers have no Clipboard API.
 func TestPageFormsForApp(t *testing.T) {
 	t.Parallel()
 	s := newIngressFixture(t)
@@ -328,7 +328,7 @@ func parseAppOptions(t *testing.T, text string) (options lab.Settings) {
 		t.Fatalf("parse the options: %v\n%s", err, text)
 	}
 
-	options, schema := lab.Settings{}, haapp.ReadConfig(t).Schema
+	options, schema := lab.Settings{"web_admin": false}, haapp.ReadConfig(t).Schema
 	for option, entries := range lists {
 		options[option] = entries
 		kinds, _ := schema[option].([]any)[0].(map[string]any)

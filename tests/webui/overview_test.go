@@ -77,7 +77,7 @@ func TestPageOfNamesake(t *testing.T) {
 	s.startShed(lab.Device("lock", lab.NewTTY(t).Path))
 	app.WaitDevice("lock@shed")
 
-	s.browse("follow lock on home", "see PTY · in use", "back", "follow lock on shed", "see Not attached", "press How to attach", "dialog Attach lock", "back", "closed")
+	s.browse("follow lock on home", "see PTY · in use", "back", "follow lock on shed", "see Not attached", "press Attach", "dialog Attach lock", "back", "closed")
 }
 
 // TestPageOfStoppedHost stops a host whose devices are not used here, so that the agent reports no problem.

@@ -112,6 +112,8 @@ func (a *Agent) runWeb(ctx context.Context) error {
 	return web.Run(ctx, web.Config{
 		Agent: a, Listen: config.HTTP.Listen, Token: token, Proxies: proxies, Hosts: hosts, Logger: a.log,
 		AdminToken: adminToken, SignIns: &a.web.signIns, ControlSocket: config.Control.Socket, IsApp: a.options.IsApp, LinkDir: linkDir,
+		LogCode: a.options.LogCode,
+		Setup:   &web.Setup{AttachAtOwnPort: a.consumer.AttachAtOwnPort, HasAdmins: func() bool { return len(a.settings.Admins()) > 0 }},
 		OnListening: func(address net.Addr) {
 			a.web.failure.Store(nil)
 			a.webProblem.Store(signInProblem)
@@ -123,7 +125,7 @@ func (a *Agent) runWeb(ctx context.Context) error {
 // serveAppLoopback also serves HTTP at the default address, read-only, while the Home Assistant app uses
 // http.listen for ingress.
 func (a *Agent) serveAppLoopback(ctx context.Context) {
-	if a.options.IsApp && a.options.Config.HTTP.Listen == "172.30.32.1:9646" {
+	if a.options.IsApp && a.options.Config.HTTP.Listen == web.AppAddress+":9646" {
 		if err := web.Run(ctx, web.Config{Agent: a, Listen: "127.0.0.1:9646", IsApp: true, Logger: a.log}); err != nil {
 			a.log.Info("metrics are not available on loopback", "err", err)
 		}

@@ -18,9 +18,10 @@ const (
 	wrongTokenDelay = time.Second
 )
 
-// admin guards everything that needs the admin token. A temporary token from a sign-in link has the same rights.
+// admin guards everything that needs the admin token. A temporary token from a one-time code has more rights.
 type admin struct {
 	token   string // the admin token; empty if there is none
+	isApp   bool
 	signIns *SignIns
 	control *client.Client // has the agent's own rights, so use it only after checking the token with accepts
 }
@@ -29,7 +30,10 @@ func newAdmin(config *Config) *admin {
 	if config.ControlSocket == "" { // without a path, a client would search for a socket, and might find another agent's
 		return &admin{signIns: new(SignIns)}
 	}
-	return &admin{token: config.AdminToken, signIns: cmp.Or(config.SignIns, new(SignIns)), control: client.New(client.Config{Socket: config.ControlSocket})}
+	return &admin{
+		token: config.AdminToken, isApp: config.IsApp, signIns: cmp.Or(config.SignIns, new(SignIns)),
+		control: client.New(client.Config{Socket: config.ControlSocket}),
+	}
 }
 
 func (a *admin) hasAdminToken() bool { return a.token != "" }
@@ -74,11 +78,25 @@ func (a *admin) only(serve http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
+// onlyAfterCode refuses requests that lack a temporary token. The admin token never expires, so it must not be enough
+// to give away the cluster.
+func (a *admin) onlyAfterCode(serve http.HandlerFunc) http.HandlerFunc {
+	return a.only(func(w http.ResponseWriter, r *http.Request) {
+		if _, ok := a.signIns.find(r.Header.Get(adminHeader)); !ok {
+			http.Error(w, "the admin token is not enough for this; sign in with a one-time code", http.StatusForbidden)
+			return
+		}
+		serve(w, r)
+	})
+}
+
 func (a *admin) refuse(w http.ResponseWriter) {
 	why := `the code or token is wrong, used or expired; run "serialspan ui" for a new link, or set http.admin_token_file`
 	switch {
 	case a.control == nil:
 		why = "sign-in is disabled at this address; in Home Assistant, open the app's web UI from the sidebar"
+	case a.isApp && !a.hasAdminToken():
+		why = "the code is wrong, used or expired; write a new one to the app's log"
 	case a.hasAdminToken():
 		why = "wrong admin token, or a used or expired code; sign in again"
 	}

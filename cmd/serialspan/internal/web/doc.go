@@ -1,5 +1,6 @@
 // Package web serves the web UI, /metrics for Prometheus, and /livez and /readyz for a supervisor. Without
-// the admin token (admin.go) or a sign-in link (sign_ins.go), everything is read-only.
+// the admin token (admin.go) or a sign-in link (sign_ins.go), everything is read-only. The buttons that add hosts and
+// attach devices (setup.go) accept only the sign-in with a one-time code.
 //
 // The files of the web UI are in the directory "page", and are embedded in the program. The browser
 // receives all data as server-sent events from /live. Each event holds one changed part of the page, as

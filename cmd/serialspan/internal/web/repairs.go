@@ -49,9 +49,10 @@ func addRepairs(mux *http.ServeMux, agent Agent, admin *admin) {
 	mux.HandleFunc("POST /admin/replug", admin.only(serveRepair(r.replug)))
 }
 
-func serveRepair(repair func(context.Context, repairTarget) (repairResult, error)) http.HandlerFunc {
+// serveRepair serves the request of a button.
+func serveRepair[Target, Result any](repair func(context.Context, Target) (Result, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		var target repairTarget
+		var target Target
 		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRepairRequest)).Decode(&target); err != nil {
 			http.Error(w, "invalid request; reload the page", http.StatusBadRequest)
 			return

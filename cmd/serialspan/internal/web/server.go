@@ -79,6 +79,10 @@ type Config struct {
 	AdminToken, ControlSocket string
 	// SignIns issues the codes of sign-in links while the server holds its port. Default: no code is accepted.
 	SignIns *SignIns
+	// LogCode writes a code to a log that only administrators can read. Default: the page cannot ask for a code.
+	LogCode func(code string)
+	// Setup enables the buttons that add hosts and attach devices. Default: there are none.
+	Setup *Setup
 	// Proxies are addresses whose requests need no token. Default: none.
 	Proxies []netip.Addr
 	// Hosts lists the names of this host that a request's Host header may contain. IP addresses and
@@ -154,6 +158,7 @@ var files = map[string]string{
 	"terminal.js": "text/javascript", "terminal_keyboard.js": "text/javascript", "terminal.css": "text/css",
 	"form_parts.js": "text/javascript", "publish_form.js": "text/javascript", "attach_form.js": "text/javascript", "forms.css": "text/css",
 	"overview_help.js": "text/javascript", "outage.js": "text/javascript", "new_tab.js": "text/javascript",
+	"add_host.js": "text/javascript", "attached.js": "text/javascript",
 }
 
 func (c *Config) pages(live *live, admin *admin, monitors *monitors) *http.ServeMux {
@@ -171,6 +176,10 @@ func (c *Config) pages(live *live, admin *admin, monitors *monitors) *http.Serve
 	}
 
 	addRepairs(mux, c.Agent, admin)
+	addSetupButtons(mux, c, admin)
+	if c.LogCode != nil {
+		mux.Handle("POST /admin/log-code", &codeLogger{signIns: admin.signIns, write: c.LogCode})
+	}
 	mux.HandleFunc("POST /admin/sign-in", admin.signIn)
 	mux.HandleFunc("POST /admin/sign-out", admin.only(admin.signOut))
 	mux.HandleFunc("POST /admin/host-report", admin.only(admin.hostReport))

@@ -39,6 +39,7 @@ import (
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/mesh/system"
 	"github.com/serialspan/serialspan/registry"
 )
 
@@ -63,6 +64,7 @@ type Consumer struct {
 	Resolver      *resolver.Resolver
 	Attacher      *attach.Attacher
 	AttachmentSet *attachments.Set // tells the Attacher which attachments to create
+	PortBook      *attachments.PortBook
 	Offers        *esphome.Set
 	Waits         *waits.Tracker
 	Refusals      *metered.Refusals // caches the refusals of owners on metered links
@@ -114,6 +116,7 @@ func Open(config Config) *Consumer {
 	c.openOffers(config.Settings, log)
 	start := config.Settings.AtStart()
 	c.AttachmentSet = attachments.Open(attachments.Config{Dir: dir, Attacher: c.Attacher, Resolve: c.Resolver.Resolve, Logger: log}, start)
+	c.PortBook = attachments.OpenPortBook(c.AttachmentSet)
 	c.needed = c.Offers.Entries()
 	for _, x := range c.AttachmentSet.Places() {
 		c.needed = append(c.needed, x.Device)
@@ -157,6 +160,7 @@ func (c *Consumer) RefreshDevices() {
 	c.Resolver.FollowStandby()
 	c.Resolver.FollowProtection()
 	c.AttachmentSet.CheckMissing()
+	c.PortBook.Update()
 	c.Offers.Update()
 }
 
@@ -191,7 +195,18 @@ func (c *Consumer) Attach(ctx context.Context, spec client.AttachmentSpec) (clie
 		return client.Attachment{}, err
 	}
 	made, err := c.AttachmentSet.Attach(spec, control.CallerOf(ctx))
+	c.PortBook.Update()
 	c.terminals.Flush() // after a crash, the next process must know the link in order to remove it
+	return made, control.APIError(err)
+}
+
+// AttachAtOwnPort is like Attach for the agent's own user, but lets PortBook choose the port.
+func (c *Consumer) AttachAtOwnPort(ctx context.Context, spec client.AttachmentSpec) (client.Attachment, error) {
+	defer c.cluster.Changes.Notify()
+	if err := c.Attacher.WaitSetUp(ctx); err != nil {
+		return client.Attachment{}, err
+	}
+	made, err := c.PortBook.Attach(spec, control.Caller{User: system.User()})
 	return made, control.APIError(err)
 }
 
@@ -275,5 +290,6 @@ func (c *Consumer) assistProblems() (all []problem.Problem) {
 
 // Files returns the state files of the consumer.
 func (c *Consumer) Files() []state.AnyFile {
-	return slices.Concat(c.Resolver.Files(), []state.AnyFile{c.terminals, c.nodeIDs.file}, c.AttachmentSet.Files(), c.Offers.Files())
+	own := []state.AnyFile{c.terminals, c.nodeIDs.file, c.PortBook.File()}
+	return slices.Concat(c.Resolver.Files(), own, c.AttachmentSet.Files(), c.Offers.Files())
 }

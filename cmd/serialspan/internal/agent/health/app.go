@@ -33,8 +33,11 @@ func withAppAdvice(p problem.Problem) problem.Problem {
 	if p.Code == problem.DeviceSilent || p.Code == problem.DeviceStuck || p.Code == problem.ESPHomeNoZWave {
 		buttons = append(buttons, `"Replug", unless the stick is plugged into this host`)
 	}
+	if p.Code == problem.DeviceNotFound || p.Code == problem.AttachmentFailed {
+		buttons = append(buttons, `"Attach" and "Detach", except for entries of the app's options`)
+	}
 	if len(buttons) > 0 { // put the buttons first, because the log truncates long advice
-		p.Next = "(with the app option web_admin, the web UI offers " + strings.Join(buttons, " and ") + ") " + p.Next
+		p.Next = "(after sign-in, the web UI offers " + strings.Join(buttons, " and ") + ") " + p.Next
 	}
 	return p
 }

@@ -19,6 +19,7 @@ func TestAppAdvice(t *testing.T) {
 		`offers "Use this stick" and "Remove host")`: {Actions: []problem.Action{remove, control.AcceptAction("lock", identity.NodeID{2}), remove}},
 		`offers "Accept this board")`:                {Actions: []problem.Action{control.AcceptBoardAction()}},
 		`"Replug"`:                                   {Code: problem.DeviceSilent},
+		`"Detach"`:                                   {Code: problem.DeviceNotFound},
 		"(app option cluster_admins)":                {},
 	} {
 		p.Next = "check cluster.admins"

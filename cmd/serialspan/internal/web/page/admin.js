@@ -4,11 +4,12 @@
 // sign-in link is exchanged for a temporary token, which may also be in sessionStorage.
 let adminToken = '';
 let isTokenTemporary = false;
+let needsCode = false; // the open form is for a button that the admin token does not unlock
 
 const codePrefix = '#code=', tokenKey = 'serialspan-token';
 const tokenCheckInterval = 10000; // ms
 
-const offersRepairs = () => Boolean(adminToken || value('about').sign_in);
+const offersRepairs = () => Boolean(adminToken || value('about').sign_in || value('about').forms.log_code);
 
 // withTokenStorage calls use with sessionStorage, but only where the agent has the origin to itself. A frame, a
 // sub-path or a DNS name suggests a proxy, whose other applications could read the storage.
@@ -51,25 +52,51 @@ async function redeem(secret) {
 // drawSignIn shows the ways to sign in that this agent offers.
 function drawSignIn() {
 	const {sign_in: hasAdminToken, app: isApp, forms} = value('about'), dialog = document.getElementById('sign-in');
-	dialog.querySelector('.if-shell').hidden = Boolean(isApp || forms.demo);
+	const ways = {
+		'log': forms.log_code, 'no-log': isApp && !forms.log_code && !hasAdminToken, 'shell': !isApp && !forms.demo, 'demo': forms.demo,
+		'on': hasAdminToken && !forms.demo && !needsCode, 'off': !hasAdminToken && !isApp && !needsCode,
+	};
+	for (const [way, isOffered] of Object.entries(ways)) dialog.querySelector(`.if-${way}`).hidden = !isOffered;
 	dialog.querySelector('.if-shell code').textContent = `${forms.program} ui`;
-	dialog.querySelector('.if-demo').hidden = !forms.demo;
-	dialog.querySelector('.if-on').hidden = !hasAdminToken || Boolean(forms.demo);
-	dialog.querySelector('.if-off').hidden = Boolean(hasAdminToken);
+	dialog.querySelector('.purpose').textContent = needsCode ? `This needs a sign-in with a one-time code${hasAdminToken ? ', and not the admin token' : ''}.` :
+		`Signing in unlocks ${forms.setup ? 'adding hosts, attaching devices, ' : ''}repairs and the serial monitor.`;
+}
+
+// logCode asks the agent to write a code to the app's log, and shows the outcome in status.
+async function logCode(status) {
+	try {
+		await post('log-code', {}, '');
+		status.textContent = 'Written.';
+	} catch (error) {
+		status.textContent = error.message;
+	}
+}
+
+// signInForSetup resolves to whether the user is signed in with a one-time code, and asks for one if necessary.
+async function signInForSetup() {
+	if (isTokenTemporary) return true;
+	needsCode = true;
+	drawSignIn();
+	await signIn();
+	return isTokenTemporary;
 }
 
 // signIn shows the form with an optional error message, and resolves when it is closed.
 function signIn(message = '') {
 	const dialog = document.getElementById('sign-in'), form = dialog.querySelector('form'), failure = form.querySelector('[role=alert]');
+	const logStatus = form.querySelector('[role=status]');
+	logStatus.textContent = '';
+	form.elements.log.onclick = () => logCode(logStatus).then(() => form.elements.token.focus());
 	form.querySelector('.if-plain').hidden = isSecureContext; // HTTPS or loopback
 	failure.textContent = message;
 	form.elements.cancel.onclick = () => dialog.close();
 	form.onsubmit = async e => {
 		e.preventDefault();
-		const secret = form.elements.token.value.trim().replace(/^https?:\/\/\S*#code=/, '');
+		const secret = form.elements.token.value.trim().replace(/^https?:\/\/\S*#code=|^.*sign-in code.*: /, '');
 		failure.textContent = '';
 		try {
 			const temporary = await redeem(secret);
+			if (needsCode && !temporary) throw new Error('The admin token is not enough for this. Enter a one-time code.');
 			if (dialog.open) replaceToken(temporary || secret, Boolean(temporary));
 			dialog.close();
 		} catch (error) {
@@ -81,6 +108,7 @@ function signIn(message = '') {
 	return new Promise(resolve => {
 		dialog.onclose = () => {
 			form.reset();
+			needsCode = false;
 			draw();
 			resolve();
 		};

@@ -1,7 +1,7 @@
 'use strict';
-/* global h, value, keyOf, shortID, belongsTo */
+/* global h, value, keyOf, shortID, belongsTo, sentence, post, signInForSetup */
 
-// The form that attaches a device on this host.
+// The form that attaches a device on this host. It also writes the equivalent command, or the app's option if nobody can sign in.
 window.attachForm = (() => {
 	const {namePattern, restartApp, code, step, copyable, command, quoted, appEntry, question, showForm} = window.formParts;
 	const appAddress = '172.30.32.1'; // only Home Assistant and its apps can reach it
@@ -46,58 +46,87 @@ window.attachForm = (() => {
 		const offered = attachments().filter(a => a.kind === 'esphome').map(a => a.device);
 		const names = `[${[...new Set([...offered, queryOf(device)])].map(quoted).join(', ')}]`;
 		const next = 'This page then shows a host and a port. In Home Assistant, add the "ESPHome" integration with them.';
-		const meterNote = device.outage?.generic &&
-			h('p.soft', null, 'For DSMR Smart Meter, choose TCP instead. Through ESPHome, that meter stays unavailable after Home Assistant restarts.');
 		if (isApp()) {
 			return [
-				meterNote,
 				step('In the app\'s configuration, select "Edit in YAML". Replace ', code('esphome_devices'), ' and its entries with this:'),
 				copyable('option', `esphome_devices: ${names}`), step(`${restartApp} ${next}`),
 			];
 		}
-		return [meterNote, attachCommand(`${queryOf(device)} --esphome`), step('It prints what to enter in Home Assistant.')];
+		return [attachCommand(`${queryOf(device)} --esphome`), step('It prints what to enter in Home Assistant.')];
 	}
 
-	// listener returns an address that no attachment or offer uses, and the steps that attach the device there.
-	function listener(device, kind) {
-		const own = attachments().find(a => a.kind === kind && a.where.startsWith('127.0.0.1:') && belongsTo(a, device));
+	// listener returns the steps that attach the device at an address that no other attachment or offer uses.
+	function listener(device, kind, isReadOnly = false) {
+		const isSameUse = a => a.kind === kind && Boolean(a.read_only) === isReadOnly && belongsTo(a, device);
+		const own = attachments().find(a => isSameUse(a) && a.where.startsWith('127.0.0.1:'));
 		let port = own && !isApp() ? Number(own.where.split(':')[1]) : firstPorts[kind];
-		while (othersThan(device).some(a => a.where.endsWith(`:${port}`))) port++;
+		while (attachments().some(a => !isSameUse(a) && a.where.endsWith(`:${port}`))) port++;
 
 		const host = isApp() ? appAddress : '127.0.0.1', address = `${host}:${port}`, query = queryOf(device);
 		const steps = isApp() ?
-			appEntry('attachments', [`device: ${quoted(query)}`, `${kind}: ${quoted(address)}`, 'expose: true']) :
-			[attachCommand(`${query} --${kind} ${address}`, address), h('p.soft', null, 'Only programs on that host can connect. A container needs the host\'s network.')];
-		return {host, port, steps};
+			appEntry('attachments', [`device: ${quoted(query)}`, `${kind}: ${quoted(address)}`, 'expose: true', ...isReadOnly ? ['read_only: true', 'busy: share'] : []]) :
+			[attachCommand(`${query} --${kind} ${address}${isReadOnly ? ' --read-only --busy share' : ''}`, address), h('p.soft', null, 'Only programs on that host can connect. A container needs the host\'s network.')];
+		return [steps, window.attached.steps({kind, where: address, read_only: isReadOnly}, device)];
 	}
 
-	function tcp(device) {
-		const {host, port, steps} = listener(device, 'tcp');
+	function choicesFor(device) {
+		const isRadio = ['zwave', 'zigbee', 'thread'].includes(device.kind);
 		return [
-			steps, step('Then enter this as the program\'s serial port:'), copyable('address', `tcp://${host}:${port}`),
-			h('p.soft', null, 'ZHA and other Python programs need ', code('socket://'), ' instead of ', code('tcp://'), '.',
-				device.kind === 'zigbee' && [' In Zigbee2MQTT, also set ', code('adapter'), ', such as ', code('ember'), ' or ', code('zstack'), '.']),
-		];
+			!isApp() && {use: 'pty', label: `A program on ${value('about').node} that opens a serial port`, write: pty},
+			!isRadio && !isBus(device) && {use: 'dsmr', label: 'The DSMR Smart Meter integration, for a P1 meter', write: d => listener(d, 'tcp', true)},
+			isBus(device) && {use: 'modbus', label: 'The Modbus integration, evcc, or another program that uses Modbus TCP', write: d => listener(d, 'modbus')},
+			{use: 'esphome', label: `Home Assistant: ${isRadio ? 'ZHA, Z-Wave or another' : 'any other'} integration that opens a serial port`, write: homeAssistant},
+			{use: 'tcp', label: `${device.kind === 'zigbee' ? 'Zigbee2MQTT, or another' : 'Another'} program that connects over TCP`, write: d => listener(d, 'tcp')},
+		].filter(Boolean);
 	}
 
-	function modbusTCP(device) {
-		const {host, port, steps} = listener(device, 'modbus');
-		return [steps, step('Then select Modbus TCP in the program, and enter this host and port:'), copyable('host', host), copyable('port', `${port}`)];
+	// reach says who can use the device after Attach.
+	function reach({use}) {
+		if (isApp()) return 'Home Assistant and all its apps can then use the device.';
+		return {esphome: 'Any host that has the ESPHome key can then use the device.', pty: ''}[use] ?? `Any user on ${value('about').node} can then use the device.`;
+	}
+
+	// outcome shows the response to Attach, and what to enter once the page's data has the attachment.
+	function outcome(device, {id, done, notes = []}) {
+		const made = attachments().find(a => a.id === id);
+		return [h('p.done', null, `${sentence(done)}.`), notes.map(note => step(sentence(note))), made && window.attached.steps(made, device)];
 	}
 
 	function show(device) {
-		const choices = [
-			!isApp() && {label: `A program on ${value('about').node} that opens a serial port`, write: pty},
-			{label: 'Home Assistant: ZHA, Z-Wave or another integration that opens a serial port', write: homeAssistant},
-			{label: 'Zigbee2MQTT, or another program that connects over TCP', write: tcp},
-			isBus(device) && {label: 'A program that uses Modbus TCP', write: modbusTCP},
-		].filter(Boolean);
+		const choices = choicesFor(device), hasButton = value('about').forms.setup;
 		const asked = [
 			h('p.soft', null, `Attach a device on its program's host. These steps are for ${value('about').node}. For a different host, open the web UI there.`),
 			question('program', 'Which program will use it?', choices),
 		];
+		let response = null, failure = null, isWorking = false;
 
-		showForm(`Attach ${device.name}`, asked, null, fields => choices[fields.program.value]?.write(device));
+		function write(fields) {
+			const choice = choices[fields.program.value];
+			if (response) return outcome(device, response);
+			if (!choice || !hasButton) return choice?.write(device);
+			return [
+				reach(choice) && h('p.soft', null, reach(choice)), failure?.choice === choice && h('p.wrong', null, failure.message),
+				h('div.buttons.start', null, h('button.button.primary', isWorking ? {disabled: ''} : null, isWorking ? 'Working…' : 'Attach')),
+				!isApp() && [h('h3', null, 'Or with a command'), choice.write(device)],
+			];
+		}
+
+		// The agent gets exactly the device that the page showed, and refuses if that has changed.
+		async function attach(fields) {
+			const choice = choices[fields.program.value];
+			if (isWorking || !await signInForSetup()) return;
+			isWorking = true;
+			window.formParts.redraw();
+			try {
+				response = await (await post('attach', {node: device.node_id, device: device.name, hardware: device.hardware, use: choice.use})).json();
+			} catch (error) {
+				failure = {choice, message: error.message};
+			}
+			isWorking = false;
+			window.formParts.redraw();
+		}
+
+		showForm(`Attach ${device.name}`, asked, null, write, attach);
 	}
 
 	document.addEventListener('click', e => {
@@ -108,6 +137,7 @@ window.attachForm = (() => {
 
 	return {
 		// button returns the button that opens the form. A member chose the name, so it must be one that needs no quotes.
-		button: device => namePattern.test(device.name) && h('div.buttons', null, h('button.button', {type: 'button', 'data-attach': keyOf(device)}, 'How to attach')),
+		button: device => namePattern.test(device.name) && h('div.buttons', null,
+			h('button.button', {type: 'button', 'data-attach': keyOf(device)}, value('about').forms.setup ? 'Attach' : 'How to attach')),
 	};
 })();

@@ -1,7 +1,7 @@
 'use strict';
 /* global h, value, broken */
 
-// The parts of the forms that write a command or a piece of configuration. The forms send nothing to the agent.
+// The parts of the forms that set up hosts and devices.
 window.formParts = (() => {
 	const copiedFor = 2000; // ms
 
@@ -45,19 +45,19 @@ window.formParts = (() => {
 	// checkbox shows a box that is not ticked, and a remark that is visible either way.
 	const checkbox = (name, label, remark) => h('label.choice.checkbox', null, h('input', {type: 'checkbox', name}), h('span', null, label, h('small.soft', null, remark)));
 
-	let redrawResult = null; // of the latest form
+	const openForms = new Set(); // the function that redraws each
 
 	// showForm opens a dialog with a question, further fields, and what write returns for the form's elements. The result
 	// also follows the agent's data, because an outdated command can publish a different stick that now has the tty. A
-	// result with the class done replaces the question and the fields.
-	function showForm(title, asked, fields, write) {
+	// result with the class done replaces the question and the fields. submit, if set, serves a submit button in the result.
+	function showForm(title, asked, fields, write, submit) {
 		const result = h('div.result', {'aria-live': 'polite'}), close = h('button.button', {type: 'button'}, 'Close');
-		const form = h('form', {autocomplete: 'off'}, h('h2', {id: 'form-title'}, title),
+		const form = h('form', {autocomplete: 'off'}, h('h2', null, title),
 			h('div.asked', null, asked), h('div.answered', null, fields && h('div.fields', null, fields), result), h('div.buttons', null, close));
-		const dialog = h('dialog.next-step', {'aria-labelledby': 'form-title'}, form);
+		const dialog = h('dialog.next-step', {'aria-label': title}, form);
 
 		let written = null; // a copy, which opening a details element or pressing Copy does not change
-		redrawResult = () => {
+		const redrawResult = () => {
 			const now = h('div', null, broken ? h('p.wrong', null, 'The agent is not responding. This form continues when it is back.') : write(form.elements));
 			form.classList.toggle('done', Boolean(now.querySelector('.done')));
 			if (now.isEqualNode(written)) return;
@@ -66,12 +66,19 @@ window.formParts = (() => {
 		};
 
 		form.oninput = redrawResult;
-		form.onsubmit = e => e.preventDefault();
+		form.onsubmit = e => {
+			e.preventDefault();
+			if (e.submitter) submit?.(form.elements);
+		};
 		close.onclick = () => dialog.close();
 		result.onclick = e => {
 			if (e.target.matches('a[href^="#"]')) dialog.close();
 		};
-		dialog.onclose = () => dialog.remove();
+		dialog.onclose = () => {
+			openForms.delete(redrawResult);
+			dialog.remove();
+		};
+		openForms.add(redrawResult);
 		redrawResult();
 		document.body.appendChild(dialog).showModal();
 	}
@@ -86,5 +93,5 @@ window.formParts = (() => {
 		setTimeout(() => { button.textContent = 'Copy'; }, copiedFor);
 	});
 
-	return {namePattern, restartApp, code, step, copyable, command, quoted, appEntry, question, checkbox, showForm, redraw: () => redrawResult?.()};
+	return {namePattern, restartApp, code, step, copyable, command, quoted, appEntry, question, checkbox, showForm, redraw: () => openForms.forEach(redrawResult => redrawResult())};
 })();

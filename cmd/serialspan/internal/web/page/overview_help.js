@@ -1,7 +1,7 @@
 'use strict';
 /* global h, value, disclosure */
 
-// overviewHelp says how to find a device or a host that the overview does not list.
+// overviewHelp says how to add a host, and how to find a device that the overview does not list.
 window.overviewHelp = (() => {
 	const {code, step, copyable} = window.formParts;
 
@@ -16,18 +16,26 @@ window.overviewHelp = (() => {
 	];
 
 	const joinCluster = () => [
-		step(h('strong', null, 'An existing cluster.'), ' Run this on one of its hosts:'),
+		step('Run this on one of its hosts:'),
 		copyable('command that invites a host', 'sudo serialspan invite'),
 		step('Paste the ', code('serialspan join'), ' command that it prints into the app\'s option ', code('secret'),
 			', and restart the app. In the app\'s configuration, turn on "Show unused optional configuration options" to see it.'),
 	];
 
-	const startCluster = () => step(h('strong', null, 'A first host.'), ' Install SerialSpan on it, and run ', code('sudo serialspan init'), ' there. Then join its cluster as below.');
+	const isAlone = () => value('nodes').every(n => n.self || n.state === 'removed');
 
-	function addHost() {
-		const isAlone = value('nodes').every(n => n.self || n.state === 'removed'); // otherwise leaving would strand the others
-		return value('about').app && isAlone ? [startCluster(), joinCluster()] : inviteHost();
-	}
+	// firstSteps is for an app without other hosts. If it had any, leaving would strand them.
+	const firstSteps = () => [
+		value('about').forms.setup ? step('This app is the only host so far. Add the computer that your devices are plugged into.') :
+			step(h('strong', null, 'A first host.'), ' Install SerialSpan on it, and run ', code('sudo serialspan init'), ' there. Then join its cluster as below.'),
+		window.addHost.button(true),
+		disclosure('join', h('summary', null, 'Join an existing cluster instead'), joinCluster()),
+	];
 
-	return () => h('section.help', null, disclosure('help', h('summary', null, 'Missing a device or a host?'), findDevice(), addHost()));
+	return () => {
+		const isNewApp = value('about').app && isAlone();
+		return h('section.help', null,
+			h('div', null, isNewApp ? firstSteps() : window.addHost.button(false)),
+			disclosure('help', h('summary', null, 'Missing a device or a host?'), findDevice(), !isNewApp && inviteHost()));
+	};
 })();

@@ -371,6 +371,7 @@ function overview() {
 			h('div', null, hasFilter && h('input', {id: 'filter', type: 'search', value: filter, 'aria-label': 'Filter', placeholder: 'Filter by host, device, kind or label', autocomplete: 'off', autocapitalize: 'none'})),
 			found.length ? found.map(m => machine(m, devices, all)) : h('p.machine.soft', {role: 'status'}, 'No host or device matches the filter.'),
 			others.length > 0 && h('section.others', {'aria-labelledby': 'others'}, h('h2', {id: 'others', tabindex: -1}, 'Notes'), troubleList(others)),
+			window.attached.orphans(),
 			unpublished(value('ports') || []),
 			window.overviewHelp()),
 		h('aside', {'aria-labelledby': 'happened'}, h('h2', {id: 'happened'}, 'Recent events'), eventList(value('events') || [], 'events', 14)));
@@ -438,7 +439,7 @@ function page(key, device) {
 	const figure = (name, text, key) => h(key ? `div.${key}` : 'div', null, h('dt', null, name), h('dd', null, text));
 	const own = troubles().filter(p => p.devices.includes(device)), problems = own.filter(p => !p.isNote), notes = own.filter(p => p.isNote);
 	const above = h('div.page', null, back,
-		h('div.headline', null, h('h1', null, device.name), broken ? h('p.wrong', null, outdated()) : h(isWrong(device) ? 'p.wrong' : 'p.soft', null, `${sentence(useOf(device, isKept(report) ? [] : sessions, 'device').join(' ').trim())}, ${device.state === 'away' ? 'last seen on' : 'connected to'} ${device.node}`), deviceButtons(device, own)),
+		h('div.headline', null, h('h1', null, device.name), broken ? h('p.wrong', null, outdated()) : h(isWrong(device) ? 'p.wrong' : 'p.soft', null, `${sentence(useOf(device, isKept(report) ? [] : sessions, 'device').join(' ').trim())}, ${device.state === 'away' ? 'last seen on' : 'connected to'} ${device.node}`), h('div.buttons', null, window.attached.firstButton(device), deviceButtons(device, own))),
 		stoppedAdvice(machineOf(device), own), problems.length > 0 && troubleList(problems, device));
 	const below = h('div.page', null,
 		notes.length > 0 && troubleList(notes, device),
@@ -456,27 +457,9 @@ function page(key, device) {
 				sessions[0]?.modem && fact('Modem lines', modem(sessions[0].modem)),
 				fact('USB', hardware.vid && `${hardware.vid}:${hardware.pid}`, hardware.serial && ` serial number ${hardware.serial}`),
 				fact('Connected to', device.node, hardware.port ? `, USB port ${hardware.port}` : hardware.path && `, ${hardware.path}`)), window.outageSection(device)),
-			h('section', null, h('h2', null, 'Used by'), sessions.length ? h('ul.sessions', null, sessions.map(session)) : whyEmpty('Nobody'), attached(device), access(device, report.access))),
+			h('section', null, h('h2', null, 'Used by'), sessions.length ? h('ul.sessions', null, sessions.map(session)) : whyEmpty('Nobody'), window.attached.section(device), access(device, report.access))),
 		story(report));
 	return [above, below];
-}
-
-// attached shows where programs of this machine open a device, or a button that says how to attach it.
-function attached(device) {
-	const here = (value('attachments') || []).filter(a => belongsTo(a, device));
-	const kinds = {pty: 'PTY', usb: 'USB tty', tcp: 'TCP', rfc2217: 'RFC 2217', unix: 'Unix socket', modbus: 'Modbus TCP'};
-	const states = {ready: 'no program has it open', connected: 'in use', waiting: 'a program is waiting', holding: 'a program is waiting', kicked: 'another program took the device', failed: 'setup failed'};
-	return h('div.attached', null, h('h2', null, `Attached on ${value('about').node}`), here.length ?
-		h('ul.sessions', null, here.map(a => a.kind === 'esphome' ? offer(a) : h('li', null, h('code', null, a.where), h('span.soft', null, `${kinds[a.kind] || a.kind} · ${states[a.state] || a.state}`)))) :
-		h('p.soft', null, 'Not attached'), window.attachForm.button(device));
-}
-
-// offer shows what to enter in Home Assistant. The agent never sends the encryption key.
-function offer({state, where, why}) {
-	if (state !== 'offered') return h('li', null, 'Not offered to Home Assistant', h('span.soft', null, sentence(why)));
-	const [, host, port] = /^\[?(.*?)\]?:(\d+)$/.exec(where) || [];
-	return h('li', null, host ? ['Host ', h('code', null, host), ', port ', h('code', null, port)] : 'This host has no network address',
-		h('span.soft', null, 'ESPHome · offered to Home Assistant'));
 }
 
 // access shows who may open a device. Only its owner knows that, and only while it is plugged in.

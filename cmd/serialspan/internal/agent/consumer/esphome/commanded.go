@@ -211,7 +211,7 @@ func (o *Set) Attachments() (all []client.Attachment) {
 
 // attachmentOf describes an offer as an attachment. Until the offer has a port, its ID serves as its address.
 func (o *Set) attachmentOf(d client.ESPHomeDevice) client.Attachment {
-	a := client.Attachment{ID: idPrefix + d.Device, Device: d.Device, Kind: client.KindESPHome, Origin: o.originOf(d.Device), Error: d.Why}
+	a := client.Attachment{ID: d.AttachmentID(), Device: d.Device, Kind: client.KindESPHome, Origin: o.originOf(d.Device), Error: d.Why}
 	a.Where = a.ID
 	if d.Port != 0 {
 		host, _, _ := o.config.Settings().ESPHome.Port() // cannot fail: the configuration was validated when it was loaded

@@ -1,0 +1,165 @@
+package attachments
+
+import (
+	"errors"
+	"maps"
+	"net"
+	"net/netip"
+	"slices"
+	"strconv"
+	"sync"
+
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/resolver"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/tcpports"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
+	"github.com/serialspan/serialspan/registry"
+)
+
+// portsFile stores which device has had each port that a PortBook may choose.
+const portsFile = "attachment-ports.json"
+
+// firstPorts has the first port that a PortBook chooses for each kind. It chooses from portsPerKind ports.
+var firstPorts = map[client.Kind]uint16{client.KindTCP: 6638, client.KindModbus: 5020}
+
+const portsPerKind = 1000
+
+// reservation is the device that has had a port, and how it was attached there.
+type reservation struct {
+	tcpports.Holder
+	Use      client.Kind `json:"use"`
+	ReadOnly bool        `json:"read_only,omitempty"`
+}
+
+// PortBook chooses the TCP ports of the web UI's attachments. A port stays reserved for its device after the attachment
+// is gone, also if a command or the configuration had chosen it. PortBook is safe for concurrent use.
+type PortBook struct {
+	set      *Set
+	reserved *state.File[map[uint16]reservation]
+	choosing sync.Mutex // held by Attach
+}
+
+// OpenPortBook reads the reserved ports.
+func OpenPortBook(set *Set) *PortBook {
+	const loss = "a detached device's TCP port may go to another device"
+	return &PortBook{set: set, reserved: state.Open[map[uint16]reservation](set.dir, portsFile, loss, set.log)}
+}
+
+// File returns the state file.
+func (b *PortBook) File() state.AnyFile { return b.reserved }
+
+// isChosenPort reports whether a PortBook may choose a port.
+func isChosenPort(port uint16) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(firstPorts)), func(first uint16) bool { return port >= first && port < first+portsPerKind })
+}
+
+// byPort returns the attachments that have ports which a PortBook may choose.
+func (b *PortBook) byPort() map[uint16]client.Attachment {
+	all := map[uint16]client.Attachment{}
+	for _, a := range b.set.List() {
+		if port, ok := portOf(a.Where); ok && isChosenPort(port) {
+			all[port] = a
+		}
+	}
+	return all
+}
+
+func (b *PortBook) deviceOf(query string) (registry.Status, error) {
+	return resolver.EvenIfAway(b.set.resolve(query))
+}
+
+// Update reserves the ports of the current attachments for their devices. It does not wait for the disk.
+func (b *PortBook) Update() {
+	current := map[uint16]reservation{}
+	for port, a := range b.byPort() {
+		if device, err := b.deviceOf(a.Device); err == nil && a.Origin != client.OriginEphemeral {
+			current[port] = reservation{Holder: tcpports.HolderOf(device), Use: a.Kind, ReadOnly: a.ReadOnly}
+		}
+	}
+
+	b.reserved.Set(func(before map[uint16]reservation) (map[uint16]reservation, bool) {
+		next := map[uint16]reservation{}
+		maps.Copy(next, before)
+		maps.Copy(next, current)
+		return next, !maps.Equal(before, next)
+	})
+}
+
+// Attach attaches a device at its own port of the IP address in spec, which must be for tcp or modbus. It ignores the port
+// in spec. If the device is attached there already, Attach returns that attachment.
+func (b *PortBook) Attach(spec client.AttachmentSpec, who control.Caller) (client.Attachment, error) {
+	b.choosing.Lock()
+	defer b.choosing.Unlock()
+	at, err := netip.ParseAddrPort(spec.Where())
+	if err != nil {
+		return client.Attachment{}, err
+	}
+	device, err := b.deviceOf(spec.Device)
+	if err != nil {
+		return client.Attachment{}, err
+	}
+
+	b.Update()
+	port, earlier, ok := b.choose(spec, at.Addr(), device)
+	if !ok {
+		return client.Attachment{}, client.Errorf(client.Failed, "choose one with \"serialspan attach\"", "attach %q: no TCP port is left", spec.Device)
+	}
+	if earlier.ID != "" {
+		_, err := b.deviceOf(earlier.Device)
+		if err == nil {
+			return earlier, nil
+		}
+		if _, isKnown := errors.AsType[*resolver.RenamedError](err); !isKnown { // Set.Attach follows a known rename, and keeps the options
+			if err := b.set.Detach(earlier.ID, who); err != nil {
+				return client.Attachment{}, err
+			}
+		}
+	}
+
+	spec.SetWhere(netip.AddrPortFrom(at.Addr(), port).String())
+	made, err := b.set.Attach(spec, who)
+	b.Update()
+	b.reserved.Flush()
+	return made, err
+}
+
+// choose returns the device's own port, or else the first one that no device has had and no program is using. earlier is
+// the device's attachment at that port, possibly under an earlier name.
+func (b *PortBook) choose(spec client.AttachmentSpec, ip netip.Addr, device registry.Status) (port uint16, earlier client.Attachment, ok bool) {
+	reserved, attached := b.reserved.Get(), b.byPort()
+	for _, port := range slices.Sorted(maps.Keys(reserved)) {
+		if r := reserved[port]; r.Use != spec.Kind() || r.ReadOnly != spec.ReadOnly || !r.Is(device) {
+			continue
+		}
+		a, isAttached := attached[port]
+		isUsable := a.Where == netip.AddrPortFrom(ip, port).String() && a.State != client.AttachmentFailed && b.mayStandFor(a, device)
+		if isUsable || (!isAttached && !tcpports.IsInUse(ip.String(), port)) {
+			return port, a, true
+		}
+	}
+
+	first := firstPorts[spec.Kind()]
+	port, ok = tcpports.FirstFree(first, func(port uint16) bool {
+		_, isReserved := reserved[port]
+		_, isAttached := attached[port]
+		return isReserved || isAttached || tcpports.IsInUse(ip.String(), port)
+	})
+	return port, client.Attachment{}, ok && port < first+portsPerKind
+}
+
+// mayStandFor reports whether an attachment leads to the device, or has lost its device and may be pointed at this one.
+func (b *PortBook) mayStandFor(a client.Attachment, device registry.Status) bool {
+	found, err := b.deviceOf(a.Device)
+	if err != nil {
+		return a.Origin == client.OriginCommand
+	}
+	return found.Owner == device.Owner && found.Device.Name == device.Device.Name
+}
+
+// portOf returns the port of a listening address. ok is false for a path.
+func portOf(where string) (port uint16, ok bool) {
+	_, text, err := net.SplitHostPort(where)
+	n, parseErr := strconv.ParseUint(text, 10, 16)
+	return uint16(n), err == nil && parseErr == nil
+}
