@@ -195,7 +195,7 @@ func (c *Consumer) Attach(ctx context.Context, spec client.AttachmentSpec) (clie
 		return client.Attachment{}, err
 	}
 	made, err := c.AttachmentSet.Attach(spec, control.CallerOf(ctx))
-	c.PortBook.Update()
+	c.PortBook.Save()
 	c.terminals.Flush() // after a crash, the next process must know the link in order to remove it
 	return made, control.APIError(err)
 }
@@ -216,6 +216,7 @@ func (c *Consumer) Detach(ctx context.Context, id string) error {
 	if esphome.IsOfferID(id) {
 		return c.Offers.Withdraw(id, control.CallerOf(ctx))
 	}
+	c.PortBook.Save() // afterwards, nothing else says whose port it was
 	return control.APIError(c.AttachmentSet.Detach(id, control.CallerOf(ctx)))
 }
 

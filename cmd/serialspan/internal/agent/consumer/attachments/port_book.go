@@ -86,6 +86,12 @@ func (b *PortBook) Update() {
 	})
 }
 
+// Save is like Update, but writes the result regardless of the rate limit, and waits for the disk.
+func (b *PortBook) Save() {
+	b.Update()
+	b.reserved.Flush()
+}
+
 // Attach attaches a device at its own port of the IP address in spec, which must be for tcp or modbus. It ignores the port
 // in spec. If the device is attached there already, Attach returns that attachment.
 func (b *PortBook) Attach(spec client.AttachmentSpec, who control.Caller) (client.Attachment, error) {
@@ -101,6 +107,7 @@ func (b *PortBook) Attach(spec client.AttachmentSpec, who control.Caller) (clien
 	}
 
 	b.Update()
+	defer b.Save()
 	port, earlier, ok := b.choose(spec, at.Addr(), device)
 	if !ok {
 		return client.Attachment{}, client.Errorf(client.Failed, "choose one with \"serialspan attach\"", "attach %q: no TCP port is left", spec.Device)
@@ -118,10 +125,7 @@ func (b *PortBook) Attach(spec client.AttachmentSpec, who control.Caller) (clien
 	}
 
 	spec.SetWhere(netip.AddrPortFrom(at.Addr(), port).String())
-	made, err := b.set.Attach(spec, who)
-	b.Update()
-	b.reserved.Flush()
-	return made, err
+	return b.set.Attach(spec, who)
 }
 
 // choose returns the device's own port, or else the first one that no device has had and no program is using. earlier is

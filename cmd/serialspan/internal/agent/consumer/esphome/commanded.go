@@ -84,6 +84,7 @@ func (o *Set) Offer(ctx context.Context, request client.OfferRequest, who contro
 	}
 
 	all := o.Answer()
+	o.flush() // the user will enter this port and key in a program
 	at := slices.IndexFunc(all.Devices, func(d client.ESPHomeDevice) bool { return d.Device == entry })
 	if at < 0 {
 		return client.OfferAnswer{}, client.Errorf(client.NotFound, "run this again", "attach %q: the offer was removed meanwhile", entry)
@@ -179,6 +180,7 @@ func (o *Set) Withdraw(id string, who control.Caller) error {
 	}
 	_ = o.commanded.Put(commandedState{Version: 1, Offers: offers}) // the status reports the error
 	o.Update()
+	o.flush()
 	return nil
 }
 
@@ -241,6 +243,9 @@ func (o *Set) renameAdvice(entry string, lookup error) string {
 	renamed, ok := errors.AsType[*resolver.RenamedError](lookup)
 	if !ok || o.originOf(entry) != client.OriginCommand {
 		return ""
+	}
+	if device, err := o.deviceOf(renamed.Now); err == nil && !o.state.Get().Devices[entry].holder().Is(device) {
+		return "that device has different settings, so it does not get this port; end this offer: serialspan detach " + naming.ShellWord(idPrefix+entry)
 	}
 	return fmt.Sprintf("point the offer at the new name (its port is kept): serialspan attach %s --esphome", naming.ShellWord(renamed.Now))
 }

@@ -2,10 +2,13 @@ package esphome
 
 import (
 	"errors"
+	"fmt"
 	"net"
+	"path/filepath"
 	"testing"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
 	"github.com/serialspan/serialspan/configs"
 )
@@ -101,5 +104,21 @@ func TestOnlyItsUserEndsAnOffer(t *testing.T) {
 	}
 	if err := h.Withdraw(answer.ID, control.Caller{User: alice}); err != nil {
 		t.Errorf("its own user's Withdraw returned %v", err)
+	}
+}
+
+// There are more offers than the rate limit allows writes.
+func TestOfferIsOnDiskWhenAnswered(t *testing.T) {
+	h, _ := newCommandedHouse(t)
+	for i := range 25 {
+		name := fmt.Sprint("meter", i)
+		h.plug(name, "serial", name, "")
+		port := h.mustOffer(name).ESPHome.Port
+
+		ports, _ := state.Peek[offeredState](filepath.Join(h.Set.config.Dir, offeredFile))
+		identities, _ := state.Peek[identitiesState](filepath.Join(h.Set.config.Dir, identitiesFile))
+		if stored, mac := ports.Devices[name].Port, identities.Entries[name].MAC; stored != port || mac != h.macOf(name) {
+			t.Fatalf("%s is stored with the port %d and the MAC %x, want %d and %x", name, stored, mac, port, h.macOf(name))
+		}
 	}
 }

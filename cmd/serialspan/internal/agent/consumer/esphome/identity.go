@@ -56,6 +56,30 @@ func (o *Set) storeIdentity(entry string, id offerIdentity) {
 	})
 }
 
+// moveIdentity stores the identity of an entry under a different key.
+func (o *Set) moveIdentity(from, to string) {
+	o.identities.Set(func(s identitiesState) (identitiesState, bool) {
+		s.Entries = maps.Clone(s.Entries)
+		s.Entries[to] = s.Entries[from]
+		delete(s.Entries, from)
+		return s, true
+	})
+}
+
+// reservedMACs returns the MACs that former entries keep for other devices than this one.
+func (o *Set) reservedMACs(device registry.Status) map[[6]byte]bool {
+	own, isReserved := o.identities.Get().Entries, map[[6]byte]bool{}
+	for entry, stick := range o.state.Get().Devices {
+		if stick.IsFormer && stick.Port != 0 {
+			isReserved[own[entry].MAC] = true
+		}
+	}
+	for _, entry := range o.otherEntriesOf("", device) {
+		delete(isReserved, own[entry].MAC)
+	}
+	return isReserved
+}
+
 // migrateIdentities gives each entry in offeredFile that has no identity the identity that release
 // 0.1.0 used. If two entries had the same MAC, that release offered the first one in the list, so
 // entries are ranked in that order.
@@ -72,11 +96,12 @@ func (o *Set) migrateIdentities(listed []string) {
 
 // assignIdentity gives a new entry its identity. If Home Assistant may already know the stick, from
 // another entry or another agent, that identity is reused. earlier is the result of earlierName.
-func (o *Set) assignIdentity(entry string, stick registry.Device, earlier string) {
-	own := o.identities.Get().Entries
+func (o *Set) assignIdentity(entry string, device registry.Status, earlier string) {
+	stick := device.Device
+	own, isReserved := o.identities.Get().Entries, o.reservedMACs(device)
 	var known []offerIdentity
 	for _, other := range slices.Concat([]string{entry}, slices.Sorted(maps.Keys(own))) {
-		if kept, ok := own[other]; ok {
+		if kept, ok := own[other]; ok && !isReserved[kept.MAC] {
 			known = append(known, kept.offerIdentity)
 		}
 	}
@@ -97,6 +122,10 @@ func (o *Set) assignIdentity(entry string, stick registry.Device, earlier string
 	id := o.identityByName(stick, stick.Name)
 	if stick.HasUniqueSerial() {
 		id.MAC = homeassistant.IdentityOf(o.config.Cluster.Label(), stick).MAC
+	}
+	for seed := stick.Name; isReserved[id.MAC]; {
+		seed += "@" + device.Owner.String()
+		id = o.identityByName(stick, seed)
 	}
 	if other, is := o.others[id.MAC]; is {
 		id.USB = other.identity.USB // an agent of release 0.1.0 sends only the MAC

@@ -2,6 +2,7 @@ package esphome
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"reflect"
 	"slices"
@@ -20,7 +21,9 @@ const homeAssistantPort = 6054
 
 // holder returns the device that the entry last referred to.
 func (s offeredStick) holder() tcpports.Holder {
-	return cmp.Or(s.Last, tcpports.Holder{Name: s.Stick.Name, Hardware: s.Stick.Hardware})
+	first := s.Stick
+	first.RuleLine = first.Line // see storedOf
+	return cmp.Or(s.Last, tcpports.HolderOf(registry.Status{Device: first}))
 }
 
 // editSticks changes a copy of the stored entries, and stores it if it differs.
@@ -32,6 +35,39 @@ func (o *Set) editSticks(edit func(all map[string]offeredStick)) {
 		edit(s.Devices)
 		return s, !maps.EqualFunc(before, s.Devices, func(x, y offeredStick) bool { return reflect.DeepEqual(x, y) })
 	})
+}
+
+// trackFormer marks the entries that are not listed. One that is listed again gets its port back only for the device that
+// had it. If its name now leads to a different device, that one starts anew.
+func (o *Set) trackFormer(listed []string) {
+	for entry, stick := range o.state.Get().Devices {
+		isListed, key := slices.Contains(listed, entry), entry
+		if stick.IsFormer != isListed {
+			continue
+		}
+
+		stick.IsFormer = true
+		if isListed {
+			device, err := o.deviceOf(entry)
+			if err != nil {
+				continue
+			}
+			if stick.IsFormer = !stick.holder().Is(device); stick.IsFormer {
+				key = fmt.Sprintf("%s#%d", entry, stick.Port) // never listed, but earlierName finds it
+				o.moveIdentity(entry, key)
+			}
+		}
+		o.editSticks(func(all map[string]offeredStick) {
+			delete(all, entry)
+			all[key] = stick
+		})
+	}
+}
+
+// flush writes the ports and identities regardless of the rate limit, and waits for the disk.
+func (o *Set) flush() {
+	o.identities.Flush()
+	o.state.Flush()
 }
 
 // settleCollisions leaves each stored port to one entry. Release 0.11.0 gave a former entry's port to the next

@@ -2,9 +2,11 @@ package esphome
 
 import (
 	"maps"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
@@ -138,5 +140,114 @@ func TestCollidingStoredPorts(t *testing.T) {
 		h.list(first...)
 		h.list("old", "new")
 		h.wantPorts(map[string]uint16{"new": 6060, "old": 6061})
+	}
+}
+
+// change edits a published device.
+func (h *house) change(name string, edit func(*registry.Status)) {
+	status := h.devices[name]
+	edit(&status)
+	h.devices[name] = status
+}
+
+func (h *house) macOf(entry string) [6]byte {
+	h.t.Helper()
+	for _, s := range h.Statuses() {
+		if s.Offer.Device == entry {
+			return s.Offer.MAC
+		}
+	}
+	h.t.Fatalf("%s is not offered", entry)
+	return [6]byte{}
+}
+
+func onOtherHost(s *registry.Status)   { s.Owner = identity.NodeID{3} }
+func withOtherLine(s *registry.Status) { s.Device.RuleLine = "9600e81" }
+func asBus(s *registry.Status)         { s.Device.Capabilities = []string{session.CapabilityModbus} }
+
+func TestAdapterWithOtherEquipmentStartsAnew(t *testing.T) {
+	for _, rewire := range []func(*registry.Status){withOtherLine, asBus} {
+		for _, scene := range []struct {
+			serial string
+			want   map[string]uint16
+		}{
+			{"", map[string]uint16{"heatpump": 6061}},
+			{"", map[string]uint16{"meter": 6060, "heatpump": 6061}},
+			{"K7Q2M9XA", map[string]uint16{"heatpump": 6061}},
+		} {
+			h := newHouse(t)
+			h.plug("meter", "serial", "1-1", scene.serial)
+			h.list("meter")
+			mac := h.macOf("meter")
+
+			h.rename("meter", "heatpump")
+			h.change("heatpump", rewire)
+			h.list(slices.Sorted(maps.Keys(scene.want))...)
+			h.wantPorts(scene.want)
+			if h.macOf("heatpump") == mac {
+				t.Errorf("%+v: the heat pump has the meter's MAC", scene)
+			}
+		}
+	}
+}
+
+func TestFormerNameDoesNotPassOnItsPort(t *testing.T) {
+	for _, serials := range [][2]string{{"K7Q2M9XA", "T7W2I9N0"}, {"", ""}} {
+		for _, differ := range []func(*registry.Status){onOtherHost, withOtherLine} {
+			for _, first := range [][]string{{"meter"}, {"p1"}, {"p1", "meter"}} {
+				h := newHouse(t)
+				h.plug("meter", "serial", "1-1", serials[0])
+				h.list("meter")
+				mac := h.macOf("meter")
+				h.list()
+
+				h.rename("meter", "p1")
+				h.plug("meter", "serial", "1-2", serials[1])
+				h.change("meter", differ)
+				h.list(first...)
+				h.list("meter", "p1")
+				h.wantPorts(map[string]uint16{"p1": 6060, "meter": 6061})
+				if h.macOf("p1") != mac || h.macOf("meter") == mac {
+					t.Errorf("%q, %q first: p1 has the MAC %x and meter %x, want %x for p1 only", serials, first, h.macOf("p1"), h.macOf("meter"), mac)
+				}
+			}
+		}
+	}
+}
+
+func TestPortAfterChange(t *testing.T) {
+	move := func(h *house) { h.change("meter", onOtherHost) }
+	for name, scene := range map[string]struct {
+		serial     string
+		isDetached bool
+		change     func(*house)
+		entry      string
+		want       uint16
+	}{
+		"unchanged":             {"", true, func(*house) {}, "meter", 6060},
+		"line corrected":        {"", true, func(h *house) { h.change("meter", withOtherLine) }, "meter", 6060},
+		"replaced":              {"K7Q2M9XA", true, func(h *house) { h.plug("meter", "serial", "1-4", "N3W5T1CK") }, "meter", 6060},
+		"renamed":               {"", true, func(h *house) { h.rename("meter", "p1") }, "p1", 6060},
+		"moved with serial":     {"K7Q2M9XA", true, move, "meter", 6060},
+		"moved while offered":   {"", false, move, "meter", 6060},
+		"moved while detached":  {"", true, move, "meter", 6061},
+		"moved with a new name": {"", false, func(h *house) { move(h); h.rename("meter", "p1") }, "p1", 6061},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newHouse(t)
+			h.plug("meter", "serial", "1-1", scene.serial)
+			h.list("meter")
+			mac := h.macOf("meter")
+			if scene.isDetached {
+				h.list()
+			}
+
+			scene.change(h)
+			h.list(scene.entry)
+			h.wantPorts(map[string]uint16{scene.entry: scene.want})
+			if isKept := h.macOf(scene.entry) == mac; isKept != (scene.want == 6060) {
+				t.Errorf("the MAC is kept: %t; want it to stay with the port", isKept)
+			}
+		})
 	}
 }

@@ -49,7 +49,8 @@ type offeredState struct {
 type offeredStick struct {
 	Port     uint16          `json:"port"`
 	Stick    registry.Device `json:"stick"`
-	Last     tcpports.Holder `json:"last,omitzero"` // the device as this agent last saw it
+	Last     tcpports.Holder `json:"last,omitzero"`    // the device as this agent last saw it
+	IsFormer bool            `json:"former,omitempty"` // the entry was removed, and has not found its device again
 	basePort uint16          // the port of esphome.listen when Port was assigned; set only in Set.known
 }
 
@@ -153,6 +154,8 @@ func (o *Set) Update() {
 	defer o.mu.Unlock()
 
 	config := o.settings() // read under mu, so that an older configuration cannot replace a newer one
+	o.migrateIdentities(config.Devices)
+	o.trackFormer(config.Devices)
 	if len(config.Devices) == 0 {
 		o.hasQueried = false // pollOffers stops querying, so its results become stale
 	}
@@ -170,7 +173,6 @@ func (o *Set) Update() {
 	var all []homeassistant.Offer
 	since := map[[6]byte]time.Time{}
 
-	o.migrateIdentities(config.Devices)
 	o.settleCollisions(config.Devices)
 	found, known, why := o.findSticks(config.Devices, basePort)
 
@@ -271,15 +273,18 @@ func (o *Set) offerKey(config configs.ESPHome) string {
 func (o *Set) stickOf(entry string, basePort uint16, listed []string) (offeredStick, error) {
 	stick, ok := o.state.Get().Devices[entry]
 	status, err := o.deviceOf(entry)
-	if err != nil && !ok {
+	if err != nil && (!ok || stick.IsFormer) {
 		return stick, fmt.Errorf("waiting for the device: %w", err)
+	}
+	if stick.IsFormer { // the device has appeared since trackFormer, and that causes another Update
+		return stick, &resolver.EarlyError{Query: entry}
 	}
 
 	now, isOffered := o.known[entry]
 	fresh, d := stick, status.Device
 	switch before := stick.Stick; {
 	case !ok:
-		o.assignIdentity(entry, d, o.earlierName(entry, listed))
+		o.assignIdentity(entry, status, o.earlierName(entry, listed))
 		fresh.Stick = storedOf(d)
 	case err != nil:
 	case d.IsSameStick(before), d.Hardware == before.Hardware && d.Name == before.Name:

@@ -6,8 +6,11 @@ import (
 	"errors"
 	"math"
 	"net"
+	"slices"
 	"strconv"
 
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/system"
 	"github.com/serialspan/serialspan/registry"
@@ -19,27 +22,41 @@ type Holder struct {
 	Name     string            `json:"name"`
 	Kind     string            `json:"kind,omitempty"`
 	Hardware registry.Hardware `json:"hardware,omitzero"`
+	Line     string            `json:"line,omitempty"` // of its rule or profile
+	IsModbus bool              `json:"modbus,omitempty"`
 }
 
 // HolderOf returns the Holder for a device.
 func HolderOf(s registry.Status) Holder {
-	return Holder{Node: s.Owner, Name: s.Device.Name, Kind: s.Device.Kind, Hardware: s.Device.Hardware}
+	d := s.Device
+	return Holder{
+		Node: s.Owner, Name: d.Name, Kind: d.Kind, Hardware: d.Hardware,
+		Line: d.RuleLine, IsModbus: slices.Contains(d.Capabilities, session.CapabilityModbus),
+	}
 }
 
 // Is reports whether s is the holder, possibly after it was renamed, replaced, or moved to a different host.
 func (h Holder) Is(s registry.Status) bool {
 	d := s.Device
+	hasName, isAlike := d.Name == h.Name, h.isLike(HolderOf(s))
 	switch {
 	case d.IsSameStick(registry.Device{Hardware: h.Hardware}):
-		return true
+		return hasName || isAlike
 	case h.Node.IsZero(): // stored without its owner
-		return d.Name == h.Name && d.Hardware == h.Hardware
+		return hasName && d.Hardware == h.Hardware
 	case h.Node != s.Owner:
 		return false
+	case d.HasHardware(h.Hardware):
+		return hasName || isAlike
 	}
+	return hasName && isAlike
+}
 
-	// Without a unique serial number, only the kind tells a renamed stick from a new one in the same socket.
-	return d.Name == h.Name || (d.HasHardware(h.Hardware) && d.Kind == h.Kind)
+// isLike reports whether both may be the same equipment. An adapter's kind and hardware do not say what is wired to it, and
+// the registry shows no difference between a rename and an adapter that was published anew. So the settings have to tell.
+func (h Holder) isLike(other Holder) bool {
+	hasSettings := h.Line == other.Line && h.IsModbus == other.IsModbus
+	return h.Kind == other.Kind && (hasSettings || profile.TraitsOf(h.Kind).IsRadio)
 }
 
 // FirstFree returns the lowest port from first on that is not taken. ok is false if there is none.
