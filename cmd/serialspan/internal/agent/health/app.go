@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/reachability"
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 
@@ -12,6 +13,7 @@ var appButtons = []struct{ kind, label string }{{"accept-board", "Accept this bo
 
 // withAppAdvice adds options and buttons to a problem's advice, because the Home Assistant app has no shell.
 func withAppAdvice(p problem.Problem) problem.Problem {
+	p.Next = reachability.AdviceForApp(p.Next)
 	for _, key := range []string{"cluster.join", "cluster.admins", "cluster.nodes", "node.name", "devices.default_allow", "esphome.devices"} {
 		option := strings.NewReplacer(key, key+" (app option "+strings.Replace(key, ".", "_", 1)+")")
 		p.Cause = option.Replace(p.Cause)

@@ -6,7 +6,9 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/reachability"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
+	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/problem"
 )
@@ -29,5 +31,18 @@ func TestAppAdvice(t *testing.T) {
 	}
 	if have := withAppAdvice(problem.Problem{Code: problem.PathThin, Next: "wait"}).Next; have != "wait" {
 		t.Errorf("advice without an option or button became %q", have)
+	}
+}
+
+// An invitation's address is in no option, so the user cannot delete it anywhere.
+func TestAppAdviceOnOutdatedJoinAddress(t *testing.T) {
+	seed := reachability.Seed{IsLocal: true}
+	seed.Address = "192.168.1.10:51821"
+	seed.Err = mesh.ErrNoAnswer
+	found := reachability.JoinProblems([]reachability.Seed{seed}, nil, []identity.NodeID{{2}})
+
+	const want = "set cluster.join (app option cluster_join) to a member's current address, without this one"
+	if len(found) != 1 || withAppAdvice(found[0]).Next != want {
+		t.Errorf("the problems are %v, want one that the app words as %q", found, want)
 	}
 }

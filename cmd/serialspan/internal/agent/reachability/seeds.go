@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/faults"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/hostnet"
@@ -19,10 +20,20 @@ import (
 const (
 	openUDP    = "check that the agent there is running, and that firewalls along the path let UDP through"
 	orEditJoin = ", or correct cluster.join"
+	dropJoin   = "delete it from cluster.join, or replace it with a member's current address"
 	// noWebSocket is appended to openUDP.
 	noWebSocket = ". UDP may be blocked here, and no member is known to offer a WebSocket: " +
 		"if only HTTPS gets out, set mesh.websocket on a member and add its URL to cluster.join"
 )
+
+// AdviceForApp rewords advice on a join address for the Home Assistant app. The address may come from its invitation. It
+// is then in no option, and gives way to cluster.join.
+func AdviceForApp(next string) string {
+	return strings.NewReplacer(
+		dropJoin, "set cluster.join to a member's current address, without this one",
+		orEditJoin, ", or set cluster.join to its current address",
+	).Replace(next)
+}
 
 // Joining is the subject of the problems of a host that has met no member because its join addresses fail.
 const Joining problem.Subject = "joining"
@@ -97,7 +108,7 @@ func seedProblems(s Seed, seeds []Seed, members []mesh.Member, alive []identity.
 			Code:   code,
 			Object: object,
 			Cause:  cause,
-			Next:   "delete it from cluster.join, or replace it with a member's current address",
+			Next:   dropJoin,
 		}}
 	}
 	const removed = "it belonged to a member that was removed"
