@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/registry/naming"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
 )
 
 func (a *app) detachCommand() *cobra.Command {
@@ -28,9 +28,10 @@ func (a *app) detachCommand() *cobra.Command {
 		if *asJSON {
 			return a.printJSON(client.AttachmentAnswer{API: client.Version, Attachment: attachment})
 		}
-		fmt.Fprintf(a.out, "detached %s from %s\n", naming.Printable(attachment.Device), naming.Printable(attachment.Where))
-		if attachment.Origin == client.OriginFile {
-			a.note("it is also in the configuration file: remove it there, or it will return when the agent restarts")
+		result, note := view.Detached(attachment)
+		fmt.Fprintln(a.out, result)
+		if note != "" {
+			a.note("%s", note)
 		}
 		return nil
 	}

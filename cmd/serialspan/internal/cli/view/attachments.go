@@ -2,12 +2,14 @@ package view
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // Attachments adds the table of the attachments, and a note for each error.
@@ -74,4 +76,17 @@ func Attachments(p *output.Page, answer client.AttachmentsAnswer) {
 			p.Note("%s: the device's host refuses assist: update SerialSpan there, or remove \"busy: share\" from the device's rule", x.Where)
 		}
 	}
+}
+
+// Detached says what "detach" has done to an attachment. note may be empty.
+func Detached(a client.Attachment) (result, note string) {
+	device, where := naming.Printable(a.Device), naming.Printable(a.Where)
+	switch {
+	case a.Origin != client.OriginFile:
+	case a.Kind == client.KindESPHome:
+		return device + " stays offered through ESPHome", "it is also in esphome.devices in the configuration: to end the offer, remove it there"
+	default:
+		note = "it is also in the configuration file: remove it there, or it will return when the agent restarts"
+	}
+	return fmt.Sprintf("detached %s from %s", device, where), note
 }
