@@ -92,6 +92,9 @@ func (a *appCluster) parseSecret() (identity.Secret, error) {
 // prepare stores the secret that the option asks for. If an invitation fails, the app stays in the cluster that it
 // has, and reports a problem.
 func (a *appCluster) prepare(ctx context.Context, notes io.Writer) ([]problem.Problem, error) {
+	if err := a.dropAbandoned(); err != nil {
+		return nil, err
+	}
 	if a.option == "" {
 		return nil, a.keepOrCreate(notes)
 	}
@@ -116,6 +119,17 @@ func (a *appCluster) prepare(ctx context.Context, notes io.Writer) ([]problem.Pr
 	}
 	p.Next += ". To stay in the current cluster, clear the option"
 	return []problem.Problem{p}, nil
+}
+
+// dropAbandoned forgets a pending response, with its cluster's secret, once the option no longer has its invitation.
+func (a *appCluster) dropAbandoned() error {
+	token, _ := cutVia(a.option)
+	invitation, err := identity.ParseInvitation(token)
+	if a.record.Pending == (invitationResponse{}) || (err == nil && hashOf(invitation) == a.record.Pending.Invitation) {
+		return nil
+	}
+	a.record.Pending = invitationResponse{}
+	return a.save()
 }
 
 // mustCreate reports whether an app without the option needs a new cluster. It fails if the app has lost its secret.
