@@ -119,7 +119,7 @@ func TestPageFormsForShell(t *testing.T) {
 	readOverModbusTCP(t, agent, attach("meter", "Modbus TCP", false))
 
 	for _, step := range []struct{ device, offered string }{{"zwave", "zwave"}, {"1e3", "zwave 1e3"}} {
-		copied := fill(formRequest{Device: step.device + "@", Choice: "Home Assistant", Attached: attached()}).Copied
+		copied := fill(formRequest{Device: step.device + "@", Choice: "through ESPHome", Attached: attached()}).Copied
 		pasteIntoShell(t, agent, copied["command"])
 		wantOffered(t, agent, step.offered)
 	}
@@ -307,7 +307,7 @@ func TestPageFormsForApp(t *testing.T) {
 	pasteBelow("attachments", modbus["entry"])
 
 	for _, step := range []struct{ device, offered string }{{"zigbee", "zigbee"}, {"1e3", "zigbee 1e3"}} {
-		option := fill(formRequest{Device: step.device + "@", Choice: "Home Assistant", IsPhone: true}).Copied["option"]
+		option := fill(formRequest{Device: step.device + "@", Choice: "through ESPHome", IsPhone: true}).Copied["option"]
 		options = regexp.MustCompile(`esphome_devices:.*`).ReplaceAllLiteralString(options, option)
 		restart()
 		wantOffered(t, app, step.offered)

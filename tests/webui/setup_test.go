@@ -53,7 +53,8 @@ func TestPageAttachesAndDetaches(t *testing.T) {
 		[]string{"follow gate", "see <img src=x"}, attach("over TCP"),
 		[]string{"dialog Sign in", "enter " + s.token(), "see The admin token is not enough", code, "signedIn", "see Attached gate", "copy address", "press Close"},
 		[]string{"press Attach", "choose A program on home", "screenshot attach", "press Attach", "see Attached gate", "copy path", "press Close"},
-		attach("Home Assistant"), []string{"see Attached gate", "screenshot attached", "press Show key", "copy key", "copy URL", "screenshot key"},
+		[]string{"press Attach", "choose through ESPHome", "see that meter stays unavailable after Home Assistant restarts", "press Attach"},
+		[]string{"see Attached gate", "screenshot attached", "press Show key", "copy key", "copy URL", "screenshot key"},
 	)...))
 	answer, err := agent.Client().ESPHome(t.Context())
 	failOnError(t, err)

@@ -69,13 +69,18 @@ window.attachForm = (() => {
 		return [steps, window.attached.steps({kind, where: address, read_only: isReadOnly}, device)];
 	}
 
+	// choicesFor puts the choice for the device's own integration first. ESPHome comes with a warning where that choice is better.
 	function choicesFor(device) {
-		const isRadio = ['zwave', 'zigbee', 'thread'].includes(device.kind);
+		const isRadio = ['zwave', 'zigbee', 'thread'].includes(device.kind), mayBeMeter = !isRadio && !isBus(device);
+		const which = isRadio ? 'ZHA, Z-Wave or another' : 'a different';
+		const warning = isBus(device) ? 'For the Modbus integration, select the first choice instead.' : mayBeMeter &&
+			'For DSMR Smart Meter, select the first choice instead. Through ESPHome, that meter stays unavailable after Home Assistant restarts.';
 		return [
+			mayBeMeter && {use: 'dsmr', label: 'Home Assistant: the DSMR Smart Meter integration, for a P1 meter', write: d => listener(d, 'tcp', true)},
+			isBus(device) &&
+				{use: 'modbus', label: 'Home Assistant: the Modbus integration, or any program that uses Modbus TCP', write: d => listener(d, 'modbus')},
+			{use: 'esphome', label: `Home Assistant: ${which} integration, through ESPHome`, write: homeAssistant, warning},
 			!isApp() && {use: 'pty', label: `A program on ${value('about').node} that opens a serial port`, write: pty},
-			!isRadio && !isBus(device) && {use: 'dsmr', label: 'The DSMR Smart Meter integration, for a P1 meter', write: d => listener(d, 'tcp', true)},
-			isBus(device) && {use: 'modbus', label: 'The Modbus integration, evcc, or another program that uses Modbus TCP', write: d => listener(d, 'modbus')},
-			{use: 'esphome', label: `Home Assistant: ${isRadio ? 'ZHA, Z-Wave or another' : 'any other'} integration that opens a serial port`, write: homeAssistant},
 			{use: 'tcp', label: `${device.kind === 'zigbee' ? 'Zigbee2MQTT, or another' : 'Another'} program that connects over TCP`, write: d => listener(d, 'tcp')},
 		].filter(Boolean);
 	}
@@ -103,9 +108,11 @@ window.attachForm = (() => {
 		function write(fields) {
 			const choice = choices[fields.program.value];
 			if (response) return outcome(device, response);
-			if (!choice || !hasButton) return choice?.write(device);
+			if (!choice) return null;
+			const warning = choice.warning && h('p', null, h('strong', null, choice.warning));
+			if (!hasButton) return [warning, choice.write(device)];
 			return [
-				reach(choice) && h('p.soft', null, reach(choice)), failure?.choice === choice && h('p.wrong', null, failure.message),
+				warning, reach(choice) && h('p.soft', null, reach(choice)), failure?.choice === choice && h('p.wrong', null, failure.message),
 				h('div.buttons.start', null, h('button.button.primary', isWorking ? {disabled: ''} : null, isWorking ? 'Working…' : 'Attach')),
 				!isApp() && [h('h3', null, 'Or with a command'), choice.write(device)],
 			];
