@@ -7,6 +7,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/view"
+	"github.com/serialspan/serialspan/registry/naming"
 )
 
 func (a *app) detachCommand() *cobra.Command {
@@ -29,7 +30,7 @@ func (a *app) detachCommand() *cobra.Command {
 			return a.printJSON(client.AttachmentAnswer{API: client.Version, Attachment: attachment})
 		}
 		result, note := view.Detached(attachment)
-		fmt.Fprintln(a.out, result)
+		fmt.Fprintln(a.out, naming.Printable(result))
 		if note != "" {
 			a.note("%s", note)
 		}

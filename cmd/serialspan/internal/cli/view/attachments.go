@@ -9,7 +9,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
-	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // Attachments adds the table of the attachments, and a note for each error.
@@ -78,15 +77,14 @@ func Attachments(p *output.Page, answer client.AttachmentsAnswer) {
 	}
 }
 
-// Detached says what "detach" has done to an attachment. note may be empty.
+// Detached says what "detach" has done to an attachment. note may be empty. The caller makes result printable.
 func Detached(a client.Attachment) (result, note string) {
-	device, where := naming.Printable(a.Device), naming.Printable(a.Where)
 	switch {
 	case a.Origin != client.OriginFile:
 	case a.Kind == client.KindESPHome:
-		return device + " stays offered through ESPHome", "it is also in esphome.devices in the configuration: to end the offer, remove it there"
+		return a.Device + " stays offered through ESPHome", "it is also in esphome.devices in the configuration: to end the offer, remove it there"
 	default:
 		note = "it is also in the configuration file: remove it there, or it will return when the agent restarts"
 	}
-	return fmt.Sprintf("detached %s from %s", device, where), note
+	return fmt.Sprintf("detached %s from %s", a.Device, a.Where), note
 }
