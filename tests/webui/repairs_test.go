@@ -128,7 +128,7 @@ func TestPageRepairsReinstalledHost(t *testing.T) {
 	s.browse("follow free, duplicate", "see All devices", "press Use this stick", "enter "+s.token(), "dialog Use this stick", "see "+now.String(), "see 1209:0001", "screenshot accept",
 		"press Use this stick", "see Accepted the stick lock", "press Close", "key Escape", "lack All devices",
 		"press Remove host", "see "+old.String(), "enter "+now.Short(), "see Removal is permanent", "screenshot remove",
-		"key Control+a", "enter "+old.Short(), "see Removed the host shed", "see secret rotate", "screenshot removed", "press Close",
+		"key Control+a", "enter "+old.Short(), "see Removed the host shed", "see Rotated the cluster secret", "screenshot removed", "press Close",
 		"see 2 hosts online, 1 device", "see a web UI admin accepted the stick", "see a web UI admin removed the host", "screenshot repaired")
 
 	wantWorking()
