@@ -172,3 +172,21 @@ func TestRemovalsOnBothSidesOfASplit(t *testing.T) {
 		}
 	})
 }
+
+// The second remover has joined after the first removal, and knows the edge only from that removal's list.
+func TestSiteThatIsOffOutlastsTwoRemovers(t *testing.T) {
+	inHousehold(t, func(t *testing.T, h *household) {
+		h.edge.stop()
+		time.Sleep(time.Minute)
+		h.attic.removeNode("laptop", 2)
+		h.attic.stop()
+		h.reinstall(h.server)
+		h.start(h.attic.node)
+		time.Sleep(3 * time.Minute)
+		h.attic.stop()
+		time.Sleep(time.Minute)
+		h.server.removeNode("attic", 3)
+		h.start(h.edge.node)
+		h.awaitStick(h.server)
+	})
+}
