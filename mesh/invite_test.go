@@ -13,6 +13,31 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 )
 
+// A host that is invited before a removal's secret is in use gets that secret, because the old one is about to expire.
+func TestInviteDuringARemoval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net := newNetwork(t, lan)
+		nodes := start(net, meshtest.Options{PassThrough: true}, "server", "cabin")
+		server := nodes[0]
+		nodes[1].Crash()
+		number, err := server.Rotate(mesh.RotateOptions{ForRemoval: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		invitation, err := server.Invite()
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		socket := net.Socket()
+		defer socket.Close()
+		given, _, err := mesh.AskSecret(t.Context(), socket, invitation, "shed")
+		if inUse := server.Secret().KeyNumber; err != nil || given.KeyNumber != number || inUse == number {
+			t.Errorf("the guest got key %d and the error %v with key %d in use; want key %d before it is in use", given.KeyNumber, err, inUse, number)
+		}
+	})
+}
+
 // A host exchanges an invitation for the secret, even with 50 % packet loss. An invitation works only once, and
 // only until it expires.
 func TestInvite(t *testing.T) {

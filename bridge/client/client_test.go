@@ -233,7 +233,7 @@ func TestFieldsHaveKeys(t *testing.T) {
 	} {
 		seen := map[string]bool{}
 		for _, field := range reflect.VisibleFields(reflect.TypeOf(v)) {
-			if field.Anonymous {
+			if field.Anonymous || field.Tag.Get("json") == "-" { // the latter is not part of the API
 				continue
 			}
 			key, _, _ := strings.Cut(field.Tag.Get("json"), ",")

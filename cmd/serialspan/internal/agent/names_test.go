@@ -276,6 +276,7 @@ func TestAcceptActionNamesOneStick(t *testing.T) {
 			consumer.opens(t, query)
 			old.crash()
 			oldID, newID := old.Status().ID.String(), install().Status().ID.String()
+			time.Sleep(10 * time.Second) // the removal outdates the secret of a host that has not joined yet
 			if _, err := consumer.RemoveNode(t.Context(), oldID); err != nil {
 				t.Fatal(err)
 			}
