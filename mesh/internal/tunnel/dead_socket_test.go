@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"net/netip"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -59,7 +60,9 @@ func TestDeadSocketEndsTheTunnel(t *testing.T) {
 					Control: func([]byte, netip.AddrPort, netip.Addr, int) { heard.Add(1) },
 				})
 				done := make(chan error, 1)
-				go func() { done <- tun.Run(t.Context()) }()
+				var running sync.WaitGroup
+				running.Go(func() { done <- tun.Run(t.Context()) })
+				t.Cleanup(running.Wait)
 				synctest.Wait()
 
 				other := f.hub.UDP(netip.MustParseAddrPort("192.0.2.8:51821"))
