@@ -181,8 +181,19 @@ func (a *appCluster) yieldsTo(secret identity.Secret) bool {
 	return err == nil && stored.Cluster != secret.Cluster && stored.Cluster.Label() == a.record.Created && !a.hasHadMembers(stored)
 }
 
-// moveTo stores a secret, unless the app is in its cluster already.
+// isBehind reports whether secret is a newer one of the app's cluster, which an app that is locked out needs. An admin
+// would sign it as a rotation, so with cluster.admins it must not come from a member's invitation.
+func (a *appCluster) isBehind(secret identity.Secret) bool {
+	stored, err := identity.ReadSecretFile(a.file)
+	isTrusted := len(a.config.Cluster.Admins) == 0 || !a.hasInvitation()
+	return err == nil && stored.Cluster == secret.Cluster && stored.KeyNumber < secret.KeyNumber && isTrusted
+}
+
+// moveTo stores a secret, unless the app already has it or a newer one.
 func (a *appCluster) moveTo(secret identity.Secret, notes io.Writer) error {
+	if a.isBehind(secret) {
+		return identity.ReplaceSecretFile(a.file, secret)
+	}
 	if a.yieldsTo(secret) {
 		return storeSecret(a.config, a.file, secret, "because no other host had joined its own", notes)
 	}

@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"errors"
 	"io"
 	"net/netip"
 	"os"
@@ -39,6 +40,40 @@ func TestRefusedInvitationIsForgottenWithItsOption(t *testing.T) {
 			if err != nil || strings.Contains(string(content), other.Text()) != isKept {
 				t.Errorf("with the option %q, %s is %q (%v); want the other secret in it: %t", option, name, content, err, isKept)
 			}
+		}
+	}
+}
+
+// The app has key 2, and no shell in which to run join.
+func TestAppTakesANewerSecretOfItsCluster(t *testing.T) {
+	first, err := identity.NewSecret()
+	if err != nil {
+		t.Fatal(err)
+	}
+	second, secondErr := first.Renewed(2)
+	third, thirdErr := first.Renewed(3)
+	if secondErr != nil || thirdErr != nil {
+		t.Fatal(secondErr, thirdErr)
+	}
+
+	const command = "sudo serialspan join ssi1"
+	for name, c := range map[string]struct {
+		option      string
+		admins      []string
+		given, want identity.Secret
+	}{
+		"a newer secret":             {option: third.Text(), admins: []string{"ha"}, given: third, want: third},
+		"an invitation":              {option: command, given: third, want: third},
+		"an invitation, with admins": {option: command, admins: []string{"ha"}, given: third, want: second},
+		"an older secret":            {option: first.Text(), given: first, want: second},
+	} {
+		app := appCluster{file: filepath.Join(t.TempDir(), "cluster.secret"), option: c.option}
+		app.config.Cluster.Admins = c.admins
+		if err := errors.Join(app.moveTo(second, io.Discard), app.moveTo(c.given, io.Discard)); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := identity.ReadSecretFile(app.file); err != nil || got != c.want {
+			t.Errorf("%s: the app has key %d (%v), want %d", name, got.KeyNumber, err, c.want.KeyNumber)
 		}
 	}
 }
