@@ -138,6 +138,7 @@ var optionalKeys = []struct {
 	{"0.9.0", "terminals.json", []string{"idle"}},
 	{"0.10.0", "terminals.json", []string{"zwave"}},
 	{"0.11.0", "terminals.json", []string{"undelivered"}},
+	{"0.11.0", "esphome.json", []string{"last"}},
 	{"0.11.0", "opened-holds.json", []string{"kind"}},
 }
 
