@@ -104,9 +104,12 @@ func TestAppCreatesAndJoins(t *testing.T) {
 		s.run(options, s.reaches("shed"))
 	}
 
+	s.wantRefusal(lab.Settings{"secret": invite(s.attic)}, "option leave")
+	s.run(nil, s.reaches("shed"))
+
+	// The app keeps a member's response only while the invitation stays in the option.
 	toAttic := lab.Settings{"secret": invite(s.attic)}
 	s.wantRefusal(toAttic, "option leave")
-	s.run(nil, s.reaches("shed"))
 	toAttic["leave"] = true
 	s.run(toAttic, s.reaches("attic"))
 }
