@@ -71,7 +71,7 @@ func TestPage(t *testing.T) {
 	}
 	browse("healthy", "Everything works")
 	browse("traffic", "via a PTY\n"+link+"\nPTY · in use", "garage-zwave")
-	browse("idle", "How to attach\nPeak: 5 B in 30 s", "attic-zigbee")
+	browse("idle", "Attach\nPeak: 5 B in 30 s", "attic-zigbee")
 	browse("access", "Read and write\ndevices.rules[0].allow", "server-ups")
 
 	unblock := network.Block(t, network.Host("garage").Addr, server.Host().Addr)
