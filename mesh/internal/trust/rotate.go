@@ -202,8 +202,8 @@ func (t *Trust) rotationLocked() Rotation {
 
 // rotateLoop completes the rotations that Rotate has begun, including one from before a restart.
 func (t *Trust) rotateLoop(ctx context.Context) {
-	mustRepeat := false        // the rotation for a removal was overtaken
-	var mended identity.Secret // the secret that was in use at the last repetition after a network split
+	mustRepeat := false               // the rotation for a removal was overtaken
+	var repeatedUnder identity.Secret // the secret that was in use at the last repetition after a network split
 	for {
 		next, isOffered := t.cloneRing().Next()
 		switch {
@@ -212,9 +212,9 @@ func (t *Trust) rotateLoop(ctx context.Context) {
 		case mustRepeat && !isOffered: // an earlier attempt would overtake the other rotation in turn
 			mustRepeat = false
 			t.Exclusions.rotateAgain(func(e exclusion) bool { return !e.isInUse || e.isContested })
-		case !isOffered && t.Secret() != mended:
+		case !isOffered && t.Secret() != repeatedUnder:
 			if inUse := t.Secret(); t.Exclusions.rotateAgain(func(e exclusion) bool { return e.isContested }) {
-				mended = inUse
+				repeatedUnder = inUse
 			}
 		}
 		var again <-chan time.Time

@@ -38,7 +38,7 @@ func (o *Set) editSticks(edit func(all map[string]offeredStick)) {
 }
 
 // trackFormer marks the entries that are not listed. One that is listed again gets its port back only for the device that
-// had it. If its name now leads to a different device, that one starts anew.
+// had it. If its name now leads to a different device, that device gets a new port.
 func (o *Set) trackFormer(listed []string) {
 	for entry, stick := range o.state.Get().Devices {
 		isListed, key := slices.Contains(listed, entry), entry

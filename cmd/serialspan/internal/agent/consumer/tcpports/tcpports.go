@@ -53,7 +53,7 @@ func (h Holder) Is(s registry.Status) bool {
 }
 
 // isLike reports whether both may be the same equipment. An adapter's kind and hardware do not say what is wired to it, and
-// the registry shows no difference between a rename and an adapter that was published anew. So the settings have to tell.
+// the registry shows no difference between a rename and an adapter that was published again. So the settings have to tell.
 func (h Holder) isLike(other Holder) bool {
 	hasSettings := h.Line == other.Line && h.IsModbus == other.IsModbus
 	return h.Kind == other.Kind && (hasSettings || profile.TraitsOf(h.Kind).IsRadio)
