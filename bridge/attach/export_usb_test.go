@@ -6,7 +6,7 @@ import (
 	"context"
 
 	"github.com/serialspan/serialspan/bridge/attach/internal/usbport"
-	"github.com/serialspan/serialspan/bridge/internal/usb/vhci"
+	"github.com/serialspan/serialspan/bridge/attach/internal/vhci"
 	"github.com/serialspan/serialspan/bridge/line"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
-	"github.com/serialspan/serialspan/bridge/internal/modbus"
+	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
 )

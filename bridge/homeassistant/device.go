@@ -17,14 +17,14 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/esphome"
 	"github.com/serialspan/serialspan/bridge/internal/accept"
-	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/internal/kinds"
+	"github.com/serialspan/serialspan/bridge/internal/protocol/zwave"
+	"github.com/serialspan/serialspan/bridge/internal/stream/age"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/mdns"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
-	"github.com/serialspan/serialspan/bridge/zwave"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
 )

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/serialspan/serialspan/bridge/esphome"
-	"github.com/serialspan/serialspan/bridge/internal/zigbee/ash"
+	"github.com/serialspan/serialspan/bridge/internal/protocol/zigbee/ash"
 )
 
 // ZHA opens a Silicon Labs stick only in ESPHome's protocol mode, in which it leaves the acknowledgements to the

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/serialspan/serialspan/bridge/internal/ttypath"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/ttypath"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
 )

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/serialspan/serialspan/bridge/internal/port"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/port"
 )
 
 // USBBus is a USB root hub with the bus number that port paths such as "1-4.2" use for it.

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/serialspan/serialspan/bridge/internal/port"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/port"
 )
 
 // SkipNotInDev is the Candidate.Skip of a port that the kernel has, but that is missing in /dev. This is

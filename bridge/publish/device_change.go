@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/serialspan/serialspan/bridge/internal/device"
+	"github.com/serialspan/serialspan/bridge/publish/internal/device"
 )
 
 // deviceChange is the part of a reconcile that runs without Publisher.mu, because it opens, closes, renames and

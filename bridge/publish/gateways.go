@@ -10,10 +10,10 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/bridge/internal/device"
-	"github.com/serialspan/serialspan/bridge/internal/gateway"
 	"github.com/serialspan/serialspan/bridge/mdns"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/device"
+	"github.com/serialspan/serialspan/bridge/publish/internal/gateway"
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 

@@ -1,6 +1,6 @@
 package publish
 
-import "github.com/serialspan/serialspan/bridge/internal/device"
+import "github.com/serialspan/serialspan/bridge/publish/internal/device"
 
 // HistoryFiles stores the data received from devices that have profile.Rule.KeepHistory; see Config.Histories.
 type HistoryFiles = device.HistoryFiles

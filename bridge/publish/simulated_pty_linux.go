@@ -8,7 +8,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/serialspan/serialspan/bridge/internal/pty"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/pty"
 )
 
 // OpenSimulatedPTY creates a raw PTY for a simulated device. The device reads and writes master. A rule

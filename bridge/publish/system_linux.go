@@ -6,7 +6,7 @@ import (
 	"context"
 	"log/slog"
 
-	"github.com/serialspan/serialspan/bridge/internal/port"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/port"
 	"github.com/serialspan/serialspan/bridge/pathwatch"
 	"github.com/serialspan/serialspan/bridge/publish/internal/uevent"
 )

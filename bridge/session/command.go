@@ -5,7 +5,7 @@ import "time"
 // TransferSize is the size from which a command is a transfer, in bytes.
 const TransferSize = 1024
 
-// WriteAge holds the age and the outage age of a program's bytes. Package bridge/internal/age defines both.
+// WriteAge holds the age and the outage age of a program's bytes. Package bridge/internal/stream/age defines both.
 type WriteAge struct {
 	// The bytes were written between AtMost and AtLeast ago. The two differ for bytes from a kernel buffer.
 	AtMost, AtLeast time.Duration

@@ -24,13 +24,13 @@
 // The link for a session is created before the session begins. The program's bytes and settings
 // wait in it in order, just as they do before a resume.
 //
-// Package bridge/internal/lifecycle decides whether a use tries again or ends. run.go reports each
-// attempt to it, and carries out its decisions. Package bridge/internal/reporter words outages as incidents.
+// Package bridge/use/internal/lifecycle decides whether a use tries again or ends. run.go reports each
+// attempt to it, and carries out its decisions. Package bridge/use/internal/reporter words outages as incidents.
 //
 // # Stale bytes
 //
 // Bytes enter a use together with the time at which the program wrote them; see SendStamped and package
-// bridge/internal/age. The link sends that date with them, and the owner drops them if they are too old (dates.go).
+// bridge/internal/stream/age. The link sends that date with them, and the owner drops them if they are too old (dates.go).
 // With an assist or an owner that checks no dates, this side checks their outage age instead (outage_age.go).
 //
 // # The UART
@@ -44,8 +44,8 @@
 //
 // If the owner says that the device is a Modbus bus, a Program splits the program's bytes into requests, and
 // delivers only the responses that the program is still waiting for. A ModbusClient sends the requests of a
-// Modbus TCP client. Package bridge/internal/modbus/consumer computes the deadlines, and handles delivery
-// on a PTY. Package bridge/internal/modbus/requests tracks the outstanding requests.
+// Modbus TCP client. Package bridge/internal/protocol/modbus/consumer computes the deadlines, and handles delivery
+// on a PTY. Package bridge/use/internal/requests tracks the outstanding requests.
 //
 // # Assist
 //

@@ -5,9 +5,9 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/internal/incident"
-	"github.com/serialspan/serialspan/bridge/internal/reporter"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use/internal/reporter"
 )
 
 // Incident is something that has happened to a program or a device. The agent records it as an event.

@@ -3,8 +3,8 @@ package use
 import (
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/lifecycle"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use/internal/lifecycle"
 )
 
 // lastStream describes the latest stream of a use. Before the first stream, it describes the start of the use. Only

@@ -4,9 +4,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/modbus"
-	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
-	"github.com/serialspan/serialspan/bridge/internal/modbus/requests"
+	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus"
+	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus/consumer"
+	"github.com/serialspan/serialspan/bridge/use/internal/requests"
 )
 
 // ModbusRecord counts how the Modbus requests of an attachment end, and reports any Modbus problem.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
+	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus/consumer"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/problem"

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/modbus/requests"
+	"github.com/serialspan/serialspan/bridge/use/internal/requests"
 )
 
 // stallPoll is the time between two checks while a request is unacknowledged.

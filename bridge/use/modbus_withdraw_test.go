@@ -13,8 +13,8 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/capture"
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
-	"github.com/serialspan/serialspan/bridge/internal/modbus"
-	"github.com/serialspan/serialspan/bridge/internal/standstill"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/standstill"
+	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/session"

@@ -3,8 +3,8 @@ package use
 import (
 	"errors"
 
-	"github.com/serialspan/serialspan/bridge/internal/reason"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/bridge/use/internal/reason"
 	"github.com/serialspan/serialspan/registry"
 )
 

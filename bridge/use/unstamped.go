@@ -3,8 +3,8 @@ package use
 import (
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/age"
-	"github.com/serialspan/serialspan/bridge/internal/standstill"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/standstill"
+	"github.com/serialspan/serialspan/bridge/internal/stream/age"
 )
 
 // This file supplies the stamps for callers of Send, who have no age.Source. Such a caller may be copying from a

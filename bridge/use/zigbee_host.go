@@ -5,12 +5,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/backoff"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
-	"github.com/serialspan/serialspan/bridge/internal/link"
-	"github.com/serialspan/serialspan/bridge/internal/standstill"
-	"github.com/serialspan/serialspan/bridge/internal/zigbee/ash"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/standstill"
+	"github.com/serialspan/serialspan/bridge/internal/protocol/zigbee/ash"
+	"github.com/serialspan/serialspan/bridge/internal/stream/age"
+	"github.com/serialspan/serialspan/bridge/internal/stream/link"
 	"github.com/serialspan/serialspan/bridge/session"
 )
 

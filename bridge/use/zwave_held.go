@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/age"
+	"github.com/serialspan/serialspan/bridge/internal/stream/age"
 )
 
 // maxHeld limits the bytes that wait for a Z-Wave stick's response. A program sends one frame at a time.

@@ -4,10 +4,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/age"
-	"github.com/serialspan/serialspan/bridge/internal/link"
+	"github.com/serialspan/serialspan/bridge/internal/protocol/zwave"
+	"github.com/serialspan/serialspan/bridge/internal/stream/age"
+	"github.com/serialspan/serialspan/bridge/internal/stream/link"
 	"github.com/serialspan/serialspan/bridge/session"
-	"github.com/serialspan/serialspan/bridge/zwave"
 )
 
 // maxPending limits the bytes that are buffered for a program which sends frames but does not read the responses.

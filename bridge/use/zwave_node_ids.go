@@ -7,12 +7,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/chans"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/kinds"
+	"github.com/serialspan/serialspan/bridge/internal/protocol/zwave"
+	"github.com/serialspan/serialspan/bridge/internal/stream/age"
 	"github.com/serialspan/serialspan/bridge/session"
-	"github.com/serialspan/serialspan/bridge/zwave"
 )
 
 // maxHeldAfterClose is how long the frames of a closed program wait for the stick's response. It allows for opening a

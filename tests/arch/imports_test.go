@@ -18,19 +18,19 @@ import (
 // and the first match counts.
 var floors = [][]string{
 	{"mesh/problem"},
-	{"mesh/internal/winrights", "mesh/internal/chans", "bridge/internal/chans", "cmd/serialspan/internal/chans", "bridge/internal/kernellimit", "bridge/internal/kinds", "bridge/internal/readable", "bridge/internal/standstill", "cmd/internal/logqueue", "cmd/internal/logrepeat"},
+	{"mesh/internal/winrights", "mesh/internal/chans", "bridge/internal/chans", "cmd/serialspan/internal/chans", "bridge/internal/kernel/kernellimit", "bridge/internal/kinds", "bridge/internal/kernel/readable", "bridge/internal/kernel/standstill", "cmd/internal/logqueue", "cmd/internal/logrepeat"},
 	{"mesh/system", "tests/need", "tests/scope"},
 	{"mesh/sorting", "tests/seeds", "tests/wait", "mesh/spelling"},
 	{"mesh/identity", "bridge/line", "registry/naming", "mesh/rawio", "mesh/internal/pktinfo", "mesh/canonical", "mesh/internal/quota", "mesh/internal/congestion", "configs/internal/yamlfile"}, // basic types and helpers
-	{"bridge/internal/age", "bridge/internal/ttypath", "bridge/internal/incident", "bridge/internal/port/wincom", "configs/internal/secrets"},
-	{"mesh/roster", "mesh/internal/topology", "mesh/internal/reconnect", "mesh/internal/trust/keyring", "mesh/internal/trust/removal", "mesh/peering", "mesh/internal/probe", "bridge/session", "bridge/rfc2217", "bridge/esphome", "bridge/zwave", "bridge/internal/usb/ftdi", "bridge/internal/zigbee/zigbeeframe", "bridge/internal/modbus", "registry", "bridge/capture"}, // state machines without I/O
-	{"mesh/internal/join", "mesh/internal/trust/admission", "bridge/profile", "bridge/internal/uart", "bridge/internal/lifecycle", "bridge/internal/reason", "bridge/internal/habit", "bridge/internal/deadline", "bridge/internal/modbus/consumer", "bridge/internal/zigbee/ash"},
+	{"bridge/internal/stream/age", "bridge/internal/kernel/ttypath", "bridge/internal/incident", "bridge/internal/kernel/port/wincom", "configs/internal/secrets"},
+	{"mesh/roster", "mesh/internal/topology", "mesh/internal/reconnect", "mesh/internal/trust/keyring", "mesh/internal/trust/removal", "mesh/internal/peering", "mesh/internal/probe", "bridge/session", "bridge/internal/protocol/rfc2217", "bridge/esphome", "bridge/internal/protocol/zwave", "bridge/internal/protocol/ftdi", "bridge/internal/protocol/zigbee/zigbeeframe", "bridge/internal/protocol/modbus", "registry", "bridge/capture"}, // state machines without I/O
+	{"mesh/internal/join", "mesh/internal/trust/admission", "bridge/profile", "bridge/internal/uart", "bridge/use/internal/lifecycle", "bridge/use/internal/reason", "bridge/internal/habit", "bridge/internal/stream/deadline", "bridge/internal/protocol/modbus/consumer", "bridge/internal/protocol/zigbee/ash"},
 	{"mesh/internal/underlay", "mesh/internal/tunnel", "mesh/internal/quicnet", "mesh/internal/gossip", "mesh/kubespan", // adapters
-		"mesh/internal/memnet", "mesh/internal/beacon", "mesh/internal/websocket", "bridge/publish/internal/uevent", "bridge/pathwatch", "bridge/mdns", "bridge/internal/port", "bridge/internal/pty", "bridge/internal/seccomp", "bridge/internal/usb/vhci", "bridge/handover",
-		"bridge/internal/backoff", "bridge/internal/link", "bridge/internal/slot"},
-	{"bridge/internal/gather", "bridge/internal/dialogue", "bridge/internal/reporter", "bridge/internal/modbus/requests"}, // components of a use
-	{"mesh/internal/plane", "mesh/internal/memwg", "bridge/internal/gateway", "bridge/internal/history", "bridge/use"},
-	{"bridge/internal/device", "bridge/intercept/internal/ptyuart", "bridge/client", "mesh/internal/trust", "mesh/internal/paths"},
+		"mesh/internal/memnet", "mesh/internal/beacon", "mesh/internal/websocket", "bridge/publish/internal/uevent", "bridge/pathwatch", "bridge/mdns", "bridge/internal/kernel/port", "bridge/internal/kernel/pty", "bridge/internal/kernel/seccomp", "bridge/attach/internal/vhci", "bridge/handover",
+		"bridge/internal/backoff", "bridge/internal/stream/link", "bridge/publish/internal/slot"},
+	{"bridge/use/internal/gather", "bridge/internal/dialogue", "bridge/use/internal/reporter", "bridge/use/internal/requests"}, // components of a use
+	{"mesh/internal/plane", "mesh/internal/memwg", "bridge/publish/internal/gateway", "bridge/publish/internal/history", "bridge/use"},
+	{"bridge/publish/internal/device", "bridge/intercept/internal/ptyuart", "bridge/client", "mesh/internal/trust", "mesh/internal/paths"},
 	{"mesh/internal/contact", "mesh/internal/members", "mesh/internal/recovery"},
 	{"bridge/attach/internal/local", "bridge/attach/internal/record", "bridge/internal/accept"},
 	{"bridge/attach/internal/tty", "bridge/attach/internal/listener", "bridge/attach/internal/unixsocket"},
@@ -42,7 +42,7 @@ var floors = [][]string{
 	{"bridge/publish/internal/inventory"},
 	{"mesh", "bridge", "bridge/publish", "bridge/attach", "bridge/intercept", "bridge/homeassistant", "configs/profiles", "configs/ser2net"}, // packages that combine the lower layers
 	{"configs"},
-	{"mesh/meshtest", "bridge/internal/bridgetest", "bridge/internal/modbus/simulation"},
+	{"mesh/meshtest", "bridge/internal/bridgetest", "bridge/internal/protocol/modbus/simulation"},
 	{"cmd/serialspan/internal/control", "cmd/serialspan/internal/hostnet", "cmd/serialspan/internal/knownhosts", "cmd/serialspan/internal/cli/terminal", "cmd/serialspan/internal/cli/terminal/...", "cmd/serialspan/internal/process/governor", "cmd/serialspan/internal/process/servicemanager"},
 	{"cmd/serialspan/internal/cli/output", "cmd/serialspan/internal/web/terminal"},
 	{"cmd/serialspan/internal/cli/view"}, // formatting, shared by the commands and the web UI
@@ -82,16 +82,16 @@ var walls = []struct {
 	{from: "bridge", to: "configs"},
 	// The owner's and the consumer's code share only the wire protocol.
 	{from: "bridge/publish", to: "bridge/use"},
-	{from: "bridge/internal/device", to: "bridge/use"},
-	{from: "bridge/attach", to: "bridge/internal/device"},
-	{from: "bridge/attach", to: "bridge/internal/slot"},
+	{from: "bridge/publish/internal/device", to: "bridge/use"},
+	{from: "bridge/attach", to: "bridge/publish/internal/device"},
+	{from: "bridge/attach", to: "bridge/publish/internal/slot"},
 	// Network attachments must also work on systems without PTYs.
-	{from: "bridge/attach/internal/local", to: "bridge/internal/pty"},
-	{from: "bridge/attach/internal/listener", to: "bridge/internal/pty"},
-	{from: "bridge/attach/internal/streamport", to: "bridge/internal/pty"},
-	{from: "bridge/attach/internal/modbusport", to: "bridge/internal/pty"},
-	{from: "bridge/use", to: "bridge/internal/slot"},
-	{from: "bridge/client", to: "bridge/internal/slot"},
+	{from: "bridge/attach/internal/local", to: "bridge/internal/kernel/pty"},
+	{from: "bridge/attach/internal/listener", to: "bridge/internal/kernel/pty"},
+	{from: "bridge/attach/internal/streamport", to: "bridge/internal/kernel/pty"},
+	{from: "bridge/attach/internal/modbusport", to: "bridge/internal/kernel/pty"},
+	{from: "bridge/use", to: "bridge/publish/internal/slot"},
+	{from: "bridge/client", to: "bridge/publish/internal/slot"},
 	{from: "registry", to: "mesh", except: []string{"mesh/identity", "mesh/canonical", "mesh/problem"}},
 	{from: "registry", to: "bridge"},
 	{from: "configs", to: "mesh", except: []string{"mesh/identity", "mesh/spelling", "mesh/problem", "mesh/system"}},
@@ -119,7 +119,7 @@ var libraries = map[string][]string{
 	"github.com/prometheus/client_golang": {"cmd/serialspan/internal/web"},
 	"github.com/prometheus/common":        {"cmd/serialspan/internal/web"},
 	// bridge/client needs only this library's types, to implement its Port interface.
-	"go.bug.st/serial":                    {"bridge/internal/port", "bridge/client"},
+	"go.bug.st/serial":                    {"bridge/internal/kernel/port", "bridge/client"},
 	"github.com/spf13/viper":              {"configs"},
 	"github.com/go-viper/mapstructure/v2": {"configs"},
 	"go.yaml.in/yaml/v3":                  {"configs", "configs/profiles", "configs/ser2net", "configs/internal/yamlfile"},
@@ -136,13 +136,13 @@ var libraries = map[string][]string{
 }
 
 // pure lists the packages that do no I/O, start no goroutines and read no clock.
-var pure = []string{"mesh/roster", "mesh/internal/trust/keyring", "mesh/internal/trust/removal", "mesh/peering", "mesh/internal/join", "mesh/internal/trust/admission", "mesh/internal/probe", "mesh/internal/quota", "mesh/internal/congestion", "bridge/line", "bridge/session", "bridge/rfc2217", "bridge/esphome", "bridge/zwave", "bridge/internal/usb/ftdi", "bridge/internal/zigbee/zigbeeframe", "bridge/internal/modbus", "bridge/internal/uart", "bridge/internal/lifecycle", "bridge/internal/habit", "bridge/internal/deadline", "registry", "bridge/capture", "cmd/serialspan/internal/agent/events/journal", "cmd/serialspan/internal/agent/owner/standby/takeover"}
+var pure = []string{"mesh/roster", "mesh/internal/trust/keyring", "mesh/internal/trust/removal", "mesh/internal/peering", "mesh/internal/join", "mesh/internal/trust/admission", "mesh/internal/probe", "mesh/internal/quota", "mesh/internal/congestion", "bridge/line", "bridge/session", "bridge/internal/protocol/rfc2217", "bridge/esphome", "bridge/internal/protocol/zwave", "bridge/internal/protocol/ftdi", "bridge/internal/protocol/zigbee/zigbeeframe", "bridge/internal/protocol/modbus", "bridge/internal/uart", "bridge/use/internal/lifecycle", "bridge/internal/habit", "bridge/internal/stream/deadline", "registry", "bridge/capture", "cmd/serialspan/internal/agent/events/journal", "cmd/serialspan/internal/agent/owner/standby/takeover"}
 
 // impure lists the packages that a pure package must not import.
 var impure = []string{"net", "os", "os/exec", "syscall", "log", "log/slog", "golang.org/x/sys/unix"}
 
 // ttyPackages lists the only packages that may call terminal ioctls.
-var ttyPackages = []string{"bridge/internal/port", "bridge/internal/pty", "bridge/intercept/internal/ptyuart", "cmd/serialspan/internal/...", "tests/internal/..."}
+var ttyPackages = []string{"bridge/internal/kernel/port", "bridge/internal/kernel/pty", "bridge/intercept/internal/ptyuart", "cmd/serialspan/internal/...", "tests/internal/..."}
 
 // covers reports whether pattern matches a package name. A pattern that ends in "/..." matches all subpackages.
 func covers(pattern, name string) bool {

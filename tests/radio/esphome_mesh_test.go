@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/bridge/zwave"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/nodejs"
 	"github.com/serialspan/serialspan/tests/wait"
@@ -117,7 +116,7 @@ func TestESPHomeMesh(t *testing.T) {
 func answerAsStick(t *testing.T, tty *lab.TTY) {
 	serveTTY(t, tty, func(frame []byte) string {
 		switch {
-		case bytes.Equal(frame, zwave.AskHome()):
+		case bytes.Equal(frame, []byte("\x01\x03\x00\x20\xdc")):
 			return "\x06\x01\x08\x01\x20\xc0\xff\xee\x01\x01\x07"
 		case frame[0] == 1:
 			return "\x06"

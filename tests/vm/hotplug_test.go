@@ -196,7 +196,7 @@ func TestModemLines(t *testing.T) {
 func portTest(t *testing.T) map[string]string {
 	t.Helper()
 	program := lab.Built(t, "port.test", func(path string) *exec.Cmd {
-		return lab.Go(t, "test", "-vet=off", "-c", "-o", path, "./bridge/internal/port")
+		return lab.Go(t, "test", "-vet=off", "-c", "-o", path, "./bridge/internal/kernel/port")
 	})
 	return map[string]string{"/bin/port.test": program}
 }

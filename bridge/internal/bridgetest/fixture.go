@@ -24,8 +24,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/attach"
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/chans"
-	"github.com/serialspan/serialspan/bridge/internal/device"
-	"github.com/serialspan/serialspan/bridge/internal/port"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/port"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -363,7 +362,7 @@ func (f *Fixture) Unplug() {
 func (f *Fixture) Plug(c ...profile.Candidate) { f.Set(func() { f.Present = c }) }
 
 // Only returns the only session. The test fails if there is not exactly one.
-func (f *Fixture) Only() device.SessionStatus {
+func (f *Fixture) Only() publish.SessionStatus {
 	f.T.Helper()
 	synctest.Wait()
 	all := f.Publisher.Sessions()

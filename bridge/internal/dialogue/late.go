@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/habit"
-	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
+	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus/consumer"
 	"github.com/serialspan/serialspan/bridge/session"
 )
 

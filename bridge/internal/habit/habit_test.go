@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/habit"
-	"github.com/serialspan/serialspan/bridge/internal/modbus"
+	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus"
 )
 
 var (

@@ -3,7 +3,7 @@ package habit
 import (
 	"bytes"
 
-	"github.com/serialspan/serialspan/bridge/internal/modbus"
+	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus"
 )
 
 // Match is the result of Response.Add.

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"regexp"
 
-	"github.com/serialspan/serialspan/bridge/internal/modbus"
+	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus"
 )
 
 // Class says what the loss of a write means to its program.

@@ -14,8 +14,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
 	"github.com/serialspan/serialspan/mesh/internal/memwg"
+	"github.com/serialspan/serialspan/mesh/internal/peering"
 	"github.com/serialspan/serialspan/mesh/internal/tunnel"
-	"github.com/serialspan/serialspan/mesh/peering"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/peering"
+	"github.com/serialspan/serialspan/mesh/internal/peering"
 )
 
 func TestShouldSplit(t *testing.T) {

@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/peering"
 	"github.com/serialspan/serialspan/mesh/internal/quicnet"
 	"github.com/serialspan/serialspan/mesh/kubespan"
-	"github.com/serialspan/serialspan/mesh/peering"
 	"github.com/serialspan/serialspan/mesh/roster"
 )
 

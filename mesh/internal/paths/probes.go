@@ -6,11 +6,11 @@ import (
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/chans"
+	"github.com/serialspan/serialspan/mesh/internal/peering"
 	"github.com/serialspan/serialspan/mesh/internal/plane"
 	"github.com/serialspan/serialspan/mesh/internal/probe"
 	"github.com/serialspan/serialspan/mesh/internal/reconnect"
 	"github.com/serialspan/serialspan/mesh/internal/websocket"
-	"github.com/serialspan/serialspan/mesh/peering"
 )
 
 // handleProbe authenticates a probe and processes it. It reports whether the probe came from a member.

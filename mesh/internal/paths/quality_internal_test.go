@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/peering"
+	"github.com/serialspan/serialspan/mesh/internal/peering"
 )
 
 // Only members that check TRANSIT frames get the longer RenewAfter. A member running 0.2.0 would execute stale

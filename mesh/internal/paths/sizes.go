@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/internal/peering"
 	"github.com/serialspan/serialspan/mesh/internal/probe"
 	"github.com/serialspan/serialspan/mesh/internal/quicnet"
 	"github.com/serialspan/serialspan/mesh/internal/tunnel"
-	"github.com/serialspan/serialspan/mesh/peering"
 )
 
 // ErrNoPath is wrapped by TrySize's error for a member without a path.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/chans"
+	"github.com/serialspan/serialspan/mesh/internal/peering"
 	"github.com/serialspan/serialspan/mesh/internal/websocket"
-	"github.com/serialspan/serialspan/mesh/peering"
 )
 
 // Status describes how this host reaches a member.

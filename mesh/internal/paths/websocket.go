@@ -6,8 +6,8 @@ import (
 	"net/netip"
 
 	"github.com/serialspan/serialspan/mesh/internal/join"
+	"github.com/serialspan/serialspan/mesh/internal/peering"
 	"github.com/serialspan/serialspan/mesh/internal/websocket"
-	"github.com/serialspan/serialspan/mesh/peering"
 )
 
 // WebSockets configures the WebSocket fallback. With the zero value, this host accepts no WebSockets,

@@ -10,7 +10,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/chans"
-	"github.com/serialspan/serialspan/mesh/peering"
+	"github.com/serialspan/serialspan/mesh/internal/peering"
 )
 
 // TypeBare is the first byte of a bare datagram, which is one that bypasses our WireGuard. Two members

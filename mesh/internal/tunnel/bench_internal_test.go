@@ -11,7 +11,7 @@ import (
 	"golang.zx2c4.com/wireguard/tun"
 
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/peering"
+	"github.com/serialspan/serialspan/mesh/internal/peering"
 )
 
 // sizes are two typical payload sizes: a serial frame in QUIC, and a full QUIC packet.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
-	"github.com/serialspan/serialspan/mesh/peering"
+	"github.com/serialspan/serialspan/mesh/internal/peering"
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/serialspan/serialspan/mesh/peering"
+	"github.com/serialspan/serialspan/mesh/internal/peering"
 )
 
 func TestFailoverFromKubeSpanNeedsNoHandshake(t *testing.T) {

@@ -18,8 +18,8 @@ import (
 
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/internal/memnet"
+	"github.com/serialspan/serialspan/mesh/internal/peering"
 	"github.com/serialspan/serialspan/mesh/internal/tunnel"
-	"github.com/serialspan/serialspan/mesh/peering"
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 

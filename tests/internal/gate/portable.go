@@ -8,9 +8,9 @@ import (
 // portablePackages lists the packages whose behaviour depends on -tags portable. All their tests also run with
 // that tag.
 var portablePackages = []string{
-	"./bridge/publish", "./bridge/homeassistant", "./bridge/internal/port", "./bridge/internal/gateway", "./bridge/mdns", "./bridge/pathwatch",
+	"./bridge/publish", "./bridge/homeassistant", "./bridge/internal/kernel/port", "./bridge/publish/internal/gateway", "./bridge/mdns", "./bridge/pathwatch",
 	"./bridge/attach/internal/listener", "./bridge/attach/internal/streamport", "./mesh/internal/underlay", "./mesh/internal/beacon",
-	"./cmd/serialspan/internal/cli/run", "./bridge/internal/standstill", "./bridge/internal/accept",
+	"./cmd/serialspan/internal/cli/run", "./bridge/internal/kernel/standstill", "./bridge/internal/accept",
 }
 
 // attachPackage also depends on the tag, but most of its tests need PTYs. attachTests lists those that do not.

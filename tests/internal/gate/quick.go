@@ -52,8 +52,8 @@ var quickTests = []string{
 // quickRaced lists the packages that run under the race detector for each change, including their subpackages.
 // Their goroutines share ports, PTYs and sockets.
 var quickRaced = []string{
-	"./bridge/attach", "./bridge/use", "./bridge/internal/pty", "./bridge/internal/port", "./bridge/internal/device",
-	"./bridge/internal/age", "./bridge/internal/history", "./bridge/internal/link", "./mesh/rawio", "./cmd/serialspan/internal/control", "./cmd/serialspan/internal/web",
+	"./bridge/attach", "./bridge/use", "./bridge/internal/kernel/pty", "./bridge/internal/kernel/port", "./bridge/publish/internal/device",
+	"./bridge/internal/stream/age", "./bridge/publish/internal/history", "./bridge/internal/stream/link", "./mesh/rawio", "./cmd/serialspan/internal/control", "./cmd/serialspan/internal/web",
 	"./tests/internal/gate", // for TestStress, which make test omits
 }
 

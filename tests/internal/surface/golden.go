@@ -19,7 +19,7 @@ var GoldenFiles = []struct{ Pkg, File, Test string }{
 	{"bridge/session", "open.hex", "TestGolden"},
 	{"bridge/capture", "all.hex", "TestGolden"},
 	{"bridge/attach/internal/record", "rest.hex", "TestRecordGolden"},
-	{"bridge/rfc2217", "commands.txt", "TestTranscripts"},
+	{"bridge/internal/protocol/rfc2217", "commands.txt", "TestTranscripts"},
 	{"bridge/esphome", "device.txt", "TestGolden"},
 	{"cmd/serialspan/internal/control", "status.json", "TestGolden"},
 }

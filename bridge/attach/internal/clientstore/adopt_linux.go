@@ -15,8 +15,8 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/attach/internal/listener"
 	"github.com/serialspan/serialspan/bridge/attach/internal/record"
-	"github.com/serialspan/serialspan/bridge/internal/age"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
+	"github.com/serialspan/serialspan/bridge/internal/stream/age"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/system"

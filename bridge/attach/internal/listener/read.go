@@ -8,7 +8,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/age"
+	"github.com/serialspan/serialspan/bridge/internal/stream/age"
 	"github.com/serialspan/serialspan/bridge/session"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/serialspan/serialspan/bridge/internal/readable"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/readable"
 )
 
 // socket is a client's connection. On Linux, its methods get the connection's state directly from the kernel.

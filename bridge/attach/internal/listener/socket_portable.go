@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/readable"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/readable"
 )
 
 const (

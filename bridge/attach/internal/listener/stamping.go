@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/age"
-	"github.com/serialspan/serialspan/bridge/internal/readable"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/readable"
+	"github.com/serialspan/serialspan/bridge/internal/stream/age"
 )
 
 // maxPending is above Linux's default limit for the connections that wait to be accepted (somaxconn).

@@ -5,9 +5,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/age"
-	"github.com/serialspan/serialspan/bridge/internal/lifecycle"
-	"github.com/serialspan/serialspan/bridge/internal/pty"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/pty"
+	"github.com/serialspan/serialspan/bridge/internal/stream/age"
+	"github.com/serialspan/serialspan/bridge/use/internal/lifecycle"
 )
 
 // queuePrograms returns a backlog with three programs, which write "a", "b" and "c" at intervals of 10 s.

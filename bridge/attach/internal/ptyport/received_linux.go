@@ -3,7 +3,7 @@ package ptyport
 import (
 	"sync"
 
-	"github.com/serialspan/serialspan/bridge/internal/modbus"
+	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus"
 	"github.com/serialspan/serialspan/bridge/line"
 )
 

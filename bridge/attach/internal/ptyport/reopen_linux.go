@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/dialogue"
-	"github.com/serialspan/serialspan/bridge/internal/pty"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/pty"
 )
 
 // reopenWatch finds the close of a program that has timed out in an outage and reopened its PTY at once. The kernel

@@ -7,7 +7,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
 	"github.com/serialspan/serialspan/bridge/internal/backoff"
-	"github.com/serialspan/serialspan/bridge/internal/pty"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/pty"
 	"github.com/serialspan/serialspan/bridge/line"
 )
 

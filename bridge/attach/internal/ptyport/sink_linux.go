@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/dialogue"
-	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
-	"github.com/serialspan/serialspan/bridge/internal/pty"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/pty"
+	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus/consumer"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 )

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/age"
-	"github.com/serialspan/serialspan/bridge/internal/pty"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/pty"
+	"github.com/serialspan/serialspan/bridge/internal/stream/age"
 	"github.com/serialspan/serialspan/mesh/canonical"
 	"github.com/serialspan/serialspan/mesh/system"
 )

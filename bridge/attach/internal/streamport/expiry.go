@@ -3,10 +3,10 @@ package streamport
 import (
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/age"
-	"github.com/serialspan/serialspan/bridge/internal/lifecycle"
+	"github.com/serialspan/serialspan/bridge/internal/stream/age"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/bridge/use/internal/lifecycle"
 )
 
 // leaveAttempt shortens the wait of a client whose turn has come, so that it gets use.MinAttempt unless it has expired.

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/serialspan/serialspan/bridge/internal/age"
+	"github.com/serialspan/serialspan/bridge/internal/stream/age"
 	"github.com/serialspan/serialspan/bridge/session"
 )
 

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/serialspan/serialspan/bridge/internal/protocol/rfc2217"
 	"github.com/serialspan/serialspan/bridge/line"
-	"github.com/serialspan/serialspan/bridge/rfc2217"
 	"github.com/serialspan/serialspan/bridge/session"
 )
 

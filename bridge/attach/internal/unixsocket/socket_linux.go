@@ -16,7 +16,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/bridge/internal/pty"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/pty"
 	"github.com/serialspan/serialspan/mesh/problem"
 )
 

@@ -7,8 +7,8 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/attach/internal/unixsocket"
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/bridge/internal/pty"
-	"github.com/serialspan/serialspan/bridge/internal/readable"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/pty"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/readable"
 )
 
 // A connection in the accept queue must make the listener readable. Otherwise its data would count as fresh after

@@ -9,10 +9,10 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/attach/internal/record"
 	"github.com/serialspan/serialspan/bridge/attach/internal/tty"
-	"github.com/serialspan/serialspan/bridge/internal/pty"
+	"github.com/serialspan/serialspan/bridge/attach/internal/vhci"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/pty"
+	"github.com/serialspan/serialspan/bridge/internal/protocol/ftdi"
 	"github.com/serialspan/serialspan/bridge/internal/uart"
-	"github.com/serialspan/serialspan/bridge/internal/usb/ftdi"
-	"github.com/serialspan/serialspan/bridge/internal/usb/vhci"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/rawio"

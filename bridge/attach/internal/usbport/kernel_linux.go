@@ -6,8 +6,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/pty"
-	"github.com/serialspan/serialspan/bridge/internal/usb/vhci"
+	"github.com/serialspan/serialspan/bridge/attach/internal/vhci"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/pty"
 	"github.com/serialspan/serialspan/bridge/line"
 )
 

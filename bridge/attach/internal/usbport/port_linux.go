@@ -17,10 +17,10 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
 	"github.com/serialspan/serialspan/bridge/attach/internal/tty"
+	"github.com/serialspan/serialspan/bridge/attach/internal/vhci"
 	"github.com/serialspan/serialspan/bridge/internal/backoff"
-	"github.com/serialspan/serialspan/bridge/internal/link"
-	"github.com/serialspan/serialspan/bridge/internal/usb/ftdi"
-	"github.com/serialspan/serialspan/bridge/internal/usb/vhci"
+	"github.com/serialspan/serialspan/bridge/internal/protocol/ftdi"
+	"github.com/serialspan/serialspan/bridge/internal/stream/link"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/problem"

@@ -3,7 +3,7 @@ package usbport
 import (
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/age"
+	"github.com/serialspan/serialspan/bridge/internal/stream/age"
 	"github.com/serialspan/serialspan/bridge/session"
 )
 

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
-	"github.com/serialspan/serialspan/bridge/internal/age"
+	"github.com/serialspan/serialspan/bridge/internal/protocol/ftdi"
+	"github.com/serialspan/serialspan/bridge/internal/stream/age"
 	"github.com/serialspan/serialspan/bridge/internal/uart"
-	"github.com/serialspan/serialspan/bridge/internal/usb/ftdi"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"

@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/serialspan/serialspan/bridge/internal/seccomp"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/seccomp"
 )
 
 const (

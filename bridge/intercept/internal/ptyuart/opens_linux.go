@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/serialspan/serialspan/bridge/internal/kernellimit"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/kernellimit"
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
 

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/chans"
-	"github.com/serialspan/serialspan/bridge/internal/link"
-	"github.com/serialspan/serialspan/bridge/internal/pty"
-	"github.com/serialspan/serialspan/bridge/internal/seccomp"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/pty"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/seccomp"
+	"github.com/serialspan/serialspan/bridge/internal/stream/link"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"

@@ -22,9 +22,9 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/intercept/internal/ptyuart"
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
-	"github.com/serialspan/serialspan/bridge/internal/link"
-	"github.com/serialspan/serialspan/bridge/internal/pty"
-	"github.com/serialspan/serialspan/bridge/internal/seccomp"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/pty"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/seccomp"
+	"github.com/serialspan/serialspan/bridge/internal/stream/link"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"

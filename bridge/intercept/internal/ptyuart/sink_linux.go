@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/serialspan/serialspan/bridge/internal/dialogue"
-	"github.com/serialspan/serialspan/bridge/internal/modbus/consumer"
+	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus/consumer"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 )

@@ -3,8 +3,8 @@ package access
 import (
 	"slices"
 
-	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/device"
 	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
 )
 

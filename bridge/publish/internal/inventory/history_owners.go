@@ -3,7 +3,7 @@ package inventory
 import (
 	"maps"
 
-	"github.com/serialspan/serialspan/bridge/internal/device"
+	"github.com/serialspan/serialspan/bridge/publish/internal/device"
 )
 
 // HistoryOwners tracks which stick each stored history belongs to. A file is named after its device, and

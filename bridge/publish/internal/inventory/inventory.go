@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/device"
-	"github.com/serialspan/serialspan/bridge/internal/port"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/port"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish/internal/access"
+	"github.com/serialspan/serialspan/bridge/publish/internal/device"
 	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
 	"github.com/serialspan/serialspan/bridge/publish/internal/wording"
 	"github.com/serialspan/serialspan/mesh/identity"

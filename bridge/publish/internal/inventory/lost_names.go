@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/serialspan/serialspan/bridge/internal/device"
+	"github.com/serialspan/serialspan/bridge/publish/internal/device"
 	"github.com/serialspan/serialspan/registry"
 )
 

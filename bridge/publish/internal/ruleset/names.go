@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/serialspan/serialspan/bridge/internal/device"
 	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/publish/internal/device"
 )
 
 // BaseOf returns the name that the rule gives, before a number such as "-2" is added.

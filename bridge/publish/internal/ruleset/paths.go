@@ -4,7 +4,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/serialspan/serialspan/bridge/internal/ttypath"
+	"github.com/serialspan/serialspan/bridge/internal/kernel/ttypath"
 	"github.com/serialspan/serialspan/bridge/profile"
 )
 
