@@ -25,7 +25,7 @@ PGO ?= $(or $(filter-out auto,$(CALLERS_PGO)),cmd/serialspan/release.pgo)
 # A Go before 1.21 cannot fetch a newer one, and says nothing that helps.
 OLD := $(shell $(GO) version 2>/dev/null | grep -oE 'go1\.(1?[0-9]|20)(\.[0-9]+)? ')
 ifneq ($(OLD),)
-$(error $(OLD)is too old, SerialSpan needs 1.26; install it from https://go.dev/doc/install or Debian's backports)
+$(error $(OLD)is too old, SerialSpan needs 1.27; install it from https://go.dev/doc/install or Debian's backports)
 endif
 
 .PHONY: help build demo release push publish gate test test-change test-all stress soak lint tidy fuzz cover bench bench-compare clean

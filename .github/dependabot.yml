@@ -10,9 +10,11 @@ updates:
       memberlist: {patterns: [github.com/hashicorp/memberlist]}
       quic-go: {patterns: [github.com/quic-go/quic-go]}
       wireguard-go: {patterns: [golang.zx2c4.com/wireguard]}
+      # A new Kubernetes may need a newer Go, which must not hold back the other modules.
+      kubernetes: {patterns: ["k8s.io/*"]}
       product:
         patterns: ["*"]
-        exclude-patterns: [github.com/hashicorp/memberlist, github.com/quic-go/quic-go, golang.zx2c4.com/wireguard]
+        exclude-patterns: [github.com/hashicorp/memberlist, github.com/quic-go/quic-go, golang.zx2c4.com/wireguard, "k8s.io/*"]
 
   # The tests' Kubernetes and Talos. Their replace directives have to be updated by hand.
   - package-ecosystem: gomod
@@ -23,7 +25,7 @@ updates:
       test-tools: {patterns: ["*"]}
 
   - package-ecosystem: npm
-    directories: [/tests/clients, /tests/clients/zigbee]
+    directories: [/tests/clients, /tests/clients/zigbee, /tests/clients/zwave-server]
     schedule: {interval: monthly}
     commit-message: {prefix: tests}
     groups:

@@ -38,7 +38,7 @@ jobs:
       - run: |
           rm -rf .git
           docker build --tag tests --file - . <<'END'
-          FROM golang:1.26-bookworm
+          FROM golang:1.27-bookworm
           RUN useradd --create-home --uid 1000 tester
           USER ${{ matrix.user }}
           COPY --chown=${{ matrix.user }} . /src

@@ -12,7 +12,7 @@ jobs:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
       - uses: actions/setup-go@v6
-        with: {go-version: "1.26", check-latest: true, cache: false}
+        with: {go-version: "1.27", check-latest: true, cache: false}
       - run: make build
       - name: two agents and a gateway
         run: python3 tests/clients/two_agents.py bin/serialspan

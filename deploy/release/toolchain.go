@@ -10,7 +10,7 @@ import (
 
 // oldestGo is the oldest Go that may build a release. The programs contain Go's standard library, and earlier
 // versions lack security fixes. Keep the toolchain line of go.mod the same.
-const oldestGo = "go1.26.8"
+const oldestGo = "go1.27.5"
 
 // checkGo fails if the Go that builds the programs is too old. That may be a different Go than the one that has
 // built this tool.

@@ -8,13 +8,6 @@
 const path = require("node:path");
 const { pathToFileURL } = require("node:url");
 
-// The library wants Node 22; this is all that it misses in Node 20.
-Promise.withResolvers ??= () => {
-  const parts = {};
-  parts.promise = new Promise((resolve, reject) => Object.assign(parts, { resolve, reject }));
-  return parts;
-};
-
 async function main(host, port, psk) {
   const file = path.join(process.env.NODE_PATH, "esphome-client/dist/index.js"); // import() does not look there by itself
   const { EspHomeClient } = await import(pathToFileURL(file));

@@ -3,7 +3,7 @@
 //   node page_sign_in.cjs ADMIN-TOKEN DIR
 //
 // Each line on standard output names a step of TestPageSignInLink, which responds with a line. Screenshots go to DIR.
-/* global sessionStorage, localStorage, document */
+/* global document */
 "use strict";
 const assert = require("node:assert/strict");
 const { once } = require("node:events");

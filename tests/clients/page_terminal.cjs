@@ -4,7 +4,7 @@
 //
 // Each line on standard output names a step of TestPageTerminal, which responds with a line. HOME is the shell's
 // directory, and screenshots go to DIR.
-/* global ClipboardEvent, DataTransfer, KeyboardEvent, document, innerWidth, navigator */
+/* global ClipboardEvent, DataTransfer, KeyboardEvent, document, innerWidth */
 "use strict";
 const assert = require("node:assert/strict");
 const fs = require("node:fs");

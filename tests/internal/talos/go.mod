@@ -1,6 +1,6 @@
 module github.com/serialspan/serialspan/tests/internal/talos
 
-go 1.26.5
+go 1.27.0
 
 require (
 	github.com/blang/semver/v4 v4.0.0

@@ -1,6 +1,6 @@
 module github.com/serialspan/serialspan/tests/internal/kube/programs
 
-go 1.26.8
+go 1.27.0
 
 tool (
 	github.com/containerd/containerd/v2/cmd/containerd
