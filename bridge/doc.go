@@ -3,16 +3,21 @@
 // a Go program, use package bridge/client.
 // This package is part of the agent, and is not designed for use in other programs.
 //
-//	owner     publish           discovers ports and gateways, and publishes them as devices
-//	          profile           profiles and rules
-//	          internal/device   a device's sessions, and which consumer may use it
-//	          internal/port     local serial ports; internal/gateway has the network ones
-//	consumer  attach            PTY, virtual USB, TCP, UNIX socket, RFC 2217 and Modbus attachments
-//	          intercept         ports for "serialspan run"
-//	          homeassistant     ports for Home Assistant, through the ESPHome API
-//	          use               the consumer's end of a session
-//	both      session           the protocol: offsets, windows and liveness
-//	          internal/link     connects a session to its stream and its local side
+//	programs  client, line, capture    the promised Go API
+//	owner     publish                  discovers ports and gateways, and publishes them as devices
+//	          publish/internal/device  a device's sessions, and which consumer may use it
+//	          profile                  profiles and rules
+//	consumer  use                      the consumer's end of a session
+//	          attach                   PTY, virtual USB, TCP, UNIX socket, RFC 2217 and Modbus attachments
+//	          intercept                ports for "serialspan run"
+//	          homeassistant            ports for Home Assistant, through the ESPHome API
+//	          internal/dialogue        a program's requests, and the responses to them
+//	both      session                  the protocol: offsets, windows and liveness
+//	          internal/stream          connects a session to its stream and its local side, and dates bytes
+//	          internal/protocol        Modbus, Z-Wave, Zigbee, RFC 2217 and FTDI
+//	          internal/kernel          serial ports, PTYs and other interfaces of the kernel
+//
+// Go's rule for internal packages keeps the owner's and the consumer's parts apart.
 //
 // The agent provides the streams, so these packages do not depend on the mesh network.
 //

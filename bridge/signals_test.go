@@ -230,9 +230,9 @@ func (r *signalRun) runScript(u *use.Use) error {
 		case word == "exit":
 			queue <- func() { u.Finish(u.HoldTime(), nil) }
 		case !r.waits:
-			queue <- func() { use.ControlStamped(u, controls[word], written) }
+			queue <- func() { u.Lines.ControlStamped(controls[word], written) }
 		default:
-			if err := u.Do(r.Ctx, controls[word]); err != nil {
+			if err := u.Lines.Do(r.Ctx, controls[word]); err != nil {
 				return err
 			}
 		}

@@ -11,7 +11,6 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
-	"time"
 
 	"go.yaml.in/yaml/v3"
 
@@ -288,16 +287,15 @@ func (c Config) BridgeRule(r Rule) (profile.Rule, error) {
 func (c *Config) parseRule(p *places, key string, r Rule) profile.Rule {
 	levels := map[string]line.Drive{"": line.DriveUnchanged, "on": line.DriveOn, "off": line.DriveOff}
 	result := profile.Rule{
-		Match: r.Match, Name: r.Name, Kind: r.Kind, Profile: r.Profile, DTR: levels[r.DTR], RTS: levels[r.RTS], HUPCL: levels[r.HUPCL],
-		Busy: profile.Busy(r.Busy), CloseUnused: r.CloseUnused, Protocol: profile.Protocol(r.Protocol), Modbus: profile.Modbus(r.Modbus),
-		MaxStale: time.Duration(r.MaxStale), MaxStaleToDevice: time.Duration(r.MaxStaleToDevice),
-		Hold: r.Hold, History: int(r.History), KeepHistory: r.KeepHistory, Expect: r.Expect, WhenSilent: r.WhenSilent,
+		Match: r.Match, Name: r.Name, Kind: r.Kind, DTR: levels[r.DTR], RTS: levels[r.RTS], HUPCL: levels[r.HUPCL],
+		CloseUnused: r.CloseUnused, Modbus: profile.Modbus(r.Modbus), WhenSilent: r.WhenSilent,
 		RS485: line.RS485{
 			On: r.RS485.On, RTSOnSend: levels[r.RS485.RTSOnSend], RTSAfterSend: levels[r.RS485.RTSAfterSend],
 			BeforeSend: r.RS485.BeforeSend, AfterSend: r.RS485.AfterSend,
 			ReceiveDuringSend: r.RS485.ReceiveDuringSend, Terminate: r.RS485.Terminate,
 		},
 	}
+	result = profile.Choice{Options: r.options()}.Over(result)
 
 	if g, err := profile.ParseGateway(r.Connect); err == nil {
 		result.Match.Path = g.String()

@@ -11,6 +11,7 @@ import (
 	"unicode/utf16"
 
 	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/identity"
 )
 
 // Configuration templates. The key and value under test replace %s.
@@ -166,14 +167,35 @@ func inUTF16(text string, high int) string {
 	return string(out)
 }
 
+// The loader does not guess an encoding. It says what to do instead.
+func TestFilesThatAreNotPlainText(t *testing.T) {
+	const clean = "node:\n  name: a\n"
+	for name, text := range map[string]string{"UTF-16LE": inUTF16(clean, 1), "UTF-16BE": inUTF16(clean, 0), "Ctrl-Z": clean + "\x1a"} {
+		file := filepath.Join(t.TempDir(), "serialspan.yaml")
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+
+		_, asConfig := configs.Load(file)
+		_, asToken := configs.HTTP{TokenFile: file}.Token()
+		_, asSecret := identity.ParseSecret(text)
+		_, asIdentity := identity.Parse(text)
+		for _, err := range []error{asConfig, asToken, asSecret, asIdentity} {
+			if err == nil || !strings.Contains(err.Error(), "save the file as plain text in UTF-8") {
+				t.Errorf("%s: got %v, want advice to save the file in UTF-8", name, err)
+			}
+		}
+	}
+}
+
 // Files with the encodings and line endings that various editors produce must work with Load, SocketIn,
 // SetNodeName and Insert.
 func TestEncodingsAndLineEndings(t *testing.T) {
 	const clean = "node:\n  name: a # Küche\ncontrol:\n  socket: /s\nattachments:\n"
 	windows := strings.ReplaceAll(clean, "\n", "\r\n")
 	for name, text := range map[string]string{
-		"BOM": "\ufeff" + clean, "CRLF": windows, "CR": strings.ReplaceAll(clean, "\n", "\r"), "Ctrl-Z": windows + "\x1a",
-		"UTF-16LE": inUTF16("\ufeff"+windows, 1), "UTF-16BE": inUTF16("\ufeff"+windows, 0), "UTF-16 without BOM": inUTF16(clean, 1),
+		"BOM": "\ufeff" + clean, "CRLF": windows, "CR": strings.ReplaceAll(clean, "\n", "\r"),
+		"UTF-16LE": inUTF16("\ufeff"+windows, 1), "UTF-16BE": inUTF16("\ufeff"+windows, 0),
 		"from a web page": strings.NewReplacer("  ", "\u00a0 ", ": ", ":\u00a0").Replace(clean), "an empty second document": clean + "---\n",
 	} {
 		file := filepath.Join(t.TempDir(), "serialspan.yaml")

@@ -86,6 +86,9 @@ func checkToken(path string, read func(path string) (string, error)) error {
 func readToken(path string) (string, error) {
 	data, err := readBounded(path)
 	token := strings.TrimSpace(string(spelling.Text(data)))
+	if err == nil && spelling.HasFileMarks(token) {
+		err = problem.Advise(fmt.Errorf("read token in %s: it contains a control character", path), "save the file as plain text in UTF-8")
+	}
 	if err == nil && len(token) < minTokenLength {
 		err = problem.Advise(fmt.Errorf("read token in %s: it has %d characters", path, len(token)),
 			fmt.Sprintf("use at least %d, or delete the file to get a new token", minTokenLength))

@@ -60,7 +60,7 @@ The file, the environment, flags and profiles take the same forms. A form with t
 | address to listen on | ´IP:PORT´, ´tcp://IP:PORT´, or a port. That means 127.0.0.1 for an attachment and for ´http´, else all addresses |
 | list | also one item without a list, and words with commas |
 | mapping | also a string that holds one: ´match: "{serial: A1B2}"´ |
-| file | UTF-8 or UTF-16, any line ends; ´.yml´ where there is no ´.yaml´. A secret may have quotes and line breaks |
+| file | UTF-8, or UTF-16 with a byte order mark; any line ends; ´.yml´ where there is no ´.yaml´. A secret may have quotes and line breaks |
 
 ## Limits
 

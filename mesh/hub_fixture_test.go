@@ -76,6 +76,9 @@ func (s *star) disconnect(n *meshtest.Node) (reconnect func()) {
 	return func() { link.Set(meshtest.Shape{}) }
 }
 
+// spreadTime is how long a new record needs to reach all hosts. A site behind NAT can learn of a new address at any moment.
+const spreadTime = 2 * time.Second
+
 func (s *star) awaitAgreement(limit time.Duration, nodes ...*meshtest.Node) {
 	s.t.Helper()
 	s.t.Logf("all agree after %v", until(s.t, limit, "all to agree", func() string { return disagreement(nodes) }))

@@ -21,7 +21,7 @@ func TestHubLinkCut(t *testing.T) {
 		s.want(0, s.sites[0], isDead, s.hub)
 		reconnect()
 		throughout(time.Minute, func() { s.wantMutual(0, isAlive, s.sites...) })
-		s.awaitAgreement(0, s.all()...)
+		s.awaitAgreement(spreadTime, s.all()...)
 		s.wantFollowers(0, s.hub, s.sites...)
 		s.wantStream(s.sites[0], s.sites[1])
 	})
@@ -85,7 +85,7 @@ func TestHubsWithDisjointFollowers(t *testing.T) {
 		second := s.start("second", meshtest.Options{Hub: true, Join: []*meshtest.Node{s.hub}})
 		a, b := s.startSite("a", joining(second)), s.startSite("b", joining(second))
 		time.Sleep(time.Minute)
-		s.awaitAgreement(0, s.all(second, a, b)...)
+		s.awaitAgreement(spreadTime, s.all(second, a, b)...)
 		s.wantFollowers(0, second, a, b)
 		s.want(0, second, isDistant, s.sites...)
 		s.wantMutual(0, isNear, s.hub, second)
@@ -161,7 +161,7 @@ func TestHubLinkCutBesideWorker(t *testing.T) {
 		s.want(0, s.sites[0], isDead, s.hub)
 		s.Heal(cloud, s.sites)
 		throughout(time.Minute, func() { s.wantMutual(0, isAlive, s.sites...) })
-		s.awaitAgreement(0, s.all(cloud[1])...)
+		s.awaitAgreement(spreadTime, s.all(cloud[1])...)
 	})
 }
 

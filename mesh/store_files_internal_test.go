@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
 )
 
 // damages simulates the ways in which power failures and worn flash corrupt a file.
@@ -77,7 +78,7 @@ func TestDamagedIdentity(t *testing.T) {
 			before, _ := startStore(t, dir)
 
 			changeFile(t, path, damage)
-			wantOne(t, CheckStateDir(dir, identity.ClusterID{}), path, "start the agent, which restores it")
+			wantOne(t, problem.Texts(DiagnoseStateDir(dir, identity.ClusterID{})), path, "start the agent, which restores it")
 			for range 2 { // the notice must persist across restarts
 				id, problems := startStore(t, dir)
 				if id != before {
@@ -102,7 +103,7 @@ func TestDamagedIdentity(t *testing.T) {
 					t.Fatalf("with both copies damaged, OpenStore = %v, want an error that names %s", err, path)
 				}
 			}
-			wantOne(t, CheckStateDir(dir, identity.ClusterID{}), path, "the agent cannot start", newIdentity)
+			wantOne(t, problem.Texts(DiagnoseStateDir(dir, identity.ClusterID{})), path, "the agent cannot start", newIdentity)
 		})
 	}
 }

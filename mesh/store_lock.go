@@ -13,8 +13,8 @@ import (
 
 const lockFile = "lock"
 
-// storeLock keeps other agents out of a state directory. Versions up to 0.5.0 lock lockFile, or on a read-only disk
-// the directory itself. The disk can be remounted while an agent runs, so storeLock holds both locks.
+// storeLock keeps other agents out of a state directory. A read-only disk may have no lockFile, and some systems cannot
+// lock the directory itself. The disk can be remounted while an agent runs, so storeLock holds both locks.
 type storeLock struct {
 	file *os.File // nil if lockFile does not exist on a read-only disk
 	dir  *os.File // nil if the system cannot lock a directory

@@ -14,16 +14,16 @@ import (
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
-// Release 0.5.0 locks the lock file, or the directory on a read-only disk. An old and a new agent must exclude
-// each other, whichever starts first.
-func TestLockExcludesOlderAgents(t *testing.T) {
+// Another agent may have locked only the lock file, or only the directory. The two agents must exclude each other,
+// whichever starts first.
+func TestEitherLockExcludes(t *testing.T) {
 	dir := t.TempDir()
-	older := map[string]int{filepath.Join(dir, "lock"): os.O_CREATE | os.O_RDWR}
+	locks := map[string]int{filepath.Join(dir, "lock"): os.O_CREATE | os.O_RDWR}
 	if runtime.GOOS != "windows" {
-		older[dir] = os.O_RDONLY
+		locks[dir] = os.O_RDONLY
 	}
 
-	for path, flag := range older {
+	for path, flag := range locks {
 		s, err := OpenStore(dir, "")
 		if err != nil {
 			t.Fatal(err)

@@ -74,25 +74,21 @@ type Device struct {
 	// reachable. See HasUniqueSerial.
 	HasTwin bool `json:"has_twin,omitempty" cbor:"15,keyasint,omitempty"`
 	// RuleLine holds the line settings of the device's rule or profile, in at most 32 bytes. Line holds
-	// the settings in effect, which a session may have changed. RuleLine is empty if the owner runs
-	// version 0.1.0, or if the entry has no room for it.
+	// the settings in effect, which a session may have changed. RuleLine is empty if the entry has no room for it.
 	RuleLine string `json:"rule_line,omitempty" cbor:"16,keyasint,omitempty"`
-	// USB holds further details that a USB device reports. It is zero if this is not a USB device, if
-	// the owner runs version 0.1.0, or if the entry has no room for it.
+	// USB holds further details that a USB device reports. It is zero if this is not a USB device, or if the entry has no
+	// room for it.
 	USB USB `json:"usb,omitzero" cbor:"17,keyasint,omitzero"`
 	// Silent explains why the device counts as silent although its port is open. It is truncated to 64
-	// bytes. It is empty if the device is not silent, if the owner runs version 0.1.0, or if the entry
+	// bytes. It is empty if the device is not silent, or if the entry
 	// has no room for it.
 	Silent string `json:"silent,omitempty" cbor:"18,keyasint,omitempty"`
 	// LongHold is the hold of the device's rule in seconds, if that exceeds the 5 minutes for which a
-	// pod's session is always held. It is 0 if the hold is not that long, if the owner runs version
-	// 0.2.0 or older, or if the entry has no room for it.
+	// pod's session is always held. It is 0 if the hold is not that long, or if the entry has no room for it.
 	LongHold uint32 `json:"long_hold_s,omitempty" cbor:"23,keyasint,omitempty"`
-	// Predecessor is set while the name may lead to the wrong adapter. It is zero if the owner runs version
-	// 0.7.0 or older, or if the entry has no room for it.
+	// Predecessor is set while the name may lead to the wrong adapter. It is zero if the entry has no room for it.
 	Predecessor Predecessor `json:"predecessor,omitzero" cbor:"24,keyasint,omitzero"`
-	// Protection lets a consumer notice that a name has become less protected. It is zero if the owner runs
-	// version 0.8.0 or older, or if the entry has no room for it.
+	// Protection lets a consumer notice that a name has become less protected. It is zero if the entry has no room for it.
 	Protection Protection `json:"-" cbor:"25,keyasint,omitzero"`
 	// IsSpare is true if no person has chosen the device's name, and no program has used the device under it. Only
 	// such a device is suggested as the replacement of another. It is false if the owner runs version 0.11.0 or older.

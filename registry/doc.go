@@ -70,7 +70,7 @@
 //
 // # Standby hosts
 //
-// Each host that can take over a gateway has a [Standby] in its list, which releases up to 0.2.0 forward
-// without reading. Only the active host has an entry. After a takeover, the offline host's entry stays,
+// Each host that can take over a gateway has a [Standby] in its list. Only the active host has an entry. After a
+// takeover, the offline host's entry stays,
 // but matches only queries that name that host. The registry does not decide which host is active.
 package registry

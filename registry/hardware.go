@@ -39,7 +39,7 @@ const shortestSerial = 6
 func (h Hardware) HasOwnSerial() bool { return h.looksUnique() && !h.HasListedSerial() }
 
 // HasListedSerial reports whether the serial number looks unique, but is known to be the same on many
-// sticks. Release 0.1.0 treats such a number as unique.
+// sticks. Names and selectors that 0.1.0 has stored treat such a number as unique.
 func (h Hardware) HasListedSerial() bool {
 	switch strings.ToUpper(h.Serial) {
 	case "533D004242", // Zooz 800 Z-Wave Stick (ZST39)

@@ -26,8 +26,8 @@ type Protection struct {
 	// restored from a backup, and does not know what it has lost.
 	Revision uint32 `json:"revision,omitempty" cbor:"7,keyasint,omitempty"`
 
-	// The remaining fields say where the settings come from. They do not affect Revision, and are zero if the
-	// owner runs version 0.9.0.
+	// The remaining fields say where the settings come from. They do not affect Revision, and are zero in a record that
+	// 0.9.0 has stored.
 
 	// MaxStaleRadio and LineRadio are the kind, such as "zigbee", of the built-in radio profile that sets the
 	// age limits or Line. They are empty for any other source, and have at most 32 bytes.

@@ -20,13 +20,12 @@ func TestArchPromisedSource(t *testing.T) {
 		t.Errorf("JSON for 1.5 s = %s, %v; want 1.500", text, err)
 	}
 	current := surface.NewTree(lab.Root(t), gosource.Packages(t)).Declared(t)
-	releases.ForEach(t, "0.1.0", func(t *testing.T, release releases.Release) {
-		for _, line := range surface.Removed(current, surface.Promised(t, release.Version)) {
-			if !surface.FromProgram.MatchString(line) {
-				t.Errorf("removed or changed since %s: %s", release.Version, line)
-			}
+	version := releases.Newest().Version
+	for _, line := range surface.Removed(current, surface.Promised(t, version)) {
+		if !surface.FromProgram.MatchString(line) {
+			t.Errorf("removed or changed since %s: %s", version, line)
 		}
-	})
+	}
 }
 
 // newPublicPackages lists the importable packages added since the newest release.

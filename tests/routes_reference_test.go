@@ -26,9 +26,8 @@ func TestArchRoutesAreDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	retired := []string{"POST /v1/console", "POST /v1/monitor", "GET /v1/console/{id}"} // these only respond that the client is too old
 	server := surface.NewTree(lab.Root(t), gosource.Packages(t)).Typed(t, "cmd/serialspan/internal/control")
-	served, documented := routesIn(strings.Join(surface.ControlRoutes(server), "\n")), append(routesIn(string(page)), retired...)
+	served, documented := routesIn(strings.Join(surface.ControlRoutes(server), "\n")), routesIn(string(page))
 
 	for _, route := range surface.MissingFrom(documented, served) {
 		t.Errorf("the reference lacks %s; add it to the package comment of bridge/client", route)

@@ -56,6 +56,15 @@ func (r *restartFixture) dialSocket(text string) net.Conn {
 	return conn
 }
 
+// dialListener connects a client that writes nothing, and waits until the store has it. It must be the first
+// client, because one that writes is also in the store for a moment.
+func (r *restartFixture) dialListener() net.Conn {
+	r.t.Helper()
+	conn := r.dialSocket("")
+	wait.Until(r.t, "the listener is in the store", func() bool { return r.files.count() == 1 })
+	return conn
+}
+
 func (m *memFiles) count() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -119,8 +128,8 @@ func TestClientSurvivesRestarts(t *testing.T) {
 // Each client of a shared port gets all that the device has sent during the restart.
 func TestSharedClientsSurviveRestart(t *testing.T) {
 	r := newSocketFixture(t, profile.Rule{}, func(s *client.AttachmentSpec) { s.Busy = profile.BusyShare })
-	clients := []net.Conn{r.dialSocket("a"), r.dialSocket("b"), r.dialSocket("")}
-	wait.Until(t, "the listener is in the store", func() bool { return r.files.count() == 1 })
+	listener := r.dialListener()
+	clients := []net.Conn{r.dialSocket("a"), r.dialSocket("b"), listener}
 
 	r.end()
 	mustWrite(t, r.stick, []byte("reading"))
@@ -251,8 +260,7 @@ func TestGuardedClientIsHungUpAsUsual(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newSocketFixture(t, profile.Rule{}, nil)
-			conn := r.dialSocket("")
-			wait.Until(t, "the listener is in the store", func() bool { return r.files.count() == 1 })
+			conn := r.dialListener()
 			defer r.files.duplicate(r.files.file(0)).Close()
 
 			end(r)
@@ -307,8 +315,8 @@ func TestStopWithClosedClientInOutage(t *testing.T) {
 // Without its record, a session cannot go on. A client that has written is then hung up, and a listener stays.
 func TestClientsWithDamagedRecord(t *testing.T) {
 	r := newSocketFixture(t, profile.Rule{}, func(s *client.AttachmentSpec) { s.Busy = profile.BusyShare })
-	job, listener := r.dialSocket("a"), r.dialSocket("")
-	wait.Until(t, "the listener is in the store", func() bool { return r.files.count() == 1 })
+	listener := r.dialListener()
+	job := r.dialSocket("a")
 	r.files.spoil = func(socket, memory *os.File) []*os.File {
 		_ = memory.Truncate(5)
 		return []*os.File{memory, socket}
@@ -327,8 +335,7 @@ func TestClientsWithDamagedRecord(t *testing.T) {
 // A program on another host gets the device while the agent is down. The listener that was kept must not take it back.
 func TestKeptListenerWaitsAfterACrash(t *testing.T) {
 	r := newSocketFixture(t, profile.Rule{}, nil)
-	r.dialSocket("")
-	wait.Until(t, "the listener is in the store", func() bool { return r.files.count() == 1 })
+	r.dialListener()
 	beforeStop, _ := io.ReadAll(io.NewSectionReader(r.files.memory(), 0, 1<<20))
 	r.files.spoil = func(socket, memory *os.File) []*os.File {
 		_ = memory.Truncate(0)

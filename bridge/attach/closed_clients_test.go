@@ -66,8 +66,8 @@ func (b *virtualFixture) satellite() {
 	b.bridge.Set(func() {
 		b.bridge.Serve = func(conn net.Conn) {
 			near, far := net.Pipe()
-			b.bridge.Running.Go(func() { copyDelayed(near, conn, 330*time.Millisecond) })
-			b.bridge.Running.Go(func() { copyDelayed(conn, near, 330*time.Millisecond) })
+			b.bridge.Running.Go(func() { bridgetest.CopyDelayed(near, conn, 330*time.Millisecond) })
+			b.bridge.Running.Go(func() { bridgetest.CopyDelayed(conn, near, 330*time.Millisecond) })
 			_ = b.publisher.Serve(b.bridge.OwnerCtx, far, identity.NodeID{1})
 		}
 	})

@@ -6,7 +6,7 @@
 // instead.
 // This package is part of the agent, and is not designed for use in other programs.
 //
-//	application ── PTY, TCP client ── attachment ── use.Use ── link.Link ══ stream ══ owner
+//	application ── PTY, TCP client ── attachment ── use.Use ── link.Consumer ══ stream ══ owner
 //
 // This package manages the set of attachments. Each kind of attachment has its own package below
 // internal, which implements local.Side:

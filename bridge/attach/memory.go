@@ -65,7 +65,7 @@ func (m *remembered) line(device string) line.Settings {
 	return m.Lines[device]
 }
 
-// noteRule records the line settings of a device's rule. An owner running 0.1.0 publishes only the
+// noteRule records the line settings of a device's rule. A registry entry without room for them has only the
 // current settings, which an earlier session may have changed. So those are used only while no other
 // settings are known.
 func (m *remembered) noteRule(device string, target use.Target) {

@@ -95,8 +95,8 @@ func newPinFixture(t *testing.T, one profile.Rule, roundTrip time.Duration) *pin
 			}
 
 			near, far := net.Pipe()
-			running.Go(func() { copyDelayed(&gated{WriteCloser: x, gate: gate}, far, roundTrip/2) })
-			running.Go(func() { copyDelayed(far, x, roundTrip/2) })
+			running.Go(func() { bridgetest.CopyDelayed(&gated{WriteCloser: x, gate: gate}, far, roundTrip/2) })
+			running.Go(func() { bridgetest.CopyDelayed(far, x, roundTrip/2) })
 			return near, nil
 		},
 	}
@@ -116,35 +116,6 @@ func echo(port *bridgetest.Port) {
 		}
 		_, _ = port.FromDevice.Write(buf[:n])
 	}
-}
-
-// copyDelayed copies data with a fixed delay, to simulate network latency.
-func copyDelayed(to io.WriteCloser, from io.Reader, by time.Duration) {
-	type piece struct {
-		at time.Time
-		b  []byte
-	}
-
-	pieces := make(chan piece, 4096)
-	go func() {
-		defer close(pieces)
-		for {
-			buf := make([]byte, 4096)
-			n, err := from.Read(buf)
-			if n > 0 {
-				pieces <- piece{time.Now().Add(by), buf[:n]}
-			}
-			if err != nil {
-				return
-			}
-		}
-	}()
-
-	for p := range pieces {
-		<-time.After(time.Until(p.at))
-		_, _ = to.Write(p.b)
-	}
-	_ = to.Close()
 }
 
 // gated lets the first write through, and blocks later ones until gate is closed. A nil gate never blocks.

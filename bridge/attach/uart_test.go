@@ -10,8 +10,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/serialspan/serialspan/bridge/attach"
-	"github.com/serialspan/serialspan/bridge/attach/internal/record"
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -91,33 +89,12 @@ func TestRFC2217OutputsOutliveALostSession(t *testing.T) {
 	b.wantOutputsAfterALostSession("dtr")
 }
 
-// restartFrom020 simulates an upgrade from version 0.2.0, whose record has no UART state.
-func (b linesFixture) restartFrom020() {
-	b.t.Helper()
-	b.prepare = func(prepare func(*attach.Attacher)) func(*attach.Attacher) {
-		return func(a *attach.Attacher) {
-			r, err := record.Read(b.files.memory())
-			if err != nil {
-				b.t.Fatal(err)
-			}
-			r.Left.Use.UART = nil
-			if err := r.Write(b.files.memory()); err != nil {
-				b.t.Fatal(err)
-			}
-			if prepare != nil {
-				prepare(a)
-			}
-		}
-	}(b.prepare)
-	b.restart()
-}
-
 func TestB0OutlivesAnUpdateAndALostSession(t *testing.T) {
 	b := newLinesFixture(t, profile.Rule{})
 	b.reach(true)
 	editTTY(t, b.use(), func(s *unix.Termios) { s.Cflag &^= unix.CBAUD })
 	b.awaitOutputs("none")
-	b.restartFrom020()
+	b.restart()
 	b.wantOutputsAfterALostSession("none")
 }
 
@@ -131,6 +108,6 @@ func TestUSBOutputsOutliveAnUpdateAndALostSession(t *testing.T) {
 	latest().open()
 	latest().request(1, 0x0301, 0)
 	b.awaitOutputs("dtr")
-	b.restartFrom020()
+	b.restart()
 	b.wantOutputsAfterALostSession("dtr")
 }

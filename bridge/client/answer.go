@@ -26,10 +26,6 @@ type DevicesAnswer struct {
 	Ports   []SerialPort `json:"ports,omitempty"` // serial ports of this host
 	// Starting has the same meaning as Status.Starting.
 	Starting bool `json:"starting,omitempty"`
-	// LeftAlone lists the unpublished Ports whose Skip is set. Client fills it in.
-	//
-	// Deprecated: Use Ports.
-	LeftAlone []LeftAlone `json:"-"`
 }
 
 // PortsAnswer is the response to GET /v1/ports. USB ports are listed first.

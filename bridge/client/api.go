@@ -50,14 +50,10 @@ type Status struct {
 	// Problems lists the current problems, most severe first. Each is one line with the object, the cause
 	// and what to do.
 	Problems []string `json:"problems"`
-	// ProblemDetails lists the same problems in structured form. Agents up to 0.2.0 leave it empty.
+	// ProblemDetails lists the same problems in structured form.
 	ProblemDetails []Problem `json:"problem_details,omitempty"`
 	// Notes are informational. They do not indicate a fault.
 	Notes []Problem `json:"notes,omitempty"`
-	// Devices is the number of devices that this host publishes. Client fills it in.
-	//
-	// Deprecated: Count the devices of StatusAnswer whose NodeID is ID.
-	Devices int `json:"-"`
 }
 
 // Seconds is a duration. In JSON it is a number of seconds.
@@ -159,8 +155,7 @@ type PathSize struct {
 	// router along the path has replaced the address (NAT).
 	Seen       netip.AddrPort `json:"seen,omitzero"`
 	Translated bool           `json:"translated,omitempty"`
-	// TooOld is set if the member's version cannot reassemble fragmented datagrams. Such a member needs a
-	// path with a larger MTU.
+	// Deprecated: The agent never sets TooOld.
 	TooOld bool `json:"too_old,omitempty"`
 }
 
@@ -306,7 +301,7 @@ const (
 
 // Problem is a lasting fault, or a note.
 type Problem struct {
-	Code   problem.Code `json:"code,omitempty"`   // stable identifier; empty from agents up to 0.2.0
+	Code   problem.Code `json:"code,omitempty"`   // stable identifier
 	Object string       `json:"object,omitempty"` // what has the fault, such as "device lock"
 	Cause  string       `json:"cause"`
 	Next   string       `json:"next,omitempty"` // what the user should do
@@ -323,18 +318,10 @@ type Problem struct {
 	Hides []Problem `json:"hides,omitempty"`
 }
 
-// Details returns ProblemDetails. If the agent sent none, Details parses the lines of Problems instead,
-// and the codes are empty.
-func (s Status) Details() (all []Problem) {
-	if len(s.ProblemDetails) > 0 {
-		return s.ProblemDetails
-	}
-	for _, line := range s.Problems {
-		p := problem.Parse("", line)
-		all = append(all, Problem{Object: p.Object, Cause: p.Cause, Next: p.Next, Summary: p.Summary()})
-	}
-	return all
-}
+// Details returns ProblemDetails.
+//
+// Deprecated: Use ProblemDetails.
+func (s Status) Details() []Problem { return s.ProblemDetails }
 
 // KubeSpan is the state of the host's KubeSpan, the WireGuard mesh between the nodes of a Talos cluster.
 // The agent only reads it and changes nothing.

@@ -96,7 +96,7 @@ type AttachmentSpec struct {
 	Ephemeral bool `json:"ephemeral,omitempty" mapstructure:"-"`
 	// Reset is a comma-separated list of keys from ResettableKeys, such as "read_only,line". When a
 	// request updates an existing attachment, options that it leaves empty keep their values, unless Reset
-	// lists them. Agents up to 0.3.0 reject Reset. It cannot be set in the configuration file.
+	// lists them. It cannot be set in the configuration file.
 	Reset string `json:"reset,omitempty" mapstructure:"-"`
 }
 

@@ -53,7 +53,7 @@ type Event struct {
 	Undated bool    `json:"undated,omitempty"`
 	Host    string  `json:"host,omitempty"` // host that recorded the event; set only in the events of one device
 
-	Lasted    Seconds `json:"lasted_s,omitempty"`  // duration of an outage or problem; the longest, if it was repeated
+	Lasted    Seconds `json:"lasted_s,omitempty"`  // minimum duration of an outage or problem; the longest, if it was repeated
 	Count     uint64  `json:"count,omitempty"`     // sum over all occurrences; for a gap, the upper bound of lost bytes, or 0 if unknown
 	Direction string  `json:"direction,omitempty"` // direction of a gap: "to_device", "from_device" or "both"
 	Consumer  string  `json:"consumer,omitempty"`  // the program's host, if the device's owner recorded the event

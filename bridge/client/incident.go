@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/problem"
 )
@@ -52,7 +51,7 @@ func (p *incidentPoster) post() {
 	for all := p.dequeueAll(); len(all) > 0; all = p.dequeueAll() {
 		ctx, cancel := context.WithTimeout(context.Background(), incidentTimeout)
 		for _, i := range all {
-			body := postedIncident{Incident: i, Problem: incident.ProblemOf(i)}
+			body := postedIncident{Incident: i, Problem: i.ProblemCode()}
 			_, _ = call[struct{}](ctx, p.client, http.MethodPost, "/v1/events", body) // the program could do nothing about an error
 		}
 		cancel()

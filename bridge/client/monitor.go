@@ -34,7 +34,7 @@ func (c *Client) OpenMonitor(ctx context.Context, device string) (*Monitor, erro
 	if err != nil {
 		return nil, err
 	}
-	if inForce, _ := m.use.Port(); !inForce.IsZero() {
+	if inForce, _ := m.use.Lines.Port(); !inForce.IsZero() {
 		m.buf = capture.Append(m.buf, capture.Event{Kind: capture.Line, Text: inForce.String()})
 	}
 	return m, nil
@@ -53,7 +53,7 @@ func (c *Client) OpenHistory(ctx context.Context, device string, since time.Dura
 	if err != nil {
 		return nil, err
 	}
-	if _, can := m.use.Port(); !slices.Contains(can, session.CapabilityHistory) {
+	if _, can := m.use.Lines.Port(); !slices.Contains(can, session.CapabilityHistory) {
 		m.Close()
 		name, _, _ := strings.Cut(device, "@")
 		if !naming.Valid(name) { // the device was selected by labels

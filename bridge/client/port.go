@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"net"
 	"slices"
 	"strings"
@@ -83,7 +82,7 @@ type PortEvent struct {
 	Text      string
 	// Answered means that the bytes of a gap with ToDevice have probably arrived. They had all left the driver, and
 	// the device sent something after the last write, before it was disconnected. A board does that when it is told
-	// to restart. Losses still counts the bytes. Answered is never set if the device's host runs 0.9.0 or older.
+	// to restart. Losses still counts the bytes.
 	Answered bool
 	// BothWays means that a gap without ToDevice may also have lost bytes for the device, because the device's host
 	// does not know how the last session ended. Its agent may have crashed.
@@ -340,7 +339,7 @@ type portState struct {
 }
 
 func (p *Port) state() portState {
-	now := p.use.UART()
+	now := p.use.Lines.Status()
 	s := portState{line: now.Line, known: now.Known, on: now.Reported}
 	switch seen := p.use.View(); {
 	case seen.Failure != nil && seen.Connected:
@@ -457,39 +456,6 @@ type PortSetting struct {
 	By    string `json:"by"`    // ByCommand, ByProfile, ByDefault, or the location of a rule
 	// Overrides is the value in the port's rule that the command has replaced. It is set only if By is ByCommand.
 	Overrides string `json:"overrides,omitempty"`
-}
-
-// PortSettings are the settings of a published port that "serialspan publish" can set.
-type PortSettings struct {
-	Name        PortSetting `json:"name,omitzero"`
-	Kind        PortSetting `json:"kind,omitzero"`
-	Profile     PortSetting `json:"profile,omitzero"`
-	Line        PortSetting `json:"line,omitzero"`
-	Protocol    PortSetting `json:"protocol,omitzero"`
-	Busy        PortSetting `json:"busy,omitzero"`
-	Hold        PortSetting `json:"hold,omitzero"`
-	History     PortSetting `json:"history,omitzero"`
-	KeepHistory PortSetting `json:"keep_history,omitzero"`
-	Expect      PortSetting `json:"expect,omitzero"`
-	Standby     PortSetting `json:"standby,omitzero"`
-}
-
-// All yields each field with its key in a rule, in the order of profile.Rule.Settings.
-func (s *PortSettings) All() iter.Seq2[string, *PortSetting] {
-	return func(yield func(string, *PortSetting) bool) {
-		for _, field := range []struct {
-			key     string
-			setting *PortSetting
-		}{
-			{"name", &s.Name}, {"kind", &s.Kind}, {"profile", &s.Profile}, {"line", &s.Line}, {"protocol", &s.Protocol},
-			{"busy", &s.Busy}, {"hold", &s.Hold}, {"history", &s.History}, {"keep_history", &s.KeepHistory}, {"expect", &s.Expect},
-			{"standby", &s.Standby},
-		} {
-			if !yield(field.key, field.setting) {
-				return
-			}
-		}
-	}
 }
 
 // PortError is an error of OpenPort or a Port for which go.bug.st/serial has a code. It is not a

@@ -45,7 +45,7 @@ func (p *Port) SetLine(s line.Settings) error {
 
 // Line returns the current line settings. The result is zero if the device has none, or if they are
 // unknown. If the driver has merely rounded the baud rate, Line returns the rate that was requested.
-func (p *Port) Line() line.Settings { return p.use.UART().Line }
+func (p *Port) Line() line.Settings { return p.use.Lines.Status().Line }
 
 // Modem returns the modem lines whose state is known, including outputs, and the lines that are on. Both
 // results are empty if the device has no modem lines. The device's owner reports each change. Right after
@@ -56,7 +56,7 @@ func (p *Port) Modem() (known, on line.ModemLines) {
 	expired := false
 	defer p.expireAfter(modemTimeout, &expired).Stop()
 	for {
-		now := p.use.UART()
+		now := p.use.Lines.Status()
 		isAwaitingReport := now.Known == 0 && now.HasSignals
 		hasEnded := p.closed || p.useEnded
 		if !isAwaitingReport || expired || hasEnded {
@@ -219,7 +219,7 @@ func (p *Port) signal(verb string, c session.Control) error {
 	switch {
 	case p.readOnly:
 		return portError(p.readOnlyError(verb))
-	case !p.use.UART().HasSignals && p.ended(verb) == nil:
+	case !p.use.Lines.Status().HasSignals && p.ended(verb) == nil:
 		return portError(wrapFailure(line.ErrNoSignals, "%s device %q", verb, p.device))
 	}
 	return p.request(verb, c)
@@ -234,7 +234,7 @@ func (p *Port) request(verb string, c session.Control) error {
 	if err := p.ended(verb); err != nil {
 		return err
 	}
-	err := p.use.Do(context.Background(), c)
+	err := p.use.Lines.Do(context.Background(), c)
 	p.reportState()
 	if refusal, ok := errors.AsType[*uart.Refusal](err); ok {
 		err = refusedError{refusal}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/problem"
 )
@@ -46,7 +45,7 @@ func TestPortReportsDroppedResponses(t *testing.T) {
 				t.Errorf("%+v: got the reports %+v, want %d", test.options, reports, test.reports)
 			}
 			for _, i := range reports {
-				if incident.ProblemOf(i) != problem.ModbusAnswerLate || !strings.Contains(i.Text, test.advice) {
+				if i.ProblemCode() != problem.ModbusAnswerLate || !strings.Contains(i.Text, test.advice) {
 					t.Errorf("got the report %+v, want a late response and the advice %q", i, test.advice)
 				}
 			}

@@ -112,7 +112,7 @@ func roundingOwner(conn net.Conn) {
 	accept, _ := session.AppendAccept(nil, session.Accept{Protocol: session.Protocol, ID: open.ID, Window: session.DefaultWindow, Line: "115384n81"})
 	_, _ = conn.Write(accept)
 	chip := new(roundingChip)
-	chip.link = link.New(open.ID, 0, chip, slog.New(slog.DiscardHandler))
+	chip.link = link.NewOwner(open.ID, 0, chip, slog.New(slog.DiscardHandler))
 	_ = chip.link.Connect(conn, 0, open.Window)
 	_ = chip.link.Serve(conn, frames)
 	chip.link.Close(session.CloseError{Code: session.CodeNormal})
@@ -121,7 +121,7 @@ func roundingOwner(conn net.Conn) {
 
 type roundingChip struct {
 	link.Sink // nil, since no data is sent
-	link      *link.Link
+	link      *link.Owner
 }
 
 func (*roundingChip) SetWriteDeadline(time.Time) error { return nil }

@@ -13,7 +13,7 @@ type Key struct {
 	Number uint32 `json:"number"`         // number of the key in use; starts at 1 and increases with each rotation
 	Oldest uint32 `json:"oldest"`         // the oldest key with which a former member may still rejoin
 	Next   uint32 `json:"next,omitempty"` // the key that is being distributed and is not in use yet; 0 if there is none
-	// Admin is set if this host is in its own cluster.admins. Agents up to 0.7.0 never set it.
+	// Admin is set if this host is in its own cluster.admins.
 	Admin bool `json:"admin,omitempty"`
 	// Behind names the online members that use a different key, as far as this host knows.
 	Behind []string `json:"behind,omitempty"`

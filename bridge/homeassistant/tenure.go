@@ -105,7 +105,7 @@ func (t *tenure) run(ctx context.Context) {
 	}
 	defer func() { <-d.inUse }()
 
-	_, can := u.Port()
+	_, can := u.Lines.Port()
 	d.mu.Lock()
 	if slices.Contains(can, session.CapabilityModem) {
 		d.api.AddOutputs(line.ModemOutputs)
@@ -134,7 +134,7 @@ func (t *tenure) run(ctx context.Context) {
 			return
 		case err != nil:
 			d.log.Info("device is still unreachable; its client stays connected; retrying", "err", err)
-			u = t.startUse(ctx, u.UART()) // the client does not notice the new use
+			u = t.startUse(ctx, u.Lines.Status()) // the client does not notice the new use
 		default:
 			t.execute(ctx, u, r)
 		}
@@ -298,15 +298,15 @@ func (t *tenure) execute(ctx context.Context, u *use.Use, r request) {
 		}
 		return
 	case esphome.KindLine:
-		err = u.Do(ctx, uart.SetLine(r.Line))
+		err = u.Lines.Do(ctx, uart.SetLine(r.Line))
 	case esphome.KindOutputs:
-		err = use.DoStamped(ctx, u, uart.Drive(r.Mask, r.Outputs), r.written)
+		err = u.Lines.DoStamped(ctx, uart.Drive(r.Mask, r.Outputs), r.written)
 		if errors.Is(err, line.ErrNoSignals) && t.device.ignoresMissingLines() {
 			status, err = esphome.StatusAssumed, nil
 		}
 	case esphome.KindFlush:
 		status = esphome.StatusAssumed // some drivers cannot tell when their chip has sent the bytes
-		err = u.Do(ctx, uart.Drain())
+		err = u.Lines.Do(ctx, uart.Drain())
 	}
 
 	d := t.device

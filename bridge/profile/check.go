@@ -71,44 +71,16 @@ func (o Choice) Problems() []problem.Problem {
 		f.add(invalid, "kind", fmt.Sprintf("use at most %d characters", maxKind), "%.70q is too long", r.Kind)
 	}
 	f.checkLine(r.Line)
-	f.checkSilence(r)
-
-	// A configuration file cannot express the following values: its decoder rejects them.
-	if r.Protocol != "" && r.Protocol != ProtocolModbus {
-		f.add(invalid, "protocol", "use modbus, or set --kind instead for a Z-Wave or Zigbee stick", "%.70q is not supported", r.Protocol)
-	}
-	if !r.Busy.isValid() {
-		f.add(invalid, "busy", "use kick, refuse, wait or share", "%.70q is not supported", r.Busy)
-	}
-	if r.History != 0 && (r.History < MinHistory || r.History > MaxHistory) {
-		f.add(invalid, "history", "use 4kB to 64MB", "%d bytes is out of range", r.History)
-	}
-	if r.Hold < 0 {
-		f.add(invalid, "hold", "use a duration such as 2m", "%v is negative", r.Hold)
-	}
-	if r.MaxStale > maxAge {
-		f.add(invalid, "max_stale", "use at most 24h, or off", "%v is too long", r.MaxStale)
-	}
-	if r.MaxStaleToDevice > maxAge {
-		f.add(invalid, "max_stale_to_device", "use at most 24h, or off", "%v is too long", r.MaxStaleToDevice)
+	for _, option := range publishOptions {
+		option.value.validate(&f, option.Key, &o.Options)
 	}
 	return f.all
 }
 
 // Check returns the first problem that makes the rule unusable. Problems is stricter.
-func (r Rule) Check() error { return firstError(r, (*findings).checkUsable) }
-
-// CheckGateway returns an error if the rule has a setting that its gateway cannot apply. Check includes
-// this check.
-func (r Rule) CheckGateway() error { return firstError(r, (*findings).checkGateway) }
-
-// CheckStandby returns an error if the rule has Standby, but its other settings prevent several hosts
-// from serving the device. Check includes this check.
-func (r Rule) CheckStandby() error { return firstError(r, (*findings).checkStandby) }
-
-func firstError(r Rule, check func(*findings, Rule)) error {
+func (r Rule) Check() error {
 	var f findings
-	check(&f, r)
+	f.checkUsable(r)
 	if len(f.all) == 0 {
 		return nil
 	}
@@ -263,9 +235,7 @@ func (f *findings) checkModbus(r Rule) {
 }
 
 func (f *findings) checkSilence(r Rule) {
-	if r.Expect != 0 && r.Expect < MinExpect {
-		f.add(invalid, "expect", "use at least "+MinExpect.String(), "%v is too short", r.Expect)
-	}
+	checkExpect(f, "expect", r.Expect)
 	switch {
 	case r.WhenSilent == "":
 	case !MayReplugUnasked(r.Kind):

@@ -1,11 +1,7 @@
 package profile
 
 import (
-	"cmp"
 	"time"
-
-	"github.com/serialspan/serialspan/bridge/line"
-	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
 // The limits of Rule.History and Rule.Expect.
@@ -20,7 +16,7 @@ const (
 )
 
 // Options holds the settings of a Choice other than name, kind and line. Each field has the same meaning
-// as in Rule. A zero value leaves the setting to the rule. Version 0.2.0 has none of these settings.
+// as in Rule. A zero value leaves the setting to the rule. Each field has a row in publishOptions.
 type Options struct {
 	Profile     string        `json:"profile,omitempty"`
 	Protocol    Protocol      `json:"protocol,omitempty"`
@@ -29,104 +25,140 @@ type Options struct {
 	History     int           `json:"history,omitempty"`
 	KeepHistory bool          `json:"keep_history,omitempty"`
 	Expect      time.Duration `json:"expect_ns,omitempty"`
-	Standby     bool          `json:"standby,omitempty"`      // the rule's StandbyNodes still apply
-	MaxStale    time.Duration `json:"max_stale_ns,omitempty"` // versions up to 0.7.0 ignore it
+	Standby     bool          `json:"standby,omitempty"` // the rule's StandbyNodes still apply
+	MaxStale    time.Duration `json:"max_stale_ns,omitempty"`
 
-	MaxStaleToDevice time.Duration `json:"max_stale_to_device_ns,omitempty"` // versions up to 0.9.0 ignore it
+	MaxStaleToDevice time.Duration `json:"max_stale_to_device_ns,omitempty"`
 }
 
-// Or returns o, with its unset values filled in from other.
-func (o Options) Or(other Options) Options {
-	return Options{
-		Profile: cmp.Or(o.Profile, other.Profile), Protocol: cmp.Or(o.Protocol, other.Protocol), Busy: cmp.Or(o.Busy, other.Busy),
-		Hold: cmp.Or(o.Hold, other.Hold), History: cmp.Or(o.History, other.History), KeepHistory: o.KeepHistory || other.KeepHistory,
-		Expect: cmp.Or(o.Expect, other.Expect), Standby: o.Standby || other.Standby, MaxStale: cmp.Or(o.MaxStale, other.MaxStale),
-		MaxStaleToDevice: cmp.Or(o.MaxStaleToDevice, other.MaxStaleToDevice),
+// publishOptions declares the options of "serialspan publish", in the order of Rule.Settings. docs/development/architecture.md
+// says how to add one.
+var publishOptions = []Option{
+	{
+		Key:  "profile",
+		Help: "`name` of the profile that supplies the other settings, such as printer, or none (default: the device's own profile)",
+		value: field[string]{
+			inOptions: func(o *Options) *string { return &o.Profile },
+			inRule:    func(r *Rule) *string { return &r.Profile },
+		},
+	},
+	{
+		Key:   "protocol",
+		Help:  "set to `modbus` for a Modbus RTU bus, so that no program gets a late or another program's response",
+		Words: []string{"modbus"},
+		value: field[string]{
+			inOptions: func(o *Options) *string { return (*string)(&o.Protocol) },
+			inRule:    func(r *Rule) *string { return (*string)(&r.Protocol) },
+			check:     checkProtocol,
+		},
+	},
+	{
+		Key:   "busy",
+		Help:  "`policy` for a second program: kick (replace the first), refuse (return an error), wait (until the first leaves) or share (serve both)",
+		Words: []string{"kick", "refuse", "wait", "share"},
+		value: field[string]{
+			inOptions: func(o *Options) *string { return (*string)(&o.Busy) },
+			inRule:    func(r *Rule) *string { return (*string)(&r.Busy) },
+			check:     checkBusy,
+		},
+	},
+	{
+		Key:  "hold",
+		Help: "keep a program's port open and the device reserved for this `time` during an outage, such as 2m",
+		value: field[time.Duration]{
+			inOptions: func(o *Options) *time.Duration { return &o.Hold },
+			inRule:    func(r *Rule) *time.Duration { return &r.Hold },
+			check:     checkHold,
+		},
+	},
+	{
+		Key:  "history",
+		Help: "buffer `size` for \"serialspan history\", such as 1MB",
+		value: field[Size]{
+			inOptions: func(o *Options) *Size { return (*Size)(&o.History) },
+			inRule:    func(r *Rule) *Size { return (*Size)(&r.History) },
+			check:     checkHistory,
+		},
+	},
+	{
+		Key:  "keep_history",
+		Help: "save the device's output to disk so that the history survives a restart",
+		value: field[bool]{
+			inOptions: func(o *Options) *bool { return &o.KeepHistory },
+			inRule:    func(r *Rule) *bool { return &r.KeepHistory },
+		},
+	},
+	{
+		Key:  "expect",
+		Help: "report the device in \"serialspan status\" if it sends nothing for this `time`, such as 30s",
+		value: field[time.Duration]{
+			inOptions: func(o *Options) *time.Duration { return &o.Expect },
+			inRule:    func(r *Rule) *time.Duration { return &r.Expect },
+			check:     checkExpect,
+		},
+	},
+	{
+		Key:  "standby",
+		Help: "enable failover for a gateway that several hosts publish with the same --name: one connects and the others stand by",
+		value: field[bool]{
+			inOptions: func(o *Options) *bool { return &o.Standby },
+			inRule:    func(r *Rule) *bool { return &r.Standby },
+		},
+	},
+	{
+		Key: "max_stale",
+		Help: "after an outage, drop data older than this `time`, such as 1s, in both directions; " +
+			"off removes the limit (default: from the rule or profile, otherwise off)",
+		value: field[AgeLimit]{
+			inOptions: func(o *Options) *AgeLimit { return (*AgeLimit)(&o.MaxStale) },
+			inRule:    func(r *Rule) *AgeLimit { return (*AgeLimit)(&r.MaxStale) },
+			check:     checkAgeLimit,
+		},
+	},
+	{
+		Key: "max_stale_to_device",
+		Help: "after an outage, drop commands older than this `time`, such as 1s, but still deliver the device's reports; " +
+			"off removes the limit (default: from the rule, otherwise as for --max-stale)",
+		value: field[AgeLimit]{
+			inOptions: func(o *Options) *AgeLimit { return (*AgeLimit)(&o.MaxStaleToDevice) },
+			inRule:    func(r *Rule) *AgeLimit { return (*AgeLimit)(&r.MaxStaleToDevice) },
+			check:     checkAgeLimit,
+		},
+	},
+}
+
+func checkProtocol(f *findings, key, word string) {
+	if Protocol(word) != ProtocolModbus {
+		f.add(invalid, key, "use modbus, or set --kind instead for a Z-Wave or Zigbee stick", "%.70q is not supported", word)
 	}
 }
 
-// over returns the rule with these options.
-func (o Options) over(r Rule) Rule {
-	r.Profile = cmp.Or(o.Profile, r.Profile)
-	r.Protocol = cmp.Or(o.Protocol, r.Protocol)
-	r.Busy = cmp.Or(o.Busy, r.Busy)
-	r.Hold = cmp.Or(o.Hold, r.Hold)
-	r.Expect = cmp.Or(o.Expect, r.Expect)
-	r.History = cmp.Or(o.History, r.History)
-	r.KeepHistory = o.KeepHistory || r.KeepHistory
-	r.Standby = o.Standby || r.Standby
-	r.MaxStale = cmp.Or(o.MaxStale, r.MaxStale)
-	r.MaxStaleToDevice = cmp.Or(o.MaxStaleToDevice, r.MaxStaleToDevice)
-	return r
+func checkBusy(f *findings, key, word string) {
+	if !Busy(word).isValid() {
+		f.add(invalid, key, "use kick, refuse, wait or share", "%.70q is not supported", word)
+	}
 }
 
-// Without returns o without the setting that has a key of Rule.Settings. ok is false for any other key, and for name.
-func (o Choice) Without(key string) (_ Choice, ok bool) {
-	switch key {
-	case "kind":
-		o.Kind = ""
-	case "profile":
-		o.Options.Profile = ""
-	case "line":
-		o.Line = line.Settings{}
-	case "protocol":
-		o.Options.Protocol = ""
-	case "busy":
-		o.Options.Busy = ""
-	case "hold":
-		o.Options.Hold = 0
-	case "history":
-		o.Options.History = 0
-	case "keep_history":
-		o.Options.KeepHistory = false
-	case "expect":
-		o.Options.Expect = 0
-	case "standby":
-		o.Options.Standby = false
-	case "max_stale":
-		o.Options.MaxStale = 0
-	case "max_stale_to_device":
-		o.Options.MaxStaleToDevice = 0
-	default:
-		return o, false
+func checkHold(f *findings, key string, hold time.Duration) {
+	if hold < 0 {
+		f.add(invalid, key, "use a duration such as 2m", "%v is negative", hold)
 	}
-	return o, true
 }
 
-// Setting is a key of a rule and its value, as written in the configuration. An empty Value means that
-// the key is not set.
-type Setting struct{ Key, Value string }
-
-// Settings returns the keys of the rule that a Choice can set. It always returns all of them, in the
-// same order.
-func (r Rule) Settings() []Setting {
-	ifSet := func(isSet bool, text string) string {
-		if !isSet {
-			return ""
-		}
-		return text
+func checkHistory(f *findings, key string, size Size) {
+	if size < MinHistory || size > MaxHistory {
+		f.add(invalid, key, "use 4kB to 64MB", "%d bytes is out of range", size)
 	}
+}
 
-	ageLimit := func(limit time.Duration) string {
-		if limit < 0 {
-			return "off"
-		}
-		return ifSet(limit > 0, limit.String())
+func checkExpect(f *findings, key string, silence time.Duration) {
+	if silence != 0 && silence < MinExpect {
+		f.add(invalid, key, "use at least "+MinExpect.String(), "%v is too short", silence)
 	}
+}
 
-	return []Setting{
-		{"name", r.Name},
-		{"kind", r.Kind},
-		{"profile", r.Profile},
-		{"line", ifSet(!r.Line.IsZero(), r.Line.String())},
-		{"protocol", string(r.Protocol)},
-		{"busy", string(r.Busy)},
-		{"hold", ifSet(r.Hold > 0, r.Hold.String())},
-		{"history", ifSet(r.History > 0, spelling.SizeText(r.History))},
-		{"keep_history", ifSet(r.KeepHistory, "true")},
-		{"expect", ifSet(r.Expect > 0, r.Expect.String())},
-		{"standby", ifSet(r.Standby, "true")},
-		{"max_stale", ageLimit(r.MaxStale)},
-		{"max_stale_to_device", ageLimit(r.MaxStaleToDevice)},
+func checkAgeLimit(f *findings, key string, limit AgeLimit) {
+	if time.Duration(limit) > maxAge {
+		f.add(invalid, key, "use at most 24h, or off", "%v is too long", time.Duration(limit))
 	}
 }

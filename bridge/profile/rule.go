@@ -23,7 +23,8 @@ const (
 )
 
 // Rule says how the devices that it matches are published. If several rules match a device, the first
-// one applies.
+// one applies. It repeats the fields of Options instead of embedding them, because users' programs can name them in a
+// literal.
 type Rule struct {
 	// Match selects the devices. If its Path is the address of a Gateway, the rule publishes that gateway.
 	Match Match

@@ -51,7 +51,9 @@ func (r Rule) YAML() string {
 
 // yaml returns the value in YAML, or "" if it is not set.
 func (s Setting) yaml() string {
-	mayLookLikeNumber := s.Key == "name" || s.Key == "kind" || s.Key == "profile"
+	option, _ := findOption(s.Key)
+	_, isText := option.value.(field[string])
+	mayLookLikeNumber := s.Key == "name" || s.Key == "kind" || (isText && option.Words == nil)
 	if s.Value != "" && mayLookLikeNumber {
 		return strconv.Quote(s.Value)
 	}

@@ -2,7 +2,6 @@ package publish_test
 
 import (
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -59,37 +58,6 @@ func TestSharedHUPCL(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestHUPCLOfOldConsumer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f, _ := newMegaFixture(t, profile.Rule{})
-		defer f.Close()
-		f.DialOwner(session.Open{Device: "lab", Kind: "pty"}).Close()
-		synctest.Wait()
-		if have := f.Publisher.Problems(); len(have) != 1 || !strings.Contains(have[0], "does not support hupcl; update it") {
-			t.Errorf("problems = %q, want one that says to update the consumer", have)
-		}
-		openPTY(f)
-		if have := f.Publisher.Problems(); len(have) != 0 {
-			t.Errorf("problems after the update = %q, want none", have)
-		}
-	})
-}
-
-// An RFC 2217 consumer without hupcl support is a problem only if the rule sets hupcl explicitly.
-func TestHUPCLOfOldRFC2217Consumer(t *testing.T) {
-	for hupcl, want := range map[line.Drive]int{line.DriveUnchanged: 0, line.DriveOn: 1} {
-		synctest.Test(t, func(t *testing.T) {
-			f, _ := newMegaFixture(t, profile.Rule{HUPCL: hupcl})
-			defer f.Close()
-			f.DialOwner(session.Open{Device: "lab", Kind: "rfc2217"}).Close()
-			synctest.Wait()
-			if have := f.Publisher.Problems(); len(have) != want {
-				t.Errorf("problems with hupcl %v = %q, want %d", hupcl, have, want)
-			}
-		})
-	}
 }
 
 // When a board's rule changes to Modbus, DTR and RTS are raised again, and hupcl is turned off.

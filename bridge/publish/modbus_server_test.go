@@ -116,17 +116,22 @@ func TestModbusServer(t *testing.T) {
 			t.Errorf("SetLine = %v, want nil", err)
 		}
 
-		for _, unit := range []byte{0, 1, 255} {
+		for i, unit := range []byte{0, 1, 255} {
 			g.wantValue(program, unit, 7, soon)
 			write := modbus.Seal([]byte{unit, 6, 0, 1, 0, 2})
 			if got := g.ask(program, write, soon); !bytes.Equal(got, write) {
 				t.Errorf("response to a write to unit %d = % x, want % x", unit, got, write)
 			}
-			reader.Write(append(write, readRegister(unit, 8)...))
+			reader.Request(uint64(2*i+1), write)
+			reader.Request(uint64(2*i+2), readRegister(unit, 8))
 			g.pass(soon)
 			read = slices.Concat(read, modbus.Exception(write, modbus.IllegalFunction), registerValue(unit, 8))
 		}
-		if got := reader.Got(); got != string(read) {
+		var got []byte
+		for _, answer := range reader.Told(session.KindAnswer) {
+			got = append(got, answer.Frame...)
+		}
+		if !bytes.Equal(got, read) {
 			t.Errorf("with read_only: % x, want % x", got, read)
 		}
 		reader.Close()
@@ -301,11 +306,11 @@ func TestModbusServerIsRenamed(t *testing.T) {
 		g.pass(20 * time.Second)
 		program := g.DialOwner(session.Open{Device: "roof"})
 		defer program.Close()
-		program.Write(readRegister(1, 1))
+		program.Request(1, readRegister(1, 1))
 		// Only the last request is late enough to reach the server. Until then, the old response could still arrive.
 		for i, wait := range []time.Duration{9 * time.Second, 2 * time.Second} {
 			g.pass(wait)
-			program.Write(readRegister(1, 1))
+			program.Request(uint64(2+i), readRegister(1, 1))
 			if g.pass(100 * time.Millisecond); server.requests() != 1+i {
 				t.Errorf("the server has %d requests, want %d", server.requests(), 1+i)
 			}

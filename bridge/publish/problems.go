@@ -74,7 +74,7 @@ func listingProblems(err error) []problem.Problem {
 func (p *Publisher) lineProblemsLocked() (all []problem.Problem) {
 	for _, name := range slices.Sorted(maps.Keys(p.devices)) {
 		d := p.devices[name]
-		for _, found := range []problem.Problem{d.HUPCLProblem(), d.LineProblem(), d.SlowLinkProblem()} {
+		for _, found := range []problem.Problem{d.LineProblem(), d.SlowLinkProblem()} {
 			if !found.IsZero() {
 				found.Object = "device " + name
 				all = append(all, found)

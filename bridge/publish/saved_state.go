@@ -16,9 +16,6 @@ type NameRecords = inventory.NameRecords
 // Restriction is what a host remembers about a rule that has the key allow. It is saved for the next start.
 type Restriction = access.Restriction
 
-// RestrictedStick identifies a stick in a Restriction.
-type RestrictedStick = access.RestrictedStick
-
 // TTYRules is what a host remembers about its rules that match a USB stick by tty number, such as
 // /dev/ttyUSB0. Callers store the value as JSON.
 type TTYRules = access.TTYRules

@@ -15,10 +15,10 @@ func TestWriteAged(t *testing.T) {
 		if stream == "before" {
 			connectWithLimit(t, end, 0)
 		}
-		end.WriteCommand(0, make([]byte, 1), 0, session.WriteAge{InOutages: 0})
-		end.WriteCommand(0, make([]byte, 10), 0, session.WriteAge{InOutages: 2 * time.Second})
-		end.WriteCommand(0, make([]byte, 100), 0, session.WriteAge{InOutages: 0})
-		end.WriteCommand(0, make([]byte, 1000), 0, session.WriteAge{InOutages: 900 * time.Millisecond})
+		end.WriteCommand(0, make([]byte, 1), 0, session.WriteAge{OutageAge: 0})
+		end.WriteCommand(0, make([]byte, 10), 0, session.WriteAge{OutageAge: 2 * time.Second})
+		end.WriteCommand(0, make([]byte, 100), 0, session.WriteAge{OutageAge: 0})
+		end.WriteCommand(0, make([]byte, 1000), 0, session.WriteAge{OutageAge: 900 * time.Millisecond})
 
 		if stream == "after a restart" {
 			var err error

@@ -63,16 +63,22 @@ type batcher struct {
 	responseUntil          time.Duration // writes before this time are not batched for a metered link
 	exchangeUntil          time.Duration // writes before this time are not batched for a congested link
 
-	// waited is the longest time that the bytes before offset waitedEnd spent in a batch. See
-	// End.batchingDelay.
+	// waited is the longest time that the bytes before offset waitedEnd spent in a batch. See delay.
 	waited    time.Duration
 	waitedEnd uint64
+}
+
+// restart forgets the batches of the previous stream.
+func (b *batcher) restart() {
+	b.waitingSince = 0
+	b.sendAt = 0
+	b.waitedEnd = 0
 }
 
 // SetPace tells the End whether the link is congested or metered.
 func (e *End) SetPace(p Pace) {
 	p.Gap = min(p.Gap, maxGap)
-	e.batch.pace = p
+	e.batcher.pace = p
 	e.out.isCongested = p.Gap > 0
 	e.in.ackSpacing = 0
 	if p.Gap > 0 {
@@ -89,22 +95,22 @@ func (e *End) handlePace(payload []byte) {
 }
 
 // IsLineFull reports whether the network link is congested, which means that Pace.Gap is not 0.
-func (e *End) IsLineFull() bool { return e.batch.pace.Gap > 0 }
+func (b *batcher) IsLineFull() bool { return b.pace.Gap > 0 }
 
 // StopGathering makes the next Output send the current batch. It reports whether a batch was waiting.
-func (e *End) StopGathering() (waited bool) {
-	waited = e.batch.sendAt != 0
-	e.batch.sendAt = 0
+func (b *batcher) StopGathering() (waited bool) {
+	waited = b.sendAt != 0
+	b.sendAt = 0
 	return waited
 }
 
 // write buffers p, and decides when the unsent bytes are sent. It returns how many bytes it accepted.
 func (e *End) write(now time.Duration, p []byte, ageLimit time.Duration, from origin) int {
-	b, s := &e.batch, &e.out
+	s := &e.out
 	isIdle := s.buffered() == 0
 	isFirst := s.next == s.end // no earlier bytes are waiting to be sent
-	if isIdle && now-e.meter.sampledAt >= sampleInterval {
-		e.restartSample(now) // an idle period says nothing about the link's capacity
+	if isIdle && now-e.shortfallMeter.sampledAt >= sampleInterval {
+		e.shortfallMeter.restartSample(now, &e.out, e.dater.dropped) // an idle period says nothing about the link's capacity
 	}
 
 	n := s.append(now, p, ageLimit, from)
@@ -112,6 +118,14 @@ func (e *End) write(now time.Duration, p []byte, ageLimit time.Duration, from or
 		return 0
 	}
 
+	isUrgent := ageLimit > 0 || e.stop.isStopping || s.end-s.next >= fullPacket
+	e.batcher.noteWrite(now, e.CommandLimit(), isIdle, isFirst, isUrgent)
+	return n
+}
+
+// noteWrite decides when the unsent bytes are sent, after a write. isIdle means that the peer had acknowledged all earlier
+// bytes, and isFirst that all of them had been sent. An urgent write ends the batch.
+func (b *batcher) noteWrite(now, maxStale time.Duration, isIdle, isFirst, isUrgent bool) {
 	changesDirection := isIdle && b.lastPeerData >= b.lastWrite // a request follows a response, or the reverse
 	isAfterPause := now-b.lastWrite >= streamPause
 	if changesDirection && isAfterPause && b.lastPeerData > 0 { // without a pause, both sides are sending continuously
@@ -127,20 +141,19 @@ func (e *End) write(now time.Duration, p []byte, ageLimit time.Duration, from or
 	continuesBurst := now-b.lastWrite <= BurstPause && now-b.burstSince <= MaxBurst
 	// Once the start of a command has been sent, send the rest immediately. If it waited and the stream broke, the
 	// command would be torn or late.
-	continuesCommand := e.CommandLimit() > 0 && isFirst && continuesBurst
+	continuesCommand := maxStale > 0 && isFirst && continuesBurst
 	b.lastWrite = now
 
 	switch {
-	case ageLimit > 0 || continuesCommand || e.stop.isStopping || s.end-s.next >= fullPacket:
+	case isUrgent || continuesCommand:
 		b.sendAt = 0
 	case isFirst:
 		b.waitingSince = 0
-		b.sendAt = b.sendTime(now, isIdle, e.CommandLimit())
+		b.sendAt = b.sendTime(now, isIdle, maxStale)
 		if b.sendAt != 0 {
 			b.waitingSince = now
 		}
 	}
-	return n
 }
 
 // sendTime returns when a batch that starts now should be sent, or 0 to send it immediately. isIdle
@@ -168,19 +181,17 @@ func (b *batcher) isMeteredStream(now time.Duration) bool {
 // noteFrame updates the batching state after a frame has arrived. QUIC acknowledges the peer's packet
 // with a packet of its own, unless it can add the acknowledgement to outgoing data. So noteFrame sends
 // the current batch early, as long as that does not increase the total number of packets.
-func (e *End) noteFrame(now time.Duration, t Type) {
-	e.flight.noteRoundTrip(e.trips.allowed)
-	b := &e.batch
+func (b *batcher) noteFrame(now time.Duration, t Type, s *sender, r *receiver) {
 	if t == TypeData {
 		if now-b.lastPeerData >= requestPause {
 			b.responseUntil = now + responseTime
 			b.peerStreamSince = now
 		}
-		e.in.isMeteredStream = b.pace.Metered && now-b.peerStreamSince >= streamAfter
+		r.isMeteredStream = b.pace.Metered && now-b.peerStreamSince >= streamAfter
 		b.lastPeerData = now
 	}
 
-	isSpaced := now-b.lastSent >= b.pace.Gap/2 || e.out.base == e.out.next
+	isSpaced := now-b.lastSent >= b.pace.Gap/2 || s.base == s.next
 	// If both sides send continuously, each packet would trigger an immediate packet from the other
 	// side, and nothing would be batched.
 	isDuplex := now-b.lastPeerData < requestPause && now >= b.responseUntil
@@ -194,41 +205,40 @@ func (e *End) noteFrame(now time.Duration, t Type) {
 	}
 }
 
-// isBatching reports whether unsent bytes are waiting for batch.sendAt. ACKs and PINGs whose timers
+// isBatching reports whether unsent bytes are waiting for batcher.sendAt. ACKs and PINGs whose timers
 // expire wait with them. A PONG, a requested PING, or an ACK for ackThreshold bytes ends the wait.
 func (e *End) isBatching() bool {
-	if e.batch.sendAt == 0 || e.out.next >= e.sendLimit() {
+	if e.batcher.sendAt == 0 || e.out.next >= e.sendLimit() {
 		return false
 	}
-	hasUrgentFrame := e.pongDue || e.pingWanted || e.clock.isDue || e.in.delivered-e.in.acked >= e.in.ackThreshold
+	hasUrgentFrame := e.liveness.pongDue || e.liveness.pingWanted || e.clockReporter.isDue || e.in.delivered-e.in.acked >= e.in.ackThreshold
 	return !hasUrgentFrame
 }
 
 // isHeldBack reports whether batching prevents all output at this time.
-func (e *End) isHeldBack(now time.Duration) bool { return now < e.batch.sendAt && e.isBatching() }
+func (e *End) isHeldBack(now time.Duration) bool { return now < e.batcher.sendAt && e.isBatching() }
 
 // prepareSend ends the current batch, just before its bytes are sent. It drops bytes that became stale
-// in the batch or while waiting for a congested link.
-func (e *End) prepareSend(now time.Duration) {
-	b, s := &e.batch, &e.out
+// in the batch or while waiting for a congested link, unless the session has dates.
+func (b *batcher) prepareSend(now time.Duration, s *sender, hasDates bool) {
 	if b.waitingSince != 0 {
-		b.waited = max(e.batchingDelay(), min(now-b.waitingSince, maxGap))
+		b.waited = max(b.delay(s), min(now-b.waitingSince, maxGap))
 		b.waitedEnd = s.end
 	}
-	if (b.pace.Gap > 0 || b.waitingSince != 0) && !e.dater.isOn && s.hasStale(now) {
-		e.dropped += uint64(s.expire(now, s.next))
+	if (b.pace.Gap > 0 || b.waitingSince != 0) && !hasDates && s.hasStale(now) {
+		s.expire(now, s.next)
 	}
 	b.waitingSince = 0
 	b.sendAt = 0
 	b.lastSent = now
 }
 
-// batchingDelay returns how long unacknowledged bytes waited in a batch, or 0 without max_stale. A
+// delay returns how long unacknowledged bytes waited in a batch, or 0 without max_stale. A
 // silent stream is abandoned that much earlier. Batching then does not increase the age at which bytes
 // can still arrive after an outage.
-func (e *End) batchingDelay() time.Duration {
-	if e.out.maxStale == 0 || e.out.base >= e.batch.waitedEnd {
+func (b *batcher) delay(s *sender) time.Duration {
+	if s.maxStale == 0 || s.base >= b.waitedEnd {
 		return 0
 	}
-	return e.batch.waited
+	return b.waited
 }

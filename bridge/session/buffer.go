@@ -11,12 +11,12 @@ const MaxBuffer = 4 << 20
 
 // BufferSize returns how many unacknowledged bytes and controls e can hold. That is the window, unless ResizeBuffer
 // has changed it.
-func BufferSize(e *End) int { return e.out.capacity() }
+func (e *End) BufferSize() int { return e.out.capacity() }
 
 // ResizeBuffer lets e hold size bytes, which may be more than the window. A size of 0 restores the window, and frees
 // the memory that the buffered bytes do not need. An End with a max_stale keeps its size, because it would drop the
 // additional bytes anyway.
-func ResizeBuffer(e *End, size int) {
+func (e *End) ResizeBuffer(size int) {
 	s := &e.out
 	if s.maxStale > 0 {
 		return
@@ -33,7 +33,7 @@ func ResizeBuffer(e *End, size int) {
 // when the peer purges its received bytes, because the ACK of that purge cannot wait for them. They have never been
 // sent, so later bytes reuse their offsets. The controls among them are kept. PurgeBacklog returns the number of
 // dropped bytes.
-func PurgeBacklog(e *End, now time.Duration) int {
+func (e *End) PurgeBacklog(now time.Duration) int {
 	s := &e.out
 	until := max(s.next, s.base+uint64(s.limit))
 	if s.enlargedTo == 0 || s.end <= until {
@@ -54,6 +54,6 @@ func PurgeBacklog(e *End, now time.Duration) int {
 	if last := len(s.bursts) - 1; last >= 0 {
 		s.bursts[last].Until = min(s.bursts[last].Until, until)
 	}
-	e.restartSample(now)
+	e.shortfallMeter.restartSample(now, &e.out, e.dater.dropped)
 	return int(before - s.end)
 }

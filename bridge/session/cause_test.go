@@ -14,15 +14,10 @@ func TestFailure(t *testing.T) {
 		text  string
 		want  session.Cause
 	}{
-		"the key beats the text":     {session.CauseRefused, "set by a jumper", session.CauseRefused},
-		"away":                       {session.CauseAway, "", session.CauseAway},
-		"changed":                    {session.CauseChanged, "", session.CauseChanged},
-		"a newer cause":              {99, "set by attic", session.CauseRefused},
-		"0.2.0, another consumer":    {0, "set by attic", session.CauseChanged},
-		"0.2.0, the rule":            {0, "set by the device's rule", session.CauseChanged},
-		"0.2.0, no port":             {0, "device is gone", session.CauseAway},
-		"0.2.0, the port just fails": {0, `set line of port "/dev/ttyACM0": the device is gone`, session.CauseAway},
-		"0.2.0, another rate":        {0, "", session.CauseRefused},
+		"the key beats the text": {session.CauseRefused, "set by a jumper", session.CauseRefused},
+		"away":                   {session.CauseAway, "", session.CauseAway},
+		"changed":                {session.CauseChanged, "", session.CauseChanged},
+		"a newer cause":          {99, "set by attic", session.CauseRefused},
 	} {
 		if got := (session.Control{Kind: session.KindFailed, Cause: row.cause, Text: row.text}).Failure(); got != row.want {
 			t.Errorf("%s: got %d, want %d", name, got, row.want)

@@ -62,8 +62,7 @@ type CloseError struct {
 	// for PlaceKept, even if the consumer does not retry. When the device becomes free, the consumer
 	// must send an OPEN within a few seconds.
 	KeepsPlace bool
-	// IsQueued applies to CodeBusy. It means that the consumer waits for its turn under "busy: wait". Releases up
-	// to 0.7.0 neither send nor read it.
+	// IsQueued applies to CodeBusy. It means that the consumer waits for its turn under "busy: wait".
 	IsQueued bool
 	// TurnMillis applies to CodeBusy. If it is not 0, the device is a printer that an OPEN with TakeNormal gets once the
 	// holder has paused for JobPause. It says how long a new program may wait for that.

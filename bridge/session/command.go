@@ -9,8 +9,8 @@ const TransferSize = 1024
 type WriteAge struct {
 	// The bytes were written between AtMost and AtLeast ago. The two differ for bytes from a kernel buffer.
 	AtMost, AtLeast time.Duration
-	// InOutages is the outage age, which counts if the session has no dates.
-	InOutages time.Duration
+	// OutageAge counts if the session has no dates.
+	OutageAge time.Duration
 }
 
 // origin describes where a write stands among its program's commands. The zero value is a write that has just been
@@ -84,7 +84,7 @@ func (e *End) WriteCommand(now time.Duration, p []byte, ageLimit time.Duration, 
 		e.command.isTransfer = true
 	}
 
-	from.outageAge = age.InOutages
+	from.outageAge = age.OutageAge
 	from.age = max(1, age.AtMost) // see burst.writtenAt
 	if e.command.isLost {
 		from.age = oldestDate

@@ -50,7 +50,8 @@ func (o *ownerTime) update(millis uint32, askedAt, now time.Duration) (isConsist
 	return isConsistent
 }
 
-// dater is the consumer's side of dated commands.
+// dater is the consumer's side of dated commands. It dates each write on the owner's clock, and drops the unsent
+// commands that would arrive too late.
 type dater struct {
 	isOn     bool // the owner of the latest stream checks dates
 	clock    ownerTime
@@ -66,6 +67,8 @@ type dater struct {
 
 	hasExcuse bool
 	excusedAt time.Duration // earlier writes count as made at this time
+
+	keepsWritesWhole bool // see KeepWritesWhole
 }
 
 // StartDating makes a consumer's End date its commands on the next stream, in place of SetMaxStale and SetStamping.
@@ -83,7 +86,7 @@ func (e *End) StartDating(now time.Duration, clock *OwnerClock, handshake time.D
 
 	inNetwork := max(0, handshake-time.Duration(clock.HeldMillis)*time.Millisecond)
 	d.askedAt = now - inNetwork
-	hasEarlierReading := e.readClock(now, *clock)
+	hasEarlierReading := d.readClock(now, *clock, &e.out)
 	e.out.maxStale = 0
 
 	// A command has waited for the handshake, and a delayed reading makes its date too early by as much again. The
@@ -93,28 +96,27 @@ func (e *End) StartDating(now time.Duration, clock *OwnerClock, handshake time.D
 }
 
 // SetShortestRoundTrip sets the round trip from which the allowance is derived.
-func (e *End) SetShortestRoundTrip(d time.Duration) {
-	e.dater.shortest = d
-	e.dater.isUnconfirmed = false
+func (d *dater) SetShortestRoundTrip(roundTrip time.Duration) {
+	d.shortest = roundTrip
+	d.isUnconfirmed = false
 }
 
 // DoubtRoundTrip says that an outage may have inflated the shortest round trip. Until the next SetShortestRoundTrip,
 // the End drops the unsent commands that would be late on a fast link.
-func (e *End) DoubtRoundTrip() { e.dater.isUnconfirmed = true }
+func (d *dater) DoubtRoundTrip() { d.isUnconfirmed = true }
 
 // Excuse makes the commands that were written before the time at count as written then. It is for a wait that ended
 // before the session began.
-func (e *End) Excuse(at time.Duration) {
-	e.dater.hasExcuse = true
-	e.dater.excusedAt = at
+func (d *dater) Excuse(at time.Duration) {
+	d.hasExcuse = true
+	d.excusedAt = at
 }
 
 // CommandLimit returns the max_stale that applies to this side's bytes, with or without dates.
 func (e *End) CommandLimit() time.Duration { return max(e.out.maxStale, e.dater.limit) }
 
 // IsExpired reports whether the owner would certainly drop a dated command of this age.
-func (e *End) IsExpired(age time.Duration) bool {
-	d := &e.dater
+func (d *dater) IsExpired(age time.Duration) bool {
 	return d.limit > 0 && !d.isExcusing && age > d.limit+d.allowance()
 }
 
@@ -146,20 +148,19 @@ func (e *End) handleClock(now time.Duration, payload []byte) Event {
 	}
 
 	clock, isFinal := parseClock(payload)
-	e.readClock(now, clock)
+	e.dater.readClock(now, clock, &e.out)
 	e.stop.isAckFinal = isFinal
 	return Event{Clock: clock, HasClock: true}
 }
 
 // readClock applies a reading from ACCEPT or CLOCK. It returns the result of ownerTime.update.
-func (e *End) readClock(now time.Duration, clock OwnerClock) bool {
-	d := &e.dater
+func (d *dater) readClock(now time.Duration, clock OwnerClock, s *sender) bool {
 	d.limit = min(time.Duration(clock.LimitMillis)*time.Millisecond, maxAge)
 	d.isExcusing = clock.IsExcusing
-	e.out.datedLimit = d.limit
+	s.datedLimit = d.limit
 
 	// The owner cannot have dropped more than it has not acknowledged.
-	e.dropped += uint64(min(clock.Dropped-d.dropped, uint32(e.out.buffered())))
+	s.dropped += uint64(min(clock.Dropped-d.dropped, uint32(s.buffered())))
 	d.dropped = clock.Dropped
 
 	return d.clock.update(clock.Millis, d.askedAt, now)
@@ -173,8 +174,7 @@ func (d *dater) notePong(sentAt time.Duration) {
 
 // skipExpired drops the next unsent bursts as long as the owner would drop them, or nearly so. That leaves the link
 // to the commands that are still in time. It also keeps an unconfirmed round trip from excusing a late command.
-func (e *End) skipExpired(now time.Duration) {
-	d, s := &e.dater, &e.out
+func (d *dater) skipExpired(now time.Duration, s *sender) {
 	if d.limit == 0 || d.isExcusing {
 		return
 	}
@@ -184,12 +184,12 @@ func (e *End) skipExpired(now time.Duration) {
 	for ; next < len(s.bursts); next++ {
 		s.splitAtFrameEnd(next)
 		b := s.bursts[next]
-		if !d.isExpired(b, now) {
+		if !d.isTooOld(b, now) {
 			break
 		}
 
 		unsent := offsetRange{max(b.From, s.next), b.Until}
-		e.dropped += unsent.Until - unsent.From - uint64(s.controlsIn(unsent))
+		s.dropped += unsent.Until - unsent.From - uint64(s.controlsIn(unsent))
 		s.addSkip(unsent)
 	}
 	if next == first {
@@ -203,8 +203,8 @@ func (e *End) skipExpired(now time.Duration) {
 	s.bursts = slices.Delete(s.bursts, first, next)
 }
 
-// isExpired reports whether b is too old to be sent, given that the owner excuses no wait.
-func (d *dater) isExpired(b burst, now time.Duration) bool {
+// isTooOld reports whether b is too old to be sent, given that the owner excuses no wait.
+func (d *dater) isTooOld(b burst, now time.Duration) bool {
 	age := now - d.writtenAt(b, now)
 	if d.isUnconfirmed && age > d.limit+MinAllowance {
 		return true // if the link is really that slow, b would expire while it waited for the PONG
@@ -219,9 +219,8 @@ func (d *dater) isExpired(b burst, now time.Duration) bool {
 }
 
 // appendDated is like sender.appendFrame, but precedes a DATA frame with its date.
-func (e *End) appendDated(now time.Duration, dst []byte, limit uint64) []byte {
-	d, s := &e.dater, &e.out
-	e.skipExpired(now)
+func (d *dater) appendDated(now time.Duration, dst []byte, s *sender, limit uint64) []byte {
+	d.skipExpired(now, s)
 	i := s.firstUnsent()
 	if i == len(s.bursts) || s.bursts[i].From > s.next || s.isControl(s.next) {
 		if i < len(s.bursts) && s.bursts[i].From > s.next {
@@ -233,7 +232,7 @@ func (e *End) appendDated(now time.Duration, dst []byte, limit uint64) []byte {
 	s.splitAtFrameEnd(i)
 	b := s.bursts[i]
 	limit = min(limit, b.Until)
-	if !e.keepsWritesWhole {
+	if !d.keepsWritesWhole {
 		limit = min(limit, s.next+TransferSize) // on a slow link, a longer frame would look like a lack of progress
 	}
 	d.isExcusing = d.isExcusing || b.IsTransfer // until the owner reports otherwise
@@ -249,7 +248,7 @@ func (e *End) appendDated(now time.Duration, dst []byte, limit uint64) []byte {
 
 // KeepWritesWhole says whether several consumers may write to the device. They take turns frame by frame, so a
 // session with dates must then not split a write into smaller frames than a session without them.
-func (e *End) KeepWritesWhole(isShared bool) { e.keepsWritesWhole = isShared }
+func (d *dater) KeepWritesWhole(isShared bool) { d.keepsWritesWhole = isShared }
 
 // firstUnsent returns the index of the first burst that has unsent bytes, or the number of bursts.
 func (s *sender) firstUnsent() int {

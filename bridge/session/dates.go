@@ -28,7 +28,8 @@ const (
 
 // OwnerClock is a reading of the owner's clock, with the state of its check of dates. It travels in ACCEPT and CLOCK.
 type OwnerClock struct {
-	// Millis counts from any point, includes suspends of the host, and wraps around.
+	// Millis counts from any point, includes suspends of the host, and wraps around. For a printer, an owner that
+	// sends Accept.PresentMillis counts from the start of its host.
 	Millis uint32 `cbor:"1,keyasint"`
 	// LimitMillis is the device's max_stale, or 0 if it has none.
 	LimitMillis uint32 `cbor:"2,keyasint,omitempty"`
@@ -66,17 +67,17 @@ type clockReporter struct {
 
 // ReportClock makes an owner's End send CLOCK frames with the results of read, and accept dates. Call it for each
 // stream. read is nil if the consumer does not date its commands.
-func (e *End) ReportClock(read func() OwnerClock) {
-	e.clock.read = read
-	e.clock.next = Date{}
-	e.clock.nextSignal = SignalDate{}
+func (r *clockReporter) ReportClock(read func() OwnerClock) {
+	r.read = read
+	r.next = Date{}
+	r.nextSignal = SignalDate{}
 }
 
 // ReportsClock reports whether ReportClock is in effect.
-func (e *End) ReportsClock() bool { return e.clock.read != nil }
+func (r *clockReporter) ReportsClock() bool { return r.read != nil }
 
 // SendClock makes the next Output send a CLOCK. Call it when max_stale has changed.
-func (e *End) SendClock() { e.clock.isDue = e.clock.read != nil }
+func (r *clockReporter) SendClock() { r.isDue = r.read != nil }
 
 // appendClock appends a CLOCK if one is due. isResponse means that an ACK or a PONG is being sent.
 func (r *clockReporter) appendClock(dst []byte, isResponse bool) []byte {

@@ -112,7 +112,7 @@ func TestDatesFollowTheOwnersClock(t *testing.T) {
 
 	p.now += time.Second
 	p.ahead += time.Minute
-	session.AddSleep(p.consumer, time.Minute)
+	p.consumer.AddSleep(time.Minute)
 	p.wantAge(0, 100*ms)
 }
 

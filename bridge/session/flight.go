@@ -13,7 +13,7 @@ const (
 
 // flight holds the measurements and settings for sending on a congested link.
 type flight struct {
-	rate          float64       // data rate in bytes/s during the last sample; see End.sampleBacklog
+	rate          float64       // data rate in bytes/s during the last sample; see shortfallMeter.sampleBacklog
 	carried       float64       // the rate at which the peer acknowledged bytes during that sample
 	baseRoundTrip time.Duration // estimated round trip of the link without congestion
 	toleratesLoss bool          // wait longer for an ACK; see SetPatient
@@ -61,15 +61,15 @@ func (e *End) sendLimit() uint64 {
 	if !e.IsLineFull() || s.next < e.ackBarrier || s.hasUnsentControl() {
 		return limit
 	}
-	if float64(s.next-s.base) >= max(minFlight, e.maxInFlight()) {
+	if float64(s.next-s.base) >= max(minFlight, e.flight.maxInFlight(e.flightRate())) {
 		return s.next
 	}
 	return limit
 }
 
-// maxInFlight returns how many bytes may be in flight on a congested link.
-func (e *End) maxInFlight() float64 {
-	return e.flightRate() * (flightTime + 2*e.flight.baseRoundTrip).Seconds()
+// maxInFlight returns how many bytes may be in flight on a congested link, at a data rate in bytes/s.
+func (f *flight) maxInFlight(rate float64) float64 {
+	return rate * (flightTime + 2*f.baseRoundTrip).Seconds()
 }
 
 // flightRate returns the data rate for maxInFlight, in bytes/s.
@@ -80,22 +80,22 @@ func (e *End) flightRate() float64 {
 		return e.flight.carried
 	}
 
-	sinceSample := max(sampleInterval, e.batch.lastWrite-e.meter.sampledAt)
-	return max(e.flight.rate, float64(e.out.end-e.meter.end)/sinceSample.Seconds())
+	sinceSample := max(sampleInterval, e.batcher.lastWrite-e.shortfallMeter.sampledAt)
+	return max(e.flight.rate, float64(e.out.end-e.shortfallMeter.end)/sinceSample.Seconds())
 }
 
 // SetPatient makes the End wait longer for an ACK on a congested link, where a resume would only send
 // the same bytes again. Use it only for an owner that checks dates, or whose consumer has no age limit.
 // Otherwise a stream that stays open could deliver an old command.
-func (e *End) SetPatient() { e.flight.toleratesLoss = true }
+func (f *flight) SetPatient() { f.toleratesLoss = true }
 
 // lossAllowance returns the extra time to wait for an ACK on a congested link. It allows for a packet
 // that is lost twice.
-func (e *End) lossAllowance() time.Duration {
-	if !e.flight.toleratesLoss || !e.IsLineFull() || e.out.maxStale > 0 {
+func (f *flight) lossAllowance(s *sender, roundTrip time.Duration) time.Duration {
+	if !f.toleratesLoss || !s.isCongested || s.maxStale > 0 {
 		return 0
 	}
-	return min(UnackedDeadAfter+2*e.trips.allowed, MaxRoundTrip)
+	return min(UnackedDeadAfter+2*roundTrip, MaxRoundTrip)
 }
 
 // Each call of Extend keeps the stream for another extendBy, until the stream has been stalled for
@@ -107,7 +107,7 @@ const extendBy, maxExtended = 100 * time.Millisecond, 30 * time.Second
 // queue behind the old stream's packets. Extend does nothing if the End has a max_stale, or while a
 // Verify is pending.
 func (e *End) Extend(now time.Duration) {
-	if e.out.maxStale == 0 && !e.verifying && e.Stalled(now) < maxExtended {
+	if e.out.maxStale == 0 && !e.liveness.verifying && e.Stalled(now) < maxExtended {
 		e.flight.extendedUntil = now + extendBy
 	}
 }

@@ -30,13 +30,13 @@ const (
 // so it needs a response or a Modbus exception by then.
 const RequestHurry = 1
 
-// Flags in Bits of KindAnswer. An owner running 0.2.0 sets only AnswerUnsent.
+// Flags in Bits of KindAnswer.
 const (
 	AnswerUnsent = 1 // the request has not reached the device, and never will
 	AnswerFinal  = 2 // with AnswerUnsent: the cause was not the deadline, so the consumer must not resend
 	AnswerDown   = 4 // the unit did not respond to its most recent requests
 	// AnswerCancelled means that a later request has replaced or cancelled this one. The owner does not
-	// set AnswerUnsent with it, because a consumer running 0.2.0 would then resend the request.
+	// set AnswerUnsent with it, because the request must not be resent.
 	AnswerCancelled = 8
 )
 

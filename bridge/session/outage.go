@@ -11,7 +11,7 @@ import "time"
 func (e *End) Outage(now time.Duration, next uint64) time.Duration {
 	for _, b := range e.out.bursts {
 		if b.Until > next {
-			return max(0, now-max(b.First, e.lastReceived))
+			return max(0, now-max(b.First, e.liveness.lastReceived))
 		}
 	}
 	return 0

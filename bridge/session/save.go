@@ -32,7 +32,7 @@ type savedEnd struct {
 	Delivered uint64            `cbor:"8,keyasint,omitempty"`
 	Writes    []uint64          `cbor:"9,keyasint,omitempty"` // end offsets of the writes
 
-	// These fields are for dates and clean stops. Releases up to 0.8.0 ignore them.
+	// These fields are for dates and clean stops.
 	OwnerDropped uint32         `cbor:"10,keyasint,omitempty"` // the last OwnerClock.Dropped
 	ExcusedAt    *time.Duration `cbor:"11,keyasint,omitempty"`
 	SettledAt    *time.Duration `cbor:"12,keyasint,omitempty"` // nil if unacknowledged bytes may have reached the device
@@ -44,9 +44,9 @@ var savedDecoding = canonical.Decoder(canonical.Limits{Levels: 4, Elements: 4 * 
 // PrepareSave stops all sending, and makes Write and Control accept everything without a limit. A
 // goroutine that is waiting for room can then finish, and Save includes its bytes.
 func (e *End) PrepareSave() {
-	e.connected = false
+	e.Disconnect()
 	e.out.saving = true
-	if e.stop.isStopping && !e.stop.isSettled && !e.hasBytesInDoubt() {
+	if e.stop.isStopping && !e.stop.isSettled && !e.stop.hasBytesInDoubt(&e.out) {
 		e.stop.isSettled = true
 		e.stop.settledAt = e.stop.beganAt
 	}
@@ -58,7 +58,7 @@ func (e *End) Save() []byte {
 	s := &e.out
 	body := savedEnd{
 		Base: s.base, Controls: s.controls, Bursts: s.bursts, Skips: s.skips, Stale: e.CommandLimit(),
-		Dropped: e.dropped, Delivered: e.in.delivered, Writes: s.writeEnds, OwnerDropped: e.dater.dropped,
+		Dropped: e.out.dropped, Delivered: e.in.delivered, Writes: s.writeEnds, OwnerDropped: e.dater.dropped,
 	}
 	if e.dater.hasExcuse {
 		body.ExcusedAt = &e.dater.excusedAt
@@ -91,7 +91,7 @@ func Restore(window int, saved []byte) (*End, error) {
 	}
 
 	e := NewEnd(window)
-	e.dropped = body.Dropped
+	e.out.dropped = body.Dropped
 	e.in.acked = body.Delivered
 	e.in.delivered = body.Delivered
 	e.in.next = body.Delivered

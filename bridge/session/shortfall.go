@@ -44,13 +44,8 @@ func ParseThin(f Frame) (s Shortfall, ok bool) {
 	return Shortfall{Written: binary.BigEndian.Uint32(f.Payload), Carried: binary.BigEndian.Uint32(f.Payload[4:])}, true
 }
 
-// DescribeThin describes a link to the host node that is too slow, in the form "cause; next step".
-// device and program are the shortfalls of the two directions. It returns "" if both are zero.
-func DescribeThin(node string, device, program Shortfall) string {
-	return ThinProblem(node, device, program).String()
-}
-
-// ThinProblem is like DescribeThin, but returns a problem without an Object. It is zero if both shortfalls are.
+// ThinProblem describes a link to the host node that is too slow. device and program are the shortfalls of the two
+// directions. The problem has no Object, and is zero if both shortfalls are.
 func ThinProblem(node string, device, program Shortfall) problem.Problem {
 	subject, short := "the device sends", device
 	if short == (Shortfall{}) {
@@ -102,7 +97,7 @@ func (r *rate) perSecond() uint32 { return uint32(min(r.bytes/r.time.Seconds(), 
 // shortfallMeter compares the rate at which this side writes with the rate that the link carries.
 type shortfallMeter struct {
 	sampledAt          time.Duration // when the current sample began
-	end, base, dropped uint64        // sender.end, sender.base and End.dropped at sampledAt
+	end, base, dropped uint64        // sender.end, sender.base and sender.dropped at sampledAt
 	ownerDropped       uint32        // dater.dropped at sampledAt
 	skipped            uint64        // dropped offsets that the peer has acknowledged since sampledAt
 	written, carried   rate          // average rates since the backlog began
@@ -115,26 +110,24 @@ type shortfallMeter struct {
 
 // Shortfalls returns the current shortfall of the outgoing direction (own) and of the incoming direction
 // (peer).
-func (e *End) Shortfalls(now time.Duration) (own, peer Shortfall) {
-	return e.meter.own.current(now), e.meter.peer.current(now)
+func (m *shortfallMeter) Shortfalls(now time.Duration) (own, peer Shortfall) {
+	return m.own.current(now), m.peer.current(now)
 }
 
-// restartSample begins a new sample, and discards the one in progress.
-func (e *End) restartSample(now time.Duration) {
-	m := &e.meter
+// restartSample begins a new sample, and discards the one in progress. ownerDropped is dater.dropped.
+func (m *shortfallMeter) restartSample(now time.Duration, s *sender, ownerDropped uint32) {
 	m.sampledAt = now
-	m.end = e.out.end
-	m.base = e.out.base
-	m.dropped = e.dropped
-	m.ownerDropped = e.dater.dropped
+	m.end = s.end
+	m.base = s.base
+	m.dropped = s.dropped
+	m.ownerDropped = ownerDropped
 	m.skipped = 0
 }
 
 // sampleBacklog runs after each ACK, and updates the rates and the shortfall once per sampleInterval.
 // Only unsent bytes that fit in the peer's window count as a backlog. So a slow reader at the peer is
-// not mistaken for a slow link.
-func (e *End) sampleBacklog(now time.Duration) {
-	m, s := &e.meter, &e.out
+// not mistaken for a slow link. Each sample also goes to f.
+func (m *shortfallMeter) sampleBacklog(now time.Duration, s *sender, ownerDropped uint32, f *flight, roundTrip time.Duration) {
 	lasted := now - m.sampledAt
 	if lasted < sampleInterval {
 		return
@@ -142,14 +135,14 @@ func (e *End) sampleBacklog(now time.Duration) {
 
 	// The peer also acknowledges dropped bytes, often in a later sample than the one in which they were dropped.
 	written, acked := s.end-m.end, s.base-m.base
-	dropped, droppedByOwner := e.dropped-m.dropped, uint64(e.dater.dropped-m.ownerDropped)
+	dropped, droppedByOwner := s.dropped-m.dropped, uint64(ownerDropped-m.ownerDropped)
 	carried := acked - min(m.skipped+droppedByOwner, acked)
-	e.flight.update(written, carried, lasted, e.trips.allowed, e.IsLineFull())
+	f.update(written, carried, lasted, roundTrip, s.isCongested)
 
 	// The owner also drops commands that have arrived in time, if the device is unplugged.
 	hasDroppedUnsent := dropped > droppedByOwner
-	hasLinkCausedDrops := hasDroppedUnsent || (dropped > 0 && e.IsLineFull())
-	e.restartSample(now)
+	hasLinkCausedDrops := hasDroppedUnsent || (dropped > 0 && s.isCongested)
+	m.restartSample(now, s, ownerDropped)
 
 	unsent := s.sendLimit() - min(s.next, s.sendLimit())
 	if !hasLinkCausedDrops && unsent < max(minBacklog, carried/2) {

@@ -30,14 +30,11 @@ func DateSignal(e *End, writtenAt time.Duration) {
 	e.out.controls[len(e.out.controls)-1].WrittenAt = &writtenAt
 }
 
-// appendSignalled appends a SIGNALLED if the next frame is a signal, and the device has an age limit.
-func appendSignalled(dst []byte, e *End, now time.Duration) []byte {
-	if len(e.out.controls) == 0 || e.CommandLimit() == 0 {
-		return dst
-	}
-	for _, c := range e.out.controls {
-		if c.Offset == e.out.next && c.WrittenAt != nil {
-			return appendSignalDate(dst, e.dater.signalDate(now, *c.WrittenAt, e.trips.allowed))
+// appendSignalled appends a SIGNALLED if the next frame is a signal. Call it only if the device has an age limit.
+func (d *dater) appendSignalled(now time.Duration, dst []byte, s *sender, roundTrip time.Duration) []byte {
+	for _, c := range s.controls {
+		if c.Offset == s.next && c.WrittenAt != nil {
+			return appendSignalDate(dst, d.signalDate(now, *c.WrittenAt, roundTrip))
 		}
 	}
 	return dst

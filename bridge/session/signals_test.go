@@ -35,7 +35,7 @@ func TestAgeOfASignal(t *testing.T) {
 		return next
 	}
 	suspended := func(e *session.End) *session.End {
-		session.AddSleep(e, time.Minute)
+		e.AddSleep(time.Minute)
 		return e
 	}
 

@@ -2,10 +2,6 @@ package session
 
 import "time"
 
-// Silence returns the time since this side last received a frame or connected a stream. Before the first
-// stream, it returns the age of the session.
-func (e *End) Silence(now time.Duration) time.Duration { return now - e.lastReceived }
-
 // Unanswered returns the age of the last write, if the peer has not acknowledged it. It returns 0 if the
 // peer has acknowledged all bytes. It also returns 0 if the oldest buffered write is partly
 // acknowledged. Writes without a pause between them count as one.

@@ -26,10 +26,10 @@ type burst struct {
 	Last  time.Duration `cbor:"4,keyasint"` // time of its last write
 	// AgeLimit is from End.WriteWithin. If it is 0, the sender's maxStale applies.
 	AgeLimit time.Duration `cbor:"5,keyasint,omitempty"`
-	// OutageAge is the value at the time Last. Releases up to 0.7.0 ignore it.
+	// OutageAge is the value at the time Last.
 	OutageAge time.Duration `cbor:"6,keyasint,omitempty"`
 	// Age is that of the first write at the time First. Continues means that the burst belongs to the same command as
-	// the bytes before it. Releases up to 0.8.0 ignore these three fields.
+	// the bytes before it.
 	Age        time.Duration `cbor:"7,keyasint,omitempty"`
 	Continues  bool          `cbor:"8,keyasint,omitempty"`
 	IsTransfer bool          `cbor:"9,keyasint,omitempty"`
@@ -131,12 +131,12 @@ func (s *sender) hasStale(now time.Duration) bool {
 	return slices.ContainsFunc(s.bursts, func(b burst) bool { return b.From >= s.next && s.isStale(b, now) })
 }
 
-// expire drops the bursts that are too old, and returns the number of dropped bytes. offset is the next
+// expire drops the bursts that are too old, and counts their bytes in s.dropped. offset is the next
 // offset that the receiver expects. If the receiver already has part of a burst, the rest is sent
 // however old it is, because half a command is worse than a late one. Offsets do not change, because
 // appendFrame sends a SKIP in place of the dropped bytes. Controls within a dropped burst are still
 // sent.
-func (s *sender) expire(now time.Duration, offset uint64) (dropped int) {
+func (s *sender) expire(now time.Duration, offset uint64) {
 	s.alignBursts(offset)
 	first := 0
 	for first < len(s.bursts) && s.bursts[first].From < offset {
@@ -148,13 +148,12 @@ func (s *sender) expire(now time.Duration, offset uint64) (dropped int) {
 			kept = append(kept, b)
 			continue
 		}
-		dropped += int(b.Until-b.From) - s.controlsIn(b.offsetRange)
+		s.dropped += b.Until - b.From - uint64(s.controlsIn(b.offsetRange))
 		s.skips = append(s.skips, b.offsetRange)
 	}
 	s.bursts = kept
 	// An earlier call may have dropped a later burst that had a shorter age limit.
 	slices.SortFunc(s.skips, func(a, b offsetRange) int { return cmp.Compare(a.From, b.From) })
-	return dropped
 }
 
 // Framing tells a sender where the frames of the device's protocol end. With the zero value, the sender
@@ -294,7 +293,7 @@ func (s *sender) pruneAcked() {
 // AddSleep accounts for a suspend of the host, during which the caller's monotonic clock was stopped. It
 // adds slept to the age of the buffered bytes, and to the age of incoming bytes that are still in the
 // network. The liveness timers do not change.
-func AddSleep(e *End, slept time.Duration) {
+func (e *End) AddSleep(slept time.Duration) {
 	for i := range e.out.bursts {
 		e.out.bursts[i].First -= slept
 		e.out.bursts[i].Last -= slept
@@ -322,11 +321,11 @@ func (e *End) GiveUp() {
 func (e *End) Withdraw(from, until uint64) bool {
 	s := &e.out
 	at := slices.IndexFunc(s.bursts, func(b burst) bool { return b.offsetRange == offsetRange{from, until} })
-	if at < 0 || e.connected {
+	if at < 0 || e.liveness.connected {
 		return false
 	}
 
-	e.dropped += until - from
+	s.dropped += until - from
 	s.addSkip(s.bursts[at].offsetRange)
 	s.bursts = slices.Delete(s.bursts, at, at+1)
 	return true

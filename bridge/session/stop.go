@@ -38,7 +38,7 @@ func (e *End) BeginStop(now time.Duration) time.Duration {
 
 	e.stop.isStopping = true
 	e.stop.beganAt = now
-	e.batch.sendAt = 0
+	e.batcher.sendAt = 0
 	return MaxBurst + e.dater.allowance()
 }
 
@@ -54,10 +54,10 @@ func (e *End) StopsAt() (at time.Duration, offset uint64) {
 // AppendFinal appends the frames with which an owner says exactly what it has delivered. It must have stopped
 // delivering, and must send CLOSE next. AppendFinal appends nothing unless ReportClock is in effect.
 func (e *End) AppendFinal(now time.Duration, dst []byte) []byte {
-	if e.clock.read == nil {
+	if e.clockReporter.read == nil {
 		return dst
 	}
-	return e.in.appendAck(now, appendClockFrame(dst, e.clock.read(), flagFinal))
+	return e.in.appendAck(now, appendClockFrame(dst, e.clockReporter.read(), flagFinal))
 }
 
 // noteClose records that the owner has closed the session.
@@ -67,12 +67,12 @@ func (e *End) noteClose(now time.Duration) {
 		e.stop.sentUntil = e.out.base
 		e.stop.isSettled = true
 		e.stop.settledAt = now
-		e.connected = false
+		e.Disconnect()
 	}
 }
 
 // hasBytesInDoubt reports whether any unacknowledged offset may have reached the device.
-func (e *End) hasBytesInDoubt() bool { return max(e.stop.sentUntil, e.out.next) > e.out.base }
+func (s *stopState) hasBytesInDoubt(out *sender) bool { return max(s.sentUntil, out.next) > out.base }
 
 // CanMove reports whether an ended session has undelivered bytes for MoveTo. It must have stopped cleanly within the
 // time limit, and have no controls left that the next session would not repeat in the same order.
@@ -111,7 +111,7 @@ func (b bufferedControl) affectsBytes() bool {
 	if err := decoding.Unmarshal(b.Body, &c); err != nil {
 		return true
 	}
-	return !c.AtClose && !slices.Contains([]Kind{KindDone, KindListens, KindMark, KindFlushed, KindLingers, KindCaughtUp}, c.Kind)
+	return !c.AtClose && !slices.Contains([]Kind{KindDone, KindListens, KindMark, KindFlushed, KindLingers, KindCaughtUp, KindNeedsPower}, c.Kind)
 }
 
 // bytesIn returns a copy of the buffered bytes in a range, without the placeholders of controls.

@@ -50,7 +50,7 @@ type transit struct {
 
 // SetStamping makes the End send TRANSIT frames if it has a max_stale, so that the peer can reject data that the
 // network has delayed. Only a consumer calls it. It is unrelated to age.Stamp.
-func (e *End) SetStamping() { e.transit.isSender = true }
+func (t *transit) SetStamping() { t.isSender = true }
 
 // clock returns the age of the stream in milliseconds. It wraps around after 49 days.
 func (t *transit) clock(now time.Duration) uint32 {
@@ -59,28 +59,26 @@ func (t *transit) clock(now time.Duration) uint32 {
 
 // appendTransit appends a TRANSIT if one is due. hasBytes means that DATA may follow, which always needs a
 // TRANSIT. hasFrames means that other frames are being sent, so a TRANSIT costs no extra packet.
-func (e *End) appendTransit(now time.Duration, dst []byte, hasBytes, hasFrames bool) []byte {
-	t := &e.transit
+func (t *transit) appendTransit(now time.Duration, dst []byte, maxStale, roundTrip time.Duration, hasBytes, hasFrames bool) []byte {
 	isDue := hasBytes || (hasFrames && now >= t.nextSendAt)
-	if !t.isSender || e.out.maxStale == 0 || !isDue {
+	if !t.isSender || maxStale == 0 || !isDue {
 		return dst
 	}
 	t.nextSendAt = now + transitInterval
 	// The limit is at least this side's own timeout for a silent stream. With a shorter limit, the owner
 	// would close streams that this side still considers alive.
-	limit := max(e.out.maxStale, UnackedDeadAfter+e.trips.allowed)
+	limit := max(maxStale, UnackedDeadAfter+roundTrip)
 	dst = binary.BigEndian.AppendUint32(appendHeader(dst, typeTransit, transitSize), t.clock(now))
 	return binary.BigEndian.AppendUint32(dst, uint32(min(limit.Milliseconds(), 1<<32-1)))
 }
 
 // handleTransit sets the deadline for the DATA that follows a TRANSIT. It ignores extra payload bytes, so
 // that later versions can append fields.
-func (e *End) handleTransit(now time.Duration, payload []byte) {
+func (t *transit) handleTransit(now time.Duration, payload []byte, roundTrip time.Duration) {
 	if len(payload) < transitSize {
 		return
 	}
 
-	t := &e.transit
 	// The conversion to int32 keeps the difference correct when a clock wraps around.
 	delay := time.Duration(int32(t.clock(now)-binary.BigEndian.Uint32(payload))) * time.Millisecond
 	limit := time.Duration(binary.BigEndian.Uint32(payload[4:])) * time.Millisecond
@@ -89,7 +87,7 @@ func (e *End) handleTransit(now time.Duration, payload []byte) {
 	// the longest normal delay. The peer's clock started when ACCEPT arrived, so that delay includes the
 	// ACCEPT's travel time.
 	if t.deadline == 0 {
-		t.minDelay = acceptRoundTrips * e.trips.allowed
+		t.minDelay = acceptRoundTrips * roundTrip
 		t.minDelayAt = now
 	}
 

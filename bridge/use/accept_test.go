@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
-	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus/consumer"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -40,24 +39,13 @@ func startAccepted(t *testing.T, target use.Target, options use.Options, accept 
 	return u
 }
 
-// The consumer applies the owner's max_stale. It replaces only an old owner's default for a Silicon Labs stick.
+// The consumer applies the owner's max_stale.
 func TestStaleLimit(t *testing.T) {
-	for _, test := range []struct {
-		name    string
-		accept  session.Accept
-		profile string
-		want    time.Duration
-	}{
-		{"an old default", session.Accept{StaleMillis: 2400}, "skyconnect", 9 * time.Second},
-		{"an old owner's rule", session.Accept{StaleMillis: 2000}, "skyconnect", 2 * time.Second},
-		{"an old owner's rule for a TI stick", session.Accept{StaleMillis: 2400}, "sonoff-dongle-p", 2400 * time.Millisecond},
-		{"an old owner without a limit", session.Accept{}, "skyconnect", 0},
-		{"a current owner's rule", session.Accept{StaleMillis: 2400, FollowsOpen: true}, "skyconnect", 2400 * time.Millisecond},
-	} {
+	for millis, want := range map[uint64]time.Duration{0: 0, 2400: 2400 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
-			u := startAccepted(t, use.Target{Profile: test.profile}, use.Options{}, test.accept)
-			if got, isKnown := u.StaleLimit(); got != test.want || !isKnown {
-				t.Errorf("%s: the limit is %v (known: %v), want %v", test.name, got, isKnown, test.want)
+			u := startAccepted(t, use.Target{}, use.Options{}, session.Accept{StaleMillis: millis})
+			if got, isKnown := u.StaleLimit(); got != want || !isKnown {
+				t.Errorf("the limit is %v (known: %v), want %v", got, isKnown, want)
 			}
 		})
 	}
@@ -77,7 +65,7 @@ func TestRecommendedLineKeepsTheParityOfTheRule(t *testing.T) {
 				}
 			}
 
-			if advice := consumer.NotesOf(record).Current().Next; !strings.Contains(advice, want) {
+			if advice := record.Notes().Current().Next; !strings.Contains(advice, want) {
 				t.Errorf("on a PTY: %v; the advice is %q, want %q in it", isPTY, advice, want)
 			}
 		})
@@ -106,7 +94,7 @@ func TestQueueAgesDuringTheOpen(t *testing.T) {
 		time.Sleep(delay + time.Second)
 
 		for waited, want := range map[time.Duration]time.Duration{time.Second: 0, 3 * time.Second: 2 * time.Second, time.Hour: delay} {
-			if got, _ := u.Stamp(waited).Since(); got != want || !u.HadSession() {
+			if got, _ := u.Stamp(waited).AgeRange(); got != want || !u.HadSession() {
 				t.Errorf("bytes that have waited for %v are %v old, want %v", waited, got, want)
 			}
 		}

@@ -14,7 +14,6 @@ import (
 // use's goroutine calls its methods.
 type firstTurn struct {
 	use       *Use
-	began     time.Time
 	hasWaited bool          // an owner has said that the device is in use
 	queued    time.Duration // the time spent in the owner's queue
 }
@@ -32,14 +31,14 @@ func (t *firstTurn) attemptFailed(err error, took time.Duration) {
 func (t *firstTurn) accepted(accept session.Accept) {
 	u := t.use
 	queued := t.queued + time.Duration(min(accept.QueuedMillis, uint64(time.Hour.Milliseconds())))*time.Millisecond
-	u.opening.CompareAndSwap(nil, &period{from: t.began, until: time.Now()})
+	u.opening.CompareAndSwap(nil, &period{from: u.began, until: time.Now()})
 	isConnectedClient := u.isSocket() && !u.reporter.HasClosed.Load()
 
 	switch {
 	case u.OnBusy != nil && (t.hasWaited || queued > 0):
 		u.Clock.Excuse(0)
 	case isConnectedClient && queued > 0:
-		u.Clock.Excuse(max(0, time.Since(t.began)-queued))
+		u.Clock.Excuse(max(0, time.Since(u.began)-queued))
 	}
 }
 
@@ -60,10 +59,11 @@ func (o *Options) isSocket() bool { return o.Kind == "tcp" || o.Kind == "rfc2217
 
 // limitAge chooses how max_stale is enforced on the next stream. This is the only switch between dates and the
 // outage age, for older owners and the assists. handshake is the time since the OPEN was sent.
-func (u *Use) limitAge(l *link.Link, accept session.Accept, target Target, roundTrip, handshake time.Duration) {
+func (c *connector) limitAge(l *link.Consumer, accept session.Accept, target Target, roundTrip, handshake time.Duration) {
+	u := c.use
 	isDated := l.StartDating(link.Dating{Accept: accept, Handshake: handshake, RoundTrip: roundTrip, Clock: u.Clock})
 	if !isDated {
-		l.SetMaxStale(staleLimit(accept, target))
+		l.SetMaxStale(time.Duration(accept.StaleMillis) * time.Millisecond)
 		l.SetStamping()
 	}
 
@@ -71,7 +71,7 @@ func (u *Use) limitAge(l *link.Link, accept session.Accept, target Target, round
 		if isCongested {
 			u.reportStale(n, incident.TooOldBehindLine)
 		} else {
-			u.reportStale(n, whyTooOld(u.Clock, l, age.Stamp{}))
+			u.reportStale(n, u.whyTooOld(l, age.Stamp{}))
 		}
 	})
 
@@ -82,9 +82,9 @@ func (u *Use) limitAge(l *link.Link, accept session.Accept, target Target, round
 
 // whyTooOld returns the reason for commands that l or its owner has just dropped. Without an outage during their life,
 // a slow link has delayed them. written is the stamp of the program's current write, or zero.
-func whyTooOld(clock *age.Clock, l *link.Link, written age.Stamp) string {
+func (u *Use) whyTooOld(l *link.Consumer, written age.Stamp) string {
 	life := l.CommandLimit() + 2*session.MaxAllowance // includes the time for the owner's report
-	if written.Age() > 0 || clock.Now().Earlier(life).Age() > 0 {
+	if written.OutageAge() > 0 || u.Clock.Now().Earlier(life).OutageAge() > 0 {
 		return incident.TooOld
 	}
 	return incident.TooOldBehindLine
@@ -117,9 +117,9 @@ func (u *Use) IsStale(written age.Stamp) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.isDated {
-		return u.link.IsExpired(written.Unexcused())
+		return u.link.IsExpired(written.UnexcusedAge())
 	}
-	return limit > 0 && written.Age() > limit
+	return limit > 0 && written.OutageAge() > limit
 }
 
 // reportStale notifies the LossObserver and reports an incident, after n bytes for the device were dropped as stale.

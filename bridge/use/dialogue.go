@@ -80,6 +80,8 @@ func (f *follower) found(kind string) {
 	isRadio := traits.IsRadio || traits.IsRFXtrx
 	f.use.right.hasGenericDevice.Store(!isRadio)
 	f.SetBoard(traits.ResetsAtOpen)
+	mayHangUp := (f.use.Hangup == HangupAuto || f.use.Hangup == HangupReplug) && f.use.OnBusy == nil
+	f.Printer.Enable(traits.TakesJobs && mayHangUp)
 	if isRadio {
 		f.noteRadio()
 	}
@@ -116,7 +118,7 @@ func (f *follower) stakes() lifecycle.Stakes {
 	maxStale, _ := u.StaleLimit()
 	program := f.Stakes(l.Silence(), maxStale)
 	// A program that uses only the modem lines, such as that of a simple UPS, would see their last state for ever.
-	watchesLines := program.IsIdle && u.UART().HasSignals && (u.Kind == "run" || u.Kind == "rfc2217")
+	watchesLines := program.IsIdle && u.Lines.Status().HasSignals && (u.Kind == "run" || u.Kind == "rfc2217")
 	stakes.IsHarmless = !program.HasCommand && !program.ReliesOnOpen && !watchesLines && !u.right.hasLostCommand.Load()
 
 	sent, acknowledged := l.Offsets() // a pulse or a break must not arrive later than the hold time either
@@ -125,7 +127,7 @@ func (f *follower) stakes() lifecycle.Stakes {
 }
 
 // sessionEnded must be called after a link was closed. next is the link that has taken over its bytes, or nil.
-func (f *follower) sessionEnded(closed, next *link.Link, maxStale time.Duration) {
+func (f *follower) sessionEnded(closed, next *link.Consumer, maxStale time.Duration) {
 	if !f.isOn() {
 		return
 	}
@@ -137,7 +139,7 @@ func (f *follower) sessionEnded(closed, next *link.Link, maxStale time.Duration)
 }
 
 // accepted must be called for each ACCEPT, after the use has ended its long wait. gap applies to a new session.
-func (f *follower) accepted(l *link.Link, accept session.Accept, gap dialogue.Gap) {
+func (f *follower) accepted(l *link.Consumer, accept session.Accept, gap dialogue.Gap) {
 	f.use.right.hasLostCommand.Store(false)
 	if accept.Modbus {
 		f.turnOff()
@@ -151,18 +153,19 @@ func (f *follower) accepted(l *link.Link, accept session.Accept, gap dialogue.Ga
 	f.Connecting(accept.Next)
 }
 
-// gapBefore returns the gap that a new session would end. silence is the time since the owner's last frame. Only the
-// use's goroutine may call it, before it records the ACCEPT.
-func (u *Use) gapBefore(silence time.Duration) dialogue.Gap {
+// gapBefore returns the gap that a new session would end. silence is the time since the owner's last frame. Call it
+// before recordAccept.
+func (c *connector) gapBefore(silence time.Duration) dialogue.Gap {
+	u := c.use
 	outage := u.reporter.OutageLength()
-	if u.lastStream.wasStalled {
+	if c.lastStream.wasStalled {
 		outage = max(outage, silence-session.RestPing) // an idle session notices an outage late
 	}
 
 	switch {
 	case u.decider.state().IsKept, u.HadSession() && outage >= u.HoldTime():
 		return dialogue.LongGap
-	case u.HadSession() && (u.lastStream.deviceAway || outage >= lifecycle.ShortestReboot):
+	case u.HadSession() && (c.lastStream.deviceAway || outage >= lifecycle.ShortestReboot):
 		return dialogue.ShortGap
 	}
 	return dialogue.NoGap
@@ -176,7 +179,9 @@ func (f *follower) awaitLastResponse() {
 }
 
 // NoteClosedAt records when the program closed its port, if it has waited in a queue since. Call it before Finish.
-func (u *Use) NoteClosedAt(closed age.Stamp) { u.follower.Closed(time.Now().Add(-closed.Elapsed())) }
+func (u *Use) NoteClosedAt(closed age.Stamp) {
+	u.follower.Closed(time.Now().Add(-closed.WorstOutageAge()))
+}
 
 // AwaitsDelayedResponse reports whether the link has delayed the program's latest write, or a response that has yet to
 // arrive.
@@ -185,7 +190,7 @@ func (u *Use) AwaitsDelayedResponse() bool { return u.follower.isOn() && u.follo
 // followerPort implements dialogue.Port.
 type followerPort struct{ use *Use }
 
-func (p followerPort) Link() *link.Link { return p.use.Link() }
+func (p followerPort) Link() *link.Consumer { return p.use.Link() }
 
 func (p followerPort) Send(b []byte, written age.Stamp) (unsent int, err error) {
 	return p.use.send(b, 0, written)
@@ -195,7 +200,7 @@ func (p followerPort) Deliver(b []byte) { _, _ = p.use.sink().Sink.Write(b) } //
 
 func (p followerPort) Dropped(n int) {
 	u := p.use
-	if u.discard(n) {
+	if u.longWait.discard(n) {
 		return
 	}
 
@@ -219,7 +224,7 @@ func (p followerPort) EndLongWait() {
 	u.decider.handle(lifecycle.Commanded{})
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.endLongWaitLocked()
+	u.longWait.endLocked()
 }
 
 func (p followerPort) HangUp(why error) { p.use.cancel(why) }

@@ -4,6 +4,9 @@
 // client connect the programs.
 // This package is part of the agent, and is not designed for use in other programs.
 //
+// A Use holds the session, and the mutex that its parts share. Its connector opens and serves the streams, its Lines
+// control the UART, its longWait covers the time after the hold time, and its Exit handles a closed program's bytes.
+//
 // # States
 //
 //	            Resolve, Dial, OPEN ⇄ ACCEPT           stream broken
@@ -24,7 +27,7 @@
 // The link for a session is created before the session begins. The program's bytes and settings
 // wait in it in order, just as they do before a resume.
 //
-// Package bridge/use/internal/lifecycle decides whether a use tries again or ends. run.go reports each
+// Package bridge/use/internal/lifecycle decides whether a use tries again or ends. A connector reports each
 // attempt to it, and carries out its decisions. Package bridge/use/internal/reporter words outages as incidents.
 //
 // # Stale bytes
@@ -36,9 +39,9 @@
 // # The UART
 //
 // A use remembers the UART settings that its program has requested: line settings, DTR, RTS and a break. It
-// sends them again at the start of each new session. Control and Do send a change, UART returns the current
-// state, and Options.OnEvent receives the owner's reports. Package bridge/internal/uart implements the rules,
-// and builds the controls.
+// sends them again at the start of each new session. Lines.Control and Lines.Do send a change, Lines.Status
+// returns the current state, and Options.OnEvent receives the owner's reports. Package bridge/internal/uart
+// implements the rules, and builds the controls.
 //
 // # Modbus
 //
@@ -66,7 +69,7 @@
 //
 // # Goroutines
 //
-// Start runs a use on one goroutine, which also reads the stream. One or two more detect pauses of
+// Start runs a use's connector on one goroutine, which also reads the stream. One or two more detect pauses of
 // the host. Each closed link has short-lived goroutines of its own, and a resumed use has one until it has
 // found its device. Wait returns when all of them have ended.
 package use

@@ -21,8 +21,9 @@ type lastStream struct {
 //
 // The event's Silence may be too long, but is never too short. It includes every suspend and the last pause of this
 // host since the stream began, because frames that are read after those may be much older than they seem.
-func (u *Use) offerOf(accept session.Accept) lifecycle.Offered {
-	last := u.lastStream
+func (c *connector) offerOf(accept session.Accept) lifecycle.Offered {
+	u := c.use
+	last := c.lastStream
 	silence := time.Since(last.lastFrameAt) + u.slept() - last.slept
 	if pause := u.reporter.Pauses.Last(); pause.Ended.After(last.began) && pause.Began.Before(last.lastFrameAt) {
 		silence += pause.Lasted()

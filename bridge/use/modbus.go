@@ -18,13 +18,8 @@ type ModbusCounts = consumer.Counts
 // IsModbus reports whether the owner has said that the device is a Modbus bus.
 func (u *Use) IsModbus() bool { return u.requests.Mode() == requests.ModeModbus }
 
-// IsModbusServer reports whether the owner has said that the device of u is a Modbus TCP server.
-func IsModbusServer(u *Use) bool { return u.requests.CurrentBus().Server }
-
-// AskModbus is like ModbusClient.Ask, for a use that has only one client.
-func (u *Use) AskModbus(frame []byte, done func(response []byte)) {
-	u.requests.SubmitTCP(&requests.Request{Frame: frame}, done)
-}
+// IsModbusServer reports whether the owner has said that the device is a Modbus TCP server.
+func (u *Use) IsModbusServer() bool { return u.requests.CurrentBus().Server }
 
 // ModbusClient represents a Modbus TCP client. It takes turns on the bus with all other programs. The zero value is
 // ready, and a client may be used with several uses in succession. It is safe for concurrent use.

@@ -29,10 +29,13 @@ func (w *busFixture) start(o use.Options) (*use.Use, *use.ModbusRecord) {
 	return u, o.ModbusRecord
 }
 
-// askTCP sends a request as a Modbus TCP client and returns a channel for the response.
+// tcpClient is the Modbus TCP client of all tests that need only one.
+var tcpClient use.ModbusClient
+
+// askTCP sends a request as tcpClient and returns a channel for the response.
 func askTCP(u *use.Use, frame []byte) <-chan []byte {
 	got := make(chan []byte, 1)
-	u.AskModbus(frame, func(answer []byte) { got <- answer })
+	tcpClient.Ask(u, frame, func(answer []byte) { got <- answer })
 	return got
 }
 

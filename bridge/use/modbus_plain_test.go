@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus/consumer"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -48,7 +47,7 @@ func TestPlainModbusIsANote(t *testing.T) {
 
 			u.Finish(time.Second, nil)
 			time.Sleep(5 * time.Minute)
-			note := consumer.NotesOf(record).Current()
+			note := record.Notes().Current()
 			if (note.Code == problem.NoteModbusPlain) != test.hasNote || test.hasNote && !strings.Contains(note.Next, "line: 19200e81") {
 				t.Errorf("%s: note = %+v; want NoteModbusPlain with line: 19200e81: %v", name, note, test.hasNote)
 			}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus"
-	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus/consumer"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -27,7 +26,7 @@ type modbusReporter struct {
 }
 
 func newModbusReporter(u *Use) *modbusReporter {
-	return &modbusReporter{use: u, symptomAt: consumer.LastSymptom(u.requests.Record)}
+	return &modbusReporter{use: u, symptomAt: u.requests.Record.LastSymptom()}
 }
 
 // check reports the current problem if it is new, or if it has occurred again. It does not block.
@@ -40,7 +39,7 @@ func (m *modbusReporter) check() {
 		return
 	}
 
-	symptomAt := consumer.LastSymptom(record)
+	symptomAt := record.LastSymptom()
 	if !symptomAt.After(m.symptomAt) {
 		return
 	}
@@ -69,7 +68,7 @@ func (m *modbusReporter) stop() {
 func (m *modbusReporter) nextStep(p problem.Problem) string {
 	u := m.use
 	isAttachment := u.ModbusRecord != nil
-	if isAttachment || !consumer.IsAboutDeadline(u.requests.Record, p.Code) {
+	if isAttachment || !u.requests.Record.IsAboutDeadline(p.Code) {
 		return p.Next
 	}
 

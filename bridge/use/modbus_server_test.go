@@ -11,7 +11,6 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/bridgetest"
 	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus"
-	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus/consumer"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -58,7 +57,7 @@ func TestModbusServerDeadlines(t *testing.T) {
 
 		ask := func(frame []byte) <-chan []byte {
 			got := make(chan []byte, 1)
-			u.AskModbus(frame, func(answer []byte) { got <- answer })
+			tcpClient.Ask(u, frame, func(answer []byte) { got <- answer })
 			return got
 		}
 		gets := func(what string, got <-chan []byte, want []byte) {
@@ -97,7 +96,7 @@ func TestModbusServerWaitIsANote(t *testing.T) {
 		u, record := w.start(use.Options{})
 
 		for _, frame := range [][]byte{request(3, 1), request(6, 1)} {
-			if note := consumer.NotesOf(record).Current(); note.Code != problem.NoteModbusWaits {
+			if note := record.Notes().Current(); note.Code != problem.NoteModbusWaits {
 				t.Errorf("consumer's note during the wait = %+v, want NoteModbusWaits", note)
 			}
 			asked := time.Now()
@@ -114,7 +113,7 @@ func TestModbusServerWaitIsANote(t *testing.T) {
 		if all := w.Publisher.Diagnose(); len(all) != 0 {
 			t.Errorf("owner's problems after the wait = %+v, want none", all)
 		}
-		if note, found := consumer.NotesOf(record).Current(), record.Problem(); !note.IsZero() || !found.IsZero() {
+		if note, found := record.Notes().Current(), record.Problem(); !note.IsZero() || !found.IsZero() {
 			t.Errorf("consumer's note and problem after the wait = %+v, %+v, want none", note, found)
 		}
 	})

@@ -230,36 +230,6 @@ func TestModbusRespondsOnlyToWaitingProgram(t *testing.T) {
 	}
 }
 
-// The owner enforces allow_read even for an older consumer that sends requests as plain bytes.
-func TestModbusOlderConsumerThatMayOnlyRead(t *testing.T) {
-	rule := busRule()
-	rule.Allow, rule.AllowRead = []identity.NodeID{{9}}, []identity.NodeID{{1}}
-	onBus(t, rule, func(t *testing.T, w *busFixture) {
-		old := w.DialOwner(session.Open{Device: busName, ReadOnly: true})
-		defer old.Close()
-		old.Write(bytes.Join([][]byte{request(6, 1), request(3, 2), request(3, 3)[:5]}, nil))
-		old.Write(request(3, 3)[5:])
-		for _, address := range []uint16{2, 3} {
-			w.wire(request(3, address))
-			w.says(value(address))
-		}
-		want := bytes.Join([][]byte{modbus.Exception(request(6, 1), 1), value(2), value(3)}, nil)
-		if got := old.Got(); got != string(want) || len(w.Publisher.Problems()) != 1 {
-			t.Errorf("got % x with problems %q, want % x with one problem", got, w.Publisher.Problems(), want)
-		}
-	})
-}
-
-func TestModbusLastRequestOfAnOlderConsumer(t *testing.T) {
-	onBus(t, busRule(), func(_ *testing.T, w *busFixture) {
-		old := w.DialOwner(session.Open{Device: busName})
-		old.Write(request(0x41, 1))
-		synctest.Wait()
-		old.Close()
-		w.wire(request(0x41, 1))
-	})
-}
-
 func TestModbusFollowsTheRule(t *testing.T) {
 	plain := busRule()
 	plain.Protocol = ""

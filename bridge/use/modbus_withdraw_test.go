@@ -149,7 +149,7 @@ func TestModbusWithdrawnWrites(t *testing.T) {
 				s.T.Errorf("the retry gets % x, want exception 0A", answer)
 			}
 		}, nil},
-		"AskModbus may serve several programs": {func(s *slowServer, _ *use.ModbusConnection) {
+		"a ModbusClient may serve several programs": {func(s *slowServer, _ *use.ModbusConnection) {
 			s.block()
 			u, _ := s.start(use.Options{})
 			askTCP(u, one)
@@ -161,7 +161,7 @@ func TestModbusWithdrawnWrites(t *testing.T) {
 			s.stall(700 * time.Millisecond)
 			u := s.startUse(s.Ctx)
 			_ = u.Send(one)
-			u.LowerOutputsAtClose(s.Ctx)
+			u.Lines.LowerOutputsAtClose(s.Ctx)
 			u.Finish(time.Minute, nil)
 		}, [][]byte{one}},
 		"a program closes at once, while nobody reads its port": {func(s *slowServer, _ *use.ModbusConnection) {
@@ -176,7 +176,7 @@ func TestModbusWithdrawnWrites(t *testing.T) {
 			s.block()
 			u := s.startUse(s.Ctx)
 			_ = u.Send(one)
-			use.NoteClosed(u)
+			u.NoteClosed()
 			time.Sleep(timeout)
 			_ = u.Send(two)
 			time.Sleep(timeout)

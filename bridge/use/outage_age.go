@@ -21,8 +21,8 @@ type outageRecorder struct {
 }
 
 // normalDelay returns the longest time for which a reachable owner may keep the use waiting.
-func (r *outageRecorder) normalDelay() time.Duration {
-	return session.UnackedPingAfter + dialRoundTrips*r.use.roundTrip
+func normalDelay(roundTrip time.Duration) time.Duration {
+	return session.UnackedPingAfter + dialRoundTrips*roundTrip
 }
 
 func (r *outageRecorder) attemptBegins() { r.attemptBegan = time.Now() }
@@ -51,10 +51,10 @@ func isInUse(err error) bool {
 
 // accepted records a successful attempt. An outage of a few seconds does not make an attempt fail, but only
 // delays it.
-func (r *outageRecorder) accepted(accept session.Accept, isDeviceAway bool) {
+func (r *outageRecorder) accepted(accept session.Accept, roundTrip time.Duration, isDeviceAway bool) {
 	took := time.Since(r.attemptBegan)
 	queued := time.Duration(min(accept.QueuedMillis, uint64(took.Milliseconds()))) * time.Millisecond
-	if delay := took - queued; delay > r.normalDelay() {
+	if delay := took - queued; delay > normalDelay(roundTrip) {
 		r.use.Clock.BeginOutage(delay)
 	}
 
@@ -72,8 +72,8 @@ func (r *outageRecorder) deviceReported(isAway bool) {
 
 // streamEnded records the end of a stream on which a response was overdue by stalled. hasBroken is false if this
 // side has ended the stream.
-func (r *outageRecorder) streamEnded(stalled time.Duration, hasBroken bool) {
-	if hasBroken || stalled > r.normalDelay() {
+func (r *outageRecorder) streamEnded(stalled, roundTrip time.Duration, hasBroken bool) {
+	if hasBroken || stalled > normalDelay(roundTrip) {
 		r.use.Clock.BeginOutage(stalled)
 	}
 }
@@ -104,7 +104,7 @@ func (b *burstStamps) stampOf(written age.Stamp) age.Stamp {
 
 	if !continuesBurst || !b.hasWaited {
 		b.first = written
-		b.hasWaited = written.Age() > session.BurstPause
+		b.hasWaited = written.OutageAge() > session.BurstPause
 	}
 	return written.WithAgeOf(b.first)
 }
@@ -113,7 +113,7 @@ func (b *burstStamps) stampOf(written age.Stamp) age.Stamp {
 // and apply its own, longer limit. If so, it counts them as lost. For bytes that have waited, it blocks until the
 // limit is known.
 func (u *Use) dropBeforeAssist(n int, written age.Stamp) (isDropped bool, err error) {
-	if written.Age() <= session.BurstPause {
+	if written.OutageAge() <= session.BurstPause {
 		return false, nil
 	}
 
@@ -125,7 +125,7 @@ func (u *Use) dropBeforeAssist(n int, written age.Stamp) (isDropped bool, err er
 		u.mu.Unlock()
 		return false, link.ErrClosed
 	}
-	isStale := !u.knowsStaleLimit || (u.staleLimit > 0 && written.Age() > u.staleLimit)
+	isStale := !u.knowsStaleLimit || (u.staleLimit > 0 && written.OutageAge() > u.staleLimit)
 	if isStale {
 		u.counters.countLoss(uint64(n))
 	}

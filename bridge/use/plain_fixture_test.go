@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"net"
 	"slices"
 	"sync"
 	"testing"
@@ -27,6 +28,7 @@ type site struct {
 
 	mu      sync.Mutex
 	think   time.Duration               // how long the device needs for a response
+	once    time.Duration               // replaces think for the next response, if it is longer
 	respond func(request []byte) []byte // nil responses are not sent
 	heard   [][]byte
 }
@@ -58,7 +60,8 @@ func (s *site) serve() {
 
 			s.mu.Lock()
 			s.heard = append(s.heard, request)
-			response, think := s.respond(request), s.think
+			response, think := s.respond(request), max(s.think, s.once)
+			s.once = 0
 			s.mu.Unlock()
 			if request = nil; response != nil {
 				time.Sleep(think)
@@ -72,6 +75,12 @@ func (s *site) setThink(d time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.think = d
+}
+
+func (s *site) delayNextResponse(d time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.once = d
 }
 
 // count returns how often the device has got a request, or any request if it is nil.
@@ -93,6 +102,19 @@ func (s *site) outage(d time.Duration) {
 	s.Running.Go(func() {
 		time.Sleep(d)
 		s.Set(func() { s.Down = false })
+	})
+}
+
+// setRoundTrip delays the streams that are opened from now on.
+func (s *site) setRoundTrip(d time.Duration) {
+	s.Set(func() {
+		serve := s.Serve
+		s.Serve = func(conn net.Conn) {
+			near, far := net.Pipe()
+			s.Running.Go(func() { bridgetest.CopyDelayed(near, conn, d/2) })
+			s.Running.Go(func() { bridgetest.CopyDelayed(conn, near, d/2) })
+			serve(far)
+		}
 	})
 }
 
@@ -302,7 +324,7 @@ func (p *program) poll(with protocol, timeout, rest time.Duration) {
 	switch got := p.read(len(want), timeout); {
 	case bytes.Equal(got, want):
 		p.right++
-	case len(got) == 0:
+	case len(got) == 0, bytes.Equal(got, want[:1]): // as on a cable, the timeout can fall just after the first byte
 		p.failed++
 	default:
 		p.wrong++

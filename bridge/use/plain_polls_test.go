@@ -153,20 +153,23 @@ func TestGoPortStaysInStep(t *testing.T) {
 
 // A closed program's session lasts until the device has responded, or the response would begin the next session.
 func TestNextProgramGetsNoDelayedResponse(t *testing.T) {
-	forEachPort(t, upsQueries, func(t *testing.T, s *site, first *program) {
-		s.setThink(150 * time.Millisecond)
-		first.pollFor(time.Second, upsQueries, timeout, rest)
-		s.replug(3 * time.Second)
-		first.write([]byte("Q1\n"))
-		time.Sleep(time.Second)
-		first.use.Finish(time.Minute, nil)
+	for _, think := range []time.Duration{150 * time.Millisecond, 800 * time.Millisecond} {
+		forEachPort(t, upsQueries, func(t *testing.T, s *site, first *program) {
+			s.setThink(150 * time.Millisecond)
+			first.pollFor(time.Second, upsQueries, timeout, rest)
+			s.delayNextResponse(think)
+			s.replug(3 * time.Second)
+			first.write([]byte("Q1\n"))
+			time.Sleep(time.Second)
+			first.use.Finish(time.Minute, nil)
 
-		next := s.open(first.use.Kind)
-		next.write([]byte("Q2\n"))
-		if got := next.read(3, time.Second); string(got) != "=2\n" || s.count([]byte("Q1\n")) != 1 {
-			t.Errorf("the next program read %q, and Q1 arrived %d times; want =2, and once", got, s.count([]byte("Q1\n")))
-		}
-	})
+			next := s.open(first.use.Kind)
+			next.write([]byte("Q2\n"))
+			if got := next.read(3, time.Second); string(got) != "=2\n" || s.count([]byte("Q1\n")) != 1 {
+				t.Errorf("Q1 takes %v: the next program read %q, and Q1 arrived %d times; want =2, and once", think, got, s.count([]byte("Q1\n")))
+			}
+		})
+	}
 }
 
 // In these scenes, the program must get every byte that it would get through a cable, at once.
@@ -334,6 +337,74 @@ func TestAbsentUnitDoesNotStarveASlowOne(t *testing.T) {
 	}
 }
 
+// A short pause that meets the request to an absent unit must not cost the next poll a round trip.
+func TestAbsentUnitOnASatelliteLink(t *testing.T) {
+	const roundTrip, pause = 660 * time.Millisecond, 220 * time.Millisecond
+	for _, timeout := range []time.Duration{1500 * time.Millisecond, 2 * time.Second, 3200 * time.Millisecond} {
+		for at := time.Duration(0); at < timeout+time.Second; at += 70 * time.Millisecond {
+			onSite(t, profile.Rule{}, modbusUnit, func(t *testing.T, s *site) {
+				s.setRoundTrip(roundTrip)
+				p := s.open("tcp")
+				p.pollFor(5*time.Second, modbusReads, 3*time.Second, 300*time.Millisecond)
+				for range 3 {
+					time.AfterFunc(at, func() { s.stall(pause) })
+					p.write(request(3, absentRegister))
+					time.Sleep(timeout + 300*time.Millisecond)
+					for range 3 {
+						p.poll(modbusReads, roundTrip+pause+200*time.Millisecond, 300*time.Millisecond)
+					}
+				}
+				if p.failed+p.wrong > 0 {
+					t.Errorf("timeout %v, pause after %v: %d slow polls and %d wrong values, want none", timeout, at, p.failed, p.wrong)
+				}
+			})
+		}
+	}
+}
+
+// The program gives the absent unit up before the ACK of that request arrives, although the link is not delayed.
+func TestAbsentUnitWithATimeoutCloseToTheRoundTrip(t *testing.T) {
+	const roundTrip, timeout = 660 * time.Millisecond, 800 * time.Millisecond
+	for _, kind := range []string{"tcp", "pty"} {
+		onSite(t, profile.Rule{}, modbusUnit, func(t *testing.T, s *site) {
+			s.setRoundTrip(roundTrip)
+			p := s.open(kind)
+			time.Sleep(3 * time.Second)
+			for range 5 {
+				p.pollFor(3*time.Second, modbusReads, timeout, 0)
+				p.write(request(3, absentRegister))
+				time.Sleep(timeout)
+			}
+			if p.failed+p.wrong > 0 {
+				t.Errorf("%s: %d failed polls and %d wrong values, want none", kind, p.failed, p.wrong)
+			}
+		})
+	}
+}
+
+// A poll that was held back can time out. Its response must not reach the next poll, even if the program has once waited
+// almost as long for another.
+func TestHeldPollOnASatelliteLinkGivesNoWrongValue(t *testing.T) {
+	const roundTrip, pause = 688 * time.Millisecond, 182 * time.Millisecond
+	const timeout, rest = 1054 * time.Millisecond, 110 * time.Millisecond
+	onSite(t, profile.Rule{}, modbusUnit, func(t *testing.T, s *site) {
+		s.setRoundTrip(roundTrip)
+		s.setThink(116 * time.Millisecond)
+		p := s.open("tcp")
+		time.Sleep(3 * time.Second)
+		pauseAtTheOwner := func() { time.AfterFunc(roundTrip/2-20*time.Millisecond, func() { s.stall(pause) }) }
+		p.pollFor(5*time.Second, modbusReads, timeout, rest)
+		pauseAtTheOwner()
+		p.pollFor(5*time.Second, modbusReads, timeout, rest)
+
+		pauseAtTheOwner()
+		p.write(request(3, absentRegister))
+		time.Sleep(timeout + rest)
+		p.pollFor(10*time.Second, modbusReads, timeout, rest)
+		p.wantInStep(modbusReads)
+	})
+}
+
 // The logger's reader pairs the responses by their position.
 func TestQueriesOnAnUnevenTimer(t *testing.T) {
 	forEachPort(t, scpiQueries, func(_ *testing.T, s *site, p *program) {
@@ -348,4 +419,28 @@ func TestQueriesOnAnUnevenTimer(t *testing.T) {
 		}
 		p.wantBytes(bytes.Repeat(slices.Concat(scpiQueries.response(1), scpiQueries.response(2)), 10), time.Second)
 	})
+}
+
+// A device that has just been powered up responds more slowly than usual, but within the program's timeout. The fault
+// ends at each moment of a poll.
+func TestSlowFirstResponseGivesNoWrongValue(t *testing.T) {
+	const timeout = 500 * time.Millisecond
+	for _, first := range []time.Duration{20 * time.Millisecond, 200 * time.Millisecond, 450 * time.Millisecond} {
+		for _, length := range []time.Duration{3 * time.Second, 20 * time.Second} {
+			for extra := time.Duration(0); extra < timeout+rest; extra += 100 * time.Millisecond {
+				for name, fault := range map[string]func(*site, time.Duration){"replug": (*site).replug, "outage": (*site).outage} {
+					t.Run(fmt.Sprintf("%s of %v, response after %v", name, length+extra, first), func(t *testing.T) {
+						onSite(t, profile.Rule{}, modbusUnit, func(_ *testing.T, s *site) {
+							p := s.open("pty")
+							p.pollFor(3*time.Second, modbusReads, timeout, rest)
+							s.delayNextResponse(first)
+							fault(s, length+extra)
+							p.pollFor(length+5*time.Second, modbusReads, timeout, rest)
+							p.wantInStep(modbusReads)
+						})
+					})
+				}
+			}
+		}
+	}
 }

@@ -101,7 +101,7 @@ func TestNoteUnreachable(t *testing.T) {
 			time.Sleep(time.Second)
 			u.NoteUnreachable(time.Second)
 
-			if got := written.Age(); got != want {
+			if got := written.OutageAge(); got != want {
 				t.Errorf("silent owner: %v; queued bytes are %v old, want %v", isSilent, got, want)
 			}
 		})

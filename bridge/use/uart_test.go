@@ -73,9 +73,9 @@ func TestFixedLinesIgnoreOpenAndClose(t *testing.T) {
 
 			u = beginUse(f, use.Options{})
 			synctest.Wait()
-			u.Control(uart.Closed())
-			u.Control(uart.Opened())
-			u.Drive(line.ModemOutputs, 0) // a program can still change fixed lines explicitly
+			u.Lines.Control(uart.Closed())
+			u.Lines.Control(uart.Opened())
+			u.Lines.Drive(line.ModemOutputs, 0) // a program can still change fixed lines explicitly
 			if got := happened(f); got != want {
 				t.Errorf("the outputs were %q, want %q", got, want)
 			}
@@ -88,8 +88,8 @@ func TestCloseMovesNoLineWithHUPCLOff(t *testing.T) {
 		f := bridgetest.NewFixture(t, pinnedWith(profile.Rule{HUPCL: line.DriveOff}), bridgetest.Pinned)
 		defer f.Close()
 		u := beginUse(f, use.Options{})
-		u.Control(uart.Closed())
-		u.Drive(line.RTS, line.RTS)
+		u.Lines.Control(uart.Closed())
+		u.Lines.Drive(line.RTS, line.RTS)
 		if got, want := happened(f), "rts"; got != want {
 			t.Errorf("the outputs were %q, want %q", got, want)
 		}
@@ -102,11 +102,11 @@ func TestOpenRaisesAfterTheCloseOfAnEarlierSession(t *testing.T) {
 		defer f.Close()
 		first := beginUse(f, use.Options{})
 		f.Port(bridgetest.Pinned.Path).DelayModem(time.Millisecond)
-		first.Control(uart.Closed())
+		first.Lines.Control(uart.Closed())
 		second := beginUse(f, use.Options{})
 		<-time.After(time.Second)
-		second.Control(uart.Closed())
-		second.Control(uart.Opened())
+		second.Lines.Control(uart.Closed())
+		second.Lines.Control(uart.Opened())
 		if got, want := happened(f), "none, dtr+rts, none, dtr+rts"; got != want {
 			t.Errorf("the outputs were %q, want %q", got, want)
 		}
@@ -130,11 +130,11 @@ func TestDeviceThatIsAwayRefusesNoSetting(t *testing.T) {
 		f.Unplug()
 		synctest.Wait()
 		settings := line.Settings{Baud: 57600, DataBits: 8}
-		if err := u.Do(t.Context(), uart.Break(time.Second)); !errors.Is(err, session.CodeGone) {
+		if err := u.Lines.Do(t.Context(), uart.Break(time.Second)); !errors.Is(err, session.CodeGone) {
 			t.Errorf("timed break while unplugged = %v, want CodeGone", err)
 		}
 		for _, c := range []session.Control{uart.Opened(), uart.SetLine(settings), uart.Drive(line.ModemOutputs, line.RTS), uart.BeginBreak()} {
-			if err := u.Do(t.Context(), c); err != nil {
+			if err := u.Lines.Do(t.Context(), c); err != nil {
 				t.Errorf("Do(%+v) while unplugged = %v, want nil", c, err)
 			}
 		}
@@ -144,8 +144,8 @@ func TestDeviceThatIsAwayRefusesNoSetting(t *testing.T) {
 		if got, want := happened(f), "rts, break on"; got != want || f.Port(bridgetest.Pinned.Path).Line() != settings {
 			t.Errorf("after the replug: outputs %q and line %v, want %q and %v", got, f.Port(bridgetest.Pinned.Path).Line(), want, settings)
 		}
-		if want := []uart.EventKind{uart.Answered, uart.Away, uart.Refused, uart.Back}; !slices.Equal(events, want) || u.UART().Problem != nil {
-			t.Errorf("events = %v with problem %v, want %v and none", events, u.UART().Problem, want)
+		if want := []uart.EventKind{uart.Answered, uart.Away, uart.Refused, uart.Back}; !slices.Equal(events, want) || u.Lines.Status().Problem != nil {
+			t.Errorf("events = %v with problem %v, want %v and none", events, u.Lines.Status().Problem, want)
 		}
 	})
 }
@@ -155,13 +155,13 @@ func TestPendingControlsReachRestartedOwner(t *testing.T) {
 		f := bridgetest.NewFixture(t, pinnedWith(profile.Rule{}), bridgetest.Pinned)
 		defer f.Close()
 		u := beginUse(f, use.Options{})
-		u.Control(uart.BeginBreak())
+		u.Lines.Control(uart.BeginBreak())
 		synctest.Wait()
 
 		f.Set(func() { f.Down = true })
 		f.Cut()
-		lost := u.Begin(t.Context(), uart.Drive(line.ModemOutputs, line.RTS))
-		once := u.Begin(t.Context(), uart.Drain())
+		lost := u.Lines.Begin(t.Context(), uart.Drive(line.ModemOutputs, line.RTS))
+		once := u.Lines.Begin(t.Context(), uart.Drain())
 		f.RestartOwner(pinnedWith(profile.Rule{}))
 		f.Set(func() { f.Down = false })
 
@@ -172,7 +172,7 @@ func TestPendingControlsReachRestartedOwner(t *testing.T) {
 			t.Error("a drain succeeds, though its session is lost")
 		}
 
-		u.Drive(line.DTR, line.DTR)
+		u.Lines.Drive(line.DTR, line.DTR)
 		u.Finish(time.Second, nil)
 		if got, want := happened(f), "rts, break on, dtr+rts, break off"; got != want {
 			t.Errorf("the new owner did %q, want %q", got, want)
@@ -188,7 +188,7 @@ func TestDoHonoursContextWhenQueueIsFull(t *testing.T) {
 		u := beginUse(f, use.Options{})
 		for range session.MaxControls + 1 {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
-			if err := u.Do(ctx, uart.Drive(line.RTS, 0)); !errors.Is(err, context.DeadlineExceeded) {
+			if err := u.Lines.Do(ctx, uart.Drive(line.RTS, 0)); !errors.Is(err, context.DeadlineExceeded) {
 				t.Fatal(err)
 			}
 			cancel()
@@ -209,8 +209,8 @@ func TestOutputsStayOffUntilTheOpen(t *testing.T) {
 			if c.AtOpen {
 				want = line.DTR
 			}
-			if u.Control(c); c.AtOpen && u.UART().On&line.ModemOutputs != want {
-				t.Errorf("lines right after the open = %v, want the outputs %v", u.UART().On, want)
+			if u.Lines.Control(c); c.AtOpen && u.Lines.Status().On&line.ModemOutputs != want {
+				t.Errorf("lines right after the open = %v, want the outputs %v", u.Lines.Status().On, want)
 			}
 			synctest.Wait()
 			if on, _ := f.Port(bridgetest.Pinned.Path).Modem(); on&line.ModemOutputs != want {

@@ -30,13 +30,13 @@ func (p *Program) Send(b []byte) error {
 // Only the outages in that time count towards max_stale, and with dates also the wait for the first session.
 func (u *Use) Stamp(waited time.Duration) age.Stamp {
 	stamp := u.Clock.Now().Earlier(waited)
-	datedAge := max(stamp.Age(), u.waitedForOpen(waited))
+	datedAge := max(stamp.OutageAge(), u.waitedForOpen(waited))
 
 	pause := u.reporter.Pauses.Last()
 	mayBeFromPause := !pause.Ended.IsZero() && time.Since(pause.Ended)-waited <= pauseBacklogTime
 	if mayBeFromPause {
 		stamp = u.Clock.Now().Earlier(max(waited, time.Since(pause.Began)))
-		datedAge = max(datedAge, stamp.Age()-standstill.MaxLead)
+		datedAge = max(datedAge, stamp.OutageAge()-standstill.MaxLead)
 	}
 	return stamp.Dated(datedAge)
 }

@@ -98,7 +98,7 @@ type View struct {
 func (u *Use) View() View {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	v := View{Totals: u.counters.totals, Has: u.hasSession, Over: u.isOver, Failure: u.failure, Users: u.users, Line: u.uart.Status().Line}
+	v := View{Totals: u.counters.totals, Has: u.hasSession, Over: u.isOver, Failure: u.failure, Users: u.users, Line: u.Lines.state.Status().Line}
 	var stats link.Stats
 	stats, v.Connected = u.link.View()
 	if u.countsBytesLocked() {
@@ -106,7 +106,7 @@ func (u *Use) View() View {
 	}
 	v.RoundTrip = stats.RoundTrip
 	v.IsInLongWait = u.longWait.isActive
-	if away := u.uart.Away(); v.Failure == nil && away != "" {
+	if away := u.Lines.state.Away(); v.Failure == nil && away != "" {
 		v.Failure = &AwayError{Device: u.Device, Text: away}
 	}
 	return v
@@ -205,7 +205,7 @@ func (g *counters) extendLoss(n uint64) {
 }
 
 // sendGap reports pendingGap to the owner. It does not block. If l has no room, the next call tries again.
-func (g *counters) sendGap(l *link.Link) {
+func (g *counters) sendGap(l *link.Consumer) {
 	if g.pendingGap.Kind != 0 && l.OfferControl(g.pendingGap) {
 		g.pendingGap = session.Control{}
 	}

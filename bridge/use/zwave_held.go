@@ -21,8 +21,8 @@ type heldWrite struct {
 // stamp returns the stamp with which w enters the session. The whole time in the queue counts towards its outage
 // age, as it would in the session's buffer.
 func (w heldWrite) stamp() age.Stamp {
-	heldFor, _ := w.heldAt.Since()
-	return w.written.AddOutageAge(max(0, heldFor-w.heldAt.Age()))
+	heldFor, _ := w.heldAt.AgeRange()
+	return w.written.AddOutageAge(max(0, heldFor-w.heldAt.OutageAge()))
 }
 
 // heldWrites is the queue of a nodeIDKeeper. The zero value is empty.

@@ -168,7 +168,7 @@ func (h *zwaveHost) reach() zwave.Reach {
 	defer u.mu.Unlock()
 	hasFailedWithoutSession := !u.hasSession && u.failure != nil
 	switch {
-	case u.uart.Away() != "" || hasFailedWithoutSession:
+	case u.Lines.state.Away() != "" || hasFailedWithoutSession:
 		return zwave.Missing
 	case u.failure != nil:
 		return zwave.Cut

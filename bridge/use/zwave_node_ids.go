@@ -198,7 +198,7 @@ func (k *nodeIDKeeper) noteWrite(p []byte) {
 // send is Use.sendNow, except that it holds frames back until the stick has the setting.
 func (k *nodeIDKeeper) send(p []byte, ageLimit time.Duration, written age.Stamp) (unsent int, err error) {
 	u := k.use
-	if k.isOff.Load() || u.isInLongWait() {
+	if k.isOff.Load() || u.longWait.isOn() {
 		return u.sendNow(p, ageLimit, written)
 	}
 	if _, err := u.linkAfter(nil); err != nil {

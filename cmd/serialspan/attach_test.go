@@ -28,12 +28,12 @@ func TestEphemeralForKeptAttachment(t *testing.T) {
 	}
 }
 
-// TestAttachWithEmptyFlags: a flag with an empty value resets its option, if the attachment exists.
+// TestAttachWithEmptyFlags: a flag with an empty value resets its option.
 func TestAttachWithEmptyFlags(t *testing.T) {
 	agent := newAgentWithDevices()
 	socket := serve(t, agent)
 	for _, test := range []struct{ flags, want string }{
-		{"--read-only=false", ""}, // the attachment does not exist yet
+		{"--read-only=false", "read_only"},
 		{"--read-only --gather 5ms", ""},
 		{"--read-only=off", "read_only"},
 		{"--group= --line= --busy= --max-clients 0 --gather= --answer-within= --assist=", "group,line,busy,max_clients,gather,answer_within,assist"},
@@ -55,7 +55,7 @@ func TestAttachHangup(t *testing.T) {
 		flag      string
 		want      client.Hangup
 		wantReset string
-	}{{"auto", "", ""}, {"outage", client.HangupOutage, ""}, {"auto", "", "hangup"}} {
+	}{{"outage", client.HangupOutage, ""}, {"auto", "", "hangup"}} {
 		r := command(t, "", "--socket", socket, "attach", "meter@attic", "--tcp", "127.0.0.1:7001", "--hangup", test.flag)
 		last := agent.Requests()[len(agent.Requests())-1]
 		if r.code != 0 || strings.Contains(r.err, "hangup") || last.Hangup != test.want || last.Reset != test.wantReset {

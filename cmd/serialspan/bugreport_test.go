@@ -97,3 +97,36 @@ func TestBugreport(t *testing.T) {
 		}
 	}
 }
+
+// A bug report shows the configuration only if it can find the secrets in it.
+func TestBugreportEncodings(t *testing.T) {
+	const text = "node: {name: shed, labels: {password: hunter2}}\n"
+	socket, littleEndian := serve(t, newAgentWithDevices()), strings.Join(strings.Split(text, ""), "\x00")+"\x00"
+	for name, test := range map[string]struct{ content, want string }{
+		"UTF-8":                {text + "# Küche\n", "name: shed"},
+		"UTF-8 with a BOM":     {"\ufeff" + text, "name: shed"},
+		"UTF-16 with a BOM":    {"\xff\xfe" + littleEndian, "# omitted"},
+		"UTF-16, then ASCII":   {"\xff\xfe" + "#\x00" + text, "# omitted"},
+		"UTF-16 without a BOM": {littleEndian, "# omitted"},
+		"Latin-1":              {text + "# K\xfcche\n", "# omitted"},
+	} {
+		dir := t.TempDir()
+		config, path := filepath.Join(dir, "c.yaml"), filepath.Join(dir, "report.tar.gz")
+		if err := os.WriteFile(config, []byte(test.content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if r := command(t, "", "bugreport", path, "--config", config, "--socket", socket); r.code != 0 {
+			t.Fatalf("%s: got %+v, want exit 0", name, r)
+		}
+
+		files := unpack(t, path)
+		if shown := files["configuration.yaml"]; !strings.Contains(shown, test.want) {
+			t.Errorf("%s: the configuration is shown as %q, want %q in it", name, shown, test.want)
+		}
+		for file, content := range files {
+			if strings.Contains(strings.ReplaceAll(content, `\u0000`, ""), "hunter2") {
+				t.Errorf("%s: %s leaks the password:\n%s", name, file, content)
+			}
+		}
+	}
+}

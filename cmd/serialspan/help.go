@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -12,18 +13,25 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
 	"github.com/serialspan/serialspan/mesh/system"
 )
 
-// group is a titled section of commands in the help. The commands are in the order in which users need them.
-type group struct {
-	title    string
-	commands []*cobra.Command
+// The help lists the commands in the order in which users need them, which is the order in which they are added.
+func init() { cobra.EnableCommandSorting = false }
+
+// addGroup adds commands to root, as a titled section of its help.
+func addGroup(root *cobra.Command, title string, commands ...*cobra.Command) {
+	root.AddGroup(&cobra.Group{ID: title, Title: title})
+	for _, c := range commands {
+		c.GroupID = title
+	}
+	root.AddCommand(commands...)
 }
 
 // printHelp prints the help for c, wrapped to the terminal's width.
-func (a *app) printHelp(c *cobra.Command, groups []group) {
+func (a *app) printHelp(c *cobra.Command, _ []string) {
 	p := output.NewPage(a.out)
 	p.Columns = min(cmp.Or(p.Columns, output.TextColumns), output.TextColumns)
 	for paragraph := range strings.SplitSeq(strings.Trim(cmp.Or(c.Long, c.Short), "\n"), "\n\n") {
@@ -46,11 +54,12 @@ func (a *app) printHelp(c *cobra.Command, groups []group) {
 		fmt.Fprintf(&p.Out, "\nExamples\n%s\n", c.Example)
 	}
 
-	if c.HasParent() {
-		groups = []group{{"Commands", c.Commands()}}
+	groups := c.Groups()
+	if len(groups) == 0 {
+		groups = []*cobra.Group{{Title: "Commands"}}
 	}
 	for _, g := range groups {
-		addCommands(p, g)
+		addCommands(p, c, g)
 	}
 	addFlags(p, "Options", c.LocalFlags().FlagUsages())
 
@@ -75,21 +84,21 @@ func addParagraph(p *output.Page, text string) {
 	fmt.Fprintln(&p.Out, text)
 }
 
-func addCommands(p *output.Page, g group) {
+// addCommands adds a section that lists the subcommands of parent in a group.
+func addCommands(p *output.Page, parent *cobra.Command, g *cobra.Group) {
+	var commands []*cobra.Command
 	width := 0
-	for _, c := range g.commands {
-		if c.IsAvailableCommand() {
+	for _, c := range parent.Commands() {
+		if c.GroupID == g.ID && c.IsAvailableCommand() {
+			commands = append(commands, c)
 			width = max(width, len("  "+c.Name()))
 		}
 	}
-	if width == 0 {
-		return
+	if len(commands) > 0 {
+		fmt.Fprintln(&p.Out, "\n"+g.Title)
 	}
-	fmt.Fprintln(&p.Out, "\n"+g.title)
-	for _, c := range g.commands {
-		if c.IsAvailableCommand() {
-			p.Entry(width, "  "+c.Name(), "", c.Short)
-		}
+	for _, c := range commands {
+		p.Entry(width, "  "+c.Name(), "", c.Short)
 	}
 }
 
@@ -123,7 +132,14 @@ func addFlags(p *output.Page, title, usages string) {
 // withCommandSuggestion adds advice to cobra's "unknown command" error. For a common guess such as "logs", it
 // says how to do that task. Otherwise it lists the commands with similar names. It returns other errors
 // unchanged.
-func withCommandSuggestion(err error) error {
+func withCommandSuggestion(root *cobra.Command, args []string, err error) error {
+	at := slices.IndexFunc(args, func(word string) bool {
+		return err.Error() == fmt.Sprintf("unknown command %q for %q", word, root.Name())
+	})
+	if at < 0 {
+		return err
+	}
+
 	const events = `"serialspan events NAME" shows what happened to a device, and "serialspan bugreport" collects the service log`
 	steps := map[string]string{
 		"log": events, "logs": events,
@@ -134,14 +150,16 @@ func withCommandSuggestion(err error) error {
 		"start":     startAdvice(),
 		"remove":    `"serialspan nodes remove HOST" removes a host, "serialspan unpublish NAME" a device, and "serialspan detach NAME" an attachment`,
 	}
-	text, similar, hasSimilar := strings.Cut(err.Error(), "\n\nDid you mean this?\n")
-	for word, step := range steps {
-		if text == fmt.Sprintf(`unknown command %q for "serialspan"`, word) {
-			return errors.New(text + "; " + step)
-		}
+	if step := steps[args[at]]; step != "" {
+		return fmt.Errorf("%w; %s", err, step)
 	}
-	if hasSimilar {
-		return errors.New(text + "; did you mean " + strings.Join(strings.Fields(similar), " or ") + "?")
+	similar := root.SuggestionsFor(args[at])
+	completions := slices.DeleteFunc(slices.Clone(similar), func(name string) bool { return !strings.HasPrefix(name, args[at]) })
+	if len(completions) > 0 {
+		similar = completions
+	}
+	if len(similar) > 0 {
+		return fmt.Errorf("%w; did you mean %s?", err, strings.Join(similar, " or "))
 	}
 	return err
 }
@@ -162,15 +180,13 @@ func withFlagSuggestion(c *cobra.Command, err error) error {
 		return err
 	}
 
-	const onDeviceHost = "it is an option of publish, so run on the device's host: serialspan publish NAME "
-	step := map[string]string{
-		"attach --hold":                onDeviceHost + "--hold TIME",
-		"attach --max-stale":           onDeviceHost + "--max-stale TIME",
-		"attach --max-stale-to-device": onDeviceHost + "--max-stale-to-device TIME",
-		"attach --protocol":            onDeviceHost + "--protocol modbus",
-		"attach --profile":             onDeviceHost + "--profile PROFILE",
-		"attach --history":             onDeviceHost + "--history SIZE",
+	for _, option := range profile.PublishOptions() {
+		if c.Name() == "attach" && unknown.GetSpecifiedName() == option.Flag() {
+			return fmt.Errorf("%w; it is an option of publish, so run on the device's host: serialspan publish NAME %s", err, optionUsage(option))
+		}
+	}
 
+	step := map[string]string{
 		"publish --hangup": "it is an option of attach, so run on the program's host: serialspan attach NAME --hangup WHEN",
 		"publish --baud":   "set the baud rate with --line, as in --line 9600, or with the format, as in --line 9600e71",
 		"publish --modbus": `for a Modbus bus, use --protocol modbus; "serialspan attach NAME --modbus ADDRESS" then offers it as Modbus TCP`,

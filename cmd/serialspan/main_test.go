@@ -228,6 +228,7 @@ func TestExitCodes(t *testing.T) {
 		{[]string{"status", "garage", "-v"}, 2, "--verbose works only for this host"},
 		{[]string{"ports", "garage", "--watch"}, 2, "--watch works only for this host"},
 		{[]string{"statsu"}, 2, "did you mean status?"},
+		{[]string{"pub"}, 2, "did you mean publish?"},
 		{[]string{"logs", "meter"}, 2, "serialspan events NAME"},
 		{[]string{"rename", "meter", "p1"}, 2, "serialspan publish NAME --name NEW"},
 		{[]string{"leave"}, 2, `see "Remove a host"`},

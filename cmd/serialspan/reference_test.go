@@ -74,7 +74,8 @@ func reference() string {
 // commandsBelow returns all subcommands, depth first and sorted by name. It omits those of "completion", whose
 // help comes from cobra and includes macOS instructions.
 func commandsBelow(parent *cobra.Command) (all []*cobra.Command) {
-	for _, c := range parent.Commands() {
+	byName := func(a, b *cobra.Command) int { return strings.Compare(a.Name(), b.Name()) }
+	for _, c := range slices.SortedFunc(slices.Values(parent.Commands()), byName) {
 		if c.IsAvailableCommand() && parent.Name() != "completion" {
 			all = slices.Concat(all, []*cobra.Command{c}, commandsBelow(c))
 		}
@@ -86,6 +87,7 @@ func namesOf(commands []*cobra.Command) (names []string) {
 	for _, c := range commands {
 		names = append(names, c.Name())
 	}
+	slices.Sort(names)
 	return names
 }
 

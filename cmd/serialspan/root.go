@@ -73,7 +73,7 @@ func (a *app) run(ctx context.Context, args []string) int {
 	}
 
 	if !a.isUsageValid {
-		err = withCommandSuggestion(err)
+		err = withCommandSuggestion(root, args, err)
 	}
 	for _, line := range output.ErrorLines(a.withSetupAdvice(err)) {
 		a.note("%s", plainPaths(strings.TrimSpace(line)))
@@ -123,6 +123,9 @@ func (a *app) root() *cobra.Command {
 		SilenceErrors:    true,
 		SilenceUsage:     true,
 		PersistentPreRun: a.begin,
+
+		DisableSuggestions:         true, // withCommandSuggestion puts them on the error's line
+		SuggestionsMinimumDistance: 2,
 	}
 
 	root.SetIn(a.in)
@@ -132,31 +135,26 @@ func (a *app) root() *cobra.Command {
 		"configuration `file` (default: $SERIALSPAN_CONFIG, ./serialspan.yaml, "+configs.DefaultDir()+"/serialspan.yaml)")
 	root.PersistentFlags().StringVar(&a.socket, "socket", "", "the agent's control `socket` (default: from the configuration)")
 
-	groups := []group{
-		{"Set up", []*cobra.Command{
-			a.initCommand(), a.inviteCommand(), a.joinCommand(), a.serviceCommand(), a.agentCommand(), a.importCommand(), a.demoCommand(),
-		}},
-		{"Show", []*cobra.Command{
-			a.statusCommand(), a.uiCommand(), a.devicesCommand(), a.portsCommand(), a.attachmentsCommand(), a.sessionsCommand(),
-			a.nodesCommand(), a.eventsCommand(), a.historyCommand(), a.resolveCommand(), a.pingCommand(),
-		}},
-		{"Use devices", []*cobra.Command{
-			a.attachCommand(), a.detachCommand(), a.waitCommand(), a.runCommand(), a.consoleCommand(),
-			a.monitorCommand(), a.signalCommand(), a.replugCommand(), a.acceptCommand(), a.esphomeCommand(),
-		}},
-		{"Publish devices", []*cobra.Command{withQuestion(a, a.publishCommand()), a.unpublishCommand()}},
-		{"Maintain", []*cobra.Command{
-			a.doctorCommand(), a.bugreportCommand(), a.configCommand(), a.secretCommand(), a.identityCommand(), a.separateCommand(),
-			a.keepCommand(), a.versionCommand(),
-		}},
-	}
-	for _, g := range groups {
-		root.AddCommand(g.commands...)
-	}
+	addGroup(root, "Set up",
+		a.initCommand(), a.inviteCommand(), a.joinCommand(), a.serviceCommand(), a.agentCommand(), a.importCommand(), a.demoCommand(),
+	)
+	addGroup(root, "Show",
+		a.statusCommand(), a.uiCommand(), a.devicesCommand(), a.portsCommand(), a.attachmentsCommand(), a.sessionsCommand(),
+		a.nodesCommand(), a.eventsCommand(), a.historyCommand(), a.resolveCommand(), a.pingCommand(),
+	)
+	addGroup(root, "Use devices",
+		a.attachCommand(), a.detachCommand(), a.waitCommand(), a.runCommand(), a.consoleCommand(),
+		a.monitorCommand(), a.signalCommand(), a.replugCommand(), a.acceptCommand(), a.esphomeCommand(),
+	)
+	addGroup(root, "Publish devices", withQuestion(a, a.publishCommand()), a.unpublishCommand())
+	addGroup(root, "Maintain",
+		a.doctorCommand(), a.bugreportCommand(), a.configCommand(), a.secretCommand(), a.identityCommand(), a.separateCommand(),
+		a.keepCommand(), a.versionCommand(),
+	)
 
 	addExamples(root)
 	root.SetFlagErrorFunc(withFlagSuggestion)
-	root.SetHelpFunc(func(c *cobra.Command, _ []string) { a.printHelp(c, groups) })
+	root.SetHelpFunc(a.printHelp)
 	return root
 }
 

@@ -53,7 +53,7 @@ func (a *app) secretShowCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "show",
 		Short: "Print the cluster secret",
-		Long: "show prints the cluster secret. Use it for containers, the Home Assistant app and Kubernetes, which cannot use an invitation " +
+		Long: "show prints the cluster secret. Use it for containers and Kubernetes, which cannot use an invitation " +
 			"token. Only root and the agent's user can read it. Anyone with the secret can join the cluster, so treat it like a password.",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {

@@ -43,6 +43,7 @@ type oddAgent struct{ *controltest.Agent }
 func (a oddAgent) Status() client.Status {
 	status := a.Agent.Status()
 	status.Problems = []string{oddText + ": " + oddText + "; " + oddText}
+	status.ProblemDetails = []client.Problem{{Object: oddText, Cause: oddText, Summary: oddText + ": " + oddText, Next: oddText}}
 	return status
 }
 

@@ -155,11 +155,9 @@ func TestNodesRemoveOutput(t *testing.T) {
 	}
 }
 
-// reinstalled is a fake agent that has two members with the same name. Like version 0.3.0, it does not reject an
-// ambiguous name.
+// reinstalled is a fake agent that has two members with the same name.
 type reinstalled struct {
 	controltest.Agent
-	asked atomic.Value // the last argument of RemoveNode
 }
 
 func (r *reinstalled) Nodes() []client.Node {
@@ -167,23 +165,9 @@ func (r *reinstalled) Nodes() []client.Node {
 		client.Node{Name: "shed", ID: controltest.ID(3), State: client.NodeDead}, client.Node{Name: "shed", ID: controltest.ID(4), State: client.NodeAlive})
 }
 
-func (r *reinstalled) RemoveNode(_ context.Context, node string) (client.Removal, error) {
-	r.asked.Store(node)
-	return client.Removal{}, nil
-}
-
-func TestNodesRemoveDoesNotLetTheAgentChoose(t *testing.T) {
-	agent := &reinstalled{}
-	socket, dead := serve(t, agent), controltest.ID(3)
-	for word, want := range map[string]string{"shed": "", dead.Short(): dead.String(), "garage": "garage", "an-alias": "an-alias"} {
-		agent.asked.Store("")
-		r := command(t, "", "nodes", "remove", word, "--yes", "--socket", socket)
-		if asked := agent.asked.Load(); asked != want || (r.code == 0) != (want != "") {
-			t.Errorf("%s: the agent got %q, want %q; %+v", word, asked, want, r)
-		}
-	}
-
-	// After an interactive confirmation, the command uses the NodeID that the prompt displayed.
+// After an interactive confirmation, the command uses the NodeID that the prompt displayed.
+func TestNodesRemoveActsOnTheMemberThatItShowed(t *testing.T) {
+	socket, dead := serve(t, &reinstalled{}), controltest.ID(3)
 	for word, want := range map[string]string{"shed": "", dead.Short(): dead.String(), "garage": controltest.ID(2).String()} {
 		a := &app{in: strings.NewReader("y\n"), err: new(buffer)}
 		node, err := a.confirmRemoval(t.Context(), client.New(client.Config{Socket: socket}), word)

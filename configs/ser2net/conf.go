@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
 // conf parses ser2net.conf. It accepts the keywords of both ser2net 3 and 4, and produces connections in
@@ -40,7 +42,10 @@ func (r *reader) readConf(text string) error {
 			continue
 		}
 
-		if whole := strings.TrimSpace(joined.String()); whole != "" && !c.readLine(whole) {
+		switch whole := strings.TrimSpace(joined.String()); {
+		case spelling.HasFileMarks(whole):
+			r.leftOut = append(r.leftOut, fmt.Sprintf("line %d: it contains a control character; save the file as plain text in UTF-8", number))
+		case whole != "" && !c.readLine(whole):
 			r.leftOut = append(r.leftOut, fmt.Sprintf("line %d: expected PORT:STATE:TIMEOUT:DEVICE:OPTIONS or another ser2net statement", number))
 		}
 		joined.Reset()

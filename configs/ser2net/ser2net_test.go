@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"testing"
 
 	"go.uber.org/goleak"
@@ -76,6 +77,13 @@ func TestNothingToRead(t *testing.T) {
 		if imported, err := ser2net.Read([]byte(text), "garage", byPath); err == nil {
 			t.Errorf("%s: Read = %+v, want an error", name, imported)
 		}
+	}
+}
+
+func TestConfWithCtrlZ(t *testing.T) {
+	imported, err := ser2net.Read([]byte("3333:raw:0:/dev/ttyACM0:115200\r\n\x1a"), "garage", byPath)
+	if err != nil || !strings.Contains(strings.Join(imported.LeftOut, "\n"), "line 2: it contains a control character; save the file as plain text in UTF-8") {
+		t.Errorf("got %+v and %v, want advice to save the file in UTF-8", imported, err)
 	}
 }
 

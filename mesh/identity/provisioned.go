@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
@@ -39,6 +40,10 @@ func Parse(text string) (*Identity, error) {
 		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
 			lines = append(lines, strings.ToLower(line))
 		}
+	}
+
+	if slices.ContainsFunc(lines, spelling.HasFileMarks) {
+		return nil, problem.Advise(fmt.Errorf("%w: it contains a control character", ErrIdentity), "save the file as plain text in UTF-8")
 	}
 
 	var (

@@ -107,11 +107,15 @@ func (s Secret) Fingerprint() string {
 	return digits[0:4] + "-" + digits[4:8] + "-" + digits[8:12] + "-" + digits[12:16]
 }
 
-// ParseSecret reads the text form, also in UTF-16. It ignores white space, a byte order mark, and
-// quotes around it.
+// ParseSecret reads the text form, in the encodings of spelling.Text. It ignores white space, and quotes around it.
 func ParseSecret(text string) (Secret, error) {
 	// Editors, terminals and mail add these. The checksum shows whether the rest is whole.
 	text = strings.ToLower(strings.Join(strings.Fields(spelling.Unquote(string(spelling.Text([]byte(text))))), ""))
+	if spelling.HasFileMarks(text) {
+		return Secret{}, problem.Advise(fmt.Errorf("parse cluster secret: %w: it contains a control character", ErrSecret),
+			"save the file as plain text in UTF-8")
+	}
+
 	encoded, ok := strings.CutPrefix(text, secretPrefix)
 	if !ok && strings.Contains(text, invitationPrefix) {
 		return Secret{}, problem.Advise(fmt.Errorf("parse cluster secret: %w: this is an invitation token, "+

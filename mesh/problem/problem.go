@@ -96,25 +96,6 @@ func Newf(code Code, object, format string, args ...any) Problem {
 	return New(code, object, fmt.Sprintf(format, args...))
 }
 
-// Parse is like New, for a line that begins with its object: "object: cause; next step". The object may be
-// missing, or may have the form "FILE:LINE: KEY".
-func Parse(code Code, line string) Problem {
-	object, text, ok := strings.Cut(line, ": ")
-	if !ok || text == "" {
-		return New(code, "", line)
-	}
-	if i := strings.LastIndexByte(object, ':'); i >= 0 {
-		_, lineErr := strconv.Atoi(object[i+1:])
-		key, rest, found := strings.Cut(text, ": ")
-		hasKey := found && rest != "" && !strings.Contains(key, " ")
-		if lineErr == nil && hasKey { // otherwise the object is an address with a port
-			object = object + ": " + key
-			text = rest
-		}
-	}
-	return New(code, object, text)
-}
-
 // IsZero reports whether p represents the absence of a problem.
 func (p Problem) IsZero() bool { return p.Code == "" && p.Cause == "" }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-func TestParse(t *testing.T) {
+func TestNew(t *testing.T) {
 	type parts struct{ object, cause, next string }
 	all := []parts{
 		{"/etc/serialspan/serialspan.yaml:14: devices.rules[0]", "no serial port matches it", "plug the stick in, or correct the rule: `serialspan ports` lists the IDs"},
@@ -22,23 +22,23 @@ func TestParse(t *testing.T) {
 		all = append(all, parts{"attachment", fmt.Sprintf("no device named %q", odd), "remove it: serialspan detach " + naming.ShellWord(odd)})
 	}
 	for _, want := range all {
-		p := problem.Parse(problem.DeviceBusy, want.object+": "+want.cause+"; "+want.next)
+		p := problem.New(problem.DeviceBusy, want.object, want.cause+"; "+want.next)
 		if have := (parts{p.Object, p.Cause, p.Next}); have != want {
-			t.Errorf("Parse = %q\nwant %q", have, want)
+			t.Errorf("New = %q\nwant %q", have, want)
 		}
 	}
 }
 
-// FuzzParse checks that Parse and String preserve a line, except for leading and trailing separators.
-func FuzzParse(f *testing.F) {
+// FuzzNew checks that New and String preserve a line, except for leading and trailing separators.
+func FuzzNew(f *testing.F) {
 	for _, line := range []string{"a: b; c", "a.yaml:1: key: b; c; d", `a: "; " b`, "a", ": ", "a: ; ", ""} {
 		f.Add(line)
 	}
 	f.Fuzz(func(t *testing.T, line string) {
-		p := problem.Parse(problem.DeviceBusy, line)
+		p := problem.New(problem.DeviceBusy, "", line)
 		have := p.String()
 		if p.IsZero() != (line == "") || strings.Trim(have, ":; ") != strings.Trim(line, ":; ") {
-			t.Errorf("Parse(%q) formats as %q (IsZero: %v), want the same text", line, have, p.IsZero())
+			t.Errorf("New(%q) formats as %q (IsZero: %v), want the same text", line, have, p.IsZero())
 		}
 	})
 }

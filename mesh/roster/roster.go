@@ -1,6 +1,7 @@
 package roster
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"sync"
@@ -25,7 +26,7 @@ const (
 	// Newer means that the record replaced an older record of the node.
 	Newer
 	// Own means that another process created a record of this node that is not older than ours. The
-	// roster does not store it. OwnEpoch explains how this can happen.
+	// roster does not store it. This happens after a disk was restored or cloned.
 	Own
 	// Full means that the record is from a new node, and was not stored because the roster is full.
 	Full
@@ -164,3 +165,14 @@ func (r *Roster) Remove(id identity.NodeID) bool {
 }
 
 func byID(a, b Signed) int { return a.ID().Compare(b.ID()) }
+
+// foreign reports whether held is a record of this node from another process, and is not older than ours.
+func foreign(ours, held Signed) bool {
+	if ours.IsZero() || held.IsZero() || ours.v.id != held.v.id || ours.v.record.Start == held.v.record.Start {
+		return false
+	}
+	return cmp.Or(
+		cmp.Compare(held.v.record.Epoch, ours.v.record.Epoch),
+		cmp.Compare(held.v.record.Sequence, ours.v.record.Sequence),
+	) >= 0
+}

@@ -6,13 +6,14 @@
 package spelling
 
 import (
-	"bytes"
 	"fmt"
 	"regexp"
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf16"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // Word normalizes a keyword: it converts text to lower case, and removes the surrounding spaces.
@@ -181,33 +182,18 @@ func SizeText(bytes int) string {
 	return strconv.Itoa(bytes)
 }
 
-// Text returns the content of a file as UTF-8, with "\n" at the end of each line. It reads UTF-16,
-// and removes a byte order mark and the Ctrl-Z with which DOS ends a file. Bytes of other encodings
-// stay as they are. The result may alias data.
+var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
+
+// Text returns the content of a file with "\n" at the end of each line. It removes a byte order mark, and converts
+// UTF-16 that has one to UTF-8. Bytes of other encodings stay as they are.
 func Text(data []byte) []byte {
-	if len(data) >= 2 && len(data)%2 == 0 {
-		switch first, second := data[0], data[1]; {
-		case first == 0xff && second == 0xfe, first != 0 && second == 0:
-			data = fromUTF16(data, 1)
-		case first == 0xfe && second == 0xff, first == 0 && second != 0:
-			data = fromUTF16(data, 0)
-		}
-	}
-	data = bytes.TrimSuffix(bytes.TrimPrefix(data, []byte("\ufeff")), []byte("\x1a"))
-	if bytes.IndexByte(data, '\r') < 0 {
-		return data
-	}
-	return bytes.ReplaceAll(bytes.ReplaceAll(data, []byte("\r\n"), []byte("\n")), []byte("\r"), []byte("\n"))
+	decoded, _, _ := transform.Bytes(unicode.BOMOverride(transform.Nop), data) // never fails: invalid UTF-16 becomes U+FFFD
+	return []byte(lineEnds.Replace(string(decoded)))
 }
 
-// fromUTF16 decodes data. high is the index of the more significant byte in each pair.
-func fromUTF16(data []byte, high int) []byte {
-	units := make([]uint16, len(data)/2)
-	for i := range units {
-		units[i] = uint16(data[2*i+high])<<8 | uint16(data[2*i+1-high])
-	}
-	return []byte(string(utf16.Decode(units)))
-}
+// HasFileMarks reports whether text contains what is left of UTF-16 without a byte order mark, or of the Ctrl-Z with
+// which DOS ends a file.
+func HasFileMarks(text string) bool { return strings.ContainsAny(text, "\x00\x1a") }
 
 // Unquote removes one pair of quotes around text, and the spaces around that. It knows no escapes.
 func Unquote(text string) string {

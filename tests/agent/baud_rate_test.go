@@ -15,25 +15,16 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/observe"
-	"github.com/serialspan/serialspan/tests/internal/releases"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestBaudRate checks the baud rate of a PTY and its device when the rule specifies 9600, with both a current and a
-// 0.1.0 owner.
+// TestBaudRate checks the baud rate of a PTY and its device when the rule specifies 9600.
 func TestBaudRate(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	t.Run("this tree", func(t *testing.T) { testSpeed(t, lab.Program(t)) })
-	if releases.IsTested(releases.V010) {
-		t.Run("0.1.0", func(t *testing.T) { testSpeed(t, lab.ProgramOf(t, releases.V010)) })
-	}
-}
-
-func testSpeed(t *testing.T, owner string) {
 	network, secret, device := lab.NewNetwork(t, "edge", "server"), lab.NewSecret(t), lab.NewTTY(t)
 	port := lab.OpenTTY(t, device.Path) // open it before the owner takes exclusive access
-	edge := lab.StartAgentBy(t, owner, network.Host("edge"), "edge", secret, lab.Settings{"devices": lab.Settings{
+	edge := lab.StartAgent(t, network.Host("edge"), "edge", secret, lab.Settings{"devices": lab.Settings{
 		"publish": "listed", "rules": []lab.Settings{{"match": lab.Settings{"path": device.Path}, "name": "gps", "line": "9600n81"}},
 	}})
 	server := lab.StartAgent(t, network.Host("server"), "server", secret, lab.Settings{

@@ -15,12 +15,11 @@ import (
 )
 
 // TestClonedDisk starts a clone of the owner while a session is open. Members must report the clone, and the
-// session must continue without gaps. The clone joins through the consumer, which outside the quick gate runs
-// 0.1.0, a release without clone detection.
+// session must continue without gaps. The clone joins through the consumer, which runs the latest release.
 func TestClonedDisk(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	before := releases.OldestProgramSince(t, releases.V010)
+	before := releases.NewestProgram(t)
 	network := lab.NewNetwork(t, "server", "laptop", "shed", "copy")
 	secret, radio := lab.NewSecret(t), lab.NewTTY(t)
 	server := lab.StartAgentBy(t, before, network.Host("server"), "server", secret, nil)

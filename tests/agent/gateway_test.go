@@ -112,7 +112,7 @@ func TestGatewayByCommand(t *testing.T) {
 	daemons.StartGateway(t, host, "telnet(rfc2217),tcp,4001", tty.Path, 0)
 	daemons.Announce(t, host, mdns.Service{Type: "_iostream._tcp", Name: "boiler", Host: "nport", Port: 4001, Text: []string{"gensiostack=telnet(rfc2217),tcp"}})
 	edge := lab.StartAgent(t, host, "edge", secret, lab.Settings{"mesh": lab.Settings{"lan": true}, "devices": lab.Settings{"publish": "listed"}})
-	old := lab.StartAgentBy(t, releases.OldestProgramSince(t, releases.V010), network.Host("consumer"), "consumer", secret, lab.Settings{"cluster": lab.Settings{"join": []string{host.Addr.String()}}})
+	old := lab.StartAgentBy(t, releases.NewestProgram(t), network.Host("consumer"), "consumer", secret, lab.Settings{"cluster": lab.Settings{"join": []string{host.Addr.String()}}})
 
 	answerToGroup(t, host)
 

@@ -14,13 +14,11 @@ import (
 	"testing"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
-	"github.com/serialspan/serialspan/tests/internal/releases"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // TestKeptHistory checks that, with keep_history, a device's history survives a crash and an unplug, and that only
-// allowed hosts can read it. The file must be private, left alone by release 0.2.0, and deleted when keep_history
-// is removed.
+// allowed hosts can read it. The file must be private, and deleted when keep_history is removed.
 func TestKeptHistory(t *testing.T) {
 	t.Parallel()
 	const said = "Kernel panic at three"
@@ -109,22 +107,6 @@ func TestKeptHistory(t *testing.T) {
 	restartWith(`"keep_history"`, fmt.Sprintf(`"allow": [%q], "keep_history"`, status.ID))
 	wantHistory(desk, `^serialspan history .*access refused`)
 	wantHistory(edge, said)
-
-	if releases.IsTested(releases.V020) {
-		stored, today := read(path), edge.Program
-		edge.Program = lab.ProgramOf(t, releases.V020)
-		restartWith(`"keep_history": true,`, "")
-		wait.For(t, "the device of 0.2.0", func() error {
-			if out := edge.MustRun("devices"); !strings.Contains(out, "router") {
-				return errors.New(out)
-			}
-			return nil
-		})
-		if out := edge.MustRun("status"); strings.Contains(out, "state file") || !bytes.Equal(read(path), stored) {
-			t.Errorf("0.2.0 changed the history file or reported it in status:\n%s", out)
-		}
-		edge.Program = today
-	}
 
 	restartWith(`"keep_history": true,`, "")
 	wantHistory(edge, "^<nil>$")

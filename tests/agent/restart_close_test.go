@@ -70,7 +70,7 @@ func wantSessions(s *restart.Fixture, n int) (all []client.Session) {
 // service manager.
 func TestLastCloseOverRestarts(t *testing.T) {
 	t.Parallel()
-	releases.WithPrograms(t, "0.2.0", func(t *testing.T, before, now string) {
+	releases.WithPrograms(t, func(t *testing.T, before, now string) {
 		manager := lab.NewManager(t)
 		s := newConsumerBy(t, lab.AgentOptions{Program: before, Manager: manager}, lab.NewTTY(t))
 		s.Consumer.MustRun("attach", "stick0", "--pty", s.Link)

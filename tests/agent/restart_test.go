@@ -162,7 +162,7 @@ func TestRestartWithoutAttachment(t *testing.T) {
 		t.Errorf("while no agent runs the link points to %q, %v, want %s", target, err, s.Node)
 	}
 
-	if err := os.Remove(filepath.Join(s.Consumer.Dir, "state", "attachments.json")); err != nil {
+	if err := os.Remove(filepath.Join(s.Consumer.Dir, "state", "attachments-v2.json")); err != nil {
 		t.Fatal(err)
 	}
 	s.Consumer.Start()

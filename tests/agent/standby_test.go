@@ -71,7 +71,7 @@ func (s standbyScenario) play(t *testing.T) {
 	awaitHosts(t, a, "a", 0)
 	b := lab.StartAgent(t, network.Host("b"), "b", secret, lab.Settings{"devices": devices, "cluster": join})
 	c := lab.StartAgent(t, network.Host("c"), "c", secret, lab.Settings{"devices": devices, "cluster": join})
-	old := lab.StartAgentBy(t, releases.OldestProgramSince(t, releases.V020), network.Host("old"), "old", secret, lab.Settings{"cluster": join})
+	old := lab.StartAgentBy(t, releases.NewestProgram(t), network.Host("old"), "old", secret, lab.Settings{"cluster": join})
 	awaitHosts(t, b, "a", 2)
 	awaitHosts(t, c, "a", 2)
 	awaitOneDevice(t, old)

@@ -100,7 +100,7 @@ func TestArchTopLevel(t *testing.T) {
 
 // The README must stay short enough to read at a first visit.
 func TestArchReadmeLength(t *testing.T) {
-	const limit = 950
+	const limit = 850
 	text, err := os.ReadFile("../../README.md")
 	if err != nil {
 		t.Fatal(err)

@@ -20,11 +20,11 @@ var floors = [][]string{
 	{"mesh/problem"},
 	{"mesh/internal/winrights", "mesh/internal/chans", "bridge/internal/chans", "cmd/serialspan/internal/chans", "bridge/internal/kernel/kernellimit", "bridge/internal/kinds", "bridge/internal/kernel/readable", "bridge/internal/kernel/standstill", "cmd/internal/logqueue", "cmd/internal/logrepeat"},
 	{"mesh/system", "tests/need", "tests/scope"},
-	{"mesh/sorting", "tests/seeds", "tests/wait", "mesh/spelling"},
+	{"tests/seeds", "tests/wait", "mesh/spelling"},
 	{"mesh/identity", "bridge/line", "registry/naming", "mesh/rawio", "mesh/internal/pktinfo", "mesh/canonical", "mesh/internal/quota", "mesh/internal/congestion", "configs/internal/yamlfile"}, // basic types and helpers
 	{"bridge/internal/stream/age", "bridge/internal/kernel/ttypath", "bridge/internal/incident", "bridge/internal/kernel/port/wincom", "configs/internal/secrets"},
 	{"mesh/roster", "mesh/internal/topology", "mesh/internal/reconnect", "mesh/internal/trust/keyring", "mesh/internal/trust/removal", "mesh/internal/peering", "mesh/internal/probe", "bridge/session", "bridge/internal/protocol/rfc2217", "bridge/esphome", "bridge/internal/protocol/zwave", "bridge/internal/protocol/ftdi", "bridge/internal/protocol/zigbee/zigbeeframe", "bridge/internal/protocol/modbus", "registry", "bridge/capture"}, // state machines without I/O
-	{"mesh/internal/join", "mesh/internal/trust/admission", "bridge/profile", "bridge/internal/uart", "bridge/use/internal/lifecycle", "bridge/use/internal/reason", "bridge/internal/habit", "bridge/internal/stream/deadline", "bridge/internal/protocol/modbus/consumer", "bridge/internal/protocol/zigbee/ash"},
+	{"mesh/internal/join", "mesh/internal/trust/admission", "bridge/profile", "bridge/internal/uart", "bridge/use/internal/lifecycle", "bridge/use/internal/reason", "bridge/internal/dialogue/habit", "bridge/internal/stream/deadline", "bridge/internal/protocol/modbus/consumer", "bridge/internal/protocol/zigbee/ash"},
 	{"mesh/internal/underlay", "mesh/internal/tunnel", "mesh/internal/quicnet", "mesh/internal/gossip", "mesh/kubespan", // adapters
 		"mesh/internal/memnet", "mesh/internal/beacon", "mesh/internal/websocket", "bridge/publish/internal/uevent", "bridge/pathwatch", "bridge/mdns", "bridge/internal/kernel/port", "bridge/internal/kernel/pty", "bridge/internal/kernel/seccomp", "bridge/attach/internal/vhci", "bridge/handover",
 		"bridge/internal/backoff", "bridge/internal/stream/link", "bridge/publish/internal/slot"},
@@ -82,16 +82,11 @@ var walls = []struct {
 	{from: "bridge", to: "configs"},
 	// The owner's and the consumer's code share only the wire protocol.
 	{from: "bridge/publish", to: "bridge/use"},
-	{from: "bridge/publish/internal/device", to: "bridge/use"},
-	{from: "bridge/attach", to: "bridge/publish/internal/device"},
-	{from: "bridge/attach", to: "bridge/publish/internal/slot"},
 	// Network attachments must also work on systems without PTYs.
 	{from: "bridge/attach/internal/local", to: "bridge/internal/kernel/pty"},
 	{from: "bridge/attach/internal/listener", to: "bridge/internal/kernel/pty"},
 	{from: "bridge/attach/internal/streamport", to: "bridge/internal/kernel/pty"},
 	{from: "bridge/attach/internal/modbusport", to: "bridge/internal/kernel/pty"},
-	{from: "bridge/use", to: "bridge/publish/internal/slot"},
-	{from: "bridge/client", to: "bridge/publish/internal/slot"},
 	{from: "registry", to: "mesh", except: []string{"mesh/identity", "mesh/canonical", "mesh/problem"}},
 	{from: "registry", to: "bridge"},
 	{from: "configs", to: "mesh", except: []string{"mesh/identity", "mesh/spelling", "mesh/problem", "mesh/system"}},
@@ -108,7 +103,7 @@ var libraries = map[string][]string{
 	"golang.zx2c4.com/wireguard/wgctrl":    {"mesh/kubespan"},
 	"github.com/mdlayher/netlink":          {"mesh/kubespan"}, // wgctrl already depends on it
 	"github.com/quic-go/quic-go":           {"mesh/internal/quicnet"},
-	"github.com/charmbracelet/x/vt":        {"cmd/serialspan/internal/web/terminal"},
+	"charm.land/cvt":                       {"cmd/serialspan/internal/web/terminal"},
 	"github.com/charmbracelet/x/ansi":      {"cmd/serialspan/internal/web/terminal"},
 	"github.com/charmbracelet/ultraviolet": {"cmd/serialspan/internal/web/terminal"},
 	"github.com/coder/websocket":           {"mesh/internal/websocket", "cmd/serialspan/internal/web"},
@@ -132,11 +127,12 @@ var libraries = map[string][]string{
 	"golang.org/x/net":                    {"bridge/mdns", "mesh/internal/beacon", "mesh/internal/pktinfo"},
 	"golang.org/x/sync":                   {"*"},
 	"golang.org/x/sys":                    {"*"},
-	"golang.org/x/term":                   {"cmd/serialspan"},
+	"golang.org/x/term":                   {"cmd/serialspan/internal/cli/terminal"},
+	"golang.org/x/text":                   {"mesh/spelling"},
 }
 
 // pure lists the packages that do no I/O, start no goroutines and read no clock.
-var pure = []string{"mesh/roster", "mesh/internal/trust/keyring", "mesh/internal/trust/removal", "mesh/internal/peering", "mesh/internal/join", "mesh/internal/trust/admission", "mesh/internal/probe", "mesh/internal/quota", "mesh/internal/congestion", "bridge/line", "bridge/session", "bridge/internal/protocol/rfc2217", "bridge/esphome", "bridge/internal/protocol/zwave", "bridge/internal/protocol/ftdi", "bridge/internal/protocol/zigbee/zigbeeframe", "bridge/internal/protocol/modbus", "bridge/internal/uart", "bridge/use/internal/lifecycle", "bridge/internal/habit", "bridge/internal/stream/deadline", "registry", "bridge/capture", "cmd/serialspan/internal/agent/events/journal", "cmd/serialspan/internal/agent/owner/standby/takeover"}
+var pure = []string{"mesh/roster", "mesh/internal/trust/keyring", "mesh/internal/trust/removal", "mesh/internal/peering", "mesh/internal/join", "mesh/internal/trust/admission", "mesh/internal/probe", "mesh/internal/quota", "mesh/internal/congestion", "bridge/line", "bridge/session", "bridge/internal/protocol/rfc2217", "bridge/esphome", "bridge/internal/protocol/zwave", "bridge/internal/protocol/ftdi", "bridge/internal/protocol/zigbee/zigbeeframe", "bridge/internal/protocol/modbus", "bridge/internal/uart", "bridge/use/internal/lifecycle", "bridge/internal/dialogue/habit", "bridge/internal/stream/deadline", "registry", "bridge/capture", "cmd/serialspan/internal/agent/events/journal", "cmd/serialspan/internal/agent/owner/standby/takeover"}
 
 // impure lists the packages that a pure package must not import.
 var impure = []string{"net", "os", "os/exec", "syscall", "log", "log/slog", "golang.org/x/sys/unix"}

@@ -6,8 +6,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/manual"
 )
 
-// releasedAddresses are the pages and headings that released files point to. Those files cannot be changed,
-// so never remove an entry.
+// releasedAddresses are the pages and headings that the latest release's files point to. Those files cannot be changed.
 var releasedAddresses = []string{
 	// Messages of the binary, and the chart's values.
 	"configs/REFERENCE.md", "docs/upgrading.md", "docs/cluster.md#remove-a-host", "docs/install.md#uninstall",
@@ -17,17 +16,12 @@ var releasedAddresses = []string{
 	"docs/modbus.md#modbus-ascii",
 	// Manifests, service files and the packaged configuration reference.
 	"docs/containers.md", "docs/kubernetes/applications.md", "docs/kubernetes/talos.md", "docs/performance.md", "docs/zigbee.md",
-	"docs/macos.md#install", "docs/windows.md#install", "docs/hosts.md", "docs/containers.md#podman",
+	"docs/macos.md#install", "docs/windows.md#install", "docs/containers.md#podman",
 	// Comments of public packages.
 	"configs/profiles/TABLE.md", "docs/migrating-from-ser2net.md", "docs/reference/capture-format.md", "docs/reference/profiles.md",
-	"docs/design.md", "docs/troubleshooting.md", "docs/upgrading-older.md", "docs/reference/limits.md", "docs/reference/problem-codes.md",
+	"docs/design.md", "docs/troubleshooting.md", "docs/reference/limits.md", "docs/reference/problem-codes.md",
 	"docs/reference/older-versions.md", "docs/many-sites.md#approve-each-site",
-	// The Makefile of the build before 0.1.0.
-	"tests/bench/README.md",
 }
-
-// pointerPages are the pages in docs that remain only because they are released addresses.
-var pointerPages = []string{"hosts.md", "upgrading-older.md"}
 
 func TestArchManualReleasedAddresses(t *testing.T) {
 	pages := manual.Pages(t)

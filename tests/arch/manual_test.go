@@ -197,14 +197,9 @@ func TestArchManualLinks(t *testing.T) {
 		for _, link := range brokenLinks(pages, p) {
 			t.Errorf("%s: the link to %s leads nowhere", p.Path, link)
 		}
-		for _, pointer := range pointerPages {
-			if strings.Contains(p.Prose, pointer) {
-				t.Errorf("%s mentions %s, which only points to another page; link that one", p.Path, pointer)
-			}
-		}
 
 		name, isInDocs := strings.CutPrefix(p.Path, "docs/")
-		belongsInIndex := isInDocs && p.Path != indexPage && !slices.Contains(pointerPages, name)
+		belongsInIndex := isInDocs && p.Path != indexPage
 		if belongsInIndex && !strings.Contains(index.Prose, "]("+name+")") {
 			t.Errorf("%s does not link %s", indexPage, p.Path)
 		}

@@ -92,7 +92,7 @@ func (p *typed) eachVerb(call *ast.CallExpr, visit func(before, verb string, arg
 // unquotedWords finds strings that are inserted into a command line without naming.ShellWord.
 func unquotedWords(p *typed) (found []finding) {
 	check := func(before string, word ast.Expr) {
-		if commandBegun.MatchString(before) && p.isTextFrom(word, "naming.ShellWord", "versionText") {
+		if commandBegun.MatchString(before) && p.isTextFrom(word, "naming.ShellWord", "versionText", "optionUsage") {
 			found = append(found, p.find(word, "word", "%s is a word of a command that people copy: write naming.ShellWord(%[1]s), with %%s", types.ExprString(word)))
 		}
 	}

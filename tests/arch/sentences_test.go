@@ -15,7 +15,6 @@ import (
 
 // sentenceDecoders lists the functions that may split a sentence into cause and advice, with the source of the text.
 var sentenceDecoders = []exception{
-	{"bridge/client/api.go", []string{"Details"}, "an older agent sends its problems as lines"},
 	{"cmd/serialspan/internal/agent/consumer/consumer.go", []string{"assistProblems"}, "the owner sends Accept.NoZigbee"},
 	{"cmd/serialspan/internal/control/reported_problems.go", []string{"add"}, "a program reports its incidents"},
 	{"cmd/serialspan/internal/web/live.go", []string{"withoutAdvice"}, "events come from disk and from other members"},
@@ -32,7 +31,7 @@ func TestArchSentences(t *testing.T) {
 	report(t, unexcused(findings, sentenceDecoders))
 }
 
-// sentenceSplits finds the uses of problem.New, Newf and Parse. Each finding is named after the enclosing function.
+// sentenceSplits finds the uses of problem.New and Newf. Each finding is named after the enclosing function.
 func sentenceSplits(t *testing.T, source sourceFile) (found []finding) {
 	t.Helper()
 	positions := token.NewFileSet()
@@ -47,7 +46,7 @@ func sentenceSplits(t *testing.T, source sourceFile) (found []finding) {
 			name = imported.Name.Name
 		}
 	}
-	splitters := []string{name + ".New", name + ".Newf", name + ".Parse"}
+	splitters := []string{name + ".New", name + ".Newf"}
 
 	for _, decl := range file.Decls {
 		within := "package"
@@ -69,7 +68,7 @@ func TestArchSentencesDetectsViolations(t *testing.T) {
 var split = problem.New
 
 func formats() { problem.Newf("", "", "%d; retry", 1) }
-func parses()  { problem.Parse("", "a: b; c") }
+func parses()  { problem.Newf("", "a", "b; c") }
 func advises() { problem.FromError("", "", errors.New("a")) }
 `
 	path := strconv.Quote(gosource.Module + "/mesh/problem")

@@ -107,16 +107,14 @@ const maxMethods = 60
 // largeTypes lists the types with more than maxMethods methods. A count may only fall, and no type may be added. To
 // make room, move a job into a type of its own. Do not turn methods into functions.
 var largeTypes = map[string]int{
-	"bridge/internal/stream/link.Link":              119,
+	"bridge/internal/stream/link.Link":              67,
 	"bridge/publish/internal/inventory.Inventory":   78,
-	"bridge/session.End":                            94,
-	"bridge/use.Use":                                104,
+	"bridge/use.Use":                                74,
 	"cmd/serialspan.app":                            85,
 	"cmd/serialspan/internal/agent/cluster.Cluster": 62,
-	"mesh.Mesh":                     64,
+	"mesh.Mesh":                     63,
 	"mesh/internal/gossip.Gossip":   71,
 	"mesh/internal/members.Members": 61,
-	"mesh/internal/trust.Trust":     73,
 	"registry.Registry":             66,
 }
 

@@ -59,7 +59,7 @@ func profiledProgram(tb testing.TB, profiles, link string) string {
 		tb.Fatal(err)
 	}
 
-	flags := "-X main.profiles=" + profiles
+	flags := "-X main.profileFolder=" + profiles
 	if link != "" {
 		flags += " -X github.com/serialspan/serialspan/mesh/kubespan.wireGuardKind=" + link
 	}

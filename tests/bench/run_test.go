@@ -335,8 +335,10 @@ func TestSmoke(t *testing.T) {
 			t.Errorf("%s of the tunnel is %v, want a positive value", m, v)
 		}
 	}
-	if r, ok := s.ratio(chainTunnel, chainPTY, "rt16_p50"); !ok || r <= 1 {
-		t.Errorf("the ratio of the tunnel's round trip to the bare PTY's is %v, want more than 1", r)
+	tunnel, _ := s.median(chainTunnel, "rt16_p50")
+	bare, _ := s.median(chainPTY, "rt16_p50")
+	if r, ok := s.ratio(chainTunnel, chainPTY, "rt16_p50"); !ok || r != tunnel/bare {
+		t.Errorf("the ratio of the tunnel's round trip to the bare PTY's is %v, want %v", r, tunnel/bare)
 	}
 
 	again := 0

@@ -14,7 +14,6 @@ import (
 )
 
 // testDowngrade090 restarts one of three hosts that run the binary now with the binary before, while a port is open.
-// 0.9.0 drops the tunnel's compact headers, so the other hosts must stop sending them to it.
 func testDowngrade090(t *testing.T, now, before string) {
 	for _, scene := range []struct{ name, host, path string }{
 		{"direct", "edge", "direct"},

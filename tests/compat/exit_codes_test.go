@@ -42,7 +42,7 @@ var failingCommands = []string{
 func TestPromiseExitCodes(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	releases.WithPrograms(t, releases.Newest().Version, func(t *testing.T, before, now string) {
+	releases.WithPrograms(t, func(t *testing.T, before, now string) {
 		released, current := commandRunner(t, before), commandRunner(t, now)
 		for _, command := range failingCommands {
 			want, was := released(command)

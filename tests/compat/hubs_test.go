@@ -12,12 +12,11 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/traffic"
 )
 
-// TestPromiseHubs mixes an older release with the current build in a cluster of one server and three sites.
+// TestPromiseHubs mixes the latest release with the current build in a cluster of one server and three sites.
 func TestPromiseHubs(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	releases.ForEach(t, "0.5.0", func(t *testing.T, r releases.Release) {
-		before, now := lab.ProgramOf(t, r.Revision), lab.Program(t)
+	releases.WithPrograms(t, func(t *testing.T, before, now string) {
 		t.Run("as a site of a hub", func(t *testing.T) {
 			t.Parallel()
 			testMixedSites(t, now, before, lab.Settings{"hub": true})
@@ -26,12 +25,10 @@ func TestPromiseHubs(t *testing.T) {
 			t.Parallel()
 			testMixedSites(t, before, now, lab.Settings{})
 		})
-		if r.IsAtLeast("0.6.0") {
-			t.Run("as the hub", func(t *testing.T) {
-				t.Parallel()
-				testMixedSites(t, before, now, lab.Settings{"hub": true})
-			})
-		}
+		t.Run("as the hub", func(t *testing.T) {
+			t.Parallel()
+			testMixedSites(t, before, now, lab.Settings{"hub": true})
+		})
 	})
 }
 

@@ -23,7 +23,7 @@ import (
 func TestPromiseLeaves(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	releases.WithPrograms(t, "0.11.0", func(t *testing.T, before, now string) {
+	releases.WithPrograms(t, func(t *testing.T, before, now string) {
 		t.Run("as the hub", func(t *testing.T) {
 			t.Parallel()
 			testLeaves(t, before, before, now)

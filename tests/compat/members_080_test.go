@@ -41,5 +41,5 @@ func testMembers080(t *testing.T, near, far string) {
 	restore()
 	wait.Until(t, "the session to resume", func() bool { return observe.SessionOf(t, site.Client(), "lock").Resumed > 0 })
 
-	wantFreshCommand(t, server, app, lock)
+	wantFreshCommand(t, app, lock)
 }

@@ -2,10 +2,8 @@ package compat
 
 import (
 	"fmt"
-	"io"
 	"path/filepath"
 	"slices"
-	"sync"
 	"testing"
 	"time"
 
@@ -14,7 +12,6 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/clusters"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/observe"
-	"github.com/serialspan/serialspan/tests/internal/releases"
 	"github.com/serialspan/serialspan/tests/internal/traffic"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -53,39 +50,14 @@ func testDates090(t *testing.T, near, far string) {
 		}
 		return nil
 	})
-	wantFreshCommand(t, server, app, lock)
+	wantFreshCommand(t, app, lock)
 }
 
 // wantFreshCommand writes a command to an idle port, and checks that the device receives it before anything else.
-//
-// A consumer of 0.9.0 drops the next command on an idle port if it has woken late for a tick, as it does on a busy
-// machine. Only for that release, the command is repeated until it arrives.
-func wantFreshCommand(t *testing.T, consumer *lab.Agent, app, device lab.End) {
+func wantFreshCommand(t *testing.T, app, device lab.End) {
 	t.Helper()
 	const command = "status"
-	status, err := consumer.Client().Status(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-
 	traffic.SendText(t, app, command)
-	if status.Version == releases.V090[:10] {
-		var repeating sync.WaitGroup
-		defer repeating.Wait()
-		arrived := make(chan struct{})
-		defer close(arrived)
-
-		repeating.Go(func() {
-			for {
-				select {
-				case <-arrived:
-					return
-				case <-time.After(time.Second):
-					_, _ = io.WriteString(app, command) // wantText reports a failure
-				}
-			}
-		})
-	}
 	wantText(t, device, command)
 }
 

@@ -16,13 +16,12 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestPromiseMembers checks that the protocol features added since 0.2.0 work between each release and the current
-// build, in both roles. TestVersions and TestUpdateUnderTraffic cover the features of 0.1.0.
+// TestPromiseMembers checks that the protocol features added since 0.2.0 work between the latest release and the
+// current build, in both roles. TestVersions and TestUpdateUnderTraffic cover the features of 0.1.0.
 func TestPromiseMembers(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	releases.ForEach(t, "0.2.0", func(t *testing.T, r releases.Release) {
-		before, now := lab.ProgramOf(t, r.Revision), lab.Program(t)
+	releases.WithPrograms(t, func(t *testing.T, before, now string) {
 		play := func(name string, scenario func(t *testing.T, near, far string), near, far string) {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
@@ -32,51 +31,35 @@ func TestPromiseMembers(t *testing.T) {
 
 		play("as hub and consumer", testMembers020, before, now)
 		play("as owner and guest", testMembers020, now, before)
-		if r.IsAtLeast("0.3.0") {
-			play("as the host that takes over", testMembers030, before, now)
-			play("as the host that stops", testMembers030, now, before)
-		}
-		if r.IsAtLeast("0.4.0") {
-			play("as the user of a board", testMembers040, before, now)
-			play("as the owner of a board", testMembers040, now, before)
-		}
-		if r.IsAtLeast("0.5.0") {
-			play("as the user of a Modbus server", testMembers050, before, now)
-			play("as the owner of a Modbus server", testMembers050, now, before)
-		}
-		if r.IsAtLeast("0.6.0") {
-			play("as the admin of a site", testMembers060, before, now)
-			play("as a site and a job", testMembers060, now, before)
-		}
-		if r.IsAtLeast("0.7.0") {
-			play("as the admin that rotates", testMembers070, before, now)
-			play("as a member without admins", testMembers070, now, before)
-			play("as the reader of a meter", testReaderOutage070, before, now)
-			play("as the owner of a meter", testReaderOutage070, now, before)
-		}
-		if r.IsAtLeast("0.8.0") {
-			play("as the user of a lock", testMembers080, before, now)
-			play("as the owner of a lock", testMembers080, now, before)
-		}
-		if r.IsAtLeast("0.9.0") {
-			play("as the host that dates commands", testDates090, before, now)
-			play("as the host that checks dates", testDates090, now, before)
-			play("as the user of a weakened device", testProtection090, before, now)
-			play("as the owner of a weakened device", testProtection090, now, before)
-			play("as the admin that awaits confirmations", testConfirmations090, before, now)
-			play("as a member that confirms", testConfirmations090, now, before)
-			play("as the version to which a host returns", testDowngrade090, now, before)
-		}
-		if r.IsAtLeast("0.10.0") {
-			play("as the user of a door controller", testLimits0100, before, now)
-			play("as the owner of a door controller", testLimits0100, now, before)
-			play("as the reader of a backlog", testBacklog0100, before, now)
-			play("as the owner of a backlog", testBacklog0100, now, before)
-			play("as the user of a printer", testFlushed0100, before, now)
-			play("as the owner of a printer", testFlushed0100, now, before)
-			play("as the agent that hands over node IDs", testNodeIDHandover0100, before, now)
-			play("as the agent that takes over node IDs", testNodeIDHandover0100, now, before)
-		}
+		play("as the host that takes over", testMembers030, before, now)
+		play("as the host that stops", testMembers030, now, before)
+		play("as the user of a board", testMembers040, before, now)
+		play("as the owner of a board", testMembers040, now, before)
+		play("as the user of a Modbus server", testMembers050, before, now)
+		play("as the owner of a Modbus server", testMembers050, now, before)
+		play("as the admin of a site", testMembers060, before, now)
+		play("as a site and a job", testMembers060, now, before)
+		play("as the admin that rotates", testMembers070, before, now)
+		play("as a member without admins", testMembers070, now, before)
+		play("as the reader of a meter", testReaderOutage070, before, now)
+		play("as the owner of a meter", testReaderOutage070, now, before)
+		play("as the user of a lock", testMembers080, before, now)
+		play("as the owner of a lock", testMembers080, now, before)
+		play("as the host that dates commands", testDates090, before, now)
+		play("as the host that checks dates", testDates090, now, before)
+		play("as the user of a weakened device", testProtection090, before, now)
+		play("as the owner of a weakened device", testProtection090, now, before)
+		play("as the admin that awaits confirmations", testConfirmations090, before, now)
+		play("as a member that confirms", testConfirmations090, now, before)
+		play("as the version to which a host returns", testDowngrade090, now, before)
+		play("as the user of a door controller", testLimits0100, before, now)
+		play("as the owner of a door controller", testLimits0100, now, before)
+		play("as the reader of a backlog", testBacklog0100, before, now)
+		play("as the owner of a backlog", testBacklog0100, now, before)
+		play("as the user of a printer", testFlushed0100, before, now)
+		play("as the owner of a printer", testFlushed0100, now, before)
+		play("as the agent that hands over node IDs", testNodeIDHandover0100, before, now)
+		play("as the agent that takes over node IDs", testNodeIDHandover0100, now, before)
 	})
 }
 

@@ -2,10 +2,7 @@ package compat
 
 import (
 	"flag"
-	"io"
 	"os"
-	"os/exec"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -15,43 +12,33 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/surface"
 )
 
-var update = flag.Bool("update", false, "regenerate the lists in tests/testdata/promise")
+var update = flag.Bool("update", false, "regenerate the list in tests/testdata/promise")
 
-// TestPromisePrograms compares the current public surface with that of each release, and the Go API with that of the
-// latest. It also regenerates each stored list from its release, so deleting a line from the list fails too.
+// TestPromisePrograms compares the current public surface and Go API with those of the latest release. It also
+// regenerates the stored list from the release, so deleting a line from the list fails too.
 func TestPromisePrograms(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("needs the history and a second build")
 	}
 
-	today := surface.LoadTree(t, lab.Root(t))
-	current := today.Surface(t)
-	for _, release := range releases.Promised {
-		if !releases.IsTested(release.Revision) {
-			continue
+	newest := releases.Newest()
+	released, today := surface.LoadTree(t, releases.Source(t, newest.Revision)), surface.LoadTree(t, lab.Root(t))
+	wantGoAPIKept(t, released, today)
+
+	want := released.Surface(t)
+	if *update {
+		if err := os.WriteFile(surface.File(t, newest.Version), []byte(strings.Join(want, "\n")+"\n"), 0o644); err != nil {
+			t.Fatal(err)
 		}
-		t.Run(release.Version, func(t *testing.T) {
-			released := surface.LoadTree(t, releases.Source(t, release.Revision))
-			if release.Version == releases.Newest().Version {
-				wantGoAPIKept(t, released, today)
-			}
+	}
 
-			want := released.Surface(t)
-			if *update {
-				if err := os.WriteFile(surface.File(t, release.Version), []byte(strings.Join(want, "\n")+"\n"), 0o644); err != nil {
-					t.Fatal(err)
-				}
-			}
-
-			list := surface.Promised(t, release.Version)
-			for _, line := range surface.MissingFrom(list, want) {
-				t.Errorf("%s lacks this line from release %s: %s", surface.File(t, release.Version), release.Version, line)
-			}
-			for _, line := range surface.Removed(current, list) {
-				t.Errorf("removed or changed since %s: %s", release.Version, line)
-			}
-		})
+	list := surface.Promised(t, newest.Version)
+	for _, line := range surface.MissingFrom(list, want) {
+		t.Errorf("%s lacks this line from release %s: %s", surface.File(t, newest.Version), newest.Version, line)
+	}
+	for _, line := range surface.Removed(today.Surface(t), list) {
+		t.Errorf("removed or changed since %s: %s", newest.Version, line)
 	}
 }
 
@@ -64,49 +51,26 @@ func TestPromiseProgramsDarwin(t *testing.T) {
 	surface.GoIn(t, lab.Root(t), []string{"GOOS=darwin", "GOARCH=arm64"}, "build", "./bridge/client")
 }
 
-// TestPromiseProgramsBeforeFirstRelease runs a client written before 0.1.0 against the current agent. Its old
-// build must still list devices, and otherwise be told to update. Rebuilt against the current source, it must work
-// fully.
-func TestPromiseProgramsBeforeFirstRelease(t *testing.T) {
-	t.Parallel()
-	if testing.Short() {
-		t.Skip("needs the history and a second build")
-	}
-	root, export := lab.Root(t), releases.Source(t, releases.First)
-	agent, device := surface.StartAgent(t, lab.Program(t))
-	go io.Copy(device, device) // returns when the test closes the device
-	run := func(tree string, steps ...string) string {
-		program := lab.BuildWith(t, tree, "cmd/before", "before-0.1.0/main.go")
-		out, err := exec.Command(program, append([]string{agent.Socket()}, steps...)...).CombinedOutput()
-		if err != nil {
-			t.Fatalf("run the client built in %s: %v\n%s", tree, err, out)
-		}
-		return string(out)
-	}
-	list := "list: stick@promise available 115200n81 " + device.Path + " true\n"
-
-	const tooOld = ": .*this program is too old for the agent of this host; update it.*\n"
-	if got := run(export, "list", "raw", "port", "monitor"); !regexp.MustCompile("^" + list + "raw" + tooOld + "port" + tooOld + "monitor" + tooOld + "$").MatchString(got) {
-		t.Errorf("the old build must list the device and then be told three times that it is too old, got:\n%s", got)
-	}
-
-	want := "status: promise publishes 1\n" + list + "missing: true true\nraw: hello\nport: hello\nmonitor: open\nattach: tcp\n"
-	if got := run(root, "status", "list", "missing", "raw", "port", "monitor", "attach"); got != want {
-		t.Errorf("the new build prints\n%swant\n%s", got, want)
-	}
-}
-
 // announcedChanges are the incompatible changes to the Go API since the latest release, sorted. Each needs a step in
 // docs/upgrading.md.
 var announcedChanges = []string{
 	`bridge/client: HangupOutage: value changed from "" to "outage"`,
+	"bridge/profile: Rule.CheckGateway: removed",
+	"bridge/profile: Rule.CheckStandby: removed",
+	"mesh: Member.TooOld: removed",
+}
+
+// movedPackages are the internal packages with promised types that have moved since the latest release.
+var movedPackages = map[string]string{
+	"bridge/internal/lifecycle":       "bridge/use/internal/lifecycle",
+	"bridge/internal/modbus/consumer": "bridge/internal/protocol/modbus/consumer",
 }
 
 // wantGoAPIKept checks the promised part of a release's Go packages.
 func wantGoAPIKept(t *testing.T, released, today *surface.Tree) {
 	t.Helper()
 	api := released.GoAPI(t)
-	if got := api.BrokenBy(t, today); !slices.Equal(got, announcedChanges) {
+	if got := api.BrokenBy(t, today, movedPackages); !slices.Equal(got, announcedChanges) {
 		t.Errorf("these changes break Go programs of the latest release:\n%s\nwant only:\n%s", strings.Join(got, "\n"), strings.Join(announcedChanges, "\n"))
 	}
 

@@ -122,7 +122,7 @@ func (s nodeIDsState) start(r release) *lab.Agent {
 // wantOpenedBy loads the state with the other release and then with the original one.
 func (s nodeIDsState) wantOpenedBy(other release) {
 	s.t.Helper()
-	for _, r := range []release{other, s.maker} {
+	for _, r := range s.maker.readers(other) {
 		home := s.start(r)
 		wantWideNodeIDsRepeated(s.t, dialAttached(s.t, home, nodeIDsAddress), s.stick)
 		home.Stop()
@@ -180,7 +180,7 @@ func (s idleTerminalState) stopService() {
 // count a gap for the PTY that was closed.
 func (s idleTerminalState) wantOpenedBy(other release) {
 	s.t.Helper()
-	for _, r := range []release{other, s.maker} {
+	for _, r := range s.maker.readers(other) {
 		s.home.Program = r.program
 		s.home.Start()
 		s.home.WaitAttachment(s.path("meter"), client.AttachmentReady)
@@ -229,7 +229,7 @@ func (s commandLimitState) start(r release) *lab.Agent {
 // must inherit the limit, but not the line settings.
 func (s commandLimitState) wantOpenedBy(other release) {
 	s.t.Helper()
-	for i, r := range []release{other, s.maker} {
+	for i, r := range s.maker.readers(other) {
 		home, name := s.start(r), vacantNames[i]
 		observe.WaitProblemCode(s.t, home, problem.DeviceWeakened, "lock")
 		s.waitSettings(home, "old-"+name, "2400n81", "3s")
@@ -286,7 +286,7 @@ func (s radioSourcesState) wantOpenedBy(other release) {
 	for _, step := range []struct {
 		reader        release
 		profile, line string
-	}{{other, "zbt-2", "460800n81"}, {s.maker, "sonoff-dongle-p", "115200n81"}} {
+	}{{other, "zbt-2", "460800n81"}, {s.maker.returning(other), "sonoff-dongle-p", "115200n81"}} {
 		removeStateFiles(s.t, s.path("shed"), "name-records.json")
 		home, shed := s.startMember(step.reader, "home", lab.Settings{}), s.startShed(step.profile)
 		waitStored(s.t, s.path("home/opened-protection.json"), step.line)
@@ -354,7 +354,7 @@ func (s provisionalNamesState) start(r release) *lab.Agent {
 // then keep it.
 func (s provisionalNamesState) wantOpenedBy(other release) {
 	s.t.Helper()
-	for _, r := range []release{other, s.maker} {
+	for _, r := range s.maker.readers(other) {
 		home := s.start(r)
 		home.WaitDevice("boiler")
 		home.Stop()

@@ -147,6 +147,7 @@ func (s *state020) contents() map[string]any {
 		}
 		all[file] = content
 	}
+	all["attachments-v2.json"] = s.attachmentRows()
 	return all
 }
 
@@ -227,7 +228,7 @@ func (s *state020) dial(from, to string) *net.TCPConn {
 // must restore the files from their backups, remove a leftover link and report the different hardware.
 func (s *state020) wantRecovery(reader release) {
 	s.t.Helper()
-	home := s.startHome(s.maker)
+	home := s.startHome(s.maker.returning(reader))
 	home.MustRun("attach", "echo", "--pty", s.path("left behind"), "--ephemeral")
 	home.Kill()
 	if _, err := os.Lstat(s.path("left behind")); err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/observe"
+	"github.com/serialspan/serialspan/tests/internal/releases"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -149,7 +150,11 @@ func (s *state030) start(r release, at configVersion) *lab.Agent {
 
 func (s *state030) startMember(name string, rules ...lab.Settings) *lab.Agent {
 	s.t.Helper()
-	return lab.StartAgentBy(s.t, s.maker.program, s.network.Host(name), name, s.path("cluster.secret"), lab.Settings{
+	program := s.maker.program
+	if !s.maker.isAtLeast("0.4.0") { // only home's state is tested, and the others must reach it before and after its upgrade
+		program = lab.ProgramOf(s.t, releases.V040)
+	}
+	return lab.StartAgentBy(s.t, program, s.network.Host(name), name, s.path("cluster.secret"), lab.Settings{
 		"cluster": lab.Settings{"join": []string{s.network.Host("home").Addr.String()}}, "devices": lab.Settings{"rules": rules},
 	})
 }
@@ -202,9 +207,9 @@ func (s *state030) wantOpenedBy(other release) {
 	s.wantKept(other, home)
 	s.stop(home)
 	s.radio.allowSlowStart(s.path("home"))
-	home = s.start(s.maker, listsEmptied)
+	home = s.start(s.maker.returning(other), listsEmptied)
 	s.radio.wantResumed(home)
-	s.wantKept(s.maker, home)
+	s.wantKept(s.maker.returning(other), home)
 	s.wantRecovered(home, other)
 }
 

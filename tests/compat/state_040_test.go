@@ -121,7 +121,7 @@ func (s *state040) idOf(home *lab.Agent) identity.NodeID {
 // must restore stand-in.json from its backup and take back the original identity.
 func (s *state040) wantOpenedBy(other release) {
 	s.t.Helper()
-	for _, r := range []release{other, s.maker} {
+	for _, r := range s.maker.readers(other) {
 		home := s.start(r)
 		s.wantKept(r, home)
 		home.Stop()
@@ -132,7 +132,7 @@ func (s *state040) wantOpenedBy(other release) {
 		s.t.Fatalf("%s can't take back the identity that %s set aside: %+v, %v", other.name, s.maker.name, answer, err)
 	}
 	home.Stop()
-	if id := s.idOf(s.start(s.maker)); id != s.original {
+	if id := s.idOf(s.start(s.maker.returning(other))); id != s.original {
 		s.t.Errorf("after accept --board with %s, %s runs as %s, want %s", other.name, s.maker.name, id, s.original)
 	}
 }

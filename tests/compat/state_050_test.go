@@ -114,7 +114,7 @@ func (s *state050) shapes() fileShapes {
 func (s *state050) wantOpenedBy(other release) {
 	s.t.Helper()
 	s.wantLockedIfEmpty(other)
-	for _, r := range []release{other, s.maker} {
+	for _, r := range s.maker.readers(other) {
 		if s.signIn(r) != s.token {
 			s.t.Errorf("%s has replaced the admin token of %s", r.name, s.maker.name)
 		}

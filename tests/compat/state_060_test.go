@@ -64,7 +64,7 @@ func makeFollowerState(t *testing.T, maker release) followerState {
 // can learn of the other site only from the file "distant", and of the hub only from hubs.json.
 func (s followerState) wantOpenedBy(other release) {
 	s.t.Helper()
-	for _, r := range []release{other, s.maker} {
+	for _, r := range s.maker.readers(other) {
 		home := s.startMember(r, "home", lab.Settings{}, "hub")
 		wait.For(s.t, fmt.Sprintf("%s to show the state of %s", r.name, s.maker.name), func() error {
 			if far := observe.NodeOf(s.t, home, "far"); !far.Distant {
@@ -120,7 +120,7 @@ func makeForgottenState(t *testing.T, maker release) forgottenState {
 // wantOpenedBy checks that the other release can load the state, and that the original one still can afterwards.
 func (s forgottenState) wantOpenedBy(other release) {
 	s.t.Helper()
-	for _, r := range []release{other, s.maker} {
+	for _, r := range s.maker.readers(other) {
 		home := s.startMember(r, "home", lab.Settings{})
 		observe.WaitProblem(s.t, home, "serialspan nodes remove "+s.keptID)
 		home.Stop()

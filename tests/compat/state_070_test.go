@@ -51,7 +51,7 @@ func makeDormantState(t *testing.T, maker release) dormantState {
 // site.
 func (s dormantState) wantOpenedBy(other release) {
 	s.t.Helper()
-	for _, r := range []release{other, s.maker} {
+	for _, r := range s.maker.readers(other) {
 		home := s.startMember(r, "home", lab.Settings{"hub": true})
 		if observe.NodeOf(s.t, home, "kept").ID.IsZero() {
 			s.t.Errorf("%s does not list the dormant member that %s has stored", r.name, s.maker.name)
@@ -126,7 +126,7 @@ func (s adminState) startHome(r release) *lab.Agent {
 // only removal-audit.json can show that it ignores the removal.
 func (s adminState) wantOpenedBy(other release) {
 	s.t.Helper()
-	for _, r := range []release{other, s.maker} {
+	for _, r := range s.maker.readers(other) {
 		// This comes first, because a start with the file writes restricting-file.json again.
 		s.wantLockedWithoutFile(r, "SERIALSPAN_CLUSTER_ADMINS="+s.admins[0])
 

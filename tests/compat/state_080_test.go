@@ -74,7 +74,7 @@ func (s state080) start(r release) *lab.Agent {
 // wantOpenedBy loads the state with the other release and then with the original one.
 func (s state080) wantOpenedBy(other release) {
 	s.t.Helper()
-	for _, r := range []release{other, s.maker} {
+	for _, r := range s.maker.readers(other) {
 		// Without default-allow.json, the variable would count as new, and unlock the devices.
 		s.wantLockedWithoutFile(r, defaultAllowAll)
 

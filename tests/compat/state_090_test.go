@@ -59,7 +59,7 @@ func (s nameRecordsState) start(r release) *lab.Agent {
 // wantOpenedBy loads the state with the other release and then with the original one.
 func (s nameRecordsState) wantOpenedBy(other release) {
 	s.t.Helper()
-	for i, r := range []release{other, s.maker} {
+	for i, r := range s.maker.readers(other) {
 		home, name := s.start(r), vacantNames[i]
 		observe.WaitProblemCode(s.t, home, problem.DeviceWeakened, "lock")
 
@@ -114,7 +114,7 @@ func (s openedProtectionState) startShed(r release, allowedID, maxStale string) 
 // max_stale, and only opened-protection.json has the earlier one.
 func (s openedProtectionState) wantOpenedBy(other release) {
 	s.t.Helper()
-	for _, r := range []release{other, s.maker} {
+	for _, r := range s.maker.readers(other) {
 		home := s.startMember(r, "home", lab.Settings{})
 		shed := s.startShed(r, observe.RunningID(s.t, home.Client()).String(), "5s")
 		observe.WaitProblemCode(s.t, home, problem.DeviceWeakened, "meter")
@@ -194,7 +194,7 @@ func (s removalDeliveryState) start(r release, stateDir string) *lab.Agent {
 // removal stays unconfirmed. The other release must also take the identity when its state directory is empty.
 func (s removalDeliveryState) wantOpenedBy(other release) {
 	s.t.Helper()
-	for _, r := range []release{other, s.maker} {
+	for _, r := range s.maker.readers(other) {
 		home := s.start(r, s.path("home"))
 		observe.WaitProblemCode(s.t, home, problem.RemovalUnconfirmed, "barn")
 		home.Stop()

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -19,8 +18,8 @@ import (
 )
 
 // TestPromiseStoredData checks that stored state survives upgrades and downgrades. Each release creates all the
-// state that it supports, and the current build must load all of it. The current build then creates the same
-// state, which the release must load. The files' structure must be unchanged.
+// state that it supports, and the current build must load all of it. The latest release must also load what the
+// current build writes, and the files' structure must be unchanged since then.
 func TestPromiseStoredData(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
@@ -33,7 +32,6 @@ func TestPromiseStoredData(t *testing.T) {
 			h := makeState(t, release{name: "f90d25b", program: lab.ProgramOf(t, releases.First), isFirst: true}, releases.Release{})
 			stored := h.readState("attachments.json")
 			h.wantWhole(today)
-			h.wantWhole(next)
 			h.wantCommandsForDropped(stored, next, today)
 		})
 	}
@@ -51,10 +49,6 @@ func TestPromiseStoredData(t *testing.T) {
 				h := makeState(t, maker, r)
 				shapes[0] = h.shapes()
 				h.wantOpenedBy(reader)
-				if maker == today && r.Revision == releases.V010 {
-					h.wantRestrictionsKept(old, today)
-					h.wantNothingRevived(old, today)
-				}
 			})
 			for i, state := range later {
 				t.Run(state.name+" made by "+name, func(t *testing.T) {
@@ -66,7 +60,9 @@ func TestPromiseStoredData(t *testing.T) {
 			}
 		}
 		play(old, today, "the release", released)
-		play(today, old, "this tree", present)
+		if r.Version == releases.Newest().Version {
+			play(today, old, "this tree", present)
+		}
 	})
 }
 
@@ -102,18 +98,21 @@ var laterStates = []laterState{
 	{"0.10.0", "provisional names", func(t *testing.T, maker release) madeState { return makeProvisionalNamesState(t, maker) }},
 }
 
-// wantShapesKept checks that a release created all its expected files, and that the current build writes them with
-// the same structure.
+// wantShapesKept checks that a release created all its expected files, and that the current build writes those of the
+// latest release with the same structure.
 func wantShapesKept(t *testing.T, r releases.Release, released, present []fileShapes) {
 	t.Helper()
 	var have []string
 	for i := range released {
-		if released[i] == nil || present[i] == nil { // a subtest failed or was filtered out
+		if released[i] == nil { // a subtest failed or was filtered out
 			return
 		}
 		have = slices.AppendSeq(have, maps.Keys(released[i]))
-		for file, shape := range released[i] {
-			if now := withoutOptionalKeys(r, file, present[i][file], shape); !slices.Equal(now, shape) {
+		if present[i] == nil {
+			continue
+		}
+		for file, shape := range withOneAttachmentsFile(released[i]) {
+			if now := withoutOptionalKeys(r, file, withOneAttachmentsFile(present[i])[file], shape); !slices.Equal(now, shape) {
 				t.Errorf("%s has gained %q and lost %q since %s; put new facts into a new file", file, notIn(shape, now), notIn(now, shape), r.Version)
 			}
 		}
@@ -125,6 +124,22 @@ func wantShapesKept(t *testing.T, r releases.Release, released, present []fileSh
 	}
 }
 
+// withOneAttachmentsFile counts the rows of attachments.json as rows of attachments-v2.json. A row may be in either.
+func withOneAttachmentsFile(shapes fileShapes) fileShapes {
+	const older, newer = "attachments.json", "attachments-v2.json"
+	all := maps.Clone(shapes)
+	merged := slices.Clone(all[newer])
+	for _, item := range all[older] {
+		if strings.HasPrefix(item, "[]") {
+			merged = append(merged, ".version float64", ".attachments"+item)
+		}
+	}
+	all[newer] = slices.Compact(slices.Sorted(slices.Values(merged)))
+	delete(all, older)
+	delete(all, older+".copy")
+	return all
+}
+
 // optionalKeys lists the keys that were added to released files. Older releases ignore them, and each key's absence
 // gives their behaviour. See docs/development/protocols.md, "Stored state".
 var optionalKeys = []struct {
@@ -132,11 +147,6 @@ var optionalKeys = []struct {
 	file       string
 	keys       []string
 }{
-	{"0.9.0", "name-records.json", []string{"renamed", "provisional", "max_stale_to_device_by", "max_stale_to_device_ns"}},
-	{"0.9.0", "published-options.json", []string{"max_stale_to_device_ns"}},
-	{"0.9.0", "opened-protection.json", []string{"max_stale_radio", "line_radio", "line_for_any_model"}},
-	{"0.9.0", "terminals.json", []string{"idle"}},
-	{"0.10.0", "terminals.json", []string{"zwave"}},
 	{"0.11.0", "terminals.json", []string{"undelivered"}},
 	{"0.11.0", "esphome.json", []string{"last"}},
 	{"0.11.0", "opened-holds.json", []string{"kind"}},
@@ -176,6 +186,18 @@ type release struct {
 func (r release) isAtLeast(version string) bool {
 	return r.name == "this tree" || releases.Release{Version: r.name}.IsAtLeast(version)
 }
+
+// returning returns the release that opens r's state once other has run on it. That is r itself, unless r is too old to
+// go back to.
+func (r release) returning(other release) release {
+	if r.isAtLeast(releases.Newest().Version) {
+		return r
+	}
+	return other
+}
+
+// readers returns the releases that open r's state, one after the other.
+func (r release) readers(other release) []release { return []release{other, r.returning(other)} }
 
 // stateFixture is the fixture for the stored state of the host "home". maker is the release that writes the state.
 type stateFixture struct {
@@ -278,11 +300,11 @@ func makeState(t *testing.T, maker release, features releases.Release) *stateFix
 	return h
 }
 
-// wantOpenedBy checks that the other release can load the state, and that the original one still can afterwards.
+// wantOpenedBy checks that the other release can load the state, and that it still opens afterwards.
 func (h *stateFixture) wantOpenedBy(other release) {
 	h.t.Helper()
 	h.wantWhole(other)
-	h.wantWhole(h.maker)
+	h.wantWhole(h.maker.returning(other))
 	if h.of020 != nil {
 		h.of020.wantRecovery(other)
 	}
@@ -359,8 +381,14 @@ func (h *stateFixture) wantBytes(home, shed *lab.Agent) {
 // restore them by itself, but the commands that status suggests must recreate them all.
 func (h *stateFixture) wantCommandsForDropped(stored []byte, v010, today release) {
 	h.t.Helper()
-	migrated := h.attachmentRows()
+	keys := []string{"device", "line", "expose"} // storedFacts covers the others
+	migrated := h.attachmentRows(keys...)
 	h.write("home/attachments.json", stored)
+	for _, later := range []string{"attachments-v2.json", "attachments-v2.json.copy"} {
+		if err := os.Remove(h.path("home/" + later)); err != nil {
+			h.t.Fatal(err)
+		}
+	}
 	h.startHome(v010).Stop()
 	home := h.startHome(today)
 	if all, err := home.Client().Attachments(h.t.Context()); err != nil || len(all) != 1 {
@@ -376,7 +404,7 @@ func (h *stateFixture) wantCommandsForDropped(stored []byte, v010, today release
 	}
 
 	h.wantFacts(today, home, func(subject string) bool { return strings.HasPrefix(subject, "attachment ") })
-	if have := h.attachmentRows(); !reflect.DeepEqual(have, migrated) {
+	if have := h.attachmentRows(keys...); !slices.Equal(have, migrated) {
 		h.t.Errorf("attachments after the suggested commands = %v, want %v", have, migrated)
 	}
 	if out := home.MustRun("status"); strings.Contains(out, "dropped") {
@@ -384,49 +412,25 @@ func (h *stateFixture) wantCommandsForDropped(stored []byte, v010, today release
 	}
 }
 
-// wantRestrictionsKept creates an attachment with restrictions that 0.1.0 does not support. 0.1.0 must not start
-// it unrestricted, and must preserve it for the current build.
-func (h *stateFixture) wantRestrictionsKept(v010, today release) {
+// attachmentRows returns the stored attachments of both files, sorted. If keys are given, it returns only their values.
+func (h *stateFixture) attachmentRows(keys ...string) (rows []string) {
 	h.t.Helper()
-	const where = "127.0.0.1:4001" // another attachment has a random port, which may begin with these digits
-	home := h.startHome(today)
-	home.MustRun("attach", "meter", "--tcp", where, "--read-only", "--from", "127.0.0.9")
-	home.Stop()
-	home = h.startHome(v010)
-	if out := home.MustRun("attachments"); strings.Contains(out, where+" ") {
-		h.t.Errorf("%s started the restricted attachment, want it skipped:\n%s", v010.name, out)
+	var older []map[string]any
+	var newer struct{ Attachments []map[string]any }
+	for name, content := range map[string]any{"attachments.json": &older, "attachments-v2.json": &newer} {
+		text, err := os.ReadFile(h.path("home/" + name))
+		if err == nil {
+			err = json.Unmarshal(text, content)
+		}
+		if err != nil && !os.IsNotExist(err) {
+			h.t.Fatalf("read %s: %v", name, err)
+		}
 	}
-	home.Stop()
-	home = h.startHome(today)
-	if out := home.MustRun("attachments"); !regexp.MustCompile(where + ` .* read-only`).MatchString(out) {
-		h.t.Errorf("the read-only attachment at %s is missing after the upgrade:\n%s", where, out)
-	}
-	home.Stop()
-}
 
-// wantNothingRevived removes an exposed attachment with 0.1.0, and then corrupts attachments.json. The current
-// build must not restore the outdated backup, which still contains that attachment.
-func (h *stateFixture) wantNothingRevived(v010, today release) {
-	h.t.Helper()
-	home := h.startHome(v010)
-	home.MustRun("detach", "[::]:4000")
-	home.Stop()
-	h.write("home/attachments.json", make([]byte, 100))
-	home = h.startHome(today)
-	observe.WaitProblem(h.t, home, "state file attachments.json: it was damaged and had no usable second copy")
-	if out := home.MustRun("attachments"); strings.Contains(out, ":4000 ") {
-		h.t.Errorf("the removed attachment is back:\n%s", out)
+	for _, row := range slices.Concat(older, newer.Attachments) {
+		maps.DeleteFunc(row, func(key string, _ any) bool { return len(keys) > 0 && !slices.Contains(keys, key) })
+		rows = append(rows, fmt.Sprint(row))
 	}
-}
-
-// attachmentRows returns the options in attachments.json that storedFacts does not cover.
-func (h *stateFixture) attachmentRows() (rows []struct {
-	Device, Line string
-	Expose       bool
-}) {
-	h.t.Helper()
-	if err := json.Unmarshal(h.readState("attachments.json"), &rows); err != nil {
-		h.t.Fatal(err)
-	}
+	slices.Sort(rows)
 	return rows
 }

@@ -16,14 +16,13 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestUpdateUnderTraffic upgrades a cluster from each recent release, one host at a time, while a program uses a stick
+// TestUpdateUnderTraffic upgrades a cluster from the latest release, one host at a time, while a program uses a stick
 // through the only relay. Only the owner's upgrade may lose data. A soak run adds a Modbus bus and Zigbee sticks
 // with real programs.
 func TestUpdateUnderTraffic(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	// An older owner loses the commands in flight when it stops, for which the program is hung up.
-	releases.WithPrograms(t, "0.9.0", func(t *testing.T, before, now string) {
+	releases.WithPrograms(t, func(t *testing.T, before, now string) {
 		for _, order := range [][]string{{"relay", "consumer", "edge"}, {"edge", "consumer", "relay"}} {
 			t.Run(strings.Join(order, ", "), func(t *testing.T) { testUpdate(t, before, now, order) })
 		}

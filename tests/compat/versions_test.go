@@ -20,17 +20,16 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestVersions runs each release in a cluster with the current build, and then upgrades the older hosts.
+// TestVersions runs the latest release in a cluster with the current build, and then upgrades the older hosts.
 func TestVersions(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	releases.ForEach(t, "0.1.0", func(t *testing.T, r releases.Release) {
-		before, now := lab.ProgramOf(t, r.Revision), lab.Program(t)
+	releases.WithPrograms(t, func(t *testing.T, before, now string) {
 		t.Run("owner updated first", func(t *testing.T) {
-			testMixed(t, r, map[string]string{"third": before, "edge": now, "consumer": before})
+			testMixed(t, map[string]string{"third": before, "edge": now, "consumer": before})
 		})
 		t.Run("owner updated last", func(t *testing.T) {
-			testMixed(t, r, map[string]string{"third": now, "edge": before, "consumer": now})
+			testMixed(t, map[string]string{"third": now, "edge": before, "consumer": now})
 		})
 		t.Run("terminal", func(t *testing.T) { testTerminalOverUpdate(t, before, now) })
 	})
@@ -38,8 +37,8 @@ func TestVersions(t *testing.T) {
 
 // testMixed uses a device in a cluster whose hosts run the given binaries, and then upgrades all hosts to the
 // current build.
-func testMixed(t *testing.T, r releases.Release, programs map[string]string) {
-	before, now := lab.ProgramOf(t, r.Revision), lab.Program(t)
+func testMixed(t *testing.T, programs map[string]string) {
+	before, now := releases.NewestProgram(t), lab.Program(t)
 	b := &clusters.Membership{T: t, Network: lab.NewNetwork(t, "third", "edge", "consumer"), Dir: t.TempDir(), Programs: programs}
 	secret, device := lab.NewSecretBy(t, programs["third"]), lab.NewTTY(t)
 	third := b.Start("third", secret, nil)
@@ -56,11 +55,7 @@ func testMixed(t *testing.T, r releases.Release, programs map[string]string) {
 	consumer.WaitAttachment(link, client.AttachmentConnected)
 	lab.Exchange(t, app, device, 64<<10)
 
-	if r.Revision == releases.V010 {
-		b.Network.CutOff(t, b.Network.Host("consumer"), lab.Drop, time.Second)
-	} else {
-		cutUnderData(t, b.Network, consumer, app, device)
-	}
+	cutUnderData(t, b.Network, consumer, app, device)
 	lab.Exchange(t, app, device, 64<<10)
 	if s := observe.SessionOf(t, consumer.Client(), "garage-stick"); s.Resumed == 0 || s.Gaps > 0 {
 		t.Errorf("after a cut, the session has %d resumes and %d gaps; want at least 1 and 0", s.Resumed, s.Gaps)
@@ -98,7 +93,7 @@ func testMixed(t *testing.T, r releases.Release, programs map[string]string) {
 	lab.Exchange(t, app, device, 64<<10)
 }
 
-// cutUnderData writes a byte while the consumer is cut off, and checks that it arrives afterwards. Since 0.2.0, an
+// cutUnderData writes a byte while the consumer is cut off, and checks that it arrives afterwards. An
 // idle session would not notice a short cut.
 func cutUnderData(t *testing.T, network *lab.Network, consumer *lab.Agent, app, device lab.End) {
 	t.Helper()
@@ -174,34 +169,6 @@ func testTerminalOverUpdate(t *testing.T, before, now string) {
 	}
 	if a := s.Attachment(); a.Gaps != 0 || a.Resumed != 2 {
 		t.Errorf("attachment has %d gaps and %d resumes, want 0 and 2", a.Gaps, a.Resumed)
-	}
-}
-
-// TestOutdatedMember joins an agent older than 0.1.0 to a cluster. Status must report that host until it is
-// upgraded, but not a host that runs 0.1.0.
-func TestOutdatedMember(t *testing.T) {
-	t.Parallel()
-	network := lab.NewNetwork(t, "third", "shed", "attic")
-	b := &clusters.Membership{T: t, Network: network, Dir: t.TempDir(), Programs: map[string]string{
-		"shed": lab.ProgramOf(t, releases.First), "attic": lab.ProgramOf(t, releases.V010),
-	}}
-	secret := lab.NewSecret(t)
-	third := b.Start("third", secret, nil)
-	b.Start("attic", secret, lab.Settings{"devices": lab.Device("meter", lab.NewTTY(t).Path)})
-	third.WaitDevice("meter")
-
-	shed := b.Start("shed", secret, lab.Settings{"devices": lab.Device("lock", lab.NewTTY(t).Path)})
-	observe.WaitProblem(t, third, "host shed: its SerialSpan "+releases.First[:10]+" is older than 0.1.0")
-	if out := third.MustRun("status"); !strings.Contains(out, "update SerialSpan on shed") || strings.Contains(out, "host attic:") {
-		t.Errorf("want advice to update shed, and no problem for attic, got:\n%s", out)
-	}
-
-	shed.Stop()
-	shed.Program = lab.Program(t)
-	shed.Start()
-	third.WaitDevice("lock")
-	if out := third.MustRun("status"); strings.Contains(out, "older than") {
-		t.Errorf("status still reports an outdated host after the update:\n%s", out)
 	}
 }
 

@@ -11,7 +11,6 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
-	"github.com/serialspan/serialspan/tests/internal/releases"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -62,15 +61,14 @@ var (
 )
 
 // TestDoctorPacketSize sets up a path that silently drops large packets. Doctor must report that at both ends, and
-// its advice must fix it. The edge runs 0.1.0, which cannot reassemble the mesh's own fragments. If the router
-// reports its MTU, doctor must give only a hint.
+// its advice must fix it. If the router reports its MTU, doctor must give at most a hint.
 func TestDoctorPacketSize(t *testing.T) {
 	t.Parallel()
-	const narrow = 1280
+	const narrow = 1100
 	network, secret := lab.NewNetwork(t, "cloud", "edge"), lab.NewSecret(t)
 	host := network.Host("cloud")
 	cloud := lab.StartAgent(t, host, "cloud", secret, nil)
-	edge := lab.StartAgentBy(t, lab.ProgramOf(t, releases.V010), network.Host("edge"), "edge", secret, lab.Settings{"cluster": lab.Settings{"join": []string{host.Addr.String()}}})
+	edge := lab.StartAgent(t, network.Host("edge"), "edge", secret, lab.Settings{"cluster": lab.Settings{"join": []string{host.Addr.String()}}})
 	for _, a := range []*lab.Agent{cloud, edge} {
 		wait.For(t, "a path from "+a.Name, func() error {
 			nodes, err := a.Client().Nodes(t.Context())
@@ -85,31 +83,42 @@ func TestDoctorPacketSize(t *testing.T) {
 		t.Errorf("doctor on a healthy path reported problems %+v and hints %+v, want none", wrong, hints)
 	}
 
-	network.BlackHole(t, edge.Host(), narrow)
+	endBlackHole := network.BlackHole(t, edge.Host(), narrow)
 	began := time.Now()
 	wrong, _ := doctorOn(t, cloud, sizes)
 	t.Logf("after %v: %+v", time.Since(began).Round(time.Millisecond), wrong)
 	endpoint := edge.Host().Addr.String() + ":51821"
-	wantOne(t, "cloud", wrong, "path to edge", "direct "+endpoint, "up to 1252 bytes", "more than 1280 bytes are silently dropped", "update SerialSpan on edge", "here set the MTU", "to 1280")
+	wantOne(t, "cloud", wrong, "path to edge", "direct "+endpoint, "up to 1072 bytes", "more than 1100 bytes are silently dropped", "here set the MTU", "to 1100")
 	wrong, _ = doctorOn(t, edge, sizes)
-	wantOne(t, "edge", wrong, "path from cloud", "up to 1252 bytes", "on cloud set the MTU", "to 1280")
+	wantOne(t, "edge", wrong, "path from cloud", "up to 1072 bytes", "on cloud set the MTU", "to 1100")
 
 	route := "route replace default via 10.91.1.1"
-	host.IP(route + " mtu 1280")
+	host.IP(route + " mtu 1100")
 	wrong, hints := doctorOn(t, cloud, sizes)
 	if len(wrong) > 0 {
 		t.Errorf("doctor on cloud reported %+v after setting the advised MTU, want no problems", wrong)
 	}
-	wantOne(t, "cloud", hints, "packet size", "1324 bytes to edge are sent in two fragments", "1280")
+	wantOne(t, "cloud", hints, "packet size", "1148 bytes to edge are sent in two fragments", "1100")
 	if wrong, _ = doctorOn(t, edge, sizes); len(wrong) > 0 {
 		t.Errorf("doctor on edge reported %+v after setting the advised MTU on cloud, want no problems", wrong)
 	}
 
 	// Now the router reports its MTU instead of dropping packets silently.
+	endBlackHole()
 	host.IP(route)
-	network.SetMTU(t, "edge", 1270)
+	network.SetMTU(t, "edge", 1090)
 	if wrong, hints = doctorOn(t, cloud, sizes); len(wrong) > 0 {
 		t.Errorf("doctor reported %+v behind a router that reports its MTU, want no problems", wrong)
 	}
-	wantOne(t, "cloud", hints, "packet size", "1324 bytes to edge are sent in two fragments", "1270")
+
+	// Some kernels accept no path MTU below 1280. They let the router fragment, which the host cannot see.
+	learnt, err := host.Command(t.Context(), "ip", "route", "get", edge.Host().Addr.String()).Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !strings.Contains(string(learnt), "mtu lock 1280") {
+		wantOne(t, "cloud", hints, "packet size", "1148 bytes to edge are sent in two fragments", "1090")
+	} else if len(hints) > 0 {
+		t.Errorf("doctor reported %+v although this host does not fragment, want no hints", hints)
+	}
 }

@@ -94,8 +94,7 @@ func TestJoinFromCloud(t *testing.T) {
 // The flag needs no support from that host.
 func TestJoinViaRelease(t *testing.T) {
 	t.Parallel()
-	newest := releases.Promised[len(releases.Promised)-1]
-	releases.WithPrograms(t, newest.Version, func(t *testing.T, before, _ string) {
+	releases.WithPrograms(t, func(t *testing.T, before, _ string) {
 		r := recipe.WithoutPage(t, lab.NewNetwork(t, "shed"))
 		cloud := r.Network.AddSite(t, "cloud", lab.OneToOne)
 		cloud.ForwardUDP(t, lab.MeshPort, lab.MeshPort)

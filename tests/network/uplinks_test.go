@@ -28,8 +28,6 @@ type farOptions struct {
 	cloud, sites string // binaries for the cloud host and for both sites
 	seed         string
 	metered      bool // sets mesh.metered on the host "edge", which has the device
-	// spare adds the host "spare" as a second join address, with relaying disabled.
-	spare bool
 }
 
 func openFarStick(t *testing.T, network *lab.Network, o farOptions) *farStick {
@@ -45,11 +43,6 @@ func openFarStick(t *testing.T, network *lab.Network, o farOptions) *farStick {
 
 	secret, join, f := lab.NewSecret(t), lab.Settings{"join": []string{o.seed}}, &farStick{device: lab.NewTTY(t)}
 	lab.StartAgentBy(t, o.cloud, network.Host("cloud"), "cloud", secret, nil)
-	if o.spare {
-		spare := network.Host("spare")
-		lab.StartAgent(t, spare, "spare", secret, lab.Settings{"cluster": join, "mesh": lab.Settings{"listen": ":51821", "lan": false, "relay": "off"}})
-		join = lab.Settings{"join": []string{o.seed, spare.Addr.String()}}
-	}
 	f.edge = lab.StartAgentBy(t, o.sites, network.Host("edge"), "edge", secret, lab.Settings{
 		"cluster": join, "devices": lab.Device("far-stick", f.device.Path), "mesh": lab.Settings{"listen": ":51821", "lan": false, "metered": o.metered},
 	})
@@ -100,7 +93,7 @@ func TestSmallMTU(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
 	for _, way := range []struct{ name, path, cloud string }{
-		{"direct", "direct", ""}, {"relayed", "via cloud", ""}, {"relayed by a release", "via cloud", releases.OldestProgramSince(t, releases.V010)},
+		{"direct", "direct", ""}, {"relayed", "via cloud", ""}, {"relayed by a release", "via cloud", releases.NewestProgram(t)},
 	} {
 		for _, c := range []struct {
 			ipv6 bool
@@ -109,7 +102,7 @@ func TestSmallMTU(t *testing.T) {
 		}{{false, 1280, false}, {true, 1280, false}, {false, 1428, false}, {true, 1428, false}, {true, 1280, true}} {
 			t.Run(fmt.Sprintf("%s %+v", way.name, c), func(t *testing.T) {
 				t.Parallel()
-				network := lab.NewNetwork(t, "cloud", "edge", "consumer", "spare")
+				network := lab.NewNetwork(t, "cloud", "edge", "consumer")
 				if c.ipv6 {
 					network.UseIPv6(t)
 				}
@@ -120,8 +113,7 @@ func TestSmallMTU(t *testing.T) {
 					network.Squeeze(t, network.Host("edge"), c.mtu)
 				}
 
-				// With an MTU of 1280, 0.1.0 can relay but cannot send its member list. See TestOldSeedOnSmallMTU.
-				f := openFarStick(t, network, farOptions{cloud: way.cloud, spare: way.cloud != "" && c.mtu == 1280 && !c.late})
+				f := openFarStick(t, network, farOptions{cloud: way.cloud})
 				f.wantPath(t, way.path)
 				if c.late {
 					f.carries(t, 16<<10)
@@ -148,23 +140,6 @@ func TestSameLink(t *testing.T) {
 			t.Errorf("at an MTU of %d the sizes are %+v, %v; want %d to the edge", c.mtu, sizes, err, c.longest)
 		}
 	}
-}
-
-// TestOldSeedOnSmallMTU joins a 0.1.0 host over a path with a small MTU. That release cannot reassemble the mesh's
-// fragments, so status must advise updating it.
-func TestOldSeedOnSmallMTU(t *testing.T) {
-	t.Parallel()
-	network, secret := lab.NewNetwork(t, "cloud", "edge"), lab.NewSecret(t)
-	network.Squeeze(t, network.Host("edge"), 1280)
-	lab.StartAgentBy(t, lab.ProgramOf(t, releases.V010), network.Host("cloud"), "cloud", secret, nil)
-	edge := lab.StartAgent(t, network.Host("edge"), "edge", secret, lab.Settings{"cluster": lab.Settings{"join": []string{network.Host("cloud").Addr.String()}}})
-	wait.For(t, "the advice to update", wait.Every(3*time.Second, func() error {
-		status, err := edge.Client().Status(t.Context())
-		if all := strings.Join(status.Problems, "\n"); err == nil && !strings.Contains(all, "IP packets of 1280 bytes arrive, but SerialSpan needs 1324; update SerialSpan on cloud") {
-			err = fmt.Errorf("the problems are %q", all)
-		}
-		return err
-	}))
 }
 
 // TestNATChangesAtRest checks that an idle session survives a change of either site's public address.
@@ -247,18 +222,5 @@ func TestIdleTraffic(t *testing.T) {
 			}
 			f.carries(t, 256)
 		})
-	}
-}
-
-// TestMeteredReportsOldMembers checks that a metered host reports a 0.1.0 member, which does not limit its traffic.
-func TestMeteredReportsOldMembers(t *testing.T) {
-	t.Parallel()
-	f := openFarStick(t, behindRouters(t, lab.Symmetric), farOptions{cloud: lab.ProgramOf(t, releases.V010), metered: true})
-	f.carries(t, 16<<10)
-	status, err := f.edge.Client().Status(t.Context())
-	if err != nil || !slices.ContainsFunc(status.Problems, func(p string) bool {
-		return strings.HasPrefix(p, "mesh.metered: an older version is running on cloud,")
-	}) {
-		t.Errorf("problems = %q, %v; want one about the older version on cloud", status.Problems, err)
 	}
 }

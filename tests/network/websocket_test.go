@@ -39,7 +39,7 @@ func TestZWaveThroughHTTPS(t *testing.T) {
 	daemons.StartNginx(t, hubHost, manual.FirstBlock(t, manual.HTTPSPage, "nginx").Text)
 	byUDP := lab.Settings{"cluster": lab.Settings{"secret_file": secret, "join": []string{hubHost.Addr.String()}}}
 	consumer := lab.StartAgent(t, network.Host("consumer"), "consumer", secret, byUDP)
-	old := lab.StartAgentBy(t, releases.OldestProgramSince(t, releases.V010), network.Host("old"), "old", secret, byUDP)
+	old := lab.StartAgentBy(t, releases.NewestProgram(t), network.Host("old"), "old", secret, byUDP)
 
 	_, command, _ := strings.Cut(hub.MustRun("invite"), "  serialspan ")
 	command, _, _ = strings.Cut(command, "\n")

@@ -78,7 +78,7 @@ func TestAnyVersionText(t *testing.T) {
 	program := lab.Built(t, "serialspan-odd-version", func(path string) *exec.Cmd {
 		return lab.Go(t, "build", "-o", path, "-ldflags", "-s -w -X 'main.release="+version+"'", "./cmd/serialspan")
 	})
-	releases.WithPrograms(t, "0.1.0", func(t *testing.T, before, _ string) {
+	releases.WithPrograms(t, func(t *testing.T, before, _ string) {
 		network, secret := lab.NewNetwork(t, "shed", "old"), lab.NewSecretBy(t, before)
 		lab.StartAgentBy(t, program, network.Host("shed"), "shed", secret, lab.Settings{"devices": lab.Device("stick", lab.NewTTY(t).Path)})
 		old := lab.StartAgentBy(t, before, network.Host("old"), "old", secret, lab.Settings{

@@ -21,15 +21,15 @@ func TestReleaseRefusesOldGo(t *testing.T) {
 	}
 
 	for version, isOld := range map[string]bool{
-		"go1.25.12": true, "go1.26rc1": true, "go1.26.0": true, "go1.26.7": true, "go1.26.7 X:nodwarf5": true,
-		"go1.26.8": false, "go1.26.8 X:nodwarf5": false, "go1.26.8-X:nodwarf5": false, "go1.26.10": false, "go1.27.1": false,
+		"go1.26.12": true, "go1.27rc1": true, "go1.27.0": true, "go1.27.4": true, "go1.27.4 X:nodwarf5": true,
+		"go1.27.5": false, "go1.27.5 X:nodwarf5": false, "go1.27.5-X:nodwarf5": false, "go1.27.10": false, "go1.28.1": false,
 	} {
 		dist := filepath.Join(t.TempDir(), "dist")
 		cmd := exec.Command(artifacts.Tool(t), "-root", lab.Root(t), "-out", dist)
 		cmd.Env = append(os.Environ(), "PATH="+bin, "VERSION="+version)
 		out, err := cmd.CombinedOutput()
 
-		isRefused := err != nil && strings.Contains(string(out), "a release needs go1.26.8 or later")
+		isRefused := err != nil && strings.Contains(string(out), "a release needs go1.27.5 or later")
 		_, err = os.Stat(dist)
 		if hasBegun := err == nil; isRefused != isOld || hasBegun == isOld {
 			t.Errorf("with %s, refused = %t and begun = %t, want %t and %t; output:\n%s", version, isRefused, hasBegun, isOld, !isOld, out)

@@ -287,6 +287,8 @@ func (w windowsLab) outageAndReplug(t *testing.T) {
 	}
 	t.Logf("%d bytes have passed each way, none lost or doubled, with an outage of %.1f s", size, outage.Seconds())
 
+	// Bytes count as sent up to 0.5 s after they have left the driver. An earlier unplug is a loss, and ends the connection.
+	lab.Pass(t, time.Second)
 	lock.HangUp()
 	w.wine.Unplug("COM12")
 	w.sees(t, "lock", client.DeviceAway)

@@ -14,7 +14,6 @@ import (
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/modbustest"
-	"github.com/serialspan/serialspan/tests/internal/releases"
 	"github.com/serialspan/serialspan/tests/seeds"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -134,19 +133,17 @@ func TestModbusThroughCuts(t *testing.T) {
 	}
 }
 
-// TestModbusWithRelease checks Modbus between the current agent and 0.1.0, with each of them as the owner.
-func TestModbusWithRelease(t *testing.T) {
+// TestModbusClientOfPlainDevice checks that a Modbus TCP client is refused by a device that is not a bus, and does not
+// take it from its program.
+func TestModbusClientOfPlainDevice(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
-	network, secret := lab.NewNetwork(t, "new", "old"), lab.NewSecret(t)
-	bus := lab.Device("bus", lab.NewModbusBus(t, 115200).Path)
-	bus["rules"].([]lab.Settings)[0]["protocol"] = "modbus"
-	now := lab.StartAgent(t, network.Host("new"), "new", secret, lab.Settings{"devices": bus})
-	old := lab.StartAgentBy(t, lab.ProgramOf(t, releases.V010), network.Host("old"), "old", secret, lab.Settings{
-		"cluster": lab.Settings{"join": []string{network.Host("new").Addr.String()}}, "devices": lab.Device("plain", lab.NewModbusBus(t, 115200).Path),
+	network, secret := lab.NewNetwork(t, "server", "shed"), lab.NewSecret(t)
+	server := lab.StartAgent(t, network.Host("server"), "server", secret, nil)
+	lab.StartAgent(t, network.Host("shed"), "shed", secret, lab.Settings{
+		"cluster": lab.Settings{"join": []string{network.Host("server").Addr.String()}}, "devices": lab.Device("plain", lab.NewModbusBus(t, 115200).Path),
 	})
-	old.WaitDevice("bus")
-	now.WaitDevice("plain")
+	server.WaitDevice("plain")
 
 	reads := func(m *lab.ModbusMaster, first uint16) {
 		t.Helper()
@@ -156,23 +153,15 @@ func TestModbusWithRelease(t *testing.T) {
 	}
 	says := func(text string) {
 		t.Helper()
-		if out, _ := now.Run("status"); !strings.Contains(strings.Join(strings.Fields(out), " "), text) {
+		if out, _ := server.Run("status"); !strings.Contains(strings.Join(strings.Fields(out), " "), text) {
 			t.Errorf("status lacks %q:\n%s", text, out)
 		}
 	}
 
-	older, newer := modbustest.NewMaster(t, old, "bus", "pty", 0), modbustest.NewMaster(t, now, "bus", "tcp", 5020)
-	reads(&older, 100)
-	reads(&newer, 200)
-	if units := now.MustRun("status", "-v"); !strings.Contains(units, "bus unit 1: requests") {
-		t.Errorf("status -v lacks the counters for bus unit 1:\n%s", units)
-	}
-	says("programs on host old may get late Modbus responses")
-
-	holder := modbustest.NewMaster(t, now, "plain", "pty", 0)
+	holder := modbustest.NewMaster(t, server, "plain", "pty", 0)
 	reads(&holder, 300)
-	refused := modbustest.NewMaster(t, now, "plain", "modbus", 5021)
-	says("Modbus TCP clients get no responses, since host old does not run plain as a Modbus bus")
+	refused := modbustest.NewMaster(t, server, "plain", "modbus", 5021)
+	says("Modbus TCP clients get no responses, since host shed does not run plain as a Modbus bus")
 	wait.For(t, "exception 0A", func() error {
 		if err := refused.Read(0, 1); err == nil || !strings.HasSuffix(err.Error(), "01 83 0a") {
 			return fmt.Errorf("the read ends with: %v", err)
@@ -180,7 +169,7 @@ func TestModbusWithRelease(t *testing.T) {
 		return nil
 	})
 	reads(&holder, 400)
-	if log := now.Log(); strings.Contains(log, "another consumer took the device") {
+	if log := server.Log(); strings.Contains(log, "another consumer took the device") {
 		t.Errorf("the Modbus TCP client has taken the device from another program:\n%s", log)
 	}
 }

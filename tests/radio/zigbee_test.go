@@ -19,12 +19,11 @@ import (
 
 // zigbeeScenario is a fault that is applied to several routes at once.
 type zigbeeScenario struct {
-	name            string
-	ways            []zigbeetest.Way
-	times           int
-	owner, consumer string        // Git revisions; empty means the current build
-	cut             time.Duration // duration of each network cut
-	disturb         func(t *testing.T, b *zigbeetest.Fixture)
+	name    string
+	ways    []zigbeetest.Way
+	times   int
+	cut     time.Duration // duration of each network cut
+	disturb func(t *testing.T, b *zigbeetest.Fixture)
 	// harmless forbids resets, restarts and lost reports on SerialSpan's routes, even if ser2net has them.
 	harmless bool
 	// fatal is a control: a Silicon Labs stick that sends reports through ser2net must need a reset.
@@ -60,7 +59,7 @@ func TestZigbee(t *testing.T) {
 			started := sync.OnceFunc(starting.Done)
 			defer started()
 			t.Run(scenario.name, func(t *testing.T) {
-				fixture := zigbeetest.NewFixture(t, zigbeeProgram(t, scenario.owner), zigbeeProgram(t, scenario.consumer), scenario.ways)
+				fixture := zigbeetest.NewFixture(t, lab.Program(t), lab.Program(t), scenario.ways)
 				started()
 				starting.Wait() // startup is CPU-heavy, and would prolong the other subtests' outages
 				tables[i] = scenario.play(t, fixture)
@@ -87,15 +86,8 @@ func zigbeeTable() (scenarios []zigbeeScenario) {
 			zigbeetest.Ways(silabs, 0, all...), zigbeetest.Ways(silabs, 5, all...), zigbeetest.Ways(ti, 0, plain...), zigbeetest.Ways(ti, 5, plain...)))
 	}
 
-	oldOwner := zigbeeCut(5, times, zigbeetest.Ways(silabs, 0, plain...))
-	oldOwner.name, oldOwner.owner, oldOwner.harmless = oldOwner.name+", owner of 0.2.0", releases.V020, true
-	oldConsumer := zigbeeCut(5, times, zigbeetest.Ways(silabs, 0, plain...))
-	oldConsumer.name, oldConsumer.consumer, oldConsumer.harmless = oldConsumer.name+", consumer of 0.2.0", releases.V020, true
-	oldHold := zigbeeCut(20, times, zigbeetest.Ways(ti, 5, plain...))
-	oldHold.name, oldHold.consumer = oldHold.name+", consumer of 0.2.0", releases.V020
-
 	kept := zigbeetest.Ways(silabs, 5, "pty", "pty+") // PTYs only, because a crash or a downgrade closes a TCP connection
-	return append(scenarios, oldOwner, oldConsumer, oldHold,
+	return append(scenarios,
 		zigbeeScenario{name: "25 reports a second, 200 ms, 5 % loss", ways: zigbeetest.Ways(silabs, 5, all...), times: 1, disturb: zigbeeBadLine},
 		zigbeeScenario{name: "restart of the owner", ways: zigbeetest.Ways(silabs, 5, all[1:]...), times: 10, harmless: true,
 			disturb: func(_ *testing.T, b *zigbeetest.Fixture) { b.Owner.Restart() }},
@@ -136,14 +128,6 @@ func zigbeeBadLine(t *testing.T, b *zigbeetest.Fixture) {
 		t.Error("no packet was lost")
 	}
 	end()
-}
-
-// zigbeeProgram returns the binary of a revision, or the current build if revision is empty.
-func zigbeeProgram(t *testing.T, revision string) string {
-	if revision == "" {
-		return lab.Program(t)
-	}
-	return lab.ProgramOf(t, revision)
 }
 
 // play runs the scenario, checks each route, and returns its rows for the results table.

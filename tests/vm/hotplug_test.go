@@ -108,6 +108,14 @@ func replug(t *testing.T, v *vm.VM, edge *vmagent.Agent, app lab.End, place stri
 	took := time.Since(start)
 	idle = v.Idle() - idle
 
+	// Without a response, the next unplug would leave the command in doubt, and the program would be hung up.
+	if _, err := io.WriteString(meter, "ok"); err != nil {
+		t.Fatal(err)
+	}
+	if n, err := io.ReadFull(app, got[:2]); err != nil || string(got[:n]) != "ok" {
+		t.Fatalf("the response at USB port %s = %q, %v; want ok", place, got[:n], err)
+	}
+
 	transfers, err := meter.Transfers()
 	if err != nil {
 		t.Fatal(err)

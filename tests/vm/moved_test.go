@@ -40,7 +40,8 @@ func TestStickMoves(t *testing.T) {
 	unplug := machines[0].PlugUSB(stick)
 	observe.WaitDeviceState(t, consumer.Client(), "stick", client.DeviceAvailable)
 	link := filepath.Join(consumer.Dir, "stick")
-	consumer.MustRun("attach", "stick", "--pty", link)
+	// Each move loses commands, for which the default would hang the program up.
+	consumer.MustRun("attach", "stick", "--pty", link, "--hangup", "outage")
 	app := lab.OpenTTY(t, link)
 	consumer.WaitAttachment(link, client.AttachmentConnected)
 	leads, err := os.Readlink(link)

@@ -45,6 +45,14 @@ func (g *Gateway) Dial(context.Context, string, string) (net.Conn, error) {
 	return s, nil
 }
 
+// Send makes the device send text on the latest connection.
+func (g *Gateway) Send(text string) {
+	g.mu.Lock()
+	latest := g.sockets[len(g.sockets)-1]
+	g.mu.Unlock()
+	_, _ = latest.In.Write([]byte(text))
+}
+
 // Fail begins an outage.
 func (g *Gateway) Fail() {
 	g.mu.Lock()

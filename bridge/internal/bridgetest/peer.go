@@ -46,6 +46,12 @@ var peers byte
 
 // TryOwner opens a session as the given node. It returns an error if the owner refuses.
 func (f *Fixture) TryOwner(as identity.NodeID, open session.Open) (*Peer, error) {
+	open.Modbus = true // as in every consumer's OPEN
+	return f.TryOpen(as, open)
+}
+
+// TryOpen is like TryOwner, but does not add Open.Modbus.
+func (f *Fixture) TryOpen(as identity.NodeID, open session.Open) (*Peer, error) {
 	conn, err := f.dial(f.Ctx, as)
 	if err != nil {
 		return nil, err
@@ -200,6 +206,12 @@ func (p *Peer) Control(c session.Control) {
 	}
 	p.mu.Unlock()
 	p.flush(0)
+}
+
+// Request sends a Modbus request that may wait for a second. Its number must be new.
+func (p *Peer) Request(number uint64, frame []byte) {
+	deadline := p.Accept.ClockMillis + uint64(time.Since(p.began).Milliseconds()) + 1000
+	p.Control(session.Control{Kind: session.KindRequest, Number: number, Frame: session.ModbusFrame(frame), Millis: 1000, ClockMillis: deadline})
 }
 
 // Deafen stops the peer from sending acknowledgements until Listen is called.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/habit"
+	"github.com/serialspan/serialspan/bridge/internal/dialogue/habit"
 )
 
 // maxAbandoned limits the list. Only Modbus writes can pile up in it, and the responses to older ones are passed on.
@@ -44,8 +44,9 @@ func (a *abandoned) hasDrained(r *exchange, now time.Time, times habit.Times) bo
 	}
 
 	r.refresh()
-	hasHadTime := !r.ackedAt.IsZero() && min(now.Sub(r.ackedAt), now.Sub(a.heardAt)) >= grace(r.link, times)
-	isLinkEmpty := r.pingedAt.IsZero() && now.Sub(r.pongAt) >= graceMargin // a buffered response follows the PONG closely
+	wait := max(grace(r.link, times), r.allowance()-roundTrip(r.link.Progress(), times))
+	hasHadTime := !r.ackedAt.IsZero() && min(now.Sub(r.ackedAt), now.Sub(a.heardAt)) >= wait
+	isLinkEmpty := !r.lacksPong(now, times) && now.Sub(r.pongAt) >= graceMargin // a buffered response follows the PONG closely
 	r.hasDrained = hasHadTime && isLinkEmpty
 	return r.hasDrained
 }
@@ -58,7 +59,8 @@ func (a *abandoned) isPending(r *exchange, now time.Time, times habit.Times) boo
 		return false
 	case r.patience > 0 && r.isAcked() && r.isInTime(now, times):
 		// It was only sent late. Waiting longer than the program did would delay each poll more than the one before.
-		return now.Sub(r.sentAt) < min(responseTime(times), r.patience) || now.Sub(a.heardAt) < noticeableDelay
+		wait := max(min(responseTime(times), r.patience), r.allowance())
+		return now.Sub(r.sentAt) < wait || now.Sub(a.heardAt) < noticeableDelay
 	}
 	return !a.hasDrained(r, now, times)
 }
@@ -82,6 +84,16 @@ func (a *abandoned) prune(now time.Time, times habit.Times) {
 func (a *abandoned) holdsBack(now time.Time, times habit.Times) bool {
 	a.prune(now, times)
 	return slices.ContainsFunc(a.requests, func(r abandonedRequest) bool { return a.isPending(r.exchange, now, times) })
+}
+
+// awaitsAck reports whether the ACK of the latest request may still arrive in time. Call it often until then: the link
+// keeps only the time of its latest ACK, so the next one would make the request seem delayed.
+func (a *abandoned) awaitsAck(now time.Time, times habit.Times) bool {
+	if a.isEmpty() {
+		return false
+	}
+	r := a.requests[len(a.requests)-1]
+	return r.link != nil && !r.isAcked() && r.isInTime(now, times)
 }
 
 // withdraw drops the polls that the owner has not received. next is the offset that it expects on the new stream.

@@ -3,7 +3,7 @@ package dialogue
 import (
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/habit"
+	"github.com/serialspan/serialspan/bridge/internal/dialogue/habit"
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
@@ -11,6 +11,9 @@ const (
 	// responseSilence ends a single response of an unknown syntax. closingPoll is the interval between two checks.
 	responseSilence = 60 * time.Millisecond
 	closingPoll     = 10 * time.Millisecond
+	// changeover is the number of round trips for a request, the end of its session and the start of the next one. A
+	// wait beyond the device's usual time leaves room for them, so that the next program can catch up.
+	changeover = 3
 )
 
 // WaitedForResponse reports whether a program that closed its port this long after its last write has waited for a
@@ -56,16 +59,24 @@ func (d *Dialogue) AwaitLastResponse() {
 	}
 	l, waited, ackedAt := r.link, d.closedAt.Sub(r.at), r.ackedAt
 	isDelayed := r.delay(time.Now(), times) > noticeableDelay
+	isAnswered := r.isAnswered()
 	d.mu.Unlock()
 	if !isDelayed || !WaitedForResponse(waited) {
 		return
 	}
 
 	// On a cable, a response that takes longer than the program has waited reaches the next program too.
-	quiet, longest := min(grace(l, times), waited-session.AckDelay), grace(l, times)+responseLength
-	if isBatch {
-		longest = session.DefaultHold
+	patience := waited - session.AckDelay
+	silence := min(grace(l, times), patience)
+	quiet, longest := silence, session.DefaultHold
+	if !isAnswered { // the device may be slower than usual, as after power-up
+		quiet = max(quiet, min(patience-changeover*roundTrip(l.Progress(), times), longestGrace))
 	}
+	if !isBatch {
+		silence = min(silence, responseSilence)
+		longest = max(grace(l, times), quiet) + responseLength
+	}
+
 	tick := time.Tick(closingPoll)
 	seen := l.Progress()
 	for heardAt := ackedAt; time.Since(heardAt) < quiet && time.Since(ackedAt) < longest && !seen.IsClosed; {
@@ -76,8 +87,6 @@ func (d *Dialogue) AwaitLastResponse() {
 		}
 
 		heardAt = time.Now()
-		if !isBatch {
-			quiet = min(quiet, responseSilence)
-		}
+		quiet = silence
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/habit"
+	"github.com/serialspan/serialspan/bridge/internal/dialogue/habit"
 	"github.com/serialspan/serialspan/bridge/internal/stream/age"
 	"github.com/serialspan/serialspan/bridge/internal/stream/link"
 )
@@ -13,7 +13,7 @@ import (
 // Port connects a Dialogue with the session and with the program.
 type Port interface {
 	// Link returns the link of the present session, or of the next one.
-	Link() *link.Link
+	Link() *link.Consumer
 	// Send passes the program's bytes to that link. It may block.
 	Send(p []byte, written age.Stamp) (unsent int, err error)
 	// Deliver writes a late response to the program. It may block.
@@ -40,7 +40,8 @@ type Config struct {
 	Terminal Terminal
 	// IsSocket says that the program is a client of a listener.
 	IsSocket bool
-	// MayHangUp enables Port.HangUp and Port.EndLongWait, and lets a listener's session linger.
+	// MayHangUp enables Port.HangUp and Port.EndLongWait, and lets a listener's session linger. Printer.Enable also
+	// enables Port.HangUp.
 	MayHangUp bool
 	// IsInteractive says that a person reads the responses, so none is held back or discarded.
 	IsInteractive bool
@@ -54,6 +55,9 @@ type Memory struct {
 
 // Dialogue follows one program; see the package comment. It is safe for concurrent use.
 type Dialogue struct {
+	// Printer tells whether the program relies on the power of a printer.
+	Printer Printer
+
 	config Config
 	memory *Memory
 	began  time.Time
@@ -76,8 +80,8 @@ type Dialogue struct {
 	late       lateResponse
 	unanswered int // the number of writes that were sent since the device last sent anything
 	uncounted  uncounted
-	link       *link.Link // that of the latest session
-	lingers    bool       // the owner was asked to keep that session
+	link       *link.Consumer // that of the latest session
+	lingers    bool           // the owner was asked to keep that session
 
 	isShared      bool // other programs cause responses too
 	isBoard       bool
@@ -199,6 +203,9 @@ func (d *Dialogue) tick() {
 	}
 
 	now := time.Now()
+	if d.abandoned.awaitsAck(now, d.memory.habit.ResponseTimes()) {
+		d.wakeLocked(now.Add(releasePoll))
+	}
 	d.checkLinkLocked(now)
 	d.inspectLocked(now)
 	response := d.stepLateLocked(now)

@@ -1,6 +1,6 @@
 // Package dialogue follows the writes of one program and the responses of its device, if the device has neither an
 // assist nor a protocol. It keeps a poller in step with its responses, and decides whether the program has lost
-// something. Package bridge/internal/habit classifies the writes for both.
+// something. Package bridge/internal/dialogue/habit classifies the writes for both.
 //
 // # Staying in step
 //
@@ -18,7 +18,8 @@
 //
 // A program has lost something if a write of class Command has not reached the device, if it never asks again for an
 // unanswered request, or if a gap may have undone what it set up (ledger.go). So has a job that another program has
-// interrupted (job.go). Stakes tells package lifecycle whether the program may keep its port after the hold time.
+// interrupted (job.go), or whose printer may have lost power (printer.go). Stakes tells package lifecycle whether the
+// program may keep its port after the hold time.
 //
 // # Goroutines
 //

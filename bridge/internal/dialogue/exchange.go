@@ -3,7 +3,7 @@ package dialogue
 import (
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/habit"
+	"github.com/serialspan/serialspan/bridge/internal/dialogue/habit"
 	"github.com/serialspan/serialspan/bridge/internal/stream/age"
 	"github.com/serialspan/serialspan/bridge/internal/stream/link"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -30,13 +30,14 @@ type exchange struct {
 	stamp  age.Stamp
 	at     time.Time // the earliest time at which the program can have written it
 
-	link    *link.Link // nil while it is held back, and after it was dropped
-	end     uint64     // the offset after it
-	resumed int        // link.Progress.Resumed when it was sent, or -1 if that was in an earlier session
+	link    *link.Consumer // nil while it is held back, and after it was dropped
+	end     uint64         // the offset after it
+	resumed int            // link.Progress.Resumed when it was sent, or -1 if that was in an earlier session
 	ackedAt time.Time
 	sentAt  time.Time
 
 	isFirst       bool // the program's first write
+	isNew         bool // a command that the program has not sent before; false once Printer has counted it
 	expectsAnswer bool // the device has answered the latest commands before it
 	isGivenUp     bool // it was read together with a later request
 	wasHeld       bool
@@ -118,10 +119,19 @@ func (r *exchange) ping() {
 	}
 }
 
+// lacksPong reports whether the link has yet to show that it works. Once a PONG has followed the ACK, a later PING
+// counts only when it is overdue: on a slow link, one is often on its way.
+func (r *exchange) lacksPong(now time.Time, times habit.Times) bool {
+	if r.pingedAt.IsZero() {
+		return false
+	}
+	return !r.pongAt.After(r.ackedAt) || now.Sub(r.pingedAt) > roundTrip(r.link.Progress(), times)+noticeableDelay
+}
+
 // delay returns a lower bound on the time for which the write or its response has been delayed so far, by anything but
 // the device.
 func (r *exchange) delay(now time.Time, times habit.Times) time.Duration {
-	return max(r.linkDelay(r.at, now, times), r.stamp.Age())
+	return max(r.linkDelay(r.at, now, times), r.stamp.OutageAge())
 }
 
 // isInTime reports whether the link has not delayed r since it was sent.
@@ -172,9 +182,16 @@ func responseTime(times habit.Times) time.Duration {
 }
 
 // grace is like responseTime, but counts from the request's ACK.
-func grace(l *link.Link, times habit.Times) time.Duration {
+func grace(l *link.Consumer, times habit.Times) time.Duration {
 	if inLink := l.Progress().ShortestRoundTrip; inLink < times.Slow { // otherwise an outage has delayed the only PING
 		times.Slow -= inLink
 	}
 	return responseTime(times)
+}
+
+// allowance returns how long the device may take to respond to r after the program has given r up. A device can need
+// the program's whole timeout, for example after power-up. The result is slightly less than r.patience, so that each
+// unanswered poll reduces the delay of the next one.
+func (r *exchange) allowance() time.Duration {
+	return min(r.patience-2*releasePoll, longestGrace)
 }

@@ -40,6 +40,7 @@ func (j *job) add(r *exchange) (isBroken bool) {
 
 	j.latest = r
 	if sum := crc32.ChecksumIEEE(r.data); r.data == nil || !j.known[sum] {
+		r.isNew = true
 		j.known[sum] = true
 		j.newCommands++
 	} else {

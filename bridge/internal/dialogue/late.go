@@ -3,7 +3,7 @@ package dialogue
 import (
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/habit"
+	"github.com/serialspan/serialspan/bridge/internal/dialogue/habit"
 	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus/consumer"
 	"github.com/serialspan/serialspan/bridge/session"
 )
@@ -115,7 +115,8 @@ func (d *Dialogue) mayHaveTimedOutLocked(r *exchange, now time.Time, times habit
 	patience := max(consumer.TypicalTimeout, p.slowest*3/2)
 	if p.givesUp {
 		timeout := p.timeout - graceMargin
-		if took >= max(timeout, p.slowest*5/4) {
+		isPastTimeout := took >= p.timeout && p.slowest <= p.timeout // a longer wait would show that the estimate is too low
+		if isPastTimeout || took >= max(timeout, p.slowest*5/4) {
 			return true
 		}
 		patience = max(patience, min(timeout, trustedTimeout))

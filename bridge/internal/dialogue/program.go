@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/habit"
+	"github.com/serialspan/serialspan/bridge/internal/dialogue/habit"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/habit"
+	"github.com/serialspan/serialspan/bridge/internal/dialogue/habit"
 )
 
 // Deliver passes the device's bytes to the program with write, apart from the responses that it must not get now. It
@@ -70,6 +70,7 @@ func (d *Dialogue) receive(p []byte) []byte {
 	case r.link == nil:
 	case r.syntax == habit.Unknown:
 		r.add(p, now)
+		d.Printer.noteResponse(r)
 		if now.Sub(r.firstByteAt) >= responseLength {
 			d.noteUnaskedLocked(p)
 		}

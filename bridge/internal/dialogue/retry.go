@@ -3,7 +3,7 @@ package dialogue
 import (
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/habit"
+	"github.com/serialspan/serialspan/bridge/internal/dialogue/habit"
 	"github.com/serialspan/serialspan/bridge/session"
 )
 

@@ -3,7 +3,7 @@ package dialogue
 import (
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/habit"
+	"github.com/serialspan/serialspan/bridge/internal/dialogue/habit"
 	"github.com/serialspan/serialspan/bridge/internal/stream/link"
 	"github.com/serialspan/serialspan/bridge/session"
 )
@@ -20,6 +20,8 @@ type Saved struct {
 	HasSetting bool `cbor:"HasSetting,omitempty"`
 	// IsUnknown says that it may, because the record of an earlier process is missing.
 	IsUnknown bool `cbor:"IsUnknown,omitempty"`
+	// Confirmed is how many different commands its printer has confirmed.
+	Confirmed int32 `cbor:"Confirmed,omitempty"`
 }
 
 // SavedRequest is a request with a known syntax.
@@ -33,7 +35,7 @@ func (d *Dialogue) Save() *Saved {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	s := &Saved{IsUnknown: d.ledger.setup.isUnknown && d.ledger.setup.mayBeNeeded()}
+	s := &Saved{IsUnknown: d.ledger.setup.isUnknown && d.ledger.setup.mayBeNeeded(), Confirmed: d.Printer.confirmed.Load()}
 	if d.ledger.setup.isNeeded() {
 		s.HasOneOff, s.HasSetting = d.ledger.setup.summary()
 	}
@@ -61,7 +63,7 @@ func isInSession(r *exchange) bool { return r.link != nil && r.end > 0 && !r.lin
 
 // Restore continues the Dialogue of the previous process on the restored link. s is nil if that process has saved
 // nothing. Any unacknowledged byte may then be a command, and the program may have set its device up.
-func (d *Dialogue) Restore(s *Saved, l *link.Link) {
+func (d *Dialogue) Restore(s *Saved, l *link.Consumer) {
 	if s == nil {
 		s = &Saved{IsUnknown: true}
 		if p := l.Progress(); p.Sent > p.Acknowledged {
@@ -76,6 +78,7 @@ func (d *Dialogue) Restore(s *Saved, l *link.Link) {
 	d.ledger.setup.hasSetting = s.HasSetting
 	d.ledger.setup.isUnknown = s.IsUnknown
 	d.ledger.hadSetup = s.HasOneOff
+	d.Printer.confirmed.Store(s.Confirmed)
 	if s.CommandEnd > 0 {
 		d.ledger.command = &exchange{link: l, end: s.CommandEnd}
 	}

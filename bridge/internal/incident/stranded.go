@@ -3,7 +3,7 @@ package incident
 import "github.com/serialspan/serialspan/mesh/problem"
 
 // Stranded returns an incident that tells the agent of a program that has not recovered from a hang-up. It has no
-// Kind, so that an agent up to 0.9.0 rejects it. That agent would otherwise record each repeat as an event.
+// Kind, because it is not an event.
 func Stranded(p problem.Problem) Incident {
 	return Incident{Text: p.String(), Wrong: true, problem: p.Code}
 }

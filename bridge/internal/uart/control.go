@@ -22,8 +22,8 @@ func Drive(mask, on line.ModemLines) session.Control {
 // Opened returns the control for a program's first open.
 func Opened() session.Control { return session.Control{Kind: session.KindModem, AtOpen: true} }
 
-// Closed returns the control for a program's last close with HUPCL. Its Mask is empty, because an owner
-// running 0.1.0 would lower every output in Mask, even a fixed one.
+// Closed returns the control for a program's last close with HUPCL. Its Mask is empty, because the owner knows which
+// outputs are fixed.
 func Closed() session.Control { return session.Control{Kind: session.KindModem, AtClose: true} }
 
 // BeginBreak returns the control that begins a break.

@@ -2,12 +2,12 @@
 // the device's owner reports. State is a pure state machine. It consumes controls, and produces controls
 // and events. Data does not pass through it.
 //
-// Each use.Use owns one State. So a front end (PTY, virtual USB stick, RFC 2217, run, the Go port,
+// The Lines of each use.Use own one State. So a front end (PTY, virtual USB stick, RFC 2217, run, the Go port,
 // ESPHome) keeps no UART state itself, and never has to interpret KindFailed:
 //
 //	to                           call
-//	change something             Use.Control(c), which does not wait, or Use.Do(ctx, c), which returns any refusal
-//	read the current state       Use.UART, which returns a Status
+//	change something             Lines.Control(c), which does not wait, or Lines.Do(ctx, c), which returns any refusal
+//	read the current state       Lines.Status, which returns a Status
 //	be notified of a change      Options.OnEvent, which receives an Event with the Status
 //	continue in the next process Use.Save and Use.Resume, whose record contains a Saved
 //
@@ -40,7 +40,5 @@
 // # Fixed lines
 //
 // A device's rule or profile can fix DTR or RTS at one level, and an open or close must not change such
-// a line. So the owner decides which lines an open raises and a close lowers. An owner running 0.2.0
-// supports only the close, and raises the lines at the start of each session. For such an owner, the
-// State remembers which outputs were on in the first report, and raises those at an open.
+// a line. So the owner decides which lines an open raises and a close lowers.
 package uart

@@ -59,7 +59,6 @@ type history struct {
 	toOwner     []session.Control
 	toConsumer  []message
 
-	isOld   bool // the owner behaves like version 0.2.0
 	isAway  bool
 	port    pins
 	line    line.Settings
@@ -75,7 +74,7 @@ func (h *history) fail(format string, args ...any) {
 	for _, entry := range h.log {
 		h.Logf(entry[len(entry)-1].(string), entry[:len(entry)-1]...)
 	}
-	h.Fatalf("old owner: %v, fixed: %v: %s", h.isOld, h.cable.fixed, fmt.Sprintf(format, args...))
+	h.Fatalf("fixed: %v: %s", h.cable.fixed, fmt.Sprintf(format, args...))
 }
 
 func (h *history) catchUp() {
@@ -138,9 +137,6 @@ func (h *history) program() {
 }
 
 func (h *history) tell(c session.Control) {
-	if h.isOld {
-		c.Cause = 0
-	}
 	h.toConsumer = append(h.toConsumer, message{c, h.applied})
 }
 
@@ -162,10 +158,9 @@ func (h *history) owner() {
 	h.toOwner = h.toOwner[1:]
 	h.note("owner %+v", c)
 
-	c.AtOpen = c.AtOpen && !h.isOld
 	if c.Kind == session.KindLine {
 		s, _ := line.Parse(c.Line)
-		if h.refused[h.applied+1] = h.setLine(s); h.isOld || h.refused[h.applied+1] {
+		if h.refused[h.applied+1] = h.setLine(s); h.refused[h.applied+1] {
 			h.tell(session.Control{Kind: session.KindFailed, Cause: session.CauseRefused, Line: h.line.String()})
 		}
 	} else {
@@ -233,15 +228,14 @@ func (h *history) beginSession() {
 
 	accept := session.Accept{Line: h.line.String(), Capabilities: []string{session.CapabilityModem}}
 	before := h.port.on
-	if h.port.on = h.port.raises(); !h.isOld {
-		accept.FollowsOpen, accept.Raises = true, uint64(h.port.raises())
-		if open.Unopened {
-			h.port.on &= h.port.fixed
-		}
-		kept := line.ModemLines(open.Restates)
-		if h.port.on = h.port.on&^kept | before&kept; isQuiet && h.port.on&^before&^wanted != 0 {
-			h.fail("the new session makes a pulse: %v", h.port.on)
-		}
+	h.port.on = h.port.raises()
+	accept.Raises = uint64(h.port.raises())
+	if open.Unopened {
+		h.port.on &= h.port.fixed
+	}
+	kept := line.ModemLines(open.Restates)
+	if h.port.on = h.port.on&^kept | before&kept; isQuiet && h.port.on&^before&^wanted != 0 {
+		h.fail("the new session makes a pulse: %v", h.port.on)
 	}
 
 	h.hasSession = true
@@ -308,10 +302,7 @@ func (h *history) restart() {
 	next.Restore(h.state.Save())
 	h.state = next
 	next.Describe(&session.Open{Resume: true})
-	accept := session.Accept{Resumed: true, Line: h.line.String(), Capabilities: []string{session.CapabilityModem}, FollowsOpen: !h.isOld}
-	if !h.isOld {
-		accept.Raises = uint64(h.port.raises())
-	}
+	accept := session.Accept{Resumed: true, Line: h.line.String(), Capabilities: []string{session.CapabilityModem}, Raises: uint64(h.port.raises())}
 	if next.Accepted(accept, h.acked); next.IsDue() {
 		h.fail("a resumed session restates %+v", next.Due())
 	}
@@ -321,7 +312,7 @@ func (h *history) restart() {
 func TestStateMatchesCableModel(t *testing.T) {
 	for seed := range seeds.Few(t, 4000) {
 		random := rand.New(rand.NewPCG(seed, 0))
-		h := &history{T: t, random: random, isOld: seed%2 == 0, state: uart.NewState(uart.Config{Unopened: true})}
+		h := &history{T: t, random: random, state: uart.NewState(uart.Config{Unopened: true})}
 		if h.endSession(); random.IntN(2) == 0 {
 			h.cable.fixed = line.ModemLines(random.IntN(4))
 			h.cable.fixedOn = h.cable.fixed & line.ModemLines(random.IntN(4))

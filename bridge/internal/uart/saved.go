@@ -26,7 +26,7 @@ type SavedLine struct {
 func (s *State) Save() (SavedLine, Saved) {
 	w := s.wanted()
 	return SavedLine{Opening: s.start.line, Wanted: s.line, Displaced: s.isOverridden, End: s.unackedLineEnd()}, Saved{
-		HasUse: true, Started: s.device.knowsRaisedByOpen, Dropped: w.isLowered(), Breaking: w.breaking,
+		HasUse: true, Started: s.device.isAccepted, Dropped: w.isLowered(), Breaking: w.breaking,
 		AtStart: s.device.raisedByOpen, Driven: w.driven, Levels: w.levels,
 		LineProblem: textOf(s.lineErr), SignalProblem: textOf(s.signalErr),
 	}
@@ -47,7 +47,6 @@ func (s *State) Restore(l SavedLine, from Saved) {
 		s.ackedSignals.phase = phaseClosed
 	}
 	s.device.raisedByOpen = from.AtStart & line.ModemOutputs
-	s.device.knowsRaisedByOpen = from.Started
 	s.lineErr = errorOf(from.LineProblem)
 	s.signalErr = errorOf(from.SignalProblem)
 }

@@ -24,10 +24,10 @@ func TestWhatCountsAsARefusal(t *testing.T) {
 		{wanted, session.Control{Line: "74880n81"}, uart.Refused},
 		{wanted, session.Control{Line: "78000e81"}, uart.Refused},
 		{wanted, session.Control{Line: "74766e81"}, 0},
-		{wanted, session.Control{Line: "9600n81", Text: "set by attic"}, uart.LineChanged},
+		{wanted, session.Control{Line: "9600n81", Cause: session.CauseChanged}, uart.LineChanged},
 		{wanted, session.Control{Line: "9600n81", Cause: session.CauseAway}, 0},
 		{uart.Drive(line.DTR, 0), session.Control{Text: "input/output error"}, uart.Refused},
-		{uart.Drive(line.DTR, 0), session.Control{Text: "device is gone"}, 0},
+		{uart.Drive(line.DTR, 0), session.Control{Cause: session.CauseAway}, 0},
 		{uart.BeginBreak(), session.Control{Cause: session.CauseRefused}, uart.Refused},
 		{uart.Opened(), session.Control{Text: "input/output error"}, 0},
 	} {

@@ -151,3 +151,24 @@ func TestMissedNewsIsRepaired(t *testing.T) {
 		}
 	})
 }
+
+// A member that is cut off misses the rumour that it is suspect. If it returns in time, it must not be declared dead.
+func TestShortOutageIsNoDeath(t *testing.T) {
+	for start := time.Duration(0); start < 30*time.Second; start += time.Second {
+		synctest.Test(t, func(t *testing.T) {
+			c := startCluster(t, 4, lan)
+			away, others := c.nodes[:1], c.nodes[1:]
+			time.Sleep(start)
+			c.cut(away, others, true)
+			time.Sleep(12 * time.Second)
+			c.cut(away, others, false)
+
+			for after := time.Duration(0); after < 40*time.Second; after += 20 * time.Millisecond {
+				if !allAlive(c.nodes)() {
+					t.Fatalf("outage after %v: a member is dead %v after its end, want all alive", start, after)
+				}
+				time.Sleep(20 * time.Millisecond)
+			}
+		})
+	}
+}

@@ -54,3 +54,43 @@ func TestServedStreams(t *testing.T) {
 		}
 	})
 }
+
+// sentPackets counts the packets that are written to it.
+type sentPackets struct {
+	net.PacketConn
+	count int
+}
+
+func (s *sentPackets) WriteTo(p []byte, _ net.Addr) (int, error) {
+	s.count++
+	return len(p), nil
+}
+
+func TestOnlySuspectsAreTold(t *testing.T) {
+	for name, test := range map[string]struct {
+		state     State
+		suspected uint32
+		want      int
+	}{
+		"suspect":         {Alive, 5, 2},
+		"never suspected": {Alive, 0, 0},
+		"has refuted":     {Alive, 4, 0},
+		"has left":        {Left, 5, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			g, sent := newVetted(t), &sentPackets{}
+			g.transport.cfg.Packets = sent
+			m := g.members[vetAlive]
+			m.state, m.suspectedOrder = test.state, test.suspected
+
+			for range 4 {
+				g.transport.tellSuspect(vetAlive)
+				g.transport.tellSuspect(vetUnknown)
+				time.Sleep(repairInterval / 2)
+			}
+			if sent.count != test.want {
+				t.Errorf("%s: %d packets in two intervals, want %d", name, sent.count, test.want)
+			}
+		})
+	}
+}

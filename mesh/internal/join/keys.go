@@ -2,6 +2,7 @@ package join
 
 import (
 	"bytes"
+	"net/netip"
 	"slices"
 	"time"
 )
@@ -30,12 +31,19 @@ type Key struct {
 // SetKeys replaces the join keys. The first key is the default for our own handshakes, and all keys are
 // tried on an incoming message 1. Handshakes in progress keep their key. SetKeys panics if keys is
 // empty.
+//
+// A new key clears the sources of junk, because members may have used it before this host got it.
 func (m *Machine) SetKeys(keys []Key) {
 	if len(keys) == 0 {
 		panic("join: no key")
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
+	isNew := func(k Key) bool { return !slices.ContainsFunc(m.keys, func(old Key) bool { return old.PSK == k.PSK }) }
+	if slices.ContainsFunc(keys, isNew) {
+		m.sources.each(func(_ netip.Prefix, s *source) { s.junk = 0 })
+	}
 	m.keys = slices.Clone(keys)
 }
 

@@ -140,3 +140,24 @@ func TestRemoved(t *testing.T) {
 		t.Errorf("the error is %v, want ErrRemoved", err)
 	}
 }
+
+// A member that missed a rotation cannot decrypt the others' messages until it gets the new key.
+func TestNewKeyClearsSourcesOfJunk(t *testing.T) {
+	joiner, member := newPeer(t, of(2), 1, 1), newPeer(t, of(1), 2, 1)
+	member.silent(t, 0, joinerAddr, joiner.begin(t, 0, memberAddr))
+	member.SetKeys([]join.Key{key(1, join.UseCurrent)})
+	if sources := member.Stats().Sources; len(sources) != 1 {
+		t.Errorf("with the same key, the sources are %+v, want one", sources)
+	}
+
+	member.SetKeys([]join.Key{key(2, join.UseCurrent), key(1, join.UseOld)})
+	if sources := member.Stats().Sources; len(sources) != 0 {
+		t.Errorf("with the new key, the sources are %+v, want none", sources)
+	}
+
+	member.silent(t, 0, joinerAddr, newPeer(t, of(7), 3, 1).begin(t, 0, memberAddr))
+	member.SetKeys([]join.Key{key(2, join.UseCurrent)})
+	if sources := member.Stats().Sources; len(sources) != 1 {
+		t.Errorf("after a stranger's message, the sources are %+v, want one", sources)
+	}
+}

@@ -20,8 +20,8 @@ const (
 	// present any number of old records.
 	challengeWindow = 5 * time.Second
 	maxUnanswered   = 3
-	// serveDelay is how long streams wait after a challenge that no member has forwarded. Members of version
-	// 0.1.0 do not forward challenges. The delay lets a rival with an open session notice that it has been
+	// serveDelay is how long streams wait after a challenge that no member has forwarded. The delay lets a rival with an
+	// open session notice that it has been
 	// replaced, and take the identity back.
 	serveDelay = 3 * time.Second
 	// A waiting process repeats its challenge every waitingInterval. It stops waiting after winnerTimeout
@@ -300,7 +300,7 @@ func (c *claim) nextTick(now time.Duration) (at time.Duration, ok bool) {
 func (c *claim) giveUpChallenge(now time.Duration, own roster.Record) reaction {
 	for _, other := range c.rivals {
 		if other.hasOpenChallenge() && other.respondedToHandshake && !other.record.Claim.Waiting {
-			return c.yield(now, other) // version 0.1.0 responds to handshakes, but not to challenges
+			return c.yield(now, other) // the rival is running, although it has not answered the challenge
 		}
 	}
 	for _, other := range c.rivals {

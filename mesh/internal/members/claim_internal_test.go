@@ -61,9 +61,8 @@ func TestReplayedRecordsDoNotBlockAHost(t *testing.T) {
 	}
 }
 
-// Members running 0.1.0 do not forward challenges. A clone that cannot reach the original therefore takes over,
-// but must not serve streams before the original has had time to reclaim the identity. The clone retries with
-// exponential backoff.
+// If no member forwards its challenges, a clone that cannot reach the original takes over. It must not serve
+// streams before the original has had time to reclaim the identity. The clone retries with exponential backoff.
 func TestCloneWithoutForwardedChallenges(t *testing.T) {
 	original, clone := newProcess(1, 5), newProcess(2, 6)
 	original.noteMemberMet(0)
@@ -86,8 +85,8 @@ func TestCloneWithoutForwardedChallenges(t *testing.T) {
 	}
 }
 
-// An original running 0.1.0 responds to handshakes, but not to challenges. The clone must wait for as long as
-// those responses arrive.
+// The original responds to handshakes, but not to challenges. The clone must wait for as long as those
+// responses arrive.
 func TestRivalThatAnswersOnlyHandshakes(t *testing.T) {
 	original, clone := newProcess(1, 5), newProcess(2, 6)
 	clone.sees(sighting{record: original.own, isHeld: true})

@@ -16,8 +16,7 @@ import (
 // This file handles the challenges of all members: it forwards them, and remembers them so that Copies can
 // list the running clones. The package comment explains clone detection with an example.
 
-// challengeMarker is the first byte of a broadcast challenge, and is followed by the record. Version 0.1.0
-// forwards such a message in gossip, and its registry ignores it.
+// challengeMarker is the first byte of a broadcast challenge, and is followed by the record.
 const challengeMarker = 0xfe
 
 const (

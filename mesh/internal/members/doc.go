@@ -74,7 +74,7 @@
 //	active       waiting      a rival with a better claim challenges this process, or responds late
 //	challenging  active       each challenged rival has a worse claim or has ended, or the challenge times out
 //	challenging  waiting      a rival responds, and has the better claim
-//	challenging  waiting      the challenge times out, but the rival has responded to a handshake (version 0.1.0)
+//	challenging  waiting      the challenge times out, but the rival has responded to a handshake
 //	waiting      active       there is no sign of the winner for 20 s
 //	waiting      active       a rival on different hardware responds, and this process is on the original hardware
 //

@@ -118,11 +118,8 @@ func (p *Paths) MayTry(to netip.Addr, size int) bool {
 func (p *Paths) recordFeatures(id identity.NodeID, route peering.Route, opened probe.Probe) {
 	member := p.core.peers[id]
 	member.noteNear(route, opened.Near)
-	member.lastProbe = p.now()
+	member.lastProbe = max(p.now(), 1) // 0 means none
 	member.inContactUntil = p.now() + contactFor
-	member.supportsHalves = opened.Halves
-	member.supportsResting = opened.Rests
-	member.checksTransit = opened.Transit
 	p.core.setPace(id)
 	if r := p.core.peering.Status(id).Route; !r.IsZero() {
 		p.core.tunnel.SetHalves(id, p.core.shouldSplit(id, r)) // the MTU of a link may have changed

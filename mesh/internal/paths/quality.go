@@ -125,14 +125,11 @@ func (q *Quality) IsSlow(id identity.NodeID) bool {
 // On a congested link a new connection takes seconds, and the apparent outage may have been only
 // queueing delay. So the result grows with the round-trip time. Its maximum is one second, in which a
 // fast path is declared lost, plus one round trip.
-//
-// However, the old connection retransmits old commands. Only members that check TRANSIT frames refuse those,
-// so for all other members the result does not grow.
 func (q *Quality) RenewAfter(id identity.NodeID) time.Duration {
 	const minOutage = 300 * time.Millisecond
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if member := q.core.peers[id]; member == nil || !member.checksTransit {
+	if member := q.core.peers[id]; member == nil || !member.hasProbed() {
 		return minOutage
 	}
 	roundTrip := q.core.roundTrip(id)

@@ -42,9 +42,6 @@ type PathSize struct {
 	Seen netip.AddrPort
 	// Translated is true if Seen is not an address of this host, which means that a NAT has changed it.
 	Translated bool
-	// TooOld is true if the member's version cannot reassemble split datagrams. Such a member needs
-	// larger datagrams than an updated one.
-	TooOld bool
 }
 
 const (
@@ -115,7 +112,7 @@ func (s *sizes) newMTUProbe(id identity.NodeID, r peering.Route) *mtuProbe {
 // run carries out the MTU probe. The caller must not hold mu.
 func (m *mtuProbe) run(ctx context.Context, status Status) PathSize {
 	defer m.end()
-	size := PathSize{Path: status.Path, Endpoint: status.Endpoint, TooOld: status.TooOld, Data: m.data, Full: m.full}
+	size := PathSize{Path: status.Path, Endpoint: status.Endpoint, Data: m.data, Full: m.full}
 	m.measure(ctx, status.RoundTrip, &size)
 	m.sizes.addMTU(m.route, &size)
 	if !m.route.IsRelay() && !m.route.KubeSpan && !m.route.IsWebSocket() {

@@ -38,9 +38,6 @@ type Status struct {
 	InUse    bool // a stream with the member is open
 	// WebSocketErr is the reason why a WebSocket to the member cannot be opened, if one is needed.
 	WebSocketErr error
-	// TooOld is true if the member's probes show an old version, which cannot reassemble split datagrams
-	// or still probes idle sessions.
-	TooOld bool
 }
 
 // Loss holds the share of datagrams that were lost on the way to a member and from it, from 0 to 1. It
@@ -91,7 +88,6 @@ func (p *Paths) status(id identity.NodeID) Status {
 		s.Skew = member.skew
 		s.SkewKnown = member.skewKnown
 		s.Verified = member.verified
-		s.TooOld = member.lastProbe > 0 && !(member.supportsHalves && member.supportsResting)
 	}
 	return s
 }

@@ -10,8 +10,9 @@ import (
 type Pace int
 
 const (
-	// Eager makes the path suspect after any silence while a session is open. It is the default, and is
-	// meant for members that do not send or understand Effect.Unheard.
+	// Eager makes the path suspect after any silence while a session is open. It is the default, until
+	// the first probe has arrived from the member's current process. A member that restarts while it is
+	// idle keeps the path of its previous process, which may be dead.
 	Eager Pace = iota
 	// Resting makes the path of an open session suspect only if data is not acknowledged. See
 	// Machine.Unanswered.

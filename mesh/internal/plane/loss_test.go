@@ -168,8 +168,7 @@ func TestRepeats(t *testing.T) {
 	})
 }
 
-// The repeat at 3 ms is omitted only while the latest report says that the loss is light. Members of 0.9.0 never
-// say so.
+// The repeat at 3 ms is omitted only while the latest report says that the loss is light.
 func TestLightRepeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		other, began := identity.NodeID{2}, time.Now()

@@ -43,9 +43,7 @@
 // received packet. So does a kept connection that has an open stream, or is waiting for an
 // acknowledgement.
 //
-// QUIC has only one idle timeout, so we set that to a day, and Run enforces the shorter one. Members up
-// to 0.3.0 offer 30 s, and QUIC uses the smaller offer. The ALPN name shows whether a peer supports
-// kept connections.
+// QUIC has only one idle timeout, so we set that to a day, and Run enforces the shorter one.
 //
 // The peer of a kept connection does not notice an outage. It would therefore accept a request that
 // WireGuard or a proxy delivers minutes late, such as a request to reset a device. To prevent this,

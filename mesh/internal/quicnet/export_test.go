@@ -49,11 +49,6 @@ func (n *Net) Connections() []Connection {
 	return out
 }
 
-// BeOld makes the node offer the ALPN name and idle timeout of release 0.3.0. Call it before Run.
-func (n *Net) BeOld() {
-	n.tls.NextProtos, n.quic.MaxIdleTimeout = []string{alpnFirst}, idleTimeout
-}
-
 // SetRound sets the round number of the last dial to a member. Each dial has a higher round than the one before.
 func (n *Net) SetRound(node identity.NodeID, round uint64) {
 	n.mu.Lock()

@@ -67,8 +67,6 @@ func (n *Net) needsKeepStream(p *peer) bool {
 		return false
 	case !ok:
 		return true
-	case !c.supportsKeeping:
-		return false
 	}
 	return !c.keeping.isKept || n.isExpiring(c)
 }
@@ -76,7 +74,7 @@ func (n *Net) needsKeepStream(p *peer) bool {
 // markKept marks a connection as kept if the protocol of a new stream calls for that. The caller holds
 // mu.
 func (n *Net) markKept(c *connection, protocol string) {
-	if c.supportsKeeping && (protocol == keepProtocol || slices.Contains(n.cfg.KeptProtocols, protocol)) {
+	if protocol == keepProtocol || slices.Contains(n.cfg.KeptProtocols, protocol) {
 		c.keeping.isKept = true
 	}
 }
@@ -108,7 +106,7 @@ func (n *Net) closeSilent(ctx context.Context) {
 		n.mu.Lock()
 		for _, p := range n.peers {
 			for _, e := range p.pair.connections {
-				if c := e.connection; c.supportsKeeping && c.updateSilence() >= idleTimeout {
+				if c := e.connection; c.updateSilence() >= idleTimeout {
 					silent = append(silent, c)
 					p.pair.remove(c)
 				}
@@ -148,11 +146,8 @@ func (c *connection) updateSilence() time.Duration {
 	return time.Since(k.silentSince)
 }
 
-// withAge returns a stream header, followed by the age of the connection if the peer expects it.
+// withAge returns a stream header, followed by the age of the connection.
 func (c *connection) withAge(header []byte) []byte {
-	if !c.supportsKeeping {
-		return header
-	}
 	return binary.BigEndian.AppendUint32(slices.Clip(header), uint32(time.Since(c.since)/time.Second))
 }
 

@@ -46,23 +46,17 @@ func echoTime(t *testing.T, from, to *node) time.Duration {
 func TestWhichConnectionsAreKept(t *testing.T) {
 	for name, test := range map[string]struct {
 		kept        []string
-		isOld       bool
 		connections int
 	}{
-		"a kept protocol":   {[]string{"echo"}, false, 1},
-		"another protocol":  {[]string{"sink"}, false, 0},
-		"a member of 0.3.0": {[]string{"echo"}, true, 0},
+		"a kept protocol":  {[]string{"echo"}, 1},
+		"another protocol": {[]string{"sink"}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				hub, ids := memnet.New(memnet.Config{Link: memnet.Link{Delay: oneWay}}), identities(t, 2)
 				keep := func(c *quicnet.Config) { c.KeptProtocols = test.kept }
 				a := start(t, hub, ids[0], ids[0].ID(), keep)
-				b := startPrepared(t, hub, ids[1], ids[1].ID(), keep, func(n *quicnet.Net) {
-					if test.isOld {
-						n.BeOld()
-					}
-				})
+				b := start(t, hub, ids[1], ids[1].ID(), keep)
 
 				echoTime(t, a, b)
 				time.Sleep(5 * time.Second)
@@ -70,7 +64,7 @@ func TestWhichConnectionsAreKept(t *testing.T) {
 				time.Sleep(29 * time.Second)
 				wantConnections(t, test.connections, a, b)
 
-				if test.isOld || test.connections > 0 {
+				if test.connections > 0 {
 					_ = a.Connect(t.Context(), b.id)
 					a.DetectLoss(b.id, "sink")
 				}

@@ -22,9 +22,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// The ALPN names identify the version of this package's stream layer. Members up to 0.3.0 support only
-// alpnFirst, which has no kept connections.
-const alpnKeeping, alpnFirst = "serialspan/2", "serialspan/1"
+// alpn identifies the version of this package's stream layer.
+const alpn = "serialspan/2"
 
 // instance identifies one run of an agent's process.
 type instance [16]byte
@@ -66,7 +65,7 @@ func certificate(id *identity.Identity, own instance) (tls.Certificate, error) {
 func baseTLS(cert tls.Certificate) *tls.Config {
 	return &tls.Config{
 		Certificates:       []tls.Certificate{cert},
-		NextProtos:         []string{alpnKeeping, alpnFirst},
+		NextProtos:         []string{alpn},
 		MinVersion:         tls.VersionTLS13,
 		ClientAuth:         tls.RequireAnyClientCert,
 		InsecureSkipVerify: true, // VerifyConnection pins the key instead

@@ -20,8 +20,8 @@ func (f *Follower) PathUp(id identity.NodeID) {
 	if state != paths.HubPaces && state != paths.HubPacesOthers {
 		return
 	}
-	if f.cfg.Trust.HasNewsFor(id) {
-		f.cfg.Trust.Deliver(id)
+	if f.cfg.Trust.Scheduler.HasNewsFor(id) {
+		f.cfg.Trust.Scheduler.Deliver(id)
 	}
 
 	// The hub's new record is usually all that an exchange of member lists would deliver, and the join handshake

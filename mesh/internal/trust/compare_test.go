@@ -106,7 +106,7 @@ func send[M admission.Hello | admission.Proof | admission.KeyUpdate](t *testing.
 
 // rotate replaces the secret, and waits until the rotation is over.
 func (n *node) rotate() {
-	if _, err := n.Rotate(trust.RotateOptions{}); err != nil {
+	if _, err := n.Rotator.Rotate(trust.RotateOptions{}); err != nil {
 		n.cluster.t.Fatal(err)
 	}
 	time.Sleep(time.Minute)

@@ -83,16 +83,17 @@ const checkDistantEvery = 30 * time.Second
 // checkDistant schedules a comparison with each distant member that missed this host's rotation and is online
 // again. Such a member gets the secret from the hub, so without a comparison this host would keep listing it
 // as missing. checkDistant reports whether any member is still missing.
-func (t *Trust) checkDistant() bool {
+func (s *Scheduler) checkDistant() bool {
+	t := s.trust
 	view, alive := t.cfg.View(), t.cfg.Alive()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	missing := t.rotationLocked().Missing
+	missing := t.Rotator.rotationLocked().Missing
 	for _, id := range alive {
-		_, hasReported := t.plan.keyNumbers[id]
+		_, hasReported := s.keyNumbers[id]
 		isBehindHub := view.IsDistant(id) && !view.IsUncertain(id)
 		if missing[id] != "" && !hasReported && isBehindHub {
-			t.planComparison(id, 0)
+			s.planComparison(id, 0)
 		}
 	}
 	return len(missing) > 0

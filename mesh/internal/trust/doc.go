@@ -4,13 +4,20 @@
 //	secrets    the cluster secret in use, older ones, and possibly the next one   (package keyring)
 //	removals   signed statements that a host is no longer a member               (package removal)
 //
+// Trust holds both, and carries out the comparisons. Its four parts each have state of their own:
+//
+//	Scheduler    when to compare with which member, and when to send a hint   (plan.go, news.go, delivery.go)
+//	Rotator      the rotations that this host begins                          (rotate.go, drop.go)
+//	Exclusions   the removals by hosts that have issued an accepted secret    (exclusion.go)
+//	Roll         which key each host must prove                               (roll.go)
+//
 // # Synchronisation
 //
 // In a comparison, two members list their secrets and removals on a dedicated stream, and send each other
 // what is missing (compare.go). Package admission defines the messages. A member compares
 //
 //   - with each member that it joins through, or that joins through it,
-//   - with a member whose path has returned after an outage (PathBack in plan.go),
+//   - with a member whose path has returned after an outage (Scheduler.PathBack),
 //   - with a member whose hint differs from its own state,
 //   - with a random member, about every 15 minutes.
 //
@@ -19,7 +26,7 @@
 //
 // # Rotation
 //
-// The member on which Rotate was called first sends the new secret to every member that it can reach. It then
+// The member on which Rotator.Rotate was called first sends the new secret to every member that it can reach. It then
 // puts the secret in use, and tells them to do the same. A member that was offline receives the secret when it
 // returns, provided that its own secret is still accepted.
 //
@@ -41,7 +48,7 @@
 //
 // # Concurrency
 //
-// All methods are safe for concurrent use. Run owns the goroutines. Trust.mu is held only briefly, and Admins
-// is the only function of Config that is called while it is held. The other functions may call Trust, but
-// OnKeys and OnSecret must not change secrets or removals.
+// All methods are safe for concurrent use. Run owns the goroutines. Trust.mu also guards the state of the
+// four parts. It is held only briefly, and Admins is the only function of Config that is called while it is
+// held. The other functions may call Trust, but OnKeys and OnSecret must not change secrets or removals.
 package trust

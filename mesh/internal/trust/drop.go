@@ -19,9 +19,10 @@ type dropGuard struct {
 }
 
 // newDropGuard returns the guard for the rotation to a dropping key, or nil if the operator has waived it.
-func (t *Trust) newDropGuard(number uint32) *dropGuard {
+func (ro *Rotator) newDropGuard(number uint32) *dropGuard {
+	t := ro.trust
 	t.mu.Lock()
-	request := t.request
+	request := ro.request
 	t.mu.Unlock()
 
 	g := &dropGuard{trust: t, required: make(map[identity.NodeID]string)}

@@ -50,7 +50,7 @@ func TestDropNeedsConfirmations(t *testing.T) {
 					row.before(admin, site)
 				}
 
-				if _, err := admin.Rotate(row.options); err != nil {
+				if _, err := admin.Rotator.Rotate(row.options); err != nil {
 					t.Fatal(err)
 				}
 				time.Sleep(row.after)

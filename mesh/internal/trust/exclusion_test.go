@@ -13,7 +13,7 @@ import (
 
 func (n *node) rotateAndWait(t *testing.T, options trust.RotateOptions) {
 	t.Helper()
-	if _, err := n.Rotate(options); err != nil {
+	if _, err := n.Rotator.Rotate(options); err != nil {
 		t.Fatal(err)
 	}
 	time.Sleep(time.Minute)

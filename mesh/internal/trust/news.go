@@ -23,18 +23,19 @@ func (s snapshot) fingerprint() fingerprint {
 }
 
 // noteShared records that a comparison has given a member everything in ours.
-func (t *Trust) noteShared(id identity.NodeID, ours snapshot) {
-	own := t.countOwn(ours.removals)
+func (s *Scheduler) noteShared(id identity.NodeID, ours snapshot) {
+	t := s.trust
+	own := s.countOwn(ours.removals)
 
 	t.mu.Lock()
-	if len(t.shared) >= maxPlanEntries {
-		clear(t.shared) // at worst, HasNewsFor causes some unnecessary comparisons
-		clear(t.ownShared)
+	if len(s.shared) >= maxPlanEntries {
+		clear(s.shared) // at worst, HasNewsFor causes some unnecessary comparisons
+		clear(s.ownShared)
 	}
-	t.shared[id] = ours.fingerprint()
-	hasMore := own > t.ownShared[id]
+	s.shared[id] = ours.fingerprint()
+	hasMore := own > s.ownShared[id]
 	if hasMore {
-		t.ownShared[id] = own
+		s.ownShared[id] = own
 	}
 	t.mu.Unlock()
 
@@ -45,17 +46,18 @@ func (t *Trust) noteShared(id identity.NodeID, ours snapshot) {
 
 // HasOwnRemovals reports whether a comparison since this host's start has shown that a member has every removal
 // that this host has signed. Counting them is enough, because a removal is never deleted.
-func (t *Trust) HasOwnRemovals(id identity.NodeID) bool {
-	own := t.countOwn(t.statements())
+func (s *Scheduler) HasOwnRemovals(id identity.NodeID) bool {
+	t := s.trust
+	own := s.countOwn(t.statements())
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.ownShared[id] >= own
+	return s.ownShared[id] >= own
 }
 
 // countOwn returns how many of the removals this host has signed.
-func (t *Trust) countOwn(removals []removal.Statement) (n int) {
-	for _, s := range removals {
-		if s.Issuer() == t.self {
+func (s *Scheduler) countOwn(removals []removal.Statement) (n int) {
+	for _, statement := range removals {
+		if statement.Issuer() == s.trust.self {
 			n++
 		}
 	}
@@ -65,23 +67,25 @@ func (t *Trust) countOwn(removals []removal.Statement) (n int) {
 // HasNewsFor reports whether this host has learned of a secret or a removal since its last comparison with a member.
 // If there has been no comparison, a hub counts only what it has learned since its start, and any other host
 // counts everything.
-func (t *Trust) HasNewsFor(id identity.NodeID) bool {
+func (s *Scheduler) HasNewsFor(id identity.NodeID) bool {
+	t := s.trust
 	current, isHub := t.snapshot().fingerprint(), t.cfg.View().IsHub
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	shared, hasCompared := t.shared[id]
+	shared, hasCompared := s.shared[id]
 	if !hasCompared && isHub {
-		shared = t.atStart
+		shared = s.atStart
 	}
 	return shared != current
 }
 
 // Deliver starts a comparison with a member now, and retries it while the member is alive. It does not block.
-func (t *Trust) Deliver(id identity.NodeID) {
+func (s *Scheduler) Deliver(id identity.NodeID) {
+	t := s.trust
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.deliveries.add(id, t.now())
-	t.plan.compare[id] = t.now()
-	chans.Signal(t.compareWake)
+	s.deliveries.add(id, t.now())
+	s.compareAt[id] = t.now()
+	chans.Signal(s.wake)
 }

@@ -100,10 +100,22 @@ type rotationRequest struct {
 	dropsAnyway bool
 }
 
-// Rotate creates a new cluster secret, and returns its key number. Run distributes the secret to the members,
-// and resumes that after a restart. Keys reports the progress. The error wraps ErrNotAdmin if the other
+// Rotator carries out the rotations that this host begins. It creates the new secret, sends it to the members, and puts
+// it in use. It is safe for concurrent use.
+type Rotator struct {
+	trust *Trust
+	wake  chan struct{} // wakes rotateLoop
+
+	// trust.mu guards the fields below.
+	rotation Rotation
+	request  rotationRequest
+}
+
+// Rotate creates a new cluster secret, and returns its key number. Trust.Run distributes the secret to the members,
+// and resumes that after a restart. Trust.Keys reports the progress. The error wraps ErrNotAdmin if the other
 // members would refuse a secret from this host, or ErrEphemeral.
-func (t *Trust) Rotate(options RotateOptions) (number uint32, err error) {
+func (ro *Rotator) Rotate(options RotateOptions) (number uint32, err error) {
+	t := ro.trust
 	if t.cfg.Ephemeral {
 		return 0, fmt.Errorf("rotate cluster secret: %w", ErrEphemeral)
 	}
@@ -112,18 +124,19 @@ func (t *Trust) Rotate(options RotateOptions) (number uint32, err error) {
 			"other members would refuse the new secret, so run the command on an admin host")
 	}
 
-	return t.beginRotation(options, Rotation{})
+	return ro.beginRotation(options, Rotation{})
 }
 
 // beginRotation adds the next key to the ring, which makes rotateLoop distribute it. r is the initial state of the
 // rotation, without its number and phase.
-func (t *Trust) beginRotation(options RotateOptions, r Rotation) (number uint32, err error) {
+func (ro *Rotator) beginRotation(options RotateOptions, r Rotation) (number uint32, err error) {
+	t := ro.trust
 	t.changeKeys(func(ring *keyring.Ring) bool {
 		// The number must exceed all known ones, including that of a secret which another member is offering
 		// now.
 		number = ring.Keys()[0].Secret.KeyNumber + 1
 		var next keyring.Key
-		if next, err = t.nextKey(ring, number, options); err != nil {
+		if next, err = ro.nextKey(ring, number, options); err != nil {
 			return false
 		}
 
@@ -135,11 +148,11 @@ func (t *Trust) beginRotation(options RotateOptions, r Rotation) (number uint32,
 			// Set the first phase before rotateLoop sees the key. The loop sets the later phases.
 			t.log.Info("cluster secret rotation started", "key", number)
 			t.mu.Lock()
-			t.request = rotationRequest{number: number, dropsAnyway: options.DropAnyway}
+			ro.request = rotationRequest{number: number, dropsAnyway: options.DropAnyway}
 			t.mu.Unlock()
 			r.Number = number
 			r.Phase = PhaseHandOut
-			t.setRotation(r)
+			ro.setRotation(r)
 		}
 		return added
 	})
@@ -150,7 +163,7 @@ func (t *Trust) beginRotation(options RotateOptions, r Rotation) (number uint32,
 }
 
 // nextKey creates and signs a new secret with the given key number.
-func (t *Trust) nextKey(ring *keyring.Ring, number uint32, options RotateOptions) (keyring.Key, error) {
+func (ro *Rotator) nextKey(ring *keyring.Ring, number uint32, options RotateOptions) (keyring.Key, error) {
 	if number == 0 {
 		return keyring.Key{}, errors.New("the key numbers are exhausted")
 	}
@@ -166,33 +179,34 @@ func (t *Trust) nextKey(ring *keyring.Ring, number uint32, options RotateOptions
 	if options.ForRemoval {
 		sign = keyring.SignRemovalStatement
 	}
-	statement, err := sign(t.cfg.Identity, secret, oldest)
+	statement, err := sign(ro.trust.cfg.Identity, secret, oldest)
 	return keyring.Key{Secret: secret, Statement: statement}, err
 }
 
 // setRotation publishes the state of a rotation, unless a later one has begun.
-func (t *Trust) setRotation(r Rotation) {
+func (ro *Rotator) setRotation(r Rotation) {
+	t := ro.trust
 	t.mu.Lock()
-	if r.Number >= t.rotation.Number {
-		t.rotation = r
+	if r.Number >= ro.rotation.Number {
+		ro.rotation = r
 	}
 	t.mu.Unlock()
 	t.cfg.OnChange()
 }
 
 // rotationLocked returns the current state of the rotation. It allows for missing members that have since
-// received the secret or been removed. The caller holds mu.
-func (t *Trust) rotationLocked() Rotation {
-	r := t.rotation
+// received the secret or been removed. The caller holds trust.mu.
+func (ro *Rotator) rotationLocked() Rotation {
+	t := ro.trust
+	r := ro.rotation
 	r.Has = slices.Clone(r.Has)
 	r.Missing = make(map[identity.NodeID]string)
-	for id, why := range t.rotation.Missing {
-		if r.Phase == PhaseDone && t.plan.keyNumbers[id] >= r.Number {
+	for id, why := range ro.rotation.Missing {
+		if r.Phase == PhaseDone && t.Scheduler.keyNumbers[id] >= r.Number {
 			r.Has = append(r.Has, id)
 			continue
 		}
-		_, isBanned := t.removals.Find(id, t.honours)
-		if _, isExcluded := t.Exclusions.findLocked(id); !isBanned && !isExcluded {
+		if !t.isRemovedLocked(id) {
 			r.Missing[id] = why
 		}
 	}
@@ -201,14 +215,15 @@ func (t *Trust) rotationLocked() Rotation {
 }
 
 // rotateLoop completes the rotations that Rotate has begun, including one from before a restart.
-func (t *Trust) rotateLoop(ctx context.Context) {
+func (ro *Rotator) rotateLoop(ctx context.Context) {
+	t := ro.trust
 	mustRepeat := false               // the rotation for a removal was overtaken
 	var repeatedUnder identity.Secret // the secret that was in use at the last repetition after a network split
 	for {
 		next, isOffered := t.cloneRing().Next()
 		switch {
 		case isOffered && next.Statement.Issuer() == t.self && !t.cfg.Ephemeral:
-			mustRepeat = t.runRotation(ctx, next) && next.Statement.IsForRemoval()
+			mustRepeat = ro.runRotation(ctx, next) && next.Statement.IsForRemoval()
 		case mustRepeat && !isOffered: // an earlier attempt would overtake the other rotation in turn
 			mustRepeat = false
 			t.Exclusions.rotateAgain(func(e exclusion) bool { return !e.isInUse || e.isContested })
@@ -218,45 +233,46 @@ func (t *Trust) rotateLoop(ctx context.Context) {
 			}
 		}
 		var again <-chan time.Time
-		if t.checkDistant() {
+		if t.Scheduler.checkDistant() {
 			again = time.After(checkDistantEvery)
 		}
 		select {
 		case <-again:
 		case <-ctx.Done():
 			return
-		case <-t.rotateWake:
+		case <-ro.wake:
 		}
 	}
 }
 
 // runRotation sends a new secret to all reachable members, puts it in use, and then tells the members to use
 // it too.
-func (t *Trust) runRotation(ctx context.Context, next keyring.Key) (wasOvertaken bool) {
-	r := t.initialRotation(next.Secret.KeyNumber)
+func (ro *Rotator) runRotation(ctx context.Context, next keyring.Key) (wasOvertaken bool) {
+	t := ro.trust
+	r := ro.initialRotation(next.Secret.KeyNumber)
 	var guard *dropGuard
 	if next.Statement.DropsOlder() {
-		guard = t.newDropGuard(r.Number)
+		guard = ro.newDropGuard(r.Number)
 	}
 
 	overtaken := func() bool { return t.cloneRing().Keys()[0].Secret != next.Secret }
-	t.distribute(ctx, next, &r, guard, handOutTime, overtaken)
+	ro.distribute(ctx, next, &r, guard, handOutTime, overtaken)
 	if ctx.Err() != nil {
 		return false // the rotation resumes after the next start
 	}
 	if overtaken() {
 		r.Phase = PhaseOvertaken
-		t.setRotation(r)
+		ro.setRotation(r)
 		t.log.Warn("another member's rotation of the cluster secret takes precedence", "key", t.cloneRing().Keys()[0].Secret.KeyNumber)
 		return true
 	}
 	if unconfirmed := guard.unconfirmed(r.Has); len(unconfirmed) > 0 {
-		t.supersede(r, unconfirmed)
+		ro.supersede(r, unconfirmed)
 		return false
 	}
 	if next.Statement.IsForRemoval() && r.isRefused() { // using the secret would cut this host off
 		t.changeKeys(func(ring *keyring.Ring) bool { return ring.Withdraw(next.Secret) })
-		t.setRotation(Rotation{Number: r.Number})
+		ro.setRotation(Rotation{Number: r.Number})
 		t.log.Warn("cluster secret not rotated, because the members refuse it", "key", r.Number)
 		return false
 	}
@@ -264,46 +280,49 @@ func (t *Trust) runRotation(ctx context.Context, next keyring.Key) (wasOvertaken
 	next.InUse = true
 	t.changeKeys(func(ring *keyring.Ring) bool { return t.addKeys(ring, []keyring.Key{next}) })
 	r.Phase = PhaseSwitch
-	t.setRotation(r)
-	t.distribute(ctx, next, &r, nil, switchTime, func() bool { return false })
-	t.planHint()
+	ro.setRotation(r)
+	ro.distribute(ctx, next, &r, nil, switchTime, func() bool { return false })
+	t.Scheduler.planHint()
 
 	r.Phase = PhaseDone
-	t.setRotation(r)
+	ro.setRotation(r)
 	t.log.Info("cluster secret rotated", "key", r.Number, "members", len(r.Has), "missing", len(r.Missing))
 	return false
 }
 
 // initialRotation returns the state that beginRotation has set for a key, or a new one after a restart.
-func (t *Trust) initialRotation(number uint32) Rotation {
+func (ro *Rotator) initialRotation(number uint32) Rotation {
+	t := ro.trust
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.rotation.Number == number {
-		return t.rotation
+	if ro.rotation.Number == number {
+		return ro.rotation
 	}
 	return Rotation{Number: number, Phase: PhaseHandOut}
 }
 
 // supersede abandons a rotation that would lock out the unconfirmed members. Its key cannot be taken back from the
 // members that have it, but they discard it once a newer key is in use.
-func (t *Trust) supersede(abandoned Rotation, unconfirmed map[identity.NodeID]string) {
+func (ro *Rotator) supersede(abandoned Rotation, unconfirmed map[identity.NodeID]string) {
+	t := ro.trust
 	r := Rotation{Supersedes: abandoned.Number, Unconfirmed: unconfirmed}
 	t.log.Warn("older cluster secrets are not dropped, because members have not confirmed the new one", "key", abandoned.Number, "members", len(unconfirmed))
-	if _, err := t.beginRotation(RotateOptions{}, r); err != nil { // only if the key numbers are exhausted
+	if _, err := ro.beginRotation(RotateOptions{}, r); err != nil { // only if the key numbers are exhausted
 		t.log.Error("cluster secret not rotated", "err", err)
 		r.Number = abandoned.Number
 		r.Phase = PhaseOvertaken
-		t.setRotation(r)
+		ro.setRotation(r)
 	}
 }
 
 // distribute compares with all members that are online, until each of them has the key, and guard is satisfied. If
 // the key is in use here, they must use it too. distribute gives up after timeout, or when stop returns true.
-func (t *Trust) distribute(ctx context.Context, key keyring.Key, r *Rotation, guard *dropGuard, timeout time.Duration, stop func() bool) {
+func (ro *Rotator) distribute(ctx context.Context, key keyring.Key, r *Rotation, guard *dropGuard, timeout time.Duration, stop func() bool) {
+	t := ro.trust
 	began, has := t.now(), make(map[identity.NodeID]bool)
 	for {
 		guard.update(nil)
-		missing := t.distributeOnce(ctx, key, has)
+		missing := ro.distributeOnce(ctx, key, has)
 		guard.update(missing) // members may have come online meanwhile
 
 		// Right after a start, the other members may not be alive yet. The result then looks complete, so
@@ -319,7 +338,7 @@ func (t *Trust) distribute(ctx context.Context, key keyring.Key, r *Rotation, gu
 			}
 		}
 		alone := len(has) == 0 && expectsOthers
-		t.setRotation(*r)
+		ro.setRotation(*r)
 
 		if ctx.Err() != nil || stop() {
 			return
@@ -346,7 +365,7 @@ func offlineReason(key keyring.Key) string {
 
 // distributeOnce compares with each online member that is not in has. It adds the members that have the key
 // afterwards to has, and returns the others with the reason.
-func (t *Trust) distributeOnce(ctx context.Context, key keyring.Key, has map[identity.NodeID]bool) (missing map[identity.NodeID]string) {
+func (ro *Rotator) distributeOnce(ctx context.Context, key keyring.Key, has map[identity.NodeID]bool) (missing map[identity.NodeID]string) {
 	var (
 		mu      sync.Mutex
 		running sync.WaitGroup
@@ -354,11 +373,11 @@ func (t *Trust) distributeOnce(ctx context.Context, key keyring.Key, has map[ide
 	)
 	missing = make(map[identity.NodeID]string)
 
-	for _, id := range slices.DeleteFunc(t.cfg.Online(), func(id identity.NodeID) bool { return has[id] }) {
+	for _, id := range slices.DeleteFunc(ro.trust.cfg.Online(), func(id identity.NodeID) bool { return has[id] }) {
 		running.Go(func() {
 			limit <- struct{}{}
 			defer func() { <-limit }()
-			err := t.sendKey(ctx, id, key)
+			err := ro.sendKey(ctx, id, key)
 
 			mu.Lock()
 			defer mu.Unlock()
@@ -376,7 +395,8 @@ func (t *Trust) distributeOnce(ctx context.Context, key keyring.Key, has map[ide
 
 // sendKey compares with a member, and returns an error unless the member has the key afterwards. If the key
 // is in use here, the member must use it too.
-func (t *Trust) sendKey(ctx context.Context, id identity.NodeID, key keyring.Key) error {
+func (ro *Rotator) sendKey(ctx context.Context, id identity.NodeID, key keyring.Key) error {
+	t := ro.trust
 	after, err := t.compare(ctx, id)
 	held, inUse := after.Holds(key)
 	remover, isWithheld := t.Exclusions.withheldBy(id)

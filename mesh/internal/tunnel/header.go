@@ -10,7 +10,7 @@ import (
 // Every version accepts the full header, which has 49 bytes: IPv6 (RFC 8200) between two mesh addresses,
 // UDP (RFC 768) with port 51821 on both sides, and the kind byte. The UDP checksum is zero (RFC 6935),
 // because the tunnel authenticates every bit. The lowest bit of the hop limit is set if the sender
-// accepts compact headers. Versions up to 0.9.0 send 64, and ignore the field.
+// accepts compact headers.
 //
 // The compact header has 20 bytes. WireGuard reads only the version, the length and the addresses of an
 // IPv6 header, and matches the addresses by prefix. So the payload can fill the other fields:

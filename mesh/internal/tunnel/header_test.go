@@ -24,7 +24,8 @@ var prefixID = identity.NodeID(slices.Concat(clusterPrefix, make([]byte, 8)))
 func (n *node) iid() []byte      { return n.id[:8] }
 func (n *node) meshAddr() []byte { return slices.Concat(clusterPrefix, n.iid()) }
 
-// fullPacket returns a packet with a full header and the payload "x". A hop limit of 64 is that of 0.9.0.
+// fullPacket returns a packet with a full header and the payload "x". An odd hop limit means that the sender
+// accepts compact headers.
 func fullPacket(source []byte, to *node, hopLimit byte) []byte {
 	udp := []byte{0xca, 0x6d, 0xca, 0x6d, 0, 10, 0, 0, 2, 'x'}
 	return slices.Concat([]byte{0x60, 0, 0, 0, 0, 10, 17, hopLimit}, source, to.meshAddr(), udp)

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// profiles is the folder to which an agent writes CPU profiles. BenchmarkProfile builds this
+// profileFolder is the folder to which an agent writes CPU profiles. BenchmarkProfile builds this
 // file into the program, and sets it.
-var profiles string
+var profileFolder string
 
 func init() {
 	if len(os.Args) > 1 && os.Args[1] == "agent" {
@@ -28,7 +28,7 @@ func writeProfiles() {
 		}
 		time.Sleep(5 * time.Second)
 		pprof.StopCPUProfile()
-		if err := os.WriteFile(filepath.Join(profiles, fmt.Sprint(os.Getpid(), "-", n)), profile.Bytes(), 0o644); err != nil {
+		if err := os.WriteFile(filepath.Join(profileFolder, fmt.Sprint(os.Getpid(), "-", n)), profile.Bytes(), 0o644); err != nil {
 			panic(err)
 		}
 	}

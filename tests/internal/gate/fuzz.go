@@ -36,12 +36,7 @@ func (g *gate) fuzz(ctx context.Context, length string) int {
 	return len(targets)
 }
 
-// ownDeadline matches a run that failed only because its -fuzztime expired. This happens occasionally in Go 1.26:
-// CoordinateFuzzing in internal/fuzz compares the error with that of a child context, which is cancelled slightly
-// later. A real failure prints more lines, including the input.
-var ownDeadline = regexp.MustCompile(`(?m)^--- FAIL: \w+ \(.*\)\n +context deadline exceeded\nFAIL\n`)
-
 // foundNothing reports whether go test has fuzzed a target without a failure.
 func foundNothing(out string, err error) bool {
-	return strings.Contains(out, "fuzz: elapsed: ") && (err == nil || ownDeadline.MatchString(out))
+	return strings.Contains(out, "fuzz: elapsed: ") && err == nil
 }

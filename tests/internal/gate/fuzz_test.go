@@ -38,7 +38,6 @@ func TestFoundNothing(t *testing.T) {
 		want      bool
 	}{
 		{"pass", fuzzed + "PASS\n", nil, true},
-		{"end of the fuzztime", fuzzed + "--- FAIL: FuzzOpen (2.06s)\n    context deadline exceeded\nFAIL\n", failed, true},
 		{"timeout in the target", fuzzed + "--- FAIL: FuzzOpen (1.00s)\n    --- FAIL: FuzzOpen (0.00s)\n        open_test.go:9: context deadline exceeded\n    \n    Failing input written to testdata/fuzz/FuzzOpen/1\nFAIL\n", failed, false},
 		{"not built", "open.go:1: undefined: x\nFAIL\n", failed, false},
 		{"not fuzzed", "testing: warning: no fuzz tests to fuzz\nPASS\n", nil, false},

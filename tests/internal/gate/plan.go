@@ -276,10 +276,9 @@ func niced(j job) job {
 	return j
 }
 
-// raced returns a job that tests packages with the race detector, on one CPU. With more, Go 1.26 crashes when two
-// CPUs fire timers of one synctest bubble at once, because runtime.(*timer).maybeRunChan uses the bubble's race
-// context on both. The race detector is several times slower, so the job uses fewer seeds. narrow runs the same
-// tests with all CPUs and seeds.
+// raced returns a job that tests packages with the race detector, each on one CPU, because other jobs run beside it.
+// The race detector is several times slower, so the job uses fewer seeds. narrow runs the same tests with all CPUs
+// and seeds.
 func (g *gate) raced(name string, packages []string) job {
 	j := goTest(name, "race", packages, "-count=1", "-shuffle=on", "-short", "-cpu=1")
 	j.private = true

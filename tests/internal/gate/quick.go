@@ -43,7 +43,7 @@ var quickTests = []string{
 	"TestZWaveLate", "TestZWaveNodeIDsOverRestart", "TestZWaveThroughHTTPS", "TestZigbeeCost",
 	"TestChartModes", "TestChartNotesNumericIDs", "TestEmptiedConfigurationIsNotEdited", "TestPromiseExitCodes", "TestRefusalNamesTheLimit",
 	"TestBusNumbersSwapAtBoot", "TestJoinThroughPortForward", "TestJoinViaRelease", "TestPlainModbusNote", "TestPromiseHubs", "TestAilingHosts",
-	"TestPromiseDowngradeWithHangup", "TestKeeperRestartsAlone", "TestTCPClientsAcrossExits",
+	"TestKeeperRestartsAlone", "TestTCPClientsAcrossExits",
 	"TestUIAddresses", "TestUIAppLoopback", "TestUIOtherUser", "TestUIWithoutPort",
 	"TestVolatileMachineID", "TestVolatileStateIsAvoided", "TestVolatileStateIsNoted", "TestPageByteSizes",
 	"TestExcusesOfAnOrdinaryDay", "TestProgramSize", "TestExitedScriptInOutage", "TestPlainPollersInShortOutage",
@@ -53,7 +53,8 @@ var quickTests = []string{
 // Their goroutines share ports, PTYs and sockets.
 var quickRaced = []string{
 	"./bridge/attach", "./bridge/use", "./bridge/internal/kernel/pty", "./bridge/internal/kernel/port", "./bridge/publish/internal/device",
-	"./bridge/internal/stream/age", "./bridge/publish/internal/history", "./bridge/internal/stream/link", "./mesh/rawio", "./cmd/serialspan/internal/control", "./cmd/serialspan/internal/web",
+	"./bridge/internal/stream/age", "./bridge/publish/internal/history", "./bridge/internal/stream/link", "./mesh/rawio",
+	"./cmd/serialspan/internal/control", "./cmd/serialspan/internal/web",
 	"./tests/internal/gate", // for TestStress, which make test omits
 }
 

@@ -64,10 +64,11 @@ func (n *Network) Cut(tb testing.TB, host *Host, way Cut) (mend func()) {
 }
 
 // BlackHole makes the router silently drop packets to the host that are longer than mtu bytes. This simulates a
-// low-MTU link behind a firewall that blocks ICMP.
-func (n *Network) BlackHole(tb testing.TB, host *Host, mtu int) {
+// low-MTU link behind a firewall that blocks ICMP, until end is called.
+func (n *Network) BlackHole(tb testing.TB, host *Host, mtu int) (end func()) {
 	tb.Helper()
-	n.filter(tb, fmt.Sprintf("oifname \"to-%s\" meta length > %d drop", host.Name, mtu))
+	_, end = n.filter(tb, fmt.Sprintf("oifname \"to-%s\" meta length > %d drop", host.Name, mtu))
+	return end
 }
 
 // Lose makes the router drop each forwarded packet with probability 1/one, until end is called. lost returns the

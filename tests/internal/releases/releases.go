@@ -11,8 +11,7 @@ import (
 
 // The Git revisions of the releases, each a full hash or a tag.
 const (
-	// First is the release before 0.1.0. Later versions can load its state, but cannot share devices with
-	// its agents.
+	// First is the release before 0.1.0. Later versions can load its state.
 	First = "f90d25b03a1ecec1a846b87537cc83b048d6c75d"
 	V010  = "77054bb4fd4d35cf8d7e35ffd07fa80505b8f8e6"
 	V020  = "f50d576c45dce78632134a4606844cffbd450eed"
@@ -27,7 +26,7 @@ const (
 	V0110 = "e2c9039e094f63c939785ff1ca949c2927920586"
 )
 
-// Release is a release whose clients, state and agents must stay compatible with the current build.
+// Release is a release whose state the current build must open. The clients and agents of the latest must also work with it.
 type Release struct {
 	Version, Revision string
 	// newFiles are the state files that this release introduced, excluding their .copy backups.
@@ -61,14 +60,10 @@ func IsTested(revision string) bool {
 	return os.Getenv("SERIALSPAN_TEST_RELEASES") != "newest" || revision == Newest().Revision
 }
 
-// OldestProgramSince returns the binary of the given release, or that of the newest release if this run skips the
-// given one. The calling test must work with either.
-func OldestProgramSince(t *testing.T, revision string) string {
+// NewestProgram returns the binary of the latest release.
+func NewestProgram(t *testing.T) string {
 	t.Helper()
-	if !IsTested(revision) {
-		revision = Newest().Revision
-	}
-	return lab.ProgramOf(t, revision)
+	return lab.ProgramOf(t, Newest().Revision)
 }
 
 // Since returns the given release and all later ones.
@@ -105,9 +100,13 @@ func ForEach(t *testing.T, since string, test func(t *testing.T, r Release)) {
 	}
 }
 
-// WithPrograms is like ForEach, but passes the paths of the release's binary and the current one.
-func WithPrograms(t *testing.T, since string, test func(t *testing.T, before, now string)) {
-	ForEach(t, since, func(t *testing.T, r Release) { test(t, lab.ProgramOf(t, r.Revision), lab.Program(t)) })
+// WithPrograms runs a parallel subtest, named after the latest release, with the binaries of that release and of this
+// tree.
+func WithPrograms(t *testing.T, test func(t *testing.T, before, now string)) {
+	t.Run(Newest().Version, func(t *testing.T) {
+		t.Parallel()
+		test(t, NewestProgram(t), lab.Program(t))
+	})
 }
 
 // Source returns the directory with a revision's source. It is shared with other tests.

@@ -1,6 +1,7 @@
 package surface
 
 import (
+	"cmp"
 	"go/ast"
 	"go/types"
 	"regexp"
@@ -87,8 +88,9 @@ func (a *GoAPI) Has(name string) bool {
 }
 
 // BrokenBy returns the incompatible changes to promised names in a later revision, sorted. apidiff does not look into
-// the types of other packages, so each package with a promised name is compared, even an internal one.
-func (a *GoAPI) BrokenBy(t *testing.T, later *Tree) (changes []string) {
+// the types of other packages, so each package with a promised name is compared, even an internal one. moved has the new
+// paths of internal packages. No program can import those, so it does not notice a move.
+func (a *GoAPI) BrokenBy(t *testing.T, later *Tree, moved map[string]string) (changes []string) {
 	t.Helper()
 	packages := map[string]bool{}
 	for name := range a.names {
@@ -97,13 +99,13 @@ func (a *GoAPI) BrokenBy(t *testing.T, later *Tree) (changes []string) {
 	}
 
 	for pkg := range packages {
-		now := later.API(t, pkg)
+		now := later.API(t, cmp.Or(moved[pkg], pkg))
 		if now == nil {
 			changes = append(changes, pkg+": package removed")
 			continue
 		}
 		for _, c := range apidiff.Changes(a.tree.API(t, pkg), now).Changes {
-			if !c.Compatible && a.Has(pkg+"."+subjectOf(c.Message)) {
+			if !c.Compatible && a.Has(pkg+"."+subjectOf(c.Message)) && !isOnlyMove(c.Message, moved) {
 				changes = append(changes, pkg+": "+c.Message)
 			}
 		}
@@ -111,6 +113,17 @@ func (a *GoAPI) BrokenBy(t *testing.T, later *Tree) (changes []string) {
 
 	slices.Sort(changes)
 	return changes
+}
+
+// isOnlyMove reports whether a message of apidiff says no more than that a type's package has moved.
+func isOnlyMove(message string, moved map[string]string) bool {
+	_, change, _ := strings.Cut(message, ": changed from ")
+	before, after, isChange := strings.Cut(change, " to ")
+	renamed := before
+	for from, to := range moved {
+		renamed = strings.ReplaceAll(renamed, from+".", to+".")
+	}
+	return isChange && renamed != before && renamed == after
 }
 
 var (

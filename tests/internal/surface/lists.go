@@ -3,6 +3,7 @@ package surface
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -33,8 +34,11 @@ func MissingFrom(have, want []string) []string {
 	})
 }
 
-// Removed returns the lines of a release's list that current lacks. It ignores Go packages, because only those in the
-// GoAPI must stay.
+// unpromised matches the lines of a list that need not stay. Of the Go packages, only those in the GoAPI must. The two
+// routes are in no manual, and release 0.11.0 serves them only to say that a client is too old.
+var unpromised = regexp.MustCompile(`^(package |route [A-Z]+ /v1/(console|monitor)\b)`)
+
+// Removed returns the promised lines of a release's list that current lacks.
 func Removed(current, list []string) []string {
-	return slices.DeleteFunc(MissingFrom(current, list), func(line string) bool { return strings.HasPrefix(line, "package ") })
+	return slices.DeleteFunc(MissingFrom(current, list), unpromised.MatchString)
 }

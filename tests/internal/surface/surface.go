@@ -77,6 +77,8 @@ func fields(path, tag string, t types.Type, outer ...*types.Struct) []string {
 		return fields(path+"[]", tag, t.Elem(), outer...)
 	case *types.Map:
 		return fields(path+".*", tag, t.Elem(), outer...)
+	case *types.Interface:
+		return []string{path + " any"}
 	case *types.Basic:
 		switch {
 		case t.Info()&types.IsInteger != 0:

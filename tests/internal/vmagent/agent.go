@@ -116,7 +116,7 @@ func (a *Agent) WantNoFalseAlarm(t *testing.T) {
 		t.Fatalf("status of agent %s: %v", a.Name, err)
 	}
 	falseAlarms := []problem.Code{problem.DeviceSettings, problem.DeviceUnusable, problem.NoteUnknownVariable}
-	for _, p := range slices.Concat(status.Details(), status.Notes) {
+	for _, p := range slices.Concat(status.ProblemDetails, status.Notes) {
 		if slices.Contains(falseAlarms, problem.Code(p.Code)) {
 			t.Errorf("agent %s reports the false alarm %+v", a.Name, p)
 		}

@@ -93,7 +93,7 @@ func (c *Conn) HasOnlyStaleBytes(limit time.Duration) bool {
 
 	hasReadAll := c.ReadAhead(context.Background()) != nil // does not block after a close
 	reads := c.queue.reads
-	return hasReadAll && len(reads) > 0 && reads[len(reads)-1].written.Unexcused() > limit
+	return hasReadAll && len(reads) > 0 && reads[len(reads)-1].written.UnexcusedAge() > limit
 }
 
 // SinceLastBytes returns how long ago the last of the bytes arrived that were read ahead, or 0 if there are none.

@@ -44,7 +44,7 @@ func TestCommandAgesInAcceptQueue(t *testing.T) {
 			holder <- c
 			<-held.Done()
 		case "unlock":
-			unlockAge <- written.Age()
+			unlockAge <- written.OutageAge()
 		}
 		return err
 	}

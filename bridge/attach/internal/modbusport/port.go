@@ -186,7 +186,7 @@ func isRTU(p []byte, size int) bool {
 func (s *server) hasGivenUp(waited time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return waited >= modbus.MinClientTimeout && s.use != nil && use.IsModbusServer(s.use)
+	return waited >= modbus.MinClientTimeout && s.use != nil && s.use.IsModbusServer()
 }
 
 // withUse calls f with the Use, if there is one.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/kernel/pty"
 	"github.com/serialspan/serialspan/bridge/internal/stream/age"
-	"github.com/serialspan/serialspan/bridge/use/internal/lifecycle"
+	"github.com/serialspan/serialspan/bridge/use"
 )
 
 // queuePrograms returns a backlog with three programs, which write "a", "b" and "c" at intervals of 10 s.
@@ -61,7 +61,7 @@ func TestBacklogExpiry(t *testing.T) {
 				b := queuePrograms(clock, c.lastCloses)
 				<-useEnd
 
-				expired := b.dropExpired(lifecycle.ExitRule{Wait: 15 * time.Second, Hold: time.Hour})
+				expired := b.dropExpired(use.ExitRule{Wait: 15 * time.Second, Hold: time.Hour})
 				lost, waited := expired.size, expired.othersWaited
 				if c.outageAt < c.useEnd && c.useEnd < c.outageEnd {
 					b.separateOpenProgram()
@@ -111,7 +111,7 @@ func TestListenerInTheBacklog(t *testing.T) {
 				add(input{event: opened}, c.then)
 				time.Sleep(c.outage)
 
-				rule := lifecycle.ExitRule{Wait: 15 * time.Second, Hold: time.Hour, Listened: b.listenedFor()}
+				rule := use.ExitRule{Wait: 15 * time.Second, Hold: time.Hour, Listened: b.listenedFor()}
 				expired := b.dropExpired(rule)
 				if got := drain(b); got != c.want || (rule.Listened == c.outage) != c.wantListened || expired.hadListener != c.wantHangUp {
 					t.Errorf("got the backlog %q, a listener for %v and a hang-up: %v; want %q, a listener: %v and %v",
@@ -143,7 +143,7 @@ func TestQueuedJobsAfterAnInterruption(t *testing.T) {
 				clock.EndOutage()
 				time.Sleep(time.Minute)
 
-				b.dropExpired(lifecycle.ExitRule{Wait: 15 * time.Second, Hold: time.Hour, TakesJobs: true, HasGateway: c.hasGateway, Present: time.Minute})
+				b.dropExpired(use.ExitRule{Wait: 15 * time.Second, Hold: time.Hour, TakesJobs: true, HasGateway: c.hasGateway, Present: time.Minute})
 				if got := drain(b); got != c.want {
 					t.Errorf("the backlog had %q, want %q", got, c.want)
 				}

@@ -13,7 +13,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/attach/internal/tty"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/kernel/pty"
-	"github.com/serialspan/serialspan/bridge/internal/uart"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/use"
 )
@@ -133,9 +132,6 @@ func (r *reader) resume(ctx context.Context) {
 		return
 	}
 	r.linesOff = from.LinesOff
-	if r.linesOff && from.Use.UART == nil { // the record was written by 0.2.0
-		from.Use.UART = &uart.Saved{Driven: line.ModemOutputs}
-	}
 	r.closing = from.Closing
 	r.begin(ctx, 0)
 	r.lastWrite = r.port.attachment.Clock.Inherit(r.use.Link().Age()) // no bytes are older than their session

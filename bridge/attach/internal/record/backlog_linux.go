@@ -14,11 +14,11 @@ import (
 type Moment time.Duration
 
 // MomentOf returns the time from which the next process must count the outage age of bytes with this stamp.
-func MomentOf(written age.Stamp) Moment { return Moment(system.SinceBoot() - written.Age()) }
+func MomentOf(written age.Stamp) Moment { return Moment(system.SinceBoot() - written.OutageAge()) }
 
 // DateOf returns when the program wrote the bytes with this stamp.
 func DateOf(written age.Stamp) *Moment {
-	atMost, _ := written.Since()
+	atMost, _ := written.AgeRange()
 	return new(Moment(system.SinceBoot() - atMost))
 }
 

@@ -143,9 +143,9 @@ func (a clientAccess) leave(readErr error) {
 // hangUp switches DTR and RTS off if the device's rule asks for that when a client closes. It reports
 // whether it did so. It does nothing if the Use has lost its session.
 func hangUp(u *use.Use) bool {
-	lowers := u.HasSession() && slices.Contains(u.UART().Capabilities, session.CapabilityHUPCLRFC2217)
+	lowers := u.HasSession() && slices.Contains(u.Lines.Status().Capabilities, session.CapabilityHUPCLRFC2217)
 	if lowers {
-		u.LowerOutputs()
+		u.Lines.LowerOutputs()
 	}
 	return lowers
 }

@@ -87,19 +87,19 @@ func (p *Port) lendSession(a clientAccess) (hangsUp bool) {
 
 // prepareForBorrower restores the line settings and outputs that a new session would have.
 func (p *Port) prepareForBorrower(u *use.Use, hangsUp bool) {
-	now := u.UART()
+	now := u.Lines.Status()
 	if now.IsBreaking {
-		u.Control(uart.EndBreak())
+		u.Lines.Control(uart.EndBreak())
 	}
 
 	isLowered := hangsUp && hangUp(u)
 	if isLowered || now.Driven != 0 {
-		u.Control(uart.Opened())
+		u.Lines.Control(uart.Opened())
 	}
 
 	initial := cmp.Or(p.attachment.Spec.Line, u.RuleLine())
 	if !initial.IsZero() && !now.Wanted.IsZero() && now.Wanted != initial {
-		u.SetLine(initial)
+		u.Lines.SetLine(initial)
 	}
 }
 

@@ -3,10 +3,8 @@ package streamport
 import (
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/stream/age"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
-	"github.com/serialspan/serialspan/bridge/use/internal/lifecycle"
 )
 
 // leaveAttempt shortens the wait of a client whose turn has come, so that it gets use.MinAttempt unless it has expired.
@@ -32,7 +30,7 @@ func (s *sharing) expiresInQueue(c *clientConn) bool {
 	if rule.TakesJobs {
 		outage = allOutages
 	}
-	if !rule.HasQueuedExpired(lifecycle.Queued{AtLeast: waited, AtMost: waited, Outage: outage, Reachable: waited - allOutages}) {
+	if !rule.HasQueuedExpired(use.Queued{AtLeast: waited, AtMost: waited, Outage: outage, Reachable: waited - allOutages}) {
 		return false
 	}
 
@@ -46,6 +44,6 @@ func (s *sharing) expiresInQueue(c *clientConn) bool {
 // later outages that an earlier client's session has covered, because this client was then only waiting for its turn.
 func (p *Port) outagesSince(c *clientConn) (own, all time.Duration) {
 	connected := p.attachment.Clock.Now().Earlier(time.Since(c.arrived))
-	all = connected.Age()
-	return min(all, max(age.FirstOutage(connected), p.attachment.TimeAlreadyWaited(all))), all
+	all = connected.OutageAge()
+	return min(all, max(connected.FirstOutage(), p.attachment.TimeAlreadyWaited(all))), all
 }

@@ -149,7 +149,7 @@ func hasControls(stream []byte) bool {
 func (c *rfcClient) start() {
 	c.updateMu.Lock()
 	defer c.updateMu.Unlock()
-	now := c.use.UART()
+	now := c.use.Lines.Status()
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -188,7 +188,7 @@ func (c *rfcClient) update() {
 		return
 	}
 
-	now := c.use.UART()
+	now := c.use.Lines.Status()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -296,18 +296,18 @@ func (c *rfcClient) forward(r rfc2217.Request, written age.Stamp) error {
 	case rfc2217.KindData:
 		return c.access.send(r.Data, written)
 	case rfc2217.KindLine:
-		c.use.SetLine(r.State.Line)
+		c.use.Lines.SetLine(r.State.Line)
 	case rfc2217.KindOutputs:
-		use.ControlStamped(c.use, uart.Drive(r.Mask, r.State.Outputs), written)
+		c.use.Lines.ControlStamped(uart.Drive(r.Mask, r.State.Outputs), written)
 	case rfc2217.KindBreak:
 		c.breaking = r.State.Break
 		if c.breaking {
-			use.ControlStamped(c.use, uart.BeginBreak(), written)
+			c.use.Lines.ControlStamped(uart.BeginBreak(), written)
 		} else {
-			use.ControlStamped(c.use, uart.EndBreak(), written)
+			c.use.Lines.ControlStamped(uart.EndBreak(), written)
 		}
 	case rfc2217.KindTimedBreak:
-		use.ControlStamped(c.use, uart.Break(rfcBreak), written)
+		c.use.Lines.ControlStamped(uart.Break(rfcBreak), written)
 	case rfc2217.KindPurge:
 		var bits uint64
 		if r.Purge&rfc2217.PurgeReceive != 0 {

@@ -209,7 +209,7 @@ func (g *group) updateSenders(hangsUp bool) {
 		g.lowered = hangUp(g.use)
 	case senders > 0 && g.lowered:
 		g.lowered = false
-		g.use.Control(uart.Opened())
+		g.use.Lines.Control(uart.Opened())
 	}
 	g.use.SetListening(senders == 0)
 }

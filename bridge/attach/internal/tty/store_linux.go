@@ -216,7 +216,7 @@ func (t *Terminal) Leave(final record.Final, u *use.Use) {
 		final.Totals.Add(u.View().Totals)
 		final.Use = u.Save()
 		if final.Stick != nil {
-			final.Stick.UART = *final.Use.UART // 0.2.0 reads the UART state from this field
+			final.Stick.UART = *final.Use.UART // usbport restores the chip from this field
 		}
 	}
 

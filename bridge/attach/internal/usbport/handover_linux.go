@@ -83,9 +83,6 @@ func (p *Port) restoreStick(socket Socket, memory *os.File) (*stick, error) {
 		r.Wanted = line.Settings{}
 	}
 	signals := r.Left.Stick.UART
-	if r.Left.Use != nil && r.Left.Use.UART == nil { // the record was written by 0.2.0
-		r.Left.Use.UART = &signals
-	}
 
 	p.mu.Lock()
 	p.problem = cmp.Or(signals.LineProblem, signals.SignalProblem)

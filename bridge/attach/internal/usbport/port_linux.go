@@ -86,7 +86,7 @@ func (p *Port) refusal() string {
 	if last == nil {
 		return problem
 	}
-	if err := last.UART().Problem; err != nil {
+	if err := last.Lines.Status().Problem; err != nil {
 		return err.Error()
 	}
 	return ""

@@ -44,7 +44,7 @@ func (w *writeStamps) expectsRefill() bool { return time.Now().Before(w.refillUn
 
 // noteCompleted records that the chip completes a write of n bytes.
 func (w *writeStamps) noteCompleted(n int) {
-	outageAge := w.oldest.Age()
+	outageAge := w.oldest.OutageAge()
 	if outageAge <= session.BurstPause {
 		return
 	}

@@ -156,16 +156,16 @@ func (s *stick) forwardEvent(e ftdi.Event) bool {
 		s.send(e.Data)
 	case ftdi.LineSet:
 		s.port.terminal.SetWanted(e.Line)
-		s.use.SetLine(e.Line)
+		s.use.Lines.SetLine(e.Line)
 	case ftdi.Driven:
-		s.use.Drive(e.Mask, e.On)
+		s.use.Lines.Drive(e.Mask, e.On)
 	case ftdi.Dropped:
-		s.use.Control(uart.Closed())
+		s.use.Lines.Control(uart.Closed())
 	case ftdi.BreakChanged:
 		if e.IsBreak {
-			s.use.Control(uart.BeginBreak())
+			s.use.Lines.Control(uart.BeginBreak())
 		} else {
-			s.use.Control(uart.EndBreak())
+			s.use.Lines.Control(uart.EndBreak())
 		}
 	case ftdi.Closed:
 		return s.finish()

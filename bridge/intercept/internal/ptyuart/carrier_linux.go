@@ -19,13 +19,13 @@ type carrier struct {
 
 // position is an offset in the stream that a session sends.
 type position struct {
-	link *link.Link
+	link *link.Consumer
 	end  uint64
 }
 
 // watch records that a program has opened the terminal. Call it right after the control for that open
 // has been queued on l.
-func (c *carrier) watch(l *link.Link) {
+func (c *carrier) watch(l *link.Consumer) {
 	sent, _ := l.Offsets()
 	c.opened.Store(&position{l, sent})
 }

@@ -84,7 +84,7 @@ func connect(ctx context.Context, config Config, right *use.Right, workers *sync
 func (c *connection) awaitModem() {
 	timeout := time.NewTimer(modemTimeout)
 	defer timeout.Stop()
-	for changed := c.nextChange(); c.hasSignals() && c.use.UART().Known == 0; changed = c.nextChange() {
+	for changed := c.nextChange(); c.hasSignals() && c.use.Lines.Status().Known == 0; changed = c.nextChange() {
 		select {
 		case <-changed:
 		case <-timeout.C:
@@ -102,10 +102,10 @@ func (c *connection) end() {
 }
 
 // hasSignals reports whether the device has modem lines and can send a break.
-func (c *connection) hasSignals() bool { return c.use.UART().HasSignals }
+func (c *connection) hasSignals() bool { return c.use.Lines.Status().HasSignals }
 
 func (c *connection) isModbus() bool {
-	return slices.Contains(c.use.UART().Capabilities, session.CapabilityModbus)
+	return slices.Contains(c.use.Lines.Status().Capabilities, session.CapabilityModbus)
 }
 
 // noteModem wakes all goroutines that are waiting for a report of the modem lines. It reports whether

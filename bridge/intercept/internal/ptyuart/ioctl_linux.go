@@ -158,7 +158,7 @@ func (t *terminal) getLines(*request) ([]byte, error) {
 	if !t.isJammed() {
 		t.inOrder(nil) // forward the program's open first, because it raises DTR and RTS
 	}
-	m := t.use.UART()
+	m := t.use.Lines.Status()
 	if m.Known == 0 {
 		return nil, unix.EIO
 	}
@@ -195,7 +195,7 @@ func (t *terminal) awaitInputs(c *seccomp.Call, before uart.Changes, changed <-c
 	poll := time.NewTicker(signalPoll)
 	defer poll.Stop()
 	for {
-		if changedInputs(before, t.use.UART().Changes)&wanted != 0 {
+		if changedInputs(before, t.use.Lines.Status().Changes)&wanted != 0 {
 			c.Respond(0)
 			return
 		}
@@ -238,6 +238,6 @@ func (t *terminal) getCounts(*request) ([]byte, error) {
 	if !t.hasSignals() {
 		return nil, unix.EINVAL
 	}
-	m := t.use.UART().Changes
+	m := t.use.Lines.Status().Changes
 	return bytesOf(&[20]uint32{m.CTS, m.DSR, m.RI, m.DCD, uint32(t.input.count()), uint32(t.sent.Load())}), nil
 }

@@ -71,7 +71,7 @@ func (t *terminal) serve(c *seccomp.Call) {
 	case h.act != nil:
 		t.workers.Go(func() { t.serveJob(c, h, r) })
 	default:
-		changed, before := t.nextChange(), t.use.UART().Changes
+		changed, before := t.nextChange(), t.use.Lines.Status().Changes
 		t.workers.Go(func() { t.awaitInputs(c, before, changed) })
 	}
 }

@@ -67,7 +67,7 @@ func TestPathWorksAgainAfterALoss(t *testing.T) {
 	r.open()
 	r.write("x")
 	r.must(r.setModes(unix.TCSETS, unix.B1200|unix.CS7|unix.PARENB))
-	r.want("close", "dtr+rts of dtr+rts", "'x", "1200e71")
+	r.want("dtr+rts of dtr+rts", "'x", "1200e71")
 	_, _ = r.link.Send([]byte("y"))
 	if info, err := os.Stat(r.port.Path()); r.read(1) != "y" || err != nil || info.Mode().Perm() != 0o640 {
 		t.Errorf("new PTY: Stat = %v, %v, want mode 0640 and the device's data", info, err)

@@ -129,14 +129,14 @@ func (t *terminal) changeModes(request uint32, b []byte) error {
 // apply sends the differences between two sets of modes to the device. If the device refuses them, apply
 // restores the device's previous settings and returns EINVAL. The caller holds actionMu.
 func (t *terminal) apply(before, after *unix.Termios) error {
-	earlier := t.use.UART()
+	earlier := t.use.Lines.Status()
 	err := t.applyModes(before, after, earlier)
 	refusal, ok := errors.AsType[*uart.Refusal](err)
 	if !ok {
 		return err
 	}
 	if refusal.IsBus { // a Modbus bus keeps the rule's line settings, and the program still works
-		if t.use.UART().Wanted != earlier.Wanted {
+		if t.use.Lines.Status().Wanted != earlier.Wanted {
 			t.note(err)
 		}
 		return nil

@@ -39,7 +39,9 @@ const longTime = 2 * wait.Limit
 
 // owner is a fake device owner that records what it receives. It rejects mark parity.
 type owner struct {
-	link *link.Link
+	lowered line.ModemLines // the outputs that are off; guarded by mu
+
+	link *link.Owner
 
 	mu      sync.Mutex
 	changed *sync.Cond
@@ -92,17 +94,22 @@ func (o *owner) Apply(_ context.Context, c session.Control) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	switch {
-	case c.AtOpen && c.Mask == 0: // a no-op for a version 0.2.0 owner
+	case c.AtOpen && o.lowered == 0:
 		return
+	case c.AtOpen:
+		o.note(fmt.Sprintf("%v of %[1]v", o.lowered))
+		o.lowered = 0
 	case c.Kind == session.KindLine && strings.Contains(c.Line, "m"):
 		o.link.OfferControl(session.Control{Kind: session.KindFailed, Line: o.line})
 		defer o.link.Flush()
 	case c.Kind == session.KindLine:
 		o.line = c.Line
 		o.note(c.Line)
-	case c.Kind == session.KindModem && c.AtClose && c.Mask == 0: // Mask must be empty, or a version 0.1.0 owner would drop those lines
+	case c.Kind == session.KindModem && c.AtClose:
+		o.lowered = line.ModemOutputs
 		o.note("close")
 	case c.Kind == session.KindModem && c.Mask != 0:
+		o.lowered = (o.lowered | line.ModemLines(c.Mask)) &^ line.ModemLines(c.Bits)
 		o.note(fmt.Sprintf("%v of %v", line.ModemLines(c.Bits), line.ModemLines(c.Mask)))
 	case c.Kind == session.KindRequest: // echo the Modbus request as its response
 		o.link.OfferControl(session.Control{Kind: session.KindAnswer, Number: c.Number, Frame: c.Frame})
@@ -140,7 +147,7 @@ func (o *owner) serve(conn net.Conn, can []string, grants <-chan struct{}, ready
 	if !open.Resume {
 		select {
 		case <-grants:
-			o.link = link.New(open.ID, 0, o, slog.New(slog.DiscardHandler))
+			o.link = link.NewOwner(open.ID, 0, o, slog.New(slog.DiscardHandler))
 		default:
 			_ = conn.Close()
 			return
@@ -149,9 +156,15 @@ func (o *owner) serve(conn net.Conn, can []string, grants <-chan struct{}, ready
 
 	o.mu.Lock()
 	l, inForce := o.link, o.line
+	if !open.Resume {
+		o.lowered = 0
+		if open.Unopened {
+			o.lowered = line.ModemOutputs
+		}
+	}
 	o.mu.Unlock()
 	accept, _ := session.AppendAccept(nil, session.Accept{
-		Protocol: session.Protocol, ID: open.ID, Window: session.DefaultWindow, Line: inForce, Capabilities: can,
+		Protocol: session.Protocol, ID: open.ID, Window: session.DefaultWindow, Line: inForce, Capabilities: can, Raises: uint64(line.ModemOutputs),
 		Modbus: slices.Contains(can, session.CapabilityModbus), Resumed: open.Resume, Next: l.Next(conn),
 	})
 	_, _ = conn.Write(accept)
@@ -229,12 +242,9 @@ func newFixtureWith(t *testing.T, adjust func(*use.Config, *use.Options), can ..
 	})
 
 	r.main = r.newThread(false)
+	r.open()
 	if slices.Equal(can, []string{session.CapabilityModem}) {
-		r.want("close") // the port drops the lines that this owner raised for the session
-		r.open()
 		r.want("dtr+rts of dtr+rts")
-	} else {
-		r.open()
 	}
 	t.Cleanup(func() { _ = unix.Close(r.fd) })
 	return r

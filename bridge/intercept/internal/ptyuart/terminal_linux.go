@@ -16,7 +16,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/uart"
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/session"
-	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/rawio"
 )
 
@@ -59,7 +58,7 @@ type terminal struct {
 // it gets the device's line settings.
 func newTerminal(c *connection, config pty.BareConfig, earlier *terminal) (_ *terminal, err error) {
 	t := &terminal{connection: c, jobs: map[int]*job{}, carrier: carrier{lost: make(chan struct{}, 1)}}
-	config.Line = cmp.Or(c.use.UART().Line, line.Default())
+	config.Line = cmp.Or(c.use.Lines.Status().Line, line.Default())
 	t.frame.Store(frameOf(config.Line))
 	t.speed.Store(new(customSpeed))
 	if t.tty, err = pty.OpenBare(config); err != nil {
@@ -183,7 +182,7 @@ func (t *terminal) catchUp() {
 		case t.openFiles == 1 && change > 0:
 			t.wasOpened.Store(true)
 			t.input.setOpen(true)
-			t.use.Control(uart.Opened())
+			t.use.Lines.Control(uart.Opened())
 			t.carrier.watch(t.use.Link())
 		case t.openFiles == 0:
 			t.closed()
@@ -227,12 +226,12 @@ func (t *terminal) closed() {
 	t.carrier.ignore()
 	t.input.setOpen(false)
 	t.sendBytes()
-	use.NoteClosed(t.use)
-	if t.use.UART().IsBreaking {
-		t.use.Control(uart.EndBreak())
+	t.use.NoteClosed()
+	if t.use.Lines.Status().IsBreaking {
+		t.use.Lines.Control(uart.EndBreak())
 	}
 	if modes.Cflag&unix.HUPCL != 0 {
-		t.use.Control(uart.Closed())
+		t.use.Lines.Control(uart.Closed())
 	}
 }
 

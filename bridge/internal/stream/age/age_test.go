@@ -14,7 +14,7 @@ import (
 
 func wantOutageAge(t *testing.T, what string, stamp age.Stamp, want time.Duration) {
 	t.Helper()
-	if got := stamp.Age(); got != want {
+	if got := stamp.OutageAge(); got != want {
 		t.Errorf("the outage age of %s is %v, want %v", what, got, want)
 	}
 }
@@ -62,7 +62,7 @@ func TestManyOutagesAndSuspends(t *testing.T) {
 			outage(clock, time.Second)
 		}
 
-		if got, least := first.Age(), 1000*61*time.Second; got < least {
+		if got, least := first.OutageAge(), 1000*61*time.Second; got < least {
 			t.Errorf("the age of the first bytes is %v, want at least %v", got, least)
 		}
 		wantOutageAge(t, "the last bytes", last, 61*time.Second)
@@ -128,7 +128,7 @@ func TestIdleSourceAfterShortPause(t *testing.T) {
 
 			source.BeginRead()
 			time.Sleep(time.Until(resumes) + c.idle)
-			if got, _ := source.EndRead().Since(); got != 0 {
+			if got, _ := source.EndRead().AgeRange(); got != 0 {
 				t.Errorf("bytes from %v after a tick that was %v late are %v old, want 0", c.idle, c.late, got)
 			}
 		})
@@ -146,7 +146,7 @@ func TestBytesFromShortPause(t *testing.T) {
 
 		source.BeginRead()
 		time.Sleep(time.Until(resumes) + time.Millisecond)
-		if got, _ := source.EndRead().Since(); got != late+time.Millisecond {
+		if got, _ := source.EndRead().AgeRange(); got != late+time.Millisecond {
 			t.Errorf("the bytes are %v old, want %v", got, late+time.Millisecond)
 		}
 	})
@@ -164,7 +164,7 @@ func TestSourceThatIsNeverEmpty(t *testing.T) {
 		old := 0
 		for range 10 * capacity {
 			source.BeginRead()
-			if source.EndRead().Age() > 0 {
+			if source.EndRead().OutageAge() > 0 {
 				old++
 			}
 			source.Count(1)

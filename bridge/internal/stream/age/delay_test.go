@@ -60,7 +60,7 @@ func TestSlowChecksDoNotPileUp(t *testing.T) {
 
 		source.BeginRead()
 		keepBusy(clock, 4*time.Second)
-		if got, _ := source.EndRead().Since(); got != 0 {
+		if got, _ := source.EndRead().AgeRange(); got != 0 {
 			t.Errorf("bytes from long after the delay are %v old, want 0", got)
 		}
 	})
@@ -81,7 +81,7 @@ func TestSecondPauseWithinOneDelay(t *testing.T) {
 		const secondPause = 500 * time.Millisecond
 		hasBytes.Store(true)
 		time.Sleep(secondPause)
-		if got, _ := source.EndRead().Since(); got != secondPause {
+		if got, _ := source.EndRead().AgeRange(); got != secondPause {
 			t.Errorf("the bytes are %v old, want %v", got, secondPause)
 		}
 	})

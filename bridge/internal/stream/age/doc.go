@@ -20,14 +20,9 @@
 //   - The date is the earliest time at which the program can have written the bytes.
 //   - The age is the time since the date, including suspends of the host. An owner that checks dates goes by the age,
 //     without the waits that it has excused.
-//   - The outage age applies where no date is checked: with Modbus, an assist, or an owner up to version 0.8.0. It
+//   - The outage age applies where no date is checked: with Modbus or an assist. It
 //     grows while the device is unreachable or unavailable, and while this process is stopped, paused or suspended.
 //     Once the bytes are in a session's buffer, it grows all the time.
 //   - The age limit is the age or outage age above which bytes are stale. It is max_stale, unless a write has its own.
 //   - A stamp travels with the bytes until they enter a session, and gives both ages. It never leaves the host.
-//
-// Some exported names differ from these terms, and must stay because released packages expose them:
-//
-//	age          Stamp.Since, Stamp.Unexcused, session.WriteAge.AtMost
-//	outage age   Stamp.Age, Stamp.Elapsed, session.WriteAge.InOutages
 package age

@@ -8,7 +8,7 @@ const outageSlack = time.Second
 
 // FirstOutage returns how long the outage in which the bytes were written has lasted after that. It returns 0 if they
 // were not written in an outage.
-func FirstOutage(s Stamp) time.Duration {
+func (s Stamp) FirstOutage() time.Duration {
 	wasInterrupted := s.earliest.Sub(s.date)-s.priorOutageAge > outageSlack // in the previous process
 	if s.clock == nil || wasInterrupted {
 		return 0

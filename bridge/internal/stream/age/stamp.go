@@ -24,8 +24,8 @@ func (c *Clock) stampAt(t time.Time) Stamp {
 // IsZero reports whether s is the zero Stamp.
 func (s Stamp) IsZero() bool { return s.clock == nil }
 
-// Since returns the age as atMost. Bytes from a kernel buffer may be younger, but they were read atLeast ago.
-func (s Stamp) Since() (atMost, atLeast time.Duration) {
+// AgeRange returns the age as atMost. Bytes from a kernel buffer may be younger, but they were read atLeast ago.
+func (s Stamp) AgeRange() (atMost, atLeast time.Duration) {
 	if s.clock == nil {
 		return 0, 0
 	}
@@ -37,34 +37,34 @@ func (s Stamp) Since() (atMost, atLeast time.Duration) {
 	return atMost, min(atMost, now.Sub(s.readAt)+s.clock.sleptSinceLocked(s.readAt))
 }
 
-// Unexcused returns the age without the waits that were passed to Clock.Excuse.
-func (s Stamp) Unexcused() time.Duration {
+// UnexcusedAge returns the age without the waits that were passed to Clock.Excuse.
+func (s Stamp) UnexcusedAge() time.Duration {
 	if s.clock == nil {
 		return 0
 	}
 
-	atMost, _ := s.Since()
+	atMost, _ := s.AgeRange()
 	if excused, ok := s.clock.SinceExcused(); ok {
 		return min(atMost, excused)
 	}
 	return atMost
 }
 
-// Age returns the outage age.
-func (s Stamp) Age() time.Duration {
+// OutageAge returns the outage age.
+func (s Stamp) OutageAge() time.Duration {
 	if s.clock == nil {
 		return 0
 	}
 	return s.priorOutageAge + s.clock.outageTimeSince(s.earliest)
 }
 
-// Elapsed returns the outage age that the bytes would have if their whole wait had been an outage.
+// WorstOutageAge returns the outage age that the bytes would have if their whole wait had been an outage.
 // It is for the Modbus requests of a program that is not the client of a socket.
-func (s Stamp) Elapsed() time.Duration {
+func (s Stamp) WorstOutageAge() time.Duration {
 	if s.clock == nil {
 		return 0
 	}
-	return max(s.priorOutageAge+time.Since(s.earliest), s.Age()) // only Age includes a suspend
+	return max(s.priorOutageAge+time.Since(s.earliest), s.OutageAge()) // only OutageAge includes a suspend
 }
 
 // ReadAt returns when the bytes were read, which is the latest time at which the program can have written them.

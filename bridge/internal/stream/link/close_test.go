@@ -16,7 +16,7 @@ import (
 func TestCloseBeforeFailedWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ours, theirs := bridgetest.NewStreams(4096)
-		l := link.New(session.ID{1}, 0, struct{ link.Sink }{}, slog.New(slog.DiscardHandler))
+		l := link.NewOwner(session.ID{1}, 0, struct{ link.Sink }{}, slog.New(slog.DiscardHandler))
 		if _, err := theirs.Write(session.AppendClose(nil, session.CloseError{Code: session.CodeNormal})); err != nil {
 			t.Fatal(err)
 		}

@@ -3,7 +3,6 @@ package link
 import (
 	"context"
 
-	"github.com/serialspan/serialspan/bridge/capture"
 	"github.com/serialspan/serialspan/bridge/internal/stream/age"
 	"github.com/serialspan/serialspan/bridge/session"
 )
@@ -41,11 +40,11 @@ func (l *Link) sendControl(c session.Control) (end uint64, err error) {
 // caller can record the control while holding its own lock. The caller must then call Flush or
 // FlushSoon.
 func (l *Link) Place(c session.Control) (end uint64, err error) {
-	return PlaceStamped(l, c, age.Stamp{})
+	return l.PlaceStamped(c, age.Stamp{})
 }
 
-// PlaceStamped is like Link.Place. If c is a signal, it can expire, and its age counts from written.
-func PlaceStamped(l *Link, c session.Control, written age.Stamp) (end uint64, err error) {
+// PlaceStamped is like Place. If c is a signal, it can expire, and its age counts from written.
+func (l *Link) PlaceStamped(c session.Control, written age.Stamp) (end uint64, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
@@ -112,15 +111,17 @@ type PurgeObserver interface{ PurgeAsked() }
 
 // StartPurge drops buffered bytes at both ends, without waiting for the peer's ACK. bits holds
 // session.PurgeReceive, session.PurgeTransmit or both.
-func (l *Link) StartPurge(bits uint64) error { return l.Control(l.purgeLocal(bits)) }
+func (l *Consumer) StartPurge(bits uint64) error { return l.Control(l.purgeLocal(bits)) }
 
 // Purge is like StartPurge, but blocks until the peer has acknowledged the purge.
-func (l *Link) Purge(ctx context.Context, bits uint64) error { return l.Ask(ctx, l.purgeLocal(bits)) }
+func (l *Consumer) Purge(ctx context.Context, bits uint64) error {
+	return l.Ask(ctx, l.purgeLocal(bits))
+}
 
 // purgeLocal drops this side's waiting bytes, and returns the control that makes the peer do the same.
-func (l *Link) purgeLocal(bits uint64) session.Control {
+func (l *Consumer) purgeLocal(bits uint64) session.Control {
 	if bits&session.PurgeReceive != 0 {
-		l.Discard()
+		l.out.discard()
 		if to, ok := l.out.sink.(PurgeObserver); ok {
 			to.PurgeAsked()
 		}
@@ -140,56 +141,12 @@ func (l *Link) receivePurged() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.purges++ // makes a blocked Send drop its bytes, which predate the purge
-	l.stats.Sent -= uint64(session.PurgeBacklog(l.end, l.now()))
+	l.stats.Sent -= uint64(l.end.PurgeBacklog(l.now()))
 	l.end.AckAfterWritten()
 	l.changed.Broadcast()
 }
 
-// Discard drops the bytes that wait for the local side, and returns how many. The peer gets
-// an ACK for them.
-func (l *Link) Discard() int { return l.out.discard() }
-
-// DiscardUntil is like Discard, for a local side that is about to empty its own buffer. When it returns,
+// DiscardUntil is like Owner.Discard, for a local side that is about to empty its own buffer. When it returns,
 // no Write of earlier bytes is in progress. It also drops newly arriving bytes until the peer has
 // acknowledged everything before offset. The Sink's methods must not call it.
-func (l *Link) DiscardUntil(offset uint64) { l.out.discardUntil(offset) }
-
-// droppedRecords counts the monitor records that did not fit in the window. The link reports them as a
-// gap before the next record that fits.
-type droppedRecords struct {
-	buf          []byte    // scratch buffer for encoding
-	lost         [3]uint64 // dropped bytes, indexed by capture.FromDevice and capture.ToDevice
-	otherMissing bool      // an event without data was dropped
-}
-
-// Record sends e to a monitor if the whole record fits. Otherwise it counts e as dropped.
-func (l *Link) Record(e capture.Event) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.closed {
-		return
-	}
-
-	t := &l.dropped
-	t.buf = t.buf[:0]
-	for direction := capture.FromDevice; direction <= capture.ToDevice; direction++ {
-		if t.lost[direction] > 0 || t.otherMissing {
-			t.buf = capture.Append(t.buf, capture.Event{At: e.At, Kind: capture.Gap, Direction: direction, Lost: t.lost[direction], Unknown: t.otherMissing})
-		}
-	}
-	t.buf = capture.Append(t.buf, e)
-
-	if l.end.Room() < len(t.buf) {
-		if e.Kind <= capture.ToDevice {
-			t.lost[e.Kind] += uint64(len(e.Data))
-		} else {
-			t.otherMissing = true
-		}
-		return
-	}
-
-	t.lost = [3]uint64{}
-	t.otherMissing = false
-	l.stats.Sent += uint64(l.end.Write(l.now(), t.buf))
-	l.flushSoonLocked()
-}
+func (l *Consumer) DiscardUntil(offset uint64) { l.out.discardUntil(offset) }

@@ -18,7 +18,7 @@ type Dating struct {
 
 // StartDating makes a consumer date its commands on the next stream, if the owner has agreed to that in its ACCEPT.
 // It reports whether the owner has. Call it before Connect, which also counts the bytes that the owner has dropped.
-func (l *Link) StartDating(d Dating) bool {
+func (l *Consumer) StartDating(d Dating) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -39,7 +39,7 @@ func (l *Link) StartDating(d Dating) bool {
 
 // estimateRoundTripLocked sets the round trip that applies until the stream's first PONG. The transport's round trip
 // and the handshake are only upper bounds, because a single outage can inflate both.
-func (l *Link) estimateRoundTripLocked(d Dating) {
+func (l *Consumer) estimateRoundTripLocked(d Dating) {
 	l.end.SetShortestRoundTrip(min(d.Clock.NoteRoundTrip(d.RoundTrip), d.Handshake))
 	if !d.Clock.HasRecentPong() {
 		l.end.DoubtRoundTrip()
@@ -58,26 +58,26 @@ func NextAllowance(clock *age.Clock) time.Duration {
 }
 
 // CommandLimit returns the max_stale that applies to this side's bytes now. It is 0 before the first stream.
-func (l *Link) CommandLimit() time.Duration {
+func (l *Consumer) CommandLimit() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.end.CommandLimit()
 }
 
 // NoteDiscarded records that the caller has dropped n of the program's bytes. See session.End.DiscardCommand.
-func (l *Link) NoteDiscarded(n int, written age.Stamp) {
+func (l *Consumer) NoteDiscarded(n int, written age.Stamp) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.end.DiscardCommand(l.now(), n, ageOf(written))
 }
 
 func ageOf(written age.Stamp) session.WriteAge {
-	atMost, atLeast := written.Since()
-	return session.WriteAge{AtMost: atMost, AtLeast: atLeast, InOutages: written.Age()}
+	atMost, atLeast := written.AgeRange()
+	return session.WriteAge{AtMost: atMost, AtLeast: atLeast, OutageAge: written.OutageAge()}
 }
 
 // IsExpired reports whether the owner would certainly drop a dated command of this age.
-func (l *Link) IsExpired(age time.Duration) bool {
+func (l *Consumer) IsExpired(age time.Duration) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.end.IsExpired(age)

@@ -26,7 +26,7 @@ func TestNextAllowance(t *testing.T) {
 		{&session.OwnerClock{}, 660 * time.Millisecond, 2320 * time.Millisecond},
 		{nil, 660 * time.Millisecond, 0},
 	} {
-		l := link.New(session.ID{}, 1000, nil, slog.New(slog.DiscardHandler))
+		l := link.NewConsumer(session.ID{}, 1000, nil, slog.New(slog.DiscardHandler))
 		l.StartDating(link.Dating{Accept: session.Accept{Clock: c.owner}, Handshake: c.roundTrip, RoundTrip: c.roundTrip, Clock: clock})
 		if got := link.NextAllowance(clock); got != c.want {
 			t.Errorf("with the owner's clock %v and a round trip of %v, the allowance is %v, want %v", c.owner, c.roundTrip, got, c.want)

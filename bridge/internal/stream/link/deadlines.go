@@ -30,6 +30,7 @@ type deadlines struct {
 	link   *Link
 	driver Driver // set before the first dated frame, and never changed
 	check  deadline.Check
+	origin time.Duration // the owner's clock when the link began
 
 	commandAt  time.Duration // when the start of the latest command arrived, on the link's clock
 	hasCommand bool
@@ -40,9 +41,18 @@ type deadlines struct {
 	isAfterOutage bool          // the latest gap is due to an outage
 }
 
+// StartClockAt makes the owner's clock begin at origin instead of 0. Call it before the link is used.
+func (l *Owner) StartClockAt(origin time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.deadlines.origin = origin
+	l.deadlines.arrivedAt = origin
+	l.deadlines.outageAt = origin
+}
+
 // CheckDates decides whether the consumer of the next stream dates its commands, and returns the clock for ACCEPT.
 // It returns nil unless isOffered is true and the link's Sink is a Driver. Call it after Next.
-func (l *Link) CheckDates(isOffered bool) *session.OwnerClock {
+func (l *Owner) CheckDates(isOffered bool) *session.OwnerClock {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -58,7 +68,7 @@ func (l *Link) CheckDates(isOffered bool) *session.OwnerClock {
 }
 
 // SetCommandLimit sets the max_stale of the peer's dated commands. It also applies to those that are already queued.
-func (l *Link) SetCommandLimit(limit time.Duration) {
+func (l *Owner) SetCommandLimit(limit time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -89,7 +99,12 @@ func (l *Link) WhileBusy(work func()) {
 // nowLocked returns the owner's clock.
 func (d *deadlines) nowLocked() time.Duration {
 	l := d.link
-	return l.sleep.catchUp(l.now(), l.end) + l.sleep.total
+	return d.clockAtLocked(l.sleep.catchUp(l.now(), l.end))
+}
+
+// clockAtLocked converts a reading of the link's clock to the owner's.
+func (d *deadlines) clockAtLocked(now time.Duration) time.Duration {
+	return d.origin + now + d.link.sleep.total
 }
 
 // arrivedLocked returns the command of a DATA frame. isRefused means that the owner is stopping, and must deliver
@@ -106,7 +121,7 @@ func (d *deadlines) arrivedLocked(now time.Duration, date session.Date) (c deadl
 		d.commandAt = now
 		d.hasCommand = true
 	}
-	now += d.link.sleep.total
+	now = d.clockAtLocked(now)
 	c = deadline.CommandOf(date, now)
 
 	// After an outage, the old stream can deliver its frames before the consumer resumes. A slow link keeps delivering.

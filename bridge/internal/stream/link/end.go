@@ -3,15 +3,12 @@ package link
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"net"
-	"sync"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/kinds"
 	"github.com/serialspan/serialspan/bridge/internal/protocol/zigbee/zigbeeframe"
 	"github.com/serialspan/serialspan/bridge/session"
-	"github.com/serialspan/serialspan/mesh/system"
 )
 
 // Close ends the session. After it returns, nothing more is delivered to the local side. If there is a
@@ -42,7 +39,7 @@ func (l *Link) Close(why session.CloseError) (lost int) {
 
 	l.closed = true
 	l.closeReason = why
-	l.shrinkLocked()
+	l.buffer.shrinkLocked()
 	l.setStream(nil)
 	if l.timer != nil {
 		l.timer.Stop()
@@ -88,78 +85,11 @@ func (l *Link) Wait() {
 	}
 }
 
-// Finish is like WaitDelivered, for a consumer whose program has closed the port. While bytes are
-// unacknowledged, it reports the close to the owner with session.KindDone. When the channel next is
-// closed, it also reports that another program is waiting. The owner then drops the bytes that the
-// device does not accept.
-func (l *Link) Finish(timeout time.Duration, next <-chan struct{}) bool {
-	return l.finish(timeout, next, false)
-}
-
-// FinishUnhurried is like Link.Finish, but ignores the timeout once the link has had a stream. The
-// timeout still applies if the bytes can become stale. If another program is waiting, it is longer by
-// session.MaxFlowPause. The caller must
-// close the link after an outage, or the call may never return.
-func FinishUnhurried(l *Link, timeout time.Duration, next <-chan struct{}) bool {
-	return l.finish(timeout, next, true)
-}
-
-func (l *Link) finish(timeout time.Duration, next <-chan struct{}, isUnhurried bool) bool {
-	var waiting sync.WaitGroup
-	defer waiting.Wait()
-	settled := make(chan struct{})
-	defer close(settled)
-
-	othersWait := false
-	sentBits := -1
-	hadStream := false
-	waiting.Go(func() {
-		select {
-		case <-next:
-			l.mu.Lock()
-			defer l.mu.Unlock()
-			othersWait = true
-			l.changed.Broadcast()
-		case <-settled:
-		}
-	})
-
-	return l.waitDelivered(context.Background(), timeout, func() (grace time.Duration) {
-		bits := 0
-		if othersWait {
-			bits = session.DoneOthersWait
-		}
-		if bits > sentBits {
-			if ok, _ := l.end.Control(session.Control{Kind: session.KindDone, Bits: uint64(bits)}); ok {
-				sentBits = bits
-				l.flushSoonLocked()
-			}
-		}
-
-		hadStream = hadStream || l.conn != nil
-		switch {
-		case !isUnhurried || !hadStream || l.end.CommandLimit() != 0:
-			return 0
-		case othersWait:
-			return session.MaxFlowPause // the owner drops the bytes sooner, unless the device may be pausing
-		}
-		return endless
-	})
-}
-
 // endless is a grace period that lifts the timeout.
 const endless = time.Duration(-1)
 
-// WaitDelivered blocks until the peer has acknowledged everything, and then returns true. It returns
-// false if the session is closed or suspended, if ctx is done, or if the peer makes no progress for
-// timeout. While there is a stream, the timeout is at most session.DefaultHold, because a longer hold
-// time is meant only for outages. The caller must not send during the call.
-func (l *Link) WaitDelivered(ctx context.Context, timeout time.Duration) bool {
-	return l.waitDelivered(ctx, timeout, func() time.Duration { return 0 })
-}
-
-// waitDelivered implements WaitDelivered. Before each wait it calls beforeWait, with mu held. beforeWait
-// may send controls. It returns a grace period that is added to the timeout.
+// waitDelivered implements Owner.WaitDelivered and Consumer.Finish. Before each wait it calls beforeWait, with mu held.
+// beforeWait may send controls. It returns a grace period that is added to the timeout.
 func (l *Link) waitDelivered(ctx context.Context, timeout time.Duration, beforeWait func() time.Duration) bool {
 	wake := func() {
 		l.mu.Lock()
@@ -273,59 +203,6 @@ func Refuse(conn net.Conn, why session.CloseError, err error) error {
 	return err
 }
 
-// GiveUp marks all bytes that SendWithin has accepted so far as stale, so that they are not sent after
-// an outage.
-func (l *Link) GiveUp() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.end.GiveUp()
-}
-
-// Suspend stops the session in this process, in preparation for Save. It closes the stream without
-// notifying the peer, and stops delivery to the local side. Send and Control then accept everything
-// without blocking.
-//
-// The order of the steps matters. Serve may be delivering bytes, and the outlet may be about to count
-// bytes as delivered. Both must finish before Save.
-func (l *Link) Suspend() {
-	l.mu.Lock()
-	conn := l.conn
-	l.setStream(nil)
-	l.mu.Unlock()
-	if conn != nil {
-		_ = conn.Close()
-	}
-
-	l.readLock <- struct{}{}
-	defer func() { <-l.readLock }()
-	controls := l.out.suspend()
-
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.suspended {
-		return
-	}
-
-	l.suspended = true
-	l.stats.Received -= uint64(l.end.Undelivered() - controls) // the peer will send them again
-	l.end.PrepareSave()
-	if l.timer != nil {
-		l.timer.Stop()
-	}
-	l.changed.Broadcast()
-}
-
-// Save returns the state that Restore needs to continue a suspended session. end is the encoded
-// session.End, and startSinceBoot is when the session began, on the clock of system.SinceBoot. The link
-// is closed afterwards.
-func (l *Link) Save() (end []byte, startSinceBoot time.Duration) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.closed = true
-	l.sleep.addTo(l.end)
-	return l.end.Save(), system.SinceBoot() - l.now()
-}
-
 // suspend applies the controls at the front of the queue, and then stops the outlet. Afterwards
 // everything before one offset has been delivered and nothing after it, even if a purge dropped bytes in
 // between. So the next process can ask the peer to continue from that offset.
@@ -345,20 +222,3 @@ func (o *outlet) suspend() (controls int) {
 	defer o.mu.Unlock()
 	return o.controlSpan
 }
-
-// Restore returns a link that continues a saved session. The duration of the restart counts towards the
-// age of buffered bytes.
-func Restore(id session.ID, window int, saved []byte, startSinceBoot time.Duration, sink Sink, log *slog.Logger) (*Link, error) {
-	end, err := session.Restore(window, saved)
-	if err != nil {
-		return nil, err
-	}
-	l := New(id, window, sink, log)
-	l.began = time.Now().Add(startSinceBoot - system.SinceBoot())
-	l.end = end
-	l.staleCounted = end.Dropped()
-	return l, nil
-}
-
-// Age returns the time since the session began, including the duration of any restarts.
-func (l *Link) Age() time.Duration { return l.now() }

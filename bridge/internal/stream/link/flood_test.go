@@ -30,7 +30,7 @@ func frame(t *testing.T, do func(*session.End)) []byte {
 // protocol error once more than session.MaxControls are pending.
 func TestControlFlood(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLink(newLocal(0))
+		l := newOwner(newLocal(0))
 		x, y := net.Pipe()
 		if err := l.Connect(x, 0, window); err != nil {
 			t.Fatal(err)
@@ -94,8 +94,8 @@ func TestControlsWithinLimit(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			stuck := seed%2 == 0 // the local side accepts nothing, and the peer does not purge
 			far := newLocal(0)
-			a, b := newLink(newLocal(0)), newLink(far)
-			_, ends := join(t, a, b)
+			a, b := newConsumer(newLocal(0)), newOwner(far)
+			_, ends := join(t, b, a)
 
 			for range 2000 {
 				does := random.IntN(8)
@@ -120,12 +120,12 @@ func TestControlsWithinLimit(t *testing.T) {
 			}
 
 			far.let(1 << 20)
-			if !a.WaitDelivered(t.Context(), time.Minute) {
+			if !a.Finish(time.Minute, nil) {
 				t.Errorf("seed %d: not everything was confirmed", seed)
 			}
 
 			a.Close(session.CloseError{Code: session.CodeNormal})
-			if _, err := ends(); !errors.Is(err, session.CodeNormal) {
+			if err, _ := ends(); !errors.Is(err, session.CodeNormal) {
 				t.Errorf("seed %d: session ended with %v, want CodeNormal", seed, err)
 			}
 			b.Close(session.CloseError{})

@@ -17,7 +17,7 @@ type hold struct {
 // Hold limits how long the session may be without a stream. When the limit expires, the link calls
 // onExpiry on a separate goroutine. If there is no stream now, the time starts with this call. Close
 // cancels the timer.
-func (l *Link) Hold(limit time.Duration, onExpiry func()) {
+func (l *Owner) Hold(limit time.Duration, onExpiry func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.hold.limit = limit
@@ -32,7 +32,7 @@ func (l *Link) Hold(limit time.Duration, onExpiry func()) {
 
 // ChangeHold replaces the limit that Hold has set. Unlike Hold, it does not restart the time, so a shorter limit can
 // expire immediately.
-func (l *Link) ChangeHold(limit time.Duration) {
+func (l *Owner) ChangeHold(limit time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -45,7 +45,7 @@ func (l *Link) ChangeHold(limit time.Duration) {
 }
 
 // HeldFor returns how long the hold time has been running. Call it only while there is no stream.
-func (l *Link) HeldFor() time.Duration {
+func (l *Owner) HeldFor() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return time.Since(l.hold.since)

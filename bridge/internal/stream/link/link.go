@@ -37,12 +37,13 @@ const LostRoundTrips = 4
 // notices that the stream has ended.
 const closeTimeout = time.Second
 
-// Link is one side of one session. It combines a session.End with the current stream and the local side.
-// It outlives its streams, and ends with Close or Suspend.
+// Link is what both sides of a session have in common, and is always part of an Owner or a Consumer. It combines a
+// session.End with the current stream and the local side. It outlives its streams, and ends with Close or
+// Consumer.Suspend.
 //
 // These goroutines write to the stream, one at a time under writeLock:
 //
-//   - callers of Send, Control and Flush;
+//   - callers of SendStamped, Control and Flush;
 //   - a short-lived goroutine that flushSoonLocked starts on behalf of Serve or the timer.
 //
 // Serve itself writes nothing except a final CLOSE. If the readers at both ends wrote frames, each could
@@ -81,7 +82,6 @@ type Link struct {
 	staleCounted   uint64        // the part of End.Dropped that stats includes
 	isAckFinal     bool          // StopReceiving has ended delivery
 	clock          *age.Clock    // only for a consumer; see StartDating
-	hasMoved       bool          // see MoveTo
 	nextPong       chan struct{} // see Ping; nil if nobody waits
 	progress       progress
 	buffer         outageBuffer
@@ -89,20 +89,18 @@ type Link struct {
 	pacing         pacing
 	sleep          sleep
 	stats          Stats
-	dropped        droppedRecords
 	workers        sync.WaitGroup // short-lived goroutines; start one only with mu held and before closed is set
 }
 
-// New returns a link without a stream, which delivers received bytes to sink. The session buffers up to
-// window bytes in each direction, and 0 means session.DefaultWindow. New starts no goroutine. The caller
-// must end the link with Close or Suspend, and then call Wait.
-func New(id session.ID, window int, sink Sink, log *slog.Logger) *Link {
-	l := &Link{
+// init sets up a new link in place, because its parts point to it.
+func (l *Link) init(id session.ID, window int, sink Sink, log *slog.Logger) {
+	*l = Link{
 		ID: id, log: log, began: time.Now(), end: session.NewEnd(window),
 		writeLock: make(chan struct{}, 1),
 		readLock:  make(chan struct{}, 1),
 	}
 	l.changed = sync.NewCond(&l.mu)
+	l.buffer.link = l
 	l.deadlines.link = l
 	l.deadlines.driver, _ = sink.(Driver)
 	l.out.deadlines = &l.deadlines
@@ -111,7 +109,6 @@ func New(id session.ID, window int, sink Sink, log *slog.Logger) *Link {
 	l.out.applied = func(n int) { l.delivered(n, true) }
 	l.out.receivePurged = l.receivePurged
 	l.out.written.L = &l.out.mu
-	return l
 }
 
 func (l *Link) now() time.Duration { return time.Since(l.began) }
@@ -221,14 +218,14 @@ func (l *Link) Serve(conn net.Conn, frames *FrameReader) error {
 		}
 		if event.Acked {
 			l.progress.noteAck(now, l.end.Acknowledged())
-			l.shrinkLocked()
+			l.buffer.shrinkLocked()
 			l.changed.Broadcast()
 		}
 		l.schedule(now)
 		acknowledged := l.end.Acknowledged()
 		command, isRefused := l.deadlines.arrivedLocked(now, event.Date)
 		if event.SignalDate.Allowance > 0 {
-			command = deadline.SignalOf(event.SignalDate, now+l.sleep.total)
+			command = deadline.SignalOf(event.SignalDate, l.deadlines.clockAtLocked(now))
 		}
 		l.mu.Unlock()
 
@@ -281,20 +278,13 @@ func (l *Link) endReason(conn net.Conn, err error) error {
 	return err
 }
 
-// Send sends p to the peer. It blocks until there is room in the window, and writes to the stream if
+// SendStamped sends p to the peer. It blocks until there is room in the window, and writes to the stream if
 // there is one. It returns how many bytes it accepted, which is less than len(p) only with ErrClosed.
-// Bytes that a purge drops while Send is blocked count as accepted.
-func (l *Link) Send(p []byte) (int, error) { return l.SendWithin(p, 0) }
-
-// SendWithin is like Send, but the bytes are not sent after an outage if they are older than ageLimit.
-// If ageLimit is 0, the limit from SetMaxStale applies.
-func (l *Link) SendWithin(p []byte, ageLimit time.Duration) (int, error) {
-	sent, _, err := l.SendStamped(p, ageLimit, age.Stamp{})
-	return sent, err
-}
-
-// SendStamped is like SendWithin, for bytes that may have waited already. They keep ageing by their stamp while the
-// window is full. stale is the number of bytes that the call has dropped as too old. They count as accepted.
+// Bytes that a purge drops while it is blocked count as accepted.
+//
+// The bytes are not sent after an outage if they are older than ageLimit. If that is 0, the limit from SetMaxStale
+// applies. Bytes that have waited already keep ageing by their stamp while the window is full. stale is the number of
+// bytes that the call has dropped as too old. They count as accepted.
 func (l *Link) SendStamped(p []byte, ageLimit time.Duration, written age.Stamp) (sent int, stale uint64, err error) {
 	l.mu.Lock()
 	purges := l.purges
@@ -302,7 +292,7 @@ func (l *Link) SendStamped(p []byte, ageLimit time.Duration, written age.Stamp) 
 	for sent < len(p) {
 		piece := p[sent:min(sent+session.MaxData, len(p))]
 		l.mu.Lock()
-		l.awaitRoomLocked(len(piece), purges)
+		l.buffer.awaitRoomLocked(len(piece), purges)
 		if l.closed {
 			l.mu.Unlock()
 			return sent, stale, ErrClosed
@@ -315,7 +305,7 @@ func (l *Link) SendStamped(p []byte, ageLimit time.Duration, written age.Stamp) 
 		now := l.sleep.catchUp(l.now(), l.end)
 		l.pollGapBeforeWrite()
 		n, dropped := l.writeLocked(now, piece[:min(len(piece), l.roomLocked())], ageLimit, written)
-		isSlow := l.isSlow(now) || l.mayBeInOutageLocked(now)
+		isSlow := l.isSlow(now) || l.buffer.mayBeInOutageLocked(now)
 		if isSlow {
 			l.flushSoonLocked()
 		}
@@ -369,14 +359,6 @@ func (l *Link) delivered(n int, urgent bool) {
 		l.end.AckNow(now)
 	}
 	l.schedule(now)
-}
-
-// AckAfterReport orders the next ACK after a report that was just queued. See
-// session.End.AckAfterReport.
-func (l *Link) AckAfterReport() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.end.AckAfterReport()
 }
 
 // Flush writes the frames that are due. It blocks while the stream is not accepting data.
@@ -502,23 +484,12 @@ func (l *Link) controlRoomLocked() int { return min(controlRoom, int(l.end.Windo
 // not count the bytes of a write in progress.
 func (l *Link) Waiting() int { return l.out.waiting() }
 
-// IsWhole reports whether the last byte given to the local side was the end of one of the peer's writes.
-func (l *Link) IsWhole() bool { return l.out.isWhole() }
-
 // Offsets returns the offset of the next byte or control that this side sends, and the offset
 // before which the peer has acknowledged everything.
 func (l *Link) Offsets() (sent, acknowledged uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.end.Sent(), l.end.Acknowledged()
-}
-
-// Stalled returns how long this side has been waiting for a response from the peer, on the current or
-// the last stream.
-func (l *Link) Stalled() time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.end.Stalled(l.now())
 }
 
 // stuckCheck is how often the link checks for a silent peer while a write to the stream is blocked.
@@ -606,13 +577,6 @@ func RoundTripOf(conn net.Conn) time.Duration {
 		return min(c.RoundTrip(), session.MaxRoundTrip)
 	}
 	return 0
-}
-
-// SetRoundTrip sets the round trip that is added to deadlines, until the link has a newer measurement.
-func (l *Link) SetRoundTrip(d time.Duration) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.end.SetRoundTrip(d)
 }
 
 // followRoundTrip passes the stream's round trip to the session. The value is at most pacePollInterval

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/stream/age"
 	"github.com/serialspan/serialspan/bridge/internal/stream/link"
 	"github.com/serialspan/serialspan/bridge/session"
 )
@@ -95,11 +96,17 @@ var id = session.ID{1}
 
 const window = 4096
 
-func newLink(to link.Sink) *link.Link { return link.New(id, window, to, slog.New(slog.DiscardHandler)) }
+func newOwner(to link.Sink) *link.Owner {
+	return link.NewOwner(id, window, to, slog.New(slog.DiscardHandler))
+}
+
+func newConsumer(to link.Sink) *link.Consumer {
+	return link.NewConsumer(id, window, to, slog.New(slog.DiscardHandler))
+}
 
 // join connects two links over a new stream. cut closes the stream, and ends waits for both Serve calls and
 // returns their errors.
-func join(t *testing.T, a, b *link.Link) (cut func(), ends func() (a, b error)) {
+func join(t *testing.T, a *link.Owner, b *link.Consumer) (cut func(), ends func() (a, b error)) {
 	t.Helper()
 	x, y := net.Pipe()
 	nextA, nextB := a.Next(x), b.Next(y)
@@ -117,7 +124,7 @@ func join(t *testing.T, a, b *link.Link) (cut func(), ends func() (a, b error)) 
 func TestLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		far := newLocal(4)
-		a, b := newLink(newLocal(0)), newLink(far)
+		a, b := newOwner(newLocal(0)), newConsumer(far)
 		cut, ends := join(t, a, b)
 
 		if n, err := a.Send([]byte("one ")); n != 4 || err != nil {
@@ -172,8 +179,8 @@ func TestLink(t *testing.T) {
 func TestSuspend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := newLocal(4), newLocal(100)
-		a, b := newLink(near), newLink(far)
-		_, ends := join(t, a, b)
+		a, b := newConsumer(near), newOwner(far)
+		_, ends := join(t, b, a)
 
 		_, _ = b.Send([]byte("one two"))
 		synctest.Wait()
@@ -181,7 +188,7 @@ func TestSuspend(t *testing.T) {
 		sending := make(chan error)
 		go func() {
 			far.let(0)
-			_, err := a.Send(words)
+			_, _, err := a.SendStamped(words, 0, age.Stamp{})
 			sending <- err
 		}()
 		synctest.Wait()
@@ -202,8 +209,8 @@ func TestSuspend(t *testing.T) {
 
 		near.let(100)
 		far.let(len(words))
-		_, ends = join(t, a, b)
-		if !b.WaitDelivered(t.Context(), time.Minute) || !a.WaitDelivered(t.Context(), time.Minute) {
+		_, ends = join(t, b, a)
+		if !b.WaitDelivered(t.Context(), time.Minute) || !a.Finish(time.Minute, nil) {
 			t.Error("delivery was not confirmed within a minute")
 		}
 		if have, _ := near.have(); have != "one two" {

@@ -47,40 +47,42 @@ type OutageBuffer struct {
 	OnFull func()
 }
 
-// outageBuffer is the state of an OutageBuffer. Link.mu guards it.
+// outageBuffer makes room for the bytes that a link sends: it enlarges the session's buffer in an outage, or makes the
+// sender wait. A consumer's OutageBuffer is zero, so it only waits. Link.mu guards the fields.
 type outageBuffer struct {
 	OutageBuffer
+	link       *Link
 	share      int  // the part of Budget that the link holds, in bytes; 0 unless the buffer has grown
 	isReported bool // OnFull has been called, and no bytes have been accepted with a stream since
 }
 
 // SetOutageBuffer lets the send buffer grow beyond the window while there is no stream. It keeps its size while the
 // consumer catches up, because the device goes on sending, and is released afterwards. Call it before the first Send.
-func (l *Link) SetOutageBuffer(b OutageBuffer) {
+func (l *Owner) SetOutageBuffer(b OutageBuffer) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.buffer.OutageBuffer = b
 }
 
 // mayBeInOutageLocked reports whether an owner's Send must leave the writing to another goroutine. In an outage that
-// has not been detected yet, a write to the stream blocks for seconds, and the port would overflow. mu is held.
-func (l *Link) mayBeInOutageLocked(now time.Duration) bool {
-	isOwner := l.buffer.OnFull != nil
-	return isOwner && l.end.Unacknowledged() > suspectBytes && l.end.Stalled(now) >= suspectSilence
+// has not been detected yet, a write to the stream blocks for seconds, and the port would overflow. Link.mu is held.
+func (b *outageBuffer) mayBeInOutageLocked(now time.Duration) bool {
+	isOwner := b.OnFull != nil
+	return isOwner && b.link.end.Unacknowledged() > suspectBytes && b.link.end.Stalled(now) >= suspectSilence
 }
 
 // GrowBuffer enlarges a nearly full buffer, if there is no stream. Send does so by itself, but Offer does not.
-func (l *Link) GrowBuffer() {
+func (l *Owner) GrowBuffer() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.growLocked()
+	l.buffer.growLocked()
 }
 
-// growLocked doubles the buffer if necessary and allowed, and reports whether it did. mu is held, but may be
+// growLocked doubles the buffer if necessary and allowed, and reports whether it did. Link.mu is held, but may be
 // released in between.
-func (l *Link) growLocked() bool {
-	b := &l.buffer
-	if !l.needsLargerBufferLocked() {
+func (b *outageBuffer) growLocked() bool {
+	l := b.link
+	if !b.isNearlyFullLocked() {
 		return false
 	}
 
@@ -88,8 +90,8 @@ func (l *Link) growLocked() bool {
 	limit := min(b.Limit(), session.MaxBuffer)
 	l.mu.Lock()
 
-	size := session.BufferSize(l.end)
-	if limit <= size || !l.needsLargerBufferLocked() {
+	size := l.end.BufferSize()
+	if limit <= size || !b.isNearlyFullLocked() {
 		return false
 	}
 
@@ -101,26 +103,27 @@ func (l *Link) growLocked() bool {
 		return false
 	}
 	b.share = share
-	session.ResizeBuffer(l.end, min(share, limit))
-	return session.BufferSize(l.end) > size
+	l.end.ResizeBuffer(min(share, limit))
+	return l.end.BufferSize() > size
 }
 
-// needsLargerBufferLocked reports whether the buffer is nearly full in an outage. The remaining room takes the
-// device's bytes between the next Connect and the first ACK. mu is held.
-func (l *Link) needsLargerBufferLocked() bool {
-	mayGrow := l.conn == nil && !l.closed && l.buffer.Budget != nil
+// isNearlyFullLocked reports whether the buffer is nearly full in an outage. The remaining room takes the
+// device's bytes between the next Connect and the first ACK. Link.mu is held.
+func (b *outageBuffer) isNearlyFullLocked() bool {
+	l := b.link
+	mayGrow := l.conn == nil && !l.closed && b.Budget != nil
 	return mayGrow && l.end.Room() < int(l.end.Window()/4)
 }
 
-// shrinkLocked releases an enlarged buffer, once the consumer has caught up or the session has ended. mu is held.
-func (l *Link) shrinkLocked() {
-	b := &l.buffer
+// shrinkLocked releases an enlarged buffer, once the consumer has caught up or the session has ended. Link.mu is held.
+func (b *outageBuffer) shrinkLocked() {
+	l := b.link
 	if b.share == 0 {
 		return
 	}
 
 	if hasCaughtUp := l.end.Unacknowledged() <= int(l.end.Window()/2); hasCaughtUp {
-		session.ResizeBuffer(l.end, 0)
+		l.end.ResizeBuffer(0)
 	} else if !l.closed {
 		return
 	}
@@ -128,39 +131,41 @@ func (l *Link) shrinkLocked() {
 	b.share = 0
 }
 
-// awaitRoomLocked blocks until n bytes fit, the session ends, or l.purges differs from purges. mu is held, but is
+// awaitRoomLocked blocks until n bytes fit, the session ends, or Link.purges differs from purges. Link.mu is held, but is
 // released in between.
-func (l *Link) awaitRoomLocked(n, purges int) {
-	l.growLocked()
-	if l.mustWaitLocked(n, purges) {
-		l.waitWhileFullLocked(n, purges)
+func (b *outageBuffer) awaitRoomLocked(n, purges int) {
+	b.growLocked()
+	if b.mustWaitLocked(n, purges) {
+		b.waitWhileFullLocked(n, purges)
 	}
-	if l.conn != nil {
-		l.buffer.isReported = false
+	if b.link.conn != nil {
+		b.isReported = false
 	}
 }
 
-func (l *Link) mustWaitLocked(n, purges int) bool {
+func (b *outageBuffer) mustWaitLocked(n, purges int) bool {
+	l := b.link
 	return !l.end.Fits(n+l.controlRoomLocked()) && !l.closed && l.purges == purges
 }
 
-func (l *Link) waitWhileFullLocked(n, purges int) {
+func (b *outageBuffer) waitWhileFullLocked(n, purges int) {
+	l := b.link
 	began := l.now()
-	for l.mustWaitLocked(n, purges) {
-		left, isPending := l.untilFullInOutageLocked(began)
+	for b.mustWaitLocked(n, purges) {
+		left, isPending := b.untilFullInOutageLocked(began)
 		if isPending && left <= 0 {
-			l.buffer.isReported = true
+			b.isReported = true
 			l.mu.Unlock()
-			l.buffer.OnFull()
+			b.OnFull()
 			l.mu.Lock()
 			continue
 		}
 
-		if l.growLocked() || !l.mustWaitLocked(n, purges) {
+		if b.growLocked() || !b.mustWaitLocked(n, purges) {
 			continue
 		}
 		if isPending {
-			l.waitAtMostLocked(left)
+			b.waitAtMostLocked(left)
 		} else {
 			l.changed.Wait()
 		}
@@ -168,12 +173,13 @@ func (l *Link) waitWhileFullLocked(n, purges int) {
 }
 
 // untilFullInOutageLocked returns when OnFull is due for a wait that began at the given time. isPending is false if
-// the wait is not caused by an outage. mu is held.
+// the wait is not caused by an outage. Link.mu is held.
 //
 // A shorter silence than UnackedDeadAfter is only a change of path. If the peer went on responding for that long
 // during the wait, its program has stopped reading.
-func (l *Link) untilFullInOutageLocked(began time.Duration) (left time.Duration, isPending bool) {
-	if l.conn != nil || l.buffer.OnFull == nil || l.buffer.isReported {
+func (b *outageBuffer) untilFullInOutageLocked(began time.Duration) (left time.Duration, isPending bool) {
+	l := b.link
+	if l.conn != nil || b.OnFull == nil || b.isReported {
 		return 0, false
 	}
 
@@ -183,8 +189,9 @@ func (l *Link) untilFullInOutageLocked(began time.Duration) (left time.Duration,
 	return session.UnackedDeadAfter - silence, !hasStoppedReading
 }
 
-// waitAtMostLocked is like l.changed.Wait, but also returns after d.
-func (l *Link) waitAtMostLocked(d time.Duration) {
+// waitAtMostLocked is like Link.changed.Wait, but also returns after d.
+func (b *outageBuffer) waitAtMostLocked(d time.Duration) {
+	l := b.link
 	timer := time.AfterFunc(d, func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()

@@ -8,8 +8,8 @@ import (
 )
 
 // fillInOutage returns a link that has never had a stream, and how many bytes it has accepted.
-func fillInOutage(t *testing.T, budget *Budget, limit int) (l *Link, accepted int) {
-	l = New(session.ID{1}, 0, nil, slog.New(slog.DiscardHandler))
+func fillInOutage(t *testing.T, budget *Budget, limit int) (l *Owner, accepted int) {
+	l = NewOwner(session.ID{1}, 0, nil, slog.New(slog.DiscardHandler))
 	l.SetOutageBuffer(OutageBuffer{Budget: budget, Limit: func() int { return limit }})
 	t.Cleanup(func() {
 		l.Close(session.CloseError{})
@@ -42,7 +42,7 @@ func TestBufferGrowsToItsLimit(t *testing.T) {
 
 func TestBuffersShareOneBudget(t *testing.T) {
 	budget := new(Budget)
-	var last *Link
+	var last *Owner
 	for i := range maxBudget / session.MaxBuffer {
 		var got int
 		if last, got = fillInOutage(t, budget, session.MaxBuffer); got != session.MaxBuffer {

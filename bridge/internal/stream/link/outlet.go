@@ -255,7 +255,7 @@ func (o *outlet) dropWrite() {
 	}
 }
 
-// discardUntil implements Link.DiscardUntil.
+// discardUntil implements Consumer.DiscardUntil.
 func (o *outlet) discardUntil(offset uint64) {
 	o.mu.Lock()
 	o.staleUntil = max(o.staleUntil, offset)
@@ -461,7 +461,7 @@ func (o *outlet) dequeue(chunk []byte) (int, deadline.Command, queuedControl, bo
 	return n, command.Command, queuedControl{}, true
 }
 
-// isWhole implements Link.IsWhole.
+// isWhole implements Owner.IsWhole.
 func (o *outlet) isWhole() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

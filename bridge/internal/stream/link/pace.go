@@ -37,23 +37,12 @@ type pacing struct {
 	onStale   func(n uint64, isCongested bool)
 }
 
-// OnStale sets the function to call when n bytes are dropped as too old, other than by SendStamped and Connect.
-func (l *Link) OnStale(f func(n uint64)) {
-	l.OnExpired(func(n uint64, _ bool) { f(n) })
-}
-
-// OnExpired is like OnStale, but also tells f whether the link is congested.
+// OnExpired sets the function to call when n bytes are dropped as too old, other than by SendStamped and Connect.
+// isCongested says whether the link is congested.
 func (l *Link) OnExpired(f func(n uint64, isCongested bool)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.pacing.onStale = f
-}
-
-// SetPatient makes the link wait longer for an ACK on a congested network. See session.End.SetPatient.
-func (l *Link) SetPatient() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.end.SetPatient()
 }
 
 // SetExtending keeps a silent stream open while the network is congested and the transport still
@@ -77,13 +66,6 @@ func (l *Link) isSilent(now time.Duration) bool {
 		l.end.Extend(now)
 	}
 	return l.end.Check(now) != nil
-}
-
-// SetStamping lets the peer reject data that the network has delayed. See session.End.SetStamping.
-func (l *Link) SetStamping() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.end.SetStamping()
 }
 
 // beginPacing resets the network conditions for a new stream. mu is held.

@@ -28,7 +28,7 @@ func TestGatheredBytesLeaveBeforeClose(t *testing.T) {
 	for _, pace := range []session.Pace{{Metered: true}, {Gap: 500 * time.Millisecond}} {
 		synctest.Test(t, func(t *testing.T) {
 			program := newLocal(window)
-			a, b := newLink(newLocal(0)), newLink(program)
+			a, b := newOwner(newLocal(0)), newConsumer(program)
 			pipe, y := net.Pipe()
 			x := pacedConn{pipe, pace}
 			if err := errors.Join(a.Connect(x, 0, window), b.Connect(y, 0, window)); err != nil {
@@ -80,7 +80,7 @@ func TestOnlyIdleLANRequestsSkipCongestionCheck(t *testing.T) {
 		"unknown round trip": {0, 0, 700 * ms, true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			a, b := newLink(newLocal(0)), newLink(newLocal(window))
+			a, b := newOwner(newLocal(0)), newConsumer(newLocal(window))
 			pipe, y := net.Pipe()
 			x := askedConn{pacedConn{pipe, session.Pace{Gap: c.gap}}, c.roundTrip, new(atomic.Int32)}
 			if err := errors.Join(a.Connect(x, 0, window), b.Connect(y, 0, window)); err != nil {
@@ -133,7 +133,7 @@ func TestSilentStreamIsKeptWhileThePeerIsHeard(t *testing.T) {
 		"commands have deadlines": {false, 0, time.Hour, 2 * s},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			l, began := newLink(newLocal(0)), time.Now()
+			l, began := newOwner(newLocal(0)), time.Now()
 			pipe, peer := net.Pipe()
 			go func() { _, _ = io.Copy(io.Discard, peer) }()
 			conn := congestedConn{pipe, began.Add(c.cut)}

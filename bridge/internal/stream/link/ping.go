@@ -1,7 +1,7 @@
 package link
 
 // Ping is like Verify, and returns a channel that is closed when the next PONG arrives. That may never happen.
-func (l *Link) Ping() <-chan struct{} {
+func (l *Owner) Ping() <-chan struct{} {
 	l.mu.Lock()
 	if l.nextPong == nil {
 		l.nextPong = make(chan struct{})

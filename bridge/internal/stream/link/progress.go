@@ -72,7 +72,7 @@ func (l *Link) Progress() Progress {
 }
 
 // Withdraw drops one write that the peer has not received. See session.End.Withdraw.
-func (l *Link) Withdraw(from, until uint64) bool {
+func (l *Consumer) Withdraw(from, until uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.end.Withdraw(from, until)

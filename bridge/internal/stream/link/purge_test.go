@@ -25,11 +25,11 @@ func TestPurgeEndsOldBytes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				program := newLocal(0)
-				consumer, owner := newLink(program), newLink(newLocal(0))
+				consumer, owner := newConsumer(program), newOwner(newLocal(0))
 				var device sync.WaitGroup
 				var ends func() (a, b error)
 				if !c.isCut {
-					_, ends = join(t, consumer, owner)
+					_, ends = join(t, owner, consumer)
 				}
 				device.Go(func() { _, _ = owner.Send(bytes.Repeat([]byte("o"), c.old)) })
 				synctest.Wait()
@@ -41,7 +41,7 @@ func TestPurgeEndsOldBytes(t *testing.T) {
 					t.Fatal(err)
 				}
 				if c.isCut {
-					_, ends = join(t, consumer, owner)
+					_, ends = join(t, owner, consumer)
 				}
 				synctest.Wait()
 				device.Wait()
@@ -52,7 +52,7 @@ func TestPurgeEndsOldBytes(t *testing.T) {
 					t.Errorf("after the purge the program got %d bytes, %.10q, want new", len(got), got)
 				}
 
-				for _, l := range []*link.Link{consumer, owner} {
+				for _, l := range []*link.Link{&consumer.Link, &owner.Link} {
 					l.Close(session.CloseError{Code: session.CodeNormal})
 					l.Wait()
 				}

@@ -10,7 +10,7 @@ func (l *Link) Silence() time.Duration {
 }
 
 // Unanswered returns the age of the last write, if it is unacknowledged. See session.End.Unanswered.
-func (l *Link) Unanswered() time.Duration {
+func (l *Consumer) Unanswered() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.end.Unanswered(l.now())

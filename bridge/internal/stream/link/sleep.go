@@ -20,7 +20,7 @@ type sleep struct {
 
 // WatchSleep makes the time that the host is suspended count towards the age of buffered bytes. step
 // must return how long the host has been suspended since step was last called.
-func WatchSleep(l *Link, step func() time.Duration) {
+func (l *Link) WatchSleep(step func() time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.sleep.step = step
@@ -33,7 +33,7 @@ func (s *sleep) addTo(end *session.End) {
 	}
 	if slept := s.step(); slept > 0 {
 		s.total += slept
-		session.AddSleep(end, slept)
+		end.AddSleep(slept)
 	}
 }
 

@@ -10,7 +10,7 @@ import (
 // StopSending prepares a consumer's clean stop. It lets the program finish its current command, and waits until the
 // owner has acknowledged it. Later commands stay in the buffer. StopSending blocks for about a second at most, and
 // not at all without a stream, or if the session has no dates.
-func (l *Link) StopSending() {
+func (l *Consumer) StopSending() {
 	l.mu.Lock()
 	longest := l.end.BeginStop(l.now())
 	l.mu.Unlock()
@@ -32,7 +32,7 @@ func (l *Link) StopSending() {
 }
 
 // awaitCommandEnd waits until the program's current command is complete, and returns the offset after it.
-func (l *Link) awaitCommandEnd(ctx context.Context) uint64 {
+func (l *Consumer) awaitCommandEnd(ctx context.Context) uint64 {
 	for {
 		l.mu.Lock()
 		at, offset := l.end.StopsAt()
@@ -48,7 +48,7 @@ func (l *Link) awaitCommandEnd(ctx context.Context) uint64 {
 
 // StopReceiving prepares an owner's clean stop, if the consumer dates its commands. It waits until the current
 // command has arrived, and then ends delivery. Close then tells the consumer exactly which bytes were delivered.
-func (l *Link) StopReceiving() {
+func (l *Owner) StopReceiving() {
 	l.mu.Lock()
 	d := &l.deadlines
 	isSupported := l.end.ReportsClock() && l.conn != nil
@@ -73,7 +73,7 @@ func (l *Link) StopReceiving() {
 }
 
 // CanMove reports whether a closed link has bytes that certainly have not reached the device. See session.End.CanMove.
-func (l *Link) CanMove(limit time.Duration) bool {
+func (l *Consumer) CanMove(limit time.Duration) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -82,7 +82,7 @@ func (l *Link) CanMove(limit time.Duration) bool {
 }
 
 // MoveTo passes those bytes on to the link of the next session, and returns their number.
-func (l *Link) MoveTo(next *Link) int {
+func (l *Consumer) MoveTo(next *Consumer) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	next.mu.Lock()
@@ -93,7 +93,7 @@ func (l *Link) MoveTo(next *Link) int {
 }
 
 // Follow makes a new link continue the last command of a closed one. See session.End.Follow.
-func (l *Link) Follow(closed *Link, isLost bool) {
+func (l *Consumer) Follow(closed *Consumer, isLost bool) {
 	closed.mu.Lock()
 	defer closed.mu.Unlock()
 	l.mu.Lock()
@@ -102,14 +102,14 @@ func (l *Link) Follow(closed *Link, isLost bool) {
 }
 
 // IsClosed reports whether Close was called.
-func (l *Link) IsClosed() bool {
+func (l *Consumer) IsClosed() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.closed && !l.suspended
 }
 
 // HasMoved reports whether MoveTo was called.
-func (l *Link) HasMoved() bool {
+func (l *Consumer) HasMoved() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.hasMoved

@@ -14,7 +14,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/kernel/standstill"
 	"github.com/serialspan/serialspan/bridge/internal/stream/link"
-	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -29,9 +28,6 @@ type arbiter struct {
 
 	mu            sync.Mutex
 	refusalLogged map[identity.NodeID]bool // hosts for which a refusal has already been logged
-	// lacksHUPCL is the host of the last session to which the rule key hupcl applied. It is zero if that session's
-	// OPEN had HUPCL set.
-	lacksHUPCL identity.NodeID
 }
 
 // acquire gets the device for an OPEN. If another consumer has the device and the rule has "busy: wait", acquire
@@ -115,6 +111,12 @@ func (a *arbiter) arbitrate(ctx context.Context, open session.Open, peer identit
 		return nil, false, &session.CloseError{
 			Code: session.CodeRefused,
 			Text: fmt.Sprintf("%q is not a Modbus bus; set protocol: modbus in the device's rule", a.name),
+		}
+	}
+	if spec.isModbus() && !open.Modbus && !isMonitor(open) {
+		return nil, false, &session.CloseError{
+			Code: session.CodeRefused,
+			Text: fmt.Sprintf("%q is a Modbus bus, which this program's version of SerialSpan cannot use; upgrade its host, or rebuild the program", a.name),
 		}
 	}
 
@@ -317,8 +319,11 @@ func (a *arbiter) begin(open session.Open, peer identity.NodeID, isTakeover bool
 	}
 
 	l.role = a.roleFor(l, open)
-	l.link = link.New(open.ID, a.config.Window, l.role, log)
-	link.WatchSleep(l.link, standstill.SleepSteps(a.config.Slept))
+	l.link = link.NewOwner(open.ID, a.config.Window, l.role, log)
+	l.link.WatchSleep(standstill.SleepSteps(a.config.Slept))
+	if a.spec().takesJobs() { // lets the consumer tell a reboot of this host from a restart of its agent
+		l.link.StartClockAt(a.config.Uptime())
+	}
 	if spec := a.spec(); (open.Dates || spec.Rule.StaleLimitToDevice() == 0) && !spec.isModbus() {
 		l.link.SetPatient()
 		if open.Assist == session.AssistNone && !open.Zigbee {
@@ -330,7 +335,6 @@ func (a *arbiter) begin(open session.Open, peer identity.NodeID, isTakeover bool
 	a.setOutageBuffer(l)
 
 	a.openLossTracker(l, open)
-	a.noteHUPCL(open, peer)
 	l.link.WhileBusy(func() { l.role.start(open, log) })
 	a.startHoldTimer(l)
 
@@ -351,27 +355,6 @@ func (a *arbiter) begin(open session.Open, peer identity.NodeID, isTakeover bool
 	}
 	log.Info("session started", "session", open.ID, "kind", open.Kind, "user", l.user)
 	return l, nil
-}
-
-// noteHUPCL records whether the consumer of a new session supports the rule key hupcl.
-func (a *arbiter) noteHUPCL(open session.Open, peer identity.NodeID) {
-	applies := open.Kind == "pty" || (open.Kind == "rfc2217" && a.spec().Rule.HUPCL == line.DriveOn)
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if applies && !open.ReadOnly {
-		a.lacksHUPCL = peer
-		if open.HUPCL {
-			a.lacksHUPCL = identity.NodeID{}
-		}
-	}
-}
-
-// peerWithoutHUPCL returns the host of the last session to which the rule key hupcl applied, if that host does not
-// support the key. Otherwise it returns zero.
-func (a *arbiter) peerWithoutHUPCL() identity.NodeID {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.lacksHUPCL
 }
 
 // serve implements Device.Serve.
@@ -450,7 +433,7 @@ func (a *arbiter) grant(ctx context.Context, conn net.Conn, open session.Open, p
 	if !accept.Resumed {
 		next = 0
 	}
-	l.link.OnStale(func(n uint64) { l.report(incident.Lost(incident.FromDevice, n, incident.TooOldBehindLine)) })
+	l.link.OnExpired(func(n uint64, _ bool) { l.report(incident.Lost(incident.FromDevice, n, incident.TooOldBehindLine)) })
 	before, _ := l.link.View()
 	err = l.link.Connect(conn, next, open.Window)
 	if now, _ := l.link.View(); now.Stale > before.Stale {

@@ -17,6 +17,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/publish/internal/slot"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/system"
 )
 
 // core holds the state that all parts of a device share. It has no lock: each field is either immutable or does
@@ -46,6 +47,9 @@ type core struct {
 func newCore(config Config, spec Spec) *core {
 	if config.Slept == nil {
 		config.Slept = standstill.SleepClock()
+	}
+	if config.Uptime == nil {
+		config.Uptime = system.SinceBoot
 	}
 	c := &core{config: config, log: config.Logger.With("device", spec.Name), name: spec.Name, id: rand.Uint64() | 1, slot: slot.New(), leases: newLeaseSet()}
 	c.currentSpec.Store(&spec)

@@ -19,8 +19,8 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// Config holds the settings that all devices of a host share. Slept, Report, Histories and CrashedAt are optional,
-// and the other fields are required.
+// Config holds the settings that all devices of a host share. Slept, Uptime, Report, Histories and CrashedAt are
+// optional, and the other fields are required.
 type Config struct {
 	// Open opens a port. If another program is using the port, the error wraps port.ErrBusy.
 	Open func(PortSpec) (slot.Port, error)
@@ -46,6 +46,8 @@ type Config struct {
 	CrashedAt time.Time
 	// Slept returns how long this host has been suspended so far. Default: a standstill.SleepClock.
 	Slept func() time.Duration
+	// Uptime returns the time since this host started. Default: system.SinceBoot.
+	Uptime func() time.Duration
 	// Changed is called when the results of View or Sessions may have changed. It must
 	// not block.
 	Changed func()

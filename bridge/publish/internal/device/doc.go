@@ -3,8 +3,8 @@
 // stream for the rule's hold time. Package publish decides which devices exist and which rules apply to
 // them, and passes in the streams that the mesh accepts.
 //
-//	driver ── slot.Port ── Device ── lease ── link.Link ══ stream ══ consumer
-//	                         └────── lease ── link.Link ══ stream ══ monitor, or another reader
+//	driver ── slot.Port ── Device ── lease ── link.Owner ══ stream ══ consumer
+//	                         └────── lease ── link.Owner ══ stream ══ monitor, or another reader
 //
 // # Access
 //

@@ -13,7 +13,7 @@ import (
 
 // lease is one consumer's right to a device, with the session that uses it.
 type lease struct {
-	link *link.Link
+	link *link.Owner
 	role role
 	// report reports an incident of this session; see core.report.
 	report func(incident.Incident)

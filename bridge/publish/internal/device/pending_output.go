@@ -16,9 +16,12 @@ import (
 //   - They have waited session.DefaultHold for a printer. One that is switched on much later must not start heating.
 //     That includes an outage of the network in which they may have waited on their program's host.
 //
+// Nor may they after session.KindNeedsPower, if the device may have lost power.
+//
 // The zero value is ready for use. It is safe for concurrent use, and acquires no other lock.
 type pendingOutput struct {
 	isObsolete atomic.Bool // all remaining bytes must be dropped
+	needsPower atomic.Bool // the consumer has sent session.KindNeedsPower
 	hasHole    atomic.Bool // the last port has lost some of the program's bytes
 
 	mu           sync.Mutex
@@ -112,6 +115,24 @@ func (c *core) noteHoles(unsent uint64) {
 	sent := written - min(written, unsent)
 	for _, l := range c.leases.all() {
 		l.program.output.hasHole.Store(l.program.wroteUntil.Load() > sent)
+	}
+}
+
+// reportAway tells l's consumer that the device is unavailable, and so may have lost power.
+func (l *lease) reportAway(why string) {
+	l.link.OfferControl(session.Control{Kind: session.KindPort, Bits: session.PortAway, Text: clip(why)})
+	if output := &l.program.output; output.needsPower.Load() {
+		output.isObsolete.Store(true)
+	}
+}
+
+// reportGatewayRestart tells the consumers that need to know that the gateway may have lost power. After a quick
+// reboot, it has never counted as unavailable.
+func (c *core) reportGatewayRestart() {
+	for _, l := range c.leases.all() {
+		if output := &l.program.output; output.needsPower.Load() && !output.isObsolete.Load() {
+			l.reportAway("the gateway may have restarted")
+		}
 	}
 }
 

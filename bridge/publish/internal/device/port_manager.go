@@ -290,8 +290,9 @@ func (m *portManager) install(ctx context.Context, wanted, opened PortSpec, port
 		return false
 	}
 	m.setFaultLocked(nil)
-	if m.spec().isGateway() {
-		m.presence.connected()
+	if m.spec().isGateway() && !m.presence.isWatched {
+		m.presence.restart()
+		m.reportGatewayRestart()
 	}
 	m.markObsoleteOutput()
 	m.release = release
@@ -342,7 +343,7 @@ func (m *portManager) noteNotOpen(wasOpen bool, err error) {
 		m.zigbeeRun.portLost(m.spec())
 		for _, l := range users {
 			l.role.portLost()
-			l.link.OfferControl(session.Control{Kind: session.KindPort, Bits: session.PortAway, Text: clip(text)})
+			l.reportAway(text)
 		}
 	}
 	m.config.Changed()

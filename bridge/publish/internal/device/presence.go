@@ -23,13 +23,6 @@ func (p *presence) portClosed(port slot.Port) {
 	p.isWatched = isGateway && connection.WasClosedByGateway()
 }
 
-// connected records a new connection to a gateway.
-func (p *presence) connected() {
-	if !p.isWatched {
-		p.restart()
-	}
-}
-
 // presentMillis returns session.Accept.PresentMillis. A gateway counts as present while its connection is kept. If it
 // has lost power, pendingOutput drops the bytes later.
 func (m *portManager) presentMillis() uint64 {

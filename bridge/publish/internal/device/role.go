@@ -47,7 +47,7 @@ func (p parts) roleFor(l *lease, open session.Open) role {
 	case isMonitor(open):
 		return &monitor{reader: r, isAdmin: l.peer == p.config.Self && !open.Unprivileged}
 	case spec.isModbus():
-		return newMaster(r)
+		return &master{reader: r}
 	case open.ReadOnly:
 		return &r
 	case open.Assist != session.AssistNone && !spec.isShared():

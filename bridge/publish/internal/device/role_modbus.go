@@ -3,7 +3,6 @@ package device
 import (
 	"context"
 	"log/slog"
-	"sync/atomic"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/incident"
@@ -12,28 +11,11 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// legacyRequestTimeout is how long a request from an older consumer may wait. Such consumers send no deadline.
-const legacyRequestTimeout = session.DefaultHold
-
 // master is the role of a lease on a Modbus bus. It queues the consumer's requests. Nothing else from the consumer
 // reaches the port, because all consumers share it.
 type master struct {
 	reader
-	// numbered is true if the latest OPEN had session.Open.Modbus, so that requests arrive as controls. Otherwise
-	// the consumer runs an older version, and sends its requests as plain bytes.
-	numbered atomic.Bool
-
-	// bus.mu guards the following fields.
-	splitter modbus.Splitter
-	timer    *time.Timer // fires at the splitter's deadline
-	stopped  bool
-}
-
-func newMaster(r reader) *master {
-	m := &master{reader: r}
-	m.timer = time.AfterFunc(time.Hour, func() { m.split(nil) })
-	m.timer.Stop()
-	return m
+	stopped bool // guarded by bus.mu
 }
 
 // start applies the rule's settings to the port. It does not purge the input, which may hold the response for
@@ -47,17 +29,14 @@ func (m *master) start(open session.Open, log *slog.Logger) {
 	}
 }
 
-func (m *master) accept(open session.Open, a *session.Accept) {
+func (m *master) accept(_ session.Open, a *session.Accept) {
 	a.Raises = 0
-	m.numbered.Store(open.Modbus)
-	if open.Modbus {
-		a.Modbus = true
-		a.ClockMillis = m.clock()
-		config := m.spec().busConfig()
-		a.BusMillis, a.BusBits = describeBus(config)
-		if crashed := m.config.CrashedAt; config.Server && !crashed.IsZero() {
-			a.WaitMillis = uint64(max(config.LateLimit()-time.Since(crashed), 0).Milliseconds())
-		}
+	a.Modbus = true
+	a.ClockMillis = m.clock()
+	config := m.spec().busConfig()
+	a.BusMillis, a.BusBits = describeBus(config)
+	if crashed := m.config.CrashedAt; config.Server && !crashed.IsZero() {
+		a.WaitMillis = uint64(max(config.LateLimit()-time.Since(crashed), 0).Milliseconds())
 	}
 }
 
@@ -87,34 +66,8 @@ func (m *master) clock() uint64 { return uint64(m.sessionClock(m.lease).Millisec
 
 func (m *master) TryWrite(p []byte) (int, error) { return m.Write(p) }
 
-func (m *master) Write(p []byte) (int, error) {
-	if !m.numbered.Load() {
-		m.split(p)
-	}
-	return len(p), nil
-}
-
-// split splits the bytes from an older consumer into requests, and queues them.
-func (m *master) split(p []byte) {
-	m.bus.step(func(now time.Duration) {
-		if m.stopped {
-			return
-		}
-		requests, dropped := m.splitter.Split(now, p)
-		m.addLegacy(now, requests)
-		if at, ok := m.splitter.Deadline(); ok {
-			m.timer.Reset(at - now)
-		}
-		m.notifyLostWrite(dropped)
-	})
-}
-
-// addLegacy queues requests of an older consumer. The caller holds bus.mu.
-func (m *master) addLegacy(now time.Duration, requests [][]byte) {
-	for _, frame := range requests {
-		m.add(now, modbus.Request[*master]{From: m, Frame: frame, Until: now + legacyRequestTimeout})
-	}
-}
+// Write discards p, because requests arrive as controls.
+func (m *master) Write(p []byte) (int, error) { return len(p), nil }
 
 func (m *master) notifyLostWrite(n int) {
 	if n > 0 {
@@ -253,9 +206,6 @@ func (m *master) Apply(ctx context.Context, c session.Control) {
 func (m *master) stop(why session.Code) {
 	m.bus.step(func(now time.Duration) {
 		m.stopped = true
-		m.timer.Stop()
-		last, _ := m.splitter.End()
-		m.addLegacy(now, last)
 		m.bus.queue.Cancel(now, func(r modbus.Request[*master]) bool {
 			return r.From == m && (why != session.CodeNormal || modbus.IsRead(r.Frame))
 		})

@@ -11,6 +11,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/mesh/identity"
 )
 
 // fromDeviceIn extracts the device's output from a monitor's capture records.
@@ -113,6 +114,32 @@ func TestRoleAfterChangeOfRule(t *testing.T) {
 				}
 				if (err != nil) != test.ends || test.ends && !errors.Is(err, session.CodeCannotResume) {
 					t.Errorf("session error = %v; want it to end with CodeCannotResume: %v", err, test.ends)
+				}
+			})
+		})
+	}
+}
+
+// A bus would ignore the requests of a consumer that sends them as plain bytes, so it refuses such a consumer.
+func TestOpenWithoutModbus(t *testing.T) {
+	bus := profile.Rule{Protocol: profile.ProtocolModbus}
+	for name, test := range map[string]struct {
+		rule      profile.Rule
+		open      session.Open
+		isRefused bool
+	}{
+		"a writer on a bus":        {bus, session.Open{}, true},
+		"a reader on a bus":        {bus, session.Open{ReadOnly: true}, true},
+		"a monitor on a bus":       {bus, session.Open{ReadOnly: true, Kind: capture.SessionKind}, false},
+		"a current program":        {bus, session.Open{Modbus: true}, false},
+		"a writer on a plain port": {profile.Rule{}, session.Open{}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withBoard(t, test.rule, func(t *testing.T, f *bridgetest.Fixture) {
+				test.open.Device = "board"
+				synctest.Wait()
+				if _, err := f.TryOpen(identity.NodeID{1}, test.open); errors.Is(err, session.CodeRefused) != test.isRefused || (err == nil) == test.isRefused {
+					t.Errorf("open: %v; want a refusal: %v", err, test.isRefused)
 				}
 			})
 		})

@@ -82,6 +82,9 @@ func (w *writer) TryWrite(p []byte) (int, error) {
 	if w.late.outputs.IsHolding() {
 		return 0, nil // setting the outputs first may block
 	}
+	if w.out.IsObsolete != nil && w.out.IsObsolete() {
+		return 0, nil // Write drops the bytes
+	}
 
 	n := w.out.TryWrite(p)
 	w.recordWritten(p[:n])
@@ -141,6 +144,8 @@ func (w *writer) ControlArrived(c session.Control) {
 	switch c.Kind {
 	case session.KindFlushed:
 		w.noteFlush()
+	case session.KindNeedsPower:
+		w.lease.program.output.needsPower.Store(true)
 	case session.KindDone:
 		w.lease.program.hasClosed.Store(true)
 		if c.Bits&session.DoneOthersWait != 0 {

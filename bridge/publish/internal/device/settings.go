@@ -211,7 +211,7 @@ func (s *settings) applyRule(before line.Settings) {
 }
 
 // changedBy returns the control that notifies a consumer that another host or the rule has changed the line
-// settings. Consumers of version 0.2.0 recognise it by the first words of its text.
+// settings.
 func changedBy(who string, now line.Settings) session.Control {
 	return session.Control{Kind: session.KindFailed, Cause: session.CauseChanged, Line: now.String(), Text: session.SetBy + who}
 }

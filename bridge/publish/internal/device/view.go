@@ -160,20 +160,6 @@ func (d *Device) Totals() Totals {
 // Units returns the counts of each Modbus unit that has had a request, sorted by unit address.
 func (d *Device) Units() []UnitTotals { return d.bus.totals() }
 
-// Unprotected returns the hosts whose programs can receive late Modbus responses, because those hosts run an older
-// version.
-func (d *Device) Unprotected() (nodes []identity.NodeID) {
-	for _, l := range d.leases.all() {
-		m, isMaster := l.role.(*master)
-		_, connected := l.link.View()
-		isLegacyMaster := isMaster && !m.numbered.Load()
-		if connected && isLegacyMaster && !slices.Contains(nodes, l.peer) {
-			nodes = append(nodes, l.peer)
-		}
-	}
-	return nodes
-}
-
 // SlowLinkProblem returns a problem, without an object, if the link to a consumer is too slow for the traffic.
 // Otherwise it returns the zero value.
 func (d *Device) SlowLinkProblem() problem.Problem {
@@ -197,21 +183,6 @@ func (d *Device) GatewayProblem() problem.Problem {
 		return problem.Problem{}
 	}
 	return p
-}
-
-// HUPCLProblem returns a problem, without an object, if the last PTY or RFC 2217 port that used the device does not
-// support the rule key hupcl. Otherwise it returns the zero value.
-func (d *Device) HUPCLProblem() problem.Problem {
-	peer := d.arbiter.peerWithoutHUPCL()
-	if !d.modem.hasHUPCL() || peer == (identity.NodeID{}) {
-		return problem.Problem{}
-	}
-	return problem.Problem{
-		Code: problem.VersionHUPCL,
-		Cause: fmt.Sprintf("DTR and RTS stay on when a program on host %s closes it, since that host's SerialSpan does not support hupcl",
-			d.config.NameOf(peer)),
-		Next: "update it there, or set hupcl: off in the device's rule",
-	}
 }
 
 // SilenceNotes returns two messages about the rule's WhenSilent. never explains why the key has no effect. current

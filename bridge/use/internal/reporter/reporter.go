@@ -57,6 +57,7 @@ type Reporter struct {
 	mu           sync.Mutex
 	target       Target        // result of the last lookup; before that, only the device name is set
 	outageStart  time.Time     // zero if there is no outage
+	lastHeard    time.Time     // the earliest time at which the current outage can have begun; zero if that is outageStart
 	cause        reason.Reason // cause of the current outage
 	outageTarget Target        // where the device was when cause occurred; it may have moved since
 	hadDevice    bool          // the program has had access to the device at some point
@@ -177,6 +178,17 @@ func (r *Reporter) NoteFailure(cause reason.Reason, lasted time.Duration) {
 	}
 }
 
+// NoteStreamEnd is NoteFailure for a stream that has ended while a response was overdue by stalled. An idle session
+// expects no response, so its outage may have begun at any time since lastHeard.
+func (r *Reporter) NoteStreamEnd(cause reason.Reason, stalled time.Duration, lastHeard time.Time) {
+	r.mu.Lock()
+	if r.outageStart.IsZero() && !isFromOwner(cause) {
+		r.lastHeard = lastHeard
+	}
+	r.mu.Unlock()
+	r.NoteFailure(cause, stalled)
+}
+
 // isMoreSpecific reports whether cause explains an outage better than the previous cause does.
 func isMoreSpecific(cause, previous reason.Reason) bool {
 	if isFromOwner(cause) && !isFromOwner(previous) {
@@ -229,6 +241,20 @@ func (r *Reporter) describeLocked() problem.Problem {
 	return describe(r.cause, r.outageTarget)
 }
 
+// minMargin is the smallest uncertainty about the start of an outage that an incident mentions.
+const minMargin = 2 * time.Second
+
+// lengthText returns the words for the length of the current outage. They contain no figure, because only
+// incidents with equal texts count as repeats.
+func (r *Reporter) lengthText() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.lastHeard.IsZero() || r.outageStart.Sub(r.lastHeard) < minMargin {
+		return "{time}"
+	}
+	return "{time} or more"
+}
+
 // endOutage ends the outage, and returns its length and cause. The length is 0 if there was none.
 func (r *Reporter) endOutage() (lasted time.Duration, cause problem.Problem, hadDevice bool) {
 	r.mu.Lock()
@@ -240,6 +266,7 @@ func (r *Reporter) endOutage() (lasted time.Duration, cause problem.Problem, had
 	hadDevice = r.hadDevice
 	r.hadDevice = true
 	r.outageStart = time.Time{}
+	r.lastHeard = time.Time{}
 	r.cause = reason.Reason{}
 	return lasted, cause, hadDevice
 }
@@ -250,23 +277,25 @@ func (r *Reporter) NoteRecovery(isSameSession bool) {
 	r.mu.Lock()
 	mayHaveStarted := r.target.NeedsSetup && (!isSameSession || r.cause.Code == session.CodeGone)
 	r.mu.Unlock()
+	length := r.lengthText()
 	lasted, cause, hadDevice := r.endOutage()
-	text := "{program} had an outage of {time}, and its session resumed: "
+	text := "{program} had an outage of " + length + ", and its session resumed: "
 	switch {
 	case lasted < incident.MinOutage:
 		return
 	case !hadDevice:
 		text = "{program} waited {time} for the device: "
 	case mayHaveStarted: // a hang-up or a reset of the stick may follow
-		text = "{program} had an outage of {time}: "
+		text = "{program} had an outage of " + length + ": "
 	case !isSameSession:
-		text = "{program} had an outage of {time}, and continued with a new session: "
+		text = "{program} had an outage of " + length + ", and continued with a new session: "
 	}
 	r.Add(incident.Incident{Kind: incident.Outage, Text: text + cause.Cause, Lasted: lasted}) // no next step, because the outage is over
 }
 
 // ReportEnd reports the end of the use, unless the program simply closed a working device.
 func (r *Reporter) ReportEnd(end End) {
+	length := r.lengthText()
 	lasted, outage, hadDevice := r.endOutage()
 	cause := outage.String()
 	hasOwnCause := end.IsHungUp && !end.IsHoldExpired
@@ -289,7 +318,7 @@ func (r *Reporter) ReportEnd(end End) {
 	losesOpenPort := !hasClosed && i.Kind == incident.Hangup
 	switch {
 	case isHungUp && hadDevice && lasted >= incident.MinOutage:
-		i.Text = "{program} " + what + " after an outage of {time}: " + cause
+		i.Text = "{program} " + what + " after an outage of " + length + ": " + cause
 	case isHungUp && hadDevice:
 		i.Text = "{program} " + what + ": " + cause
 	case isHungUp && lasted >= incident.MinOutage && losesOpenPort:
@@ -301,7 +330,7 @@ func (r *Reporter) ReportEnd(end End) {
 		i.Wrong = false
 	case lasted >= incident.MinOutage:
 		i.Kind = incident.Outage
-		i.Text = "{program} closed the device after an outage of {time}: " + cause
+		i.Text = "{program} closed the device after an outage of " + length + ": " + cause
 	default:
 		return
 	}

@@ -2,6 +2,7 @@ package reporter_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -30,4 +31,31 @@ func TestRecoveryOmitsAdviceAndShortOutages(t *testing.T) {
 			t.Errorf("got the incidents %q, want %q", got, want)
 		}
 	})
+}
+
+func TestOutageOfIdleSessionHasMargin(t *testing.T) {
+	silent := reason.Reason{Kind: reason.Silent}
+	for _, test := range []struct {
+		name            string
+		cause           reason.Reason
+		heard, measured time.Duration
+		want            string
+	}{
+		{"idle", silent, 15 * time.Second, 0, "{time} or more,"},
+		{"busy", silent, 6 * time.Second, 0, "{time},"},
+		{"measured by the owner", silent, 15 * time.Second, 14 * time.Second, "{time},"},
+		{"closed by the owner", reason.Reason{Kind: reason.Closed, Code: session.CodeShuttingDown}, 15 * time.Second, 0, "{time},"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var got string
+			r := reporter.New(func(i incident.Incident) { got = i.Text }, "", "pty", "lock")
+			r.NoteRecovery(false)
+			r.NoteStreamEnd(test.cause, 5*time.Second, time.Now().Add(-test.heard))
+			r.ExtendOutage(test.measured)
+			r.NoteRecovery(true)
+			if want := "{program} had an outage of " + test.want; !strings.HasPrefix(got, want) {
+				t.Errorf("%s: got %q, want it to begin with %q", test.name, got, want)
+			}
+		})
+	}
 }

@@ -49,7 +49,7 @@ type Table struct {
 	first, last  uint64 // range of the request numbers that this process has used
 	lastInOutage uint64 // highest number of a request that an outage has held up
 	waiting      []*Request
-	link         *link.Link // the link for which the latest ACCEPT was received
+	link         *link.Consumer // the link for which the latest ACCEPT was received
 	bus          consumer.Bus
 	// ownerStart estimates when the owner's clock was at 0. Network delay can only make the estimate too late. So a
 	// deadline that is converted to the owner's clock can be too early, but never too late.
@@ -72,11 +72,11 @@ type Request struct {
 	Number     uint64        // set by Submit
 	slept      time.Duration // for a write: the result of Table.slept at submission
 	timer      *time.Timer
-	link       *link.Link // the link that the request was passed to; nil before that
-	ownerStart time.Time  // Table.ownerStart at the time when the request was passed to link
-	mayResend  bool       // the request may be sent again if the owner returns it unsent
-	isGivenUp  bool       // the program has replaced the request or has disconnected
-	isReplaced bool       // a later request takes the place of this one, if this one is still unsent
+	link       *link.Consumer // the link that the request was passed to; nil before that
+	ownerStart time.Time      // Table.ownerStart at the time when the request was passed to link
+	mayResend  bool           // the request may be sent again if the owner returns it unsent
+	isGivenUp  bool           // the program has replaced the request or has disconnected
+	isReplaced bool           // a later request takes the place of this one, if this one is still unsent
 
 	// These fields control the withdrawal of writes; see withdrawLocked.
 	retries     uint64 // number of the write that this request must replace, or 0
@@ -149,7 +149,7 @@ func (q *Table) Submit(r *Request) {
 	}
 	q.replaceLocked(r)
 	if at := slices.IndexFunc(q.waiting, func(r *Request) bool { return r.isGivenUp }); at >= 0 && len(q.waiting) >= maxRequests {
-		q.endSoonLocked(q.waiting[at], consumer.Unanswered) // an owner with version 0.2.0 does not confirm cancellations
+		q.endSoonLocked(q.waiting[at], consumer.Unanswered) // make room: its cancellation has not been confirmed
 	}
 
 	r.timer = time.AfterFunc(q.nextCheckLocked(r), func() { q.check(r) })
@@ -368,7 +368,7 @@ func (q *Table) sendLocked() {
 
 // HandleAccept handles the owner's ACCEPT, before the link gets its stream. Queued requests are passed to the link
 // now, so that Finish waits for them too.
-func (q *Table) HandleAccept(l *link.Link, a session.Accept) {
+func (q *Table) HandleAccept(l *link.Consumer, a session.Accept) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
@@ -411,13 +411,12 @@ func (q *Table) noteOwnerLocked(clock, timeout, bits uint64) {
 	q.bus.Timeout = time.Duration(min(timeout, uint64(session.MaxAnswerWithin.Milliseconds()))) * time.Millisecond
 	q.bus.UnitZero = bits&session.BusUnitZero != 0
 	q.bus.Server = bits&session.BusServer != 0
-	q.bus.IsOldOwner = timeout == 0
 }
 
 // noteWait records the time left in the owner's waiting period, from session.Accept.WaitMillis. It only affects the
 // status.
 func (q *Table) noteWait(millis uint64) {
-	consumer.NotesOf(q.Record).SetWait(time.Duration(min(millis, uint64(time.Hour.Milliseconds()))) * time.Millisecond)
+	q.Record.Notes().SetWait(time.Duration(min(millis, uint64(time.Hour.Milliseconds()))) * time.Millisecond)
 }
 
 // mayResendLocked reports whether to resend a request that the owner has returned unsent. Its deadline may have been

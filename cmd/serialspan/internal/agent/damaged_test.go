@@ -12,11 +12,12 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // stateNames lists the state files that withState creates.
-var stateNames = []string{"identity", "epoch", "members", "keys", "removed", "names.json", "opened.json", "published.json", "attachments.json", "esphome.json", "restrictions.json"}
+var stateNames = []string{"identity", "epoch", "members", "keys", "removed", "names.json", "opened.json", "published.json", "attachments-v2.json", "esphome.json", "restrictions.json"}
 
 const stateConfig = base + "http: {listen: 'off'}\nesphome: {devices: [absent], listen: '127.0.0.1:6060', mdns: false}\n" +
 	"devices: {rules: [{match: {serial: absent}, allow: none}]}\n"
@@ -66,7 +67,7 @@ func (f *loopbackFixture) checkState() string {
 	if err != nil {
 		f.t.Fatal(err)
 	}
-	return strings.Join(mesh.CheckStateDir(f.statePath(""), secret.Cluster), "\n")
+	return strings.Join(problem.Texts(mesh.DiagnoseStateDir(f.statePath(""), secret.Cluster)), "\n")
 }
 
 // All state files are damaged at once, and the agent restores each from its second copy. The status reports each
@@ -184,7 +185,7 @@ func TestAllStateIsWrittenAgain(t *testing.T) {
 	}
 	for name, part := range map[string]string{
 		"epoch": "1\n", "members": "members", "keys": "in-use", "removed": "\n", "names.json": "sticks", "opened.json": "sticks",
-		"published.json": "sticks", "attachments.json": "sticks", "esphome.json": "key", "restrictions.json": "absent",
+		"published.json": "sticks", "attachments-v2.json": "sticks", "esphome.json": "key", "restrictions.json": "absent",
 	} {
 		if have := f.state(name); !bytes.Contains(have, []byte(part)) || !bytes.HasSuffix(f.state(name+".copy"), have) {
 			t.Errorf("%s contains %q and its copy %q, want both to match and contain %q", name, have, f.state(name+".copy"), part)

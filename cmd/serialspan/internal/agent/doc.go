@@ -54,8 +54,8 @@
 //	            history/NAME.history       what a device with keep_history sent
 //	consumer    opened.json                the device names that this host opened, with their stick and owner
 //	            opened-holds.json          the last hold time of each device that an attachment has used
-//	            attachments.json           attachments made by command
-//	            attachments-v2.json        the attachments that 0.1.0 must not start
+//	            attachments.json           attachments that an earlier release has stored, until the next change
+//	            attachments-v2.json        attachments made by command
 //	            terminals.json             links of PTYs, and the line settings that they show
 //	            zwave.json                 the Z-Wave sticks with 16-bit node IDs, kept across a restart
 //	            esphome.json               key and ports of devices in Home Assistant

@@ -36,7 +36,7 @@ func TestKeptOverRestart(t *testing.T) {
 	}
 	f.attach(client.AttachmentSpec{Device: "turned", PTY: client.File{Link: filepath.Join(f.dir, "turned")}, Ephemeral: true})
 	f.attach(client.AttachmentSpec{Device: "turned", PTY: client.File{Link: filepath.Join(f.dir, "turned")}})
-	file := filepath.Join(f.dir, "state", "attachments.json")
+	file := filepath.Join(f.dir, "state", "attachments-v2.json")
 	before, err := os.Stat(file)
 	if err != nil {
 		t.Fatal(err)
@@ -105,7 +105,7 @@ func TestStateCannotBeWritten(t *testing.T) {
 
 	block("names.json")
 	f.start()
-	block("attachments.json")
+	block("attachments-v2.json")
 	wait.Until(t, "the device is published", func() bool { return slices.Equal(f.deviceNames(), []string{"one"}) })
 	wait.Until(t, "names are said to be lost", f.showsProblem("the names of this host's sticks may change", "names.json"))
 
@@ -116,7 +116,7 @@ func TestStateCannotBeWritten(t *testing.T) {
 	wait.Until(t, "attachments are said to be lost", f.showsProblem("after a restart attachments created from the command line are lost"))
 	f.attach(client.AttachmentSpec{Device: "one", TCP: "127.0.0.1:0", Ephemeral: true}) // ephemeral attachments are not stored
 
-	for _, name := range []string{"attachments.json", "names.json"} {
+	for _, name := range []string{"attachments-v2.json", "names.json"} {
 		if err := os.RemoveAll(filepath.Join(state, name)); err != nil {
 			t.Fatal(err)
 		}
@@ -125,7 +125,7 @@ func TestStateCannotBeWritten(t *testing.T) {
 	if p := f.problem("state directory"); p != "" {
 		t.Errorf("problem remains after the retry: %s", p)
 	}
-	for _, name := range []string{"attachments.json", "names.json"} {
+	for _, name := range []string{"attachments-v2.json", "names.json"} {
 		if _, err := os.Stat(filepath.Join(state, name)); err != nil {
 			t.Error(err)
 		}

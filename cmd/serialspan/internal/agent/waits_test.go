@@ -90,8 +90,8 @@ func TestLeastMTUIsNoProblem(t *testing.T) {
 				t.Errorf("%s has %d members and reports %q, want 2 and no problems", n.name, members, all)
 			}
 			sizes := n.PathSizes(t.Context())
-			if len(sizes) != 1 || sizes[0].TooOld {
-				t.Errorf("%s measured %+v, want one path without TooOld", n.name, sizes)
+			if len(sizes) != 1 {
+				t.Errorf("%s measured %+v, want one path", n.name, sizes)
 			} else if sizes[0].There != sizes[0].Full || sizes[0].Back != sizes[0].Full {
 				t.Errorf("%s measured %+v, want full-size packets in both directions", n.name, sizes[0])
 			}

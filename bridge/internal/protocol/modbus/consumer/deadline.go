@@ -35,10 +35,6 @@ type Bus struct {
 	RoundTrip time.Duration // network round trip to the bus's owner
 	// AnswerWithin is the user's limit for the total time of a request. 0 selects the default deadlines.
 	AnswerWithin time.Duration
-	// IsOldOwner is true if the owner runs version 0.2.0. That version reports a silent unit too late for libmodbus,
-	// and does not let the clients of one port take turns. So a Modbus TCP request gets only TypicalTimeout in
-	// total.
-	IsOldOwner bool
 }
 
 // Deadlines returns two deadlines, both measured from the moment at which the program sent the request.
@@ -49,8 +45,6 @@ func (b Bus) Deadlines(way Way, request []byte) (send, response time.Duration) {
 	switch isRead := modbus.IsRead(request); {
 	case b.AnswerWithin > 0:
 		return b.AnswerWithin, b.AnswerWithin
-	case way == Numbered && b.IsOldOwner:
-		return TypicalTimeout, TypicalTimeout
 	case way == Stream:
 		return TypicalTimeout, TypicalTimeout + b.WireTime(modbus.ExpectedResponseSize(request))
 	case !isRead:

@@ -166,8 +166,8 @@ func TestHandover(t *testing.T) {
 func TestDeadlines(t *testing.T) {
 	read, write := modbus.Seal([]byte{1, 3, 0, 0, 0, 1}), modbus.Seal([]byte{1, 6, 0, 0, 0, 1})
 	bus := consumer.Bus{Config: modbus.Config{Baud: 11_000, Timeout: 2 * time.Second}, RoundTrip: 100 * ms} // 1 ms per byte
-	limited, old := bus, bus
-	limited.AnswerWithin, old.IsOldOwner = 300*ms, true
+	limited := bus
+	limited.AnswerWithin = 300 * ms
 
 	for name, test := range map[string]struct {
 		bus          consumer.Bus
@@ -180,7 +180,6 @@ func TestDeadlines(t *testing.T) {
 		"a read on a PTY":       {bus, consumer.PTY, read, 6500 * ms, 9115 * ms},
 		"a write on a PTY":      {bus, consumer.PTY, write, 900 * ms, 3516 * ms},
 		"RTU over TCP":          {bus, consumer.Stream, read, 900 * ms, 907 * ms},
-		"an owner of 0.2.0":     {old, consumer.Numbered, read, 900 * ms, 900 * ms},
 		"answer_within":         {limited, consumer.Numbered, read, 300 * ms, 300 * ms},
 	} {
 		if send, answer := test.bus.Deadlines(test.way, test.request); send != test.send || answer != test.answer {

@@ -24,8 +24,8 @@ type PlainDevice struct {
 	Line       line.Settings // the settings that were in force during the requests; zero if unknown
 }
 
-// NotesOf returns the notes of a record. It is not a method, because package use exports Record.
-func NotesOf(r *Record) *Notes { return &r.notes }
+// Notes returns the notes of a record.
+func (r *Record) Notes() *Notes { return &r.notes }
 
 // SetWait records for how much longer the owner rejects all requests. 0 means that it accepts them.
 func (n *Notes) SetWait(left time.Duration) {

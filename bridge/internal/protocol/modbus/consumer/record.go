@@ -124,16 +124,15 @@ func (r *Record) NoteWrongWay(expected Way) {
 	r.isRTU = expected == Numbered
 }
 
-// LastSymptom returns when r last recorded a sign of a problem, or the zero time. It is not a method, because package
-// use exports Record.
-func LastSymptom(r *Record) time.Time {
+// LastSymptom returns when r last recorded a sign of a problem, or the zero time.
+func (r *Record) LastSymptom() time.Time {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.MaxFunc([]time.Time{r.lateAt, r.impatientAt, r.wrongWayAt, r.overlaps[1], r.failedAt}, time.Time.Compare)
 }
 
 // IsAboutDeadline reports whether a different answer_within may solve r's current problem, which has this code.
-func IsAboutDeadline(r *Record, code problem.Code) bool {
+func (r *Record) IsAboutDeadline(code problem.Code) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 

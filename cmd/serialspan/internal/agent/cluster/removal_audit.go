@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -65,11 +64,9 @@ func (s auditState) needsAsking(member identity.NodeID) bool {
 
 // auditResult describes a member that does not accept this host as an admin.
 type auditResult struct {
-	// Withholds is true if the member nevertheless withholds new secrets from the hosts that this host has
-	// removed. See mesh.Mesh.WithholdsSecret.
+	// Withholds says that the member nevertheless withholds new secrets from the hosts that this host has removed.
+	// It is false only in a stored result about a member that ran 0.6.0 or older.
 	Withholds bool `json:"withholds,omitempty"`
-	// IsTooOld is true if the member's release lacks InspectProtocol, so that its cluster.admins is unknown.
-	IsTooOld bool `json:"too_old,omitempty"`
 }
 
 // ignoringMember is a member that has not applied some removals.
@@ -199,15 +196,12 @@ func (a *removalAudit) askMember(ctx context.Context, member identity.NodeID) (*
 	}
 	err := a.cluster.Ask(ctx, member, InspectProtocol, struct{}{}, &response)
 	switch {
-	case errors.Is(err, mesh.ErrUnknownProtocol):
-		return &auditResult{IsTooOld: true}, nil
 	case err != nil:
 		return nil, err
 	case response.Error != client.Refused:
 		return nil, nil
 	}
-	withholds, _ := a.cluster.Mesh.WithholdsSecret(ctx, member) // a member that does not respond may be running an older release
-	return &auditResult{Withholds: withholds}, nil
+	return &auditResult{Withholds: true}, nil
 }
 
 // store saves the results of ask, and drops the members that have been removed.
@@ -288,9 +282,6 @@ func (a *removalAudit) check() error {
 	if len(causes) == 0 {
 		return nil
 	}
-	if slices.ContainsFunc(leaking, func(m ignoringMember) bool { return !m.Withholds && !m.IsTooOld }) {
-		causes = append(causes, "SerialSpan 0.6.0 may be running there")
-	}
 	return client.Errorf(client.Refused, strings.Join(steps, ", and ")+", or rotate anyway with --force",
 		"rotate cluster secret: a removed host could obtain the new secret, because %s", strings.Join(causes, ", and "))
 }
@@ -341,40 +332,23 @@ func (a *removalAudit) newestKey() uint32 {
 	return max(keys.Number, keys.Next)
 }
 
-// describe returns one problem for the members that have refused this admin, and one for those that are too old to ask.
-func (a *removalAudit) describe(members []ignoringMember) (all []problem.Problem) {
-	var refusing, tooOld []ignoringMember
-	for _, m := range members {
-		if m.IsTooOld {
-			tooOld = append(tooOld, m)
-		} else {
-			refusing = append(refusing, m)
-		}
+// describe returns the problem for the members that have refused this admin, if there are any.
+func (a *removalAudit) describe(members []ignoringMember) []problem.Problem {
+	if len(members) == 0 {
+		return nil
 	}
 
-	if len(refusing) > 0 {
-		var admins []string
-		for _, id := range a.cluster.settings.Admins() {
-			admins = append(admins, id.String())
-		}
-		hosts, removed := namesIn(refusing)
-		all = append(all, problem.Problem{
-			Code: problem.RemovalIncomplete, Object: "removed hosts",
-			Cause: fmt.Sprintf("the removal of %s is ignored on %s, where cluster.admins does not list this host", removed, hosts),
-			Next: fmt.Sprintf(`add "admins: [%s]" under "cluster:" in the configuration on %s, or extend the existing list`,
-				strings.Join(admins, ", "), hosts),
-		})
+	var admins []string
+	for _, id := range a.cluster.settings.Admins() {
+		admins = append(admins, id.String())
 	}
-
-	if len(tooOld) > 0 {
-		hosts, removed := namesIn(tooOld)
-		all = append(all, problem.Problem{
-			Code: problem.RemovalIncomplete, Object: "removed hosts",
-			Cause: fmt.Sprintf("the removal of %s may be ignored on %s, where SerialSpan is too old to be asked", removed, hosts),
-			Next:  fmt.Sprintf("update SerialSpan on %s", hosts),
-		})
-	}
-	return all
+	hosts, removed := namesIn(members)
+	return []problem.Problem{{
+		Code: problem.RemovalIncomplete, Object: "removed hosts",
+		Cause: fmt.Sprintf("the removal of %s is ignored on %s, where cluster.admins does not list this host", removed, hosts),
+		Next: fmt.Sprintf(`add "admins: [%s]" under "cluster:" in the configuration on %s, or extend the existing list`,
+			strings.Join(admins, ", "), hosts),
+	}}
 }
 
 // namesIn returns two lists for a message: the names of all the members, and the names of the first few hosts

@@ -14,7 +14,6 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/metered"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
-	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
 )
@@ -153,10 +152,6 @@ func (c *Consumer) Signal(ctx context.Context, device string, words []string) (n
 	note, err = c.askSignal(ctx, target.Owner, owner.SignalRequest{Device: target.Device, Words: words})
 	if _, answered := errors.AsType[*client.Error](err); err == nil || answered {
 		return note, err
-	}
-	if errors.Is(err, mesh.ErrUnknownProtocol) {
-		return "", client.Errorf(client.Failed, "update SerialSpan on that host",
-			"signal %q: the agent on %s is too old for this command", device, c.cluster.NameOf(target.Owner))
 	}
 	return "", client.Errorf(client.Away, "\"serialspan nodes\" shows its state", "signal %q: %v", device, err)
 }

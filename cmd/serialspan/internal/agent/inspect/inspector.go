@@ -6,7 +6,6 @@ package inspect
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -17,11 +16,10 @@ import (
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/metered"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/owner"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/settings"
-	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// Protocol takes an empty JSON object, and returns a response. Releases up to 0.5.0 lack it.
+// Protocol takes an empty JSON object, and returns a response.
 const Protocol = cluster.InspectProtocol
 
 // timeout is long enough to transfer the port list of a large site over a low-bandwidth link.
@@ -80,8 +78,6 @@ func (in *Inspector) HostReport(ctx context.Context, node string) (client.HostRe
 	var r response
 	err = in.cluster.Ask(ctx, host.ID, Protocol, struct{}{}, &r)
 	switch {
-	case errors.Is(err, mesh.ErrUnknownProtocol):
-		return fail(client.Unsupported, "its SerialSpan is too old for this request", "update it to a release after 0.5.0, or run the command on that host")
 	case err != nil && ctx.Err() != nil:
 		return fail(client.Away, "it is not responding", checkHost)
 	case err != nil:

@@ -32,14 +32,14 @@ type finding struct {
 	Next    string         `json:"next"`
 	Summary string         `json:"summary"`
 	Since   client.Seconds `json:"since_s"`
-	// IsRemoteDevice says that it concerns a device of a third host. Release 0.6.0 does not send it.
+	// IsRemoteDevice says that it concerns a device of a third host.
 	IsRemoteDevice bool `json:"remote_device,omitempty"`
 }
 
 // codesOfOtherHosts are the problems that a host reports about other members.
 var codesOfOtherHosts = []problem.Code{
 	problem.NodeOffline, problem.NodeNameTwice, problem.PathMissing, problem.RemovalIgnored, problem.DeviceNameTwice,
-	problem.VersionTooOld, problem.VersionMetered, problem.VersionModbus, problem.VersionHUPCL, problem.AgentStrangeJoins,
+	problem.AgentStrangeJoins,
 }
 
 // advice returns the next step with the name of the host that sent it. It says "on HOST" only if the step has to be

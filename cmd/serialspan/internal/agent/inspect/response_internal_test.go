@@ -32,7 +32,8 @@ func TestRedact(t *testing.T) {
 		{problem.NodeOffline, "host aihaxwlx5smtstmb2br7e6vnyi: offline", "aihaxwlx5smtstmb2br7e6vnyi"},
 		{problem.GatewayAway, "tcp://meter.test:23: no response", "tcp://meter.test:23: no response"},
 	} {
-		r := response{Problems: findings([]problem.Problem{problem.Parse(test.code, test.line)}), Ports: []client.SerialPort{{Why: key}}}
+		object, text, _ := strings.Cut(test.line, ": ")
+		r := response{Problems: findings([]problem.Problem{problem.New(test.code, object, text)}), Ports: []client.SerialPort{{Why: key}}}
 		r.Ports[0].Hardware.Serial = secret
 		r.redact()
 		if data, _ := json.Marshal(r); strings.Contains(string(data), "hunter2") || !strings.Contains(r.Problems[0].Summary, test.want) {

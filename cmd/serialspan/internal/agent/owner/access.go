@@ -22,10 +22,10 @@ const AccessProtocol = "access/1"
 // AccessRequest is the request of AccessProtocol.
 type AccessRequest struct {
 	Device string `json:"device"` // the name under which the owner publishes the device
-	// ReadOnly asks only for read access. Releases up to 0.5.0 ignore it.
+	// ReadOnly asks only for read access.
 	ReadOnly bool `json:"read_only,omitempty"`
 	// RulesChanged turns the request into a notification: the sender refused the receiver earlier, and
-	// its rules have changed since. Releases up to 0.2.0 neither send nor read it.
+	// its rules have changed since.
 	RulesChanged bool `json:"rules_changed,omitempty"`
 }
 

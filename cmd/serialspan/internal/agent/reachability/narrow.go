@@ -210,27 +210,23 @@ func (n *NarrowPaths) measurePath(ctx context.Context, id identity.NodeID) probl
 		direction, largest = "from", size.Back
 	}
 	node := n.config.NameOf(id)
-	update := ""
-	if size.TooOld {
-		update = "update SerialSpan on " + node + ", which then needs an MTU of only 1280, or "
-	}
 
 	if size.Headers == 0 {
 		return problem.Problem{
 			Code: problem.PathNarrow,
 			Cause: fmt.Sprintf("large datagrams %s host %s get lost (%s): %d bytes arrive, but SerialSpan needs %d",
 				direction, node, size.Path, largest, size.Data),
-			Next: fmt.Sprintf("%sallow IP fragments in the firewalls between %s and both hosts, "+
+			Next: fmt.Sprintf("allow IP fragments in the firewalls between %s and both hosts, "+
 				"or forward a UDP port for a direct path, which uses smaller packets",
-				update, cmp.Or(client.RelayOf(size.Path), size.Path)),
+				cmp.Or(client.RelayOf(size.Path), size.Path)),
 		}
 	}
 	return problem.Problem{
 		Code: problem.PathNarrow,
 		Cause: fmt.Sprintf("large datagrams %s host %s get lost (%s): IP packets of %d bytes arrive, but SerialSpan needs %d",
 			direction, node, size.Path, largest+size.Headers, size.Data+size.Headers),
-		Next: fmt.Sprintf("%sallow IP fragments in the firewalls along the path and set the MTU of the route to %d, "+
-			"or use a link with an MTU of at least %d", update, largest+size.Headers, size.Data+size.Headers),
+		Next: fmt.Sprintf("allow IP fragments in the firewalls along the path and set the MTU of the route to %d, "+
+			"or use a link with an MTU of at least %d", largest+size.Headers, size.Data+size.Headers),
 	}
 }
 
@@ -303,7 +299,7 @@ func (n *NarrowPaths) sizes(ctx context.Context) []client.PathSize {
 			all = append(all, client.PathSize{
 				Node: m.Name, ID: m.ID, Path: s.Path, Endpoint: s.Endpoint,
 				Data: s.Data, Full: s.Full, There: s.There, Back: s.Back, Headers: s.Headers,
-				MTU: s.MTU, Seen: s.Seen, Translated: s.Translated, TooOld: s.TooOld,
+				MTU: s.MTU, Seen: s.Seen, Translated: s.Translated,
 			})
 		})
 	}

@@ -77,6 +77,8 @@ type Silence struct {
 	mu        sync.Mutex
 	silentFor map[identity.NodeID]time.Duration // the hosts that did not respond, and how long each had been silent
 	recorded  time.Time                         // when silentFor was last set
+	// late holds the hosts that missed ResponseTimeout in the last round of probes, but do not count as silent.
+	late []identity.NodeID
 	// skipped holds the members that the current round of probes leaves out.
 	skipped map[identity.NodeID]bool
 	// lastComplete is the time of the last round of probes that skipped no member.
@@ -122,6 +124,7 @@ func (s *Silence) refresh(ctx context.Context, includeMetered func() bool, paral
 	if len(skipped) > 0 && includeMetered() {
 		skipped = nil
 	} else if !s.asked.IsZero() && time.Since(s.asked) < probeCacheTime {
+		s.recordLostPaths()
 		return
 	}
 	s.setSkipped(skipped)
@@ -149,7 +152,8 @@ func (s *Silence) probeAndRecord(ctx context.Context) bool {
 		ids = append(ids, m.ID)
 	}
 
-	unanswered := s.allowForRoundTrips(ctx, s.probe(ctx, ids))
+	late := s.probe(ctx, ids)
+	unanswered := s.allowForRoundTrips(ctx, late)
 	if ctx.Err() != nil {
 		return false
 	}
@@ -168,11 +172,31 @@ func (s *Silence) probeAndRecord(ctx context.Context) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.silentFor = silent
+	s.late = slices.DeleteFunc(late, func(id identity.NodeID) bool { return slices.Contains(unanswered, id) })
 	s.recorded = time.Now()
 	if len(s.skipped) == 0 {
 		s.lastComplete = s.recorded
 	}
 	return true
+}
+
+// recordLostPaths marks the late hosts as silent whose path the mesh has lost since the last round of probes.
+func (s *Silence) recordLostPaths() {
+	s.mu.Lock()
+	late := s.late
+	s.mu.Unlock()
+	if len(late) == 0 {
+		return
+	}
+
+	members := s.config.Mesh.Members()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, m := range members {
+		if m.State == mesh.Alive && m.Path == "" && m.Heard > 0 && slices.Contains(late, m.ID) {
+			s.silentFor[m.ID] = m.Heard
+		}
+	}
 }
 
 // allowForRoundTrips gives distant hosts one more round trip to respond, and returns the hosts that are still

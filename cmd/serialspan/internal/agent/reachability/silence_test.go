@@ -109,3 +109,45 @@ func TestFirstContactMayTakeTheWholeStart(t *testing.T) {
 		})
 	}
 }
+
+// slowMember is a fake mesh whose only other member, garage, has a path that is too slow to wait for.
+type slowMember struct {
+	oneMember
+	path string
+}
+
+func (m *slowMember) Members() []mesh.Member {
+	return []mesh.Member{{ID: garage, Name: "garage", State: mesh.Alive, Heard: 3 * time.Second, Path: m.path, RoundTrip: 900 * time.Millisecond}}
+}
+
+// Reused results must not hide that a slow host has lost its path in the meantime.
+func TestSlowHostIsSilentOnceItsPathIsLost(t *testing.T) {
+	for name, c := range map[string]struct {
+		responseTime time.Duration
+		pathLater    string
+		want         time.Duration
+	}{
+		"the path is lost":                 {time.Hour, "", 3 * time.Second},
+		"the path stays":                   {900 * time.Millisecond, "direct", 0},
+		"the path moves":                   {900 * time.Millisecond, "relay", 0},
+		"the path of a prompt host closes": {time.Millisecond, "", 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m := &slowMember{oneMember{roundTrip: c.responseTime}, "direct"}
+				s := reachability.NewSilence(reachability.SilenceConfig{
+					Mesh:    m,
+					Devices: func() []registry.Status { return []registry.Status{{Owner: garage}} },
+				})
+				if s.Ask(t.Context()); s.Of(garage) != 0 {
+					t.Fatalf("garage is silent for %v although it has a path", s.Of(garage))
+				}
+
+				m.path = c.pathLater
+				if s.Ask(t.Context()); s.Of(garage) != c.want || m.asked != 1 {
+					t.Errorf("garage is silent for %v after %d probes, want %v after 1", s.Of(garage), m.asked, c.want)
+				}
+			})
+		})
+	}
+}

@@ -16,6 +16,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/cli/output"
@@ -64,7 +65,7 @@ func report(ctx context.Context, c Config) []part {
 		if err != nil {
 			return []byte(err.Error() + "\n")
 		}
-		return spelling.Text(data) // convert UTF-16, or the redaction would miss secrets
+		return data
 	}
 
 	about := []byte("serialspan " + c.Version + "\n")
@@ -72,7 +73,7 @@ func report(ctx context.Context, c Config) []part {
 		about = slices.Concat(about, file("/proc/version", nil), file("/etc/os-release", nil))
 	}
 
-	configuration, hide := configs.HideSecrets(string(file(configs.Find(c.File))))
+	configuration, hide := showConfiguration(file(configs.Find(c.File)))
 	all := []part{
 		{"system.txt", about},
 		{"configuration.yaml", []byte(configuration)},
@@ -94,6 +95,18 @@ func report(ctx context.Context, c Config) []part {
 		all[i].data = []byte(hide(string(p.data)))
 	}
 	return all
+}
+
+// showConfiguration is like configs.HideSecrets, but omits a file that is not UTF-8, because its secrets might not be
+// recognised. That includes UTF-16 with a byte order mark: a line that a shell has appended decodes to other characters.
+func showConfiguration(data []byte) (shown string, hide func(string) string) {
+	text := string(spelling.Text(data))
+	if utf8.Valid(data) && !bytes.ContainsRune(data, 0) {
+		return configs.HideSecrets(text)
+	}
+
+	_, hide = configs.HideSecrets(text + "\n" + strings.ReplaceAll(string(data), "\x00", "")) // the log may quote them
+	return "# omitted, because secrets cannot be removed from a file in this encoding; save the file as plain text in UTF-8\n", hide
 }
 
 // serviceLog returns the end of the service's log.

@@ -193,7 +193,8 @@ func checkKey(p facts) []Finding {
 // because a removed identity can never be used again.
 func duplicateNameAdvice(p facts, old client.Node) string {
 	const restore = "if you restored its backup, run there: serialspan accept --board"
-	if old.Name == p.status.Node && slices.ContainsFunc(p.status.Details(), func(one client.Problem) bool { return one.Code == problem.IdentityReplaced }) {
+	isReplacement := func(one client.Problem) bool { return one.Code == problem.IdentityReplaced }
+	if old.Name == p.status.Node && slices.ContainsFunc(p.status.ProblemDetails, isReplacement) {
 		return restore
 	}
 	return restore + ", or, only if you reinstalled it, remove the old member: serialspan nodes remove " + old.ID.String()
@@ -383,7 +384,7 @@ func checkClock(p facts) []Finding {
 // checkProblems turns the problems and notes of the agent's status into findings. For a path that
 // loses large datagrams, the finding has doctor's own measurement as its evidence.
 func checkProblems(p facts) (all []Finding) {
-	for _, one := range p.status.Details() {
+	for _, one := range p.status.ProblemDetails {
 		f := findingOf(one)
 		for _, measured := range checkPaths(p) {
 			if isSamePathFault(measured, one) {
@@ -408,21 +409,20 @@ func findingOf(one client.Problem) Finding {
 // checkMeasuredPaths returns the findings of checkPaths that checkProblems does not report already.
 func checkMeasuredPaths(p facts) []Finding {
 	return slices.DeleteFunc(checkPaths(p), func(measured Finding) bool {
-		return slices.ContainsFunc(p.status.Details(), func(one client.Problem) bool { return isSamePathFault(measured, one) })
+		return slices.ContainsFunc(p.status.ProblemDetails, func(one client.Problem) bool { return isSamePathFault(measured, one) })
 	})
 }
 
 // isSamePathFault reports whether a measured finding and a problem in the status describe the same fault.
 func isSamePathFault(measured Finding, one client.Problem) bool {
-	mayBeNarrow := one.Code == problem.PathNarrow || one.Code == "" // an old agent sends no codes
-	return !measured.Hint && mayBeNarrow && one.Object == "path to "+measured.narrowPeer
+	return !measured.Hint && one.Code == problem.PathNarrow && one.Object == "path to "+measured.narrowPeer
 }
 
 // isReported reports whether the agent's status has a problem about the object, even one that
 // another problem hides.
 func isReported(p facts, object string) bool {
 	isOfObject := func(one client.Problem) bool { return one.Object == object }
-	return slices.ContainsFunc(p.status.Details(), func(one client.Problem) bool {
+	return slices.ContainsFunc(p.status.ProblemDetails, func(one client.Problem) bool {
 		return isOfObject(one) || slices.ContainsFunc(one.Hides, isOfObject)
 	})
 }
@@ -430,7 +430,7 @@ func isReported(p facts, object string) bool {
 // checkLocalNetwork explains "no route to host" on a Mac. macOS 15 returns that error if a program may not use
 // the local network (Apple's TN3179).
 func checkLocalNetwork(p facts) []Finding {
-	cannotConnect := slices.ContainsFunc(p.status.Details(), func(one client.Problem) bool {
+	cannotConnect := slices.ContainsFunc(p.status.ProblemDetails, func(one client.Problem) bool {
 		return one.Code == problem.GatewayAway || one.Code == problem.JoinWebSocket
 	})
 	hasSymptom := cannotConnect || p.status.Counters["send_errors"] != 0

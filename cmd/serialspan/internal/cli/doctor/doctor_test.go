@@ -75,28 +75,16 @@ func TestDiagnose(t *testing.T) {
 			"cluster secret | not there | serialspan join", "state directory | read-only | node.state_dir",
 		}},
 		{"the agent's problems", func(p *facts) {
-			p.status.Problems = []string{
-				"identity abc: another host runs with it; remove the copied state directory there or here",
-				"join messages from 192.0.2.7/32: 3 could not be decrypted; a host there may have another secret (compare `serialspan secret id`)",
-				"/etc/s.yaml:4: devices.rules[0].match.path: \"/dev/x\" is not there; plug the device in",
-				"/etc/s.yaml: mesh.listen: changed; restart the agent to apply it",
-				"device name \"a\": b and c each have one; name one differently in devices.rules",
-				"host name \"b\": both x and y have it; set node.name on one",
-				"device a: unplugged for 21s; plug it in",
-				"something else",
+			p.status.ProblemDetails = []client.Problem{
+				{Object: "device a", Summary: "device a: unplugged for 21s", Next: "plug it in"},
+				{Object: "/etc/s.yaml", Summary: "/etc/s.yaml: mesh.listen: changed", Next: "restart the agent to apply it"},
+				{Summary: "something else"},
 			}
-		}, []string{
-			"identity abc | another host runs with it | remove the copied",
-			"join messages from 192.0.2.7/32 | 3 could not be decrypted | another secret",
-			"/etc/s.yaml:4: devices.rules[0].match.path | \"/dev/x\" is not there | plug",
-			"/etc/s.yaml | mesh.listen: changed | restart",
-			"device name \"a\" | b and c | name one",
-			"host name \"b\" | both x and y | node.name",
-			"device a | unplugged for 21s | plug it in",
-			"agent | something else | ",
-		}},
+		}, []string{"device a | unplugged for 21s | plug it in", "/etc/s.yaml | mesh.listen: changed | restart", "agent | something else | "}},
 		{"dropped fragments, which the agent has found too", func(p *facts) {
-			p.status.Problems = []string{"path to shed: large datagrams to host shed get lost; allow IP fragments"}
+			p.status.ProblemDetails = []client.Problem{
+				{Code: problem.PathNarrow, Object: "path to shed", Summary: "path to shed: large datagrams get lost", Next: "allow IP fragments"},
+			}
 			p.paths = []client.PathSize{{Node: "shed", Path: "direct", Data: 1296, Full: 1296, There: 1252, Headers: 28, MTU: 1280}}
 		}, []string{"path to shed | up to 1252 bytes | allow IP fragments in the firewalls along the path, or use a link with an MTU of at least 1324"}},
 		{"a dead member that the agent has found, and a note", func(p *facts) {

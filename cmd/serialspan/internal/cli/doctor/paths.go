@@ -29,16 +29,6 @@ func checkPaths(p facts) []Finding {
 // sizeLimitFinding returns the finding for a path that drops datagrams larger than maxSize bytes in one
 // direction.
 func sizeLimitFinding(s client.PathSize, direction string, maxSize int, arrive string) Finding {
-	f := networkSizeLimitFinding(s, direction, maxSize, arrive)
-	if s.TooOld && s.Path != "kubespan" {
-		f.Do = "update SerialSpan on " + s.Node + ", which then needs an MTU of only 1280; or " + f.Do
-	}
-	return f
-}
-
-// networkSizeLimitFinding is like sizeLimitFinding, but its advice covers only the network, not upgrading the
-// other member.
-func networkSizeLimitFinding(s client.PathSize, direction string, maxSize int, arrive string) Finding {
 	f := Finding{What: "path " + direction + " " + s.Node, Hint: maxSize >= s.Data, narrowPeer: s.Node}
 	lost, lostMeaning := s.Data, "the largest that SerialSpan sends"
 	if f.Hint {

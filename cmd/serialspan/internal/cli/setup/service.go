@@ -19,7 +19,7 @@ func RestartAgent(ctx context.Context, agent *client.Client) error {
 	switch {
 	case err == nil:
 		return nil
-	case !errors.Is(err, client.Unsupported) && !errors.Is(err, client.Invalid): // an agent of version 0.1.0 responds with Invalid
+	case !errors.Is(err, client.Unsupported):
 		return err
 	}
 	if service, ok := client.FindService(agent.Socket()); ok {

@@ -10,39 +10,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// check fails if the descriptor is not a terminal.
-func check(fd int) error {
-	_, err := unix.IoctlGetTermios(fd, getModes)
-	return err
-}
-
-func size(fd int) (columns, rows int) {
-	size, err := unix.IoctlGetWinsize(fd, unix.TIOCGWINSZ)
-	if err != nil {
-		return 0, 0
-	}
-	return int(size.Col), int(size.Row)
-}
+// enableEscapes does nothing, because a terminal always interprets escape sequences.
+func enableEscapes(int) {}
 
 // hideInput switches the echo off.
 func hideInput(f *os.File) (restore func(), err error) {
-	return change(f, func(t *unix.Termios) { t.Lflag &^= unix.ECHO })
-}
-
-// MakeRaw puts the terminal into raw mode, like cfmakeraw(3). The function restore restores the previous
-// settings, and may be called twice.
-func MakeRaw(f *os.File) (restore func(), err error) {
-	return change(f, func(t *unix.Termios) {
-		t.Iflag &^= unix.IGNBRK | unix.BRKINT | unix.PARMRK | unix.ISTRIP | unix.INLCR | unix.IGNCR | unix.ICRNL | unix.IXON
-		t.Oflag &^= unix.OPOST
-		t.Lflag &^= unix.ECHO | unix.ECHONL | unix.ICANON | unix.ISIG | unix.IEXTEN
-		t.Cflag &^= unix.CSIZE | unix.PARENB
-		t.Cflag |= unix.CS8
-		t.Cc[unix.VMIN], t.Cc[unix.VTIME] = 1, 0
-	})
-}
-
-func change(f *os.File, edit func(*unix.Termios)) (restore func(), err error) {
 	var before unix.Termios
 	err = control(f, func(fd int) error {
 		settings, err := unix.IoctlGetTermios(fd, getModes)
@@ -50,7 +22,7 @@ func change(f *os.File, edit func(*unix.Termios)) (restore func(), err error) {
 			return err
 		}
 		before = *settings
-		edit(settings)
+		settings.Lflag &^= unix.ECHO
 		return unix.IoctlSetTermios(fd, setModes, settings)
 	})
 	if err != nil {

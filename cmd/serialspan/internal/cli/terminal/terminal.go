@@ -13,6 +13,8 @@ import (
 	"io"
 	"os"
 	"strings"
+
+	"golang.org/x/term"
 )
 
 // Is reports whether v, a reader or writer, is a terminal.
@@ -33,11 +35,35 @@ func Size(v any) (columns, rows int) {
 	if !ok {
 		return 0, 0
 	}
-	control(f, func(fd int) error {
-		columns, rows = size(fd)
-		return nil
+	_ = control(f, func(fd int) (err error) {
+		columns, rows, err = term.GetSize(fd)
+		return err
 	})
 	return columns, rows
+}
+
+// check fails if the descriptor is not a terminal. It also enables escape sequences, because all code that prints them
+// first checks for a terminal.
+func check(fd int) error {
+	if !term.IsTerminal(fd) {
+		return errors.New("not a terminal")
+	}
+	enableEscapes(fd)
+	return nil
+}
+
+// MakeRaw makes the terminal deliver each key immediately and unchanged, including Ctrl-C. The function restore
+// restores the previous settings, and may be called twice.
+func MakeRaw(f *os.File) (restore func(), err error) {
+	var before *term.State
+	err = control(f, func(fd int) (err error) {
+		before, err = term.MakeRaw(fd)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("change terminal settings: %w", err)
+	}
+	return func() { control(f, func(fd int) error { return term.Restore(fd, before) }) }, nil
 }
 
 // control calls the function do with the file descriptor of f. Unlike f.Fd, it does not switch a non-blocking

@@ -76,7 +76,7 @@ func Status(p *output.Page, s client.StatusAnswer) {
 	}
 
 	fmt.Fprintln(&p.Out)
-	if len(s.Problems) == 0 {
+	if len(s.ProblemDetails) == 0 {
 		printNoProblem(p, s.Devices)
 	}
 	printProblems(p, s.Status)
@@ -301,7 +301,7 @@ const AddressOnly = "address only"
 // printProblems prints the problems, and then the notes.
 func printProblems(p *output.Page, s client.Status) {
 	const width = len("problem")
-	for _, f := range s.Details() {
+	for _, f := range s.ProblemDetails {
 		p.Entry(width, "problem", string(client.NodeDead), f.Summary)
 		if f.Next != "" {
 			p.Entry(width, "  to do", "", f.Next)

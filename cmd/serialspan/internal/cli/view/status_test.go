@@ -19,9 +19,12 @@ func TestStatusScreen(t *testing.T) {
 		return client.Device{Device: registry.Device{Name: name, State: state, Detail: detail}, NodeID: controltest.ID(node), User: user}
 	}
 	answer := client.StatusAnswer{
-		Status: client.Status{Node: "server", Uptime: client.Seconds(time.Hour), Problems: []string{
-			`attachment /run/serialspan/zwave: for 12s, no device named "garage-zwav"; see "serialspan devices"`,
-			`/etc/serialspan/serialspan.yaml:14: devices.rules[0].match.path: "/dev/ttyUSB7" is not there; plug the device in, or write the path of another tty, such as /dev/serial/by-id/usb-Silicon_Labs_CP2102N`,
+		Status: client.Status{Node: "server", Uptime: client.Seconds(time.Hour), ProblemDetails: []client.Problem{
+			{Summary: `attachment /run/serialspan/zwave: for 12s, no device named "garage-zwav"`, Next: `see "serialspan devices"`},
+			{
+				Summary: `/etc/serialspan/serialspan.yaml:14: devices.rules[0].match.path: "/dev/ttyUSB7" is not there`,
+				Next:    "plug the device in, or write the path of another tty, such as /dev/serial/by-id/usb-Silicon_Labs_CP2102N",
+			},
 		}},
 		Nodes: []client.Node{
 			{Name: "attic", ID: controltest.ID(3), State: client.NodeDead, Heard: heard(27 * time.Hour)},

@@ -34,7 +34,8 @@ window.attached = (() => {
 		const next = {
 			zwave: 'Home Assistant then offers to set up Z-Wave. In Z-Wave JS UI, enter the URL as the serial port instead.',
 			zigbee: ['Then add the "Zigbee Home Automation" integration, and select the stick. ',
-				h('strong', null, 'Its automatic setup replaces the stick\'s network'), ', so set it up manually to keep an existing one.'],
+				h('strong', null, 'Its automatic setup replaces the stick\'s network'), ', so set it up manually to keep an existing one. ',
+				'Ignore Home Assistant\'s own dialog for a Connect ZBT-1 or ZBT-2, unless you want it to install new firmware.'],
 		}[device.kind] || 'Then add the device\'s integration, and select the port under "Serial proxies".';
 		return [
 			step('In Home Assistant, open Settings, Devices & services, and add the discovered device. If it is not listed, add the "ESPHome" integration with this host and port:'),

@@ -40,27 +40,7 @@ func (c *controls) print(character []byte, width int) {
 	if c.isInserting {
 		c.emulator.put(ansi.InsertCharacter(width))
 	}
-	if width > 1 {
-		c.printWide(string(character), width)
-		return
-	}
 	_, _ = c.emulator.Write(character) // fails only after Close
-}
-
-// printWide wraps a wide character at the end of a row, where the emulator would lose it.
-func (c *controls) printWide(character string, width int) {
-	e := c.emulator
-	if e.CursorPosition().X+width > e.Width() {
-		e.put("\r\n")
-	}
-
-	at := e.CursorPosition()
-	e.put(character)
-	if cell := e.CellAt(at.X, at.Y); cell != nil && at.X+width == e.Width() {
-		wide := *cell
-		e.put(" ") // only a narrow character in the last column makes the next one wrap
-		e.SetCell(at.X, at.Y, &wide)
-	}
 }
 
 func (c *controls) execute(control byte) {

@@ -4,20 +4,20 @@ import (
 	"io"
 	"reflect"
 
+	"charm.land/cvt"
 	uv "github.com/charmbracelet/ultraviolet"
 	"github.com/charmbracelet/x/ansi"
-	"github.com/charmbracelet/x/vt"
 )
 
 // emulator is the library's emulator, set up so that it neither blocks nor grows.
 type emulator struct {
-	*vt.Emulator
+	*cvt.Emulator
 	modes map[ansi.Mode]bool // the filter admits only a few modes
 }
 
 func newEmulator(size Size) *emulator {
-	e := &emulator{Emulator: vt.NewEmulator(size.Cols, size.Rows), modes: map[ansi.Mode]bool{}}
-	e.SetCallbacks(vt.Callbacks{
+	e := &emulator{Emulator: cvt.NewEmulator(size.Cols, size.Rows), modes: map[ansi.Mode]bool{}}
+	e.SetCallbacks(cvt.Callbacks{
 		EnableMode:  func(mode ansi.Mode) { e.modes[mode] = true },
 		DisableMode: func(mode ansi.Mode) { e.modes[mode] = false },
 	})
@@ -28,7 +28,7 @@ func newEmulator(size Size) *emulator {
 	// The library has no setting for these two. The alternate screen's scrollback would grow to over 200 MB, and the
 	// parser has 4 MB for strings, which the filter drops. TestMemoryIsBounded fails if an update changes the fields.
 	fields := reflect.ValueOf(e.Emulator).Elem()
-	exposed[vt.Screen](fields.FieldByName("scrs").Index(1)).SetScrollback(nil)
+	exposed[cvt.Screen](fields.FieldByName("scrs").Index(1)).SetScrollback(nil)
 	exposed[ansi.Parser](fields.FieldByName("parser").Elem()).SetDataSize(1)
 	return e
 }

@@ -1,6 +1,6 @@
 // Package terminal turns a device's output into rows of styled text, which the web UI draws.
 //
-//	device's bytes → filter → emulator (charmbracelet/x/vt) → Frame
+//	device's bytes → filter → emulator (charm.land/cvt) → Frame
 //
 // The emulator trusts its input, but a device may send anything. So the filter parses the output first, and passes on
 // only text and bounded sequences. Each call of Step or NextFrame does a bounded amount of work, so that the caller can

@@ -89,6 +89,7 @@ var screens = []struct{ name, output, want string }{
 	{"UTF-8", "ä€日本", "ä€日本"},
 	{"wide character in the last column", "\x1b[20G日本", "|日本"},
 	{"wide character that fills the row", "\x1b[19G日a", strings.Repeat(" ", 18) + "日|a"},
+	{"wide character in the last column without wrapping", "\x1b[?7l\x1b[20G日", strings.Repeat(" ", 18) + "日"},
 	{"erase above", "one\r\ntwo\b\b\x1b[1J", "|  o"},
 	{"old alternate screen", "shell\x1b[?47hvim\x1b[?47l", "shell"},
 	{"noise", "a\x9b\x9d\xe2b\u009bc", "a\ufffd\ufffd\ufffdbc"},

@@ -21,8 +21,7 @@ import (
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
-// keptFile stores the attachments that were created by command, so that they are recreated after a
-// restart. It holds only those that 0.1.0 understands; see keptV2File.
+// keptFile holds the attachments that releases up to 0.11.0 have stored there. The next save moves them to keptV2File.
 const keptFile = "attachments.json"
 
 // kept is a stored attachment, with the user who requested it and the groups that the user had at that
@@ -40,8 +39,8 @@ func (s *Set) load() bool {
 	defer s.mu.Unlock()
 	newer, isStale := s.keptV2.Get().rows, s.kept.Get().isV1
 	for i, row := range slices.Concat(newer, s.kept.Get().rows) {
-		// An attachment is in both files after a crash between the two writes of save, or if it was
-		// recreated with 0.1.0. The row in keptV2File wins, because it has the restrictions.
+		// An attachment is in both files after a crash between the two writes of save. The row in keptV2File wins,
+		// because it may have restrictions.
 		if i >= len(newer) && slices.ContainsFunc(newer, func(k kept) bool { return isSamePlace(k.AttachmentSpec, row.AttachmentSpec) }) {
 			isStale = true
 			continue
@@ -60,7 +59,7 @@ func (s *Set) save() error {
 	defer s.saving.Unlock()
 
 	s.mu.Lock()
-	var older, newer []kept
+	var rows []kept
 	for _, w := range s.all {
 		if w.origin == client.OriginCommand {
 			row := kept{AttachmentSpec: w.spec, User: w.who.User, Groups: w.who.Groups}
@@ -68,17 +67,19 @@ func (s *Set) save() error {
 			if w.spec.Take == client.TakePolite {
 				row.Take = client.TakePolite
 			}
-			if isKnownTo010(row.AttachmentSpec) {
-				older = append(older, row)
-			} else {
-				newer = append(newer, row)
-			}
+			rows = append(rows, row)
 		}
 	}
 	s.mu.Unlock()
 
-	err := s.keptV2.Put(keptV2{rows: newer, foreign: s.keptV2.Get().foreign})
-	return cmp.Or(err, s.kept.Put(keptList{rows: older}))
+	err := s.keptV2.Put(keptV2{rows: rows, foreign: s.keptV2.Get().foreign})
+	var unmoved []kept // a row leaves keptFile only when it is safe in the other file, or no longer wanted
+	for _, old := range s.kept.Get().rows {
+		if err != nil && slices.ContainsFunc(rows, func(row kept) bool { return row.AttachmentSpec == old.AttachmentSpec }) {
+			unmoved = append(unmoved, old)
+		}
+	}
+	return cmp.Or(err, s.kept.Put(keptList{rows: unmoved}))
 }
 
 // Problems lists the attachments whose device is missing, that cannot be created, or that an update has
@@ -118,8 +119,8 @@ func (s *Set) failure(w *wantedAttachment) error {
 	return nil
 }
 
-// keptList is the content of keptFile. It is written as a JSON array, which is the only format that
-// 0.1.0 reads. It can also be read from a keptV1, the JSON object that the release before 0.1.0 wrote.
+// keptList is the content of keptFile, a JSON array. It can also be read from a keptV1, the JSON object that the release
+// before 0.1.0 wrote.
 type keptList struct {
 	rows []kept
 	isV1 bool // the file was in the format keptV1
@@ -261,9 +262,7 @@ func attachCommand(spec client.AttachmentSpec) string {
 	return strings.Join(words, " ")
 }
 
-// keptV2File stores the attachments, created by command, that use a key or value unknown to 0.1.0. If
-// they were in keptFile, 0.1.0 would start them without that key, which could drop a restriction such
-// as "read_only" or "from".
+// keptV2File stores the attachments that were created by command, so that they are recreated after a restart.
 const keptV2File = "attachments-v2.json"
 
 // keptV2 is the content of keptV2File.

@@ -128,7 +128,7 @@ func (o *Set) assignIdentity(entry string, device registry.Status, earlier strin
 		id = o.identityByName(stick, seed)
 	}
 	if other, is := o.others[id.MAC]; is {
-		id.USB = other.identity.USB // an agent of release 0.1.0 sends only the MAC
+		id.USB = other.identity.USB // an identity that 0.1.0 has stored has only the MAC
 	}
 	o.storeIdentity(entry, id)
 }

@@ -31,7 +31,7 @@ type offerRecord struct {
 type otherOffer struct {
 	node identity.NodeID
 	age  time.Duration // how long that agent had been offering the device when it was queried
-	// identity has only the MAC if that agent runs version 0.1.0.
+	// identity has only the MAC if that agent got it from the state of 0.1.0.
 	identity offerIdentity
 }
 

@@ -102,7 +102,7 @@ func chosenSettings(port registry.Hardware, was registry.Protection) (kind strin
 		kind = cmp.Or(was.MaxStaleRadio, was.LineRadio)
 	}
 
-	lacksSources := !was.IsLineForAnyModel && was.LineRadio == "" // as from version 0.9.0, where only a profile can set different limits
+	lacksSources := !was.IsLineForAnyModel && was.LineRadio == "" // as stored by 0.9.0, where only a profile can set different limits
 	switch {
 	case was.MaxStaleRadio != "", lacksSources && was.MaxStale != was.MaxStaleToDevice:
 		was.MaxStale, was.MaxStaleToDevice = 0, 0

@@ -343,7 +343,7 @@ func (s *stream) handleControl(c session.Control) {
 }
 
 // compareLine records whether the device runs at the speed that the consumer has set. It tolerates a
-// small difference, because an owner with release 0.2.0 reports the rate as rounded by its driver.
+// small difference, because a driver may round the rate.
 func (s *stream) compareLine(inForce string) {
 	wanted, has := line.Settings{Baud: uint32(baudOf(s.wantedLine))}, line.Settings{Baud: uint32(baudOf(inForce))}
 	s.wrongLine = nil

@@ -43,7 +43,10 @@ func (s *snapshot) compareDevices(now View, at time.Time) (events []client.Event
 		}
 
 		s.devices[p] = d
-		e := client.Event{Node: nodeOf(d), Device: d.Device.Name}
+		e := client.Event{Node: nodeOf(d), Device: d.Device.Name, Within: s.possibleDelay(p, at)}
+		if d.Version != before.Version {
+			s.changedAt[p] = at
+		}
 		if from := moved[p]; from != "" {
 			e.Kind = client.EventMoved
 			e.Text = fmt.Sprintf("%s was moved from %s to %s", e.Device, from, e.Node)
@@ -62,18 +65,31 @@ func (s *snapshot) compareDevices(now View, at time.Time) (events []client.Event
 		if names[p] {
 			continue
 		}
+		delay := s.possibleDelay(p, at)
 		delete(s.devices, p)
+		delete(s.changedAt, p)
 		wasPresent := d.OwnerAlive && d.Device.State != registry.StateAway
 		if wasPresent && s.isSettled(d, at) && d.Standby == nil {
 			events = append(events, client.Event{
 				Kind:   client.EventWithdrawn,
 				Node:   nodeOf(d),
 				Device: p.name,
+				Within: delay,
 				Text:   fmt.Sprintf("%s no longer publishes %s", nodeOf(d), p.name),
 			})
 		}
 	}
 	return events
+}
+
+// possibleDelay returns how long ago a change of a device may have happened, if it arrives now. After an
+// interruption of the contact with the owner, the first version that arrives may be as old as that interruption.
+func (s *snapshot) possibleDelay(p place, at time.Time) client.Seconds {
+	n := s.nodes[p.owner]
+	if n == nil || n.cutFrom.IsZero() || at.Sub(n.cutUntil) >= gossipDelay || s.changedAt[p].After(n.cutUntil) {
+		return 0
+	}
+	return client.Seconds(at.Sub(n.cutFrom))
 }
 
 // isNewlyPublished reports whether d, which the previous update did not have, is really a new device.

@@ -58,12 +58,13 @@ type entry struct {
 	Code      string        `cbor:"18,keyasint,omitempty"`
 
 	// IsPublic is true if the event contains only information that every member receives through
-	// gossip.
+	// gossip. Such an event has no duration. Its Shortest, which release 0.11.0 does not show, says how much
+	// earlier than At it may have happened.
 	IsPublic bool `cbor:"19,keyasint,omitempty"`
 	// IsBeforeRun is true if the event happened between the last record of the previous run and the
 	// start of its own run.
 	IsBeforeRun bool `cbor:"20,keyasint,omitempty"`
-	// Former is the old name in a rename event. Releases up to 0.3.0 ignore it, and show the text.
+	// Former is the old name in a rename event.
 	Former string `cbor:"21,keyasint,omitempty"`
 
 	object      string // a problem's object; it identifies repeats, because their texts may differ
@@ -96,7 +97,9 @@ func (e *entry) mergeRepeat(before *entry) {
 	e.ID = before.ID
 	e.First = before.First
 	e.Times = min(before.Times, math.MaxInt32-1) + 1
-	e.Shortest = min(e.Shortest, before.Shortest)
+	if !e.IsPublic {
+		e.Shortest = min(e.Shortest, before.Shortest)
+	}
 	e.Longest = max(e.Longest, before.Longest)
 	e.Count = max(e.Count+before.Count, before.Count) // keeps the old count if the sum overflows
 }
@@ -106,6 +109,9 @@ func (e *entry) event() client.Event {
 	event := client.Event{
 		Number: e.Number, Kind: e.Kind, Node: e.Node, Device: e.Device, Text: e.Text, Wrong: e.Wrong,
 		Lasted: client.Seconds(e.Longest), Count: e.Count, Direction: e.Direction, Consumer: e.Consumer, Code: e.Code, Former: e.Former,
+	}
+	if e.IsPublic {
+		event.Within = client.Seconds(e.Shortest)
 	}
 	if e.Times > 1 {
 		event.Times = int(e.Times)

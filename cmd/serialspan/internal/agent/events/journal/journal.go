@@ -146,6 +146,7 @@ func (j *Journal) Update(now View, at time.Time) (added []client.Event) {
 	j.markStates(now, at)
 	for _, e := range slices.Concat(renames, j.previous.compare(now, at), replacements) {
 		next := entry{Kind: e.Kind, Node: e.Node, Device: e.Device, Former: e.Former, Text: e.Text, Wrong: e.Wrong, Group: membersGroup, IsPublic: true}
+		next.Shortest = min(time.Duration(e.Within), maxAge)
 		if e.Node == j.host.Name && e.Device != "" {
 			next.Group = deviceGroup(e.Device)
 		}
@@ -209,8 +210,10 @@ func (j *Journal) list(now time.Time, isChosen func(*entry) bool) []client.Event
 		}
 		event.Ago = client.Seconds(max(0, elapsed-s.latest-e.At))
 		event.Undated = s.earliest == never
-		if !event.Undated {
-			event.Within = client.Seconds(s.latest - s.earliest)
+		if event.Undated {
+			event.Within = 0
+		} else {
+			event.Within += client.Seconds(s.latest - s.earliest)
 		}
 		events = append(events, event)
 	}
@@ -224,6 +227,7 @@ type snapshot struct {
 	began             time.Time // the time of the first update; zero before it
 	nodes             map[identity.NodeID]*node
 	devices           map[place]registry.Status             // each device as it was when its owner was last online
+	changedAt         map[place]time.Time                   // when the latest version of each device arrived
 	sticks            map[registry.Hardware]identity.NodeID // the host on which each stick is, or was last, plugged in
 	unconfirmedFaults map[place]bool                        // faults that are reported only if the next update sees them too
 	conflicts         map[string]bool                       // names that several devices share
@@ -245,6 +249,7 @@ func (s *snapshot) compare(now View, at time.Time) []client.Event {
 		s.began = at
 		s.nodes = map[identity.NodeID]*node{}
 		s.devices = map[place]registry.Status{}
+		s.changedAt = map[place]time.Time{}
 	}
 	events := slices.Concat(s.compareNodes(now, at), s.compareDevices(now, at), s.compareNames(now))
 	s.hasOwnList = !now.Starting

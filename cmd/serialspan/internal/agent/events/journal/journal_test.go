@@ -256,3 +256,28 @@ func TestKept(t *testing.T) {
 		t.Errorf("the local device has the events %+v, want its gap", own)
 	}
 }
+
+// A missing path makes the time of a device's event inexact only if the path was in use. The period is stored.
+func TestTimeAfterMissingPath(t *testing.T) {
+	for _, test := range []struct{ heard, want time.Duration }{{5 * time.Second, 15 * time.Second}, {10 * time.Minute, 0}} {
+		h := newFixture()
+		h.view.Nodes[1].Path = ""
+		h.view.Nodes[1].Heard = new(client.Seconds(test.heard))
+		h.look(time.Second)
+		h.view.Devices[0].Device.State = registry.StateAway
+		h.look(10 * time.Second)
+
+		restored := journal.New(journal.Host{Name: "server"}, h.now)
+		for _, record := range h.j.AllRecords(h.now) {
+			if err := restored.Restore(record); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, j := range []*journal.Journal{h.j, restored} {
+			events := j.Events(0, h.now)
+			if e := events[len(events)-1]; e.Kind != client.EventUnplugged || time.Duration(e.Within) != test.want {
+				t.Errorf("after a silence of %v, the last event is %+v, want an unplug within %v", test.heard, e, test.want)
+			}
+		}
+	}
+}

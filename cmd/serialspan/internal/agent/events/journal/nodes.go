@@ -31,6 +31,10 @@ type node struct {
 	reported string // the path that was last reported, or the first one that settled
 	path     string // the current path
 	pathAt   time.Time
+
+	isCut    bool      // the member has been online, and cannot be reached now
+	cutFrom  time.Time // when it was last heard before its latest interruption; zero if there was none
+	cutUntil time.Time // the last update during that interruption
 }
 
 func (s *snapshot) compareNodes(now View, at time.Time) (events []client.Event) {
@@ -57,6 +61,7 @@ func (s *snapshot) compareNodes(now View, at time.Time) (events []client.Event) 
 		if e, ok := before.comparePath(n, at); ok {
 			events = append(events, e)
 		}
+		before.trackContact(n, at)
 	}
 
 	maps.DeleteFunc(s.nodes, func(id identity.NodeID, _ *node) bool { return !present[id] })
@@ -95,6 +100,7 @@ func (b *node) compare(n client.Node, at time.Time) (e client.Event, ok bool) {
 	case !online && b.online:
 		e.Kind = client.EventLost
 		e.Text = n.Name + " stopped responding"
+		e.Within = silenceOf(n)
 		e.Wrong = true
 	}
 
@@ -105,6 +111,29 @@ func (b *node) compare(n client.Node, at time.Time) (e client.Event, ok bool) {
 		b.since = at
 	}
 	return e, e.Kind != ""
+}
+
+// silenceOf returns how long a member has not been heard. It returns 0 if that is unknown, or if it means
+// nothing because a hub monitors the member.
+func silenceOf(n client.Node) client.Seconds {
+	if n.Heard == nil || n.Distant {
+		return 0
+	}
+	return *n.Heard
+}
+
+// trackContact records the latest period in which updates from a member may not have arrived.
+func (b *node) trackContact(n client.Node, at time.Time) {
+	silence := time.Duration(silenceOf(n))
+	hasLostPath := n.Path == "" && silence > 0 && silence < gossipDelay // an unused path is removed much later
+	isCut := !b.since.IsZero() && (n.State != client.NodeAlive || hasLostPath)
+	if isCut && !b.isCut {
+		b.cutFrom = at.Add(-silence)
+	}
+	if isCut {
+		b.cutUntil = at
+	}
+	b.isCut = isCut
 }
 
 // withDevices appends to text which of the host's devices cannot be used now, and what to do.
@@ -143,8 +172,10 @@ func (b *node) comparePath(n client.Node, at time.Time) (e client.Event, ok bool
 // have them.
 func combineMassEvents(events []client.Event) []client.Event {
 	names := map[client.EventKind][]string{}
+	within := map[client.EventKind]client.Seconds{}
 	for _, e := range events {
 		names[e.Kind] = append(names[e.Kind], e.Node)
+		within[e.Kind] = max(within[e.Kind], e.Within)
 	}
 
 	var all []client.Event
@@ -154,6 +185,7 @@ func combineMassEvents(events []client.Event) []client.Event {
 			all = append(all, e)
 		case many[0] == e.Node:
 			e.Node = ""
+			e.Within = within[e.Kind]
 			what := map[client.EventKind]string{
 				client.EventJoined: "are online", client.EventBack: "are online again", client.EventRemoved: "were removed from the cluster",
 				client.EventStopped: "were stopped", client.EventLost: "stopped responding", client.EventPath: "are now reached by a different path",

@@ -114,9 +114,10 @@ func hasDuplicate(others []client.Event, e client.Event) bool {
 	const slack = client.Seconds(duplicateWindow)
 	return slices.ContainsFunc(others, func(o client.Event) bool {
 		isSame := o.Kind == e.Kind && o.Device == e.Device && o.Direction == e.Direction
-		areTimesExact := o.Within+e.Within == 0 && !o.Undated && !e.Undated
-		areClose := o.Ago <= e.Ago+e.Over+slack && e.Ago <= o.Ago+o.Over+slack
-		return isSame && areTimesExact && areClose
+		mayHaveArrivedLate := e.Device != "" && isSeenByAll(e.Kind)
+		areTimesKnown := o.Within == 0 && (e.Within == 0 || mayHaveArrivedLate) && !o.Undated && !e.Undated
+		areClose := o.Ago <= e.Ago+e.Over+e.Within+slack && e.Ago <= o.Ago+o.Over+slack
+		return isSame && areTimesKnown && areClose
 	})
 }
 

@@ -85,7 +85,7 @@ func (g *Gateways) problemOf(o takeover.Orders) problem.Problem {
 			return problem.Problem{
 				Code:  problem.GatewayNoTakeover,
 				Cause: fmt.Sprintf("host %s connects to it without standby, so programs will not follow a takeover", g.config.Cluster.NameOf(h.Node)),
-				Next:  "add standby to the rule there (update that host first if it runs 0.2.0 or older)",
+				Next:  "add standby to the rule there",
 			}
 		}
 	}

@@ -16,79 +16,74 @@ import (
 // Event is a report from the owner about the UART. It is passed to Options.OnEvent.
 type Event = uart.Event
 
-// UART returns the UART settings that the program has requested, and the state that the owner has reported. The
+// Lines sends a program's controls for the UART, such as line settings, DTR, RTS and breaks, in order with its bytes. It
+// remembers the settings for the next session, and what the owner has reported. It is safe for concurrent use.
+type Lines struct {
+	use   *Use
+	state *uart.State // Use.mu guards it, because it changes together with the link
+}
+
+// Status returns the UART settings that the program has requested, and the state that the owner has reported. The
 // result stays valid after the use has ended.
-func (u *Use) UART() uart.Status {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	return u.uart.Status()
+func (ls *Lines) Status() uart.Status {
+	ls.use.mu.Lock()
+	defer ls.use.mu.Unlock()
+	return ls.state.Status()
 }
 
 // Port returns the line settings in force and the device's capabilities, as the owner
 // reported them.
-func (u *Use) Port() (line.Settings, []string) {
-	s := u.UART()
+func (ls *Lines) Port() (line.Settings, []string) {
+	s := ls.Status()
 	return s.Line, s.Capabilities
 }
 
 // Control sends c, in order after everything sent before it. It blocks until the session has room for c, but does
 // not wait for the owner. A refusal is reported as an Event. On a Modbus bus, only the device's rule sets the modem
 // lines, so controls for them are not sent.
-func (u *Use) Control(c session.Control) { ControlStamped(u, c, u.Clock.Now()) }
+func (ls *Lines) Control(c session.Control) { ls.ControlStamped(c, ls.use.Clock.Now()) }
 
-// ControlStamped is like Use.Control, for a control that may have waited. If it is a signal, its age counts from written.
-func ControlStamped(u *Use, c session.Control, written age.Stamp) {
-	u.begin(context.Background(), c, written, false)
+// ControlStamped is like Control, for a control that may have waited. If it is a signal, its age counts from written.
+func (ls *Lines) ControlStamped(c session.Control, written age.Stamp) {
+	ls.begin(context.Background(), c, written, false)
 }
 
-// DoStamped is like Use.Do; see ControlStamped.
-func DoStamped(ctx context.Context, u *Use, c session.Control, written age.Stamp) error {
-	return u.begin(ctx, c, written, true).Wait(ctx)
+// DoStamped is like Do; see ControlStamped.
+func (ls *Lines) DoStamped(ctx context.Context, c session.Control, written age.Stamp) error {
+	return ls.begin(ctx, c, written, true).Wait(ctx)
 }
 
 // SetLine sends a control that changes the line settings. See Control.
-func (u *Use) SetLine(s line.Settings) { u.Control(uart.SetLine(s)) }
+func (ls *Lines) SetLine(s line.Settings) { ls.Control(uart.SetLine(s)) }
 
 // Drive sends a control for the modem outputs in mask. Those that are also in on are switched on, and the others
 // off. See Control.
-func (u *Use) Drive(mask, on line.ModemLines) { u.Control(uart.Drive(mask, on)) }
+func (ls *Lines) Drive(mask, on line.ModemLines) { ls.Control(uart.Drive(mask, on)) }
 
 // Do sends c and waits until the owner has carried it out. See Call.Wait for the errors.
-func (u *Use) Do(ctx context.Context, c session.Control) error { return u.Begin(ctx, c).Wait(ctx) }
+func (ls *Lines) Do(ctx context.Context, c session.Control) error { return ls.Begin(ctx, c).Wait(ctx) }
 
 // Begin is the first half of Do, for a caller that sends under a lock and waits without it. It blocks
 // until the session has room for c, or ctx is done.
-func (u *Use) Begin(ctx context.Context, c session.Control) Call {
-	return u.begin(ctx, c, u.Clock.Now(), true)
-}
-
-// Ask sends c and waits until the owner has acknowledged it. Unlike Do, it does not report a refusal. It returns
-// link.ErrClosed if the session or the use ends first.
-func (u *Use) Ask(ctx context.Context, c session.Control) error {
-	call := u.Begin(ctx, c)
-	switch {
-	case errors.Is(call.err, line.ErrNoSignals), call.err == nil && call.request == nil:
-		return u.Ask(ctx, session.Control{Kind: session.KindMark})
-	case call.err != nil:
-		return call.err
-	}
-	return call.link.AwaitAcknowledged(ctx, call.request.End)
+func (ls *Lines) Begin(ctx context.Context, c session.Control) Call {
+	return ls.begin(ctx, c, ls.use.Clock.Now(), true)
 }
 
 // begin queues c in the session, waiting for room if necessary. isAwaited is true if the caller will wait for the
 // owner's response.
-func (u *Use) begin(ctx context.Context, c session.Control, written age.Stamp, isAwaited bool) Call {
+func (ls *Lines) begin(ctx context.Context, c session.Control, written age.Stamp, isAwaited bool) Call {
+	u := ls.use
 	if written.IsZero() {
 		written = u.Clock.Now()
 	}
 
 	u.follower.Release()
-	for closed := (*link.Link)(nil); ; {
+	for closed := (*link.Consumer)(nil); ; {
 		if _, err := u.linkAfter(closed); err != nil {
 			return Call{err: err}
 		}
 
-		call := u.place(c, written, isAwaited)
+		call := ls.place(c, written, isAwaited)
 		if call.err == errNoRoom {
 			call.err = call.link.AwaitRoom(ctx, c.Kind)
 			if call.err == nil {
@@ -111,49 +106,73 @@ var errNoRoom = errors.New("the session has no room for a control")
 
 // place queues c in the link and records it in the UART state. It does both under one lock, because the owner's
 // response may arrive immediately.
-func (u *Use) place(c session.Control, written age.Stamp, isAwaited bool) Call {
+func (ls *Lines) place(c session.Control, written age.Stamp, isAwaited bool) Call {
+	u := ls.use
 	u.mu.Lock()
 	defer u.mu.Unlock()
 
 	call := Call{use: u, link: u.link, written: written}
 	u.sendPendingControlsLocked()
-	c, call.err = u.uart.Prepare(c)
+	c, call.err = ls.state.Prepare(c)
 	if c.Kind == 0 {
 		return call
 	}
 	if u.longWait.isActive {
-		call.err = u.deferLocked(c)
+		call.err = ls.deferLocked(c)
 		return call
 	}
 
 	// A session has room for only a few controls. In an outage it would fill up if a program sets the same line
 	// settings repeatedly, or switches RTS for each Modbus request.
 	_, acked := u.link.Offsets()
-	if _, connected := u.link.View(); !isAwaited && !connected && u.uart.HasPending(c, acked) {
+	if _, connected := u.link.View(); !isAwaited && !connected && ls.state.HasPending(c, acked) {
 		return call
 	}
 	if !isAwaited && c.Kind == session.KindModem && u.IsModbus() {
-		u.uart.Sent(c, 0, acked)
+		ls.state.Sent(c, 0, acked)
 		return call
 	}
 
 	if isAwaited {
-		c = u.uart.Awaited(c)
+		c = ls.state.Awaited(c)
 	}
-	end, err := link.PlaceStamped(u.link, c, written)
+	end, err := u.link.PlaceStamped(c, written)
 	call.err = err
 	if end != 0 {
-		call.request = u.uart.Sent(c, end, acked)
+		call.request = ls.state.Sent(c, end, acked)
 	} else if err == nil {
 		call.err = errNoRoom
 	}
 	return call
 }
 
+// deferLocked handles a control during a long wait. Settings take effect with the next session. An action, such as a
+// timed break, fails. Use.mu is held.
+func (ls *Lines) deferLocked(c session.Control) error {
+	if !uart.IsLasting(c) {
+		return session.CodeGone
+	}
+	ls.state.Defer(c)
+	return nil
+}
+
+// restateLocked sends the program's settings that the session does not have yet. Use.mu is held.
+func (ls *Lines) restateLocked() {
+	u := ls.use
+	for ls.state.IsDue() {
+		end, _ := u.link.PlaceStamped(ls.state.Due(), u.Clock.Now())
+		if end == 0 {
+			return // the next call tries again
+		}
+		ls.state.Restated(end)
+		u.link.FlushSoon()
+	}
+}
+
 // Call is a control that Begin has sent. The zero value is a call that has succeeded.
 type Call struct {
 	use     *Use
-	link    *link.Link
+	link    *link.Consumer
 	request *uart.Request // nil if nothing was sent
 	written age.Stamp
 	err     error
@@ -185,7 +204,7 @@ func (c Call) Wait(ctx context.Context) error {
 		if c.isWithdrawn() {
 			return c.repeat(ctx)
 		}
-		if u.isInLongWait() {
+		if u.longWait.isOn() {
 			return nil // otherwise the program would send its next command after an outage of any length
 		}
 		err = l.Ask(ctx, session.Control{Kind: session.KindMark})
@@ -197,7 +216,7 @@ func (c Call) Wait(ctx context.Context) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if isRestated && c.request.Err == nil {
-		return u.uart.Problem(c.request.Control)
+		return u.Lines.state.Problem(c.request.Control)
 	}
 	return c.request.Err
 }
@@ -211,47 +230,49 @@ func (c Call) isWithdrawn() bool {
 // repeat sends a withdrawn control in the next session, with its original age.
 func (c Call) repeat(ctx context.Context) error {
 	u := c.use
-	if limit, _ := u.StaleLimit(); u.isInLongWait() && c.written.Unexcused() > limit {
+	if limit, _ := u.StaleLimit(); u.longWait.isOn() && c.written.UnexcusedAge() > limit {
 		u.Report(incident.SignalsDropped())
 		return uart.ErrExpired
 	}
-	return DoStamped(ctx, u, c.request.Control, c.written)
+	return u.Lines.DoStamped(ctx, c.request.Control, c.written)
 }
 
 // LowerOutputs switches DTR and RTS off, as the last close of a tty with HUPCL does.
-func (u *Use) LowerOutputs() {
-	u.Control(session.Control{Kind: session.KindModem, Mask: uint64(line.ModemOutputs), AtClose: true})
+func (ls *Lines) LowerOutputs() {
+	ls.Control(session.Control{Kind: session.KindModem, Mask: uint64(line.ModemOutputs), AtClose: true})
 }
 
-// LowerOutputsAtClose calls LowerOutputs if the device has session.CapabilityHUPCL. Call it before Finish, and only
+// LowerOutputsAtClose calls LowerOutputs if the device has session.CapabilityHUPCL. Call it before Use.Finish, and only
 // if the program itself has closed the port. A short-lived program may close before the owner has responded to OPEN.
 // LowerOutputsAtClose then waits for that response, until ctx is done or the use ends.
-func (u *Use) LowerOutputsAtClose(ctx context.Context) {
-	NoteClosed(u) // now, so that the wait below does not count as time that the program waited
+func (ls *Lines) LowerOutputsAtClose(ctx context.Context) {
+	u := ls.use
+	u.NoteClosed() // now, so that the wait below does not count as time that the program waited
 	defer context.AfterFunc(ctx, func() {
 		u.mu.Lock()
 		defer u.mu.Unlock()
 		u.changed.Broadcast()
 	})()
 	u.mu.Lock()
-	for u.awaitsAcceptLocked() && !u.isOver && ctx.Err() == nil {
+	for ls.awaitsAcceptLocked() && !u.isOver && ctx.Err() == nil {
 		u.changed.Wait()
 	}
-	lowers := u.hasSession && slices.Contains(u.uart.Status().Capabilities, session.CapabilityHUPCL)
+	lowers := u.hasSession && slices.Contains(ls.state.Status().Capabilities, session.CapabilityHUPCL)
 	u.mu.Unlock()
 	if lowers {
-		u.LowerOutputs()
+		ls.LowerOutputs()
 	}
 }
 
 // awaitsAcceptLocked reports whether the program is about to reach the device, in a session for which no ACCEPT has
-// reported the capabilities yet. mu is held.
-func (u *Use) awaitsAcceptLocked() bool {
+// reported the capabilities yet. Use.mu is held.
+func (ls *Lines) awaitsAcceptLocked() bool {
+	u := ls.use
 	if u.assist != nil { // Finish gives up early with an assist, and a radio does not need this wait
 		return false
 	}
 	if u.hasSession {
-		return !u.uart.Status().IsAnswered // the previous process began the session
+		return !ls.state.Status().IsAnswered // the previous process began the session
 	}
 	sent, _ := u.link.Offsets()
 	isOpeningFirstSession := !u.hadSession && u.attempts > 0 && u.failure == nil

@@ -102,13 +102,21 @@ func IsReport(request, response []byte) bool {
 // printer may send a report of its own before the "ok".
 func isData(request, response []byte) bool {
 	response = bytes.TrimSpace(bytes.TrimPrefix(response, bytes.TrimSpace(request)))
-	for line := range bytes.Lines(response) {
-		if len(line) >= 2 && bytes.EqualFold(line[:2], []byte("ok")) {
-			return false
-		}
+	if SaysOK(response) {
+		return false
 	}
 
 	hasDigit := bytes.ContainsAny(response, "0123456789")
 	isBinary := slices.ContainsFunc(response, func(b byte) bool { return b > '~' || (b < ' ' && b != '\r' && b != '\n') })
 	return (hasDigit && len(response) >= 2) || (isBinary && len(response) >= 4)
+}
+
+// SaysOK reports whether a line of the response begins with "ok".
+func SaysOK(response []byte) bool {
+	for line := range bytes.Lines(response) {
+		if len(line) >= 2 && bytes.EqualFold(line[:2], []byte("ok")) {
+			return true
+		}
+	}
+	return false
 }

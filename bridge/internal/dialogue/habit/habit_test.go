@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/habit"
+	"github.com/serialspan/serialspan/bridge/internal/dialogue/habit"
 	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus"
 )
 
