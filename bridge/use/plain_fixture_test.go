@@ -18,8 +18,8 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// absentRegister is the address for which the unit of a site never responds.
-const absentRegister = 0xdead
+// A site's only Modbus unit is 1. It never responds to a request for absentRegister.
+const absentUnit, absentRegister = 9, 0xdead
 
 // site is a generic adapter with a simulated device, and a link that can stall or break.
 type site struct {
@@ -54,7 +54,7 @@ func (s *site) serve() {
 				return
 			}
 			request = append(request, b[0])
-			if isFrame := request[0] == 1; (isFrame && len(request) < 8) || (!isFrame && b[0] != '\n') {
+			if isFrame := request[0] == 1 || request[0] == absentUnit; (isFrame && len(request) < 8) || (!isFrame && b[0] != '\n') {
 				continue
 			}
 
@@ -107,12 +107,18 @@ func (s *site) outage(d time.Duration) {
 
 // setRoundTrip delays the streams that are opened from now on.
 func (s *site) setRoundTrip(d time.Duration) {
+	half := func() time.Duration { return d / 2 }
+	s.setDelays(half, half)
+}
+
+// setDelays is like setRoundTrip, for delays that vary.
+func (s *site) setDelays(toOwner, fromOwner func() time.Duration) {
 	s.Set(func() {
 		serve := s.Serve
 		s.Serve = func(conn net.Conn) {
 			near, far := net.Pipe()
-			s.Running.Go(func() { bridgetest.CopyDelayed(near, conn, d/2) })
-			s.Running.Go(func() { bridgetest.CopyDelayed(conn, near, d/2) })
+			s.Running.Go(func() { bridgetest.CopyQueued(near, conn, toOwner) })
+			s.Running.Go(func() { bridgetest.CopyQueued(conn, near, fromOwner) })
 			serve(far)
 		}
 	})
@@ -142,6 +148,7 @@ func (s *site) say(text string) {
 
 func modbusUnit(q []byte) []byte {
 	switch address := uint16(q[2])<<8 | uint16(q[3]); {
+	case q[0] == absentUnit:
 	case q[1] == 6:
 		return q
 	case address != absentRegister:

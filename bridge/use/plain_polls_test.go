@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
@@ -358,6 +359,44 @@ func TestAbsentUnitOnASatelliteLink(t *testing.T) {
 					t.Errorf("timeout %v, pause after %v: %d slow polls and %d wrong values, want none", timeout, at, p.failed, p.wrong)
 				}
 			})
+		}
+	}
+}
+
+// An upload delays each request alike, so the one after a request to an absent unit must not be held back as well.
+func TestAbsentUnitDuringAnUpload(t *testing.T) {
+	const latency, queue, ramp = 15 * time.Millisecond, 700 * time.Millisecond, 3 * time.Second
+	const timeout, rest = 1500 * time.Millisecond, 300 * time.Millisecond
+	otherUnit := modbus.Seal([]byte{absentUnit, 3, 0, 0, 0, 1})
+	for _, kind := range []string{"tcp", "pty"} {
+		for _, uploader := range []string{"owner", "consumer"} {
+			for start := 5 * time.Second; start < 9*time.Second; start += 250 * time.Millisecond {
+				onSite(t, profile.Rule{}, modbusUnit, func(t *testing.T, s *site) {
+					began := time.Now().Add(start)
+					idle := func() time.Duration { return latency }
+					busy := func() time.Duration {
+						filled := min(time.Since(began), ramp, time.Until(began.Add(30*time.Second)))
+						return latency + time.Duration(float64(queue)*max(0, filled.Seconds())/ramp.Seconds())
+					}
+					if uploader == "owner" {
+						s.setDelays(idle, busy)
+					} else {
+						s.setDelays(busy, idle)
+					}
+
+					p := s.open(kind)
+					for time.Since(began) < 40*time.Second {
+						for range 5 {
+							p.poll(modbusReads, timeout, rest)
+						}
+						p.write(otherUnit)
+						time.Sleep(timeout + rest)
+					}
+					if p.failed+p.wrong > 0 {
+						t.Errorf("%s, upload at the %s after %v: %d failed polls and %d wrong values, want none", kind, uploader, start, p.failed, p.wrong)
+					}
+				})
+			}
 		}
 	}
 }

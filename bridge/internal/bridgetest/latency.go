@@ -7,6 +7,11 @@ import (
 
 // CopyDelayed copies data with a fixed delay, to simulate network latency.
 func CopyDelayed(to io.WriteCloser, from io.Reader, by time.Duration) {
+	CopyQueued(to, from, func() time.Duration { return by })
+}
+
+// CopyQueued is like CopyDelayed, but calls delay for each piece of data.
+func CopyQueued(to io.WriteCloser, from io.Reader, delay func() time.Duration) {
 	type piece struct {
 		at time.Time
 		b  []byte
@@ -19,7 +24,7 @@ func CopyDelayed(to io.WriteCloser, from io.Reader, by time.Duration) {
 			buf := make([]byte, 4096)
 			n, err := from.Read(buf)
 			if n > 0 {
-				pieces <- piece{time.Now().Add(by), buf[:n]}
+				pieces <- piece{time.Now().Add(delay()), buf[:n]}
 			}
 			if err != nil {
 				return

@@ -44,7 +44,7 @@ func (a *abandoned) hasDrained(r *exchange, now time.Time, times habit.Times) bo
 	}
 
 	r.refresh()
-	wait := max(grace(r.link, times), r.allowance()-roundTrip(r.link.Progress(), times))
+	wait := max(grace(r.link, times), r.allowance()-r.presentRoundTrip(times))
 	hasHadTime := !r.ackedAt.IsZero() && min(now.Sub(r.ackedAt), now.Sub(a.heardAt)) >= wait
 	isLinkEmpty := !r.lacksPong(now, times) && now.Sub(r.pongAt) >= graceMargin // a buffered response follows the PONG closely
 	r.hasDrained = hasHadTime && isLinkEmpty

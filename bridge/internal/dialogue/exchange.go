@@ -46,6 +46,7 @@ type exchange struct {
 	outlivedHold bool
 
 	patience time.Duration // how long the program had waited when it gave up
+	lastTook time.Duration // program.lastTook at that time
 	pingedAt time.Time     // zero unless a PING awaits its PONG
 	pongAt   time.Time
 	stall    time.Duration // the longest wait for a PONG while the response was overdue
@@ -125,7 +126,7 @@ func (r *exchange) lacksPong(now time.Time, times habit.Times) bool {
 	if r.pingedAt.IsZero() {
 		return false
 	}
-	return !r.pongAt.After(r.ackedAt) || now.Sub(r.pingedAt) > roundTrip(r.link.Progress(), times)+noticeableDelay
+	return !r.pongAt.After(r.ackedAt) || now.Sub(r.pingedAt) > r.presentRoundTrip(times)+noticeableDelay
 }
 
 // delay returns a lower bound on the time for which the write or its response has been delayed so far, by anything but
@@ -164,6 +165,13 @@ func roundTrip(p link.Progress, times habit.Times) time.Duration {
 		return min(p.RoundTrip, times.Usual)
 	}
 	return min(p.RoundTrip, time.Second)
+}
+
+// presentRoundTrip is like roundTrip, but also accepts a long measurement if the response before r took as long. That
+// is a lasting queue, as in an upload, which delays the next request as much as r.
+func (r *exchange) presentRoundTrip(times habit.Times) time.Duration {
+	p := r.link.Progress()
+	return max(roundTrip(p, times), min(p.RoundTrip, r.lastTook))
 }
 
 // The time that a device gets for a response is its recent time plus a half and graceMargin, within these limits.
