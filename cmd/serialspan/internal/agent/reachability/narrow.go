@@ -24,6 +24,10 @@ const (
 	maxMeasurementPause = 5 * time.Minute
 	// measurementTimeout is the timeout of one measurement.
 	measurementTimeout = 10 * time.Second
+	// stalledAfter is how long a program must have waited before a path is measured although it seems congested.
+	stalledAfter = 10 * time.Second
+	// queuedRoundTrip is the shortest round trip of a probe that may have waited in the queue of a slow link.
+	queuedRoundTrip = 150 * time.Millisecond
 )
 
 // NarrowMesh is the part of mesh.Mesh that NarrowPaths uses.
@@ -44,9 +48,8 @@ type NarrowConfig struct {
 }
 
 // NarrowPaths finds narrow paths, which carry small datagrams but drop large ones. Such a path looks fine,
-// because probes are small, but no stream works on it. With an MTU of 1280 or more, this affects only members
-// that are too old to reassemble fragmented datagrams. A path is measured only while something fails on it, or
-// when the user asks.
+// because probes are small, but no stream works on it. An MTU of 1280 is always enough. A path is measured
+// only while something fails on it, or when the user asks.
 //
 // It is safe for concurrent use. Each method joins its goroutines before it returns.
 type NarrowPaths struct {
@@ -65,6 +68,7 @@ func NewNarrowPaths(config NarrowConfig) *NarrowPaths {
 // suspectPath is the state of a path on which communication has failed.
 type suspectPath struct {
 	first, last time.Time       // the times of the first and the latest failure
+	stalledAt   time.Time       // when a program had last waited for stalledAfter or longer
 	due         time.Time       // the time of the next measurement
 	path        string          // the value of mesh.Member.Path at the last measurement
 	fault       problem.Problem // zero unless the path is known to be narrow
@@ -81,6 +85,9 @@ func (n *NarrowPaths) Suspect(id identity.NodeID, since time.Time) {
 		n.paths[id] = p
 	}
 	p.last = now
+	if !since.IsZero() && now.Sub(since) >= stalledAfter {
+		p.stalledAt = now
+	}
 	if since.After(p.first) && p.fault.IsZero() { // the earlier measurements were for a different fault
 		p.first = now
 		p.due = now
@@ -174,7 +181,7 @@ func (n *NarrowPaths) Run(ctx context.Context) {
 			if m.Self || m.Distant || m.Path == "" {
 				continue
 			}
-			if m.LineIsFull { // a measurement would occupy that link for seconds
+			if n.isCongested(m) { // a measurement would occupy that link for seconds
 				continue
 			}
 			if n.config.IsReconnecting != nil && n.config.IsReconnecting(m.ID) {
@@ -192,6 +199,19 @@ func (n *NarrowPaths) Run(ctx context.Context) {
 		}
 		measuring.Wait()
 	}
+}
+
+// isCongested reports whether the link to a member is really congested. The losses on a narrow path look like
+// congestion too. But there probes meet no queue, and a program's bytes make no progress at all.
+func (n *NarrowPaths) isCongested(m mesh.Member) bool {
+	if !m.LineIsFull {
+		return false
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	p := n.paths[m.ID]
+	isStalled := p != nil && time.Since(p.stalledAt) < narrowPoll
+	return !isStalled || m.RoundTrip >= queuedRoundTrip
 }
 
 // measurePath measures the path to a member. It returns a problem if the path is narrow, and the zero value

@@ -18,10 +18,13 @@ import (
 type onePath struct {
 	passes atomic.Int32 // the largest datagram that arrives, in bytes
 	trials atomic.Int32
+
+	isFull    bool
+	roundTrip time.Duration
 }
 
 func (m *onePath) Members() []mesh.Member {
-	return []mesh.Member{{ID: garage, State: mesh.Alive, Path: "direct"}}
+	return []mesh.Member{{ID: garage, State: mesh.Alive, Path: "direct", LineIsFull: m.isFull, RoundTrip: m.roundTrip, LatestRoundTrip: 2 * time.Second}}
 }
 
 func (m *onePath) TryPathSize(context.Context, identity.NodeID) (mesh.PathSize, error) {
@@ -55,4 +58,37 @@ func TestOnlySuspectPathsAreMeasured(t *testing.T) {
 			t.Errorf("the cause is %q after the path recovered, want none", cause)
 		}
 	})
+}
+
+// The losses on a narrow path can make it count as congested. It must be measured all the same, but a link that
+// is really congested must not be.
+func TestNarrowPathThatSeemsCongested(t *testing.T) {
+	const ms = time.Millisecond
+	for name, test := range map[string]struct {
+		roundTrip, wait time.Duration // a wait of 0 means that no program is waiting
+		wantMeasured    bool
+	}{
+		"no queue, and a program is stalled":  {20 * ms, 11 * time.Second, true},
+		"a queue, and a program is stalled":   {900 * ms, time.Minute, false},
+		"a policer, and a program is delayed": {20 * ms, 9 * time.Second, false},
+		"a policer, and no program waits":     {20 * ms, 0, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			m := &onePath{isFull: true, roundTrip: test.roundTrip}
+			m.passes.Store(1000)
+			paths := reachability.NewNarrowPaths(reachability.NarrowConfig{Mesh: m, ShortTimeout: time.Second, NameOf: func(identity.NodeID) string { return "garage" }, OnChange: func() {}})
+			go paths.Run(t.Context())
+
+			paths.Suspect(garage, time.Time{})
+			for began := time.Now(); time.Since(began) < test.wait; time.Sleep(500 * ms) {
+				paths.Suspect(garage, began)
+			}
+			time.Sleep(time.Minute)
+
+			isMeasured, isReported := m.trials.Load() > 0, len(paths.Problems()) > 0
+			if isMeasured != test.wantMeasured || isReported != test.wantMeasured {
+				t.Errorf("%s: measured = %v and reported = %v, want both %v", name, isMeasured, isReported, test.wantMeasured)
+			}
+		})
+	}
 }

@@ -5,7 +5,7 @@
 // Tracker observes these steps and changes nothing. So it needs no help from the program, which may be
 // built with an older release.
 //
-//	           a step fails, the stream ends without the consumer's CLOSE,
+//	           a step fails, the stream is silent or ends without the consumer's CLOSE,
 //	           or the owner reports that the device is away
 //	flowing ─────────────────────────────────────────────────────────────▶ waiting
 //	        ◀─────────────────────────────────────────────────────────────

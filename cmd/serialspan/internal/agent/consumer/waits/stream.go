@@ -37,6 +37,7 @@ type stream struct {
 	acceptedAt       time.Time     // when the ACCEPT arrived; zero until then
 	lastHeard        time.Time     // when the owner last sent something
 	lastPong         time.Time     // when the last PONG arrived, after the owner's buffered bytes; zero until then
+	awaitsOwner      bool          // the consumer has sent a frame since lastHeard
 	slack            time.Duration // how much longer than session.PingAfter the stream may be idle
 	hasAckedNewBytes bool          // an ACK has acknowledged new bytes
 	isDone           bool          // the program has closed the port, and its last bytes are in flight
@@ -113,9 +114,7 @@ func (s *stream) Close() error {
 	s.tracker.mu.Lock()
 	switch {
 	case !s.acceptedAt.IsZero():
-		// A consumer abandons a silent stream within seconds. If it took much longer, this host was
-		// paused, so the wait is backdated by minSpan at most.
-		s.end(time.Now().Add(-min(time.Since(s.lastFlow()), minSpan)), ErrBroken)
+		s.end(s.brokenSince(time.Now()), ErrBroken)
 	case time.Since(s.lastHeard) < s.record.responseTimeout():
 		s.end(s.lastHeard, errAbandoned)
 	default:
@@ -123,6 +122,22 @@ func (s *stream) Close() error {
 	}
 	s.tracker.mu.Unlock()
 	return s.Conn.Close()
+}
+
+// brokenSince returns when the wait of a broken stream began. A silent stream is noticed within seconds.
+// If it took much longer, this host was paused, so the wait is backdated by minSpan at most.
+func (s *stream) brokenSince(now time.Time) time.Time {
+	return now.Add(-min(now.Sub(s.lastFlow()), minSpan))
+}
+
+// checkSilence begins or continues a wait if the owner is not responding on a stream that is still open.
+// On a congested link, a consumer keeps such a stream for longer than Limit.
+func (s *stream) checkSilence(now time.Time) {
+	if s.acceptedAt.IsZero() || !s.awaitsOwner || !s.isSilent(now) || s.isAway(s.record) {
+		return
+	}
+	s.isFlowConfirmed = false
+	s.tracker.waitLocked(s.record, s.brokenSince(now), ErrBroken)
 }
 
 func (s *stream) observe(direction *frameSplitter, p []byte, handle func(session.Frame)) {
@@ -195,8 +210,11 @@ func (s *stream) fromConsumer(f session.Frame) {
 		return
 	}
 
+	s.awaitsOwner = true
 	s.record.thinOut.update(f)
 	switch f.Type {
+	case session.TypePing:
+		s.checkSilence(time.Now())
 	case session.TypeData:
 		if s.sent <= s.acked {
 			s.unackedSince = time.Now()
@@ -238,6 +256,7 @@ func (s *stream) fromOwner(f session.Frame) {
 	}
 
 	s.lastHeard = time.Now()
+	s.awaitsOwner = false
 	s.record.thinIn.update(f)
 	switch f.Type {
 	case session.TypeAccept:
@@ -354,8 +373,11 @@ func (s *stream) compareLine(inForce string) {
 }
 
 // isServed reports whether the owner is responding and has the device.
-func (s *stream) isServed(now time.Time) bool {
-	return now.Sub(s.lastHeard) <= session.DeadAfter+s.slack+s.RoundTrip() && !s.isAway(s.record)
+func (s *stream) isServed(now time.Time) bool { return !s.isSilent(now) && !s.isAway(s.record) }
+
+// isSilent reports whether the owner has sent nothing for longer than a working stream can be idle.
+func (s *stream) isSilent(now time.Time) bool {
+	return now.Sub(s.lastHeard) > session.DeadAfter+s.slack+s.RoundTrip()
 }
 
 // isStuck reports whether the device has accepted no bytes for the given timeout. The timeout is

@@ -307,9 +307,10 @@ func (r *record) wait(now time.Time) Wait {
 		if since, cause := s.fault(now); cause != nil {
 			return Wait{For: now.Sub(since), Cause: cause, IsProblem: true}
 		}
-		if !s.stuckSince.IsZero() {
+		if !s.stuckSince.IsZero() && !s.isSilent(now) {
 			s.confirmFlow() // an idle stream may carry no frame for a long time
 		}
+		s.checkSilence(now)
 		if !s.isFlowConfirmed {
 			r.lastAttempt = now
 		}

@@ -302,3 +302,45 @@ func TestWaitPersistsAfterStaleDrop(t *testing.T) {
 		})
 	}
 }
+
+// On a congested link, a consumer keeps a silent stream open for longer than Limit. Its program is waiting all the same.
+func TestSilentOpenStream(t *testing.T) {
+	ping := slices.Concat([]byte{byte(session.TypePing)}, pong[1:])
+	for name, test := range map[string]struct {
+		eachSecond func(o observed, second int)
+		isProblem  bool
+	}{
+		"its PINGs get no response": {func(o observed, _ int) { o.Write(ping) }, true},
+		"its writes are blocked": {func(o observed, second int) {
+			if second == 0 {
+				o.Write(oneByte)
+			}
+		}, true},
+		"it is idle": {func(o observed, _ int) { o.Write(ping); o.fromOwner(pong) }, false},
+		"its PONGs take 8 s": {func(o observed, second int) {
+			if o.Write(ping); second%8 == 0 {
+				o.fromOwner(pong)
+			}
+		}, false},
+		"its program is stopped": {func(observed, int) {}, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			tracker := waits.New()
+			o, _, _ := begin(t, tracker, "", "")
+			isProblem := false
+			for second := range int(waits.Limit / time.Second) {
+				test.eachSecond(o, second)
+				time.Sleep(time.Second)
+				isProblem = slices.ContainsFunc(tracker.Waits(), func(w waits.Wait) bool { return w.IsProblem })
+			}
+			if isProblem != test.isProblem {
+				t.Errorf("%s: waits are %+v, want a problem = %v", name, tracker.Waits(), test.isProblem)
+			}
+
+			o.fromOwner(slices.Concat(pong, ackOfOne))
+			if all := tracker.Waits(); len(all) > 0 {
+				t.Errorf("%s: waits after a response are %+v, want none", name, all)
+			}
+		})
+	}
+}
