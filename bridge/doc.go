@@ -17,7 +17,8 @@
 //	          internal/protocol        Modbus, Z-Wave, Zigbee, RFC 2217 and FTDI
 //	          internal/kernel          serial ports, PTYs and other interfaces of the kernel
 //
-// Go's rule for internal packages keeps the owner's and the consumer's parts apart.
+// Go's rule for internal packages keeps the owner's and the consumer's parts apart. The small shared
+// packages are listed in docs/development/architecture.md.
 //
 // The agent provides the streams, so these packages do not depend on the mesh network.
 //
