@@ -124,6 +124,25 @@ func (s *site) setDelays(toOwner, fromOwner func() time.Duration) {
 	})
 }
 
+// upload fills the queue of one host's uplink for 30 s, beginning after start. It returns when that ends.
+func (s *site) upload(start time.Duration, isAtOwner bool) (end time.Time) {
+	const latency, queue, ramp = 15 * time.Millisecond, 700 * time.Millisecond, 3 * time.Second
+	began := time.Now().Add(start)
+	end = began.Add(30 * time.Second)
+
+	idle := func() time.Duration { return latency }
+	busy := func() time.Duration {
+		filled := max(0, min(time.Since(began), ramp, time.Until(end)))
+		return latency + time.Duration(float64(queue)*filled.Seconds()/ramp.Seconds())
+	}
+	if isAtOwner {
+		s.setDelays(idle, busy)
+	} else {
+		s.setDelays(busy, idle)
+	}
+	return end
+}
+
 // replug unplugs the adapter for d. It does not block.
 func (s *site) replug(d time.Duration) {
 	s.Unplug()

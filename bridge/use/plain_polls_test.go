@@ -363,42 +363,45 @@ func TestAbsentUnitOnASatelliteLink(t *testing.T) {
 	}
 }
 
-// An upload delays each request alike, so the one after a request to an absent unit must not be held back as well.
-func TestAbsentUnitDuringAnUpload(t *testing.T) {
-	const latency, queue, ramp = 15 * time.Millisecond, 700 * time.Millisecond, 3 * time.Second
+// An upload delays each request alike. An unanswered one must neither hold the next poll back, nor take its response.
+func TestUnansweredRequestDuringAnUpload(t *testing.T) {
 	const timeout, rest = 1500 * time.Millisecond, 300 * time.Millisecond
-	otherUnit := modbus.Seal([]byte{absentUnit, 3, 0, 0, 0, 1})
-	for _, kind := range []string{"tcp", "pty"} {
-		for _, uploader := range []string{"owner", "consumer"} {
-			for start := 5 * time.Second; start < 9*time.Second; start += 250 * time.Millisecond {
-				onSite(t, profile.Rule{}, modbusUnit, func(t *testing.T, s *site) {
-					began := time.Now().Add(start)
-					idle := func() time.Duration { return latency }
-					busy := func() time.Duration {
-						filled := min(time.Since(began), ramp, time.Until(began.Add(30*time.Second)))
-						return latency + time.Duration(float64(queue)*max(0, filled.Seconds())/ramp.Seconds())
-					}
-					if uploader == "owner" {
-						s.setDelays(idle, busy)
-					} else {
-						s.setDelays(busy, idle)
-					}
-
-					p := s.open(kind)
-					for time.Since(began) < 40*time.Second {
-						for range 5 {
-							p.poll(modbusReads, timeout, rest)
+	for name, unanswered := range map[string][]byte{
+		"absent unit":     modbus.Seal([]byte{absentUnit, 3, 0, 0, 0, 1}),
+		"absent register": request(3, absentRegister),
+	} {
+		for _, kind := range []string{"tcp", "pty"} {
+			for _, isAtOwner := range []bool{true, false} {
+				for start := 5 * time.Second; start < 9*time.Second; start += 500 * time.Millisecond {
+					onSite(t, profile.Rule{}, modbusUnit, func(t *testing.T, s *site) {
+						end := s.upload(start, isAtOwner)
+						p := s.open(kind)
+						for time.Since(end) < 10*time.Second {
+							for range 5 {
+								p.poll(modbusReads, timeout, rest)
+							}
+							p.write(unanswered)
+							time.Sleep(timeout + rest)
 						}
-						p.write(otherUnit)
-						time.Sleep(timeout + rest)
-					}
-					if p.failed+p.wrong > 0 {
-						t.Errorf("%s, upload at the %s after %v: %d failed polls and %d wrong values, want none", kind, uploader, start, p.failed, p.wrong)
-					}
-				})
+						if p.failed+p.wrong > 0 {
+							t.Errorf("%s on %s, upload after %v, at the owner: %t: %d failed polls and %d wrong values, want none",
+								name, kind, start, isAtOwner, p.failed, p.wrong)
+						}
+					})
+				}
 			}
 		}
 	}
+}
+
+// Each response arrives while the program rests after its timeout. It gets timeouts for as long as that lasts.
+func TestUploadBeyondTheTimeoutGivesNoWrongValue(t *testing.T) {
+	onSite(t, profile.Rule{}, modbusUnit, func(_ *testing.T, s *site) {
+		end := s.upload(5*time.Second, true)
+		p := s.open("pty")
+		p.pollFor(time.Until(end)+5*time.Second, modbusReads, 500*time.Millisecond, time.Second)
+		p.wantInStep(modbusReads)
+	})
 }
 
 // The program gives the absent unit up before the ACK of that request arrives, although the link is not delayed.

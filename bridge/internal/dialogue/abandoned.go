@@ -18,7 +18,19 @@ type abandoned struct {
 
 type abandonedRequest struct {
 	*exchange
-	next *exchange // the write that was sent after it; nil if there is none yet
+	next       *exchange // the write that was sent after it; nil if there is none yet
+	wasDrained bool      // it had drained before next was sent
+}
+
+// isSuperseded reports whether the next write has reached the device, and its ACK cannot have overtaken a response to r.
+// If r had drained, even a delayed ACK will do. Otherwise, on a link that delays every write, each abandoned request
+// would take the response to the next one.
+func (r abandonedRequest) isSuperseded(now time.Time, times habit.Times) bool {
+	if !r.next.isAcked() {
+		return false
+	}
+	isSameStream := r.next.link.Progress().Resumed == r.next.resumed
+	return r.next.isInTime(now, times) || (r.wasDrained && isSameStream)
 }
 
 func (a *abandoned) isEmpty() bool { return len(a.requests) == 0 }
@@ -32,7 +44,9 @@ func (a *abandoned) add(r *exchange) {
 
 func (a *abandoned) noteSent(r *exchange) {
 	if n := len(a.requests); n > 0 && a.requests[n-1].next == nil {
-		a.requests[n-1].next = r
+		latest := &a.requests[n-1]
+		latest.next = r
+		latest.wasDrained = latest.hasDrained
 	}
 }
 
@@ -74,7 +88,7 @@ func (a *abandoned) prune(now time.Time, times habit.Times) {
 		}
 
 		isBeingAnswered := len(r.sample) > 0 && now.Sub(r.lastByteAt) < noticeableDelay
-		isFollowed := (r.next.isAcked() && r.next.isInTime(now, times)) || a.hasDrained(r.next, now, times)
+		isFollowed := r.isSuperseded(now, times) || a.hasDrained(r.next, now, times)
 		return isFollowed && !isBeingAnswered && !a.isPending(r.exchange, now, times)
 	})
 }
