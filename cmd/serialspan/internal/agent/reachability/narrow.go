@@ -69,6 +69,7 @@ func NewNarrowPaths(config NarrowConfig) *NarrowPaths {
 type suspectPath struct {
 	first, last time.Time       // the times of the first and the latest failure
 	stalledAt   time.Time       // when a program had last waited for stalledAfter or longer
+	downAt      time.Time       // when the member was last seen without a path
 	due         time.Time       // the time of the next measurement
 	path        string          // the value of mesh.Member.Path at the last measurement
 	fault       problem.Problem // zero unless the path is known to be narrow
@@ -178,7 +179,11 @@ func (n *NarrowPaths) Run(ctx context.Context) {
 
 		paths := map[identity.NodeID]string{}
 		for _, m := range n.config.Mesh.Members() {
-			if m.Self || m.Distant || m.Path == "" {
+			if m.Self || m.Distant {
+				continue
+			}
+			if m.Path == "" {
+				n.noteDown(m.ID)
 				continue
 			}
 			if n.isCongested(m) { // a measurement would occupy that link for seconds
@@ -201,8 +206,17 @@ func (n *NarrowPaths) Run(ctx context.Context) {
 	}
 }
 
+// noteDown records that a member has no path, which explains a program's wait so far.
+func (n *NarrowPaths) noteDown(id identity.NodeID) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if p := n.paths[id]; p != nil {
+		p.downAt = time.Now()
+	}
+}
+
 // isCongested reports whether the link to a member is really congested. The losses on a narrow path look like
-// congestion too. But there probes meet no queue, and a program's bytes make no progress at all.
+// congestion too. But there probes meet no queue, and a program's bytes make no progress although the path is up.
 func (n *NarrowPaths) isCongested(m mesh.Member) bool {
 	if !m.LineIsFull {
 		return false
@@ -210,7 +224,7 @@ func (n *NarrowPaths) isCongested(m mesh.Member) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	p := n.paths[m.ID]
-	isStalled := p != nil && time.Since(p.stalledAt) < narrowPoll
+	isStalled := p != nil && time.Since(p.stalledAt) < time.Second && p.stalledAt.Sub(p.downAt) >= stalledAfter
 	return !isStalled || m.RoundTrip >= queuedRoundTrip
 }
 

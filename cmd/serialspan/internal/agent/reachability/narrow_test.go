@@ -21,9 +21,13 @@ type onePath struct {
 
 	isFull    bool
 	roundTrip time.Duration
+	upFrom    time.Time // there is no path until then
 }
 
 func (m *onePath) Members() []mesh.Member {
+	if time.Now().Before(m.upFrom) {
+		return []mesh.Member{{ID: garage, State: mesh.Alive}}
+	}
 	return []mesh.Member{{ID: garage, State: mesh.Alive, Path: "direct", LineIsFull: m.isFull, RoundTrip: m.roundTrip, LatestRoundTrip: 2 * time.Second}}
 }
 
@@ -66,15 +70,17 @@ func TestNarrowPathThatSeemsCongested(t *testing.T) {
 	const ms = time.Millisecond
 	for name, test := range map[string]struct {
 		roundTrip, wait time.Duration // a wait of 0 means that no program is waiting
+		outage          time.Duration // at the start of the wait
 		wantMeasured    bool
 	}{
-		"no queue, and a program is stalled":  {20 * ms, 11 * time.Second, true},
-		"a queue, and a program is stalled":   {900 * ms, time.Minute, false},
-		"a policer, and a program is delayed": {20 * ms, 9 * time.Second, false},
-		"a policer, and no program waits":     {20 * ms, 0, false},
+		"no queue, and a program is stalled":  {20 * ms, 11 * time.Second, 0, true},
+		"a queue, and a program is stalled":   {900 * ms, time.Minute, 0, false},
+		"a policer, and a program is delayed": {20 * ms, 9 * time.Second, 0, false},
+		"a policer, and no program waits":     {20 * ms, 0, 0, false},
+		"a policer, after an outage":          {20 * ms, 28 * time.Second, 20 * time.Second, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			m := &onePath{isFull: true, roundTrip: test.roundTrip}
+			m := &onePath{isFull: true, roundTrip: test.roundTrip, upFrom: time.Now().Add(test.outage)}
 			m.passes.Store(1000)
 			paths := reachability.NewNarrowPaths(reachability.NarrowConfig{Mesh: m, ShortTimeout: time.Second, NameOf: func(identity.NodeID) string { return "garage" }, OnChange: func() {}})
 			go paths.Run(t.Context())
