@@ -124,11 +124,12 @@ func (s *site) setDelays(toOwner, fromOwner func() time.Duration) {
 	})
 }
 
-// upload fills the queue of one host's uplink for 30 s, beginning after start. It returns when that ends.
-func (s *site) upload(start time.Duration, isAtOwner bool) (end time.Time) {
-	const latency, queue, ramp = 15 * time.Millisecond, 700 * time.Millisecond, 3 * time.Second
+// upload fills the queue of one host's uplink for 45 s, beginning after start. Filling and draining take ramp each.
+// It returns the time at which the upload ends.
+func (s *site) upload(start, ramp time.Duration, isAtOwner bool) (end time.Time) {
+	const latency, queue = 15 * time.Millisecond, 700 * time.Millisecond
 	began := time.Now().Add(start)
-	end = began.Add(30 * time.Second)
+	end = began.Add(45 * time.Second)
 
 	idle := func() time.Duration { return latency }
 	busy := func() time.Duration {

@@ -374,7 +374,7 @@ func TestUnansweredRequestDuringAnUpload(t *testing.T) {
 			for _, isAtOwner := range []bool{true, false} {
 				for start := 5 * time.Second; start < 9*time.Second; start += 500 * time.Millisecond {
 					onSite(t, profile.Rule{}, modbusUnit, func(t *testing.T, s *site) {
-						end := s.upload(start, isAtOwner)
+						end := s.upload(start, 3*time.Second, isAtOwner)
 						p := s.open(kind)
 						for time.Since(end) < 10*time.Second {
 							for range 5 {
@@ -394,10 +394,64 @@ func TestUnansweredRequestDuringAnUpload(t *testing.T) {
 	}
 }
 
+// The round trip leaves little of the timeout. Some polls fail until the longer response time has become the usual one,
+// which must happen in the first half of the upload.
+func TestPollerWithAShortTimeoutRecoversDuringAnUpload(t *testing.T) {
+	const timeout, rest = time.Second, 100 * time.Millisecond
+	counting := func(p *program) { // as with pyserial's in_waiting
+		p.polls++
+		want := modbusReads.response(p.polls)
+		p.write(modbusReads.request(p.polls))
+		isThere := false
+		for end := time.Now().Add(timeout); !isThere && time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+			p.change(func() { isThere = len(p.data) >= len(want) })
+		}
+		switch {
+		case !isThere:
+			p.failed++
+		case !bytes.Equal(p.read(len(want), 0), want):
+			p.wrong++
+		}
+		time.Sleep(rest)
+	}
+	blocking := func(p *program) { p.poll(modbusReads, timeout, rest) }
+
+	for _, scene := range []struct {
+		name, kind string
+		poll       func(*program)
+	}{{"blocking", "pty", blocking}, {"blocking", "tcp", blocking}, {"counting", "pty", counting}} {
+		for _, ramp := range []time.Duration{time.Millisecond, 3 * time.Second} {
+			for start := 5 * time.Second; start < 7*time.Second; start += 200 * time.Millisecond {
+				onSite(t, profile.Rule{}, modbusUnit, func(t *testing.T, s *site) {
+					end := s.upload(start, ramp, true)
+					p := s.open(scene.kind)
+					pollUntil := func(until time.Time) {
+						for time.Now().Before(until) {
+							for range 3 {
+								scene.poll(p)
+							}
+							p.write(request(3, absentRegister))
+							time.Sleep(timeout + rest)
+						}
+					}
+
+					pollUntil(end.Add(-22 * time.Second))
+					p.failed = 0
+					pollUntil(end.Add(-7 * time.Second))
+					if p.failed+p.wrong > 0 {
+						t.Errorf("%s poller on %s, upload after %v within %v: %d later timeouts and %d wrong values, want none",
+							scene.name, scene.kind, start, ramp, p.failed, p.wrong)
+					}
+				})
+			}
+		}
+	}
+}
+
 // Each response arrives while the program rests after its timeout. It gets timeouts for as long as that lasts.
 func TestUploadBeyondTheTimeoutGivesNoWrongValue(t *testing.T) {
 	onSite(t, profile.Rule{}, modbusUnit, func(_ *testing.T, s *site) {
-		end := s.upload(5*time.Second, true)
+		end := s.upload(5*time.Second, 3*time.Second, true)
 		p := s.open("pty")
 		p.pollFor(time.Until(end)+5*time.Second, modbusReads, 500*time.Millisecond, time.Second)
 		p.wantInStep(modbusReads)

@@ -75,6 +75,7 @@ type Dialogue struct {
 	retries    retries
 	rhythm     habit.Rhythm
 	last       *exchange // the latest write
+	lastSent   *exchange // the latest write that was passed to a link
 	held       *exchange // nil, or last if it is a poll that has yet to be sent
 	abandoned  abandoned
 	late       lateResponse

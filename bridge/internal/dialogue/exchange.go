@@ -35,6 +35,8 @@ type exchange struct {
 	resumed int            // link.Progress.Resumed when it was sent, or -1 if that was in an earlier session
 	ackedAt time.Time
 	sentAt  time.Time
+	// priorAckTime is the ackTime of the write before it, or 0 unless that ACK had arrived when it was sent.
+	priorAckTime time.Duration
 
 	isFirst       bool // the program's first write
 	isNew         bool // a command that the program has not sent before; false once Printer has counted it
@@ -46,7 +48,6 @@ type exchange struct {
 	outlivedHold bool
 
 	patience time.Duration // how long the program had waited when it gave up
-	lastTook time.Duration // program.lastTook at that time
 	pingedAt time.Time     // zero unless a PING awaits its PONG
 	pongAt   time.Time
 	stall    time.Duration // the longest wait for a PONG while the response was overdue
@@ -87,6 +88,9 @@ func (r *exchange) isAcked() bool {
 	}
 	return !r.ackedAt.IsZero()
 }
+
+// ackTime returns how long the ACK took after the write was sent, or 0 if none has been seen.
+func (r *exchange) ackTime() time.Duration { return max(0, r.ackedAt.Sub(r.sentAt)) }
 
 func (r *exchange) refresh() {
 	if r.link != nil {
@@ -167,11 +171,11 @@ func roundTrip(p link.Progress, times habit.Times) time.Duration {
 	return min(p.RoundTrip, time.Second)
 }
 
-// presentRoundTrip is like roundTrip, but also accepts a long measurement if the response before r took as long. That
-// is a lasting queue, as in an upload, which delays the next request as much as r.
+// presentRoundTrip is like roundTrip, but also accepts a long measurement if the ACK before r took as long. That is
+// a lasting queue, as in an upload, which delays the next request as much as r.
 func (r *exchange) presentRoundTrip(times habit.Times) time.Duration {
 	p := r.link.Progress()
-	return max(roundTrip(p, times), min(p.RoundTrip, r.lastTook))
+	return max(roundTrip(p, times), min(p.RoundTrip, r.priorAckTime))
 }
 
 // The time that a device gets for a response is its recent time plus a half and graceMargin, within these limits.
@@ -194,6 +198,7 @@ func grace(l *link.Consumer, times habit.Times) time.Duration {
 	if inLink := l.Progress().ShortestRoundTrip; inLink < times.Slow { // otherwise an outage has delayed the only PING
 		times.Slow -= inLink
 	}
+	times.Slow = min(times.Slow, times.SlowOwn)
 	return responseTime(times)
 }
 

@@ -54,6 +54,8 @@ type handover struct {
 	terminal     Terminal
 	response     []byte
 	mayBePatient bool // the program has never timed out
+	// waitsUntil is its estimated timeout, or zero. Until then, its next write is unlikely, so the whole response is offered.
+	waitsUntil time.Time
 
 	state   int
 	offers  int
@@ -117,7 +119,7 @@ func (h *handover) offer(now time.Time, unread int, isVisible bool) {
 	h.offers++
 	h.offered = 1
 	h.until = now.Add(offerTime)
-	if !isVisible || (h.mayBePatient && h.offers > byteOffers) {
+	if !isVisible || now.Add(wholeOfferTime).Before(h.waitsUntil) || (h.mayBePatient && h.offers > byteOffers) {
 		h.offered = len(h.response)
 		h.until = now.Add(wholeOfferTime)
 	}

@@ -162,6 +162,9 @@ func (d *Dialogue) stepLateLocked(now time.Time) []byte {
 	if d.config.Terminal != nil && !l.isBlind {
 		if l.handover == nil {
 			l.handover = &handover{terminal: d.config.Terminal, response: l.data, mayBePatient: !d.program.givesUp}
+			if d.program.givesUp {
+				l.handover.waitsUntil = r.at.Add(d.program.timeout)
+			}
 		}
 		switch result, wake := l.handover.step(now); result {
 		case pending:

@@ -23,7 +23,6 @@ type program struct {
 	rest, pause time.Duration
 	knowsRest   bool
 	slowest     time.Duration // the longest time for which it has waited for a response that was not late
-	lastTook    time.Duration // the time from the latest request whose response it got to that response
 	// intervals are the times between its latest writes, apart from those after which it gave up. The newest is first.
 	intervals [3]time.Duration
 	after     map[string]time.Duration // the latest interval after each SCPI request
