@@ -394,6 +394,34 @@ func TestUnansweredRequestDuringAnUpload(t *testing.T) {
 	}
 }
 
+// A paused agent reads a request late, so the program seems to give it up sooner than it does.
+func TestPauseDoesNotShortenTheTimeout(t *testing.T) {
+	const timeout, rest, pause = 1500 * time.Millisecond, 300 * time.Millisecond, 400 * time.Millisecond
+	unanswered := modbus.Seal([]byte{absentUnit, 3, 0, 0, 0, 1})
+	for pausedCycle := range 3 {
+		onSite(t, profile.Rule{}, modbusUnit, func(t *testing.T, s *site) {
+			end := s.upload(20*time.Second, 3*time.Second, true)
+			p := s.open("tcp")
+			for cycle := 0; time.Now().Before(end); cycle++ {
+				for range 5 {
+					p.poll(modbusReads, timeout, rest)
+				}
+
+				var late time.Duration
+				if cycle == pausedCycle {
+					late = pause
+				}
+				time.Sleep(late)
+				_, _ = p.use.SendStamped(unanswered, p.use.Clock.Now().Dated(late))
+				time.Sleep(timeout + rest - late)
+			}
+			if p.failed+p.wrong > 0 {
+				t.Errorf("pause in cycle %d: %d failed polls and %d wrong values in a later upload, want none", pausedCycle, p.failed, p.wrong)
+			}
+		})
+	}
+}
+
 // The round trip leaves little of the timeout. Some polls fail until the longer response time has become the usual one,
 // which must happen in the first half of the upload.
 func TestPollerWithAShortTimeoutRecoversDuringAnUpload(t *testing.T) {

@@ -30,6 +30,8 @@ type program struct {
 	// givesUp says that it has moved on without a response. timeout is then the lowest estimate of its timeout.
 	givesUp bool
 	timeout time.Duration
+	// isTimeoutRough says that a pause of the agent may have distorted timeout, so the next estimate replaces it.
+	isTimeoutRough bool
 
 	hasFlushed bool // it has flushed its input since its latest write
 	flushes    int  // the number of consecutive writes that followed a flush
@@ -103,15 +105,20 @@ func (p *program) keepsItsPace(r *exchange, gap time.Duration) bool {
 	return p.intervals[0] > 0 && !slices.ContainsFunc(p.intervals[:], differs)
 }
 
-// noteGivingUp records that the program has written again, gap after an unanswered write. The gap includes its usual
+// noteGivingUp records that the program has written again, gap after the unanswered write r. The gap includes its usual
 // pause, unless that would leave no time to wait: a program with a fixed rate shortens its pause instead.
-func (p *program) noteGivingUp(gap time.Duration) {
+func (p *program) noteGivingUp(r *exchange, gap time.Duration) {
 	estimate := gap
 	if gap-p.pause >= shortestWait {
 		estimate -= p.pause
 	}
-	if !p.givesUp || estimate < p.timeout {
+
+	// If the agent has read r late, the gap seems shorter and the pause before it longer.
+	atMost, atLeast := r.stamp.AgeRange()
+	isRough := atMost-atLeast > graceMargin
+	if !p.givesUp || p.isTimeoutRough || (!isRough && estimate < p.timeout) {
 		p.timeout = estimate
+		p.isTimeoutRough = isRough
 	}
 	p.givesUp = true
 }
