@@ -19,7 +19,7 @@ type abandoned struct {
 type abandonedRequest struct {
 	*exchange
 	next       *exchange // the write that was sent after it; nil if there is none yet
-	wasDrained bool      // it had drained before next was sent
+	wasDrained bool      // the request had drained before next was sent
 }
 
 // isSuperseded reports whether the next write has reached the device, and its ACK cannot have overtaken a response to r.

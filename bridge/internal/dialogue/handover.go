@@ -54,7 +54,8 @@ type handover struct {
 	terminal     Terminal
 	response     []byte
 	mayBePatient bool // the program has never timed out
-	// waitsUntil is its estimated timeout, or zero. Until then, its next write is unlikely, so the whole response is offered.
+	// waitsUntil is when the program is expected to time out, or zero. Until then, its next write is unlikely, so the
+	// whole response is offered.
 	waitsUntil time.Time
 
 	state   int

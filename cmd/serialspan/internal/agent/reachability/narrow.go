@@ -26,6 +26,8 @@ const (
 	measurementTimeout = 10 * time.Second
 	// stalledAfter is how long a program must have waited before a path is measured although it seems congested.
 	stalledAfter = 10 * time.Second
+	// stillStalledFor is how long a stall counts as current after Suspect has reported it.
+	stillStalledFor = time.Second
 	// queuedRoundTrip is the shortest round trip of a probe that may have waited in the queue of a slow link.
 	queuedRoundTrip = 150 * time.Millisecond
 )
@@ -224,7 +226,7 @@ func (n *NarrowPaths) isCongested(m mesh.Member) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	p := n.paths[m.ID]
-	isStalled := p != nil && time.Since(p.stalledAt) < time.Second && p.stalledAt.Sub(p.downAt) >= stalledAfter
+	isStalled := p != nil && time.Since(p.stalledAt) < stillStalledFor && p.stalledAt.Sub(p.downAt) >= stalledAfter
 	return !isStalled || m.RoundTrip >= queuedRoundTrip
 }
 
