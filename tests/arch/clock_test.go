@@ -37,6 +37,7 @@ var wallReads = []exception{
 	{"mesh/internal/tunnel/tunnel.go", []string{"time.Now as a value"}, "the default of Config.Wall"},
 	{"mesh/internal/tunnel/bind.go", []string{"call of Wall", "Time.Round"}, "did our own clock go back since our last handshake"},
 	{"mesh/internal/websocket/listener.go", []string{"time.Unix", "time.Date", "struct field NotBefore", "struct field NotAfter"}, "fixed dates of a certificate that no member checks"},
+	{"mesh/internal/websocket/proxy.go", []string{"struct field NotBefore", "struct field NotAfter", "struct field CurrentTime"}, "checks a certificate chain at its own dates, instead of at our clock's"},
 	{"mesh/internal/quicnet/tls.go", []string{"time.Unix", "time.Date", "Time.UTC", "struct field NotBefore", "struct field NotAfter"}, "fixed dates of a certificate that nobody checks, and TLS's clock, which stands still"},
 }
 

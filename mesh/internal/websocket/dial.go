@@ -1,7 +1,6 @@
 package websocket
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -10,7 +9,6 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
-	"os"
 	"strings"
 	"time"
 
@@ -176,7 +174,11 @@ func connect(
 	}
 	defer transport.CloseIdleConnections()
 	if dial == nil {
-		transport.Proxy = http.ProxyFromEnvironment
+		proxy, err := proxyFor(to)
+		if err != nil {
+			return nil, err
+		}
+		useProxy(transport, proxy)
 		transport.DialContext = dialTCP
 	}
 
@@ -236,6 +238,8 @@ func explain(url string, cause error) error {
 		next = "check that the agent behind the proxy is running, and check its mesh.websocket.listen"
 	case errors.Is(cause, errProxyPassword):
 		next = "encode those characters as %23, %2F, %3F and %25"
+	case errors.Is(cause, errProxyCertificate):
+		next = "use the name in the proxy's certificate, and set SSL_CERT_FILE to the certificate of its CA"
 	case errors.Is(cause, errUnproven):
 		next = "run `serialspan status` on that host"
 	case errors.Is(cause, context.DeadlineExceeded):
@@ -265,38 +269,4 @@ func Exchange(ctx context.Context, url string, key [32]byte, datagram []byte, ha
 		}
 	}
 	return explain(url, err)
-}
-
-// errProxyPassword leaves out the proxy's URL and the library's error, because both may contain the
-// password.
-var errProxyPassword = errors.New("the URL in HTTPS_PROXY or HTTP_PROXY has a user name or password with #, /, ? or % in it")
-
-// hasBrokenProxy reports whether the proxy setting for a URL contains a password with unescaped special
-// characters. Package http then mistakes a part of the setting for the host name, and its error does
-// not mention the password.
-func hasBrokenProxy(to string) bool {
-	name := "HTTPS_PROXY"
-	if strings.HasPrefix(to, "ws://") {
-		name = "HTTP_PROXY"
-	}
-	proxy := cmp.Or(os.Getenv(name), os.Getenv(strings.ToLower(name)))
-	if _, rest, hasScheme := strings.Cut(proxy, "://"); hasScheme {
-		proxy = rest
-	}
-	at := strings.LastIndexByte(proxy, '@')
-	if at < 0 {
-		return false
-	}
-	_, err := url.PathUnescape(proxy[:at])
-	return err != nil || strings.ContainsAny(proxy[:at], "#/?")
-}
-
-// isDirect reports whether NO_PROXY exempts a URL from the proxy.
-func isDirect(to string) bool {
-	request, err := http.NewRequest(http.MethodGet, "http"+strings.TrimPrefix(to, "ws"), nil)
-	if err != nil {
-		return true
-	}
-	proxy, err := http.ProxyFromEnvironment(request)
-	return proxy == nil && err == nil && cmp.Or(os.Getenv("NO_PROXY"), os.Getenv("no_proxy")) != ""
 }

@@ -19,8 +19,9 @@
 // # Trust
 //
 // The header only hides the listener from outsiders. It authenticates nobody, because a proxy can see
-// and replay it. TLS serves only to get the link through firewalls, so certificates are not checked. A
-// link counts as proven once it has carried a join handshake or an authenticated probe (Links.Prove).
+// and replay it. TLS serves only to get the link through firewalls, so certificates are not checked,
+// except that of an outgoing proxy which is sent a password (useProxy). A link counts as proven once it
+// has carried a join handshake or an authenticated probe (Links.Prove).
 // These limits apply to incoming connections:
 //
 //	state                      maximum number       timeout  may send

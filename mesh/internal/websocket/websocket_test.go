@@ -101,21 +101,26 @@ func TestPlainAndTLS(t *testing.T) {
 	roundTrip(t, hub, arrivals, "wss://"+address)
 }
 
+// tunnel accepts a CONNECT request, and joins its connection to an address.
+func tunnel(t *testing.T, w http.ResponseWriter, address string) {
+	back, err := net.Dial("tcp", address)
+	if err != nil {
+		t.Error(err)
+		return
+	}
+	front, _, _ := http.NewResponseController(w).Hijack()
+	io.WriteString(front, "HTTP/1.1 200 OK\r\n\r\n")
+	go func() { io.Copy(back, front); back.Close() }()
+	io.Copy(front, back)
+	front.Close()
+}
+
 func TestProxy(t *testing.T) {
 	hub, arrivals, address := listen(t)
 	asked := make(chan string, 1)
 	proxy := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		asked <- r.Method + " " + r.Host + " " + r.Header.Get("Proxy-Authorization")
-		back, err := net.Dial("tcp", address)
-		if err != nil {
-			t.Error(err)
-			return
-		}
-		front, _, _ := http.NewResponseController(w).Hijack()
-		io.WriteString(front, "HTTP/1.1 200 OK\r\n\r\n")
-		go func() { io.Copy(back, front); back.Close() }()
-		io.Copy(front, back)
-		front.Close()
+		tunnel(t, w, address)
 	})}
 
 	file, _ := proxyListener.(*net.TCPListener).File() // duplicate the listener, so that the test can run more than once
