@@ -422,6 +422,44 @@ func TestPauseDoesNotShortenTheTimeout(t *testing.T) {
 	}
 }
 
+// A pause can also make the program seem more patient than it is. A response that arrives just after its timeout would
+// then be read by the next poll.
+func TestPauseDoesNotLengthenTheTimeout(t *testing.T) {
+	const timeout, rest, pause = time.Second, 2 * time.Second, 6 * time.Second
+	unanswered := modbus.Seal([]byte{absentUnit, 3, 0, 0, 0, 1})
+	writeInPause := func(p *program, requests []byte) {
+		time.Sleep(pause)
+		_, _ = p.use.SendStamped(requests, p.use.Clock.Now().Dated(pause).Earlier(pause))
+		time.Sleep(rest)
+	}
+
+	for name, play := range map[string]func(p *program){
+		"one request in the pause":  func(p *program) { writeInPause(p, request(3, 100)) },
+		"two requests in the pause": func(p *program) { writeInPause(p, slices.Concat(request(3, 100), request(3, 101))) },
+		"the request after a timeout is read late": func(p *program) {
+			const late = 600 * time.Millisecond
+			p.write(unanswered)
+			time.Sleep(timeout + rest + late)
+			_, _ = p.use.SendStamped(request(3, 100), p.use.Clock.Now().Dated(late))
+			p.wantBytes(value(100), timeout-late)
+			time.Sleep(rest)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onSite(t, profile.Rule{}, modbusUnit, func(_ *testing.T, s *site) {
+				p := s.open("tcp")
+				p.pollFor(10*time.Second, modbusReads, timeout, rest)
+				play(p)
+				p.pollFor(10*time.Second, modbusReads, timeout, rest)
+
+				s.stall(timeout + 200*time.Millisecond)
+				p.pollFor(10*time.Second, modbusReads, timeout, rest)
+				p.wantInStep(modbusReads)
+			})
+		})
+	}
+}
+
 // The round trip leaves little of the timeout. Some polls fail until the longer response time has become the usual one,
 // which must happen in the first half of the upload.
 func TestPollerWithAShortTimeoutRecoversDuringAnUpload(t *testing.T) {

@@ -30,7 +30,7 @@ type program struct {
 	// givesUp says that it has moved on without a response. timeout is then the lowest estimate of its timeout.
 	givesUp bool
 	timeout time.Duration
-	// isTimeoutRough says that a pause of the agent may have distorted timeout, so the next estimate replaces it.
+	// isTimeoutRough says that a pause of the agent may have made timeout too short or too long.
 	isTimeoutRough bool
 
 	hasFlushed bool // it has flushed its input since its latest write
@@ -105,23 +105,33 @@ func (p *program) keepsItsPace(r *exchange, gap time.Duration) bool {
 	return p.intervals[0] > 0 && !slices.ContainsFunc(p.intervals[:], differs)
 }
 
-// noteGivingUp records that the program has written again, gap after the unanswered write r. The gap includes its usual
-// pause, unless that would leave no time to wait: a program with a fixed rate shortens its pause instead.
-func (p *program) noteGivingUp(r *exchange, gap time.Duration) {
-	estimate := gap
-	if gap-p.pause >= shortestWait {
+// noteGivingUp records that the program has written next, although r was unanswered. The gap includes its usual pause,
+// unless that would leave no time to wait: a program with a fixed rate shortens its pause instead.
+func (p *program) noteGivingUp(r, next *exchange) {
+	estimate := next.at.Sub(r.at)
+	if estimate-p.pause >= shortestWait {
 		estimate -= p.pause
 	}
 
-	// If the agent has read r late, the gap seems shorter and the pause before it longer.
-	atMost, atLeast := r.stamp.AgeRange()
-	isRough := atMost-atLeast > graceMargin
-	if !p.givesUp || p.isTimeoutRough || (!isRough && estimate < p.timeout) {
+	isRough := wasReadLate(r) || wasReadLate(next)
+	switch {
+	case !p.givesUp, p.isTimeoutRough && !isRough:
 		p.timeout = estimate
 		p.isTimeoutRough = isRough
+	case p.isTimeoutRough == isRough:
+		p.timeout = min(p.timeout, estimate)
 	}
 	p.givesUp = true
 }
+
+// wasReadLate reports whether the time of a write is uncertain, because the agent was paused.
+func wasReadLate(r *exchange) bool {
+	atMost, atLeast := r.stamp.AgeRange()
+	return atMost-atLeast > graceMargin
+}
+
+// knowsTimeout reports whether the program can be expected to wait for as long as p.timeout.
+func (p *program) knowsTimeout() bool { return p.givesUp && !p.isTimeoutRough }
 
 // hasWaited reports whether the program has waited for the response to r, given that it wrote again after gap.
 // A Modbus master always waits. A program may send SCPI queries in a row or on a timer, and read the responses later.
