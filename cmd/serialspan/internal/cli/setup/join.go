@@ -102,6 +102,9 @@ func (j *joining) join(ctx context.Context, to string, config JoinConfig) error 
 	}
 	if mesh.IsURL(address) && os.Getenv("HTTPS_PROXY")+os.Getenv("https_proxy") != "" {
 		j.Note("the agent needs HTTPS_PROXY too; if it runs as a service, set the variable there")
+		if os.Getenv("SSL_CERT_FILE") != "" {
+			j.Note("if the proxy's certificate needs SSL_CERT_FILE, set that there too")
+		}
 	}
 
 	if _, err := os.Lstat(j.configFile()); err == nil {
