@@ -422,8 +422,8 @@ func TestPauseDoesNotShortenTheTimeout(t *testing.T) {
 	}
 }
 
-// A pause can also make the program seem more patient than it is. A response that arrives just after its timeout would
-// then be read by the next poll.
+// A pause or a restart can make the program seem more patient than it is. A response that arrives just after its timeout
+// would then be read by the next poll.
 func TestPauseDoesNotLengthenTheTimeout(t *testing.T) {
 	const timeout, rest, pause = time.Second, 2 * time.Second, 6 * time.Second
 	unanswered := modbus.Seal([]byte{absentUnit, 3, 0, 0, 0, 1})
@@ -436,6 +436,23 @@ func TestPauseDoesNotLengthenTheTimeout(t *testing.T) {
 	for name, play := range map[string]func(p *program){
 		"one request in the pause":  func(p *program) { writeInPause(p, request(3, 100)) },
 		"two requests in the pause": func(p *program) { writeInPause(p, slices.Concat(request(3, 100), request(3, 101))) },
+		"two timeouts after the pause": func(p *program) {
+			time.Sleep(timeout)
+			_, _ = p.use.SendStamped(unanswered, p.use.Clock.Now().Dated(timeout+rest).Earlier(timeout+rest))
+			time.Sleep(rest)
+			p.write(unanswered)
+			time.Sleep(timeout + rest)
+		},
+		"a restart": func(p *program) {
+			p.write(unanswered)
+			p.restartAgent(timeout)
+			time.Sleep(rest)
+		},
+		"a timeout before the program's rest is known": func(p *program) {
+			p.restartAgent(timeout)
+			p.write(unanswered)
+			time.Sleep(timeout + rest)
+		},
 		"the request after a timeout is read late": func(p *program) {
 			const late = 600 * time.Millisecond
 			p.write(unanswered)

@@ -119,7 +119,7 @@ func (d *Dialogue) mayHaveTimedOutLocked(r *exchange, now time.Time, times habit
 		if isPastTimeout || took >= max(timeout, p.slowest*5/4) {
 			return true
 		}
-		if p.knowsTimeout() {
+		if !p.isTimeoutRough {
 			patience = max(patience, min(timeout, trustedTimeout))
 		}
 	}
@@ -164,7 +164,7 @@ func (d *Dialogue) stepLateLocked(now time.Time) []byte {
 	if d.config.Terminal != nil && !l.isBlind {
 		if l.handover == nil {
 			l.handover = &handover{terminal: d.config.Terminal, response: l.data, mayBePatient: !d.program.givesUp}
-			if d.program.knowsTimeout() {
+			if d.program.givesUp {
 				l.handover.waitsUntil = r.at.Add(d.program.timeout)
 			}
 		}

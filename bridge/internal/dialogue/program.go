@@ -30,7 +30,7 @@ type program struct {
 	// givesUp says that it has moved on without a response. timeout is then the lowest estimate of its timeout.
 	givesUp bool
 	timeout time.Duration
-	// isTimeoutRough says that a pause of the agent may have made timeout too short or too long.
+	// isTimeoutRough says that timeout may include the program's rest, or be distorted by a pause of the agent.
 	isTimeoutRough bool
 
 	hasFlushed bool // it has flushed its input since its latest write
@@ -58,12 +58,15 @@ func (p *program) noteWrite() {
 }
 
 // noteResponse records an exchange that the link has not delayed, and the pause until the program's next write.
-func (p *program) noteResponse(r *exchange, pause time.Duration) {
+func (p *program) noteResponse(r, next *exchange) {
 	if r.syntax != habit.Unknown {
 		p.slowest = max(p.slowest, r.lastByteAt.Sub(r.at))
 	}
-	p.pause = max(0, pause)
-	p.rest = min(max(p.rest, pause), maxRest)
+	if wasReadLate(next) {
+		return
+	}
+	p.pause = max(0, next.at.Sub(r.lastByteAt))
+	p.rest = min(max(p.rest, p.pause), maxRest)
 	p.knowsRest = true
 }
 
@@ -113,7 +116,7 @@ func (p *program) noteGivingUp(r, next *exchange) {
 		estimate -= p.pause
 	}
 
-	isRough := wasReadLate(r) || wasReadLate(next)
+	isRough := !p.knowsRest || wasReadLate(r) || wasReadLate(next)
 	switch {
 	case !p.givesUp, p.isTimeoutRough && !isRough:
 		p.timeout = estimate
@@ -124,14 +127,11 @@ func (p *program) noteGivingUp(r, next *exchange) {
 	p.givesUp = true
 }
 
-// wasReadLate reports whether the time of a write is uncertain, because the agent was paused.
+// wasReadLate reports whether the time of a write is uncertain, because the agent has not read it at once.
 func wasReadLate(r *exchange) bool {
 	atMost, atLeast := r.stamp.AgeRange()
 	return atMost-atLeast > graceMargin
 }
-
-// knowsTimeout reports whether the program can be expected to wait for as long as p.timeout.
-func (p *program) knowsTimeout() bool { return p.givesUp && !p.isTimeoutRough }
 
 // hasWaited reports whether the program has waited for the response to r, given that it wrote again after gap.
 // A Modbus master always waits. A program may send SCPI queries in a row or on a timer, and read the responses later.
