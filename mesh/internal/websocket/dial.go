@@ -239,8 +239,8 @@ func explain(url string, cause error) error {
 	case errors.Is(cause, errProxyPassword):
 		next = "encode those characters as %23, %2F, %3F and %25"
 	case errors.Is(cause, errProxyCertificate):
-		next = "check that the certificate lists the proxy's host as a subject alternative name, " +
-			"set SSL_CERT_FILE to the certificate of its CA, and restart the agent"
+		next = "address the proxy by a subject alternative name of its certificate, " +
+			"set SSL_CERT_FILE to the certificate of its CA, and restart the agent or repeat the command"
 	case errors.Is(cause, errUnproven):
 		next = "run `serialspan status` on that host"
 	case errors.Is(cause, context.DeadlineExceeded):
