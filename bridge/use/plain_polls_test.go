@@ -477,6 +477,45 @@ func TestPauseDoesNotLengthenTheTimeout(t *testing.T) {
 	}
 }
 
+// The gap after the last request of a cycle includes the program's rest, so it says less than an earlier, shorter one.
+func TestRestAfterACycleDoesNotLengthenTheTimeout(t *testing.T) {
+	const timeout, rest = time.Second, 2 * time.Second
+	unanswered := modbus.Seal([]byte{absentUnit, 3, 0, 0, 0, 1})
+	onSite(t, profile.Rule{}, modbusUnit, func(_ *testing.T, s *site) {
+		p := s.open("tcp")
+		p.write(unanswered)
+		time.Sleep(timeout)
+		for range 4 {
+			p.poll(modbusReads, timeout, rest)
+			p.poll(modbusReads, timeout, 0)
+		}
+		p.write(unanswered)
+		time.Sleep(timeout + rest)
+
+		p.poll(modbusReads, timeout, 0)
+		s.stall(timeout + 200*time.Millisecond)
+		p.poll(modbusReads, timeout, rest)
+		p.wantInStep(modbusReads)
+	})
+}
+
+// A long rest counts even if the request that ends it is read late, and its response comes after the timeout.
+func TestPauseDoesNotHideALongRest(t *testing.T) {
+	const timeout, rest, pause = time.Second, time.Minute, 2 * time.Second
+	for _, perCycle := range []int{1, 2} {
+		onSite(t, profile.Rule{}, modbusUnit, func(_ *testing.T, s *site) {
+			p := s.open("tcp")
+			for range perCycle {
+				p.poll(modbusReads, timeout, 0)
+			}
+			time.Sleep(rest + pause)
+			_, _ = p.use.SendStamped(request(3, 100), p.use.Clock.Now().Dated(pause).Earlier(pause).AddOutageAge(time.Second))
+			time.Sleep(timeout + rest - pause)
+			p.wantInStep(modbusReads)
+		})
+	}
+}
+
 // The round trip leaves little of the timeout. Some polls fail until the longer response time has become the usual one,
 // which must happen in the first half of the upload.
 func TestPollerWithAShortTimeoutRecoversDuringAnUpload(t *testing.T) {

@@ -119,7 +119,7 @@ func (d *Dialogue) mayHaveTimedOutLocked(r *exchange, now time.Time, times habit
 		if isPastTimeout || took >= max(timeout, p.slowest*5/4) {
 			return true
 		}
-		if !p.isTimeoutRough {
+		if p.hasShownTimeout {
 			patience = max(patience, min(timeout, trustedTimeout))
 		}
 	}

@@ -20,9 +20,10 @@ const (
 type program struct {
 	writes int
 	// rest is its longest pause between a response and its next write. pause is the latest.
-	rest, pause time.Duration
-	knowsRest   bool
-	slowest     time.Duration // the longest time for which it has waited for a response that was not late
+	rest, pause  time.Duration
+	knowsRest    bool
+	isPauseExact bool          // pause is known, and no pause of the agent has distorted it
+	slowest      time.Duration // the longest time for which it has waited for a response that was not late
 	// intervals are the times between its latest writes, apart from those after which it gave up. The newest is first.
 	intervals [3]time.Duration
 	after     map[string]time.Duration // the latest interval after each SCPI request
@@ -30,8 +31,10 @@ type program struct {
 	// givesUp says that it has moved on without a response. timeout is then the lowest estimate of its timeout.
 	givesUp bool
 	timeout time.Duration
-	// isTimeoutRough says that timeout may include the program's rest, or be distorted by a pause of the agent.
+	// isTimeoutRough says that a pause of the agent may have made timeout too short, so the next estimate replaces it.
 	isTimeoutRough bool
+	// hasShownTimeout says that an estimate was made from exact times, so the program can be expected to wait that long.
+	hasShownTimeout bool
 
 	hasFlushed bool // it has flushed its input since its latest write
 	flushes    int  // the number of consecutive writes that followed a flush
@@ -62,12 +65,10 @@ func (p *program) noteResponse(r, next *exchange) {
 	if r.syntax != habit.Unknown {
 		p.slowest = max(p.slowest, r.lastByteAt.Sub(r.at))
 	}
-	if wasReadLate(next) {
-		return
-	}
 	p.pause = max(0, next.at.Sub(r.lastByteAt))
 	p.rest = min(max(p.rest, p.pause), maxRest)
 	p.knowsRest = true
+	p.isPauseExact = !wasReadLate(next)
 }
 
 // noteEnd records whether r was answered before the program's next write.
@@ -116,13 +117,13 @@ func (p *program) noteGivingUp(r, next *exchange) {
 		estimate -= p.pause
 	}
 
-	isRough := !p.knowsRest || wasReadLate(r) || wasReadLate(next)
-	switch {
-	case !p.givesUp, p.isTimeoutRough && !isRough:
+	isRough := wasReadLate(r)
+	if !p.givesUp || p.isTimeoutRough || (!isRough && estimate < p.timeout) {
 		p.timeout = estimate
 		p.isTimeoutRough = isRough
-	case p.isTimeoutRough == isRough:
-		p.timeout = min(p.timeout, estimate)
+	}
+	if p.isPauseExact && !isRough && !wasReadLate(next) {
+		p.hasShownTimeout = true
 	}
 	p.givesUp = true
 }
