@@ -21,6 +21,8 @@ var releasedAddresses = []string{
 	"configs/profiles/TABLE.md", "docs/migrating-from-ser2net.md", "docs/reference/capture-format.md", "docs/reference/profiles.md",
 	"docs/design.md", "docs/troubleshooting.md", "docs/reference/limits.md", "docs/reference/problem-codes.md",
 	"docs/reference/older-versions.md", "docs/many-sites.md#approve-each-site",
+	// The release notes, and the web UI's "Add a host".
+	"docs/upgrading.md#from-0110", "docs/upgrading.md#going-back-to-0110", "docs/many-sites.md#leaves", "docs/install.md",
 }
 
 func TestArchManualReleasedAddresses(t *testing.T) {
