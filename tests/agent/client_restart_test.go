@@ -25,6 +25,12 @@ func TestTCPClientsAcrossExits(t *testing.T) {
 		a.Program = lab.ProgramOf(t, releases.Newest().Revision)
 		a.Restart()
 	}
+	downgradeAndUpgrade := func(a *lab.Agent, m *lab.Manager) {
+		current := a.Program
+		downgrade(a, m)
+		a.Program = current
+		a.Restart()
+	}
 
 	for name, test := range map[string]struct {
 		isManaged        bool
@@ -34,7 +40,8 @@ func TestTCPClientsAcrossExits(t *testing.T) {
 		"restart":                 {true, func(a *lab.Agent, _ *lab.Manager) { a.Restart() }, nil, nil},
 		"crash":                   {true, func(a *lab.Agent, _ *lab.Manager) { a.KillAndRestart() }, nil, io.EOF},
 		"stop":                    {true, stop, syscall.ECONNRESET, io.EOF},
-		"downgrade":               {true, downgrade, syscall.ECONNRESET, io.EOF},
+		"downgrade and upgrade":   {true, downgradeAndUpgrade, nil, nil},
+		"downgrade":               {true, downgrade, nil, nil},
 		"stop without a manager":  {false, func(a *lab.Agent, _ *lab.Manager) { a.Stop() }, syscall.ECONNRESET, io.EOF},
 		"crash without a manager": {false, func(a *lab.Agent, _ *lab.Manager) { a.Kill() }, syscall.ECONNRESET, io.EOF},
 	} {

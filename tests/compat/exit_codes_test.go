@@ -36,6 +36,9 @@ var failingCommands = []string{
 	"publish stick --clear", "publish stick --clear nonsense", "publish stick --clear hold --hold 1m", "publish absent --clear hold",
 	"run stick --hangup nonsense -- true", "run stick --hangup replug -- true", "run stick --hangup never --wait -- true",
 	"identity new $JUNK", "identity new $NONE/absent/identity", "join --secret-file $JUNK --dir $NONE",
+	"attach stick --esphome --tcp 127.0.0.1:4000", "attach stick --esphome --hangup never", "attach stick --esphome --socket $NONE",
+	"detach esphome:absent", "nodes remove absent --yes --keep-secret", "nodes remove home --yes --keep-secret", "publish", "publish --name meter",
+	"agent --set mesh.leaf=true --set mesh.hub=true --socket $DIR/other.sock",
 }
 
 // TestPromiseExitCodes compares the exit codes of failing commands with those of the latest release.

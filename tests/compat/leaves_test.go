@@ -18,7 +18,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestPromiseLeaves runs two leaves beside an ordinary site of each version, under a hub of either version. While one
+// TestPromiseLeaves runs a leaf and an ordinary site of each version, under a hub of either version. While one
 // leaf is off, a spare of the other version replaces the hub, removes a site, and rotates the secret.
 func TestPromiseLeaves(t *testing.T) {
 	t.Parallel()
@@ -40,7 +40,7 @@ func testLeaves(t *testing.T, released, hubProgram, spareProgram string) {
 	hub := c.startHub(hubProgram, "hub")
 	now, asLeaf := lab.Program(t), lab.Settings{"leaf": true}
 	oldSite, newSite := c.startSite(released, "old", lab.Settings{}), c.startSite(now, "new", lab.Settings{})
-	leaf, offLeaf := c.startSite(now, "leaf", asLeaf), c.startSite(now, "off", asLeaf)
+	leaf, offLeaf := c.startSite(spareProgram, "leaf", asLeaf), c.startSite(hubProgram, "off", asLeaf)
 
 	exchange := traffic.UseNewDevice(t, oldSite, leaf)
 	traffic.UseNewDevice(t, newSite, offLeaf)
@@ -80,8 +80,7 @@ func testLeaves(t *testing.T, released, hubProgram, spareProgram string) {
 	c.awaitKey(offLeaf, 3)
 	spare.WaitDevice("off-device")
 
-	wantState := map[bool]client.NodeState{true: client.NodeAlive, false: ""}[spareProgram == released]
-	observe.WaitMember(t, leaf, offLeaf, fmt.Sprintf("have the state %q", wantState), func(n client.Node) bool { return n.State == wantState })
+	observe.WaitMember(t, leaf, offLeaf, "be unknown", func(n client.Node) bool { return n.State == "" })
 }
 
 // leafCluster has a hub and a spare at one address, which are both admins. Each agent has its own secret file.
@@ -146,8 +145,14 @@ func (c *leafCluster) startSite(program, name string, mesh lab.Settings) *lab.Ag
 
 func (c *leafCluster) awaitKey(a *lab.Agent, number uint32) {
 	c.t.Helper()
-	wait.For(c.t, fmt.Sprintf("%s to have key %d", a.Name, number), func() error {
-		secret, err := identity.ReadSecretFile(c.secretOf(a.Name))
+	waitKeyIn(c.t, c.secretOf(a.Name), number)
+}
+
+// waitKeyIn waits until a secret file has the key with the given number.
+func waitKeyIn(t *testing.T, path string, number uint32) {
+	t.Helper()
+	wait.For(t, fmt.Sprintf("%s to have key %d", filepath.Base(path), number), func() error {
+		secret, err := identity.ReadSecretFile(path)
 		if err == nil && secret.KeyNumber != number {
 			err = fmt.Errorf("it has key %d", secret.KeyNumber)
 		}

@@ -60,6 +60,16 @@ func TestPromiseMembers(t *testing.T) {
 		play("as the owner of a printer", testFlushed0100, now, before)
 		play("as the agent that hands over node IDs", testNodeIDHandover0100, before, now)
 		play("as the agent that takes over node IDs", testNodeIDHandover0100, now, before)
+		play("as the host that removes", testRemoval0120, before, now)
+		play("as a member that applies a removal", testRemoval0120, now, before)
+		play("as the till that awaits its turn", testTurns0120, before, now)
+		play("as the owner that grants turns", testTurns0120, now, before)
+		play("as the host of a G-code sender", testPrinterPower0120, before, now)
+		play("as the owner of a 3D printer", testPrinterPower0120, now, before)
+		play("as the listener in a long outage", testLinger0120, before, now)
+		play("as the owner that keeps readings", testLinger0120, now, before)
+		play("as the host that dates signals", testLateSignal0120, before, now)
+		play("as the host that drops late signals", testLateSignal0120, now, before)
 	})
 }
 

@@ -53,18 +53,10 @@ func TestPromiseProgramsDarwin(t *testing.T) {
 
 // announcedChanges are the incompatible changes to the Go API since the latest release, sorted. Each needs a step in
 // docs/upgrading.md.
-var announcedChanges = []string{
-	`bridge/client: HangupOutage: value changed from "" to "outage"`,
-	"bridge/profile: Rule.CheckGateway: removed",
-	"bridge/profile: Rule.CheckStandby: removed",
-	"mesh: Member.TooOld: removed",
-}
+var announcedChanges = []string{}
 
 // movedPackages are the internal packages with promised types that have moved since the latest release.
-var movedPackages = map[string]string{
-	"bridge/internal/lifecycle":       "bridge/use/internal/lifecycle",
-	"bridge/internal/modbus/consumer": "bridge/internal/protocol/modbus/consumer",
-}
+var movedPackages = map[string]string{}
 
 // wantGoAPIKept checks the promised part of a release's Go packages.
 func wantGoAPIKept(t *testing.T, released, today *surface.Tree) {
@@ -79,7 +71,7 @@ func wantGoAPIKept(t *testing.T, released, today *surface.Tree) {
 		"bridge/client.Client.Dial": true, "bridge/line.Parse": true, "bridge/session.TakePolite": true, "bridge/use.Status": true,
 		"registry.Device.Name": true, "mesh/problem.ConfigInvalid": true, "mesh.Config.Hub": true, "mesh.Mesh.Dial": true,
 		"mesh.Alive": true, "mesh.RelayMode": true, "mesh/meshtest.Link.Delay": true,
-		"bridge/client.Client.OpenRaw": false, "bridge/client.Status.Devices": false, "bridge/client.Config.Sessions": false,
+		"bridge/client.Status.Details": false, "bridge/client.Config.Sessions": false,
 		"bridge/use.Config": false, "bridge/session.End": false, "registry.Registry": false, "mesh.Mesh.Status": false,
 	} {
 		if got := api.Has(name); got != want {

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 )
 
@@ -140,6 +141,9 @@ func jsonShape(path string, value any) (shape []string) {
 	switch value := value.(type) {
 	case map[string]any:
 		for key, inner := range value {
+			if _, err := identity.ParseNodeID(key); err == nil { // it differs in each run
+				key = "NodeID"
+			}
 			shape = append(shape, jsonShape(path+"."+key, inner)...)
 		}
 	case []any:

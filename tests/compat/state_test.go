@@ -96,6 +96,11 @@ var laterStates = []laterState{
 	{"0.10.0", "max_stale_to_device and renamed adapters", func(t *testing.T, maker release) madeState { return makeCommandLimitState(t, maker) }},
 	{"0.10.0", "sources of a radio's settings", func(t *testing.T, maker release) madeState { return makeRadioSourcesState(t, maker) }},
 	{"0.10.0", "provisional names", func(t *testing.T, maker release) madeState { return makeProvisionalNamesState(t, maker) }},
+	{"0.12.0", "registry of a hub", func(t *testing.T, maker release) madeState { return makeHubRegistryState(t, maker) }},
+	{"0.12.0", "removal progress and roll", func(t *testing.T, maker release) madeState { return makeRemovalProgressState(t, maker) }},
+	{"0.12.0", "offers and reserved ports", func(t *testing.T, maker release) madeState { return makeOffersState(t, maker) }},
+	{"0.12.0", "unsent job", func(t *testing.T, maker release) madeState { return makeUnsentJobState(t, maker) }},
+	{"0.12.0", "cluster of the app", func(t *testing.T, maker release) madeState { return makeAppClusterState(t, maker) }},
 }
 
 // wantShapesKept checks that a release created all its expected files, and that the current build writes those of the
@@ -111,8 +116,8 @@ func wantShapesKept(t *testing.T, r releases.Release, released, present []fileSh
 		if present[i] == nil {
 			continue
 		}
-		for file, shape := range withOneAttachmentsFile(released[i]) {
-			if now := withoutOptionalKeys(r, file, withOneAttachmentsFile(present[i])[file], shape); !slices.Equal(now, shape) {
+		for file, shape := range released[i] {
+			if now := withoutOptionalKeys(r, file, present[i][file], shape); !slices.Equal(now, shape) {
 				t.Errorf("%s has gained %q and lost %q since %s; put new facts into a new file", file, notIn(shape, now), notIn(now, shape), r.Version)
 			}
 		}
@@ -124,33 +129,13 @@ func wantShapesKept(t *testing.T, r releases.Release, released, present []fileSh
 	}
 }
 
-// withOneAttachmentsFile counts the rows of attachments.json as rows of attachments-v2.json. A row may be in either.
-func withOneAttachmentsFile(shapes fileShapes) fileShapes {
-	const older, newer = "attachments.json", "attachments-v2.json"
-	all := maps.Clone(shapes)
-	merged := slices.Clone(all[newer])
-	for _, item := range all[older] {
-		if strings.HasPrefix(item, "[]") {
-			merged = append(merged, ".version float64", ".attachments"+item)
-		}
-	}
-	all[newer] = slices.Compact(slices.Sorted(slices.Values(merged)))
-	delete(all, older)
-	delete(all, older+".copy")
-	return all
-}
-
 // optionalKeys lists the keys that were added to released files. Older releases ignore them, and each key's absence
 // gives their behaviour. See docs/development/protocols.md, "Stored state".
 var optionalKeys = []struct {
 	addedAfter string // the last release without the keys
 	file       string
 	keys       []string
-}{
-	{"0.11.0", "terminals.json", []string{"undelivered"}},
-	{"0.11.0", "esphome.json", []string{"last"}},
-	{"0.11.0", "opened-holds.json", []string{"kind"}},
-}
+}{}
 
 // withoutOptionalKeys returns the present shape of a file, without the optional keys that were added after r and that
 // its released shape lacks.
@@ -248,7 +233,7 @@ func makeState(t *testing.T, maker release, features releases.Release) *stateFix
 	if !maker.isFirst {
 		remove = append(remove, "--yes")
 	}
-	if maker.program == lab.Program(t) { // the releases rotate only on request
+	if maker.isAtLeast("0.12.0") { // earlier releases rotate only on request
 		remove = append(remove, "--keep-secret")
 	}
 	home.MustRun(remove...)

@@ -24,6 +24,7 @@ const (
 	V090  = "c056f833cf27c935919fc86edeb3749cc9da634e"
 	V0100 = "0524fa34707ca29e03b628c0f284bbd6b092433f"
 	V0110 = "e2c9039e094f63c939785ff1ca949c2927920586"
+	V0120 = "42777716857b8250381aabbbef03a0e6214df3f6"
 )
 
 // Release is a release whose state the current build must open. The clients and agents of the latest must also work with it.
@@ -50,7 +51,11 @@ var Promised = []Release{
 	{"0.9.0", V090, []string{"name-records.json", "opened-protection.json", "removal-delivery.json"}},
 	{"0.10.0", V0100, []string{"opened-holds.json", "zwave.json"}},
 	{"0.11.0", V0110, nil},
+	{"0.12.0", V0120, []string{"app-cluster.json", "attachment-ports.json", "esphome-offers.json", "registry.json", "removal-progress.json"}},
 }
+
+// retiredFiles has, for each state file that is still read but no longer created, the first release that omits it.
+var retiredFiles = map[string]string{"attachments.json": "0.12.0"}
 
 // Newest returns the latest release.
 func Newest() Release { return Promised[len(Promised)-1] }
@@ -83,7 +88,10 @@ func (r Release) Files() (names []string) {
 			names = append(names, earlier.newFiles...)
 		}
 	}
-	return names
+	return slices.DeleteFunc(names, func(name string) bool {
+		since, isRetired := retiredFiles[name]
+		return isRetired && r.IsAtLeast(since)
+	})
 }
 
 // ForEach runs a parallel subtest, named after the version, for each tested release from since onwards.

@@ -34,9 +34,8 @@ func MissingFrom(have, want []string) []string {
 	})
 }
 
-// unpromised matches the lines of a list that need not stay. Of the Go packages, only those in the GoAPI must. The two
-// routes are in no manual, and release 0.11.0 serves them only to say that a client is too old.
-var unpromised = regexp.MustCompile(`^(package |route [A-Z]+ /v1/(console|monitor)\b)`)
+// unpromised matches the lines of a list that need not stay. Of the Go packages, only those in the GoAPI must.
+var unpromised = regexp.MustCompile(`^package `)
 
 // Removed returns the promised lines of a release's list that current lacks.
 func Removed(current, list []string) []string {
