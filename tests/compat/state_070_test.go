@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/serialspan/serialspan/bridge/client"
@@ -47,6 +46,15 @@ func makeDormantState(t *testing.T, maker release) dormantState {
 	return s
 }
 
+// shapes omits registry.json, whose content depends on whether a site has sent its list before it stops. hubRegistryState
+// covers that file.
+func (s dormantState) shapes() fileShapes {
+	all := s.stateFixture.shapes()
+	delete(all, "registry.json")
+	delete(all, "registry.json.copy")
+	return all
+}
+
 // wantOpenedBy loads the state with the other release and then with the original one. Both must list the dormant
 // site.
 func (s dormantState) wantOpenedBy(other release) {
@@ -64,8 +72,7 @@ func (s dormantState) wantOpenedBy(other release) {
 // than two old secrets, attachments with the hangup option, and restricting-file.json.
 type adminState struct {
 	*stateFixture
-	admins   []string
-	laptopID string
+	admins []string
 }
 
 // storedHangups are the attachments of adminState, by address.
@@ -91,7 +98,6 @@ func makeAdminState(t *testing.T, maker release) adminState {
 	laptop := s.startMember(maker, "laptop", lab.Settings{}, "home")
 	barn := s.startMember(maker, "barn", lab.Settings{}, "home")
 	observe.WaitMembers(t, home, 3)
-	s.laptopID = observe.NodeOf(t, home, "laptop").ID.String()
 	barn.Stop()
 	home.MustRun("nodes", "remove", "barn", "--yes")
 	for range 3 {
@@ -101,16 +107,6 @@ func makeAdminState(t *testing.T, maker release) adminState {
 	home.Stop()
 	laptop.Stop()
 	return s
-}
-
-// shapes hides the laptop's NodeID, which is a key in removal-audit.json and differs in each run.
-func (s adminState) shapes() fileShapes {
-	all := s.stateFixture.shapes()
-	audit := all["removal-audit.json"]
-	for i := range audit {
-		audit[i] = strings.ReplaceAll(audit[i], s.laptopID, "NODE")
-	}
-	return all
 }
 
 func (s adminState) startHome(r release) *lab.Agent {
