@@ -18,15 +18,16 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// testRemoval0120 exercises a removal's key number and the roll, in a cluster without admins. The remover runs the binary
-// near, and the other hosts run far.
+// testRemoval0120 exercises a removal's key number and the roll, in a cluster without admins. The remover and the cabin
+// run the binary near, and the other hosts run far.
 //
-// One removal must shut the laptop out of the shed too. With the remover gone, the shed must pass the new secret on to
-// the cabin, which was off, but not to a stranger that has the same old secret.
+// One removal must shut the laptop out of the shed too. The cabin misses it, and admits a stranger with the old secret.
+// With the remover gone, the shed must pass on both the new secret and the roll, so that the cabin then refuses the
+// stranger.
 func testRemoval0120(t *testing.T, near, far string) {
 	b := &clusters.Membership{
 		T: t, Network: lab.NewNetwork(t, "third", "shed", "cabin", "laptop", "stranger"), Dir: t.TempDir(),
-		Programs: map[string]string{"third": near, "shed": far, "cabin": far, "laptop": far, "stranger": far},
+		Programs: map[string]string{"third": near, "shed": far, "cabin": near, "laptop": far, "stranger": far},
 	}
 	secret := lab.NewSecretBy(t, near)
 	remover, shed, cabin, laptop := b.Start("third", secret, nil), b.Start("shed", secret, nil), b.Start("cabin", secret, nil), b.Start("laptop", secret, nil)
@@ -40,11 +41,19 @@ func testRemoval0120(t *testing.T, near, far string) {
 	remover.MustRun("nodes", "remove", "laptop", "--yes")
 	clusters.WaitKey(t, b, 2, "third", "shed")
 	observe.WaitMember(t, shed, laptop, "be removed", func(n client.Node) bool { return n.State == client.NodeRemoved })
-	remover.Stop()
+	for _, a := range []*lab.Agent{remover, shed, laptop} {
+		a.Stop()
+	}
 
 	cabin.Start()
+	stranger := b.Start("stranger", secret, lab.Settings{"cluster": lab.Settings{"join": []string{cabin.Host().Addr.String()}}})
+	observe.WaitMember(t, stranger, cabin, "be online", func(n client.Node) bool { return n.State == client.NodeAlive })
+	stranger.MustRun("ping", "cabin", "--count", "1")
+	stranger.Stop()
+
+	shed.Start()
 	clusters.WaitKey(t, b, 2, "cabin")
-	stranger := b.Start("stranger", secret, lab.Settings{"cluster": lab.Settings{"join": []string{shed.Host().Addr.String()}}})
+	stranger.Start()
 	observe.WaitProblemCode(t, stranger, problem.SecretOutdated, "")
 	for _, name := range []string{"laptop", "stranger"} {
 		observe.WantKey(t, b.Secret(name), 1)

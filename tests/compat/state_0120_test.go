@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strconv"
 	"testing"
@@ -56,8 +57,8 @@ type removalProgressState struct{ *stateFixture }
 
 // makeRemovalProgressState creates the state with the given release, and stops all agents.
 func makeRemovalProgressState(t *testing.T, maker release) removalProgressState {
-	s := removalProgressState{newPublicHome(t, maker, "home", "shed", "laptop", "barn", "attic", "stranger")}
-	for _, name := range []string{"home", "shed", "laptop", "barn", "attic", "stranger"} {
+	s := removalProgressState{newPublicHome(t, maker, "home", "shed", "laptop", "barn", "attic")}
+	for _, name := range []string{"home", "shed", "laptop", "barn", "attic"} {
 		s.write(name+".secret", s.read("cluster.secret"))
 	}
 
@@ -73,7 +74,6 @@ func makeRemovalProgressState(t *testing.T, maker release) removalProgressState 
 	home.MustRun("nodes", "remove", "barn", "--yes")
 	waitKeyIn(t, s.path("home.secret"), 2) // the command may return before the new secret is in use
 	home.MustRun("nodes", "remove", "attic", "--yes", "--keep-secret")
-	s.waitUnfinished(home)
 	home.Stop()
 	shed.Stop()
 	return s
@@ -89,24 +89,28 @@ func (s removalProgressState) start(r release, name string) *lab.Agent {
 	return lab.StartAgentBy(s.t, r.program, s.network.Host(name), name, s.path(name+".secret"), settings)
 }
 
-func (s removalProgressState) waitUnfinished(home *lab.Agent) {
-	s.t.Helper()
-	observe.WaitProblemCode(s.t, home, problem.RemovalIncomplete, "barn")
-	observe.WaitProblem(s.t, home, "--keep-secret")
-}
-
 // wantOpenedBy loads the state with the other release and then with the original one. The laptop stays off, so the
-// removals stay unfinished. Without the roll, a stranger could join with the old secret.
+// removals stay unfinished. No command shows the roll, so the other release rewrites it with a rotation.
 func (s removalProgressState) wantOpenedBy(other release) {
 	s.t.Helper()
-	for _, r := range s.maker.readers(other) {
-		home, stranger := s.start(r, "home"), s.start(r, "stranger")
-		s.waitUnfinished(home)
-		observe.WaitProblemCode(s.t, stranger, problem.SecretOutdated, "")
-		observe.WantKey(s.t, s.path("stranger.secret"), 1)
-		stranger.Stop()
-		home.Stop()
+	want := s.roll()
+	home := s.start(other, "home")
+	observe.WaitProblemCode(s.t, home, problem.RemovalIncomplete, "barn")
+	observe.WaitProblem(s.t, home, "--keep-secret")
+	home.MustRun("secret", "rotate", "--force")
+	home.Stop()
+	if got := s.roll(); len(got) == 0 || !slices.Equal(got, want) {
+		s.t.Errorf("%s has the roll %q, want %q and not empty", other.name, got, want)
 	}
+
+	home = s.start(s.maker.returning(other), "home")
+	observe.WaitProblemCode(s.t, home, problem.RemovalIncomplete, "barn")
+	home.Stop()
+}
+
+// roll returns the hosts on home's roll, each with its first key.
+func (s removalProgressState) roll() []string {
+	return regexp.MustCompile(`(?m)^#roll \w+ \d+`).FindAllString(string(s.readState("keys")), -1)
 }
 
 // offersState is the state that 0.12.0 added for a consumer's ports:
