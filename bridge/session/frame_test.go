@@ -94,12 +94,14 @@ func frames(t testing.TB) map[string][]byte {
 	all["ack"] = b.Output(session.PingAfter/2, nil)
 
 	for name, c := range map[string]session.Control{
-		"control-line":  {Kind: session.KindLine, Line: "460800n81/rtscts"},
-		"control-purge": {Kind: session.KindPurge, Bits: session.PurgeReceive | session.PurgeTransmit},
-		"control-modem": {Kind: session.KindModem, Bits: 1, Mask: 3},
-		"control-break": {Kind: session.KindBreak, Millis: 250},
-		"control-gap":   {Kind: session.KindGap, Lost: 17, Unknown: true},
-		"control-mark":  {Kind: session.KindMark},
+		"control-line":    {Kind: session.KindLine, Line: "460800n81/rtscts"},
+		"control-purge":   {Kind: session.KindPurge, Bits: session.PurgeReceive | session.PurgeTransmit},
+		"control-modem":   {Kind: session.KindModem, Bits: 1, Mask: 3},
+		"control-break":   {Kind: session.KindBreak, Millis: 250},
+		"control-gap":     {Kind: session.KindGap, Lost: 17, Unknown: true},
+		"control-mark":    {Kind: session.KindMark},
+		"control-fence":   {Kind: session.KindFence, Number: 7, Millis: 875},
+		"control-silence": {Kind: session.KindSilence, Millis: 120},
 	} {
 		c1 := session.NewEnd(0)
 		if err := c1.Connect(0, 0, 100); err != nil {

@@ -107,6 +107,14 @@ func (l *liveness) Verify(now time.Duration) {
 	}
 }
 
+// Unverified returns how long ago Verify was called, or 0 if a frame has arrived since.
+func (l *liveness) Unverified(now time.Duration) time.Duration {
+	if !l.verifying {
+		return 0
+	}
+	return now - l.verifyingSince
+}
+
 // noteFrame records that a frame has arrived.
 func (l *liveness) noteFrame(now time.Duration) {
 	l.lastReceived = now

@@ -88,30 +88,54 @@ func (e *End) CanMove(now, limit time.Duration) bool {
 }
 
 // MoveTo writes the undelivered bytes to the End of the next session, whose clock reads nextNow. It returns their
-// number. Call it only if CanMove has returned true.
+// number. The fences between them move too. Call it only if CanMove has returned true.
 func (e *End) MoveTo(now time.Duration, next *End, nextNow time.Duration) (moved int) {
 	s := &e.out
 	next.out.saving = true // a full window must fit behind the controls that next already has
 	defer func() { next.out.saving = false }()
 
+	fences := slices.DeleteFunc(slices.Clone(s.controls), func(c bufferedControl) bool { return !c.isFence() })
 	for _, b := range s.bursts {
 		from := origin{age: max(1, now-e.dater.writtenAt(b, now)), outageAge: b.outageAgeAt(now), isTransfer: b.IsTransfer}
 		from.continues = moved > 0 && b.Continues
 		from.begins = !from.continues
 
-		p := s.bytesIn(offsetRange{max(b.From, s.base), b.Until})
-		moved += next.write(nextNow, p, b.AgeLimit, from)
+		for start := max(b.From, s.base); start < b.Until; {
+			until := b.Until
+			if len(fences) > 0 {
+				until = min(until, fences[0].Offset)
+			}
+			if until <= start {
+				next.out.appendControl(fences[0].Body, 0)
+				start = max(start, until+1)
+				fences = fences[1:]
+				continue
+			}
+
+			moved += next.write(nextNow, s.bytesIn(offsetRange{start, until}), b.AgeLimit, from)
+			from.continues, from.begins = true, false
+			start = until
+		}
+	}
+	for _, c := range fences {
+		next.out.appendControl(c.Body, 0)
 	}
 	return moved
 }
 
-// affectsBytes reports whether it matters which bytes the device gets before this control.
+func (b bufferedControl) isFence() bool {
+	var c Control
+	return decoding.Unmarshal(b.Body, &c) == nil && c.Kind == KindFence
+}
+
+// affectsBytes reports whether it matters which bytes the device gets before this control, and MoveTo cannot keep that.
 func (b bufferedControl) affectsBytes() bool {
 	var c Control
 	if err := decoding.Unmarshal(b.Body, &c); err != nil {
 		return true
 	}
-	return !c.AtClose && !slices.Contains([]Kind{KindDone, KindListens, KindMark, KindFlushed, KindLingers, KindCaughtUp, KindNeedsPower}, c.Kind)
+	harmless := []Kind{KindDone, KindListens, KindMark, KindFlushed, KindLingers, KindCaughtUp, KindNeedsPower, KindFence}
+	return !c.AtClose && !slices.Contains(harmless, c.Kind)
 }
 
 // bytesIn returns a copy of the buffered bytes in a range, without the placeholders of controls.

@@ -248,15 +248,9 @@ func (ls *Lines) LowerOutputs() {
 func (ls *Lines) LowerOutputsAtClose(ctx context.Context) {
 	u := ls.use
 	u.NoteClosed() // now, so that the wait below does not count as time that the program waited
-	defer context.AfterFunc(ctx, func() {
-		u.mu.Lock()
-		defer u.mu.Unlock()
-		u.changed.Broadcast()
-	})()
+	u.awaitChange(ctx, func() bool { return !ls.awaitsAcceptLocked() })
+
 	u.mu.Lock()
-	for ls.awaitsAcceptLocked() && !u.isOver && ctx.Err() == nil {
-		u.changed.Wait()
-	}
 	lowers := u.hasSession && slices.Contains(ls.state.Status().Capabilities, session.CapabilityHUPCL)
 	u.mu.Unlock()
 	if lowers {

@@ -319,6 +319,7 @@ func (p *program) restartAgent(d time.Duration) {
 	p.use.Wait()
 	saved := p.use.Save()
 	time.Sleep(d)
+	saved.Born -= d // it is on the real clock
 	p.site.right = use.NewRight(session.TakeNormal)
 	p.start(use.Options{Kind: p.use.Kind, Hangup: use.HangupAuto}, saved)
 }

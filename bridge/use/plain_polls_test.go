@@ -300,19 +300,47 @@ func TestSCPICycleStaysInStep(t *testing.T) {
 
 // Such a program reads nothing until its whole response is there.
 func TestProgramThatCountsItsInput(t *testing.T) {
-	onSite(t, profile.Rule{}, modbusUnit, func(t *testing.T, s *site) {
-		p := s.open("pty")
-		p.pollFor(2*time.Second, modbusReads, timeout, rest)
-		s.outage(3 * time.Second)
-		p.write(request(3, 100))
-		for range 100 {
-			time.Sleep(100 * time.Millisecond)
-			if n, _, _ := (terminal{p.input}).Unread(); n == 7 {
-				break
-			}
+	for _, with := range []protocol{modbusReads, scpiQueries} {
+		for _, tick := range []time.Duration{10 * time.Millisecond, 100 * time.Millisecond} {
+			onSite(t, profile.Rule{}, with.respond, func(t *testing.T, s *site) {
+				s.setThink(23 * time.Millisecond)
+				p := s.open("pty")
+				for range 4 {
+					p.count(with, tick, time.Second)
+					time.Sleep(rest)
+				}
+				s.outage(3 * time.Second)
+				p.count(with, tick, 10*time.Second)
+			})
 		}
-		p.wantBytes(value(100), 0)
-	})
+	}
+}
+
+// A busy loop cannot be told from a read that blocks. It must not wait for ever.
+func TestProgramThatBeginsToCountItsInput(t *testing.T) {
+	for with, within := range map[*protocol]time.Duration{&modbusReads: 2 * time.Minute, &scpiQueries: 10 * time.Second} {
+		onSite(t, profile.Rule{}, with.respond, func(t *testing.T, s *site) {
+			p := s.open("pty")
+			p.pollFor(2*time.Second, *with, timeout, rest)
+			s.outage(3 * time.Second)
+			p.count(*with, 100*time.Millisecond, within)
+		})
+	}
+}
+
+// count sends the next request, and checks on a tick whether the whole response is there.
+func (p *program) count(with protocol, tick, within time.Duration) {
+	p.site.T.Helper()
+	p.polls++
+	want := with.response(p.polls)
+	p.write(with.request(p.polls))
+	for range within / tick {
+		time.Sleep(tick)
+		if n, _, _ := (terminal{p.input}).Unread(); n == len(want) {
+			break
+		}
+	}
+	p.wantBytes(want, 0)
 }
 
 // After an outage, each poll is sent late because of the one before. That delay must die out.

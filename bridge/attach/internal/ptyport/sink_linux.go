@@ -23,8 +23,9 @@ type sink struct {
 	// gone.
 	isBackedUp atomic.Bool
 
-	isClosed atomic.Bool  // the program has closed the PTY
-	writing  sync.RWMutex // each write holds a read lock, so that close can wait for it
+	hasFailed atomic.Bool  // a write has failed, so the Link delivers nothing more
+	isClosed  atomic.Bool  // the program has closed the PTY
+	writing   sync.RWMutex // each write holds a read lock, so that close can wait for it
 }
 
 var (
@@ -43,7 +44,7 @@ func (s *sink) TryWrite(p []byte) (int, error) {
 	n, err := s.PTY.TryWrite(p)
 	s.received.add(p[:n])
 	s.isBackedUp.Store(n < len(p))
-	return n, err
+	return n, s.note(err)
 }
 
 // Write implements link.Sink. It tries a non-blocking write first, because a call of Write does not
@@ -58,11 +59,18 @@ func (s *sink) Write(p []byte) (int, error) {
 	s.received.add(p)
 	n, err := s.PTY.TryWrite(p)
 	if err != nil || n == len(p) {
-		return n, err
+		return n, s.note(err)
 	}
 	s.isBackedUp.Store(true)
 	more, err := s.PTY.Write(p[n:])
 	return n + more, err
+}
+
+func (s *sink) note(err error) error {
+	if err != nil {
+		s.hasFailed.Store(true)
+	}
+	return err
 }
 
 // close makes all writes fail, including a blocked one. The next program may open the PTY while this sink's Use is

@@ -5,6 +5,8 @@
 // A Watch wakes once a second, and checks how far the monotonic clock has advanced. Watch.Run uses its
 // caller's goroutine.
 //
+// A Pulse detects pauses of a tenth of a second, while a response is due.
+//
 // A Watch misses a pause during which the monotonic clock stops too, such as a suspend of the host. No
 // deadline expires in such a pause. Buffered commands still grow older, though, so SleepClock measures
 // it.

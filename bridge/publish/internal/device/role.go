@@ -93,7 +93,7 @@ func (r *reader) stop(session.Code)                    {}
 // Apply counts the gaps that the consumer reports, and records a request to linger. It ignores all other controls.
 func (r *reader) Apply(_ context.Context, c session.Control) {
 	if c.Kind == session.KindLingers {
-		r.lease.linger.isRequested.Store(c.Bits != 0)
+		r.lease.linger.purpose.Store(c.Bits)
 	}
 	if c.Kind == session.KindGap {
 		r.log.Warn("consumer lost bytes for the device", "node", r.lease.peer, "lost", c.Lost, "unknown", c.Unknown)

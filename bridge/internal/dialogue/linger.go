@@ -1,0 +1,58 @@
+package dialogue
+
+import (
+	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/dialogue/habit"
+	"github.com/serialspan/serialspan/bridge/session"
+)
+
+// lingerPurposeLocked returns why the session is worth keeping beyond the hold time, as Bits of session.KindLingers.
+func (d *Dialogue) lingerPurposeLocked(now time.Time) uint64 {
+	onlyListens := d.last == nil || d.last.at.Sub(d.began) < setupTime
+	switch {
+	case !d.config.MayHangUp:
+		return 0
+	case onlyListens && d.rhythm.IsSteady(d.clock(now)):
+		return session.LingerForData
+	case d.mayBePatientLocked() && d.last.syntax != habit.Unknown && !d.ledger.setup.hearsUnasked:
+		return session.LingerForResponse
+	}
+	return 0
+}
+
+// updateLingerLocked tells the owner whether the session is worth keeping beyond the hold time.
+func (d *Dialogue) updateLingerLocked(now time.Time) {
+	purpose := d.lingerPurposeLocked(now)
+	switch {
+	case d.link == nil || purpose == d.lingers || !d.closedAt.IsZero():
+	case purpose != 0 && now.Before(d.lingerAt):
+		d.wakeLocked(d.lingerAt)
+	case d.link.OfferControl(session.Control{Kind: session.KindLingers, Bits: purpose}):
+		d.lingers = purpose
+	default:
+		d.lingers = 0 // the owner only waits longer
+	}
+}
+
+// mayBePatientLocked reports whether the program polls, and may wait for a response without a timeout. Only on a PTY is it
+// safe to offer the response after any length of time.
+func (d *Dialogue) mayBePatientLocked() bool {
+	return d.ledger.setup.polls && d.last != nil && !d.program.givesUp && d.config.Terminal != nil
+}
+
+// awaitsPollLocked reports whether the program may still wait for the response to its latest write, which is a poll.
+func (d *Dialogue) awaitsPollLocked() bool {
+	r := d.last
+	return d.mayBePatientLocked() && r.class == habit.Poll && r.syntax != habit.Unknown && !d.isAnsweredLocked(r)
+}
+
+// isOnlyPollPendingLocked reports whether a patient program's poll is all that the session has yet to deliver. Anything
+// else, such as a pulse of DTR, must not arrive later than the hold time.
+func (d *Dialogue) isOnlyPollPendingLocked() bool {
+	if !d.awaitsPollLocked() || d.last.link == nil {
+		return false
+	}
+	r, p := d.last, d.last.link.Progress()
+	return p.Sent == p.Acknowledged || (p.Sent == r.end && p.Sent-p.Acknowledged <= uint64(r.size))
+}
