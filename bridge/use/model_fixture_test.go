@@ -133,7 +133,8 @@ func onModel(t *testing.T, e equipment, rule profile.Rule, kind string, test fun
 	onBus(t, rule, func(t *testing.T, w *busFixture) {
 		m := &model{busFixture: w, equipment: e, input: &input{changed: make(chan struct{})}, rule: rule, kind: kind}
 		m.connect()
-		m.serve(w.port)
+		m.Set(func() { m.Incarnation = 7 })
+		m.restartOwner(0)
 		m.startAgent(nil, 0)
 		time.Sleep(5 * time.Second)
 
@@ -196,6 +197,7 @@ func withoutFences(stream io.Reader) io.Reader {
 
 // serve runs the device on a port. A Modbus unit ends a frame at a silence, and an instrument at a newline.
 func (m *model) serve(port *bridgetest.Port) {
+	context.AfterFunc(m.Ctx, func() { port.Unplug(bridgetest.ErrUnplugged) }) // the owner may never have opened it
 	m.Running.Go(func() {
 		for buf := make([]byte, 4096); ; {
 			n, err := port.ToDevice.Read(buf)
@@ -284,6 +286,14 @@ func (m *model) cutLink(d time.Duration) {
 	m.Set(func() { m.Down = false })
 }
 
+func (m *model) cutSilently(d time.Duration) {
+	m.Set(func() { m.Silent = true })
+	m.Freeze()
+	time.Sleep(d)
+	m.Set(func() { m.Silent = false })
+	m.Cut()
+}
+
 func (m *model) replugAdapter(d time.Duration) {
 	m.Unplug()
 	time.Sleep(d)
@@ -304,6 +314,12 @@ func (m *model) crashOwner(d time.Duration) {
 	m.Cut()
 	m.restartOwner(d)
 	m.Set(func() { m.Down = false })
+}
+
+// cutPower switches the device's host off, and the device with it.
+func (m *model) cutPower(d time.Duration) {
+	m.Set(func() { m.Incarnation += 2 })
+	m.crashOwner(d)
 }
 
 func (m *model) restartConsumer(d time.Duration) {

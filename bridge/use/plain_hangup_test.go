@@ -122,23 +122,30 @@ func TestWhoIsHungUpAfterALongFault(t *testing.T) {
 		}
 	}
 	nmea := func(s *site, _ *program) { s.say("$GNRMC,120000,A*00\r\n") }
+	report := func(s *site, _ *program) { s.say("door 1\n") }
+	writeLater := func(s *site, p *program) {
+		time.Sleep(time.Minute)
+		p.write([]byte("PING\n"))
+	}
 	nothing := func(*site, *program) {}
 
+	const always, atReplug, never = "", "replug", "never" // a part of the names of the faults
 	for name, test := range map[string]struct {
 		before, during func(*site, *program)
-		isHungUp       bool
+		isHungUp       string
 	}{
-		"a job":                             {job, job, true},
-		"a job that begins in the fault":    {nothing, job, true},
-		"a program that set its device up":  {ask("X21\n"), nothing, true},
-		"a program that asked only once":    {ask("Q17\n"), nothing, true},
-		"a poller that set its device up":   {then(ask("X21\n"), pollUPS), pollUPS, true},
-		"a poller that sends a command":     {pollUPS, ask("OFF\n"), true},
-		"a poller that does not ask again":  {pollUPS, ask("Q230\n"), true},
-		"a listener":                        {nothing, nothing, false},
-		"a poller that asked for the model": {then(ask("Q17\n"), pollUPS), pollUPS, false},
-		"a poller that rests meanwhile":     {pollUPS, nothing, false},
-		"gpsd":                              {then(ask("$PUBX\n"), nmea), nothing, false},
+		"a job":                             {job, job, always},
+		"a job that begins in the fault":    {nothing, job, always},
+		"a program that set its device up":  {ask("X21\n"), nothing, atReplug},
+		"a program that asked only once":    {ask("Q17\n"), nothing, atReplug},
+		"a poller that set its device up":   {then(ask("X21\n"), pollUPS), pollUPS, atReplug},
+		"a panel that misses a report":      {then(ask("Q17\n"), writeLater), report, always},
+		"a poller that sends a command":     {pollUPS, ask("OFF\n"), always},
+		"a poller that does not ask again":  {pollUPS, ask("Q230\n"), always},
+		"a listener":                        {nothing, nothing, never},
+		"a poller that asked for the model": {then(ask("Q17\n"), pollUPS), pollUPS, never},
+		"a poller that rests meanwhile":     {pollUPS, nothing, never},
+		"gpsd":                              {then(ask("$PUBX\n"), nmea, writeLater), nmea, atReplug},
 	} {
 		for faultName, fault := range longFaults {
 			t.Run(name+"/"+faultName, func(t *testing.T) {
@@ -149,8 +156,8 @@ func TestWhoIsHungUpAfterALongFault(t *testing.T) {
 					time.Sleep(time.Second)
 					test.during(s, p)
 					time.Sleep(longestFault)
-					if p.isHungUp() != test.isHungUp {
-						t.Errorf("hung up: %t, want %t", p.isHungUp(), test.isHungUp)
+					if want := strings.Contains(faultName, test.isHungUp); p.isHungUp() != want {
+						t.Errorf("hung up: %t, want %t", p.isHungUp(), want)
 					}
 				})
 			})
@@ -180,14 +187,13 @@ func TestShortReplug(t *testing.T) {
 	}{
 		"a command without its ok": {isHungUp: true, play: (*site).interruptJob},
 		"the same at a board":      {kind: "board", play: (*site).interruptJob},
-		"a device that has lost its setup": {isHungUp: true, play: func(s *site, p *program) {
+		"a program that has set its device up": {isHungUp: true, play: func(s *site, p *program) {
 			p.write([]byte("X21\n"))
 			s.stream("%d\n", time.Second, 5*time.Second)
 			time.Sleep(5 * time.Second)
 			s.replug(3 * time.Second)
 		}},
-		"a device that has kept its setup": {play: func(s *site, p *program) {
-			p.write([]byte("X21\n"))
+		"a listener": {play: func(s *site, _ *program) {
 			s.stream("%d\n", time.Second, 50*time.Second)
 			time.Sleep(5 * time.Second)
 			s.replug(3 * time.Second)
@@ -246,7 +252,8 @@ func TestReadingsOfAnOutage(t *testing.T) {
 		"every 20 s":            {interval: 20 * time.Second, outage: 4 * time.Minute, isWhole: true},
 		"after a greeting":      {interval: time.Second, outage: time.Minute, isWhole: true, play: func(_ *site, p *program) { p.write([]byte("X21\n")) }},
 		"beyond 5 minutes":      {interval: time.Second, outage: 6 * time.Minute},
-		"with an explicit hold": {rule: profile.Rule{Hold: 20 * time.Second}, interval: time.Second, outage: time.Minute},
+		"with an explicit hold": {rule: profile.Rule{Hold: 20 * time.Second}, interval: time.Second, outage: time.Minute, isWhole: true},
+		"with max_stale":        {rule: profile.Rule{MaxStale: 20 * time.Second}, interval: time.Second, outage: time.Minute},
 		"to a program that answers": {interval: time.Second, outage: time.Minute, play: func(_ *site, p *program) {
 			time.Sleep(time.Minute)
 			p.write([]byte("OPEN\n"))
@@ -272,22 +279,22 @@ func TestReadingsOfAnOutage(t *testing.T) {
 	}
 }
 
+// Nothing tells a card reader from a scanner if its program never writes, so a door needs max_stale.
 func TestOldBadgeOpensNoDoor(t *testing.T) {
-	forEachPort(t, upsQueries, func(t *testing.T, s *site, p *program) {
-		for _, pause := range []time.Duration{3, 9, 4, 20, 5, 2} {
-			time.Sleep(pause * time.Second)
-			s.say("early\n")
-		}
-		s.outage(40 * time.Second)
-		s.stream("old %d\n", 3*time.Second, 30*time.Second)
-		time.Sleep(time.Minute)
-		s.say("new\n")
+	for _, kind := range []string{"pty", "tcp"} {
+		onSite(t, profile.Rule{MaxStale: time.Second}, instrument, func(t *testing.T, s *site) {
+			p := s.open(kind)
+			time.Sleep(time.Minute)
+			s.outage(40 * time.Second)
+			s.stream("old %d\n", 3*time.Second, 30*time.Second)
+			time.Sleep(time.Minute)
+			s.say("new\n")
 
-		p.wantBytes([]byte(strings.Repeat("early\n", 5)), 0)
-		if got := string(p.read(999, time.Second)); strings.TrimPrefix(got, "early\n") != "new\n" || p.use.View().Gaps == 0 {
-			t.Errorf("the program read %q with %d gaps, want only the new badge, and a gap", got, p.use.View().Gaps)
-		}
-	})
+			if got := string(p.read(999, time.Second)); got != "new\n" || p.use.View().Gaps == 0 {
+				t.Errorf("the program read %q with %d gaps, want only the new badge, and a gap", got, p.use.View().Gaps)
+			}
+		})
+	}
 }
 
 func TestLingeringSessionYieldsToAWriter(t *testing.T) {
@@ -347,7 +354,7 @@ func TestSetupIsRememberedAcrossAgentRestart(t *testing.T) {
 			p.write([]byte(request))
 			time.Sleep(time.Second)
 			p.restartAgent(time.Second)
-			s.outage(time.Minute)
+			s.replug(time.Minute)
 			time.Sleep(2 * time.Minute)
 			if p.isHungUp() != isHungUp {
 				t.Errorf("after %q: hung up: %t, want %t", request, p.isHungUp(), isHungUp)
@@ -413,6 +420,8 @@ func TestShortGapHangsNoIdleProgramUp(t *testing.T) {
 			s.replug(3 * time.Second)
 		},
 		"a till that has printed": func(s *site, p *program) {
+			s.Kind = "printer"
+			s.Cut() // the next lookup finds the kind
 			time.Sleep(time.Minute)
 			p.poll(upsQueries, timeout, rest)
 			p.write([]byte("TOTAL 5\n"))

@@ -135,7 +135,9 @@ var optionalKeys = []struct {
 	addedAfter string // the last release without the keys
 	file       string
 	keys       []string
-}{}
+}{
+	{"0.12.0", "opened-holds.json", []string{"writer"}},
+}
 
 // withoutOptionalKeys returns the present shape of a file, without the optional keys that were added after r and that
 // its released shape lacks.

@@ -23,10 +23,8 @@ const (
 	responseLength = time.Second
 	// lateSilence ends a late response that stays incomplete. It is the byte timeout of libmodbus.
 	lateSilence = 500 * time.Millisecond
-	// After a short gap, a device counts as silent if it sends nothing for twice its longest pause, and at least for
-	// shortestSilence. The banner of a device that restarts does not count.
-	bannerTime      = 2 * time.Second
-	shortestSilence = 4 * time.Second
+	// lastResponseTime is how far into a gap a poller's device may still have been responding. That is no missed report.
+	lastResponseTime = 2 * time.Second
 )
 
 // These durations describe programs.
@@ -46,6 +44,9 @@ const (
 	irregularWait = 30 * time.Second
 	// setupTime is how long after its open a program may set its device up, and still count as only listening.
 	setupTime = 10 * time.Second
+	// writerMemory is how long a new program must listen to its device until an earlier one's writes are forgotten. A door
+	// is opened more often, and a logger need not suffer for ever because somebody has typed into a terminal.
+	writerMemory = 24 * time.Hour
 	// lingerAfter is the age from which a session may linger. A script that polls once does not pay for the control.
 	lingerAfter = time.Second
 )

@@ -4,16 +4,46 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/dialogue/habit"
+	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus/consumer"
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
+// OnlyListens reports whether the program may get the device's data of a long outage. One that writes after its setup may
+// not, because it could act on an old report, such as a badge at a door.
+func (d *Dialogue) OnlyListens() bool { return !d.memory.hasWriter.Load() }
+
+// noteWriterLocked records that the program writes after its setup.
+func (d *Dialogue) noteWriterLocked() {
+	d.ledger.setup.writesLater = true
+	if d.lingers == session.LingerForData && d.config.Port.IsKept() { // the owner holds old reports, which the fence discards
+		d.fences.add(fence{
+			request: &exchange{wasHeld: true}, patience: consumer.TypicalTimeout, tolerance: noticeableDelay,
+			guardsSetup: d.ledger.setup.mayBeNeeded() && !d.ledger.setup.nmea.IsFound,
+		})
+	}
+	d.setWriterLocked(true)
+}
+
+// forgetWriterLocked must be called when the device has sent something.
+func (d *Dialogue) forgetWriterLocked(now time.Time) {
+	if !d.OnlyListens() && !d.ledger.setup.writesLater && now.Sub(d.began) >= writerMemory {
+		d.setWriterLocked(false)
+		d.updateLingerLocked(now)
+	}
+}
+
+func (d *Dialogue) setWriterLocked(has bool) {
+	if d.memory.hasWriter.Swap(has) != has && d.config.OnWriter != nil {
+		d.config.OnWriter(has)
+	}
+}
+
 // lingerPurposeLocked returns why the session is worth keeping beyond the hold time, as Bits of session.KindLingers.
-func (d *Dialogue) lingerPurposeLocked(now time.Time) uint64 {
-	onlyListens := d.last == nil || d.last.at.Sub(d.began) < setupTime
+func (d *Dialogue) lingerPurposeLocked() uint64 {
 	switch {
 	case !d.config.MayHangUp:
 		return 0
-	case onlyListens && d.rhythm.IsSteady(d.clock(now)):
+	case d.OnlyListens():
 		return session.LingerForData
 	case d.mayBePatientLocked() && d.last.syntax != habit.Unknown && !d.ledger.setup.hearsUnasked:
 		return session.LingerForResponse
@@ -23,7 +53,7 @@ func (d *Dialogue) lingerPurposeLocked(now time.Time) uint64 {
 
 // updateLingerLocked tells the owner whether the session is worth keeping beyond the hold time.
 func (d *Dialogue) updateLingerLocked(now time.Time) {
-	purpose := d.lingerPurposeLocked(now)
+	purpose := d.lingerPurposeLocked()
 	switch {
 	case d.link == nil || purpose == d.lingers || !d.closedAt.IsZero():
 	case purpose != 0 && now.Before(d.lingerAt):

@@ -89,6 +89,11 @@ func SignalsDropped() Incident {
 	return Incident{Kind: Gap, Direction: ToDevice, Text: "a DTR or RTS pulse, a break or a reset from {program} was dropped: it was older than max_stale"}
 }
 
+// Replayed returns the incident for the device's data of an outage beyond the hold time. oldest is the age of its first byte.
+func Replayed(oldest time.Duration) Incident {
+	return Incident{Kind: Outage, Text: "{program} only listens, so it got the data of the outage, whose oldest byte was {time} old", Lasted: oldest}
+}
+
 // StoodStill is the text for a host on which SerialSpan was paused. The caller puts a description of the
 // host in front of it.
 const StoodStill = " was suspended for {time}, or SerialSpan was paused there"
