@@ -2,6 +2,7 @@ package programs
 
 import (
 	"fmt"
+	"os/exec"
 	"regexp"
 	"slices"
 	"strconv"
@@ -57,6 +58,9 @@ func TestPlainPollers(t *testing.T) {
 func needPollers(t *testing.T) {
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "nft", "ser2net", "socat", "stdbuf", "mbpoll", nutDriver, lab.SystemPython)
+	if exec.Command(lab.SystemPython, "-c", "import pyvisa_py").Run() != nil {
+		lab.Skip(t, "needs pyvisa: apt-get install python3-pyvisa-py")
+	}
 }
 
 // pollerKind is a program together with its simulated device.
@@ -73,6 +77,7 @@ var pollerKinds = []pollerKind{
 	{"libmodbus", []accessMethod{viaPTY}, prepareLibrary("libmodbus")},
 	{"pymodbus", []accessMethod{viaPTY, viaRun, viaTCP, viaRFC2217}, prepareLibrary("pymodbus")},
 	{"nut", []accessMethod{viaPTY, viaRun}, prepareNUT},
+	{"pyvisa", []accessMethod{viaPTY, viaTCP}, preparePyVISA},
 }
 
 // pollerSetup describes one process of a pollerKind.
@@ -122,6 +127,20 @@ func prepareMbpoll(t *testing.T) pollerSetup {
 }
 
 var mbpollValue = regexp.MustCompile(`\[77\]: .*\n`)
+
+// preparePyVISA is for clients/scpi_poll.py. Each query names the next channel, whose value is its number.
+func preparePyVISA(t *testing.T) pollerSetup {
+	respond := func(query string) string {
+		return strings.TrimSuffix(strings.TrimPrefix(query, "MEAS:VOLT? (@"), ")") + "\n"
+	}
+
+	return pollerSetup{
+		line:    "9600n81",
+		newTTY:  func() *lab.TTY { return newLineDevice(t, '\n', respond) },
+		command: func(port string) []string { return []string{lab.SystemPython, "../clients/scpi_poll.py", port} },
+		judge:   modbustest.CountPolls,
+	}
+}
 
 // prepareNUT is for NUT's driver of a Megatec UPS. All its polls are alike, so the input voltage is the age of the UPS
 // in seconds.
