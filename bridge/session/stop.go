@@ -71,6 +71,9 @@ func (e *End) noteClose(now time.Duration) {
 	}
 }
 
+// Transmitted returns the offset from which nothing can have reached the peer.
+func (e *End) Transmitted() uint64 { return max(e.stop.sentUntil, e.out.next) }
+
 // hasBytesInDoubt reports whether any unacknowledged offset may have reached the device.
 func (s *stopState) hasBytesInDoubt(out *sender) bool { return max(s.sentUntil, out.next) > out.base }
 

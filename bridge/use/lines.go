@@ -248,7 +248,7 @@ func (ls *Lines) LowerOutputs() {
 func (ls *Lines) LowerOutputsAtClose(ctx context.Context) {
 	u := ls.use
 	u.NoteClosed() // now, so that the wait below does not count as time that the program waited
-	u.awaitChange(ctx, func() bool { return !ls.awaitsAcceptLocked() })
+	u.Exit.await(ctx, func() bool { return !ls.awaitsAcceptLocked() })
 
 	u.mu.Lock()
 	lowers := u.hasSession && slices.Contains(ls.state.Status().Capabilities, session.CapabilityHUPCL)

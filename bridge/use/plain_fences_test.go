@@ -1,7 +1,6 @@
 package use_test
 
 import (
-	"bytes"
 	"slices"
 	"strings"
 	"testing"
@@ -170,29 +169,126 @@ func TestDeviceAndProgramCauseNoDelay(t *testing.T) {
 
 // The session of a patient program outlasts the hold time for its response, but not for the device's reports.
 func TestPatientProgramGetsNoOldReport(t *testing.T) {
-	onSite(t, profile.Rule{}, instrument, func(t *testing.T, s *site) {
-		p := s.open("pty")
-		p.pollFor(15*time.Second, scpiQueries, timeout, rest)
-		s.outage(time.Minute)
-		p.write(scpiQueries.request(0))
-		time.Sleep(time.Second)
-		s.say("badge 7\n")
+	for _, isOld := range []bool{false, true} {
+		e := equipment{Think: 20 * ms, Ending: "line", RoundTrip: 30 * ms, IsOld: isOld}
+		onModel(t, e, profile.Rule{}, "pty", func(t *testing.T, m *model) {
+			p := patientOn(m)
+			p.pollFor(15 * time.Second)
+			m.Running.Go(func() { m.cutSilently(time.Minute) })
+			time.AfterFunc(2*time.Second, func() { m.say([]byte("badge 7\n")) })
+			time.Sleep(time.Second)
 
-		if got := p.read(99, 2*time.Minute); bytes.Contains(got, []byte("badge")) || !p.isHungUp() {
-			t.Errorf("the program read %q, and is hung up: %t; want no badge, and a hang-up", got, p.isHungUp())
+			p.timeout = 2 * time.Minute
+			p.poll() // fails if it reads the badge
+			if !p.isInStep && m.hungUp() == nil {
+				t.Error("the program has neither got its response, nor been hung up")
+			}
+		})
+	}
+}
+
+func patientOn(m *model) *modelPoller {
+	return &modelPoller{model: m, timeout: 5 * time.Minute, rest: time.Second, writeEvery: 9999, ignoredEvery: 9999}
+}
+
+// A query that has certainly not reached the device is sent when the device is back.
+func TestPatientProgramOutlastsALongFault(t *testing.T) {
+	for name, test := range map[string]struct {
+		polls, after time.Duration // how long it polls before the fault, and when in the fault it asks again
+		fault        func(*model, time.Duration)
+		restarts     bool
+	}{
+		"a stop of the owner":    {20 * time.Second, time.Second, (*model).restartOwner, false},
+		"an unplugged adapter":   {20 * time.Second, time.Second, (*model).replugAdapter, false},
+		"a power cut":            {20 * time.Second, 5 * time.Second, (*model).cutPower, false},
+		"a cut early in its run": {2 * time.Second, 5 * time.Second, (*model).cutSilently, false},
+		"a cut after a restart":  {20 * time.Second, time.Second, (*model).cutSilently, true},
+		"a cut before its query": {20 * time.Second, 40 * time.Second, (*model).cutSilently, false},
+	} {
+		onModel(t, equipment{Think: 20 * ms, Ending: "line", RoundTrip: 30 * ms}, profile.Rule{}, "pty", func(t *testing.T, m *model) {
+			p := patientOn(m)
+			p.pollFor(test.polls)
+			if test.restarts {
+				m.restartConsumer(time.Second)
+				time.Sleep(3 * time.Second)
+			}
+			m.Running.Go(func() { test.fault(m, time.Minute) })
+			time.Sleep(test.after)
+			p.poll()
+
+			if n := m.timesHeard(p.asked[len(p.asked)-1]); n != 1 || p.timeouts > 0 || m.hungUp() != nil {
+				t.Errorf("%s: the query arrived %d times, with %d timeouts and the hang-up %v; want once, and neither", name, n, p.timeouts, m.hungUp())
+			}
+		})
+	}
+}
+
+// Two round trips are longer than the interval between two polls.
+func TestPollerRecoversWithAnOldOwnerOnASlowLink(t *testing.T) {
+	for _, length := range []time.Duration{1500 * ms, 3200 * ms, 5700 * ms, 40 * time.Second} {
+		onModel(t, equipment{IsModbus: true, Think: 20 * ms, RoundTrip: 600 * ms, IsOld: true}, profile.Rule{}, "pty", func(t *testing.T, m *model) {
+			p := &modelPoller{model: m, timeout: time.Second, writeEvery: 9999, ignoredEvery: 9999}
+			time.AfterFunc(15*time.Second, func() { m.cutLink(length) })
+			p.pollFor(length + 45*time.Second)
+			if !p.isInStep {
+				t.Errorf("after a cut of %v, the poller still times out", length)
+			}
+		})
+	}
+}
+
+// The instrument ends its lines with a carriage return, and goes on sending readings after a query.
+func TestReadingsAfterAResponseAreNotDelayed(t *testing.T) {
+	onSite(t, profile.Rule{}, func([]byte) []byte { return []byte("+1.0\r") }, func(_ *testing.T, s *site) {
+		p := s.open("tcp")
+		p.write([]byte("READ?\n"))
+		p.wantBytes([]byte("+1.0\r"), time.Second)
+		for range 20 {
+			time.Sleep(time.Second)
+			s.say("+2.0\r")
+			p.wantBytes([]byte("+2.0\r"), ms)
 		}
 	})
 }
 
-func TestPatientProgramOutlastsAStopOfTheOwner(t *testing.T) {
-	e := equipment{Think: 20 * ms, Ending: "line", RoundTrip: 2 * ms}
-	onModel(t, e, profile.Rule{}, "pty", func(t *testing.T, m *model) {
-		p := &modelPoller{model: m, timeout: time.Hour, rest: 2 * time.Second, writeEvery: 9999, ignoredEvery: 9999}
-		time.AfterFunc(11*time.Second, func() { m.restartOwner(40 * time.Second) })
-		p.pollFor(70 * time.Second)
+// The reading follows the echo like a prompt, but its length varies. A shorter one is no timeout.
+func TestPatientProgramOfAnInstrumentThatEchoes(t *testing.T) {
+	readings := slices.Repeat([]string{"10.5\n", "9.5\n"}, 7)
+	sent := 0
+	respond := func(q []byte) []byte {
+		sent++
+		return append(slices.Clone(q), readings[sent-1]...)
+	}
+	onSite(t, profile.Rule{}, respond, func(_ *testing.T, s *site) {
+		p := s.open("pty")
+		for i, reading := range readings {
+			if i == len(readings)-1 {
+				s.outage(time.Minute)
+			}
+			p.write([]byte("MEAS?\n"))
+			p.wantBytes([]byte("MEAS?\n"+reading), 2*time.Minute)
+			time.Sleep(time.Duration(1+i*i%5) * time.Second)
+		}
+	})
+}
 
-		if n := m.timesHeard(e.request(reads, 7)); n != 1 || p.timeouts > 0 || m.hungUp() != nil {
-			t.Errorf("the waiting query arrived %d times, with %d timeouts and the hang-up %v; want once, and neither", n, p.timeouts, m.hungUp())
+// Each response comes well within the timeout, also after the path has become slower for good.
+func TestSocketPollerGetsUsedToASlowerPath(t *testing.T) {
+	onSite(t, profile.Rule{}, instrument, func(t *testing.T, s *site) {
+		slowsAt := time.Now().Add(5 * time.Minute)
+		half := func() time.Duration {
+			if time.Now().Before(slowsAt) {
+				return 15 * ms
+			}
+			return 300 * ms
+		}
+		s.setDelays(half, half)
+		s.setThink(350 * ms)
+
+		p := s.open("tcp")
+		p.pollFor(20*time.Minute, scpiQueries, 3*time.Second, time.Minute)
+		if p.failed > 1 || p.wrong > 0 {
+			t.Errorf("%d timeouts and %d wrong values, want at most one timeout", p.failed, p.wrong)
 		}
 	})
 }

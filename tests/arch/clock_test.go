@@ -18,6 +18,7 @@ var wallReads = []exception{
 	{"mesh/system/host_unix.go", []string{"unix.ClockGettime"}, "CLOCK_MONOTONIC, whose readings two processes can compare: the age of bytes goes on over a restart"},
 	{"bridge/internal/kernel/standstill/standstill.go", []string{"Time.Nanosecond"}, "when within a second all watches wake; the monotonic clock measures the pause"},
 	{"bridge/internal/kernel/standstill/sleep.go", []string{"== of times", "Time.Round"}, "has a time a monotonic reading at all; in virtual time it has none"},
+	{"bridge/internal/kernel/port/power_linux.go", []string{"struct field Ctim"}, "tells a PTY from an earlier one with its number; the value is only compared for equality"},
 	{"bridge/publish/internal/history/runs.go", []string{"Time.UnixNano"}, "when a device said something before a restart, for people; the file has the order"},
 	{"cmd/serialspan/bugreport.go", []string{"Time.Format"}, "the name of an archive, for people"},
 	{"cmd/serialspan/internal/cli/view/since.go", []string{"time.ParseInLocation", "time.Date", "Time.Date", "Time.Clock", "Time.Location", "Time.AddDate"}, "a time that a person has typed"},

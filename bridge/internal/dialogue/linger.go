@@ -1,88 +1,125 @@
 package dialogue
 
 import (
+	"slices"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/dialogue/habit"
-	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus/consumer"
 	"github.com/serialspan/serialspan/bridge/session"
 )
+
+// linger decides whether a session is worth keeping beyond the hold time, and tells the owner. Dialogue.mu guards it.
+type linger struct {
+	dialogue  *Dialogue
+	purpose   uint64    // what the owner was last asked for, or 0; see session.KindLingers
+	notBefore time.Time // the earliest time to ask
+	ends      []uint64  // see unacknowledgedLocked
+}
 
 // OnlyListens reports whether the program may get the device's data of a long outage. One that writes after its setup may
 // not, because it could act on an old report, such as a badge at a door.
 func (d *Dialogue) OnlyListens() bool { return !d.memory.hasWriter.Load() }
 
 // noteWriterLocked records that the program writes after its setup.
-func (d *Dialogue) noteWriterLocked() {
+func (s *linger) noteWriterLocked() {
+	d := s.dialogue
 	d.ledger.setup.writesLater = true
-	if d.lingers == session.LingerForData && d.config.Port.IsKept() { // the owner holds old reports, which the fence discards
-		d.fences.add(fence{
-			request: &exchange{wasHeld: true}, patience: consumer.TypicalTimeout, tolerance: noticeableDelay,
-			guardsSetup: d.ledger.setup.mayBeNeeded() && !d.ledger.setup.nmea.IsFound,
-		})
+	if s.purpose == session.LingerForData && d.config.Port.IsKept() { // the owner holds old reports, which the fence discards
+		f := fenceForOldReports()
+		f.guardsSetup = d.ledger.setup.mayBeNeeded() && !d.ledger.setup.nmea.IsFound
+		d.fences.add(f)
 	}
-	d.setWriterLocked(true)
+	s.setWriterLocked(true)
 }
 
 // forgetWriterLocked must be called when the device has sent something.
-func (d *Dialogue) forgetWriterLocked(now time.Time) {
+func (s *linger) forgetWriterLocked(now time.Time) {
+	d := s.dialogue
 	if !d.OnlyListens() && !d.ledger.setup.writesLater && now.Sub(d.began) >= writerMemory {
-		d.setWriterLocked(false)
-		d.updateLingerLocked(now)
+		s.setWriterLocked(false)
+		s.updateLocked(now)
 	}
 }
 
-func (d *Dialogue) setWriterLocked(has bool) {
+func (s *linger) setWriterLocked(has bool) {
+	d := s.dialogue
 	if d.memory.hasWriter.Swap(has) != has && d.config.OnWriter != nil {
 		d.config.OnWriter(has)
 	}
 }
 
-// lingerPurposeLocked returns why the session is worth keeping beyond the hold time, as Bits of session.KindLingers.
-func (d *Dialogue) lingerPurposeLocked() uint64 {
+// chooseLocked returns why the session is worth keeping beyond the hold time, as Bits of session.KindLingers.
+func (s *linger) chooseLocked() uint64 {
+	d := s.dialogue
 	switch {
 	case !d.config.MayHangUp:
 		return 0
 	case d.OnlyListens():
 		return session.LingerForData
-	case d.mayBePatientLocked() && d.last.syntax != habit.Unknown && !d.ledger.setup.hearsUnasked:
+	case !s.mayBePatientLocked() || d.ledger.setup.hearsUnasked:
+		return 0
+	case s.purpose == session.LingerForResponse || s.awaitsPollLocked():
 		return session.LingerForResponse
 	}
 	return 0
 }
 
-// updateLingerLocked tells the owner whether the session is worth keeping beyond the hold time.
-func (d *Dialogue) updateLingerLocked(now time.Time) {
-	purpose := d.lingerPurposeLocked()
+// updateLocked tells the owner whether the session is worth keeping beyond the hold time.
+func (s *linger) updateLocked(now time.Time) {
+	d := s.dialogue
+	purpose := s.chooseLocked()
 	switch {
-	case d.link == nil || purpose == d.lingers || !d.closedAt.IsZero():
-	case purpose != 0 && now.Before(d.lingerAt):
-		d.wakeLocked(d.lingerAt)
-	case d.link.OfferControl(session.Control{Kind: session.KindLingers, Bits: purpose}):
-		d.lingers = purpose
-	default:
-		d.lingers = 0 // the owner only waits longer
+	case d.link == nil || purpose == s.purpose || !d.closedAt.IsZero():
+		return
+	case purpose != 0 && now.Before(s.notBefore):
+		d.wakeLocked(s.notBefore)
+		return
 	}
+
+	end, _ := d.link.Place(session.Control{Kind: session.KindLingers, Bits: purpose})
+	if end == 0 { // the link has no room, and the owner only waits longer
+		s.purpose = 0
+		return
+	}
+	d.link.FlushSoon()
+	s.purpose = purpose
+	s.ends = append(s.unacknowledgedLocked(), end)
 }
 
-// mayBePatientLocked reports whether the program polls, and may wait for a response without a timeout. Only on a PTY is it
-// safe to offer the response after any length of time.
-func (d *Dialogue) mayBePatientLocked() bool {
-	return d.ledger.setup.polls && d.last != nil && !d.program.givesUp && d.config.Terminal != nil
+// unacknowledgedLocked returns the offsets after the session.KindLingers that the owner has not acknowledged.
+func (s *linger) unacknowledgedLocked() []uint64 {
+	acknowledged := s.dialogue.link.Progress().Acknowledged
+	s.ends = slices.DeleteFunc(s.ends, func(end uint64) bool { return end <= acknowledged })
+	return s.ends
+}
+
+// mayBePatientLocked reports whether the program may wait for a response without a timeout. Only on a PTY is it safe to
+// offer the response after any length of time.
+func (s *linger) mayBePatientLocked() bool {
+	d := s.dialogue
+	return !d.program.givesUp && d.config.Terminal != nil
 }
 
 // awaitsPollLocked reports whether the program may still wait for the response to its latest write, which is a poll.
-func (d *Dialogue) awaitsPollLocked() bool {
+func (s *linger) awaitsPollLocked() bool {
+	d := s.dialogue
 	r := d.last
-	return d.mayBePatientLocked() && r.class == habit.Poll && r.syntax != habit.Unknown && !d.isAnsweredLocked(r)
+	return s.mayBePatientLocked() && r != nil && r.class == habit.Poll && r.syntax != habit.Unknown && !d.isAnsweredLocked(r)
 }
 
 // isOnlyPollPendingLocked reports whether a patient program's poll is all that the session has yet to deliver. Anything
 // else, such as a pulse of DTR, must not arrive later than the hold time.
-func (d *Dialogue) isOnlyPollPendingLocked() bool {
-	if !d.awaitsPollLocked() || d.last.link == nil {
+func (s *linger) isOnlyPollPendingLocked() bool {
+	d := s.dialogue
+	r := d.last
+	if !s.awaitsPollLocked() || r.link == nil || r.link != d.link {
 		return false
 	}
-	r, p := d.last, d.last.link.Progress()
-	return p.Sent == p.Acknowledged || (p.Sent == r.end && p.Sent-p.Acknowledged <= uint64(r.size))
+
+	harmless := uint64(len(s.unacknowledgedLocked()))
+	if !r.isAcked() {
+		harmless += uint64(r.size)
+	}
+	p := r.link.Progress()
+	return p.Sent-p.Acknowledged <= harmless
 }

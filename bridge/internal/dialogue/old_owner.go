@@ -9,15 +9,20 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// An owner of version 0.12.0 only acknowledges a fence, and reports no silence. One rule replaces both: after a stall,
-// the device gets the program's whole wait for each abandoned request, unless its response ends sooner. Meanwhile polls
-// wait, and the device's bytes are discarded. That costs timeouts, but gives no wrong value.
+// standIn returns the fences for an owner of version 0.12.0, which only acknowledges them, and reports no silence. After a
+// stall, the device gets the program's whole wait for each abandoned request, unless its response ends sooner. Meanwhile
+// polls wait, and the device's bytes are discarded. That costs timeouts, but gives no wrong value. Dialogue.mu guards it.
+type standIn struct {
+	dialogue     *Dialogue
+	isOn         bool
+	deviceFreeAt time.Time // the earliest time at which the device can have begun with the oldest fenced request
+}
 
 // SetFences must be called for each ACCEPT, with session.Accept.HasFences.
 func (d *Dialogue) SetFences(has bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.lacksFences = !has
+	d.standIn.isOn = !has
 	if hasPolled := d.last != nil && d.last.syntax != habit.Unknown; has || hasPolled {
 		d.memory.missesFences.Store(!has)
 	}
@@ -28,7 +33,8 @@ func (d *Dialogue) SetFences(has bool) {
 func (m *Memory) MissesFences() bool { return m.missesFences.Load() }
 
 // isStalledLocked reports whether the link is known to have stalled since the program wrote r.
-func (d *Dialogue) isStalledLocked(r *exchange, now time.Time) bool {
+func (s *standIn) isStalledLocked(r *exchange, now time.Time) bool {
+	d := s.dialogue
 	if r.link == nil || r.wasHeld || r.sawStall {
 		return true
 	}
@@ -39,21 +45,23 @@ func (d *Dialogue) isStalledLocked(r *exchange, now time.Time) bool {
 	return r.sawStall
 }
 
-func (d *Dialogue) hasStalledFenceLocked(now time.Time) bool {
-	return slices.ContainsFunc(d.fences.list, func(f fence) bool { return d.isStalledLocked(f.request, now) })
+func (s *standIn) hasStalledFenceLocked(now time.Time) bool {
+	d := s.dialogue
+	return slices.ContainsFunc(d.fences.list, func(f fence) bool { return s.isStalledLocked(f.request, now) })
 }
 
 // returnFencesLocked removes the fences that an owner without fences would have returned by now.
-func (d *Dialogue) returnFencesLocked(now time.Time) {
-	if !d.lacksFences || d.isInLongWait {
+func (s *standIn) returnFencesLocked(now time.Time) {
+	d := s.dialogue
+	if !s.isOn || d.isInLongWait {
 		return
 	}
 
 	for i := range d.fences.list {
 		f := &d.fences.list[i]
-		f.request.sawStall = d.isStalledLocked(f.request, now) || (!f.isAcked() && f.isOverdue(now, d.roundTripLocked()))
+		f.request.sawStall = s.isStalledLocked(f.request, now) || (!f.isAcked() && f.isOverdue(now, d.roundTripLocked()))
 	}
-	for !d.fences.isEmpty() && d.isDueLocked(&d.fences.list[0], now) {
+	for !d.fences.isEmpty() && s.isDueLocked(&d.fences.list[0], now) {
 		d.removeFencesLocked(1)
 	}
 	if !d.fences.isEmpty() {
@@ -64,7 +72,8 @@ func (d *Dialogue) returnFencesLocked(now time.Time) {
 func (f *fence) isAcked() bool { return f.isPlaced() && f.link.Progress().Acknowledged >= f.end }
 
 // isDueLocked reports whether no response to the request of f can arrive any more.
-func (d *Dialogue) isDueLocked(f *fence, now time.Time) bool {
+func (s *standIn) isDueLocked(f *fence, now time.Time) bool {
+	d := s.dialogue
 	r, roundTrip := f.request, d.roundTripLocked()
 	if !r.sawStall || d.link == nil {
 		return f.isAcked()
@@ -76,21 +85,35 @@ func (d *Dialogue) isDueLocked(f *fence, now time.Time) bool {
 		d.fences.place(d.link)
 		d.link.FlushSoon()
 		if !f.isAcked() {
-			d.deviceFreeAt = now
+			s.deviceFreeAt = now
 			return false
 		}
 	}
 
 	switch {
-	case f.isPlaced() && !f.isAcked():
+	case f.isPlaced() && !f.isAcked() && !(isSameStream && d.isAnsweredLocked(r)):
 		return false
 	case r.isWithdrawn:
 		return true
 	case d.isAnsweredLocked(r):
-		d.deviceFreeAt = r.lastByteAt
+		s.deviceFreeAt = r.lastByteAt
 		return true
 	}
-	return min(now.Sub(d.deviceFreeAt), now.Sub(r.ackedAt)) >= deviceTime(f.patience)-roundTrip
+	return min(now.Sub(s.deviceFreeAt), now.Sub(r.ackedAt)) >= deviceTime(f.patience)-roundTrip
+}
+
+// skipOldReportsLocked must be called before a session is resumed. Such an owner keeps all of the device's bytes for a
+// patient program. If it has not received the poll, they are old reports, so a fence must come first.
+func (s *standIn) skipOldReportsLocked(next uint64) {
+	d := s.dialogue
+	r := d.last
+	if !s.isOn || d.OnlyListens() || !d.config.Port.IsKept() || !d.linger.awaitsPollLocked() || r.link == nil {
+		return
+	}
+	if from := r.end - uint64(r.size); r.end > 0 && from >= next && r.link.Withdraw(from, r.end) {
+		d.fences.add(fenceForOldReports())
+		d.holdAgainLocked(r)
+	}
 }
 
 // awaitBytes replaces the last fence of a closed program. It returns when the device has sent something and has then

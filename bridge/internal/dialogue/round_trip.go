@@ -96,8 +96,8 @@ func (d *Dialogue) toleranceLocked() time.Duration {
 func (d *Dialogue) measureLocked(r *exchange, silence time.Duration, now time.Time) {
 	roundTrip := d.roundTripLocked()
 	switch {
-	case d.lacksFences:
-		if d.isStalledLocked(r, now) {
+	case d.standIn.isOn:
+		if d.standIn.isStalledLocked(r, now) {
 			r.delay = r.age(now) - roundTrip
 		}
 		return

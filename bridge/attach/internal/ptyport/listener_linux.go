@@ -18,7 +18,7 @@ func (r *reader) mayLeaveResponse(in input) bool {
 		return false
 	}
 	hasJustWritten := !r.lastWrite.IsZero() && !dialogue.WaitedForResponse(in.written.ReadAt().Sub(r.lastWrite.ReadAt()))
-	return hasJustWritten && r.use.HasUnsentRequest()
+	return hasJustWritten && r.use.Exit.HasUnsentRequest()
 }
 
 // awaitListener forwards a close, unless a listener follows it. It decides in the background, once the Use has a session.
@@ -29,7 +29,7 @@ func (r *reader) awaitListener(ctx context.Context, closed input) {
 	r.finishing.Go(func() {
 		waiting, cancel := context.WithTimeout(ctx, dialogue.NextCommandTime-time.Since(closed.written.ReadAt()))
 		defer cancel()
-		u.AwaitFirstSession(waiting)
+		u.Exit.AwaitFirstSession(waiting)
 
 		if !r.backlog.holdsOnlyListener() || r.sink.hasFailed.Load() {
 			r.forward(ctx, closed)
