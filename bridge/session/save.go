@@ -112,20 +112,20 @@ func Restore(window int, saved []byte) (*End, error) {
 	s.maxStale = body.Stale
 	s.bursts = body.Bursts
 	s.skips = body.Skips
-	e.restoreDating(&body)
+	body.restoreDating(e)
 	return e, nil
 }
 
-func (e *End) restoreDating(from *savedEnd) {
+func (b *savedEnd) restoreDating(e *End) {
 	s := &e.out
-	e.dater.dropped = from.OwnerDropped
-	if from.ExcusedAt != nil {
-		e.Excuse(*from.ExcusedAt)
+	e.dater.dropped = b.OwnerDropped
+	if b.ExcusedAt != nil {
+		e.Excuse(*b.ExcusedAt)
 	}
 
 	e.stop.sentUntil = s.end
-	if from.SettledAt != nil {
-		e.stop = stopState{sentUntil: s.base, isSettled: true, settledAt: *from.SettledAt}
+	if b.SettledAt != nil {
+		e.stop = stopState{sentUntil: s.base, isSettled: true, settledAt: *b.SettledAt}
 	}
 
 	// The rest of the last command may still be in the kernel's buffer.

@@ -71,11 +71,11 @@ func (e *End) noteClose(now time.Duration) {
 	}
 }
 
-// Transmitted returns the offset from which nothing can have reached the peer.
-func (e *End) Transmitted() uint64 { return max(e.stop.sentUntil, e.out.next) }
+// transmitted returns the offset from which nothing can have reached the peer.
+func (s *stopState) transmitted(out *sender) uint64 { return max(s.sentUntil, out.next) }
 
 // hasBytesInDoubt reports whether any unacknowledged offset may have reached the device.
-func (s *stopState) hasBytesInDoubt(out *sender) bool { return max(s.sentUntil, out.next) > out.base }
+func (s *stopState) hasBytesInDoubt(out *sender) bool { return s.transmitted(out) > out.base }
 
 // CanMove reports whether an ended session has undelivered bytes for MoveTo. It must have stopped cleanly within the
 // time limit, and have no controls left that the next session would not repeat in the same order.
