@@ -77,6 +77,15 @@ func (s *stopState) transmitted(out *sender) uint64 { return max(s.sentUntil, ou
 // hasBytesInDoubt reports whether any unacknowledged offset may have reached the device.
 func (s *stopState) hasBytesInDoubt(out *sender) bool { return s.transmitted(out) > out.base }
 
+// SettleUnsent lets the bytes that are written next move to another session, as after a clean stop at the given time. It
+// does so only if e has no stream, and nothing else to deliver that could have reached the device.
+func SettleUnsent(e *End, at time.Duration) {
+	if !e.liveness.connected && len(e.out.bursts) == 0 && !e.stop.hasBytesInDoubt(&e.out) {
+		e.stop.isSettled = true
+		e.stop.settledAt = at
+	}
+}
+
 // CanMove reports whether an ended session has undelivered bytes for MoveTo. It must have stopped cleanly within the
 // time limit, and have no controls left that the next session would not repeat in the same order.
 func (e *End) CanMove(now, limit time.Duration) bool {

@@ -12,7 +12,6 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
-	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
@@ -33,13 +32,13 @@ type outageScene struct {
 
 var outageFaults = map[string]func(*model, time.Duration){
 	"cut": (*model).cutLink, "silent cut": (*model).cutSilently, "restart": (*model).restartOwner,
-	"replug": (*model).replugAdapter, "power cut": (*model).cutPower,
+	"replug": (*model).replugAdapter, "power cut": (*model).cutPower, "stop": (*model).restartConsumer,
 }
 
 func randomOutage(d dice) outageScene {
 	s := outageScene{
 		Program: oneOf(d, "listens", "listens", "answers", "polls", "commands"), SetsUp: d.oneIn(2), IsLong: !d.oneIn(3),
-		Fault: oneOf(d, "cut", "cut", "silent cut", "restart", "replug", "power cut"), Hold: oneOf(d, 0, 0, time.Minute),
+		Fault: oneOf(d, "cut", "cut", "silent cut", "restart", "replug", "power cut", "stop"), Hold: oneOf(d, 0, 0, time.Minute),
 	}
 	if s.Program != "polls" {
 		s.Reports = oneOf(d, "", "badge %04d\n", "badge %04d\n", "$GPRMC,%04d\n")
@@ -56,7 +55,7 @@ func randomOutage(d dice) outageScene {
 }
 
 func (s outageScene) hold() time.Duration { return cmp.Or(s.Hold, session.DefaultHold) }
-func (s outageScene) isNetwork() bool     { return s.Fault == "cut" || s.Fault == "silent cut" }
+func (s outageScene) isNetwork() bool     { return s.Fault != "restart" && !s.losesPower() }
 func (s outageScene) losesPower() bool    { return s.Fault == "replug" || s.Fault == "power cut" }
 
 // getsAll reports whether the program must get all that the device sends.
@@ -106,7 +105,8 @@ func (s outageScene) play(m *model, d dice) {
 	case "answers":
 		time.AfterFunc(12*time.Second, func() { m.write([]byte("OPEN\n")) })
 	case "commands":
-		command = event{begins.Add(d.between(500*ms, s.Length)), []byte("UNLOCK 1\n")}
+		earliest := oneOf(d, 500*ms, max(500*ms, s.Length-s.hold()))
+		command = event{begins.Add(d.between(earliest, s.Length)), []byte("UNLOCK 1\n")}
 		time.AfterFunc(time.Until(command.at), func() { m.write(command.data) })
 	}
 	m.await(ends.Add(time.Second), func() bool {
@@ -118,7 +118,7 @@ func (s outageScene) play(m *model, d dice) {
 	if got := m.hungUp(); s.Program != "commands" && (got != nil) != s.isHungUp() {
 		t.Errorf("the hang-up is %v, want one: %t", got, s.isHungUp())
 	}
-	s.checkArrivals(m, command)
+	s.checkArrivals(m, command, begins)
 	s.checkReports(m, reports, read)
 }
 
@@ -133,14 +133,20 @@ func (s outageScene) sendReports(m *model, d dice, until time.Time) (reports []e
 }
 
 // checkArrivals checks what the device has got. command is zero unless the program has sent one in the fault.
-func (s outageScene) checkArrivals(m *model, command event) {
+func (s outageScene) checkArrivals(m *model, command event, begins time.Time) {
 	t, isHungUp := m.T, m.hungUp() != nil
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
 	at := slices.IndexFunc(m.heard, func(e event) bool { return bytes.Equal(e.data, command.data) })
+	written := command.at.Sub(begins)
+	isInTime := written > s.hold()+detection && s.Length-written < s.hold()-detection/2 && s.Fault != "stop" && s.MaxStale == 0
 	switch {
 	case command.data == nil:
+	case at < 0 && isInTime && !s.SetsUp:
+		t.Errorf("the command of second %v is lost, although the device was back within the hold time", written)
+	case at >= 0 && s.SetsUp && s.IsLong && s.Fault == "power cut":
+		t.Error("the command has reached a device that has lost its setup")
 	case at < 0 && (!isHungUp || (s.isNetwork() && !s.IsLong)):
 		t.Errorf("the command is lost, and the program is hung up: %t", isHungUp)
 	case at >= 0 && m.heard[at].at.Sub(command.at) > s.hold()+session.UnackedDeadAfter+m.RoundTrip:
@@ -232,15 +238,7 @@ func TestProgramThatWritesGetsNoOldBadge(t *testing.T) {
 			p.restartAgent(time.Second)
 			return p
 		}},
-		"its agent has been upgraded": {before: func(p *program) *program {
-			unlock(p).cancel(use.ErrShutdown)
-			p.use.Wait()
-			saved := p.use.Save()
-			saved.Dialogue.Writes = nil
-			p.site.right = use.NewRight(session.TakeNormal)
-			p.start(use.Options{Kind: "pty", Hangup: use.HangupAuto}, saved)
-			return p
-		}},
+		"its agent has been upgraded": {before: func(p *program) *program { return unlock(p).upgradeAgent() }},
 		"it first writes at the end of the outage": {before: func(p *program) *program {
 			time.AfterFunc(55*time.Second, func() { p.write([]byte("OPEN\n")) })
 			return p
@@ -249,10 +247,12 @@ func TestProgramThatWritesGetsNoOldBadge(t *testing.T) {
 			p.write([]byte("HELLO\n"))
 			return reopen(p)
 		}},
-		"a logger has listened for a day since": {isReplayed: true, before: func(p *program) *program {
-			p = reopen(unlock(p))
-			time.Sleep(24 * time.Hour)
-			p.site.say("reading\n")
+		"it has reopened its port after an upgrade": {isReplayed: true, before: func(p *program) *program {
+			p.write([]byte("HELLO\n"))
+			return reopen(p.upgradeAgent())
+		}},
+		"its agent restarts in the outage": {isReplayed: true, before: func(p *program) *program {
+			time.AfterFunc(10*time.Second, func() { p.restartAgent(time.Second) })
 			return p
 		}},
 	} {

@@ -324,6 +324,17 @@ func (p *program) restartAgent(d time.Duration) {
 	p.start(use.Options{Kind: p.use.Kind, Hangup: use.HangupAuto}, saved)
 }
 
+// upgradeAgent is like restartAgent, but the record lacks what version 0.12.0 did not store.
+func (p *program) upgradeAgent() *program {
+	p.cancel(use.ErrShutdown)
+	p.use.Wait()
+	saved := p.use.Save()
+	saved.Dialogue.Writes, saved.Past.Power, saved.Past.StoppedAt = nil, 0, nil
+	p.site.right = use.NewRight(session.TakeNormal)
+	p.start(use.Options{Kind: p.use.Kind, Hangup: use.HangupAuto}, saved)
+	return p
+}
+
 func (p *program) isHungUp() bool {
 	synctest.Wait()
 	return len(p.ended) > 0

@@ -44,9 +44,6 @@ const (
 	irregularWait = 30 * time.Second
 	// setupTime is how long after its open a program may set its device up, and still count as only listening.
 	setupTime = 10 * time.Second
-	// writerMemory is how long a new program must listen to its device until an earlier one's writes are forgotten. A door
-	// is opened more often, and a logger need not suffer for ever because somebody has typed into a terminal.
-	writerMemory = 24 * time.Hour
 	// lingerAfter is the age from which a session may linger. A script that polls once does not pay for the control.
 	lingerAfter = time.Second
 )

@@ -2,6 +2,7 @@ package dialogue
 
 import (
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/internal/dialogue/habit"
@@ -14,37 +15,35 @@ type linger struct {
 	purpose   uint64    // what the owner was last asked for, or 0; see session.KindLingers
 	notBefore time.Time // the earliest time to ask
 	ends      []uint64  // see unacknowledgedLocked
+	// mayWrite says that a record of version 0.12.0 leaves open whether the program has written after its setup.
+	mayWrite atomic.Bool
 }
 
 // OnlyListens reports whether the program may get the device's data of a long outage. One that writes after its setup may
 // not, because it could act on an old report, such as a badge at a door.
-func (d *Dialogue) OnlyListens() bool { return !d.memory.hasWriter.Load() }
+func (d *Dialogue) OnlyListens() bool { return !d.memory.hasWriter.Load() && !d.linger.mayWrite.Load() }
+
+// MayLinger reports whether the owner may keep the session beyond the hold time, as far as it has been told.
+func (d *Dialogue) MayLinger() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.linger.purpose != 0 || (d.link != nil && len(d.linger.unacknowledgedLocked()) > 0)
+}
 
 // noteWriterLocked records that the program writes after its setup.
 func (s *linger) noteWriterLocked() {
 	d := s.dialogue
 	d.ledger.setup.writesLater = true
-	if s.purpose == session.LingerForData && d.config.Port.IsKept() { // the owner holds old reports, which the fence discards
+	d.memory.hasWriter.Store(true)
+	if d.config.OnWriter != nil {
+		d.config.OnWriter()
+	}
+
+	// Only a patient poll lets such a session continue. The owner holds old reports, which the fence discards.
+	if s.purpose == session.LingerForData && d.config.Port.IsKept() && s.awaitsPollLocked() {
 		f := fenceForOldReports()
 		f.guardsSetup = d.ledger.setup.mayBeNeeded() && !d.ledger.setup.nmea.IsFound
 		d.fences.add(f)
-	}
-	s.setWriterLocked(true)
-}
-
-// forgetWriterLocked must be called when the device has sent something.
-func (s *linger) forgetWriterLocked(now time.Time) {
-	d := s.dialogue
-	if !d.OnlyListens() && !d.ledger.setup.writesLater && now.Sub(d.began) >= writerMemory {
-		s.setWriterLocked(false)
-		s.updateLocked(now)
-	}
-}
-
-func (s *linger) setWriterLocked(has bool) {
-	d := s.dialogue
-	if d.memory.hasWriter.Swap(has) != has && d.config.OnWriter != nil {
-		d.config.OnWriter(has)
 	}
 }
 

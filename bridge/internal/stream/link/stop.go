@@ -72,6 +72,15 @@ func (l *Owner) StopReceiving() {
 	l.isAckFinal = true
 }
 
+// SettleUnsent must be called before bytes of the given age are sent. See session.SettleUnsent.
+func (l *Consumer) SettleUnsent(age time.Duration) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	l.sleep.addTo(l.end)
+	session.SettleUnsent(l.end, l.now()-age)
+}
+
 // CanMove reports whether a closed link has bytes that certainly have not reached the device. See session.End.CanMove.
 func (l *Consumer) CanMove(limit time.Duration) bool {
 	l.mu.Lock()

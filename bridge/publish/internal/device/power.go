@@ -78,13 +78,18 @@ func (p *power) idleTime() time.Duration {
 }
 
 // checkSuspend tells the sessions if this host has been suspended. A USB device can lose power then, and keep its tty.
-func (c *core) checkSuspend() {
-	port := c.slot.Current()
-	if port == nil || c.spec().isGateway() || !c.power.renewAfterSuspend(port, c.config.Slept()) {
+func (m *portManager) checkSuspend() {
+	port := m.slot.Current()
+	if port == nil || m.spec().isGateway() || !m.power.renewAfterSuspend(port, m.config.Slept()) {
 		return
 	}
-	for _, l := range c.leases.all() {
-		l.link.OfferControl(c.portOpen())
+
+	m.power.noteTraffic() // the port was not watched
+	m.mu.Lock()
+	m.presence.restart()
+	m.mu.Unlock()
+	for _, l := range m.leases.all() {
+		l.link.OfferControl(m.portOpen())
 	}
 }
 

@@ -217,7 +217,20 @@ func (c *Consumer) Detach(ctx context.Context, id string) error {
 		return c.Offers.Withdraw(id, control.CallerOf(ctx))
 	}
 	c.PortBook.Save() // afterwards, nothing else says whose port it was
-	return control.APIError(c.AttachmentSet.Detach(id, control.CallerOf(ctx)))
+	before := c.AttachmentSet.List()
+	if err := c.AttachmentSet.Detach(id, control.CallerOf(ctx)); err != nil {
+		return control.APIError(err)
+	}
+	c.forgetWriter(before, id)
+	return nil
+}
+
+// forgetWriter lets the program of a new attachment count as a listener again, if id was its device's last attachment.
+func (c *Consumer) forgetWriter(all []client.Attachment, id string) {
+	i := slices.IndexFunc(all, func(a client.Attachment) bool { return a.ID == id })
+	if i >= 0 && !slices.ContainsFunc(all, func(a client.Attachment) bool { return a.ID != id && a.Device == all[i].Device }) {
+		c.Resolver.Holds.SetWriter(all[i].Device, false)
+	}
 }
 
 func (c *Consumer) saveTerminals(m attach.Memory) {
