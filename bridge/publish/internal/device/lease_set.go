@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/serialspan/serialspan/bridge/capture"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
@@ -18,6 +19,7 @@ type leaseSet struct {
 	workers sync.WaitGroup           // goroutines started by spawn
 	// hadWriter is true once a lease with write access has been added. It stays true after that lease ends.
 	hadWriter atomic.Bool
+	hadReader atomic.Bool // the same for a read-only lease that is not a monitor's
 
 	mu          sync.Mutex
 	changed     chan struct{}       // closed and replaced when list changes
@@ -61,6 +63,8 @@ func (s *leaseSet) add(l *lease) *session.CloseError {
 	if s.closed == nil {
 		if !l.readOnly {
 			s.hadWriter.Store(true)
+		} else if l.kind != capture.SessionKind {
+			s.hadReader.Store(true)
 		}
 		s.setLocked(append(slices.Clone(s.all()), l))
 	}

@@ -44,7 +44,8 @@
 // is in use here.
 //
 // A choice is what the user has decided with publish or unpublish. It overrides the rules, but only for
-// the settings that it contains. The configuration always decides who may open a device.
+// the settings that it contains. The configuration always decides who may open a device. A command that gives
+// only a tty cannot rename a device that programs have used (wrong_tty.go).
 //
 // Some sticks appear late after a start. So during the first settleTime, a stick that has not appeared
 // yet cannot lose its name to another stick.
