@@ -77,3 +77,44 @@ func TestServiceInstall(t *testing.T) {
 		}
 	}
 }
+
+// TestServiceOutlastsATypo checks that systemd reports a restart with an invalid file as failed, and that the device
+// comes back nevertheless, also after a power cut.
+func TestServiceOutlastsATypo(t *testing.T) {
+	t.Parallel()
+	const program, file = "/usr/local/bin/serialspan", "/etc/serialspan/serialspan.yaml"
+	const valid = "node: {name: edge}\ncluster: {secret_file: cluster.secret}\n" +
+		"devices: {publish: listed, rules: [{match: {path: /dev/ttyS9}, name: stick}]}\n"
+	m := debian.Start(t, lab.NewNetwork(t, "edge").Host("edge"), map[string]string{"/dev/ttyS9": lab.NewTTY(t).Path})
+	m.Copy(lab.Program(t), program)
+	m.MustRun("chmod", "755", program)
+	m.MustRun(program, "service", "install")
+	m.MustRun(program, "init", "--name", "edge")
+	m.Write(file, valid)
+	m.MustRun("systemctl", "restart", "serialspan")
+
+	waitForDeviceAndProblem := func(when string) {
+		wait.For(t, "the device and the problem "+when, func() error {
+			status, _ := m.Run(program, "status") // its exit code does not matter here
+			devices, err := m.Run(program, "devices")
+			if err == nil && !(strings.Contains(status, "lgo: unknown key") && strings.Contains(devices, "stick")) {
+				err = fmt.Errorf("the status is %q, and the devices are %q", status, devices)
+			}
+			return err
+		})
+	}
+
+	m.Write(file, valid+"lgo: {}\n")
+	waitForDeviceAndProblem("after the edit")
+	m.PowerOff()
+	m.PowerOn()
+	waitForDeviceAndProblem("after a power cut")
+
+	if out, err := m.Run("systemctl", "restart", "serialspan"); err == nil {
+		t.Errorf("systemctl restart succeeded with the output %q, want an error", out)
+	}
+	waitForDeviceAndProblem("after a restart")
+
+	m.Write(file, valid)
+	m.MustRun("systemctl", "restart", "serialspan")
+}

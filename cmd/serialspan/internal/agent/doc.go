@@ -47,6 +47,8 @@
 //	            access.json                whether the last valid configuration restricted access; settings writes it
 //	            restricting-file.json      the path of that configuration file; settings writes it
 //	            default-allow.json         the variable for devices.default_allow at that time; settings writes it
+//	            last-valid-config.json     a copy of the last valid configuration and its profiles; settings writes it
+//	            last-valid-config.stopped  empty; settings creates it at a clean stop
 //	            tty-rules.json             the first stick of each rule with a tty number
 //	            standby.json               hosts that keep this one from taking a gateway over
 //	            zigbee.json                the state of the Zigbee assist, kept across a restart

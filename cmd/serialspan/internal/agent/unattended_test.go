@@ -129,7 +129,15 @@ func TestStatusWarnsOfNextStart(t *testing.T) {
 			t.Setenv(configs.SecretFileVariable, path)
 			return nil
 		}, ""},
-		{"an invalid file", func() error { f.write("typo: 1"); f.ReloadNow(); return nil }, "typo"},
+		{"an invalid file", func() error { f.write("typo: 1"); f.ReloadNow(); return nil }, ""},
+		{"no copy of the last valid file", func() error {
+			defer f.ReloadNow()
+			copied := f.expand("$DIR/var/last-valid-config.json")
+			if err := os.Remove(copied); err != nil {
+				return err
+			}
+			return os.MkdirAll(copied+"/in-the-way", 0o700)
+		}, "typo"},
 	} {
 		if err := step.change(); err != nil {
 			t.Fatal(err)

@@ -99,7 +99,7 @@ func unreadProfiles(config configs.Config) []problem.Problem {
 
 // Check reads the profiles of a configuration, and returns the errors that can be found only with them.
 func Check(config configs.Config) error {
-	_, err := bridgePolicy(config)
+	err := CheckStart(config)
 	for _, unread := range unreadProfiles(config) {
 		err = errors.Join(err, errors.New(unread.String()))
 	}

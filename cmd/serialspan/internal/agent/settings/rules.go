@@ -18,9 +18,9 @@ import (
 )
 
 // bridgePolicy translates the section devices of the configuration into the types of the
-// bridge. It reads the files in devices.profiles_dir.
-func bridgePolicy(config configs.Config) (profile.Policy, error) {
-	known, err := loadProfiles(config)
+// bridge. files is the result of readProfiles.
+func bridgePolicy(config configs.Config, files []profileFile) (profile.Policy, error) {
+	known, err := parseProfiles(config, files)
 	if err != nil {
 		return profile.Policy{}, err
 	}
@@ -68,21 +68,23 @@ func askedNames(config configs.Config) (names []string) {
 // maxProfileFile is the greatest size of a file in devices.profiles_dir, in bytes.
 const maxProfileFile = 256 << 10
 
-// loadProfiles returns the built-in profiles and those in devices.profiles_dir, which take precedence.
-// The error lists every mistake with its file and line.
-func loadProfiles(config configs.Config) ([]profile.Profile, error) {
-	all, err := profiles.Embedded()
-	if err != nil || config.Devices.ProfilesDir == "" {
-		return all, err
-	}
+// profileFile is a file in devices.profiles_dir.
+type profileFile struct {
+	Path string `json:"path"`
+	Text []byte `json:"text"`
+	err  error  // why it cannot be read
+}
 
+// readProfiles reads the files in devices.profiles_dir. If it cannot list them, the result is one item with that error.
+func readProfiles(config configs.Config) (files []profileFile) {
+	if config.Devices.ProfilesDir == "" {
+		return nil
+	}
 	entries, err := os.ReadDir(config.Devices.ProfilesDir)
 	if err != nil {
-		return nil, faults.At(config.Place("devices.profiles_dir"), fmt.Errorf("read profiles: %w", err))
+		return []profileFile{{err: faults.At(config.Place("devices.profiles_dir"), fmt.Errorf("read profiles: %w", err))}}
 	}
 
-	var own []profile.Profile
-	var errs []error
 	for _, entry := range entries {
 		if !isProfileFile(config.Devices.ProfilesDir, entry.Name()) {
 			continue
@@ -101,9 +103,31 @@ func loadProfiles(config configs.Config) ([]profile.Profile, error) {
 		if err == nil {
 			data, err = os.ReadFile(file)
 		}
+		files = append(files, profileFile{file, data, err})
+	}
+	return files
+}
+
+// loadProfiles reads and parses the profiles of a configuration.
+func loadProfiles(config configs.Config) ([]profile.Profile, error) {
+	return parseProfiles(config, readProfiles(config))
+}
+
+// parseProfiles returns the built-in profiles and those in files, which take precedence.
+// The error lists every mistake with its file and line.
+func parseProfiles(config configs.Config, files []profileFile) ([]profile.Profile, error) {
+	all, err := profiles.Embedded()
+	if err != nil || config.Devices.ProfilesDir == "" {
+		return all, err
+	}
+
+	var own []profile.Profile
+	var errs []error
+	for _, file := range files {
 		var some []profile.Profile
+		err := file.err
 		if err == nil {
-			some, err = profiles.Parse(file, data)
+			some, err = profiles.Parse(file.Path, file.Text)
 		}
 		own = append(own, some...)
 		errs = append(errs, err)
