@@ -160,6 +160,9 @@ func (c *core) closeLossTracker(l *lease, why session.CloseError) (unconfirmed u
 	e = endedSession{why: why, deviceID: c.id, opens: l.opens.Load(), deliveredUpTo: l.deliveredUpTo.Load()}
 	unconfirmed = uint64(l.link.Close(why))
 	l.role.stop(why.Code)
+	if w, ok := l.role.(unkeyer); ok {
+		w.unkey(why.Code)
+	}
 	if a, ok := l.role.(*zigbeeAssistant); ok && a.handsOver {
 		unconfirmed = 0 // the consumer reports a gap if the next agent process does not send these bytes
 	}

@@ -24,6 +24,7 @@ type signals struct {
 	settings *settings
 	modem    *modem
 	running  chan struct{} // lock that is held while the signals are being changed
+	keyed    keyedOutputs
 }
 
 // maxBreak is the longest break that a consumer can ask for.
@@ -34,7 +35,7 @@ func (g *signals) stepsOf(c session.Control) ([]profile.Step, error) {
 	switch c.Kind {
 	case session.KindModem:
 		if c.AtClose {
-			c.Mask, c.Bits = uint64(g.outputsAtClose()), 0
+			c.Mask, c.Bits = uint64(g.outputsAtClose()|g.outputsKeptOff()&g.actual()), 0
 		} else if c.AtOpen {
 			on := uint64(g.outputsAtOpen())
 			c.Mask, c.Bits = on, on
@@ -80,6 +81,13 @@ func (g *signals) outputsAtOpen() line.ModemLines {
 	initial := g.settings.initialPortSpec()
 	fixed, on := outputs(profile.Step{DTR: initial.DTR, RTS: initial.RTS})
 	return line.ModemOutputs&^fixed | on
+}
+
+// actual returns the outputs that are on at the port, or will be at its next open.
+func (g *signals) actual() line.ModemLines {
+	now := g.settings.over(g.spec().port())
+	set, on := outputs(profile.Step{DTR: now.DTR, RTS: now.RTS})
+	return line.ModemOutputs&^set | on
 }
 
 func drive(c session.Control, output line.ModemLines) line.Drive {
@@ -210,6 +218,7 @@ func (g *signals) changesState(steps []profile.Step) bool {
 //
 // The new session's OPEN can limit these changes: see Unopened and Restates in session.Open.
 func (g *signals) restore(open session.Open, log *slog.Logger) {
+	g.keyed.take() // the outputs now belong to this session
 	select {
 	case g.running <- struct{}{}:
 		defer func() { <-g.running }()

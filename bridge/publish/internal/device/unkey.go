@@ -1,0 +1,113 @@
+package device
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+
+	"github.com/serialspan/serialspan/bridge/internal/stream/deadline"
+	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/profile"
+	"github.com/serialspan/serialspan/bridge/session"
+)
+
+// A program keys a transmitter by switching on a line that rests off. If that program dies, a cable's close releases the
+// transmitter. A session's end normally leaves the lines alone, because a change resets many boards. So only a session
+// that ends with a keyed line switches them off.
+
+// keyedOutputs holds the outputs that ended sessions have left keyed. They wait there for the driver's last bytes, or
+// for the other programs of a shared device. It is safe for concurrent use.
+type keyedOutputs struct{ lines atomic.Uint32 }
+
+func (k *keyedOutputs) add(outputs line.ModemLines) { k.lines.Or(uint32(outputs)) }
+func (k *keyedOutputs) isEmpty() bool               { return k.lines.Load() == 0 }
+func (k *keyedOutputs) take() line.ModemLines       { return line.ModemLines(k.lines.Swap(0)) }
+
+// reopenKey recognises a program that opens its port for each transmission, as Hamlib does. Its lines rest off while the
+// port is closed. After the open, it asks for one line, and switches the other off.
+type reopenKey struct {
+	hasClosed bool            // a close has switched the outputs off
+	askedOn   line.ModemLines // the outputs that the program has asked for since its last open
+}
+
+// note records a signal, which sets the levels l.
+func (k *reopenKey) note(c session.Control, l deadline.Levels) {
+	if c.AtOpen || c.AtClose {
+		k.hasClosed, k.askedOn = k.hasClosed || c.AtClose, 0
+	} else {
+		k.askedOn = k.askedOn&^l.Mask | l.On&l.Mask
+	}
+}
+
+// keyed returns the keyed output, if there is one. actual holds the outputs that are on.
+func (k *reopenKey) keyed(actual line.ModemLines) line.ModemLines {
+	if !k.hasClosed || actual == line.ModemOutputs {
+		return 0
+	}
+	return actual & k.askedOn
+}
+
+// unkeyer is a role that can leave an output keyed.
+type unkeyer interface {
+	// unkey is called after role.stop, when the lease is no longer listed.
+	unkey(why session.Code)
+}
+
+// reportsClose reports whether a kind of session tells the owner about its program's close, if HUPCL asks for that.
+func reportsClose(kind string) bool { return slices.Contains([]string{"pty", "usb", "run"}, kind) }
+
+func (w *writer) unkey(why session.Code) {
+	g := w.signals
+	if why == session.CodeShuttingDown { // the session resumes with the next agent
+		return
+	}
+	if hasReportedClose := why == session.CodeNormal && reportsClose(w.lease.kind); !hasReportedClose {
+		actual := g.actual()
+		g.keyed.add((w.late.outputs.Keyed(actual, g.outputsKeptOff()) | w.late.reopen.keyed(actual)) & g.outputsAtUnkey())
+	}
+	if g.keyed.isEmpty() {
+		return
+	}
+
+	if w.leases.closeReason() != nil { // the device is withdrawn, so its port is about to be closed
+		g.releaseKeyed()
+		return
+	}
+	w.leases.spawn(func() {
+		if port := w.slot.Current(); port != nil { // the transmitter must still send the program's last bytes
+			_ = w.settings.drain(context.Background(), port, whileSending, nobodyWaits, impatient) // gives up on a stalled port
+		}
+
+		w.leases.gate <- struct{}{} // a starting session sets the outputs itself
+		defer func() { <-w.leases.gate }()
+		g.releaseKeyed()
+	})
+}
+
+// releaseKeyed switches the outputs off if one is still keyed, and no program has the device open. They go off together,
+// because RTS alone holds an ESP32 in reset.
+func (g *signals) releaseKeyed() {
+	if g.leases.hasOpenWriter() || g.keyed.take()&g.actual() == 0 {
+		return
+	}
+
+	g.log.Info("session ended with DTR or RTS keyed, switching them off")
+	steps, _ := g.stepsOf(session.Control{Kind: session.KindModem, Mask: uint64(g.outputsAtUnkey())}) // fails only for a reset
+	ctx, cancel := context.WithTimeout(context.Background(), profile.MaxRun)                          // a user's recipe may be running
+	defer cancel()
+	if err := g.run(ctx, steps, new(atomic.Bool), nil); err != nil {
+		g.log.Warn("signal failed", "err", err)
+	}
+}
+
+// outputsKeptOff returns the outputs that a user, the rule or the profile has switched off. With "hupcl: off" there are
+// none, because a close then changes nothing.
+func (g *signals) outputsKeptOff() line.ModemLines {
+	if g.spec().Rule.HUPCL == line.DriveOff || !g.modem.mayExist() {
+		return 0
+	}
+	return line.ModemOutputs &^ g.outputsAtOpen()
+}
+
+// outputsAtUnkey returns the outputs that releaseKeyed switches off.
+func (g *signals) outputsAtUnkey() line.ModemLines { return g.outputsKeptOff() | g.outputsAtClose() }
