@@ -79,3 +79,30 @@ func TestEarlierDevices(t *testing.T) {
 		t.Errorf("the earlier devices are %+v, and the current ones %+v; want only the last entry of lock, and none", got, blank.Devices())
 	}
 }
+
+// The stick's next host closes it only if it sees the flag, so the flag outlasts every other optional field.
+func TestRestrictionIsLastToMakeRoom(t *testing.T) {
+	d := registry.Device{Name: "lock", RuleLine: "9600n81", Labels: map[string]string{}}
+	d.Protection = registry.Protection{Record: 7, MaxStale: time.Second, IsRestricted: true}
+	sizesWithoutFlag, sawFlagAlone := 0, false
+	for size := 0; ; size++ {
+		d.Labels[fmt.Sprint(size/60)] = strings.Repeat("x", size%60)
+		messages, err := node(t, 0).Publish([]registry.Device{d})
+		if err != nil {
+			break
+		}
+
+		member := node(t, 1)
+		deliver(t, messages, member)
+		got := member.Devices()[0].Device
+		sawFlagAlone = sawFlagAlone || (got.Protection.IsRestricted && got.RuleLine == "")
+		if !got.Protection.IsRestricted {
+			sizesWithoutFlag++
+		}
+	}
+
+	const flagSize = 4 // bytes: a key, a map, a key and a value
+	if !sawFlagAlone || sizesWithoutFlag > flagSize {
+		t.Errorf("the flag outlasted the rule line: %v, and %d sizes lacked it; want true and at most %d", sawFlagAlone, sizesWithoutFlag, flagSize)
+	}
+}

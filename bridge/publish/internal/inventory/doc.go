@@ -41,7 +41,7 @@
 // A stick with a unique serial number keeps its name when it comes from another host. This happens only
 // once. It does not happen if a rule gives the stick a literal name, or if a program has opened the
 // stick on this host. A member may send false data, so no other host must be able to rename a stick that
-// is in use here.
+// is in use here. The stick also brings its age limits, and arrives closed if it was restricted (arrivals.go).
 //
 // A choice is what the user has decided with publish or unpublish. It overrides the rules, but only for
 // the settings that it contains. The configuration always decides who may open a device. A command that gives

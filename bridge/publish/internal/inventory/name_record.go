@@ -64,6 +64,11 @@ type savedRecord struct {
 	Restrictions []ruleReference `json:"restrictions,omitempty"`
 	Expected     expectation     `json:"expected,omitzero"`
 
+	// Brought holds those of Options that came from another host, and yield to a rule; see arrivals.go.
+	Brought ageLimits `json:"brought,omitzero"`
+	// WasAbroad says that another host has had the holder since it was unplugged here.
+	WasAbroad bool `json:"was_abroad,omitempty"`
+
 	Published registry.Protection `json:"published,omitzero"` // as in the name's latest registry entry, without the sources
 }
 
