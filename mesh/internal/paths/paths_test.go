@@ -46,15 +46,15 @@ type node struct {
 	changes []paths.Change
 }
 
-// start runs n nodes that have separate addresses and know each other's records.
-func start(t *testing.T, hub *memnet.Hub, n int) []*node {
+// start runs n nodes that have separate addresses and know each other's records. Each of changes may edit a node's Config.
+func start(t *testing.T, hub *memnet.Hub, n int, changes ...func(i int, c *paths.Config)) []*node {
 	var nodes []*node
 	for i := range n {
 		one := &node{t: t, id: identity.FromSeed([32]byte{byte(i + 1)}), roster: roster.New(roster.Signed{})}
 		one.socket = hub.UDP(netip.AddrPortFrom(netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 1)}), 51821))
 		one.private = one.newKey()
 		one.span.changes = make(chan struct{}, 1)
-		one.Paths = paths.New(paths.Config{
+		config := paths.Config{
 			Self: one.id.ID(), Private: one.private, Roster: one.roster, Socket: one.socket, Logger: slog.New(slog.DiscardHandler), Wall: time.Now,
 			NewDevice:       memwg.New,
 			KubeSpan:        &one.span,
@@ -70,7 +70,11 @@ func start(t *testing.T, hub *memnet.Hub, n int) []*node {
 				defer one.mu.Unlock()
 				one.changes = append(one.changes, c)
 			},
-		})
+		}
+		for _, change := range changes {
+			change(i, &config)
+		}
+		one.Paths = paths.New(config)
 		nodes = append(nodes, one)
 	}
 

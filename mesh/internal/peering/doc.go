@@ -46,6 +46,8 @@
 //   - Among relays, the member's home relays are tried before ours. While a
 //     session is open, the path moves to a different relay if that relay is faster
 //     by a quarter.
+//   - A direct path keeps its local address, unless the caller tries a different one
+//     with ProbeFrom, because the host has changed its uplink.
 //   - A KubeSpan path that has failed is used again only after three consecutive
 //     responses, a second apart. If it soon fails again, it needs twice as many.
 //

@@ -97,3 +97,12 @@ func (s *Socket) PathMTU(to netip.AddrPort) (int, error) {
 }
 
 func unmapped(a netip.AddrPort) netip.AddrPort { return netip.AddrPortFrom(a.Addr().Unmap(), a.Port()) }
+
+// SourceFor returns the local address that the kernel would choose for a datagram to an address. It sends no packets.
+func (s *Socket) SourceFor(to netip.AddrPort) (netip.Addr, error) {
+	local, err := s.sourceFor(unmapped(to))
+	if err != nil {
+		return netip.Addr{}, fmt.Errorf("look up the route to %v: %w", to, err)
+	}
+	return local, nil
+}

@@ -159,3 +159,10 @@ func TestPathMTU(t *testing.T) {
 		t.Errorf("PathMTU of the broadcast address = %d, want an error", have)
 	}
 }
+
+func TestSourceFor(t *testing.T) {
+	got, err := open(t, ":0").SourceFor(netip.MustParseAddrPort("[::ffff:127.0.0.1]:9"))
+	if want := netip.MustParseAddr("127.0.0.1"); got != want || err != nil {
+		t.Errorf("SourceFor = %v, %v; want %v", got, err, want)
+	}
+}
