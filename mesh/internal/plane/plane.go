@@ -144,7 +144,7 @@ func (p *Plane) Deliver(from identity.NodeID, kind Kind, payload []byte) {
 		p.members.update(from, func(m *member) {
 			m.countArrival(number)
 			if kind == QUIC {
-				m.loop.noteArrival(&p.members)
+				m.loop.noteArrival(&p.members, len(payload))
 				m.handshakes.noteArrival(&p.members, payload)
 			}
 		})

@@ -50,3 +50,31 @@ func TestProbeLoopIsSilenced(t *testing.T) {
 		})
 	}
 }
+
+// Full packets may be the retransmissions of a transfer, whose acknowledgements must not be withheld. But they can loop too.
+func TestStalledTransferIsSilencedOnlyLate(t *testing.T) {
+	for name, size := range map[string]struct{ sent, received int }{"the receiver": {32, 1200}, "the sender": {1200, 36}} {
+		synctest.Test(t, func(t *testing.T) {
+			to, began, isSent := identity.NodeID{2}, time.Now(), true
+			p := plane.New(plane.Config{Self: identity.NodeID{1}, Send: func(identity.NodeID, plane.Kind, []byte, bool) error {
+				isSent = true
+				return nil
+			}})
+			p.SetNumbered(to, true)
+
+			for isSent && time.Since(began) < time.Minute {
+				p.Deliver(to, plane.QUIC, make([]byte, size.received))
+				time.Sleep(50 * time.Millisecond)
+				isSent = false
+				for range 2 {
+					if _, err := p.QUIC().WriteTo(make([]byte, size.sent), plane.Addr{ID: to}); err != nil {
+						t.Fatal(err)
+					}
+				}
+			}
+			if took := time.Since(began); took < 10*time.Second || took > 11*time.Second {
+				t.Errorf("%s became silent after %v, want 10s", name, took)
+			}
+		})
+	}
+}
