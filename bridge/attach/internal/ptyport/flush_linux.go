@@ -18,16 +18,20 @@ type flushHint struct {
 	mayBeHeld bool   // the program has written with flow control since the last hint
 	isFlushed bool   // the program has written nothing since its last flush
 	lineEnd   uint64 // the session offset after the latest line settings; 0 if a hint has followed them
+	covered   int    // how many bytes from before the last flush have yet to be read
 }
 
-func (h *flushHint) noteWrite(s line.Settings) {
+// noteWrite records that n bytes were read from the PTY.
+func (h *flushHint) noteWrite(s line.Settings, n int) {
 	h.mayBeHeld = h.mayBeHeld || s.Flow != line.FlowNone
-	h.isFlushed = false
+	h.isFlushed = n <= h.covered
+	h.covered = max(h.covered-n, 0)
 }
 
-// noteFlush sends the hint immediately if the owner has yet to apply the latest line settings.
-func (h *flushHint) noteFlush(u *use.Use) {
-	h.isFlushed = true
+// noteFlush sends the hint immediately if the owner has yet to apply the latest line settings. covered is
+// pty.Event.Flushed.
+func (h *flushHint) noteFlush(u *use.Use, covered int) {
+	h.isFlushed, h.covered = true, covered
 	if _, acked := u.Link().Offsets(); acked < h.lineEnd {
 		h.send(u)
 	}
@@ -44,7 +48,7 @@ func (h *flushHint) send(u *use.Use) {
 	if !h.isFlushed || !h.mayBeHeld {
 		return
 	}
-	*h = flushHint{}
+	*h = flushHint{covered: h.covered}
 
 	l := u.Link()
 	stats, _ := l.View()

@@ -45,7 +45,8 @@
 // Any tty can be a port, including a PTY slave. A PTY has no modem lines, framing or low latency. Those
 // ioctls return ENOTTY or do nothing, and Open continues. On a PTY, only flock keeps other programs out.
 // Open clears TIOCEXCL there, because the flag lasts as long as the master. After an agent was killed,
-// the next agent could otherwise never open the PTY.
+// the next agent could otherwise never open the PTY. With XON/XOFF, the package supplies the output queue
+// that a PTY lacks (pty_queue_unix.go).
 //
 // # Goroutines
 //

@@ -25,6 +25,7 @@ import (
 type Port struct {
 	path      string
 	pty       bool
+	ptyQueue  *ptyQueue // nil unless pty is set
 	closeWait time.Duration
 	log       *slog.Logger
 	file      *file // our own descriptor: all bytes and our ioctls go through it
@@ -72,7 +73,7 @@ func open(c Config) (*Port, error) {
 	}
 
 	p := &Port{path: c.Path, closeWait: c.CloseWait, log: c.Logger, closing: make(chan struct{})}
-	p.tryOnce = func(fd uintptr) { p.tryN, p.tryErr = write(fd, p.tryBytes) }
+	p.tryOnce = func(fd uintptr) { p.tryN, p.tryErr = p.write(fd, p.tryBytes) }
 	p.readPark = p.readAttempt
 
 	fd, err := openTTY(c.Path)
@@ -82,6 +83,9 @@ func open(c Config) (*Port, error) {
 	p.pty = isPTY(fd)
 	if p.file, err = newFile(fd, c.Path); err != nil {
 		return nil, err
+	}
+	if p.pty {
+		p.ptyQueue = &ptyQueue{file: p.file}
 	}
 
 	if err := p.prepare(c); err != nil {
@@ -231,7 +235,7 @@ func (p *Port) Write(b []byte) (int, error) {
 		var n int
 		var failed error
 		err := p.file.Write(func(fd uintptr) bool {
-			n, failed = write(fd, b[total:])
+			n, failed = p.write(fd, b[total:])
 			return failed != unix.EAGAIN
 		})
 		total += n
@@ -286,7 +290,7 @@ func (p *Port) Queued() (int, error) {
 	if err != nil {
 		return 0, p.failed("ask", err)
 	}
-	return queued, nil
+	return queued + p.ptyQueue.len(), nil
 }
 
 // Close closes the port. Blocked calls of Read, Write, Drain and Break return ErrClosed. Bytes that the
@@ -330,6 +334,7 @@ func (p *Port) waitSent() {
 		}
 		if !time.Now().Before(deadline) { // monotonic
 			p.log.Warn("bytes not sent at close", "path", p.path, "bytes", queued)
+			p.ptyQueue.discard()
 			_ = p.control(func(fd int) error { return flush(fd, unix.TCOFLUSH) })
 			return
 		}

@@ -97,6 +97,9 @@ func (p *Port) setRest(s line.Settings) error {
 		}
 
 		p.line = SettingsOf(t)
+		if p.pty {
+			p.ptyQueue.setOn(p.line.Flow == line.FlowXONXOFF)
+		}
 		return nil
 	})
 	if err != nil {
@@ -208,7 +211,10 @@ func (p *Port) SetBreak(to line.Drive) error {
 func (p *Port) PurgeInput() error { return p.purge(unix.TCIFLUSH) }
 
 // PurgeOutput drops the bytes that were written but not sent yet.
-func (p *Port) PurgeOutput() error { return p.purge(unix.TCOFLUSH) }
+func (p *Port) PurgeOutput() error {
+	p.ptyQueue.discard()
+	return p.purge(unix.TCOFLUSH)
+}
 
 func (p *Port) purge(queue int) error {
 	if err := p.control(func(fd int) error { return flush(fd, queue) }); err != nil {

@@ -86,7 +86,7 @@
 // also flushed. Otherwise it returns LineChanged after them.
 //
 // Read returns a purge event before the queued bytes. So bytes that a program wrote after its flush are
-// never dropped.
+// never dropped. If the recorder shows that the queued bytes came first, Event.Flushed counts them.
 //
 // # Exclusive terminals
 //

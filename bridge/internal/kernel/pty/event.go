@@ -46,6 +46,9 @@ type Event struct {
 	// parity often leaves no trace in the modes. The field is not stored; Adopt reads it from the
 	// terminal again.
 	WantedParity line.Parity `cbor:"-"`
+	// Flushed is set with PurgeOutput. It is how many of the bytes that Read returns next were written before the
+	// flush, or 0 if that is unknown. If the program has also written after the flush, those bytes may be included.
+	Flushed int `cbor:"-"`
 }
 
 // heldEvent is a change of settings that Read holds back until it has returned the bytes that were

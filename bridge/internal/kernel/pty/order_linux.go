@@ -204,6 +204,17 @@ func (o *order) cameFirst() (first call, reason error) {
 	return callNone, reason
 }
 
+// wroteBeforeReport reports whether the first of the queued bytes are known to be older than the report that Read has
+// just found.
+func (o *order) wroteBeforeReport() bool {
+	if o.recorder == nil {
+		return false
+	}
+	o.collect()
+	c := o.since.calls
+	return o.since.hasOlderBytes || (c[callWrite] != 0 && c[callReport] > c[callWrite])
+}
+
 // OrderProblem returns an error if, since the last Opened, Read had to guess whether bytes were written
 // before or after a change of the line settings. The error gives the cause and what to do. OrderProblem
 // is safe for concurrent use.

@@ -40,6 +40,7 @@ type reader struct {
 	noBytesYet bool          // Read has returned no bytes since Opened
 
 	isRepairDue bool // modes needs a repair
+	flushed     int  // Event.Flushed for the report that readOnce has just read
 }
 
 // Read waits until a program does something with the terminal. It returns either bytes (n > 0) or one
@@ -122,6 +123,10 @@ func (r *reader) readOnce(fd uintptr, b []byte) (int, error) {
 		}
 	case purges(b[0]) != 0:
 		r.pty.order.since.flushed = true
+		r.flushed = 0
+		if purges(b[0]).Has(PurgeOutput) && r.pty.order.wroteBeforeReport() {
+			r.flushed, _ = unix.IoctlGetInt(int(fd), unix.TIOCINQ) // the flush has discarded any bytes that this misses
+		}
 		if b[0]&unix.TIOCPKT_IOCTL == 0 { // if the settings were set too, checkSettings still needs the recorded calls
 			r.pty.order.forgetHandled(int(fd), &r.modes)
 		}
@@ -356,6 +361,9 @@ func (r *reader) report(bits byte) (event Event, err error) {
 		event, err = r.checkSettings(true)
 	}
 	event.What |= purges(bits)
+	if purges(bits).Has(PurgeOutput) {
+		event.Flushed = max(event.Flushed, r.flushed)
+	}
 	return event, err
 }
 
@@ -389,6 +397,9 @@ func (r *reader) checkSettings(isReported bool) (Event, error) {
 	})
 
 	event.What = kinds
+	if kinds.Has(PurgeOutput) { // the flush came while readQueued was reading the earlier bytes
+		event.Flushed = len(r.held)
+	}
 	return event, err
 }
 
