@@ -168,7 +168,7 @@ func connect(
 
 	transport := &http.Transport{
 		DialContext:            dial,
-		TLSClientConfig:        &tls.Config{InsecureSkipVerify: true}, // see Trust in the package comment
+		TLSClientConfig:        &tls.Config{InsecureSkipVerify: true, CurvePreferences: curves()}, // see Trust in the package comment
 		MaxResponseHeaderBytes: maxHeader,
 		TLSHandshakeTimeout:    (1 + dialRoundTrips) * dialTimeout,
 	}
@@ -271,3 +271,7 @@ func Exchange(ctx context.Context, url string, key [32]byte, datagram []byte, ha
 	}
 	return explain(url, err)
 }
+
+// curves returns the key exchanges that a client offers. Go's default adds a post-quantum one, whose key makes the hello
+// four times as long, and needs a second packet. WireGuard, not TLS, protects the data.
+func curves() []tls.CurveID { return []tls.CurveID{tls.X25519, tls.CurveP256, tls.CurveP384} }

@@ -33,6 +33,7 @@ func useProxy(transport *http.Transport, proxy *url.URL) {
 	}
 	config := &tls.Config{
 		ServerName:         proxy.Hostname(),
+		CurvePreferences:   curves(),
 		InsecureSkipVerify: true, // VerifyConnection replaces the default check, which needs a correct clock
 		VerifyConnection:   func(s tls.ConnectionState) error { return verifyProxy(proxy.Hostname(), s.PeerCertificates) },
 	}
