@@ -43,7 +43,7 @@ func TestPowerFailureIn2016(t *testing.T) {
 	t.Logf("device usable %v after the start of the agent", time.Since(edge.Started).Round(time.Millisecond))
 
 	link := filepath.Join(consumer.Dir, "stick")
-	consumer.MustRun("attach", "garage-stick", "--pty", link)
+	consumer.MustRun("attach", "garage-stick", "--pty", link, keepsPort)
 	app := lab.OpenTTY(t, link)
 	pts, err := os.Readlink(link)
 	if err != nil {

@@ -41,7 +41,7 @@ func TestSessionOutlivesUnplug(t *testing.T) {
 	s := &usbStick{device: "meter", modem: line.RTS, end: meter, state: meter.State}
 	observe.WaitDeviceState(t, consumer.Client(), s.device, client.DeviceAvailable)
 	link := filepath.Join(consumer.Dir, s.device)
-	consumer.MustRun("attach", s.device, "--pty", link)
+	consumer.MustRun("attach", s.device, "--pty", link, keepsPort)
 	app := lab.OpenTTY(t, link)
 	consumer.WaitAttachment(link, client.AttachmentConnected)
 	traffic.Talk(t, app, meter, time.Second)
@@ -108,7 +108,6 @@ func replug(t *testing.T, v *vm.VM, edge *vmagent.Agent, app lab.End, place stri
 	took := time.Since(start)
 	idle = v.Idle() - idle
 
-	// Without a response, the next unplug would leave the command in doubt, and the program would be hung up.
 	if _, err := io.WriteString(meter, "ok"); err != nil {
 		t.Fatal(err)
 	}

@@ -43,7 +43,7 @@ func TestReplug(t *testing.T) {
 		t.Run(stick.device, func(t *testing.T) {
 			observe.WaitDeviceState(t, consumer.Client(), stick.device, client.DeviceAvailable)
 			link := filepath.Join(consumer.Dir, stick.device)
-			consumer.MustRun("attach", stick.device, "--pty", link)
+			consumer.MustRun("attach", stick.device, "--pty", link, keepsPort)
 			app := lab.OpenTTY(t, link)
 			consumer.WaitAttachment(link, client.AttachmentConnected)
 			traffic.Talk(t, app, v.Stick(stick.id), time.Second)

@@ -43,7 +43,7 @@ func TestByIDRuleOutlivesReplug(t *testing.T) {
 
 	observe.WaitDeviceState(t, consumer.Client(), "lock", client.DeviceAvailable)
 	link := filepath.Join(consumer.Dir, "lock")
-	consumer.MustRun("attach", "lock", "--pty", link)
+	consumer.MustRun("attach", "lock", "--pty", link, keepsPort)
 	app := lab.OpenTTY(t, link)
 	consumer.WaitAttachment(link, client.AttachmentConnected)
 	const early = "before the first replug\n"

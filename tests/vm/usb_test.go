@@ -106,14 +106,13 @@ func useStick(t *testing.T, consumer *lab.Agent, s *usbStick) {
 	}
 
 	link := filepath.Join(consumer.Dir, s.device)
-	consumer.MustRun("attach", s.device, "--pty", link)
+	consumer.MustRun("attach", s.device, "--pty", link, keepsPort)
 	app := lab.OpenTTY(t, link)
 	consumer.WaitAttachment(link, client.AttachmentConnected)
 	wantState(t, s)
 	trips, worst := traffic.Talk(t, app, s.end, time.Second)
 	t.Logf("%d round trips, the longest %v", trips, worst.Round(time.Millisecond))
 	lab.Exchange(t, app, s.end, 8<<10)
-	traffic.Talk(t, app, s.end, 100*time.Millisecond) // a replug hangs up a program whose last bytes were not answered
 
 	s.unplug()
 	// Time out before the 30 s port scan and registry sync, to prove that the unplug is announced immediately.
