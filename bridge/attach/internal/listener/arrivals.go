@@ -31,11 +31,7 @@ func (a *arrivals) enter(ctx context.Context, c *Conn) bool {
 	if len(a.slots) == cap(a.slots) && !a.reclaimSlot() {
 		return false
 	}
-	select {
-	case a.slots <- struct{}{}:
-	case <-time.After(slotTimeout):
-		return false
-	case <-ctx.Done():
+	if !a.takeSlot(ctx) {
 		return false
 	}
 	a.mu.Lock()
@@ -45,6 +41,25 @@ func (a *arrivals) enter(ctx context.Context, c *Conn) bool {
 	c.sentAll = make(chan struct{})
 	a.all = append(a.all, c)
 	return true
+}
+
+// takeSlot waits for a slot. It takes a free one even if ctx is done, because a stopping agent hands its clients over to the
+// next process.
+func (a *arrivals) takeSlot(ctx context.Context) bool {
+	select {
+	case a.slots <- struct{}{}:
+		return true
+	default:
+	}
+
+	select {
+	case a.slots <- struct{}{}:
+		return true
+	case <-time.After(slotTimeout):
+		return false
+	case <-ctx.Done():
+		return false
+	}
 }
 
 // reclaimSlot finds the oldest client that has closed its connection, and makes it stop waiting for a
