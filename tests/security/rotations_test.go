@@ -12,8 +12,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestNineRotations rotates the secret nine times under traffic. edge stays online, while cabin misses eight rotations
-// and must still catch up.
+// TestNineRotations rotates the secret under traffic. edge stays online, while cabin misses nine rotations and must still
+// catch up.
 func TestNineRotations(t *testing.T) {
 	t.Parallel()
 	b := &clusters.Membership{T: t, Network: lab.NewNetwork(t, "third", "edge", "cabin", "consumer"), Dir: t.TempDir()}
@@ -31,18 +31,18 @@ func TestNineRotations(t *testing.T) {
 	clusters.WaitKey(t, b, 2, "cabin")
 	cabin.Stop()
 	observe.WaitMembers(t, hub, 3)
-	for number := uint32(3); number <= 10; number++ {
+	for number := uint32(3); number <= 11; number++ {
 		hub.MustRun("secret", "rotate")
 		clusters.WaitKey(t, b, number, "edge", "consumer")
 		lab.Exchange(t, app, device, 4<<10)
 	}
 
 	cabin.Start()
-	clusters.WaitKey(t, b, 10, "cabin")
+	clusters.WaitKey(t, b, 11, "cabin")
 	observe.WaitMembers(t, hub, 4)
 
 	hub.MustRun("secret", "rotate")
-	clusters.WaitKey(t, b, 11, "third", "edge", "cabin", "consumer")
+	clusters.WaitKey(t, b, 12, "third", "edge", "cabin", "consumer")
 	for _, a := range []*lab.Agent{hub, edge, cabin, consumer} {
 		wait.For(t, a.Name+" to have no problem", func() error {
 			status, err := a.Client().Status(t.Context())

@@ -28,7 +28,8 @@
 //
 // The member on which Rotator.Rotate was called first sends the new secret to every member that it can reach. It then
 // puts the secret in use, and tells them to do the same. A member that was offline receives the secret when it
-// returns, provided that its own secret is still accepted.
+// returns, however many rotations it has missed, unless one of them has dropped its own secret. A host that is given a newer
+// secret by hand accepts no older one until a member has sent it the removals (keys.go).
 //
 // A secret that drops the older ones is put in use only if every member that is online has confirmed it.
 // Otherwise a secret that drops nothing supersedes it (drop.go).
@@ -39,7 +40,8 @@
 //
 // The key of a removal travels with the list of the members at that time. A host that is not on it gets neither secrets
 // nor streams until it has proved that key, or a newer one (roll.go). Nobody is left waiting for such a key if its issuer
-// fails: the members put it in use themselves.
+// fails: the members put it in use themselves. Comparisons also spread the members that have been offline for long, so
+// that every remover can list them (absent.go).
 //
 // # Removal
 //

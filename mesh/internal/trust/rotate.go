@@ -171,7 +171,7 @@ func (ro *Rotator) nextKey(ring *keyring.Ring, number uint32, options RotateOpti
 	if err != nil {
 		return keyring.Key{}, err
 	}
-	oldest := ring.OldestAfter(number)
+	oldest := ring.OldestAfter(number, ro.trust.self)
 	if options.DropOld || options.DropAnyway {
 		oldest = number
 	}

@@ -92,6 +92,12 @@ func TestNewcomerOfAMemberThatIsBehindIsShutOut(t *testing.T) {
 		if wiped.finding(problem.SecretOutdated) == "" {
 			t.Errorf("the newcomer reports %q, want an outdated secret", wiped.Status().Problems)
 		}
+		wantText(t, h.edge.finding(problem.NodeOffline), "wiped", "its secret is outdated", "serialspan secret show")
+		for _, n := range h.edge.Nodes() {
+			if n.Name == "wiped" && n.State == client.NodeAlive {
+				t.Error("the edge lists the newcomer as online, although it refuses it")
+			}
+		}
 
 		// Later rotations do not let it in, but the current secret does.
 		wiped.stop()
@@ -103,6 +109,7 @@ func TestNewcomerOfAMemberThatIsBehindIsShutOut(t *testing.T) {
 		h.wantShutOut(wiped, 1)
 		h.giveSecret(h.server, wiped)
 		h.awaitStick(wiped)
+		h.waitForNoProblem(h.edge.node, h.server.node, wiped.node)
 	})
 }
 

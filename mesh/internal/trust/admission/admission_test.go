@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -71,6 +72,12 @@ func frames(t testing.TB) map[string][]byte {
 		Removals: [][]byte{removed(t).Wire()},
 	})
 	put("gift", frame, err)
+	long := hello(t, key(t, 3, 0, true))
+	long.KeepsAll, long.Older, long.Absent = true, admission.Tags([]keyring.Key{key(t, 2, 0, true)}), 7
+	frame, err = admission.Append(nil, long)
+	put("hello-older", frame, err)
+	frame, err = admission.Append(nil, admission.KeyUpdate{Absent: []identity.NodeID{{4}}})
+	put("absent", frame, err)
 	put("hint", admission.Hint{From: identity.NodeID{7}, Digest: [8]byte{8}, Number: 3}.Encode(), nil)
 	put("removal", admission.EncodeRemoval(removed(t)), nil)
 	return out
@@ -232,7 +239,7 @@ func TestReadFrameIsBounded(t *testing.T) {
 		"nothing":   {"", io.EOF},
 		"no length": {"\x00\x00", io.ErrUnexpectedEOF},
 		"empty":     {"\x00\x00\x00\x00", admission.ErrMessage},
-		"too long":  {"\x00\x10\x00\x01x", admission.ErrMessage},
+		"too long":  {"\x00\x20\x00\x01x", admission.ErrMessage},
 		"cut off":   {"\x00\x0f\x00\x00xyz", io.ErrUnexpectedEOF},
 	} {
 		if _, err := admission.ReadFrame(strings.NewReader(row.data)); !errors.Is(err, row.want) {
@@ -314,4 +321,60 @@ func FuzzBroadcast(f *testing.F) {
 			t.Errorf("re-encoded removal = %x, want %x", admission.EncodeRemoval(*r.Removal), wire)
 		}
 	})
+}
+
+// keysDownTo1 returns the keys with the numbers newest to 1.
+func keysDownTo1(t testing.TB, newest uint32) (keys []keyring.Key) {
+	for number := newest; number > 0; number-- {
+		keys = append(keys, key(t, number, byte(number>>8), true))
+	}
+	return keys
+}
+
+func TestLongHistoryFitsIntoFrames(t *testing.T) {
+	keys := keysDownTo1(t, keyring.AcceptedAge+1)
+	ours, behind := hello(t), hello(t, keys[len(keys)-1])
+	ours.List(keys)
+	behind.KeepsAll = true
+
+	frame, err := admission.Append(nil, ours)
+	if err != nil {
+		t.Fatal(err)
+	}
+	parsed, err := admission.Parse[admission.Hello](frame[4:])
+	if common, _ := admission.Common(keys[len(keys)-1:], parsed); err != nil || common.KeyNumber != 1 || len(parsed.Keys) != 64 {
+		t.Errorf("the Hello has %d keys under key 3, and key %d in common (%v), want 64 and key 1", len(parsed.Keys), common.KeyNumber, err)
+	}
+
+	update := admission.KeyUpdate{
+		Keys: admission.Missing(keys, behind), Removals: slices.Repeat([][]byte{make([]byte, removal.MaxWire)}, removal.MaxStatements),
+		Roll: slices.Repeat([]keyring.Entry{{First: 1 << 31, Last: 1 << 31}}, keyring.MaxRoll), Absent: make([]identity.NodeID, keyring.MaxRoll),
+	}
+	if frame, err = admission.Append(nil, update); err != nil {
+		t.Fatal(err)
+	}
+	if back, err := admission.Parse[admission.KeyUpdate](frame[4:]); err != nil || len(back.Keys) != keyring.AcceptedAge {
+		t.Errorf("the largest update has %d keys (%v), want %d", len(back.Keys), err, keyring.AcceptedAge)
+	}
+}
+
+// Release 0.12.0 reads only 64 keys of a Hello and 2048 entries of a roll, and takes only keys up to eight ahead.
+func TestHostWithoutKeepsAllGetsWhatItCanRead(t *testing.T) {
+	keys := keysDownTo1(t, 100)
+	theirs, ours := hello(t, keys[99]), hello(t)
+	ours.List(admission.ReadableBy(theirs, keys))
+	if len(ours.Older) > 0 || ours.Keys[len(ours.Keys)-1].Number != 1 {
+		t.Errorf("the response lists %+v and %d older keys, want it to end with key 1", ours.Keys, len(ours.Older))
+	}
+	if missing := admission.Missing(keys, theirs); len(missing) != keyring.RecentAge {
+		t.Errorf("it is sent %d keys, want %d", len(missing), keyring.RecentAge)
+	}
+	if roll := admission.RollFor(theirs, make([]keyring.Entry, keyring.MaxRoll)); len(roll) != 2048 {
+		t.Errorf("it is sent a roll of %d, want 2048", len(roll))
+	}
+
+	ours.List(admission.ReadableBy(hello(t, key(t, 1, 9, true)), keys))
+	if ours.Newest() != 100 {
+		t.Errorf("without a common key, the response has key %d as the newest, want 100", ours.Newest())
+	}
 }

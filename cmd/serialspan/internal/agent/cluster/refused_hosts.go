@@ -24,7 +24,10 @@ type RefusedHosts struct {
 // notes describes the hosts that this host refuses. The operator may have no other way to see them.
 func (r RefusedHosts) notes() (all []problem.Problem) {
 	for _, h := range r.mesh.OutdatedHosts() { // first, because the allowlist has accepted them
-		all = append(all, outdatedNote(h, r.settings.Admins()))
+		hasProblem := slices.ContainsFunc(r.mesh.Members(), func(m mesh.Member) bool { return m.ID == h.ID && m.Outdated })
+		if !hasProblem {
+			all = append(all, outdatedNote(h, r.settings.Admins()))
+		}
 	}
 	for _, h := range r.mesh.Status().Unlisted {
 		all = append(all, unlistedNote(h))
