@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/serialspan/serialspan/configs"
+	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/registry"
 )
@@ -97,5 +99,71 @@ func TestHubStoresChangedNames(t *testing.T) {
 		if got := hub.Devices(); len(got) != 1 || got[0].Name != "fresh" {
 			t.Errorf("the hub lists %+v, want only fresh", got)
 		}
+	})
+}
+
+// forgetfulSite returns a site that has a provisioned identity, and a function that boots it with one device and an empty
+// state directory.
+func (f *fleet) forgetfulSite(hub *fleetHost) (site *fleetHost, boot func(device string)) {
+	file := filepath.Join(f.t.TempDir(), "identity")
+	id, _ := identity.Generate()
+	if err := os.WriteFile(file, []byte(id.Text()), 0o600); err != nil {
+		f.t.Fatal(err)
+	}
+	site = f.addSite(hostSpec{nat: meshtest.Symmetric, configure: func(c *configs.Config) { c.Node.IdentityFile = file }})
+	time.Sleep(30 * time.Second)
+	return site, func(device string) {
+		site.device, site.dir = device, f.t.TempDir()
+		site.powerOn()
+		f.await(time.Minute, "the hub to list only "+device, func() bool {
+			listed := hub.Devices()
+			return len(listed) == 1 && listed[0].Name == device && listed[0].State == registry.StateAvailable
+		})
+		time.Sleep(15 * time.Second)
+	}
+}
+
+// The hub loses power after it has stored a site's new device, but before it has stored the site's new record.
+func TestStoredRegistryHidesNoDeviceOfAForgetfulSite(t *testing.T) {
+	inHubFleet(t, func(t *testing.T, f *fleet, hub *fleetHost) {
+		site, boot := f.forgetfulSite(hub)
+		membersFile := filepath.Join(hub.dir, "members")
+		early, err := os.ReadFile(membersFile)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, device := range []string{"second", "third", "fourth"} {
+			site.shutDown()
+			boot(device)
+		}
+
+		site.cutPower()
+		hub.cutPower()
+		if err := os.WriteFile(membersFile, early, 0o600); err != nil { // cutPower still saves the state
+			t.Fatal(err)
+		}
+		hub.powerOn()
+		boot("fresh")
+	})
+}
+
+func TestStoredRegistryHidesNoDeviceOfADormantSite(t *testing.T) {
+	inHubFleet(t, func(t *testing.T, f *fleet, hub *fleetHost) {
+		site, boot := f.forgetfulSite(hub)
+		for _, device := range []string{"second", "third"} {
+			site.shutDown()
+			boot(device)
+		}
+
+		site.cutPower()
+		hub.shutDown()
+		if err := os.Rename(filepath.Join(hub.dir, "members"), filepath.Join(hub.dir, "dormant")); err != nil { // as after a week
+			t.Fatal(err)
+		}
+		hub.powerOn()
+		if got := hub.Devices(); len(got) != 1 || got[0].Name != "third" {
+			t.Errorf("while the site is off, the hub lists %+v, want its last device", got)
+		}
+		boot("fresh")
 	})
 }
