@@ -1,6 +1,7 @@
 package setup_test
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -11,16 +12,19 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 )
 
-// A secret from the environment replaces a stored one only if SERIALSPAN_LEAVE is true. It never replaces a secret
-// of the same cluster, which may be newer after a rotation.
+// A secret from the environment replaces another cluster's only if SERIALSPAN_LEAVE is true. It replaces a secret of the
+// same cluster only if that is older.
 func TestKeepSecret(t *testing.T) {
-	given := identity.SecretOf(identity.ClusterID{1}, 1, [32]byte{1}).Text() + "\n"
-	rotated := identity.SecretOf(identity.ClusterID{1}, 2, [32]byte{2}).Text() + "\n"
+	older := identity.SecretOf(identity.ClusterID{1}, 1, [32]byte{4}).Text() + "\n"
+	given := identity.SecretOf(identity.ClusterID{1}, 2, [32]byte{1}).Text() + "\n"
+	rotated := identity.SecretOf(identity.ClusterID{1}, 3, [32]byte{2}).Text() + "\n"
 	other := identity.SecretOf(identity.ClusterID{2}, 1, [32]byte{3}).Text() + "\n"
 
 	for name, test := range map[string]struct{ stored, leave, want, refusal string }{
 		"first start":         {want: given},
 		"rotated":             {stored: rotated, leave: "true", want: rotated},
+		"same":                {stored: given, want: given},
+		"older":               {stored: older, want: given},
 		"other cluster":       {stored: other, want: other, refusal: "SERIALSPAN_LEAVE=true"},
 		"other, not to leave": {stored: other, leave: "false", want: other, refusal: "agent.secretName"},
 		"other, to leave":     {stored: other, leave: "true", want: given},
@@ -56,5 +60,24 @@ func TestKeepSecret(t *testing.T) {
 				t.Errorf("the notes are %q, want a note = %v", notes.String(), isReplaced)
 			}
 		})
+	}
+}
+
+// The members may still accept the stored secret, so the agent must start.
+func TestNewerSecretThatCannotBeStored(t *testing.T) {
+	file, stored := filepath.Join(t.TempDir(), "cluster.secret"), identity.SecretOf(identity.ClusterID{1}, 1, [32]byte{1})
+	t.Setenv("SERIALSPAN_SECRET", identity.SecretOf(identity.ClusterID{1}, 2, [32]byte{2}).Text())
+	t.Setenv("SERIALSPAN_CLUSTER_SECRET_FILE", file)
+	obstacle := filepath.Join(file+identity.PreviousSuffix, "folder") // unlike a file mode, it also stops root
+	if err := errors.Join(identity.WriteSecretFile(file, stored), os.MkdirAll(obstacle, 0o700)); err != nil {
+		t.Fatal(err)
+	}
+
+	var notes strings.Builder
+	if err := setup.KeepEnvironmentSecret(configs.Config{}, &notes); err != nil || !strings.Contains(notes.String(), "cannot store") {
+		t.Errorf("got the error %v and the notes %q, want no error and a note on the failure", err, notes.String())
+	}
+	if now, err := identity.ReadSecretFile(file); now != stored {
+		t.Errorf("the file has key %d (%v), want key 1", now.KeyNumber, err)
 	}
 }
