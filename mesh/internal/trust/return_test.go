@@ -151,6 +151,26 @@ func TestRotationOnAHostWithoutHistoryDropsNothing(t *testing.T) {
 	})
 }
 
+// The shed still lists the laptop when it rotates, but the laptop has never had the shed's secret.
+func TestRotationOnAHostWithoutHistoryReadmitsNobody(t *testing.T) {
+	inHistory(t, func(t *testing.T, h *history, hub, attic, shed, laptop *host) {
+		shed.switchOff()
+		h.retire(attic, laptop.id)
+		shed.secret = hub.trust.Secret()
+		h.retire(hub, attic.id)
+		h.mustRotate(hub, trust.RotateOptions{})
+		h.move(1, shed)
+		shed.switchOn()
+		h.mustRotate(shed, trust.RotateOptions{})
+
+		h.heal(nil)
+		h.settle()
+		if onShed, onHub := shed.enforcesRemovalOf(laptop), hub.enforcesRemovalOf(laptop); !onShed || !onHub {
+			t.Errorf("the laptop is refused on the shed: %t, and on the hub: %t; want both", onShed, onHub)
+		}
+	})
+}
+
 // None of these starts shows that the host has missed a removal.
 func TestOrdinaryStartKeepsTheOlderSecrets(t *testing.T) {
 	for name, prepare := range map[string]func(h *history, shed *host, first identity.Secret){
