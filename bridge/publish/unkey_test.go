@@ -79,6 +79,11 @@ func TestEndOfSessionReleasesATransmitter(t *testing.T) {
 			r.want("while the session continues", 0)
 		})
 
+		atRig(t, name+", run itself is killed", rule, func(r rig) {
+			r.key("run").Die()
+			r.want("after the agent has closed the session", 0)
+		})
+
 		atRig(t, name+", the hold time expires", rule, func(r rig) {
 			r.key("run")
 			r.Cut()

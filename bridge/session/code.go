@@ -67,6 +67,9 @@ type CloseError struct {
 	// TurnMillis applies to CodeBusy. If it is not 0, the device is a printer that an OPEN with TakeNormal gets once the
 	// holder has paused for JobPause. It says how long a new program may wait for that.
 	TurnMillis uint64
+	// HasDied applies to CodeNormal. It means that the consumer's process has ended without closing the session, and its
+	// agent has sent the CLOSE instead. The controls of the program's close are then missing.
+	HasDied bool
 	// Device is the device name that the consumer requested. It is set only if the owner refused the
 	// OPEN, and is not on the wire.
 	Device string

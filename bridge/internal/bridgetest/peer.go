@@ -258,8 +258,13 @@ func (p *Peer) Told(kind session.Kind) []session.Control {
 }
 
 // Close ends the session as an application does.
-func (p *Peer) Close() {
-	_, _ = p.conn.Write(session.AppendClose(nil, session.CloseError{Code: session.CodeNormal}))
+func (p *Peer) Close() { p.closeWith(session.CloseError{Code: session.CodeNormal}) }
+
+// Die ends the session as the agent does for an application that was killed.
+func (p *Peer) Die() { p.closeWith(session.CloseError{Code: session.CodeNormal, HasDied: true}) }
+
+func (p *Peer) closeWith(why session.CloseError) {
+	_, _ = p.conn.Write(session.AppendClose(nil, why))
 	synctest.Wait()
 	_ = p.conn.Close()
 }

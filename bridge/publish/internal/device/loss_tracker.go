@@ -161,7 +161,7 @@ func (c *core) closeLossTracker(l *lease, why session.CloseError) (unconfirmed u
 	unconfirmed = uint64(l.link.Close(why))
 	l.role.stop(why.Code)
 	if w, ok := l.role.(unkeyer); ok {
-		w.unkey(why.Code)
+		w.unkey(why)
 	}
 	if a, ok := l.role.(*zigbeeAssistant); ok && a.handsOver {
 		unconfirmed = 0 // the consumer reports a gap if the next agent process does not send these bytes

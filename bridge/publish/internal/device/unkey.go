@@ -50,18 +50,18 @@ func (k *reopenKey) keyed(actual line.ModemLines) line.ModemLines {
 // unkeyer is a role that can leave an output keyed.
 type unkeyer interface {
 	// unkey is called after role.stop, when the lease is no longer listed.
-	unkey(why session.Code)
+	unkey(why session.CloseError)
 }
 
 // reportsClose reports whether a kind of session tells the owner about its program's close, if HUPCL asks for that.
 func reportsClose(kind string) bool { return slices.Contains([]string{"pty", "usb", "run"}, kind) }
 
-func (w *writer) unkey(why session.Code) {
+func (w *writer) unkey(why session.CloseError) {
 	g := w.signals
-	if why == session.CodeShuttingDown { // the session resumes with the next agent
+	if why.Code == session.CodeShuttingDown { // the session resumes with the next agent
 		return
 	}
-	if hasReportedClose := why == session.CodeNormal && reportsClose(w.lease.kind); !hasReportedClose {
+	if hasReportedClose := why.Code == session.CodeNormal && !why.HasDied && reportsClose(w.lease.kind); !hasReportedClose {
 		actual := g.actual()
 		g.keyed.add((w.late.outputs.Keyed(actual, g.outputsKeptOff()) | w.late.reopen.keyed(actual)) & g.outputsAtUnkey())
 	}

@@ -276,10 +276,10 @@ func (p *programStream) serve(ctx context.Context, program net.Conn, from *bufio
 	return copyToProgram(program, fromOwner, newPacer(p.ownerConn))
 }
 
-// sendClose ends the session at the owner.
+// sendClose ends the session at the owner, for a program that has left without a CLOSE.
 func (p *programStream) sendClose(timeout time.Duration) {
 	_ = p.ownerConn.SetWriteDeadline(time.Now().Add(timeout))
-	_, _ = p.ownerConn.Write(session.AppendClose(nil, session.CloseError{Code: session.CodeNormal}))
+	_, _ = p.ownerConn.Write(session.AppendClose(nil, session.CloseError{Code: session.CodeNormal, HasDied: true}))
 }
 
 // withdrawOpen ends the session that the owner may yet grant to a program that has left. The stream must stay open
