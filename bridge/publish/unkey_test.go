@@ -146,6 +146,32 @@ func TestEndOfSessionReleasesATransmitter(t *testing.T) {
 	})
 }
 
+func TestStopOfTheAgentReleasesATransmitter(t *testing.T) {
+	scenes := []struct {
+		title       string
+		rule        profile.Rule
+		keyed, want line.ModemLines
+	}{
+		{"RTS is keyed", profile.Rule{}, line.RTS, line.DTR},
+		{"the rule keeps RTS off", linesOff, line.RTS, 0},
+		{"the rule keeps DTR off", linesOff, line.DTR, 0},
+		{"hupcl is off", profile.Rule{HUPCL: line.DriveOff}, line.RTS, line.ModemOutputs},
+		{"a board had a long reset by DTR", profile.Rule{}, line.DTR, line.ModemOutputs},
+		{"a board had a long reset by both lines", profile.Rule{}, line.ModemOutputs, line.ModemOutputs},
+	}
+	for _, scene := range scenes {
+		atRig(t, scene.title, scene.rule, func(r rig) {
+			p := r.open("run")
+			setFor(p, line.ModemOutputs, line.ModemOutputs&^scene.keyed, 2*time.Second)
+			setFor(p, scene.keyed, scene.keyed, time.Second)
+			r.RestartOwnerWith(func() publish.Config {
+				r.want("after the stop", scene.want)
+				return publish.Config{}
+			})
+		})
+	}
+}
+
 func TestHarmlessEndsLeaveTheLinesAlone(t *testing.T) {
 	ends := func(title string, rule profile.Rule, program func(rig) *bridgetest.Peer) {
 		atRig(t, title, rule, func(r rig) {

@@ -58,9 +58,6 @@ func reportsClose(kind string) bool { return slices.Contains([]string{"pty", "us
 
 func (w *writer) unkey(why session.CloseError) {
 	g := w.signals
-	if why.Code == session.CodeShuttingDown { // the session resumes with the next agent
-		return
-	}
 	if hasReportedClose := why.Code == session.CodeNormal && !why.HasDied && reportsClose(w.lease.kind); !hasReportedClose {
 		actual := g.actual()
 		g.keyed.add((w.late.outputs.Keyed(actual, g.outputsKeptOff()) | w.late.reopen.keyed(actual)) & g.outputsAtUnkey())
@@ -69,8 +66,12 @@ func (w *writer) unkey(why session.CloseError) {
 		return
 	}
 
+	if why.Code == session.CodeShuttingDown {
+		g.releaseKeyed(g.outputsAtStop())
+		return
+	}
 	if w.leases.closeReason() != nil { // the device is withdrawn, so its port is about to be closed
-		g.releaseKeyed()
+		g.releaseKeyed(g.outputsAtUnkey())
 		return
 	}
 	w.leases.spawn(func() {
@@ -80,20 +81,23 @@ func (w *writer) unkey(why session.CloseError) {
 
 		w.leases.gate <- struct{}{} // a starting session sets the outputs itself
 		defer func() { <-w.leases.gate }()
-		g.releaseKeyed()
+		g.releaseKeyed(g.outputsAtUnkey())
 	})
 }
 
-// releaseKeyed switches the outputs off if one is still keyed, and no program has the device open. They go off together,
-// because RTS alone holds an ESP32 in reset.
-func (g *signals) releaseKeyed() {
-	if g.leases.hasOpenWriter() || g.keyed.take()&g.actual() == 0 {
+// releaseKeyed switches these outputs off if no program has the device open, and if that releases every keyed output.
+// They go off together, because RTS alone holds an ESP32 in reset.
+func (g *signals) releaseKeyed(outputs line.ModemLines) {
+	if g.leases.hasOpenWriter() {
+		return
+	}
+	if keyed := g.keyed.take() & g.actual(); keyed == 0 || keyed&^outputs != 0 {
 		return
 	}
 
 	g.log.Info("session ended with DTR or RTS keyed, switching them off")
-	steps, _ := g.stepsOf(session.Control{Kind: session.KindModem, Mask: uint64(g.outputsAtUnkey())}) // fails only for a reset
-	ctx, cancel := context.WithTimeout(context.Background(), profile.MaxRun)                          // a user's recipe may be running
+	steps, _ := g.stepsOf(session.Control{Kind: session.KindModem, Mask: uint64(outputs)}) // fails only for a reset
+	ctx, cancel := context.WithTimeout(context.Background(), profile.MaxRun)               // a user's recipe may be running
 	defer cancel()
 	if err := g.run(ctx, steps, new(atomic.Bool), nil); err != nil {
 		g.log.Warn("signal failed", "err", err)
@@ -109,5 +113,11 @@ func (g *signals) outputsKeptOff() line.ModemLines {
 	return line.ModemOutputs &^ g.outputsAtOpen()
 }
 
-// outputsAtUnkey returns the outputs that releaseKeyed switches off.
+// outputsAtUnkey returns the outputs that go off when a session ends with one of them keyed.
 func (g *signals) outputsAtUnkey() line.ModemLines { return g.outputsKeptOff() | g.outputsAtClose() }
+
+// outputsAtStop is like outputsAtUnkey, for a stop of this agent. That may be a restart, which must not reset a board. So
+// DTR stays on, unless the next agent would switch it off anyway.
+func (g *signals) outputsAtStop() line.ModemLines {
+	return g.outputsKeptOff() | g.outputsAtClose()&line.RTS
+}
