@@ -93,6 +93,16 @@ func TestEndOfSessionReleasesATransmitter(t *testing.T) {
 			r.want("after a long outage", 0)
 		})
 
+		atRig(t, name+", the program waits for a response in an outage", rule, func(r rig) {
+			p := r.open("run")
+			p.Control(session.Control{Kind: session.KindLingers, Bits: session.LingerForResponse})
+			setFor(p, line.ModemOutputs, 0, 2*time.Second)
+			setFor(p, line.RTS, line.RTS, time.Second)
+			r.Cut()
+			time.Sleep(time.Minute)
+			r.want("after the hold time", 0)
+		})
+
 		atRig(t, name+", the device is withdrawn", rule, func(r rig) {
 			r.key("rfc2217")
 			r.Update(profile.Policy{Publish: profile.PublishListed})
@@ -219,6 +229,16 @@ func TestHarmlessEndsLeaveTheLinesAlone(t *testing.T) {
 		r.Cut()
 		time.Sleep(time.Minute)
 		r.want("after the hold time", line.ModemOutputs)
+	})
+
+	atRig(t, "a logger has begun with a long reset, and meets an outage", profile.Rule{}, func(r rig) {
+		p := r.open("run")
+		p.Control(session.Control{Kind: session.KindLingers, Bits: session.LingerForData})
+		setFor(p, line.ModemOutputs, line.RTS, 2*time.Second)
+		setFor(p, line.DTR, line.DTR, time.Second)
+		r.Cut()
+		time.Sleep(time.Minute)
+		r.want("while its readings are kept", line.ModemOutputs)
 	})
 
 	atRig(t, "the next program has taken the device", profile.Rule{}, func(r rig) {

@@ -47,6 +47,16 @@ func (k *reopenKey) keyed(actual line.ModemLines) line.ModemLines {
 	return actual & k.askedOn
 }
 
+// keyed returns the outputs that the program has keyed, and that the end of its session would switch off.
+func (s *lateSignals) keyed() line.ModemLines {
+	g, actual := s.writer.signals, s.actual()
+	return (s.outputs.Keyed(actual, g.outputsKeptOff()) | s.reopen.keyed(actual)) & g.outputsAtUnkey()
+}
+
+// noteKeyed must be called after the program has changed the outputs. It keeps a transmitter's session from lingering.
+// A keyed DTR does not count, because many loggers begin with a long reset, and would lose the readings of an outage.
+func (s *lateSignals) noteKeyed() { s.writer.lease.linger.isTransmitting.Store(s.keyed() == line.RTS) }
+
 // unkeyer is a role that can leave an output keyed.
 type unkeyer interface {
 	// unkey is called after role.stop, when the lease is no longer listed.
@@ -59,8 +69,7 @@ func reportsClose(kind string) bool { return slices.Contains([]string{"pty", "us
 func (w *writer) unkey(why session.CloseError) {
 	g := w.signals
 	if hasReportedClose := why.Code == session.CodeNormal && !why.HasDied && reportsClose(w.lease.kind); !hasReportedClose {
-		actual := g.actual()
-		g.keyed.add((w.late.outputs.Keyed(actual, g.outputsKeptOff()) | w.late.reopen.keyed(actual)) & g.outputsAtUnkey())
+		g.keyed.add(w.late.keyed())
 	}
 	if g.keyed.isEmpty() {
 		return
