@@ -88,7 +88,8 @@ type Device struct {
 	LongHold uint32 `json:"long_hold_s,omitempty" cbor:"23,keyasint,omitempty"`
 	// Predecessor is set while the name may lead to the wrong adapter. It is zero if the entry has no room for it.
 	Predecessor Predecessor `json:"predecessor,omitzero" cbor:"24,keyasint,omitzero"`
-	// Protection lets a consumer notice that a name has become less protected. It is zero if the entry has no room for it.
+	// Protection lets a consumer notice that a name has become less protected. If the entry has no room for it, at most
+	// IsRestricted remains.
 	Protection Protection `json:"-" cbor:"25,keyasint,omitzero"`
 	// IsSpare is true if no person has chosen the device's name, and no program has used the device under it. Only
 	// such a device is suggested as the replacement of another. It is false if the owner runs version 0.11.0 or older.

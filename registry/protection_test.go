@@ -106,3 +106,23 @@ func TestRestrictionIsLastToMakeRoom(t *testing.T) {
 		t.Errorf("the flag outlasted the rule line: %v, and %d sizes lacked it; want true and at most %d", sawFlagAlone, sizesWithoutFlag, flagSize)
 	}
 }
+
+// An entry grows when its stick is unplugged. The stick's next host must still get it.
+func TestUnpluggedStickStaysRestrictedAtTheSizeLimit(t *testing.T) {
+	d := registry.Device{Name: "lock", Labels: map[string]string{}, Protection: registry.Protection{Record: 7, IsRestricted: true}}
+	for size := 0; ; size++ {
+		d.Labels[fmt.Sprint(size/60)] = strings.Repeat("x", size%60)
+		if _, err := node(t, 0).Publish([]registry.Device{d}); err != nil {
+			return
+		}
+
+		unplugged := d
+		unplugged.State, unplugged.Detail = registry.StateAway, registry.DetailUnplugged+registry.DetailHeld
+		messages, err := node(t, 0).Publish([]registry.Device{unplugged})
+		member := node(t, 1)
+		deliver(t, messages, member)
+		if got := member.Devices(); err != nil || len(got) != 1 || !got[0].Device.Protection.IsRestricted {
+			t.Fatalf("with %d bytes of labels, a member sees %+v, and the error is %v; want a restricted device", size, got, err)
+		}
+	}
+}
