@@ -36,6 +36,8 @@ var cableFixedHistories = map[string]string{
 		"rts off, write e; speed 0; restart owner; set 1200n81; write f; close; kill owner; open; write g; exit",
 	"other": "open; dtr off, write a; other 19200n82; write b; other 300e71; set 1200n81, write c; other 19200n82; write d; set 1200n81; write e; " +
 		"close, open, write f; write g; other 19200n82; close; open; write h; exit",
+	"keyed": "open; rts off, write a; outage 3s, write b; rts on, write c; restart owner; write d; " +
+		"rts off, write e; outage 3s, write f; rts on, write g; close; open; write h; exit",
 	"blackout": "open; set 19200n81, dtr off, write a; blackout; write b; close; open; write c; exit",
 }
 

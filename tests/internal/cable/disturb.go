@@ -36,7 +36,21 @@ func (m *Model) blackout() {
 	m.hungUp = m.differs("hold")
 	m.isLate = m.differs("run-hold") || m.differs("new-pty") || m.differs("new-stick")
 	m.endRunSession()
-	m.differs("stays")
+	if !m.differs("stays") {
+		m.endSession()
+	} else if m.mayBeKeyed(line.ModemOutputs) {
+		m.mayDrive(0)
+		m.mayRestore()
+	}
+}
+
+// mayRestore models the next session of an open port, which may have to switch its outputs on again, one at a time.
+func (m *Model) mayRestore() {
+	for _, on := range []line.ModemLines{line.DTR, line.RTS, line.ModemOutputs} {
+		if m.outputs&on == on {
+			m.mayDrive(on)
+		}
+	}
 }
 
 func (m *Model) setByOther(text string) {
@@ -50,11 +64,17 @@ func (m *Model) setByOther(text string) {
 
 func (m *Model) restart(s Step) {
 	if s.Argument == "owner" {
+		if s.Verb == "restart" {
+			m.stopOwner()
+		}
 		m.reopenPort()
 		return
 	}
 	m.isUnheld = m.IsOpen()
 	m.hungUp = m.IsOpen() && m.differs("connection")
+	if m.hungUp {
+		m.endSession()
+	}
 	if s.Verb == "kill" && m.differs("new-stick") {
 		m.hungUp, m.isLate = m.IsOpen(), true
 		m.shown, m.inForce = FirstLine(), FirstLine()
@@ -73,6 +93,17 @@ func (m *Model) replug() {
 	}
 	m.drive(line.ModemOutputs)
 	m.drive(wanted)
+}
+
+// stopOwner models an orderly stop of the owner, which switches a keyed RTS off.
+func (m *Model) stopOwner() {
+	if !m.IsOpen() || !m.mayBeKeyed(line.RTS) {
+		return
+	}
+	m.mayDrive(m.outputs &^ line.RTS)
+	if m.outputs == line.ModemOutputs { // otherwise reopenPort expects this change anyway
+		m.mayDrive(line.ModemOutputs)
+	}
 }
 
 // reopenPort models a restarted owner reopening the port for an ongoing session.

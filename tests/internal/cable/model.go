@@ -33,6 +33,9 @@ type Model struct {
 	carrier bool
 	input   []string
 
+	askedOn  line.ModemLines // the outputs that the program has switched on since its open, and so may have keyed
+	mayBeOff bool            // the end of a session may have switched the outputs off
+
 	isShared bool // the device's rule allows sharing
 	isRoot   bool // the agents run with full root privileges
 	hasPort  bool // the owner has the device's port open
@@ -223,12 +226,33 @@ func (m *Model) drive(on line.ModemLines) {
 	}
 }
 
+// mayDrive adds a change of the outputs that depends on timing.
+func (m *Model) mayDrive(on line.ModemLines) {
+	edge := Edge(on)
+	edge.Optional = true
+	m.Trace = append(m.Trace, edge)
+}
+
+// mayBeKeyed reports whether one of these outputs may be keyed. That depends on how long it was off, which the model
+// does not know.
+func (m *Model) mayBeKeyed(outputs line.ModemLines) bool { return m.askedOn&m.outputs&outputs != 0 }
+
+// endSession models a session that ends without a close that switches the outputs off.
+func (m *Model) endSession() {
+	if m.mayBeKeyed(line.ModemOutputs) {
+		m.mayDrive(0)
+		m.mayBeOff = true
+	}
+	m.askedOn = 0
+}
+
 func (m *Model) setOutput(s Step) string {
 	if m.differs("modem-lines") {
 		return NoCall
 	}
 	output := map[string]line.ModemLines{"dtr": line.DTR, "rts": line.RTS}[s.Verb]
 	if s.Argument == "on" {
+		m.askedOn |= output
 		m.drive(m.outputs | output)
 	} else {
 		m.drive(m.outputs &^ output)
@@ -245,6 +269,10 @@ func (m *Model) open() string {
 		return OK
 	}
 	m.clocal, m.hasPort, m.isLate = true, true, false
+	if m.mayBeOff && m.outputs == line.ModemOutputs {
+		m.mayDrive(line.ModemOutputs)
+	}
+	m.mayBeOff = false
 	m.drive(line.ModemOutputs)
 	return OK
 }
@@ -270,6 +298,7 @@ func (m *Model) close(left int) {
 	if !m.hungUp && !m.differs("close") {
 		m.drive(0)
 	}
+	m.endSession()
 	m.hungUp, m.locked, m.input, m.instead = false, false, nil, nil
 	if m.shown != FirstLine() && m.differs("settings") {
 		m.shown, m.inForce = FirstLine(), FirstLine()
@@ -321,7 +350,7 @@ func (m *Model) set(wanted line.Settings) string {
 	}
 	m.shown, m.inForce = wanted, real
 	if m.isB0 {
-		m.isB0 = false
+		m.isB0, m.askedOn = false, line.ModemOutputs
 		m.drive(line.ModemOutputs)
 	}
 	return result
