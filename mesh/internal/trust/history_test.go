@@ -19,19 +19,19 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// Hosts join, rotate, remove each other, restart, stay off for weeks and are given the secret by hand, on either side of
-// network splits. Removed hosts keep running. The test checks that
+// Hosts join, rotate, remove each other, restart, stay off for weeks, are restored and are given the secret by hand, on either
+// side of network splits. Removed hosts keep running. The test checks that
 //
 //   - members with the same secrets and removals refuse the same hosts,
 //   - no removed host gets the secret of its removal, or a newer secret from a host that knows of that removal,
 //   - every other member returns in the end, unless it has joined across a split during a removal.
 func TestRandomHistories(t *testing.T) {
-	for name, hasAdmins := range map[string]bool{"without admins": false, "with admins": true} {
+	for name, admins := range map[string]int{"without admins": 0, "with one admin": 1, "with two admins": 2} {
 		t.Run(name, func(t *testing.T) {
 			for seed := range seeds.Few(t, 24) {
 				t.Run(fmt.Sprint(seed), func(t *testing.T) {
 					cryptotest.SetGlobalRandom(t, seed)
-					synctest.Test(t, func(t *testing.T) { newHistory(t, seed, hasAdmins).play(40) })
+					synctest.Test(t, func(t *testing.T) { newHistory(t, seed, admins).play(40) })
 				})
 			}
 		})
@@ -56,15 +56,15 @@ type pastRemoval struct {
 	heardOf idSet           // the remover's, at that time
 }
 
-func newHistory(t *testing.T, seed uint64, hasAdmins bool) *history {
+func newHistory(t *testing.T, seed uint64, admins int) *history {
 	h := &history{world: &world{t: t}, random: rand.New(rand.NewPCG(seed, 1)), firstKey: map[*host]uint32{}}
 	h.onKeys = h.checkKeys
 	for range 4 {
 		h.members = append(h.members, h.add(identity.SecretOf(identity.ClusterID{1}, 1, [32]byte{2}), 0))
 	}
 	h.members[0].isHub = seed%2 == 0
-	if hasAdmins {
-		h.admins = []identity.NodeID{h.members[0].id, h.members[1].id}
+	for _, m := range h.members[:admins] {
+		h.admins = append(h.admins, m.id)
 	}
 	for _, m := range h.members {
 		m.switchOn()
@@ -85,7 +85,7 @@ func (h *history) play(steps int) {
 	}()
 	actions := []func(*host){
 		h.join, h.join, h.toggle, h.toggle, h.toggle, h.restart, h.cross, h.heal, h.wait, h.wait,
-		h.rotate, h.remove, h.remove, h.remove, h.copySecret, h.renew,
+		h.rotate, h.remove, h.remove, h.remove, h.copySecret, h.restore, h.renew,
 	}
 	for ; steps > 0 && !h.t.Failed(); steps-- {
 		before := len(h.log)
@@ -199,11 +199,7 @@ func (h *history) mustRotate(on *host, options trust.RotateOptions) identity.Sec
 // remove does what "nodes remove" does, and with admins also the rotation that the command asks for. It spares a host
 // whose secrets the remover lacks. The members would refuse those, and ask the operator to repeat the removal.
 func (h *history) remove(on *host) {
-	isInTouch := slices.ContainsFunc(h.members, func(m *host) bool {
-		_, isPeer := on.peers()[m.id]
-		return isPeer && m.trust.Secret() == on.trust.Secret()
-	})
-	if !h.mayAct(on) || !isInTouch {
+	if !h.mayAct(on) || !h.isInTouch(on) {
 		return
 	}
 	r := pastRemoval{by: on, heardOf: locked(h.world, func() idSet { return maps.Clone(on.heardOf) })}
@@ -223,6 +219,14 @@ func (h *history) remove(on *host) {
 	r.key = h.mustRotate(on, trust.RotateOptions{ForRemoval: h.admins == nil})
 	h.removals = append(h.removals, r)
 	h.note("%d removes %s, and rotates to key %d", on.number, name, r.key.KeyNumber)
+}
+
+// isInTouch reports whether a host reaches a member that uses the same secret.
+func (h *history) isInTouch(on *host) bool {
+	return slices.ContainsFunc(h.members, func(m *host) bool {
+		_, isPeer := on.peers()[m.id]
+		return isPeer && m.trust.Secret() == on.trust.Secret()
+	})
 }
 
 // holdsKeysOf reports whether a running host has the secret that another one uses.
@@ -250,6 +254,17 @@ func (h *history) copySecret(from *host) {
 		h.cross(to)
 	}
 	h.toggle(to)
+}
+
+// restore restarts a member with only the secret in use, as after restoring a backup and copying that secret to it.
+func (h *history) restore(m *host) {
+	if !h.isInTouch(m) {
+		return
+	}
+	h.toggle(m)
+	h.note("%d loses its older secrets", m.number)
+	delete(m.files.all, trust.KeysFile)
+	h.toggle(m)
 }
 
 // checkKeys checks the secrets that a host sends to another. A host knows of a removal if it enforces it. Without admins,

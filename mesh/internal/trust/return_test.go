@@ -1,6 +1,7 @@
 package trust_test
 
 import (
+	"maps"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -15,7 +16,7 @@ import (
 // inHistory runs a fixed scene with four members and no admins. The first one is a hub.
 func inHistory(t *testing.T, scene func(t *testing.T, h *history, hub, attic, shed, laptop *host)) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHistory(t, 0, false)
+		h := newHistory(t, 0, 0)
 		scene(t, h, h.members[0], h.members[1], h.members[2], h.members[3])
 	})
 }
@@ -127,6 +128,27 @@ func TestSecretByHandKeepsTheRemovalsOfARetiredHost(t *testing.T) {
 		if !holds(shed.trust, attic.trust.Secret()) || !shed.enforcesRemovalOf(laptop) {
 			t.Errorf("the shed has %d keys, want all 4, and the laptop refused", len(shed.trust.JoinKeys()))
 		}
+	})
+}
+
+// The hub is the only admin, and is restored from a backup. Every other member has signed the first secret itself.
+func TestAdminWithASecretByHandGetsTheFirstSecretBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHistory(t, 0, 1)
+		hub, attic, shed, laptop := h.members[0], h.members[1], h.members[2], h.members[3]
+		shed.switchOff()
+		h.mustRotate(hub, trust.RotateOptions{})
+		backup := maps.Clone(hub.files.all)
+		h.mustRotate(hub, trust.RotateOptions{})
+		hub.switchOff()
+		hub.files.all = backup
+		hub.switchOn()
+		h.settle()
+
+		h.move(1, attic, laptop)
+		shed.switchOn()
+		h.settle()
+		wantKey(t, "the shed", shed, 3)
 	})
 }
 
