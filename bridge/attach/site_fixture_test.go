@@ -51,6 +51,7 @@ func onSite(t *testing.T, rule profile.Rule, hasGateway bool, spec client.Attach
 				config.Resolve = func(ctx context.Context, query string) (use.Target, error) {
 					target, err := resolve(ctx, query)
 					f.Set(func() { target.RoundTrip = s.roundTrip })
+					target.Stick.Path = s.owner.Policy.Rules[0].Match.Path
 					return target, err
 				}
 				return config

@@ -97,7 +97,7 @@ func TestZigbeeStickLosesPower(t *testing.T) {
 		"unplug for many holds":           {fault: unplug, length: 5 * hold, isClosed: true},
 		"short unplug beyond hold":        {fault: unplug, hold: 4 * time.Second, length: 5 * time.Second, isClosed: true},
 		"outage within hold":              {fault: cut, length: 20 * time.Second},
-		"outage beyond hold":              {fault: cut, length: 3 * hold, isClosed: true}, // indistinguishable from a power cut
+		"outage beyond hold":              {fault: cut, length: 3 * hold}, // the owner knows that the stick has kept its power
 		"short unplug with the assist":    {assist: session.AssistZigbee, fault: unplug, length: 3 * time.Second},
 		"short unplug of an RFXtrx":       {kind: "rfxtrx", fault: unplug, length: 3 * time.Second, isClosed: true},
 		"short unplug of another device":  {kind: "serial", fault: unplug, length: 3 * time.Second},

@@ -23,13 +23,6 @@ type linger struct {
 // not, because it could act on an old report, such as a badge at a door.
 func (d *Dialogue) OnlyListens() bool { return !d.memory.hasWriter.Load() && !d.linger.mayWrite.Load() }
 
-// MayLinger reports whether the owner may keep the session beyond the hold time, as far as it has been told.
-func (d *Dialogue) MayLinger() bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.linger.purpose != 0 || (d.link != nil && len(d.linger.unacknowledgedLocked()) > 0)
-}
-
 // noteWriterLocked records that the program writes after its setup.
 func (s *linger) noteWriterLocked() {
 	d := s.dialogue
