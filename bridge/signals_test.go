@@ -57,7 +57,7 @@ func TestExpiredSignals(t *testing.T) {
 		{name: "a pulse with an assist", script: "5s +dtr 500ms -dtr", hasAssist: true, cuts: long, isDropped: true},
 		{name: "breaks", script: "5s break +break 1s -break", cuts: long, isDropped: true},
 		{name: "the final state", script: "5s +dtr 1s -dtr +rts 1s +dtr", cuts: long, want: "dtr+rts", isDropped: true},
-		{name: "the final state before an exit", script: "5s +dtr exit", cuts: short, want: "dtr"},
+		{name: "the final state before an exit", script: "5s +dtr exit", cuts: short, want: "dtr, none"}, // DTR was keyed
 		{name: "one change", script: "5s +dtr", cuts: long, want: "dtr"},
 		{name: "the end of a pulse", script: "3s +rts 2s -rts", cuts: long, want: "rts, none"},
 		{name: "the end of a pulse, and another", script: "3s +rts 2s -rts 1s +rts 1s -rts", cuts: long, want: "rts, none", isDropped: true},

@@ -332,7 +332,7 @@ func TestTCPBothWays(t *testing.T) {
 func TestPTYHangUp(t *testing.T) {
 	b := newFixture(t, 200*time.Millisecond)
 	link := filepath.Join(t.TempDir(), "tty")
-	if _, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: link}}, attach.Requester{}); err != nil {
+	if _, err := b.attacher.Attach(client.AttachmentSpec{Device: "lab", PTY: client.File{Link: link}, Hangup: client.HangupOutage}, attach.Requester{}); err != nil {
 		t.Fatal(err)
 	}
 
