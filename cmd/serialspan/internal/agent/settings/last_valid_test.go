@@ -77,6 +77,7 @@ func (h *host) start() *settings.Settings {
 		h.t.Fatal(err)
 	}
 	s.OpenState(config.Node.StateDir, false)
+	h.t.Cleanup(s.AwaitLastValid)
 	return s
 }
 
@@ -163,6 +164,7 @@ func TestLastValidConfigurationIsNotUsed(t *testing.T) {
 			h.head = strings.Replace(head, "var", "elsewhere", 1)
 			h.configure("lock", "")
 			s.Reload()
+			s.AwaitLastValid()
 			h.head = head
 		},
 	} {
