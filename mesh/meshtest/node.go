@@ -42,6 +42,7 @@ type Options struct {
 	Addr        netip.AddrPort                                      // default: a new one
 	NAT         NAT                                                 // the router in front of the node; default: none
 	Wall        func() time.Time                                    // the node's wall clock; default: the clock of the synctest bubble
+	Clock       func() mesh.Clock                                   // see mesh.Config
 	KubeSpan    *KubeSpan                                           // the KubeSpan that the node joins; default: none
 	WebSocket   mesh.WebSocket                                      // see mesh.Config
 	PassThrough bool                                                // use package memwg in place of wireguard-go
@@ -124,7 +125,7 @@ func (n *Network) Start(name string, o Options) *Node {
 		Store: store, Secret: o.Secret, Name: name, Socket: node.socket, Join: join, OtherBoard: o.OtherBoard, Metered: o.Metered, Resolve: o.Resolve,
 		Protocols: o.Protocols, OnBroadcast: o.OnBroadcast, Known: o.Known, Digest: o.Digest, OnDiffer: o.OnDiffer,
 		Relay: o.Relay, Admit: o.Admit, Admins: o.Admins, OnSecret: o.OnSecret, OnRemoved: o.OnRemoved,
-		ForgetAfter: o.ForgetAfter, Wall: o.Wall, NewDevice: newDevice, KubeSpan: span, WebSocket: o.WebSocket, Logger: o.Logger,
+		ForgetAfter: o.ForgetAfter, Wall: o.Wall, Clock: o.Clock, NewDevice: newDevice, KubeSpan: span, WebSocket: o.WebSocket, Logger: o.Logger,
 		Addresses: func() ([]netip.Addr, error) { return []netip.Addr{o.Addr.Addr()}, nil },
 	})
 	n.fatal(err, "start %s", name)

@@ -24,8 +24,10 @@
 //	 2  8  token: chosen by the requester, echoed in the response
 //	10 16  in a response: the source address of the request, in IPv6 form.
 //	       It is in ff00::/16 if the request arrived through a WebSocket, from
-//	       the requester or from a relay. In a request: all zero
-//	26  2  the port of that address
+//	       the requester or from a relay.
+//	       In a request: the sender's Clock (12 bytes), and zeros. Releases up to
+//	       0.12.0 send only zeros, and ignore the field
+//	26  2  in a response: the port of that address
 //	28  8  in a response: the sender's wall clock, in nanoseconds since 1970 (two's
 //	       complement). Users see the difference as clock skew.
 //	       In a request: the first byte is the fraction of the receiver's datagrams
@@ -127,6 +129,7 @@ type Probe struct {
 	Token    uint64         // chosen by the requester, and echoed in the response
 	Seen     netip.AddrPort // in a response: the source address of the request
 	Wall     int64          // in a response: the sender's wall clock, in nanoseconds since 1970
+	Clock    Clock          // in a request: the sender's clock; may be zero
 	Lost     uint8          // in a request: the fraction of the receiver's datagrams that do not reach the sender, in 1/256
 	Light    bool           // in a request: that loss is light; see package plane
 }
@@ -218,6 +221,7 @@ func (p *Pair) Seal(pr Probe) []byte {
 		binary.BigEndian.PutUint16(body[26:28], pr.Seen.Port())
 	}
 	if pr.Kind == Request {
+		copy(body[10:], pr.Clock.Bytes())
 		body[28] = pr.Lost
 		if pr.Light {
 			body[29] |= lossFlagLight
@@ -256,13 +260,14 @@ func (p *Pair) Open(datagram []byte) (Probe, error) {
 	}
 	if pr.Kind == Request {
 		pr.Unheard = body[1]&flagUnheard != 0
+		pr.Clock = ParseClock(body[10 : 10+clockLen])
 		pr.Lost = body[28]
 		pr.Light = body[29]&lossFlagLight != 0
 	} else {
 		pr.Wait = body[1]&flagWait != 0
 		pr.Wall = int64(binary.BigEndian.Uint64(body[28:36]))
 	}
-	if addr := netip.AddrFrom16([16]byte(body[10:26])).Unmap(); !addr.IsUnspecified() {
+	if addr := netip.AddrFrom16([16]byte(body[10:26])).Unmap(); pr.Kind == Response && !addr.IsUnspecified() {
 		pr.Seen = netip.AddrPortFrom(addr, binary.BigEndian.Uint16(body[26:28]))
 	}
 
