@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"errors"
@@ -83,4 +84,27 @@ func ExampleClient_Attach() {
 	}
 
 	fmt.Println(attachment.Where, attachment.State)
+}
+
+// This example opens a meter for each poll, so that other programs can use it in between. With Eager, a poll takes one
+// round trip.
+func ExampleClient_Dial_eager() {
+	agent := client.New(client.Config{})
+	poll := func() (string, error) {
+		conn, err := agent.Dial(context.Background(), "shed-meter", client.PortOptions{Eager: true, Take: client.TakePolite})
+		if err != nil {
+			return "", err
+		}
+		defer conn.Close()
+
+		_ = conn.SetDeadline(time.Now().Add(3 * time.Second))
+		if _, err := fmt.Fprint(conn, "POWER?\n"); err != nil {
+			return "", err
+		}
+		return bufio.NewReader(conn).ReadString('\n') // fails if the device's host has refused the open
+	}
+
+	for range time.Tick(time.Minute) {
+		fmt.Println(poll())
+	}
 }

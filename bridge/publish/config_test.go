@@ -11,7 +11,7 @@ import (
 func TestConfigDefaults(t *testing.T) {
 	zeroIsDefault := []string{
 		"Policy", "Names", "USBBuses", "OnUSBBuses", "OnlyKnown", "OnlyAsked", "Restrictions", "RestrictionsLost", "TTYRules", "TTYRulesLost",
-		"NameRecords", "ChoicesLost", "Handovers", "OnHandovers", "AfterCrash", "Histories", "PollInterval", "Self",
+		"NameRecords", "ChoicesLost", "Handovers", "EarlyOpens", "OnEarlyOpens", "OnHandovers", "AfterCrash", "Histories", "PollInterval", "Self",
 	}
 	config := Config{}.withDefaults(new(discovery))
 	for _, v := range []reflect.Value{reflect.ValueOf(config), reflect.ValueOf(config.Ports)} {

@@ -129,9 +129,14 @@ func appendWritten(dst []byte, d Date) []byte {
 	return append(dst, flags)
 }
 
-// BeginsCommand reports whether f is the first frame of a dated command.
+// BeginsCommand reports whether f is the first frame of a dated command, or wraps such a frame.
 func (f Frame) BeginsCommand() bool {
-	return f.Type == typeWritten && len(f.Payload) >= writtenSize && f.Payload[6]&flagContinues == 0
+	for each := range Unwrap(f) {
+		if each.Type == typeWritten && len(each.Payload) >= writtenSize && each.Payload[6]&flagContinues == 0 {
+			return true
+		}
+	}
+	return false
 }
 
 // handleWritten keeps the date for the next DATA frame.

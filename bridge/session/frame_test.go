@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"math"
 	"os"
 	"path/filepath"
@@ -124,6 +125,7 @@ func frames(t testing.TB) map[string][]byte {
 	all["ping"] = a.Output(session.PingAfter, nil)
 	feed(b, all["ping"])
 	all["pong"] = b.Output(0, nil)
+	maps.Copy(all, earlyFrames(t))
 	return all
 }
 

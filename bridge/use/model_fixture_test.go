@@ -168,7 +168,7 @@ func (m *model) connect() {
 	})
 }
 
-// withoutFences makes the owner of a stream behave like one that knows neither fences nor silences.
+// withoutFences makes the owner of a stream behave like one that knows no fences, silences or early bytes.
 func withoutFences(stream io.Reader) io.Reader {
 	frames := link.NewFrameReader(stream)
 	return bridgetest.ReadFunc(func(p []byte) (int, error) {
@@ -182,10 +182,12 @@ func withoutFences(stream io.Reader) io.Reader {
 		case session.TypeOpen:
 			open, _ := session.ParseOpen(f.Payload)
 			open.Fences = false
+			open.Early = nil
 			frame, err = session.AppendOpen(nil, open)
 		case session.TypeAccept:
 			accept, _ := session.ParseAccept(f.Payload)
 			accept.HasFences = false
+			accept.Ticket = nil
 			frame, err = session.AppendAccept(nil, accept)
 		case session.TypeControl:
 			body := frame[session.HeaderSize+8:]
@@ -301,18 +303,25 @@ func (m *model) replugAdapter(d time.Duration) {
 	m.Plug(bridgetest.Zwave)
 }
 
-func (m *model) restartOwner(d time.Duration) {
+func (m *model) restartOwner(d time.Duration) { m.replaceOwner(func() { time.Sleep(d) }) }
+
+// replaceOwner stops the owner, and starts the next one when meanwhile has returned.
+func (m *model) replaceOwner(meanwhile func()) {
 	m.RestartOwnerWith(func() publish.Config {
-		time.Sleep(d)
+		meanwhile()
 		m.newPort()
 		return publish.Config{Policy: profile.Policy{Rules: []profile.Rule{m.rule}}}
 	})
 }
 
 func (m *model) crashOwner(d time.Duration) {
-	m.Set(func() { m.Down = true })
+	var stored publish.EarlyOpens
+	m.Set(func() { m.Down, stored = true, m.EarlyOpens })
 	m.Cut()
-	m.restartOwner(d)
+	m.replaceOwner(func() {
+		m.Set(func() { m.EarlyOpens = stored })
+		time.Sleep(d)
+	})
 	m.Set(func() { m.Down = false })
 }
 
@@ -346,6 +355,11 @@ func (m *model) restartConsumer(d time.Duration) {
 
 // startAgent starts the program's use. The backlog has waited for the given time.
 func (m *model) startAgent(from *use.Saved, waited time.Duration) {
+	m.right = use.NewRight(session.TakeNormal)
+	m.startUse(from, waited)
+}
+
+func (m *model) startUse(from *use.Saved, waited time.Duration) {
 	var sink link.Sink = m.input
 	if m.kind == "pty" {
 		sink = terminal{m.input}
@@ -358,7 +372,6 @@ func (m *model) startAgent(from *use.Saved, waited time.Duration) {
 		m.reports = append(m.reports, i)
 	}
 	o := use.Options{Device: busName, Kind: m.kind, Program: "the program", Hangup: use.HangupAuto, SurvivesRestart: true}
-	m.right = use.NewRight(session.TakeNormal)
 	u := use.New(&config, m.Logger("consumer"), sink, m.right, o)
 	if from != nil {
 		if err := u.Resume(from); err != nil {

@@ -47,6 +47,7 @@ func onSite(t *testing.T, rule profile.Rule, respond func(request []byte) []byte
 // serve runs the device on the present port. Requests are Modbus frames of 8 bytes, or lines.
 func (s *site) serve() {
 	port := s.port
+	context.AfterFunc(s.Ctx, func() { port.Unplug(bridgetest.ErrUnplugged) }) // the owner may never have opened it
 	s.Running.Go(func() {
 		var request []byte
 		for b := make([]byte, 1); ; {

@@ -28,6 +28,10 @@ type Target struct {
 	// RoundTrip is the latest round-trip time to the owner, or 0 if it is unknown. The deadlines for connecting are
 	// extended to allow for it.
 	RoundTrip time.Duration
+	// Ticket is the latest reading of the owner's clock from traffic outside sessions. It may be zero.
+	Ticket Ticket
+	// IsModbus says that the device is a Modbus bus according to the registry.
+	IsModbus bool
 }
 
 // ErrNoAnswer is wrapped by the error of an attempt to which the owner did not respond.

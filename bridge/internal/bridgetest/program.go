@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net"
+	"slices"
 	"testing/synctest"
 	"time"
 
@@ -49,7 +50,7 @@ func (f *Fixture) Uses(n byte, hold time.Duration) use.Config {
 			if query == "nowhere" {
 				return use.Target{}, registry.ErrNotFound
 			}
-			return use.Target{Owner: Owner, Device: query, Kind: f.Kind}, nil
+			return f.target(query), nil
 		},
 		Opened: func(string, use.Target) {},
 		Watch:  func() (<-chan struct{}, func()) { return f.changes, func() {} },
@@ -58,4 +59,21 @@ func (f *Fixture) Uses(n byte, hold time.Duration) use.Config {
 		},
 		Hold: hold, Window: session.DefaultWindow,
 	}
+}
+
+// target describes a device of the owner.
+func (f *Fixture) target(name string) use.Target {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	isModbus := slices.ContainsFunc(f.devices, func(d registry.Device) bool {
+		return d.Name == name && slices.Contains(d.Capabilities, session.CapabilityModbus)
+	})
+	return use.Target{Owner: Owner, Device: name, Kind: f.Kind, Ticket: f.ticket, IsModbus: isModbus}
+}
+
+// HearClock gives all consumers a reading of the owner's clock, as the mesh does. It blocks while that is on its way.
+func (f *Fixture) HearClock(delay time.Duration) {
+	reading := f.Publisher.Ticket()
+	time.Sleep(delay)
+	f.Set(func() { f.ticket = use.Ticket{Ticket: reading, ArrivedAt: time.Now()} })
 }

@@ -22,7 +22,7 @@ func (r *reader) mayLeaveResponse(in input) bool {
 }
 
 // awaitListener forwards a close, unless a listener follows it. It decides in the background, once the Use has a session.
-// That delays nothing, because no byte can be sent before.
+// That delays nothing, because the close waits for the ACK of the bytes anyway.
 func (r *reader) awaitListener(ctx context.Context, closed input) {
 	r.backlog.activate()
 	u := r.use

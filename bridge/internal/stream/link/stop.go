@@ -51,7 +51,8 @@ func (l *Consumer) awaitCommandEnd(ctx context.Context) uint64 {
 func (l *Owner) StopReceiving() {
 	l.mu.Lock()
 	d := &l.deadlines
-	isSupported := l.end.ReportsClock() && l.conn != nil
+	isBeginning := l.conn == nil && !l.hasReceived // its ACCEPT may be on the way, and EARLY frames may be waiting
+	isSupported := isBeginning || (l.end.ReportsClock() && l.conn != nil)
 	d.isStopping = isSupported
 	var left time.Duration
 	if d.hasCommand {

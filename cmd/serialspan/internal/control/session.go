@@ -171,6 +171,9 @@ func (p *programStream) resolveAndDial(w http.ResponseWriter, r *http.Request) (
 	if t.InUse {
 		device.State = registry.StateInUse
 	}
+	if t.IsModbus {
+		device.Capabilities = []string{session.CapabilityModbus}
+	}
 	found, err := json.Marshal(client.Device{Device: device, Node: t.Node, NodeID: t.Owner})
 	if err != nil {
 		return err
@@ -178,6 +181,7 @@ func (p *programStream) resolveAndDial(w http.ResponseWriter, r *http.Request) (
 
 	w.Header().Set(client.DeviceHeader, string(found))
 	w.Header().Set(client.RoundTripHeader, t.RoundTrip.Round(time.Millisecond).String())
+	w.Header().Set(use.TicketHeader, p.uses.Tickets.Latest(t).Header())
 	w.WriteHeader(http.StatusEarlyHints)
 
 	p.ownerConn, err = p.uses.Dial(r.Context(), t.Owner)
@@ -344,6 +348,7 @@ func (p *programStream) readFirstResponse(from *bufio.Reader, id, programID sess
 	}
 
 	accepted.Store(true)
+	p.uses.Tickets.Note(p.target.Owner, accept, 0) // for the next program
 	if !accept.Resumed && !p.resume {
 		p.uses.Opened(p.query, p.target)
 	}

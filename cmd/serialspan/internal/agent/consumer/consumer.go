@@ -70,6 +70,7 @@ type Consumer struct {
 	Refusals      *metered.Refusals // caches the refusals of owners on metered links
 
 	longWaits *metered.LongWaits
+	tickets   use.Tickets // from the sessions of programs that run their own use
 	nodeIDs   *nodeIDMemories
 	owner     *owner.Owner
 	cluster   *cluster.Cluster

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/line"
+	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -197,6 +198,7 @@ func targetOf(s registry.Status) use.Target {
 	return use.Target{
 		Owner: s.Owner, Node: s.OwnerName, Device: s.Device.Name, Stick: s.Device.Hardware,
 		Line: settings, RuleLine: rule, InUse: s.Device.State == registry.StateInUse, Kind: s.Device.Kind, Profile: s.Device.Profile,
+		IsModbus: slices.Contains(s.Device.Capabilities, session.CapabilityModbus),
 	}
 }
 

@@ -66,8 +66,8 @@ type awayState struct {
 // frameSplitter splits a byte stream into frames.
 type frameSplitter struct{ rest []byte }
 
-// each calls handle for each frame that p completes. After an error, the rest of the stream cannot be
-// decoded.
+// each calls handle for each frame that p completes, or for the frames that it wraps. After an error, the
+// rest of the stream cannot be decoded.
 func (f *frameSplitter) each(p []byte, handle func(session.Frame)) error {
 	if len(f.rest) > 0 {
 		f.rest = append(f.rest, p...)
@@ -82,7 +82,9 @@ func (f *frameSplitter) each(p []byte, handle func(session.Frame)) error {
 			}
 			return err
 		}
-		handle(frame)
+		for each := range session.Unwrap(frame) {
+			handle(each)
+		}
 		p = p[size:]
 	}
 }
@@ -322,7 +324,11 @@ func (s *stream) flows() bool {
 func (s *stream) handleAccept(a session.Accept) {
 	delete(s.tracker.denials, s.key)
 	s.acceptedAt = s.lastHeard
-	s.sent = a.Next
+	if !a.TakesEarly { // otherwise the DATA in the EARLY frames counts
+		s.sent = a.Next
+		s.firstData = 0
+		s.wantedLine = s.open.Line
+	}
 	s.acked = a.Next
 	s.baud = baudOf(a.Line)
 	if a.Resumed {
@@ -339,8 +345,9 @@ func (s *stream) handleAccept(a session.Accept) {
 		r.away.cause = nil
 	}
 
-	s.wantedLine = s.open.Line
-	if !s.open.ReadOnly {
+	hasEarlyLine := a.TakesEarly && s.wantedLine != "" // the owner has yet to apply it
+	s.wantedLine = cmp.Or(s.wantedLine, s.open.Line)
+	if !s.open.ReadOnly && !hasEarlyLine {
 		s.compareLine(a.Line)
 	}
 }
