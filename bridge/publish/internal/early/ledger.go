@@ -21,8 +21,9 @@ import (
 )
 
 const (
-	// maxDecisions is how many decisions are kept for each consumer's host.
-	maxDecisions = 64
+	// maxDecisions is how many decisions are kept for each consumer's host. After an outage, its ports ask about their
+	// frames one by one, while others already poll again. A port that asks too late loses its command.
+	maxDecisions = 1024
 	// maxProcesses is how many stopped processes are kept. An upgrade can restart an agent several times in a row.
 	maxProcesses = 4
 )

@@ -1,6 +1,7 @@
 package early_test
 
 import (
+	"encoding/binary"
 	"encoding/json"
 	"testing"
 	"time"
@@ -51,21 +52,48 @@ func TestOnlyTheFirstDecisionCanTake(t *testing.T) {
 	want(t, "after Close", g.Decide(server, session.ID{3}, now, true), early.NeverTaken)
 }
 
+// numbered returns the ID of a host's nth session.
+func numbered(n uint64) (id session.ID) {
+	binary.BigEndian.PutUint64(id[:], n)
+	return id
+}
+
 func TestForgottenDecisionsAreUnknown(t *testing.T) {
+	const sessions = 3000
 	g := newLedger(early.Saved{})
 	at := func(millis uint64) session.Ticket { return session.Ticket{Process: g.Ticket().Process, Millis: millis} }
 	g.Decide(server, session.ID{0xff}, at(1<<60), false) // must not spoil the later ones
-	for i := range byte(200) {
-		want(t, "a new session", g.Decide(server, session.ID{i}, at(uint64(i)), true), early.Take)
+	for i := range uint64(sessions) {
+		want(t, "a new session", g.Decide(server, numbered(i), at(i), true), early.Take)
 	}
 
 	next := restart(t, g)
 	for _, each := range []*early.Ledger{g, next} {
-		for i := range byte(200) {
-			want(t, "a taken session", each.Decide(server, session.ID{i}, at(uint64(i)), true), early.Unknown)
+		for i := range uint64(sessions) {
+			want(t, "a taken session", each.Decide(server, numbered(i), at(i), true), early.Unknown)
 		}
-		want(t, "a recent OPEN that was lost", each.Decide(server, session.ID{201}, at(190), false), early.NeverTaken)
+		want(t, "a recent OPEN that was lost", each.Decide(server, session.ID{201}, at(sessions-10), false), early.NeverTaken)
 		want(t, "an old OPEN of a quiet host", each.Decide(laptop, session.ID{202}, at(0), false), early.NeverTaken)
+	}
+}
+
+// A host has opened 200 ports during an outage. Afterwards they ask one by one, while the first ones poll again.
+func TestOutageCostsNoCommandOfAHostWithManyPorts(t *testing.T) {
+	g := newLedger(early.Saved{})
+	now := g.Ticket()
+	inOutage := session.Ticket{Process: now.Process, Millis: now.Millis - 5000}
+
+	lost := 0
+	for port := range uint64(200) {
+		if g.Decide(server, numbered(port), inOutage, false) != early.NeverTaken {
+			lost++
+		}
+		for poll := range uint64(3) {
+			g.Decide(server, numbered(1000+3*port+poll), now, true)
+		}
+	}
+	if lost > 0 {
+		t.Errorf("%d of 200 commands count as gaps, want none", lost)
 	}
 }
 
