@@ -145,7 +145,6 @@ func TestModelReopenersLoseNothingInSilence(t *testing.T) {
 			if isPatient {
 				r.timeout = 20 * time.Second
 			}
-			r.poll(func() {}) // a socket's late responses are kept from the next client once the device's pace is known
 			for i := 0; i < 4 && !t.Failed(); i++ {
 				r.meet(oneOf(d, reopenFaults...), d.between(200*ms, oneOf(d, 2*time.Second, 8*time.Second)), isPatient)
 			}
