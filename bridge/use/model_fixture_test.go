@@ -105,6 +105,8 @@ type model struct {
 	rule  profile.Rule
 	kind  string
 	right *use.Right
+	// measured is the round trip that the mesh reports to the next use. Without it, a slow open counts as an outage.
+	measured time.Duration
 
 	mu        sync.Mutex
 	heard     []event // the device's requests, or anything else that it has taken for one
@@ -366,6 +368,12 @@ func (m *model) startUse(from *use.Saved, waited time.Duration) {
 	}
 
 	config := m.Uses(1, session.DefaultHold)
+	resolve, measured := config.Resolve, m.measured
+	config.Resolve = func(ctx context.Context, query string) (use.Target, error) {
+		target, err := resolve(ctx, query)
+		target.RoundTrip = measured
+		return target, err
+	}
 	config.Report = func(i use.Incident) {
 		m.mu.Lock()
 		defer m.mu.Unlock()

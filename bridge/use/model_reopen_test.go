@@ -91,6 +91,7 @@ func (m *model) stopOwnerUnheard(d time.Duration) {
 func onReopener(t *testing.T, d dice, e equipment, kind string, test func(t *testing.T, r *reopener)) {
 	onModel(t, e, profile.Rule{}, kind, func(t *testing.T, m *model) {
 		_ = m.close(nil)
+		m.measured = e.RoundTrip
 		test(t, &reopener{model: m, dice: d, timeout: e.longest() + e.RoundTrip + e.Wander + time.Second, rest: oneOf(d, 0, 20*ms, 2*time.Second)})
 	})
 }
