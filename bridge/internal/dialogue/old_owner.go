@@ -39,10 +39,26 @@ func (s *standIn) isStalledLocked(r *exchange, now time.Time) bool {
 		return true
 	}
 
-	roundTrip := d.roundTripLocked()
-	isSilent := r == d.last && r.isAcked() && r.link.Progress().Overdue > roundTrip+noticeableDelay // see checkLinkLocked
-	r.sawStall = isSilent || r.isWriteDelayed(now, roundTrip) || (!r.isAnswered() && d.pulse.Missed() > 0)
+	r.sawStall = s.isSilentLocked(r) || r.isWriteDelayed(now, d.roundTripLocked())
 	return r.sawStall
+}
+
+// isSilentLocked reports whether the link has stalled after the ACK of r, or this process has paused before the response.
+func (s *standIn) isSilentLocked(r *exchange) bool {
+	d := s.dialogue
+	isOverdue := r == d.last && r.isAcked() && r.link.Progress().Overdue > d.roundTripLocked()+noticeableDelay // see checkLinkLocked
+	r.sawSilence = r.sawSilence || isOverdue || (!r.isAnswered() && d.pulse.Missed() > 0)
+	return r.sawSilence
+}
+
+// delaysResponseLocked is like isStalledLocked, but excuses the usual wait of a first request for its session. After a
+// stall, all the time until the response counts as a delay, which would cost the response of a slow device.
+func (s *standIn) delaysResponseLocked(r *exchange, now time.Time) bool {
+	if isStalled := s.isStalledLocked(r, now); !isStalled || !r.isFirst || r.link == nil || r.wasHeld {
+		return isStalled
+	}
+	roundTrip := s.dialogue.roundTripLocked()
+	return s.isSilentLocked(r) || r.writeDelay(now, roundTrip) > openingTrips*roundTrip+noticeableDelay
 }
 
 func (s *standIn) hasStalledFenceLocked(now time.Time) bool {

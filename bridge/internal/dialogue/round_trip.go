@@ -97,7 +97,7 @@ func (d *Dialogue) measureLocked(r *exchange, silence time.Duration, now time.Ti
 	roundTrip := d.roundTripLocked()
 	switch {
 	case d.standIn.isOn:
-		if d.standIn.isStalledLocked(r, now) {
+		if d.standIn.delaysResponseLocked(r, now) {
 			r.delay = r.age(now) - roundTrip
 		}
 		return
