@@ -116,6 +116,36 @@ func TestModelReopenerTakesOneRoundTrip(t *testing.T) {
 	})
 }
 
+// A close waits neither for the control with which a slow poll has asked to linger, nor for a response that has arrived.
+func TestCloseAfterAResponseIsQuick(t *testing.T) {
+	for _, e := range []equipment{
+		{Think: time.Second, Ending: "line", RoundTrip: 600 * ms},
+		{Think: 20 * ms, Ending: "return", RoundTrip: 600 * ms, IsOld: true},
+	} {
+		onReopener(t, newDice(1), e, "pty", func(t *testing.T, r *reopener) {
+			for range 6 {
+				if p := r.poll(func() {}); p.took == 0 || p.closing > 50*ms {
+					t.Errorf("%q took %v, and its close %v; want a response, and no wait", p.request, p.took, p.closing)
+				}
+			}
+		})
+	}
+}
+
+// An outage delays a request until the program has timed out. The late response has a pause in it.
+func TestOldOwnerLeavesNoHalfResponseToTheNextProgram(t *testing.T) {
+	e := equipment{Think: 100 * ms, Pause: 400 * ms, Ending: "line", RoundTrip: 30 * ms, IsOld: true}
+	onReopener(t, newDice(1), e, "tcp", func(t *testing.T, r *reopener) {
+		r.rest = 0
+		r.poll(func() {})
+		r.stall(r.timeout)
+		r.poll(func() {})
+		if p := r.poll(func() {}); p.took == 0 {
+			t.Errorf("the next program did not get the response to %q", p.request)
+		}
+	})
+}
+
 // reopenFault happens around a program's open.
 type reopenFault struct {
 	name        string

@@ -132,14 +132,20 @@ func (s *standIn) skipOldReportsLocked(next uint64) {
 	}
 }
 
-// awaitBytes replaces the last fence of a closed program. It returns when the device has sent something and has then
-// fallen silent, or after limit.
-func awaitBytes(l *link.Consumer, limit time.Duration) {
+// awaitResponse replaces the last fence of a closed program. It returns when the device has responded to r and has then
+// fallen silent, or after limit. A response with a known syntax must be whole, because it may have a pause in it.
+func (s *standIn) awaitResponse(l *link.Consumer, r *exchange, limit time.Duration) {
+	isPartial := func() bool {
+		s.dialogue.mu.Lock()
+		defer s.dialogue.mu.Unlock()
+		return r.syntax != habit.Unknown && len(r.sample) > 0 && !r.isAnswered()
+	}
+
 	began, first := time.Now(), l.Progress().Received
 	for before := first; time.Since(began) < limit; {
 		time.Sleep(session.ShortestSilence)
 		seen := l.Progress()
-		if seen.IsClosed || (seen.Received > first && seen.Received == before) {
+		if seen.IsClosed || (seen.Received > first && seen.Received == before && !isPartial()) {
 			return
 		}
 		before = seen.Received
