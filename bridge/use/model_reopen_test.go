@@ -146,6 +146,23 @@ func TestOldOwnerLeavesNoHalfResponseToTheNextProgram(t *testing.T) {
 	})
 }
 
+// An outage delays the very first request, to an instrument that needs most of the program's timeout.
+func TestFirstResponseOfASlowDeviceReachesNoOtherProgram(t *testing.T) {
+	for _, kind := range []string{"pty", "tcp"} {
+		e := equipment{Think: 3500 * ms, Ending: "line", RoundTrip: 600 * ms}
+		onReopener(t, newDice(1), e, kind, func(t *testing.T, r *reopener) {
+			r.rest = 0
+			r.stall(4 * time.Second)
+			for range 8 {
+				r.poll(func() {})
+			}
+			if last := r.polls[7]; last.took == 0 {
+				t.Errorf("%q has no response long after the outage", last.request)
+			}
+		})
+	}
+}
+
 // reopenFault happens around a program's open.
 type reopenFault struct {
 	name        string
