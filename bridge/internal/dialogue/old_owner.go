@@ -46,9 +46,15 @@ func (s *standIn) isStalledLocked(r *exchange, now time.Time) bool {
 // isSilentLocked reports whether the link has stalled after the ACK of r, or this process has paused before the response.
 func (s *standIn) isSilentLocked(r *exchange) bool {
 	d := s.dialogue
-	isOverdue := r == d.last && r.isAcked() && r.link.Progress().Overdue > d.roundTripLocked()+noticeableDelay // see checkLinkLocked
+	isOverdue := r == d.last && r.isAcked() && s.isDownLocked(r.link)
 	r.sawSilence = r.sawSilence || isOverdue || (!r.isAnswered() && d.pulse.Missed() > 0)
 	return r.sawSilence
+}
+
+// isDownLocked reports whether l has no stream, or the owner is late with a frame. See checkLinkLocked.
+func (s *standIn) isDownLocked(l *link.Consumer) bool {
+	p := l.Progress()
+	return !p.HasStream || p.Overdue > s.dialogue.roundTripLocked()+noticeableDelay
 }
 
 // delaysResponseLocked is like isStalledLocked, but excuses the usual wait of a first request for its session. After a
@@ -97,7 +103,7 @@ func (s *standIn) isDueLocked(f *fence, now time.Time) bool {
 
 	// The ACK of the fence shows that the link is back. It can overtake the responses that were buffered.
 	isSameStream := r.link == d.link && r.resumed == d.link.Progress().Resumed
-	if !isSameStream || !r.isAcked() || d.link.Progress().Overdue > roundTrip+noticeableDelay {
+	if !isSameStream || !r.isAcked() || s.isDownLocked(d.link) {
 		d.fences.place(d.link)
 		d.link.FlushSoon()
 		if !f.isAcked() {
