@@ -6,7 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"strings"
+	"regexp"
 	"testing"
 	"time"
 
@@ -90,12 +90,14 @@ func (b *powerBench) wantHungUp(nth int, fault string) {
 		_ = program.Close()
 
 		wait.For(b.t, "the reason for the hang-up after "+fault, func() error {
-			if events := b.consumer.MustRun("events", name); strings.Count(events, "the device may have lost power") != nth {
-				return fmt.Errorf("want %d losses of power in these events:\n%s", nth, events)
+			hangUp := regexp.MustCompile(`application was hung up.* device=` + name + ` .*the device may have lost power`)
+			if n := len(hangUp.FindAllString(b.consumer.Log(), -1)); n != nth {
+				return fmt.Errorf("the log has %d hang-ups for a loss of power of %s, want %d", n, name, nth)
 			}
 			return nil
 		})
 		b.consumer.WaitAttachment(b.link(name), client.AttachmentReady)
+		wait.For(b.t, "the link to the new PTY", func() error { return unix.Access(b.link(name), unix.F_OK) })
 		b.programs[name] = lab.OpenTTY(b.t, b.link(name))
 	}
 	b.wantWorking()
@@ -186,25 +188,5 @@ func TestPowerEpoch(t *testing.T) {
 	}
 	b.startAgent()
 	b.wantHungUp(4, "a reboot")
-	b.edge.Stop(t)
-}
-
-// TestSuspendChangesPowerEpoch suspends the VM to RAM while its agent runs. The adapter keeps its tty.
-func TestSuspendChangesPowerEpoch(t *testing.T) {
-	t.Parallel()
-	b := newPowerBench(t, vm.Config{Sticks: []vm.Stick{{ID: "a", Serial: "meter"}}}, "meter")
-	b.devices["meter"] = b.v.Stick("a")
-	b.attach()
-
-	b.v.Suspend(2 * time.Second)
-	b.wantHungUp(1, "a suspend")
-	if opens := b.edge.Opened("meter"); opens != 1 {
-		t.Errorf("the agent opened the port %d times, want once", opens)
-	}
-
-	// The next agent must arrive at the epoch that this one has announced.
-	b.edge.Stop(t)
-	b.startAgent()
-	b.wantWorking()
 	b.edge.Stop(t)
 }

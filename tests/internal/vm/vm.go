@@ -294,27 +294,3 @@ func (v *VM) Resume() {
 		v.tb.Fatal(err)
 	}
 }
-
-// Suspend suspends the guest to RAM for the given time, and returns when it has woken up. Linux refuses that while a
-// device from PlugUSB is plugged in.
-func (v *VM) Suspend(length time.Duration) {
-	v.tb.Helper()
-	woken := make(chan error, 1)
-	v.joined.Go(func() { woken <- v.WriteFile("/sys/power/state", []byte("mem"), 0o200) })
-	if err := v.qmp.await("SUSPEND", ""); err != nil {
-		v.tb.Fatal(err)
-	}
-
-	time.Sleep(length)
-	if err := v.qmp.do("system_wakeup", nil); err != nil {
-		v.tb.Fatal(err)
-	}
-	select {
-	case err := <-woken:
-		if err != nil {
-			v.tb.Fatal(err)
-		}
-	case <-time.After(wait.Limit):
-		v.tb.Fatalf("machine %s has not woken up in %v", v.config.Name, wait.Limit)
-	}
-}
