@@ -67,7 +67,7 @@ func (m *model) close(next <-chan struct{}) error {
 	return ended
 }
 
-// crashConsumer ends the program's agent without a word to the owner. The next agent knows only the session's ID.
+// crashConsumer ends the program's agent without telling the owner. The next agent knows only the session's ID.
 func (m *model) crashConsumer(d time.Duration) {
 	m.stop(use.ErrShutdown)
 	m.use.Wait()

@@ -49,7 +49,7 @@ func TestLoggerOnATimerRecovers(t *testing.T) {
 	}
 }
 
-// The round trip wanders between 40 and 400 ms, as on LTE. Once it has done so, that is no stall.
+// The round trip wanders between 40 and 400 ms, as on LTE. Once it has done so, that is not a stall.
 func TestLoggerOnAWanderingLink(t *testing.T) {
 	onSite(t, profile.Rule{}, modbusUnit, func(t *testing.T, s *site) {
 		began := time.Now()
@@ -251,7 +251,7 @@ func TestReadingsAfterAResponseAreNotDelayed(t *testing.T) {
 	})
 }
 
-// The reading follows the echo like a prompt, but its length varies. A shorter one is no timeout.
+// The reading follows the echo like a prompt, but its length varies. A shorter one is not a timeout.
 func TestPatientProgramOfAnInstrumentThatEchoes(t *testing.T) {
 	readings := slices.Repeat([]string{"10.5\n", "9.5\n"}, 7)
 	sent := 0

@@ -23,7 +23,7 @@ const (
 	responseLength = time.Second
 	// lateSilence ends a late response that stays incomplete. It is the byte timeout of libmodbus.
 	lateSilence = 500 * time.Millisecond
-	// lastResponseTime is how far into a gap a poller's device may still have been responding. That is no missed report.
+	// lastResponseTime is how far into a gap a poller's device may still have been responding. That is not a missed report.
 	lastResponseTime = 2 * time.Second
 )
 
@@ -44,6 +44,9 @@ const (
 	irregularWait = 30 * time.Second
 	// setupTime is how long after its open a program may set its device up, and still count as only listening.
 	setupTime = 10 * time.Second
+	// jobRest is the shortest time between a command, or its response, and the next one that ends a job. A sender
+	// streams its lines faster, and a service that switches something rests longer.
+	jobRest = 500 * time.Millisecond
 	// lingerAfter is the age from which a session may linger. A script that polls once does not pay for the control.
 	lingerAfter = time.Second
 )

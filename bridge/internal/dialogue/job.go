@@ -13,8 +13,6 @@ var errJobInterrupted = fmt.Errorf("%w: another program has used the device in t
 const (
 	// minJobCommands is the number of new commands from which a series counts as a job.
 	minJobCommands = 3
-	// jobRest is the shortest time between a command, or its response, and the next one that ends a job.
-	jobRest = 500 * time.Millisecond
 	// maxKnownCommands limits job.known.
 	maxKnownCommands = 256
 )

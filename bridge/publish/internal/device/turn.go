@@ -117,7 +117,7 @@ func (t *turn) endRead() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.isForwarding = false
-	t.activeAt = time.Now() // a wait for the session is no silence of the device
+	t.activeAt = time.Now() // a wait for the session is not a silence of the device
 }
 
 func (t *turn) addToResponse(p []byte, silence time.Duration) {
