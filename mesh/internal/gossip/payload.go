@@ -18,12 +18,8 @@ type payloads struct {
 	served      map[identity.NodeID]bool
 }
 
-// add returns the packet to send to a member in place of packet. payload may be nil.
+// add returns the packet to send to a member in place of packet.
 func (p *payloads) add(to identity.NodeID, packet []byte, payload func() []byte) []byte {
-	if payload == nil {
-		return packet
-	}
-
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.served == nil || time.Since(p.periodBegan) >= payloadPeriod {
