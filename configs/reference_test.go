@@ -24,13 +24,15 @@ import (
 
 var update = flag.Bool("update", false, "write REFERENCE.md")
 
-// TestReference compares REFERENCE.md and serialspan.schema.json with the schema: keys, types and
+// TestReference compares REFERENCE.md, serialspan.schema.json and ruleTemplateFile with the schema: keys, types and
 // defaults come from the structs, the meaning from the comments of their fields.
 func TestReference(t *testing.T) {
 	t.Setenv("XDG_STATE_HOME", "") // keep this host's paths out of the page
 	r := reference{meanings: meanings(t)}
 	r.page()
-	for file, want := range map[string][]byte{"REFERENCE.md": r.out.Bytes(), "serialspan.schema.json": jsonSchema(t, r.meanings)} {
+	for file, want := range map[string][]byte{
+		"REFERENCE.md": r.out.Bytes(), "serialspan.schema.json": jsonSchema(t, r.meanings), ruleTemplateFile: ruleTemplate(t, r.meanings),
+	} {
 		if have, _ := os.ReadFile(file); bytes.Equal(have, want) {
 			continue
 		}

@@ -15,7 +15,7 @@ const variablePrefix = "SERIALSPAN_"
 
 // otherVariables are SerialSpan's environment variables that do not set a key. They are listed without
 // variablePrefix.
-var otherVariables = []string{"SECRET", "IDENTITY", "CONFIG", "LEAVE", "KEEPER", "OPTIONS", "KUBE_PLUGIN", "KUBE_SECRET"}
+var otherVariables = []string{"SECRET", "IDENTITY", "CONFIG", "LEAVE", "KEEPER", "OPTIONS", "KUBE_PLUGIN", "KUBE_SECRET", "AWAIT_DECLARED", "LATEST_SECRET"}
 
 // generatedVariable matches variables that software sets, so they cannot be typos. Kubernetes sets the
 // _SERVICE_ and _PORT variables for each Service, and the Home Assistant app sets a _SOURCE variable for

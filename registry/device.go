@@ -97,6 +97,8 @@ type Device struct {
 	// IsPortable is true if a host with default settings would publish the stick under this name by itself, and that
 	// would lift no restriction. It is false if the owner runs version 0.11.0 or older.
 	IsPortable bool `json:"-" cbor:"27,keyasint,omitempty"`
+	// IsDeclared is true if the device's rule comes from a Kubernetes SerialDevice, not from its host's configuration.
+	IsDeclared bool `json:"declared,omitempty" cbor:"28,keyasint,omitempty"`
 	// Capabilities say what the device can do besides reading and writing: "modem"
 	// (DTR, RTS and break), "reset:RECIPE", "history". At most 16, each at most 32
 	// bytes.

@@ -28,7 +28,7 @@
 //	        18 why it is silent  23 long hold, in seconds  24 predecessor {1 serial 2 port}
 //	        25 protection {1 record 2 max stale, in ns 3 the same to the device 4 protocol 5 line 6 restricted
 //	                       7 revision 8 radio kind behind the max stale 9 the same for the line 10 line is for any model}
-//	        26 is a spare  27 is portable
+//	        26 is a spare  27 is portable  28 is declared
 //	list    4 [[name, epoch, sequence], ...] sorted by name
 //	        5 [standby {1 name 2 address 3 role 4 term 5 turn 6 trusts 7 allow 8 allow to read}, ...]
 //	        6 [sighting {1 owner (NodeID) 2 name 3 port}, ...]

@@ -46,7 +46,9 @@ func (r *Registry) Devices() []Status {
 func (r *Registry) named(name string) []Status {
 	all := make([]Status, 0, len(r.names[name]))
 	for _, h := range r.names[name] {
-		all = append(all, r.status(h))
+		if !ReplacementsOf(r).hides(h) {
+			all = append(all, r.status(h))
+		}
 	}
 	if len(all) > 1 && !areOneStick(withoutTakenOver(slices.Clone(all))) {
 		for i := range all {

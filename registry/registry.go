@@ -95,6 +95,8 @@ type Registry struct {
 	members  map[identity.NodeID]MemberView
 	own      ownState
 	watchers map[chan struct{}]struct{}
+
+	replacedBy map[identity.NodeID]identity.NodeID // see Replacements
 }
 
 // owner holds the messages of one owner.

@@ -41,6 +41,7 @@
 //	POST   /v1/separate                        SeparateRequest → SeparateAnswer
 //	POST   /v1/ports                           PublishRequest → SerialPort
 //	DELETE /v1/ports?port=PORT                 SerialPort; path, name of the tty or of its device
+//	PUT    /v1/declared                        DeclareRequest → {}
 //	POST   /v1/attachments                     AttachmentSpec → Attachment
 //	POST   /v1/esphome                         OfferRequest → OfferAnswer; takes up to 15 s
 //	DELETE /v1/attachments/{id}                Attachment; id, link path, address or device

@@ -76,6 +76,10 @@ type Rule struct {
 	Standby bool
 	// StandbyNodes lists the hosts that are trusted for Standby. If it is empty, every member is trusted.
 	StandbyNodes []identity.NodeID
+	// IsDeclared says that the rule comes from a program, not from the configuration. It never selects a console.
+	IsDeclared bool
+	// IsWithheld keeps the devices unpublished, even if a Choice selects them.
+	IsWithheld bool
 }
 
 // ProfileNone is the Rule.Profile that turns profiles off.

@@ -24,7 +24,7 @@ func (d *Device) View() registry.Device {
 	v := registry.Device{
 		Name: d.name, Kind: spec.Kind, Profile: spec.Profile.Name, Hardware: hardwareOf(spec.Candidate),
 		Labels: maps.Clone(spec.Labels), Line: d.settings.inForce().String(), RuleLine: spec.ruleLine().String(),
-		Product: spec.Candidate.Product, Capabilities: d.modem.capabilities(),
+		Product: spec.Candidate.Product, Capabilities: d.modem.capabilities(), IsDeclared: spec.Rule.IsDeclared,
 	}
 	c := spec.Candidate
 	v.USB = registry.USB{Maker: c.Manufacturer, Release: c.Release, Class: c.Class, Port: c.PortNumber}

@@ -76,6 +76,9 @@ func (v *Snapshot) whyNot(c profile.Candidate) (by, why, next string) {
 	if why != "" {
 		return "", why, next
 	}
+	if withheld := v.Policy.WhyWithheld(c); !withheld.IsZero() {
+		return "", withheld.Cause, withheld.Next
+	}
 	next = "serialspan publish " + naming.ShellWord(c.ShortPath())
 	if at := v.Policy.ChoiceOf(c); at >= 0 && v.Policy.Choices[at].Unpublished {
 		return client.ByCommand, "it was removed by \"serialspan unpublish\"", next

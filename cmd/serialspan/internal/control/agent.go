@@ -78,6 +78,8 @@ type Owner interface {
 	Publish(ctx context.Context, request client.PublishRequest) (client.SerialPort, error)
 	// Unpublish stops publishing a port or a gateway.
 	Unpublish(ctx context.Context, port string) (client.SerialPort, error)
+	// Declare replaces the declared rules.
+	Declare(request client.DeclareRequest) error
 	// AcceptBoard records the board that the agent runs on, if a different board was recorded before.
 	AcceptBoard() (changed bool, err error)
 }

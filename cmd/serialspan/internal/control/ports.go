@@ -20,6 +20,10 @@ func (s *server) publish(w http.ResponseWriter, r *http.Request, request client.
 	respond(w, client.PortAnswer{API: client.Version, SerialPort: port}, err)
 }
 
+func (s *server) declare(w http.ResponseWriter, _ *http.Request, request client.DeclareRequest) {
+	respond(w, struct{}{}, s.config.Agent.Declare(request))
+}
+
 func (s *server) unpublish(w http.ResponseWriter, r *http.Request) {
 	request := client.PublishRequest{Port: r.URL.Query().Get("port")}
 	if err := request.Check(); err != nil {

@@ -22,7 +22,7 @@ import (
 
 // Problems returns the devices that this host should publish and does not, and the rules that have no effect.
 func (o *Owner) Problems() []problem.Problem {
-	return slices.Concat(o.unpublishedProblems(), o.missingPathProblems(), o.busMark.writing.Diagnose())
+	return o.nameDeclared(slices.Concat(o.unpublishedProblems(), o.missingPathProblems(), o.busMark.writing.Diagnose()))
 }
 
 // unpublishedProblems lists the devices that this host should publish and does not.
@@ -95,6 +95,9 @@ func (o *Owner) ruleProblems() []problem.Problem {
 				Object: place,
 				Cause:  fmt.Sprintf("%s comes first and takes %s, so there is no device %q", ports[at].By, ports[at].Path, rule.Name),
 				Next:   "put this rule before that one",
+			}
+			if config.DeclaredAt[fmt.Sprintf("devices.rules[%d]", i)] != "" {
+				p.Next = "remove one of the two rules"
 			}
 		default:
 			continue

@@ -115,6 +115,9 @@ func (a *Agent) Devices() []client.Device {
 // Gateways returns an empty list.
 func (a *Agent) Gateways(context.Context) ([]client.Gateway, error) { return nil, nil }
 
+// Declare does nothing.
+func (a *Agent) Declare(client.DeclareRequest) error { return nil }
+
 // Ports returns Serial.
 func (a *Agent) Ports() []client.SerialPort { return a.Serial }
 
