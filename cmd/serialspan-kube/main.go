@@ -78,9 +78,10 @@ func run(ctx context.Context, log *slog.Logger, args []string) error {
 		flags.StringVar(&p.CDI, "cdi", "/run/cdi", "the `directory` in which the container runtime looks for devices")
 		flags.StringVar(&p.Ready, "ready", ":9647", "`address` that accepts connections while this program is serving the kubelet")
 	case "controller":
-		// These two are not flags, since an older image.tag would refuse them.
+		// These are not flags, since an older image.tag would refuse them.
 		c.LacksPlugin = os.Getenv("SERIALSPAN_KUBE_PLUGIN") == "absent"
 		c.Secret.IsExternal = os.Getenv("SERIALSPAN_KUBE_SECRET") == "external"
+		c.DefaultNamespaces = strings.Fields(os.Getenv("SERIALSPAN_KUBE_NAMESPACES"))
 		flags.StringVar(&c.Role, "owner", "serialspan", "`name` of the ClusterRole that owns all objects created by this program; Kubernetes removes them with it")
 		flags.StringVar(&c.Nodes, "nodes", "", "`selector` for the nodes that run the plugin, KEY=VALUE,...; default: all nodes")
 		flags.BoolVar(&c.Services, "services", false, "the plugin's pods also serve devices over TCP")

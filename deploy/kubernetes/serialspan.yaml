@@ -69,6 +69,8 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   name: serialdevices.serialspan.io
+  # An uninstall must not delete the objects, because their restrictions would go with them.
+  annotations: {helm.sh/resource-policy: keep, argocd.argoproj.io/sync-options: "Delete=false,Prune=false"}
   labels:
     app.kubernetes.io/name: serialspan
     app.kubernetes.io/instance: "serialspan"
@@ -103,10 +105,43 @@ spec:
             type: object
             x-kubernetes-validations:
             - {rule: "!has(self.assist) || !has(self.busy) || self.busy != 'share'", message: 'assist supports only one application, but busy is share; remove one of them'}
+            - {rule: "!has(self.node) || has(self.rule)", message: 'node has no effect without rule; add a rule, or remove node'}
+            - rule: "!has(self.rule) || has(self.node) || has(self.rule.match) && has(self.rule.match.serial) || has(self.rule.connect)"
+              message: set node, unless the rule has match.serial, or is a gateway with standby
             properties:
+              node: {type: string, description: 'The Kubernetes node that has the device. Leave it out for a stick with a unique serial number, or a gateway with standby.'}
+              rule:
+                type: object
+                description: Declares the device, with the keys of an item of devices.rules. The controller then maintains spec.hardware.
+                x-kubernetes-validations:
+                - {rule: has(self.match) != has(self.connect), message: use either match or connect}
+                properties:
+                  allow: {"description":"The hosts that may open the device: names of Kubernetes nodes, NodeIDs, all or none. Default: devices.default_allow, else every member.","items":{"type":"string"},"minItems":1,"type":"array"}
+                  allow_read: {"description":"Additional members with read-only access (\"serialspan monitor\", attachments with read_only). Also accepts `all` and `none`.","items":{"type":"string"},"type":"array"}
+                  busy: {"description":"What happens when a second consumer opens the device. `kick`: it replaces the first. `refuse`: it gets an error. `wait`: it waits until the first closes the device, but `run`, `console` and `OpenPort` give up after 3 s unless told to wait, and a PTY is hung up after 15 s. `share`: both use it.","enum":["kick","refuse","wait","share"],"type":"string"}
+                  close_unused: {"description":"Close the port when its last consumer leaves, so that other programs can use it. Each open toggles DTR and RTS, which resets many boards. Cannot be combined with history.","type":"boolean"}
+                  connect: {"description":"The address of a gateway: tcp://, rfc2217:// or modbus://HOST:PORT.","pattern":"^(tcp|rfc2217|modbus)://","type":"string"}
+                  dtr: {"description":"State of DTR after the port is opened.","enum":["on","off",true,false],"x-kubernetes-preserve-unknown-fields":true}
+                  expect: {"description":"The longest silence expected from a working device, such as 30s. After that, \"serialspan status\" reports the device as silent. The timer runs while the port is open: after first use, or always with history. Empty: no limit.","pattern":"^([0-9]+([.][0-9]+)? ?[a-zµ]+ ?)+$","type":"string"}
+                  history: {"description":"How much of the device's traffic to keep in memory, such as 1MB. Except on a Modbus bus or radio stick, what programs send is left out. \"serialspan history\" shows it, and \"serialspan console\" replays it. The agent then opens the device at startup instead of on first use. Empty: nothing is kept.","x-kubernetes-int-or-string":true}
+                  hold: {"description":"How long a program's port stays open, and the device reserved, during an outage.","pattern":"^([0-9]+([.][0-9]+)? ?[a-zµ]+ ?)+$","type":"string"}
+                  hupcl: {"description":"Whether the last close of a PTY turns DTR and RTS off, and the next open turns them on, as on a local port. This resets many boards, radios and printers. A line set by dtr, rts or the profile is not affected. If the key is not set, the program's HUPCL flag decides: it starts off on a PTY, and on with `run` and `--usb`. An explicit `on` also applies when an RFC 2217 client disconnects.","enum":["on","off",true,false],"x-kubernetes-preserve-unknown-fields":true}
+                  keep_history: {"description":"Save the device's output in the state directory so that it survives a restart. Requires history, which also limits the file's size. Echoed passwords and a radio's network keys are then written to disk. Removing this key deletes the file.","type":"boolean"}
+                  kind: {"description":"The kind of device, such as zwave, zigbee or serial.","type":"string"}
+                  line: {"description":"Initial line settings, such as `9600e71` or `9600e71/rtscts`: baud rate, parity, data bits, stop bits, flow control.","x-kubernetes-int-or-string":true}
+                  match: {"description":"The keys that the port must have.","properties":{"driver":{"description":"Linux driver, such as cp210x","type":"string"},"interface":{"description":"USB interface number, 2 hexadecimal digits; \"00.2\" is its third tty, if it has several","type":"string"},"manufacturer":{"description":"Part of the manufacturer's name","type":"string"},"path":{"description":"A built-in serial port, such as /dev/ttyS1","minLength":1,"type":"string"},"pid":{"description":"USB product ID, 4 hexadecimal digits","pattern":"^[0-9a-fA-F]{4}$","type":"string"},"port":{"description":"USB port path, \"1-1.2\"","minLength":1,"type":"string"},"product":{"description":"Part of the product's name, as lsusb shows it","type":"string"},"serial":{"description":"USB serial number","minLength":1,"type":"string"},"vid":{"description":"USB vendor ID, 4 hexadecimal digits","pattern":"^[0-9a-fA-F]{4}$","type":"string"}},"type":"object","x-kubernetes-validations":[{"message":"add serial, port or path, so that only one adapter can match; see kubectl describe serialhosts","rule":"has(self.serial) || has(self.port) || has(self.path)"}]}
+                  max_stale: {"description":"How long data may wait while the device is being opened or during an outage. Older data is dropped and counted, in both directions. Overrides both of the profile's limits. `off`: no limit.","x-kubernetes-preserve-unknown-fields":true}
+                  max_stale_to_device: {"description":"Replaces `max_stale` for data sent to the device. Use it alone for an alarm panel, or a door controller that decides by itself: late commands are dropped, but reports wait for `hold`. A program that answers an old report acts late. `off`: no limit.","x-kubernetes-preserve-unknown-fields":true}
+                  modbus: {"description":"The timing of the bus, with `protocol: modbus` or modbus://.","properties":{"connect_pause":{"description":"With modbus://, the delay between connecting and the first request, for servers that ignore early requests. Empty: none.","pattern":"^([0-9]+([.][0-9]+)? ?[a-zµ]+ ?)+$","type":"string"},"echo":{"description":"Set this if the adapter echoes each request. The agent then discards the echo.","type":"boolean"},"pause":{"description":"Idle time before each request, for units that need more than the standard specifies.","pattern":"^([0-9]+([.][0-9]+)? ?[a-zµ]+ ?)+$","type":"string"},"timeout":{"description":"How long a unit may take to start responding, measured from the end of the request. No other request is sent meanwhile.","pattern":"^([0-9]+([.][0-9]+)? ?[a-zµ]+ ?)+$","type":"string"},"unit_zero":{"description":"`broadcast`: all units execute a request to unit 0, and none responds. `answers`: unit 0 is an ordinary unit.","enum":["broadcast","answers"],"type":"string"}},"type":"object"}
+                  profile: {"description":"Name of the profile that supplies the keys that this rule leaves out. `none`: no profile.","type":"string"}
+                  protocol: {"description":"`modbus`: the device is a Modbus RTU bus. The agent queues requests from all programs, and each gets only its own responses. Implies `busy: share`, and programs cannot change line settings or modem lines. Empty: bytes pass through unchanged.","enum":["modbus"],"type":"string"}
+                  rs485: {"description":"Half-duplex RS-485, where RTS switches between sending and receiving.","properties":{"after_send":{"description":"Time from the last bit to the change of RTS, in whole milliseconds.","pattern":"^([0-9]+([.][0-9]+)? ?[a-zµ]+ ?)+$","type":"string"},"before_send":{"description":"Time from the change of RTS to the first bit, in whole milliseconds.","pattern":"^([0-9]+([.][0-9]+)? ?[a-zµ]+ ?)+$","type":"string"},"on":{"description":"Whether RS-485 is on. The driver has to support it.","type":"boolean"},"receive_during_send":{"description":"Whether the port also receives what it sends.","type":"boolean"},"rts_after_send":{"description":"State of RTS while not sending.","enum":["on","off",true,false],"x-kubernetes-preserve-unknown-fields":true},"rts_on_send":{"description":"State of RTS while sending.","enum":["on","off",true,false],"x-kubernetes-preserve-unknown-fields":true},"terminate":{"description":"Whether the port's terminating resistor is on, if it has one.","type":"boolean"},"true":{"description":"Whether RS-485 is on. The driver has to support it.","type":"boolean"}},"type":"object"}
+                  rts: {"description":"State of RTS after the port is opened.","enum":["on","off",true,false],"x-kubernetes-preserve-unknown-fields":true}
+                  standby: {"description":"Enables failover between hosts whose rules have this key and the same name and connect. One connects to the gateway, and another takes over if it fails. `true` trusts every member to stand by. A list of NodeIDs or names of Kubernetes nodes trusts only those. Requires a name without a template, and raises hold to at least `1m`.","x-kubernetes-preserve-unknown-fields":true}
+                  when_silent: {"description":"`replug`: replug a device, or reconnect to its gateway, when expect is exceeded. This happens at most three times an hour, never for a board or printer, and not within 10 minutes of a reset or a change of baud rate or modem lines. Empty: silence is only reported.","enum":["replug"],"type":"string"}
               hardware:
                 type: string
-                description: The stick that has this name. If a different stick takes the name, no pod can use it. Change this field to accept a different stick on all nodes.
+                description: The stick that has this name. Leave it out if there is a rule. If a different stick takes the name, no pod can use it. Change this field to accept a different stick on all nodes.
               namespaces:
                 type: array
                 items: {type: string}
@@ -153,6 +188,64 @@ spec:
                     reason: {type: string}
                     message: {type: string}
                     lastTransitionTime: {type: string, format: date-time}
+---
+# Source: serialspan/templates/crd.yaml
+# Each node's plugin writes one of these objects, with the identity and the problems of its agent.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: serialhosts.serialspan.io
+  labels:
+    app.kubernetes.io/name: serialspan
+    app.kubernetes.io/instance: "serialspan"
+    app.kubernetes.io/component: controller
+    app.kubernetes.io/version: "0.12.0"
+spec:
+  group: serialspan.io
+  scope: Cluster
+  names: {kind: SerialHost, plural: serialhosts, singular: serialhost}
+  versions:
+  - name: v1alpha1
+    served: true
+    storage: true
+    additionalPrinterColumns:
+    - {name: Version, type: string, jsonPath: .status.version}
+    - {name: Members, type: integer, jsonPath: .status.members}
+    - {name: Problems, type: string, jsonPath: .status.codes}
+    - {name: NodeID, type: string, jsonPath: .status.nodeID, priority: 1}
+    schema:
+      openAPIV3Schema:
+        type: object
+        properties:
+          status:
+            type: object
+            properties:
+              nodeID: {type: string, description: The NodeID of the node's agent. It stays while the agent is down.}
+              previousNodeIDs:
+                type: array
+                items: {type: string}
+                description: The NodeIDs that the node had before it lost its state. The agents ignore their devices while they are offline.
+              version: {type: string, description: The version of the agent.}
+              members: {type: integer, description: 'How many members the agent sees online, including itself.'}
+              codes: {type: string, description: The codes of the problems.}
+              problems:
+                type: array
+                description: What serialspan status reports on the node.
+                items:
+                  type: object
+                  properties:
+                    code: {type: string}
+                    device: {type: string, description: 'The SerialDevice, if the problem is about its rule or its pod.'}
+                    message: {type: string}
+              unpublished:
+                type: array
+                description: The serial ports that the node does not publish.
+                items:
+                  type: object
+                  properties:
+                    match: {type: string, description: The value for spec.rule.match of a SerialDevice.}
+                    product: {type: string}
+                    reason: {type: string}
 
 ---
 # Source: serialspan/templates/controller.yaml
@@ -168,6 +261,7 @@ metadata:
     app.kubernetes.io/version: "0.12.0"
 rules:
 - {apiGroups: [serialspan.io], resources: [serialdevices, serialdevices/status], verbs: [get, list, watch, create, patch]}
+- {apiGroups: [serialspan.io], resources: [serialhosts], verbs: [list, watch]}
 - {apiGroups: [resource.k8s.io], resources: [deviceclasses], verbs: [get, list, create, patch, delete]}
 - {apiGroups: [resource.k8s.io], resources: [resourceslices], verbs: [get, list, watch, create, update, patch, delete]}
 - {apiGroups: [resource.k8s.io], resources: [resourceclaims], verbs: [list, watch]} # which pod has which device
@@ -202,6 +296,7 @@ metadata:
 rules:
 - {apiGroups: [resource.k8s.io], resources: [resourceclaims], verbs: [get]}
 - {apiGroups: [serialspan.io], resources: [serialdevices], verbs: [list, watch]} # which stick a name means
+- {apiGroups: [serialspan.io], resources: [serialhosts], verbs: [list, watch, create, patch]} # a policy limits it to its own
 ---
 # Source: serialspan/templates/controller.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -330,6 +425,7 @@ spec:
         - {name: SERIALSPAN_NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
         - {name: SERIALSPAN_SECRET, valueFrom: {secretKeyRef: {name: serialspan, key: secret}}}
         - {name: SERIALSPAN_CLUSTER_SECRET_FILE, value: /var/lib/serialspan/secret/cluster.secret}
+        - {name: SERIALSPAN_AWAIT_DECLARED, value: "true"}
         # Succeeds whenever the agent responds, regardless of its peers, devices and problems.
         readinessProbe:
           exec: {command: [/serialspan, nodes, --socket=/run/serialspan/agent.sock]}
@@ -516,6 +612,28 @@ spec:
       '; an administrator can add it to spec.namespaces of the SerialDevice'
 ---
 # Source: serialspan/templates/policy.yaml
+# A plugin may write only the SerialHost of its own node.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: serialhosts.serialspan.io
+  labels:
+    app.kubernetes.io/name: serialspan
+    app.kubernetes.io/instance: "serialspan"
+    app.kubernetes.io/component: plugin
+    app.kubernetes.io/version: "0.12.0"
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+    - {apiGroups: [serialspan.io], apiVersions: ["*"], operations: [CREATE, UPDATE], resources: [serialhosts]}
+  matchConditions:
+  - {name: is-a-plugin, expression: "request.userInfo.username == 'system:serviceaccount:serialspan:plugin'"}
+  validations:
+  - expression: request.userInfo.?extra[?'authentication.kubernetes.io/node-name'].orValue([]) == [object.metadata.name]
+    message: a plugin may write only the SerialHost of its own node
+---
+# Source: serialspan/templates/policy.yaml
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
 metadata:
@@ -529,3 +647,15 @@ spec:
   policyName: serialspan.io
   validationActions: [Deny]
   paramRef: {selector: {}, parameterNotFoundAction: Allow}
+---
+# Source: serialspan/templates/policy.yaml
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: serialhosts.serialspan.io
+  labels:
+    app.kubernetes.io/name: serialspan
+    app.kubernetes.io/instance: "serialspan"
+    app.kubernetes.io/component: plugin
+    app.kubernetes.io/version: "0.12.0"
+spec: {policyName: serialhosts.serialspan.io, validationActions: [Deny]}

@@ -158,7 +158,7 @@ func (w *kubeFixture) logStateOnFailure() {
 		return
 	}
 	for _, args := range [][]string{
-		{"get", "pods,events,serialdevices,deviceclasses,resourceslices,resourceclaims,services", "--all-namespaces", "--output=wide"},
+		{"get", "pods,events,serialdevices,serialhosts,deviceclasses,resourceslices,resourceclaims,services", "--all-namespaces", "--output=wide"},
 		{"logs", "--namespace=serialspan", "--selector=serialspan.io/part", "--all-containers", "--prefix", "--tail=60"},
 	} {
 		out, err := w.Kubectl(args...)
@@ -588,7 +588,7 @@ func (w *kubeFixture) tcpService(t *testing.T) {
 }
 
 // uninstall checks that "helm uninstall" fails while a pod uses a device, and otherwise removes all of
-// SerialSpan's objects. A new installation must then rejoin the same mesh.
+// SerialSpan's objects but the SerialDevices. A new installation must then rejoin the same mesh.
 func (w *kubeFixture) uninstall(t *testing.T) {
 	args := []string{"uninstall", "serialspan", "--namespace=serialspan", "--timeout=" + kube.Limit.String()}
 	out, err := w.Helm(args...)
@@ -609,7 +609,8 @@ func (w *kubeFixture) uninstall(t *testing.T) {
 				continue // this kind cannot be listed, or was just deleted
 			}
 			for name := range strings.Lines(out) {
-				if strings.Contains(name, "serialspan") && !strings.HasPrefix(name, "namespace/") && !strings.HasPrefix(name, "event") {
+				isKept := strings.HasPrefix(name, "serialdevice.") || strings.HasSuffix(name, "/serialdevices.serialspan.io\n") || strings.HasPrefix(name, "apiservice.")
+				if strings.Contains(name, "serialspan") && !isKept && !strings.HasPrefix(name, "namespace/") && !strings.HasPrefix(name, "event") {
 					left += name
 				}
 			}

@@ -21,6 +21,10 @@ podAnnotations: {}
 # pods use the cluster's default.
 priorityClassName: ""
 
+# The spec.namespaces of each new SerialDevice that the controller creates for a published device. If this is empty,
+# pods of all namespaces may use such a device. Existing objects, and those that you apply, do not change.
+defaultNamespaces: []
+
 # The agent runs on each node. It publishes that node's sticks, and connects to devices on other hosts.
 agent:
   # Set this to false if the nodes already run an agent, for example from the Debian package.
@@ -32,7 +36,8 @@ agent:
   # Validates config in a Job before each install and upgrade. To see its errors: kubectl logs job/config-check
   checkConfig: true
   # The name of an existing Secret in this namespace, with SerialSpan's cluster secret in the key "secret". If you set
-  # this, a node that belongs to a different SerialSpan cluster leaves that cluster. If empty, the controller creates a
+  # this, a node that belongs to a different SerialSpan cluster leaves that cluster. The controller never changes your
+  # Secret, and keeps a rotated secret in the Secret serialspan-latest. If empty, the controller creates a
   # Secret during the first install, and updates it after "serialspan secret rotate".
   secretName: ""
   # The name of an existing Secret in this namespace, with one key for each node: its name. The value is an identity from

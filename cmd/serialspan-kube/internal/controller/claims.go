@@ -110,6 +110,9 @@ func (c *Controller) publish(ctx context.Context, devices []serialdevice.SerialD
 	if len(entries) == 0 {
 		p.Slices = []resourceslice.Slice{{}} // an empty pool, so that Kubernetes knows the driver
 	}
+	if err := c.steer(ctx, &p, devices); err != nil {
+		return err
+	}
 	resources := &resourceslice.DriverResources{Pools: map[string]resourceslice.Pool{serialdevice.Pool: p}}
 	if c.slices != nil {
 		c.slices.Update(resources)

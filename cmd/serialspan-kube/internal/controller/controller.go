@@ -6,20 +6,19 @@
 //	                  ├──▶ Service and NetworkPolicy, if the SerialDevice has service: true
 //	                  └──▶ Events
 //
-// A ClusterRole of the chart owns all these objects, so that Kubernetes removes them with the chart. A
-// SerialDevice can't own its DeviceClass: if the chart removes the kind SerialDevice first, Kubernetes no
-// longer finds that owner.
+// A ClusterRole of the chart owns these objects, so that Kubernetes removes them with the chart. SerialDevices
+// have no owner, because their restrictions must survive an uninstall.
 //
 // Run owns all goroutines. One loop writes; the others only wake it.
 package controller
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -47,6 +46,8 @@ type Controller struct {
 	Services bool
 	// LacksPlugin says that the chart has left out the plugin, since it was rendered for an older Kubernetes.
 	LacksPlugin bool
+	// DefaultNamespaces is the Spec.Namespaces of the SerialDevices that this program creates.
+	DefaultNamespaces []string
 	// Secret is the object with the cluster secret for new nodes.
 	Secret  Secret
 	API     kubernetes.Interface
@@ -56,6 +57,7 @@ type Controller struct {
 	owner   metav1.OwnerReference
 	changed chan struct{} // wakes the loop
 	known   serialdevice.Store
+	hosts   serialdevice.HostStore
 	objects objects
 	pods    holders // nil: this Kubernetes has no claims
 	nodes   silence
@@ -63,6 +65,9 @@ type Controller struct {
 	faults  faults
 	slices  sliceWriter // nil: nothing was published yet
 	lacks   lacks
+
+	restrictions restrictions
+	steering     steering
 
 	evictions evictions
 	members   func(context.Context) ([]client.Node, error) // asks the agent
@@ -91,6 +96,9 @@ func (c *Controller) Run(ctx context.Context) error {
 	c.changed, c.faults, c.status = make(chan struct{}, 1), faults{}, map[types.UID]serialdevice.Status{}
 	c.members = client.New(client.Config{}).Nodes
 	if err := c.Secret.provide(ctx, c); err != nil {
+		return err
+	}
+	if err := c.watchHosts(ctx); err != nil {
 		return err
 	}
 	ctx, end := context.WithCancel(ctx)
@@ -124,7 +132,7 @@ func (c *Controller) loop(ctx context.Context, found <-chan answer) {
 	renew, look := time.NewTicker(renewPause), time.NewTicker(secretPause)
 	defer renew.Stop()
 	defer look.Stop()
-	c.evictions = evictions{}
+	c.evictions, c.restrictions = evictions{}, restrictions{}
 	write := c.writeFaults
 	var retry <-chan time.Time
 	for {
@@ -132,7 +140,7 @@ func (c *Controller) loop(ctx context.Context, found <-chan answer) {
 		case <-ctx.Done():
 			return
 		case a := <-found:
-			changed := c.noteFault(ctx, faultAgent, a.err)
+			changed := c.noteAgent(ctx, a.err)
 			if a.err == nil {
 				write = func(ctx context.Context) error { return c.write(ctx, a.devices) }
 			} else if c.evictions.restart(); !changed {
@@ -144,6 +152,7 @@ func (c *Controller) loop(ctx context.Context, found <-chan answer) {
 		case <-retry:
 		case <-renew.C:
 			c.objects.forget()
+			c.steering.isProbed = false // Kubernetes may have been upgraded
 		case <-look.C:
 			isEvicting := c.confirmAbsences(ctx)
 			if !c.noteFault(ctx, faultSecret, c.Secret.renew(ctx, c)) && len(c.objects.refused) == 0 && !isEvicting {
@@ -203,8 +212,8 @@ func (c *Controller) open(ctx context.Context) (err error) {
 	return err
 }
 
-// watch sends the devices that the agent knows, at once and after each change. While no agent runs, it sends
-// an error every retryPause.
+// watch sends the devices that the agent knows, at once and after each change. While no agent runs, or while it
+// is locked out, it sends an error every retryPause.
 func (c *Controller) watch(ctx context.Context, found chan<- answer) {
 	send := func(a answer) {
 		select {
@@ -213,14 +222,7 @@ func (c *Controller) watch(ctx context.Context, found chan<- answer) {
 		}
 	}
 	for ctx.Err() == nil {
-		err := client.New(client.Config{}).Watch(ctx, client.ListDevices, func(text []byte) error {
-			var list client.DevicesAnswer
-			if err := json.Unmarshal(text, &list); err != nil {
-				return err
-			}
-			send(answer{devices: list.Devices})
-			return nil
-		})
+		err := watchAsMember(ctx, client.New(client.Config{}), c.hosts.All, func(all []client.Device) { send(answer{devices: all}) })
 		if err != nil {
 			send(answer{err: err})
 		}
@@ -234,10 +236,17 @@ func (c *Controller) watch(ctx context.Context, found chan<- answer) {
 // write brings all objects up to date.
 func (c *Controller) write(ctx context.Context, devices []client.Device) error {
 	known, failed := c.current()
+	if !c.hosts.HasAll() && slices.ContainsFunc(known, serialdevice.SerialDevice.IsDeclared) {
+		return errors.Join(errNoHosts, c.writeFaults(ctx))
+	}
+	c.restrictions.note(known)
 	var all []serialdevice.SerialDevice
-	ports := usedPorts(known)
+	ports, hosts := usedPorts(known), c.hosts.All()
 	for _, p := range c.pair(known, devices) {
-		d, err := c.writeDevice(ctx, p, ports)
+		if p.IsDeclared() {
+			p = accept(p, hosts)
+		}
+		d, err := c.writeDevice(ctx, p, ports, hosts)
 		failed = errors.Join(failed, err)
 		if d.UID != "" && hasValidName(d) {
 			all = append(all, d)

@@ -40,11 +40,14 @@ type cluster struct {
 	slices      keptSlices
 	lacksPlugin bool
 	secret      Secret
+
+	defaultNamespaces []string
 }
 
 // newCluster calls the prepare functions and then starts a controller.
 func newCluster(t *testing.T, prepare ...func(*cluster)) *cluster {
 	kinds := map[schema.GroupVersionResource]string{serialdevice.Resource: "SerialDeviceList", services: "ServiceList", policies: "NetworkPolicyList", classes: "DeviceClassList"}
+	kinds[serialdevice.HostResource] = "SerialHostList"
 	k := &cluster{t: t, api: fake.NewClientset(), objects: dynamicfake.NewSimpleDynamicClientWithCustomListKinds(runtime.NewScheme(), kinds), found: make(chan answer)}
 
 	k.api.PrependReactor("create", "events", func(kubetesting.Action) (bool, runtime.Object, error) { return true, nil, nil })
@@ -75,6 +78,7 @@ func (k *cluster) start() {
 		changed: make(chan struct{}, 1), faults: faults{}, status: map[types.UID]serialdevice.Status{},
 	}
 	c.LacksPlugin, c.slices, c.Secret = k.lacksPlugin, &k.slices, k.secret
+	c.DefaultNamespaces, c.owner.UID = k.defaultNamespaces, "role"
 	c.members = func(context.Context) ([]client.Node, error) {
 		if all := k.members.Load(); all != nil {
 			return *all, nil
@@ -88,7 +92,7 @@ func (k *cluster) start() {
 		cancel()
 		running.Wait()
 	}
-	if err := c.open(ctx); err != nil {
+	if err := errors.Join(c.watchHosts(ctx), c.open(ctx)); err != nil {
 		k.t.Fatal(err)
 	}
 	running.Go(func() { c.loop(ctx, k.found) })

@@ -23,14 +23,16 @@ import (
 // pair is a SerialDevice with the devices of the mesh that have its name.
 type pair struct {
 	serialdevice.SerialDevice
-	named []client.Device
+	named     []client.Device
+	strangers []client.Device // plugged in under this name, but not what Spec.Rule describes
+	stored    string          // Spec.Hardware as the API server has it
 }
 
 // pair finds the SerialDevice of each device. For a new device it has only the name and any inherited namespaces.
 func (c *Controller) pair(known []serialdevice.SerialDevice, devices []client.Device) []pair {
 	pairs := map[string]pair{}
 	for _, d := range known {
-		pairs[d.Name] = pair{SerialDevice: d}
+		pairs[d.Name] = pair{SerialDevice: d, stored: d.Spec.Hardware}
 	}
 	for _, d := range devices {
 		if lacksNodeName(d) {
@@ -38,6 +40,9 @@ func (c *Controller) pair(known []serialdevice.SerialDevice, devices []client.De
 		}
 		name := serialdevice.NameOf(d.Name)
 		p := pairs[name]
+		if d.IsDeclared && p.UID == "" {
+			continue // its object was deleted, and a new one would lack its restrictions
+		}
 		p.Name, p.named = name, append(p.named, d)
 		pairs[name] = p
 	}
@@ -45,7 +50,7 @@ func (c *Controller) pair(known []serialdevice.SerialDevice, devices []client.De
 	for _, name := range slices.Sorted(maps.Keys(pairs)) {
 		p := pairs[name]
 		if p.UID == "" {
-			p.Spec.Namespaces = inheritedNamespaces(known, p.named)
+			p.Spec.Namespaces = c.namespacesOfNew(p, known)
 		}
 		all = append(all, p)
 	}
@@ -70,15 +75,21 @@ func inheritedNamespaces(known []serialdevice.SerialDevice, sticks []client.Devi
 }
 
 // writeDevice writes the changes of a SerialDevice, and an event about them.
-func (c *Controller) writeDevice(ctx context.Context, p pair, ports map[int32]bool) (serialdevice.SerialDevice, error) {
+func (c *Controller) writeDevice(ctx context.Context, p pair, ports map[int32]bool, hosts serialdevice.Hosts) (serialdevice.SerialDevice, error) {
 	d := p.SerialDevice
 	before := d.Status
 	status := statusOf(d, p.named)
 	hardware := status.Hardware
-	if pod, ok := c.pods.of(d.Name); ok {
+	pod, hasPod := c.pods.of(d.Name)
+	if hasPod {
 		status.User = pod.Namespace + "/" + pod.Name
 	}
-	status.Conditions = append(status.Conditions, freeOf(status, localHolder(status, p.named)))
+	free := freeOf(status, localHolder(status, p.named))
+	if hasPod {
+		free = withHolderProblem(free, d, pod.Namespace, pod.Name, hosts)
+	}
+	status.Conditions = append(status.Conditions, free)
+	status.Conditions = append(status.Conditions, appliedOf(p, hosts)...)
 	status.Conditions = append(status.Conditions, c.lacks.condition(d.Name)...)
 	status.Conditions = append(status.Conditions, c.faults.condition()...)
 	status = c.serve(p, status, ports)
@@ -86,7 +97,6 @@ func (c *Controller) writeDevice(ctx context.Context, p pair, ports map[int32]bo
 
 	if d.UID == "" {
 		d.TypeMeta = metav1.TypeMeta{APIVersion: serialdevice.Kind.GroupVersion().String(), Kind: serialdevice.Kind.Kind}
-		d.OwnerReferences = []metav1.OwnerReference{c.owner}
 		d.Spec.Hardware = hardware
 		text, err := runtime.DefaultUnstructuredConverter.ToUnstructured(&d)
 		if err != nil {
@@ -100,12 +110,12 @@ func (c *Controller) writeDevice(ctx context.Context, p pair, ports map[int32]bo
 			return d, fmt.Errorf("create SerialDevice %s: %w", d.Name, err)
 		}
 		d.UID = made.GetUID()
-	} else if d.Spec.Hardware != hardware { // several sticks had the name, and now one has it
+	} else if p.stored != hardware { // a rule has chosen a stick, or only one of several has the name now
 		if err := c.patch(ctx, d, map[string]any{"spec": map[string]any{"hardware": hardware}}); err != nil {
 			return d, err
 		}
 	}
-	return d, c.writeStatus(ctx, d, before)
+	return d, errors.Join(c.disown(ctx, d), c.writeStatus(ctx, d, before))
 }
 
 // writeStatus writes the status of a SerialDevice if it has changed.

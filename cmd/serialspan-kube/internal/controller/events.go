@@ -53,6 +53,11 @@ func (c *Controller) tell(ctx context.Context, d serialdevice.SerialDevice, befo
 	if note := localProgramNote(before, d.Status); note != "" {
 		c.deviceEvent(ctx, d, core.EventTypeWarning, reasonLocalProgram, note)
 	}
+	was, is := meta.FindStatusCondition(before.Conditions, serialdevice.Free), meta.FindStatusCondition(d.Status.Conditions, serialdevice.Free)
+	isBroken := is != nil && (is.Reason == reasonNotListed || is.Reason == reasonNotAllowed)
+	if isBroken && (was == nil || was.Message != is.Message) {
+		c.deviceEvent(ctx, d, core.EventTypeWarning, is.Reason, is.Message)
+	}
 }
 
 // deviceEvent writes an event for the device and for the pod that has it.

@@ -16,18 +16,20 @@ import (
 
 // The faults of the controller. They are used as the reason in events and in the ControllerHealthy condition.
 const (
-	faultAgent  = "NoAgent"
-	faultSecret = "SecretNotRenewed"
-	faultWrite  = "WriteFailed"
-	faultSlices = "SlicesNotWritten" // reported only as an event, because the ResourceSlice writer does not report successes
+	faultAgent     = "NoAgent"
+	faultLockedOut = "AgentLockedOut"
+	faultSecret    = "SecretNotRenewed"
+	faultWrite     = "WriteFailed"
+	faultSlices    = "SlicesNotWritten" // reported only as an event, because the ResourceSlice writer does not report successes
 )
 
 // faultTexts explains each fault, and says how to fix it.
 var faultTexts = map[string]string{
-	faultAgent:  "the controller cannot reach the agent on its node, so device status is out of date; check that agent",
-	faultSecret: "new nodes are not getting the latest cluster secret; check the Secret, and the controller's permission to update it",
-	faultWrite:  "the controller cannot write some objects; check its permissions and the cluster's admission policies",
-	faultSlices: "the scheduler is not receiving device updates; check the controller's permissions and the cluster's admission policies",
+	faultAgent:     "the controller cannot reach the agent on its node, so device status is out of date; check that agent",
+	faultLockedOut: "the agent on the controller's node is locked out, so device status is out of date; see: kubectl describe serialhosts",
+	faultSecret:    "new nodes are not getting the latest cluster secret; check the Secret, and the controller's permission to update it",
+	faultWrite:     "the controller cannot write some objects; check its permissions and the cluster's admission policies",
+	faultSlices:    "the scheduler is not receiving device updates; check the controller's permissions and the cluster's admission policies",
 }
 
 // faultTime is how long a fault must last before it is reported in an event. A restart of the agent takes

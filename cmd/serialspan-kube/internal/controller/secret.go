@@ -21,7 +21,7 @@ type Secret struct {
 	// File is the file in which the agent of this node keeps the secret. After a rotation it has the new
 	// one.
 	File string
-	// IsExternal says that the operator supplies the object, so this program never creates it.
+	// IsExternal says that the operator supplies the object, so this program never creates or changes it.
 	IsExternal bool
 
 	given identity.Secret // the last one that was written to the object
@@ -64,8 +64,8 @@ func (s *Secret) create(ctx context.Context, c *Controller, secret identity.Secr
 	return nil
 }
 
-// renew writes a newer secret to the object. It does so only once for each secret, since another program,
-// such as a GitOps tool, may write the old one back each time.
+// renew writes a newer secret to the object, once for each secret. If the operator supplies the object, it
+// writes to latestSecret instead.
 //
 // It restores a deleted object, but only from File: with a new secret, the existing agents would not start again.
 func (s *Secret) renew(ctx context.Context, c *Controller) error {
@@ -92,6 +92,9 @@ func (s *Secret) renew(ctx context.Context, c *Controller) error {
 	has, err := identity.ParseSecret(string(object.Data[SecretKey]))
 	if err != nil {
 		return fmt.Errorf("read secret %s/%s: %w", c.Namespace, s.Name, err)
+	}
+	if s.IsExternal {
+		return keepLatest(ctx, c, now, has)
 	}
 	if now.Cluster == has.Cluster && now.Compare(has) > 0 {
 		object.Data[SecretKey] = []byte(now.Text())

@@ -111,6 +111,9 @@ func (p *Plugin) defaultsOf(ctx context.Context, claim *resource.ResourceClaim) 
 			return prepared[i].AttachmentSpec, nil
 		}
 		d, err := serialdevice.Fetch(ctx, p.Dynamic, device)
+		if err == nil {
+			err = p.checkClaim(ctx, d, claim.Namespace)
+		}
 		if err != nil {
 			return client.AttachmentSpec{}, err
 		}

@@ -30,6 +30,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/handover"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/cmd/serialspan-kube/internal/serialdevice"
+	"github.com/serialspan/serialspan/cmd/serialspan-kube/internal/serialhost"
 )
 
 // Plugin serves a kubelet. It makes the terminals of claimed devices and keeps them open. Set its
@@ -50,7 +51,9 @@ type Plugin struct {
 	attacher *attach.Attacher
 	attached chan struct{} // capacity 1: there is a new terminal
 	known    serialdevice.Store
-	lost     sync.Map // use.Status of terminals that restore could not make, by link
+	hosts    serialdevice.HostStore
+	changed  chan struct{} // capacity 1: a SerialDevice, a SerialHost or the set of terminals has changed
+	lost     sync.Map      // use.Status of terminals that restore could not make, by link
 }
 
 // listTime is how long a new plugin waits for the SerialDevices. Then it makes the terminals of running pods
@@ -75,6 +78,12 @@ func (p *Plugin) Run(ctx context.Context) error {
 	if err := os.Chmod(p.pods(), 0o700); err != nil { // every user of a pod may open its terminals, but no user of the node
 		return err
 	}
+	p.changed = make(chan struct{}, 1)
+	hosts, err := serialdevice.StartHosts(ctx, p.Dynamic, p.wake)
+	if err != nil {
+		return err
+	}
+	p.hosts = hosts
 	if err := p.watchDevices(ctx); err != nil || ctx.Err() != nil {
 		return err
 	}
@@ -103,7 +112,7 @@ func (p *Plugin) Run(ctx context.Context) error {
 
 // watchDevices keeps the SerialDevices up to date until ctx is done. It returns within listTime.
 func (p *Plugin) watchDevices(ctx context.Context) (err error) {
-	if p.known, err = serialdevice.Start(ctx, p.Dynamic, func() {}); err != nil {
+	if p.known, err = serialdevice.Start(ctx, p.Dynamic, p.wake); err != nil {
 		return err
 	}
 	soon, cancel := context.WithTimeout(ctx, listTime)
@@ -112,6 +121,14 @@ func (p *Plugin) watchDevices(ctx context.Context) (err error) {
 		p.Log.Warn(notListed, "err", err)
 	}
 	return nil
+}
+
+// wake makes the serialhost.Keeper look at everything again.
+func (p *Plugin) wake() {
+	select {
+	case p.changed <- struct{}{}:
+	default:
+	}
 }
 
 // restore makes the attachments of the plugin before this one, and removes the folders of others.
@@ -143,6 +160,7 @@ func (p *Plugin) attach(t terminal) error {
 		return err
 	}
 	p.lost.Delete(t.PTY.Link)
+	p.wake()
 	select {
 	case p.attached <- struct{}{}:
 	default:
@@ -160,7 +178,13 @@ func (p *Plugin) work(ctx context.Context) error {
 	<-p.attacher.Started()
 	var connecting sync.WaitGroup
 	defer connecting.Wait()
+	keeping, stopKeeping := context.WithCancel(ctx) // ends before a handover, so that only one plugin declares devices
+	defer stopKeeping()
 	connecting.Go(func() { p.keepConnections(holding) })
+	host := serialhost.Keeper{
+		Agent: p.agent, API: p.API, Dynamic: p.Dynamic, Devices: p.known, Hosts: p.hosts, Held: p.heldDevices, Changed: p.changed, Log: p.Log,
+	}
+	connecting.Go(func() { host.Run(keeping) })
 	err := p.attacher.WaitSetUp(ctx)
 	if err == nil {
 		err = p.serve(ctx)
@@ -271,6 +295,7 @@ func (p *Plugin) unprepare(claim string) error {
 		err = errors.Join(err, removeFolder(t.PTY.Link))
 		p.Log.Info("device released from a pod", "device", t.Device)
 	}
+	p.wake()
 	if err != nil {
 		return err
 	}

@@ -97,7 +97,7 @@ type node struct {
 
 func newNode(t *testing.T, claim *resource.ResourceClaim) *node {
 	n := &node{t: t, claim: claim, dir: t.TempDir()}
-	n.objects = dynamicfake.NewSimpleDynamicClientWithCustomListKinds(runtime.NewScheme(), map[schema.GroupVersionResource]string{serialdevice.Resource: "SerialDeviceList"})
+	n.objects = dynamicfake.NewSimpleDynamicClientWithCustomListKinds(runtime.NewScheme(), map[schema.GroupVersionResource]string{serialdevice.Resource: "SerialDeviceList", serialdevice.HostResource: "SerialHostList"})
 	if err := os.MkdirAll(filepath.Join(n.dir, "plugins_registry"), 0o755); err != nil {
 		t.Fatal(err)
 	}

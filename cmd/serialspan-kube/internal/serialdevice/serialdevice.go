@@ -48,6 +48,10 @@ type Spec struct {
 	// Hardware is the stick that has the name. If another stick has the name, no pod gets it. HardwareOf has
 	// its forms. A person accepts another stick for the whole cluster by changing it.
 	Hardware string `json:"hardware"`
+	// Rule declares the device, with the keys of an item of devices.rules. The controller then keeps Hardware up to date.
+	Rule map[string]any `json:"rule,omitempty"`
+	// Node is the Kubernetes Node that gets Rule. Empty: all.
+	Node string `json:"node,omitempty"`
 	// Namespaces are the namespaces whose pods may have the device. Empty: all.
 	Namespaces []string `json:"namespaces,omitempty"`
 	// Service makes the device available by TCP too, for pods of Namespaces.
@@ -90,6 +94,8 @@ const (
 	Free   = "Free"   // no pod has it, and no program uses it
 	Served = "Served" // its Service works; only there with Spec.Service
 	Limits = "Limits" // pods can ask for it by resources.limits; only there if they cannot
+	// Applied is only there, and false, while Spec.Rule is not fully in force.
+	Applied = "Applied"
 	// ControllerHealthy is only there, and false, while the controller cannot do a part of its work.
 	ControllerHealthy = "ControllerHealthy"
 )
@@ -113,7 +119,11 @@ type Store struct{ informer cache.SharedIndexInformer }
 // Start returns a Store at once, and keeps it up to date until ctx is done. It calls changed after each change.
 // The Store is empty until the API server answers.
 func Start(ctx context.Context, api dynamic.Interface, changed func()) (Store, error) {
-	s := Store{dynamicinformer.NewFilteredDynamicInformer(api, Resource, metav1.NamespaceAll, 0, nil, nil).Informer()}
+	return start(ctx, api, Resource, changed)
+}
+
+func start(ctx context.Context, api dynamic.Interface, kind schema.GroupVersionResource, changed func()) (Store, error) {
+	s := Store{dynamicinformer.NewFilteredDynamicInformer(api, kind, metav1.NamespaceAll, 0, nil, nil).Informer()}
 	if _, err := s.informer.AddEventHandler(cache.ResourceEventHandlerFuncs{
 		AddFunc: func(any) { changed() }, UpdateFunc: func(any, any) { changed() }, DeleteFunc: func(any) { changed() },
 	}); err != nil {

@@ -74,6 +74,10 @@ spec:
         - {name: SERIALSPAN_CLUSTER_SECRET_FILE, value: /var/lib/serialspan/secret/cluster.secret}
         {{- if .Values.agent.secretName }}
         - {name: SERIALSPAN_LEAVE, value: "true"} # the node may have the secret of an earlier installation
+        - {name: SERIALSPAN_LATEST_SECRET, valueFrom: {secretKeyRef: {name: serialspan-latest, key: secret, optional: true}}}
+        {{- end }}
+        {{- if include "serialspan.claims" . }}
+        - {name: SERIALSPAN_AWAIT_DECLARED, value: "true"}
         {{- end }}
         {{- if .Values.agent.identitySecretName }}
         - {name: SERIALSPAN_NODE_IDENTITY_FILE, value: /etc/serialspan-identities} # has a file for each node's name

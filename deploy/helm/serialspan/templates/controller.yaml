@@ -17,6 +17,7 @@ metadata:
   {{- include "serialspan.labels" (list $ "controller") | nindent 2 }}
 rules:
 - {apiGroups: [serialspan.io], resources: [serialdevices, serialdevices/status], verbs: [get, list, watch, create, patch]}
+- {apiGroups: [serialspan.io], resources: [serialhosts], verbs: [list, watch]}
 - {apiGroups: [resource.k8s.io], resources: [deviceclasses], verbs: [get, list, create, patch, delete]}
 - {apiGroups: [resource.k8s.io], resources: [resourceslices], verbs: [get, list, watch, create, update, patch, delete]}
 - {apiGroups: [resource.k8s.io], resources: [resourceclaims], verbs: [list, watch]} # which pod has which device
@@ -45,9 +46,11 @@ rules:
 - {apiGroups: [""], resources: [services], verbs: [get, list, create, patch, delete]}
 - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [get, list, create, patch, delete]}
 {{- if .Values.agent.enabled }}
-- {apiGroups: [""], resources: [secrets], resourceNames: [{{ include "serialspan.secret" . }}], verbs: [get, update]}
+- {apiGroups: [""], resources: [secrets], resourceNames: [{{ include "serialspan.secret" . }}], verbs: [get{{ if not .Values.agent.secretName }}, update{{ end }}]}
 {{- if not .Values.agent.secretName }}
 - {apiGroups: [""], resources: [secrets], verbs: [create]}
+{{- else }}
+- {apiGroups: [""], resources: [secrets], resourceNames: [serialspan-latest], verbs: [get, create, patch]}
 {{- end }}
 {{- end }}
 ---
@@ -124,6 +127,9 @@ spec:
         {{- end }}
         {{- if .Values.agent.secretName }}
         - {name: SERIALSPAN_KUBE_SECRET, value: external}
+        {{- end }}
+        {{- with .Values.defaultNamespaces }}
+        - {name: SERIALSPAN_KUBE_NAMESPACES, value: {{ join " " . | quote }}}
         {{- end }}
         resources: {{- toYaml .Values.controller.resources | nindent 10 }}
         securityContext:

@@ -3,6 +3,8 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   name: serialdevices.serialspan.io
+  # An uninstall must not delete the objects, because their restrictions would go with them.
+  annotations: {helm.sh/resource-policy: keep, argocd.argoproj.io/sync-options: "Delete=false,Prune=false"}
   {{- include "serialspan.labels" (list $ "controller") | nindent 2 }}
 spec:
   group: serialspan.io
@@ -33,10 +35,21 @@ spec:
             type: object
             x-kubernetes-validations:
             - {rule: "!has(self.assist) || !has(self.busy) || self.busy != 'share'", message: 'assist supports only one application, but busy is share; remove one of them'}
+            - {rule: "!has(self.node) || has(self.rule)", message: 'node has no effect without rule; add a rule, or remove node'}
+            - rule: "!has(self.rule) || has(self.node) || has(self.rule.match) && has(self.rule.match.serial) || has(self.rule.connect)"
+              message: set node, unless the rule has match.serial, or is a gateway with standby
             properties:
+              node: {type: string, description: 'The Kubernetes node that has the device. Leave it out for a stick with a unique serial number, or a gateway with standby.'}
+              rule:
+                type: object
+                description: Declares the device, with the keys of an item of devices.rules. The controller then maintains spec.hardware.
+                x-kubernetes-validations:
+                - {rule: has(self.match) != has(self.connect), message: use either match or connect}
+                properties:
+                  {{- include "serialspan.ruleKeys" . | nindent 18 }}
               hardware:
                 type: string
-                description: The stick that has this name. If a different stick takes the name, no pod can use it. Change this field to accept a different stick on all nodes.
+                description: The stick that has this name. Leave it out if there is a rule. If a different stick takes the name, no pod can use it. Change this field to accept a different stick on all nodes.
               namespaces:
                 type: array
                 items: {type: string}
@@ -83,3 +96,56 @@ spec:
                     reason: {type: string}
                     message: {type: string}
                     lastTransitionTime: {type: string, format: date-time}
+---
+# Each node's plugin writes one of these objects, with the identity and the problems of its agent.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: serialhosts.serialspan.io
+  {{- include "serialspan.labels" (list $ "controller") | nindent 2 }}
+spec:
+  group: serialspan.io
+  scope: Cluster
+  names: {kind: SerialHost, plural: serialhosts, singular: serialhost}
+  versions:
+  - name: v1alpha1
+    served: true
+    storage: true
+    additionalPrinterColumns:
+    - {name: Version, type: string, jsonPath: .status.version}
+    - {name: Members, type: integer, jsonPath: .status.members}
+    - {name: Problems, type: string, jsonPath: .status.codes}
+    - {name: NodeID, type: string, jsonPath: .status.nodeID, priority: 1}
+    schema:
+      openAPIV3Schema:
+        type: object
+        properties:
+          status:
+            type: object
+            properties:
+              nodeID: {type: string, description: The NodeID of the node's agent. It stays while the agent is down.}
+              previousNodeIDs:
+                type: array
+                items: {type: string}
+                description: The NodeIDs that the node had before it lost its state. The agents ignore their devices while they are offline.
+              version: {type: string, description: The version of the agent.}
+              members: {type: integer, description: 'How many members the agent sees online, including itself.'}
+              codes: {type: string, description: The codes of the problems.}
+              problems:
+                type: array
+                description: What serialspan status reports on the node.
+                items:
+                  type: object
+                  properties:
+                    code: {type: string}
+                    device: {type: string, description: 'The SerialDevice, if the problem is about its rule or its pod.'}
+                    message: {type: string}
+              unpublished:
+                type: array
+                description: The serial ports that the node does not publish.
+                items:
+                  type: object
+                  properties:
+                    match: {type: string, description: The value for spec.rule.match of a SerialDevice.}
+                    product: {type: string}
+                    reason: {type: string}

@@ -15,6 +15,7 @@ metadata:
 rules:
 - {apiGroups: [resource.k8s.io], resources: [resourceclaims], verbs: [get]}
 - {apiGroups: [serialspan.io], resources: [serialdevices], verbs: [list, watch]} # which stick a name means
+- {apiGroups: [serialspan.io], resources: [serialhosts], verbs: [list, watch, create, patch]} # a policy limits it to its own
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

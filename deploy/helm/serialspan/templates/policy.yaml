@@ -36,4 +36,28 @@ spec:
   policyName: serialspan.io
   validationActions: [Deny]
   paramRef: {selector: {}, parameterNotFoundAction: Allow}
+---
+# A plugin may write only the SerialHost of its own node.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: serialhosts.serialspan.io
+  {{- include "serialspan.labels" (list $ "plugin") | nindent 2 }}
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+    - {apiGroups: [serialspan.io], apiVersions: ["*"], operations: [CREATE, UPDATE], resources: [serialhosts]}
+  matchConditions:
+  - {name: is-a-plugin, expression: "request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:plugin'"}
+  validations:
+  - expression: request.userInfo.?extra[?'authentication.kubernetes.io/node-name'].orValue([]) == [object.metadata.name]
+    message: a plugin may write only the SerialHost of its own node
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: serialhosts.serialspan.io
+  {{- include "serialspan.labels" (list $ "plugin") | nindent 2 }}
+spec: {policyName: serialhosts.serialspan.io, validationActions: [Deny]}
 {{- end }}
