@@ -74,7 +74,7 @@ func newKubeFixture(t testing.TB) *kubeFixture {
 	w.Cluster = kube.Start(t, w.network, "control")
 	w.n1 = w.AddNode("n1", map[string]string{"/dev/ttyS9": w.sticks["attic-meter"].Path})
 	w.AddNode("n2", map[string]string{"/opt/clients": filepath.Join(lab.Root(t), "tests", "clients"), "/opt/node_modules": w.modules})
-	w.pushRelease()
+	w.pushRelease("n1", "n2")
 	return w
 }
 
@@ -124,15 +124,15 @@ const kubeRegistry = "127.0.0.1:5000"
 
 const kubeChart = "oci://" + kubeRegistry + "/charts/serialspan"
 
-// pushRelease starts a registry on the loopback interface of each cluster host, and pushes the release to it.
-func (w *kubeFixture) pushRelease() {
+// pushRelease starts a registry on the loopback interface of the control plane and each node, and pushes the release to it.
+func (w *kubeFixture) pushRelease(nodes ...string) {
 	w.t.Helper()
 	dist := w.t.TempDir()
 	if err := os.CopyFS(dist, os.DirFS(artifacts.Release(w.t, ""))); err != nil {
 		w.t.Fatal(err)
 	}
 
-	for _, name := range []string{"control", "n1", "n2"} {
+	for _, name := range append(nodes, "control") {
 		host := w.network.Host(name)
 		lab.Run(w.t, host, artifacts.RegistryProgram(w.t), kubeRegistry)
 		wait.Within(w.t, "the registry", kube.Limit, func() error {

@@ -81,7 +81,7 @@ func TestLanesHaveEveryTest(t *testing.T) {
 		}
 	}
 
-	for _, name := range slices.Concat([]string{clusterTest, chartUpgradeTest, cableTest, setupTest}, building, otherSystems, sleepers, longest, light, enduring, simulated, slowUnits) {
+	for _, name := range slices.Concat([]string{clusterTest, chartUpgradeTest, declaredTest, cableTest, setupTest}, building, otherSystems, sleepers, longest, light, enduring, simulated, slowUnits) {
 		if !slices.Contains(names, name) && !slices.Contains(g.units, name) {
 			t.Errorf("the plan names %s, which does not exist", name)
 		}

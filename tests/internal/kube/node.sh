@@ -2,6 +2,7 @@
 # Runs containerd, kube-proxy and the kubelet on a Debian. $1 is the name of a control group
 # for all pods, $2 the node's name, $3 its address.
 set -eu
+[ ! -e /etc/before-kubelet.sh ] || sh -e /etc/before-kubelet.sh # a test changes the disk while the node is off
 # The kubelet sets these for the whole kernel. It sets files instead.
 mkdir /run/settings
 for name in vm/overcommit_memory kernel/panic kernel/panic_on_oops; do

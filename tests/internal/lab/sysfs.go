@@ -36,6 +36,23 @@ func (a *Agent) RunWithSysfs(args ...string) (string, error) {
 	return string(out), err
 }
 
+// Dir returns the directory that stands for /sys. It creates the directories of the ttys and their devices.
+func (s *Sysfs) Dir() string {
+	s.tb.Helper()
+	if err := errors.Join(os.MkdirAll(filepath.Join(s.dir, "class/tty"), 0o755), os.MkdirAll(filepath.Join(s.dir, "devices"), 0o755)); err != nil {
+		s.tb.Fatal(err)
+	}
+	return s.dir
+}
+
+// SetID changes the USB ID of the stick at a port. id is VID:PID.
+func (s *Sysfs) SetID(port, id string) {
+	s.tb.Helper()
+	vid, pid, _ := strings.Cut(id, ":")
+	s.write(filepath.Join("devices", port, "idVendor"), vid)
+	s.write(filepath.Join("devices", port, "idProduct"), pid)
+}
+
 // SetBoard sets the board's serial number in the device tree, and its DMI UUID and serial number.
 func (s *Sysfs) SetBoard(number string) {
 	s.tb.Helper()
