@@ -14,7 +14,7 @@ import (
 
 // version must match k8s.io/kubernetes in programs/go.mod. It is linked into the programs, because kubectl needs
 // it.
-const version = "v1.37.3"
+const version = "v1.38.0"
 
 // programs returns the cache directory that holds the Kubernetes programs, and builds them if necessary. A build
 // takes about eight minutes on two cores.
