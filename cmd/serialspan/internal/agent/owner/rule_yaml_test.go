@@ -37,7 +37,8 @@ func TestPrintedRuleLoads(t *testing.T) {
 		},
 	}
 
-	isSet := map[string]bool{"MaxStaleToDevice": true} // only a profile has this key
+	isSet := map[string]bool{"MaxStaleToDevice": true}    // only a profile has this key
+	isSet["IsDeclared"], isSet["IsWithheld"] = true, true // the agent sets these, and no key does
 	for _, want := range rules {
 		file := filepath.Join(t.TempDir(), "serialspan.yaml")
 		if err := os.WriteFile(file, []byte("devices:\n  rules:\n    "+want.YAML()+"\n"), 0o600); err != nil {
