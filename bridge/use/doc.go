@@ -43,22 +43,13 @@
 // returns the current state, and Options.OnEvent receives the owner's reports. Package bridge/internal/uart
 // implements the rules, and builds the controls.
 //
-// # Modbus
+// # Modbus and radio sticks
 //
-// If the owner says that the device is a Modbus bus, a Program splits the program's bytes into requests, and
-// delivers only the responses that the program is still waiting for. A ModbusClient sends the requests of a
-// Modbus TCP client. Package bridge/internal/protocol/modbus/consumer computes the deadlines, and handles delivery
-// on a PTY. Package bridge/use/internal/requests tracks the outstanding requests.
+// These have packages of their own below bridge/use/internal, which see a use only through a partPort:
 //
-// # Assist
-//
-// With Options.Assist, all bytes pass through a zwaveHost or a zigbeeHost, which acknowledges the program's
-// frames on this host. The assist has its own state and lock.
-//
-// # Z-Wave node IDs
-//
-// With or without an assist, a nodeIDKeeper repeats the program's choice of 16-bit node IDs to a Z-Wave stick that may
-// have lost power. A NodeIDMemory carries that choice to the attachment's next use.
+//   - modbusclient splits a program's bytes into requests, if the owner says that the device is a Modbus bus.
+//   - assist acknowledges a Z-Wave or Zigbee program's frames on this host, with Options.Assist.
+//   - nodeids repeats a program's choice of 16-bit node IDs to a Z-Wave stick that may have lost power.
 //
 // # Restart
 //

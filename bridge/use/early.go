@@ -89,12 +89,12 @@ func (e *earlyBytes) awaitResponse(conn net.Conn, frames *link.FrameReader, open
 	u := e.use
 	l := u.Link()
 	if e.target.IsModbus {
-		u.requests.BeginEarly(l, e.sentAt)
+		u.Modbus.Requests.BeginEarly(l, e.sentAt)
 	}
 	l.BeginEarly(conn, e.sentAt, time.Duration(e.open.RoundTripMillis)*time.Millisecond, u.Clock)
 
 	f, err := frames.Next()
-	u.requests.EndEarly()
+	u.Modbus.Requests.EndEarly()
 	e.sent = l.EndEarly()
 
 	if isRefused := err == nil && f.Type == session.TypeClose; isRefused || e.sent == 0 {
@@ -114,7 +114,7 @@ func (e *earlyBytes) streamFailed(err error) {
 }
 
 func (e *earlyBytes) takeBack(l *link.Consumer) {
-	e.use.requests.TakeBack()
+	e.use.Modbus.Requests.TakeBack()
 	l.SettleEarly(false)
 }
 

@@ -35,7 +35,7 @@ var tcpClient use.ModbusClient
 // askTCP sends a request as tcpClient and returns a channel for the response.
 func askTCP(u *use.Use, frame []byte) <-chan []byte {
 	got := make(chan []byte, 1)
-	tcpClient.Ask(u, frame, func(answer []byte) { got <- answer })
+	tcpClient.Ask(u.Modbus, frame, func(answer []byte) { got <- answer })
 	return got
 }
 

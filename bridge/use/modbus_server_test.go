@@ -57,7 +57,7 @@ func TestModbusServerDeadlines(t *testing.T) {
 
 		ask := func(frame []byte) <-chan []byte {
 			got := make(chan []byte, 1)
-			tcpClient.Ask(u, frame, func(answer []byte) { got <- answer })
+			tcpClient.Ask(u.Modbus, frame, func(answer []byte) { got <- answer })
 			return got
 		}
 		gets := func(what string, got <-chan []byte, want []byte) {

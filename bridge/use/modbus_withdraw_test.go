@@ -98,53 +98,53 @@ func TestModbusWithdrawnWrites(t *testing.T) {
 	}{
 		"a write that was sent is not replaced": {func(s *slowServer, c *use.ModbusConnection) {
 			u, _ := s.start(use.Options{})
-			c.Ask(u, slow, ignore)
+			c.Ask(u.Modbus, slow, ignore)
 			time.Sleep(timeout)
-			c.Ask(u, slow, ignore)
+			c.Ask(u.Modbus, slow, ignore)
 		}, [][]byte{slow, slow}},
 		"the write does not overtake its client's own slow read": {func(s *slowServer, c *use.ModbusConnection) {
 			u, _ := s.start(use.Options{})
-			c.Ask(u, request(3, 1), ignore)
+			c.Ask(u.Modbus, request(3, 1), ignore)
 			time.Sleep(timeout)
-			c.Ask(u, request(3, slowAddress), ignore)
-			c.Ask(u, one, ignore)
+			c.Ask(u.Modbus, request(3, slowAddress), ignore)
+			c.Ask(u.Modbus, one, ignore)
 			time.Sleep(timeout)
-			c.Disconnect(u)
-			c.Leave(u)
+			c.Disconnect(u.Modbus)
+			c.Leave(u.Modbus)
 		}, nil},
 		"a client disconnects before there is a session": {func(s *slowServer, c *use.ModbusConnection) {
 			s.stall(700 * time.Millisecond)
 			u := s.startUse(s.Ctx)
-			c.Ask(u, one, ignore)
+			c.Ask(u.Modbus, one, ignore)
 			time.Sleep(timeout)
-			c.Disconnect(u)
+			c.Disconnect(u.Modbus)
 		}, nil},
 		"a client retries before there is a session": {func(s *slowServer, c *use.ModbusConnection) {
 			s.stall(700 * time.Millisecond)
 			u := s.startUse(s.Ctx)
-			c.Ask(u, one, ignore)
+			c.Ask(u.Modbus, one, ignore)
 			time.Sleep(timeout)
-			c.Ask(u, one, ignore)
+			c.Ask(u.Modbus, one, ignore)
 		}, [][]byte{one}},
 		"a client disconnects during a short outage": {func(s *slowServer, c *use.ModbusConnection) {
 			s.block()
 			u, _ := s.start(use.Options{})
-			c.Ask(u, one, ignore)
+			c.Ask(u.Modbus, one, ignore)
 			time.Sleep(timeout)
 			s.Set(func() { s.Down = true })
 			s.Cut()
-			c.Disconnect(u)
+			c.Disconnect(u.Modbus)
 			time.Sleep(2 * time.Second)
 			s.Set(func() { s.Down = false })
 		}, nil},
 		"a retry that fails in an outage leaves no write behind": {func(s *slowServer, c *use.ModbusConnection) {
 			s.block()
 			u, _ := s.start(use.Options{})
-			c.Ask(u, one, ignore)
+			c.Ask(u.Modbus, one, ignore)
 			time.Sleep(timeout)
 			s.stall(1500 * time.Millisecond)
 			got := make(chan []byte, 1)
-			c.Ask(u, one, func(answer []byte) { got <- answer })
+			c.Ask(u.Modbus, one, func(answer []byte) { got <- answer })
 			if answer := <-got; !bytes.Equal(answer, modbus.Exception(one, modbus.PathUnavailable)) {
 				s.T.Errorf("the retry gets % x, want exception 0A", answer)
 			}
@@ -186,9 +186,9 @@ func TestModbusWithdrawnWrites(t *testing.T) {
 			s.block()
 			resumes := time.Now().Add(3 * time.Second)
 			u := s.startUse(standstill.WithHold(s.Ctx, func() { time.Sleep(time.Until(resumes)) }))
-			c.Ask(u, one, ignore)
+			c.Ask(u.Modbus, one, ignore)
 			time.Sleep(time.Until(resumes))
-			c.Disconnect(u)
+			c.Disconnect(u.Modbus)
 		}, [][]byte{one}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -220,10 +220,10 @@ func TestModbusWithdrawsTheLatestWriteFirst(t *testing.T) {
 
 		u, _ := s.start(use.Options{})
 		var c use.ModbusConnection
-		c.Ask(u, request(6, 1), func([]byte) {})
-		c.Ask(u, request(6, 2), func([]byte) {})
+		c.Ask(u.Modbus, request(6, 1), func([]byte) {})
+		c.Ask(u.Modbus, request(6, 2), func([]byte) {})
 		time.Sleep(time.Second)
-		c.Disconnect(u)
+		c.Disconnect(u.Modbus)
 		time.Sleep(10 * time.Second)
 
 		got := monitor.Got()
@@ -246,10 +246,10 @@ func TestModbusBusWithdrawsNoWrite(t *testing.T) {
 
 		var c use.ModbusConnection
 		for range 2 {
-			c.Ask(u, request(6, 1), func([]byte) {})
+			c.Ask(u.Modbus, request(6, 1), func([]byte) {})
 			time.Sleep(modbus.MinClientTimeout)
 		}
-		c.Disconnect(u)
+		c.Disconnect(u.Modbus)
 
 		w.says(request(6, 9))
 		for range 2 {

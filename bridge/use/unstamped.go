@@ -49,7 +49,7 @@ func (u *Use) NoteUnread(d time.Duration) {
 	defer p.mu.Unlock()
 
 	p.backlogAge = max(p.backlogAge, d)
-	p.backlogEnd = time.Since(p.began) + backlogBegin
+	p.backlogEnd = time.Now().Add(backlogBegin)
 }
 
 // notedWait returns how long the bytes that are sent now have waited according to NoteUnread.
@@ -57,10 +57,10 @@ func (p *Program) notedWait() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	now := time.Since(p.began)
-	if now >= p.backlogEnd {
+	left := time.Until(p.backlogEnd)
+	if left <= 0 {
 		return 0
 	}
-	p.backlogEnd = min(p.backlogEnd, now+backlogTime)
+	p.backlogEnd = time.Now().Add(min(left, backlogTime))
 	return p.backlogAge
 }

@@ -118,10 +118,10 @@ func (u *Use) Status() Status {
 	s := Status{
 		Device: u.Device, Kind: u.Kind, Err: view.Failure, RoundTrip: view.RoundTrip, Users: view.Users, Line: view.Line,
 		Sent: view.Sent, Received: view.Received, Resumed: view.Resumed, Gaps: view.Gaps, Lost: view.Lost,
-		Refusals: view.Refusals, Modbus: u.requests.Record.Counts(),
+		Refusals: view.Refusals, Modbus: u.Modbus.Requests.Record.Counts(),
 	}
 	if u.assist != nil {
-		s.Assist, s.AssistReason = u.assist.status()
+		s.Assist, s.AssistReason = u.assist.Status()
 	}
 
 	switch {

@@ -386,8 +386,8 @@ func TestZigbeeOwnerRolledBack(t *testing.T) {
 		defer peer.Close()
 
 		z.run(time.Second)
-		if s := z.use.Status(); s.Assist != use.AssistRefused || !strings.Contains(s.AssistReason, "older version") || peer.Got() != ashRST {
-			t.Errorf("the owner got %x with status %+v, want RST and the assist refused by an older version", peer.Got(), s)
+		if s := z.use.Status(); s.Assist != use.AssistRefused || !strings.Contains(s.AssistReason, "has not granted") || peer.Got() != ashRST {
+			t.Errorf("the owner got %x with status %+v, want RST and the assist refused", peer.Got(), s)
 		}
 		z.fixture.Set(func() { z.fixture.Down = true })
 	})

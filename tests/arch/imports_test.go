@@ -29,6 +29,7 @@ var floors = [][]string{
 		"mesh/internal/memnet", "mesh/internal/beacon", "mesh/internal/websocket", "bridge/publish/internal/uevent", "bridge/pathwatch", "bridge/mdns", "bridge/internal/kernel/port", "bridge/internal/kernel/pty", "bridge/internal/kernel/seccomp", "bridge/attach/internal/vhci", "bridge/handover",
 		"bridge/internal/backoff", "bridge/internal/stream/link", "bridge/publish/internal/slot", "bridge/publish/internal/early"},
 	{"bridge/use/internal/gather", "bridge/internal/dialogue", "bridge/use/internal/reporter", "bridge/use/internal/requests"}, // components of a use
+	{"bridge/use/internal/assist", "bridge/use/internal/nodeids", "bridge/use/internal/modbusclient"},
 	{"mesh/internal/plane", "mesh/internal/memwg", "bridge/publish/internal/gateway", "bridge/publish/internal/history", "bridge/use"},
 	{"bridge/publish/internal/device", "bridge/intercept/internal/ptyuart", "bridge/client", "mesh/internal/trust", "mesh/internal/paths"},
 	{"mesh/internal/contact", "mesh/internal/members", "mesh/internal/recovery"},

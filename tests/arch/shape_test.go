@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"go/ast"
 	"go/token"
-	"go/types"
-	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -99,92 +97,6 @@ func run() {
 	wantFindings(t, shape(fixture(t, source), 100, 2, 3), "large")
 	wantFindings(t, shape(fixture(t, source), 7, 3, 3), "file")
 	wantFindings(t, shape(fixture(t, source), 8, 3, 3))
-}
-
-// maxMethods is the most methods that a type may declare, unless it is in largeTypes.
-const maxMethods = 60
-
-// largeTypes lists the types with more than maxMethods methods. A count may only fall, and no type may be added. To
-// make room, move a job into a type of its own. Do not turn methods into functions.
-var largeTypes = map[string]int{
-	"bridge/internal/stream/link.Link":              67,
-	"bridge/publish/internal/inventory.Inventory":   78,
-	"bridge/use.Use":                                74,
-	"cmd/serialspan.app":                            85,
-	"cmd/serialspan/internal/agent/cluster.Cluster": 62,
-	"mesh.Mesh":                     63,
-	"mesh/internal/gossip.Gossip":   71,
-	"mesh/internal/members.Members": 61,
-	"registry.Registry":             66,
-}
-
-func TestArchMethodCounts(t *testing.T) {
-	packages, err := typedPackages()
-	if err != nil {
-		t.Fatal(err)
-	}
-	report(t, unexcused(wrongMethodCounts(packages, maxMethods, largeTypes), nil))
-}
-
-// wrongMethodCounts finds the unlisted types with more than limit methods, and the entries of listed that are not exact.
-func wrongMethodCounts(packages []*typed, limit int, listed map[string]int) (found []finding) {
-	counts := methodCounts(packages)
-	for _, name := range slices.Sorted(maps.Keys(counts)) {
-		if most := max(limit, listed[name]); counts[name] > most {
-			text := fmt.Sprintf("%s has %d methods, the limit is %d: move a job into a type of its own", name, counts[name], most)
-			found = append(found, finding{what: "too many", text: text})
-		}
-	}
-
-	for _, name := range slices.Sorted(maps.Keys(listed)) {
-		switch n := counts[name]; {
-		case n <= limit:
-			found = append(found, finding{what: "remove", text: fmt.Sprintf("%s has %d methods: remove it from largeTypes", name, n)})
-		case n < listed[name]:
-			found = append(found, finding{what: "lower", text: fmt.Sprintf("%s has %d methods: lower its count in largeTypes", name, n)})
-		}
-	}
-	return found
-}
-
-// methodCounts returns the number of methods that each type declares, by "package.Type".
-func methodCounts(packages []*typed) map[string]int {
-	counts := map[string]int{}
-	for _, p := range packages {
-		scope := p.Types.Scope()
-		for _, name := range scope.Names() {
-			object, isType := scope.Lookup(name).(*types.TypeName)
-			if isType && !object.IsAlias() {
-				counts[p.Name()+"."+name] = object.Type().(*types.Named).NumMethods()
-			}
-		}
-	}
-	return counts
-}
-
-func TestArchMethodCountsDetectsViolations(t *testing.T) {
-	packages := []*typed{fixture(t, `package fixture
-
-type large struct{}
-
-func (large) A()  {}
-func (*large) b() {}
-func (*large) c() {}
-
-type alias = large
-
-type outer struct{ large }
-
-var value large
-`)}
-
-	wantFindings(t, wrongMethodCounts(packages, 3, nil))
-	wantFindings(t, wrongMethodCounts(packages, 2, nil), "too many")
-	wantFindings(t, wrongMethodCounts(packages, 1, map[string]int{"fixture.large": 3}))
-	wantFindings(t, wrongMethodCounts(packages, 1, map[string]int{"fixture.large": 2}), "too many")
-	wantFindings(t, wrongMethodCounts(packages, 1, map[string]int{"fixture.large": 4}), "lower")
-	wantFindings(t, wrongMethodCounts(packages, 3, map[string]int{"fixture.large": 4}), "remove")
-	wantFindings(t, wrongMethodCounts(packages, 3, map[string]int{"fixture.gone": 4}), "remove")
 }
 
 func TestArchLineWidth(t *testing.T) {

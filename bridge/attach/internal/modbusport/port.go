@@ -124,7 +124,7 @@ func (s *server) serve(conn net.Conn) error {
 		if s.hasGivenUp(time.Since(began) - time.Duration(latest.Load())) {
 			wait = 0
 		}
-		defer time.AfterFunc(wait, func() { s.withUse(requester.Leave) }).Stop()
+		defer time.AfterFunc(wait, func() { s.withBus(requester.Leave) }).Stop()
 
 		for range maxPipelined {
 			slots <- struct{}{}
@@ -146,7 +146,7 @@ func (s *server) serve(conn net.Conn) error {
 			n, err := conn.Read(buf[len(buf):cap(buf)])
 			buf = buf[:len(buf)+n]
 			if n == 0 && err != nil {
-				s.withUse(requester.Disconnect)
+				s.withBus(requester.Disconnect)
 				return nil
 			}
 			continue
@@ -189,19 +189,19 @@ func (s *server) hasGivenUp(waited time.Duration) bool {
 	return waited >= modbus.MinClientTimeout && s.use != nil && s.use.IsModbusServer()
 }
 
-// withUse calls f with the Use, if there is one.
-func (s *server) withUse(f func(*use.Use)) {
+// withBus calls f with the bus of the Use, if there is one.
+func (s *server) withBus(f func(*use.ModbusBus)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.use != nil {
-		f(s.use)
+		f(s.use.Modbus)
 	}
 }
 
 // submit passes a request to use.ModbusConnection.Ask. If there is no Use, it calls done before it returns.
 func (s *server) submit(requester *use.ModbusConnection, request []byte, done func(response []byte)) {
 	if u := s.current(); u != nil {
-		requester.Ask(u, request, done)
+		requester.Ask(u.Modbus, request, done)
 		return
 	}
 	s.record.Count(consumer.Unsent)

@@ -215,7 +215,7 @@ func (p *program) runAtAgent(pl *plan) {
 
 func (p *program) byTCP(request []byte) []byte {
 	got := make(chan []byte, 1)
-	p.client.Ask(p.current(), request, func(answer []byte) { got <- answer })
+	p.client.Ask(p.current().Modbus, request, func(answer []byte) { got <- answer })
 	select {
 	case answer := <-got:
 		return answer

@@ -56,7 +56,7 @@ func (w *writer) run() {
 		if w.Way == consumer.PTY {
 			_ = u.Send(s.Request) // a failure would show up in the counts
 		} else {
-			w.client.Ask(u, s.Request, func(answer []byte) {
+			w.client.Ask(u.Modbus, s.Request, func(answer []byte) {
 				w.mu.Lock()
 				defer w.mu.Unlock()
 				w.responses[i] = answer
@@ -70,7 +70,7 @@ func (w *writer) run() {
 	case w.Way == consumer.PTY:
 		u.Finish(time.Minute, nil)
 	default:
-		w.client.Disconnect(u)
+		w.client.Disconnect(u.Modbus)
 	}
 }
 

@@ -1,4 +1,4 @@
-package use
+package assist
 
 import (
 	"sync"
@@ -8,6 +8,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/stream/age"
 	"github.com/serialspan/serialspan/bridge/internal/stream/link"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/mesh/identity"
 )
 
 // maxPending limits the bytes that are buffered for a program which sends frames but does not read the responses.
@@ -15,14 +16,14 @@ const maxPending = 4096
 
 // zwaveHost acknowledges the frames of a Z-Wave program on the program's host.
 //
-//	program ── Use.Send ────▶ zwave.Host ── each frame with its Patience ──▶ link
+//	program ──── Send ──────▶ zwave.Host ── each frame with its Patience ──▶ link
 //	        ◀─ ACK, frames ── zwave.Host ◀── frames ──────────────────────── link
 //
-// Two goroutines write to the program: the caller of Use.Send, and the link's outlet. Their writes never overlap, so
+// Two goroutines write to the program: the caller of Send, and the link's outlet. Their writes never overlap, so
 // an ACK is never inserted into the middle of a frame.
 type zwaveHost struct {
-	use   *Use
-	began time.Time
+	config Config
+	began  time.Time
 
 	mu      sync.Mutex
 	host    zwave.Host
@@ -31,39 +32,40 @@ type zwaveHost struct {
 	writing bool   // the link's outlet is currently writing to the program
 }
 
-// SavedAssist is the saved state of the Z-Wave assist of a suspended use.
-type SavedAssist struct {
+// SavedZWave is the saved state of the Z-Wave assist of a suspended use.
+type SavedZWave struct {
 	Host    zwave.HostState
 	Pending []byte `cbor:"Unsaid"`
 	Refused bool
 }
 
-func newZWaveHost(u *Use, from *SavedAssist) *zwaveHost {
-	return &zwaveHost{use: u, began: time.Now(), host: zwave.NewHost(from.Host), pending: from.Pending, refused: from.Refused}
+func newZWaveHost(c Config, from *SavedZWave) *zwaveHost {
+	return &zwaveHost{config: c, began: time.Now(), host: zwave.NewHost(from.Host), pending: from.Pending, refused: from.Refused}
 }
 
-func (h *zwaveHost) apply(session.Control) {}
-func (h *zwaveHost) handlesGap() bool      { return false }
-func (h *zwaveHost) start() (stop func())  { return func() {} }
+func (h *zwaveHost) Apply(session.Control) {}
+func (h *zwaveHost) HandlesGap() bool      { return false }
+func (h *zwaveHost) ResetsLostStick() bool { return false }
+func (h *zwaveHost) Start() (stop func())  { return func() {} }
 
-func (h *zwaveHost) describe(o *session.Open) {
-	if h.state() != AssistOn {
+func (h *zwaveHost) Describe(o *session.Open) {
+	if h.state() != On {
 		o.Assist = session.AssistNone
 	}
 }
 
-func (h *zwaveHost) status() (AssistState, string) { return h.state(), "" }
+func (h *zwaveHost) Status() (State, string) { return h.state(), "" }
 
-func (h *zwaveHost) state() AssistState {
+func (h *zwaveHost) state() State {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch {
 	case h.refused:
-		return AssistRefused
+		return Refused
 	case h.host.IsOff():
-		return AssistOff
+		return Off
 	}
-	return AssistOn
+	return On
 }
 
 // fromProgram acknowledges the frames in p to the program. It returns the parts to forward to the stick, and how
@@ -93,18 +95,18 @@ func (h *zwaveHost) respondLocked(to link.Sink, response []byte) {
 	}
 }
 
-func (h *zwaveHost) sessionEnds() {
+func (h *zwaveHost) SessionEnds() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.host.SessionEnds()
 }
 
-// sessionBegins responds to a command that was lost with the previous session. Responding any earlier would make the
+// SessionBegins responds to a command that was lost with the previous session. Responding any earlier would make the
 // program repeat the command while the stick is still unreachable.
-func (h *zwaveHost) sessionBegins() {
+func (h *zwaveHost) SessionBegins() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.respondLocked(h.use.programSink, h.host.SessionBegins(time.Since(h.began)))
+	h.respondLocked(h.config.Program, h.host.SessionBegins(time.Since(h.began)))
 }
 
 func (h *zwaveHost) gaveUp() bool {
@@ -113,9 +115,9 @@ func (h *zwaveHost) gaveUp() bool {
 	return h.host.GaveUp()
 }
 
-// write passes bytes from the stick's host to the program. It always reports all of p as written. After an error,
+// Write passes bytes from the stick's host to the program. It always reports all of p as written. After an error,
 // the remaining bytes stay in pending.
-func (h *zwaveHost) write(to link.Sink, p []byte) (int, error) {
+func (h *zwaveHost) Write(to link.Sink, p []byte) (int, error) {
 	defer h.noteOff(h.state())
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -136,8 +138,8 @@ func (h *zwaveHost) write(to link.Sink, p []byte) (int, error) {
 	return len(p), nil
 }
 
-// accepted switches the assist off if a new session begins and the owner has not granted session.AssistBoth.
-func (h *zwaveHost) accepted(a session.Accept, from Target) {
+// Accepted switches the assist off if a new session begins and the owner has not granted session.AssistBoth.
+func (h *zwaveHost) Accepted(a session.Accept, owner identity.NodeID) {
 	if a.Resumed {
 		return
 	}
@@ -147,50 +149,46 @@ func (h *zwaveHost) accepted(a session.Accept, from Target) {
 	if a.Assist != session.AssistBoth && !h.host.IsOff() {
 		h.host.SwitchOff()
 		h.refused = true
-		h.use.log.Warn("no Z-Wave assist: the device is shared (busy: share), or its host runs an older version; update that host", "node", from.Owner)
+		h.config.Log.Warn("no Z-Wave assist: the device is shared (busy: share)", "node", owner)
 	}
 }
 
-func (h *zwaveHost) save(to *Saved) {
+func (h *zwaveHost) Save(*link.Consumer) Saved {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	to.Assist = &SavedAssist{Host: h.host.State(), Pending: h.pending, Refused: h.refused}
+	return Saved{ZWave: &SavedZWave{Host: h.host.State(), Pending: h.pending, Refused: h.refused}}
 }
 
-// noteStateLost switches the assist off, because it no longer knows which responses the program is waiting for.
-func (h *zwaveHost) noteStateLost() { h.host.SwitchOff() }
+// NoteStateLost switches the assist off, because it no longer knows which responses the program is waiting for.
+func (h *zwaveHost) NoteStateLost() { h.host.SwitchOff() }
 
 // reach returns whether the stick is reachable. It is Missing if the owner has reported it unavailable, or if the
 // use has failed to get a session. It is Cut if the session has no stream.
 func (h *zwaveHost) reach() zwave.Reach {
-	u := h.use
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	hasFailedWithoutSession := !u.hasSession && u.failure != nil
-	switch {
-	case u.Lines.state.Away() != "" || hasFailedWithoutSession:
+	switch r := h.config.Port.Reach(); {
+	case r.IsAway || (r.HasFailed && !r.HasSession):
 		return zwave.Missing
-	case u.failure != nil:
+	case r.HasFailed:
 		return zwave.Cut
 	}
 	return zwave.Near
 }
 
-func (h *zwaveHost) send(p []byte, written age.Stamp) error {
-	u := h.use
-	l, err := u.linkAfter(nil)
+func (h *zwaveHost) Send(p []byte, written age.Stamp) error {
+	port := h.config.Port
+	l, err := port.OpenLink()
 	if err != nil {
 		return err
 	}
 	before := h.state()
-	forward, patience := h.fromProgram(u.programSink, p, h.reach())
+	forward, patience := h.fromProgram(h.config.Program, p, h.reach())
 	h.noteOff(before)
 	if h.gaveUp() {
 		l.GiveUp()
-		u.nodeIDs.drop()
+		port.DropHeld()
 	}
 	for i, part := range forward {
-		if _, err := u.send(part, patience[i], written); err != nil {
+		if _, err := port.Forward(part, patience[i], written); err != nil {
 			return err
 		}
 	}
@@ -198,8 +196,8 @@ func (h *zwaveHost) send(p []byte, written age.Stamp) error {
 }
 
 // noteOff logs a message if the assist has just been switched off. before is its previous state.
-func (h *zwaveHost) noteOff(before AssistState) {
-	if before == AssistOn && h.state() == AssistOff {
-		h.use.log.Info("assist is off until the next open", "reason", "bytes that are not a Z-Wave frame")
+func (h *zwaveHost) noteOff(before State) {
+	if before == On && h.state() == Off {
+		h.config.Log.Info("assist is off until the next open", "reason", "bytes that are not a Z-Wave frame")
 	}
 }

@@ -1,4 +1,4 @@
-package use
+package modbusclient
 
 import (
 	"sync"
@@ -20,28 +20,27 @@ type stallWatch struct {
 
 // watch must be called for each request, always with the same arguments. If the request is held up, another goroutine
 // calls found. The watch ends by itself.
-func (w *stallWatch) watch(u *Use, found func()) {
+func (w *stallWatch) watch(port Port, found func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.timer == nil {
-		w.timer = time.AfterFunc(requests.MinStall, func() { w.check(u, found) })
+		w.timer = time.AfterFunc(requests.MinStall, func() { w.check(port, found) })
 	} else if !w.isArmed {
 		w.timer.Reset(requests.MinStall)
 	}
 	w.isArmed = true
 }
 
-func (w *stallWatch) check(u *Use, found func()) {
+func (w *stallWatch) check(port Port, found func()) {
 	w.mu.Lock()
 	w.isArmed = false
 	w.mu.Unlock()
 
-	view, stalled := u.View(), u.Link().Stalled()
-	switch {
-	case view.Over:
-	case !view.Connected, view.Failure != nil, stalled >= requests.MinStall+view.RoundTrip:
+	switch s := port.Stream(); {
+	case s.IsOver:
+	case !s.IsWorking, s.Stalled >= requests.MinStall+s.RoundTrip:
 		found()
-	case stalled > 0:
+	case s.Stalled > 0:
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.isArmed = true

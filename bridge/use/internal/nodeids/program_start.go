@@ -1,4 +1,4 @@
-package use
+package nodeids
 
 import "sync/atomic"
 

@@ -1,4 +1,4 @@
-package use
+package modbusclient
 
 import (
 	"sync"
@@ -6,17 +6,14 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus"
 	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus/consumer"
-	"github.com/serialspan/serialspan/bridge/internal/stream/age"
+	"github.com/serialspan/serialspan/bridge/internal/stream/link"
 	"github.com/serialspan/serialspan/bridge/use/internal/requests"
 )
 
-// Program represents one program that sends through a use. If the device is a Modbus bus, the program appears to
-// have the bus to itself. It receives only the response to its latest request, and only while it is still waiting.
-//
-// Use.Send has a built-in Program. A use that is shared by several programs needs one Program for each. A Program is
-// safe for concurrent use.
+// Program is one program on a Bus, which appears to have the bus to itself. It receives only the response to its latest
+// request, and only while it is still waiting. It is safe for concurrent use.
 type Program struct {
-	use       *Use
+	bus       *Bus
 	write     func(response []byte)
 	began     time.Time
 	client    uint64
@@ -37,9 +34,6 @@ type Program struct {
 	lastWrite time.Time
 	// lastWriteAge is the requestAge of those bytes at the time lastWrite.
 	lastWriteAge time.Duration
-	bursts       burstStamps
-	// According to NoteUnread, the bytes that Send gets before backlogEnd have waited for backlogAge.
-	backlogAge, backlogEnd time.Duration
 }
 
 // exchange is the state of a program's latest request. Each new request resets all fields.
@@ -53,56 +47,23 @@ type exchange struct {
 }
 
 // NewProgram returns a Program. write delivers a response to the program, and must not block.
-func (u *Use) NewProgram(write func(response []byte)) *Program {
-	u.follower.SetShared()
-	return u.newProgram(write)
+func (b *Bus) NewProgram(write func(response []byte)) *Program {
+	return &Program{bus: b, write: write, began: time.Now(), client: requests.NewClientNumber()}
 }
 
-func (u *Use) newProgram(write func(response []byte)) *Program {
-	return &Program{use: u, write: write, began: time.Now(), client: requests.NewClientNumber()}
-}
-
-// newOwnProgram returns the Program that Use.Send uses. On a PTY it gets a Handover, unless the user has set
-// answer_within, which already says how long the program waits.
-func (u *Use) newOwnProgram() *Program {
-	p := u.newProgram(func(response []byte) { _, _ = u.programSink.TryWrite(response) }) // a program with a full buffer is not reading
-	terminal, isPTY := u.programSink.(consumer.Terminal)
+// NewProgramAt returns a Program that writes its responses to a Sink. On a PTY it gets a Handover, unless the user has
+// set answer_within, which already says how long the program waits.
+func (b *Bus) NewProgramAt(to link.Sink) *Program {
+	p := b.NewProgram(func(response []byte) { _, _ = to.TryWrite(response) }) // a program with a full buffer is not reading
+	terminal, isPTY := to.(consumer.Terminal)
 	p.isPTY = isPTY
-	if isPTY && u.AnswerWithin == 0 {
+	if isPTY && b.config.AnswerWithin == 0 {
 		p.handover = &consumer.Handover{Terminal: terminal, Write: p.write}
 	}
-	if counted, ok := u.programSink.(interface{ Opens() int }); ok {
+	if counted, ok := to.(interface{ Opens() int }); ok {
 		p.openCount = counted.Opens
 	}
 	return p
-}
-
-// SendStamped is like Use.SendStamped, for this program.
-func (p *Program) SendStamped(b []byte, written age.Stamp) (unsent int, err error) {
-	// Until an owner has said whether the device is a Modbus bus, the bytes are sent both as requests and as plain
-	// data. The owner of a bus ignores the plain data.
-	mode := p.use.requests.Mode()
-	if mode != requests.ModePlain && len(b) > 0 {
-		p.split(b, p.requestAge(written))
-	}
-	if mode == requests.ModeModbus {
-		_, err := p.use.linkAfter(nil)
-		return 0, err
-	}
-
-	p.mu.Lock()
-	written = p.bursts.stampOf(written)
-	p.mu.Unlock()
-	return p.use.sendBytes(b, written)
-}
-
-// requestAge returns how much of a Modbus request's deadline has passed. A listener's client may have to wait for
-// its turn, so the outage age applies to it.
-func (p *Program) requestAge(written age.Stamp) time.Duration {
-	if p.use.isSocket() {
-		return written.OutageAge()
-	}
-	return written.WorstOutageAge()
 }
 
 // Flush records that the program has flushed its input, and so no longer waits for a response.
@@ -116,8 +77,8 @@ func (p *Program) Flush() {
 	}
 }
 
-// stop ends the delivery of any response, because the use has ended.
-func (p *Program) stop() {
+// Stop ends the delivery of any response, because the use has ended.
+func (p *Program) Stop() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.latest.isWaiting = false
@@ -129,30 +90,28 @@ func (p *Program) stop() {
 // End records that the program will send nothing more. Its last request is then sent without waiting for silence.
 // End also does everything that NoteClosed does.
 func (p *Program) End() {
-	p.noteClosed()
+	p.NoteClosed()
 	p.process(func(time.Duration) ([][]byte, int) { return p.splitter.End() })
 }
 
-// NoteClosed records that the program of u has just closed the port. If the program has waited for 450 ms since its
-// latest request, its unsent writes to a Modbus TCP server are cancelled. Otherwise they are kept. Finish does the
-// same, so NoteClosed is only needed if the caller does not finish the use immediately.
-func (u *Use) NoteClosed() { u.program.noteClosed() }
-
-func (p *Program) noteClosed() {
+// NoteClosed records that the program has just closed the port. If it has waited for 450 ms since its latest request,
+// its unsent writes to a Modbus TCP server are cancelled. Otherwise they are kept.
+func (p *Program) NoteClosed() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
 	case p.lastWrite.IsZero():
-	case p.use.mayHaveTimedOut(p.lastWrite):
-		p.use.requests.AbandonWrites(p.client)
+	case p.bus.mayHaveTimedOut(p.lastWrite):
+		p.bus.Requests.AbandonWrites(p.client)
 	default:
-		p.use.requests.KeepWrites(p.client)
+		p.bus.Requests.KeepWrites(p.client)
 	}
 	p.lastWrite = time.Time{}
 }
 
-// split passes b to the splitter, and sends the requests that are complete. b is empty when the timer calls it.
-func (p *Program) split(b []byte, requestAge time.Duration) {
+// Split takes the program's next bytes, and sends the requests that are complete. requestAge is how much of their
+// deadline has passed. b is empty when the timer calls it.
+func (p *Program) Split(b []byte, requestAge time.Duration) {
 	p.process(func(now time.Duration) ([][]byte, int) {
 		if len(b) > 0 {
 			p.lastWriteAge = requestAge
@@ -177,11 +136,11 @@ func (p *Program) noteWriteLocked(now time.Duration, b []byte) {
 	givesUpRead := isUnansweredRead && !p.latest.wroteAfterRequest
 	p.latest.isWaiting = false
 	p.latest.wroteAfterRequest = true
-	if !givesUpRead || !p.use.IsModbus() {
+	if !givesUpRead || !p.bus.IsModbus() {
 		return
 	}
 
-	q := p.use.requests
+	q := p.bus.Requests
 	waited := time.Since(previous.WrittenAt)
 	_, deadline := q.CurrentBus().Deadlines(previous.Way, previous.Frame)
 	switch {
@@ -212,17 +171,17 @@ func (p *Program) process(find func(now time.Duration) (frames [][]byte, dropped
 	sentTCP := p.sentTCP && hasInvalidBytes
 	p.mu.Unlock()
 
-	if !p.use.IsModbus() {
+	if !p.bus.IsModbus() {
 		return
 	}
 	if sentTCP {
-		p.use.requests.Record.NoteWrongWay(consumer.Stream)
+		p.bus.Requests.Record.NoteWrongWay(consumer.Stream)
 	}
 	if dropped > 0 {
-		p.use.requests.Record.NoteNoRequest()
-		p.use.noteInvalidBytes(uint64(dropped))
+		p.bus.Requests.Record.NoteNoRequest()
+		p.bus.config.Port.CountInvalid(uint64(dropped))
 	}
-	p.use.problems.check()
+	p.bus.problems.check()
 }
 
 func (p *Program) submitLocked(now time.Duration, frame []byte) {
@@ -238,13 +197,13 @@ func (p *Program) submitLocked(now time.Duration, frame []byte) {
 	}
 	// Two programs on one PTY can keep reading each other's responses without their requests ever overlapping. So a
 	// missed response on a PTY that is open twice also counts as an overlap.
-	if p.hasMissedResponse && p.isOpenTwice() && p.use.IsModbus() {
-		p.use.requests.Record.NoteOverlap()
+	if p.hasMissedResponse && p.isOpenTwice() && p.bus.IsModbus() {
+		p.bus.Requests.Record.NoteOverlap()
 	}
 	r.Done = func(ended requests.Result) { p.handleResult(r, ended) }
 	p.latest = exchange{request: r, isWaiting: true, isInFlight: true}
-	p.use.requests.Submit(r)
-	p.stalls.watch(p.use, p.use.requests.NoteOutage)
+	p.bus.Requests.Submit(r)
+	p.stalls.watch(p.bus.config.Port, p.bus.Requests.NoteOutage)
 }
 
 // isOpenTwice reports whether the PTY is known to be open more than once.
@@ -261,7 +220,7 @@ func (p *Program) stepLocked(now time.Duration) {
 	}
 	switch {
 	case wake != modbus.Never && p.timer == nil:
-		p.timer = time.AfterFunc(wake-now, func() { p.split(nil, 0) })
+		p.timer = time.AfterFunc(wake-now, func() { p.Split(nil, 0) })
 	case wake != modbus.Never:
 		p.timer.Reset(wake - now)
 	case p.timer != nil:
@@ -272,11 +231,11 @@ func (p *Program) stepLocked(now time.Duration) {
 // handleResult handles the end of a request, and delivers the response if the program is still waiting for it. It
 // holds mu while it writes, so that no newer request can arrive between the check and the write.
 func (p *Program) handleResult(r *requests.Request, ended requests.Result) {
-	defer p.use.problems.check()
+	defer p.bus.problems.check()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	q := p.use.requests
+	q := p.bus.Requests
 	took := time.Since(r.WrittenAt)
 	if p.latest.request == r {
 		p.latest.isInFlight = false
@@ -312,20 +271,4 @@ func (p *Program) handleResult(r *requests.Request, ended requests.Result) {
 		p.handover.Offer(consumer.Response{Frame: ended.Response, WireTime: wire, Until: asked + deadline, BlindUntil: asked + blind, Done: done})
 		p.stepLocked(time.Since(p.began))
 	}
-}
-
-// noteInvalidBytes reports n bytes from a program that were dropped because they are not a Modbus request.
-func (u *Use) noteInvalidBytes(n uint64) {
-	u.mu.Lock()
-	u.counters.countGap(n)
-	u.mu.Unlock()
-	u.observers.bytesLost(n)
-	u.log.Warn("dropped bytes that are not a Modbus RTU request", "lost", n)
-}
-
-// PurgeAsked implements link.PurgeObserver.
-func (s consumerSink) PurgeAsked() {
-	s.use.program.Flush()
-	s.use.follower.Flushed()
-	s.use.gather.Discard()
 }

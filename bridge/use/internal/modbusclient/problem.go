@@ -1,4 +1,4 @@
-package use
+package modbusclient
 
 import (
 	"sync"
@@ -7,16 +7,15 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus"
 	"github.com/serialspan/serialspan/mesh/problem"
-	"github.com/serialspan/serialspan/registry/naming"
 )
 
 // problemRepeat is the shortest time between two reports of the same problem. The agent shows each for a minute.
 const problemRepeat = modbus.FaultMemory / 4
 
-// modbusReporter passes the Modbus problem of a use to Config.Report, because the agent cannot read the ModbusRecord
+// problemReporter passes the Modbus problem of a use to Port.Report, because the agent cannot read the Record
 // of another process. It is safe for concurrent use.
-type modbusReporter struct {
-	use *Use
+type problemReporter struct {
+	bus *Bus
 
 	mu         sync.Mutex
 	code       problem.Code // of the last report
@@ -25,16 +24,12 @@ type modbusReporter struct {
 	isStopped  bool
 }
 
-func newModbusReporter(u *Use) *modbusReporter {
-	return &modbusReporter{use: u, symptomAt: u.requests.Record.LastSymptom()}
-}
-
 // check reports the current problem if it is new, or if it has occurred again. It does not block.
-func (m *modbusReporter) check() {
+func (m *problemReporter) check() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	record := m.use.requests.Record
+	record := m.bus.Requests.Record
 	if m.isStopped {
 		return
 	}
@@ -53,30 +48,16 @@ func (m *modbusReporter) check() {
 	m.code = found.Code
 	m.reportedAt = time.Now()
 	m.symptomAt = symptomAt
-	found.Next = m.nextStep(found)
-	m.use.Report(incident.FromProblem(found))
+	config := m.bus.config
+	if config.Record == nil && record.IsAboutDeadline(found.Code) {
+		found.Next = config.DeadlineAdvice(found.Next)
+	}
+	config.Port.Report(incident.FromProblem(found))
 }
 
 // stop ends the reports, because requests may still end after the use has.
-func (m *modbusReporter) stop() {
+func (m *problemReporter) stop() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.isStopped = true
-}
-
-// nextStep adapts the advice of a ModbusRecord, which is written for attachments, to the use's kind of program.
-func (m *modbusReporter) nextStep(p problem.Problem) string {
-	u := m.use
-	isAttachment := u.ModbusRecord != nil
-	if isAttachment || !u.requests.Record.IsAboutDeadline(p.Code) {
-		return p.Next
-	}
-
-	switch u.Kind {
-	case "run":
-		return p.Next + " (for serialspan run: --answer-within)"
-	case "console", "browser", "esphome":
-		return "this kind of program cannot set answer_within, so use a PTY instead: serialspan attach " + naming.ShellWord(u.Device)
-	}
-	return p.Next + " (in Go: PortOptions.AnswerWithin)"
 }

@@ -1,4 +1,8 @@
-package use
+// Package nodeids keeps a Z-Wave stick at the 16-bit node IDs that its program has chosen, although the stick forgets
+// them when it loses power. It runs a zwave.NodeIDs between the program, or its assist, and a use.
+//
+// A Keeper has one timer.
+package nodeids
 
 import (
 	"bytes"
@@ -12,6 +16,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/kinds"
 	"github.com/serialspan/serialspan/bridge/internal/protocol/zwave"
 	"github.com/serialspan/serialspan/bridge/internal/stream/age"
+	"github.com/serialspan/serialspan/bridge/internal/stream/link"
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
@@ -19,22 +24,46 @@ import (
 // session. The next program has to wait as long.
 const maxHeldAfterClose = 3 * time.Second
 
-// nodeIDKeeper keeps a Z-Wave stick at the 16-bit node IDs that its program has chosen; see zwave.NodeIDs.
+// Port is the use as a Keeper sees it.
+type Port interface {
+	// Link returns the link of the present session, or of the next one. OpenLink fails instead if the use has ended.
+	Link() *link.Consumer
+	OpenLink() (*link.Consumer, error)
+	// SendNow passes bytes to that link. It may block.
+	SendNow(p []byte, ageLimit time.Duration, written age.Stamp) (unsent int, err error)
+	// IsInLongWait reports whether SendNow discards all bytes.
+	IsInLongWait() bool
+	// IsInOutage reports whether the stick or its host is known to be unavailable.
+	IsInOutage() bool
+	// CountStale counts and reports bytes that were dropped.
+	CountStale(n uint64, why string)
+	Report(incident.Incident)
+}
+
+// Config holds the arguments of New. The first three fields are required.
+type Config struct {
+	Port      Port
+	Clock     *age.Clock // the clock of the program's stamps
+	Memory    *Memory
+	ReadOnly  bool
+	HasAssist bool // the use asks for session.AssistBoth
+}
+
+// Keeper repeats the setting for one use. It is safe for concurrent use.
 //
-//	program or assist ── send ──▶ held frames ──▶ link
-//	                  ◀─ write ── all but the replies to our frame ◀── link
+//	program or assist ── Send ──▶ held frames ──▶ link
+//	                  ◀─ Write ── all but the replies to our frame ◀── link
 //
 // The link cannot put our frame before the bytes that it already has. So the program's frames wait here whenever
 // the use has no session or the stick is unplugged. Like the link's bytes, they are lost when a session ends.
-type nodeIDKeeper struct {
-	use      *Use
-	memory   *NodeIDMemory
+type Keeper struct {
+	config   Config
 	began    time.Time
 	isOff    atomic.Bool // the device is not a Z-Wave stick, or the use cannot write to it
 	program  programStart
 	released chan struct{} // signals that held frames have left the queue; capacity 1
 
-	// sending keeps the bytes for the link in order. Lock it before mu. Neither is locked while Use.mu is held.
+	// sending keeps the bytes for the link in order. Lock it before mu. Neither is locked with a lock of the use.
 	// It is a channel of capacity 1, because a write can block with it, and a wait for a mutex would stop virtual time.
 	sending chan struct{}
 
@@ -49,26 +78,27 @@ type nodeIDKeeper struct {
 	timer       *time.Timer // calls tick; nil until it is needed
 }
 
-// savedNodeIDs is the state of the nodeIDKeeper of a suspended use.
-type savedNodeIDs struct {
+// Saved is the state of the Keeper of a suspended use.
+type Saved struct {
 	Machine zwave.NodeIDsState
 	IsAway  bool // the owner does not report this again when the session resumes
 }
 
-func newNodeIDKeeper(u *Use) *nodeIDKeeper {
-	k := &nodeIDKeeper{use: u, memory: cmp.Or(u.config.NodeIDs, &u.right.nodeIDs), began: time.Now(), released: make(chan struct{}, 1)}
+// New returns the Keeper of a use that has not started yet.
+func New(c Config) *Keeper {
+	k := &Keeper{config: c, began: time.Now(), released: make(chan struct{}, 1)}
 	k.sending = make(chan struct{}, 1)
-	k.machine = zwave.NewNodeIDs(zwave.NodeIDsState{IsWide: k.memory.KeptFor() > 0, IsDue: true})
-	k.machine.HasHost = u.Assist == session.AssistBoth
-	k.isOff.Store(u.ReadOnly)
+	k.machine = zwave.NewNodeIDs(zwave.NodeIDsState{IsWide: k.config.Memory.KeptFor() > 0, IsDue: true})
+	k.machine.HasHost = k.config.HasAssist
+	k.isOff.Store(k.config.ReadOnly)
 	return k
 }
 
-func (k *nodeIDKeeper) now() time.Duration { return time.Since(k.began) }
+func (k *Keeper) now() time.Duration { return time.Since(k.began) }
 
-// start is called when the use starts. After stop has returned, the keeper sends nothing of its own.
-func (k *nodeIDKeeper) start() (stop func()) {
-	leave := k.memory.enter()
+// Start is called when the use starts. After stop has returned, the keeper sends nothing of its own.
+func (k *Keeper) Start() (stop func()) {
+	leave := k.config.Memory.enter()
 	k.update(func() {}) // a resumed use may know more than the memory
 
 	return func() {
@@ -79,7 +109,7 @@ func (k *nodeIDKeeper) start() (stop func()) {
 }
 
 // update calls change with mu held, and then schedules what has become due. It does not block.
-func (k *nodeIDKeeper) update(change func()) {
+func (k *Keeper) update(change func()) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	change()
@@ -91,7 +121,7 @@ func (k *nodeIDKeeper) update(change func()) {
 	if k.isShared || k.isOff.Load() {
 		k.machine.Forget()
 	}
-	k.memory.set(k.machine.State().IsWide)
+	k.config.Memory.set(k.machine.State().IsWide)
 
 	if k.held.bytes > 0 && !k.machine.IsHolding() {
 		k.setTimerLocked(0, true)
@@ -100,7 +130,7 @@ func (k *nodeIDKeeper) update(change func()) {
 	}
 }
 
-func (k *nodeIDKeeper) setTimerLocked(at time.Duration, isDue bool) {
+func (k *Keeper) setTimerLocked(at time.Duration, isDue bool) {
 	switch {
 	case isDue && k.timer == nil:
 		k.timer = time.AfterFunc(at-k.now(), k.tick)
@@ -111,14 +141,14 @@ func (k *nodeIDKeeper) setTimerLocked(at time.Duration, isDue bool) {
 	}
 }
 
-// found is called with the device's kind after each lookup.
-func (k *nodeIDKeeper) found(kind string) {
-	isZWave := kinds.Of(kind).IsZWave || k.use.Assist == session.AssistBoth
-	k.update(func() { k.isOff.Store(!isZWave || k.use.ReadOnly) })
+// Found is called with the device's kind after each lookup.
+func (k *Keeper) Found(kind string) {
+	isZWave := kinds.Of(kind).IsZWave || k.config.HasAssist
+	k.update(func() { k.isOff.Store(!isZWave || k.config.ReadOnly) })
 }
 
-// accepted is called for each ACCEPT, before the link gets its stream.
-func (k *nodeIDKeeper) accepted(a session.Accept) {
+// Accepted is called for each ACCEPT, before the link gets its stream.
+func (k *Keeper) Accepted(a session.Accept) {
 	k.update(func() {
 		k.isShared = a.IsShared
 		k.isAway = k.isAway && a.Resumed // an owner accepts a new session only for a stick that it has
@@ -126,15 +156,15 @@ func (k *nodeIDKeeper) accepted(a session.Accept) {
 	})
 }
 
-// noteStream is called when the use gets a stream, and when it loses one.
-func (k *nodeIDKeeper) noteStream(hasStream bool) {
+// NoteStream is called when the use gets a stream, and when it loses one.
+func (k *Keeper) NoteStream(hasStream bool) {
 	k.update(func() {
 		k.hasStream = hasStream
 		k.setReachLocked()
 	})
 }
 
-func (k *nodeIDKeeper) setReachLocked() {
+func (k *Keeper) setReachLocked() {
 	reach := zwave.Cut
 	if k.hasStream && !k.isAway {
 		reach = zwave.Near
@@ -142,8 +172,8 @@ func (k *nodeIDKeeper) setReachLocked() {
 	k.machine.SetReach(k.now(), reach)
 }
 
-// apply handles a control from the owner, in order with the surrounding bytes.
-func (k *nodeIDKeeper) apply(c session.Control) {
+// Apply handles a control from the owner, in order with the surrounding bytes.
+func (k *Keeper) Apply(c session.Control) {
 	switch c.Kind {
 	case session.KindGap:
 		k.update(k.machine.Missed)
@@ -156,52 +186,49 @@ func (k *nodeIDKeeper) apply(c session.Control) {
 	}
 }
 
-// sessionEnds is called before the link is replaced, so that no frame enters the next link before ours.
-func (k *nodeIDKeeper) sessionEnds() {
+// SessionEnds is called before the link is replaced, so that no frame enters the next link before ours.
+func (k *Keeper) SessionEnds() {
 	k.update(func() {
 		k.hasStream = false
 		k.machine.Lost()
 	})
 }
 
-// purge drops the held frames, and returns their size.
-func (k *nodeIDKeeper) purge() (n int) {
+// Purge drops the held frames, and returns their size.
+func (k *Keeper) Purge() (n int) {
 	k.update(func() { n = k.held.drain().bytes })
 	chans.Signal(k.released)
 	return n
 }
 
-// drop drops the held frames, and reports them as lost.
-func (k *nodeIDKeeper) drop() { k.countLost(k.purge()) }
+// Drop drops the held frames, and reports them as lost.
+func (k *Keeper) Drop() { k.countLost(k.Purge()) }
 
 // countLost counts and reports n dropped bytes. n may be 0.
-func (k *nodeIDKeeper) countLost(n int) {
-	if n == 0 {
-		return
+func (k *Keeper) countLost(n int) {
+	if n > 0 {
+		k.config.Port.CountStale(uint64(n), "they were waiting for the stick to return")
 	}
-
-	u := k.use
-	u.mu.Lock()
-	u.counters.countLoss(uint64(n))
-	u.mu.Unlock()
-	u.reportStale(uint64(n), "they were waiting for the stick to return")
 }
 
-// noteWrite is called with each write of the program, before an assist gets it. A program that starts makes its own
+// NoteWrite is called with each write of the program, before an assist gets it. A program that starts makes its own
 // choice of node IDs, and may know only 8 bits. Our frame does not wait for that write, which may never come.
-func (k *nodeIDKeeper) noteWrite(p []byte) {
+func (k *Keeper) NoteWrite(p []byte) {
 	if k.program.isAnnouncedBy(p) {
 		k.update(k.machine.Forget)
 	}
 }
 
-// send is Use.sendNow, except that it holds frames back until the stick has the setting.
-func (k *nodeIDKeeper) send(p []byte, ageLimit time.Duration, written age.Stamp) (unsent int, err error) {
-	u := k.use
-	if k.isOff.Load() || u.longWait.isOn() {
-		return u.sendNow(p, ageLimit, written)
+// NoteReceived must be called before p is passed to the program.
+func (k *Keeper) NoteReceived(p []byte) { k.program.noteReceived(p) }
+
+// Send is Port.SendNow, except that it holds frames back until the stick has the setting.
+func (k *Keeper) Send(p []byte, ageLimit time.Duration, written age.Stamp) (unsent int, err error) {
+	port := k.config.Port
+	if k.isOff.Load() || port.IsInLongWait() {
+		return port.SendNow(p, ageLimit, written)
 	}
-	if _, err := u.linkAfter(nil); err != nil {
+	if _, err := port.OpenLink(); err != nil {
 		return len(p), err
 	}
 
@@ -211,20 +238,20 @@ func (k *nodeIDKeeper) send(p []byte, ageLimit time.Duration, written age.Stamp)
 	k.update(func() {
 		var held []byte
 		p, held = k.machine.FromProgram(k.now(), p)
-		overflow = k.held.add(heldWrite{held, ageLimit, written, u.Clock.Now()})
+		overflow = k.held.add(heldWrite{held, ageLimit, written, k.config.Clock.Now()})
 	})
 	k.countLost(overflow)
 
 	k.release()
-	return u.sendNow(p, ageLimit, written)
+	return port.SendNow(p, ageLimit, written)
 }
 
 // tick sends what is due.
-func (k *nodeIDKeeper) tick() {
+func (k *Keeper) tick() {
 	k.sending <- struct{}{}
 	defer func() { <-k.sending }()
 
-	l := k.use.Link() // if this session ends meanwhile, our frame must not enter the next one
+	l := k.config.Port.Link() // if this session ends meanwhile, our frame must not enter the next one
 	var frame []byte
 	var outcome zwave.Outcome
 	k.update(func() {
@@ -243,7 +270,7 @@ func (k *nodeIDKeeper) tick() {
 
 // release sends the held frames, unless they must wait longer. A stopped keeper drops such frames, because the next
 // process would send them before its own frame. The caller holds sending.
-func (k *nodeIDKeeper) release() {
+func (k *Keeper) release() {
 	var ready, lost heldWrites
 	k.update(func() {
 		if !k.machine.IsHolding() {
@@ -258,7 +285,7 @@ func (k *nodeIDKeeper) release() {
 	}
 
 	for _, w := range ready.writes {
-		unsent, _ := k.use.sendNow(w.data, w.ageLimit, w.stamp())
+		unsent, _ := k.config.Port.SendNow(w.data, w.ageLimit, w.stamp())
 		lost.bytes += unsent
 	}
 	k.countLost(lost.bytes)
@@ -267,25 +294,25 @@ func (k *nodeIDKeeper) release() {
 	chans.Signal(k.released)
 }
 
-func (k *nodeIDKeeper) report(outcome zwave.Outcome) {
+func (k *Keeper) report(outcome zwave.Outcome) {
 	switch outcome {
 	case zwave.Confirmed:
-		k.use.Report(Incident{Kind: incident.Assist, Text: "was set to 16-bit node IDs again for {program}, in case it had lost power"})
+		k.config.Port.Report(incident.Incident{Kind: incident.Assist, Text: "was set to 16-bit node IDs again for {program}, in case it had lost power"})
 	case zwave.Unconfirmed:
 		text := "did not confirm 16-bit node IDs, so {program} may ignore its reports; restart that program"
-		k.use.Report(Incident{Kind: incident.Assist, Wrong: true, Text: text})
+		k.config.Port.Report(incident.Incident{Kind: incident.Assist, Wrong: true, Text: text})
 	}
 }
 
 // filter returns the bytes from the stick that are meant for the program.
-func (k *nodeIDKeeper) filter(p []byte) (forward []byte) {
+func (k *Keeper) filter(p []byte) (forward []byte) {
 	k.update(func() { forward = k.machine.FromStick(k.now(), p) })
 	return forward
 }
 
-// tryWrite passes p to a Sink's TryWrite, which could not report a different number of bytes. So it writes nothing
+// TryWrite passes p to a Sink's TryWrite, which could not report a different number of bytes. So it writes nothing
 // while bytes may have to be removed.
-func (k *nodeIDKeeper) tryWrite(p []byte, to func([]byte) (int, error)) (int, error) {
+func (k *Keeper) TryWrite(p []byte, to func([]byte) (int, error)) (int, error) {
 	if k.isOff.Load() {
 		return to(p)
 	}
@@ -302,8 +329,8 @@ func (k *nodeIDKeeper) tryWrite(p []byte, to func([]byte) (int, error)) (int, er
 	return n, err
 }
 
-// write passes p to a Sink's Write, without the replies to our frame.
-func (k *nodeIDKeeper) write(p []byte, to func([]byte) (int, error)) (n int, err error) {
+// Write passes p to a Sink's Write, without the replies to our frame.
+func (k *Keeper) Write(p []byte, to func([]byte) (int, error)) (n int, err error) {
 	if k.isOff.Load() {
 		return to(p)
 	}
@@ -318,17 +345,17 @@ func (k *nodeIDKeeper) write(p []byte, to func([]byte) (int, error)) (n int, err
 	return len(p), err
 }
 
-// finish gives the held frames of a closed program a short time to enter the link, and then drops them. In an
+// Finish gives the held frames of a closed program a short time to enter the link, and then drops them. In an
 // outage it does not wait.
-func (k *nodeIDKeeper) finish(limit time.Duration) {
+func (k *Keeper) Finish(limit time.Duration) {
 	if !k.hasHeld() {
 		return
 	}
-	defer k.drop()
+	defer k.Drop()
 
 	timeout := time.NewTimer(min(limit, maxHeldAfterClose))
 	defer timeout.Stop()
-	for k.hasHeld() && k.use.View().Failure == nil {
+	for k.hasHeld() && !k.config.Port.IsInOutage() {
 		select {
 		case <-k.released:
 		case <-timeout.C:
@@ -337,28 +364,29 @@ func (k *nodeIDKeeper) finish(limit time.Duration) {
 	}
 }
 
-func (k *nodeIDKeeper) hasHeld() bool {
+func (k *Keeper) hasHeld() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.held.bytes > 0 || k.isReleasing
 }
 
-// save returns the state for restore, or nil if there is nothing to remember.
-func (k *nodeIDKeeper) save() *savedNodeIDs {
+// Save returns the state for Restore, or nil if there is nothing to remember.
+func (k *Keeper) Save() *Saved {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	state := k.machine.State()
 	if !state.IsWide && state.Asked == 0 {
 		return nil
 	}
-	return &savedNodeIDs{Machine: state, IsAway: k.isAway}
+	return &Saved{Machine: state, IsAway: k.isAway}
 }
 
-// restore continues from the state of a suspended use. from may be nil.
-func (k *nodeIDKeeper) restore(from *savedNodeIDs) {
-	from = cmp.Or(from, &savedNodeIDs{})
+// Restore continues from the state of a suspended use. from may be nil. hasAssist replaces Config.HasAssist.
+func (k *Keeper) Restore(from *Saved, hasAssist bool) {
+	k.config.HasAssist = hasAssist
+	from = cmp.Or(from, &Saved{})
 	k.isAway = from.IsAway
 	k.program.isPast.Store(true)
 	k.machine = zwave.NewNodeIDs(from.Machine)
-	k.machine.HasHost = k.use.Assist == session.AssistBoth
+	k.machine.HasHost = k.config.HasAssist
 }

@@ -1,4 +1,4 @@
-package use
+package assist
 
 import (
 	"cmp"
@@ -12,15 +12,16 @@ import (
 	"github.com/serialspan/serialspan/bridge/internal/stream/age"
 	"github.com/serialspan/serialspan/bridge/internal/stream/link"
 	"github.com/serialspan/serialspan/bridge/session"
+	"github.com/serialspan/serialspan/mesh/identity"
 )
 
 // zigbeeHost is the Zigbee assist on the program's host. It terminates the ASH protocol locally by running an
-// ash.HostSide. Three goroutines drive it: the caller of Use.Send, the link's outlet and a timer. The first two
+// ash.HostSide. Three goroutines drive it: the caller of Send, the link's outlet and a timer. The first two
 // wait for a slow receiver only when bytes pass unchanged, or when the session is full.
 type zigbeeHost struct {
-	use *Use
+	config Config
 
-	mu        sync.Mutex // acquired before Use.mu
+	mu        sync.Mutex
 	began     time.Time
 	sleepStep func() time.Duration // see standstill.SleepSteps
 	hostSide  *ash.HostSide
@@ -46,9 +47,9 @@ type SavedZigbee struct {
 	Refused string
 }
 
-func newZigbeeHost(u *Use) *zigbeeHost {
-	h := &zigbeeHost{use: u, began: time.Now(), hostSide: new(ash.HostSide), retry: backoff.Backoff{First: time.Millisecond, Max: 100 * time.Millisecond}}
-	h.sleepStep = standstill.SleepSteps(u.slept)
+func newZigbeeHost(c Config) *zigbeeHost {
+	h := &zigbeeHost{config: c, began: time.Now(), hostSide: new(ash.HostSide), retry: backoff.Backoff{First: time.Millisecond, Max: 100 * time.Millisecond}}
+	h.sleepStep = standstill.SleepSteps(c.Slept)
 	h.flushed.L = &h.mu
 	h.timer = time.AfterFunc(time.Hour, func() { h.step(func(time.Duration) {}) })
 	h.timer.Stop()
@@ -60,14 +61,14 @@ func newZigbeeHost(u *Use) *zigbeeHost {
 func (h *zigbeeHost) step(f func(now time.Duration)) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	l, err := h.use.linkAfter(nil)
+	l, err := h.config.Port.OpenLink()
 	if err != nil {
 		return err
 	}
 
 	now := time.Since(h.began)
-	view := h.use.View()
-	h.hostSide.IsConnected = view.Connected && view.Failure == nil
+	reach := h.config.Port.Reach()
+	h.hostSide.IsConnected = reach.HasStream && !reach.HasFailed && !reach.IsAway
 	h.hostSide.AddSleep(now, h.sleepStep())
 
 	f(now)
@@ -82,7 +83,7 @@ func (h *zigbeeHost) step(f func(now time.Duration)) error {
 		l.Verify()
 	}
 	if p := h.hostSide.ToHost(); len(p) > 0 && !h.writing {
-		n, _ := h.use.sink().Sink.TryWrite(p) // on an error, the goroutine that reads the program ends the use
+		n, _ := h.config.Output.TryWrite(p) // on an error, the goroutine that reads the program ends the use
 		h.hostSide.Wrote(n)
 		if n > 0 {
 			h.retry.Reset()
@@ -102,9 +103,9 @@ func (h *zigbeeHost) step(f func(now time.Duration)) error {
 	return nil
 }
 
-// handlesGap returns true if the new session is taking over an active assist. Normally nothing is lost then: the
+// HandlesGap returns true if the new session is taking over an active assist. Normally nothing is lost then: the
 // owner has kept the frames that it acknowledged, and the stick retransmits the others.
-func (h *zigbeeHost) handlesGap() bool {
+func (h *zigbeeHost) HandlesGap() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.hostSide.IsAdopting() {
@@ -116,17 +117,15 @@ func (h *zigbeeHost) handlesGap() bool {
 // lateGapObserver is a Sink that is notified of a gap from settleGap. LateGap must not block, or call the use.
 type lateGapObserver interface{ LateGap() }
 
-// settleGap reports the gap that handlesGap has suppressed, if the assist switches off before gapUntil. mu is held.
+// settleGap reports the gap that HandlesGap has suppressed, if the assist switches off before gapUntil. mu is held.
 func (h *zigbeeHost) settleGap(now time.Duration) {
-	switch u := h.use; {
+	switch {
 	case now >= h.gapUntil:
 	case !h.hostSide.IsOn():
 		h.gapUntil = 0
-		u.mu.Lock()
-		u.counters.countGap(0)
-		u.mu.Unlock()
-		u.Report(incident.Lost(incident.FromDevice, 0, "it was temporarily without a session"))
-		if observer, ok := u.programSink.(lateGapObserver); ok {
+		h.config.Port.CountGap()
+		h.config.Port.Report(incident.Lost(incident.FromDevice, 0, "it was temporarily without a session"))
+		if observer, ok := h.config.Program.(lateGapObserver); ok {
 			observer.LateGap()
 		}
 	case h.gapUntil == ash.Never && !h.hostSide.IsAdopting():
@@ -135,33 +134,30 @@ func (h *zigbeeHost) settleGap(now time.Duration) {
 }
 
 func (h *zigbeeHost) count(refusals int, reset bool) {
-	u := h.use
 	if refusals > 0 {
-		u.mu.Lock()
-		u.counters.totals.Refusals += refusals
-		u.mu.Unlock()
-		u.Report(incident.Incident{
+		h.config.Port.CountRefusals(refusals)
+		h.config.Port.Report(incident.Incident{
 			Kind:  incident.Assist,
 			Wrong: true,
 			Text:  "the assist refused a command from {program}, since the stick did not respond in time",
 		})
 	}
 	if reset {
-		u.log.Info("assist lost sync with the stick; forcing the program to reset it")
-		u.Report(incident.Incident{
+		h.config.Log.Info("assist lost sync with the stick; forcing the program to reset it")
+		h.config.Port.Report(incident.Incident{
 			Kind: incident.Reset,
 			Text: "the assist lost sync with the stick, for example after a replug or an agent crash, so {program} has to reset it",
 		})
 	}
 }
 
-func (h *zigbeeHost) send(p []byte, written age.Stamp) error {
+func (h *zigbeeHost) Send(p []byte, written age.Stamp) error {
 	passes := false
 	if err := h.step(func(now time.Duration) { passes = h.hostSide.FromHost(now, p) }); err != nil {
 		return err
 	}
 	if passes {
-		_, err := h.use.send(p, 0, written)
+		_, err := h.config.Port.Forward(p, 0, written)
 		return err
 	}
 	h.mu.Lock()
@@ -172,8 +168,8 @@ func (h *zigbeeHost) send(p []byte, written age.Stamp) error {
 	return nil
 }
 
-// write always reports all of p as written. After an error, the remaining bytes stay in the state machine.
-func (h *zigbeeHost) write(to link.Sink, p []byte) (int, error) {
+// Write always reports all of p as written. After an error, the remaining bytes stay in the state machine.
+func (h *zigbeeHost) Write(to link.Sink, p []byte) (int, error) {
 	if h.step(func(now time.Duration) { h.hostSide.FromOwner(now, p) }) != nil {
 		return len(p), nil
 	}
@@ -193,56 +189,56 @@ func (h *zigbeeHost) write(to link.Sink, p []byte) (int, error) {
 	return len(p), err
 }
 
-func (h *zigbeeHost) apply(c session.Control) {
+func (h *zigbeeHost) Apply(c session.Control) {
 	_ = h.step(func(now time.Duration) { h.hostSide.Control(now, c) })
 }
 
-func (h *zigbeeHost) describe(o *session.Open) {
+func (h *zigbeeHost) Describe(o *session.Open) {
 	o.Assist = session.AssistNone
 	o.Zigbee = true
 }
 
-func (h *zigbeeHost) accepted(a session.Accept, from Target) {
+func (h *zigbeeHost) Accepted(a session.Accept, owner identity.NodeID) {
 	_ = h.step(func(now time.Duration) {
 		h.hostSide.Accepted(now, a)
 		switch {
 		case a.Zigbee:
 			h.refused = ""
 		case !a.Resumed:
-			h.refused = cmp.Or(a.NoZigbee, "the device's host runs an older version; update "+from.node())
-			h.use.log.Warn("no Zigbee assist", "node", from.Owner, "reason", h.refused)
+			h.refused = cmp.Or(a.NoZigbee, "the device's host has not granted it; check that host's log")
+			h.config.Log.Warn("no Zigbee assist", "node", owner, "reason", h.refused)
 		case h.refused == "":
 			h.refused = "the session began before assist was set; restart the program"
 		}
 	})
 }
 
-func (h *zigbeeHost) sessionBegins() {}
+func (h *zigbeeHost) SessionBegins() {}
 
-func (h *zigbeeHost) sessionEnds() { _ = h.step(func(time.Duration) { h.hostSide.SessionEnds() }) }
+func (h *zigbeeHost) SessionEnds() { _ = h.step(func(time.Duration) { h.hostSide.SessionEnds() }) }
 
-func (h *zigbeeHost) status() (AssistState, string) {
+func (h *zigbeeHost) Status() (State, string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch {
 	case h.refused != "":
-		return AssistRefused, h.refused
+		return Refused, h.refused
 	case h.hostSide.IsOn():
-		return AssistOn, ""
+		return On, ""
 	}
-	return AssistOff, "it starts when the program resets a Silicon Labs stick; until then all bytes pass unchanged"
+	return Off, "it starts when the program resets a Silicon Labs stick; until then all bytes pass unchanged"
 }
 
-// reportsLostStick reports whether the assist makes the program reset a stick that has lost its power.
-func (h *zigbeeHost) reportsLostStick() bool {
+// ResetsLostStick implements Assist.
+func (h *zigbeeHost) ResetsLostStick() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.refused == "" && h.hostSide.ReportsLostStick()
 }
 
-func (h *zigbeeHost) noteStateLost() { h.hostSide.AssumeUnknownRun() }
+func (h *zigbeeHost) NoteStateLost() { h.hostSide.AssumeUnknownRun() }
 
-func (h *zigbeeHost) start() (stop func()) {
+func (h *zigbeeHost) Start() (stop func()) {
 	_ = h.step(func(time.Duration) {}) // frames from the previous process may be waiting
 	return h.stop
 }
@@ -255,19 +251,19 @@ func (h *zigbeeHost) stop() {
 	h.flushed.Broadcast()
 }
 
-func (h *zigbeeHost) save(to *Saved) {
+func (h *zigbeeHost) Save(l *link.Consumer) Saved {
 	_ = h.step(func(time.Duration) {}) // flush into the link, which accepts all messages while it is suspended
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	to.Zigbee = &SavedZigbee{Near: h.hostSide.Save(time.Since(h.began)), Age: h.use.Link().Age(), Refused: h.refused}
+	return Saved{Zigbee: &SavedZigbee{Near: h.hostSide.Save(time.Since(h.began)), Age: l.Age(), Refused: h.refused}}
 }
 
-func (h *zigbeeHost) restore(from *SavedZigbee) {
-	hostSide, now, err := ash.RestoreHostSide(from.Near, max(h.use.link.Age()-from.Age, 0))
+func (h *zigbeeHost) restore(from *SavedZigbee, l *link.Consumer) {
+	hostSide, now, err := ash.RestoreHostSide(from.Near, max(l.Age()-from.Age, 0))
 	if err != nil {
-		h.use.log.Info("cannot resume the previous process's assist", "err", err)
-		h.use.Link().OfferControl(session.Control{Kind: session.KindZigbeeOff})
-		h.noteStateLost()
+		h.config.Log.Info("cannot resume the previous process's assist", "err", err)
+		l.OfferControl(session.Control{Kind: session.KindZigbeeOff})
+		h.NoteStateLost()
 		return
 	}
 	h.mu.Lock()

@@ -1,4 +1,4 @@
-package use
+package nodeids
 
 import (
 	"slices"
@@ -10,7 +10,7 @@ import (
 // maxHeld limits the bytes that wait for a Z-Wave stick's response. A program sends one frame at a time.
 const maxHeld = 4096
 
-// heldWrite holds the arguments of a call of Use.send.
+// heldWrite holds the arguments of a call of Keeper.Send.
 type heldWrite struct {
 	data     []byte
 	ageLimit time.Duration
@@ -25,7 +25,7 @@ func (w heldWrite) stamp() age.Stamp {
 	return w.written.AddOutageAge(max(0, heldFor-w.heldAt.OutageAge()))
 }
 
-// heldWrites is the queue of a nodeIDKeeper. The zero value is empty.
+// heldWrites is the queue of a Keeper. The zero value is empty.
 type heldWrites struct {
 	writes []heldWrite
 	bytes  int
