@@ -168,7 +168,7 @@ func openTerminal(ctx context.Context, config use.Config, r roughness) (*termina
 
 func (t *terminal) start(from *use.Saved) {
 	options := use.Options{Device: "stick", SurvivesRestart: true, FailFast: !t.rough.isRough, Hangup: t.rough.hangup}
-	u := use.New(&t.config, slog.New(slog.DiscardHandler), t, use.NewRight(session.TakeNormal), options)
+	u := use.New(&t.config, slog.New(slog.DiscardHandler), t, use.NewMemory(session.TakeNormal), options)
 	if from != nil {
 		if err := u.Resume(from); err != nil {
 			panic(err)

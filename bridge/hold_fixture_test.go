@@ -120,7 +120,7 @@ func (f *loggerFixture) start(host byte, o use.Options, change func(*use.Config)
 
 	p := new(loggerProgram)
 	o.Device, o.Kind = "logger", "pty"
-	p.Use = use.New(&config, f.Logger("consumer"), p, use.NewRight(session.TakeNormal), o)
+	p.Use = use.New(&config, f.Logger("consumer"), p, use.NewMemory(session.TakeNormal), o)
 	p.Start(f.Ctx, &f.Running, func(error) {
 		p.mu.Lock()
 		defer p.mu.Unlock()

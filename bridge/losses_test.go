@@ -112,7 +112,7 @@ func (s *lossFixture) open(o use.Options) *use.Use {
 	o.Device = "stick"
 	to := new(terminal)
 	to.Conn, _ = net.Pipe()
-	u := use.New(&config, s.Logger("consumer"), to, use.NewRight(session.TakeNormal), o)
+	u := use.New(&config, s.Logger("consumer"), to, use.NewMemory(session.TakeNormal), o)
 	u.Start(standstill.WithHold(s.Ctx, s.agent.pass), &s.Running, func(error) {})
 	synctest.Wait()
 	return u

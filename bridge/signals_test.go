@@ -196,7 +196,7 @@ func (r *signalRun) start(t *testing.T) *use.Use {
 	if r.hasAssist {
 		options.Assist = session.AssistBoth
 	}
-	u := use.New(&config, r.Logger("consumer"), new(loggerProgram), use.NewRight(session.TakeNormal), options)
+	u := use.New(&config, r.Logger("consumer"), new(loggerProgram), use.NewMemory(session.TakeNormal), options)
 	u.Start(r.Ctx, &r.Running, func(error) {})
 	if err := u.Await(); err != nil {
 		t.Fatal(err)

@@ -10,9 +10,9 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/serialspan/serialspan/bridge/attach/internal/listener"
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
 	"github.com/serialspan/serialspan/bridge/attach/internal/modbusport"
+	"github.com/serialspan/serialspan/bridge/attach/internal/sockport"
 	"github.com/serialspan/serialspan/bridge/attach/internal/streamport"
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/chans"
@@ -130,7 +130,7 @@ func (a *Attacher) startLocked(t *attachment) {
 	})
 }
 
-// Attach adds an attachment. While Run is running, Attach waits until the link or the listener has been
+// Attach adds an attachment. While Run is running, Attach waits until the link or the listening socket has been
 // created, which takes milliseconds, and fails if that is not possible. Otherwise Run creates them when
 // it starts. Attaching the same device at the same path or address again changes nothing.
 func (a *Attacher) Attach(s client.AttachmentSpec, by Requester) (use.Status, error) {
@@ -186,7 +186,7 @@ func (a *Attacher) freeID(where string) string {
 	return id
 }
 
-// Detach ends an attachment. When it returns, the link or listener is gone and the session is
+// Detach ends an attachment. When it returns, the link or listening socket is gone and the session is
 // closed. Its error wraps ErrNoAttachment.
 func (a *Attacher) Detach(id string) error {
 	a.mu.Lock()
@@ -214,7 +214,7 @@ func (a *Attacher) Take(id string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if t := a.attachments[id]; t != nil {
-		t.Right.Force()
+		t.Memory.Right.Force()
 	}
 }
 
@@ -305,14 +305,14 @@ func (a *Attacher) newAttachment(id string, s client.AttachmentSpec, by Requeste
 	case s.Kind() == client.KindUnix:
 		t.side = a.newStreamPort(t.Attachment, a.system.unixSocket(s, by))
 	case s.Kind() == client.KindModbus:
-		t.side = modbusport.New(t.Attachment, listener.TCP(s), &a.browsers)
+		t.side = modbusport.New(t.Attachment, sockport.TCP(s), &a.browsers)
 	default:
-		t.side = a.newStreamPort(t.Attachment, listener.TCP(s))
+		t.side = a.newStreamPort(t.Attachment, sockport.TCP(s))
 	}
 	return t
 }
 
-func (a *Attacher) newStreamPort(t *local.Attachment, open listener.Open) *streamport.Port {
+func (a *Attacher) newStreamPort(t *local.Attachment, open sockport.Open) *streamport.Port {
 	p := streamport.New(t, open, &a.browsers)
 	a.system.keepClients(p, t)
 	return p

@@ -13,8 +13,8 @@
 //
 //	ptyport     PTY                           with tty and record
 //	usbport     virtual USB stick             with tty and record
-//	streamport  TCP, RFC 2217, UNIX socket    with listener, unixsocket and clientstore
-//	modbusport  Modbus TCP                    with listener
+//	streamport  TCP, RFC 2217, UNIX socket    with sockport, unixsocket and clientstore
+//	modbusport  Modbus TCP                    with sockport
 //
 // # Restarts
 //

@@ -21,7 +21,7 @@ type Memory struct {
 	Links map[string]MadeLink `json:"links,omitempty"`
 	// ZWave holds the device names of the attachments that last found a Z-Wave stick. Their programs wait for it.
 	ZWave map[string]bool `json:"zwave,omitempty"`
-	// Undelivered holds the IDs of the listeners whose clients had bytes for the device when the Attacher stopped. If the
+	// Undelivered holds the IDs of the listening sockets whose clients had bytes for the device when the Attacher stopped. If the
 	// store does not pass those clients on, the next Attacher counts a gap.
 	Undelivered map[string]bool `json:"undelivered,omitempty"`
 }

@@ -12,9 +12,9 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/attach/internal/clientstore"
-	"github.com/serialspan/serialspan/bridge/attach/internal/listener"
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
 	"github.com/serialspan/serialspan/bridge/attach/internal/ptyport"
+	"github.com/serialspan/serialspan/bridge/attach/internal/sockport"
 	"github.com/serialspan/serialspan/bridge/attach/internal/streamport"
 	"github.com/serialspan/serialspan/bridge/attach/internal/tty"
 	"github.com/serialspan/serialspan/bridge/attach/internal/unixsocket"
@@ -81,8 +81,8 @@ func (s *system) keepClients(p *streamport.Port, a *local.Attachment) {
 	})
 }
 
-// unixSocket returns a function that creates the listener of a UNIX socket attachment.
-func (s *system) unixSocket(spec client.AttachmentSpec, by Requester) listener.Open {
+// unixSocket returns a function that creates the listening socket of a UNIX socket attachment.
+func (s *system) unixSocket(spec client.AttachmentSpec, by Requester) sockport.Open {
 	return func(context.Context) (net.Listener, error) { return unixsocket.Listen(s.link(spec, by), spec.File()) }
 }
 

@@ -5,8 +5,8 @@ package attach
 import (
 	"os"
 
-	"github.com/serialspan/serialspan/bridge/attach/internal/listener"
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
+	"github.com/serialspan/serialspan/bridge/attach/internal/sockport"
 	"github.com/serialspan/serialspan/bridge/attach/internal/streamport"
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -39,7 +39,7 @@ func (system) check(s client.AttachmentSpec) error {
 
 // newTerminal and unixSocket are never called, because check refuses their kinds.
 func (system) newTerminal(*local.Attachment, Requester) local.Side       { return nil }
-func (system) unixSocket(client.AttachmentSpec, Requester) listener.Open { return nil }
+func (system) unixSocket(client.AttachmentSpec, Requester) sockport.Open { return nil }
 
 func (system) keepClients(*streamport.Port, *local.Attachment)   {}
 func (system) cleanUp(map[string]*attachment)                    {}

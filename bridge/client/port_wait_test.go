@@ -280,7 +280,7 @@ func TestHoldExpiryInQueueIsBusy(t *testing.T) {
 	withBusyBoard(t, profile.BusyWait, func(t *testing.T, f *bridgetest.Fixture, _ *client.Port) {
 		for hold := 12 * time.Second; hold < 18*time.Second; hold += time.Second / 2 {
 			config := f.Uses(2, hold)
-			u := use.New(&config, slog.New(slog.DiscardHandler), nil, use.NewRight(session.TakeNormal), use.Options{Device: "board", Kind: "pty"})
+			u := use.New(&config, slog.New(slog.DiscardHandler), nil, use.NewMemory(session.TakeNormal), use.Options{Device: "board", Kind: "pty"})
 			var workers sync.WaitGroup
 			u.Start(t.Context(), &workers, func(err error) {
 				if !errors.Is(err, session.CodeBusy) {

@@ -65,7 +65,7 @@ type device struct {
 	offer                Offer
 	isZWave              bool
 	inUse                chan struct{} // a semaphore, held by the tenure that is using the device
-	right                *use.Right
+	memory               *use.Memory
 	clock                *age.Clock // measures the age of the clients' bytes
 	accepting            accept.Loop
 	workers              sync.WaitGroup  // the goroutines that run waits for
@@ -115,7 +115,7 @@ func newDevice(config *Config, o Offer, announcementsChanged chan<- struct{}) *d
 	d := &device{
 		config: config, offer: o, announcementsChanged: announcementsChanged, log: config.Logger.With("device", o.Device),
 		isZWave: kinds.Of(o.Stick.Kind).IsZWave,
-		inUse:   make(chan struct{}, 1), right: use.NewRight(session.TakePolite), clients: map[*clientConn]struct{}{},
+		inUse:   make(chan struct{}, 1), memory: use.NewMemory(session.TakePolite), clients: map[*clientConn]struct{}{},
 	}
 	d.clock = age.NewClock(config.Use.Slept)
 	d.changed = sync.NewCond(&d.mu)

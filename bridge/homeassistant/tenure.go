@@ -233,7 +233,7 @@ func (t *tenure) startUse(ctx context.Context, before uart.Status) *use.Use {
 	if t.client != nil && d.config.Observe != nil {
 		config = d.config.Observe(o.Device, config)
 	}
-	u := use.New(&config, d.log, t, d.right, o)
+	u := use.New(&config, d.log, t, d.memory, o)
 	if o.Assist == session.AssistZigbee && t.use != nil { // the client continues with the frame numbers of the previous use
 		u.Replace(session.ID{})
 	}

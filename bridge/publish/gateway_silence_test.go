@@ -200,7 +200,7 @@ func TestSilentGatewayIsReset(t *testing.T) {
 			script := g.DialOwner(session.Open{Device: "printer"})
 			g.cut()
 			script.Write([]byte("M104"))
-			script.Control(session.Control{Kind: session.KindListens, Bits: 1})
+			script.Control(session.Control{Kind: session.KindHalfClosed, Bits: 1})
 		},
 	} {
 		withWiFiGateway(t, name, longShared, func(_ *testing.T, g *wifiGateway) {

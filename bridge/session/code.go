@@ -65,7 +65,7 @@ type CloseError struct {
 	// IsQueued applies to CodeBusy. It means that the consumer waits for its turn under "busy: wait".
 	IsQueued bool
 	// TurnMillis applies to CodeBusy. If it is not 0, the device is a printer that an OPEN with TakeNormal gets once the
-	// holder has paused for JobPause. It says how long a new program may wait for that.
+	// holder has paused for TurnPause. It says how long a new program may wait for that.
 	TurnMillis uint64
 	// HasDied applies to CodeNormal. It means that the consumer's process has ended without closing the session, and its
 	// agent has sent the CLOSE instead. The controls of the program's close are then missing.

@@ -38,8 +38,8 @@ const (
 	// MeteredHold is the minimum hold time on a metered link. An idle side notices an outage only after
 	// MeteredPing, and the session must still exist then.
 	MeteredHold = 45 * time.Second
-	// JobPause is the shortest pause that ends a program's job; see CloseError.TurnMillis.
-	JobPause = 10 * time.Second
+	// TurnPause is the shortest pause that ends a program's turn at a printer; see CloseError.TurnMillis.
+	TurnPause = 10 * time.Second
 	// PlaceKept is how long a consumer's host keeps its place in the queue; see CloseError.KeepsPlace.
 	PlaceKept = 15 * time.Minute
 	// OwnerLag is how much longer than the consumer the owner waits before it sends a PING. Without it,

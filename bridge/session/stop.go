@@ -146,7 +146,7 @@ func (b bufferedControl) affectsBytes() bool {
 	if err := decoding.Unmarshal(b.Body, &c); err != nil {
 		return true
 	}
-	harmless := []Kind{KindDone, KindListens, KindMark, KindFlushed, KindLingers, KindCaughtUp, KindNeedsPower, KindFence}
+	harmless := []Kind{KindDone, KindHalfClosed, KindMark, KindFlushed, KindLingers, KindCaughtUp, KindNeedsPower, KindFence}
 	return !c.AtClose && !slices.Contains(harmless, c.Kind)
 }
 

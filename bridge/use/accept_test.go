@@ -33,7 +33,7 @@ func startAccepted(t *testing.T, target use.Target, options use.Options, accept 
 
 	config := f.Uses(1, time.Minute)
 	config.Resolve = func(context.Context, string) (use.Target, error) { return target, nil }
-	u := use.New(&config, f.Logger("consumer"), new(countingSink), use.NewRight(session.TakeNormal), options)
+	u := use.New(&config, f.Logger("consumer"), new(countingSink), use.NewMemory(session.TakeNormal), options)
 	u.Start(f.Ctx, &f.Running, func(error) {})
 	synctest.Wait()
 	return u
@@ -89,7 +89,7 @@ func TestQueueAgesDuringTheOpen(t *testing.T) {
 		config.Resolve = func(context.Context, string) (use.Target, error) {
 			return use.Target{Owner: bridgetest.Owner, Device: "lab", RoundTrip: 3 * time.Second}, nil
 		}
-		u := use.New(&config, f.Logger("consumer"), new(countingSink), use.NewRight(session.TakeNormal), use.Options{Device: "lab"})
+		u := use.New(&config, f.Logger("consumer"), new(countingSink), use.NewMemory(session.TakeNormal), use.Options{Device: "lab"})
 		u.Start(f.Ctx, &f.Running, func(error) {})
 		time.Sleep(delay + time.Second)
 

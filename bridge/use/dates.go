@@ -32,10 +32,10 @@ func (t *firstTurn) accepted(accept session.Accept) {
 	u := t.use
 	queued := t.queued + time.Duration(min(accept.QueuedMillis, uint64(time.Hour.Milliseconds())))*time.Millisecond
 	u.opening.CompareAndSwap(nil, &period{from: u.began, until: time.Now()})
-	isConnectedClient := u.isSocket() && !u.reporter.HasClosed.Load()
+	isConnectedClient := u.frontend.IsSocket && !u.reporter.HasClosed.Load()
 
 	switch {
-	case u.OnBusy != nil && (t.hasWaited || queued > 0):
+	case u.IsWaiter && (t.hasWaited || queued > 0):
 		u.Clock.Excuse(0)
 	case isConnectedClient && queued > 0:
 		u.Clock.Excuse(max(0, time.Since(u.began)-queued))
@@ -53,9 +53,6 @@ func (u *Use) waitedForOpen(d time.Duration) time.Duration {
 	}
 	return max(0, min(d-time.Since(opening.until), opening.until.Sub(opening.from)))
 }
-
-// isSocket reports whether the program is a client of a listener.
-func (o *Options) isSocket() bool { return o.Kind == "tcp" || o.Kind == "rfc2217" || o.Kind == "unix" }
 
 // limitAge chooses how max_stale is enforced on the next stream. This is the only switch between dates and the
 // outage age, for older owners and the assists. handshake is the time since the OPEN was sent.

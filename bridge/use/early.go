@@ -27,7 +27,7 @@ type earlyBytes struct {
 	slept  time.Duration // the result of Use.slept at that time
 }
 
-func (e *earlyBytes) tickets() *Tickets { return cmp.Or(e.use.config.Tickets, &e.use.right.tickets) }
+func (e *earlyBytes) tickets() *Tickets { return cmp.Or(e.use.config.Tickets, &e.use.memory.tickets) }
 
 // describe returns Open.Early for an OPEN that is sent on conn at the time now.
 func (e *earlyBytes) describe(open session.Open, target Target, conn net.Conn, now time.Time) *session.Early {
@@ -62,7 +62,7 @@ func (e *earlyBytes) isCertainToAccept(open session.Open, now time.Time) bool {
 	isFirst := open.Attempt == 1 && !open.Resume && !u.decider.state().HadDeviceBefore
 	isFresh := waited < session.MinAllowance && !u.longWait.isOn()
 
-	hasWriter := !u.ReadOnly && !u.Unopened && u.OnBusy == nil
+	hasWriter := !u.ReadOnly && !u.Unopened && !u.IsWaiter
 	isPlain := u.assist == nil && !kinds.Of(e.target.Kind).HasKnownPrograms
 	return isFirst && isFresh && hasWriter && isPlain
 }

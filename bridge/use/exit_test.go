@@ -60,7 +60,7 @@ func TestCommandWaitsForItsListener(t *testing.T) {
 					config.LastHold = 0
 				}
 				began := time.Now()
-				listenedFor := func() time.Duration {
+				readFor := func() time.Duration {
 					if now := time.Since(began); now > test.from && now < test.until {
 						return now - test.from
 					}
@@ -70,7 +70,7 @@ func TestCommandWaitsForItsListener(t *testing.T) {
 
 				var workers sync.WaitGroup
 				defer workers.Wait()
-				u := use.New(&config, f.Logger("consumer"), nowhere{}, use.NewRight(session.TakeNormal), use.Options{Device: "lab", ListenedFor: listenedFor})
+				u := use.New(&config, f.Logger("consumer"), nowhere{}, use.NewMemory(session.TakeNormal), use.Options{Device: "lab", ReadFor: readFor})
 				u.Start(t.Context(), &workers, func(error) {})
 				_, _ = u.SendStamped([]byte("start"), u.Clock.Now())
 				u.Finish(u.HoldTime(), nil)

@@ -38,7 +38,7 @@ func TestFirstCommandAgesDuringSuspend(t *testing.T) {
 				config := f.Uses(1, session.DefaultHold)
 				config.Slept, config.LastHold = laptop.total, test.hold
 				laptop.suspend(test.before)
-				u := use.New(&config, f.Logger("consumer"), new(inbox), use.NewRight(session.TakeNormal), use.Options{Device: "lock"})
+				u := use.New(&config, f.Logger("consumer"), new(inbox), use.NewMemory(session.TakeNormal), use.Options{Device: "lock"})
 				u.Start(f.Ctx, &f.Running, func(error) {})
 				if err := u.Send([]byte("unlock")); err != nil {
 					t.Fatal(err)

@@ -38,7 +38,7 @@ func (s *pieces) SetWriteDeadline(time.Time) error       { return nil }
 func (s *pieces) Apply(context.Context, session.Control) {}
 func (s *pieces) Purge(uint64)                           {}
 
-func startUse(f *bridgetest.Fixture, to link.Sink, right *use.Right, o use.Options) *use.Use {
+func startUse(f *bridgetest.Fixture, to link.Sink, right *use.Memory, o use.Options) *use.Use {
 	synctest.Wait()
 	config := f.Uses(1, time.Minute)
 	o.Device = "garage-zwave"
@@ -65,7 +65,7 @@ func TestGather(t *testing.T) {
 				f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
 				defer f.Close()
 				to := &pieces{began: time.Now()}
-				u := startUse(f, to, use.NewRight(session.TakeNormal), use.Options{Gather: 5 * time.Millisecond})
+				u := startUse(f, to, use.NewMemory(session.TakeNormal), use.Options{Gather: 5 * time.Millisecond})
 
 				for range c.writes {
 					_, _ = f.Port(bridgetest.Zwave.Path).FromDevice.Write(make([]byte, c.size))
@@ -106,7 +106,7 @@ func TestGatherFlushOfStalledApplication(t *testing.T) {
 		defer f.Close()
 		to := &stalled{resume: make(chan struct{})}
 		defer close(to.resume)
-		u := startUse(f, to, use.NewRight(session.TakeNormal), use.Options{Gather: 5 * time.Millisecond})
+		u := startUse(f, to, use.NewMemory(session.TakeNormal), use.Options{Gather: 5 * time.Millisecond})
 		_, _ = f.Port(bridgetest.Zwave.Path).FromDevice.Write(make([]byte, 10_000))
 		synctest.Wait()
 		u.Purge(session.PurgeReceive) // must not block
@@ -121,7 +121,7 @@ func TestListenerYields(t *testing.T) {
 			rule := profile.Rule{Match: profile.Match{Path: bridgetest.Zwave.Path}, Busy: busy}
 			f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
 			defer f.Close()
-			right := use.NewRight(session.TakeNormal)
+			right := use.NewMemory(session.TakeNormal)
 			u := startUse(f, &pieces{}, right, use.Options{})
 			other := func() error {
 				synctest.Wait()
@@ -129,14 +129,14 @@ func TestListenerYields(t *testing.T) {
 				return err
 			}
 
-			u.SetListening(true)
-			u.SetListening(false)
+			u.SetHalfClosed(true)
+			u.SetHalfClosed(false)
 			if other() == nil {
 				t.Errorf("%s: a use that sends again has lost the device", busy)
 			}
 
 			time.Sleep(time.Minute) // let the other consumer's place in the queue expire
-			u.SetListening(true)
+			u.SetHalfClosed(true)
 			if err := other(); err != nil {
 				t.Fatalf("%s: open while the use is only listening: %v", busy, err)
 			}

@@ -1,6 +1,7 @@
 package use
 
 import (
+	"github.com/serialspan/serialspan/bridge/internal/frontend"
 	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus/consumer"
 	"github.com/serialspan/serialspan/bridge/use/internal/modbusclient"
 	"github.com/serialspan/serialspan/registry/naming"
@@ -28,10 +29,10 @@ func (u *Use) IsModbusServer() bool { return u.Modbus.Requests.CurrentBus().Serv
 
 // deadlineAdvice implements modbusclient.Config.DeadlineAdvice.
 func (o *Options) deadlineAdvice(next string) string {
-	switch o.Kind {
-	case "run":
+	switch frontend.Of(o.Kind).Deadline {
+	case frontend.DeadlineInFlag:
 		return next + " (for serialspan run: --answer-within)"
-	case "console", "browser", "esphome":
+	case frontend.DeadlineNowhere:
 		return "this kind of program cannot set answer_within, so use a PTY instead: serialspan attach " + naming.ShellWord(o.Device)
 	}
 	return next + " (in Go: PortOptions.AnswerWithin)"

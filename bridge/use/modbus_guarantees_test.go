@@ -23,7 +23,7 @@ import (
 // start starts a Use of the bus and returns it with its ModbusRecord.
 func (w *busFixture) start(o use.Options) (*use.Use, *use.ModbusRecord) {
 	o.Device, o.ModbusRecord = busName, new(use.ModbusRecord)
-	u := use.New(new(w.Uses(1, time.Minute)), w.Logger("consumer"), new(countingSink), use.NewRight(session.TakeNormal), o)
+	u := use.New(new(w.Uses(1, time.Minute)), w.Logger("consumer"), new(countingSink), use.NewMemory(session.TakeNormal), o)
 	u.Start(w.Ctx, &w.Running, func(error) {})
 	synctest.Wait()
 	return u, o.ModbusRecord

@@ -51,7 +51,7 @@ func TestModbusServerDeadlines(t *testing.T) {
 			w.Serve = func(conn net.Conn) { _ = w.Publisher.Serve(w.OwnerCtx, stalling{conn, w}, identity.NodeID{1}) }
 		})
 		time.Sleep(time.Second)
-		u := use.New(new(w.Uses(1, time.Minute)), w.Logger("consumer"), discardSink{}, use.NewRight(session.TakeNormal), use.Options{Device: busName})
+		u := use.New(new(w.Uses(1, time.Minute)), w.Logger("consumer"), discardSink{}, use.NewMemory(session.TakeNormal), use.Options{Device: busName})
 		u.Start(w.Ctx, &w.Running, func(error) {})
 		time.Sleep(time.Second)
 

@@ -329,7 +329,7 @@ func (*countingSink) Purge(uint64)                           {}
 func TestModbusAfterARestart(t *testing.T) {
 	onBus(t, busRule(), func(t *testing.T, w *busFixture) {
 		config, program := w.Uses(1, time.Minute), new(countingSink)
-		u := use.New(&config, w.Logger("consumer"), program, use.NewRight(session.TakeNormal), use.Options{Device: busName})
+		u := use.New(&config, w.Logger("consumer"), program, use.NewMemory(session.TakeNormal), use.Options{Device: busName})
 		u.Replace(session.ID{1})
 		u.Start(w.Ctx, &w.Running, func(error) {})
 		_ = u.Send(request(6, 1))

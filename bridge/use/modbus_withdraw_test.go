@@ -82,7 +82,7 @@ func (s *slowServer) block() {
 
 // startUse returns a use without waiting for its session. Its requests may wait for the slow read, as on a PTY.
 func (s *slowServer) startUse(ctx context.Context) *use.Use {
-	u := use.New(new(s.Uses(2, time.Minute)), s.Logger("consumer"), new(countingSink), use.NewRight(session.TakeNormal), use.Options{Device: busName, AnswerWithin: 15 * time.Second})
+	u := use.New(new(s.Uses(2, time.Minute)), s.Logger("consumer"), new(countingSink), use.NewMemory(session.TakeNormal), use.Options{Device: busName, AnswerWithin: 15 * time.Second})
 	u.Start(ctx, &s.Running, func(error) {})
 	return u
 }

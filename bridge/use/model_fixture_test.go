@@ -104,7 +104,7 @@ type model struct {
 	*input
 	rule  profile.Rule
 	kind  string
-	right *use.Right
+	right *use.Memory
 	// measured is the round trip that the mesh reports to the next use. Without it, a slow open counts as an outage.
 	measured time.Duration
 
@@ -357,7 +357,7 @@ func (m *model) restartConsumer(d time.Duration) {
 
 // startAgent starts the program's use. The backlog has waited for the given time.
 func (m *model) startAgent(from *use.Saved, waited time.Duration) {
-	m.right = use.NewRight(session.TakeNormal)
+	m.right = use.NewMemory(session.TakeNormal)
 	m.startUse(from, waited)
 }
 

@@ -41,7 +41,7 @@ func (r *outageRecorder) isWaitForTurn(err error) bool {
 	if closed, ok := errors.AsType[*session.CloseError](err); ok && closed.IsQueued {
 		return true
 	}
-	return isInUse(err) && r.use.OnBusy != nil
+	return isInUse(err) && r.use.IsWaiter
 }
 
 // isInUse reports whether err is a refusal because other programs have the device.

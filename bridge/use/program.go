@@ -53,7 +53,7 @@ func (p *Program) SendStamped(b []byte, written age.Stamp) (unsent int, err erro
 // requestAge returns how much of a Modbus request's deadline has passed. A socket's client may have to wait for
 // its turn, so the outage age applies to it.
 func (p *Program) requestAge(written age.Stamp) time.Duration {
-	if p.use.isSocket() {
+	if p.use.frontend.IsSocket {
 		return written.OutageAge()
 	}
 	return written.WorstOutageAge()

@@ -49,7 +49,7 @@ func newSleepFixture(t *testing.T, rule profile.Rule, assist session.Assist) *sl
 	s.consumer.suspend(time.Hour)
 	config := s.Uses(1, session.DefaultHold)
 	config.Slept = s.consumer.total
-	s.use = use.New(&config, s.Logger("consumer"), new(inbox), use.NewRight(session.TakeNormal), use.Options{Device: busName, Assist: assist})
+	s.use = use.New(&config, s.Logger("consumer"), new(inbox), use.NewMemory(session.TakeNormal), use.Options{Device: busName, Assist: assist})
 	s.use.Start(s.Ctx, &s.Running, func(error) {})
 	time.Sleep(3 * time.Second)
 	s.port = s.Port(bridgetest.Zwave.Path)

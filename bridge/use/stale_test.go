@@ -95,7 +95,7 @@ func TestNoteUnreachable(t *testing.T) {
 			f := bridgetest.NewFixture(t, publish.Config{}, bridgetest.Zwave)
 			defer f.Close()
 			f.Set(func() { f.Silent = isSilent })
-			u := startUse(f, new(countingSink), use.NewRight(session.TakeNormal), use.Options{})
+			u := startUse(f, new(countingSink), use.NewMemory(session.TakeNormal), use.Options{})
 
 			written := u.Clock.Now()
 			time.Sleep(time.Second)

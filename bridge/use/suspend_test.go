@@ -37,7 +37,7 @@ func (s *restartFixture) start(from *use.Saved, unknownFor time.Duration) {
 	config.Look = config.Resolve
 	config.Report = func(i use.Incident) { s.fixture.Set(func() { s.events = append(s.events, i.Text) }) }
 
-	s.use = use.New(&config, s.fixture.Logger("consumer"), new(inbox), use.NewRight(session.TakeNormal), use.Options{Device: "garage-zigbee", SurvivesRestart: true})
+	s.use = use.New(&config, s.fixture.Logger("consumer"), new(inbox), use.NewMemory(session.TakeNormal), use.Options{Device: "garage-zigbee", SurvivesRestart: true})
 	if from != nil {
 		if err := s.use.Resume(from); err != nil {
 			s.fixture.T.Fatal(err)

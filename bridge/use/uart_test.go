@@ -38,7 +38,7 @@ func beginUse(f *bridgetest.Fixture, o use.Options) *use.Use {
 	synctest.Wait()
 	config := f.Uses(1, time.Minute)
 	o.Device = "dev"
-	u := use.New(&config, slog.New(slog.DiscardHandler), discardSink{}, use.NewRight(session.TakeNormal), o)
+	u := use.New(&config, slog.New(slog.DiscardHandler), discardSink{}, use.NewMemory(session.TakeNormal), o)
 	u.Start(f.Ctx, &f.Running, func(error) {})
 	return u
 }

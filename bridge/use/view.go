@@ -23,7 +23,7 @@ const (
 	Holding
 	// Kicked means that another consumer has taken the device, and this consumer is waiting for it.
 	Kicked
-	// Failed means that the symbolic link or the listener cannot be created.
+	// Failed means that the symbolic link or the listening socket cannot be created.
 	Failed
 	// Waiting means that a program has the attachment open, but there is no session yet.
 	Waiting
@@ -63,7 +63,7 @@ type Status struct {
 	// number of clients that were disconnected because they fell behind.
 	Clients, ClientsDropped int
 	Modbus                  ModbusCounts
-	// IsStarting says that the attachment has not yet tried to create its symbolic link or its listener.
+	// IsStarting says that the attachment has not yet tried to create its symbolic link or its listening socket.
 	IsStarting bool
 	// SuggestedHangup is a Hangup value that may suit the program better. It is HangupNever if the program was hung
 	// up after the hold time, HangupReplug if the device has sent nothing since a replug, and otherwise
@@ -127,7 +127,7 @@ func (u *Use) Status() Status {
 	switch {
 	case view.Connected && view.Failure == nil:
 		s.State = Connected
-	case u.right.IsKicked():
+	case u.memory.Right.IsKicked():
 		s.State = Kicked
 	case view.Has:
 		s.State = Holding

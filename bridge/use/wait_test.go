@@ -28,7 +28,7 @@ func TestWaitsInBusyRegistry(t *testing.T) {
 			Window: session.DefaultWindow,
 		}
 
-		u := use.New(&config, slog.New(slog.DiscardHandler), nil, use.NewRight(session.TakeNormal), use.Options{Device: "lab"})
+		u := use.New(&config, slog.New(slog.DiscardHandler), nil, use.NewMemory(session.TakeNormal), use.Options{Device: "lab"})
 		var workers sync.WaitGroup
 		over := make(chan struct{})
 		u.Start(t.Context(), &workers, func(error) { close(over) })

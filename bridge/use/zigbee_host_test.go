@@ -112,7 +112,7 @@ func (z *zigbeeFixture) eventsWith(text string) int {
 func (z *zigbeeFixture) startConsumer(prepare func(*use.Use)) {
 	config := z.fixture.Uses(1, session.DefaultHold)
 	config.Report, config.Slept = z.note, z.sleep.total
-	z.use = use.New(&config, z.fixture.Logger("consumer"), &z.inbox, use.NewRight(session.TakeNormal), use.Options{Device: "garage-zigbee", Assist: z.assist, SurvivesRestart: true})
+	z.use = use.New(&config, z.fixture.Logger("consumer"), &z.inbox, use.NewMemory(session.TakeNormal), use.Options{Device: "garage-zigbee", Assist: z.assist, SurvivesRestart: true})
 	prepare(z.use)
 	ctx, stop := context.WithCancelCause(z.fixture.Ctx)
 	z.stop = stop

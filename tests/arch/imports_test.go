@@ -18,7 +18,7 @@ import (
 // and the first match counts.
 var floors = [][]string{
 	{"mesh/problem"},
-	{"mesh/internal/winrights", "mesh/internal/chans", "bridge/internal/chans", "cmd/serialspan/internal/chans", "bridge/internal/kernel/kernellimit", "bridge/internal/kinds", "bridge/internal/kernel/readable", "bridge/internal/kernel/standstill", "cmd/internal/logqueue", "cmd/internal/logrepeat"},
+	{"mesh/internal/winrights", "mesh/internal/chans", "bridge/internal/chans", "cmd/serialspan/internal/chans", "bridge/internal/kernel/kernellimit", "bridge/internal/kinds", "bridge/internal/frontend", "bridge/internal/kernel/readable", "bridge/internal/kernel/standstill", "cmd/internal/logqueue", "cmd/internal/logrepeat"},
 	{"mesh/system", "tests/need", "tests/scope"},
 	{"tests/seeds", "tests/wait", "mesh/spelling"},
 	{"mesh/identity", "bridge/line", "registry/naming", "mesh/rawio", "mesh/internal/pktinfo", "mesh/canonical", "mesh/internal/quota", "mesh/internal/congestion", "configs/internal/yamlfile"}, // basic types and helpers
@@ -34,7 +34,7 @@ var floors = [][]string{
 	{"bridge/publish/internal/device", "bridge/intercept/internal/ptyuart", "bridge/client", "mesh/internal/trust", "mesh/internal/paths"},
 	{"mesh/internal/contact", "mesh/internal/members", "mesh/internal/recovery"},
 	{"bridge/attach/internal/local", "bridge/attach/internal/record", "bridge/internal/accept"},
-	{"bridge/attach/internal/tty", "bridge/attach/internal/listener", "bridge/attach/internal/unixsocket"},
+	{"bridge/attach/internal/tty", "bridge/attach/internal/sockport", "bridge/attach/internal/unixsocket"},
 	{"bridge/attach/internal/clientstore"},
 	{"bridge/attach/internal/ptyport", "bridge/attach/internal/usbport", "bridge/attach/internal/streamport", "bridge/attach/internal/modbusport"}, // kinds of attachments
 	{"bridge/publish/internal/ruleset"}, // the parts of package publish
@@ -85,7 +85,7 @@ var walls = []struct {
 	{from: "bridge/publish", to: "bridge/use"},
 	// Network attachments must also work on systems without PTYs.
 	{from: "bridge/attach/internal/local", to: "bridge/internal/kernel/pty"},
-	{from: "bridge/attach/internal/listener", to: "bridge/internal/kernel/pty"},
+	{from: "bridge/attach/internal/sockport", to: "bridge/internal/kernel/pty"},
 	{from: "bridge/attach/internal/streamport", to: "bridge/internal/kernel/pty"},
 	{from: "bridge/attach/internal/modbusport", to: "bridge/internal/kernel/pty"},
 	{from: "registry", to: "mesh", except: []string{"mesh/identity", "mesh/canonical", "mesh/problem"}},

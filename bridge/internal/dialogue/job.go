@@ -69,7 +69,7 @@ func (d *Dialogue) Taken(silence time.Duration) {
 	// A program that waits for each "ok" may have lost one, and would continue only after its timeout. The device sends
 	// progress reports during a long command, so only a prompt response counts as that "ok".
 	isDone := j.latest.isAnswered() && j.activeAt().Sub(j.latest.at) < jobRest
-	mayAwaitAnswer := j.latest.expectsAnswer && !isDone && time.Since(j.activeAt())-silence < session.JobPause
+	mayAwaitAnswer := j.latest.expectsAnswer && !isDone && time.Since(j.activeAt())-silence < session.TurnPause
 	if mayAwaitAnswer || d.ledger.hasCommand(0) {
 		d.hangUpLocked(errJobInterrupted)
 	}

@@ -22,7 +22,7 @@ func TestMembersOfEachTrait(t *testing.T) {
 		"HasOutageProfile":     {func(t kinds.Traits) bool { return t.HasOutageProfile }, "zwave zigbee thread board printer"},
 		"ResetsAtOpen":         {func(t kinds.Traits) bool { return t.ResetsAtOpen }, "board"},
 		"IsHarmedByReplug":     {func(t kinds.Traits) bool { return t.IsHarmedByReplug }, "board printer"},
-		"TakesJobs":            {func(t kinds.Traits) bool { return t.TakesJobs }, "printer"},
+		"IsPrinter":            {func(t kinds.Traits) bool { return t.IsPrinter }, "printer"},
 		"SuggestsModbus":       {func(t kinds.Traits) bool { return t.SuggestsModbus }, "modbus Modbus"},
 		"HasKnownFrames":       {kinds.Traits.HasKnownFrames, "zwave zigbee"},
 		"NeedsSetup":           {kinds.Traits.NeedsSetup, "zigbee rfxtrx"},

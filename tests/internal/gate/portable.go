@@ -9,7 +9,7 @@ import (
 // that tag.
 var portablePackages = []string{
 	"./bridge/publish", "./bridge/homeassistant", "./bridge/internal/kernel/port", "./bridge/publish/internal/gateway", "./bridge/mdns", "./bridge/pathwatch",
-	"./bridge/attach/internal/listener", "./bridge/attach/internal/streamport", "./mesh/internal/underlay", "./mesh/internal/beacon",
+	"./bridge/attach/internal/sockport", "./bridge/attach/internal/streamport", "./mesh/internal/underlay", "./mesh/internal/beacon",
 	"./cmd/serialspan/internal/cli/run", "./bridge/internal/kernel/standstill", "./bridge/internal/accept",
 }
 

@@ -24,7 +24,7 @@ func TestQuickPart(t *testing.T) {
 			t.Errorf("%s runs %d times, want once", name, n)
 		}
 	}
-	for _, name := range append(slices.Clone(quickRaced), "./bridge/attach/internal/listener") {
+	for _, name := range append(slices.Clone(quickRaced), "./bridge/attach/internal/sockport") {
 		if n := runs[name+" (race)"]; n != 1 {
 			t.Errorf("%s runs %d times under the race detector, want once", name, n)
 		}

@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/serialspan/serialspan/bridge/attach/internal/listener"
 	"github.com/serialspan/serialspan/bridge/attach/internal/record"
+	"github.com/serialspan/serialspan/bridge/attach/internal/sockport"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/stream/age"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -26,7 +26,7 @@ import (
 type previous struct {
 	record  record.Record
 	saved   *use.Saved       // nil if the Use cannot be resumed
-	writers []*listener.Conn // the adopted clients that have written
+	writers []*sockport.Conn // the adopted clients that have written
 }
 
 // stored is a client that the previous process has left in the file store.
@@ -40,12 +40,12 @@ type stored struct {
 func (c stored) isListener() bool { return !c.hasWritten && c.unread == 0 }
 
 // Adopt implements streamport.Store.
-func (s *Store) Adopt(readmit func(listener.Inherited) *listener.Conn) {
+func (s *Store) Adopt(readmit func(sockport.Inherited) *sockport.Conn) {
 	a := s.attachment
 	clients := s.takeAll()
 	from := previousOf(clients)
 	if from.record.Kicked {
-		a.Right.MarkKicked()
+		a.Memory.Right.MarkKicked()
 	}
 	if from.record.Left != nil {
 		a.Count(from.record.Left.Totals)
@@ -66,7 +66,7 @@ func (s *Store) Adopt(readmit func(listener.Inherited) *listener.Conn) {
 			continue
 		}
 
-		conn := readmit(listener.Inherited{Conn: c.conn, Address: c.address(), HasWritten: c.hasWritten, Unread: c.unreadStamp(a.Clock)})
+		conn := readmit(sockport.Inherited{Conn: c.conn, Address: c.address(), HasWritten: c.hasWritten, Unread: c.unreadStamp(a.Clock)})
 		if conn == nil {
 			continue
 		}
@@ -85,7 +85,7 @@ func (s *Store) Adopt(readmit func(listener.Inherited) *listener.Conn) {
 		return
 	}
 
-	a.Right.Inherit(from.record.Session)
+	a.Memory.Right.Inherit(from.record.Session)
 	if wasUndelivered {
 		a.Count(use.Totals{Gaps: 1})
 		a.Report(incident.Lost(incident.ToDevice, 0, "its connection did not survive the agent's exit"))
@@ -122,7 +122,7 @@ func (s *Store) continueUse(u *use.Use, from *previous) {
 	}
 	s.attachment.Count(use.Totals{Gaps: 1})
 	if from.record.Session != (session.ID{}) { // otherwise only a takeover can end the old session
-		s.attachment.Right.MarkKicked() // a program that has got the device since the crash keeps it
+		s.attachment.Memory.Right.MarkKicked() // a program that has got the device since the crash keeps it
 	}
 	u.Replace(from.record.Session)
 }
@@ -175,7 +175,7 @@ func open(files []*os.File) (c stored, err error) {
 	return c, err
 }
 
-// inspect reads the state of a socket. Package listener clears SO_LINGER before it reads a client's first byte.
+// inspect reads the state of a socket. Package sockport clears SO_LINGER before it reads a client's first byte.
 func inspect(socket syscall.Conn) (hasWritten bool, unread int, err error) {
 	raw, err := socket.SyscallConn()
 	if err != nil {

@@ -1,5 +1,5 @@
 // Package clientstore keeps the clients of raw TCP ports and UNIX sockets connected across a restart. The other kinds of
-// listeners have protocol state, which no process saves.
+// listening sockets have protocol state, which no process saves.
 //
 // The file store holds two files for a client that has the device: its socket, and a memfd with a record.
 //
@@ -19,9 +19,9 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/serialspan/serialspan/bridge/attach/internal/listener"
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
 	"github.com/serialspan/serialspan/bridge/attach/internal/record"
+	"github.com/serialspan/serialspan/bridge/attach/internal/sockport"
 	"github.com/serialspan/serialspan/bridge/attach/internal/tty"
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
@@ -126,7 +126,7 @@ func (s *Store) StartUse(ctx context.Context, workers *sync.WaitGroup, spec loca
 }
 
 // Guard implements streamport.Store.
-func (s *Store) Guard(c *listener.Conn) (stop func()) {
+func (s *Store) Guard(c *sockport.Conn) (stop func()) {
 	if c.HasSentData() {
 		return func() {}
 	}
@@ -157,7 +157,7 @@ func (s *Store) Guard(c *listener.Conn) (stop func()) {
 }
 
 // HandOver implements streamport.Store.
-func (s *Store) HandOver(c *listener.Conn) {
+func (s *Store) HandOver(c *sockport.Conn) {
 	e := s.keep(c)
 	if e == nil {
 		return
@@ -205,7 +205,7 @@ func (s *Store) Leave() {
 }
 
 // keep puts a client into the file store, with an empty record. It returns nil if that fails.
-func (s *Store) keep(c *listener.Conn) *entry {
+func (s *Store) keep(c *sockport.Conn) *entry {
 	e := &entry{name: PrefixOf(s.attachment) + rand.Text(), address: c.RemoteAddr().String()}
 	c.NoteDuplicate()
 	err := s.config.Slots.acquire()
@@ -260,7 +260,7 @@ func (s *Store) save() {
 func (s *Store) recordOf(e *entry, u *use.Use) record.Record {
 	a := s.attachment
 	return record.Record{
-		Device: a.Spec.Device, Client: e.address, InUse: true, Kicked: a.Right.IsKicked(),
+		Device: a.Spec.Device, Client: e.address, InUse: true, Kicked: a.Memory.Right.IsKicked(),
 		Session: u.Link().ID, IsInLongWait: u.View().IsInLongWait,
 	}
 }

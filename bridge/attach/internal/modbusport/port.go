@@ -1,6 +1,6 @@
 // Package modbusport implements the attachment that serves Modbus TCP for a device that is a Modbus RTU bus.
 //
-// In addition to the goroutines of package listener, each client has one that writes its responses.
+// In addition to the goroutines of package sockport, each client has one that writes its responses.
 package modbusport
 
 import (
@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/attach/internal/listener"
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
+	"github.com/serialspan/serialspan/bridge/attach/internal/sockport"
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus"
 	"github.com/serialspan/serialspan/bridge/internal/protocol/modbus/consumer"
@@ -39,19 +39,19 @@ const (
 
 var (
 	errNoBus       = problem.Advise(errors.New("the device is not a Modbus bus"), "update SerialSpan on its host, and set protocol: modbus in its rule")
-	errNoModbusTCP = &listener.Refusal{Cause: "it does not speak Modbus TCP", Next: "set the client to Modbus TCP, or use a tcp attachment for RTU over TCP"}
+	errNoModbusTCP = &sockport.Refusal{Cause: "it does not speak Modbus TCP", Next: "set the client to Modbus TCP, or use a tcp attachment for RTU over TCP"}
 	errRTU         = errors.New("it sent Modbus RTU")
 )
 
 // Port is the local.Side of a port for Modbus TCP.
 type Port struct {
 	attachment *local.Attachment
-	listener   *listener.Port
+	socket     *sockport.Port
 }
 
-// New returns a Port that does nothing until Run. It passes open and browsers to listener.New.
-func New(a *local.Attachment, open listener.Open, browsers *atomic.Uint64) *Port {
-	return &Port{attachment: a, listener: listener.New(a, open, cmp.Or(a.Spec.MaxClients, client.DefaultMaxClients), browsers)}
+// New returns a Port that does nothing until Run. It passes open and browsers to sockport.New.
+func New(a *local.Attachment, open sockport.Open, browsers *atomic.Uint64) *Port {
+	return &Port{attachment: a, socket: sockport.New(a, open, cmp.Or(a.Spec.MaxClients, client.DefaultMaxClients), browsers)}
 }
 
 // Run implements local.Side.
@@ -61,7 +61,7 @@ func (p *Port) Run(ctx context.Context) {
 	s := &server{workers: &workers, record: &p.attachment.Modbus, start: func(to discardSink, ended func(error)) *use.Use {
 		return p.attachment.StartUse(ctx, &workers, local.UseSpec{Sink: to, Ended: ended})
 	}}
-	p.listener.Run(ctx, &workers, func(ctx context.Context, c *listener.Conn) error {
+	p.socket.Run(ctx, &workers, func(ctx context.Context, c *sockport.Conn) error {
 		defer context.AfterFunc(ctx, func() { _ = c.Close() })()
 		err := s.serve(c)
 		if errors.Is(err, errRTU) {
@@ -78,12 +78,12 @@ func (p *Port) Run(ctx context.Context) {
 // Status implements local.Side.
 func (p *Port) Status() use.Status {
 	s := p.attachment.Status()
-	s.Clients = p.listener.Clients()
+	s.Clients = p.socket.Clients()
 	return s
 }
 
 // Problems implements local.Side.
-func (p *Port) Problems() []problem.Problem { return p.attachment.Problems(p.listener.Problem()) }
+func (p *Port) Problems() []problem.Problem { return p.attachment.Problems(p.socket.Problem()) }
 
 // server serves the Modbus TCP clients of a listener. They share one Use, which starts with the first
 // request. While the device is unavailable, clients stay connected and receive exception responses.

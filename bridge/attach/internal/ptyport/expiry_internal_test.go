@@ -111,11 +111,11 @@ func TestListenerInTheBacklog(t *testing.T) {
 				add(input{event: opened}, c.then)
 				time.Sleep(c.outage)
 
-				rule := use.ExitRule{Wait: 15 * time.Second, Hold: time.Hour, Listened: b.listenedFor()}
+				rule := use.ExitRule{Wait: 15 * time.Second, Hold: time.Hour, ReadFor: b.readFor()}
 				expired := b.dropExpired(rule)
-				if got := drain(b); got != c.want || (rule.Listened == c.outage) != c.wantListened || expired.hadListener != c.wantHangUp {
+				if got := drain(b); got != c.want || (rule.ReadFor == c.outage) != c.wantListened || expired.hadReplyReader != c.wantHangUp {
 					t.Errorf("got the backlog %q, a listener for %v and a hang-up: %v; want %q, a listener: %v and %v",
-						got, rule.Listened, expired.hadListener, c.want, c.wantListened, c.wantHangUp)
+						got, rule.ReadFor, expired.hadReplyReader, c.want, c.wantListened, c.wantHangUp)
 				}
 			})
 		})
@@ -143,7 +143,7 @@ func TestQueuedJobsAfterAnInterruption(t *testing.T) {
 				clock.EndOutage()
 				time.Sleep(time.Minute)
 
-				b.dropExpired(use.ExitRule{Wait: 15 * time.Second, Hold: time.Hour, TakesJobs: true, HasGateway: c.hasGateway, Present: time.Minute})
+				b.dropExpired(use.ExitRule{Wait: 15 * time.Second, Hold: time.Hour, IsPrinter: true, HasGateway: c.hasGateway, Present: time.Minute})
 				if got := drain(b); got != c.want {
 					t.Errorf("the backlog had %q, want %q", got, c.want)
 				}

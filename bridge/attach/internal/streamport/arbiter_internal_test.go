@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/serialspan/serialspan/bridge/attach/internal/listener"
+	"github.com/serialspan/serialspan/bridge/attach/internal/sockport"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 )
 
@@ -40,7 +40,7 @@ func TestTakeoversAreLogged(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		c := &clientConn{Conn: listener.NewConn(conn), end: func(error) { p.release() }}
+		c := &clientConn{Conn: sockport.NewConn(conn), end: func(error) { p.release() }}
 		log.Reset()
 		if err := p.acquire(context.Background(), c); err != nil {
 			t.Fatal(err)

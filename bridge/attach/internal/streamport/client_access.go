@@ -118,8 +118,8 @@ func (a clientAccess) leave(readErr error) {
 		defer func(closed time.Time) { a.port.attachment.Clock.Excuse(time.Since(closed)) }(time.Now())
 	}
 
-	listens := readErr == io.EOF && a.conn.HasSentData()
-	if listens && a.member == nil {
+	isHalfClosed := readErr == io.EOF && a.conn.HasSentData()
+	if isHalfClosed && a.member == nil {
 		a.hangsUp = a.port.lendSession(a)
 	}
 	if a.hangsUp && a.member == nil {
@@ -129,12 +129,12 @@ func (a clientAccess) leave(readErr error) {
 	case a.member != nil:
 		a.program.End()
 		a.member.stopSending(a.hangsUp)
-		if listens {
+		if isHalfClosed {
 			a.awaitReply()
 		}
 		a.member.leave()
-	case listens:
-		a.use.FinishListening(a.use.HoldTime(), a.conn.next, a.awaitReply)
+	case isHalfClosed:
+		a.use.FinishHalfClosed(a.use.HoldTime(), a.conn.next, a.awaitReply)
 	default:
 		a.use.Finish(a.use.HoldTime(), a.conn.next)
 	}

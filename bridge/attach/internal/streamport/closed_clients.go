@@ -5,7 +5,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/serialspan/serialspan/bridge/attach/internal/listener"
+	"github.com/serialspan/serialspan/bridge/attach/internal/sockport"
 	"github.com/serialspan/serialspan/bridge/internal/uart"
 	"github.com/serialspan/serialspan/bridge/use"
 )
@@ -19,14 +19,14 @@ import (
 // waitingClients finds the clientConn of each connection that waits for the device. It is safe for concurrent use.
 type waitingClients struct {
 	mu  sync.Mutex
-	all map[*listener.Conn]*clientConn
+	all map[*sockport.Conn]*clientConn
 }
 
 func (w *waitingClients) add(c *clientConn) (remove func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.all == nil {
-		w.all = map[*listener.Conn]*clientConn{}
+		w.all = map[*sockport.Conn]*clientConn{}
 	}
 	w.all[c.Conn] = c
 

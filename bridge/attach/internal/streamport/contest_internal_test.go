@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/attach/internal/listener"
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
+	"github.com/serialspan/serialspan/bridge/attach/internal/sockport"
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -34,7 +34,7 @@ func TestContestIsAProblem(t *testing.T) {
 				if all := problem.Texts(port.Problems()); len(all) > 0 {
 					t.Fatalf("problems before 20 s = %q, want none", all)
 				}
-				a.noteContest(&clientConn{Conn: listener.NewConn(remoteConn{})}, rivals)
+				a.noteContest(&clientConn{Conn: sockport.NewConn(remoteConn{})}, rivals)
 				time.Sleep(5 * time.Second)
 			}
 			if all := problem.Texts(port.Problems()); len(all) != 1 || !strings.HasPrefix(all[0], "attachment 127.0.0.1:2000: "+want) {
@@ -91,7 +91,7 @@ func TestHealthCheckIsNoContest(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { there.Close(); here.Close() })
-		return there, &clientConn{Conn: listener.NewConn(here)}
+		return there, &clientConn{Conn: sockport.NewConn(here)}
 	}
 
 	a := newArbiter(profile.BusyRefuse, slog.New(slog.DiscardHandler))

@@ -27,7 +27,7 @@ func (s *sharing) expiresInQueue(c *clientConn) bool {
 
 	rule, waited := finished.use.Exit.Rule(), time.Since(c.arrived)
 	outage, allOutages := s.port.outagesSince(c)
-	if rule.TakesJobs {
+	if rule.IsPrinter {
 		outage = allOutages
 	}
 	if !rule.HasQueuedExpired(use.Queued{AtLeast: waited, AtMost: waited, Outage: outage, Reachable: waited - allOutages}) {

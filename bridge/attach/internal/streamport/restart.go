@@ -4,8 +4,8 @@ import (
 	"context"
 	"sync"
 
-	"github.com/serialspan/serialspan/bridge/attach/internal/listener"
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
+	"github.com/serialspan/serialspan/bridge/attach/internal/sockport"
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
@@ -14,14 +14,14 @@ import (
 type Store interface {
 	// Adopt passes each client of the previous process to readmit, which returns nil if it refuses the client. If it
 	// accepts any, the next Use must be theirs.
-	Adopt(readmit func(listener.Inherited) *listener.Conn)
+	Adopt(readmit func(sockport.Inherited) *sockport.Conn)
 	// StartUse wraps local.Attachment.StartUse. If the process exits and the store is available, the Use calls interrupt
 	// once. If that interrupts any client and returns true, the Use is suspended instead of closed.
 	StartUse(ctx context.Context, workers *sync.WaitGroup, spec local.UseSpec, interrupt func() bool) *use.Use
 	// Guard keeps a client connected through a crash, until it first writes. The caller must call stop.
-	Guard(c *listener.Conn) (stop func())
+	Guard(c *sockport.Conn) (stop func())
 	// HandOver keeps an interrupted client for the next process, after its Use has ended.
-	HandOver(c *listener.Conn)
+	HandOver(c *sockport.Conn)
 	// Leave saves the suspended Use. It is called once, when all clients have returned.
 	Leave()
 }
@@ -29,9 +29,9 @@ type Store interface {
 // noStore is the Store of a Port whose clients do not survive a restart.
 type noStore struct{ attachment *local.Attachment }
 
-func (noStore) Adopt(func(listener.Inherited) *listener.Conn) {}
-func (noStore) Guard(*listener.Conn) (stop func())            { return func() {} }
-func (noStore) HandOver(*listener.Conn)                       {}
+func (noStore) Adopt(func(sockport.Inherited) *sockport.Conn) {}
+func (noStore) Guard(*sockport.Conn) (stop func())            { return func() {} }
+func (noStore) HandOver(*sockport.Conn)                       {}
 func (noStore) Leave()                                        {}
 
 func (s noStore) StartUse(ctx context.Context, workers *sync.WaitGroup, spec local.UseSpec, _ func() bool) *use.Use {
@@ -42,13 +42,13 @@ func (s noStore) StartUse(ctx context.Context, workers *sync.WaitGroup, spec loc
 func (p *Port) resume(ctx context.Context, shared *sharing, workers *sync.WaitGroup) {
 	var clients []*clientConn
 	hasRoom := true
-	p.Store.Adopt(func(from listener.Inherited) *listener.Conn {
+	p.Store.Adopt(func(from sockport.Inherited) *sockport.Conn {
 		if !hasRoom {
 			_ = from.Conn.Close()
 			return nil
 		}
 
-		conn := p.listener.Readmit(ctx, from)
+		conn := p.socket.Readmit(ctx, from)
 		if conn != nil {
 			c := newClientConn(conn, shared)
 			c.isInherited = true
@@ -83,7 +83,7 @@ func (p *Port) resumeHolder(ctx context.Context, c *clientConn, workers *sync.Wa
 // serveInherited calls serve in a goroutine of workers, and then ends the client like any other.
 func (p *Port) serveInherited(ctx context.Context, c *clientConn, workers *sync.WaitGroup, serve func()) {
 	workers.Go(func() {
-		p.listener.Serve(ctx, c.Conn, workers, func(context.Context, *listener.Conn) error {
+		p.socket.Serve(ctx, c.Conn, workers, func(context.Context, *sockport.Conn) error {
 			serve()
 			p.countUnsent(c)
 			return nil

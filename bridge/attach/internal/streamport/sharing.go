@@ -23,7 +23,7 @@ const (
 	sharedSendBuffer = 64 << 10
 )
 
-// sharing serves the clients of a listener with busy "share".
+// sharing serves the clients of a listening socket with busy "share".
 type sharing struct {
 	port    *Port
 	start   func(first *clientConn, g *group) *use.Use
@@ -211,7 +211,7 @@ func (g *group) updateSenders(hangsUp bool) {
 		g.lowered = false
 		g.use.Lines.Control(uart.Opened())
 	}
-	g.use.SetListening(senders == 0)
+	g.use.SetHalfClosed(senders == 0)
 }
 
 // stopSending records that the client will send no more. hangsUp is the value of its clientAccess.hangsUp.

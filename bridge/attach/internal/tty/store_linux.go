@@ -90,7 +90,7 @@ type Adopted struct {
 func (t *Terminal) Adopt(from Adopted) {
 	a, r := t.Attachment, from.Record
 	if r.Kicked {
-		a.Right.MarkKicked()
+		a.Memory.Right.MarkKicked()
 	}
 
 	switch {
@@ -283,7 +283,7 @@ func (t *Terminal) saveLocked() {
 func (t *Terminal) recordLocked() record.Record {
 	s := t.Attachment.Spec
 	return record.Record{
-		Device: s.Device, Link: s.Where(), Initial: t.initial, Kicked: t.Attachment.Right.IsKicked(),
+		Device: s.Device, Link: s.Where(), Initial: t.initial, Kicked: t.Attachment.Memory.Right.IsKicked(),
 		Wanted: cmp.Or(t.wanted, s.Line), Untouched: t.wanted.IsZero() && !s.Line.IsZero(),
 	}
 }

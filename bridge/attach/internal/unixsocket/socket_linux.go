@@ -159,7 +159,7 @@ func probe(dir int, name string) error {
 	defer func() { _ = unix.Close(fd) }()
 
 	err = unix.Connect(fd, socketIn(dir, name))
-	// EAGAIN means that the listener's queue is full, and EPROTOTYPE that the socket is of another type,
+	// EAGAIN means that the listening socket's queue is full, and EPROTOTYPE that the socket is of another type,
 	// such as a datagram socket.
 	if err == nil || err == unix.EAGAIN || err == unix.EPROTOTYPE {
 		return problem.Advise(fmt.Errorf("%w: a program is listening on it", pty.ErrLinkTaken), "stop that program or choose a different path")
@@ -170,7 +170,7 @@ func probe(dir int, name string) error {
 // Addr returns the path.
 func (s *socket) Addr() net.Addr { return &net.UnixAddr{Name: s.link.Path, Net: "unix"} }
 
-// Close closes the listener and removes the socket, unless another file has replaced it.
+// Close closes the listening socket and removes the socket, unless another file has replaced it.
 func (s *socket) Close() (err error) {
 	s.removal.Do(func() {
 		err = errors.Join(s.UnixListener.Close(), s.link.In(func(dir int, name string) error {

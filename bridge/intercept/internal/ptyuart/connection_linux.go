@@ -36,7 +36,7 @@ type connection struct {
 
 // connect opens the device, with DTR and RTS off. ctx applies only to this call. carrierDropped is
 // called on the Use's goroutine, which runs in workers.
-func connect(ctx context.Context, config Config, right *use.Right, workers *sync.WaitGroup, carrierDropped func()) (*connection, error) {
+func connect(ctx context.Context, config Config, memory *use.Memory, workers *sync.WaitGroup, carrierDropped func()) (*connection, error) {
 	c := &connection{note: config.Note, changed: make(chan struct{})}
 	config.Options.Unopened = true
 	config.Options.IsUnhurried = true
@@ -57,7 +57,7 @@ func connect(ctx context.Context, config Config, right *use.Right, workers *sync
 	}
 
 	c.sink = sink{&c.input, c.note, new(losses)}
-	c.use = use.New(&uses, slog.New(slog.DiscardHandler), c.sink, right, config.Options)
+	c.use = use.New(&uses, slog.New(slog.DiscardHandler), c.sink, memory, config.Options)
 	c.input.use = c.use
 
 	var ended context.CancelCauseFunc

@@ -34,8 +34,8 @@
 //
 // # Signals
 //
-// The work of an ioctl runs as a job, which continues if a signal interrupts the call. If the same
-// thread then repeats the call, it gets the result of that job.
+// The work of an ioctl runs as a task, which continues if a signal interrupts the call. If the same
+// thread then repeats the call, it gets the result of that task.
 //
 // # Goroutines
 //

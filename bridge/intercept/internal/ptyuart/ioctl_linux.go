@@ -28,7 +28,7 @@ const (
 type handler struct {
 	reads int                                       // the number of bytes to read from the argument's address
 	query func(*terminal, *request) ([]byte, error) // runs inline, and must not block
-	act   func(*terminal, *request) ([]byte, error) // runs as a job, and may block
+	act   func(*terminal, *request) ([]byte, error) // runs as a task, and may block
 }
 
 var handlers = map[uint32]handler{

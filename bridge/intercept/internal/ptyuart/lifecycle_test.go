@@ -75,7 +75,7 @@ func TestPathWorksAgainAfterALoss(t *testing.T) {
 }
 
 func TestPathStaysHungUpAfterALostTurn(t *testing.T) {
-	r := newFixtureWith(t, func(_ *use.Config, o *use.Options) { o.OnBusy = func(string) {} }, session.CapabilityModem)
+	r := newFixtureWith(t, func(_ *use.Config, o *use.Options) { o.IsWaiter = true }, session.CapabilityModem)
 	r.must(r.main.try(unix.TCSBRK, 0)) // ensures that nothing is still in flight
 	r.want("break 0 250ms")
 	r.dials <- struct{}{} // the device is free again at once

@@ -37,7 +37,7 @@ type Port struct {
 	config   Config
 	path     string
 	isModbus bool
-	right    *use.Right
+	memory   *use.Memory
 	workers  sync.WaitGroup // tracks the goroutines of the Uses
 	stop     context.CancelCauseFunc
 	running  sync.WaitGroup
@@ -52,9 +52,9 @@ type Port struct {
 
 // Open opens the device and creates its PTY. ctx applies only to this call. The caller must Close the Port.
 func Open(ctx context.Context, config Config) (*Port, error) {
-	p := &Port{config: config, path: config.Terminal.Link.Path, right: use.NewRight(config.Take)}
+	p := &Port{config: config, path: config.Terminal.Link.Path, memory: use.NewMemory(config.Take)}
 	config.Options.FailFast = true
-	c, err := connect(ctx, config, p.right, &p.workers, p.noteCarrierDrop)
+	c, err := connect(ctx, config, p.memory, &p.workers, p.noteCarrierDrop)
 	if err == nil {
 		if err = pty.CheckLink(config.Terminal.Link); err == nil {
 			err = p.plug(c, nil)
@@ -191,8 +191,8 @@ func (p *Port) awaitHangUp(ctx context.Context, t *terminal) error {
 }
 
 // takesTurns reports whether the port was configured to wait until the device is free. A hang-up is then
-// final, because another job may change the device's state before the program's next step.
-func (p *Port) takesTurns() bool { return p.config.Options.OnBusy != nil }
+// final, because another program may change the device's state before the program's next step.
+func (p *Port) takesTurns() bool { return p.config.Options.IsWaiter }
 
 // plug creates a terminal for c, and replaces the terminal earlier with it. earlier may be nil. If plug
 // fails, nothing has changed.
@@ -261,7 +261,7 @@ func (p *Port) unplug(why error) {
 func (p *Port) reconnect(ctx context.Context) {
 	for ctx.Err() == nil {
 		pause := time.After(link.MaxRedialPause) // limits the rate of retries, because an owner may refuse immediately
-		if c, err := connect(ctx, p.config, p.right, &p.workers, p.noteCarrierDrop); err == nil {
+		if c, err := connect(ctx, p.config, p.memory, &p.workers, p.noteCarrierDrop); err == nil {
 			if err = p.plug(c, nil); err == nil {
 				p.config.Note(errors.New("the device is back, and the port can be opened again"))
 				return

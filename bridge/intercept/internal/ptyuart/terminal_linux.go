@@ -45,19 +45,19 @@ type terminal struct {
 	unsent    uint64        // the number of bytes that the Use has refused, because it had ended
 	sent      atomic.Uint64 // the number of bytes passed to the Use
 
-	// actionMu is held by a job that changes the device's state, from sending its control until the
+	// actionMu is held by a task that changes the device's state, from sending its control until the
 	// owner responds. Lock it before orderMu.
 	actionMu sync.Mutex
 	drained  atomic.Uint64 // how many of the sent bytes the device's driver has transmitted
 
-	mu   sync.Mutex
-	jobs map[int]*job // keyed by thread ID
+	mu    sync.Mutex
+	tasks map[int]*task // keyed by thread ID
 }
 
 // newTerminal creates a PTY, but not its link. The PTY inherits the modes of earlier. If earlier is nil,
 // it gets the device's line settings.
 func newTerminal(c *connection, config pty.BareConfig, earlier *terminal) (_ *terminal, err error) {
-	t := &terminal{connection: c, jobs: map[int]*job{}, carrier: carrier{lost: make(chan struct{}, 1)}}
+	t := &terminal{connection: c, tasks: map[int]*task{}, carrier: carrier{lost: make(chan struct{}, 1)}}
 	config.Line = cmp.Or(c.use.Lines.Status().Line, line.Default())
 	t.frame.Store(frameOf(config.Line))
 	t.speed.Store(new(customSpeed))

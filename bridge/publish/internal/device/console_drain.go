@@ -12,7 +12,7 @@ import (
 
 // isConsoleDrain reports whether c is the drain of a console. For a device without modem lines, that is a KindMark.
 func (w *writer) isConsoleDrain(c session.Control) bool {
-	return w.lease.kind == "console" && (isDrain(c) || c.Kind == session.KindMark)
+	return w.lease.frontend.ProvesDelivery && (isDrain(c) || c.Kind == session.KindMark)
 }
 
 // drainForConsole carries out such a drain. The usual limits apply once the console has closed its port, or has

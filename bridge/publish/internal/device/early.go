@@ -14,7 +14,7 @@ func (c *core) acceptEarly(l *lease, open session.Open, accept *session.Accept, 
 	}
 
 	age, isPrompt := open.Early.Age(*accept.Ticket)
-	isSuitable := !c.spec().takesJobs() && c.config.Window >= session.MaxEarly // a printer's clock has a different origin
+	isSuitable := !c.spec().isPrinter() && c.config.Window >= session.MaxEarly // a printer's clock has a different origin
 	switch c.config.Early.Decide(l.peer, open.ID, open.Early.SentAt, isPrompt && isSuitable && !isQueued) {
 	case early.Take:
 		accept.TakesEarly = true

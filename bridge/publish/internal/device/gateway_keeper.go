@@ -31,7 +31,7 @@ func (k gatewayKeeper) MayKeep() bool {
 // KeepFor implements gateway.Keeper.
 func (k gatewayKeeper) KeepFor(outage gateway.Outage) time.Duration {
 	switch {
-	case k.spec().takesJobs():
+	case k.spec().isPrinter():
 		return k.portHoldTime()
 	case outage.HidesReturn:
 		return 0
@@ -64,7 +64,7 @@ func (k gatewayKeeper) isOpen(l *lease) bool {
 	}
 
 	isUnopened := l.unopened.Load() && !k.spec().isRawGateway() // without modem lines, a consumer reports no open
-	return !isUnopened && !l.program.hasClosed.Load() && !l.awaitsLastReply.Load()
+	return !isUnopened && !l.program.hasClosed.Load() && !l.isHalfClosed.Load()
 }
 
 // KeepingChanged implements gateway.Keeper. A kept connection may be dead, so new bytes wait in their sessions.
@@ -79,7 +79,7 @@ type programState struct {
 	openedAfter atomic.Int64  // nanoseconds from the start of the lease until the program last opened its port
 	hasClosed   atomic.Bool   // the program has closed its port, and the session only delivers its last bytes
 	wroteUntil  atomic.Uint64 // value of core.toPort after the program's last write
-	job         jobState
+	printer     printerTraffic
 	output      pendingOutput
 }
 

@@ -35,7 +35,7 @@ func (a *arbiter) pingHolder(ctx context.Context, conn net.Conn, open session.Op
 		return nil
 	}
 	holder := leases[at]
-	isStarting := spec.guardsJobs() && time.Since(holder.began) < lateCloseTime // its stream may not count yet
+	isStarting := spec.takesTurns() && time.Since(holder.began) < lateCloseTime // its stream may not count yet
 	if holder.streams.Load() == 0 && !isStarting {
 		return holder
 	}
@@ -68,7 +68,7 @@ func (a *arbiter) pingHolder(ctx context.Context, conn net.Conn, open session.Op
 // competes reports whether an OPEN and l both want the device for themselves.
 func competes(open session.Open, l *lease, busy profile.Busy) bool {
 	areExclusive := !open.ReadOnly && !l.readOnly && busy != profile.BusyShare && busy != profile.BusyWait
-	givesWay := l.link.ID == open.ID || slices.Contains(open.Replaces, l.link.ID) || l.awaitsLastReply.Load()
+	givesWay := l.link.ID == open.ID || slices.Contains(open.Replaces, l.link.ID) || l.isHalfClosed.Load()
 	return areExclusive && !givesWay
 }
 

@@ -139,6 +139,6 @@ func (c *core) reportGatewayRestart() {
 // markObsoleteOutput decides for each writer whether it continues on the port that has just been opened.
 func (c *core) markObsoleteOutput() {
 	for _, l := range c.leases.all() {
-		l.program.output.portReturns(l.program.hasClosed.Load(), c.spec().takesJobs())
+		l.program.output.portReturns(l.program.hasClosed.Load(), c.spec().isPrinter())
 	}
 }

@@ -177,7 +177,7 @@ func (s *settings) setLine(to line.Settings, by *lease) error {
 func (s *settings) keepLine(to line.Settings, by *lease) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if by != nil && by.isBrowserTab() {
+	if by != nil && by.frontend.IsBrowserTab {
 		s.dropTemporaryLocked(by)
 		s.temporary = append(s.temporary, temporarySettings{by, to})
 	} else {

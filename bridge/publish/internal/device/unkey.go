@@ -2,7 +2,6 @@ package device
 
 import (
 	"context"
-	"slices"
 	"sync/atomic"
 
 	"github.com/serialspan/serialspan/bridge/internal/stream/deadline"
@@ -63,12 +62,9 @@ type unkeyer interface {
 	unkey(why session.CloseError)
 }
 
-// reportsClose reports whether a kind of session tells the owner about its program's close, if HUPCL asks for that.
-func reportsClose(kind string) bool { return slices.Contains([]string{"pty", "usb", "run"}, kind) }
-
 func (w *writer) unkey(why session.CloseError) {
 	g := w.signals
-	if hasReportedClose := why.Code == session.CodeNormal && !why.HasDied && reportsClose(w.lease.kind); !hasReportedClose {
+	if hasReportedClose := why.Code == session.CodeNormal && !why.HasDied && w.lease.frontend.ReportsClose; !hasReportedClose {
 		g.keyed.add(w.late.keyed())
 	}
 	if g.keyed.isEmpty() {

@@ -36,7 +36,7 @@ func (c *closing) programClosed(now time.Duration, e ProgramClosed) {
 	c.closedAt = now
 	silence := min(e.Silence, now-c.respondedAt)
 	limit := session.UnackedDeadAfter + e.RoundTrip
-	isExempt := e.HasAssist || e.IsListening
+	isExempt := e.HasAssist || e.IsHalfClosed
 	c.hasGivenUp = e.Unanswered >= limit && silence >= limit && !isExempt
 }
 

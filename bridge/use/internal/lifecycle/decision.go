@@ -19,7 +19,7 @@ type Decision struct {
 	ResetsBackoff bool
 	// Yields tells the use to wait for one more hold time after the Pause, so that another program gets the device first.
 	Yields bool
-	// IsQueued says that a job waits for a device that is in use.
+	// IsQueued says that a waiter waits for a device that is in use.
 	IsQueued bool
 	// KeepsFailure says that the attempt was too short to be conclusive, so the previous failure remains the cause.
 	KeepsFailure bool
@@ -65,10 +65,10 @@ const (
 	HoldExpired Reason = iota + 1
 	// Refused means that the failure reported by Ended is permanent.
 	Refused
-	// TurnLost means that a job's session has expired, so another job may have used the device.
+	// TurnLost means that a waiter's session has expired, so another program may have used the device.
 	TurnLost
-	// ListenerDone means that the session has ended while the program was only waiting for a response.
-	ListenerDone
+	// HalfCloseEnded means that the session has ended while the program was only waiting for a response.
+	HalfCloseEnded
 	// ZigbeeLostPower means that a Zigbee stick is back, and may have lost power.
 	ZigbeeLostPower
 	// DeviceLostPower is the same for any other device, with HangupReplug.

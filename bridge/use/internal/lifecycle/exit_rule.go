@@ -8,29 +8,29 @@ import "time"
 //
 //   - They are a job for a printer that has stayed connected since they were written. A network outage then delays a
 //     receipt, but a printer that was switched off does not start heating.
-//   - A listener waits for their effect, as after "echo START >PORT; cat PORT". A listener is a later program that has
+//   - A reply reader waits for their effect, as after "echo START >PORT; cat PORT". A reply reader is a later program that has
 //     written nothing, and that opened the port within Wait. That does not apply to a printer.
 type ExitRule struct {
 	Wait, Hold time.Duration
-	// TakesJobs says that the device is a printer. IsUnplugged says that its host is online, and does not have it.
-	TakesJobs, IsUnplugged bool
+	// IsPrinter says that the device is a printer. IsUnplugged says that its host is online, and does not have it.
+	IsPrinter, IsUnplugged bool
 	// HasGateway says that the device is behind a gateway. A session does not learn how long that has been silent.
 	HasGateway bool
 	// Present is how long the device has been connected without interruption, or 0 if that is unknown.
 	Present time.Duration
-	// Listened is how long the next program has had the port open without writing, or 0 if there is none.
-	Listened time.Duration
+	// ReadFor is how long the next program has had the port open without writing, or 0 if there is none.
+	ReadFor time.Duration
 }
 
-// HasListener reports whether a listener waits for bytes of this age.
-func (r ExitRule) HasListener(age time.Duration) bool {
-	return !r.TakesJobs && r.Listened > 0 && age-r.Listened < r.Wait
+// HasReplyReader reports whether a reply reader waits for bytes of this age.
+func (r ExitRule) HasReplyReader(age time.Duration) bool {
+	return !r.IsPrinter && r.ReadFor > 0 && age-r.ReadFor < r.Wait
 }
 
 // TryUntil returns the age up to which it is worth trying to reach the device, for bytes that now have the given age.
 // Only a printer's host can say whether it has stayed connected.
 func (r ExitRule) TryUntil(age time.Duration) time.Duration {
-	if r.TakesJobs && !r.IsUnplugged {
+	if r.IsPrinter && !r.IsUnplugged {
 		return max(r.Wait, r.Hold)
 	}
 	return r.limit(age)
@@ -41,9 +41,9 @@ func (r ExitRule) HasExpired(age time.Duration) bool { return age >= r.limit(age
 
 func (r ExitRule) limit(age time.Duration) time.Duration {
 	switch {
-	case r.TakesJobs:
+	case r.IsPrinter:
 		return max(r.Wait, min(r.Present, r.Hold))
-	case r.HasListener(age):
+	case r.HasReplyReader(age):
 		return max(r.Wait, r.Hold)
 	}
 	return r.Wait
@@ -61,7 +61,7 @@ type Queued struct {
 
 // HasQueuedExpired is HasExpired for such a program. The wait behind an earlier job does not count, however long it is.
 func (r ExitRule) HasQueuedExpired(q Queued) bool {
-	if !r.TakesJobs || r.Present == 0 {
+	if !r.IsPrinter || r.Present == 0 {
 		return q.Outage >= r.limit(q.AtMost)
 	}
 

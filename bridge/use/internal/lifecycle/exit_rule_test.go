@@ -23,16 +23,16 @@ func TestExitRule(t *testing.T) {
 	}{
 		"a command in time":           {lifecycle.ExitRule{}, 14 * s, short, false},
 		"a late command":              {lifecycle.ExitRule{Present: time.Hour}, 15 * s, short, true},
-		"a listener":                  {lifecycle.ExitRule{Listened: 86 * s}, 100 * s, long, false},
-		"a listener that came late":   {lifecycle.ExitRule{Listened: 85 * s}, 100 * s, short, true},
-		"a listener beyond the hold":  {lifecycle.ExitRule{Listened: long}, long, long, true},
-		"a printer that stayed on":    {lifecycle.ExitRule{TakesJobs: true, Present: 101 * s}, 100 * s, long, false},
-		"a printer that was off":      {lifecycle.ExitRule{TakesJobs: true, Present: 99 * s}, 100 * s, long, true},
-		"a printer that came in time": {lifecycle.ExitRule{TakesJobs: true, Present: s}, 14 * s, long, false},
-		"a printer beyond the hold":   {lifecycle.ExitRule{TakesJobs: true, Present: time.Hour}, long, long, true},
-		"a printer that is off":       {lifecycle.ExitRule{TakesJobs: true, IsUnplugged: true}, 10 * s, short, false},
-		"a printer with an old owner": {lifecycle.ExitRule{TakesJobs: true}, 100 * s, long, true},
-		"a printer with a listener":   {lifecycle.ExitRule{TakesJobs: true, Present: s, Listened: 99 * s}, 100 * s, long, true},
+		"a listener":                  {lifecycle.ExitRule{ReadFor: 86 * s}, 100 * s, long, false},
+		"a listener that came late":   {lifecycle.ExitRule{ReadFor: 85 * s}, 100 * s, short, true},
+		"a listener beyond the hold":  {lifecycle.ExitRule{ReadFor: long}, long, long, true},
+		"a printer that stayed on":    {lifecycle.ExitRule{IsPrinter: true, Present: 101 * s}, 100 * s, long, false},
+		"a printer that was off":      {lifecycle.ExitRule{IsPrinter: true, Present: 99 * s}, 100 * s, long, true},
+		"a printer that came in time": {lifecycle.ExitRule{IsPrinter: true, Present: s}, 14 * s, long, false},
+		"a printer beyond the hold":   {lifecycle.ExitRule{IsPrinter: true, Present: time.Hour}, long, long, true},
+		"a printer that is off":       {lifecycle.ExitRule{IsPrinter: true, IsUnplugged: true}, 10 * s, short, false},
+		"a printer with an old owner": {lifecycle.ExitRule{IsPrinter: true}, 100 * s, long, true},
+		"a printer with a listener":   {lifecycle.ExitRule{IsPrinter: true, Present: s, ReadFor: 99 * s}, 100 * s, long, true},
 	} {
 		rule := withLongHold(test.rule)
 		if until, hasExpired := rule.TryUntil(test.age), rule.HasExpired(test.age); until != test.tryUntil || hasExpired != test.hasExpired {
@@ -44,7 +44,7 @@ func TestExitRule(t *testing.T) {
 func TestExitRuleForQueuedPrograms(t *testing.T) {
 	const s, hour = time.Second, time.Hour
 	printer := func(present time.Duration) lifecycle.ExitRule {
-		return lifecycle.ExitRule{TakesJobs: true, Present: present}
+		return lifecycle.ExitRule{IsPrinter: true, Present: present}
 	}
 	for name, test := range map[string]struct {
 		rule       lifecycle.ExitRule
@@ -53,7 +53,7 @@ func TestExitRuleForQueuedPrograms(t *testing.T) {
 	}{
 		"behind a long job":                   {lifecycle.ExitRule{}, lifecycle.Queued{AtLeast: hour, AtMost: hour}, false},
 		"in an outage":                        {lifecycle.ExitRule{}, lifecycle.Queued{AtLeast: 40 * s, AtMost: 40 * s, Outage: 39 * s}, true},
-		"with a listener":                     {lifecycle.ExitRule{Listened: 39 * s}, lifecycle.Queued{AtLeast: 40 * s, AtMost: 40 * s, Outage: 39 * s}, false},
+		"with a listener":                     {lifecycle.ExitRule{ReadFor: 39 * s}, lifecycle.Queued{AtLeast: 40 * s, AtMost: 40 * s, Outage: 39 * s}, false},
 		"a printer stayed on":                 {printer(hour), lifecycle.Queued{AtLeast: 40 * s, AtMost: 40 * s, Outage: 39 * s}, false},
 		"a printer's long job":                {printer(2 * hour), lifecycle.Queued{AtLeast: hour, AtMost: hour}, false},
 		"a printer was connected for the job": {printer(hour - s), lifecycle.Queued{AtLeast: hour, AtMost: hour}, false},
@@ -71,10 +71,10 @@ func TestExitRuleForQueuedPrograms(t *testing.T) {
 
 // A listener is hung up for a lost command. A program that reads a printer does not wait for another program's job.
 func TestPrinterHasNoListener(t *testing.T) {
-	for _, takesJobs := range []bool{false, true} {
-		rule := withLongHold(lifecycle.ExitRule{TakesJobs: takesJobs, Listened: 99 * time.Second})
-		if got := rule.HasListener(100 * time.Second); got == takesJobs {
-			t.Errorf("printer: %v, listener: %v; want a listener only at other devices", takesJobs, got)
+	for _, isPrinter := range []bool{false, true} {
+		rule := withLongHold(lifecycle.ExitRule{IsPrinter: isPrinter, ReadFor: 99 * time.Second})
+		if got := rule.HasReplyReader(100 * time.Second); got == isPrinter {
+			t.Errorf("printer: %v, listener: %v; want a listener only at other devices", isPrinter, got)
 		}
 	}
 }

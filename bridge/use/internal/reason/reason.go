@@ -31,7 +31,7 @@ type Reason struct {
 	Code   session.Code    // 0 if there is none; session.CodeGone for Away
 	Device string          // the name that the program requested; may be empty
 	Detail registry.Detail // the owner's words; may be empty
-	// IsTurnLost says that a job's session has expired. The other fields may say what has happened since.
+	// IsTurnLost says that a waiter's session has expired. The other fields may say what has happened since.
 	IsTurnLost bool
 	// Err is the error that was classified, or for Lookup the resolver's error. It may be nil.
 	Err error

@@ -295,9 +295,9 @@ func (f *faultFixture) run(at *node, user int, style programStyle, take session.
 	p.stop = func() { cancel(); running.Wait() }
 	f.t.Cleanup(p.stop)
 	running.Go(func() {
-		right := use.NewRight(take)
+		memory := use.NewMemory(take)
 		for ctx.Err() == nil {
-			p.useOnce(ctx, &config, right)
+			p.useOnce(ctx, &config, memory)
 			select {
 			case <-time.After(pause):
 			case <-ctx.Done():
@@ -307,12 +307,12 @@ func (f *faultFixture) run(at *node, user int, style programStyle, take session.
 	return p
 }
 
-func (p *testProgram) useOnce(ctx context.Context, config *use.Config, right *use.Right) {
+func (p *testProgram) useOnce(ctx context.Context, config *use.Config, memory *use.Memory) {
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	options, ended, began := p.options, make(chan struct{}), time.Now()
 	options.Device = "lock"
-	u := use.New(config, slog.New(slog.DiscardHandler), p, right, options)
+	u := use.New(config, slog.New(slog.DiscardHandler), p, memory, options)
 	u.Start(ctx, &workers, func(error) { close(ended) })
 
 	workers.Go(func() {

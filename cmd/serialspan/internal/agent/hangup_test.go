@@ -22,7 +22,7 @@ import (
 func (n *node) neverHangUp(t *testing.T, device string) *use.Use {
 	config := n.ProgramUses(0, device)
 	config.Hold, config.Window = session.DefaultHold, session.DefaultWindow
-	u := use.New(&config, slog.New(slog.DiscardHandler), new(testProgram), use.NewRight(session.TakeNormal), use.Options{Device: device, Hangup: use.HangupNever})
+	u := use.New(&config, slog.New(slog.DiscardHandler), new(testProgram), use.NewMemory(session.TakeNormal), use.Options{Device: device, Hangup: use.HangupNever})
 	var workers sync.WaitGroup
 	u.Start(t.Context(), &workers, func(error) {})
 	t.Cleanup(workers.Wait)

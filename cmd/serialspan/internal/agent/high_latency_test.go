@@ -147,7 +147,7 @@ var doorKinds = map[string]doorKind{
 func (k doorKind) sendInCut(f *latencyFixture, stick doorStick, cut time.Duration) time.Duration {
 	config, options := f.desk.ProgramUses(0, "lock"), k.options
 	config.Hold, config.Window, options.Device = time.Minute, session.DefaultWindow, "lock"
-	u := use.New(&config, slog.New(slog.DiscardHandler), new(testProgram), use.NewRight(session.TakeForce), options)
+	u := use.New(&config, slog.New(slog.DiscardHandler), new(testProgram), use.NewMemory(session.TakeForce), options)
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	u.Start(context.Background(), &workers, func(error) {})
@@ -289,7 +289,7 @@ func TestWebSocketIsBackSoonAtFullSize(t *testing.T) { TestWebSocketIsBackSoon(t
 func (n *node) waitForDevice(t *testing.T, device string) *use.Use {
 	config := n.ProgramUses(0, device)
 	config.Hold, config.Window = time.Hour, session.DefaultWindow
-	u := use.New(&config, slog.New(slog.DiscardHandler), new(testProgram), use.NewRight(session.TakeNormal), use.Options{Device: device})
+	u := use.New(&config, slog.New(slog.DiscardHandler), new(testProgram), use.NewMemory(session.TakeNormal), use.Options{Device: device})
 	var workers sync.WaitGroup
 	u.Start(t.Context(), &workers, func(error) {})
 	t.Cleanup(workers.Wait)

@@ -290,7 +290,7 @@ func (w *fixture) attach(p *program) {
 	} else if p.Way == consumer.Stream && p.Timeout < time.Second {
 		options.AnswerWithin = p.Timeout - 50*ms
 	}
-	u := use.New(&config, w.Logger("consumer"), sink, use.NewRight(session.TakeNormal), options)
+	u := use.New(&config, w.Logger("consumer"), sink, use.NewMemory(session.TakeNormal), options)
 	if old := p.current(); old != nil {
 		u.Replace(old.Link().ID)
 	}

@@ -113,7 +113,7 @@ func eventOf(t *testing.T, err error, path string) (text string) {
 		defer cancel()
 
 		var running sync.WaitGroup
-		u := use.New(&config, slog.New(slog.DiscardHandler), noProgram{}, use.NewRight(session.TakeNormal), use.Options{Device: "lock"})
+		u := use.New(&config, slog.New(slog.DiscardHandler), noProgram{}, use.NewMemory(session.TakeNormal), use.Options{Device: "lock"})
 		u.Start(ctx, &running, func(error) {})
 		running.Wait()
 	})

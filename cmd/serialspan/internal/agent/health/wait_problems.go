@@ -191,7 +191,7 @@ func busyProblem(w waits.Wait, facts waitFacts, state string) problem.Problem {
 	if facts.holder != "" {
 		p.Cause = facts.holder + " on this host is using the device"
 	}
-	if traits := profile.TraitsOf(facts.device.Kind); traits.TakesJobs {
+	if traits := profile.TraitsOf(facts.device.Kind); traits.IsPrinter {
 		p.Next = "wait for the end of its job, or " + p.Next
 	} else if !traits.IsRadio {
 		p.Next = "attach with --read-only if one program only reads, or set busy: share in the device's rule if both write, or " + p.Next

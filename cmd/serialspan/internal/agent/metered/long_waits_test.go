@@ -42,7 +42,7 @@ func TestLongWaits(t *testing.T) {
 
 		var workers sync.WaitGroup
 		defer workers.Wait()
-		u := use.New(&config, slog.New(slog.DiscardHandler), nil, use.NewRight(session.TakeNormal), use.Options{Hangup: use.HangupNever})
+		u := use.New(&config, slog.New(slog.DiscardHandler), nil, use.NewMemory(session.TakeNormal), use.Options{Hangup: use.HangupNever})
 		u.Start(t.Context(), &workers, func(error) {})
 		defer u.Cancel(use.ErrLocalClosed)
 

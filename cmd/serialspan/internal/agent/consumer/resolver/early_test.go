@@ -41,7 +41,7 @@ func TestClientOfListenerWaitsForTheStart(t *testing.T) {
 
 				var workers sync.WaitGroup
 				var ended error
-				u := use.New(&config, slog.New(slog.DiscardHandler), nil, use.NewRight(session.TakeNormal), use.Options{Device: "lock", FailFast: true})
+				u := use.New(&config, slog.New(slog.DiscardHandler), nil, use.NewMemory(session.TakeNormal), use.Options{Device: "lock", FailFast: true})
 				u.Start(t.Context(), &workers, func(err error) { ended = err })
 				workers.Wait()
 				if took := time.Since(began); took < row.least || took > row.most || !errors.Is(ended, registry.ErrNotFound) {

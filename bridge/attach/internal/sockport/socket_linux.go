@@ -1,6 +1,6 @@
 //go:build !portable
 
-package listener
+package sockport
 
 import (
 	"errors"

@@ -1,6 +1,6 @@
 //go:build !linux || portable
 
-package listener
+package sockport
 
 import (
 	"bytes"

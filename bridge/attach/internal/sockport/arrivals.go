@@ -1,4 +1,4 @@
-package listener
+package sockport
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 // slotTimeout is how long a new client waits for the slot of a client that has closed its connection.
 const slotTimeout = 5 * time.Second
 
-// arrivals holds the clients of a listener in order of arrival, and limits their number. It also keeps
+// arrivals holds the clients of a listening socket in order of arrival, and limits their number. It also keeps
 // the bytes of short connections in that order: a client waits for each earlier client that has sent
 // bytes, until the earlier client calls Pass. A client that has sent nothing delays no other client.
 type arrivals struct {

@@ -21,9 +21,9 @@ func (r *reader) mayLeaveResponse(in input) bool {
 	return hasJustWritten && r.use.Exit.HasUnsentRequest()
 }
 
-// awaitListener forwards a close, unless a listener follows it. It decides in the background, once the Use has a session.
+// awaitReplyReader forwards a close, unless a reply reader follows it. It decides in the background, once the Use has a session.
 // That delays nothing, because the close waits for the ACK of the bytes anyway.
-func (r *reader) awaitListener(ctx context.Context, closed input) {
+func (r *reader) awaitReplyReader(ctx context.Context, closed input) {
 	r.backlog.activate()
 	u := r.use
 	r.finishing.Go(func() {
@@ -31,15 +31,15 @@ func (r *reader) awaitListener(ctx context.Context, closed input) {
 		defer cancel()
 		u.Exit.AwaitFirstSession(waiting)
 
-		if !r.backlog.holdsOnlyListener() || r.sink.hasFailed.Load() {
+		if !r.backlog.holdsOnlyReplyReader() || r.sink.hasFailed.Load() {
 			r.forward(ctx, closed)
 		}
 		r.finishAndCatchUp(ctx)
 	})
 }
 
-// holdsOnlyListener reports whether the inputs are those of one program that has the PTY open, and has written nothing.
-func (b *backlog) holdsOnlyListener() bool {
+// holdsOnlyReplyReader reports whether the inputs are those of one program that has the PTY open, and has written nothing.
+func (b *backlog) holdsOnlyReplyReader() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.size == 0 && slices.ContainsFunc(b.inputs, input.isOpen) && !slices.ContainsFunc(b.inputs, input.isClose)

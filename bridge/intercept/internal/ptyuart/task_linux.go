@@ -13,11 +13,11 @@ import (
 const (
 	// signalPoll is the interval at which a blocked ioctl checks for a pending signal.
 	signalPoll = 20 * time.Millisecond
-	// signalDelay is how long a job may run before a signal can interrupt its ioctl. A drain can be
+	// signalDelay is how long a task may run before a signal can interrupt its ioctl. A drain can be
 	// interrupted without this delay. A real driver completes the other ioctls immediately, so programs
 	// do not expect EINTR from them.
 	signalDelay = time.Second
-	// resultLifetime is how long the result of a job is kept for a program that repeats the interrupted call.
+	// resultLifetime is how long the result of a task is kept for a program that repeats the interrupted call.
 	resultLifetime = time.Second
 )
 
@@ -27,8 +27,8 @@ type request struct {
 	memory [maxArgument]byte
 }
 
-// job is the background execution of an ioctl. It continues if a signal interrupts the call.
-type job struct {
+// task is the background execution of an ioctl. It continues if a signal interrupts the call.
+type task struct {
 	request request
 	began   time.Time
 	done    chan struct{}
@@ -38,11 +38,11 @@ type job struct {
 	ended  time.Time
 }
 
-// isFresh reports whether a repeated call may still use the job's result.
-func (j *job) isFresh() bool {
+// isFresh reports whether a repeated call may still use the task's result.
+func (work *task) isFresh() bool {
 	select {
-	case <-j.done:
-		return time.Since(j.ended) < resultLifetime
+	case <-work.done:
+		return time.Since(work.ended) < resultLifetime
 	default:
 		return true
 	}
@@ -69,78 +69,78 @@ func (t *terminal) serve(c *seccomp.Call) {
 		result, err := h.query(t, &r)
 		c.Respond(deliver(c, result, err))
 	case h.act != nil:
-		t.workers.Go(func() { t.serveJob(c, h, r) })
+		t.workers.Go(func() { t.serveTask(c, h, r) })
 	default:
 		changed, before := t.nextChange(), t.use.Lines.Status().Changes
 		t.workers.Go(func() { t.awaitInputs(c, before, changed) })
 	}
 }
 
-// serveJob runs an ioctl as a job, and responds with the job's result.
-func (t *terminal) serveJob(c *seccomp.Call, h handler, r request) {
-	j, isRepeated := t.jobOf(c.Thread, h, r)
-	if !await(c, j) {
+// serveTask runs an ioctl as a task, and responds with the task's result.
+func (t *terminal) serveTask(c *seccomp.Call, h handler, r request) {
+	work, isRepeated := t.taskOf(c.Thread, h, r)
+	if !await(c, work) {
 		return
 	}
 	if isRepeated && r.isDrain() { // the program may have written since the first call
-		t.forget(c.Thread, j)
-		j, _ = t.jobOf(c.Thread, h, r)
-		if !await(c, j) {
+		t.forget(c.Thread, work)
+		work, _ = t.taskOf(c.Thread, h, r)
+		if !await(c, work) {
 			return
 		}
 	}
-	// Hold mu while responding, so that the thread's next call cannot find the finished job.
+	// Hold mu while responding, so that the thread's next call cannot find the finished task.
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if c.Respond(deliver(c, j.result, j.err)) && t.jobs[c.Thread] == j {
-		delete(t.jobs, c.Thread)
+	if c.Respond(deliver(c, work.result, work.err)) && t.tasks[c.Thread] == work {
+		delete(t.tasks, c.Thread)
 	}
 }
 
-// jobOf returns the thread's existing job if the thread is repeating a call that a signal interrupted.
-// Otherwise it starts a new job.
-func (t *terminal) jobOf(thread int, h handler, r request) (j *job, isRepeated bool) {
+// taskOf returns the thread's existing task if the thread is repeating a call that a signal interrupted.
+// Otherwise it starts a new task.
+func (t *terminal) taskOf(thread int, h handler, r request) (work *task, isRepeated bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	maps.DeleteFunc(t.jobs, func(_ int, j *job) bool { return !j.isFresh() })
-	earlier := t.jobs[thread]
+	maps.DeleteFunc(t.tasks, func(_ int, work *task) bool { return !work.isFresh() })
+	earlier := t.tasks[thread]
 	if earlier != nil && earlier.request == r {
 		return earlier, true
 	}
-	j = &job{request: r, began: time.Now(), done: make(chan struct{})}
-	t.jobs[thread] = j
+	work = &task{request: r, began: time.Now(), done: make(chan struct{})}
+	t.tasks[thread] = work
 	t.workers.Go(func() {
-		defer close(j.done)
+		defer close(work.done)
 		if earlier != nil && !earlier.request.isDrain() && !r.isFlush() {
 			<-earlier.done // the calls of one thread must take effect in order
 		}
-		j.result, j.err = h.act(t, &r)
-		if j.err != nil {
-			t.beforeFailure(j.err)
+		work.result, work.err = h.act(t, &r)
+		if work.err != nil {
+			t.beforeFailure(work.err)
 		}
-		j.ended = time.Now()
+		work.ended = time.Now()
 	})
-	return j, false
+	return work, false
 }
 
-func (t *terminal) forget(thread int, j *job) {
+func (t *terminal) forget(thread int, work *task) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.jobs[thread] == j {
-		delete(t.jobs, thread)
+	if t.tasks[thread] == work {
+		delete(t.tasks, thread)
 	}
 }
 
-// await waits for a job to finish. It returns false if the call ends first, for example because of a signal.
-func await(c *seccomp.Call, j *job) bool {
+// await waits for a task to finish. It returns false if the call ends first, for example because of a signal.
+func await(c *seccomp.Call, work *task) bool {
 	poll := time.NewTicker(signalPoll)
 	defer poll.Stop()
 	for {
 		select {
-		case <-j.done:
+		case <-work.done:
 			return true
 		case <-poll.C:
-			if (j.request.isDrain() || time.Since(j.began) > signalDelay) && c.Yield() {
+			if (work.request.isDrain() || time.Since(work.began) > signalDelay) && c.Yield() {
 				return false
 			}
 		}

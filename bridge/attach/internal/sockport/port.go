@@ -1,10 +1,10 @@
-// Package listener contains the code that stream ports and Modbus TCP ports share. It accepts clients,
+// Package sockport contains the code that stream ports and Modbus TCP ports share. It accepts clients,
 // limits their number and keeps them in order. It disconnects browsers, and clients whose host has died.
 // A refused client gets no error message, because a raw stream may carry only the device's bytes.
 //
 // Each client has two goroutines. They run in the WaitGroup that the caller passes to Port.Run. A third
 // reads ahead while the client waits for the device.
-package listener
+package sockport
 
 import (
 	"context"
@@ -59,7 +59,7 @@ func keepUrgentData(_, _ string, raw syscall.RawConn) error {
 	return errors.Join(err, failed)
 }
 
-// Port is the listener of an attachment, with its clients. It is safe for concurrent use.
+// Port is the listening socket of an attachment, with its clients. It is safe for concurrent use.
 type Port struct {
 	attachment *local.Attachment
 	open       Open
@@ -80,7 +80,7 @@ func New(a *local.Attachment, open Open, limit int, browsers *atomic.Uint64) *Po
 }
 
 // Run listens until ctx is done. It calls serve for each client in a goroutine of workers, and closes
-// the connection afterwards. An error from serve is the reason for refusing the client. If the listener
+// the connection afterwards. An error from serve is the reason for refusing the client. If the listening socket
 // fails, Run creates a new one, and existing clients stay connected.
 func (p *Port) Run(ctx context.Context, workers *sync.WaitGroup, serve func(context.Context, *Conn) error) {
 	a := p.attachment

@@ -1,4 +1,4 @@
-package listener_test
+package sockport_test
 
 import (
 	"testing"

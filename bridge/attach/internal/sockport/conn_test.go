@@ -1,4 +1,4 @@
-package listener_test
+package sockport_test
 
 import (
 	"bytes"
@@ -11,12 +11,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/attach/internal/listener"
+	"github.com/serialspan/serialspan/bridge/attach/internal/sockport"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // connect returns both ends of a TCP connection.
-func connect(t *testing.T) (client *net.TCPConn, served *listener.Conn) {
+func connect(t *testing.T) (client *net.TCPConn, served *sockport.Conn) {
 	t.Helper()
 	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
@@ -30,7 +30,7 @@ func connect(t *testing.T) (client *net.TCPConn, served *listener.Conn) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	served = listener.NewConn(conn)
+	served = sockport.NewConn(conn)
 	wait.CloseIfHung(t, "the connection", served)
 	t.Cleanup(func() { _, _ = client.Close(), served.Close() })
 	return client, served

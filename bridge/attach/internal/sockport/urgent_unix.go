@@ -1,6 +1,6 @@
 //go:build unix
 
-package listener
+package sockport
 
 import "golang.org/x/sys/unix"
 

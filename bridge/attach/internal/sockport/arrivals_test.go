@@ -1,4 +1,4 @@
-package listener_test
+package sockport_test
 
 import (
 	"context"
@@ -6,8 +6,8 @@ import (
 	"net"
 	"testing"
 
-	"github.com/serialspan/serialspan/bridge/attach/internal/listener"
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
+	"github.com/serialspan/serialspan/bridge/attach/internal/sockport"
 	"github.com/serialspan/serialspan/bridge/client"
 )
 
@@ -15,7 +15,7 @@ import (
 func TestStoppingPortReadmitsClientsUpToItsLimit(t *testing.T) {
 	const limit = 32
 	a := local.New("a", client.AttachmentSpec{Unix: client.File{Link: "unused"}}, "", nil, slog.New(slog.DiscardHandler))
-	port := listener.New(a, nil, limit, nil)
+	port := sockport.New(a, nil, limit, nil)
 	stopped, stop := context.WithCancel(t.Context())
 	stop()
 
@@ -36,7 +36,7 @@ func TestStoppingPortReadmitsClientsUpToItsLimit(t *testing.T) {
 		}
 		defer kept.Close()
 
-		isAdmitted := port.Readmit(stopped, listener.Inherited{Conn: kept, Address: kept.RemoteAddr()}) != nil
+		isAdmitted := port.Readmit(stopped, sockport.Inherited{Conn: kept, Address: kept.RemoteAddr()}) != nil
 		if want := i < limit; isAdmitted != want {
 			t.Fatalf("client %d of at most %d is admitted: %t, want %t", i+1, limit, isAdmitted, want)
 		}

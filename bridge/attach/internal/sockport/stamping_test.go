@@ -1,4 +1,4 @@
-package listener_test
+package sockport_test
 
 import (
 	"context"
@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/attach/internal/listener"
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
+	"github.com/serialspan/serialspan/bridge/attach/internal/sockport"
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -32,11 +32,11 @@ func TestCommandAgesInAcceptQueue(t *testing.T) {
 		sendAndClose(t, path, command)
 	}
 
-	holder := make(chan *listener.Conn, 1)
+	holder := make(chan *sockport.Conn, 1)
 	unlockAge := make(chan time.Duration, 1)
 	held, release := context.WithCancel(t.Context())
 	defer release()
-	serve := func(_ context.Context, c *listener.Conn) error {
+	serve := func(_ context.Context, c *sockport.Conn) error {
 		command := make([]byte, 16)
 		n, written, err := c.ReadStamped(command)
 		switch string(command[:n]) {
@@ -52,7 +52,7 @@ func TestCommandAgesInAcceptQueue(t *testing.T) {
 	open := func(context.Context) (net.Listener, error) { return socket, nil }
 	var workers sync.WaitGroup
 	t.Cleanup(workers.Wait)
-	workers.Go(func() { listener.New(a, open, 1, nil).Run(t.Context(), &workers, serve) })
+	workers.Go(func() { sockport.New(a, open, 1, nil).Run(t.Context(), &workers, serve) })
 
 	const queued = 200 * time.Millisecond // the kernel's queue needs real time
 	first := wait.Receive(t, "the first script is served", holder)

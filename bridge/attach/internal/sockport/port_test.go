@@ -1,4 +1,4 @@
-package listener_test
+package sockport_test
 
 import (
 	"context"
@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/attach/internal/listener"
 	"github.com/serialspan/serialspan/bridge/attach/internal/local"
+	"github.com/serialspan/serialspan/bridge/attach/internal/sockport"
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -53,7 +53,7 @@ func TestPortServesAfterAFailedAccept(t *testing.T) {
 		var workers sync.WaitGroup
 		t.Cleanup(workers.Wait)
 		workers.Go(func() {
-			listener.New(a, open, 2, nil).Run(ctx, &workers, func(_ context.Context, c *listener.Conn) error {
+			sockport.New(a, open, 2, nil).Run(ctx, &workers, func(_ context.Context, c *sockport.Conn) error {
 				_, _ = io.Copy(c, c)
 				return nil
 			})
@@ -103,7 +103,7 @@ func TestAwaitAfterAStall(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := listener.NewConn(conn)
+		c := sockport.NewConn(conn)
 		wait.Until(t, "the close is seen", c.HasClosed)
 
 		if err := c.Await(-time.Second); (err == nil) != isAdmitted || (isAdmitted && !c.HasSentData()) {

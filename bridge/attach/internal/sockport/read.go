@@ -1,4 +1,4 @@
-package listener
+package sockport
 
 import (
 	"bytes"
