@@ -13,7 +13,10 @@ import (
 // firstTurn measures how long a use waits for its first session while another program has the device. Only the
 // use's goroutine calls its methods.
 type firstTurn struct {
-	use       *Use
+	clock    *age.Clock
+	isWaiter bool // see Options.IsWaiter
+	began    time.Time
+
 	hasWaited bool          // an owner has said that the device is in use
 	queued    time.Duration // the time spent in the owner's queue
 }
@@ -28,17 +31,14 @@ func (t *firstTurn) attemptFailed(err error, took time.Duration) {
 
 // accepted excuses the wait, if the user has asked for it. A client of a socket has done so by staying connected.
 // The program on a PTY cannot know that it is waiting.
-func (t *firstTurn) accepted(accept session.Accept) {
-	u := t.use
+func (t *firstTurn) accepted(accept session.Accept, isConnectedClient bool) {
 	queued := t.queued + time.Duration(min(accept.QueuedMillis, uint64(time.Hour.Milliseconds())))*time.Millisecond
-	u.opening.CompareAndSwap(nil, &period{from: u.began, until: time.Now()})
-	isConnectedClient := u.frontend.IsSocket && !u.reporter.HasClosed.Load()
 
 	switch {
-	case u.IsWaiter && (t.hasWaited || queued > 0):
-		u.Clock.Excuse(0)
+	case t.isWaiter && (t.hasWaited || queued > 0):
+		t.clock.Excuse(0)
 	case isConnectedClient && queued > 0:
-		u.Clock.Excuse(max(0, time.Since(u.began)-queued))
+		t.clock.Excuse(max(0, time.Since(t.began)-queued))
 	}
 }
 

@@ -5,7 +5,7 @@
 // This package is part of the agent, and is not designed for use in other programs.
 //
 // A Use holds the session, and the mutex that its parts share. Its connector opens and serves the streams, its Lines
-// control the UART, its longWait covers the time after the hold time, and its Exit handles a closed program's bytes.
+// control the UART, its longWait covers the time after the hold time, and its Exit describes a closed program's bytes.
 //
 // # States
 //
@@ -21,14 +21,15 @@
 // "Politely" means with session.TakePolite, which does not take the device from its current user.
 //
 // With HangupNever, the end of the hold time begins a long wait instead; see longWait. So it does with HangupAuto, if
-// the program loses nothing that it will not ask for again. Package bridge/internal/dialogue decides that, and keeps a
+// the program loses nothing that it will not ask for again. Package bridge/internal/dialogue finds that out, and keeps a
 // poller in step with its responses; see follower.
 //
 // The link for a session is created before the session begins. The program's bytes and settings
 // wait in it in order, just as they do before a resume.
 //
-// Package bridge/use/internal/lifecycle decides whether a use tries again or ends. A connector reports each
-// attempt to it, and carries out its decisions. Package bridge/use/internal/reporter words outages as incidents.
+// Package bridge/use/internal/lifecycle decides whether a use tries again or ends, and has the table of all rules.
+// The connector and Use.decide report to it, and carry out its decisions. Package bridge/use/internal/reporter words
+// outages as incidents.
 //
 // # Stale bytes
 //

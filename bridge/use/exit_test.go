@@ -56,7 +56,6 @@ func TestCommandWaitsForItsListener(t *testing.T) {
 				config.LastHold = hold
 				if test.isPod {
 					config.Hold = session.ClaimHold
-					config.ExitWait = session.DefaultHold
 					config.LastHold = 0
 				}
 				began := time.Now()

@@ -37,10 +37,3 @@ func (d *decider) countSleep(slept func() time.Duration) {
 	defer d.mu.Unlock()
 	d.sleep.step = standstill.SleepSteps(slept)
 }
-
-// sleptInFirstWait returns how long this host was suspended before the first session.
-func (d *decider) sleptInFirstWait() time.Duration {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.sleep.update()
-}

@@ -27,7 +27,7 @@ func TestSuspendCountsOnlyBeforeTheFirstSession(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			play := func(sleep time.Duration) lifecycle.Action {
 				slept := time.Hour // before the use, so it must not count
-				d := newDecider(Options{Hangup: HangupOutage}, lifecycle.State{})
+				d := newDecider(&Config{}, Options{Hangup: HangupOutage}, lifecycle.State{})
 				d.countSleep(func() time.Duration { return slept })
 				for _, e := range test.before {
 					d.handle(e)

@@ -272,3 +272,10 @@ func (ls *Lines) awaitsAcceptLocked() bool {
 	isOpeningFirstSession := !u.hadSession && u.attempts > 0 && u.failure == nil
 	return sent > 0 || isOpeningFirstSession
 }
+
+// hasOutputOff reports whether the program keeps DTR or RTS off.
+func (l *Lines) hasOutputOff() bool {
+	l.use.mu.Lock()
+	defer l.use.mu.Unlock()
+	return l.state.HasOutputOff()
+}

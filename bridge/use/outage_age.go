@@ -16,7 +16,8 @@ import (
 // outageRecorder tells the use's age.Clock when the device cannot be reached. Only the use's goroutine calls its
 // methods.
 type outageRecorder struct {
-	use          *Use
+	clock        *age.Clock
+	isWaiter     bool // see Options.IsWaiter
 	attemptBegan time.Time
 }
 
@@ -30,10 +31,10 @@ func (r *outageRecorder) attemptBegins() { r.attemptBegan = time.Now() }
 // attemptFailed records an attempt to connect that has ended with err.
 func (r *outageRecorder) attemptFailed(err error) {
 	if r.isWaitForTurn(err) {
-		r.use.Clock.EndOutage()
+		r.clock.EndOutage()
 		return
 	}
-	r.use.Clock.BeginOutage(time.Since(r.attemptBegan))
+	r.clock.BeginOutage(time.Since(r.attemptBegan))
 }
 
 // isWaitForTurn reports whether err means that another program has the device, and the user has chosen to wait.
@@ -41,7 +42,7 @@ func (r *outageRecorder) isWaitForTurn(err error) bool {
 	if closed, ok := errors.AsType[*session.CloseError](err); ok && closed.IsQueued {
 		return true
 	}
-	return isInUse(err) && r.use.IsWaiter
+	return isInUse(err) && r.isWaiter
 }
 
 // isInUse reports whether err is a refusal because other programs have the device.
@@ -55,7 +56,7 @@ func (r *outageRecorder) accepted(accept session.Accept, roundTrip time.Duration
 	took := time.Since(r.attemptBegan)
 	queued := time.Duration(min(accept.QueuedMillis, uint64(took.Milliseconds()))) * time.Millisecond
 	if delay := took - queued; delay > normalDelay(roundTrip) {
-		r.use.Clock.BeginOutage(delay)
+		r.clock.BeginOutage(delay)
 	}
 
 	r.deviceReported(isDeviceAway)
@@ -64,9 +65,9 @@ func (r *outageRecorder) accepted(accept session.Accept, roundTrip time.Duration
 // deviceReported records whether the owner has the device.
 func (r *outageRecorder) deviceReported(isAway bool) {
 	if isAway {
-		r.use.Clock.BeginOutage(0)
+		r.clock.BeginOutage(0)
 	} else {
-		r.use.Clock.EndOutage()
+		r.clock.EndOutage()
 	}
 }
 
@@ -74,7 +75,7 @@ func (r *outageRecorder) deviceReported(isAway bool) {
 // side has ended the stream.
 func (r *outageRecorder) streamEnded(stalled, roundTrip time.Duration, hasBroken bool) {
 	if hasBroken || stalled > normalDelay(roundTrip) {
-		r.use.Clock.BeginOutage(stalled)
+		r.clock.BeginOutage(stalled)
 	}
 }
 

@@ -36,6 +36,8 @@ const (
 	shortestWait = 200 * time.Millisecond
 	// longestTimeout is longer than the default timeouts of common Modbus and SCPI libraries.
 	longestTimeout = 10 * time.Second
+	// retryWait is how long a program has to repeat a request that got no response, beyond its usual rest.
+	retryWait = 15 * time.Second
 	// backOffTime is how long a program may stay silent after a timeout. Some pause before they retry.
 	backOffTime = time.Minute
 	// maxRest limits program.rest, so that one idle night does not keep a response back for hours.

@@ -71,6 +71,6 @@ func (d *Dialogue) Taken(silence time.Duration) {
 	isDone := j.latest.isAnswered() && j.activeAt().Sub(j.latest.at) < jobRest
 	mayAwaitAnswer := j.latest.expectsAnswer && !isDone && time.Since(j.activeAt())-silence < session.TurnPause
 	if mayAwaitAnswer || d.ledger.hasCommand(0) {
-		d.hangUpLocked(errJobInterrupted)
+		d.loseLocked(errJobInterrupted)
 	}
 }

@@ -44,7 +44,7 @@ func (s *linger) noteWriterLocked() {
 func (s *linger) chooseLocked() uint64 {
 	d := s.dialogue
 	switch {
-	case !d.config.MayHangUp:
+	case !d.config.LossIsFatal:
 		return 0
 	case d.OnlyListens():
 		return session.LingerForData

@@ -9,7 +9,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// ErrPowerLost is the reason for hanging up a program that drives a Printer.
+// ErrPowerLost is the loss of a program that drives a Printer.
 var ErrPowerLost = fmt.Errorf("%w: the printer may have lost power, so its job must not continue", ErrLoss)
 
 // minConfirmed is the number of different commands that a printer must have confirmed to count as driven.

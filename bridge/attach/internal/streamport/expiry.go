@@ -3,17 +3,8 @@ package streamport
 import (
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 )
-
-// leaveAttempt shortens the wait of a client whose turn has come, so that it gets use.MinAttempt unless it has expired.
-func leaveAttempt(queued time.Duration) time.Duration {
-	if queued >= session.DefaultHold {
-		return queued
-	}
-	return min(queued, session.DefaultHold-use.MinAttempt)
-}
 
 // expiresInQueue waits for a group that is finishing. It reports whether the client has closed, and its bytes have expired
 // meanwhile. The next group's Use could not decide that, because other members may be connected.

@@ -33,7 +33,7 @@ func (l *Owner) Send(p []byte) (int, error) {
 
 // WaitDelivered blocks until the peer has acknowledged everything, and then returns true. It returns
 // false if the session is closed, if ctx is done, or if the peer makes no progress for
-// timeout. While there is a stream, the timeout is at most session.DefaultHold, because a longer hold
+// timeout. While there is a stream, the timeout is at most maxStuck, because a longer hold
 // time is meant only for outages. The caller must not send during the call.
 func (l *Owner) WaitDelivered(ctx context.Context, timeout time.Duration) bool {
 	return l.waitDelivered(ctx, timeout, func() time.Duration { return 0 })

@@ -13,7 +13,7 @@ import (
 // program has exited, and so cannot react, in two cases:
 //
 //   - The old port has lost some of its bytes. The device would get the end of a job without the middle.
-//   - They have waited session.DefaultHold for a printer. One that is switched on much later must not start heating.
+//   - They have waited session.ExitWait for a printer. One that is switched on much later must not start heating.
 //     That includes an outage of the network in which they may have waited on their program's host.
 //
 // Nor may they after session.KindNeedsPower, if the device may have lost power.
@@ -77,11 +77,11 @@ func (o *pendingOutput) waited() time.Duration {
 	return time.Since(o.waitingSince)
 }
 
-// isLate reports whether the oldest bytes may have been written session.DefaultHold ago.
+// isLate reports whether the oldest bytes may have been written session.ExitWait ago.
 func (o *pendingOutput) isLate() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return !o.waitingSince.IsZero() && time.Since(o.waitingSince)+o.delay >= session.DefaultHold
+	return !o.waitingSince.IsZero() && time.Since(o.waitingSince)+o.delay >= session.ExitWait
 }
 
 // portReturns makes the decision, before the new port accepts any byte.

@@ -37,7 +37,7 @@ func (r *silenceReports) place(l *link.Owner, silence time.Duration) {
 // applyFence carries out a session.KindFence. On a steady link it does not wait, because the fence arrives as long after
 // the request as the program has waited.
 func (w *writer) applyFence(ctx context.Context, c session.Control) {
-	patience := time.Duration(min(c.Millis, uint64(session.DefaultHold.Milliseconds()))) * time.Millisecond
+	patience := time.Duration(min(c.Millis, uint64(session.MaxFenceTime.Milliseconds()))) * time.Millisecond
 	for ctx.Err() == nil {
 		left := w.turn.left(patience, c.Bits)
 		if left > 0 {

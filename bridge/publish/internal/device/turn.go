@@ -82,7 +82,7 @@ func (t *turn) noteWrite(p []byte) {
 	t.activeAt = t.wroteAt
 	t.pulse.Stop()
 	if t.syntax != habit.Unknown {
-		t.pulse.Start(session.ShortestSilence, session.DefaultHold)
+		t.pulse.Start(session.ShortestSilence, session.MaxFenceTime)
 	}
 }
 

@@ -24,6 +24,9 @@ type Decision struct {
 	// KeepsFailure says that the attempt was too short to be conclusive, so the previous failure remains the cause.
 	KeepsFailure bool
 
+	// AdoptsOwnerHold is set with Decline if Offered.OwnerHold replaces the hold time, which has then expired.
+	AdoptsOwnerHold bool
+
 	// SuggestsReplug is set with Continue if the program would have been hung up now under HangupReplug.
 	SuggestsReplug bool
 
@@ -41,7 +44,8 @@ const (
 	Retry                   // pause, and then report Ready
 	StartOver               // drop the session and all queued bytes, choose a new session ID, and then Retry
 	Decline                 // close the session that the owner has offered
-	HangUp                  // end the use
+	HangUp                  // end the use, and close the program's port
+	Expire                  // end the use of a closed program after its time, but leave the port to the next program
 	Abandon                 // drop the bytes of the closed program, and end the use
 )
 
@@ -75,6 +79,12 @@ const (
 	DeviceLostPower
 	// RFXtrxLostPower is the same for an RFXtrx, except with HangupNever.
 	RFXtrxLostPower
+	// PrinterLostPower means that a job must not continue on a printer that may have been off.
+	PrinterLostPower
+	// DataLost means that the program has lost what a Lost event has reported.
+	DataLost
+	// ReplyLost means that a reply reader waits for the effect of a command that will never arrive.
+	ReplyLost
 )
 
 func hangUp(reason Reason) Decision { return Decision{Action: HangUp, Reason: reason} }

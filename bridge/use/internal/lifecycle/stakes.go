@@ -6,7 +6,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// Stakes says what a program with HangupAuto stands to lose. With the zero value, it is treated as with HangupOutage.
+// Stakes says what a program stands to lose. With the zero value, HangupAuto acts like HangupOutage.
 type Stakes struct {
 	// IsHarmless says that the end of its session would cost the program nothing that it will not ask for again.
 	IsHarmless bool
@@ -22,16 +22,24 @@ type Commanded struct{}
 
 func (Commanded) isEvent() {}
 
+// counted returns the stakes as far as they count for this program.
+func (m *Machine) counted(stakes Stakes) Stakes {
+	if !m.config.LossIsFatal() {
+		return Stakes{}
+	}
+	return stakes
+}
+
 // keep decides whether the program keeps its port after the hold time. held is the time without a stream. A program
 // whose device was taken or refused is hung up as usual, unless its port had been kept before that.
-func (m *Machine) keep(held time.Duration, e Ready) (d Decision, isKept bool) {
-	switch {
+func (m *Machine) keep(held, allowed time.Duration, stakes Stakes) (d Decision, isKept bool) {
+	switch stakes = m.counted(stakes); {
 	case m.closing.isClosed, !m.isKept && !m.failure.isAbsence():
 		return d, false
-	case e.Stakes.Lingers && held < session.Linger:
+	case stakes.Lingers && held < session.Linger:
 		m.isKept = true
-		return m.connect(e.Hold), true
-	case e.Stakes.IsHarmless:
+		return m.connect(allowed), true
+	case stakes.IsHarmless:
 		m.isKept = true
 		m.isInLongWait = true
 		m.hasCommand = false
@@ -51,5 +59,6 @@ func (m *Machine) commanded(now time.Duration) {
 // awaitsGeneric reports whether a new client of a socket waits for an absent device, in spite of Config.FailFast. Many
 // clients reconnect after an error or a timeout, but not after a clean end of the stream.
 func (m *Machine) awaitsGeneric(e Ended) bool {
-	return e.Stakes.IsHarmless && e.Stakes.IsGeneric && e.isAbsence()
+	stakes := m.counted(e.Stakes)
+	return stakes.IsHarmless && stakes.IsGeneric && e.isAbsence()
 }
