@@ -191,7 +191,7 @@ func (t *terminal) current() *use.Use {
 }
 
 // restart stops the agent cleanly, and starts it again after downtime. change may modify the saved state.
-func (t *terminal) restart(downtime time.Duration, change func(*use.Saved)) {
+func (t *terminal) restart(downtime time.Duration) {
 	u := t.current()
 	u.Cancel(use.ErrShutdown)
 	u.Wait()
@@ -204,7 +204,6 @@ func (t *terminal) restart(downtime time.Duration, change func(*use.Saved)) {
 	t.before.Add(u.View().Totals)
 	t.mu.Unlock()
 	saved := u.Save()
-	change(saved)
 	time.Sleep(downtime)
 	saved.Born -= downtime // Born is based on the real time since boot, which synctest does not advance
 	_ = t.SetWriteDeadline(time.Time{})

@@ -935,10 +935,9 @@ func (h *history) cutGatewayLink(d time.Duration) {
 	time.AfterFunc(d, h.way.open)
 }
 
-// restartAgent restarts app 0's agent. Except in rough runs, half of the restarts simulate an upgrade from version
-// 0.3.0.
+// restartAgent restarts app 0's agent. Except in rough runs, it then waits for the registry half of the time.
 func (h *history) restartAgent() {
-	a, isOld := h.apps[0], h.rng.IntN(2) == 0
+	a, awaitsNames := h.apps[0], h.rng.IntN(2) == 0
 	a.mu.Lock()
 	p, ok := a.port.(terminalPort)
 	a.mu.Unlock()
@@ -948,23 +947,18 @@ func (h *history) restartAgent() {
 
 	var downtime time.Duration
 	if h.isRough {
-		isOld = false
+		awaitsNames = false
 		downtime = time.Duration(h.rng.IntN(4000)) * time.Millisecond
 	}
-	h.note("the agent of app 0 restarts in %v; old record: %v", downtime, isOld)
+	h.note("the agent of app 0 restarts in %v", downtime)
 	h.mu.Lock()
 	h.restarted = time.Now().Add(downtime)
 	h.mu.Unlock()
 
 	began := time.Now()
-	p.restart(downtime, func(s *use.Saved) {
-		// Imitate state saved by 0.3.0, which has no Past. Keep a pending WasOff, because 0.3.0 never defers a hang-up.
-		if isOld && s.Past != nil && !s.Past.WasOff {
-			s.Past = nil
-		}
-	})
+	p.restart(downtime)
 	h.downtimes = append(h.downtimes, span{began, time.Now().Add(time.Second)})
-	if isOld {
+	if awaitsNames {
 		time.Sleep(3 * time.Second) // wait until the names are available from the registry
 	}
 }

@@ -2,7 +2,6 @@ package attach_test
 
 import (
 	"context"
-	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -135,20 +134,6 @@ func TestNextProgramOnPTYGetsNoOldResponse(t *testing.T) {
 	wantRead(t, program, []byte("new"))
 }
 
-// Version 0.7.0 ignores the bytes that were read ahead. They must count as lost, and the PTY must keep working.
-func TestBacklogInDowngrade(t *testing.T) {
-	r := newRestartFixtureOf(t, profile.Rule{MaxStale: longLimit})
-	program := r.reopenInOutage()
-	r.end()
-	if err := attach.RemoveNewerFields(r.files.memory()); err != nil {
-		t.Fatal(err)
-	}
-	r.reach(true)
-	r.start()
-
-	r.wantCommands(program, "first,unlock", "first,")
-}
-
 // A program writes to its PTY while the agent is stopped. With max_stale, the command is dropped after a long stop
 // or a crash.
 func TestCommandWhileAgentIsDown(t *testing.T) {
@@ -159,11 +144,10 @@ func TestCommandWhileAgentIsDown(t *testing.T) {
 		record func(memory *os.File) error
 		want   string
 	}{
-		"a long restart":            {shortLimit, keepRecord, ""},
-		"a short restart":           {longLimit, keepRecord, "unlock"},
-		"a crash":                   {longLimit, loseRecord, ""},
-		"a crash without a limit":   {0, loseRecord, "unlock"},
-		"a long upgrade from 0.7.0": {2 * time.Second, attach.RemoveNewerFields, "unlock"},
+		"a long restart":          {shortLimit, keepRecord, ""},
+		"a short restart":         {longLimit, keepRecord, "unlock"},
+		"a crash":                 {longLimit, loseRecord, ""},
+		"a crash without a limit": {0, loseRecord, "unlock"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRestartFixtureOf(t, profile.Rule{MaxStale: c.limit})
@@ -183,27 +167,6 @@ func TestCommandWhileAgentIsDown(t *testing.T) {
 			r.wantCommands(program, "unlock", c.want)
 		})
 	}
-}
-
-// Version 0.7.0 can save a PTY that the next program has opened, together with the Use of the closed program. The
-// next program must get a session, even if it only reads.
-func TestReopenedPTYAfterUpgrade(t *testing.T) {
-	r := newRestartFixtureOf(t, profile.Rule{MaxStale: longLimit})
-	program := r.reopenInOutage()
-	r.end()
-	if err := errors.Join(attach.RemoveNewerFields(r.files.memory()), attach.MarkOpened(r.files.memory())); err != nil {
-		t.Fatal(err)
-	}
-	r.reach(true)
-	r.start()
-
-	wantRead(t, r.stick, []byte("first,"))
-	wait.Until(t, "a session for the next program", func() bool {
-		sessions := r.publisher.Sessions()
-		return len(sessions) == 1 && sessions[0].Received == 0
-	})
-	mustWrite(t, r.stick, []byte("new"))
-	wantRead(t, program, []byte("new"))
 }
 
 // stalledFiles is a store that keeps the previous process's files to itself.

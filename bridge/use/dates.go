@@ -55,7 +55,7 @@ func (u *Use) waitedForOpen(d time.Duration) time.Duration {
 }
 
 // limitAge chooses how max_stale is enforced on the next stream. This is the only switch between dates and the
-// outage age, for older owners and the assists. handshake is the time since the OPEN was sent.
+// outage age, for the assists and for Modbus. handshake is the time since the OPEN was sent.
 func (c *connector) limitAge(l *link.Consumer, accept session.Accept, target Target, roundTrip, handshake time.Duration) {
 	u := c.use
 	isDated := l.StartDating(link.Dating{Accept: accept, Handshake: handshake, RoundTrip: roundTrip, Clock: u.Clock})

@@ -38,11 +38,11 @@ func (s *pieces) SetWriteDeadline(time.Time) error       { return nil }
 func (s *pieces) Apply(context.Context, session.Control) {}
 func (s *pieces) Purge(uint64)                           {}
 
-func startUse(f *bridgetest.Fixture, to link.Sink, right *use.Memory, o use.Options) *use.Use {
+func startUse(f *bridgetest.Fixture, to link.Sink, memory *use.Memory, o use.Options) *use.Use {
 	synctest.Wait()
 	config := f.Uses(1, time.Minute)
 	o.Device = "garage-zwave"
-	u := use.New(&config, slog.New(slog.DiscardHandler), to, right, o)
+	u := use.New(&config, slog.New(slog.DiscardHandler), to, memory, o)
 	u.Start(f.Ctx, &f.Running, func(error) {})
 	synctest.Wait()
 	return u
@@ -121,8 +121,8 @@ func TestListenerYields(t *testing.T) {
 			rule := profile.Rule{Match: profile.Match{Path: bridgetest.Zwave.Path}, Busy: busy}
 			f := bridgetest.NewFixture(t, publish.Config{Policy: profile.Policy{Rules: []profile.Rule{rule}}}, bridgetest.Zwave)
 			defer f.Close()
-			right := use.NewMemory(session.TakeNormal)
-			u := startUse(f, &pieces{}, right, use.Options{})
+			memory := use.NewMemory(session.TakeNormal)
+			u := startUse(f, &pieces{}, memory, use.Options{})
 			other := func() error {
 				synctest.Wait()
 				_, err := f.TryOwner(identity.NodeID{2}, session.Open{Device: "garage-zwave", Take: session.TakePolite})
@@ -140,7 +140,7 @@ func TestListenerYields(t *testing.T) {
 			if err := other(); err != nil {
 				t.Fatalf("%s: open while the use is only listening: %v", busy, err)
 			}
-			if u.Wait(); right.IsKicked() {
+			if u.Wait(); memory.Right.IsKicked() {
 				t.Errorf("%s: IsKicked = true, want false", busy)
 			}
 		})

@@ -102,9 +102,9 @@ type model struct {
 	*busFixture
 	equipment
 	*input
-	rule  profile.Rule
-	kind  string
-	right *use.Memory
+	rule   profile.Rule
+	kind   string
+	memory *use.Memory
 	// measured is the round trip that the mesh reports to the next use. Without it, a slow open counts as an outage.
 	measured time.Duration
 
@@ -357,7 +357,7 @@ func (m *model) restartConsumer(d time.Duration) {
 
 // startAgent starts the program's use. The backlog has waited for the given time.
 func (m *model) startAgent(from *use.Saved, waited time.Duration) {
-	m.right = use.NewMemory(session.TakeNormal)
+	m.memory = use.NewMemory(session.TakeNormal)
 	m.startUse(from, waited)
 }
 
@@ -380,7 +380,7 @@ func (m *model) startUse(from *use.Saved, waited time.Duration) {
 		m.reports = append(m.reports, i)
 	}
 	o := use.Options{Device: busName, Kind: m.kind, Program: "the program", Hangup: use.HangupAuto, SurvivesRestart: true}
-	u := use.New(&config, m.Logger("consumer"), sink, m.right, o)
+	u := use.New(&config, m.Logger("consumer"), sink, m.memory, o)
 	if from != nil {
 		if err := u.Resume(from); err != nil {
 			m.T.Error(err)

@@ -75,8 +75,8 @@ func (m *model) crashConsumer(d time.Duration) {
 	time.Sleep(d)
 
 	m.totals.Gaps++ // the attachment counts this gap, because only the program's port has survived
-	m.right = use.NewMemory(session.TakeNormal)
-	m.right.Inherit(id)
+	m.memory = use.NewMemory(session.TakeNormal)
+	m.memory.Right.Inherit(id)
 	m.startUse(nil, 0)
 }
 

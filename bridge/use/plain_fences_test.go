@@ -301,7 +301,7 @@ func TestOldOwnerIsNamedOnlyForAPoller(t *testing.T) {
 	}{{true, "MEAS? 0001\n", problem.NoteOwnerOutdated}, {true, "G1 X10 Y10\n", ""}, {true, "", ""}, {false, "MEAS? 0001\n", ""}} {
 		onModel(t, equipment{Ending: "line", IsOld: test.isOld}, profile.Rule{}, "pty", func(t *testing.T, m *model) {
 			m.write([]byte(test.write))
-			if got := m.right.OwnerNote(); got.Code != test.want {
+			if got := m.memory.OwnerNote(); got.Code != test.want {
 				t.Errorf("%+v: got the note %+v", test, got)
 			}
 		})

@@ -24,7 +24,7 @@ const absentUnit, absentRegister = 9, 0xdead
 // site is a generic adapter with a simulated device, and a link that can stall or break.
 type site struct {
 	*busFixture
-	right *use.Memory
+	memory *use.Memory
 
 	mu      sync.Mutex
 	think   time.Duration               // how long the device needs for a response
@@ -37,7 +37,7 @@ type site struct {
 func onSite(t *testing.T, rule profile.Rule, respond func(request []byte) []byte, test func(t *testing.T, s *site)) {
 	rule.Match = busRule().Match
 	onBus(t, rule, func(t *testing.T, w *busFixture) {
-		s := &site{busFixture: w, right: use.NewMemory(session.TakeNormal), think: 20 * time.Millisecond, respond: respond}
+		s := &site{busFixture: w, memory: use.NewMemory(session.TakeNormal), think: 20 * time.Millisecond, respond: respond}
 		s.serve()
 		test(t, s)
 		time.Sleep(10 * time.Second) // for the device's last response
@@ -300,7 +300,7 @@ func (p *program) start(o use.Options, from *use.Saved) {
 	o.Device = busName
 	o.Program = "the program"
 	o.SurvivesRestart = true
-	p.use = use.New(new(s.Uses(1, session.DefaultHold)), s.Logger("consumer"), sink, s.right, o)
+	p.use = use.New(new(s.Uses(1, session.DefaultHold)), s.Logger("consumer"), sink, s.memory, o)
 	if from != nil {
 		if err := p.use.Resume(from); err != nil {
 			s.T.Fatal(err)
@@ -321,7 +321,7 @@ func (p *program) restartAgent(d time.Duration) {
 	saved := p.use.Save()
 	time.Sleep(d)
 	saved.Born -= d // it is on the real clock
-	p.site.right = use.NewMemory(session.TakeNormal)
+	p.site.memory = use.NewMemory(session.TakeNormal)
 	p.start(use.Options{Kind: p.use.Kind, Hangup: use.HangupAuto}, saved)
 }
 
@@ -331,7 +331,7 @@ func (p *program) upgradeAgent() *program {
 	p.use.Wait()
 	saved := p.use.Save()
 	saved.Dialogue.Writes, saved.Past.Power, saved.Past.StoppedAt = nil, 0, nil
-	p.site.right = use.NewMemory(session.TakeNormal)
+	p.site.memory = use.NewMemory(session.TakeNormal)
 	p.start(use.Options{Kind: p.use.Kind, Hangup: use.HangupAuto}, saved)
 	return p
 }

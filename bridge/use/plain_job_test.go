@@ -100,7 +100,7 @@ func TestOpenTillsTakeTurns(t *testing.T) {
 	onSite(t, profile.Rule{Name: busName, Kind: "printer", Hold: 10 * time.Minute}, instrument, func(t *testing.T, s *site) {
 		tills := []*program{s.open("pty")}
 		time.Sleep(time.Minute)
-		s.right = use.NewMemory(session.TakeNormal)
+		s.memory = use.NewMemory(session.TakeNormal)
 		tills = append(tills, s.open("pty"))
 		time.Sleep(time.Minute)
 

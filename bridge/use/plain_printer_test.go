@@ -49,7 +49,7 @@ func inWorkshop(t *testing.T, name string, setup workshop, test func(*testing.T,
 			w.Serve = func(conn net.Conn) { _ = w.Publisher.Serve(w.Ctx, oldOwner{conn, w.isOld}, identity.NodeID{1}) }
 			time.Sleep(time.Minute)
 
-			s := &site{busFixture: &busFixture{Fixture: w.Fixture}, right: use.NewMemory(session.TakeNormal)}
+			s := &site{busFixture: &busFixture{Fixture: w.Fixture}, memory: use.NewMemory(session.TakeNormal)}
 			w.program = &program{input: &input{changed: make(chan struct{})}, site: s}
 			w.start(use.Options{Kind: "pty", Hangup: w.hangup}, nil)
 			test(t, w)

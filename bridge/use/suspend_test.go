@@ -83,7 +83,7 @@ func TestRestartChangesNothingAfterwards(t *testing.T) {
 			ownerAway(s, func() { time.Sleep(2 * time.Second) })
 		}},
 	} {
-		play := func(record string) (events []string) {
+		play := func(restarts bool) (events []string) {
 			synctest.Test(t, func(t *testing.T) {
 				s := &restartFixture{}
 				s.owner.Policy.Rules = []profile.Rule{{Match: profile.Match{VID: "1cf1"}, Name: "garage-zigbee", Hold: 2 * time.Minute}}
@@ -93,17 +93,13 @@ func TestRestartChangesNothingAfterwards(t *testing.T) {
 				s.start(nil, 0)
 
 				c.fault(s, func() {
-					if record == "" {
+					if !restarts {
 						time.Sleep(time.Second)
 						return
 					}
 					s.stop(use.ErrShutdown)
 					s.use.Wait()
-					saved := s.use.Save()
-					if record == "0.3.0" {
-						saved.Past = nil
-					}
-					s.start(saved, 2*time.Second)
+					s.start(s.use.Save(), 2*time.Second)
 				})
 
 				time.Sleep(10 * time.Second)
@@ -112,22 +108,13 @@ func TestRestartChangesNothingAfterwards(t *testing.T) {
 			return events
 		}
 
-		want := play("")
+		want := play(false)
 		if isHungUp := strings.Contains(strings.Join(want, "\n"), "lost power"); isHungUp != c.isHungUp {
 			t.Errorf("%s: events without a restart = %q; want a hang-up for lost power: %v", name, want, c.isHungUp)
 		}
 
-		for _, record := range []string{"this version", "0.3.0"} {
-			got := play(record)
-			if record == "0.3.0" { // state saved by 0.3.0 does not record how the last session ended
-				for i := range got {
-					got[i] = strings.Replace(got[i], "its session had ended", "the agent on garage was stopped", 1)
-					got[i] = strings.Replace(got[i], "in both directions between {program} and the device", "from the device to {program}", 1)
-				}
-			}
-			if !slices.Equal(slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want))) {
-				t.Errorf("%s, with a record of %s:\nhave %q\nwant %q", name, record, got, want)
-			}
+		if got := play(true); !slices.Equal(slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want))) {
+			t.Errorf("%s, with a restart:\nhave %q\nwant %q", name, got, want)
 		}
 	}
 }

@@ -34,7 +34,7 @@ type powerFixture struct {
 	fixture *bridgetest.Fixture
 	owner   publish.Config
 	assist  session.Assist
-	right   *use.Memory
+	memory  *use.Memory
 	use     *use.Use
 	stop    context.CancelCauseFunc
 	inbox   inbox
@@ -56,7 +56,7 @@ func forEachAssist(t *testing.T, name string, test func(*powerFixture)) {
 }
 
 func newPowerFixture(t *testing.T, assist session.Assist, kind string, busy profile.Busy) *powerFixture {
-	z := &powerFixture{t: t, assist: assist, right: use.NewMemory(session.TakeNormal)}
+	z := &powerFixture{t: t, assist: assist, memory: use.NewMemory(session.TakeNormal)}
 	z.owner.Policy.Rules = []profile.Rule{{
 		Match: profile.Match{VID: bridgetest.Zwave.Hardware.VID}, Name: "stick", MaxStale: 1500 * time.Millisecond, Hold: 2 * time.Minute, Busy: busy,
 	}}
@@ -78,7 +78,7 @@ func (z *powerFixture) open(prepare func(*use.Use)) {
 		z.events = append(z.events, i)
 	}
 
-	z.use = use.New(&config, z.fixture.Logger("consumer"), &z.inbox, z.right, use.Options{Device: "stick", Assist: z.assist, SurvivesRestart: true})
+	z.use = use.New(&config, z.fixture.Logger("consumer"), &z.inbox, z.memory, use.Options{Device: "stick", Assist: z.assist, SurvivesRestart: true})
 	prepare(z.use)
 	ctx, stop := context.WithCancelCause(z.fixture.Ctx)
 	z.stop = stop
@@ -224,7 +224,7 @@ func (z *powerFixture) restartConsumer() {
 	z.use.Wait()
 	saved := z.use.Save()
 
-	z.right = use.NewMemory(session.TakeNormal)
+	z.memory = use.NewMemory(session.TakeNormal)
 	z.open(func(u *use.Use) {
 		if err := u.Resume(saved); err != nil {
 			z.t.Fatal(err)

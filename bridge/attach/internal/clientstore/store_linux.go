@@ -28,8 +28,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 )
 
-// Prefix is the prefix of all clients' names in the file store. It starts with tty.Prefix, so that version 0.11.0 closes
-// these files after a downgrade.
+// Prefix is the prefix of all clients' names in the file store. Version 0.12.0 uses the same.
 const Prefix = tty.Prefix + "client-"
 
 // PrefixOf returns the prefix of the names of one attachment's clients. It depends on each setting that a running session

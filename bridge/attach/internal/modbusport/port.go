@@ -38,7 +38,6 @@ const (
 )
 
 var (
-	errNoBus       = problem.Advise(errors.New("the device is not a Modbus bus"), "update SerialSpan on its host, and set protocol: modbus in its rule")
 	errNoModbusTCP = &sockport.Refusal{Cause: "it does not speak Modbus TCP", Next: "set the client to Modbus TCP, or use a tcp attachment for RTU over TCP"}
 	errRTU         = errors.New("it sent Modbus RTU")
 )
@@ -58,8 +57,8 @@ func New(a *local.Attachment, open sockport.Open, browsers *atomic.Uint64) *Port
 func (p *Port) Run(ctx context.Context) {
 	var workers sync.WaitGroup
 	defer workers.Wait()
-	s := &server{workers: &workers, record: &p.attachment.Modbus, start: func(to discardSink, ended func(error)) *use.Use {
-		return p.attachment.StartUse(ctx, &workers, local.UseSpec{Sink: to, Ended: ended})
+	s := &server{workers: &workers, record: &p.attachment.Modbus, start: func(ended func(error)) *use.Use {
+		return p.attachment.StartUse(ctx, &workers, local.UseSpec{Sink: discardSink{}, Ended: ended})
 	}}
 	p.socket.Run(ctx, &workers, func(ctx context.Context, c *sockport.Conn) error {
 		defer context.AfterFunc(ctx, func() { _ = c.Close() })()
@@ -88,7 +87,7 @@ func (p *Port) Problems() []problem.Problem { return p.attachment.Problems(p.soc
 // server serves the Modbus TCP clients of a listener. They share one Use, which starts with the first
 // request. While the device is unavailable, clients stay connected and receive exception responses.
 type server struct {
-	start   func(to discardSink, ended func(error)) *use.Use
+	start   func(ended func(error)) *use.Use
 	workers *sync.WaitGroup
 	record  *use.ModbusRecord
 
@@ -226,7 +225,7 @@ func (s *server) current() *use.Use {
 	}
 	if s.use == nil && time.Since(s.useStarted) >= retryPause {
 		s.useStarted = time.Now()
-		s.use = s.start(discardSink{s.requireModbus}, func(error) {
+		s.use = s.start(func(error) {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			s.use = nil
@@ -234,16 +233,6 @@ func (s *server) current() *use.Use {
 		})
 	}
 	return s.use
-}
-
-// requireModbus cancels the Use unless the owner has confirmed that the device is a Modbus bus. An owner
-// with an older version accepts the session without doing so.
-func (s *server) requireModbus() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.use.IsModbus() {
-		s.use.Cancel(errNoBus)
-	}
 }
 
 // addClients adjusts the number of clients by change. When no client is left, it schedules the end of the Use.
@@ -269,9 +258,8 @@ func (s *server) addClients(change int) {
 
 // discardSink is the Sink of a Use that carries only Modbus requests and responses. It discards stream
 // data and controls.
-type discardSink struct{ begins func() }
+type discardSink struct{}
 
-func (s discardSink) SessionBegins(bool)                   { s.begins() }
 func (discardSink) Write(p []byte) (int, error)            { return len(p), nil }
 func (discardSink) TryWrite(p []byte) (int, error)         { return len(p), nil }
 func (discardSink) SetWriteDeadline(time.Time) error       { return nil }

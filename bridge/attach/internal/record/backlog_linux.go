@@ -1,6 +1,7 @@
 package record
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -22,18 +23,15 @@ func DateOf(written age.Stamp) *Moment {
 	return new(Moment(system.SinceBoot() - atMost))
 }
 
-// Stamp is the reverse of MomentOf and DateOf, in the next process. date is nil in a record from version 0.8.0.
+// Stamp is the reverse of MomentOf and DateOf, in the next process.
 func (m Moment) Stamp(clock *age.Clock, date *Moment) age.Stamp {
 	stamp := clock.Inherit(system.SinceBoot() - time.Duration(m))
-	if date == nil {
-		return stamp
-	}
-	return stamp.Dated(min(system.SinceBoot()-time.Duration(*date), age.Unknown))
+	return stamp.Dated(min(system.SinceBoot()-time.Duration(*cmp.Or(date, &m)), age.Unknown))
 }
 
 // Backlog holds what the next program did while the bytes of a closed program were still being delivered.
 //
-// Version 0.7.0 ignores a Backlog. So the rest of the Final says that the PTY is closed, and counts the bytes as
+// The next process may fail to decode it. So the rest of the Final says that the PTY is closed, and counts the bytes as
 // lost. TakeBacklog corrects both.
 type Backlog struct {
 	IsOpened bool   // the true value of Final.Terminal.Opened

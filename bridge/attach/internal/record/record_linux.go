@@ -61,9 +61,8 @@ type Final struct {
 	Totals   use.Totals // the counters of all of the attachment's sessions
 	Stick    *Stick     `cbor:"Stick,omitempty"` // nil if the terminal is a PTY
 	// StoppedAt is when the process stopped reading the terminal, less the age that the unread bytes had by then.
-	// It is nil in a record from version 0.7.0.
 	StoppedAt *Moment `cbor:"StoppedAt,omitempty"`
-	// UnreadDate is the date of the unread bytes. It is nil in a record from version 0.8.0.
+	// UnreadDate is the date of the unread bytes.
 	UnreadDate *Moment `cbor:"UnreadDate,omitempty"`
 	// Backlog is nil unless the process had read ahead from a PTY.
 	Backlog *Backlog `cbor:"Backlog,omitempty"`

@@ -123,14 +123,11 @@ func (t *Terminal) Adopt(from Adopted) {
 // UnreadStamp returns the stamp of the bytes that the previous process has left unread, given its record.
 func (t *Terminal) UnreadStamp(r record.Record) age.Stamp {
 	clock := t.Attachment.Clock
-	if r.Left == nil { // it was killed at an unknown time
+	if r.Left == nil || r.Left.StoppedAt == nil { // it was killed at an unknown time
 		return clock.Inherit(age.Unknown)
 	}
 
-	unread := clock.Now() // version 0.7.0 saves no time, and an upgrade must lose nothing
-	if r.Left.StoppedAt != nil {
-		unread = r.Left.StoppedAt.Stamp(clock, r.Left.UnreadDate)
-	}
+	unread := r.Left.StoppedAt.Stamp(clock, r.Left.UnreadDate)
 	if r.InUse {
 		// A Modbus request may repeat one that the previous process has sent, so let it expire. This changes neither
 		// the date nor the outage age of other bytes, because the clock has no outages from that time.
