@@ -248,7 +248,7 @@ func (h *homelab) idle(t *testing.T) {
 	h.MustKubectl("uncordon", "n1")
 }
 
-// memory declares 10 and then 250 devices on one node, and logs the memory of the chart's containers.
+// memory declares 10 and then 250 devices on one node, and logs the memory and idle CPU time of the chart's containers.
 func (h *homelab) memory(t *testing.T) {
 	for _, count := range []int{10, 250} {
 		var manifests strings.Builder
@@ -265,9 +265,12 @@ func (h *homelab) memory(t *testing.T) {
 		}))
 
 		lab.Pass(t, 20*time.Second) // the kubelets sample every 10 s
+		before := h.Usage("serialspan")
+		lab.Pass(t, 20*time.Second)
 		usage := h.Usage("serialspan")
 		for _, name := range slices.Sorted(maps.Keys(usage)) {
-			t.Logf("%d devices: %s: %.1f MB", count, name, float64(usage[name].Memory)/1e6)
+			from, to := before[name], usage[name]
+			t.Logf("%d devices: %s: %.1f MB, %.1f %% of a core", count, name, float64(to.Memory)/1e6, 100*(to.CPU-from.CPU).Seconds()/to.At.Sub(from.At).Seconds())
 		}
 	}
 }
