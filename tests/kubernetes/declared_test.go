@@ -1,6 +1,7 @@
 package kubernetes
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -83,6 +84,7 @@ func (h *homelab) typos(t *testing.T) {
 
 // ownHostOnly tries to change the SerialHost of n1 with three tokens of the plugin's account.
 func (h *homelab) ownHostOnly(t *testing.T) {
+	change := lab.WriteTemp(t, `{"apiVersion": "serialspan.io/v1alpha1", "kind": "SerialHost", "metadata": {"name": "n1"}, "status": {"version": "0"}}`)
 	for node, wantAllowed := range map[string]bool{"n1": true, "n2": false, "": false} {
 		args := []string{"create", "token", "plugin", "--namespace=serialspan"}
 		if node != "" {
@@ -92,9 +94,9 @@ func (h *homelab) ownHostOnly(t *testing.T) {
 		}
 
 		token := strings.TrimSpace(h.MustKubectl(args...))
-		_, err := h.Kubectl("--token="+token, "patch", "serialhost", "n1", "--dry-run=server", "--type=merge", `--patch={"status": {"version": "0"}}`)
+		_, err := h.Kubectl("--token="+token, "apply", "--server-side", "--force-conflicts", "--dry-run=server", "--validate=false", "--filename="+change)
 		if (err == nil) != wantAllowed || (err != nil && !strings.Contains(err.Error(), "only the SerialHost of its own node")) {
-			t.Errorf("patch with a token of node %q: got the error %v, want it to be allowed: %v", node, err, wantAllowed)
+			t.Errorf("apply with a token of node %q: got the error %v, want it to be allowed: %v", node, err, wantAllowed)
 		}
 	}
 }
@@ -145,8 +147,18 @@ func (h *homelab) rotateAndWipe(t *testing.T) {
 	swap := func(script string) {
 		h.nodes["n1"].Write("/etc/before-kubelet.sh", script)
 		h.PowerOff("n1")
-		h.PowerOn("n1")
-		t.Logf("the poller had its device %v after the kubelet was ready", h.wantValues("generator", generatorValue).Round(time.Second))
+		heartbeat := func() string {
+			return h.MustKubectl("get", "node", "n1", `--output=jsonpath={.status.conditions[?(@.type=="Ready")].lastHeartbeatTime}`)
+		}
+		before := heartbeat()
+		h.PowerOn("n1") // returns at once, because the node still counts as ready
+		wait.Within(t, "the kubelet's first report", kube.Limit, wait.Every(kube.Interval, func() error {
+			if heartbeat() == before {
+				return errors.New("the last one is from " + before)
+			}
+			return nil
+		}))
+		t.Logf("the poller had its device %v after the kubelet's first report", h.wantValues("generator", generatorValue).Round(time.Second))
 		h.wantAllWorking()
 		checkSamePod("the swap")
 		h.awaitGet("", "{.items[*].status.codes}", "serialhosts")
