@@ -34,29 +34,23 @@ func asReleased(ttys []profile.Candidate) []profile.Candidate {
 	return ttys
 }
 
-// restart recreates the inventory from its saved state. With rollback, it drops the fields that version 0.2.0 does
-// not know.
-func (m *machine) restart(rollback bool) {
+// restart recreates the inventory from its saved state. edit may change the saved choices.
+func (m *machine) restart(edit ...func([]profile.Choice)) {
 	m.t.Helper()
 	saved, err := json.Marshal(m.kept)
 	if m.kept = nil; err != nil || json.Unmarshal(saved, &m.kept) != nil {
 		m.t.Fatalf("JSON round trip of the names %s failed (encoding error: %v)", saved, err)
 	}
-	for i := range m.kept {
-		if rollback {
-			m.kept[i].TTY, m.kept[i].TTYs = 0, 0
-		}
-	}
 
 	m.policy.Choices = m.found.savedChoices()
-	m.start()
-	// Version 0.2.0 does not call loadFences, so skip this step to simulate a rollback.
-	if !rollback {
-		config := m.found.config
-		config.Policy = m.policy
-		m.found = New(config)
-		m.policy = m.found.policy.Policy
+	for _, change := range edit {
+		change(m.policy.Choices)
 	}
+	m.start()
+	config := m.found.config
+	config.Policy = m.policy
+	m.found = New(config)
+	m.policy = m.found.policy.Policy
 	time.Sleep(settleTime)
 }
 
@@ -112,7 +106,7 @@ func TestEachTTYIsADevice(t *testing.T) {
 		m.serves("half pulled out", quad(serial, "1-2", 0)[:1], "a-2=0")
 		m.serves("pulled out", nil, "")
 		m.serves("at another USB port, with paths that sort otherwise", quad(serial, "1-3", 8), "a-2=8 a-3=9 a-4=10 a=11")
-		m.restart(false)
+		m.restart()
 		m.serves("after a restart", quad(serial, "1-3", 7), "a-2=7 a-3=8 a-4=9 a=10")
 	})
 }
@@ -121,31 +115,28 @@ func TestMultiportNameOfRelease(t *testing.T) {
 	for _, test := range []struct {
 		stored, now int
 		before      string
-		after, back string
+		after       string
 	}{
-		{0, 0, "a=3", "a-2=0 a-3=1 a-4=2 a=3", "a=3"},
-		{0, 2, "a=3", "a-2=2 a-3=3 a-4=4 a=5", "a=5"},
-		{0, 8, "a=3", "a-2=8 a-3=9 a-4=10 a=11", ""},
-		{8, 8, "a=9", "a-2=8 a-3=10 a-4=11 a=9", "a=9"},
+		{0, 0, "a=3", "a-2=0 a-3=1 a-4=2 a=3"},
+		{0, 2, "a=3", "a-2=2 a-3=3 a-4=4 a=5"},
+		{0, 8, "a=3", "a-2=8 a-3=9 a-4=10 a=11"},
+		{8, 8, "a=9", "a-2=8 a-3=10 a-4=11 a=9"},
 	} {
 		withMultiport(t, allOfModel, func(m *machine, serial string) {
 			before := m.serves("0.2.0", asReleased(quad(serial, "1-2", test.stored)), test.before)["a"]
-			m.restart(false)
+			m.restart()
 			if after := m.serves("after the update", quad(serial, "1-2", test.now), test.after)["a"]; after.Hardware != before.Hardware {
 				m.t.Errorf("hardware after the update = %+v, want %+v as before", after.Hardware, before.Hardware)
 			}
 
-			m.restart(true)
-			m.serves("after a rollback", asReleased(quad(serial, "1-2", test.now)), test.back)
-			m.restart(false)
-			m.serves("after the next update", quad(serial, "1-2", test.now), test.after)
+			m.restart()
+			m.serves("after a restart", quad(serial, "1-2", test.now), test.after)
 		})
 	}
 }
 
-// After the ttys are renumbered, version 0.2.0 would pick the wrong one, because ttyUSB9 sorts last. A rollback
-// must then publish nothing, and the next upgrade must restore all names.
-func TestRollbackWithOtherPaths(t *testing.T) {
+// The names stay with their ttys after these are renumbered, although ttyUSB9 then sorts last.
+func TestMultiportWithOtherPaths(t *testing.T) {
 	withMultiport(t, allOfModel, func(m *machine, serial string) {
 		const all = "a-2=8 a-3=9 a-4=10 door=11"
 		m.serves("at first", quad(serial, "1-2", 0), "a-2=0 a-3=1 a-4=2 a=3")
@@ -156,53 +147,33 @@ func TestRollbackWithOtherPaths(t *testing.T) {
 
 		ttys := quad(serial, "1-2", 8)
 		door := m.serves("with other paths", ttys, all)["door"]
-		m.restart(false)
+		m.restart()
 		if again := m.serves("after a restart", ttys, all)["door"]; again.Hardware != door.Hardware || door.Hardware.Interface != "00" {
 			m.t.Errorf("main tty after a restart = %+v, want %+v with interface 00", again, door)
 		}
 
 		m.serves("half pulled out", ttys[2:], "a-4=10 door=11")
 		m.serves("pulled out", nil, "")
-		m.restart(false)
+		m.restart()
 		m.serves("away at the start", nil, "")
 
-		m.restart(true)
-		m.serves("after a rollback", asReleased(ttys), "")
-		m.restart(false)
-		m.serves("after the next update", ttys, all)
+		m.restart()
+		m.serves("back after a restart", ttys, all)
 	})
 }
 
-// After a rollback, version 0.2.0 must not publish ttyUSB9 under the main tty's rule or name.
-func TestRollbackServesNoOtherTTY(t *testing.T) {
-	for match, all := range map[profile.Match]string{
-		{VID: "9710", Interface: "00"}: "door=11 pump=9",
-		{VID: "9710"}:                  "door-2=8 door-4=10 door=11 pump=9",
-	} {
-		withMultiport(t, []profile.Rule{{Match: match, Name: "door"}}, func(m *machine, serial string) {
-			m.found.policy.Policy = m.policy
-			rescan(m.found, quad(serial, "1-2", 0))
-			if _, err := m.found.Decide("ttyUSB1", profile.Choice{Name: "pump"}); err != nil {
-				m.t.Fatal(err)
-			}
-			m.policy = m.found.policy.Policy
-
-			ttys := quad(serial, "1-2", 8)
-			door := m.serves("with other paths", ttys, all)["door"]
-			m.restart(true)
-			m.serves("after a rollback", asReleased(ttys), "")
-			m.restart(false)
-			if again := m.serves("after the next update", ttys, all)["door"]; again.Hardware != door.Hardware {
-				m.t.Errorf("main tty after the update = %+v, want %+v", again, door)
-			}
-
-			rescan(m.found, quad(serial, "1-2", 0))
-			m.kept = m.found.sticks.names()
-			m.restart(true)
-			m.serves("after a rollback with the first paths", asReleased(quad(serial, "1-2", 0)), "door=3")
-			m.serves("the paths change under 0.2.0", asReleased(ttys), "")
-			m.restart(false)
-			m.serves("after one more update", ttys, all)
+// Releases up to 0.12.0 save the main tty's marker with one of three paths, and read each of them.
+func TestStoredMarkers(t *testing.T) {
+	for _, path := range []string{"", "/dev/ttyUSB9", "/dev/serialspan-none"} {
+		withMultiport(t, allOfModel, func(m *machine, serial string) {
+			m.serves("at first", quad(serial, "1-2", 8), "a-2=8 a-3=10 a-4=11 a=9")
+			m.restart(func(saved []profile.Choice) {
+				if len(saved) != 1 || saved[0].Name != "main-tty-1-of-4" || !saved[0].Unpublished || saved[0].Match.Path != "" {
+					m.t.Fatalf("saved choices = %+v, want only the marker of tty 1, without a path", saved)
+				}
+				saved[0].Match.Path = path
+			})
+			m.serves("from a marker with the path "+path, quad(serial, "1-2", 0), "a-2=0 a-3=2 a-4=3 a=1")
 		})
 	}
 }
@@ -214,7 +185,7 @@ func TestUnusualMainTTY(t *testing.T) {
 		if main := m.serves("at first", quad(serial, "1-2", 8), "a-2=8 a-3=10 a-4=11 a=9")["a"]; main.HasUniqueSerial() {
 			m.t.Errorf("HasUniqueSerial of %+v = true, want false", main)
 		}
-		m.restart(false)
+		m.restart()
 		m.serves("with other paths", quad(serial, "1-2", 0), "a-2=0 a-3=2 a-4=3 a=1")
 	})
 }
@@ -245,12 +216,8 @@ func TestMultiportByRulesAndChoices(t *testing.T) {
 
 		m.policy.Rules = slices.Clone(rules)
 		m.policy.Rules[2].Match.Interface = "00.3"
-		m.restart(false)
+		m.restart()
 		m.serves("the main tty by its number", ttys, "chosen=2 path=0 plain=3 second=1")
-
-		m.policy.Rules = []profile.Rule{rules[0], rules[2]}
-		m.restart(true)
-		m.serves("after a rollback", asReleased(ttys), "plain=3")
 	})
 }
 
@@ -262,13 +229,11 @@ func TestMissingTTYKeepsItsName(t *testing.T) {
 			ttys[n].Skip = string(port.SkipNoNode)
 		}
 		m.serves("0.2.0", asReleased(ttys), "a=2")
-		m.restart(false)
+		m.restart()
 		m.serves("after the update", ttys, "a=2")
 		ttys[2].Skip, ttys[3].Skip = string(port.SkipNoNode), ""
 		m.serves("another tty instead", ttys, "a-2=3")
-		m.restart(false)
+		m.restart()
 		m.serves("after a restart", ttys, "a-2=3")
-		m.restart(true)
-		m.serves("after a rollback", asReleased(ttys), "")
 	})
 }

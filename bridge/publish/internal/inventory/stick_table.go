@@ -204,7 +204,7 @@ func (t *stickTable) holders() map[string]*stick {
 }
 
 // rank sorts the extra ttys of multiports last. A host without saved names then gives the main tty the
-// same name as 0.2.0 does.
+// name without a suffix.
 func (t *stickTable) rank(k string) int {
 	if isExtraTTY(t.byKey[k].Candidate) {
 		return 1
