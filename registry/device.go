@@ -92,10 +92,10 @@ type Device struct {
 	// IsRestricted remains.
 	Protection Protection `json:"-" cbor:"25,keyasint,omitzero"`
 	// IsSpare is true if no person has chosen the device's name, and no program has used the device under it. Only
-	// such a device is suggested as the replacement of another. It is false if the owner runs version 0.11.0 or older.
+	// such a device is suggested as the replacement of another.
 	IsSpare bool `json:"-" cbor:"26,keyasint,omitempty"`
 	// IsPortable is true if a host with default settings would publish the stick under this name by itself, and that
-	// would lift no restriction. It is false if the owner runs version 0.11.0 or older.
+	// would lift no restriction.
 	IsPortable bool `json:"-" cbor:"27,keyasint,omitempty"`
 	// IsDeclared is true if the device's rule comes from a Kubernetes SerialDevice, not from its host's configuration.
 	IsDeclared bool `json:"declared,omitempty" cbor:"28,keyasint,omitempty"`

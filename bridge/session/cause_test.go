@@ -42,10 +42,10 @@ func TestKeysOfTheUARTOnTheWire(t *testing.T) {
 	}
 
 	open, _ := session.AppendOpen(nil, session.Open{Protocol: 1, Device: "d", ID: session.ID{1}, Window: 1, Unopened: true, Restates: 3})
-	accept, _ := session.AppendAccept(nil, session.Accept{Protocol: 1, ID: session.ID{1}, Window: 1, FollowsOpen: true, Raises: 2})
+	accept, _ := session.AppendAccept(nil, session.Accept{Protocol: 1, ID: session.ID{1}, Window: 1, Raises: 2})
 	for end, frame := range map[string][]byte{
 		"181af5181b03": open,
-		"10f51102":     accept,
+		"1102":         accept,
 		"a2010a0e02":   control(session.Control{Kind: session.KindFailed, Cause: session.CauseAway}),
 		"a201030ff5":   control(session.Control{Kind: session.KindModem, AtOpen: true}),
 	} {

@@ -85,8 +85,8 @@ func TestOutputsFollowThePrograms(t *testing.T) {
 					if told := peer.Told(session.KindModem); begins && (len(told) == 0 || told[0].Bits != uint64(on)) {
 						t.Errorf("%s: %v are on, and the session is told %+v", step, on, told)
 					}
-					if failed := peer.Told(session.KindFailed); len(failed) > 0 || len(pins.Happened()) > moves+1 || !peer.Accept.FollowsOpen {
-						t.Errorf("%s: failures %+v, output changes %q, ACCEPT %+v; want no failure, at most one change, and FollowsOpen", step, failed, pins.Happened()[moves:], peer.Accept)
+					if failed := peer.Told(session.KindFailed); len(failed) > 0 || len(pins.Happened()) > moves+1 {
+						t.Errorf("%s: failures %+v, output changes %q; want no failure, and at most one change", step, failed, pins.Happened()[moves:])
 					}
 				}
 
