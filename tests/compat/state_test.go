@@ -28,11 +28,8 @@ func TestPromiseStoredData(t *testing.T) {
 	if releases.IsTested(releases.First) {
 		t.Run("f90d25b", func(t *testing.T) {
 			t.Parallel()
-			next := release{name: "0.1.0", program: lab.ProgramOf(t, releases.V010)}
 			h := makeState(t, release{name: "f90d25b", program: lab.ProgramOf(t, releases.First), isFirst: true}, releases.Release{})
-			stored := h.readState("attachments.json")
 			h.wantWhole(today)
-			h.wantCommandsForDropped(stored, next, today)
 		})
 	}
 
@@ -379,43 +376,8 @@ func (h *stateFixture) wantBytes(home, shed *lab.Agent) {
 	}
 }
 
-// wantCommandsForDropped lets 0.1.0 drop the attachments stored by the first release. The current build must not
-// restore them by itself, but the commands that status suggests must recreate them all.
-func (h *stateFixture) wantCommandsForDropped(stored []byte, v010, today release) {
-	h.t.Helper()
-	keys := []string{"device", "line", "expose"} // storedFacts covers the others
-	migrated := h.attachmentRows(keys...)
-	h.write("home/attachments.json", stored)
-	for _, later := range []string{"attachments-v2.json", "attachments-v2.json.copy"} {
-		if err := os.Remove(h.path("home/" + later)); err != nil {
-			h.t.Fatal(err)
-		}
-	}
-	h.startHome(v010).Stop()
-	home := h.startHome(today)
-	if all, err := home.Client().Attachments(h.t.Context()); err != nil || len(all) != 1 {
-		h.t.Fatalf("want only the attachment of the configuration, have %+v, %v", all, err)
-	}
-
-	commands := regexp.MustCompile(`(?m)run: serialspan (attach .*)$`).FindAllStringSubmatch(home.MustRun("status"), -1)
-	for _, command := range commands {
-		line := fmt.Sprintf(`"$0" %s --socket "$1"`, command[1])
-		if out, err := home.Host().Command(h.t.Context(), "sh", "-c", line, home.Program, home.Socket()).CombinedOutput(); err != nil {
-			h.t.Errorf("run serialspan %s: %v: %s", command[1], err, out)
-		}
-	}
-
-	h.wantFacts(today, home, func(subject string) bool { return strings.HasPrefix(subject, "attachment ") })
-	if have := h.attachmentRows(keys...); !slices.Equal(have, migrated) {
-		h.t.Errorf("attachments after the suggested commands = %v, want %v", have, migrated)
-	}
-	if out := home.MustRun("status"); strings.Contains(out, "dropped") {
-		h.t.Errorf("all attachments are back, but status says:\n%s", out)
-	}
-}
-
-// attachmentRows returns the stored attachments of both files, sorted. If keys are given, it returns only their values.
-func (h *stateFixture) attachmentRows(keys ...string) (rows []string) {
+// attachmentRows returns the stored attachments of both files, sorted.
+func (h *stateFixture) attachmentRows() (rows []string) {
 	h.t.Helper()
 	var older []map[string]any
 	var newer struct{ Attachments []map[string]any }
@@ -430,7 +392,6 @@ func (h *stateFixture) attachmentRows(keys ...string) (rows []string) {
 	}
 
 	for _, row := range slices.Concat(older, newer.Attachments) {
-		maps.DeleteFunc(row, func(key string, _ any) bool { return len(keys) > 0 && !slices.Contains(keys, key) })
 		rows = append(rows, fmt.Sprint(row))
 	}
 	slices.Sort(rows)

@@ -295,8 +295,8 @@ func (c *Consumer) assistProblems() (all []problem.Problem) {
 			all = append(all, problem.Problem{
 				Code:   problem.AttachmentNoAssist,
 				Object: "attachment " + x.Where,
-				Cause:  fmt.Sprintf("the Z-Wave assist is inactive, because %q is shared (busy: share) or its host runs an older version", x.Device),
-				Next:   "update that host, or remove one of the two settings",
+				Cause:  fmt.Sprintf("the Z-Wave assist is inactive, because %q is shared (busy: share)", x.Device),
+				Next:   "remove busy: share from the device's rule, or the assist from the attachment",
 			})
 		}
 	}

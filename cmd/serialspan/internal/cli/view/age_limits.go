@@ -44,9 +44,9 @@ func AgeLimitNotes(request client.PublishRequest, port client.SerialPort) (notes
 	case port.User == "":
 	case request.MaxStale != 0 || request.Clear == "max_stale":
 		notes = append(notes, port.Device+" is in use; restart its program to apply the new max_stale to the device's data, "+
-			"and to the commands if the program has an assist or an older agent")
+			"and to the commands if the program has an assist")
 	case request.MaxStaleToDevice != 0 || request.Clear == "max_stale_to_device":
-		notes = append(notes, port.Device+" is in use; if its program has an assist or an older agent, restart the program to apply the new limit")
+		notes = append(notes, port.Device+" is in use; if its program has an assist, restart the program to apply the new limit")
 	}
 	return notes
 }

@@ -6,12 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"os/user"
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/line"
@@ -85,7 +83,7 @@ func (s *Set) save() error {
 // Problems lists the attachments whose device is missing, that cannot be created, or that an update has
 // dropped. self is this host's ID.
 func (s *Set) Problems(self identity.NodeID) []problem.Problem {
-	return slices.Concat(s.missingProblems(self), s.modbusProblems(), s.failedProblems(), s.droppedProblems(), s.foreignProblems())
+	return slices.Concat(s.missingProblems(self), s.modbusProblems(), s.failedProblems(), s.foreignProblems())
 }
 
 // failedProblems lists the attachments that cannot be created.
@@ -193,73 +191,6 @@ func groupsOf(uid int) (groups []int) {
 		}
 	}
 	return groups
-}
-
-// droppedFile is the name to which 0.1.0 renames a keptV1 file, which it cannot read.
-const droppedFile = keptFile + ".broken"
-
-// droppedProblems lists the attachments in droppedFile whose paths and addresses are free, each with
-// the command that recreates it. The agent does not recreate them itself, because one of them might
-// open a network port that nobody wants any more.
-func (s *Set) droppedProblems() (all []problem.Problem) {
-	var dropped keptList
-	path := filepath.Join(s.dir, droppedFile)
-	if text, err := os.ReadFile(path); err != nil || json.Unmarshal(text, &dropped) != nil || !dropped.isV1 {
-		return nil
-	}
-
-	places := s.Places()
-	for _, row := range dropped.rows {
-		if row.Err() != nil || slices.ContainsFunc(places, func(a client.Attachment) bool { return a.Where == row.Where() }) {
-			continue
-		}
-		as := ""
-		if row.User > 0 {
-			as = fmt.Sprintf(" as user %d", row.User)
-		}
-		all = append(all, problem.Problem{
-			Code:   problem.AttachmentDropped,
-			Object: "attachment " + row.Where(),
-			Cause:  "the update to 0.1.0 dropped it",
-			Next:   fmt.Sprintf("if you still want it, run%s: %s", as, attachCommand(row.AttachmentSpec)),
-		})
-	}
-
-	if len(all) > 0 {
-		all = append(all, problem.Problem{
-			Code:   problem.AttachmentDropped,
-			Object: "state directory",
-			Cause:  fmt.Sprintf("%s lists the attachments that the update to 0.1.0 dropped", droppedFile),
-			Next:   "to dismiss these notices: rm " + naming.ShellWord(path),
-		})
-	}
-	return all
-}
-
-// attachCommand returns the command that creates an attachment from a keptV1.
-func attachCommand(spec client.AttachmentSpec) string {
-	words := []string{"serialspan", "attach", spec.Device, "--" + string(spec.Kind()), spec.Where()}
-	switch f := spec.File(); {
-	case f == nil:
-	case f.Mode != 0:
-		words = append(words, "--mode", f.Mode.String())
-	case f.Group == "":
-		words = append(words, "--mode", "0600") // otherwise attach would grant access to the serial port group
-	}
-	if spec.PTY.Group != "" {
-		words = append(words, "--group", spec.PTY.Group)
-	}
-	if spec.Expose {
-		words = append(words, "--expose")
-	}
-	if !spec.Line.IsZero() {
-		words = append(words, "--line", spec.Line.String())
-	}
-
-	for i, word := range words {
-		words[i] = naming.ShellWord(word)
-	}
-	return strings.Join(words, " ")
 }
 
 // keptV2File stores the attachments that were created by command, so that they are recreated after a restart.
