@@ -27,8 +27,8 @@ func (t Topology) IsHubAway(id identity.NodeID) bool { return t.hubs.IsAway(id) 
 // its turn to reconnect.
 func (t Topology) IsPacing(id identity.NodeID) bool { return t.queue.IsPacing(id) }
 
-// ActsAsLeaf reports whether Config.Leaf is in effect. It is not while this host follows no hub, or a hub of 0.11.0 or
-// older. ActsAsLeaf acquires no lock.
+// ActsAsLeaf reports whether Config.Leaf is in effect. It is not while this host follows no hub.
+// ActsAsLeaf acquires no lock.
 func (t Topology) ActsAsLeaf() bool { return t.hubs.View().IsLeaf }
 
 // LeafWith returns the leaf among this host and a member. The two share only the devices of that leaf, and no news of other
@@ -38,7 +38,7 @@ func (t Topology) ActsAsLeaf() bool { return t.hubs.View().IsLeaf }
 func (t Topology) LeafWith(id identity.NodeID) (leaf identity.NodeID, hasLeaf bool) {
 	member, _ := t.roster.Get(id)
 	switch {
-	case !t.hubs.View().ServesLeaves && !member.ServesLeaves():
+	case !t.hubs.View().HasHub() && !member.IsHub():
 		return leaf, false
 	case t.isLeaf && !member.IsLeaf():
 		leaf = t.self

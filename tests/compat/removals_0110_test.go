@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/serialspan/serialspan/mesh/problem"
@@ -11,8 +12,7 @@ import (
 )
 
 // In a cluster of 0.11.0 without admins, the host third rotates the secret, and then removes the desk, which stays in
-// use on the shed. Neither the upgrade nor a later removal cuts the desk off. The shed is upgraded last, and admits
-// the removed laptop until then.
+// use on the shed. All hosts are upgraded at once. Neither that nor a later removal cuts the desk off.
 func TestRemovalsAcrossAnUpgrade(t *testing.T) {
 	t.Parallel()
 	before, now := lab.ProgramOf(t, releases.V0110), lab.Program(t)
@@ -25,11 +25,6 @@ func TestRemovalsAcrossAnUpgrade(t *testing.T) {
 	for _, a := range []*lab.Agent{third, shed, desk, laptop} {
 		observe.WaitMembers(t, a, 4)
 	}
-	restartWith := func(a *lab.Agent, program string) {
-		a.Stop()
-		a.Program = program
-		a.Start()
-	}
 
 	third.MustRun("secret", "rotate")
 	clusters.WaitKey(t, b, 2, "shed", "desk", "laptop")
@@ -37,24 +32,26 @@ func TestRemovalsAcrossAnUpgrade(t *testing.T) {
 	third.MustRun("nodes", "remove", "desk", "--yes")
 	observe.WaitProblemCode(t, shed, problem.RemovalIgnored, "desk")
 
-	restartWith(third, now)
+	all := []*lab.Agent{third, shed, desk, laptop}
+	for _, a := range all {
+		a.Stop()
+	}
+	for _, a := range all {
+		a.Program = now
+		a.Start()
+	}
 	observe.WaitMembers(t, third, 3)
-	third.MustRun("nodes", "remove", "laptop", "--yes")
-	clusters.WaitKey(t, b, 3, "shed")
-	observe.WaitProblemCode(t, third, problem.RemovalIncomplete, "admitted on shed")
-	if _, err := third.Run("secret", "rotate"); err == nil {
-		t.Error("secret rotate has succeeded while the shed admits the laptop, want a refusal")
+	observe.WaitMembers(t, shed, 4)
+	if out, err := third.Run("secret", "rotate"); err == nil || !strings.Contains(out+err.Error(), "desk has not been removed on") {
+		t.Errorf("secret rotate: got %q, %v; want a refusal, because the others admit the desk", out, err)
 	}
 
-	restartWith(shed, now)
-	restartWith(desk, now)
+	third.MustRun("nodes", "remove", "laptop", "--yes")
+	clusters.WaitKey(t, b, 3, "shed")
 	observe.WaitMembers(t, shed, 3)
 	desk.MustRun("ping", "shed", "--count", "1")
 	if out, err := shed.Run("ping", "laptop", "--count", "1"); err == nil {
 		t.Errorf("the shed reaches the laptop: %s", out)
 	}
 	observe.WantKey(t, b.Secret("laptop"), 2)
-
-	restartWith(third, before)
-	observe.WaitMembers(t, third, 2)
 }

@@ -161,7 +161,7 @@ func (e *exchange) attempt(ctx context.Context) error {
 	record, _ := m.cfg.Roster.Get(e.peer)
 	m.withLock(func() { together = m.liveness[e.peer].gossipAlive && !m.hubList.isNeededFrom(record) })
 	err := m.cfg.Exchange(ctx, e.peer, together)
-	if err == nil && !together && record.ServesLeaves() {
+	if err == nil && !together && record.IsHub() {
 		m.withLock(func() { m.hubList.isFetched = true })
 	}
 	return err

@@ -12,7 +12,7 @@ import (
 const leafContactFor = 5 * time.Minute
 
 // otherLeaves removes the other leaves from a leaf's list, because no hub would report their changes. A leaf learns of them
-// before it becomes one, when a member becomes one, and from members that do not know of leaves.
+// before it becomes one, when a member becomes one, and from members that follow no hub.
 type otherLeaves struct{ members *Members }
 
 // forget forgets the other leaves that this host is not in contact with. It keeps them all unless a hub responds. The
@@ -51,5 +51,5 @@ type hubList struct {
 
 // isNeededFrom reports whether this host lacks a hub's list, and the member has one.
 func (l hubList) isNeededFrom(member roster.Signed) bool {
-	return l.hasMetLeaf && !l.isFetched && member.ServesLeaves()
+	return l.hasMetLeaf && !l.isFetched && member.IsHub()
 }

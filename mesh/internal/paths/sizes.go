@@ -167,10 +167,7 @@ func (m *mtuProbe) measure(ctx context.Context, roundTrip time.Duration, size *P
 	size.There = m.largest(ctx, roundTrip, tried, func(s int) bool {
 		return m.responseSizes[sizeRequest{s, false}] > 0 || m.responseSizes[sizeRequest{s, true}] > 0
 	}, false)
-	switch fullResponse := m.responseSizes[sizeRequest{size.Full, true}]; {
-	// Back stays unknown if large requests do not arrive, or if an old member ignores SameSize.
-	case size.There < size.Full, 0 < fullResponse && fullResponse < size.Full:
-	default:
+	if size.There >= size.Full { // otherwise large requests do not arrive, and Back stays unknown
 		size.Back = m.largest(ctx, roundTrip, tried, func(s int) bool { return m.responseSizes[sizeRequest{s, true}] >= s }, true)
 	}
 }

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/serialspan/serialspan/mesh/identity"
-	"github.com/serialspan/serialspan/mesh/internal/quicnet"
 	"github.com/serialspan/serialspan/mesh/internal/trust/keyring"
 	"github.com/serialspan/serialspan/mesh/problem"
 )
@@ -401,8 +400,6 @@ func (ro *Rotator) sendKey(ctx context.Context, id identity.NodeID, key keyring.
 	held, inUse := after.Holds(key)
 	remover, isWithheld := t.Exclusions.withheldBy(id)
 	switch {
-	case errors.Is(err, quicnet.ErrUnknownProtocol):
-		return problem.Advise(errors.New("its version does not support rotation"), "update it")
 	case err != nil:
 		return err
 	case !held && isWithheld:

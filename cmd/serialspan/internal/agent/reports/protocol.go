@@ -18,7 +18,7 @@ import (
 // reportRequest is the request of cluster.ReportProtocol. The response is a list of client.DeviceReport.
 type reportRequest struct {
 	// Device is the name under which the owner publishes the device. If it is empty, the owner reports on
-	// all its devices, without events. Release 0.11.0 sends "@" to test a member, and needs a response.
+	// all its devices, without events.
 	Device string `json:"device"`
 	// Timeline is the requested number of events about the device and the owner's agent. If it is set, the
 	// response also includes the device's Day. With 0, only the device's latest events are returned.
