@@ -16,9 +16,9 @@ updates:
         patterns: ["*"]
         exclude-patterns: [github.com/hashicorp/memberlist, github.com/quic-go/quic-go, golang.zx2c4.com/wireguard, "k8s.io/*"]
 
-  # The tests' Kubernetes and Talos. Their replace directives have to be updated by hand.
+  # The linters, and the tests' Kubernetes and Talos. Replace directives have to be updated by hand.
   - package-ecosystem: gomod
-    directories: [/tests/internal/kube/programs, /tests/internal/talos]
+    directories: [/tests/internal/kube/programs, /tests/internal/linters, /tests/internal/talos]
     schedule: {interval: monthly}
     commit-message: {prefix: tests}
     groups:
