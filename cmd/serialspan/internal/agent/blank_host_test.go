@@ -14,6 +14,7 @@ import (
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 // flash replaces shed with a stopped host that has the same identity, and an empty state directory.
@@ -55,6 +56,9 @@ func TestBlankHostWithLateNetwork(t *testing.T) {
 		"it keeps running": func(*provisionScene) {},
 		"it restarts":      func(s *provisionScene) { s.restart(s.shed); time.Sleep(time.Minute) },
 	} {
+		if !scope.HasCase(t, title == "it keeps running") {
+			continue
+		}
 		t.Run(title, func(t *testing.T) {
 			inProvisionScene(t, func(t *testing.T, s *provisionScene) {
 				var usb sockets
@@ -98,6 +102,8 @@ func TestBlankHostWithLateNetwork(t *testing.T) {
 	}
 }
 
+func TestBlankHostWithLateNetworkAtFullSize(t *testing.T) { TestBlankHostWithLateNetwork(t) }
+
 // A name that needs no correction keeps its local session when the network arrives.
 func TestLateNetworkKeepsRightNames(t *testing.T) {
 	for title, test := range map[string]struct {
@@ -111,6 +117,9 @@ func TestLateNetworkKeepsRightNames(t *testing.T) {
 			c.Devices.Rules = []configs.Rule{{Match: profile.Match{Serial: "A53X7K"}, Name: "lock"}}
 		}},
 	} {
+		if !scope.HasCase(t, title == "the same default name") {
+			continue
+		}
 		t.Run(title, func(t *testing.T) {
 			inProvisionScene(t, func(t *testing.T, s *provisionScene) {
 				var usb sockets
@@ -140,6 +149,8 @@ func TestLateNetworkKeepsRightNames(t *testing.T) {
 	}
 }
 
+func TestLateNetworkKeepsRightNamesAtFullSize(t *testing.T) { TestLateNetworkKeepsRightNames(t) }
+
 // notFoundAdvice returns the next step of a host's problem.DeviceNotFound.
 func notFoundAdvice(t *testing.T, n *node) string {
 	t.Helper()
@@ -163,6 +174,9 @@ func TestAdviceForLostPublishCommand(t *testing.T) {
 		time.Sleep(time.Minute)
 	}
 	inScene := func(title string, rule func(*provisionScene) []configs.Rule, test func(*testing.T, *provisionScene, *sockets)) {
+		if !scope.HasCase(t, title == "it comes before detach" || title == "not after a rename") {
+			return
+		}
 		t.Run(title, func(t *testing.T) {
 			inProvisionScene(t, func(t *testing.T, s *provisionScene) {
 				usb := new(sockets)
@@ -232,3 +246,5 @@ func TestAdviceForLostPublishCommand(t *testing.T) {
 		})
 	}
 }
+
+func TestAdviceForLostPublishCommandAtFullSize(t *testing.T) { TestAdviceForLostPublishCommand(t) }

@@ -19,6 +19,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/scope"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -154,6 +155,9 @@ func TestDiskInAnotherBoard(t *testing.T) {
 		{"the same board", "", "", firstBoard, true},
 		{"a board without a number", "", "", "0000000000000000", true},
 	} {
+		if !scope.HasCase(t, row.what == "another stick" || row.what == "the known stick") {
+			continue
+		}
 		t.Run(row.what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
@@ -193,6 +197,8 @@ func TestDiskInAnotherBoard(t *testing.T) {
 		})
 	}
 }
+
+func TestDiskInAnotherBoardAtFullSize(t *testing.T) { TestDiskInAnotherBoard(t) }
 
 // Sessions go to the host on the original hardware, even if its clone started first.
 func TestRecordedBoardStartsLast(t *testing.T) {

@@ -9,11 +9,15 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 // No site can tell a restarted hub of a dead leaf. The hub must still report it soon, and never a leaf that returns.
 func TestRestartedHubReportsADeadLeaf(t *testing.T) {
 	for sites, limit := range map[int]time.Duration{2: 5 * time.Second, pacedSites: 10 * time.Second} {
+		if !scope.HasCase(t, sites < pacedSites) {
+			continue
+		}
 		inHubFleet(t, func(t *testing.T, f *fleet, hub *fleetHost) {
 			dead := f.addSites(sites, leafSite)[0]
 			time.Sleep(30 * time.Second)
@@ -27,6 +31,10 @@ func TestRestartedHubReportsADeadLeaf(t *testing.T) {
 			f.awaitNoProblems(30 * time.Second)
 		})
 	}
+}
+
+func TestRestartedHubReportsADeadLeafAtFullSize(t *testing.T) {
+	TestRestartedHubReportsADeadLeaf(t)
 }
 
 // A leaf's member list lacks the other leaves, so a host that joins through it must get the hub's list at once.

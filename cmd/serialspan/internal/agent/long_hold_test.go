@@ -11,6 +11,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/meshtest"
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 // sendIfRead makes the stick send p. It returns false if the port is closed, or still has unread bytes.
@@ -27,7 +28,12 @@ func (s *stick) sendIfRead(p []byte) bool {
 }
 
 // Both hosts declare each other dead in such an outage, but the session and its buffer must outlast that.
-func TestLoggerLosesNothingIn55Minutes(t *testing.T) {
+func TestLoggerLosesNothingInALongOutage(t *testing.T) {
+	seconds := 6 * 60
+	if scope.IsFullSize(t) {
+		seconds = 55 * 60
+	}
+
 	synctest.Test(t, func(t *testing.T) {
 		f, s := newClusterFixture(t, meshtest.Link{Delay: time.Millisecond}), newStick()
 		s.plug("shed")
@@ -48,7 +54,7 @@ func TestLoggerLosesNothingIn55Minutes(t *testing.T) {
 		}
 		defer port.Close()
 
-		const perSecond, seconds = 960, 55 * 60
+		const perSecond = 960
 		sent := make([]byte, perSecond*seconds)
 		_, _ = rand.NewChaCha8([32]byte{}).Read(sent)
 		one, other := []*meshtest.Node{{Addr: shed.addr}}, []*meshtest.Node{{Addr: desk.addr}}
@@ -74,4 +80,8 @@ func TestLoggerLosesNothingIn55Minutes(t *testing.T) {
 			t.Errorf("problems after the outage = %q, want none", all)
 		}
 	})
+}
+
+func TestLoggerLosesNothingInALongOutageAtFullSize(t *testing.T) {
+	TestLoggerLosesNothingInALongOutage(t)
 }

@@ -28,8 +28,12 @@ func mobile(path thinPath, rate int) bandwidthSpec {
 // A policed link drops packets instead of queueing them, so loss is the only congestion signal. The stream must
 // still keep up. The path is direct, because a relayed stream sometimes falls behind; see docs/reference/limits.md.
 func TestPolicedLineCarriesADevice(t *testing.T) {
+	lasts := 2 * time.Minute
+	if scope.IsFullSize(t) {
+		lasts = 8 * time.Minute // several times as long as a detected policer is remembered
+	}
+
 	synctest.Test(t, func(t *testing.T) {
-		const lasts = 8 * time.Minute // several times as long as a detected policer is remembered
 		s := bandwidthSpec{path: thinDirect, rate: 32000, queue: time.Second, roundTrip: 60 * time.Millisecond, isPoliced: true, piece: 16}
 		f := newBandwidthFixture(t, s, 1)
 		f.throttle()
@@ -44,6 +48,8 @@ func TestPolicedLineCarriesADevice(t *testing.T) {
 		}
 	})
 }
+
+func TestPolicedLineCarriesADeviceAtFullSize(t *testing.T) { TestPolicedLineCarriesADevice(t) }
 
 func TestThrottledLineCarriesADevice(t *testing.T) {
 	for _, test := range []struct {

@@ -12,6 +12,7 @@ import (
 	"github.com/serialspan/serialspan/configs"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/tests/scope"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -24,6 +25,9 @@ func TestRemovalThatCouldNotRotateMustBeRepeated(t *testing.T) {
 		"rotated here":       func(h *household) { h.attic.rotate(client.RotateRequest{}) },
 		"secret kept":        func(h *household) { h.attic.removeKeepingSecret(h.laptopID.String()) },
 	} {
+		if !scope.HasCase(t, name == "repeated here") {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				h := newHousehold(t, false)
@@ -47,6 +51,10 @@ func TestRemovalThatCouldNotRotateMustBeRepeated(t *testing.T) {
 	}
 }
 
+func TestRemovalThatCouldNotRotateMustBeRepeatedAtFullSize(t *testing.T) {
+	TestRemovalThatCouldNotRotateMustBeRepeated(t)
+}
+
 func TestOrdinaryRemovalIsNotAskedFor(t *testing.T) {
 	for name, remove := range map[string]func(*household){
 		"it rotates": func(h *household) { h.attic.removeNode("laptop", 2) },
@@ -62,6 +70,9 @@ func TestOrdinaryRemovalIsNotAskedFor(t *testing.T) {
 			h.attic.removeNode("laptop", 0)
 		},
 	} {
+		if !scope.HasCase(t, name == "it rotates") {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				h := newHousehold(t, false)
@@ -75,6 +86,10 @@ func TestOrdinaryRemovalIsNotAskedFor(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestOrdinaryRemovalIsNotAskedForAtFullSize(t *testing.T) {
+	TestOrdinaryRemovalIsNotAskedFor(t)
 }
 
 // No host is a hub, and none lists the edge any more.

@@ -10,6 +10,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/tests/scope"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -49,6 +50,10 @@ func TestSiteThatWasOffReturnsThroughAReinstalledServer(t *testing.T) {
 	}
 }
 
+func TestSiteThatWasOffReturnsThroughAReinstalledServerAtFullSize(t *testing.T) {
+	TestSiteThatWasOffReturnsThroughAReinstalledServer(t)
+}
+
 func TestMembersFinishTheRotationOfARemoverThatFails(t *testing.T) {
 	inHousehold(t, func(t *testing.T, h *household) {
 		garage := startAdminHost(h.clusterFixture, "garage", h.server)
@@ -67,6 +72,10 @@ func TestMembersFinishTheRotationOfARemoverThatFails(t *testing.T) {
 		h.wantShutOut(h.laptop, 1)
 		h.awaitStick(garage)
 	})
+}
+
+func TestMembersFinishTheRotationOfARemoverThatFailsAtFullSize(t *testing.T) {
+	TestMembersFinishTheRotationOfARemoverThatFails(t)
 }
 
 // The edge was off during the removal, and the laptop reaches it before any member does.
@@ -113,6 +122,10 @@ func TestNewcomerOfAMemberThatIsBehindIsShutOut(t *testing.T) {
 	})
 }
 
+func TestNewcomerOfAMemberThatIsBehindIsShutOutAtFullSize(t *testing.T) {
+	TestNewcomerOfAMemberThatIsBehindIsShutOut(t)
+}
+
 // The newcomer is not on the first removal's roll, and misses the second removal.
 func TestHostThatJoinedAfterARemovalSurvivesTheNext(t *testing.T) {
 	inHousehold(t, func(t *testing.T, h *household) {
@@ -132,6 +145,10 @@ func TestHostThatJoinedAfterARemovalSurvivesTheNext(t *testing.T) {
 	})
 }
 
+func TestHostThatJoinedAfterARemovalSurvivesTheNextAtFullSize(t *testing.T) {
+	TestHostThatJoinedAfterARemovalSurvivesTheNext(t)
+}
+
 func TestRemovalThatKeptTheSecretOutlivesItsRemover(t *testing.T) {
 	inHousehold(t, func(t *testing.T, h *household) {
 		h.attic.rotate(client.RotateRequest{})
@@ -149,8 +166,17 @@ func TestRemovalThatKeptTheSecretOutlivesItsRemover(t *testing.T) {
 	})
 }
 
+func TestRemovalThatKeptTheSecretOutlivesItsRemoverAtFullSize(t *testing.T) {
+	TestRemovalThatKeptTheSecretOutlivesItsRemover(t)
+}
+
 // Each side removes a host of the other side, which gets that side's new secret.
 func TestRemovalsOnBothSidesOfASplit(t *testing.T) {
+	settle := time.Minute
+	if scope.IsFullSize(t) {
+		settle = 5 * time.Minute
+	}
+
 	synctest.Test(t, func(t *testing.T) {
 		h := newHousehold(t, false)
 		garage, guest := startAdminHost(h.clusterFixture, "garage", h.server), startAdminHost(h.clusterFixture, "guest", h.server)
@@ -170,7 +196,7 @@ func TestRemovalsOnBothSidesOfASplit(t *testing.T) {
 			}
 		}
 
-		time.Sleep(5 * time.Minute)
+		time.Sleep(settle)
 		h.awaitStick(garage)
 		h.wantShutOut(h.laptop, 2)
 		h.wantShutOut(guest, 2)
@@ -179,6 +205,8 @@ func TestRemovalsOnBothSidesOfASplit(t *testing.T) {
 		}
 	})
 }
+
+func TestRemovalsOnBothSidesOfASplitAtFullSize(t *testing.T) { TestRemovalsOnBothSidesOfASplit(t) }
 
 // The second remover has joined after the first removal, and knows the edge only from that removal's list.
 func TestSiteThatIsOffOutlastsTwoRemovers(t *testing.T) {
@@ -196,4 +224,8 @@ func TestSiteThatIsOffOutlastsTwoRemovers(t *testing.T) {
 		h.start(h.edge.node)
 		h.awaitStick(h.server)
 	})
+}
+
+func TestSiteThatIsOffOutlastsTwoRemoversAtFullSize(t *testing.T) {
+	TestSiteThatIsOffOutlastsTwoRemovers(t)
 }

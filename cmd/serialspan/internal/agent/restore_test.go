@@ -168,6 +168,9 @@ func TestCopyStaysAMemberOfItsOwn(t *testing.T) {
 			return err
 		},
 	} {
+		if !scope.HasCase(t, what == "the original runs") {
+			continue
+		}
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newClusterFixture(t, meshtest.Link{Delay: 10 * time.Millisecond})
@@ -190,3 +193,5 @@ func TestCopyStaysAMemberOfItsOwn(t *testing.T) {
 		})
 	}
 }
+
+func TestCopyStaysAMemberOfItsOwnAtFullSize(t *testing.T) { TestCopyStaysAMemberOfItsOwn(t) }

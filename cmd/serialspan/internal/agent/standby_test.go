@@ -288,6 +288,9 @@ func TestStandbyListsDiffer(t *testing.T) {
 		"allow_read": func(r *configs.Rule) { r.AllowRead = nil },
 	} {
 		for narrower, codeOfB := range map[string]string{"a": "gateway-no-takeover", "b": "gateway-allow"} {
+			if !scope.HasCase(t, name == "allow" && narrower == "a") {
+				continue
+			}
 			t.Run(name+" on "+narrower, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					f := newStandbyFixture(t, "a", "b")
@@ -315,6 +318,8 @@ func TestStandbyListsDiffer(t *testing.T) {
 		}
 	}
 }
+
+func TestStandbyListsDifferAtFullSize(t *testing.T) { TestStandbyListsDiffer(t) }
 
 // A removed host must not connect to the gateway. It cannot coordinate with the members, so it would keep
 // disconnecting them.

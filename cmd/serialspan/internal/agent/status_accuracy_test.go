@@ -18,6 +18,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/mesh/meshtest"
 	"github.com/serialspan/serialspan/mesh/problem"
+	"github.com/serialspan/serialspan/tests/scope"
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
@@ -166,6 +167,9 @@ var faultCases = []faultCase{
 func TestStatusTellsTheTruth(t *testing.T) {
 	const faultsInHistory = 2
 	for seed := range seeds.Few(t, len(faultCases)) {
+		if !scope.HasCase(t, seed%4 == 1) {
+			continue
+		}
 		synctest.Test(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			fault := faultCases[seed%uint64(len(faultCases))]
@@ -184,6 +188,8 @@ func TestStatusTellsTheTruth(t *testing.T) {
 		})
 	}
 }
+
+func TestStatusTellsTheTruthAtFullSize(t *testing.T) { TestStatusTellsTheTruth(t) }
 
 // play starts a program, injects a fault for a random duration, and checks the status throughout. In about a third
 // of the runs, the program exits before the fault ends.
