@@ -10,6 +10,7 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/internal/stream/age"
 	"github.com/serialspan/serialspan/bridge/use"
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 // idleness is the end of a history, in which app 0 leaves its port idle, and its agent is paused briefly.
@@ -23,8 +24,13 @@ func newIdleness(seed uint64) idleness {
 	return idleness{idle: time.Duration(3000+rng.IntN(9000)) * time.Millisecond, shortPause: time.Duration(1+rng.IntN(400)) * time.Millisecond}
 }
 
-// TestHistoryWithIdleDay leaves a PTY with max_stale idle for a day.
-func TestHistoryWithIdleDay(t *testing.T) {
+// TestHistoryWithIdlePort leaves a PTY with max_stale idle for 20 minutes, and at full size for a day.
+func TestHistoryWithIdlePort(t *testing.T) {
+	idle := 20 * time.Minute
+	if scope.IsFullSize(t) {
+		idle = 24 * time.Hour
+	}
+
 	synctest.Test(t, func(t *testing.T) {
 		seed := uint64(1)
 		for h := newHistory(seed); !h.stale || !h.restarts || !h.isRough || !h.keepsPortOpen(); h = newHistory(seed) {
@@ -32,12 +38,14 @@ func TestHistoryWithIdleDay(t *testing.T) {
 		}
 
 		h := newHistory(seed)
-		h.idleness = idleness{idle: 24 * time.Hour, shortPause: 400 * time.Millisecond}
+		h.idleness = idleness{idle: idle, shortPause: 400 * time.Millisecond}
 		if err := h.run(); err != nil || !h.hasIdled {
 			t.Fatalf("seed %d: the port was idle: %v, error: %v; want true and none\n%s", seed, h.hasIdled, err, h.logText())
 		}
 	})
 }
+
+func TestHistoryWithIdlePortAtFullSize(t *testing.T) { TestHistoryWithIdlePort(t) }
 
 // checkCommandAfterIdleTime checks that a command arrives, however long ago the agent was late for a tick. All faults
 // are over, and the apps are quiet.

@@ -29,6 +29,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/scope"
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
@@ -76,6 +77,11 @@ func TestLossWithoutNextSession(t *testing.T) {
 
 // Each of these seeds leads to a rare situation, but only with some schedules of the goroutines.
 func TestRareHistories(t *testing.T) {
+	runs := 4
+	if scope.IsFullSize(t) {
+		runs = 20
+	}
+
 	for name, seed := range map[string]uint64{
 		"the agent restarts between the writes of a command":     572,
 		"a handshake is delayed, and every PONG takes no time":   897,
@@ -84,12 +90,14 @@ func TestRareHistories(t *testing.T) {
 		"the agent's stop waits for a silent owner":              141983633475897,
 	} {
 		t.Run(name, func(t *testing.T) {
-			for range 20 {
+			for range runs {
 				runHistories(t, seed, 0, 1)
 			}
 		})
 	}
 }
+
+func TestRareHistoriesAtFullSize(t *testing.T) { TestRareHistories(t) }
 
 // With this seed, a closed program's use is cancelled in the first second of a pause, and ends after it. The pause
 // must be reported, whether the watch's next tick comes before or after the cancellation.
