@@ -313,6 +313,10 @@ func (p *programStream) readOpen(from *bufio.Reader) (session.Open, error) {
 
 	open, err := session.ParseOpen(f.Payload)
 	open.User = fmt.Sprintf("user %d", p.caller.User)
+	open.AgentEpoch = 0
+	if servesBrowser := open.Unprivileged || open.Kind == "browser"; servesBrowser && p.caller.IsPrivileged() {
+		open.AgentEpoch = p.config.Agent.Status().Epoch // the web UI is part of this agent
+	}
 	open.Unprivileged = open.Unprivileged || (open.ReadOnly && !p.caller.IsPrivileged())
 	switch {
 	case err != nil:

@@ -142,14 +142,15 @@ func (t *tab) sendHeartbeats(ctx context.Context) {
 func (t *tab) watch(ctx context.Context, s *sender, screen *screen, history bool) (err error) {
 	var monitor *client.Monitor
 	var start time.Duration // subtracted from all times, so that past events have negative times
+	config, leave := s.control.UseConfig(s.device)
+	defer leave()
+	config.Unprivileged = true // a browser must not get the passwords that the agent's own user would; this also sets Open.AgentEpoch
+	control := client.New(client.Config{Socket: s.control.Socket(), Sessions: &config})
 	if history {
 		start = session.MaxSince
-		monitor, err = s.control.OpenHistory(ctx, s.device, start)
+		monitor, err = control.OpenHistory(ctx, s.device, start)
 	} else {
-		config, leave := s.control.UseConfig(s.device)
-		defer leave()
-		config.Unprivileged = true // a browser must not get the passwords that the agent's own user would
-		monitor, err = client.New(client.Config{Socket: s.control.Socket(), Sessions: &config}).OpenMonitor(ctx, s.device)
+		monitor, err = control.OpenMonitor(ctx, s.device)
 	}
 	if err != nil {
 		return err

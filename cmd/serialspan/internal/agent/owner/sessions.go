@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/publish"
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
 	"github.com/serialspan/serialspan/mesh/identity"
@@ -79,4 +80,17 @@ func (o *Owner) serveSession(ctx context.Context, conn net.Conn, from identity.N
 	if errors.Is(err, session.CodeBusy) || errors.Is(err, session.CodeFull) {
 		o.cluster.RevealPolls()
 	}
+}
+
+// EndRestarted ends the sessions that have died with a member's agent. Call it when the members have changed.
+func (o *Owner) EndRestarted() {
+	members := sync.OnceValue(o.mesh.Members) // usually no session needs them
+	publish.RestartsOf(o.Publisher).Apply(func(id identity.NodeID) uint64 {
+		for _, m := range members() {
+			if m.ID == id {
+				return m.Epoch
+			}
+		}
+		return 0
+	})
 }
