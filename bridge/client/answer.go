@@ -136,6 +136,12 @@ type RemovalAnswer struct {
 	Removal
 }
 
+// RemovalPreviewAnswer is the response to POST /v1/nodes/preview-removal.
+type RemovalPreviewAnswer struct {
+	API string `json:"api"`
+	RemovalPreview
+}
+
 // AttachmentAnswer is the response to POST and DELETE of attachments.
 type AttachmentAnswer struct {
 	API string `json:"api"`

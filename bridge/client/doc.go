@@ -36,6 +36,7 @@
 //	POST   /v1/invite                          Invitation
 //	POST   /v1/secret/rotate                   RotateRequest → {"number": …}; "key" of Status shows the progress
 //	POST   /v1/nodes/remove?node=NAME          Removal; with keep_secret=true, it never rotates the secret
+//	POST   /v1/nodes/preview-removal           RemovalPreviewRequest → RemovalPreview; changes nothing
 //	POST   /v1/restart                         {}
 //	POST   /v1/board/accept                    BoardAnswer
 //	POST   /v1/separate                        SeparateRequest → SeparateAnswer

@@ -79,6 +79,24 @@ type Removal struct {
 	Notes []string `json:"notes"`
 }
 
+// RemovalPreview is what the removal of a host would do now.
+type RemovalPreview struct {
+	Node string          `json:"node"` // name of the host
+	ID   identity.NodeID `json:"id"`
+	// Rotates is set if the removal would rotate the cluster secret.
+	Rotates bool `json:"rotates"`
+	// Admitting names the members that may still admit the host afterwards.
+	Admitting []string `json:"admitting,omitempty"`
+	// Notes say both in words.
+	Notes []string `json:"notes"`
+}
+
+// RemovalPreviewRequest describes a removal.
+type RemovalPreviewRequest struct {
+	Node       string `json:"node"`                  // as for RemoveNode
+	KeepSecret bool   `json:"keep_secret,omitempty"` // as with RemoveNodeKeepingSecret
+}
+
 // Invitation lets one host join the cluster.
 type Invitation struct {
 	// Code is the argument of "serialspan join" on the other host. It works once.
@@ -123,6 +141,13 @@ func (c *Client) RemoveNode(ctx context.Context, node string) (Removal, error) {
 func (c *Client) RemoveNodeKeepingSecret(ctx context.Context, node string) (Removal, error) {
 	answer, err := call[RemovalAnswer](ctx, c, http.MethodPost, "/v1/nodes/remove?keep_secret=true&node="+url.QueryEscape(node), nil)
 	return answer.Removal, err
+}
+
+// PreviewRemoval says what a removal would do, and changes nothing. It asks the members, which can take 5 s. Its errors
+// are those of RemoveNode.
+func (c *Client) PreviewRemoval(ctx context.Context, request RemovalPreviewRequest) (RemovalPreview, error) {
+	answer, err := call[RemovalPreviewAnswer](ctx, c, http.MethodPost, "/v1/nodes/preview-removal", request)
+	return answer.RemovalPreview, err
 }
 
 // Restart makes the agent stop and start again, and read its files again. It returns before the agent has

@@ -3,12 +3,15 @@ package main
 import (
 	"context"
 	"errors"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/iotest"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/cluster"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control/controltest"
 	"github.com/serialspan/serialspan/mesh/identity"
 )
@@ -165,12 +168,41 @@ func (r *reinstalled) Nodes() []client.Node {
 		client.Node{Name: "shed", ID: controltest.ID(3), State: client.NodeDead}, client.Node{Name: "shed", ID: controltest.ID(4), State: client.NodeAlive})
 }
 
+func (r *reinstalled) PreviewRemoval(_ context.Context, node string, _ bool) (client.RemovalPreview, error) {
+	found, err := cluster.Finder{Nodes: r.Nodes()}.Removable(node)
+	return client.RemovalPreview{Node: found.Name, ID: found.ID, Notes: []string{"no rotation"}}, err
+}
+
+// returning is a fake agent whose other members return after the first preview of a removal.
+type returning struct {
+	controltest.Agent
+	previews atomic.Int32
+}
+
+func (r *returning) PreviewRemoval(context.Context, string, bool) (client.RemovalPreview, error) {
+	note := "the secret will be rotated"
+	if r.previews.Add(1) == 1 {
+		note = "the secret will not be rotated"
+	}
+	return client.RemovalPreview{Node: "garage", ID: controltest.ID(2), Notes: []string{note}}, nil
+}
+
+func TestNodesRemoveAsksAgainIfTheEffectChanges(t *testing.T) {
+	printed := new(buffer)
+	a := &app{in: iotest.OneByteReader(strings.NewReader("y\nn\n")), err: printed}
+	node, err := a.confirmRemoval(t.Context(), client.New(client.Config{Socket: serve(t, &returning{})}), client.RemovalPreviewRequest{Node: "garage"})
+	want := regexp.MustCompile(`(?s)will not be rotated.*nothing was removed.*will be rotated`)
+	if node != "" || err != nil || !want.MatchString(printed.String()) {
+		t.Errorf("got %q, %v, want both previews and no removal:\n%s", node, err, printed)
+	}
+}
+
 // After an interactive confirmation, the command uses the NodeID that the prompt displayed.
 func TestNodesRemoveActsOnTheMemberThatItShowed(t *testing.T) {
 	socket, dead := serve(t, &reinstalled{}), controltest.ID(3)
 	for word, want := range map[string]string{"shed": "", dead.Short(): dead.String(), "garage": controltest.ID(2).String()} {
 		a := &app{in: strings.NewReader("y\n"), err: new(buffer)}
-		node, err := a.confirmRemoval(t.Context(), client.New(client.Config{Socket: socket}), word)
+		node, err := a.confirmRemoval(t.Context(), client.New(client.Config{Socket: socket}), client.RemovalPreviewRequest{Node: word})
 		if errors.Is(err, client.Ambiguous) != (want == "") || want != "" && node != want {
 			t.Errorf("confirmRemoval(%s) returned %q, %v; want %q, or Ambiguous if that is empty", word, node, err, want)
 		}

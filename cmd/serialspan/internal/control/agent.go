@@ -25,6 +25,7 @@ type Agent interface {
 	Reporter
 	Inspector
 	WebAccess
+	RemovalPreviewer
 
 	Status() client.Status
 	// Watch returns a channel that signals when the result of another method may have changed, and a
@@ -58,6 +59,12 @@ type Cluster interface {
 	// use that member's identity after the next restart. It returns the temporary NodeID that the agent
 	// has used instead, or zero if there is no identity to restore.
 	TakeIdentityBack(ctx context.Context) (stoodIn identity.NodeID, err error)
+}
+
+// RemovalPreviewer is the part of an Agent that says what a removal would do.
+type RemovalPreviewer interface {
+	// PreviewRemoval says what RemoveNode, or with keepSecret RemoveNodeKeepingSecret, would do now.
+	PreviewRemoval(ctx context.Context, node string, keepSecret bool) (client.RemovalPreview, error)
 }
 
 // Reachability is the part of an Agent that knows which members respond.

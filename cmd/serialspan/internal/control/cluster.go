@@ -51,6 +51,16 @@ func (s *server) remove(w http.ResponseWriter, r *http.Request) {
 	respond(w, client.RemovalAnswer{API: client.Version, Removal: removal}, err)
 }
 
+func (s *server) previewRemoval(w http.ResponseWriter, r *http.Request, request client.RemovalPreviewRequest) {
+	if request.Node == "" {
+		refuse(w, client.Errorf(client.Invalid, "set node to a name, alias or NodeID", "remove host: no host given"))
+		return
+	}
+	preview, err := s.config.Agent.PreviewRemoval(r.Context(), request.Node, request.KeepSecret)
+	preview.Notes = nonNil(preview.Notes)
+	respond(w, client.RemovalPreviewAnswer{API: client.Version, RemovalPreview: preview}, err)
+}
+
 func (s *server) restart(w http.ResponseWriter, _ *http.Request) {
 	var err error = client.Errorf(client.Unsupported, "", "restart the agent: it cannot restart itself")
 	if agent, ok := s.config.Agent.(Restarter); ok {

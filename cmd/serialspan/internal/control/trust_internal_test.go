@@ -21,7 +21,7 @@ func (refusing) AcceptBoard() (bool, error) { return false, client.Invalid }
 func TestPrivilegedRoutes(t *testing.T) {
 	for uid, allowed := range map[int]bool{0: true, os.Geteuid(): true, os.Geteuid() + 4711: false, -1: false} {
 		server := newServer(Config{Agent: refusing{}}).handler(t.Context())
-		for _, request := range []string{"POST /v1/secret/rotate", "POST /v1/nodes/remove", "POST /v1/accept", "POST /v1/board/accept", "POST /v1/separate", "POST /v1/ports", "DELETE /v1/ports", "GET /v1/nodes/report"} {
+		for _, request := range []string{"POST /v1/secret/rotate", "POST /v1/nodes/remove", "POST /v1/nodes/preview-removal", "POST /v1/accept", "POST /v1/board/accept", "POST /v1/separate", "POST /v1/ports", "DELETE /v1/ports", "GET /v1/nodes/report"} {
 			method, path, _ := strings.Cut(request, " ")
 			r := httptest.NewRequestWithContext(as(t.Context(), uid), method, path, strings.NewReader("nonsense"))
 			w := httptest.NewRecorder()

@@ -390,6 +390,12 @@ func (a *Agent) RemoveNodeKeepingSecret(ctx context.Context, node string) (clien
 	return removal, err
 }
 
+// PreviewRemoval finds a host as RemoveNode does, and says that the secret would not be rotated.
+func (a *Agent) PreviewRemoval(ctx context.Context, node string, _ bool) (client.RemovalPreview, error) {
+	removal, err := a.RemoveNode(ctx, node)
+	return client.RemovalPreview{Node: removal.Node, ID: removal.ID, Notes: []string{"the cluster secret will not be rotated"}}, err
+}
+
 // Attach records the request and adds an attachment. IDs are assigned in order: a1, a2 and so on.
 func (a *Agent) Attach(_ context.Context, spec client.AttachmentSpec) (client.Attachment, error) {
 	a.mu.Lock()
