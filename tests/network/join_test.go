@@ -35,7 +35,7 @@ func TestJoinThroughPortForward(t *testing.T) {
 	join := "serialspan join --name garage " + observe.Invitation.FindString(shed.Output("serialspan invite"))
 	for flags, want := range map[string]string{ // none of these may use up the token
 		"":                      "TOKEN --via HOST[:PORT]",
-		"--via home.test":       "no response from 192.0.2.10:51821. Check the address and any port forward",
+		"--via home.test":       "cannot reach that one. Check the address and any port forward",
 		"--via hoem.test:40000": "check the name",
 		"--via home.test:70000": "--via needs HOST[:PORT]",
 	} {

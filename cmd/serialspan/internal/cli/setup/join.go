@@ -308,7 +308,7 @@ func (j *joining) requestSecret(ctx context.Context, socket mesh.Socket, i ident
 	}
 	secret, address, err = mesh.AskSecretVia(ctx, socket, i, j.viaURL, j.Name)
 	if err != nil && address == "" {
-		err = client.Errorf(client.Away, "", "join: %s", naming.Printable(err.Error()))
+		err = client.Errorf(client.Away, "", "join: %s. %s", naming.Printable(err.Error()), deadInvitation)
 	}
 	return secret, address, err
 }
@@ -328,6 +328,10 @@ func resolve(ctx context.Context, address string) (all []netip.AddrPort, err err
 	return all, err
 }
 
+// deadInvitation names the usual cause of no response: a host ignores an invitation that it no longer knows.
+const deadInvitation = "The invitation may be used or expired: it works once, for 15 minutes, and not after that host's agent has restarted. " +
+	"For a new one, run \"sudo serialspan invite\" there, or select \"Add a host\" in its web UI"
+
 // unreachable returns the error for an inviting host that did not respond at any of addrs.
 func (j *joining) unreachable(addrs []netip.AddrPort, cause error) error {
 	var names []string
@@ -342,12 +346,11 @@ func (j *joining) unreachable(addrs []netip.AddrPort, cause error) error {
 	if j.viaHost != "" {
 		via = "Check the address and any port forward; on the same LAN, omit --via."
 	}
-	return client.Errorf(client.Away, "", "join: no response from %s. %s "+
+	return client.Errorf(client.Away, "", "join: no response from %s. %s. If a new one fails too, this host cannot reach that one. %s "+
 		"Open the UDP port in the firewall there, or set mesh.websocket there if only HTTPS gets through. "+
-		"A token expires after 15 minutes, or when its agent restarts. "+
 		"If only this host is reachable, as a cloud server is, let a member contact it instead: "+
 		"save the output of \"sudo serialspan secret show\" from a member in a file here, with mode 0600, "+
-		"and run \"sudo serialspan join --secret-file FILE\", which prints the last step", tried, via)
+		"and run \"sudo serialspan join --secret-file FILE\", which prints the last step", tried, deadInvitation, via)
 }
 
 // isLocalAgent reports whether this host's own agent listens on address.
