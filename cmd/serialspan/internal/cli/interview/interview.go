@@ -26,8 +26,6 @@ const (
 	patience = 30 * time.Second
 	// maxTries ends the questions if a script gives the same answer to each.
 	maxTries = 3
-	// p1Line is the line settings of DSMR 4 and 5.
-	p1Line = "115200n81"
 )
 
 // ErrDeclined means that the user has chosen no adapter, or has stopped answering.
@@ -183,8 +181,7 @@ func (i interview) parseName(name string) (string, error) {
 
 // askOptions asks what is connected, and for the line settings unless its profile has them.
 func (i interview) askOptions(ctx context.Context) (options []string, err error) {
-	p1 := view.P1Meter()
-	choices := slices.Insert(view.EquipmentChoices(), 0, p1)
+	choices := view.EquipmentChoices()
 	fmt.Fprintln(i.Err)
 	for n, e := range choices {
 		fmt.Fprintf(i.Err, "  %2d  %s\n", n+1, naming.Printable(e.Purpose))
@@ -197,7 +194,7 @@ func (i interview) askOptions(ctx context.Context) (options []string, err error)
 	i.Note("%s", strings.Join(strings.Fields(equipment.Outage+" "+equipment.Caution+" "+equipment.Danger), " "))
 
 	if !equipment.HasLine {
-		settings, err := i.askLine(ctx, equipment.Purpose == p1.Purpose)
+		settings, err := i.askLine(ctx, equipment)
 		if err != nil {
 			return nil, err
 		}
@@ -223,13 +220,13 @@ func (i interview) askOptions(ctx context.Context) (options []string, err error)
 	return options, nil
 }
 
-func (i interview) askLine(ctx context.Context, isP1 bool) (line.Settings, error) {
-	question, byDefault := "line settings from its manual, such as 9600n81 (9600 baud, no parity, 8 data bits, 1 stop bit): ", ""
-	if isP1 {
-		question, byDefault = "line settings; press Enter for DSMR 4 and 5, or enter 9600e71 for DSMR 2.2 and 3 ["+p1Line+"]: ", p1Line
+func (i interview) askLine(ctx context.Context, equipment view.Equipment) (line.Settings, error) {
+	question := "line settings from its manual, such as 9600n81 (9600 baud, no parity, 8 data bits, 1 stop bit): "
+	if equipment.UsualLine != "" {
+		question = "line settings; " + equipment.LineHint + " [" + equipment.UsualLine + "]: "
 	}
 	return ask(ctx, i, question, func(answer string) (line.Settings, error) {
-		if answer = cmp.Or(answer, byDefault); answer == "" {
+		if answer = cmp.Or(answer, equipment.UsualLine); answer == "" {
 			return line.Settings{}, errors.New("the agent cannot detect the line settings; look them up in the device's manual")
 		}
 		return line.Parse(answer)

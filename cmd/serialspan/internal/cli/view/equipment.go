@@ -5,8 +5,8 @@ import "strings"
 // historyCaution is what a user must know before a device gets a history.
 const historyCaution = "the history includes all that the device prints or echoes, and any host that may open or monitor the device can read it"
 
-// Equipment is an answer to the question of what is connected to a generic adapter. The hints of the commands and the
-// web UI's form show these answers, and TestEquipmentInManual compares the manual's table with them.
+// Equipment is an answer to the question of what is connected to a generic adapter. The question of publish, the
+// hints of the commands and the web UI's form show these answers. TestEquipmentInManual compares the manual's table with them.
 type Equipment struct {
 	// Group is the heading under which the form lists the answer.
 	Group string `json:"group"`
@@ -21,6 +21,9 @@ type Equipment struct {
 	Option string `json:"option"`
 	// HasLine says that the settings select a radio's profile, which supplies the line settings.
 	HasLine bool `json:"has_line,omitempty"`
+	// UsualLine is the line settings that most such equipment has, if any. LineHint says which equipment differs.
+	UsualLine string `json:"usual_line,omitempty"`
+	LineHint  string `json:"line_hint,omitempty"`
 	// Outage is one sentence on what an outage does with these settings. TestAdviceInOutage plays each.
 	Outage string `json:"outage"`
 	// Caution says what can go wrong even with these settings. Danger does so where that can cause damage.
@@ -69,6 +72,12 @@ func EquipmentChoices() []Equipment {
 
 func controls() []Equipment {
 	return []Equipment{{
+		Purpose:   "a smart meter's P1 port (DSMR)",
+		Settings:  []Setting{{"expect", "1m"}, {"hold", "2m"}},
+		UsualLine: "115200n81",
+		LineHint:  "DSMR 4 and 5 use 115200n81, and DSMR 2.2 and 3 use 9600e71",
+		Outage:    "A network outage of up to 2 minutes only delays readings.",
+	}, {
 		Purpose:  "a Modbus bus, such as an energy meter or inverter",
 		Settings: []Setting{{"protocol", "modbus"}},
 		Outage:   "An outage drops late writes and responses.",
@@ -124,16 +133,6 @@ func radioSticks() []Equipment {
 	}
 }
 
-// P1Meter is a further answer for the question of "serialspan publish", as in the manual's recipe.
-func P1Meter() Equipment {
-	return Equipment{
-		Group:    EquipmentChoices()[0].Group,
-		Purpose:  "a smart meter's P1 port (DSMR)",
-		Settings: []Setting{{"expect", "1m"}, {"hold", "2m"}},
-		Outage:   "A network outage of up to 2 minutes only delays readings.",
-	}.withOptions()
-}
-
 // withOptions returns e with the fields that follow from its settings.
 func (e Equipment) withOptions() Equipment {
 	var options []string
@@ -149,5 +148,5 @@ func (e Equipment) withOptions() Equipment {
 }
 
 // isInHints reports whether the hints of the commands list the answer. They leave out radios, whose profiles have
-// limits of their own.
-func (e Equipment) isInHints() bool { return e.Option != "" && !e.HasLine }
+// limits of their own, and equipment with known line settings, which has its own recipe in the manual.
+func (e Equipment) isInHints() bool { return e.Option != "" && !e.HasLine && e.UsualLine == "" }

@@ -3,6 +3,7 @@ package view_test
 import (
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -16,7 +17,8 @@ func TestEquipmentInManual(t *testing.T) {
 	remark := regexp.MustCompile(` \(\[.*?\]\(.*?\)\)`) // a link in parentheses
 
 	want := ""
-	for _, e := range view.EquipmentChoices()[:rows] {
+	generic := slices.DeleteFunc(view.EquipmentChoices(), func(e view.Equipment) bool { return e.UsualLine != "" })
+	for _, e := range generic[:rows] {
 		text := strings.TrimSpace(e.Outage + " " + e.Caution)
 		if e.Danger != "" {
 			text += " **" + e.Danger + "**"

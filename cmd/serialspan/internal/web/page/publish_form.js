@@ -22,7 +22,14 @@ window.publishForm = (() => {
 		h('label', null, 'Baud rate', h('input', {name: 'baud', inputmode: 'numeric', list: 'baud-rates'})),
 		h('label', null, 'Format', h('select', {name: 'format'}, h('option'), Object.entries(formats).map(([name, text]) => h('option', {value: text}, name)))),
 		h('datalist', {id: 'baud-rates'}, baudRates.map(rate => h('option', {value: rate}))),
-		h('small.soft', null, 'See the device\'s manual. 8N1 means 8 data bits, no parity and 1 stop bit.'));
+		h('small.soft'));
+
+	// suggestLine fills in the usual line settings of the equipment, and takes back those of the previous answer.
+	function suggestLine(row, previous, equipment) {
+		const [baud, format] = row.querySelectorAll('input, select');
+		if (['', previous?.usual_line].includes(baud.value + format.value)) [, baud.value, format.value] = /^(\d*)(.*)$/.exec(equipment?.usual_line || '');
+		row.lastChild.textContent = equipment?.line_hint ? `${equipment.line_hint}.` : 'See the device\'s manual. 8N1 means 8 data bits, no parity and 1 stop bit.';
+	}
 
 	// nameError says why a name cannot be used. Publishing under a name that exists would redirect its programs.
 	function nameError(port, name) {
@@ -97,9 +104,10 @@ window.publishForm = (() => {
 		let shownChoice = null;
 		function showChoice(index) {
 			if (index === shownChoice) return;
+			const equipment = choices[index];
+			suggestLine(lineRow, choices[shownChoice], equipment);
 			shownChoice = index;
 
-			const equipment = choices[index];
 			effectRow.replaceChildren(...equipment ? effect(equipment) : []);
 			lineRow.hidden = Boolean(equipment?.has_line);
 			extraRows.forEach((row, i) => row?.toggleAttribute('hidden', choices[i] !== equipment));
