@@ -254,6 +254,8 @@ type Attachment struct {
 
 	Hangup Hangup          `json:"hangup,omitempty"` // empty for the default
 	Modbus *ModbusRequests `json:"modbus,omitempty"` // nil if there has been no Modbus request
+
+	Note string `json:"note,omitempty"` // a remark for the user; only in the response to Attach
 }
 
 // Session is a connection between a consumer and a device, in which this host is the owner or the consumer.

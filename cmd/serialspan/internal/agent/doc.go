@@ -59,6 +59,7 @@
 //	            opened-holds.json          the last hold time of each device that an attachment has used
 //	            attachments.json           attachments that an earlier release has stored, until the next change
 //	            attachments-v2.json        attachments made by command
+//	            attachment-links.json      the device of each PTY in the default directory
 //	            terminals.json             links of PTYs, and the line settings that they show
 //	            zwave.json                 the Z-Wave sticks with 16-bit node IDs, kept across a restart
 //	            esphome.json               key and ports of devices in Home Assistant

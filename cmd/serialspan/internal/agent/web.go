@@ -38,6 +38,12 @@ func (a *Agent) DeviceOf(query string) (registry.Status, error) {
 	return resolver.EvenIfAway(a.consumer.Resolver.Resolve(query))
 }
 
+// CheckDevice implements web.Agent.
+func (a *Agent) CheckDevice(query string) error {
+	_, err := a.consumer.Resolver.Resolve(query)
+	return err
+}
+
 // IsHeardByPeers implements web.Agent.
 func (a *Agent) IsHeardByPeers(ctx context.Context, node identity.NodeID) bool {
 	return a.monitor.IsHeardByPeers(ctx, node)
@@ -112,8 +118,7 @@ func (a *Agent) runWeb(ctx context.Context) error {
 	return web.Run(ctx, web.Config{
 		Agent: a, Listen: config.HTTP.Listen, Token: token, Proxies: proxies, Hosts: hosts, Logger: a.log,
 		AdminToken: adminToken, SignIns: &a.web.signIns, ControlSocket: config.Control.Socket, IsApp: a.options.IsApp, LinkDir: linkDir,
-		LogCode: a.options.LogCode,
-		Setup:   &web.Setup{AttachAtOwnPort: a.consumer.AttachAtOwnPort, HasAdmins: func() bool { return len(a.settings.Admins()) > 0 }},
+		LogCode: a.options.LogCode, Setup: a.webSetup(),
 		OnListening: func(address net.Addr) {
 			a.web.failure.Store(nil)
 			a.webProblem.Store(signInProblem)
@@ -122,11 +127,18 @@ func (a *Agent) runWeb(ctx context.Context) error {
 	})
 }
 
+func (a *Agent) webSetup() *web.Setup {
+	return &web.Setup{
+		Plan: a.consumer.PortBook.Plan, Attach: a.consumer.AttachAtOwnPlace, IsDenied: a.consumer.IsDenied,
+		HasAdmins: func() bool { return len(a.settings.Admins()) > 0 },
+	}
+}
+
 // serveAppLoopback also serves HTTP at the default address, read-only, while the Home Assistant app uses
 // http.listen for ingress.
 func (a *Agent) serveAppLoopback(ctx context.Context) {
 	if a.options.IsApp && a.options.Config.HTTP.Listen == web.AppAddress+":9646" {
-		if err := web.Run(ctx, web.Config{Agent: a, Listen: "127.0.0.1:9646", IsApp: true, Logger: a.log}); err != nil {
+		if err := web.Run(ctx, web.Config{Agent: a, Listen: "127.0.0.1:9646", IsApp: true, Setup: a.webSetup(), Logger: a.log}); err != nil {
 			a.log.Info("metrics are not available on loopback", "err", err)
 		}
 	}

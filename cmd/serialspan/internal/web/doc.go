@@ -1,6 +1,6 @@
 // Package web serves the web UI, /metrics for Prometheus, and /livez and /readyz for a supervisor. Without
 // the admin token (admin.go) or a sign-in link (sign_ins.go), everything is read-only. The buttons that add hosts and
-// attach devices (setup.go) accept only the sign-in with a one-time code.
+// attach devices (setup.go, attach.go) accept only the sign-in with a one-time code.
 //
 // The files of the web UI are in the directory "page", and are embedded in the program. The browser
 // receives all data as server-sent events from /live. Each event holds one changed part of the page, as
@@ -10,7 +10,7 @@
 // # Who may read it
 //
 // The web UI shows only data that can be derived from the GET routes of the control API. Its forms also
-// name the control socket and the directory of the links.
+// name the control socket, the directory of the links, and the path or port that Attach would choose.
 //
 // On a loopback address, every user of this host may read it. On any other address, a request needs the
 // token, or must come from a proxy that authenticates its users. Otherwise only /livez and /readyz

@@ -13,6 +13,7 @@ import (
 type device struct {
 	client.Device
 	Outage outage `json:"outage,omitzero"`
+	Next   string `json:"next,omitempty"` // what to do, if the device cannot be used
 }
 
 // outage holds what this host knows of the settings that decide what an outage does to a device.
@@ -41,7 +42,7 @@ func devicesWithOutage(all []client.Device, status client.Status, ports []client
 		if hold := ownHolds[d.Name]; d.NodeID == status.ID && hold > 0 {
 			o.Hold = client.Seconds(hold)
 		}
-		shown = append(shown, device{d, o})
+		shown = append(shown, device{Device: d, Outage: o})
 	}
 	return shown
 }

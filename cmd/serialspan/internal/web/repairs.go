@@ -32,7 +32,8 @@ type repairTarget struct {
 	Node     identity.NodeID   `json:"node"` // the host, or the device's owner
 	Device   string            `json:"device"`
 	Hardware registry.Hardware `json:"hardware"`
-	Query    string            `json:"query"` // the name or labels to accept the device for; default Device
+	Query    string            `json:"query"`   // the name or labels to accept the device for; default Device
+	Preview  []string          `json:"preview"` // what the dialog has said that a removal will do
 }
 
 // repairResult is the body of a response.
@@ -46,6 +47,7 @@ func addRepairs(mux *http.ServeMux, agent Agent, admin *admin) {
 	mux.HandleFunc("POST /admin/accept", admin.only(serveRepair(r.accept)))
 	mux.HandleFunc("POST /admin/accept-board", admin.only(serveRepair(r.acceptBoard)))
 	mux.HandleFunc("POST /admin/remove-node", admin.only(serveRepair(r.removeNode)))
+	mux.HandleFunc("POST /admin/preview-removal", admin.only(serveRepair(r.previewRemoval)))
 	mux.HandleFunc("POST /admin/replug", admin.only(serveRepair(r.replug)))
 }
 
@@ -65,10 +67,14 @@ func serveRepair[Target, Result any](repair func(context.Context, Target) (Resul
 			http.Error(w, strings.Map(printableRune, err.Error()), client.AsError(err).Code.HTTPStatus())
 			return
 		}
-		text, _ := json.Marshal(result) // strings can always be encoded
-		w.Header().Set("Content-Type", "application/json")
-		fmt.Fprint(w, strings.Map(printableRune, string(text)))
+		writeJSON(w, result)
 	}
+}
+
+func writeJSON(w http.ResponseWriter, result any) {
+	text, _ := json.Marshal(result) // strings can always be encoded
+	w.Header().Set("Content-Type", "application/json")
+	fmt.Fprint(w, strings.Map(printableRune, string(text)))
 }
 
 func (r repairs) accept(ctx context.Context, target repairTarget) (repairResult, error) {
@@ -110,11 +116,23 @@ func (r repairs) acceptBoard(ctx context.Context, target repairTarget) (repairRe
 	return result, nil
 }
 
-func (r repairs) removeNode(ctx context.Context, target repairTarget) (repairResult, error) {
+func (r repairs) previewRemoval(ctx context.Context, target repairTarget) (client.RemovalPreview, error) {
 	if r.agent.IsHeardByPeers(ctx, target.Node) || !slices.Contains(removable(r.agent, hosts(r.agent)), target.Node) {
-		return repairResult{}, client.Errorf(client.Refused, "check its current state",
+		return client.RemovalPreview{}, client.Errorf(client.Refused, "check its current state",
 			"remove host %s: only offline members can be removed here, and never an identity that this host can restore", target.Node.Short())
 	}
+	return r.control.PreviewRemoval(ctx, client.RemovalPreviewRequest{Node: target.Node.String()})
+}
+
+func (r repairs) removeNode(ctx context.Context, target repairTarget) (repairResult, error) {
+	preview, err := r.previewRemoval(ctx, target)
+	if err != nil {
+		return repairResult{}, err
+	}
+	if strings.Map(printableRune, strings.Join(preview.Notes, "; ")) != strings.Join(target.Preview, "; ") {
+		return repairResult{}, changedError("the effect of this removal")
+	}
+
 	removal, err := r.control.RemoveNode(ctx, target.Node.String())
 	if err != nil {
 		return repairResult{}, err

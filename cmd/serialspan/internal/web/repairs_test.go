@@ -123,7 +123,7 @@ func TestRepairsNeedAdminToken(t *testing.T) {
 	} {
 		agent := &repairAgent{}
 		address := agent.serve(t, test.config)
-		for route, node := range map[string]byte{"sign-in": 1, "host-report?node=garage": 1, "accept": 2, "accept-board": 1, "remove-node": 3, "replug": 2} {
+		for route, node := range map[string]byte{"sign-in": 1, "host-report?node=garage": 1, "accept": 2, "accept-board": 1, "remove-node": 3, "preview-removal": 3, "replug": 2} {
 			requests.Go(func() {
 				if status, text := postAdmin(t.Context(), address, route, repairBody(node, ""), test.header); status != test.want || agent.record() != "" {
 					t.Errorf("%s with %s: got %d %s and the calls %q, want %d and no calls", route, test.name, status, text, agent.record(), test.want)
@@ -134,6 +134,7 @@ func TestRepairsNeedAdminToken(t *testing.T) {
 }
 
 func TestRepairTargets(t *testing.T) {
+	const shown = `, "preview": ["a note"]`
 	owner := controltest.ID(2).String()
 	for _, test := range []struct{ name, route, body, wantDone, wantText string }{
 		{"by name", "accept", repairBody(2, ""), "/v1/accept lock@" + owner + ", event", "accepted"},
@@ -141,9 +142,12 @@ func TestRepairTargets(t *testing.T) {
 		{"a swapped stick", "accept", repairBody(2, `, "hardware": {"serial": "B2"}`), "", "has changed"},
 		{"restart refused", "accept-board", repairBody(1, ""), "/v1/board/accept, event, /v1/restart", "restart the agent"},
 		{"a different identity", "accept-board", repairBody(2, ""), "", "has changed"},
-		{"offline", "remove-node", repairBody(3, ""), "/v1/nodes/remove " + controltest.ID(3).String() + ", event", "a note"},
+		{"offline", "remove-node", repairBody(3, shown), "/v1/nodes/preview-removal, /v1/nodes/remove " + controltest.ID(3).String() + ", event", "a note"},
+		{"another effect", "remove-node", repairBody(3, `, "preview": ["an earlier note"]`), "/v1/nodes/preview-removal", "has changed"},
+		{"preview", "preview-removal", repairBody(3, ""), "/v1/nodes/preview-removal", "a note"},
+		{"online", "preview-removal", repairBody(2, ""), "", "only offline"},
 		{"starting", "remove-node", repairBody(3, ""), "", "only offline"},
-		{"only in the registry", "remove-node", repairBody(7, ""), "/v1/nodes/remove " + controltest.ID(7).String() + ", event", "a note"},
+		{"only in the registry", "remove-node", repairBody(7, shown), "/v1/nodes/preview-removal, /v1/nodes/remove " + controltest.ID(7).String() + ", event", "a note"},
 		{"starting", "remove-node", repairBody(7, ""), "", "only offline"},
 		{"only in the registry, but heard", "remove-node", repairBody(8, ""), "", "only offline"},
 		{"unknown", "remove-node", repairBody(9, ""), "", "only offline"},
@@ -160,7 +164,8 @@ func TestRepairTargets(t *testing.T) {
 		address := agent.serve(t, web.Config{AdminToken: repairToken})
 
 		status, text := postAdmin(t.Context(), address, test.route, test.body, http.Header{"Serialspan-Admin-Token": {repairToken}})
-		if done := agent.record(); done != test.wantDone || (status == 200) != (done != "") || !strings.Contains(text, test.wantText) {
+		isSuccess := test.wantDone != "" && test.wantText != "has changed"
+		if done := agent.record(); done != test.wantDone || (status == 200) != isSuccess || !strings.Contains(text, test.wantText) {
 			t.Errorf("%s, %s: got %d %s and the calls %q, want the text %q and the calls %q", test.route, test.name, status, text, done, test.wantText, test.wantDone)
 		}
 	}

@@ -31,6 +31,8 @@ type Agent interface {
 	Resolve(name string) (client.Resolution, error)
 	// DeviceOf is like Resolve, but also finds a device that is unplugged or offline.
 	DeviceOf(query string) (registry.Status, error)
+	// CheckDevice returns the error behind a failure of Resolve, which may be a problem.Adviser.
+	CheckDevice(query string) error
 	DeviceReports
 	// Timeline is like Report, but returns all events. It always asks the owner, even over a metered link.
 	Timeline(ctx context.Context, device string) (client.DeviceReport, error)
@@ -158,7 +160,7 @@ var files = map[string]string{
 	"terminal.js": "text/javascript", "terminal_keyboard.js": "text/javascript", "terminal.css": "text/css",
 	"form_parts.js": "text/javascript", "publish_form.js": "text/javascript", "attach_form.js": "text/javascript", "forms.css": "text/css",
 	"overview_help.js": "text/javascript", "outage.js": "text/javascript", "new_tab.js": "text/javascript",
-	"add_host.js": "text/javascript", "attached.js": "text/javascript",
+	"add_host.js": "text/javascript", "attached.js": "text/javascript", "focus.js": "text/javascript", "leave.js": "text/javascript",
 }
 
 func (c *Config) pages(live *live, admin *admin, monitors *monitors) *http.ServeMux {

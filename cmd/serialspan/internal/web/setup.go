@@ -5,13 +5,9 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/bridge/profile"
-	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -20,8 +16,12 @@ const AppAddress = "172.30.32.1"
 
 // Setup is what the buttons that add hosts and attach devices need besides the control API.
 type Setup struct {
-	// AttachAtOwnPort creates a TCP or Modbus attachment, at the device's own port of the IP address in spec.
-	AttachAtOwnPort func(ctx context.Context, spec client.AttachmentSpec) (client.Attachment, error)
+	// Attach creates a TCP or Modbus attachment at the device's own port of the IP address in spec, or a PTY at its own link.
+	Attach func(ctx context.Context, spec client.AttachmentSpec) (client.Attachment, error)
+	// Plan returns the path or address that Attach would choose, and the attachment there that it would reuse, if any.
+	Plan func(spec client.AttachmentSpec) (where string, existing client.Attachment, err error)
+	// IsDenied reports whether the device's host says that it would refuse the attachment's programs.
+	IsDenied func(ctx context.Context, spec client.AttachmentSpec) bool
 	// HasAdmins reports whether cluster.admins is set.
 	HasAdmins func() bool
 }
@@ -39,10 +39,13 @@ type setupButtons struct {
 }
 
 func addSetupButtons(mux *http.ServeMux, config *Config, admin *admin) {
+	s := setupButtons{repairs{config.Agent, admin.control}, config}
+	if config.Setup != nil {
+		mux.HandleFunc("GET /attach-plans", s.serveAttachPlans)
+	}
 	if !config.hasSetup() {
 		return
 	}
-	s := setupButtons{repairs{config.Agent, admin.control}, config}
 	mux.HandleFunc("POST /admin/invite", admin.onlyAfterCode(serveRepair(s.invite)))
 	mux.HandleFunc("POST /admin/attach", admin.onlyAfterCode(serveRepair(s.attach)))
 	mux.HandleFunc("POST /admin/detach", admin.onlyAfterCode(serveRepair(s.detach)))
@@ -54,6 +57,7 @@ type invitation struct {
 	Command  string         `json:"command"`
 	Lifetime client.Seconds `json:"lifetime_s"`
 	Notes    []string       `json:"notes,omitempty"`
+	Epoch    uint64         `json:"epoch"` // of this agent, with which the invitation ends
 }
 
 func (s setupButtons) invite(ctx context.Context, _ struct{}) (invitation, error) {
@@ -61,9 +65,10 @@ func (s setupButtons) invite(ctx context.Context, _ struct{}) (invitation, error
 	if err != nil {
 		return invitation{}, err
 	}
-	s.record(s.agent.Status().Node, "", "created an invitation")
+	self := s.agent.Status()
+	s.record(self.Node, "", "created an invitation")
 
-	result := invitation{Command: "sudo serialspan join " + naming.ShellWord(made.Code), Lifetime: made.Lifetime, Notes: made.Notes}
+	result := invitation{Command: "sudo serialspan join " + naming.ShellWord(made.Code), Lifetime: made.Lifetime, Notes: made.Notes, Epoch: self.Epoch}
 	if made.Via != "" {
 		result.Command += " --via " + naming.ShellWord(made.Via)
 	} else if !made.Public {
@@ -75,93 +80,11 @@ func (s setupButtons) invite(ctx context.Context, _ struct{}) (invitation, error
 	return result, nil
 }
 
-// attachRequest is the body of an Attach request.
-type attachRequest struct {
-	repairTarget
-	Use string `json:"use"` // esphome, dsmr, tcp, modbus or pty
-}
-
-// attachResult is the response to Attach.
-type attachResult struct {
-	repairResult
-	ID string `json:"id"` // identifies the attachment in the page's data
-}
-
-func (s setupButtons) attach(ctx context.Context, request attachRequest) (attachResult, error) {
-	d, err := s.device(request.repairTarget)
-	if err != nil {
-		return attachResult{}, err
-	}
-	query := s.queryOf(d)
-	if _, err := s.agent.DeviceOf(query); err != nil { // for example, the stick has to be accepted first
-		return attachResult{}, err
-	}
-
-	made, err := s.attachFor(ctx, request.Use, query, d)
-	if err != nil {
-		return attachResult{}, err
-	}
-	result := attachResult{s.record(d.Node, d.Name, fmt.Sprintf("attached %s at %s", d.Name, made.Where)), made.ID}
-	if made.Error != "" {
-		result.Notes = append(result.Notes, made.Error)
-	}
-	if made.Hangup == client.HangupNever {
-		result.Notes = append(result.Notes,
-			"it was attached before, and keeps hangup: never, which is unsafe for a job or an upload; to clear that, detach it first")
-	}
-	return result, nil
-}
-
-// queryOf returns the name of a device, with its NodeID if several hosts have that name.
-func (s setupButtons) queryOf(d client.Device) string {
-	if slices.ContainsFunc(s.agent.Devices(), func(other client.Device) bool { return other.Name == d.Name && other.NodeID != d.NodeID }) {
-		return d.Name + "@" + d.NodeID.String()
-	}
-	return d.Name
-}
-
-// attachFor attaches a device for a kind of program.
-func (s setupButtons) attachFor(ctx context.Context, use, query string, d client.Device) (client.Attachment, error) {
-	spec, address := client.AttachmentSpec{Device: query, Expose: s.config.IsApp}, "127.0.0.1:0"
-	if s.config.IsApp {
-		address = AppAddress + ":0"
-	}
-
-	switch {
-	case use == "esphome":
-		offer, err := s.control.Offer(ctx, client.OfferRequest{Device: query, Expose: s.config.IsApp})
-		return offer.Attachment, err
-	case use == "pty" && !s.config.IsApp:
-		spec.PTY.Link = s.linkOf(d)
-		return s.control.Attach(ctx, spec)
-	case use == "tcp":
-		spec.TCP = address
-	case use == "dsmr":
-		spec.TCP = address
-		spec.ReadOnly = true
-		spec.Busy = profile.BusyShare
-	case use == "modbus" && slices.Contains(d.Capabilities, session.CapabilityModbus):
-		spec.Modbus = address
-	default:
-		return client.Attachment{}, client.Errorf(client.Invalid, "reload the page", "attach %q: %q is not a possible use of it here", d.Name, use)
-	}
-	return s.config.Setup.AttachAtOwnPort(ctx, spec)
-}
-
-// linkOf returns the path of a device's PTY, or "" for the default. A namesake must not take another device's link.
-func (s setupButtons) linkOf(d client.Device) string {
-	usual := filepath.Join(s.config.LinkDir, d.Name)
-	isTaken := slices.ContainsFunc(attachments(s.agent), func(a attachment) bool { return a.Where == usual && a.Device != s.queryOf(d) })
-	if s.config.LinkDir == "" || !isTaken {
-		return ""
-	}
-	return usual + "-" + d.NodeID.Short()
-}
-
 // attachmentTarget is an attachment or an offer, as the page has shown it.
 type attachmentTarget struct {
 	ID     string `json:"id"`
 	Device string `json:"device"`
+	IsUsed bool   `json:"used"` // the dialog has named a program
 }
 
 func (s setupButtons) find(target attachmentTarget) (attachment, error) {
@@ -180,6 +103,10 @@ func (s setupButtons) detach(ctx context.Context, target attachmentTarget) (repa
 	}
 	if a.Fixed != "" {
 		return repairResult{}, client.Errorf(client.Refused, "remove it there", "detach %q: it is defined in %s", a.Device, s.placeOf(a.Fixed))
+	}
+	if len(a.Programs) > 0 && !target.IsUsed {
+		return repairResult{}, client.Errorf(client.Busy, "to disconnect it, close this dialog and select Detach again",
+			"detach %q: a program has just connected, so nothing was done", a.Device)
 	}
 
 	if _, err := s.control.Detach(ctx, a.ID); err != nil {

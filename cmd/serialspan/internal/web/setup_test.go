@@ -30,7 +30,11 @@ func serveSetup(t *testing.T, config web.Config) setupPage {
 	config.SignIns = new(web.SignIns)
 	config.Setup = &web.Setup{
 		HasAdmins: func() bool { return true },
-		AttachAtOwnPort: func(_ context.Context, spec client.AttachmentSpec) (client.Attachment, error) {
+		IsDenied:  func(_ context.Context, spec client.AttachmentSpec) bool { return spec.Device == "far" },
+		Plan: func(client.AttachmentSpec) (string, client.Attachment, error) {
+			return "127.0.0.1:6639", client.Attachment{}, nil
+		},
+		Attach: func(_ context.Context, spec client.AttachmentSpec) (client.Attachment, error) {
 			p.record(fmt.Sprintf("%s %s at %s %t %s", spec.Kind(), spec.Device, spec.Where(), spec.ReadOnly, spec.Busy))
 			return client.Attachment{}, nil
 		},
@@ -86,8 +90,11 @@ func TestSetupRequests(t *testing.T) {
 		{"TCP", web.Config{}, "attach", use("tcp"), "tcp lock at 127.0.0.1:0 false , event", "attached"},
 		{"DSMR in the app", app, "attach", use("dsmr"), "tcp lock at 172.30.32.1:0 true share, event", "attached"},
 		{"a chosen address", web.Config{}, "attach", repairBody(2, `, "use": "tcp", "tcp": ":22", "query": "old"`), "tcp lock at 127.0.0.1:0 false , event", ""},
+		{"the shown address", web.Config{}, "attach", repairBody(2, `, "use": "tcp", "where": "127.0.0.1:6639"`), "tcp lock at 127.0.0.1:0 false , event", ""},
+		{"an outdated address", web.Config{}, "attach", repairBody(2, `, "use": "tcp", "where": "127.0.0.1:6638"`), "", "no longer available"},
+		{"not allowed", web.Config{}, "attach", repairBody(8, `, "use": "tcp", "device": "far", "hardware": {"serial": ""}`), "", "does not allow"},
 		{"a namesake", web.Config{}, "attach", use("tcp"), "tcp lock@" + controltest.ID(2).String() + " at 127.0.0.1:0 false , event", ""},
-		{"ESPHome", web.Config{}, "attach", use("esphome"), "/v1/esphome lock, event", "attached"},
+		{"ESPHome", web.Config{}, "attach", use("esphome"), "/v1/esphome lock, event", "not offered yet"},
 		{"a PTY in the app", app, "attach", use("pty"), "", "not a possible use"},
 		{"no bus", web.Config{}, "attach", use("modbus"), "", "not a possible use"},
 		{"a socket", web.Config{}, "attach", use("unix"), "", "not a possible use"},

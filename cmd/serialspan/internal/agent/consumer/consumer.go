@@ -15,6 +15,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -195,19 +196,24 @@ func (c *Consumer) Attach(ctx context.Context, spec client.AttachmentSpec) (clie
 	if err := c.Attacher.WaitSetUp(ctx); err != nil { // just after startup, the attachment may exist without its symbolic link
 		return client.Attachment{}, err
 	}
-	made, err := c.AttachmentSet.Attach(spec, control.CallerOf(ctx))
-	c.PortBook.Save()
+	made, err := c.PortBook.AttachAt(spec, control.CallerOf(ctx))
+	at, _ := netip.ParseAddrPort(made.Where) // a path has port 0
+	if holder, isReserved := c.Offers.HolderOf(at.Port()); isReserved {
+		found, _ := resolver.EvenIfAway(c.Resolver.Resolve(spec.Device))
+		made.Note = cmp.Or(made.Note, holder.TakeoverNote(at.Port(), spec.Device, found))
+	}
 	c.terminals.Flush() // after a crash, the next process must know the link in order to remove it
 	return made, control.APIError(err)
 }
 
-// AttachAtOwnPort is like Attach for the agent's own user, but lets PortBook choose the port.
-func (c *Consumer) AttachAtOwnPort(ctx context.Context, spec client.AttachmentSpec) (client.Attachment, error) {
+// AttachAtOwnPlace is like Attach for the agent's own user, but lets PortBook choose the port or the link.
+func (c *Consumer) AttachAtOwnPlace(ctx context.Context, spec client.AttachmentSpec) (client.Attachment, error) {
 	defer c.cluster.Changes.Notify()
 	if err := c.Attacher.WaitSetUp(ctx); err != nil {
 		return client.Attachment{}, err
 	}
 	made, err := c.PortBook.Attach(spec, control.Caller{User: system.User()})
+	c.terminals.Flush()
 	return made, control.APIError(err)
 }
 
@@ -305,6 +311,6 @@ func (c *Consumer) assistProblems() (all []problem.Problem) {
 
 // Files returns the state files of the consumer.
 func (c *Consumer) Files() []state.AnyFile {
-	own := []state.AnyFile{c.terminals, c.nodeIDs.file, c.PortBook.File()}
-	return slices.Concat(c.Resolver.Files(), own, c.AttachmentSet.Files(), c.Offers.Files())
+	own := []state.AnyFile{c.terminals, c.nodeIDs.file}
+	return slices.Concat(c.Resolver.Files(), own, c.PortBook.Files(), c.AttachmentSet.Files(), c.Offers.Files())
 }

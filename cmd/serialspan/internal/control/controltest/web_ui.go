@@ -17,3 +17,9 @@ func (a *Agent) SignInCode() (client.WebUIAnswer, error) {
 	ui.Code = "CODE"
 	return ui, err
 }
+
+// CheckDevice returns the error of Resolve.
+func (a *Agent) CheckDevice(query string) error {
+	_, err := a.Resolve(query)
+	return err
+}

@@ -3,16 +3,19 @@
 
 // The button "Add a host". Only a click creates an invitation, because the agent keeps just a few.
 window.addHost = (() => {
-	const {code, step, copyable, showForm} = window.formParts;
+	const {code, step, prose, copyable, showForm} = window.formParts;
 	const installation = 'https://github.com/serialspan/serialspan/blob/main/docs/install.md';
 
-	function instructions({command, notes = []}, secondsLeft) {
+	function instructions({command, notes = [], epoch}, inviter, secondsLeft) {
+		if (value('about').epoch > epoch || value('about').id !== inviter) {
+			return h('p.wrong', null, 'The invitation is no longer valid, because the agent has restarted. Close this, and select "Add a host" again.');
+		}
 		if (secondsLeft <= 0) return h('p.wrong', null, 'The invitation has expired. Close this, and select "Add a host" again.');
 		return [
 			step(h('a', {href: installation, target: '_blank', rel: 'noreferrer'}, 'Install SerialSpan'), ' on the host that has the devices. Then run this there, and answer its questions:'),
 			copyable('command', command),
 			step(`It works once, and expires in ${secondsLeft < 60 ? 'less than a minute' : span(60 * Math.round(secondsLeft / 60))}, or when this agent restarts. Whoever runs it gets the cluster's secret.`),
-			notes.map(note => h('p.soft', null, `${sentence(note)}.`)),
+			notes.map(note => h('p.soft', null, prose(`${sentence(note)}.`))),
 			h('p.soft', {role: 'status'}, 'Waiting for the host…'),
 		];
 	}
@@ -27,7 +30,7 @@ window.addHost = (() => {
 	}
 
 	async function show() {
-		const known = new Set(value('nodes').map(n => n.id));
+		const known = new Set(value('nodes').map(n => n.id)), inviter = value('about').id;
 		let write = () => h('p.soft', null, 'Working…');
 		showForm('Add a host', null, null, () => {
 			const arrived = value('nodes').filter(n => n.state === 'alive' && !known.has(n.id));
@@ -36,7 +39,7 @@ window.addHost = (() => {
 
 		try {
 			const invitation = await (await post('invite')).json(), expiry = performance.now() + 1000 * invitation.lifetime_s;
-			write = () => instructions(invitation, (expiry - performance.now()) / 1000);
+			write = () => instructions(invitation, inviter, (expiry - performance.now()) / 1000);
 		} catch (error) {
 			write = () => h('p.wrong', null, error.message);
 		}

@@ -139,11 +139,12 @@ async function checkToken() {
 	}
 }
 
-// takeCode removes the code of a sign-in link from the address bar, and returns it.
-function takeCode() {
+// takeCode removes the code of a sign-in link from the address bar, and returns it. The address gets the fragment page
+// instead, so that the link does not close the page of a device.
+function takeCode(page = '') {
 	if (!location.hash.startsWith(codePrefix)) return '';
 	const code = location.hash.slice(codePrefix.length);
-	history.replaceState(null, '', location.href.split('#')[0]);
+	history.replaceState(null, '', location.href.split('#')[0] + page);
 	return code;
 }
 
@@ -160,7 +161,7 @@ async function signInWithCode(code) {
 
 // This script runs before page.js, which would read the code as the name of a device.
 const firstCode = takeCode();
-addEventListener('hashchange', () => signInWithCode(takeCode()));
+addEventListener('hashchange', () => signInWithCode(takeCode(wanted() && `#${wanted()}`)));
 addEventListener('DOMContentLoaded', () => {
 	const stored = withTokenStorage(storage => storage.getItem(tokenKey));
 	if (stored) setToken(stored, true);

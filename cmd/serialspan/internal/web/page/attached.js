@@ -111,18 +111,19 @@ window.attached = (() => {
 			h('ul.sessions', null, lost.map(a => h('li', null, h('strong', null, a.device), ' ', summary(a), detachButton(a)))));
 	}
 
-	function confirmDetach(a) {
-		const programs = list(a.programs || []);
-		confirmRepair('detach', {
-			label: 'Detach', target: {id: a.id, device: a.device},
+	// detachment describes the repair that removes an attachment, or returns nothing if that is gone.
+	function detachment(target) {
+		const a = all().find(a => a.id === target.id && a.device === target.device), programs = list(a?.programs || []);
+		return a && {
+			label: 'Detach', target, isUsed: Boolean(programs),
 			facts: [fact('Device', a.device), fact('Attached at', a.where), fact('Used by', programs || 'nobody')],
 			warning: `${programs ? `This disconnects ${programs}.` : 'No program is connected at the moment.'} Programs cannot reach the device here until you attach it again.`,
-		});
+		};
 	}
 
 	async function showKey(target) {
 		let result = hint('Working…');
-		showForm(`ESPHome key for ${target.device}`, null, null, () => [h('p.done', null, 'Anyone with this key can use all devices that this host offers.'), result.cloneNode(true)]);
+		showForm(`ESPHome key for ${target.device}`, null, null, () => [h('p.warning', null, 'Anyone with this key can use all devices that this host offers.'), result.cloneNode(true)]);
 		try {
 			const {key, url} = await (await post('esphome-key', target)).json();
 			result = h('div', null, step('The encryption key for Home Assistant:'), copyable('key', key), url && [step('The URL for Z-Wave JS UI and other programs:'), copyable('URL', url)]);
@@ -136,9 +137,9 @@ window.attached = (() => {
 		const {detach, key} = e.target.closest('[data-detach], [data-key]')?.dataset || {};
 		if (!(detach || key) || !await signInForSetup()) return;
 
-		const target = JSON.parse(detach || key), a = all().find(a => a.id === target.id && a.device === target.device);
+		const target = JSON.parse(detach || key);
 		if (key) showKey(target);
-		else if (a) confirmDetach(a);
+		else if (detachment(target)) confirmRepair('detach', detachment(target), () => detachment(target));
 	});
 
 	return {section, firstButton, orphans, steps};

@@ -1,5 +1,5 @@
 'use strict';
-/* global h, value, broken */
+/* global h, value, broken, patch */
 
 // The parts of the forms that set up hosts and devices.
 window.formParts = (() => {
@@ -17,12 +17,15 @@ window.formParts = (() => {
 	// unbroken wraps each option of a command together with its value, so that a line does not break inside them.
 	const unbroken = text => text.split(/(--\S+ \S+)/).map((part, i) => i % 2 ? h('span.option', null, part) : part);
 
+	// prose keeps a line from breaking inside an option that a sentence names.
+	const prose = text => text.split(/(?<=^|\s)(--[a-z-]+)/).map((part, i) => i % 2 ? h('span.flag', null, part) : part);
+
 	// copyable shows text with a Copy button. label says what the text is.
 	const copyable = (label, text) => h('div.copyable', null,
-		h('code.command', {tabindex: 0}, text), h('button.button', {type: 'button', 'data-copy': '', 'aria-label': `Copy the ${label}`}, 'Copy'));
+		h('code.command', {tabindex: 0}, unbroken(text)), h('button.button', {type: 'button', 'data-copy': '', 'aria-label': `Copy the ${label}`}, 'Copy'));
 
 	// command shows a command for this agent. The caller must have quoted the words. host is how the text names this host.
-	const command = (words, host = value('about').node) => [step(`Run this on ${host}:`), copyable('command', unbroken(`${value('about').forms.program} ${words}`))];
+	const command = (words, host = value('about').node) => [step(`Run this on ${host}:`), copyable('command', `${value('about').forms.program} ${words}`)];
 
 	// quoted returns a YAML string. Without quotes, YAML would read 9600e81 as a number.
 	const quoted = text => JSON.stringify(text);
@@ -51,7 +54,7 @@ window.formParts = (() => {
 	// also follows the agent's data, because an outdated command can publish a different stick that now has the tty. A
 	// result with the class done replaces the question and the fields. submit, if set, serves a submit button in the result.
 	function showForm(title, asked, fields, write, submit) {
-		const result = h('div.result', {'aria-live': 'polite'}), close = h('button.button', {type: 'button'}, 'Close');
+		const result = h('div.result', {'aria-live': 'polite', tabindex: -1}, h('div')), close = h('button.button', {type: 'button'}, 'Close');
 		const form = h('form', {autocomplete: 'off'}, h('h2', null, title),
 			h('div.asked', null, asked), h('div.answered', null, fields && h('div.fields', null, fields), result), h('div.buttons', null, close));
 		const dialog = h('dialog.next-step', {'aria-label': title}, form);
@@ -59,10 +62,12 @@ window.formParts = (() => {
 		let written = null; // a copy, which opening a details element or pressing Copy does not change
 		const redrawResult = () => {
 			const now = h('div', null, broken ? h('p.wrong', null, 'The agent is not responding. This form continues when it is back.') : write(form.elements));
-			form.classList.toggle('done', Boolean(now.querySelector('.done')));
+			const isDone = Boolean(now.querySelector('.done'));
+			if (isDone && document.activeElement.closest('.asked, .fields')) result.focus(); // they are about to be hidden
+			form.classList.toggle('done', isDone);
 			if (now.isEqualNode(written)) return;
 			written = now.cloneNode(true);
-			result.replaceChildren(now);
+			window.focusKeeper.during(result, () => patch(result.firstChild, now));
 		};
 
 		form.oninput = redrawResult;
@@ -74,13 +79,9 @@ window.formParts = (() => {
 		result.onclick = e => {
 			if (e.target.matches('a[href^="#"]')) dialog.close();
 		};
-		dialog.onclose = () => {
-			openForms.delete(redrawResult);
-			dialog.remove();
-		};
 		openForms.add(redrawResult);
 		redrawResult();
-		document.body.appendChild(dialog).showModal();
+		window.focusKeeper.showDialog(dialog, () => openForms.delete(redrawResult));
 	}
 
 	document.addEventListener('click', e => {
@@ -93,5 +94,5 @@ window.formParts = (() => {
 		setTimeout(() => { button.textContent = 'Copy'; }, copiedFor);
 	});
 
-	return {namePattern, restartApp, code, step, copyable, command, quoted, appEntry, question, checkbox, showForm, redraw: () => openForms.forEach(redrawResult => redrawResult())};
+	return {namePattern, restartApp, code, step, prose, copyable, command, quoted, appEntry, question, checkbox, showForm, redraw: () => openForms.forEach(redrawResult => redrawResult())};
 })();

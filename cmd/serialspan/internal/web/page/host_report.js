@@ -25,8 +25,7 @@ async function showHostReport(host) {
 	const dialog = h('dialog.host-report', {'aria-labelledby': 'host-report-title'},
 		h('h2', {id: 'host-report-title'}, `Reported by ${hostLabel(host.name, host.id)}`), outcome, h('div.buttons', null, close));
 	close.onclick = () => dialog.close();
-	dialog.onclose = () => dialog.remove();
-	document.body.appendChild(dialog).showModal();
+	window.focusKeeper.showDialog(dialog);
 	try {
 		outcome.replaceChildren(hostReport(await (await post(`host-report?node=${host.id}`)).json()));
 	} catch (error) {

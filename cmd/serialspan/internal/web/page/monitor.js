@@ -119,33 +119,37 @@ window.serialMonitor = (() => {
 	const form = (submit, ...children) => element('form', {className: 'monitor-row', onsubmit: e => { e.preventDefault(); submit(); }}, ...children);
 	const asSentence = text => text ? `${text[0].toUpperCase()}${text.slice(1)}.` : '';
 
-	// Screen draws the selected view.
+	// Screen draws the selected view. Only Clear discards its output.
 	class Screen {
 		output = element('div', {className: 'monitor-output', role: 'log', ariaLabel: 'Serial traffic', ariaLive: 'off', tabIndex: 0});
 		view = menu('View', [['terminal', 'Terminal'], ['text', 'Text'], ['both', 'Text, both directions'], ['hex', 'Hex']]);
 		pause = button('Pause', () => this.setPaused(!this.frozen));
+		notice = element('small', {className: 'monitor-dropped wrong', hidden: true});
+		chunks = 0; // counts the device's data since the start
+		savedChunks = 0; // the count at the last Save or Clear
 		frozen = null; // while paused: the lines of each view
 		timer = 0;
 		nextDraw = 0;
 		end = 0; // the scroll position of the end at the last draw; a resize moves the end without the user scrolling
 
-		// say shows a message to the user.
-		constructor(name, terminal, say) {
-			Object.assign(this, {terminal, say});
+		constructor(name, terminal) {
+			Object.assign(this, {name, terminal});
 			this.view.value = 'text';
-			this.tools = row(this.view, this.pause, button('Clear', () => { this.clear(); terminal.clear(); }), button('Save', () => this.save(name)));
+			this.tools = row(this.view, this.pause, button('Clear', () => { terminal.clear(); this.clear(); }), button('Save', () => this.save()));
 			this.clear();
 		}
 
 		clear() {
 			this.views = {text: new TextView('to device', 'modem', 'purge'), both: new TextView(), hex: new HexView()};
 			this.decoders = {};
+			this.savedChunks = this.chunks;
 			this.setPaused(false);
 		}
 
 		setPaused(paused) {
 			this.frozen = paused ? Object.fromEntries(Object.entries(this.views).map(([name, view]) => [name, [...view.visible()]])) : null;
 			this.droppedAtPause = Object.fromEntries(Object.entries(this.views).map(([name, view]) => [name, view.dropped]));
+			this.chunksAtPause = this.chunks;
 			this.pause.textContent = paused ? 'Resume' : 'Pause';
 			this.draw();
 		}
@@ -154,15 +158,26 @@ window.serialMonitor = (() => {
 			if (event.kind === 'gap') this.decoders = {};
 			if (event.kind === 'gap') this.terminal.noteGap();
 			if (event.data) event.decoded = (this.decoders[event.kind] ||= new Decoder()).decode(event.data);
+			if (event.data) this.chunks++;
 			event.text ||= event.kind === 'live' ? '- end of history' : '';
 			for (const view of Object.values(this.views)) {
 				view.add(event);
 				view.trim();
 			}
-			if (!this.frozen) this.timer ||= setTimeout(() => this.draw(), this.nextDraw - performance.now());
+			if (this.frozen) this.showDropped();
+			else this.timer ||= setTimeout(() => this.draw(), this.nextDraw - performance.now());
 		}
 
 		get isTerminal() { return this.view.value === 'terminal'; }
+
+		get isUnsaved() { return this.chunks > this.savedChunks; }
+
+		// showDropped says how many lines the selected view has dropped, also behind a paused display.
+		showDropped() {
+			const {dropped} = this.isTerminal ? this.terminal : this.views[this.view.value];
+			this.notice.hidden = !dropped;
+			this.notice.textContent = `This view is full, and has dropped its ${dropped === 1 ? 'oldest line' : `${dropped} oldest lines`}. For a complete capture, use "serialspan monitor".`;
+		}
 
 		lines() { return this.isTerminal ? this.terminal.lines() : this.frozen?.[this.view.value] || this.views[this.view.value].visible(); }
 
@@ -170,6 +185,7 @@ window.serialMonitor = (() => {
 		draw() {
 			clearTimeout(this.timer);
 			this.timer = 0;
+			this.showDropped();
 			if (this.isTerminal) return;
 			const began = performance.now(), {output} = this;
 			const isAtEnd = output.scrollTop > Math.min(this.end, output.scrollHeight - output.clientHeight) - 8;
@@ -190,16 +206,13 @@ window.serialMonitor = (() => {
 			return this.frozen ? this.droppedAtPause[this.view.value] : this.views[this.view.value].dropped;
 		}
 
-		save(name) {
+		save() {
 			const lines = this.lines().map(line => `${line.text}\n`), dropped = this.dropped();
-			if (dropped) {
-				const notice = `the page keeps only the last ${lines.length} lines, so ${dropped} earlier ones are missing`;
-				lines.unshift(`- ${notice}\n`);
-				this.say(`Saved, but ${notice}. For a complete capture, use "serialspan monitor".`);
-			}
+			if (dropped) lines.unshift(`- the page keeps only the last ${lines.length} lines, so ${dropped} earlier ones are missing\n`);
+			this.savedChunks = this.frozen && !this.isTerminal ? this.chunksAtPause : this.chunks;
 
 			const href = URL.createObjectURL(new Blob(lines, {type: 'text/plain'}));
-			element('a', {href, download: `${name}.txt`}).click();
+			element('a', {href, download: `${this.name}.txt`}).click();
 			setTimeout(() => URL.revokeObjectURL(href), 60000);
 		}
 	}
@@ -224,7 +237,8 @@ window.serialMonitor = (() => {
 		controls = element('div', {className: 'monitor-send'}, this.line,
 			row(button('Ctrl-C', () => this.line.hidden ? this.keyboard.press('\x03') : this.write([3])), button('Break', () => this.request({op: 'break'})),
 				form(() => this.request({op: 'baud', baud: this.baud.valueAsNumber}), this.baud, element('button', {}, 'Set baud rate'))));
-		root = element('div', {className: 'monitor-sender'}, this.controls, row(this.toggle, this.confirm, this.hint));
+		// The terminal takes Tab, so Release comes first, where Shift-Tab reaches it.
+		root = element('div', {className: 'monitor-sender'}, row(this.toggle, this.confirm, this.hint), this.controls);
 
 		// post sends a message to the agent, and say shows one to the user.
 		constructor(post, say, terminal) {
@@ -338,7 +352,7 @@ window.serialMonitor = (() => {
 		sender = new SendBox(message => this.post(message), text => this.sayInView(text), this.terminal);
 
 		constructor(key, device, token) {
-			Object.assign(this, {key, screen: new Screen(device.name, this.terminal, text => this.sayInView(text))});
+			Object.assign(this, {key, screen: new Screen(device.name, this.terminal)});
 			this.terminal.restoreSize(key);
 			const {view, tools, output} = this.screen;
 			if (['zwave', 'zigbee', 'thread'].includes(device.kind) || device.capabilities?.includes('modbus')) view.value = 'hex';
@@ -347,14 +361,13 @@ window.serialMonitor = (() => {
 			tools.hidden = true;
 			this.root = element('section', {className: 'monitor', ariaLabel: 'Serial monitor'},
 				row(element('h2', {}, 'Serial monitor'), this.toggle, this.openTerminal, this.historyLabel, tools),
-				this.terminal.root, output, this.sender.root, this.status);
+				this.screen.notice, this.terminal.root, output, this.sender.root, this.status);
 			this.setToken(token);
 		}
 
 		// setToken stops the monitor, but keeps its output, so that the user can still save it.
 		setToken(token) {
 			const hasOutput = !this.screen.tools.hidden;
-			if (hasOutput) this.history.checked = false; // the history would replace the output
 			this.token = token;
 			this.stop(token ? 'Starting opens the port if it is closed, which resets some boards.' :
 				`Sign in to watch this device or send to it.${hasOutput ? ' The output stays until you clear it or leave this page.' : ''}`);
@@ -441,8 +454,7 @@ window.serialMonitor = (() => {
 			};
 			socket.onmessage = ({data}) => this.receive(JSON.parse(new TextDecoder().decode(data)), data.byteLength);
 			socket.onclose = () => this.interrupt(this.failure);
-			if (history) this.screen.clear(); // it would appear twice
-			if (history) this.terminal.reset();
+			if (history && !this.screen.tools.hidden) this.screen.add({kind: 'gap', text: '- start of history, which may repeat the output above'});
 			this.sender.isLoading = history;
 			this.hasTerminal = false;
 			this.unacked = 0;
@@ -468,6 +480,7 @@ window.serialMonitor = (() => {
 		}
 
 		stop(reason) {
+			if (this.retryAfter) this.history.checked = false; // the next start would repeat the output
 			this.disconnect(reason, '- monitor stopped');
 			this.retryAfter = 0;
 			this.toggle.textContent = 'Start';
@@ -501,6 +514,7 @@ window.serialMonitor = (() => {
 				this.unacked += size;
 			} else if (message.type === 'frame') {
 				this.terminal.apply(message.frame);
+				this.screen.showDropped();
 				this.unacked += size;
 			} else if (message.type === 'no terminal') {
 				this.leaveTerminal(message.text);
@@ -517,15 +531,16 @@ window.serialMonitor = (() => {
 	}
 
 	let current = null;
-	// Browsers close the tab on Ctrl-W, which people type in a shell.
-	addEventListener('beforeunload', e => current?.screen.isTerminal && current.sender.isOpen && e.preventDefault());
+	const isUnsaved = () => Boolean(current?.screen.isUnsaved);
+	// Browsers also close the tab on Ctrl-W, which people type in a shell.
+	addEventListener('beforeunload', e => (isUnsaved() || current?.screen.isTerminal && current.sender.isOpen) && e.preventDefault());
 	addEventListener('pagehide', () => current?.stop('Stopped.'));
 	return {
 		// show puts the monitor of a device into container. Leaving its page or signing out stops it.
 		show(container, device, token) {
 			const key = container && device && `${device.name}@${device.node_id}`;
 			// A restarted agent lists the device again in a moment, so keep the output.
-			if (!key && current?.key === location.hash.slice(1)) {
+			if (!key && current?.key === wanted()) {
 				current.wasAway = true;
 				if (current.token !== token) current.setToken(token);
 				if (current.socket) current.interrupt('The device is unavailable.');
@@ -544,5 +559,11 @@ window.serialMonitor = (() => {
 		},
 		// active reports whether a reload would lose a stream or its output. An upgrade always ends the stream.
 		active: () => Boolean(current && (current.socket || !current.screen.tools.hidden)),
+		isUnsaved,
+		// save saves the selected view, including what has arrived during a pause.
+		save() {
+			current.screen.setPaused(false);
+			current.screen.save();
+		},
 	};
 })();

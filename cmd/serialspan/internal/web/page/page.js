@@ -15,6 +15,7 @@ let watchdog = 0; // the timer that gives up on a silent stream
 let retry = 0;    // the timer that reconnects
 let isLive = false; // the agent has responded since the page became visible
 let filter = '';
+let wantedPage = location.hash.slice(1); // differs from the address while the user is asked whether to leave
 let shownPage = '', overviewScroll = 0;
 let drawing = false;
 let isOutdated = false; // the agent was upgraded after this page was loaded
@@ -121,19 +122,24 @@ function belongsTo(attachment, device) {
 	return isFor(attachment, device) && !value('devices').some(d => keyOf(d) !== keyOf(device) && isFor(attachment, d));
 }
 
+// readersIn returns the sessions of read-only programs. A monitor is not a program.
+const readersIn = (sessions = []) => sessions.filter(s => s.read_only && s.kind !== 'monitor');
+const readersOf = device => readersIn((keyOf(device) === wanted() ? value('device') : reportOf(device))?.sessions);
+const hostsOf = sessions => list([...new Set(sessions.map(s => s.peer))]);
+const isUsed = device => device.state === 'in-use' || readersOf(device).length > 0;
+
 // useOf returns who uses a device, and for how long ('' if that is not known).
-function useOf(device, sessions = [], part) {
+function useOf(device, sessions, part) {
 	if (!isThere(machineOf(device))) return ['unreachable', ''];
 	if (device.state === 'away') return [device.detail || 'unplugged', ''];
 	if (device.state === 'fault') return [device.detail || 'cannot be used', ''];
 	if (device.silent) return [`silent: ${device.silent}`, ''];
-	const users = sessions.filter(s => !s.read_only);
-	if (users.length) {
-		const longest = Math.max(...users.map(s => s.since_s)) + elapsed(part);
-		return [`used by ${list([...new Set(users.map(s => s.peer))])}`, `for ${span(longest)}`];
-	}
+	const by = (verb, users) => [`${verb} by ${hostsOf(users)}`, `for ${span(Math.max(...users.map(s => s.since_s)) + elapsed(part))}`];
+	const writers = (sessions || []).filter(s => !s.read_only), readers = readersIn(sessions);
+	if (writers.length) return by('used', writers);
 	if (device.state === 'in-use') return [device.user ? `used by ${device.user}` : device.detail || 'in use', ''];
-	return ['free', ''];
+	if (readers.length) return by('read', readers);
+	return [!sessions && device.detail || 'free', '']; // the detail counts the readers
 }
 
 // devicesOf returns the devices that a problem or a note is about. If several fit its object, it returns
@@ -355,7 +361,7 @@ function fitsFilter(host, device = {}) {
 function overview() {
 	const devices = [...value('devices')].sort(byName), machines = value('nodes').filter(n => n.state !== 'removed' && (n.state !== 'left' || adminToken || devices.some(d => d.node_id === n.id)));
 	const all = troubles(), problems = all.filter(p => !p.isNote), notes = all.filter(p => p.isNote), others = notes.filter(p => p.devices.length === 0);
-	const there = machines.filter(isThere).length, used = devices.filter(d => d.state === 'in-use').length;
+	const there = machines.filter(isThere).length, used = devices.filter(isUsed).length;
 	const weight = m => isOffline(m) ? 0 : devices.some(d => d.node_id === m.id) ? 1 : 2;
 	const found = machines.filter(m => fitsFilter(m) || devices.some(d => d.node_id === m.id && fitsFilter(m, d))).sort((a, b) => weight(a) - weight(b) || byName(a, b));
 	const hasFilter = filter !== '' || machines.length + devices.length >= filterFrom;
@@ -377,12 +383,29 @@ function overview() {
 		h('aside', {'aria-labelledby': 'happened'}, h('h2', {id: 'happened'}, 'Recent events'), eventList(value('events') || [], 'events', 14)));
 }
 
-// stoppedAdvice says what to do about a stopped host with devices. It is a problem only if this host needs one of them.
-function stoppedAdvice(host, shown) {
-	const isReported = p => p.object === `host ${host.name}` || p.hides?.some(isReported);
-	return host?.state === 'left' && isOffline(host) && !shown.some(isReported) &&
-		h('p.uses', null, `To do: the agent on ${host.name} was stopped, so start it, or switch that host on`);
+// toDo shows a next step.
+const toDo = (tag, next) => h(tag, null, 'To do: ', window.formParts.prose(next));
+
+// hostAdvice says what to do about an offline host with devices. It is a problem only if this host needs one of them.
+function hostAdvice(host, shown) {
+	const isReported = p => p.object === `host ${host.name}` || actionsOf(p).some(a => a.node === host.id) || p.hides?.some(isReported);
+	if (!host || !isOffline(host) || value('about').starting || shown.some(isReported)) return null;
+
+	const name = host.name || shortID(host.id);
+	const successor = value('nodes').find(n => isThere(n) && n.name === host.name);
+	if (host.uncertain) return toDo('p.uses', 'check the hub, and this host\'s connection to it');
+	if (host.heard_by) return toDo('p.uses', `${name} is online, but has no path to this host, so run "serialspan doctor" there`);
+	if (!host.name) return toDo('p.uses', `switch the host ${name} on, or if you reinstalled it, remove this old identity`);
+	if (successor) {
+		return toDo('p.uses', `${hostLabel(successor.name, successor.id)} has the same name, and is online. If you restored a backup there, select "Accept this board" in its web UI. ` +
+			`If you reinstalled it, remove this old identity${adminToken ? '' : ' after you have signed in'}`);
+	}
+	return toDo('p.uses', host.state === 'left' ? `the agent on ${name} was stopped, so start it, or switch that host on` :
+		`check that ${name} is on and connected to the network, and that its agent runs`);
 }
+
+// deviceAdvice returns what to do about a device that cannot be used, unless one of its problems says so.
+const deviceAdvice = (device, own) => !own.some(p => !p.isNote) && device.next;
 
 function machine(m, devices, all) {
 	const hasNamesake = value('nodes').some(n => n !== m && n.name === m.name && n.state !== 'removed');
@@ -390,7 +413,7 @@ function machine(m, devices, all) {
 	const own = devices.filter(d => d.node_id === m.id && fitsFilter(m, d));
 	// Only this machine's programs are known to wait. Those of others show once they have a session.
 	const waiting = (m.self && value('attachments') || []).filter(a => a.kind !== 'esphome' && ['waiting', 'holding', 'kicked'].includes(a.state));
-	const uses = devices.filter(d => !waiting.some(a => belongsTo(a, d)) && (machineOf(d)?.metered ? d.state === 'in-use' && d.user === m.name : (reportOf(d)?.sessions || []).some(s => s.peer_id === m.id && !s.read_only)));
+	const uses = devices.filter(d => !waiting.some(a => belongsTo(a, d)) && (machineOf(d)?.metered ? d.state === 'in-use' && d.user === m.name : (reportOf(d)?.sessions || []).some(s => s.peer_id === m.id && s.kind !== 'monitor')));
 	const awaited = a => {
 		const device = devices.find(d => belongsTo(a, d));
 		return device ? h('a', {href: `#${keyOf(device)}`}, device.name) : a.device;
@@ -404,7 +427,7 @@ function machine(m, devices, all) {
 		uses.length > 0 && h('p.uses', null, 'uses ', uses.map((d, i) => [i > 0 && ', ', h('a', {href: `#${keyOf(d)}`}, d.name)])),
 		waiting.map(a => h('p.uses', null, `a program at ${a.where} is waiting for `, awaited(a))),
 		own.length + uses.length + waiting.length === 0 && h('p.uses', null, 'no devices'),
-		stoppedAdvice(m, all), hostButtons(m, all));
+		hostAdvice(m, all), hostButtons(m, all));
 }
 
 // unpublished lists the serial ports of this host that are not published.
@@ -419,13 +442,14 @@ function unpublished(ports) {
 // row shows a device with its notes; its problems are at the top of the overview. All of it is a link to the page of the device.
 function row(device, own) {
 	const report = reportOf(device), key = keyOf(device), pace = paceOf(key), [use, since] = useOf(device, report?.sessions, 'reports');
-	const kind = isWrong(device) || own.some(p => !p.isNote) ? 'wrong' : device.state === 'in-use' ? 'used' : 'free';
+	const kind = isWrong(device) || own.some(p => !p.isNote) ? 'wrong' : isUsed(device) ? 'used' : 'free';
 	const flow = pace.from + pace.to;
 	return h('li', null, h(`a.device.${kind}`, {href: `#${key}`},
 		h('span.name', null, device.name, h('small', null, device.product || kinds[device.kind] || device.kind)),
 		h('span.use', null, use, device.conflict && ', duplicate name', since && h('small', null, ` ${since}`)),
 		spark(report?.hour),
 		h('span.pace', null, flow >= 1 ? `${size(flow)}/s` : ''),
+		deviceAdvice(device, own) && toDo('span.trouble', device.next),
 		own.filter(p => p.isNote).map(p => h('span.trouble', null, h('b', null, 'Note '), summaryAt(p, device)))));
 }
 
@@ -439,8 +463,8 @@ function page(key, device) {
 	const figure = (name, text, key) => h(key ? `div.${key}` : 'div', null, h('dt', null, name), h('dd', null, text));
 	const own = troubles().filter(p => p.devices.includes(device)), problems = own.filter(p => !p.isNote), notes = own.filter(p => p.isNote);
 	const above = h('div.page', null, back,
-		h('div.headline', null, h('h1', null, device.name), broken ? h('p.wrong', null, outdated()) : h(isWrong(device) ? 'p.wrong' : 'p.soft', null, `${sentence(useOf(device, isKept(report) ? [] : sessions, 'device').join(' ').trim())}, ${device.state === 'away' ? 'last seen on' : 'connected to'} ${device.node}`), h('div.buttons', null, window.attached.firstButton(device), deviceButtons(device, own))),
-		stoppedAdvice(machineOf(device), own), problems.length > 0 && troubleList(problems, device));
+		h('div.headline', null, h('h1', null, device.name), broken ? h('p.wrong', null, outdated()) : h(isWrong(device) ? 'p.wrong' : 'p.soft', null, `${sentence(useOf(device, isKept(report) ? undefined : report.sessions, 'device').join(' ').trim())}, ${device.state === 'away' ? 'last seen on' : 'connected to'} ${device.node}`), h('div.buttons', null, window.attached.firstButton(device), deviceButtons(device, own))),
+		hostAdvice(machineOf(device), own), deviceAdvice(device, own) && toDo('p.uses', device.next), problems.length > 0 && troubleList(problems, device));
 	const below = h('div.page', null,
 		notes.length > 0 && troubleList(notes, device),
 		isKept(report) && h('p.soft', null, `To save data on a metered link, the statistics, sessions and events below were last updated ${span(elapsed('device'))} ago. Reload the page to refresh them.`),
@@ -499,13 +523,13 @@ function session(s) {
 	const broke = [s.resumed && `resumed after ${plural(s.resumed, 'disconnect')}`, s.gaps && `lost: ${loss(s)}`].filter(Boolean);
 	return h('li', null,
 		h('strong', null, s.peer), ` ${by}`, s.user && ` (${s.user})`,
-		h('span.soft', null, `${span(s.since_s + elapsed('device'))} · ${s.state === 'holding' ? 'unreachable, device reserved' : way(s.path, s.rtt_ms)}${broke.map(b => ' · ' + b).join('')}`));
+		h('span.soft', null, `${span(s.since_s + elapsed('device'))} · ${s.state === 'holding' ? `unreachable${s.read_only ? '' : ', device reserved'}` : way(s.path, s.rtt_ms)}${broke.map(b => ' · ' + b).join('')}`));
 }
 
 // ---- Updates
 
 // wanted returns the device whose page is open, NAME@ID, '' if none is.
-const wanted = () => location.hash.slice(1);
+const wanted = () => wantedPage;
 
 function draw() {
 	drawing = false;
@@ -524,8 +548,11 @@ function draw() {
 	const [above, below] = wanted() ? page(wanted(), device) : [overview()];
 	if (broken) document.title = 'Disconnected – SerialSpan';
 	if (!shownPage) overviewScroll = scrollY;
-	patch(document.getElementById('top'), h('div', {id: 'top'}, above));
-	patch(document.getElementById('bottom'), h('div', {id: 'bottom'}, below));
+	window.focusKeeper.during(main, () => {
+		patch(document.getElementById('top'), h('div', {id: 'top'}, above));
+		patch(document.getElementById('bottom'), h('div', {id: 'bottom'}, below));
+	});
+	redrawRepairs();
 	window.formParts.redraw();
 	window.serialMonitor?.show(device && monitorContainer, device, adminToken);
 	monitorContainer.hidden = !device && !window.serialMonitor?.active();
@@ -598,12 +625,14 @@ function connect() {
 }
 
 history.scrollRestoration = 'manual'; // the browser would scroll before the page is drawn
-addEventListener('hashchange', () => {
+addEventListener('hashchange', () => window.confirmLeaving(() => {
+	if (wantedPage === location.hash.slice(1)) return; // a sign-in link was opened
+	wantedPage = location.hash.slice(1);
 	delete parts.device;
 	for (const dialog of document.querySelectorAll('dialog[open]:not(#sign-in)')) dialog.close(); // it belongs to the previous page
 	connect();
 	draw();
-});
+}));
 addEventListener('resize', redraw);
 main.addEventListener('input', e => {
 	if (e.target.id !== 'filter') return;

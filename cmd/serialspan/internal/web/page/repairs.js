@@ -5,7 +5,7 @@
 
 const hostLabel = (name, id) => name && name !== shortID(id) ? `${name} (${shortID(id)})` : shortID(id);
 const hostFacts = (name, id) => [fact('Host', name), fact('NodeID', h('code', null, id))];
-const userOf = device => device.state === 'in-use' ? device.user || device.detail || 'a program' : 'nobody';
+const userOf = device => device.state === 'in-use' ? device.user || device.detail || 'a program' : hostsOf(readersOf(device)) || 'nobody';
 const devicesOn = id => value('devices').filter(d => d.node_id === id).map(d => `${d.name} (used by ${userOf(d)})`).join(', ') || 'none';
 
 function deviceRepair(device, query) {
@@ -49,8 +49,7 @@ const repairs = {
 			label: 'Remove host', object: hostLabel(host.name, node), target: {node}, toType: shortID(node),
 			when: 'Permanent. Only if that host was reinstalled or is gone for good. If you restored its backup, select "Accept this board" in its web UI instead.',
 			facts: [...hostFacts(host.name, node), fact('State', hostState(host)), fact('Devices', devicesOn(node))],
-			warning: 'Removal is permanent. This NodeID can never join again, even if you restore the host from a backup. '
-				+ 'Without cluster.admins or an allowlist, this also rotates the cluster secret, which outdates your copies of it.',
+			warning: 'Removal is permanent, even if you restore the host from a backup.', preview: 'preview-removal',
 		};
 	},
 	'replug'({name}) {
@@ -91,7 +90,7 @@ function withReplug(trouble) {
 // remedies shows what to do about a problem: its buttons, the safe ones first, or else the agent's advice.
 // offered collects the actions that already have a button in the same list.
 function remedies(trouble, offered) {
-	const advice = trouble.next && h('p', null, `To do: ${trouble.next}`);
+	const advice = trouble.next && toDo('p', trouble.next);
 	const actions = actionsOf(trouble).filter(repairOf).sort((a, b) => isRemoval(a) - isRemoval(b));
 	if (!actions.length) return advice;
 	if (!offersRepairs()) return [advice, h('button.jump', {type: 'button', 'data-repair': JSON.stringify(actions[0])}, 'How to repair this without a shell')];
@@ -117,43 +116,75 @@ function deviceButtons(device, shown) {
 	return offersRepairs() && repairButtons(kinds.map(kind => ({kind, name})));
 }
 
-// confirmRepair asks for confirmation, and carries out the repair. The dialog does not follow updates:
-// the agent gets exactly what it shows, and refuses if that has changed.
-function confirmRepair(kind, repair) {
+const openRepairs = new Set(); // the function that redraws each dialog
+const redrawRepairs = () => openRepairs.forEach(redrawRepair => redrawRepair());
+
+// confirmRepair asks for confirmation, and carries out the repair. describe returns the repair as it is now, or null. The
+// dialog follows who uses its object, but never changes to another: the agent gets what it shows, and refuses if that has
+// changed. If the repair has a preview, the agent first says what it would do.
+function confirmRepair(kind, repair, describe) {
+	let preview = null;
 	const typed = repair.toType && h('input', {autocomplete: 'off', autocapitalize: 'none', spellcheck: 'false'});
-	const outcome = h('div', {role: 'alert'});
+	const facts = h('dl.facts'), warning = h('p', {id: 'repair-warning'}), effects = h('div', {'aria-live': 'polite'}), outcome = h('div', {role: 'alert'});
 	const cancel = h('button.button', {type: 'button'}, 'Cancel'), submit = h('button.button.primary', null, repair.label);
-	const question = h('div', null, h('p', {id: 'repair-warning'}, repair.warning), typed && h('label', null, 'Type ', h('code', null, repair.toType), ' to confirm', typed));
-	const form = h('form', null, h('h2', {id: 'repair-title'}, repair.label), h('dl.facts', null, repair.facts), question, outcome, h('div.buttons', null, cancel, submit));
+	const question = h('div', null, warning, effects, typed && h('label', null, 'Type ', h('code', null, repair.toType), ' to confirm', typed));
+	const form = h('form', null, h('h2', {id: 'repair-title'}, repair.label), facts, question, outcome, h('div.buttons', null, cancel, submit));
 	const dialog = h('dialog', {'aria-labelledby': 'repair-title', 'aria-describedby': 'repair-warning'}, form);
-	if (typed) {
-		submit.disabled = true;
-		typed.oninput = () => { submit.disabled = typed.value.trim().toLowerCase() !== repair.toType; };
+	const paragraph = (tag, text) => h(tag, null, window.formParts.prose(text));
+
+	function redrawRepair() {
+		const now = describe();
+		if (now && JSON.stringify(now.target) === JSON.stringify(repair.target)) repair = now;
+		patch(facts, h('dl.facts', null, repair.facts.flat(Infinity).map(row => row && row.cloneNode(true))));
+		patch(warning, h('p', {id: 'repair-warning'}, repair.warning));
+		submit.disabled = Boolean(repair.preview && !preview || typed && typed.value.trim().toLowerCase() !== repair.toType);
 	}
-	cancel.onclick = () => dialog.close();
-	dialog.onclose = () => dialog.remove();
-	form.onsubmit = async e => {
-		e.preventDefault();
+
+	function showOutcome(...children) {
+		openRepairs.delete(redrawRepair);
 		question.remove();
 		submit.remove();
 		cancel.textContent = 'Close';
 		cancel.focus();
-		outcome.replaceChildren(h('p.soft', null, 'Working…'));
+		outcome.replaceChildren(...children);
+	}
+
+	async function fetchPreview() {
+		effects.replaceChildren(h('p.soft', null, 'Checking which members can be reached…'));
 		try {
-			const {done, notes = []} = await (await post(kind, repair.target)).json();
-			outcome.replaceChildren(h('p', null, h('strong', null, `${sentence(done)}.`)), ...notes.map(note => h('p', null, sentence(note))));
+			const {notes, admitting} = await (await post(repair.preview, repair.target)).json();
+			effects.replaceChildren(...notes.map(note => paragraph(admitting ? 'p.warning' : 'p', `${sentence(note)}.`)));
+			preview = notes;
+			redrawRepair();
 		} catch (error) {
-			outcome.replaceChildren(h('p.wrong', null, error.message));
+			showOutcome(paragraph('p.wrong', error.message));
 		}
-		if (!dialog.open) document.body.appendChild(dialog).showModal(); // the user must not miss the outcome
+	}
+
+	form.oninput = redrawRepair;
+	cancel.onclick = () => dialog.close();
+	form.onsubmit = async e => {
+		e.preventDefault();
+		showOutcome(h('p.soft', null, 'Working…'));
+		try {
+			const {done, notes = []} = await (await post(kind, {...repair.target, preview, used: repair.isUsed})).json();
+			outcome.replaceChildren(h('p', null, h('strong', null, `${sentence(done)}.`)), ...notes.map(note => paragraph('p', sentence(note))));
+		} catch (error) {
+			outcome.replaceChildren(paragraph('p.wrong', error.message));
+		}
+		if (!dialog.open) window.focusKeeper.showDialog(dialog); // the user must not miss the outcome
 	};
-	document.body.appendChild(dialog).showModal();
+
+	openRepairs.add(redrawRepair);
+	redrawRepair();
+	window.focusKeeper.showDialog(dialog, () => openRepairs.delete(redrawRepair));
+	if (repair.preview) fetchPreview();
 }
 
 document.addEventListener('click', async e => {
 	const button = e.target.closest('[data-repair]');
 	if (!button) return;
-	const action = JSON.parse(button.dataset.repair), repair = repairOf(action);
+	const action = JSON.parse(button.dataset.repair), shown = repairOf(action);
 	if (!adminToken) await signIn();
-	if (adminToken && repair) confirmRepair(action.kind, repair);
+	if (adminToken && shown) confirmRepair(action.kind, shown, () => repairOf(action));
 });

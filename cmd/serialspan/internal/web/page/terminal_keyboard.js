@@ -52,7 +52,7 @@ window.TerminalKeyboard = (() => {
 
 	return class {
 		input = element(inputTag, {
-			ariaLabel: 'Terminal input', placeholder: 'Type or paste here', title: 'Shift-Tab leaves the terminal',
+			ariaLabel: 'Terminal input', placeholder: 'Type or paste here', title: 'Shift-Tab leaves the terminal, and goes to Release',
 			...inputKind, className: 'terminal-input', autocomplete: 'off', autocapitalize: 'off', spellcheck: false,
 		});
 		control = button('Ctrl', () => {

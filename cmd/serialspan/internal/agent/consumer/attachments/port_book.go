@@ -1,7 +1,6 @@
 package attachments
 
 import (
-	"errors"
 	"maps"
 	"net"
 	"net/netip"
@@ -10,7 +9,6 @@ import (
 	"sync"
 
 	"github.com/serialspan/serialspan/bridge/client"
-	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/resolver"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/tcpports"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/state"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/control"
@@ -33,21 +31,24 @@ type reservation struct {
 }
 
 // PortBook chooses the TCP ports of the web UI's attachments. A port stays reserved for its device after the attachment
-// is gone, also if a command or the configuration had chosen it. PortBook is safe for concurrent use.
+// is gone, also if a command or the configuration had chosen it. PortBook also chooses the links of the web UI's PTYs.
+//
+// It is safe for concurrent use.
 type PortBook struct {
 	set      *Set
 	reserved *state.File[map[uint16]reservation]
-	choosing sync.Mutex // held by Attach
+	links    linkBook
+	choosing sync.Mutex // held by Plan, Attach and AttachAt
 }
 
 // OpenPortBook reads the reserved ports.
 func OpenPortBook(set *Set) *PortBook {
 	const loss = "a detached device's TCP port may go to another device"
-	return &PortBook{set: set, reserved: state.Open[map[uint16]reservation](set.dir, portsFile, loss, set.log)}
+	return &PortBook{set: set, reserved: state.Open[map[uint16]reservation](set.dir, portsFile, loss, set.log), links: openLinkBook(set)}
 }
 
-// File returns the state file.
-func (b *PortBook) File() state.AnyFile { return b.reserved }
+// Files returns the state files.
+func (b *PortBook) Files() []state.AnyFile { return []state.AnyFile{b.reserved, b.links.holders} }
 
 // isChosenPort reports whether a PortBook may choose a port.
 func isChosenPort(port uint16) bool {
@@ -65,15 +66,12 @@ func (b *PortBook) byPort() map[uint16]client.Attachment {
 	return all
 }
 
-func (b *PortBook) deviceOf(query string) (registry.Status, error) {
-	return resolver.EvenIfAway(b.set.resolve(query))
-}
-
 // Update reserves the ports of the current attachments for their devices. It does not wait for the disk.
 func (b *PortBook) Update() {
+	b.links.update()
 	current := map[uint16]reservation{}
 	for port, a := range b.byPort() {
-		if device, err := b.deviceOf(a.Device); err == nil && a.Origin != client.OriginEphemeral {
+		if device, err := b.set.deviceOf(a.Device); err == nil && a.Origin != client.OriginEphemeral {
 			current[port] = reservation{Holder: tcpports.HolderOf(device), Use: a.Kind, ReadOnly: a.ReadOnly}
 		}
 	}
@@ -90,42 +88,84 @@ func (b *PortBook) Update() {
 func (b *PortBook) Save() {
 	b.Update()
 	b.reserved.Flush()
+	b.links.holders.Flush()
 }
 
-// Attach attaches a device at its own port of the IP address in spec, which must be for tcp or modbus. It ignores the port
-// in spec. If the device is attached there already, Attach returns that attachment.
+// Plan returns the path or address at which Attach would attach a device, and the device's attachment there, if any.
+// That may still have an earlier name of the device.
+func (b *PortBook) Plan(spec client.AttachmentSpec) (where string, existing client.Attachment, err error) {
+	b.choosing.Lock()
+	defer b.choosing.Unlock()
+	return b.plan(spec)
+}
+
+func (b *PortBook) plan(spec client.AttachmentSpec) (where string, existing client.Attachment, err error) {
+	device, err := b.set.deviceOf(spec.Device)
+	if err != nil {
+		return "", existing, err
+	}
+	b.Update()
+	if spec.Kind() == client.KindPTY {
+		where, existing = b.links.choose(spec.Where(), device)
+		return where, existing, nil
+	}
+
+	at, err := netip.ParseAddrPort(spec.Where())
+	if err != nil {
+		return "", existing, err
+	}
+	port, existing, ok := b.choose(spec, at.Addr(), device)
+	if !ok {
+		return "", existing, client.Errorf(client.Failed, "choose one with \"serialspan attach\"", "attach %q: no TCP port is left", spec.Device)
+	}
+	return netip.AddrPortFrom(at.Addr(), port).String(), existing, nil
+}
+
+// Attach attaches a device at its own port of the IP address in spec, which is for tcp or modbus, or at its own link, which
+// is by default the one in spec. If the device is attached there already, Attach returns that attachment.
 func (b *PortBook) Attach(spec client.AttachmentSpec, who control.Caller) (client.Attachment, error) {
 	b.choosing.Lock()
 	defer b.choosing.Unlock()
-	at, err := netip.ParseAddrPort(spec.Where())
+	where, existing, err := b.plan(spec)
 	if err != nil {
 		return client.Attachment{}, err
 	}
-	device, err := b.deviceOf(spec.Device)
-	if err != nil {
-		return client.Attachment{}, err
+	if _, err := b.set.deviceOf(existing.Device); existing.ID != "" && err == nil {
+		return existing, nil
 	}
+	spec.SetWhere(where)
+	return b.attachAt(spec, who)
+}
 
-	b.Update()
+// AttachAt is like Set.Attach. It also points an attachment that has lost its device at that device's new name, and adds
+// a note if the port was reserved for a different device.
+func (b *PortBook) AttachAt(spec client.AttachmentSpec, who control.Caller) (client.Attachment, error) {
+	b.choosing.Lock()
+	defer b.choosing.Unlock()
+	return b.attachAt(spec, who)
+}
+
+func (b *PortBook) attachAt(spec client.AttachmentSpec, who control.Caller) (client.Attachment, error) {
 	defer b.Save()
-	port, earlier, ok := b.choose(spec, at.Addr(), device)
-	if !ok {
-		return client.Attachment{}, client.Errorf(client.Failed, "choose one with \"serialspan attach\"", "attach %q: no TCP port is left", spec.Device)
+	holder, hasHolder := b.links.holders.Get()[spec.Where()]
+	port, isPort := portOf(spec.Where())
+	if r, isReserved := b.reserved.Get()[port]; isPort && isReserved {
+		holder, hasHolder = r.Holder, true
 	}
-	if earlier.ID != "" {
-		_, err := b.deviceOf(earlier.Device)
-		if err == nil {
-			return earlier, nil
-		}
-		if _, isKnown := errors.AsType[*resolver.RenamedError](err); !isKnown { // Set.Attach follows a known rename, and keeps the options
-			if err := b.set.Detach(earlier.ID, who); err != nil {
-				return client.Attachment{}, err
-			}
+
+	device, err := b.set.deviceOf(spec.Device)
+	isHolder := hasHolder && err == nil && holder.Is(device)
+	if isHolder {
+		if err := b.set.repoint(spec, who); err != nil {
+			return client.Attachment{}, err
 		}
 	}
 
-	spec.SetWhere(netip.AddrPortFrom(at.Addr(), port).String())
-	return b.set.Attach(spec, who)
+	made, err := b.set.Attach(spec, who)
+	if isPort && hasHolder && !isHolder && err == nil {
+		made.Note = holder.TakeoverNote(port, spec.Device, device)
+	}
+	return made, err
 }
 
 // choose returns the device's own port, or else the first one that no device has had and no program is using. earlier is
@@ -137,7 +177,7 @@ func (b *PortBook) choose(spec client.AttachmentSpec, ip netip.Addr, device regi
 			continue
 		}
 		a, isAttached := attached[port]
-		isUsable := a.Where == netip.AddrPortFrom(ip, port).String() && a.State != client.AttachmentFailed && b.mayStandFor(a, device)
+		isUsable := a.Where == netip.AddrPortFrom(ip, port).String() && a.State != client.AttachmentFailed && b.set.mayStandFor(a, device)
 		if isUsable || (!isAttached && !tcpports.IsInUse(ip.String(), port)) {
 			return port, a, true
 		}
@@ -150,15 +190,6 @@ func (b *PortBook) choose(spec client.AttachmentSpec, ip netip.Addr, device regi
 		return isReserved || isAttached || tcpports.IsInUse(ip.String(), port)
 	})
 	return port, client.Attachment{}, ok && port < first+portsPerKind
-}
-
-// mayStandFor reports whether an attachment leads to the device, or has lost its device and may be pointed at this one.
-func (b *PortBook) mayStandFor(a client.Attachment, device registry.Status) bool {
-	found, err := b.deviceOf(a.Device)
-	if err != nil {
-		return a.Origin == client.OriginCommand
-	}
-	return found.Owner == device.Owner && found.Device.Name == device.Device.Name
 }
 
 // portOf returns the port of a listening address. ok is false for a path.

@@ -17,7 +17,9 @@ import (
 func openEmptyPortBook(t *testing.T) *PortBook {
 	log := slog.New(slog.DiscardHandler)
 	book := OpenPortBook(&Set{dir: t.TempDir(), attacher: attach.New(attach.Config{Logger: log}), log: log})
-	t.Cleanup(book.File().Close)
+	for _, f := range book.Files() {
+		t.Cleanup(f.Close)
+	}
 	return book
 }
 

@@ -94,6 +94,16 @@ func (o *Set) settleCollisions(listed []string) {
 	})
 }
 
+// HolderOf returns the device for which a port is reserved.
+func (o *Set) HolderOf(port uint16) (holder tcpports.Holder, isReserved bool) {
+	for _, stick := range o.state.Get().Devices {
+		if port != 0 && stick.Port == port {
+			return stick.holder(), true
+		}
+	}
+	return holder, false
+}
+
 // otherEntriesOf returns the entries, except entry, that have a port for the device.
 func (o *Set) otherEntriesOf(entry string, device registry.Status) (others []string) {
 	all := o.state.Get().Devices

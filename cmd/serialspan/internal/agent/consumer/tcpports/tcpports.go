@@ -4,10 +4,12 @@ package tcpports
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -57,6 +59,17 @@ func (h Holder) Is(s registry.Status) bool {
 func (h Holder) isLike(other Holder) bool {
 	hasSettings := h.Line == other.Line && h.IsModbus == other.IsModbus
 	return h.Kind == other.Kind && (hasSettings || profile.TraitsOf(h.Kind).IsRadio)
+}
+
+// TakeoverNote returns the note for an attachment that has taken the holder's port, or "" if it may be for the holder.
+// query is the attachment's device, and found is what that leads to, or zero.
+func (h Holder) TakeoverNote(port uint16, query string, found registry.Status) string {
+	name, _, _ := strings.Cut(query, "@")
+	if h.Is(found) || (found.Owner.IsZero() && name == h.Name) {
+		return ""
+	}
+	return fmt.Sprintf("port %d was reserved for the device %q, so a program that is still set up for that one now reaches %q; "+
+		"change that program, or detach this and choose a different port", port, h.Name, query)
 }
 
 // FirstFree returns the lowest port from first on that is not taken. ok is false if there is none.
