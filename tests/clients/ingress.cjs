@@ -3,13 +3,16 @@
 //
 //   node ingress.cjs IP AGENT-IP DIR STEP...
 //
-// Each step is a verb of `verbs` below, a space, and its argument.
+// Each step is a verb of `verbs` below, a space, and its argument. Without steps, it reads them from standard input, and
+// prints an empty line after each.
 "use strict";
 const assert = require("node:assert/strict");
 const { once } = require("node:events");
 const fs = require("node:fs");
 const http = require("node:http");
+const net = require("node:net");
 const path = require("node:path");
+const readline = require("node:readline");
 const { chromium } = require("playwright-core");
 
 const prefix = "/api/hassio_ingress/session";
@@ -31,6 +34,11 @@ function ingress(ip, agent) {
     });
     request.pipe(forwarded).on("error", () => response.destroy());
     response.on("close", () => forwarded.destroy());
+  }).on("upgrade", (request, socket) => {
+    const upstream = net.connect({ host: agent, port: 9646, localAddress: ip }), close = () => [socket, upstream].forEach((s) => s.destroy());
+    const headers = Object.entries(request.headers).map(([name, text]) => `${name}: ${text}\r\n`).join("");
+    upstream.write(`GET ${request.url.slice(prefix.length)} HTTP/1.1\r\n${headers}\r\n`);
+    socket.on("error", close).pipe(upstream).on("error", close).pipe(socket);
   });
 }
 
@@ -76,6 +84,26 @@ function verbs(page, frame, dir) {
       const button = (await scope()).getByRole("button", { name: `Copy the ${label}`, exact: true }).first();
       console.log(JSON.stringify(await button.evaluate((e) => e.previousElementSibling.textContent)));
     },
+    tick: (name) => frame.getByRole("checkbox", { name }).check(),
+    // hash changes the fragment of the address, as opening a link to this page in the same tab does.
+    hash: (fragment) => frame.evaluate((text) => (location.hash = text), fragment),
+    // download presses a button, and prints the file that it saves, as JSON.
+    async download(name) {
+      const [file] = await Promise.all([page.waitForEvent("download"), activate("button")(name)]);
+      console.log(JSON.stringify(fs.readFileSync(await file.path(), "utf8")));
+    },
+    // guarded checks that the browser asks before a reload, and declines.
+    async guarded() {
+      const asked = page.waitForEvent("dialog").then((dialog) => dialog.dismiss());
+      await Promise.all([asked, frame.evaluate(() => void setTimeout(() => location.reload()))]);
+    },
+    focused: (selector) => frame.locator(selector).and(frame.locator(":focus")).waitFor(),
+    // later moves the page's clock ahead by some seconds, and redraws.
+    later: (seconds) => frame.evaluate((ms) => {
+      const now = performance.now.bind(performance);
+      performance.now = () => now() + ms;
+      draw();
+    }, 1000 * seconds),
     key: (name) => page.keyboard.press(name),
     enter: (text) => page.keyboard.type(`${text}\n`),
     dialog: (name) => frame.getByRole("dialog", { name }).waitFor(),
@@ -117,9 +145,12 @@ function verbs(page, frame, dir) {
     },
     thaw: async () => (isFrozen = false),
     async screenshot(name) {
-      for (const width of [390, 1280]) {
+      for (const width of [360, 1280]) {
         await page.setViewportSize({ width, height: 800 });
-        await page.screenshot({ path: path.join(dir, `${name}-${width}.png`) });
+        for (const colorScheme of ["dark", "light"]) {
+          await page.emulateMedia({ colorScheme });
+          await page.screenshot({ path: path.join(dir, `${name}-${width}-${colorScheme}.png`) });
+        }
         if (await frame.evaluate(() => document.documentElement.scrollWidth > innerWidth)) throw new Error(`wider than ${width} px`);
       }
     },
@@ -138,10 +169,11 @@ async function main(ip, agent, dir, ...steps) {
     await page.goto(`http://${ip}:${proxy.address().port}/`);
     const frame = page.frames()[1], run = verbs(page, frame, dir);
     await frame.locator("h1").waitFor();
-    for (const step of steps) {
+    for await (const step of steps.length ? steps : readline.createInterface({ input: process.stdin })) {
       const [verb, ...words] = step.split(" ");
       await run[verb](words.join(" ")).catch(async (e) => errors.push(e.message, await frame.locator("body").innerText()));
       if (errors.length > 0) throw new Error(`${step}: ${errors.join("\n")}`);
+      if (!steps.length) console.log();
     }
     if (await frame.evaluate(() => document.cookie || localStorage.length || sessionStorage.length)) throw new Error("the page stores data in the browser");
   } finally {

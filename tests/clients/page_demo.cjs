@@ -38,6 +38,7 @@ async function useConsole(page, dir) {
 
 async function askEdge(page) {
   await page.getByRole("link", { name: "All devices" }).click();
+  await page.getByRole("button", { name: "Discard" }).click(); // the terminal's output
   await page.getByRole("heading", { name: "edge", exact: true }).click();
   await page.getByRole("button", { name: "Show problems and ports of edge" }).click();
   await page.getByRole("dialog").getByText("Published as demo-console").waitFor();

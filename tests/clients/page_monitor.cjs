@@ -72,6 +72,8 @@ async function send(line) {
 
 async function visit(device) {
   await press("SerialSpan", "link");
+  await page.locator(".overview, dialog[open]").waitFor();
+  if (await control("dialog", "Unsaved output").count()) await press("Discard");
   await tabTo(page.locator(`a.device[href^="#${device}@"]`));
   await page.keyboard.press("Enter");
   await control("heading", device).waitFor();
@@ -192,8 +194,8 @@ const scenes = {
     await catchUp();
     console.error(`the page's longest task in the flood took ${await page.evaluate(() => longestTask)} ms`);
     assert((await output().evaluate((e) => e.childElementCount)) <= 5001);
+    await says("has dropped its");
     assert.match(await save(), /^- the page keeps only the last \d+ lines, so \d+ earlier ones are missing\n/);
-    await says("earlier ones are missing");
     await page.setViewportSize({ width: 1280, height: 600 }); // the output shrinks, and must keep following
     for (let i = 0; await output().evaluate((e) => e.scrollHeight - e.scrollTop - e.clientHeight > 8); i++) {
       assert(i < 100, "the output has stopped following");

@@ -30,7 +30,7 @@ type ingressFixture struct {
 func newIngressFixture(t *testing.T) ingressFixture {
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "node", "npm", "chromium")
-	return ingressFixture{t, lab.NewNetwork(t, "home", "shed", "supervisor"), lab.NewSecret(t), t.TempDir(), nodejs.Modules(t)}
+	return ingressFixture{t, lab.NewNetwork(t, "home", "shed", "supervisor", "attic", "cellar"), lab.NewSecret(t), t.TempDir(), nodejs.Modules(t)}
 }
 
 func (s ingressFixture) address(host string) string { return s.network.Host(host).Addr.String() }
@@ -127,7 +127,7 @@ func TestPageRepairsReinstalledHost(t *testing.T) {
 
 	s.browse("follow free, duplicate", "see All devices", "press Use this stick", "enter "+s.token(), "dialog Use this stick", "see "+now.String(), "see 1209:0001", "screenshot accept",
 		"press Use this stick", "see Accepted the stick lock", "press Close", "key Escape", "lack All devices",
-		"press Remove host", "see "+old.String(), "enter "+now.Short(), "see Removal is permanent", "screenshot remove",
+		"press Remove host", "see "+old.String(), "enter "+now.Short(), "see Removal is permanent", "see secret will be rotated", "screenshot remove",
 		"key Control+a", "enter "+old.Short(), "see Removed the host shed", "see Rotated the cluster secret", "screenshot removed", "press Close",
 		"see 2 hosts online, 1 device", "see a web UI admin accepted the stick", "see a web UI admin removed the host", "screenshot repaired")
 
@@ -159,7 +159,7 @@ func TestPageRepairsOwnOldIdentity(t *testing.T) {
 	app = s.startApp("", options)
 
 	s.browse("see device-name-twice", "see known only from its devices", "screenshot old-identity", "press Remove host", "enter "+s.token(), "dialog Remove host",
-		"enter "+old.Short(), "see Removed the host", "press Close", "lack device-name-twice", "see 2 hosts online, 1 device")
+		"see the cluster secret will", "enter "+old.Short(), "see Removed the host", "press Close", "lack device-name-twice", "see 2 hosts online, 1 device")
 	if !isOld(app, client.NodeRemoved) {
 		t.Errorf("%s was not removed", old)
 	}
