@@ -103,12 +103,11 @@ func (p RemovalPreviewer) reachable(ctx context.Context, removed identity.NodeID
 func (p RemovalPreviewer) admitting(removed identity.NodeID, reached []mesh.Member, isBinding bool) []mesh.Member {
 	c := p.remover.cluster
 	signed := signersOf(removed, c.Mesh.Removals())
-	hasAdmins, hasHub := len(c.settings.Admins()) > 0, slices.ContainsFunc(reached, isFollowed)
+	hasHub := slices.ContainsFunc(reached, isFollowed)
 
 	return slices.DeleteFunc(p.remover.others(removed), func(m mesh.Member) bool {
 		isReached := slices.ContainsFunc(reached, func(other mesh.Member) bool { return other.ID == m.ID })
 		getsIt := isReached || (hasHub && m.Distant && passesSecretsOn(m))
-		isTooOld := !hasAdmins && c.Mesh.Exclusions.Stance(m.ID) == mesh.StanceTooOld
-		return signed[m.ID] || c.Mesh.Exclusions.IsExcludedOn(m.ID, removed) || (isBinding && getsIt && !isTooOld)
+		return signed[m.ID] || c.Mesh.Exclusions.IsExcludedOn(m.ID, removed) || (isBinding && getsIt)
 	})
 }
