@@ -13,6 +13,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/registry"
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 // longFaults outlast the hold time.
@@ -147,6 +148,9 @@ func TestWhoIsHungUpAfterALongFault(t *testing.T) {
 		"a poller that rests meanwhile":     {pollUPS, nothing, never},
 		"gpsd":                              {then(ask("$PUBX\n"), nmea, writeLater), nmea, atReplug},
 	} {
+		if !scope.HasCase(t, name == "a job" || name == "a listener" || name == "a program that set its device up") {
+			continue
+		}
 		for faultName, fault := range longFaults {
 			t.Run(name+"/"+faultName, func(t *testing.T) {
 				forEachPort(t, upsQueries, func(t *testing.T, s *site, p *program) {
@@ -164,6 +168,8 @@ func TestWhoIsHungUpAfterALongFault(t *testing.T) {
 		}
 	}
 }
+
+func TestWhoIsHungUpAfterALongFaultAtFullSize(t *testing.T) { TestWhoIsHungUpAfterALongFault(t) }
 
 func TestCommandInALongWaitGetsOneHoldTime(t *testing.T) {
 	for outage, arrives := range map[time.Duration]bool{70 * time.Second: true, 80 * time.Second: false} {

@@ -14,6 +14,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 	"github.com/serialspan/serialspan/bridge/use"
 	"github.com/serialspan/serialspan/mesh/identity"
+	"github.com/serialspan/serialspan/tests/scope"
 )
 
 // workshop is a printer that is local or behind a gateway, with one program. The test plays the printer's part.
@@ -288,14 +289,21 @@ func TestTillKeepsItsPortWhileItsPrinterIsOff(t *testing.T) {
 }
 
 func TestIdleTillKeepsItsPortOvernight(t *testing.T) {
+	night := 20 * time.Minute
+	if scope.IsFullSize(t) {
+		night = 8 * time.Hour
+	}
+
 	inWorkshop(t, "with polls", workshop{hangup: use.HangupAuto}, func(t *testing.T, w *workshop) {
 		for range 5 {
 			w.exchange("~HS", "030,0,0\r\n")
 		}
-		w.switchOff(8 * time.Hour)
+		w.switchOff(night)
 		w.exchange("receipt\n", "")
 	})
 }
+
+func TestIdleTillKeepsItsPortOvernightAtFullSize(t *testing.T) { TestIdleTillKeepsItsPortOvernight(t) }
 
 // The owner's clock for a printer begins at its host's uptime.
 func TestMaxStaleAtAPrinter(t *testing.T) {

@@ -15,6 +15,9 @@ import (
 var noLeakCheck = []exception{
 	{"mesh/meshtest", []string{"goleak"}, "the tests of mesh are its tests"},
 	{"bridge/internal/bridgetest", []string{"goleak"}, "the tests of the bridge's packages are its tests"},
+	{"bridge/use/internal/assist", []string{"goleak"}, "the tests of bridge/use are its tests"},
+	{"bridge/use/internal/modbusclient", []string{"goleak"}, "the tests of bridge/use are its tests"},
+	{"bridge/use/internal/nodeids", []string{"goleak"}, "the tests of bridge/use are its tests"},
 	{"cmd/serialspan/internal/agent/reports", []string{"goleak"}, "the tests of the agent are its tests"},
 	{"cmd/serialspan/internal/agent/owner/standby", []string{"goleak"}, "the tests of the agent are its tests"},
 	{"cmd/internal/worker", []string{"goleak"}, "an example program that runs until it is killed; TestRecipes runs it"},

@@ -55,11 +55,11 @@ type Reach struct {
 
 // Config holds the arguments of New. All fields are required.
 type Config struct {
-	Port Port
+	Port Port // the use
 	// Program is the program's own Sink. Output is the same, or a buffer before it.
 	Program, Output link.Sink
 	Slept           func() time.Duration // how long this host has been suspended so far
-	Log             *slog.Logger
+	Log             *slog.Logger         // that of the use
 }
 
 // Assist is the assist of one use. All bytes of the use pass through it. Only Describe may be called with a lock of the use.

@@ -42,11 +42,11 @@ type Port interface {
 
 // Config holds the arguments of New. The first three fields are required.
 type Config struct {
-	Port      Port
+	Port      Port       // the use
 	Clock     *age.Clock // the clock of the program's stamps
-	Memory    *Memory
-	ReadOnly  bool
-	HasAssist bool // the use asks for session.AssistBoth
+	Memory    *Memory    // that of the attachment
+	ReadOnly  bool       // the use cannot write to the stick
+	HasAssist bool       // the use asks for session.AssistBoth
 }
 
 // Keeper repeats the setting for one use. It is safe for concurrent use.
