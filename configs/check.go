@@ -54,6 +54,9 @@ func (c *Config) fillDefaults() {
 	c.HTTP.TokenFile = resolvePath(dir, c.HTTP.TokenFile)
 	c.HTTP.AdminTokenFile = resolvePath(dir, c.HTTP.AdminTokenFile)
 	c.Devices.ProfilesDir = resolvePath(dir, c.Devices.ProfilesDir)
+	for i := range c.Devices.Rules {
+		c.Devices.Rules[i].KeyFile = resolvePath(dir, c.Devices.Rules[i].KeyFile)
+	}
 }
 
 func resolvePath(dir, path string) string {
@@ -232,7 +235,7 @@ func (c *Config) checkRule(p *places, i int, first firstRules) {
 			p.report(key+".match", "duplicates devices.rules[%d], which is tried first", j).advise("remove one")
 		}
 	} else if g, err := profile.ParseGateway(rule.Connect); err == nil {
-		if j, ok := first.earlier(g.Address, i); ok {
+		if j, ok := first.earlier(g.Endpoint(), i); ok {
 			p.report(key+".connect", "uses the same gateway as devices.rules[%d]", j).advise("remove one")
 		}
 	}
@@ -288,7 +291,7 @@ func (c *Config) parseRule(p *places, key string, r Rule) profile.Rule {
 	levels := map[string]line.Drive{"": line.DriveUnchanged, "on": line.DriveOn, "off": line.DriveOff}
 	result := profile.Rule{
 		Match: r.Match, Name: r.Name, Kind: r.Kind, DTR: levels[r.DTR], RTS: levels[r.RTS], HUPCL: levels[r.HUPCL],
-		CloseUnused: r.CloseUnused, Modbus: profile.Modbus(r.Modbus), WhenSilent: r.WhenSilent,
+		CloseUnused: r.CloseUnused, Modbus: profile.Modbus(r.Modbus), WhenSilent: r.WhenSilent, KeyFile: r.KeyFile,
 		RS485: line.RS485{
 			On: r.RS485.On, RTSOnSend: levels[r.RS485.RTSOnSend], RTSAfterSend: levels[r.RS485.RTSAfterSend],
 			BeforeSend: r.RS485.BeforeSend, AfterSend: r.RS485.AfterSend,

@@ -85,6 +85,9 @@ func (w *walker) withoutMisplacedSecret(n *yaml.Node, key string) (text string, 
 	case secrets.IsKey(n.Value) && key != "esphome.key" && !strings.HasPrefix(key, "node.labels."):
 		cause = "this looks like an ESPHome key"
 		advice = "move it to esphome.key"
+		if strings.HasSuffix(key, ".key_file") {
+			advice = "save it in a file, and put that file's name here"
+		}
 	default:
 		return n.Value, true
 	}

@@ -80,6 +80,8 @@ type Rule struct {
 	IsDeclared bool
 	// IsWithheld keeps the devices unpublished, even if a Choice selects them.
 	IsWithheld bool
+	// KeyFile is the path of a file with the encryption key of an ESPHome device. Default: the key that was stored for it.
+	KeyFile string
 }
 
 // ProfileNone is the Rule.Profile that turns profiles off.

@@ -19,6 +19,9 @@ func (r Rule) YAML() string {
 	} else {
 		keys.add("match", r.Match.YAML())
 	}
+	if r.KeyFile != "" {
+		keys.add("key_file", strconv.Quote(r.KeyFile))
+	}
 
 	for _, s := range r.Settings() {
 		if s.Key == "standby" && len(r.StandbyNodes) > 0 {

@@ -48,6 +48,7 @@ schema:
   devices_rules:
     - match: str?
       connect: str?
+      key_file: str?
       standby: str?
       name: str?
       kind: str?

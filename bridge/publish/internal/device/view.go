@@ -24,7 +24,7 @@ func (d *Device) View() registry.Device {
 	v := registry.Device{
 		Name: d.name, Kind: spec.Kind, Profile: spec.Profile.Name, Hardware: hardwareOf(spec.Candidate),
 		Labels: maps.Clone(spec.Labels), Line: d.settings.inForce().String(), RuleLine: spec.ruleLine().String(),
-		Product: spec.Candidate.Product, Capabilities: d.modem.capabilities(), IsDeclared: spec.Rule.IsDeclared,
+		Product: cmp.Or(spec.Candidate.Product, spec.Adapter.Product), Capabilities: d.modem.capabilities(), IsDeclared: spec.Rule.IsDeclared,
 	}
 	c := spec.Candidate
 	v.USB = registry.USB{Maker: c.Manufacturer, Release: c.Release, Class: c.Class, Port: c.PortNumber}
@@ -76,7 +76,7 @@ func (d *Device) View() registry.Device {
 	}
 
 	note := "" // warns of line settings that may not be in force
-	if c, ok := port.(*gateway.ComPort); ok && c.IsUnconfirmed() {
+	if c, ok := port.(settingsReporter); ok && c.IsUnconfirmed() {
 		note = "the gateway has not confirmed its line settings"
 	} else if spec.isRawGateway() {
 		v.Line = ""

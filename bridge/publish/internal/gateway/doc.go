@@ -1,7 +1,7 @@
 // Package gateway presents a socket as a serial port. The socket leads to a serial gateway on the
-// network, raw or with RFC 2217, or to the console of a virtual machine. A Port is one connection;
-// package device reconnects when it ends. A Modbus TCP server gets a raw Port, because package modbus
-// does the framing.
+// network, raw, with RFC 2217 or with ESPHome's API, or to the console of a virtual machine. A Port is one
+// connection; package device reconnects when it ends. A Modbus TCP server gets a raw Port, because package
+// modbus does the framing.
 //
 //	Write ─▶ buffer ─▶ rfc2217.Client, if any ─▶ socket
 //	Read  ◀─ buffer ◀─ rfc2217.Client, if any ◀─ socket
@@ -21,6 +21,17 @@
 // A connection ends when the gateway has been silent for 20 s. On Linux, a Keeper can extend that to 2 minutes. The Port
 // then raises the kernel's timeout, and resets the connection itself as soon as the Keeper no longer wants it. It never
 // opens a second connection to test the gateway, because many gateways would close the first.
+//
+// # ESPHome
+//
+// For an ESPHome device, an esphome.Proxy takes the place of the rfc2217.Client.
+//
+//	proxy_dial.go     the steps of opening a port, and the choice of the key
+//	proxy_source.go   frees a port that a dead connection of this host still holds
+//	proxy_link.go     paces the writes, and limits the unread input
+//	proxy_overrun.go  notices input that the device may have dropped
+//	proxy_port.go     line settings, DTR and RTS
+//	proxy_errors.go   the next step for each failure
 //
 // # Goroutines
 //

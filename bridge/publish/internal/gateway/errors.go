@@ -36,6 +36,8 @@ type AwayError struct {
 	// IsRefusal is true if the gateway is reachable but rejects the connection, as it does when it
 	// already has a client.
 	IsRefusal bool
+
+	reason error // what an ESPHome device has said, or nil
 }
 
 // Error returns the cause.
@@ -43,6 +45,9 @@ func (e *AwayError) Error() string { return e.Cause }
 
 // Unwrap returns port.ErrGone.
 func (e *AwayError) Unwrap() error { return port.ErrGone }
+
+// Is reports whether target is the error of package esphome that e explains.
+func (e *AwayError) Is(target error) bool { return e.reason == target }
 
 // dialError explains a failed dial.
 func dialError(err error) error {

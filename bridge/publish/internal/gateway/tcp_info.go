@@ -11,6 +11,8 @@ type tcpInfo struct {
 	packetsInFlight uint32
 	probes          uint8 // keepalives and window probes that have had no response
 	silence         time.Duration
+	bytesIn         uint64 // received bytes; 0 without segmentsIn
+	segmentsIn      uint32 // received segments with data; since Linux 4.6
 }
 
 // tcpHistory turns the successive reports about one connection into its state. The zero value is a new connection.

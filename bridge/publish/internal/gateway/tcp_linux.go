@@ -54,6 +54,9 @@ func askKernel(conn net.Conn) (report tcpInfo, ok bool) {
 			acked: info.Bytes_acked, window: info.Snd_wnd, segmentSize: info.Snd_mss, packetsInFlight: info.Unacked, probes: info.Probes,
 			silence: time.Duration(min(info.Last_ack_recv, info.Last_data_recv)) * time.Millisecond,
 		}
+		if info.Data_segs_in > 0 {
+			report.bytesIn, report.segmentsIn = info.Bytes_received, info.Data_segs_in
+		}
 		if report.acked == 0 {
 			report.queued, err = unix.IoctlGetInt(int(fd), unix.SIOCOUTQ)
 		}

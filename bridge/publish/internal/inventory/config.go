@@ -14,7 +14,8 @@ import (
 // TTYRulesLost and Logger. There are no defaults.
 type Config struct {
 	// Policy is the first policy, with the saved choices.
-	Policy profile.Policy
+	Adapters map[string]profile.Candidate // see ruleset.Set
+	Policy   profile.Policy
 	// Host answers the questions about the host's ports.
 	Host wording.Host
 

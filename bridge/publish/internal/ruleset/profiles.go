@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/serialspan/serialspan/bridge/esphome"
 	"github.com/serialspan/serialspan/bridge/internal/kinds"
 	"github.com/serialspan/serialspan/bridge/profile"
 )
@@ -33,6 +34,17 @@ func (set *Set) profileFor(chosen profile.Rule, c profile.Candidate) (profile.Pr
 		set.log.Warn("rule names an unknown profile", "profile", chosen.Profile)
 	}
 	return named, ok
+}
+
+// withKindOfPort gives a rule without a kind that of a Z-Wave proxy, if c is one.
+func withKindOfPort(r profile.Rule, c profile.Candidate) profile.Rule {
+	if !profile.IsGateway(c.Path) {
+		return r
+	}
+	if g, _ := profile.ParseGateway(c.Path); g.Port == esphome.ZWavePort {
+		r.Kind = cmp.Or(r.Kind, "zwave")
+	}
+	return r
 }
 
 // ProfileNamed returns the profile with this name, and false if there is none.

@@ -194,7 +194,11 @@ func describeChange(before, now registry.Status) (kind client.EventKind, text st
 	switch {
 	case isGateway && is == registry.StateAway && was != registry.StateAway:
 		cause := registry.Detail(now.Device.Detail).WithoutHeld()
-		return client.EventUnplugged, fmt.Sprintf("%s on %s has lost its gateway: %s; check the gateway's power and network", name, node, cause), true
+		next := "check the gateway's power and network"
+		if g, _ := profile.ParseGateway(now.Device.Hardware.Path); g.ESPHome { // it may be running, and refuse the key or the port
+			next = "\"serialspan status\" on " + node + " shows the next step"
+		}
+		return client.EventUnplugged, fmt.Sprintf("%s on %s has lost its gateway: %s; %s", name, node, cause, next), true
 	case isGateway && was == registry.StateAway && isUsable:
 		return client.EventBack, fmt.Sprintf("%s on %s has reconnected to its gateway", name, node), false
 	case is == registry.StateAway && was != registry.StateAway:

@@ -124,7 +124,7 @@ func dialledTwice(devices []registry.Status) (all []problem.Problem) {
 	for _, s := range devices {
 		if path := s.Device.Hardware.Path; s.OwnerAlive && profile.IsGateway(path) {
 			if g, err := profile.ParseGateway(path); err == nil && !g.IsLocal() {
-				byAddress[g.Address] = append(byAddress[g.Address], s)
+				byAddress[g.Endpoint()] = append(byAddress[g.Endpoint()], s)
 			}
 		}
 	}
@@ -142,6 +142,9 @@ func dialledTwice(devices []registry.Status) (all []problem.Problem) {
 		next := "if it is the same gateway, give their rules the same name and standby: true, so that only one host connects"
 		if !slices.ContainsFunc(some, func(s registry.Status) bool { return s.Standby == nil }) {
 			next = "if it is the same gateway, give their rules the same name, and list the other hosts under standby in each"
+		}
+		if g, _ := profile.ParseGateway(some[0].Device.Hardware.Path); g.ESPHome {
+			next = "if it is the same ESPHome device, unpublish the port on all hosts but one"
 		}
 		all = append(all, problem.Problem{
 			Code:   problem.NoteGatewayTwice,
