@@ -27,7 +27,7 @@ var floors = [][]string{
 	{"mesh/internal/join", "mesh/internal/trust/admission", "bridge/profile", "bridge/internal/uart", "bridge/use/internal/lifecycle", "bridge/use/internal/reason", "bridge/internal/dialogue/habit", "bridge/internal/stream/deadline", "bridge/internal/protocol/modbus/consumer", "bridge/internal/protocol/zigbee/ash"},
 	{"mesh/internal/underlay", "mesh/internal/tunnel", "mesh/internal/quicnet", "mesh/internal/gossip", "mesh/kubespan", // adapters
 		"mesh/internal/memnet", "mesh/internal/beacon", "mesh/internal/websocket", "bridge/publish/internal/uevent", "bridge/pathwatch", "bridge/mdns", "bridge/internal/kernel/port", "bridge/internal/kernel/pty", "bridge/internal/kernel/seccomp", "bridge/attach/internal/vhci", "bridge/handover",
-		"bridge/internal/backoff", "bridge/internal/stream/link", "bridge/publish/internal/slot", "bridge/publish/internal/early"},
+		"bridge/internal/backoff", "bridge/publish/internal/gatewaykeys", "bridge/internal/stream/link", "bridge/publish/internal/slot", "bridge/publish/internal/early"},
 	{"bridge/use/internal/gather", "bridge/internal/dialogue", "bridge/use/internal/reporter", "bridge/use/internal/requests"}, // components of a use
 	{"bridge/use/internal/assist", "bridge/use/internal/nodeids", "bridge/use/internal/modbusclient"},
 	{"mesh/internal/plane", "mesh/internal/memwg", "bridge/publish/internal/gateway", "bridge/publish/internal/history", "bridge/use"},

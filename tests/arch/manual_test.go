@@ -42,6 +42,7 @@ var blockChecks = map[string]func(t *testing.T, b manual.Block) error{
 	"yaml kubernetes": manual.HasKeys("apiVersion", "kind"), // also checked by TestManual in cmd/serialspan-kube
 	"yaml container":  manual.HasKeys("resources"),          // also checked by TestManual in cmd/serialspan-kube
 	"yaml gitops":     manual.HasKeys("apiVersion", "kind"), // also checked by TestManifestOfGitOps
+	"yaml esphome":    manual.HasKeys("serial_proxy"),       // also checked by TestProxyManual
 	"yaml evcc":       manual.HasKeys("meters"),             // also checked by TestRecipes
 	"yaml hass":       manual.HasKeys("modbus"),             // also checked by TestRecipes
 	"yaml talos":      manual.HasKeys("kind", "machine", "cluster"),

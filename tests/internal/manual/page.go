@@ -71,7 +71,7 @@ func Parse(name, text string) Page {
 }
 
 // Pages returns every Markdown file of the repository.
-func Pages(t *testing.T) (pages []Page) {
+func Pages(t testing.TB) (pages []Page) {
 	t.Helper()
 	err := fs.WalkDir(os.DirFS(lab.Root(t)), ".", func(name string, d fs.DirEntry, err error) error {
 		switch {
@@ -98,7 +98,7 @@ func Pages(t *testing.T) (pages []Page) {
 }
 
 // Blocks returns every code block with the given label. It fails the test if there are none.
-func Blocks(t *testing.T, label string) (blocks []Block) {
+func Blocks(t testing.TB, label string) (blocks []Block) {
 	t.Helper()
 	for _, p := range Pages(t) {
 		for _, b := range p.Blocks {
@@ -114,7 +114,7 @@ func Blocks(t *testing.T, label string) (blocks []Block) {
 }
 
 // FirstBlock returns a page's first code block with the given label.
-func FirstBlock(t *testing.T, page, label string) Block {
+func FirstBlock(t testing.TB, page, label string) Block {
 	t.Helper()
 	blocks := Blocks(t, label)
 	i := slices.IndexFunc(blocks, func(b Block) bool { return b.Page == page })

@@ -82,7 +82,7 @@ type Fixture struct {
 // route. owner and consumer are the agents' binaries, and rules are extra device rules for the owner.
 func NewFixture(t *testing.T, owner, consumer string, ways []Way, rules ...lab.Settings) *Fixture {
 	t.Helper()
-	b := &Fixture{Network: lab.NewNetwork(t, "edge", "server"), Ways: ways, host: make([][]zigbeestick.Event, len(ways))}
+	b := NewEmptyFixture(lab.NewNetwork(t, "edge", "server"), ways)
 	edge, server, links := b.Network.Host("edge"), b.Network.Host("server"), t.TempDir()
 
 	var attachments []lab.Settings
@@ -122,9 +122,14 @@ func NewFixture(t *testing.T, owner, consumer string, ways []Way, rules ...lab.S
 		b.Consumer.WaitDevice(rule["name"].(string))
 	}
 
-	b.startHost(t, ports)
+	b.StartHost(t, ports)
 	b.Settle(t)
 	return b
+}
+
+// NewEmptyFixture returns a Fixture for a test that sets up the routes itself. Call Plug for each, and then StartHost.
+func NewEmptyFixture(network *lab.Network, ways []Way) *Fixture {
+	return &Fixture{Network: network, Ways: ways, host: make([][]zigbeestick.Event, len(ways))}
 }
 
 // Plug starts a route's stick, and returns the path of its tty.
@@ -147,7 +152,8 @@ func (b *Fixture) Plug(t *testing.T, way Way) string {
 	return tty.Path
 }
 
-func (b *Fixture) startHost(t *testing.T, ports []string) {
+// StartHost starts zigbee-herdsman on the host "server". Each port is ADAPTER=PORT, as for zigbee/host.cjs.
+func (b *Fixture) StartHost(t *testing.T, ports []string) {
 	t.Helper()
 	cmd := nodejs.Command(t.Context(), t, b.Network.Host("server"), nodejs.ZigbeeModules(t), "zigbee/host.cjs", ports...)
 	var stderr lab.Buffer
@@ -234,7 +240,7 @@ func (b *Fixture) Ask() {
 		}
 	}
 	b.mu.Unlock()
-	_, _ = b.input.Write(lines) // startHost reports it if host.cjs has exited
+	_, _ = b.input.Write(lines) // StartHost reports it if host.cjs has exited
 }
 
 func (b *Fixture) setPaused(paused bool) {

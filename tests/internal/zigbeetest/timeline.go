@@ -46,6 +46,11 @@ func (s Timeline) hasSince(beginning, end zigbeestick.What, since time.Duration)
 	return false
 }
 
+// HasAnswerSince reports whether a command has succeeded that was issued since the given time.
+func (s Timeline) HasAnswerSince(since time.Duration) bool {
+	return s.hasSince(HostAsked, hostAnswered, since)
+}
+
 // hasOpenCommand reports whether a command issued before the given time is still pending.
 func (s Timeline) hasOpenCommand(before time.Duration) bool {
 	for _, n := range s.begun(HostAsked, 0, before) {

@@ -53,6 +53,8 @@
 //	            standby.json               hosts that keep this one from taking a gateway over
 //	            zigbee.json                the state of the Zigbee assist, kept across a restart
 //	            early-opens.json           the sessions whose first bytes were accepted with their OPEN, kept across a restart
+//	            gateway-keys/HOST%3APORT   the key of an ESPHome device
+//	            gateway-adapters.json      the USB adapters on ESPHome devices, which select their profiles
 //	            modbus.running             empty; a clean stop removes it
 //	            history/NAME.history       what a device with keep_history sent
 //	consumer    opened.json                the device names that this host opened, with their stick and owner
