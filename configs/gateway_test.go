@@ -18,6 +18,7 @@ func TestGatewayRules(t *testing.T) {
 	yes, member := []string{"true"}, identity.NodeID{1}.String()
 	for want, rules := range map[string][]configs.Rule{
 		"": {{Connect: raw, Line: "9600n81", Protocol: "modbus"}, {Connect: telnet, Line: "9600e71", DTR: "off", CloseUnused: true},
+			{Connect: "esphome://esp/a", KeyFile: "/key", Line: "9600e71", RTS: "on"}, {Connect: "esphome://esp/b"},
 			{Connect: "modbus://inv", Modbus: configs.Modbus{Timeout: time.Minute, ConnectPause: time.Second}},
 			{Connect: "tcp://a:23", Name: "a", Standby: yes}, {Connect: "tcp://b:23", Name: "b", Hold: time.Minute, Standby: []string{member}}, {Connect: "unix:/c", Standby: []string{"false"}}},
 		"rules[0].line: modbus://inv:502 speaks Modbus TCP":   {{Connect: "modbus://inv", Line: "9600n81", Protocol: "modbus"}},
@@ -49,6 +50,10 @@ func TestGatewayRules(t *testing.T) {
 		"standby: cannot combine true":                        {{Connect: raw, Name: "zwave", Standby: []string{"true", member}}},
 		"standby[0]: \"shed\" is neither a NodeID":            {{Connect: raw, Name: "zwave", Standby: []string{"shed"}}},
 		"to 64 members each":                                  {{Connect: raw, Name: "zwave", Standby: slices.Repeat([]string{member}, 65)}},
+		"standby: an ESPHome device keeps its port":           {{Connect: "esphome://esp/a", Name: "a", Standby: yes}},
+		"line: ESPHome does not support XON/XOFF":             {{Connect: "esphome://esp/a", Line: "9600n81/xonxoff"}},
+		"key_file: only an ESPHome device has a key":          {{Connect: raw, KeyFile: "/key"}},
+		"rules[2].connect: uses the same gateway":             {{Connect: "esphome://esp/a"}, {Connect: "esphome://esp/b"}, {Connect: "esphome://esp:6053/a"}},
 		"keep_history: requires a history size":               {{Connect: raw, KeepHistory: true}},
 	} {
 		config := configs.Default()

@@ -21,6 +21,7 @@ func TestAnnouncedGateways(t *testing.T) {
 	}, map[string]string{"slzb.local:1": "zigbee"})
 	want := []client.Gateway{
 		{Address: "tcp://slzb.local:1", IP: "192.0.2.7", Name: "radio", Kind: "zigbee", Serial: "42", Device: "zigbee"},
+		{Address: "esphome://zwa.local:3/zwave", IP: "192.0.2.7", Name: "not raw", Kind: "zwave"},
 		{Address: "rfc2217://192.0.2.7:4", IP: "192.0.2.7", Name: "boiler"},
 	}
 	if !slices.Equal(got, want) {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/bridge/internal/chans"
@@ -47,10 +48,11 @@ func (p *Publisher) findProxyPort(what string) (proxyPort, bool) {
 	}
 	chosen, by := snapshot.Policy.Choose(c)
 	spec := gateway.Spec{Gateway: g, Name: c.Path, KeyFile: chosen.Rule.KeyFile, Adapter: adapters[c.Path]}
-	if by != "" {
+	isPublished := ruleset.IsByRuleOrCommand(by)
+	if isPublished {
 		spec.Name = cmp.Or(snapshot.NameOf(c), c.Path)
 	}
-	return proxyPort{Spec: spec, isPublished: by != ""}, true
+	return proxyPort{Spec: spec, isPublished: isPublished}, true
 }
 
 // PublishWithKey is like Publish, but first stores the encryption key of the ESPHome device that has the port. It
@@ -189,8 +191,9 @@ func (p *Publisher) deleteKey(host string) {
 	}
 }
 
-// hostsOf returns the HOST:PORT of each ESPHome device that a rule or a choice names.
+// hostsOf returns the HOST:PORT of each ESPHome device that a rule or a choice publishes.
 func hostsOf(policy profile.Policy) map[string]bool {
+	policy.Choices = slices.DeleteFunc(slices.Clone(policy.Choices), func(c profile.Choice) bool { return c.Unpublished })
 	hosts := map[string]bool{}
 	for _, m := range ruleset.MatchesOf(policy) {
 		if g, err := profile.ParseGateway(m.Path); err == nil && g.ESPHome {
