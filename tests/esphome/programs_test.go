@@ -3,7 +3,6 @@ package esphome
 import (
 	"context"
 	"fmt"
-	"io"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -98,7 +97,7 @@ func newHouse(t *testing.T) *house {
 	for i := range schemes {
 		h.ttys = append(h.ttys, map[esphometest.Port]string{
 			esphometest.RS485:   lab.NewModbusBus(t, 9600).Path,
-			esphometest.Console: newEcho(t).Path,
+			esphometest.Console: esphometest.NewEcho(t).Path,
 			esphometest.Zigbee:  zigbee.Plug(t, zigbee.Ways[i]),
 			esphometest.ZWave:   zwavetest.StartStick(t, h.esp, nodejs.Modules(t), 5555+i).Path,
 		})
@@ -112,24 +111,13 @@ func newHouse(t *testing.T) *house {
 	zwave := zwavetest.StartService(t, h.server.Host(), nodejs.Modules(t), zwavePaths)
 	for i, scheme := range schemes {
 		for _, p := range []program{
-			h.startMbpoll(filepath.Join(links, "meter-"+scheme)), h.startPyserial(7000 + i), herdsman(zigbee, i), zwaveJS(zwave, zwavePaths[i]),
+			h.startMbpoll(filepath.Join(links, "meter-"+scheme)), h.startPyserial(7000+i, scheme), herdsman(zigbee, i), zwaveJS(zwave, zwavePaths[i]),
 		} {
 			p.scheme = scheme
 			h.programs = append(h.programs, p)
 		}
 	}
 	return h
-}
-
-func newEcho(t *testing.T) *lab.TTY {
-	tty := lab.NewTTY(t)
-	var echoing sync.WaitGroup
-	echoing.Go(func() { _, _ = io.Copy(tty, tty) })
-	t.Cleanup(func() {
-		_ = tty.SetDeadline(time.Unix(1, 0))
-		echoing.Wait()
-	})
-	return tty
 }
 
 func (h *house) startControl() {
@@ -242,9 +230,13 @@ func (h *house) startMbpoll(path string) program {
 
 var wrongLine = regexp.MustCompile(`(?m)^wrong .*`)
 
-func (h *house) startPyserial(port int) program {
+func (h *house) startPyserial(port int, scheme string) program {
+	url := fmt.Sprint("rfc2217://127.0.0.1:", port)
+	if scheme == "tcp" {
+		url += "?ign_set_control" // a raw gateway refuses DTR and RTS
+	}
 	script := filepath.Join(lab.Root(h.t), "tests/clients/pyserial_echo.py")
-	p := lab.Run(h.t, h.server.Host(), esphometest.Python(h.t), "-P", script, fmt.Sprint("rfc2217://127.0.0.1:", port))
+	p := lab.Run(h.t, h.server.Host(), esphometest.Python(h.t), "-P", script, url)
 	return program{
 		name: "pyserial", watch: counting(func() int { return strings.Count(p.Output(), "ok\n") }),
 		wrong: func() []string { return wrongLine.FindAllString(p.Output(), -1) },
