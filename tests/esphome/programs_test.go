@@ -25,12 +25,17 @@ import (
 // backWithin is how soon after the end of a fault a program must work again through the proxy.
 const backWithin = 10 * time.Second
 
+// herdsmanDelay is what zigbee-herdsman can add to that. If the stick's report of its failure is lost, herdsman waits for
+// its own timeouts before it exits, and it starts again 2 s later.
+const herdsmanDelay = 15 * time.Second
+
 // schemes are the two ways to each kind of device. The second is the control: ser2net on the firmware's host.
 var schemes = []string{"esphome", "tcp"}
 
 // program is a running program that uses one device.
 type program struct {
 	name, scheme string
+	ownDelay     time.Duration // extends backWithin
 	// watch returns a function that reports whether the program has succeeded since the call of watch.
 	watch func() (hasSucceeded func() bool)
 	wrong func() []string // the wrong values so far
@@ -184,8 +189,8 @@ func (h *house) checkRecovery() {
 	for i, p := range h.programs {
 		wrong := p.wrong()
 		h.t.Logf("%s through %s:// was back after %.1f s, with %d wrong values", p.name, p.scheme, took[i].Seconds(), len(wrong))
-		if p.scheme == "esphome" && (took[i] > backWithin || len(wrong) > 0) {
-			h.t.Errorf("%s was back after %v with the wrong values %q, want at most %v and none", p.name, took[i], wrong, backWithin)
+		if limit := backWithin + p.ownDelay; p.scheme == "esphome" && (took[i] > limit || len(wrong) > 0) {
+			h.t.Errorf("%s was back after %v with the wrong values %q, want at most %v and none", p.name, took[i], wrong, limit)
 		}
 	}
 
@@ -249,7 +254,7 @@ func herdsman(f *zigbeetest.Fixture, route int) program {
 		since := zigbeestick.Now()
 		return func() bool { return f.Timeline(route).HasAnswerSince(since) }
 	}
-	return program{name: "zigbee-herdsman", watch: watch, wrong: func() []string {
+	return program{name: "zigbee-herdsman", ownDelay: herdsmanDelay, watch: watch, wrong: func() []string {
 		var cost zigbeetest.Cost
 		if cost.Add(f.Timeline(route), 0, zigbeestick.Now()); cost.Doubled > 0 {
 			return []string{cost.String()}

@@ -64,14 +64,11 @@ func TestProxyAfterOwnCrash(t *testing.T) {
 	s := newSite(t)
 	esp := esphometest.Start(t, s.esp, nil)
 	s.shed.MustRun("publish", esp.Address(esphometest.RS485), "--name", "meter", "--key-file", esp.KeyFile)
-	if out, err := s.shed.Host().Command(t.Context(), "sysctl", "-qw", "net.ipv4.tcp_orphan_retries=1").CombinedOutput(); err != nil {
-		t.Fatalf("make the kernel forget closed connections: %v: %s", err, out)
-	}
 	s.shed.MustRun("replug", "meter") // so that the next process does not begin with the same local port
 
 	mend := s.network.Cut(t, s.esp, lab.Drop)
+	lab.Pass(t, 8*time.Second) // a connection that may be kept then ends with a reset, which the kernel does not repeat
 	s.shed.Kill()
-	lab.Pass(t, 5*time.Second)
 	mend()
 	s.shed.Start()
 	s.shed.WaitControl()

@@ -73,10 +73,7 @@ func (c *ProxyPort) SetLine(s line.Settings) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	sent := s
-	if sent.Flow == line.FlowXONXOFF {
-		sent.Flow = line.FlowNone
-	}
+	sent := withoutXONXOFF(s)
 	if !c.proxy.Info().IsZWave && esphome.Lacks(sent) == "" {
 		if err := c.requestLocked(func() { c.proxy.SetLine(sent) }); err != nil {
 			return err
@@ -94,15 +91,24 @@ func (c *ProxyPort) SetLine(s line.Settings) error {
 	return nil
 }
 
+func withoutXONXOFF(s line.Settings) line.Settings {
+	if s.Flow == line.FlowXONXOFF {
+		s.Flow = line.FlowNone
+	}
+	return s
+}
+
 // whyNotSetLocked returns why the last line settings are not in force, or "" if they are. mu is held.
 func (c *ProxyPort) whyNotSetLocked() string {
 	switch {
 	case c.proxy.Info().IsZWave && c.asked != c.line:
 		return fmt.Sprintf("a Z-Wave proxy has no line settings, so %v is not applied", c.asked)
-	case esphome.Lacks(c.asked) != "":
+	case esphome.Lacks(withoutXONXOFF(c.asked)) != "":
 		return fmt.Sprintf("ESPHome does not support %s, so it cannot set %v", esphome.Lacks(c.asked), c.asked)
 	case c.proxy.LineResult() == esphome.ResultRefused:
 		return fmt.Sprintf("the ESPHome device has refused %v", c.asked)
+	case c.asked.Flow == line.FlowXONXOFF:
+		return fmt.Sprintf("ESPHome does not support XON/XOFF, so the port runs at %v without flow control", c.line)
 	}
 	return ""
 }
