@@ -12,6 +12,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/profile"
 	"github.com/serialspan/serialspan/bridge/publish/internal/gateway"
 	"github.com/serialspan/serialspan/bridge/publish/internal/gatewaykeys"
+	"github.com/serialspan/serialspan/bridge/publish/internal/inventory"
 	"github.com/serialspan/serialspan/bridge/publish/internal/ruleset"
 	"github.com/serialspan/serialspan/registry/naming"
 )
@@ -20,9 +21,12 @@ import (
 // select the profiles. Callers store the value as JSON.
 type Adapters = map[string]profile.Candidate
 
-// proxies is what the Publisher knows about ESPHome devices. Publisher.mu guards all fields but keys.
-type proxies struct {
-	keys     gatewaykeys.Dir
+// Proxies is the part of a Publisher that keeps the keys and adapters of ESPHome devices. It is safe for concurrent use.
+type Proxies struct {
+	publisher *Publisher
+	keys      gatewaykeys.Dir
+
+	// Publisher.mu guards the remaining fields.
 	adapters Adapters // is replaced, and never modified
 	saved    Adapters // the last value passed to Config.OnAdapters
 	// hosts has the HOST:PORT of each device that a rule or a choice named at the last reconcile.
@@ -35,11 +39,11 @@ type proxyPort struct {
 	isPublished bool
 }
 
-// findProxyPort returns the port that an address or a device's name means, and false unless it is on an ESPHome device.
-func (p *Publisher) findProxyPort(what string) (proxyPort, bool) {
-	p.mu.Lock()
-	snapshot, adapters := p.inventory.Snapshot(), p.proxies.adapters
-	p.mu.Unlock()
+// findPort returns the port that an address or a device's name means, and false unless it is on an ESPHome device.
+func (x *Proxies) findPort(what string) (proxyPort, bool) {
+	x.publisher.mu.Lock()
+	snapshot, adapters := x.publisher.inventory.Snapshot(), x.adapters
+	x.publisher.mu.Unlock()
 
 	c, err := snapshot.PortNamed(what, true)
 	g, _ := profile.ParseGateway(c.Path)
@@ -55,48 +59,48 @@ func (p *Publisher) findProxyPort(what string) (proxyPort, bool) {
 	return proxyPort{Spec: spec, isPublished: isPublished}, true
 }
 
-// PublishWithKey is like Publish, but first stores the encryption key of the ESPHome device that has the port. It
+// PublishWithKey is like Publisher.Publish, but first stores the encryption key of the ESPHome device that has the port. It
 // changes nothing unless the device accepts the key. The key then serves all ports at that HOST:PORT, and is deleted
 // with the last of them.
-func (p *Publisher) PublishWithKey(ctx context.Context, port string, choice profile.Choice, key []byte) (client.SerialPort, error) {
-	found, err := p.portWithKey(port)
+func (x *Proxies) PublishWithKey(ctx context.Context, port string, choice profile.Choice, key []byte) (client.SerialPort, error) {
+	found, err := x.portWithKey(port)
 	if err != nil {
 		return client.SerialPort{}, err
 	}
 	found.Key = key
-	if err := p.identify(ctx, found); err != nil {
+	if err := x.identify(ctx, found); err != nil {
 		return client.SerialPort{}, proxyRefusal(found, err)
 	}
 
-	if err := p.proxies.keys.Put(found.Gateway.Address, key); err != nil {
+	if err := x.keys.Put(found.Gateway.Address, key); err != nil {
 		return client.SerialPort{}, client.Errorf(client.Failed, "check the state directory", "publish %s: %v", found.Gateway, err)
 	}
-	published, err := p.publish(ctx, port, choice)
-	if !hostsOf(p.currentPolicy())[found.Gateway.Address] {
-		p.deleteKey(found.Gateway.Address)
+	published, err := x.publisher.decide(ctx, port, inventory.Command{Choice: choice})
+	if !hostsOf(x.publisher.currentPolicy())[found.Gateway.Address] {
+		x.deleteKey(found.Gateway.Address)
 	}
 	return published, err
 }
 
-// PublishWithoutKey is like Publish, but first deletes the key that PublishWithKey has stored for the port's device.
-func (p *Publisher) PublishWithoutKey(ctx context.Context, port string, choice profile.Choice) (client.SerialPort, error) {
-	found, err := p.portWithKey(port)
+// PublishWithoutKey is like Publisher.Publish, but first deletes the key that PublishWithKey has stored for the port's device.
+func (x *Proxies) PublishWithoutKey(ctx context.Context, port string, choice profile.Choice) (client.SerialPort, error) {
+	found, err := x.portWithKey(port)
 	if err != nil {
 		return client.SerialPort{}, err
 	}
-	if err := p.identify(ctx, found); gateway.IsMistake(err) { // the device still needs its key
+	if err := x.identify(ctx, found); gateway.IsMistake(err) { // the device still needs its key
 		return client.SerialPort{}, proxyRefusal(found, err)
 	}
 
-	if err := p.proxies.keys.Delete(found.Gateway.Address); err != nil {
+	if err := x.keys.Delete(found.Gateway.Address); err != nil {
 		return client.SerialPort{}, client.Errorf(client.Failed, "check the state directory", "publish %s: %v", found.Gateway, err)
 	}
-	return p.publish(ctx, port, choice)
+	return x.publisher.decide(ctx, port, inventory.Command{Choice: choice})
 }
 
 // portWithKey returns the port of a command that changes the stored key.
-func (p *Publisher) portWithKey(port string) (proxyPort, error) {
-	found, ok := p.findProxyPort(port)
+func (x *Proxies) portWithKey(port string) (proxyPort, error) {
+	found, ok := x.findPort(port)
 	switch {
 	case !ok:
 		return found, client.Errorf(client.Invalid, "use the name of such a device, or an address such as esphome://HOST/PORTNAME",
@@ -110,15 +114,15 @@ func (p *Publisher) portWithKey(port string) (proxyPort, error) {
 
 // refuseMistake refuses to publish a new port if its ESPHome device lacks it, or wants another key. A device that
 // does not respond is published like any other gateway.
-func (p *Publisher) refuseMistake(ctx context.Context, port string) error {
-	found, ok := p.findProxyPort(port)
+func (x *Proxies) refuseMistake(ctx context.Context, port string) error {
+	found, ok := x.findPort(port)
 	if !ok || found.isPublished {
 		return nil
 	}
 
-	err := found.LoadKey(p.proxies.keys)
+	err := found.LoadKey(x.keys)
 	if err == nil {
-		err = p.identify(ctx, found)
+		err = x.identify(ctx, found)
 	}
 	if gateway.IsMistake(err) || (err != nil && found.Gateway.Port == "") {
 		return proxyRefusal(found, err)
@@ -127,10 +131,10 @@ func (p *Publisher) refuseMistake(ctx context.Context, port string) error {
 }
 
 // identify asks the device about the port, and remembers its adapter.
-func (p *Publisher) identify(ctx context.Context, port proxyPort) error {
-	adapter, err := (&gateway.Dialer{Dial: p.dial}).Identify(ctx, port.Spec)
+func (x *Proxies) identify(ctx context.Context, port proxyPort) error {
+	adapter, err := (&gateway.Dialer{Dial: x.publisher.dial}).Identify(ctx, port.Spec)
 	if err == nil {
-		p.noteAdapter(port.Gateway.String(), adapter)
+		x.noteAdapter(port.Gateway.String(), adapter)
 	}
 	return err
 }
@@ -148,46 +152,46 @@ func proxyRefusal(port proxyPort, err error) error {
 }
 
 // noteAdapter records the adapter of the port at path, for the next reconcile. adapter is zero for a plain UART.
-func (p *Publisher) noteAdapter(path string, adapter profile.Candidate) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (x *Proxies) noteAdapter(path string, adapter profile.Candidate) {
+	x.publisher.mu.Lock()
+	defer x.publisher.mu.Unlock()
 	all := Adapters{}
-	maps.Copy(all, p.proxies.adapters)
+	maps.Copy(all, x.adapters)
 	if all[path] = adapter; adapter == (profile.Candidate{}) {
 		delete(all, path)
 	}
-	p.proxies.adapters = all
-	chans.Signal(p.rescan)
+	x.adapters = all
+	chans.Signal(x.publisher.rescan)
 }
 
-// tidyProxies deletes the key and the adapters of each ESPHome device whose last port is gone, and saves the adapters.
+// tidy deletes the key and the adapters of each ESPHome device whose last port is gone, and saves the adapters.
 // Only Run calls it.
-func (p *Publisher) tidyProxies() {
-	policy := p.currentPolicy()
+func (x *Proxies) tidy() {
+	policy := x.publisher.currentPolicy()
 	hosts := hostsOf(policy)
 
-	p.mu.Lock()
-	gone := maps.Clone(p.proxies.hosts)
+	x.publisher.mu.Lock()
+	gone := maps.Clone(x.hosts)
 	maps.DeleteFunc(gone, func(host string, _ bool) bool { return hosts[host] || policy.RulesLost })
-	adapters, saved := maps.Clone(p.proxies.adapters), p.proxies.saved
+	adapters, saved := maps.Clone(x.adapters), x.saved
 	maps.DeleteFunc(adapters, func(path string, _ profile.Candidate) bool {
 		g, _ := profile.ParseGateway(path)
 		return gone[g.Address]
 	})
-	p.proxies.hosts, p.proxies.adapters, p.proxies.saved = hosts, adapters, adapters
-	p.mu.Unlock()
+	x.hosts, x.adapters, x.saved = hosts, adapters, adapters
+	x.publisher.mu.Unlock()
 
 	for host := range gone {
-		p.deleteKey(host)
+		x.deleteKey(host)
 	}
-	if !maps.Equal(adapters, saved) && p.config.OnAdapters != nil {
-		p.config.OnAdapters(maps.Clone(adapters))
+	if !maps.Equal(adapters, saved) && x.publisher.config.OnAdapters != nil {
+		x.publisher.config.OnAdapters(maps.Clone(adapters))
 	}
 }
 
-func (p *Publisher) deleteKey(host string) {
-	if err := p.proxies.keys.Delete(host); err != nil {
-		p.log.Warn("key of an ESPHome device is still stored", "path", host, "err", err)
+func (x *Proxies) deleteKey(host string) {
+	if err := x.keys.Delete(host); err != nil {
+		x.publisher.log.Warn("key of an ESPHome device is still stored", "path", host, "err", err)
 	}
 }
 

@@ -81,7 +81,7 @@ func (h *proxyHost) storedKeys() int {
 }
 
 func (h *proxyHost) publishWithKey(port, name string, key []byte) error {
-	_, err := h.Publisher.PublishWithKey(h.Ctx, port, profile.Choice{Name: name}, key)
+	_, err := h.Publisher.Proxies.PublishWithKey(h.Ctx, port, profile.Choice{Name: name}, key)
 	return err
 }
 
@@ -100,7 +100,7 @@ func TestProxyStoresOnlyKeysThatWork(t *testing.T) {
 		wantRefusal(t, h.publishWithKey("esphome://esp/typo", "dev", espKey), espUARTAddress+", "+espUSBAddress)
 		wantRefusal(t, h.publishWithKey("esphome://esp", "dev", espKey), espUARTAddress+", "+espUSBAddress)
 		wantRefusal(t, h.publishWithKey("tcp://esp:23", "dev", espKey), "only a port of an ESPHome device")
-		_, err = h.Publisher.PublishWithKey(h.Ctx, espUARTAddress, profile.Choice{Name: "dev", Options: profile.Options{Standby: true}}, espKey)
+		_, err = h.Publisher.Proxies.PublishWithKey(h.Ctx, espUARTAddress, profile.Choice{Name: "dev", Options: profile.Options{Standby: true}}, espKey)
 		wantRefusal(t, err, "150 s")
 		h.esp.do(func() { h.esp.isOff = true })
 		wantRefusal(t, h.publishWithKey(espUARTAddress, "dev", espKey), "no route")
@@ -113,7 +113,7 @@ func TestProxyStoresOnlyKeysThatWork(t *testing.T) {
 			t.Fatal(err)
 		}
 		wantRefusal(t, h.publishWithKey("dev", "", espOtherKey), "refused the encryption key")
-		_, err = h.Publisher.PublishWithoutKey(h.Ctx, "dev", profile.Choice{})
+		_, err = h.Publisher.Proxies.PublishWithoutKey(h.Ctx, "dev", profile.Choice{})
 		wantRefusal(t, err, "requires an encryption key")
 		if _, err := h.Publisher.Publish(h.Ctx, espUSBAddress, profile.Choice{Name: "stick"}); err != nil {
 			t.Fatal(err)
@@ -147,7 +147,7 @@ func TestProxyNeverDropsItsKey(t *testing.T) {
 			if bytes.Equal(key, espOtherKey) {
 				err = h.publishWithKey("dev", "", key)
 			} else {
-				_, err = h.Publisher.PublishWithoutKey(h.Ctx, "dev", profile.Choice{})
+				_, err = h.Publisher.Proxies.PublishWithoutKey(h.Ctx, "dev", profile.Choice{})
 			}
 			if h.wantProblem(); err != nil {
 				t.Errorf("%s: following the advice returned %v", cause, err)

@@ -143,14 +143,10 @@ func inspectPort(one *client.SerialPort, at func(path string) error) {
 // name of a tty, the name of a device, or the address of a gateway. Publish returns when the port is
 // published. For a gateway, it also waits for the first attempt to connect.
 func (p *Publisher) Publish(ctx context.Context, port string, choice profile.Choice) (client.SerialPort, error) {
-	if err := p.refuseMistake(ctx, port); err != nil {
+	if err := p.refuseLoop(ctx, port); err != nil {
 		return client.SerialPort{}, err
 	}
-	return p.publish(ctx, port, choice)
-}
-
-func (p *Publisher) publish(ctx context.Context, port string, choice profile.Choice) (client.SerialPort, error) {
-	if err := p.refuseLoop(ctx, port); err != nil {
+	if err := p.Proxies.refuseMistake(ctx, port); err != nil {
 		return client.SerialPort{}, err
 	}
 	return p.decide(ctx, port, inventory.Command{Choice: choice})

@@ -17,7 +17,7 @@ func BenchmarkESPHome(b *testing.B) {
 	tb, s := interruptible(b), newSamples(b)
 	network, secret, link := lab.NewNetwork(tb, "esp", "shed", "server"), lab.NewSecret(tb), filepath.Join(tb.TempDir(), "echo")
 	esp := esphometest.Start(tb, network.Host("esp"), map[esphometest.Port]string{
-		esphometest.Console: esphometest.NewEcho(tb).Path, esphometest.Zigbee: esphometest.NewEcho(tb).Path,
+		esphometest.Console: lab.NewEchoTTY(tb).Path, esphometest.Zigbee: lab.NewEchoTTY(tb).Path,
 	})
 
 	shed := lab.StartAgent(tb, network.Host("shed"), "shed", secret, nil)

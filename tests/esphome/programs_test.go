@@ -102,7 +102,7 @@ func newHouse(t *testing.T) *house {
 	for i := range schemes {
 		h.ttys = append(h.ttys, map[esphometest.Port]string{
 			esphometest.RS485:   lab.NewModbusBus(t, 9600).Path,
-			esphometest.Console: esphometest.NewEcho(t).Path,
+			esphometest.Console: lab.NewEchoTTY(t).Path,
 			esphometest.Zigbee:  zigbee.Plug(t, zigbee.Ways[i]),
 			esphometest.ZWave:   zwavetest.StartStick(t, h.esp, nodejs.Modules(t), 5555+i).Path,
 		})

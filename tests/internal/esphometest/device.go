@@ -2,14 +2,11 @@ package esphometest
 
 import (
 	"fmt"
-	"io"
 	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -87,16 +84,4 @@ func (d *Device) Log() string { return d.process.Output() }
 // Address returns the address with which a port is published.
 func (d *Device) Address(port Port) string {
 	return fmt.Sprintf("esphome://%s/%s", d.Host.Addr, url.PathEscape(string(port)))
-}
-
-// NewEcho returns a device that echoes at once.
-func NewEcho(tb testing.TB) *lab.TTY {
-	tty := lab.NewTTY(tb)
-	var echoing sync.WaitGroup
-	echoing.Go(func() { _, _ = io.Copy(tty, tty) })
-	tb.Cleanup(func() {
-		_ = tty.SetDeadline(time.Unix(1, 0))
-		echoing.Wait()
-	})
-	return tty
 }

@@ -14,8 +14,9 @@ import (
 // TTYRulesLost and Logger. There are no defaults.
 type Config struct {
 	// Policy is the first policy, with the saved choices.
-	Adapters map[string]profile.Candidate // see ruleset.Set
-	Policy   profile.Policy
+	Policy profile.Policy
+	// Adapters is ruleset.Set.Adapters until the first listing. Default: none.
+	Adapters map[string]profile.Candidate
 	// Host answers the questions about the host's ports.
 	Host wording.Host
 
