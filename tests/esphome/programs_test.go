@@ -25,9 +25,13 @@ import (
 // backWithin is how soon after the end of a fault a program must work again through the proxy.
 const backWithin = 10 * time.Second
 
-// herdsmanDelay is what zigbee-herdsman can add to that. If the stick's report of its failure is lost, herdsman waits for
-// its own timeouts before it exits, and it starts again 2 s later.
-const herdsmanDelay = 15 * time.Second
+// A fault can lose a frame of a radio stick, through any gateway. Its program then adds its own timeouts to backWithin.
+const (
+	// herdsmanDelay follows a lost report of the stick's failure: herdsman times out, exits, and starts again.
+	herdsmanDelay = 15 * time.Second
+	// zwaveDelay follows a lost callback, for which Z-Wave JS waits before it resets the stick.
+	zwaveDelay = 30 * time.Second
+)
 
 // schemes are the two ways to each kind of device. The second is the control: ser2net on the firmware's host.
 var schemes = []string{"esphome", "tcp"}
@@ -273,5 +277,5 @@ func zwaveJS(s *zwavetest.Service, path string) program {
 		}
 		return n
 	}
-	return program{name: "Z-Wave JS", watch: counting(reads), wrong: func() []string { return nil }}
+	return program{name: "Z-Wave JS", ownDelay: zwaveDelay, watch: counting(reads), wrong: func() []string { return nil }}
 }

@@ -64,12 +64,15 @@ func TestProxyAfterOwnCrash(t *testing.T) {
 	s := newSite(t)
 	esp := esphometest.Start(t, s.esp, nil)
 	s.shed.MustRun("publish", esp.Address(esphometest.RS485), "--name", "meter", "--key-file", esp.KeyFile)
-	s.shed.MustRun("replug", "meter") // so that the next process does not begin with the same local port
+	logged := len(esp.Log())
 
 	mend := s.network.Cut(t, s.esp, lab.Drop)
 	lab.Pass(t, 8*time.Second) // a connection that may be kept then ends with a reset, which the kernel does not repeat
 	s.shed.Kill()
 	mend()
+	if strings.Contains(esp.Log()[logged:], "Reading failed") {
+		t.Fatal("the firmware has noticed the end of the old connection, so the test shows nothing")
+	}
 	s.shed.Start()
 	s.shed.WaitControl()
 
@@ -78,7 +81,4 @@ func TestProxyAfterOwnCrash(t *testing.T) {
 		_, err := s.shed.Run("replug", "meter")
 		return err
 	})
-	if !strings.Contains(esp.Log(), "Only one API subscription") {
-		t.Error("the old connection did not hold the port, so the test shows nothing")
-	}
 }
