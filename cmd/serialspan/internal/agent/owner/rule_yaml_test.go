@@ -35,6 +35,7 @@ func TestPrintedRuleLoads(t *testing.T) {
 			Match: profile.Match{Path: "modbus://192.0.2.1:502"}, Name: "inverter", Standby: true, StandbyNodes: nodes, Access: profile.AccessAll,
 			Modbus: profile.Modbus{ConnectPause: time.Second},
 		},
+		{Match: profile.Match{Path: "esphome://192.0.2.2:6053/RS-232%20Port%201"}, KeyFile: filepath.Join(t.TempDir(), "garage.key")},
 	}
 
 	isSet := map[string]bool{"MaxStaleToDevice": true}    // only a profile has this key
