@@ -10,7 +10,8 @@ import (
 // value is the default is listed here.
 func TestConfigDefaults(t *testing.T) {
 	zeroIsDefault := []string{
-		"Policy", "Names", "USBBuses", "OnUSBBuses", "OnlyKnown", "OnlyAsked", "Restrictions", "RestrictionsLost", "TTYRules", "TTYRulesLost",
+		"Policy", "KeyDir", "Adapters", "OnAdapters",
+		"Names", "USBBuses", "OnUSBBuses", "OnlyKnown", "OnlyAsked", "Restrictions", "RestrictionsLost", "TTYRules", "TTYRulesLost",
 		"NameRecords", "ChoicesLost", "Handovers", "EarlyOpens", "OnEarlyOpens", "OnHandovers", "AfterCrash", "Histories", "PollInterval", "Self",
 	}
 	config := Config{}.withDefaults(new(discovery))
