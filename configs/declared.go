@@ -25,11 +25,14 @@ const declaredKey = "devices.rules[0]"
 // whose numbers change.
 var declarablePath = regexp.MustCompile(`^/dev/tty(S|AMA|AML|SC|THS|mxc)[0-9]{1,3}$`)
 
+// declarableKeyFile matches the keys of ESPHome devices that the chart mounts from its Secret.
+var declarableKeyFile = regexp.MustCompile(`^/etc/serialspan-keys/[-\w.]+[.]key$`)
+
 // ruleKey matches the key of a rule in a message.
 var ruleKey = regexp.MustCompile(`devices\.rules\[\d+]`)
 
 // DeclaredRule reads the rule of the device name from YAML or JSON that is not part of the configuration. Its author
-// may have no access to this host, so the rule cannot name a file or a socket. The environment has no effect.
+// may have no access to this host, so the rule cannot name a socket, or a file other than such a key. The environment has no effect.
 //
 // Each error is a *Problem whose Key begins with source. The rule is then incomplete.
 func (c Config) DeclaredRule(name, source string, text []byte) (Rule, error) {
@@ -76,6 +79,9 @@ func decodeDeclared(where *places, text []byte) (rule Rule) {
 func checkDeclared(where *places, rule Rule) {
 	if g, _ := profile.ParseGateway(rule.Connect); g.Network == "unix" {
 		where.report(declaredKey+".connect", "cannot be a UNIX socket").advise("publish it in the host's own configuration")
+	}
+	if rule.KeyFile != "" && !declarableKeyFile.MatchString(rule.KeyFile) { // the value is not quoted, because it may be the key
+		where.report(declaredKey+".key_file", "is not a file of the agents' Secret").advise("use /etc/serialspan-keys/NAME.key")
 	}
 
 	switch m := rule.Match; {

@@ -80,7 +80,8 @@ var kubernetesLimits = map[string]object{
 	"Match.Serial": {"minLength": 1},
 	"Match.Port":   {"minLength": 1},
 	"Match.Path":   {"minLength": 1, "description": "A built-in serial port, such as /dev/ttyS1"},
-	"Rule.Connect": {"pattern": "^(tcp|rfc2217|modbus)://", "description": "The address of a gateway: tcp://, rfc2217:// or modbus://HOST:PORT."},
+	"Rule.Connect": {"pattern": "^(tcp|rfc2217|modbus|esphome)://", "description": "The address of a gateway: tcp://, rfc2217:// or modbus://HOST:PORT, or esphome://HOST/PORTNAME."},
+	"Rule.KeyFile": {"pattern": `^/etc/serialspan-keys/[-\w.]+[.]key$`, "description": "With esphome://, /etc/serialspan-keys/NAME.key, where NAME.key is a key in the agents' Secret."},
 	"Rule.Allow":   {"minItems": 1, "description": "The hosts that may open the device: names of Kubernetes nodes, NodeIDs, all or none. Default: devices.default_allow, else every member."},
 	"Rule.Match": {"description": "The keys that the port must have.", "x-kubernetes-validations": []object{{
 		"rule":    "has(self.serial) || has(self.port) || has(self.path)",

@@ -120,14 +120,14 @@ spec:
                   allow_read: {"description":"Additional members with read-only access (\"serialspan monitor\", attachments with read_only). Also accepts `all` and `none`.","items":{"type":"string"},"type":"array"}
                   busy: {"description":"What happens when a second consumer opens the device. `kick`: it replaces the first. `refuse`: it gets an error. `wait`: it waits until the first closes the device, but `run`, `console` and `OpenPort` give up after 3 s unless told to wait, and a PTY is hung up after 15 s. `share`: both use it.","enum":["kick","refuse","wait","share"],"type":"string"}
                   close_unused: {"description":"Close the port when its last consumer leaves, so that other programs can use it. Each open toggles DTR and RTS, which resets many boards. Cannot be combined with history.","type":"boolean"}
-                  connect: {"description":"The address of a gateway: tcp://, rfc2217:// or modbus://HOST:PORT.","pattern":"^(tcp|rfc2217|modbus)://","type":"string"}
+                  connect: {"description":"The address of a gateway: tcp://, rfc2217:// or modbus://HOST:PORT, or esphome://HOST/PORTNAME.","pattern":"^(tcp|rfc2217|modbus|esphome)://","type":"string"}
                   dtr: {"description":"State of DTR after the port is opened.","enum":["on","off",true,false],"x-kubernetes-preserve-unknown-fields":true}
                   expect: {"description":"The longest silence expected from a working device, such as 30s. After that, \"serialspan status\" reports the device as silent. The timer runs while the port is open: after first use, or always with history. Empty: no limit.","pattern":"^([0-9]+([.][0-9]+)? ?[a-zµ]+ ?)+$","type":"string"}
                   history: {"description":"How much of the device's traffic to keep in memory, such as 1MB. Except on a Modbus bus or radio stick, what programs send is left out. \"serialspan history\" shows it, and \"serialspan console\" replays it. The agent then opens the device at startup instead of on first use. Empty: nothing is kept.","x-kubernetes-int-or-string":true}
                   hold: {"description":"How long a program's port stays open, and the device reserved, during an outage.","pattern":"^([0-9]+([.][0-9]+)? ?[a-zµ]+ ?)+$","type":"string"}
                   hupcl: {"description":"Whether the last close of a PTY turns DTR and RTS off, and the next open turns them on, as on a local port. This resets many boards, radios and printers. A line set by dtr, rts or the profile is not affected, unless a program has keyed it. `off` also keeps a keyed line on when its session ends. If the key is not set, the program's HUPCL flag decides: it starts off on a PTY, and on with `run` and `--usb`. An explicit `on` also applies when an RFC 2217 client disconnects.","enum":["on","off",true,false],"x-kubernetes-preserve-unknown-fields":true}
                   keep_history: {"description":"Save the device's output in the state directory so that it survives a restart. Requires history, which also limits the file's size. Echoed passwords and a radio's network keys are then written to disk. Removing this key deletes the file.","type":"boolean"}
-                  key_file: {"description":"With esphome://, the file that contains the device's `api.encryption.key`. It is read for each connection. Relative paths are resolved against the configuration file's directory. Empty: the key that \"serialspan publish --key-file\" has stored, if any.","type":"string"}
+                  key_file: {"description":"With esphome://, /etc/serialspan-keys/NAME.key, where NAME.key is a key in the agents' Secret.","pattern":"^/etc/serialspan-keys/[-\\w.]+[.]key$","type":"string"}
                   kind: {"description":"The kind of device, such as zwave, zigbee or serial.","type":"string"}
                   line: {"description":"Initial line settings, such as `9600e71` or `9600e71/rtscts`: baud rate, parity, data bits, stop bits, flow control.","x-kubernetes-int-or-string":true}
                   match: {"description":"The keys that the port must have.","properties":{"driver":{"description":"Linux driver, such as cp210x","type":"string"},"interface":{"description":"USB interface number, 2 hexadecimal digits; \"00.2\" is its third tty, if it has several","type":"string"},"manufacturer":{"description":"Part of the manufacturer's name","type":"string"},"path":{"description":"A built-in serial port, such as /dev/ttyS1","minLength":1,"type":"string"},"pid":{"description":"USB product ID, 4 hexadecimal digits","pattern":"^[0-9a-fA-F]{4}$","type":"string"},"port":{"description":"USB port path, \"1-1.2\"","minLength":1,"type":"string"},"product":{"description":"Part of the product's name, as lsusb shows it","type":"string"},"serial":{"description":"USB serial number","minLength":1,"type":"string"},"vid":{"description":"USB vendor ID, 4 hexadecimal digits","pattern":"^[0-9a-fA-F]{4}$","type":"string"}},"type":"object","x-kubernetes-validations":[{"message":"add serial, port or path, so that only one adapter can match; see kubectl describe serialhosts","rule":"has(self.serial) || has(self.port) || has(self.path)"}]}
@@ -446,6 +446,7 @@ spec:
         - {name: config, mountPath: /etc/serialspan, readOnly: true}
         - {name: state, mountPath: /var/lib/serialspan}
         - {name: secret, mountPath: /var/lib/serialspan/secret}
+        - {name: keys, mountPath: /etc/serialspan-keys, readOnly: true}
         - {name: run, mountPath: /run/serialspan}
         - {name: dev, mountPath: /dev}
         - {name: machine-id, mountPath: /etc/machine-id, readOnly: true}
@@ -453,6 +454,7 @@ spec:
       - {name: config, configMap: {name: serialspan}}
       - {name: state, hostPath: {path: /var/lib/serialspan, type: DirectoryOrCreate}}
       - {name: secret, hostPath: {path: /var/lib/serialspan/secret, type: DirectoryOrCreate}} # the controller reads it
+      - {name: keys, secret: {secretName: serialspan, defaultMode: 256, optional: true}} # for the key_file of a rule
       - {name: run, hostPath: {path: /run/serialspan}}
       - {name: dev, hostPath: {path: /dev}}
       - {name: machine-id, hostPath: {path: /etc/machine-id, type: FileOrCreate}} # to notice a state folder of another host

@@ -101,6 +101,7 @@ spec:
         - {name: config, mountPath: /etc/serialspan, readOnly: true}
         - {name: state, mountPath: /var/lib/serialspan}
         - {name: secret, mountPath: /var/lib/serialspan/secret}
+        - {name: keys, mountPath: /etc/serialspan-keys, readOnly: true}
         - {name: run, mountPath: /run/serialspan}
         - {name: dev, mountPath: /dev}
         - {name: machine-id, mountPath: /etc/machine-id, readOnly: true}
@@ -117,6 +118,7 @@ spec:
       - {name: config, configMap: {name: serialspan}}
       - {name: state, hostPath: {path: /var/lib/serialspan, type: DirectoryOrCreate}}
       - {name: secret, hostPath: {path: /var/lib/serialspan/secret, type: DirectoryOrCreate}} # the controller reads it
+      - {name: keys, secret: {secretName: {{ include "serialspan.secret" . }}, defaultMode: 256, optional: true}} # for the key_file of a rule
       - {{ include "serialspan.run" . }}
       - {name: dev, hostPath: {path: /dev}}
       - {name: machine-id, hostPath: {path: /etc/machine-id, type: FileOrCreate}} # to notice a state folder of another host
