@@ -11,26 +11,32 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/releases"
 )
 
-// TestHelmUpgrade upgrades from the 0.7.0 chart in three ways, with downgrades in between, while a pod uses a
-// device outside the cluster. Each "helm upgrade --wait" must succeed, and the pod must keep its PTY and lose no
+// TestHelmUpgrade upgrades from the 0.12.0 chart in three ways, with downgrades in between, while a pod uses a
+// device outside the cluster. Each "helm upgrade --wait" must succeed and keep the objects, and the pod must keep its PTY and lose no
 // data. Both charts run the image built from this tree.
 //
 // The test is not parallel, because its nodes would share their cgroups with those of TestKubernetes.
 func TestHelmUpgrade(t *testing.T) {
 	lab.NeedRoot(t)
-	oldChart := releasedChart(t, releases.V070) // the last release without the recommended labels and the readiness probe
+	oldChart := releasedChart(t, releases.V0120)
 	w := newKubeFixture(t)
 	defer w.logStateOnFailure() // deferred, because it needs the API server, which a cleanup stops
 
 	installOld := func() {
 		w.upgradeAndWait(oldChart, "--install", "--create-namespace", "--reset-values",
 			"--set-string=image.repository="+kubeRegistry+"/serialspan,image.tag="+artifacts.NewestVersion(t))
-		w.wantLabelledAgents("")
+	}
+	objects := func() string {
+		return w.MustKubectl("get", "serialdevices", "--output=jsonpath={.items[*].metadata.uid}")
 	}
 	upgrade := func(flags ...string) func() {
 		return func() {
 			checkSamePod := w.samePod("default", "zwave")
+			before := objects()
 			w.upgradeAndWait(kubeChart, flags...)
+			if now := objects(); now != before {
+				t.Errorf("the SerialDevices after the upgrade are %q, want %q", now, before)
+			}
 			w.wantLabelledAgents("/serialspan:true /serialspan:true")
 			checkSamePod("the upgrade")
 		}
