@@ -39,8 +39,7 @@ type schemaMaker map[string]meaning
 // mapping returns the schema of a struct. A pattern applies only to strings, and properties only to objects.
 func (m schemaMaker) mapping(t reflect.Type) object {
 	properties := object{}
-	for i := range t.NumField() {
-		field := t.Field(i)
+	for field := range t.Fields() {
 		key := field.Tag.Get("mapstructure")
 		if key == "-" {
 			continue

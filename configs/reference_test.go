@@ -320,8 +320,7 @@ func TestEveryKeyIsDocumented(t *testing.T) {
 	all := meanings(t)
 	var walk func(v reflect.Type)
 	walk = func(v reflect.Type) {
-		for i := range v.NumField() {
-			field := v.Field(i)
+		for field := range v.Fields() {
 			if field.Tag.Get("mapstructure") == "-" {
 				continue
 			}

@@ -136,9 +136,9 @@ func (w *walker) keysOf(t reflect.Type) keys {
 		return k
 	}
 	k.fields = map[string]reflect.StructField{}
-	for i := range t.NumField() {
-		if key := fieldKey(t.Field(i)); key != "" {
-			k.fields[key] = t.Field(i)
+	for field := range t.Fields() {
+		if key := fieldKey(field); key != "" {
+			k.fields[key] = field
 			k.known = append(k.known, key)
 		}
 	}

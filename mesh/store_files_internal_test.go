@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -67,9 +68,7 @@ func wantOne(t *testing.T, problems []string, parts ...string) {
 
 func TestDamagedIdentity(t *testing.T) {
 	all := map[string]func([]byte) []byte{"one digit": changeSeed}
-	for name, damage := range damages {
-		all[name] = damage
-	}
+	maps.Copy(all, damages)
 
 	for name, damage := range all {
 		t.Run(name, func(t *testing.T) {

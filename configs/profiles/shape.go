@@ -125,8 +125,8 @@ func typeAt(t reflect.Type, key *yaml.Node) reflect.Type {
 	case t.Kind() == reflect.Map:
 		return t.Elem()
 	}
-	for i := range t.NumField() {
-		if field := t.Field(i); field.IsExported() && field.Tag.Get("yaml") == key.Value {
+	for field := range t.Fields() {
+		if field.IsExported() && field.Tag.Get("yaml") == key.Value {
 			return field.Type
 		}
 	}

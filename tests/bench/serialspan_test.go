@@ -23,9 +23,7 @@ const deviceName = "bench"
 // log every event.
 func quietly(more lab.Settings) lab.Settings {
 	all := lab.Settings{"log": lab.Settings{"level": "info"}}
-	for key, value := range more {
-		all[key] = value
-	}
+	maps.Copy(all, more)
 	return all
 }
 

@@ -603,7 +603,7 @@ func (w *kubeFixture) uninstall(t *testing.T) {
 	}
 	wait.Within(t, "all objects to be removed", kube.Limit, wait.Every(kube.Interval, func() error {
 		left := ""
-		for _, kind := range strings.Fields(w.MustKubectl("api-resources", "--verbs=list", "--output=name")) {
+		for kind := range strings.FieldsSeq(w.MustKubectl("api-resources", "--verbs=list", "--output=name")) {
 			out, err := w.Kubectl("get", kind, "--all-namespaces", "--output=name", "--ignore-not-found")
 			if err != nil {
 				continue // this kind cannot be listed, or was just deleted

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"regexp"
 	"strings"
 	"testing"
@@ -54,9 +55,7 @@ func newKubeSpanFixture(t *testing.T, mtu int, prepare func(*kubeSpanFixture), m
 	}
 
 	edge := lab.Settings{"devices": lab.Device("far-stick", s.device.Path)}
-	for key, value := range more["edge"] {
-		edge[key] = value
-	}
+	maps.Copy(edge, more["edge"])
 	s.edge = lab.StartAgent(t, s.net.Host("edge"), "edge", s.secret, edge)
 	s.consumer = lab.StartAgent(t, s.net.Host("consumer"), "consumer", s.secret, more["consumer"])
 	go func() { // the stick echoes

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -25,9 +26,7 @@ func TestESPHomeMesh(t *testing.T) {
 	rule := func(name string, more lab.Settings) (lab.Settings, *lab.TTY) {
 		tty := lab.NewTTY(t)
 		r := lab.Settings{"match": lab.Settings{"path": tty.Path}, "name": name}
-		for key, value := range more {
-			r[key] = value
-		}
+		maps.Copy(r, more)
 		return r, tty
 	}
 	zwaveRule, stick := rule("garage-zwave", lab.Settings{"kind": "zwave"})

@@ -3,6 +3,7 @@ package security
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -15,9 +16,7 @@ import (
 func startLockCluster(t *testing.T, secret string, device *lab.TTY, rule lab.Settings) (owner, user *lab.Agent) {
 	t.Helper()
 	settings := lab.Device("garage-lock", device.Path)
-	for key, value := range rule {
-		settings["rules"].([]lab.Settings)[0][key] = value
-	}
+	maps.Copy(settings["rules"].([]lab.Settings)[0], rule)
 	owner = lab.StartAgent(t, nil, "garage", secret, lab.Settings{"mesh": loopback, "devices": settings})
 	status, err := owner.Client().Status(t.Context())
 	if err != nil {

@@ -87,7 +87,7 @@ func TestGuestAddrs(t *testing.T) {
 		"100.64.0.1:1 203.0.113.1:1":                              "203.0.113.1:1 100.64.0.1:1",
 	} {
 		var addrs []netip.AddrPort
-		for _, a := range strings.Fields(in) {
+		for a := range strings.FieldsSeq(in) {
 			addrs = append(addrs, netip.MustParseAddrPort(a))
 		}
 		var got []string

@@ -104,8 +104,7 @@ func TestPeerRestart(t *testing.T) {
 						if err == nil {
 							break
 						}
-						var lost *quicnet.LostError
-						if !errors.As(err, &lost) {
+						if _, ok := errors.AsType[*quicnet.LostError](err); !ok {
 							t.Fatalf("a stream to the restarted peer failed with %v, want a LostError", err)
 						}
 					}

@@ -3,6 +3,7 @@ package clusters
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"testing"
@@ -44,9 +45,7 @@ func (b *Membership) Start(name, secret string, more lab.Settings) *lab.Agent {
 	if name != "third" {
 		settings["cluster"].(lab.Settings)["join"] = []string{b.Network.Host("third").Addr.String()}
 	}
-	for key, value := range more {
-		settings[key] = value
-	}
+	maps.Copy(settings, more)
 
 	program := b.Programs[name]
 	if program == "" {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	_ "embed"
 	"fmt"
+	"maps"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -33,9 +34,7 @@ func (c *Cluster) AddNode(name string, shown map[string]string) *debian.Machine 
 	c.tb.Cleanup(func() { removeGroups(n.group) }) // runs after the machine has stopped
 
 	files := map[string]string{"/dev/kmsg": os.DevNull} // the kubelet reads it to detect OOM kills
-	for path, file := range shown {
-		files[path] = file
-	}
+	maps.Copy(files, shown)
 	for _, program := range []string{"kubelet", "kube-proxy", "kube-network-policies", "containerd", "containerd-shim-runc-v2", "ctr", "ptp", "host-local"} {
 		file, err := filepath.EvalSymlinks(filepath.Join(c.programs, program))
 		if err != nil {

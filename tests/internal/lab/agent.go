@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -149,9 +150,7 @@ func merge(settings Settings, key string, value any) {
 		settings[key] = value
 		return
 	}
-	for k, v := range added {
-		old[k] = v
-	}
+	maps.Copy(old, added)
 }
 
 // shortDir returns a temporary directory whose path is short enough for a UNIX socket (at most 108 bytes).

@@ -3,6 +3,7 @@ package programtest
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net"
 	"os/exec"
 	"strings"
@@ -49,9 +50,7 @@ func StartOwner(t *testing.T, secretFile string) *Owner {
 	for _, s := range Cases() {
 		uart := lab.NewUART(t, s.inputs, s.device)
 		rule := lab.Settings{"match": lab.Settings{"path": uart.Path}, "name": s.name}
-		for key, value := range s.rule {
-			rule[key] = value
-		}
+		maps.Copy(rule, s.rule)
 		o.uarts[s.name], uarts, rules = uart, append(uarts, uart), append(rules, rule)
 	}
 

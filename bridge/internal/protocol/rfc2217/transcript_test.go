@@ -25,7 +25,7 @@ var names = map[string]byte{
 func wire(t testing.TB, text string) []byte {
 	t.Helper()
 	var b []byte
-	for _, word := range strings.Fields(text) {
+	for word := range strings.FieldsSeq(text) {
 		if quoted, ok := strings.CutPrefix(word, "'"); ok {
 			b = append(b, strings.TrimSuffix(quoted, "'")...)
 		} else if c, ok := names[word]; ok {

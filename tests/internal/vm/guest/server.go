@@ -160,8 +160,7 @@ func (c *call) prepareRun(args []string) (func() (int, error), error) {
 	c.process = cmd.Process
 	return func() (int, error) {
 		err := cmd.Wait()
-		var exit *exec.ExitError
-		if errors.As(err, &exit) {
+		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 			return exit.ExitCode(), nil
 		}
 		return 0, err

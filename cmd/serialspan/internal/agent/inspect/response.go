@@ -115,8 +115,8 @@ func mapStrings(v reflect.Value, replace func(string) string) {
 			mapStrings(v.Index(i), replace)
 		}
 	case reflect.Struct:
-		for i := range v.NumField() {
-			mapStrings(v.Field(i), replace)
+		for _, field := range v.Fields() {
+			mapStrings(field, replace)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package terminal
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"runtime"
 	"slices"
 	"strings"
@@ -55,9 +56,7 @@ func (v *viewer) draw() {
 		for _, row := range frame.Scrolled {
 			v.onScroll(row)
 		}
-		for y, row := range frame.Changed {
-			v.rows[y] = row
-		}
+		maps.Copy(v.rows, frame.Changed)
 	}
 }
 
