@@ -119,6 +119,25 @@ func TestRestartChangesNothingAfterwards(t *testing.T) {
 	}
 }
 
+// TestResumedUseNamesItsOwner checks that messages have the owner's name, not its ID, while the registry is still empty.
+func TestResumedUseNamesItsOwner(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &restartFixture{fixture: bridgetest.NewFixture(t, publish.Config{}, bridgetest.USB(zigbeePath, "1cf1", "0030", "", "1-1"))}
+		defer s.fixture.Close()
+		synctest.Wait()
+		s.start(nil, 0)
+		s.stop(use.ErrShutdown)
+		s.use.Wait()
+
+		s.fixture.Set(func() { s.fixture.Down = true })
+		s.start(s.use.Save(), 20*time.Second)
+		time.Sleep(6 * time.Second)
+		if err := s.use.Status().Err; err == nil || !strings.Contains(err.Error(), "host garage") {
+			t.Errorf("the failure is %q, want one that names host garage", err)
+		}
+	})
+}
+
 // TestReplugBeforeTheRegistryKnows replugs a stick while the restarted consumer's registry is still empty. The
 // program must be hung up once the device's kind is known.
 func TestReplugBeforeTheRegistryKnows(t *testing.T) {
