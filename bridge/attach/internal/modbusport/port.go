@@ -84,7 +84,7 @@ func (p *Port) Status() use.Status {
 // Problems implements local.Side.
 func (p *Port) Problems() []problem.Problem { return p.attachment.Problems(p.socket.Problem()) }
 
-// server serves the Modbus TCP clients of a listener. They share one Use, which starts with the first
+// server serves the Modbus TCP clients of a listening socket. They share one Use, which starts with the first
 // request. While the device is unavailable, clients stay connected and receive exception responses.
 type server struct {
 	start   func(ended func(error)) *use.Use

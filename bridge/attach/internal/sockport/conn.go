@@ -15,7 +15,7 @@ type streamConn interface {
 	syscall.Conn
 }
 
-// Conn is the connection of a client to a listener. It refuses browsers.
+// Conn is the connection of a client to a listening socket. It refuses browsers.
 type Conn struct {
 	socket
 	address   net.Addr

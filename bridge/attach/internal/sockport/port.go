@@ -32,7 +32,7 @@ var (
 	errSource  = &Refusal{"its address is not in the from list", "add it to the attachment's from list, or stop that client"}
 )
 
-// Open is a function that creates a listener.
+// Open is a function that creates a listening socket.
 type Open func(context.Context) (net.Listener, error)
 
 // TCP returns an Open function that listens on the attachment's TCP address.

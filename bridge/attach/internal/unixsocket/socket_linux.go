@@ -25,7 +25,7 @@ const backlog = 32
 
 // socket is a UNIX socket at a path.
 type socket struct {
-	*net.UnixListener // package listener also needs its descriptor and its deadline
+	*net.UnixListener // package sockport also needs its descriptor and its deadline
 
 	link    pty.Link
 	file    unix.Stat_t // identifies the socket file, so that Close removes no other file

@@ -70,7 +70,7 @@ func TestExitRuleForQueuedPrograms(t *testing.T) {
 }
 
 // A listener is hung up for a lost command. A program that reads a printer does not wait for another program's job.
-func TestPrinterHasNoListener(t *testing.T) {
+func TestPrinterHasNoReplyReader(t *testing.T) {
 	for _, isPrinter := range []bool{false, true} {
 		rule := withLongHold(lifecycle.ExitRule{IsPrinter: isPrinter, ReadFor: 99 * time.Second})
 		if got := rule.HasReplyReader(100 * time.Second); got == isPrinter {
