@@ -47,3 +47,38 @@ func TestPreviewMatchesRemoval(t *testing.T) {
 		})
 	}
 }
+
+// The attic is an admin. Each scene says which admins the edge has.
+func TestPreviewOnAdminNamesWhoIgnoresIt(t *testing.T) {
+	for name, scene := range map[string]struct {
+		hasHub    bool
+		admins    func(*household) []*adminHost
+		admitting string
+	}{
+		"the attic":          {false, func(h *household) []*adminHost { return []*adminHost{h.attic} }, ""},
+		"the attic, via hub": {true, func(h *household) []*adminHost { return []*adminHost{h.attic} }, ""},
+		"none":               {false, func(*household) []*adminHost { return nil }, "edge"},
+		"a different one":    {false, func(h *household) []*adminHost { return []*adminHost{h.server} }, "edge"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := newHousehold(t, scene.hasHub)
+				h.attic.setAdmins(h.attic)
+				h.server.setAdmins(h.attic)
+				h.edge.setAdmins(scene.admins(h)...)
+				time.Sleep(time.Second)
+
+				preview, err := h.attic.PreviewRemoval(t.Context(), "laptop", false)
+				isExplained := strings.Contains(strings.Join(preview.Notes, "\n"), "cluster.admins on edge")
+				if err != nil || preview.Rotates || strings.Join(preview.Admitting, " ") != scene.admitting || isExplained != (scene.admitting != "") {
+					t.Errorf("got %+v, %v; want no rotation, and the members %q", preview, err, scene.admitting)
+				}
+				h.attic.removeNode("laptop", 0)
+				time.Sleep(time.Minute)
+				if refuses := h.edge.refuses(h.laptopID); refuses != (scene.admitting == "") {
+					t.Errorf("the edge refuses the laptop: %t", refuses)
+				}
+			})
+		})
+	}
+}

@@ -114,6 +114,9 @@ func TestRemovalNamesADormantMemberAndStrandsNone(t *testing.T) {
 			t.Errorf("the server lists %+v, want only itself and the laptop", nodes)
 		}
 
+		if preview, err := server.PreviewRemoval(t.Context(), "laptop", false); err != nil || !preview.Rotates || strings.Join(preview.Admitting, " ") != "edge" {
+			t.Errorf("the preview is %+v, %v; want a rotation, and the edge", preview, err)
+		}
 		wantText(t, server.removeNode("laptop", 2), "edge has been offline for over a week", "serialspan nodes remove "+id)
 		f.start(edge.node)
 		wait.InVirtualTime(t, time.Minute, "the edge to get key 2", func() bool { return edge.Status().Key.Number == 2 })

@@ -26,7 +26,7 @@ func (p RemovalPreviewer) PreviewRemoval(ctx context.Context, node string, keepS
 		return client.RemovalPreview{}, err
 	}
 
-	reached := p.reachable(ctx, found.ID)
+	reached, ignoring := p.reachable(ctx, found.ID)
 	preview := client.RemovalPreview{Node: found.Name, ID: found.ID}
 	whyNot := p.whyNoRotation(found, reached, keepSecret)
 	preview.Rotates = whyNot == ""
@@ -36,11 +36,13 @@ func (p RemovalPreviewer) PreviewRemoval(ctx context.Context, node string, keepS
 		preview.Notes = []string{"the cluster secret will not be rotated, because " + whyNot}
 	}
 
-	isBinding := preview.Rotates || c.Mesh.Exclusions.IsRotatedOut(found.ID) || slices.Contains(c.settings.Admins(), c.Mesh.Self())
-	admitting := p.admitting(found.ID, reached, isBinding)
+	isBinding := preview.Rotates || c.Mesh.Exclusions.IsRotatedOut(found.ID) || c.audit.isAdmin()
+	admitting := p.admitting(found.ID, reached, ignoring, isBinding)
 	preview.Admitting = sortedNames(admitting)
 	effect := fmt.Sprintf("host %s may still be admitted on %s, and use the devices there, until ", nameOr(found.Name, found.ID), joinNames(admitting))
 	switch {
+	case len(admitting) == 0 && c.audit.isAdmin(): // distant and metered members were not asked
+		effect = "no member that lists this host in cluster.admins will admit this NodeID any more"
 	case len(admitting) == 0:
 		effect = "no member will admit this NodeID any more"
 	case isBinding:
@@ -49,6 +51,9 @@ func (p RemovalPreviewer) PreviewRemoval(ctx context.Context, node string, keepS
 		effect += "you have also removed it there"
 	}
 	preview.Notes = append(preview.Notes, effect)
+	if ignoring = slices.DeleteFunc(ignoring, func(m mesh.Member) bool { return !hasMember(admitting, m.ID) }); len(ignoring) > 0 {
+		preview.Notes = append(preview.Notes, "the removal is ignored until you add this host to cluster.admins on "+joinNames(ignoring))
+	}
 	return preview, ctx.Err()
 }
 
@@ -74,7 +79,8 @@ func (p RemovalPreviewer) whyNoRotation(host client.Node, reached []mesh.Member,
 
 // reachable returns the members to which this host could deliver a removal now. It compares with them as a delivery
 // does, because a member that has just gone silent still looks online, and its cluster.admins may have changed.
-func (p RemovalPreviewer) reachable(ctx context.Context, removed identity.NodeID) (reached []mesh.Member) {
+// If this host is an admin, ignoring are those of them that do not accept it as one.
+func (p RemovalPreviewer) reachable(ctx context.Context, removed identity.NodeID) (reached, ignoring []mesh.Member) {
 	c := p.remover.cluster
 	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
@@ -87,27 +93,49 @@ func (p RemovalPreviewer) reachable(ctx context.Context, removed identity.NodeID
 			continue
 		}
 		asking.Go(func() {
-			if c.Mesh.Exclusions.Refresh(ctx, m.ID) == nil {
-				mu.Lock()
-				defer mu.Unlock()
-				reached = append(reached, m)
+			if c.Mesh.Exclusions.Refresh(ctx, m.ID) != nil {
+				return
+			}
+			isIgnoring := c.audit.isAdmin() && p.ignoresAdmin(ctx, m.ID)
+			mu.Lock()
+			defer mu.Unlock()
+			reached = append(reached, m)
+			if isIgnoring {
+				ignoring = append(ignoring, m)
 			}
 		})
 	}
 	asking.Wait()
-	return reached
+	return reached, ignoring
+}
+
+// ignoresAdmin reports whether a member is known not to list this host in cluster.admins. It does not ask over a metered
+// link, because the response is the member's whole report.
+func (p RemovalPreviewer) ignoresAdmin(ctx context.Context, member identity.NodeID) bool {
+	c := p.remover.cluster
+	if c.IsMetered(member) {
+		return c.Mesh.Exclusions.Stance(member) == mesh.StanceExcludes
+	}
+	result, _ := c.audit.askMember(ctx, member) // nil without a response
+	return result != nil
 }
 
 // admitting returns the members that may still admit the host after its removal here. isBinding says that a member
 // applies the removal once it has it.
-func (p RemovalPreviewer) admitting(removed identity.NodeID, reached []mesh.Member, isBinding bool) []mesh.Member {
+func (p RemovalPreviewer) admitting(removed identity.NodeID, reached, ignoring []mesh.Member, isBinding bool) []mesh.Member {
 	c := p.remover.cluster
 	signed := signersOf(removed, c.Mesh.Removals())
 	hasHub := slices.ContainsFunc(reached, isFollowed)
 
-	return slices.DeleteFunc(p.remover.others(removed), func(m mesh.Member) bool {
-		isReached := slices.ContainsFunc(reached, func(other mesh.Member) bool { return other.ID == m.ID })
-		getsIt := isReached || (hasHub && m.Distant && passesSecretsOn(m))
-		return signed[m.ID] || c.Mesh.Exclusions.IsExcludedOn(m.ID, removed) || (isBinding && getsIt)
+	listed := p.remover.others(removed)
+	dormant := slices.DeleteFunc(c.Mesh.Dormant(), func(m mesh.Member) bool { return m.ID == removed || c.Mesh.IsRemoved(m.ID) || hasMember(listed, m.ID) })
+
+	return slices.DeleteFunc(append(listed, dormant...), func(m mesh.Member) bool {
+		getsIt := hasMember(reached, m.ID) || (hasHub && m.Distant && passesSecretsOn(m))
+		return signed[m.ID] || c.Mesh.Exclusions.IsExcludedOn(m.ID, removed) || (isBinding && getsIt && !hasMember(ignoring, m.ID))
 	})
+}
+
+func hasMember(members []mesh.Member, id identity.NodeID) bool {
+	return slices.ContainsFunc(members, func(m mesh.Member) bool { return m.ID == id })
 }
