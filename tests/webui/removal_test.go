@@ -4,6 +4,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
@@ -55,12 +56,21 @@ func TestPagePredictsRemoval(t *testing.T) {
 	observe.WaitMember(t, attic, cellar, "be removed", func(n client.Node) bool { return n.State == client.NodeRemoved })
 }
 
-// TestPageNamesDeadInvitation restarts the agent under an open invitation.
+// TestPageNamesDeadInvitation replaces an open invitation, and restarts the agent under another.
 func TestPageNamesDeadInvitation(t *testing.T) {
 	t.Parallel()
 	s := newIngressFixture(t)
 	home := s.startHome(lab.Settings{})
 	do := s.openTab(home)
+	do("press Add a host", "see expires in 15 min")
+	for range 3 {
+		home.MustRun("invite")
+	}
+	time.Sleep(2 * time.Second) // longer than the page's refresh
+	do("see expires in 15 min")
+	home.MustRun("invite")
+	do("see no longer valid, because newer ones have replaced it", "lack expires in", "press Close")
+
 	command := do("press Add a host", "see expires in 15 min", "copy command", "screenshot invitation")[0]
 	do("press Copy the command", "later 120", "lack expires in 15 min", "see expires in", "focused [data-copy]")
 

@@ -17,9 +17,9 @@ const (
 	// InvitationLifetime is how long an invitation is valid.
 	InvitationLifetime = 15 * time.Minute
 
-	// maxInvitations is the maximum number of valid invitations. Beyond that, a new one replaces the
+	// MaxInvitations is the maximum number of valid invitations. Beyond that, a new one replaces the
 	// oldest.
-	maxInvitations = 4
+	MaxInvitations = 4
 )
 
 // guestID returns the handshake ID that a guest with this invitation uses. A member tries an invitation
@@ -43,7 +43,7 @@ func (m *Machine) Invite(now time.Duration, key identity.Secret) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.expireInvitations(now)
-	if len(m.invitations) >= maxInvitations {
+	if len(m.invitations) >= MaxInvitations {
 		m.invitations = m.invitations[1:]
 	}
 	m.invitations = append(m.invitations, &invitation{key: key, until: now + InvitationLifetime})

@@ -129,7 +129,7 @@ func (a *Agent) runWeb(ctx context.Context) error {
 
 func (a *Agent) webSetup() *web.Setup {
 	return &web.Setup{
-		Plan: a.consumer.PortBook.Plan, Attach: a.consumer.AttachAtOwnPlace, IsDenied: a.consumer.IsDenied,
+		Plan: a.consumer.PortBook.Plan, Attach: a.consumer.AttachAtOwnPlace, IsDenied: a.consumer.IsDenied, Invited: a.cluster.Invited.Load,
 		HasAdmins: func() bool { return len(a.settings.Admins()) > 0 },
 	}
 }

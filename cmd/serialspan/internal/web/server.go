@@ -122,6 +122,9 @@ func Run(ctx context.Context, config Config) error {
 	live.hasSignIn = admin.hasAdminToken()
 	live.isApp = config.IsApp
 	live.forms = newForms(&config)
+	if config.hasSetup() {
+		live.invited = config.Setup.Invited
+	}
 	monitors := &monitors{admin: admin, agent: config.Agent, slots: make(chan struct{}, maxMonitors)}
 	defer monitors.wait()
 

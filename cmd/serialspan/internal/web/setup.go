@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/mesh"
 	"github.com/serialspan/serialspan/registry/naming"
 )
 
@@ -22,6 +23,8 @@ type Setup struct {
 	Plan func(spec client.AttachmentSpec) (where string, existing client.Attachment, err error)
 	// IsDenied reports whether the device's host says that it would refuse the attachment's programs.
 	IsDenied func(ctx context.Context, spec client.AttachmentSpec) bool
+	// Invited returns how many invitations the agent has created since its start.
+	Invited func() uint64
 	// HasAdmins reports whether cluster.admins is set.
 	HasAdmins func() bool
 }
@@ -58,6 +61,8 @@ type invitation struct {
 	Lifetime client.Seconds `json:"lifetime_s"`
 	Notes    []string       `json:"notes,omitempty"`
 	Epoch    uint64         `json:"epoch"` // of this agent, with which the invitation ends
+	// ReplacedAt is the count of invitations (about.Invited) at which newer ones have replaced this one.
+	ReplacedAt uint64 `json:"replaced_at"`
 }
 
 func (s setupButtons) invite(ctx context.Context, _ struct{}) (invitation, error) {
@@ -65,10 +70,12 @@ func (s setupButtons) invite(ctx context.Context, _ struct{}) (invitation, error
 	if err != nil {
 		return invitation{}, err
 	}
-	self := s.agent.Status()
+	replacedAt, self := s.config.Setup.Invited()+mesh.MaxInvitations, s.agent.Status()
 	s.record(self.Node, "", "created an invitation")
 
-	result := invitation{Command: "sudo serialspan join " + naming.ShellWord(made.Code), Lifetime: made.Lifetime, Notes: made.Notes, Epoch: self.Epoch}
+	result := invitation{
+		Command: "sudo serialspan join " + naming.ShellWord(made.Code), Lifetime: made.Lifetime, Notes: made.Notes, Epoch: self.Epoch, ReplacedAt: replacedAt,
+	}
 	if made.Via != "" {
 		result.Command += " --via " + naming.ShellWord(made.Via)
 	} else if !made.Public {

@@ -30,6 +30,7 @@ func serveSetup(t *testing.T, config web.Config) setupPage {
 	config.SignIns = new(web.SignIns)
 	config.Setup = &web.Setup{
 		HasAdmins: func() bool { return true },
+		Invited:   func() uint64 { return 1 },
 		IsDenied:  func(_ context.Context, spec client.AttachmentSpec) bool { return spec.Device == "far" },
 		Plan: func(client.AttachmentSpec) (string, client.Attachment, error) {
 			return "127.0.0.1:6639", client.Attachment{}, nil

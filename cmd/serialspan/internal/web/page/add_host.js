@@ -6,11 +6,14 @@ window.addHost = (() => {
 	const {code, step, prose, copyable, showForm} = window.formParts;
 	const installation = 'https://github.com/serialspan/serialspan/blob/main/docs/install.md';
 
-	function instructions({command, notes = [], epoch}, inviter, secondsLeft) {
+	function instructions({command, notes = [], epoch, replaced_at: replacedAt}, inviter, secondsLeft) {
 		if (value('about').epoch > epoch || value('about').id !== inviter) {
 			return h('p.wrong', null, 'The invitation is no longer valid, because the agent has restarted. Close this, and select "Add a host" again.');
 		}
 		if (secondsLeft <= 0) return h('p.wrong', null, 'The invitation has expired. Close this, and select "Add a host" again.');
+		if (value('about').invited >= replacedAt && value('about').epoch === epoch) {
+			return h('p.wrong', null, 'The invitation is no longer valid, because newer ones have replaced it. Close this, and select "Add a host" again.');
+		}
 		return [
 			step(h('a', {href: installation, target: '_blank', rel: 'noreferrer'}, 'Install SerialSpan'), ' on the host that has the devices. Then run this there, and answer its questions:'),
 			copyable('command', command),
