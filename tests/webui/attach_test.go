@@ -172,3 +172,26 @@ func TestPageAttachFollowsRename(t *testing.T) {
 		t.Errorf("the heat pump has taken the barrier's link %s", link)
 	}
 }
+
+// TestPageAttachKeepsItsPTY attaches devices that already have a PTY, which would not last or may lead elsewhere.
+func TestPageAttachKeepsItsPTY(t *testing.T) {
+	t.Parallel()
+	s := newIngressFixture(t)
+	home := s.startHome(rules(rule("gate", lab.NewTTY(t)), rule("radio", lab.NewTTY(t), "kind", "thread")))
+	home.WaitDevice("gate")
+	home.WaitDevice("radio")
+	home.MustRun("attach", "gate", "--ephemeral")
+	home.MustRun("attach", "kind=thread")
+	do := s.openTab(home)
+
+	for _, name := range []string{"gate", "radio"} {
+		link := do("device "+name, "press Attach", "choose A program on home", "press Attach", "see Attached "+name, "copy path", "press Close", "follow All devices")[0]
+		all, err := home.Client().Attachments(t.Context())
+		failOnError(t, err)
+		if !slices.ContainsFunc(all, func(a client.Attachment) bool {
+			return a.Where == link && a.Device == name && a.Origin == client.OriginCommand
+		}) {
+			t.Errorf("%s is not a lasting attachment of %s: %+v", link, name, all)
+		}
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/cmd/serialspan/internal/agent/consumer/tcpports"
@@ -58,7 +59,8 @@ func (b linkBook) choose(usual string, device registry.Status) (link string, exi
 		_, err := b.set.deviceOf(a.Device)
 		holder, hasHolder := holders[a.Where]
 		isOwn := b.set.mayStandFor(a, device) && (err == nil || (hasHolder && holder.Is(device)))
-		if isOwn && !a.ReadOnly && (existing.ID == "" || err != nil) { // prefer the one whose program has lost the device
+		hasLabels := strings.Contains(a.Device, "=")                                 // it may lead to a different device tomorrow
+		if isOwn && !hasLabels && !a.ReadOnly && (existing.ID == "" || err != nil) { // prefer the one whose program has lost the device
 			existing = a
 		}
 	}

@@ -131,7 +131,10 @@ func (b *PortBook) Attach(spec client.AttachmentSpec, who control.Caller) (clien
 		return client.Attachment{}, err
 	}
 	if _, err := b.set.deviceOf(existing.Device); existing.ID != "" && err == nil {
-		return existing, nil
+		if existing.Origin != client.OriginEphemeral {
+			return existing, nil
+		}
+		spec.Device = existing.Device // attaching it again makes it last
 	}
 	spec.SetWhere(where)
 	return b.attachAt(spec, who)
