@@ -307,3 +307,27 @@ func TestOldOwnerIsNamedOnlyForAPoller(t *testing.T) {
 		})
 	}
 }
+
+// A door controller answers polls, and also reports by itself. An outage may cost it a late response, but no report.
+func TestReportsAfterALateResponseArrive(t *testing.T) {
+	for _, with := range []struct{ request, response string }{{"MEAS?\n", "1.5\n"}, {string(request(3, 1)), string(modbusUnit(request(3, 1)))}} {
+		for _, kind := range []string{"pty", "tcp"} {
+			onSite(t, profile.Rule{}, func([]byte) []byte { return nil }, func(t *testing.T, s *site) {
+				p := s.open(kind)
+				p.write([]byte(with.request))
+				time.Sleep(100 * ms)
+
+				s.outage(8 * time.Second)
+				s.say(with.response)
+				time.Sleep(2 * time.Second)
+				p.write([]byte("OPEN\n"))
+				s.say("door 1\n")
+				time.Sleep(10 * ms)
+				s.say("door 2\n")
+				if got, want := string(p.read(99, 12*time.Second)), "door 1\ndoor 2\n"; got != want {
+					t.Errorf("after %q on %s, the program has read %q, want %q", with.request, kind, got, want)
+				}
+			})
+		}
+	}
+}

@@ -106,7 +106,7 @@ func (t *turn) beginRead(p []byte) (silence time.Duration) {
 		return silence
 	case t.stage == answered && silence > 0:
 		t.stage = unasked
-		if t.syntax == habit.SCPI {
+		if t.syntax != habit.Unknown {
 			return silence
 		}
 	}
