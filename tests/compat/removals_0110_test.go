@@ -9,6 +9,7 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/observe"
 	"github.com/serialspan/serialspan/tests/internal/releases"
+	"github.com/serialspan/serialspan/tests/wait"
 )
 
 // In a cluster of 0.11.0 without admins, the host third rotates the secret, and then removes the desk, which stays in
@@ -50,8 +51,9 @@ func TestRemovalsAcrossAnUpgrade(t *testing.T) {
 	clusters.WaitKey(t, b, 3, "shed")
 	observe.WaitMembers(t, shed, 3)
 	desk.MustRun("ping", "shed", "--count", "1")
-	if out, err := shed.Run("ping", "laptop", "--count", "1"); err == nil {
-		t.Errorf("the shed reaches the laptop: %s", out)
-	}
+	wait.Until(t, "the shed to close its connection to the laptop", func() bool { // that follows the change of its members
+		_, err := shed.Run("ping", "laptop", "--count", "1")
+		return err != nil
+	})
 	observe.WantKey(t, b.Secret("laptop"), 2)
 }
