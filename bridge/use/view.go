@@ -121,7 +121,8 @@ func (u *Use) Status() Status {
 		Refusals: view.Refusals, Modbus: u.Modbus.Requests.Record.Counts(),
 	}
 	if u.assist != nil {
-		s.Assist, s.AssistReason = u.assist.Status()
+		state, reason := u.assist.Status()
+		s.Assist, s.AssistReason = AssistState(state), reason
 	}
 
 	switch {

@@ -15,6 +15,8 @@ type Traits struct {
 	IsBrowserTab bool
 	// HasOneClient says that a host gives the device to one such program at a time, whose connection ends with the agent.
 	HasOneClient bool
+	// OutlastsUse says that the program stays connected when its use ends, unless it must set its stick up again.
+	OutlastsUse bool
 	// SeesModemLines says that the program can read the device's modem inputs.
 	SeesModemLines bool
 	// AsksForHUPCL says that the session leaves it to the device's rule whether an open and a close switch DTR and RTS.
@@ -46,7 +48,7 @@ var table = map[string]Traits{
 	"run":     {SeesModemLines: true, ReportsClose: true, Deadline: DeadlineInFlag},
 	"console": {IsInteractive: true, ProvesDelivery: true, Deadline: DeadlineNowhere},
 	"browser": {IsInteractive: true, IsBrowserTab: true, Deadline: DeadlineNowhere},
-	"esphome": {HasOneClient: true, Deadline: DeadlineNowhere},
+	"esphome": {HasOneClient: true, OutlastsUse: true, Deadline: DeadlineNowhere},
 }
 
 // Of returns the traits of the frontend with a label.

@@ -27,9 +27,6 @@ const (
 	Refused              // the device's host has not granted it
 )
 
-// String returns the name of the state in the control API.
-func (s State) String() string { return [...]string{"", "on", "off", "refused"}[s] }
-
 // Port is the use as an assist sees it.
 type Port interface {
 	// OpenLink returns the link to send on, or link.ErrClosed if the use has ended.

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/internal/frontend"
 	"github.com/serialspan/serialspan/bridge/internal/incident"
 	"github.com/serialspan/serialspan/bridge/internal/kernel/standstill"
 	"github.com/serialspan/serialspan/bridge/session"
@@ -307,7 +308,7 @@ func (r *Reporter) ReportEnd(end End) {
 
 	i := incident.Incident{Kind: incident.Hangup, Lasted: lasted, Wrong: true}
 	what := "was hung up"
-	staysConnected := r.kind == session.ModbusKind || (r.kind == "esphome" && !end.IsStickRestarted)
+	staysConnected := r.kind == session.ModbusKind || (frontend.Of(r.kind).OutlastsUse && !end.IsStickRestarted)
 	if staysConnected {
 		i.Kind = incident.Outage
 		what = "lost its session"
