@@ -66,6 +66,7 @@ type Handover struct {
 	offeredAt     time.Duration // when the first byte, or the whole response, was written
 	unreadAt      time.Duration // when the first byte was last seen to be unread
 	isSlow        bool          // the current response arrived too late to count as fast
+	isCautious    bool          // the current response is one of the cautiousResponses
 	hasSlept      bool          // the program slept before reading the first byte, so it may never read the rest
 	isDonePending bool          // response.Done has not been called yet
 
@@ -153,7 +154,7 @@ func (h *Handover) end(isDelivered bool) {
 // beCautious makes the Handover treat the next responses as slow. A fast response does not extend that period, or a
 // program that reads only once for each response would never get a whole response again.
 func (h *Handover) beCautious() {
-	if h.cautionLeft == 0 || h.isSlow {
+	if !h.isCautious || h.isSlow {
 		h.cautionLeft = cautiousResponses
 	}
 }
@@ -212,7 +213,7 @@ func (h *Handover) Step(now time.Duration) (wake time.Duration) {
 }
 
 // decideWhole reports whether the held response is written whole, on the assumption that the program is still
-// waiting for it. It also updates isSlow and cautionLeft.
+// waiting for it. It also updates isSlow, isCautious and cautionLeft.
 func (h *Handover) decideWhole(now time.Duration) bool {
 	fast := min(fastResponse+h.response.WireTime, fastLimit)
 	took := now - h.requestAt
@@ -220,11 +221,11 @@ func (h *Handover) decideWhole(now time.Duration) bool {
 		fast = min(fast, h.shortestTimeout/2)
 	}
 	h.isSlow = took > max(fast, h.sleepTime-h.sleepTime/8)
-	isCautious := h.cautionLeft > 0
-	if isCautious {
+	h.isCautious = h.cautionLeft > 0
+	if h.isCautious {
 		h.cautionLeft--
 	}
-	return h.flushes >= habitCount || (!h.isSlow && !isCautious)
+	return h.flushes >= habitCount || (!h.isSlow && !h.isCautious)
 }
 
 func (h *Handover) probe(now time.Duration) (wake time.Duration) {

@@ -129,6 +129,18 @@ func TestHandover(t *testing.T) {
 			s.exchange(30 * ms)
 			s.reads(970*ms, answer)
 		}, 1},
+		"a poller that reads once, just before each request": {func(s *fixture) {
+			s.exchange(450 * ms)
+			s.reads(50*ms, answer[:1])
+			for range 8 {
+				s.exchange(5 * ms)
+				s.reads(495*ms, answer[:1])
+			}
+			for range 20 {
+				s.exchange(5 * ms)
+				s.reads(495*ms, answer)
+			}
+		}, 9},
 		"a program that flushes before each request": {func(s *fixture) {
 			for _, want := range []string{answer[:1], answer} { // the first flush is ignored, because any program may flush on open
 				s.NoteFlush()
