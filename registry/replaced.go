@@ -8,8 +8,8 @@ import (
 
 // Replacements hides the devices of members that were reinstalled with a new identity. It is safe for concurrent use.
 //
-// While a previous member is offline, the registry does not list its declared devices, or the devices whose names
-// the current member publishes. It still stores and passes on their messages, so they return with the member.
+// While a previous member is offline, the registry does not list its declared devices, or the devices whose names or
+// sticks the current member publishes. It still stores and passes on their messages, so they return with the member.
 type Replacements struct{ registry *Registry }
 
 // ReplacementsOf returns the Replacements of a registry.
@@ -34,5 +34,16 @@ func (all Replacements) hides(h *storedEntry) bool {
 	if !isReplaced || r.isAlive(h.owner) {
 		return false
 	}
-	return h.device.IsDeclared || r.names[h.device.Name][current] != nil
+	if h.device.IsDeclared || r.names[h.device.Name][current] != nil {
+		return true
+	}
+
+	if successor := r.owners[current]; successor != nil {
+		for _, e := range successor.entries {
+			if e.device.HasHardware(h.device.Hardware) {
+				return true
+			}
+		}
+	}
+	return false
 }
