@@ -101,6 +101,9 @@ func (c *Controller) Run(ctx context.Context) error {
 	if err := c.watchHosts(ctx); err != nil {
 		return err
 	}
+	if err := c.open(ctx); err != nil { // before watch, which reads the SerialDevices
+		return err
+	}
 	ctx, end := context.WithCancel(ctx)
 	found, ended := make(chan answer), make(chan struct{})
 	go func() {
@@ -114,9 +117,6 @@ func (c *Controller) Run(ctx context.Context) error {
 			c.slices.Stop()
 		}
 	}()
-	if err := c.open(ctx); err != nil {
-		return err
-	}
 	c.loop(ctx, found)
 	return nil
 }
@@ -222,7 +222,7 @@ func (c *Controller) watch(ctx context.Context, found chan<- answer) {
 		}
 	}
 	for ctx.Err() == nil {
-		err := watchAsMember(ctx, client.New(client.Config{}), c.hosts.All, func(all []client.Device) { send(answer{devices: all}) })
+		err := watchAsMember(ctx, client.New(client.Config{}), c.checkAgent, func(all []client.Device) { send(answer{devices: all}) })
 		if err != nil {
 			send(answer{err: err})
 		}

@@ -260,8 +260,33 @@ func TestCheckMember(t *testing.T) {
 	} {
 		status := client.StatusAnswer{Nodes: make([]client.Node, test.members)}
 		status.Node, status.ID, status.ProblemDetails = "n1", self, []client.Problem{{Code: test.code}}
-		if err := checkMember(status, test.hosts); errors.Is(err, errLockedOut) != test.wantLockedOut {
+		devices := []serialdevice.SerialDevice{deviceAt(other, metav1.ConditionTrue)}
+		if err := checkMember(status, test.hosts, devices); errors.Is(err, errLockedOut) != test.wantLockedOut {
 			t.Errorf("%s: got %v, want locked out to be %v", name, err, test.wantLockedOut)
+		}
+	}
+}
+
+// deviceAt returns a SerialDevice whose stick was last seen at a member.
+func deviceAt(member identity.NodeID, ready metav1.ConditionStatus) (d serialdevice.SerialDevice) {
+	d.Status.NodeID, d.Status.Conditions = member.String(), []metav1.Condition{{Type: serialdevice.Ready, Status: ready}}
+	return d
+}
+
+// One of two nodes has been off for over a week, so the agent has forgotten it, but its SerialHost is still there.
+func TestLastNodeIsNotLockedOut(t *testing.T) {
+	self, other := identity.NodeID{1}, identity.NodeID{2}
+	status := client.StatusAnswer{Nodes: make([]client.Node, 1)}
+	status.Node, status.ID = "n1", self
+	hosts := serialdevice.Hosts{"n1": {NodeID: self.String()}, "n2": {NodeID: other.String()}}
+
+	for name, devices := range map[string][]serialdevice.SerialDevice{
+		"no device":          nil,
+		"device on this one": {deviceAt(self, metav1.ConditionTrue)},
+		"device on that one": {deviceAt(other, metav1.ConditionFalse), deviceAt(other, metav1.ConditionUnknown)},
+	} {
+		if err := checkMember(status, hosts, devices); err != nil {
+			t.Errorf("%s: got %v, want no lockout", name, err)
 		}
 	}
 }
@@ -291,9 +316,10 @@ func TestLockedOutAgent(t *testing.T) {
 		var agent quietAgent
 		time.AfterFunc(time.Minute+time.Second, func() { agent.isOutdated.Store(true) })
 		began, lists := time.Now(), 0
+		judge := func(status client.StatusAnswer) error { return checkMember(status, nil, nil) }
 		var err error
 		for range 2 {
-			err = watchAsMember(t.Context(), &agent, serialdevice.HostStore{}.All, func([]client.Device) { lists++ })
+			err = watchAsMember(t.Context(), &agent, judge, func([]client.Device) { lists++ })
 		}
 		if !errors.Is(err, errLockedOut) || lists != 1 || time.Since(began) != time.Minute+secretPause {
 			t.Fatalf("got %v after %v and %d lists, want a lockout after 70 s and 1 list", err, time.Since(began), lists)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -38,8 +39,8 @@ type agentAPI interface {
 }
 
 // watchAsMember calls each with the agent's devices, at once and after each change. It returns when the agent stops,
-// or with errLockedOut. A lockout need not change the devices, so it also checks every secretPause.
-func watchAsMember(ctx context.Context, agent agentAPI, hosts func() serialdevice.Hosts, each func([]client.Device)) error {
+// or with an error of judge. A lockout need not change the devices, so it also checks every secretPause.
+func watchAsMember(ctx context.Context, agent agentAPI, judge func(client.StatusAnswer) error, each func([]client.Device)) error {
 	var checking sync.WaitGroup
 	defer checking.Wait()
 	ctx, end := context.WithCancelCause(ctx)
@@ -50,7 +51,7 @@ func watchAsMember(ctx context.Context, agent agentAPI, hosts func() serialdevic
 		if err != nil {
 			return err
 		}
-		return checkMember(status, hosts())
+		return judge(status)
 	}
 	checking.Go(func() {
 		for {
@@ -89,19 +90,34 @@ func watchAsMember(ctx context.Context, agent agentAPI, hosts func() serialdevic
 	return err
 }
 
+// checkAgent is checkMember with the present objects.
+func (c *Controller) checkAgent(status client.StatusAnswer) error {
+	devices, _ := c.known.All() // the loop reports an unreadable object
+	return checkMember(status, c.hosts.All(), devices)
+}
+
 // checkMember returns errLockedOut if the members refuse the agent, or if it knows no member although other nodes
-// have an agent.
-func checkMember(status client.StatusAnswer, hosts serialdevice.Hosts) error {
+// have an agent, and a device is ready at a different member.
+//
+// A SerialHost alone is no evidence, because it stays while its node is off, and the agent forgets that node after a week.
+func checkMember(status client.StatusAnswer, hosts serialdevice.Hosts, devices []serialdevice.SerialDevice) error {
 	for _, p := range status.ProblemDetails {
 		if p.Code == problem.SecretOutdated || p.Code == problem.IdentityRemoved {
 			return fmt.Errorf("%w: node %s has the problem %s", errLockedOut, status.Node, p.Code)
 		}
 	}
 
-	for name, h := range hosts {
+	isReadyElsewhere := func(d serialdevice.SerialDevice) bool {
+		return d.Status.Is(serialdevice.Ready) && d.Status.NodeID != status.ID.String()
+	}
+	if len(status.Nodes) > 1 || !slices.ContainsFunc(devices, isReadyElsewhere) {
+		return nil
+	}
+	for _, name := range hosts.Names() {
+		h := hosts[name]
 		isOther := name != status.Node && h.NodeID != "" && h.NodeID != status.ID.String()
-		if isOther && len(status.Nodes) <= 1 {
-			return fmt.Errorf("%w: node %s has not reached any other node", errLockedOut, status.Node)
+		if isOther {
+			return fmt.Errorf("%w: node %s has not reached any other node; if %s is off, run: kubectl delete serialhost %[3]s", errLockedOut, status.Node, name)
 		}
 	}
 	return nil
