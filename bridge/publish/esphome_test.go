@@ -323,6 +323,25 @@ func TestProxyDropsOldInput(t *testing.T) {
 	})
 }
 
+// A stick's report of its failure must reach the program, unless an age limit forbids that.
+func TestProxyKeepsOldFramesOfRadio(t *testing.T) {
+	for limit, want := range map[time.Duration]string{0: "old new", time.Minute: "new"} {
+		rules := uartRule("115200")
+		rules[0].Kind, rules[0].MaxStale = "zigbee", limit
+		withProxy(t, nil, rules, func(t *testing.T, h *proxyHost) {
+			app := h.DialOwner(session.Open{Device: "dev"})
+			h.esp.restart(func() { h.esp.isOff = true })
+			h.esp.do(func() { h.esp.isOff, h.esp.ports[espUART].old = false, []byte("old ") })
+			h.wantProblem()
+
+			h.esp.emit(espUART, []byte("new"), 256)
+			if h.pass(time.Second); app.Got() != want || len(app.Told(session.KindGap)) != 1 {
+				t.Errorf("with max_stale %v, the program got %q and the gaps %v, want %q after one gap", limit, app.Got(), app.Told(session.KindGap), want)
+			}
+		})
+	}
+}
+
 func TestProxyOverrunIsGap(t *testing.T) {
 	withProxy(t, nil, uartRule("9600"), func(t *testing.T, h *proxyHost) {
 		app := h.DialOwner(session.Open{Device: "dev"})

@@ -11,8 +11,12 @@ import (
 
 // completeForESPHome adds what an ESPHome device needs to the spec of a dial. The key is read for each dial, so a new one
 // applies without a restart.
+//
+// A radio's program that has waited for the connection gets the frames that the stick has sent meanwhile, or it would
+// wait for its own timeouts. It cannot mistake them for later ones, as a program that polls could.
 func (c *core) completeForESPHome(to *gateway.Spec, spec *Spec) error {
 	to.Name, to.KeyFile, to.Adapter = c.name, spec.Rule.KeyFile, spec.Adapter
+	to.KeepsOldInput = spec.isRadio() && spec.Rule.MaxStale <= 0 && len(c.leases.all()) > 0
 	return to.LoadKey(c.config.Keys)
 }
 

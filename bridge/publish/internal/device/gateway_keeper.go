@@ -4,7 +4,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/serialspan/serialspan/bridge/internal/kinds"
 	"github.com/serialspan/serialspan/bridge/publish/internal/gateway"
 	"github.com/serialspan/serialspan/bridge/publish/internal/slot"
 )
@@ -24,8 +23,7 @@ var _ gateway.Keeper = gatewayKeeper{}
 func (k gatewayKeeper) MayKeep() bool {
 	spec := k.spec()
 	hasAgeLimit := spec.Rule.MaxStale > 0 || spec.Rule.StaleLimitToDevice() > 0
-	isRadio := kinds.Of(spec.Kind).IsRadio || kinds.Of(spec.Profile.Kind).IsRadio
-	return !hasAgeLimit && !isRadio && !spec.Rule.Standby && !spec.isModbus()
+	return !hasAgeLimit && !spec.isRadio() && !spec.Rule.Standby && !spec.isModbus()
 }
 
 // KeepFor implements gateway.Keeper.

@@ -56,7 +56,7 @@ func (d *Dialer) openProxy(ctx context.Context, spec Spec) (*ProxyPort, error) {
 	defer context.AfterFunc(ctx, func() { c.end(net.ErrClosed) })()
 
 	_ = c.SetLine(spec.Line) // Problem reports the settings that the device does not apply
-	if err := c.dropOldInput(); err != nil {
+	if err := c.dropOldInput(spec); err != nil {
 		c.abort()
 		return nil, err
 	}
@@ -179,13 +179,13 @@ func (c *ProxyPort) adapterOr(known profile.Candidate) profile.Candidate {
 
 // dropOldInput drops what the UART has buffered since its last client, such as a response that nobody awaits any more.
 // The device sends that in the passes of its loop that follow the subscription. A Z-Wave proxy keeps nothing.
-func (c *ProxyPort) dropOldInput() error {
+func (c *ProxyPort) dropOldInput(spec Spec) error {
 	c.mu.Lock()
 	isZWave := c.proxy.Info().IsZWave
 	c.mu.Unlock()
 
 	var fullReads uint64
-	for round, isDone := 0, isZWave; !isDone; round++ {
+	for round, isDone := 0, isZWave || spec.KeepsOldInput; !isDone; round++ {
 		c.mu.Lock()
 		c.waitLocked(probation, func() bool { return false })
 		c.mu.Unlock()
