@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/serialspan/serialspan/bridge/client"
+	"github.com/serialspan/serialspan/mesh/problem"
 	"github.com/serialspan/serialspan/tests/internal/daemons"
 	"github.com/serialspan/serialspan/tests/internal/esphometest"
 	"github.com/serialspan/serialspan/tests/internal/lab"
@@ -22,16 +24,8 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// backWithin is how soon after the end of a fault a program must work again through the proxy.
+// backWithin is how soon after the end of a fault each port of the proxy must work again.
 const backWithin = 10 * time.Second
-
-// A fault can lose a frame of a radio stick, through any gateway. Its program then adds its own timeouts to backWithin.
-const (
-	// herdsmanDelay follows a lost report of the stick's failure: herdsman times out, exits, and starts again.
-	herdsmanDelay = 15 * time.Second
-	// zwaveDelay follows a lost callback, for which Z-Wave JS waits before it resets the stick.
-	zwaveDelay = 30 * time.Second
-)
 
 // schemes are the two ways to each kind of device. The second is the control: ser2net on the firmware's host.
 var schemes = []string{"esphome", "tcp"}
@@ -39,7 +33,8 @@ var schemes = []string{"esphome", "tcp"}
 // program is a running program that uses one device.
 type program struct {
 	name, scheme string
-	ownDelay     time.Duration // extends backWithin
+	// isRadio says that the program's own timeouts decide when it works again. Those last up to 30 s after a lost frame.
+	isRadio bool
 	// watch returns a function that reports whether the program has succeeded since the call of watch.
 	watch func() (hasSucceeded func() bool)
 	wrong func() []string // the wrong values so far
@@ -56,7 +51,8 @@ type house struct {
 }
 
 // TestProxyPrograms runs mbpoll, pyserial, Z-Wave JS and zigbee-herdsman through the encrypted firmware and through a
-// raw gateway. After each fault, those on the proxy must work again within backWithin, and never get a wrong value.
+// raw gateway. After each fault, the proxy's ports must work again within backWithin. Each program must recover, and
+// those on the proxy must never get a wrong value.
 func TestProxyPrograms(t *testing.T) {
 	t.Parallel()
 	lab.NeedTools(t, "node", "npm", "nft", "ser2net", "mbpoll")
@@ -183,18 +179,55 @@ func (h *house) awaitPrograms() []time.Duration {
 	return took
 }
 
+var proxyOpened = regexp.MustCompile(`msg="port opened" device=\w+-esphome`)
+
+// checkPorts checks that each port of the proxy is available, and that none is stalled. It returns the number of
+// connections that they have had.
+func (h *house) checkPorts() (connections int) {
+	for _, name := range []string{"meter", "console", "zigbee", "zwave"} {
+		r, err := h.server.Client().Resolve(h.t.Context(), name+"-esphome")
+		if state := r.Device.State; err != nil || (state != client.DeviceAvailable && state != client.DeviceInUse) {
+			h.t.Errorf("after the fault, %s has the state %q (%s, %v), want it available or in use", name, state, r.Device.Detail, err)
+		}
+	}
+	status, err := h.shed.Client().Status(h.t.Context())
+	if err != nil {
+		h.t.Error(err)
+	}
+	for _, p := range status.ProblemDetails {
+		if p.Code == problem.GatewayAway && strings.Contains(p.Summary, "-esphome") {
+			h.t.Errorf("the owner still has a problem after the fault: %s", p.Summary)
+		}
+	}
+	return len(proxyOpened.FindAllString(h.shed.Log(), -1))
+}
+
+// checkRecovery begins at the end of a fault. A port's connection may be dead although it seems available, so the one
+// that it has after backWithin must be the one through which its program works again.
 func (h *house) checkRecovery() {
+	var connections int
+	var checking sync.WaitGroup
+	defer checking.Wait()
+	checking.Go(func() {
+		lab.Pass(h.t, backWithin)
+		connections = h.checkPorts()
+	})
+
 	took := h.awaitPrograms()
 	logged := len(h.firmware.Log())
 	for range 3 { // a late response could still be taken for another one
 		h.awaitPrograms()
 	}
+	checking.Wait()
+	if now := h.checkPorts(); now != connections || now == 0 {
+		h.t.Errorf("the ports have had %d connections %v after the fault, and %d at the end; want no later one", connections, backWithin, now)
+	}
 
 	for i, p := range h.programs {
 		wrong := p.wrong()
 		h.t.Logf("%s through %s:// was back after %.1f s, with %d wrong values", p.name, p.scheme, took[i].Seconds(), len(wrong))
-		if limit := backWithin + p.ownDelay; p.scheme == "esphome" && (took[i] > limit || len(wrong) > 0) {
-			h.t.Errorf("%s was back after %v with the wrong values %q, want at most %v and none", p.name, took[i], wrong, limit)
+		if isLate := took[i] > backWithin && !p.isRadio; p.scheme == "esphome" && (isLate || len(wrong) > 0) {
+			h.t.Errorf("%s was back after %v with the wrong values %q, want at most %v and none", p.name, took[i], wrong, backWithin)
 		}
 	}
 
@@ -258,7 +291,7 @@ func herdsman(f *zigbeetest.Fixture, route int) program {
 		since := zigbeestick.Now()
 		return func() bool { return f.Timeline(route).HasAnswerSince(since) }
 	}
-	return program{name: "zigbee-herdsman", ownDelay: herdsmanDelay, watch: watch, wrong: func() []string {
+	return program{name: "zigbee-herdsman", isRadio: true, watch: watch, wrong: func() []string {
 		var cost zigbeetest.Cost
 		if cost.Add(f.Timeline(route), 0, zigbeestick.Now()); cost.Doubled > 0 {
 			return []string{cost.String()}
@@ -277,5 +310,5 @@ func zwaveJS(s *zwavetest.Service, path string) program {
 		}
 		return n
 	}
-	return program{name: "Z-Wave JS", ownDelay: zwaveDelay, watch: counting(reads), wrong: func() []string { return nil }}
+	return program{name: "Z-Wave JS", isRadio: true, watch: counting(reads), wrong: func() []string { return nil }}
 }
