@@ -21,6 +21,12 @@ func IsMistake(err error) bool {
 	return slices.ContainsFunc(mistakes, func(mistake error) bool { return errors.Is(err, mistake) })
 }
 
+// isProxyRefusal reports whether an ESPHome device has refused a connection in a way that each retry repeats. Such a
+// connection ends with a reset. An orderly close would block its local port for a minute; see sourcePorts.
+func isProxyRefusal(err error) bool {
+	return IsMistake(err) || errors.Is(err, esphome.ErrInUse) || errors.Is(err, esphome.ErrUnplugged)
+}
+
 // explainProxy adds the next step to an error of an esphome.Proxy. ports are those that the device has listed.
 func explainProxy(reason error, spec Spec, ports []string) *AwayError {
 	publish := "serialspan publish " + naming.ShellWord(spec.Name)
