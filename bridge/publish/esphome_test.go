@@ -54,10 +54,8 @@ func withProxy(t *testing.T, key []byte, rules []profile.Rule, test func(t *test
 	})
 }
 
-func uartRule(settings string) []profile.Rule {
-	rule := profile.Rule{Match: profile.Match{Path: espUARTAddress}, Name: "dev"}
-	rule.Line, _ = line.Parse(settings)
-	return []profile.Rule{rule}
+func uartRule(baud uint32) []profile.Rule {
+	return []profile.Rule{{Match: profile.Match{Path: espUARTAddress}, Name: "dev", Line: line.Settings{Baud: baud, DataBits: 8}}}
 }
 
 func (*proxyHost) pass(d time.Duration) {
@@ -157,7 +155,7 @@ func TestProxyNeverDropsItsKey(t *testing.T) {
 }
 
 func TestProxyReadsKeyFileOfRule(t *testing.T) {
-	rules := uartRule("9600")
+	rules := uartRule(9600)
 	rules[0].KeyFile = filepath.Join(t.TempDir(), "esp.key")
 	withProxy(t, espKey, rules, func(t *testing.T, h *proxyHost) {
 		h.wantProblem("key cannot be used", rules[0].KeyFile)
@@ -180,7 +178,7 @@ func TestProxyReadsKeyFileOfRule(t *testing.T) {
 }
 
 func TestProxyWaitsForOtherClient(t *testing.T) {
-	withProxy(t, nil, uartRule("9600"), func(t *testing.T, h *proxyHost) {
+	withProxy(t, nil, uartRule(9600), func(t *testing.T, h *proxyHost) {
 		h.esp.restart(func() { h.esp.isOff = true })
 		h.esp.do(func() { h.esp.isOff, h.esp.ports[espUART].holder = false, new(espConn) })
 		h.wantProblem("another client holds", "Home Assistant")
@@ -225,11 +223,11 @@ func TestProxyAdapter(t *testing.T) {
 
 // The mock fails the test if the UART would drop bytes.
 func TestProxyPacesWrites(t *testing.T) {
-	for _, settings := range []string{"300", "1200", "9600", "115200"} {
+	for _, baud := range []uint32{300, 1200, 9600, 115200} {
 		for _, outage := range []time.Duration{0, 5 * time.Second} {
-			withProxy(t, nil, uartRule(settings), func(t *testing.T, h *proxyHost) {
+			withProxy(t, nil, uartRule(baud), func(t *testing.T, h *proxyHost) {
 				app := h.DialOwner(session.Open{Device: "dev"})
-				data := bridgetest.Noise(1, int(uartRule(settings)[0].Line.BytesPerSecond())*4)
+				data := bridgetest.Noise(1, int(baud)/10*4) // for 4 s
 				app.Write(data)
 				app.Control(session.Control{Kind: session.KindLine, Line: "57600n81"})
 
@@ -239,7 +237,7 @@ func TestProxyPacesWrites(t *testing.T) {
 				h.esp.mend()
 				h.pass(3500 * time.Millisecond)
 				if p := h.esp.port(espUART); p.received() != string(data) || p.baud() != 57600 {
-					t.Errorf("at %s, %d of %d bytes and the speed %d have arrived, want all and 57600", settings, len(p.received()), len(data), p.baud())
+					t.Errorf("at %d baud, %d of %d bytes and the speed %d have arrived, want all and 57600", baud, len(p.received()), len(data), p.baud())
 				}
 			})
 		}
@@ -248,7 +246,7 @@ func TestProxyPacesWrites(t *testing.T) {
 
 // Pacing is not a stall, but an outage during it is one.
 func TestProxyAgeLimit(t *testing.T) {
-	rules := uartRule("1200")
+	rules := uartRule(1200)
 	rules[0].MaxStaleToDevice = 2 * time.Second
 	withProxy(t, nil, rules, func(t *testing.T, h *proxyHost) {
 		app := h.DialOwner(session.Open{Device: "dev"})
@@ -268,7 +266,7 @@ func TestProxyAgeLimit(t *testing.T) {
 }
 
 func TestProxyKeepsFrameWhole(t *testing.T) {
-	withProxy(t, nil, uartRule("9600"), func(t *testing.T, h *proxyHost) {
+	withProxy(t, nil, uartRule(9600), func(t *testing.T, h *proxyHost) {
 		h.DialOwner(session.Open{Device: "dev"}).Write(make([]byte, 256))
 		if h.pass(time.Second); len(h.esp.port(espUART).writes) != 1 {
 			t.Errorf("a frame of 256 bytes arrived in %d messages, want 1", len(h.esp.port(espUART).writes))
@@ -277,7 +275,7 @@ func TestProxyKeepsFrameWhole(t *testing.T) {
 }
 
 func TestProxyReportsWhatItCannotDo(t *testing.T) {
-	withProxy(t, nil, uartRule("9600"), func(t *testing.T, h *proxyHost) {
+	withProxy(t, nil, uartRule(9600), func(t *testing.T, h *proxyHost) {
 		app := h.DialOwner(session.Open{Device: "dev"})
 		for _, step := range []struct {
 			control session.Control
@@ -310,7 +308,7 @@ func TestProxyReportsWhatItCannotDo(t *testing.T) {
 }
 
 func TestProxyDropsOldInput(t *testing.T) {
-	withProxy(t, nil, uartRule("9600"), func(t *testing.T, h *proxyHost) {
+	withProxy(t, nil, uartRule(9600), func(t *testing.T, h *proxyHost) {
 		app := h.DialOwner(session.Open{Device: "dev"})
 		h.esp.restart(func() { h.esp.isOff = true })
 		h.esp.do(func() { h.esp.isOff, h.esp.ports[espUART].old = false, make([]byte, 4000) })
@@ -326,7 +324,7 @@ func TestProxyDropsOldInput(t *testing.T) {
 // A stick's report of its failure must reach the program, unless an age limit forbids that.
 func TestProxyKeepsOldFramesOfRadio(t *testing.T) {
 	for limit, want := range map[time.Duration]string{0: "old new", time.Minute: "new"} {
-		rules := uartRule("115200")
+		rules := uartRule(115200)
 		rules[0].Kind, rules[0].MaxStale = "zigbee", limit
 		withProxy(t, nil, rules, func(t *testing.T, h *proxyHost) {
 			app := h.DialOwner(session.Open{Device: "dev"})
@@ -343,10 +341,11 @@ func TestProxyKeepsOldFramesOfRadio(t *testing.T) {
 }
 
 func TestProxyOverrunIsGap(t *testing.T) {
-	withProxy(t, nil, uartRule("9600"), func(t *testing.T, h *proxyHost) {
+	withProxy(t, nil, uartRule(9600), func(t *testing.T, h *proxyHost) {
 		app := h.DialOwner(session.Open{Device: "dev"})
-		for _, step := range []struct{ waited, inUART, gaps int }{{0, 256, 0}, {500, 256, 0}, {4000, 100, 0}, {4000, 256, 1}} {
+		for _, step := range []struct{ waited, inUART, gaps int }{{0, 256, 0}, {200, 256, 0}, {4000, 100, 0}, {4000, 256, 1}} {
 			h.esp.emit(espUART, make([]byte, step.waited), 50)
+			h.pass(16 * time.Millisecond) // a pass of the device's loop
 			h.esp.emit(espUART, make([]byte, step.inUART), 256)
 			if h.pass(10 * time.Second); len(app.Told(session.KindGap)) != step.gaps {
 				t.Errorf("after %+v, the program has got the gaps %v", step, app.Told(session.KindGap))
@@ -357,7 +356,7 @@ func TestProxyOverrunIsGap(t *testing.T) {
 
 // A slow reader loses nothing until the buffers are full. It then learns how much, and the device still gets its pongs.
 func TestProxySlowReader(t *testing.T) {
-	rules := uartRule("921600")
+	rules := uartRule(921600)
 	rules[0].Hold = time.Hour
 	for size, isLossy := range map[int]bool{200_000: false, 1_000_000: true} {
 		withProxy(t, nil, rules, func(t *testing.T, h *proxyHost) {

@@ -16,6 +16,8 @@ const (
 	lead = 100 * time.Millisecond
 	// maxBurst limits the time on the line of one write, and of all that the end of an outage delivers together.
 	maxBurst = 800 * time.Millisecond
+	// maxAckDelay is above the 250 ms for which a chip delays an acknowledgement.
+	maxAckDelay = 300 * time.Millisecond
 )
 
 // maxUnread limits the input that waits for a slow reader. The socket must be read anyway, or the device's pings would
@@ -38,6 +40,10 @@ type Gap struct {
 
 // lowRate returns a low estimate of the bytes per second on the line, because the clocks of the two ends differ.
 func lowRate(s line.Settings) float64 { return s.BytesPerSecond() / 1.02 }
+
+func timeOnLine(n int, s line.Settings) time.Duration {
+	return time.Duration(float64(n) / lowRate(s) * float64(time.Second))
+}
 
 // burstSize returns the number of bytes that the line sends in maxBurst.
 func burstSize(s line.Settings) int { return max(1, int(lowRate(s)*maxBurst.Seconds())) }
@@ -63,9 +69,13 @@ func (p *Port) isPacedLocked() bool {
 // encode appends the message for data to wire.
 func (l *proxyLink) encode(wire, data []byte, s line.Settings) []byte {
 	l.Send(data)
-	onLine := time.Duration(float64(len(data)) / lowRate(s) * float64(time.Second))
-	l.busyUntil = time.Now().Add(max(time.Until(l.busyUntil), 0) + onLine)
+	l.busyUntil = time.Now().Add(max(time.Until(l.busyUntil), 0) + timeOnLine(len(data), s))
 	return l.Output(wire)
+}
+
+// noteOutage records that n bytes have not reached the device, so they have all their time on the line before them.
+func (l *proxyLink) noteOutage(n int, s line.Settings) {
+	l.busyUntil = time.Now().Add(max(time.Until(l.busyUntil), min(timeOnLine(n, s), maxBurst)))
 }
 
 // decodeForProxyLocked handles received bytes. mu is held.
