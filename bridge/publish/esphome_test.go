@@ -343,7 +343,7 @@ func TestProxyKeepsOldFramesOfRadio(t *testing.T) {
 func TestProxyOverrunIsGap(t *testing.T) {
 	withProxy(t, nil, uartRule(9600), func(t *testing.T, h *proxyHost) {
 		app := h.DialOwner(session.Open{Device: "dev"})
-		for _, step := range []struct{ waited, inUART, gaps int }{{0, 256, 0}, {200, 256, 0}, {4000, 100, 0}, {4000, 256, 1}} {
+		for _, step := range []struct{ waited, inUART, gaps int }{{0, 256, 0}, {200, 256, 0}, {4000, 100, 0}, {4000, 256, 1}, {800, 256, 2}} {
 			h.esp.emit(espUART, make([]byte, step.waited), 50)
 			h.pass(16 * time.Millisecond) // a pass of the device's loop
 			h.esp.emit(espUART, make([]byte, step.inUART), 256)

@@ -14,6 +14,10 @@ const (
 	framingRate = 4000
 	// suspectTime is how long after its backlog the device may need to send the content of the UART's buffer.
 	suspectTime = 2 * time.Second
+	// suspectBurst is half of the 16 segments after which the TCP of an ESP32 stops, however short they are.
+	suspectBurst = 8
+	// maxBurstLead limits how long after a burst the content of the UART's buffer counts as its end.
+	maxBurstLead = 250 * time.Millisecond
 )
 
 // arrival is one read of the socket, with the totals after it.
@@ -31,6 +35,8 @@ type arrival struct {
 //
 // The device sends each message at once, in its own TCP segment. Messages share a segment only if they have waited in
 // the device. The kernel counts the segments, so it makes no difference how late this process reads them.
+//
+// A chip can also stall on a few short segments, which it later repeats one by one. See burst.
 type overrunWatch struct {
 	read    uint64  // total bytes that have been read
 	checked arrival // the last arrival that left the socket empty
@@ -38,6 +44,31 @@ type overrunWatch struct {
 
 	backlog      float64 // bytes that have waited in the device, less what the line could have carried since
 	suspectUntil time.Time
+	burst        burst
+}
+
+// burst is a run of short messages that arrive at over twice the speed of the line, so they have waited somewhere. If a
+// full read follows at once, the device has waited too. A pause of this process does not make the UART's buffer fill.
+type burst struct {
+	messages uint64
+	until    time.Time // when the line would have carried them, at twice its speed
+}
+
+// endsInFullRead adds the messages between the counts before and a, and reports whether they end a stall.
+func (b *burst) endsInFullRead(before esphome.ProxyCounts, a arrival, s line.Settings) bool {
+	if !a.at.Before(b.until) {
+		*b = burst{until: a.at}
+	}
+	if a.counts.FullReads > before.FullReads {
+		isStall := b.messages >= suspectBurst
+		*b = burst{}
+		return isStall
+	}
+
+	onLine := timeOnLine(int(a.counts.Input-before.Input), s)
+	b.messages += a.counts.Messages - before.Messages
+	b.until = a.at.Add(min(b.until.Sub(a.at)+onLine/2, maxBurstLead))
+	return false
 }
 
 // isLossAfter reports whether input may be missing at the arrival a. A serial port loses nothing unless the UART's
@@ -63,7 +94,7 @@ func (w *overrunWatch) isLossAfter(a arrival, s line.Settings, isZWave bool) boo
 		w.suspectUntil = a.at.Add(suspectTime)
 	}
 	isLoss := a.at.Before(w.suspectUntil) && (isZWave || a.counts.FullReads > w.checked.counts.FullReads)
-	if isLoss {
+	if isLoss = w.burst.endsInFullRead(w.checked.counts, a, s) || isLoss; isLoss {
 		w.suspectUntil = time.Time{}
 	}
 	w.checked, w.unsized = a, 0

@@ -44,3 +44,47 @@ func TestOverrunWatch(t *testing.T) {
 		}
 	}
 }
+
+// A chip stops after 16 segments, and repeats them one by one. Its UART's buffer then follows in one message.
+func TestOverrunOfShortSegments(t *testing.T) {
+	type reads struct { // each has its own segment for each message
+		count          int
+		after          time.Duration
+		messages, size int
+	}
+	const ms = time.Millisecond
+	full := reads{1, 20 * ms, 1, 256}
+	for name, c := range map[string]struct {
+		baud   uint32
+		reads  []reads
+		losses int
+	}{
+		"a stall":                        {9600, []reads{{50, 16 * ms, 1, 15}, {1, 3 * time.Second, 1, 15}, {15, ms, 1, 15}, full, full}, 1},
+		"a stall that is read at once":   {115200, []reads{{1, 3 * time.Second, 16, 184}, full}, 1},
+		"a stall that lost nothing":      {9600, []reads{{1, 300 * ms, 16, 15}, {1, 20 * ms, 1, 60}, {50, 16 * ms, 1, 15}, full}, 0},
+		"a slow pass of the loop":        {115200, []reads{{500, 16 * ms, 1, 186}, full}, 0},
+		"a fast loop":                    {115200, []reads{{500, ms, 1, 12}, full}, 0},
+		"a paused agent":                 {9600, []reads{{1, time.Minute, 3000, 15}, {1, 300 * ms, 1, 256}}, 0},
+		"a paused agent and a fast line": {460800, []reads{{1, time.Second, 60, 256}, full}, 0},
+	} {
+		var w overrunWatch
+		settings := line.Settings{Baud: c.baud, DataBits: 8}
+		a, losses := arrival{at: time.Now()}, 0
+		for _, r := range c.reads {
+			for range r.count {
+				a.at, a.size = a.at.Add(r.after), r.messages*(r.size+29)
+				a.received += uint64(a.size)
+				a.segments += uint32(r.messages)
+				a.counts.Messages += uint64(r.messages)
+				a.counts.Input += uint64(r.messages * r.size)
+				a.counts.FullReads += uint64(r.messages * (r.size / 256))
+				if w.isLossAfter(a, settings, false) {
+					losses++
+				}
+			}
+		}
+		if losses != c.losses {
+			t.Errorf("%s: got %d losses, want %d", name, losses, c.losses)
+		}
+	}
+}
