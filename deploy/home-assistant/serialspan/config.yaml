@@ -8,7 +8,7 @@ startup: services
 init: false
 host_network: true
 uart: true
-map: [addon_config] # read-only at /config, for the key_file of a rule
+map: [app_config] # read-only at /config, for the key_file of a rule
 ingress: true
 ingress_port: 9646
 panel_icon: mdi:serial-port
