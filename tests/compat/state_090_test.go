@@ -160,7 +160,8 @@ func makeRemovalDeliveryState(t *testing.T, maker release) removalDeliveryState 
 
 	// A blank host stores this key for its first seconds, so the file's shape would depend on the test's speed.
 	wait.Until(t, "the end of the search for lost names", func() bool {
-		return !bytes.Contains(s.readState("name-records.json"), []byte(`"lost"`))
+		records, err := os.ReadFile(s.path("home/name-records.json")) // it is first written in the background
+		return err == nil && !bytes.Contains(records, []byte(`"lost"`))
 	})
 	home.Stop()
 	return s
