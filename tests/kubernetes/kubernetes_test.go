@@ -623,4 +623,8 @@ func (w *kubeFixture) uninstall(t *testing.T) {
 
 	w.install()
 	w.waitReady("garage-zwave")
+	if got := w.MustKubectl("get", "serialdevice", "garage-zwave", "--output=jsonpath={.spec.namespaces}"); got != `["home"]` {
+		t.Errorf("the namespaces after the reinstall are %q, want those from before", got)
+	}
+	w.MustKubectl("patch", "serialdevice", "garage-zwave", "--type=merge", `--patch={"spec": {"namespaces": null}}`) // for the later steps
 }
