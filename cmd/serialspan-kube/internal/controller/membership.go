@@ -117,7 +117,8 @@ func checkMember(status client.StatusAnswer, hosts serialdevice.Hosts, devices [
 		h := hosts[name]
 		isOther := name != status.Node && h.NodeID != "" && h.NodeID != status.ID.String()
 		if isOther {
-			return fmt.Errorf("%w: node %s has not reached any other node; if %s is off, run: kubectl delete serialhost %[3]s", errLockedOut, status.Node, name)
+			return fmt.Errorf("%w: node %s has not reached any other node; if %s is off, run: kubectl delete serialhost %[3]s",
+				errLockedOut, status.Node, name)
 		}
 	}
 	return nil
