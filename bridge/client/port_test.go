@@ -429,6 +429,7 @@ func TestPortClosedInWrite(t *testing.T) {
 			t.Fatal(err)
 		}
 
+		synctest.Wait() // otherwise a frame that follows the open could close the port before the Write
 		closed := make(chan struct{})
 		before <- func() {
 			go func() { _ = p.Close(); close(closed) }()
