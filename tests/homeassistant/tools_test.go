@@ -20,8 +20,8 @@ var (
 // The tools have their own environments, because Home Assistant pins older releases of some of them. OctoPrint needs
 // an older Python, and a zeroconf that is too old for aioesphomeapi.
 var (
-	toolEnvironment      = environment{name: "python-tools", python: pythonPackage, packages: toolPackages}
-	octoPrintEnvironment = environment{name: "octoprint", python: "python=3.13.16", packages: octoPrintPackages}
+	toolEnvironment      = environment{name: "python-tools", packages: toolPackages}
+	octoPrintEnvironment = environment{name: "octoprint", python: "3.13.16", packages: octoPrintPackages}
 )
 
 // program returns the path of one of the environment's programs.

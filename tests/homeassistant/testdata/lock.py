@@ -3,7 +3,7 @@
 Home Assistant normally installs an integration's libraries when it first loads it. The lane has no network, so it
 installs them in advance, in the versions that this release pins. Run this script with the release to lock:
 
-    uv run --no-project --python 3.14 --with homeassistant==2026.12.4 lock.py
+    uv run --no-project --with homeassistant==2026.12.4 lock.py
 """
 
 import json
@@ -21,14 +21,7 @@ ONBOARDING = ["google_translate", "met", "radio_browser", "shopping_list"]
 
 # Libraries of ZHA that are pinned below the versions that this release asks for. Remove an entry once that version
 # can be installed.
-OVERRIDES = [
-    "bellows==1.2.1",
-    "universal-silabs-flasher==1.2.0",
-    "zigpy==2.4.0",
-    "zigpy-deconz==1.1.0",
-    "zigpy-ziggurat==1.2.0",
-    "zigpy-znp==1.1.1",
-]
+OVERRIDES = ["zigpy-ziggurat==1.2.0"]
 
 CORE = Path(homeassistant.__file__).parent
 
