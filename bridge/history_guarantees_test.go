@@ -136,7 +136,7 @@ func (a *app) mayBeInTransfer(write span) bool {
 	return slices.ContainsFunc(a.uploads, func(began time.Time) bool { return write.from.Sub(began).Abs() <= session.MaxBurst })
 }
 
-// checkAges checks the upper bound in docs/outages.md, "Limits of max_stale". The caller holds stick.mu, and the app
+// checkAges checks the upper bound in docs/locks.md, "How late a command can be". The caller holds stick.mu, and the app
 // has stopped.
 func (a *app) checkAges() error {
 	h := a.h

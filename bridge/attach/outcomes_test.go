@@ -2,15 +2,13 @@ package attach_test
 
 import (
 	"net"
-	"os"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/serialspan/serialspan/bridge/profile"
 )
 
-// fault is a row of the manual's table. play calls meanwhile during the fault.
+// fault is a row of outcomes. play calls meanwhile during the fault.
 type fault struct {
 	isLocal, hasGateway bool // the devices to which it applies
 	writeAt             time.Duration
@@ -34,21 +32,22 @@ var faults = map[string]fault{
 	"a gateway has lost power, later":                     {false, true, late, gatewayLosesPower},
 }
 
-// program is a column of the manual's table.
+// program is a column of outcomes. A long hold time is 10 minutes, as for a printer.
 type program struct {
+	name                   string
 	staysOpen, opensBefore bool
 	rules                  []profile.Rule
 }
 
-var programs = map[string]program{
-	"open, default `hold`":   {true, true, []profile.Rule{defaultRule}},
-	"open, long `hold`":      {true, true, []profile.Rule{longHoldRule, printerRule}},
-	"exited, default `hold`": {false, false, []profile.Rule{defaultRule}},
-	"exited, long `hold`":    {false, false, []profile.Rule{longHoldRule}},
-	"exited, printer":        {false, false, []profile.Rule{printerRule}},
+var programs = [...]program{
+	{"open, default `hold`", true, true, []profile.Rule{defaultRule}},
+	{"open, long `hold`", true, true, []profile.Rule{longHoldRule, printerRule}},
+	{"exited, default `hold`", false, false, []profile.Rule{defaultRule}},
+	{"exited, long `hold`", false, false, []profile.Rule{longHoldRule}},
+	{"exited, printer", false, false, []profile.Rule{printerRule}},
 }
 
-// outcome lets a program write one command during a fault, and describes the result in the manual's words.
+// outcome lets a program write one command during a fault, and describes the result.
 func (s *site) outcome(f fault, p program) string {
 	const command = "heat"
 	var conn net.Conn
@@ -74,13 +73,13 @@ func (s *site) outcome(f fault, p program) string {
 	status, isHungUp := s.status(), p.staysOpen && isHungUp(conn)
 	switch isLost := s.received() == "" && got == ""; {
 	case got == command && status.Lost == 0 && !isHungUp:
-		return "arrives"
+		return arrives
 	case got == command && status.Lost == 0:
 		return "arrives, hung up"
 	case isLost && isHungUp:
-		return "hung up"
+		return hungUp
 	case isLost && s.hasCountedLoss():
-		return "lost"
+		return lost
 	case isLost:
 		return "lost without a gap"
 	}
@@ -92,47 +91,43 @@ func (s *site) hasCountedLoss() bool {
 	return s.status().Lost > 0 || s.bridge.Publisher.Totals()["lab"].Lost > 0
 }
 
-// manualTable returns the rows of the table in the manual's section about exited programs, including its header.
-func manualTable(t *testing.T) (rows [][]string) {
-	page, err := os.ReadFile("../../docs/outages.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+// What can happen to a command.
+const (
+	arrives   = "arrives" // once, within 10 s of the fault's end
+	lost      = "lost"    // and counted as a gap
+	hungUp    = "hung up" // lost, and its program is told
+	lostIfNew = "lost, unless its program had the device before the fault"
+)
 
-	_, table, _ := strings.Cut(string(page), "\n| fault |")
-	table, _, _ = strings.Cut("| fault |"+table, "\n\n")
-	for line := range strings.Lines(table) {
-		if !strings.HasPrefix(line, "|-") {
-			rows = append(rows, strings.Split(strings.Trim(line, "| \n"), " | "))
-		}
-	}
-	if len(rows) != len(faults)+1 || len(rows[0]) != len(programs)+1 {
-		t.Fatalf("the manual's table is %q, want %d faults and %d programs", rows, len(faults), len(programs))
-	}
-	return rows
+// outcomes says what happens to one command that is written during a fault, without max_stale. It has a column for
+// each of the programs. docs/outages.md and docs/printers.md summarise it.
+var outcomes = map[string][len(programs)]string{
+	"the network is down":                                 {hungUp, arrives, lost, lostIfNew, arrives},
+	"the device's host is shut down":                      {hungUp, arrives, lost, lostIfNew, lost},
+	"the device's host loses power":                       {hungUp, hungUp, lost, lost, lost},
+	"another program has the device, with `busy: refuse`": {hungUp, arrives, lost, lostIfNew, lostIfNew},
+	"the device is off or unplugged":                      {hungUp, arrives, lost, lostIfNew, lost},
+	"a gateway is unreachable, first 20 s":                {hungUp, arrives, lost, lost, arrives},
+	"a gateway is unreachable, later":                     {hungUp, arrives, lost, lostIfNew, arrives},
+	"a gateway has lost power, first 20 s":                {hungUp, hungUp, lost, lost, lost},
+	"a gateway has lost power, later":                     {hungUp, arrives, lost, lostIfNew, lost},
 }
 
-// TestTableOfOutcomes plays each cell of the table in docs/outages.md. An asterisk marks a command that arrives if its
-// program had opened the port before the fault.
+// TestTableOfOutcomes plays each cell of outcomes. A program that exits is played twice: once it opens its port
+// during the fault, and once before.
 func TestTableOfOutcomes(t *testing.T) {
-	rows := manualTable(t)
-	for _, row := range rows[1:] {
-		for i, cell := range row[1:] {
-			f, isFault := faults[row[0]]
-			p, isProgram := programs[rows[0][i+1]]
-			if !isFault || !isProgram {
-				t.Fatalf("the test does not know %q or %q", row[0], rows[0][i+1])
-			}
-
-			t.Run(row[0]+"/"+rows[0][i+1], func(t *testing.T) {
-				want, hasAsterisk := strings.CutSuffix(cell, `\*`)
-				wantOutcome(t, f, p, want)
-				if hasAsterisk {
-					want = "arrives"
+	for name, f := range faults {
+		for i, p := range programs {
+			t.Run(name+"/"+p.name, func(t *testing.T) {
+				want, wantIfEarlier := outcomes[name][i], outcomes[name][i]
+				if want == lostIfNew {
+					want, wantIfEarlier = lost, arrives
 				}
+
+				wantOutcome(t, f, p, want)
 				if !p.opensBefore {
 					p.opensBefore = true
-					wantOutcome(t, f, p, want)
+					wantOutcome(t, f, p, wantIfEarlier)
 				}
 			})
 		}

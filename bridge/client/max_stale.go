@@ -8,7 +8,7 @@ import (
 	"github.com/serialspan/serialspan/mesh/spelling"
 )
 
-// MaxStale is the age above which bytes are dropped after an outage. Its text is a duration such as "1s",
+// MaxStale is the age above which waiting bytes are dropped. Its text is a duration such as "1s",
 // or "off". The zero value leaves the limit to the rule or the profile.
 type MaxStale time.Duration
 

@@ -63,8 +63,9 @@ var publishOptions = []Option{
 		},
 	},
 	{
-		Key:  "hold",
-		Help: "keep a program's port open and the device reserved for this `time` during an outage, such as 2m",
+		Key: "hold",
+		Help: "in an outage, keep commands waiting and the device reserved for this `time`, such as 2m; " +
+			"a program that only polls or listens keeps its port after that",
 		value: field[time.Duration]{
 			inOptions: func(o *Options) *time.Duration { return &o.Hold },
 			inRule:    func(r *Rule) *time.Duration { return &r.Hold },
@@ -107,7 +108,7 @@ var publishOptions = []Option{
 	},
 	{
 		Key: "max_stale",
-		Help: "after an outage, drop data older than this `time`, such as 1s, in both directions; " +
+		Help: "drop data that has waited longer than this `time`, such as 1s, in both directions; " +
 			"off removes the limit (default: from the rule or profile, otherwise off)",
 		value: field[AgeLimit]{
 			inOptions: func(o *Options) *AgeLimit { return (*AgeLimit)(&o.MaxStale) },
@@ -117,7 +118,7 @@ var publishOptions = []Option{
 	},
 	{
 		Key: "max_stale_to_device",
-		Help: "after an outage, drop commands older than this `time`, such as 1s, but still deliver the device's reports; " +
+		Help: "drop commands that have waited longer than this `time`, such as 1s, but still deliver the device's reports; " +
 			"off removes the limit (default: from the rule, otherwise as for --max-stale)",
 		value: field[AgeLimit]{
 			inOptions: func(o *Options) *AgeLimit { return (*AgeLimit)(&o.MaxStaleToDevice) },

@@ -18,7 +18,7 @@ import (
 // detection is the longest time until an idle session notices an outage.
 const detection = 15 * time.Second
 
-// outageScene is a program, its device, and one fault. Its checks are the sentences with which docs/outages.md begins.
+// outageScene is a program, its device, and one fault. Its checks are "The rules" of docs/outages.md.
 type outageScene struct {
 	Program string // "listens", "answers", "polls" or "commands"
 	SetsUp  bool   // it configures the device when it opens the port

@@ -8,7 +8,7 @@
 # "sudo serialspan secret show" prints the secret on a host of your cluster.
 services:
   serialspan:
-    image: ghcr.io/serialspan/serialspan:0.12.0
+    image: ghcr.io/serialspan/serialspan:0.13.0
     restart: unless-stopped
     logging: &limited-log # Docker does not limit a log by default
       driver: json-file
@@ -34,7 +34,7 @@ services:
   # Keeps the terminals open while the container above is restarted or upgraded. Leave
   # its version as it is when you upgrade the other.
   terminals:
-    image: ghcr.io/serialspan/serialspan:0.12.0
+    image: ghcr.io/serialspan/serialspan:0.13.0
     command: [keep]
     restart: unless-stopped
     logging: *limited-log

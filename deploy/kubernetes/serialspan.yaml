@@ -17,7 +17,7 @@ metadata:
     app.kubernetes.io/name: serialspan
     app.kubernetes.io/instance: "serialspan"
     app.kubernetes.io/component: plugin
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
 spec:
   podSelector: {matchLabels: {serialspan.io/part: plugin}}
   policyTypes: [Ingress]
@@ -32,7 +32,7 @@ metadata:
     app.kubernetes.io/name: serialspan
     app.kubernetes.io/instance: "serialspan"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
 ---
 # Source: serialspan/templates/plugin.yaml
 apiVersion: v1
@@ -44,7 +44,7 @@ metadata:
     app.kubernetes.io/name: serialspan
     app.kubernetes.io/instance: "serialspan"
     app.kubernetes.io/component: plugin
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
 ---
 # Source: serialspan/templates/agent.yaml
 apiVersion: v1
@@ -56,7 +56,7 @@ metadata:
     app.kubernetes.io/name: serialspan
     app.kubernetes.io/instance: "serialspan"
     app.kubernetes.io/component: agent
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
 data:
   serialspan.yaml: |
     cluster:
@@ -75,7 +75,7 @@ metadata:
     app.kubernetes.io/name: serialspan
     app.kubernetes.io/instance: "serialspan"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
 spec:
   group: serialspan.io
   scope: Cluster
@@ -200,7 +200,7 @@ metadata:
     app.kubernetes.io/name: serialspan
     app.kubernetes.io/instance: "serialspan"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
 spec:
   group: serialspan.io
   scope: Cluster
@@ -259,7 +259,7 @@ metadata:
     app.kubernetes.io/name: serialspan
     app.kubernetes.io/instance: "serialspan"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
 rules:
 - {apiGroups: [serialspan.io], resources: [serialdevices, serialdevices/status], verbs: [get, list, watch, create, patch]}
 - {apiGroups: [serialspan.io], resources: [serialhosts], verbs: [list, watch]}
@@ -279,7 +279,7 @@ metadata:
     app.kubernetes.io/name: serialspan
     app.kubernetes.io/instance: "serialspan"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
 - {apiGroups: [serialspan.io], resources: [serialdevices], verbs: [get, list, watch]}
@@ -293,7 +293,7 @@ metadata:
     app.kubernetes.io/name: serialspan
     app.kubernetes.io/instance: "serialspan"
     app.kubernetes.io/component: plugin
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
 rules:
 - {apiGroups: [resource.k8s.io], resources: [resourceclaims], verbs: [get]}
 - {apiGroups: [serialspan.io], resources: [serialdevices], verbs: [list, watch]} # which stick a name means
@@ -308,7 +308,7 @@ metadata:
     app.kubernetes.io/name: serialspan
     app.kubernetes.io/instance: "serialspan"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: serialspan}
 subjects: [{kind: ServiceAccount, name: controller, namespace: serialspan}]
 ---
@@ -321,7 +321,7 @@ metadata:
     app.kubernetes.io/name: serialspan
     app.kubernetes.io/instance: "serialspan"
     app.kubernetes.io/component: plugin
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: serialspan-plugin}
 subjects: [{kind: ServiceAccount, name: plugin, namespace: serialspan}]
 ---
@@ -335,7 +335,7 @@ metadata:
     app.kubernetes.io/name: serialspan
     app.kubernetes.io/instance: "serialspan"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
 rules:
 - {apiGroups: [""], resources: [services], verbs: [get, list, create, patch, delete]}
 - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [get, list, create, patch, delete]}
@@ -352,7 +352,7 @@ metadata:
     app.kubernetes.io/name: serialspan
     app.kubernetes.io/instance: "serialspan"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: controller}
 subjects: [{kind: ServiceAccount, name: controller, namespace: serialspan}]
 ---
@@ -367,7 +367,7 @@ metadata:
     app.kubernetes.io/name: serialspan
     app.kubernetes.io/instance: "serialspan"
     app.kubernetes.io/component: agent
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -384,7 +384,7 @@ metadata:
     app.kubernetes.io/name: serialspan
     app.kubernetes.io/instance: "serialspan"
     app.kubernetes.io/component: agent
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
 spec:
   selector: {matchLabels: {serialspan.io/part: agent}}
   # One node after another. Two agents can't run on a node at the same time: it has one UDP port and one identity.
@@ -419,7 +419,7 @@ spec:
         - operator: Exists
       containers:
       - name: agent
-        image: ghcr.io/serialspan/serialspan:0.12.0
+        image: ghcr.io/serialspan/serialspan:0.13.0
         imagePullPolicy: IfNotPresent
         env:
         - {name: SERIALSPAN_CONFIG, value: /etc/serialspan/serialspan.yaml}
@@ -469,7 +469,7 @@ metadata:
     app.kubernetes.io/name: serialspan
     app.kubernetes.io/instance: "serialspan"
     app.kubernetes.io/component: plugin
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
 spec:
   selector: {matchLabels: {serialspan.io/part: plugin}}
   updateStrategy: {rollingUpdate: {maxSurge: 1, maxUnavailable: 0}} # so that the next pod can take over the open terminals
@@ -490,7 +490,7 @@ spec:
         - operator: Exists
       containers:
       - name: plugin
-        image: ghcr.io/serialspan/serialspan:0.12.0
+        image: ghcr.io/serialspan/serialspan:0.13.0
         imagePullPolicy: IfNotPresent
         command: [/serialspan-kube, plugin, --kubelet=/var/lib/kubelet, --cdi=/run/cdi]
         env: [{name: SERIALSPAN_CONTROL_SOCKET, value: /host/run/serialspan/agent.sock}]
@@ -527,7 +527,7 @@ metadata:
     app.kubernetes.io/name: serialspan
     app.kubernetes.io/instance: "serialspan"
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
 spec:
   replicas: 1
   # The old pod is told to end first. Recreate would also wait for it, and for ever if its node is dead.
@@ -552,7 +552,7 @@ spec:
       - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoExecute, tolerationSeconds: 30}
       containers:
       - name: controller
-        image: ghcr.io/serialspan/serialspan:0.12.0
+        image: ghcr.io/serialspan/serialspan:0.13.0
         imagePullPolicy: IfNotPresent
         command:
         - /serialspan-kube
@@ -592,7 +592,7 @@ metadata:
     app.kubernetes.io/name: serialspan
     app.kubernetes.io/instance: "serialspan"
     app.kubernetes.io/component: plugin
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
 spec:
   failurePolicy: Fail
   paramKind: {apiVersion: serialspan.io/v1alpha1, kind: SerialDevice}
@@ -624,7 +624,7 @@ metadata:
     app.kubernetes.io/name: serialspan
     app.kubernetes.io/instance: "serialspan"
     app.kubernetes.io/component: plugin
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
 spec:
   failurePolicy: Fail
   matchConstraints:
@@ -645,7 +645,7 @@ metadata:
     app.kubernetes.io/name: serialspan
     app.kubernetes.io/instance: "serialspan"
     app.kubernetes.io/component: plugin
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
 spec:
   policyName: serialspan.io
   validationActions: [Deny]
@@ -660,5 +660,5 @@ metadata:
     app.kubernetes.io/name: serialspan
     app.kubernetes.io/instance: "serialspan"
     app.kubernetes.io/component: plugin
-    app.kubernetes.io/version: "0.12.0"
+    app.kubernetes.io/version: "0.13.0"
 spec: {policyName: serialhosts.serialspan.io, validationActions: [Deny]}

@@ -35,7 +35,7 @@ func (s standbyScenario) String() string {
 
 // TestStandby runs Z-Wave JS against a stick behind a real ser2net, for which three agents have a standby rule.
 // When the connected agent fails, another must take over, and keep the gateway when the first returns. A soak run
-// covers every scenario, to produce the figures in docs/reference/limits.md.
+// covers every scenario, to produce the figures in docs/gateways.md.
 //
 //	zwave_driver.cjs ─ PTY ─ agent c ═══ agent a, b or c ─ TCP ─ ser2net ─ PTY ─ zwave_stick.cjs
 func TestStandby(t *testing.T) {

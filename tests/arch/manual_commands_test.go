@@ -23,7 +23,7 @@ import (
 // otherPrograms lists the programs that the manual may show besides serialspan and make. Their command lines are
 // checked for shell syntax, but not run.
 var otherPrograms = []string{
-	"addgroup", "adduser", "apk", "apt", "cp", "crane", "dnf", "docker", "firewall-cmd", "git", "go", "groupadd", "helm", "install", "kubectl", "mkdir",
+	"addgroup", "adduser", "apk", "apt", "cd", "cp", "crane", "dnf", "docker", "firewall-cmd", "git", "go", "groupadd", "helm", "install", "kubectl", "mkdir",
 	"socat", "systemctl", "talosctl", "tar", "usermod",
 }
 

@@ -30,9 +30,9 @@ var blockChecks = map[string]func(t *testing.T, b manual.Block) error{
 	"console":         checkTranscript,
 	"text":            checkOutput,
 	"go":              checkGo,
-	"python":          checkScriptPage,
-	"nginx":           onlyOn(manual.HTTPSPage, manual.WebUIPage), // also checked by TestZWaveThroughHTTPS and TestPageBehindProxy
-	"caddyfile":       onlyOn(manual.WebUIPage),                   // also checked by TestPageBehindProxy
+	"python":          onlyOn(manual.CapturePage, manual.MetersPage, manual.ModbusPage), // run by TestManualByTools and the recipes' tests
+	"nginx":           onlyOn(manual.HTTPSPage, manual.WebUIPage),                       // also checked by TestZWaveThroughHTTPS and TestPageBehindProxy
+	"caddyfile":       onlyOn(manual.WebUIPage),                                         // also checked by TestPageBehindProxy
 	"yaml config":     func(t *testing.T, b manual.Block) error { return manual.LoadConfig(t, b.Text) },
 	"yaml values":     manual.CheckValues, // also checked by TestManualByTools
 	"yaml profiles":   checkProfiles,
@@ -79,7 +79,7 @@ func blockErrors(t *testing.T, p manual.Page) (errs []error) {
 // checkTranscript checks that a transcript is on a page that a test replays, such as TestReadme, TestRecipes or
 // TestRepairs. The README's transcript must be an excerpt from docs/getting-started.md.
 func checkTranscript(t *testing.T, b manual.Block) error {
-	if slices.Contains([]string{manual.RecipesPage, manual.RepairsPage, manual.ManySitesPage}, b.Page) || b.Page == manual.ClusterPage {
+	if slices.Contains(manual.RecipePages, b.Page) || slices.Contains([]string{manual.RepairsPage, manual.ManySitesPage, manual.ClusterPage}, b.Page) {
 		return nil
 	}
 	if b.Page != "docs/getting-started.md" && b.Page != "README.md" {
@@ -104,14 +104,6 @@ func checkTranscript(t *testing.T, b manual.Block) error {
 func checkJobPage(_ *testing.T, b manual.Block) error {
 	if b.Page != manual.ManySitesPage {
 		return errors.New("TestRecipes runs only the job of " + manual.ManySitesPage)
-	}
-	return nil
-}
-
-// checkScriptPage allows a Python script only on the page where TestManualByTools looks for it.
-func checkScriptPage(_ *testing.T, b manual.Block) error {
-	if b.Page != "docs/reference/capture-format.md" {
-		return errors.New("TestManualByTools runs only the script of docs/reference/capture-format.md")
 	}
 	return nil
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/session"
 )
 
-// This file checks both bounds of docs/outages.md, "Limits of max_stale".
+// This file checks both bounds of docs/locks.md, "How late a command can be".
 
 // readDelay is how late the test's devices and programs may notice an event.
 const readDelay = 250 * time.Millisecond

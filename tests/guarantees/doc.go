@@ -1,2 +1,3 @@
-// Package guarantees injects random faults into real agents, and checks the promises of docs/outages.md.
+// Package guarantees injects random faults into real agents, and checks the promises of docs/outages.md and
+// docs/locks.md.
 package guarantees

@@ -24,7 +24,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestGuarantees is a black-box test of the guarantees in docs/outages.md, with real agents and a keeper.
+// TestGuarantees is a black-box test of the guarantees in docs/outages.md and docs/locks.md, with real agents and a keeper.
 //
 //	programs ─ each kind of port ─ agent "desk" and its keeper ═══ agent "shed" ─ devices that echo
 //

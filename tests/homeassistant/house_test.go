@@ -23,8 +23,8 @@ import (
 // The pages from which the tests take their commands and options.
 const (
 	homeAssistantPage = "docs/home-assistant.md"
-	modbusPage        = "docs/modbus.md"
-	recipesPage       = manual.RecipesPage
+	metersPage        = manual.MetersPage
+	modbusPage        = manual.ModbusPage
 	zwavePage         = "docs/zwave.md"
 )
 

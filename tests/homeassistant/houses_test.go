@@ -21,9 +21,9 @@ func newSerialSpanHouse(t *testing.T) *house {
 	zigbee := h.newZigbeeStick(zbt2)
 	h.startAgents()
 
-	h.publish(recipesPage, "meter", meter, "meter")
-	h.publish(recipesPage, "meter", offeredMeter, "offered-meter")
-	h.publish(recipesPage, "meter", shedMeter, "shed-meter")
+	h.publish(metersPage, "meter", meter, "meter")
+	h.publish(metersPage, "meter", offeredMeter, "offered-meter")
+	h.publish(metersPage, "meter", shedMeter, "shed-meter")
 	h.publishPlain(scale, "scale")
 	h.publishPlain(boiler.adapter, "boiler")
 	h.publishPlain(heatPump.adapter, "heat-pump")
@@ -34,10 +34,10 @@ func newSerialSpanHouse(t *testing.T) *house {
 	h.server.Awaits("serialspan devices", "offered-zwave")
 	h.publishZigbee(zigbee)
 
-	h.attach(recipesPage, "meter .*--tcp")
+	h.attach(metersPage, "meter .*--tcp")
 	h.server.Must(quote(t, homeAssistantPage, "(serialspan attach scale)`"))
 	h.server.Must("serialspan attach boiler && serialspan attach heat-pump --tcp 127.0.0.1:4196")
-	h.attach(recipesPage, "inverter --modbus")
+	h.attach(modbusPage, "inverter --modbus")
 	h.attach(modbusPage, "generator", "generator", "inverter")
 	h.attach(zwavePage, "garage-zwave")
 
@@ -51,7 +51,7 @@ func newSerialSpanHouse(t *testing.T) *house {
 	lines.wantEachReading()
 
 	offers := h.offer(h.server, "offered-meter", "ventilation", "offered-zwave", "garage-zigbee")
-	h.add(dsmrByTCP, h.addDSMR(meter, quote(t, recipesPage, "DSMR Smart Meter.*`(socket://.*?)`")))
+	h.add(dsmrByTCP, h.addDSMR(meter, quote(t, metersPage, "DSMR Smart Meter.*`(socket://.*?)`")))
 	h.add("DSMR, ESPHome", h.addDSMR(offeredMeter, h.pick(offers["offered-meter"]))).endsAt = longUnplug
 	h.add("DSMR, ESPHome on shed", h.addDSMR(shedMeter, h.pick(h.offer(h.shed, "shed-meter")["shed-meter"]))).endsAt = longUnplug
 	h.add(sharedModbus, h.addFlexit(ventilation, "serial", object{"device": h.pick(offers["ventilation"]), "baudrate": 9600}))

@@ -41,9 +41,9 @@ var inverterOffsets = map[uint16]int{40083: 10000, 40084: 20000}
 // configureModbus adds the hub of the manual's recipe to configuration.yaml. If connection is not empty, its lines
 // replace the recipe's type, host and port.
 func (h *house) configureModbus(name string, u *unit, connection ...string) path {
-	hub := quote(h.t, recipesPage, "(?s)```yaml hass\nmodbus:\n(.*?)```")
+	hub := quote(h.t, modbusPage, "(?s)```yaml hass\nmodbus:\n(.*?)```")
 	if len(connection) > 0 {
-		hub = strings.Replace(hub, quote(h.t, recipesPage, `(?s)modbus:\n.*?(type: tcp.*?port: \d+)`), strings.Join(connection, "\n    "), 1)
+		hub = strings.Replace(hub, quote(h.t, modbusPage, `(?s)modbus:\n.*?(type: tcp.*?port: \d+)`), strings.Join(connection, "\n    "), 1)
 	}
 	const pollOften = "        scan_interval: 5\n"
 	hub, power, _ := strings.Cut(strings.Replace(hub, "name: inverter", "name: "+name, 1), "    sensors:\n")

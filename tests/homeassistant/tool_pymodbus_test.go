@@ -4,11 +4,14 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/manual"
 	"github.com/serialspan/serialspan/tests/internal/modbustest"
+	"github.com/serialspan/serialspan/tests/internal/recipe"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -65,4 +68,30 @@ func awaitValues(t *testing.T, masters map[string]*lab.Process) {
 		}
 		return nil
 	}))
+}
+
+// TestToolPymodbusRecipe runs the manual's script, and then again in an outage, in which it must print an exception.
+func TestToolPymodbusRecipe(t *testing.T) {
+	t.Parallel()
+	python := toolEnvironment.program(t, "python")
+	r := recipe.New(t, manual.RecipeSections(t)["Read a Modbus meter from Python"])
+	shed := r.NewHost("shed")
+	shed.Plug("ttyUSB0", lab.NewModbusBus(t, 9600).Path, recipe.FTDI, "Adapter")
+	shed.Launch()
+	server := r.NewHost("server").Launch()
+	server.Install("python3", "'"+python+"'")
+	server.Save("meter.py", r.Texts("python")[0])
+
+	r.Run("publish")
+	server.WaitDevice("meter")
+	r.Run("attach")
+	again := r.Steps[0]
+	r.Run("meter.py")
+
+	r.Network.Cut(t, shed.Namespace, lab.Drop)
+	printed, _ := r.Shells[again.Machine](again.Command).CombinedOutput() // it fails if it raises the exception
+	if !strings.Contains(string(printed), "Exception") {
+		t.Errorf("in an outage, the script has printed %q, want an exception", printed)
+	}
+	t.Logf("in an outage: %s", printed)
 }

@@ -30,6 +30,9 @@ x-stand-in: &stand-in
   environment: {NODE_PATH: "/modules/zigbee/node_modules:/modules/zwave/node_modules"}
   volumes: ["/usr:/usr:ro", "/clients:/clients:ro", "/modules:/modules:ro"]
 services:
+`
+
+const zigbeeStandIns = `
   mqtt:
     <<: *stand-in
     ports: !reset []
@@ -38,20 +41,34 @@ services:
     <<: *stand-in
     ports: !reset []
     command: [sh, -c, 'node /clients/zigbee/host.cjs $$ZIGBEE2MQTT_CONFIG_SERIAL_ADAPTER=$$ZIGBEE2MQTT_CONFIG_SERIAL_PORT']
+`
+
+const zwaveStandIn = `
   zwave-js-ui:
     <<: *stand-in
     ports: !reset []
     command: [sh, -c, 'node /clients/zwave_driver.cjs $$ZWAVE_PORT /usr/src/app/store 0']
 `
 
-// playCompose runs the recipe's Compose file with Docker, on a Debian system where the agent is a systemd service.
-// zigbee-herdsman must receive a report from its stick, and Z-Wave JS must switch a device.
-func playCompose(t *testing.T, r *recipe.Recipe) {
-	shed, modules := r.NewHost("shed"), nodejs.Modules(t)
-	shed.Plug("ttyACM0", zwavetest.StartStick(t, shed.Namespace, modules, 5555).Path, "0658:0200", "")
-	shed.Plug("ttyUSB0", new(zigbeetest.Fixture).Plug(t, zigbeetest.Way{Chip: zigbeestick.SiliconLabs, Rate: 1}), "10c4:ea60", "Sonoff Zigbee 3.0 USB Dongle Plus V2")
-	shed.Launch()
+// playZigbeeCompose checks that zigbee-herdsman receives a report from its stick.
+func playZigbeeCompose(t *testing.T, r *recipe.Recipe) {
+	shed := r.NewHost("shed")
+	stick := new(zigbeetest.Fixture).Plug(t, zigbeetest.Way{Chip: zigbeestick.SiliconLabs, Rate: 1})
+	shed.Plug("ttyUSB0", stick, "10c4:ea60", "Sonoff Zigbee 3.0 USB Dongle Plus V2")
+	playCompose(t, shed.Launch(), zigbeeStandIns, "zigbee2mqtt", "0 report ")
+}
 
+// playZWaveCompose checks that Z-Wave JS switches a device.
+func playZWaveCompose(t *testing.T, r *recipe.Recipe) {
+	shed := r.NewHost("shed")
+	shed.Plug("ttyACM0", zwavetest.StartStick(t, shed.Namespace, nodejs.Modules(t), 5555).Path, "0658:0200", "")
+	playCompose(t, shed.Launch(), zwaveStandIn, "zwave-js-ui", "write 0")
+}
+
+// playCompose runs the recipe's Compose file with Docker, on a Debian system where the agent is a systemd service.
+// It waits until the log of a service contains want.
+func playCompose(t *testing.T, shed *recipe.Host, services, service, want string) {
+	r, modules := shed.Recipe, nodejs.Modules(t)
 	server := debian.Start(t, r.Network.Host("server"), map[string]string{
 		"/clients": filepath.Join(lab.Root(t), "tests", "clients"), "/modules/zwave/node_modules": modules, "/modules/zigbee/node_modules": nodejs.ZigbeeModules(t),
 	})
@@ -66,19 +83,16 @@ systemctl start docker; tar -C / -c bin $(cd /; ls -d lib*) | docker import - em
 
 	r.Await("devices")
 	r.Run("attach")
-	r.Run("attach")
 	server.Write("/root/compose.yaml", r.File("yaml compose", new(any)))
-	server.Write("/root/compose.override.yaml", standIns)
+	server.Write("/root/compose.override.yaml", standIns+services)
 	r.Run("docker compose up")
 
-	for service, want := range map[string]string{"zigbee2mqtt": "0 report ", "zwave-js-ui": "write 0"} {
-		file := server.Path(strings.TrimSpace(server.MustRun("docker", "inspect", "--format={{.LogPath}}", "root-"+service+"-1")))
-		wait.Within(t, service, 3*time.Minute, func() error { // allow time for Compose to restart a script that fails
-			if log, err := os.ReadFile(file); !strings.Contains(string(log), want) {
-				return fmt.Errorf("its log lacks %q (%v):\n%s", want, err, log)
-			}
-			return nil
-		})
-	}
+	file := server.Path(strings.TrimSpace(server.MustRun("docker", "inspect", "--format={{.LogPath}}", "root-"+service+"-1")))
+	wait.Within(t, service, 3*time.Minute, func() error { // allow time for Compose to restart a script that fails
+		if log, err := os.ReadFile(file); !strings.Contains(string(log), want) {
+			return fmt.Errorf("its log lacks %q (%v):\n%s", want, err, log)
+		}
+		return nil
+	})
 	r.Await("attachments")
 }

@@ -1,7 +1,6 @@
 package manual
 
 import (
-	"bufio"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -12,9 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
-	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
 	"github.com/serialspan/serialspan/tests/internal/manual"
 	"github.com/serialspan/serialspan/tests/internal/modbustest"
@@ -23,14 +20,19 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// TestRecipes follows docs/many-sites.md and each section of docs/recipes.md on fresh hosts. It compares the
+// TestRecipes follows docs/many-sites.md and each of manual.RecipeSections on fresh hosts. It compares the
 // output with the page, and then uses the resulting setup. docs/development/testing.md lists what is simulated.
 func TestRecipes(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)
 	lab.NeedTools(t, "nsenter", "node", "npm", "mbpoll", "python3")
 	players := map[string]func(*testing.T, *recipe.Recipe){
-		"Zigbee2MQTT and Z-Wave JS UI in Compose": playCompose,
+		"Zigbee2MQTT in Compose":                  playZigbeeCompose,
+		"Z-Wave JS UI in Compose":                 playZWaveCompose,
+		"Read a meter from Python":                playMeterScript,
+		"A 3D printer with OctoPrint":             playPrinter,
+		"Receipts and labels":                     playReceipt,
+		"Protect a door controller":               playDoor,
 		"A meter for two programs":                playMeter,
 		"An inverter for evcc and Home Assistant": playInverter,
 		"A furnace or heat pump on RS-485":        playFurnace,
@@ -43,8 +45,9 @@ func TestRecipes(t *testing.T) {
 	sections := manual.RecipeSections(t)
 	delete(sections, stoppedRecipe)
 	delete(sections, guestRecipe)
+	delete(sections, "Read a Modbus meter from Python") // TestToolPymodbusRecipe has the latest pymodbus
 	if have, want := slices.Sorted(maps.Keys(sections)), slices.Sorted(maps.Keys(players)); !slices.Equal(have, want) {
-		t.Fatalf("the page has the recipes %q, and the test plays %q", have, want)
+		t.Fatalf("the manual has the recipes %q, and the test plays %q", have, want)
 	}
 
 	t.Run("Many sites", playManySites)
@@ -59,67 +62,6 @@ func TestRecipes(t *testing.T) {
 
 // stoppedRecipe has a separate test, because it takes over a minute.
 const stoppedRecipe = "Finding out why it stopped"
-
-// playMeter reads a meter from three programs at once, two of them over TCP. Each must receive ten consecutive
-// telegrams.
-func playMeter(t *testing.T, r *recipe.Recipe) {
-	const telegram = "/LAB5\\meter\r\n\r\n1-0:1.8.1(%010d*kWh)\r\n1-0:1.7.0(00.424*kW)\r\n!\r\n"
-	shed, meter := r.NewHost("shed"), lab.NewTTY(t)
-	shed.Plug("ttyUSB0", meter.Path, recipe.FTDI, "P1 cable")
-	shed.Launch()
-	server := r.NewHost("server").Launch()
-	r.Run("publish")
-
-	var sending sync.WaitGroup
-	sending.Go(func() {
-		for n := 0; t.Context().Err() == nil; n++ {
-			_, _ = fmt.Fprintf(meter, telegram, n) // fails when the test ends
-			lab.Pass(t, 100*time.Millisecond)
-		}
-	})
-	t.Cleanup(func() {
-		_ = meter.SetDeadline(time.Now())
-		sending.Wait()
-	})
-
-	server.WaitDevice("meter")
-	r.Run("attach")
-	r.Run("attach")
-	r.Run("grep")
-
-	address := r.Quoted("`socket://(.*?):(.*?)`")
-	link := r.Quoted("serial port \\| Use `(.*?)`")[0]
-	server.WaitAttachment(link, client.AttachmentReady) // wait until the agent has noticed that grep exited
-	programs := []lab.End{server.Open(link)}
-	for range 2 {
-		var conn net.Conn
-		if err := server.Namespace.Do(func() (err error) {
-			conn, err = net.Dial("tcp", net.JoinHostPort(address[0], address[1]))
-			return err
-		}); err != nil {
-			t.Fatal(err)
-		}
-		defer conn.Close()
-		programs = append(programs, conn)
-	}
-
-	for i, program := range programs {
-		_ = program.SetDeadline(time.Now().Add(wait.Limit))
-		var readings []int
-		for lines := bufio.NewScanner(program); len(readings) < 10; {
-			if !lines.Scan() {
-				t.Fatalf("program %d after the readings %v: %v", i, readings, lines.Err())
-			}
-			var n int
-			if _, err := fmt.Sscanf(lines.Text(), "1-0:1.8.1(%d*kWh)", &n); err == nil {
-				readings = append(readings, n)
-			}
-		}
-		if readings[9] != readings[0]+9 {
-			t.Errorf("program %d got the readings %v, want ten consecutive ones", i, readings)
-		}
-	}
-}
 
 // playInverter polls an inverter from two clients at once: mbpoll with the recipe's evcc settings, and pymodbus
 // with its Home Assistant settings.

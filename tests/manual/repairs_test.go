@@ -54,7 +54,7 @@ func TestRepairs(t *testing.T) {
 	}
 }
 
-// guestRecipe is a section of docs/recipes.md. It runs under TestRepairs, because it needs a third host.
+// guestRecipe is a section of docs/security.md. It runs under TestRepairs, because it needs a third host.
 const guestRecipe = "One console for a guest"
 
 // repair is one section of docs/repairs.md.

@@ -70,10 +70,9 @@ func TestManualByTools(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		for _, b := range manual.Blocks(t, "python") {
-			if out := run(t, b, "python3", "-c", b.Text, lab.WriteTemp(t, file.String())); out != "1.0 > 01 03\n2.0 < 06\n" {
-				t.Errorf("the script at %s printed %q, want the capture's two data records", b.Where, out)
-			}
+		b := manual.FirstBlock(t, manual.CapturePage, "python")
+		if out := run(t, b, "python3", "-c", b.Text, lab.WriteTemp(t, file.String())); out != "1.0 > 01 03\n2.0 < 06\n" {
+			t.Errorf("the script at %s printed %q, want the capture's two data records", b.Where, out)
 		}
 	})
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/serialspan/serialspan/tests/seeds"
 )
 
-// These limits say what counts as ordinary. They follow from the bound in docs/outages.md, "The rule".
+// These limits say what counts as ordinary. They follow from the bound in docs/locks.md, "How late a command can be".
 const (
 	dayLength = 100 * time.Second // programs send commands for this long
 

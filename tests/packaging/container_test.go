@@ -21,7 +21,7 @@ import (
 const composeOverride = `
 services:
   zigbee2mqtt:
-    image: ghcr.io/serialspan/serialspan:0.12.0
+    image: ghcr.io/serialspan/serialspan:0.13.0
     user: "1000:20"
     network_mode: none
     read_only: true
@@ -29,7 +29,7 @@ services:
     entrypoint: [/usr/bin/sleep, infinity]
     volumes: ["/usr:/usr:ro", "/usr/lib:/lib:ro", "/usr/lib64:/lib64:ro"]
   garage:
-    image: ghcr.io/serialspan/serialspan:0.12.0
+    image: ghcr.io/serialspan/serialspan:0.13.0
     network_mode: host
     read_only: true
     cap_drop: [ALL]

@@ -174,7 +174,7 @@ func (s zigbeeScenario) judge(way zigbeetest.Way, c zigbeetest.Cost, ser2netSurv
 			return "want at most one reset per crash, and no lost report without a restart"
 		}
 	case !way.Assist && way.Chip == zigbeestick.SiliconLabs && way.Rate == 0 && s.cut > limit:
-		// This is the only case where ser2net does better; see docs/reference/limits.md. SerialSpan drops the stale command,
+		// This is the only case where ser2net does better; see docs/zigbee.md. SerialSpan drops the stale command,
 		// and Zigbee2MQTT exits when it gets no response. ser2net survives up to 14 s by delivering the command
 		// late.
 		if c.Restarts > s.times {

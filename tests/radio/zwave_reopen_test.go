@@ -17,7 +17,7 @@ import (
 
 // TestZWaveReopen lets Z-Wave JS send commands during a 60 s outage, to sticks with "hold: 2m". It gets no
 // response, so it reopens its port and sends more. When the network returns, no frame may reach a stick later than
-// docs/outages.md allows: 1.5 s after the write, or 40 s with the assist, plus the time in flight.
+// docs/locks.md allows: 1.5 s after the write, or 40 s with the assist, plus the time in flight.
 func TestZWaveReopen(t *testing.T) {
 	t.Parallel()
 	lab.NeedRoot(t)

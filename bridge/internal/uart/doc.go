@@ -37,6 +37,15 @@
 //
 // With an age limit, a signal can expire. It then fails with ErrExpired if its program waits for it (expired.go).
 //
+// A late signal is still applied if it ends a pulse:
+//
+//   - It turns off a line that the program has turned on, or it comes within 1 s of the open. So a transmitter is always released,
+//     but a board's second reset can be late.
+//   - It turns a line back on within 10 s, and that line has not rested off for 1 s before. If the line went off right after the
+//     open, the limit is 1 s, because a transmitter's program starts like that too.
+//
+// The end of a break always arrives, and a new session still turns the lines on when it begins.
+//
 // # Fixed lines
 //
 // A device's rule or profile can fix DTR or RTS at one level, and an open or close must not change such

@@ -9,5 +9,7 @@
 // counting for its Subject: the pending counts are written before it, and the next fault is written immediately.
 // A retry loop must therefore log its routine steps at debug level, or with "err".
 //
+// Lines over 2 kB, and those beyond 1,024 different ones, are not merged. A killed process loses its pending counts.
+//
 // At debug level, all lines are written. Each fault that is being counted has a timer, which Flush stops.
 package logrepeat

@@ -1,5 +1,5 @@
 name: SerialSpan
-version: "0.12.0"
+version: "0.13.0"
 slug: serialspan
 description: Use Zigbee, Z-Wave and other serial devices that are plugged into other hosts, or share this host's devices
 url: https://github.com/serialspan/serialspan

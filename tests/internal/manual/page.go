@@ -17,7 +17,8 @@ import (
 
 // Pages with transcripts that a test replays.
 const (
-	RecipesPage   = "docs/recipes.md"
+	MetersPage    = "docs/meters.md"
+	ModbusPage    = "docs/modbus.md"
 	RepairsPage   = "docs/repairs.md"
 	ManySitesPage = "docs/many-sites.md"
 	ClusterPage   = "docs/cluster.md"
@@ -28,6 +29,9 @@ const (
 	HTTPSPage = "docs/networks.md"
 	WebUIPage = "docs/web-ui.md"
 )
+
+// CapturePage has a script that reads a capture file.
+const CapturePage = "docs/reference/capture-format.md"
 
 // GeneratedPages lists the pages that other tests compare with their source. Their code blocks are ignored here.
 var GeneratedPages = []string{"configs/REFERENCE.md", "configs/profiles/TABLE.md", "docs/reference/cli.md", "docs/reference/control-api.md"}

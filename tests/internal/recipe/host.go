@@ -211,3 +211,11 @@ func (h *Host) WantRefused(device string) {
 		h.Recipe.T.Errorf("%s opening %s: got %v, want a refusal that mentions allow", h.Name, device, err)
 	}
 }
+
+// Save writes a file into the host's working directory.
+func (h *Host) Save(name, text string) {
+	h.Recipe.T.Helper()
+	if err := os.WriteFile(filepath.Join(h.Home, name), []byte(text), 0o644); err != nil {
+		h.Recipe.T.Fatal(err)
+	}
+}

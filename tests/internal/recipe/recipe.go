@@ -17,7 +17,7 @@ import (
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
-// Recipe is a section of docs/recipes.md or docs/repairs.md whose commands a test runs.
+// Recipe is a section of the manual whose commands a test runs.
 type Recipe struct {
 	manual.Page
 	T       *testing.T
@@ -28,9 +28,9 @@ type Recipe struct {
 	Shells map[string]func(line string) *exec.Cmd
 }
 
-// New reads a section of docs/recipes.md.
+// New reads one of manual.RecipeSections.
 func New(t *testing.T, section string) *Recipe {
-	return NewSection(t, manual.RecipesPage, section, "shed", "server")
+	return NewSection(t, "the recipe", section, "shed", "server")
 }
 
 // NewSection parses a section of a manual page. The test fails unless it runs all of the section's commands.

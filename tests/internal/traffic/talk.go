@@ -95,7 +95,7 @@ func Exchange(t *testing.T, stream io.ReadWriter, during time.Duration, at time.
 	return longest
 }
 
-// InFlight is how long a command may be in flight on a LAN: "about a second" in docs/outages.md. A connection
+// InFlight is how long a command may be in flight on a LAN: the allowance of 1 s in docs/locks.md. A connection
 // survives a cut of one second, and then has to retransmit.
 const InFlight = 1250 * time.Millisecond
 

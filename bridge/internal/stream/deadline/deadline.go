@@ -8,6 +8,11 @@
 //	1 s   it arrives, and waits behind earlier bytes
 //	9 s   the driver has room again; the command's age is 1 s, so it is written
 //
+// Writes that are at most 20 ms apart form one command, for up to 250 ms, and count as a transfer from 1 KiB. On a shared device, a
+// write of over 1 KiB is sent in one piece, so it must cross the link within the budget. Until a session has measured a round trip,
+// it cannot tell an outage from a slow link, so the budget is the limit plus 1 s. If the link is already congested at the open, its
+// delay counts as the shortest round trip.
+//
 // The package is a pure state machine. All times are readings of the owner's clock, which includes suspends.
 package deadline
 

@@ -22,6 +22,10 @@
 // then raises the kernel's timeout, and resets the connection itself as soon as the Keeper no longer wants it. It never
 // opens a second connection to test the gateway, because many gateways would close the first.
 //
+// A kept connection is tried every 5 s, or every 12 s if the gateway's buffer was full or there is no route to it. It is not kept
+// while an exited program has bytes in it, unless the device is a printer. Programs that share an attachment count as one. With
+// close_unused, the last bytes wait for a silent gateway for 20 s, or as long as a printer's connection is kept.
+//
 // # ESPHome
 //
 // For an ESPHome device, an esphome.Proxy takes the place of the rfc2217.Client.
@@ -32,6 +36,9 @@
 //	proxy_overrun.go  notices input that the device may have dropped
 //	proxy_port.go     line settings, DTR and RTS
 //	proxy_errors.go   the next step for each failure
+//
+// What the device has buffered before a new connection is dropped, except for a waiting program of a radio stick. For a slow
+// program, 256 KiB are buffered, and then the oldest bytes are dropped with a gap.
 //
 // # Goroutines
 //

@@ -64,4 +64,15 @@
 // The record also has the age limits, protocol and line settings that the name is expected to have. If the
 // holder lacks one, that is a problem (protection.go), unless a command or an edit has named the setting
 // (rule_edit.go), or a built-in radio profile has replaced another of its kind.
+//
+//   - A new holder's own options come before inherited ones. A known stick that gets a name only because of its tty number inherits
+//     none. If they conflict with the new port, such as line settings for a raw gateway, it inherits only the age limits.
+//   - A longer or missing age limit in either direction, a missing protocol, and any change of the line settings count as weaker.
+//     A profile may replace the default 115200n81, and so may a rule whose match was just corrected.
+//   - Adding, changing or deleting a key in the rule names that setting, and so do deleting the rule and "publish --clear".
+//     Changing match, kind or profile does not.
+//   - A generated name, such as "shed-serial-2", passes nothing on until a program has opened it for writing, or a command has
+//     published it.
+//   - Between hosts, only the loss of every allow list is reported, and nothing if the registry entry has no room for the settings.
+//     If the stick has changed too, the first "accept" accepts the stick, and a second one the loss.
 package inventory

@@ -1,6 +1,15 @@
 // Package nodeids keeps a Z-Wave stick at the 16-bit node IDs that its program has chosen, although the stick forgets
 // them when it loses power. It runs a zwave.NodeIDs between the program, or its assist, and a use.
 //
+// The setting is repeated only if the stick has confirmed it to a program on the same attachment, and at most four times. The
+// attachment remembers it across a reopen and a clean restart, and forgets it when:
+//
+//   - the stick confirms 8 bits, accepts a reset, or announces a restart;
+//   - a program starts: its first byte is a NAK, and it has received nothing yet. If the setting was already repeated by then, a
+//     program that knows only 8 bits needs one more replug;
+//   - the program starts the bootloader, or either side sends data that is not Z-Wave;
+//   - the port has been closed for a minute.
+//
 // A Keeper has one timer.
 package nodeids
 

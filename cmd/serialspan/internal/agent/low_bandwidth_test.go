@@ -26,7 +26,7 @@ func mobile(path thinPath, rate int) bandwidthSpec {
 }
 
 // A policed link drops packets instead of queueing them, so loss is the only congestion signal. The stream must
-// still keep up. The path is direct, because a relayed stream sometimes falls behind; see docs/reference/limits.md.
+// still keep up. The path is direct, because a relayed stream sometimes falls behind; see docs/networks.md.
 func TestPolicedLineCarriesADevice(t *testing.T) {
 	lasts := 2 * time.Minute
 	if scope.IsFullSize(t) {
@@ -362,7 +362,7 @@ func (s bandwidthSpec) lossLeavesRoom() bool {
 	return 2*s.payload()*roundTrip*math.Sqrt(2*s.loss) <= 1.22*packetBits
 }
 
-// isPromised reports whether docs/reference/limits.md guarantees a stable session and delay for this link.
+// isPromised reports whether docs/networks.md guarantees a stable session and delay for this link.
 func (s bandwidthSpec) isPromised() bool {
 	const packetBits = 1500 * 8
 	isLossyWebSocket := s.path == thinWebSocket && s.loss > 0

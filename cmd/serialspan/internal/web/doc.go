@@ -19,5 +19,15 @@
 // Another web site that is open in the same browser must not be able to read the web UI. So a request's
 // Host header must name this host, which prevents DNS rebinding, and cross-site requests are rejected.
 //
+// # Sign-in links
+//
+// A code is issued only to root and the agent's user, and only while the agent holds the web UI's port. The link names the bound IP
+// address, because localhost could lead to another program on ::1. The code is in the URL's fragment, which the page removes at once
+// and exchanges for a temporary token. Each has 128 random bits, and expires by the monotonic clock, which may stop in a suspend.
+//
+// The page keeps that token in sessionStorage if it is unframed and at the root of an IP address, and otherwise in memory, like the
+// admin token. It never uses a cookie. "Open in a new tab" hands the token over with one postMessage to the page's own origin, so
+// signing out in either tab ends both. When a sign-in ends, its monitors release their devices.
+//
 // Run owns all goroutines: one that accepts connections, one that polls the agent, and one per connection.
 package web
