@@ -9,12 +9,12 @@ import (
 	"github.com/serialspan/serialspan/tests/internal/recipe"
 )
 
-// TestArchRecipesHold checks that recipes for delay-tolerant programs that write set a hold time of at least a minute.
-// ser2net survives a 30 s outage, so they should too. A program that only listens needs no option for that.
+// TestArchRecipesHold checks that recipes for delay-tolerant programs set a hold time of at least a minute.
+// ser2net survives a 30 s outage, so they should too.
 func TestArchRecipesHold(t *testing.T) {
 	t.Parallel()
 	sections := manual.RecipeSections(t)
-	for _, title := range []string{"Flashing an ESP32", "A console with last night's log"} {
+	for _, title := range []string{"Read a meter from Python", "A meter for two programs", "Flashing an ESP32", "A console with last night's log"} {
 		var hold time.Duration
 		if m := regexp.MustCompile(`\$ sudo serialspan publish .* --hold (\S+)`).FindStringSubmatch(sections[title]); m != nil {
 			hold, _ = time.ParseDuration(m[1])

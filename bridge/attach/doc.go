@@ -46,7 +46,9 @@
 // # Restarts
 //
 // With Config.Files, the next process takes over PTYs, virtual USB sticks and the clients of raw TCP
-// ports and UNIX sockets, with their sessions and the bytes in flight.
+// ports and UNIX sockets, with their sessions and the bytes in flight. If the keeper is frozen meanwhile, the next process
+// creates new PTYs, and what programs wrote to the old ones counts as a gap of unknown size. After a restart in a long outage,
+// a new TCP client with HangupNever may have to wait for the old connection's hold time.
 //
 // # Goroutines
 //

@@ -116,6 +116,9 @@ var outcomes = map[string][len(programs)]string{
 // TestTableOfOutcomes plays each cell of outcomes. A program that exits is played twice: once it opens its port
 // during the fault, and once before.
 func TestTableOfOutcomes(t *testing.T) {
+	if len(outcomes) != len(faults) {
+		t.Fatalf("the table has %d rows, want one for each of the %d faults", len(outcomes), len(faults))
+	}
 	for name, f := range faults {
 		for i, p := range programs {
 			t.Run(name+"/"+p.name, func(t *testing.T) {

@@ -18,7 +18,8 @@
 //	   │                           the device; asks again, politely        │
 //	   └── hold without a stream ──▶ over: the program is hung up ◀────────┘
 //
-// "Politely" means with session.TakePolite, which does not take the device from its current user.
+// "Politely" means with session.TakePolite, which does not take the device from its current user. A port that has stayed
+// open through an outage therefore leaves the device to a program that has opened it meanwhile.
 //
 // With HangupNever, the end of the hold time begins a long wait instead; see longWait. So it does with HangupAuto, if
 // the program loses nothing that it will not ask for again. Package bridge/internal/dialogue finds that out, and keeps a

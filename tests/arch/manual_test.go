@@ -79,11 +79,16 @@ func blockErrors(t *testing.T, p manual.Page) (errs []error) {
 // checkTranscript checks that a transcript is on a page that a test replays, such as TestReadme, TestRecipes or
 // TestRepairs. The README's transcript must be an excerpt from docs/getting-started.md.
 func checkTranscript(t *testing.T, b manual.Block) error {
-	if slices.Contains(manual.RecipePages, b.Page) || slices.Contains([]string{manual.RepairsPage, manual.ManySitesPage, manual.ClusterPage}, b.Page) {
+	if slices.Contains([]string{manual.RepairsPage, manual.ManySitesPage, manual.ClusterPage}, b.Page) {
 		return nil
 	}
+	for _, recipe := range manual.RecipeSections(t) {
+		if slices.Contains(manual.RecipePages, b.Page) && strings.Contains(recipe, b.Text) {
+			return nil
+		}
+	}
 	if b.Page != "docs/getting-started.md" && b.Page != "README.md" {
-		return errors.New("TestReadme runs only the transcripts of docs/getting-started.md")
+		return errors.New("no test runs this transcript; put it into a section of one of manual.RecipePages")
 	}
 
 	text, err := os.ReadFile("../../docs/getting-started.md")

@@ -13,7 +13,6 @@ import (
 
 	"github.com/serialspan/serialspan/bridge/client"
 	"github.com/serialspan/serialspan/tests/internal/lab"
-	"github.com/serialspan/serialspan/tests/internal/observe"
 	"github.com/serialspan/serialspan/tests/internal/recipe"
 	"github.com/serialspan/serialspan/tests/wait"
 )
@@ -58,7 +57,7 @@ func publishSmartMeter(t *testing.T, r *recipe.Recipe) (m *smartMeter, server *r
 	return m, server
 }
 
-// wantEachReadingOfAnOutage cuts the network until the hold time has expired. No program may miss a reading.
+// wantEachReadingOfAnOutage cuts the network for longer than the default hold time. No program may miss a reading.
 func (m *smartMeter) wantEachReadingOfAnOutage(t *testing.T, programs ...io.Reader) {
 	var scanners []*bufio.Scanner
 	for _, program := range programs {
@@ -67,18 +66,14 @@ func (m *smartMeter) wantEachReadingOfAnOutage(t *testing.T, programs ...io.Read
 		scanners = append(scanners, lines)
 	}
 
-	lab.Pass(t, 2*time.Second) // a session counts as a listener's only after its first second
 	m.isRising.Store(true)
-	restore := m.shed.Recipe.Network.Cut(t, m.shed.Namespace, lab.Drop)
-	observe.AwaitPrinted(t, "the end of the hold time", m.shed.Log, "hold time expired")
-	lab.Pass(t, 5*time.Second)
-	restore()
+	m.shed.Recipe.Network.CutOff(t, m.shed.Namespace, lab.Drop, 25*time.Second)
 
 	last := m.watts.Load() + 10
 	for i, lines := range scanners {
 		for previous := int64(firstReading); previous < last; {
 			reading := nextReading(t, lines)
-			if reading != previous+1 && reading != firstReading {
+			if isSteady := previous == firstReading && reading == previous; !isSteady && reading != previous+1 {
 				t.Fatalf("program %d got %d W after %d W, want every reading", i, reading, previous)
 			}
 			previous = reading

@@ -29,5 +29,7 @@
 // admin token. It never uses a cookie. "Open in a new tab" hands the token over with one postMessage to the page's own origin, so
 // signing out in either tab ends both. When a sign-in ends, its monitors release their devices.
 //
+// A terminal responds to a device's queries, such as that for the cursor, only while its tab is the device's only writer.
+//
 // Run owns all goroutines: one that accepts connections, one that polls the agent, and one per connection.
 package web
