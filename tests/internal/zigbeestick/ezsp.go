@@ -123,12 +123,15 @@ func (e *ezsp) sendUnicast(p []byte) {
 	})
 }
 
-// join lets the switch join the network, unless it has already.
+// join lets the switch join the network, unless it has already. It then announces itself, for which ZHA waits.
 func (e *ezsp) join() {
 	const unsecuredJoin, usePreconfiguredKey = 1, 0
+	const deviceAnnounce, sequence, mainsPoweredRouter = 0x0013, 0, 0x8e
 	if !e.wallSwitch.hasJoined {
 		e.wallSwitch.hasJoined = true
 		e.callBack(idTrustCenterJoin, slices.Concat(u16(switchAddress), []byte(switchEUI64), []byte{unsecuredJoin, usePreconfiguredKey}, u16(0)))
+		announcement := slices.Concat([]byte{sequence}, u16(switchAddress), []byte(switchEUI64), []byte{mainsPoweredRouter})
+		e.hear(packet{switchAddress, deviceProfile, deviceAnnounce, announcement})
 	}
 }
 

@@ -18,6 +18,7 @@ const (
 	idGetMulticastEntry    = 0x0063
 	idReadAndClearCounters = 0x0065
 	idGetSecurityState     = 0x0069
+	idClearTransientKeys   = 0x006b
 	idFindKeyEntry         = 0x0075
 	idSetExtendedTimeout   = 0x007e
 	idGetValue             = 0x00aa
@@ -97,7 +98,7 @@ func fixedResponse(id uint16, parameters []byte) []byte {
 		return zeros(2 * counters)
 	case idSourceRouteDiscovery, idImportTransientKey:
 		return zeros(4)
-	case idSetManufacturerCode, idSetExtendedTimeout:
+	case idSetManufacturerCode, idSetExtendedTimeout, idClearTransientKeys:
 		return nil
 	}
 	return []byte{success}
