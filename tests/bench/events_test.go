@@ -80,7 +80,7 @@ func newPair(tb testing.TB, program string) *pair {
 	p.consumer = lab.StartAgentBy(tb, program, n.Host("consumer"), "consumer", secret, quietly(lab.Settings{"cluster": joining(n.Host("edge"))}))
 	p.consumer.WaitDevice(deviceName)
 	p.link = filepath.Join(p.consumer.Dir, "tty")
-	p.consumer.MustRun("attach", deviceName, "--pty", p.link)
+	p.consumer.MustRun("attach", deviceName, "--pty", p.link, "--hangup", "never") // by default, a replug hangs this program up
 	p.app = lab.OpenTTY(tb, p.link)
 	awaitEcho(tb, p.app)
 	return p

@@ -128,7 +128,7 @@ type target struct {
 }
 
 // programMB is the budget for the size of the stripped program.
-const programMB = 30
+const programMB = 32
 
 // targets are budgets that README.md lists.
 var targets = []target{
