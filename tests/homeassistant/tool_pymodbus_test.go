@@ -90,7 +90,7 @@ func TestToolPymodbusRecipe(t *testing.T) {
 
 	r.Network.Cut(t, shed.Namespace, lab.Drop)
 	printed, _ := r.Shells[again.Machine](again.Command).CombinedOutput() // it fails if it raises the exception
-	if !regexp.MustCompile(`ExceptionResponse|ModbusIOException`).Match(printed) {
+	if !regexp.MustCompile(`exception_code=|ModbusIOException`).Match(printed) {
 		t.Errorf("in an outage, the script has printed %q, want an exception", printed)
 	}
 	t.Logf("in an outage: %s", printed)
