@@ -32,8 +32,7 @@ func (r zhaRoute) String() string {
 func TestZHAOutages(t *testing.T) {
 	t.Parallel()
 	lengths, events := []time.Duration{20 * time.Second}, []event{shortReplug}
-	isSoak := os.Getenv("SERIALSPAN_SOAK") != ""
-	if isSoak {
+	if os.Getenv("SERIALSPAN_SOAK") != "" {
 		lengths = []time.Duration{3 * time.Second, 20 * time.Second, 20 * time.Second, 20 * time.Second, 35 * time.Second, time.Minute}
 		events = week
 	}
@@ -56,11 +55,6 @@ func TestZHAOutages(t *testing.T) {
 				if route.assist && length <= assistedOutage && (!cost.IsSurvived() || len(cost.Late) > 0) {
 					report("an outage of %v has cost a reset or a report, or a failed command was executed", length)
 				}
-			}
-			if isSoak {
-				// The locked zigpy fails at the 50th check of its configuration in one process. The
-				// outages and the week together can reach that. Remove this with OVERRIDES in testdata/lock.py.
-				h.restartPrograms()
 			}
 			h.live(events, report)
 		})
