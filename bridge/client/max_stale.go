@@ -43,7 +43,7 @@ func (m *MaxStale) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// PortStaleLimits says how old the bytes of a published port may be after an outage.
+// PortStaleLimits says how old the bytes of a published port may be when they are delivered.
 type PortStaleLimits struct {
 	MaxStale PortSetting `json:"max_stale,omitzero"` // for both directions; a duration or "off"
 	// MaxStaleToDevice replaces MaxStale for the bytes sent to the device.

@@ -76,7 +76,7 @@ type Profile struct {
 	// Pulse describes for users what the device does when the port is opened. Linux always raises DTR
 	// and RTS at that moment. Pulse is empty if the device does not react.
 	Pulse string
-	// MaxStale is how old bytes may be when they are sent after an outage; older ones are
+	// MaxStale is how old bytes may be when they are sent; older ones are
 	// dropped. 0: any age.
 	MaxStale time.Duration
 	// MaxStaleToDevice replaces MaxStale for the bytes sent to the device. If it is 0, MaxStale applies.

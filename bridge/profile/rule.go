@@ -42,7 +42,7 @@ type Rule struct {
 	Hold     time.Duration // default: from the profile, or else 15 s
 	Protocol Protocol      // default: none
 	Modbus   Modbus        // for ProtocolModbus
-	// MaxStale is how old bytes may be when they are sent after an outage; older ones are dropped. If it
+	// MaxStale is how old bytes may be when they are sent; older ones are dropped. If it
 	// is 0, the profile's limit applies, if there is one. A negative value means no limit.
 	MaxStale time.Duration
 	// MaxStaleToDevice replaces MaxStale for the bytes sent to the device. If it is 0, MaxStale applies.

@@ -43,7 +43,8 @@
 // fails: the members put it in use themselves. Comparisons also spread the members that have been offline for long, so
 // that every remover can list them (absent.go).
 //
-// The members wait 30 s for such an issuer. If both sides of a network split have rotated, the remover rotates again when they meet.
+// The members put a failed issuer's key in use after 30 s. If both sides of a network split have rotated, the remover rotates
+// again when they meet.
 // A member that has confirmed a drop can rejoin even if it goes offline before the switch. A flood of join messages can delay a host
 // that has missed more than one rotation, because the members limit how often they try the older secrets.
 //

@@ -123,7 +123,7 @@ func (e *ezsp) sendUnicast(p []byte) {
 	})
 }
 
-// join lets the switch join the network, unless it has already. It then announces itself, for which ZHA waits.
+// join lets the switch join the network, unless it has already. ZHA waits for its announcement.
 func (e *ezsp) join() {
 	const unsecuredJoin, usePreconfiguredKey = 1, 0
 	const deviceAnnounce, sequence, mainsPoweredRouter = 0x0013, 0, 0x8e

@@ -8,11 +8,16 @@
 // kernel does not say where old bytes end and fresh ones begin. So a reader that can keep reading while its use
 // waits should do so, and queue the bytes with their stamps.
 //
-// A buffer is not read, so that its fresh bytes count as being as old as its first, in these cases: the agent is stopped or paused;
-// the session's buffer is full; a program waits behind an earlier one, on a virtual USB stick or with more than 64 KiB or 4,096
-// writes; piped input waits for the console's open; a client waits to be accepted. After a crash, such bytes are always stale. If a
-// program never lets the buffer become empty, the gap ends 250 ms after the first 0.5 MiB on a PTY, 2 MiB in the console, or 96 MiB
-// on a socket. Input that waits in the console, or in the caller of WriteAged, ages only during the open and during outages.
+// Nobody reads the buffer in these cases, so its fresh bytes count as being as old as its first:
+//
+//   - The agent is stopped or paused. After a crash, the bytes are always stale.
+//   - The session's buffer is full.
+//   - The program waits behind an earlier one, and either uses a virtual USB stick or has exceeded 64 KiB or 4,096 writes.
+//   - Piped input waits for the console's open, or a client waits to be accepted.
+//
+// If a program never lets the buffer become empty, the gap ends 250 ms after the first 0.5 MiB on a PTY, 2 MiB in the console,
+// or 96 MiB on a socket. Input that waits in the console, or in the caller of WriteAged, ages only during the open and during
+// outages.
 //
 // The Clock records outages and suspends of the host. It also carries excused waits and the shortest round trip from
 // one session to the next. This package drops nothing.
