@@ -153,16 +153,16 @@ func makeRemovalDeliveryState(t *testing.T, maker release) removalDeliveryState 
 	for _, name := range []string{"laptop", "barn"} {
 		member := s.startMember(maker, name, lab.Settings{}, "home")
 		observe.WaitMember(t, home, member, "be online", func(n client.Node) bool { return n.State == client.NodeAlive && n.Heard != nil })
+
+		// A blank host stores this key until it has compared its registry with a member's, which changes the file's shape.
+		wait.Until(t, "the end of the search for lost names", func() bool {
+			records, err := os.ReadFile(s.path("home/name-records.json")) // it is first written in the background
+			return err == nil && !bytes.Contains(records, []byte(`"lost"`))
+		})
 		member.Stop()
 	}
 	home.MustRun("nodes", "remove", "barn", "--yes")
 	observe.WaitProblemCode(t, home, problem.RemovalUnconfirmed, "barn")
-
-	// A blank host stores this key for its first seconds, so the file's shape would depend on the test's speed.
-	wait.Until(t, "the end of the search for lost names", func() bool {
-		records, err := os.ReadFile(s.path("home/name-records.json")) // it is first written in the background
-		return err == nil && !bytes.Contains(records, []byte(`"lost"`))
-	})
 	home.Stop()
 	return s
 }
