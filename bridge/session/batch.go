@@ -107,9 +107,9 @@ func (b *batcher) StopGathering() (waited bool) {
 // write buffers p, and decides when the unsent bytes are sent. It returns how many bytes it accepted.
 func (e *End) write(now time.Duration, p []byte, ageLimit time.Duration, from origin) int {
 	s := &e.out
-	isIdle := s.buffered() == 0
-	isFirst := s.next == s.end // no earlier bytes are waiting to be sent
-	if isIdle && now-e.shortfallMeter.sampledAt >= sampleInterval {
+	isIdle := s.buffered() == len(s.controls) // a control, such as a fence, often precedes a request or response
+	isFirst := s.next == s.end                // no earlier bytes are waiting to be sent
+	if s.buffered() == 0 && now-e.shortfallMeter.sampledAt >= sampleInterval {
 		e.shortfallMeter.restartSample(now, &e.out, e.dater.dropped) // an idle period says nothing about the link's capacity
 	}
 
@@ -157,7 +157,7 @@ func (b *batcher) noteWrite(now, maxStale time.Duration, isIdle, isFirst, isUrge
 }
 
 // sendTime returns when a batch that starts now should be sent, or 0 to send it immediately. isIdle
-// means that the peer has acknowledged everything, so this side has no packets in the link's queue.
+// means that the peer has acknowledged all earlier bytes, so this side has at most controls in the link's queue.
 func (b *batcher) sendTime(now time.Duration, isIdle bool, maxStale time.Duration) (at time.Duration) {
 	if b.pace.Gap > 0 && !isIdle && now >= b.exchangeUntil {
 		at = b.lastSent + b.pace.Gap

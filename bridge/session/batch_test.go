@@ -204,6 +204,27 @@ func TestFirstSecondOfAnAnswerDoesNotWaitOnAFullLine(t *testing.T) {
 	}
 }
 
+// A fence or the report of a silence precedes a response, and is unacknowledged for a whole round trip.
+func TestAnswerAfterAControlDoesNotWaitOnAFullLine(t *testing.T) {
+	for _, isSentAlone := range []bool{true, false} {
+		w, program, device := newWire(t, session.Pace{Gap: 500 * milli}, 250*milli)
+		w.write(program, 8)
+		w.run(260*milli, 0)
+		if isPlaced, err := device.Control(session.Control{Kind: session.KindFence, Number: 1}); !isPlaced {
+			t.Fatalf("the control was not placed: %v", err)
+		}
+		device.written = append(device.written, w.now) // a control takes one offset
+		if isSentAlone {
+			w.flush(device)
+		}
+
+		w.run(400*milli, 16, device)
+		if wait, size := slices.Max(device.waits), len(device.written)-1; wait > 0 || len(device.waits) != size {
+			t.Errorf("control alone: %t; sent %d of %d bytes after up to %v, want all without delay", isSentAlone, len(device.waits), size, wait)
+		}
+	}
+}
+
 func TestAnswerInAMeteredStreamDoesNotWait(t *testing.T) {
 	w, program, device := newWire(t, session.Pace{Metered: true}, 90*milli)
 	w.run(3*time.Second, 16, device)
