@@ -74,6 +74,21 @@ func (t *roundTrips) spread() time.Duration {
 	return max(0, t.lasting.most()-t.all.least())
 }
 
+// pingedRoundTrip returns the round trip that a PING has measured while the device worked on r, or at most 0 if none has.
+// A stall that has also delayed r does not count: the PING must follow the request's ACK, and the result is at most the time
+// from the PONG to the response.
+func (r *exchange) pingedRoundTrip() time.Duration {
+	if r.link == nil || !r.isAcked() {
+		return 0
+	}
+
+	p := r.link.Progress()
+	if p.PongAt.Sub(r.ackedAt) < p.RoundTrip {
+		return 0
+	}
+	return min(p.RoundTrip, r.firstByteAt.Sub(p.PongAt))
+}
+
 // roundTripLocked returns the link's shortest recent round trip, or 0 if nothing is known.
 func (d *Dialogue) roundTripLocked() time.Duration {
 	if shortest, isKnown := d.memory.roundTrips.shortest(); isKnown || d.link == nil {
