@@ -107,8 +107,8 @@ func (b *batcher) StopGathering() (waited bool) {
 // write buffers p, and decides when the unsent bytes are sent. It returns how many bytes it accepted.
 func (e *End) write(now time.Duration, p []byte, ageLimit time.Duration, from origin) int {
 	s := &e.out
-	isIdle := s.buffered() == len(s.controls) // a control, such as a fence, often precedes a request or response
-	isFirst := s.next == s.end                // no earlier bytes are waiting to be sent
+	isIdle := e.UnacknowledgedBytes() == 0 // a control, such as a fence, often precedes a request or response
+	isFirst := s.next == s.end             // no earlier bytes are waiting to be sent
 	if s.buffered() == 0 && now-e.shortfallMeter.sampledAt >= sampleInterval {
 		e.shortfallMeter.restartSample(now, &e.out, e.dater.dropped) // an idle period says nothing about the link's capacity
 	}

@@ -30,6 +30,28 @@ func TestUploadBeginsDuringASlowQuery(t *testing.T) {
 	}
 }
 
+// A PONG in the middle of a response must not make its rest count as stalled, since the start alone is a wrong value.
+func TestSlowResponseInAnUploadIsNotCut(t *testing.T) {
+	const response = "+1.23456789E-03\n"
+	for think := 3900 * ms; think < 4200*ms; think += 10 * ms {
+		onSite(t, profile.Rule{}, instrument, func(t *testing.T, s *site) {
+			s.upload(3500*ms, ms, true)
+			p := s.open("tcp")
+			p.pollFor(3*time.Second, scpiQueries, time.Second, rest)
+
+			p.write([]byte("READ?\n"))
+			time.Sleep(think)
+			for _, b := range response {
+				s.say(string(b))
+				time.Sleep(2 * ms)
+			}
+			if got := string(p.read(len(response), 3*time.Second)); got != "" && got != response {
+				t.Errorf("after %v, the program read %q, want all of %q or nothing", think, got, response)
+			}
+		})
+	}
+}
+
 // One stall can delay both a PING and the response. That does not show a slow link, so the response must stay withheld.
 func TestStallDuringASlowQueryGivesNoWrongValue(t *testing.T) {
 	const patience, longRest = slowThink + 550*ms, 3 * time.Second

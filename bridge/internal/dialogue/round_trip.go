@@ -3,6 +3,8 @@ package dialogue
 import (
 	"sync"
 	"time"
+
+	"github.com/serialspan/serialspan/bridge/internal/stream/link"
 )
 
 // minSamples is the number of values that a period of a window needs. A slow poller would otherwise remember only one.
@@ -74,21 +76,6 @@ func (t *roundTrips) spread() time.Duration {
 	return max(0, t.lasting.most()-t.all.least())
 }
 
-// pingedRoundTrip returns the round trip that a PING has measured while the device worked on r, or at most 0 if none has.
-// A stall that has also delayed r does not count: the PING must follow the request's ACK, and the result is at most the time
-// from the PONG to the response.
-func (r *exchange) pingedRoundTrip() time.Duration {
-	if r.link == nil || !r.isAcked() {
-		return 0
-	}
-
-	p := r.link.Progress()
-	if p.PongAt.Sub(r.ackedAt) < p.RoundTrip {
-		return 0
-	}
-	return min(p.RoundTrip, r.firstByteAt.Sub(p.PongAt))
-}
-
 // roundTripLocked returns the link's shortest recent round trip, or 0 if nothing is known.
 func (d *Dialogue) roundTripLocked() time.Duration {
 	if shortest, isKnown := d.memory.roundTrips.shortest(); isKnown || d.link == nil {
@@ -127,12 +114,23 @@ func (d *Dialogue) measureLocked(r *exchange, silence time.Duration, now time.Ti
 		return
 	}
 
+	progress := r.link.Progress()
 	r.heardAt = now
+	r.lastingDelay = pingedRoundTrip(progress, r.ackedAt, now) - roundTrip
 	trips := &d.memory.roundTrips
 	if _, isKnown := trips.shortest(); !isKnown && roundTrip > 0 { // a stall may have delayed this very response
 		trips.add(roundTrip, r.sentAt, r.sentAt)
 	}
-	if trip := now.Sub(r.sentAt) - silence; trip >= 0 && r.resumed == r.link.Progress().Resumed {
+	if trip := now.Sub(r.sentAt) - silence; trip >= 0 && r.resumed == progress.Resumed {
 		trips.add(trip, r.sentAt, now)
 	}
+}
+
+// pingedRoundTrip returns the round trip that a PING has measured between the ACK of a request and its response, or 0. A
+// stall that has also delayed the response must not count, so the result is at most the time since the PONG.
+func pingedRoundTrip(p link.Progress, ackedAt, respondedAt time.Time) time.Duration {
+	if p.PongAt.Sub(ackedAt) < p.RoundTrip {
+		return 0
+	}
+	return min(p.RoundTrip, respondedAt.Sub(p.PongAt))
 }
