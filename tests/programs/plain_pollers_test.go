@@ -180,14 +180,23 @@ func prepareNUT(t *testing.T) pollerSetup {
 }
 
 // nutEvent matches the start of a poll and the result of a read in the driver's log.
-var nutEvent = regexp.MustCompile(`(?m)^ *([\d.]+)\t.*(?:(upsdrv_updateinfo\.\.\.)|read: (?:'\(([\d.]+) )?.*)\n`)
+var nutEvent = regexp.MustCompile(`^ *([\d.]+)\t.*(?:(upsdrv_updateinfo\.\.\.)|read: (?:'\(([\d.]+) )?.*)\n`)
 
 // judgeNUT counts a voltage as wrong if it was older than hold when its poll began. The agents don't know this
 // protocol, so they deliver a late response until then. The times in the log count from the driver's start, which is
 // just after that of the UPS.
 func judgeNUT(output string) (c modbustest.PollCount) {
 	var polledAt float64
-	for _, match := range nutEvent.FindAllStringSubmatch(output, -1) {
+	for line := range strings.Lines(output) {
+		// The pattern is too slow for the whole log, and would delay the measurement of each recovery.
+		if !strings.Contains(line, "upsdrv_updateinfo...") && !strings.Contains(line, "read: ") {
+			continue
+		}
+		match := nutEvent.FindStringSubmatch(line)
+		if match == nil {
+			continue
+		}
+
 		voltage, err := strconv.ParseFloat(match[3], 64)
 		switch {
 		case match[2] != "":
@@ -310,7 +319,7 @@ func (p pollerPair) check(t *testing.T) {
 		t.Errorf("%s reads no right values after the fault, want it to work again", p.name)
 	}
 
-	isControlRight := p.control.valuesSinceMark() > 0 && p.control.count().Wrong == 0
+	isControlRight := p.control.recovered > 0 && p.control.valuesSinceMark() > 0 && p.control.count().Wrong == 0
 	if isControlRight && p.ours.recovered > p.control.recovered+controlLead {
 		t.Errorf("%s has recovered after %v, and through ser2net after %v; want at most %v more", p.name, p.ours.recovered, p.control.recovered, controlLead)
 	}
