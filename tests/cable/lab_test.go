@@ -18,6 +18,7 @@ import (
 	"github.com/serialspan/serialspan/bridge/line"
 	"github.com/serialspan/serialspan/tests/internal/cable"
 	"github.com/serialspan/serialspan/tests/internal/lab"
+	"github.com/serialspan/serialspan/tests/internal/observe"
 	"github.com/serialspan/serialspan/tests/wait"
 )
 
@@ -51,7 +52,7 @@ type cableLab struct {
 
 	uarts   []*lab.UART // the initial UART, plus one for each replug
 	plugged int
-	isStale bool // the owner may keep a session of a program or an agent that was killed
+	isStale bool // the owner may keep a session that lingers, or that of a program or an agent that was killed
 }
 
 // newCableLab returns a fixture whose hosts are network namespaces.
@@ -255,8 +256,8 @@ func (l *cableLab) replug() {
 	l.awaitDevice()
 }
 
-// blackout cuts the network until the session has expired at both ends. Each end sends a byte so that it detects
-// the outage sooner.
+// blackout cuts the network until the hold time has expired at both ends. Each end sends a byte so that it detects
+// the outage sooner. A session that is older than a second may then linger at the owner, without reserving the device.
 func (l *cableLab) blackout(p *cablePlayer) {
 	mend := l.consumer.cut()
 	_, err := l.uart().Write([]byte("!"))
@@ -266,7 +267,9 @@ func (l *cableLab) blackout(p *cablePlayer) {
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	wait.For(l.t, "the end of the hold", wait.Every(200*time.Millisecond, func() error { return errors.Join(p.checkView(), l.hasSessions(0)) }))
+	isReleased := observe.CheckDeviceState(l.t, l.owner.Client(), cableDevice, client.DeviceAvailable)
+	wait.For(l.t, "the end of the hold", wait.Every(200*time.Millisecond, func() error { return errors.Join(p.checkView(), isReleased()) }))
+	l.isStale = l.hasSessions(0) != nil
 	mend()
 	l.awaitDevice()
 }
