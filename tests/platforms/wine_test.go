@@ -244,7 +244,7 @@ func (w windowsLab) outageAndReplug(t *testing.T) {
 	w.sees(t, "lock", client.DeviceAvailable)
 	w.says(t, "resolve lock", "0403:6001 AB0K7Q2M 00 COM12")
 
-	w.linux.MustRun("attach", "lock", "--tcp", "127.0.0.1:7001")
+	w.linux.MustRun("attach", "lock", "--tcp", "127.0.0.1:7001", "--hangup=outage") // a replug is a loss of power
 	program := w.dial(t, "linux", "127.0.0.1:7001")
 	greet := func(device *lab.TTY) {
 		fmt.Fprint(program, "hello")
