@@ -2,6 +2,7 @@ package settings
 
 import (
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/serialspan/serialspan/configs"
@@ -16,7 +17,8 @@ type admission struct {
 	admins  atomic.Pointer[[]identity.NodeID] // cluster.admins; nil means nobody
 	aliases atomic.Pointer[map[string]string] // cluster.nodes; nil means no aliases
 
-	everAllowed []identity.NodeID // the hosts that allowed has had since the start; guarded by Settings.mu
+	mu          sync.Mutex        // guards everAllowed
+	everAllowed []identity.NodeID // the hosts that allowed has had since the start
 }
 
 // set applies cluster.admission, cluster.allow, cluster.admins and cluster.nodes.
@@ -36,6 +38,9 @@ func (a *admission) set(c configs.Cluster) error {
 		return err
 	}
 	a.allowed.Store(&ids)
+
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	for _, id := range ids {
 		if !slices.Contains(a.everAllowed, id) {
 			a.everAllowed = append(a.everAllowed, id)
@@ -47,8 +52,8 @@ func (a *admission) set(c configs.Cluster) error {
 // Delisted returns the hosts that were in cluster.allow at some time since the start, but are no longer admitted.
 // Unless they have been removed, their sessions continue until a restart.
 func (s *Settings) Delisted() []identity.NodeID {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.admission.mu.Lock()
+	defer s.admission.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(s.admission.everAllowed), s.Admits)
 }
 
