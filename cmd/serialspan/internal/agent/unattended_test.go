@@ -133,10 +133,11 @@ func TestStatusWarnsOfNextStart(t *testing.T) {
 		{"no copy of the last valid file", func() error {
 			defer f.ReloadNow()
 			copied := f.expand("$DIR/var/last-valid-config.json")
-			if err := os.Remove(copied); err != nil {
-				return err
-			}
-			return os.MkdirAll(copied+"/in-the-way", 0o700)
+			wait.For(t, "a directory in place of the copy", func() error { // the agent may write it again between the two calls
+				_ = os.Remove(copied) // MkdirAll fails if the file is still there
+				return os.MkdirAll(copied+"/in-the-way", 0o700)
+			})
+			return nil
 		}, "typo"},
 	} {
 		if err := step.change(); err != nil {
