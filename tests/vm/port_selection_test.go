@@ -150,7 +150,7 @@ func (c *portSelectionFixture) twins(t *testing.T) {
 	for name := range sticks {
 		observe.WaitDeviceState(t, c.consumer.Client(), name, client.DeviceAvailable)
 		link := filepath.Join(c.consumer.Dir, name)
-		c.consumer.MustRun("attach", name, "--pty", link)
+		c.consumer.MustRun("attach", name, "--pty", link, keepsPort)
 		apps[name] = lab.OpenTTY(t, link)
 		c.consumer.WaitAttachment(link, client.AttachmentConnected)
 	}
