@@ -7,6 +7,8 @@ const (
 	// noticeableDelay is the delay by the link from which a program may have timed out. It covers the scheduling of two
 	// busy hosts, and the silences that the owner does not report.
 	noticeableDelay = 150 * time.Millisecond
+	// pulseInterval lets Dialogue.pulse detect each noticeable pause of this process. It overstates one by up to this much.
+	pulseInterval = noticeableDelay / 2
 	// blindDelay is the delay from which a response is late for a program whose input is hidden, unless its timeout is
 	// known to be shorter. A lost packet or a short pause of an agent causes less.
 	blindDelay = 450 * time.Millisecond

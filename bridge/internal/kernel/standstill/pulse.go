@@ -66,7 +66,7 @@ func (p *Pulse) tick() {
 }
 
 // Missed returns the length of a pause that has ended within the last interval, and otherwise 0. Input that is read now
-// may have waited that long.
+// may have waited that long. The result includes the time from the last tick to the pause, which is at most an interval.
 func (p *Pulse) Missed() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
