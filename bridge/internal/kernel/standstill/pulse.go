@@ -70,7 +70,12 @@ func (p *Pulse) tick() {
 func (p *Pulse) Missed() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if missed := time.Since(p.awakeAt); !p.awakeAt.IsZero() && missed > 2*p.interval {
+
+	end := p.tickAt
+	if now := time.Now(); now.Sub(p.tickAt) > 2*p.interval { // the late tick has yet to run
+		end = now
+	}
+	if missed := end.Sub(p.awakeAt); !p.awakeAt.IsZero() && missed > 2*p.interval {
 		return missed
 	}
 	return 0

@@ -46,3 +46,28 @@ func TestPulse(t *testing.T) {
 		want("after Stop", false)
 	})
 }
+
+func TestPulseOverstatesByAtMostAnInterval(t *testing.T) {
+	const interval, pause, step = 75 * time.Millisecond, 400 * time.Millisecond, 10 * time.Millisecond
+	for sinceTick := step; sinceTick < interval; sinceTick += step {
+		synctest.Test(t, func(t *testing.T) {
+			var p Pulse
+			p.Start(interval, time.Minute)
+			defer p.Stop()
+			want := func(when string) {
+				t.Helper()
+				if got := p.Missed(); got != sinceTick+pause {
+					t.Errorf("pause %v after a tick, %s: missed %v, want %v", sinceTick, when, got, sinceTick+pause)
+				}
+			}
+
+			time.Sleep(interval + sinceTick)
+			p.timer.Stop()
+			time.Sleep(pause)
+			want("before the late tick")
+			p.timer.Reset(0)
+			time.Sleep(interval - step)
+			want("just before the next tick")
+		})
+	}
+}
