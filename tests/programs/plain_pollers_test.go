@@ -116,17 +116,55 @@ func prepareMbpoll(t *testing.T) pollerSetup {
 		line:   "9600n81",
 		newTTY: func() *lab.TTY { return lab.NewModbusBusOf(t, 9600, units) },
 		command: func(port string) []string {
-			return append(strings.Fields(fmt.Sprintf("stdbuf -oL mbpoll -m rtu -b 9600 -P none -0 -r 77 -l 300 -a 1:%d", lastUnit)), port)
+			return append(strings.Fields(fmt.Sprintf("stdbuf -oL mbpoll -v -m rtu -b 9600 -P none -0 -r 77 -l 300 -a 1:%d", lastUnit)), port)
 		},
 		judge: func(output string) modbustest.PollCount {
 			right, values := strings.Count(output, "[77]: \t77\n"), len(mbpollValue.FindAllString(output, -1))
-			misdirected := strings.Count(output, "Response not from requested slave")
+			misdirected := countMisdirected(output)
 			return modbustest.PollCount{Right: right, Wrong: values - right + misdirected, Failed: strings.Count(output, "failed:") - misdirected}
 		},
 	}
 }
 
-var mbpollValue = regexp.MustCompile(`\[77\]: .*\n`)
+var (
+	mbpollValue = regexp.MustCompile(`\[77\]: .*\n`)
+	mbpollByte  = regexp.MustCompile(`<([0-9A-F]{2})>`)
+)
+
+// countMisdirected counts the polls in which mbpoll has read the bytes of another response. One that differs from the
+// right response only in its first byte has merely failed: that byte was on offer, and the rest has the right CRC.
+func countMisdirected(output string) (n int) {
+	for poll := range strings.SplitSeq(output, "-- Polling slave ") {
+		if !strings.Contains(poll, "Response not from requested slave") {
+			continue
+		}
+
+		var received []byte
+		for _, match := range mbpollByte.FindAllStringSubmatch(poll, -1) {
+			b, _ := strconv.ParseUint(match[1], 16, 8) // the pattern allows only a byte
+			received = append(received, byte(b))
+		}
+		number, _, _ := strings.Cut(poll, ".")
+		unit, err := strconv.ParseUint(number, 10, 8)
+		if err != nil || len(received) == 0 || !slices.Equal(received[1:], lab.ModbusResponse(byte(unit), 77, 1)[1:]) {
+			n++
+		}
+	}
+	return n
+}
+
+func TestCountMisdirected(t *testing.T) {
+	for received, want := range map[string]int{
+		"<36><03><02><00><4D><8D><B5>":     1, // the previous response
+		"<36><37><03><02><00><4D><B0><75>": 1, // a shifted one
+		"<36><03><02><00><4D><B0><75>":     0,
+	} {
+		output := "-- Polling slave 55... Ctrl-C to stop)\n" + received + "\nfailed: Response not from requested slave\n"
+		if got := countMisdirected(output); got != want {
+			t.Errorf("%s: counted %d, want %d", received, got, want)
+		}
+	}
+}
 
 // preparePyVISA is for clients/scpi_poll.py. Each query names the next channel, whose value is its number.
 func preparePyVISA(t *testing.T) pollerSetup {

@@ -53,7 +53,7 @@ func NewModbusBusOf(tb testing.TB, baud int, takes map[byte]time.Duration) *TTY 
 			}
 
 			unit, first, n := request[0], binary.BigEndian.Uint16(request[2:]), int(request[5])
-			answer := readResponse(unit, first, n)
+			answer := ModbusResponse(unit, first, n)
 			_, _ = from.Discard(8)
 
 			transaction, silence := ModbusWire(baud, n)
@@ -89,10 +89,11 @@ func NewModbusBusOf(tb testing.TB, baud int, takes map[byte]time.Duration) *TTY 
 // ModbusRead returns the RTU frames of a read of n registers from unit 1. Each register contains its own address.
 func ModbusRead(first uint16, n int) (request, response []byte) {
 	request = append(binary.BigEndian.AppendUint16([]byte{1, 3}, first), 0, byte(n))
-	return sealed(request), readResponse(1, first, n)
+	return sealed(request), ModbusResponse(1, first, n)
 }
 
-func readResponse(unit byte, first uint16, n int) []byte {
+// ModbusResponse returns the RTU frame with which a unit responds to a read of n registers.
+func ModbusResponse(unit byte, first uint16, n int) []byte {
 	response := []byte{unit, 3, byte(2 * n)}
 	for i := range n {
 		response = binary.BigEndian.AppendUint16(response, first+uint16(i))
