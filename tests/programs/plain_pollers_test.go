@@ -133,7 +133,9 @@ var (
 
 // countMisdirected counts the polls in which mbpoll has read the bytes of another response. One that differs from the
 // right response only in its first byte has merely failed: that byte was on offer, and the rest has the right CRC.
+// A fault explains only one such poll.
 func countMisdirected(output string) (n int) {
+	strays := 0
 	for poll := range strings.SplitSeq(output, "-- Polling slave ") {
 		if !strings.Contains(poll, "Response not from requested slave") {
 			continue
@@ -148,9 +150,11 @@ func countMisdirected(output string) (n int) {
 		unit, err := strconv.ParseUint(number, 10, 8)
 		if err != nil || len(received) == 0 || !slices.Equal(received[1:], lab.ModbusResponse(byte(unit), 77, 1)[1:]) {
 			n++
+		} else {
+			strays++
 		}
 	}
-	return n
+	return n + max(0, strays-1)
 }
 
 func TestCountMisdirected(t *testing.T) {
@@ -162,6 +166,9 @@ func TestCountMisdirected(t *testing.T) {
 		output := "-- Polling slave 55... Ctrl-C to stop)\n" + received + "\nfailed: Response not from requested slave\n"
 		if got := countMisdirected(output); got != want {
 			t.Errorf("%s: counted %d, want %d", received, got, want)
+		}
+		if got := countMisdirected(output + output); got != want+1 {
+			t.Errorf("%s twice: counted %d, want %d", received, got, want+1)
 		}
 	}
 }
