@@ -73,6 +73,11 @@ func TestCtrlCUnderAgetty(t *testing.T) {
 		}
 		press("", "ready> ")
 		press("echo $((6*7)) cancelled", "cancelled")
+		// If the signal arrives while bash still echoes, it shows no prompt until the next key, also on a cable.
+		wait.Until(t, "bash to wait for a key", func() bool {
+			stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", getty.Process.Pid))
+			return err == nil && bytes.Contains(stat, []byte("(bash) S "))
+		})
 		press("\x03", "ready> ")
 		press("echo x$((6*8))x\r", "\rx48x")
 	})
