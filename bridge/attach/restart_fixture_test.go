@@ -82,9 +82,19 @@ func (m *memFiles) Take(name string) []*os.File {
 func (m *memFiles) Keep(name string, files ...syscall.Conn) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
+	var copies []*os.File
 	for _, f := range files {
-		m.kept[name] = append(m.kept[name], m.duplicate(f))
+		copied, err := rawio.Duplicate(f)
+		if err != nil { // the client may have been closed meanwhile
+			for _, c := range copies {
+				_ = c.Close()
+			}
+			return err
+		}
+		copies = append(copies, os.NewFile(uintptr(copied), "kept"))
 	}
+	m.kept[name] = append(m.kept[name], copies...)
 	return nil
 }
 
