@@ -86,7 +86,10 @@ func (m *memFiles) Keep(name string, files ...syscall.Conn) error {
 	var copies []*os.File
 	for _, f := range files {
 		copied, err := rawio.Duplicate(f)
-		if err != nil { // the client may have been closed meanwhile
+		if err != nil {
+			if !errors.Is(err, net.ErrClosed) { // the agent may have closed the client meanwhile
+				m.t.Error(err)
+			}
 			for _, c := range copies {
 				_ = c.Close()
 			}
